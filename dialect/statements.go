@@ -82,13 +82,13 @@ var known = map[string]contents{
 		required: "hold_dead keep_as_was edit read_as_was hold_dead_staged keep_as_was_staged edit_staged",
 	},
 	"outbox.sql": {
-		required: "append find claim complete_claims|complete remove_claims|remove release renew reject purge stats list requeue discard version probe",
+		required: "append find claim_bounded|claim complete_claims|complete remove_claims|remove release renew reject purge stats list requeue discard version probe",
 		optional: append([]string{
 			"purge_numbers", // as that of inbox.sql
 		}, ofQueues...),
 	},
 	"stored.sql": {
-		required: "append find claim release renew reject stats",
+		required: "append find claim_bounded|claim release renew reject stats",
 		optional: ofQueues,
 	},
 	"hasten.sql": {mayLack: true, required: "hasten"},

@@ -57,7 +57,7 @@ package dialect
 //		find.sql: find_former_holder, find_message
 //		inbox.sql: probe, purge_stored
 //		retry.sql: behind (mysql), describe_dead, give_up, list_postponed, postpone (mysql), postpone_again, postponed, purge_waiting, retried, retry_now, unpostpone
-//		stored.sql: append, behind (postgres), claim, find, reject, release, renew, reserve (postgres), stats
+//		stored.sql: append, behind (postgres), claim_bounded, find, reject, release, renew, reserve (postgres), stats
 //
 // inbox_failures: how often deliveries of a message have failed.
 //

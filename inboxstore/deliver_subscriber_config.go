@@ -22,6 +22,8 @@ type SubscriberConfig struct {
 	// Batch is how many messages one claim leases, 1 to 10,000; a subscription holds up to two
 	// batches at a time, which other processes do not get then. Default: 50.
 	Batch int
+	// BatchBytes limits the size of one claim, as [outboxstore.ForwarderConfig.BatchBytes] does. Default: 16 MiB.
+	BatchBytes int64
 	// Poll is the longest time between two looks for messages that other processes accepted; it is
 	// less while messages come. Default: 1 s.
 	Poll time.Duration
@@ -73,6 +75,9 @@ func (c SubscriberConfig) validate() error {
 			fault("Consumer: %w", err)
 		}
 	}
+	if c.BatchBytes < 0 {
+		fault("BatchBytes is %d; use at least 1", c.BatchBytes)
+	}
 	for field, n := range map[string]int{"Workers": c.Workers, "Batch": c.Batch} {
 		if n < 1 || n > 10_000 {
 			fault("%s is %d; use 1 to 10000", field, n)
@@ -104,7 +109,7 @@ func (c SubscriberConfig) waiting() outboxstore.ForwarderConfig {
 // there: the attempts are counted around the handler.
 func (c SubscriberConfig) forwarder() outboxstore.ForwarderConfig {
 	return outboxstore.ForwarderConfig{
-		Batch: c.Batch, Workers: c.Workers, Poll: c.Poll, Lease: c.Lease, PublishTimeout: c.HandleTimeout, DrainTimeout: c.CloseTimeout,
+		Batch: c.Batch, BatchBytes: c.BatchBytes, Workers: c.Workers, Poll: c.Poll, Lease: c.Lease, PublishTimeout: c.HandleTimeout, DrainTimeout: c.CloseTimeout,
 		MinRetry: c.MinRetry, MaxRetry: c.MaxRetry, MaxRejections: 1_000_000, Logger: c.Logger, MeterProvider: c.MeterProvider,
 	}
 }

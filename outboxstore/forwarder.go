@@ -182,6 +182,7 @@ func brief(err error) error {
 // item is a row that this process holds.
 type item struct {
 	claimed Claimed
+	bytes   int64     // size of payload and metadata when it was claimed
 	due     time.Time // since when it was due, by this process's own clock
 	until   time.Time // the lease lasts at least so long, by this process's own clock
 	before  int64     // rows that this forwarder had published when this one was claimed

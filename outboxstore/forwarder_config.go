@@ -20,8 +20,11 @@ type ForwarderConfig struct {
 	// random part.
 	Owner string
 	// Batch is how many rows one claim leases, 1 to 10,000. A running forwarder holds up to two
-	// batches at a time, with their payloads: take less where these are large. Default: 200.
+	// batches at a time. Default: 200.
 	Batch int
+	// BatchBytes limits the payloads and metadata of one claim; see [ClaimRequest.MaxBytes]. A running
+	// forwarder holds at most twice this size plus two messages. Default: 16 MiB.
+	BatchBytes int64
 	// Workers is how many rows are published at a time, 1 to 10,000. A publisher that pipelines
 	// does well with a few hundred. Default: 8.
 	Workers int
@@ -67,6 +70,9 @@ func (c *ForwarderConfig) setDefaults() {
 	if c.Batch == 0 {
 		c.Batch = 200
 	}
+	if c.BatchBytes == 0 {
+		c.BatchBytes = 16 << 20
+	}
 	if c.PerKey == 0 {
 		c.PerKey = min(50, max(c.Batch, 1))
 	}
@@ -96,6 +102,9 @@ func (c ForwarderConfig) validate() error {
 	}
 	if text := inbox.TextFault(c.Owner, MaxText); text != "" {
 		fault("Owner %s", text)
+	}
+	if c.BatchBytes < 1 {
+		fault("BatchBytes is %d; use at least 1", c.BatchBytes)
 	}
 	for _, n := range []struct {
 		field     string

@@ -2,6 +2,9 @@ package outboxstore
 
 import (
 	"context"
+	"iter"
+	"maps"
+	"slices"
 	"time"
 
 	"github.com/ThreeDotsLabs/watermill"
@@ -10,7 +13,7 @@ import (
 // fetch claims rows and hands them to the workers until ctx ends.
 func (r *run) fetch(ctx context.Context) {
 	cfg := r.f.cfg
-	idle := 0
+	idle, maxRows := 0, cfg.Batch
 	var trouble trouble
 	for ctx.Err() == nil {
 		limit, perKey, wait := r.next()
@@ -18,6 +21,7 @@ func (r *run) fetch(ctx context.Context) {
 			sleep(ctx, wait, r.room, r.again)
 			continue
 		}
+		limit = min(limit, maxRows)
 		items, err := r.claim(ctx, limit, perKey)
 		if err != nil {
 			if ctx.Err() == nil {
@@ -27,6 +31,12 @@ func (r *run) fetch(ctx context.Context) {
 		}
 		trouble.over(r.f, "rows can be claimed again")
 		full := len(items) == limit
+		maxRows = cfg.Batch
+		if total, _ := sizes(slices.Values(items)); total >= cfg.BatchBytes {
+			// The database locks every candidate row, and MySQL reads its payload to measure it.
+			// Ask for fewer rows while messages are large.
+			full, maxRows = true, 2*len(items)
+		}
 		if len(items) > 0 {
 			idle = 0
 			r.keys = distinctKeys(items)
@@ -67,12 +77,26 @@ func (r *run) next() (limit, perKey int, wait time.Duration) {
 		return 0, 0, cfg.Poll
 	case v.downs > 0:
 		return min(probes, cfg.Batch), 1, 0
-	case len(r.held) > cfg.Batch:
+	case len(r.held) > cfg.Batch || r.atByteLimit():
 		return 0, 0, cfg.Poll
 	}
 	// Where few keys have rows, each may have more of a claim: a lane that is claimed anew every few
 	// rows waits more than it publishes.
 	return cfg.Batch, max(cfg.PerKey, cfg.Batch/max(1, r.keys)), 0
+}
+
+// atByteLimit reports whether the held rows leave no room for another claim. The largest row is not
+// counted, so that one slow, oversized message does not stop all others. The caller holds the lock.
+func (r *run) atByteLimit() bool {
+	total, largest := sizes(maps.Values(r.held))
+	return total-largest >= r.f.cfg.BatchBytes
+}
+
+func sizes(items iter.Seq[*item]) (total, largest int64) {
+	for it := range items {
+		total, largest = total+it.bytes, max(largest, it.bytes)
+	}
+	return total, largest
 }
 
 // distinctKeys counts the ordering keys of a claim. A row without one stands for many.

@@ -34,7 +34,9 @@ func newSession(ctx context.Context, f *Forwarder) *session {
 // claim leases rows and takes them into the session.
 func (s *session) claim(ctx context.Context, limit, perKey int) ([]*item, error) {
 	start := time.Now() // before the database's clock is read, so the lease lasts at least as long as is reckoned here
-	claimed, err := s.f.source.Claim(ctx, ClaimRequest{Owner: s.f.cfg.Owner, Limit: limit, Lease: s.f.cfg.Lease, PerKey: min(perKey, limit)})
+	claimed, err := s.f.source.Claim(ctx, ClaimRequest{
+		Owner: s.f.cfg.Owner, Limit: limit, Lease: s.f.cfg.Lease, PerKey: min(perKey, limit), MaxBytes: s.f.cfg.BatchBytes,
+	})
 	if err != nil {
 		return nil, err
 	}
@@ -62,7 +64,7 @@ func (s *session) claim(ctx context.Context, limit, perKey int) ([]*item, error)
 			continue
 		}
 		age := c.Until.Add(-s.f.cfg.Lease).Sub(c.Envelope.DueAt) // both by the database's clock
-		it := &item{claimed: c, due: start.Add(-age), until: start.Add(s.f.cfg.Lease), before: s.published}
+		it := &item{claimed: c, bytes: c.bytes(), due: start.Add(-age), until: start.Add(s.f.cfg.Lease), before: s.published}
 		items = append(items, it)
 		s.held[c.Lease.Seq] = it
 	}

@@ -22,12 +22,17 @@ func (m *Memory) Claim(ctx context.Context, request ClaimRequest) ([]Claimed, er
 	due := m.due(now, request.PerKey)
 	due = due[:min(request.Limit, len(due))]
 	claimed := make([]Claimed, len(due))
+	var total int64
 	for i, row := range due {
 		row.state, row.owner, row.receipt, row.until = Leased, request.Owner, receipt, now.Add(request.Lease)
 		row.attempt++
 		claimed[i] = Claimed{
 			Lease: Lease{Seq: row.seq, Receipt: receipt}, Envelope: row.envelope.copy(),
 			Attempt: row.attempt, Rejections: row.rejections, Until: row.until,
+		}
+		claimed[i].storedBytes = claimed[i].bytes() // a Source that wraps this one may change the message
+		if total += claimed[i].storedBytes; total >= request.MaxBytes {
+			return claimed[:i+1], nil
 		}
 	}
 	return claimed, nil

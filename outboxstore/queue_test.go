@@ -15,7 +15,7 @@ import (
 // changes in stored.sql, and the other way round.
 func TestQueueHasTheStatementsOfTheOutbox(t *testing.T) {
 	asOutbox := strings.NewReplacer("inbox_stored", "outbox_messages", "'accepted'", "'pending'")
-	ofConsumer := regexp.MustCompile(`([a-z]\.)?consumer = [$?]10(::text)? AND |consumer, `)
+	ofConsumer := regexp.MustCompile(`([a-z]\.)?consumer = [$?]11(::text)? AND |consumer, `)
 	// Where rows are locked, that of stored.sql passes over those whose handler is at work: what it sets and asks for is the same.
 	renewal := regexp.MustCompile(`(lease_until = .+?)(?: FROM| WHERE|;|$)|(receipt = g\.receipt)|(state = 'leased')`)
 	for _, d := range []dialect.Dialect{dialect.Postgres, dialect.SQLite, dialect.MySQL} {
@@ -23,7 +23,7 @@ func TestQueueHasTheStatementsOfTheOutbox(t *testing.T) {
 		require.NoError(t, err)
 		stored, err := d.Load("stored.sql")
 		require.NoError(t, err)
-		for _, name := range []string{"reserve", "before_claim", "claim", "release", "renew"} {
+		for _, name := range []string{"reserve", "before_claim", "claim_bounded", "release", "renew"} {
 			one := strings.Fields(outbox[name])
 			other := strings.Fields(ofConsumer.ReplaceAllString(asOutbox.Replace(stored[name]), ""))
 			if name == "renew" && d.Name != dialect.SQLite.Name {

@@ -7,6 +7,7 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"time"
 
@@ -25,13 +26,23 @@ type ClaimRequest struct {
 	Lease time.Duration
 	// PerKey is how many rows of one ordering key are leased at most. Default: Limit.
 	PerKey int
+	// MaxBytes limits the total size of payloads and metadata. The row that reaches the limit is the last one
+	// leased, so a larger message is still claimed. A dialect without the statement claim_bounded ignores it.
+	// Default: no limit.
+	MaxBytes int64
 }
 
 func (r *ClaimRequest) validate() error {
 	if r.PerKey == 0 {
 		r.PerKey = r.Limit
 	}
+	if r.MaxBytes == 0 {
+		r.MaxBytes = math.MaxInt64
+	}
 	var errs []error
+	if r.MaxBytes < 0 {
+		errs = append(errs, fmt.Errorf("outboxstore: ClaimRequest.MaxBytes is %d; use at least 1, or 0 for no limit", r.MaxBytes))
+	}
 	if r.Owner == "" || len(r.Owner) > MaxText {
 		errs = append(errs, fmt.Errorf("outboxstore: ClaimRequest.Owner has %d bytes; use 1 to %d", len(r.Owner), MaxText))
 	}
@@ -55,6 +66,8 @@ type Claimed struct {
 	Until time.Time
 	// Fault, unless nil, says why the row cannot be decoded: another program wrote it.
 	Fault error
+
+	storedBytes int64 // the size that the store counted against MaxBytes
 }
 
 // Claim leases the oldest due rows in a short transaction of its own, in order of due time and
@@ -76,8 +89,8 @@ func (s *Store) Claim(ctx context.Context, request ClaimRequest) ([]Claimed, err
 			return nil, fmt.Errorf("outboxstore: claim: %w", err)
 		}
 		s.scan.seen(claimed, stopped)
-		if rest := request.Limit - len(claimed); len(claimed) > 0 && rest > 0 && view.cursor != "" && stopped == "" {
-			return s.fill(ctx, request, view, claimed, rest), nil
+		if len(claimed) > 0 && !request.filledBy(claimed) && view.cursor != "" && stopped == "" {
+			return s.fill(ctx, request, view, claimed), nil
 		}
 		if len(claimed) > 0 || view.cursor == stopped {
 			return claimed, nil // some, or none in all keys from the first to the last
@@ -88,8 +101,10 @@ func (s *Store) Claim(ctx context.Context, request ClaimRequest) ([]Claimed, err
 }
 
 // fill goes on with the first key where a claim has come to the last one and has room left.
-func (s *Store) fill(ctx context.Context, request ClaimRequest, view view, claimed []Claimed, rest int) []Claimed {
-	request.Limit, view.cursor = rest, ""
+func (s *Store) fill(ctx context.Context, request ClaimRequest, view view, claimed []Claimed) []Claimed {
+	request.Limit -= len(claimed)
+	request.MaxBytes -= totalBytes(claimed)
+	view.cursor = ""
 	more, stopped, err := s.claim(ctx, request, view)
 	if err != nil {
 		return claimed // the next claim meets the fault as well
@@ -105,18 +120,17 @@ const claimSegments = 5
 
 func (s *Store) claim(ctx context.Context, request ClaimRequest, view view) (claimed []Claimed, stopped string, err error) {
 	receipt := rand.Text()
+	statement, args := s.claimStatement(request, view, receipt)
 	err = s.own(ctx, func(ctx context.Context) error {
 		claimed, stopped = nil, ""
 		var row claimedRow
 		dest := row.dest()
-		args := s.scoped(request.Owner, receipt, request.Lease.Microseconds(), request.Limit, request.PerKey,
-			view.cursor, maxKeys, view.from, view.full)
 		if _, needed := s.sql["before_claim"]; needed {
 			if err := s.rows(ctx, "before_claim", nil, func(scanFunc) error { return nil }); err != nil {
 				return err
 			}
 		}
-		return s.rows(ctx, "claim", args, func(scan scanFunc) error {
+		return s.rows(ctx, statement, args, func(scan scanFunc) error {
 			if err := scan(dest...); err != nil {
 				return err
 			}
@@ -133,11 +147,23 @@ func (s *Store) claim(ctx context.Context, request ClaimRequest, view view) (cla
 	if err != nil {
 		return nil, "", err
 	}
-	if s.work.Dialect().Name == dialect.SQLite.Name && len(claimed) < request.Limit {
+	if s.work.Dialect().Name == dialect.SQLite.Name && !request.filledBy(claimed) {
 		stopped = "" // it has looked at every key
+	}
+	if view.full && totalBytes(claimed) >= request.MaxBytes {
+		s.scan.repeatFull()
 	}
 	inOrder(claimed)
 	return claimed, stopped, nil
+}
+
+// claimStatement returns the name and arguments of the dialect's claim statement.
+func (s *Store) claimStatement(request ClaimRequest, view view, receipt string) (name string, args []any) {
+	args = []any{request.Owner, receipt, request.Lease.Microseconds(), request.Limit, request.PerKey, view.cursor, maxKeys, view.from, view.full}
+	if s.sql["claim_bounded"] == "" { // a dialect copied from an earlier release
+		return "claim", s.scoped(args...)
+	}
+	return "claim_bounded", s.scoped(append(args, request.MaxBytes)...)
 }
 
 // claimedRow has pointers, because the statement answers with a row of NULLs when nothing is due.
@@ -165,7 +191,7 @@ func (r *claimedRow) claimed(receipt string) Claimed {
 	}
 	c := Claimed{
 		Lease: Lease{Seq: plain.seq, Receipt: receipt}, Attempt: *r.attempt, Rejections: *r.rejections,
-		Until: time.UnixMicro(*r.until).UTC(),
+		Until: time.UnixMicro(*r.until).UTC(), storedBytes: int64(len(plain.payload) + len(plain.metadata)),
 	}
 	c.Envelope, c.Fault = plain.envelope()
 	return c

@@ -58,6 +58,14 @@ func (s *scan) seen(rows []Claimed, stopped string) {
 	}
 }
 
+// repeatFull makes the next claim a full one. A full claim that reached its byte limit may have left
+// expired leases or late commits, which other claims do not see.
+func (s *scan) repeatFull() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.full = time.Time{}
+}
+
 // appended makes sure that rows of this process which are due since the given time are looked at.
 func (s *scan) appended(due int64) {
 	s.mu.Lock()

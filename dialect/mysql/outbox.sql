@@ -75,7 +75,7 @@ STRAIGHT_JOIN outbox_messages AS o FORCE INDEX (PRIMARY) ON o.seq = COALESCE(
     (SELECT i.seq FROM outbox_messages_ids AS i WHERE i.identity = CONCAT('i', g.topic, 0x00, g.id)),
     (SELECT i.seq FROM outbox_messages_ids AS i WHERE i.identity = CONCAT('k', g.tenant, 0x00, g.k)));
 
--- name: claim
+-- name: claim_bounded
 {claim};
 
 -- name: complete_claims

@@ -124,6 +124,10 @@ COALESCE(g.due, LEAST(COALESCE(g.occurred, {now}), {now}))
 -- part: free
 IF({1}.state = '{waiting}', {1}.due_at <= {now}, {1}.state = 'leased' AND {1}.lease_until < {now})
 
+-- The size of the row {1}, as counted against the byte limit of a claim.
+-- part: bytes
+LENGTH({1}.payload) + LENGTH({1}.metadata)
+
 -- Takes the lease from a row.
 -- part: unleased
 o.receipt = NULL, o.lease_owner = NULL, o.lease_until = NULL
@@ -145,18 +149,19 @@ SELECT {first} + m.i * 1000 + n.i FROM m STRAIGHT_JOIN n WHERE m.i * 1000 + n.i 
 --
 -- The first step jumps from key to key by the index, which takes the GROUP BY to be as it is. The second goes along each key as
 -- far as its rows are free, and no further than is needed where many keys have rows; 1,000 steps are the most that MySQL allows. The third
--- finds rows without a key, and many more than are wanted, as other claims may hold the first ones. The fourth locks what it can get of them; the fifth leaves out the rows behind a gap.
+-- finds rows without a key, and many more than are wanted, as other claims may hold the first ones. The fourth locks what it can get of them; the fifth leaves out the rows behind a gap
+-- and applies the row and byte limits.
 -- part: claim
 {whole} SELECT JSON_ARRAYAGG(scan.seq), IF(COUNT(*) >= $7, MAX(scan.lane), NULL) INTO @inbox_heads, @inbox_stop FROM (
     SELECT lane, MIN(seq) AS seq FROM {table} FORCE INDEX FOR GROUP BY ({table}_order)
-    WHERE {of_queue 10} lane >= CONCAT($6, IF($6 = '', '', 0x00)) GROUP BY {by_queue} lane ORDER BY lane LIMIT $7) AS scan;
+    WHERE {of_queue 11} lane >= CONCAT($6, IF($6 = '', '', 0x00)) GROUP BY {by_queue} lane ORDER BY lane LIMIT $7) AS scan;
 {whole} WITH RECURSIVE heads AS (
     SELECT o.lane, o.seq, LEAST($5, 999, 4 * $4 DIV LEAST($4, COUNT(*) OVER ()) + 1) AS most
     FROM {seqs @inbox_heads} {row {table}} WHERE {free o} ORDER BY o.due_at, o.seq LIMIT $4
 ), lanes (lane, seq, place, most) AS (
     SELECT lane, seq, 1, most FROM heads
     UNION ALL
-    SELECT lanes.lane, (SELECT x.seq FROM {table} AS x FORCE INDEX ({table}_order) WHERE {of_queue 10} x.lane = lanes.lane AND x.seq > lanes.seq
+    SELECT lanes.lane, (SELECT x.seq FROM {table} AS x FORCE INDEX ({table}_order) WHERE {of_queue 11} x.lane = lanes.lane AND x.seq > lanes.seq
                         ORDER BY {by_queue} x.lane, x.seq LIMIT 1), place + 1, most
     FROM lanes WHERE lanes.seq IS NOT NULL AND place < most
 )
@@ -168,32 +173,34 @@ SELECT (SELECT JSON_ARRAYAGG(JSON_ARRAY(l.seq, l.since, l.place)) FROM (
            WHERE r.free
            UNION ALL
            (SELECT o.seq, o.due_at, 1 FROM {table} AS o FORCE INDEX ({table}_due)
-            WHERE $9 AND {of_queue 10} o.state = 'leased' AND o.ordering_key IS NULL AND o.lease_until < {now}
+            WHERE $9 AND {of_queue 11} o.state = 'leased' AND o.ordering_key IS NULL AND o.lease_until < {now}
             ORDER BY o.due_at, o.seq LIMIT $4)) AS l)
 INTO @inbox_lanes;
 {whole} SELECT JSON_ARRAYAGG(due.seq) INTO @inbox_due FROM (
     (SELECT o.seq, o.due_at FROM {table} AS o FORCE INDEX ({table}_due)
-     WHERE {of_queue 10} o.state = '{waiting}' AND o.ordering_key IS NULL AND o.due_at <= {now} AND o.due_at >= IF($8 > -72057594037927936, $8, -9223372036854775807 - 1)
+     WHERE {of_queue 11} o.state = '{waiting}' AND o.ordering_key IS NULL AND o.due_at <= {now} AND o.due_at >= IF($8 > -72057594037927936, $8, -9223372036854775807 - 1)
      ORDER BY o.due_at, o.seq LIMIT $4)
     UNION ALL
     (SELECT o.seq, o.due_at FROM {table} AS o FORCE INDEX ({table}_due)
-     WHERE {of_queue 10} o.state = '{waiting}' AND o.ordering_key IS NULL AND o.due_at <= {now} AND o.due_at >= IF($8 > -72057594037927936, $8, -9223372036854775807 - 1)
+     WHERE {of_queue 11} o.state = '{waiting}' AND o.ordering_key IS NULL AND o.due_at <= {now} AND o.due_at >= IF($8 > -72057594037927936, $8, -9223372036854775807 - 1)
      ORDER BY o.due_at, o.seq LIMIT $4, 2000)
     ORDER BY due_at, seq) AS due;
-{whole} SELECT JSON_ARRAYAGG(JSON_ARRAY(seq, since, place, HEX(lane))) INTO @inbox_held FROM (
-    (SELECT o.seq, o.due_at AS since, 1 AS place, NULL AS lane FROM {seqs @inbox_due} {row {table}}
+{whole} SELECT JSON_ARRAYAGG(JSON_ARRAY(seq, since, place, HEX(lane), bytes)) INTO @inbox_held FROM (
+    (SELECT o.seq, o.due_at AS since, 1 AS place, NULL AS lane, {bytes o} AS bytes FROM {seqs @inbox_due} {row {table}}
      WHERE o.state = '{waiting}' AND o.due_at <= {now} ORDER BY g.place LIMIT $4 {lock o} SKIP LOCKED)
     UNION ALL
-    (SELECT o.seq, g.since, g.place, o.ordering_key
+    (SELECT o.seq, g.since, g.place, o.ordering_key, {bytes o}
      FROM JSON_TABLE(@inbox_lanes, '$[*]' COLUMNS (seq BIGINT PATH '$[0]', since BIGINT PATH '$[1]', place BIGINT PATH '$[2]')) AS g
      {row {table}} WHERE {free o} {lock o} SKIP LOCKED)
 ) AS held;
-UPDATE (SELECT w.seq FROM (
-            SELECT g.seq, g.since, g.place, g.lane, ROW_NUMBER() OVER (PARTITION BY g.lane ORDER BY g.seq) AS at
-            FROM JSON_TABLE(@inbox_held, '$[*]' COLUMNS (seq BIGINT PATH '$[0]', since BIGINT PATH '$[1]', place BIGINT PATH '$[2]', lane VARBINARY(510) PATH '$[3]')) AS g) AS w
+UPDATE (SELECT w.seq, SUM(w.bytes) OVER (ORDER BY w.since, w.seq ROWS UNBOUNDED PRECEDING) - w.bytes AS bytes_before FROM (
+            SELECT g.seq, g.since, g.bytes, g.place, g.lane, ROW_NUMBER() OVER (PARTITION BY g.lane ORDER BY g.seq) AS at
+            FROM JSON_TABLE(@inbox_held, '$[*]' COLUMNS (seq BIGINT PATH '$[0]', since BIGINT PATH '$[1]', place BIGINT PATH '$[2]', lane VARBINARY(510) PATH '$[3]',
+                bytes BIGINT PATH '$[4]')) AS g) AS w
         WHERE w.lane IS NULL OR w.at = w.place ORDER BY w.since, w.seq LIMIT $4) AS g
 {row {table}}
-SET o.state = 'leased', o.attempt = o.attempt + 1, o.lease_owner = $1, o.receipt = $2, o.lease_until = {now} + $3;
+SET o.state = 'leased', o.attempt = o.attempt + 1, o.lease_owner = $1, o.receipt = $2, o.lease_until = {now} + $3
+WHERE g.bytes_before < $10;
 SELECT s.stop, o.seq, o.topic, o.message_id, o.tenant_id, o.idempotency_key, o.ordering_key,
        o.payload, o.metadata, o.content_type, o.source, o.occurred_at, o.due_at, o.attempt, o.rejections, o.lease_until
 FROM (SELECT @inbox_stop AS stop) AS s LEFT JOIN (

@@ -79,7 +79,7 @@ STRAIGHT_JOIN inbox_messages AS m FORCE INDEX (PRIMARY) ON m.consumer = $2 AND m
     (SELECT i.owner FROM inbox_messages AS i WHERE i.consumer = $2 AND i.message_id = {key g.tenant, 0x00, g.k}))
 LEFT JOIN inbox_stored AS o FORCE INDEX (inbox_stored_id) ON o.consumer = m.consumer AND o.message_id = m.message_id AND o.state <> 'dead';
 
--- name: claim
+-- name: claim_bounded
 {claim};
 
 -- name: release

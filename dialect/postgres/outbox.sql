@@ -105,7 +105,9 @@ SELECT set_config('jit', 'off', true), set_config('plan_cache_mode', 'force_gene
 
 -- Leases the oldest due rows. $1 owner, $2 receipt, $3 lease, $4 rows at most, $5 rows of one key
 -- at most, $6 the key after which the scan of keys begins, $7 keys to pass at most, $8 the due time
--- from which rows without a key are looked for, $9 whether expired leases are looked for.
+-- from which rows without a key are looked for, $9 whether expired leases are looked for, $10 the byte limit.
+-- The row whose payload and metadata reach the byte limit is the last one leased. octet_length does not read TOASTed values.
+-- Dialects of earlier releases have claim instead, which takes $1 to $9.
 -- Due and lease time are read by date_part, which is faster than extract and exact to the microsecond from 1834 to 2106.
 -- The first column is the key at which the scan of keys stopped early, or NULL; it comes with every
 -- row and, where nothing was leased, alone.
@@ -115,7 +117,7 @@ SELECT set_config('jit', 'off', true), set_config('plan_cache_mode', 'force_gene
 -- no lock on the key is needed. The scan jumps from key to key, so it costs nothing that 100,000
 -- rows wait behind a head. A lane is as long as its rows may be leased without a gap, first as the
 -- snapshot shows them, then as they turn out once locked: behind a gap somebody else is at work.
--- name: claim
+-- name: claim_bounded
 WITH RECURSIVE scan AS (
     (SELECT o.ordering_key, o.seq, 1 AS passed, 0 AS found_before,
             (CASE o.state WHEN 'pending' THEN o.due_at <= now() ELSE o.lease_until < now() END) AS free
@@ -139,10 +141,10 @@ WITH RECURSIVE scan AS (
       AND (CASE o.state WHEN 'pending' THEN o.due_at <= now() WHEN 'leased' THEN o.lease_until < now() ELSE false END)
     FOR UPDATE SKIP LOCKED
 ), lanes AS MATERIALIZED (
-    SELECT lane.seq, lane.since, lane.rank, head.ordering_key
+    SELECT lane.seq, lane.since, lane.bytes, lane.rank, head.ordering_key
     FROM heads AS head CROSS JOIN LATERAL (
-        SELECT r.seq, max(r.due_at) OVER upto AS since, row_number() OVER upto AS rank, bool_and(r.free) OVER upto AS free
-        FROM (SELECT o.seq, o.due_at,
+        SELECT r.seq, r.bytes, max(r.due_at) OVER upto AS since, row_number() OVER upto AS rank, bool_and(r.free) OVER upto AS free
+        FROM (SELECT o.seq, o.due_at, octet_length(o.payload) + octet_length(o.metadata) AS bytes,
                      (CASE o.state WHEN 'pending' THEN o.due_at <= now() ELSE o.lease_until < now() END) AS free
               FROM outbox_messages AS o
               WHERE o.ordering_key = head.ordering_key AND o.seq >= head.seq AND o.state IN ('pending', 'leased')
@@ -151,19 +153,23 @@ WITH RECURSIVE scan AS (
     ) AS lane
     WHERE lane.free
 ), due AS MATERIALIZED (
-    SELECT o.seq, o.due_at AS since FROM outbox_messages AS o
+    SELECT o.seq, o.due_at AS since, octet_length(o.payload) + octet_length(o.metadata) AS bytes FROM outbox_messages AS o
     WHERE o.state = 'pending' AND o.ordering_key IS NULL AND o.due_at <= now()
       AND o.due_at >= CASE WHEN $8::bigint > -72057594037927936 THEN 'epoch'::timestamptz + $8::bigint * interval '1 microsecond' ELSE '-infinity' END
     ORDER BY o.due_at, o.seq LIMIT $4::int FOR UPDATE SKIP LOCKED
 ), expired AS MATERIALIZED (
-    SELECT o.seq, o.due_at AS since FROM outbox_messages AS o
+    SELECT o.seq, o.due_at AS since, octet_length(o.payload) + octet_length(o.metadata) AS bytes FROM outbox_messages AS o
     WHERE $9::boolean AND o.state = 'leased' AND o.ordering_key IS NULL AND o.lease_until < now()
     ORDER BY o.lease_until, o.seq LIMIT $4::int FOR UPDATE SKIP LOCKED
-), picked AS MATERIALIZED (
-    SELECT seq, since, 1 AS rank, NULL AS ordering_key FROM due
-    UNION ALL SELECT seq, since, 1, NULL FROM expired
-    UNION ALL SELECT seq, since, rank, ordering_key FROM lanes
+), oldest AS (
+    SELECT seq, since, bytes, 1 AS rank, NULL AS ordering_key FROM due
+    UNION ALL SELECT seq, since, bytes, 1, NULL FROM expired
+    UNION ALL SELECT seq, since, bytes, rank, ordering_key FROM lanes
     ORDER BY since, seq LIMIT $4::int
+), picked AS MATERIALIZED (
+    SELECT seq, rank, ordering_key
+    FROM (SELECT *, sum(bytes) OVER (ORDER BY since, seq ROWS UNBOUNDED PRECEDING) - bytes AS bytes_before FROM oldest) AS sized
+    WHERE bytes_before < $10::bigint
 ), held AS MATERIALIZED (
     SELECT o.seq FROM outbox_messages AS o
     WHERE o.seq = ANY (ARRAY(SELECT seq FROM picked WHERE ordering_key IS NOT NULL))

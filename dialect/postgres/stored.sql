@@ -103,13 +103,14 @@ LEFT JOIN inbox_stored AS o ON o.consumer = m.consumer AND o.message_id = m.mess
 SELECT set_config('jit', 'off', true), set_config('plan_cache_mode', 'force_generic_plan', true),
        set_config('enable_seqscan', 'off', true), set_config('enable_bitmapscan', 'off', true);
 
--- Leases the oldest due rows of a consumer. Parameters as in outbox.sql, then $10 consumer.
--- name: claim
+-- Leases the oldest due rows of a consumer. Parameters as in outbox.sql, then $11 consumer.
+-- Dialects of earlier releases have claim instead, which takes $1 to $9 and the consumer.
+-- name: claim_bounded
 WITH RECURSIVE scan AS (
     (SELECT o.ordering_key, o.seq, 1 AS passed, 0 AS found_before,
             (CASE o.state WHEN 'accepted' THEN o.due_at <= now() ELSE o.lease_until < now() END) AS free
      FROM inbox_stored AS o
-     WHERE o.consumer = $10::text AND o.state IN ('accepted', 'leased') AND o.ordering_key IS NOT NULL AND o.ordering_key >= $6::text
+     WHERE o.consumer = $11::text AND o.state IN ('accepted', 'leased') AND o.ordering_key IS NOT NULL AND o.ordering_key >= $6::text
        AND (o.ordering_key > $6::text OR $6::text = '')
      ORDER BY o.ordering_key, o.seq LIMIT 1)
     UNION ALL
@@ -118,7 +119,7 @@ WITH RECURSIVE scan AS (
         SELECT o.ordering_key, o.seq,
                (CASE o.state WHEN 'accepted' THEN o.due_at <= now() ELSE o.lease_until < now() END) AS free
         FROM inbox_stored AS o
-        WHERE o.consumer = $10::text AND o.state IN ('accepted', 'leased') AND o.ordering_key IS NOT NULL AND o.ordering_key > k.ordering_key
+        WHERE o.consumer = $11::text AND o.state IN ('accepted', 'leased') AND o.ordering_key IS NOT NULL AND o.ordering_key > k.ordering_key
         ORDER BY o.ordering_key, o.seq LIMIT 1
     ) AS next
     WHERE k.passed < $7::int AND k.found_before + k.free::int < $4::int
@@ -128,31 +129,35 @@ WITH RECURSIVE scan AS (
       AND (CASE o.state WHEN 'accepted' THEN o.due_at <= now() WHEN 'leased' THEN o.lease_until < now() ELSE false END)
     FOR UPDATE SKIP LOCKED
 ), lanes AS MATERIALIZED (
-    SELECT lane.seq, lane.since, lane.rank, head.ordering_key
+    SELECT lane.seq, lane.since, lane.bytes, lane.rank, head.ordering_key
     FROM heads AS head CROSS JOIN LATERAL (
-        SELECT r.seq, max(r.due_at) OVER upto AS since, row_number() OVER upto AS rank, bool_and(r.free) OVER upto AS free
-        FROM (SELECT o.seq, o.due_at,
+        SELECT r.seq, r.bytes, max(r.due_at) OVER upto AS since, row_number() OVER upto AS rank, bool_and(r.free) OVER upto AS free
+        FROM (SELECT o.seq, o.due_at, octet_length(o.payload) + octet_length(o.metadata) AS bytes,
                      (CASE o.state WHEN 'accepted' THEN o.due_at <= now() ELSE o.lease_until < now() END) AS free
               FROM inbox_stored AS o
-              WHERE o.consumer = $10::text AND o.ordering_key = head.ordering_key AND o.seq >= head.seq AND o.state IN ('accepted', 'leased')
+              WHERE o.consumer = $11::text AND o.ordering_key = head.ordering_key AND o.seq >= head.seq AND o.state IN ('accepted', 'leased')
               ORDER BY o.seq LIMIT $5::int) AS r
         WINDOW upto AS (ORDER BY r.seq)
     ) AS lane
     WHERE lane.free
 ), due AS MATERIALIZED (
-    SELECT o.seq, o.due_at AS since FROM inbox_stored AS o
-    WHERE o.consumer = $10::text AND o.state = 'accepted' AND o.ordering_key IS NULL AND o.due_at <= now()
+    SELECT o.seq, o.due_at AS since, octet_length(o.payload) + octet_length(o.metadata) AS bytes FROM inbox_stored AS o
+    WHERE o.consumer = $11::text AND o.state = 'accepted' AND o.ordering_key IS NULL AND o.due_at <= now()
       AND o.due_at >= CASE WHEN $8::bigint > -72057594037927936 THEN 'epoch'::timestamptz + $8::bigint * interval '1 microsecond' ELSE '-infinity' END
     ORDER BY o.due_at, o.seq LIMIT $4::int FOR UPDATE SKIP LOCKED
 ), expired AS MATERIALIZED (
-    SELECT o.seq, o.due_at AS since FROM inbox_stored AS o
-    WHERE $9::boolean AND o.consumer = $10::text AND o.state = 'leased' AND o.ordering_key IS NULL AND o.lease_until < now()
+    SELECT o.seq, o.due_at AS since, octet_length(o.payload) + octet_length(o.metadata) AS bytes FROM inbox_stored AS o
+    WHERE $9::boolean AND o.consumer = $11::text AND o.state = 'leased' AND o.ordering_key IS NULL AND o.lease_until < now()
     ORDER BY o.lease_until, o.seq LIMIT $4::int FOR UPDATE SKIP LOCKED
-), picked AS MATERIALIZED (
-    SELECT seq, since, 1 AS rank, NULL AS ordering_key FROM due
-    UNION ALL SELECT seq, since, 1, NULL FROM expired
-    UNION ALL SELECT seq, since, rank, ordering_key FROM lanes
+), oldest AS (
+    SELECT seq, since, bytes, 1 AS rank, NULL AS ordering_key FROM due
+    UNION ALL SELECT seq, since, bytes, 1, NULL FROM expired
+    UNION ALL SELECT seq, since, bytes, rank, ordering_key FROM lanes
     ORDER BY since, seq LIMIT $4::int
+), picked AS MATERIALIZED (
+    SELECT seq, rank, ordering_key
+    FROM (SELECT *, sum(bytes) OVER (ORDER BY since, seq ROWS UNBOUNDED PRECEDING) - bytes AS bytes_before FROM oldest) AS sized
+    WHERE bytes_before < $10::bigint
 ), held AS MATERIALIZED (
     SELECT o.seq FROM inbox_stored AS o
     WHERE o.seq = ANY (ARRAY(SELECT seq FROM picked WHERE ordering_key IS NOT NULL))

@@ -30,7 +30,8 @@ JOIN outbox_messages AS o ON o.seq = coalesce(
 
 -- Leases the oldest due rows. ?1 owner, ?2 receipt, ?3 lease, ?4 rows at most, ?5 rows of one key
 -- at most, ?6 the key after which the scan of keys begins, ?7 keys to pass at most, ?8 the due time
--- from which rows without a key are looked for, ?9 whether expired leases are looked for.
+-- from which rows without a key are looked for, ?9 whether expired leases are looked for, ?10 the byte limit.
+-- The row whose payload and metadata reach the byte limit is the last one leased.
 -- The first column is the last key that was looked at: the next claim after a full one goes on behind it. (?7 bounds
 -- the scan of keys only beyond any number that one file serves.)
 --
@@ -39,7 +40,7 @@ JOIN outbox_messages AS o ON o.seq = coalesce(
 --
 -- Rows with a key: only the oldest unfinished row of a key, its head, opens a lane, and a lane goes
 -- on as far as its rows may be leased without a gap. The scan jumps from key to key.
--- name: claim
+-- name: claim_bounded
 WITH RECURSIVE clock(now) AS MATERIALIZED (
     SELECT CAST(unixepoch('subsec') * 1000000 AS INTEGER)
 ), scan(ordering_key) AS (
@@ -80,13 +81,19 @@ WITH RECURSIVE clock(now) AS MATERIALIZED (
     SELECT o.seq, o.due_at FROM clock CROSS JOIN outbox_messages AS o
     WHERE ?9 AND o.state = 'leased' AND o.ordering_key IS NULL AND o.lease_until < clock.now
     ORDER BY o.lease_until, o.seq LIMIT ?4
-), picked(seq) AS MATERIALIZED (
-    SELECT seq FROM (
+), oldest(seq, since) AS MATERIALIZED (
+    SELECT seq, since FROM (
         SELECT seq, since FROM due
         UNION ALL SELECT seq, since FROM dated
         UNION ALL SELECT seq, since FROM expired
         UNION ALL SELECT seq, since FROM lanes WHERE free
     ) ORDER BY since, seq LIMIT ?4
+), sized(seq, since, bytes) AS MATERIALIZED (
+    SELECT o.seq, oldest.since, length(o.payload) + length(CAST(o.metadata AS BLOB))
+    FROM oldest CROSS JOIN outbox_messages AS o ON o.seq = oldest.seq
+), picked(seq) AS MATERIALIZED (
+    SELECT seq FROM (SELECT seq, sum(bytes) OVER (ORDER BY since, seq ROWS UNBOUNDED PRECEDING) - bytes AS bytes_before FROM sized)
+    WHERE bytes_before < ?10
 )
 UPDATE outbox_messages
 SET state = 'leased', attempt = attempt + 1, lease_owner = ?1, receipt = ?2,

@@ -60,22 +60,22 @@ CROSS JOIN inbox_messages AS m ON m.rowid = coalesce(
      WHERE i.consumer = ?2 AND i.tenant_id = g.value ->> 'tenant' AND i.idempotency_key = g.value ->> 'key'))
 LEFT JOIN inbox_stored AS o ON o.consumer = m.consumer AND o.message_id = m.message_id AND o.state <> 'dead';
 
--- Leases the oldest due rows of a consumer. Parameters as in outbox.sql, then ?10 consumer.
--- name: claim
+-- Leases the oldest due rows of a consumer. Parameters as in outbox.sql, then ?11 consumer.
+-- name: claim_bounded
 WITH RECURSIVE clock(now) AS MATERIALIZED (
     SELECT CAST(unixepoch('subsec') * 1000000 AS INTEGER)
 ), scan(ordering_key) AS (
     SELECT min(ordering_key) FROM inbox_stored
-    WHERE consumer = ?10 AND state IN ('accepted', 'leased') AND ordering_key IS NOT NULL AND ordering_key >= ?6 AND (ordering_key > ?6 OR ?6 = '')
+    WHERE consumer = ?11 AND state IN ('accepted', 'leased') AND ordering_key IS NOT NULL AND ordering_key >= ?6 AND (ordering_key > ?6 OR ?6 = '')
     UNION ALL
     SELECT (SELECT min(o.ordering_key) FROM inbox_stored AS o
-            WHERE o.consumer = ?10 AND o.state IN ('accepted', 'leased') AND o.ordering_key IS NOT NULL AND o.ordering_key > scan.ordering_key)
+            WHERE o.consumer = ?11 AND o.state IN ('accepted', 'leased') AND o.ordering_key IS NOT NULL AND o.ordering_key > scan.ordering_key)
     FROM scan WHERE scan.ordering_key IS NOT NULL
 ), heads(seq, ordering_key) AS MATERIALIZED (
     SELECT o.seq, o.ordering_key
     FROM scan CROSS JOIN inbox_stored AS o ON o.seq = (
         SELECT h.seq FROM inbox_stored AS h
-        WHERE h.consumer = ?10 AND h.state IN ('accepted', 'leased') AND h.ordering_key IS NOT NULL AND h.ordering_key = scan.ordering_key
+        WHERE h.consumer = ?11 AND h.state IN ('accepted', 'leased') AND h.ordering_key IS NOT NULL AND h.ordering_key = scan.ordering_key
         ORDER BY h.seq LIMIT 1)
     CROSS JOIN clock
     WHERE CASE o.state WHEN 'accepted' THEN CASE WHEN o.due_at >= '' THEN coalesce(unixepoch(o.due_at, 'subsec') * 1000000, 0) ELSE o.due_at END <= clock.now ELSE o.lease_until < clock.now END AND ?7 > 0
@@ -85,30 +85,36 @@ WITH RECURSIVE clock(now) AS MATERIALIZED (
            min(CASE o.state WHEN 'accepted' THEN CASE WHEN o.due_at >= '' THEN coalesce(unixepoch(o.due_at, 'subsec') * 1000000, 0) ELSE o.due_at END <= clock.now ELSE o.lease_until < clock.now END) OVER upto
     FROM heads CROSS JOIN inbox_stored AS o ON o.seq IN (
         SELECT r.seq FROM inbox_stored AS r
-        WHERE r.consumer = ?10 AND r.state IN ('accepted', 'leased') AND r.ordering_key IS NOT NULL AND r.ordering_key = heads.ordering_key
+        WHERE r.consumer = ?11 AND r.state IN ('accepted', 'leased') AND r.ordering_key IS NOT NULL AND r.ordering_key = heads.ordering_key
         ORDER BY r.seq LIMIT ?5)
     CROSS JOIN clock
     WINDOW upto AS (PARTITION BY o.ordering_key ORDER BY o.seq)
 ), due(seq, since) AS MATERIALIZED (
     SELECT o.seq, o.due_at FROM clock CROSS JOIN inbox_stored AS o
-    WHERE o.consumer = ?10 AND o.state = 'accepted' AND o.ordering_key IS NULL AND o.due_at <= clock.now AND o.due_at >= CASE WHEN ?8 > -72057594037927936 THEN ?8 ELSE -9e999 END
+    WHERE o.consumer = ?11 AND o.state = 'accepted' AND o.ordering_key IS NULL AND o.due_at <= clock.now AND o.due_at >= CASE WHEN ?8 > -72057594037927936 THEN ?8 ELSE -9e999 END
     ORDER BY o.due_at, o.seq LIMIT ?4
 ), dated(seq, since) AS MATERIALIZED (
     SELECT o.seq, 0 FROM clock CROSS JOIN inbox_stored AS o
-    WHERE o.consumer = ?10 AND o.state = 'accepted' AND o.ordering_key IS NULL AND o.due_at >= ''
+    WHERE o.consumer = ?11 AND o.state = 'accepted' AND o.ordering_key IS NULL AND o.due_at >= ''
       AND coalesce(unixepoch(o.due_at, 'subsec') * 1000000, 0) <= clock.now
     LIMIT ?4
 ), expired(seq, since) AS MATERIALIZED (
     SELECT o.seq, o.due_at FROM clock CROSS JOIN inbox_stored AS o
-    WHERE ?9 AND o.consumer = ?10 AND o.state = 'leased' AND o.ordering_key IS NULL AND o.lease_until < clock.now
+    WHERE ?9 AND o.consumer = ?11 AND o.state = 'leased' AND o.ordering_key IS NULL AND o.lease_until < clock.now
     ORDER BY o.lease_until, o.seq LIMIT ?4
-), picked(seq) AS MATERIALIZED (
-    SELECT seq FROM (
+), oldest(seq, since) AS MATERIALIZED (
+    SELECT seq, since FROM (
         SELECT seq, since FROM due
         UNION ALL SELECT seq, since FROM dated
         UNION ALL SELECT seq, since FROM expired
         UNION ALL SELECT seq, since FROM lanes WHERE free
     ) ORDER BY since, seq LIMIT ?4
+), sized(seq, since, bytes) AS MATERIALIZED (
+    SELECT o.seq, oldest.since, length(o.payload) + length(CAST(o.metadata AS BLOB))
+    FROM oldest CROSS JOIN inbox_stored AS o ON o.seq = oldest.seq
+), picked(seq) AS MATERIALIZED (
+    SELECT seq FROM (SELECT seq, sum(bytes) OVER (ORDER BY since, seq ROWS UNBOUNDED PRECEDING) - bytes AS bytes_before FROM sized)
+    WHERE bytes_before < ?10
 )
 UPDATE inbox_stored
 SET state = 'leased', attempt = attempt + 1, lease_owner = ?1, receipt = ?2,

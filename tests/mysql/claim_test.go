@@ -1,0 +1,14 @@
+package mysql_test
+
+import (
+	"testing"
+
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+	"github.com/watermill-inbox/watermill-inbox/tests/internal/claimtest"
+)
+
+func TestC3_ClaimIsLimitedByBytes(t *testing.T) {
+	work := ways[0].open(t, long)
+	claimtest.Bytes(t, outboxstore.New(work))
+	claimtest.Bytes(t, claimtest.Inbox(work, "billing"))
+}

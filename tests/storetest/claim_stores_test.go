@@ -1,0 +1,23 @@
+package storetest_test
+
+import (
+	"testing"
+
+	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+	"github.com/watermill-inbox/watermill-inbox/tests/internal/claimtest"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+var claimDatabases = []database{{driver: "sqlite", dialect: dialect.SQLite}, {driver: "pgx", dialect: dialect.Postgres}}
+
+func TestC3_ClaimIsLimitedByBytes(t *testing.T) {
+	for _, d := range claimDatabases {
+		t.Run(d.driver, func(t *testing.T) {
+			work := d.prepare(t)(t)
+			claimtest.Bytes(t, outboxstore.New(work))
+			claimtest.Bytes(t, claimtest.Inbox(work, "billing"))
+		})
+	}
+	t.Run("memory", func(t *testing.T) { claimtest.Bytes(t, outboxstore.NewMemory(uow.NewMemory())) })
+}
