@@ -6,6 +6,8 @@ import (
 	"crypto/rand"
 	"slices"
 	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/claimtopic"
 )
 
 // Claim is as [Store.Claim].
@@ -19,7 +21,7 @@ func (m *Memory) Claim(ctx context.Context, request ClaimRequest) ([]Claimed, er
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	now, receipt := time.Now(), rand.Text()
-	due := m.due(now, request.PerKey)
+	due := m.due(now, request.PerKey, claimtopic.From(ctx))
 	due = due[:min(request.Limit, len(due))]
 	claimed := make([]Claimed, len(due))
 	var total int64
@@ -38,8 +40,11 @@ func (m *Memory) Claim(ctx context.Context, request ClaimRequest) ([]Claimed, er
 	return claimed, nil
 }
 
+// anyTopic reports whether the row is addressed by consumer alone, like the SQL part any_topic.
+func (r *memoryRow) anyTopic() bool { return r.envelope.Topic == "" }
+
 // due gives the rows that may be leased, in order. The caller holds the lock.
-func (m *Memory) due(now time.Time, perKey int) []*memoryRow {
+func (m *Memory) due(now time.Time, perKey int, topic string) []*memoryRow {
 	var open []*memoryRow
 	for _, row := range m.rows {
 		if row.staged == nil && (row.state == Pending || row.state == Leased) {
@@ -58,6 +63,7 @@ func (m *Memory) due(now time.Time, perKey int) []*memoryRow {
 	var due []*memoryRow
 	for _, row := range open {
 		free := row.state == Pending && !row.due.After(now) || row.state == Leased && row.until.Before(now)
+		free = free && (topic == "" || row.envelope.Topic == topic || row.anyTopic())
 		key := row.envelope.OrderingKey
 		if key == "" {
 			if free {

@@ -20,7 +20,7 @@ type QueueConfig struct {
 	// stats, and reserve and ledger where the database needs them. Required.
 	Statements string
 	// Scope names the queue within its table, as [Store.Scope] does. The statements append, ledger, find,
-	// claim and stats take it as their last argument.
+	// claim and stats take it as their last argument; claim_bounded takes it before the topic filter.
 	Scope string
 }
 

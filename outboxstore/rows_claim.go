@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/internal/claimtopic"
 	"github.com/watermill-inbox/watermill-inbox/internal/instant"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -81,14 +82,14 @@ func (s *Store) Claim(ctx context.Context, request ClaimRequest) ([]Claimed, err
 	if err := s.Validate(); err != nil {
 		return nil, err
 	}
-	view := s.scan.next()
+	view := s.scan.of(claimtopic.From(ctx)).next()
 	for range claimSegments {
 		claimed, stopped, err := s.claim(ctx, request, view)
 		if err != nil {
 			s.scan.appended(0) // nothing is known: look at everything next time
 			return nil, fmt.Errorf("outboxstore: claim: %w", err)
 		}
-		s.scan.seen(claimed, stopped)
+		view.scan.seen(claimed, stopped)
 		if len(claimed) > 0 && !request.filledBy(claimed) && view.cursor != "" && stopped == "" {
 			return s.fill(ctx, request, view, claimed), nil
 		}
@@ -109,7 +110,7 @@ func (s *Store) fill(ctx context.Context, request ClaimRequest, view view, claim
 	if err != nil {
 		return claimed // the next claim meets the fault as well
 	}
-	s.scan.seen(more, stopped)
+	view.scan.seen(more, stopped)
 	claimed = append(claimed, more...)
 	inOrder(claimed)
 	return claimed
@@ -151,7 +152,7 @@ func (s *Store) claim(ctx context.Context, request ClaimRequest, view view) (cla
 		stopped = "" // it has looked at every key
 	}
 	if view.full && totalBytes(claimed) >= request.MaxBytes {
-		s.scan.repeatFull()
+		view.scan.repeatFull()
 	}
 	inOrder(claimed)
 	return claimed, stopped, nil
@@ -163,7 +164,11 @@ func (s *Store) claimStatement(request ClaimRequest, view view, receipt string) 
 	if s.sql["claim_bounded"] == "" { // a dialect copied from an earlier release
 		return "claim", s.scoped(args...)
 	}
-	return "claim_bounded", s.scoped(append(args, request.MaxBytes)...)
+	args = append(args, request.MaxBytes)
+	if s.queue != nil {
+		args = append(args, *s.queue, view.scan.topic)
+	}
+	return "claim_bounded", args
 }
 
 // claimedRow has pointers, because the statement answers with a row of NULLs when nothing is due.

@@ -19,9 +19,39 @@ const (
 	beforeAnyDue = -1 << 56
 )
 
+// scans holds one scan per topic filter. With a shared scan, the claims of one topic would move the
+// position past the rows of another.
+type scans struct {
+	mu      sync.Mutex
+	byTopic map[string]*scan
+}
+
+func (s *scans) of(topic string) *scan {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.byTopic == nil {
+		s.byTopic = map[string]*scan{}
+	}
+	if s.byTopic[topic] == nil {
+		s.byTopic[topic] = &scan{topic: topic}
+	}
+	return s.byTopic[topic]
+}
+
+// appended calls [scan.appended] for every topic.
+func (s *scans) appended(due int64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, scan := range s.byTopic {
+		scan.appended(due)
+	}
+}
+
 // scan remembers where claims have been. It is a hint only: what it misses, because it committed
 // late or came from another process, is found by the next full claim.
 type scan struct {
+	topic string // the filter of these claims; empty for none
+
 	mu     sync.Mutex
 	cursor string    // the ordering key after which the next claim looks on
 	mark   int64     // due time of the newest row seen, in microseconds
@@ -30,6 +60,7 @@ type scan struct {
 }
 
 type view struct {
+	scan   *scan
 	cursor string
 	from   int64 // microseconds
 	full   bool
@@ -39,7 +70,7 @@ type view struct {
 func (s *scan) next() view {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	v := view{cursor: s.cursor, from: s.mark - markLag.Microseconds(), full: s.mark == 0 || time.Since(s.full) >= fullEvery, likely: s.found}
+	v := view{scan: s, cursor: s.cursor, from: s.mark - markLag.Microseconds(), full: s.mark == 0 || time.Since(s.full) >= fullEvery, likely: s.found}
 	if v.full {
 		v.from = beforeAnyDue
 		s.full = time.Now()

@@ -46,7 +46,7 @@ type Store struct {
 	limits limits
 	fault  error
 	wake   wake
-	scan   scan
+	scan   scans
 	queue  *string // the name of a queue within its table; nil: the outbox itself
 }
 

@@ -13,6 +13,8 @@ pending
 
 -- part: dead
 
+-- part: and_topic
+
 -- The rows of outbox_messages_ids that belong to the row o.
 -- part: with_ids
 LEFT JOIN outbox_messages_ids AS a FORCE INDEX (PRIMARY) ON a.identity = CONCAT('i', o.topic, 0x00, o.message_id)

@@ -137,7 +137,7 @@ IF(g.delay > 0, GREATEST(o.due_at, {now} + g.delay), o.due_at)
 
 -- An ordering key may be empty: rows of programs in other languages have such. What follows a text is that text and 0x00.
 -- The statements of a queue, for outbox.sql and stored.sql. {table} is its table, {waiting} the state of its waiting rows,
--- {of_queue N} what restricts them to the queue in argument N, {by_queue} the columns of such a restriction.
+-- {of_queue N} what restricts them to the queue in argument N, {by_queue} the columns of such a restriction, {and_topic ROW} the topic filter of a claim.
 
 -- Takes numbers for rows that need more than one statement. $1 how many. A recursion ends at 1,000.
 -- part: reserve
@@ -157,7 +157,7 @@ SELECT {first} + m.i * 1000 + n.i FROM m STRAIGHT_JOIN n WHERE m.i * 1000 + n.i 
     WHERE {of_queue 11} lane >= CONCAT($6, IF($6 = '', '', 0x00)) GROUP BY {by_queue} lane ORDER BY lane LIMIT $7) AS scan;
 {whole} WITH RECURSIVE heads AS (
     SELECT o.lane, o.seq, LEAST($5, 999, 4 * $4 DIV LEAST($4, COUNT(*) OVER ()) + 1) AS most
-    FROM {seqs @inbox_heads} {row {table}} WHERE {free o} ORDER BY o.due_at, o.seq LIMIT $4
+    FROM {seqs @inbox_heads} {row {table}} WHERE {free o} {and_topic o} ORDER BY o.due_at, o.seq LIMIT $4
 ), lanes (lane, seq, place, most) AS (
     SELECT lane, seq, 1, most FROM heads
     UNION ALL
@@ -167,31 +167,31 @@ SELECT {first} + m.i * 1000 + n.i FROM m STRAIGHT_JOIN n WHERE m.i * 1000 + n.i 
 )
 SELECT (SELECT JSON_ARRAYAGG(JSON_ARRAY(l.seq, l.since, l.place)) FROM (
            SELECT r.seq, r.since, r.place FROM (
-               SELECT o.seq, lanes.place, MAX(o.due_at) OVER upto AS since, MIN({free o}) OVER upto AS free
+               SELECT o.seq, lanes.place, MAX(o.due_at) OVER upto AS since, MIN({free o} {and_topic o}) OVER upto AS free
                FROM lanes STRAIGHT_JOIN {table} AS o FORCE INDEX (PRIMARY) ON o.seq = lanes.seq
                WINDOW upto AS (PARTITION BY lanes.lane ORDER BY lanes.place)) AS r
            WHERE r.free
            UNION ALL
            (SELECT o.seq, o.due_at, 1 FROM {table} AS o FORCE INDEX ({table}_due)
-            WHERE $9 AND {of_queue 11} o.state = 'leased' AND o.ordering_key IS NULL AND o.lease_until < {now}
+            WHERE $9 AND {of_queue 11} o.state = 'leased' AND o.ordering_key IS NULL AND o.lease_until < {now} {and_topic o}
             ORDER BY o.due_at, o.seq LIMIT $4)) AS l)
 INTO @inbox_lanes;
 {whole} SELECT JSON_ARRAYAGG(due.seq) INTO @inbox_due FROM (
     (SELECT o.seq, o.due_at FROM {table} AS o FORCE INDEX ({table}_due)
-     WHERE {of_queue 11} o.state = '{waiting}' AND o.ordering_key IS NULL AND o.due_at <= {now} AND o.due_at >= IF($8 > -72057594037927936, $8, -9223372036854775807 - 1)
+     WHERE {of_queue 11} o.state = '{waiting}' AND o.ordering_key IS NULL AND o.due_at <= {now} AND o.due_at >= IF($8 > -72057594037927936, $8, -9223372036854775807 - 1) {and_topic o}
      ORDER BY o.due_at, o.seq LIMIT $4)
     UNION ALL
     (SELECT o.seq, o.due_at FROM {table} AS o FORCE INDEX ({table}_due)
-     WHERE {of_queue 11} o.state = '{waiting}' AND o.ordering_key IS NULL AND o.due_at <= {now} AND o.due_at >= IF($8 > -72057594037927936, $8, -9223372036854775807 - 1)
+     WHERE {of_queue 11} o.state = '{waiting}' AND o.ordering_key IS NULL AND o.due_at <= {now} AND o.due_at >= IF($8 > -72057594037927936, $8, -9223372036854775807 - 1) {and_topic o}
      ORDER BY o.due_at, o.seq LIMIT $4, 2000)
     ORDER BY due_at, seq) AS due;
 {whole} SELECT JSON_ARRAYAGG(JSON_ARRAY(seq, since, place, HEX(lane), bytes)) INTO @inbox_held FROM (
     (SELECT o.seq, o.due_at AS since, 1 AS place, NULL AS lane, {bytes o} AS bytes FROM {seqs @inbox_due} {row {table}}
-     WHERE o.state = '{waiting}' AND o.due_at <= {now} ORDER BY g.place LIMIT $4 {lock o} SKIP LOCKED)
+     WHERE o.state = '{waiting}' AND o.due_at <= {now} {and_topic o} ORDER BY g.place LIMIT $4 {lock o} SKIP LOCKED)
     UNION ALL
     (SELECT o.seq, g.since, g.place, o.ordering_key, {bytes o}
      FROM JSON_TABLE(@inbox_lanes, '$[*]' COLUMNS (seq BIGINT PATH '$[0]', since BIGINT PATH '$[1]', place BIGINT PATH '$[2]')) AS g
-     {row {table}} WHERE {free o} {lock o} SKIP LOCKED)
+     {row {table}} WHERE {free o} {and_topic o} {lock o} SKIP LOCKED)
 ) AS held;
 UPDATE (SELECT w.seq, SUM(w.bytes) OVER (ORDER BY w.since, w.seq ROWS UNBOUNDED PRECEDING) - w.bytes AS bytes_before FROM (
             SELECT g.seq, g.since, g.bytes, g.place, g.lane, ROW_NUMBER() OVER (PARTITION BY g.lane ORDER BY g.seq) AS at

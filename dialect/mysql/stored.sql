@@ -17,6 +17,14 @@ consumer,
 -- part: dead
 AND {taken o.consumer, o.message_id} IS NULL
 
+-- Whether the row {1} is addressed by consumer alone, so that it passes every topic filter.
+-- part: any_topic
+{1}.topic = ''
+
+-- Adds the topic filter in $12 to a condition on the row {1}. It is never NULL, which aggregates would skip.
+-- part: and_topic
+AND ((LENGTH($12) = 0 OR {1}.topic = $12 OR ({any_topic {1}})) IS TRUE)
+
 -- part: given_number
 COALESCE(g.seq, {first} + g.n)
 

@@ -103,12 +103,21 @@ LEFT JOIN inbox_stored AS o ON o.consumer = m.consumer AND o.message_id = m.mess
 SELECT set_config('jit', 'off', true), set_config('plan_cache_mode', 'force_generic_plan', true),
        set_config('enable_seqscan', 'off', true), set_config('enable_bitmapscan', 'off', true);
 
--- Leases the oldest due rows of a consumer. Parameters as in outbox.sql, then $11 consumer.
+-- Whether the row {1} is addressed by consumer alone, so that it passes every topic filter.
+-- part: any_topic
+{1}.topic = ''
+
+-- Adds the topic filter in $12 to a condition on the row {1}. It is never NULL, which aggregates would skip.
+-- part: and_topic
+AND (($12::text = '' OR {1}.topic = $12::text OR ({any_topic {1}})) IS TRUE)
+
+-- Leases the oldest due rows of a consumer. Parameters as in outbox.sql, then $11 consumer, $12 topic or '' for all topics.
+-- A row that fails the topic filter blocks the later rows of its ordering key.
 -- Dialects of earlier releases have claim instead, which takes $1 to $9 and the consumer.
 -- name: claim_bounded
 WITH RECURSIVE scan AS (
     (SELECT o.ordering_key, o.seq, 1 AS passed, 0 AS found_before,
-            (CASE o.state WHEN 'accepted' THEN o.due_at <= now() ELSE o.lease_until < now() END) AS free
+            (CASE o.state WHEN 'accepted' THEN o.due_at <= now() ELSE o.lease_until < now() END {and_topic o}) AS free
      FROM inbox_stored AS o
      WHERE o.consumer = $11::text AND o.state IN ('accepted', 'leased') AND o.ordering_key IS NOT NULL AND o.ordering_key >= $6::text
        AND (o.ordering_key > $6::text OR $6::text = '')
@@ -117,7 +126,7 @@ WITH RECURSIVE scan AS (
     SELECT next.ordering_key, next.seq, k.passed + 1, k.found_before + k.free::int, next.free
     FROM scan AS k CROSS JOIN LATERAL (
         SELECT o.ordering_key, o.seq,
-               (CASE o.state WHEN 'accepted' THEN o.due_at <= now() ELSE o.lease_until < now() END) AS free
+               (CASE o.state WHEN 'accepted' THEN o.due_at <= now() ELSE o.lease_until < now() END {and_topic o}) AS free
         FROM inbox_stored AS o
         WHERE o.consumer = $11::text AND o.state IN ('accepted', 'leased') AND o.ordering_key IS NOT NULL AND o.ordering_key > k.ordering_key
         ORDER BY o.ordering_key, o.seq LIMIT 1
@@ -126,14 +135,14 @@ WITH RECURSIVE scan AS (
 ), heads AS MATERIALIZED (
     SELECT o.seq, o.ordering_key FROM inbox_stored AS o
     WHERE o.seq = ANY (ARRAY(SELECT seq FROM scan WHERE free))
-      AND (CASE o.state WHEN 'accepted' THEN o.due_at <= now() WHEN 'leased' THEN o.lease_until < now() ELSE false END)
+      AND (CASE o.state WHEN 'accepted' THEN o.due_at <= now() WHEN 'leased' THEN o.lease_until < now() ELSE false END {and_topic o})
     FOR UPDATE SKIP LOCKED
 ), lanes AS MATERIALIZED (
     SELECT lane.seq, lane.since, lane.bytes, lane.rank, head.ordering_key
     FROM heads AS head CROSS JOIN LATERAL (
         SELECT r.seq, r.bytes, max(r.due_at) OVER upto AS since, row_number() OVER upto AS rank, bool_and(r.free) OVER upto AS free
         FROM (SELECT o.seq, o.due_at, octet_length(o.payload) + octet_length(o.metadata) AS bytes,
-                     (CASE o.state WHEN 'accepted' THEN o.due_at <= now() ELSE o.lease_until < now() END) AS free
+                     (CASE o.state WHEN 'accepted' THEN o.due_at <= now() ELSE o.lease_until < now() END {and_topic o}) AS free
               FROM inbox_stored AS o
               WHERE o.consumer = $11::text AND o.ordering_key = head.ordering_key AND o.seq >= head.seq AND o.state IN ('accepted', 'leased')
               ORDER BY o.seq LIMIT $5::int) AS r
@@ -142,12 +151,12 @@ WITH RECURSIVE scan AS (
     WHERE lane.free
 ), due AS MATERIALIZED (
     SELECT o.seq, o.due_at AS since, octet_length(o.payload) + octet_length(o.metadata) AS bytes FROM inbox_stored AS o
-    WHERE o.consumer = $11::text AND o.state = 'accepted' AND o.ordering_key IS NULL AND o.due_at <= now()
+    WHERE o.consumer = $11::text AND o.state = 'accepted' AND o.ordering_key IS NULL AND o.due_at <= now() {and_topic o}
       AND o.due_at >= CASE WHEN $8::bigint > -72057594037927936 THEN 'epoch'::timestamptz + $8::bigint * interval '1 microsecond' ELSE '-infinity' END
     ORDER BY o.due_at, o.seq LIMIT $4::int FOR UPDATE SKIP LOCKED
 ), expired AS MATERIALIZED (
     SELECT o.seq, o.due_at AS since, octet_length(o.payload) + octet_length(o.metadata) AS bytes FROM inbox_stored AS o
-    WHERE $9::boolean AND o.consumer = $11::text AND o.state = 'leased' AND o.ordering_key IS NULL AND o.lease_until < now()
+    WHERE $9::boolean AND o.consumer = $11::text AND o.state = 'leased' AND o.ordering_key IS NULL AND o.lease_until < now() {and_topic o}
     ORDER BY o.lease_until, o.seq LIMIT $4::int FOR UPDATE SKIP LOCKED
 ), oldest AS (
     SELECT seq, since, bytes, 1 AS rank, NULL AS ordering_key FROM due
@@ -161,7 +170,7 @@ WITH RECURSIVE scan AS (
 ), held AS MATERIALIZED (
     SELECT o.seq FROM inbox_stored AS o
     WHERE o.seq = ANY (ARRAY(SELECT seq FROM picked WHERE ordering_key IS NOT NULL))
-      AND (CASE o.state WHEN 'accepted' THEN o.due_at <= now() WHEN 'leased' THEN o.lease_until < now() ELSE false END)
+      AND (CASE o.state WHEN 'accepted' THEN o.due_at <= now() WHEN 'leased' THEN o.lease_until < now() ELSE false END {and_topic o})
     FOR UPDATE SKIP LOCKED
 ), whole AS (
     SELECT p.seq, p.rank, row_number() OVER (PARTITION BY p.ordering_key ORDER BY p.seq) AS place

@@ -60,7 +60,16 @@ CROSS JOIN inbox_messages AS m ON m.rowid = coalesce(
      WHERE i.consumer = ?2 AND i.tenant_id = g.value ->> 'tenant' AND i.idempotency_key = g.value ->> 'key'))
 LEFT JOIN inbox_stored AS o ON o.consumer = m.consumer AND o.message_id = m.message_id AND o.state <> 'dead';
 
--- Leases the oldest due rows of a consumer. Parameters as in outbox.sql, then ?11 consumer.
+-- Whether the row {1} is addressed by consumer alone, so that it passes every topic filter.
+-- part: any_topic
+{1}.topic = ''
+
+-- Adds the topic filter in ?12 to a condition on the row {1}. It is never NULL, which aggregates would skip.
+-- part: and_topic
+AND ((?12 = '' OR {1}.topic = ?12 OR ({any_topic {1}})) IS TRUE)
+
+-- Leases the oldest due rows of a consumer. Parameters as in outbox.sql, then ?11 consumer, ?12 topic or '' for all topics.
+-- A row that fails the topic filter blocks the later rows of its ordering key.
 -- name: claim_bounded
 WITH RECURSIVE clock(now) AS MATERIALIZED (
     SELECT CAST(unixepoch('subsec') * 1000000 AS INTEGER)
@@ -78,11 +87,11 @@ WITH RECURSIVE clock(now) AS MATERIALIZED (
         WHERE h.consumer = ?11 AND h.state IN ('accepted', 'leased') AND h.ordering_key IS NOT NULL AND h.ordering_key = scan.ordering_key
         ORDER BY h.seq LIMIT 1)
     CROSS JOIN clock
-    WHERE CASE o.state WHEN 'accepted' THEN CASE WHEN o.due_at >= '' THEN coalesce(unixepoch(o.due_at, 'subsec') * 1000000, 0) ELSE o.due_at END <= clock.now ELSE o.lease_until < clock.now END AND ?7 > 0
+    WHERE CASE o.state WHEN 'accepted' THEN CASE WHEN o.due_at >= '' THEN coalesce(unixepoch(o.due_at, 'subsec') * 1000000, 0) ELSE o.due_at END <= clock.now ELSE o.lease_until < clock.now END {and_topic o} AND ?7 > 0
     LIMIT ?4
 ), lanes(seq, since, free) AS MATERIALIZED (
     SELECT o.seq, max(CASE WHEN o.due_at >= '' THEN coalesce(unixepoch(o.due_at, 'subsec') * 1000000, 0) ELSE o.due_at END) OVER upto,
-           min(CASE o.state WHEN 'accepted' THEN CASE WHEN o.due_at >= '' THEN coalesce(unixepoch(o.due_at, 'subsec') * 1000000, 0) ELSE o.due_at END <= clock.now ELSE o.lease_until < clock.now END) OVER upto
+           min(CASE o.state WHEN 'accepted' THEN CASE WHEN o.due_at >= '' THEN coalesce(unixepoch(o.due_at, 'subsec') * 1000000, 0) ELSE o.due_at END <= clock.now ELSE o.lease_until < clock.now END {and_topic o}) OVER upto
     FROM heads CROSS JOIN inbox_stored AS o ON o.seq IN (
         SELECT r.seq FROM inbox_stored AS r
         WHERE r.consumer = ?11 AND r.state IN ('accepted', 'leased') AND r.ordering_key IS NOT NULL AND r.ordering_key = heads.ordering_key
@@ -91,16 +100,16 @@ WITH RECURSIVE clock(now) AS MATERIALIZED (
     WINDOW upto AS (PARTITION BY o.ordering_key ORDER BY o.seq)
 ), due(seq, since) AS MATERIALIZED (
     SELECT o.seq, o.due_at FROM clock CROSS JOIN inbox_stored AS o
-    WHERE o.consumer = ?11 AND o.state = 'accepted' AND o.ordering_key IS NULL AND o.due_at <= clock.now AND o.due_at >= CASE WHEN ?8 > -72057594037927936 THEN ?8 ELSE -9e999 END
+    WHERE o.consumer = ?11 AND o.state = 'accepted' AND o.ordering_key IS NULL AND o.due_at <= clock.now AND o.due_at >= CASE WHEN ?8 > -72057594037927936 THEN ?8 ELSE -9e999 END {and_topic o}
     ORDER BY o.due_at, o.seq LIMIT ?4
 ), dated(seq, since) AS MATERIALIZED (
     SELECT o.seq, 0 FROM clock CROSS JOIN inbox_stored AS o
     WHERE o.consumer = ?11 AND o.state = 'accepted' AND o.ordering_key IS NULL AND o.due_at >= ''
-      AND coalesce(unixepoch(o.due_at, 'subsec') * 1000000, 0) <= clock.now
+      AND coalesce(unixepoch(o.due_at, 'subsec') * 1000000, 0) <= clock.now {and_topic o}
     LIMIT ?4
 ), expired(seq, since) AS MATERIALIZED (
     SELECT o.seq, o.due_at FROM clock CROSS JOIN inbox_stored AS o
-    WHERE ?9 AND o.consumer = ?11 AND o.state = 'leased' AND o.ordering_key IS NULL AND o.lease_until < clock.now
+    WHERE ?9 AND o.consumer = ?11 AND o.state = 'leased' AND o.ordering_key IS NULL AND o.lease_until < clock.now {and_topic o}
     ORDER BY o.lease_until, o.seq LIMIT ?4
 ), oldest(seq, since) AS MATERIALIZED (
     SELECT seq, since FROM (

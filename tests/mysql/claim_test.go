@@ -12,3 +12,7 @@ func TestC3_ClaimIsLimitedByBytes(t *testing.T) {
 	claimtest.Bytes(t, outboxstore.New(work))
 	claimtest.Bytes(t, claimtest.Inbox(work, "billing"))
 }
+
+func TestClaimIsFilteredByTopic(t *testing.T) {
+	claimtest.Topic(t, claimtest.Inbox(ways[0].open(t, long), "billing"))
+}

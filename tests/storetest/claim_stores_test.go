@@ -21,3 +21,10 @@ func TestC3_ClaimIsLimitedByBytes(t *testing.T) {
 	}
 	t.Run("memory", func(t *testing.T) { claimtest.Bytes(t, outboxstore.NewMemory(uow.NewMemory())) })
 }
+
+func TestClaimIsFilteredByTopic(t *testing.T) {
+	for _, d := range claimDatabases {
+		t.Run(d.driver, func(t *testing.T) { claimtest.Topic(t, claimtest.Inbox(d.prepare(t)(t), "billing")) })
+	}
+	t.Run("memory", func(t *testing.T) { claimtest.Topic(t, outboxstore.NewMemory(uow.NewMemory())) })
+}

@@ -1,0 +1,59 @@
+package claimtest
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/claimtopic"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+)
+
+// Topic tests the topic filter on an empty inbox queue.
+func Topic(t *testing.T, q Queue) {
+	all := t.Context()
+	a, b := claimtopic.With(all, "a"), claimtopic.With(all, "b")
+
+	// Rows of another topic count against neither limit, and their own claim still finds them.
+	add(t, q, row{id: "b", topic: "b", payload: 5000, age: time.Hour}, row{id: "upper", topic: "A"}, row{id: "a", topic: "a"})
+	leases := expect(a, t, q, 1, "a")
+	expect(a, t, q, 10)
+	expect(b, t, q, 10, "b")
+	expect(all, t, q, 10, "upper")
+
+	expire(t, q, leases)
+	expect(b, t, q, 10)
+	expect(a, t, q, 10, "a")
+
+	// A row of another topic blocks its key, at the head and in the middle.
+	add(t, q, row{id: "h1", key: "h", topic: "b"}, row{id: "h2", key: "h", topic: "a"},
+		row{id: "m1", key: "m", topic: "a"}, row{id: "m2", key: "m", topic: "b"}, row{id: "m3", key: "m", topic: "a"})
+	expect(a, t, q, 10, "m1")
+	expect(b, t, q, 10, "h1")
+	expect(all, t, q, 10)
+
+	addForAnyTopic(t, q)
+	expect(a, t, q, 10, "any")
+}
+
+// addForAnyTopic adds the message "any", which is addressed by consumer alone.
+func addForAnyTopic(t *testing.T, q Queue) {
+	t.Helper()
+	add(t, q, row{id: "any"})
+	switch q := q.(type) {
+	case *outboxstore.Memory:
+		require.True(t, q.Replace(outboxstore.Envelope{Message: message.NewMessage("any", nil)}))
+	case *outboxstore.Store:
+		work := q.UnitOfWork()
+		require.NoError(t, work.Do(t.Context(), func(ctx context.Context) error {
+			conn, err := work.Conn(ctx)
+			if err == nil {
+				_, err = conn.Exec(ctx, work.Dialect().Rewrite("UPDATE inbox_stored SET topic = '' WHERE message_id = 'any'"))
+			}
+			return err
+		}))
+	}
+}
