@@ -43,11 +43,16 @@ func natsPublisher(address string, logger watermill.LoggerAdapter) (message.Publ
 // What waits in a client for longer than natsAckWait is sent again, and on a busy machine again and again. So few may wait.
 const natsAckWait, natsInFlight = 10 * time.Second, 4
 
-func natsSubscriber(address, consumer string, logger watermill.LoggerAdapter) (message.Subscriber, error) {
-	subscriber, err := wmnats.NewSubscriber(wmnats.SubscriberConfig{
+// natsSubscriberConfig is the setup of docs/transports.md.
+func natsSubscriberConfig(address, consumer string) wmnats.SubscriberConfig {
+	return wmnats.SubscriberConfig{
 		URL: address, QueueGroupPrefix: consumer, AckWaitTimeout: natsAckWait,
-		JetStream: wmnats.JetStreamConfig{DurablePrefix: consumer},
-	}, logger)
+		JetStream: wmnats.JetStreamConfig{DurablePrefix: consumer, SubscribeOptions: []nats.SubOpt{nats.ManualAck()}},
+	}
+}
+
+func natsSubscriber(address, consumer string, logger watermill.LoggerAdapter) (message.Subscriber, error) {
+	subscriber, err := wmnats.NewSubscriber(natsSubscriberConfig(address, consumer), logger)
 	return router.Parallel(subscriber, natsInFlight), err
 }
 
