@@ -27,7 +27,7 @@ var SQLite = Dialect{
 	Classify:   classifySQLite,
 }
 
-// MySQL is MySQL 8.0.16 and later, and MariaDB 10.6 and later, over github.com/go-sql-driver/mysql. Open it by the package
+// MySQL is MySQL 8.0.21 and later, and MariaDB 10.6 and later, over github.com/go-sql-driver/mysql. Open it by the package
 // mysqluow, which sets up its connections as the promises need it.
 var MySQL = Dialect{
 	Name:       "mysql",

@@ -26,7 +26,26 @@ func (w *UnitOfWork) checkSession(ctx context.Context) error {
 	if charset != "utf8mb4" {
 		return fmt.Errorf("the connections' character set is %s, in which ids and metadata are garbled or refused; remove charset and collation from the connection string, or set charset=utf8mb4", charset)
 	}
+	if err := w.checkJSONNull(ctx); err != nil {
+		return err
+	}
 	return w.checkLevel(ctx)
+}
+
+// checkJSONNull rejects servers whose JSON_TABLE reads a JSON null as the text "null". It tests the
+// behavior because forks and proxies report version numbers of their own.
+func (w *UnitOfWork) checkJSONNull(ctx context.Context) error {
+	const probe = `SELECT VERSION(), k IS NULL FROM JSON_TABLE('[{"key":null}]', '$[*]' COLUMNS (k VARBINARY(255) PATH '$.key')) AS g`
+	var version string
+	var isNull bool
+	if err := w.scan(ctx, probe, &version, &isNull); err != nil {
+		return fmt.Errorf("checking JSON_TABLE, which requires MySQL 8.0.21 or MariaDB 10.6: %w", err)
+	}
+	if !isNull {
+		return fmt.Errorf("server version %s reads JSON null as text, so messages without an idempotency key would be lost as duplicates; "+
+			"upgrade to MySQL 8.0.21 or later, or to a current MariaDB release", version)
+	}
+	return nil
 }
 
 // checkLevel refuses every other isolation level than Read Committed, which is not the servers' default: above it, strangers'
