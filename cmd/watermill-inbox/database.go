@@ -39,6 +39,10 @@ type address struct {
 	dialect     dialect.Dialect
 }
 
+// secondURL matches a list of URLs. The second one would be sent as part of the database name. Servers
+// truncate that name in their errors, after which its password cannot be recognized and redacted.
+var secondURL = regexp.MustCompile(`(?i)[,;\s](postgres|postgresql|mysql|mariadb)://`)
+
 // address reads the connection string. Its faults say nothing of what it holds.
 func (t *tool) address() (address, error) {
 	scheme, _, isURL := strings.Cut(t.dsn, "://")
@@ -46,6 +50,8 @@ func (t *tool) address() (address, error) {
 	switch scheme = strings.ToLower(scheme); {
 	case t.dsn == "":
 		return address{}, usage("no database is named; set --dsn or %s to postgres://…, mysql://… or to the path of a SQLite file", variableName("dsn"))
+	case isURL && secondURL.MatchString(t.dsn):
+		return address{}, usage("%s is a list of URLs; use one URL", t.place("dsn"))
 	case isURL && (scheme == "postgres" || scheme == "postgresql"):
 		dsn, err := url.Parse(t.dsn)
 		if err != nil {

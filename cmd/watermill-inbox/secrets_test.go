@@ -131,3 +131,14 @@ func TestD6_RedactHidesEveryForm(t *testing.T) {
 	require.NotContains(t, log.String(), "p w/1")
 	require.Contains(t, log.String(), hidden)
 }
+
+// The second URL of a list would become part of the database name, which servers quote in errors.
+func TestD6_DatabaseURLListIsRejected(t *testing.T) {
+	for _, scheme := range []string{"postgres", "mysql"} {
+		address := scheme + "://me:" + password + "@" + hangsUp(t) + "/shop"
+		r := environment{"WATERMILL_INBOX_DSN": address + "," + address}.run(t, "stats")
+		require.Equal(t, exitUsage, r.code)
+		require.Contains(t, r.stderr, "is a list of URLs")
+		require.NotContains(t, r.stderr, "hunter")
+	}
+}

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"maps"
 	"net"
-	"net/url"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -349,10 +348,4 @@ func (c *connection) close() {
 		}
 	}
 	c.watchers.Wait()
-}
-
-// redacted is a broker's address without the password.
-func redacted(address string) string {
-	u, _ := url.Parse(address) // the configuration was checked
-	return u.Redacted()
 }

@@ -67,6 +67,8 @@ func faults(c wmamqp.Config) (errs []error) {
 	}
 	address, err := amqp.ParseURI(c.Connection.AmqpURI)
 	switch {
+	case urlList.MatchString(c.Connection.AmqpURI), driver.Dial == nil && hostList.MatchString(c.Connection.AmqpURI):
+		fault("Connection.AmqpURI is a list of addresses; use one address, and reach a cluster through a load balancer or Connection.AmqpConfig.Dial")
 	case err != nil: // it quotes parts, which may be of the password
 		fault("Connection.AmqpURI is no address of a broker; use amqp://host:5672/ with user:password@ before the host, and characters such as / # ? % in them escaped, as %2F for /")
 	case address.Scheme == "amqp" && driver.Dial == nil && (c.Connection.TLSConfig != nil || driver.TLSClientConfig != nil):
