@@ -2,10 +2,13 @@ package middleware
 
 import (
 	"cmp"
+	"context"
+	"errors"
 	"time"
 
 	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/ThreeDotsLabs/watermill/message/router/middleware"
+	"github.com/cenkalti/backoff/v5"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 )
@@ -14,7 +17,7 @@ import (
 type RetryConfig struct {
 	// Tries is how often a delivery is handled in this process before it has failed. Default: 3. 1 means no retry.
 	Tries int
-	// Interval is the pause before the second try; it doubles. Default: 100 ms.
+	// Interval is the pause before the second try; it doubles, with ±20% jitter. Default: 100 ms.
 	Interval time.Duration
 	// MaxInterval bounds the pause. Default: 10 s.
 	MaxInterval time.Duration
@@ -25,32 +28,55 @@ type RetryConfig struct {
 	LongPausesOutside bool
 }
 
-// Retry tries a delivery again in this process, as [ShouldRetry] says: Watermill's Retry, with a log line that names the message for each failure,
-// which that does not write. It belongs outside of [Recover] and [UnitOfWork], so that each try has a fresh transaction.
+// Retry tries a delivery again in this process, as [ShouldRetry] says, and logs each failure.
+// It belongs outside of [Recover] and [UnitOfWork], so that each try has a fresh transaction.
 func Retry(retry RetryConfig, cfg InboxConfig) message.HandlerMiddleware {
 	cfg.setDefaults()
-	tries := middleware.Retry{
-		MaxRetries:          max(cmp.Or(retry.Tries, 3), 1) - 1,
-		InitialInterval:     cmp.Or(retry.Interval, 100*time.Millisecond),
-		MaxInterval:         cmp.Or(retry.MaxInterval, 10*time.Second),
-		Multiplier:          2,
-		RandomizationFactor: 0.2,
-		ShouldRetry: func(params middleware.RetryParams) bool {
-			return ShouldRetry(params) && (!retry.LongPausesOutside || RetryAfter(params.Err) <= params.Delay)
-		},
-		ResetContextOnRetry: true,
-	}
+	retry.Tries = cmp.Or(retry.Tries, 3)
+	retry.Interval = cmp.Or(retry.Interval, 100*time.Millisecond)
+	retry.MaxInterval = cmp.Or(retry.MaxInterval, 10*time.Second)
 	return func(next message.HandlerFunc) message.HandlerFunc {
-		if tries.MaxRetries > 0 { // a failure that the next try may fix is no error yet
+		if retry.Tries > 1 { // a failure that the next try may fix is no error yet
 			next = logFailures(cfg, info(cfg.Logger), "A try of the handler failed; its work is rolled back")(next)
 		}
-		next = tries.Middleware(markPermanent(next, retry.Permanent))
+		next = retry.withBackoff(markPermanent(next, retry.Permanent))
 		return logFailures(cfg, cfg.Logger.Error, "Handler failed; its work is rolled back")(next)
 	}
 }
 
-// markPermanent marks the errors that are permanent by the application's function, or by package backoff, whose own mark Watermill's Retry
-// would take away.
+// withBackoff calls next up to Tries times. It replaces Watermill's Retry, which advances the backoff
+// twice per failure when ShouldRetry is set.
+func (c RetryConfig) withBackoff(next message.HandlerFunc) message.HandlerFunc {
+	return func(msg *message.Message) ([]*message.Message, error) {
+		ctx := msg.Context()
+		delays := backoff.ExponentialBackOff{InitialInterval: c.Interval, MaxInterval: c.MaxInterval, Multiplier: 2, RandomizationFactor: 0.2}
+		delays.Reset()
+		for try := 1; ctx.Err() == nil; try++ {
+			msg.SetContext(ctx) // the previous try may have left a canceled context
+			produced, err := next(msg)
+			if err == nil || try >= c.Tries || !ShouldRetry(middleware.RetryParams{Err: err}) {
+				return produced, err
+			}
+			delay := delays.NextBackOff()
+			var requested *backoff.RetryAfterError
+			if errors.As(err, &requested) {
+				if c.LongPausesOutside && requested.Duration > delay {
+					return produced, err
+				}
+				delay = requested.Duration
+				delays.Reset()
+			}
+			select {
+			case <-time.After(delay):
+			case <-ctx.Done():
+				return produced, context.Cause(ctx)
+			}
+		}
+		return nil, ctx.Err()
+	}
+}
+
+// markPermanent marks the errors that are permanent by the application's function, or by package backoff.
 func markPermanent(next message.HandlerFunc, permanent func(error) bool) message.HandlerFunc {
 	marked := func(msg *message.Message) ([]*message.Message, error) {
 		produced, err := next(msg)
