@@ -82,6 +82,7 @@ linters:
             - github.com/watermill-inbox/watermill-inbox/internal/alike
             - github.com/watermill-inbox/watermill-inbox/internal/ascii
             - github.com/watermill-inbox/watermill-inbox/internal/cloudevent
+            - github.com/watermill-inbox/watermill-inbox/internal/claimtopic
             - github.com/watermill-inbox/watermill-inbox/internal/instant
             - github.com/watermill-inbox/watermill-inbox/internal/edited
             - github.com/watermill-inbox/watermill-inbox/internal/redelivered
