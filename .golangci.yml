@@ -88,7 +88,7 @@ linters:
             - github.com/watermill-inbox/watermill-inbox/internal/redelivered
             - github.com/watermill-inbox/watermill-inbox/internal/reply
             - github.com/watermill-inbox/watermill-inbox/internal/telemetry
-            - github.com/watermill-inbox/watermill-inbox/internal/waitqueue
+            - github.com/watermill-inbox/watermill-inbox/internal/rowformat
             - github.com/watermill-inbox/watermill-inbox/outboxstore # accepted messages are a queue on its machinery
             - github.com/watermill-inbox/watermill-inbox/uow$
             - go.opentelemetry.io/otel$
@@ -165,7 +165,7 @@ linters:
             - github.com/watermill-inbox/watermill-inbox/internal/alike
             - github.com/watermill-inbox/watermill-inbox/internal/instant
             - github.com/watermill-inbox/watermill-inbox/internal/edited
-            - github.com/watermill-inbox/watermill-inbox/internal/waitqueue
+            - github.com/watermill-inbox/watermill-inbox/internal/rowformat
             - github.com/watermill-inbox/watermill-inbox/outboxstore
             - github.com/watermill-inbox/watermill-inbox/uow$
         nobody-imports-router:

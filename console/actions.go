@@ -3,7 +3,7 @@ package console
 import (
 	"context"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/waitqueue"
+	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
@@ -21,7 +21,7 @@ type action struct {
 
 // takes reports whether a message of the action's state is one that it changes: those that wait for a time of their own have not failed.
 func (a action) takes(r row) bool {
-	return a.state != "delayed" || r.Queue == "" || r.Attempts > 0 || waitqueue.Is(r.Queue)
+	return a.state != "delayed" || r.Queue == "" || r.Attempts > 0 || rowformat.IsRetryQueue(r.Queue)
 }
 
 // Final reports whether the action is asked about first, however few messages it is for.

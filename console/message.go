@@ -17,7 +17,7 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
-	"github.com/watermill-inbox/watermill-inbox/internal/edited"
+	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
@@ -99,7 +99,7 @@ func metadata(text string) map[string]string {
 // readable gives a payload as text: JSON set out, with its numbers as they are, and what is no text as its first bytes.
 func (c *console) readable(d detail) string {
 	if c.cfg.Payload != nil {
-		topic, _, _, copied := edited.Copy(d.Topic, d.LastError)
+		topic, _, _, copied := rowformat.ParseOriginal(d.Topic, d.LastError)
 		if !copied {
 			topic = d.Topic
 		}

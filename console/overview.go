@@ -6,9 +6,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/edited"
 	"github.com/watermill-inbox/watermill-inbox/internal/instant"
-	"github.com/watermill-inbox/watermill-inbox/internal/waitqueue"
+	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
 )
 
 // counted is where counting what waits stops: so many, and more.
@@ -92,10 +91,10 @@ func (b *box) consumers(ctx context.Context) (all []standing, err error) {
 		if err := now.scan(scan, &queue); err != nil {
 			return err
 		}
-		if _, copied := edited.Owner(queue); copied && now.Waiting.N+now.Delayed.N+now.Running.N == 0 {
+		if _, copied := rowformat.OriginalOwner(queue); copied && now.Waiting.N+now.Delayed.N+now.Running.N == 0 {
 			return nil // messages as they were, not a consumer
 		}
-		name := waitqueue.Consumer(queue)
+		name := rowformat.Consumer(queue)
 		s := known[name]
 		if s == nil {
 			s = &standing{Consumer: name}

@@ -9,8 +9,7 @@ import (
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/alike"
-	"github.com/watermill-inbox/watermill-inbox/internal/edited"
-	"github.com/watermill-inbox/watermill-inbox/internal/waitqueue"
+	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
 )
 
 const (
@@ -92,7 +91,7 @@ func finished(state string) look {
 func open(state string, later bool) look {
 	return func(_ *console, ctx context.Context, b *box, f filter, rows int) ([]row, place, error) {
 		from := f.from(earliest)
-		return b.list(ctx, b.name+"_open", state, f.Consumer, f.Topic, f.part(), later, from.at.UnixMicro(), from.seq, rows, waitqueue.Suffix)
+		return b.list(ctx, b.name+"_open", state, f.Consumer, f.Topic, f.part(), later, from.at.UnixMicro(), from.seq, rows, rowformat.RetrySuffix)
 	}
 }
 
@@ -160,7 +159,7 @@ func (r row) asWas() (owner, who, text string, copied bool) {
 	if r.State != "processed" && r.State != "forwarded" {
 		return name, "", r.LastError, false
 	}
-	return edited.Copy(name, r.LastError)
+	return rowformat.ParseOriginal(name, r.LastError)
 }
 
 // Consumer is whose message it is.
@@ -169,7 +168,7 @@ func (r row) Consumer() string {
 		return ""
 	}
 	owner, _, _, _ := r.asWas()
-	return waitqueue.Consumer(owner)
+	return rowformat.Consumer(owner)
 }
 
 // Copied reports whether the row has a message as it was before it was edited.

@@ -6,8 +6,7 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/edited"
-	"github.com/watermill-inbox/watermill-inbox/internal/waitqueue"
+	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
@@ -116,7 +115,7 @@ func stored(ctx context.Context, consumer string, stats func(context.Context, st
 	if err != nil {
 		return Stored{}, err
 	}
-	waiting, err := stats(ctx, waitqueue.Of(consumer))
+	waiting, err := stats(ctx, rowformat.RetryQueue(consumer))
 	return Stored{Accepted: own.Pending, Leased: own.Leased, Dead: own.Dead, Waiting: waiting.Pending + waiting.Leased}, err
 }
 
@@ -133,7 +132,7 @@ func (s *Store) StoredConsumers(ctx context.Context) (names []string, err error)
 		return nil, fmt.Errorf("inboxstore: stored: %w", err)
 	}
 	for i, name := range names {
-		names[i], _ = edited.Owner(waitqueue.Consumer(name))
+		names[i], _ = rowformat.OriginalOwner(rowformat.Consumer(name))
 	}
 	slices.Sort(names)
 	return slices.Compact(names), nil

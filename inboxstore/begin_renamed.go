@@ -7,10 +7,8 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
 )
-
-// namedSince is the message id of the row that says since when a consumer has its name.
-const namedSince = "(since then the consumer has this name)"
 
 // NameConsumer remembers, the first time, that a consumer has its name from now on, and reports whether there are messages left that it
 // took under its former name before: [Store.SeenFormerly] finds those. The router does so for the names that a service gives.
@@ -19,10 +17,10 @@ func (s *Store) NameConsumer(ctx context.Context, consumer, former string) (kept
 		return false, s.Validate()
 	}
 	err = s.own(ctx, func(ctx context.Context) error {
-		if _, err := s.exec(ctx, "name_consumer", consumer, namedSince); err != nil {
+		if _, err := s.exec(ctx, "name_consumer", consumer, rowformat.RenameMarker); err != nil {
 			return err
 		}
-		_, err := s.row(ctx, "has_former", []any{consumer, namedSince, former}, &kept)
+		_, err := s.row(ctx, "has_former", []any{consumer, rowformat.RenameMarker, former}, &kept)
 		return err
 	})
 	if err != nil {
@@ -37,7 +35,7 @@ func (s *Store) SeenFormerly(ctx context.Context, key inbox.Key, former string) 
 	if err := errors.Join(key.Validate(), s.Validate()); err != nil || !s.has("find_former") {
 		return false, err
 	}
-	args := []any{key.Consumer, namedSince, former, key.MessageID, key.Tenant, nullable(key.IdempotencyKey)}
+	args := []any{key.Consumer, rowformat.RenameMarker, former, key.MessageID, key.Tenant, nullable(key.IdempotencyKey)}
 	var one int
 	rows, err := s.work.Look(ctx, s.sql["find_former"], args...)
 	if err == nil {

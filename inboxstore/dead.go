@@ -7,7 +7,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/ascii"
-	"github.com/watermill-inbox/watermill-inbox/internal/waitqueue"
+	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
@@ -65,7 +65,7 @@ func (s *Store) bury(ctx context.Context, key inbox.Key, d inbox.Dead, row outbo
 		_, err = s.exec(ctx, "forget", d.Consumer, d.MessageID)
 	}
 	if err == nil && s.has("unpostpone") {
-		_, err = s.exec(ctx, "unpostpone", waitqueue.Of(d.Consumer), d.MessageID)
+		_, err = s.exec(ctx, "unpostpone", rowformat.RetryQueue(d.Consumer), d.MessageID)
 	}
 	return err
 }

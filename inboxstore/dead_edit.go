@@ -9,6 +9,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/ascii"
 	"github.com/watermill-inbox/watermill-inbox/internal/edited"
+	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
 )
 
 // Edit is what changes of a message.
@@ -80,9 +81,9 @@ func (s *Store) ReadEdited(ctx context.Context, seq int64) (EditedRow, error) {
 	}
 	found := false
 	err := s.read(ctx, func(ctx context.Context) error {
-		return s.each(ctx, "read_as_was", []any{seq, edited.Mark}, func(scan func(...any) error) (err error) {
+		return s.each(ctx, "read_as_was", []any{seq, rowformat.OriginalMark}, func(scan func(...any) error) (err error) {
 			row.DeadRow, err = scanDead(scan)
-			row.Consumer, row.By, row.LastError, found = edited.Copy(row.Consumer, row.LastError)
+			row.Consumer, row.By, row.LastError, found = rowformat.ParseOriginal(row.Consumer, row.LastError)
 			return err
 		})
 	})

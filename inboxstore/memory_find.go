@@ -9,8 +9,7 @@ import (
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
-	"github.com/watermill-inbox/watermill-inbox/internal/edited"
-	"github.com/watermill-inbox/watermill-inbox/internal/waitqueue"
+	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
@@ -90,8 +89,8 @@ func (m *Memory) facts(ctx context.Context, messageID string) (rows facts, err e
 	}
 	for _, row := range m.edited {
 		if row.Envelope.Message.UUID == messageID {
-			f := fact{table: "stored", queue: row.Consumer + edited.Suffix(1), state: "processed", at: row.DiedAt}
-			f.Seq, f.Topic, f.Attempts, f.LastError = row.Seq, row.Envelope.Topic, row.Attempts, edited.By(row.By)+row.LastError
+			f := fact{table: "stored", queue: row.Consumer + rowformat.OriginalSuffix(1), state: "processed", at: row.DiedAt}
+			f.Seq, f.Topic, f.Attempts, f.LastError = row.Seq, row.Envelope.Topic, row.Attempts, rowformat.EditorLine(row.By)+row.LastError
 			rows = append(rows, f)
 		}
 	}
@@ -133,8 +132,8 @@ func (m *Memory) queueFact(queue string, finding inbox.Finding) fact {
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	id := identities(inbox.Key{Consumer: waitqueue.Consumer(queue), MessageID: finding.MessageID})[0]
-	if failed := m.failures[id]; failed != nil && waitqueue.Consumer(queue) != queue {
+	id := identities(inbox.Key{Consumer: rowformat.Consumer(queue), MessageID: finding.MessageID})[0]
+	if failed := m.failures[id]; failed != nil && rowformat.Consumer(queue) != queue {
 		f.Attempts, f.LastError = failed.Attempts, failed.LastError
 	}
 	return f

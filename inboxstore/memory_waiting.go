@@ -10,7 +10,7 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
-	"github.com/watermill-inbox/watermill-inbox/internal/waitqueue"
+	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
@@ -33,13 +33,13 @@ func (m *Memory) Postpone(ctx context.Context, p inbox.Postponed, pause func(att
 	if err != nil {
 		return 0, 0, err
 	}
-	time.AfterFunc(wait, func() { m.wakeStored(waitqueue.Of(p.Key.Consumer)) })
+	time.AfterFunc(wait, func() { m.wakeStored(rowformat.RetryQueue(p.Key.Consumer)) })
 	return attempts, wait, nil
 }
 
 // wait keeps a message until it is due. Of one that waits already the last copy counts, at its old place.
 func (m *Memory) wait(ctx context.Context, p inbox.Postponed, pause time.Duration) error {
-	queue, id := m.queue(waitqueue.Of(p.Key.Consumer)), identities(p.Key)[0]
+	queue, id := m.queue(rowformat.RetryQueue(p.Key.Consumer)), identities(p.Key)[0]
 	m.mu.Lock()
 	key := p.Key
 	key.Claim = nil
@@ -66,7 +66,7 @@ func (m *Memory) putBack(ctx context.Context, held *claim, p inbox.Postponed, wa
 	const always = 1_000_000
 	consumer := p.Key.Consumer
 	if held.waited {
-		consumer = waitqueue.Of(consumer)
+		consumer = rowformat.RetryQueue(consumer)
 	}
 	queue := m.queue(consumer)
 	if held.waited || held.ordered {
@@ -93,7 +93,7 @@ func (m *Memory) Behind(ctx context.Context, p inbox.Postponed) (kept, waits boo
 	if held, _ := heldBy(ctx, m, p.Key); held != nil {
 		return false, false, nil
 	}
-	rows, err := m.queue(waitqueue.Of(p.Key.Consumer)).List(ctx, outboxstore.Filter{OrderingKey: p.OrderingKey, Limit: MaxPage})
+	rows, err := m.queue(rowformat.RetryQueue(p.Key.Consumer)).List(ctx, outboxstore.Filter{OrderingKey: p.OrderingKey, Limit: MaxPage})
 	if err != nil {
 		return false, false, err
 	}
@@ -121,7 +121,7 @@ func (m *Memory) Retire(_ context.Context, key inbox.Key) error {
 	if err := m.made(); err != nil {
 		return err
 	}
-	queue := m.queue(waitqueue.Of(key.Consumer))
+	queue := m.queue(rowformat.RetryQueue(key.Consumer))
 	queue.Take(func(row outboxstore.Row) bool { return row.Envelope.Message.UUID == key.MessageID })
 	queue.WakeUp()
 	return nil
@@ -135,7 +135,7 @@ type memoryWaiting struct {
 }
 
 func (m *Memory) openWaiting(consumer string) outboxstore.Source {
-	return memoryWaiting{m.queue(waitqueue.Of(consumer)), m, consumer}
+	return memoryWaiting{m.queue(rowformat.RetryQueue(consumer)), m, consumer}
 }
 
 func (w memoryWaiting) Claim(ctx context.Context, request outboxstore.ClaimRequest) ([]outboxstore.Claimed, error) {

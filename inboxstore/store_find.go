@@ -9,9 +9,8 @@ import (
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
-	"github.com/watermill-inbox/watermill-inbox/internal/edited"
 	"github.com/watermill-inbox/watermill-inbox/internal/instant"
-	"github.com/watermill-inbox/watermill-inbox/internal/waitqueue"
+	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
 )
 
 // Lookup names the message that Find is about.
@@ -63,7 +62,7 @@ func (s *Store) holders(ctx context.Context, l Lookup) ([]holder, error) {
 	if latest == 0 {
 		latest = math.MaxInt32
 	}
-	former, err := s.keyed(ctx, "find_former_holder", l.Tenant, l.IdempotencyKey, latest, waitqueue.Suffix)
+	former, err := s.keyed(ctx, "find_former_holder", l.Tenant, l.IdempotencyKey, latest, rowformat.RetrySuffix)
 	return choose(l, holding, former), err
 }
 
@@ -72,7 +71,7 @@ func (s *Store) keyed(ctx context.Context, statement string, args ...any) (found
 	err = s.each(ctx, statement, args, func(scan func(...any) error) error {
 		var h holder
 		err := scan(&h.consumer, &h.id)
-		h.consumer = waitqueue.Consumer(h.consumer)
+		h.consumer = rowformat.Consumer(h.consumer)
 		found = append(found, h)
 		return err
 	})
@@ -125,9 +124,9 @@ func (rows facts) findings(consumer string) (found []inbox.Finding) {
 	handled, running, told := map[string]bool{}, map[string]bool{}, map[string]bool{}
 	for i := range rows {
 		f := &rows[i]
-		f.Consumer = waitqueue.Consumer(f.queue)
+		f.Consumer = rowformat.Consumer(f.queue)
 		if f.table == "stored" && f.state == "processed" {
-			f.Consumer, f.By, f.LastError, f.copied = edited.Copy(f.Consumer, f.LastError)
+			f.Consumer, f.By, f.LastError, f.copied = rowformat.ParseOriginal(f.Consumer, f.LastError)
 		}
 		handled[f.Consumer] = handled[f.Consumer] || f.table == "taken" && f.state == stateProcessed
 		running[f.Consumer] = running[f.Consumer] || f.state == stateLeased || f.state == "leased"
@@ -174,7 +173,7 @@ func (f fact) meaning(handled, running, told bool) inbox.State {
 		return inbox.StateDead
 	case f.state == "leased":
 		return inbox.StateRunning
-	case f.Attempts > 0 || waitqueue.Is(f.queue):
+	case f.Attempts > 0 || rowformat.IsRetryQueue(f.queue):
 		return inbox.StateWaiting
 	}
 	return inbox.StateAccepted

@@ -6,8 +6,8 @@ import (
 
 	"go.opentelemetry.io/otel/metric"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/internal/telemetry"
-	"github.com/watermill-inbox/watermill-inbox/internal/waitqueue"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
@@ -55,7 +55,7 @@ func observe(provider metric.MeterProvider, consumers func(context.Context) ([]s
 			if err != nil {
 				return nil, err
 			}
-			waiting, err := stats(ctx, waitqueue.Of(consumer))
+			waiting, err := stats(ctx, rowformat.RetryQueue(consumer))
 			if err != nil {
 				return nil, err
 			}

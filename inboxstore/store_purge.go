@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/waitqueue"
+	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
 )
 
 // Retention says how long rows are kept, by the database's clock. The zero value keeps everything.
@@ -108,7 +108,7 @@ func (s *Store) purgeProcessed(ctx context.Context, age int64, limit int) (int64
 		return 0, err
 	}
 	if s.has("purge_waiting") {
-		if _, err := s.exec(ctx, "purge_waiting", string(list), waitqueue.Suffix); err != nil {
+		if _, err := s.exec(ctx, "purge_waiting", string(list), rowformat.RetrySuffix); err != nil {
 			return 0, err
 		}
 	}

@@ -9,7 +9,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/ascii"
-	"github.com/watermill-inbox/watermill-inbox/internal/waitqueue"
+	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
@@ -56,7 +56,7 @@ func (s *Store) Postpone(ctx context.Context, p inbox.Postponed, pause func(atte
 				}
 			}
 			_, err = s.exec(ctx, "postpone", append([]any{
-				waitqueue.Of(p.Key.Consumer), p.Key.MessageID, text(inbox.Clean(row.Topic, inbox.MaxID)), payloadOf(p.Payload),
+				rowformat.RetryQueue(p.Key.Consumer), p.Key.MessageID, text(inbox.Clean(row.Topic, inbox.MaxID)), payloadOf(p.Payload),
 				text(string(metadata)), reason, attempts, p.Key.Tenant, nullable(p.Key.IdempotencyKey), nullable(p.OrderingKey), wait.Microseconds(),
 			}, described(row)...)...)
 			return err
@@ -109,7 +109,7 @@ func (s *Store) Behind(ctx context.Context, p inbox.Postponed) (kept, waits bool
 		return false, false, s.Validate()
 	}
 	var id string
-	if rows, err := s.work.Look(ctx, s.sql["postponed"], waitqueue.Of(p.Key.Consumer), p.OrderingKey); err == nil {
+	if rows, err := s.work.Look(ctx, s.sql["postponed"], rowformat.RetryQueue(p.Key.Consumer), p.OrderingKey); err == nil {
 		if found, err := first(rows, &id); err == nil && !found {
 			return false, false, nil // as nearly always, and in one round trip
 		}
@@ -118,7 +118,7 @@ func (s *Store) Behind(ctx context.Context, p inbox.Postponed) (kept, waits bool
 	if err != nil {
 		return false, false, fmt.Errorf("inboxstore: behind: metadata: %w", err)
 	}
-	queue := waitqueue.Of(p.Key.Consumer)
+	queue := rowformat.RetryQueue(p.Key.Consumer)
 	err = ascii.Retry(func(text func(string) string) error {
 		return s.own(ctx, func(ctx context.Context) error {
 			first, err := s.firstWaiting(ctx, p)
@@ -140,7 +140,7 @@ func (s *Store) Behind(ctx context.Context, p inbox.Postponed) (kept, waits bool
 // firstWaiting gives the id of the first message of an ordering key that waits, or "". Copies of messages that another delivery has
 // handled go.
 func (s *Store) firstWaiting(ctx context.Context, p inbox.Postponed) (id string, err error) {
-	queue := waitqueue.Of(p.Key.Consumer)
+	queue := rowformat.RetryQueue(p.Key.Consumer)
 	for {
 		var first, state string
 		if found, err := s.row(ctx, "postponed", []any{queue, p.OrderingKey}, &first); err != nil || !found {
@@ -161,13 +161,13 @@ func (s *Store) Retire(ctx context.Context, key inbox.Key) error {
 		return s.Validate()
 	}
 	err := s.own(ctx, func(ctx context.Context) error {
-		_, err := s.exec(ctx, "unpostpone", waitqueue.Of(key.Consumer), key.MessageID)
+		_, err := s.exec(ctx, "unpostpone", rowformat.RetryQueue(key.Consumer), key.MessageID)
 		return err
 	})
 	if err != nil {
 		return fmt.Errorf("inboxstore: retire: %w", err)
 	}
-	s.wakeStored(waitqueue.Of(key.Consumer))
+	s.wakeStored(rowformat.RetryQueue(key.Consumer))
 	return nil
 }
 

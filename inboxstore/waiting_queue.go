@@ -5,13 +5,13 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/waitqueue"
+	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
 // wakeWhenDue makes a subscriber of this process look when a message is due. It looks for those of others less often.
 func (s *Store) wakeWhenDue(consumer string, wait time.Duration) {
-	time.AfterFunc(wait, func() { s.wakeStored(waitqueue.Of(consumer)) })
+	time.AfterFunc(wait, func() { s.wakeStored(rowformat.RetryQueue(consumer)) })
 }
 
 // waitingMessages is the queue of a consumer's failed messages. What is completed there has had its next try: whether it was
@@ -25,7 +25,7 @@ func (s *Store) openWaiting(consumer string) outboxstore.Source {
 	if !s.has("retried") {
 		return nil
 	}
-	return waitingMessages{s.stored.subscribed(waitqueue.Of(consumer)), s}
+	return waitingMessages{s.stored.subscribed(rowformat.RetryQueue(consumer)), s}
 }
 
 // Reject makes messages due again whose delivery was nacked. That was an interruption: a failure would have been counted, and Postpone have

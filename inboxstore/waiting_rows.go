@@ -14,7 +14,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/instant"
-	"github.com/watermill-inbox/watermill-inbox/internal/waitqueue"
+	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
@@ -60,7 +60,7 @@ func (s *Store) listWaiting(ctx context.Context, f DeadFilter, payload bool) (fo
 	if err := errors.Join(f.prepare(), s.Validate()); err != nil || !s.has("list_postponed") {
 		return nil, err
 	}
-	args := []any{waitqueue.Suffix, f.Consumer, f.Topic, f.Error, f.Age.Microseconds(), f.After, f.Limit, payload}
+	args := []any{rowformat.RetrySuffix, f.Consumer, f.Topic, f.Error, f.Age.Microseconds(), f.After, f.Limit, payload}
 	err = s.read(ctx, func(ctx context.Context) error {
 		found = nil
 		return s.each(ctx, "list_postponed", args, func(scan func(...any) error) error {
@@ -157,14 +157,14 @@ func (s *Store) giveUp(ctx context.Context, seq int64) (changed bool, err error)
 	var ctype, source *string
 	var occurred instant.Time
 	var d inbox.Dead
-	found, err := s.row(ctx, "give_up", []any{seq, waitqueue.Suffix}, &queue, &d.Topic, &d.MessageID, &d.Tenant, &d.IdempotencyKey, &d.Payload, &metadata, &d.Attempts, &d.Error,
+	found, err := s.row(ctx, "give_up", []any{seq, rowformat.RetrySuffix}, &queue, &d.Topic, &d.MessageID, &d.Tenant, &d.IdempotencyKey, &d.Payload, &metadata, &d.Attempts, &d.Error,
 		&ctype, &source, &occurred)
 	if err != nil || !found {
 		return false, err
 	}
 	d.Error = cmp.Or(d.Error, waitsBehind)
 	row := outboxstore.Envelope{Topic: d.Topic, ContentType: deref(ctype), Source: deref(source), OccurredAt: occurred.UTC()}
-	if d.Consumer = waitqueue.Consumer(queue); d.Consumer == queue { // it was accepted, and holds its id
+	if d.Consumer = rowformat.Consumer(queue); d.Consumer == queue { // it was accepted, and holds its id
 		if _, err := s.exec(ctx, "unstage", d.Consumer, d.MessageID); err != nil {
 			return false, err
 		}

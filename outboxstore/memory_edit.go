@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
-	"github.com/watermill-inbox/watermill-inbox/internal/edited"
+	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
 )
 
 // Edit is as [Store.Edit].
@@ -43,7 +43,7 @@ func (m *Memory) keepAsWas(row *memoryRow, by string) {
 	copied.envelope = row.envelope.copy()
 	copied.envelope.IdempotencyKey = ""
 	for n := 1; ; n++ {
-		copied.envelope.Topic = row.envelope.Topic + edited.Suffix(n)
+		copied.envelope.Topic = row.envelope.Topic + rowformat.OriginalSuffix(n)
 		if m.taken[copied.envelope.identities(copied.envelope.Topic)[0]] == nil {
 			break
 		}
@@ -51,7 +51,7 @@ func (m *Memory) keepAsWas(row *memoryRow, by string) {
 	m.seq++
 	copied.seq, copied.state, copied.due, copied.finished = m.seq, Forwarded, time.Now(), time.Now().Add(keptAsWas)
 	copied.envelope.DueAt = copied.due
-	copied.lastError = edited.By(by) + row.lastError
+	copied.lastError = rowformat.EditorLine(by) + row.lastError
 	m.rows[copied.seq] = &copied
 	m.taken[copied.envelope.identities(copied.envelope.Topic)[0]] = &copied
 }

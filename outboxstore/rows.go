@@ -8,8 +8,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/edited"
 	"github.com/watermill-inbox/watermill-inbox/internal/instant"
+	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -56,7 +56,7 @@ type Row struct {
 
 // asEdited tells the copy of a message that was changed from one that is published. It was made when it was due.
 func (r Row) asEdited() Row {
-	if topic, by, text, copied := edited.Copy(r.Envelope.Topic, r.LastError); copied && r.State == Forwarded {
+	if topic, by, text, copied := rowformat.ParseOriginal(r.Envelope.Topic, r.LastError); copied && r.State == Forwarded {
 		r.State, r.Envelope.Topic, r.By, r.LastError, r.FinishedAt = Edited, topic, by, text, r.Envelope.DueAt
 	}
 	return r

@@ -10,7 +10,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/alike"
-	"github.com/watermill-inbox/watermill-inbox/internal/edited"
+	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
 )
 
 // Filter selects rows: those that fit everything that is set. The zero value selects all.
@@ -72,7 +72,7 @@ func sift(ctx context.Context, f Filter, list func(context.Context, Filter) ([]R
 		wider.Group, wider.Error, wider.Limit = "", cmp.Or(f.Error, alike.Literal(f.Group)), MaxPage
 	}
 	if f.State == Edited {
-		wider.State, wider.Topic, wider.Error, wider.Age, wider.Limit = Forwarded, "", cmp.Or(wider.Error, edited.By("")), 0, MaxPage
+		wider.State, wider.Topic, wider.Error, wider.Age, wider.Limit = Forwarded, "", cmp.Or(wider.Error, rowformat.EditorLine("")), 0, MaxPage
 	}
 	for {
 		rows, err := list(ctx, wider)

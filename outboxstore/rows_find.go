@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
-	"github.com/watermill-inbox/watermill-inbox/internal/edited"
 	"github.com/watermill-inbox/watermill-inbox/internal/instant"
+	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -53,7 +53,7 @@ func scanFinding(scan scanFunc) (f inbox.Finding, err error) {
 
 // asEdited tells the copy of a message that was changed from one that is published. It was made when it was due.
 func asEdited(f inbox.Finding, due time.Time) inbox.Finding {
-	if topic, by, text, copied := edited.Copy(f.Topic, f.LastError); copied && f.State == inbox.StatePublished {
+	if topic, by, text, copied := rowformat.ParseOriginal(f.Topic, f.LastError); copied && f.State == inbox.StatePublished {
 		f.State, f.Topic, f.By, f.LastError, f.At = inbox.StateEdited, topic, by, text, due
 	}
 	return f
