@@ -1,0 +1,160 @@
+package lifecycle_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"sync/atomic"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+
+	"github.com/watermill-inbox/watermill-inbox/middleware"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+var errInjected = errors.New("injected failure")
+
+// fault makes the next tries of a message fail.
+type fault struct {
+	kind  string // error, permanent, panic or reject
+	tries int    // negative means every try
+}
+
+func (f fault) String() string {
+	switch {
+	case f.kind == "":
+		return "no fault"
+	case f.tries < 0:
+		return f.kind + " always"
+	}
+	return fmt.Sprintf("%s x%d", f.kind, f.tries)
+}
+
+// run is one call of the handler.
+type run struct {
+	topic, tenant string
+	msg           *message.Message
+	committed     bool
+}
+
+type tenantKey struct{}
+
+// application holds the handler and the middleware. Its state survives restarts.
+type application struct {
+	cfg     config
+	durable bool
+	active  atomic.Int32 // tries in progress
+	gate    atomic.Pointer[gate]
+	lease   sync.Mutex
+
+	mu     sync.Mutex
+	faults map[string]fault
+	runs   []run
+}
+
+func (a *application) setFault(id string, f fault) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.faults[id] = f
+}
+
+// fails reports whether the message has a fault of this kind, and uses up one of its tries.
+func (a *application) fails(msg *message.Message, kind string) bool {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	f := a.faults[idOf(msg)]
+	if f.kind != kind || f.tries == 0 {
+		return false
+	}
+	a.faults[idOf(msg)] = fault{kind, f.tries - 1}
+	return true
+}
+
+func (a *application) middleware(next message.HandlerFunc) message.HandlerFunc {
+	return func(msg *message.Message) ([]*message.Message, error) {
+		a.active.Add(1)
+		defer a.active.Add(-1)
+		a.gate.Load().pass("before")
+		defer a.gate.Load().pass("after")
+		if a.fails(msg, "reject") {
+			return nil, errInjected
+		}
+		if a.cfg.Tenants {
+			msg.SetContext(context.WithValue(msg.Context(), tenantKey{}, msg.Metadata.Get("tenant")))
+		}
+		if a.cfg.Mode == "leased" {
+			// A delivery that finds an active lease is held for a fixed 5 s, so leased tries overlap only before and after the lease.
+			a.lease.Lock()
+			defer a.lease.Unlock()
+		}
+		return next(msg)
+	}
+}
+
+func tenantAndKey(msg *message.Message) (tenant, key string) {
+	tenant, _ = msg.Context().Value(tenantKey{}).(string)
+	return tenant, body(msg.Payload).key()
+}
+
+func (a *application) handler(topic string) message.HandlerFunc {
+	return func(msg *message.Message) ([]*message.Message, error) {
+		tenant, _ := tenantAndKey(msg)
+		a.mu.Lock()
+		n := len(a.runs)
+		a.runs = append(a.runs, run{topic: topic, tenant: tenant, msg: msg.Copy()})
+		a.mu.Unlock()
+
+		// A transactional handler writes before it fails, so that a missing rollback shows as an effect.
+		if err := a.write(msg.Context(), n); err != nil {
+			return nil, err
+		}
+		a.gate.Load().pass("inside")
+		switch {
+		case a.fails(msg, "error"):
+			return nil, errInjected
+		case a.fails(msg, "permanent"):
+			return nil, middleware.Permanent(errInjected)
+		case a.fails(msg, "panic"):
+			panic(errInjected)
+		}
+		if a.cfg.Mode == "leased" {
+			a.commit(n)
+		}
+		if a.cfg.Output {
+			return []*message.Message{msg}, nil
+		}
+		return nil, nil
+	}
+}
+
+func (a *application) batchHandler(topic string) middleware.BatchFunc {
+	return func(_ context.Context, messages []*message.Message) (all []*message.Message, _ error) {
+		for _, msg := range messages {
+			output, err := a.handler(topic)(msg)
+			if err != nil {
+				return nil, err
+			}
+			all = append(all, output...)
+		}
+		return all, nil
+	}
+}
+
+func (a *application) write(ctx context.Context, run int) error {
+	switch {
+	case a.cfg.Mode == "leased":
+		return nil
+	case a.durable:
+		return writeEffect(ctx, run)
+	}
+	return uow.AfterCommit(ctx, func() { a.commit(run) })
+}
+
+func (a *application) commit(runs ...int) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	for _, n := range runs {
+		a.runs[n].committed = true
+	}
+}

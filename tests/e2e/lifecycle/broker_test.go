@@ -1,0 +1,92 @@
+package lifecycle_test
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"sync"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+)
+
+// broker is an in-process subscriber for one topic.
+type broker struct {
+	in     chan *message.Message
+	closed chan struct{}
+	once   sync.Once
+}
+
+func newBroker() *broker {
+	return &broker{in: make(chan *message.Message), closed: make(chan struct{})}
+}
+
+func (b *broker) Subscribe(ctx context.Context, _ string) (<-chan *message.Message, error) {
+	out := make(chan *message.Message)
+	go func() {
+		defer close(out)
+		for {
+			select {
+			case msg := <-b.in:
+				msg.SetContext(ctx)
+				select {
+				case out <- msg:
+				case <-ctx.Done():
+				}
+			case <-ctx.Done():
+				return
+			case <-b.closed:
+				return
+			}
+		}
+	}()
+	return out, nil
+}
+
+func (b *broker) Close() error {
+	b.once.Do(func() { close(b.closed) })
+	return nil
+}
+
+// deliver sends copies of a message until a copy is acknowledged.
+func (b *broker) deliver(original *message.Message) error {
+	deadline := time.After(*timeout)
+	msg, in := original.Copy(), b.in
+	for {
+		select {
+		case in <- msg:
+			in = nil
+		case <-msg.Acked():
+			return nil
+		case <-msg.Nacked():
+			msg, in = original.Copy(), b.in
+		case <-deadline:
+			return fmt.Errorf("stuck: %s is never acknowledged", idOf(original))
+		}
+	}
+}
+
+// sink is a publisher that counts messages by id.
+type sink struct {
+	mu   sync.Mutex
+	byID map[string]int
+}
+
+func newSink() *sink { return &sink{byID: map[string]int{}} }
+
+func (s *sink) Publish(_ string, messages ...*message.Message) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, msg := range messages {
+		s.byID[idOf(msg)]++
+	}
+	return nil
+}
+
+func (s *sink) Close() error { return nil }
+
+func (s *sink) counts() map[string]int {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return maps.Clone(s.byID)
+}

@@ -1,0 +1,101 @@
+package lifecycle_test
+
+import (
+	"slices"
+
+	"pgregory.net/rapid"
+)
+
+const (
+	serviceName = "shop"
+	outputTopic = "audit"
+)
+
+// config describes the application under test.
+type config struct {
+	Chain           bool   // middleware.Chain on a plain Watermill router
+	Mode            string // transactional, shared, batch or leased
+	Topics          []string
+	OneConsumer     bool // each topic has its own router, and the handlers share a consumer name
+	InboxSubscriber bool // handlers use inboxstore.NewSubscriber instead of a broker
+	OtherName       bool // such a handler is not named after its consumer
+	Service         bool
+	MessageID       bool // the id is in the metadata
+	IdempotencyKeys bool // the key is in the payload
+	OrderingKeys    bool
+	Decorator       bool // a subscriber decorator decodes the payload
+	Tenants         bool // a middleware puts the tenant into the context
+	Rejects         bool // a middleware can reject messages
+	DeadLetterTopic bool
+	Output          bool // handlers return their message, which goes through the outbox
+	Tries           int
+	MaxAttempts     int
+}
+
+func drawConfig(t *rapid.T) config {
+	c := config{
+		Chain:           oneIn(t, 4),
+		Mode:            "transactional",
+		Topics:          []string{"orders"},
+		MessageID:       oneIn(t, 3),
+		IdempotencyKeys: oneIn(t, 2),
+		OrderingKeys:    oneIn(t, 2),
+		Decorator:       oneIn(t, 3),
+		Tenants:         oneIn(t, 3),
+		Rejects:         oneIn(t, 2),
+		DeadLetterTopic: oneIn(t, 6),
+		Output:          oneIn(t, 3),
+		Tries:           pick(t, 1, 1, 1, 2),
+		MaxAttempts:     pick(t, 2, 3),
+	}
+	if oneIn(t, 3) {
+		c.Topics, c.OneConsumer = append(c.Topics, "refunds"), oneIn(t, 2)
+	}
+	if !c.Chain {
+		c.Mode = pick(t, "transactional", "shared", "batch", "leased")
+		c.Service = oneIn(t, 4)
+		c.InboxSubscriber = oneIn(t, 6)
+		c.OtherName = c.InboxSubscriber && oneIn(t, 2)
+	}
+	return c
+}
+
+// bareName is the name of a topic's consumer without the service.
+func (c config) bareName(topic string) string {
+	if c.OneConsumer || topic == c.Topics[0] {
+		return "billing"
+	}
+	return "ledger"
+}
+
+func (c config) consumer(topic string) string {
+	if c.Service && !c.InboxSubscriber {
+		return serviceName + "/" + c.bareName(topic)
+	}
+	return c.bareName(topic)
+}
+
+func (c config) consumers() (names []string) {
+	for _, topic := range c.Topics {
+		names = append(names, c.consumer(topic))
+	}
+	return slices.Compact(names)
+}
+
+// index draws a nearly uniform number below n. Rapid's integer generators favor small values, which would skew the weights.
+func index(t *rapid.T, n int) int {
+	const bits = 8
+	value := 0
+	for range bits {
+		value *= 2
+		if rapid.Bool().Draw(t, "bit") {
+			value++
+		}
+	}
+	return value * n >> bits
+}
+
+func pick[T any](t *rapid.T, values ...T) T { return values[index(t, len(values))] }
+
+// oneIn is true with probability 1/n, and shrinks to false.
+func oneIn(t *rapid.T, n int) bool { return index(t, n) == n-1 }

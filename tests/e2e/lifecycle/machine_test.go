@@ -1,0 +1,122 @@
+package lifecycle_test
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"time"
+
+	"pgregory.net/rapid"
+)
+
+// machine applies each operation to both the system and the model.
+type machine struct {
+	t           *rapid.T
+	ctx         context.Context
+	cfg         config
+	sys         *system
+	model       *model
+	last        snapshot
+	reported    int // the number of runs in the history
+	overlapping bool
+	history     []string
+}
+
+func newMachine(t *rapid.T, db *database) *machine {
+	m := &machine{t: t, ctx: context.Background(), cfg: drawConfig(t)}
+	m.sys = newSystem(&m.cfg, db)
+	m.model = &model{
+		cfg: &m.cfg, now: span{1, stepLength},
+		handled: map[identity]bool{}, covered: map[identity]bool{}, applied: map[int]bool{},
+	}
+	m.logf("config: %s", describe(m.cfg))
+	if db != nil {
+		m.must(db.clear())
+	}
+	t.Cleanup(func() { m.must(m.sys.stop()) })
+	m.must(m.sys.start())
+	return m
+}
+
+// describe prints a struct without its empty fields.
+func describe(value any) string {
+	var fields []string
+	for field := range strings.FieldsSeq(strings.Trim(fmt.Sprintf("%+v", value), "{}")) {
+		if !strings.HasSuffix(field, ":false") && !strings.HasSuffix(field, ":") {
+			fields = append(fields, strings.TrimSuffix(field, ":true"))
+		}
+	}
+	return strings.Join(fields, " ")
+}
+
+func (m *machine) logf(format string, args ...any) {
+	m.history = append(m.history, fmt.Sprintf(format, args...))
+}
+
+// outcome describes the last snapshot and the handler runs that are not yet in the history.
+func (m *machine) outcome() string {
+	text := "    =>"
+	for _, run := range m.last.runs[m.reported:] {
+		text += " " + idOf(run.msg) + map[bool]string{true: ":committed", false: ":failed"}[run.committed]
+	}
+	return text + m.last.String()
+}
+
+func (m *machine) must(err error) {
+	if err != nil {
+		m.t.Fatalf("%v\n%s\n%s\n", err, strings.Join(m.history, "\n"), m.outcome())
+	}
+}
+
+// eventually polls until check succeeds, and fails with its last error after the timeout.
+func (m *machine) eventually(check func() error) {
+	deadline := time.Now().Add(*timeout)
+	for interval := 100 * time.Microsecond; ; interval = min(2*interval, 20*time.Millisecond) {
+		expired := time.Now().After(deadline)
+		if err := check(); err == nil || expired {
+			m.must(err)
+			return
+		}
+		time.Sleep(interval)
+	}
+}
+
+// settle ends a step: it waits until the system is idle and checks all invariants.
+func (m *machine) settle() {
+	m.eventually(func() error {
+		snap, err := m.sys.observe(m.ctx, m.cfg, m.model.records)
+		m.must(err)
+		m.last = snap
+		m.must(m.model.applyRuns(snap.runs))
+		return m.model.checkIdle(snap)
+	})
+	m.must(m.model.checkOrder(m.last))
+	m.model.endStep(m.last)
+	m.logf("%s", m.outcome())
+	m.reported = len(m.last.runs)
+}
+
+// drain ends a sequence. Without faults, retries and replays must give every remaining message its effect.
+func (m *machine) drain() {
+	m.logf("clear all faults")
+	for _, r := range m.model.records {
+		m.sys.app.setFault(r.id, fault{})
+	}
+	for round := 0; ; round++ {
+		if len(m.last.waiting) > 0 {
+			m.must(m.retryRows(m.last.waiting)())
+			m.settle()
+		}
+		if len(m.last.dead) > 0 {
+			m.must(m.replayRows(m.last.dead)())
+			m.settle()
+		}
+		owed := m.model.owed()
+		if len(owed) == 0 {
+			return
+		}
+		if round == maxEvents {
+			m.must(fmt.Errorf("stuck: retries and replays do not run %s", owed[0].id))
+		}
+	}
+}

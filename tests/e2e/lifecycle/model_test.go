@@ -1,0 +1,144 @@
+package lifecycle_test
+
+import "slices"
+
+// model tracks what the inbox owes for each message. It does not predict states: invariants_test.go checks the observed ones.
+type model struct {
+	cfg     *config
+	records []*record
+	// handled has the ids and idempotency keys that had an effect since the last purge. They must not have another effect.
+	handled map[identity]bool
+	// covered has the ids and keys that ever had an effect or are stored under the former consumer name. They may be skipped.
+	covered map[identity]bool
+	applied map[int]bool // the runs whose effects are recorded
+	checked int          // the number of runs whose message is checked
+	now     span         // the current step
+}
+
+type identity struct{ consumer, id, tenant, key string }
+
+// span is an interval of logical time. Messages with overlapping spans have no defined order.
+type span struct{ from, to int }
+
+const stepLength = 100
+
+type record struct {
+	event
+	bodies []body // the payloads that the handler may see
+
+	open       bool // acknowledged or accepted, and not yet handled or removed
+	queued     bool // open and not dead
+	accepted   bool // queued by Accept
+	keyKnown   bool // the inbox has seen the idempotency key
+	superseded bool // closed because another message had the effect of its key
+	touched    bool // an operation of the current step refers to it
+	position   span // when it joined the queue of its ordering key
+
+	viaBroker, viaAccept, replayed bool // at any time
+	effects, deadLetters           int
+	effectRun                      int // 1 + the index of the run that took effect in the current step, or 0
+}
+
+func (m *model) record(id string) *record {
+	if i := slices.IndexFunc(m.records, func(r *record) bool { return r.id == id }); i >= 0 {
+		return m.records[i]
+	}
+	return nil
+}
+
+func (m *model) id(r *record) identity { return identity{consumer: m.cfg.bareName(r.topic), id: r.id} }
+
+// key falls back to the id for a payload without an idempotency key.
+func (m *model) key(r *record, b body) identity {
+	if b.key() == "" {
+		return m.id(r)
+	}
+	return identity{consumer: m.cfg.bareName(r.topic), tenant: r.tenant, key: b.key()}
+}
+
+// duplicate reports whether the inbox may drop the message.
+func (m *model) duplicate(r *record) bool {
+	return m.covered[m.id(r)] || slices.ContainsFunc(r.bodies, func(b body) bool { return m.covered[m.key(r, b)] })
+}
+
+func (m *model) sameQueue(a, b *record) bool {
+	return a != b && a.order != "" && a.order == b.order && m.id(a).consumer == m.id(b).consumer
+}
+
+// arrive records a delivery or an Accept. With mayRequeue, a queued message may either keep its position or go last.
+func (m *model) arrive(r *record, mayRequeue bool) {
+	r.touched = true
+	if !slices.Contains(r.bodies, r.body) {
+		r.bodies = append(r.bodies, r.body)
+	}
+	switch {
+	case m.handled[m.id(r)]:
+		return
+	case m.duplicate(r): // a leftover copy may still have an earlier position
+		r.position, r.keyKnown = span{0, m.now.to}, r.keyKnown && m.handled[m.key(r, r.body)]
+	case !r.queued:
+		r.position = m.now
+	case mayRequeue:
+		r.position = span{min(r.position.from, m.now.from), m.now.to}
+	}
+	r.open, r.queued = true, true
+}
+
+// replay puts a dead message last in its queue. Rank orders the messages of one call.
+func (m *model) replay(r *record, rank int) {
+	r.touched, r.replayed = true, true
+	if r.open && !r.queued {
+		r.queued, r.position = true, span{m.now.from + rank, m.now.from + rank}
+	}
+}
+
+func (m *model) edit(r *record, b body) {
+	if slices.ContainsFunc(r.bodies, func(old body) bool { return old.key() != b.key() }) {
+		r.open = r.open || r.superseded // a new key can turn a duplicate into a new message
+	}
+	r.bodies, r.keyKnown = []body{b}, false
+	m.replay(r, 0)
+}
+
+// close ends the inbox's obligation. The message must have no effect unless it arrives again.
+func (r *record) close() {
+	r.open, r.queued, r.accepted, r.keyKnown, r.superseded = false, false, false, false, false
+}
+
+// purge forgets what was handled. Stored duplicates stay duplicates, provided that the inbox has seen their key.
+func (m *model) purge() {
+	for _, r := range m.records {
+		if r.keyKnown && !slices.ContainsFunc(r.bodies, func(b body) bool { return !m.handled[m.key(r, b)] }) {
+			r.close()
+			r.superseded = true
+		}
+	}
+	clear(m.handled)
+}
+
+// strand leaves a message under the former consumer name.
+func (m *model) strand(r *record) {
+	m.covered[m.id(r)] = true
+	for _, b := range r.bodies {
+		m.covered[m.key(r, b)] = true
+	}
+	r.close()
+}
+
+// endStep adopts a snapshot that satisfies the invariants.
+func (m *model) endStep(s snapshot) {
+	for _, r := range m.records {
+		if !s.stored(r.id) {
+			r.close()
+		}
+		r.queued = r.open && s.queued(r.id)
+		r.accepted = r.accepted && r.queued
+		r.touched, r.effectRun, r.deadLetters = false, 0, s.deadLetters[r.id]
+	}
+	m.now = span{m.now.to + 1, m.now.to + stepLength}
+}
+
+// owed returns the messages that still need an effect.
+func (m *model) owed() []*record {
+	return slices.DeleteFunc(slices.Clone(m.records), func(r *record) bool { return !r.open || m.duplicate(r) })
+}

@@ -1,0 +1,260 @@
+package lifecycle_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"pgregory.net/rapid"
+
+	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+)
+
+const maxEvents = 8
+
+// An operation draws its arguments and updates the model. The returned call then acts on the system.
+type (
+	operation func(*rapid.T) call
+	call      func() error
+)
+
+// step runs one of the applicable operations. Repeated entries are weights.
+func (m *machine) step(t *rapid.T) {
+	ops := append(m.requeueOperations(), m.send, m.send, m.send, m.send, m.send, m.send, m.overlap, m.overlap)
+	if len(m.model.records) > 0 {
+		ops = append(ops, m.changeFault, m.purge, m.restart)
+	}
+	if len(m.last.dead) > 0 {
+		ops = append(ops, m.edit, m.discard)
+	}
+	m.must(pick(t, ops...)(t)())
+	m.settle()
+}
+
+func (m *machine) requeueOperations() (ops []operation) {
+	if len(m.last.waiting) > 0 {
+		ops = append(ops, m.retry, m.retry, m.giveUp)
+	}
+	if len(m.last.dead) > 0 {
+		ops = append(ops, m.replay, m.replay)
+	}
+	return ops
+}
+
+func (m *machine) overlap(t *rapid.T) call {
+	m.overlapping = true
+	defer func() { m.overlapping = false }()
+	point := pick(t, "before", "inside", "after")
+	m.logf("overlap, pausing %s the handler {", point)
+	ops := []operation{pick(t, append(m.requeueOperations(), m.send)...), m.send, m.send, m.send}[:pick(t, 2, 2, 3, 4)]
+	if oneIn(t, 3) {
+		slices.Reverse(ops)
+	}
+	var calls []call
+	for _, op := range ops {
+		calls = append(calls, op(t))
+	}
+	m.logf("}")
+	return func() error { return m.sys.app.overlap(point, calls) }
+}
+
+// send delivers or accepts a new event, or repeats an earlier event.
+func (m *machine) send(t *rapid.T) call {
+	var r *record
+	if n := len(m.model.records); n == maxEvents || n > 0 && oneIn(t, 2) {
+		r = pick(t, m.model.records...)
+	} else {
+		r = &record{event: drawEvent(t, m.cfg, fmt.Sprint("m", n+1))}
+		m.model.records = append(m.model.records, r)
+		f := m.drawFault(t)
+		m.sys.app.setFault(r.id, f)
+		m.logf("new %s (%v)", describe(r.event), f)
+	}
+	if m.cfg.InboxSubscriber || oneIn(t, 3) {
+		return m.accept(r)
+	}
+	m.logf("deliver %s", r.id)
+	r.viaBroker = true
+	m.model.arrive(r, m.overlapping)
+	return func() error { return m.sys.brokers[r.topic].deliver(r.forBroker(m.cfg)) }
+}
+
+func (m *machine) accept(r *record) call {
+	m.logf("accept %s", r.id)
+	// During an overlap, an accepted message can die first, which frees its id.
+	known := m.model.handled[m.model.id(r)] || r.accepted && !m.overlapping
+	// After Service is set, a message handled under the bare name may be accepted and then skipped.
+	mustRefuse := known && m.cfg.Service == m.sys.app.cfg.Service
+	sequential := !m.overlapping
+	r.viaAccept = true
+	m.model.arrive(r, m.overlapping || !r.accepted)
+	envelope := inboxstore.Envelope{Consumer: m.cfg.consumer(r.topic), Envelope: outboxstore.Envelope{
+		Topic: r.topic, Message: r.forAccept(m.sys.storesEncoded()), Tenant: r.tenant, IdempotencyKey: r.body.key(), OrderingKey: r.order,
+	}}
+	return func() error {
+		results, err := m.sys.inbox.AcceptOwn(m.ctx, envelope)
+		if err != nil || results[0].Outcome != inboxstore.Accepted {
+			return err
+		}
+		if mustRefuse {
+			return fmt.Errorf("accepted twice: %s is already accepted or handled", r.id)
+		}
+		if sequential {
+			r.accepted, r.keyKnown = r.open, r.open
+		}
+		return nil
+	}
+}
+
+func (m *machine) drawFault(t *rapid.T) fault {
+	kinds := []string{"", "", "", "error", "error", "error", "permanent", "panic"}
+	if m.cfg.Rejects {
+		kinds = append(kinds, "reject", "reject")
+	}
+	return fault{pick(t, kinds...), pick(t, 1, 2, -1)}
+}
+
+func (m *machine) changeFault(t *rapid.T) call {
+	r, f := pick(t, m.model.records...), m.drawFault(t)
+	m.logf("set fault of %s (%v)", r.id, f)
+	return func() error { m.sys.app.setFault(r.id, f); return nil }
+}
+
+// oneOrAll selects the rows for an operator's action.
+func oneOrAll(t *rapid.T, all rows) rows {
+	if oneIn(t, 2) {
+		return all
+	}
+	return rows{pick(t, all...)}
+}
+
+func (m *machine) change(name string, selected rows, method func(context.Context, ...int64) (inboxstore.Changed, error)) call {
+	m.logf("%s %v", name, selected)
+	return func() error {
+		_, err := method(m.ctx, selected.seqs()...)
+		return err
+	}
+}
+
+func (m *machine) retry(t *rapid.T) call { return m.retryRows(oneOrAll(t, m.last.waiting)) }
+
+func (m *machine) retryRows(selected rows) call {
+	return m.change("retry", selected, m.sys.sql.RetryNow)
+}
+
+func (m *machine) giveUp(t *rapid.T) call {
+	return m.change("give up", oneOrAll(t, m.last.waiting), m.sys.sql.GiveUp)
+}
+
+func (m *machine) replay(t *rapid.T) call { return m.replayRows(oneOrAll(t, m.last.dead)) }
+
+func (m *machine) replayRows(selected rows) call {
+	for rank, row := range selected {
+		m.model.replay(m.model.record(row.id), rank)
+	}
+	return m.change("replay", selected, m.sys.inbox.ReplayDead)
+}
+
+func (m *machine) discard(t *rapid.T) call {
+	selected := oneOrAll(t, m.last.dead)
+	m.removeDead(selected)
+	return m.change("discard", selected, m.sys.inbox.DiscardDead)
+}
+
+func (m *machine) removeDead(dead rows) {
+	for _, row := range dead {
+		if r := m.model.record(row.id); !r.queued {
+			r.close()
+		}
+	}
+}
+
+func (m *machine) edit(t *rapid.T) call {
+	row := pick(t, m.last.dead...)
+	r := m.model.record(row.id)
+	key := drawKey(t, m.cfg)
+	if r.viaAccept { // an accepted message keeps the key of its envelope
+		key = r.body.key()
+	}
+	edited := body(fmt.Sprintf("v%d/%s", len(m.history), key))
+	m.logf("edit %s to %s", r.id, edited)
+	return func() error {
+		changed, err := m.sys.inbox.EditDead(m.ctx, row.seq, inboxstore.Edit{Payload: edited.payload(m.sys.storesEncoded()), By: "operator"})
+		if changed.Changed > 0 {
+			m.model.edit(r, edited)
+		}
+		return err
+	}
+}
+
+// purge expires all handled and published messages, and sometimes the dead messages too.
+func (m *machine) purge(t *rapid.T) call {
+	keep := inboxstore.Retention{Processed: time.Microsecond, Stored: time.Microsecond}
+	if oneIn(t, 4) {
+		keep.Dead = time.Microsecond
+		m.removeDead(m.last.dead)
+	}
+	m.logf("purge (dead messages: %t)", keep.Dead > 0)
+	m.model.purge()
+	return func() error {
+		m.awaitEmptyOutbox()
+		awaitClockTick()
+		_, inboxErr := m.sys.inbox.Purge(m.ctx, keep, 1000)
+		_, outboxErr := m.sys.outbox.Purge(m.ctx, outboxstore.PurgePolicy{Forwarded: time.Microsecond})
+		return errors.Join(inboxErr, outboxErr)
+	}
+}
+
+func (m *machine) awaitEmptyOutbox() {
+	m.eventually(func() error {
+		stats, err := m.sys.outbox.Stats(m.ctx)
+		if stats.Pending+stats.Leased+stats.Dead > 0 {
+			return fmt.Errorf("output: the outbox is not empty: %+v", stats)
+		}
+		return err
+	})
+}
+
+// awaitClockTick puts existing timestamps in the past. SQLite's clock has millisecond resolution.
+func awaitClockTick() { time.Sleep(1100 * time.Microsecond) }
+
+func (m *machine) restart(t *rapid.T) call {
+	// The memory store does not support former consumer names.
+	setService := !m.cfg.Service && !m.cfg.Chain && m.sys.db != nil && oneIn(t, 2)
+	m.logf("restart (set Service: %t)", setService)
+	return func() error {
+		m.must(m.sys.stop())
+		if setService {
+			return m.startWithService()
+		}
+		return m.sys.start()
+	}
+}
+
+// startWithService requires that messages stored under the bare name stay visible there.
+func (m *machine) startWithService() error {
+	former := m.cfg
+	m.cfg.Service = true
+	awaitClockTick()
+	if err := m.sys.start(); err != nil || m.cfg.InboxSubscriber { // a subscriber's consumer keeps its name
+		return err
+	}
+	snap, err := m.sys.observe(m.ctx, former, m.model.records)
+	if err != nil {
+		return err
+	}
+	for _, r := range m.model.owed() {
+		if !snap.stored(r.id) {
+			return fmt.Errorf("lost: %s is not visible under the bare name", r.id)
+		}
+	}
+	for _, r := range m.model.records {
+		if r.open {
+			m.model.strand(r)
+		}
+	}
+	return nil
+}

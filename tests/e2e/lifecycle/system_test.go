@@ -1,0 +1,234 @@
+package lifecycle_test
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill"
+	"github.com/ThreeDotsLabs/watermill/message"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/middleware"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+	"github.com/watermill-inbox/watermill-inbox/router"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+const (
+	chainOrderingKey = "o1" // Chain has a single ordering key for all broker messages
+	poll             = 160 * time.Millisecond
+)
+
+// inboxStore is the API that the SQL and memory stores share.
+type inboxStore interface {
+	router.Inbox
+	inboxstore.Acceptor
+	Stored(context.Context, string) (inboxstore.Stored, error)
+	Find(context.Context, inboxstore.Lookup) ([]inbox.Finding, error)
+	ListDead(context.Context, inboxstore.DeadFilter) ([]inboxstore.DeadRow, error)
+	ReplayDead(context.Context, ...int64) (inboxstore.Changed, error)
+	DiscardDead(context.Context, ...int64) (inboxstore.Changed, error)
+	EditDead(context.Context, int64, inboxstore.Edit) (inboxstore.Changed, error)
+}
+
+type outboxStore interface {
+	router.Outbox
+	Stats(context.Context) (outboxstore.Stats, error)
+}
+
+// system runs the application on the library.
+type system struct {
+	cfg                 *config
+	app                 *application
+	db                  *database         // nil for the memory store
+	sql                 *inboxstore.Store // nil for the memory store
+	inbox               inboxStore
+	outbox              outboxStore
+	backoff             []time.Duration
+	brokers             map[string]*broker
+	output, deadLetters *sink
+	stops               []func() error
+}
+
+func newSystem(cfg *config, db *database) *system {
+	s := &system{
+		cfg: cfg, db: db, brokers: map[string]*broker{}, output: newSink(), deadLetters: newSink(),
+		app:     &application{cfg: *cfg, durable: db != nil, faults: map[string]fault{}},
+		backoff: []time.Duration{time.Hour},
+	}
+	if db == nil {
+		work := uow.NewMemory()
+		s.inbox, s.outbox = inboxstore.NewMemory(work), outboxstore.NewMemory(work)
+		s.backoff[0] = time.Millisecond // the memory store has no RetryNow
+	} else {
+		s.sql, s.inbox, s.outbox = db.inbox, db.inbox, db.outbox
+	}
+	return s
+}
+
+func (s *system) start() error {
+	for _, topic := range s.cfg.Topics {
+		s.brokers[topic] = newBroker()
+	}
+	switch {
+	case s.cfg.Chain:
+		return s.startChain()
+	case s.cfg.OneConsumer:
+		return errors.Join(s.startRouter(s.cfg.Topics[:1]), s.startRouter(s.cfg.Topics[1:]))
+	}
+	return s.startRouter(s.cfg.Topics)
+}
+
+func (s *system) stop() (err error) {
+	for _, stop := range s.stops {
+		err = errors.Join(err, stop())
+	}
+	s.stops = nil
+	return err
+}
+
+// launch runs a component until stop is called. It waits for running, unless that is nil.
+func (s *system) launch(run func(context.Context) error, running <-chan struct{}) error {
+	ctx, cancel := context.WithCancel(context.Background())
+	done := make(chan error, 1)
+	go func() { defer close(done); done <- run(ctx) }()
+	s.stops = append(s.stops, func() error { cancel(); return <-done })
+	if running == nil {
+		return nil
+	}
+	select {
+	case <-running:
+		return nil
+	case err := <-done:
+		return errors.Join(errors.New("the router did not start"), err)
+	}
+}
+
+func (s *system) identity() (c middleware.InboxConfig) {
+	if s.cfg.MessageID {
+		c.MessageID = idOf
+	}
+	if s.cfg.IdempotencyKeys {
+		c.IdempotencyKey = tenantAndKey
+	}
+	return c
+}
+
+func (s *system) subscriberConfig(consumer string) inboxstore.SubscriberConfig {
+	// A claim that is given back can delay its message by a quarter of the lease, so the lease is short.
+	lease := 2 * time.Second
+	if s.cfg.Mode == "leased" {
+		lease = 20 * time.Second // an expired lease would allow a second effect
+	}
+	return inboxstore.SubscriberConfig{Consumer: consumer, Lease: lease, Poll: poll, MinRetry: time.Millisecond, MaxRetry: poll}
+}
+
+func (s *system) startRouter(topics []string) error {
+	cfg := router.Config{
+		Inbox: s.inbox, Outbox: s.outbox, Accepted: s.subscriberConfig(""),
+		Retry: router.Retry{Tries: s.cfg.Tries, Interval: time.Microsecond, Pauses: s.backoff, MaxAttempts: s.cfg.MaxAttempts, Aside: router.On},
+	}
+	if s.cfg.Service {
+		cfg.Service = serviceName
+	}
+	if s.cfg.Output {
+		cfg.Publisher = s.output
+	}
+	if s.cfg.DeadLetterTopic {
+		cfg.DeadLetter = router.DeadLetter{Topic: "dead", Publisher: s.deadLetters}
+	}
+	r, err := router.New(cfg, nil)
+	if err != nil {
+		return err
+	}
+	r.AddMiddleware(s.app.middleware)
+	if s.cfg.Decorator {
+		r.AddSubscriberDecorators(message.MessageTransformSubscriberDecorator(decode))
+	}
+	for _, topic := range topics {
+		if err := s.addHandler(r, topic); err != nil {
+			return err
+		}
+	}
+	return s.launch(r.Run, r.Running())
+}
+
+func (s *system) addHandler(r *router.Router, topic string) (err error) {
+	name := s.cfg.bareName(topic)
+	cfg := router.SubscriberConfig{MessageID: s.identity().MessageID, IdempotencyKey: s.identity().IdempotencyKey}
+	var source message.Subscriber = s.brokers[topic]
+	if s.cfg.InboxSubscriber {
+		if source, err = inboxstore.NewSubscriber(s.inbox, s.subscriberConfig(name)); err != nil {
+			return err
+		}
+	} else if s.cfg.OrderingKeys {
+		cfg.OrderingKey = func(msg *message.Message) string { return msg.Metadata.Get("order") }
+	}
+	if s.cfg.OtherName {
+		name += "_worker"
+	}
+	switch s.cfg.Mode {
+	case "batch":
+		r.AddBatchHandler(name, topic, router.Configure(source, cfg), router.BatchConfig{MaxMessages: 4, PublishTopic: outputTopic}, s.app.batchHandler(topic))
+		return nil
+	case "shared":
+		cfg.Batch = 4
+	case "leased":
+		cfg.Mode = router.Leased
+	}
+	r.AddHandler(name, topic, router.Configure(source, cfg), outputTopic, nil, s.app.handler(topic))
+	return nil
+}
+
+func (s *system) startChain() error {
+	cfg := middleware.ChainConfig{
+		InboxConfig: s.identity(), Inbox: s.inbox, Outbox: s.outbox,
+		Application: []message.HandlerMiddleware{s.app.middleware},
+		Retry:       middleware.RetryConfig{Tries: s.cfg.Tries, Interval: time.Microsecond},
+		Policy:      middleware.RetryPolicy{Pauses: s.backoff, MaxAttempts: s.cfg.MaxAttempts, Aside: true},
+	}
+	cfg.Consumer = func(msg *message.Message) string { return s.cfg.consumer(message.SubscribeTopicFromCtx(msg.Context())) }
+	if s.cfg.OrderingKeys {
+		cfg.Policy.OrderingKey = chainOrderingKey
+	}
+	if s.cfg.DeadLetterTopic {
+		cfg.DeadLetterTopic, cfg.DeadLetterPublisher = "dead", s.deadLetters
+	}
+	chain, err := middleware.Chain(cfg)
+	if err != nil {
+		return err
+	}
+	r, err := message.NewRouter(message.RouterConfig{}, watermill.NopLogger{})
+	if err != nil {
+		return err
+	}
+	r.AddMiddleware(chain...)
+	for _, topic := range s.cfg.Topics {
+		var source message.Subscriber = s.brokers[topic]
+		if s.cfg.Decorator {
+			if source, err = message.MessageTransformSubscriberDecorator(decode)(source); err != nil {
+				return err
+			}
+		}
+		stored, err := inboxstore.NewSubscriber(s.inbox, s.subscriberConfig(s.cfg.consumer(topic)))
+		if err != nil {
+			return err
+		}
+		// The handlers' own publishers are never read: output only counts if it went through the outbox.
+		r.AddHandler(topic, topic, source, outputTopic, newSink(), s.app.handler(topic))
+		r.AddHandler(topic+"_stored", topic, stored, outputTopic, newSink(), s.app.handler(topic))
+	}
+	if err := s.launch(r.Run, r.Running()); err != nil || !s.cfg.Output {
+		return err
+	}
+	forwarder, err := outboxstore.NewForwarder(s.outbox, s.output, outboxstore.ForwarderConfig{})
+	if err != nil {
+		return err
+	}
+	return s.launch(forwarder.Run, nil)
+}
+
+// storesEncoded reports whether accepted and edited payloads pass through the decorator.
+func (s *system) storesEncoded() bool { return s.cfg.Decorator && !s.cfg.Chain }
