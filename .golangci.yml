@@ -81,6 +81,9 @@ linters:
             - github.com/watermill-inbox/watermill-inbox/inbox$
             - github.com/watermill-inbox/watermill-inbox/internal/alike
             - github.com/watermill-inbox/watermill-inbox/internal/ascii
+            - github.com/watermill-inbox/watermill-inbox/internal/claimfilter
+            - github.com/watermill-inbox/watermill-inbox/internal/consumername
+            - github.com/watermill-inbox/watermill-inbox/internal/delivery
             - github.com/watermill-inbox/watermill-inbox/internal/cloudevent
             - github.com/watermill-inbox/watermill-inbox/internal/claimtopic
             - github.com/watermill-inbox/watermill-inbox/internal/instant
@@ -136,6 +139,7 @@ linters:
             - github.com/watermill-inbox/watermill-inbox/inboxstore
             - github.com/watermill-inbox/watermill-inbox/internal/delivery
             - github.com/watermill-inbox/watermill-inbox/internal/mixed
+            - github.com/watermill-inbox/watermill-inbox/internal/consumername
             - github.com/watermill-inbox/watermill-inbox/internal/pace
             - github.com/watermill-inbox/watermill-inbox/internal/phantom
             - github.com/watermill-inbox/watermill-inbox/internal/redelivered

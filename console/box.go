@@ -123,6 +123,9 @@ func (b *box) one(ctx context.Context, seq int64, payload bool) (d detail, err e
 	if err == nil && !found {
 		err = errNoRow
 	}
+	if err == nil && d.Queue != "" {
+		d.Metadata = withoutHeader(d)
+	}
 	return d, err
 }
 

@@ -96,6 +96,18 @@ func metadata(text string) map[string]string {
 	return m
 }
 
+// withoutHeader returns the metadata of an inbox row as text, without the library's delivery header.
+func withoutHeader(d detail) string {
+	msg := message.NewMessage(d.MessageID, nil)
+	if json.Unmarshal([]byte(d.Metadata), &msg.Metadata) != nil {
+		return d.Metadata
+	}
+	queue, _, _, _ := d.asWas()
+	rowformat.Decode(queue, msg)
+	text, _ := json.Marshal(rowformat.TextMetadata(msg.Metadata))
+	return string(text)
+}
+
 // readable gives a payload as text: JSON set out, with its numbers as they are, and what is no text as its first bytes.
 func (c *console) readable(d detail) string {
 	if c.cfg.Payload != nil {

@@ -32,6 +32,7 @@ type Dialect struct {
 	// and may lack
 	//
 	//   - retry.sql: failed messages that wait for their next try
+	//   - lifecycle.sql: state changes that keep the row of a failed message; it requires retry.sql
 	//   - consumer.sql: consumers that have been given another name
 	//   - find.sql: what became of a message
 	//   - failures.sql: groups of failures that are alike

@@ -69,8 +69,16 @@ var known = map[string]contents{
 	},
 	"retry.sql": {
 		mayLack:  true,
-		required: "postpone postpone_again postponed behind retried unpostpone list_postponed retry_now give_up purge_waiting describe_dead",
+		required: "postpone postpone_again postponed behind retried unpostpone list_postponed retry_now purge_waiting",
+		optional: []string{
+			"give_up", "describe_dead", // used only by dialects without lifecycle.sql
+		},
 	},
+	"lifecycle.sql": {
+		mayLack:  true,
+		required: "find_record lock_record update_record requeue_record failing_for count_retrying count_by_topic",
+	},
+	"parts.sql":    {mayLack: true}, // has no statements
 	"consumer.sql": {mayLack: true, required: "name_consumer has_former find_former"},
 	"find.sql": {
 		mayLack:  true,

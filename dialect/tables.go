@@ -5,12 +5,12 @@ package dialect
 //
 // A column of the inbox row that is filled from the message, such as idempotency_key, passes these places. For the migrations see CONTRIBUTING.md.
 //
-//  1. The message is read by keyOf (middleware/inbox.go) into inbox.Key, and an accepted one comes as outboxstore.Envelope. Key is also put together
-//     where the inbox delivers a message itself: in deliver_subscriber.go and memory_accept.go of inboxstore.
+//  1. The message is read by keyOf (middleware/key.go) into inbox.Key, and an accepted one comes as outboxstore.Envelope. Key is also put together
+//     where the inbox delivers a message itself: in deliver_message.go and memory_accept.go of inboxstore.
 //  2. begin takes the value as an argument: dialects of others must go on working, see "To change what a statement takes" in statements.go.
 //     begin_batch takes it from wireKey (inboxstore/begin_batch.go), and append and ledger take it from wireRow (outboxstore/envelope_wire.go).
 //  3. replay_ledger copies it from inbox_stored, which so needs the column as well, unless the value is in its metadata. The other
-//     statements that insert have no message: name_consumer, and behind and postpone of MySQL, whose row in inbox_messages is gone before the
+//     statements that insert have no message: name_consumer, and behind, postpone and requeue_record of MySQL, whose row in inbox_messages is gone before the
 //     transaction ends.
 //  4. What shows it is among the statements that read. inboxstore/memory*.go does the same without a database.
 //  5. Tests that take back migrations, in migrate and cmd/watermill-inbox, know which is the newest.
@@ -24,6 +24,7 @@ package dialect
 //		consumer.sql: name_consumer
 //		dead.sql: replay_ledger
 //		inbox.sql: begin
+//		lifecycle.sql: requeue_record (mysql)
 //		retry.sql: behind (mysql), postpone (mysql)
 //		stored.sql: append (postgres, mysql), ledger (sqlite3)
 //	read or changed by
@@ -37,6 +38,7 @@ package dialect
 //		find.sql: find_holder, find_message
 //		inbox.sql: before_purge (postgres), begin (postgres), exists, faults (postgres), find, find_first, probe, purge
 //		leased.sql: complete_lease, expire, lease, lease_left (sqlite3), release_lease, renew_lease
+//		lifecycle.sql: count_by_topic, requeue_record (mysql)
 //		retry.sql: behind (mysql), list_postponed, postpone (mysql)
 //		stored.sql: append, before_find (postgres, sqlite3), find, stats
 //
@@ -55,9 +57,10 @@ package dialect
 //		failures.sql: dead_errors
 //		fence.sql: fence, fence_bury, fence_bury_ledger (sqlite3), fence_ledger (sqlite3)
 //		find.sql: find_former_holder, find_message
-//		inbox.sql: probe, purge_stored
-//		retry.sql: behind (mysql), describe_dead, give_up, list_postponed, postpone (mysql), postpone_again, postponed, purge_waiting, retried, retry_now, unpostpone
-//		stored.sql: append, behind (postgres), claim_bounded, find, reject, release, renew, reserve (postgres), stats
+//		inbox.sql: probe, purge, purge_stored
+//		lifecycle.sql: count_by_topic, count_retrying, find_record, lock_record, requeue_record, update_record
+//		retry.sql: behind (mysql), list_postponed, postpone (mysql), postpone_again, postponed, purge_waiting, retried, retry_now, unpostpone
+//		stored.sql: append, behind (postgres), claim_bounded, find, ledger (sqlite3), reject, release, renew, reserve (postgres), stats
 //
 // inbox_failures: how often deliveries of a message have failed.
 //
@@ -70,4 +73,5 @@ package dialect
 //		failures.sql: failing_errors
 //		find.sql: find_message
 //		inbox.sql: probe
+//		lifecycle.sql: failing_for
 //		retry.sql: list_postponed

@@ -3,8 +3,10 @@ package inboxstore
 import (
 	"context"
 	"fmt"
+	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -76,9 +78,24 @@ type acceptor interface {
 	checkStored(envelopes []outboxstore.Envelope) error
 	appendStored(ctx context.Context, consumer string, envelopes []outboxstore.Envelope) ([]outboxstore.Result, error)
 	openQueue(consumer string) outboxstore.Source
-	openWaiting(consumer string) outboxstore.Source // nil with a dialect that has none
-	buryAccepted(ctx context.Context, key inbox.Key, d inbox.Dead) error
+	openRetries(consumer, topic string) retryQueue // nil if the dialect has no retry queue
+	stats(ctx context.Context, queue string) (outboxstore.Stats, error)
+	countRetrying(ctx context.Context, consumer string) (int64, error)
+	completeUnhandled(ctx context.Context, held *claim) error
+	wakeAccepted(consumer string)
+	listeners() *listeners
+	lifecycle() lifecycle
 }
+
+// lifecycle has the exported transitions. They are not part of acceptor, which would add them to Acceptor.
+type lifecycle interface {
+	Postpone(ctx context.Context, p inbox.Postponed, pause func(attempts int) time.Duration) (int, time.Duration, error)
+	Bury(ctx context.Context, d inbox.Dead) error
+	Forget(ctx context.Context, consumer, messageID string) error
+}
+
+func (s *Store) lifecycle() lifecycle  { return s }
+func (m *Memory) lifecycle() lifecycle { return m }
 
 func accept(ctx context.Context, to acceptor, envelopes []Envelope) ([]Result, error) {
 	if err := checkConsumers(envelopes); err != nil {
@@ -116,6 +133,9 @@ func result(consumer string, r outboxstore.Result) Result {
 	outcome := Accepted
 	if r.Outcome != outboxstore.Enqueued {
 		outcome = AlreadyAccepted
+		msg := r.Envelope.Message.Copy() // it can be the caller's message
+		rowformat.Decode(consumer, msg)
+		msg.UUID, r.Envelope.Message = r.Envelope.Message.UUID, msg
 	}
 	return Result{Outcome: outcome, Envelope: Envelope{Consumer: consumer, Envelope: r.Envelope}, Seq: r.Seq, Conflict: r.Conflict}
 }

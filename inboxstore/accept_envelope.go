@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/consumername"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
@@ -25,7 +25,7 @@ type Outcome int
 const (
 	// Accepted means that the message is new. It is there once the transaction is committed.
 	Accepted Outcome = iota + 1
-	// AlreadyAccepted means that the consumer has the message already: accepted before, or handled.
+	// AlreadyAccepted means that the consumer has the message already: accepted before, retrying, or handled.
 	AlreadyAccepted
 )
 
@@ -58,11 +58,7 @@ type Result struct {
 func checkConsumers(envelopes []Envelope) error {
 	var errs []error
 	for i, e := range envelopes {
-		fault := inbox.TextFault(e.Consumer, inbox.MaxID)
-		if e.Consumer == "" {
-			fault = "is empty"
-		}
-		if fault != "" {
+		if fault := consumername.Fault(e.Consumer); fault != "" {
 			errs = append(errs, fmt.Errorf("inboxstore: envelope %d: %w: Consumer %s", i, outboxstore.ErrInvalid, fault))
 		}
 	}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/ThreeDotsLabs/watermill/message"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -58,6 +59,9 @@ func (p publisher) Publish(topic string, messages ...*message.Message) error {
 		envelopes := make([]Envelope, len(consumers))
 		for i, consumer := range consumers {
 			envelopes[i] = Envelope{Consumer: consumer, Envelope: outboxstore.FromMessage(topic, msg)}
+			if delivery.KeyInherited(msg) {
+				envelopes[i].IdempotencyKey = ""
+			}
 		}
 		results, err := p.accept(msg.Context(), envelopes)
 		if err != nil {

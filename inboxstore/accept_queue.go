@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
@@ -46,9 +47,9 @@ func (q *queues) subscribed(consumer string) *outboxstore.Store {
 	return q.subs[consumer]
 }
 
-// wakeStored makes the subscribers of a consumer in this process look at once: messages have become
+// wakeAccepted makes the subscribers of a consumer in this process look at once: messages have become
 // due that were not accepted here, such as dead ones that are replayed.
-func (s *Store) wakeStored(consumer string) { s.stored.queue(consumer).WakeUp() }
+func (s *Store) wakeAccepted(consumer string) { s.stored.queue(consumer).WakeUp() }
 
 func (s *Store) checkStored(envelopes []outboxstore.Envelope) error {
 	return s.stored.any.CheckEnvelopes(envelopes...)
@@ -99,24 +100,47 @@ type Stored struct {
 	// Accepted messages wait, due or delayed. Leased ones are delivered or about to be. Dead ones
 	// could not be handled.
 	Accepted, Leased, Dead int64
-	// Waiting ones have failed, and wait for their next try or are having it. One with an ordering key that was accepted
-	// counts as such.
+	// Waiting messages wait for a retry. A broker's message also counts here while it is blocked, replayed or being retried.
 	Waiting int64
 }
 
 // Stored counts the accepted, waiting and dead messages of a consumer, in a transaction of its own.
 func (s *Store) Stored(ctx context.Context, consumer string) (Stored, error) {
-	return stored(ctx, consumer, s.stats)
+	counts, _, err := stored(ctx, s, consumer)
+	return counts, err
 }
 
-// stored asks for the state of a consumer's queue and of the one beside it.
-func stored(ctx context.Context, consumer string, stats func(context.Context, string) (outboxstore.Stats, error)) (Stored, error) {
-	own, err := stats(ctx, consumer)
+// stored counts both queues of a consumer, and returns how long its oldest accepted message has been due.
+func stored(ctx context.Context, store acceptor, consumer string) (Stored, time.Duration, error) {
+	// A replay moves rows from the first queue to the second. In this order they are not missed.
+	own, err := store.stats(ctx, consumer)
 	if err != nil {
-		return Stored{}, err
+		return Stored{}, 0, err
 	}
-	waiting, err := stats(ctx, rowformat.RetryQueue(consumer))
-	return Stored{Accepted: own.Pending, Leased: own.Leased, Dead: own.Dead, Waiting: waiting.Pending + waiting.Leased}, err
+	retries, err := store.stats(ctx, rowformat.RetryQueue(consumer))
+	counts := Stored{Accepted: own.Pending, Leased: own.Leased, Dead: own.Dead, Waiting: retries.Pending + retries.Leased}
+	if err != nil || own.Pending == 0 {
+		return counts, own.OldestAge, err
+	}
+	retrying, err := store.countRetrying(ctx, consumer)
+	retrying = min(retrying, own.Pending)
+	counts.Waiting += retrying
+	if own.Pending < outboxstore.StatsLimit { // otherwise the two counts cover different rows
+		counts.Accepted -= retrying
+	}
+	return counts, own.OldestAge, err
+}
+
+// countRetrying counts the accepted messages that wait for a retry.
+func (s *Store) countRetrying(ctx context.Context, consumer string) (n int64, err error) {
+	if !s.hasLifecycle() {
+		return 0, nil
+	}
+	err = s.read(ctx, func(ctx context.Context) error {
+		_, err := s.row(ctx, "count_retrying", []any{consumer, outboxstore.StatsLimit}, &n)
+		return err
+	})
+	return n, err
 }
 
 // StoredConsumers names the consumers that have messages in the store, accepted, handled or dead.

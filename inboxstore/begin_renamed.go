@@ -47,6 +47,15 @@ func (s *Store) SeenFormerly(ctx context.Context, key inbox.Key, former string) 
 			return err
 		})
 	}
+	if seen && err == nil && key.Claim != nil {
+		// Skipping marks an accepted message as handled, so a message that is only accepted under the former name does not count.
+		key.Consumer = former
+		err = s.read(ctx, func(ctx context.Context) error {
+			state, _, err := s.find(ctx, key)
+			seen = state == stateProcessed
+			return err
+		})
+	}
 	if err != nil {
 		return false, fmt.Errorf("inboxstore: seen formerly: %w", err)
 	}

@@ -1,13 +1,14 @@
 package inboxstore
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
-	"github.com/watermill-inbox/watermill-inbox/internal/ascii"
 	"github.com/watermill-inbox/watermill-inbox/internal/edited"
 	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
 )
@@ -20,23 +21,21 @@ type Edit = inbox.Edit
 // message is not replayed, nothing is changed.
 func (s *Store) EditDead(ctx context.Context, seq int64, m Edit) (Changed, error) {
 	changed := Changed{Asked: 1}
-	if err := errors.Join(m.Validate(), s.Validate()); err != nil {
+	if err := errors.Join(validateEdit(ctx, s.ReadDead, seq, m), s.Validate()); err != nil {
 		return Changed{}, err
 	}
 	if !s.has("edit") {
 		return Changed{}, fmt.Errorf("inboxstore: dialect %s has no file edit.sql, so it cannot change a message: %w", s.work.Dialect().Name, errors.ErrUnsupported)
 	}
 	var consumers []string
-	err := ascii.Retry(func(text func(string) string) error {
-		return s.own(ctx, func(ctx context.Context) (err error) {
-			if err := s.edit(ctx, seq, m, text); err != nil {
-				return err
-			}
-			if consumers, err = s.replay(ctx, fmt.Sprintf("[%d]", seq)); err == nil && len(consumers) == 0 {
-				err = errStays
-			}
+	err := s.write(ctx, func(ctx context.Context, text textFunc) (err error) {
+		if err := s.edit(ctx, seq, m, text); err != nil {
 			return err
-		})
+		}
+		if consumers, err = s.replay(ctx, []int64{seq}); err == nil && len(consumers) == 0 {
+			err = errStays
+		}
+		return err
 	})
 	switch {
 	case errors.Is(err, errStays), s.work.Class(err) == dialect.LockTimeout:
@@ -45,8 +44,23 @@ func (s *Store) EditDead(ctx context.Context, seq int64, m Edit) (Changed, error
 		return changed, fmt.Errorf("inboxstore: edit: %w", err)
 	}
 	changed.Changed = 1
-	s.wakeStored(consumers[0])
+	wakeConsumer(s, consumers[0])
 	return changed, nil
+}
+
+// validateEdit validates an edit, except for metadata that it copies from the dead message, which can be binary.
+func validateEdit(ctx context.Context, read func(context.Context, int64) (DeadRow, error), seq int64, e Edit) error {
+	if err := e.Validate(); err == nil || e.Metadata == nil {
+		return err
+	}
+	if row, err := read(ctx, seq); err == nil {
+		e.Metadata = maps.Clone(e.Metadata)
+		maps.DeleteFunc(e.Metadata, func(key, value string) bool {
+			stored, found := row.Envelope.Message.Metadata[key]
+			return found && stored == value
+		})
+	}
+	return e.Validate()
 }
 
 // errStays rolls a change back whose message does not go again.
@@ -60,9 +74,29 @@ func (s *Store) edit(ctx context.Context, seq int64, m Edit, text func(string) s
 	case dead == 0:
 		return errStays
 	}
+	r, err := s.deadRecord(ctx, seq)
+	if err != nil {
+		return err
+	}
+	r.edit(m)
+	m.Metadata = rowformat.EncodeMap(r.queue, r.key.MessageID, r.message, r.origin)
 	return edited.Statements{Keep: "keep_as_was", Edit: "edit", Exec: func(statement string, args ...any) (int64, error) {
 		return s.exec(ctx, statement, args...)
 	}}.Apply(seq, m, text)
+}
+
+// deadRecord loads the id and metadata of a dead message with list_dead, which every dialect has.
+func (s *Store) deadRecord(ctx context.Context, seq int64) (*record, error) {
+	var r record
+	var metadata string
+	skip := new(any)
+	_, err := s.row(ctx, "list_dead", []any{"", "", "", 0, seq - 1, 1, false},
+		&r.seq, &r.queue, skip, &r.key.MessageID, skip, skip, skip, skip, &metadata, skip, skip, skip, skip, skip, skip)
+	if err != nil || r.seq != seq {
+		return nil, cmp.Or(err, errStays)
+	}
+	r.message, r.origin = rowformat.Parse(r.queue, r.key.MessageID, []byte{}, metadata)
+	return &r, nil
 }
 
 // EditedRow is a dead message as it was before it was changed and went again.

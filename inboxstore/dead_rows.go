@@ -2,17 +2,15 @@ package inboxstore
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
 	"time"
 
-	"github.com/ThreeDotsLabs/watermill/message"
-
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/instant"
+	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
@@ -130,33 +128,20 @@ func scanDead(scan func(...any) error) (row DeadRow, err error) {
 		return row, err
 	}
 	e.IdempotencyKey, e.OrderingKey, e.ContentType, e.Source = deref(key), deref(ordering), deref(ctype), deref(source)
-	e.Message = message.NewMessage(id, payload)
-	_ = json.Unmarshal([]byte(metadata), &e.Message.Metadata) // somebody else's row may hold anything
+	consumer, _, _, _ := rowformat.ParseOriginal(row.Consumer, row.LastError)
+	e.Message = displayed(consumer, id, payload, metadata)
 	e.OccurredAt, row.DiedAt = occurred.UTC(), died.UTC()
 	return row, nil
 }
 
-// ReplayDead lets dead messages be handled again, under the same consumer and the same identity: they
-// wait as accepted messages do, and the consumer's handler gets them from the inbox itself, whatever
-// its broker is. Attempts, lease and due time begin anew. A message that is not dead any more, or
-// whose idempotency key another one has taken, is left alone and not counted as changed.
+// ReplayDead requeues dead messages in the order of their numbers, each last in its ordering key and with a new retry budget.
+// The inbox delivers them as it delivers retries. A message that is no longer dead, or is a known duplicate, is not changed.
 func (s *Store) ReplayDead(ctx context.Context, seqs ...int64) (Changed, error) {
 	changed, consumers, err := s.operateDead(ctx, seqs, s.replay)
 	for _, consumer := range consumers {
-		s.wakeStored(consumer)
+		wakeConsumer(s, consumer)
 	}
 	return changed, err
-}
-
-// replay is a [deadOperation].
-func (s *Store) replay(ctx context.Context, list string) (consumers []string, err error) {
-	if _, err := s.exec(ctx, "replay_ledger", list, lockBound(s.lockWait)); err != nil {
-		return nil, err
-	}
-	if _, err := s.exec(ctx, "replay_failures", list); err != nil {
-		return nil, err
-	}
-	return s.consumers(ctx, "replay", list)
 }
 
 // ReplayAllDead replays one page of the dead messages that a filter selects: the first one of which
@@ -169,8 +154,8 @@ func (s *Store) ReplayAllDead(ctx context.Context, filter DeadFilter) (Changed, 
 // DiscardDead deletes dead messages. One that is not dead any more is left alone and not counted as
 // changed.
 func (s *Store) DiscardDead(ctx context.Context, seqs ...int64) (Changed, error) {
-	changed, _, err := s.operateDead(ctx, seqs, func(ctx context.Context, list string) ([]string, error) {
-		return s.consumers(ctx, "discard_dead", list)
+	changed, _, err := s.operateDead(ctx, seqs, func(ctx context.Context, page []int64) ([]string, error) {
+		return s.consumers(ctx, "discard_dead", seqList(page...))
 	})
 	return changed, err
 }
@@ -181,9 +166,9 @@ func (s *Store) DiscardAllDead(ctx context.Context, filter DeadFilter) (Changed,
 	return onPage(ctx, filter, s.ListDead, deadNumber, s.DiscardDead)
 }
 
-// deadOperation changes dead rows, given as a JSON array of their numbers, and returns the consumer of
+// deadOperation changes dead rows, given by their numbers, and returns the consumer of
 // each that it did change.
-type deadOperation func(ctx context.Context, list string) (consumers []string, err error)
+type deadOperation func(ctx context.Context, seqs []int64) (consumers []string, err error)
 
 // operateDead runs an operation on dead rows, a page of them a transaction, and returns the consumers that
 // had one.
@@ -208,12 +193,8 @@ func (s *Store) operateDead(ctx context.Context, seqs []int64, operation deadOpe
 // operatePage gives the consumer of each row that was changed. When a delivery is handling one of the
 // messages for longer than the lock wait, that one alone is left as it is: the others go one by one.
 func (s *Store) operatePage(ctx context.Context, page []int64, operation deadOperation) (changed []string, err error) {
-	list, err := json.Marshal(page)
-	if err != nil {
-		return nil, err
-	}
 	err = s.own(ctx, func(ctx context.Context) (err error) {
-		changed, err = operation(ctx, string(list))
+		changed, err = operation(ctx, page)
 		return err
 	})
 	switch {

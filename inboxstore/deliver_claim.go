@@ -4,28 +4,29 @@ import (
 	"context"
 	"errors"
 	"sync"
+	"sync/atomic"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
-// claim is the hold on one accepted message that is being delivered. It travels in the delivery's
-// key; see inbox.WithKey.
+// claim is the lease on a stored message that is being delivered. The claim of an accepted message also travels in its key.
 type claim struct {
-	lease   outboxstore.Lease
-	store   acceptor // the one that holds it
-	key     inbox.Key
-	waited  bool                 // for its next try, in a queue beside that of its consumer
-	ordered bool                 // it has an ordering key
-	row     outboxstore.Envelope // what its row says besides the message
-	// accepted says that the inbox had accepted the message, before it waited for its next try as well.
-	accepted bool
+	lease        outboxstore.Lease
+	store        acceptor
+	key          inbox.Key
+	retry        bool          // the row is in the retry queue
+	ordered      bool          // the row has an ordering key
+	failedBefore bool          // an earlier delivery has failed
+	written      chan struct{} // closed when the forwarder has finished with the lease
+	leaving      atomic.Bool   // Postpone or Bury was called, so the row can be claimed again at any time
 
 	mu      sync.Mutex
 	open    int  // transactions that have fenced it and not ended
 	fences  int  // how often it was fenced
-	settled bool // the row is finished: nothing is left to write back
-	later   bool // it waits for its next try
+	settled bool // nothing is left to write back
+	moved   bool // Postpone or Bury has committed
 }
 
 // String names the row, never the receipt.
@@ -49,25 +50,28 @@ func (m *Memory) origin() any { return m }
 // has the same rows. It is no duplicate: nobody has handled it.
 var errOtherStore = errors.New("inboxstore: the message is delivered by the subscriber of a store on another unit of work, from the same tables; make the subscriber on the inbox of the handler's own")
 
-type heldKey struct{}
-
-// heldBy gives the claim of a message that an inbox has delivered, whether it was accepted or had failed, and whether that is known to
-// be this one.
-func heldBy(ctx context.Context, store acceptor, key inbox.Key) (held *claim, own bool) {
-	if c := claimOf(store, key); c != nil {
-		return c, true
+// heldBy returns the claim under which an inbox delivers the message, or nil if a broker delivers it.
+// The claim can belong to another store.
+func heldBy(ctx context.Context, key inbox.Key) *claim {
+	held := key.Claim
+	if d := delivery.In(ctx); held == nil && d != nil && d.Stored != nil {
+		held = d.Stored.Claim
 	}
-	if c, _ := ctx.Value(heldKey{}).(*claim); c != nil && c.key.Consumer == key.Consumer && c.key.MessageID == key.MessageID {
-		return c, sameRows(c.store, store)
+	if held == nil {
+		given, _ := inbox.KeyFrom(ctx, key.Consumer, key.MessageID)
+		held = given.Claim
 	}
-	return nil, false
+	if c, ok := held.(*claim); ok && c.key.Consumer == key.Consumer && c.key.MessageID == key.MessageID {
+		return c
+	}
+	return nil
 }
 
 // WasAccepted reports whether the message that the inbox delivers under a key was accepted, and not taken over from a broker when a delivery had
 // failed.
 func WasAccepted(ctx context.Context, key inbox.Key) bool {
-	if c, _ := ctx.Value(heldKey{}).(*claim); c != nil {
-		return c.accepted
+	if d := delivery.In(ctx); d != nil && d.Stored != nil {
+		return !d.Stored.Broker
 	}
 	return key.Claim != nil
 }
@@ -92,17 +96,24 @@ func (c *claim) isSettled() bool {
 	return c.settled
 }
 
-// postpone records that the message waits for its next try.
-func (c *claim) postpone() {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.settled, c.later = true, true
+// expectTransition is called before Postpone or Bury writes. It does nothing on a nil claim.
+func (c *claim) expectTransition() {
+	if c != nil {
+		c.leaving.Store(true)
+	}
 }
 
-func (c *claim) postponed() bool {
+// transitioned records that the message is retrying or dead.
+func (c *claim) transitioned() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.later
+	c.settled, c.moved = true, true
+}
+
+func (c *claim) hasTransitioned() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.moved
 }
 
 // look gives how often the row was fenced, and whether its lease must be renewed: not while a
@@ -113,8 +124,8 @@ func (c *claim) look() (fences int, waits bool) {
 	return c.fences, c.open == 0 && !c.settled
 }
 
-// failed reports whether a handler has had the message, and nothing of what it did was committed.
-func (c *claim) failed() bool {
+// rolledBack reports whether a handler has had the message, and nothing of what it did was committed.
+func (c *claim) rolledBack() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.fences > 0 && c.open == 0 && !c.settled

@@ -1,6 +1,7 @@
 package inboxstore
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -10,7 +11,6 @@ import (
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
-	"github.com/watermill-inbox/watermill-inbox/internal/ascii"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
@@ -118,32 +118,19 @@ func (s *Store) completeOwn(ctx context.Context, leases []outboxstore.Lease) (se
 
 const settleTimeout = 10 * time.Second
 
-// buryAccepted makes an accepted message dead: its row keeps the payload and says why, and its id is
-// free, so that the message may come again. Where the lease has been lost the message is another
-// delivery's, and the error is inbox.ErrInFlight.
-func (s *Store) buryAccepted(ctx context.Context, key inbox.Key, d inbox.Dead) error {
-	c := claimOf(s, key)
-	buried := false
-	err := ascii.Retry(func(text func(string) string) error {
-		return s.own(ctx, func(ctx context.Context) (err error) {
-			var seq int64
-			args := []any{c.lease.Seq, c.lease.Receipt, text(inbox.Clean(d.Error, MaxErrorLength)), d.Attempts}
-			if buried, err = s.row(ctx, "fence_bury", args, &seq); err != nil || !buried {
-				return err
-			}
-			if err := s.second(ctx, "fence_bury_ledger", args...); err != nil {
-				return err
-			}
-			_, err = s.exec(ctx, "forget", key.Consumer, key.MessageID)
+// completeUnhandled finishes an accepted message that a middleware has filtered out. As for a broker's message,
+// no inbox row remains, so the message can be sent again.
+func (s *Store) completeUnhandled(ctx context.Context, held *claim) error {
+	err := s.own(ctx, func(ctx context.Context) error {
+		if current, err := s.complete(ctx, []outboxstore.Lease{held.lease}); err != nil || !current[held.lease.Seq] {
+			return cmp.Or(err, inbox.ErrInFlight)
+		}
+		if _, err := s.exec(ctx, "forget", held.key.Consumer, held.key.MessageID); err != nil {
 			return err
-		})
+		}
+		_, err := s.exec(ctx, "unstage", held.key.Consumer, held.key.MessageID)
+		return err
 	})
-	switch {
-	case err != nil:
-		return fmt.Errorf("inboxstore: bury: %w", err)
-	case !buried:
-		return inbox.ErrInFlight
-	}
-	c.settle(true)
-	return nil
+	held.settle(err == nil)
+	return err
 }

@@ -3,10 +3,10 @@ package inboxstore
 import (
 	"context"
 	"errors"
+	"slices"
 	"sync"
 	"time"
 
-	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
@@ -14,14 +14,15 @@ import (
 // them handlers' own transactions have taken out of the queue, and leaves those alone.
 type source struct {
 	outboxstore.Source
-	store acceptor
+	store   acceptor
+	retries *listener // of the same subscription; nil if the dialect has no retry queue
 
 	mu     sync.Mutex
 	claims map[outboxstore.Lease]*claim
 }
 
-func newSource(store acceptor, queue outboxstore.Source) *source {
-	return &source{Source: queue, store: store, claims: map[outboxstore.Lease]*claim{}}
+func newSource(store acceptor, queue outboxstore.Source, retries *listener) *source {
+	return &source{Source: queue, store: store, retries: retries, claims: map[outboxstore.Lease]*claim{}}
 }
 
 // hold gives the claim of a message that is about to be delivered.
@@ -38,8 +39,31 @@ func (s *source) claim(l outboxstore.Lease) *claim {
 	return s.claims[l]
 }
 
+// Claim leases due rows. A row that was just postponed or buried can be due again before its previous delivery has returned.
+// Claim waits briefly for that delivery, because the forwarder would take it for hung and delay the row.
+func (s *source) Claim(ctx context.Context, request outboxstore.ClaimRequest) ([]outboxstore.Claimed, error) {
+	claimed, err := s.Source.Claim(ctx, request)
+	var previous []*claim
+	s.mu.Lock()
+	for _, c := range s.claims {
+		if c.leaving.Load() && slices.ContainsFunc(claimed, func(row outboxstore.Claimed) bool { return row.Lease.Seq == c.lease.Seq }) {
+			previous = append(previous, c)
+		}
+	}
+	s.mu.Unlock()
+	ctx, cancel := context.WithTimeout(ctx, request.Lease/8)
+	defer cancel()
+	for _, c := range previous {
+		select {
+		case <-c.written:
+		case <-ctx.Done():
+		}
+	}
+	return claimed, err
+}
+
 // writeBack calls fn with what is not finished already, and forgets the claims once that is written.
-func writeBack[T any](s *source, list []T, lease func(T) outboxstore.Lease, fn func([]T) (int, error)) (int, error) {
+func writeBack[T any](ctx context.Context, s *source, list []T, lease func(T) outboxstore.Lease, fn func([]T) (int, error)) (int, error) {
 	var left []T
 	for _, entry := range list {
 		if c := s.claim(lease(entry)); c == nil || !c.isSettled() {
@@ -50,58 +74,43 @@ func writeBack[T any](s *source, list []T, lease func(T) outboxstore.Lease, fn f
 	if err != nil && !errors.Is(err, outboxstore.ErrLeaseLost) {
 		return n, err
 	}
+	ordered, delayed := false, false
 	s.mu.Lock()
-	defer s.mu.Unlock()
 	for _, entry := range list {
-		delete(s.claims, lease(entry))
+		if c := s.claims[lease(entry)]; c != nil {
+			ordered, delayed = ordered || c.ordered, delayed || c.ordered && (c.retry || c.failedBefore)
+			close(c.written)
+			delete(s.claims, c.lease)
+		}
+	}
+	s.mu.Unlock()
+	// The next message of an ordering key can be in the other queue.
+	switch {
+	case s.retries == nil:
+	case delayed:
+		wakeConsumer(s.store, s.retries.consumer)
+	case ordered:
+		s.retries.wakeBlocked(ctx, s.store)
 	}
 	return n + len(list) - len(left), err
 }
 
-// Complete writes back what was acknowledged and not fenced: the handler has no inbox around it, or it has failed.
+// Complete writes back the acknowledged messages that no handler's transaction has completed.
 func (s *source) Complete(ctx context.Context, leases []outboxstore.Lease, keep bool) (int, error) {
-	return writeBack(s, leases, func(l outboxstore.Lease) outboxstore.Lease { return l },
-		func(left []outboxstore.Lease) (int, error) {
-			done := make([]outboxstore.Lease, 0, len(left))
-			for _, l := range left {
-				c := s.claim(l)
-				if c == nil || !c.failed() {
-					done = append(done, l)
-				} else if err := s.bury(ctx, c); err != nil {
-					return 0, err
-				}
-			}
-			n, err := s.Source.Complete(ctx, done, keep)
-			return n + len(left) - len(done), err
-		})
-}
-
-// bury makes a message dead whose handler failed and which was acknowledged all the same, as a dead-letter topic
-// does with what it takes. It is not handled: when it is fixed and sent again under its id, its handler must run.
-func (s *source) bury(ctx context.Context, c *claim) error {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), settleTimeout)
-	defer cancel()
-	key := c.key
-	key.Claim = c
-	err := s.store.buryAccepted(ctx, key, inbox.Dead{
-		Error: "acknowledged although its handler had failed: a dead-letter topic or another middleware has taken it", Attempts: 1,
-	})
-	if errors.Is(err, inbox.ErrInFlight) {
-		return nil // the lease was lost: another delivery has the message
-	}
-	return err
+	return writeBack(ctx, s, leases, func(l outboxstore.Lease) outboxstore.Lease { return l },
+		func(left []outboxstore.Lease) (int, error) { return s.Source.Complete(ctx, left, keep) })
 }
 
 // Release is as outboxstore.Store.Release.
 func (s *source) Release(ctx context.Context, releases []outboxstore.Release) (int, error) {
-	return writeBack(s, releases, func(r outboxstore.Release) outboxstore.Lease { return r.Lease },
+	return writeBack(ctx, s, releases, func(r outboxstore.Release) outboxstore.Lease { return r.Lease },
 		func(left []outboxstore.Release) (int, error) { return s.Source.Release(ctx, left) })
 }
 
 // Reject is as outboxstore.Store.Reject. A message that was nacked although its handler's transaction
 // has been committed is handled.
 func (s *source) Reject(ctx context.Context, rejections []outboxstore.Rejection) (int, error) {
-	return writeBack(s, rejections, func(r outboxstore.Rejection) outboxstore.Lease { return r.Lease },
+	return writeBack(ctx, s, rejections, func(r outboxstore.Rejection) outboxstore.Lease { return r.Lease },
 		func(left []outboxstore.Rejection) (int, error) { return s.Source.Reject(ctx, left) })
 }
 

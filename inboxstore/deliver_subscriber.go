@@ -3,14 +3,14 @@ package inboxstore
 import (
 	"context"
 	"errors"
-	"fmt"
 	"sync"
 
 	"github.com/ThreeDotsLabs/watermill"
 	"github.com/ThreeDotsLabs/watermill/message"
 
-	"github.com/watermill-inbox/watermill-inbox/inbox"
-	"github.com/watermill-inbox/watermill-inbox/internal/redelivered"
+	"github.com/watermill-inbox/watermill-inbox/internal/consumername"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
@@ -54,13 +54,17 @@ func NewSubscriber(store Acceptor, cfg SubscriberConfig) (*Subscriber, error) {
 // Subscribe delivers the messages of the consumer, the topic unless the configuration names another
 // one, until ctx ends or Close is called. Then nothing more is handed out, messages that are being
 // handled may go on for CloseTimeout, the others are given back, and the channel is closed.
+//
+// Accepted messages are addressed by consumer alone. A broker's message that is retried or replayed is delivered only if it
+// came from topic. To receive the messages of all topics, pass the consumer's name as topic.
 func (s *Subscriber) Subscribe(ctx context.Context, topic string) (<-chan *message.Message, error) {
 	if s == nil || s.closing == nil {
 		return nil, errors.New("inboxstore: the subscriber is nil; see the error of inboxstore.NewSubscriber")
 	}
-	consumer := s.cfg.Consumer
-	if consumer == "" {
-		consumer = topic
+	consumer, _ := consumername.Resolve(consumername.Settings{Explicit: s.cfg.Consumer, Handler: topic})
+	subscription := delivery.SubscriptionIn(ctx)
+	if topic = storedTopic(topic); topic == consumer && !subscription.BrokerTopic {
+		topic = ""
 	}
 	if err := checkConsumers([]Envelope{{Consumer: consumer}}); err != nil {
 		return nil, err
@@ -70,17 +74,24 @@ func (s *Subscriber) Subscribe(ctx context.Context, topic string) (<-chan *messa
 	if s.closing.Err() != nil {
 		return nil, ErrClosed
 	}
-	ctx, cancel := context.WithCancel(ctx)
+	if subscription.Serves != nil {
+		subscription.Serves(consumer, topic)
+	}
+	ctx, cancel := context.WithCancel(delivery.WithSubscription(ctx, delivery.Subscription{}))
 	out := make(chan *message.Message)
 	places := make(chan struct{}, s.cfg.Workers)
-	queues := []*deliveries{{consumer: consumer, source: newSource(s.store, s.store.openQueue(consumer)), ending: ctx, places: places, out: out}}
-	if waiting := s.store.openWaiting(consumer); waiting != nil {
-		queues = append(queues, &deliveries{consumer: consumer, source: newSource(s.store, waiting), waited: true, ending: ctx, places: places, out: out})
+	queues := map[string]outboxstore.Source{consumer: s.store.openQueue(consumer)}
+	var retries *listener
+	if queue := s.store.openRetries(consumer, topic); queue != nil {
+		queues[rowformat.RetryQueue(consumer)] = queue
+		retries = &listener{consumer: consumer, topic: topic, queue: queue, logger: s.cfg.Logger}
+		context.AfterFunc(ctx, s.store.listeners().add(retries))
 	}
 	var running sync.WaitGroup
-	for _, d := range queues {
+	for name, queue := range queues {
+		d := &deliveries{consumer: consumer, queue: name, source: newSource(s.store, queue, retries), ending: ctx, places: places, out: out}
 		cfg := s.cfg.forwarder()
-		if d.waited {
+		if name != consumer {
 			cfg = s.cfg.waiting()
 		}
 		forwarder, err := outboxstore.NewConsumer(d.source, consumer, d.deliver, cfg)
@@ -115,92 +126,4 @@ func (s *Subscriber) Close() error {
 	s.mu.Unlock()
 	s.sessions.Wait()
 	return nil
-}
-
-// deliveries hands out the messages of one queue to a subscription.
-type deliveries struct {
-	consumer string
-	source   *source
-	waited   bool            // they have failed before, and are due again
-	ending   context.Context // of Subscribe: when it has ended nothing more is handed out
-	places   chan struct{}   // one for each message that is delivered at a time, from any queue
-	out      chan *message.Message
-	open     sync.WaitGroup
-}
-
-// answer waits for the handler. At the handle timeout its context ends, and the lease is renewed no
-// longer; but the answer is waited for all the same, until the subscription ends.
-func (d *deliveries) answer(own context.Context, msg *message.Message) (answered, acked bool) {
-	select {
-	case <-msg.Acked():
-		return true, true
-	case <-msg.Nacked():
-		return true, false
-	case <-own.Done():
-	}
-	select {
-	case <-msg.Acked():
-		return true, true
-	case <-msg.Nacked():
-		return true, false
-	case <-d.ending.Done():
-		return false, false
-	}
-}
-
-// errNacked stands for the handler's error, which a subscriber does not learn.
-var errNacked = errors.New("the delivery was nacked")
-
-// deliver hands out one message and waits for the answer.
-func (d *deliveries) deliver(_ context.Context, msg *message.Message, row outboxstore.Claimed) error {
-	d.open.Add(1)
-	defer d.open.Done()
-	e := row.Envelope
-	key := inbox.Key{
-		Consumer: d.consumer, MessageID: e.Message.UUID, Tenant: e.Tenant, IdempotencyKey: e.IdempotencyKey,
-	}
-	said := e
-	said.Message = nil
-	held := d.source.hold(&claim{lease: row.Lease, store: d.source.store, key: key, waited: d.waited, ordered: e.OrderingKey != "", row: said, accepted: !d.waited})
-	ctx := msg.Context()
-	if d.waited { // to the inbox it is as a broker's: another delivery may have been handled meanwhile
-		held.accepted = restoreDelivered(msg)
-		ctx = context.WithValue(ctx, heldKey{}, held)
-	} else {
-		key.Claim = held
-	}
-	if d.waited || row.Attempt > 1 {
-		ctx = redelivered.WithInbox(ctx)
-	}
-	own, cancel := context.WithCancel(inbox.WithKeyOf(ctx, msg.UUID, key))
-	defer cancel()
-	msg.SetContext(own)
-	select {
-	case d.places <- struct{}{}:
-		defer func() { <-d.places }()
-	case <-d.ending.Done():
-		return fmt.Errorf("the subscription ends: %w", context.Canceled)
-	case <-own.Done():
-		return own.Err()
-	}
-	select {
-	case d.out <- msg:
-	case <-d.ending.Done():
-		return fmt.Errorf("the subscription ends: %w", context.Canceled)
-	case <-own.Done():
-		return own.Err()
-	}
-	answered, acked := d.answer(own, msg)
-	switch {
-	case held.postponed():
-		return fmt.Errorf("the message waits for its next try: %w", context.Canceled) // and those of its ordering key with it
-	case acked:
-		return nil
-	case !answered:
-		return context.Canceled
-	}
-	if d.ending.Err() != nil {
-		return fmt.Errorf("the subscription ends: %w", context.Canceled) // interrupted, that is no failure
-	}
-	return outboxstore.Rejected(errNacked)
 }

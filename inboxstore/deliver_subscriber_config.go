@@ -3,6 +3,7 @@ package inboxstore
 import (
 	"errors"
 	"fmt"
+	"math"
 	"time"
 
 	"github.com/ThreeDotsLabs/watermill"
@@ -13,8 +14,8 @@ import (
 
 // SubscriberConfig configures a subscriber. The zero value has every default.
 type SubscriberConfig struct {
-	// Consumer is the consumer whose accepted messages are delivered, whatever the topic that is
-	// subscribed to. Default: the topic is the consumer's name.
+	// Consumer is the consumer whose messages are delivered; see [Subscriber.Subscribe]. They are handled under this name,
+	// whatever the handler's name is. Default: the topic is the consumer's name.
 	Consumer string
 	// Workers is how many messages of a subscription are delivered at a time, 1 to 10,000. On SQLite,
 	// where one transaction writes at a time, few are best. Default: 8.
@@ -30,8 +31,8 @@ type SubscriberConfig struct {
 	// Lease is how long messages are held without a sign of life; renewed after a quarter. At least
 	// 100 ms; default: 1 min.
 	Lease time.Duration
-	// HandleTimeout is how long a message may be unanswered. Then its context ends, and it is
-	// delivered again unless a handler's open transaction still has it. Default: 30 min.
+	// HandleTimeout limits a delivery of an accepted message: its context ends, and the delivery counts as failed.
+	// It does not apply to a broker's message, whose first delivery has no such limit. Default: 30 min.
 	HandleTimeout time.Duration
 	// MinRetry and MaxRetry bound the delay after a message was nacked, which doubles. Default: 1 s
 	// and 5 min.
@@ -102,6 +103,7 @@ func (c SubscriberConfig) validate() error {
 func (c SubscriberConfig) waiting() outboxstore.ForwarderConfig {
 	cfg := c.forwarder()
 	cfg.Poll = 3 * c.Poll
+	cfg.PublishTimeout = math.MaxInt64
 	return cfg
 }
 

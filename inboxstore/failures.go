@@ -9,7 +9,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/alike"
-	"github.com/watermill-inbox/watermill-inbox/internal/ascii"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
@@ -20,11 +20,9 @@ func (s *Store) Fail(ctx context.Context, f inbox.Failure) (attempts int, err er
 	if err := (inbox.Key{Consumer: f.Consumer, MessageID: f.MessageID}).Validate(); err != nil {
 		return 0, err
 	}
-	err = ascii.Retry(func(text func(string) string) error {
-		return s.own(ctx, func(ctx context.Context) (err error) {
-			attempts, err = s.fail(ctx, f, text)
-			return err
-		})
+	err = s.write(ctx, func(ctx context.Context, text textFunc) (err error) {
+		attempts, err = s.fail(ctx, f, text)
+		return err
 	})
 	if err != nil {
 		return 0, fmt.Errorf("inboxstore: fail: %w", err)
@@ -34,14 +32,32 @@ func (s *Store) Fail(ctx context.Context, f inbox.Failure) (attempts int, err er
 
 // fail is Fail in the transaction of ctx.
 func (s *Store) fail(ctx context.Context, f inbox.Failure, text func(string) string) (attempts int, err error) {
+	excused, err := s.inGrace(ctx, f)
+	if excused && f.Counted {
+		_, err = s.exec(ctx, "uncount", f.Consumer, f.MessageID)
+	}
+	if err != nil {
+		return 0, err
+	}
 	more := 1
-	if f.Counted {
+	if f.Counted || excused {
 		more = 0
 	}
 	_, err = s.row(ctx, "fail", []any{
 		f.Consumer, f.MessageID, text(inbox.Clean(f.Topic, inbox.MaxID)), text(inbox.Clean(f.Error, MaxErrorLength)), more,
 	}, &attempts)
 	return attempts, err
+}
+
+// inGrace reports whether a failure falls in the grace period of delivery.Details.
+func (s *Store) inGrace(ctx context.Context, f inbox.Failure) (bool, error) {
+	details, _ := delivery.DetailsIn(ctx)
+	if details.Grace <= 0 || !s.hasLifecycle() {
+		return false, nil
+	}
+	var age int64
+	found, err := s.row(ctx, "failing_for", []any{f.Consumer, f.MessageID}, &age)
+	return err == nil && found && microseconds(age) < details.Grace, err
 }
 
 // Uncount takes back the count of a delivery that was counted as it began and has not failed: it was

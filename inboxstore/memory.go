@@ -22,15 +22,18 @@ type Memory struct {
 	mu   sync.Mutex
 	rows map[identity]*memoryRow
 	// dead are the messages that could not be handled. They are not among the rows: they may come again.
-	dead map[identity]*DeadRow
+	dead map[identity]*memoryDead
 	// failures are the deliveries that failed, by message.
 	failures map[identity]*Failing
-	lastSeq  int64 // of dead messages
+	lastSeq  int64 // of retrying and dead messages
 	edited   []EditedRow
-	// queues are the messages that were accepted, by consumer, and those that wait for their next try.
-	queues map[string]*outboxstore.Memory
-	// waiting are the keys of the latter, which may have one idempotency key between them.
-	waiting map[identity]inbox.Key
+	// queues are the accepted messages, and lastAccepted is their highest number, by consumer.
+	queues       map[string]*outboxstore.Memory
+	lastAccepted map[string]int64
+	// retries are the brokers' messages that are retrying, blocked or replayed.
+	retries map[identity]*memoryRetry
+
+	subscribed listeners
 }
 
 // identity is a message id or an idempotency key of a consumer.
@@ -49,8 +52,9 @@ type memoryRow struct {
 // NewMemory makes an empty store.
 func NewMemory(work *uow.UnitOfWork) *Memory {
 	return &Memory{
-		work: work, lockWait: DefaultLockWait, rows: map[identity]*memoryRow{}, dead: map[identity]*DeadRow{},
-		failures: map[identity]*Failing{}, queues: map[string]*outboxstore.Memory{}, waiting: map[identity]inbox.Key{},
+		work: work, lockWait: DefaultLockWait, rows: map[identity]*memoryRow{}, dead: map[identity]*memoryDead{},
+		failures: map[identity]*Failing{}, queues: map[string]*outboxstore.Memory{},
+		lastAccepted: map[string]int64{}, retries: map[identity]*memoryRetry{},
 	}
 }
 
@@ -218,25 +222,16 @@ func (m *Memory) Abandon(_ context.Context, key inbox.Key) (bool, error) {
 }
 
 // Purge is as [Store.Purge].
-func (m *Memory) Purge(ctx context.Context, keep Retention, limit int) (int64, error) {
+func (m *Memory) Purge(_ context.Context, keep Retention, limit int) (int64, error) {
 	if err := m.made(); err != nil {
 		return 0, err
 	}
-	total, forgotten := m.purge(keep, limit)
-	for _, key := range forgotten { // their copies go, too, now that nothing else says that they were handled
-		if err := m.Retire(ctx, key); err != nil {
-			return total, err
-		}
-	}
-	return total, nil
-}
-
-func (m *Memory) purge(keep Retention, limit int) (total int64, forgotten []inbox.Key) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	old := func(at time.Time, age time.Duration, purged int64) bool {
 		return age > 0 && time.Since(at) > age && purged < int64(limit)
 	}
+	needed := m.neededKeys()
 	var processed, stored, dead int64
 	for _, row := range m.rows {
 		if !row.processed() {
@@ -246,11 +241,11 @@ func (m *Memory) purge(keep Retention, limit int) (total int64, forgotten []inbo
 			row.accepted = nil
 			stored++
 		}
-		if old(row.at, keep.Processed, processed) {
-			forgotten = append(forgotten, row.key)
+		if old(row.at, keep.Processed, processed) && !needed[inbox.Key{Consumer: row.key.Consumer, IdempotencyKey: row.key.IdempotencyKey}] {
 			for _, id := range row.ids { // a row goes as a whole, and counts once
 				delete(m.rows, id)
 				delete(m.dead, id)
+				delete(m.retries, id)
 				delete(m.failures, id)
 			}
 			processed++
@@ -263,10 +258,27 @@ func (m *Memory) purge(keep Retention, limit int) (total int64, forgotten []inbo
 		}
 	}
 	for id, d := range m.dead {
-		if old(d.DiedAt, keep.Dead, dead) {
+		if old(d.diedAt, keep.Dead, dead) {
 			delete(m.dead, id)
 			dead++
 		}
 	}
-	return processed + dead + stored, forgotten
+	return processed + dead + stored, nil
+}
+
+// neededKeys returns the idempotency keys of unhandled dead and retrying messages, without tenants. The caller holds the lock.
+func (m *Memory) neededKeys() map[inbox.Key]bool {
+	needed := map[inbox.Key]bool{}
+	need := func(id identity, key inbox.Key) {
+		if key.IdempotencyKey != "" && m.rows[id] == nil {
+			needed[inbox.Key{Consumer: key.Consumer, IdempotencyKey: key.IdempotencyKey}] = true
+		}
+	}
+	for id, d := range m.dead {
+		need(id, d.key)
+	}
+	for id, r := range m.retries {
+		need(id, r.key)
+	}
+	return needed
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -41,12 +42,28 @@ func (m *Memory) AcceptOwn(ctx context.Context, envelopes ...Envelope) (results 
 
 // Stored is as [Store.Stored].
 func (m *Memory) Stored(ctx context.Context, consumer string) (Stored, error) {
-	return stored(ctx, consumer, m.stats)
+	counts, _, err := stored(ctx, m, consumer)
+	return counts, err
+}
+
+func (m *Memory) countRetrying(ctx context.Context, consumer string) (n int64, err error) {
+	rows, err := m.queue(consumer).List(ctx, outboxstore.Filter{State: outboxstore.Pending, Limit: MaxPage})
+	for _, row := range rows {
+		if row.Rejections > 0 {
+			n++
+		}
+	}
+	return n, err
 }
 
 func (m *Memory) stats(ctx context.Context, consumer string) (outboxstore.Stats, error) {
 	if err := m.made(); err != nil {
 		return outboxstore.Stats{}, err
+	}
+	if rowformat.IsRetryQueue(consumer) {
+		m.mu.Lock()
+		defer m.mu.Unlock()
+		return outboxstore.Stats{Pending: int64(len(m.retriesOf(rowformat.Consumer(consumer))))}, nil
 	}
 	stats, err := m.queue(consumer).Stats(ctx)
 	m.mu.Lock()
@@ -86,7 +103,7 @@ func (m *Memory) queue(consumer string) *outboxstore.Memory {
 	return m.queues[consumer]
 }
 
-func (m *Memory) wakeStored(consumer string) { m.queue(consumer).WakeUp() }
+func (m *Memory) wakeAccepted(consumer string) { m.queue(consumer).WakeUp() }
 
 func (m *Memory) checkStored(envelopes []outboxstore.Envelope) error {
 	return m.queue("").CheckEnvelopes(envelopes...)
@@ -123,6 +140,9 @@ func (m *Memory) appendStored(ctx context.Context, consumer string, envelopes []
 	rows := make([]*memoryRow, len(envelopes))
 	var fresh []int
 	for _, i := range order {
+		if rows[i] = m.retrying(keys[i]); rows[i] != nil {
+			continue
+		}
 		row, outcome, err := m.take(ctx, conn, keys[i])
 		if err != nil {
 			return nil, err
@@ -145,6 +165,17 @@ func (m *Memory) appendStored(ctx context.Context, consumer string, envelopes []
 	return results, nil
 }
 
+// retrying describes a message that is in the retry queue and has no inbox row. It returns nil for any other message.
+func (m *Memory) retrying(key inbox.Key) *memoryRow {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	r := m.retries[identities(key)[0]]
+	if r == nil || m.rowOf(key) != nil {
+		return nil
+	}
+	return &memoryRow{key: r.key, accepted: &memoryAccepted{envelope: r.envelope(), seq: r.seq}}
+}
+
 // keep puts the new messages into the queue, in the order given.
 func (m *Memory) keep(
 	ctx context.Context, consumer string, envelopes []outboxstore.Envelope, fresh []int, rows []*memoryRow, results []outboxstore.Result,
@@ -163,6 +194,7 @@ func (m *Memory) keep(
 	for n, i := range fresh {
 		results[i] = stored[n]
 		rows[i].accepted = &memoryAccepted{envelope: copyOf(envelopes[i]), seq: stored[n].Seq}
+		m.lastAccepted[consumer] = max(m.lastAccepted[consumer], stored[n].Seq)
 	}
 	return nil
 }
@@ -189,9 +221,14 @@ func already(row *memoryRow, given outboxstore.Envelope) outboxstore.Result {
 }
 
 func copyOf(e outboxstore.Envelope) outboxstore.Envelope {
-	e.Message = e.Message.Copy()
-	e.Message.Payload = slices.Clone(e.Message.Payload)
+	e.Message = copyMessage(e.Message)
 	return e
+}
+
+func copyMessage(msg *message.Message) *message.Message {
+	msg = msg.Copy()
+	msg.Payload = slices.Clone(msg.Payload)
+	return msg
 }
 
 // rowOf gives the row that has one of the key's identities. The caller holds the lock.

@@ -3,9 +3,11 @@ package inboxstore
 import (
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/claimfilter"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
@@ -18,6 +20,19 @@ type memoryQueue struct {
 
 func (m *Memory) openQueue(consumer string) outboxstore.Source {
 	return memoryQueue{m.queue(consumer), m, consumer}
+}
+
+// Claim leases due messages that are not behind a broker's message of their ordering key.
+func (q memoryQueue) Claim(ctx context.Context, request outboxstore.ClaimRequest) ([]outboxstore.Claimed, error) {
+	q.store.mu.Lock()
+	defer q.store.mu.Unlock()
+	limits := map[string]int64{}
+	for _, r := range slices.Backward(q.store.retriesOf(q.consumer)) {
+		if r.orderingKey != "" {
+			limits[r.orderingKey] = r.after
+		}
+	}
+	return q.Memory.Claim(claimfilter.WithLimits(ctx, limits), request)
 }
 
 // Complete marks messages as handled.
@@ -82,19 +97,25 @@ func (m *Memory) fenceBatch(ctx context.Context, keys []inbox.Key) ([]inbox.Outc
 	return outcomes, nil
 }
 
-// buryAccepted is as that of [Store].
-func (m *Memory) buryAccepted(ctx context.Context, key inbox.Key, d inbox.Dead) error {
-	c := claimOf(m, key)
-	if n, err := m.queue(key.Consumer).Complete(ctx, []outboxstore.Lease{c.lease}, false); n == 0 {
-		return errors.Join(inbox.ErrInFlight, err)
-	}
-	c.settle(true)
+// removeAccepted removes an accepted message and its inbox row under its lease. It calls then with the lock held.
+func (m *Memory) removeAccepted(ctx context.Context, held *claim, then func(outboxstore.Envelope)) error {
+	queue := m.queue(held.key.Consumer)
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	id := identities(key)[0]
-	row := m.rows[id]
+	if n, err := queue.Complete(ctx, []outboxstore.Lease{held.lease}, false); n == 0 {
+		return errors.Join(inbox.ErrInFlight, err)
+	}
+	held.settle(true)
+	row := m.rowOf(held.key)
 	m.remove(row)
-	delete(m.dead, id) // an earlier death of the same id is another message's
-	m.bury(id, DeadRow{Consumer: key.Consumer, Envelope: row.accepted.envelope, Attempts: d.Attempts, LastError: d.Error})
+	then(row.accepted.envelope)
 	return nil
+}
+
+func (m *Memory) completeUnhandled(ctx context.Context, held *claim) error {
+	return m.removeAccepted(ctx, held, func(outboxstore.Envelope) {
+		id := identities(held.key)[0]
+		delete(m.failures, id)
+		delete(m.dead, id)
+	})
 }

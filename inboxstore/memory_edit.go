@@ -3,7 +3,6 @@ package inboxstore
 import (
 	"context"
 	"errors"
-	"slices"
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
@@ -11,26 +10,16 @@ import (
 
 // EditDead is as [Store.EditDead].
 func (m *Memory) EditDead(ctx context.Context, seq int64, change inbox.Edit) (Changed, error) {
-	if err := errors.Join(change.Validate(), m.made()); err != nil {
+	if err := errors.Join(validateEdit(ctx, m.ReadDead, seq, change), m.made()); err != nil {
 		return Changed{}, err
 	}
-	before, err := m.ReadDead(ctx, seq)
-	if err != nil {
-		return Changed{Asked: 1}, nil
-	}
-	after := before
-	after.Envelope = copyOf(before.Envelope)
-	if change.Payload != nil {
-		after.Envelope.Message.Payload = slices.Clone(change.Payload)
-	}
-	if change.Metadata != nil {
-		after.Envelope.Message.Metadata = clean(change.Metadata)
-	}
-	id := identities(inbox.Key{Consumer: before.Consumer, MessageID: before.Envelope.Message.UUID})[0]
-	m.put(id, after)
-	changed, err := m.ReplayDead(ctx, seq)
+	var before DeadRow
+	changed, err := m.operateDead([]int64{seq}, func(d memoryDead) (bool, error) {
+		before = d.row()
+		d.edit(change)
+		return m.replay(ctx, d)
+	})
 	if changed.Changed == 0 {
-		m.put(id, before)
 		return changed, err
 	}
 	m.mu.Lock()
@@ -39,15 +28,6 @@ func (m *Memory) EditDead(ctx context.Context, seq int64, change inbox.Edit) (Ch
 	before.Seq, before.DiedAt = m.lastSeq, time.Now()
 	m.edited = append(m.edited, EditedRow{before, change.By})
 	return changed, err
-}
-
-// put changes a dead message, if it still is.
-func (m *Memory) put(id identity, d DeadRow) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if known := m.dead[id]; known != nil && known.Seq == d.Seq {
-		m.dead[id] = &d
-	}
 }
 
 // ReadEdited is as [Store.ReadEdited].

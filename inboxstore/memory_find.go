@@ -47,11 +47,11 @@ func (m *Memory) holders(l inbox.Lookup) []holder {
 			add(holding, row.key)
 		}
 	}
-	for _, key := range m.waiting {
-		add(former, key)
+	for _, r := range m.retries {
+		add(former, r.key)
 	}
 	for _, d := range m.dead {
-		add(former, inbox.Key{Consumer: d.Consumer, MessageID: d.Envelope.Message.UUID, Tenant: d.Envelope.Tenant, IdempotencyKey: d.Envelope.IdempotencyKey})
+		add(former, d.key)
 	}
 	sorted := func(found map[holder]bool) []holder {
 		return slices.SortedFunc(maps.Keys(found), func(a, b holder) int {
@@ -81,9 +81,17 @@ func (m *Memory) facts(ctx context.Context, messageID string) (rows facts, err e
 	}
 	for id, d := range m.dead {
 		if id.value == messageID {
-			f := fact{table: "stored", queue: id.consumer, state: "dead", finished: d.DiedAt}
-			f.Seq, f.Topic, f.Attempts, f.LastError = d.Seq, d.Envelope.Topic, d.Attempts, d.LastError
-			f.Tenant, f.IdempotencyKey = d.Envelope.Tenant, d.Envelope.IdempotencyKey
+			f := d.fact(id.consumer, recordDead)
+			f.Topic, f.finished = d.details.Topic, d.diedAt
+			rows = append(rows, f)
+		}
+	}
+	for id, r := range m.retries {
+		if id.value == messageID {
+			f := r.fact(r.queue, recordPending)
+			if f.at = r.due; r.receipt != "" {
+				f.state, f.Until = recordLeased, r.until
+			}
 			rows = append(rows, f)
 		}
 	}
@@ -109,7 +117,7 @@ func (m *Memory) facts(ctx context.Context, messageID string) (rows facts, err e
 			return nil, err
 		}
 		for _, finding := range kept {
-			rows = append(rows, m.queueFact(name, finding))
+			rows = append(rows, queueFact(name, finding))
 		}
 	}
 	for i := range rows {
@@ -119,8 +127,8 @@ func (m *Memory) facts(ctx context.Context, messageID string) (rows facts, err e
 	return rows, nil
 }
 
-// queueFact is what a queue knows of a message. Its failed deliveries are counted beside it.
-func (m *Memory) queueFact(queue string, finding inbox.Finding) fact {
+// queueFact is what a queue knows of a message.
+func queueFact(queue string, finding inbox.Finding) fact {
 	f := fact{table: "stored", queue: queue, Finding: finding, at: finding.At, finished: finding.At}
 	switch finding.State {
 	case inbox.StatePublishing:
@@ -130,11 +138,11 @@ func (m *Memory) queueFact(queue string, finding inbox.Finding) fact {
 	default:
 		f.state = "accepted"
 	}
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	id := identities(inbox.Key{Consumer: rowformat.Consumer(queue), MessageID: finding.MessageID})[0]
-	if failed := m.failures[id]; failed != nil && rowformat.Consumer(queue) != queue {
-		f.Attempts, f.LastError = failed.Attempts, failed.LastError
-	}
 	return f
+}
+
+func (r *record) fact(queue, state string) fact {
+	return fact{table: "stored", queue: queue, state: state, Finding: inbox.Finding{
+		Seq: r.seq, Topic: r.topic, Tenant: r.key.Tenant, IdempotencyKey: r.key.IdempotencyKey, Attempts: r.attempts, LastError: r.lastError.String,
+	}}
 }

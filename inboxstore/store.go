@@ -12,7 +12,7 @@
 //     message is a duplicate. This is where to begin reading.
 //   - accept and deliver: messages that are stored before they are handled. [Store.Accept], [Webhook] and [NewPublisher] take
 //     them, and a [Subscriber] delivers them.
-//   - failures, waiting and dead: failed deliveries are counted. Their messages wait for the next try, or are dead and stay until somebody
+//   - lifecycle, failures, waiting and dead: failed deliveries are counted. Their messages wait for the next try, or are dead and stay until somebody
 //     replays, edits or discards them: see [Store.ListDead] and [Store.ReplayDead].
 //
 // The files called store have what concerns all three, such as retention, and those called memory do the same without a database.
@@ -42,6 +42,7 @@ type Store struct {
 	maxPayload int
 	fault      error
 	stored     queues
+	subscribed listeners
 }
 
 // Option changes a store.

@@ -173,7 +173,7 @@ func (f fact) meaning(handled, running, told bool) inbox.State {
 		return inbox.StateDead
 	case f.state == "leased":
 		return inbox.StateRunning
-	case f.Attempts > 0 || rowformat.IsRetryQueue(f.queue):
+	case f.Attempts > 0 || rowformat.IsRetryQueue(f.queue) && f.LastError == "": // a replayed message has an error but no attempts
 		return inbox.StateWaiting
 	}
 	return inbox.StateAccepted

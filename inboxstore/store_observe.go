@@ -6,9 +6,7 @@ import (
 
 	"go.opentelemetry.io/otel/metric"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/internal/telemetry"
-	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
 // maxObserved bounds how many consumers without a handler in the process are shown: their names may come
@@ -27,12 +25,12 @@ func (s *Store) Observe(provider metric.MeterProvider, consumers func() []string
 		stored, err := s.StoredConsumers(ctx)
 		others := slices.DeleteFunc(stored, func(name string) bool { return slices.Contains(own, name) })
 		return slices.Concat(own, others[:min(len(others), maxObserved)]), err
-	}, s.stats)
+	}, s)
 }
 
 // Observe is as [Store.Observe], for the given consumers only.
 func (m *Memory) Observe(provider metric.MeterProvider, consumers func() []string) (stop func()) {
-	return observe(provider, func(context.Context) ([]string, error) { return named(consumers), nil }, m.stats)
+	return observe(provider, func(context.Context) ([]string, error) { return named(consumers), nil }, m)
 }
 
 // named gives what the function says. There may be none: a program that handles nothing shows what others leave behind.
@@ -43,7 +41,7 @@ func named(consumers func() []string) []string {
 	return consumers()
 }
 
-func observe(provider metric.MeterProvider, consumers func(context.Context) ([]string, error), stats func(context.Context, string) (outboxstore.Stats, error)) (stop func()) {
+func observe(provider metric.MeterProvider, consumers func(context.Context) ([]string, error), store acceptor) (stop func()) {
 	return telemetry.Observe(provider, telemetry.Stored, func(ctx context.Context) ([]telemetry.Depth, error) {
 		names, err := consumers(ctx)
 		if err != nil {
@@ -51,18 +49,14 @@ func observe(provider metric.MeterProvider, consumers func(context.Context) ([]s
 		}
 		var depths []telemetry.Depth
 		for _, consumer := range names {
-			now, err := stats(ctx, consumer)
-			if err != nil {
-				return nil, err
-			}
-			waiting, err := stats(ctx, rowformat.RetryQueue(consumer))
+			now, age, err := stored(ctx, store, consumer)
 			if err != nil {
 				return nil, err
 			}
 			depths = append(depths, telemetry.Depth{
 				Consumer:  consumer,
-				States:    map[string]int64{"accepted": now.Pending, "leased": now.Leased, "dead": now.Dead, "waiting": waiting.Pending + waiting.Leased},
-				OldestAge: now.OldestAge,
+				States:    map[string]int64{"accepted": now.Accepted, "leased": now.Leased, "dead": now.Dead, "waiting": now.Waiting},
+				OldestAge: age,
 			})
 		}
 		return depths, nil

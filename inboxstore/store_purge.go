@@ -34,6 +34,7 @@ func (r Retention) failures() time.Duration {
 // Purge deletes at most limit rows of each kind that are older than their retention, in a
 // transaction of its own, and returns how many it deleted. Several processes may purge at once:
 // they pass over each other's rows. Call it until it returns less than limit.
+// A handled message is remembered beyond its retention while a dead or retrying message has its idempotency key.
 func (s *Store) Purge(ctx context.Context, keep Retention, limit int) (int64, error) {
 	if err := s.Validate(); err != nil {
 		return 0, err

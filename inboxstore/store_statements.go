@@ -11,6 +11,7 @@ import (
 // files hold what the store needs of a dialect.
 var files = []string{
 	"inbox.sql", "batch.sql", "leased.sql", "fence.sql", "dead.sql", "retry.sql", "consumer.sql", "find.sql", "failures.sql", "edit.sql",
+	"lifecycle.sql",
 }
 
 // load reads the files of a dialect into one set of statements, and reports every fault at once.

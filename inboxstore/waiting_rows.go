@@ -3,13 +3,10 @@ package inboxstore
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
 	"time"
-
-	"github.com/ThreeDotsLabs/watermill/message"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
@@ -89,11 +86,8 @@ func scanWaiting(scan func(...any) error) (row WaitingRow, err error) {
 		return row, err
 	}
 	e.IdempotencyKey, e.OrderingKey, e.ContentType, e.Source = deref(key), deref(ordering), deref(ctype), deref(source)
-	e.Message = message.NewMessage(id, payload)
+	e.Message = displayed(rowformat.RetryQueue(row.Consumer), id, payload, metadata)
 	row.LastError = cmp.Or(row.LastError, waitsBehind)
-	_ = json.Unmarshal([]byte(metadata), &e.Message.Metadata) // somebody else's row may hold anything
-	restoreDelivered(e.Message)
-	e.Message.UUID = id
 	e.DueAt, row.FailedAt = due.UTC(), failed.UTC()
 	return row, nil
 }
@@ -101,14 +95,14 @@ func scanWaiting(scan func(...any) error) (row WaitingRow, err error) {
 // RetryNow lets messages that wait for their next try have it at once. One that waits no longer, or is being tried, is left alone
 // and not counted as changed.
 func (s *Store) RetryNow(ctx context.Context, seqs ...int64) (Changed, error) {
-	changed, queues, err := s.operateDead(ctx, seqs, func(ctx context.Context, list string) ([]string, error) {
+	changed, queues, err := s.operateDead(ctx, seqs, func(ctx context.Context, page []int64) ([]string, error) {
 		if !s.has("retry_now") {
 			return nil, nil
 		}
-		return s.consumers(ctx, "retry_now", list)
+		return s.consumers(ctx, "retry_now", seqList(page...))
 	})
 	for _, queue := range queues {
-		s.wakeStored(queue)
+		wakeConsumer(s, rowformat.Consumer(queue))
 	}
 	return changed, err
 }
@@ -126,20 +120,24 @@ func (s *Store) GiveUp(ctx context.Context, seqs ...int64) (Changed, error) {
 	}
 	seqs = slices.Compact(slices.Sorted(slices.Values(seqs)))
 	total := Changed{Asked: len(seqs)}
-	if !s.has("give_up") {
-		return total, nil
-	}
+	consumers := map[string]bool{}
+	defer func() { // not earlier, or blocked messages would be delivered before they are given up
+		for consumer := range consumers {
+			wakeConsumer(s, consumer)
+		}
+	}()
 	for _, seq := range seqs { // each by itself: one whose message somebody is handling stays as it is
-		changed := false
-		err := s.own(ctx, func(ctx context.Context) (err error) {
-			changed, err = s.giveUp(ctx, seq)
+		var consumer string
+		err := s.write(ctx, func(ctx context.Context, text textFunc) (err error) {
+			consumer, err = s.giveUp(ctx, seq, text)
 			return err
 		})
 		switch {
 		case errors.Is(err, inbox.ErrInFlight), s.work.Class(err) == dialect.LockTimeout:
 		case err != nil:
 			return total, fmt.Errorf("inboxstore: waiting messages: %w", err)
-		case changed:
+		default:
+			consumers[consumer] = true
 			total.Changed++
 		}
 	}
@@ -149,33 +147,4 @@ func (s *Store) GiveUp(ctx context.Context, seqs ...int64) (Changed, error) {
 // GiveUpAll is [Store.GiveUp] for one page of the messages that a filter selects; see [Store.ReplayAllDead].
 func (s *Store) GiveUpAll(ctx context.Context, filter DeadFilter) (Changed, error) {
 	return onPage(ctx, filter, s.ListWaiting, waitingNumber, s.GiveUp)
-}
-
-// giveUp makes one message dead in the transaction of ctx.
-func (s *Store) giveUp(ctx context.Context, seq int64) (changed bool, err error) {
-	var queue, metadata string
-	var ctype, source *string
-	var occurred instant.Time
-	var d inbox.Dead
-	found, err := s.row(ctx, "give_up", []any{seq, rowformat.RetrySuffix}, &queue, &d.Topic, &d.MessageID, &d.Tenant, &d.IdempotencyKey, &d.Payload, &metadata, &d.Attempts, &d.Error,
-		&ctype, &source, &occurred)
-	if err != nil || !found {
-		return false, err
-	}
-	d.Error = cmp.Or(d.Error, waitsBehind)
-	row := outboxstore.Envelope{Topic: d.Topic, ContentType: deref(ctype), Source: deref(source), OccurredAt: occurred.UTC()}
-	if d.Consumer = rowformat.Consumer(queue); d.Consumer == queue { // it was accepted, and holds its id
-		if _, err := s.exec(ctx, "unstage", d.Consumer, d.MessageID); err != nil {
-			return false, err
-		}
-	}
-	msg := message.NewMessage(d.MessageID, nil)
-	_ = json.Unmarshal([]byte(metadata), &msg.Metadata) // somebody else's row may hold anything
-	restoreDelivered(msg)
-	text, err := json.Marshal(clean(msg.Metadata))
-	if err != nil {
-		return false, err
-	}
-	key := inbox.Key{Consumer: d.Consumer, MessageID: d.MessageID, Tenant: d.Tenant, IdempotencyKey: d.IdempotencyKey}
-	return true, s.bury(ctx, key, d, row, string(text), func(text string) string { return text })
 }

@@ -1,7 +1,6 @@
 package middleware
 
 import (
-	"context"
 	"sync"
 	"time"
 
@@ -15,10 +14,15 @@ const defaultHold = 20 * time.Second
 // tried at once.
 type pauses struct {
 	mu  sync.Mutex
-	end map[inbox.Key]time.Time
+	end map[inbox.Key]pauseEnd
 }
 
-func (p *pauses) begin(key inbox.Key, wait time.Duration) {
+type pauseEnd struct {
+	time.Time
+	inPlace bool // the message cannot move to the inbox
+}
+
+func (p *pauses) begin(key inbox.Key, wait time.Duration, inPlace bool) {
 	const most = 10_000
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -28,24 +32,24 @@ func (p *pauses) begin(key inbox.Key, wait time.Duration) {
 		}
 	}
 	if p.end == nil {
-		p.end = map[inbox.Key]time.Time{}
+		p.end = map[inbox.Key]pauseEnd{}
 	}
-	p.end[plain(key)] = time.Now().Add(wait)
+	p.end[plain(key)] = pauseEnd{time.Now().Add(wait), inPlace}
 }
 
 // left is how long the message of the key has to wait yet.
-func (p *pauses) left(key inbox.Key) time.Duration {
+func (p *pauses) left(key inbox.Key) (left time.Duration, inPlace bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if len(p.end) == 0 {
-		return 0
+		return 0, false
 	}
 	end, waits := p.end[plain(key)]
-	left := time.Until(end)
+	left = time.Until(end.Time)
 	if waits && left <= 0 {
 		delete(p.end, plain(key))
 	}
-	return max(0, left)
+	return max(0, left), end.inPlace
 }
 
 func (p *pauses) over(key inbox.Key) {
@@ -68,18 +72,27 @@ const (
 	heldCrowded             // others wait for it
 )
 
+// resume waits for the rest of a pause that an earlier delivery has begun, and reports whether the message may be tried.
+func (t *turn) resume() bool {
+	left, inPlace := t.pauses.left(t.record.key)
+	if inPlace {
+		t.policy.Crowded = nil
+	}
+	return left <= 0 || t.hold(left) != heldLong
+}
+
 // hold holds a delivery in its place for a pause, at most until the broker would lose its patience.
-func (a *attempts) hold(ctx context.Context, pause time.Duration, policy RetryPolicy, patience time.Time) held {
-	timer := time.NewTimer(min(pause, time.Until(patience)))
+func (t *turn) hold(pause time.Duration) held {
+	timer := time.NewTimer(min(pause, time.Until(t.holdUntil)))
 	defer timer.Stop()
 	select {
 	case <-timer.C:
-		if time.Now().Before(patience) {
+		if time.Now().Before(t.holdUntil) {
 			return heldDue
 		}
-	case <-ctx.Done():
-	case <-policy.Ending:
-	case <-policy.Crowded:
+	case <-t.ctx.Done():
+	case <-t.policy.Ending:
+	case <-t.policy.Crowded:
 		return heldCrowded
 	}
 	return heldLong

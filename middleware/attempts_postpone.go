@@ -5,9 +5,9 @@ import (
 	"errors"
 	"time"
 
-	"github.com/ThreeDotsLabs/watermill/message"
-
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/unreadable"
 )
 
 // Postponer is a [FailureStore] that keeps failed messages until their next try. The stores of package inboxstore fit.
@@ -22,49 +22,49 @@ type Postponer interface {
 	Retire(ctx context.Context, key inbox.Key) error
 }
 
-// postponed is the message as the inbox keeps it.
-func postponed(msg *message.Message, key inbox.Key, policy RetryPolicy) inbox.Postponed {
-	return inbox.Postponed{
-		Key: key, UUID: msg.UUID, Topic: message.SubscribeTopicFromCtx(msg.Context()), Payload: msg.Payload, Metadata: msg.Metadata,
-		OrderingKey: policy.OrderingKey,
+// behind stores the message if an earlier message of its ordering key is in the inbox. See [Postponer].
+func (t *turn) behind() (kept, waits bool, err error) {
+	r := t.record
+	store, ok := t.store.(Postponer)
+	if !ok || t.policy.OrderingKey == "" || r.key.Validate() != nil || unreadable.Of(t.ctx) != nil {
+		return false, false, nil
 	}
-}
-
-// behind keeps a message in the inbox while an earlier one of its ordering key waits there. retire is to be called once it was handled.
-func (a *attempts) behind(msg *message.Message, key inbox.Key, policy RetryPolicy) (kept bool, retire func(), err error) {
-	retire = func() {}
-	store, can := a.store.(Postponer)
-	if !can || policy.OrderingKey == "" || key.Validate() != nil {
-		return false, retire, nil
-	}
-	waits := false
-	err = retryLookup(msg.Context(), policy.Ending, func(err error) {
-		a.cfg.Logger.Error("Nobody can tell whether an earlier message of the ordering key waits, the delivery is held", err, fields(key))
+	err = retryLookup(t.ctx, t.policy.Ending, func(err error) {
+		t.cfg.Logger.Error("Nobody can tell whether an earlier message of the ordering key waits, the delivery is held", err, fields(r.key))
 	}, func() (err error) {
-		kept, waits, err = store.Behind(msg.Context(), postponed(msg, key, policy))
+		kept, waits, err = store.Behind(delivery.WithDetails(t.ctx, r.details), r.postponed())
 		return err
 	})
-	if waits {
-		retire = func() {
-			a.adjust(msg.Context(), "retire", key, func(ctx context.Context, _, _ string) error { return store.Retire(ctx, key) })
-		}
+	if kept {
+		r.delivery.Report(delivery.Blocked, nil)
 	}
-	return kept, retire, err
+	return kept, waits, err
 }
 
-// postpone counts a failed delivery and keeps the message in the inbox until its next try. Where it is to be dead, or goes back to the broker, kept
-// is false.
-func (a *attempts) postpone(ctx context.Context, msg *message.Message, key inbox.Key, policy RetryPolicy, cause error, counted bool) (attempts int, kept bool, err error) {
-	store, can := a.store.(Postponer)
-	if !can {
+// retire deletes the pending retry of a handled message, which releases its ordering key.
+func (t *turn) retire() {
+	t.adjust("retire", func(ctx context.Context, _, _ string) error { return t.store.(Postponer).Retire(ctx, t.record.key) })
+}
+
+// postpone counts a failed delivery and stores the message until its next try. kept is false if the policy has no pause for it.
+// If the write fails, the delivery backs off in place, even if others wait.
+func (t *turn) postpone(r record, cause error, counted bool) (attempts int, kept bool, err error) {
+	store, ok := t.store.(Postponer)
+	if !ok {
 		return 0, false, errors.ErrUnsupported
 	}
-	p := postponed(msg, key, policy)
+	ctx, cancel := r.storeContext(t.ctx)
+	defer cancel()
+	p, policy := r.postponed(), t.policy
 	p.Error, p.Counted = cause.Error(), counted
 	attempts, wait, err := store.Postpone(ctx, p, func(attempts int) time.Duration { return policy.pause(attempts, cause) })
+	if err != nil && !errors.Is(err, errors.ErrUnsupported) && !errors.Is(err, inbox.ErrInFlight) {
+		t.logUnstored(err, r)
+		t.policy.Crowded = nil
+	}
 	if err != nil || wait <= 0 {
 		return attempts, false, err
 	}
-	a.logNextTry(key, p.Topic, attempts, wait, cause)
+	t.logNextTry(r.key, r.topic, attempts, wait, cause)
 	return attempts, true, nil
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -37,7 +38,7 @@ type member struct {
 	msg          *message.Message
 	ctx          context.Context // as it was delivered
 	key          inbox.Key
-	asDelivered  delivered
+	asDelivered  delivery.Snapshot
 	place        uint64
 	failedBefore bool
 	answer       chan answer
@@ -48,7 +49,7 @@ type member struct {
 type answer chan struct{}
 
 func (b *batcher) handle(msg *message.Message) ([]*message.Message, error) {
-	m := &member{msg: msg, ctx: msg.Context(), key: keyOf(msg, b.cfg.Inbox), asDelivered: snapshot(msg), answer: make(chan answer, 1)}
+	m := &member{msg: msg, ctx: msg.Context(), key: keyOf(msg, b.cfg.Inbox), asDelivered: delivery.Capture(msg), answer: make(chan answer, 1)}
 	if unsent(msg, m.key) {
 		return nil, inbox.ErrPhantom
 	}

@@ -185,7 +185,7 @@ func (a *attempt) settle() (left []*member) {
 			left = append(left, m)
 			continue
 		case inbox.Duplicate:
-			skip(m.ctx, a.b.inbox.metrics, m.key, a.firsts, a.b.cfg.Inbox.Logger)
+			skip(m.msg, a.b.inbox.metrics, m.key, a.firsts, a.b.cfg.Inbox.Logger)
 		default:
 			a.b.inbox.metrics.Handled.Add(m.ctx, 1, m.key.Consumer)
 		}
@@ -219,6 +219,6 @@ func (a *attempt) divide(named BatchError) (others, failed []*member) {
 // restore makes the messages again what was delivered.
 func restore(members []*member) {
 	for _, m := range members {
-		m.asDelivered.restore(m.msg)
+		m.asDelivered.Restore(m.msg)
 	}
 }

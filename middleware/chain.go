@@ -47,8 +47,8 @@ type ChainConfig struct {
 	// Application are the application's own middlewares, the outermost first. They see every try of the handler, and nothing that they do is in
 	// its transaction. Those that are added to the Watermill router behind the chain would lie inside of the transaction instead.
 	//
-	// The next try, and the inbox, find a failed message as they have left it. One that changes the id or the payload hands on a copy, with the context
-	// of the message: copied.SetContext(msg.Context()). One that returns nil for an error acknowledges a message whose work is rolled back.
+	// Every try starts with the message as it was delivered. A middleware that passes on a copy must give it the context of the original:
+	// copied.SetContext(msg.Context()). A middleware that returns nil for an error acknowledges a message whose work is rolled back.
 	Application []message.HandlerMiddleware
 
 	// Retry says how a delivery is tried again in this process.

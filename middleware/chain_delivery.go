@@ -7,6 +7,7 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 )
 
 // consumerKey has the consumer's name in the context of a delivery that is on its way through a [Chain].
@@ -19,11 +20,12 @@ func nameConsumer(configured func(*message.Message) string) message.HandlerMiddl
 		return func(msg *message.Message) ([]*message.Message, error) {
 			ctx := msg.Context()
 			defer msg.SetContext(ctx)
-			consumer := inbox.ConsumerFrom(ctx)
-			if consumer == "" || ctx.Value(consumerKey{}) != nil { // an in-process broker has handed on the context of another delivery
-				consumer = configured(msg)
+			consumer := inbox.ConsumerFrom(ctx) // set by a custom store
+			delivery.Begin(msg, delivery.Pipeline{HasInbox: true})
+			if consumer == "" || delivery.In(ctx) != nil {
+				consumer = consumerOf(msg, configured)
 			}
-			msg.SetContext(context.WithValue(ctx, consumerKey{}, consumer))
+			msg.SetContext(context.WithValue(msg.Context(), consumerKey{}, consumer))
 			return next(msg)
 		}
 	}

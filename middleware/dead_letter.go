@@ -1,11 +1,14 @@
 package middleware
 
 import (
+	"bytes"
 	"fmt"
 
 	"github.com/ThreeDotsLabs/watermill"
 	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/ThreeDotsLabs/watermill/message/router/middleware"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 )
 
 // DeadLetter publishes a message whose delivery has failed to a topic, and acknowledges the delivery: Watermill's poison queue for the errors of
@@ -19,7 +22,23 @@ func DeadLetter(publisher message.Publisher, topic string, cfg InboxConfig) (mes
 	}
 	logger := cfg.Logger.With(watermill.LogFields{"dead_letter_topic": topic})
 	say := logFailures(cfg, logger.Error, "Message failed for good and goes to the dead-letter topic; replay it from there once it is fixed")
-	return func(next message.HandlerFunc) message.HandlerFunc { return publish(say(next)) }, nil
+	return func(next message.HandlerFunc) message.HandlerFunc { return publish(say(asReceived(next))) }, nil
+}
+
+// asReceived reports a failure, which the poison queue turns into an ack. It also restores a message whose payload was
+// decoded in place, because a message that is sent again from the topic is decoded again.
+func asReceived(next message.HandlerFunc) message.HandlerFunc {
+	return func(msg *message.Message) ([]*message.Message, error) {
+		d := delivery.Of(msg)
+		produced, err := next(msg)
+		if err != nil && d != nil {
+			d.Report(delivery.Failed, err)
+			if !bytes.Equal(msg.Payload, d.Original.Payload) {
+				d.Original.Restore(msg)
+			}
+		}
+		return produced, err
+	}
 }
 
 // recovering makes an error of a panic of the publisher, such as a nil pointer's: it must not pass by what counts.

@@ -30,11 +30,11 @@ type InboxStore interface {
 	Abandon(ctx context.Context, key inbox.Key) (bool, error)
 }
 
-// InboxConfig configures [Inbox]. The functions see the message as it was delivered, before the
-// handler; they must be pure and safe for concurrent use.
+// InboxConfig configures [Inbox]. The functions must be pure and safe for concurrent use. Their results behind the
+// application's middlewares deduplicate the message. [Attempts] also calls them in front of those middlewares.
 type InboxConfig struct {
 	// Consumer names the consumer. It is part of the key, so it must stay the same from release
-	// to release. Default: the name of Watermill's handler.
+	// to release. A message that the inbox delivers keeps its stored consumer. Default: the name of Watermill's handler.
 	Consumer func(*message.Message) string
 	// MessageID gives the message's id. Default: its UUID.
 	MessageID func(*message.Message) string
@@ -115,7 +115,7 @@ func (i *inboxMiddleware) handle(msg *message.Message, next message.HandlerFunc)
 	case err != nil:
 		return nil, fmt.Errorf("%w: %w", inbox.ErrStore, err)
 	case outcome == inbox.Duplicate:
-		skip(ctx, i.metrics, key, firsts, i.cfg.Logger)
+		skip(msg, i.metrics, key, firsts, i.cfg.Logger)
 		return nil, nil
 	case outcome == inbox.InFlight:
 		i.metrics.InFlight.Add(ctx, 1, key.Consumer)
@@ -211,17 +211,6 @@ func (i *inboxMiddleware) logEnded(ctx context.Context, handlerErr error, keys .
 		i.metrics.AbandonRefused.Add(ctx, 1, key.Consumer)
 		i.cfg.Logger.Error(i.lines.failed, handlerErr, fields(key))
 	}
-}
-
-// keyOf reads the key of a message as it was delivered.
-func keyOf(msg *message.Message, cfg InboxConfig) inbox.Key {
-	key := inbox.Key{Consumer: cfg.Consumer(msg)}
-	if accepted, ok := inbox.KeyFrom(msg.Context(), key.Consumer, msg.UUID); ok {
-		return accepted
-	}
-	key.MessageID = cfg.MessageID(msg)
-	key.Tenant, key.IdempotencyKey = cfg.IdempotencyKey(msg)
-	return key
 }
 
 // unusableKey marks a fault of the delivery's own key, which no retry can fix. The same errors of

@@ -9,6 +9,7 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 )
 
 // errNacked is the error of a handler that has nacked its message itself and returned nil. The message comes
@@ -48,7 +49,7 @@ func (c UnitOfWorkConfig) expired(msg *message.Message, when string, err error) 
 	}
 	err = fmt.Errorf("%w; its time-out began at the delivery: raise it, or lower the number of messages in flight", err)
 	c.Logger.Error("Message has waited longer than its time-out allows; it is delivered again", err, watermill.LogFields{
-		"message_uuid": inbox.Clean(msg.UUID, inbox.MaxID), "consumer": c.Consumer(msg),
+		"message_uuid": inbox.Clean(msg.UUID, inbox.MaxID), "consumer": consumerOf(msg, c.Consumer),
 	})
 	return err
 }
@@ -69,6 +70,9 @@ func Interrupted(next message.HandlerFunc) message.HandlerFunc {
 		produced, err := next(msg)
 		returned = true
 		if err != nil && ctx.Err() != nil && !inbox.Transient(err) {
+			if d := delivery.In(ctx); d != nil && d.Stored != nil && d.Stored.TimedOut() {
+				return nil, fmt.Errorf("the delivery exceeded the HandleTimeout of the inbox subscriber: %w", err)
+			}
 			return nil, fmt.Errorf("%w: %w", inbox.ErrInterrupted, err)
 		}
 		return produced, err

@@ -12,6 +12,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -35,7 +36,7 @@ func Abandoned(next message.HandlerFunc) message.HandlerFunc {
 // that is lost, or whose snapshot hides what it collided with, stays so, and only its owner can
 // begin another one.
 func (u *unitOfWork) joined(msg *message.Message, with uow.Joined, next message.HandlerFunc) (produced []*message.Message, err error) {
-	ctx, asDelivered, succeeded := msg.Context(), snapshot(msg), false
+	ctx, asDelivered, succeeded := msg.Context(), delivery.Capture(msg), false
 	work, cancel, late := uow.BeforeDeadline(ctx)
 	defer cancel()
 	begun := work.Err() == nil // else there is no time for anything
@@ -44,7 +45,7 @@ func (u *unitOfWork) joined(msg *message.Message, with uow.Joined, next message.
 		stop() // a panic may be passing
 		msg.SetContext(ctx)
 		if !succeeded {
-			asDelivered.restore(msg)
+			asDelivered.Restore(msg)
 		}
 	}()
 	ran := false
@@ -63,7 +64,7 @@ func (u *unitOfWork) joined(msg *message.Message, with uow.Joined, next message.
 		return produced, nil
 	case errors.Is(err, uow.ErrWrongType) && !ran:
 		return nil, fmt.Errorf("%w: Joiner and unit of work do not fit: consumer %q has one database driver, its subscriber %s another; open both by database/sql (uow.SQL or uow.SQLX), or both by pgx (pgxuow.Pool): %w",
-			inbox.ErrStore, u.cfg.Consumer(msg), message.SubscriberNameFromCtx(ctx), err)
+			inbox.ErrStore, consumerOf(msg, u.cfg.Consumer), message.SubscriberNameFromCtx(ctx), err)
 	case u.useless(err):
 		return nil, u.rollBack(msg, with, ran, err)
 	case work.Err() != nil && ctx.Err() == nil:

@@ -10,6 +10,7 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/reply"
 	"github.com/watermill-inbox/watermill-inbox/internal/telemetry"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -74,9 +75,9 @@ func Leased(work *uow.UnitOfWork, store LeaseStore, cfg LeasedConfig) message.Ha
 		store:      store, cfg: cfg, metrics: telemetry.NewInbox(cfg.Inbox.MeterProvider),
 	}
 	return func(next message.HandlerFunc) message.HandlerFunc {
-		return func(msg *message.Message) ([]*message.Message, error) {
+		return reported(func(msg *message.Message) ([]*message.Message, error) {
 			return l.handle(msg, next)
-		}
+		})
 	}
 }
 
@@ -101,7 +102,7 @@ func (l *leased) handle(msg *message.Message, next message.HandlerFunc) ([]*mess
 	case err != nil:
 		return nil, err
 	case outcome == inbox.Duplicate:
-		skip(msg.Context(), l.metrics, key, h.firsts, l.cfg.Inbox.Logger)
+		skip(msg, l.metrics, key, h.firsts, l.cfg.Inbox.Logger)
 		return nil, nil
 	case outcome == inbox.InFlight:
 		l.metrics.InFlight.Add(msg.Context(), 1, key.Consumer)
@@ -113,7 +114,7 @@ func (l *leased) handle(msg *message.Message, next message.HandlerFunc) ([]*mess
 
 // run calls the handler and then settles the message, whatever the handler's end is.
 func (h *hold) run(msg *message.Message, next message.HandlerFunc) (produced []*message.Message, err error) {
-	ctx, asDelivered, completed := msg.Context(), snapshot(msg), false
+	ctx, asDelivered, completed := msg.Context(), delivery.Capture(msg), false
 	stage := func(context.Context) error { return nil }
 	working, cancel := context.WithCancelCause(uow.Detach(ctx))
 	defer cancel(nil)
@@ -125,7 +126,7 @@ func (h *hold) run(msg *message.Message, next message.HandlerFunc) (produced []*
 			h.metrics.Failed.Add(ctx, 1, h.key.Consumer)
 		}
 		if !completed { // failed, or a panic is passing
-			asDelivered.restore(msg)
+			asDelivered.Restore(msg)
 			h.release(ctx)
 		}
 	}()

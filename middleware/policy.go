@@ -106,6 +106,27 @@ func (p RetryPolicy) pause(attempts int, cause error) time.Duration {
 	return pause - pause/5 + rand.N(pause/5*2+1)
 }
 
+// grace is how long after its first failure a message can ask for a pause without using up an attempt. It is the length
+// of the backoff schedule, so short requested pauses cannot shorten the message's life. An explicit MaxAttempts counts every failure.
+func (p RetryPolicy) grace() (total time.Duration) {
+	if p.MaxAttempts != 0 || p.Longest <= 0 {
+		return 0
+	}
+	for _, pause := range p.Pauses {
+		total += pause
+	}
+	return total
+}
+
+// unstoredPause is the backoff of a message that should be dead but could not be stored.
+func (p RetryPolicy) unstoredPause(attempts int) time.Duration {
+	if len(p.Pauses) > 0 {
+		return p.Pauses[min(max(attempts, 1), len(p.Pauses))-1]
+	}
+	const maxDoublings = 8
+	return time.Second << min(max(0, attempts-max(1, p.MaxAttempts)), maxDoublings)
+}
+
 // RetryAfter gives the pause that err asks for, by that of package backoff, or 0.
 func RetryAfter(err error) time.Duration {
 	var asked *backoff.RetryAfterError

@@ -11,6 +11,7 @@ import (
 	"github.com/cenkalti/backoff/v5"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 )
 
 // RetryConfig configures [Retry].
@@ -48,12 +49,11 @@ func Retry(retry RetryConfig, cfg InboxConfig) message.HandlerMiddleware {
 // twice per failure when ShouldRetry is set.
 func (c RetryConfig) withBackoff(next message.HandlerFunc) message.HandlerFunc {
 	return func(msg *message.Message) ([]*message.Message, error) {
-		ctx := msg.Context()
+		ctx, original := msg.Context(), delivery.Capture(msg)
 		delays := backoff.ExponentialBackOff{InitialInterval: c.Interval, MaxInterval: c.MaxInterval, Multiplier: 2, RandomizationFactor: 0.2}
 		delays.Reset()
 		for try := 1; ctx.Err() == nil; try++ {
-			msg.SetContext(ctx) // the previous try may have left a canceled context
-			produced, err := next(msg)
+			produced, err := runTry(ctx, msg, original, next)
 			if err == nil || try >= c.Tries || !ShouldRetry(middleware.RetryParams{Err: err}) {
 				return produced, err
 			}

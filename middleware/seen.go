@@ -32,7 +32,7 @@ func Seen(store Seer, cfg InboxConfig, redelivered func(*message.Message) bool) 
 			if seen, err := store.Seen(ctx, key); err != nil || !seen {
 				return next(msg)
 			}
-			skip(msg.Context(), metrics, key, firsts, cfg.Logger)
+			skip(msg, metrics, key, firsts, cfg.Logger)
 			return nil, nil
 		}
 	}

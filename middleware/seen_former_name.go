@@ -14,7 +14,7 @@ func SeenFormerly(store Seer, cfg InboxConfig, look func(*message.Message) bool,
 	return func(next message.HandlerFunc) message.HandlerFunc {
 		return func(msg *message.Message) ([]*message.Message, error) {
 			ctx, key := msg.Context(), keyOf(msg, cfg)
-			if key.Claim != nil || key.Validate() != nil || !look(msg) {
+			if key.Validate() != nil || !look(msg) {
 				return next(msg)
 			}
 			seen := false
@@ -28,7 +28,7 @@ func SeenFormerly(store Seer, cfg InboxConfig, look func(*message.Message) bool,
 			case err != nil:
 				return nil, err
 			case seen:
-				skip(ctx, metrics, key, nil, cfg.Logger)
+				skip(msg, metrics, key, nil, cfg.Logger)
 				return nil, nil
 			}
 			return next(msg)

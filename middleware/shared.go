@@ -69,6 +69,6 @@ func Shared(work *uow.UnitOfWork, store BatchStore, cfg SharedConfig) message.Ha
 			work: work, store: store, whole: whole(store), cfg: cfg, next: next, alone: alone, leaders: map[*leader]bool{},
 			inbox: &inboxMiddleware{store: store, cfg: cfg.Inbox, lines: handlerEnded, metrics: telemetry.NewInbox(cfg.Inbox.MeterProvider)},
 		}
-		return s.handle
+		return reported(s.handle)
 	}
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/redelivered"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -80,13 +81,16 @@ type sharedMessage struct {
 	msg         *message.Message
 	ctx         context.Context // as it was delivered
 	key         inbox.Key
-	asDelivered delivered
+	asDelivered delivery.Snapshot
 	place       uint64
 	loan        *uow.Loan          // of the transaction in which it was handled, unless that was rolled back
 	cancel      func()             // ends the context that it had there
 	produced    []*message.Message // for Watermill to publish
 	firsts      *inbox.Firsts      // why it is skipped
 	answer      chan answer
+	rolledBack  bool // its handler has run in a transaction that was rolled back
+	freshPass   bool // it has to pass the application's middlewares again
+	seat        int
 }
 
 func (s *sharer) handle(msg *message.Message) ([]*message.Message, error) {
@@ -114,6 +118,9 @@ func (s *sharer) handle(msg *message.Message) ([]*message.Message, error) {
 		defer close(v)
 	}
 	m.settle()
+	if m.freshPass || v != nil && m.requestPass(seat{}) {
+		return nil, errFreshPass
+	}
 	if v != nil {
 		return s.single(m)
 	}
@@ -128,7 +135,7 @@ func (m *sharedMessage) settle() {
 	settled := false
 	defer func() {
 		if !settled { // it panicked: the next try must find what was delivered
-			m.asDelivered.restore(m.msg)
+			m.asDelivered.Restore(m.msg)
 		}
 	}()
 	m.loan.Settle(true)
@@ -152,7 +159,11 @@ func (s *sharer) join(m *sharedMessage) bool {
 	if s.driver.unfit.Load() || s.failedBefore.has(m.key.MessageID) || redelivered.ByInbox(m.ctx) {
 		return false
 	}
-	m.asDelivered, m.answer = snapshot(m.msg), make(chan answer, 1)
+	m.asDelivered, m.answer = delivery.Capture(m.msg), make(chan answer, 1)
+	if spent, _ := delivery.Of(m.msg).Pass(); spent != (delivery.Budget{}) { // a rerun
+		reserved, _ := spent.Seat.(seat)
+		return reserved.take(m)
+	}
 	if s.cfg.Order != nil {
 		m.place = s.cfg.Order(m.msg)
 	}

@@ -41,9 +41,10 @@ func (s *sharer) together(members []*sharedMessage) (left []*sharedMessage) {
 		}
 		for _, m := range t.ran {
 			m.cancel()
+			m.rolledBack = true
 		}
 		for _, m := range members {
-			m.asDelivered.restore(m.msg)
+			m.asDelivered.Restore(m.msg)
 			m.produced, m.loan = nil, nil
 		}
 		if round == maxRounds || len(t.failed) == 0 {
@@ -64,6 +65,7 @@ func (s *sharer) together(members []*sharedMessage) (left []*sharedMessage) {
 			}
 			return failed
 		})
+		members = regroup(members)
 	}
 	return append(left, members...)
 }
@@ -286,11 +288,11 @@ func (t *sharedTx) settle() (left []*sharedMessage) {
 	for i, m := range t.members {
 		switch {
 		case t.outcomes[i] == inbox.InFlight, slices.Contains(t.failed, m):
-			m.asDelivered.restore(m.msg)
+			m.asDelivered.Restore(m.msg)
 			left = append(left, m)
 			continue
 		case t.outcomes[i] == inbox.Duplicate:
-			skip(m.ctx, metrics, m.key, m.firsts, t.cfg.Inbox.Logger)
+			skip(m.msg, metrics, m.key, m.firsts, t.cfg.Inbox.Logger)
 		default:
 			metrics.Handled.Add(m.ctx, 1, m.key.Consumer)
 		}

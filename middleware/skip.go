@@ -1,19 +1,22 @@
 package middleware
 
 import (
-	"context"
-
 	"github.com/ThreeDotsLabs/watermill"
 	"go.opentelemetry.io/otel/attribute"
 	"go.opentelemetry.io/otel/trace"
 
+	"github.com/ThreeDotsLabs/watermill/message"
+
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/telemetry"
 )
 
 // skip notes that a delivery is acknowledged without its handler, because the inbox has the message already: as a count, a debug line that says why,
 // and a mark of the delivery's span. Everything that skips a duplicate calls it: [Seen], [SeenFormerly], [Inbox], [Batch], [Shared] and [Leased].
-func skip(ctx context.Context, metrics *telemetry.Inbox, key inbox.Key, firsts *inbox.Firsts, logger watermill.LoggerAdapter) {
+func skip(msg *message.Message, metrics *telemetry.Inbox, key inbox.Key, firsts *inbox.Firsts, logger watermill.LoggerAdapter) {
+	ctx := msg.Context()
+	delivery.Of(msg).Report(delivery.Duplicate, nil)
 	metrics.Skipped.Add(ctx, 1, key.Consumer)
 	if span := trace.SpanFromContext(ctx); span.IsRecording() {
 		span.SetAttributes(attribute.Bool("watermill_inbox.skipped", true))

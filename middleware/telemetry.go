@@ -9,6 +9,7 @@ import (
 	"go.opentelemetry.io/otel/trace"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/telemetry"
 )
 
@@ -22,20 +23,28 @@ func Telemetry(cfg InboxConfig) message.HandlerMiddleware {
 	return func(next message.HandlerFunc) message.HandlerFunc {
 		return func(msg *message.Message) ([]*message.Message, error) {
 			delivered := msg.Context()
-			producer := otel.GetTextMapPropagator().Extract(delivered, propagation.MapCarrier(msg.Metadata))
+			d := delivery.Ensure(msg)
+			producer := otel.GetTextMapPropagator().Extract(msg.Context(), propagation.MapCarrier(msg.Metadata))
 			ctx, span := tracer.Start(producer, "process", consumes...)
 			defer func() {
 				msg.SetContext(delivered)
 				span.End()
 			}()
 			if span.IsRecording() {
-				describe(span, msg, cfg.Consumer(msg))
+				describe(span, msg, consumerOf(msg, cfg.Consumer))
 			}
 			msg.SetContext(ctx)
 			produced, err := next(msg)
+			outcome, _ := d.Outcome()
 			if err != nil {
-				metrics.Abandoned.Add(ctx, 1, cfg.Consumer(msg))
+				outcome = delivery.Failed
+				metrics.Abandoned.Add(ctx, 1, consumerOf(msg, cfg.Consumer))
 				span.SetStatus(codes.Error, "given back")
+			} else if outcome == delivery.Failed {
+				span.SetStatus(codes.Error, "failed")
+			}
+			if outcome != delivery.Unknown && span.IsRecording() {
+				span.SetAttributes(attribute.String("watermill_inbox.outcome", string(outcome)))
 			}
 			return produced, err
 		}

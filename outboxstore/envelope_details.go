@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/ThreeDotsLabs/watermill/message"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 )
 
 type detailsKey struct{}
@@ -13,6 +15,11 @@ type detailsKey struct{}
 // drop-in publisher finds it. It replaces what was there. It says it of this message only: another
 // one that is given the same context, as a handler's answer often is, inherits nothing.
 func SetDetails(msg *message.Message, e Envelope) {
+	setDetails(msg, e)
+	delivery.SetKeyInherited(msg, false)
+}
+
+func setDetails(msg *message.Message, e Envelope) {
 	e.Topic, e.Message = "", msg
 	msg.SetContext(context.WithValue(msg.Context(), detailsKey{}, e))
 }
@@ -21,7 +28,7 @@ func SetDetails(msg *message.Message, e Envelope) {
 func SetOrderingKey(msg *message.Message, key string) {
 	e := FromMessage("", msg)
 	e.OrderingKey = key
-	SetDetails(msg, e)
+	setDetails(msg, e)
 }
 
 // SetIdempotencyKey puts an idempotency key and its tenant on the message's context; see
@@ -37,7 +44,7 @@ func SetIdempotencyKey(msg *message.Message, tenant, key string) {
 func SetDueAt(msg *message.Message, at time.Time) {
 	e := FromMessage("", msg)
 	e.DueAt = at
-	SetDetails(msg, e)
+	setDetails(msg, e)
 }
 
 // FromMessage makes the envelope of a message from what its context carries. A message that the

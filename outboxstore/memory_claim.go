@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/claimtopic"
+	"github.com/watermill-inbox/watermill-inbox/internal/claimfilter"
 )
 
 // Claim is as [Store.Claim].
@@ -21,7 +21,7 @@ func (m *Memory) Claim(ctx context.Context, request ClaimRequest) ([]Claimed, er
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	now, receipt := time.Now(), rand.Text()
-	due := m.due(now, request.PerKey, claimtopic.From(ctx))
+	due := m.due(now, request.PerKey, claimfilter.Limits(ctx))
 	due = due[:min(request.Limit, len(due))]
 	claimed := make([]Claimed, len(due))
 	var total int64
@@ -40,14 +40,11 @@ func (m *Memory) Claim(ctx context.Context, request ClaimRequest) ([]Claimed, er
 	return claimed, nil
 }
 
-// anyTopic reports whether the row is addressed by consumer alone, like the SQL part any_topic.
-func (r *memoryRow) anyTopic() bool { return r.envelope.Topic == "" }
-
 // due gives the rows that may be leased, in order. The caller holds the lock.
-func (m *Memory) due(now time.Time, perKey int, topic string) []*memoryRow {
+func (m *Memory) due(now time.Time, perKey int, limits map[string]int64) []*memoryRow {
 	var open []*memoryRow
 	for _, row := range m.rows {
-		if row.staged == nil && (row.state == Pending || row.state == Leased) {
+		if row.staged == nil && row.state == Pending || row.state == Leased { // a row that a handler has locked still blocks its key
 			open = append(open, row)
 		}
 	}
@@ -63,8 +60,9 @@ func (m *Memory) due(now time.Time, perKey int, topic string) []*memoryRow {
 	var due []*memoryRow
 	for _, row := range open {
 		free := row.state == Pending && !row.due.After(now) || row.state == Leased && row.until.Before(now)
-		free = free && (topic == "" || row.envelope.Topic == topic || row.anyTopic())
 		key := row.envelope.OrderingKey
+		limit, limited := limits[key]
+		free = free && row.staged == nil && (!limited || row.seq <= limit)
 		if key == "" {
 			if free {
 				due, since[row.seq] = append(due, row), row.due

@@ -8,6 +8,7 @@ import (
 
 	"github.com/ThreeDotsLabs/watermill/message"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/reply"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -114,6 +115,9 @@ func envelopes(topic string, messages []*message.Message, describe []func(*Envel
 			continue
 		}
 		all[i] = FromMessage(topic, msg)
+		if delivery.KeyInherited(msg) {
+			all[i].IdempotencyKey = ""
+		}
 		for _, fn := range describe {
 			fn(&all[i])
 		}

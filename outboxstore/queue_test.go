@@ -16,7 +16,8 @@ import (
 func TestQueueHasTheStatementsOfTheOutbox(t *testing.T) {
 	asOutbox := strings.NewReplacer("inbox_stored", "outbox_messages", "'accepted'", "'pending'")
 	ofConsumer := regexp.MustCompile(`([a-z]\.)?consumer = [$?]11(::text)? AND |consumer, | AND \(\((LENGTH\()?[$?]12(?s:.*?)\) IS TRUE\)`)
-	emptyPart := regexp.MustCompile(`(\S) \)`) // the space before {and_topic o}, which is empty in the outbox
+	inOrder := regexp.MustCompile(`(?s) AND (\(\(\(SELECT e\.seq.*?IS NOT TRUE\)|\(\(SELECT e\.seq.*?IS NOT TRUE|NOT EXISTS \(.*?e\.seq < o\.seq\))`)
+	emptyPart := regexp.MustCompile(`(\S) +\)`) // the spaces before the filters of a claim, which are empty in the outbox
 	// Where rows are locked, that of stored.sql passes over those whose handler is at work: what it sets and asks for is the same.
 	renewal := regexp.MustCompile(`(lease_until = .+?)(?: FROM| WHERE|;|$)|(receipt = g\.receipt)|(state = 'leased')`)
 	for _, d := range []dialect.Dialect{dialect.Postgres, dialect.SQLite, dialect.MySQL} {
@@ -26,7 +27,7 @@ func TestQueueHasTheStatementsOfTheOutbox(t *testing.T) {
 		require.NoError(t, err)
 		for _, name := range []string{"reserve", "before_claim", "claim_bounded", "release", "renew"} {
 			one := strings.Fields(emptyPart.ReplaceAllString(outbox[name], "$1)"))
-			other := strings.Fields(ofConsumer.ReplaceAllString(asOutbox.Replace(stored[name]), ""))
+			other := strings.Fields(ofConsumer.ReplaceAllString(asOutbox.Replace(inOrder.ReplaceAllString(stored[name], "")), ""))
 			if name == "renew" && d.Name != dialect.SQLite.Name {
 				one, other = parts(renewal, one), parts(renewal, other)
 				require.Len(t, one, 3, d.Name)

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
-	"github.com/watermill-inbox/watermill-inbox/internal/claimtopic"
+	"github.com/watermill-inbox/watermill-inbox/internal/claimfilter"
 	"github.com/watermill-inbox/watermill-inbox/internal/instant"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -82,7 +82,7 @@ func (s *Store) Claim(ctx context.Context, request ClaimRequest) ([]Claimed, err
 	if err := s.Validate(); err != nil {
 		return nil, err
 	}
-	view := s.scan.of(claimtopic.From(ctx)).next()
+	view := s.scan.of(claimfilter.Topic(ctx)).next()
 	for range claimSegments {
 		claimed, stopped, err := s.claim(ctx, request, view)
 		if err != nil {

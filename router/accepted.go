@@ -6,7 +6,9 @@ import (
 
 	"github.com/ThreeDotsLabs/watermill/message"
 
+	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 )
 
 // inboxSubscriber is the subscriber that delivers accepted messages by itself.
@@ -69,6 +71,7 @@ func (g *guard) accepted(ctx context.Context, b *binding) (<-chan *message.Messa
 	if err != nil {
 		return nil, err
 	}
+	ctx = delivery.WithSubscription(ctx, delivery.Subscription{BrokerTopic: true, Serves: b.served.add})
 	return g.inner.Subscribe(context.WithValue(ctx, acceptedKey{}, subscriber), b.topic)
 }
 
@@ -90,4 +93,12 @@ func (c Config) validateAccepted() error {
 	}
 	_, err := inboxstore.NewSubscriber(store, c.Accepted)
 	return errors.Join(append(errs, c.EnableAccepted.validate("EnableAccepted"), err)...)
+}
+
+// storedKey returns the key of a message that an inbox delivers. ok is false if the broker delivers it.
+func (b *binding) storedKey(msg *message.Message) (key inbox.Key, ok bool) {
+	if stored := delivery.StoredOf(msg); stored != nil {
+		return stored.Key, true
+	}
+	return inbox.KeyFrom(msg.Context(), b.consumer, msg.UUID)
 }

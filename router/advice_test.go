@@ -62,7 +62,7 @@ func TestStartSaysThatTooFewMessagesAreInFlight(t *testing.T) {
 	b.AddBatchHandler("batches", "in", amqp, router.BatchConfig{}, batch)
 	b.AddBatchHandler("large batches", "in", amqp, router.BatchConfig{MaxMessages: 1000}, batch)
 	b.AddBatchHandler("enough batches", "in", knownFlight{b.subscriber(), 20}, router.BatchConfig{MaxMessages: 10}, batch)
-	b.AddNoPublisherHandler("embedded", "in", router.Configure(amqp, router.SubscriberConfig{Batch: 2}), nothing)
+	b.Router.Router.AddNoPublisherHandler("embedded", "in", router.Configure(amqp, router.SubscriberConfig{Batch: 2}), nothing)
 	stopped := b.start(t, t.Context())
 	require.NoError(t, b.Close())
 	require.NoError(t, stopped())

@@ -36,6 +36,7 @@ func (r *Router) startWorkers(ctx context.Context) *workers {
 		w.start(ctx, "forwarder", r.forwarder.Run)
 	}
 	w.start(ctx, "retention", r.purgeLoop)
+	w.start(ctx, "backlog", r.watchBacklog)
 	w.start(ctx, "pool", r.watchPool)
 	if r.cfg.Outbox != nil {
 		w.stops = append(w.stops, r.cfg.Outbox.Observe(r.cfg.MeterProvider))

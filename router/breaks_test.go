@@ -55,7 +55,7 @@ func TestA19_A20_CloseDuringAPauseDeadLettersNothing(t *testing.T) {
 // A14, A1: a name that a handler of the embedded router turns out to have is not shared.
 func TestA14_NameOfAnEmbeddedHandlerIsTaken(t *testing.T) {
 	b := newBench(t)
-	b.AddNoPublisherHandler("billing", "in", b.subscriber(), nothing)
+	b.Router.Router.AddNoPublisherHandler("billing", "in", b.subscriber(), nothing)
 	b.AddConsumerHandler("audit", "in", router.Configure(b.subscriber(), router.SubscriberConfig{Consumer: "billing"}), nothing)
 	stopped := b.start(t, t.Context())
 	b.publish(t, "in", "1")

@@ -132,7 +132,7 @@ func TestA14_SharedConsumerOnTheEmbeddedRouter(t *testing.T) {
 	b := newBench(t)
 	for _, name := range []string{"one", "two"} {
 		sub := router.Configure(b.subscriber(), router.SubscriberConfig{Consumer: "same"})
-		b.AddNoPublisherHandler(name, "in", sub, nothing)
+		b.Router.Router.AddNoPublisherHandler(name, "in", sub, nothing)
 	}
 	require.ErrorContains(t, b.Run(t.Context()), `the consumer name "same" of topic "in" is taken`)
 }

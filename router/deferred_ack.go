@@ -5,6 +5,7 @@ import (
 
 	"github.com/ThreeDotsLabs/watermill/message"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
@@ -17,6 +18,7 @@ func deferAck(next message.HandlerFunc) message.HandlerFunc {
 		own.SetContext(msg.Context())
 		if said := outboxstore.FromMessage("", msg); said != (outboxstore.Envelope{Message: msg}) {
 			outboxstore.SetDetails(own, said)
+			delivery.SetKeyInherited(own, delivery.KeyInherited(msg))
 		}
 		returned := false
 		defer func() {

@@ -2,8 +2,6 @@ package router
 
 import (
 	"github.com/ThreeDotsLabs/watermill/message"
-
-	"github.com/watermill-inbox/watermill-inbox/inbox"
 )
 
 // watermillAMQP is the subscriber of watermill-amqp, of any release.
@@ -14,7 +12,7 @@ const watermillAMQP = "amqp.Subscriber"
 func (s *subscription) unsent(msg *message.Message) bool {
 	name := message.SubscriberNameFromCtx(msg.Context())
 	_, known := keepsOrder[name]
-	if _, kept := inbox.KeyFrom(msg.Context(), s.binding.consumer, msg.UUID); kept || known && name != watermillAMQP || s.binding.hasID(msg) {
+	if _, kept := s.binding.storedKey(msg); kept || known && name != watermillAMQP || s.binding.hasID(msg) {
 		return false
 	}
 	return !s.phantoms.Sent(name)

@@ -56,7 +56,8 @@ func (g *guard) subscribe(ctx context.Context, topic string) (<-chan *message.Me
 		return nil, errEndedMeanwhile
 	}
 	defer g.router.drains.Done()
-	b := &binding{topic: topic}
+	b, served := &binding{topic: topic}, &servedQueues{}
+	ctx = delivery.WithSubscription(ctx, delivery.Subscription{Serves: served.add})
 	unread := &unreadable.Request{Wanted: func() bool { return !b.settled }}
 	inner, cancel := context.WithCancel(unread.Context(context.WithValue(context.WithoutCancel(ctx), bindingKey{}, b)))
 	in, err := g.open(inner, b, topic)
@@ -65,6 +66,7 @@ func (g *guard) subscribe(ctx context.Context, topic string) (<-chan *message.Me
 		return nil, err
 	}
 	b.settled, b.unread, b.crowd, b.ending = true, unread, make(chan struct{}), make(chan struct{})
+	b.served = served
 	g.introduce(inner, b)
 	g.router.arrangeLate(b)
 	if err = g.router.admit(b); err == nil && !g.router.enter(&g.router.pumps) {
@@ -76,11 +78,13 @@ func (g *guard) subscribe(ctx context.Context, topic string) (<-chan *message.Me
 		g.router.drains.Go(func() { b.drain(in) })
 		return nil, err
 	}
+	g.router.nameConsumer(inner, b)
 	s := &subscription{router: g.router, guard: g, binding: b, ctx: inner, in: in, out: make(chan *message.Message), end: cancel}
 	inner, s.endAccepted = context.WithCancel(inner)
 	if s.accepted, err = g.accepted(inner, b); err != nil {
 		g.router.fail(err)
 	}
+	g.router.serve(served)
 	g.router.drains.Go(func() { s.run(ctx) })
 	return s.out, nil
 }
@@ -269,6 +273,9 @@ func (s *subscription) pass(ctx context.Context, msg *message.Message) bool {
 		}
 		msg.SetContext(context.WithValue(ctx, bindingKey{}, s.binding))
 	}
+	// A failed message is stored as it is here, in front of the decorators, because its retry enters here.
+	d := delivery.Begin(msg, delivery.Pipeline{Undecorated: true, HasInbox: s.binding.inbox, SeenFormerly: s.binding.seenFormerly})
+	s.binding.readAgain(msg, d.Stored)
 	if middleware.IsPhantom(msg) {
 		msg.SetContext(phantom.Sent(msg.Context()))
 	}

@@ -39,10 +39,15 @@ func (r *Router) AddConsumerHandler(handlerName, subscribeTopic string, subscrib
 	_, subscriber = r.register(handlerName, subscribeTopic, subscriber, handlerFunc != nil)
 	inner := r.inner(func(msg *message.Message) ([]*message.Message, error) { return nil, handlerFunc(msg) })
 	// Its new name is not in Watermill 1.5.0, and 1.5.1 requires a newer Prometheus client of everybody.
-	return r.AddNoPublisherHandler(handlerName, subscribeTopic, subscriber, func(msg *message.Message) error {
+	return r.Router.AddNoPublisherHandler(handlerName, subscribeTopic, subscriber, func(msg *message.Message) error {
 		_, err := inner(msg)
 		return err
 	})
+}
+
+// AddNoPublisherHandler is [Router.AddConsumerHandler] under the name that Watermill 1.5.0 uses.
+func (r *Router) AddNoPublisherHandler(handlerName, subscribeTopic string, subscriber message.Subscriber, handlerFunc message.NoPublishHandlerFunc) *message.Handler {
+	return r.AddConsumerHandler(handlerName, subscribeTopic, subscriber, handlerFunc)
 }
 
 // RunHandlers starts handlers that were added while the router runs, as Watermill's RunHandlers does. One that

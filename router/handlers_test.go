@@ -23,7 +23,7 @@ func TestA5_MiddlewaresOfHandlersThatComeLate(t *testing.T) {
 	queue, err := wm.PoisonQueue(poison, "poison")
 	require.NoError(t, err)
 	for _, name := range []string{"late", "later"} {
-		b.AddNoPublisherHandler(name, name, b.subscriber(), func(*message.Message) error { return errPlanned }).AddMiddleware(queue)
+		b.Router.Router.AddNoPublisherHandler(name, name, b.subscriber(), func(*message.Message) error { return errPlanned }).AddMiddleware(queue)
 		require.NoError(t, b.RunHandlers(t.Context()))
 	}
 	for _, name := range []string{"late", "later"} {
@@ -40,8 +40,8 @@ func TestB6_HandlerThatTheRouterDoesNotKnow(t *testing.T) {
 	b := newBench(t)
 	handled := make(chan bool, 1)
 	handler := func(*message.Message) error { handled <- true; return nil }
-	b.AddNoPublisherHandler("unknown", "a", b.subscriber(), handler)
-	b.AddNoPublisherHandler("known", "b", router.Configure(b.subscriber(), router.SubscriberConfig{}), handler)
+	b.Router.Router.AddNoPublisherHandler("unknown", "a", b.subscriber(), handler)
+	b.Router.Router.AddNoPublisherHandler("known", "b", router.Configure(b.subscriber(), router.SubscriberConfig{}), handler)
 	stopped := b.start(t, t.Context())
 	for _, topic := range []string{"a", "b", "a"} {
 		b.publish(t, topic, "of "+topic+watermill.NewShortUUID())

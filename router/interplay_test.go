@@ -169,7 +169,7 @@ func TestA12_MiddlewareOfAPlugin(t *testing.T) {
 		})
 		return nil
 	})
-	b.AddNoPublisherHandler("h", "in", b.subscriber(), nothing)
+	b.Router.Router.AddNoPublisherHandler("h", "in", b.subscriber(), nothing)
 	stopped := b.start(t, t.Context())
 	b.publish(t, "in", "1")
 	require.Error(t, receive(t, inside))

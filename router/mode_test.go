@@ -37,7 +37,7 @@ func TestA12_A15_LeasedHandlerOnTheEmbeddedRouter(t *testing.T) {
 	b := newBench(t)
 	runs := make(chan error, 3)
 	sub := router.Configure(b.subscriber(), router.SubscriberConfig{Mode: router.Leased})
-	b.AddNoPublisherHandler("remote", "in", sub, func(msg *message.Message) error {
+	b.Router.Router.AddNoPublisherHandler("remote", "in", sub, func(msg *message.Message) error {
 		_, err := uow.Tx[any](msg.Context())
 		runs <- err
 		if len(runs) == 1 {

@@ -18,7 +18,7 @@ import (
 func (r *Router) retryPolicy(msg *message.Message) middleware.RetryPolicy {
 	b := bindingFrom(msg.Context())
 	policy := middleware.RetryPolicy{MaxAttempts: b.retry.MaxAttempts, CountBeforeStart: b.retry.CountBeforeStart, Ending: b.ending}
-	key, own := inbox.KeyFrom(msg.Context(), b.consumer, msg.UUID)
+	key, own := b.storedKey(msg)
 	if !own && (b.rejects || !r.deliversAccepted(b)) { // nobody would deliver what waits in the inbox; and held, it might keep others waiting for hours
 		return policy
 	}
@@ -94,5 +94,5 @@ func (r *Router) retries(next message.HandlerFunc) message.HandlerFunc {
 
 // waitsOutside reports whether a failed message waits for its next try outside of the retries in this process.
 func (r *Router) waitsOutside(b *binding) bool {
-	return b.inbox && !b.rejects && r.deliversAccepted(b) && r.cfg.DeadLetter.Topic == ""
+	return b.inbox && !b.rejects && (r.deliversAccepted(b) || b.subscriber == inboxSubscriber) && r.cfg.DeadLetter.Topic == ""
 }

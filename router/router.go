@@ -59,10 +59,11 @@ type Router struct {
 
 	mu          sync.Mutex
 	registered  []*binding
-	consumers   map[string]*binding  // of the subscriptions that are open
-	subscribers []message.Subscriber // to be closed at the end
-	held        []func() error       // Close of the handlers' publishers
-	failures    []error              // of the start
+	consumers   map[string]*binding    // of the subscriptions that are open
+	served      map[*servedQueues]bool // of the subscriptions that are open
+	subscribers []message.Subscriber   // to be closed at the end
+	held        []func() error         // Close of the handlers' publishers
+	failures    []error                // of the start
 }
 
 // New makes a router. It opens nothing and starts nothing; every fault of the configuration is
@@ -83,6 +84,7 @@ func New(cfg Config, logger watermill.LoggerAdapter) (*Router, error) {
 	r := &Router{
 		Router: inner, cfg: cfg, logger: logger, metrics: telemetry.NewInbox(cfg.MeterProvider), ownPauses: acceptedPauses(cfg.Accepted),
 		closing: make(chan struct{}), ending: make(chan struct{}), releasing: make(chan struct{}), done: make(chan struct{}), consumers: map[string]*binding{},
+		served: map[*servedQueues]bool{},
 	}
 	if cfg.Publisher != nil {
 		if r.forwarder, err = outboxstore.NewForwarder(cfg.Outbox, cfg.Publisher, cfg.Forwarder); err != nil {

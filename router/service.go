@@ -7,11 +7,10 @@ import (
 	"sync"
 	"time"
 
-	"github.com/ThreeDotsLabs/watermill"
 	"github.com/ThreeDotsLabs/watermill/message"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
-	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/consumername"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 )
 
@@ -19,15 +18,11 @@ import (
 type namer interface {
 	NameConsumer(ctx context.Context, consumer, former string) (kept bool, err error)
 	SeenFormerly(ctx context.Context, key inbox.Key, former string) (bool, error)
-	Stored(ctx context.Context, consumer string) (inboxstore.Stored, error)
 }
 
-// consumerName is the default name of a handler's consumer.
-func (c Config) consumerName(handler string) string {
-	if c.Service == "" || handler == "" {
-		return handler
-	}
-	return c.Service + "/" + handler
+// naming returns the settings from which the name of a handler's consumer is derived.
+func (c Config) naming(handler, explicit string) consumername.Settings {
+	return consumername.Settings{Explicit: explicit, Handler: handler, Service: c.Service, NewService: c.NewService}
 }
 
 // formerRows says whether rows are left of what a consumer handled under the handler's name alone, before Config.Service was set.
@@ -55,34 +50,45 @@ func (r *Router) nameConsumers(ctx context.Context) error {
 		if named[handler] {
 			continue
 		}
-		_, err := names.NameConsumer(ctx, r.cfg.consumerName(handler), handler)
+		consumer, _ := consumername.Resolve(r.cfg.naming(handler, ""))
+		_, err := names.NameConsumer(ctx, consumer, handler)
 		errs = append(errs, err)
-		if r.cfg.NewService {
-			continue
-		}
-		if kept, err := names.Stored(ctx, handler); err == nil && kept.Accepted+kept.Waiting > 0 {
-			r.logger.Info("WARNING: messages wait for a consumer that has this handler's name, without that of the service, and are not delivered here. If they are this service's, set SubscriberConfig.Consumer to the handler's name",
-				watermill.LogFields{"handler": handler, "accepted": kept.Accepted, "waiting": kept.Waiting, "consumer": r.cfg.consumerName(handler)})
-		}
 	}
 	return errors.Join(errs...)
 }
 
-// seenFormerly skips what a consumer has handled before Config.Service gave it its name.
+// nameConsumer records the name of a subscription's consumer before its first message.
+// If the database is unavailable, the first delivery does so.
+func (r *Router) nameConsumer(ctx context.Context, b *binding) {
+	if names, ok := r.cfg.Inbox.(namer); ok && b.seenFormerly != nil {
+		ctx, cancel := context.WithTimeout(ctx, checkTimeout)
+		defer cancel()
+		b.hasFormerRows(ctx, names, r.cfg.Retention.Every)
+	}
+}
+
+// formerLookup returns the lookup of messages under the former name of the binding's consumer, or nil if there is none.
+func (r *Router) formerLookup(b *binding) func(context.Context, inbox.Key) (bool, error) {
+	names, ok := r.cfg.Inbox.(namer)
+	if !ok || !b.inbox || b.former == "" {
+		return nil
+	}
+	return func(ctx context.Context, key inbox.Key) (bool, error) {
+		// An inbox subscriber can deliver the messages of another consumer to this handler.
+		if key.Consumer != b.consumer || !b.hasFormerRows(ctx, names, r.cfg.Retention.Every) {
+			return false, nil
+		}
+		return names.SeenFormerly(ctx, key, b.former)
+	}
+}
+
+// seenFormerly skips the messages that a consumer has handled under its former name.
 func (r *Router) seenFormerly(next message.HandlerFunc) message.HandlerFunc {
-	names, can := r.cfg.Inbox.(namer)
-	if !can || r.cfg.Service == "" {
+	if r.cfg.Service == "" {
 		return next
 	}
-	check := middleware.SeenFormerly(seer{names}, r.inboxConfig(), func(msg *message.Message) bool {
-		return bindingFrom(msg.Context()).hasFormerRows(msg.Context(), names, r.cfg.Retention.Every)
-	}, r.closing)(next)
-	return func(msg *message.Message) ([]*message.Message, error) {
-		if b := bindingFrom(msg.Context()); b == nil || b.former == "" || !b.inbox {
-			return next(msg)
-		}
-		return check(msg)
-	}
+	check := middleware.SeenFormerly(seer{}, r.inboxConfig(), func(*message.Message) bool { return true }, r.closing)
+	return when(func(b *binding) bool { return b.seenFormerly != nil }, check)(next)
 }
 
 // hasFormerRows reports whether any such rows are left. Once there are none, none can come.
@@ -106,14 +112,10 @@ func (b *binding) hasFormerRows(ctx context.Context, names namer, every time.Dur
 }
 
 // seer looks up messages by their consumer's former name.
-type seer struct{ namer }
+type seer struct{}
 
-func (s seer) Seen(ctx context.Context, key inbox.Key) (bool, error) {
-	b := bindingFrom(ctx)
-	if b == nil {
-		return false, errNoBinding
-	}
-	return s.SeenFormerly(ctx, key, b.former)
+func (seer) Seen(ctx context.Context, key inbox.Key) (bool, error) {
+	return bindingFrom(ctx).seenFormerly(ctx, key)
 }
 
 func (c Config) serviceFault() error {

@@ -1,7 +1,6 @@
 package router
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -14,6 +13,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/consumername"
 	"github.com/watermill-inbox/watermill-inbox/internal/telemetry"
 	"github.com/watermill-inbox/watermill-inbox/internal/unreadable"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -160,8 +160,10 @@ type binding struct {
 	batch        *BatchConfig
 
 	consumer      string
-	former        string // the consumer's name before Config.Service was set
+	former        string // see consumername.Resolve
 	formerRows    *formerRows
+	seenFormerly  func(context.Context, inbox.Key) (bool, error) // nil without a former name
+	served        *servedQueues
 	inbox, outbox bool
 	retry         Retry
 	pauses        []time.Duration // between failed deliveries
@@ -198,10 +200,8 @@ func (r *Router) resolve(b *binding) {
 	redelivers := b.subscriber != goChannel
 	b.inbox = r.cfg.Inbox != nil && decide(b.cfg.EnableInbox, r.cfg.EnableInbox, redelivers)
 	b.outbox = r.cfg.Outbox != nil && decide(b.cfg.EnableOutbox, r.cfg.EnableOutbox, redelivers)
-	b.consumer = cmp.Or(b.cfg.Consumer, r.cfg.consumerName(b.handler))
-	if b.former = ""; b.cfg.Consumer == "" && b.consumer != b.handler && !r.cfg.NewService {
-		b.former = b.handler
-	}
+	b.consumer, b.former = consumername.Resolve(r.cfg.naming(b.handler, b.cfg.Consumer))
+	b.seenFormerly = r.formerLookup(b)
 	if b.formerRows == nil {
 		b.formerRows = &formerRows{}
 	}
@@ -231,7 +231,7 @@ func (r *Router) resolveHandler(b *binding, msg *message.Message) error {
 
 // consumerFault says why the inbox could deliver no message under the consumer's name.
 func (r *Router) consumerFault(b *binding) error {
-	if fault := inbox.TextFault(b.consumer, inbox.MaxID); fault != "" && r.deliversAccepted(b) {
+	if fault := consumername.Fault(b.consumer); fault != "" && r.deliversAccepted(b) {
 		return fmt.Errorf("the name of its consumer %s; set SubscriberConfig.Consumer to another one", fault)
 	}
 	return nil
@@ -257,6 +257,7 @@ func (r *Router) claim(b *binding) error {
 func (r *Router) unclaim(b *binding) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	delete(r.served, b.served)
 	if r.consumers[b.consumer] == b {
 		delete(r.consumers, b.consumer)
 	}

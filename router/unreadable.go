@@ -4,10 +4,11 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"maps"
 
 	"github.com/ThreeDotsLabs/watermill/message"
 
-	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/unreadable"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 )
@@ -21,25 +22,13 @@ const metadataUnread = "watermill_inbox_unread"
 
 // interceptUnreadable fails such messages before the application's middlewares see them. Where nothing keeps them the subscriber is told so.
 func (r *Router) interceptUnreadable(next message.HandlerFunc) message.HandlerFunc {
-	complete := r.inner(func(*message.Message) ([]*message.Message, error) { return nil, nil })
 	return func(msg *message.Message) ([]*message.Message, error) {
 		b, unread := bindingFrom(msg.Context()), unreadable.Of(msg.Context())
 		if unread == nil {
-			if msg.Metadata[metadataUnread] == "" {
-				return next(msg)
+			if stored := delivery.StoredOf(msg); stored != nil && stored.Unreadable != nil {
+				return nil, middleware.Permanent(stored.Unreadable)
 			}
-			if _, kept := inbox.KeyFrom(msg.Context(), b.consumer, msg.UUID); !kept { // a broker has it from such a row
-				return next(msg)
-			}
-			again, err := b.readAgain(msg)
-			if err != nil {
-				return nil, middleware.Permanent(err)
-			}
-			produced, err := next(again)
-			if err == nil { // else, and after a crash here, it is replayed once more, and then a duplicate
-				_, err = complete(msg)
-			}
-			return produced, err
+			return next(msg)
 		}
 		remedy := "fix the marshaler, then replay the message"
 		if !b.inbox && r.cfg.DeadLetter.Topic == "" {
@@ -59,22 +48,35 @@ func markUnreadable(next message.HandlerFunc) message.HandlerFunc {
 			return produced, nil
 		}
 		if unread := unreadable.Of(msg.Context()); unread != nil {
-			msg.Metadata.Set(metadataUnread, cmp.Or(unread.Original, "unknown"))
+			original, metadata := &delivery.In(msg.Context()).Original, message.Metadata{}
+			maps.Copy(metadata, original.Metadata)
+			metadata[metadataUnread] = cmp.Or(unread.Original, "unknown")
+			original.Metadata = metadata
 		}
 		return produced, err
 	}
 }
 
-// readAgain gives the message that is in such a row, as the marshaler reads it now.
-func (b *binding) readAgain(msg *message.Message) (*message.Message, error) {
+// readAgain replaces a replayed unreadable message with the result of the subscriber's current marshaler.
+func (b *binding) readAgain(msg *message.Message, stored *delivery.Stored) {
+	if stored == nil || msg.Metadata[metadataUnread] == "" {
+		return
+	}
 	reread := b.unread.Reread()
 	if reread == nil {
-		return nil, errors.New("router: the message was kept as it could not be read, and its handler's subscriber cannot read it again; publish it anew")
+		stored.Unreadable = errors.New("router: the message was kept as it could not be read, and its handler's subscriber cannot read it again; publish it anew")
+		return
 	}
+	defer func() {
+		if p := recover(); p != nil {
+			stored.Unreadable = fmt.Errorf("router: the subscriber's marshaler panicked: %v", p)
+		}
+	}()
 	again, err := reread(msg.Payload, msg.Metadata[metadataUnread])
 	if err != nil {
-		return nil, fmt.Errorf("router: the subscriber's marshaler still cannot read the message: %w; fix the marshaler, then replay the message", err)
+		stored.Unreadable = fmt.Errorf("router: the subscriber's marshaler still cannot read the message: %w; fix the marshaler, then replay the message", err)
+		return
 	}
-	again.SetContext(inbox.WithKey(msg.Context(), inbox.Key{})) // the row's key is not the message's
-	return again, nil
+	msg.UUID, msg.Payload, msg.Metadata = again.UUID, again.Payload, again.Metadata
+	stored.GeneratedID, stored.Undecorated = true, true // rows of earlier releases lack these flags
 }

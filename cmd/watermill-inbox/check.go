@@ -44,10 +44,11 @@ to fix what is wrong. It changes no message. Run it as the role that the service
 		retry: ageFlag(cmd.Flags(), "retry-horizon", 0, "the longest time after which a message may come again: broker redelivery, "+
 			"replay from a dead-letter queue, a consumer that was down"),
 	}
+	handlers := cmd.Flags().StringArray("handler", nil, "a deployed handler, as CONSUMER or CONSUMER=TOPIC; repeat it for each one to find stored messages that none serves")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		ctx, cancel := context.WithTimeout(cmd.Context(), checkTimeout)
 		defer cancel()
-		findings, err := t.findings(ctx, h)
+		findings, err := t.findings(ctx, h, *handlers)
 		if err != nil {
 			return err
 		}
@@ -69,7 +70,7 @@ to fix what is wrong. It changes no message. Run it as the role that the service
 }
 
 // findings runs the checks. One that the later ones build upon ends them when it fails.
-func (t *tool) findings(ctx context.Context, h horizon) ([]finding, error) {
+func (t *tool) findings(ctx context.Context, h horizon, handlers []string) ([]finding, error) {
 	found := []finding{checkRetention(h)}
 	db, err := t.open(false)
 	if err != nil {
@@ -78,6 +79,7 @@ func (t *tool) findings(ctx context.Context, h horizon) ([]finding, error) {
 	defer func() { _ = db.Close() }()
 	for _, step := range []func(context.Context, *database) []finding{
 		checkConnection, checkTransactions, checkVersion, checkPrivileges, checkStores, checkWarnings, checkNotices, checkIndexes, checkPooler,
+		checkBacklog(handlers),
 	} {
 		of := step(ctx, db)
 		found = append(found, of...)

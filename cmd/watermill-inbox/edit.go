@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"maps"
 	"os"
 	"os/user"
 	"slices"
@@ -15,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
@@ -80,8 +80,7 @@ func (t *tool) edit(short string, of func(*database) editing) *cobra.Command {
 				return fmt.Errorf("number %d: %w", seqs[0], err)
 			}
 			if len(set) > 0 || len(without) > 0 {
-				m.Metadata = map[string]string{}
-				maps.Copy(m.Metadata, msg.Metadata)
+				m.Metadata = rowformat.TextMetadata(msg.Metadata) // the store keeps the bytes of unchanged entries
 				for _, entry := range set {
 					key, value, _ := strings.Cut(entry, "=")
 					m.Metadata[key] = value

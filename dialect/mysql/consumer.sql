@@ -8,7 +8,7 @@ INSERT INTO inbox_messages (state, consumer, message_id) VALUES ('a', $1, $2) ON
 (SELECT n.recorded_at FROM inbox_messages AS n WHERE n.consumer = $1 AND n.message_id = $2)
 
 -- name: has_former
-SELECT EXISTS (SELECT 1 FROM inbox_messages AS m WHERE m.consumer = $3 AND m.state IN ('p', 'a') AND m.recorded_at < {since});
+SELECT EXISTS (SELECT 1 FROM inbox_messages AS m WHERE m.consumer = $3 AND m.message_id <> $2 AND m.state IN ('p', 'a') AND m.recorded_at < {since});
 
 -- name: find_former
 SELECT 1 FROM (

@@ -13,6 +13,8 @@ pending
 
 -- part: dead
 
+-- part: and_in_order
+
 -- part: and_topic
 
 -- The rows of outbox_messages_ids that belong to the row o.

@@ -89,6 +89,11 @@ CONCAT(0x00, {1}.tenant_id, 0x00, {1}.idempotency_key)
 -- part: with_key
 LEFT JOIN inbox_messages AS k FORCE INDEX (PRIMARY) ON k.consumer = m.consumer AND k.message_id = {key_of m}
 
+-- Serializes the transactions that store the message $2 in the retry queue $1, since inbox_stored has no unique index on them.
+-- part: alone
+INSERT INTO inbox_messages (consumer, message_id) VALUES ($1, $2) ON DUPLICATE KEY UPDATE consumer = $1;
+DELETE FROM inbox_messages WHERE consumer = $1 AND message_id = $2
+
 -- Ends an INSERT into inbox_stored that follows an UPDATE of the same message, $2 of consumer $1.
 -- part: unless_kept
 FROM DUAL WHERE NOT EXISTS (SELECT 1 FROM inbox_stored AS o FORCE INDEX (inbox_stored_id) WHERE o.consumer = $1 AND o.message_id = $2)
@@ -137,7 +142,7 @@ IF(g.delay > 0, GREATEST(o.due_at, {now} + g.delay), o.due_at)
 
 -- An ordering key may be empty: rows of programs in other languages have such. What follows a text is that text and 0x00.
 -- The statements of a queue, for outbox.sql and stored.sql. {table} is its table, {waiting} the state of its waiting rows,
--- {of_queue N} what restricts them to the queue in argument N, {by_queue} the columns of such a restriction, {and_topic ROW} the topic filter of a claim.
+-- {of_queue N} what restricts them to the queue in argument N, {by_queue} the columns of such a restriction, {and_topic ROW} and {and_in_order ROW} the filters of a claim.
 
 -- Takes numbers for rows that need more than one statement. $1 how many. A recursion ends at 1,000.
 -- part: reserve
@@ -157,7 +162,7 @@ SELECT {first} + m.i * 1000 + n.i FROM m STRAIGHT_JOIN n WHERE m.i * 1000 + n.i 
     WHERE {of_queue 11} lane >= CONCAT($6, IF($6 = '', '', 0x00)) GROUP BY {by_queue} lane ORDER BY lane LIMIT $7) AS scan;
 {whole} WITH RECURSIVE heads AS (
     SELECT o.lane, o.seq, LEAST($5, 999, 4 * $4 DIV LEAST($4, COUNT(*) OVER ()) + 1) AS most
-    FROM {seqs @inbox_heads} {row {table}} WHERE {free o} {and_topic o} ORDER BY o.due_at, o.seq LIMIT $4
+    FROM {seqs @inbox_heads} {row {table}} WHERE {free o} {and_topic o} {and_in_order o} ORDER BY o.due_at, o.seq LIMIT $4
 ), lanes (lane, seq, place, most) AS (
     SELECT lane, seq, 1, most FROM heads
     UNION ALL
@@ -167,7 +172,7 @@ SELECT {first} + m.i * 1000 + n.i FROM m STRAIGHT_JOIN n WHERE m.i * 1000 + n.i 
 )
 SELECT (SELECT JSON_ARRAYAGG(JSON_ARRAY(l.seq, l.since, l.place)) FROM (
            SELECT r.seq, r.since, r.place FROM (
-               SELECT o.seq, lanes.place, MAX(o.due_at) OVER upto AS since, MIN({free o} {and_topic o}) OVER upto AS free
+               SELECT o.seq, lanes.place, MAX(o.due_at) OVER upto AS since, MIN({free o} {and_topic o} {and_in_order o}) OVER upto AS free
                FROM lanes STRAIGHT_JOIN {table} AS o FORCE INDEX (PRIMARY) ON o.seq = lanes.seq
                WINDOW upto AS (PARTITION BY lanes.lane ORDER BY lanes.place)) AS r
            WHERE r.free
@@ -228,3 +233,29 @@ SELECT (SELECT COUNT(*) FROM (SELECT 1 FROM {table} FORCE INDEX ({table}_due) WH
            (SELECT due_at FROM {table} FORCE INDEX ({table}_due) WHERE {of_queue 2} state = '{waiting}' AND ordering_key IS NULL ORDER BY due_at LIMIT 1)
            UNION ALL
            (SELECT MIN(due_at) FROM (SELECT due_at FROM {table} FORCE INDEX ({table}_due) WHERE {of_queue 2} state = '{waiting}' AND ordering_key >= '' LIMIT $1) AS f)) AS oldest));
+
+-- The following parts read the formats that internal/rowformat defines.
+
+-- The retry queue of the consumer {1}.
+-- part: retry_queue
+CONCAT({1}, ' (waits for its next try)')
+
+-- Whether the name {1} is a retry queue.
+-- part: is_retry_queue
+RIGHT(CAST({1} AS BINARY), 25) = ' (waits for its next try)'
+
+-- The consumer that owns the queue {1}.
+-- part: owner
+CASE WHEN {is_retry_queue {1}} THEN LEFT({1}, CHAR_LENGTH({1}) - 25) ELSE {1} END
+
+-- The other queue of the consumer that owns the queue {1}.
+-- part: other_queue
+CASE WHEN {is_retry_queue {1}} THEN LEFT({1}, CHAR_LENGTH({1}) - 25) ELSE {retry_queue {1}} END
+
+-- Whether the row {1} of a retry queue is addressed by consumer alone.
+-- part: any_topic
+({1}.topic = '' OR {1}.metadata LIKE '%"watermill-inbox-delivered":"%"accepted_":true_"%')
+
+-- Whether the dead row {1} holds a broker's message.
+-- part: from_broker
+{1}.metadata LIKE '%"watermill-inbox-delivered":"%"broker_":true%'

@@ -4,17 +4,10 @@
 -- part: table
 inbox_stored
 
--- Makes who keeps the same message at the same time wait. The row is there for this transaction only: $1 is a queue of messages that
--- wait for their next try, and none is handled under its name.
--- part: alone
-INSERT INTO inbox_messages (consumer, message_id) VALUES ($1, $2) ON DUPLICATE KEY UPDATE consumer = $1;
-DELETE FROM inbox_messages WHERE consumer = $1 AND message_id = $2
-
 -- name: postpone
 {alone};
 UPDATE inbox_stored AS o FORCE INDEX (inbox_stored_id)
-SET o.topic = $3, o.payload = $4, o.metadata = $5, o.last_error = $6, o.rejections = $7, o.tenant_id = $8, o.idempotency_key = $9,
-    o.ordering_key = $10, o.lane = IF(o.finished_at IS NULL, $10, NULL), o.due_at = {now} + $11, o.content_type = $12, o.source = $13, o.occurred_at = $14
+SET o.state = 'accepted', {unleased}, o.last_error = $6, o.rejections = $7, o.due_at = {now} + $11
 WHERE o.consumer = $1 AND o.message_id = $2;
 {number};
 INSERT INTO inbox_stored (seq, consumer, message_id, topic, payload, metadata, last_error, rejections, tenant_id, idempotency_key,
@@ -28,11 +21,14 @@ SET o.state = 'accepted', {unleased}, o.last_error = $3, o.rejections = $4, o.du
 WHERE o.seq = $1 AND o.receipt = $2 AND o.state = 'leased';
 
 -- name: postponed
-SELECT message_id FROM inbox_stored FORCE INDEX (inbox_stored_order) WHERE consumer = $1 AND lane = $2 ORDER BY seq LIMIT 1;
+SELECT message_id FROM (
+    (SELECT seq, message_id FROM inbox_stored FORCE INDEX (inbox_stored_order) WHERE consumer = $1 AND lane = $2 ORDER BY seq LIMIT 1)
+    UNION ALL
+    (SELECT seq, message_id FROM inbox_stored FORCE INDEX (inbox_stored_order) WHERE consumer = {owner $1} AND lane = $2 ORDER BY seq LIMIT 1)
+) AS heads ORDER BY seq LIMIT 1;
 
 -- name: behind
 {alone};
-UPDATE inbox_stored AS o FORCE INDEX (inbox_stored_id) SET o.payload = $4, o.metadata = $5 WHERE o.consumer = $1 AND o.message_id = $2;
 {number};
 INSERT INTO inbox_stored (seq, consumer, message_id, topic, payload, metadata, tenant_id, idempotency_key, ordering_key, lane)
 SELECT {first}, $1, $2, $3, $4, $5, $6, $7, $8, $8 {unless_kept};
@@ -46,10 +42,6 @@ DELETE o FROM inbox_stored AS o FORCE INDEX (inbox_stored_id) WHERE o.consumer =
 -- name: purge_waiting
 DELETE o FROM {messages $1}
 STRAIGHT_JOIN inbox_stored AS o FORCE INDEX (inbox_stored_id) ON o.consumer = CONCAT(g.consumer, $2) AND o.message_id = g.id;
-
--- name: describe_dead
-UPDATE inbox_stored AS o FORCE INDEX (inbox_stored_id) SET o.content_type = $3, o.source = $4, o.occurred_at = $5
-WHERE o.consumer = $1 AND o.message_id = $2 AND o.state = 'dead';
 
 -- name: list_postponed
 SELECT o.seq, o.own, o.topic, o.message_id, o.tenant_id, o.idempotency_key, o.ordering_key,
@@ -69,14 +61,3 @@ o.state = 'accepted' AND o.last_error IS NOT NULL AND o.due_at > {now}
 -- name: retry_now
 SELECT o.consumer FROM {seqs $1} {row inbox_stored} WHERE {early} {lock o};
 UPDATE {seqs $1} {row inbox_stored} SET o.due_at = {now} WHERE {early};
-
--- The row is chosen once: its lease may end meanwhile.
--- name: give_up
-SELECT MAX(seq) INTO @inbox_gone FROM (
-    SELECT seq FROM inbox_stored
-    WHERE seq = $1 AND (state = 'accepted' OR state = 'leased' AND lease_until < {now})
-      AND (last_error IS NOT NULL OR RIGHT(consumer, LENGTH($2)) = $2) FOR UPDATE) AS one;
-SELECT consumer, topic, message_id, tenant_id, COALESCE(idempotency_key, ''), payload, metadata, rejections, COALESCE(last_error, ''),
-       content_type, source, occurred_at
-FROM inbox_stored WHERE seq = @inbox_gone;
-DELETE FROM inbox_stored WHERE seq = @inbox_gone;

@@ -17,13 +17,15 @@ consumer,
 -- part: dead
 AND {taken o.consumer, o.message_id} IS NULL
 
--- Whether the row {1} is addressed by consumer alone, so that it passes every topic filter.
--- part: any_topic
-{1}.topic = ''
+-- Adds the condition that no earlier row with the ordering key of the row {1} is unfinished in the consumer's other queue.
+-- Accepted messages and a broker's messages thus form one queue per key.
+-- part: and_in_order
+AND (((SELECT e.seq FROM inbox_stored AS e FORCE INDEX (inbox_stored_order) WHERE e.consumer = {other_queue $11} AND e.lane = {1}.lane
+       ORDER BY e.consumer, e.lane, e.seq LIMIT 1) < {1}.seq) IS NOT TRUE)
 
 -- Adds the topic filter in $12 to a condition on the row {1}. It is never NULL, which aggregates would skip.
 -- part: and_topic
-AND ((LENGTH($12) = 0 OR {1}.topic = $12 OR ({any_topic {1}})) IS TRUE)
+AND ((LENGTH($12) = 0 OR {1}.topic = $12 OR {any_topic {1}}) IS TRUE)
 
 -- part: given_number
 COALESCE(g.seq, {first} + g.n)
@@ -41,7 +43,8 @@ JSON_TABLE(@inbox_new, '$[*]' COLUMNS (n BIGINT PATH '$')) AS u
 {number}, @inbox_rows = $2;
 {whole} SELECT JSON_ARRAYAGG(g.n) INTO @inbox_new FROM {ids @inbox_rows}
 WHERE NOT EXISTS (SELECT 1 FROM inbox_messages AS m WHERE m.consumer = $3 AND m.message_id = g.id)
-  AND NOT EXISTS (SELECT 1 FROM inbox_messages AS m WHERE m.consumer = $3 AND m.message_id = {key g.tenant, 0x00, g.k});
+  AND NOT EXISTS (SELECT 1 FROM inbox_messages AS m WHERE m.consumer = $3 AND m.message_id = {key g.tenant, 0x00, g.k})
+  AND (SELECT MAX(r.seq) FROM inbox_stored AS r FORCE INDEX (inbox_stored_id) WHERE r.consumer = {retry_queue $3} AND r.message_id = g.id) IS NULL;
 INSERT INTO inbox_messages (consumer, message_id, tenant_id, idempotency_key, state, owner)
 SELECT $3, x.id, x.tenant, x.k, x.state, x.owner FROM (
     SELECT g.n, g.id, g.tenant, g.k, 'a' AS state, NULL AS owner FROM {ids @inbox_rows}
@@ -85,7 +88,12 @@ FROM {ids $1}
 STRAIGHT_JOIN inbox_messages AS m FORCE INDEX (PRIMARY) ON m.consumer = $2 AND m.message_id = COALESCE(
     (SELECT i.message_id FROM inbox_messages AS i WHERE i.consumer = $2 AND i.message_id = g.id),
     (SELECT i.owner FROM inbox_messages AS i WHERE i.consumer = $2 AND i.message_id = {key g.tenant, 0x00, g.k}))
-LEFT JOIN inbox_stored AS o FORCE INDEX (inbox_stored_id) ON o.consumer = m.consumer AND o.message_id = m.message_id AND o.state <> 'dead';
+LEFT JOIN inbox_stored AS o FORCE INDEX (inbox_stored_id) ON o.consumer = m.consumer AND o.message_id = m.message_id AND o.state <> 'dead'
+UNION ALL
+SELECT g.n, o.seq, o.topic, o.message_id, o.tenant_id, o.idempotency_key, o.ordering_key,
+       o.payload, o.metadata, o.content_type, o.source, o.occurred_at, o.due_at
+FROM {ids $1} STRAIGHT_JOIN inbox_stored AS o FORCE INDEX (inbox_stored_id) ON o.consumer = {retry_queue $2} AND o.message_id = g.id
+WHERE {taken $2, g.id} IS NULL AND {taken $2, {key g.tenant, 0x00, g.k}} IS NULL;
 
 -- name: claim_bounded
 {claim};

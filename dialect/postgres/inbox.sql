@@ -61,7 +61,7 @@ SELECT state::text FROM inbox_messages WHERE consumer = $1 AND message_id = $2;
 -- and pass over all that earlier chunks have deleted. It does so only where the index is there, in every partition: see
 -- missing_indexes.
 -- name: before_purge
-SELECT set_config('enable_seqscan', 'off', true), set_config('enable_bitmapscan', 'off', true)
+SELECT set_config('jit', 'off', true), set_config('enable_seqscan', 'off', true), set_config('enable_bitmapscan', 'off', true)
 WHERE NOT EXISTS (
     SELECT FROM pg_catalog.pg_class AS t
     WHERE t.relkind = 'r' AND (t.oid = to_regclass('inbox_messages') OR t.oid IN (SELECT relid FROM pg_partition_tree(to_regclass('inbox_messages'))))
@@ -77,10 +77,28 @@ WHERE NOT EXISTS (
 -- What is deleted is found again by its place, here and in the statements of the other files. A place
 -- is unique within a partition only, and people do partition these tables: so it has two parts. They
 -- go through arrays because the planner then expects few, and looks them up one by one.
+--
+-- A row is kept while a dead or retrying message of its consumer has the same idempotency key, because that message would
+-- otherwise take effect as well. The tenant is ignored: it may be unknown until the message passes the middlewares.
+-- The keys are collected in a jsonb object, whose lookups are fast with any plan.
 -- name: purge
-WITH old AS MATERIALIZED (
+WITH RECURSIVE queues(name) AS (
+    SELECT min(consumer) FROM inbox_stored
+    UNION ALL
+    SELECT (SELECT min(o.consumer) FROM inbox_stored AS o WHERE o.consumer > q.name) FROM queues AS q WHERE q.name IS NOT NULL
+), unhandled AS (
+    SELECT consumer, message_id, idempotency_key FROM inbox_stored WHERE state = 'dead'
+    UNION ALL
+    SELECT {owner consumer}, message_id, idempotency_key FROM inbox_stored
+    WHERE consumer = ANY (ARRAY(SELECT name FROM queues WHERE {is_retry_queue name}))
+), needed AS MATERIALIZED (
+    SELECT jsonb_object_agg(u.consumer || ' ' || u.idempotency_key, true) AS keys FROM unhandled AS u
+    WHERE u.idempotency_key IS NOT NULL
+      AND NOT EXISTS (SELECT FROM inbox_messages AS m WHERE m.consumer = u.consumer AND m.message_id = u.message_id OFFSET 0)
+), old AS MATERIALIZED (
     SELECT tableoid AS part, ctid AS place FROM inbox_messages
     WHERE state = 'p' AND recorded_at < now() - $1 * interval '1 microsecond'
+      AND (idempotency_key IS NULL OR (SELECT keys FROM needed) -> (consumer || ' ' || idempotency_key) IS DISTINCT FROM 'true')
     LIMIT $2 FOR UPDATE SKIP LOCKED
 )
 DELETE FROM inbox_messages AS m

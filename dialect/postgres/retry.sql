@@ -3,8 +3,8 @@
 -- new delivery of the same message is handled at once, and the copy is skipped when it is due. The table names are
 -- the defaults; the library puts the configured ones in their place.
 
--- Keeps a message until it is due. Of one that waits already the last copy counts, at the old place in its
--- ordering key; one that is being tried stays so. $1 queue, $2 message id, $3 topic, $4 payload, $5 metadata, $6 error, $7 failed deliveries, $8 tenant,
+-- Stores a message until it is due. An existing row keeps its message and its position. Its lease is revoked, so that
+-- the holder cannot delete the row. $1 queue, $2 message id, $3 topic, $4 payload, $5 metadata, $6 error, $7 failed deliveries, $8 tenant,
 -- $9 idempotency key or NULL, $10 ordering key or NULL, $11 pause in microseconds, $12 content type or NULL, $13 source or NULL,
 -- $14 when it happened, in microseconds since 1970, or NULL.
 -- name: postpone
@@ -14,10 +14,8 @@ VALUES ($1::text, $2::text, $3::text, $4::bytea, $5::text, $6::text, $7::int, $8
         $10::text, now() + $11::bigint * interval '1 microsecond', $12::text, $13::text,
         timestamptz 'epoch' + $14::bigint * interval '1 microsecond')
 ON CONFLICT (consumer, message_id) DO UPDATE
-SET topic = excluded.topic, payload = excluded.payload, metadata = excluded.metadata, last_error = excluded.last_error,
-    rejections = excluded.rejections, tenant_id = excluded.tenant_id, idempotency_key = excluded.idempotency_key,
-    ordering_key = excluded.ordering_key, due_at = excluded.due_at, content_type = excluded.content_type, source = excluded.source,
-    occurred_at = excluded.occurred_at;
+SET state = 'accepted', receipt = NULL, lease_owner = NULL, lease_until = NULL,
+    last_error = excluded.last_error, rejections = excluded.rejections, due_at = excluded.due_at;
 
 -- Makes a message wait again that is held under a receipt, and returns its number. $1 number, $2 receipt, $3 error,
 -- $4 failed deliveries, $5 pause in microseconds.
@@ -28,19 +26,24 @@ SET state = 'accepted', receipt = NULL, lease_owner = NULL, lease_until = NULL, 
 WHERE seq = $1::bigint AND receipt = $2::text AND state = 'leased'
 RETURNING seq;
 
--- The first message of an ordering key that waits. $1 queue, $2 ordering key.
+-- The first unfinished message of an ordering key, accepted or from a broker. $1 retry queue, $2 ordering key.
 -- name: postponed
-SELECT message_id FROM inbox_stored
-WHERE consumer = $1::text AND ordering_key = $2::text AND state IN ('accepted', 'leased') AND ordering_key IS NOT NULL
-ORDER BY ordering_key, seq LIMIT 1;
+SELECT message_id FROM (
+    SELECT * FROM (SELECT seq, message_id FROM inbox_stored
+                   WHERE consumer = $1::text AND ordering_key = $2::text AND state IN ('accepted', 'leased') AND ordering_key IS NOT NULL
+                   ORDER BY ordering_key, seq LIMIT 1) AS head
+    UNION ALL
+    SELECT * FROM (SELECT seq, message_id FROM inbox_stored
+                   WHERE consumer = {owner $1::text} AND ordering_key = $2::text AND state IN ('accepted', 'leased') AND ordering_key IS NOT NULL
+                   ORDER BY ordering_key, seq LIMIT 1) AS head
+) AS heads ORDER BY seq LIMIT 1;
 
--- Puts a message behind those of its ordering key that wait. One that is there already keeps its due time. $1 queue,
+-- Puts a message behind those of its ordering key that wait. An existing row is not changed. $1 queue,
 -- $2 message id, $3 topic, $4 payload, $5 metadata, $6 tenant, $7 idempotency key or NULL, $8 ordering key.
 -- name: behind
 INSERT INTO inbox_stored (consumer, message_id, topic, payload, metadata, tenant_id, idempotency_key, ordering_key)
 VALUES ($1::text, $2::text, $3::text, $4::bytea, $5::text, $6::text, $7::text, $8::text)
-ON CONFLICT (consumer, message_id) DO UPDATE
-SET payload = excluded.payload, metadata = excluded.metadata;
+ON CONFLICT (consumer, message_id) DO NOTHING;
 
 -- Deletes messages that have had their next try. $1 JSON array of {seq, receipt}.
 -- name: retried
@@ -62,15 +65,8 @@ WITH gone AS MATERIALIZED (
 )
 DELETE FROM inbox_stored AS o USING gone AS g WHERE o.consumer = g.consumer || $2::text AND o.message_id = g.id;
 
--- Says of a message that was made dead what its row said before. $1 consumer, $2 message id, $3 content type or NULL, $4 source or
--- NULL, $5 when it happened, in microseconds since 1970, or NULL.
--- name: describe_dead
-UPDATE inbox_stored
-SET content_type = $3::text, source = $4::text, occurred_at = timestamptz 'epoch' + $5::bigint * interval '1 microsecond'
-WHERE consumer = $1::text AND message_id = $2::text AND state = 'dead';
-
--- Failed messages that wait for their next try, and those behind them, in order of their numbers, and not those that were handled meanwhile. One with an
--- ordering key that was accepted waits in its consumer's own queue. $1 what the names of the other queues end with, $2 consumer
+-- Failed messages that wait for their next try, and those behind them, in order of their numbers, and not those that were handled meanwhile. An accepted
+-- message waits in its consumer's own queue. $1 what the names of the other queues end with, $2 consumer
 -- or '', $3 topic or '', $4 part of the error or '', $5 age in microseconds of the last failure, $6 number after which, $7 rows
 -- at most, $8 whether with payload.
 -- name: list_postponed
@@ -94,11 +90,3 @@ UPDATE inbox_stored SET due_at = now()
 WHERE seq = ANY (ARRAY(SELECT r::text::bigint FROM json_array_elements($1::text::json) AS r))
   AND state = 'accepted' AND last_error IS NOT NULL AND due_at > now()
 RETURNING consumer;
-
--- Takes such a message out, so that it can be made dead, unless it is being tried. $1 number, $2 what the names of the queues end with.
--- name: give_up
-DELETE FROM inbox_stored
-WHERE seq = $1::bigint AND (state = 'accepted' OR state = 'leased' AND lease_until < now())
-  AND (last_error IS NOT NULL OR right(consumer, length($2::text)) = $2::text)
-RETURNING consumer, topic, message_id, tenant_id, coalesce(idempotency_key, ''), payload, metadata, rejections, coalesce(last_error, ''),
-    content_type, source, (extract(epoch FROM CASE WHEN isfinite(occurred_at) THEN least(occurred_at, '9999-12-31') END) * 1000000)::bigint;

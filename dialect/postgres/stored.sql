@@ -16,7 +16,7 @@ SELECT coalesce(pg_sequence_last_value(pg_get_serial_sequence('inbox_stored', 's
 -- bound, $2 rows, $3 consumer. A message is new when its row in inbox_messages is: that is inserted
 -- first, and waited for as in begin of inbox.sql; one that is there is not touched, because it is
 -- locked for as long as its handler works. What is left of an earlier message of the same id,
--- which is dead or forgotten, gives way to the new one.
+-- which is dead or forgotten, gives way to the new one. A message in the retry queue is not new.
 -- name: append
 WITH bound AS MATERIALIZED (
     SELECT current_setting('lock_timeout') AS before,
@@ -39,6 +39,7 @@ WITH bound AS MATERIALIZED (
     WHERE NOT EXISTS (SELECT FROM inbox_messages AS i WHERE i.consumer = $3::text AND i.message_id = g.id)
       AND NOT EXISTS (SELECT FROM inbox_messages AS i
                       WHERE i.consumer = $3::text AND i.tenant_id = g.tenant AND i.idempotency_key = g.key)
+      AND NOT EXISTS (SELECT FROM inbox_stored AS r WHERE r.consumer = {retry_queue $3::text} AND r.message_id = g.id OFFSET 0)
     ORDER BY g.place
     ON CONFLICT DO NOTHING
     RETURNING message_id
@@ -80,7 +81,7 @@ USING unnest(ARRAY(SELECT part FROM old), ARRAY(SELECT place FROM old)) AS o(par
 WHERE m.ctid = o.place AND m.tableoid = o.part;
 
 -- The messages that append collided with. $1 identities, $2 consumer. One that a broker delivered has
--- no number and no payload.
+-- no number and no payload, unless it is in the retry queue.
 -- name: find
 SELECT g.n, coalesce(o.seq, 0), coalesce(o.topic, ''), m.message_id, m.tenant_id, m.idempotency_key, o.ordering_key,
        o.payload, coalesce(o.metadata, '{}'), o.content_type, o.source,
@@ -89,10 +90,14 @@ SELECT g.n, coalesce(o.seq, 0), coalesce(o.topic, ''), m.message_id, m.tenant_id
 FROM json_to_recordset($1::text::json) AS g(n bigint, topic text, id text, tenant text, key text)
 CROSS JOIN LATERAL (
     SELECT * FROM (
-        SELECT 1 AS rank, i.* FROM inbox_messages AS i WHERE i.consumer = $2::text AND i.message_id = g.id
+        SELECT 1 AS rank, i.consumer, i.message_id, i.tenant_id, i.idempotency_key, i.recorded_at FROM inbox_messages AS i
+        WHERE i.consumer = $2::text AND i.message_id = g.id
         UNION ALL
-        SELECT 2 AS rank, i.* FROM inbox_messages AS i
+        SELECT 2, i.consumer, i.message_id, i.tenant_id, i.idempotency_key, i.recorded_at FROM inbox_messages AS i
         WHERE i.consumer = $2::text AND i.tenant_id = g.tenant AND i.idempotency_key = g.key
+        UNION ALL
+        SELECT 3, r.consumer, r.message_id, r.tenant_id, r.idempotency_key, r.due_at FROM inbox_stored AS r
+        WHERE r.consumer = {retry_queue $2::text} AND r.message_id = g.id
     ) AS either
     ORDER BY rank LIMIT 1
 ) AS m
@@ -103,13 +108,17 @@ LEFT JOIN inbox_stored AS o ON o.consumer = m.consumer AND o.message_id = m.mess
 SELECT set_config('jit', 'off', true), set_config('plan_cache_mode', 'force_generic_plan', true),
        set_config('enable_seqscan', 'off', true), set_config('enable_bitmapscan', 'off', true);
 
--- Whether the row {1} is addressed by consumer alone, so that it passes every topic filter.
--- part: any_topic
-{1}.topic = ''
+-- Adds the condition that no earlier row with the ordering key of the row {1} is unfinished in the consumer's other queue.
+-- Accepted messages and a broker's messages thus form one queue per key. The range keeps the planner on the index of ordering keys.
+-- part: and_in_order
+AND ((SELECT e.seq FROM inbox_stored AS e
+      WHERE e.consumer = {other_queue $11::text} AND e.state IN ('accepted', 'leased')
+        AND e.ordering_key >= {1}.ordering_key AND e.ordering_key <= {1}.ordering_key
+      ORDER BY e.ordering_key, e.seq LIMIT 1) < {1}.seq) IS NOT TRUE
 
 -- Adds the topic filter in $12 to a condition on the row {1}. It is never NULL, which aggregates would skip.
 -- part: and_topic
-AND (($12::text = '' OR {1}.topic = $12::text OR ({any_topic {1}})) IS TRUE)
+AND (($12::text = '' OR {1}.topic = $12::text OR {any_topic {1}}) IS TRUE)
 
 -- Leases the oldest due rows of a consumer. Parameters as in outbox.sql, then $11 consumer, $12 topic or '' for all topics.
 -- A row that fails the topic filter blocks the later rows of its ordering key.
@@ -117,7 +126,7 @@ AND (($12::text = '' OR {1}.topic = $12::text OR ({any_topic {1}})) IS TRUE)
 -- name: claim_bounded
 WITH RECURSIVE scan AS (
     (SELECT o.ordering_key, o.seq, 1 AS passed, 0 AS found_before,
-            (CASE o.state WHEN 'accepted' THEN o.due_at <= now() ELSE o.lease_until < now() END {and_topic o}) AS free
+            (CASE o.state WHEN 'accepted' THEN o.due_at <= now() ELSE o.lease_until < now() END {and_topic o} {and_in_order o}) AS free
      FROM inbox_stored AS o
      WHERE o.consumer = $11::text AND o.state IN ('accepted', 'leased') AND o.ordering_key IS NOT NULL AND o.ordering_key >= $6::text
        AND (o.ordering_key > $6::text OR $6::text = '')
@@ -126,7 +135,7 @@ WITH RECURSIVE scan AS (
     SELECT next.ordering_key, next.seq, k.passed + 1, k.found_before + k.free::int, next.free
     FROM scan AS k CROSS JOIN LATERAL (
         SELECT o.ordering_key, o.seq,
-               (CASE o.state WHEN 'accepted' THEN o.due_at <= now() ELSE o.lease_until < now() END {and_topic o}) AS free
+               (CASE o.state WHEN 'accepted' THEN o.due_at <= now() ELSE o.lease_until < now() END {and_topic o} {and_in_order o}) AS free
         FROM inbox_stored AS o
         WHERE o.consumer = $11::text AND o.state IN ('accepted', 'leased') AND o.ordering_key IS NOT NULL AND o.ordering_key > k.ordering_key
         ORDER BY o.ordering_key, o.seq LIMIT 1
@@ -142,7 +151,7 @@ WITH RECURSIVE scan AS (
     FROM heads AS head CROSS JOIN LATERAL (
         SELECT r.seq, r.bytes, max(r.due_at) OVER upto AS since, row_number() OVER upto AS rank, bool_and(r.free) OVER upto AS free
         FROM (SELECT o.seq, o.due_at, octet_length(o.payload) + octet_length(o.metadata) AS bytes,
-                     (CASE o.state WHEN 'accepted' THEN o.due_at <= now() ELSE o.lease_until < now() END {and_topic o}) AS free
+                     (CASE o.state WHEN 'accepted' THEN o.due_at <= now() ELSE o.lease_until < now() END {and_topic o} {and_in_order o}) AS free
               FROM inbox_stored AS o
               WHERE o.consumer = $11::text AND o.ordering_key = head.ordering_key AND o.seq >= head.seq AND o.state IN ('accepted', 'leased')
               ORDER BY o.seq LIMIT $5::int) AS r

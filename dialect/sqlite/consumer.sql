@@ -8,7 +8,7 @@ INSERT INTO inbox_messages (state, consumer, message_id) VALUES ('a', ?1, ?2) ON
 -- Whether the consumer has taken anything under its former name. ?1 consumer, ?2 message id of the row above, ?3 former name.
 -- name: has_former
 SELECT EXISTS (
-    SELECT 1 FROM inbox_messages AS m WHERE m.consumer = ?3 AND m.state IN ('p', 'a')
+    SELECT 1 FROM inbox_messages AS m WHERE m.consumer = ?3 AND m.message_id <> ?2 AND m.state IN ('p', 'a')
     AND m.recorded_at < (SELECT n.recorded_at FROM inbox_messages AS n WHERE n.consumer = ?1 AND n.message_id = ?2));
 
 -- Whether it has taken a message under that name, which another service may go on to use. ?4 message id, ?5 tenant,

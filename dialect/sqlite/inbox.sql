@@ -41,11 +41,27 @@ SELECT state FROM inbox_messages WHERE consumer = ?1 AND message_id = ?2;
 
 -- Deletes one chunk of rows that were processed long ago, and returns what they were. ?1 age in
 -- microseconds, ?2 rows at most.
+-- A row is kept while a dead or retrying message of its consumer has the same idempotency key, because that message would
+-- otherwise take effect as well. The tenant is ignored: it may be unknown until the message passes the middlewares.
 -- name: purge
+WITH RECURSIVE queues(name) AS (
+    SELECT min(consumer) FROM inbox_stored
+    UNION ALL
+    SELECT (SELECT min(o.consumer) FROM inbox_stored AS o WHERE o.consumer > q.name) FROM queues AS q WHERE q.name IS NOT NULL
+), unhandled AS (
+    SELECT consumer, message_id, idempotency_key FROM inbox_stored WHERE state = 'dead' AND state IN ('processed', 'dead')
+    UNION ALL
+    SELECT {owner consumer}, message_id, idempotency_key FROM inbox_stored
+    WHERE consumer IN (SELECT name FROM queues WHERE {is_retry_queue name})
+)
 DELETE FROM inbox_messages
 WHERE rowid IN (
     SELECT rowid FROM inbox_messages
     WHERE state = 'p' AND recorded_at < CAST(unixepoch('subsec') * 1000000 AS INTEGER) - ?1
+      AND (idempotency_key IS NULL OR consumer || ' ' || idempotency_key NOT IN (
+          SELECT u.consumer || ' ' || u.idempotency_key FROM unhandled AS u
+          WHERE u.idempotency_key IS NOT NULL
+            AND NOT EXISTS (SELECT 1 FROM inbox_messages AS m WHERE m.consumer = u.consumer AND m.message_id = u.message_id)))
     LIMIT ?2)
 RETURNING consumer, message_id;
 

@@ -10,6 +10,7 @@ INSERT INTO inbox_messages (state, consumer, message_id, tenant_id, idempotency_
 SELECT 'a', ?3, g.value ->> 'id', g.value ->> 'tenant', g.value ->> 'key'
 FROM json_each(?2) AS g
 WHERE ?1 IS NOT NULL
+  AND NOT EXISTS (SELECT 1 FROM inbox_stored AS r WHERE r.consumer = {retry_queue ?3} AND r.message_id = g.value ->> 'id')
 ORDER BY g.key
 ON CONFLICT DO NOTHING
 RETURNING message_id;
@@ -49,7 +50,7 @@ WHERE state = 'l' AND lease_until < CAST(unixepoch('subsec') * 1000000 AS INTEGE
                 ON i.consumer = ?2 AND i.tenant_id = g.value ->> 'tenant' AND i.idempotency_key = g.value ->> 'key');
 
 -- The messages that append collided with. ?1 identities, ?2 consumer. One that a broker delivered has
--- no number and no payload.
+-- no number and no payload, unless it is in the retry queue.
 -- name: find
 SELECT g.value ->> 'n', coalesce(o.seq, 0), coalesce(o.topic, ''), m.message_id, m.tenant_id, m.idempotency_key, o.ordering_key,
        o.payload, coalesce(o.metadata, '{}'), o.content_type, o.source, o.occurred_at, coalesce(o.due_at, m.recorded_at)
@@ -58,15 +59,25 @@ CROSS JOIN inbox_messages AS m ON m.rowid = coalesce(
     (SELECT i.rowid FROM inbox_messages AS i WHERE i.consumer = ?2 AND i.message_id = g.value ->> 'id'),
     (SELECT i.rowid FROM inbox_messages AS i
      WHERE i.consumer = ?2 AND i.tenant_id = g.value ->> 'tenant' AND i.idempotency_key = g.value ->> 'key'))
-LEFT JOIN inbox_stored AS o ON o.consumer = m.consumer AND o.message_id = m.message_id AND o.state <> 'dead';
+LEFT JOIN inbox_stored AS o ON o.consumer = m.consumer AND o.message_id = m.message_id AND o.state <> 'dead'
+UNION ALL
+SELECT g.value ->> 'n', o.seq, o.topic, o.message_id, o.tenant_id, o.idempotency_key, o.ordering_key,
+       o.payload, o.metadata, o.content_type, o.source, o.occurred_at, o.due_at
+FROM json_each(?1) AS g CROSS JOIN inbox_stored AS o ON o.consumer = {retry_queue ?2} AND o.message_id = g.value ->> 'id'
+WHERE NOT EXISTS (SELECT 1 FROM inbox_messages AS i WHERE i.consumer = ?2 AND i.message_id = o.message_id)
+  AND NOT EXISTS (SELECT 1 FROM inbox_messages AS i
+                  WHERE i.consumer = ?2 AND i.tenant_id = g.value ->> 'tenant' AND i.idempotency_key = g.value ->> 'key');
 
--- Whether the row {1} is addressed by consumer alone, so that it passes every topic filter.
--- part: any_topic
-{1}.topic = ''
+-- Adds the condition that no earlier row with the ordering key of the row {1} is unfinished in the consumer's other queue.
+-- Accepted messages and a broker's messages thus form one queue per key.
+-- part: and_in_order
+AND NOT EXISTS (SELECT 1 FROM inbox_stored AS e
+                WHERE e.consumer = {other_queue ?11} AND e.state IN ('accepted', 'leased') AND e.ordering_key IS NOT NULL
+                  AND e.ordering_key = {1}.ordering_key AND e.seq < {1}.seq)
 
 -- Adds the topic filter in ?12 to a condition on the row {1}. It is never NULL, which aggregates would skip.
 -- part: and_topic
-AND ((?12 = '' OR {1}.topic = ?12 OR ({any_topic {1}})) IS TRUE)
+AND ((?12 = '' OR {1}.topic = ?12 OR {any_topic {1}}) IS TRUE)
 
 -- Leases the oldest due rows of a consumer. Parameters as in outbox.sql, then ?11 consumer, ?12 topic or '' for all topics.
 -- A row that fails the topic filter blocks the later rows of its ordering key.
@@ -87,11 +98,11 @@ WITH RECURSIVE clock(now) AS MATERIALIZED (
         WHERE h.consumer = ?11 AND h.state IN ('accepted', 'leased') AND h.ordering_key IS NOT NULL AND h.ordering_key = scan.ordering_key
         ORDER BY h.seq LIMIT 1)
     CROSS JOIN clock
-    WHERE CASE o.state WHEN 'accepted' THEN CASE WHEN o.due_at >= '' THEN coalesce(unixepoch(o.due_at, 'subsec') * 1000000, 0) ELSE o.due_at END <= clock.now ELSE o.lease_until < clock.now END {and_topic o} AND ?7 > 0
+    WHERE CASE o.state WHEN 'accepted' THEN CASE WHEN o.due_at >= '' THEN coalesce(unixepoch(o.due_at, 'subsec') * 1000000, 0) ELSE o.due_at END <= clock.now ELSE o.lease_until < clock.now END {and_topic o} {and_in_order o} AND ?7 > 0
     LIMIT ?4
 ), lanes(seq, since, free) AS MATERIALIZED (
     SELECT o.seq, max(CASE WHEN o.due_at >= '' THEN coalesce(unixepoch(o.due_at, 'subsec') * 1000000, 0) ELSE o.due_at END) OVER upto,
-           min(CASE o.state WHEN 'accepted' THEN CASE WHEN o.due_at >= '' THEN coalesce(unixepoch(o.due_at, 'subsec') * 1000000, 0) ELSE o.due_at END <= clock.now ELSE o.lease_until < clock.now END {and_topic o}) OVER upto
+           min(CASE o.state WHEN 'accepted' THEN CASE WHEN o.due_at >= '' THEN coalesce(unixepoch(o.due_at, 'subsec') * 1000000, 0) ELSE o.due_at END <= clock.now ELSE o.lease_until < clock.now END {and_topic o} {and_in_order o}) OVER upto
     FROM heads CROSS JOIN inbox_stored AS o ON o.seq IN (
         SELECT r.seq FROM inbox_stored AS r
         WHERE r.consumer = ?11 AND r.state IN ('accepted', 'leased') AND r.ordering_key IS NOT NULL AND r.ordering_key = heads.ordering_key

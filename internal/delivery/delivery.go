@@ -1,18 +1,167 @@
-// Package delivery finds the context with which a subscriber has delivered a message, in what an application's middlewares have made of it.
-// The subscriber goes on when that one ends; another that ends before is the handler's affair.
+// Package delivery carries the state of one delivery between the subscriber, the middlewares and the store.
+// The state travels in the message's context, because the application's middlewares lie between these layers.
 package delivery
 
-import "context"
+import (
+	"context"
+	"sync"
 
-type key struct{}
+	"github.com/ThreeDotsLabs/watermill/message"
 
-// Mark lets [From] find ctx.
-func Mark(ctx context.Context) context.Context { return context.WithValue(ctx, key{}, ctx) }
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
+)
 
-// From gives the context of the delivery, or one without end where nobody has marked it.
-func From(ctx context.Context) context.Context {
-	if delivered, ok := ctx.Value(key{}).(context.Context); ok {
-		return delivered
+// Delivery is one delivery of a message to one handler, with all its tries.
+// The exported fields are set before the application's middlewares run, and are read-only afterwards.
+type Delivery struct {
+	context.Context // embedding the parent saves an allocation per message
+	Pipeline
+
+	// Stored is set if the inbox delivers the message, and nil if a broker does.
+	Stored *Stored
+	// Original is the message as it entered the pipeline. This form is stored after a failure.
+	Original Snapshot
+
+	mu      sync.Mutex
+	msg     *message.Message // the message with which the delivery began
+	handler string
+	bound   bool // handler is set
+	entry   Entry
+	key     inbox.Key // as confirmed behind the application's middlewares
+	outcome Outcome
+	cause   error
+	pass    pass
+}
+
+// Pipeline describes the pipeline through which a delivery passes.
+type Pipeline struct {
+	// Undecorated is set if the delivery begins before the subscriber decorators.
+	Undecorated bool
+	// HasInbox is set if the pipeline is known to end in an inbox layer.
+	HasInbox bool
+	// SeenFormerly, if set, reports whether the consumer handled a message under its former name.
+	SeenFormerly func(context.Context, inbox.Key) (bool, error)
+}
+
+// Stored describes the row from which the inbox delivers a message.
+type Stored struct {
+	rowformat.Origin
+	Key inbox.Key
+	// Claim is the store's lease on the row.
+	Claim inbox.Claim
+	// TimedOut reports whether the delivery has exceeded the subscriber's HandleTimeout.
+	TimedOut func() bool
+	// Unreadable is set if the row holds a message that the broker's marshaler still cannot decode.
+	Unreadable error
+}
+
+// Entry identifies a message in front of the application's middlewares.
+type Entry struct {
+	UUID string
+	// Key is the result of the application's key functions at that point.
+	Key inbox.Key
+	// Set is false in a pipeline that does not count failures.
+	Set bool
+}
+
+type deliveryKey struct{}
+
+// Value implements context.Context.
+func (d *Delivery) Value(key any) any {
+	if key == (deliveryKey{}) {
+		return d
 	}
-	return context.Background()
+	return d.Context.Value(key)
+}
+
+// In returns the innermost delivery in ctx, or nil.
+func In(ctx context.Context) *Delivery {
+	d, _ := ctx.Value(deliveryKey{}).(*Delivery)
+	return d
+}
+
+// Of returns the delivery of msg, or nil. It ignores the delivery of another handler,
+// whose context an in-process broker can pass on with a message.
+func Of(msg *message.Message) *Delivery {
+	d := In(msg.Context())
+	if d == nil {
+		return nil
+	}
+	handler := message.HandlerNameFromCtx(msg.Context())
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if !d.bound {
+		d.handler, d.bound = handler, true
+	}
+	if d.handler != handler {
+		return nil
+	}
+	return d
+}
+
+// StoredOf returns the row from which the inbox delivers msg, or nil.
+func StoredOf(msg *message.Message) *Stored {
+	if d := Of(msg); d != nil {
+		return d.Stored
+	}
+	return nil
+}
+
+// Begin starts a delivery and adds it to the context of msg. It adopts the delivery that the inbox subscriber has prepared.
+func Begin(msg *message.Message, p Pipeline) *Delivery {
+	if d := Of(msg); d != nil && d.Stored != nil && d.adopt(msg, p) {
+		return d
+	}
+	ctx := msg.Context()
+	d := &Delivery{Context: ctx, Pipeline: p, Original: Capture(msg), msg: msg, handler: message.HandlerNameFromCtx(ctx), bound: true}
+	msg.SetContext(d)
+	return d
+}
+
+func (d *Delivery) adopt(msg *message.Message, p Pipeline) bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.msg == nil {
+		d.msg, d.Pipeline = msg, p
+	}
+	return d.msg == msg
+}
+
+// Ensure returns the delivery of msg. It begins one if the middlewares were assembled by hand.
+func Ensure(msg *message.Message) *Delivery {
+	if d := Of(msg); d != nil {
+		if entry := d.Entry(); !entry.Set || entry.UUID == msg.UUID {
+			return d
+		}
+	}
+	return Begin(msg, Pipeline{})
+}
+
+// Enter records the identity of the message in front of the application's middlewares.
+func (d *Delivery) Enter(uuid string, key inbox.Key) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.entry, d.key = Entry{UUID: uuid, Key: key, Set: true}, inbox.Key{}
+}
+
+// Entry returns the identity recorded by Enter.
+func (d *Delivery) Entry() Entry {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.entry
+}
+
+// Confirm records the key under which the inbox layer deduplicates the message.
+func (d *Delivery) Confirm(key inbox.Key) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.key = key
+}
+
+// Confirmed returns the key recorded by Confirm, and whether there is one.
+func (d *Delivery) Confirmed() (inbox.Key, bool) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.key, d.key.Consumer != ""
 }

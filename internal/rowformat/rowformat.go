@@ -99,6 +99,12 @@ func rowName(queue, id string) string { return Consumer(queue) + " " + id }
 
 // Encode returns the metadata column for msg, stored in queue under id.
 func Encode(queue, id string, msg *message.Message, origin Origin) string {
+	encoded, _ := json.Marshal(EncodeMap(queue, id, msg, origin)) // cannot fail for strings
+	return string(encoded)
+}
+
+// EncodeMap is [Encode] without the conversion to JSON.
+func EncodeMap(queue, id string, msg *message.Message, origin Origin) map[string]string {
 	text := TextMetadata(msg.Metadata)
 	h := header{UUID: []byte(msg.UUID), NoPayload: msg.Payload == nil, Row: rowName(queue, id), Origin: origin, Accepted: !origin.Broker}
 	if _, reserved := text[headerKey]; reserved || !maps.Equal(text, msg.Metadata) {
@@ -106,12 +112,11 @@ func Encode(queue, id string, msg *message.Message, origin Origin) string {
 			h.Metadata = append(h.Metadata, [2][]byte{[]byte(key), []byte(value)})
 		}
 	}
-	if origin.Broker || IsRetryQueue(queue) || msg.UUID != id || h.NoPayload || h.Metadata != nil {
+	if origin.Broker || IsRetryQueue(queue) || msg.UUID != id || h.Metadata != nil {
 		encoded, _ := json.Marshal(h) // cannot fail for these types
 		text[headerKey] = string(encoded)
 	}
-	encoded, _ := json.Marshal(text)
-	return string(encoded)
+	return text
 }
 
 // Decode reverses [Encode] in place. On entry, msg holds the id, payload and metadata of a row in queue.

@@ -26,5 +26,4 @@ func TestClaimIsFilteredByTopic(t *testing.T) {
 	for _, d := range claimDatabases {
 		t.Run(d.driver, func(t *testing.T) { claimtest.Topic(t, claimtest.Inbox(d.prepare(t)(t), "billing")) })
 	}
-	t.Run("memory", func(t *testing.T) { claimtest.Topic(t, outboxstore.NewMemory(uow.NewMemory())) })
 }

@@ -126,7 +126,7 @@ func deadKept(t *testing.T, b *inboxBench) {
 	require.Equal(t, "consumer m topic t k why? 5", fmt.Sprint(row.Consumer, " ", row.Envelope.Message.UUID, " ", row.Envelope.Topic, " ",
 		row.Envelope.Tenant, " ", row.Envelope.IdempotencyKey, " ", row.LastError, " ", row.Attempts))
 	require.Equal(t, []byte{0, 0xff}, []byte(row.Envelope.Message.Payload))
-	require.Equal(t, map[string]string{"a": "b?", "": "empty"}, map[string]string(row.Envelope.Message.Metadata))
+	require.Equal(t, map[string]string{"a": "b\x00", "": "empty"}, map[string]string(row.Envelope.Message.Metadata))
 	require.WithinDuration(t, time.Now(), row.DiedAt, time.Minute)
 	_, err = store.ReadDead(t.Context(), seqs[0]+1)
 	require.ErrorIs(t, err, inboxstore.ErrNoRow)

@@ -91,9 +91,9 @@ func deliveryBesideAWaitingCopyIsHandled(t *testing.T, b *storedBench) {
 	b.requireEffects(t, "a")
 }
 
-// The delivery of the next try may fail as well, and so may that of an accepted message: its id is free then.
-func acceptedMessageWaitsBesideItsQueue(t *testing.T, b *storedBench) {
-	b.take(t, parcel("a"))
+// An accepted message that fails keeps its row and its id.
+func failedAcceptedMessageStaysAccepted(t *testing.T, b *storedBench) {
+	first := b.take(t, parcel("a"))[0]
 	messages, _ := subscribe(t, b.StoredStore, quick())
 	for n := 1; n < 4; n++ {
 		msg := receive(t, messages)
@@ -105,9 +105,13 @@ func acceptedMessageWaitsBesideItsQueue(t *testing.T, b *storedBench) {
 	b.postpone(t, msg.Context(), redelivered(t, msg), never)
 	msg.Ack()
 	b.requireStored(t, inboxstore.Stored{Waiting: 1})
-	require.Equal(t, yes, b.take(t, parcel("a"))[0].Outcome, "its id is free")
-	b.done(t, receive(t, messages))
-	b.requireEffects(t, "a")
+	changed := parcel("a")
+	changed.Message.Payload = []byte("changed")
+	again := b.take(t, changed)[0]
+	assert.Equal(t, inboxstore.AlreadyAccepted, again.Outcome)
+	assert.Equal(t, first.Seq, again.Seq)
+	assert.True(t, again.Conflict)
+	b.requireStored(t, inboxstore.Stored{Waiting: 1})
 }
 
 // With an ordering key the key waits, and the others go on.

@@ -88,7 +88,7 @@ func Stored(t *testing.T, h StoredHarness) {
 		{"B6_DeadMessageIsKeptAsItCameLast", true, deadMessageIsKeptAsItCameLast},
 		{"B6_FailedMessageComesAgainAsItWasDelivered", true, failedMessageComesAgainAsItWasDelivered},
 		{"B6_DeliveryBesideAWaitingCopyIsHandled", true, deliveryBesideAWaitingCopyIsHandled},
-		{"B6_AcceptedMessageWaitsBesideItsQueue", true, acceptedMessageWaitsBesideItsQueue},
+		{"B6_FailedAcceptedMessageStaysAccepted", true, failedAcceptedMessageStaysAccepted},
 		{"B6_LaterMessagesOfItsKeyWaitBehindAFailedOne", true, laterMessagesOfItsKeyWaitBehindAFailedOne},
 		{"B6_DeliveriesArePutBehindAFailedOneOfTheirKey", true, deliveriesArePutBehindAFailedOneOfTheirKey},
 		{"B6_HandledMessageLetsItsKeyGoOn", true, handledMessageLetsItsKeyGoOn},

@@ -1,0 +1,51 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+)
+
+// overdue is how long a due message may go unclaimed before check assumes that it has no handler.
+const overdue = time.Minute
+
+// checkBacklog reports stored messages that no handler serves. The database does not know the deployed handlers,
+// so without a list of them it reports overdue and dead messages.
+func checkBacklog(handlers []string) func(context.Context, *database) []finding {
+	const check = "stored messages"
+	return func(ctx context.Context, db *database) (found []finding) {
+		backlog, err := inboxstore.New(db.work).Backlog(ctx)
+		if err != nil {
+			return []finding{warning(check, err.Error(), "see the log of the database")}
+		}
+		for _, b := range backlog {
+			cause := fmt.Sprintf("consumer %q has %d waiting and %d dead messages", b.Consumer, b.Pending, b.Dead)
+			remedy := "run a handler with this consumer name"
+			if b.Topic != "" {
+				cause += fmt.Sprintf(" from topic %q", b.Topic)
+				remedy += " and topic"
+			}
+			switch {
+			case slices.ContainsFunc(handlers, func(handler string) bool { return serves(handler, b) }):
+			case len(handlers) > 0:
+				found = append(found, warning(check, cause+", and no --handler serves them", remedy))
+			case b.Pending > 0 && b.Stalled > overdue:
+				found = append(found, warning(check, fmt.Sprintf("%s; its oldest message has been due for %s", cause, b.Stalled.Round(time.Second)),
+					remedy+", or look for a failed message that blocks an ordering key"))
+			case b.Dead > 0:
+				found = append(found, warning(check, cause, "before a replay, "+remedy+"; list the deployed handlers with --handler to verify this"))
+			}
+		}
+		return found
+	}
+}
+
+// serves reports whether a value of --handler matches the address of b.
+func serves(handler string, b inboxstore.Backlog) bool {
+	topic, hasTopic := strings.CutPrefix(handler, b.Consumer+"=")
+	return handler == b.Consumer || hasTopic && (b.Topic == "" || topic == b.Topic)
+}

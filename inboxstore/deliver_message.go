@@ -1,0 +1,159 @@
+package inboxstore
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"sync"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/redelivered"
+	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+)
+
+// deliveries passes the messages of one queue to a subscription.
+type deliveries struct {
+	consumer string
+	queue    string // the consumer's own queue or its retry queue
+	source   *source
+	ending   context.Context // ends with the subscription
+	places   chan struct{}   // limits the concurrent deliveries of both queues
+	out      chan *message.Message
+	open     sync.WaitGroup
+}
+
+var (
+	// errNacked stands for the handler's error, which a subscriber does not see.
+	errNacked     = errors.New("the delivery was nacked")
+	errOtherTopic = errors.New("the message belongs to another topic; add claim_bounded to the dialect, so that claims skip it")
+
+	// These errors make the forwarder release the later messages of the ordering key without counting a rejection.
+	errEnding = fmt.Errorf("the subscription ends: %w", context.Canceled)
+	errFailed = fmt.Errorf("the message is retrying or dead: %w", context.Canceled)
+)
+
+// deliver passes one message on and waits for the answer.
+func (d *deliveries) deliver(ctx context.Context, msg *message.Message, row outboxstore.Claimed) error {
+	d.open.Add(1)
+	defer d.open.Done()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	held, state := d.prepare(ctx, msg, row)
+	if held.retry && state.Stored.Broker && !matchesTopic(d.source.retries.topic, row.Envelope.Topic) {
+		return outboxstore.Rejected(errOtherTopic)
+	}
+	select {
+	case d.places <- struct{}{}:
+		defer func() { <-d.places }()
+	case <-d.ending.Done():
+		return errEnding
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	select {
+	case d.out <- msg:
+	case <-d.ending.Done():
+		return errEnding
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	acked := d.answer(ctx, msg)
+	switch {
+	case held.hasTransitioned():
+		return errFailed
+	case acked:
+		return d.acknowledged(held, state, row)
+	case d.ending.Err() != nil:
+		return errEnding
+	}
+	return outboxstore.Rejected(errNacked)
+}
+
+// prepare restores msg to the message that was stored, and gives it the context of its delivery.
+func (d *deliveries) prepare(ctx context.Context, msg *message.Message, row outboxstore.Claimed) (*claim, *delivery.Delivery) {
+	e, origin := row.Envelope, rowformat.Decode(d.queue, msg)
+	key := inbox.Key{Consumer: d.consumer, MessageID: e.Message.UUID, Tenant: e.Tenant, IdempotencyKey: e.IdempotencyKey}
+	held := d.source.hold(&claim{
+		lease: row.Lease, store: d.source.store, key: key, retry: rowformat.IsRetryQueue(d.queue), ordered: e.OrderingKey != "",
+		failedBefore: row.Rejections > 0, written: make(chan struct{}),
+	})
+	if !held.retry { // a retry has no inbox row to fence: it begins like a broker's delivery
+		key.Claim = held
+	}
+	state := &delivery.Delivery{
+		Context:  inbox.WithKeyOf(ctx, msg.UUID, key),
+		Original: delivery.Snapshot{UUID: msg.UUID, Payload: msg.Payload, Metadata: maps.Clone(msg.Metadata)},
+		Stored: &delivery.Stored{
+			Origin: origin, Key: key, Claim: held, TimedOut: func() bool { return ctx.Err() != nil && d.ending.Err() == nil },
+		},
+	}
+	if len(msg.Payload) > 0 {
+		state.Original.Payload = e.Message.Payload // msg has a copy
+	}
+	if held.retry || row.Attempt > 1 {
+		state.Context = redelivered.WithInbox(state.Context)
+	}
+	msg.SetContext(state)
+	if !origin.Broker { // a broker's message had no envelope on its first delivery
+		outboxstore.SetDetails(msg, e)
+		delivery.SetKeyInherited(msg, e.IdempotencyKey != "")
+	}
+	return held, state
+}
+
+// answer waits for the ack or nack. After the handle timeout it keeps waiting until the subscription ends.
+func (d *deliveries) answer(ctx context.Context, msg *message.Message) (acked bool) {
+	for _, done := range []<-chan struct{}{ctx.Done(), d.ending.Done()} {
+		select {
+		case <-msg.Acked():
+			return true
+		case <-msg.Nacked():
+			return false
+		case <-done:
+		}
+	}
+	return false
+}
+
+// acknowledged applies the outcome of an acknowledged delivery. If it returns nil, the forwarder completes the row.
+func (d *deliveries) acknowledged(held *claim, state *delivery.Delivery, row outboxstore.Claimed) error {
+	if held.isSettled() {
+		return nil
+	}
+	outcome, cause := state.Outcome()
+	if outcome == delivery.Unknown && held.rolledBack() { // the application calls the store without the middlewares
+		outcome = delivery.Failed
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(state), settleTimeout)
+	defer cancel()
+	store, key := d.source.store, held.key
+	var err error
+	switch {
+	case outcome == delivery.Failed:
+		reason := "acknowledged although its handler had failed: a dead-letter topic or another middleware has taken it"
+		if cause != nil {
+			reason += ": " + cause.Error()
+		}
+		ctx = delivery.WithDetails(ctx, delivery.Details{Origin: state.Stored.Origin, UUID: state.Original.UUID})
+		err = store.lifecycle().Bury(ctx, inbox.Dead{
+			Consumer: key.Consumer, MessageID: key.MessageID, Tenant: key.Tenant, IdempotencyKey: key.IdempotencyKey, Topic: row.Envelope.Topic,
+			Payload: state.Original.Payload, Metadata: state.Original.Metadata, Error: reason, Attempts: row.Rejections + 1,
+		})
+		if err == nil {
+			return errFailed
+		}
+	case outcome == delivery.Filtered && !held.retry:
+		err = store.completeUnhandled(ctx, held)
+	case outcome == delivery.Filtered, outcome == delivery.Duplicate: // no inbox row may exist that hides the failures
+		err = store.lifecycle().Forget(ctx, key.Consumer, key.MessageID)
+	}
+	if err != nil && !errors.Is(err, delivery.ErrDuplicate) {
+		return outboxstore.Rejected(err)
+	}
+	return nil
+}

@@ -1,0 +1,80 @@
+package inboxstore
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/ascii"
+	"github.com/watermill-inbox/watermill-inbox/internal/claimfilter"
+	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+)
+
+// retryQueue is a consumer's retry queue as one subscription sees it.
+type retryQueue interface {
+	outboxstore.Source
+	WakeUp()
+}
+
+// sqlRetries is the retryQueue of a Store.
+type sqlRetries struct {
+	*outboxstore.Store
+	escaped *outboxstore.Store // the same queue with its own scan position
+	store   *Store
+	topic   string
+}
+
+func (s *Store) openRetries(consumer, topic string) retryQueue {
+	if !s.has("retried") {
+		return nil
+	}
+	queue := rowformat.RetryQueue(consumer)
+	return sqlRetries{s.stored.any.Scope(queue), s.stored.any.Scope(queue), s, topic}
+}
+
+// Claim leases due messages of the subscription's topic.
+func (q sqlRetries) Claim(ctx context.Context, request outboxstore.ClaimRequest) (claimed []outboxstore.Claimed, err error) {
+	err = ascii.Retry(func(text textFunc) (err error) {
+		claimed, err = q.Store.Claim(claimfilter.WithTopic(ctx, text(q.topic)), request)
+		return err
+	})
+	// Store.write also escapes the topic if the database's encoding lacks a character elsewhere in the row.
+	if escaped := ascii.Escape(q.topic); err == nil && len(claimed) == 0 && escaped != q.topic {
+		return q.escaped.Claim(claimfilter.WithTopic(ctx, escaped), request)
+	}
+	return claimed, err
+}
+
+// Reject requeues nacked messages without counting a failure: Postpone counts failures, so a nack is an interruption.
+func (q sqlRetries) Reject(ctx context.Context, rejections []outboxstore.Rejection) (int, error) {
+	return q.Release(ctx, released(rejections))
+}
+
+func released(rejections []outboxstore.Rejection) []outboxstore.Release {
+	releases := make([]outboxstore.Release, len(rejections))
+	for i, r := range rejections {
+		releases[i] = outboxstore.Release{Lease: r.Lease, Delay: r.Delay}
+	}
+	return releases
+}
+
+// Complete deletes handled and duplicate messages. A row whose lease was revoked stays.
+func (q sqlRetries) Complete(ctx context.Context, leases []outboxstore.Lease, _ bool) (int, error) {
+	if len(leases) == 0 {
+		return 0, nil
+	}
+	list, err := wireLeases(leases)
+	if err != nil {
+		return 0, err
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), settleTimeout)
+	defer cancel()
+	err = q.store.own(ctx, func(ctx context.Context) error {
+		_, err := q.store.exec(ctx, "retried", list)
+		return err
+	})
+	if err != nil {
+		return 0, fmt.Errorf("inboxstore: complete: %w", err)
+	}
+	return len(leases), nil
+}

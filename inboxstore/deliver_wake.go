@@ -1,0 +1,118 @@
+package inboxstore
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/ascii"
+	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
+)
+
+// listener is one subscription to a retry queue.
+type listener struct {
+	consumer, topic string
+	queue           retryQueue
+	logger          watermill.LoggerAdapter
+	drained         atomic.Bool // the retry queue was empty, and this process has not added to it since
+	warned          sync.Once
+}
+
+// listeners are the subscriptions of a store in this process. Other processes find due messages by polling.
+type listeners struct {
+	mu  sync.Mutex
+	all []*listener
+}
+
+func (ls *listeners) add(l *listener) (remove func()) {
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	ls.all = append(ls.all, l)
+	return func() {
+		ls.mu.Lock()
+		defer ls.mu.Unlock()
+		ls.all = slices.DeleteFunc(ls.all, func(other *listener) bool { return other == l })
+	}
+}
+
+func (ls *listeners) of(consumer string) []*listener {
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	return slices.DeleteFunc(slices.Clone(ls.all), func(l *listener) bool { return l.consumer != consumer })
+}
+
+// wakeConsumer makes all subscriptions of a consumer claim immediately.
+func wakeConsumer(store acceptor, consumer string) {
+	store.wakeAccepted(consumer)
+	wakeRetries(store, consumer)
+}
+
+func wakeRetries(store acceptor, consumer string) {
+	for _, l := range store.listeners().of(consumer) {
+		l.drained.Store(false)
+		l.queue.WakeUp()
+	}
+}
+
+// wakeBlocked is called when accepted messages have left their ordering keys. It wakes the retry queue only if that has
+// messages, so that ordinary traffic causes no extra claims.
+func (l *listener) wakeBlocked(ctx context.Context, store acceptor) {
+	if l.drained.Swap(true) {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	defer cancel()
+	if stats, err := store.stats(ctx, rowformat.RetryQueue(l.consumer)); err != nil || stats.Pending+stats.Leased > 0 {
+		wakeRetries(store, l.consumer)
+	}
+}
+
+// scheduled is called after Postpone has committed.
+func scheduled(store acceptor, held *claim, r *record, wait time.Duration) {
+	consumer := r.key.Consumer // the timer must not retain the payload
+	if held != nil {
+		held.transitioned()
+	} else {
+		warnOfTopic(store, r)
+	}
+	if held != nil && !held.retry {
+		time.AfterFunc(wait, func() { store.wakeAccepted(consumer) })
+	} else {
+		time.AfterFunc(wait, func() { wakeRetries(store, consumer) })
+	}
+}
+
+// buried is called after Bury has committed.
+func buried(store acceptor, held *claim, r *record) {
+	if held != nil {
+		held.transitioned()
+	} else if r.origin.Broker {
+		warnOfTopic(store, r)
+	}
+	if r.orderingKey != "" {
+		wakeConsumer(store, r.key.Consumer)
+	}
+}
+
+// warnOfTopic warns once if this process subscribes to the record's consumer, but only on other topics.
+func warnOfTopic(store acceptor, r *record) {
+	all := store.listeners().of(r.key.Consumer)
+	if len(all) == 0 || slices.ContainsFunc(all, func(l *listener) bool { return matchesTopic(l.topic, r.topic) }) {
+		return
+	}
+	all[0].warned.Do(func() {
+		all[0].logger.Info("WARNING: a failed message waits in the inbox, but no inbox subscriber of this process has its topic. Subscribe to the same topic as the broker's handler",
+			watermill.LogFields{"consumer": r.key.Consumer, "topic": r.topic, "subscribed_topic": all[0].topic})
+	})
+}
+
+func matchesTopic(filter, topic string) bool {
+	return filter == "" || topic == "" || topic == filter || topic == ascii.Escape(filter)
+}
+
+func (s *Store) listeners() *listeners  { return &s.subscribed }
+func (m *Memory) listeners() *listeners { return &m.subscribed }

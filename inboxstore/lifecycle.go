@@ -1,0 +1,342 @@
+package inboxstore
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+)
+
+// This file has the transitions of a message that is not handled. memory_lifecycle.go mirrors it.
+//
+// A consumer has one live row in inbox_stored per message id. A transition updates that row in place:
+//
+//	Postpone  delivered -> retrying
+//	Behind    delivered -> blocked
+//	Bury      delivered -> dead
+//	giveUp    retrying or blocked -> dead
+//	replay    dead -> pending, last in its ordering key
+//
+// An accepted message stays in its consumer's queue, and holds its id and idempotency key until it is dead.
+// A broker's message waits in the retry queue and holds neither. It is deduplicated on delivery, exactly like a redelivery.
+//
+// A delivery from the inbox changes its row only under its lease. A failed delivery from the broker revokes that lease.
+
+// Postpone counts a failed delivery, as [Store.Fail] does, and schedules the next try in the same transaction.
+// pause returns the backoff for a number of failed deliveries. If it returns 0, the failure is only counted.
+//
+// The delivery can then be acknowledged: a [Subscriber] of the consumer delivers the message when it is due.
+// An accepted message stays accepted. A broker's message can still be handled by a redelivery, which makes the retry a duplicate.
+//
+// The error is inbox.ErrInFlight if the delivery has lost its lease, and errors.ErrUnsupported if the dialect has no retry.sql.
+func (s *Store) Postpone(ctx context.Context, p inbox.Postponed, pause func(attempts int) time.Duration) (attempts int, wait time.Duration, err error) {
+	if err := s.Validate(); err != nil {
+		return 0, 0, err
+	}
+	if !s.has("postpone") {
+		return 0, 0, errors.ErrUnsupported
+	}
+	if err := p.Key.Validate(); err != nil {
+		return 0, 0, err
+	}
+	held := heldBy(ctx, p.Key)
+	if held != nil && !sameRows(held.store, s) {
+		return held.store.lifecycle().Postpone(ctx, p, pause)
+	}
+	r := newRecord(ctx, p)
+	held.expectTransition()
+	err = s.write(ctx, func(ctx context.Context, text textFunc) (err error) {
+		if attempts, err = s.fail(ctx, failureOf(p), text); err != nil {
+			return err
+		}
+		if wait = pause(attempts); wait <= 0 {
+			return nil
+		}
+		r.fail(p.Error, attempts)
+		if held != nil {
+			return s.reschedule(ctx, held, r, wait, text)
+		}
+		return s.insert(ctx, r, wait, text)
+	})
+	if err != nil {
+		return 0, 0, fmt.Errorf("inboxstore: postpone: %w", err)
+	}
+	if wait > 0 {
+		scheduled(s, held, r, wait)
+	}
+	return attempts, wait, nil
+}
+
+// insert puts a broker's message in the retry queue, or reschedules it if it is already there.
+func (s *Store) insert(ctx context.Context, r *record, wait time.Duration, text textFunc) error {
+	if err := s.supersedeDead(ctx, r.key); err != nil {
+		return err
+	}
+	_, err := s.exec(ctx, "postpone", r.queue, r.key.MessageID, text(r.topic), r.payload(), text(r.metadata()), text(r.lastError.String),
+		r.attempts, r.key.Tenant, nullable(r.key.IdempotencyKey), nullable(r.orderingKey), wait.Microseconds(), nil, nil, nil)
+	return err
+}
+
+// supersedeDead deletes the dead row of a message that its broker has delivered again.
+func (s *Store) supersedeDead(ctx context.Context, key inbox.Key) error {
+	if !s.hasLifecycle() {
+		return nil
+	}
+	seq, state, err := s.findRecord(ctx, key.Consumer, key.MessageID)
+	if err == nil && state == recordDead {
+		_, err = s.consumers(ctx, "discard_dead", seqList(seq))
+	}
+	return err
+}
+
+// reschedule ends the lease of a failed delivery and delays its row.
+func (s *Store) reschedule(ctx context.Context, held *claim, failed *record, wait time.Duration, text textFunc) error {
+	if held.retry && s.hasLifecycle() {
+		r, err := s.lockFailed(ctx, held, failed)
+		if err != nil {
+			return err
+		}
+		r.state = recordPending
+		return s.update(ctx, r, wait, text)
+	}
+	return s.fenced(ctx, "postpone_again", held.lease.Seq, held.lease.Receipt, text(failed.lastError.String), failed.attempts, wait.Microseconds())
+}
+
+// Behind stores a broker's message if an earlier message of its ordering key is unfinished in the inbox.
+// If kept is true, the delivery can be acknowledged, and the inbox delivers the message in order.
+// If waits is true, the message itself is first in its key: call [Store.Retire] after the delivery has succeeded.
+func (s *Store) Behind(ctx context.Context, p inbox.Postponed) (kept, waits bool, err error) {
+	if heldBy(ctx, p.Key) != nil || !s.has("postponed") {
+		return false, false, s.Validate()
+	}
+	var id string
+	if rows, err := s.work.Look(ctx, s.sql["postponed"], rowformat.RetryQueue(p.Key.Consumer), p.OrderingKey); err == nil {
+		if found, err := first(rows, &id); err == nil && !found {
+			return false, false, nil // the usual case takes one round trip
+		}
+	}
+	r := newRecord(ctx, p)
+	err = s.write(ctx, func(ctx context.Context, text textFunc) (err error) {
+		kept, waits, err = s.block(ctx, r, text)
+		return err
+	})
+	if err != nil {
+		return false, false, fmt.Errorf("inboxstore: behind: %w", err)
+	}
+	wakeConsumer(s, p.Key.Consumer) // the head of the key may have finished meanwhile
+	return kept, waits, nil
+}
+
+func (s *Store) block(ctx context.Context, r *record, text textFunc) (kept, waits bool, err error) {
+	head, err := s.head(ctx, r)
+	if err != nil || head == "" {
+		return false, false, err
+	}
+	switch state, err := s.inboxState(ctx, r.key.Consumer, r.key.MessageID); {
+	case err != nil, state == stateProcessed:
+		return false, false, err
+	case state == stateAccepted:
+		return true, false, nil
+	case head == r.key.MessageID:
+		return false, true, nil
+	}
+	if err := s.supersedeDead(ctx, r.key); err != nil {
+		return false, false, err
+	}
+	_, err = s.exec(ctx, "behind", r.queue, r.key.MessageID, text(r.topic), r.payload(), text(r.metadata()),
+		r.key.Tenant, nullable(r.key.IdempotencyKey), r.orderingKey)
+	return true, false, err
+}
+
+// head returns the id of the first unhandled message with the ordering key of r, or "". It deletes handled retries on the way.
+func (s *Store) head(ctx context.Context, r *record) (id string, err error) {
+	for previous := ""; ; previous = id {
+		if found, err := s.row(ctx, "postponed", []any{r.queue, r.orderingKey}, &id); err != nil || !found {
+			return "", err
+		}
+		if state, err := s.inboxState(ctx, r.key.Consumer, id); err != nil || state != stateProcessed || id == previous {
+			return id, err
+		}
+		if _, err := s.exec(ctx, "unpostpone", r.queue, id); err != nil {
+			return "", err
+		}
+	}
+}
+
+// Retire deletes the pending retry of a message that another delivery has handled.
+func (s *Store) Retire(ctx context.Context, key inbox.Key) error {
+	if !s.has("unpostpone") {
+		return s.Validate()
+	}
+	err := s.own(ctx, func(ctx context.Context) error {
+		_, err := s.exec(ctx, "unpostpone", rowformat.RetryQueue(key.Consumer), key.MessageID)
+		return err
+	})
+	if err != nil {
+		return fmt.Errorf("inboxstore: retire: %w", err)
+	}
+	wakeConsumer(s, key.Consumer)
+	return nil
+}
+
+// Bury marks a message as dead and resets its failure count, in a transaction of its own.
+// It replaces a dead message with the same id.
+//
+// The error is inbox.ErrInFlight if the message is handled, is accepted, or is held by another delivery. Nothing changes then.
+func (s *Store) Bury(ctx context.Context, d inbox.Dead) error {
+	failed := newDeadRecord(ctx, d)
+	if err := errors.Join(failed.key.Validate(), s.Validate()); err != nil {
+		return err
+	}
+	held := heldBy(ctx, failed.key)
+	if held != nil && !sameRows(held.store, s) {
+		return errors.Join(held.store.lifecycle().Bury(ctx, d), s.Forget(ctx, d.Consumer, d.MessageID))
+	}
+	held.expectTransition()
+	err := s.write(ctx, func(ctx context.Context, text textFunc) error {
+		if _, err := s.exec(ctx, "forget", d.Consumer, d.MessageID); err != nil {
+			return err
+		}
+		return s.bury(ctx, held, failed, text)
+	})
+	if err != nil {
+		return fmt.Errorf("inboxstore: bury: %w", err)
+	}
+	buried(s, held, failed)
+	return nil
+}
+
+func (s *Store) bury(ctx context.Context, held *claim, failed *record, text textFunc) error {
+	switch {
+	case held != nil && !held.retry:
+		args := []any{held.lease.Seq, held.lease.Receipt, text(failed.lastError.String), failed.attempts}
+		if err := s.fenced(ctx, "fence_bury", args...); err != nil {
+			return err
+		}
+		return s.second(ctx, "fence_bury_ledger", args...)
+	case !s.hasLifecycle(), held == nil && !failed.origin.Broker:
+		return s.insertDead(ctx, failed, text)
+	case held != nil:
+		r, err := s.lockFailed(ctx, held, failed)
+		if err != nil {
+			return err
+		}
+		return s.markDead(ctx, r, text)
+	}
+	// The message passes through the retry queue, where it may already have a row.
+	if err := s.insert(ctx, failed, 0, text); err != nil {
+		return err
+	}
+	seq, _, err := s.findRecord(ctx, failed.queue, failed.key.MessageID)
+	if err != nil {
+		return err
+	}
+	r, err := s.lock(ctx, outboxstore.Lease{Seq: seq})
+	if err != nil {
+		return err
+	}
+	return s.markDead(ctx, r, text)
+}
+
+// giveUp marks a retrying or blocked message as dead and returns its consumer. The error is inbox.ErrInFlight for any other row.
+func (s *Store) giveUp(ctx context.Context, seq int64, text textFunc) (consumer string, err error) {
+	if !s.hasLifecycle() {
+		return s.giveUpByCopy(ctx, seq, text)
+	}
+	r, err := s.lock(ctx, outboxstore.Lease{Seq: seq})
+	if err != nil {
+		return "", err
+	}
+	if r.state != recordPending && r.state != recordLeased || !r.lastError.Valid && !rowformat.IsRetryQueue(r.queue) {
+		return "", inbox.ErrInFlight
+	}
+	r.lastError.String = cmp.Or(r.lastError.String, waitsBehind)
+	if err := s.markDead(ctx, r, text); err != nil {
+		return "", err
+	}
+	_, err = s.exec(ctx, "forget", r.key.Consumer, r.key.MessageID)
+	return r.key.Consumer, err
+}
+
+// markDead marks a locked record as dead, which releases its id, idempotency key and ordering key.
+func (s *Store) markDead(ctx context.Context, r *record, text textFunc) (err error) {
+	if !rowformat.IsRetryQueue(r.queue) {
+		_, err = s.exec(ctx, "unstage", r.key.Consumer, r.key.MessageID)
+	} else if err = s.requireUnhandled(ctx, r); err == nil {
+		// Without an inbox row, any row of this id in the consumer's own queue is finished and gives way.
+		_, err = s.exec(ctx, "unpostpone", r.key.Consumer, r.key.MessageID)
+	}
+	if err != nil {
+		return err
+	}
+	r.queue, r.state = r.key.Consumer, recordDead
+	return s.update(ctx, r, 0, text)
+}
+
+// replay requeues dead messages in the order of seqs, and returns the consumer of each message that it has requeued.
+func (s *Store) replay(ctx context.Context, seqs []int64) (consumers []string, err error) {
+	if !s.hasLifecycle() {
+		return s.replayAccepted(ctx, seqs...)
+	}
+	var accepted []int64 // consecutive accepted messages share their statements
+	flush := func() error {
+		replayed, err := s.replayAccepted(ctx, accepted...)
+		consumers, accepted = append(consumers, replayed...), nil
+		return err
+	}
+	for _, seq := range seqs {
+		r, err := s.lock(ctx, outboxstore.Lease{Seq: seq})
+		switch {
+		case errors.Is(err, inbox.ErrInFlight), err == nil && r.state != recordDead:
+			continue
+		case err != nil:
+			return nil, err
+		case !r.origin.Broker:
+			accepted = append(accepted, seq)
+			continue
+		}
+		if err := flush(); err != nil {
+			return nil, err
+		}
+		if requeued, err := s.replayFromBroker(ctx, r); err != nil {
+			return nil, err
+		} else if requeued {
+			consumers = append(consumers, r.key.Consumer)
+		}
+	}
+	err = flush()
+	return consumers, err
+}
+
+// replayAccepted requeues the messages that can take back their id and idempotency key.
+func (s *Store) replayAccepted(ctx context.Context, seqs ...int64) (consumers []string, err error) {
+	if len(seqs) == 0 {
+		return nil, nil
+	}
+	list := seqList(seqs...)
+	if _, err := s.exec(ctx, "replay_ledger", list, lockBound(s.lockWait)); err != nil {
+		return nil, err
+	}
+	if _, err := s.exec(ctx, "replay_failures", list); err != nil {
+		return nil, err
+	}
+	return s.consumers(ctx, "replay", list)
+}
+
+// replayFromBroker moves a locked record to the retry queue, unless it is a known duplicate.
+// It need not wait for concurrent deliveries, because the retry is deduplicated again.
+func (s *Store) replayFromBroker(ctx context.Context, r *record) (requeued bool, err error) {
+	if state, _, err := s.find(ctx, r.confirmedKey()); err != nil || handled(state) {
+		return false, err
+	}
+	if n, err := s.exec(ctx, "requeue_record", rowformat.RetryQueue(r.key.Consumer), r.key.MessageID, r.seq); err != nil || n == 0 {
+		return false, err
+	}
+	_, err = s.exec(ctx, "forget", r.key.Consumer, r.key.MessageID)
+	return true, err
+}

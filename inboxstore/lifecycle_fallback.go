@@ -1,0 +1,66 @@
+package inboxstore
+
+import (
+	"cmp"
+	"context"
+	"database/sql"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/instant"
+	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
+)
+
+// Dialects without lifecycle.sql cannot move a row between queues, so they copy it. The copy has no ordering key,
+// and is replayed as an accepted message.
+
+// insertDead stores a new dead row and deletes the message's row in the retry queue.
+// It also serves direct calls of Bury, on every dialect.
+func (s *Store) insertDead(ctx context.Context, r *record, text textFunc) error {
+	if err := s.requireUnhandled(ctx, r); err != nil {
+		return err
+	}
+	key := r.key
+	_, err := s.exec(ctx, "bury", key.Consumer, key.MessageID, text(r.topic), r.payload(),
+		text(rowformat.Encode(key.Consumer, key.MessageID, r.message, r.origin)), text(r.lastError.String), r.attempts, key.Tenant, nullable(key.IdempotencyKey))
+	if err == nil && s.has("unpostpone") {
+		_, err = s.exec(ctx, "unpostpone", rowformat.RetryQueue(key.Consumer), key.MessageID)
+	}
+	return err
+}
+
+// giveUpByCopy is the fallback of Store.giveUp.
+func (s *Store) giveUpByCopy(ctx context.Context, seq int64, text textFunc) (consumer string, err error) {
+	if !s.has("give_up") {
+		return "", inbox.ErrInFlight
+	}
+	var (
+		r                   record
+		payload             []byte
+		metadata, cause     string
+		contentType, source *string
+		occurred            instant.Time
+	)
+	found, err := s.row(ctx, "give_up", []any{seq, rowformat.RetrySuffix}, &r.queue, &r.topic, &r.key.MessageID, &r.key.Tenant, &r.key.IdempotencyKey,
+		&payload, &metadata, &r.attempts, &cause, &contentType, &source, &occurred)
+	if err != nil || !found {
+		return "", cmp.Or(err, inbox.ErrInFlight)
+	}
+	r.key.Consumer = rowformat.Consumer(r.queue)
+	r.message, r.origin = rowformat.Parse(r.queue, r.key.MessageID, payload, metadata)
+	r.fail(cmp.Or(cause, waitsBehind), r.attempts)
+	consumer, id := r.key.Consumer, r.key.MessageID
+	if r.queue == consumer { // an accepted message holds its id
+		if _, err := s.exec(ctx, "unstage", consumer, id); err != nil {
+			return "", err
+		}
+	}
+	if err := s.insertDead(ctx, &r, text); err != nil {
+		return "", err
+	}
+	occurredAt := sql.NullInt64{Int64: occurred.UTC().UnixMicro(), Valid: !occurred.UTC().IsZero()}
+	if err := s.second(ctx, "describe_dead", consumer, id, contentType, source, occurredAt); err != nil {
+		return "", err
+	}
+	_, err = s.exec(ctx, "forget", consumer, id)
+	return consumer, err
+}

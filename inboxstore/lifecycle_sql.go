@@ -1,0 +1,95 @@
+package inboxstore
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/ascii"
+	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+)
+
+// textFunc adapts text to the encoding of the database.
+type textFunc = func(string) string
+
+// write runs fn in a transaction of its own, and again with escaped text if the database's encoding lacks a character.
+func (s *Store) write(ctx context.Context, fn func(ctx context.Context, text textFunc) error) error {
+	return ascii.Retry(func(text textFunc) error {
+		return s.own(ctx, func(ctx context.Context) error { return fn(ctx, text) })
+	})
+}
+
+// hasLifecycle is false for dialects that were copied from an earlier release.
+func (s *Store) hasLifecycle() bool { return s.has("lock_record") && s.has("postpone") }
+
+func (s *Store) findRecord(ctx context.Context, queue, id string) (seq int64, state string, err error) {
+	_, err = s.row(ctx, "find_record", []any{queue, id}, &seq, &state)
+	return seq, state, err
+}
+
+// lock locks and loads a record. A lease without a receipt matches a row that has no valid lease.
+// The error is inbox.ErrInFlight if no row matches.
+func (s *Store) lock(ctx context.Context, lease outboxstore.Lease) (*record, error) {
+	r := &record{seq: lease.Seq}
+	var metadata string
+	found, err := s.row(ctx, "lock_record", []any{lease.Seq, lease.Receipt},
+		&r.queue, &r.key.MessageID, &r.state, &r.key.Tenant, &r.key.IdempotencyKey, &metadata, &r.lastError, &r.attempts)
+	if err != nil || !found {
+		return nil, cmp.Or(err, inbox.ErrInFlight)
+	}
+	r.key.Consumer = rowformat.Consumer(r.queue)
+	r.message, r.origin = rowformat.Parse(r.queue, r.key.MessageID, []byte{}, metadata)
+	return r, nil
+}
+
+// lockFailed locks the record of a claim and adds the failure of its delivery.
+func (s *Store) lockFailed(ctx context.Context, held *claim, failed *record) (*record, error) {
+	r, err := s.lock(ctx, held.lease)
+	if err != nil {
+		return nil, err
+	}
+	r.lastError, r.attempts = failed.lastError, failed.attempts
+	r.refineKey(ctx, failed.key)
+	return r, nil
+}
+
+// update writes a locked record and ends its lease.
+func (s *Store) update(ctx context.Context, r *record, delay time.Duration, text textFunc) error {
+	_, err := s.exec(ctx, "update_record", r.seq, r.queue, r.state, r.key.Tenant, nullable(r.key.IdempotencyKey),
+		text(r.metadata()), text(r.lastError.String), r.attempts, delay.Microseconds())
+	return err
+}
+
+// fenced runs a statement that changes a row under its lease. The error is inbox.ErrInFlight if the lease is lost.
+func (s *Store) fenced(ctx context.Context, statement string, args ...any) error {
+	var seq int64
+	if found, err := s.row(ctx, statement, args, &seq); err != nil || !found {
+		return cmp.Or(err, inbox.ErrInFlight)
+	}
+	return nil
+}
+
+// requireUnhandled fails if the record is a duplicate or is being handled. It stages and removes the inbox row,
+// so that other deliveries wait for the transaction of ctx.
+func (s *Store) requireUnhandled(ctx context.Context, r *record) error {
+	outcome, _, err := s.stage(ctx, r.confirmedKey())
+	if err = unlessFresh(outcome, err); err == nil {
+		_, err = s.exec(ctx, "unstage", r.key.Consumer, r.key.MessageID)
+	}
+	return err
+}
+
+// inboxState returns the state of a message's inbox row, or "".
+func (s *Store) inboxState(ctx context.Context, consumer, id string) (state string, err error) {
+	_, err = s.row(ctx, "exists", []any{consumer, id}, &state)
+	return state, err
+}
+
+// seqList returns row numbers as a JSON array.
+func seqList(seqs ...int64) string {
+	list, _ := json.Marshal(seqs) // cannot fail for integers
+	return string(list)
+}

@@ -1,0 +1,214 @@
+package inboxstore
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"math"
+	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+// This file mirrors the transitions of lifecycle.go.
+
+// Postpone is as [Store.Postpone].
+func (m *Memory) Postpone(ctx context.Context, p inbox.Postponed, pause func(attempts int) time.Duration) (attempts int, wait time.Duration, err error) {
+	held := heldBy(ctx, p.Key)
+	if held != nil && !sameRows(held.store, m) {
+		return held.store.lifecycle().Postpone(ctx, p, pause)
+	}
+	if attempts, err = m.Fail(ctx, failureOf(p)); err != nil {
+		return 0, 0, err
+	}
+	if wait = pause(attempts); wait <= 0 {
+		return attempts, 0, nil
+	}
+	failed := newRecord(ctx, p)
+	failed.fail(p.Error, attempts)
+	held.expectTransition()
+	if err := m.schedule(ctx, held, failed, wait); err != nil {
+		return 0, 0, err
+	}
+	scheduled(m, held, failed, wait)
+	return attempts, wait, nil
+}
+
+func (m *Memory) schedule(ctx context.Context, held *claim, failed *record, wait time.Duration) error {
+	if held != nil && !held.retry {
+		rejection := outboxstore.Rejection{Lease: held.lease, Error: failed.lastError.String, Delay: wait, Allowed: math.MaxInt32}
+		if n, err := m.queue(held.key.Consumer).Reject(ctx, []outboxstore.Rejection{rejection}); n == 0 {
+			return errors.Join(inbox.ErrInFlight, err)
+		}
+		return nil
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	r, err := m.failRetry(ctx, held, failed)
+	if err == nil {
+		r.receipt, r.due = "", time.Now().Add(wait)
+	}
+	return err
+}
+
+// failRetry adds a failure to the message's record in the retry queue. The caller holds the lock.
+func (m *Memory) failRetry(ctx context.Context, held *claim, failed *record) (*memoryRetry, error) {
+	r := m.retries[identities(failed.key)[0]]
+	switch {
+	case held == nil:
+		r = m.enqueue(failed)
+	case r == nil || r.receipt != held.lease.Receipt:
+		return nil, inbox.ErrInFlight
+	default:
+		r.refineKey(ctx, failed.key)
+	}
+	r.lastError, r.attempts = failed.lastError, failed.attempts
+	return r, nil
+}
+
+// enqueue puts a record last in the retry queue, unless the message is already there. The caller holds the lock.
+func (m *Memory) enqueue(r *record) *memoryRetry {
+	id := identities(r.key)[0]
+	delete(m.dead, id)
+	if m.retries[id] == nil {
+		m.lastSeq++
+		retry := &memoryRetry{record: *r, due: time.Now(), after: m.lastAccepted[r.key.Consumer]}
+		retry.seq, retry.message = m.lastSeq, copyMessage(r.message)
+		m.retries[id] = retry
+	}
+	return m.retries[id]
+}
+
+// Behind is as [Store.Behind].
+func (m *Memory) Behind(ctx context.Context, p inbox.Postponed) (kept, waits bool, err error) {
+	if err := m.made(); err != nil || heldBy(ctx, p.Key) != nil {
+		return false, false, err
+	}
+	defer wakeConsumer(m, p.Key.Consumer)
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	var head *memoryRetry
+	for _, r := range m.retriesOf(p.Key.Consumer) {
+		id := identities(r.key)[0]
+		switch row := m.rows[id]; {
+		case head != nil || r.orderingKey != p.OrderingKey:
+		case row != nil && row.processed():
+			delete(m.retries, id)
+		default:
+			head = r
+		}
+	}
+	accepted, hasAccepted := m.acceptedHeads(p.Key.Consumer)[p.OrderingKey]
+	switch row := m.rows[identities(p.Key)[0]]; {
+	case head == nil && !hasAccepted, row != nil && row.processed():
+		return false, false, nil
+	case row != nil && row.owner == nil && row.unhandled():
+		return true, false, nil
+	case head != nil && head.key.MessageID == p.Key.MessageID && (!hasAccepted || accepted > head.after):
+		return false, true, nil
+	}
+	m.enqueue(newRecord(ctx, p))
+	return true, false, nil
+}
+
+// Retire is as [Store.Retire].
+func (m *Memory) Retire(_ context.Context, key inbox.Key) error {
+	if err := m.made(); err != nil {
+		return err
+	}
+	m.mu.Lock()
+	delete(m.retries, identities(key)[0])
+	m.mu.Unlock()
+	wakeConsumer(m, key.Consumer)
+	return nil
+}
+
+// Bury is as [Store.Bury].
+func (m *Memory) Bury(ctx context.Context, d inbox.Dead) (err error) {
+	failed := newDeadRecord(ctx, d)
+	if err := errors.Join(failed.key.Validate(), m.Validate()); err != nil {
+		return err
+	}
+	held := heldBy(ctx, failed.key)
+	held.expectTransition()
+	switch {
+	case held != nil && !sameRows(held.store, m):
+		return errors.Join(held.store.lifecycle().Bury(ctx, d), m.Forget(ctx, d.Consumer, d.MessageID))
+	case held != nil && !held.retry:
+		err = m.removeAccepted(ctx, held, func(e outboxstore.Envelope) {
+			delete(m.dead, identities(held.key)[0])
+			failed.key, failed.message, failed.origin = held.key, e.Message, rowformat.Origin{}
+			m.markDead(failed, e)
+		})
+	default:
+		err = m.work.Do(uow.Detach(ctx), func(ctx context.Context) error { return m.buryUnhandled(ctx, held, failed) })
+	}
+	if err == nil {
+		buried(m, held, failed)
+	}
+	return err
+}
+
+// buryUnhandled marks a message without an inbox row as dead. It stages that row first, to wait for other deliveries.
+func (m *Memory) buryUnhandled(ctx context.Context, held *claim, r *record) error {
+	if err := unlessFresh(m.TryBegin(ctx, r.confirmedKey())); err != nil {
+		return err
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.remove(m.rowOf(r.key))
+	if held != nil || r.origin.Broker {
+		retry, err := m.failRetry(ctx, held, r)
+		if err != nil {
+			return err
+		}
+		r = &retry.record
+	}
+	m.markDead(r, r.envelope())
+	return nil
+}
+
+// markDead stores a dead message and resets its failure count. The caller holds the lock.
+func (m *Memory) markDead(r *record, e outboxstore.Envelope) {
+	id, dead := identities(r.key)[0], &memoryDead{record: *r, details: e, diedAt: time.Now()}
+	if known := m.dead[id]; known != nil {
+		dead.seq = known.seq
+	} else {
+		m.lastSeq++
+		dead.seq = m.lastSeq
+	}
+	dead.message, dead.details.Message, dead.details.DueAt = copyMessage(r.message), nil, time.Time{}
+	m.dead[id] = dead
+	delete(m.failures, id)
+	delete(m.retries, id)
+}
+
+// replay requeues a dead message and reports whether it has done so.
+func (m *Memory) replay(ctx context.Context, d memoryDead) (requeued bool, err error) {
+	id := identities(d.key)[0]
+	if d.origin.Broker {
+		m.mu.Lock()
+		defer m.mu.Unlock()
+		row, current := m.rowOf(d.confirmedKey()), m.dead[id]
+		if row != nil && row.owner == nil && row.lease == nil || current == nil || current.seq != d.seq {
+			return false, nil
+		}
+		m.enqueue(&d.record).attempts = 0
+		delete(m.failures, id)
+		return true, nil
+	}
+	e := d.row().Envelope
+	e.Topic, e.DueAt = cmp.Or(e.Topic, d.key.Consumer), time.Now()
+	e.Message.Metadata = rowformat.TextMetadata(e.Message.Metadata) // the queue accepts only text
+	err = m.work.Do(uow.Detach(ctx), func(ctx context.Context) error {
+		results, err := m.appendStored(ctx, d.key.Consumer, []outboxstore.Envelope{e})
+		if requeued = err == nil && results[0].Outcome == outboxstore.Enqueued; requeued {
+			return m.Forget(ctx, d.key.Consumer, d.key.MessageID)
+		}
+		return err
+	})
+	return requeued, err
+}

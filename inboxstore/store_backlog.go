@@ -1,0 +1,74 @@
+package inboxstore
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+)
+
+// Backlog counts the unhandled messages that have the same address. A count of outboxstore.StatsLimit or more is a lower bound.
+type Backlog struct {
+	Consumer string
+	// Topic is set for messages from a broker, which only a handler of that topic receives.
+	// It is empty for messages that any handler of the consumer receives.
+	Topic string
+	// Pending counts accepted, retrying, blocked and leased messages.
+	Pending int64
+	// Dead counts dead messages.
+	Dead int64
+	// Stalled is how long the consumer's oldest message has been due. It is 0 while the consumer has leased a message.
+	Stalled time.Duration
+}
+
+// Backlog lists the unhandled messages of all consumers by address. Use it to find messages that no handler serves.
+func (s *Store) Backlog(ctx context.Context) (all []Backlog, err error) {
+	consumers, err := s.StoredConsumers(ctx)
+	if err != nil {
+		return nil, err
+	}
+	for _, consumer := range consumers {
+		backlog, err := s.backlogOf(ctx, consumer)
+		if err != nil {
+			return nil, fmt.Errorf("inboxstore: backlog: %w", err)
+		}
+		all = append(all, backlog...)
+	}
+	return all, nil
+}
+
+func (s *Store) backlogOf(ctx context.Context, consumer string) (byTopic []Backlog, err error) {
+	rest, leased := Backlog{Consumer: consumer}, false
+	for _, queue := range []string{consumer, rowformat.RetryQueue(consumer)} {
+		stats, err := s.stats(ctx, queue)
+		if err != nil {
+			return nil, err
+		}
+		rest.Pending += stats.Pending + stats.Leased
+		rest.Dead += stats.Dead
+		rest.Stalled, leased = max(rest.Stalled, stats.OldestAge), leased || stats.Leased > 0
+	}
+	if leased {
+		rest.Stalled = 0
+	}
+	if rest.Pending+rest.Dead > 0 && s.hasLifecycle() {
+		err = s.read(ctx, func(ctx context.Context) error {
+			byTopic = nil
+			return s.each(ctx, "count_by_topic", []any{consumer, outboxstore.StatsLimit}, func(scan func(...any) error) error {
+				b := rest
+				err := scan(&b.Topic, &b.Pending, &b.Dead)
+				byTopic = append(byTopic, b)
+				return err
+			})
+		})
+	}
+	for _, b := range byTopic {
+		rest.Pending, rest.Dead = max(0, rest.Pending-b.Pending), max(0, rest.Dead-b.Dead)
+	}
+	if rest.Pending+rest.Dead > 0 {
+		byTopic = append(byTopic, rest)
+	}
+	return byTopic, err
+}

@@ -1,0 +1,40 @@
+package delivery
+
+// Outcome is the result of a delivery. An ack does not imply success: failed messages are also
+// acknowledged once they are stored or dead-lettered.
+type Outcome string
+
+const (
+	// Unknown means that no layer has reported on the current try.
+	Unknown Outcome = ""
+	// Handled means that the handler's work is committed.
+	Handled Outcome = "handled"
+	// Duplicate means that the inbox already has the message or its idempotency key.
+	Duplicate Outcome = "duplicate"
+	// Failed means that the handler or a middleware returned an error.
+	Failed Outcome = "failed"
+	// Blocked means that the message is stored behind an earlier message of its ordering key.
+	Blocked Outcome = "blocked"
+	// Filtered means that a middleware returned success without passing the message to the inbox layer.
+	Filtered Outcome = "filtered"
+)
+
+// Report records the outcome, and the cause of a failure. It does nothing on a nil delivery.
+func (d *Delivery) Report(outcome Outcome, cause error) {
+	if d == nil {
+		return
+	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.outcome, d.cause = outcome, cause
+}
+
+// Outcome returns the latest report.
+func (d *Delivery) Outcome() (Outcome, error) {
+	if d == nil {
+		return Unknown, nil
+	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.outcome, d.cause
+}

@@ -1,0 +1,49 @@
+package delivery
+
+import (
+	"bytes"
+	"maps"
+	"slices"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+)
+
+// Snapshot is a read-only copy of a message. Decorators, middlewares and handlers can change a message in place.
+type Snapshot struct {
+	UUID     string
+	Payload  message.Payload
+	Metadata message.Metadata
+}
+
+// Capture takes a snapshot of msg. An unchanged message shares the memory of its delivery's Original.
+func Capture(msg *message.Message) Snapshot {
+	var s Snapshot
+	if d := In(msg.Context()); d != nil {
+		s = d.Original
+	}
+	s.UUID = msg.UUID
+	if !s.hasPayload(msg) {
+		s.Payload = slices.Clone(msg.Payload)
+	}
+	if s.Metadata == nil || !maps.Equal(s.Metadata, msg.Metadata) {
+		s.Metadata = maps.Clone(msg.Metadata)
+	}
+	return s
+}
+
+// Restore undoes all changes to msg since the snapshot.
+func (s Snapshot) Restore(msg *message.Message) {
+	if msg.UUID != s.UUID {
+		msg.UUID = s.UUID
+	}
+	if !s.hasPayload(msg) {
+		msg.Payload = slices.Clone(s.Payload)
+	}
+	if !maps.Equal(msg.Metadata, s.Metadata) {
+		msg.Metadata = maps.Clone(s.Metadata)
+	}
+}
+
+func (s Snapshot) hasPayload(msg *message.Message) bool {
+	return (s.Payload == nil) == (msg.Payload == nil) && bytes.Equal(s.Payload, msg.Payload)
+}

@@ -1,0 +1,153 @@
+package middleware
+
+import (
+	"errors"
+
+	"github.com/ThreeDotsLabs/watermill"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/unreadable"
+)
+
+// failed counts a failure, and then schedules a retry or marks the message as dead. It returns nil if the delivery can be acknowledged.
+func (t *turn) failed(cause error, begun bool) error {
+	r := t.record.confirmed()
+	if begun && r.key.MessageID != t.record.key.MessageID { // a middleware has changed the id
+		t.adjust("forget", t.store.Forget)
+		begun = false
+	}
+	if unusable(cause) || !validID(r.key.MessageID) {
+		return t.markInvalidDead(r, cause)
+	}
+	if r.key.Validate() != nil {
+		return cause
+	}
+	if !r.delivery.FailedInside() && t.isDuplicate(r) {
+		return nil
+	}
+	if RetryAfter(cause) > 0 {
+		r.details.Grace = t.grace
+	}
+	n, kept, err := t.count(r, cause, begun)
+	switch {
+	case errors.Is(err, inbox.ErrInFlight): // the lease is lost, and its new holder decides
+		return errors.Join(cause, err)
+	case err != nil:
+		t.logUncounted(err, "count", r.key)
+		return errors.Join(cause, err)
+	case kept:
+		return nil
+	case IsPermanent(cause):
+		return t.markDead(r, n, cause, "Message has failed for good and is kept as a dead inbox row; replay it when the cause is fixed")
+	case t.policy.dead(n, cause):
+		return t.markDead(r, n, cause, "Message has failed too often and is kept as a dead inbox row; replay it when the cause is fixed")
+	}
+	return t.backOff(r, n, cause)
+}
+
+// isDuplicate reports whether a failed message needs no handling. A middleware can reject a redelivery before the inbox layer sees it.
+func (t *turn) isDuplicate(r record) bool {
+	key := r.key
+	if key.Claim == nil && !r.details.KeyConfirmed {
+		key.Tenant, key.IdempotencyKey = "", ""
+	}
+	ctx, cancel := r.storeContext(t.ctx)
+	defer cancel()
+	ctx, firsts := inbox.WithFirsts(ctx)
+	seen := false
+	if store, ok := t.store.(Seer); ok {
+		found, err := store.Seen(ctx, key)
+		seen = found && err == nil
+	}
+	if !seen && r.delivery.SeenFormerly != nil {
+		found, err := r.delivery.SeenFormerly(ctx, key)
+		seen = found && err == nil
+	}
+	if seen {
+		skip(t.msg, t.metrics, key, firsts, t.cfg.Logger)
+	}
+	return seen
+}
+
+// count counts a failed delivery. kept reports whether the message now waits in the inbox.
+func (t *turn) count(r record, cause error, counted bool) (n int, kept bool, err error) {
+	if t.policy.Aside {
+		if n, kept, err = t.postpone(r, cause, counted); err == nil || errors.Is(err, inbox.ErrInFlight) {
+			return n, kept, err
+		}
+	}
+	ctx, cancel := r.storeContext(t.ctx)
+	defer cancel()
+	n, err = t.store.Fail(ctx, r.failure(cause, counted))
+	return n, false, err
+}
+
+// backOff holds a failed delivery until its next try. It moves the message to the inbox if other deliveries wait for it.
+func (t *turn) backOff(r record, n int, cause error) error {
+	wait, key := t.policy.pause(n, cause), t.record.key
+	if wait <= 0 {
+		return cause
+	}
+	t.logNextTry(r.key, r.topic, n, wait, cause)
+	t.pauses.begin(key, wait, t.policy.Crowded == nil)
+	result := t.hold(wait)
+	if result == heldCrowded {
+		r.details.Grace = 0 // count has applied it
+		if _, kept, _ := t.postpone(r, cause, true); kept {
+			t.pauses.over(key)
+			return nil
+		}
+		wait, _ = t.pauses.left(key)
+		t.pauses.begin(key, wait, t.policy.Crowded == nil)
+		result = t.hold(wait)
+	}
+	if result == heldDue {
+		t.pauses.over(key)
+		if unlessNacked(t.msg, nil) == nil { // otherwise the broker already has its answer
+			return errDue
+		}
+	}
+	return cause
+}
+
+// markInvalidDead stores a message that is unreadable or has an unusable key. No retry can help it.
+func (t *turn) markInvalidDead(r record, cause error) error {
+	if r.delivery.Stored == nil && unreadable.Of(t.ctx) != nil { // only the marshaler could tell its identity
+		r.key, r.details.UUID = inbox.Key{Consumer: r.key.Consumer}, ""
+	}
+	if !validID(r.key.MessageID) {
+		if !unusable(cause) {
+			cause = errors.Join(cause, r.key.Validate())
+		}
+		r = r.withGeneratedID()
+	}
+	return t.markDead(r, 1, cause, "Message cannot be handled and is kept as a dead inbox row; the error says what to fix")
+}
+
+// markDead stores the message as dead. If that fails, the message stays with its broker, and its next delivery backs off.
+func (t *turn) markDead(r record, attempts int, cause error, text string) error {
+	ctx, cancel := r.storeContext(t.ctx)
+	defer cancel()
+	err := t.store.Bury(ctx, r.dead(cause, attempts))
+	switch {
+	case errors.Is(err, delivery.ErrDuplicate):
+		skip(t.msg, t.metrics, r.key, nil, t.cfg.Logger)
+		t.adjust("forget", t.store.Forget)
+		return nil
+	case err == nil:
+		r.delivery.Report(delivery.Failed, cause)
+		t.metrics.Dead.Add(ctx, 1, r.key.Consumer)
+		t.cfg.Logger.Error(text, cause, fields(r.key).Add(watermill.LogFields{"topic": r.topic, "attempts": attempts}))
+		return nil
+	case !errors.Is(err, inbox.ErrInFlight):
+		t.logUnstored(err, r)
+		t.pauses.begin(t.record.key, t.policy.unstoredPause(attempts), true)
+	}
+	return errors.Join(cause, err)
+}
+
+func (t *turn) logUnstored(err error, r record) {
+	t.cfg.Logger.Error("Failed message could not be stored; it stays unacknowledged and is retried with backoff. Check the database and its size limits", err,
+		fields(r.key).Add(watermill.LogFields{"topic": r.topic, "bytes": len(r.delivery.Original.Payload)}))
+}

@@ -1,0 +1,115 @@
+package middleware
+
+import (
+	"github.com/ThreeDotsLabs/watermill/message"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+)
+
+// consumerOf returns the consumer of msg. A message that the inbox delivers keeps its consumer, whichever handler receives it.
+func consumerOf(msg *message.Message, configured func(*message.Message) string) string {
+	if stored := delivery.StoredOf(msg); stored != nil {
+		return stored.Key.Consumer
+	}
+	return configured(msg)
+}
+
+// keyOf returns the key that deduplicates msg. It is called behind the application's middlewares,
+// and records the key for [Attempts], which stores it after a failure.
+func keyOf(msg *message.Message, cfg InboxConfig) (key inbox.Key) {
+	d := delivery.Of(msg)
+	if d == nil {
+		return computeKey(msg, cfg)
+	}
+	entry := d.Entry()
+	if !entry.Set {
+		entry.UUID = d.Original.UUID
+	}
+	switch {
+	case msg.UUID != entry.UUID: // a middleware has derived another message from the delivered one
+		return derivedKey(d.Stored, computeKey(msg, cfg))
+	case d.Stored == nil:
+		key = computeKey(msg, cfg)
+	case !entry.Set || hasFixedKey(d.Stored):
+		key = d.Stored.Key
+	default:
+		current, complete := estimateKey(msg, cfg)
+		if !complete && lacksKey(d.Stored) {
+			current.Tenant, current.IdempotencyKey = cfg.IdempotencyKey(msg) // panics, as on the first delivery
+		}
+		key = retryKey(d.Stored, entry.Key, current)
+	}
+	d.Confirm(key)
+	return key
+}
+
+// computeKey applies the application's functions to msg, unless its context has a key from inbox.WithKey.
+func computeKey(msg *message.Message, cfg InboxConfig) inbox.Key {
+	key := inbox.Key{Consumer: consumerOf(msg, cfg.Consumer)}
+	if given, ok := inbox.KeyFrom(msg.Context(), key.Consumer, msg.UUID); ok {
+		return given
+	}
+	key.MessageID = cfg.MessageID(msg)
+	key.Tenant, key.IdempotencyKey = cfg.IdempotencyKey(msg)
+	return key
+}
+
+// estimateKey applies the application's functions to a message that can lack the context or the decoding they expect.
+// The result of a function that panics stays empty. complete reports whether IdempotencyKey has returned.
+func estimateKey(msg *message.Message, cfg InboxConfig) (key inbox.Key, complete bool) {
+	key.Consumer = consumerOf(msg, cfg.Consumer)
+	func() {
+		defer func() { _ = recover() }()
+		key.MessageID = cfg.MessageID(msg)
+	}()
+	defer func() { _ = recover() }()
+	key.Tenant, key.IdempotencyKey = cfg.IdempotencyKey(msg)
+	return key, true
+}
+
+// hasFixedKey reports whether a stored message has the key of its envelope, as accepted messages do.
+func hasFixedKey(s *delivery.Stored) bool {
+	return !s.GeneratedID && (!s.Broker || s.Key.Claim != nil)
+}
+
+// lacksKey reports whether no delivery of a stored message has produced a usable idempotency key yet.
+func lacksKey(s *delivery.Stored) bool { return !s.KeyConfirmed && s.Key.IdempotencyKey == "" }
+
+// retryKey returns the key of a broker's message that the inbox delivers. entry and current are the results of the
+// application's functions in front of and behind its middlewares.
+//
+// The stored key has priority, because it can depend on context values of the transport, which a retry lacks. A part of it is
+// replaced if the middlewares affect that part, or if the stored value is missing or predates an edit.
+func retryKey(s *delivery.Stored, entry, current inbox.Key) inbox.Key {
+	key := s.Key
+	if validID(current.MessageID) && (s.GeneratedID || current.MessageID != entry.MessageID) {
+		key.MessageID = current.MessageID
+	}
+	if key.MessageID != s.Key.MessageID {
+		key.Claim = nil
+	} else if s.KeyConfirmed || key.Claim != nil {
+		return key
+	}
+	outdated := s.Edited || s.GeneratedID || lacksKey(s)
+	if current.Tenant != entry.Tenant || outdated && current.Tenant != "" {
+		key.Tenant = current.Tenant
+	}
+	if current.IdempotencyKey != entry.IdempotencyKey || outdated && current.IdempotencyKey != "" {
+		key.IdempotencyKey = current.IdempotencyKey
+	}
+	return key
+}
+
+// derivedKey keeps a message that is derived from an accepted message from being skipped as a duplicate of that message.
+func derivedKey(s *delivery.Stored, key inbox.Key) inbox.Key {
+	if s == nil || s.Key.Claim == nil {
+		return key
+	}
+	if key.MessageID == s.Key.MessageID || key.IdempotencyKey != "" && key.IdempotencyKey == s.Key.IdempotencyKey && key.Tenant == s.Key.Tenant {
+		return s.Key
+	}
+	return key
+}
+
+func validID(id string) bool { return id != "" && inbox.TextFault(id, inbox.MaxID) == "" }

@@ -1,0 +1,114 @@
+package router
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill"
+
+	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/consumername"
+)
+
+const (
+	backlogPeriod = 5 * time.Minute
+	// maxBacklogLines limits the log lines of one report, because consumer names can come from outside.
+	maxBacklogLines = 50
+)
+
+// address selects stored messages. An empty topic matches every topic.
+type address struct{ consumer, topic string }
+
+// servedQueues are the addresses for which a handler has subscribed to the inbox.
+type servedQueues struct {
+	mu        sync.Mutex
+	addresses []address
+}
+
+func (s *servedQueues) add(consumer, topic string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if a := (address{consumer, topic}); !slices.Contains(s.addresses, a) {
+		s.addresses = append(s.addresses, a)
+	}
+}
+
+func (s *servedQueues) serves(b inboxstore.Backlog) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.ContainsFunc(s.addresses, func(a address) bool {
+		return a.consumer == b.Consumer && (a.topic == "" || b.Topic == "" || a.topic == b.Topic)
+	})
+}
+
+func (r *Router) serve(s *servedQueues) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.served[s] = true
+}
+
+func (r *Router) serves(b inboxstore.Backlog) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for s := range r.served {
+		if s.serves(b) {
+			return true
+		}
+	}
+	return false
+}
+
+// watchBacklog reports stored messages that no handler serves, at startup and later if they are overdue.
+func (r *Router) watchBacklog(ctx context.Context) error {
+	store, ok := r.cfg.Inbox.(interface {
+		Backlog(context.Context) ([]inboxstore.Backlog, error)
+	})
+	if !ok {
+		return nil
+	}
+	select {
+	case <-r.Running():
+	case <-ctx.Done():
+		return nil
+	}
+	warned := map[address]bool{}
+	for startup := true; ; startup = false {
+		backlog, err := store.Backlog(ctx)
+		switch {
+		case r.isClosing():
+			return nil
+		case err != nil:
+			r.logger.Info("The inbox could not be checked for messages without a handler", watermill.LogFields{"err": err.Error()})
+		default:
+			r.reportBacklog(backlog, warned, startup)
+		}
+		select {
+		case <-time.After(backlogPeriod):
+		case <-ctx.Done():
+			return nil
+		}
+	}
+}
+
+func (r *Router) reportBacklog(backlog []inboxstore.Backlog, warned map[address]bool, startup bool) {
+	lines := 0
+	for _, b := range backlog {
+		at := address{b.Consumer, b.Topic}
+		if lines == maxBacklogLines || warned[at] || r.serves(b) {
+			continue
+		}
+		fields := watermill.LogFields{"consumer": b.Consumer, "topic": b.Topic, "waiting": b.Pending, "dead": b.Dead}
+		// Other services can share the tables. Their messages deserve a warning only if they are not being delivered.
+		if b.Stalled > backlogPeriod || startup && consumername.MayBelongTo(b.Consumer, r.cfg.naming("", "")) {
+			warned[at] = true
+			lines++
+			r.logger.Info("WARNING: messages wait for a consumer or topic that no handler of this router serves. Unless another process serves them, "+
+				"run a handler with the inbox enabled, SubscriberConfig.Consumer set to this consumer, and this topic if one is shown", fields)
+		} else if startup {
+			lines++
+			r.logger.Info("The inbox has waiting or dead messages of another service's consumer", fields)
+		}
+	}
+}
