@@ -40,7 +40,7 @@ package dialect
 //		leased.sql: complete_lease, expire, lease, lease_left (sqlite3), release_lease, renew_lease
 //		lifecycle.sql: count_by_topic, requeue_record (mysql)
 //		retry.sql: behind (mysql), list_postponed, postpone (mysql)
-//		stored.sql: append, before_find (postgres, sqlite3), find, stats
+//		stored.sql: append, before_find (postgres, sqlite3), claim_bounded, find, stats
 //
 // inbox_stored: accepted, waiting and dead messages.
 //

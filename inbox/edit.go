@@ -8,7 +8,7 @@ import (
 	"strings"
 )
 
-// Edit is what changes of a dead message as it goes again. Its id, its keys and its topic stay.
+// Edit changes a dead message for its replay. Its id, ordering key and topic stay. The inbox computes the idempotency key of a broker's message again.
 type Edit struct {
 	// Payload takes the place of the message's own, unless it is nil.
 	Payload []byte

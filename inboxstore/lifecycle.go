@@ -26,6 +26,9 @@ import (
 // A broker's message waits in the retry queue and holds neither. It is deduplicated on delivery, exactly like a redelivery.
 //
 // A delivery from the inbox changes its row only under its lease. A failed delivery from the broker revokes that lease.
+//
+// A retry becomes redundant when another delivery handles the message, or a concurrent Accept takes its id. A redundant
+// retry is not listed, does not block its ordering key, and is deleted when it is due.
 
 // Postpone counts a failed delivery, as [Store.Fail] does, and schedules the next try in the same transaction.
 // pause returns the backoff for a number of failed deliveries. If it returns 0, the failure is only counted.
@@ -60,6 +63,9 @@ func (s *Store) Postpone(ctx context.Context, p inbox.Postponed, pause func(atte
 		r.fail(p.Error, attempts)
 		if held != nil {
 			return s.reschedule(ctx, held, r, wait, text)
+		}
+		if state, err := s.inboxState(ctx, p.Key.Consumer, p.Key.MessageID); err != nil || handled(state) {
+			return err // the message was handled or accepted meanwhile, and needs no retry
 		}
 		return s.insert(ctx, r, wait, text)
 	})
@@ -170,14 +176,10 @@ func (s *Store) head(ctx context.Context, r *record) (id string, err error) {
 
 // Retire deletes the pending retry of a message that another delivery has handled.
 func (s *Store) Retire(ctx context.Context, key inbox.Key) error {
-	if !s.has("unpostpone") {
-		return s.Validate()
-	}
-	err := s.own(ctx, func(ctx context.Context) error {
-		_, err := s.exec(ctx, "unpostpone", rowformat.RetryQueue(key.Consumer), key.MessageID)
+	if err := s.Validate(); err != nil {
 		return err
-	})
-	if err != nil {
+	}
+	if err := s.own(ctx, func(ctx context.Context) error { return s.deleteRetry(ctx, key) }); err != nil {
 		return fmt.Errorf("inboxstore: retire: %w", err)
 	}
 	wakeConsumer(s, key.Consumer)
@@ -218,7 +220,10 @@ func (s *Store) bury(ctx context.Context, held *claim, failed *record, text text
 		if err := s.fenced(ctx, "fence_bury", args...); err != nil {
 			return err
 		}
-		return s.second(ctx, "fence_bury_ledger", args...)
+		if err := s.second(ctx, "fence_bury_ledger", args...); err != nil {
+			return err
+		}
+		return s.deleteRetry(ctx, held.key)
 	case !s.hasLifecycle(), held == nil && !failed.origin.Broker:
 		return s.insertDead(ctx, failed, text)
 	case held != nil:
@@ -265,13 +270,18 @@ func (s *Store) giveUp(ctx context.Context, seq int64, text textFunc) (consumer 
 
 // markDead marks a locked record as dead, which releases its id, idempotency key and ordering key.
 func (s *Store) markDead(ctx context.Context, r *record, text textFunc) (err error) {
-	if !rowformat.IsRetryQueue(r.queue) {
+	other := r.key.Consumer
+	if rowformat.IsRetryQueue(r.queue) {
+		err = s.requireUnhandled(ctx, r)
+	} else {
+		other = rowformat.RetryQueue(other)
 		_, err = s.exec(ctx, "unstage", r.key.Consumer, r.key.MessageID)
-	} else if err = s.requireUnhandled(ctx, r); err == nil {
-		// Without an inbox row, any row of this id in the consumer's own queue is finished and gives way.
-		_, err = s.exec(ctx, "unpostpone", r.key.Consumer, r.key.MessageID)
 	}
 	if err != nil {
+		return err
+	}
+	// A row of this id in the consumer's other queue is finished or redundant.
+	if _, err := s.exec(ctx, "unpostpone", other, r.key.MessageID); err != nil {
 		return err
 	}
 	r.queue, r.state = r.key.Consumer, recordDead

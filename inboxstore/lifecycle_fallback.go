@@ -22,10 +22,10 @@ func (s *Store) insertDead(ctx context.Context, r *record, text textFunc) error 
 	key := r.key
 	_, err := s.exec(ctx, "bury", key.Consumer, key.MessageID, text(r.topic), r.payload(),
 		text(rowformat.Encode(key.Consumer, key.MessageID, r.message, r.origin)), text(r.lastError.String), r.attempts, key.Tenant, nullable(key.IdempotencyKey))
-	if err == nil && s.has("unpostpone") {
-		_, err = s.exec(ctx, "unpostpone", rowformat.RetryQueue(key.Consumer), key.MessageID)
+	if err != nil {
+		return err
 	}
-	return err
+	return s.deleteRetry(ctx, key)
 }
 
 // giveUpByCopy is the fallback of Store.giveUp.

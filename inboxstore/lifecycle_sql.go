@@ -82,6 +82,14 @@ func (s *Store) requireUnhandled(ctx context.Context, r *record) error {
 	return err
 }
 
+// deleteRetry deletes the row of a message in the retry queue, if there is one.
+func (s *Store) deleteRetry(ctx context.Context, key inbox.Key) (err error) {
+	if s.has("unpostpone") {
+		_, err = s.exec(ctx, "unpostpone", rowformat.RetryQueue(key.Consumer), key.MessageID)
+	}
+	return err
+}
+
 // inboxState returns the state of a message's inbox row, or "".
 func (s *Store) inboxState(ctx context.Context, consumer, id string) (state string, err error) {
 	_, err = s.row(ctx, "exists", []any{consumer, id}, &state)

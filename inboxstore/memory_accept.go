@@ -86,6 +86,9 @@ type memoryAccepted struct {
 // unhandled reports whether the row is that of an accepted message that is not handled.
 func (r *memoryRow) unhandled() bool { return r.accepted != nil && !r.accepted.handled }
 
+// taken reports whether the row exists and its message is handled or accepted.
+func (r *memoryRow) taken() bool { return r != nil && r.owner == nil && r.lease == nil }
+
 // processed reports whether the row says, to everybody, that its message is handled.
 func (r *memoryRow) processed() bool { return r.owner == nil && r.lease == nil && !r.unhandled() }
 

@@ -47,6 +47,9 @@ func (m *Memory) schedule(ctx context.Context, held *claim, failed *record, wait
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	if held == nil && m.rows[identities(failed.key)[0]].taken() {
+		return nil
+	}
 	r, err := m.failRetry(ctx, held, failed)
 	if err == nil {
 		r.receipt, r.due = "", time.Now().Add(wait)
@@ -105,7 +108,7 @@ func (m *Memory) Behind(ctx context.Context, p inbox.Postponed) (kept, waits boo
 	switch row := m.rows[identities(p.Key)[0]]; {
 	case head == nil && !hasAccepted, row != nil && row.processed():
 		return false, false, nil
-	case row != nil && row.owner == nil && row.unhandled():
+	case row.taken():
 		return true, false, nil
 	case head != nil && head.key.MessageID == p.Key.MessageID && (!hasAccepted || accepted > head.after):
 		return false, true, nil
@@ -193,7 +196,7 @@ func (m *Memory) replay(ctx context.Context, d memoryDead) (requeued bool, err e
 		m.mu.Lock()
 		defer m.mu.Unlock()
 		row, current := m.rowOf(d.confirmedKey()), m.dead[id]
-		if row != nil && row.owner == nil && row.lease == nil || current == nil || current.seq != d.seq {
+		if row.taken() || current == nil || current.seq != d.seq {
 			return false, nil
 		}
 		m.enqueue(&d.record).attempts = 0

@@ -83,7 +83,8 @@ func (q memoryRetries) Claim(_ context.Context, request outboxstore.ClaimRequest
 		if r.orderingKey != "" {
 			heads[r.orderingKey] = 0 // blocks the rest of the key
 		}
-		if found && head <= r.after || r.due.After(now) || r.receipt != "" && r.until.After(now) || !matchesTopic(q.topic, r.topic) {
+		due := !r.due.After(now) || r.orderingKey != "" && q.store.rows[identities(r.key)[0]].taken()
+		if found && head <= r.after || !due || r.receipt != "" && r.until.After(now) || !matchesTopic(q.topic, r.topic) {
 			continue
 		}
 		r.receipt, r.until = rand.Text(), now.Add(request.Lease)

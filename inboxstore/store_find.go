@@ -122,6 +122,7 @@ func (s *Store) facts(ctx context.Context, messageID string) (rows facts, err er
 // findings says what the rows mean together, for one consumer or for all.
 func (rows facts) findings(consumer string) (found []inbox.Finding) {
 	handled, running, told := map[string]bool{}, map[string]bool{}, map[string]bool{}
+	accepted := map[string]bool{}
 	for i := range rows {
 		f := &rows[i]
 		f.Consumer = rowformat.Consumer(f.queue)
@@ -129,11 +130,12 @@ func (rows facts) findings(consumer string) (found []inbox.Finding) {
 			f.Consumer, f.By, f.LastError, f.copied = rowformat.ParseOriginal(f.Consumer, f.LastError)
 		}
 		handled[f.Consumer] = handled[f.Consumer] || f.table == "taken" && f.state == stateProcessed
+		accepted[f.Consumer] = accepted[f.Consumer] || f.table == "taken" && f.state == stateAccepted
 		running[f.Consumer] = running[f.Consumer] || f.state == stateLeased || f.state == "leased"
 	}
 	for _, table := range []string{"taken", "stored", "failed"} {
 		for _, f := range rows {
-			if f.table != table || consumer != "" && f.Consumer != consumer {
+			if f.table != table || consumer != "" && f.Consumer != consumer || accepted[f.Consumer] && rowformat.IsRetryQueue(f.queue) {
 				continue
 			}
 			if f.State = f.meaning(handled[f.Consumer], running[f.Consumer], told[f.Consumer]); f.State != "" {

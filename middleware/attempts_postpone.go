@@ -37,6 +37,9 @@ func (t *turn) behind() (kept, waits bool, err error) {
 	})
 	if kept {
 		r.delivery.Report(delivery.Blocked, nil)
+		if r.delivery.SeenFormerly != nil && t.isDuplicate(r) { // the store checks the current name only
+			t.retire()
+		}
 	}
 	return kept, waits, err
 }

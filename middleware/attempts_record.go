@@ -41,8 +41,9 @@ func (a *attempts) enter(msg *message.Message) record {
 	case hasFixedKey(stored):
 		r.key, r.details.Origin = stored.Key, stored.Origin
 	default:
-		entry, _ = estimateKey(msg, a.cfg.InboxConfig)
-		r.key, r.details.Origin = retryKey(stored, entry, entry), stored.Origin
+		var complete bool
+		entry, complete = estimateKey(msg, a.cfg.InboxConfig)
+		r.key, r.details.Origin = retryKey(stored, entry, entry, complete), stored.Origin
 		r.key.MessageID, r.key.Claim = stored.Key.MessageID, stored.Key.Claim
 	}
 	d.Enter(msg.UUID, entry)

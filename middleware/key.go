@@ -38,7 +38,7 @@ func keyOf(msg *message.Message, cfg InboxConfig) (key inbox.Key) {
 		if !complete && lacksKey(d.Stored) {
 			current.Tenant, current.IdempotencyKey = cfg.IdempotencyKey(msg) // panics, as on the first delivery
 		}
-		key = retryKey(d.Stored, entry.Key, current)
+		key = retryKey(d.Stored, entry.Key, current, complete)
 	}
 	d.Confirm(key)
 	return key
@@ -77,11 +77,11 @@ func hasFixedKey(s *delivery.Stored) bool {
 func lacksKey(s *delivery.Stored) bool { return !s.KeyConfirmed && s.Key.IdempotencyKey == "" }
 
 // retryKey returns the key of a broker's message that the inbox delivers. entry and current are the results of the
-// application's functions in front of and behind its middlewares.
+// application's functions in front of and behind its middlewares. complete is as in estimateKey.
 //
 // The stored key has priority, because it can depend on context values of the transport, which a retry lacks. A part of it is
 // replaced if the middlewares affect that part, or if the stored value is missing or predates an edit.
-func retryKey(s *delivery.Stored, entry, current inbox.Key) inbox.Key {
+func retryKey(s *delivery.Stored, entry, current inbox.Key, complete bool) inbox.Key {
 	key := s.Key
 	if validID(current.MessageID) && (s.GeneratedID || current.MessageID != entry.MessageID) {
 		key.MessageID = current.MessageID
@@ -91,11 +91,14 @@ func retryKey(s *delivery.Stored, entry, current inbox.Key) inbox.Key {
 	} else if s.KeyConfirmed || key.Claim != nil {
 		return key
 	}
+	if !complete {
+		return key
+	}
 	outdated := s.Edited || s.GeneratedID || lacksKey(s)
 	if current.Tenant != entry.Tenant || outdated && current.Tenant != "" {
 		key.Tenant = current.Tenant
 	}
-	if current.IdempotencyKey != entry.IdempotencyKey || outdated && current.IdempotencyKey != "" {
+	if current.IdempotencyKey != entry.IdempotencyKey || outdated {
 		key.IdempotencyKey = current.IdempotencyKey
 	}
 	return key

@@ -100,15 +100,30 @@ func (r *Router) reportBacklog(backlog []inboxstore.Backlog, warned map[address]
 			continue
 		}
 		fields := watermill.LogFields{"consumer": b.Consumer, "topic": b.Topic, "waiting": b.Pending, "dead": b.Dead}
-		// Other services can share the tables. Their messages deserve a warning only if they are not being delivered.
-		if b.Stalled > backlogPeriod || startup && consumername.MayBelongTo(b.Consumer, r.cfg.naming("", "")) {
-			warned[at] = true
-			lines++
-			r.logger.Info("WARNING: messages wait for a consumer or topic that no handler of this router serves. Unless another process serves them, "+
+		switch renamed := r.renamedFrom(b.Consumer); {
+		case startup && renamed != "":
+			fields["handler"], fields["consumer"] = b.Consumer, renamed
+			r.logger.Info("WARNING: messages wait for a consumer that has this handler's name, without that of the service, and are not delivered here. If they are this service's, set SubscriberConfig.Consumer to the handler's name", fields)
+		case b.Stalled > backlogPeriod, startup && consumername.MayBelongTo(b.Consumer, r.cfg.naming("", "")):
+			r.logger.Info("WARNING: stored messages have no handler in this router. Unless another process serves them, "+
 				"run a handler with the inbox enabled, SubscriberConfig.Consumer set to this consumer, and this topic if one is shown", fields)
-		} else if startup {
-			lines++
-			r.logger.Info("The inbox has waiting or dead messages of another service's consumer", fields)
+		case startup: // services can share the tables
+			r.logger.Info("The inbox has waiting or dead messages of another service", fields)
+		default:
+			continue
 		}
+		warned[at] = b.Stalled > backlogPeriod
+		lines++
 	}
+}
+
+// renamedFrom returns the consumer that had the given bare name before Config.Service was set, or "".
+func (r *Router) renamedFrom(bare string) string {
+	name, _ := consumername.Resolve(r.cfg.naming(bare, ""))
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if name == bare || r.cfg.NewService || r.consumers[name] == nil {
+		return ""
+	}
+	return name
 }

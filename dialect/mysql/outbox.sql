@@ -15,6 +15,8 @@ pending
 
 -- part: and_in_order
 
+-- part: or_duplicate
+
 -- part: and_topic
 
 -- The rows of outbox_messages_ids that belong to the row o.

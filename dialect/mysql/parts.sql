@@ -127,7 +127,7 @@ COALESCE(g.due, LEAST(COALESCE(g.occurred, {now}), {now}))
 
 -- Whether the row {1} may be leased.
 -- part: free
-IF({1}.state = '{waiting}', {1}.due_at <= {now}, {1}.state = 'leased' AND {1}.lease_until < {now})
+IF({1}.state = '{waiting}', ({1}.due_at <= {now} {or_duplicate {1}}), {1}.state = 'leased' AND {1}.lease_until < {now})
 
 -- The size of the row {1}, as counted against the byte limit of a claim.
 -- part: bytes

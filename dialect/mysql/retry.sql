@@ -52,7 +52,7 @@ FROM (SELECT s.*, IF(RIGHT(s.consumer, LENGTH($1)) = $1, LEFT(s.consumer, LENGTH
 LEFT JOIN inbox_failures AS f ON f.consumer = o.own AND f.message_id = o.message_id
 WHERE o.seq > $6 AND ($2 = '' OR o.own = $2) AND ($3 = '' OR o.topic = $3) AND ($4 = '' OR LOCATE($4, o.last_error) > 0)
   AND ($5 = 0 OR f.last_failed_at <= {now} - $5)
-  AND NOT ({taken o.own, o.message_id} <=> 'p')
+  AND COALESCE({taken o.own, o.message_id}, '') NOT IN ('p', IF(o.own = o.consumer, 'p', 'a'))
 ORDER BY o.seq LIMIT $7;
 
 -- part: early

@@ -20,8 +20,13 @@ AND {taken o.consumer, o.message_id} IS NULL
 -- Adds the condition that no earlier row with the ordering key of the row {1} is unfinished in the consumer's other queue.
 -- Accepted messages and a broker's messages thus form one queue per key.
 -- part: and_in_order
-AND (((SELECT e.seq FROM inbox_stored AS e FORCE INDEX (inbox_stored_order) WHERE e.consumer = {other_queue $11} AND e.lane = {1}.lane
-       ORDER BY e.consumer, e.lane, e.seq LIMIT 1) < {1}.seq) IS NOT TRUE)
+AND ((IF(NOT EXISTS (SELECT 1 FROM inbox_stored AS a FORCE INDEX (inbox_stored_order) WHERE a.consumer = {other_queue $11} AND a.lane >= ''), NULL,
+      (SELECT e.seq FROM inbox_stored AS e FORCE INDEX (inbox_stored_order) WHERE e.consumer = {other_queue $11} AND e.lane = {1}.lane
+       ORDER BY e.consumer, e.lane, e.seq LIMIT 1)) < {1}.seq) IS NOT TRUE)
+
+-- Makes the retry {1} due if the inbox has its id. It is then skipped as a duplicate, and no longer blocks its ordering key.
+-- part: or_duplicate
+OR ({is_retry_queue $11} AND COALESCE({taken {owner $11}, {1}.message_id} IN ('p', 'a'), false))
 
 -- Adds the topic filter in $12 to a condition on the row {1}. It is never NULL, which aggregates would skip.
 -- part: and_topic

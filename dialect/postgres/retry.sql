@@ -81,7 +81,8 @@ LEFT JOIN inbox_failures AS f ON f.consumer = o.own AND f.message_id = o.message
 WHERE o.seq > $6::bigint AND ($2::text = '' OR o.own = $2::text)
   AND ($3::text = '' OR o.topic = $3::text) AND ($4::text = '' OR strpos(o.last_error, $4::text) > 0)
   AND ($5::bigint = 0 OR f.last_failed_at <= now() - $5::bigint * interval '1 microsecond')
-  AND NOT EXISTS (SELECT FROM inbox_messages AS m WHERE m.consumer = o.own AND m.message_id = o.message_id AND m.state = 'p')
+  AND NOT EXISTS (SELECT FROM inbox_messages AS m WHERE m.consumer = o.own AND m.message_id = o.message_id
+                    AND (m.state = 'p' OR m.state = 'a' AND o.own <> o.consumer))
 ORDER BY o.seq LIMIT $7::int;
 
 -- Makes such messages due, and returns their queues. $1 JSON array of numbers.

@@ -116,6 +116,11 @@ AND ((SELECT e.seq FROM inbox_stored AS e
         AND e.ordering_key >= {1}.ordering_key AND e.ordering_key <= {1}.ordering_key
       ORDER BY e.ordering_key, e.seq LIMIT 1) < {1}.seq) IS NOT TRUE
 
+-- Makes the retry {1} due if the inbox has its id. It is then skipped as a duplicate, and no longer blocks its ordering key.
+-- part: or_duplicate
+OR ({is_retry_queue $11::text} AND coalesce(
+    (SELECT m.state IN ('p', 'a') FROM inbox_messages AS m WHERE m.consumer = {owner $11::text} AND m.message_id = {1}.message_id), false))
+
 -- Adds the topic filter in $12 to a condition on the row {1}. It is never NULL, which aggregates would skip.
 -- part: and_topic
 AND (($12::text = '' OR {1}.topic = $12::text OR {any_topic {1}}) IS TRUE)
@@ -126,7 +131,7 @@ AND (($12::text = '' OR {1}.topic = $12::text OR {any_topic {1}}) IS TRUE)
 -- name: claim_bounded
 WITH RECURSIVE scan AS (
     (SELECT o.ordering_key, o.seq, 1 AS passed, 0 AS found_before,
-            (CASE o.state WHEN 'accepted' THEN o.due_at <= now() ELSE o.lease_until < now() END {and_topic o} {and_in_order o}) AS free
+            (CASE o.state WHEN 'accepted' THEN o.due_at <= now() {or_duplicate o} ELSE o.lease_until < now() END {and_topic o} {and_in_order o}) AS free
      FROM inbox_stored AS o
      WHERE o.consumer = $11::text AND o.state IN ('accepted', 'leased') AND o.ordering_key IS NOT NULL AND o.ordering_key >= $6::text
        AND (o.ordering_key > $6::text OR $6::text = '')
@@ -135,7 +140,7 @@ WITH RECURSIVE scan AS (
     SELECT next.ordering_key, next.seq, k.passed + 1, k.found_before + k.free::int, next.free
     FROM scan AS k CROSS JOIN LATERAL (
         SELECT o.ordering_key, o.seq,
-               (CASE o.state WHEN 'accepted' THEN o.due_at <= now() ELSE o.lease_until < now() END {and_topic o} {and_in_order o}) AS free
+               (CASE o.state WHEN 'accepted' THEN o.due_at <= now() {or_duplicate o} ELSE o.lease_until < now() END {and_topic o} {and_in_order o}) AS free
         FROM inbox_stored AS o
         WHERE o.consumer = $11::text AND o.state IN ('accepted', 'leased') AND o.ordering_key IS NOT NULL AND o.ordering_key > k.ordering_key
         ORDER BY o.ordering_key, o.seq LIMIT 1
@@ -144,14 +149,14 @@ WITH RECURSIVE scan AS (
 ), heads AS MATERIALIZED (
     SELECT o.seq, o.ordering_key FROM inbox_stored AS o
     WHERE o.seq = ANY (ARRAY(SELECT seq FROM scan WHERE free))
-      AND (CASE o.state WHEN 'accepted' THEN o.due_at <= now() WHEN 'leased' THEN o.lease_until < now() ELSE false END {and_topic o})
+      AND (CASE o.state WHEN 'accepted' THEN o.due_at <= now() {or_duplicate o} WHEN 'leased' THEN o.lease_until < now() ELSE false END {and_topic o})
     FOR UPDATE SKIP LOCKED
 ), lanes AS MATERIALIZED (
     SELECT lane.seq, lane.since, lane.bytes, lane.rank, head.ordering_key
     FROM heads AS head CROSS JOIN LATERAL (
         SELECT r.seq, r.bytes, max(r.due_at) OVER upto AS since, row_number() OVER upto AS rank, bool_and(r.free) OVER upto AS free
         FROM (SELECT o.seq, o.due_at, octet_length(o.payload) + octet_length(o.metadata) AS bytes,
-                     (CASE o.state WHEN 'accepted' THEN o.due_at <= now() ELSE o.lease_until < now() END {and_topic o} {and_in_order o}) AS free
+                     (CASE o.state WHEN 'accepted' THEN o.due_at <= now() {or_duplicate o} ELSE o.lease_until < now() END {and_topic o} {and_in_order o}) AS free
               FROM inbox_stored AS o
               WHERE o.consumer = $11::text AND o.ordering_key = head.ordering_key AND o.seq >= head.seq AND o.state IN ('accepted', 'leased')
               ORDER BY o.seq LIMIT $5::int) AS r
@@ -179,7 +184,7 @@ WITH RECURSIVE scan AS (
 ), held AS MATERIALIZED (
     SELECT o.seq FROM inbox_stored AS o
     WHERE o.seq = ANY (ARRAY(SELECT seq FROM picked WHERE ordering_key IS NOT NULL))
-      AND (CASE o.state WHEN 'accepted' THEN o.due_at <= now() WHEN 'leased' THEN o.lease_until < now() ELSE false END {and_topic o})
+      AND (CASE o.state WHEN 'accepted' THEN o.due_at <= now() {or_duplicate o} WHEN 'leased' THEN o.lease_until < now() ELSE false END {and_topic o})
     FOR UPDATE SKIP LOCKED
 ), whole AS (
     SELECT p.seq, p.rank, row_number() OVER (PARTITION BY p.ordering_key ORDER BY p.seq) AS place

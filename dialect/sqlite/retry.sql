@@ -71,7 +71,8 @@ FROM (SELECT *, CASE WHEN substr(consumer, -length(?1)) = ?1 THEN substr(consume
 LEFT JOIN inbox_failures AS f ON f.consumer = o.own AND f.message_id = o.message_id
 WHERE (?2 = '' OR o.own = ?2) AND (?3 = '' OR o.topic = ?3) AND (?4 = '' OR instr(o.last_error, ?4) > 0)
   AND (?5 = 0 OR f.last_failed_at <= CAST(unixepoch('subsec') * 1000000 AS INTEGER) - ?5)
-  AND NOT EXISTS (SELECT 1 FROM inbox_messages AS m WHERE m.consumer = o.own AND m.message_id = o.message_id AND m.state = 'p')
+  AND NOT EXISTS (SELECT 1 FROM inbox_messages AS m WHERE m.consumer = o.own AND m.message_id = o.message_id
+                    AND (m.state = 'p' OR m.state = 'a' AND o.own <> o.consumer))
 ORDER BY o.seq LIMIT ?7;
 
 -- Makes such messages due, and returns their queues. ?1 JSON array of numbers.

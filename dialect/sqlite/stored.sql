@@ -75,6 +75,11 @@ AND NOT EXISTS (SELECT 1 FROM inbox_stored AS e
                 WHERE e.consumer = {other_queue ?11} AND e.state IN ('accepted', 'leased') AND e.ordering_key IS NOT NULL
                   AND e.ordering_key = {1}.ordering_key AND e.seq < {1}.seq)
 
+-- Makes the retry {1} due if the inbox has its id. It is then skipped as a duplicate, and no longer blocks its ordering key.
+-- part: or_duplicate
+OR ({is_retry_queue ?11} AND coalesce(
+    (SELECT m.state IN ('p', 'a') FROM inbox_messages AS m WHERE m.consumer = {owner ?11} AND m.message_id = {1}.message_id), false))
+
 -- Adds the topic filter in ?12 to a condition on the row {1}. It is never NULL, which aggregates would skip.
 -- part: and_topic
 AND ((?12 = '' OR {1}.topic = ?12 OR {any_topic {1}}) IS TRUE)
@@ -98,11 +103,11 @@ WITH RECURSIVE clock(now) AS MATERIALIZED (
         WHERE h.consumer = ?11 AND h.state IN ('accepted', 'leased') AND h.ordering_key IS NOT NULL AND h.ordering_key = scan.ordering_key
         ORDER BY h.seq LIMIT 1)
     CROSS JOIN clock
-    WHERE CASE o.state WHEN 'accepted' THEN CASE WHEN o.due_at >= '' THEN coalesce(unixepoch(o.due_at, 'subsec') * 1000000, 0) ELSE o.due_at END <= clock.now ELSE o.lease_until < clock.now END {and_topic o} {and_in_order o} AND ?7 > 0
+    WHERE CASE o.state WHEN 'accepted' THEN CASE WHEN o.due_at >= '' THEN coalesce(unixepoch(o.due_at, 'subsec') * 1000000, 0) ELSE o.due_at END <= clock.now {or_duplicate o} ELSE o.lease_until < clock.now END {and_topic o} {and_in_order o} AND ?7 > 0
     LIMIT ?4
 ), lanes(seq, since, free) AS MATERIALIZED (
     SELECT o.seq, max(CASE WHEN o.due_at >= '' THEN coalesce(unixepoch(o.due_at, 'subsec') * 1000000, 0) ELSE o.due_at END) OVER upto,
-           min(CASE o.state WHEN 'accepted' THEN CASE WHEN o.due_at >= '' THEN coalesce(unixepoch(o.due_at, 'subsec') * 1000000, 0) ELSE o.due_at END <= clock.now ELSE o.lease_until < clock.now END {and_topic o} {and_in_order o}) OVER upto
+           min(CASE o.state WHEN 'accepted' THEN CASE WHEN o.due_at >= '' THEN coalesce(unixepoch(o.due_at, 'subsec') * 1000000, 0) ELSE o.due_at END <= clock.now {or_duplicate o} ELSE o.lease_until < clock.now END {and_topic o} {and_in_order o}) OVER upto
     FROM heads CROSS JOIN inbox_stored AS o ON o.seq IN (
         SELECT r.seq FROM inbox_stored AS r
         WHERE r.consumer = ?11 AND r.state IN ('accepted', 'leased') AND r.ordering_key IS NOT NULL AND r.ordering_key = heads.ordering_key

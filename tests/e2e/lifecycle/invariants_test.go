@@ -56,7 +56,7 @@ func (m *model) checkMessage(got run) error {
 	switch want := r.forBroker(*m.cfg); {
 	case !r.viaBroker || !maps.Equal(msg.Metadata, want.Metadata):
 		return fmt.Errorf("changed: %s has metadata %q", r.id, msg.Metadata)
-	case msg.UUID != want.UUID && (!r.replayed || msg.UUID != r.id): // a replay may have the custom id as its UUID
+	case msg.UUID != want.UUID:
 		return fmt.Errorf("changed: %s has UUID %q, want %q", r.id, msg.UUID, want.UUID)
 	case len(msg.Payload) == 0 && msg.Payload != nil:
 		return fmt.Errorf("changed: %s has an empty payload, want nil", r.id)
