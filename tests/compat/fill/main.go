@@ -3,6 +3,13 @@
 //
 //	go run ./tests/compat/fill sqlite > schema-1.sqlite.sql
 //	go run ./tests/compat/fill postgres://… > schema-1.postgres.sql   # needs pg_dump
+//
+// With -backlog it stores the messages of package backlog instead. To regenerate ../testdata/20a0752, copy tests/compat into a
+// checkout of that release and run:
+//
+//	go run ./tests/compat/fill -backlog sqlite > sqlite.sql
+//	go run ./tests/compat/fill -backlog postgres://… > postgres.sql
+//	go run ./tests/compat/fill/*.go -backlog 'USER@tcp(HOST:PORT)/DATABASE' > mariadb.sql   # needs mariadb-dump
 package main
 
 import (
@@ -10,6 +17,7 @@ import (
 	"context"
 	"database/sql"
 	"errors"
+	"flag"
 	"fmt"
 	"log"
 	"os"
@@ -28,19 +36,32 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/migrate"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+	"github.com/watermill-inbox/watermill-inbox/tests/compat/backlog"
 	"github.com/watermill-inbox/watermill-inbox/uow"
+	"github.com/watermill-inbox/watermill-inbox/uow/mysqluow"
 )
 
+// dumpMariaDB is set by mariadb.go.
+var dumpMariaDB func(dsn string) error
+
+// fatal exits when an assertion fails.
+type fatal struct{}
+
+func (fatal) Errorf(format string, args ...any) { log.Printf(format, args...) }
+func (fatal) FailNow()                          { os.Exit(1) }
+
 func main() {
-	if len(os.Args) != 2 {
-		log.Fatal("usage: fill sqlite|postgres://…")
+	withBacklog := flag.Bool("backlog", false, "store retrying, blocked, dead and edited messages through a router")
+	flag.Parse()
+	if flag.NArg() != 1 {
+		log.Fatal("usage: fill [-backlog] sqlite|postgres://…|USER@tcp(HOST:PORT)/DATABASE")
 	}
-	if err := run(os.Args[1]); err != nil {
+	if err := run(flag.Arg(0), *withBacklog); err != nil {
 		log.Fatal(err)
 	}
 }
 
-func run(where string) error {
+func run(where string, withBacklog bool) error {
 	driver, dsn, d := "postgres", where, dialect.Postgres
 	if where == "sqlite" {
 		dir, err := os.MkdirTemp("", "fill")
@@ -50,7 +71,14 @@ func run(where string) error {
 		defer func() { _ = os.RemoveAll(dir) }()
 		driver, dsn, d = "sqlite", "file:"+filepath.Join(dir, "fill.db")+"?_txlock=immediate&_pragma=busy_timeout(5000)", dialect.SQLite
 	}
-	db, err := sql.Open(driver, dsn)
+	open, dump := func(dsn string) (*sql.DB, error) { return sql.Open(driver, dsn) }, dumpPostgres
+	if strings.Contains(where, "@tcp(") {
+		if dumpMariaDB == nil {
+			return errors.New("the MySQL driver is not linked; use go run ./tests/compat/fill/*.go")
+		}
+		open, dump, d = mysqluow.Open, dumpMariaDB, dialect.MySQL
+	}
+	db, err := open(dsn)
 	if err != nil {
 		return err
 	}
@@ -61,13 +89,15 @@ func run(where string) error {
 	}
 	work := uow.New(uow.SQL(db), d)
 	f := filling{ctx: ctx, work: work, in: inboxstore.New(work), out: outboxstore.New(work)}
-	if err := errors.Join(f.inbox(), f.stored(), f.outbox()); err != nil {
+	if withBacklog {
+		backlog.Fill(fatal{}, work)
+	} else if err := errors.Join(f.inbox(), f.stored(), f.outbox()); err != nil {
 		return err
 	}
 	if where == "sqlite" {
 		return dumpSQLite(db)
 	}
-	return dumpPostgres(dsn)
+	return dump(dsn)
 }
 
 type filling struct {

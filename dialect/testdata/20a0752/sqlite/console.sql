@@ -1,0 +1,204 @@
+-- Statements of the operator's page, for SQLite. A list begins with the latest that was finished, or the first that is due, goes on behind a
+-- time and what follows it, and looks at no more rows than it is told to, whatever it looks for. Where there are more, a row without a state says with
+-- which one it has ended. The table names are the defaults; the library puts the configured ones in their place. Times travel as microseconds since 1970.
+
+-- What each queue of the inbox holds, in one statement, since a page that is open asks for it again and again: the queue, how many
+-- are due, delayed and leased, since when the first has been due, and whether there
+-- are more with an ordering key, of which only the first are looked at. Consumers that keep nothing have a row as well. ?1 rows to count at most, of each.
+-- name: inbox_overview
+WITH RECURSIVE storing(consumer) AS (
+    SELECT min(consumer) FROM inbox_stored
+    UNION ALL
+    SELECT (SELECT min(o.consumer) FROM inbox_stored AS o WHERE o.consumer > k.consumer) FROM storing AS k WHERE k.consumer IS NOT NULL
+), taking(consumer) AS (
+    SELECT min(consumer) FROM inbox_messages
+    UNION ALL
+    SELECT (SELECT min(m.consumer) FROM inbox_messages AS m WHERE m.consumer > k.consumer) FROM taking AS k WHERE k.consumer IS NOT NULL
+), queue AS MATERIALIZED (
+    SELECT k.consumer,
+           (SELECT count(*) FROM (SELECT 1 FROM inbox_stored AS o WHERE o.consumer = k.consumer AND o.state = 'accepted' AND o.ordering_key IS NULL AND o.due_at <= CAST(unixepoch('subsec') * 1000000 AS INTEGER) LIMIT ?1)) AS due,
+           (SELECT count(*) FROM (SELECT 1 FROM inbox_stored AS o WHERE o.consumer = k.consumer AND o.state = 'accepted' AND o.ordering_key IS NULL AND o.due_at > CAST(unixepoch('subsec') * 1000000 AS INTEGER) LIMIT ?1)) AS later,
+           (SELECT count(*) FROM (SELECT 1 FROM inbox_stored AS o WHERE o.consumer = k.consumer AND o.state = 'leased' AND o.ordering_key IS NULL LIMIT ?1)) AS leased,
+           (SELECT o.due_at FROM inbox_stored AS o WHERE o.consumer = k.consumer AND o.state = 'accepted' AND o.ordering_key IS NULL AND o.due_at <= CAST(unixepoch('subsec') * 1000000 AS INTEGER) ORDER BY o.due_at, o.seq LIMIT 1) AS since,
+           (SELECT json_array(count(*) FILTER (WHERE c.state = 'accepted' AND c.due_at <= CAST(unixepoch('subsec') * 1000000 AS INTEGER)), count(*) FILTER (WHERE c.state = 'accepted' AND c.due_at > CAST(unixepoch('subsec') * 1000000 AS INTEGER)),
+                              count(*) FILTER (WHERE c.state = 'leased'), min(c.due_at) FILTER (WHERE c.state = 'accepted' AND c.due_at <= CAST(unixepoch('subsec') * 1000000 AS INTEGER)), count(*))
+            FROM (SELECT o.state, o.due_at FROM inbox_stored AS o WHERE o.consumer = k.consumer AND o.state IN ('accepted', 'leased') AND o.ordering_key IS NOT NULL
+                  ORDER BY o.ordering_key, o.seq LIMIT ?1) AS c) AS keyed
+    FROM (SELECT consumer FROM storing UNION SELECT consumer FROM taking) AS k WHERE k.consumer IS NOT NULL
+)
+SELECT consumer, due + (keyed ->> 0), later + (keyed ->> 1), leased + (keyed ->> 2), min(coalesce(since, keyed ->> 3), coalesce(keyed ->> 3, since)), (keyed ->> 4) >= ?1 FROM queue;
+
+-- The same of the outbox, without a name. ?1 rows to count at most, of each.
+-- name: outbox_overview
+WITH keyed AS MATERIALIZED (
+    SELECT state, due_at FROM outbox_messages
+    WHERE state IN ('pending', 'leased') AND ordering_key IS NOT NULL ORDER BY ordering_key, seq LIMIT ?1
+)
+SELECT (SELECT count(*) FROM (SELECT 1 FROM outbox_messages WHERE state = 'pending' AND ordering_key IS NULL AND due_at <= CAST(unixepoch('subsec') * 1000000 AS INTEGER) LIMIT ?1))
+           + (SELECT count(*) FROM keyed WHERE state = 'pending' AND due_at <= CAST(unixepoch('subsec') * 1000000 AS INTEGER)),
+       (SELECT count(*) FROM (SELECT 1 FROM outbox_messages WHERE state = 'pending' AND ordering_key IS NULL AND due_at > CAST(unixepoch('subsec') * 1000000 AS INTEGER) LIMIT ?1))
+           + (SELECT count(*) FROM keyed WHERE state = 'pending' AND due_at > CAST(unixepoch('subsec') * 1000000 AS INTEGER)),
+       (SELECT count(*) FROM (SELECT 1 FROM outbox_messages WHERE state = 'leased' AND ordering_key IS NULL LIMIT ?1))
+           + (SELECT count(*) FROM keyed WHERE state = 'leased'),
+       (SELECT min(due_at) FROM (
+           SELECT * FROM (SELECT due_at FROM outbox_messages WHERE state = 'pending' AND ordering_key IS NULL AND due_at <= CAST(unixepoch('subsec') * 1000000 AS INTEGER) ORDER BY due_at, seq LIMIT 1)
+           UNION ALL
+           SELECT due_at FROM keyed WHERE state = 'pending' AND due_at <= CAST(unixepoch('subsec') * 1000000 AS INTEGER))),
+       (SELECT count(*) FROM keyed) >= ?1;
+
+-- Messages of the inbox that are finished, the latest first: number, consumer, topic, message id, state, failed deliveries, last error, when it was
+-- finished, and the end of the lease. One that was handled later is dead no more. ?1 state, ?2 consumer or '', ?3 topic or '', ?4 part of the error
+-- or '', ?5 age in microseconds, ?6 time and ?7 number of the last one of the page before, ?8 rows to look at.
+-- name: inbox_finished
+WITH looked AS MATERIALIZED (
+    SELECT seq, consumer, topic, message_id, state, rejections, last_error, finished_at FROM inbox_stored
+    WHERE state = ?1 AND state IN ('processed', 'dead')
+      AND (finished_at, seq) < (?6, ?7)
+      AND finished_at <= CAST(unixepoch('subsec') * 1000000 AS INTEGER) - ?5
+    ORDER BY finished_at DESC, seq DESC LIMIT ?8
+)
+SELECT o.seq, o.consumer, o.topic, o.message_id, o.state, o.rejections, coalesce(o.last_error, ''), o.finished_at AS at, NULL
+FROM looked AS o
+WHERE (?2 = '' OR o.consumer = ?2) AND (?3 = '' OR o.topic = ?3) AND (?4 = '' OR instr(o.last_error, ?4) > 0)
+  AND (o.state <> 'dead' OR NOT EXISTS (SELECT 1 FROM inbox_messages AS m WHERE m.consumer = o.consumer AND m.message_id = o.message_id))
+UNION ALL
+SELECT * FROM (SELECT seq, '', '', '', '', 0, '', finished_at, NULL FROM looked ORDER BY finished_at DESC, seq DESC LIMIT 1 OFFSET ?8 - 1)
+ORDER BY at DESC, seq DESC;
+
+-- Messages that are not finished, the first due first, as above but with the due time. ?1 state, ?2 consumer or '', ?3 topic or '', ?4 part of the
+-- error or '', ?5 whether those are meant that are due later, ?6 time and ?7 number of the last one of the page before, ?8 rows to look at, ?9 what the
+-- names of the queues of failed messages end with. Each queue is looked at by itself, by the index of what is due. Of those with an ordering key only
+-- the first 10,000 are.
+-- name: inbox_open
+WITH RECURSIVE storing(consumer) AS (
+    SELECT min(consumer) FROM inbox_stored
+    UNION ALL
+    SELECT (SELECT min(o.consumer) FROM inbox_stored AS o WHERE o.consumer > k.consumer) FROM storing AS k WHERE k.consumer IS NOT NULL
+), looked AS MATERIALIZED (
+    SELECT o.seq, o.consumer, o.topic, o.message_id, o.state, o.rejections, o.last_error, o.due_at, o.lease_until
+    FROM storing AS k, json_each((SELECT json_group_array(seq) FROM (
+        SELECT * FROM (SELECT s.seq FROM inbox_stored AS s
+         WHERE s.consumer = k.consumer AND ?1 = 'accepted' AND s.state = 'accepted' AND s.ordering_key IS NULL
+           AND (s.due_at, s.seq) > (max(?6, CASE WHEN ?5 THEN CAST(unixepoch('subsec') * 1000000 AS INTEGER) ELSE ?6 END), ?7)
+           AND s.due_at <= CASE WHEN ?5 THEN 9223372036854775807 ELSE CAST(unixepoch('subsec') * 1000000 AS INTEGER) END
+         ORDER BY s.due_at, s.seq LIMIT ?8)
+        UNION ALL
+        SELECT * FROM (SELECT s.seq FROM inbox_stored AS s
+         WHERE s.consumer = k.consumer AND ?1 = 'leased' AND s.state = 'leased' AND s.ordering_key IS NULL ORDER BY s.lease_until, s.seq LIMIT 10000)
+        UNION ALL
+        SELECT * FROM (SELECT s.seq FROM inbox_stored AS s
+         WHERE s.consumer = k.consumer AND s.state IN ('accepted', 'leased') AND s.ordering_key IS NOT NULL ORDER BY s.ordering_key, s.seq LIMIT 10000)
+    ))) AS found CROSS JOIN inbox_stored AS o ON o.seq = found.value
+    WHERE (?2 = '' OR k.consumer IN (?2, ?2 || ?9))
+      AND o.state = ?1 AND (o.state = 'leased' OR (o.due_at > CAST(unixepoch('subsec') * 1000000 AS INTEGER)) = ?5)
+      AND (o.due_at, o.seq) > (?6, ?7)
+    ORDER BY o.due_at, o.seq LIMIT ?8
+)
+SELECT o.seq, o.consumer, o.topic, o.message_id, o.state, o.rejections, coalesce(o.last_error, ''), o.due_at AS at, o.lease_until
+FROM looked AS o
+WHERE (?3 = '' OR o.topic = ?3) AND (?4 = '' OR instr(o.last_error, ?4) > 0)
+UNION ALL
+SELECT * FROM (SELECT seq, '', '', '', '', 0, '', due_at, NULL FROM looked ORDER BY due_at, seq LIMIT 1 OFFSET ?8 - 1)
+ORDER BY at, seq;
+
+-- Deliveries that have failed, of messages that are neither handled nor dead, the latest first: as above, with the time of the last failure. ?1 consumer
+-- or '', ?2 topic or '', ?3 part of the error or '', ?4 age in microseconds, ?5 time, ?6 consumer and ?7 message id of the last one of the page before,
+-- ?8 rows to look at.
+-- name: inbox_failed
+WITH looked AS MATERIALIZED (
+    SELECT consumer, topic, message_id, attempts, last_error, last_failed_at FROM inbox_failures
+    WHERE last_failed_at <= ?5
+      AND (last_failed_at, consumer, message_id) < (?5, ?6, ?7)
+      AND last_failed_at <= CAST(unixepoch('subsec') * 1000000 AS INTEGER) - ?4
+    ORDER BY last_failed_at DESC, consumer DESC, message_id DESC LIMIT ?8
+)
+SELECT 0, f.consumer, f.topic, f.message_id, 'failing', f.attempts, f.last_error, f.last_failed_at AS at, NULL
+FROM looked AS f
+WHERE (?1 = '' OR f.consumer = ?1) AND (?2 = '' OR f.topic = ?2) AND (?3 = '' OR instr(f.last_error, ?3) > 0)
+  AND NOT EXISTS (SELECT 1 FROM inbox_messages AS m WHERE m.consumer = f.consumer AND m.message_id = f.message_id AND m.state = 'p')
+UNION ALL
+SELECT * FROM (SELECT 0, consumer, '', message_id, '', 0, '', last_failed_at, NULL
+ FROM looked ORDER BY last_failed_at DESC, consumer DESC, message_id DESC LIMIT 1 OFFSET ?8 - 1)
+ORDER BY at DESC, consumer DESC, message_id DESC;
+
+-- What was handled in the last 24 hours, the latest first, as above. ?1 consumer or '', ?2 time, ?3 consumer and ?4 message id of the last one of the page
+-- before, ?5 rows to look at.
+-- name: inbox_handled
+WITH looked AS MATERIALIZED (
+    SELECT consumer, message_id, recorded_at FROM inbox_messages
+    WHERE state = 'p' AND recorded_at > CAST(unixepoch('subsec') * 1000000 AS INTEGER) - 86400000000 AND recorded_at <= ?2
+      AND (recorded_at, consumer, message_id) < (?2, ?3, ?4)
+    ORDER BY recorded_at DESC, consumer DESC, message_id DESC LIMIT ?5
+)
+SELECT 0, consumer, '', message_id, 'handled', 0, '', recorded_at AS at, NULL
+FROM looked WHERE ?1 = '' OR consumer = ?1
+UNION ALL
+SELECT * FROM (SELECT 0, consumer, '', message_id, '', 0, '', recorded_at, NULL
+ FROM looked ORDER BY recorded_at DESC, consumer DESC, message_id DESC LIMIT 1 OFFSET ?5 - 1)
+ORDER BY at DESC, consumer DESC, message_id DESC;
+
+-- One message that the inbox keeps, whatever its state. ?1 number, ?2 whether with payload.
+-- name: inbox_row
+SELECT o.seq, o.consumer, o.topic, o.message_id, o.state, o.rejections, coalesce(o.last_error, ''),
+       o.due_at, o.lease_until,
+       o.tenant_id, coalesce(o.idempotency_key, ''), coalesce(o.ordering_key, ''), coalesce(o.content_type, ''), coalesce(o.source, ''), coalesce(o.lease_owner, ''),
+       o.metadata, o.occurred_at,
+       o.finished_at, length(CAST(o.payload AS BLOB)), CASE WHEN ?2 THEN o.payload END
+FROM inbox_stored AS o WHERE o.seq = ?1;
+
+-- Messages of the outbox, as those of the inbox, without a consumer.
+-- name: outbox_finished
+WITH looked AS MATERIALIZED (
+    SELECT seq, topic, message_id, state, rejections, last_error, finished_at FROM outbox_messages
+    WHERE state = ?1 AND state IN ('forwarded', 'dead')
+      AND (finished_at, seq) < (?6, ?7)
+      AND finished_at <= CAST(unixepoch('subsec') * 1000000 AS INTEGER) - ?5
+    ORDER BY finished_at DESC, seq DESC LIMIT ?8
+)
+SELECT o.seq, '', o.topic, o.message_id, o.state, o.rejections, coalesce(o.last_error, ''), o.finished_at AS at, NULL
+FROM looked AS o
+WHERE ?2 = '' AND (?3 = '' OR o.topic = ?3) AND (?4 = '' OR instr(o.last_error, ?4) > 0)
+UNION ALL
+SELECT * FROM (SELECT seq, '', '', '', '', 0, '', finished_at, NULL FROM looked ORDER BY finished_at DESC, seq DESC LIMIT 1 OFFSET ?8 - 1)
+ORDER BY at DESC, seq DESC;
+
+-- name: outbox_open
+WITH looked AS MATERIALIZED (
+    SELECT * FROM (
+        SELECT * FROM (SELECT seq, topic, message_id, state, rejections, last_error, due_at, lease_until FROM outbox_messages
+         WHERE ?9 <> '' AND ?1 = 'pending' AND state = 'pending' AND ordering_key IS NULL
+           AND (due_at, seq) > (max(?6, CASE WHEN ?5 THEN CAST(unixepoch('subsec') * 1000000 AS INTEGER) ELSE ?6 END), ?7)
+           AND due_at <= CASE WHEN ?5 THEN 9223372036854775807 ELSE CAST(unixepoch('subsec') * 1000000 AS INTEGER) END
+         ORDER BY due_at, seq LIMIT ?8)
+        UNION ALL
+        SELECT * FROM (SELECT seq, topic, message_id, state, rejections, last_error, due_at, lease_until FROM outbox_messages
+         WHERE ?1 = 'leased' AND state = 'leased' AND ordering_key IS NULL ORDER BY lease_until, seq LIMIT 10000)
+        UNION ALL
+        SELECT * FROM (SELECT seq, topic, message_id, state, rejections, last_error, due_at, lease_until FROM outbox_messages
+         WHERE state IN ('pending', 'leased') AND ordering_key IS NOT NULL ORDER BY ordering_key, seq LIMIT 10000)
+    ) AS o
+    WHERE o.state = ?1 AND (o.state = 'leased' OR (o.due_at > CAST(unixepoch('subsec') * 1000000 AS INTEGER)) = ?5)
+      AND (o.due_at, o.seq) > (?6, ?7)
+    ORDER BY o.due_at, o.seq LIMIT ?8
+)
+SELECT o.seq, '', o.topic, o.message_id, o.state, o.rejections, coalesce(o.last_error, ''), o.due_at AS at, o.lease_until
+FROM looked AS o
+WHERE ?2 = '' AND (?3 = '' OR o.topic = ?3) AND (?4 = '' OR instr(o.last_error, ?4) > 0)
+UNION ALL
+SELECT * FROM (SELECT seq, '', '', '', '', 0, '', due_at, NULL FROM looked ORDER BY due_at, seq LIMIT 1 OFFSET ?8 - 1)
+ORDER BY at, seq;
+
+-- name: outbox_row
+SELECT o.seq, '', o.topic, o.message_id, o.state, o.rejections, coalesce(o.last_error, ''),
+       o.due_at, o.lease_until,
+       o.tenant_id, coalesce(o.idempotency_key, ''), coalesce(o.ordering_key, ''), coalesce(o.content_type, ''), coalesce(o.source, ''), coalesce(o.lease_owner, ''),
+       o.metadata, o.occurred_at,
+       o.finished_at, length(CAST(o.payload AS BLOB)), CASE WHEN ?2 THEN o.payload END
+FROM outbox_messages AS o WHERE o.seq = ?1;
+
+-- The greatest number that there is.
+-- name: inbox_last
+SELECT coalesce(max(seq), 0) FROM inbox_stored;
+
+-- name: outbox_last
+SELECT coalesce(max(seq), 0) FROM outbox_messages;

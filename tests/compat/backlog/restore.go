@@ -1,0 +1,40 @@
+package backlog
+
+import (
+	"database/sql"
+	"fmt"
+	"os"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/dialect"
+)
+
+// Restore loads a dump into an empty database. It shifts the timestamps so that the dump is a minute old on any date.
+// A MySQL connection needs multiStatements=true.
+func Restore(t *testing.T, db *sql.DB, d dialect.Dialect, file string) {
+	dump, err := os.ReadFile(file)
+	require.NoError(t, err)
+	_, err = db.Exec(string(dump))
+	require.NoError(t, err)
+
+	newest, unit := "max(recorded_at)", "1"
+	if d.Name == dialect.Postgres.Name {
+		newest, unit = "(extract(epoch FROM max(recorded_at)) * 1000000)::bigint", "interval '1 microsecond'"
+	}
+	var filledAt int64
+	require.NoError(t, db.QueryRow("SELECT "+newest+" FROM inbox_messages").Scan(&filledAt))
+	shift := fmt.Sprintf("(%d) * %s", time.Now().Add(-time.Minute).UnixMicro()-filledAt, unit)
+	for table, columns := range map[string][]string{
+		"inbox_messages": {"recorded_at"},
+		"inbox_stored":   {"due_at", "finished_at"},
+		"inbox_failures": {"first_failed_at", "last_failed_at"},
+	} {
+		for _, column := range columns {
+			_, err := db.Exec(fmt.Sprintf("UPDATE %s SET %s = %[2]s + %s", table, column, shift))
+			require.NoError(t, err)
+		}
+	}
+}
