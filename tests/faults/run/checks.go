@@ -11,6 +11,11 @@ import (
 // same way: the first publication of an order is the observer's effect.
 var consumers = []string{billing, ledger, mailing, shipping, observer}
 
+const (
+	effectDoubled = "effect doubled"
+	effectLost    = "effect lost"
+)
+
 // check is one promise: a query that yields consumer, order and details where it is broken.
 type check struct {
 	violation string
@@ -22,7 +27,7 @@ func checks(e engine) []check {
 	names, consumers := strings.Join(consumers, `' AS name UNION ALL SELECT '`), list(consumers)
 	const waits = `concat_ws(' ', state, 'attempt', attempt, 'due', due_at, 'leased until', lease_until, last_error)`
 	return []check{
-		{"effect doubled", true, `
+		{effectDoubled, true, `
 			SELECT consumer, id, concat(count(*), ' times') FROM effects WHERE consumer IN ` + consumers + ` GROUP BY consumer, id HAVING count(*) > 1`},
 		{"effect without a commit", true, `
 			SELECT consumer, id, '' FROM effects AS e WHERE consumer IN ` + consumers + ` AND NOT EXISTS (SELECT 1 FROM orders AS o WHERE o.id = e.id)`},
@@ -31,7 +36,7 @@ func checks(e engine) []check {
 				SELECT consumer, id, n, max(n) OVER (PARTITION BY consumer, "key" ORDER BY begun ROWS BETWEEN UNBOUNDED PRECEDING AND 1 PRECEDING) AS earlier
 				FROM (SELECT consumer, id, min(seq) AS begun FROM effects WHERE consumer IN ` + consumers + ` GROUP BY consumer, id) AS e JOIN orders USING (id)
 			) AS o WHERE n < earlier AND consumer IN ('` + shipping + `', '` + observer + `')`},
-		{"effect lost", false, `
+		{effectLost, false, `
 			SELECT c.name, o.id, '' FROM orders AS o CROSS JOIN (SELECT '` + names + `' AS name) AS c
 			WHERE NOT EXISTS (SELECT 1 FROM effects AS e WHERE e.id = o.id AND e.consumer = c.name)`},
 		{"outbox not drained", false, `

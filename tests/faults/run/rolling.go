@@ -14,7 +14,9 @@ import (
 // roll is a rolling deployment and its way back in place of random faults. before is this program as an earlier
 // release has it. Every process that changes is killed, in the middle of whatever it does.
 func (t trial) roll(ctx context.Context, place *site) error {
-	orders := 0
+	if _, err := place.db.ExecContext(ctx, handoverSchema); err != nil {
+		return err
+	}
 	for _, step := range []struct {
 		what string
 		do   func() error
@@ -24,22 +26,39 @@ func (t trial) roll(ctx context.Context, place *site) error {
 			return errors.Join(migrate.Up(ctx, place.db, dialect.Postgres), migrate.BuildIndexes(ctx, place.db, dialect.Postgres))
 		}},
 		{"its processes start again on the new tables", func() error { return place.run(t.before, 0, 1) }},
-		{"half of the processes are new", func() error { return place.run(os.Args[0], 1) }},
-		{"all of them are", func() error { return place.run(os.Args[0], 0) }},
-		{"back to the release before", func() error { return place.run(t.before, 0, 1) }},
+		{"half of the processes are new", func() error { return t.handOver(ctx, place, os.Args[0], 1) }},
+		{"all of them are", func() error { return t.handOver(ctx, place, os.Args[0], 0) }},
+		{"back to the release before", func() error { return t.handOver(ctx, place, t.before, 0, 1) }},
 		{"its tables, too", func() error { return migrate.BackTo(ctx, place.db, dialect.Postgres, 1) }},
-		{"new processes on old tables", func() error { return place.run(os.Args[0], 0, 1) }},
+		{"new processes on old tables", func() error { return t.handOver(ctx, place, os.Args[0], 0, 1) }},
 	} {
 		_, _ = fmt.Fprintln(t.out, "faults:", step.what)
 		if err := step.do(); err != nil {
 			return fmt.Errorf("%s: %w", step.what, err)
 		}
-		orders += enough
-		if err := place.await(ctx, orders); err != nil {
+		var orders int
+		if err := place.db.QueryRowContext(ctx, `SELECT count(*) FROM orders`).Scan(&orders); err != nil {
+			return fmt.Errorf("%s: %w", step.what, err)
+		}
+		if err := place.await(ctx, orders+enough); err != nil {
 			return fmt.Errorf("%s: %w", step.what, err)
 		}
 	}
 	return ctx.Err()
+}
+
+// printTotals prints the number of doubled and lost effects after the drain.
+func (t trial) printTotals(ctx context.Context, place *site) error {
+	totals := map[string]int{}
+	for _, c := range checks(place.engine) {
+		var n int
+		if err := place.db.QueryRowContext(ctx, `SELECT count(*) FROM (`+c.query+`) AS v`).Scan(&n); err != nil {
+			return fmt.Errorf("check %q: %w", c.violation, err)
+		}
+		totals[c.violation] = n
+	}
+	_, _ = fmt.Fprintf(t.out, "faults: double=%d lost=%d\n", totals[effectDoubled], totals[effectLost])
+	return nil
 }
 
 // run makes the first or the second process of each role one of another program.

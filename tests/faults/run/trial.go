@@ -76,6 +76,9 @@ func (t trial) try(ctx context.Context, common assignment, count *counter) (foun
 			return nil, err
 		}
 		broken, err := place.violations(ctx)
+		if err == nil && t.before != "" {
+			err = t.printTotals(ctx, place)
+		}
 		if err != nil {
 			return nil, err
 		}
