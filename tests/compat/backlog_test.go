@@ -38,7 +38,7 @@ func TestD4_DialectOfRelease20a0752(t *testing.T) {
 		require.NoError(t, migrate.Up(t.Context(), db, d))
 		work := uow.New(uow.SQL(db), d)
 		backlog.Fill(t, work)
-		backlog.Verify(t, work, backlog.Release20a0752)
+		backlog.Verify(t, work, backlog.Current)
 	})
 	t.Run("messages of that release", func(t *testing.T) {
 		db := openEmpty(t, "sqlite")
