@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/ThreeDotsLabs/watermill/message"
+
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
@@ -138,4 +140,11 @@ func result(consumer string, r outboxstore.Result) Result {
 		msg.UUID, r.Envelope.Message = r.Envelope.Message.UUID, msg
 	}
 	return Result{Outcome: outcome, Envelope: Envelope{Consumer: consumer, Envelope: r.Envelope}, Seq: r.Seq, Conflict: r.Conflict}
+}
+
+// identityOnly is the result for a duplicate whose payload is not stored.
+func identityOnly(key inbox.Key) outboxstore.Result {
+	return outboxstore.Result{Outcome: outboxstore.AlreadyEnqueued, Envelope: outboxstore.Envelope{
+		Message: message.NewMessage(key.MessageID, nil), Tenant: key.Tenant, IdempotencyKey: key.IdempotencyKey,
+	}}
 }

@@ -55,8 +55,12 @@ func (s *Store) checkStored(envelopes []outboxstore.Envelope) error {
 	return s.stored.any.CheckEnvelopes(envelopes...)
 }
 
-func (s *Store) appendStored(ctx context.Context, consumer string, envelopes []outboxstore.Envelope) ([]outboxstore.Result, error) {
-	results, err := s.stored.queue(consumer).Append(ctx, envelopes...)
+func (s *Store) appendStored(ctx context.Context, consumer string, envelopes []outboxstore.Envelope) (results []outboxstore.Result, err error) {
+	if former, renamed := s.formerNames.Load(consumer); renamed {
+		results, err = s.appendRenamed(ctx, consumer, former.(string), envelopes)
+	} else {
+		results, err = s.stored.queue(consumer).Append(ctx, envelopes...)
+	}
 	if err != nil {
 		return nil, fmt.Errorf("inboxstore: accept: %w", err)
 	}

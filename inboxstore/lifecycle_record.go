@@ -106,16 +106,7 @@ func (r *record) edit(e Edit) {
 		r.message.Payload = slices.Clone(e.Payload)
 	}
 	if e.Metadata != nil {
-		metadata := maps.Clone(e.Metadata)
-		for key, value := range r.message.Metadata {
-			for textKey, textValue := range rowformat.TextMetadata(map[string]string{key: value}) {
-				if given, ok := e.Metadata[textKey]; ok && given == textValue {
-					delete(metadata, textKey)
-					metadata[key] = value
-				}
-			}
-		}
-		r.message.Metadata = metadata
+		r.message.Metadata = rowformat.WithBytes(e.Metadata, r.message.Metadata)
 	}
 	r.origin.Edited, r.origin.KeyConfirmed = r.origin.Broker, false
 }

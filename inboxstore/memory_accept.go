@@ -212,10 +212,8 @@ func compare(a, b inbox.Key) int {
 
 // already is the result for an envelope whose message is there.
 func already(row *memoryRow, given outboxstore.Envelope) outboxstore.Result {
-	if row.accepted == nil { // only its identity is known
-		return outboxstore.Result{Outcome: outboxstore.AlreadyEnqueued, Envelope: outboxstore.Envelope{
-			Message: message.NewMessage(row.key.MessageID, nil), Tenant: row.key.Tenant, IdempotencyKey: row.key.IdempotencyKey,
-		}}
+	if row.accepted == nil {
+		return identityOnly(row.key)
 	}
 	return outboxstore.Result{
 		Outcome: outboxstore.AlreadyEnqueued, Envelope: copyOf(row.accepted.envelope), Seq: row.accepted.seq,

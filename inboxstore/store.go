@@ -23,6 +23,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
@@ -36,13 +37,14 @@ const DefaultLockWait = 5 * time.Second
 
 // Store keeps inbox rows in a database. It is safe for concurrent use and holds no connection.
 type Store struct {
-	work       *uow.UnitOfWork
-	sql        dialect.Queries
-	lockWait   time.Duration
-	maxPayload int
-	fault      error
-	stored     queues
-	subscribed listeners
+	work        *uow.UnitOfWork
+	sql         dialect.Queries
+	lockWait    time.Duration
+	maxPayload  int
+	fault       error
+	stored      queues
+	subscribed  listeners
+	formerNames sync.Map // by consumer, while rows of the former name remain
 }
 
 // Option changes a store.

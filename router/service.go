@@ -50,8 +50,8 @@ func (r *Router) nameConsumers(ctx context.Context) error {
 		if named[handler] {
 			continue
 		}
-		consumer, _ := consumername.Resolve(r.cfg.naming(handler, ""))
-		_, err := names.NameConsumer(ctx, consumer, handler)
+		consumer, former := consumername.Resolve(r.cfg.naming(handler, ""))
+		_, err := names.NameConsumer(ctx, consumer, former)
 		errs = append(errs, err)
 	}
 	return errors.Join(errs...)

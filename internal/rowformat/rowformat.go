@@ -135,10 +135,16 @@ func Decode(queue string, msg *message.Message) Origin {
 	msg.UUID = string(h.UUID)
 	delete(msg.Metadata, headerKey)
 	if h.Metadata != nil {
-		clear(msg.Metadata)
-	}
-	for _, entry := range h.Metadata {
-		msg.Metadata[string(entry[0])] = string(entry[1])
+		exact := make(map[string]string, len(h.Metadata))
+		for _, entry := range h.Metadata {
+			exact[string(entry[0])] = string(entry[1])
+		}
+		text := TextMetadata(exact)
+		delete(text, headerKey)
+		if h.Row != "" && !maps.Equal(text, msg.Metadata) { // an earlier release has edited the text
+			exact = WithBytes(msg.Metadata, exact)
+		}
+		msg.Metadata = exact
 	}
 	if len(msg.Payload) == 0 { // drivers do not distinguish nil from empty
 		msg.Payload = []byte{}
@@ -156,14 +162,28 @@ func Parse(queue, id string, payload []byte, metadata string) (*message.Message,
 	return msg, Decode(queue, msg)
 }
 
+const maxValue = 64 << 10
+
 // TextMetadata returns a copy of metadata in which invalid text is replaced and long entries are truncated.
 func TextMetadata(metadata map[string]string) map[string]string {
-	const maxValue = 64 << 10
 	text := make(map[string]string, len(metadata))
 	for _, key := range slices.Sorted(maps.Keys(metadata)) { // sorted, because two keys can have the same text form
 		text[fit(key, inbox.MaxID)] = fit(metadata[key], maxValue)
 	}
 	return text
+}
+
+// WithBytes returns a copy of edited metadata in which the unchanged text forms of original entries have their bytes again.
+func WithBytes(edited, original map[string]string) map[string]string {
+	metadata := maps.Clone(edited)
+	for key, value := range original {
+		textKey := fit(key, inbox.MaxID)
+		if given, ok := edited[textKey]; ok && given == fit(value, maxValue) {
+			delete(metadata, textKey)
+			metadata[key] = value
+		}
+	}
+	return metadata
 }
 
 // fit returns valid text of at most limit bytes.
