@@ -139,6 +139,7 @@ linters:
             - github.com/watermill-inbox/watermill-inbox/inboxstore
             - github.com/watermill-inbox/watermill-inbox/internal/delivery
             - github.com/watermill-inbox/watermill-inbox/internal/mixed
+            - github.com/watermill-inbox/watermill-inbox/internal/ascii
             - github.com/watermill-inbox/watermill-inbox/internal/consumername
             - github.com/watermill-inbox/watermill-inbox/internal/pace
             - github.com/watermill-inbox/watermill-inbox/internal/phantom

@@ -76,7 +76,7 @@ var known = map[string]contents{
 	},
 	"lifecycle.sql": {
 		mayLack:  true,
-		required: "find_record lock_record update_record requeue_record failing_for count_retrying count_by_topic",
+		required: "find_record lock_record update_record requeue_record replace_message failing_for count_retrying count_by_topic",
 	},
 	"parts.sql":    {mayLack: true}, // has no statements
 	"consumer.sql": {mayLack: true, required: "name_consumer has_former find_former"},

@@ -58,7 +58,7 @@ package dialect
 //		fence.sql: fence, fence_bury, fence_bury_ledger (sqlite3), fence_ledger (sqlite3)
 //		find.sql: find_former_holder, find_message
 //		inbox.sql: probe, purge, purge_stored
-//		lifecycle.sql: count_by_topic, count_retrying, find_record, lock_record, requeue_record, update_record
+//		lifecycle.sql: count_by_topic, count_retrying, find_record, lock_record, replace_message, requeue_record, update_record
 //		retry.sql: behind (mysql), list_postponed, postpone (mysql), postpone_again, postponed, purge_waiting, retried, retry_now, unpostpone
 //		stored.sql: append, behind (postgres), claim_bounded, find, ledger (sqlite3), reject, release, renew, reserve (postgres), stats
 //

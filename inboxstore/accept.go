@@ -113,6 +113,11 @@ func accept(ctx context.Context, to acceptor, envelopes []Envelope) ([]Result, e
 	if err := to.checkStored(plain); err != nil || len(envelopes) == 0 {
 		return nil, err
 	}
+	for i, e := range envelopes {
+		if key := rowformat.ReservedEntry(e.Consumer, e.Message); key != "" {
+			return nil, fmt.Errorf("inboxstore: envelope %d: %w: metadata key %q is reserved; remove it", i, outboxstore.ErrInvalid, key)
+		}
+	}
 	results := make([]Result, len(envelopes))
 	consumers, slots := byConsumer(envelopes)
 	for _, consumer := range consumers {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"sync"
-	"sync/atomic"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
@@ -16,11 +15,9 @@ type claim struct {
 	lease        outboxstore.Lease
 	store        acceptor
 	key          inbox.Key
-	retry        bool          // the row is in the retry queue
-	ordered      bool          // the row has an ordering key
-	failedBefore bool          // an earlier delivery has failed
-	written      chan struct{} // closed when the forwarder has finished with the lease
-	leaving      atomic.Bool   // Postpone or Bury was called, so the row can be claimed again at any time
+	retry        bool // the row is in the retry queue
+	ordered      bool // the row has an ordering key
+	failedBefore bool // an earlier delivery has failed
 
 	mu      sync.Mutex
 	open    int  // transactions that have fenced it and not ended
@@ -94,13 +91,6 @@ func (c *claim) isSettled() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.settled
-}
-
-// expectTransition is called before Postpone or Bury writes. It does nothing on a nil claim.
-func (c *claim) expectTransition() {
-	if c != nil {
-		c.leaving.Store(true)
-	}
 }
 
 // transitioned records that the message is retrying or dead.

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"sync"
+	"time"
 
 	"github.com/ThreeDotsLabs/watermill/message"
 
@@ -21,6 +22,7 @@ type deliveries struct {
 	consumer string
 	queue    string // the consumer's own queue or its retry queue
 	source   *source
+	timeout  time.Duration   // of accepted messages
 	ending   context.Context // ends with the subscription
 	places   chan struct{}   // limits the concurrent deliveries of both queues
 	out      chan *message.Message
@@ -47,6 +49,7 @@ func (d *deliveries) deliver(ctx context.Context, msg *message.Message, row outb
 	if held.retry && state.Stored.Broker && !matchesTopic(d.source.retries.topic, row.Envelope.Topic) {
 		return outboxstore.Rejected(errOtherTopic)
 	}
+	queued := time.Now()
 	select {
 	case d.places <- struct{}{}:
 		defer func() { <-d.places }()
@@ -55,6 +58,9 @@ func (d *deliveries) deliver(ctx context.Context, msg *message.Message, row outb
 	case <-ctx.Done():
 		return ctx.Err()
 	}
+	// A timeout is not the fault of a message that has spent much of it waiting for a worker.
+	prompt := time.Since(queued) < d.timeout/10
+	state.Stored.TimedOut = func() bool { return prompt && ctx.Err() != nil && d.ending.Err() == nil }
 	select {
 	case d.out <- msg:
 	case <-d.ending.Done():
@@ -80,17 +86,16 @@ func (d *deliveries) prepare(ctx context.Context, msg *message.Message, row outb
 	key := inbox.Key{Consumer: d.consumer, MessageID: e.Message.UUID, Tenant: e.Tenant, IdempotencyKey: e.IdempotencyKey}
 	held := d.source.hold(&claim{
 		lease: row.Lease, store: d.source.store, key: key, retry: rowformat.IsRetryQueue(d.queue), ordered: e.OrderingKey != "",
-		failedBefore: row.Rejections > 0, written: make(chan struct{}),
+		failedBefore: row.Rejections > 0,
 	})
 	if !held.retry { // a retry has no inbox row to fence: it begins like a broker's delivery
 		key.Claim = held
 	}
 	state := &delivery.Delivery{
 		Context:  inbox.WithKeyOf(ctx, msg.UUID, key),
+		Message:  msg,
 		Original: delivery.Snapshot{UUID: msg.UUID, Payload: msg.Payload, Metadata: maps.Clone(msg.Metadata)},
-		Stored: &delivery.Stored{
-			Origin: origin, Key: key, Claim: held, TimedOut: func() bool { return ctx.Err() != nil && d.ending.Err() == nil },
-		},
+		Stored:   &delivery.Stored{Origin: origin, Key: key, Claim: held},
 	}
 	if len(msg.Payload) > 0 {
 		state.Original.Payload = e.Message.Payload // msg has a copy

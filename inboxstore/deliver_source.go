@@ -3,7 +3,6 @@ package inboxstore
 import (
 	"context"
 	"errors"
-	"slices"
 	"sync"
 	"time"
 
@@ -39,29 +38,6 @@ func (s *source) claim(l outboxstore.Lease) *claim {
 	return s.claims[l]
 }
 
-// Claim leases due rows. A row that was just postponed or buried can be due again before its previous delivery has returned.
-// Claim waits briefly for that delivery, because the forwarder would take it for hung and delay the row.
-func (s *source) Claim(ctx context.Context, request outboxstore.ClaimRequest) ([]outboxstore.Claimed, error) {
-	claimed, err := s.Source.Claim(ctx, request)
-	var previous []*claim
-	s.mu.Lock()
-	for _, c := range s.claims {
-		if c.leaving.Load() && slices.ContainsFunc(claimed, func(row outboxstore.Claimed) bool { return row.Lease.Seq == c.lease.Seq }) {
-			previous = append(previous, c)
-		}
-	}
-	s.mu.Unlock()
-	ctx, cancel := context.WithTimeout(ctx, request.Lease/8)
-	defer cancel()
-	for _, c := range previous {
-		select {
-		case <-c.written:
-		case <-ctx.Done():
-		}
-	}
-	return claimed, err
-}
-
 // writeBack calls fn with what is not finished already, and forgets the claims once that is written.
 func writeBack[T any](ctx context.Context, s *source, list []T, lease func(T) outboxstore.Lease, fn func([]T) (int, error)) (int, error) {
 	var left []T
@@ -79,7 +55,6 @@ func writeBack[T any](ctx context.Context, s *source, list []T, lease func(T) ou
 	for _, entry := range list {
 		if c := s.claims[lease(entry)]; c != nil {
 			ordered, delayed = ordered || c.ordered, delayed || c.ordered && (c.retry || c.failedBefore)
-			close(c.written)
 			delete(s.claims, c.lease)
 		}
 	}

@@ -56,14 +56,13 @@ func NewSubscriber(store Acceptor, cfg SubscriberConfig) (*Subscriber, error) {
 // handled may go on for CloseTimeout, the others are given back, and the channel is closed.
 //
 // Accepted messages are addressed by consumer alone. A broker's message that is retried or replayed is delivered only if it
-// came from topic. To receive the messages of all topics, pass the consumer's name as topic.
+// came from topic. To receive the messages of all topics, leave Consumer empty and pass the consumer's name as topic.
 func (s *Subscriber) Subscribe(ctx context.Context, topic string) (<-chan *message.Message, error) {
 	if s == nil || s.closing == nil {
 		return nil, errors.New("inboxstore: the subscriber is nil; see the error of inboxstore.NewSubscriber")
 	}
 	consumer, _ := consumername.Resolve(consumername.Settings{Explicit: s.cfg.Consumer, Handler: topic})
-	subscription := delivery.SubscriptionIn(ctx)
-	if topic = storedTopic(topic); topic == consumer && !subscription.BrokerTopic {
+	if topic = storedTopic(topic); s.cfg.Consumer == "" {
 		topic = ""
 	}
 	if err := checkConsumers([]Envelope{{Consumer: consumer}}); err != nil {
@@ -74,10 +73,7 @@ func (s *Subscriber) Subscribe(ctx context.Context, topic string) (<-chan *messa
 	if s.closing.Err() != nil {
 		return nil, ErrClosed
 	}
-	if subscription.Serves != nil {
-		subscription.Serves(consumer, topic)
-	}
-	ctx, cancel := context.WithCancel(delivery.WithSubscription(ctx, delivery.Subscription{}))
+	ctx, cancel := context.WithCancel(delivery.Subscribed(ctx, consumer, topic))
 	out := make(chan *message.Message)
 	places := make(chan struct{}, s.cfg.Workers)
 	queues := map[string]outboxstore.Source{consumer: s.store.openQueue(consumer)}
@@ -89,7 +85,7 @@ func (s *Subscriber) Subscribe(ctx context.Context, topic string) (<-chan *messa
 	}
 	var running sync.WaitGroup
 	for name, queue := range queues {
-		d := &deliveries{consumer: consumer, queue: name, source: newSource(s.store, queue, retries), ending: ctx, places: places, out: out}
+		d := &deliveries{consumer: consumer, queue: name, source: newSource(s.store, queue, retries), timeout: s.cfg.HandleTimeout, ending: ctx, places: places, out: out}
 		cfg := s.cfg.forwarder()
 		if name != consumer {
 			cfg = s.cfg.waiting()

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
@@ -52,7 +53,6 @@ func (s *Store) Postpone(ctx context.Context, p inbox.Postponed, pause func(atte
 		return held.store.lifecycle().Postpone(ctx, p, pause)
 	}
 	r := newRecord(ctx, p)
-	held.expectTransition()
 	err = s.write(ctx, func(ctx context.Context, text textFunc) (err error) {
 		if attempts, err = s.fail(ctx, failureOf(p), text); err != nil {
 			return err
@@ -80,20 +80,30 @@ func (s *Store) Postpone(ctx context.Context, p inbox.Postponed, pause func(atte
 
 // insert puts a broker's message in the retry queue, or reschedules it if it is already there.
 func (s *Store) insert(ctx context.Context, r *record, wait time.Duration, text textFunc) error {
-	if err := s.supersedeDead(ctx, r.key); err != nil {
-		return err
-	}
-	_, err := s.exec(ctx, "postpone", r.queue, r.key.MessageID, text(r.topic), r.payload(), text(r.metadata()), text(r.lastError.String),
-		r.attempts, r.key.Tenant, nullable(r.key.IdempotencyKey), nullable(r.orderingKey), wait.Microseconds(), nil, nil, nil)
-	return err
+	return s.enqueue(ctx, r, text, "postpone", text(r.lastError.String), r.attempts,
+		r.key.Tenant, nullable(r.key.IdempotencyKey), nullable(r.orderingKey), wait.Microseconds(), nil, nil, nil)
 }
 
-// supersedeDead deletes the dead row of a message that its broker has delivered again.
-func (s *Store) supersedeDead(ctx context.Context, key inbox.Key) error {
+// enqueue runs a statement that adds a broker's message to the retry queue. The message supersedes earlier deliveries of its id,
+// because its producer may have corrected it: a waiting row keeps only its position, and a dead row is deleted.
+func (s *Store) enqueue(ctx context.Context, r *record, text textFunc, statement string, args ...any) error {
+	content := []any{r.queue, r.key.MessageID, text(r.topic), r.payload(), text(r.metadata())}
 	if !s.hasLifecycle() {
-		return nil
+		_, err := s.exec(ctx, statement, slices.Concat(content, args)...)
+		return err
 	}
-	seq, state, err := s.findRecord(ctx, key.Consumer, key.MessageID)
+	_, state, err := s.findRecord(ctx, r.queue, r.key.MessageID)
+	if err == nil {
+		_, err = s.exec(ctx, statement, slices.Concat(content, args)...)
+	}
+	if err == nil && state != "" {
+		_, err = s.exec(ctx, "replace_message", append(content, r.key.Tenant, nullable(r.key.IdempotencyKey), r.origin.KeyConfirmed)...)
+	}
+	if err != nil {
+		return err
+	}
+	// This comes last, because the insert may have waited for a transaction that marked the message as dead.
+	seq, state, err := s.findRecord(ctx, r.key.Consumer, r.key.MessageID)
 	if err == nil && state == recordDead {
 		_, err = s.consumers(ctx, "discard_dead", seqList(seq))
 	}
@@ -120,11 +130,9 @@ func (s *Store) Behind(ctx context.Context, p inbox.Postponed) (kept, waits bool
 	if heldBy(ctx, p.Key) != nil || !s.has("postponed") {
 		return false, false, s.Validate()
 	}
-	var id string
-	if rows, err := s.work.Look(ctx, s.sql["postponed"], rowformat.RetryQueue(p.Key.Consumer), p.OrderingKey); err == nil {
-		if found, err := first(rows, &id); err == nil && !found {
-			return false, false, nil // the usual case takes one round trip
-		}
+	head, known := s.peekHead(ctx, p)
+	if known && head == "" {
+		return false, false, nil // the usual case takes one round trip
 	}
 	r := newRecord(ctx, p)
 	err = s.write(ctx, func(ctx context.Context, text textFunc) (err error) {
@@ -134,7 +142,12 @@ func (s *Store) Behind(ctx context.Context, p inbox.Postponed) (kept, waits bool
 	if err != nil {
 		return false, false, fmt.Errorf("inboxstore: behind: %w", err)
 	}
-	wakeConsumer(s, p.Key.Consumer) // the head of the key may have finished meanwhile
+	for _, l := range s.subscribed.of(p.Key.Consumer) {
+		l.drained.Store(false)
+	}
+	if now, known := s.peekHead(ctx, p); !known || now != head { // a head that has finished meanwhile could not wake this message
+		wakeConsumer(s, p.Key.Consumer)
+	}
 	return kept, waits, nil
 }
 
@@ -151,12 +164,7 @@ func (s *Store) block(ctx context.Context, r *record, text textFunc) (kept, wait
 	case head == r.key.MessageID:
 		return false, true, nil
 	}
-	if err := s.supersedeDead(ctx, r.key); err != nil {
-		return false, false, err
-	}
-	_, err = s.exec(ctx, "behind", r.queue, r.key.MessageID, text(r.topic), r.payload(), text(r.metadata()),
-		r.key.Tenant, nullable(r.key.IdempotencyKey), r.orderingKey)
-	return true, false, err
+	return true, false, s.enqueue(ctx, r, text, "behind", r.key.Tenant, nullable(r.key.IdempotencyKey), r.orderingKey)
 }
 
 // head returns the id of the first unhandled message with the ordering key of r, or "". It deletes handled retries on the way.
@@ -199,7 +207,6 @@ func (s *Store) Bury(ctx context.Context, d inbox.Dead) error {
 	if held != nil && !sameRows(held.store, s) {
 		return errors.Join(held.store.lifecycle().Bury(ctx, d), s.Forget(ctx, d.Consumer, d.MessageID))
 	}
-	held.expectTransition()
 	err := s.write(ctx, func(ctx context.Context, text textFunc) error {
 		if _, err := s.exec(ctx, "forget", d.Consumer, d.MessageID); err != nil {
 			return err

@@ -82,6 +82,16 @@ func (s *Store) requireUnhandled(ctx context.Context, r *record) error {
 	return err
 }
 
+// peekHead returns the id of the first unfinished message of an ordering key, or "", without a transaction.
+// known is false if the query fails or the driver does not support it.
+func (s *Store) peekHead(ctx context.Context, p inbox.Postponed) (id string, known bool) {
+	rows, err := s.work.Look(ctx, s.sql["postponed"], rowformat.RetryQueue(p.Key.Consumer), p.OrderingKey)
+	if err == nil {
+		_, err = first(rows, &id)
+	}
+	return id, err == nil
+}
+
 // deleteRetry deletes the row of a message in the retry queue, if there is one.
 func (s *Store) deleteRetry(ctx context.Context, key inbox.Key) (err error) {
 	if s.has("unpostpone") {

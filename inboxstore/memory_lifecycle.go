@@ -1,6 +1,7 @@
 package inboxstore
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -29,7 +30,6 @@ func (m *Memory) Postpone(ctx context.Context, p inbox.Postponed, pause func(att
 	}
 	failed := newRecord(ctx, p)
 	failed.fail(p.Error, attempts)
-	held.expectTransition()
 	if err := m.schedule(ctx, held, failed, wait); err != nil {
 		return 0, 0, err
 	}
@@ -72,15 +72,18 @@ func (m *Memory) failRetry(ctx context.Context, held *claim, failed *record) (*m
 	return r, nil
 }
 
-// enqueue puts a record last in the retry queue, unless the message is already there. The caller holds the lock.
+// enqueue puts a record last in the retry queue, or replaces the message like Store.enqueue. The caller holds the lock.
 func (m *Memory) enqueue(r *record) *memoryRetry {
 	id := identities(r.key)[0]
 	delete(m.dead, id)
-	if m.retries[id] == nil {
+	switch known := m.retries[id]; {
+	case known == nil:
 		m.lastSeq++
 		retry := &memoryRetry{record: *r, due: time.Now(), after: m.lastAccepted[r.key.Consumer]}
 		retry.seq, retry.message = m.lastSeq, copyMessage(r.message)
 		m.retries[id] = retry
+	case !known.origin.Edited && (r.origin.KeyConfirmed || !bytes.Equal(known.message.Payload, r.message.Payload)):
+		known.key, known.topic, known.message, known.origin = r.key, r.topic, copyMessage(r.message), r.origin
 	}
 	return m.retries[id]
 }
@@ -136,7 +139,6 @@ func (m *Memory) Bury(ctx context.Context, d inbox.Dead) (err error) {
 		return err
 	}
 	held := heldBy(ctx, failed.key)
-	held.expectTransition()
 	switch {
 	case held != nil && !sameRows(held.store, m):
 		return errors.Join(held.store.lifecycle().Bury(ctx, d), m.Forget(ctx, d.Consumer, d.MessageID))

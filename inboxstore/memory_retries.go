@@ -83,7 +83,7 @@ func (q memoryRetries) Claim(_ context.Context, request outboxstore.ClaimRequest
 		if r.orderingKey != "" {
 			heads[r.orderingKey] = 0 // blocks the rest of the key
 		}
-		due := !r.due.After(now) || r.orderingKey != "" && q.store.rows[identities(r.key)[0]].taken()
+		due := !r.due.After(now) || r.orderingKey != "" && r.claims <= r.attempts && q.store.rows[identities(r.key)[0]].taken()
 		if found && head <= r.after || !due || r.receipt != "" && r.until.After(now) || !matchesTopic(q.topic, r.topic) {
 			continue
 		}

@@ -13,9 +13,8 @@ import (
 // failed counts a failure, and then schedules a retry or marks the message as dead. It returns nil if the delivery can be acknowledged.
 func (t *turn) failed(cause error, begun bool) error {
 	r := t.record.confirmed()
-	if begun && r.key.MessageID != t.record.key.MessageID { // a middleware has changed the id
-		t.adjust("forget", t.store.Forget)
-		begun = false
+	if r.delivery.Stored == nil && r.key.IdempotencyKey != "" {
+		r.details.RecomputeKey = t.keyIgnoresContext()
 	}
 	if unusable(cause) || !validID(r.key.MessageID) {
 		return t.markInvalidDead(r, cause)
@@ -23,7 +22,7 @@ func (t *turn) failed(cause error, begun bool) error {
 	if r.key.Validate() != nil {
 		return cause
 	}
-	if !r.delivery.FailedInside() && t.isDuplicate(r) {
+	if r.innerID == "" && !r.delivery.FailedInside() && t.isDuplicate(r) {
 		return nil
 	}
 	if RetryAfter(cause) > 0 {
@@ -127,15 +126,17 @@ func (t *turn) markInvalidDead(r record, cause error) error {
 
 // markDead stores the message as dead. If that fails, the message stays with its broker, and its next delivery backs off.
 func (t *turn) markDead(r record, attempts int, cause error, text string) error {
+	r = r.distinct()
 	ctx, cancel := r.storeContext(t.ctx)
 	defer cancel()
 	err := t.store.Bury(ctx, r.dead(cause, attempts))
 	switch {
-	case errors.Is(err, delivery.ErrDuplicate):
+	case errors.Is(err, delivery.ErrDuplicate) && r.innerID == "":
 		skip(t.msg, t.metrics, r.key, nil, t.cfg.Logger)
 		t.adjust("forget", t.store.Forget)
 		return nil
 	case err == nil:
+		t.forgetOuterID(r)
 		r.delivery.Report(delivery.Failed, cause)
 		t.metrics.Dead.Add(ctx, 1, r.key.Consumer)
 		t.cfg.Logger.Error(text, cause, fields(r.key).Add(watermill.LogFields{"topic": r.topic, "attempts": attempts}))
@@ -145,6 +146,13 @@ func (t *turn) markDead(r record, attempts int, cause error, text string) error 
 		t.pauses.begin(t.record.key, t.policy.unstoredPause(attempts), true)
 	}
 	return errors.Join(cause, err)
+}
+
+// forgetOuterID resets the failures that were counted before the message was stored under another id.
+func (t *turn) forgetOuterID(stored record) {
+	if id := t.record.key.MessageID; id != stored.key.MessageID && validID(id) {
+		t.adjust("forget", t.store.Forget)
+	}
 }
 
 func (t *turn) logUnstored(err error, r record) {

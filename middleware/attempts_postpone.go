@@ -56,6 +56,9 @@ func (t *turn) postpone(r record, cause error, counted bool) (attempts int, kept
 	if !ok {
 		return 0, false, errors.ErrUnsupported
 	}
+	if t.policy.pause(1, cause) > 0 { // otherwise the failure is only counted
+		r = r.distinct()
+	}
 	ctx, cancel := r.storeContext(t.ctx)
 	defer cancel()
 	p, policy := r.postponed(), t.policy
@@ -68,6 +71,7 @@ func (t *turn) postpone(r record, cause error, counted bool) (attempts int, kept
 	if err != nil || wait <= 0 {
 		return attempts, false, err
 	}
+	t.forgetOuterID(r)
 	t.logNextTry(r.key, r.topic, attempts, wait, cause)
 	return attempts, true, nil
 }

@@ -19,22 +19,23 @@ type record struct {
 	key      inbox.Key
 	topic    string
 	details  delivery.Details
+	innerID  string // set if a middleware has passed on a message with another id
 }
 
 // enter identifies a delivery in front of the application's middlewares.
 func (a *attempts) enter(msg *message.Message) record {
-	d := delivery.Ensure(msg)
+	d, consumer := delivery.Ensure(msg), a.cfg.Consumer(msg)
+	if d.Stored != nil && d.Stored.Key.Consumer != consumer { // to another consumer, the inbox is a broker
+		d = delivery.New(msg, d.Pipeline)
+	}
 	r := record{delivery: d, topic: message.SubscribeTopicFromCtx(msg.Context())}
 	r.details.UUID, r.details.Broker, r.details.Undecorated = d.Original.UUID, true, d.Undecorated
 	stored := d.Stored
-	if stored != nil && stored.Broker && !stored.Undecorated {
-		d.Original.Restore(msg) // it was stored behind the decorators, which have just run again
-	}
-	var entry inbox.Key
+	entry := inbox.Key{Consumer: consumer}
 	switch {
 	case stored == nil:
 		var given bool
-		if entry, given = inbox.KeyFrom(d, a.cfg.Consumer(msg), msg.UUID); !given {
+		if entry, given = inbox.KeyFrom(d, consumer, msg.UUID); !given {
 			entry, _ = estimateKey(msg, a.cfg.InboxConfig)
 		}
 		r.key = entry
@@ -46,21 +47,20 @@ func (a *attempts) enter(msg *message.Message) record {
 		r.key, r.details.Origin = retryKey(stored, entry, entry, complete), stored.Origin
 		r.key.MessageID, r.key.Claim = stored.Key.MessageID, stored.Key.Claim
 	}
-	d.Enter(msg.UUID, entry)
+	d.Enter(delivery.Entry{UUID: msg.UUID, Key: entry, ID: r.key.MessageID})
 	return r.storable()
 }
 
-// confirmed returns the record under the key that the inbox layer has used, if a try got that far. A stored row keeps its id.
+// confirmed returns the record with the idempotency key that the inbox layer has used, if a try got that far.
 func (r record) confirmed() record {
 	key, ok := r.delivery.Confirmed()
 	if !ok {
 		return r
 	}
-	if r.delivery.Stored == nil {
-		r.key.MessageID = key.MessageID
-	}
 	r.key.Tenant, r.key.IdempotencyKey = key.Tenant, key.IdempotencyKey
-	r.details.KeyConfirmed, r.details.Edited = true, false
+	if r.details.KeyConfirmed = key.MessageID == r.key.MessageID; !r.details.KeyConfirmed {
+		r.innerID = key.MessageID
+	}
 	return r.storable()
 }
 
@@ -76,12 +76,37 @@ func (r record) storable() record {
 func (r record) withGeneratedID() record {
 	suffix := watermill.NewULID()
 	if r.key.MessageID != "" {
-		sum := sha256.Sum256([]byte(r.key.MessageID))
-		suffix = base32.HexEncoding.EncodeToString(sum[:])[:len(suffix)]
+		suffix = digest(r.key.MessageID)
 	}
 	r.key.MessageID = "invalid-" + suffix
 	r.details.UUID, r.details.GeneratedID, r.details.KeyConfirmed = cmp.Or(r.details.UUID, r.key.MessageID), true, false
 	return r
+}
+
+// distinct returns the record under the id of its row. If a middleware has changed the id, neither id will do:
+// several messages can share the outer id, and the inner id can belong to just one part of the message.
+func (r record) distinct() record {
+	const maxPrefix = 200
+	if r.innerID != "" && r.delivery.Stored == nil && !r.details.GeneratedID {
+		r.key.MessageID, r.details.GeneratedID = inbox.Clean(r.key.MessageID, maxPrefix)+"#"+digest(r.innerID), true
+	}
+	return r
+}
+
+// digest returns a hash of text that is as long as a ULID.
+func digest(text string) string {
+	sum := sha256.Sum256([]byte(text))
+	return base32.HexEncoding.EncodeToString(sum[:])[:26]
+}
+
+// keyIgnoresContext reports whether msg has an idempotency key that a retry can compute without the transport's context.
+// Such a key is computed again, so that a corrected key function applies to stored messages.
+func (t *turn) keyIgnoresContext() (ignores bool) {
+	defer func() { _ = recover() }()
+	entry, bare := t.record.delivery.Entry().Key, t.msg.Copy()
+	bare.SetContext(cmp.Or(t.record.delivery.Subscription, context.Background()))
+	tenant, key := t.cfg.IdempotencyKey(bare)
+	return key != "" && key == entry.IdempotencyKey && tenant == entry.Tenant
 }
 
 // storeContext returns the context for recording a failure, which must outlast the delivery's context.

@@ -118,6 +118,6 @@ func Batch(work *uow.UnitOfWork, store BatchStore, cfg BatchConfig, fn BatchFunc
 	if store != nil {
 		b.alone = Inbox(store, cfg.Inbox)(b.alone)
 	}
-	b.alone = (&unitOfWork{work: work, cfg: cfg.UnitOfWork}).wrap(b.alone) // a fresh pass would lose the message's place
+	b.alone = UnitOfWork(work, cfg.UnitOfWork)(b.alone)
 	return reported(b.handle)
 }

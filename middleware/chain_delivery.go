@@ -20,11 +20,11 @@ func nameConsumer(configured func(*message.Message) string) message.HandlerMiddl
 		return func(msg *message.Message) ([]*message.Message, error) {
 			ctx := msg.Context()
 			defer msg.SetContext(ctx)
-			consumer := inbox.ConsumerFrom(ctx) // set by a custom store
-			delivery.Begin(msg, delivery.Pipeline{HasInbox: true})
-			if consumer == "" || delivery.In(ctx) != nil {
-				consumer = consumerOf(msg, configured)
+			consumer := inbox.ConsumerFrom(ctx)
+			if consumer == "" || delivery.In(ctx) != nil && delivery.StoredOf(msg) == nil { // the context of another delivery
+				consumer = configured(msg)
 			}
+			delivery.Begin(msg, delivery.Pipeline{HasInbox: true})
 			msg.SetContext(context.WithValue(msg.Context(), consumerKey{}, consumer))
 			return next(msg)
 		}

@@ -3,6 +3,8 @@ package middleware
 import (
 	"bytes"
 	"fmt"
+	"maps"
+	"strings"
 
 	"github.com/ThreeDotsLabs/watermill"
 	"github.com/ThreeDotsLabs/watermill/message"
@@ -34,7 +36,13 @@ func asReceived(next message.HandlerFunc) message.HandlerFunc {
 		if err != nil && d != nil {
 			d.Report(delivery.Failed, err)
 			if !bytes.Equal(msg.Payload, d.Original.Payload) {
+				added := maps.Clone(msg.Metadata) // Watermill's own entries, such as those of DelayOnError, stay
+				maps.DeleteFunc(added, func(key, _ string) bool { return !strings.HasPrefix(key, "_watermill") })
 				d.Original.Restore(msg)
+				if msg.Metadata == nil {
+					msg.Metadata = message.Metadata{}
+				}
+				maps.Copy(msg.Metadata, added)
 			}
 		}
 		return produced, err

@@ -20,7 +20,7 @@ func logFailures(cfg InboxConfig, write func(string, error, watermill.LogFields)
 			interrupted := errors.Is(ctx.Err(), context.Canceled) && errors.Is(err, context.Canceled)
 			if err != nil && !inbox.Transient(err) && !interrupted {
 				write(text, err, watermill.LogFields{
-					"message_uuid": inbox.Clean(msg.UUID, inbox.MaxID), "consumer": consumerOf(msg, cfg.Consumer), "topic": message.SubscribeTopicFromCtx(ctx),
+					"message_uuid": inbox.Clean(msg.UUID, inbox.MaxID), "consumer": cfg.Consumer(msg), "topic": message.SubscribeTopicFromCtx(ctx),
 				})
 			}
 			return produced, err

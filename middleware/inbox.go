@@ -12,6 +12,7 @@ import (
 	"go.opentelemetry.io/otel/metric"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/phantom"
 	"github.com/watermill-inbox/watermill-inbox/internal/telemetry"
 	"github.com/watermill-inbox/watermill-inbox/internal/unreadable"
@@ -34,7 +35,7 @@ type InboxStore interface {
 // application's middlewares deduplicate the message. [Attempts] also calls them in front of those middlewares.
 type InboxConfig struct {
 	// Consumer names the consumer. It is part of the key, so it must stay the same from release
-	// to release. A message that the inbox delivers keeps its stored consumer. Default: the name of Watermill's handler.
+	// to release. Default: the stored consumer of a message that the inbox delivers, otherwise the name of Watermill's handler.
 	Consumer func(*message.Message) string
 	// MessageID gives the message's id. Default: its UUID.
 	MessageID func(*message.Message) string
@@ -49,7 +50,7 @@ type InboxConfig struct {
 
 func (c *InboxConfig) setDefaults() {
 	if c.Consumer == nil {
-		c.Consumer = handlerName
+		c.Consumer = defaultConsumer
 	}
 	if c.MessageID == nil {
 		c.MessageID = func(msg *message.Message) string { return msg.UUID }
@@ -60,7 +61,9 @@ func (c *InboxConfig) setDefaults() {
 	c.Logger = cmp.Or[watermill.LoggerAdapter](c.Logger, watermill.NopLogger{})
 }
 
-func handlerName(msg *message.Message) string { return message.HandlerNameFromCtx(msg.Context()) }
+func defaultConsumer(msg *message.Message) string {
+	return delivery.Consumer(msg, message.HandlerNameFromCtx(msg.Context()))
+}
 
 // Inbox lets a message through to the handler once per consumer. It stages the message's row in
 // the unit of work of the message's context, so it belongs inside [UnitOfWork]; a redelivery of

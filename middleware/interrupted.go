@@ -49,7 +49,7 @@ func (c UnitOfWorkConfig) expired(msg *message.Message, when string, err error) 
 	}
 	err = fmt.Errorf("%w; its time-out began at the delivery: raise it, or lower the number of messages in flight", err)
 	c.Logger.Error("Message has waited longer than its time-out allows; it is delivered again", err, watermill.LogFields{
-		"message_uuid": inbox.Clean(msg.UUID, inbox.MaxID), "consumer": consumerOf(msg, c.Consumer),
+		"message_uuid": inbox.Clean(msg.UUID, inbox.MaxID), "consumer": c.Consumer(msg),
 	})
 	return err
 }

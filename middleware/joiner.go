@@ -64,7 +64,7 @@ func (u *unitOfWork) joined(msg *message.Message, with uow.Joined, next message.
 		return produced, nil
 	case errors.Is(err, uow.ErrWrongType) && !ran:
 		return nil, fmt.Errorf("%w: Joiner and unit of work do not fit: consumer %q has one database driver, its subscriber %s another; open both by database/sql (uow.SQL or uow.SQLX), or both by pgx (pgxuow.Pool): %w",
-			inbox.ErrStore, consumerOf(msg, u.cfg.Consumer), message.SubscriberNameFromCtx(ctx), err)
+			inbox.ErrStore, u.cfg.Consumer(msg), message.SubscriberNameFromCtx(ctx), err)
 	case u.useless(err):
 		return nil, u.rollBack(msg, with, ran, err)
 	case work.Err() != nil && ctx.Err() == nil:

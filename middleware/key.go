@@ -7,19 +7,11 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 )
 
-// consumerOf returns the consumer of msg. A message that the inbox delivers keeps its consumer, whichever handler receives it.
-func consumerOf(msg *message.Message, configured func(*message.Message) string) string {
-	if stored := delivery.StoredOf(msg); stored != nil {
-		return stored.Key.Consumer
-	}
-	return configured(msg)
-}
-
 // keyOf returns the key that deduplicates msg. It is called behind the application's middlewares,
 // and records the key for [Attempts], which stores it after a failure.
 func keyOf(msg *message.Message, cfg InboxConfig) (key inbox.Key) {
 	d := delivery.Of(msg)
-	if d == nil {
+	if d == nil || d.Stored != nil && d.Stored.Key.Consumer != cfg.Consumer(msg) {
 		return computeKey(msg, cfg)
 	}
 	entry := d.Entry()
@@ -28,7 +20,7 @@ func keyOf(msg *message.Message, cfg InboxConfig) (key inbox.Key) {
 	}
 	switch {
 	case msg.UUID != entry.UUID: // a middleware has derived another message from the delivered one
-		return derivedKey(d.Stored, computeKey(msg, cfg))
+		key = derivedKey(d.Stored, computeKey(msg, cfg))
 	case d.Stored == nil:
 		key = computeKey(msg, cfg)
 	case !entry.Set || hasFixedKey(d.Stored):
@@ -46,7 +38,7 @@ func keyOf(msg *message.Message, cfg InboxConfig) (key inbox.Key) {
 
 // computeKey applies the application's functions to msg, unless its context has a key from inbox.WithKey.
 func computeKey(msg *message.Message, cfg InboxConfig) inbox.Key {
-	key := inbox.Key{Consumer: consumerOf(msg, cfg.Consumer)}
+	key := inbox.Key{Consumer: cfg.Consumer(msg)}
 	if given, ok := inbox.KeyFrom(msg.Context(), key.Consumer, msg.UUID); ok {
 		return given
 	}
@@ -58,7 +50,7 @@ func computeKey(msg *message.Message, cfg InboxConfig) inbox.Key {
 // estimateKey applies the application's functions to a message that can lack the context or the decoding they expect.
 // The result of a function that panics stays empty. complete reports whether IdempotencyKey has returned.
 func estimateKey(msg *message.Message, cfg InboxConfig) (key inbox.Key, complete bool) {
-	key.Consumer = consumerOf(msg, cfg.Consumer)
+	key.Consumer = cfg.Consumer(msg)
 	func() {
 		defer func() { _ = recover() }()
 		key.MessageID = cfg.MessageID(msg)
@@ -80,7 +72,7 @@ func lacksKey(s *delivery.Stored) bool { return !s.KeyConfirmed && s.Key.Idempot
 // application's functions in front of and behind its middlewares. complete is as in estimateKey.
 //
 // The stored key has priority, because it can depend on context values of the transport, which a retry lacks. A part of it is
-// replaced if the middlewares affect that part, or if the stored value is missing or predates an edit.
+// replaced if the middlewares affect that part, or if the stored key is missing or marked for recomputation.
 func retryKey(s *delivery.Stored, entry, current inbox.Key, complete bool) inbox.Key {
 	key := s.Key
 	if validID(current.MessageID) && (s.GeneratedID || current.MessageID != entry.MessageID) {
@@ -88,13 +80,11 @@ func retryKey(s *delivery.Stored, entry, current inbox.Key, complete bool) inbox
 	}
 	if key.MessageID != s.Key.MessageID {
 		key.Claim = nil
-	} else if s.KeyConfirmed || key.Claim != nil {
+	}
+	if !complete || key.Claim != nil {
 		return key
 	}
-	if !complete {
-		return key
-	}
-	outdated := s.Edited || s.GeneratedID || lacksKey(s)
+	outdated := s.Edited || s.RecomputeKey && current.IdempotencyKey != "" || s.GeneratedID || lacksKey(s)
 	if current.Tenant != entry.Tenant || outdated && current.Tenant != "" {
 		key.Tenant = current.Tenant
 	}

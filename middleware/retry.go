@@ -49,11 +49,17 @@ func Retry(retry RetryConfig, cfg InboxConfig) message.HandlerMiddleware {
 // twice per failure when ShouldRetry is set.
 func (c RetryConfig) withBackoff(next message.HandlerFunc) message.HandlerFunc {
 	return func(msg *message.Message) ([]*message.Message, error) {
-		ctx, original := msg.Context(), delivery.Capture(msg)
+		ctx, d, original := msg.Context(), delivery.Of(msg), delivery.Capture(msg)
 		delays := backoff.ExponentialBackOff{InitialInterval: c.Interval, MaxInterval: c.MaxInterval, Multiplier: 2, RandomizationFactor: 0.2}
 		delays.Reset()
 		for try := 1; ctx.Err() == nil; try++ {
-			produced, err := runTry(ctx, msg, original, next)
+			msg.SetContext(ctx) // the previous try may have left a canceled context
+			original.Restore(msg)
+			d.Report(delivery.Unknown, nil)
+			produced, err := next(msg)
+			if err != nil {
+				d.Report(delivery.Failed, err)
+			}
 			if err == nil || try >= c.Tries || !ShouldRetry(middleware.RetryParams{Err: err}) {
 				return produced, err
 			}

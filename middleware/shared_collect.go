@@ -88,9 +88,6 @@ type sharedMessage struct {
 	produced    []*message.Message // for Watermill to publish
 	firsts      *inbox.Firsts      // why it is skipped
 	answer      chan answer
-	rolledBack  bool // its handler has run in a transaction that was rolled back
-	freshPass   bool // it has to pass the application's middlewares again
-	seat        int
 }
 
 func (s *sharer) handle(msg *message.Message) ([]*message.Message, error) {
@@ -118,9 +115,6 @@ func (s *sharer) handle(msg *message.Message) ([]*message.Message, error) {
 		defer close(v)
 	}
 	m.settle()
-	if m.freshPass || v != nil && m.requestPass(seat{}) {
-		return nil, errFreshPass
-	}
 	if v != nil {
 		return s.single(m)
 	}
@@ -160,10 +154,6 @@ func (s *sharer) join(m *sharedMessage) bool {
 		return false
 	}
 	m.asDelivered, m.answer = delivery.Capture(m.msg), make(chan answer, 1)
-	if spent, _ := delivery.Of(m.msg).Pass(); spent != (delivery.Budget{}) { // a rerun
-		reserved, _ := spent.Seat.(seat)
-		return reserved.take(m)
-	}
 	if s.cfg.Order != nil {
 		m.place = s.cfg.Order(m.msg)
 	}

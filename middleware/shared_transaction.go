@@ -41,7 +41,6 @@ func (s *sharer) together(members []*sharedMessage) (left []*sharedMessage) {
 		}
 		for _, m := range t.ran {
 			m.cancel()
-			m.rolledBack = true
 		}
 		for _, m := range members {
 			m.asDelivered.Restore(m.msg)
@@ -65,7 +64,6 @@ func (s *sharer) together(members []*sharedMessage) (left []*sharedMessage) {
 			}
 			return failed
 		})
-		members = regroup(members)
 	}
 	return append(left, members...)
 }

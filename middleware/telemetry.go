@@ -31,14 +31,14 @@ func Telemetry(cfg InboxConfig) message.HandlerMiddleware {
 				span.End()
 			}()
 			if span.IsRecording() {
-				describe(span, msg, consumerOf(msg, cfg.Consumer))
+				describe(span, msg, cfg.Consumer(msg))
 			}
 			msg.SetContext(ctx)
 			produced, err := next(msg)
 			outcome, _ := d.Outcome()
 			if err != nil {
 				outcome = delivery.Failed
-				metrics.Abandoned.Add(ctx, 1, consumerOf(msg, cfg.Consumer))
+				metrics.Abandoned.Add(ctx, 1, cfg.Consumer(msg))
 				span.SetStatus(codes.Error, "given back")
 			} else if outcome == delivery.Failed {
 				span.SetStatus(codes.Error, "failed")

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"sync/atomic"
 	"time"
 
@@ -48,7 +47,7 @@ func (c *UnitOfWorkConfig) setDefaults() {
 	c.WaitMax = cmp.Or(c.WaitMax, 5*time.Second)
 	c.Logger = cmp.Or[watermill.LoggerAdapter](c.Logger, watermill.NopLogger{})
 	if c.Consumer == nil {
-		c.Consumer = handlerName
+		c.Consumer = defaultConsumer
 	}
 }
 
@@ -70,18 +69,18 @@ const (
 // message another one has is held for as long as the inbox waits for that, before it is [inbox.ErrInFlight].
 func UnitOfWork(work *uow.UnitOfWork, cfg UnitOfWorkConfig) message.HandlerMiddleware {
 	cfg.setDefaults()
-	return (&unitOfWork{work: work, cfg: cfg, freshPasses: true}).wrap
-}
-
-func (u *unitOfWork) wrap(next message.HandlerFunc) message.HandlerFunc {
-	return reported(func(msg *message.Message) ([]*message.Message, error) { return u.handle(msg, next) })
+	u := &unitOfWork{work: work, cfg: cfg}
+	return func(next message.HandlerFunc) message.HandlerFunc {
+		return reported(func(msg *message.Message) ([]*message.Message, error) {
+			return u.handle(msg, next)
+		})
+	}
 }
 
 type unitOfWork struct {
-	work        *uow.UnitOfWork
-	cfg         UnitOfWorkConfig
-	freshPasses bool                      // reruns of the handler go through the application's middlewares again
-	logged      atomic.Pointer[time.Time] // when the last line about an absent database was written
+	work   *uow.UnitOfWork
+	cfg    UnitOfWorkConfig
+	logged atomic.Pointer[time.Time] // when the last line about an absent database was written
 }
 
 func (u *unitOfWork) handle(msg *message.Message, next message.HandlerFunc) ([]*message.Message, error) {
@@ -98,14 +97,9 @@ func (u *unitOfWork) handle(msg *message.Message, next message.HandlerFunc) ([]*
 			asDelivered.Restore(msg) // for the retry policy's next try, and for the dead-letter path
 		}
 	}()
-	var runs reruns
-	if u.freshPasses {
-		runs.delivery = delivery.Of(msg)
-		runs.spent, _ = runs.delivery.Pass()
-	}
-	for {
+	for lost := 0; ; {
 		began, taken := time.Now(), inFlightError{}
-		produced, ran, err := u.once(ctx, msg, asDelivered, &runs, next)
+		produced, ran, err := u.once(ctx, msg, asDelivered, next)
 		switch {
 		case err == nil:
 			succeeded = true
@@ -123,18 +117,14 @@ func (u *unitOfWork) handle(msg *message.Message, next message.HandlerFunc) ([]*
 			return nil, err
 		}
 		if ran && answers && !dialect.DiskFailure(err) {
-			if runs.spent.Lost++; runs.spent.Lost >= lostConnections {
-				return nil, fmt.Errorf("the transaction was lost %d times while the database answers others; does the handler idle in it, or write past its rights?: %w", runs.spent.Lost, err)
+			if lost++; lost >= lostConnections {
+				return nil, fmt.Errorf("the transaction was lost %d times while the database answers others; does the handler idle in it, or write past its rights?: %w", lost, err)
 			}
 		}
 		if pause == nil {
 			pause = backoff.NewExponentialBackOff()
 			pause.InitialInterval, pause.MaxInterval, pause.Multiplier = u.cfg.WaitInitial, u.cfg.WaitMax, 2
-			for range runs.spent.Outages {
-				pause.NextBackOff()
-			}
 		}
-		runs.spent.Outages++
 		asDelivered.Restore(msg)
 		if !u.wait(ctx, msg, pause.NextBackOff(), err) {
 			return nil, fmt.Errorf("%w while the database was away: %w", inbox.ErrInterrupted, err)
@@ -142,43 +132,26 @@ func (u *unitOfWork) handle(msg *message.Message, next message.HandlerFunc) ([]*
 	}
 }
 
-// reruns tracks the runs of a handler within one try.
-type reruns struct {
-	delivery *delivery.Delivery // nil if the handler is always rerun in place
-	spent    delivery.Budget
-	ran      bool // the handler has run in this pass
-}
-
 // once handles the message in one transaction, and reports whether a handler ran. An in-process
 // broker may hand on the publisher's context together with its transaction, which is not this
 // delivery's: hence Detach.
-func (u *unitOfWork) once(ctx context.Context, msg *message.Message, asDelivered delivery.Snapshot, runs *reruns, next message.HandlerFunc) (produced []*message.Message, ran bool, err error) {
+func (u *unitOfWork) once(ctx context.Context, msg *message.Message, asDelivered delivery.Snapshot, next message.HandlerFunc) (produced []*message.Message, ran bool, err error) {
 	defer msg.SetContext(ctx)
-	tries, conflicts := 0, runs.spent.Conflicts
-	if conflicts > 1 { // Do restarts its backoff in each pass
-		u.pause(ctx, rand.N(min(10*time.Millisecond<<min(conflicts, 10), time.Second)))
-	}
-	try := func(tx context.Context) error {
+	tries := 0
+	try := func(ctx context.Context) error {
 		if tries++; tries > 1 {
 			asDelivered.Restore(msg)
 		}
-		if tries == 2 && conflicts == 0 {
+		if tries == 2 {
 			u.cfg.Logger.Info("The transaction met another one and is tried again; if this repeats, the handler may be writing past the transaction of uow.Tx", u.fields(msg))
 		}
-		spent := runs.spent
-		spent.Conflicts += tries - 1
-		if runs.ran && runs.delivery.RequestPass(ctx, msg, spent) {
-			return errFreshPass
-		}
-		msg.SetContext(tx)
+		msg.SetContext(ctx)
 		produced, err = next(msg)
-		runs.ran = runs.ran || !errors.Is(err, inbox.ErrStore)
 		return unlessNacked(msg, err)
 	}
-	retries := uow.Retry(u.cfg.Retries - conflicts)
-	err = u.work.Do(uow.Detach(ctx), try, retries)
-	for waits := conflicts; waits < min(lockWaits, u.cfg.Retries) && u.waited(err); waits++ {
-		err = u.work.Do(uow.Detach(ctx), try, retries)
+	err = u.work.Do(uow.Detach(ctx), try, uow.Retry(u.cfg.Retries))
+	for waits := 0; waits < min(lockWaits, u.cfg.Retries) && u.waited(err); waits++ {
+		err = u.work.Do(uow.Detach(ctx), try, uow.Retry(u.cfg.Retries))
 	}
 	if err != nil {
 		return nil, tries > 0 && !errors.Is(err, inbox.ErrStore), err
@@ -215,7 +188,7 @@ func (u *unitOfWork) away(ctx context.Context, err error) (away, answers bool) {
 func (u *unitOfWork) fields(msg *message.Message) watermill.LogFields {
 	return watermill.LogFields{
 		"message_uuid": inbox.Clean(msg.UUID, inbox.MaxID),
-		"consumer":     consumerOf(msg, u.cfg.Consumer),
+		"consumer":     u.cfg.Consumer(msg),
 	}
 }
 

@@ -54,7 +54,10 @@ func (s *session) claim(ctx context.Context, limit, perKey int) ([]*item, error)
 			// Its lease has run out while a publisher of this process still has it: the publisher hangs, or the
 			// database was away and the lease could not be renewed. Another worker might hang as well,
 			// until none is left. It comes again soon: the answer may be here by then.
-			s.out.release = append(s.out.release, Release{Lease: c.Lease, Delay: s.f.cfg.Lease / 4})
+			// The inbox can also make a row due just before its delivery returns, so the delay grows with the time taken.
+			delay := min(max(time.Since(earlier.started), gathering), s.f.cfg.Lease/4)
+			time.AfterFunc(delay+2*gathering, s.again.signal)
+			s.out.release = append(s.out.release, Release{Lease: c.Lease, Delay: delay})
 			behind[key] = key != ""
 			s.changed.signal()
 			continue

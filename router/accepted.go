@@ -71,7 +71,6 @@ func (g *guard) accepted(ctx context.Context, b *binding) (<-chan *message.Messa
 	if err != nil {
 		return nil, err
 	}
-	ctx = delivery.WithSubscription(ctx, delivery.Subscription{BrokerTopic: true, Serves: b.served.add})
 	return g.inner.Subscribe(context.WithValue(ctx, acceptedKey{}, subscriber), b.topic)
 }
 

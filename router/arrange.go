@@ -7,6 +7,7 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/redelivered"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 )
@@ -183,7 +184,9 @@ func (r *Router) unitOfWorkConfig() middleware.UnitOfWorkConfig {
 	return middleware.UnitOfWorkConfig{Closing: r.closing, Logger: r.logger, Joiner: r.joiner, Consumer: consumerOf}
 }
 
-func consumerOf(msg *message.Message) string { return bindingFrom(msg.Context()).consumer }
+func consumerOf(msg *message.Message) string {
+	return delivery.Consumer(msg, bindingFrom(msg.Context()).consumer)
+}
 
 // inboxConfig reads the settings of the subscriber from the binding in the message's context.
 func (r *Router) inboxConfig() middleware.InboxConfig {

@@ -9,6 +9,7 @@ import (
 	"github.com/ThreeDotsLabs/watermill"
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/ascii"
 	"github.com/watermill-inbox/watermill-inbox/internal/consumername"
 )
 
@@ -39,7 +40,7 @@ func (s *servedQueues) serves(b inboxstore.Backlog) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return slices.ContainsFunc(s.addresses, func(a address) bool {
-		return a.consumer == b.Consumer && (a.topic == "" || b.Topic == "" || a.topic == b.Topic)
+		return a.consumer == b.Consumer && (a.topic == "" || b.Topic == "" || a.topic == b.Topic || ascii.Escape(a.topic) == b.Topic)
 	})
 }
 

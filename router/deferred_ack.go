@@ -13,6 +13,7 @@ import (
 // was written for a bare subscriber acks by itself, may fail a moment later, and its work is rolled back then.
 func deferAck(next message.HandlerFunc) message.HandlerFunc {
 	return func(msg *message.Message) ([]*message.Message, error) {
+		delivery.AfterDecorators(msg, bindingFrom(msg.Context()).cfg.MessageID == nil)
 		own := message.NewMessage(msg.UUID, msg.Payload)
 		own.Metadata = msg.Metadata
 		own.SetContext(msg.Context())

@@ -57,7 +57,7 @@ func (g *guard) subscribe(ctx context.Context, topic string) (<-chan *message.Me
 	}
 	defer g.router.drains.Done()
 	b, served := &binding{topic: topic}, &servedQueues{}
-	ctx = delivery.WithSubscription(ctx, delivery.Subscription{Serves: served.add})
+	ctx = delivery.WithObserver(ctx, served.add)
 	unread := &unreadable.Request{Wanted: func() bool { return !b.settled }}
 	inner, cancel := context.WithCancel(unread.Context(context.WithValue(context.WithoutCancel(ctx), bindingKey{}, b)))
 	in, err := g.open(inner, b, topic)
@@ -274,7 +274,7 @@ func (s *subscription) pass(ctx context.Context, msg *message.Message) bool {
 		msg.SetContext(context.WithValue(ctx, bindingKey{}, s.binding))
 	}
 	// A failed message is stored as it is here, in front of the decorators, because its retry enters here.
-	d := delivery.Begin(msg, delivery.Pipeline{Undecorated: true, HasInbox: s.binding.inbox, SeenFormerly: s.binding.seenFormerly})
+	d := delivery.Begin(msg, delivery.Pipeline{Undecorated: true, HasInbox: s.binding.inbox, Subscription: s.ctx, SeenFormerly: s.binding.seenFormerly})
 	s.binding.readAgain(msg, d.Stored)
 	if middleware.IsPhantom(msg) {
 		msg.SetContext(phantom.Sent(msg.Context()))

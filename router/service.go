@@ -74,8 +74,14 @@ func (r *Router) formerLookup(b *binding) func(context.Context, inbox.Key) (bool
 		return nil
 	}
 	return func(ctx context.Context, key inbox.Key) (bool, error) {
-		// An inbox subscriber can deliver the messages of another consumer to this handler.
-		if key.Consumer != b.consumer || !b.hasFormerRows(ctx, names, r.cfg.Retention.Every) {
+		if key.Consumer != b.consumer { // an inbox subscriber delivers the messages of another consumer
+			_, key.Consumer = consumername.Resolve(r.cfg.naming(key.Consumer, key.Consumer))
+			if key.Validate() != nil {
+				return false, nil
+			}
+			return r.cfg.Inbox.Seen(ctx, key)
+		}
+		if !b.hasFormerRows(ctx, names, r.cfg.Retention.Every) {
 			return false, nil
 		}
 		return names.SeenFormerly(ctx, key, b.former)

@@ -46,6 +46,9 @@ to fix what is wrong. It changes no message. Run it as the role that the service
 	}
 	handlers := cmd.Flags().StringArray("handler", nil, "a deployed handler, as CONSUMER or CONSUMER=TOPIC; repeat it for each one to find stored messages that none serves")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		if err := validateHandlers(*handlers); err != nil {
+			return err
+		}
 		ctx, cancel := context.WithTimeout(cmd.Context(), checkTimeout)
 		defer cancel()
 		findings, err := t.findings(ctx, h, *handlers)

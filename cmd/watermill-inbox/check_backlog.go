@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 )
 
@@ -37,8 +38,11 @@ func checkBacklog(handlers []string) func(context.Context, *database) []finding 
 				found = append(found, warning(check, fmt.Sprintf("%s; its oldest message has been due for %s", cause, b.Stalled.Round(time.Second)),
 					remedy+", or look for a failed message that blocks an ordering key"))
 			case b.Dead > 0:
-				found = append(found, warning(check, cause, "before a replay, "+remedy+"; list the deployed handlers with --handler to verify this"))
+				found = append(found, warning(check, cause, "replay or discard them; to verify that a handler would receive them, list the deployed handlers with --handler"))
 			}
+		}
+		if len(found) == 0 && len(handlers) > 0 {
+			return []finding{ok(check)}
 		}
 		return found
 	}
@@ -48,4 +52,15 @@ func checkBacklog(handlers []string) func(context.Context, *database) []finding 
 func serves(handler string, b inboxstore.Backlog) bool {
 	topic, hasTopic := strings.CutPrefix(handler, b.Consumer+"=")
 	return handler == b.Consumer || hasTopic && (b.Topic == "" || topic == b.Topic)
+}
+
+func validateHandlers(handlers []string) error {
+	for _, handler := range handlers {
+		for _, part := range strings.SplitN(handler, "=", 2) {
+			if part == "" || part != strings.TrimSpace(part) {
+				return usage("--handler is %q; use CONSUMER or CONSUMER=TOPIC, without surrounding spaces", clean(handler, inbox.MaxID))
+			}
+		}
+	}
+	return nil
 }

@@ -41,26 +41,28 @@ LIMIT 1;
 -- name: exists
 SELECT state FROM inbox_messages WHERE consumer = $1 AND message_id = $2;
 
--- A short form of the consumer and idempotency key in {1}. The servers do not index a materialized list of long values.
+-- A short form of the consumer and idempotency key in {1}. A collision only keeps a row longer.
 -- part: key_hash
-CAST(COALESCE(SHA2(CONCAT_WS(' ', {1}), 256), '') AS BINARY(64))
+CRC32(CONCAT_WS(' ', {1}))
 
--- The keys of dead and retrying messages are read only if the chunk has an idempotency key.
+-- The keys of dead and retrying messages are read only if the chunk has an idempotency key. If the server truncates their list
+-- at max_allowed_packet, no row with a key is deleted.
 -- name: purge
 SELECT COUNT(idempotency_key) > 0 INTO @inbox_keyed FROM (
     SELECT idempotency_key FROM inbox_messages FORCE INDEX (inbox_messages_age)
     WHERE state = 'p' AND recorded_at < {now} - $1 ORDER BY recorded_at LIMIT $2) AS chunk;
-{whole} SELECT JSON_ARRAYAGG(CAST({key_hash u.consumer, u.idempotency_key} AS CHAR)) INTO @inbox_needed FROM (
+{whole} SELECT JSON_ARRAYAGG({key_hash u.consumer, u.idempotency_key}), COUNT(*) INTO @inbox_needed, @inbox_count FROM (
     SELECT consumer, message_id, idempotency_key FROM inbox_stored FORCE INDEX (inbox_stored_finished) WHERE @inbox_keyed AND state = 'dead'
     UNION ALL
     SELECT {owner o.consumer}, o.message_id, o.idempotency_key FROM {each_consumer inbox_stored FORCE INDEX FOR GROUP BY (inbox_stored_id)}
     STRAIGHT_JOIN inbox_stored AS o FORCE INDEX (inbox_stored_id) ON o.consumer = k.consumer WHERE @inbox_keyed AND {is_retry_queue k.consumer}
 ) AS u WHERE u.idempotency_key IS NOT NULL AND {taken u.consumer, u.message_id} IS NULL;
+SET @inbox_keyed = @inbox_keyed AND COALESCE(JSON_LENGTH(@inbox_needed), 0) = @inbox_count;
 {whole} SELECT {as_messages} INTO @inbox_gone
 FROM (SELECT consumer, message_id FROM inbox_messages FORCE INDEX (inbox_messages_age)
       WHERE state = 'p' AND recorded_at < {now} - $1
         AND (idempotency_key IS NULL OR @inbox_keyed AND (
-            SELECT 1 FROM (SELECT DISTINCT g.hash FROM JSON_TABLE(@inbox_needed, '$[*]' COLUMNS (hash BINARY(64) PATH '$')) AS g) AS needed
+            SELECT 1 FROM (SELECT DISTINCT g.hash FROM JSON_TABLE(@inbox_needed, '$[*]' COLUMNS (hash BIGINT PATH '$')) AS g) AS needed
             WHERE needed.hash = {key_hash consumer, idempotency_key}) IS NULL)
       ORDER BY recorded_at LIMIT $2 FOR UPDATE SKIP LOCKED) AS old;
 DELETE m, k FROM {found @inbox_gone} STRAIGHT_JOIN inbox_messages AS m {of_found m}

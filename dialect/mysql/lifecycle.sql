@@ -42,3 +42,10 @@ SELECT topic, COUNT(*) - COUNT(dead), COUNT(dead) FROM (
     (SELECT o.topic, 1 FROM inbox_stored AS o FORCE INDEX (inbox_stored_due)
      WHERE o.consumer = $1 AND o.state = 'dead' AND o.topic <> '' AND {from_broker o} AND {taken o.consumer, o.message_id} IS NULL LIMIT $2)
 ) AS found GROUP BY topic ORDER BY topic;
+
+-- name: replace_message
+SET @inbox_payload = $4;
+UPDATE inbox_stored AS o FORCE INDEX (inbox_stored_id)
+SET topic = $3, payload = @inbox_payload, metadata = $5, tenant_id = $6, idempotency_key = $7
+WHERE o.consumer = $1 AND o.message_id = $2 AND ($8 OR o.payload <> @inbox_payload) AND NOT ({edited o});
+SET @inbox_payload = NULL;

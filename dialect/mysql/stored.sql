@@ -25,8 +25,9 @@ AND ((IF(NOT EXISTS (SELECT 1 FROM inbox_stored AS a FORCE INDEX (inbox_stored_o
        ORDER BY e.consumer, e.lane, e.seq LIMIT 1)) < {1}.seq) IS NOT TRUE)
 
 -- Makes the retry {1} due if the inbox has its id. It is then skipped as a duplicate, and no longer blocks its ordering key.
+-- The limit on claims restores the backoff if the subscriber nacks it.
 -- part: or_duplicate
-OR ({is_retry_queue $11} AND COALESCE({taken {owner $11}, {1}.message_id} IN ('p', 'a'), false))
+OR ({1}.attempt <= {1}.rejections AND {is_retry_queue $11} AND COALESCE({taken {owner $11}, {1}.message_id} IN ('p', 'a'), false))
 
 -- Adds the topic filter in $12 to a condition on the row {1}. It is never NULL, which aggregates would skip.
 -- part: and_topic

@@ -52,3 +52,10 @@ SELECT topic, count(*) - sum(dead), sum(dead) FROM (
      WHERE o.consumer = $1::text AND o.state = 'dead' AND o.topic <> '' AND {from_broker o}
        AND NOT EXISTS (SELECT FROM inbox_messages AS m WHERE m.consumer = o.consumer AND m.message_id = o.message_id OFFSET 0) LIMIT $2::int)
 ) AS found GROUP BY topic ORDER BY topic;
+
+-- Replaces a waiting message with a later delivery of the same id, unless it was edited. $1 queue, $2 message id, $3 topic, $4 payload,
+-- $5 metadata, $6 tenant, $7 idempotency key or NULL, $8 whether that key is confirmed. An unconfirmed key requires a new payload.
+-- name: replace_message
+UPDATE inbox_stored AS o
+SET topic = $3::text, payload = $4::bytea, metadata = $5::text, tenant_id = $6::text, idempotency_key = $7::text
+WHERE o.consumer = $1::text AND o.message_id = $2::text AND ($8::boolean OR o.payload <> $4::bytea) AND NOT ({edited o});

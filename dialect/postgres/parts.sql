@@ -20,8 +20,12 @@ CASE WHEN {is_retry_queue {1}} THEN left({1}, -25) ELSE {retry_queue {1}} END
 
 -- Whether the row {1} of a retry queue is addressed by consumer alone.
 -- part: any_topic
-({1}.topic = '' OR {1}.metadata LIKE '%"watermill-inbox-delivered":"%"accepted_":true_"%')
+({1}.topic = '' OR {1}.metadata LIKE '%"watermill-inbox-delivered":"%"accepted_":true_"%' AND NOT ({from_broker {1}}))
 
--- Whether the dead row {1} holds a broker's message.
+-- Whether the header of the row {1} marks a broker's message.
 -- part: from_broker
 {1}.metadata LIKE '%"watermill-inbox-delivered":"%"broker_":true%'
+
+-- Whether the row {1} holds an edited message from a broker.
+-- part: edited
+{1}.metadata LIKE '%"watermill-inbox-delivered":"%"operator_edited_":true%'

@@ -27,14 +27,15 @@ WHERE seq = $1::bigint AND receipt = $2::text AND state = 'leased'
 RETURNING seq;
 
 -- The first unfinished message of an ordering key, accepted or from a broker. $1 retry queue, $2 ordering key.
+-- The range keeps the planner on the index of ordering keys.
 -- name: postponed
 SELECT message_id FROM (
     SELECT * FROM (SELECT seq, message_id FROM inbox_stored
-                   WHERE consumer = $1::text AND ordering_key = $2::text AND state IN ('accepted', 'leased') AND ordering_key IS NOT NULL
+                   WHERE consumer = $1::text AND ordering_key >= $2::text AND ordering_key <= $2::text AND state IN ('accepted', 'leased')
                    ORDER BY ordering_key, seq LIMIT 1) AS head
     UNION ALL
     SELECT * FROM (SELECT seq, message_id FROM inbox_stored
-                   WHERE consumer = {owner $1::text} AND ordering_key = $2::text AND state IN ('accepted', 'leased') AND ordering_key IS NOT NULL
+                   WHERE consumer = {owner $1::text} AND ordering_key >= $2::text AND ordering_key <= $2::text AND state IN ('accepted', 'leased')
                    ORDER BY ordering_key, seq LIMIT 1) AS head
 ) AS heads ORDER BY seq LIMIT 1;
 

@@ -117,8 +117,9 @@ AND ((SELECT e.seq FROM inbox_stored AS e
       ORDER BY e.ordering_key, e.seq LIMIT 1) < {1}.seq) IS NOT TRUE
 
 -- Makes the retry {1} due if the inbox has its id. It is then skipped as a duplicate, and no longer blocks its ordering key.
+-- The limit on claims restores the backoff if the subscriber nacks it.
 -- part: or_duplicate
-OR ({is_retry_queue $11::text} AND coalesce(
+OR ({1}.attempt <= {1}.rejections AND {is_retry_queue $11::text} AND coalesce(
     (SELECT m.state IN ('p', 'a') FROM inbox_messages AS m WHERE m.consumer = {owner $11::text} AND m.message_id = {1}.message_id), false))
 
 -- Adds the topic filter in $12 to a condition on the row {1}. It is never NULL, which aggregates would skip.

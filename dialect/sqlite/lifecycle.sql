@@ -38,3 +38,8 @@ SELECT topic, count(*) - sum(dead), sum(dead) FROM (
                    WHERE +o.consumer = ?1 AND o.state = 'dead' AND o.state IN ('processed', 'dead') AND o.topic <> '' AND {from_broker o}
                      AND NOT EXISTS (SELECT 1 FROM inbox_messages AS m WHERE m.consumer = o.consumer AND m.message_id = o.message_id) LIMIT ?2)
 ) GROUP BY topic ORDER BY topic;
+
+-- name: replace_message
+UPDATE inbox_stored AS o
+SET topic = ?3, payload = ?4, metadata = ?5, tenant_id = ?6, idempotency_key = ?7
+WHERE o.consumer = ?1 AND o.message_id = ?2 AND (?8 OR o.payload <> ?4) AND NOT ({edited o});

@@ -76,8 +76,9 @@ AND NOT EXISTS (SELECT 1 FROM inbox_stored AS e
                   AND e.ordering_key = {1}.ordering_key AND e.seq < {1}.seq)
 
 -- Makes the retry {1} due if the inbox has its id. It is then skipped as a duplicate, and no longer blocks its ordering key.
+-- The limit on claims restores the backoff if the subscriber nacks it.
 -- part: or_duplicate
-OR ({is_retry_queue ?11} AND coalesce(
+OR ({1}.attempt <= {1}.rejections AND {is_retry_queue ?11} AND coalesce(
     (SELECT m.state IN ('p', 'a') FROM inbox_messages AS m WHERE m.consumer = {owner ?11} AND m.message_id = {1}.message_id), false))
 
 -- Adds the topic filter in ?12 to a condition on the row {1}. It is never NULL, which aggregates would skip.

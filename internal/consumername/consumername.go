@@ -1,4 +1,4 @@
-// Package consumername derives consumer names for the router, the middlewares, the inbox subscriber and Accept.
+// Package consumername derives the names and former names of consumers. Accept and stored messages use the results unchanged.
 package consumername
 
 import (

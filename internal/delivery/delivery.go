@@ -22,16 +22,18 @@ type Delivery struct {
 	Stored *Stored
 	// Original is the message as it entered the pipeline. This form is stored after a failure.
 	Original Snapshot
+	// Message is the message with which the delivery began.
+	Message *message.Message
 
-	mu      sync.Mutex
-	msg     *message.Message // the message with which the delivery began
-	handler string
-	bound   bool // handler is set
-	entry   Entry
-	key     inbox.Key // as confirmed behind the application's middlewares
-	outcome Outcome
-	cause   error
-	pass    pass
+	mu           sync.Mutex
+	handler      string
+	bound        bool // handler is set
+	begun        bool // a pipeline has adopted the delivery
+	entry        Entry
+	key          inbox.Key // as confirmed behind the application's middlewares
+	outcome      Outcome
+	cause        error
+	failedInside bool
 }
 
 // Pipeline describes the pipeline through which a delivery passes.
@@ -40,6 +42,8 @@ type Pipeline struct {
 	Undecorated bool
 	// HasInbox is set if the pipeline is known to end in an inbox layer.
 	HasInbox bool
+	// Subscription, if set, is the context of the subscription. Retries also have its values.
+	Subscription context.Context
 	// SeenFormerly, if set, reports whether the consumer handled a message under its former name.
 	SeenFormerly func(context.Context, inbox.Key) (bool, error)
 }
@@ -61,6 +65,8 @@ type Entry struct {
 	UUID string
 	// Key is the result of the application's key functions at that point.
 	Key inbox.Key
+	// ID is the id of the message's row, and equals Key.MessageID on a delivery from the broker.
+	ID string
 	// Set is false in a pipeline that does not count failures.
 	Set bool
 }
@@ -108,41 +114,84 @@ func StoredOf(msg *message.Message) *Stored {
 	return nil
 }
 
-// Begin starts a delivery and adds it to the context of msg. It adopts the delivery that the inbox subscriber has prepared.
-func Begin(msg *message.Message, p Pipeline) *Delivery {
-	if d := Of(msg); d != nil && d.Stored != nil && d.adopt(msg, p) {
-		return d
+// Consumer returns the consumer of a message that the inbox delivers, whichever handler receives it, or else fallback.
+func Consumer(msg *message.Message, fallback string) string {
+	if stored := StoredOf(msg); stored != nil {
+		return stored.Key.Consumer
 	}
+	return fallback
+}
+
+// New starts a broker's delivery and adds it to the context of msg.
+func New(msg *message.Message, p Pipeline) *Delivery {
 	ctx := msg.Context()
-	d := &Delivery{Context: ctx, Pipeline: p, Original: Capture(msg), msg: msg, handler: message.HandlerNameFromCtx(ctx), bound: true}
+	d := &Delivery{Context: ctx, Pipeline: p, Original: Capture(msg), Message: msg, handler: message.HandlerNameFromCtx(ctx), bound: true, begun: true}
 	msg.SetContext(d)
+	return d
+}
+
+// Begin is called where msg enters a pipeline. It adopts the delivery that the inbox subscriber has prepared, or starts a new one.
+func Begin(msg *message.Message, p Pipeline) *Delivery {
+	d := Of(msg)
+	if d == nil || d.Stored == nil || !d.adopt(msg, p) {
+		return New(msg, p)
+	}
+	if d.storedDecorated() {
+		d.Original.Restore(msg)
+	}
 	return d
 }
 
 func (d *Delivery) adopt(msg *message.Message, p Pipeline) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.msg == nil {
-		d.msg, d.Pipeline = msg, p
+	if !d.begun && (d.Message == msg || msg.UUID == d.Original.UUID || d.storedDecorated()) {
+		d.Message, d.Pipeline, d.begun = msg, p, true
 	}
-	return d.msg == msg
+	return d.Message == msg
+}
+
+// storedDecorated reports whether the message was stored behind the decorators, so that their second run has to be undone.
+func (d *Delivery) storedDecorated() bool {
+	return d.Stored != nil && d.Stored.Broker && !d.Stored.Undecorated
+}
+
+// AfterDecorators is called behind the decorators of a delivery that began in front of them. A decorator can replace
+// a message with several others. Each gets its own delivery, unless its UUID shows that it is a copy.
+func AfterDecorators(msg *message.Message, uuidIsID bool) {
+	switch d := Of(msg); {
+	case d == nil:
+	case d.storedDecorated():
+		d.Original.Restore(msg)
+	case d.Message == msg, d.Stored != nil && d.Stored.GeneratedID:
+	case msg.UUID == d.Original.UUID && (uuidIsID || d.Stored != nil):
+	default:
+		p := d.Pipeline
+		p.Undecorated = false
+		New(msg, p)
+	}
 }
 
 // Ensure returns the delivery of msg. It begins one if the middlewares were assembled by hand.
 func Ensure(msg *message.Message) *Delivery {
-	if d := Of(msg); d != nil {
-		if entry := d.Entry(); !entry.Set || entry.UUID == msg.UUID {
-			return d
-		}
+	if d := Of(msg); d != nil && d.continues(msg) {
+		return d
 	}
 	return Begin(msg, Pipeline{})
 }
 
-// Enter records the identity of the message in front of the application's middlewares.
-func (d *Delivery) Enter(uuid string, key inbox.Key) {
+func (d *Delivery) continues(msg *message.Message) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.entry, d.key = Entry{UUID: uuid, Key: key, Set: true}, inbox.Key{}
+	return d.begun && (!d.entry.Set || d.entry.UUID == msg.UUID)
+}
+
+// Enter records the identity of the message in front of the application's middlewares.
+func (d *Delivery) Enter(entry Entry) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	entry.Set = true
+	d.entry, d.key = entry, inbox.Key{}
 }
 
 // Entry returns the identity recorded by Enter.
@@ -153,10 +202,13 @@ func (d *Delivery) Entry() Entry {
 }
 
 // Confirm records the key under which the inbox layer deduplicates the message.
+// A middleware can pass on several messages. The first key with another id than the delivered message has priority.
 func (d *Delivery) Confirm(key inbox.Key) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.key = key
+	if key.Consumer == d.entry.Key.Consumer && (d.key.Consumer == "" || d.key.MessageID == d.entry.ID) {
+		d.key = key
+	}
 }
 
 // Confirmed returns the key recorded by Confirm, and whether there is one.

@@ -26,7 +26,25 @@ func (d *Delivery) Report(outcome Outcome, cause error) {
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.outcome, d.cause = outcome, cause
+	d.outcome, d.cause, d.failedInside = outcome, cause, d.failedInside && outcome == Failed
+}
+
+// Leave records the result of the inbox layer.
+func (d *Delivery) Leave(err error) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.failedInside = err != nil; err != nil {
+		d.outcome, d.cause = Failed, err
+	} else if d.outcome != Duplicate {
+		d.outcome = Handled
+	}
+}
+
+// FailedInside reports whether the last try failed in the inbox layer or the handler, rather than in a middleware.
+func (d *Delivery) FailedInside() bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.failedInside
 }
 
 // Outcome returns the latest report.

@@ -24,9 +24,9 @@ type Details struct {
 }
 
 type (
-	detailsKey      struct{}
-	subscriptionKey struct{}
-	inheritedKey    struct{}
+	detailsKey   struct{}
+	observerKey  struct{}
+	inheritedKey struct{}
 )
 
 // WithDetails returns the context for a call to the store.
@@ -40,23 +40,17 @@ func DetailsIn(ctx context.Context) (Details, bool) {
 	return details, ok
 }
 
-// Subscription connects the router with an inbox subscriber through any wrappers between them.
-type Subscription struct {
-	// BrokerTopic is set if the subscribed topic is known to be a broker's topic, even if it equals the consumer's name.
-	BrokerTopic bool
-	// Serves is called with the consumer and the topic filter of the subscription.
-	Serves func(consumer, topic string)
+// WithObserver returns a context in which an inbox subscriber reports its consumer and topic filter, through any wrappers around it.
+func WithObserver(ctx context.Context, serves func(consumer, topic string)) context.Context {
+	return context.WithValue(ctx, observerKey{}, serves)
 }
 
-// WithSubscription returns the context for a call to Subscribe.
-func WithSubscription(ctx context.Context, s Subscription) context.Context {
-	return context.WithValue(ctx, subscriptionKey{}, s)
-}
-
-// SubscriptionIn returns the subscription in ctx, or the zero value.
-func SubscriptionIn(ctx context.Context) Subscription {
-	s, _ := ctx.Value(subscriptionKey{}).(Subscription)
-	return s
+// Subscribed calls the observer of ctx, and returns a context without it.
+func Subscribed(ctx context.Context, consumer, topic string) context.Context {
+	if serves, _ := ctx.Value(observerKey{}).(func(consumer, topic string)); serves != nil {
+		serves(consumer, topic)
+	}
+	return WithObserver(ctx, nil)
 }
 
 // SetKeyInherited records whether the idempotency key in the envelope details of msg comes from its inbox row.

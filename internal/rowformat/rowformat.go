@@ -74,9 +74,11 @@ type Origin struct {
 	// KeyConfirmed is set if the row's idempotency key was computed behind the application's middlewares.
 	// An unconfirmed key is an estimate and must not be used to drop a message.
 	KeyConfirmed bool `json:"key_confirmed,omitempty"`
-	// Edited is set if the message was edited after its key was computed.
-	Edited bool `json:"edited,omitempty"`
-	// GeneratedID is set if the row's id replaces a missing or invalid message id.
+	// Edited is set if an operator has edited the message.
+	Edited bool `json:"operator_edited,omitempty"`
+	// RecomputeKey is set if the idempotency key does not depend on the context of a delivery.
+	RecomputeKey bool `json:"recompute_key,omitempty"`
+	// GeneratedID is set if the row's id is not the id that deduplicates the message.
 	GeneratedID bool `json:"generated_id,omitempty"`
 }
 
@@ -153,6 +155,17 @@ func Decode(queue string, msg *message.Message) Origin {
 		}
 	}
 	return h.Origin
+}
+
+// ReservedEntry returns the key of a metadata entry that Decode would take for the header of msg in queue, or "".
+func ReservedEntry(queue string, msg *message.Message) string {
+	if encoded, found := msg.Metadata[headerKey]; found {
+		var h header
+		if json.Unmarshal([]byte(encoded), &h) == nil && h.Row == rowName(queue, msg.UUID) {
+			return headerKey
+		}
+	}
+	return ""
 }
 
 // Parse is [Decode] for the columns of a row. Malformed metadata, which only another program can write, is left out.

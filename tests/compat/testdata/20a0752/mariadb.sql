@@ -4,8 +4,8 @@ CREATE TABLE `inbox_failures` (
   `topic` varbinary(1024) NOT NULL,
   `attempts` int(11) NOT NULL,
   `last_error` text NOT NULL,
-  `first_failed_at` bigint(20) NOT NULL DEFAULT timestampdiff(MICROSECOND,'1970-01-01',utc_timestamp(6)),
-  `last_failed_at` bigint(20) NOT NULL DEFAULT timestampdiff(MICROSECOND,'1970-01-01',utc_timestamp(6)),
+  `first_failed_at` bigint(20) NOT NULL DEFAULT (timestampdiff(MICROSECOND,'1970-01-01',utc_timestamp(6))),
+  `last_failed_at` bigint(20) NOT NULL DEFAULT (timestampdiff(MICROSECOND,'1970-01-01',utc_timestamp(6))),
   PRIMARY KEY (`consumer`,`message_id`),
   KEY `inbox_failures_age` (`last_failed_at`),
   CONSTRAINT `inbox_failures_attempts_check` CHECK (`attempts` > 0)
@@ -27,7 +27,7 @@ INSERT INTO `inbox_failures` VALUES
 (0x73686F702F7368697070696E67,0x637573746F6D2069642C206661696C656420616761696E,0x70617263656C73,1,'no such customer',1798165439698326,1798165439698326),
 (0x73686F702F7368697070696E67,0x637573746F6D2069642C207265747279696E67,0x70617263656C73,1,'no such customer',1798165439030096,1798165439030096);
 CREATE TABLE `inbox_messages` (
-  `recorded_at` bigint(20) NOT NULL DEFAULT timestampdiff(MICROSECOND,'1970-01-01',utc_timestamp(6)),
+  `recorded_at` bigint(20) NOT NULL DEFAULT (timestampdiff(MICROSECOND,'1970-01-01',utc_timestamp(6))),
   `state` char(1) CHARACTER SET ascii COLLATE ascii_bin NOT NULL DEFAULT 'p',
   `consumer` varbinary(280) NOT NULL,
   `message_id` varbinary(512) NOT NULL,
@@ -107,7 +107,7 @@ CREATE TABLE `inbox_stored` (
   `content_type` varbinary(255) DEFAULT NULL,
   `source` varbinary(255) DEFAULT NULL,
   `occurred_at` bigint(20) DEFAULT NULL,
-  `due_at` bigint(20) NOT NULL DEFAULT timestampdiff(MICROSECOND,'1970-01-01',utc_timestamp(6)),
+  `due_at` bigint(20) NOT NULL DEFAULT (timestampdiff(MICROSECOND,'1970-01-01',utc_timestamp(6))),
   `state` enum('accepted','leased','processed','dead') NOT NULL DEFAULT 'accepted',
   `attempt` int(11) NOT NULL DEFAULT 0,
   `rejections` int(11) NOT NULL DEFAULT 0,
@@ -275,7 +275,7 @@ CREATE TABLE `outbox_messages` (
   `content_type` varbinary(255) DEFAULT NULL,
   `source` varbinary(255) DEFAULT NULL,
   `occurred_at` bigint(20) DEFAULT NULL,
-  `due_at` bigint(20) NOT NULL DEFAULT timestampdiff(MICROSECOND,'1970-01-01',utc_timestamp(6)),
+  `due_at` bigint(20) NOT NULL DEFAULT (timestampdiff(MICROSECOND,'1970-01-01',utc_timestamp(6))),
   `state` enum('pending','leased','forwarded','dead') NOT NULL DEFAULT 'pending',
   `attempt` int(11) NOT NULL DEFAULT 0,
   `rejections` int(11) NOT NULL DEFAULT 0,
