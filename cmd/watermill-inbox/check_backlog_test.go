@@ -1,0 +1,25 @@
+package main
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+func TestB12_CheckReportsMessagesWithoutAHandler(t *testing.T) {
+	e := migrated(t)
+	e.deadFromBroker(t, nil)
+	e.deadInbox(t, "shipping", 1) // addressed by consumer alone
+	e.deadInbox(t, "stock", 1)
+
+	report := e.ok(t, "check", "--handler", "billing=refunds", "--handler", "shipping=refunds")
+	require.Contains(t, report, `consumer "billing" has 0 waiting and 1 dead messages from topic "orders", and no --handler serves them`)
+	require.Contains(t, report, `consumer "stock"`)
+	require.NotContains(t, report, `consumer "shipping"`)
+
+	e.use(t, func(db *database) { // the other checks are slow
+		require.Empty(t, checkBacklog([]string{"billing=orders", "shipping", "stock"})(t.Context(), db))
+		require.Empty(t, checkBacklog([]string{"billing", "shipping", "stock"})(t.Context(), db))
+		require.Len(t, checkBacklog(nil)(t.Context(), db), 3, "without the flag, all dead messages are reported")
+	})
+}

@@ -1,0 +1,66 @@
+package retries_test
+
+import (
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+)
+
+func TestB1_B11_FailedAcceptedMessageKeepsItsIdentity(t *testing.T) {
+	onAllStores(t, func(t *testing.T, a *app) {
+		a.start()
+		a.failAccepted(keyed("a"))
+		require.Equal(t, inboxstore.AlreadyAccepted, a.accept(withPayload("a", "repeat")))
+		require.Equal(t, inboxstore.AlreadyAccepted, a.accept(keyed("b")))
+		a.retry()
+		require.Equal(t, []string{"a"}, a.finish())
+	})
+}
+
+func TestB1_B11_WebhookRefusesAChangedBodyDuringBackoff(t *testing.T) {
+	inMemory(t, func(t *testing.T, a *app) {
+		hook, err := inboxstore.Webhook(a.store, inboxstore.WebhookConfig{Consumers: []string{"billing"}, IDHeader: "Id", RefuseChanged: true})
+		require.NoError(t, err)
+		a.start()
+		a.failAccepted(msg("a"))
+		request, response := httptest.NewRequest(http.MethodPost, "/", strings.NewReader("changed")), httptest.NewRecorder()
+		request.Header.Set("Id", "a")
+		hook.ServeHTTP(response, request)
+		require.Equal(t, http.StatusConflict, response.Code)
+		a.retry()
+		require.Equal(t, []string{"a"}, a.finish())
+	})
+}
+
+func TestB1_B11_AcceptRecognizesAWaitingBrokerMessage(t *testing.T) {
+	onAllStores(t, func(t *testing.T, a *app) {
+		a.postpone("orders", msg("a"), pause)
+		require.Equal(t, inboxstore.AlreadyAccepted, a.accept(withPayload("a", "repeat")))
+		require.Equal(t, inboxstore.Stored{Waiting: 1}, a.stored())
+	})
+}
+
+func TestB11_FailedRedeliveryRevokesTheLease(t *testing.T) {
+	onAllStores(t, func(t *testing.T, a *app) {
+		a.postpone("orders", msg("a"), time.Microsecond)
+		subscriber := a.subscriber()
+		defer subscriber.Close()
+		retries, err := subscriber.Subscribe(t.Context(), "orders")
+		require.NoError(t, err)
+		select {
+		case leased := <-retries:
+			a.postpone("orders", msg("a"), pause)
+			leased.Ack()
+		case <-time.After(deadline):
+			t.Fatal("the retry was not delivered")
+		}
+		require.NoError(t, subscriber.Close())
+		require.Equal(t, inboxstore.Stored{Waiting: 1}, a.stored(), "a stale ack must not delete the new retry")
+	})
+}

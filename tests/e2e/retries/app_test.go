@@ -1,0 +1,256 @@
+package retries_test
+
+import (
+	"context"
+	"errors"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/middleware"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+	"github.com/watermill-inbox/watermill-inbox/router"
+	"github.com/watermill-inbox/watermill-inbox/tests/testlog"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+const (
+	deadline = 30 * time.Second
+	pause    = 2 * time.Minute // longer than a test on the real clock
+)
+
+var errDown = errors.New("the payment service is unavailable")
+
+type store interface {
+	router.Inbox
+	inboxstore.Acceptor
+	middleware.Postponer
+	Stored(context.Context, string) (inboxstore.Stored, error)
+	Failing(context.Context, inboxstore.DeadFilter) ([]inboxstore.Failing, error)
+	ListDead(context.Context, inboxstore.DeadFilter) ([]inboxstore.DeadRow, error)
+	ReplayAllDead(context.Context, inboxstore.DeadFilter) (inboxstore.Changed, error)
+	EditDead(context.Context, int64, inboxstore.Edit) (inboxstore.Changed, error)
+}
+
+// app is a service with the handler "billing" on the topic "orders". By default a message is dead after two failures.
+type app struct {
+	t     *testing.T
+	store store
+	sql   *inboxstore.Store // nil for the memory store
+	log   *testlog.Logger
+
+	// Tests change these fields before start.
+	cfg        router.Config
+	sub        router.SubscriberConfig
+	handler    message.NoPublishHandlerFunc
+	decorators []message.SubscriberDecorator
+	consumer   string // for accept and stored
+
+	down    atomic.Bool
+	effects recorder
+	stops   []func()
+}
+
+func newApp(t *testing.T, s store, poll time.Duration) *app {
+	a := &app{t: t, store: s, log: testlog.New(), consumer: "billing"}
+	a.sql, _ = s.(*inboxstore.Store)
+	a.handler = func(m *message.Message) error { return a.commit(m, string(m.Payload)) }
+	a.cfg = router.Config{
+		Inbox: s, Accepted: inboxstore.SubscriberConfig{Poll: poll},
+		Retry: router.Retry{Tries: 1, Pauses: []time.Duration{pause}, Aside: router.On},
+	}
+	a.sub.IdempotencyKey = func(m *message.Message) (string, string) { return "", m.Metadata["key"] }
+	a.sub.OrderingKey = func(m *message.Message) string { return m.Metadata["order"] }
+	t.Cleanup(func() {
+		if a.stop(); t.Failed() {
+			t.Logf("effects: %q\n%s", a.effects.all(), a.log)
+		}
+	})
+	return a
+}
+
+func (a *app) disableRetries() {
+	a.cfg.Retry, a.sub.OrderingKey = router.Retry{Tries: 1, MaxAttempts: 1}, nil
+}
+
+func (a *app) failIfDown(*message.Message) error {
+	if a.down.Load() {
+		return errDown
+	}
+	return nil
+}
+
+// commit records an effect when the transaction of m commits.
+func (a *app) commit(m *message.Message, effect string) error {
+	return errors.Join(a.failIfDown(m), uow.AfterCommit(m.Context(), a.effects.reserve(effect)))
+}
+
+func (a *app) newRouter() *router.Router {
+	r, err := router.New(a.cfg, a.log)
+	require.NoError(a.t, err)
+	r.AddSubscriberDecorators(a.decorators...)
+	return r
+}
+
+func (a *app) start(middlewares ...message.HandlerMiddleware) *broker {
+	return a.startHandler("billing", "orders", middlewares...)
+}
+
+func (a *app) startHandler(name, topic string, middlewares ...message.HandlerMiddleware) *broker {
+	r, b := a.newRouter(), newBroker(a.t)
+	r.AddMiddleware(middlewares...)
+	r.AddConsumerHandler(name, topic, router.Configure(b, a.sub), a.handler)
+	a.run(r.Run, r.Running())
+	return b
+}
+
+var aside = middleware.RetryPolicy{Pauses: []time.Duration{pause}, Aside: true}
+
+func (a *app) chain() []message.HandlerMiddleware {
+	chain, err := middleware.Chain(middleware.ChainConfig{Inbox: a.store, Retry: middleware.RetryConfig{Tries: 1}, Policy: aside})
+	require.NoError(a.t, err)
+	return chain
+}
+
+// startPlain starts a plain Watermill router with a second handler for stored messages.
+func (a *app) startPlain(topic, storedTopic string, middlewares ...message.HandlerMiddleware) *broker {
+	r, b := message.NewDefaultRouter(a.log), newBroker(a.t)
+	r.AddMiddleware(middlewares...)
+	r.AddSubscriberDecorators(a.decorators...)
+	r.AddConsumerHandler("billing", topic, b, a.handler)
+	r.AddConsumerHandler("billing_stored", storedTopic, a.subscriber(), a.handler)
+	a.run(r.Run, r.Running())
+	return b
+}
+
+func (a *app) subscriber() *inboxstore.Subscriber {
+	s, err := inboxstore.NewSubscriber(a.store, inboxstore.SubscriberConfig{Consumer: "billing", Poll: a.cfg.Accepted.Poll, Logger: a.log})
+	require.NoError(a.t, err)
+	return s
+}
+
+func (a *app) run(run func(context.Context) error, running <-chan struct{}) {
+	ctx, cancel := context.WithCancel(a.t.Context())
+	done := make(chan error, 1)
+	go func() { defer close(done); done <- run(ctx) }()
+	a.stops = append(a.stops, func() { cancel(); assert.NoError(a.t, <-done) })
+	select {
+	case <-running:
+	case err := <-done:
+		a.t.Fatalf("the router did not start: %v", err)
+	}
+}
+
+func (a *app) stop() {
+	for _, stop := range a.stops {
+		stop()
+	}
+	a.stops = nil
+}
+
+func (a *app) await(what string, done func() bool) {
+	a.t.Helper()
+	for end, tick := time.Now().Add(deadline), time.Tick(20*time.Millisecond); !done(); <-tick {
+		require.True(a.t, time.Now().Before(end), "timeout waiting for %s", what)
+	}
+}
+
+// advance moves the fake clock. It panics outside of inMemory.
+func advance(d time.Duration) {
+	synctest.Wait()
+	time.Sleep(d)
+	synctest.Wait()
+}
+
+// tick waits until stored timestamps are in the past. SQLite's clock has a resolution of one millisecond.
+func (a *app) tick() {
+	began := time.Now()
+	a.await("the clock", func() bool { return time.Since(began) > 2*time.Millisecond })
+}
+
+func (a *app) accept(m *message.Message) inboxstore.Outcome {
+	results, err := a.store.AcceptOwn(a.t.Context(), inboxstore.Envelope{Consumer: a.consumer, Envelope: outboxstore.Envelope{
+		Topic: "orders", Message: m, IdempotencyKey: m.Metadata["key"], OrderingKey: m.Metadata["order"],
+	}})
+	require.NoError(a.t, err)
+	return results[0].Outcome
+}
+
+// fail delivers messages during an outage.
+func (a *app) fail(b *broker, messages ...*message.Message) {
+	a.t.Helper()
+	a.down.Store(true)
+	defer a.down.Store(false)
+	b.send(messages...)
+}
+
+// failAccepted accepts a message during an outage, and waits until it is retrying or dead.
+func (a *app) failAccepted(m *message.Message) {
+	a.t.Helper()
+	a.down.Store(true)
+	defer a.down.Store(false)
+	a.accept(m)
+	a.await("the failure", func() bool { return a.attempts(m.UUID) > 0 || len(a.dead()) > 0 })
+	if a.sql == nil {
+		synctest.Wait() // the last failure is counted before the message is dead
+	}
+}
+
+// postpone stores a failed message of a broker without running a router.
+func (a *app) postpone(topic string, m *message.Message, wait time.Duration) {
+	_, _, err := a.store.Postpone(a.t.Context(), inbox.Postponed{
+		Key: inbox.Key{Consumer: a.consumer, MessageID: m.UUID}, UUID: m.UUID, Topic: topic,
+		Payload: m.Payload, Metadata: m.Metadata, OrderingKey: m.Metadata["order"], Error: errDown.Error(),
+	}, func(int) time.Duration { return wait })
+	require.NoError(a.t, err)
+}
+
+// retry makes the waiting messages due.
+func (a *app) retry() {
+	if a.sql == nil {
+		advance(pause * 5 / 4)
+		return
+	}
+	a.changeAll(a.sql.RetryAllNow)
+}
+
+func (a *app) replay() int { return a.changeAll(a.store.ReplayAllDead) }
+
+func (a *app) changeAll(change func(context.Context, inboxstore.DeadFilter) (inboxstore.Changed, error)) int {
+	changed, err := change(a.t.Context(), inboxstore.DeadFilter{})
+	require.NoError(a.t, err)
+	return changed.Changed
+}
+
+func (a *app) stored() inboxstore.Stored {
+	s, err := a.store.Stored(a.t.Context(), a.consumer)
+	require.NoError(a.t, err)
+	return s
+}
+
+func (a *app) dead() []inboxstore.DeadRow {
+	rows, err := a.store.ListDead(a.t.Context(), inboxstore.DeadFilter{})
+	require.NoError(a.t, err)
+	return rows
+}
+
+// drain waits until all stored messages are finished or dead.
+func (a *app) drain() {
+	a.t.Helper()
+	a.await("an empty inbox", func() bool { s := a.stored(); return s.Accepted+s.Leased+s.Waiting == 0 })
+}
+
+// finish drains the inbox, stops the routers and returns all effects in order.
+func (a *app) finish() []string {
+	a.t.Helper()
+	a.drain()
+	a.stop()
+	return a.effects.all()
+}

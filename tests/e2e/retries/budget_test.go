@@ -1,0 +1,112 @@
+package retries_test
+
+import (
+	"context"
+	"errors"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+	"github.com/cenkalti/backoff/v5"
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/router"
+)
+
+func (a *app) attempts(id string) int {
+	failing, err := a.store.Failing(a.t.Context(), inboxstore.DeadFilter{})
+	require.NoError(a.t, err)
+	for _, f := range failing {
+		if f.MessageID == id {
+			return f.Attempts
+		}
+	}
+	return 0
+}
+
+func TestB6_RetryAfterBudget(t *testing.T) {
+	onAllStores(t, func(t *testing.T, a *app) {
+		cases := []struct {
+			name       string
+			retry      router.Retry
+			deliveries int
+			dead       bool
+		}{
+			{"grace", router.Retry{}, 3, false},
+			{"grace with CountBeforeStart", router.Retry{CountBeforeStart: true}, 3, false},
+			{"end of grace", router.Retry{Pauses: []time.Duration{time.Millisecond}}, 2, true},
+			{"explicit MaxAttempts", router.Retry{MaxAttempts: 2}, 2, true},
+		}
+		a.cfg.Accepted.Poll = time.Minute
+		r, brokers := a.newRouter(), map[string]*broker{}
+		for _, c := range cases {
+			brokers[c.name] = newBroker(t)
+			r.AddConsumerHandler(c.name, "orders", router.Configure(brokers[c.name], router.SubscriberConfig{Retry: c.retry}),
+				func(*message.Message) error { return backoff.RetryAfter(100) })
+		}
+		a.run(r.Run, r.Running())
+		for _, c := range cases {
+			for range c.deliveries {
+				brokers[c.name].send(msg(c.name))
+				a.tick()
+			}
+			if a.consumer = c.name; c.dead {
+				assert.Equal(t, inboxstore.Stored{Dead: 1}, a.stored(), c.name)
+			} else {
+				assert.Equal(t, inboxstore.Stored{Waiting: 1}, a.stored(), c.name)
+				assert.Equal(t, 1, a.attempts(c.name), c.name)
+			}
+		}
+	})
+}
+
+func TestB6_RetryAfterLastsAsLongAsTheSchedule(t *testing.T) {
+	inMemory(t, func(t *testing.T, a *app) {
+		a.handler = func(*message.Message) error { return backoff.RetryAfter(5) }
+		a.start().send(msg("broker"))
+		a.accept(msg("accepted"))
+		advance(pause - time.Second)
+		require.Empty(t, a.dead())
+		advance(15 * time.Second)
+		require.Len(t, a.dead(), 2)
+	})
+}
+
+// fullStore counts failures but cannot store messages.
+type fullStore struct{ *inboxstore.Memory }
+
+var errTooLarge = errors.New("the packet is too large")
+
+func (fullStore) Postpone(context.Context, inbox.Postponed, func(int) time.Duration) (int, time.Duration, error) {
+	return 0, 0, errTooLarge
+}
+
+func (fullStore) Bury(context.Context, inbox.Dead) error { return errTooLarge }
+
+func TestB6_UnstorableMessageIsCountedAndBacksOff(t *testing.T) {
+	for name, permanent := range map[string]bool{"Postpone": false, "Bury": true} {
+		t.Run(name, func(t *testing.T) {
+			inMemory(t, func(t *testing.T, a *app) {
+				a.cfg.Inbox = fullStore{a.store.(*inboxstore.Memory)}
+				a.cfg.Retry.Permanent = func(error) bool { return permanent }
+				var runs atomic.Int32
+				b := a.start(before(func(*message.Message) error { runs.Add(1); return nil }))
+				a.down.Store(true)
+				for range 3 {
+					require.False(t, b.acked(b.push(msg("a"))), "the broker has the only copy")
+				}
+				require.EqualValues(t, 1, runs.Load())
+				require.Equal(t, 1, a.attempts("a"))
+				require.True(t, a.log.Has("error", "Failed message could not be stored"))
+				a.down.Store(false)
+				advance(pause)
+				b.send(msg("a"))
+				require.Equal(t, []string{"a"}, a.finish())
+			})
+		})
+	}
+}

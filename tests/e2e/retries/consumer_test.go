@@ -1,0 +1,115 @@
+package retries_test
+
+import (
+	"testing"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/middleware"
+)
+
+func (a *app) startOnInbox(handler string) {
+	r := a.newRouter()
+	r.AddConsumerHandler(handler, "orders", a.subscriber(), a.handler)
+	a.run(r.Run, r.Running())
+}
+
+func TestB4_B12_ServiceNameKeepsTheSubscriberBacklog(t *testing.T) {
+	onEngines(t, func(t *testing.T, a *app) {
+		a.accept(msg("a"))
+		a.tick()
+		a.cfg.Service = "shop"
+		a.startOnInbox("billing")
+		require.Equal(t, []string{"a"}, a.finish())
+	}, "postgres")
+}
+
+func TestB7_B12_ReplayReachesTheInboxSubscriber(t *testing.T) {
+	for handler, service := range map[string]string{"renamed": "", "billing": "shop"} {
+		t.Run(handler, func(t *testing.T) {
+			inMemory(t, func(t *testing.T, a *app) {
+				a.cfg.Service = service
+				a.disableRetries()
+				a.startOnInbox(handler)
+				a.failAccepted(msg("a"))
+				require.Equal(t, 1, a.replay())
+				require.Equal(t, []string{"a"}, a.finish())
+			})
+		})
+	}
+}
+
+func TestA1_B12_SharedRetryKeepsItsConsumer(t *testing.T) {
+	inMemory(t, func(t *testing.T, a *app) {
+		b := a.startPlain("orders", "orders",
+			middleware.Attempts(a.store, middleware.AttemptsConfig{Retry: func(*message.Message) middleware.RetryPolicy { return aside }}),
+			middleware.Shared(a.store.UnitOfWork(), a.store, middleware.SharedConfig{}))
+		a.fail(b, msg("a"))
+		a.retry()
+		require.Equal(t, []string{"a"}, a.effects.all())
+		b.send(msg("a"))
+		require.Equal(t, []string{"a"}, a.finish())
+	})
+}
+
+func TestB1_B12_AcceptRecognizesTheFormerName(t *testing.T) {
+	onSQL(t, func(t *testing.T, a *app) {
+		a.start().send(keyed("a"))
+		a.stop()
+		a.tick()
+		a.cfg.Service, a.consumer = "shop", "shop/billing"
+		a.start()
+		require.Equal(t, inboxstore.AlreadyAccepted, a.accept(msg("a")))
+		require.Equal(t, inboxstore.AlreadyAccepted, a.accept(keyed("b")))
+		require.Equal(t, inboxstore.Accepted, a.accept(msg("c")))
+
+		// The store of another process does not know the former name, so the router has to skip the repeat.
+		a.store = inboxstore.New(a.store.UnitOfWork())
+		a.accept(msg("a"))
+		require.Equal(t, []string{"a", "c"}, a.finish())
+	})
+}
+
+func TestA1_B12_ReturnToTheBareNameAddsNoEffect(t *testing.T) {
+	onEngines(t, func(t *testing.T, a *app) {
+		a.postpone("orders", msg("a"), pause)
+		a.cfg.Service = "shop"
+		a.start().send(msg("a"))
+		a.stop()
+		a.tick()
+		a.sub.Consumer = "billing"
+		a.start()
+		a.retry()
+		require.Equal(t, []string{"a"}, a.finish())
+	}, "postgres")
+}
+
+func TestA1_LateHandlerIsNamedWhenItStarts(t *testing.T) {
+	onEngines(t, func(t *testing.T, a *app) {
+		unnamed := a.start()
+		a.cfg.Service = "shop"
+		r, named := a.newRouter(), newBroker(t)
+		r.AddConsumerHandler("idle", "idle", newBroker(t), a.handler)
+		a.run(r.Run, r.Running())
+		r.AddConsumerHandler("billing", "orders", named, a.handler)
+		require.NoError(t, r.RunHandlers(t.Context()))
+		unnamed.send(withPayload("a", "unnamed"))
+		a.tick()
+		named.send(withPayload("a", "named"))
+		require.Equal(t, []string{"unnamed", "named"}, a.finish())
+	}, "postgres")
+}
+
+func TestB6_B12_AddNoPublisherHandlerRetriesAndReplays(t *testing.T) {
+	inMemory(t, func(t *testing.T, a *app) {
+		r, b := a.newRouter(), newBroker(t)
+		r.AddNoPublisherHandler("billing", "orders", b, a.handler)
+		a.run(r.Run, r.Running())
+		a.fail(b, msg("retried"), msg("replayed"), msg("replayed"))
+		a.retry()
+		require.Equal(t, 1, a.replay())
+		require.Equal(t, []string{"retried", "replayed"}, a.finish())
+	})
+}
