@@ -25,8 +25,8 @@ func (t *tool) inboxDiscard() *cobra.Command {
 const (
 	notDead    = `The others are not dead any more, or not yet: see "inbox list --state waiting". Or another message has taken their identity.`
 	notWaiting = "The others do not wait any more, or are being tried."
-	newNumbers = `A message that dies gets another number: see "inbox list".`
-	notMadeDue = notWaiting + " Or they are due already: if they stay so, no running service has a handler of their consumer."
+	seeDead    = `See "inbox list" for the dead messages.`
+	notMadeDue = notWaiting + " Or they are due already: if they stay so, they are behind an earlier message of their ordering key, or no running handler has their consumer and topic."
 )
 
 func pageOfDead(db *database) func(context.Context, inboxstore.DeadFilter) ([]int64, error) {
@@ -53,7 +53,7 @@ func (t *tool) inboxRetry() *cobra.Command {
 func (t *tool) inboxGiveUp() *cobra.Command {
 	return t.inboxOperation("give-up [NUMBER...]", "Make waiting messages dead: they are not tried again",
 		func(db *database) operation {
-			return operation{verb: "gives up", done: "made dead", noun: "waiting messages", do: db.inbox.GiveUp, page: pageOfWaiting(db), left: notWaiting, then: newNumbers}
+			return operation{verb: "gives up", done: "made dead", noun: "waiting messages", do: db.inbox.GiveUp, page: pageOfWaiting(db), left: notWaiting, then: seeDead}
 		})
 }
 
