@@ -41,14 +41,20 @@ func (d Dialect) Queries(file string) (Queries, error) {
 }
 
 // heading is the line above a statement or part, however people set its colon, blanks and letter case.
-var heading = regexp.MustCompile(`(?im)^[ \t]*--[ \t]*(name|part)(?:[ \t]*:[ \t]*|[ \t]+)(\w+)[ \t]*$`)
+var heading = regexp.MustCompile(`(?i)^[ \t]*--[ \t]*(name|part)(?:[ \t]*:[ \t]*|[ \t]+)(\w+)[ \t]*$`)
 
 // plain gives each heading as the library's own files have it. One that is not recognised would put its statement into the one before it.
 func plain(text string) string {
-	return heading.ReplaceAllStringFunc(strings.ReplaceAll(text, "\r\n", "\n"), func(line string) string {
-		m := heading.FindStringSubmatch(line)
-		return "-- " + strings.ToLower(m[1]) + ": " + m[2]
-	})
+	lines := strings.Split(strings.ReplaceAll(text, "\r\n", "\n"), "\n")
+	for i, line := range lines {
+		if !strings.Contains(line, "--") {
+			continue
+		}
+		if m := heading.FindStringSubmatch(line); m != nil {
+			lines[i] = "-- " + strings.ToLower(m[1]) + ": " + m[2]
+		}
+	}
+	return strings.Join(lines, "\n")
 }
 
 // read gives the statements of a file as they stand there, and puts its parts to the others.

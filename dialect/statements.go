@@ -159,7 +159,7 @@ func (d Dialect) Unknown() (unknown []string) {
 	}
 	files, _ := fs.Glob(d.SQL, "*.sql") // what cannot be read is missed by Load, where it is needed
 	for _, file := range files {
-		queries, err := d.Queries(file)
+		queries, err := d.read(file, map[string]string{}) // only the names are needed
 		if err != nil || len(queries) == 0 {
 			continue
 		}

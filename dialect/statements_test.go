@@ -168,6 +168,7 @@ func TestD4_MistypedFileIsNoticed(t *testing.T) {
 	}
 	d := dialect.SQLite
 	d.SQL = fstest.MapFS{"retries.sql": read("retry.sql"), "Find.sql": read("find.sql"), "jobs.sql": read("stored.sql"), "schema.sql": {Data: []byte("CREATE TABLE t (a int);")}}
+	d.SQL.(fstest.MapFS)["parts.sql"] = read("parts.sql") // the copy of stored.sql needs it
 	require.Equal(t, []string{"Find.sql", "retries.sql"}, d.Unknown())
 }
 
