@@ -18,8 +18,14 @@ func TestB12_CheckReportsMessagesWithoutAHandler(t *testing.T) {
 	require.NotContains(t, report, `consumer "shipping"`)
 
 	e.use(t, func(db *database) { // the other checks are slow
-		require.Empty(t, checkBacklog([]string{"billing=orders", "shipping", "stock"})(t.Context(), db))
-		require.Empty(t, checkBacklog([]string{"billing", "shipping", "stock"})(t.Context(), db))
+		require.Equal(t, []finding{ok("stored messages")}, checkBacklog([]string{"billing=orders", "shipping", "stock"})(t.Context(), db))
+		require.Equal(t, []finding{ok("stored messages")}, checkBacklog([]string{"billing", "shipping", "stock"})(t.Context(), db))
 		require.Len(t, checkBacklog(nil)(t.Context(), db), 3, "without the flag, all dead messages are reported")
 	})
+}
+
+func TestD4_MalformedHandlerFlagIsRejected(t *testing.T) {
+	for _, value := range []string{"", "=", "billing=", "=orders", "billing = orders"} {
+		require.ErrorContains(t, validateHandlers([]string{value}), "use CONSUMER or CONSUMER=TOPIC", value)
+	}
 }

@@ -9,6 +9,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/ThreeDotsLabs/watermill/message"
+
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 )
 
@@ -62,5 +64,20 @@ func TestB11_FailedRedeliveryRevokesTheLease(t *testing.T) {
 		}
 		require.NoError(t, subscriber.Close())
 		require.Equal(t, inboxstore.Stored{Waiting: 1}, a.stored(), "a stale ack must not delete the new retry")
+	})
+}
+
+func TestB11_CorrectedResendReplacesAWaitingMessageButNotAnEdit(t *testing.T) {
+	onAllStores(t, func(t *testing.T, a *app) {
+		a.fail(a.start(), withPayload("edited", "broken"), withPayload("edited", "broken"))
+		a.stop()
+		_, err := a.store.EditDead(t.Context(), a.dead()[0].Seq, inboxstore.Edit{Payload: []byte("edit"), By: "operator"})
+		require.NoError(t, err)
+		for _, m := range []*message.Message{withPayload("edited", "broken"), withPayload("resent", "broken"), withPayload("resent", "corrected")} {
+			a.postpone("orders", m, pause)
+		}
+		a.start()
+		a.retry()
+		require.ElementsMatch(t, []string{"edit", "corrected"}, a.finish())
 	})
 }

@@ -18,11 +18,13 @@ import (
 
 type cacheKey struct{}
 
-// withCache gives each pass through the middlewares its own state, like an ORM session.
-var withCache = before(func(m *message.Message) error {
-	m.SetContext(context.WithValue(m.Context(), cacheKey{}, new(int)))
-	return nil
-})
+// withCache gives each run of a handler its own state, like an ORM session. The manual tells users to wrap the function.
+func withCache(handler message.NoPublishHandlerFunc) message.NoPublishHandlerFunc {
+	return func(m *message.Message) error {
+		m.SetContext(context.WithValue(m.Context(), cacheKey{}, new(int)))
+		return handler(m)
+	}
+}
 
 // deposit changes that state and returns the balance, which is 10 if the state was fresh.
 func deposit(m *message.Message) string {
@@ -31,7 +33,7 @@ func deposit(m *message.Message) string {
 	return fmt.Sprint(m.UUID, "=", *balance)
 }
 
-func TestA21_RerunOfANeighbourGetsAFreshPass(t *testing.T) {
+func TestA21_RerunOfANeighbourHasFreshState(t *testing.T) {
 	inMemory(t, func(t *testing.T, a *app) {
 		var runs recorder
 		release := make(chan struct{})
@@ -43,7 +45,17 @@ func TestA21_RerunOfANeighbourGetsAFreshPass(t *testing.T) {
 			}
 			return a.commit(m, deposit(m))
 		}
-		b := a.start(withCache)
+		var failed recorder
+		a.handler = withCache(a.handler)
+		b := a.start(func(next message.HandlerFunc) message.HandlerFunc {
+			return func(m *message.Message) ([]*message.Message, error) {
+				produced, err := next(m)
+				if err != nil {
+					failed.add(m.UUID)
+				}
+				return produced, err
+			}
+		})
 		for _, id := range []string{"first", "a", "b", "poison"} { // the first blocks, so the others share the next transaction
 			b.push(msg(id))
 			synctest.Wait()
@@ -52,10 +64,11 @@ func TestA21_RerunOfANeighbourGetsAFreshPass(t *testing.T) {
 		advance(time.Second)
 		require.ElementsMatch(t, []string{"first", "a", "b", "poison", "a", "b", "poison"}, runs.all())
 		require.Equal(t, []string{"first=10", "a=10", "b=10"}, a.effects.all())
+		require.Equal(t, []string{"poison"}, failed.all(), "a circuit breaker must not see errors for healthy messages")
 	})
 }
 
-func TestA7_DeadlockRerunGetsAFreshPassWithinItsLimit(t *testing.T) {
+func TestA7_DeadlockRerunHasFreshStateWithinItsLimit(t *testing.T) {
 	onEngines(t, func(t *testing.T, a *app) {
 		var runs recorder
 		a.handler = func(m *message.Message) error {
@@ -66,8 +79,9 @@ func TestA7_DeadlockRerunGetsAFreshPassWithinItsLimit(t *testing.T) {
 			}
 			return errors.Join(err, a.commit(m, m.UUID))
 		}
+		a.handler = withCache(a.handler)
 		chain, err := middleware.Chain(middleware.ChainConfig{
-			Inbox: a.store, Application: []message.HandlerMiddleware{withCache}, Policy: aside,
+			Inbox: a.store, Policy: aside,
 			Retry: middleware.RetryConfig{Tries: 1}, Transaction: middleware.UnitOfWorkConfig{Retries: 2},
 		})
 		require.NoError(t, err)

@@ -1,0 +1,118 @@
+package retries_test
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"testing"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/middleware"
+)
+
+// split returns one message for each word of the payload.
+func split(m *message.Message) (parts []*message.Message) {
+	for word := range strings.FieldsSeq(string(m.Payload)) {
+		parts = append(parts, message.NewMessageWithContext(m.Context(), word, []byte(word)))
+	}
+	return parts
+}
+
+// splitter is a subscriber decorator that delivers the parts of each message.
+type splitter struct{ message.Subscriber }
+
+func (s splitter) Subscribe(ctx context.Context, topic string) (<-chan *message.Message, error) {
+	in, err := s.Subscriber.Subscribe(ctx, topic)
+	if err != nil {
+		return nil, err
+	}
+	out := make(chan *message.Message)
+	go func() {
+		defer close(out)
+		for m := range in {
+			for _, part := range split(m) {
+				out <- part
+				select {
+				case <-part.Acked():
+				case <-part.Nacked():
+					m.Nack()
+				}
+			}
+			m.Ack()
+		}
+	}()
+	return out, nil
+}
+
+func TestB12_PartsFromADecoratorAreRetriedSeparately(t *testing.T) {
+	inMemory(t, func(t *testing.T, a *app) {
+		a.decorators = append(a.decorators, func(s message.Subscriber) (message.Subscriber, error) { return splitter{s}, nil })
+		a.fail(a.start(), withPayload("bundle", "a b c"))
+		require.EqualValues(t, 3, a.stored().Waiting)
+		a.retry()
+		require.ElementsMatch(t, []string{"a", "b", "c"}, a.finish())
+	})
+}
+
+func TestB12_HandledPartDoesNotHideAFailedPart(t *testing.T) {
+	inMemory(t, func(t *testing.T, a *app) {
+		a.sub.MessageID = func(m *message.Message) string { return string(m.Payload) }
+		b := a.start(func(next message.HandlerFunc) message.HandlerFunc {
+			return func(m *message.Message) (_ []*message.Message, all error) {
+				for _, part := range split(m) {
+					part.UUID = m.UUID
+					_, err := next(part)
+					all = errors.Join(all, err)
+					a.down.Store(false) // only the first part fails
+				}
+				return nil, all
+			}
+		})
+		a.fail(b, withPayload("bundle", "a b"))
+		a.retry()
+		require.Equal(t, []string{"b", "a"}, a.finish())
+	})
+}
+
+func TestB12_MessagesThatOnlyAMiddlewareTellsApartAreBothRetried(t *testing.T) {
+	inMemory(t, func(t *testing.T, a *app) {
+		b := a.start(before(func(m *message.Message) error {
+			m.UUID = string(m.Payload) + "/" + m.UUID
+			return nil
+		}))
+		a.fail(b, withPayload("1", "north"), withPayload("1", "south"))
+		a.retry()
+		require.ElementsMatch(t, []string{"north", "south"}, a.finish())
+	})
+}
+
+func TestB12_ReplayUsesACorrectedKeyFunction(t *testing.T) {
+	inMemory(t, func(t *testing.T, a *app) {
+		a.disableRetries()
+		a.fail(a.start(), keyed("a"), keyed("b"))
+		a.stop()
+		a.sub.IdempotencyKey = func(m *message.Message) (string, string) { return "", m.UUID }
+		a.start()
+		a.replay()
+		require.ElementsMatch(t, []string{"a", "b"}, a.finish())
+	})
+}
+
+func TestA1_ExplicitConsumersEachHandleAnAcceptedMessage(t *testing.T) {
+	inMemory(t, func(t *testing.T, a *app) {
+		a.handler = func(m *message.Message) (all error) {
+			for _, name := range []string{"audit", "mail"} {
+				once := middleware.Inbox(a.store, middleware.InboxConfig{Consumer: func(*message.Message) string { return name }})
+				handle := once(func(m *message.Message) ([]*message.Message, error) { return nil, a.commit(m, name) })
+				_, err := middleware.UnitOfWork(a.store.UnitOfWork(), middleware.UnitOfWorkConfig{})(handle)(m)
+				all = errors.Join(all, err)
+			}
+			return all
+		}
+		a.startPlain("orders", "orders")
+		a.accept(msg("1"))
+		require.Equal(t, []string{"audit", "mail"}, a.finish())
+	})
+}
