@@ -44,8 +44,11 @@ func (a *attempts) enter(msg *message.Message) record {
 	default:
 		var complete bool
 		entry, complete = estimateKey(msg, a.cfg.InboxConfig)
-		r.key, r.details.Origin = retryKey(stored, entry, entry, complete), stored.Origin
-		r.key.MessageID, r.key.Claim = stored.Key.MessageID, stored.Key.Claim
+		r.key, r.details.Origin = stored.Key, stored.Origin
+		if !stored.KeyConfirmed { // an estimate must not replace a confirmed key
+			estimate := retryKey(stored, entry, entry, complete)
+			r.key.Tenant, r.key.IdempotencyKey = estimate.Tenant, estimate.IdempotencyKey
+		}
 	}
 	d.Enter(delivery.Entry{UUID: msg.UUID, Key: entry, ID: r.key.MessageID})
 	return r.storable()

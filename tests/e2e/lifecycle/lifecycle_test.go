@@ -26,7 +26,7 @@ var timeout = flag.Duration("lifecycle.timeout", 30*time.Second, "how long to wa
 
 func TestMain(m *testing.M) {
 	// The command line is parsed later, so it overrides these defaults.
-	for name, value := range map[string]string{"checks": "6", "steps": "12", "seed": "1", "nofailfile": "true"} {
+	for name, value := range map[string]string{"checks": "10", "steps": "12", "seed": "1", "nofailfile": "true"} {
 		if _, set := os.LookupEnv("RAPID_" + strings.ToUpper(name)); set {
 			continue
 		}

@@ -116,3 +116,23 @@ func TestA1_ExplicitConsumersEachHandleAnAcceptedMessage(t *testing.T) {
 		require.Equal(t, []string{"audit", "mail"}, a.finish())
 	})
 }
+
+func TestB11_RejectedRetryKeepsItsConfirmedKey(t *testing.T) {
+	inMemory(t, func(t *testing.T, a *app) {
+		type prefixKey struct{}
+		a.sub.IdempotencyKey = func(m *message.Message) (string, string) {
+			prefix, _ := m.Context().Value(prefixKey{}).(string)
+			return "", prefix + m.Metadata["key"]
+		}
+		b := a.start(before(func(m *message.Message) error {
+			if !a.down.Load() { // only the first delivery gets through
+				return errDown
+			}
+			m.SetContext(context.WithValue(m.Context(), prefixKey{}, "north/"))
+			return nil
+		}))
+		a.fail(b, keyed("1"))
+		a.retry()
+		require.Equal(t, "north/k1", a.dead()[0].Envelope.IdempotencyKey)
+	})
+}
