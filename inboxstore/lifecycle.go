@@ -31,7 +31,7 @@ import (
 // A retry becomes redundant when another delivery handles the message, or a concurrent Accept takes its id. A redundant
 // retry is not listed, does not block its ordering key, and is deleted when it is due.
 
-// Postpone counts a failed delivery, as [Store.Fail] does, and schedules the next try in the same transaction.
+// Postpone counts a failed delivery, as [Store.Fail] does, and schedules the retry in the same transaction.
 // pause returns the backoff for a number of failed deliveries. If it returns 0, the failure is only counted.
 //
 // The delivery can then be acknowledged: a [Subscriber] of the consumer delivers the message when it is due.

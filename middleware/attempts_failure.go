@@ -82,7 +82,7 @@ func (t *turn) count(r record, cause error, counted bool) (n int, kept bool, err
 	return n, false, err
 }
 
-// backOff holds a failed delivery until its next try. It moves the message to the inbox if other deliveries wait for it.
+// backOff holds a failed delivery until its retry. It moves the message to the inbox if other deliveries wait for it.
 func (t *turn) backOff(r record, n int, cause error) error {
 	wait, key := t.policy.pause(n, cause), t.record.key
 	if wait <= 0 {
