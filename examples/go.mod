@@ -15,7 +15,7 @@ require (
 	github.com/stretchr/testify v1.12.1
 	github.com/uptrace/bun v1.3.0
 	github.com/uptrace/bun/dialect/sqlitedialect v1.3.0
-	github.com/watermill-inbox/watermill-inbox v0.0.0-20261225045125-3f2c2a0f04eb
+	github.com/watermill-inbox/watermill-inbox v0.0.0-20261225050058-9efa9057893e
 	go.opentelemetry.io/otel/exporters/prometheus v0.69.0
 	go.opentelemetry.io/otel/metric v1.47.0
 	go.opentelemetry.io/otel/sdk/metric v1.47.0

@@ -11,7 +11,7 @@ require (
 	github.com/lib/pq v1.12.3
 	github.com/rabbitmq/amqp091-go v1.16.0
 	github.com/stretchr/testify v1.12.1
-	github.com/watermill-inbox/watermill-inbox v0.0.0-20261225045125-3f2c2a0f04eb
+	github.com/watermill-inbox/watermill-inbox v0.0.0-20261225050058-9efa9057893e
 	gonum.org/v1/plot v0.17.0
 )
 

@@ -7,7 +7,7 @@ require (
 	github.com/rabbitmq/amqp091-go v1.16.0
 	github.com/redis/go-redis/v9 v9.24.1
 	github.com/stretchr/testify v1.12.1
-	github.com/watermill-inbox/watermill-inbox v0.0.0-20261225045125-3f2c2a0f04eb
+	github.com/watermill-inbox/watermill-inbox v0.0.0-20261225050058-9efa9057893e
 	go.uber.org/goleak v1.3.0
 )
 

@@ -2,7 +2,7 @@ module github.com/watermill-inbox/watermill-inbox/tests/e2e
 
 go 1.26.0
 
-require github.com/watermill-inbox/watermill-inbox v0.0.0-20261225045125-3f2c2a0f04eb
+require github.com/watermill-inbox/watermill-inbox v0.0.0-20261225050058-9efa9057893e
 
 require (
 	github.com/ThreeDotsLabs/watermill v1.5.1

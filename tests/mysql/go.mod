@@ -7,7 +7,7 @@ require (
 	github.com/go-sql-driver/mysql v1.9.3
 	github.com/jmoiron/sqlx v1.3.5
 	github.com/stretchr/testify v1.11.0
-	github.com/watermill-inbox/watermill-inbox v0.0.0-20261225045125-3f2c2a0f04eb
+	github.com/watermill-inbox/watermill-inbox v0.0.0-20261225050058-9efa9057893e
 	go.uber.org/goleak v1.3.0
 )
 
