@@ -93,9 +93,8 @@ func chain(all []message.HandlerMiddleware) message.HandlerMiddleware {
 func (r *Router) outer() ([]message.HandlerMiddleware, error) {
 	cfg := r.inboxConfig()
 	chain := []message.HandlerMiddleware{
-		// Refuses a message without a binding, before anything asks for that, and makes room on the goroutine's stack. One that shares a transaction
-		// is handled by another goroutine.
-		when(func(b *binding) bool { return !b.shares() }, growStackFirst),
+		// Rejects a message without a binding before any layer needs it, and grows the goroutine's stack.
+		when(func(*binding) bool { return true }, growStackFirst),
 		// Nacks the message in the way of its subscriber, if the error is not the message's fault.
 		giveBack,
 		// Nacks it although the handler has acknowledged it already.
