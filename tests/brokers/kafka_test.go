@@ -17,13 +17,13 @@ import (
 // kafkaVariable names a real Kafka, by its brokers in the form host:port, separated by commas.
 const kafkaVariable = "WATERMILL_INBOX_KAFKA_BROKERS"
 
-// Without a server of yours a fake one serves. It gets one process at a time: with two in a group it has left partitions to nobody
-// after a kill, and what a Kafka does there only a Kafka can show.
+// The test uses kfake unless kafkaVariable is set. kfake can fail to expire a member that dies during JoinGroup, and that
+// member keeps its partitions. The test therefore runs one process on kfake, as a static member that replaces its predecessor.
 func TestA4_C5_Kafka(t *testing.T) {
 	t.Parallel()
 	address, processes := os.Getenv(kafkaVariable), 2
 	if address == "" {
-		cluster, err := kfake.NewCluster(kfake.NumBrokers(1), kfake.GroupMinSessionTimeout(time.Second))
+		cluster, err := kfake.NewCluster(kfake.NumBrokers(1))
 		require.NoError(t, err)
 		t.Cleanup(cluster.Close)
 		address, processes = strings.Join(cluster.ListenAddrs(), ","), 1
@@ -48,7 +48,8 @@ func kafkaSubscriber(address, consumer string, logger watermill.LoggerAdapter) (
 	cfg.Consumer.Offsets.Initial = sarama.OffsetOldest
 	cfg.Consumer.Group.Session.Timeout = 6 * time.Second // the least that a Kafka accepts
 	if os.Getenv(kafkaVariable) == "" {
-		cfg.Consumer.Group.Session.Timeout = 2 * time.Second
+		cfg.Version = sarama.V2_3_0_0 // the first version with static membership
+		cfg.Consumer.Group.InstanceId = consumer
 	}
 	cfg.Consumer.Group.Heartbeat.Interval = cfg.Consumer.Group.Session.Timeout / 4
 	return kafka.NewSubscriber(kafka.SubscriberConfig{
