@@ -12,8 +12,8 @@
 //     message is a duplicate. This is where to begin reading.
 //   - accept and deliver: messages that are stored before they are handled. [Store.Accept], [Webhook] and [NewPublisher] take
 //     them, and a [Subscriber] delivers them.
-//   - lifecycle, failures, waiting and dead: failed deliveries are counted. Their messages wait for the next try, or are dead and stay until somebody
-//     replays, edits or discards them: see [Store.ListDead] and [Store.ReplayDead].
+//   - lifecycle, failures, waiting and dead: failed deliveries are counted. Their messages are retried or marked as dead.
+//     An operator can replay, edit or discard a dead message: see [Store.ListDead] and [Store.ReplayDead].
 //
 // The files called store have what concerns all three, such as retention, and those called memory do the same without a database.
 package inboxstore

@@ -49,7 +49,7 @@ func (t *turn) retire() {
 	t.adjust("retire", func(ctx context.Context, _, _ string) error { return t.store.(Postponer).Retire(ctx, t.record.key) })
 }
 
-// postpone counts a failed delivery and stores the message until its next try. kept is false if the policy has no pause for it.
+// postpone counts a failed delivery and stores the message for a retry. kept is false if the policy has no pause for it.
 // If the write fails, the delivery backs off in place, even if others wait.
 func (t *turn) postpone(r record, cause error, counted bool) (attempts int, kept bool, err error) {
 	store, ok := t.store.(Postponer)

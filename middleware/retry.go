@@ -37,7 +37,7 @@ func Retry(retry RetryConfig, cfg InboxConfig) message.HandlerMiddleware {
 	retry.Interval = cmp.Or(retry.Interval, 100*time.Millisecond)
 	retry.MaxInterval = cmp.Or(retry.MaxInterval, 10*time.Second)
 	return func(next message.HandlerFunc) message.HandlerFunc {
-		if retry.Tries > 1 { // a failure that the next try may fix is no error yet
+		if retry.Tries > 1 { // a failure that a retry may fix is not logged as an error
 			next = logFailures(cfg, info(cfg.Logger), "A try of the handler failed; its work is rolled back")(next)
 		}
 		next = retry.withBackoff(markPermanent(next, retry.Permanent))

@@ -125,7 +125,7 @@ func TestB11_RejectedRetryKeepsItsConfirmedKey(t *testing.T) {
 			return "", prefix + m.Metadata["key"]
 		}
 		b := a.start(before(func(m *message.Message) error {
-			if !a.down.Load() { // only the first delivery gets through
+			if !a.down.Load() { // only the first delivery passes
 				return errDown
 			}
 			m.SetContext(context.WithValue(m.Context(), prefixKey{}, "north/"))
