@@ -49,9 +49,9 @@ CRC32(CONCAT_WS(' ', {1}))
 -- at max_allowed_packet, no row with a key is deleted.
 -- name: purge
 SELECT COUNT(idempotency_key) > 0 INTO @inbox_keyed FROM (
-    SELECT idempotency_key FROM inbox_messages FORCE INDEX (inbox_messages_age)
-    WHERE state = 'p' AND recorded_at < {now} - $1 ORDER BY recorded_at LIMIT $2) AS chunk;
-{whole} SELECT JSON_ARRAYAGG({key_hash u.consumer, u.idempotency_key}), COUNT(*) INTO @inbox_needed, @inbox_count FROM (
+    SELECT idempotency_key FROM inbox_messages AS h FORCE INDEX (inbox_messages_age)
+    WHERE state = 'p' AND recorded_at < {now} - $1 AND {not_stored_formerly} ORDER BY recorded_at LIMIT $2) AS chunk;
+{whole} SELECT JSON_ARRAYAGG({key_hash {last_segment u.consumer}, u.idempotency_key}), COUNT(*) INTO @inbox_needed, @inbox_count FROM (
     SELECT consumer, message_id, idempotency_key FROM inbox_stored FORCE INDEX (inbox_stored_finished) WHERE @inbox_keyed AND state = 'dead'
     UNION ALL
     SELECT {owner o.consumer}, o.message_id, o.idempotency_key FROM {each_consumer inbox_stored FORCE INDEX FOR GROUP BY (inbox_stored_id)}
@@ -59,11 +59,11 @@ SELECT COUNT(idempotency_key) > 0 INTO @inbox_keyed FROM (
 ) AS u WHERE u.idempotency_key IS NOT NULL AND {taken u.consumer, u.message_id} IS NULL;
 SET @inbox_keyed = @inbox_keyed AND COALESCE(JSON_LENGTH(@inbox_needed), 0) = @inbox_count;
 {whole} SELECT {as_messages} INTO @inbox_gone
-FROM (SELECT consumer, message_id FROM inbox_messages FORCE INDEX (inbox_messages_age)
-      WHERE state = 'p' AND recorded_at < {now} - $1
+FROM (SELECT consumer, message_id FROM inbox_messages AS h FORCE INDEX (inbox_messages_age)
+      WHERE state = 'p' AND recorded_at < {now} - $1 AND {not_stored_formerly}
         AND (idempotency_key IS NULL OR @inbox_keyed AND (
             SELECT 1 FROM (SELECT DISTINCT g.hash FROM JSON_TABLE(@inbox_needed, '$[*]' COLUMNS (hash BIGINT PATH '$')) AS g) AS needed
-            WHERE needed.hash = {key_hash consumer, idempotency_key}) IS NULL)
+            WHERE needed.hash = {key_hash {last_segment consumer}, idempotency_key}) IS NULL)
       ORDER BY recorded_at LIMIT $2 FOR UPDATE SKIP LOCKED) AS old;
 DELETE m, k FROM {found @inbox_gone} STRAIGHT_JOIN inbox_messages AS m {of_found m}
 {with_key};

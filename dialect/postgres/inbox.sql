@@ -92,13 +92,14 @@ WITH RECURSIVE queues(name) AS (
     SELECT {owner consumer}, message_id, idempotency_key FROM inbox_stored
     WHERE consumer = ANY (ARRAY(SELECT name FROM queues WHERE {is_retry_queue name}))
 ), needed AS MATERIALIZED (
-    SELECT jsonb_object_agg(u.consumer || ' ' || u.idempotency_key, true) AS keys FROM unhandled AS u
+    SELECT jsonb_object_agg({last_segment u.consumer} || ' ' || u.idempotency_key, true) AS keys FROM unhandled AS u
     WHERE u.idempotency_key IS NOT NULL
       AND NOT EXISTS (SELECT FROM inbox_messages AS m WHERE m.consumer = u.consumer AND m.message_id = u.message_id OFFSET 0)
 ), old AS MATERIALIZED (
-    SELECT tableoid AS part, ctid AS place FROM inbox_messages
+    SELECT tableoid AS part, ctid AS place FROM inbox_messages AS h
     WHERE state = 'p' AND recorded_at < now() - $1 * interval '1 microsecond'
-      AND (idempotency_key IS NULL OR (SELECT keys FROM needed) -> (consumer || ' ' || idempotency_key) IS DISTINCT FROM 'true')
+      AND (idempotency_key IS NULL OR (SELECT keys FROM needed) -> ({last_segment consumer} || ' ' || idempotency_key) IS DISTINCT FROM 'true')
+      AND {not_stored_formerly}
     LIMIT $2 FOR UPDATE SKIP LOCKED
 )
 DELETE FROM inbox_messages AS m

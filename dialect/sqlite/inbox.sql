@@ -56,10 +56,11 @@ WITH RECURSIVE queues(name) AS (
 )
 DELETE FROM inbox_messages
 WHERE rowid IN (
-    SELECT rowid FROM inbox_messages
+    SELECT rowid FROM inbox_messages AS h
     WHERE state = 'p' AND recorded_at < CAST(unixepoch('subsec') * 1000000 AS INTEGER) - ?1
-      AND (idempotency_key IS NULL OR consumer || ' ' || idempotency_key NOT IN (
-          SELECT u.consumer || ' ' || u.idempotency_key FROM unhandled AS u
+      AND {not_stored_formerly}
+      AND (idempotency_key IS NULL OR {last_segment consumer} || ' ' || idempotency_key NOT IN (
+          SELECT {last_segment u.consumer} || ' ' || u.idempotency_key FROM unhandled AS u
           WHERE u.idempotency_key IS NOT NULL
             AND NOT EXISTS (SELECT 1 FROM inbox_messages AS m WHERE m.consumer = u.consumer AND m.message_id = u.message_id)))
     LIMIT ?2)

@@ -33,3 +33,22 @@ CASE WHEN {is_retry_queue {1}} THEN substr({1}, 1, length({1}) - 25) ELSE {retry
 -- Whether the row {1} holds an edited message from a broker.
 -- part: edited
 {1}.metadata LIKE '%"watermill-inbox-delivered":"%"operator_edited_":true%'
+
+-- The consumer name {1} after its last slash. The bare and the qualified name of a handler have it in common.
+-- part: last_segment
+substr({1}, length(rtrim({1}, replace({1}, '/', ''))) + 1)
+
+-- The consumer of the row {1} after its first slash.
+-- part: after_service
+substr({1}.consumer, instr({1}.consumer, '/') + 1)
+
+-- Whether the queue {1} has no unhandled message with the id of the inbox row h.
+-- part: not_in_queue
+(SELECT 1 FROM inbox_stored AS f WHERE f.consumer = {1} AND f.message_id = h.message_id AND f.state <> 'processed') IS NULL
+
+-- Whether the message of the inbox row h is not stored under the handler's bare name. Its replay there would need h.
+-- part: not_stored_formerly
+(instr(h.consumer, '/') = 0
+ OR {not_in_queue {last_segment h.consumer}} AND {not_in_queue {retry_queue {last_segment h.consumer}}}
+    AND ({after_service h} = {last_segment h.consumer}
+         OR {not_in_queue {after_service h}} AND {not_in_queue {retry_queue {after_service h}}}))

@@ -113,3 +113,33 @@ func TestB6_B12_AddNoPublisherHandlerRetriesAndReplays(t *testing.T) {
 		require.Equal(t, []string{"retried", "replayed"}, a.finish())
 	})
 }
+
+func TestB7_PurgeKeepsAKeyOfTheFormerName(t *testing.T) {
+	onSQL(t, func(t *testing.T, a *app) {
+		a.disableRetries()
+		a.start().send(keyed("a"))
+		a.stop()
+		a.tick()
+		a.cfg.Service, a.consumer = "shop", "shop/billing"
+		a.fail(a.start(before(a.failIfDown)), keyed("b"))
+		a.purge()
+		a.replay()
+		require.Equal(t, []string{"a"}, a.finish())
+	})
+}
+
+func TestB7_PurgeKeepsAnIDThatIsStoredUnderTheFormerName(t *testing.T) {
+	onSQL(t, func(t *testing.T, a *app) {
+		a.fail(a.start(), msg("dead"), msg("dead"), msg("waiting"))
+		a.stop()
+		a.cfg.Service = "acme/shop"
+		a.start().send(msg("dead"), msg("waiting"), msg("purged"))
+		a.stop()
+		a.purge()
+		a.sub.Consumer = "billing"
+		a.start().send(msg("purged"))
+		a.replay()
+		a.retry()
+		require.Equal(t, []string{"dead", "waiting", "purged", "purged"}, a.finish())
+	})
+}

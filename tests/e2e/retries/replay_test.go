@@ -22,6 +22,13 @@ func (a *app) edit(e inbox.Edit) {
 	require.Equal(a.t, 1, changed.Changed)
 }
 
+// purge expires all handled messages.
+func (a *app) purge() {
+	a.tick()
+	_, err := a.store.Purge(a.t.Context(), inboxstore.Retention{Processed: time.Microsecond, Dead: time.Hour}, 100)
+	require.NoError(a.t, err)
+}
+
 func describe(m *message.Message) string {
 	return fmt.Sprintf("%s %#v %q", m.UUID, m.Payload, m.Metadata)
 }
@@ -33,9 +40,7 @@ func TestB7_PurgeKeepsTheKeysOfDeadAndWaitingMessages(t *testing.T) {
 		b := a.start()
 		a.fail(b, keyed("dead"), keyed("dead"), msg("waiting", "key", "k2"))
 		b.send(keyed("a"), msg("b", "key", "k2"), msg("purged", "key", "k3"))
-		a.tick()
-		_, err := a.store.Purge(t.Context(), inboxstore.Retention{Processed: time.Microsecond, Dead: time.Hour}, 100)
-		require.NoError(t, err)
+		a.purge()
 		b.send(msg("purged", "key", "k3"))
 		a.replay()
 		a.retry()
