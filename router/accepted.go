@@ -1,6 +1,7 @@
 package router
 
 import (
+	"cmp"
 	"context"
 	"errors"
 
@@ -54,6 +55,7 @@ func (g *guard) introduce(ctx context.Context, b *binding) {
 	}
 	for msg := range in {
 		b.handler, b.subscriber = message.HandlerNameFromCtx(msg.Context()), message.SubscriberNameFromCtx(msg.Context())
+		b.topic = cmp.Or(message.SubscribeTopicFromCtx(msg.Context()), b.topic) // a decorator can subscribe to another topic
 		msg.Ack()
 	}
 }

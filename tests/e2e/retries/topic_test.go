@@ -1,6 +1,7 @@
 package retries_test
 
 import (
+	"context"
 	"slices"
 	"testing"
 	"time"
@@ -9,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/router"
 )
 
 func (a *app) commitWithTopic(m *message.Message) error {
@@ -56,5 +58,23 @@ func TestB12_HandlerThatChangesTopicLeavesItsRetries(t *testing.T) {
 		a.retry()
 		require.Empty(t, a.effects.all())
 		require.Equal(t, inboxstore.Stored{Waiting: 1}, a.stored())
+	})
+}
+
+type prefixed struct{ message.Subscriber }
+
+func (p prefixed) Subscribe(ctx context.Context, topic string) (<-chan *message.Message, error) {
+	return p.Subscriber.Subscribe(ctx, "prod."+topic)
+}
+
+func TestB12_DecoratorThatRenamesTheTopicKeepsRetries(t *testing.T) {
+	inMemory(t, func(t *testing.T, a *app) {
+		a.decorators = append(a.decorators, func(s message.Subscriber) (message.Subscriber, error) { return prefixed{s}, nil })
+		r, b := a.newRouter(), newBroker(t)
+		r.Router.AddConsumerHandler("billing", "orders", router.Configure(b, a.sub), a.handler) // as cqrs processors do
+		a.run(r.Run, r.Running())
+		a.fail(b, msg("a"))
+		a.retry()
+		require.Equal(t, []string{"a"}, a.finish())
 	})
 }
