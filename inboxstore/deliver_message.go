@@ -139,8 +139,11 @@ func (d *deliveries) acknowledged(held *claim, state *delivery.Delivery, row out
 	store, key := d.source.store, held.key
 	var err error
 	switch {
-	case outcome == delivery.Failed:
+	case outcome == delivery.Failed, outcome == delivery.Unknown && state.Stored.Decorated && !state.Entry().Set:
 		reason := "acknowledged although its handler had failed: a dead-letter topic or another middleware has taken it"
+		if outcome == delivery.Unknown { // for example, a decoder that drops its own output as malformed
+			reason = "acknowledged before it reached the inbox middlewares; if a subscriber decorator drops it, apply that decorator to the broker's subscriber only"
+		}
 		if cause != nil {
 			reason += ": " + cause.Error()
 		}

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 	"time"
 
 	"github.com/ThreeDotsLabs/watermill"
@@ -80,6 +81,8 @@ type attempts struct {
 	pauses  pauses
 	// phantoms are empty messages, on a plain Watermill router: that of package router knows more of them.
 	phantoms phantom.Counter
+	// idChangers is the set of consumers whose middlewares have changed a message id.
+	idChangers sync.Map
 }
 
 // turn is one delivery on its way through [Attempts].
@@ -87,7 +90,8 @@ type turn struct {
 	*attempts
 	ctx       context.Context
 	msg       *message.Message
-	record    record // as identified in front of the application's middlewares
+	record    record            // as identified in front of the application's middlewares
+	entered   delivery.Snapshot // the message at that point
 	policy    RetryPolicy
 	grace     time.Duration // see RetryPolicy.grace
 	holdUntil time.Time
@@ -97,7 +101,7 @@ type turn struct {
 func (a *attempts) handle(msg *message.Message, next message.HandlerFunc) ([]*message.Message, error) {
 	defer msg.SetContext(msg.Context())
 	t := turn{attempts: a, msg: msg, record: a.enter(msg)}
-	t.ctx = msg.Context()
+	t.ctx, t.entered = msg.Context(), delivery.Capture(msg)
 	t.setPolicy()
 	kept, waits, err := t.behind()
 	if kept || err != nil {
@@ -107,13 +111,12 @@ func (a *attempts) handle(msg *message.Message, next message.HandlerFunc) ([]*me
 	if !t.resume() {
 		return nil, errHeld
 	}
-	entered := delivery.Capture(msg)
 	for {
 		produced, err := t.deliver(waits, next)
 		if !errors.Is(err, errDue) {
 			return produced, err
 		}
-		entered.Restore(msg)
+		t.entered.Restore(msg)
 	}
 }
 
@@ -140,7 +143,7 @@ var errDue = errors.New("the message's next try is due")
 func (t *turn) deliver(waits bool, next message.HandlerFunc) ([]*message.Message, error) {
 	d, begun := t.record.delivery, t.begin()
 	if begun > t.policy.MaxAttempts && begun > 0 {
-		err := t.markDead(t.record, begun-1, errBegun,
+		err := t.markDead(t.withOrigin(t.record), begun-1, errBegun,
 			"Message has ended the process too often and is kept as a dead inbox row; replay it when the cause is fixed")
 		if !errors.Is(err, inbox.ErrInFlight) {
 			return nil, err
@@ -150,6 +153,7 @@ func (t *turn) deliver(waits bool, next message.HandlerFunc) ([]*message.Message
 	d.Report(delivery.Unknown, nil)
 	produced, err := next(t.msg)
 	t.msg.SetContext(t.ctx)
+	t.detectChangedID()
 	if err == nil {
 		if outcome, _ := d.Outcome(); outcome == delivery.Unknown && d.HasInbox {
 			d.Report(delivery.Filtered, nil)

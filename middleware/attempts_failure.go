@@ -7,14 +7,15 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/internal/unreadable"
 )
 
 // failed counts a failure, and then schedules a retry or marks the message as dead. It returns nil if the delivery can be acknowledged.
 func (t *turn) failed(cause error, begun bool) error {
-	r := t.record.confirmed()
+	r := t.withOrigin(t.record.confirmed())
 	if r.delivery.Stored == nil && r.key.IdempotencyKey != "" {
-		r.details.RecomputeKey = t.keyIgnoresContext()
+		r.details.RecomputeKey = t.reproducible(r)
 	}
 	if unusable(cause) || !validID(r.key.MessageID) {
 		return t.markInvalidDead(r, cause)
@@ -114,6 +115,7 @@ func (t *turn) backOff(r record, n int, cause error) error {
 func (t *turn) markInvalidDead(r record, cause error) error {
 	if r.delivery.Stored == nil && unreadable.Of(t.ctx) != nil { // only the marshaler could tell its identity
 		r.key, r.details.UUID = inbox.Key{Consumer: r.key.Consumer}, ""
+		r.details.Origin = rowformat.Origin{Broker: true, Undecorated: r.details.Undecorated}
 	}
 	if !validID(r.key.MessageID) {
 		if !unusable(cause) {

@@ -29,6 +29,7 @@ func (t *turn) behind() (kept, waits bool, err error) {
 	if !ok || t.policy.OrderingKey == "" || r.key.Validate() != nil || unreadable.Of(t.ctx) != nil {
 		return false, false, nil
 	}
+	r = t.withOrigin(r).distinct()
 	err = retryLookup(t.ctx, t.policy.Ending, func(err error) {
 		t.cfg.Logger.Error("Nobody can tell whether an earlier message of the ordering key waits, the delivery is held", err, fields(r.key))
 	}, func() (err error) {

@@ -19,7 +19,7 @@ type record struct {
 	key      inbox.Key
 	topic    string
 	details  delivery.Details
-	innerID  string // set if a middleware has passed on a message with another id
+	innerID  string // set if the middlewares change the id; a digest of the message if it has not passed them
 }
 
 // enter identifies a delivery in front of the application's middlewares.
@@ -36,17 +36,18 @@ func (a *attempts) enter(msg *message.Message) record {
 	case stored == nil:
 		var given bool
 		if entry, given = inbox.KeyFrom(d, consumer, msg.UUID); !given {
-			entry, _ = estimateKey(msg, a.cfg.InboxConfig)
+			entry, _ = estimateKey(consumer, msg, a.cfg.InboxConfig)
 		}
 		r.key = entry
 	case hasFixedKey(stored):
 		r.key, r.details.Origin = stored.Key, stored.Origin
 	default:
+		stored.RestoreAdded(msg)
 		var complete bool
-		entry, complete = estimateKey(msg, a.cfg.InboxConfig)
+		entry, complete = estimateKey(consumer, msg, a.cfg.InboxConfig)
 		r.key, r.details.Origin = stored.Key, stored.Origin
-		if !stored.KeyConfirmed { // an estimate must not replace a confirmed key
-			estimate := retryKey(stored, entry, entry, complete)
+		if !stored.KeyConfirmed && stored.InnerID == "" { // an estimate must not replace a confirmed key
+			estimate := retryKey(stored, entry, entry, complete, true)
 			r.key.Tenant, r.key.IdempotencyKey = estimate.Tenant, estimate.IdempotencyKey
 		}
 	}
@@ -63,6 +64,9 @@ func (r record) confirmed() record {
 	r.key.Tenant, r.key.IdempotencyKey = key.Tenant, key.IdempotencyKey
 	if r.details.KeyConfirmed = key.MessageID == r.key.MessageID; !r.details.KeyConfirmed {
 		r.innerID = key.MessageID
+	}
+	if r.details.InnerID = ""; validID(r.innerID) {
+		r.details.InnerID = r.innerID
 	}
 	return r.storable()
 }
@@ -89,9 +93,8 @@ func (r record) withGeneratedID() record {
 // distinct returns the record under the id of its row. If a middleware has changed the id, neither id will do:
 // several messages can share the outer id, and the inner id can belong to just one part of the message.
 func (r record) distinct() record {
-	const maxPrefix = 200
 	if r.innerID != "" && r.delivery.Stored == nil && !r.details.GeneratedID {
-		r.key.MessageID, r.details.GeneratedID = inbox.Clean(r.key.MessageID, maxPrefix)+"#"+digest(r.innerID), true
+		r.key.MessageID, r.details.GeneratedID = qualify(r.key.MessageID, r.innerID), true
 	}
 	return r
 }
@@ -100,16 +103,6 @@ func (r record) distinct() record {
 func digest(text string) string {
 	sum := sha256.Sum256([]byte(text))
 	return base32.HexEncoding.EncodeToString(sum[:])[:26]
-}
-
-// keyIgnoresContext reports whether msg has an idempotency key that a retry can compute without the transport's context.
-// Such a key is computed again, so that a corrected key function applies to stored messages.
-func (t *turn) keyIgnoresContext() (ignores bool) {
-	defer func() { _ = recover() }()
-	entry, bare := t.record.delivery.Entry().Key, t.msg.Copy()
-	bare.SetContext(cmp.Or(t.record.delivery.Subscription, context.Background()))
-	tenant, key := t.cfg.IdempotencyKey(bare)
-	return key != "" && key == entry.IdempotencyKey && tenant == entry.Tenant
 }
 
 // storeContext returns the context for recording a failure, which must outlast the delivery's context.

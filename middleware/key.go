@@ -19,18 +19,19 @@ func keyOf(msg *message.Message, cfg InboxConfig) (key inbox.Key) {
 		entry.UUID = d.Original.UUID
 	}
 	switch {
-	case msg.UUID != entry.UUID: // a middleware has derived another message from the delivered one
-		key = derivedKey(d.Stored, computeKey(msg, cfg))
 	case d.Stored == nil:
 		key = computeKey(msg, cfg)
-	case !entry.Set || hasFixedKey(d.Stored):
-		key = d.Stored.Key
-	default:
-		current, complete := estimateKey(msg, cfg)
-		if !complete && lacksKey(d.Stored) {
+	case entry.Set && !hasFixedKey(d.Stored):
+		current, complete := estimateKey(d.Stored.Key.Consumer, msg, cfg)
+		first := d.IsFirst(current.MessageID)
+		if !complete && (lacksKey(d.Stored) || !first) {
 			current.Tenant, current.IdempotencyKey = cfg.IdempotencyKey(msg) // panics, as on the first delivery
 		}
-		key = retryKey(d.Stored, entry.Key, current, complete)
+		key = retryKey(d.Stored, entry.Key, current, complete, first)
+	case msg.UUID != entry.UUID: // a middleware has derived another message from the delivered one
+		key = derivedKey(d.Stored, computeKey(msg, cfg))
+	default:
+		key = d.Stored.Key
 	}
 	d.Confirm(key)
 	return key
@@ -49,8 +50,8 @@ func computeKey(msg *message.Message, cfg InboxConfig) inbox.Key {
 
 // estimateKey applies the application's functions to a message that can lack the context or the decoding they expect.
 // The result of a function that panics stays empty. complete reports whether IdempotencyKey has returned.
-func estimateKey(msg *message.Message, cfg InboxConfig) (key inbox.Key, complete bool) {
-	key.Consumer = cfg.Consumer(msg)
+func estimateKey(consumer string, msg *message.Message, cfg InboxConfig) (key inbox.Key, complete bool) {
+	key.Consumer = consumer
 	func() {
 		defer func() { _ = recover() }()
 		key.MessageID = cfg.MessageID(msg)
@@ -68,35 +69,9 @@ func hasFixedKey(s *delivery.Stored) bool {
 // lacksKey reports whether no delivery of a stored message has produced a usable idempotency key yet.
 func lacksKey(s *delivery.Stored) bool { return !s.KeyConfirmed && s.Key.IdempotencyKey == "" }
 
-// retryKey returns the key of a broker's message that the inbox delivers. entry and current are the results of the
-// application's functions in front of and behind its middlewares. complete is as in estimateKey.
-//
-// The stored key has priority, because it can depend on context values of the transport, which a retry lacks. A part of it is
-// replaced if the middlewares affect that part, or if the stored key is missing or marked for recomputation.
-func retryKey(s *delivery.Stored, entry, current inbox.Key, complete bool) inbox.Key {
-	key := s.Key
-	if validID(current.MessageID) && (s.GeneratedID || current.MessageID != entry.MessageID) {
-		key.MessageID = current.MessageID
-	}
-	if key.MessageID != s.Key.MessageID {
-		key.Claim = nil
-	}
-	if !complete || key.Claim != nil {
-		return key
-	}
-	outdated := s.Edited || s.RecomputeKey && current.IdempotencyKey != "" || s.GeneratedID || lacksKey(s)
-	if current.Tenant != entry.Tenant || outdated && current.Tenant != "" {
-		key.Tenant = current.Tenant
-	}
-	if current.IdempotencyKey != entry.IdempotencyKey || outdated {
-		key.IdempotencyKey = current.IdempotencyKey
-	}
-	return key
-}
-
 // derivedKey keeps a message that is derived from an accepted message from being skipped as a duplicate of that message.
 func derivedKey(s *delivery.Stored, key inbox.Key) inbox.Key {
-	if s == nil || s.Key.Claim == nil {
+	if s.Key.Claim == nil {
 		return key
 	}
 	if key.MessageID == s.Key.MessageID || key.IdempotencyKey != "" && key.IdempotencyKey == s.Key.IdempotencyKey && key.Tenant == s.Key.Tenant {

@@ -31,6 +31,7 @@ type Delivery struct {
 	begun        bool // a pipeline has adopted the delivery
 	entry        Entry
 	key          inbox.Key // as confirmed behind the application's middlewares
+	firstID      *string   // see IsFirst
 	outcome      Outcome
 	cause        error
 	failedInside bool
@@ -216,4 +217,14 @@ func (d *Delivery) Confirmed() (inbox.Key, bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.key, d.key.Consumer != ""
+}
+
+// IsFirst reports whether id is the first id that the inbox layer has computed during this delivery.
+func (d *Delivery) IsFirst(id string) bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.firstID == nil {
+		d.firstID = &id
+	}
+	return *d.firstID == id
 }

@@ -2,6 +2,7 @@ package delivery
 
 import (
 	"bytes"
+	"context"
 	"maps"
 	"slices"
 
@@ -42,6 +43,13 @@ func (s Snapshot) Restore(msg *message.Message) {
 	if !maps.Equal(msg.Metadata, s.Metadata) {
 		msg.Metadata = maps.Clone(s.Metadata)
 	}
+}
+
+// View returns a read-only message that shares the snapshot's memory.
+func (s Snapshot) View(ctx context.Context) *message.Message {
+	msg := &message.Message{UUID: s.UUID, Payload: s.Payload, Metadata: s.Metadata}
+	msg.SetContext(ctx)
+	return msg
 }
 
 func (s Snapshot) hasPayload(msg *message.Message) bool {

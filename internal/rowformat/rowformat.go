@@ -6,9 +6,11 @@
 package rowformat
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"maps"
+	"net/url"
 	"slices"
 	"strings"
 
@@ -76,10 +78,42 @@ type Origin struct {
 	KeyConfirmed bool `json:"key_confirmed,omitempty"`
 	// Edited is set if an operator has edited the message.
 	Edited bool `json:"operator_edited,omitempty"`
-	// RecomputeKey is set if the idempotency key does not depend on the context of a delivery.
+	// RecomputeKey is set if the idempotency key depends on the stored message alone.
 	RecomputeKey bool `json:"recompute_key,omitempty"`
 	// GeneratedID is set if the row's id is not the id that deduplicates the message.
 	GeneratedID bool `json:"generated_id,omitempty"`
+	// InnerID is the id that the inbox layer has used, if it differs from the row's id. The row's idempotency key belongs to it.
+	InnerID string `json:"inner_id,omitempty"`
+	// TransportID, TransportTenant and TransportKey mark the parts of the key that depend on the transport's context.
+	TransportID     bool `json:"transport_id,omitempty"`
+	TransportTenant bool `json:"transport_tenant,omitempty"`
+	TransportKey    bool `json:"transport_key,omitempty"`
+	// Decorated is set if a router or a chain captured the message behind the subscriber decorators.
+	Decorated bool `json:"decorated,omitempty"`
+	// AddedMetadata holds the entries that subscriber decorators added, as a URL query, which preserves binary values.
+	AddedMetadata string `json:"added_metadata,omitempty"`
+}
+
+// AddedMetadata encodes the entries of decorated that original lacks.
+func AddedMetadata(original, decorated message.Metadata) string {
+	added := url.Values{}
+	for key, value := range decorated {
+		if value != "" && original[key] == "" {
+			added.Set(key, value)
+		}
+	}
+	return added.Encode()
+}
+
+// RestoreAdded sets the entries of AddedMetadata that the decorators have left empty on a retry.
+func (o Origin) RestoreAdded(msg *message.Message) {
+	added, _ := url.ParseQuery(o.AddedMetadata) // malformed entries are left out
+	for key := range added {
+		if msg.Metadata == nil {
+			msg.Metadata = message.Metadata{}
+		}
+		msg.Metadata[key] = cmp.Or(msg.Metadata[key], added.Get(key))
+	}
 }
 
 const headerKey = "watermill-inbox-delivered"

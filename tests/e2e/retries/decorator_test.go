@@ -1,6 +1,8 @@
 package retries_test
 
 import (
+	"context"
+	"strings"
 	"testing"
 
 	"github.com/ThreeDotsLabs/watermill/message"
@@ -35,5 +37,50 @@ func TestB12_DeadLetterTopicGetsTheUndecodedPayload(t *testing.T) {
 		a.decorators, a.cfg.DeadLetter = decoding, router.DeadLetter{Topic: "dead", Publisher: &letters}
 		a.fail(a.start(before(func(m *message.Message) error { decode(m); return nil })), withPayload("a", "##order"))
 		require.Equal(t, []string{"##order"}, letters.all())
+	})
+}
+
+// strictDecoder passes on a decoded copy, and drops malformed messages.
+type strictDecoder struct{ message.Subscriber }
+
+func (s strictDecoder) Subscribe(ctx context.Context, topic string) (<-chan *message.Message, error) {
+	in, err := s.Subscriber.Subscribe(ctx, topic)
+	if err != nil {
+		return nil, err
+	}
+	out := make(chan *message.Message)
+	go func() {
+		defer close(out)
+		for m := range in {
+			if body, ok := strings.CutPrefix(string(m.Payload), "#"); ok {
+				decoded := m.Copy()
+				decoded.Payload = []byte(body)
+				decoded.SetContext(m.Context())
+				out <- decoded
+				select {
+				case <-decoded.Acked():
+				case <-decoded.Nacked():
+					m.Nack()
+				}
+			}
+			m.Ack()
+		}
+	}()
+	return out, nil
+}
+
+func TestB12_RetryThatADecoratorDropsIsDead(t *testing.T) {
+	onAllStores(t, func(t *testing.T, a *app) {
+		a.decorators = append(a.decorators, func(s message.Subscriber) (message.Subscriber, error) { return strictDecoder{s}, nil })
+		a.fail(a.startPlain("orders", "orders", a.chain()...), withPayload("a", "#order"))
+		a.retry()
+		require.Empty(t, a.finish())
+		require.Len(t, a.dead(), 1)
+		require.Contains(t, a.dead()[0].LastError, "decorator")
+
+		a.decorators = nil
+		a.startPlain("orders", "orders", a.chain()...)
+		a.replay()
+		require.Equal(t, []string{"order"}, a.finish())
 	})
 }

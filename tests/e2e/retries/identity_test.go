@@ -136,3 +136,36 @@ func TestB11_RejectedRetryKeepsItsConfirmedKey(t *testing.T) {
 		require.Equal(t, "north/k1", a.dead()[0].Envelope.IdempotencyKey)
 	})
 }
+
+func TestB12_MessagesStoredBeforeAMiddlewareChangesTheirIDsStayApart(t *testing.T) {
+	for name, order := range map[string]string{"blocked": "o1", "rejected": ""} {
+		t.Run(name, func(t *testing.T) {
+			inMemory(t, func(t *testing.T, a *app) {
+				b := a.start(before(func(m *message.Message) error {
+					m.UUID = m.Metadata["tenant"] + "/" + m.UUID
+					return a.failIfDown(m)
+				}))
+				b.send(msg("first"))
+				north, south := msg("1", "order", order, "tenant", "north"), msg("1", "order", order, "tenant", "south")
+				a.fail(b, msg("head", "order", order), north, south)
+				a.retry()
+				a.drain()
+				require.Len(t, a.effects.all(), 4)
+				b.send(north, south)
+				require.ElementsMatch(t, []string{"first", "head", "1", "1"}, a.finish())
+			})
+		})
+	}
+}
+
+func TestA2_B7_ReplayUsesAKeyThatWasMissing(t *testing.T) {
+	inMemory(t, func(t *testing.T, a *app) {
+		a.disableRetries()
+		a.fail(a.start(), msg("a", "payment", "1"))
+		a.stop()
+		a.sub.IdempotencyKey = func(m *message.Message) (string, string) { return "", m.Metadata["payment"] }
+		a.start().send(msg("b", "payment", "1"))
+		a.replay()
+		require.Equal(t, []string{"b"}, a.finish())
+	})
+}

@@ -1,0 +1,81 @@
+package middleware
+
+import (
+	"cmp"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+)
+
+// A retry lacks the context values of the transport. A key function that reads them would return the same result for all
+// stored messages, which would then be dropped as duplicates. A retry therefore uses the stored key, unless that is missing,
+// is only an estimate, or is known to be reproducible.
+
+// maxPrefix leaves room for a digest within inbox.MaxID.
+const maxPrefix = 200
+
+// keyPart is the id, tenant or idempotency key of a broker's message that the inbox delivers.
+type keyPart struct {
+	stored        string
+	entry         string // computed on this delivery, in front of the application's middlewares
+	current       string // computed on this delivery, behind them
+	fromTransport bool
+}
+
+// refine returns the value of a part that the inbox layer has not confirmed.
+// estimate is set if the stored value was computed in front of the middlewares.
+func (p keyPart) refine(estimate bool) string {
+	switch {
+	case p.current == p.entry && (estimate || p.fromTransport):
+		return p.stored
+	case p.fromTransport && p.entry != p.stored:
+		// No delivery had both the transport and the middlewares. Combining their results keeps different messages apart.
+		return qualify(p.stored, p.current)
+	}
+	return p.current
+}
+
+// resolve returns the tenant or idempotency key. confirmed is set if the inbox layer has used the stored value for this message.
+func (p keyPart) resolve(s *delivery.Stored, confirmed bool) string {
+	edited := s.Edited && !s.KeyConfirmed
+	switch {
+	case !p.fromTransport && (edited || p.stored == ""):
+		return p.current
+	case s.RecomputeKey:
+		return cmp.Or(p.current, p.stored)
+	case confirmed || edited:
+		return p.stored
+	}
+	return p.refine(!s.KeyConfirmed && s.InnerID == "" && !s.GeneratedID)
+}
+
+// retryKey returns the key of a broker's message that the inbox delivers. entry and current are the results of the
+// application's functions in front of and behind its middlewares. complete is as in estimateKey.
+// first is false for the later parts of a message that a middleware splits.
+func retryKey(s *delivery.Stored, entry, current inbox.Key, complete, first bool) inbox.Key {
+	key := s.Key
+	switch {
+	case s.TransportID && s.InnerID != "" && first:
+		key.MessageID = s.InnerID
+	case validID(current.MessageID):
+		key.MessageID = keyPart{key.MessageID, entry.MessageID, current.MessageID, s.TransportID}.refine(!s.GeneratedID)
+	}
+	if key.MessageID != s.Key.MessageID {
+		key.Claim = nil
+	}
+	if !complete || key.Claim != nil {
+		return key
+	}
+	confirmed := key.MessageID == s.InnerID || s.KeyConfirmed && key.MessageID == s.Key.MessageID
+	key.Tenant = cmp.Or(keyPart{key.Tenant, entry.Tenant, current.Tenant, s.TransportTenant}.resolve(s, confirmed), key.Tenant)
+	key.IdempotencyKey = keyPart{key.IdempotencyKey, entry.IdempotencyKey, current.IdempotencyKey, s.TransportKey}.resolve(s, confirmed)
+	return key
+}
+
+// qualify returns an id that starts like prefix, and differs whenever prefix or detail differs.
+func qualify(prefix, detail string) string {
+	if len(prefix) > maxPrefix {
+		detail = prefix + detail
+	}
+	return inbox.Clean(prefix, maxPrefix) + "#" + digest(detail)
+}
