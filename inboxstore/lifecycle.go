@@ -103,10 +103,20 @@ func (s *Store) enqueue(ctx context.Context, r *record, text textFunc, statement
 		return err
 	}
 	// This comes last, because the insert may have waited for a transaction that marked the message as dead.
-	seq, state, err := s.findRecord(ctx, r.key.Consumer, r.key.MessageID)
-	if err == nil && state == recordDead {
-		_, err = s.consumers(ctx, "discard_dead", seqList(seq))
+	return s.deleteSuperseded(ctx, r)
+}
+
+// deleteSuperseded deletes the dead row of a message that also has a row in the retry queue.
+func (s *Store) deleteSuperseded(ctx context.Context, r *record) error {
+	dead, state, err := s.findRecord(ctx, r.key.Consumer, r.key.MessageID)
+	if err != nil || state != recordDead {
+		return err
 	}
+	// Blocking a message does not lock its existing row. If that row has died since, it is the only copy.
+	if _, state, err = s.findRecord(ctx, r.queue, r.key.MessageID); err != nil || state == "" {
+		return err
+	}
+	_, err = s.consumers(ctx, "discard_dead", seqList(dead))
 	return err
 }
 

@@ -68,11 +68,15 @@ func (db *database) acquire(t *testing.T, engine string) *inboxstore.Store {
 		db.owner.TB = t
 		db.pool, db.store = open(&db.owner, engine)
 	}
+	db.clear(t)
+	return db.store
+}
+
+func (db *database) clear(t *testing.T) {
 	for _, table := range []string{"inbox_messages", "inbox_stored", "inbox_failures"} {
 		_, err := db.pool.ExecContext(t.Context(), "DELETE FROM "+table)
 		require.NoError(t, err)
 	}
-	return db.store
 }
 
 func open(t testing.TB, engine string) (*sql.DB, *inboxstore.Store) {
