@@ -60,8 +60,11 @@ SELECT state::text FROM inbox_messages WHERE consumer = $1 AND message_id = $2;
 -- Comes before purge, in its transaction. Where most rows are old the planner would read the table from its beginning,
 -- and pass over all that earlier chunks have deleted. It does so only where the index is there, in every partition: see
 -- missing_indexes.
+-- JIT is always off, because compiling the purge takes longer than running it.
 -- name: before_purge
-SELECT set_config('jit', 'off', true), set_config('enable_seqscan', 'off', true), set_config('enable_bitmapscan', 'off', true)
+SELECT set_config('jit', 'off', true), NULL
+UNION ALL
+SELECT set_config('enable_seqscan', 'off', true), set_config('enable_bitmapscan', 'off', true)
 WHERE NOT EXISTS (
     SELECT FROM pg_catalog.pg_class AS t
     WHERE t.relkind = 'r' AND (t.oid = to_regclass('inbox_messages') OR t.oid IN (SELECT relid FROM pg_partition_tree(to_regclass('inbox_messages'))))
