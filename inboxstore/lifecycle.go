@@ -92,12 +92,19 @@ func (s *Store) enqueue(ctx context.Context, r *record, text textFunc, statement
 		_, err := s.exec(ctx, statement, slices.Concat(content, args)...)
 		return err
 	}
+	replace := func(confirmed bool) error {
+		_, err := s.exec(ctx, "replace_message", append(content, r.key.Tenant, nullable(r.key.IdempotencyKey), confirmed)...)
+		return err
+	}
 	_, state, err := s.findRecord(ctx, r.queue, r.key.MessageID)
+	if err == nil && state != "" { // this locks the row, so that it cannot die with its old payload
+		err = replace(r.origin.KeyConfirmed)
+	}
 	if err == nil {
 		_, err = s.exec(ctx, statement, slices.Concat(content, args)...)
 	}
-	if err == nil && state != "" {
-		_, err = s.exec(ctx, "replace_message", append(content, r.key.Tenant, nullable(r.key.IdempotencyKey), r.origin.KeyConfirmed)...)
+	if err == nil && state == "" { // a replay may have added the row since the lookup
+		err = replace(false)
 	}
 	if err != nil {
 		return err

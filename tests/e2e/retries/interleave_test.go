@@ -57,6 +57,10 @@ func transition(ctx context.Context, s *inboxstore.Store, name string) (err erro
 	switch name {
 	case "block":
 		_, _, err = s.Behind(ctx, contested)
+	case "correct":
+		corrected := contested
+		corrected.Payload = []byte("corrected")
+		_, _, err = s.Behind(ctx, corrected)
 	case "postpone":
 		_, _, err = s.Postpone(ctx, contested, func(int) time.Duration { return pause })
 	case "give up":
@@ -94,6 +98,20 @@ func TestB11_InterleavedTransitionsKeepTheMessage(t *testing.T) {
 	}, "postgres", "mariadb")
 }
 
+// Both serial orders keep the corrected payload, so every interleaving must keep it too.
+func TestB11_InterleavedCorrectionIsKept(t *testing.T) {
+	onEngines(t, func(t *testing.T, a *app) {
+		db := databases[path.Base(t.Name())]
+		for state, second := range map[string]string{"blocked": "give up", "dead": "replay"} {
+			for at := 0; interleave(a, db, state, "correct", second, at); at++ {
+				var rows int
+				require.NoError(t, db.pool.QueryRowContext(t.Context(), "SELECT count(*) FROM inbox_stored WHERE payload = 'corrected'").Scan(&rows))
+				require.Equal(t, 1, rows, "%s before statement %d", second, at)
+			}
+		}
+	}, "postgres", "mariadb")
+}
+
 // interleave runs second before statement number at of first. It reports whether first has that many statements.
 func interleave(a *app, db *database, state, first, second string, at int) bool {
 	t, ctx := a.t, a.t.Context()
@@ -121,6 +139,9 @@ func interleave(a *app, db *database, state, first, second string, at int) bool 
 		return false
 	}
 	<-done
+	if first == "correct" && firstErr != nil { // the broker redelivers it
+		require.NoError(t, transition(ctx, a.sql, first))
+	}
 	// Either transition can lose the race and fail, but the message must remain beside the head of its key.
 	stored := a.stored()
 	require.Greater(t, stored.Accepted+stored.Waiting+int64(len(a.dead())), int64(1),
