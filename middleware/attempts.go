@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync"
 	"time"
 
 	"github.com/ThreeDotsLabs/watermill"
@@ -81,8 +80,7 @@ type attempts struct {
 	pauses  pauses
 	// phantoms are empty messages, on a plain Watermill router: that of package router knows more of them.
 	phantoms phantom.Counter
-	// idChangers is the set of consumers whose middlewares have changed a message id.
-	idChangers sync.Map
+	ids      idChanges
 }
 
 // turn is one delivery on its way through [Attempts].
@@ -92,6 +90,7 @@ type turn struct {
 	msg       *message.Message
 	record    record            // as identified in front of the application's middlewares
 	entered   delivery.Snapshot // the message at that point
+	queuedID  string            // the id that behind has looked up
 	policy    RetryPolicy
 	grace     time.Duration // see RetryPolicy.grace
 	holdUntil time.Time

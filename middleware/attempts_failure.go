@@ -7,7 +7,6 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
-	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/internal/unreadable"
 )
 
@@ -115,7 +114,6 @@ func (t *turn) backOff(r record, n int, cause error) error {
 func (t *turn) markInvalidDead(r record, cause error) error {
 	if r.delivery.Stored == nil && unreadable.Of(t.ctx) != nil { // only the marshaler could tell its identity
 		r.key, r.details.UUID = inbox.Key{Consumer: r.key.Consumer}, ""
-		r.details.Origin = rowformat.Origin{Broker: true, Undecorated: r.details.Undecorated}
 	}
 	if !validID(r.key.MessageID) {
 		if !unusable(cause) {

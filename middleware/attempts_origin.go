@@ -2,14 +2,15 @@ package middleware
 
 import (
 	"fmt"
+	"sync"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/internal/unreadable"
 )
 
 // withOrigin adds the facts that a retry of a broker's message cannot determine, because it lacks the transport's context.
 func (t *turn) withOrigin(r record) record {
 	d := r.delivery
-	if d.Stored != nil {
+	if d.Stored != nil || unreadable.Of(t.ctx) != nil {
 		return r
 	}
 	entry := d.Entry().Key
@@ -18,10 +19,8 @@ func (t *turn) withOrigin(r record) record {
 	r.details.TransportTenant = bare.Tenant != entry.Tenant
 	r.details.TransportKey = bare.IdempotencyKey != entry.IdempotencyKey
 	r.details.Decorated = d.HasInbox && !d.Undecorated
-	if d.Undecorated {
-		r.details.AddedMetadata = rowformat.AddedMetadata(d.Original.Metadata, t.entered.Metadata)
-	}
-	if _, confirmed := d.Confirmed(); !confirmed && t.changesIDs(r.key.Consumer) {
+	r.details.AddedMetadata = d.TransportMetadata(t.entered.Metadata)
+	if _, confirmed := d.Confirmed(); !confirmed && t.ids.always(r.key.Consumer) {
 		// The final id is unknown, and other messages can have the same id here.
 		r.innerID = digest(fmt.Sprintf("%q %s", d.Original.Metadata, d.Original.Payload))
 	}
@@ -35,19 +34,33 @@ func (t *turn) reproducible(r record) bool {
 	return bare.IdempotencyKey == r.key.IdempotencyKey && bare.Tenant == r.key.Tenant
 }
 
-func (a *attempts) changesIDs(consumer string) bool {
-	_, found := a.idChangers.Load(consumer)
-	return found
+// idChanges records which consumers have middlewares that change message ids.
+type idChanges struct{ changed, unchanged sync.Map }
+
+// always reports whether all of the consumer's deliveries so far, and at least one, had their id changed.
+func (c *idChanges) always(consumer string) bool {
+	_, changed := c.changed.Load(consumer)
+	_, unchanged := c.unchanged.Load(consumer)
+	return changed && !unchanged
 }
 
-// detectChangedID records and logs that the middlewares of a consumer change message ids.
+// observe records a delivery, and reports whether it is the consumer's first with a changed id.
+func (c *idChanges) observe(consumer string, changed bool) (first bool) {
+	set := &c.unchanged
+	if changed {
+		set = &c.changed
+	}
+	_, known := set.Load(consumer) // unlike LoadOrStore, this does not allocate
+	if !known {
+		_, known = set.LoadOrStore(consumer, true)
+	}
+	return changed && !known
+}
+
+// detectChangedID warns once if the middlewares of a consumer change message ids.
 func (t *turn) detectChangedID() {
 	d := t.record.delivery
-	key, ok := d.Confirmed()
-	if !ok || d.Stored != nil || key.MessageID == t.record.key.MessageID {
-		return
-	}
-	if _, known := t.idChangers.LoadOrStore(key.Consumer, true); !known {
+	if key, ok := d.Confirmed(); ok && d.Stored == nil && t.ids.observe(key.Consumer, key.MessageID != t.record.key.MessageID) {
 		t.cfg.Logger.Info("WARNING: a middleware changes the message id, so failed messages cannot be stored under their final id. "+
 			"Compute the id in MessageID from the delivered message", fields(key))
 	}

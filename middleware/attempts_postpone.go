@@ -30,6 +30,7 @@ func (t *turn) behind() (kept, waits bool, err error) {
 		return false, false, nil
 	}
 	r = t.withOrigin(r).distinct()
+	t.queuedID = r.key.MessageID
 	err = retryLookup(t.ctx, t.policy.Ending, func(err error) {
 		t.cfg.Logger.Error("Nobody can tell whether an earlier message of the ordering key waits, the delivery is held", err, fields(r.key))
 	}, func() (err error) {
@@ -47,7 +48,9 @@ func (t *turn) behind() (kept, waits bool, err error) {
 
 // retire deletes the pending retry of a handled message, which releases its ordering key.
 func (t *turn) retire() {
-	t.adjust("retire", func(ctx context.Context, _, _ string) error { return t.store.(Postponer).Retire(ctx, t.record.key) })
+	key := t.record.key
+	key.MessageID = t.queuedID
+	t.adjust("retire", func(ctx context.Context, _, _ string) error { return t.store.(Postponer).Retire(ctx, key) })
 }
 
 // postpone counts a failed delivery and stores the message for a retry. kept is false if the policy has no pause for it.

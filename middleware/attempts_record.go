@@ -42,7 +42,7 @@ func (a *attempts) enter(msg *message.Message) record {
 	case hasFixedKey(stored):
 		r.key, r.details.Origin = stored.Key, stored.Origin
 	default:
-		stored.RestoreAdded(msg)
+		stored.RestoreAdded(msg, d.Original.Metadata)
 		var complete bool
 		entry, complete = estimateKey(consumer, msg, a.cfg.InboxConfig)
 		r.key, r.details.Origin = stored.Key, stored.Origin

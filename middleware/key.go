@@ -22,6 +22,10 @@ func keyOf(msg *message.Message, cfg InboxConfig) (key inbox.Key) {
 	case d.Stored == nil:
 		key = computeKey(msg, cfg)
 	case entry.Set && !hasFixedKey(d.Stored):
+		if given, ok := inbox.KeyFrom(msg.Context(), d.Stored.Key.Consumer, msg.UUID); ok && msg.UUID != entry.UUID && msg.UUID != d.Original.UUID {
+			key = derivedKey(d.Stored, given)
+			break
+		}
 		current, complete := estimateKey(d.Stored.Key.Consumer, msg, cfg)
 		first := d.IsFirst(current.MessageID)
 		if !complete && (lacksKey(d.Stored) || !first) {

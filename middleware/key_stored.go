@@ -41,7 +41,7 @@ func (p keyPart) resolve(s *delivery.Stored, confirmed bool) string {
 	switch {
 	case !p.fromTransport && (edited || p.stored == ""):
 		return p.current
-	case s.RecomputeKey:
+	case s.RecomputeKey && (confirmed || p.current == p.entry): // a derived message must not inherit the key
 		return cmp.Or(p.current, p.stored)
 	case confirmed || edited:
 		return p.stored
@@ -54,11 +54,13 @@ func (p keyPart) resolve(s *delivery.Stored, confirmed bool) string {
 // first is false for the later parts of a message that a middleware splits.
 func retryKey(s *delivery.Stored, entry, current inbox.Key, complete, first bool) inbox.Key {
 	key := s.Key
+	// A chain cannot tell the transport's values from a decorator's. An id that the retry reproduces needs no transport.
+	transportID := s.TransportID && key.MessageID != qualify(entry.MessageID, s.InnerID)
 	switch {
-	case s.TransportID && s.InnerID != "" && first:
+	case transportID && s.InnerID != "" && first:
 		key.MessageID = s.InnerID
 	case validID(current.MessageID):
-		key.MessageID = keyPart{key.MessageID, entry.MessageID, current.MessageID, s.TransportID}.refine(!s.GeneratedID)
+		key.MessageID = keyPart{key.MessageID, entry.MessageID, current.MessageID, transportID}.refine(!s.GeneratedID)
 	}
 	if key.MessageID != s.Key.MessageID {
 		key.Claim = nil

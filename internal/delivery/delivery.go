@@ -5,6 +5,7 @@ package delivery
 import (
 	"context"
 	"sync"
+	"sync/atomic"
 
 	"github.com/ThreeDotsLabs/watermill/message"
 
@@ -24,6 +25,9 @@ type Delivery struct {
 	Original Snapshot
 	// Message is the message with which the delivery began.
 	Message *message.Message
+
+	decorating    atomic.Bool // a broker's message is passing the subscriber decorators
+	transportRead atomic.Bool // a decorator has read a context value of the transport
 
 	mu           sync.Mutex
 	handler      string
@@ -79,7 +83,11 @@ func (d *Delivery) Value(key any) any {
 	if key == (deliveryKey{}) {
 		return d
 	}
-	return d.Context.Value(key)
+	value := d.Context.Value(key)
+	if value != nil && d.decorating.Load() && !isRouterKey(key) && d.Subscription.Value(key) == nil {
+		d.transportRead.Store(true)
+	}
+	return value
 }
 
 // In returns the innermost delivery in ctx, or nil.
@@ -127,6 +135,7 @@ func Consumer(msg *message.Message, fallback string) string {
 func New(msg *message.Message, p Pipeline) *Delivery {
 	ctx := msg.Context()
 	d := &Delivery{Context: ctx, Pipeline: p, Original: Capture(msg), Message: msg, handler: message.HandlerNameFromCtx(ctx), bound: true, begun: true}
+	d.decorating.Store(p.Undecorated && p.Subscription != nil)
 	msg.SetContext(d)
 	return d
 }
@@ -160,8 +169,12 @@ func (d *Delivery) storedDecorated() bool {
 // AfterDecorators is called behind the decorators of a delivery that began in front of them. A decorator can replace
 // a message with several others. Each gets its own delivery, unless its UUID shows that it is a copy.
 func AfterDecorators(msg *message.Message, uuidIsID bool) {
-	switch d := Of(msg); {
-	case d == nil:
+	d := Of(msg)
+	if d == nil {
+		return
+	}
+	d.decorating.Store(false)
+	switch {
 	case d.storedDecorated():
 		d.Original.Restore(msg)
 	case d.Message == msg, d.Stored != nil && d.Stored.GeneratedID:

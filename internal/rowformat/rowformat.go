@@ -98,7 +98,7 @@ type Origin struct {
 func AddedMetadata(original, decorated message.Metadata) string {
 	added := url.Values{}
 	for key, value := range decorated {
-		if value != "" && original[key] == "" {
+		if _, found := original[key]; !found {
 			added.Set(key, value)
 		}
 	}
@@ -106,9 +106,13 @@ func AddedMetadata(original, decorated message.Metadata) string {
 }
 
 // RestoreAdded sets the entries of AddedMetadata that the decorators have left empty on a retry.
-func (o Origin) RestoreAdded(msg *message.Message) {
+// It skips the keys of the stored metadata, so that an edit can clear an entry.
+func (o Origin) RestoreAdded(msg *message.Message, stored message.Metadata) {
 	added, _ := url.ParseQuery(o.AddedMetadata) // malformed entries are left out
 	for key := range added {
+		if _, found := stored[key]; found {
+			continue
+		}
 		if msg.Metadata == nil {
 			msg.Metadata = message.Metadata{}
 		}

@@ -2,12 +2,14 @@ package retries_test
 
 import (
 	"context"
+	"errors"
 	"strings"
 	"testing"
 
 	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/router"
 )
 
@@ -83,4 +85,35 @@ func TestB12_RetryThatADecoratorDropsIsDead(t *testing.T) {
 		a.replay()
 		require.Equal(t, []string{"order"}, a.finish())
 	})
+}
+
+func TestB12_DecoratorErrorIsNotRestored(t *testing.T) {
+	for _, path := range []string{"retried", "edited"} {
+		t.Run(path, func(t *testing.T) {
+			inMemory(t, func(t *testing.T, a *app) {
+				a.decorators = append(a.decorators, message.MessageTransformSubscriberDecorator(func(m *message.Message) {
+					if a.down.Load() {
+						m.Metadata.Set("decode_error", "the schema registry is unavailable")
+					}
+				}))
+				if path == "edited" {
+					a.disableRetries()
+					a.decorators = append(a.decorators, saveOffset) // makes the inbox store all added entries
+				}
+				a.fail(a.start(before(func(m *message.Message) error {
+					if text := m.Metadata["decode_error"]; text != "" {
+						return errors.New(text)
+					}
+					return nil
+				})), msg("a", "transport", "1"))
+				if path == "edited" {
+					a.edit(inbox.Edit{Metadata: map[string]string{"decode_error": ""}})
+				}
+				a.retry()
+				a.replay()
+				a.retry()
+				require.Equal(t, []string{"a"}, a.finish())
+			})
+		})
+	}
 }

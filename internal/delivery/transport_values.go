@@ -5,11 +5,22 @@ import (
 	"reflect"
 
 	"github.com/ThreeDotsLabs/watermill/message"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
 )
 
 // WithoutTransport returns ctx without the values that the message had when the delivery began, as on a retry.
 // The values of the subscription and of Watermill's router remain.
 func (d *Delivery) WithoutTransport(ctx context.Context) context.Context { return masked{ctx, d} }
+
+// TransportMetadata encodes the entries that the decorators have added, if a decorator has read the transport's context.
+// Other decorators produce their entries again on a retry.
+func (d *Delivery) TransportMetadata(decorated message.Metadata) string {
+	if !d.transportRead.Load() {
+		return ""
+	}
+	return rowformat.AddedMetadata(d.Original.Metadata, decorated)
+}
 
 type masked struct {
 	context.Context
@@ -19,9 +30,11 @@ type masked struct {
 // The router's context keys are unexported, so only their package identifies them.
 var watermillPackage = reflect.TypeFor[message.Message]().PkgPath()
 
+func isRouterKey(key any) bool { return reflect.TypeOf(key).PkgPath() == watermillPackage }
+
 func (m masked) Value(key any) any {
 	switch {
-	case m.delivery.Context.Value(key) == nil, reflect.TypeOf(key).PkgPath() == watermillPackage:
+	case m.delivery.Context.Value(key) == nil, isRouterKey(key):
 		return m.Context.Value(key)
 	case m.delivery.Subscription != nil:
 		return m.delivery.Subscription.Value(key)
