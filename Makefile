@@ -49,7 +49,7 @@ services: ## Start the servers for programs and tests of yours, print the variab
 test-unit: ## Run the tests that need no server
 	$(WITHOUT) go test -short work
 
-# The two packages that take longest come first, so that the others fill the time beside them.
+# The slowest packages start first, so that no core is idle at the end.
 # Many tests wait, for a lease to run out or a lock to be freed: more of them at a time than cores lose no time.
 # The tag gives Watermill's own tests of a Pub/Sub five times as long, which a busy broker needs.
 # A test that fails is run again, alone; one that passes then is named in the last lines, and fixed in the next change.
@@ -58,7 +58,7 @@ test-unit: ## Run the tests that need no server
 # WATERMILL_INBOX_FULL=1 makes it run at full size, and its suites on every way to reach a database: that takes long.
 .PHONY: test
 test: ## Run every test, on servers that it starts itself; a skipped test fails the run
-	$(WITH_SERVICES) -- go run ./tests/ci/gotest $(RACE) -vet=off -tags stress -shuffle=on -parallel 4 -timeout $(TIMEOUT) ./tests/e2e ./tests/storetest work
+	$(WITH_SERVICES) -- go run ./tests/ci/gotest $(RACE) -vet=off -tags stress -shuffle=on -parallel 4 -timeout $(TIMEOUT) ./tests/e2e ./tests/mysql ./tests/faults/run ./tests/storetest work
 
 .PHONY: lint
 lint: $(LINT) ## Run the linters, the import rules among them
