@@ -14,7 +14,7 @@ func (t *turn) withOrigin(r record) record {
 		return r
 	}
 	entry := d.Entry().Key
-	bare, _ := estimateKey(r.key.Consumer, t.entered.View(d.WithoutTransport(t.ctx)), t.cfg.InboxConfig)
+	bare, _ := estimateKey(r.key.Consumer, t.entered.Message(d.WithoutTransport(t.ctx)), t.cfg.InboxConfig)
 	r.details.TransportID = bare.MessageID != entry.MessageID && validID(entry.MessageID)
 	r.details.TransportTenant = bare.Tenant != entry.Tenant
 	r.details.TransportKey = bare.IdempotencyKey != entry.IdempotencyKey
@@ -30,7 +30,7 @@ func (t *turn) withOrigin(r record) record {
 // reproducible reports whether the stored bytes alone yield the idempotency key of r.
 // Such a key is computed again, so that a corrected key function applies to stored messages.
 func (t *turn) reproducible(r record) bool {
-	bare, _ := estimateKey(r.key.Consumer, r.delivery.Original.View(r.delivery.WithoutTransport(r.delivery)), t.cfg.InboxConfig)
+	bare, _ := estimateKey(r.key.Consumer, r.delivery.Original.Message(r.delivery.WithoutTransport(r.delivery)), t.cfg.InboxConfig)
 	return bare.IdempotencyKey == r.key.IdempotencyKey && bare.Tenant == r.key.Tenant
 }
 

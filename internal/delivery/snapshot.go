@@ -45,10 +45,10 @@ func (s Snapshot) Restore(msg *message.Message) {
 	}
 }
 
-// View returns a read-only message that shares the snapshot's memory.
-func (s Snapshot) View(ctx context.Context) *message.Message {
-	msg := &message.Message{UUID: s.UUID, Payload: s.Payload, Metadata: s.Metadata}
-	msg.SetContext(ctx)
+// Message returns a copy of the snapshot that application code may change.
+func (s Snapshot) Message(ctx context.Context) *message.Message {
+	msg := message.NewMessageWithContext(ctx, s.UUID, nil)
+	s.Restore(msg)
 	return msg
 }
 

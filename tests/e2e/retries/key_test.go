@@ -66,3 +66,23 @@ func TestA11_B11_UnusableKeyLeavesOneDeadMessage(t *testing.T) {
 		require.Equal(t, []string{"a"}, a.finish())
 	})
 }
+
+func TestB11_KeyFunctionCannotChangeTheStoredMessage(t *testing.T) {
+	inMemory(t, func(t *testing.T, a *app) {
+		a.disableRetries()
+		a.sub.IdempotencyKey = func(m *message.Message) (string, string) {
+			m.Metadata.Set("parsed", "yes")
+			clear(m.Payload)
+			return "", "k1"
+		}
+		a.fail(a.start(), msg("a"))
+		stored := a.dead()[0].Envelope.Message
+		require.Empty(t, stored.Metadata)
+
+		a.stop()
+		a.sub.IdempotencyKey = nil
+		a.start()
+		a.replay()
+		require.Equal(t, []string{"a"}, a.finish())
+	})
+}
