@@ -67,3 +67,15 @@ func TestD3_RowFormatsOfRelease20a0752(t *testing.T) {
 	require.True(t, ok)
 	require.Equal(t, []string{"billing", "operator", "failed"}, []string{owner, editor, lastError})
 }
+
+// A round trip would not notice a renamed field.
+func TestD3_OriginFieldsKeepTheirNames(t *testing.T) {
+	msg := message.NewMessage("a", nil)
+	msg.Metadata.Set("watermill-inbox-delivered", `{"uuid":"YQ==","row":"billing a","broker":true,"undecorated":true,"key_confirmed":true,
+		"operator_edited":true,"recompute_key":true,"generated_id":true,"inner_id":"b","transport_id":true,"transport_tenant":true,
+		"transport_key":true,"decorated":true,"added_metadata":"offset=1"}`)
+	require.Equal(t, rowformat.Origin{
+		Broker: true, Undecorated: true, KeyConfirmed: true, Edited: true, RecomputeKey: true, GeneratedID: true, InnerID: "b",
+		TransportID: true, TransportTenant: true, TransportKey: true, Decorated: true, AddedMetadata: "offset=1",
+	}, rowformat.Decode("billing", msg))
+}

@@ -129,17 +129,21 @@ func TestB7_PurgeKeepsAKeyOfTheFormerName(t *testing.T) {
 }
 
 func TestB7_PurgeKeepsAnIDThatIsStoredUnderTheFormerName(t *testing.T) {
-	onSQL(t, func(t *testing.T, a *app) {
-		a.fail(a.start(), msg("dead"), msg("dead"), msg("waiting"))
-		a.stop()
-		a.cfg.Service = "acme/shop"
-		a.start().send(msg("dead"), msg("waiting"), msg("purged"))
-		a.stop()
-		a.purge()
-		a.sub.Consumer = "billing"
-		a.start().send(msg("purged"))
-		a.replay()
-		a.retry()
-		require.Equal(t, []string{"dead", "waiting", "purged", "purged"}, a.finish())
-	})
+	for service, handler := range map[string]string{"acme/shop": "billing", "shop": "orders/billing"} {
+		t.Run(service, func(t *testing.T) {
+			onSQL(t, func(t *testing.T, a *app) {
+				a.fail(a.startHandler(handler, "orders"), msg("dead"), msg("dead"), msg("waiting"))
+				a.stop()
+				a.cfg.Service = service
+				a.startHandler(handler, "orders").send(msg("dead"), msg("waiting"), msg("purged"))
+				a.stop()
+				a.purge()
+				a.sub.Consumer, a.consumer = handler, handler
+				a.startHandler(handler, "orders").send(msg("purged"))
+				a.replay()
+				a.retry()
+				require.Equal(t, []string{"dead", "waiting", "purged", "purged"}, a.finish())
+			})
+		})
+	}
 }

@@ -1,7 +1,6 @@
 package retries_test
 
 import (
-	"context"
 	"errors"
 	"strings"
 	"testing"
@@ -42,38 +41,18 @@ func TestB12_DeadLetterTopicGetsTheUndecodedPayload(t *testing.T) {
 	})
 }
 
-// strictDecoder passes on a decoded copy, and drops malformed messages.
-type strictDecoder struct{ message.Subscriber }
-
-func (s strictDecoder) Subscribe(ctx context.Context, topic string) (<-chan *message.Message, error) {
-	in, err := s.Subscriber.Subscribe(ctx, topic)
-	if err != nil {
-		return nil, err
+// decodeOrDrop returns a decoded copy of m, or nothing if m is malformed.
+func decodeOrDrop(m *message.Message) []*message.Message {
+	body, ok := strings.CutPrefix(string(m.Payload), "#")
+	if !ok {
+		return nil
 	}
-	out := make(chan *message.Message)
-	go func() {
-		defer close(out)
-		for m := range in {
-			if body, ok := strings.CutPrefix(string(m.Payload), "#"); ok {
-				decoded := m.Copy()
-				decoded.Payload = []byte(body)
-				decoded.SetContext(m.Context())
-				out <- decoded
-				select {
-				case <-decoded.Acked():
-				case <-decoded.Nacked():
-					m.Nack()
-				}
-			}
-			m.Ack()
-		}
-	}()
-	return out, nil
+	return []*message.Message{message.NewMessageWithContext(m.Context(), m.UUID, []byte(body))}
 }
 
 func TestB12_RetryThatADecoratorDropsIsDead(t *testing.T) {
 	onAllStores(t, func(t *testing.T, a *app) {
-		a.decorators = append(a.decorators, func(s message.Subscriber) (message.Subscriber, error) { return strictDecoder{s}, nil })
+		a.decorators = append(a.decorators, splitBy(decodeOrDrop))
 		a.fail(a.startPlain("orders", "orders", a.chain()...), withPayload("a", "#order"))
 		a.retry()
 		require.Empty(t, a.finish())

@@ -20,8 +20,15 @@ func split(m *message.Message) (parts []*message.Message) {
 	return parts
 }
 
-// splitter is a subscriber decorator that delivers the parts of each message.
-type splitter struct{ message.Subscriber }
+// splitBy returns a subscriber decorator that replaces each message with its parts.
+func splitBy(parts func(*message.Message) []*message.Message) message.SubscriberDecorator {
+	return func(s message.Subscriber) (message.Subscriber, error) { return splitter{s, parts}, nil }
+}
+
+type splitter struct {
+	message.Subscriber
+	parts func(*message.Message) []*message.Message
+}
 
 func (s splitter) Subscribe(ctx context.Context, topic string) (<-chan *message.Message, error) {
 	in, err := s.Subscriber.Subscribe(ctx, topic)
@@ -32,7 +39,7 @@ func (s splitter) Subscribe(ctx context.Context, topic string) (<-chan *message.
 	go func() {
 		defer close(out)
 		for m := range in {
-			for _, part := range split(m) {
+			for _, part := range s.parts(m) {
 				out <- part
 				select {
 				case <-part.Acked():
@@ -48,7 +55,7 @@ func (s splitter) Subscribe(ctx context.Context, topic string) (<-chan *message.
 
 func TestB12_PartsFromADecoratorAreRetriedSeparately(t *testing.T) {
 	inMemory(t, func(t *testing.T, a *app) {
-		a.decorators = append(a.decorators, func(s message.Subscriber) (message.Subscriber, error) { return splitter{s}, nil })
+		a.decorators = append(a.decorators, splitBy(split))
 		a.fail(a.start(), withPayload("bundle", "a b c"))
 		require.EqualValues(t, 3, a.stored().Waiting)
 		a.retry()
@@ -153,6 +160,7 @@ func TestB12_MessagesStoredBeforeAMiddlewareChangesTheirIDsStayApart(t *testing.
 				require.Len(t, a.effects.all(), 4)
 				b.send(north, south)
 				require.ElementsMatch(t, []string{"first", "head", "1", "1"}, a.finish())
+				require.Equal(t, 1, a.log.Count("info", "WARNING: a middleware changes the message id"))
 			})
 		})
 	}
