@@ -7,7 +7,7 @@ require (
 	github.com/rabbitmq/amqp091-go v1.16.0
 	github.com/redis/go-redis/v9 v9.24.1
 	github.com/stretchr/testify v1.12.1
-	github.com/watermill-inbox/watermill-inbox v0.0.0-20261225060846-556d23099eb8
+	github.com/watermill-inbox/watermill-inbox v0.0.0-20261225072044-3602ef6f016d
 	go.uber.org/goleak v1.3.0
 )
 

@@ -6,7 +6,7 @@ require (
 	github.com/chromedp/cdproto v0.160.8
 	github.com/chromedp/chromedp v0.24.0
 	github.com/stretchr/testify v1.12.1
-	github.com/watermill-inbox/watermill-inbox v0.0.0-20261225060846-556d23099eb8
+	github.com/watermill-inbox/watermill-inbox v0.0.0-20261225072044-3602ef6f016d
 	modernc.org/sqlite v1.62.0
 )
 

@@ -2,7 +2,7 @@ module github.com/watermill-inbox/watermill-inbox/tests/e2e
 
 go 1.26.0
 
-require github.com/watermill-inbox/watermill-inbox v0.0.0-20261225060846-556d23099eb8
+require github.com/watermill-inbox/watermill-inbox v0.0.0-20261225072044-3602ef6f016d
 
 require (
 	github.com/ThreeDotsLabs/watermill v1.5.1

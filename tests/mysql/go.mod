@@ -7,7 +7,7 @@ require (
 	github.com/go-sql-driver/mysql v1.9.3
 	github.com/jmoiron/sqlx v1.3.5
 	github.com/stretchr/testify v1.11.0
-	github.com/watermill-inbox/watermill-inbox v0.0.0-20261225060846-556d23099eb8
+	github.com/watermill-inbox/watermill-inbox v0.0.0-20261225072044-3602ef6f016d
 	go.uber.org/goleak v1.3.0
 )
 
