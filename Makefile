@@ -58,7 +58,7 @@ test-unit: ## Run the tests that need no server
 # WATERMILL_INBOX_FULL=1 makes it run at full size, and its suites on every way to reach a database: that takes long.
 .PHONY: test
 test: ## Run every test, on servers that it starts itself; a skipped test fails the run
-	$(WITH_SERVICES) -- go run ./tests/ci/gotest $(RACE) -vet=off -tags stress -shuffle=on -parallel 4 -timeout $(TIMEOUT) ./tests/e2e ./tests/mysql ./tests/faults/run ./tests/storetest work
+	$(WITH_SERVICES) -- go run ./tests/ci/gotest $(RACE) -vet=off -tags stress -shuffle=on -parallel 4 -timeout $(TIMEOUT) ./tests/e2e ./tests/mysql ./tests/e2e/faults/run ./tests/storetest work
 
 .PHONY: lint
 lint: $(LINT) ## Run the linters, the import rules among them
@@ -91,7 +91,7 @@ DATABASE ?= postgres
 
 .PHONY: faults
 faults: ## Break everything around producers and consumers, by a seed: SEED=n MINUTES=m
-	go run ./tests/faults/run -seed $(SEED) -minutes $(MINUTES) -broken "$(BROKEN)" -database "$(DATABASE)"
+	go run ./tests/e2e/faults/run -seed $(SEED) -minutes $(MINUTES) -broken "$(BROKEN)" -database "$(DATABASE)"
 
 # BENCH="-run '^F' -rounds 3 -json bench.json -chart bench.svg" narrows it and keeps the figures.
 .PHONY: bench

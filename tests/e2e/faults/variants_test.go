@@ -9,7 +9,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
-	"github.com/watermill-inbox/watermill-inbox/tests/faults/mistakes"
+	"github.com/watermill-inbox/watermill-inbox/tests/e2e/faults/mistakes"
 )
 
 // variants are the program as it should be, and as it is written by people who have no inbox. A

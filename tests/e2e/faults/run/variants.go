@@ -11,7 +11,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
-	"github.com/watermill-inbox/watermill-inbox/tests/faults/mistakes"
+	"github.com/watermill-inbox/watermill-inbox/tests/e2e/faults/mistakes"
 )
 
 // variant is one way in which the program is wrong. The zero value is the program as it should be.
