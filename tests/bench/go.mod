@@ -11,7 +11,7 @@ require (
 	github.com/lib/pq v1.12.3
 	github.com/rabbitmq/amqp091-go v1.16.0
 	github.com/stretchr/testify v1.12.1
-	github.com/watermill-inbox/watermill-inbox v0.0.0-20261225072044-3602ef6f016d
+	github.com/watermill-inbox/watermill-inbox v0.0.0
 	gonum.org/v1/plot v0.17.0
 )
 
@@ -53,3 +53,5 @@ require (
 	golang.org/x/sync v0.25.0 // indirect
 	golang.org/x/text v0.44.0 // indirect
 )
+
+replace github.com/watermill-inbox/watermill-inbox => ../..

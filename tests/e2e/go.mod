@@ -2,7 +2,7 @@ module github.com/watermill-inbox/watermill-inbox/tests/e2e
 
 go 1.26.0
 
-require github.com/watermill-inbox/watermill-inbox v0.0.0-20261225072044-3602ef6f016d
+require github.com/watermill-inbox/watermill-inbox v0.0.0
 
 require (
 	github.com/ThreeDotsLabs/watermill v1.5.2
@@ -123,3 +123,5 @@ require (
 )
 
 require github.com/go-json-experiment/json v0.0.0-20260213210345-44df1a37e875 // indirect
+
+replace github.com/watermill-inbox/watermill-inbox => ../..

@@ -7,7 +7,7 @@ require (
 	github.com/go-sql-driver/mysql v1.9.3
 	github.com/jmoiron/sqlx v1.3.5
 	github.com/stretchr/testify v1.11.0
-	github.com/watermill-inbox/watermill-inbox v0.0.0-20261225072044-3602ef6f016d
+	github.com/watermill-inbox/watermill-inbox v0.0.0
 	go.uber.org/goleak v1.3.0
 )
 
@@ -53,3 +53,5 @@ require (
 	gopkg.in/tomb.v1 v1.0.0-20141024135613-dd632973f1e7 // indirect
 	gopkg.in/yaml.v3 v3.0.1 // indirect
 )
+
+replace github.com/watermill-inbox/watermill-inbox => ../..

@@ -7,7 +7,6 @@ require (
 	github.com/ThreeDotsLabs/watermill v1.5.0
 	github.com/jmoiron/sqlx v1.3.5
 	github.com/stretchr/testify v1.11.0
-	github.com/watermill-inbox/watermill-inbox v0.0.0-20261225072044-3602ef6f016d
 	go.uber.org/goleak v1.3.0
 	modernc.org/sqlite v1.46.2
 )

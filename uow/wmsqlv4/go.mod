@@ -8,7 +8,6 @@ require (
 	github.com/jackc/pgx/v5 v5.7.6
 	github.com/jmoiron/sqlx v1.3.5
 	github.com/stretchr/testify v1.11.0
-	github.com/watermill-inbox/watermill-inbox v0.0.0-20261225072044-3602ef6f016d
 )
 
 require (

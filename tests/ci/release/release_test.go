@@ -1,4 +1,4 @@
-// Package release tests .ci/release, which tags and pushes every module.
+// Package release tests .ci/release, which tags and pushes the published modules.
 package release
 
 import (
@@ -18,17 +18,24 @@ import (
 
 const library = "github.com/watermill-inbox/watermill-inbox"
 
-// checkout is a clone of the last commit, and of a remote repository that nobody else has.
+// checkout is a clone with a remote repository of its own.
 type checkout struct {
 	t           *testing.T
 	dir, remote string
 }
 
-func newCheckout(t *testing.T) checkout {
-	c := checkout{t, filepath.Join(t.TempDir(), "checkout"), repository.New(t, "../../..")}
-	out, err := exec.Command("git", "clone", "--quiet", c.remote, c.dir).CombinedOutput()
-	require.NoError(t, err, "%s", out)
-	return c
+func TestRelease(t *testing.T) {
+	snapshot := repository.New(t, "../../..")
+	for name, test := range map[string]func(*testing.T, checkout){
+		"TagsPublishedModules":       tagsPublishedModules,
+		"RejectedPushChangesNothing": rejectedPushChangesNothing,
+		"InterruptChangesNothing":    interruptChangesNothing,
+	} {
+		t.Run(name, func(t *testing.T) {
+			remote := repository.Clone(t, snapshot, "--bare")
+			test(t, checkout{t, repository.Clone(t, remote), remote})
+		})
+	}
 }
 
 func (c checkout) run(name string, args ...string) (string, error) {
@@ -46,25 +53,25 @@ func (c checkout) ok(name string, args ...string) string {
 	return out
 }
 
-func TestReleaseTagsEveryModule(t *testing.T) {
-	c := newCheckout(t)
+func tagsPublishedModules(t *testing.T, c checkout) {
 	before := c.ok("git", "rev-parse", "HEAD")
 	c.ok(".ci/release", "v0.9999.0")
 
-	commit := c.ok("git", "rev-parse", "HEAD")
-	assert.Equal(t, before, c.ok("git", "rev-parse", "HEAD^"))
-	assert.Equal(t, commit, c.ok("git", "--git-dir", c.remote, "rev-parse", "main"))
-	modules := strings.Fields(c.ok("go", "list", "-m"))
-	assert.Greater(t, len(modules), 1)
-	for _, module := range modules {
-		prefix := strings.TrimPrefix(strings.TrimPrefix(module, library)+"/", "/")
-		assert.Equal(t, commit, c.ok("git", "--git-dir", c.remote, "rev-parse", "refs/tags/"+prefix+"v0.9999.0"), module)
+	commit := c.ok("git", "rev-parse", "HEAD^")
+	assert.Equal(t, before, c.ok("git", "rev-parse", commit+"^"))
+	assert.Equal(t, c.ok("git", "rev-parse", "HEAD"), c.ok("git", "--git-dir", c.remote, "rev-parse", "main"))
+	var tags []string
+	for _, prefix := range []string{"", "cmd/watermill-inbox/", "router/rabbitmq/amqpv3/", "uow/entuow/", "uow/wmsqlv4/"} {
+		tag := prefix + "v0.9999.0"
+		tags = append(tags, tag)
+		assert.Equal(t, commit, c.ok("git", "--git-dir", c.remote, "rev-parse", "refs/tags/"+tag), tag)
 		if prefix != "" {
-			assert.Contains(t, c.ok("go", "mod", "edit", "-json", prefix+"go.mod"), `"Version": "v0.9999.0"`, module)
+			assert.Contains(t, c.ok("git", "show", tag+":"+prefix+"go.mod"), library+" v0.9999.0", tag)
 		}
 	}
-	assert.Contains(t, c.ok("git", "show", "HEAD:CHANGELOG.md"), "## [Unreleased]\n\n## [0.9999.0] - ")
-	c.ok("go", "list", "work") // the workspace takes the library as it is for the new version
+	assert.ElementsMatch(t, tags, strings.Fields(c.ok("git", "--git-dir", c.remote, "tag")))
+	assert.Contains(t, c.ok("git", "show", commit+":CHANGELOG.md"), "## [Unreleased]\n\n## [0.9999.0] - ")
+	assert.Equal(t, "CHANGELOG.md", c.ok("git", "diff", "--name-only", before, "HEAD"), "main must not depend on the tags")
 
 	for version, fault := range map[string]string{
 		"v0.9999.0": "already", "0.1.0": "such as v1.2.3", "v2.0.0": "another path", "": "such as v1.2.3",
@@ -79,13 +86,13 @@ func TestReleaseTagsEveryModule(t *testing.T) {
 	assert.Error(t, err)
 	assert.Contains(t, out, "the branch is feature")
 
-	// The next commit that the programs need has a version after the release.
-	c.ok("git", "commit", "--quiet", "--allow-empty", "--message", "next")
-	assert.Regexp(t, `^v0\.9999\.1-0\.\d{14}-[0-9a-f]{12}$`, c.ok(".ci/require"))
+	// The tagged commit is tidy, and its workspace uses the local library for the new version.
+	c.ok("git", "checkout", "--quiet", "v0.9999.0")
+	c.ok("go", "list", "work")
+	c.ok(".ci/tidy", "-diff")
 }
 
-func TestReleaseThatCannotBePushedChangesNothing(t *testing.T) {
-	c := newCheckout(t)
+func rejectedPushChangesNothing(t *testing.T, c checkout) {
 	before := c.ok("git", "rev-parse", "HEAD")
 	require.NoError(t, os.WriteFile(filepath.Join(c.remote, "hooks", "pre-receive"), []byte("#!/bin/sh\nexit 1\n"), 0o700))
 	out, err := c.run(".ci/release", "v0.9999.0")
@@ -101,8 +108,7 @@ func TestReleaseThatCannotBePushedChangesNothing(t *testing.T) {
 }
 
 // Ctrl-C reaches everything that a terminal's command has started.
-func TestReleaseThatIsInterruptedChangesNothing(t *testing.T) {
-	c := newCheckout(t)
+func interruptChangesNothing(t *testing.T, c checkout) {
 	before := c.ok("git", "rev-parse", "HEAD")
 	begun := filepath.Join(c.remote, "begun")
 	hook := "#!/bin/sh\ntouch " + begun + "\nwhile :; do sleep 0.1; done\n"

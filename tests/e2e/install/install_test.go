@@ -7,7 +7,10 @@ import (
 	"encoding/json"
 	"os"
 	"os/exec"
+	"path"
 	"path/filepath"
+	"regexp"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -22,30 +25,84 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/tests/services/servicetest"
 )
 
-const library = "github.com/watermill-inbox/watermill-inbox"
+const (
+	library = "github.com/watermill-inbox/watermill-inbox"
+	root    = "../../.."
+	release = "v0.9999.0"
+)
+
+var adapters = []string{library + "/router/rabbitmq/amqpv3", library + "/uow/entuow", library + "/uow/wmsqlv4"}
 
 func TestMain(m *testing.M) { servicetest.VerifyTestMain(m) }
 
-// service is a module outside of the checkout. The go command gets the library for it from a git repository that holds
-// the last commit.
-type service struct {
-	t       *testing.T
-	dir     string
-	env     []string
-	version string
+// TestInstall installs from a one-commit repository of the working tree, before and after its first release.
+// Run it with -count=1: the test result cache does not see the files that git reads.
+func TestInstall(t *testing.T) {
+	remote := repository.New(t, root)
+	t.Run("Untagged", func(t *testing.T) {
+		commit := repository.Run(t, remote, "git", "rev-parse", "main")
+		from := source{environ(t, remote), "main", `v0\.0\.0-\d{14}-` + commit[:12]}
+		t.Run("CommandLineInstalls", from.commandLineInstalls)
+		t.Run("GetRaisesOnlyWhatIsLinked", from.getRaisesOnlyWhatIsLinked)
+		t.Run("AdaptersAddTheLibrary", from.adaptersAddTheLibrary)
+	})
+	t.Run("Released", func(t *testing.T) {
+		repository.Run(t, repository.Clone(t, remote), ".ci/release", release)
+		// A newer library shows that the modules get the version they require, not the latest.
+		repository.Run(t, remote, "git", "tag", "v0.9999.1", "main")
+		from := source{environ(t, remote), release, regexp.QuoteMeta(release)}
+		t.Run("CommandLineInstalls", from.commandLineInstalls)
+		t.Run("READMEsProgramRuns", from.readmeProgramRuns)
+		t.Run("AdaptersAndConformanceSuiteRun", from.adaptersAndConformanceSuiteRun)
+	})
 }
 
-func newService(t *testing.T, require ...string) service {
-	s := service{t: t, dir: t.TempDir(), env: os.Environ()}
-	remote := repository.New(t, "../../..")
-	s.env = append(s.env, "GOWORK=off", "GOFLAGS=-mod=mod", "GOPRIVATE="+library, "GOBIN="+s.dir,
-		"GIT_CONFIG_COUNT=1", "GIT_CONFIG_KEY_0=url.file://"+remote+".insteadOf", "GIT_CONFIG_VALUE_0=https://"+library)
-	s.version = strings.TrimSpace(s.run("git", "--git-dir", remote, "rev-parse", "main"))
+// source is a version of the modules in a test repository.
+type source struct {
+	env      []string
+	version  string // the query after "@"
+	resolved string // a regular expression for the version that the query must select
+}
+
+// environ returns an environment in which the go command fetches the library from remote.
+func environ(t *testing.T, remote string) []string {
+	config := filepath.Join(t.TempDir(), "gitconfig")
+	repository.Run(t, remote, "git", "config", "--file", config, "url.file://"+remote+".insteadOf", "https://"+library)
+	private := path.Dir(library)
+	return slices.Concat(repository.Environ(), moduleCache(t), []string{
+		"GIT_CONFIG_GLOBAL=" + config, "GOWORK=off", "GOFLAGS=-buildvcs=false '-ldflags=-s -w'",
+		"GONOPROXY=" + private, "GONOSUMDB=" + private, "GOVCS=" + private + ":git",
+	})
+}
+
+// service is a module outside of the checkout.
+type service struct {
+	source
+	t   *testing.T
+	dir string
+}
+
+func (from source) newService(t *testing.T, require ...string) service {
+	s := service{from, t, t.TempDir()}
+	s.env = append(slices.Clip(s.env), "GOBIN="+s.dir)
 	s.run("go", "mod", "init", "example.com/service")
 	for _, module := range require {
 		s.run("go", "mod", "edit", "-require="+module)
 	}
 	return s
+}
+
+// getAdapters adds the adapter modules, and checks that they bring the same version of the library.
+func (s service) getAdapters() {
+	args := []string{"get"}
+	for _, module := range adapters {
+		args = append(args, module+"@"+s.version)
+	}
+	s.run("go", args...)
+	versions := s.requirements()
+	for _, module := range append([]string{library}, adapters...) {
+		assert.Regexp(s.t, "^"+s.resolved+"$", versions[module], module)
+	}
 }
 
 func (s service) command(name string, args ...string) *exec.Cmd {
@@ -79,12 +136,12 @@ func (s service) requirements() map[string]string {
 }
 
 // A service gets the requirements of what it links. What only our programs and tests need raises nothing of it.
-func TestGetRaisesOnlyWhatIsLinked(t *testing.T) {
+func (from source) getRaisesOnlyWhatIsLinked(t *testing.T) {
 	own := []string{
 		"github.com/spf13/cobra@v1.8.0", "github.com/prometheus/client_golang@v1.20.2", "github.com/lib/pq@v1.10.9",
 		"go.opentelemetry.io/otel/sdk@v1.28.0", "github.com/rabbitmq/amqp091-go@v1.16.0",
 	}
-	s := newService(t, own...)
+	s := from.newService(t, own...)
 	s.run("go", "get", library+"@"+s.version)
 	versions := s.requirements()
 	for _, module := range own {
@@ -93,17 +150,18 @@ func TestGetRaisesOnlyWhatIsLinked(t *testing.T) {
 	}
 }
 
-func TestCommandLineInstalls(t *testing.T) {
-	s := newService(t)
-	out, err := s.command("go", "install", library+"/cmd/watermill-inbox@"+s.version).CombinedOutput()
-	require.NoError(t, err, "%s\nIf it needs something new of the library: make require", out)
-	assert.Regexp(t, `(?m)^version: .*-`+s.version[:12]+`$`, s.run("./watermill-inbox", "--version"))
+func (from source) commandLineInstalls(t *testing.T) {
+	s := from.newService(t)
+	s.run("go", "install", library+"/cmd/watermill-inbox@"+s.version)
+	out := s.run("./watermill-inbox", "--version")
+	assert.Regexp(t, `(?m)^version: +`+s.resolved+`$`, out)
+	assert.Regexp(t, `(?m)^library: +`+s.resolved+`$`, out)
 	s.run("./watermill-inbox", "migrate", "up", "--dsn", "inbox.db")
 	s.run("./watermill-inbox", "check", "--dsn", "inbox.db")
 }
 
-func TestREADMEsProgramRuns(t *testing.T) {
-	s := newService(t)
+func (from source) readmeProgramRuns(t *testing.T) {
+	s := from.newService(t)
 	program, err := os.ReadFile("../../../examples/quickstart/main.go")
 	require.NoError(t, err)
 	s.write("main.go", string(program))
@@ -149,9 +207,15 @@ func TestREADMEsProgramRuns(t *testing.T) {
 	stop()
 }
 
-// The modules beside the library are had by their own addresses, in one version with it.
-func TestModulesBesideTheLibraryRun(t *testing.T) {
-	s := newService(t)
+func (from source) adaptersAddTheLibrary(t *testing.T) {
+	s := from.newService(t)
+	s.getAdapters()
+	s.run("go", append([]string{"list", "-deps"}, adapters...)...)
+}
+
+// The adapters and the conformance suite share a test binary to save a build.
+func (from source) adaptersAndConformanceSuiteRun(t *testing.T) {
+	s := from.newService(t)
 	s.write("main.go", `package main
 
 import (
@@ -193,16 +257,7 @@ func main() {
 	fmt.Println(amqpv3.Config(amqp.NewDurableQueueConfig("amqp://broker")).Connection.AmqpURI, joined, one, err)
 }
 `)
-	for _, module := range []string{"", "/router/rabbitmq/amqpv3", "/uow/entuow", "/uow/wmsqlv4"} {
-		s.run("go", "get", library+module+"@"+s.version)
-	}
-	s.run("go", "mod", "tidy")
-	assert.Equal(t, "amqp://broker false 1 <nil>\n", s.run("go", "run", "."))
-}
-
-func TestConformanceSuiteRuns(t *testing.T) {
-	s := newService(t)
-	s.write("store_test.go", `package service
+	s.write("store_test.go", `package main
 
 import (
 	"testing"
@@ -211,6 +266,11 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/tests/storetest"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
+
+func Example() {
+	main()
+	// Output: amqp://broker false 1 <nil>
+}
 
 func TestInbox(t *testing.T) {
 	storetest.Inbox(t, storetest.InboxHarness{
@@ -221,7 +281,10 @@ func TestInbox(t *testing.T) {
 	})
 }
 `)
+	s.getAdapters()
 	s.run("go", "get", "-t", library+"@"+s.version)
 	s.run("go", "mod", "tidy")
-	assert.Contains(t, s.run("go", "test", "-v", "."), "--- PASS: TestInbox/")
+	out := s.run("go", "test", "-v", "-count=1", "-vet=off", ".")
+	assert.Contains(t, out, "--- PASS: Example")
+	assert.Contains(t, out, "--- PASS: TestInbox/")
 }

@@ -1,0 +1,77 @@
+package install
+
+import (
+	"errors"
+	"io/fs"
+	"os"
+	"path"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/tests/ci/repository"
+)
+
+// moduleCache returns the environment for a temporary module cache, which keeps the test's versions of the library
+// out of the user's cache. Third-party modules are symbolic links into the user's cache, so they are downloaded once.
+func moduleCache(t *testing.T) []string {
+	// The path is fixed because a package's directory is part of its build cache key. Concurrent runs take turns.
+	base, err := os.UserCacheDir()
+	require.NoError(t, err)
+	dir := filepath.Join(base, "watermill-inbox", "install-test")
+	require.NoError(t, os.MkdirAll(filepath.Dir(dir), 0o755))
+	lock, err := os.Create(dir + ".lock")
+	require.NoError(t, err)
+	t.Cleanup(func() { _ = lock.Close() })
+	require.NoError(t, syscall.Flock(int(lock.Fd()), syscall.LOCK_EX))
+	removeReadOnly(t, dir) // a killed run leaves its cache behind
+	t.Cleanup(func() { removeReadOnly(t, dir) })
+
+	shared := repository.Run(t, root, "go", "env", "GOMODCACHE")
+	link := func(name string) {
+		target, link := filepath.Join(shared, name), filepath.Join(dir, name)
+		require.NoError(t, os.MkdirAll(target, 0o755))
+		require.NoError(t, os.MkdirAll(filepath.Dir(link), 0o755))
+		require.NoError(t, os.Symlink(target, link))
+	}
+	link("cache/download/sumdb")
+	for prefix := range thirdParties(t) {
+		link(prefix)
+		link("cache/download/" + prefix)
+	}
+	// The go command's package index assumes that a version never changes, but the test's tag has new files in every run.
+	return []string{"GOMODCACHE=" + dir, "GODEBUG=goindex=0"}
+}
+
+// thirdParties returns the hosts and GitHub owners in the workspace's go.sum files, escaped as in the module cache.
+func thirdParties(t *testing.T) map[string]bool {
+	prefix, upper := regexp.MustCompile(`(?m)^((?:github\.com/)?[^/\s]+)/`), regexp.MustCompile(`[A-Z]`)
+	found := map[string]bool{}
+	for module := range strings.SplitSeq(repository.Run(t, root, "go", "list", "-m", "-f", "{{.Dir}}"), "\n") {
+		sums, err := os.ReadFile(filepath.Join(module, "go.sum"))
+		require.NoError(t, err)
+		for _, match := range prefix.FindAllStringSubmatch(string(sums), -1) {
+			found[strings.ToLower(upper.ReplaceAllString(match[1], "!$0"))] = true
+		}
+	}
+	delete(found, path.Dir(library))
+	return found
+}
+
+// removeReadOnly removes a tree that contains read-only directories. It does not follow symbolic links.
+func removeReadOnly(t *testing.T, dir string) {
+	err := filepath.WalkDir(dir, func(name string, entry fs.DirEntry, err error) error {
+		if err != nil || !entry.IsDir() {
+			return err
+		}
+		return os.Chmod(name, 0o700)
+	})
+	if !errors.Is(err, fs.ErrNotExist) {
+		require.NoError(t, err)
+	}
+	require.NoError(t, os.RemoveAll(dir))
+}
