@@ -56,6 +56,8 @@ func findLocal(dir string, wanted []kind, known map[string]string) (servers []*S
 		case err != nil:
 			return servers, nil, err
 		default:
+			server := &n.run[len(n.run)-1]
+			server.arguments = append(server.arguments, k.extra...)
 			servers = append(servers, &Server{kind: k, node: n, URL: n.url, Control: n.control})
 			known[k.name] = n.url
 		}

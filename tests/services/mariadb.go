@@ -24,6 +24,10 @@ var mariadb = kind{
 	url:      mysqlURL,
 	ping:     pingMySQL,
 	local:    localMariaDB,
+	noSync: []string{
+		"--innodb-flush-log-at-trx-commit=2", "--innodb-doublewrite=OFF", "--innodb-flush-method=nosync", "--sync-binlog=0",
+		"--loose-debug-no-sync", // covers DDL on MariaDB; the "loose" prefix lets MySQL ignore it
+	},
 }
 
 const (

@@ -8,6 +8,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
+	"strings"
 	"syscall"
 	"time"
 
@@ -30,6 +31,9 @@ var rabbitmq = kind{
 
 // The scripts in /usr/sbin insist on the distribution's own paths, these take all of them from the environment.
 const rabbitScripts = "/usr/lib/rabbitmq/bin"
+
+// erlangArguments keep Erlang on the loopback interface and turn off scheduler busy-waiting.
+const erlangArguments = "+sbwt none +sbwtdcpu none +sbwtdio none -start_epmd false -kernel inet_dist_use_interface {127,0,0,1}"
 
 func rabbitURL(port int) string { return fmt.Sprintf("amqp://guest:guest@127.0.0.1:%d/", port) }
 
@@ -61,7 +65,7 @@ func localRabbit(dir, _ string) (*node, error) {
 		return nil, err
 	}
 	config, plugins := filepath.Join(dir, "rabbitmq.conf"), filepath.Join(dir, "enabled_plugins")
-	listen := fmt.Sprintf("listeners.tcp.1 = 127.0.0.1:%d\n", amqpPort)
+	listen := fmt.Sprintf("listeners.tcp.1 = 127.0.0.1:%d\nlog.console.level = warning\n", amqpPort)
 	if err := errors.Join(os.WriteFile(config, []byte(listen), 0o644), os.WriteFile(plugins, []byte("[].\n"), 0o644)); err != nil {
 		return nil, err
 	}
@@ -81,16 +85,24 @@ func localRabbit(dir, _ string) (*node, error) {
 		"RABBITMQ_LOG_BASE=" + dir,
 		"RABBITMQ_LOGS=-", // to the file that takes what it prints
 		"RABBITMQ_PID_FILE=" + filepath.Join(dir, "pid"),
-		"RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS=-start_epmd false -kernel inet_dist_use_interface {127,0,0,1}",
-		"RABBITMQ_CTL_ERL_ARGS=-start_epmd false -kernel inet_dist_use_interface {127,0,0,1}",
+		"RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS=" + erlangArguments,
+		"RABBITMQ_CTL_ERL_ARGS=" + erlangArguments,
+		"RUNNING_UNDER_SYSTEMD=true", // makes the script exec the node, so that a killed node is reaped here and not by init
 	}}
+	core, err := linkCorePlugins(script, dir)
+	if err != nil {
+		return nil, err
+	}
+	if core != "" {
+		base.variables = append(base.variables, "RABBITMQ_PLUGINS_DIR="+core)
+	}
 
 	// Started by a node, the name server epmd would detach and outlive it. Started here, it has an owner.
 	names := base
 	names.path = epmd
 	names.stopSignal, names.crashSignal, names.deathSignal = syscall.SIGTERM, syscall.SIGKILL, syscall.SIGKILL
 
-	// The script waits for the node and turns SIGTERM into its clean end.
+	// The node shuts down cleanly on SIGTERM.
 	server := base
 	server.path = script
 	server.stopSignal, server.crashSignal, server.deathSignal = syscall.SIGTERM, syscall.SIGKILL, syscall.SIGTERM
@@ -106,4 +118,31 @@ func localRabbit(dir, _ string) (*node, error) {
 		url: rabbitURL(amqpPort), control: path, log: filepath.Join(dir, "server.log"),
 		run: []command{names, server},
 	}, nil
+}
+
+// linkCorePlugins creates a plugin directory with only the broker and its libraries, because a node scans even disabled
+// plugins at startup. It returns "" if the installation has an unknown layout.
+func linkCorePlugins(script, dir string) (string, error) {
+	script, err := filepath.EvalSymlinks(script)
+	if err != nil {
+		return "", err
+	}
+	installed, _ := filepath.Glob(filepath.Join(filepath.Dir(script), "..", "plugins", "*"))
+	if !slices.ContainsFunc(installed, func(path string) bool { return strings.HasPrefix(filepath.Base(path), "rabbit-") }) {
+		return "", nil
+	}
+	core := filepath.Join(dir, "plugins")
+	if err := os.Mkdir(core, 0o755); err != nil {
+		return "", err
+	}
+	for _, path := range installed {
+		name := filepath.Base(path)
+		if strings.HasPrefix(name, "rabbitmq_") && !strings.HasPrefix(name, "rabbitmq_prelaunch") {
+			continue
+		}
+		if err := os.Symlink(path, filepath.Join(core, name)); err != nil {
+			return "", err
+		}
+	}
+	return core, nil
 }

@@ -30,6 +30,10 @@ type kind struct {
 	local func(dir, behind string) (*node, error)
 	// containerControl is what follows "docker compose exec" to reach the same tool as the local control script.
 	containerControl []string
+	// noSync are the server arguments that implement Options.NoSync.
+	noSync []string
+	// extra are additional server arguments for this run.
+	extra []string
 }
 
 // node is how one server is run: data, so that containers and local binaries share everything else.
@@ -152,7 +156,12 @@ func (s *Server) last() error {
 	if s.node == nil {
 		return nil
 	}
-	failures := []error{s.Stop()}
+	// The data is about to be deleted, so a local server needs no clean shutdown.
+	stop := s.Kill
+	if s.node.kill != nil {
+		stop = s.Stop // "docker compose kill" may fail for a container that is not running
+	}
+	failures := []error{stop()}
 	for _, c := range s.node.teardown {
 		failures = append(failures, c.finish(context.Background(), s.node.log))
 	}

@@ -32,6 +32,8 @@ type Options struct {
 	Private bool
 	// Install lets Start install a missing server with apt-get when it runs as root.
 	Install bool
+	// NoSync starts Postgres and MariaDB or MySQL without flushing to disk. Private servers ignore it and stay durable.
+	NoSync bool
 	// Log receives a line for each step. Default: none.
 	Log io.Writer
 }
@@ -81,6 +83,9 @@ func (r *Running) start(ctx context.Context, chosen []kind, options Options) err
 			r.servers = append(r.servers, &Server{kind: k, URL: url})
 			known[k.name] = url
 		} else {
+			if options.NoSync && !options.Private {
+				k.extra = k.noSync
+			}
 			ours = append(ours, k)
 		}
 	}

@@ -1,6 +1,6 @@
 // Command run starts the servers of the tests, runs a command that finds them in its environment, and stops them.
 //
-//	go run ./tests/services/run [-only postgres,rabbitmq] [-- COMMAND ARGUMENTS...]
+//	go run ./tests/services/run [-only postgres,rabbitmq] [-no-sync] [-- COMMAND ARGUMENTS...]
 //
 // The command's exit code becomes its own. Without a command it prints the variables to export and keeps the servers
 // until it is interrupted.
@@ -22,8 +22,13 @@ import (
 
 func main() {
 	only := flag.String("only", "", "servers to start, separated by commas (default: all)")
+	noSync := flag.Bool("no-sync", false, "start the databases without flushing to disk (not for benchmarks)")
 	flag.Parse()
-	code, err := run(*only, flag.Args())
+	options := services.Options{Install: true, NoSync: *noSync, Log: os.Stderr}
+	if *only != "" {
+		options.Only = strings.Split(*only, ",")
+	}
+	code, err := run(options, flag.Args())
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		code = max(code, 1)
@@ -31,12 +36,12 @@ func main() {
 	os.Exit(code)
 }
 
-func run(only string, arguments []string) (code int, err error) {
+func run(options services.Options, arguments []string) (code int, err error) {
 	signals := make(chan os.Signal, 2)
 	signal.Notify(signals, os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
 	orphaned(signals)
 
-	servers, err := start(only, signals)
+	servers, err := start(options, signals)
 	if len(arguments) == 0 && errors.Is(err, errInterrupted) {
 		fmt.Fprintln(os.Stderr, err)
 		return 0, nil // nobody waits for the servers any more
@@ -63,7 +68,7 @@ func run(only string, arguments []string) (code int, err error) {
 var errInterrupted = errors.New("while starting")
 
 // start gives up when a signal arrives, with everything stopped.
-func start(only string, signals <-chan os.Signal) (*services.Running, error) {
+func start(options services.Options, signals <-chan os.Signal) (*services.Running, error) {
 	ctx, cancel := context.WithCancelCause(context.Background())
 	defer cancel(nil)
 	go func() {
@@ -73,10 +78,6 @@ func start(only string, signals <-chan os.Signal) (*services.Running, error) {
 		case <-ctx.Done():
 		}
 	}()
-	options := services.Options{Install: true, Log: os.Stderr}
-	if only != "" {
-		options.Only = strings.Split(only, ",")
-	}
 	servers, err := services.Start(ctx, options)
 	if cause := context.Cause(ctx); cause != nil {
 		return nil, cause
