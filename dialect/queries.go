@@ -47,8 +47,8 @@ var heading = regexp.MustCompile(`(?i)^[ \t]*--[ \t]*(name|part)(?:[ \t]*:[ \t]*
 func plain(text string) string {
 	lines := strings.Split(strings.ReplaceAll(text, "\r\n", "\n"), "\n")
 	for i, line := range lines {
-		if !strings.Contains(line, "--") {
-			continue
+		if strings.IndexAny(strings.TrimLeft(line, " \t-"), "nNpP") != 0 {
+			continue // not a heading, so the slower regular expression is not needed
 		}
 		if m := heading.FindStringSubmatch(line); m != nil {
 			lines[i] = "-- " + strings.ToLower(m[1]) + ": " + m[2]

@@ -71,8 +71,15 @@ func (n Names) validate() error {
 	return errors.Join(errs...)
 }
 
-// occurrence finds a default table name in SQL, with the suffix of an index or a constraint.
-var occurrence = regexp.MustCompile(`\b(inbox_messages|inbox_stored|inbox_failures|outbox_messages|inbox_schema)(_[a-z_]+)?\b`)
+// isWordByte reports whether c is an ASCII letter, a digit or an underscore.
+func isWordByte(c byte) bool {
+	return c == '_' || 'a' <= c && c <= 'z' || 'A' <= c && c <= 'Z' || '0' <= c && c <= '9'
+}
+
+// isSuffix reports whether s is empty or the suffix of an index or constraint name.
+func isSuffix(s string) bool {
+	return s == "" || len(s) > 1 && s[0] == '_' && strings.Trim(s, "abcdefghijklmnopqrstuvwxyz_") == ""
+}
 
 // ownTables are those names with a suffix that are tables as well.
 var ownTables = []string{"_ids", "_numbers"}
@@ -90,20 +97,31 @@ func (d Dialect) Rewrite(sql string) string {
 	return d.names.Rewrite(sql)
 }
 
+// rewrite scans words instead of using a regular expression, which would dominate the cost of creating a store.
 func (n Names) rewrite(sql string, quote func(string) string) string {
 	n = n.withDefaults()
-	names := map[string]string{}
-	for _, table := range n.tables() {
-		names[table.fallback] = *table.value
-	}
-	return occurrence.ReplaceAllStringFunc(sql, func(found string) string {
-		m := occurrence.FindStringSubmatch(found)
-		name, suffix := names[m[1]], m[2]
-		if suffix != "" && !slices.Contains(ownTables, suffix) || n.Schema == "" {
-			return quote(name + suffix)
+	tables := n.tables()
+	var out strings.Builder
+	copied := 0
+	for end := 0; end < len(sql); end++ {
+		start := end
+		for end < len(sql) && isWordByte(sql[end]) {
+			end++
 		}
-		return quote(n.Schema) + "." + quote(name+suffix)
-	})
+		for _, table := range tables {
+			suffix, found := strings.CutPrefix(sql[start:end], table.fallback)
+			if !found || !isSuffix(suffix) {
+				continue
+			}
+			out.WriteString(sql[copied:start])
+			if n.Schema != "" && (suffix == "" || slices.Contains(ownTables, suffix)) {
+				out.WriteString(quote(n.Schema) + ".")
+			}
+			out.WriteString(quote(*table.value + suffix))
+			copied = end
+		}
+	}
+	return out.String() + sql[copied:]
 }
 
 func quote(name string) string { return `"` + strings.ReplaceAll(name, `"`, `""`) + `"` }
