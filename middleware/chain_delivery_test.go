@@ -40,6 +40,7 @@ func TestB6_B7_ChainHandlesWhatWaitsInTheInbox(t *testing.T) {
 			}
 			waiting, err := inboxstore.NewSubscriber(b.store, inboxstore.SubscriberConfig{Consumer: name, Poll: 5 * time.Millisecond, Workers: 1})
 			require.NoError(t, err)
+			closeAtCleanup(t, waiting)
 			r, err := message.NewRouter(message.RouterConfig{CloseTimeout: wait}, nil)
 			require.NoError(t, err)
 			r.AddMiddleware(b.fullChain(t, func(c *middleware.ChainConfig) {

@@ -207,3 +207,8 @@ func call(t *testing.T, handler message.HandlerFunc, id string) error {
 func nothing(handler message.NoPublishHandlerFunc) message.HandlerFunc {
 	return func(msg *message.Message) ([]*message.Message, error) { return nil, handler(msg) }
 }
+
+// closeAtCleanup waits for the subscriber to release its connections. Watermill's Router.Close does not wait for that.
+func closeAtCleanup(t *testing.T, subscriber message.Subscriber) {
+	t.Cleanup(func() { require.NoError(t, subscriber.Close()) })
+}

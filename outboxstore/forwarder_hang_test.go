@@ -143,7 +143,8 @@ func TestC5_HangingPublicationsGiveTheirKeysBack(t *testing.T) {
 				return source.Publisher().Publish(topic, msg)
 			}))
 		}
-		forwarder, err := outboxstore.NewForwarder(source, publisher, outboxstore.ForwarderConfig{Batch: 5})
+		first := &pausable{Memory: source}
+		forwarder, err := outboxstore.NewForwarder(first, publisher, outboxstore.ForwarderConfig{Batch: 5})
 		require.NoError(t, err)
 		for _, topic := range []string{"a", "b"} {
 			stage(topic, "hang", topic)
@@ -162,7 +163,8 @@ func TestC5_HangingPublicationsGiveTheirKeysBack(t *testing.T) {
 		other, err := outboxstore.NewForwarder(source, publisherFunc(func(string, ...*message.Message) error { return nil }), outboxstore.ForwarderConfig{})
 		require.NoError(t, err)
 		published := 0
-		for range 1000 { // seconds: the two forwarders look in turns, and chance has it which one comes first
+		first.paused.Store(true) // otherwise it may win every race for an expired lease
+		for range 1000 {
 			n, err := other.RunOnce(ctx)
 			require.NoError(t, err)
 			published += n
@@ -212,4 +214,17 @@ func TestD5_RunEndsWhileEveryWorkerHangs(t *testing.T) {
 		close(release)
 		require.NoError(t, <-ended)
 	})
+}
+
+// pausable claims no rows while paused. It still renews leases.
+type pausable struct {
+	*outboxstore.Memory
+	paused atomic.Bool
+}
+
+func (p *pausable) Claim(ctx context.Context, r outboxstore.ClaimRequest) ([]outboxstore.Claimed, error) {
+	if p.paused.Load() {
+		return nil, nil
+	}
+	return p.Memory.Claim(ctx, r)
 }

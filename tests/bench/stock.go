@@ -2,6 +2,7 @@ package main
 
 import (
 	"fmt"
+	"sync"
 	"time"
 
 	"github.com/ThreeDotsLabs/watermill"
@@ -53,11 +54,12 @@ func (s *stock) fill(t *T, topic string, n int) {
 // forward runs Watermill's forwarder until done, and returns how long that took. That it writes back what it has just
 // published is not waited for.
 func (s *stock) forward(t *T, done <-chan struct{}) time.Duration {
-	subscriber, err := wmsql.NewSubscriber(s.db, wmsql.SubscriberConfig{
+	inner, err := wmsql.NewSubscriber(s.db, wmsql.SubscriberConfig{
 		SchemaAdapter: s.schema(), OffsetsAdapter: wmsql.DefaultPostgreSQLOffsetsAdapter{}, InitializeSchema: true,
 		ConsumerGroup: s.topic,
 	}, watermill.NopLogger{})
 	require.NoError(t, err)
+	subscriber := closeOnce{inner, sync.OnceValue(inner.Close)}
 	f, err := forwarder.NewForwarder(subscriber, keepOpen{s.publisher}, watermill.NopLogger{}, forwarder.Config{ForwarderTopic: s.topic})
 	require.NoError(t, err)
 	published, _ := untilDone(t, f.Run, done)
@@ -70,3 +72,11 @@ func (s *stock) forward(t *T, done <-chan struct{}) time.Duration {
 type keepOpen struct{ message.Publisher }
 
 func (keepOpen) Close() error { return nil }
+
+// closeOnce serializes Close. Watermill's router calls it in the background, and watermill-sql's Close is not safe for concurrent use.
+type closeOnce struct {
+	message.Subscriber
+	close func() error
+}
+
+func (c closeOnce) Close() error { return c.close() }
