@@ -27,6 +27,10 @@ func (p parting) GiveBack(msg *message.Message) {
 // A19, A20: a message that was not handled through no fault of its own is given back, whether its
 // handler was kept from it or the router closes; one that has failed is nacked.
 func TestA19_A20_BlamelessMessagesAreGivenBack(t *testing.T) {
+	synctest.Test(t, blamelessMessagesAreGivenBack)
+}
+
+func blamelessMessagesAreGivenBack(t *testing.T) {
 	b := newBench(t)
 	in, back := make(chan *message.Message), make(chan string, 10)
 	started, finish := make(chan bool), make(chan bool)

@@ -21,7 +21,8 @@ type cli struct {
 func buildCLI(t *testing.T) cli {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "watermill-inbox")
-	out, err := exec.CommandContext(t.Context(), "go", "build", "-o", path, "../../cmd/watermill-inbox").CombinedOutput()
+	// Unlike "go build", "go run" caches the linked executable.
+	out, err := exec.CommandContext(t.Context(), "go", "run", "-exec", "cp", "../../cmd/watermill-inbox", path).CombinedOutput()
 	require.NoError(t, err, "%s", out)
 	return cli{path: path}
 }

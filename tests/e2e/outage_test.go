@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -109,7 +110,7 @@ func (partition) Close() error { return nil }
 // handled meanwhile; the others are handled once it is back, each once and none dead, and it gets one call for each.
 func TestB6_OutageOfAServiceThatHandlersCall(t *testing.T) {
 	t.Parallel()
-	rate, outage, pauses := 10, 20*time.Second, []time.Duration{time.Second, 2 * time.Second, 4 * time.Second, 8 * time.Second, 16 * time.Second}
+	rate, outage, pauses := 10, 4*time.Second, append([]time.Duration{200 * time.Millisecond, time.Second}, slices.Repeat([]time.Duration{2 * time.Second}, 60)...)
 	if full() {
 		rate, outage, pauses = 50, 5*time.Minute, nil
 	}

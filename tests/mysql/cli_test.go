@@ -30,7 +30,10 @@ type report struct {
 // A14: the command line on MySQL and MariaDB, from the tables to a dead message, and as a user who may do no more than it says.
 func TestA14_CommandLine(t *testing.T) {
 	dsn, program := servicetest.MySQLDSN(t), filepath.Join(t.TempDir(), "watermill-inbox")
-	out, err := exec.CommandContext(t.Context(), "go", "build", "-o", program, "../../cmd/watermill-inbox").CombinedOutput()
+	// Unlike "go build", "go run" caches the linked executable. The CLI needs the workspace.
+	build := exec.CommandContext(t.Context(), "go", "run", "-exec", "cp", "../../cmd/watermill-inbox", program)
+	build.Env = append(build.Environ(), "GOWORK=")
+	out, err := build.CombinedOutput()
 	require.NoError(t, err, string(out))
 	run := func(dsn string, args ...string) (stdout string, err error) {
 		cmd := exec.CommandContext(t.Context(), program, args...)
