@@ -81,7 +81,7 @@ func TestD3_OneStepUpAndBackUnderLoad(t *testing.T) {
 			begin := func() *sql.Tx {
 				slow, err := another.Begin()
 				require.NoError(t, err)
-				execute(t, slow, `INSERT INTO `+table+` (consumer, message_id) VALUES ('slow', gen_random_uuid())`)
+				execute(t, slow, `INSERT INTO `+table+` (consumer, message_id) VALUES ('slow', md5(random()::text)::uuid)`)
 				return slow
 			}
 			for _, interrupted := range []bool{false, true} {

@@ -249,7 +249,8 @@ func TestC6_ExchangeOfAnUnknownType(t *testing.T) {
 		require.ErrorIs(t, err, rabbitmq.ErrRefused)
 		require.ErrorContains(t, err, "x-nowhere")
 	}
-	require.Equal(t, 2, log.Count("info", "Connected"), "each question costs all the connection, so there is one")
+	// RabbitMQ 3 closes the connection after the declaration. RabbitMQ 4.2 closes only the channel.
+	require.Contains(t, []int{1, 2}, log.Count("info", "Connected"), "the publisher reconnects at most once")
 }
 
 // C6: a message fits into the frames that the broker and this side have agreed on, or is rejected and costs nobody the

@@ -22,6 +22,9 @@ func TestC1_DocumentedInsertsMakeRows(t *testing.T) {
 		t.Run(database.name, func(t *testing.T) {
 			statement := map[string]string{"postgres": statements[0][1], "sqlite": statements[1][1]}[database.name]
 			db := database.open(t)
+			if database.name == "postgres" {
+				statement = `DO $$ BEGIN IF to_regproc('gen_random_uuid') IS NULL THEN CREATE EXTENSION pgcrypto; END IF; END $$;` + statement
+			}
 			_, err := db.Exec(statement)
 			require.NoError(t, err)
 			broker := &receiver{}

@@ -23,7 +23,7 @@ func TestA18_PurgeReadsWhatItDeletes(t *testing.T) {
 		require.NoError(t, err)
 	}
 	arrive := func() {
-		exec(`INSERT INTO inbox_messages (consumer, message_id) SELECT 'billing', gen_random_uuid() FROM generate_series(1, $1)`, rows)
+		exec(`INSERT INTO inbox_messages (consumer, message_id) SELECT 'billing', md5(random()::text)::uuid FROM generate_series(1, $1)`, rows)
 	}
 	purge := func() (deleted int64) {
 		n, err := store.Purge(t.Context(), inboxstore.Retention{Processed: 3 * day}, chunk)
