@@ -5,7 +5,7 @@ LINT_VERSION := v2.15.0
 LINT         := .bin/golangci-lint-$(LINT_VERSION)
 APIDIFF      := golang.org/x/exp/cmd/apidiff@v0.0.0-20261211212107-2c960c75c82f
 
-# The race detector needs a C compiler; `make test RACE=` goes without. A busy machine may take long for one package.
+# The race detector needs a C compiler; `make test-extended RACE=` goes without. A busy machine may take long for one package.
 # C that was translated into Go, SQLite above all, keeps its data outside of Go's heap, where the detector sees nothing. It is left
 # out: it would take several times as long.
 TRANSLATED := modernc.org/sqlite/lib modernc.org/libc/... modernc.org/memory
@@ -26,7 +26,7 @@ WITHOUT       += -u WATERMILL_INBOX_REDIS_URL -u WATERMILL_INBOX_MYSQL_DSN
 
 .PHONY: help
 help: ## Print this list
-	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-10s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-14s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
 .PHONY: demo
 demo: ## See duplicates, with and without the library: orders in processes that are killed; nothing to install
@@ -49,16 +49,20 @@ services: ## Start the servers for programs and tests of yours, print the variab
 test-unit: ## Run the tests that need no server
 	$(WITHOUT) go test -short work
 
-# The slowest packages start first, so that no core is idle at the end.
-# Many tests wait, for a lease to run out or a lock to be freed: more of them at a time than cores lose no time.
-# The tag gives Watermill's own tests of a Pub/Sub five times as long, which a busy broker needs.
-# A test that fails is run again, alone; one that passes then is named in the last lines, and fixed in the next change.
-# Vet is in make verify and make lint.
-# TMPDIR=/dev/shm keeps the servers' data in memory. That is quicker where commits wait for a slow disk, and wants some GB to spare.
-# WATERMILL_INBOX_FULL=1 makes it run at full size, and its suites on every way to reach a database: that takes long.
+# tests/ci/gotest/plan.go defines the two tiers. Many tests wait for leases and locks, so more of them run at once than there are cores.
+# The stress tag lengthens the timeouts of Watermill's Pub/Sub suite. make verify runs go vet.
+GOTEST     = go run ./tests/ci/gotest -started $$(date +%s)
+TEST_FLAGS = -vet=off -tags stress -shuffle=on -parallel 4 -timeout $(TIMEOUT)
+
 .PHONY: test
-test: ## Run every test, on servers that it starts itself; a skipped test fails the run
-	$(WITH_SERVICES) -- go run ./tests/ci/gotest $(RACE) -vet=off -tags stress -shuffle=on -parallel 4 -timeout $(TIMEOUT) ./tests/e2e ./tests/mysql ./tests/e2e/faults/run ./tests/storetest work
+test: ## Test the library and the CLI on Postgres, RabbitMQ and SQLite
+	@echo "make test: starts temporary Postgres and RabbitMQ servers. As root without Docker, it installs missing ones with apt-get."
+	@$(WITH_SERVICES) -only postgres,rabbitmq -- $(GOTEST) -- -p 4 $(TEST_FLAGS)
+
+.PHONY: test-extended
+test-extended: ## Run every test with the race detector, on all servers and the oldest dependencies
+	@echo "make test-extended: starts temporary Postgres, RabbitMQ, PgBouncer, Redis and MariaDB servers, and Chromium. As root, it installs missing ones with apt-get."
+	@$(WITH_SERVICES) -- $(GOTEST) -extended -- $(RACE) $(TEST_FLAGS)
 
 .PHONY: lint
 lint: $(LINT) ## Run the linters, the import rules among them
@@ -114,14 +118,8 @@ vuln: ## Look for known vulnerabilities in what the code calls
 tidy: ## Tidy the go.mod of every module
 	.ci/tidy
 
-# "go install" takes the version that go.mod names, and go.work the library as it is here. So after a commit that gives the
-# library something which another module uses, this makes the next one.
-.PHONY: require
-require: ## Let the other modules require the library's newest commit
-	.ci/require
-
 .PHONY: release
-release: ## Tag and push every module under one version: VERSION=v1.2.3
+release: ## Tag and push the published modules under one version: VERSION=v1.2.3
 	.ci/release "$(VERSION)" $(REMOTE)
 
 .PHONY: clean

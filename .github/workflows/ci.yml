@@ -22,8 +22,6 @@ jobs:
       MYSQL_IMAGE: ${{ matrix.mysql }}
     steps:
       - uses: actions/checkout@v4
-        with:
-          fetch-depth: 0 # the programs require a commit of the library
       - uses: actions/setup-go@v5
         with:
           go-version-file: go.work

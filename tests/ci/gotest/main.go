@@ -1,36 +1,39 @@
-// Command gotest runs "go test" with the given arguments and prints what it prints, with the slowest tests at the
-// end. It fails also when a test was skipped: with every server up, a skip is a promise that nobody checked. A test
-// that fails is run again, alone: see verdict.
+// Command gotest runs one tier of the tests and reports its time, its slow tests and its flaky tests.
+//
+//	go run ./tests/ci/gotest [-extended] [-started UNIXTIME] -- [GO TEST FLAGS]
+//
+// Run it in the repository root, with the servers in the environment.
+// A skipped test fails the run, unless the extended tier runs that test.
 package main
 
 import (
+	"flag"
 	"fmt"
 	"os"
 	"slices"
-	"strings"
+	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/tests/services"
 )
 
 func main() {
-	flags, patterns := split(os.Args[1:])
-	found, err := list(flags, patterns)
+	isExtended := flag.Bool("extended", false, "run the extended tier")
+	started := flag.Int64("started", time.Now().Unix(), "Unix time at which the run began, to include server startup in the report")
+	flag.Parse()
+	chosen := core
+	if *isExtended {
+		chosen = extended
+	}
+	found, err := chosen.list(".")
 	if err != nil {
 		_, _ = fmt.Fprintf(os.Stderr, "gotest: list the packages: %v\n", err)
 		os.Exit(1)
 	}
-	// Servers that somebody else named cannot be stopped by the tests, and some of these skip then.
-	v := verdict{out: os.Stdout, allowSkips: os.Getenv(services.ExternalVariable) != "", run: found.goTest}
-	if !v.of(flags, found.paths) {
+	// Tests cannot stop external servers, so some of them skip.
+	v := verdict{out: os.Stdout, allowSkips: os.Getenv(services.ExternalVariable) != "", allowDeferred: !*isExtended, run: found.goTest}
+	ok := v.of(slices.Concat(chosen.flags, flag.Args()), found.paths)
+	fmt.Println(chosen.timing(time.Since(time.Unix(*started, 0))))
+	if !ok {
 		os.Exit(1)
 	}
-}
-
-// split divides the arguments into flags, with their values, and packages.
-func split(args []string) (flags, patterns []string) {
-	i := slices.IndexFunc(args, func(arg string) bool { return strings.HasPrefix(arg, "./") || arg == "work" })
-	if i < 0 {
-		return args, nil
-	}
-	return args[:i], args[i:]
 }

@@ -4,8 +4,11 @@ import (
 	"bytes"
 	"errors"
 	"io"
+	"io/fs"
 	"os"
 	"os/exec"
+	"path"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -15,66 +18,83 @@ import (
 
 const library = "github.com/watermill-inbox/watermill-inbox"
 
-// packages are those to test, by their modules. The library's are tested with the versions that its go.mod requires, the
-// oldest that it works with; those of the other modules with the workspace's, which are new.
+// packages are the packages of a tier.
 type packages struct {
-	paths     []string
-	ofLibrary map[string]bool
+	root   string
+	paths  []string          // import paths, in starting order
+	oldest map[string]string // module directory by import path, for packages tested outside the workspace
 }
 
-// newest follows the path of a package of the library where it is tested with the workspace's versions.
-const newest = "@newest"
-
-// versioned are the packages that do something else with new versions than with old ones. They are tested with both.
-var versioned = regexp.MustCompile(`^` + library + `/(uow(/.*)?|internal/telemetry)$`)
-
-// list finds the packages that match, in the order of the patterns.
-func list(flags, patterns []string) (packages, error) {
-	found := packages{ofLibrary: map[string]bool{}}
-	args := []string{"list", "-f", "{{.ImportPath}} {{.Module.Path}}"}
-	if i := slices.Index(flags, "-tags"); i >= 0 && i+1 < len(flags) {
-		args = append(args, flags[i:i+2]...)
-	}
-	cmd := exec.Command("go", append(args, patterns...)...)
-	cmd.Stderr = os.Stderr
-	out, err := cmd.Output()
-	for line := range strings.Lines(string(out)) {
-		path, module, _ := strings.Cut(strings.TrimSpace(line), " ")
-		found.paths = append(found.paths, path)
-		found.ofLibrary[path] = module == library
-		if found.ofLibrary[path] && versioned.MatchString(path) {
-			found.paths = append(found.paths, path+newest)
+// list finds the tier's packages that have tests. It walks the tree because
+// "go list" would download the dependencies of excluded packages.
+func (p plan) list(root string) (packages, error) {
+	tree := os.DirFS(root)
+	var dirs []string
+	modules := map[string]string{} // by package directory
+	err := fs.WalkDir(tree, ".", func(name string, entry fs.DirEntry, err error) error {
+		if err != nil {
+			return err
+		}
+		if !entry.IsDir() {
+			if strings.HasSuffix(name, "_test.go") && !slices.Contains(dirs, path.Dir(name)) {
+				dirs = append(dirs, path.Dir(name))
+			}
+			return nil
+		}
+		if name != "." && ignored.MatchString(entry.Name()) || slices.Contains(p.exclude, name) {
+			return fs.SkipDir
+		}
+		modules[name] = modules[path.Dir(name)]
+		if _, err := fs.Stat(tree, path.Join(name, "go.mod")); err == nil {
+			modules[name] = name
+		}
+		return nil
+	})
+	found := packages{root: root, oldest: map[string]string{}}
+	for _, dir := range slices.Concat(slowFirst, dirs) {
+		importPath := path.Join(library, dir)
+		if !slices.Contains(dirs, dir) || slices.Contains(found.paths, importPath) {
+			continue
+		}
+		found.paths = append(found.paths, importPath)
+		if slices.Contains(p.oldest, modules[dir]) {
+			found.oldest[importPath] = modules[dir]
 		}
 	}
 	return found, err
 }
 
-// goTest runs "go test" on the packages, the library's beside the others, and hands the events of both to read.
-func (p packages) goTest(flags, paths []string, read func(events io.Reader) error) error {
-	var own, others, again []string
-	for _, path := range paths {
-		if plain, found := strings.CutSuffix(path, newest); found {
-			again = append(again, plain)
-		} else if p.ofLibrary[path] {
-			own = append(own, path)
-		} else {
-			others = append(others, path)
+// ignored matches the directory names that the go command ignores.
+var ignored = regexp.MustCompile(`^([._].*|testdata|vendor)$`)
+
+// commands returns one "go test" command for each set of dependency versions.
+func (p packages) commands(flags, paths []string) map[string]*exec.Cmd {
+	commands := map[string]*exec.Cmd{}
+	for _, importPath := range paths {
+		module := p.oldest[importPath]
+		if commands[module] == nil {
+			cmd := exec.Command("go", append([]string{"test", "-json"}, flags...)...)
+			cmd.Dir = filepath.Join(p.root, module)
+			workspace := "GOWORK="
+			if module != "" {
+				workspace += "off"
+			}
+			cmd.Env = append(cmd.Environ(), workspace)
+			commands[module] = cmd
 		}
+		commands[module].Args = append(commands[module].Args, importPath)
 	}
+	return commands
+}
+
+// goTest runs the commands concurrently and passes their events to read.
+func (p packages) goTest(flags, paths []string, read func(events io.Reader) error) error {
 	events, out := io.Pipe()
 	var tests errgroup.Group
-	start := func(paths []string, workspace, suffix string) {
-		if len(paths) == 0 {
-			return
-		}
-		cmd := exec.Command("go", slices.Concat([]string{"test", "-json"}, flags, paths)...)
-		cmd.Env = append(os.Environ(), "GOWORK="+workspace)
-		cmd.Stdout, cmd.Stderr = &lines{out: out, suffix: suffix}, os.Stderr
+	for _, cmd := range p.commands(flags, paths) {
+		cmd.Stdout, cmd.Stderr = &lines{out: out}, os.Stderr
 		tests.Go(cmd.Run)
 	}
-	start(others, "", "")
-	start(own, "off", "")
-	start(again, "", newest)
 	ended := make(chan error, 1)
 	go func() {
 		ended <- tests.Wait()
@@ -87,14 +107,11 @@ func (p packages) goTest(flags, paths []string, read func(events io.Reader) erro
 	return <-ended
 }
 
-// lines hands on whole lines, so that those of two commands do not mix, with a suffix to the packages' names.
+// lines writes whole lines, so that the output of concurrent commands does not mix.
 type lines struct {
-	out    io.Writer
-	suffix string
-	rest   []byte
+	out  io.Writer
+	rest []byte
 }
-
-var packageName = regexp.MustCompile(`(?m)^(\{.*?"Package":"[^"]*)`)
 
 func (l *lines) Write(text []byte) (int, error) {
 	l.rest = append(l.rest, text...)
@@ -102,11 +119,7 @@ func (l *lines) Write(text []byte) (int, error) {
 	if end == 0 {
 		return len(text), nil
 	}
-	whole := l.rest[:end]
-	if l.suffix != "" {
-		whole = packageName.ReplaceAll(whole, []byte("${1}"+l.suffix))
-	}
-	_, err := l.out.Write(whole)
+	_, err := l.out.Write(l.rest[:end])
 	l.rest = append(l.rest[:0], l.rest[end:]...)
 	return len(text), err
 }

@@ -9,9 +9,12 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/tests/internal/tier"
 )
 
 // What is verified, linted and tested are the modules of the workspace, so each has to be one of them.
@@ -36,30 +39,48 @@ func TestNoModuleIsForgotten(t *testing.T) {
 	assert.ElementsMatch(t, modules, strings.Fields(string(out)), "go work use DIRECTORY")
 }
 
-func TestPackagesAreTestedWithTheVersionsOfTheirModule(t *testing.T) {
-	t.Setenv("GOWORK", "")
-	found, err := list([]string{"-tags", "stress"}, []string{"../../../examples/quickstart", ".", "../../../internal/telemetry"})
+func TestExtendedTierHasEveryPackage(t *testing.T) {
+	tier.Extended(t) // "go list" downloads the dependencies of both tiers
+	found, err := extended.list("../../..")
 	require.NoError(t, err)
-	telemetry := library + "/internal/telemetry"
-	assert.Equal(t, []string{library + "/examples/quickstart", library + "/tests/ci/gotest", telemetry, telemetry + newest}, found.paths)
-	assert.False(t, found.ofLibrary[library+"/examples/quickstart"])
-	assert.True(t, found.ofLibrary[library+"/tests/ci/gotest"])
+	list := exec.Command("go", "list", "-f", "{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}}{{end}}", "work")
+	list.Env = append(os.Environ(), "GOWORK=")
+	out, err := list.Output()
+	require.NoError(t, err)
+	assert.ElementsMatch(t, strings.Fields(string(out)), found.paths)
 
-	var out bytes.Buffer
-	require.NoError(t, found.goTest([]string{"-run", "^$"}, found.paths, func(events io.Reader) error {
-		_, err := out.ReadFrom(events)
-		return err
-	}))
-	for _, path := range found.paths {
-		assert.Equal(t, 1, strings.Count(out.String(), `"Action":"start","Package":"`+path+`"`), path)
+	short, err := core.list("../../..")
+	require.NoError(t, err)
+	for _, dir := range core.exclude {
+		short.paths = append(short.paths, library+"/"+dir)
 	}
-	for line := range strings.Lines(out.String()) {
-		assert.True(t, strings.HasPrefix(line, "{") && strings.HasSuffix(line, "}\n"), line)
-	}
+	assert.ElementsMatch(t, found.paths, short.paths)
 }
 
-func TestArgumentsOfGoTest(t *testing.T) {
-	flags, patterns := split([]string{"-tags", "stress", "./tests/e2e", "work"})
-	assert.Equal(t, []string{"-tags", "stress"}, flags)
-	assert.Equal(t, []string{"./tests/e2e", "work"}, patterns)
+func TestOnlyTheExtendedTierUsesTheOldestVersions(t *testing.T) {
+	commands := func(p plan) (described []string) {
+		found, err := p.list("../../..")
+		require.NoError(t, err)
+		for _, cmd := range found.commands(p.flags, []string{library + "/uow", library + "/uow/entuow", library + "/router"}) {
+			described = append(described, cmd.Env[len(cmd.Env)-1]+" "+strings.ReplaceAll(strings.Join(cmd.Args, " "), library, "."))
+		}
+		return described
+	}
+	assert.Equal(t, []string{"GOWORK= go test -json -short ./uow ./uow/entuow ./router"}, commands(core))
+	assert.ElementsMatch(t, []string{"GOWORK=off go test -json ./uow ./router", "GOWORK= go test -json ./uow/entuow"}, commands(extended))
+}
+
+func TestConcurrentOutputIsNotMixed(t *testing.T) {
+	var out bytes.Buffer
+	writers := []io.Writer{&lines{out: &out}, &lines{out: &out}}
+	for i, text := range []string{"a1\na", "b", "2\n", "1\n"} {
+		_, err := io.WriteString(writers[i%2], text)
+		require.NoError(t, err)
+	}
+	assert.Equal(t, "a1\na2\nb1\n", out.String())
+}
+
+func TestTimeIsReportedBesideTheBudget(t *testing.T) {
+	assert.Equal(t, "make test took 2m5s (budget 5m0s)", core.timing(125*time.Second))
+	assert.Equal(t, "make test took 5m1s (budget 5m0s): OVER BUDGET", core.timing(301*time.Second))
 }

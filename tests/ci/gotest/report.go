@@ -2,6 +2,7 @@ package main
 
 import (
 	"bufio"
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -9,6 +10,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/tests/internal/tier"
 )
 
 // event is one line of "go test -json"; see "go doc test2json".
@@ -113,9 +116,10 @@ func (r *report) take(of test) string {
 
 func (r *report) testEnded(of test, e event, said string) {
 	r.ran++
-	// A test's own time is that of its subtests, which ended before it.
-	if !slices.ContainsFunc(r.slow, func(t timed) bool { return t.within(of) }) {
-		r.slow = append(r.slow, timed{of, time.Duration(e.Elapsed * float64(time.Second))})
+	// A slow subtest is reported instead of its parent.
+	took := time.Duration(e.Elapsed * float64(time.Second))
+	if took > slowLimit && !slices.ContainsFunc(r.slow, func(t timed) bool { return t.within(of) }) {
+		r.slow = append(r.slow, timed{of, took})
 	}
 	switch e.Action {
 	case "pass":
@@ -197,12 +201,27 @@ func (r *report) unended() (packages []string) {
 	return slices.Compact(packages)
 }
 
-// slowest prints the tests that took longest.
-func (r *report) slowest(n int) {
-	slices.SortStableFunc(r.slow, func(a, b timed) int { return int(b.took - a.took) })
-	r.print("slowest tests:\n")
-	for _, t := range r.slow[:min(n, len(r.slow))] {
-		r.print(fmt.Sprintf("%8.1fs  %s\n", t.took.Seconds(), t.test))
+const slowLimit = 20 * time.Second
+
+// printSlow lists the tests that took longer than slowLimit, slowest first.
+func (r *report) printSlow() {
+	if len(r.slow) == 0 {
+		return
+	}
+	slices.SortStableFunc(r.slow, func(a, b timed) int { return cmp.Compare(b.took, a.took) })
+	r.print(fmt.Sprintf("tests over %s:\n", slowLimit))
+	for _, t := range r.slow {
+		r.print(fmt.Sprintf("%8.1fs  %s\n", t.took.Seconds(), strings.TrimPrefix(t.String(), library+"/")))
+	}
+}
+
+// dropDeferred removes the skipped tests that the extended tier runs, and prints their number.
+func (r *report) dropDeferred() {
+	all := len(r.skipped)
+	r.skipped = slices.DeleteFunc(r.skipped, func(output string) bool { return strings.Contains(output, ": "+tier.Deferred+"\n") })
+	if n := all - len(r.skipped); n > 0 {
+		r.ran -= n
+		r.print(fmt.Sprintf("%d more tests of these packages run in make test-extended\n", n))
 	}
 }
 

@@ -10,6 +10,8 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/tests/internal/tier"
 )
 
 const passing = `{"Action":"start","Package":"a"}
@@ -71,8 +73,7 @@ func judgeOf(t *testing.T, expected []string, allowSkips bool, runs ...string) (
 func TestPassingPackagesAreOneLineEach(t *testing.T) {
 	out, ok, _ := judge(t, false, passing)
 	assert.True(t, ok)
-	assert.Equal(t, "ok  \ta\t0.1s\n?   \tb\t[no test files]\nslowest tests:\n     1.5s  a TestX\n"+
-		"ok (1 tests: 1 passed, 0 flaky, 0 skipped)\n", out)
+	assert.Equal(t, "ok  \ta\t0.1s\n?   \tb\t[no test files]\nok (1 tests: 1 passed, 0 flaky, 0 skipped)\n", out)
 }
 
 func TestSkippedTestFailsTheRun(t *testing.T) {
@@ -112,11 +113,27 @@ func TestNothingRanIsAFailure(t *testing.T) {
 	assert.False(t, ok)
 }
 
-func TestSlowestAreThoseWithoutSubtests(t *testing.T) {
-	out, _, _ := judge(t, false, `{"Action":"pass","Package":"a","Test":"TestX/long","Elapsed":9}
-{"Action":"pass","Package":"a","Test":"TestX/short","Elapsed":1}
-{"Action":"pass","Package":"a","Test":"TestX","Elapsed":10}
-{"Action":"pass","Package":"a","Test":"TestXY","Elapsed":2.5}
+func TestInnermostSlowTestsAreListed(t *testing.T) {
+	out, ok, _ := judge(t, false, `{"Action":"pass","Package":"a","Test":"TestX/long","Elapsed":21}
+{"Action":"pass","Package":"a","Test":"TestX","Elapsed":22}
+{"Action":"pass","Package":"a","Test":"TestY/first","Elapsed":15}
+{"Action":"pass","Package":"a","Test":"TestY/second","Elapsed":15}
+{"Action":"pass","Package":"a","Test":"TestY","Elapsed":30}
+{"Action":"pass","Package":"a","Test":"TestZ","Elapsed":20}
 `)
-	assert.Contains(t, out, "slowest tests:\n     9.0s  a TestX/long\n     2.5s  a TestXY\n     1.0s  a TestX/short\nok")
+	assert.True(t, ok)
+	assert.Contains(t, out, "tests over 20s:\n    30.0s  a TestY\n    21.0s  a TestX/long\nok")
+}
+
+func TestOnlyTheCoreTierMayDeferTests(t *testing.T) {
+	accepts := func(allowDeferred bool, events string) bool {
+		return verdict{out: io.Discard, allowDeferred: allowDeferred, run: func(_, _ []string, read func(io.Reader) error) error {
+			return read(strings.NewReader(events))
+		}}.of(nil, nil)
+	}
+	deferred := strings.Replace(skipping, "no server", tier.Deferred, 1)
+	assert.True(t, accepts(true, passing+deferred))
+	assert.False(t, accepts(false, passing+deferred))
+	assert.False(t, accepts(true, passing+skipping))
+	assert.False(t, accepts(true, deferred), "no test ran")
 }

@@ -16,9 +16,10 @@ const maxFlaky = 2
 // verdict decides whether a change passes. A test that fails is run again, alone, when the others are done: on a
 // busy machine one may fail by chance. It is named then, so that the next change fixes it.
 type verdict struct {
-	out        io.Writer
-	allowSkips bool
-	run        func(flags, packages []string, read func(events io.Reader) error) error
+	out           io.Writer
+	allowSkips    bool
+	allowDeferred bool // tests may skip with tier.Deferred
+	run           func(flags, packages []string, read func(events io.Reader) error) error
 }
 
 // of runs the tests of the packages.
@@ -28,7 +29,10 @@ func (v verdict) of(flags, packages []string) bool {
 		r.running[test{pkg: path}] = true // one of which nothing is heard was not tested
 	}
 	failed := v.run(flags, packages, r.read)
-	r.slowest(10)
+	r.printSlow()
+	if v.allowDeferred {
+		r.dropDeferred()
+	}
 	for _, skip := range r.skipped {
 		r.print("SKIPPED " + skip)
 	}

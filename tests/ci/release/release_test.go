@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/tests/ci/repository"
+	"github.com/watermill-inbox/watermill-inbox/tests/internal/tier"
 )
 
 const library = "github.com/watermill-inbox/watermill-inbox"
@@ -25,6 +26,7 @@ type checkout struct {
 }
 
 func TestRelease(t *testing.T) {
+	tier.Extended(t)
 	snapshot := repository.New(t, "../../..")
 	for name, test := range map[string]func(*testing.T, checkout){
 		"TagsPublishedModules":       tagsPublishedModules,

@@ -19,6 +19,7 @@ import (
 	"github.com/chromedp/chromedp/kb"
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/tests/internal/tier"
 	"github.com/watermill-inbox/watermill-inbox/tests/services"
 )
 
@@ -45,6 +46,7 @@ type person struct {
 
 // start opens a browser with one tab.
 func start(t *testing.T, url string) *person {
+	tier.Extended(t)
 	path, err := chromium()
 	require.NoError(t, err, "install chromium: apt-get install chromium")
 	options := append(chromedp.DefaultExecAllocatorOptions[:], chromedp.ExecPath(path), chromedp.WSURLReadTimeout(patience),

@@ -22,6 +22,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/tests/ci/repository"
+	"github.com/watermill-inbox/watermill-inbox/tests/internal/tier"
 	"github.com/watermill-inbox/watermill-inbox/tests/services/servicetest"
 )
 
@@ -38,6 +39,7 @@ func TestMain(m *testing.M) { servicetest.VerifyTestMain(m) }
 // TestInstall installs from a one-commit repository of the working tree, before and after its first release.
 // Run it with -count=1: the test result cache does not see the files that git reads.
 func TestInstall(t *testing.T) {
+	tier.Extended(t)
 	remote := repository.New(t, root)
 	t.Run("Untagged", func(t *testing.T) {
 		commit := repository.Run(t, remote, "git", "rev-parse", "main")

@@ -17,6 +17,7 @@ import (
 	_ "github.com/lib/pq" // the driver by which a database is made and dropped
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/tests/internal/tier"
 	"github.com/watermill-inbox/watermill-inbox/tests/services"
 )
 
@@ -113,15 +114,6 @@ func SharedRabbitMQ(t testing.TB) *services.Server {
 	return shared.running.Server("rabbitmq")
 }
 
-func address(t testing.TB, variable string) string {
-	t.Helper()
-	value := os.Getenv(variable)
-	if value == "" {
-		t.Skipf("%s is not set: run `make test`, which starts the servers", variable)
-	}
-	return value
-}
-
 func private(t testing.TB, name, variable string) *services.Server {
 	t.Helper()
 	running := start(t, name, variable)
@@ -136,6 +128,7 @@ func private(t testing.TB, name, variable string) *services.Server {
 // start starts a server that no other package's tests use.
 func start(t testing.TB, name, variable string) *services.Running {
 	t.Helper()
+	tier.Extended(t)
 	address(t, variable) // a run without servers is meant to be quick: it starts none here either
 	running, err := services.Start(context.Background(), services.Options{Only: []string{name}, Private: true})
 	if err != nil && strings.Contains(os.Getenv(services.ExternalVariable), name) {
@@ -149,26 +142,36 @@ func newDatabase(t testing.TB, superuser string) (name string) {
 	t.Helper()
 	name = "test_" + strings.ToLower(rand.Text()[:16])
 	execute(t, superuser, "CREATE DATABASE "+name)
-	t.Cleanup(func() { execute(t, superuser, "DROP DATABASE IF EXISTS "+name+" WITH (FORCE)") })
+	t.Cleanup(func() {
+		// Postgres 12 has no DROP DATABASE ... WITH (FORCE).
+		execute(t, superuser,
+			"ALTER DATABASE "+name+" ALLOW_CONNECTIONS false",
+			"SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE datname = '"+name+"'",
+			"DROP DATABASE "+name)
+	})
 	return name
 }
 
 const objectInUse = "55006" // an SQLSTATE
 
-func execute(t testing.TB, dsn, statement string) {
+func execute(t testing.TB, dsn string, statements ...string) {
 	t.Helper()
 	db, err := sql.Open("postgres", dsn)
 	require.NoError(t, err)
 	defer func() { _ = db.Close() }()
 	for end := time.Now().Add(time.Minute); ; {
-		_, err = db.ExecContext(context.Background(), statement)
+		for _, statement := range statements {
+			if _, err = db.ExecContext(context.Background(), statement); err != nil {
+				break
+			}
+		}
 		// Postgres waits 5 s for others to leave the database, even those that it has ended. On a slow disk they need longer.
 		var answer interface{ SQLState() string }
 		if !errors.As(err, &answer) || answer.SQLState() != objectInUse || time.Now().After(end) {
 			break
 		}
 	}
-	require.NoError(t, err, statement)
+	require.NoError(t, err, "%q", statements)
 }
 
 // withDatabase points a connection string, in either of the two forms of libpq, at another database.

@@ -1,0 +1,38 @@
+package main
+
+import (
+	"fmt"
+	"time"
+)
+
+// plan describes a tier. Directories are relative to the repository root.
+type plan struct {
+	name    string
+	budget  time.Duration // on two cores with warm caches
+	flags   []string
+	exclude []string // directories whose packages are not built
+	oldest  []string // modules tested with the versions in their own go.mod instead of the workspace's
+}
+
+var (
+	core = plan{
+		name: "make test", budget: 5 * time.Minute, flags: []string{"-short"},
+		exclude: []string{
+			"tests/bench", "tests/ci/release", "tests/e2e/brokers", "tests/e2e/browser", "tests/e2e/faults/run", "tests/e2e/install", "tests/mysql",
+		},
+	}
+	// extended runs every test, so that no test can be missing from both tiers.
+	extended = plan{name: "make test-extended", budget: 10 * time.Minute, oldest: []string{".", "tests/mysql"}}
+)
+
+// slowFirst lists the packages that start first, so that no core is idle at the end.
+var slowFirst = []string{"tests/e2e", "tests/storetest", "router/rabbitmq", "tests/e2e/faults/run", "uow/wmsqlv4"}
+
+// timing compares the time taken with the budget. Exceeding it is not a failure, because the machine may be busy.
+func (p plan) timing(took time.Duration) string {
+	line := fmt.Sprintf("%s took %s (budget %s)", p.name, took.Round(time.Second), p.budget)
+	if took > p.budget {
+		line += ": OVER BUDGET"
+	}
+	return line
+}
