@@ -6,7 +6,6 @@ import (
 	_ "embed"
 	"errors"
 	"fmt"
-	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -42,9 +41,9 @@ func docker(ctx context.Context, arguments ...string) (string, error) {
 	return out.String(), nil
 }
 
-// composeServers makes the containers, pulling what is missing, but does not start them yet. It fails with nothing
-// left when an image cannot be had, so that local binaries can serve.
-func composeServers(ctx context.Context, dir string, wanted []kind, known map[string]string) ([]*Server, error) {
+// composeServer creates the container, pulling its image if necessary, but does not start it. It leaves nothing behind
+// on failure, so that local binaries can be used instead.
+func composeServer(ctx context.Context, dir string, k kind, behind string) (*Server, error) {
 	file := filepath.Join(dir, "compose.yaml")
 	if err := os.WriteFile(file, composeFile, 0o644); err != nil {
 		return nil, err
@@ -53,25 +52,16 @@ func composeServers(ctx context.Context, dir string, wanted []kind, known map[st
 	if err != nil {
 		return nil, err
 	}
-	var servers []*Server
-	urls := maps.Clone(known) // of containers that may yet fail, and then be no servers
-	for _, k := range wanted {
-		n, err := composeNode(dir, file, path, k, urls[k.behind])
-		if err == nil {
-			servers = append(servers, &Server{kind: k, node: n, URL: n.url, Control: n.control})
-			urls[k.name] = n.url
-			err = n.prepare(ctx)
-		}
-		if err != nil {
-			said, _ := os.ReadFile(filepath.Join(dir, k.name+".log"))
-			err = fmt.Errorf("%w: %s", err, tail(string(said), 1))
-			for _, server := range servers {
-				err = errors.Join(err, server.last())
-			}
-			return nil, err
-		}
+	n, err := composeNode(dir, file, path, k, behind)
+	if err != nil {
+		return nil, err
 	}
-	return servers, nil
+	server := &Server{kind: k, node: n, URL: n.url, Control: n.control}
+	if err := n.prepare(ctx); err != nil {
+		said, _ := os.ReadFile(n.log)
+		return nil, errors.Join(fmt.Errorf("%w: %s", err, tail(string(said), 1)), server.last())
+	}
+	return server, nil
 }
 
 // composeNode is one service of the file as a project of its own, so that each is stopped and deleted apart.

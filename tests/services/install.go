@@ -15,11 +15,8 @@ const policyFile = "/usr/sbin/policy-rc.d"
 
 // Install brings Debian packages with apt-get, and starts none of their services.
 func Install(ctx context.Context, log io.Writer, packages ...string) error {
-	if os.Geteuid() != 0 {
-		return errors.New("only root can install it")
-	}
-	if _, err := exec.LookPath("apt-get"); err != nil {
-		return errors.New("this machine has no apt-get to install it")
+	if err := canInstall(); err != nil {
+		return fmt.Errorf("%w; on Debian or Ubuntu, run `%s`", err, installCommand(packages))
 	}
 	withdraw, err := forbidStarting()
 	if err != nil {
@@ -27,13 +24,32 @@ func Install(ctx context.Context, log io.Writer, packages ...string) error {
 	}
 	defer withdraw()
 	arguments := append([]string{"install", "-y", "--no-install-recommends"}, packages...)
-	_, _ = fmt.Fprintf(log, "services: apt-get %s (takes about a minute)\n", strings.Join(arguments, " "))
+	_, _ = fmt.Fprintf(log, "services: will run apt-get %s (takes about a minute)\n", strings.Join(arguments, " "))
 	// A list that cannot be refreshed may still name the packages, so the second step is the one that counts.
 	updated := aptGet(ctx, "update")
 	if err := aptGet(ctx, arguments...); err != nil {
 		return errors.Join(updated, err)
 	}
 	return nil
+}
+
+func canInstall() error {
+	if os.Geteuid() != 0 {
+		return errors.New("only root can install it")
+	}
+	if _, err := exec.LookPath("apt-get"); err != nil {
+		return errors.New("this machine has no apt-get to install it")
+	}
+	return nil
+}
+
+// installCommand is the shell command with which the current user can install the packages.
+func installCommand(packages []string) string {
+	apt := "apt-get"
+	if os.Geteuid() != 0 {
+		apt = "sudo " + apt
+	}
+	return apt + " update && " + apt + " install " + strings.Join(packages, " ")
 }
 
 func aptGet(ctx context.Context, arguments ...string) error {

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"os"
 	"path/filepath"
 	"regexp"
 	"syscall"
@@ -21,6 +20,7 @@ var mariadb = kind{
 	name:     "mariadb",
 	variable: MySQLVariable,
 	debian:   "mariadb-server",
+	binaries: binaries{variable: "WATERMILL_INBOX_MYSQL_BIN", debian: "/usr/sbin", check: checkMySQL},
 	url:      mysqlURL,
 	ping:     pingMySQL,
 	local:    localMariaDB,
@@ -30,11 +30,21 @@ var mariadb = kind{
 	},
 }
 
-const (
-	mariadbBinary  = "/usr/sbin/mariadbd"
-	mariadbInstall = "/usr/bin/mariadb-install-db"
-	mariadbPackage = "/usr/bin/mariadbd-safe" // the other two come with a package that makes no user for the server
-)
+// checkMySQL accepts a directory with either MariaDB or MySQL.
+func checkMySQL(bin string) error {
+	isMariaDB := findProgram("mariadbd", bin) != ""
+	if isMariaDB && mariadbInstaller(bin) == "" {
+		return errors.New("no executable mariadb-install-db in that directory, ../bin or ../scripts")
+	}
+	if !isMariaDB && findProgram("mysqld", bin) == "" {
+		return errors.New("no executable mariadbd or mysqld in that directory")
+	}
+	return nil
+}
+
+func mariadbInstaller(bin string) string {
+	return findProgram("mariadb-install-db", bin, filepath.Join(bin, "..", "bin"), filepath.Join(bin, "..", "scripts"))
+}
 
 func mysqlURL(port int) string { return fmt.Sprintf("root@tcp(127.0.0.1:%d)/", port) }
 
@@ -67,12 +77,7 @@ func pingMySQL(ctx context.Context, dsn string) error {
 
 // localMariaDB keeps the server's defaults but for the connections, of which the tests open many at a time. That each commit is
 // written to the disk is one of them.
-func localMariaDB(dir, _ string) (*node, error) {
-	for _, path := range []string{mariadbBinary, mariadbInstall, mariadbPackage} {
-		if _, err := os.Stat(path); err != nil {
-			return nil, errMissing
-		}
-	}
+func localMariaDB(dir, bin, _ string) (*node, error) {
 	user, err := serverAccount("mysql")
 	if err != nil {
 		return nil, err
@@ -89,15 +94,22 @@ func localMariaDB(dir, _ string) (*node, error) {
 	base := command{directory: dir, account: user, variables: []string{"PATH=" + systemPath, "HOME=" + dir, "TMPDIR=" + dir, "LC_ALL=C.UTF-8"}}
 
 	install := base
-	install.path = mariadbInstall
+	install.path = mariadbInstaller(bin)
 	install.arguments = []string{"--no-defaults", data, "--auth-root-authentication-method=normal", "--skip-test-db"}
 	install.deathSignal = syscall.SIGKILL
 
 	server := base
-	server.path = mariadbBinary
+	server.path = findProgram("mariadbd", bin)
 	server.arguments = []string{
 		"--no-defaults", data, "--bind-address=127.0.0.1", fmt.Sprintf("--port=%d", ports[0]),
 		"--socket=" + filepath.Join(dir, "server.sock"), "--pid-file=" + filepath.Join(dir, "server.pid"), "--max-connections=500",
+	}
+	if server.path == "" { // MySQL initializes its own data directory
+		server.path = filepath.Join(bin, "mysqld")
+		// The X plugin listens on a fixed port, and the default export directory may not exist.
+		server.arguments = append(server.arguments, "--loose-mysqlx=OFF", "--secure-file-priv=NULL")
+		install.path = server.path
+		install.arguments = []string{"--no-defaults", data, "--initialize-insecure"}
 	}
 	server.stopSignal, server.crashSignal, server.deathSignal = syscall.SIGTERM, syscall.SIGKILL, syscall.SIGTERM
 	return &node{url: mysqlURL(ports[0]), log: filepath.Join(dir, "server.log"), setup: []command{install}, run: []command{server}}, nil

@@ -28,13 +28,12 @@ var pgbouncer = kind{
 	variable: PgBouncerVariable,
 	debian:   "pgbouncer",
 	behind:   "postgres",
+	binaries: binaries{variable: "WATERMILL_INBOX_PGBOUNCER_BIN", debian: "/usr/sbin", check: hasPrograms("pgbouncer")},
 	url:      postgresURL,
 	ping:     pingThrough,
 	config:   pgbouncerConfig,
 	local:    localPgBouncer,
 }
-
-const pgbouncerBinary = "/usr/sbin/pgbouncer"
 
 // pingThrough asks Postgres itself: a pooler that answers alone is of no use.
 func pingThrough(ctx context.Context, url string) error {
@@ -79,10 +78,7 @@ server_reset_query =
 `, target, port, StatementMode, SessionMode), nil
 }
 
-func localPgBouncer(dir, postgres string) (*node, error) {
-	if _, err := os.Stat(pgbouncerBinary); err != nil {
-		return nil, errMissing
-	}
+func localPgBouncer(dir, bin, postgres string) (*node, error) {
 	user, err := serverAccount("postgres") // Debian runs it as that user too
 	if err != nil {
 		return nil, err
@@ -103,7 +99,7 @@ func localPgBouncer(dir, postgres string) (*node, error) {
 		return nil, err
 	}
 	server := command{
-		path: pgbouncerBinary, arguments: []string{config}, directory: dir, account: user,
+		path: filepath.Join(bin, "pgbouncer"), arguments: []string{config}, directory: dir, account: user,
 		variables:  []string{"PATH=" + systemPath, "HOME=" + dir},
 		stopSignal: syscall.SIGTERM, crashSignal: syscall.SIGKILL, deathSignal: syscall.SIGTERM,
 	}

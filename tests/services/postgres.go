@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
-	"strconv"
 	"syscall"
 
 	_ "github.com/lib/pq" // the driver by which ping asks whether the server answers
@@ -20,6 +19,7 @@ var postgres = kind{
 	variable:         PostgresVariable,
 	control:          "WATERMILL_INBOX_PGCTL",
 	debian:           "postgresql",
+	binaries:         binaries{variable: "WATERMILL_INBOX_POSTGRES_BIN", debian: "/usr/lib/postgresql/*/bin", check: hasPrograms("initdb", "postgres", "pg_ctl")},
 	url:              postgresURL,
 	ping:             pingPostgres,
 	local:            localPostgres,
@@ -52,11 +52,7 @@ func postgresSettings(port int) []string {
 	}
 }
 
-func localPostgres(dir, _ string) (*node, error) {
-	bin := postgresBinaries()
-	if bin == "" {
-		return nil, errMissing
-	}
+func localPostgres(dir, bin, _ string) (*node, error) {
 	user, err := serverAccount("postgres")
 	if err != nil {
 		return nil, err
@@ -74,7 +70,7 @@ func localPostgres(dir, _ string) (*node, error) {
 	initdb := base
 	initdb.path = filepath.Join(bin, "initdb")
 	initdb.arguments = []string{
-		"--pgdata", data, "--username=postgres", "--auth=trust", "--encoding=UTF8", "--no-sync", "--no-instructions",
+		"--pgdata", data, "--username=postgres", "--auth=trust", "--encoding=UTF8", "--no-sync",
 	}
 	initdb.deathSignal = syscall.SIGKILL
 
@@ -96,17 +92,4 @@ func localPostgres(dir, _ string) (*node, error) {
 		url: postgresURL(ports[0]), control: script, log: filepath.Join(dir, "server.log"),
 		setup: []command{initdb}, run: []command{server},
 	}, nil
-}
-
-// postgresBinaries is the directory of the newest version that Debian's packages installed.
-func postgresBinaries() string {
-	newest, bin := -1, ""
-	found, _ := filepath.Glob("/usr/lib/postgresql/*/bin/initdb")
-	for _, path := range found {
-		directory := filepath.Dir(path)
-		if version, err := strconv.Atoi(filepath.Base(filepath.Dir(directory))); err == nil && version > newest {
-			newest, bin = version, directory
-		}
-	}
-	return bin
 }

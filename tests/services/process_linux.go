@@ -29,14 +29,18 @@ func groupAlive(leader *os.Process) bool {
 // account is an unprivileged user: servers refuse to run as root.
 type account struct{ uid, gid uint32 }
 
-// serverAccount is the user that a package made for its server. It is nil, the caller's own, for anyone but root.
+// serverAccount is the user that a package made for its server, or "nobody" if there is no such user.
+// It is nil, the caller's own, for anyone but root.
 func serverAccount(name string) (*account, error) {
 	if os.Geteuid() != 0 {
 		return nil, nil
 	}
 	found, err := user.Lookup(name)
 	if err != nil {
-		return nil, fmt.Errorf("services: root must run this server as another user, and there is no user %q: %w", name, err)
+		found, err = user.Lookup("nobody")
+	}
+	if err != nil {
+		return nil, fmt.Errorf("services: root must run this server as another user, and there is no user %q or \"nobody\": %w", name, err)
 	}
 	uid, err := strconv.ParseUint(found.Uid, 10, 32)
 	if err != nil {

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -23,6 +22,7 @@ var rabbitmq = kind{
 	variable:         AMQPVariable,
 	control:          "WATERMILL_INBOX_RABBITMQCTL",
 	debian:           "rabbitmq-server",
+	binaries:         binaries{variable: "WATERMILL_INBOX_RABBITMQ_BIN", debian: rabbitScripts, check: checkRabbit},
 	url:              rabbitURL,
 	ping:             pingRabbit,
 	local:            localRabbit,
@@ -46,12 +46,31 @@ func pingRabbit(_ context.Context, url string) error {
 	return errors.Join(err, connection.Close())
 }
 
-func localRabbit(dir, _ string) (*node, error) {
-	script := filepath.Join(rabbitScripts, "rabbitmq-server")
-	epmd, err := exec.LookPath("epmd")
-	if _, missing := os.Stat(script); err != nil || missing != nil {
-		return nil, errMissing
+func checkRabbit(bin string) error {
+	if err := hasPrograms("rabbitmq-server", "rabbitmqctl")(bin); err != nil {
+		return err
 	}
+	if erlangDirectory(bin) == "" {
+		return errors.New("no Erlang (erl and epmd) in that directory or on PATH")
+	}
+	return nil
+}
+
+// erlangDirectory prefers the Erlang that was installed with RabbitMQ, because each release supports few Erlang versions.
+func erlangDirectory(bin string) string {
+	if bin == rabbitScripts {
+		bin = "/usr/bin"
+	}
+	for _, dir := range append([]string{bin}, filepath.SplitList(os.Getenv("PATH"))...) {
+		if hasPrograms("erl", "epmd")(dir) == nil {
+			return dir
+		}
+	}
+	return ""
+}
+
+func localRabbit(dir, bin, _ string) (*node, error) {
+	script, erlang := filepath.Join(bin, "rabbitmq-server"), erlangDirectory(bin)
 	user, err := serverAccount("rabbitmq")
 	if err != nil {
 		return nil, err
@@ -71,7 +90,7 @@ func localRabbit(dir, _ string) (*node, error) {
 	}
 
 	base := command{directory: dir, account: user, variables: []string{
-		"PATH=" + systemPath, "LC_ALL=C.UTF-8",
+		"PATH=" + erlang + ":" + systemPath, "LC_ALL=C.UTF-8",
 		"HOME=" + dir, // holds the Erlang cookie
 		fmt.Sprintf("ERL_EPMD_PORT=%d", epmdPort), "ERL_EPMD_ADDRESS=127.0.0.1",
 		fmt.Sprintf("RABBITMQ_NODENAME=watermill-inbox-%d@localhost", amqpPort),
@@ -99,16 +118,16 @@ func localRabbit(dir, _ string) (*node, error) {
 
 	// Started by a node, the name server epmd would detach and outlive it. Started here, it has an owner.
 	names := base
-	names.path = epmd
+	names.path = filepath.Join(erlang, "epmd")
 	names.stopSignal, names.crashSignal, names.deathSignal = syscall.SIGTERM, syscall.SIGKILL, syscall.SIGKILL
 
 	// The node shuts down cleanly on SIGTERM.
 	server := base
 	server.path = script
-	server.stopSignal, server.crashSignal, server.deathSignal = syscall.SIGTERM, syscall.SIGKILL, syscall.SIGTERM
+	server.stopSignal, server.crashSignal, server.deathSignal = syscall.SIGTERM, syscall.SIGKILL, syscall.SIGKILL
 
 	control := base
-	control.path = filepath.Join(rabbitScripts, "rabbitmqctl")
+	control.path = filepath.Join(bin, "rabbitmqctl")
 	control.variables = slices.Clone(base.variables)
 	path, err := writeControl(dir, "rabbitmqctl", control.script())
 	if err != nil {

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"net"
 	"net/url"
-	"os"
 	"path/filepath"
 	"strings"
 	"syscall"
@@ -21,12 +20,11 @@ var redis = kind{
 	name:     "redis",
 	variable: RedisVariable,
 	debian:   "redis-server",
+	binaries: binaries{variable: "WATERMILL_INBOX_REDIS_BIN", debian: "/usr/bin", check: hasPrograms("redis-server")},
 	url:      redisURL,
 	ping:     pingRedis,
 	local:    localRedis,
 }
-
-const redisBinary = "/usr/bin/redis-server"
 
 func redisURL(port int) string { return fmt.Sprintf("redis://127.0.0.1:%d", port) }
 
@@ -78,10 +76,7 @@ func pingRedis(ctx context.Context, address string) error {
 
 // localRedis writes each command to a file before it is forgotten, as a Redis must that keeps messages: its default keeps them in
 // memory for up to an hour.
-func localRedis(dir, _ string) (*node, error) {
-	if _, err := os.Stat(redisBinary); err != nil {
-		return nil, errMissing
-	}
+func localRedis(dir, bin, _ string) (*node, error) {
 	user, err := serverAccount("redis")
 	if err != nil {
 		return nil, err
@@ -94,7 +89,7 @@ func localRedis(dir, _ string) (*node, error) {
 		return nil, err
 	}
 	server := command{
-		path: redisBinary, directory: dir, account: user,
+		path: filepath.Join(bin, "redis-server"), directory: dir, account: user,
 		arguments:  []string{"--bind", "127.0.0.1", "--port", fmt.Sprint(ports[0]), "--dir", dir, "--appendonly", "yes", "--save", ""},
 		variables:  []string{"PATH=" + systemPath, "HOME=" + dir, "LC_ALL=C.UTF-8"},
 		stopSignal: syscall.SIGTERM, crashSignal: syscall.SIGKILL, deathSignal: syscall.SIGTERM,

@@ -25,15 +25,19 @@ type kind struct {
 	// behind names the server that this one stands before, and whose URL config and local are given. Default: none.
 	behind string
 	// config, unless nil, is a file that the container finds as /config.
-	config func(port int, behind string) (string, error)
-	// local prepares a node that runs the machine's own binaries below dir. It returns errMissing when there are none.
-	local func(dir, behind string) (*node, error)
+	config   func(port int, behind string) (string, error)
+	binaries binaries
+	// local prepares a node that runs the binaries in bin and keeps its data below dir.
+	local func(dir, bin, behind string) (*node, error)
 	// containerControl is what follows "docker compose exec" to reach the same tool as the local control script.
 	containerControl []string
 	// noSync are the server arguments that implement Options.NoSync.
 	noSync []string
-	// extra are additional server arguments for this run.
-	extra []string
+
+	// A plan sets the following fields for one Start.
+	external string   // URL of a server named in the environment
+	bin      string   // directory of the local binaries
+	extra    []string // additional server arguments
 }
 
 // node is how one server is run: data, so that containers and local binaries share everything else.
@@ -138,7 +142,6 @@ func (s *Server) first(ctx context.Context, log io.Writer) error {
 		if err := s.answers(ctx, 30*time.Second); err != nil {
 			return fmt.Errorf("services: %s is set but the server does not answer; start it or unset the variable: %w", s.kind.variable, err)
 		}
-		_, _ = fmt.Fprintf(log, "services: %s from %s\n", s.Name(), s.kind.variable)
 		return nil
 	}
 	if err := s.node.prepare(ctx); err != nil {
@@ -194,7 +197,13 @@ func (s *Server) answers(ctx context.Context, within time.Duration) error {
 
 // failed adds to an error the last lines that the server printed: they name the cause, the error seldom does.
 func (s *Server) failed(err error) error {
-	_ = s.end((*process).stop)
+	_ = s.end((*process).crash) // a server that is still booting may ignore its stop signal
+	if errors.Is(err, os.ErrPermission) && os.Geteuid() == 0 {
+		err = fmt.Errorf("%w: servers do not run as root, so other users need access to the binaries and to TMPDIR", err)
+	}
+	if s.kind.bin != "" {
+		err = fmt.Errorf("%w (binaries from %s; select others with %s)", err, s.kind.bin, s.kind.binaries.variable)
+	}
 	text, _ := os.ReadFile(s.node.log)
 	return fmt.Errorf("services: %s did not start: %w; it printed:\n%s", s.Name(), err, tail(string(text), 20))
 }

@@ -1,6 +1,7 @@
 // Package services starts the real servers that the tests and the demonstration need, on a machine that may have
-// nothing: it uses a server named in the environment, else a container, else a local binary run from a private
-// directory on private ports, which it installs first where it may. It stops exactly what it started.
+// nothing. In order of preference, it uses a running server named in the environment, binaries selected with
+// WATERMILL_INBOX_{POSTGRES,RABBITMQ,PGBOUNCER,REDIS,MYSQL}_BIN, a container, or installed binaries, which it may install
+// first. Binaries run in a private directory on private ports. It stops exactly what it started.
 //
 // A new server is one file with one kind in it, one line in kinds, and one service in compose.yaml.
 package services
@@ -76,53 +77,78 @@ func leaveBroker(log io.Writer) {
 }
 
 func (r *Running) start(ctx context.Context, chosen []kind, options Options) error {
-	var ours []kind
-	known := map[string]string{}
-	for _, k := range chosen {
-		if url := os.Getenv(k.variable); url != "" && !options.Private {
-			r.servers = append(r.servers, &Server{kind: k, URL: url})
-			known[k.name] = url
-		} else {
-			if options.NoSync && !options.Private {
-				k.extra = k.noSync
-			}
-			ours = append(ours, k)
-		}
+	p, err := newPlan(chosen, options)
+	if err != nil {
+		return err
 	}
-	if len(ours) > 0 {
-		dir, err := newDirectory()
+	if err := p.resolve(ctx, options); err != nil {
+		return err
+	}
+	for i := range p {
+		server, err := r.build(ctx, p[i:], options)
 		if err != nil {
 			return err
 		}
-		r.dir = dir
-		servers, err := build(ctx, dir.path, ours, known, options)
-		r.servers = append(r.servers, servers...)
-		if err != nil {
-			return err
-		}
+		r.servers = append(r.servers, server)
 	}
-	// Each takes seconds and none needs another to start, so they start side by side.
-	failures := make([]error, len(r.servers))
-	var group sync.WaitGroup
-	for i, server := range r.servers {
-		group.Go(func() { failures[i] = server.first(ctx, options.Log) })
-	}
-	group.Wait()
-	return errors.Join(failures...)
+	return r.startAll(ctx, options.Log)
 }
 
-// build decides between containers and local binaries for all servers at once, so that one run uses one of the two.
-// known are the URLs of servers that run already.
-func build(ctx context.Context, dir string, ours []kind, known map[string]string, options Options) ([]*Server, error) {
-	reason := composeAnswers(ctx)
-	if reason == nil {
-		var servers []*Server
-		if servers, reason = composeServers(ctx, dir, ours, known); reason == nil {
-			return servers, nil
+// startAll starts the servers concurrently. The first failure cancels the rest.
+func (r *Running) startAll(ctx context.Context, log io.Writer) (err error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	var once sync.Once
+	var group sync.WaitGroup
+	starts := map[string]func() error{}
+	for _, server := range r.servers {
+		backend := starts[server.kind.behind]
+		start := sync.OnceValue(func() error {
+			// Without Postgres, a login to PgBouncer blocks for a minute and cannot be canceled.
+			if backend != nil {
+				if err := backend(); err != nil {
+					return err
+				}
+			}
+			return server.first(ctx, log)
+		})
+		starts[server.Name()] = start
+		group.Go(func() {
+			if failure := start(); failure != nil {
+				once.Do(func() { err = failure })
+				cancel()
+			}
+		})
+	}
+	group.Wait()
+	return err
+}
+
+// build prepares the first of the remaining servers. If its container cannot be created, all of them switch to local binaries.
+func (r *Running) build(ctx context.Context, remaining plan, options Options) (_ *Server, err error) {
+	k := &remaining[0]
+	if k.external != "" {
+		return &Server{kind: *k, URL: k.external}, nil
+	}
+	if r.dir == nil {
+		if r.dir, err = newDirectory(); err != nil {
+			return nil, err
 		}
 	}
-	_, _ = fmt.Fprintf(options.Log, "services: no containers (%v), using local binaries\n", reason)
-	return localServers(ctx, dir, ours, known, options)
+	var behind string
+	if server := r.Server(k.behind); server != nil {
+		behind = server.URL
+	}
+	if k.bin == "" {
+		server, reason := composeServer(ctx, r.dir.path, *k, behind)
+		if reason == nil {
+			return server, nil
+		}
+		if err := remaining.useLocal(ctx, reason, options); err != nil {
+			return nil, errors.Join(reason, err)
+		}
+	}
+	return localServer(r.dir.path, *k, behind)
 }
 
 // Server returns the server of that name, or nil when it was not asked for.

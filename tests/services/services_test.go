@@ -68,17 +68,6 @@ func TestUnknownServerIsRefused(t *testing.T) {
 	require.EqualError(t, err, `services: no server is called "oracle"; there are postgres, rabbitmq, pgbouncer, redis, mariadb`)
 }
 
-func TestMissingServersAreOneLineWithThreeWaysOut(t *testing.T) {
-	absent := func(k kind) kind {
-		k.local = func(string, string) (*node, error) { return nil, errMissing }
-		return k
-	}
-	_, err := localServers(t.Context(), t.TempDir(), []kind{absent(postgres), absent(rabbitmq)}, map[string]string{}, Options{})
-	require.EqualError(t, err, "services: no postgres, no rabbitmq (installing is left to the one who runs the tests): "+
-		"set WATERMILL_INBOX_POSTGRES_DSN and WATERMILL_INBOX_AMQP_URL to one that runs, "+
-		"or start Docker with its compose plugin, or install it with `apt-get install postgresql rabbitmq-server`")
-}
-
 func TestDockerClientWithoutEngineIsNoContainer(t *testing.T) {
 	bin := t.TempDir()
 	t.Setenv("PATH", bin)
@@ -129,7 +118,7 @@ func TestFailedStartSaysWhatTheServerPrintedAndLeavesNothing(t *testing.T) {
 		return command{path: "/bin/sh", arguments: []string{"-c", line}, directory: dir}
 	}
 	helper := shell("exec sleep 1000")
-	helper.stopSignal = 15
+	helper.crashSignal = 15
 	s := &Server{
 		kind: kind{name: "example", ping: func(context.Context, string) error { return assert.AnError }},
 		node: &node{log: filepath.Join(dir, "log"), run: []command{helper, shell("echo the reason; exit 3")}},
@@ -145,10 +134,6 @@ func TestWhatStandsBeforeAnotherComesWithIt(t *testing.T) {
 		require.NoError(t, err)
 		assert.Equal(t, []string{"postgres", "pgbouncer"}, names(chosen))
 	}
-	servers, missing, err := findLocal(t.TempDir(), []kind{pgbouncer}, map[string]string{})
-	require.NoError(t, err)
-	assert.Empty(t, servers)
-	assert.Equal(t, []string{"pgbouncer"}, names(missing))
 }
 
 func TestPoolerLeadsToThePostgresItIsGiven(t *testing.T) {
