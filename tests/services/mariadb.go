@@ -25,7 +25,8 @@ var mariadb = kind{
 	ping:     pingMySQL,
 	local:    localMariaDB,
 	noSync: []string{
-		"--innodb-flush-log-at-trx-commit=2", "--innodb-doublewrite=OFF", "--innodb-flush-method=nosync", "--sync-binlog=0",
+		// innodb_flush_log_at_trx_commit and sync_binlog keep their defaults, because the library warns about other values.
+		"--innodb-doublewrite=OFF", "--innodb-flush-method=nosync",
 		"--loose-debug-no-sync", // covers DDL on MariaDB; the "loose" prefix lets MySQL ignore it
 	},
 }
