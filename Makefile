@@ -54,6 +54,10 @@ test-unit: ## Run the tests that need no server
 GOTEST     = go run ./tests/ci/gotest -started $$(date +%s)
 TEST_FLAGS = -vet=off -tags stress -shuffle=on -parallel 4 -timeout $(TIMEOUT)
 
+# Creating and dropping databases costs much less in memory. Set TMPDIR to use a disk.
+MEMORY_DIR = $(shell findmnt -nb -o AVAIL,OPTIONS /dev/shm 2>/dev/null | awk 'END { if ($$1 > 6e9 && !/noexec/) print "/dev/shm" }')
+test test-extended: export TMPDIR ?= $(or $(MEMORY_DIR),/tmp)
+
 .PHONY: test
 test: ## Test the library and the CLI on Postgres, RabbitMQ and SQLite
 	@echo "make test: starts temporary Postgres and RabbitMQ servers. As root without Docker, it installs missing ones with apt-get."

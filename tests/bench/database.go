@@ -29,22 +29,29 @@ type database struct {
 }
 
 func newDatabase(t *T) database {
-	name := createDatabase(t, dialect.Postgres, t.postgres, " WITH (FORCE)")
+	name := createDatabase(t, dialect.Postgres, t.postgres)
 	address, err := url.Parse(t.postgres)
 	require.NoError(t, err)
 	address.Path = "/" + name
-	return openDatabase(t, dialect.Postgres, address.String(), effectsTable)
+	db := openDatabase(t, dialect.Postgres, address.String(), effectsTable)
+	// Postgres 12 has gen_random_uuid only in an extension.
+	db.exec(t, `DO $$ BEGIN IF to_regproc('gen_random_uuid') IS NULL THEN CREATE EXTENSION pgcrypto; END IF; END $$`)
+	return db
 }
 
 // createDatabase makes one that is dropped when the case ends. A dialect has the name of its driver.
-func createDatabase(t *T, d dialect.Dialect, server, force string) (name string) {
+func createDatabase(t *T, d dialect.Dialect, server string) (name string) {
 	name = "bench_" + strings.ToLower(rand.Text()[:16])
 	db, err := sql.Open(d.Name, server)
 	require.NoError(t, err)
 	_, err = db.Exec("CREATE DATABASE " + name)
 	require.NoError(t, err)
 	t.Cleanup(func() {
-		_, err := db.Exec("DROP DATABASE " + name + force)
+		if d.Name == dialect.Postgres.Name {
+			_, err := db.Exec(`SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE datname = $1`, name)
+			require.NoError(t, err)
+		}
+		_, err := db.Exec("DROP DATABASE " + name)
 		require.NoError(t, err)
 		require.NoError(t, db.Close())
 	})

@@ -113,7 +113,7 @@ func envelopes(ids ...string) []outboxstore.Envelope {
 }
 
 func newMariaDB(t *T) database {
-	name := createDatabase(t, dialect.MySQL, t.mariadb, "")
+	name := createDatabase(t, dialect.MySQL, t.mariadb)
 	config, err := mysql.ParseDSN(t.mariadb)
 	require.NoError(t, err)
 	config.DBName = name

@@ -204,7 +204,9 @@ func TestB6_C5_DatabaseInLatin1(t *testing.T) {
 	_, err := admin.Exec(`CREATE DATABASE ` + name + ` ENCODING 'LATIN1' LC_COLLATE 'C' LC_CTYPE 'C' TEMPLATE template0`)
 	require.NoError(t, err)
 	defer func() {
-		_, err := admin.Exec(`DROP DATABASE ` + name + ` WITH (FORCE)`)
+		_, err := admin.Exec(`SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE datname = $1`, name)
+		require.NoError(t, err)
+		_, err = admin.Exec(`DROP DATABASE ` + name)
 		require.NoError(t, err)
 	}()
 	dsn := withPath(t, servicetest.PostgresDSN(t), "/"+name)

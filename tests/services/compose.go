@@ -88,8 +88,7 @@ func composeNode(dir, file, path string, k kind, behind string) (*node, error) {
 			// In the foreground, compose stops its container when it is asked to end: also by the kernel, when this
 			// process was killed.
 			stopSignal: syscall.SIGTERM, crashSignal: syscall.SIGTERM, deathSignal: syscall.SIGTERM,
-			variables: append(os.Environ(), fmt.Sprintf("%s_PORT=%d", strings.ToUpper(k.name), ports[0]), "CONFIG="+config,
-				"EXTRA_ARGUMENTS="+strings.Join(k.extra, " ")),
+			variables: append(os.Environ(), fmt.Sprintf("%s_PORT=%d", strings.ToUpper(k.name), ports[0]), "CONFIG="+config),
 		}
 	}
 	kill := compose("kill", k.name)

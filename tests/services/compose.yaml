@@ -2,7 +2,7 @@
 services:
   postgres:
     image: postgres:15
-    command: -c max_connections=500 ${EXTRA_ARGUMENTS:-}
+    command: ["-c", "max_connections=500"]
     environment:
       POSTGRES_HOST_AUTH_METHOD: trust # reachable from this machine only
     ports:
@@ -10,8 +10,6 @@ services:
   rabbitmq:
     image: rabbitmq:${RABBITMQ_VERSION:-3.13}
     hostname: rabbitmq # part of the node's name: its data is found again after a restart
-    environment:
-      RABBITMQ_CTL_ERL_ARGS: +sbwt none +sbwtdcpu none +sbwtdio none
     ports:
       - "127.0.0.1:${RABBITMQ_PORT:-0}:5672"
   pgbouncer:
@@ -27,7 +25,7 @@ services:
       - "127.0.0.1:${REDIS_PORT:-0}:6379"
   mariadb:
     image: ${MYSQL_IMAGE:-mariadb:10.11}
-    command: --max-connections=500 ${EXTRA_ARGUMENTS:-}
+    command: ["--max-connections=500"]
     environment: # each image reads its own
       MARIADB_ALLOW_EMPTY_ROOT_PASSWORD: "1" # reachable from this machine only
       MYSQL_ALLOW_EMPTY_PASSWORD: "1"

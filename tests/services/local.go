@@ -15,8 +15,6 @@ func localServer(dir string, k kind, behind string) (*Server, error) {
 	if err != nil {
 		return nil, err
 	}
-	server := &n.run[len(n.run)-1]
-	server.arguments = append(server.arguments, k.extra...)
 	return &Server{kind: k, node: n, URL: n.url, Control: n.control}, nil
 }
 

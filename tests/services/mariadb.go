@@ -24,11 +24,6 @@ var mariadb = kind{
 	url:      mysqlURL,
 	ping:     pingMySQL,
 	local:    localMariaDB,
-	noSync: []string{
-		// innodb_flush_log_at_trx_commit and sync_binlog keep their defaults, because the library warns about other values.
-		"--innodb-doublewrite=OFF", "--innodb-flush-method=nosync",
-		"--loose-debug-no-sync", // covers DDL on MariaDB; the "loose" prefix lets MySQL ignore it
-	},
 }
 
 // checkMySQL accepts a directory with either MariaDB or MySQL.

@@ -27,9 +27,6 @@ func newPlan(chosen []kind, options Options) (plan, error) {
 		}
 		if !options.Private {
 			k.external = os.Getenv(k.variable)
-			if options.NoSync {
-				k.extra = k.noSync
-			}
 		}
 	}
 	return p, nil
@@ -88,8 +85,6 @@ func (p plan) announce(log io.Writer, unresolved, note string) {
 		source := "start " + k.name + " from " + cmp.Or(k.bin, unresolved)
 		if k.external != "" {
 			source = "use " + k.name + " from " + k.variable
-		} else if len(k.extra) > 0 {
-			source += " without fsync"
 		}
 		sources = append(sources, source)
 	}

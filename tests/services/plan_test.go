@@ -71,12 +71,12 @@ func TestPlanNamesEachSourceAndPrefersSelectedBinariesToDocker(t *testing.T) {
 	t.Setenv(mariadb.binaries.variable, bin)
 	t.Setenv(PostgresVariable, "postgres://me:secret@127.0.0.1:1/")
 	var log strings.Builder
-	options := Options{Log: &log, NoSync: true}
+	options := Options{Log: &log}
 	p, err := newPlan([]kind{postgres, redis, mariadb}, options)
 	require.NoError(t, err)
 	require.NoError(t, p.resolve(t.Context(), options))
 	assert.Equal(t, "services: will use postgres from WATERMILL_INBOX_POSTGRES_DSN, start redis from a container, "+
-		"start mariadb from "+bin+" without fsync\n", log.String())
+		"start mariadb from "+bin+"\n", log.String())
 }
 
 func TestMissingErrorListsOnlyMissingPackages(t *testing.T) {

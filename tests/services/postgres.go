@@ -24,7 +24,6 @@ var postgres = kind{
 	ping:             pingPostgres,
 	local:            localPostgres,
 	containerControl: []string{"--user", "postgres", "postgres", "pg_ctl"},
-	noSync:           []string{"-c", "fsync=off", "-c", "full_page_writes=off"},
 }
 
 func postgresURL(port int) string {

@@ -8,10 +8,10 @@ import (
 	"syscall"
 )
 
-// attributes puts the command into a process group of its own, so that Ctrl-C in a terminal reaches the tests first
-// and the servers only once they are no longer needed.
+// attributes starts the command in its own session, so that Ctrl-C reaches the tests before the servers stop.
+// Linux also shares the CPU by session, which keeps busy tests from starving a server during its startup.
 func (c command) attributes() *syscall.SysProcAttr {
-	attributes := &syscall.SysProcAttr{Setpgid: true, Pdeathsig: c.deathSignal}
+	attributes := &syscall.SysProcAttr{Setsid: true, Pdeathsig: c.deathSignal}
 	if c.account != nil {
 		attributes.Credential = &syscall.Credential{Uid: c.account.uid, Gid: c.account.gid}
 	}

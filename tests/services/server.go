@@ -31,13 +31,10 @@ type kind struct {
 	local func(dir, bin, behind string) (*node, error)
 	// containerControl is what follows "docker compose exec" to reach the same tool as the local control script.
 	containerControl []string
-	// noSync are the server arguments that implement Options.NoSync.
-	noSync []string
 
 	// A plan sets the following fields for one Start.
-	external string   // URL of a server named in the environment
-	bin      string   // directory of the local binaries
-	extra    []string // additional server arguments
+	external string // URL of a server named in the environment
+	bin      string // directory of the local binaries
 }
 
 // node is how one server is run: data, so that containers and local binaries share everything else.

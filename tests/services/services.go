@@ -33,8 +33,6 @@ type Options struct {
 	Private bool
 	// Install lets Start install a missing server with apt-get when it runs as root.
 	Install bool
-	// NoSync starts Postgres and MariaDB or MySQL without flushing to disk. Private servers ignore it and stay durable.
-	NoSync bool
 	// Log receives a line for each step. Default: none.
 	Log io.Writer
 }

@@ -1,6 +1,6 @@
 // Command run starts the servers of the tests, runs a command that finds them in its environment, and stops them.
 //
-//	go run ./tests/services/run [-only postgres,rabbitmq] [-no-sync] [-- COMMAND ARGUMENTS...]
+//	go run ./tests/services/run [-only postgres,rabbitmq] [-- COMMAND ARGUMENTS...]
 //
 // The command's exit code becomes its own. Without a command it prints the variables to export and keeps the servers
 // until it is interrupted.
@@ -22,9 +22,8 @@ import (
 
 func main() {
 	only := flag.String("only", "", "servers to start, separated by commas (default: all)")
-	noSync := flag.Bool("no-sync", false, "start the databases without flushing to disk (not for benchmarks)")
 	flag.Parse()
-	options := services.Options{Install: true, NoSync: *noSync, Log: os.Stderr}
+	options := services.Options{Install: true, Log: os.Stderr}
 	if *only != "" {
 		options.Only = strings.Split(*only, ",")
 	}
