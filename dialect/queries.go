@@ -16,6 +16,19 @@ type Queries map[string]string
 // What several statements say stands once, below a line "-- part: NAME" in the same file or in parts.sql. They have {NAME} in
 // its place, or {NAME TEXT}, where the text stands for {1} in the part.
 func (d Dialect) Queries(file string) (Queries, error) {
+	parsed, err := d.parseCached(file)
+	if err != nil {
+		return nil, err
+	}
+	queries := make(Queries, len(parsed))
+	for name, body := range parsed {
+		queries[name] = d.Rewrite(body)
+	}
+	return queries, nil
+}
+
+// parse returns the statements of a file with their parts inserted and with the default table names.
+func (d Dialect) parse(file string) (Queries, error) {
 	parts := map[string]string{}
 	if _, err := d.read("parts.sql", parts); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
@@ -30,9 +43,9 @@ func (d Dialect) Queries(file string) (Queries, error) {
 				return nil, fmt.Errorf("dialect %s: %s: statement %q %w", d.Name, file, name, err)
 			}
 		}
-		queries[name] = d.Rewrite(body)
+		queries[name] = body
 		if d.Stepwise() {
-			if _, err := d.Steps(queries[name]); err != nil {
+			if _, err := d.Steps(body); err != nil {
 				return nil, fmt.Errorf("dialect %s: %s: statement %q: %w", d.Name, file, name, err)
 			}
 		}
@@ -47,8 +60,8 @@ var heading = regexp.MustCompile(`(?i)^[ \t]*--[ \t]*(name|part)(?:[ \t]*:[ \t]*
 func plain(text string) string {
 	lines := strings.Split(strings.ReplaceAll(text, "\r\n", "\n"), "\n")
 	for i, line := range lines {
-		if strings.IndexAny(strings.TrimLeft(line, " \t-"), "nNpP") != 0 {
-			continue // not a heading, so the slower regular expression is not needed
+		if !strings.Contains(line, "--") {
+			continue
 		}
 		if m := heading.FindStringSubmatch(line); m != nil {
 			lines[i] = "-- " + strings.ToLower(m[1]) + ": " + m[2]

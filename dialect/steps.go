@@ -53,17 +53,17 @@ func (d Dialect) Steps(query string) ([]Step, error) {
 			}
 			s.Args = append(s.Args, n-1)
 		}
-		if m := findClause(returning, "RETURNING", text); m != nil {
+		if m := returning.FindStringSubmatch(text); m != nil {
 			text = strings.TrimSuffix(text, m[0])
 			for _, constant := range strings.Split(m[1], ", ") {
 				s.Row = append(s.Row, strings.Trim(constant, "'"))
 			}
 		}
-		if m := findClause(onDuplicate, "ON DUPLICATE", text); m != nil {
+		if m := onDuplicate.FindStringSubmatch(text); m != nil {
 			text = strings.TrimSuffix(text, m[0])
 			s.Stops, s.Repeats = m[1] == "STOP", m[1] == "REPEAT"
 		}
-		s.Returns = s.Row != nil || reads.MatchString(text) && findClause(intoList, "INTO", text) == nil
+		s.Returns = s.Row != nil || reads.MatchString(text) && !intoList.MatchString(text)
 		if s.Returns {
 			returns++
 		}
@@ -74,12 +74,4 @@ func (d Dialect) Steps(query string) ([]Step, error) {
 		return nil, fmt.Errorf("%d of its %d steps return rows, and one may: let the others end in INTO @variable", returns, len(steps))
 	}
 	return steps, nil
-}
-
-// findClause matches a pattern that contains keyword. Most statements lack the keyword, which is much faster to search for.
-func findClause(pattern *regexp.Regexp, keyword, text string) []string {
-	if !strings.Contains(text, keyword) {
-		return nil
-	}
-	return pattern.FindStringSubmatch(text)
 }

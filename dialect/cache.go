@@ -1,0 +1,35 @@
+package dialect
+
+import (
+	"io/fs"
+	"slices"
+	"sync"
+)
+
+// embeddedSQL lists the file systems that cannot change, so their statements are safe to cache.
+var embeddedSQL = []fs.FS{Postgres.SQL, SQLite.SQL, MySQL.SQL}
+
+// parsedFiles maps a parsedFile to its Queries. Table names are not part of the key, which bounds its size.
+var parsedFiles sync.Map
+
+type parsedFile struct {
+	sql      fs.FS
+	name     string
+	stepwise bool
+}
+
+// parseCached parses each built-in file once, because every store loads several. The caller must not modify the result.
+func (d Dialect) parseCached(file string) (Queries, error) {
+	if !slices.Contains(embeddedSQL, d.SQL) {
+		return d.parse(file)
+	}
+	key := parsedFile{d.SQL, file, d.Stepwise()}
+	if cached, ok := parsedFiles.Load(key); ok {
+		return cached.(Queries), nil
+	}
+	queries, err := d.parse(file)
+	if err == nil {
+		parsedFiles.Store(key, queries)
+	}
+	return queries, err
+}
