@@ -57,6 +57,8 @@ TEST_FLAGS = -vet=off -tags stress -shuffle=on -parallel 4 -timeout $(TIMEOUT)
 # Creating and dropping databases costs much less in memory. Set TMPDIR to use a disk.
 MEMORY_DIR = $(shell findmnt -nb -o AVAIL,OPTIONS /dev/shm 2>/dev/null | awk 'END { if ($$1 > 6e9 && !/noexec/) print "/dev/shm" }')
 test test-extended: export TMPDIR ?= $(or $(MEMORY_DIR),/tmp)
+# The compiler, the linker and the tests use less CPU with fewer garbage collections.
+test test-extended: export GOGC ?= 300
 
 .PHONY: test
 test: ## Test the library and the CLI on Postgres, RabbitMQ and SQLite

@@ -17,7 +17,7 @@ func TestStored(t *testing.T) {
 		}
 		t.Run(d.name, func(t *testing.T) {
 			t.Parallel()
-			open := d.prepare(t)
+			open := d.prepareSuite(t)
 			on := func(wait time.Duration) func(t testing.TB) (store, second storetest.StoredStore) {
 				return func(t testing.TB) (store, second storetest.StoredStore) {
 					work := open(t)

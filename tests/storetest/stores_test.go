@@ -23,6 +23,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/migrate"
+	"github.com/watermill-inbox/watermill-inbox/tests/internal/tier"
 	"github.com/watermill-inbox/watermill-inbox/tests/services/servicetest"
 	"github.com/watermill-inbox/watermill-inbox/tests/storetest"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -136,6 +137,14 @@ func modes() (ways []database) {
 		}
 	}
 	return ways
+}
+
+// prepareSuite is prepare for a conformance suite. make test runs the suites on SQLite and once for each Postgres driver.
+func (d database) prepareSuite(t testing.TB) func(t testing.TB) *uow.UnitOfWork {
+	if !slices.Contains([]string{"sqlite", "pq other names", "pgx native", "pgx native serializable"}, d.name) {
+		tier.Extended(t)
+	}
+	return d.prepare(t)
 }
 
 // prepare gives a function that makes an empty database with the library's tables. On Postgres that
@@ -253,7 +262,7 @@ func TestInbox(t *testing.T) {
 	for _, d := range suites {
 		t.Run(d.name, func(t *testing.T) {
 			t.Parallel()
-			open := d.prepare(t)
+			open := d.prepareSuite(t)
 			harness := storetest.InboxHarness{Features: d.features, New: func(t testing.TB) (*uow.UnitOfWork, storetest.InboxStore) {
 				work := open(t)
 				return work, inboxstore.New(work, inboxstore.LockWait(storetest.LongWait))

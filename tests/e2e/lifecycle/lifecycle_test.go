@@ -25,8 +25,13 @@ import (
 var timeout = flag.Duration("lifecycle.timeout", 30*time.Second, "how long to wait before a message counts as lost or stuck")
 
 func TestMain(m *testing.M) {
-	// The command line is parsed later, so it overrides these defaults.
-	for name, value := range map[string]string{"checks": "10", "steps": "12", "seed": "1", "nofailfile": "true"} {
+	flag.Parse()
+	defaults := map[string]string{"checks": "10", "steps": "12", "seed": "1", "nofailfile": "true"}
+	if testing.Short() { // rapid then divides checks by 5 and steps by 2
+		defaults["checks"], defaults["steps"] = "50", "24"
+	}
+	flag.Visit(func(f *flag.Flag) { delete(defaults, strings.TrimPrefix(f.Name, "rapid.")) })
+	for name, value := range defaults {
 		if _, set := os.LookupEnv("RAPID_" + strings.ToUpper(name)); set {
 			continue
 		}
