@@ -22,8 +22,8 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/tier"
 	"github.com/watermill-inbox/watermill-inbox/migrate"
-	"github.com/watermill-inbox/watermill-inbox/tests/internal/tier"
 	"github.com/watermill-inbox/watermill-inbox/tests/services/servicetest"
 	"github.com/watermill-inbox/watermill-inbox/tests/storetest"
 	"github.com/watermill-inbox/watermill-inbox/uow"

@@ -258,9 +258,12 @@ func TestA19_ConnectionThatDiedInThePool(t *testing.T) {
 		require.NoError(t, work.Do(t.Context(), first)) // its statement is known to the connection
 		var pid uint32
 		require.NoError(t, pool.QueryRow(t.Context(), `SELECT pg_backend_pid()`).Scan(&pid))
-		_, err := admin.Exec(t.Context(), `SELECT pg_terminate_backend($1, 60000)`, pid) // waits until it is gone
-		require.NoError(t, err)
-		err = work.Do(t.Context(), first)
+		require.Eventually(t, func() bool {
+			var alive bool
+			err := admin.QueryRow(t.Context(), `SELECT pg_terminate_backend($1)`, pid).Scan(&alive)
+			return err == nil && !alive
+		}, time.Minute, 10*time.Millisecond)
+		err := work.Do(t.Context(), first)
 		var op *uow.OpError
 		require.ErrorAs(t, err, &op)
 		require.Equal(t, "begin", op.Op)

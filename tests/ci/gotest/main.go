@@ -3,7 +3,7 @@
 //	go run ./tests/ci/gotest [-extended] [-started UNIXTIME] -- [GO TEST FLAGS]
 //
 // Run it in the repository root, with the servers in the environment.
-// A skipped test fails the run, unless the extended tier runs that test.
+// A skipped test fails the run, unless package tier skipped it.
 package main
 
 import (

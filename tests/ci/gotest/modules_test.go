@@ -14,7 +14,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"github.com/watermill-inbox/watermill-inbox/tests/internal/tier"
+	"github.com/watermill-inbox/watermill-inbox/internal/tier"
 )
 
 // What is verified, linted and tested are the modules of the workspace, so each has to be one of them.
@@ -81,6 +81,6 @@ func TestConcurrentOutputIsNotMixed(t *testing.T) {
 }
 
 func TestTimeIsReportedBesideTheBudget(t *testing.T) {
-	assert.Equal(t, "make test took 2m5s (budget 5m0s)", core.timing(125*time.Second))
-	assert.Equal(t, "make test took 5m1s (budget 5m0s): OVER BUDGET", core.timing(301*time.Second))
+	assert.Equal(t, "make test took 2m5s (budget 5m0s with warm caches)", core.timing(125*time.Second))
+	assert.Equal(t, "make test took 5m1s (budget 5m0s with warm caches): OVER BUDGET", core.timing(301*time.Second))
 }

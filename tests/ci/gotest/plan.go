@@ -30,7 +30,7 @@ var slowFirst = []string{"tests/e2e", "tests/storetest", "router/rabbitmq", "tes
 
 // timing compares the time taken with the budget. Exceeding it is not a failure, because the machine may be busy.
 func (p plan) timing(took time.Duration) string {
-	line := fmt.Sprintf("%s took %s (budget %s)", p.name, took.Round(time.Second), p.budget)
+	line := fmt.Sprintf("%s took %s (budget %s with warm caches)", p.name, took.Round(time.Second), p.budget)
 	if took > p.budget {
 		line += ": OVER BUDGET"
 	}

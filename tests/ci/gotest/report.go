@@ -6,12 +6,11 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"maps"
 	"regexp"
 	"slices"
 	"strings"
 	"time"
-
-	"github.com/watermill-inbox/watermill-inbox/tests/internal/tier"
 )
 
 // event is one line of "go test -json"; see "go doc test2json".
@@ -215,13 +214,20 @@ func (r *report) printSlow() {
 	}
 }
 
-// dropDeferred removes the skipped tests that the extended tier runs, and prints their number.
-func (r *report) dropDeferred() {
-	all := len(r.skipped)
-	r.skipped = slices.DeleteFunc(r.skipped, func(output string) bool { return strings.Contains(output, ": "+tier.Deferred+"\n") })
-	if n := all - len(r.skipped); n > 0 {
-		r.ran -= n
-		r.print(fmt.Sprintf("%d more tests of these packages run in make test-extended\n", n))
+// acceptSkips removes the skipped tests whose reason starts with prefix, and prints a count for each reason.
+func (r *report) acceptSkips(prefix string) {
+	counts := map[string]int{}
+	r.skipped = slices.DeleteFunc(r.skipped, func(output string) bool {
+		_, rest, found := strings.Cut(output, ": "+prefix)
+		if found {
+			rest, _, _ = strings.Cut(rest, "\n")
+			counts[prefix+rest]++
+			r.ran--
+		}
+		return found
+	})
+	for _, reason := range slices.Sorted(maps.Keys(counts)) {
+		r.print(fmt.Sprintf("%d not run here (%s)\n", counts[reason], reason))
 	}
 }
 

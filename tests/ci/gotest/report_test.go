@@ -11,7 +11,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"github.com/watermill-inbox/watermill-inbox/tests/internal/tier"
+	"github.com/watermill-inbox/watermill-inbox/internal/tier"
 )
 
 const passing = `{"Action":"start","Package":"a"}
@@ -136,4 +136,10 @@ func TestOnlyTheCoreTierMayDeferTests(t *testing.T) {
 	assert.False(t, accepts(false, passing+deferred))
 	assert.False(t, accepts(true, passing+skipping))
 	assert.False(t, accepts(true, deferred), "no test ran")
+}
+
+func TestSkipForAnOldPostgresIsReported(t *testing.T) {
+	out, ok, _ := judge(t, false, passing+strings.Replace(skipping, "no server", tier.OldPostgres+": x needs version 13", 1))
+	assert.True(t, ok)
+	assert.Contains(t, out, "\n1 not run here (Postgres is too old: x needs version 13)\n")
 }

@@ -8,6 +8,8 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/tier"
 )
 
 // maxFlaky tests may pass only when they run again. More are a fault.
@@ -30,8 +32,9 @@ func (v verdict) of(flags, packages []string) bool {
 	}
 	failed := v.run(flags, packages, r.read)
 	r.printSlow()
+	r.acceptSkips(tier.OldPostgres)
 	if v.allowDeferred {
-		r.dropDeferred()
+		r.acceptSkips(tier.Deferred)
 	}
 	for _, skip := range r.skipped {
 		r.print("SKIPPED " + skip)

@@ -10,9 +10,12 @@ import (
 	wmsql "github.com/ThreeDotsLabs/watermill-sql/v4/pkg/sql"
 	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/tier"
 )
 
 func TestA4_C5_SQLPubSub(t *testing.T) {
+	tier.NeedsPostgres(t, 13, "watermill-sql")
 	t.Parallel()
 	exactlyOnce(t, "sql", "", 2)
 }

@@ -19,7 +19,7 @@ import (
 	"github.com/chromedp/chromedp/kb"
 	"github.com/stretchr/testify/require"
 
-	"github.com/watermill-inbox/watermill-inbox/tests/internal/tier"
+	"github.com/watermill-inbox/watermill-inbox/internal/tier"
 	"github.com/watermill-inbox/watermill-inbox/tests/services"
 )
 

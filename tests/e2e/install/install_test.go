@@ -21,8 +21,8 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/tier"
 	"github.com/watermill-inbox/watermill-inbox/tests/ci/repository"
-	"github.com/watermill-inbox/watermill-inbox/tests/internal/tier"
 	"github.com/watermill-inbox/watermill-inbox/tests/services/servicetest"
 )
 

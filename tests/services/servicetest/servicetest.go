@@ -17,7 +17,7 @@ import (
 	_ "github.com/lib/pq" // the driver by which a database is made and dropped
 	"github.com/stretchr/testify/require"
 
-	"github.com/watermill-inbox/watermill-inbox/tests/internal/tier"
+	"github.com/watermill-inbox/watermill-inbox/internal/tier"
 	"github.com/watermill-inbox/watermill-inbox/tests/services"
 )
 

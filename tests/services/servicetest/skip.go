@@ -10,7 +10,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/watermill-inbox/watermill-inbox/tests/internal/tier"
+	"github.com/watermill-inbox/watermill-inbox/internal/tier"
 	"github.com/watermill-inbox/watermill-inbox/tests/services"
 )
 

@@ -1,9 +1,9 @@
-// Package tier assigns tests to make test or make test-extended.
+// Package tier provides the only reasons to skip a test that the test runner accepts.
 package tier
 
 import "testing"
 
-// Deferred is the skip message of an extended test. The test runner accepts no other skip.
+// Deferred is the skip message of an extended test.
 const Deferred = "runs in make test-extended"
 
 // Extended skips the test under -short, which make test sets.
