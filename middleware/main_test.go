@@ -53,7 +53,8 @@ func newBench(t testing.TB) *bench {
 		"?_txlock=immediate&_pragma=busy_timeout(60000)&_pragma=journal_mode(WAL)")
 	require.NoError(t, err)
 	t.Cleanup(func() {
-		require.Zero(t, db.Stats().InUse)
+		// database/sql releases the connection of a canceled transaction in the background.
+		require.Eventually(t, func() bool { return db.Stats().InUse == 0 }, time.Minute, time.Millisecond, "a connection leaked")
 		require.NoError(t, db.Close())
 	})
 	require.NoError(t, migrate.Up(t.Context(), db, dialect.SQLite))

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	_ "github.com/jackc/pgx/v5/stdlib"
 	_ "github.com/lib/pq"
@@ -52,7 +53,8 @@ func open(t *testing.T, driver, dsn string, pool int) *sql.DB {
 	require.NoError(t, err)
 	db.SetMaxOpenConns(pool)
 	t.Cleanup(func() {
-		require.Zero(t, db.Stats().InUse)
+		// database/sql releases the connection of a canceled transaction in the background.
+		require.Eventually(t, func() bool { return db.Stats().InUse == 0 }, time.Minute, time.Millisecond, "a connection leaked")
 		require.NoError(t, db.Close())
 	})
 	return db

@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/jmoiron/sqlx"
 	"github.com/stretchr/testify/assert"
@@ -83,7 +84,8 @@ func openCounted(t *testing.T) (*counted, *sql.DB) {
 	db := sql.OpenDB(c)
 	db.SetMaxOpenConns(1) // D4: preparing needs no second connection
 	t.Cleanup(func() {
-		require.Zero(t, db.Stats().InUse)
+		// database/sql releases the connection of a canceled transaction in the background.
+		require.Eventually(t, func() bool { return db.Stats().InUse == 0 }, time.Minute, time.Millisecond, "a connection leaked")
 		require.NoError(t, db.Close())
 	})
 	_, err := db.Exec(`CREATE TABLE effects (name text)`)

@@ -112,7 +112,8 @@ func TestA12_CQRSOnTheEmbeddedRouter(t *testing.T) {
 			require.NoError(t, <-stopped)
 			require.Equal(t, 21, effects(t, db, "billing"))
 			require.Equal(t, 21, effects(t, db, "shipping"))
-			require.Zero(t, db.Stats().InUse)
+			// database/sql releases the connection of a canceled transaction in the background.
+			require.Eventually(t, func() bool { return db.Stats().InUse == 0 }, time.Minute, time.Millisecond, "a connection leaked")
 		})
 	}
 }
