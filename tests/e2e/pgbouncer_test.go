@@ -242,7 +242,7 @@ func TestD8_LookAtThePoolerKeepsNobodyWaiting(t *testing.T) {
 func TestD8_LookAtThePoolerLeavesTheSession(t *testing.T) {
 	_, dsn := openPostgresDSN(t)
 	for name, c := range map[string]struct{ set, show, want string }{
-		"role":      {`SET ROLE pg_monitor`, `SELECT current_user`, "pg_monitor"},
+		"role":      {`GRANT SELECT ON ALL TABLES IN SCHEMA public TO pg_monitor; GRANT SELECT ON ALL SEQUENCES IN SCHEMA public TO pg_monitor; SET ROLE pg_monitor`, `SELECT current_user`, "pg_monitor"},
 		"time zone": {`SET TIME ZONE 'Asia/Tokyo'`, `SHOW TimeZone`, "Asia/Tokyo"},
 		"statement": {`PREPARE mine AS SELECT 1`, `SELECT name FROM pg_prepared_statements WHERE name = 'mine'`, "mine"},
 		"setting":   {`SET work_mem = '5MB'`, `SHOW work_mem`, "5MB"},

@@ -74,7 +74,8 @@ func TestC5_C6_RefusedMessagesDieAlone(t *testing.T) {
 func TestC6_MessageOverTheBrokersBound(t *testing.T) {
 	t.Parallel()
 	server := servicetest.PrivateRabbitMQ(t)
-	out, err := server.Ctl(t.Context(), "eval", "application:set_env(rabbit, max_message_size, 1000).")
+	// RabbitMQ 3 reads the limit from the application environment, and RabbitMQ 4 from a persistent term.
+	out, err := server.Ctl(t.Context(), "eval", "application:set_env(rabbit, max_message_size, 1000), persistent_term:put(max_message_size, 1000).")
 	require.NoError(t, err, out)
 	db := openPostgres(t, servicetest.PostgresDSN(t))
 	channel, queue := amqpChannel(t, server.URL), queueName()

@@ -125,7 +125,9 @@ func (s *Server) Ctl(ctx context.Context, arguments ...string) (string, error) {
 	if s.Control == "" {
 		return "", ErrNotOurs
 	}
-	out, err := exec.CommandContext(ctx, s.Control, arguments...).CombinedOutput()
+	cmd := exec.CommandContext(ctx, s.Control, arguments...)
+	cmd.SysProcAttr = command{}.attributes()
+	out, err := cmd.CombinedOutput()
 	if err != nil {
 		return string(out), fmt.Errorf("services: %s %v: %w: %s", s.Control, arguments, err, out)
 	}
