@@ -5,7 +5,7 @@ LINT_VERSION := v2.15.0
 LINT         := .bin/golangci-lint-$(LINT_VERSION)
 APIDIFF      := golang.org/x/exp/cmd/apidiff@v0.0.0-20261211212107-2c960c75c82f
 
-# The race detector needs a C compiler; `make test-extended RACE=` goes without. A busy machine may take long for one package.
+# The race detector needs a C compiler; `make test-extended RACE=` disables it. A busy machine may take long for one package.
 # C that was translated into Go, SQLite above all, keeps its data outside of Go's heap, where the detector sees nothing. It is left
 # out: it would take several times as long.
 TRANSLATED := modernc.org/sqlite/lib modernc.org/libc/... modernc.org/memory
@@ -14,7 +14,7 @@ RACE    ?= -race $(foreach package,$(TRANSLATED),'-gcflags=$(package)=-race=fals
 export GORACE ?= atexit_sleep_ms=0
 TIMEOUT ?= 40m
 
-# The modules of go.work. The library's own go.mod holds the oldest versions that it works with, and its tests run with those.
+# The modules of go.work. The library's own go.mod holds the oldest versions that it works with, and make test-extended uses those.
 # What programs, benchmarks and whole-system tests need stands in modules of their own, so that no user gets it.
 PACKAGES = $(patsubst $(CURDIR)%,.%/...,$(shell go list -m -f '{{.Dir}}'))
 
@@ -68,6 +68,10 @@ test: ## Test the library and the CLI on Postgres, RabbitMQ and SQLite
 .PHONY: test-extended
 test-extended: ## Run every test with the race detector, on all servers and the oldest dependencies
 	@echo "make test-extended: starts temporary Postgres, RabbitMQ, PgBouncer, Redis and MariaDB servers, and Chromium. As root, it installs missing ones with apt-get."
+	@[ "$$EUID" = 0 ] || command -v chromium chromium-browser google-chrome >/dev/null || \
+	  { echo "Chromium is missing. Run: sudo apt-get install chromium fonts-dejavu-core" >&2; exit 1; }
+	@[ -z "$(RACE)" ] || command -v $$(go env CC) >/dev/null || \
+	  { echo "The race detector needs a C compiler. Add RACE= or run: sudo apt-get install gcc libc6-dev" >&2; exit 1; }
 	@$(WITH_SERVICES) -- $(GOTEST) -extended -- $(RACE) $(TEST_FLAGS)
 
 .PHONY: lint

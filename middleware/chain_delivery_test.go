@@ -82,6 +82,7 @@ func TestA1_ChainWithContextsThatAreHandedOn(t *testing.T) {
 	broker := gochannel.NewGoChannel(gochannel.Config{PreserveContext: true, BlockPublishUntilSubscriberAck: true}, nil)
 	accepted, err := inboxstore.NewSubscriber(store, inboxstore.SubscriberConfig{Poll: 5 * time.Millisecond})
 	require.NoError(t, err)
+	closeAtCleanup(t, accepted)
 	r, err := message.NewRouter(message.RouterConfig{CloseTimeout: wait}, nil)
 	require.NoError(t, err)
 	r.AddMiddleware(chain...)

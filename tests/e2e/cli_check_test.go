@@ -39,8 +39,10 @@ func TestA14_CLICheckNamesCauseAndRemedy(t *testing.T) {
 	code, stdout, stderr := tool.on(dsn).run(t, "check", "--retry-horizon", "1d")
 	require.Zero(t, code, "%s%s", stdout, stderr)
 
+	statementMode := func(t *testing.T) string { return servicetest.StatementModeDSN(t) }
 	for name, c := range map[string]struct {
 		dsn                  string
+		lazyDSN              func(*testing.T) string // for a server whose absence must skip only this case
 		args                 []string
 		check, cause, remedy string
 	}{
@@ -51,12 +53,15 @@ func TestA14_CLICheckNamesCauseAndRemedy(t *testing.T) {
 		"other schema":        {dsn: dsn, args: []string{"--schema", "elsewhere"}, check: "schema version", cause: "not in the schema", remedy: "--schema"},
 		"missing privileges":  {dsn: roleDSN, check: "privileges", cause: "DELETE on inbox_messages, SELECT on inbox_stored", remedy: "GRANT USAGE ON SEQUENCE"},
 		"read-only":           {dsn: withParameter(t, dsn, "default_transaction_read_only", "on"), check: "transactions", cause: "read-only", remedy: "reset default_transaction_read_only"},
-		"statement mode":      {dsn: servicetest.StatementModeDSN(t), check: "pooler mode", cause: "statement mode", remedy: "pool_mode = transaction"},
+		"statement mode":      {lazyDSN: statementMode, check: "pooler mode", cause: "statement mode", remedy: "pool_mode = transaction"},
 		"retention too short": {dsn: dsn, args: []string{"--retention", "1d", "--retry-horizon", "2d"}, check: "retention", cause: "1d", remedy: "more than 2d"},
 		"unknown role":        {dsn: withUser(t, dsn, url.UserPassword("nobody_"+role, "hunter2")), check: "connection", cause: "does not let this role in", remedy: "create the role"},
-		"wrong password":      {dsn: wrongPassword(t), check: "connection", cause: "refuses the password", remedy: "correct user and password"},
+		"wrong password":      {lazyDSN: wrongPassword, check: "connection", cause: "refuses the password", remedy: "correct user and password"},
 	} {
 		t.Run(name, func(t *testing.T) {
+			if c.lazyDSN != nil {
+				c.dsn = c.lazyDSN(t)
+			}
 			code, stdout, stderr := tool.on(c.dsn).run(t, append([]string{"check", "--json"}, c.args...)...)
 			require.Equal(t, 1, code, "%s%s", stdout, stderr)
 			var report struct {
@@ -168,26 +173,31 @@ func TestA14_CLICheckWarns(t *testing.T) {
 	role, _ := restrictedRole(t, db, dsn)
 	_, err := db.Exec(`CREATE SCHEMA other; CREATE TABLE other.outbox_messages (LIKE outbox_messages)`)
 	require.NoError(t, err)
-	pooled, through := servicetest.PgBouncerDSN(t)
-	openPostgres(t, pooled)
 	for name, c := range map[string]struct{ dsn, cause, remedy string }{
 		"access":              {dsn, role + " may read messages", "FROM " + role},
 		"search path":         {withParameter(t, dsn, "search_path", "public,other"), "public and other", "--schema"},
 		"time-outs":           {withParameter(t, dsn, "idle_in_transaction_session_timeout", "5000"), "idle_in_transaction_session_timeout is 5s", "less time"},
-		"prepared statements": {through, "prepared statements of another", "uow.Unprepared()"},
+		"prepared statements": {"", "prepared statements of another", "uow.Unprepared()"},
 	} {
-		code, stdout, stderr := tool.on(c.dsn).run(t, "check", "--json")
-		require.Zero(t, code, "%s%s", stdout, stderr)
-		var report struct{ Findings []cliFinding }
-		require.NoError(t, json.Unmarshal([]byte(stdout), &report), stdout)
-		var found []cliFinding
-		for _, f := range report.Findings {
-			if f.Warning && f.Check == name {
-				found = append(found, f)
+		t.Run(name, func(t *testing.T) {
+			if c.dsn == "" {
+				pooled, through := servicetest.PgBouncerDSN(t)
+				openPostgres(t, pooled)
+				c.dsn = through
 			}
-		}
-		require.Len(t, found, 1, "%s: %s", name, stdout)
-		require.Contains(t, found[0].Cause, c.cause)
-		require.Contains(t, found[0].Remedy, c.remedy)
+			code, stdout, stderr := tool.on(c.dsn).run(t, "check", "--json")
+			require.Zero(t, code, "%s%s", stdout, stderr)
+			var report struct{ Findings []cliFinding }
+			require.NoError(t, json.Unmarshal([]byte(stdout), &report), stdout)
+			var found []cliFinding
+			for _, f := range report.Findings {
+				if f.Warning && f.Check == name {
+					found = append(found, f)
+				}
+			}
+			require.Len(t, found, 1, "%s: %s", name, stdout)
+			require.Contains(t, found[0].Cause, c.cause)
+			require.Contains(t, found[0].Remedy, c.remedy)
+		})
 	}
 }

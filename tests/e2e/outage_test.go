@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -110,7 +109,10 @@ func (partition) Close() error { return nil }
 // handled meanwhile; the others are handled once it is back, each once and none dead, and it gets one call for each.
 func TestB6_OutageOfAServiceThatHandlersCall(t *testing.T) {
 	t.Parallel()
-	rate, outage, pauses := 10, 4*time.Second, append([]time.Duration{200 * time.Millisecond, time.Second}, slices.Repeat([]time.Duration{2 * time.Second}, 60)...)
+	rate, outage, pauses := 10, 4*time.Second, []time.Duration(nil)
+	for i := range 9 { // few enough that retries without backoff would run out during the outage
+		pauses = append(pauses, 200*time.Millisecond<<i)
+	}
 	if full() {
 		rate, outage, pauses = 50, 5*time.Minute, nil
 	}
@@ -151,6 +153,7 @@ func (o *outageOf) run(t *testing.T, rate int, outage time.Duration) {
 	}
 	awaitEffects(t, o.db, o.consumer, sent/2) // of those that do not need the service, which is still away
 	assert.Zero(t, o.carrier.served.Load())
+	assert.Positive(t, o.carrier.refused.Load())
 	o.carrier.away.Store(false)
 	awaitEffects(t, o.db, o.consumer, sent)
 	stop()

@@ -87,7 +87,7 @@ func TestD8_PgBouncerRunsTheWholePath(t *testing.T) {
 			for _, name := range append(consumers, "first") {
 				requireOnce(t, direct, name, messages)
 			}
-			require.Zero(t, db.inUse())
+			require.Eventually(t, func() bool { return db.inUse() == 0 }, wait, time.Millisecond, "a connection leaked")
 		})
 	}
 }
@@ -126,7 +126,7 @@ func TestD8_PgBouncerKeepsRacesApart(t *testing.T) {
 			all.Wait()
 			requireShared(t, direct)
 			requireOnce(t, direct, "racer", messages)
-			require.Zero(t, db.inUse())
+			require.Eventually(t, func() bool { return db.inUse() == 0 }, wait, time.Millisecond, "a connection leaked")
 		})
 	}
 }

@@ -139,7 +139,7 @@ func modes() (ways []database) {
 	return ways
 }
 
-// prepareSuite is prepare for a conformance suite. make test runs the suites on SQLite and once for each Postgres driver.
+// prepareSuite is prepare for a conformance suite. make test runs the suites once each on SQLite, lib/pq and native pgx.
 func (d database) prepareSuite(t testing.TB) func(t testing.TB) *uow.UnitOfWork {
 	if !slices.Contains([]string{"sqlite", "pq other names", "pgx native", "pgx native serializable"}, d.name) {
 		tier.Extended(t)

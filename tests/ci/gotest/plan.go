@@ -18,7 +18,7 @@ var (
 	core = plan{
 		name: "make test", budget: 5 * time.Minute, flags: []string{"-short"},
 		exclude: []string{
-			"tests/bench", "tests/ci/release", "tests/e2e/brokers", "tests/e2e/browser", "tests/e2e/faults/run", "tests/e2e/install", "tests/mysql",
+			"tests/bench", "tests/e2e/brokers", "tests/e2e/browser", "tests/e2e/faults/run", "tests/e2e/install", "tests/e2e/release", "tests/mysql",
 		},
 	}
 	// extended runs every test, so that no test can be missing from both tiers.
