@@ -56,7 +56,7 @@ func (p plan) useLocal(ctx context.Context, noContainers error, options Options)
 	if len(missing) > 0 && (!options.Install || canInstall() != nil) {
 		return missingError(missing)
 	}
-	p.announce(options.Log, "a package that apt-get installs now", fmt.Sprintf(" (no containers: %v)", noContainers))
+	p.announce(options.Log, "its Debian package", fmt.Sprintf(" (no containers: %v)", noContainers))
 	if len(missing) == 0 {
 		return nil
 	}

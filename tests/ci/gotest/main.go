@@ -29,6 +29,7 @@ func main() {
 		_, _ = fmt.Fprintf(os.Stderr, "gotest: list the packages: %v\n", err)
 		os.Exit(1)
 	}
+	fmt.Printf("%s: building and testing %d packages\n", chosen.name, len(found.paths))
 	// Tests cannot stop external servers, so some of them skip.
 	v := verdict{out: os.Stdout, allowSkips: os.Getenv(services.ExternalVariable) != "", allowDeferred: !*isExtended, run: found.goTest}
 	ok := v.of(slices.Concat(chosen.flags, flag.Args()), found.paths)

@@ -227,7 +227,7 @@ func (r *report) acceptSkips(prefix string) {
 		return found
 	})
 	for _, reason := range slices.Sorted(maps.Keys(counts)) {
-		r.print(fmt.Sprintf("%d not run here (%s)\n", counts[reason], reason))
+		r.print(fmt.Sprintf("tests left out: %d (%s)\n", counts[reason], reason))
 	}
 }
 

@@ -141,5 +141,5 @@ func TestOnlyTheCoreTierMayDeferTests(t *testing.T) {
 func TestSkipForAnOldPostgresIsReported(t *testing.T) {
 	out, ok, _ := judge(t, false, passing+strings.Replace(skipping, "no server", tier.OldPostgres+": x needs version 13", 1))
 	assert.True(t, ok)
-	assert.Contains(t, out, "\n1 not run here (Postgres is too old: x needs version 13)\n")
+	assert.Contains(t, out, "\ntests left out: 1 (Postgres is too old: x needs version 13)\n")
 }

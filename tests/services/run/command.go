@@ -5,13 +5,20 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"slices"
 	"time"
 )
 
 // runCommand runs the command in the foreground and passes on its exit code, and to it the signals that arrive.
 func runCommand(arguments, variables []string, signals <-chan os.Signal) (int, error) {
+	// An interrupted "go test" leaves its work directory behind, which may be in memory.
+	work, err := os.MkdirTemp(os.Getenv("GOTMPDIR"), "go-")
+	if err != nil {
+		return 1, fmt.Errorf("services: %w", err)
+	}
+	defer func() { _ = os.RemoveAll(work) }()
 	cmd := exec.Command(arguments[0], arguments[1:]...)
-	cmd.Env = append(os.Environ(), variables...)
+	cmd.Env = slices.Concat(os.Environ(), variables, []string{"GOTMPDIR=" + work})
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = os.Stdin, os.Stdout, os.Stderr
 	shared := terminal(os.Stdin)
 	pass := isolate(cmd, shared)

@@ -49,3 +49,14 @@ func TestNullDeviceIsNoTerminal(t *testing.T) {
 	require.NoError(t, null.Close())
 	assert.False(t, terminal(null))
 }
+
+func TestBuildFilesOfAKilledCommandAreRemoved(t *testing.T) {
+	dir := t.TempDir()
+	t.Setenv("GOTMPDIR", dir)
+	code, err := runCommand([]string{"sh", "-c", `mkdir "$GOTMPDIR/go-build" && kill -KILL $$`}, nil, nil)
+	require.NoError(t, err)
+	require.NotZero(t, code)
+	left, err := os.ReadDir(dir)
+	require.NoError(t, err)
+	require.Empty(t, left)
+}
