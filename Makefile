@@ -52,27 +52,27 @@ test-unit: ## Run the tests that need no server
 # tests/ci/gotest/plan.go defines the two tiers. Many tests wait for leases and locks, so more of them run at once than there are cores.
 # The stress tag lengthens the timeouts of Watermill's Pub/Sub suite. make verify runs go vet.
 GOTEST     = go run ./tests/ci/gotest -started $$(date +%s)
-TEST_FLAGS = -vet=off -tags stress -shuffle=on -parallel 4 -timeout $(TIMEOUT)
+TEST_FLAGS = -vet=off -tags stress -shuffle=on -timeout $(TIMEOUT)
 
 # Creating and dropping databases costs much less in memory. Set TMPDIR to use a disk.
 MEMORY_DIR = $(shell findmnt -nb -o AVAIL,OPTIONS /dev/shm 2>/dev/null | awk 'END { if ($$1 > 6e9 && !/noexec/) print "/dev/shm" }')
 test test-extended: export TMPDIR ?= $(or $(MEMORY_DIR),/tmp)
 # The compiler, the linker and the tests use less CPU with fewer garbage collections.
-test test-extended: export GOGC ?= 300
+test test-extended: export GOGC ?= 200
 
 .PHONY: test
 test: ## Test the library and the CLI on Postgres, RabbitMQ and SQLite
 	@echo "make test: starts temporary Postgres and RabbitMQ servers. As root without Docker, it installs missing ones with apt-get."
-	@$(WITH_SERVICES) -only postgres,rabbitmq -- $(GOTEST) -- -p 4 $(TEST_FLAGS)
+	@$(WITH_SERVICES) -only postgres,rabbitmq -- $(GOTEST) -- -p 4 -parallel 4 $(TEST_FLAGS)
 
 .PHONY: test-extended
-test-extended: ## Run every test with the race detector, on all servers and the oldest dependencies
+test-extended: ## Test with the race detector, all servers and the oldest dependencies
 	@echo "make test-extended: starts temporary Postgres, RabbitMQ, PgBouncer, Redis and MariaDB servers, and Chromium. As root, it installs missing ones with apt-get."
 	@[ "$$EUID" = 0 ] || command -v chromium chromium-browser google-chrome >/dev/null || \
 	  { echo "Chromium is missing. Run: sudo apt-get install chromium fonts-dejavu-core" >&2; exit 1; }
 	@[ -z "$(RACE)" ] || command -v $$(go env CC) >/dev/null || \
 	  { echo "The race detector needs a C compiler. Add RACE= or run: sudo apt-get install gcc libc6-dev" >&2; exit 1; }
-	@$(WITH_SERVICES) -- $(GOTEST) -extended -- $(RACE) $(TEST_FLAGS)
+	@$(WITH_SERVICES) -- $(GOTEST) -extended -- -parallel 3 $(RACE) $(TEST_FLAGS)
 
 .PHONY: lint
 lint: $(LINT) ## Run the linters, the import rules among them

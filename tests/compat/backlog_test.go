@@ -15,7 +15,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// D3: messages that release 20a0752 left retrying, blocked, dead or edited are listed and delivered. tests/mysql covers MariaDB.
+// D3: messages that release 20a0752 left retrying, blocked, dead or edited are listed and delivered. tests/e2e/mysql covers MariaDB.
 func TestD3_BacklogOfRelease20a0752(t *testing.T) {
 	for driver, d := range map[string]dialect.Dialect{"sqlite": dialect.SQLite, "postgres": dialect.Postgres} {
 		t.Run(driver, func(t *testing.T) {

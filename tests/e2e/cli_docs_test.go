@@ -17,7 +17,7 @@ func TestC1_DocumentedInsertsMakeRows(t *testing.T) {
 	text, err := os.ReadFile("../../docs/command-line.md")
 	require.NoError(t, err)
 	statements := regexp.MustCompile("(?s)```sql\n(.*?)```").FindAllStringSubmatch(string(text), -1)
-	require.Len(t, statements, 3) // the third is that of MySQL, which tests/mysql runs
+	require.Len(t, statements, 3) // the third is that of MySQL, which tests/e2e/mysql runs
 	for _, database := range databases {
 		t.Run(database.name, func(t *testing.T) {
 			statement := map[string]string{"postgres": statements[0][1], "sqlite": statements[1][1]}[database.name]

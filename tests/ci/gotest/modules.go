@@ -21,8 +21,14 @@ const library = "github.com/watermill-inbox/watermill-inbox"
 // packages are the packages of a tier.
 type packages struct {
 	root   string
-	paths  []string          // import paths, in starting order
-	oldest map[string]string // module directory by import path, for packages tested outside the workspace
+	paths  []string         // import paths, in starting order
+	builds map[string]build // by import path
+}
+
+// build describes how a package is compiled.
+type build struct {
+	module string // directory of the module whose versions replace the workspace's, or ""
+	noRace bool
 }
 
 // list finds the tier's packages that have tests. It walks the tree because
@@ -41,7 +47,7 @@ func (p plan) list(root string) (packages, error) {
 			}
 			return nil
 		}
-		if name != "." && ignored.MatchString(entry.Name()) || slices.Contains(p.exclude, name) {
+		if name != "." && ignored.MatchString(entry.Name()) {
 			return fs.SkipDir
 		}
 		modules[name] = modules[path.Dir(name)]
@@ -50,16 +56,18 @@ func (p plan) list(root string) (packages, error) {
 		}
 		return nil
 	})
-	found := packages{root: root, oldest: map[string]string{}}
+	found := packages{root: root, builds: map[string]build{}}
 	for _, dir := range slices.Concat(slowFirst, dirs) {
 		importPath := path.Join(library, dir)
-		if !slices.Contains(dirs, dir) || slices.Contains(found.paths, importPath) {
+		if !slices.Contains(dirs, dir) || slices.Contains(p.exclude, dir) || slices.Contains(found.paths, importPath) {
 			continue
 		}
 		found.paths = append(found.paths, importPath)
+		b := build{noRace: slices.Contains(p.noRace, dir)}
 		if slices.Contains(p.oldest, modules[dir]) {
-			found.oldest[importPath] = modules[dir]
+			b.module = modules[dir]
 		}
+		found.builds[importPath] = b
 	}
 	return found, err
 }
@@ -67,22 +75,25 @@ func (p plan) list(root string) (packages, error) {
 // ignored matches the directory names that the go command ignores.
 var ignored = regexp.MustCompile(`^([._].*|testdata|vendor)$`)
 
-// commands returns one "go test" command for each set of dependency versions.
-func (p packages) commands(flags, paths []string) map[string]*exec.Cmd {
-	commands := map[string]*exec.Cmd{}
+// commands returns one "go test" command for each build.
+func (p packages) commands(flags, paths []string) map[build]*exec.Cmd {
+	commands := map[build]*exec.Cmd{}
 	for _, importPath := range paths {
-		module := p.oldest[importPath]
-		if commands[module] == nil {
+		b := p.builds[importPath]
+		if commands[b] == nil {
 			cmd := exec.Command("go", append([]string{"test", "-json"}, flags...)...)
-			cmd.Dir = filepath.Join(p.root, module)
+			if b.noRace { // the Makefile's -gcflags only tune the race detector
+				cmd.Args = slices.DeleteFunc(cmd.Args, func(arg string) bool { return arg == "-race" || strings.HasPrefix(arg, "-gcflags=") })
+			}
+			cmd.Dir = filepath.Join(p.root, b.module)
 			workspace := "GOWORK="
-			if module != "" {
+			if b.module != "" {
 				workspace += "off"
 			}
 			cmd.Env = append(cmd.Environ(), workspace)
-			commands[module] = cmd
+			commands[b] = cmd
 		}
-		commands[module].Args = append(commands[module].Args, importPath)
+		commands[b].Args = append(commands[b].Args, importPath)
 	}
 	return commands
 }

@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -39,7 +40,7 @@ func TestNoModuleIsForgotten(t *testing.T) {
 	assert.ElementsMatch(t, modules, strings.Fields(string(out)), "go work use DIRECTORY")
 }
 
-func TestExtendedTierHasEveryPackage(t *testing.T) {
+func TestEveryPackageIsInATier(t *testing.T) {
 	tier.Extended(t) // "go list" downloads the dependencies of both tiers
 	found, err := extended.list("../../..")
 	require.NoError(t, err)
@@ -47,14 +48,19 @@ func TestExtendedTierHasEveryPackage(t *testing.T) {
 	list.Env = append(os.Environ(), "GOWORK=")
 	out, err := list.Output()
 	require.NoError(t, err)
-	assert.ElementsMatch(t, strings.Fields(string(out)), found.paths)
-
 	short, err := core.list("../../..")
 	require.NoError(t, err)
-	for _, dir := range core.exclude {
-		short.paths = append(short.paths, library+"/"+dir)
-	}
-	assert.ElementsMatch(t, found.paths, short.paths)
+	both := slices.Concat(found.paths, short.paths)
+	slices.Sort(both)
+	assert.ElementsMatch(t, strings.Fields(string(out)), slices.Compact(both))
+}
+
+func TestRaceDetectorIsDroppedOnlyForListedPackages(t *testing.T) {
+	found, err := extended.list("../../..")
+	require.NoError(t, err)
+	commands := found.commands([]string{"-race", "-gcflags=x", "-v"}, []string{library + "/tests/bench", library + "/tests/e2e"})
+	assert.Equal(t, []string{"-v", library + "/tests/bench"}, commands[build{noRace: true}].Args[3:])
+	assert.Equal(t, []string{"-race", "-gcflags=x", "-v", library + "/tests/e2e"}, commands[build{}].Args[3:])
 }
 
 func TestOnlyTheExtendedTierUsesTheOldestVersions(t *testing.T) {

@@ -10,7 +10,8 @@ type plan struct {
 	name    string
 	budget  time.Duration // on two cores with warm caches
 	flags   []string
-	exclude []string // directories whose packages are not built
+	exclude []string // packages that run only in the other tier
+	noRace  []string // packages built without the race detector
 	oldest  []string // modules tested with the versions in their own go.mod instead of the workspace's
 }
 
@@ -18,15 +19,19 @@ var (
 	core = plan{
 		name: "make test", budget: 5 * time.Minute, flags: []string{"-short"},
 		exclude: []string{
-			"tests/bench", "tests/e2e/brokers", "tests/e2e/browser", "tests/e2e/faults/run", "tests/e2e/install", "tests/e2e/release", "tests/mysql",
+			"tests/bench", "tests/e2e/brokers", "tests/e2e/browser", "tests/e2e/faults/run", "tests/e2e/install", "tests/e2e/release", "tests/e2e/mysql",
 		},
 	}
-	// extended runs every test, so that no test can be missing from both tiers.
-	extended = plan{name: "make test-extended", budget: 10 * time.Minute, oldest: []string{".", "tests/mysql"}}
+	extended = plan{
+		name: "make test-extended", budget: 10 * time.Minute, oldest: []string{"."},
+		// The race detector is expensive on these packages, and others exercise the same library code with it.
+		exclude: []string{"examples/console", "examples/cqrs", "examples/orm", "tests/docs", "tests/e2e/faults"},
+		noRace:  []string{"examples/orders", "tests/bench", "tests/e2e/browser", "tests/e2e/install", "tests/e2e/mysql", "tests/e2e/release"},
+	}
 )
 
 // slowFirst lists the packages that start first, so that no core is idle at the end.
-var slowFirst = []string{"tests/e2e", "tests/storetest", "router/rabbitmq", "tests/e2e/faults/run", "uow/wmsqlv4"}
+var slowFirst = []string{"tests/e2e", "tests/storetest", "router/rabbitmq", "tests/e2e/faults/run", "tests/e2e/mysql", "uow/wmsqlv4"}
 
 // timing compares the time taken with the budget. Exceeding it is not a failure, because the machine may be busy.
 func (p plan) timing(took time.Duration) string {

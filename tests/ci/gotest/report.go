@@ -215,10 +215,13 @@ func (r *report) printSlow() {
 }
 
 // acceptSkips removes the skipped tests whose reason starts with prefix, and prints a count for each reason.
-func (r *report) acceptSkips(prefix string) {
+// It keeps the tests of the package directories in except.
+func (r *report) acceptSkips(prefix string, except ...string) {
 	counts := map[string]int{}
 	r.skipped = slices.DeleteFunc(r.skipped, func(output string) bool {
 		_, rest, found := strings.Cut(output, ": "+prefix)
+		pkg, _, _ := strings.Cut(strings.TrimPrefix(output, library+"/"), " ")
+		found = found && !slices.Contains(except, pkg)
 		if found {
 			rest, _, _ = strings.Cut(rest, "\n")
 			counts[prefix+rest]++

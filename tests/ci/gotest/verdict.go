@@ -34,7 +34,7 @@ func (v verdict) of(flags, packages []string) bool {
 	r.printSlow()
 	r.acceptSkips(tier.OldPostgres)
 	if v.allowDeferred {
-		r.acceptSkips(tier.Deferred)
+		r.acceptSkips(tier.Deferred, extended.exclude...)
 	}
 	for _, skip := range r.skipped {
 		r.print("SKIPPED " + skip)

@@ -30,9 +30,8 @@ type report struct {
 // A14: the command line on MySQL and MariaDB, from the tables to a dead message, and as a user who may do no more than it says.
 func TestA14_CommandLine(t *testing.T) {
 	dsn, program := servicetest.MySQLDSN(t), filepath.Join(t.TempDir(), "watermill-inbox")
-	// Unlike "go build", "go run" caches the linked executable. The CLI needs the workspace.
-	build := exec.CommandContext(t.Context(), "go", "run", "-exec", "cp", "../../cmd/watermill-inbox", program)
-	build.Env = append(build.Environ(), "GOWORK=")
+	// Unlike "go build", "go run" caches the linked executable.
+	build := exec.CommandContext(t.Context(), "go", "run", "-exec", "cp", "../../../cmd/watermill-inbox", program)
 	out, err := build.CombinedOutput()
 	require.NoError(t, err, string(out))
 	run := func(dsn string, args ...string) (stdout string, err error) {

@@ -20,7 +20,7 @@ func TestD3_BacklogOfRelease20a0752(t *testing.T) {
 	loader, err := sql.Open("mysql", dsn+"?multiStatements=true")
 	require.NoError(t, err)
 	defer loader.Close()
-	backlog.Restore(t, loader, dialect.MySQL, "../compat/testdata/20a0752/mariadb.sql")
+	backlog.Restore(t, loader, dialect.MySQL, "../../compat/testdata/20a0752/mariadb.sql")
 
 	db, err := mysqluow.Open(dsn)
 	require.NoError(t, err)
