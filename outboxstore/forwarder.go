@@ -76,7 +76,7 @@ func newForwarder(source Source, deliver Deliver, cfg ForwarderConfig, of subjec
 	f := &Forwarder{
 		source: source, deliver: deliver, cfg: cfg, subject: of,
 		metrics: telemetry.NewQueue(cfg.MeterProvider, of.metrics, of.label), tracer: otel.Tracer(telemetry.Scope),
-		breakers: newBreakers(cfg.MinRetry, cfg.MaxRetry),
+		breakers: newBreakers(cfg),
 	}
 	f.metrics.Announce(of.consumer)
 	return f

@@ -9,6 +9,7 @@ import (
 // would find out by itself costs the other topics their time.
 type breakers struct {
 	least, most time.Duration // between two tries
+	headStart   time.Duration // of the rows whose turn it is to probe
 
 	mu     sync.Mutex
 	topics map[string]*breaker
@@ -22,6 +23,35 @@ type breaker struct {
 	putOff  int       // rows since until was set
 	several bool      // rows were put off the time before
 	said    time.Time // when a line has said so last
+	turns   turns
+}
+
+// turns rotates the rows that probe a busy topic. A topic can feed several queues, so rows for a full queue
+// must not take every probe. In each pass, every row that was waiting when the pass began has one turn.
+type turns struct {
+	newest  int64          // the highest row number seen
+	last    int64          // the highest row number in this pass
+	refused map[int64]bool // rows that have had their turn
+	pending bool           // a row has waited for its turn since the last probe
+}
+
+// probed starts a new pass if no row is waiting for its turn.
+func (t *turns) probed() {
+	if !t.pending || len(t.refused) >= maxWaited {
+		t.last, t.refused = t.newest, map[int64]bool{}
+	}
+	t.pending = false
+}
+
+// wait records that a row is delayed, and reports whether it still has a turn in this pass.
+func (t *turns) wait(seq int64, refused bool) (hasTurn bool) {
+	t.newest = max(t.newest, seq)
+	if refused {
+		t.refused[seq] = true
+	}
+	hasTurn = seq <= t.last && !t.refused[seq]
+	t.pending = t.pending || hasTurn
+	return hasTurn
 }
 
 const (
@@ -31,8 +61,13 @@ const (
 	wave, between = 250, 250 * time.Millisecond
 )
 
-func newBreakers(least, most time.Duration) *breakers {
-	return &breakers{least: least, most: most, topics: map[string]*breaker{}, waited: map[int64]int{}}
+func newBreakers(cfg ForwarderConfig) *breakers {
+	return &breakers{
+		least: cfg.MinRetry, most: cfg.MaxRetry,
+		// Rows that become due within one poll interval are claimed together.
+		headStart: min(max(cfg.MinRetry, 2*cfg.Poll), cfg.MaxRetry),
+		topics:    map[string]*breaker{}, waited: map[int64]int{},
+	}
 }
 
 // open notes that a topic's destination takes nothing, and reports whether a line is to say so: one a minute does for all.
@@ -51,6 +86,7 @@ func (b *breakers) open(topic string) (say bool) {
 		t.until = now.Add(grow(b.least, b.most, t.answers))
 		t.answers++
 		t.several, t.putOff = t.putOff > 1, 0
+		t.turns.probed()
 	}
 	if say = now.Sub(t.said) > time.Minute; say {
 		t.said = now
@@ -82,8 +118,8 @@ func (b *breakers) putOff(c Claimed, refused bool) time.Duration {
 	}
 	wait := min(max(time.Until(t.until), 0)+time.Duration(t.putOff/wave)*between, b.most)
 	t.putOff++
-	if refused && t.several { // others are tried first: behind one topic there may be several queues
-		wait += b.least
+	if hasTurn := t.turns.wait(c.Lease.Seq, refused); !hasTurn && t.several {
+		wait += b.headStart
 	}
 	return wait
 }

@@ -171,6 +171,36 @@ func TestC6_OneOfTwoQueuesIsFull(t *testing.T) {
 	})
 }
 
+// lastOnly routes one message of a topic to a queue with room, and all others to a full queue.
+type lastOnly struct {
+	message.Publisher
+	uuid string
+}
+
+func (l lastOnly) Publish(_ string, messages ...*message.Message) error {
+	return l.Publisher.Publish(strconv.FormatBool(messages[0].UUID == l.uuid), messages...)
+}
+
+// C6: the same refused messages do not probe a busy topic forever.
+func TestC6_WaitingRowsTakeTurns(t *testing.T) {
+	for _, minRetry := range []time.Duration{100 * time.Millisecond, 5 * time.Second} {
+		t.Run(minRetry.String(), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				const rows, maxRetry = 20, time.Minute
+				queues := &limited{room: map[string]int{}, published: map[string][]time.Time{}}
+				stage, end := forwarding(t, lastOnly{queues, "t19"}, outboxstore.ForwarderConfig{Workers: 1, MinRetry: minRetry, MaxRetry: maxRetry})
+				defer end()
+				stage("t", "", rows)
+				time.Sleep(2 * rows * maxRetry) // every row is refused, so the last needs a second turn
+				queues.set("true", 1)
+				time.Sleep(2 * rows * maxRetry)
+				_, published := queues.counts("true")
+				assert.Equal(t, 1, published)
+			})
+		})
+	}
+}
+
 // C6, C7: the next message of an ordering key does not wait longer because it has waited behind another one.
 func TestC6_C7_NextInLineWaitsNoLonger(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
