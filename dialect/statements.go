@@ -77,6 +77,7 @@ var known = map[string]contents{
 	"lifecycle.sql": {
 		mayLack:  true,
 		required: "find_record lock_record update_record requeue_record replace_message failing_for count_retrying count_by_topic",
+		optional: []string{"retry_exists"}, // detects a retry whose row was purged after its claim; earlier dialects lack it
 	},
 	"parts.sql":    {mayLack: true}, // has no statements
 	"consumer.sql": {mayLack: true, required: "name_consumer has_former find_former"},

@@ -38,7 +38,7 @@ package dialect
 //		find.sql: find_holder, find_message
 //		inbox.sql: before_purge (postgres), begin (postgres), exists, faults (postgres), find, find_first, probe, purge
 //		leased.sql: complete_lease, expire, lease, lease_left (sqlite3), release_lease, renew_lease
-//		lifecycle.sql: count_by_topic, requeue_record (mysql)
+//		lifecycle.sql: count_by_topic, requeue_record (mysql), retry_exists (postgres)
 //		retry.sql: behind (mysql), list_postponed, postpone (mysql)
 //		stored.sql: append, before_find (postgres, sqlite3), claim_bounded, find, stats
 //
@@ -58,7 +58,7 @@ package dialect
 //		fence.sql: fence, fence_bury, fence_bury_ledger (sqlite3), fence_ledger (sqlite3)
 //		find.sql: find_former_holder, find_message
 //		inbox.sql: probe, purge, purge_stored
-//		lifecycle.sql: count_by_topic, count_retrying, find_record, lock_record, replace_message, requeue_record, update_record
+//		lifecycle.sql: count_by_topic, count_retrying, find_record, lock_record, replace_message, requeue_record, retry_exists, update_record
 //		retry.sql: behind (mysql), list_postponed, postpone (mysql), postpone_again, postponed, purge_waiting, retried, retry_now, unpostpone
 //		stored.sql: append, behind (postgres), claim_bounded, find, ledger (sqlite3), reject, release, renew, reserve (postgres), stats
 //

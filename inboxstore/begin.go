@@ -27,6 +27,7 @@ const findTries = 3
 // what it found. [inbox.Fresh]: the row is inserted, and stays if the transaction is committed.
 // [inbox.Duplicate]: the message is handled already. [inbox.InFlight]: another delivery of it was
 // still being handled after the lock wait; the transaction can only be rolled back then.
+// A retry whose stored row was deleted after its claim is also [inbox.InFlight].
 //
 // A serialization failure is returned as the driver's error: a fresh transaction decides again.
 func (s *Store) TryBegin(ctx context.Context, key inbox.Key) (inbox.Outcome, error) {
@@ -46,15 +47,20 @@ func (s *Store) TryBegin(ctx context.Context, key inbox.Key) (inbox.Outcome, err
 func (s *Store) stage(ctx context.Context, key inbox.Key) (outcome inbox.Outcome, left time.Duration, err error) {
 	for range findTries {
 		state, first, err := s.begin(ctx, key)
-		freed := true
+		freed, stale := true, false
 		if err == nil && state == stateLeased {
 			freed, left, err = s.expire(ctx, key)
+		}
+		if err == nil && state == stateFresh {
+			stale, err = s.unstageStale(ctx, key)
 		}
 		switch {
 		case s.work.Class(err) == dialect.LockTimeout:
 			return inbox.InFlight, 0, nil
 		case err != nil:
 			return inbox.InFlight, 0, fmt.Errorf("inboxstore: begin: %w", err)
+		case stale:
+			return inbox.InFlight, 0, nil
 		case state == stateFresh:
 			return inbox.Fresh, 0, nil
 		case state == stateAccepted && key.Claim != nil:

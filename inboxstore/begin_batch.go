@@ -46,6 +46,16 @@ func (s *Store) beginBatch(ctx context.Context, keys []inbox.Key, wait time.Dura
 	if err := s.findBatch(ctx, b); err != nil {
 		return nil, fmt.Errorf("inboxstore: begin %d messages: %w", len(keys), err)
 	}
+	for i, key := range keys {
+		if b.results[i] != inbox.Fresh {
+			continue
+		}
+		if stale, err := s.unstageStale(ctx, key); err != nil {
+			return nil, fmt.Errorf("inboxstore: begin %d messages: %w", len(keys), err)
+		} else if stale {
+			b.results[i] = inbox.InFlight
+		}
+	}
 	return b.outcomes(ctx), nil
 }
 
@@ -234,6 +244,9 @@ func (m *Memory) beginBatch(ctx context.Context, keys []inbox.Key) ([]inbox.Outc
 		there, outcome, _, err := m.stage(ctx, conn, keys[row.slot])
 		if err != nil {
 			return nil, err
+		}
+		if outcome == inbox.Fresh && m.unstageStale(ctx, there) {
+			outcome = inbox.InFlight
 		}
 		if b.results[row.slot] = outcome; outcome == inbox.Duplicate {
 			b.firsts[row.slot] = m.first(there)

@@ -15,6 +15,7 @@ type claim struct {
 	lease        outboxstore.Lease
 	store        acceptor
 	key          inbox.Key
+	acked        <-chan struct{}
 	retry        bool // the row is in the retry queue
 	ordered      bool // the row has an ordering key
 	failedBefore bool // an earlier delivery has failed

@@ -86,7 +86,7 @@ func (d *deliveries) prepare(ctx context.Context, msg *message.Message, row outb
 	key := inbox.Key{Consumer: d.consumer, MessageID: e.Message.UUID, Tenant: e.Tenant, IdempotencyKey: e.IdempotencyKey}
 	held := d.source.hold(&claim{
 		lease: row.Lease, store: d.source.store, key: key, retry: rowformat.IsRetryQueue(d.queue), ordered: e.OrderingKey != "",
-		failedBefore: row.Rejections > 0,
+		failedBefore: row.Rejections > 0, acked: msg.Acked(),
 	})
 	if !held.retry { // a retry has no inbox row to fence: it begins like a broker's delivery
 		key.Claim = held

@@ -112,6 +112,9 @@ func (m *Memory) TryBegin(ctx context.Context, key inbox.Key) (inbox.Outcome, er
 	if errors.Is(err, errLockWait) {
 		return outcome, nil
 	}
+	if outcome == inbox.Fresh && m.unstageStale(ctx, row) {
+		return inbox.InFlight, nil
+	}
 	if err == nil && outcome == inbox.Duplicate {
 		inbox.TellFirst(ctx, key, m.first(row))
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/mixed"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -116,7 +117,7 @@ func (a *attempt) transact() error {
 func (a *attempt) begin(ctx context.Context) (err error) {
 	a.outcomes, a.fresh = make([]inbox.Outcome, len(a.members)), a.fresh[:0] // the zero value is Fresh
 	if a.b.store != nil {
-		ctx, a.firsts = inbox.WithFirsts(ctx)
+		ctx, a.firsts = inbox.WithFirsts(delivery.WithBatchClaims(ctx, claimsOf(a.members)))
 		if a.outcomes, err = a.b.store.TryBeginBatch(ctx, keysOf(a.members)); err != nil {
 			return err
 		}
@@ -156,6 +157,16 @@ func keysOf(members []*member) []inbox.Key {
 		keys[i] = m.key
 	}
 	return keys
+}
+
+func claimsOf(members []*member) map[string]inbox.Claim {
+	claims := map[string]inbox.Claim{}
+	for _, m := range members {
+		if d := delivery.In(m.ctx); d != nil && d.Stored != nil {
+			claims[m.key.MessageID] = d.Stored.Claim
+		}
+	}
+	return claims
 }
 
 // call calls the function, for a batch and for a single message alike.

@@ -6,6 +6,9 @@ inbox_stored
 -- name: find_record
 SELECT seq, state FROM inbox_stored FORCE INDEX (inbox_stored_id) WHERE consumer = $1 AND message_id = $2;
 
+-- name: retry_exists
+SELECT 1 FROM inbox_stored WHERE seq = $3 AND message_id = $2 AND {owner consumer} = $1;
+
 -- name: lock_record
 SELECT consumer, message_id, state, tenant_id, COALESCE(idempotency_key, ''), metadata, last_error, rejections FROM inbox_stored
 WHERE seq = $1 AND (receipt = $2 OR $2 = '' AND (state <> 'leased' OR lease_until < {now})) FOR UPDATE;

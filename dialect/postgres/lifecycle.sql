@@ -5,6 +5,13 @@
 -- name: find_record
 SELECT seq, state FROM inbox_stored WHERE consumer = $1::text AND message_id = $2::text;
 
+-- Returns a row if a claimed retry is still stored. It runs after begin. $1 consumer, $2 message id, $3 number.
+-- Above Read Committed, a snapshot that predates a purge shows the purged inbox row beside the staged row.
+-- name: retry_exists
+SELECT 1 FROM inbox_stored
+WHERE seq = $3::bigint AND message_id = $2::text
+  AND (SELECT count(*) FROM inbox_messages WHERE consumer = $1::text AND message_id = $2::text) = 1;
+
 -- Locks and returns a row. $1 number, $2 receipt of the caller's lease, or '' to require that the row has no valid lease.
 -- name: lock_record
 SELECT consumer, message_id, state, tenant_id, coalesce(idempotency_key, ''), metadata, last_error, rejections FROM inbox_stored

@@ -24,6 +24,7 @@ type Details struct {
 }
 
 type (
+	batchKey     struct{}
 	detailsKey   struct{}
 	observerKey  struct{}
 	inheritedKey struct{}
@@ -38,6 +39,17 @@ func WithDetails(ctx context.Context, details Details) context.Context {
 func DetailsIn(ctx context.Context) (Details, bool) {
 	details, ok := ctx.Value(detailsKey{}).(Details)
 	return details, ok
+}
+
+// WithBatchClaims returns the context for TryBeginBatch. claims has the claims of the batch's stored messages, by message id.
+func WithBatchClaims(ctx context.Context, claims map[string]inbox.Claim) context.Context {
+	return context.WithValue(ctx, batchKey{}, claims)
+}
+
+// BatchClaim returns the claim that [WithBatchClaims] has set for a message id, or nil.
+func BatchClaim(ctx context.Context, id string) inbox.Claim {
+	claims, _ := ctx.Value(batchKey{}).(map[string]inbox.Claim)
+	return claims[id]
 }
 
 // WithObserver returns a context in which an inbox subscriber reports its consumer and topic filter, through any wrappers around it.
