@@ -18,6 +18,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testdb"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/migrate"
 	"github.com/watermill-inbox/watermill-inbox/tests/testlog"
@@ -53,8 +54,7 @@ func newBench(t testing.TB) *bench {
 		"?_txlock=immediate&_pragma=busy_timeout(60000)&_pragma=journal_mode(WAL)")
 	require.NoError(t, err)
 	t.Cleanup(func() {
-		// database/sql releases the connection of a canceled transaction in the background.
-		require.Eventually(t, func() bool { return db.Stats().InUse == 0 }, time.Minute, time.Millisecond, "a connection leaked")
+		testdb.RequireIdle(t, db)
 		require.NoError(t, db.Close())
 	})
 	require.NoError(t, migrate.Up(t.Context(), db, dialect.SQLite))

@@ -9,7 +9,6 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
 	_ "github.com/jackc/pgx/v5/stdlib"
 	_ "github.com/lib/pq"
@@ -21,6 +20,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testdb"
 	"github.com/watermill-inbox/watermill-inbox/migrate"
 	"github.com/watermill-inbox/watermill-inbox/tests/services/servicetest"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -53,8 +53,7 @@ func open(t *testing.T, driver, dsn string, pool int) *sql.DB {
 	require.NoError(t, err)
 	db.SetMaxOpenConns(pool)
 	t.Cleanup(func() {
-		// database/sql releases the connection of a canceled transaction in the background.
-		require.Eventually(t, func() bool { return db.Stats().InUse == 0 }, time.Minute, time.Millisecond, "a connection leaked")
+		testdb.RequireIdle(t, db)
 		require.NoError(t, db.Close())
 	})
 	return db

@@ -9,7 +9,6 @@ import (
 	"path/filepath"
 	"sync"
 	"testing"
-	"time"
 
 	"github.com/jmoiron/sqlx"
 	"github.com/stretchr/testify/assert"
@@ -17,6 +16,7 @@ import (
 	"modernc.org/sqlite"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/internal/testdb"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -84,8 +84,7 @@ func openCounted(t *testing.T) (*counted, *sql.DB) {
 	db := sql.OpenDB(c)
 	db.SetMaxOpenConns(1) // D4: preparing needs no second connection
 	t.Cleanup(func() {
-		// database/sql releases the connection of a canceled transaction in the background.
-		require.Eventually(t, func() bool { return db.Stats().InUse == 0 }, time.Minute, time.Millisecond, "a connection leaked")
+		testdb.RequireIdle(t, db)
 		require.NoError(t, db.Close())
 	})
 	_, err := db.Exec(`CREATE TABLE effects (name text)`)

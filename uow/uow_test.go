@@ -20,6 +20,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/internal/everymethod"
+	"github.com/watermill-inbox/watermill-inbox/internal/testdb"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -34,8 +35,7 @@ func open(t *testing.T) *sqlx.DB {
 	db, err := sqlx.Open("sqlite", "file:"+filepath.Join(t.TempDir(), "test.db")+"?_txlock=immediate&_pragma=busy_timeout(60000)")
 	require.NoError(t, err)
 	t.Cleanup(func() {
-		// database/sql releases the connection of a canceled transaction in the background.
-		require.Eventually(t, func() bool { return db.Stats().InUse == 0 }, time.Minute, time.Millisecond, "a connection leaked")
+		testdb.RequireIdle(t, db)
 		require.NoError(t, db.Close())
 	})
 	_, err = db.Exec(`CREATE TABLE effects (name text)`)

@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/internal/testdb"
 	"github.com/watermill-inbox/watermill-inbox/migrate"
 )
 
@@ -48,10 +49,10 @@ func createDatabase(t *T, d dialect.Dialect, server string) (name string) {
 	require.NoError(t, err)
 	t.Cleanup(func() {
 		if d.Name == dialect.Postgres.Name {
-			_, err := db.Exec(`SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE datname = $1`, name)
-			require.NoError(t, err)
+			err = testdb.DropPostgres(db, name)
+		} else {
+			_, err = db.Exec("DROP DATABASE " + name)
 		}
-		_, err := db.Exec("DROP DATABASE " + name)
 		require.NoError(t, err)
 		require.NoError(t, db.Close())
 	})

@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testdb"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/tests/testlog"
@@ -112,8 +113,7 @@ func TestA12_CQRSOnTheEmbeddedRouter(t *testing.T) {
 			require.NoError(t, <-stopped)
 			require.Equal(t, 21, effects(t, db, "billing"))
 			require.Equal(t, 21, effects(t, db, "shipping"))
-			// database/sql releases the connection of a canceled transaction in the background.
-			require.Eventually(t, func() bool { return db.Stats().InUse == 0 }, time.Minute, time.Millisecond, "a connection leaked")
+			testdb.RequireIdle(t, db)
 		})
 	}
 }

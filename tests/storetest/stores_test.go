@@ -22,6 +22,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testdb"
 	"github.com/watermill-inbox/watermill-inbox/internal/tier"
 	"github.com/watermill-inbox/watermill-inbox/migrate"
 	"github.com/watermill-inbox/watermill-inbox/tests/services/servicetest"
@@ -210,8 +211,7 @@ func (d database) open(t testing.TB, dsn, tables string) *uow.UnitOfWork {
 		db.SetMaxOpenConns(1)
 	}
 	t.Cleanup(func() {
-		// database/sql gives a connection back a moment after the context of its transaction ended.
-		require.Eventually(t, func() bool { return db.Stats().InUse == 0 }, time.Minute, time.Millisecond, "a connection leaked")
+		testdb.RequireIdle(t, db)
 		require.NoError(t, db.Close())
 	})
 	_, err = db.Exec(tables)

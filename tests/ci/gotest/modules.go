@@ -8,7 +8,6 @@ import (
 	"os"
 	"os/exec"
 	"path"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -27,7 +26,7 @@ type packages struct {
 
 // build describes how a package is compiled.
 type build struct {
-	module string // directory of the module whose versions replace the workspace's, or ""
+	oldest bool // without the workspace
 	noRace bool
 }
 
@@ -63,11 +62,7 @@ func (p plan) list(root string) (packages, error) {
 			continue
 		}
 		found.paths = append(found.paths, importPath)
-		b := build{noRace: slices.Contains(p.noRace, dir)}
-		if slices.Contains(p.oldest, modules[dir]) {
-			b.module = modules[dir]
-		}
-		found.builds[importPath] = b
+		found.builds[importPath] = build{oldest: p.oldest && modules[dir] == ".", noRace: slices.Contains(p.noRace, dir)}
 	}
 	return found, err
 }
@@ -85,9 +80,9 @@ func (p packages) commands(flags, paths []string) map[build]*exec.Cmd {
 			if b.noRace { // the Makefile's -gcflags only tune the race detector
 				cmd.Args = slices.DeleteFunc(cmd.Args, func(arg string) bool { return arg == "-race" || strings.HasPrefix(arg, "-gcflags=") })
 			}
-			cmd.Dir = filepath.Join(p.root, b.module)
+			cmd.Dir = p.root
 			workspace := "GOWORK="
-			if b.module != "" {
+			if b.oldest {
 				workspace += "off"
 			}
 			cmd.Env = append(cmd.Environ(), workspace)

@@ -12,7 +12,7 @@ type plan struct {
 	flags   []string
 	exclude []string // packages that run only in the other tier
 	noRace  []string // packages built without the race detector
-	oldest  []string // modules tested with the versions in their own go.mod instead of the workspace's
+	oldest  bool     // the library is tested with the versions in its go.mod instead of the workspace's
 }
 
 var (
@@ -23,7 +23,7 @@ var (
 		},
 	}
 	extended = plan{
-		name: "make test-extended", budget: 10 * time.Minute, oldest: []string{"."},
+		name: "make test-extended", budget: 10 * time.Minute, oldest: true,
 		// The race detector is expensive on these packages, and others exercise the same library code with it.
 		exclude: []string{"examples/console", "examples/cqrs", "examples/orm", "tests/docs", "tests/e2e/faults"},
 		noRace:  []string{"examples/orders", "tests/bench", "tests/e2e/browser", "tests/e2e/install", "tests/e2e/mysql", "tests/e2e/release"},

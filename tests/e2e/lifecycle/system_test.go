@@ -205,6 +205,7 @@ func (s *system) startChain() error {
 		return err
 	}
 	r.AddMiddleware(chain...)
+	var closers []func() error
 	for _, topic := range s.cfg.Topics {
 		var source message.Subscriber = s.brokers[topic]
 		if s.cfg.Decorator {
@@ -216,11 +217,14 @@ func (s *system) startChain() error {
 		if err != nil {
 			return err
 		}
+		closers = append(closers, stored.Close)
 		// The handlers' own publishers are never read: output only counts if it went through the outbox.
 		r.AddHandler(topic, topic, source, outputTopic, newSink(), s.app.handler(topic))
 		r.AddHandler(topic+"_stored", topic, stored, outputTopic, newSink(), s.app.handler(topic))
 	}
-	if err := s.launch(r.Run, r.Running()); err != nil || !s.cfg.Output {
+	err = s.launch(r.Run, r.Running())
+	s.stops = append(s.stops, closers...) // Watermill's router does not wait for its subscribers to close
+	if err != nil || !s.cfg.Output {
 		return err
 	}
 	forwarder, err := outboxstore.NewForwarder(s.outbox, s.output, outboxstore.ForwarderConfig{})

@@ -12,11 +12,11 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
 	_ "github.com/lib/pq" // the driver by which a database is made and dropped
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/testdb"
 	"github.com/watermill-inbox/watermill-inbox/internal/tier"
 	"github.com/watermill-inbox/watermill-inbox/tests/services"
 )
@@ -141,37 +141,22 @@ func start(t testing.TB, name, variable string) *services.Running {
 func newDatabase(t testing.TB, superuser string) (name string) {
 	t.Helper()
 	name = "test_" + strings.ToLower(rand.Text()[:16])
-	execute(t, superuser, "CREATE DATABASE "+name)
+	withAdmin(t, superuser, func(admin *sql.DB) error {
+		_, err := admin.ExecContext(context.Background(), "CREATE DATABASE "+name)
+		return err
+	})
 	t.Cleanup(func() {
-		// Postgres 12 has no DROP DATABASE ... WITH (FORCE).
-		execute(t, superuser,
-			"ALTER DATABASE "+name+" ALLOW_CONNECTIONS false",
-			"SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE datname = '"+name+"'",
-			"DROP DATABASE "+name)
+		withAdmin(t, superuser, func(admin *sql.DB) error { return testdb.DropPostgres(admin, name) })
 	})
 	return name
 }
 
-const objectInUse = "55006" // an SQLSTATE
-
-func execute(t testing.TB, dsn string, statements ...string) {
+// withAdmin closes its pool immediately, so that a test holds no extra connection.
+func withAdmin(t testing.TB, dsn string, fn func(*sql.DB) error) {
 	t.Helper()
-	db, err := sql.Open("postgres", dsn)
+	admin, err := sql.Open("postgres", dsn)
 	require.NoError(t, err)
-	defer func() { _ = db.Close() }()
-	for end := time.Now().Add(time.Minute); ; {
-		for _, statement := range statements {
-			if _, err = db.ExecContext(context.Background(), statement); err != nil {
-				break
-			}
-		}
-		// Postgres waits 5 s for others to leave the database, even those that it has ended. On a slow disk they need longer.
-		var answer interface{ SQLState() string }
-		if !errors.As(err, &answer) || answer.SQLState() != objectInUse || time.Now().After(end) {
-			break
-		}
-	}
-	require.NoError(t, err, "%q", statements)
+	require.NoError(t, errors.Join(fn(admin), admin.Close()))
 }
 
 // withDatabase points a connection string, in either of the two forms of libpq, at another database.
