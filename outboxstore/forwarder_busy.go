@@ -1,6 +1,7 @@
 package outboxstore
 
 import (
+	"math/rand/v2"
 	"sync"
 	"time"
 )
@@ -9,7 +10,7 @@ import (
 // would find out by itself costs the other topics their time.
 type breakers struct {
 	least, most time.Duration // between two tries
-	headStart   time.Duration // of the rows whose turn it is to probe
+	yield       time.Duration // the extra delay of a row that has had its turn
 
 	mu     sync.Mutex
 	topics map[string]*breaker
@@ -26,34 +27,6 @@ type breaker struct {
 	turns   turns
 }
 
-// turns rotates the rows that probe a busy topic. A topic can feed several queues, so rows for a full queue
-// must not take every probe. In each pass, every row that was waiting when the pass began has one turn.
-type turns struct {
-	newest  int64          // the highest row number seen
-	last    int64          // the highest row number in this pass
-	refused map[int64]bool // rows that have had their turn
-	pending bool           // a row has waited for its turn since the last probe
-}
-
-// probed starts a new pass if no row is waiting for its turn.
-func (t *turns) probed() {
-	if !t.pending || len(t.refused) >= maxWaited {
-		t.last, t.refused = t.newest, map[int64]bool{}
-	}
-	t.pending = false
-}
-
-// wait records that a row is delayed, and reports whether it still has a turn in this pass.
-func (t *turns) wait(seq int64, refused bool) (hasTurn bool) {
-	t.newest = max(t.newest, seq)
-	if refused {
-		t.refused[seq] = true
-	}
-	hasTurn = seq <= t.last && !t.refused[seq]
-	t.pending = t.pending || hasTurn
-	return hasTurn
-}
-
 const (
 	maxTopics = 10_000  // bounds what is remembered of topics
 	maxWaited = 100_000 // and of rows
@@ -65,8 +38,8 @@ func newBreakers(cfg ForwarderConfig) *breakers {
 	return &breakers{
 		least: cfg.MinRetry, most: cfg.MaxRetry,
 		// Rows that become due within one poll interval are claimed together.
-		headStart: min(max(cfg.MinRetry, 2*cfg.Poll), cfg.MaxRetry),
-		topics:    map[string]*breaker{}, waited: map[int64]int{},
+		yield:  min(max(cfg.MinRetry, 2*cfg.Poll), cfg.MaxRetry),
+		topics: map[string]*breaker{}, waited: map[int64]int{},
 	}
 }
 
@@ -118,8 +91,15 @@ func (b *breakers) putOff(c Claimed, refused bool) time.Duration {
 	}
 	wait := min(max(time.Until(t.until), 0)+time.Duration(t.putOff/wave)*between, b.most)
 	t.putOff++
-	if hasTurn := t.turns.wait(c.Lease.Seq, refused); !hasTurn && t.several {
-		wait += b.headStart
+	hadTurn, stalled := t.turns.delay(c.Lease.Seq, refused, wait+b.yield), t.answers > stalledAfter
+	switch {
+	case !t.several:
+	case stalled && hadTurn:
+		wait += b.yield
+	case stalled: // forwarders do not share their turns, so a fixed order could still starve a row
+		wait += rand.N(2 * gathering)
+	case refused:
+		wait += b.least
 	}
 	return wait
 }
