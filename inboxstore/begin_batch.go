@@ -16,8 +16,8 @@ import (
 const MaxBatch = 1000
 
 // TryBeginBatch is [Store.TryBegin] for several messages of one consumer: one outcome a key, in the
-// order given. It takes one statement, one more if any of them were there, and one for the messages that the
-// inbox itself delivers. Of two keys that are the same message the first is [inbox.Fresh] and the later
+// order given. It takes one statement, one more if any of them were there, one for all accepted messages,
+// and one for each retry of a broker's message. Of two keys that are the same message the first is [inbox.Fresh] and the later
 // one [inbox.Duplicate], which holds only if the transaction is committed. When another delivery holds one
 // of the rows for longer than the lock wait, the error is of class dialect.LockTimeout and does not say
 // which: the messages are better begun one by one then. At most [MaxBatch] keys.

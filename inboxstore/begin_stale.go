@@ -23,7 +23,8 @@ func retryClaim(ctx context.Context, store acceptor, key inbox.Key) *claim {
 	return held
 }
 
-// isAcked reports whether the delivery is acknowledged. An early ack deletes the stored row, but does not make the retry stale.
+// isAcked reports whether the delivery is acknowledged. An early ack also deletes the stored row.
+// That looks the same as a purge, so the retry runs rather than being lost.
 func (c *claim) isAcked() bool {
 	select {
 	case <-c.acked:
