@@ -93,12 +93,12 @@ func (b *breakers) putOff(c Claimed, refused bool) time.Duration {
 	t.putOff++
 	hadTurn, stalled := t.turns.delay(c.Lease.Seq, refused, wait+b.yield), t.answers > stalledAfter
 	switch {
-	case !t.several:
-	case stalled && hadTurn:
+	case t.several && stalled && hadTurn:
 		wait += b.yield
-	case stalled: // forwarders do not share their turns, so a fixed order could still starve a row
+	case t.several && stalled, !t.several && c.Attempt > stalledAfter:
+		// Forwarders do not share their turns, and a new one has none, so a fixed order could still starve a row.
 		wait += rand.N(2 * gathering)
-	case refused:
+	case t.several && refused:
 		wait += b.least
 	}
 	return wait

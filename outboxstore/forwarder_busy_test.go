@@ -201,6 +201,30 @@ func TestC6_WaitingRowsTakeTurns(t *testing.T) {
 	}
 }
 
+// C6: a scheduled job has a new forwarder in every run, which does not remember the refused messages.
+func TestC6_C10_WaitingRowsTakeTurnsAcrossForwarders(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		work := uow.NewMemory()
+		source := outboxstore.NewMemory(work)
+		for i := range 10 {
+			require.NoError(t, work.Do(t.Context(), func(ctx context.Context) error {
+				_, err := source.Append(ctx, outboxstore.Envelope{Topic: "t", Message: message.NewMessage(strconv.Itoa(i), nil)})
+				return err
+			}))
+		}
+		queues := &limited{room: map[string]int{"true": 1}, published: map[string][]time.Time{}}
+		published := 0
+		for run := 0; run < 1000 && published == 0; run++ { // the order is random, and about ten runs suffice
+			forwarder, err := outboxstore.NewForwarder(source, lastOnly{queues, "9"}, outboxstore.ForwarderConfig{})
+			require.NoError(t, err)
+			published, err = forwarder.RunOnce(t.Context())
+			require.NoError(t, err)
+			time.Sleep(time.Minute)
+		}
+		assert.Equal(t, 1, published)
+	})
+}
+
 // C6, C7: the next message of an ordering key does not wait longer because it has waited behind another one.
 func TestC6_C7_NextInLineWaitsNoLonger(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
