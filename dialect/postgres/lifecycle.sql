@@ -7,10 +7,13 @@ SELECT seq, state FROM inbox_stored WHERE consumer = $1::text AND message_id = $
 
 -- Returns a row if a claimed retry is still stored. It runs after begin. $1 consumer, $2 message id, $3 number.
 -- Above Read Committed, a snapshot that predates a purge shows the purged inbox row beside the staged row.
+-- At Serializable, counting those rows conflicts with other deliveries. The count is therefore skipped if xmax shows that
+-- no other transaction has touched the stored row. A claim or renewal locks the row first, which leaves its own id in xmax.
 -- name: retry_exists
 SELECT 1 FROM inbox_stored
 WHERE seq = $3::bigint AND message_id = $2::text
-  AND (SELECT count(*) FROM inbox_messages WHERE consumer = $1::text AND message_id = $2::text) = 1;
+  AND CASE WHEN xmax = '0'::xid OR xmax = xmin THEN true
+           ELSE (SELECT count(*) FROM inbox_messages WHERE consumer = $1::text AND message_id = $2::text) = 1 END;
 
 -- Locks and returns a row. $1 number, $2 receipt of the caller's lease, or '' to require that the row has no valid lease.
 -- name: lock_record

@@ -117,3 +117,22 @@ func TestB7_AcknowledgedRetryCanStillBegin(t *testing.T) {
 		require.Equal(t, inbox.Fresh, a.begin(context.WithoutCancel(retry.Context()), "a"))
 	})
 }
+
+// The check for a purged row must not take a predicate lock on the table into which every delivery inserts.
+// Postgres would abort the second of three overlapping transactions, once the third has committed.
+func TestA7_B7_SerializableRetriesDoNotConflict(t *testing.T) {
+	onEngines(t, func(t *testing.T, a *app) {
+		var overlap func(retries ...*message.Message) error
+		overlap = func(retries ...*message.Message) error {
+			if len(retries) == 0 {
+				return nil
+			}
+			return a.store.UnitOfWork().Do(retries[0].Context(), func(ctx context.Context) error {
+				outcome, err := a.store.TryBegin(ctx, billingKey(retries[0].UUID))
+				assert.Equal(t, inbox.Fresh, outcome)
+				return errors.Join(err, overlap(retries[1:]...))
+			}, uow.At(sql.LevelSerializable), uow.Retry(0))
+		}
+		require.NoError(t, overlap(a.claimRetry("a"), a.claimRetry("b"), a.claimRetry("c")))
+	}, "postgres")
+}
