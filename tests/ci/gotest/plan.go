@@ -33,6 +33,9 @@ var (
 // slowFirst lists the packages that start first, so that no core is idle at the end.
 var slowFirst = []string{"tests/e2e", "tests/storetest", "router/rabbitmq", "tests/e2e/faults/run", "tests/e2e/mysql", "uow/wmsqlv4"}
 
+// neverRerun lists the packages that check for lost and duplicated messages with ordinary assertions, which grave cannot recognize.
+var neverRerun = []string{"tests/e2e/lifecycle", "tests/e2e/retries"}
+
 // timing compares the time taken with the budget. Exceeding it is not a failure, because the machine may be busy.
 func (p plan) timing(took time.Duration) string {
 	line := fmt.Sprintf("%s took %s (budget %s with warm caches)", p.name, took.Round(time.Second), p.budget)

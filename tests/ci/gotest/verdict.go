@@ -75,6 +75,9 @@ func (v verdict) wrong(r *report, failed error) string {
 		if found := grave.FindString(f.said); found != "" {
 			return fmt.Sprintf("%s: %q fails a run whatever a second one says", f.test, found)
 		}
+		if slices.Contains(neverRerun, strings.TrimPrefix(f.pkg, library+"/")) {
+			return fmt.Sprintf("%s: a failure in this package can mean a lost or duplicated message, so it is not rerun", f.test)
+		}
 	}
 	if tests > maxFlaky {
 		return fmt.Sprintf("%d tests failed, and more than %d are not run again", tests, maxFlaky)

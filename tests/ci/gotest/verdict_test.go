@@ -99,6 +99,17 @@ func TestWhatIsNeverExcused(t *testing.T) {
 	}
 }
 
+func TestLifecycleFailuresAreNotRerun(t *testing.T) {
+	for dir, said := range map[string]string{"tests/e2e/lifecycle": "doubled: m1 has a second effect", "tests/e2e/retries": "Not equal"} {
+		assert.DirExists(t, "../../../"+dir)
+		failed := strings.ReplaceAll(fails(t, said, "TestX"), `"Package":"p"`, `"Package":"`+library+"/"+dir+`"`)
+		out, ok, calls := judge(t, false, passing+failed, passes("TestX"))
+		assert.False(t, ok, dir)
+		assert.Len(t, calls, 1, dir)
+		assert.Contains(t, out, "so it is not rerun", dir)
+	}
+}
+
 func TestRaceBetweenTestsIsNotExcusedByAFailureBesideIt(t *testing.T) {
 	race := `{"Action":"output","Package":"p","Output":"WARNING: DATA RACE\n"}` + "\n"
 	out, ok, _ := judge(t, false, passing+race+fails(t, "too late", "TestX"))
