@@ -110,6 +110,9 @@ func (b *inboxBench) bury(t *testing.T, key inbox.Key) {
 
 // C08: a message that was fixed and sent again must work, or replaying does nothing.
 func dead(t *testing.T, b *inboxBench) {
+	if purger, ok := b.store.(Purger); ok {
+		deadSurvivesFailure(t, b, purger)
+	}
 	b.bury(t, id("m"))
 	b.bury(t, id("m"))
 	for range 2 { // a failure leaves it dead
@@ -123,21 +126,18 @@ func dead(t *testing.T, b *inboxBench) {
 	b.requireOutcome(t, inbox.Fresh, id("m"))
 	b.requireOutcome(t, inbox.Duplicate, id("m"))
 	b.requireEffects(t, encode(id("m")))
+}
 
-	purger, ok := b.store.(Purger)
-	if !ok {
-		return
-	}
-	age := func() int64 {
+// deadSurvivesFailure counts dead rows with Purge, so it needs a store without other dead rows.
+func deadSurvivesFailure(t *testing.T, b *inboxBench, purger Purger) {
+	b.bury(t, id("kept"))
+	_, err := b.deliver(t.Context(), id("kept"), func(context.Context) error { return errPlanned })
+	require.ErrorIs(t, err, errPlanned)
+	require.Eventually(t, func() bool {
 		n, err := purger.Purge(t.Context(), inboxstore.Retention{Dead: time.Microsecond}, 10)
 		require.NoError(t, err)
-		return n
-	}
-	require.Eventually(t, func() bool { return age() == 0 }, patience, time.Millisecond) // what was kept of "m"
-	b.bury(t, id("kept"))
-	_, err = b.deliver(t.Context(), id("kept"), func(context.Context) error { return errPlanned })
-	require.ErrorIs(t, err, errPlanned)
-	require.Eventually(t, func() bool { return age() == 1 }, patience, time.Millisecond, "the failure took the dead row with it")
+		return n == 1
+	}, patience, time.Millisecond, "the failed delivery deleted the dead row")
 }
 
 // A dead message that comes again is under its idempotency key as any other is.

@@ -152,8 +152,11 @@ func purgeTakesCopiesOfHandledMessages(t *testing.T, b *storedBench) {
 	_, err := b.handle(b.second, plainKey("a"), nil)
 	require.NoError(t, err)
 	b.postpone(t, t.Context(), failed("b"), never)
-	_, err = b.StoredStore.(purger).Purge(t.Context(), inboxstore.Retention{Processed: time.Microsecond}, 100)
-	require.NoError(t, err)
+	require.Eventually(t, func() bool { // SQLite's clock has a resolution of one millisecond
+		n, err := b.StoredStore.(purger).Purge(t.Context(), inboxstore.Retention{Processed: time.Microsecond}, 100)
+		require.NoError(t, err)
+		return n > 0
+	}, patience, time.Millisecond)
 	b.requireStored(t, inboxstore.Stored{Waiting: 1})
 	b.requireEffects(t, "a")
 }
