@@ -149,7 +149,7 @@ func TestA7_A19_ClassesOfMySQL(t *testing.T) {
 func TestA19_BrokenConnections(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 0)
 	defer cancel()
-	_, dial := (&net.Dialer{Timeout: time.Nanosecond}).Dial("tcp", "192.0.2.1:1") // TEST-NET: nobody is there
+	_, dial := (&net.Dialer{Deadline: time.Unix(1, 0)}).Dial("tcp", "127.0.0.1:1") // times out before it connects
 	require.Error(t, dial)
 	for err, broken := range map[error]bool{
 		driver.ErrBadConn: true, sql.ErrConnDone: true, io.EOF: true, io.ErrUnexpectedEOF: true, net.ErrClosed: true, dial: true,
