@@ -16,7 +16,14 @@ TIMEOUT ?= 40m
 
 # The modules of go.work. The library's own go.mod holds the oldest versions that it works with, and make test-extended uses those.
 # What programs, benchmarks and whole-system tests need stands in modules of their own, so that no user gets it.
-PACKAGES = $(patsubst $(CURDIR)%,.%/...,$(shell go list -m -f '{{.Dir}}'))
+LIBRARY := github.com/watermill-inbox/watermill-inbox
+PACKAGES = $(patsubst $(LIBRARY)%,.%/...,$(shell GOWORK= go list -m))
+
+# The targets need this checkout's go.work, whatever the environment selects. A workspace rejects -mod=mod, and the last flag wins.
+export GOWORK :=
+ifneq ($(filter -mod=mod,$(shell go env GOFLAGS 2>/dev/null)),)
+export GOFLAGS := $(shell go env GOFLAGS) -mod=readonly
+endif
 
 WITH_SERVICES := go run ./tests/services/run
 WITHOUT       := env -u WATERMILL_INBOX_POSTGRES_DSN -u WATERMILL_INBOX_AMQP_URL -u WATERMILL_INBOX_PGBOUNCER_DSN
@@ -48,11 +55,12 @@ services: ## Start the servers for programs and tests of yours, print the variab
 .PHONY: test-unit
 test-unit: ## Run the tests that need no server
 	$(WITHOUT) go test -short work
+	@echo "make test-unit: skipped the tests that need a server; make test and make test-extended run them."
 
 # tests/ci/gotest/plan.go defines the two tiers. Many tests wait for leases and locks, so more of them run at once than there are cores.
 # The stress tag lengthens the timeouts of Watermill's Pub/Sub suite. make verify runs go vet.
 GOTEST     = go run ./tests/ci/gotest -started $$(date +%s)
-TEST_FLAGS = -vet=off -tags stress -shuffle=on -timeout $(TIMEOUT)
+TEST_FLAGS = -count=1 -vet=off -tags stress -shuffle=on -timeout $(TIMEOUT)
 
 # Creating and dropping databases costs much less in memory. Set TMPDIR to use a disk.
 MEMORY_DIR = $(shell findmnt -nb -o AVAIL,OPTIONS /dev/shm 2>/dev/null | awk 'END { if ($$1 > 6e9 && !/noexec/) print "/dev/shm" }')
@@ -79,7 +87,7 @@ lint: $(LINT) ## Run the linters, the import rules among them
 	$(LINT) run --allow-parallel-runners $(PACKAGES)
 
 $(LINT):
-	GOBIN=$(CURDIR)/.bin/install go install github.com/golangci/golangci-lint/v2/cmd/golangci-lint@$(LINT_VERSION)
+	GOBIN="$(CURDIR)/.bin/install" go install github.com/golangci/golangci-lint/v2/cmd/golangci-lint@$(LINT_VERSION)
 	mv .bin/install/golangci-lint $@
 
 .PHONY: fmt

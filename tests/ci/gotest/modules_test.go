@@ -6,7 +6,7 @@ import (
 	"io/fs"
 	"os"
 	"os/exec"
-	"path/filepath"
+	"path"
 	"slices"
 	"strings"
 	"testing"
@@ -19,20 +19,20 @@ import (
 )
 
 // What is verified, linted and tested are the modules of the workspace, so each has to be one of them.
+// A module's path must match its directory, because the Makefile and the runner derive one from the other.
 func TestNoModuleIsForgotten(t *testing.T) {
-	root, err := filepath.Abs("../../..")
-	require.NoError(t, err)
+	const root = "../../.."
 	var modules []string
-	require.NoError(t, filepath.WalkDir(root, func(path string, entry fs.DirEntry, err error) error {
-		if entry != nil && entry.IsDir() && strings.HasPrefix(entry.Name(), ".") && path != root {
+	require.NoError(t, fs.WalkDir(os.DirFS(root), ".", func(name string, entry fs.DirEntry, err error) error {
+		if entry != nil && entry.IsDir() && strings.HasPrefix(entry.Name(), ".") && name != "." {
 			return fs.SkipDir
 		}
 		if err == nil && entry.Name() == "go.mod" {
-			modules = append(modules, filepath.Dir(path))
+			modules = append(modules, path.Join(library, path.Dir(name)))
 		}
 		return err
 	}))
-	list := exec.Command("go", "list", "-m", "-f", "{{.Dir}}")
+	list := exec.Command("go", "list", "-m")
 	list.Dir, list.Env = root, append(os.Environ(), "GOWORK=")
 	out, err := list.Output()
 	require.NoError(t, err)
