@@ -2,6 +2,7 @@ package services
 
 import (
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -19,7 +20,7 @@ func newDirectory() (*directory, error) {
 	removeAbandoned()
 	hidden, err := os.MkdirTemp("", ".watermill-inbox-*")
 	if err != nil {
-		return nil, err
+		return nil, fmt.Errorf("services: create the data directory: %w; set TMPDIR to a writable directory", err)
 	}
 	// The servers run as other users: they may pass through, and each has a directory of its own below.
 	if err := os.Chmod(hidden, 0o711); err != nil {

@@ -44,6 +44,12 @@ func TestWrongBinaryDirectoryIsRefused(t *testing.T) {
 	}
 }
 
+func TestMissingTemporaryDirectoryNamesTheVariable(t *testing.T) {
+	t.Setenv("TMPDIR", filepath.Join(t.TempDir(), "missing"))
+	_, err := newDirectory()
+	require.ErrorContains(t, err, "set TMPDIR to a writable directory")
+}
+
 func TestSearchPrefersNewestDebianVersionThenPath(t *testing.T) {
 	root := t.TempDir()
 	b := binaries{debian: root + "/*/bin", check: hasPrograms("server", "tool")}

@@ -20,16 +20,16 @@ func main() {
 	isExtended := flag.Bool("extended", false, "run the extended tier")
 	started := flag.Int64("started", time.Now().Unix(), "Unix time at which the run began, to include server startup in the report")
 	flag.Parse()
-	chosen := core
+	chosen, other := core, extended
 	if *isExtended {
-		chosen = extended
+		chosen, other = extended, core
 	}
 	found, err := chosen.list(".")
 	if err != nil {
 		_, _ = fmt.Fprintf(os.Stderr, "gotest: list the packages: %v\n", err)
 		os.Exit(1)
 	}
-	fmt.Printf("%s: building and testing %d packages\n", chosen.name, len(found.paths))
+	fmt.Printf("%s: building and testing %d packages; %d more run only in %s\n", chosen.name, len(found.paths), len(chosen.exclude), other.name)
 	// Tests cannot stop external servers, so some of them skip.
 	v := verdict{out: os.Stdout, allowSkips: os.Getenv(services.ExternalVariable) != "", allowDeferred: !*isExtended, run: found.goTest}
 	ok := v.of(slices.Concat(chosen.flags, flag.Args()), found.paths)

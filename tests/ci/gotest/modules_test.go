@@ -88,5 +88,6 @@ func TestConcurrentOutputIsNotMixed(t *testing.T) {
 
 func TestTimeIsReportedBesideTheBudget(t *testing.T) {
 	assert.Equal(t, "make test took 2m5s (budget 5m0s with warm caches)", core.timing(125*time.Second))
-	assert.Equal(t, "make test took 5m1s (budget 5m0s with warm caches): OVER BUDGET", core.timing(301*time.Second))
+	assert.Equal(t, "make test took 5m1s (budget 5m0s with warm caches): OVER BUDGET (not a failure; a first run also downloads and compiles)",
+		core.timing(301*time.Second))
 }

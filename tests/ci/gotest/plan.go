@@ -40,7 +40,7 @@ var neverRerun = []string{"tests/e2e/lifecycle", "tests/e2e/retries"}
 func (p plan) timing(took time.Duration) string {
 	line := fmt.Sprintf("%s took %s (budget %s with warm caches)", p.name, took.Round(time.Second), p.budget)
 	if took > p.budget {
-		line += ": OVER BUDGET"
+		line += ": OVER BUDGET (not a failure; a first run also downloads and compiles)"
 	}
 	return line
 }

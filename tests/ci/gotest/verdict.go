@@ -97,7 +97,7 @@ const dataRace = "DATA RACE"
 func (v verdict) again(r *report, flags []string) string {
 	var flaky, failed []string
 	for _, f := range r.failures {
-		r.print(fmt.Sprintf("\nagain, alone: %s\n", f.test))
+		r.print(fmt.Sprintf("\nrerunning the failed test: %s -run '%s'\n", f.pkg, f.pattern()))
 		second := newReport(v.out)
 		err := v.run(append(slices.Clone(flags), "-count=1", "-run", f.pattern()), []string{f.pkg}, second.read)
 		switch {

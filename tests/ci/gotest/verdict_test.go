@@ -45,6 +45,7 @@ func TestFlakyTestIsNamedAndTheRunPasses(t *testing.T) {
 	out, ok, calls := judge(t, false, passing+fails(t, "too late", "TestX/a b (1)"), passes("TestX/a b (1)", "TestX"))
 	assert.True(t, ok)
 	assert.Equal(t, []string{"-race", "-count=1", "-run", `^TestX$/^a b \(1\)$`, "p"}, calls[1])
+	assert.Contains(t, out, `rerunning the failed test: p -run '^TestX$/^a b \(1\)$'`)
 	_, last, _ := strings.Cut(out, "\nFLAKY: ")
 	assert.Contains(t, last, "p TestX/a b (1) passed when it ran again, alone")
 	assert.Contains(t, last, "    too late\n")

@@ -21,7 +21,11 @@ import (
 )
 
 func main() {
-	only := flag.String("only", "", "servers to start, separated by commas (default: all)")
+	only := flag.String("only", "", "servers to start, separated by commas, such as postgres,rabbitmq (default: all)")
+	flag.Usage = func() {
+		fmt.Fprintln(os.Stderr, "usage: go run ./tests/services/run [-only SERVERS] [-- COMMAND ARGUMENTS...]")
+		flag.PrintDefaults()
+	}
 	flag.Parse()
 	options := services.Options{Install: true, Log: os.Stderr}
 	if *only != "" {
