@@ -17,11 +17,11 @@ TIMEOUT ?= 40m
 # The modules of go.work. The library's own go.mod holds the oldest versions that it works with, and make test-extended uses those.
 # What programs, benchmarks and whole-system tests need stands in modules of their own, so that no user gets it.
 LIBRARY := github.com/watermill-inbox/watermill-inbox
-PACKAGES = $(patsubst $(LIBRARY)%,.%/...,$(shell GOWORK= go list -m))
+PACKAGES = $(patsubst $(LIBRARY)%,.%/...,$(shell GOWORK= go list -m -mod=readonly))
 
 # The targets need this checkout's go.work, whatever the environment selects. A workspace rejects -mod=mod, and the last flag wins.
 export GOWORK :=
-ifneq ($(filter -mod=mod,$(shell go env GOFLAGS 2>/dev/null)),)
+ifneq ($(filter %-mod=mod,$(shell go env GOFLAGS 2>/dev/null)),)
 export GOFLAGS := $(shell go env GOFLAGS) -mod=readonly
 endif
 
@@ -59,6 +59,7 @@ test-unit: ## Run the tests that need no server
 
 # tests/ci/gotest/plan.go defines the two tiers. Many tests wait for leases and locks, so more of them run at once than there are cores.
 # The stress tag lengthens the timeouts of Watermill's Pub/Sub suite. make verify runs go vet.
+# Results are never cached, because they depend on the servers.
 GOTEST     = go run ./tests/ci/gotest -started $$(date +%s)
 TEST_FLAGS = -count=1 -vet=off -tags stress -shuffle=on -timeout $(TIMEOUT)
 
