@@ -133,11 +133,13 @@ func deadSurvivesFailure(t *testing.T, b *inboxBench, purger Purger) {
 	b.bury(t, id("kept"))
 	_, err := b.deliver(t.Context(), id("kept"), func(context.Context) error { return errPlanned })
 	require.ErrorIs(t, err, errPlanned)
-	require.Eventually(t, func() bool {
+	purge := func() int64 {
 		n, err := purger.Purge(t.Context(), inboxstore.Retention{Dead: time.Microsecond}, 10)
 		require.NoError(t, err)
-		return n == 1
-	}, patience, time.Millisecond, "the failed delivery deleted the dead row")
+		return n
+	}
+	require.Eventually(t, func() bool { return purge() == 1 }, patience, time.Millisecond, "the failed delivery deleted the dead row")
+	require.Zero(t, purge())
 }
 
 // A dead message that comes again is under its idempotency key as any other is.
