@@ -96,7 +96,7 @@ func (b *breakers) putOff(c Claimed, refused bool) time.Duration {
 	case t.several && stalled && hadTurn:
 		wait += b.yield
 	case t.several && stalled, !t.several && c.Attempt > stalledAfter:
-		// Forwarders do not share their turns, and a new one has none, so a fixed order could still starve a row.
+		// Forwarders do not share their turns, and a new forwarder has no history, so a fixed order could still starve a row.
 		wait += rand.N(2 * gathering)
 	case t.several && refused:
 		wait += b.least

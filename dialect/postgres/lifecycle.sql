@@ -7,8 +7,9 @@ SELECT seq, state FROM inbox_stored WHERE consumer = $1::text AND message_id = $
 
 -- Returns a row if a claimed retry is still stored. It runs after begin. $1 consumer, $2 message id, $3 number.
 -- Above Read Committed, a snapshot that predates a purge shows the purged inbox row beside the staged row.
--- At Serializable, counting those rows conflicts with other deliveries. The count is therefore skipped if xmax shows that
--- no other transaction has touched the stored row. A claim or renewal locks the row first, which leaves its own id in xmax.
+-- A snapshot that also predates the inbox row does not, but such a transaction has been open for the whole retention.
+-- At Serializable, the count conflicts with other deliveries, so it is skipped if this row version was not updated or deleted.
+-- A claim or renewal locks the row before updating it, so the new version has xmax = xmin.
 -- name: retry_exists
 SELECT 1 FROM inbox_stored
 WHERE seq = $3::bigint AND message_id = $2::text
