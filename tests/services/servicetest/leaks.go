@@ -15,6 +15,8 @@ func VerifyTestMain(m *testing.M) {
 	goleak.VerifyTestMain(sharing{m},
 		goleak.IgnoreAnyFunction("github.com/Shopify/toxiproxy/v2/stream.(*ChanWriter).Write"),
 		goleak.IgnoreAnyFunction("github.com/Shopify/toxiproxy/v2/toxics.(*ToxicStub).Run"),
+		// After discarding a connection, pgxpool sleeps for 500 ms even if the pool is closed. goleak waits less than that.
+		goleak.IgnoreAnyFunction("github.com/jackc/pgx/v5/pgxpool.(*Pool).triggerHealthCheck.func1"),
 	)
 }
 
