@@ -8,6 +8,7 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -48,7 +49,11 @@ func TestA12_A15_LeasedHandlerOnTheEmbeddedRouter(t *testing.T) {
 	stopped := b.start(t, t.Context())
 	b.publish(t, "in", "1")
 	b.publish(t, "in", "1")
-	require.Eventually(t, func() bool { return b.handled(t, "remote", "1") }, wait, time.Millisecond)
+	require.Eventually(t, func() bool { // unlike Seen, b.handled also reports a row that is staged but not yet leased
+		seen, err := b.inbox.Seen(t.Context(), inbox.Key{Consumer: "remote", MessageID: "1"})
+		return err == nil && seen
+	}, wait, time.Millisecond)
+	require.True(t, b.handled(t, "remote", "1"))
 	require.NoError(t, b.Close())
 	require.NoError(t, stopped())
 	require.Len(t, runs, 2)
