@@ -138,6 +138,34 @@ func TestA19_WaitEndsWithTheDeliveryOrTheRouter(t *testing.T) {
 	}
 }
 
+// expiring is a context that is canceled after a number of calls to Err.
+type expiring struct {
+	context.Context
+	cancel context.CancelFunc
+	left   atomic.Int32
+}
+
+func (c *expiring) Err() error {
+	if c.left.Add(-1) < 0 {
+		c.cancel()
+	}
+	return c.Context.Err()
+}
+
+func TestA19_CancellationAtAnyPointOfAnOutageInterrupts(t *testing.T) {
+	b := newBench(t)
+	newFlaky(b).begin.Store(-1)
+	b.uowCfg.WaitInitial, b.uowCfg.WaitMax = time.Microsecond, time.Microsecond
+	handler := b.once(nothing(effect))
+	for calls := range int32(20) {
+		ctx := &expiring{}
+		ctx.Context, ctx.cancel = context.WithCancel(t.Context())
+		ctx.left.Store(calls)
+		_, err := handler(message.NewMessageWithContext(ctx, "m", nil))
+		require.ErrorIs(t, err, inbox.ErrInterrupted, "after %d calls", calls)
+	}
+}
+
 // A handler that idles longer than the server lets it loses its connection every time. Waiting for
 // the database to come back would be waiting for ever.
 func TestA19_ConnectionLostThreeTimesIsCharged(t *testing.T) {

@@ -100,16 +100,17 @@ func (u *unitOfWork) handle(msg *message.Message, next message.HandlerFunc) ([]*
 	for lost := 0; ; {
 		began, taken := time.Now(), inFlightError{}
 		produced, ran, err := u.once(ctx, msg, asDelivered, next)
+		ended := ctx.Err() != nil // read once, so that the cases below agree
 		switch {
 		case err == nil:
 			succeeded = true
 			return produced, nil
-		case ctx.Err() != nil && !ran:
+		case ended && !ran:
 			return nil, u.cfg.expired(msg, "before the transaction began", err)
 		case errors.As(err, &taken):
 			u.pause(ctx, taken.hold-time.Since(began)) // else the broker would bring it again and again
 			return nil, err
-		case ctx.Err() != nil, unusable(err), inbox.Transient(err) && !errors.Is(err, inbox.ErrStore):
+		case ended, unusable(err), inbox.Transient(err) && !errors.Is(err, inbox.ErrStore):
 			return nil, err
 		}
 		away, answers := u.away(ctx, err)
