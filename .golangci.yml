@@ -56,7 +56,7 @@ linters:
             - $gostd
             - github.com/jmoiron/sqlx
             - github.com/watermill-inbox/watermill-inbox/dialect
-            - github.com/watermill-inbox/watermill-inbox/internal/unit
+            - github.com/watermill-inbox/watermill-inbox/internal/txmark
         inbox:
           list-mode: strict
           files: ["**/inbox/**", "!$test"]
@@ -79,19 +79,13 @@ linters:
             - github.com/ThreeDotsLabs/watermill/message$
             - github.com/watermill-inbox/watermill-inbox/dialect
             - github.com/watermill-inbox/watermill-inbox/inbox$
-            - github.com/watermill-inbox/watermill-inbox/internal/alike
-            - github.com/watermill-inbox/watermill-inbox/internal/ascii
-            - github.com/watermill-inbox/watermill-inbox/internal/claimfilter
-            - github.com/watermill-inbox/watermill-inbox/internal/consumername
+            - github.com/watermill-inbox/watermill-inbox/internal/fingerprint
+            - github.com/watermill-inbox/watermill-inbox/internal/storage
+            - github.com/watermill-inbox/watermill-inbox/internal/rowformat
             - github.com/watermill-inbox/watermill-inbox/internal/delivery
-            - github.com/watermill-inbox/watermill-inbox/internal/cloudevent
-            - github.com/watermill-inbox/watermill-inbox/internal/claimtopic
-            - github.com/watermill-inbox/watermill-inbox/internal/instant
-            - github.com/watermill-inbox/watermill-inbox/internal/edited
             - github.com/watermill-inbox/watermill-inbox/internal/redelivered
             - github.com/watermill-inbox/watermill-inbox/internal/reply
             - github.com/watermill-inbox/watermill-inbox/internal/telemetry
-            - github.com/watermill-inbox/watermill-inbox/internal/rowformat
             - github.com/watermill-inbox/watermill-inbox/outboxstore # accepted messages are a queue on its machinery
             - github.com/watermill-inbox/watermill-inbox/uow$
             - go.opentelemetry.io/otel$
@@ -110,7 +104,7 @@ linters:
             - github.com/cenkalti/backoff/v5
             - github.com/watermill-inbox/watermill-inbox/dialect$ # the classes of errors in which uow answers
             - github.com/watermill-inbox/watermill-inbox/inbox$
-            - github.com/watermill-inbox/watermill-inbox/internal/cloudevent
+            - github.com/watermill-inbox/watermill-inbox/internal/rowformat
             - github.com/watermill-inbox/watermill-inbox/internal/delivery
             - github.com/watermill-inbox/watermill-inbox/internal/mixed
             - github.com/watermill-inbox/watermill-inbox/internal/phantom
@@ -139,9 +133,9 @@ linters:
             - github.com/watermill-inbox/watermill-inbox/inboxstore
             - github.com/watermill-inbox/watermill-inbox/internal/delivery
             - github.com/watermill-inbox/watermill-inbox/internal/mixed
-            - github.com/watermill-inbox/watermill-inbox/internal/ascii
-            - github.com/watermill-inbox/watermill-inbox/internal/consumername
-            - github.com/watermill-inbox/watermill-inbox/internal/pace
+            - github.com/watermill-inbox/watermill-inbox/internal/storage
+            - github.com/watermill-inbox/watermill-inbox/internal/rowformat
+            - github.com/watermill-inbox/watermill-inbox/internal/timeutil
             - github.com/watermill-inbox/watermill-inbox/internal/phantom
             - github.com/watermill-inbox/watermill-inbox/internal/redelivered
             - github.com/watermill-inbox/watermill-inbox/internal/reply
@@ -166,10 +160,9 @@ linters:
             - github.com/watermill-inbox/watermill-inbox/dialect$
             - github.com/watermill-inbox/watermill-inbox/inbox$
             - github.com/watermill-inbox/watermill-inbox/inboxstore
-            - github.com/watermill-inbox/watermill-inbox/internal/age
-            - github.com/watermill-inbox/watermill-inbox/internal/alike
-            - github.com/watermill-inbox/watermill-inbox/internal/instant
-            - github.com/watermill-inbox/watermill-inbox/internal/edited
+            - github.com/watermill-inbox/watermill-inbox/internal/timeutil
+            - github.com/watermill-inbox/watermill-inbox/internal/fingerprint
+            - github.com/watermill-inbox/watermill-inbox/internal/storage
             - github.com/watermill-inbox/watermill-inbox/internal/rowformat
             - github.com/watermill-inbox/watermill-inbox/outboxstore
             - github.com/watermill-inbox/watermill-inbox/uow$
@@ -186,7 +179,7 @@ linters:
             - github.com/watermill-inbox/watermill-inbox/dialect$ # the numbers of MySQL's errors
             - github.com/watermill-inbox/watermill-inbox/uow$
             - github.com/watermill-inbox/watermill-inbox/internal/delivery
-            - github.com/watermill-inbox/watermill-inbox/internal/unit
+            - github.com/watermill-inbox/watermill-inbox/internal/txmark
             - github.com/jackc/pgx/v5
             - github.com/ThreeDotsLabs/watermill-sql/v3/pkg/sql
             - github.com/ThreeDotsLabs/watermill-sql/v4/pkg/sql

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
-	"github.com/watermill-inbox/watermill-inbox/internal/instant"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -77,7 +77,7 @@ type row struct {
 	Until                          time.Time // the end of its lease
 }
 
-func (r *row) dest(at, until *instant.Time) []any {
+func (r *row) dest(at, until *storage.Time) []any {
 	return []any{&r.Seq, &r.Queue, &r.Topic, &r.MessageID, &r.State, &r.Attempts, &r.LastError, at, until}
 }
 
@@ -85,7 +85,7 @@ func (r *row) dest(at, until *instant.Time) []any {
 func (b *box) list(ctx context.Context, name string, args ...any) (found []row, end place, err error) {
 	err = b.read(ctx, name, args, func(scan func(...any) error) error {
 		var r row
-		var at, until instant.Time
+		var at, until storage.Time
 		err := scan(r.dest(&at, &until)...)
 		r.At, r.Until = at.UTC(), until.UTC()
 		if r.State == "" {
@@ -112,7 +112,7 @@ type detail struct {
 func (b *box) one(ctx context.Context, seq int64, payload bool) (d detail, err error) {
 	found := false
 	err = b.read(ctx, b.name+"_row", []any{seq, payload}, func(scan func(...any) error) error {
-		var at, until, occurred, finished instant.Time
+		var at, until, occurred, finished storage.Time
 		d = detail{}
 		err := scan(append(d.dest(&at, &until), &d.Tenant, &d.IdempotencyKey, &d.OrderingKey, &d.ContentType, &d.Source, &d.Owner,
 			&d.Metadata, &occurred, &finished, &d.Size, &d.Payload)...)

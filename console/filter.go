@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
-	"github.com/watermill-inbox/watermill-inbox/internal/age"
+	"github.com/watermill-inbox/watermill-inbox/internal/timeutil"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
@@ -42,7 +42,7 @@ func parseFilter(v url.Values) (f filter, err error) {
 		}
 	}
 	if f.Older != "" {
-		if f.older, err = age.Parse(f.Older); err != nil {
+		if f.older, err = timeutil.ParseAge(f.Older); err != nil {
 			return f, fmt.Errorf("older than %q is %w; write 90m, 36h or 7d", inbox.Clean(f.Older, 32), err)
 		}
 	}

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/instant"
 	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 )
 
 // counted is where counting what waits stops: so many, and more.
@@ -76,7 +76,7 @@ func (c *console) overview(ctx context.Context) (all []standing, err error) {
 }
 
 func (s *standing) scan(scan func(...any) error, before ...any) error {
-	var since instant.Time
+	var since storage.Time
 	err := scan(append(before, &s.Waiting.N, &s.Delayed.N, &s.Running.N, &since, &s.Cut)...)
 	s.Waiting, s.Delayed, s.Running, s.Oldest = bounded(s.Waiting.N, s.Cut), bounded(s.Delayed.N, s.Cut), bounded(s.Running.N, s.Cut), ageOf(since.UTC())
 	return err

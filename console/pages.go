@@ -11,7 +11,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
-	"github.com/watermill-inbox/watermill-inbox/internal/alike"
+	"github.com/watermill-inbox/watermill-inbox/internal/fingerprint"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
@@ -86,7 +86,7 @@ func aside(fn func() error) <-chan error {
 // failures are those of both boxes.
 type failures struct{ in, out inbox.Failures }
 
-func (f failures) all() inbox.Failures { return alike.Join(f.in, f.out) }
+func (f failures) all() inbox.Failures { return fingerprint.Join(f.in, f.out) }
 
 // group reads both boxes at once: together they would take too long for a page where each has a million failures.
 func (c *console) group(ctx context.Context, f filter) (found failures, err error) {

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/alike"
+	"github.com/watermill-inbox/watermill-inbox/internal/fingerprint"
 	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
 )
 
@@ -79,7 +79,7 @@ func (f filter) from(first time.Time) place {
 }
 
 // part is the text that the database looks for in errors.
-func (f filter) part() string { return cmp.Or(f.Error, alike.Literal(f.Group)) }
+func (f filter) part() string { return cmp.Or(f.Error, fingerprint.Literal(f.Group)) }
 
 func finished(state string) look {
 	return func(_ *console, ctx context.Context, b *box, f filter, rows int) ([]row, place, error) {
@@ -113,7 +113,7 @@ func (c *console) walk(ctx context.Context, b *box, t tab, f filter, each func(f
 		if err != nil {
 			return err
 		}
-		found = slices.DeleteFunc(found, func(r row) bool { return r.Copied() || f.Group != "" && alike.Text(r.LastError) != f.Group })
+		found = slices.DeleteFunc(found, func(r row) bool { return r.Copied() || f.Group != "" && fingerprint.Text(r.LastError) != f.Group })
 		if more, err := each(found, end); err != nil || !more || end == (place{}) {
 			return err
 		}

@@ -11,7 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
-	"github.com/watermill-inbox/watermill-inbox/internal/everymethod"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 )
 
 var builtIn = []dialect.Dialect{dialect.Postgres, dialect.SQLite, dialect.MySQL}
@@ -174,7 +174,7 @@ func TestD4_MistypedFileIsNoticed(t *testing.T) {
 
 // A dialect that somebody has forgotten to set names the three that there are.
 func TestD4_ZeroDialect(t *testing.T) {
-	for _, r := range everymethod.Call(t.Context(), dialect.Dialect{}) {
+	for _, r := range testutil.CallEveryMethod(t.Context(), dialect.Dialect{}) {
 		require.Nil(t, r.Panicked, r.Method)
 	}
 	_, err := dialect.Dialect{}.Load("inbox.sql")

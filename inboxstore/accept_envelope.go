@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/consumername"
+	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
@@ -58,7 +58,7 @@ type Result struct {
 func checkConsumers(envelopes []Envelope) error {
 	var errs []error
 	for i, e := range envelopes {
-		if fault := consumername.Fault(e.Consumer); fault != "" {
+		if fault := rowformat.ConsumerProblem(e.Consumer); fault != "" {
 			errs = append(errs, fmt.Errorf("inboxstore: envelope %d: %w: Consumer %s", i, outboxstore.ErrInvalid, fault))
 		}
 	}

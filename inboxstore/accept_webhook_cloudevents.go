@@ -6,7 +6,7 @@ import (
 	"mime"
 	"net/http"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/cloudevent"
+	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
 )
 
 // CloudEventID is a [WebhookConfig.ID] for CloudEvents, in binary and in structured mode: source and id, which identify an event together. Two
@@ -23,5 +23,5 @@ func CloudEventID(r *http.Request, body []byte) (string, error) {
 	if id == "" {
 		return "", errors.New("no CloudEvent: it has neither a header Ce-Id nor an id in its body")
 	}
-	return cloudevent.ID(source, id), nil
+	return rowformat.CloudEventID(source, id), nil
 }

@@ -9,8 +9,8 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
-	"github.com/watermill-inbox/watermill-inbox/internal/edited"
 	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 )
 
 // Edit is what changes of a message.
@@ -80,7 +80,7 @@ func (s *Store) edit(ctx context.Context, seq int64, m Edit, text func(string) s
 	}
 	r.edit(m)
 	m.Metadata = rowformat.EncodeMap(r.queue, r.key.MessageID, r.message, r.origin)
-	return edited.Statements{Keep: "keep_as_was", Edit: "edit", Exec: func(statement string, args ...any) (int64, error) {
+	return storage.EditStatements{Keep: "keep_as_was", Edit: "edit", Exec: func(statement string, args ...any) (int64, error) {
 		return s.exec(ctx, statement, args...)
 	}}.Apply(seq, m, text)
 }

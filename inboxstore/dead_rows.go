@@ -9,8 +9,8 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
-	"github.com/watermill-inbox/watermill-inbox/internal/instant"
 	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
@@ -119,7 +119,7 @@ func scanDead(scan func(...any) error) (row DeadRow, err error) {
 		id, metadata                 string
 		key, ordering, ctype, source *string
 		payload                      []byte
-		occurred, died               instant.Time
+		occurred, died               storage.Time
 	)
 	e := &row.Envelope
 	err = scan(&row.Seq, &row.Consumer, &e.Topic, &id, &e.Tenant, &key, &ordering, &payload, &metadata, &ctype, &source,

@@ -7,7 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
-	"github.com/watermill-inbox/watermill-inbox/internal/defaults"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -18,10 +18,10 @@ func TestDocumentedDefaults(t *testing.T) {
 	_ = webhook.prepare() // names what has no default
 	var delivery SubscriberConfig
 	delivery.setDefaults()
-	known := defaults.Values{
-		"HandleTimeout": defaults.Text(delivery.HandleTimeout),
-		"LockWait":      defaults.Text(New(uow.NewMemory()).LockWait()),
-		"MaxBody":       defaults.Bytes(int(webhook.MaxBody)), "RetryAfter": defaults.Text(webhook.RetryAfter),
+	known := testutil.Defaults{
+		"HandleTimeout": testutil.FormatDefault(delivery.HandleTimeout),
+		"LockWait":      testutil.FormatDefault(New(uow.NewMemory()).LockWait()),
+		"MaxBody":       testutil.FormatBytes(int(webhook.MaxBody)), "RetryAfter": testutil.FormatDefault(webhook.RetryAfter),
 	}
 	known.CompareText(t, "*.md")
 }
@@ -30,10 +30,10 @@ func TestDocumentedBounds(t *testing.T) {
 	page, err := os.ReadFile("../docs/configuration.md")
 	require.NoError(t, err)
 	for _, row := range []string{
-		"| id, consumer, tenant, idempotency key, ordering key, topic | " + defaults.Bytes(inbox.MaxID) + " |",
-		"| payload of an outgoing or accepted message | " + defaults.Bytes(New(uow.NewMemory()).maxPayload) + ",",
-		"| metadata of such a message | " + defaults.Bytes(outboxstore.MaxMetadata) + " |",
-		"| error that is kept with a message | " + defaults.Bytes(MaxErrorLength) + " |",
+		"| id, consumer, tenant, idempotency key, ordering key, topic | " + testutil.FormatBytes(inbox.MaxID) + " |",
+		"| payload of an outgoing or accepted message | " + testutil.FormatBytes(New(uow.NewMemory()).maxPayload) + ",",
+		"| metadata of such a message | " + testutil.FormatBytes(outboxstore.MaxMetadata) + " |",
+		"| error that is kept with a message | " + testutil.FormatBytes(MaxErrorLength) + " |",
 	} {
 		require.Contains(t, string(page), row)
 	}

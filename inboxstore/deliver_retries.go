@@ -4,9 +4,8 @@ import (
 	"context"
 	"fmt"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/ascii"
-	"github.com/watermill-inbox/watermill-inbox/internal/claimfilter"
 	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
@@ -34,13 +33,13 @@ func (s *Store) openRetries(consumer, topic string) retryQueue {
 
 // Claim leases due messages of the subscription's topic.
 func (q sqlRetries) Claim(ctx context.Context, request outboxstore.ClaimRequest) (claimed []outboxstore.Claimed, err error) {
-	err = ascii.Retry(func(text textFunc) (err error) {
-		claimed, err = q.Store.Claim(claimfilter.WithTopic(ctx, text(q.topic)), request)
+	err = storage.RetryEscaped(func(text textFunc) (err error) {
+		claimed, err = q.Store.Claim(storage.WithClaimTopic(ctx, text(q.topic)), request)
 		return err
 	})
 	// Store.write also escapes the topic if the database's encoding lacks a character elsewhere in the row.
-	if escaped := ascii.Escape(q.topic); err == nil && len(claimed) == 0 && escaped != q.topic {
-		return q.escaped.Claim(claimfilter.WithTopic(ctx, escaped), request)
+	if escaped := storage.EscapeASCII(q.topic); err == nil && len(claimed) == 0 && escaped != q.topic {
+		return q.escaped.Claim(storage.WithClaimTopic(ctx, escaped), request)
 	}
 	return claimed, err
 }

@@ -8,7 +8,6 @@ import (
 	"github.com/ThreeDotsLabs/watermill"
 	"github.com/ThreeDotsLabs/watermill/message"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/consumername"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
@@ -61,7 +60,7 @@ func (s *Subscriber) Subscribe(ctx context.Context, topic string) (<-chan *messa
 	if s == nil || s.closing == nil {
 		return nil, errors.New("inboxstore: the subscriber is nil; see the error of inboxstore.NewSubscriber")
 	}
-	consumer, _ := consumername.Resolve(consumername.Settings{Explicit: s.cfg.Consumer, Handler: topic})
+	consumer, _ := rowformat.ResolveConsumer(rowformat.Naming{Explicit: s.cfg.Consumer, Handler: topic})
 	if topic = storedTopic(topic); s.cfg.Consumer == "" {
 		topic = ""
 	}

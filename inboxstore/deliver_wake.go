@@ -9,8 +9,8 @@ import (
 
 	"github.com/ThreeDotsLabs/watermill"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/ascii"
 	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 )
 
 // listener is one subscription to a retry queue.
@@ -111,7 +111,7 @@ func warnOfTopic(store acceptor, r *record) {
 }
 
 func matchesTopic(filter, topic string) bool {
-	return filter == "" || topic == "" || topic == filter || topic == ascii.Escape(filter)
+	return filter == "" || topic == "" || topic == filter || topic == storage.EscapeASCII(filter)
 }
 
 func (s *Store) listeners() *listeners  { return &s.subscribed }

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
-	"github.com/watermill-inbox/watermill-inbox/internal/alike"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/fingerprint"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
@@ -109,12 +109,12 @@ func (s *Store) Failing(ctx context.Context, filter DeadFilter) (found []Failing
 		found = nil
 		part, limit := filter.Error, filter.Limit
 		if filter.Group != "" {
-			part, limit = cmp.Or(part, alike.Literal(filter.Group)), outboxstore.FailuresRead
+			part, limit = cmp.Or(part, fingerprint.Literal(filter.Group)), outboxstore.FailuresRead
 		}
 		args := []any{filter.Consumer, filter.Topic, part, filter.Age.Microseconds(), limit}
 		return s.each(ctx, "failures", args, func(scan func(...any) error) error {
 			f, err := scanFailing(scan)
-			if len(found) < filter.Limit && (filter.Group == "" || filter.Group == alike.Text(f.LastError)) {
+			if len(found) < filter.Limit && (filter.Group == "" || filter.Group == fingerprint.Text(f.LastError)) {
 				found = append(found, f)
 			}
 			return err

@@ -7,8 +7,8 @@ import (
 	"fmt"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
-	"github.com/watermill-inbox/watermill-inbox/internal/alike"
-	"github.com/watermill-inbox/watermill-inbox/internal/instant"
+	"github.com/watermill-inbox/watermill-inbox/internal/fingerprint"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
@@ -22,29 +22,29 @@ func (s *Store) FailureGroups(ctx context.Context, filter DeadFilter) (found inb
 	if !s.has("dead_errors") {
 		return found, fmt.Errorf("inboxstore: dialect %s has no file failures.sql, so it cannot group failures: %w", s.work.Dialect().Name, errors.ErrUnsupported)
 	}
-	part := cmp.Or(filter.Error, alike.Literal(filter.Group))
+	part := cmp.Or(filter.Error, fingerprint.Literal(filter.Group))
 	args := []any{filter.Consumer, filter.Topic, part, filter.Age.Microseconds(), outboxstore.FailuresRead}
 	if filter.Consumer != "" || filter.Topic != "" || part != "" {
 		args[4] = outboxstore.FailuresSearched
 	}
 	err = s.read(ctx, func(ctx context.Context) error {
 		found = inbox.Failures{}
-		var groups alike.Groups
+		var groups fingerprint.Groups
 		for _, kind := range []struct {
 			statement string
 			dead      bool
 			more      *bool
 		}{{"dead_errors", true, &found.MoreDead}, {"failing_errors", false, &found.MoreFailing}} {
 			err := s.each(ctx, kind.statement, args, func(scan func(...any) error) error {
-				f := alike.Failure{Dead: kind.dead}
+				f := fingerprint.Failure{Dead: kind.dead}
 				var text *string
-				var first, last instant.Time
+				var first, last storage.Time
 				err := scan(&f.Seq, &f.Consumer, &f.Topic, &f.MessageID, &text, &first, &last)
 				f.Error, f.First, f.Last = deref(text), first.UTC(), last.UTC()
 				switch {
 				case text == nil:
 					*kind.more = true
-				case filter.Group == "" || filter.Group == alike.Text(f.Error):
+				case filter.Group == "" || filter.Group == fingerprint.Text(f.Error):
 					groups.Add(f)
 				}
 				return err
@@ -70,15 +70,15 @@ func (m *Memory) FailureGroups(ctx context.Context, filter DeadFilter) (inbox.Fa
 		return inbox.Failures{}, err
 	}
 	failing, err := m.Failing(ctx, filter)
-	var groups alike.Groups
+	var groups fingerprint.Groups
 	for _, d := range dead {
-		groups.Add(alike.Failure{
+		groups.Add(fingerprint.Failure{
 			Consumer: d.Consumer, Topic: d.Envelope.Topic, MessageID: d.Envelope.Message.UUID, Error: d.LastError, Seq: d.Seq, Dead: true,
 			First: d.DiedAt, Last: d.DiedAt,
 		})
 	}
 	for _, f := range failing {
-		groups.Add(alike.Failure{Consumer: f.Consumer, Topic: f.Topic, MessageID: f.MessageID, Error: f.LastError, First: f.FirstFailedAt, Last: f.LastFailedAt})
+		groups.Add(fingerprint.Failure{Consumer: f.Consumer, Topic: f.Topic, MessageID: f.MessageID, Error: f.LastError, First: f.FirstFailedAt, Last: f.LastFailedAt})
 	}
 	return inbox.Failures{Groups: groups.All(), MoreDead: len(dead) == MaxPage, MoreFailing: len(failing) == MaxPage}, err
 }
@@ -92,7 +92,7 @@ func inGroup[Row any](ctx context.Context, f DeadFilter, list func(context.Conte
 		return list(ctx, f)
 	}
 	wider := f
-	wider.Group, wider.Error, wider.Limit = "", cmp.Or(f.Error, alike.Literal(f.Group)), MaxPage
+	wider.Group, wider.Error, wider.Limit = "", cmp.Or(f.Error, fingerprint.Literal(f.Group)), MaxPage
 	for {
 		rows, err := list(ctx, wider)
 		if err != nil {
@@ -101,7 +101,7 @@ func inGroup[Row any](ctx context.Context, f DeadFilter, list func(context.Conte
 		for _, row := range rows {
 			seq, text := of(row)
 			wider.After = seq
-			if alike.Text(text) != f.Group {
+			if fingerprint.Text(text) != f.Group {
 				continue
 			}
 			if found = append(found, row); len(found) == f.Limit {

@@ -6,8 +6,8 @@ import (
 	"database/sql"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
-	"github.com/watermill-inbox/watermill-inbox/internal/instant"
 	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 )
 
 // Dialects without lifecycle.sql cannot move a row between queues, so they copy it. The copy has no ordering key,
@@ -38,7 +38,7 @@ func (s *Store) giveUpByCopy(ctx context.Context, seq int64, text textFunc) (con
 		payload             []byte
 		metadata, cause     string
 		contentType, source *string
-		occurred            instant.Time
+		occurred            storage.Time
 	)
 	found, err := s.row(ctx, "give_up", []any{seq, rowformat.RetrySuffix}, &r.queue, &r.topic, &r.key.MessageID, &r.key.Tenant, &r.key.IdempotencyKey,
 		&payload, &metadata, &r.attempts, &cause, &contentType, &source, &occurred)

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
-	"github.com/watermill-inbox/watermill-inbox/internal/ascii"
 	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
@@ -17,7 +17,7 @@ type textFunc = func(string) string
 
 // write runs fn in a transaction of its own, and again with escaped text if the database's encoding lacks a character.
 func (s *Store) write(ctx context.Context, fn func(ctx context.Context, text textFunc) error) error {
-	return ascii.Retry(func(text textFunc) error {
+	return storage.RetryEscaped(func(text textFunc) error {
 		return s.own(ctx, func(ctx context.Context) error { return fn(ctx, text) })
 	})
 }

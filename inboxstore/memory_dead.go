@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
-	"github.com/watermill-inbox/watermill-inbox/internal/alike"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/fingerprint"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
@@ -85,7 +85,7 @@ func (m *Memory) Failing(_ context.Context, filter DeadFilter) (found []Failing,
 
 func (f *DeadFilter) fits(consumer, topic, text string, at time.Time) bool {
 	return (f.Consumer == "" || f.Consumer == consumer) && (f.Topic == "" || f.Topic == topic) &&
-		strings.Contains(text, f.Error) && (f.Group == "" || f.Group == alike.Text(text)) && time.Since(at) >= f.Age
+		strings.Contains(text, f.Error) && (f.Group == "" || f.Group == fingerprint.Text(text)) && time.Since(at) >= f.Age
 }
 
 // memoryDead is a dead message.

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
-	"github.com/watermill-inbox/watermill-inbox/internal/claimfilter"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
@@ -32,7 +32,7 @@ func (q memoryQueue) Claim(ctx context.Context, request outboxstore.ClaimRequest
 			limits[r.orderingKey] = r.after
 		}
 	}
-	return q.Memory.Claim(claimfilter.WithLimits(ctx, limits), request)
+	return q.Memory.Claim(storage.WithClaimLimits(ctx, limits), request)
 }
 
 // Complete marks messages as handled.

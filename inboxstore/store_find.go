@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
-	"github.com/watermill-inbox/watermill-inbox/internal/instant"
 	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 )
 
 // Lookup names the message that Find is about.
@@ -109,7 +109,7 @@ type facts []fact
 func (s *Store) facts(ctx context.Context, messageID string) (rows facts, err error) {
 	err = s.each(ctx, "find_message", []any{messageID}, func(scan func(...any) error) error {
 		f := fact{Finding: inbox.Finding{MessageID: messageID}}
-		var at, finished, until, now instant.Time
+		var at, finished, until, now storage.Time
 		err := scan(&f.table, &f.queue, &f.state, &f.Seq, &f.Topic, &f.Tenant, &f.IdempotencyKey, &f.Attempts, &f.LastError,
 			&at, &finished, &until, &now)
 		f.at, f.finished, f.Until, f.Now = at.UTC(), finished.UTC(), until.UTC(), now.UTC()

@@ -19,7 +19,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
-	"github.com/watermill-inbox/watermill-inbox/internal/everymethod"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/migrate"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -110,7 +110,7 @@ func TestD4_StoresThatWereNotMade(t *testing.T) {
 	} {
 		for _, store := range stores {
 			said := false
-			for _, r := range everymethod.Call(t.Context(), store) {
+			for _, r := range testutil.CallEveryMethod(t.Context(), store) {
 				require.Nil(t, r.Panicked, r.Method)
 				if r.Returns && !slices.ContainsFunc(silent, func(name string) bool { return strings.HasSuffix(r.Method, "."+name) }) {
 					require.Error(t, r.Err, r.Method)
@@ -167,7 +167,7 @@ func TestD4_StoresTakeEveryArgument(t *testing.T) {
 		inboxstore.New(uow.New(uow.SQL(db), dialect.SQLite)), inboxstore.New(uow.New(uow.SQL(db), older)),
 		inboxstore.NewMemory(uow.NewMemory()), inboxstore.NewMemory(nil), inboxstore.Disabled{},
 	} {
-		for _, r := range everymethod.Call(t.Context(), store) {
+		for _, r := range testutil.CallEveryMethod(t.Context(), store) {
 			require.Nil(t, r.Panicked, r.Method)
 		}
 	}

@@ -10,8 +10,8 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
-	"github.com/watermill-inbox/watermill-inbox/internal/instant"
 	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
@@ -77,7 +77,7 @@ func scanWaiting(scan func(...any) error) (row WaitingRow, err error) {
 		id, metadata                 string
 		key, ordering, ctype, source *string
 		payload                      []byte
-		due, failed                  instant.Time
+		due, failed                  storage.Time
 	)
 	e := &row.Envelope
 	err = scan(&row.Seq, &row.Consumer, &e.Topic, &id, &e.Tenant, &key, &ordering, &payload, &metadata, &ctype, &source,

@@ -5,7 +5,7 @@ import (
 
 	"github.com/ThreeDotsLabs/watermill/message"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/cloudevent"
+	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
 )
 
 // cloudEvents are the prefixes of a CloudEvent's attributes in the headers of HTTP and NATS, of Kafka, and of AMQP.
@@ -16,7 +16,7 @@ var cloudEvents = []string{"ce-", "ce_", "cloudEvents:", "cloudEvents_"}
 func CloudEventID(msg *message.Message) string {
 	for _, prefix := range cloudEvents {
 		if id := header(msg, prefix+"id"); id != "" {
-			return cloudevent.ID(header(msg, prefix+"source"), id)
+			return rowformat.CloudEventID(header(msg, prefix+"source"), id)
 		}
 	}
 	return msg.UUID

@@ -18,7 +18,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
-	"github.com/watermill-inbox/watermill-inbox/internal/testdb"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/migrate"
 	"github.com/watermill-inbox/watermill-inbox/tests/testlog"
@@ -54,7 +54,7 @@ func newBench(t testing.TB) *bench {
 		"?_txlock=immediate&_pragma=busy_timeout(60000)&_pragma=journal_mode(WAL)")
 	require.NoError(t, err)
 	t.Cleanup(func() {
-		testdb.RequireIdle(t, db)
+		testutil.RequireIdle(t, db)
 		require.NoError(t, db.Close())
 	})
 	require.NoError(t, migrate.Up(t.Context(), db, dialect.SQLite))

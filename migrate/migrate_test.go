@@ -20,7 +20,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
-	"github.com/watermill-inbox/watermill-inbox/internal/testdb"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/migrate"
 	"github.com/watermill-inbox/watermill-inbox/tests/services/servicetest"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -53,7 +53,7 @@ func open(t *testing.T, driver, dsn string, pool int) *sql.DB {
 	require.NoError(t, err)
 	db.SetMaxOpenConns(pool)
 	t.Cleanup(func() {
-		testdb.RequireIdle(t, db)
+		testutil.RequireIdle(t, db)
 		require.NoError(t, db.Close())
 	})
 	return db

@@ -9,7 +9,7 @@ import (
 
 	"github.com/ThreeDotsLabs/watermill/message"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/instant"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 )
 
 // wireRow is a row on its way into the database. The names are those that outbox.sql uses.
@@ -74,7 +74,7 @@ type record struct {
 	key, ordering, ctype, source *string
 	payload                      []byte
 	metadata                     string
-	occurred, due                instant.Time
+	occurred, due                storage.Time
 }
 
 func (r *record) dest() []any {

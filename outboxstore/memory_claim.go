@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/claimfilter"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 )
 
 // Claim is as [Store.Claim].
@@ -21,7 +21,7 @@ func (m *Memory) Claim(ctx context.Context, request ClaimRequest) ([]Claimed, er
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	now, receipt := time.Now(), rand.Text()
-	due := m.due(now, request.PerKey, claimfilter.Limits(ctx))
+	due := m.due(now, request.PerKey, storage.ClaimLimits(ctx))
 	due = due[:min(request.Limit, len(due))]
 	claimed := make([]Claimed, len(due))
 	var total int64

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
-	"github.com/watermill-inbox/watermill-inbox/internal/alike"
+	"github.com/watermill-inbox/watermill-inbox/internal/fingerprint"
 )
 
 // Find is as [Store.Find].
@@ -44,7 +44,7 @@ func (m *Memory) Find(_ context.Context, l inbox.Lookup) (found []inbox.Finding,
 // FailureGroups is as [Store.FailureGroups].
 func (m *Memory) FailureGroups(ctx context.Context, filter Filter) (inbox.Failures, error) {
 	filter.State, filter.After, filter.Limit = "", 0, MaxPage
-	var groups alike.Groups
+	var groups fingerprint.Groups
 	now := time.Now()
 	for {
 		rows, err := m.List(ctx, filter)
@@ -56,7 +56,7 @@ func (m *Memory) FailureGroups(ctx context.Context, filter Filter) (inbox.Failur
 			if !row.failed() {
 				continue
 			}
-			f := alike.Failure{Topic: row.Envelope.Topic, MessageID: row.Envelope.Message.UUID, Error: row.LastError, Seq: row.Seq, Dead: row.State == Dead}
+			f := fingerprint.Failure{Topic: row.Envelope.Topic, MessageID: row.Envelope.Message.UUID, Error: row.LastError, Seq: row.Seq, Dead: row.State == Dead}
 			f.First = row.FinishedAt
 			if !f.Dead {
 				f.First = slices.MinFunc([]time.Time{row.Envelope.DueAt, now}, time.Time.Compare)

@@ -8,8 +8,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/instant"
 	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -109,7 +109,7 @@ func (s *Store) list(ctx context.Context, f Filter, payload bool) (found []Row, 
 			var row Row
 			var state string
 			var owner, lastError *string
-			var until, finished instant.Time
+			var until, finished storage.Time
 			err := scan(append(r.dest(), &state, &row.Attempt, &row.Rejections, &owner, &until, &lastError, &finished)...)
 			if err != nil {
 				return err

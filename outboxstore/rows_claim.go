@@ -12,8 +12,7 @@ import (
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
-	"github.com/watermill-inbox/watermill-inbox/internal/claimfilter"
-	"github.com/watermill-inbox/watermill-inbox/internal/instant"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -82,7 +81,7 @@ func (s *Store) Claim(ctx context.Context, request ClaimRequest) ([]Claimed, err
 	if err := s.Validate(); err != nil {
 		return nil, err
 	}
-	view := s.scan.of(claimfilter.Topic(ctx)).next()
+	view := s.scan.of(storage.ClaimTopic(ctx)).next()
 	for range claimSegments {
 		claimed, stopped, err := s.claim(ctx, request, view)
 		if err != nil {
@@ -179,7 +178,7 @@ type claimedRow struct {
 	key, ordering, ctype, source *string
 	payload                      []byte
 	metadata                     *string
-	occurred, due                instant.Time
+	occurred, due                storage.Time
 	attempt, rejections          *int
 	until                        *int64
 }

@@ -7,8 +7,7 @@ import (
 	"fmt"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
-	"github.com/watermill-inbox/watermill-inbox/internal/ascii"
-	"github.com/watermill-inbox/watermill-inbox/internal/edited"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -28,13 +27,13 @@ func (s *Store) Edit(ctx context.Context, seq int64, m Edit) (Changed, error) {
 	if s.sql["edit_staged"] == "" {
 		return Changed{}, fmt.Errorf("outboxstore: dialect %s has no file edit.sql, so it cannot change a message: %w", s.work.Dialect().Name, errors.ErrUnsupported)
 	}
-	err := ascii.Retry(func(text func(string) string) error {
+	err := storage.RetryEscaped(func(text func(string) string) error {
 		return s.own(ctx, func(ctx context.Context) error {
 			changed.Changed = 0
 			if dead, err := s.exec(ctx, "hold_dead_staged", seq); err != nil || dead == 0 {
 				return err
 			}
-			err := edited.Statements{Keep: "keep_as_was_staged", Edit: "edit_staged", Exec: func(statement string, args ...any) (int64, error) {
+			err := storage.EditStatements{Keep: "keep_as_was_staged", Edit: "edit_staged", Exec: func(statement string, args ...any) (int64, error) {
 				return s.exec(ctx, statement, args...)
 			}}.Apply(seq, m, text)
 			if err != nil {

@@ -7,8 +7,8 @@ import (
 	"fmt"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
-	"github.com/watermill-inbox/watermill-inbox/internal/alike"
-	"github.com/watermill-inbox/watermill-inbox/internal/instant"
+	"github.com/watermill-inbox/watermill-inbox/internal/fingerprint"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -30,18 +30,18 @@ func (s *Store) FailureGroups(ctx context.Context, filter Filter) (found inbox.F
 	if s.sql["refused"] == "" {
 		return found, fmt.Errorf("outboxstore: dialect %s has no file failures.sql, so it cannot group failures: %w", s.work.Dialect().Name, errors.ErrUnsupported)
 	}
-	part := cmp.Or(filter.Error, alike.Literal(filter.Group))
+	part := cmp.Or(filter.Error, fingerprint.Literal(filter.Group))
 	rows := FailuresRead
 	if filter.Topic != "" || part != "" {
 		rows = FailuresSearched
 	}
 	err = s.own(ctx, func(ctx context.Context) error {
 		found = inbox.Failures{}
-		var groups alike.Groups
+		var groups fingerprint.Groups
 		err := s.rows(ctx, "refused", []any{filter.Topic, part, filter.Age.Microseconds(), rows}, func(scan scanFunc) error {
-			var f alike.Failure
+			var f fingerprint.Failure
 			var text *string
-			var since instant.Time
+			var since storage.Time
 			err := scan(&f.Seq, &f.Topic, &f.MessageID, &text, &f.Dead, &since)
 			f.First, f.Last = since.UTC(), since.UTC()
 			switch {
@@ -49,7 +49,7 @@ func (s *Store) FailureGroups(ctx context.Context, filter Filter) (found inbox.F
 				found.MoreDead = true
 			case text == nil:
 				found.MoreFailing = true
-			case filter.Group == "" || filter.Group == alike.Text(*text):
+			case filter.Group == "" || filter.Group == fingerprint.Text(*text):
 				f.Error = *text
 				groups.Add(f)
 			}

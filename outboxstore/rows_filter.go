@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
-	"github.com/watermill-inbox/watermill-inbox/internal/alike"
+	"github.com/watermill-inbox/watermill-inbox/internal/fingerprint"
 	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
 )
 
@@ -69,7 +69,7 @@ func sift(ctx context.Context, f Filter, list func(context.Context, Filter) ([]R
 	}
 	wider := f
 	if f.Group != "" {
-		wider.Group, wider.Error, wider.Limit = "", cmp.Or(f.Error, alike.Literal(f.Group)), MaxPage
+		wider.Group, wider.Error, wider.Limit = "", cmp.Or(f.Error, fingerprint.Literal(f.Group)), MaxPage
 	}
 	if f.State == Edited {
 		wider.State, wider.Topic, wider.Error, wider.Age, wider.Limit = Forwarded, "", cmp.Or(wider.Error, rowformat.EditorLine("")), 0, MaxPage
@@ -98,5 +98,5 @@ func sift(ctx context.Context, f Filter, list func(context.Context, Filter) ([]R
 func (f Filter) means(row Row) bool {
 	return (f.State == "" || f.State == row.State) &&
 		(f.State != Edited || (f.Topic == "" || f.Topic == row.Envelope.Topic) && time.Since(row.FinishedAt) >= f.Age) &&
-		(f.Group == "" || row.failed() && f.Group == alike.Text(row.LastError))
+		(f.Group == "" || row.failed() && f.Group == fingerprint.Text(row.LastError))
 }

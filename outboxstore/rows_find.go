@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
-	"github.com/watermill-inbox/watermill-inbox/internal/instant"
 	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -44,7 +44,7 @@ func (s *Store) Find(ctx context.Context, l Lookup) (found []inbox.Finding, err 
 
 func scanFinding(scan scanFunc) (f inbox.Finding, err error) {
 	var state string
-	var due, finished, until, now instant.Time
+	var due, finished, until, now storage.Time
 	err = scan(&f.Topic, &f.MessageID, &state, &f.Seq, &f.Tenant, &f.IdempotencyKey, &f.Attempts, &f.LastError, &due, &finished, &until, &now)
 	f.State, f.At = standing(State(state), due.UTC(), finished.UTC())
 	f.Until, f.Now = until.UTC(), now.UTC()

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
-	"github.com/watermill-inbox/watermill-inbox/internal/ascii"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -107,7 +107,7 @@ func (s *Store) Renew(ctx context.Context, leases []Lease, lease time.Duration) 
 // [Store.Complete].
 func (s *Store) Reject(ctx context.Context, rejections []Rejection) (changed int, err error) {
 	list := rejected(rejections)
-	err = ascii.Retry(func(text func(string) string) (err error) {
+	err = storage.RetryEscaped(func(text func(string) string) (err error) {
 		for i := range list {
 			list[i].Error = text(list[i].Error)
 		}

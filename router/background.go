@@ -12,8 +12,8 @@ import (
 	"github.com/ThreeDotsLabs/watermill"
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
-	"github.com/watermill-inbox/watermill-inbox/internal/pace"
 	"github.com/watermill-inbox/watermill-inbox/internal/telemetry"
+	"github.com/watermill-inbox/watermill-inbox/internal/timeutil"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
@@ -130,7 +130,7 @@ func chunks(ctx context.Context, size int, count telemetry.Counter, purge func()
 		if err != nil || n < int64(size) {
 			return err
 		}
-		pace.GiveWay(ctx, began)
+		timeutil.Throttle(ctx, began)
 	}
 	return nil
 }

@@ -9,8 +9,8 @@ import (
 	"github.com/ThreeDotsLabs/watermill"
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
-	"github.com/watermill-inbox/watermill-inbox/internal/ascii"
-	"github.com/watermill-inbox/watermill-inbox/internal/consumername"
+	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 )
 
 const (
@@ -40,7 +40,7 @@ func (s *servedQueues) serves(b inboxstore.Backlog) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return slices.ContainsFunc(s.addresses, func(a address) bool {
-		return a.consumer == b.Consumer && (a.topic == "" || b.Topic == "" || a.topic == b.Topic || ascii.Escape(a.topic) == b.Topic)
+		return a.consumer == b.Consumer && (a.topic == "" || b.Topic == "" || a.topic == b.Topic || storage.EscapeASCII(a.topic) == b.Topic)
 	})
 }
 
@@ -105,7 +105,7 @@ func (r *Router) reportBacklog(backlog []inboxstore.Backlog, warned map[address]
 		case startup && renamed != "":
 			fields["handler"], fields["consumer"] = b.Consumer, renamed
 			r.logger.Info("WARNING: messages wait for a consumer that has this handler's name, without that of the service, and are not delivered here. If they are this service's, set SubscriberConfig.Consumer to the handler's name", fields)
-		case b.Stalled > backlogPeriod, startup && consumername.MayBelongTo(b.Consumer, r.cfg.naming("", "")):
+		case b.Stalled > backlogPeriod, startup && rowformat.MayBelongTo(b.Consumer, r.cfg.naming("", "")):
 			r.logger.Info("WARNING: stored messages have no handler in this router. Unless another process serves them, "+
 				"run a handler with the inbox enabled, SubscriberConfig.Consumer set to this consumer, and this topic if one is shown", fields)
 		case startup: // services can share the tables
@@ -120,7 +120,7 @@ func (r *Router) reportBacklog(backlog []inboxstore.Backlog, warned map[address]
 
 // renamedFrom returns the consumer that had the given bare name before Config.Service was set, or "".
 func (r *Router) renamedFrom(bare string) string {
-	name, _ := consumername.Resolve(r.cfg.naming(bare, ""))
+	name, _ := rowformat.ResolveConsumer(r.cfg.naming(bare, ""))
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if name == bare || r.cfg.NewService || r.consumers[name] == nil {

@@ -12,7 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
-	"github.com/watermill-inbox/watermill-inbox/internal/defaults"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -23,7 +23,7 @@ func TestDocumentedDefaults(t *testing.T) {
 	cfg.setDefaults(watermill.NopLogger{})
 	cfg.Retry.Tries, cfg.Retry.Pauses = triesByDefault(t), cfg.Retry.pausesWithin(cfg.Retention)
 
-	known := defaults.Values{}
+	known := testutil.Defaults{}
 	known.Add("router.Config", cfg)
 	known.Add("router.SubscriberConfig", SubscriberConfig{Batch: 1, Lease: middleware.DefaultLease}) // without Batch nothing is shared
 	known.Add("router.BatchConfig", BatchConfig{MaxMessages: middleware.DefaultBatch})

@@ -10,7 +10,7 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
-	"github.com/watermill-inbox/watermill-inbox/internal/consumername"
+	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 )
 
@@ -21,8 +21,8 @@ type namer interface {
 }
 
 // naming returns the settings from which the name of a handler's consumer is derived.
-func (c Config) naming(handler, explicit string) consumername.Settings {
-	return consumername.Settings{Explicit: explicit, Handler: handler, Service: c.Service, NewService: c.NewService}
+func (c Config) naming(handler, explicit string) rowformat.Naming {
+	return rowformat.Naming{Explicit: explicit, Handler: handler, Service: c.Service, NewService: c.NewService}
 }
 
 // formerRows says whether rows are left of what a consumer handled under the handler's name alone, before Config.Service was set.
@@ -50,7 +50,7 @@ func (r *Router) nameConsumers(ctx context.Context) error {
 		if named[handler] {
 			continue
 		}
-		consumer, former := consumername.Resolve(r.cfg.naming(handler, ""))
+		consumer, former := rowformat.ResolveConsumer(r.cfg.naming(handler, ""))
 		_, err := names.NameConsumer(ctx, consumer, former)
 		errs = append(errs, err)
 	}
@@ -75,7 +75,7 @@ func (r *Router) formerLookup(b *binding) func(context.Context, inbox.Key) (bool
 	}
 	return func(ctx context.Context, key inbox.Key) (bool, error) {
 		if key.Consumer != b.consumer { // an inbox subscriber delivers the messages of another consumer
-			_, key.Consumer = consumername.Resolve(r.cfg.naming(key.Consumer, key.Consumer))
+			_, key.Consumer = rowformat.ResolveConsumer(r.cfg.naming(key.Consumer, key.Consumer))
 			if key.Validate() != nil {
 				return false, nil
 			}

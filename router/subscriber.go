@@ -13,7 +13,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
-	"github.com/watermill-inbox/watermill-inbox/internal/consumername"
+	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/internal/telemetry"
 	"github.com/watermill-inbox/watermill-inbox/internal/unreadable"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -160,7 +160,7 @@ type binding struct {
 	batch        *BatchConfig
 
 	consumer      string
-	former        string // see consumername.Resolve
+	former        string // see rowformat.ResolveConsumer
 	formerRows    *formerRows
 	seenFormerly  func(context.Context, inbox.Key) (bool, error) // nil without a former name
 	served        *servedQueues
@@ -200,7 +200,7 @@ func (r *Router) resolve(b *binding) {
 	redelivers := b.subscriber != goChannel
 	b.inbox = r.cfg.Inbox != nil && decide(b.cfg.EnableInbox, r.cfg.EnableInbox, redelivers)
 	b.outbox = r.cfg.Outbox != nil && decide(b.cfg.EnableOutbox, r.cfg.EnableOutbox, redelivers)
-	b.consumer, b.former = consumername.Resolve(r.cfg.naming(b.handler, b.cfg.Consumer))
+	b.consumer, b.former = rowformat.ResolveConsumer(r.cfg.naming(b.handler, b.cfg.Consumer))
 	b.seenFormerly = r.formerLookup(b)
 	if b.formerRows == nil {
 		b.formerRows = &formerRows{}
@@ -231,7 +231,7 @@ func (r *Router) resolveHandler(b *binding, msg *message.Message) error {
 
 // consumerFault says why the inbox could deliver no message under the consumer's name.
 func (r *Router) consumerFault(b *binding) error {
-	if fault := consumername.Fault(b.consumer); fault != "" && r.deliversAccepted(b) {
+	if fault := rowformat.ConsumerProblem(b.consumer); fault != "" && r.deliversAccepted(b) {
 		return fmt.Errorf("the name of its consumer %s; set SubscriberConfig.Consumer to another one", fault)
 	}
 	return nil

@@ -16,7 +16,7 @@ import (
 	"modernc.org/sqlite"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
-	"github.com/watermill-inbox/watermill-inbox/internal/testdb"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -84,7 +84,7 @@ func openCounted(t *testing.T) (*counted, *sql.DB) {
 	db := sql.OpenDB(c)
 	db.SetMaxOpenConns(1) // D4: preparing needs no second connection
 	t.Cleanup(func() {
-		testdb.RequireIdle(t, db)
+		testutil.RequireIdle(t, db)
 		require.NoError(t, db.Close())
 	})
 	_, err := db.Exec(`CREATE TABLE effects (name text)`)

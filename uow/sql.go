@@ -9,7 +9,7 @@ import (
 
 	"github.com/jmoiron/sqlx"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/unit"
+	"github.com/watermill-inbox/watermill-inbox/internal/txmark"
 )
 
 // SQL opens units of work on db, which the caller opens and closes. [Tx] gives *sql.Tx.
@@ -87,7 +87,7 @@ func (b stdBeginner) Begin(ctx context.Context, opts sql.TxOptions) (Conn, error
 	b.statements.prepare(ctx)
 	own := context.WithoutCancel(ctx)
 	if b.plain {
-		own = unit.Begin(own)
+		own = txmark.Set(own)
 	}
 	own, cancel := context.WithCancel(own)
 	unlink := context.AfterFunc(ctx, cancel)

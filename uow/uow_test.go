@@ -19,8 +19,7 @@ import (
 	_ "modernc.org/sqlite"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
-	"github.com/watermill-inbox/watermill-inbox/internal/everymethod"
-	"github.com/watermill-inbox/watermill-inbox/internal/testdb"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -35,7 +34,7 @@ func open(t *testing.T) *sqlx.DB {
 	db, err := sqlx.Open("sqlite", "file:"+filepath.Join(t.TempDir(), "test.db")+"?_txlock=immediate&_pragma=busy_timeout(60000)")
 	require.NoError(t, err)
 	t.Cleanup(func() {
-		testdb.RequireIdle(t, db)
+		testutil.RequireIdle(t, db)
 		require.NoError(t, db.Close())
 	})
 	_, err = db.Exec(`CREATE TABLE effects (name text)`)
@@ -181,7 +180,7 @@ func TestD4_UnitsOfWorkThatWereNotMade(t *testing.T) {
 		"dialect.SQLite":    {uow.New(uow.SQL(open(t).DB), dialect.Dialect{})},
 	} {
 		for _, work := range works {
-			for _, r := range everymethod.Call(t.Context(), work) {
+			for _, r := range testutil.CallEveryMethod(t.Context(), work) {
 				require.Nil(t, r.Panicked, r.Method)
 				if r.Returns && !slices.ContainsFunc(silent, func(name string) bool { return strings.HasSuffix(r.Method, "."+name) }) {
 					require.Error(t, r.Err, r.Method)
@@ -192,7 +191,7 @@ func TestD4_UnitsOfWorkThatWereNotMade(t *testing.T) {
 		}
 	}
 	for _, work := range []*uow.UnitOfWork{uow.New(uow.SQLX(open(t)), dialect.SQLite), uow.NewMemory()} {
-		for _, r := range everymethod.Call(t.Context(), work) {
+		for _, r := range testutil.CallEveryMethod(t.Context(), work) {
 			require.Nil(t, r.Panicked, r.Method)
 		}
 	}

@@ -6,14 +6,14 @@ import (
 
 	"github.com/spf13/pflag"
 
-	duration "github.com/watermill-inbox/watermill-inbox/internal/age"
+	"github.com/watermill-inbox/watermill-inbox/internal/timeutil"
 )
 
 // age is a duration as Go writes it, or in days: 90m, 36h, 7d.
 type age time.Duration
 
 func (a *age) Set(text string) error {
-	d, err := duration.Parse(text)
+	d, err := timeutil.ParseAge(text)
 	*a = age(d)
 	return err
 }

@@ -9,7 +9,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
-	"github.com/watermill-inbox/watermill-inbox/internal/alike"
+	"github.com/watermill-inbox/watermill-inbox/internal/fingerprint"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
@@ -47,7 +47,7 @@ only in numbers and ids are one group, with # in their place. The latest 5,000 o
 			if err == nil && consumer == "" {
 				var refused inbox.Failures
 				refused, err = db.outbox.FailureGroups(ctx, outboxstore.Filter{Topic: topic})
-				found = alike.Join(found, refused)
+				found = fingerprint.Join(found, refused)
 			}
 			if err != nil {
 				return err

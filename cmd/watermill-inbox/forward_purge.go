@@ -7,8 +7,8 @@ import (
 
 	"github.com/ThreeDotsLabs/watermill"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/pace"
 	"github.com/watermill-inbox/watermill-inbox/internal/telemetry"
+	"github.com/watermill-inbox/watermill-inbox/internal/timeutil"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
@@ -36,7 +36,7 @@ func purgeLoop(ctx context.Context, outbox *outboxstore.Store, policy outboxstor
 			if err != nil || n == 0 {
 				break
 			}
-			pace.GiveWay(ctx, began)
+			timeutil.Throttle(ctx, began)
 		}
 	}
 }

@@ -11,7 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
-	"github.com/watermill-inbox/watermill-inbox/internal/pace"
+	"github.com/watermill-inbox/watermill-inbox/internal/timeutil"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
@@ -90,7 +90,7 @@ func (t *tool) purgeAll(ctx context.Context, chunk func() (int64, error)) error 
 			break
 		}
 		p.at(total, 0)
-		pace.GiveWay(ctx, began)
+		timeutil.Throttle(ctx, began)
 	}
 	return t.show(map[string]int64{"deleted": total}, func(w io.Writer) { line(w, fmt.Sprintf("%d deleted", total)) })
 }

@@ -1,5 +1,6 @@
 // Package rowformat reads and writes all state that stored rows encode in text columns: the retry queue in the consumer
 // name, the originals of edited messages, the rename marker, and the delivery header in the metadata.
+// It also derives the names of consumers and the ids of CloudEvents, which rows contain.
 //
 // These formats are permanent, because earlier releases share the tables. The parts.sql file of each dialect has their
 // SQL equivalents. Do not encode further state in consumer names or in last_error.

@@ -3,12 +3,12 @@ package rabbitmq
 import (
 	"testing"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/defaults"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 )
 
 // The defaults that the manual gives are those that a configuration gets.
 func TestDocumentedDefaults(t *testing.T) {
 	var subscriber SubscriberConfig
 	subscriber.setDefaults()
-	defaults.Values{"InFlight": defaults.Text(subscriber.InFlight)}.CompareText(t, "*.md")
+	testutil.Defaults{"InFlight": testutil.FormatDefault(subscriber.InFlight)}.CompareText(t, "*.md")
 }

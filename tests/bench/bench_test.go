@@ -11,7 +11,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/tier"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/tests/services"
 )
 
@@ -29,7 +29,7 @@ func TestEveryCaseRuns(t *testing.T) {
 	for _, b := range cases(false) {
 		t.Run(b.name, func(t *testing.T) {
 			if strings.HasPrefix(b.name, "F1 ") || strings.HasPrefix(b.name, "F4 ") {
-				tier.NeedsPostgres(t, 13, "watermill-sql")
+				testutil.NeedsPostgres(t, 13, "watermill-sql")
 			}
 			r := measureCase(t.Context(), b, settings{
 				options: options{rounds: 1, scale: 1, short: true}, servers: s, order: rand.New(rand.NewPCG(1, 1)),

@@ -10,7 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
-	"github.com/watermill-inbox/watermill-inbox/internal/testdb"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/migrate"
 )
 
@@ -49,7 +49,7 @@ func createDatabase(t *T, d dialect.Dialect, server string) (name string) {
 	require.NoError(t, err)
 	t.Cleanup(func() {
 		if d.Name == dialect.Postgres.Name {
-			err = testdb.DropPostgres(db, name)
+			err = testutil.DropPostgres(db, name)
 		} else {
 			_, err = db.Exec("DROP DATABASE " + name)
 		}

@@ -14,7 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
-	"github.com/watermill-inbox/watermill-inbox/internal/testdb"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/tests/testlog"
@@ -113,7 +113,7 @@ func TestA12_CQRSOnTheEmbeddedRouter(t *testing.T) {
 			require.NoError(t, <-stopped)
 			require.Equal(t, 21, effects(t, db, "billing"))
 			require.Equal(t, 21, effects(t, db, "shipping"))
-			testdb.RequireIdle(t, db)
+			testutil.RequireIdle(t, db)
 		})
 	}
 }

@@ -15,7 +15,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
-	"github.com/watermill-inbox/watermill-inbox/internal/tier"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/tests/testlog"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -32,7 +32,7 @@ type joinedSite struct {
 }
 
 func newJoinedSite(t *testing.T, deadline time.Duration) *joinedSite {
-	tier.NeedsPostgres(t, 13, "watermill-sql")
+	testutil.NeedsPostgres(t, 13, "watermill-sql")
 	db, _ := openPostgresDSN(t)
 	return &joinedSite{db: db, log: testlog.New(), deadline: deadline}
 }

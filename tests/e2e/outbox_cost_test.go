@@ -14,7 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
-	"github.com/watermill-inbox/watermill-inbox/internal/tier"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -175,7 +175,7 @@ func TestC5_B7_ManyDeadRowsAreChangedAtOnce(t *testing.T) {
 
 // A claim is planned once a connection: to plan it costs as much as to claim some hundred rows.
 func TestClaimsArePlannedOnce(t *testing.T) {
-	tier.NeedsPostgres(t, 14, "counting plans")
+	testutil.NeedsPostgres(t, 14, "counting plans")
 	db, _ := openPostgresDSN(t)
 	db.SetMaxOpenConns(1)
 	s := outboxstore.New(uow.New(uow.SQLX(db), dialect.Postgres))

@@ -12,7 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
-	"github.com/watermill-inbox/watermill-inbox/internal/tier"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/tests/services/servicetest"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -33,7 +33,7 @@ func (received) Close() error { return nil }
 // in the same database, ours forwards what is committed after it began; Watermill's, which reads up
 // to the oldest open transaction, forwards nothing until that one ends.
 func TestC8_BesideWatermillsForwarder(t *testing.T) {
-	tier.NeedsPostgres(t, 13, "watermill-sql")
+	testutil.NeedsPostgres(t, 13, "watermill-sql")
 	db := openPostgres(t, servicetest.PostgresDSN(t))
 	ctx, cancel := context.WithCancel(t.Context())
 	stopped := make(chan error, 2)

@@ -18,7 +18,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
-	"github.com/watermill-inbox/watermill-inbox/internal/testdb"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/migrate"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
@@ -204,7 +204,7 @@ func TestB6_C5_DatabaseInLatin1(t *testing.T) {
 	require.NoError(t, admin.Get(&name, `SELECT current_database() || '_latin1'`))
 	_, err := admin.Exec(`CREATE DATABASE ` + name + ` ENCODING 'LATIN1' LC_COLLATE 'C' LC_CTYPE 'C' TEMPLATE template0`)
 	require.NoError(t, err)
-	defer func() { require.NoError(t, testdb.DropPostgres(admin.DB, name)) }()
+	defer func() { require.NoError(t, testutil.DropPostgres(admin.DB, name)) }()
 	dsn := withPath(t, servicetest.PostgresDSN(t), "/"+name)
 	db, err := sqlx.Open("postgres", dsn)
 	require.NoError(t, err)

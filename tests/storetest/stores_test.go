@@ -21,8 +21,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
-	"github.com/watermill-inbox/watermill-inbox/internal/testdb"
-	"github.com/watermill-inbox/watermill-inbox/internal/tier"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/migrate"
 	"github.com/watermill-inbox/watermill-inbox/tests/services/servicetest"
 	"github.com/watermill-inbox/watermill-inbox/tests/storetest"
@@ -142,7 +141,7 @@ func modes() (ways []database) {
 // prepareSuite is prepare for a conformance suite. make test runs the suites once each on SQLite, lib/pq and native pgx.
 func (d database) prepareSuite(t testing.TB) func(t testing.TB) *uow.UnitOfWork {
 	if !slices.Contains([]string{"sqlite", "pq other names", "pgx native", "pgx native serializable"}, d.name) {
-		tier.Extended(t)
+		testutil.Extended(t)
 	}
 	return d.prepare(t)
 }
@@ -210,7 +209,7 @@ func (d database) open(t testing.TB, dsn, tables string) *uow.UnitOfWork {
 		db.SetMaxOpenConns(1)
 	}
 	t.Cleanup(func() {
-		testdb.RequireIdle(t, db)
+		testutil.RequireIdle(t, db)
 		require.NoError(t, db.Close())
 	})
 	_, err = db.Exec(tables)

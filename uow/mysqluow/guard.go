@@ -10,7 +10,7 @@ import (
 	"strings"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
-	"github.com/watermill-inbox/watermill-inbox/internal/unit"
+	"github.com/watermill-inbox/watermill-inbox/internal/txmark"
 )
 
 // ErrRolledBack is returned by everything that a transaction does after the server has rolled it back. It comes with the
@@ -96,7 +96,7 @@ func (c *conn) BeginTx(ctx context.Context, opts driver.TxOptions) (driver.Tx, e
 	if err != nil {
 		return nil, err
 	}
-	c.open, c.lost, c.unit, c.used = true, nil, unit.Begins(ctx), false
+	c.open, c.lost, c.unit, c.used = true, nil, txmark.IsSet(ctx), false
 	return tx{inner, c}, nil
 }
 

@@ -19,7 +19,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
-	"github.com/watermill-inbox/watermill-inbox/internal/tier"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/migrate"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/tests/services/servicetest"
@@ -101,7 +101,7 @@ type site struct {
 }
 
 func newSite(t *testing.T) site {
-	tier.NeedsPostgres(t, 13, "watermill-sql")
+	testutil.NeedsPostgres(t, 13, "watermill-sql")
 	dsn := servicetest.PostgresDSN(t)
 	admin, err := sqlx.Open("postgres", dsn)
 	require.NoError(t, err)

@@ -15,7 +15,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/tier"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 )
 
 // What is verified, linted and tested are the modules of the workspace, so each has to be one of them.
@@ -41,7 +41,7 @@ func TestNoModuleIsForgotten(t *testing.T) {
 }
 
 func TestEveryPackageIsInATier(t *testing.T) {
-	tier.Extended(t) // "go list" downloads the dependencies of both tiers
+	testutil.Extended(t) // "go list" downloads the dependencies of both tiers
 	found, err := extended.list("../../..")
 	require.NoError(t, err)
 	list := exec.Command("go", "list", "-f", "{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}}{{end}}", "work")

@@ -11,7 +11,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/tier"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 )
 
 const passing = `{"Action":"start","Package":"a"}
@@ -131,7 +131,7 @@ func TestOnlyTheCoreTierMayDeferTests(t *testing.T) {
 			return read(strings.NewReader(events))
 		}}.of(nil, nil)
 	}
-	deferred := strings.Replace(skipping, "no server", tier.Deferred, 1)
+	deferred := strings.Replace(skipping, "no server", testutil.Deferred, 1)
 	assert.True(t, accepts(true, passing+deferred))
 	assert.False(t, accepts(false, passing+deferred))
 	assert.False(t, accepts(true, passing+skipping))
@@ -141,7 +141,7 @@ func TestOnlyTheCoreTierMayDeferTests(t *testing.T) {
 }
 
 func TestSkipForAnOldPostgresIsReported(t *testing.T) {
-	out, ok, _ := judge(t, false, passing+strings.Replace(skipping, "no server", tier.OldPostgres+": x needs version 13", 1))
+	out, ok, _ := judge(t, false, passing+strings.Replace(skipping, "no server", testutil.OldPostgres+": x needs version 13", 1))
 	assert.True(t, ok)
 	assert.Contains(t, out, "\ntests left out: 1 (Postgres is too old: x needs version 13)\n")
 }

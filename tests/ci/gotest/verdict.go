@@ -9,7 +9,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/tier"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 )
 
 // maxFlaky tests may pass only when they run again. More are a fault.
@@ -20,7 +20,7 @@ const maxFlaky = 2
 type verdict struct {
 	out           io.Writer
 	allowSkips    bool
-	allowDeferred bool // tests may skip with tier.Deferred
+	allowDeferred bool // tests may skip with testutil.Deferred
 	run           func(flags, packages []string, read func(events io.Reader) error) error
 }
 
@@ -32,9 +32,9 @@ func (v verdict) of(flags, packages []string) bool {
 	}
 	failed := v.run(flags, packages, r.read)
 	r.printSlow()
-	r.acceptSkips(tier.OldPostgres)
+	r.acceptSkips(testutil.OldPostgres)
 	if v.allowDeferred {
-		r.acceptSkips(tier.Deferred, extended.exclude...)
+		r.acceptSkips(testutil.Deferred, extended.exclude...)
 	}
 	for _, skip := range r.skipped {
 		r.print("SKIPPED " + skip)

@@ -11,11 +11,11 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/stretchr/testify/require"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/tier"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 )
 
 func TestA4_C5_SQLPubSub(t *testing.T) {
-	tier.NeedsPostgres(t, 13, "watermill-sql")
+	testutil.NeedsPostgres(t, 13, "watermill-sql")
 	t.Parallel()
 	exactlyOnce(t, "sql", "", 2)
 }

@@ -19,7 +19,7 @@ import (
 	"github.com/chromedp/chromedp/kb"
 	"github.com/stretchr/testify/require"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/tier"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/tests/services"
 )
 
@@ -46,7 +46,7 @@ type person struct {
 
 // start opens a browser with one tab.
 func start(t *testing.T, url string) *person {
-	tier.Extended(t)
+	testutil.Extended(t)
 	path, err := chromium()
 	require.NoError(t, err, "install chromium: apt-get install chromium")
 	options := append(chromedp.DefaultExecAllocatorOptions[:], chromedp.ExecPath(path), chromedp.WSURLReadTimeout(patience),

@@ -21,7 +21,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/tier"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/tests/ci/repository"
 	"github.com/watermill-inbox/watermill-inbox/tests/services/servicetest"
 )
@@ -39,7 +39,7 @@ func TestMain(m *testing.M) { servicetest.VerifyTestMain(m) }
 // TestInstall installs from a one-commit repository of the working tree, before and after its first release.
 // Run it with -count=1: the test result cache does not see the files that git reads.
 func TestInstall(t *testing.T) {
-	tier.Extended(t)
+	testutil.Extended(t)
 	remote := repository.New(t, root)
 	t.Run("Untagged", func(t *testing.T) {
 		commit := repository.Run(t, remote, "git", "rev-parse", "main")

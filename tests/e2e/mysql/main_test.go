@@ -13,7 +13,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
-	"github.com/watermill-inbox/watermill-inbox/internal/testdb"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/migrate"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/tests/services/servicetest"
@@ -68,7 +68,7 @@ func (w way) open(t testing.TB, bound string) *uow.UnitOfWork {
 		db.SetMaxOpenConns(1)
 	}
 	t.Cleanup(func() {
-		testdb.RequireIdle(t, db)
+		testutil.RequireIdle(t, db)
 		require.NoError(t, db.Close())
 	})
 	tables, err := migrate.Print(w.dialect)

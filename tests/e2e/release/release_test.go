@@ -13,7 +13,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/tier"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/tests/ci/repository"
 )
 
@@ -26,7 +26,7 @@ type checkout struct {
 }
 
 func TestRelease(t *testing.T) {
-	tier.Extended(t)
+	testutil.Extended(t)
 	snapshot := repository.New(t, "../../..")
 	for name, test := range map[string]func(*testing.T, checkout){
 		"TagsPublishedModules":       tagsPublishedModules,

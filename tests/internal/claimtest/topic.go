@@ -8,14 +8,14 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/stretchr/testify/require"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/claimfilter"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
 // Topic tests the topic filter on an empty inbox queue.
 func Topic(t *testing.T, q Queue) {
 	all := t.Context()
-	a, b := claimfilter.WithTopic(all, "a"), claimfilter.WithTopic(all, "b")
+	a, b := storage.WithClaimTopic(all, "a"), storage.WithClaimTopic(all, "b")
 
 	// Rows of another topic count against neither limit, and their own claim still finds them.
 	add(t, q, row{id: "b", topic: "b", payload: 5000, age: time.Hour}, row{id: "upper", topic: "A"}, row{id: "a", topic: "a"})

@@ -16,8 +16,7 @@ import (
 	_ "github.com/lib/pq" // the driver by which a database is made and dropped
 	"github.com/stretchr/testify/require"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/testdb"
-	"github.com/watermill-inbox/watermill-inbox/internal/tier"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/tests/services"
 )
 
@@ -128,7 +127,7 @@ func private(t testing.TB, name, variable string) *services.Server {
 // start starts a server that no other package's tests use.
 func start(t testing.TB, name, variable string) *services.Running {
 	t.Helper()
-	tier.Extended(t)
+	testutil.Extended(t)
 	address(t, variable) // a run without servers is meant to be quick: it starts none here either
 	running, err := services.Start(context.Background(), services.Options{Only: []string{name}, Private: true})
 	if err != nil && strings.Contains(os.Getenv(services.ExternalVariable), name) {
@@ -146,7 +145,7 @@ func newDatabase(t testing.TB, superuser string) (name string) {
 		return err
 	})
 	t.Cleanup(func() {
-		withAdmin(t, superuser, func(admin *sql.DB) error { return testdb.DropPostgres(admin, name) })
+		withAdmin(t, superuser, func(admin *sql.DB) error { return testutil.DropPostgres(admin, name) })
 	})
 	return name
 }

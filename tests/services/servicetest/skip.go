@@ -10,7 +10,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/tier"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/tests/services"
 )
 
@@ -22,7 +22,7 @@ func address(t testing.TB, variable string) string {
 	t.Helper()
 	target := "test"
 	if variable != services.PostgresVariable && variable != services.AMQPVariable {
-		tier.Extended(t)
+		testutil.Extended(t)
 		target = "test-extended"
 	}
 	value := os.Getenv(variable)

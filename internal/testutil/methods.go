@@ -1,5 +1,4 @@
-// Package everymethod is for tests. It uses a value as somebody does who has overlooked an error, or has forgotten to make the value.
-package everymethod
+package testutil
 
 import (
 	"context"
@@ -8,20 +7,21 @@ import (
 	"reflect"
 )
 
-// Result is what one call came to.
-type Result struct {
+// CallResult is the result of one method call.
+type CallResult struct {
 	Method   string
-	Returns  bool  // an error is the last of its results
-	Err      error // that one
+	Returns  bool  // the method returns an error
+	Err      error // the returned error
 	Panicked any
 }
 
-// Call calls each exported method of a value twice: with arguments that are zero, and with plain ones. Functions among them return zero values.
-func Call(ctx context.Context, value any) (results []Result) {
+// CallEveryMethod calls each exported method of value twice, with zero and with simple arguments.
+// It tests values that are nil or uninitialized. Function arguments return zero values.
+func CallEveryMethod(ctx context.Context, value any) (results []CallResult) {
 	v := reflect.ValueOf(value)
 	for i := range v.NumMethod() {
 		for _, plain := range []bool{false, true} {
-			r := Result{Method: fmt.Sprintf("%T.%s", value, v.Type().Method(i).Name)}
+			r := CallResult{Method: fmt.Sprintf("%T.%s", value, v.Type().Method(i).Name)}
 			r.call(ctx, v.Method(i), plain)
 			results = append(results, r)
 		}
@@ -29,7 +29,7 @@ func Call(ctx context.Context, value any) (results []Result) {
 	return results
 }
 
-func (r *Result) call(ctx context.Context, method reflect.Value, plain bool) {
+func (r *CallResult) call(ctx context.Context, method reflect.Value, plain bool) {
 	defer func() { r.Panicked = recover() }()
 	of := method.Type()
 	var args []reflect.Value

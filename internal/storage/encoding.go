@@ -1,5 +1,4 @@
-// Package ascii writes texts into databases whose encoding lacks some of their characters.
-package ascii
+package storage
 
 import (
 	"errors"
@@ -7,20 +6,19 @@ import (
 	"unicode/utf16"
 )
 
-// Retry runs a write, and once more with escaped texts when the database's encoding lacks a character: in LATIN1, say,
-// the error with which a message has failed must be kept all the same.
-func Retry(write func(text func(string) string) error) error {
+// RetryEscaped runs write. If the database's encoding lacks a character, as LATIN1 can, it runs write again with escaped text.
+func RetryEscaped(write func(text func(string) string) error) error {
 	const untranslatable = "22P05"
 	err := write(func(text string) string { return text })
 	var server interface{ SQLState() string }
 	if errors.As(err, &server) && server.SQLState() == untranslatable {
-		return write(Escape)
+		return write(EscapeASCII)
 	}
 	return err
 }
 
-// Escape writes what is not ASCII as JSON does, \u0141 for Ł. In a JSON text it means the same.
-func Escape(text string) string {
+// EscapeASCII replaces non-ASCII characters with JSON escapes, such as \u0141 for Ł. Escaped JSON keeps its meaning.
+func EscapeASCII(text string) string {
 	const digits = "0123456789abcdef"
 	var out strings.Builder
 	for _, r := range text {

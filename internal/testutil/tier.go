@@ -1,7 +1,8 @@
-// Package tier provides the only reasons to skip a test that the test runner accepts.
-package tier
+package testutil
 
 import "testing"
+
+// Extended and NeedsPostgres are the only reasons to skip a test that the test runner accepts.
 
 // Deferred is the skip message of an extended test.
 const Deferred = "runs in make test-extended"

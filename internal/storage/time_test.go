@@ -1,4 +1,4 @@
-package instant_test
+package storage_test
 
 import (
 	"math"
@@ -7,7 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/instant"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 )
 
 func TestD6_TimesOfOtherPrograms(t *testing.T) {
@@ -23,7 +23,7 @@ func TestD6_TimesOfOtherPrograms(t *testing.T) {
 		{nil, time.Time{}}, {"soon", time.Time{}}, {"", time.Time{}}, {math.NaN(), time.Time{}}, {math.Inf(1), time.Time{}}, {true, time.Time{}},
 		{int64(math.MinInt64), time.Time{}}, {int64(math.MaxInt64), last},
 	} {
-		var got instant.Time
+		var got storage.Time
 		require.NoError(t, got.Scan(c.value))
 		require.Equal(t, c.want, got.UTC(), "%v", c.value)
 		_, err := got.UTC().MarshalJSON()

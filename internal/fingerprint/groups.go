@@ -1,4 +1,4 @@
-package alike
+package fingerprint
 
 import (
 	"cmp"
@@ -16,10 +16,10 @@ type Failure struct {
 	First, Last                       time.Time
 }
 
-// Groups puts failures together that are alike.
+// Groups collects failures by consumer or topic and by fingerprint.
 type Groups struct {
 	groups map[group]*inbox.FailureGroup
-	texts  map[string]string // of errors that came before
+	texts  map[string]string // fingerprints by error message
 }
 
 type group struct{ consumer, topic, text string }
@@ -38,35 +38,35 @@ func (g *Groups) Add(f Failure) {
 	if f.Consumer == "" {
 		key.topic = f.Topic
 	}
-	of := g.groups[key]
-	if of == nil {
-		of = &inbox.FailureGroup{Consumer: f.Consumer, Topic: key.topic, Error: text, First: f.First}
-		g.groups[key] = of
+	entry := g.groups[key]
+	if entry == nil {
+		entry = &inbox.FailureGroup{Consumer: f.Consumer, Topic: key.topic, Error: text, First: f.First}
+		g.groups[key] = entry
 	}
 	if f.Dead {
-		of.Dead++
+		entry.Dead++
 	} else {
-		of.Failing++
+		entry.Failing++
 	}
-	if f.First.Before(of.First) {
-		of.First = f.First
+	if f.First.Before(entry.First) {
+		entry.First = f.First
 	}
-	if !f.Last.Before(of.Last) {
-		of.Last, of.MessageID, of.Seq, of.LastError = f.Last, f.MessageID, f.Seq, f.Error
+	if !f.Last.Before(entry.Last) {
+		entry.Last, entry.MessageID, entry.Seq, entry.LastError = f.Last, f.MessageID, f.Seq, f.Error
 	}
 }
 
-// All gives the groups, the largest first.
+// All returns the groups, largest first.
 func (g *Groups) All() []inbox.FailureGroup {
 	all := make([]inbox.FailureGroup, 0, len(g.groups))
-	for _, of := range g.groups {
-		all = append(all, *of)
+	for _, entry := range g.groups {
+		all = append(all, *entry)
 	}
 	largestFirst(all)
 	return all
 }
 
-// Join puts the failures of two stores together.
+// Join merges the failures of two stores.
 func Join(a, b inbox.Failures) inbox.Failures {
 	all := inbox.Failures{
 		Groups: slices.Concat(a.Groups, b.Groups), MoreDead: a.MoreDead || b.MoreDead, MoreFailing: a.MoreFailing || b.MoreFailing,

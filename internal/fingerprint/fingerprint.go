@@ -1,5 +1,5 @@
-// Package alike finds the errors that differ in numbers and ids only.
-package alike
+// Package fingerprint groups error messages that differ only in numbers and ids.
+package fingerprint
 
 import (
 	"fmt"
@@ -10,24 +10,24 @@ import (
 )
 
 const (
-	// maxText bounds a text. A longer one keeps its first bytes and its last ones: what tells it from others may stand at either end.
+	// maxText limits a fingerprint. A longer text keeps both ends, because either can distinguish it.
 	maxText, firstBytes, lastBytes = 300, 180, 90
-	// maxCut bounds what is read of an error that was cut as it was stored: numbers have moved its end.
+	// maxCut limits the part used of an error that was truncated when stored. Its end depends on the length of its numbers.
 	maxCut = 1024
-	// minID is the length from which a word of hexadecimal digits is an id.
+	// minID is the minimum length of a hexadecimal id.
 	minID = 8
-	// Empty stands for an error without a text.
+	// Empty is the fingerprint of an empty message.
 	Empty = "(no text)"
-	// variable stands for what was taken out.
+	// variable replaces a number or an id.
 	variable = '#'
-	// blank stands for white space other than one space, which could not be typed as it is shown.
+	// blank replaces any white space other than a single space, so that users can type the fingerprint.
 	blank = "  "
-	// cut stands where a text was shortened.
+	// cut marks a truncation.
 	cut = "…"
 )
 
-// Text gives what an error has in common with others of its kind: its first line, with # for each number and id, and what stands below that if
-// it is a heading. It has only characters that can be shown, and typed again.
+// Text returns the fingerprint of an error message: its first line, with # for each number and id.
+// If that line is a heading, the lines below it are included. The result has only printable characters.
 func Text(message string) string {
 	message = firstLine(strings.TrimSpace(message))
 	if message == "" {
@@ -40,16 +40,16 @@ func Text(message string) string {
 	if len(text) <= maxText {
 		return text
 	}
-	// The sum tells texts apart that differ in the middle.
+	// The checksum distinguishes texts that differ only in the middle.
 	sum := fnv.New32a()
 	_, _ = sum.Write([]byte(text))
 	return fmt.Sprintf("%s%s%08x%s%s", part(text[:firstBytes]), cut, sum.Sum32(), cut, part(text[len(text)-lastBytes:]))
 }
 
-// part makes one of a text that was cut anywhere.
+// part repairs a string that was cut at an arbitrary byte.
 func part(text string) string { return strings.TrimSpace(strings.ToValidUTF8(text, "")) }
 
-// Literal gives the longest part of a text that stands in each error of its kind, so that a database can look for it.
+// Literal returns the longest substring that all errors with the given fingerprint contain, for use in a database search.
 func Literal(text string) string {
 	longest := ""
 	if text == Empty {
@@ -58,14 +58,14 @@ func Literal(text string) string {
 	for part := range strings.FieldsFuncSeq(strings.ReplaceAll(text, blank, cut), func(r rune) bool {
 		return r == variable || r == '…' || r == utf8.RuneError
 	}) {
-		if len(part) > len(longest) && !id(part) { // the sum is none of the error's own words, among which ids are taken out
+		if len(part) > len(longest) && !id(part) { // skip the checksum, which is not part of the error
 			longest = part
 		}
 	}
 	return longest
 }
 
-// firstLine gives the first line of a text, and with a heading the list, or the line, below it.
+// firstLine returns the first line of text. After a heading, it includes the next line or list.
 func firstLine(text string) string {
 	end, heading := 0, true
 	for line := range strings.Lines(text) {
@@ -81,7 +81,7 @@ func firstLine(text string) string {
 	return strings.TrimSpace(text[:end])
 }
 
-// withoutValues puts a # in the place of each number and id.
+// withoutValues replaces each number and id with #.
 func withoutValues(text string) []byte {
 	out := make([]byte, 0, len(text))
 	for len(text) > 0 {
@@ -120,7 +120,7 @@ func withoutValues(text string) []byte {
 	return out
 }
 
-// appendVariable makes one # of several that belong together: 1,000.50, 10:04:05, 127.0.0.1:5432.
+// appendVariable appends #. It merges the parts of values such as 1,000.50, 10:04:05 and 127.0.0.1:5432.
 func appendVariable(out []byte) []byte {
 	n := len(out)
 	if n > 0 && out[n-1] == variable {
@@ -132,7 +132,7 @@ func appendVariable(out []byte) []byte {
 	return append(out, variable)
 }
 
-// wordLength is the length of the letters and digits with which the text begins.
+// wordLength returns the number of leading letters and digits.
 func wordLength(text string) int {
 	for i := range len(text) {
 		if c := text[i]; !digit(c) && !letter(c) {
@@ -142,8 +142,8 @@ func wordLength(text string) int {
 	return len(text)
 }
 
-// valueLength is the length of the UUID, id, hexadecimal number, duration or number with an exponent with which a text begins whose first word is
-// that long; 0: it is none of these.
+// valueLength returns the length of a leading UUID, id, hexadecimal number, duration or number with an exponent, or 0.
+// word is the length of the first word.
 func valueLength(text string, word int) int {
 	const uuid = 36
 	rest := text[word:]
@@ -172,7 +172,7 @@ func valueLength(text string, word int) int {
 	return 0
 }
 
-// id reports whether a word is one: long and of hexadecimal digits only.
+// id reports whether word is a hexadecimal id.
 func id(word string) bool { return len(word) >= minID && hexadecimal(word) }
 
 func isUUID(text string) bool {
@@ -184,7 +184,7 @@ func isUUID(text string) bool {
 	return true
 }
 
-// appendWord takes the numbers out of a word such as x509 or 503rd, and all of one that has letters and digits by turns.
+// appendWord masks the digits in words such as x509 or 503rd, and masks a word entirely if letters and digits alternate.
 func appendWord(out []byte, word string) []byte {
 	turns := 0
 	for i := 1; i < len(word); i++ {

@@ -1,5 +1,4 @@
-// Package consumername derives the names and former names of consumers. Accept and stored messages use the results unchanged.
-package consumername
+package rowformat
 
 import (
 	"cmp"
@@ -8,8 +7,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 )
 
-// Settings are the inputs that determine a consumer's name.
-type Settings struct {
+// Naming contains the inputs that determine a consumer's name.
+type Naming struct {
 	// Explicit is a configured name, or the consumer of a stored message. It is used unchanged.
 	Explicit string
 	// Handler is the default name. Service, if set, qualifies it.
@@ -18,9 +17,9 @@ type Settings struct {
 	NewService bool
 }
 
-// Resolve returns the consumer's name, and the former name whose handled messages also count as duplicates, if any.
+// ResolveConsumer returns the consumer's name, and the former name whose handled messages also count as duplicates, if any.
 // The bare and the qualified name of a handler are each other's former name.
-func Resolve(s Settings) (name, former string) {
+func ResolveConsumer(s Naming) (name, former string) {
 	if s.Service == "" || s.Handler == "" {
 		return cmp.Or(s.Explicit, s.Handler), ""
 	}
@@ -35,12 +34,12 @@ func Resolve(s Settings) (name, former string) {
 }
 
 // MayBelongTo reports whether name can be a current or former default name of a handler of the service.
-func MayBelongTo(name string, s Settings) bool {
+func MayBelongTo(name string, s Naming) bool {
 	return s.Service != "" && strings.HasPrefix(name, s.Service+"/") || !s.NewService && !strings.Contains(name, "/")
 }
 
-// Fault returns the reason why name cannot be stored, or "".
-func Fault(name string) string {
+// ConsumerProblem returns the reason why name cannot be stored, or "".
+func ConsumerProblem(name string) string {
 	if name == "" {
 		return "is empty"
 	}

@@ -1,5 +1,5 @@
-// Package age reads how long ago something was, as people write it.
-package age
+// Package timeutil parses ages and throttles background work.
+package timeutil
 
 import (
 	"errors"
@@ -8,12 +8,12 @@ import (
 	"time"
 )
 
-// Parse reads a duration as Go writes it, or in days: 90m, 36h, 7d.
-func Parse(text string) (time.Duration, error) {
+// ParseAge parses a Go duration or a number of days: 90m, 36h, 7d.
+func ParseAge(text string) (time.Duration, error) {
 	d, err := time.ParseDuration(text)
 	if days, ok := strings.CutSuffix(text, "d"); ok {
 		var n float64
-		if n, err = strconv.ParseFloat(days, 64); err == nil && !(n >= 0 && n <= 36500) { // of what is out of range processors make different things
+		if n, err = strconv.ParseFloat(days, 64); err == nil && !(n >= 0 && n <= 36500) { // the conversion of an out-of-range float depends on the CPU
 			return 0, errors.New("more than a hundred years, or a negative time")
 		}
 		d = time.Duration(n * float64(24*time.Hour))

@@ -1,5 +1,4 @@
-// Package instant reads the times of rows that other programs may have written.
-package instant
+package storage
 
 import (
 	"strconv"
@@ -7,15 +6,14 @@ import (
 	"time"
 )
 
-// Time is a time as a statement returns it: microseconds since 1970, or none. SQLite keeps whatever a program
-// has put there, a fraction or a text, and one such row must not fail the reading of all others: what cannot be
-// understood is no time.
+// Time scans a nullable timestamp in microseconds since 1970. In SQLite, other programs can store fractions or text in such a column.
+// An unreadable value becomes the zero time, so that a single row cannot fail a whole query.
 type Time struct{ t time.Time }
 
-// UTC gives the time, or the zero time for none. It lies in the years 1 to 9999, which every format can express.
+// UTC returns the time, or the zero time for NULL. The year is between 1 and 9999.
 func (t Time) UTC() time.Time { return t.t }
 
-// last is the latest time that JSON knows.
+// last is the latest time that JSON can encode.
 var last = time.Date(9999, 12, 31, 23, 59, 59, 999_999_000, time.UTC)
 
 // Scan implements sql.Scanner.

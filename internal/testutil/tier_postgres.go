@@ -1,4 +1,4 @@
-package tier
+package testutil
 
 import (
 	"database/sql"

@@ -1,5 +1,4 @@
-// Package cloudevent gives CloudEvents the one id that tells them apart.
-package cloudevent
+package rowformat
 
 import (
 	"crypto/sha256"
@@ -8,8 +7,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 )
 
-// ID joins source and id, which identify an event together: two sources may count from 1 each.
-func ID(source, id string) string {
+// CloudEventID returns the message id of a CloudEvent. It includes the source, because event ids are unique only per source.
+func CloudEventID(source, id string) string {
 	whole := source + " " + id
 	if len(whole) <= inbox.MaxID {
 		return whole

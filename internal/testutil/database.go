@@ -1,5 +1,4 @@
-// Package testdb cleans up the databases and connection pools of tests and benchmarks.
-package testdb
+package testutil
 
 import (
 	"context"

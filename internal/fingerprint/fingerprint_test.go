@@ -1,4 +1,4 @@
-package alike_test
+package fingerprint_test
 
 import (
 	"encoding/binary"
@@ -11,7 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/alike"
+	"github.com/watermill-inbox/watermill-inbox/internal/fingerprint"
 )
 
 func TestText(t *testing.T) {
@@ -31,10 +31,10 @@ func TestText(t *testing.T) {
 		"2 errors occurred:\n\t* no rate\n\t* no tax\n\n":   "# errors occurred:  * no rate  * no tax",
 		"no rate:\torder\u00a017\x1b[0m \xff":               "no rate:  order  #�[# �",
 		"größe 12 für Müller":                               "größe # für Müller",
-		"":                                                  alike.Empty,
-		" \n":                                               alike.Empty,
+		"":                                                  fingerprint.Empty,
+		" \n":                                               fingerprint.Empty,
 	} {
-		require.Equal(t, want, alike.Text(message), message)
+		require.Equal(t, want, fingerprint.Text(message), message)
 	}
 }
 
@@ -44,34 +44,34 @@ func TestTextWithoutUUIDs(t *testing.T) {
 	for range 1000 {
 		id := binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, random.Uint64()), random.Uint64())
 		message := fmt.Sprintf("no customer %x-%x-%x-%x-%x", id[:4], id[4:6], id[6:8], id[8:10], id[10:])
-		require.Equal(t, "no customer #", alike.Text(message), message)
+		require.Equal(t, "no customer #", fingerprint.Text(message), message)
 	}
 }
 
 // What tells long errors apart may stand anywhere in them, and numbers do not, however many digits they have.
 func TestTextOfLongErrors(t *testing.T) {
 	long := strings.Repeat("a column of it, ", 20)
-	text := alike.Text("order 7: " + long + "no rate")
+	text := fingerprint.Text("order 7: " + long + "no rate")
 	require.LessOrEqual(t, len(text), 300)
-	require.Equal(t, text, alike.Text("order 1,000.50: "+long+"no rate"))
-	require.NotEqual(t, text, alike.Text("order 7: "+long+"no customer"))
-	require.NotEqual(t, text, alike.Text("order 7: "+long[16:]+"another one, "+"no rate"))
-	require.LessOrEqual(t, len(alike.Text(strings.Repeat("ö", 2000))), 300)
+	require.Equal(t, text, fingerprint.Text("order 1,000.50: "+long+"no rate"))
+	require.NotEqual(t, text, fingerprint.Text("order 7: "+long+"no customer"))
+	require.NotEqual(t, text, fingerprint.Text("order 7: "+long[16:]+"another one, "+"no rate"))
+	require.LessOrEqual(t, len(fingerprint.Text(strings.Repeat("ö", 2000))), 300)
 
 	stored := func(message string) string { return message[:2048] + "…" }
 	long = strings.Repeat(long, 10)
-	require.Equal(t, alike.Text(stored("order 7: "+long)), alike.Text(stored("order 1,000.50: "+long)))
+	require.Equal(t, fingerprint.Text(stored("order 7: "+long)), fingerprint.Text(stored("order 1,000.50: "+long)))
 }
 
 // What a database is asked for stands in every error of the kind, and the text can be shown as it is.
 func TestLiteral(t *testing.T) {
-	require.Equal(t, ": rate is missing", alike.Literal("order #: rate is missing"))
-	require.Equal(t, "* no rate", alike.Literal("# err:  * no rate"))
-	require.Empty(t, alike.Literal("#"))
-	require.Empty(t, alike.Literal(alike.Empty))
+	require.Equal(t, ": rate is missing", fingerprint.Literal("order #: rate is missing"))
+	require.Equal(t, "* no rate", fingerprint.Literal("# err:  * no rate"))
+	require.Empty(t, fingerprint.Literal("#"))
+	require.Empty(t, fingerprint.Literal(fingerprint.Empty))
 	holds := func(message string) bool {
-		text := alike.Text(message)
-		return strings.Contains(message, alike.Literal(text)) && !strings.ContainsFunc(text, func(r rune) bool { return !unicode.IsPrint(r) })
+		text := fingerprint.Text(message)
+		return strings.Contains(message, fingerprint.Literal(text)) && !strings.ContainsFunc(text, func(r rune) bool { return !unicode.IsPrint(r) })
 	}
 	require.NoError(t, quick.Check(func(words []string, numbers []uint16, bytes []byte) bool {
 		message := strings.Join(words, " ")
@@ -93,6 +93,6 @@ func TestLiteral(t *testing.T) {
 func BenchmarkText(b *testing.B) {
 	message := strings.Repeat("order 17: no rate at 10:04, ", 8)[:200]
 	for b.Loop() {
-		alike.Text(message)
+		fingerprint.Text(message)
 	}
 }

@@ -1,5 +1,4 @@
-// Package edited changes a dead message and stores its original, in the format of package rowformat.
-package edited
+package storage
 
 import (
 	"encoding/json"
@@ -8,14 +7,15 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
 )
 
-// Statements are those of a store with which a message is edited.
-type Statements struct {
+// EditStatements are a store's statements for editing a dead message.
+type EditStatements struct {
 	Keep, Edit string
-	Exec       func(statement string, args ...any) (int64, error) // in the transaction that holds the message
+	Exec       func(statement string, args ...any) (int64, error) // runs in the transaction that locks the message
 }
 
-// Apply keeps a dead message as it was, under the first name that no copy of it has, and changes it. text makes texts fit for the database.
-func (s Statements) Apply(seq int64, e inbox.Edit, text func(string) string) error {
+// Apply stores the original of a dead message under the first unused suffix, and then edits the message.
+// text encodes strings for the database.
+func (s EditStatements) Apply(seq int64, e inbox.Edit, text func(string) string) error {
 	for n := 1; ; n++ {
 		kept, err := s.Exec(s.Keep, seq, rowformat.OriginalSuffix(n), text(rowformat.EditorLine(e.By)))
 		if err != nil {

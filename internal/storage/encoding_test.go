@@ -1,4 +1,4 @@
-package ascii_test
+package storage_test
 
 import (
 	"encoding/json"
@@ -7,7 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/ascii"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 )
 
 type answer string
@@ -19,7 +19,7 @@ func TestD6_EscapedTextMeansTheSame(t *testing.T) {
 	for _, text := range []string{"", "plain", "Łukasz 😀 …", "\\ \" \n"} {
 		quoted, err := json.Marshal(text)
 		require.NoError(t, err)
-		escaped := ascii.Escape(string(quoted))
+		escaped := storage.EscapeASCII(string(quoted))
 		require.Regexp(t, `\A[\x20-\x7e]*\z`, escaped)
 		var back string
 		require.NoError(t, json.Unmarshal([]byte(escaped), &back))
@@ -33,7 +33,7 @@ func TestD6_OnlyAnEncodingIsAReasonToEscape(t *testing.T) {
 		want []string
 	}{{nil, []string{"Ł"}}, {errors.New("other"), []string{"Ł"}}, {answer("23505"), []string{"Ł"}}, {answer("22P05"), []string{"Ł", `\u0141`}}} {
 		var written []string
-		err := ascii.Retry(func(text func(string) string) error {
+		err := storage.RetryEscaped(func(text func(string) string) error {
 			written = append(written, text("Ł"))
 			return c.err
 		})

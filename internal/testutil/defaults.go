@@ -1,6 +1,4 @@
-// Package defaults compares the defaults that the manual gives with those that the code has. The manual gives one in a table whose second
-// column is "default", or in the text behind the setting's name, as in `Retry.Tries` (3).
-package defaults
+package testutil
 
 import (
 	"fmt"
@@ -19,16 +17,17 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// Values are settings by their full names, such as router.Config.Retry.Tries, each as the manual writes it.
-type Values map[string]string
+// Defaults maps the full names of settings, such as router.Config.Retry.Tries, to their defaults in the format of the manual.
+// The manual states a default in a table whose second column is "default", or after the name, as in `Retry.Tries` (3).
+type Defaults map[string]string
 
-// Add adds the fields of a configuration that has its defaults. name is that of its type.
-func (v Values) Add(name string, config any) {
+// Add adds the fields of a configuration whose defaults are set. name is the name of its type.
+func (v Defaults) Add(name string, config any) {
 	v.add(name, reflect.ValueOf(config))
 }
 
-func (v Values) add(name string, field reflect.Value) {
-	v[name] = Text(field.Interface())
+func (v Defaults) add(name string, field reflect.Value) {
+	v[name] = FormatDefault(field.Interface())
 	if field.Kind() != reflect.Struct {
 		return
 	}
@@ -39,8 +38,8 @@ func (v Values) add(name string, field reflect.Value) {
 	}
 }
 
-// Text writes a value as the manual does.
-func Text(value any) string {
+// FormatDefault formats a value as the manual does.
+func FormatDefault(value any) string {
 	field := reflect.ValueOf(value)
 	switch d, timed := value.(time.Duration); {
 	case !field.IsValid():
@@ -61,7 +60,7 @@ func Text(value any) string {
 	case field.Kind() == reflect.Slice:
 		parts := make([]string, field.Len())
 		for i := range parts {
-			parts[i] = Text(field.Index(i).Interface())
+			parts[i] = FormatDefault(field.Index(i).Interface())
 		}
 		return strings.Join(parts, ", ")
 	}
@@ -93,8 +92,8 @@ func grouped(n int64) string {
 	return text
 }
 
-// Bytes writes a size as the manual does.
-func Bytes(n int) string {
+// FormatBytes formats a size as the manual does.
+func FormatBytes(n int) string {
 	switch {
 	case n%(1<<20) == 0:
 		return grouped(int64(n>>20)) + " MiB"
@@ -104,9 +103,8 @@ func Bytes(n int) string {
 	return grouped(int64(n)) + " bytes"
 }
 
-// find gives the setting that a page means. It may leave out the beginning of the name: of several settings the one with the fewest parts is
-// meant, and the first by its name.
-func (v Values) find(name string) (full string) {
+// find returns the full name of a setting, whose prefix the manual can omit. It prefers the match with the fewest parts, then sorts by name.
+func (v Defaults) find(name string) (full string) {
 	parts := func(name string) int { return strings.Count(name, ".") }
 	for _, known := range slices.Sorted(maps.Keys(v)) {
 		if (known == name || strings.HasSuffix(known, "."+name)) && (full == "" || parts(known) < parts(full)) {
@@ -116,8 +114,8 @@ func (v Values) find(name string) (full string) {
 	return full
 }
 
-// CompareTables compares every default of every table of the manual. A setting that is not among the values fails the test.
-func (v Values) CompareTables(t testing.TB) {
+// CompareTables checks the defaults in the manual's tables. An unknown setting fails the test.
+func (v Defaults) CompareTables(t testing.TB) {
 	compared := 0
 	for page, text := range pages(t, "*.md") {
 		for _, table := range regexp.MustCompile(`(?m)^\| \w+ \| default \|.*\n\|[-|]+\n((?:\|.*\n)+)`).FindAllStringSubmatch(text, -1) {
@@ -136,14 +134,13 @@ func (v Values) CompareTables(t testing.TB) {
 	require.Greater(t, compared, 10)
 }
 
-// CompareText compares the defaults that the text of the pages gives in brackets behind the name of a setting. What is not among the values
-// is a setting of somebody else.
-func (v Values) CompareText(t testing.TB, pattern string) {
+// CompareText checks the defaults in parentheses on the pages that match pattern. It ignores unknown settings, which belong to other packages.
+func (v Defaults) CompareText(t testing.TB, pattern string) {
 	compared := 0
 	for page, text := range pages(t, pattern) {
 		for _, m := range regexp.MustCompile("`([A-Za-z.]+)`\\s\\((\\d[^)]*)\\)").FindAllStringSubmatch(text, -1) {
 			full := m[1]
-			if strings.Contains(full, ".") { // else it is one of others, too
+			if strings.Contains(full, ".") { // a bare name can also belong to another package
 				full = v.find(full)
 			}
 			if _, known := v[full]; known {
@@ -155,15 +152,15 @@ func (v Values) CompareText(t testing.TB, pattern string) {
 	require.NotZero(t, compared, "no default is found in docs/%s", pattern)
 }
 
-func (v Values) compare(t testing.TB, page, full, given string) {
-	value, _, _ := strings.Cut(strings.Trim(given, "`"), ", at ") // its bounds may follow
+func (v Defaults) compare(t testing.TB, page, full, given string) {
+	value, _, _ := strings.Cut(strings.Trim(given, "`"), ", at ") // limits can follow
 	if _, constant, named := strings.Cut(value, "router."); named {
 		value = strings.ToLower(constant)
 	}
 	assert.Equal(t, v[full], value, "%s gives another default of %s than the code has", page, full)
 }
 
-// pages reads those pages of the manual that have such a name.
+// pages returns the pages of the manual that match pattern.
 func pages(t testing.TB, pattern string) map[string]string {
 	root, err := os.Getwd()
 	require.NoError(t, err)

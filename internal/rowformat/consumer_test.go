@@ -1,4 +1,4 @@
-package consumername_test
+package rowformat_test
 
 import (
 	"slices"
@@ -8,10 +8,10 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
-	"github.com/watermill-inbox/watermill-inbox/internal/consumername"
+	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
 )
 
-type settings = consumername.Settings
+type settings = rowformat.Naming
 
 func TestB12_ConsumerNameIsResolved(t *testing.T) {
 	for _, c := range []struct {
@@ -27,7 +27,7 @@ func TestB12_ConsumerNameIsResolved(t *testing.T) {
 		{settings{Service: "shop", Handler: "billing", Explicit: "own"}, "own", ""},
 		{settings{Service: "shop", Handler: "billing", Explicit: "billing"}, "billing", "shop/billing"},
 	} {
-		name, former := consumername.Resolve(c.settings)
+		name, former := rowformat.ResolveConsumer(c.settings)
 		require.Equal(t, []string{c.name, c.former}, []string{name, former}, "%+v", c.settings)
 	}
 }
@@ -39,14 +39,14 @@ func TestB12_ConsumerNamesOfAService(t *testing.T) {
 		{Service: "shop", NewService: true}: {"shop/billing"},
 	} {
 		for _, name := range []string{"billing", "shop/billing", "shopping/billing"} {
-			require.Equal(t, slices.Contains(want, name), consumername.MayBelongTo(name, s), "%s in %+v", name, s)
+			require.Equal(t, slices.Contains(want, name), rowformat.MayBelongTo(name, s), "%s in %+v", name, s)
 		}
 	}
 }
 
 func TestD6_ConsumerNameFaults(t *testing.T) {
-	require.Empty(t, consumername.Fault(strings.Repeat("n", inbox.MaxID)))
+	require.Empty(t, rowformat.ConsumerProblem(strings.Repeat("n", inbox.MaxID)))
 	for _, name := range []string{"", "a\x00", "\xff", strings.Repeat("n", inbox.MaxID+1)} {
-		require.NotEmpty(t, consumername.Fault(name), "%q", name)
+		require.NotEmpty(t, rowformat.ConsumerProblem(name), "%q", name)
 	}
 }

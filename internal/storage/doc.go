@@ -1,0 +1,2 @@
+// Package storage contains helpers that the inbox and outbox stores share.
+package storage

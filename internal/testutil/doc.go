@@ -1,0 +1,2 @@
+// Package testutil contains helpers for the tests of this repository.
+package testutil
