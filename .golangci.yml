@@ -83,8 +83,7 @@ linters:
             - github.com/watermill-inbox/watermill-inbox/internal/storage
             - github.com/watermill-inbox/watermill-inbox/internal/rowformat
             - github.com/watermill-inbox/watermill-inbox/internal/delivery
-            - github.com/watermill-inbox/watermill-inbox/internal/redelivered
-            - github.com/watermill-inbox/watermill-inbox/internal/reply
+            - github.com/watermill-inbox/watermill-inbox/internal/transport
             - github.com/watermill-inbox/watermill-inbox/internal/telemetry
             - github.com/watermill-inbox/watermill-inbox/outboxstore # accepted messages are a queue on its machinery
             - github.com/watermill-inbox/watermill-inbox/uow$
@@ -106,12 +105,10 @@ linters:
             - github.com/watermill-inbox/watermill-inbox/inbox$
             - github.com/watermill-inbox/watermill-inbox/internal/rowformat
             - github.com/watermill-inbox/watermill-inbox/internal/delivery
-            - github.com/watermill-inbox/watermill-inbox/internal/mixed
-            - github.com/watermill-inbox/watermill-inbox/internal/phantom
-            - github.com/watermill-inbox/watermill-inbox/internal/redelivered
-            - github.com/watermill-inbox/watermill-inbox/internal/reply
+            - github.com/watermill-inbox/watermill-inbox/internal/pipeline
+            - github.com/watermill-inbox/watermill-inbox/internal/transport
+            - github.com/watermill-inbox/watermill-inbox/internal/unwrap
             - github.com/watermill-inbox/watermill-inbox/internal/telemetry
-            - github.com/watermill-inbox/watermill-inbox/internal/unreadable
             - github.com/watermill-inbox/watermill-inbox/uow$
             - go.opentelemetry.io/otel$
             - go.opentelemetry.io/otel/attribute
@@ -132,15 +129,13 @@ linters:
             - github.com/watermill-inbox/watermill-inbox/inbox$
             - github.com/watermill-inbox/watermill-inbox/inboxstore
             - github.com/watermill-inbox/watermill-inbox/internal/delivery
-            - github.com/watermill-inbox/watermill-inbox/internal/mixed
             - github.com/watermill-inbox/watermill-inbox/internal/storage
             - github.com/watermill-inbox/watermill-inbox/internal/rowformat
             - github.com/watermill-inbox/watermill-inbox/internal/timeutil
-            - github.com/watermill-inbox/watermill-inbox/internal/phantom
-            - github.com/watermill-inbox/watermill-inbox/internal/redelivered
-            - github.com/watermill-inbox/watermill-inbox/internal/reply
+            - github.com/watermill-inbox/watermill-inbox/internal/pipeline
+            - github.com/watermill-inbox/watermill-inbox/internal/transport
+            - github.com/watermill-inbox/watermill-inbox/internal/unwrap
             - github.com/watermill-inbox/watermill-inbox/internal/telemetry
-            - github.com/watermill-inbox/watermill-inbox/internal/unreadable
             - github.com/watermill-inbox/watermill-inbox/middleware
             - github.com/watermill-inbox/watermill-inbox/outboxstore
             - github.com/watermill-inbox/watermill-inbox/uow$
@@ -150,6 +145,16 @@ linters:
             - go.opentelemetry.io/otel/metric
             - go.opentelemetry.io/otel/propagation
             - go.opentelemetry.io/otel/trace
+        pipeline:
+          list-mode: strict
+          files: ["**/internal/pipeline/**", "**/internal/transport/**", "**/internal/unwrap/**", "!$test"]
+          allow: # neither middleware nor router, which import them
+            - $gostd
+            - github.com/ThreeDotsLabs/watermill/message$
+            - github.com/watermill-inbox/watermill-inbox/inbox$
+            - github.com/watermill-inbox/watermill-inbox/internal
+            - github.com/watermill-inbox/watermill-inbox/outboxstore$
+            - github.com/watermill-inbox/watermill-inbox/uow$
         console:
           list-mode: strict
           files: ["**/console/*.go", "!$test", "!**/examples/**"]

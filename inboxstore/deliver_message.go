@@ -12,7 +12,6 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
-	"github.com/watermill-inbox/watermill-inbox/internal/redelivered"
 	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
@@ -95,13 +94,10 @@ func (d *deliveries) prepare(ctx context.Context, msg *message.Message, row outb
 		Context:  inbox.WithKeyOf(ctx, msg.UUID, key),
 		Message:  msg,
 		Original: delivery.Snapshot{UUID: msg.UUID, Payload: msg.Payload, Metadata: maps.Clone(msg.Metadata)},
-		Stored:   &delivery.Stored{Origin: origin, Key: key, Claim: held},
+		Stored:   &delivery.Stored{Origin: origin, Key: key, Claim: held, Retry: held.retry || row.Attempt > 1},
 	}
 	if len(msg.Payload) > 0 {
 		state.Original.Payload = e.Message.Payload // msg has a copy
-	}
-	if held.retry || row.Attempt > 1 {
-		state.Context = redelivered.WithInbox(state.Context)
 	}
 	msg.SetContext(state)
 	if !origin.Broker { // a broker's message had no envelope on its first delivery

@@ -8,8 +8,8 @@ import (
 	"github.com/ThreeDotsLabs/watermill"
 	"github.com/ThreeDotsLabs/watermill/message"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/internal/transport"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
@@ -72,7 +72,7 @@ func (s *Subscriber) Subscribe(ctx context.Context, topic string) (<-chan *messa
 	if s.closing.Err() != nil {
 		return nil, ErrClosed
 	}
-	ctx, cancel := context.WithCancel(delivery.Subscribed(ctx, consumer, topic))
+	ctx, cancel := context.WithCancel(transport.ReportInbox(ctx, consumer, topic))
 	out := make(chan *message.Message)
 	places := make(chan struct{}, s.cfg.Workers)
 	queues := map[string]outboxstore.Source{consumer: s.store.openQueue(consumer)}

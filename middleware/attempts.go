@@ -12,9 +12,9 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
-	"github.com/watermill-inbox/watermill-inbox/internal/phantom"
 	"github.com/watermill-inbox/watermill-inbox/internal/telemetry"
-	"github.com/watermill-inbox/watermill-inbox/internal/unreadable"
+	"github.com/watermill-inbox/watermill-inbox/internal/transport"
+	"github.com/watermill-inbox/watermill-inbox/internal/unwrap"
 )
 
 // Burier keeps messages that cannot be handled. The stores of package inboxstore fit.
@@ -68,18 +68,22 @@ func Attempts(store FailureStore, cfg AttemptsConfig) message.HandlerMiddleware 
 	cfg.setDefaults()
 	cfg.Max = cmp.Or(cfg.Max, DefaultAttempts)
 	a := &attempts{store: store, cfg: cfg, metrics: telemetry.NewInbox(cfg.MeterProvider)}
+	a.postponer, _ = unwrap.As[Postponer](store)
+	a.seer, _ = unwrap.As[Seer](store)
 	return func(next message.HandlerFunc) message.HandlerFunc {
 		return func(msg *message.Message) ([]*message.Message, error) { return a.handle(msg, next) }
 	}
 }
 
 type attempts struct {
-	store   FailureStore
-	cfg     AttemptsConfig
-	metrics *telemetry.Inbox
-	pauses  pauses
+	store     FailureStore
+	postponer Postponer // nil if the store lacks the methods
+	seer      Seer      // likewise
+	cfg       AttemptsConfig
+	metrics   *telemetry.Inbox
+	pauses    pauses
 	// phantoms are empty messages, on a plain Watermill router: that of package router knows more of them.
-	phantoms phantom.Counter
+	phantoms transport.EmptyCounter
 	ids      idChanges
 }
 
@@ -183,7 +187,7 @@ var errHeld = fmt.Errorf("%w: the message has failed, and waits for its next try
 // begin counts the delivery, if so configured, and returns which one it is, else 0. While the database
 // is away nothing is counted: the unit of work holds the delivery until it is back.
 func (t *turn) begin() int {
-	if !t.policy.CountBeforeStart || t.policy.MaxAttempts < 0 || t.record.key.Validate() != nil || unreadable.Of(t.ctx) != nil {
+	if !t.policy.CountBeforeStart || t.policy.MaxAttempts < 0 || t.record.key.Validate() != nil || delivery.UnreadableIn(t.ctx) != nil {
 		return 0
 	}
 	n, err := t.store.Fail(t.ctx, t.record.failure(errBegun, false))

@@ -7,7 +7,6 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
-	"github.com/watermill-inbox/watermill-inbox/internal/unreadable"
 )
 
 // failed counts a failure, and then schedules a retry or marks the message as dead. It returns nil if the delivery can be acknowledged.
@@ -55,8 +54,8 @@ func (t *turn) isDuplicate(r record) bool {
 	defer cancel()
 	ctx, firsts := inbox.WithFirsts(ctx)
 	seen := false
-	if store, ok := t.store.(Seer); ok {
-		found, err := store.Seen(ctx, key)
+	if t.seer != nil {
+		found, err := t.seer.Seen(ctx, key)
 		seen = found && err == nil
 	}
 	if !seen && r.delivery.SeenFormerly != nil {
@@ -112,7 +111,7 @@ func (t *turn) backOff(r record, n int, cause error) error {
 
 // markInvalidDead stores a message that is unreadable or has an unusable key. No retry can help it.
 func (t *turn) markInvalidDead(r record, cause error) error {
-	if r.delivery.Stored == nil && unreadable.Of(t.ctx) != nil { // only the marshaler could tell its identity
+	if r.delivery.Stored == nil && delivery.UnreadableIn(t.ctx) != nil { // only the marshaler could tell its identity
 		r.key, r.details.UUID = inbox.Key{Consumer: r.key.Consumer}, ""
 	}
 	if !validID(r.key.MessageID) {

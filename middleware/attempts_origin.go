@@ -4,13 +4,13 @@ import (
 	"fmt"
 	"sync"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/unreadable"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 )
 
 // withOrigin adds the facts that a retry of a broker's message cannot determine, because it lacks the transport's context.
 func (t *turn) withOrigin(r record) record {
 	d := r.delivery
-	if d.Stored != nil || unreadable.Of(t.ctx) != nil {
+	if d.Stored != nil || delivery.UnreadableIn(t.ctx) != nil {
 		return r
 	}
 	entry := d.Entry().Key

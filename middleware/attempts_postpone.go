@@ -7,7 +7,6 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
-	"github.com/watermill-inbox/watermill-inbox/internal/unreadable"
 )
 
 // Postponer is a [FailureStore] that keeps failed messages until their next try. The stores of package inboxstore fit.
@@ -25,8 +24,7 @@ type Postponer interface {
 // behind stores the message if an earlier message of its ordering key is in the inbox. See [Postponer].
 func (t *turn) behind() (kept, waits bool, err error) {
 	r := t.record
-	store, ok := t.store.(Postponer)
-	if !ok || t.policy.OrderingKey == "" || r.key.Validate() != nil || unreadable.Of(t.ctx) != nil {
+	if t.postponer == nil || t.policy.OrderingKey == "" || r.key.Validate() != nil || delivery.UnreadableIn(t.ctx) != nil {
 		return false, false, nil
 	}
 	r = t.withOrigin(r).distinct()
@@ -34,7 +32,7 @@ func (t *turn) behind() (kept, waits bool, err error) {
 	err = retryLookup(t.ctx, t.policy.Ending, func(err error) {
 		t.cfg.Logger.Error("Nobody can tell whether an earlier message of the ordering key waits, the delivery is held", err, fields(r.key))
 	}, func() (err error) {
-		kept, waits, err = store.Behind(delivery.WithDetails(t.ctx, r.details), r.postponed())
+		kept, waits, err = t.postponer.Behind(delivery.WithDetails(t.ctx, r.details), r.postponed())
 		return err
 	})
 	if kept {
@@ -50,14 +48,13 @@ func (t *turn) behind() (kept, waits bool, err error) {
 func (t *turn) retire() {
 	key := t.record.key
 	key.MessageID = t.queuedID
-	t.adjust("retire", func(ctx context.Context, _, _ string) error { return t.store.(Postponer).Retire(ctx, key) })
+	t.adjust("retire", func(ctx context.Context, _, _ string) error { return t.postponer.Retire(ctx, key) })
 }
 
 // postpone counts a failed delivery and stores the message for a retry. kept is false if the policy has no pause for it.
 // If the write fails, the delivery backs off in place, even if others wait.
 func (t *turn) postpone(r record, cause error, counted bool) (attempts int, kept bool, err error) {
-	store, ok := t.store.(Postponer)
-	if !ok {
+	if t.postponer == nil {
 		return 0, false, errors.ErrUnsupported
 	}
 	if t.policy.pause(1, cause) > 0 { // otherwise the failure is only counted
@@ -67,7 +64,7 @@ func (t *turn) postpone(r record, cause error, counted bool) (attempts int, kept
 	defer cancel()
 	p, policy := r.postponed(), t.policy
 	p.Error, p.Counted = cause.Error(), counted
-	attempts, wait, err := store.Postpone(ctx, p, func(attempts int) time.Duration { return policy.pause(attempts, cause) })
+	attempts, wait, err := t.postponer.Postpone(ctx, p, func(attempts int) time.Duration { return policy.pause(attempts, cause) })
 	if err != nil && !errors.Is(err, errors.ErrUnsupported) && !errors.Is(err, inbox.ErrInFlight) {
 		t.logUnstored(err, r)
 		t.policy.Crowded = nil

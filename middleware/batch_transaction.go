@@ -12,7 +12,6 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
-	"github.com/watermill-inbox/watermill-inbox/internal/mixed"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -141,7 +140,7 @@ func (a *attempt) call(ctx context.Context) error {
 	messages := make([]*message.Message, len(a.fresh))
 	for i, m := range a.fresh {
 		// What a middleware says of one message, such as its tenant, must not be said of another.
-		m.msg.SetContext(mixed.Context{Context: ctx, Values: uow.Attach(m.ctx, ctx)})
+		m.msg.SetContext(delivery.WithValuesOf(ctx, uow.Attach(m.ctx, ctx)))
 		messages[i] = m.msg
 	}
 	var produced []*message.Message

@@ -1,13 +1,15 @@
 package middleware
 
 import (
-	"errors"
-	"fmt"
-	"time"
+	"slices"
 
 	"github.com/ThreeDotsLabs/watermill/message"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/redelivered"
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/pipeline"
+	"github.com/watermill-inbox/watermill-inbox/internal/transport"
+	"github.com/watermill-inbox/watermill-inbox/internal/unwrap"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -67,8 +69,8 @@ type ChainConfig struct {
 	Transaction UnitOfWorkConfig
 }
 
-// Chain gives the middlewares that make the handlers of a plain Watermill router take effect once, in their order, the outermost first. Add them
-// before any other:
+// Chain returns the middlewares that make the handlers of a plain Watermill router idempotent, outermost first.
+// It reports all configuration errors together. Add the result before any other middleware:
 //
 //	inbox := inboxstore.New(work)
 //	chain, err := middleware.Chain(middleware.ChainConfig{
@@ -77,84 +79,89 @@ type ChainConfig struct {
 //	...
 //	watermillRouter.AddMiddleware(chain...)
 //
-// The order matters: a retry inside the unit of work would run in a transaction that has failed, and an error swallowed inside the inbox would be
-// recorded as success. The error names every fault of the configuration.
-//
-// A failed message is nacked, and dead after 5 failed deliveries: the inbox keeps it, and its delivery is acknowledged. A dead message that is
-// replayed waits in the inbox, as one does by [RetryPolicy.Aside], until a subscriber of the inbox delivers it. Without one it waits for ever, so add
-// a second handler for each consumer, with the same function and topics, under any name:
+// By default a failed message is nacked, and is marked as dead after 5 failed deliveries. Replayed messages, and messages
+// stored by [RetryPolicy.Aside], stay in the inbox until an inbox subscriber delivers them. Add a second handler for each
+// consumer, with the same function and topics and any name:
 //
 //	waiting, err := inboxstore.NewSubscriber(inbox, inboxstore.SubscriberConfig{Consumer: "billing"})
 //	...
 //	watermillRouter.AddConsumerHandler("billing", "orders_placed", subscriber, charge)
 //	watermillRouter.AddConsumerHandler("billing_waiting", "orders_placed", waiting, charge)
 //
-// All handlers of the router run behind the chain. [Batch], [Leased] and [Shared] stand in place of its inner middlewares, so handlers for those
-// need a router of their own.
+// The chain applies to all handlers of the router. Handlers that use [Batch], [Leased] or [Shared] need a separate router.
 //
-// Package router has these middlewares already; with the chain as well each message would wait for itself. It does more: it checks the database and the
-// consumers' names at the start, waits for handlers when it closes, delivers what waits in the inbox, forwards the outbox, deletes old rows by the
-// stores' Purge, and holds the ack of a handler that acknowledges its message itself. Here such a message is lost when the handler fails after that.
+// Do not add the chain to a router of package router, which runs the same pipeline. That router also checks the database
+// at startup, shuts down gracefully, delivers stored messages, forwards the outbox and purges old rows.
 func Chain(cfg ChainConfig) ([]message.HandlerMiddleware, error) {
 	cfg.setDefaults()
 	if err := cfg.Validate(); err != nil {
 		return nil, err
 	}
-	name := nameConsumer(cfg.Consumer)
-	cfg.Consumer = namedConsumer
-	if cfg.Transaction.Consumer == nil {
-		cfg.Transaction.Consumer = namedConsumer
+	if _, ok := unwrap.As[Postponer](cfg.Inbox); !ok && (cfg.Policy.Aside || cfg.Policy.OrderingKey != "") {
+		cfg.Logger.Info("WARNING: the inbox store cannot store failed messages, so Policy.Aside and Policy.OrderingKey have no effect. "+
+			"If it wraps a store of package inboxstore, embed that store or return it from an Unwrap method", nil)
 	}
-	// From the outside in, and what each does with an error that comes from further inside. What the errors mean is in docs/how-it-works.md,
-	// "Failures, told apart".
-	chain := []message.HandlerMiddleware{
-		// Passes it on.
-		name,
-		// Counts it and marks the span. Watermill's router then nacks the message, and the broker delivers it again.
-		Telemetry(cfg.InboxConfig),
-		// Acknowledges, if the transaction with which the message was delivered is rolled back: its owner delivers it again.
-		Abandoned,
-		// Counts the failed delivery, and acknowledges once the message is dead or waits in the inbox.
-		Attempts(cfg.Inbox, AttemptsConfig{InboxConfig: cfg.InboxConfig, Retry: func(*message.Message) RetryPolicy { return cfg.Policy }}),
+	begin := beginDelivery(cfg.Consumer)
+	cfg.Consumer = deliveryConsumer
+	if cfg.Transaction.Consumer == nil {
+		cfg.Transaction.Consumer = deliveryConsumer
+	}
+	s := pipeline.Stages{
+		Telemetry:   Telemetry(cfg.InboxConfig),
+		Attempts:    Attempts(cfg.Inbox, AttemptsConfig{InboxConfig: cfg.InboxConfig, Retry: func(*message.Message) RetryPolicy { return cfg.Policy }}),
+		Interrupted: Interrupted,
+		Retry:       Retry(cfg.Retry, cfg.InboxConfig),
+		ShortErrors: ShortErrors,
+		Recover:     Recover,
+		Seen:        Seen(cfg.Inbox, cfg.InboxConfig, cfg.Redelivered),
+		Transaction: UnitOfWork(cfg.UnitOfWork, cfg.Transaction),
+		Inbox:       Inbox(cfg.Inbox, cfg.InboxConfig),
+	}
+	if cfg.Transaction.Joiner != nil {
+		s.Abandoned = Abandoned
 	}
 	if cfg.DeadLetterTopic != "" {
-		deadLetter, err := DeadLetter(cfg.DeadLetterPublisher, cfg.DeadLetterTopic, cfg.InboxConfig)
-		if err != nil {
+		var err error
+		if s.DeadLetter, err = DeadLetter(cfg.DeadLetterPublisher, cfg.DeadLetterTopic, cfg.InboxConfig); err != nil {
 			return nil, err
 		}
-		// Publishes the message to the topic, and acknowledges.
-		chain = append(chain, deadLetter)
 	}
-	chain = append(chain,
-		// Marks it as not the message's fault, if the delivery's context has ended. Nothing outside of here counts it then.
-		Interrupted,
-		// Logs it, and tries again where that can help.
-		Retry(cfg.Retry, cfg.InboxConfig),
-		// Cuts its text.
-		ShortErrors,
-		// Makes an error of a panic.
-		Recover,
-	)
-	chain = append(chain, cfg.Application...)
-	chain = append(chain,
-		// Passes it on. Its own says that one of the application's middlewares has lost the delivery's context.
-		requireDelivery,
-		// Passes it on. When its own look-up fails it leaves the message to Inbox.
-		Seen(cfg.Inbox, cfg.InboxConfig, cfg.Redelivered),
-		// Rolls back. Begins anew where two transactions have met, and once a database that was away is back.
-		UnitOfWork(cfg.UnitOfWork, cfg.Transaction),
-		// Passes it on. Its own say that another delivery has the message, that its id is unusable, or that the inbox does not answer.
-		Inbox(cfg.Inbox, cfg.InboxConfig),
-	)
-	switch {
-	case cfg.Outbox != nil:
-		// Passes it on, and stages nothing.
-		chain = append(chain, Outbox(cfg.Outbox))
-	case !cfg.AcceptOutputLoss:
-		// Passes it on, and makes one of returned messages.
-		chain = append(chain, RefuseOutput)
+	if cfg.Outbox != nil {
+		s.Outbox, s.Work, s.Replies = Outbox(cfg.Outbox), cfg.UnitOfWork, cfg.Outbox
+	} else if !cfg.AcceptOutputLoss {
+		s.RefuseOutput = RefuseOutput
 	}
-	return chain, nil
+	return slices.Concat([]message.HandlerMiddleware{begin}, s.Outer(), cfg.Application, []message.HandlerMiddleware{requireDelivery}, s.Inner()), nil
+}
+
+// beginDelivery determines the consumer of a message. A stored message belongs to its stored consumer, although another
+// handler receives it: under that handler's name it would be handled twice.
+func beginDelivery(configured func(*message.Message) string) message.HandlerMiddleware {
+	return func(next message.HandlerFunc) message.HandlerFunc {
+		return func(msg *message.Message) ([]*message.Message, error) {
+			ctx := msg.Context()
+			defer msg.SetContext(ctx)
+			route := delivery.RouteIn(ctx)
+			route.Consumer = inbox.ConsumerFrom(ctx)
+			if route.Consumer == "" || delivery.In(ctx) != nil && delivery.StoredOf(msg) == nil { // the context of another delivery
+				route.Consumer = configured(msg)
+			}
+			delivery.Begin(msg, delivery.Pipeline{Route: route, HasInbox: true})
+			return next(msg)
+		}
+	}
+}
+
+func deliveryConsumer(msg *message.Message) string { return delivery.RouteIn(msg.Context()).Consumer }
+
+// requireDelivery rejects a message whose context was dropped by a middleware of the application.
+func requireDelivery(next message.HandlerFunc) message.HandlerFunc {
+	return func(msg *message.Message) ([]*message.Message, error) {
+		if delivery.In(msg.Context()) == nil {
+			return nil, pipeline.ErrContextLost
+		}
+		return next(msg)
+	}
 }
 
 func (c *ChainConfig) setDefaults() {
@@ -163,7 +170,7 @@ func (c *ChainConfig) setDefaults() {
 		c.UnitOfWork = c.Inbox.UnitOfWork()
 	}
 	if c.Redelivered == nil {
-		c.Redelivered = redelivered.Marked
+		c.Redelivered = transport.IsMarkedRedelivered
 	}
 	if c.Transaction.Logger == nil {
 		c.Transaction.Logger = c.Logger
@@ -172,59 +179,32 @@ func (c *ChainConfig) setDefaults() {
 	c.Retry.LongPausesOutside = c.Retry.LongPausesOutside || c.Policy.Longest > 0 && c.DeadLetterTopic == ""
 }
 
-// Validate reports every fault at once.
+// Validate reports all configuration errors.
 func (c ChainConfig) Validate() error {
-	var errs []error
-	fault := func(format string, args ...any) { errs = append(errs, fmt.Errorf("chain: "+format, args...)) }
-	var ofInbox error
-	if c.Inbox == nil {
-		fault("Inbox is nil; pass inboxstore.New(work)")
-	} else if ofInbox = c.Inbox.Validate(); ofInbox != nil {
-		errs = append(errs, ofInbox)
-	} else if c.UnitOfWork != nil && c.UnitOfWork != c.Inbox.UnitOfWork() {
-		fault("Inbox was made on another unit of work than UnitOfWork; pass the same one to both, or leave UnitOfWork out")
+	p := pipeline.Problems{Prefix: "chain: "}
+	p.Check(c.Inbox == nil, "Inbox is nil; pass inboxstore.New(work)")
+	var inboxErr, outboxErr error
+	if c.Inbox != nil {
+		inboxErr = c.Inbox.Validate()
 	}
 	if c.Outbox != nil {
-		if err := c.Outbox.Validate(); err != nil {
-			if ofInbox == nil || err.Error() != ofInbox.Error() { // else it is their common database's
-				errs = append(errs, err)
-			}
-		} else if c.Inbox != nil && ofInbox == nil && c.Outbox.UnitOfWork() != c.Inbox.UnitOfWork() {
-			fault("Outbox was made on another unit of work than Inbox; make both on the same one")
-		}
+		outboxErr = c.Outbox.Validate()
+	}
+	if c.Inbox != nil && inboxErr == nil {
+		work := c.Inbox.UnitOfWork()
+		p.Check(c.UnitOfWork != nil && c.UnitOfWork != work, "Inbox was made on another unit of work than UnitOfWork; pass the same one to both, or leave UnitOfWork out")
+		p.Check(c.Outbox != nil && outboxErr == nil && c.Outbox.UnitOfWork() != work, "Outbox was made on another unit of work than Inbox; make both on the same one")
 	}
 	for i, m := range c.Application {
-		if m == nil {
-			fault("Application[%d] is nil; pass a middleware, or leave it out", i)
-		}
+		p.Check(m == nil, "Application[%d] is nil; pass a middleware, or leave it out", i)
 	}
-	if (c.DeadLetterTopic == "") != (c.DeadLetterPublisher == nil) {
-		fault("DeadLetterTopic and DeadLetterPublisher go together; set both or neither")
-	}
-	if c.Retry.Tries < 0 {
-		fault("Retry.Tries is %d; use at least 1", c.Retry.Tries)
-	}
-	if c.Transaction.Retries < 0 {
-		fault("Transaction.Retries is %d; use at least 1", c.Transaction.Retries)
-	}
-	for i, pause := range c.Policy.Pauses {
-		if pause <= 0 {
-			fault("Policy.Pauses[%d] is %s; use a positive duration", i, pause)
-		}
-	}
-	if n := c.Policy.MaxAttempts; n > 0 && len(c.Policy.Pauses) >= n {
-		fault("Policy.MaxAttempts is %d, and there are %d Pauses: only the first %d would be used; leave one of them out, or the rest of the pauses", n, len(c.Policy.Pauses), n-1)
-	}
-	for _, d := range []struct {
-		field string
-		value time.Duration
-	}{
-		{"Retry.Interval", c.Retry.Interval}, {"Retry.MaxInterval", c.Retry.MaxInterval}, {"Policy.Longest", c.Policy.Longest}, {"Policy.Hold", c.Policy.Hold},
-		{"Transaction.WaitInitial", c.Transaction.WaitInitial}, {"Transaction.WaitMax", c.Transaction.WaitMax},
-	} {
-		if d.value < 0 {
-			fault("%s is %s; use a positive duration", d.field, d.value)
-		}
-	}
-	return errors.Join(errs...)
+	p.Check((c.DeadLetterTopic == "") != (c.DeadLetterPublisher == nil), "DeadLetterTopic and DeadLetterPublisher go together; set both or neither")
+	p.Tries("Retry", c.Retry.Tries, c.Retry.Interval, c.Retry.MaxInterval)
+	p.Backoff("Policy", c.Policy.Pauses, c.Policy.MaxAttempts)
+	p.Duration("Policy.Longest", c.Policy.Longest)
+	p.Duration("Policy.Hold", c.Policy.Hold)
+	p.Check(c.Transaction.Retries < 0, "Transaction.Retries is %d; use at least 1", c.Transaction.Retries)
+	p.Duration("Transaction.WaitInitial", c.Transaction.WaitInitial)
+	p.Duration("Transaction.WaitMax", c.Transaction.WaitMax)
+	return pipeline.JoinDistinct(append(p.Errors, inboxErr, outboxErr)...)
 }

@@ -13,9 +13,8 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
-	"github.com/watermill-inbox/watermill-inbox/internal/phantom"
 	"github.com/watermill-inbox/watermill-inbox/internal/telemetry"
-	"github.com/watermill-inbox/watermill-inbox/internal/unreadable"
+	"github.com/watermill-inbox/watermill-inbox/internal/unwrap"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -140,7 +139,7 @@ func (e inFlightError) Unwrap() error { return e.error }
 // patience is how long the inbox waits for another delivery of a message. A store of an application's own that does not
 // say it has waited already.
 func (i *inboxMiddleware) patience() time.Duration {
-	if s, ok := i.store.(interface{ LockWait() time.Duration }); ok {
+	if s, ok := unwrap.As[interface{ LockWait() time.Duration }](i.store); ok {
 		return s.LockWait()
 	}
 	return 0
@@ -224,7 +223,7 @@ func (u unusableKey) Unwrap() error { return u.error }
 
 func unusable(err error) bool {
 	var key unusableKey
-	var message unreadable.Error
+	var message delivery.UnreadableError
 	return errors.As(err, &key) || errors.As(err, &message)
 }
 
@@ -236,7 +235,7 @@ func IsPhantom(msg *message.Message) bool {
 
 // unsent reports whether nobody has sent a message, as far as that can be told.
 func unsent(msg *message.Message, key inbox.Key) bool {
-	return key.MessageID == "" && IsPhantom(msg) && !phantom.IsSent(msg.Context())
+	return key.MessageID == "" && IsPhantom(msg) && !delivery.RouteIn(msg.Context()).Sent
 }
 
 func fields(key inbox.Key) watermill.LogFields {

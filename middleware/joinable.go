@@ -8,7 +8,7 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
-	"github.com/watermill-inbox/watermill-inbox/internal/telemetry"
+	"github.com/watermill-inbox/watermill-inbox/internal/transport"
 )
 
 // Joinable makes a subscriber fit for [UnitOfWorkConfig.Joiner] on a plain Watermill router. Such a router closes its subscribers
@@ -18,11 +18,11 @@ import (
 //
 // The library's own router waits by itself.
 func Joinable(subscriber message.Subscriber, timeout time.Duration) message.Subscriber {
-	return &joinable{Subscriber: subscriber, timeout: timeout, closeOnce: sync.OnceValue(subscriber.Close)}
+	return &joinable{Wrapper: transport.Wrapper{Subscriber: subscriber}, timeout: timeout, closeOnce: sync.OnceValue(subscriber.Close)}
 }
 
 type joinable struct {
-	message.Subscriber
+	transport.Wrapper
 	timeout   time.Duration
 	closeOnce func() error
 
@@ -125,6 +125,3 @@ func (j *joinable) Close() error {
 	j.topics.Wait()
 	return j.closeOnce()
 }
-
-// String is the wrapped subscriber's name, so that Watermill's logs and metrics keep it.
-func (j *joinable) String() string { return telemetry.Component(j.Subscriber) }

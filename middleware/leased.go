@@ -11,7 +11,6 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
-	"github.com/watermill-inbox/watermill-inbox/internal/reply"
 	"github.com/watermill-inbox/watermill-inbox/internal/telemetry"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -131,10 +130,10 @@ func (h *hold) run(msg *message.Message, next message.HandlerFunc) (produced []*
 		}
 	}()
 
-	collecting, failures := working, &reply.Failures{}
+	collecting, failures := working, &delivery.ErrorReplies{}
 	if h.cfg.Outbox != nil {
 		collecting, stage = h.cfg.Outbox.Collect(working)
-		collecting, failures = reply.Keep(collecting)
+		collecting, failures = delivery.WithErrorReplies(collecting)
 	}
 	msg.SetContext(collecting)
 	began := h.metrics.Now(ctx)
@@ -159,9 +158,7 @@ func (h *hold) run(msg *message.Message, next message.HandlerFunc) (produced []*
 	msg.SetContext(ctx)
 	err = h.complete(msg, func(ctx context.Context) error {
 		if failures.Any() { // the command counts as handled, and its sender is told that it has failed: nothing else goes out
-			return failures.Each(func(topic string, replies ...*message.Message) error {
-				return h.cfg.Outbox.Stage(ctx, topic, replies...)
-			})
+			return failures.Stage(ctx, h.cfg.Outbox)
 		}
 		if err := stage(ctx); err != nil || h.cfg.Outbox == nil || len(produced) == 0 {
 			return err

@@ -12,6 +12,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/pipeline"
 )
 
 // RetryConfig configures [Retry].
@@ -33,7 +34,7 @@ type RetryConfig struct {
 // It belongs outside of [Recover] and [UnitOfWork], so that each try has a fresh transaction.
 func Retry(retry RetryConfig, cfg InboxConfig) message.HandlerMiddleware {
 	cfg.setDefaults()
-	retry.Tries = cmp.Or(retry.Tries, 3)
+	retry.Tries = cmp.Or(retry.Tries, pipeline.DefaultTries)
 	retry.Interval = cmp.Or(retry.Interval, 100*time.Millisecond)
 	retry.MaxInterval = cmp.Or(retry.MaxInterval, 10*time.Second)
 	return func(next message.HandlerFunc) message.HandlerFunc {

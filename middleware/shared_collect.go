@@ -15,7 +15,6 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
-	"github.com/watermill-inbox/watermill-inbox/internal/redelivered"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -150,7 +149,7 @@ func (s *sharer) single(m *sharedMessage) ([]*message.Message, error) {
 
 // join puts a message in line, unless it has to be handled by itself.
 func (s *sharer) join(m *sharedMessage) bool {
-	if s.driver.unfit.Load() || s.failedBefore.has(m.key.MessageID) || redelivered.ByInbox(m.ctx) {
+	if s.driver.unfit.Load() || s.failedBefore.has(m.key.MessageID) || delivery.In(m.ctx).IsRetry() {
 		return false
 	}
 	m.asDelivered, m.answer = delivery.Capture(m.msg), make(chan answer, 1)

@@ -9,7 +9,6 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
-	"github.com/watermill-inbox/watermill-inbox/internal/reply"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -62,8 +61,8 @@ func newPublisher(store appender, cfg []PublisherConfig) publisher {
 // Publish looks at everything before it writes anything: each message has a unit of work, and each
 // can be kept. Then messages that follow each other in one transaction go in one insert.
 func (p publisher) Publish(topic string, messages ...*message.Message) error {
-	if slices.ContainsFunc(messages, reply.SaysFailure) {
-		messages = slices.DeleteFunc(slices.Clone(messages), func(msg *message.Message) bool { return reply.Kept(topic, msg) })
+	if slices.ContainsFunc(messages, delivery.IsErrorReply) {
+		messages = slices.DeleteFunc(slices.Clone(messages), func(msg *message.Message) bool { return delivery.CollectErrorReply(topic, msg) })
 	}
 	all := envelopes(topic, messages, p.describe)
 	if err := p.store.CheckEnvelopes(all...); err != nil {

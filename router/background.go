@@ -134,3 +134,20 @@ func chunks(ctx context.Context, size int, count telemetry.Counter, purge func()
 	}
 	return nil
 }
+
+const poolPeriod = 5 * time.Second
+
+// watchPool warns once if the connection pool keeps closing and reopening connections.
+func (r *Router) watchPool(ctx context.Context) error {
+	for {
+		if w, found := r.cfg.UnitOfWork.IdleWarning(); found {
+			r.logger.Info("WARNING: the database's pool closes connections that the next transactions need, and new ones take their time", watermill.LogFields{"cause": w.Cause, "remedy": w.Remedy})
+			return nil
+		}
+		select {
+		case <-time.After(poolPeriod):
+		case <-ctx.Done():
+			return nil
+		}
+	}
+}

@@ -44,10 +44,12 @@ func (s *servedQueues) serves(b inboxstore.Backlog) bool {
 	})
 }
 
-func (r *Router) serve(s *servedQueues) {
+func (r *Router) serve(s *servedQueues, open bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.served[s] = true
+	if r.served[s] = true; !open {
+		delete(r.served, s)
+	}
 }
 
 func (r *Router) serves(b inboxstore.Backlog) bool {
@@ -63,10 +65,7 @@ func (r *Router) serves(b inboxstore.Backlog) bool {
 
 // watchBacklog reports stored messages that no handler serves, at startup and later if they are overdue.
 func (r *Router) watchBacklog(ctx context.Context) error {
-	store, ok := r.cfg.Inbox.(interface {
-		Backlog(context.Context) ([]inboxstore.Backlog, error)
-	})
-	if !ok {
+	if r.store.backlog == nil {
 		return nil
 	}
 	select {
@@ -76,7 +75,7 @@ func (r *Router) watchBacklog(ctx context.Context) error {
 	}
 	warned := map[address]bool{}
 	for startup := true; ; startup = false {
-		backlog, err := store.Backlog(ctx)
+		backlog, err := r.store.backlog.Backlog(ctx)
 		switch {
 		case r.isClosing():
 			return nil

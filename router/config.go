@@ -3,8 +3,6 @@ package router
 import (
 	"cmp"
 	"context"
-	"errors"
-	"fmt"
 	"time"
 
 	"github.com/ThreeDotsLabs/watermill"
@@ -17,7 +15,11 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// Inbox is what the router needs of an inbox store: *inboxstore.Store or *inboxstore.Memory.
+// Inbox is the inbox store of a router: *inboxstore.Store or *inboxstore.Memory.
+//
+// A wrapper must embed the store, or return it from a method named Unwrap. The router calls methods outside this interface,
+// such as Postpone, on the outermost layer that has them. A wrapper that changes keys or payloads must therefore return nil
+// from Unwrap, which turns off delayed retries and replays.
 type Inbox interface {
 	middleware.BatchStore
 	middleware.LeaseStore
@@ -149,86 +151,4 @@ func (c *Config) setDefaults(logger watermill.LoggerAdapter) {
 	forwarder.DrainTimeout = cmp.Or(forwarder.DrainTimeout, min(10*time.Second, c.CloseTimeout))
 	forwarder.Logger = cmp.Or(forwarder.Logger, logger)
 	forwarder.MeterProvider = cmp.Or(forwarder.MeterProvider, c.MeterProvider)
-}
-
-// validate reports every fault at once.
-func (c Config) validate() error {
-	errs := []error{
-		c.EnableInbox.validate("EnableInbox"),
-		c.EnableOutbox.validate("EnableOutbox"),
-		c.validateAccepted(),
-		c.serviceFault(),
-	}
-	fault := func(format string, args ...any) { errs = append(errs, fmt.Errorf("router: "+format, args...)) }
-	var ofInbox, ofOutbox error
-	if c.Inbox != nil {
-		if ofInbox = c.Inbox.Validate(); ofInbox != nil {
-			errs = append(errs, ofInbox)
-		} else if c.Inbox.UnitOfWork() != c.UnitOfWork {
-			fault("Inbox was made on another unit of work than UnitOfWork; pass the same one to both")
-		}
-	} else if c.EnableInbox == On {
-		fault("EnableInbox is on, but Inbox is nil; pass inboxstore.New(work)")
-	}
-	if c.Outbox != nil {
-		other := "UnitOfWork"
-		if c.Inbox != nil && c.Inbox.UnitOfWork() == c.UnitOfWork {
-			other = "Inbox" // which may have been the only one to name it
-		}
-		if ofOutbox = c.Outbox.Validate(); ofOutbox != nil {
-			errs = append(errs, ofOutbox)
-		} else if c.Outbox.UnitOfWork() != c.UnitOfWork {
-			fault("Outbox was made on another unit of work than %s; pass the same one to both", other)
-		}
-	} else {
-		if c.EnableOutbox == On {
-			fault("EnableOutbox is on, but Outbox is nil; pass outboxstore.New(work)")
-		}
-		if c.Publisher != nil {
-			fault("Publisher is set, but Outbox is nil: there is nothing to forward; pass outboxstore.New(work)")
-		}
-	}
-	if c.UnitOfWork != nil {
-		errs = append(errs, c.UnitOfWork.Validate())
-	} else if ofInbox == nil && ofOutbox == nil { // else the store that should have one says why it has none
-		fault("UnitOfWork is nil, and neither Inbox nor Outbox has one; pass an inbox, as inboxstore.New(work), or the unit of work itself")
-		errs = append(errs, c.UnitOfWork.Validate()) // says how to make one
-	}
-	if (c.DeadLetter.Topic == "") != (c.DeadLetter.Publisher == nil) {
-		fault("DeadLetter.Topic and DeadLetter.Publisher go together; set both or neither")
-	}
-	if c.Inbox == nil && c.Retry.Pauses != nil {
-		fault("Retry.Pauses is set, but Inbox is nil, and nothing could keep a failed message; pass inboxstore.New(work)")
-	}
-	for _, err := range c.Retry.faults("Retry", c.Retention) {
-		fault("%w", err)
-	}
-	if c.Retention.Chunk < 1 {
-		fault("Retention.Chunk is %d; use at least 1", c.Retention.Chunk)
-	}
-	for _, d := range []struct {
-		name  string
-		value time.Duration
-	}{
-		{"CloseTimeout", c.CloseTimeout}, {"Retention.Every", c.Retention.Every},
-	} {
-		if d.value < 0 {
-			fault("%s is %s; use a positive duration", d.name, d.value)
-		}
-	}
-	return joinDistinct(errs)
-}
-
-// joinDistinct joins errors, each text once: a fault of the unit of work is found by everything
-// that is made on it.
-func joinDistinct(errs []error) error {
-	seen := map[string]bool{}
-	var distinct []error
-	for _, err := range errs {
-		if err != nil && !seen[err.Error()] {
-			seen[err.Error()] = true
-			distinct = append(distinct, err)
-		}
-	}
-	return errors.Join(distinct...)
 }

@@ -21,7 +21,7 @@ import (
 func TestDocumentedDefaults(t *testing.T) {
 	cfg := Config{}
 	cfg.setDefaults(watermill.NopLogger{})
-	cfg.Retry.Tries, cfg.Retry.Pauses = triesByDefault(t), cfg.Retry.pausesWithin(cfg.Retention)
+	cfg.Retry.Tries, cfg.Retry.Pauses = triesByDefault(t), cfg.Retry.backoff(cfg.Retention)
 
 	known := testutil.Defaults{}
 	known.Add("router.Config", cfg)

@@ -4,41 +4,29 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"reflect"
-	"slices"
+	"time"
 
 	"github.com/ThreeDotsLabs/watermill/message"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/telemetry"
+	"github.com/watermill-inbox/watermill-inbox/internal/pipeline"
+	"github.com/watermill-inbox/watermill-inbox/middleware"
 )
 
-// AddHandler adds a handler that returns messages, as Watermill's AddHandler does. With an outbox
-// in force what it returns is staged in the outbox under publishTopic, in the handler's own
-// transaction, and the forwarder publishes it by Config.Publisher: publisher is not used then, and
-// may be nil.
+// AddHandler adds a handler that returns messages, like Watermill's AddHandler. With an outbox, the messages are inserted
+// under publishTopic in the handler's transaction, and the forwarder sends them to Config.Publisher. publisher is then
+// unused and may be nil.
 func (r *Router) AddHandler(handlerName, subscribeTopic string, subscriber message.Subscriber, publishTopic string, publisher message.Publisher, handlerFunc message.HandlerFunc) *message.Handler {
-	b, subscriber := r.register(handlerName, subscribeTopic, subscriber, handlerFunc != nil)
-	b.publisher, b.publishTopic = publisher, publishTopic
-	return r.Router.AddHandler(handlerName, subscribeTopic, subscriber, publishTopic, cmp.Or[message.Publisher](publisher, noPublisher{}), r.inner(handlerFunc))
+	subscriber = r.register(handlerSpec{name: handlerName, topic: subscribeTopic, publishTopic: publishTopic, hasPublisher: publisher != nil}, subscriber, handlerFunc != nil)
+	return r.Router.AddHandler(handlerName, subscribeTopic, subscriber, publishTopic, cmp.Or[message.Publisher](publisher, noPublisher{}), withInnerStages(handlerFunc))
 }
 
-// noPublisher stands in place of nil, which a publisher decorator such as that of Watermill's metrics wraps, and
-// then closes.
-type noPublisher struct{}
+var withInnerStages = innerStages(func(*handler) bool { return true })
 
-func (noPublisher) Publish(string, ...*message.Message) error {
-	return message.ErrOutputInNoPublisherHandler
-}
-func (noPublisher) Close() error { return nil }
-
-// String is what Watermill's metrics and contexts call a publisher that is nil.
-func (noPublisher) String() string { return "<nil>" }
-
-// AddConsumerHandler adds a handler that returns no messages, as Watermill's AddConsumerHandler does.
+// AddConsumerHandler adds a handler that returns no messages, like Watermill's AddConsumerHandler.
 func (r *Router) AddConsumerHandler(handlerName, subscribeTopic string, subscriber message.Subscriber, handlerFunc message.NoPublishHandlerFunc) *message.Handler {
-	_, subscriber = r.register(handlerName, subscribeTopic, subscriber, handlerFunc != nil)
-	inner := r.inner(func(msg *message.Message) ([]*message.Message, error) { return nil, handlerFunc(msg) })
-	// Its new name is not in Watermill 1.5.0, and 1.5.1 requires a newer Prometheus client of everybody.
+	subscriber = r.register(handlerSpec{name: handlerName, topic: subscribeTopic}, subscriber, handlerFunc != nil)
+	inner := withInnerStages(func(msg *message.Message) ([]*message.Message, error) { return nil, handlerFunc(msg) })
+	// Watermill 1.5.0 lacks AddConsumerHandler, and 1.5.1 would force a newer Prometheus client on all users.
 	return r.Router.AddNoPublisherHandler(handlerName, subscribeTopic, subscriber, func(msg *message.Message) error {
 		_, err := inner(msg)
 		return err
@@ -50,8 +38,33 @@ func (r *Router) AddNoPublisherHandler(handlerName, subscribeTopic string, subsc
 	return r.AddConsumerHandler(handlerName, subscribeTopic, subscriber, handlerFunc)
 }
 
-// RunHandlers starts handlers that were added while the router runs, as Watermill's RunHandlers does. One that
-// could not start is not tried again by the next call: it has [message.Handler.Stopped], and can be added anew then.
+// BatchConfig configures a batch handler.
+type BatchConfig struct {
+	// MaxMessages is the maximum size of a batch, from 1 to 1,000. Default: 100.
+	MaxMessages int
+	// Wait is how long an incomplete batch waits for more messages.
+	// Default: 0, so a batch has the messages that arrived during the previous one, and a single message is not delayed.
+	Wait time.Duration
+	// PublishTopic is the outbox topic of the messages that the function returns. Default: none, and it must return no messages.
+	PublishTopic string
+}
+
+// AddBatchHandler adds a handler that receives several messages in one transaction. See [middleware.BatchFunc].
+// Batches run one at a time, in the order of the subscription, on one database connection.
+//
+// The subscription should have at least twice MaxMessages in flight. A subscriber of package rabbitmq does by default.
+// Watermill's AMQP subscriber has one message in flight; use [Parallel] to raise that.
+func (r *Router) AddBatchHandler(handlerName, subscribeTopic string, subscriber message.Subscriber, cfg BatchConfig, fn middleware.BatchFunc) *message.Handler {
+	spec := handlerSpec{name: handlerName, topic: subscribeTopic, publishTopic: cfg.PublishTopic, batch: &cfg}
+	subscriber = r.register(spec, forBatches(subscriber, cmp.Or(cfg.MaxMessages, middleware.DefaultBatch)), fn != nil)
+	handle := perHandler(func(h *handler, _ message.HandlerFunc) message.HandlerFunc {
+		return pipeline.Wrap(h.batchHandler(fn), h.stages.Inner())
+	})
+	return r.Router.AddHandler(handlerName, subscribeTopic, subscriber, cfg.PublishTopic, noPublisher{}, handle(nil))
+}
+
+// RunHandlers starts handlers that were added to the running router, like Watermill's RunHandlers.
+// A handler that fails to start is not retried. It can be added again after [message.Handler.Stopped].
 func (r *Router) RunHandlers(ctx context.Context) error {
 	err := r.Router.RunHandlers(ctx)
 	r.mu.Lock()
@@ -61,41 +74,34 @@ func (r *Router) RunHandlers(ctx context.Context) error {
 	return err
 }
 
-// register remembers the handler for the checks at the start. The subscriber that it returns tells the
-// subscription's own binding what is known of the handler.
-func (r *Router) register(name, topic string, subscriber message.Subscriber, hasFunction bool) (*binding, message.Subscriber) {
-	b := &binding{handler: name, topic: topic, subscriber: telemetry.Component(subscriber), arranged: true}
-	b.origin = innermost(subscriber) // also of one that is not described
-	for d, ok := subscriber.(*described); ok; d, ok = d.Subscriber.(*described) {
-		d.tell(b)
+// register records a handler for the startup checks, and returns a subscriber that describes it.
+func (r *Router) register(spec handlerSpec, subscriber message.Subscriber, hasFunction bool) message.Subscriber {
+	spec.wrapped = true
+	own := spec
+	outer := configure(subscriber, func(s *handlerSpec) { *s = own })
+	for c, ok := outer, true; ok; c, ok = c.Subscriber.(*configured) {
+		c.apply(&spec)
 	}
-	if b.origin == nil {
-		b.missing = "subscriber"
+	if spec.subscriber() == nil {
+		own.missing = "subscriber"
 	} else if !hasFunction {
-		b.missing = "function"
+		own.missing = "function"
 	}
-	if !r.used.Load() { // else admit looks at it
+	if spec.missing = own.missing; !r.used.Load() { // otherwise it is checked when it subscribes
 		r.mu.Lock()
 		defer r.mu.Unlock()
-		r.registered = append(r.registered, b)
+		r.registered = append(r.registered, spec)
 	}
-	return b, &described{Subscriber: subscriber, describe: func(subscribed *binding) { *subscribed = *b }}
+	return outer
 }
 
-// forget drops the references to a handler that was stopped, with all that its function holds. What is left to close at the
-// end is the application's own subscriber, which other handlers may still use, or the next one under this name.
-func (r *Router) forget(decorated, own message.Subscriber) {
-	if own == nil {
-		return // nothing but the decorated one can close it
-	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if i := slices.Index(r.subscribers, decorated); i >= 0 {
-		r.subscribers = slices.Delete(r.subscribers, i, i+1)
-		if !slices.ContainsFunc(r.subscribers, func(other message.Subscriber) bool { return same(other, own) }) {
-			r.subscribers = append(r.subscribers, own)
-		}
-	}
-}
+// noPublisher replaces a nil publisher, which decorators such as that of Watermill's metrics would wrap and close.
+type noPublisher struct{}
 
-func same(a, b message.Subscriber) bool { return reflect.ValueOf(a).Comparable() && a == b }
+func (noPublisher) Publish(string, ...*message.Message) error {
+	return message.ErrOutputInNoPublisherHandler
+}
+func (noPublisher) Close() error { return nil }
+
+// String returns Watermill's name for a nil publisher.
+func (noPublisher) String() string { return "<nil>" }

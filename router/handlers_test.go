@@ -3,9 +3,9 @@ package router_test
 import (
 	"context"
 	"errors"
+	"strconv"
 	"testing"
 
-	"github.com/ThreeDotsLabs/watermill"
 	"github.com/ThreeDotsLabs/watermill/message"
 	wm "github.com/ThreeDotsLabs/watermill/message/router/middleware"
 	"github.com/stretchr/testify/require"
@@ -35,23 +35,27 @@ func TestA5_MiddlewaresOfHandlersThatComeLate(t *testing.T) {
 	require.NoError(t, stopped())
 }
 
-// B6: a handler of the embedded router is warned of what the router cannot do for it, which Configure fixes.
+// B6: if Watermill hides the subscriber of an embedded handler, the router warns at startup and still deduplicates. Configure fixes it.
 func TestB6_HandlerThatTheRouterDoesNotKnow(t *testing.T) {
 	b := newBench(t)
+	b.HideSubscribers()
 	handled := make(chan bool, 1)
 	handler := func(*message.Message) error { handled <- true; return nil }
 	b.Router.Router.AddNoPublisherHandler("unknown", "a", b.subscriber(), handler)
 	b.Router.Router.AddNoPublisherHandler("known", "b", router.Configure(b.subscriber(), router.SubscriberConfig{}), handler)
 	stopped := b.start(t, t.Context())
-	for _, topic := range []string{"a", "b", "a"} {
-		b.publish(t, topic, "of "+topic+watermill.NewShortUUID())
+	const warning = "WARNING: this version of Watermill hides a handler from the router"
+	require.Equal(t, 1, b.log.Count("info", warning, "router.Configure", "topic=a"), "%s", b.log)
+	for i, topic := range []string{"a", "b", "a"} {
+		b.publish(t, topic, strconv.Itoa(i))
 		receive(t, handled)
 	}
 	require.NoError(t, b.Close())
 	require.NoError(t, stopped())
-	const warning = "WARNING: the router has not known this handler before its first message"
 	require.Equal(t, 1, b.log.Count("info", warning), "%s", b.log)
-	require.Equal(t, 1, b.log.Count("info", warning, "consumer=unknown", "topic=a"), "%s", b.log)
+	require.Equal(t, 1, b.log.Count("info", "Handler plan", "consumer=unknown", "on_failure=nack"), "%s", b.log)
+	require.Equal(t, 1, b.log.Count("info", "Handler plan", "consumer=known", "stored_messages=true"), "%s", b.log)
+	require.True(t, b.handled(t, "unknown", "2"))
 }
 
 // silent is a subscriber whose broker says nothing.

@@ -1,17 +1,15 @@
-// Package router is Watermill's router, arranged so that handlers take effect once:
+// Package router extends Watermill's router with idempotent consumers and a transactional outbox:
 //
 //	r, err := router.New(router.Config{Inbox: inboxstore.New(work), Outbox: outboxstore.New(work), Publisher: publisher}, logger)
 //	...
 //	r.AddConsumerHandler("billing", "orders_placed", subscriber, charge)
 //	err = r.Run(ctx)
 //
-// The router puts the middlewares of package middleware in their order, resolves per subscriber what
-// is on, checks at the start what would otherwise fail at the first message, lets handlers that have
-// begun finish when it closes, and runs the forwarder and the retention beside the handlers.
+// At startup the router checks the configuration and the database, and logs a plan for each handler: its consumer,
+// mode, ordering and failure strategy. It also runs the forwarder and the purge, and shuts down gracefully.
 //
-// [Configure] gives a subscriber settings of its own, such as how its handler runs ([Mode]) and what
-// happens after a failure ([Retry]). [Parallel] lets a handler have several messages at a time, and
-// [Router.AddBatchHandler] adds one that takes them together.
+// [Configure] sets options per subscriber, such as [Mode] and [Retry]. [Parallel] adds concurrency, and
+// [Router.AddBatchHandler] adds a handler for several messages at a time.
 package router
 
 import (
@@ -31,8 +29,8 @@ import (
 // ErrUsed is returned by Run when the router has run, is running or was closed: it runs once.
 var ErrUsed = errors.New("router: this router is running, has run or was closed; make a new one")
 
-// Router is Watermill's router, arranged. Everything of *message.Router works on it: handlers that
-// are added to the embedded router, as Watermill's cqrs processors do, get all of it as well.
+// Router embeds Watermill's router and adds the inbox, the outbox and retries to every handler.
+// This includes handlers that are added to the embedded router, such as those of cqrs processors.
 type Router struct {
 	*message.Router
 
@@ -40,9 +38,8 @@ type Router struct {
 	logger    watermill.LoggerAdapter
 	forwarder *outboxstore.Forwarder // nil when another process forwards
 	metrics   *telemetry.Inbox
-	ownPauses []time.Duration // see acceptedPauses
+	store     storeFeatures
 
-	inner     message.HandlerMiddleware // the middlewares next to the handler
 	used      atomic.Bool
 	asked     <-chan struct{} // closed when the context of Run ends
 	closing   chan struct{}   // closed when nothing more is passed on to handlers
@@ -57,13 +54,13 @@ type Router struct {
 	subscribing           sync.WaitGroup // calls of Subscribe that have not returned
 	subscribed, assembled atomic.Int64   // handlers that were subscribed for, and those that have their middlewares
 
-	mu          sync.Mutex
-	registered  []*binding
-	consumers   map[string]*binding    // of the subscriptions that are open
-	served      map[*servedQueues]bool // of the subscriptions that are open
-	subscribers []message.Subscriber   // to be closed at the end
-	held        []func() error         // Close of the handlers' publishers
-	failures    []error                // of the start
+	mu              sync.Mutex
+	registered      []handlerSpec
+	consumers       map[string]*handler    // of the subscriptions that are open
+	served          map[*servedQueues]bool // of the subscriptions that are open
+	subscribers     []message.Subscriber   // to be closed at the end
+	closePublishers []func() error
+	failures        []error // of the start
 }
 
 // New makes a router. It opens nothing and starts nothing; every fault of the configuration is
@@ -73,7 +70,8 @@ func New(cfg Config, logger watermill.LoggerAdapter) (*Router, error) {
 		logger = watermill.NopLogger{}
 	}
 	cfg.setDefaults(logger)
-	if err := cfg.validate(); err != nil {
+	store := inspectStore(cfg)
+	if err := cfg.validate(store); err != nil {
 		return nil, err
 	}
 	// Watermill waits a little longer than we do, so that our own timeout decides.
@@ -82,8 +80,8 @@ func New(cfg Config, logger watermill.LoggerAdapter) (*Router, error) {
 		return nil, err
 	}
 	r := &Router{
-		Router: inner, cfg: cfg, logger: logger, metrics: telemetry.NewInbox(cfg.MeterProvider), ownPauses: acceptedPauses(cfg.Accepted),
-		closing: make(chan struct{}), ending: make(chan struct{}), releasing: make(chan struct{}), done: make(chan struct{}), consumers: map[string]*binding{},
+		Router: inner, cfg: cfg, logger: logger, metrics: telemetry.NewInbox(cfg.MeterProvider), store: store,
+		closing: make(chan struct{}), ending: make(chan struct{}), releasing: make(chan struct{}), done: make(chan struct{}), consumers: map[string]*handler{},
 		served: map[*servedQueues]bool{},
 	}
 	if cfg.Publisher != nil {
@@ -91,9 +89,7 @@ func New(cfg Config, logger watermill.LoggerAdapter) (*Router, error) {
 			return nil, err
 		}
 	}
-	if err := r.arrange(); err != nil {
-		return nil, err
-	}
+	r.attach()
 	return r, nil
 }
 
@@ -116,7 +112,7 @@ func (r *Router) Run(ctx context.Context) error {
 	returned := make(chan struct{})
 	var closer sync.WaitGroup
 	closer.Go(func() { r.closeWhenAsked(ctx, returned) })
-	r.AddPlugin(r.arrangeLast)
+	r.AddPlugin(wrapEmbedded)
 	r.asked = ctx.Done()
 	err := r.Router.Run(ctx)
 	close(returned)
@@ -169,16 +165,7 @@ func (r *Router) beginClosing() {
 	r.closeOnce.Do(func() { close(r.closing) })
 }
 
-func (r *Router) isClosing() bool {
-	select {
-	case <-r.closing:
-		return true
-	case <-r.asked:
-		return true
-	default:
-		return false
-	}
-}
+func (r *Router) isClosing() bool { return isClosed(r.closing) || isClosed(r.asked) }
 
 func (r *Router) fail(err error) {
 	r.mu.Lock()
@@ -193,8 +180,8 @@ func (r *Router) fail(err error) {
 // publisher, and waits until the subscriptions have ended.
 func (r *Router) release() error {
 	r.mu.Lock()
-	subscribers, held := r.subscribers, r.held
-	r.subscribers, r.held = nil, nil
+	subscribers, closePublishers := r.subscribers, r.closePublishers
+	r.subscribers, r.closePublishers = nil, nil
 	r.mu.Unlock()
 	close(r.releasing)
 	// User code that does not return must not hold Run beyond its timeout.
@@ -216,7 +203,7 @@ func (r *Router) release() error {
 	case <-time.After(r.cfg.CloseTimeout / 2):
 	}
 	publishers := begin(func() (errs []error) {
-		for _, closePublisher := range held {
+		for _, closePublisher := range closePublishers {
 			errs = append(errs, closePublisher())
 		}
 		return errs

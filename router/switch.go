@@ -1,7 +1,6 @@
 package router
 
 import (
-	"cmp"
 	"encoding/json"
 	"fmt"
 	"strings"
@@ -87,17 +86,11 @@ func (s *Switch) UnmarshalJSON(data []byte) error {
 	return fmt.Errorf("router: a switch is a text or a bool, not %T", value)
 }
 
+func (s Switch) valid() bool { return s >= Auto && s <= Off }
+
 func (s Switch) validate(field string) error {
-	if s < Auto || s > Off {
+	if !s.valid() {
 		return fmt.Errorf("router: %s is %d; use router.Auto, router.On or router.Off", field, int(s))
 	}
 	return nil
-}
-
-// decide resolves a subscriber's switch over the router's, over what the transport needs.
-func decide(subscriber, router Switch, redelivers bool) bool {
-	if s := cmp.Or(subscriber, router); s != Auto {
-		return s == On
-	}
-	return redelivers
 }

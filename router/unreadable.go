@@ -9,21 +9,19 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
-	"github.com/watermill-inbox/watermill-inbox/internal/unreadable"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 )
 
-// A message that its subscriber's marshaler cannot read fails for good and is kept as a dead row. Its id and idempotency key
-// are what the marshaler would make of it, so it has an id of its own there. When it is replayed the marshaler reads it
-// again, and the result is handled as if the broker had delivered it.
+// A message that the marshaler cannot decode fails permanently and is stored as dead under a generated id.
+// A replay decodes it again, and the result is handled like a delivery from the broker.
 
-// metadataUnread has, in such a row, what its subscriber needs to read it again.
+// metadataUnread is the metadata key for the data that the subscriber needs to decode the message again.
 const metadataUnread = "watermill_inbox_unread"
 
-// interceptUnreadable fails such messages before the application's middlewares see them. Where nothing keeps them the subscriber is told so.
-func (r *Router) interceptUnreadable(next message.HandlerFunc) message.HandlerFunc {
+// rejectUnreadable fails an unreadable message before the application's middlewares see it.
+func (h *handler) rejectUnreadable(next message.HandlerFunc) message.HandlerFunc {
 	return func(msg *message.Message) ([]*message.Message, error) {
-		b, unread := bindingFrom(msg.Context()), unreadable.Of(msg.Context())
+		unread := delivery.UnreadableIn(msg.Context())
 		if unread == nil {
 			if stored := delivery.StoredOf(msg); stored != nil && stored.Unreadable != nil {
 				return nil, middleware.Permanent(stored.Unreadable)
@@ -31,23 +29,22 @@ func (r *Router) interceptUnreadable(next message.HandlerFunc) message.HandlerFu
 			return next(msg)
 		}
 		remedy := "fix the marshaler, then replay the message"
-		if !b.inbox && r.cfg.DeadLetter.Topic == "" {
-			unread.Refuse()
+		if !h.plan.inbox && h.plan.onFailure != failTopic {
+			unread.Reject()
 			remedy = "neither an inbox nor a dead-letter topic keeps it, so it is rejected: it goes to the queue's dead-letter exchange, or is lost without one"
 		}
-		return nil, unreadable.Error{Err: fmt.Errorf("router: the subscriber's marshaler cannot read the message: %w; %s", unread.Err, remedy)}
+		return nil, delivery.UnreadableError{Err: fmt.Errorf("router: the subscriber's marshaler cannot read the message: %w; %s", unread.Err, remedy)}
 	}
 }
 
-// markUnreadable notes in the metadata what the subscriber needs to read the message again. It lies between what keeps the dead row, which is to
-// have that, and the dead-letter topic, which is not.
+// markUnreadable adds metadataUnread to the message that is stored as dead.
 func markUnreadable(next message.HandlerFunc) message.HandlerFunc {
 	return func(msg *message.Message) ([]*message.Message, error) {
 		produced, err := next(msg)
 		if err == nil {
 			return produced, nil
 		}
-		if unread := unreadable.Of(msg.Context()); unread != nil {
+		if unread := delivery.UnreadableIn(msg.Context()); unread != nil {
 			original, metadata := &delivery.In(msg.Context()).Original, message.Metadata{}
 			maps.Copy(metadata, original.Metadata)
 			metadata[metadataUnread] = cmp.Or(unread.Original, "unknown")
@@ -57,13 +54,13 @@ func markUnreadable(next message.HandlerFunc) message.HandlerFunc {
 	}
 }
 
-// readAgain replaces a replayed unreadable message with the result of the subscriber's current marshaler.
-func (b *binding) readAgain(msg *message.Message, stored *delivery.Stored) {
+// decodeAgain replaces a replayed unreadable message with the result of the subscriber's current marshaler.
+func (h *handler) decodeAgain(msg *message.Message, stored *delivery.Stored) {
 	if stored == nil || msg.Metadata[metadataUnread] == "" {
 		return
 	}
-	reread := b.unread.Reread()
-	if reread == nil {
+	decode := h.decode.Load()
+	if decode == nil {
 		stored.Unreadable = errors.New("router: the message was kept as it could not be read, and its handler's subscriber cannot read it again; publish it anew")
 		return
 	}
@@ -72,7 +69,7 @@ func (b *binding) readAgain(msg *message.Message, stored *delivery.Stored) {
 			stored.Unreadable = fmt.Errorf("router: the subscriber's marshaler panicked: %v", p)
 		}
 	}()
-	again, err := reread(msg.Payload, msg.Metadata[metadataUnread])
+	again, err := (*decode)(msg.Payload, msg.Metadata[metadataUnread])
 	if err != nil {
 		stored.Unreadable = fmt.Errorf("router: the subscriber's marshaler still cannot read the message: %w; fix the marshaler, then replay the message", err)
 		return

@@ -11,7 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
-	"github.com/watermill-inbox/watermill-inbox/internal/unreadable"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -24,7 +24,7 @@ func (illegible) Subscribe(ctx context.Context, _ string) (<-chan *message.Messa
 	go func() {
 		defer close(out)
 		msg := message.NewMessage("m", []byte("?"))
-		msg.SetContext(unreadable.With(ctx, &unreadable.Message{Err: errors.New("planned")}))
+		msg.SetContext(delivery.WithUnreadable(ctx, &delivery.Unreadable{Err: errors.New("planned")}))
 		select {
 		case out <- msg:
 		case <-ctx.Done():

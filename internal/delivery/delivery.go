@@ -43,6 +43,7 @@ type Delivery struct {
 
 // Pipeline describes the pipeline through which a delivery passes.
 type Pipeline struct {
+	Route
 	// Undecorated is set if the delivery begins before the subscriber decorators.
 	Undecorated bool
 	// HasInbox is set if the pipeline is known to end in an inbox layer.
@@ -53,12 +54,36 @@ type Pipeline struct {
 	SeenFormerly func(context.Context, inbox.Key) (bool, error)
 }
 
+// Route is set where a message enters the router or a chain. Messages derived from it inherit the route.
+type Route struct {
+	// Handler is the router's state for the handler.
+	Handler any
+	// Consumer is the consumer that a chain has determined.
+	Consumer string
+	// Position numbers the messages of a subscription, because Watermill's goroutines can reorder them.
+	Position uint64
+	// Sent is set if the message comes from a producer, even if it is empty.
+	Sent bool
+	// FromInbox is set if the inbox delivers the message.
+	FromInbox bool
+}
+
+// RouteIn returns the route of the innermost delivery in ctx, or the zero Route.
+func RouteIn(ctx context.Context) Route {
+	if d := In(ctx); d != nil {
+		return d.Route
+	}
+	return Route{}
+}
+
 // Stored describes the row from which the inbox delivers a message.
 type Stored struct {
 	rowformat.Origin
 	Key inbox.Key
 	// Claim is the store's lease on the row.
 	Claim inbox.Claim
+	// Retry is set if the message has been delivered before.
+	Retry bool
 	// TimedOut reports whether the delivery has exceeded the subscriber's HandleTimeout.
 	TimedOut func() bool
 	// Unreadable is set if the row holds a message that the broker's marshaler still cannot decode.
@@ -122,6 +147,9 @@ func StoredOf(msg *message.Message) *Stored {
 	}
 	return nil
 }
+
+// IsRetry reports whether the inbox delivers a message that has been delivered before. d may be nil.
+func (d *Delivery) IsRetry() bool { return d != nil && d.Stored != nil && d.Stored.Retry }
 
 // Consumer returns the consumer of a message that the inbox delivers, whichever handler receives it, or else fallback.
 func Consumer(msg *message.Message, fallback string) string {
@@ -191,7 +219,7 @@ func Ensure(msg *message.Message) *Delivery {
 	if d := Of(msg); d != nil && d.continues(msg) {
 		return d
 	}
-	return Begin(msg, Pipeline{})
+	return Begin(msg, Pipeline{Route: RouteIn(msg.Context())})
 }
 
 func (d *Delivery) continues(msg *message.Message) bool {

@@ -26,7 +26,6 @@ type Details struct {
 type (
 	batchKey     struct{}
 	detailsKey   struct{}
-	observerKey  struct{}
 	inheritedKey struct{}
 )
 
@@ -50,19 +49,6 @@ func WithBatchClaims(ctx context.Context, claims map[string]inbox.Claim) context
 func BatchClaim(ctx context.Context, id string) inbox.Claim {
 	claims, _ := ctx.Value(batchKey{}).(map[string]inbox.Claim)
 	return claims[id]
-}
-
-// WithObserver returns a context in which an inbox subscriber reports its consumer and topic filter, through any wrappers around it.
-func WithObserver(ctx context.Context, serves func(consumer, topic string)) context.Context {
-	return context.WithValue(ctx, observerKey{}, serves)
-}
-
-// Subscribed calls the observer of ctx, and returns a context without it.
-func Subscribed(ctx context.Context, consumer, topic string) context.Context {
-	if serves, _ := ctx.Value(observerKey{}).(func(consumer, topic string)); serves != nil {
-		serves(consumer, topic)
-	}
-	return WithObserver(ctx, nil)
 }
 
 // SetKeyInherited records whether the idempotency key in the envelope details of msg comes from its inbox row.

@@ -17,7 +17,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
-	"github.com/watermill-inbox/watermill-inbox/internal/unreadable"
+	"github.com/watermill-inbox/watermill-inbox/internal/transport"
 )
 
 // Subscriber consumes queues. It connects when it is first used, and declares and consumes again by
@@ -63,7 +63,7 @@ func (s *Subscriber) subscribe(ctx context.Context, topic string, inFlight int) 
 	if !s.enter() {
 		return nil, fmt.Errorf("%w; a router closes its subscribers when it ends: make a new one for the next", ErrClosed)
 	}
-	q := &subscription{subscriber: s, connection: s.connection, topic: topic, places: make(chan struct{}, inFlight), out: make(chan *message.Message), keepsUnreadable: unreadable.Answer(ctx, s.reread)}
+	q := &subscription{subscriber: s, connection: s.connection, topic: topic, places: make(chan struct{}, inFlight), out: make(chan *message.Message), keepsUnreadable: transport.OfferDecoder(ctx, s.reread)}
 	q.ctx, q.cancel = context.WithCancel(ctx)
 	running := false
 	defer func() { // also when a function of the configuration panics

@@ -12,8 +12,8 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 	amqp "github.com/rabbitmq/amqp091-go"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/redelivered"
-	"github.com/watermill-inbox/watermill-inbox/internal/unreadable"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/transport"
 )
 
 // maxPrefetch is the greatest prefetch count that AMQP has.
@@ -158,13 +158,13 @@ func (c *consumer) pass(d amqp.Delivery) bool {
 		return true
 	}
 	ctx, cancel := context.WithCancel(c.ctx)
-	var unread *unreadable.Message
+	var unread *delivery.Unreadable
 	if err != nil {
 		msg, _ = Marshaler{}.Unmarshal(d) // which reads everything
-		unread = &unreadable.Message{Err: err, Original: original(d)}
-		ctx = unreadable.With(ctx, unread)
+		unread = &delivery.Unreadable{Err: err, Original: original(d)}
+		ctx = delivery.WithUnreadable(ctx, unread)
 	}
-	redelivered.Mark(msg, d.Redelivered)
+	transport.MarkRedelivered(msg, d.Redelivered)
 	givenBack := new(atomic.Bool)
 	msg.SetContext(context.WithValue(ctx, givenBackKey{}, givenBack))
 	c.acks.handed(d.DeliveryTag)

@@ -10,14 +10,14 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
-	"github.com/watermill-inbox/watermill-inbox/internal/unreadable"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 )
 
 // givenBackKey has, in the context of a message, whether [Subscriber.GiveBack] has nacked it.
 type givenBackKey struct{}
 
 // await waits for the handler's ack or nack and passes it on to the broker.
-func (c *consumer) await(msg *message.Message, d amqp.Delivery, givenBack *atomic.Bool, unread *unreadable.Message) {
+func (c *consumer) await(msg *message.Message, d amqp.Delivery, givenBack *atomic.Bool, unread *delivery.Unreadable) {
 	tag := d.DeliveryTag
 	gone, back := false, false
 	select {
@@ -25,7 +25,7 @@ func (c *consumer) await(msg *message.Message, d amqp.Delivery, givenBack *atomi
 		c.acks.ack(tag)
 	case <-msg.Nacked():
 		if back = givenBack.Load(); !back {
-			c.fail(tag, !c.subscriber.cfg.Consume.NoRequeueOnNack && !unread.Refused())
+			c.fail(tag, !c.subscriber.cfg.Consume.NoRequeueOnNack && !unread.Rejected())
 		}
 	case <-c.gone:
 		gone = true

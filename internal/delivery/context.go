@@ -1,0 +1,30 @@
+package delivery
+
+import "context"
+
+type markKey struct{}
+
+// Mark lets [From] find ctx.
+func Mark(ctx context.Context) context.Context { return context.WithValue(ctx, markKey{}, ctx) }
+
+// From returns the context with which the subscriber delivered the message, or context.Background if it was not marked.
+// Released versions of the module uow/wmsqlv4 call it, so it must keep its name and import path.
+func From(ctx context.Context) context.Context {
+	if delivered, ok := ctx.Value(markKey{}).(context.Context); ok {
+		return delivered
+	}
+	return context.Background()
+}
+
+// WithValuesOf returns a context that has the cancellation and deadline of ctx, and the values of values.
+func WithValuesOf(ctx, values context.Context) context.Context { return combined{ctx, values} }
+
+type combined struct {
+	context.Context
+	values context.Context
+}
+
+func (c combined) Value(key any) any { return c.values.Value(key) }
+
+// AfterFunc saves package context a goroutine for each derived context.
+func (c combined) AfterFunc(f func()) (stop func() bool) { return context.AfterFunc(c.Context, f) }

@@ -1,0 +1,77 @@
+package delivery
+
+import (
+	"context"
+	"sync"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+)
+
+// These are the metadata keys of Watermill's package requestreply. Importing it would add dependencies to every service.
+const (
+	operationKey = "_watermill_requestreply_op_id"
+	hasErrorKey  = "_watermill_requestreply_has_error"
+)
+
+// ExpectsReply reports whether the sender of a command waits for a reply.
+func ExpectsReply(command *message.Message) bool { return command.Metadata[operationKey] != "" }
+
+// IsErrorReply reports whether msg is the reply to a failed command.
+func IsErrorReply(msg *message.Message) bool { return msg != nil && msg.Metadata[hasErrorKey] == "1" }
+
+// ErrorReplies collects a handler's error replies, so that they survive the rollback of its writes.
+type ErrorReplies struct {
+	mu      sync.Mutex
+	topics  []string
+	byTopic map[string][]*message.Message
+}
+
+type repliesKey struct{}
+
+// WithErrorReplies returns a context in which the outbox's publisher collects error replies instead of inserting them.
+func WithErrorReplies(ctx context.Context) (context.Context, *ErrorReplies) {
+	r := &ErrorReplies{byTopic: map[string][]*message.Message{}}
+	return context.WithValue(ctx, repliesKey{}, r), r
+}
+
+// CollectErrorReply adds an error reply to the collection in its context, and reports whether it did.
+func CollectErrorReply(topic string, msg *message.Message) bool {
+	if !IsErrorReply(msg) {
+		return false
+	}
+	r, _ := msg.Context().Value(repliesKey{}).(*ErrorReplies)
+	if r == nil {
+		return false
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.byTopic[topic] == nil {
+		r.topics = append(r.topics, topic)
+	}
+	r.byTopic[topic] = append(r.byTopic[topic], msg)
+	return true
+}
+
+// Any reports whether the collection has a reply.
+func (r *ErrorReplies) Any() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return len(r.topics) > 0
+}
+
+// Stager inserts messages into an outbox, in the transaction of ctx.
+type Stager interface {
+	Stage(ctx context.Context, topic string, messages ...*message.Message) error
+}
+
+// Stage inserts the replies into outbox.
+func (r *ErrorReplies) Stage(ctx context.Context, outbox Stager) error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, topic := range r.topics {
+		if err := outbox.Stage(ctx, topic, r.byTopic[topic]...); err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,40 @@
+package delivery
+
+import (
+	"context"
+	"sync/atomic"
+)
+
+// Unreadable describes a message that its subscriber's marshaler cannot decode.
+type Unreadable struct {
+	Err      error
+	Original string // the data that the subscriber needs besides the payload to decode the message later
+	rejected atomic.Bool
+}
+
+// UnreadableError is the failure of an unreadable message. The message has no usable id.
+type UnreadableError struct{ Err error }
+
+func (e UnreadableError) Error() string { return e.Err.Error() }
+
+// Unwrap returns the cause.
+func (e UnreadableError) Unwrap() error { return e.Err }
+
+type unreadableKey struct{}
+
+// WithUnreadable marks the message of ctx as unreadable. A nil u removes the mark.
+func WithUnreadable(ctx context.Context, u *Unreadable) context.Context {
+	return context.WithValue(ctx, unreadableKey{}, u)
+}
+
+// UnreadableIn returns the mark in ctx, or nil.
+func UnreadableIn(ctx context.Context) *Unreadable {
+	u, _ := ctx.Value(unreadableKey{}).(*Unreadable)
+	return u
+}
+
+// Reject tells the subscriber not to requeue the message, which cannot be stored.
+func (u *Unreadable) Reject() { u.rejected.Store(true) }
+
+// Rejected reports whether Reject was called. u may be nil.
+func (u *Unreadable) Rejected() bool { return u != nil && u.rejected.Load() }

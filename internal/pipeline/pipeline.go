@@ -1,0 +1,97 @@
+// Package pipeline defines the order of the stages around a handler, for both router.Router and middleware.Chain.
+// Package middleware imports this package, so the callers supply its middlewares.
+package pipeline
+
+import (
+	"errors"
+	"slices"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+// ErrContextLost is returned for a message that no longer has the context of its delivery.
+var ErrContextLost = errors.New("router: a middleware or decorator handed on a message without the context of the one that it got, " +
+	"as msg.Copy makes it; give it that context: copied.SetContext(msg.Context())")
+
+// Stages are the parts of a pipeline, outermost first. Nil stages are omitted.
+//
+// The application's middlewares run between [Stages.Outer] and [Stages.Inner]. An application's retry therefore never
+// runs inside the transaction, and an error that it swallows is never recorded as a success.
+type Stages struct {
+	Requeue  func(*message.Message) // nacks a message after a transient error, without dead-lettering it
+	CustomID bool                   // the message id is not the UUID
+
+	Telemetry        message.HandlerMiddleware // records the span and counts nacks
+	Abandoned        message.HandlerMiddleware // acks after the rollback of a joined transaction, so that its owner starts over
+	Attempts         message.HandlerMiddleware // counts a failure; holds or stores the message, or marks it as dead
+	MarkUnreadable   message.HandlerMiddleware // adds metadata for the dead row, but not for the dead-letter topic
+	DeadLetter       message.HandlerMiddleware // publishes a failed message and acks it
+	Interrupted      message.HandlerMiddleware // makes the error of a canceled delivery transient
+	Retry            message.HandlerMiddleware // logs failures and retries in the process
+	ShortErrors      message.HandlerMiddleware // truncates error texts
+	Recover          message.HandlerMiddleware // converts panics to errors
+	RejectUnreadable message.HandlerMiddleware // fails a message that the marshaler could not decode
+
+	FormerName  message.HandlerMiddleware // skips a message that was handled under the consumer's former name
+	Seen        message.HandlerMiddleware // skips a redelivered duplicate without a transaction
+	Transaction message.HandlerMiddleware // begins the transaction, or takes the lease
+	Inbox       message.HandlerMiddleware // inserts the inbox row, or skips a duplicate
+	Outbox      message.HandlerMiddleware // inserts the returned messages
+
+	// Shared replaces the stages from Seen to Outbox, except for redelivered messages. A redelivery may fail again
+	// or be in flight elsewhere, which would hold up the other messages of its transaction.
+	Shared      message.HandlerMiddleware
+	Redelivered func(*message.Message) bool
+
+	// If Replies is set, the writes of a command that publishes an error reply are rolled back to a savepoint of Work.
+	Work    *uow.UnitOfWork
+	Replies delivery.Stager
+
+	RefuseOutput message.HandlerMiddleware // fails a handler that returns messages without an outbox
+}
+
+// Outer returns the stages outside the application's middlewares.
+func (s Stages) Outer() []message.HandlerMiddleware {
+	return present(s.settle, s.Telemetry, s.Abandoned, s.Attempts, s.MarkUnreadable, s.DeadLetter,
+		s.Interrupted, s.Retry, s.ShortErrors, s.Recover, s.RejectUnreadable)
+}
+
+// Inner returns the stages between the application's middlewares and the handler.
+func (s Stages) Inner() []message.HandlerMiddleware {
+	transaction := present(s.Seen, s.Transaction, s.Inbox, s.Outbox)
+	if s.Shared != nil {
+		transaction = present(s.sharedOr(transaction))
+	}
+	stages := append(present(s.FormerName), transaction...)
+	if s.Replies != nil {
+		stages = append(stages, s.rollBackFailedCommand)
+	}
+	return append(stages, present(s.RefuseOutput)...)
+}
+
+func (s Stages) sharedOr(separate []message.HandlerMiddleware) message.HandlerMiddleware {
+	return func(next message.HandlerFunc) message.HandlerFunc {
+		alone, together := Wrap(next, separate), s.Shared(next)
+		return func(msg *message.Message) ([]*message.Message, error) {
+			if s.Redelivered(msg) {
+				return alone(msg)
+			}
+			return together(msg)
+		}
+	}
+}
+
+// Wrap applies stages to handler, the first stage outermost.
+func Wrap(handler message.HandlerFunc, stages []message.HandlerMiddleware) message.HandlerFunc {
+	for _, stage := range slices.Backward(stages) {
+		handler = stage(handler)
+	}
+	return handler
+}
+
+func present(stages ...message.HandlerMiddleware) []message.HandlerMiddleware {
+	return slices.DeleteFunc(stages, func(m message.HandlerMiddleware) bool { return m == nil })
+}

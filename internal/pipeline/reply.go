@@ -1,0 +1,36 @@
+package pipeline
+
+import (
+	"context"
+	"errors"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+)
+
+var errCommandFailed = errors.New("the command failed and its handler published an error reply")
+
+// rollBackFailedCommand supports AckCommandErrors of Watermill's package requestreply, which turns an error into a reply
+// and returns nil. The handler's writes are rolled back. The inbox row and the reply are committed.
+func (s Stages) rollBackFailedCommand(next message.HandlerFunc) message.HandlerFunc {
+	return func(msg *message.Message) (produced []*message.Message, err error) {
+		if !delivery.ExpectsReply(msg) {
+			return next(msg)
+		}
+		ctx, replies := delivery.WithErrorReplies(msg.Context())
+		err = s.Work.Do(ctx, func(savepoint context.Context) error {
+			msg.SetContext(savepoint)
+			produced, err = next(msg)
+			if err == nil && replies.Any() {
+				return errCommandFailed
+			}
+			return err
+		})
+		msg.SetContext(ctx)
+		if errors.Is(err, errCommandFailed) {
+			return nil, replies.Stage(ctx, s.Replies)
+		}
+		return produced, err
+	}
+}

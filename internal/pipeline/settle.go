@@ -1,0 +1,66 @@
+package pipeline
+
+import (
+	"slices"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+)
+
+// settle gives the other stages a copy of the message, so that the broker gets its answer only after the commit or rollback.
+// A handler that acks by itself can still fail afterwards.
+func (s Stages) settle(next message.HandlerFunc) message.HandlerFunc {
+	return func(msg *message.Message) ([]*message.Message, error) {
+		growStack()
+		delivery.AfterDecorators(msg, !s.CustomID)
+		own := message.NewMessageWithContext(msg.Context(), msg.UUID, msg.Payload)
+		own.Metadata = msg.Metadata
+		if details := outboxstore.FromMessage("", msg); details != (outboxstore.Envelope{Message: msg}) {
+			outboxstore.SetDetails(own, details)
+			delivery.SetKeyInherited(own, delivery.KeyInherited(msg))
+		}
+		returned := false
+		defer func() {
+			if !returned { // after runtime.Goexit, Watermill does not nack
+				own.Nack()
+				msg.Nack()
+			}
+		}()
+		produced, err := next(own)
+		returned = true
+		if err != nil {
+			own.Nack()
+			if s.Requeue != nil && inbox.Transient(err) {
+				s.Requeue(msg)
+			}
+			return nil, err
+		}
+		own.Ack()
+		if i := slices.Index(produced, own); i >= 0 { // the handler returned its input
+			msg.UUID, msg.Payload, msg.Metadata = own.UUID, own.Payload, own.Metadata
+			produced = slices.Clone(produced)
+			produced[i] = msg
+		}
+		return produced, nil
+	}
+}
+
+// stackRoom is the stack space that a delivery needs down to the database driver. The runtime rounds the stack up to 16 KiB.
+const stackRoom = 9 << 10
+
+// growStack grows the stack in one step while it is shallow. Watermill starts a goroutine for each message, and copying
+// its stack at every doubling costs a tenth of the CPU time per message.
+//
+//go:noinline
+func growStack() byte {
+	var room [stackRoom]byte
+	return touch(&room)
+}
+
+// touch keeps the compiler from removing the array.
+//
+//go:noinline
+func touch(room *[stackRoom]byte) byte { return room[0] }

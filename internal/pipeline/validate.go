@@ -1,0 +1,61 @@
+package pipeline
+
+import (
+	"errors"
+	"fmt"
+	"time"
+)
+
+// DefaultTries is the number of times a delivery is handled in the process before it counts as failed.
+const DefaultTries = 3
+
+// Problems collects configuration errors, so that they are reported together.
+type Problems struct {
+	Prefix string
+	Errors []error
+}
+
+// Check adds an error if failed is true.
+func (p *Problems) Check(failed bool, format string, args ...any) {
+	if failed {
+		p.Errors = append(p.Errors, fmt.Errorf("%s%w", p.Prefix, fmt.Errorf(format, args...)))
+	}
+}
+
+// Add adds err, unless it is nil.
+func (p *Problems) Add(err error) { p.Check(err != nil, "%w", err) }
+
+// Duration rejects a negative duration.
+func (p *Problems) Duration(field string, d time.Duration) {
+	p.Check(d < 0, "%s is %s; use a positive duration", field, d)
+}
+
+// Tries checks the settings of in-process retries. name is the field that contains them.
+func (p *Problems) Tries(name string, tries int, interval, maxInterval time.Duration) {
+	p.Check(tries < 0, "%s.Tries is %d; use at least 1", name, tries)
+	p.Duration(name+".Interval", interval)
+	p.Duration(name+".MaxInterval", maxInterval)
+}
+
+// Backoff checks a backoff schedule. name is the field that contains it.
+func (p *Problems) Backoff(name string, pauses []time.Duration, maxAttempts int) {
+	for i, pause := range pauses {
+		p.Check(pause <= 0, "%s.Pauses[%d] is %s; use a positive duration", name, i, pause)
+	}
+	p.Check(maxAttempts > 0 && len(pauses) >= maxAttempts,
+		"%s.MaxAttempts is %d, and there are %d Pauses: only the first %d would be used; leave one of them out, or the rest of the pauses",
+		name, maxAttempts, len(pauses), maxAttempts-1)
+}
+
+// JoinDistinct joins errors and omits repeated texts: every store reports the errors of their common unit of work.
+func JoinDistinct(errs ...error) error {
+	seen := map[string]bool{}
+	var distinct []error
+	for _, err := range errs {
+		if err != nil && !seen[err.Error()] {
+			seen[err.Error()] = true
+			distinct = append(distinct, err)
+		}
+	}
+	return errors.Join(distinct...)
+}

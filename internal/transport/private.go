@@ -1,0 +1,68 @@
+package transport
+
+import (
+	"reflect"
+	"slices"
+	"strings"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/unwrap"
+)
+
+// This file reads unexported fields of Watermill's types. If a release renames them, the router logs a warning.
+
+const (
+	warnBatchLoss = "WARNING: the queue schema of watermill-sql v4 loses the rest of a batch when a handler runs into the AckDeadline, " +
+		"and with a Joiner whenever the service stops. Set SubscribeBatchSize to 1"
+	warnUnreadable = "WARNING: the settings of this subscriber version cannot be read. Upgrade watermill-inbox. Until then, "
+)
+
+func (t *Traits) readPrivate(subscriber message.Subscriber) {
+	v, warning := reflect.Indirect(reflect.ValueOf(subscriber)), ""
+	switch path := v.Type().PkgPath(); {
+	case v.Type().Name() != "Subscriber":
+	case strings.Contains(path, "/watermill-amqp"):
+		if noRequeue := field(v, "config", "Consume", "NoRequeueOnNack"); noRequeue.Kind() == reflect.Bool {
+			t.DeadLetters = noRequeue.Bool()
+		} else {
+			warning = warnUnreadable + "failed messages are stored in the inbox even with Consume.NoRequeueOnNack"
+		}
+	case strings.Contains(path, "/watermill-sql/v4/"):
+		// After one ack, a queue schema deletes the whole batch:
+		// https://github.com/ThreeDotsLabs/watermill-sql/blob/v4.1.2/pkg/sql/subscriber.go#L356
+		offsets, size := field(v, "config", "OffsetsAdapter"), field(v, "config", "SchemaAdapter", "SubscribeBatchSize")
+		if !offsets.IsValid() {
+			warning = warnUnreadable + "make sure that a queue schema has SubscribeBatchSize 1"
+		} else if strings.HasSuffix(offsets.Type().Name(), "QueueOffsetsAdapter") && size.CanInt() && size.Int() != 1 {
+			warning = warnBatchLoss
+		}
+	}
+	if warning != "" && !slices.Contains(t.Warnings, warning) {
+		t.Warnings = append(t.Warnings, warning)
+	}
+}
+
+// field follows a path of field names through pointers and interfaces. It returns the zero Value if a field is missing.
+func field(v reflect.Value, path ...string) reflect.Value {
+	for _, name := range path {
+		if v.Kind() != reflect.Struct {
+			return reflect.Value{}
+		}
+		for v = v.FieldByName(name); v.Kind() == reflect.Interface || v.Kind() == reflect.Pointer; {
+			v = v.Elem()
+		}
+	}
+	return v
+}
+
+// Split returns the subscriber inside a message.MessageTransformSubscriberDecorator, and a decorator with the same transform.
+// Watermill's router hides each handler's subscriber in such a decorator.
+func Split(decorated message.Subscriber) (inner message.Subscriber, decorate message.SubscriberDecorator, ok bool) {
+	inner, _ = unwrap.Field[message.Subscriber](decorated, true)
+	transform, _ := unwrap.Field[func(*message.Message)](decorated, true)
+	if inner == nil || transform == nil {
+		return nil, nil, false
+	}
+	return inner, message.MessageTransformSubscriberDecorator(transform), true
+}

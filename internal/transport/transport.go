@@ -1,0 +1,155 @@
+// Package transport contains everything that the library knows about particular subscribers:
+// their type names, optional methods and private settings.
+package transport
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/telemetry"
+)
+
+// Ordering says whether a subscriber delivers messages in order.
+type Ordering string
+
+// An Ordered subscriber can still deliver several partitions concurrently.
+const (
+	Unknown   Ordering = "unknown"
+	Ordered   Ordering = "ordered"
+	Unordered Ordering = "unordered"
+)
+
+// Traits describe a subscriber.
+type Traits struct {
+	// Name is the type of the subscriber inside all wrappers, as far as it is known. It is safe to log.
+	Name           string
+	Ordering       Ordering
+	OrderingReason string
+	// MayOrder is set if the broker can keep an order that the subscriber does not reveal.
+	MayOrder bool
+	// HoldLimit is how long a delivery may stay unacknowledged, or 0 if that is unknown.
+	HoldLimit time.Duration
+	// InFlight is the number of concurrent deliveries, or 0 if that is unknown.
+	InFlight int
+	// Concurrent is set if the subscriber is known to deliver several messages at a time.
+	Concurrent bool
+	// Serial is set if additional subscriptions wait for each other.
+	Serial bool
+	// InProcess is set for a bare GoChannel, which cannot redeliver after a crash.
+	InProcess bool
+	// Inbox is set if the subscriber delivers the stored messages of an inbox.
+	Inbox bool
+	// DeadLetters is set if the broker is configured to dead-letter failed messages.
+	DeadLetters bool
+	// TrustEmpty is set if every empty message comes from a producer. See [EmptyCounter].
+	TrustEmpty bool
+	// Redelivered reports whether the broker has delivered the message before.
+	Redelivered func(*message.Message) bool
+	// Requeue, if set, is a nack that never dead-letters the message.
+	Requeue func(*message.Message)
+	// Warnings are log messages about the subscriber's settings.
+	Warnings []string
+}
+
+// These are the names that Watermill gives to subscribers, in every major version.
+const (
+	amqpName      = "amqp.Subscriber"
+	sqlName       = "sql.Subscriber"
+	sqsName       = "sqs.Subscriber"
+	goChannelName = "gochannel.GoChannel"
+	inboxName     = "inboxstore.Subscriber"
+)
+
+const (
+	longHold = 15 * time.Minute // RabbitMQ closes the channel of a delivery after 30 minutes
+	// TransactionHold is the hold limit of a subscriber that keeps a transaction open during a delivery.
+	TransactionHold = 5 * time.Second
+)
+
+// known has the traits of bare subscribers. Unordered includes those that lose their order when a message is nacked.
+var known = map[string]Traits{
+	"kafka.Subscriber":       {Ordering: Ordered, HoldLimit: longHold},
+	sqlName:                  {Ordering: Ordered, HoldLimit: TransactionHold, InFlight: 1, Serial: true},
+	amqpName:                 {Ordering: Unordered, HoldLimit: longHold, InFlight: 1},
+	"googlecloud.Subscriber": {Ordering: Unordered, HoldLimit: longHold, MayOrder: true},
+	"redisstream.Subscriber": {Ordering: Unordered, InFlight: 1},
+	"nats.Subscriber":        {Ordering: Unordered},
+	"jetstream.Subscriber":   {Ordering: Unordered},
+	"http.Subscriber":        {Ordering: Unordered},
+	sqsName:                  {Ordering: Unordered},
+	goChannelName:            {Ordering: Unordered},
+	inboxName:                {Ordering: Unordered, Inbox: true},
+}
+
+// Inspect returns the traits of a subscription to topic. subscribers are the known layers of its subscriber, outermost first.
+// attempts is the number of deliveries before which a broker's limit counts as dead-lettering.
+func Inspect(topic string, attempts int, subscribers ...message.Subscriber) Traits {
+	layers, subscriptions := foreignLayers(subscribers)
+	t := Traits{Ordering: Unknown, OrderingReason: "the subscriber is unknown", MayOrder: true}
+	depth := slices.IndexFunc(layers, func(s message.Subscriber) bool { return known[telemetry.Component(s)].Ordering != "" })
+	if depth >= 0 {
+		name := telemetry.Component(layers[depth])
+		t = known[name]
+		t.Name, t.OrderingReason = name, "the default for "+name
+		t.InProcess, t.TrustEmpty = depth == 0 && name == goChannelName, depth == 0 && name != amqpName
+		if name == sqsName && strings.HasSuffix(topic, ".fifo") {
+			t.Ordering, t.OrderingReason = Ordered, "the topic is an SQS FIFO queue"
+		}
+	}
+	brokerOrders := t.Ordering == Ordered // across all subscriptions
+	if s, i := find[interface{ InOrder() bool }](layers); i >= 0 {
+		t.Name, t.HoldLimit, depth = cmp.Or(t.Name, telemetry.TypeName(s)), cmp.Or(t.HoldLimit, longHold), i
+		t.Ordering, t.OrderingReason, t.MayOrder = Ordered, "the subscriber's InOrder method", false
+		if t.Concurrent = !s.InOrder(); t.Concurrent {
+			t.Ordering, brokerOrders = Unordered, false
+		}
+	}
+	switch {
+	case subscriptions > 1 && !brokerOrders:
+		t.Ordering, t.OrderingReason, t.MayOrder = Unordered, "router.Parallel", false
+	case depth > 0 && t.Ordering == Unordered:
+		t.Ordering, t.OrderingReason = Unknown, t.Name+" is unordered, but its wrapper may add an order"
+	}
+	if len(layers) > 0 {
+		t.Name = cmp.Or(t.Name, telemetry.TypeName(layers[0]))
+	}
+	t.readMethods(layers, attempts)
+	if subscriptions > 1 && !t.Serial {
+		t.InFlight, t.Concurrent = t.InFlight*subscriptions, true
+	}
+	return t
+}
+
+// readMethods adds the results of the other optional methods, and the private settings.
+func (t *Traits) readMethods(layers []message.Subscriber, attempts int) {
+	t.Redelivered = IsMarkedRedelivered
+	if s, i := find[interface{ Redelivered(*message.Message) bool }](layers); i >= 0 {
+		t.Redelivered = s.Redelivered
+	}
+	if s, i := find[interface{ GiveBack(*message.Message) }](layers); i >= 0 {
+		t.Requeue = s.GiveBack
+	}
+	if s, i := find[interface{ InFlight() int }](layers); i >= 0 {
+		t.InFlight = s.InFlight()
+	}
+	for _, layer := range layers {
+		t.readPrivate(layer)
+	}
+	if s, i := find[interface{ DeadLetters(attempts int) bool }](layers); i >= 0 {
+		t.DeadLetters = s.DeadLetters(attempts)
+	}
+}
+
+// find returns the outermost layer that implements I and its index, or -1.
+func find[I any](layers []message.Subscriber) (none I, index int) {
+	for i, layer := range layers {
+		if found, ok := layer.(I); ok {
+			return found, i
+		}
+	}
+	return none, -1
+}

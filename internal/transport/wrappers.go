@@ -1,0 +1,120 @@
+package transport
+
+import (
+	"context"
+	"fmt"
+	"reflect"
+	"sync"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/telemetry"
+	"github.com/watermill-inbox/watermill-inbox/internal/unwrap"
+)
+
+// Wrapper is embedded by this library's subscriber wrappers, which [Inspect] skips.
+type Wrapper struct{ message.Subscriber }
+
+// String returns the name of the wrapped subscriber, so that Watermill's logs and metrics keep it.
+func (w Wrapper) String() string { return telemetry.Component(w.Subscriber) }
+
+func (Wrapper) transparent() {}
+
+// Named stands in for a subscriber of which only Watermill's name is known.
+func Named(name string) message.Subscriber { return named{name: name} }
+
+type named struct {
+	message.Subscriber
+	name string
+}
+
+func (n named) String() string { return n.name }
+
+// foreignLayers unwraps subscribers and omits this library's wrappers. It also returns the argument of [Parallel], or 0.
+func foreignLayers(subscribers []message.Subscriber) (layers []message.Subscriber, subscriptions int) {
+	for _, s := range subscribers {
+		for _, layer := range unwrap.Layers(s, true) {
+			if p, ok := layer.(*parallel); ok {
+				subscriptions = max(subscriptions, p.n)
+			} else if _, ok := layer.(interface{ transparent() }); !ok {
+				layers = append(layers, layer)
+			}
+		}
+	}
+	return layers, subscriptions
+}
+
+// ForBatches returns a subscriber with enough messages in flight for batches of the given size, if s supports that.
+func ForBatches(s message.Subscriber, size int) message.Subscriber {
+	if b, ok := s.(interface{ WithBatches(int) message.Subscriber }); ok && size > 0 {
+		// If an application's wrapper has the method by embedding, the result lacks that wrapper.
+		if sized := b.WithBatches(size); packageOf(sized) == packageOf(s) {
+			return sized
+		}
+	}
+	return s
+}
+
+func packageOf(s message.Subscriber) string {
+	t := reflect.TypeOf(s)
+	if t.Kind() == reflect.Pointer {
+		t = t.Elem()
+	}
+	return t.PkgPath()
+}
+
+// Parallel returns a subscriber with n messages in flight. After an error, the result fails to subscribe.
+func Parallel(s message.Subscriber, n int) (_ message.Subscriber, err error) {
+	switch w, ok := s.(interface{ WithInFlight(int) message.Subscriber }); {
+	case n < 1:
+		err = fmt.Errorf("Parallel with %d subscriptions; use at least 1", n)
+	case telemetry.Component(s) == goChannelName:
+		err = fmt.Errorf("Parallel of GoChannel: each of the %d subscriptions would get every message; use it without", n)
+	case ok:
+		return w.WithInFlight(n), nil
+	}
+	return &parallel{Wrapper{s}, n, err}, err
+}
+
+// parallel merges n subscriptions.
+type parallel struct {
+	Wrapper
+	n   int
+	err error
+}
+
+// Subscribe subscribes n times. If a subscription fails, it ends the others.
+func (p *parallel) Subscribe(ctx context.Context, topic string) (<-chan *message.Message, error) {
+	if p.err != nil {
+		return nil, p.err
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	out := make(chan *message.Message)
+	var open sync.WaitGroup
+	for range p.n {
+		in, err := p.Subscriber.Subscribe(ctx, topic)
+		if err != nil {
+			cancel()
+			open.Wait()
+			return nil, err
+		}
+		open.Go(func() { pump(ctx, in, out) })
+	}
+	go func() {
+		open.Wait()
+		cancel()
+		close(out)
+	}()
+	return out, nil
+}
+
+// pump forwards messages until in is closed. After ctx is canceled it nacks them, because out may have no receiver.
+func pump(ctx context.Context, in <-chan *message.Message, out chan<- *message.Message) {
+	for msg := range in {
+		select {
+		case out <- msg:
+		case <-ctx.Done():
+			msg.Nack()
+		}
+	}
+}

@@ -1,0 +1,179 @@
+package router
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"maps"
+	"reflect"
+	"slices"
+	"sync"
+	"sync/atomic"
+
+	"github.com/ThreeDotsLabs/watermill"
+	"github.com/ThreeDotsLabs/watermill/message"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/pipeline"
+	"github.com/watermill-inbox/watermill-inbox/internal/transport"
+	"github.com/watermill-inbox/watermill-inbox/middleware"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+// handler is the runtime state of a subscribed handler.
+type handler struct {
+	router     *Router
+	late       bool                              // it was added to the running embedded router; see wrapLate
+	decode     atomic.Pointer[transport.Decoder] // set if the subscriber delivers unreadable messages
+	concurrent chan struct{}                     // closed when the subscriber delivers a message before the previous one is settled
+	ending     chan struct{}                     // closed when the subscription is about to end
+	stopped    chan struct{}                     // closed when the handler receives no more messages
+
+	// These are set by start, before the first message.
+	plan   plan
+	former *formerName // nil if the consumer has none
+	stages pipeline.Stages
+
+	composed    sync.Map // see perHandler
+	logUnjoined sync.Once
+}
+
+// start resolves and logs the plan, claims the consumer's name and builds the stages.
+func (h *handler) start(ctx context.Context, spec handlerSpec) (err error) {
+	r := h.router
+	h.plan = resolve(r.cfg, r.store, spec, spec.inspect())
+	p := &h.plan
+	if err := errors.Join(append(p.validate(r.cfg), r.claim(h))...); err != nil {
+		return err
+	}
+	r.logger.Info("Handler plan", p.logFields())
+	for _, n := range p.notices(r.cfg, r.store) {
+		r.logger.Info(n.text, n.fields)
+	}
+	if p.inbox && p.formerName != "" && r.store.names != nil {
+		h.former = &formerName{router: r, consumer: p.consumer, former: p.formerName}
+		ctx, cancel := context.WithTimeout(ctx, checkTimeout)
+		defer cancel()
+		h.former.mayHaveRows(ctx) // if the database is unavailable, the first delivery records the name
+	}
+	h.stages, err = h.buildStages()
+	return err
+}
+
+// retryPolicy adds the runtime inputs to the plan: the message's origin, its ordering key and the observed concurrency.
+func (h *handler) retryPolicy(msg *message.Message) middleware.RetryPolicy {
+	p, policy := &h.plan, h.plan.brokerPolicy
+	if key, stored := h.storedKey(msg); stored {
+		policy = p.storedPolicy
+		if p.acceptedBackoff != nil && inboxstore.WasAccepted(msg.Context(), key) {
+			policy.Pauses = p.acceptedBackoff
+		}
+	} else if p.spec.cfg.OrderingKey != nil && p.receivesStored {
+		policy.OrderingKey = h.orderingKey(msg)
+		policy.Aside = policy.Aside || p.storesKeyed && policy.OrderingKey != ""
+	}
+	if p.waiting == failHoldUntilConcurrent {
+		policy.Crowded, policy.Aside = h.concurrent, policy.Aside || isClosed(h.concurrent)
+	}
+	policy.Ending = h.ending
+	return policy
+}
+
+// storedKey returns the key of a message that an inbox delivers. ok is false if the broker delivers it.
+func (h *handler) storedKey(msg *message.Message) (key inbox.Key, ok bool) {
+	if stored := delivery.StoredOf(msg); stored != nil {
+		return stored.Key, true
+	}
+	return inbox.KeyFrom(msg.Context(), h.plan.consumer, msg.UUID)
+}
+
+// orderingKey returns the ordering key of msg, or its hash if the database cannot store it.
+func (h *handler) orderingKey(msg *message.Message) (key string) {
+	defer func() { _ = recover() }() // a panic here would not be counted, and the message would be redelivered indefinitely
+	key = h.plan.spec.cfg.OrderingKey(msg)
+	if inbox.TextFault(key, inbox.MaxID) != "" {
+		sum := sha256.Sum256([]byte(key))
+		key = hex.EncodeToString(sum[:])
+	}
+	return key
+}
+
+// join calls the subscriber's Joiner. If that finds no transaction, the handler gets a separate one.
+func (h *handler) join(ctx context.Context) (uow.Joined, bool) {
+	p := &h.plan
+	with, found := p.spec.cfg.Joiner(ctx)
+	if found || delivery.RouteIn(ctx).FromInbox {
+		return with, found
+	}
+	h.logUnjoined.Do(func() {
+		text := "Joiner finds no transaction in what this subscriber delivers, so the handler works in one of its own, committed apart from the subscriber's. " +
+			"Use the Joiner for the subscriber's package and version (wmsqluow for watermill-sql/v3, wmsqlv4 for watermill-sql/v4), or remove it"
+		if !p.inbox {
+			text += ". The inbox is off for this handler, so its effects may double until then"
+		}
+		t := reflect.TypeOf(p.spec.subscriber()) // the import path shows the major version
+		if t.Kind() == reflect.Pointer {
+			t = t.Elem()
+		}
+		h.router.logger.Error(text, uow.ErrNoTransaction, h.fields().Add(watermill.LogFields{"subscriber": t.PkgPath() + "." + t.Name()}))
+	})
+	return with, false
+}
+
+// requeue nacks a message that was not handled, without dead-lettering it.
+func (h *handler) requeue(msg *message.Message) {
+	if requeue := h.plan.transport.Requeue; requeue != nil {
+		requeue(msg)
+	}
+	msg.Nack()
+}
+
+func (h *handler) fields() watermill.LogFields {
+	return watermill.LogFields{"consumer": h.plan.consumer, "topic": h.plan.spec.topic}
+}
+
+func isClosed(c <-chan struct{}) bool {
+	select {
+	case <-c:
+		return true
+	default:
+		return false
+	}
+}
+
+// claim reserves the consumer's name. Two handlers with the same name would skip each other's messages.
+func (r *Router) claim(h *handler) error {
+	p := &h.plan
+	if !p.inbox || p.consumer == "" {
+		return nil
+	}
+	r.metrics.Announce(p.consumer)
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if other := r.consumers[p.consumer]; other != nil {
+		return fmt.Errorf("router: the consumer name %q of topic %q is taken by a handler of topic %q: the second would skip what the first has handled; give each its own",
+			p.consumer, p.spec.topic, other.plan.spec.topic)
+	}
+	r.consumers[p.consumer] = h
+	return nil
+}
+
+// unclaim frees the name, so that a stopped handler can be added again.
+func (r *Router) unclaim(h *handler) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.consumers[h.plan.consumer] == h {
+		delete(r.consumers, h.plan.consumer)
+	}
+}
+
+// consumerNames returns the consumers that have an inbox and an open subscription.
+func (r *Router) consumerNames() []string {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return slices.Sorted(maps.Keys(r.consumers))
+}

@@ -1,0 +1,127 @@
+package router
+
+import (
+	"cmp"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/pipeline"
+	"github.com/watermill-inbox/watermill-inbox/middleware"
+)
+
+// ErrOutputWithoutOutbox is returned when a handler with an inbox returns messages without an outbox.
+// A crash between the commit and their publication would lose them.
+var ErrOutputWithoutOutbox = middleware.ErrOutputWithoutOutbox
+
+// buildStages returns the stages that the plan needs. Package pipeline defines their order.
+func (h *handler) buildStages() (s pipeline.Stages, err error) {
+	p, router, identity := &h.plan, &h.router.cfg, h.inboxConfig()
+	s = pipeline.Stages{
+		Requeue: p.transport.Requeue, CustomID: p.spec.cfg.MessageID != nil, Redelivered: p.spec.cfg.Redelivered,
+		Telemetry:   middleware.Telemetry(identity),
+		Interrupted: middleware.Interrupted,
+		Retry: middleware.Retry(middleware.RetryConfig{
+			Tries: p.retry.Tries, Interval: p.retry.Interval, MaxInterval: p.retry.MaxInterval, Permanent: p.retry.Permanent,
+			LongPausesOutside: p.backsOff() && p.onFailure != failTopic,
+		}, identity),
+		ShortErrors:      middleware.ShortErrors,
+		Recover:          middleware.Recover,
+		RejectUnreadable: h.rejectUnreadable,
+	}
+	if s.Redelivered == nil {
+		s.Redelivered = p.transport.Redelivered
+	}
+	if p.spec.cfg.Joiner != nil {
+		s.Abandoned = middleware.Abandoned
+	}
+	if p.inbox {
+		s.Attempts = middleware.Attempts(router.Inbox, middleware.AttemptsConfig{InboxConfig: identity, Retry: h.retryPolicy})
+	}
+	if p.inbox && h.decode.Load() != nil {
+		s.MarkUnreadable = markUnreadable
+	}
+	if h.former != nil {
+		s.FormerName = middleware.SeenFormerly(h.former, identity, func(*message.Message) bool { return true }, h.router.closing)
+	}
+	if p.mode != execBatch { // middleware.Batch contains these stages
+		h.addTransaction(&s)
+	}
+	if p.onFailure == failTopic {
+		s.DeadLetter, err = middleware.DeadLetter(router.DeadLetter.Publisher, router.DeadLetter.Topic, identity)
+	}
+	return s, err
+}
+
+func (h *handler) addTransaction(s *pipeline.Stages) {
+	p, router, identity, transaction := &h.plan, &h.router.cfg, h.inboxConfig(), h.unitOfWorkConfig()
+	store, outbox := h.stores()
+	if p.inbox {
+		s.Seen = middleware.Seen(store, identity, s.Redelivered)
+	}
+	if p.inbox && !p.outbox && !router.AcceptOutputLoss {
+		s.RefuseOutput = middleware.RefuseOutput
+	}
+	if p.mode == execLeased {
+		lease := cmp.Or(p.spec.cfg.Lease, middleware.DefaultLease)
+		s.Transaction = middleware.Leased(router.UnitOfWork, store, middleware.LeasedConfig{
+			Lease: func(*message.Message) time.Duration { return lease }, Inbox: identity, UnitOfWork: transaction, Outbox: outbox,
+		})
+		return
+	}
+	s.Transaction = middleware.UnitOfWork(router.UnitOfWork, transaction)
+	s.Work, s.Replies = router.UnitOfWork, router.Outbox // the outbox's publisher works even if the handler's outbox is off
+	if p.inbox {
+		s.Inbox = middleware.Inbox(store, identity)
+	}
+	if p.outbox {
+		s.Outbox = middleware.Outbox(outbox)
+	}
+	if p.mode == execShared {
+		s.Shared = middleware.Shared(router.UnitOfWork, store, middleware.SharedConfig{
+			MaxMessages: p.batchSize, Order: position, Inbox: identity, UnitOfWork: transaction, Outbox: outbox,
+		})
+	}
+}
+
+// batchHandler converts fn to a handler of single messages.
+func (h *handler) batchHandler(fn middleware.BatchFunc) message.HandlerFunc {
+	store, outbox := h.stores()
+	return middleware.Batch(h.router.cfg.UnitOfWork, store, middleware.BatchConfig{
+		MaxMessages: h.plan.batchSize, Wait: h.plan.spec.batch.Wait,
+		Order: position, Inbox: h.inboxConfig(), UnitOfWork: h.unitOfWorkConfig(), Outbox: outbox,
+	}, fn)
+}
+
+func position(msg *message.Message) uint64 { return delivery.RouteIn(msg.Context()).Position }
+
+// stores returns the handler's stores. A store that is off is nil.
+func (h *handler) stores() (store Inbox, outbox Outbox) {
+	if h.plan.inbox {
+		store = h.router.cfg.Inbox
+	}
+	if h.plan.outbox {
+		outbox = h.router.cfg.Outbox
+	}
+	return store, outbox
+}
+
+func (h *handler) consumer(msg *message.Message) string {
+	return delivery.Consumer(msg, h.plan.consumer)
+}
+
+func (h *handler) inboxConfig() middleware.InboxConfig {
+	return middleware.InboxConfig{
+		Consumer: h.consumer, MessageID: h.plan.spec.cfg.MessageID, IdempotencyKey: h.plan.spec.cfg.IdempotencyKey,
+		Logger: h.router.logger, MeterProvider: h.router.cfg.MeterProvider,
+	}
+}
+
+func (h *handler) unitOfWorkConfig() middleware.UnitOfWorkConfig {
+	cfg := middleware.UnitOfWorkConfig{Closing: h.router.closing, Logger: h.router.logger, Consumer: h.consumer}
+	if h.plan.spec.cfg.Joiner != nil {
+		cfg.Joiner = h.join
+	}
+	return cfg
+}

@@ -1,0 +1,64 @@
+package router_test
+
+import (
+	"path"
+	"runtime"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/middleware"
+	"github.com/watermill-inbox/watermill-inbox/router"
+)
+
+// A12: the router and middleware.Chain run the same stages in the same order.
+func TestA12_OrderIsThatOfChain(t *testing.T) {
+	layers := make(chan []string, 1)
+	handler := func(*message.Message) ([]*message.Message, error) {
+		layers <- middlewaresOnStack()
+		return nil, nil
+	}
+	deadLetter := router.DeadLetter{Topic: "dead", Publisher: refusing{}}
+	b := newBench(t, func(c *router.Config) { c.DeadLetter = deadLetter })
+	b.AddHandler("h", "in", b.subscriber(), "out", nil, handler)
+	stopped := b.start(t, t.Context())
+	b.publish(t, "in", "m")
+	got := receive(t, layers)
+	require.NoError(t, b.Close())
+	require.NoError(t, stopped())
+
+	chain, err := middleware.Chain(middleware.ChainConfig{
+		Inbox: b.inbox, Outbox: b.outbox, DeadLetterTopic: deadLetter.Topic, DeadLetterPublisher: deadLetter.Publisher,
+		InboxConfig: middleware.InboxConfig{Consumer: func(*message.Message) string { return "plain" }},
+		Retry:       middleware.RetryConfig{Tries: 1}, // as the bench has it
+	})
+	require.NoError(t, err)
+	plain := message.HandlerFunc(handler)
+	for _, m := range slices.Backward(chain) {
+		plain = m(plain)
+	}
+	_, err = plain(message.NewMessageWithContext(t.Context(), "m", nil))
+	require.NoError(t, err)
+	want := slices.DeleteFunc(receive(t, layers), func(file string) bool { return file == "chain.go" }) // the router names consumers itself
+	require.Equal(t, []string{"settle.go", "reply.go"}, []string{want[0], want[len(want)-1]})
+	require.Equal(t, want, got)
+}
+
+// middlewaresOnStack returns the files of the packages middleware and pipeline on the call stack, outermost first.
+func middlewaresOnStack() (files []string) {
+	var callers [256]uintptr
+	frames := runtime.CallersFrames(callers[:runtime.Callers(0, callers[:])])
+	for more := true; more; {
+		var frame runtime.Frame
+		frame, more = frames.Next()
+		dir, file := path.Split(frame.File)
+		if (path.Base(dir) == "middleware" || path.Base(dir) == "pipeline") && !strings.HasSuffix(dir, "/message/router/middleware/") { // that is Watermill's
+			files = append(files, file)
+		}
+	}
+	slices.Reverse(files)
+	return slices.Compact(files)
+}

@@ -1,0 +1,198 @@
+package router
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/internal/transport"
+	"github.com/watermill-inbox/watermill-inbox/middleware"
+)
+
+// handlerSpec is a handler as the application has registered it.
+type handlerSpec struct {
+	name, topic  string
+	publishTopic string
+	hasPublisher bool
+	batch        *BatchConfig // set for a batch handler
+	cfg          SubscriberConfig
+	configured   bool                 // cfg comes from Configure
+	subscribers  []message.Subscriber // the known layers of the subscriber, outermost first
+	wrapped      bool                 // the inner stages are already around the handler's function
+	missing      string               // "subscriber" or "function", if that is nil
+	parallelErr  error
+}
+
+// execution is the way in which a handler runs.
+type execution string
+
+const (
+	execTransactional execution = "transactional"
+	execShared        execution = "shared"
+	execBatch         execution = "batch"
+	execLeased        execution = "leased"
+)
+
+// strategy is the treatment of a broker's message after a failed delivery.
+type strategy string
+
+const (
+	failNack                strategy = "nack"                  // the broker redelivers it immediately
+	failBroker              strategy = "broker"                // it is nacked, and the broker dead-letters it
+	failTopic               strategy = "topic"                 // it is published to the dead-letter topic
+	failHold                strategy = "hold"                  // it stays unacknowledged during the backoff, which keeps the order
+	failStore               strategy = "store"                 // it is acknowledged and waits in the inbox
+	failHoldUntilConcurrent strategy = "hold_until_concurrent" // hold, and store once the subscriber has delivered concurrently
+)
+
+// plan is the resolved behavior of a handler. It is not modified after resolve.
+type plan struct {
+	spec      handlerSpec
+	transport transport.Traits
+
+	consumer, formerName string
+	mode                 execution
+	batchSize            int
+	inbox, outbox        bool
+	receivesStored       bool // a second subscription delivers accepted messages, retries and replays
+	ordering             transport.Ordering
+
+	onFailure strategy
+	// waiting applies whenever a message has to wait. It differs from onFailure if that is a dead-letter topic,
+	// to which publishing can fail, or if there is no backoff schedule, because an error can still request a delay.
+	waiting     strategy
+	storesKeyed bool  // a failed message with an ordering key is stored, even if others are held
+	retry       Retry // the subscriber's settings merged with the router's
+
+	brokerPolicy, storedPolicy middleware.RetryPolicy // for messages from the broker and from the inbox
+	acceptedBackoff            []time.Duration        // if set, replaces the schedule for accepted messages
+
+	reasons struct{ inbox, outbox, ordering, onFailure, backoff string }
+}
+
+// resolve computes the plan of a handler. It has no side effects.
+func resolve(cfg Config, store storeFeatures, spec handlerSpec, traits transport.Traits) plan {
+	p := plan{spec: spec, transport: traits, mode: execTransactional, batchSize: 1, retry: spec.cfg.retry(cfg.Retry)}
+	p.consumer, p.formerName = rowformat.ResolveConsumer(cfg.naming(spec.name, spec.cfg.Consumer))
+	p.inbox, p.reasons.inbox = enabled("Inbox", cfg.Inbox != nil, spec.cfg.EnableInbox, cfg.EnableInbox, traits)
+	p.outbox, p.reasons.outbox = enabled("Outbox", cfg.Outbox != nil, spec.cfg.EnableOutbox, cfg.EnableOutbox, traits)
+	switch {
+	case spec.batch != nil:
+		p.mode, p.batchSize = execBatch, cmp.Or(spec.batch.MaxMessages, middleware.DefaultBatch)
+	case spec.cfg.Mode == Leased:
+		p.mode = execLeased
+	case spec.cfg.Batch > 1 && p.inbox: // only inbox rows show which messages a failed transaction left unhandled
+		p.mode, p.batchSize = execShared, spec.cfg.Batch
+	}
+	p.ordering, p.reasons.ordering = traits.Ordering, traits.OrderingReason
+	if spec.cfg.Ordered != Auto {
+		p.ordering, p.reasons.ordering = transport.Unordered, "SubscriberConfig.Ordered"
+		if spec.cfg.Ordered == On {
+			p.ordering = transport.Ordered
+		}
+	}
+	noStored := whyNoStored(cfg, store, spec)
+	p.receivesStored = p.inbox && noStored == "" && !traits.Inbox
+	p.waiting, p.reasons.onFailure = p.chooseWaiting(noStored)
+	p.storesKeyed = p.retry.Aside != Off
+	p.resolvePolicies(cfg)
+
+	p.onFailure = p.waiting
+	if cfg.DeadLetter.Topic != "" {
+		p.onFailure, p.reasons.onFailure = failTopic, "Config.DeadLetter"
+	} else if p.backsOff() && len(p.storedPolicy.Pauses) == 0 {
+		p.onFailure, p.reasons.onFailure = failNack, p.reasons.backoff
+	}
+	return p
+}
+
+// enabled resolves EnableInbox or EnableOutbox. An unknown subscriber counts as a broker.
+func enabled(store string, exists bool, own, router Switch, traits transport.Traits) (on bool, reason string) {
+	switch {
+	case !exists:
+		return false, "Config." + store + " is nil"
+	case own != Auto:
+		return own == On, "SubscriberConfig.Enable" + store
+	case router != Auto:
+		return router == On, "Config.Enable" + store
+	case traits.InProcess:
+		return false, "GoChannel does not redeliver"
+	}
+	return true, "the default for brokers"
+}
+
+// whyNoStored returns the reason why the router cannot deliver a handler's stored messages, or "".
+func whyNoStored(cfg Config, store storeFeatures, spec handlerSpec) string {
+	switch {
+	case cmp.Or(spec.cfg.EnableAccepted, cfg.EnableAccepted) == Off:
+		return "EnableAccepted is off"
+	case store.acceptor == nil:
+		return "the inbox store cannot deliver stored messages"
+	case !slices.ContainsFunc(spec.subscribers, isConfigured) || spec.name == "" && spec.cfg.Consumer == "":
+		return "the handler is unknown to the router"
+	}
+	return ""
+}
+
+// chooseWaiting decides where a failed message waits. The first matching case wins.
+func (p *plan) chooseWaiting(noStored string) (strategy, string) {
+	wantsInbox := p.retry.Pauses != nil || p.retry.Aside == On || p.spec.cfg.OrderingKey != nil
+	switch {
+	case p.inbox && p.transport.Inbox:
+		return failStore, "the subscriber reads from the inbox"
+	case p.transport.DeadLetters && !(p.inbox && wantsInbox):
+		return failBroker, "the subscriber is configured for the broker's dead-letter exchange"
+	case !p.inbox:
+		return failNack, "the inbox is off"
+	case !p.receivesStored: // holding instead could block an unordered queue for hours
+		return failNack, noStored
+	case p.retry.Aside == On:
+		return failStore, "Retry.Aside is on"
+	case p.retry.Aside == Off:
+		return failHold, "Retry.Aside is off"
+	case p.ordering == transport.Ordered:
+		return failHold, "the subscriber is ordered"
+	case p.ordering == transport.Unordered:
+		return failStore, "the subscriber is unordered"
+	}
+	return failHoldUntilConcurrent, "the ordering is unknown; set SubscriberConfig.Ordered"
+}
+
+// backsOff reports whether a failed message can wait between deliveries.
+func (p *plan) backsOff() bool { return p.waiting != failNack && p.waiting != failBroker }
+
+// closed is the RetryPolicy.Crowded of unordered subscribers. If the dialect cannot store a message, it is nacked instead of held.
+var closed = func() chan struct{} { c := make(chan struct{}); close(c); return c }()
+
+func (p *plan) resolvePolicies(cfg Config) {
+	const year = 365 * 24 * time.Hour
+	p.brokerPolicy = middleware.RetryPolicy{MaxAttempts: p.retry.MaxAttempts, CountBeforeStart: p.retry.CountBeforeStart}
+	policy := p.brokerPolicy
+	policy.Pauses, policy.Longest, policy.Hold = p.retry.backoff(cfg.Retention), year, p.transport.HoldLimit
+	if cfg.Retention.Processed > 0 { // a later retry could no longer be deduplicated
+		policy.Longest = min(year, cfg.Retention.Processed/2)
+	}
+	if p.spec.cfg.Joiner != nil {
+		policy.Hold = transport.TransactionHold
+	}
+	if policy.Aside = p.waiting == failStore; policy.Aside && p.retry.Aside == Auto {
+		policy.Crowded = closed
+	}
+	if p.receivesStored && p.backsOff() {
+		p.brokerPolicy = policy
+	}
+	p.storedPolicy = policy
+	p.storedPolicy.Aside = true // the message is already in the inbox
+
+	switch {
+	case p.retry.Pauses != nil:
+		p.reasons.backoff = "Retry.Pauses"
+	case p.retry.MaxAttempts != 0:
+		p.reasons.backoff = "Retry.MaxAttempts is set without Retry.Pauses"
+	default:
+		p.reasons.backoff, p.acceptedBackoff = "the default schedule, limited by Retention", acceptedBackoff(cfg.Accepted)
+	}
+}

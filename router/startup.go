@@ -1,0 +1,93 @@
+package router
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/pipeline"
+	"github.com/watermill-inbox/watermill-inbox/internal/transport"
+	"github.com/watermill-inbox/watermill-inbox/middleware"
+)
+
+const checkTimeout = 30 * time.Second
+
+// check reports at startup the errors that would otherwise occur at the first message.
+// Handlers of the embedded router are checked when they subscribe.
+func (r *Router) check(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
+	defer cancel()
+	go func() { // Close does not wait for an unresponsive database
+		select {
+		case <-r.closing:
+			cancel()
+		case <-ctx.Done():
+		}
+	}()
+	r.mu.Lock()
+	specs := slices.Clone(r.registered)
+	r.mu.Unlock()
+	couldShare, errs := r.checkHandlers(specs)
+	if err := r.cfg.UnitOfWork.Ping(ctx); err != nil {
+		return pipeline.JoinDistinct(append(errs, fmt.Errorf("router: the database does not answer: %w", err))...)
+	}
+	if r.cfg.Inbox != nil {
+		if err := r.cfg.Inbox.Check(ctx); err != nil {
+			errs = append(errs, err)
+		} else if errors.Join(errs...) == nil {
+			errs = append(errs, r.recordNames(ctx, specs))
+		}
+	}
+	if r.cfg.Outbox != nil {
+		errs = append(errs, r.cfg.Outbox.Check(ctx))
+	}
+	if err := pipeline.JoinDistinct(errs...); err != nil {
+		return err
+	}
+	r.warnOfDatabase(ctx)
+	if len(couldShare) > 0 {
+		r.logger.Info("Messages could share transactions, and more be handled. For handlers whose effects are all in this database, and that set nothing for the transaction (SET LOCAL), set SubscriberConfig.Batch to 100, for others to 1",
+			watermill.LogFields{"consumers": strings.Join(couldShare, ", ")})
+	}
+	return nil
+}
+
+// warnOfDatabase logs the database settings that can lose messages.
+func (r *Router) warnOfDatabase(ctx context.Context) {
+	warnings, err := r.cfg.UnitOfWork.Warnings(ctx)
+	if err != nil {
+		r.logger.Info("The database could not be looked at for settings that lose messages", watermill.LogFields{"err": err.Error()})
+	}
+	for _, w := range warnings {
+		r.logger.Info("WARNING: the database can lose messages", watermill.LogFields{"check": w.Check, "cause": w.Cause, "remedy": w.Remedy})
+	}
+}
+
+// checkHandlers validates provisional plans: a Configure inside an application's wrapper is found only on subscribing.
+func (r *Router) checkHandlers(specs []handlerSpec) (couldShare []string, errs []error) {
+	handlers := map[string]string{} // by consumer
+	for _, spec := range specs {
+		p := resolve(r.cfg, r.store, spec, spec.inspect())
+		errs = append(errs, p.validate(r.cfg)...)
+		if !p.inbox {
+			continue
+		}
+		if first, taken := handlers[p.consumer]; taken {
+			errs = append(errs, fmt.Errorf("router: handlers %q and %q share the consumer name %q: the second would skip what the first has handled; give each its own", first, spec.name, p.consumer))
+		}
+		handlers[p.consumer] = spec.name
+		if p.couldShare() {
+			couldShare = append(couldShare, p.consumer)
+		}
+	}
+	return couldShare, errs
+}
+
+func (s handlerSpec) inspect() transport.Traits {
+	return transport.Inspect(s.topic, middleware.DefaultAttempts, s.subscribers...)
+}

@@ -1,0 +1,40 @@
+package router
+
+import (
+	"context"
+	"errors"
+	"io/fs"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/unwrap"
+)
+
+// storeFeatures has the methods of the inbox store that [Inbox] does not require. A field is nil if the store lacks them.
+type storeFeatures struct {
+	acceptor     inboxstore.Acceptor
+	names        nameStore
+	backlog      backlogStore
+	noRetryQueue bool // a custom dialect has no retry.sql
+}
+
+// nameStore records when a consumer got its name.
+type nameStore interface {
+	NameConsumer(ctx context.Context, consumer, former string) (kept bool, err error)
+	SeenFormerly(ctx context.Context, key inbox.Key, former string) (bool, error)
+}
+
+type backlogStore interface {
+	Backlog(context.Context) ([]inboxstore.Backlog, error)
+}
+
+func inspectStore(cfg Config) (f storeFeatures) {
+	f.acceptor, _ = unwrap.As[inboxstore.Acceptor](cfg.Inbox)
+	f.names, _ = unwrap.As[nameStore](cfg.Inbox)
+	f.backlog, _ = unwrap.As[backlogStore](cfg.Inbox)
+	if d := cfg.UnitOfWork.Dialect(); d.SQL != nil {
+		_, err := fs.Stat(d.SQL, "retry.sql")
+		f.noRetryQueue = errors.Is(err, fs.ErrNotExist)
+	}
+	return f
+}

@@ -1,0 +1,253 @@
+package router
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill"
+	"github.com/ThreeDotsLabs/watermill/message"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/transport"
+	"github.com/watermill-inbox/watermill-inbox/middleware"
+)
+
+// subscription passes the messages of the broker and of the inbox to a handler.
+type subscription struct {
+	*handler
+	subscriber message.Subscriber // Watermill's decorator
+	request    *subscribeRequest
+	served     *servedQueues
+	started    bool // the handler has its plan
+
+	ctx                  context.Context
+	cancel, cancelStored context.CancelFunc
+	in, stored           <-chan *message.Message // stored is nil unless plan.receivesStored
+	out                  chan *message.Message
+
+	previous  *message.Message // see detectConcurrency
+	inFlight  []passed         // can include settled messages
+	unsettled int              // the length of inFlight after its last compaction
+	position  uint64
+	empty     transport.EmptyCounter
+}
+
+func (s *subscription) run(ctx context.Context) {
+	r := s.router
+	s.pump(ctx)
+	close(s.ending)
+	s.cancelStored()
+	if s.stored != nil {
+		r.drains.Go(func() { s.drain(s.stored) })
+	}
+	// A transport needs its context to commit a joined transaction. It is stopped by its Close, after all handlers.
+	commits := s.awaitSettled() && s.plan.spec.cfg.Joiner != nil && r.isClosing()
+	if !commits {
+		s.cancel() // also interrupts handlers that have exceeded the close timeout
+	}
+	r.serve(s.served, false)
+	r.unclaim(s.handler)
+	if r.isClosing() { // Watermill logs an error if all handlers stop before its router closes
+		select {
+		case <-r.ending:
+		case <-ctx.Done():
+		}
+	}
+	close(s.out)
+	close(s.stopped)
+	r.pumps.Done()
+	if commits {
+		<-r.releasing
+		defer time.AfterFunc(r.cfg.CloseTimeout/4, s.cancel).Stop() // the Close of a shared subscriber may do nothing
+	}
+	s.drain(s.in)
+	s.cancel()
+	r.forget(s.subscriber, s.request.spec.subscriber())
+}
+
+// pump passes messages on until the router closes, the handler is stopped or the subscription ends.
+func (s *subscription) pump(ctx context.Context) {
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-s.router.closing:
+			return
+		case msg, open := <-s.in:
+			if !open && ctx.Err() == nil && !isClosed(s.router.closing) { // other handlers continue, so the process looks healthy
+				s.router.logger.Error("Subscription has ended by itself and its handler gets nothing more; look at what its subscriber has logged, then start the process again",
+					errors.New("its channel was closed"), s.fields())
+			}
+			if !open || !s.ensureStarted(msg) {
+				return
+			}
+			s.detectConcurrency(msg)
+			if !s.pass(ctx, msg) {
+				return
+			}
+		case msg, open := <-s.stored:
+			if !open {
+				s.stored = nil
+			} else if !s.pass(ctx, msg) {
+				return
+			}
+		}
+	}
+}
+
+// ensureStarted starts a handler that Watermill has hidden from the router, with the names in its first message.
+func (s *subscription) ensureStarted(msg *message.Message) bool {
+	if s.started {
+		return true
+	}
+	s.started = true
+	ctx, spec := msg.Context(), s.request.spec
+	spec.name, spec.subscribers = message.HandlerNameFromCtx(ctx), []message.Subscriber{transport.Named(message.SubscriberNameFromCtx(ctx))}
+	err := s.start(s.ctx, spec)
+	if err != nil {
+		s.requeue(msg)
+		s.router.fail(err)
+		s.router.beginClosing()
+	}
+	return err == nil
+}
+
+// detectConcurrency ends the holding of failed messages once a subscriber of unknown ordering delivers concurrently.
+// Held messages could otherwise use up its capacity, or the broker's delivery limit.
+func (s *subscription) detectConcurrency(msg *message.Message) {
+	p := &s.plan
+	if p.waiting != failHoldUntilConcurrent || isClosed(s.concurrent) {
+		return
+	}
+	if s.previous == nil || settled(s.previous) {
+		s.previous = msg
+		return
+	}
+	if p.transport.MayOrder && p.onFailure == failHoldUntilConcurrent && p.spec.cfg.OrderingKey == nil {
+		s.router.logger.Info(warnOrdering, s.fields())
+	}
+	s.previous = nil
+	close(s.concurrent)
+}
+
+// pass sends a message to the handler, and reports whether the subscription continues.
+func (s *subscription) pass(ctx context.Context, msg *message.Message) bool {
+	if middleware.IsPhantom(msg) && !s.isSent(msg) {
+		s.requeue(msg)
+		return true
+	}
+	if msg.Context().Value(subscribeKey{}) != s.request {
+		msg.SetContext(s.adopt(msg.Context()))
+	}
+	s.position++
+	p := delivery.Pipeline{
+		Route:       delivery.Route{Handler: s.handler, Position: s.position, Sent: true, FromInbox: delivery.StoredOf(msg) != nil},
+		Undecorated: true, HasInbox: s.plan.inbox, Subscription: s.ctx,
+	}
+	if s.former != nil {
+		p.SeenFormerly = s.former.Seen
+	}
+	// A failed message is stored as it is here, before the decorators, because its retry enters here.
+	s.decodeAgain(msg, delivery.Begin(msg, p).Stored)
+	if ctx.Err() != nil || s.router.isClosing() { // select does not prefer these cases
+		s.requeue(msg)
+		return false
+	}
+	sent := passed{msg, inbox.Clean(msg.UUID, inbox.MaxID)} // the handler can change the UUID
+	select {
+	case s.out <- msg:
+		s.track(sent)
+	case <-ctx.Done():
+		s.requeue(msg)
+	case <-s.router.closing:
+		s.requeue(msg)
+	}
+	return true
+}
+
+// adopt prepares a message context that does not derive from the subscription's.
+func (s *subscription) adopt(ctx context.Context) context.Context {
+	if delivery.In(ctx) != nil { // an in-process broker has passed on the context of another delivery
+		ctx = delivery.WithUnreadable(ctx, nil)
+	}
+	if ctx.Done() == nil { // a redelivery of watermill-redisstream could not be canceled
+		ctx = delivery.WithValuesOf(s.ctx, ctx)
+	}
+	if s.plan.spec.cfg.Joiner != nil {
+		ctx = delivery.Mark(ctx)
+	}
+	return ctx
+}
+
+// isSent reports whether an empty message comes from a producer, rather than from a closing AMQP channel.
+func (s *subscription) isSent(msg *message.Message) bool {
+	_, stored := s.storedKey(msg)
+	return stored || s.plan.transport.TrustEmpty || s.hasCustomID(msg) || s.empty.Sent(s.plan.transport.Name)
+}
+
+func (s *subscription) hasCustomID(msg *message.Message) bool {
+	defer func() { _ = recover() }() // the inbox stage reports the panic
+	id := s.plan.spec.cfg.MessageID
+	return id != nil && id(msg) != ""
+}
+
+// passed is a message that was sent to the handler, with its original id.
+type passed struct {
+	*message.Message
+	id string
+}
+
+// track records a message. It drops settled messages whenever the list has doubled, so the amortized cost is constant.
+func (s *subscription) track(p passed) {
+	if len(s.inFlight) >= 2*s.unsettled+16 {
+		s.dropSettled()
+	}
+	s.inFlight = append(s.inFlight, p)
+}
+
+func (s *subscription) dropSettled() {
+	s.inFlight = slices.DeleteFunc(s.inFlight, func(p passed) bool { return settled(p.Message) })
+	s.unsettled = len(s.inFlight)
+}
+
+// awaitSettled reports whether all messages are acked or nacked within the close timeout.
+func (s *subscription) awaitSettled() bool {
+	timeout := time.After(s.router.cfg.CloseTimeout)
+	for _, m := range s.inFlight {
+		select {
+		case <-m.Acked():
+		case <-m.Nacked():
+		case <-timeout:
+			s.logInterrupted()
+			return false
+		}
+	}
+	return true
+}
+
+func (s *subscription) logInterrupted() {
+	if s.dropSettled(); s.unsettled == 0 {
+		return
+	}
+	var ids []string
+	for _, m := range s.inFlight[:min(s.unsettled, 5)] {
+		ids = append(ids, m.id)
+	}
+	s.router.logger.Error("Handler is interrupted at the close timeout; its work is rolled back and its messages will be delivered again. Raise CloseTimeout, which has to last for all messages in flight",
+		fmt.Errorf("%d messages were not done after %s", s.unsettled, s.router.cfg.CloseTimeout),
+		s.fields().Add(watermill.LogFields{"messages": s.unsettled, "message_uuid": strings.Join(ids, ", ")}))
+}
+
+func settled(m *message.Message) bool { return isClosed(m.Acked()) || isClosed(m.Nacked()) }
+
+// drain requeues messages until in is closed. Some subscribers ignore their context while they send.
+func (s *subscription) drain(in <-chan *message.Message) {
+	for msg := range in {
+		s.requeue(msg)
+	}
+}
