@@ -9,6 +9,10 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/config"
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/database"
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/output"
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 )
 
@@ -29,19 +33,19 @@ func bad(check, cause, remedy string) finding {
 }
 
 // horizon is what the retention is checked against.
-type horizon struct{ processed, retry *age }
+type horizon struct{ processed, retry *config.Age }
 
 const checkTimeout = 30 * time.Second
 
-func (t *tool) check() *cobra.Command {
+func checkCommand(app *cli.App) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "check", Short: "Check the database, and say how to fix what is wrong", Args: noArgs,
+		Use: "check", Short: "Check the database, and say how to fix what is wrong", Args: cli.NoArgs,
 		Long: `Check connection, pooler mode, schema version, privileges, isolation and retention, warn of settings that may hurt later, and say how
 to fix what is wrong. It changes no message. Run it as the role that the service connects as. Exit code 1 if something is wrong.`,
 	}
 	h := horizon{
-		processed: ageFlag(cmd.Flags(), "retention", 7*24*time.Hour, "how long your service keeps processed rows: its Retention.Processed"),
-		retry: ageFlag(cmd.Flags(), "retry-horizon", 0, "the longest time after which a message may come again: broker redelivery, "+
+		processed: config.AgeFlag(cmd.Flags(), "retention", 7*24*time.Hour, "how long your service keeps processed rows: its Retention.Processed"),
+		retry: config.AgeFlag(cmd.Flags(), "retry-horizon", 0, "the longest time after which a message may come again: broker redelivery, "+
 			"replay from a dead-letter queue, a consumer that was down"),
 	}
 	handlers := cmd.Flags().StringArray("handler", nil, "a deployed handler, as CONSUMER or CONSUMER=TOPIC; repeat it for each one to find stored messages that none serves")
@@ -51,21 +55,21 @@ to fix what is wrong. It changes no message. Run it as the role that the service
 		}
 		ctx, cancel := context.WithTimeout(cmd.Context(), checkTimeout)
 		defer cancel()
-		findings, err := t.findings(ctx, h, *handlers)
+		findings, err := runChecks(ctx, app, h, *handlers)
 		if err != nil {
 			return err
 		}
 		healthy := true
 		for i, f := range findings {
 			healthy = healthy && f.OK
-			findings[i].Cause = t.secrets.redact(f.Cause)
+			findings[i].Cause = app.Secrets.Redact(f.Cause)
 		}
 		result := map[string]any{"ok": healthy, "findings": findings}
-		if err := t.show(result, func(w io.Writer) { writeFindings(w, findings) }); err != nil {
+		if err := app.Print(result, func(w io.Writer) { writeFindings(w, findings) }); err != nil {
 			return err
 		}
 		if !healthy {
-			return errFindings
+			return cli.ErrReported
 		}
 		return nil
 	}
@@ -73,14 +77,14 @@ to fix what is wrong. It changes no message. Run it as the role that the service
 }
 
 // findings runs the checks. One that the later ones build upon ends them when it fails.
-func (t *tool) findings(ctx context.Context, h horizon, handlers []string) ([]finding, error) {
+func runChecks(ctx context.Context, app *cli.App, h horizon, handlers []string) ([]finding, error) {
 	found := []finding{checkRetention(h)}
-	db, err := t.open(false)
+	db, err := database.Open(app, false)
 	if err != nil {
 		return nil, err
 	}
 	defer func() { _ = db.Close() }()
-	for _, step := range []func(context.Context, *database) []finding{
+	for _, step := range []func(context.Context, *database.DB) []finding{
 		checkConnection, checkTransactions, checkVersion, checkPrivileges, checkStores, checkWarnings, checkNotices, checkIndexes, checkPooler,
 		checkBacklog(handlers),
 	} {
@@ -97,15 +101,15 @@ func writeFindings(w io.Writer, findings []finding) {
 	for _, f := range findings {
 		switch {
 		case f.Warning:
-			line(w, "WARN", f.Check)
+			output.Row(w, "WARN", f.Check)
 		case f.OK:
-			line(w, "ok", f.Check)
+			output.Row(w, "ok", f.Check)
 			continue
 		default:
-			line(w, "FAIL", f.Check)
+			output.Row(w, "FAIL", f.Check)
 		}
-		line(w, "", "cause: "+f.Cause)
-		line(w, "", "remedy: "+f.Remedy)
+		output.Row(w, "", "cause: "+f.Cause)
+		output.Row(w, "", "remedy: "+f.Remedy)
 	}
 }
 
@@ -121,14 +125,14 @@ func checkRetention(h horizon) finding {
 
 // checkVersion compares the version of the tables with what this release needs. What newer ones lack is found
 // by the stores.
-func checkVersion(ctx context.Context, db *database) []finding {
+func checkVersion(ctx context.Context, db *database.DB) []finding {
 	const check = "schema version"
 	migrateUp := "run: watermill-inbox migrate up"
-	v, err := version(ctx, db)
+	v, err := db.SchemaVersion(ctx)
 	switch {
-	case state(err) == "42501":
-		return []finding{bad("privileges", fmt.Sprintf("this role may not read the table %s, or use its schema (%v)", db.dialect.Names().Version, err),
-			"as the owner of the tables: "+grants(db.dialect.Names()))}
+	case database.SQLState(err) == "42501":
+		return []finding{bad("privileges", fmt.Sprintf("this role may not read the table %s, or use its schema (%v)", db.Dialect.Names().Version, err),
+			"as the owner of the tables: "+grants(db.Dialect.Names()))}
 	case err != nil:
 		return []finding{bad(check, fmt.Sprintf("the version could not be read (%v)", err), "see whether this is the right database, and its log")}
 	case v == nil:
@@ -142,11 +146,11 @@ func checkVersion(ctx context.Context, db *database) []finding {
 
 // checkStores asks the stores themselves, which know what they need: columns, isolation, and SQLite's
 // patience.
-func checkStores(ctx context.Context, db *database) []finding {
-	if err := db.inbox.Check(ctx); err != nil {
+func checkStores(ctx context.Context, db *database.DB) []finding {
+	if err := db.Inbox.Check(ctx); err != nil {
 		return []finding{bad("inbox and isolation", err.Error(), "do what the cause says")}
 	}
-	if err := db.outbox.Check(ctx); err != nil {
+	if err := db.Outbox.Check(ctx); err != nil {
 		return []finding{bad("outbox", err.Error(), "do what the cause says")}
 	}
 	return []finding{ok("inbox and isolation"), ok("outbox")}

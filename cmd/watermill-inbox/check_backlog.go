@@ -7,6 +7,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/database"
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/output"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 )
@@ -16,10 +19,10 @@ const overdue = time.Minute
 
 // checkBacklog reports stored messages that no handler serves. The database does not know the deployed handlers,
 // so without a list of them it reports overdue and dead messages.
-func checkBacklog(handlers []string) func(context.Context, *database) []finding {
+func checkBacklog(handlers []string) func(context.Context, *database.DB) []finding {
 	const check = "stored messages"
-	return func(ctx context.Context, db *database) (found []finding) {
-		backlog, err := inboxstore.New(db.work).Backlog(ctx)
+	return func(ctx context.Context, db *database.DB) (found []finding) {
+		backlog, err := inboxstore.New(db.UnitOfWork).Backlog(ctx)
 		if err != nil {
 			return []finding{warning(check, err.Error(), "see the log of the database")}
 		}
@@ -58,7 +61,7 @@ func validateHandlers(handlers []string) error {
 	for _, handler := range handlers {
 		for _, part := range strings.SplitN(handler, "=", 2) {
 			if part == "" || part != strings.TrimSpace(part) {
-				return usage("--handler is %q; use CONSUMER or CONSUMER=TOPIC, without surrounding spaces", clean(handler, inbox.MaxID))
+				return cli.Usagef("--handler is %q; use CONSUMER or CONSUMER=TOPIC, without surrounding spaces", output.Clean(handler, inbox.MaxID))
 			}
 		}
 	}

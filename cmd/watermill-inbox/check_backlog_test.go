@@ -4,6 +4,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/database"
 )
 
 func TestB12_CheckReportsMessagesWithoutAHandler(t *testing.T) {
@@ -17,7 +19,7 @@ func TestB12_CheckReportsMessagesWithoutAHandler(t *testing.T) {
 	require.Contains(t, report, `consumer "stock"`)
 	require.NotContains(t, report, `consumer "shipping"`)
 
-	e.use(t, func(db *database) { // the other checks are slow
+	e.use(t, func(db *database.DB) { // the other checks are slow
 		require.Equal(t, []finding{ok("stored messages")}, checkBacklog([]string{"billing=orders", "shipping", "stock"})(t.Context(), db))
 		require.Equal(t, []finding{ok("stored messages")}, checkBacklog([]string{"billing", "shipping", "stock"})(t.Context(), db))
 		require.Len(t, checkBacklog(nil)(t.Context(), db), 3, "without the flag, all dead messages are reported")

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/database"
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 )
 
@@ -25,14 +26,14 @@ func needed(names dialect.Names) []privileges {
 }
 
 // checkPrivileges asks for every privilege by itself, so that nothing need be written to find out.
-func checkPrivileges(ctx context.Context, db *database) []finding {
-	switch db.dialect.Name {
+func checkPrivileges(ctx context.Context, db *database.DB) []finding {
+	switch db.Dialect.Name {
 	case dialect.MySQL.Name:
 		return checkMySQLPrivileges(ctx, db)
 	case dialect.SQLite.Name:
 		return nil // it has the file's
 	}
-	names := db.dialect.Names()
+	names := db.Dialect.Names()
 	var missing []string
 	for _, p := range needed(names) {
 		table := qualified(names, p.table)

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/database"
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/migrate"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -16,9 +17,9 @@ func warning(check, cause, remedy string) finding {
 }
 
 // checkWarnings shows what the router logs at its start.
-func checkWarnings(ctx context.Context, db *database) []finding {
+func checkWarnings(ctx context.Context, db *database.DB) []finding {
 	const check = "durability"
-	warnings, err := db.work.Warnings(ctx)
+	warnings, err := db.UnitOfWork.Warnings(ctx)
 	if err != nil {
 		return []finding{bad(check, fmt.Sprintf("the settings could not be read (%v)", err), "see the log of the database")}
 	}
@@ -35,8 +36,8 @@ func checkWarnings(ctx context.Context, db *database) []finding {
 }
 
 // checkNotices shows what may well be meant so, and would be noise in the log of a service.
-func checkNotices(ctx context.Context, db *database) (found []finding) {
-	queries, err := db.dialect.Queries("database.sql")
+func checkNotices(ctx context.Context, db *database.DB) (found []finding) {
+	queries, err := db.Dialect.Queries("database.sql")
 	if err != nil || queries["notices"] == "" {
 		return nil
 	}
@@ -50,7 +51,7 @@ func checkNotices(ctx context.Context, db *database) (found []finding) {
 		if err := rows.Scan(&check, &cause, &remedy); err != nil {
 			return append(found, bad("access", err.Error(), "see the log of the database"))
 		}
-		if check != "search path" || db.dialect.Names().Schema == "" {
+		if check != "search path" || db.Dialect.Names().Schema == "" {
 			found = append(found, warning(check, cause, remedy))
 		}
 	}
@@ -61,8 +62,8 @@ func checkNotices(ctx context.Context, db *database) (found []finding) {
 }
 
 // checkIndexes shows what a service does not wait for, and misses after some weeks.
-func checkIndexes(ctx context.Context, db *database) []finding {
-	missing, err := migrate.MissingIndexes(ctx, db.DB, db.dialect)
+func checkIndexes(ctx context.Context, db *database.DB) []finding {
+	missing, err := migrate.MissingIndexes(ctx, db.DB, db.Dialect)
 	switch {
 	case err != nil:
 		return []finding{bad("index", err.Error(), "see the log of the database")}
@@ -74,13 +75,13 @@ func checkIndexes(ctx context.Context, db *database) []finding {
 }
 
 // checkPooler looks for a pooler that mixes up prepared statements. This tool sends none, but a service may.
-func checkPooler(ctx context.Context, db *database) []finding {
-	if db.dialect.Name != dialect.Postgres.Name {
+func checkPooler(ctx context.Context, db *database.DB) []finding {
+	if db.Dialect.Name != dialect.Postgres.Name {
 		return nil
 	}
-	queries, err := db.dialect.Queries("inbox.sql")
+	queries, err := db.Dialect.Queries("inbox.sql")
 	if err == nil {
-		err = uow.New(uow.SQL(db.DB), db.dialect).CheckSchema(ctx, queries["version"], queries["probe"])
+		err = uow.New(uow.SQL(db.DB), db.Dialect).CheckSchema(ctx, queries["version"], queries["probe"])
 	}
 	if errors.Is(err, uow.ErrStatementsShared) {
 		return []finding{warning("prepared statements", "the pooler lets one client run the prepared statements of another",

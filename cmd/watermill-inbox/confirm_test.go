@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
 )
 
 // At a terminal a destructive command asks, and only the whole word yes is a yes.
@@ -16,11 +18,11 @@ func TestConfirmAsksAtATerminal(t *testing.T) {
 	e.deadOutbox(t, "orders", 1)
 	answer := func(text string, interactive bool) (code int, stderr string) {
 		var out, failures bytes.Buffer
-		tool := &tool{
-			stdin: strings.NewReader(text), interactive: interactive, stdout: &out, stderr: &failures,
-			getenv: func(name string) string { return e[name] },
+		app := &cli.App{
+			Stdin: strings.NewReader(text), Interactive: interactive, Stdout: &out, Stderr: &failures,
+			Getenv: func(name string) string { return e[name] },
 		}
-		return tool.run(t.Context(), []string{"outbox", "discard", "--all"}), failures.String()
+		return run(t.Context(), app, []string{"outbox", "discard", "--all"}), failures.String()
 	}
 	for _, no := range []string{"", "\n", "y\n", "no\n", "yess\n"} {
 		code, stderr := answer(no, true)
@@ -46,9 +48,9 @@ func TestConfirmEndsWithItsContext(t *testing.T) {
 	defer terminal.Close()
 	ctx, cancel := context.WithCancel(t.Context())
 	var stderr safeBuffer
-	tool := &tool{stdin: stdin, interactive: true, stdout: io.Discard, stderr: &stderr, getenv: func(name string) string { return e[name] }}
+	app := &cli.App{Stdin: stdin, Interactive: true, Stdout: io.Discard, Stderr: &stderr, Getenv: func(name string) string { return e[name] }}
 	done := make(chan int, 1)
-	go func() { done <- tool.run(ctx, []string{"outbox", "discard", "--all"}) }()
+	go func() { done <- run(ctx, app, []string{"outbox", "discard", "--all"}) }()
 	require.Eventually(t, func() bool { return strings.Contains(stderr.String(), "Type yes") }, wait, wait/3000)
 	cancel()
 	require.Equal(t, exitUsage, <-done)

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"net"
 	"net/http"
@@ -11,6 +10,9 @@ import (
 	"github.com/ThreeDotsLabs/watermill"
 	"github.com/spf13/cobra"
 
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/database"
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/output"
 	"github.com/watermill-inbox/watermill-inbox/console"
 )
 
@@ -21,15 +23,15 @@ type operating struct {
 	user               string // of this machine
 }
 
-func (t *tool) console() *cobra.Command {
+func consoleCommand(app *cli.App) *cobra.Command {
 	var c operating
 	cmd := &cobra.Command{
-		Use: "console", Short: "Serve a web page that shows all this, with buttons that replay and discard", Args: noArgs,
+		Use: "console", Short: "Serve a web page that shows all this, with buttons that replay and discard", Args: cli.NoArgs,
 		Long: `Serve a web page for operators until it is stopped by Ctrl-C or SIGTERM: what waits, what failed and why, and buttons that
 replay and discard. It has no login, so it listens on this machine only, unless it is read only or a proxy with a login
 stands before it.`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return t.with(cmd.Context(), func(ctx context.Context, db *database) error { return t.runConsole(ctx, db, c) })
+			return database.With(cmd.Context(), app, func(ctx context.Context, db *database.DB) error { return runConsole(ctx, app, db, c) })
 		},
 	}
 	f := cmd.Flags()
@@ -39,20 +41,20 @@ stands before it.`,
 	return cmd
 }
 
-func (t *tool) runConsole(ctx context.Context, db *database, c operating) error {
-	logger, err := t.logger("info")
+func runConsole(ctx context.Context, app *cli.App, db *database.DB, c operating) error {
+	logger, err := app.Logger("info")
 	if err != nil {
 		return err
 	}
-	c.user = cmp.Or(t.getenv("USER"), t.getenv("LOGNAME"), t.getenv("USERNAME"), account())
-	page, err := console.New(console.Config{Inbox: db.inbox, Outbox: db.outbox, Access: c.access, Logger: logger})
+	c.user = app.User()
+	page, err := console.New(console.Config{Inbox: db.Inbox, Outbox: db.Outbox, Access: c.access, Logger: logger})
 	if err != nil {
 		return err
 	}
-	if err := db.inbox.Check(ctx); err != nil {
+	if err := db.Inbox.Check(ctx); err != nil {
 		return err
 	}
-	server, err := t.listen(c.listen, page)
+	server, err := listen(app, c.listen, page)
 	if err != nil {
 		return err
 	}
@@ -62,7 +64,7 @@ func (t *tool) runConsole(ctx context.Context, db *database, c operating) error 
 	}
 	if !own && !c.readOnly && c.userHeader == "" {
 		_ = server.listener.Close()
-		return usage("--listen is %q, which other machines reach, and the page has no login; use 127.0.0.1, --read-only, or a proxy with a login and --user-header", clean(c.listen, 64))
+		return cli.Usagef("--listen is %q, which other machines reach, and the page has no login; use 127.0.0.1, --read-only, or a proxy with a login and --user-header", output.Clean(c.listen, 64))
 	}
 	server.WriteTimeout = time.Minute // for the download of a large payload
 	logger.Info("The page for operators is served", watermill.LogFields{"address": "http://" + server.address() + "/", "read_only": c.readOnly})

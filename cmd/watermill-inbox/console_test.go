@@ -10,6 +10,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
 )
 
 // serveConsole runs the command until end is called. Flags that come later count.
@@ -17,9 +19,9 @@ func serveConsole(t *testing.T, e environment, args ...string) (address string, 
 	t.Helper()
 	ctx, cancel := context.WithCancel(t.Context())
 	var stderr safeBuffer
-	tool := &tool{stdin: strings.NewReader(""), stdout: io.Discard, stderr: &stderr, getenv: func(name string) string { return e[name] }}
+	app := &cli.App{Stdin: strings.NewReader(""), Stdout: io.Discard, Stderr: &stderr, Getenv: func(name string) string { return e[name] }}
 	done := make(chan int, 1)
-	go func() { done <- tool.run(ctx, append([]string{"console", "--listen", "127.0.0.1:0"}, args...)) }()
+	go func() { done <- run(ctx, app, append([]string{"console", "--listen", "127.0.0.1:0"}, args...)) }()
 	served := regexp.MustCompile(`http://[^"]+`)
 	require.Eventually(t, func() bool { return served.MatchString(stderr.String()) }, wait, wait/3000)
 	return served.FindString(stderr.String()), func() {

@@ -6,13 +6,15 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"os/user"
 	"slices"
 	"strings"
 
 	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/spf13/cobra"
 
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/database"
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/output"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
@@ -24,25 +26,25 @@ type editing struct {
 	edit func(ctx context.Context, seq int64, m inbox.Edit) (outboxstore.Changed, error)
 }
 
-func (t *tool) inboxEdit() *cobra.Command {
-	return t.edit("Replay one dead message with another payload or metadata", func(db *database) editing {
-		return editing{edit: db.inbox.EditDead, read: func(ctx context.Context, seq int64) (*message.Message, error) {
-			row, err := db.inbox.ReadDead(ctx, seq)
+func inboxEdit(app *cli.App) *cobra.Command {
+	return editCommand(app, "Replay one dead message with another payload or metadata", func(db *database.DB) editing {
+		return editing{edit: db.Inbox.EditDead, read: func(ctx context.Context, seq int64) (*message.Message, error) {
+			row, err := db.Inbox.ReadDead(ctx, seq)
 			return row.Envelope.Message, err
 		}}
 	})
 }
 
-func (t *tool) outboxEdit() *cobra.Command {
-	return t.edit("Requeue one dead message with another payload or metadata", func(db *database) editing {
-		return editing{edit: db.outbox.Edit, read: func(ctx context.Context, seq int64) (*message.Message, error) {
-			row, err := db.outbox.Read(ctx, seq)
+func outboxEdit(app *cli.App) *cobra.Command {
+	return editCommand(app, "Requeue one dead message with another payload or metadata", func(db *database.DB) editing {
+		return editing{edit: db.Outbox.Edit, read: func(ctx context.Context, seq int64) (*message.Message, error) {
+			row, err := db.Outbox.Read(ctx, seq)
 			return row.Envelope.Message, err
 		}}
 	})
 }
 
-func (t *tool) edit(short string, of func(*database) editing) *cobra.Command {
+func editCommand(app *cli.App, short string, of func(*database.DB) editing) *cobra.Command {
 	var file, by string
 	var set, without []string
 	cmd := &cobra.Command{
@@ -60,20 +62,20 @@ func (t *tool) edit(short string, of func(*database) editing) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		m := inbox.Edit{By: cmp.Or(by, t.getenv("USER"), t.getenv("LOGNAME"), t.getenv("USERNAME"), account())}
+		m := inbox.Edit{By: cmp.Or(by, app.User())}
 		switch {
 		case file == "" && len(set) == 0 && len(without) == 0:
-			return usage("say what to change: --payload, --metadata or --without; to let the message go again as it is, use \"inbox replay\" or \"outbox requeue\"")
+			return cli.Usagef("say what to change: --payload, --metadata or --without; to let the message go again as it is, use \"inbox replay\" or \"outbox requeue\"")
 		case slices.ContainsFunc(set, func(entry string) bool { return !strings.Contains(entry, "=") }):
-			return usage("--metadata takes key=value")
+			return cli.Usagef("--metadata takes key=value")
 		case m.By == "":
-			return usage("the name of who edits the message is missing; set --by")
+			return cli.Usagef("the name of who edits the message is missing; set --by")
 		case file != "":
-			if m.Payload, err = t.readPayload(file); err != nil {
+			if m.Payload, err = readPayload(app, file); err != nil {
 				return err
 			}
 		}
-		return t.with(cmd.Context(), func(ctx context.Context, db *database) error {
+		return database.With(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
 			box := of(db)
 			msg, err := box.read(ctx, seqs[0])
 			if err != nil {
@@ -90,26 +92,26 @@ func (t *tool) edit(short string, of func(*database) editing) *cobra.Command {
 				}
 			}
 			if err := m.Validate(); err != nil {
-				return usage("%w", err)
+				return cli.Usagef("%w", err)
 			}
-			if err := t.confirm(ctx, "lets message %s go again, changed by %s: %s", clean(msg.UUID, inbox.MaxID), m.By, changes(m, set, without)); err != nil {
+			if err := app.Confirm(ctx, "lets message %s go again, changed by %s: %s", output.Clean(msg.UUID, inbox.MaxID), m.By, changes(m, set, without)); err != nil {
 				return err
 			}
 			changed, err := box.edit(ctx, seqs[0], m)
 			if err != nil {
 				return err
 			}
-			return t.showEdited(changedJSON{changed.Asked, changed.Changed})
+			return showEdited(app, changedJSON{changed.Asked, changed.Changed})
 		})
 	}
-	return t.confirmed(cmd)
+	return app.WithYesFlag(cmd)
 }
 
-func (t *tool) showEdited(changed changedJSON) error {
-	err := t.show(changed, func(w io.Writer) { line(w, fmt.Sprintf("%d of 1 message changed", changed.Changed)) })
+func showEdited(app *cli.App, changed changedJSON) error {
+	err := app.Print(changed, func(w io.Writer) { output.Row(w, fmt.Sprintf("%d of 1 message changed", changed.Changed)) })
 	if err == nil && changed.Changed == 0 {
-		t.note("It is not dead any more, or another message has taken its identity.")
-		return errFindings
+		app.Notef("It is not dead any more, or another message has taken its identity.")
+		return cli.ErrReported
 	}
 	return err
 }
@@ -129,25 +131,17 @@ func changes(m inbox.Edit, set, without []string) string {
 	return strings.Join(parts, ", ")
 }
 
-// account is the name of the process's user, whom no variable names in many containers.
-func account() string {
-	if current, err := user.Current(); err == nil {
-		return current.Username
-	}
-	return ""
-}
-
-func (t *tool) readPayload(file string) (payload []byte, err error) {
+func readPayload(app *cli.App, file string) (payload []byte, err error) {
 	if file == "-" {
-		if !t.yes {
-			return nil, usage("--payload - reads standard input, so nobody can answer there; repeat it with --yes")
+		if !app.Yes {
+			return nil, cli.Usagef("--payload - reads standard input, so nobody can answer there; repeat it with --yes")
 		}
-		payload, err = io.ReadAll(t.stdin)
+		payload, err = io.ReadAll(app.Stdin)
 	} else {
 		payload, err = os.ReadFile(file)
 	}
 	if err != nil {
-		return nil, usage("--payload cannot be read: %w", err)
+		return nil, cli.Usagef("--payload cannot be read: %w", err)
 	}
 	if payload == nil {
 		payload = []byte{}

@@ -7,14 +7,15 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/database"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 )
 
 // deadFromBroker stores a dead message of the consumer "billing" from the topic "orders".
 func (e environment) deadFromBroker(t *testing.T, metadata map[string]string) {
-	e.use(t, func(db *database) {
-		store := inboxstore.New(db.work)
+	e.use(t, func(db *database.DB) {
+		store := inboxstore.New(db.UnitOfWork)
 		_, _, err := store.Postpone(t.Context(), inbox.Postponed{
 			Key: inbox.Key{Consumer: "billing", MessageID: "m"}, UUID: "m", Topic: "orders", Metadata: metadata, Error: "unavailable",
 		}, func(int) time.Duration { return time.Hour })
@@ -30,8 +31,8 @@ func TestB10_B11_CLIEditKeepsBinaryMetadata(t *testing.T) {
 	seq := seqs(e.json(t, "inbox", "list"))[0]
 	require.NotContains(t, e.ok(t, "inbox", "show", seq), "watermill-inbox-delivered")
 	e.ok(t, "inbox", "edit", seq, "--yes", "--by", "operator", "--without", "obsolete", "--metadata", "added=y")
-	e.use(t, func(db *database) {
-		rows, err := inboxstore.New(db.work).ListWaiting(t.Context(), inboxstore.DeadFilter{})
+	e.use(t, func(db *database.DB) {
+		rows, err := inboxstore.New(db.UnitOfWork).ListWaiting(t.Context(), inboxstore.DeadFilter{})
 		require.NoError(t, err)
 		require.Len(t, rows, 1)
 		require.Equal(t, message.Metadata{"schema": "\x00\xff", "added": "y"}, rows[0].Envelope.Message.Metadata)

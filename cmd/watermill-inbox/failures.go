@@ -7,6 +7,9 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/database"
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/output"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/fingerprint"
@@ -28,13 +31,13 @@ type failureGroupJSON struct {
 	LastError string `json:"last_error"`
 }
 
-func (t *tool) failures() *cobra.Command {
+func failuresCommand(app *cli.App) *cobra.Command {
 	var consumer, topic string
 	cmd := &cobra.Command{
-		Use: "failures", Short: "Show what fails, why, and how often", Args: noArgs,
+		Use: "failures", Short: "Show what fails, why, and how often", Args: cli.NoArgs,
 		Long: `Show what fails, why, and how often: dead and failing messages, counted by consumer, or topic, and error. Errors that differ
 only in numbers and ids are one group, with # in their place. The latest 5,000 of each kind are read, or 25,000 with a filter.`,
-		Example: examples(
+		Example: cli.Examples(
 			"failures", "everything that fails",
 			`inbox replay --group "order #: rate is missing"`, "the cause of a group is fixed: handle its dead messages again",
 		),
@@ -42,42 +45,42 @@ only in numbers and ids are one group, with # in their place. The latest 5,000 o
 	cmd.Flags().StringVar(&consumer, "consumer", "", "only messages of this consumer")
 	cmd.Flags().StringVar(&topic, "topic", "", "only messages of this topic")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		return t.with(cmd.Context(), func(ctx context.Context, db *database) error {
-			found, err := db.inbox.FailureGroups(ctx, inboxstore.DeadFilter{Consumer: consumer, Topic: topic})
+		return database.With(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
+			found, err := db.Inbox.FailureGroups(ctx, inboxstore.DeadFilter{Consumer: consumer, Topic: topic})
 			if err == nil && consumer == "" {
 				var refused inbox.Failures
-				refused, err = db.outbox.FailureGroups(ctx, outboxstore.Filter{Topic: topic})
+				refused, err = db.Outbox.FailureGroups(ctx, outboxstore.Filter{Topic: topic})
 				found = fingerprint.Join(found, refused)
 			}
 			if err != nil {
 				return err
 			}
-			return t.showFailures(found)
+			return showFailures(app, found)
 		})
 	}
 	return cmd
 }
 
-func (t *tool) showFailures(found inbox.Failures) error {
+func showFailures(app *cli.App, found inbox.Failures) error {
 	list := make([]failureGroupJSON, len(found.Groups))
 	for i, g := range found.Groups {
 		list[i] = failureGroupJSON{
-			Consumer: g.Consumer, Topic: g.Topic, Error: g.Error, Dead: g.Dead, Failing: g.Failing, First: moment(g.First), Last: moment(g.Last),
+			Consumer: g.Consumer, Topic: g.Topic, Error: g.Error, Dead: g.Dead, Failing: g.Failing, First: output.JSONTime(g.First), Last: output.JSONTime(g.Last),
 			MessageID: g.MessageID, Seq: g.Seq, LastError: g.LastError,
 		}
 	}
-	err := t.show(map[string]any{"groups": list, "more": found.More()}, func(w io.Writer) {
-		line(w, "DEAD", "FAILING", "WHERE", "FIRST", "LAST", "LAST MESSAGE", "ERROR")
+	err := app.Print(map[string]any{"groups": list, "more": found.More()}, func(w io.Writer) {
+		output.Row(w, "DEAD", "FAILING", "WHERE", "FIRST", "LAST", "LAST MESSAGE", "ERROR")
 		for _, g := range found.Groups {
 			where := "inbox of " + g.Consumer
 			if g.Consumer == "" {
 				where = "outbox, to " + g.Topic
 			}
-			line(w, g.Dead, g.Failing, where, at(g.First), at(g.Last), g.MessageID, g.Error)
+			output.Row(w, g.Dead, g.Failing, where, output.Time(g.First), output.Time(g.Last), g.MessageID, g.Error)
 		}
 	})
 	if found.More() {
-		t.note("There are more: these are the latest ones. Filters narrow it.")
+		app.Notef("There are more: these are the latest ones. Filters narrow it.")
 	}
 	return err
 }

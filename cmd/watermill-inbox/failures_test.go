@@ -7,15 +7,16 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/database"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 )
 
 // B9: failures are counted by what they have in common, and a group is listed, replayed and requeued by that.
 func TestB9_Failures(t *testing.T) {
 	e := migrated(t)
-	e.use(t, func(db *database) {
+	e.use(t, func(db *database.DB) {
 		for i := range 3 {
-			require.NoError(t, db.inbox.Bury(t.Context(), inbox.Dead{Consumer: "billing", MessageID: fmt.Sprint(i), Topic: "orders", Error: fmt.Sprintf("no rate for order %d", i)}))
+			require.NoError(t, db.Inbox.Bury(t.Context(), inbox.Dead{Consumer: "billing", MessageID: fmt.Sprint(i), Topic: "orders", Error: fmt.Sprintf("no rate for order %d", i)}))
 		}
 	})
 	e.deadInbox(t, "billing", 1)
@@ -36,8 +37,8 @@ func TestB9_Failures(t *testing.T) {
 	require.Len(t, seqs(e.json(t, "inbox", "list")), 1)
 
 	// What is shown of an error is what --group takes, whatever white space it has.
-	e.use(t, func(db *database) {
-		require.NoError(t, db.inbox.Bury(t.Context(), inbox.Dead{Consumer: "mailing", MessageID: "m", Topic: "orders", Error: "no address:\torder\u00a017"}))
+	e.use(t, func(db *database.DB) {
+		require.NoError(t, db.Inbox.Bury(t.Context(), inbox.Dead{Consumer: "mailing", MessageID: "m", Topic: "orders", Error: "no address:\torder\u00a017"}))
 	})
 	shown := e.ok(t, "failures", "--consumer", "mailing")
 	require.Len(t, seqs(e.json(t, "inbox", "list", "--group", strings.TrimSpace(shown[strings.Index(shown, "no address"):]))), 1, shown)

@@ -7,6 +7,9 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/database"
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/output"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 )
 
@@ -27,7 +30,7 @@ type findingJSON struct {
 	By             string     `json:"by,omitempty"`
 }
 
-func (t *tool) find() *cobra.Command {
+func findCommand(app *cli.App) *cobra.Command {
 	var l inbox.Lookup
 	cmd := &cobra.Command{
 		Use: "find [ID]", Short: "Tell where a message is, and why it was skipped or has failed",
@@ -43,7 +46,7 @@ published to:
 
 A message is also skipped when another one with its idempotency key came first. It leaves nothing behind then: look for the
 key, which tells of the first one.`,
-		Example: examples(
+		Example: cli.Examples(
 			"find 0198c6d2-70f4-7d1e-9b39-4f0c2f1be5a1", "what became of this message?",
 			"find --key order-4711 --tenant acme", "which message with this idempotency key came first?",
 		),
@@ -54,30 +57,30 @@ key, which tells of the first one.`,
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		switch {
 		case len(args) > 1:
-			return usage("one message at a time; see watermill-inbox find --help")
+			return cli.Usagef("one message at a time; see watermill-inbox find --help")
 		case (len(args) == 1) == (l.IdempotencyKey != ""):
-			return usage("name the message by its id, or by --key; see watermill-inbox find --help")
+			return cli.Usagef("name the message by its id, or by --key; see watermill-inbox find --help")
 		case len(args) == 1 && l.Tenant != "":
-			return usage("--tenant belongs to --key; an id has none")
+			return cli.Usagef("--tenant belongs to --key; an id has none")
 		case len(args) == 1 && args[0] == "":
-			return usage("the id is empty\n%s", underAnotherID)
+			return cli.Usagef("the id is empty\n%s", underAnotherID)
 		case len(args) == 1:
 			l.MessageID = args[0]
 		}
 		if err := l.Validate(); err != nil {
-			return usage("%w\n%s", err, underAnotherID)
+			return cli.Usagef("%w\n%s", err, underAnotherID)
 		}
-		return t.with(cmd.Context(), func(ctx context.Context, db *database) error {
-			found, err := db.inbox.Find(ctx, l)
+		return database.With(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
+			found, err := db.Inbox.Find(ctx, l)
 			if err == nil && l.Consumer == "" {
 				var staged []inbox.Finding
-				staged, err = db.outbox.Find(ctx, l)
+				staged, err = db.Outbox.Find(ctx, l)
 				found = append(found, staged...)
 			}
 			if err != nil {
 				return err
 			}
-			return t.showFindings(found, l.MessageID == "")
+			return showFindings(app, found, l.MessageID == "")
 		})
 	}
 	return cmd
@@ -86,31 +89,31 @@ key, which tells of the first one.`,
 const underAnotherID = `A message whose id or key cannot be kept is dead under an id that begins with "invalid-": watermill-inbox inbox list --error inbox:`
 
 // showFindings names the messages where they were looked for by their key.
-func (t *tool) showFindings(found []inbox.Finding, named bool) error {
+func showFindings(app *cli.App, found []inbox.Finding, named bool) error {
 	list := make([]findingJSON, len(found))
 	for i, f := range found {
 		list[i] = findingJSON{
 			Sentence: f.String(), State: string(f.State), Consumer: f.Consumer, Topic: f.Topic, MessageID: f.MessageID, Tenant: f.Tenant,
-			IdempotencyKey: f.IdempotencyKey, Seq: f.Seq, At: moment(f.At), LeaseUntil: moment(f.Until), Attempts: f.Attempts, LastError: f.LastError,
+			IdempotencyKey: f.IdempotencyKey, Seq: f.Seq, At: output.JSONTime(f.At), LeaseUntil: output.JSONTime(f.Until), Attempts: f.Attempts, LastError: f.LastError,
 			By: f.By,
 		}
 	}
-	err := t.show(map[string]any{"findings": list}, func(w io.Writer) {
+	err := app.Print(map[string]any{"findings": list}, func(w io.Writer) {
 		for _, f := range list {
 			if named {
-				line(w, f.MessageID+":", f.Sentence)
+				output.Row(w, f.MessageID+":", f.Sentence)
 				continue
 			}
-			line(w, f.Sentence)
+			output.Row(w, f.Sentence)
 		}
 	})
 	if err == nil && len(found) == 0 {
-		t.note("Nobody knows it. The reason may be one of these:\n- It has not come here, or is being handled for the first time right now.")
+		app.Notef("Nobody knows it. The reason may be one of these:\n- It has not come here, or is being handled for the first time right now.")
 		if !named {
-			t.note("- It was skipped, because another message with its idempotency key came first: watermill-inbox find --key KEY")
+			app.Notef("- It was skipped, because another message with its idempotency key came first: watermill-inbox find --key KEY")
 		}
-		t.note("- " + underAnotherID + "\n- It was discarded, or is older than the retention.")
-		return errFindings
+		app.Notef("- " + underAnotherID + "\n- It was discarded, or is older than the retention.")
+		return cli.ErrReported
 	}
 	return err
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/database"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
@@ -18,12 +19,12 @@ import (
 func TestB8_Find(t *testing.T) {
 	e := migrated(t)
 	e.deadInbox(t, "billing", 1)
-	e.use(t, func(db *database) {
-		_, err := db.outbox.AppendOwn(t.Context(), outboxstore.Envelope{Topic: "orders", Message: message.NewMessage("billing-0", nil)})
+	e.use(t, func(db *database.DB) {
+		_, err := db.Outbox.AppendOwn(t.Context(), outboxstore.Envelope{Topic: "orders", Message: message.NewMessage("billing-0", nil)})
 		require.NoError(t, err)
 		for _, id := range []string{"first", "second"} {
-			require.NoError(t, db.work.Do(t.Context(), func(ctx context.Context) error {
-				_, err := db.inbox.TryBegin(ctx, inbox.Key{Consumer: "mailing", MessageID: id, Tenant: "acme", IdempotencyKey: "order 7"})
+			require.NoError(t, db.UnitOfWork.Do(t.Context(), func(ctx context.Context) error {
+				_, err := db.Inbox.TryBegin(ctx, inbox.Key{Consumer: "mailing", MessageID: id, Tenant: "acme", IdempotencyKey: "order 7"})
 				return err
 			}))
 		}
@@ -52,11 +53,11 @@ func TestB8_Find(t *testing.T) {
 func TestA11_FindLeadsToMessagesWithAnUnusableID(t *testing.T) {
 	e := migrated(t)
 	long := strings.Repeat("x", inbox.MaxID+1)
-	e.use(t, func(db *database) {
+	e.use(t, func(db *database.DB) {
 		cfg := middleware.InboxConfig{Consumer: func(*message.Message) string { return "billing" }}
-		handle := middleware.Attempts(db.inbox, middleware.AttemptsConfig{InboxConfig: cfg})(
-			middleware.UnitOfWork(db.work, middleware.UnitOfWorkConfig{})(
-				middleware.Inbox(db.inbox, cfg)(func(*message.Message) ([]*message.Message, error) { return nil, nil })))
+		handle := middleware.Attempts(db.Inbox, middleware.AttemptsConfig{InboxConfig: cfg})(
+			middleware.UnitOfWork(db.UnitOfWork, middleware.UnitOfWorkConfig{})(
+				middleware.Inbox(db.Inbox, cfg)(func(*message.Message) ([]*message.Message, error) { return nil, nil })))
 		_, err := handle(message.NewMessageWithContext(t.Context(), long, nil))
 		require.NoError(t, err)
 	})

@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"errors"
-	"log/slog"
 	"strings"
 	"sync"
 	"time"
@@ -12,6 +11,9 @@ import (
 	wmamqp "github.com/ThreeDotsLabs/watermill-amqp/v2/pkg/amqp"
 	"github.com/spf13/cobra"
 
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/config"
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/database"
 	"github.com/watermill-inbox/watermill-inbox/internal/telemetry"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router/rabbitmq"
@@ -24,7 +26,7 @@ type forwarding struct {
 	allowUnroutable           bool
 	listen                    string
 	level                     string
-	keepForwarded, keepDead   *age
+	keepForwarded, keepDead   *config.Age
 }
 
 // topicMark stands for the message's topic in names.
@@ -33,16 +35,16 @@ const topicMark = "{topic}"
 // maxName is how long AMQP lets a name be, in bytes.
 const maxName = 255
 
-func (t *tool) forward() *cobra.Command {
+func forwardCommand(app *cli.App) *cobra.Command {
 	var c forwarding
 	cmd := &cobra.Command{
-		Use: "forward", Short: "Publish the outbox to RabbitMQ, for producers without a forwarder of their own", Args: noArgs,
+		Use: "forward", Short: "Publish the outbox to RabbitMQ, for producers without a forwarder of their own", Args: cli.NoArgs,
 		Long: `Publish what is committed in the outbox to RabbitMQ, at least once, until it is stopped by SIGTERM or Ctrl-C. A service with the
 library's router has a forwarder already. Any number may run on one outbox. Exchanges and queues are not declared: they must
 be there. Every flag can be set by an environment variable. Where nothing else is said, 0 stands for the default.`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			t.secrets.add(c.url)
-			return t.with(cmd.Context(), func(ctx context.Context, db *database) error { return t.runForwarder(ctx, db, c) })
+			app.Secrets.Add(c.url)
+			return database.With(cmd.Context(), app, func(ctx context.Context, db *database.DB) error { return runForwarder(ctx, app, db, c) })
 		},
 	}
 	f := cmd.Flags()
@@ -61,38 +63,38 @@ be there. Every flag can be set by an environment variable. Where nothing else i
 	f.DurationVar(&c.DrainTimeout, "drain-timeout", 10*time.Second, "how long messages that are being published may go on at the end, at least 1ms")
 	f.IntVar(&c.MaxRejections, "max-rejections", 5, "refusals at which a message is dead, 1 to 1000000")
 	f.BoolVar(&c.DeleteForwarded, "delete-forwarded", false, "delete messages once they are published")
-	c.keepForwarded = ageFlag(f, "keep-forwarded", 7*24*time.Hour, "how long published messages are kept; 0: for ever")
-	c.keepDead = ageFlag(f, "keep-dead", 30*24*time.Hour, "how long dead messages are kept; 0: for ever")
-	f.VisitAll(fromEnvironment)
+	c.keepForwarded = config.AgeFlag(f, "keep-forwarded", 7*24*time.Hour, "how long published messages are kept; 0: for ever")
+	c.keepDead = config.AgeFlag(f, "keep-dead", 30*24*time.Hour, "how long dead messages are kept; 0: for ever")
+	f.VisitAll(config.BindEnv)
 	return cmd
 }
 
-func (t *tool) runForwarder(ctx context.Context, db *database, c forwarding) (err error) {
-	logger, err := t.logger(c.level)
+func runForwarder(ctx context.Context, app *cli.App, db *database.DB, c forwarding) (err error) {
+	logger, err := app.Logger(c.level)
 	if err != nil {
 		return err
 	}
 	for name, pattern := range map[string]string{"exchange": c.exchange, "routing-key": c.routingKey} {
 		if n := len(strings.ReplaceAll(pattern, topicMark, "")); n > maxName {
-			return usage("%s has %d bytes, at most %d are allowed", t.place(name), n, maxName)
+			return cli.Usagef("%s has %d bytes, at most %d are allowed", app.Source(name), n, maxName)
 		}
 	}
-	exported, err := newMetrics(db.outbox)
+	exported, err := newMetrics(db.Outbox)
 	if err != nil {
 		return err
 	}
 	defer exported.close()
 	publisher, err := rabbitmq.NewPublisher(c.publisher(), logger)
 	if err != nil {
-		return usage("%w", err)
+		return cli.Usagef("%w", err)
 	}
 	defer func() { err = errors.Join(err, publisher.Close()) }()
 	c.Logger, c.MeterProvider = logger, exported.provider
-	forwarder, err := outboxstore.NewForwarder(db.outbox, publisher, c.ForwarderConfig)
+	forwarder, err := outboxstore.NewForwarder(db.Outbox, publisher, c.ForwarderConfig)
 	if err != nil {
-		return usage("%w", err)
+		return cli.Usagef("%w", err)
 	}
-	if err := db.outbox.Check(ctx); err != nil {
+	if err := db.Outbox.Check(ctx); err != nil {
 		return err
 	}
 
@@ -104,7 +106,7 @@ func (t *tool) runForwarder(ctx context.Context, db *database, c forwarding) (er
 		sides.Wait()
 	}()
 	if c.listen != "" {
-		server, err := t.listen(c.listen, endpoints(db, publisher, exported.handler))
+		server, err := listen(app, c.listen, endpoints(db, publisher, exported.handler))
 		if err != nil {
 			return err
 		}
@@ -118,8 +120,8 @@ func (t *tool) runForwarder(ctx context.Context, db *database, c forwarding) (er
 			logger.Error("RabbitMQ cannot be reached; the forwarder goes on trying when there are messages", err, nil)
 		}
 	})
-	policy := outboxstore.PurgePolicy{Forwarded: time.Duration(*c.keepForwarded), Dead: time.Duration(*c.keepDead), Chunk: purgeChunk}
-	sides.Go(func() { purgeLoop(side, db.outbox, policy, telemetry.NewPurged(exported.provider).Outbox, logger) })
+	policy := outboxstore.PurgePolicy{Forwarded: time.Duration(*c.keepForwarded), Dead: time.Duration(*c.keepDead), Chunk: database.PurgeChunk}
+	sides.Go(func() { purgeLoop(side, db.Outbox, policy, telemetry.NewPurged(exported.provider).Outbox, logger) })
 	logger.Info("The forwarder runs", watermill.LogFields{"version": built().Version})
 	err = forwarder.Run(ctx)
 	logger.Info("The forwarder has stopped", nil)
@@ -146,24 +148,4 @@ func (c forwarding) publisher() rabbitmq.PublisherConfig {
 		AllowUnroutable: c.allowUnroutable,
 		ConfirmTimeout:  confirm,
 	}
-}
-
-// logger writes one JSON object a line to the standard error. Nothing in it shows a secret.
-func (t *tool) logger(level string) (watermill.LoggerAdapter, error) {
-	var at slog.Level
-	if err := at.UnmarshalText([]byte(level)); err != nil {
-		return nil, usage("%s is %q; use debug, info, warn or error", t.place("log-level"), clean(level, 64))
-	}
-	return watermill.NewSlogLogger(slog.New(slog.NewJSONHandler(t.stderr, &slog.HandlerOptions{
-		Level: at,
-		ReplaceAttr: func(_ []string, attr slog.Attr) slog.Attr {
-			switch value := attr.Value.Any().(type) {
-			case string:
-				attr.Value = slog.StringValue(t.secrets.redact(value))
-			case error:
-				attr.Value = slog.StringValue(t.secrets.redact(value.Error()))
-			}
-			return attr
-		},
-	}))), nil
 }

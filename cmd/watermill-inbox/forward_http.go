@@ -10,6 +10,10 @@ import (
 	"time"
 
 	"github.com/ThreeDotsLabs/watermill"
+
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/database"
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/output"
 )
 
 // pinger is a broker that says whether it can be used now.
@@ -19,7 +23,7 @@ type pinger interface {
 
 // endpoints are what a supervisor and Prometheus ask. Their answers hold no error's text: who may
 // ask need not know addresses and names.
-func endpoints(db *database, broker pinger, metrics http.Handler) http.Handler {
+func endpoints(db *database.DB, broker pinger, metrics http.Handler) http.Handler {
 	mux := http.NewServeMux()
 	// The process is alive: it survives failures of database and broker by itself.
 	mux.HandleFunc("GET /healthz", func(w http.ResponseWriter, _ *http.Request) { _, _ = fmt.Fprintln(w, "ok") })
@@ -47,7 +51,7 @@ type server struct {
 }
 
 // listen takes the address at once, so that a fault ends the program at its start.
-func (t *tool) listen(address string, handler http.Handler) (*server, error) {
+func listen(app *cli.App, address string, handler http.Handler) (*server, error) {
 	listener, err := net.Listen("tcp", address)
 	var malformed *net.AddrError
 	var unknown *net.DNSError
@@ -57,9 +61,9 @@ func (t *tool) listen(address string, handler http.Handler) (*server, error) {
 		if _, err := strconv.ParseUint(address, 10, 16); err == nil {
 			example = ":" + address
 		}
-		return nil, usage("%s is %q, where nothing can listen; use HOST:PORT or :PORT, such as %s", t.place("listen"), clean(address, 64), example)
+		return nil, cli.Usagef("%s is %q, where nothing can listen; use HOST:PORT or :PORT, such as %s", app.Source("listen"), output.Clean(address, 64), example)
 	case err != nil: // not wrapped: it has the type of a broken connection to the database
-		return nil, fmt.Errorf("%s cannot be used: %v; use an address of this machine, and a port that is free", t.place("listen"), err) //nolint:errorlint // see above
+		return nil, fmt.Errorf("%s cannot be used: %v; use an address of this machine, and a port that is free", app.Source("listen"), err) //nolint:errorlint // see above
 	}
 	return &server{listener: listener, Server: http.Server{
 		Handler: handler, ReadHeaderTimeout: 5 * time.Second, WriteTimeout: 15 * time.Second, IdleTimeout: time.Minute,

@@ -16,6 +16,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/database"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
@@ -31,8 +33,8 @@ func TestD5_EndpointsSayWhatIsDown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) { // its clock stands still while the database, which has 2 s to answer, works
 		e := migrated(t)
 		e.deadOutbox(t, "orders", 2)
-		e.use(t, func(db *database) {
-			exported, err := newMetrics(db.outbox)
+		e.use(t, func(db *database.DB) {
+			exported, err := newMetrics(db.Outbox)
 			require.NoError(t, err)
 			defer exported.close()
 			broker := &broker{}
@@ -83,9 +85,9 @@ func forwardWithoutBroker(t *testing.T, e environment) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	var stderr safeBuffer
-	tool := &tool{stdin: strings.NewReader(""), stdout: io.Discard, stderr: &stderr, getenv: func(name string) string { return e[name] }}
+	app := &cli.App{Stdin: strings.NewReader(""), Stdout: io.Discard, Stderr: &stderr, Getenv: func(name string) string { return e[name] }}
 	done := make(chan int, 1)
-	go func() { done <- tool.run(ctx, []string{"forward", "--listen", "127.0.0.1:0"}) }()
+	go func() { done <- run(ctx, app, []string{"forward", "--listen", "127.0.0.1:0"}) }()
 	require.Eventually(t, func() bool { return strings.Contains(stderr.String(), "connection refused") }, wait, wait/3000)
 	cancel()
 	require.Equal(t, exitOK, <-done)

@@ -67,16 +67,3 @@ func usageTemplate(root *cobra.Command) string {
 	text := fmt.Sprintf("{{%q}}", shown.FlagUsages()+"      --table-...       names of the tables: see watermill-inbox --help")
 	return strings.Replace(root.UsageTemplate(), "{{.InheritedFlags.FlagUsages | trimTrailingWhitespaces}}", text, 1)
 }
-
-// examples are command lines, each with what it is for.
-func examples(lines ...string) string {
-	width := 0
-	for i := 0; i < len(lines); i += 2 {
-		width = max(width, len(lines[i]))
-	}
-	var text strings.Builder
-	for i := 0; i < len(lines); i += 2 {
-		_, _ = fmt.Fprintf(&text, "  watermill-inbox %-*s   %s\n", width, lines[i], lines[i+1])
-	}
-	return strings.TrimSuffix(text.String(), "\n")
-}

@@ -7,6 +7,8 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
 )
 
 // Somebody who has never seen the program finds from its help alone how to name the database, and where to ask for a message.
@@ -32,8 +34,8 @@ func TestExamplesOfTheHelpAreCommandLines(t *testing.T) {
 			line, _, _ := strings.Cut(strings.TrimSpace(example), "   ")
 			args := words.FindAllString(line, -1)
 			require.Equal(t, "watermill-inbox", args[0], line)
-			tool := &tool{getenv: func(string) string { return "" }}
-			of, rest, err := tool.root(new(bool)).Find(args[1:])
+			app := &cli.App{Getenv: func(string) string { return "" }}
+			of, rest, err := root(app, new(bool)).Find(args[1:])
 			require.NoError(t, err, line)
 			require.False(t, of.HasSubCommands(), line)
 			require.NoError(t, of.ParseFlags(rest), line)
@@ -43,6 +45,6 @@ func TestExamplesOfTheHelpAreCommandLines(t *testing.T) {
 			check(inner)
 		}
 	}
-	check((&tool{}).root(new(bool)))
+	check(root(&cli.App{}, new(bool)))
 	require.Greater(t, found, 10)
 }

@@ -5,24 +5,27 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/config"
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/output"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 )
 
-func (t *tool) inbox() *cobra.Command {
-	cmd := group("inbox", "Messages that could not be handled: list, show, replay, edit and discard them")
+func inboxCommand(app *cli.App) *cobra.Command {
+	cmd := cli.Group("inbox", "Messages that could not be handled: list, show, replay, edit and discard them")
 	cmd.Long = `Messages that could not be handled. Each has a number, which "list" shows and the other commands take.
 
   dead      it has failed for good, and is kept until somebody replays, edits or discards it
   waiting   it has failed, and is tried again at a set time
   failing   it has failed, and may still be handled; those that wait are among them`
-	cmd.Example = examples(
+	cmd.Example = cli.Examples(
 		"inbox list --consumer billing", "which of its messages are dead?",
 		"inbox show 17 --payload", "number 17, with its error and its payload",
 		"inbox replay 17", "handle it again",
 		"inbox replay --consumer billing --error 503", "handle all again that died of this error",
 		"inbox retry --consumer billing", "try those that wait now",
 	)
-	cmd.AddCommand(t.inboxList(), t.inboxShow(), t.inboxReplay(), t.inboxEdit(), t.inboxDiscard(), t.inboxRetry(), t.inboxGiveUp(), t.inboxPurge())
+	cmd.AddCommand(inboxList(app), inboxShow(app), inboxReplay(app), inboxEdit(app), inboxDiscard(app), inboxRetry(app), inboxGiveUp(app), inboxPurge(app))
 	return cmd
 }
 
@@ -34,7 +37,7 @@ func inboxFilter(cmd *cobra.Command) func() inboxstore.DeadFilter {
 	flags.StringVar(&f.Topic, "topic", "", "only messages of this topic")
 	flags.StringVar(&f.Error, "error", "", "only messages whose last error holds this text")
 	flags.StringVar(&f.Group, "group", "", "only messages of this group: an error as \"failures\" shows it")
-	older := ageFlag(flags, "older-than", 0, "only messages that died, or failed last, so long ago, such as 36h or 7d")
+	older := config.AgeFlag(flags, "older-than", 0, "only messages that died, or failed last, so long ago, such as 36h or 7d")
 	return func() inboxstore.DeadFilter {
 		f.Age = time.Duration(*older)
 		return f
@@ -70,14 +73,14 @@ type editedJSON struct {
 func newEditedRow(row inboxstore.EditedRow, payload bool) editedJSON {
 	return editedJSON{
 		Seq: row.Seq, State: "edited", Consumer: row.Consumer, messageJSON: newMessage(row.Envelope, true, payload),
-		Attempts: row.Attempts, LastError: row.LastError, EditedAt: moment(row.DiedAt), By: row.By,
+		Attempts: row.Attempts, LastError: row.LastError, EditedAt: output.JSONTime(row.DiedAt), By: row.By,
 	}
 }
 
 func newDeadRow(row inboxstore.DeadRow, metadata, payload bool) inboxJSON {
 	return inboxJSON{
 		Seq: row.Seq, State: "dead", Consumer: row.Consumer, messageJSON: newMessage(row.Envelope, metadata, payload),
-		Attempts: row.Attempts, LastError: row.LastError, DiedAt: moment(row.DiedAt),
+		Attempts: row.Attempts, LastError: row.LastError, DiedAt: output.JSONTime(row.DiedAt),
 	}
 }
 
@@ -108,13 +111,13 @@ type waitingJSON struct {
 func newWaitingRow(row inboxstore.WaitingRow, metadata, payload bool) waitingJSON {
 	return waitingJSON{
 		Seq: row.Seq, State: "waiting", Consumer: row.Consumer, messageJSON: newMessage(row.Envelope, metadata, payload),
-		Attempts: row.Attempts, LastError: row.LastError, LastFailedAt: moment(row.FailedAt), NextTryAt: moment(row.Envelope.DueAt),
+		Attempts: row.Attempts, LastError: row.LastError, LastFailedAt: output.JSONTime(row.FailedAt), NextTryAt: output.JSONTime(row.Envelope.DueAt),
 	}
 }
 
 func newFailingRow(f inboxstore.Failing) failingJSON {
 	return failingJSON{
 		State: "failing", Consumer: f.Consumer, Topic: f.Topic, MessageID: f.MessageID, Attempts: f.Attempts,
-		LastError: f.LastError, FirstFailedAt: moment(f.FirstFailedAt), LastFailedAt: moment(f.LastFailedAt),
+		LastError: f.LastError, FirstFailedAt: output.JSONTime(f.FirstFailedAt), LastFailedAt: output.JSONTime(f.LastFailedAt),
 	}
 }

@@ -6,12 +6,15 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/database"
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/output"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 )
 
-func (t *tool) inboxList() *cobra.Command {
+func inboxList(app *cli.App) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "list", Short: "List dead messages, or with --state those that are tried again", Args: noArgs,
+		Use: "list", Short: "List dead messages, or with --state those that are tried again", Args: cli.NoArgs,
 		Long: `List dead messages, without their payloads. With --state waiting it lists those that have failed and have their next try at a
 set time, and with --state failing all that have failed and may still be handled, the latest first.`,
 	}
@@ -22,33 +25,33 @@ set time, and with --state failing all that have failed and may still be handled
 	cmd.Flags().StringVar(&state, "state", "dead", "dead, waiting or failing")
 	paging(cmd, &after, &limit)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		list := t.listDead
+		list := listDead
 		switch state {
 		case "dead":
 		case "waiting":
-			list = t.listWaiting
+			list = listWaiting
 		case "failing":
 			if after != 0 {
-				return usage("messages that fail have no number to go on after; use --limit and the filters")
+				return cli.Usagef("messages that fail have no number to go on after; use --limit and the filters")
 			}
-			list = t.listFailing
+			list = listFailing
 		default:
-			return usage("--state is %q; use dead, waiting or failing", clean(state, 64))
+			return cli.Usagef("--state is %q; use dead, waiting or failing", output.Clean(state, 64))
 		}
 		if err := checkLimit(limit); err != nil {
 			return err
 		}
-		return t.with(cmd.Context(), func(ctx context.Context, db *database) error {
+		return database.With(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
 			f := filter()
 			f.After, f.Limit = after, limit
-			return list(ctx, db, f)
+			return list(ctx, app, db, f)
 		})
 	}
 	return cmd
 }
 
-func (t *tool) listDead(ctx context.Context, db *database, f inboxstore.DeadFilter) error {
-	rows, err := db.inbox.ListDead(ctx, f)
+func listDead(ctx context.Context, app *cli.App, db *database.DB, f inboxstore.DeadFilter) error {
+	rows, err := db.Inbox.ListDead(ctx, f)
 	if err != nil {
 		return err
 	}
@@ -56,28 +59,28 @@ func (t *tool) listDead(ctx context.Context, db *database, f inboxstore.DeadFilt
 	for i, row := range rows {
 		list[i] = newDeadRow(row, false, false)
 	}
-	err = t.show(map[string]any{"messages": list}, func(w io.Writer) {
-		line(w, "NUMBER", "CONSUMER", "TOPIC", "MESSAGE ID", "ATTEMPTS", "DIED", "LAST ERROR")
+	err = app.Print(map[string]any{"messages": list}, func(w io.Writer) {
+		output.Row(w, "NUMBER", "CONSUMER", "TOPIC", "MESSAGE ID", "ATTEMPTS", "DIED", "LAST ERROR")
 		for i, row := range rows {
-			line(w, row.Seq, row.Consumer, list[i].Topic, list[i].MessageID, row.Attempts, at(row.DiedAt), cut(row.LastError))
+			output.Row(w, row.Seq, row.Consumer, list[i].Topic, list[i].MessageID, row.Attempts, output.Time(row.DiedAt), output.Truncate(row.LastError))
 		}
 	})
 	if len(rows) == f.Limit {
-		t.note("There may be more: go on with --after %d", rows[len(rows)-1].Seq)
+		app.Notef("There may be more: go on with --after %d", rows[len(rows)-1].Seq)
 	}
 	if err != nil || len(rows) > 0 || f.After != 0 {
 		return err
 	}
 	f.Limit = 1
-	waiting, err := db.inbox.ListWaiting(ctx, f)
+	waiting, err := db.Inbox.ListWaiting(ctx, f)
 	if len(waiting) > 0 {
-		t.note("None is dead, but some wait for their next try: see --state waiting")
+		app.Notef("None is dead, but some wait for their next try: see --state waiting")
 	}
 	return err
 }
 
-func (t *tool) listWaiting(ctx context.Context, db *database, f inboxstore.DeadFilter) error {
-	rows, err := db.inbox.ListWaiting(ctx, f)
+func listWaiting(ctx context.Context, app *cli.App, db *database.DB, f inboxstore.DeadFilter) error {
+	rows, err := db.Inbox.ListWaiting(ctx, f)
 	if err != nil {
 		return err
 	}
@@ -85,20 +88,20 @@ func (t *tool) listWaiting(ctx context.Context, db *database, f inboxstore.DeadF
 	for i, row := range rows {
 		list[i] = newWaitingRow(row, false, false)
 	}
-	err = t.show(map[string]any{"messages": list}, func(w io.Writer) {
-		line(w, "NUMBER", "CONSUMER", "TOPIC", "MESSAGE ID", "ATTEMPTS", "NEXT TRY", "LAST ERROR")
+	err = app.Print(map[string]any{"messages": list}, func(w io.Writer) {
+		output.Row(w, "NUMBER", "CONSUMER", "TOPIC", "MESSAGE ID", "ATTEMPTS", "NEXT TRY", "LAST ERROR")
 		for i, row := range rows {
-			line(w, row.Seq, row.Consumer, list[i].Topic, list[i].MessageID, row.Attempts, at(row.Envelope.DueAt), cut(row.LastError))
+			output.Row(w, row.Seq, row.Consumer, list[i].Topic, list[i].MessageID, row.Attempts, output.Time(row.Envelope.DueAt), output.Truncate(row.LastError))
 		}
 	})
 	if len(rows) == f.Limit {
-		t.note("There may be more: go on with --after %d", rows[len(rows)-1].Seq)
+		app.Notef("There may be more: go on with --after %d", rows[len(rows)-1].Seq)
 	}
 	return err
 }
 
-func (t *tool) listFailing(ctx context.Context, db *database, f inboxstore.DeadFilter) error {
-	rows, err := db.inbox.Failing(ctx, f)
+func listFailing(ctx context.Context, app *cli.App, db *database.DB, f inboxstore.DeadFilter) error {
+	rows, err := db.Inbox.Failing(ctx, f)
 	if err != nil {
 		return err
 	}
@@ -106,10 +109,10 @@ func (t *tool) listFailing(ctx context.Context, db *database, f inboxstore.DeadF
 	for i, row := range rows {
 		list[i] = newFailingRow(row)
 	}
-	return t.show(map[string]any{"messages": list}, func(w io.Writer) {
-		line(w, "CONSUMER", "TOPIC", "MESSAGE ID", "ATTEMPTS", "FAILED LAST", "LAST ERROR")
+	return app.Print(map[string]any{"messages": list}, func(w io.Writer) {
+		output.Row(w, "CONSUMER", "TOPIC", "MESSAGE ID", "ATTEMPTS", "FAILED LAST", "LAST ERROR")
 		for _, row := range rows {
-			line(w, row.Consumer, row.Topic, row.MessageID, row.Attempts, at(row.LastFailedAt), cut(row.LastError))
+			output.Row(w, row.Consumer, row.Topic, row.MessageID, row.Attempts, output.Time(row.LastFailedAt), output.Truncate(row.LastError))
 		}
 	})
 }

@@ -8,10 +8,13 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/database"
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/output"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 )
 
-func (t *tool) inboxShow() *cobra.Command {
+func inboxShow(app *cli.App) *cobra.Command {
 	var payload bool
 	cmd := &cobra.Command{Use: "show NUMBER", Short: "Show a message that is dead or waits, or as it was before it was edited", Args: oneNumber}
 	cmd.Flags().BoolVar(&payload, "payload", false, "show its payload, too")
@@ -20,28 +23,28 @@ func (t *tool) inboxShow() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return t.with(cmd.Context(), func(ctx context.Context, db *database) error {
-			row, err := db.inbox.ReadDead(ctx, seqs[0])
+		return database.With(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
+			row, err := db.Inbox.ReadDead(ctx, seqs[0])
 			if errors.Is(err, inboxstore.ErrNoRow) {
-				if waiting, err := db.inbox.ReadWaiting(ctx, seqs[0]); err == nil {
-					return t.showWaiting(newWaitingRow(waiting, true, payload), waiting)
+				if waiting, err := db.Inbox.ReadWaiting(ctx, seqs[0]); err == nil {
+					return showWaiting(app, newWaitingRow(waiting, true, payload), waiting)
 				}
-				if was, err := db.inbox.ReadEdited(ctx, seqs[0]); err == nil {
-					return t.showEditedRow(newEditedRow(was, payload))
+				if was, err := db.Inbox.ReadEdited(ctx, seqs[0]); err == nil {
+					return showEditedRow(app, newEditedRow(was, payload))
 				}
 			}
 			if err != nil {
 				return fmt.Errorf("number %d: %w", seqs[0], err)
 			}
 			j := newDeadRow(row, true, payload)
-			return t.show(j, func(w io.Writer) {
-				field(w, "number", j.Seq)
-				field(w, "state", j.State)
-				field(w, "consumer", j.Consumer)
+			return app.Print(j, func(w io.Writer) {
+				output.Field(w, "number", j.Seq)
+				output.Field(w, "state", j.State)
+				output.Field(w, "consumer", j.Consumer)
 				j.write(w)
-				field(w, "attempts", j.Attempts)
-				field(w, "died at", at(row.DiedAt))
-				field(w, "last error", j.LastError)
+				output.Field(w, "attempts", j.Attempts)
+				output.Field(w, "died at", output.Time(row.DiedAt))
+				output.Field(w, "last error", j.LastError)
 				j.writePayload(w)
 			})
 		})
@@ -49,29 +52,29 @@ func (t *tool) inboxShow() *cobra.Command {
 	return cmd
 }
 
-func (t *tool) showWaiting(j waitingJSON, row inboxstore.WaitingRow) error {
-	return t.show(j, func(w io.Writer) {
-		field(w, "number", j.Seq)
-		field(w, "state", j.State)
-		field(w, "consumer", j.Consumer)
+func showWaiting(app *cli.App, j waitingJSON, row inboxstore.WaitingRow) error {
+	return app.Print(j, func(w io.Writer) {
+		output.Field(w, "number", j.Seq)
+		output.Field(w, "state", j.State)
+		output.Field(w, "consumer", j.Consumer)
 		j.write(w)
-		field(w, "attempts", j.Attempts)
-		field(w, "next try at", at(row.Envelope.DueAt))
-		field(w, "last error", j.LastError)
+		output.Field(w, "attempts", j.Attempts)
+		output.Field(w, "next try at", output.Time(row.Envelope.DueAt))
+		output.Field(w, "last error", j.LastError)
 		j.writePayload(w)
 	})
 }
 
-func (t *tool) showEditedRow(j editedJSON) error {
-	return t.show(j, func(w io.Writer) {
-		field(w, "number", j.Seq)
-		field(w, "state", j.State)
-		field(w, "consumer", j.Consumer)
+func showEditedRow(app *cli.App, j editedJSON) error {
+	return app.Print(j, func(w io.Writer) {
+		output.Field(w, "number", j.Seq)
+		output.Field(w, "state", j.State)
+		output.Field(w, "consumer", j.Consumer)
 		j.write(w)
-		field(w, "attempts", j.Attempts)
-		field(w, "edited at", at(*j.EditedAt))
-		field(w, "edited by", j.By)
-		field(w, "last error", j.LastError)
+		output.Field(w, "attempts", j.Attempts)
+		output.Field(w, "edited at", output.Time(*j.EditedAt))
+		output.Field(w, "edited by", j.By)
+		output.Field(w, "last error", j.LastError)
 		j.writePayload(w)
 	})
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/database"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 )
 
@@ -34,9 +35,9 @@ func TestB7_InboxListAndShow(t *testing.T) {
 // B6: messages that fail and are not dead are listed by their own state.
 func TestB6_InboxListsFailing(t *testing.T) {
 	e := migrated(t)
-	e.use(t, func(db *database) {
+	e.use(t, func(db *database.DB) {
 		for range 2 {
-			_, err := db.inbox.Fail(t.Context(), inbox.Failure{Consumer: "billing", MessageID: "m", Topic: "orders", Error: "no luck"})
+			_, err := db.Inbox.Fail(t.Context(), inbox.Failure{Consumer: "billing", MessageID: "m", Topic: "orders", Error: "no luck"})
 			require.NoError(t, err)
 		}
 	})
@@ -72,9 +73,9 @@ func TestB7_InboxReplayAndDiscard(t *testing.T) {
 // B7: messages that wait for their next try are listed with its time, shown, tried at once, and given up.
 func TestB7_InboxRetryAndGiveUp(t *testing.T) {
 	e := migrated(t)
-	e.use(t, func(db *database) {
+	e.use(t, func(db *database.DB) {
 		for _, id := range []string{"a", "b", "c"} {
-			_, _, err := db.inbox.Postpone(t.Context(), inbox.Postponed{
+			_, _, err := db.Inbox.Postpone(t.Context(), inbox.Postponed{
 				Key: inbox.Key{Consumer: "billing", MessageID: id}, UUID: id, Topic: "orders", Payload: []byte("secret body"), Error: "503 of " + id,
 			}, func(int) time.Duration { return time.Hour })
 			require.NoError(t, err)

@@ -9,14 +9,16 @@ import (
 	"syscall"
 
 	"github.com/mattn/go-isatty"
+
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
 )
 
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	t := &tool{
-		stdin: os.Stdin, interactive: isatty.IsTerminal(os.Stdin.Fd()), stdout: os.Stdout, stderr: os.Stderr, getenv: os.Getenv,
+	app := &cli.App{
+		Stdin: os.Stdin, Interactive: isatty.IsTerminal(os.Stdin.Fd()), Stdout: os.Stdout, Stderr: os.Stderr, Getenv: os.Getenv,
 	}
-	code := t.run(ctx, os.Args[1:])
+	code := run(ctx, app, os.Args[1:])
 	stop()
 	os.Exit(code)
 }

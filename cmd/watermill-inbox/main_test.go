@@ -13,6 +13,8 @@ import (
 	"github.com/stretchr/testify/require"
 	"go.uber.org/goleak"
 
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/database"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
@@ -31,8 +33,8 @@ type environment map[string]string
 func (e environment) run(t *testing.T, args ...string) result {
 	t.Helper()
 	var stdout, stderr bytes.Buffer
-	tool := &tool{stdin: strings.NewReader(""), stdout: &stdout, stderr: &stderr, getenv: func(name string) string { return e[name] }}
-	code := tool.run(t.Context(), args)
+	app := &cli.App{Stdin: strings.NewReader(""), Stdout: &stdout, Stderr: &stderr, Getenv: func(name string) string { return e[name] }}
+	code := run(t.Context(), app, args)
 	return result{code, stdout.String(), stderr.String()}
 }
 
@@ -65,16 +67,16 @@ func migrated(t *testing.T) environment {
 }
 
 // use opens the stores of a database.
-func (e environment) use(t *testing.T, fn func(*database)) {
+func (e environment) use(t *testing.T, fn func(*database.DB)) {
 	t.Helper()
-	tool := &tool{dsn: e["WATERMILL_INBOX_DSN"]}
-	require.NoError(t, tool.with(t.Context(), func(_ context.Context, db *database) error { fn(db); return nil }))
+	app := &cli.App{DSN: e["WATERMILL_INBOX_DSN"]}
+	require.NoError(t, database.With(t.Context(), app, func(_ context.Context, db *database.DB) error { fn(db); return nil }))
 }
 
 // exec runs a statement on the database itself.
 func (e environment) exec(t *testing.T, statement string) {
 	t.Helper()
-	e.use(t, func(db *database) {
+	e.use(t, func(db *database.DB) {
 		_, err := db.Exec(statement)
 		require.NoError(t, err)
 	})
@@ -83,12 +85,12 @@ func (e environment) exec(t *testing.T, statement string) {
 // deadOutbox makes dead rows 0 to n-1 of a topic.
 func (e environment) deadOutbox(t *testing.T, topic string, n int) {
 	t.Helper()
-	e.use(t, func(db *database) {
+	e.use(t, func(db *database.DB) {
 		batch := make([]outboxstore.Envelope, n)
 		for i := range batch {
 			batch[i] = outboxstore.Envelope{Topic: topic, Message: message.NewMessage(fmt.Sprint(topic, "-", i), []byte("secret body"))}
 		}
-		_, err := db.outbox.AppendOwn(t.Context(), batch...)
+		_, err := db.Outbox.AppendOwn(t.Context(), batch...)
 		require.NoError(t, err)
 		_, err = db.Exec(`UPDATE outbox_messages SET state = 'dead', last_error = 'refused by ' || topic, finished_at = due_at WHERE topic = $1`, topic)
 		require.NoError(t, err)
@@ -98,9 +100,9 @@ func (e environment) deadOutbox(t *testing.T, topic string, n int) {
 // deadInbox makes dead messages 0 to n-1 of a consumer.
 func (e environment) deadInbox(t *testing.T, consumer string, n int) {
 	t.Helper()
-	e.use(t, func(db *database) {
+	e.use(t, func(db *database.DB) {
 		for i := range n {
-			require.NoError(t, db.inbox.Bury(t.Context(), inbox.Dead{
+			require.NoError(t, db.Inbox.Bury(t.Context(), inbox.Dead{
 				Consumer: consumer, MessageID: fmt.Sprint(consumer, "-", i), Topic: "orders", Payload: []byte("secret body"),
 				Metadata: map[string]string{"k": "v"}, Error: "failed in " + consumer, Attempts: 3,
 			}))

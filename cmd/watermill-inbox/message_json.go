@@ -10,6 +10,7 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/output"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
@@ -33,7 +34,7 @@ type messageJSON struct {
 func newMessage(e outboxstore.Envelope, metadata, payload bool) messageJSON {
 	m := messageJSON{
 		Topic: e.Topic, Tenant: e.Tenant, IdempotencyKey: e.IdempotencyKey, OrderingKey: e.OrderingKey,
-		ContentType: e.ContentType, Source: e.Source, OccurredAt: moment(e.OccurredAt),
+		ContentType: e.ContentType, Source: e.Source, OccurredAt: output.JSONTime(e.OccurredAt),
 	}
 	if e.Message == nil {
 		return m // a row that cannot be decoded
@@ -55,18 +56,18 @@ func newMessage(e outboxstore.Envelope, metadata, payload bool) messageJSON {
 
 // write shows the message, a field a line.
 func (m messageJSON) write(w io.Writer) {
-	field(w, "topic", m.Topic)
-	field(w, "message id", m.MessageID)
-	field(w, "tenant", m.Tenant)
-	field(w, "idempotency key", m.IdempotencyKey)
-	field(w, "ordering key", m.OrderingKey)
-	field(w, "content type", m.ContentType)
-	field(w, "source", m.Source)
+	output.Field(w, "topic", m.Topic)
+	output.Field(w, "message id", m.MessageID)
+	output.Field(w, "tenant", m.Tenant)
+	output.Field(w, "idempotency key", m.IdempotencyKey)
+	output.Field(w, "ordering key", m.OrderingKey)
+	output.Field(w, "content type", m.ContentType)
+	output.Field(w, "source", m.Source)
 	if m.OccurredAt != nil {
-		field(w, "occurred at", at(*m.OccurredAt))
+		output.Field(w, "occurred at", output.Time(*m.OccurredAt))
 	}
 	for _, key := range slices.Sorted(maps.Keys(m.Metadata)) {
-		line(w, "metadata:", fmt.Sprintf("%s = %s", key, m.Metadata[key]))
+		output.Row(w, "metadata:", fmt.Sprintf("%s = %s", key, m.Metadata[key]))
 	}
 }
 
@@ -75,8 +76,8 @@ func (m messageJSON) writePayload(w io.Writer) {
 	if m.Payload == nil {
 		return
 	}
-	line(w, fmt.Sprintf("payload (%s):", m.PayloadEncoding))
+	output.Row(w, fmt.Sprintf("payload (%s):", m.PayloadEncoding))
 	for text := range strings.Lines(*m.Payload) {
-		line(w, strings.ReplaceAll(strings.TrimRight(text, "\r\n"), "\t", "    "))
+		output.Row(w, strings.ReplaceAll(strings.TrimRight(text, "\r\n"), "\t", "    "))
 	}
 }

@@ -7,27 +7,30 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/database"
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/output"
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/migrate"
 )
 
-func (t *tool) migratePrint() *cobra.Command {
+func migratePrint(app *cli.App) *cobra.Command {
 	var name string
 	var after int
 	cmd := &cobra.Command{
-		Use: "print", Short: "Print the SQL of the migrations, for a tool of your own", Args: noArgs,
+		Use: "print", Short: "Print the SQL of the migrations, for a tool of your own", Args: cli.NoArgs,
 		Long: "Print the SQL of the migrations, for a tool of your own. It needs no database: --dialect, or --dsn, says for which one.",
 		RunE: func(*cobra.Command, []string) error {
-			d, err := t.dialectOf(name)
+			d, err := dialectOf(app, name)
 			if err != nil {
 				return err
 			}
-			text, err := migrate.Print(d.WithNames(t.names))
+			text, err := migrate.Print(d.WithNames(app.Names))
 			if err != nil {
-				return usage("%w", err)
+				return cli.Usagef("%w", err)
 			}
 			text = printAfter(text, after)
-			return t.show(map[string]any{"dialect": d.Name, "version": dialect.SchemaVersion, "sql": text},
+			return app.Print(map[string]any{"dialect": d.Name, "version": dialect.SchemaVersion, "sql": text},
 				func(w io.Writer) { _, _ = io.WriteString(w, text) })
 		},
 	}
@@ -49,7 +52,7 @@ func printAfter(text string, number int) string {
 	return ""
 }
 
-func (t *tool) dialectOf(name string) (dialect.Dialect, error) {
+func dialectOf(app *cli.App, name string) (dialect.Dialect, error) {
 	switch name {
 	case "postgres":
 		return dialect.Postgres, nil
@@ -58,8 +61,8 @@ func (t *tool) dialectOf(name string) (dialect.Dialect, error) {
 	case "sqlite", dialect.SQLite.Name:
 		return dialect.SQLite, nil
 	case "":
-		a, err := t.address()
-		return a.dialect, err
+		a, err := database.ParseAddress(app)
+		return a.Dialect, err
 	}
-	return dialect.Dialect{}, usage("--dialect is %q; use postgres, mysql or sqlite", clean(name, 64))
+	return dialect.Dialect{}, cli.Usagef("--dialect is %q; use postgres, mysql or sqlite", output.Clean(name, 64))
 }

@@ -7,6 +7,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/database"
 )
 
 // The tables come and go by the command line, and status says by its exit code what there is.
@@ -68,7 +70,7 @@ func TestMigratePrint(t *testing.T) {
 func TestTableNamesFromTheEnvironment(t *testing.T) {
 	e := environment{"WATERMILL_INBOX_DSN": filepath.Join(t.TempDir(), "a.db"), "WATERMILL_INBOX_TABLE_OUTBOX": "out"}
 	e.ok(t, "migrate", "up")
-	e.use(t, func(db *database) {
+	e.use(t, func(db *database.DB) {
 		_, err := db.Exec(`SELECT seq FROM out`)
 		require.NoError(t, err)
 	})

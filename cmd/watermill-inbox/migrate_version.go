@@ -6,6 +6,9 @@ import (
 	"io"
 	"strings"
 
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/database"
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/output"
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/migrate"
 )
@@ -24,9 +27,9 @@ type schemaJSON struct {
 }
 
 // showVersion says whether this release can work on the tables, too.
-func (t *tool) showVersion(ctx context.Context, db *database) (current bool, err error) {
-	s := schemaJSON{Dialect: db.dialect.Name, Wanted: dialect.SchemaVersion}
-	s.Version, err = version(ctx, db)
+func showVersion(ctx context.Context, app *cli.App, db *database.DB) (current bool, err error) {
+	s := schemaJSON{Dialect: db.Dialect.Name, Wanted: dialect.SchemaVersion}
+	s.Version, err = db.SchemaVersion(ctx)
 	if err != nil {
 		return false, err
 	}
@@ -44,30 +47,30 @@ func (t *tool) showVersion(ctx context.Context, db *database) (current bool, err
 	}
 	s.Current = s.Fault == ""
 	if s.Current {
-		s.Migration, err = migrate.Version(ctx, db.DB, db.dialect)
-		if err != nil && state(err) != "42501" {
+		s.Migration, err = migrate.Version(ctx, db.DB, db.Dialect)
+		if err != nil && database.SQLState(err) != "42501" {
 			return false, err
 		}
-		s.MissingIndexes, err = migrate.MissingIndexes(ctx, db.DB, db.dialect)
+		s.MissingIndexes, err = migrate.MissingIndexes(ctx, db.DB, db.Dialect)
 		if err != nil {
 			return false, err
 		}
 	}
-	return s.Current, t.show(s, func(w io.Writer) {
+	return s.Current, app.Print(s, func(w io.Writer) {
 		if len(s.MissingIndexes) > 0 {
-			defer line(w, indexAdvice(s.MissingIndexes))
+			defer output.Row(w, indexAdvice(s.MissingIndexes))
 		}
 		switch {
 		case !s.Current:
-			line(w, s.Fault)
+			output.Row(w, s.Fault)
 		case *s.Version == s.Wanted:
 			text := fmt.Sprintf("The tables are at version %d, that of this release.", *s.Version)
 			if s.Migration > 0 {
 				text += fmt.Sprintf(" The newest migration is number %d.", s.Migration)
 			}
-			line(w, text)
+			output.Row(w, text)
 		default:
-			line(w, fmt.Sprintf("The tables are at version %d, newer than the %d of this release, which can work on them.", *s.Version, s.Wanted))
+			output.Row(w, fmt.Sprintf("The tables are at version %d, newer than the %d of this release, which can work on them.", *s.Version, s.Wanted))
 		}
 	})
 }
@@ -80,32 +83,19 @@ func indexAdvice(statements []string) string {
 
 // unfit says what the tables lack for this release, whatever their version is. A role that may only read the
 // version is told no more than that.
-func unfit(ctx context.Context, db *database) (fault string, err error) {
+func unfit(ctx context.Context, db *database.DB) (fault string, err error) {
 	for _, file := range []string{"inbox.sql", "outbox.sql"} {
-		queries, err := db.dialect.Queries(file)
+		queries, err := db.Dialect.Queries(file)
 		if err != nil {
 			return "", err
 		}
-		err = db.inbox.UnitOfWork().CheckSchema(ctx, queries["version"], queries["probe"])
+		err = db.Inbox.UnitOfWork().CheckSchema(ctx, queries["version"], queries["probe"])
 		switch {
-		case db.dialect.Classify(err) == dialect.Missing:
+		case db.Dialect.Classify(err) == dialect.Missing:
 			return "This release cannot work here: " + err.Error(), nil
-		case err != nil && state(err) != "42501":
+		case err != nil && database.SQLState(err) != "42501":
 			return "", err
 		}
 	}
 	return "", nil
-}
-
-// version is that of the tables; nil when they are not there.
-func version(ctx context.Context, db *database) (v *int, err error) {
-	queries, err := db.dialect.Queries("inbox.sql")
-	if err != nil {
-		return nil, err
-	}
-	err = db.QueryRowContext(ctx, queries["version"]).Scan(&v)
-	if db.dialect.Classify(err) == dialect.Missing {
-		return nil, nil
-	}
-	return v, err
 }

@@ -5,6 +5,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/database"
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 )
 
@@ -22,10 +24,10 @@ func TestAddressesOfMySQL(t *testing.T) {
 		"mysql://db.example/shop?charset=utf8mb4,utf8&parseTime=True":                     "tcp(db.example:3306)/shop?charset=utf8mb4,utf8&parseTime=true&timeout=10s",
 		"tcp(127.0.0.1)/shop?innodb_lock_wait_timeout=2&timeout=1s":                       "tcp(127.0.0.1:3306)/shop?timeout=1s&innodb_lock_wait_timeout=2",
 	} {
-		a, err := (&tool{dsn: dsn}).address()
+		a, err := database.ParseAddress(&cli.App{DSN: dsn})
 		require.NoError(t, err, dsn)
-		require.Equal(t, dialect.MySQL.Name, a.dialect.Name)
-		require.Equal(t, want, a.dsn)
+		require.Equal(t, dialect.MySQL.Name, a.Dialect.Name)
+		require.Equal(t, want, a.DSN)
 	}
 	for dsn, fault := range map[string]string{
 		"mysql://app:hunter2@db.example":                                  "names no database",
@@ -38,16 +40,16 @@ func TestAddressesOfMySQL(t *testing.T) {
 		"mysql://app:hunter2@db.example/shop?a=%":                         "a parameter a that is not valid",
 		"mysql://app:hunter2@db.example/shop?tls=true&loc=Europe/Nowhere": "a parameter loc that is not valid: unknown time zone Europe/Nowhere",
 	} {
-		tool := &tool{dsn: dsn}
-		tool.secrets.add(dsn)
-		_, err := tool.address()
-		require.ErrorIs(t, err, errUsage, dsn)
-		require.Contains(t, tool.secrets.redact(err.Error()), fault)
+		app := &cli.App{DSN: dsn}
+		app.Secrets.Add(dsn)
+		_, err := database.ParseAddress(app)
+		require.ErrorIs(t, err, cli.ErrUsage, dsn)
+		require.Contains(t, app.Secrets.Redact(err.Error()), fault)
 		require.NotContains(t, err.Error(), "hunter2")
 	}
 	for _, file := range []string{"/app.db", "./shop@/app.db", "file:shop@/app.db", "shop/app.db", "shop(1)/app.db", "me@home/app.db"} {
-		a, err := (&tool{dsn: file}).address()
+		a, err := database.ParseAddress(&cli.App{DSN: file})
 		require.NoError(t, err, file)
-		require.Equal(t, dialect.SQLite.Name, a.dialect.Name, file)
+		require.Equal(t, dialect.SQLite.Name, a.Dialect.Name, file)
 	}
 }

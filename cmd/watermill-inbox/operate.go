@@ -11,6 +11,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/output"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
@@ -36,22 +38,22 @@ type changedJSON struct {
 
 // operate settles which rows are meant before it asks, and then changes exactly those: rows that die
 // meanwhile were in nobody's mind.
-func (t *tool) operate(ctx context.Context, o operation, seqs []int64) error {
+func operate(ctx context.Context, app *cli.App, o operation, seqs []int64) error {
 	if len(seqs) == 0 {
 		var err error
-		if seqs, err = t.collect(ctx, o); err != nil {
+		if seqs, err = collect(ctx, app, o); err != nil {
 			return err
 		}
 		if len(seqs) == 0 {
-			t.note("No %s match.", o.noun)
-			return t.showChanged(o, changedJSON{})
+			app.Notef("No %s match.", o.noun)
+			return showChanged(app, o, changedJSON{})
 		}
 	}
-	if err := t.confirm(ctx, "%s %s: number %s", o.verb, count(len(seqs), o.noun), some(seqs)); err != nil {
+	if err := app.Confirm(ctx, "%s %s: number %s", o.verb, count(len(seqs), o.noun), some(seqs)); err != nil {
 		return err
 	}
 	var total changedJSON
-	p := t.progress(o.done)
+	p := app.NewProgress(o.done)
 	for page := range slices.Chunk(seqs, outboxstore.MaxPage) {
 		changed, err := o.do(ctx, page...)
 		total.Asked += changed.Asked
@@ -59,31 +61,31 @@ func (t *tool) operate(ctx context.Context, o operation, seqs []int64) error {
 		if err != nil {
 			return fmt.Errorf("%d of %d were %s before this: %w", total.Changed, len(seqs), o.done, err)
 		}
-		p.at(int64(total.Asked), int64(len(seqs)))
+		p.Report(int64(total.Asked), int64(len(seqs)))
 	}
-	if err := t.showChanged(o, total); err != nil {
+	if err := showChanged(app, o, total); err != nil {
 		return err
 	}
 	if total.Changed > 0 && o.then != "" {
-		t.note("%s", o.then)
+		app.Notef("%s", o.then)
 	}
 	if total.Changed < total.Asked {
-		t.note("%s", cmp.Or(o.left, "The others are not dead any more, or another message has taken their identity."))
+		app.Notef("%s", cmp.Or(o.left, "The others are not dead any more, or another message has taken their identity."))
 	}
 	if total.Changed == 0 {
-		return errFindings
+		return cli.ErrReported
 	}
 	return nil
 }
 
-func (t *tool) showChanged(o operation, changed changedJSON) error {
-	return t.show(changed, func(w io.Writer) {
-		line(w, fmt.Sprintf("%d of %s %s", changed.Changed, count(changed.Asked, o.noun), o.done))
+func showChanged(app *cli.App, o operation, changed changedJSON) error {
+	return app.Print(changed, func(w io.Writer) {
+		output.Row(w, fmt.Sprintf("%d of %s %s", changed.Changed, count(changed.Asked, o.noun), o.done))
 	})
 }
 
-func (t *tool) collect(ctx context.Context, o operation) (seqs []int64, err error) {
-	p := t.progress("found")
+func collect(ctx context.Context, app *cli.App, o operation) (seqs []int64, err error) {
+	p := app.NewProgress("found")
 	for after := int64(0); ; {
 		page, err := o.list(ctx, after)
 		if err != nil {
@@ -94,7 +96,7 @@ func (t *tool) collect(ctx context.Context, o operation) (seqs []int64, err erro
 		}
 		seqs = append(seqs, page...)
 		after = page[len(page)-1]
-		p.at(int64(len(seqs)), 0)
+		p.Report(int64(len(seqs)), 0)
 	}
 }
 
@@ -128,7 +130,7 @@ func numbers(args []string) ([]int64, error) {
 	for i, arg := range args {
 		n, err := strconv.ParseInt(arg, 10, 64)
 		if err != nil || n < 1 {
-			return nil, usage("argument %d is not the number of a message; \"list\" shows it, and so does watermill-inbox find ID", i+1)
+			return nil, cli.Usagef("argument %d is not the number of a message; \"list\" shows it, and so does watermill-inbox find ID", i+1)
 		}
 		seqs[i] = n
 	}
@@ -149,11 +151,11 @@ func chosen(cmd *cobra.Command, filters []string, seqs []int64, all bool) error 
 	}
 	switch {
 	case empty != "" && len(seqs) == 0 && !filtered && !all: // a script's variable that is not set would select everything
-		return usage("--%s is empty; give it a value, or say --all", empty)
+		return cli.Usagef("--%s is empty; give it a value, or say --all", empty)
 	case len(seqs) > 0 && (filtered || all):
-		return usage("give numbers or a filter, not both")
+		return cli.Usagef("give numbers or a filter, not both")
 	case len(seqs) == 0 && !filtered && !all:
-		return usage("say which: numbers from the list, a filter such as --%s, or --all; see %s --help", filters[0], cmd.CommandPath())
+		return cli.Usagef("say which: numbers from the list, a filter such as --%s, or --all; see %s --help", filters[0], cmd.CommandPath())
 	}
 	return nil
 }

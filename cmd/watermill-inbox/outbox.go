@@ -5,11 +5,14 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/config"
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/output"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
-func (t *tool) outbox() *cobra.Command {
-	cmd := group("outbox", "Messages to be published: list, show, requeue, edit and discard them")
+func outboxCommand(app *cli.App) *cobra.Command {
+	cmd := cli.Group("outbox", "Messages to be published: list, show, requeue, edit and discard them")
 	cmd.Long = `Messages that the service has staged, and that its forwarder publishes. Each has a number, which "list" shows and the other
 commands take.
 
@@ -17,12 +20,12 @@ commands take.
   leased      being published by a forwarder
   forwarded   published
   dead        refused by the broker too often, and kept until somebody requeues, edits or discards it`
-	cmd.Example = examples(
+	cmd.Example = cli.Examples(
 		"outbox list --state dead", "what does the broker refuse, and why?",
 		"outbox show 17", "number 17, with its error",
 		"outbox requeue --topic invoices", "the cause is fixed: publish its dead messages",
 	)
-	cmd.AddCommand(t.outboxList(), t.outboxShow(), t.outboxRequeue(), t.outboxEdit(), t.outboxDiscard(), t.outboxRetry(), t.outboxPurge())
+	cmd.AddCommand(outboxList(app), outboxShow(app), outboxRequeue(app), outboxEdit(app), outboxDiscard(app), outboxRetry(app), outboxPurge(app))
 	return cmd
 }
 
@@ -35,7 +38,7 @@ func outboxFilter(cmd *cobra.Command) func() outboxstore.Filter {
 	flags.StringVar(&f.OrderingKey, "ordering-key", "", "only messages of this ordering key")
 	flags.StringVar(&f.Error, "error", "", "only messages whose last error holds this text")
 	flags.StringVar(&f.Group, "group", "", "only messages of this group: an error as \"failures\" shows it")
-	older := ageFlag(flags, "older-than", 0, "only messages that died, were published or became due so long ago, such as 36h or 7d")
+	older := config.AgeFlag(flags, "older-than", 0, "only messages that died, were published or became due so long ago, such as 36h or 7d")
 	return func() outboxstore.Filter {
 		f.Age = time.Duration(*older)
 		return f
@@ -64,8 +67,8 @@ type outboxJSON struct {
 func newOutboxRow(row outboxstore.Row, metadata, payload bool) outboxJSON {
 	j := outboxJSON{
 		Seq: row.Seq, State: string(row.State), messageJSON: newMessage(row.Envelope, metadata, payload),
-		DueAt: moment(row.Envelope.DueAt), Attempt: row.Attempt, Rejections: row.Rejections, LastError: row.LastError,
-		Owner: row.Owner, LeaseUntil: moment(row.LeaseUntil), FinishedAt: moment(row.FinishedAt), By: row.By,
+		DueAt: output.JSONTime(row.Envelope.DueAt), Attempt: row.Attempt, Rejections: row.Rejections, LastError: row.LastError,
+		Owner: row.Owner, LeaseUntil: output.JSONTime(row.LeaseUntil), FinishedAt: output.JSONTime(row.FinishedAt), By: row.By,
 	}
 	if row.Fault != nil {
 		j.Fault = row.Fault.Error()

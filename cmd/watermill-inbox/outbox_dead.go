@@ -8,34 +8,36 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/database"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
-func (t *tool) outboxRequeue() *cobra.Command {
-	return t.outboxOperation("requeue [NUMBER...]", "Let dead messages be published again",
-		func(db *database) operation {
-			return operation{verb: "requeues", done: "requeued", noun: "dead messages", do: db.outbox.Requeue}
+func outboxRequeue(app *cli.App) *cobra.Command {
+	return outboxOperation(app, "requeue [NUMBER...]", "Let dead messages be published again",
+		func(db *database.DB) operation {
+			return operation{verb: "requeues", done: "requeued", noun: "dead messages", do: db.Outbox.Requeue}
 		})
 }
 
-func (t *tool) outboxRetry() *cobra.Command {
-	return t.outboxOperation("retry [NUMBER...]", "Publish messages now that are due at a later time",
-		func(db *database) operation {
+func outboxRetry(app *cli.App) *cobra.Command {
+	return outboxOperation(app, "retry [NUMBER...]", "Publish messages now that are due at a later time",
+		func(db *database.DB) operation {
 			return operation{
-				verb: "publishes before their time, which cannot be taken back,", done: "made due", noun: "delayed messages", do: db.outbox.RetryNow, left: "The others are due already, or being published.",
+				verb: "publishes before their time, which cannot be taken back,", done: "made due", noun: "delayed messages", do: db.Outbox.RetryNow, left: "The others are due already, or being published.",
 				state: outboxstore.Pending,
 			}
 		})
 }
 
-func (t *tool) outboxDiscard() *cobra.Command {
-	return t.outboxOperation("discard [NUMBER...]", "Delete dead messages: they will never be published",
-		func(db *database) operation {
-			return operation{verb: "deletes", done: "deleted", noun: "dead messages", do: db.outbox.Discard}
+func outboxDiscard(app *cli.App) *cobra.Command {
+	return outboxOperation(app, "discard [NUMBER...]", "Delete dead messages: they will never be published",
+		func(db *database.DB) operation {
+			return operation{verb: "deletes", done: "deleted", noun: "dead messages", do: db.Outbox.Discard}
 		})
 }
 
-func (t *tool) outboxOperation(use, short string, of func(*database) operation) *cobra.Command {
+func outboxOperation(app *cli.App, use, short string, of func(*database.DB) operation) *cobra.Command {
 	cmd := &cobra.Command{Use: use, Short: short}
 	filter := outboxFilter(cmd)
 	var all bool
@@ -48,13 +50,13 @@ func (t *tool) outboxOperation(use, short string, of func(*database) operation) 
 		if err := chosen(cmd, outboxFilters, seqs, all); err != nil {
 			return err
 		}
-		return t.with(cmd.Context(), func(ctx context.Context, db *database) error {
+		return database.With(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
 			o := of(db)
 			o.list = func(ctx context.Context, after int64) ([]int64, error) {
 				f := filter()
 				f.State, f.After, f.Limit = cmp.Or(o.state, outboxstore.Dead), after, outboxstore.MaxPage
 				for {
-					rows, err := db.outbox.List(ctx, f)
+					rows, err := db.Outbox.List(ctx, f)
 					if err != nil || len(rows) == 0 {
 						return nil, err
 					}
@@ -67,10 +69,10 @@ func (t *tool) outboxOperation(use, short string, of func(*database) operation) 
 					}
 				}
 			}
-			return t.operate(ctx, o, seqs)
+			return operate(ctx, app, o, seqs)
 		})
 	}
-	return t.confirmed(cmd)
+	return app.WithYesFlag(cmd)
 }
 
 func numbersOf[Row any](rows []Row, seq func(Row) int64) []int64 {

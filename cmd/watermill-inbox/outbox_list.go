@@ -8,11 +8,14 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/database"
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/output"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
-func (t *tool) outboxList() *cobra.Command {
-	cmd := &cobra.Command{Use: "list", Short: "List messages in any state, without their payloads", Args: noArgs}
+func outboxList(app *cli.App) *cobra.Command {
+	cmd := &cobra.Command{Use: "list", Short: "List messages in any state, without their payloads", Args: cli.NoArgs}
 	filter := outboxFilter(cmd)
 	var state string
 	var after int64
@@ -23,15 +26,15 @@ func (t *tool) outboxList() *cobra.Command {
 		switch outboxstore.State(state) {
 		case "", outboxstore.Pending, outboxstore.Leased, outboxstore.Forwarded, outboxstore.Dead, outboxstore.Edited:
 		default:
-			return usage("--state is %q; use pending, leased, forwarded, dead or edited", clean(state, 64))
+			return cli.Usagef("--state is %q; use pending, leased, forwarded, dead or edited", output.Clean(state, 64))
 		}
 		if err := checkLimit(limit); err != nil {
 			return err
 		}
-		return t.with(cmd.Context(), func(ctx context.Context, db *database) error {
+		return database.With(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
 			f := filter()
 			f.State, f.After, f.Limit = outboxstore.State(state), after, limit
-			rows, err := db.outbox.List(ctx, f)
+			rows, err := db.Outbox.List(ctx, f)
 			if err != nil {
 				return err
 			}
@@ -39,11 +42,11 @@ func (t *tool) outboxList() *cobra.Command {
 			for i, row := range rows {
 				list[i] = newOutboxRow(row, false, false)
 			}
-			if err := t.show(map[string]any{"messages": list}, func(w io.Writer) { writeOutbox(w, rows) }); err != nil {
+			if err := app.Print(map[string]any{"messages": list}, func(w io.Writer) { writeOutbox(w, rows) }); err != nil {
 				return err
 			}
 			if len(rows) == limit {
-				t.note("There may be more: go on with --after %d", rows[len(rows)-1].Seq)
+				app.Notef("There may be more: go on with --after %d", rows[len(rows)-1].Seq)
 			}
 			return nil
 		})
@@ -59,13 +62,13 @@ func paging(cmd *cobra.Command, after *int64, limit *int) {
 
 func checkLimit(limit int) error {
 	if limit < 1 || limit > outboxstore.MaxPage {
-		return usage("--limit: %d is out of bounds; use 1 to %d", limit, outboxstore.MaxPage)
+		return cli.Usagef("--limit: %d is out of bounds; use 1 to %d", limit, outboxstore.MaxPage)
 	}
 	return nil
 }
 
 func writeOutbox(w io.Writer, rows []outboxstore.Row) {
-	line(w, "NUMBER", "STATE", "TOPIC", "MESSAGE ID", "REJECTIONS", "SINCE", "LAST ERROR")
+	output.Row(w, "NUMBER", "STATE", "TOPIC", "MESSAGE ID", "REJECTIONS", "SINCE", "LAST ERROR")
 	for _, row := range rows {
 		since := row.FinishedAt
 		if since.Equal(time.Time{}) {
@@ -79,6 +82,6 @@ func writeOutbox(w io.Writer, rows []outboxstore.Row) {
 		if row.State == outboxstore.Edited {
 			failure = fmt.Sprintf("edited by %s; before: %s", row.By, failure)
 		}
-		line(w, row.Seq, row.State, m.Topic, m.MessageID, row.Rejections, at(since), cut(failure))
+		output.Row(w, row.Seq, row.State, m.Topic, m.MessageID, row.Rejections, output.Time(since), output.Truncate(failure))
 	}
 }

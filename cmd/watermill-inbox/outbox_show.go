@@ -6,9 +6,13 @@ import (
 	"io"
 
 	"github.com/spf13/cobra"
+
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/database"
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/output"
 )
 
-func (t *tool) outboxShow() *cobra.Command {
+func outboxShow(app *cli.App) *cobra.Command {
 	var payload bool
 	cmd := &cobra.Command{Use: "show NUMBER", Short: "Show one message", Args: oneNumber}
 	cmd.Flags().BoolVar(&payload, "payload", false, "show its payload, too")
@@ -17,25 +21,25 @@ func (t *tool) outboxShow() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return t.with(cmd.Context(), func(ctx context.Context, db *database) error {
-			row, err := db.outbox.Read(ctx, seqs[0])
+		return database.With(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
+			row, err := db.Outbox.Read(ctx, seqs[0])
 			if err != nil {
 				return fmt.Errorf("number %d: %w", seqs[0], err)
 			}
 			j := newOutboxRow(row, true, payload)
-			return t.show(j, func(w io.Writer) {
-				field(w, "number", j.Seq)
-				field(w, "state", j.State)
+			return app.Print(j, func(w io.Writer) {
+				output.Field(w, "number", j.Seq)
+				output.Field(w, "state", j.State)
 				j.write(w)
-				field(w, "due at", at(row.Envelope.DueAt))
-				field(w, "claims", j.Attempt)
-				field(w, "rejections", j.Rejections)
-				field(w, "owner", j.Owner)
-				field(w, "lease until", at(row.LeaseUntil))
-				field(w, "finished at", at(row.FinishedAt))
-				field(w, "edited by", j.By)
-				field(w, "last error", j.LastError)
-				field(w, "cannot be decoded", j.Fault)
+				output.Field(w, "due at", output.Time(row.Envelope.DueAt))
+				output.Field(w, "claims", j.Attempt)
+				output.Field(w, "rejections", j.Rejections)
+				output.Field(w, "owner", j.Owner)
+				output.Field(w, "lease until", output.Time(row.LeaseUntil))
+				output.Field(w, "finished at", output.Time(row.FinishedAt))
+				output.Field(w, "edited by", j.By)
+				output.Field(w, "last error", j.LastError)
+				output.Field(w, "cannot be decoded", j.Fault)
 				j.writePayload(w)
 			})
 		})
@@ -46,7 +50,7 @@ func (t *tool) outboxShow() *cobra.Command {
 // oneNumber refuses all but one argument, without repeating it.
 func oneNumber(cmd *cobra.Command, args []string) error {
 	if len(args) != 1 {
-		return usage("%s takes the number of one row", cmd.CommandPath())
+		return cli.Usagef("%s takes the number of one row", cmd.CommandPath())
 	}
 	return nil
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/database"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
@@ -60,7 +61,7 @@ func TestOutboxShowsTextThatIsZero(t *testing.T) {
 func TestD6_TextOfRowsIsCleaned(t *testing.T) {
 	e := migrated(t)
 	e.deadOutbox(t, "orders", 1)
-	e.use(t, func(db *database) {
+	e.use(t, func(db *database.DB) {
 		_, err := db.Exec(`UPDATE outbox_messages SET message_id = $1, last_error = $1, metadata = $2, payload = $3`,
 			"a\x1b[2J\r\n\t\u202eb\u009b", `{"k\u001b":"v\u001b"}`, []byte("x\x1b]0;t\x07\ny"))
 		require.NoError(t, err)
@@ -109,9 +110,9 @@ func without(m map[string]any, key string) map[string]any {
 // A18: purge deletes what is older than it was told, and nothing else.
 func TestA18_Purge(t *testing.T) {
 	e := migrated(t)
-	const old = purgeChunk + 200
+	const old = database.PurgeChunk + 200
 	e.deadOutbox(t, "orders", old+1)
-	e.use(t, func(db *database) {
+	e.use(t, func(db *database.DB) {
 		_, err := db.Exec(`UPDATE outbox_messages SET finished_at = finished_at - 8 * 86400000000 WHERE seq <= $1`, old)
 		require.NoError(t, err)
 	})
@@ -127,9 +128,9 @@ func TestA18_Purge(t *testing.T) {
 // C5: what waits for a later time is published now, and nothing else is touched.
 func TestC5_OutboxRetry(t *testing.T) {
 	e := migrated(t)
-	e.use(t, func(db *database) {
+	e.use(t, func(db *database.DB) {
 		for id, due := range map[string]time.Time{"due": {}, "later": time.Now().Add(time.Hour)} {
-			_, err := db.outbox.AppendOwn(t.Context(), outboxstore.Envelope{Topic: "orders", Message: message.NewMessage(id, nil), DueAt: due})
+			_, err := db.Outbox.AppendOwn(t.Context(), outboxstore.Envelope{Topic: "orders", Message: message.NewMessage(id, nil), DueAt: due})
 			require.NoError(t, err)
 		}
 	})

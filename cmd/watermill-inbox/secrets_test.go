@@ -10,6 +10,9 @@ import (
 
 	"github.com/ThreeDotsLabs/watermill"
 	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/secrets"
 )
 
 const password = "hunter%202" // "hunter 2"
@@ -60,7 +63,7 @@ func TestD6_SecretsAreNeverShown(t *testing.T) {
 	} {
 		r := e.run(t, args...)
 		require.Equal(t, exitUsage, r.code)
-		require.Contains(t, r.stderr, "amqp://"+hidden, "%v", args)
+		require.Contains(t, r.stderr, "amqp://"+secrets.Placeholder, "%v", args)
 		require.NotContains(t, r.stderr, "hunter", "%v", args)
 	}
 }
@@ -108,28 +111,28 @@ func TestExitCodes(t *testing.T) {
 // D6: an error of a driver may hold the password in any form, and so may one about an address that the
 // program was not told of.
 func TestD6_RedactHidesEveryForm(t *testing.T) {
-	var told secrets
-	told.add("postgres://me:p%20w%2F1@host/x?password=other")
+	var told secrets.Redactor
+	told.Add("postgres://me:p%20w%2F1@host/x?password=other")
 	for _, text := range []string{"p w/1", "p%20w%2F1", "p+w%2F1", "other", "postgres://me:p%20w%2F1@host/x?password=other"} {
-		require.Equal(t, "failed: "+hidden+".", told.redact("failed: "+text+"."))
+		require.Equal(t, "failed: "+secrets.Placeholder+".", told.Redact("failed: "+text+"."))
 	}
-	told.add("me:hunter2@127.0.0.1:5432/shop") // without its scheme
-	require.Equal(t, "me:"+hidden+"@127.0.0.1:5432/shop is no file", told.redact("me:hunter2@127.0.0.1:5432/shop is no file"))
-	var nothing secrets
-	require.Equal(t, "dial amqp://"+hidden+"@host:1/ refused", nothing.redact("dial amqp://me:pw@host:1/ refused"))
-	require.Equal(t, "host=x password="+hidden+" port=1", nothing.redact("host=x password='p w' port=1"))
-	require.Equal(t, "no such file: orders.db", nothing.redact("no such file: orders.db"))
-	require.Equal(t, `--batch "me:`+hidden+`@127.0.0.1" does not fit`, nothing.redact(`--batch "me:pw@127.0.0.1" does not fit`))
-	require.Equal(t, "set --dsn to postgres://… or a path", nothing.redact("set --dsn to postgres://… or a path"))
-	require.Equal(t, "cut: amqp://"+hidden+"…", nothing.redact("cut: amqp://me:p…"))
+	told.Add("me:hunter2@127.0.0.1:5432/shop") // without its scheme
+	require.Equal(t, "me:"+secrets.Placeholder+"@127.0.0.1:5432/shop is no file", told.Redact("me:hunter2@127.0.0.1:5432/shop is no file"))
+	var nothing secrets.Redactor
+	require.Equal(t, "dial amqp://"+secrets.Placeholder+"@host:1/ refused", nothing.Redact("dial amqp://me:pw@host:1/ refused"))
+	require.Equal(t, "host=x password="+secrets.Placeholder+" port=1", nothing.Redact("host=x password='p w' port=1"))
+	require.Equal(t, "no such file: orders.db", nothing.Redact("no such file: orders.db"))
+	require.Equal(t, `--batch "me:`+secrets.Placeholder+`@127.0.0.1" does not fit`, nothing.Redact(`--batch "me:pw@127.0.0.1" does not fit`))
+	require.Equal(t, "set --dsn to postgres://… or a path", nothing.Redact("set --dsn to postgres://… or a path"))
+	require.Equal(t, "cut: amqp://"+secrets.Placeholder+"…", nothing.Redact("cut: amqp://me:p…"))
 
 	var log bytes.Buffer
-	tool := &tool{stderr: &log, secrets: told}
-	logger, err := tool.logger("info")
+	app := &cli.App{Stderr: &log, Secrets: told}
+	logger, err := app.Logger("info")
 	require.NoError(t, err)
 	logger.Error("failed for p w/1", errors.New("p w/1"), watermill.LogFields{"text": "p w/1"})
 	require.NotContains(t, log.String(), "p w/1")
-	require.Contains(t, log.String(), hidden)
+	require.Contains(t, log.String(), secrets.Placeholder)
 }
 
 // The second URL of a list would become part of the database name, which servers quote in errors.

@@ -9,17 +9,20 @@ import (
 
 	"github.com/spf13/pflag"
 	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/config"
 )
 
 // forwardSettings gives what forward would work with: the settings that differ from their defaults.
 func (e environment) forwardSettings(t *testing.T, args ...string) (map[string]string, error) {
 	t.Helper()
-	tool := &tool{getenv: func(name string) string { return e[name] }}
+	app := &cli.App{Getenv: func(name string) string { return e[name] }}
 	started := false
-	cmd, _, err := tool.root(&started).Find([]string{"forward"})
+	cmd, _, err := root(app, &started).Find([]string{"forward"})
 	require.NoError(t, err)
 	require.NoError(t, cmd.ParseFlags(args))
-	err = tool.settings(cmd)
+	err = config.Load(app, cmd)
 	set := map[string]string{}
 	cmd.Flags().Visit(func(flag *pflag.Flag) {
 		if flag.Name != "config" {

@@ -13,6 +13,8 @@ import (
 	"github.com/spf13/pflag"
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/config"
 	"github.com/watermill-inbox/watermill-inbox/router/rabbitmq"
 )
 
@@ -47,13 +49,13 @@ func TestEveryRefusedValueIsNamedByItsPlace(t *testing.T) {
 		"keep-dead":        {"7 days", "does not fit; use a number with its unit"},
 	}
 	started := false
-	forward, _, err := (&tool{}).root(&started).Find([]string{"forward"})
+	forward, _, err := root(&cli.App{}, &started).Find([]string{"forward"})
 	require.NoError(t, err)
 	file := filepath.Join(t.TempDir(), "app.yaml")
 	database := migrated(t)["WATERMILL_INBOX_DSN"]
 	forward.InheritedFlags() // puts those of every command among its own
 	forward.Flags().VisitAll(func(flag *pflag.Flag) {
-		if flag.Annotations[variable] == nil {
+		if flag.Annotations[config.EnvAnnotation] == nil {
 			return
 		}
 		c, found := cases[flag.Name]
@@ -72,7 +74,7 @@ func TestEveryRefusedValueIsNamedByItsPlace(t *testing.T) {
 			args []string
 		}{
 			flag.Name + " in " + file + ", line 3": {file: flag.Name + `: "` + c.value + `"`},
-			variableName(flag.Name):                {e: environment{variableName(flag.Name): c.value}},
+			cli.EnvName(flag.Name):                 {e: environment{cli.EnvName(flag.Name): c.value}},
 			"--" + flag.Name:                       {args: []string{"--" + flag.Name + "=" + c.value}},
 		} {
 			require.NoError(t, os.WriteFile(file, []byte(settings+from.file), 0o600))

@@ -7,6 +7,9 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/database"
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/output"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
@@ -32,10 +35,10 @@ type inboxStatsJSON struct {
 	Waiting  int64  `json:"waiting"` // failed, and to be tried again
 }
 
-func (t *tool) stats() *cobra.Command {
+func statsCommand(app *cli.App) *cobra.Command {
 	var consumers []string
 	cmd := &cobra.Command{
-		Use: "stats", Short: "Count what is to be done, and what is dead", Args: noArgs,
+		Use: "stats", Short: "Count what is to be done, and what is dead", Args: cli.NoArgs,
 		Long: `Count what is to be done, and what is dead. Counting stops at 10,000, so it is quick however much there is.
 
   TO DO       to be published (outbox), or accepted and to be handled (inbox)
@@ -48,30 +51,30 @@ Messages that a consumer takes from its broker and handles at once are not count
 	}
 	cmd.Flags().StringArrayVar(&consumers, "consumer", nil, "only the messages of this consumer; may be repeated")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		return t.with(cmd.Context(), func(ctx context.Context, db *database) error {
-			s, err := db.outbox.Stats(ctx)
+		return database.With(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
+			s, err := db.Outbox.Stats(ctx)
 			if err != nil {
 				return err
 			}
 			result := statsJSON{CountedUpTo: outboxstore.StatsLimit, Inbox: []inboxStatsJSON{}}
 			result.Outbox = outboxStatsJSON{Pending: s.Pending, Leased: s.Leased, Dead: s.Dead, OldestAgeSeconds: s.OldestAge.Seconds()}
 			if len(consumers) == 0 {
-				if consumers, err = db.inbox.StoredConsumers(ctx); err != nil {
+				if consumers, err = db.Inbox.StoredConsumers(ctx); err != nil {
 					return err
 				}
 			}
 			for _, consumer := range consumers {
-				stored, err := db.inbox.Stored(ctx, consumer)
+				stored, err := db.Inbox.Stored(ctx, consumer)
 				if err != nil {
 					return err
 				}
 				result.Inbox = append(result.Inbox, inboxStatsJSON{consumer, stored.Accepted, stored.Leased, stored.Dead, stored.Waiting})
 			}
-			return t.show(result, func(w io.Writer) {
-				line(w, "", "TO DO", "IN WORK", "DEAD", "TO RETRY", "OLDEST DUE")
-				line(w, "outbox", atLeast(s.Pending), atLeast(s.Leased), atLeast(s.Dead), "", s.OldestAge)
+			return app.Print(result, func(w io.Writer) {
+				output.Row(w, "", "TO DO", "IN WORK", "DEAD", "TO RETRY", "OLDEST DUE")
+				output.Row(w, "outbox", atLeast(s.Pending), atLeast(s.Leased), atLeast(s.Dead), "", s.OldestAge)
 				for _, c := range result.Inbox {
-					line(w, "inbox of "+c.Consumer, atLeast(c.Accepted), atLeast(c.Leased), atLeast(c.Dead), atLeast(c.Waiting), "")
+					output.Row(w, "inbox of "+c.Consumer, atLeast(c.Accepted), atLeast(c.Leased), atLeast(c.Dead), atLeast(c.Waiting), "")
 				}
 			})
 		})

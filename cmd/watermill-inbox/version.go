@@ -12,6 +12,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/output"
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 )
 
@@ -29,29 +31,29 @@ type versionJSON struct {
 	Migrations map[string]int `json:"migrations"`
 }
 
-func (t *tool) version() *cobra.Command {
+func versionCommand(app *cli.App) *cobra.Command {
 	return &cobra.Command{
-		Use: "version", Short: "Show the version of this program, and of the tables that it needs", Args: noArgs,
-		RunE: func(*cobra.Command, []string) error { return t.tellVersion() },
+		Use: "version", Short: "Show the version of this program, and of the tables that it needs", Args: cli.NoArgs,
+		RunE: func(*cobra.Command, []string) error { return tellVersion(app) },
 	}
 }
 
-func (t *tool) tellVersion() error {
+func tellVersion(app *cli.App) error {
 	v := built()
-	return t.show(v, func(w io.Writer) {
-		field(w, "version", v.Version)
-		field(w, "library", v.Library)
+	return app.Print(v, func(w io.Writer) {
+		output.Field(w, "version", v.Version)
+		output.Field(w, "library", v.Library)
 		if v.Modified {
 			v.Commit += ", with changes that are in no commit"
 		}
-		field(w, "commit", v.Commit)
-		field(w, "go", v.Go+" "+v.Platform)
-		field(w, "tables", fmt.Sprintf("version %d", v.Tables))
+		output.Field(w, "commit", v.Commit)
+		output.Field(w, "go", v.Go+" "+v.Platform)
+		output.Field(w, "tables", fmt.Sprintf("version %d", v.Tables))
 		var newest []string
 		for _, d := range dialects {
 			newest = append(newest, fmt.Sprintf("%d on %s", v.Migrations[d.Name], d.Name))
 		}
-		field(w, "migrations", "up to number "+strings.Join(newest, ", "))
+		output.Field(w, "migrations", "up to number "+strings.Join(newest, ", "))
 	})
 }
 

@@ -1,30 +1,18 @@
-package main
+// Package output formats tables, timestamps and untrusted text for a terminal.
+package output
 
 import (
-	"encoding/json"
 	"fmt"
 	"io"
 	"strings"
-	"text/tabwriter"
 	"time"
 	"unicode"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
 )
 
-// show writes a result: as JSON, or as text by a function of its own.
-func (t *tool) show(result any, text func(w io.Writer)) error {
-	if t.asJSON {
-		encoder := json.NewEncoder(t.stdout)
-		encoder.SetIndent("", "  ")
-		encoder.SetEscapeHTML(false)
-		return encoder.Encode(result)
-	}
-	w := tabwriter.NewWriter(t.stdout, 0, 0, 2, ' ', 0)
-	text(w)
-	return w.Flush()
-}
-
 // line writes a line of a table. Cells come from rows as they are; none can end its line or its column.
-func line(w io.Writer, cells ...any) {
+func Row(w io.Writer, cells ...any) {
 	texts := make([]string, len(cells))
 	for i, cell := range cells {
 		texts[i] = printable(fmt.Sprint(cell))
@@ -33,9 +21,9 @@ func line(w io.Writer, cells ...any) {
 }
 
 // field writes a name and a value, unless the value is empty.
-func field(w io.Writer, name string, value any) {
+func Field(w io.Writer, name string, value any) {
 	if value != "" && value != 0 {
-		line(w, name+":", value)
+		Row(w, name+":", value)
 	}
 }
 
@@ -51,7 +39,7 @@ func printable(text string) string {
 }
 
 // cut bounds the text of a cell in a table.
-func cut(text string) string {
+func Truncate(text string) string {
 	const bound = 80
 	if runes := []rune(text); len(runes) > bound {
 		return string(runes[:bound-1]) + "…"
@@ -60,7 +48,7 @@ func cut(text string) string {
 }
 
 // at shows a time, or nothing for the zero time.
-func at(when time.Time) string {
+func Time(when time.Time) string {
 	if when.IsZero() {
 		return ""
 	}
@@ -68,7 +56,7 @@ func at(when time.Time) string {
 }
 
 // moment is a time in JSON; nil for the zero time.
-func moment(when time.Time) *time.Time {
+func JSONTime(when time.Time) *time.Time {
 	if when.IsZero() {
 		return nil
 	}
@@ -76,8 +64,11 @@ func moment(when time.Time) *time.Time {
 	return &when
 }
 
-// note writes a line that is not the result: a preview, progress. It goes to the standard error, so that
-// the output stays fit for a program.
-func (t *tool) note(format string, args ...any) {
-	_, _ = fmt.Fprintln(t.stderr, t.secrets.redact(fmt.Sprintf(format, args...)))
+// clean makes text from outside fit for a terminal, line by line.
+func Clean(text string, bound int) string {
+	lines := strings.Split(text, "\n")
+	for i, line := range lines {
+		lines[i] = printable(inbox.Clean(line, bound))
+	}
+	return strings.Join(lines, "\n")
 }

@@ -1,4 +1,4 @@
-package main
+package config
 
 import (
 	"strconv"
@@ -10,17 +10,17 @@ import (
 )
 
 // age is a duration as Go writes it, or in days: 90m, 36h, 7d.
-type age time.Duration
+type Age time.Duration
 
-func (a *age) Set(text string) error {
+func (a *Age) Set(text string) error {
 	d, err := timeutil.ParseAge(text)
-	*a = age(d)
+	*a = Age(d)
 	return err
 }
 
-func (a *age) Type() string { return "duration" }
+func (a *Age) Type() string { return "duration" }
 
-func (a *age) String() string {
+func (a *Age) String() string {
 	d, day := time.Duration(*a), 24*time.Hour
 	if d > 0 && d%day == 0 {
 		return strconv.Itoa(int(d/day)) + "d"
@@ -29,8 +29,8 @@ func (a *age) String() string {
 }
 
 // ageFlag adds a flag for a duration.
-func ageFlag(flags *pflag.FlagSet, name string, fallback time.Duration, text string) *age {
-	a := age(fallback)
+func AgeFlag(flags *pflag.FlagSet, name string, fallback time.Duration, text string) *Age {
+	a := Age(fallback)
 	flags.Var(&a, name, text)
 	if fallback == 0 {
 		flags.Lookup(name).DefValue = "0" // so that the help names no default: it means that nothing is set

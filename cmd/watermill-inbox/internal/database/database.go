@@ -1,4 +1,6 @@
-package main
+// Package database parses connection strings, opens the database with its stores, and diagnoses
+// connection errors.
+package database
 
 import (
 	"context"
@@ -13,6 +15,8 @@ import (
 	_ "github.com/lib/pq"  // Postgres
 	_ "modernc.org/sqlite" // SQLite, without cgo
 
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/secrets"
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
@@ -20,23 +24,26 @@ import (
 )
 
 // database is an open database with the stores on it.
-type database struct {
+type DB struct {
 	*sql.DB
-	file    string // of SQLite
-	dialect dialect.Dialect
-	work    *uow.UnitOfWork
-	inbox   *inboxstore.Store
-	outbox  *outboxstore.Store
+	file       string // of SQLite
+	Dialect    dialect.Dialect
+	UnitOfWork *uow.UnitOfWork
+	Inbox      *inboxstore.Store
+	Outbox     *outboxstore.Store
 }
 
 // connections are enough for a tool: the forwarder claims, writes back and renews at the same time.
 const connections = 4
 
+// purgeChunk is how many rows of a kind are deleted in one transaction.
+const PurgeChunk = 1000
+
 // address is where a database is, and by which driver it is reached.
-type address struct {
-	driver, dsn string
+type Address struct {
+	driver, DSN string
 	file        string // of SQLite, as it was given
-	dialect     dialect.Dialect
+	Dialect     dialect.Dialect
 }
 
 // secondURL matches a list of URLs. The second one would be sent as part of the database name. Servers
@@ -44,46 +51,46 @@ type address struct {
 var secondURL = regexp.MustCompile(`(?i)[,;\s](postgres|postgresql|mysql|mariadb)://`)
 
 // address reads the connection string. Its faults say nothing of what it holds.
-func (t *tool) address() (address, error) {
-	scheme, _, isURL := strings.Cut(t.dsn, "://")
-	_, inForm := inMySQLForm(t.dsn)
+func ParseAddress(app *cli.App) (Address, error) {
+	scheme, _, isURL := strings.Cut(app.DSN, "://")
+	_, inForm := secrets.MySQLPassword(app.DSN)
 	switch scheme = strings.ToLower(scheme); {
-	case t.dsn == "":
-		return address{}, usage("no database is named; set --dsn or %s to postgres://…, mysql://… or to the path of a SQLite file", variableName("dsn"))
-	case isURL && secondURL.MatchString(t.dsn):
-		return address{}, usage("%s is a list of URLs; use one URL", t.place("dsn"))
+	case app.DSN == "":
+		return Address{}, cli.Usagef("no database is named; set --dsn or %s to postgres://…, mysql://… or to the path of a SQLite file", cli.EnvName("dsn"))
+	case isURL && secondURL.MatchString(app.DSN):
+		return Address{}, cli.Usagef("%s is a list of URLs; use one URL", app.Source("dsn"))
 	case isURL && (scheme == "postgres" || scheme == "postgresql"):
-		dsn, err := url.Parse(t.dsn)
+		dsn, err := url.Parse(app.DSN)
 		if err != nil {
-			return address{}, usage("%s is no valid URL; write special characters of the password as %%XX", t.place("dsn"))
+			return Address{}, cli.Usagef("%s is no valid URL; write special characters of the password as %%XX", app.Source("dsn"))
 		}
 		parameters := dsn.Query()
 		if !parameters.Has("connect_timeout") {
 			parameters.Set("connect_timeout", "10") // seconds; the driver would wait as long as the network does
 		}
 		dsn.RawQuery = parameters.Encode()
-		return address{driver: "postgres", dsn: dsn.String(), dialect: dialect.Postgres}, nil
+		return Address{driver: "postgres", DSN: dsn.String(), Dialect: dialect.Postgres}, nil
 	case isURL && (scheme == "mysql" || scheme == "mariadb"):
-		return t.mysqlURL()
+		return mysqlURL(app)
 	case inForm:
-		return t.mysqlAddress()
+		return mysqlAddress(app)
 	case isURL && scheme != "file":
-		return address{}, usage("%s begins with a scheme that is not supported; use postgres://…, mysql://… or the path of a SQLite file", t.place("dsn"))
+		return Address{}, cli.Usagef("%s begins with a scheme that is not supported; use postgres://…, mysql://… or the path of a SQLite file", app.Source("dsn"))
 	}
-	return t.sqliteAddress()
+	return sqliteAddress(app)
 }
 
 // sqliteAddress takes a path, and what services open a database by: file:app.db?_txlock=immediate, also without file:. It adds what
 // the library needs. The file's journal mode it leaves alone: that is the application's to choose.
-func (t *tool) sqliteAddress() (address, error) {
-	path, parameters, _ := strings.Cut(t.dsn, "?")
+func sqliteAddress(app *cli.App) (Address, error) {
+	path, parameters, _ := strings.Cut(app.DSN, "?")
 	file := path
 	if !strings.HasPrefix(path, "file:") {
 		if strings.Contains(path, "=") {
-			return address{}, usage("%s is in the form of key=value; use the form of a URL, postgres://…", t.place("dsn"))
+			return Address{}, cli.Usagef("%s is in the form of key=value; use the form of a URL, postgres://…", app.Source("dsn"))
 		}
 		if !strings.Contains(parameters, "=") {
-			file, parameters = t.dsn, "" // the question mark is one of the file's name
+			file, parameters = app.DSN, "" // the question mark is one of the file's name
 		}
 		path = "file:" + (&url.URL{Path: file}).EscapedPath()
 	}
@@ -93,7 +100,7 @@ func (t *tool) sqliteAddress() (address, error) {
 			parameters += "&" + parameter
 		}
 	}
-	return address{driver: "sqlite", dsn: path + "?" + strings.TrimPrefix(parameters, "&"), file: file, dialect: dialect.SQLite}, nil
+	return Address{driver: "sqlite", DSN: path + "?" + strings.TrimPrefix(parameters, "&"), file: file, Dialect: dialect.SQLite}, nil
 }
 
 // fileMode finds the mode of a SQLite address, of which the last one counts.
@@ -101,28 +108,28 @@ var fileMode = regexp.MustCompile(`[?&]mode=([^&#]*)`)
 
 // existing keeps SQLite from making the file: an empty one in the place of a name that was mistyped would look like a database
 // without messages. A mode that writes nothing, or in memory only, stays.
-func (a address) existing() address {
-	modes := fileMode.FindAllStringSubmatch(a.dsn, -1)
+func (a Address) existing() Address {
+	modes := fileMode.FindAllStringSubmatch(a.DSN, -1)
 	if writesNoFile := len(modes) > 0 && (modes[len(modes)-1][1] == "ro" || modes[len(modes)-1][1] == "memory"); a.file != "" && !writesNoFile {
-		a.dsn += "&mode=rw" // the last one counts
+		a.DSN += "&mode=rw" // the last one counts
 	}
 	return a
 }
 
 // open opens the database, and makes the stores on it. Only create lets it make a SQLite file.
-func (t *tool) open(create bool) (*database, error) {
-	a, err := t.address()
+func Open(app *cli.App, create bool) (*DB, error) {
+	a, err := ParseAddress(app)
 	if err != nil {
 		return nil, err
 	}
-	d := a.dialect.WithNames(t.names)
+	d := a.Dialect.WithNames(app.Names)
 	if err := d.Validate(); err != nil {
-		return nil, usage("%w", err)
+		return nil, cli.Usagef("%w", err)
 	}
 	if !create {
 		a = a.existing()
 	} else if _, err := os.Stat(a.file); err != nil && serverAddress.MatchString(a.file) {
-		return nil, usage("%s is the address of a server, not the name of a SQLite file; write it as postgres://host:port/database", t.place("dsn"))
+		return nil, cli.Usagef("%s is the address of a server, not the name of a SQLite file; write it as postgres://host:port/database", app.Source("dsn"))
 	}
 	db, err := a.connect()
 	if err != nil {
@@ -133,33 +140,46 @@ func (t *tool) open(create bool) (*database, error) {
 	// Unprepared: the database may be behind a pooler that gives each transaction another connection.
 	work := uow.New(uow.SQL(db, uow.Unprepared()), d)
 	outbox := outboxstore.New(work, outboxstore.MaxPayload(256<<20)) // an edited message may be as large as services make them, which nobody knows here
-	return &database{DB: db, file: a.file, dialect: d, work: work, inbox: inboxstore.New(work), outbox: outbox}, nil
+	return &DB{DB: db, file: a.file, Dialect: d, UnitOfWork: work, Inbox: inboxstore.New(work), Outbox: outbox}, nil
 }
 
 // with runs fn on the open database.
-func (t *tool) with(ctx context.Context, fn func(context.Context, *database) error) error {
-	db, err := t.open(false)
+func With(ctx context.Context, app *cli.App, fn func(context.Context, *DB) error) error {
+	db, err := Open(app, false)
 	if err != nil {
 		return err
 	}
-	return db.use(ctx, fn)
+	return db.Run(ctx, fn)
 }
 
 // use runs fn and closes the database. What the database itself has refused is explained by check.
-func (db *database) use(ctx context.Context, fn func(context.Context, *database) error) error {
+func (db *DB) Run(ctx context.Context, fn func(context.Context, *DB) error) error {
 	defer func() { _ = db.Close() }()
 	if db.file != "" {
 		if err := db.PingContext(ctx); cannotOpen(err) {
-			f := diagnose(db, err)
-			return fmt.Errorf("%s; %s", f.Cause, f.Remedy)
+			cause, remedy := db.Diagnose(err)
+			return fmt.Errorf("%s; %s", cause, remedy)
 		}
 	}
 	err := fn(ctx, db)
-	if err != nil && ctx.Err() != nil && !errors.Is(err, errUsage) {
+	if err != nil && ctx.Err() != nil && !errors.Is(err, cli.ErrUsage) {
 		return fmt.Errorf("interrupted: %w", err)
 	}
-	if state(err) != "" || dialect.Connection(err) || db.dialect.Classify(err) != dialect.Other {
+	if SQLState(err) != "" || dialect.Connection(err) || db.Dialect.Classify(err) != dialect.Other {
 		return fmt.Errorf("%w; to find out why, run: watermill-inbox check", err)
 	}
 	return err
+}
+
+// version is that of the tables; nil when they are not there.
+func (db *DB) SchemaVersion(ctx context.Context) (v *int, err error) {
+	queries, err := db.Dialect.Queries("inbox.sql")
+	if err != nil {
+		return nil, err
+	}
+	err = db.QueryRowContext(ctx, queries["version"]).Scan(&v)
+	if db.Dialect.Classify(err) == dialect.Missing {
+		return nil, nil
+	}
+	return v, err
 }

@@ -1,18 +1,14 @@
-package main
+package config
 
 import (
-	"cmp"
 	"regexp"
 	"strings"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
-)
 
-// place says where a setting has its value from: the file with its line, a variable, or the flag.
-func (t *tool) place(name string) string {
-	return cmp.Or(t.places[name], "--"+name)
-}
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
+)
 
 var (
 	// libraryField is what the library calls a setting, as in "outboxstore: ForwarderConfig.Batch is 0".
@@ -22,12 +18,12 @@ var (
 )
 
 // inSettings gives an error of the library, which checks the bounds, the places of settings for the names of its fields.
-func (t *tool) inSettings(cmd *cobra.Command, err error) error {
+func TranslateError(app *cli.App, cmd *cobra.Command, err error) error {
 	var lines []string
 	for line := range strings.SplitSeq(err.Error(), "\n") {
 		named := libraryField.ReplaceAllStringFunc(line, func(field string) string {
 			if flag := settingOf(cmd.Flags(), field); flag != nil {
-				return t.place(flag.Name)
+				return app.Source(flag.Name)
 			}
 			return field
 		})
@@ -38,7 +34,7 @@ func (t *tool) inSettings(cmd *cobra.Command, err error) error {
 	if lines == nil {
 		return err
 	}
-	return usage("%s", strings.Join(lines, "\n"))
+	return cli.Usagef("%s", strings.Join(lines, "\n"))
 }
 
 // settingOf finds the flag that sets a field of the library.

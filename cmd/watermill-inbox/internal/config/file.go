@@ -1,4 +1,4 @@
-package main
+package config
 
 import (
 	"errors"
@@ -10,6 +10,9 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 	"go.yaml.in/yaml/v3"
+
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/output"
 )
 
 // setting is a value in the file, and its place.
@@ -21,26 +24,26 @@ type setting struct {
 
 // readSettings reads the file. One file serves every command, so it may hold settings of others; a name
 // that no command knows is a mistake. What is wrong is named by its line and never quoted: it may be a secret.
-func (t *tool) readSettings(root *cobra.Command) (map[string]setting, error) {
-	path := t.config
+func readSettings(app *cli.App, root *cobra.Command) (map[string]setting, error) {
+	path := app.ConfigFile
 	if path == "" {
 		return nil, nil
 	}
 	file, err := os.ReadFile(path)
 	if err != nil {
-		return nil, usage("%s: %w", t.place("config"), err)
+		return nil, cli.Usagef("%s: %w", app.Source("config"), err)
 	}
 	known := map[string]bool{}
 	for _, cmd := range append(root.Commands(), root) {
-		cmd.Flags().VisitAll(func(flag *pflag.Flag) { known[flag.Name] = known[flag.Name] || flag.Annotations[variable] != nil })
+		cmd.Flags().VisitAll(func(flag *pflag.Flag) { known[flag.Name] = known[flag.Name] || flag.Annotations[EnvAnnotation] != nil })
 	}
 	text, err := plainText(file)
 	if err != nil {
-		return nil, usage("%s: %w", path, err)
+		return nil, cli.Usagef("%s: %w", path, err)
 	}
 	settings, err := parseSettings(text, known)
 	if err != nil {
-		return nil, usage("%s: %w", path, err)
+		return nil, cli.Usagef("%s: %w", path, err)
 	}
 	return settings, nil
 }
@@ -84,7 +87,7 @@ func parseSettings(text string, known map[string]bool) (map[string]setting, erro
 		case value.Kind == yaml.MappingNode && value.Style&yaml.FlowStyle == 0:
 			fault(key.Line, "has names below its own; write each in full on a line of its own, as in table-inbox: inbox_messages")
 		case !known[name]:
-			fault(key.Line, "sets %q, which is no setting; see watermill-inbox forward --help", clean(key.Value, 64))
+			fault(key.Line, "sets %q, which is no setting; see watermill-inbox forward --help", output.Clean(key.Value, 64))
 		case value.Kind != yaml.ScalarNode:
 			fault(key.Line, "sets %s to a list or a map; put the value in quotes if it begins with [ or {", name)
 		case twice:

@@ -1,4 +1,6 @@
-package main
+// Package config loads settings from flags, environment variables and the settings file, and
+// reports invalid values by their source.
+package config
 
 import (
 	"errors"
@@ -9,53 +11,55 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
 )
 
 // variable is the annotation of a setting: a flag that an environment variable or the file may set.
-const variable = "environment"
+const EnvAnnotation = "environment"
 
 // fromEnvironment makes flags settings, and says so in their help.
-func fromEnvironment(flag *pflag.Flag) {
-	name := variableName(flag.Name)
+func BindEnv(flag *pflag.Flag) {
+	name := cli.EnvName(flag.Name)
 	flag.Usage += " [$" + name + "]"
-	flag.Annotations = map[string][]string{variable: {name}}
+	flag.Annotations = map[string][]string{EnvAnnotation: {name}}
 }
 
 // settings gives flags that are not set the value of their variable, or else that of the file. A value
 // from there is never shown: it may be a secret in the wrong place.
-func (t *tool) settings(cmd *cobra.Command) error {
-	t.places = map[string]string{}
-	if t.config == "" {
-		t.places["config"] = variableName("config")
-		t.config = unwrapped(t.getenv(variableName("config")))
+func Load(app *cli.App, cmd *cobra.Command) error {
+	app.Sources = map[string]string{}
+	if app.ConfigFile == "" {
+		app.Sources["config"] = cli.EnvName("config")
+		app.ConfigFile = unwrapped(app.Getenv(cli.EnvName("config")))
 	}
-	file, err := t.readSettings(cmd.Root())
+	file, err := readSettings(app, cmd.Root())
 	if err != nil {
 		return err
 	}
 	flags := cmd.Flags()
 	flags.VisitAll(func(flag *pflag.Flag) {
-		names := flag.Annotations[variable]
+		names := flag.Annotations[EnvAnnotation]
 		if len(names) == 0 {
 			return
 		}
 		value := flag.Value.String()
 		if !flag.Changed {
 			place := names[0]
-			if value = unwrapped(t.getenv(names[0])); value == "" {
-				place, value = fmt.Sprintf("%s in %s, line %d,", flag.Name, t.config, file[flag.Name].line), file[flag.Name].value
+			if value = unwrapped(app.Getenv(names[0])); value == "" {
+				place, value = fmt.Sprintf("%s in %s, line %d,", flag.Name, app.ConfigFile, file[flag.Name].line), file[flag.Name].value
 			}
 			if value != "" {
-				t.places[flag.Name] = place
+				app.Sources[flag.Name] = place
 			}
 		}
 		switch {
 		case value == "":
 		case refers(flag, value):
-			err = errors.Join(err, unfilled(t.place(flag.Name), names[0], value))
+			err = errors.Join(err, unfilled(app.Source(flag.Name), names[0], value))
 		case !flag.Changed:
 			if fault := flags.Set(flag.Name, value); fault != nil {
-				err = errors.Join(err, misfit(t.place(flag.Name), flag, fault))
+				err = errors.Join(err, InvalidValue(app.Source(flag.Name), flag, fault))
 			}
 		}
 		if flag.Value.Type() == "int" && flag.Value.String() == "0" {
@@ -96,13 +100,13 @@ func unfilled(place, name, value string) error {
 	if strings.Contains(value, "://") {
 		escape = "; a $ that is meant is written as %24"
 	}
-	return usage("%s refers to another variable, which is not filled in here; set %s to that variable's value%s", place, name, escape)
+	return cli.Usagef("%s refers to another variable, which is not filled in here; set %s to that variable's value%s", place, name, escape)
 }
 
 // misfit refuses what is no value of a flag, and says how one is written.
-func misfit(place string, flag *pflag.Flag, err error) error {
+func InvalidValue(place string, flag *pflag.Flag, err error) error {
 	form := "a whole number"
-	_, days := flag.Value.(*age)
+	_, days := flag.Value.(*Age)
 	switch kind := flag.Value.Type(); {
 	case days:
 		form = "a number with its unit, such as 90m, 36h or 30d, and not below 0"
@@ -113,5 +117,5 @@ func misfit(place string, flag *pflag.Flag, err error) error {
 	case errors.Is(err, strconv.ErrRange):
 		form = "a number of fewer digits"
 	}
-	return usage("%s does not fit; use %s", place, form)
+	return cli.Usagef("%s does not fit; use %s", place, form)
 }

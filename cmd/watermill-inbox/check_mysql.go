@@ -1,0 +1,75 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"strings"
+
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/database"
+	"github.com/watermill-inbox/watermill-inbox/dialect"
+)
+
+const mysqlTableDenied = 1142 // ER_TABLEACCESS_DENIED_ERROR
+
+// checkMySQLTransactions finds a replica.
+func checkMySQLTransactions(ctx context.Context, db *database.DB) []finding {
+	var readOnly bool
+	// Most servers answer with a number, MariaDB's newer ones with OFF, ON or the name of a stricter mode.
+	if err := db.QueryRowContext(ctx, `SELECT CAST(@@global.read_only AS CHAR) NOT IN ('0', 'OFF')`).Scan(&readOnly); err != nil {
+		return []finding{bad("transactions", fmt.Sprintf("a query failed (%v)", err), "see the log of the database")}
+	}
+	if readOnly {
+		return []finding{bad("transactions", "this server only reads, as a replica does: read_only is on", "connect to the primary")}
+	}
+	return []finding{checkBegin(ctx, db)}
+}
+
+// checkMySQLPrivileges tries statements that change nothing, in a transaction that is rolled back: who has a privilege, by a role say,
+// the servers tell in different ways.
+func checkMySQLPrivileges(ctx context.Context, db *database.DB) []finding {
+	names := db.Dialect.Names()
+	tables := []struct{ name, column string }{
+		{names.Inbox, "consumer"}, {names.Stored, "seq"}, {names.Failures, "consumer"},
+		{names.Outbox, "seq"}, {names.Outbox + "_ids", "seq"}, {names.Outbox + "_numbers", "id"}, {names.Stored + "_numbers", "id"},
+	}
+	var missing, grants []string
+	try := func(privilege, table, statement string) error {
+		tx, err := db.BeginTx(ctx, nil)
+		if err != nil {
+			return err
+		}
+		defer func() { _ = tx.Rollback() }()
+		_, err = tx.ExecContext(ctx, statement)
+		if dialect.MySQLNumber(err) == mysqlTableDenied {
+			missing = append(missing, privilege+" on "+table)
+			return nil
+		}
+		return err
+	}
+	for _, table := range tables {
+		quoted := quotedMySQL(names, table.name)
+		grants = append(grants, "GRANT SELECT, INSERT, UPDATE, DELETE ON "+quoted+" TO <user>")
+		for _, s := range []struct{ privilege, text string }{
+			{"SELECT", "SELECT 1 FROM %[1]s WHERE false"},
+			{"INSERT", "INSERT IGNORE INTO %[1]s (%[2]s) SELECT 1 FROM DUAL WHERE false"},
+			{"UPDATE", "UPDATE %[1]s SET %[2]s = 1 WHERE false"},
+			{"DELETE", "DELETE FROM %[1]s WHERE false"},
+		} {
+			if err := try(s.privilege, table.name, fmt.Sprintf(s.text, quoted, table.column)); err != nil {
+				return []finding{bad("privileges", fmt.Sprintf("those on %s could not be tried (%v)", table.name, err), "see whether the table is there, and the log of the database")}
+			}
+		}
+	}
+	if len(missing) > 0 {
+		grants = append(grants, "GRANT SELECT ON "+quotedMySQL(names, names.Version)+" TO <user>")
+		return []finding{bad("privileges", "this user lacks "+strings.Join(missing, ", "), "as one who may grant them: "+strings.Join(grants, "; ")+";")}
+	}
+	return []finding{ok("privileges")}
+}
+
+func quotedMySQL(names dialect.Names, table string) string {
+	if names.Schema == "" {
+		return "`" + table + "`"
+	}
+	return "`" + names.Schema + "`.`" + table + "`"
+}

@@ -1,0 +1,107 @@
+package database
+
+import (
+	"database/sql"
+	"fmt"
+	"net"
+	"net/url"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/go-sql-driver/mysql"
+
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
+	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/uow/mysqluow"
+)
+
+// mysqlAddress takes that form.
+func mysqlAddress(app *cli.App) (Address, error) {
+	cfg, err := mysql.ParseDSN(app.DSN)
+	if err != nil { // it may hold a part of the password
+		return Address{}, cli.Usagef("%s is not valid: use mysql://<user>:<password>@<host>:<port>/<database>, or the form that your service uses, <user>:<password>@tcp(<host>:<port>)/<database>, with %%2F for a slash in its parameters", app.Source("dsn"))
+	}
+	return mysqlConfig(app, cfg)
+}
+
+// mysqlURL takes a URL with the driver's parameters.
+func mysqlURL(app *cli.App) (Address, error) {
+	if strings.Contains(app.DSN, "@tcp(") || strings.Contains(app.DSN, "@unix(") {
+		return Address{}, cli.Usagef("%s mixes two forms; leave out its scheme, or write mysql://<user>:<password>@<host>:<port>/<database>", app.Source("dsn"))
+	}
+	u, err := url.Parse(app.DSN)
+	if err != nil {
+		return Address{}, cli.Usagef("%s is no valid URL; write special characters of the password as %%XX", app.Source("dsn"))
+	}
+	parameters := strings.ReplaceAll(u.RawQuery, "/", "%2F") // the driver takes the last slash for the one before the database
+	for parameter := range strings.SplitSeq(parameters, "&") {
+		if _, err := mysql.ParseDSN("/?" + parameter); err != nil {
+			name, _, _ := strings.Cut(parameter, "=")
+			return Address{}, cli.Usagef("%s has a parameter %s that is not valid: %w", app.Source("dsn"), name, err)
+		}
+	}
+	cfg, err := mysql.ParseDSN("/?" + parameters)
+	if err != nil {
+		return Address{}, cli.Usagef("%s has parameters that are not valid together: %w", app.Source("dsn"), err)
+	}
+	cfg.Addr, cfg.DBName = u.Host, strings.Trim(u.Path, "/")
+	if u.Port() == "" {
+		cfg.Addr = net.JoinHostPort(u.Hostname(), "3306")
+	}
+	cfg.User = u.User.Username()
+	cfg.Passwd, _ = u.User.Password()
+	return mysqlConfig(app, cfg)
+}
+
+func mysqlConfig(app *cli.App, cfg *mysql.Config) (Address, error) {
+	switch {
+	case cfg.DBName == "":
+		return Address{}, cli.Usagef("%s names no database; put it at the end, after a slash", app.Source("dsn"))
+	case !slices.Contains([]string{"tcp", "tcp4", "tcp6", "unix"}, cfg.Net):
+		return Address{}, cli.Usagef("%s goes by a network that is your service's own; use tcp(<host>:<port>)", app.Source("dsn"))
+	}
+	if cfg.Timeout == 0 {
+		cfg.Timeout = 10 * time.Second // the driver would wait as long as the network does
+	}
+	return Address{driver: "mysql", DSN: cfg.FormatDSN(), Dialect: dialect.MySQL}, nil
+}
+
+// connect opens the pool.
+func (a Address) connect() (*sql.DB, error) {
+	if a.Dialect.Name == dialect.MySQL.Name {
+		if err := mysql.SetLogger(&mysql.NopLogger{}); err != nil { // what it writes to the standard error comes with the errors too
+			return nil, err
+		}
+		return mysqluow.Open(a.DSN)
+	}
+	return sql.Open(a.driver, a.DSN)
+}
+
+// Numbers of the servers' errors: https://dev.mysql.com/doc/mysql-errors/8.4/en/server-error-reference.html
+const (
+	mysqlTooMany        = 1040
+	mysqlNoDatabase     = 1049
+	mysqlDatabaseDenied = 1044
+	mysqlUserDenied     = 1045
+	mysqlShutdown       = 1053
+)
+
+// diagnoseMySQL says why a MySQL or MariaDB lets nobody in.
+func diagnoseMySQL(err error) (cause, remedy string, known bool) {
+	detail := func(text string) string { return fmt.Sprintf("%s (%v)", text, err) }
+	switch dialect.MySQLNumber(err) {
+	case mysqlUserDenied:
+		return detail("the server refuses the password, or does not know this user from this host"),
+			"correct user and password in the connection string; in a URL special characters of a password are written as %XX", true
+	case mysqlNoDatabase:
+		return detail("the server has no such database"), "correct the name in the connection string, or run CREATE DATABASE", true
+	case mysqlDatabaseDenied:
+		return detail("this user may not use the database, or there is none"), "correct its name in the connection string, or grant the user something in it", true
+	case mysqlTooMany:
+		return detail("the server has no connection left"), "raise max_connections, or use smaller pools", true
+	case mysqlShutdown:
+		return detail("the server is shutting down"), "wait for it, and run this again", true
+	}
+	return "", "", false
+}

@@ -1,0 +1,100 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/config"
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/output"
+)
+
+// The exit codes.
+const (
+	exitOK     = 0
+	exitFailed = 1 // it failed, or a check found something
+	exitUsage  = 2 // the command line is wrong, or a confirmation is missing; nothing was done
+)
+
+// run runs one command line and gives its exit code.
+func run(ctx context.Context, app *cli.App, args []string) int {
+	started := false
+	root := root(app, &started)
+	root.SetArgs(args)
+	root.SetIn(app.Stdin)
+	root.SetOut(app.Stdout)
+	root.SetErr(app.Stderr)
+	cmd, err := root.ExecuteContextC(ctx)
+	switch {
+	case err == nil:
+		return exitOK
+	case errors.Is(err, cli.ErrReported):
+		return exitFailed
+	}
+	err = config.TranslateError(app, cmd, err)
+	_, _ = fmt.Fprintln(app.Stderr, "watermill-inbox: "+app.Secrets.Redact(err.Error()))
+	if !started || errors.Is(err, cli.ErrUsage) { // cobra's own errors come before the command starts
+		return exitUsage
+	}
+	return exitFailed
+}
+
+func root(app *cli.App, started *bool) *cobra.Command {
+	root := cli.Group("watermill-inbox", "Tell what became of messages, and let failed ones be tried again")
+	root.SilenceUsage, root.SilenceErrors = true, true
+	version := versionCommand(app)
+	asked := root.Flags().Bool("version", false, version.Short)
+	without := root.RunE
+	root.RunE = func(cmd *cobra.Command, args []string) error {
+		if *asked {
+			if err := cli.NoArgs(version, args); err != nil {
+				return err
+			}
+			return version.RunE(cmd, args)
+		}
+		return without(cmd, args)
+	}
+	root.SetFlagErrorFunc(func(_ *cobra.Command, err error) error {
+		var invalid *pflag.InvalidValueError
+		if errors.As(err, &invalid) {
+			return config.InvalidValue(fmt.Sprintf("--%s %q", invalid.GetFlag().Name, output.Clean(invalid.GetValue(), 64)), invalid.GetFlag(), err)
+		}
+		return err
+	})
+	root.PersistentPreRunE = func(cmd *cobra.Command, _ []string) error {
+		if cmd != version && !*asked { // a settings file that is broken may be the reason to ask
+			if err := config.Load(app, cmd); err != nil {
+				return err
+			}
+		}
+		app.Secrets.Add(app.DSN)
+		*started = true
+		return nil
+	}
+	flags := root.PersistentFlags()
+	flags.StringVar(&app.DSN, "dsn", "", "database: postgres://user:password@host/name, mysql://user:password@host/name, or the path of a SQLite file")
+	flags.StringVar(&app.Names.Schema, "schema", "", "schema of the tables, or on MySQL their database (default: that of the connection)")
+	for name, table := range map[string]struct {
+		value    *string
+		fallback string
+	}{
+		"table-inbox":    {&app.Names.Inbox, "inbox_messages"},
+		"table-stored":   {&app.Names.Stored, "inbox_stored"},
+		"table-failures": {&app.Names.Failures, "inbox_failures"},
+		"table-outbox":   {&app.Names.Outbox, "outbox_messages"},
+		"table-version":  {&app.Names.Version, "inbox_schema"},
+	} {
+		flags.StringVar(table.value, name, table.fallback, "name of a table")
+	}
+	flags.VisitAll(config.BindEnv)
+	flags.StringVar(&app.ConfigFile, "config", "", "YAML file of settings, each under the name of its flag [$"+cli.EnvName("config")+"]")
+	flags.BoolVar(&app.JSON, "json", false, "write the result as JSON")
+	introduce(root,
+		[]*cobra.Command{findCommand(app), failuresCommand(app), statsCommand(app), inboxCommand(app), outboxCommand(app), consoleCommand(app)},
+		[]*cobra.Command{migrateCommand(app), checkCommand(app), forwardCommand(app), version})
+	return root
+}
