@@ -5,6 +5,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/check"
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/database"
 )
 
@@ -20,14 +21,14 @@ func TestB12_CheckReportsMessagesWithoutAHandler(t *testing.T) {
 	require.NotContains(t, report, `consumer "shipping"`)
 
 	e.use(t, func(db *database.DB) { // the other checks are slow
-		require.Equal(t, []finding{ok("stored messages")}, checkBacklog([]string{"billing=orders", "shipping", "stock"})(t.Context(), db))
-		require.Equal(t, []finding{ok("stored messages")}, checkBacklog([]string{"billing", "shipping", "stock"})(t.Context(), db))
-		require.Len(t, checkBacklog(nil)(t.Context(), db), 3, "without the flag, all dead messages are reported")
+		require.Equal(t, []check.Finding{{Check: "stored messages", OK: true}}, check.Backlog([]string{"billing=orders", "shipping", "stock"})(t.Context(), db))
+		require.Equal(t, []check.Finding{{Check: "stored messages", OK: true}}, check.Backlog([]string{"billing", "shipping", "stock"})(t.Context(), db))
+		require.Len(t, check.Backlog(nil)(t.Context(), db), 3, "without the flag, all dead messages are reported")
 	})
 }
 
 func TestD4_MalformedHandlerFlagIsRejected(t *testing.T) {
 	for _, value := range []string{"", "=", "billing=", "=orders", "billing = orders"} {
-		require.ErrorContains(t, validateHandlers([]string{value}), "use CONSUMER or CONSUMER=TOPIC", value)
+		require.ErrorContains(t, check.ValidateHandlers([]string{value}), "use CONSUMER or CONSUMER=TOPIC", value)
 	}
 }

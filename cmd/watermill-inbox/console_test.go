@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/server"
 )
 
 // serveConsole runs the command until end is called. Flags that come later count.
@@ -52,7 +53,7 @@ func TestE7_Console(t *testing.T) {
 
 // E7: without a login the page is there for this machine's names only, wherever it listens on this machine.
 func TestE7_ConsoleKnowsItsNames(t *testing.T) {
-	page := forThisMachine(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
+	page := server.LoopbackOnly(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
 	for host, status := range map[string]int{
 		"127.0.0.1:9465": http.StatusOK, "localhost:9465": http.StatusOK, "[::1]:9465": http.StatusOK, "LocalHost": http.StatusOK, "127.1.2.3": http.StatusOK,
 		"example.com:9465": http.StatusForbidden, "example.com": http.StatusForbidden, "192.0.2.1:9465": http.StatusForbidden,
@@ -79,8 +80,8 @@ func TestE7_ConsoleKnowsItsNames(t *testing.T) {
 // E7: with a login before it the page is there for whom the proxy names.
 func TestE7_ConsoleKnowsWhoAsks(t *testing.T) {
 	request := httptest.NewRequestWithContext(t.Context(), http.MethodGet, "/", nil)
-	require.False(t, operating{readOnly: true}.access(request).Replay)
-	require.False(t, operating{userHeader: "X-User"}.access(request).See)
+	require.False(t, server.ConsoleConfig{ReadOnly: true}.Access(request).Replay)
+	require.False(t, server.ConsoleConfig{UserHeader: "X-User"}.Access(request).See)
 	request.Header.Set("X-User", "ann")
-	require.Equal(t, "ann", operating{userHeader: "X-User"}.access(request).User)
+	require.Equal(t, "ann", server.ConsoleConfig{UserHeader: "X-User"}.Access(request).User)
 }

@@ -18,6 +18,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/database"
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/server"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
@@ -34,11 +35,11 @@ func TestD5_EndpointsSayWhatIsDown(t *testing.T) {
 		e := migrated(t)
 		e.deadOutbox(t, "orders", 2)
 		e.use(t, func(db *database.DB) {
-			exported, err := newMetrics(db.Outbox)
+			exported, err := server.NewMetrics(db.Outbox)
 			require.NoError(t, err)
-			defer exported.close()
+			defer exported.Close()
 			broker := &broker{}
-			handler := endpoints(db, broker, exported.handler)
+			handler := server.Endpoints(db, broker, exported.Handler)
 			get := func(path string) (int, string) {
 				recorder := httptest.NewRecorder()
 				handler.ServeHTTP(recorder, httptest.NewRequestWithContext(t.Context(), http.MethodGet, path, nil))
@@ -113,8 +114,8 @@ func (b *safeBuffer) String() string {
 
 // --publish-timeout is the bound, also where it is longer than the publisher's own.
 func TestForwardWaitsForAConfirmationAsLongAsItIsTold(t *testing.T) {
-	c := forwarding{ForwarderConfig: outboxstore.ForwarderConfig{PublishTimeout: time.Hour}}
-	require.Equal(t, time.Hour, c.publisher().ConfirmTimeout)
+	c := server.ForwardConfig{ForwarderConfig: outboxstore.ForwarderConfig{PublishTimeout: time.Hour}}
+	require.Equal(t, time.Hour, c.Publisher().ConfirmTimeout)
 	for _, bad := range []string{"-1s", "1µs"} {
 		r := migrated(t).run(t, "forward", "--amqp-url", "amqp://127.0.0.1:1/", "--publish-timeout", bad)
 		require.Contains(t, r.stderr, "--publish-timeout: "+bad+" is out of bounds")

@@ -8,9 +8,13 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/check"
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/config"
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/messages"
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/migration"
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/output"
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/server"
 )
 
 // The exit codes.
@@ -94,7 +98,7 @@ func root(app *cli.App, started *bool) *cobra.Command {
 	flags.StringVar(&app.ConfigFile, "config", "", "YAML file of settings, each under the name of its flag [$"+cli.EnvName("config")+"]")
 	flags.BoolVar(&app.JSON, "json", false, "write the result as JSON")
 	introduce(root,
-		[]*cobra.Command{findCommand(app), failuresCommand(app), statsCommand(app), inboxCommand(app), outboxCommand(app), consoleCommand(app)},
-		[]*cobra.Command{migrateCommand(app), checkCommand(app), forwardCommand(app), version})
+		[]*cobra.Command{messages.FindCommand(app), messages.FailuresCommand(app), messages.StatsCommand(app), messages.InboxCommand(app), messages.OutboxCommand(app), server.ConsoleCommand(app)},
+		[]*cobra.Command{migration.Command(app), check.Command(app), server.ForwardCommand(app, built().Version), version})
 	return root
 }

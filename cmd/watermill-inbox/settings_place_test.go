@@ -15,6 +15,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/config"
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/server"
 	"github.com/watermill-inbox/watermill-inbox/router/rabbitmq"
 )
 
@@ -32,7 +33,7 @@ func TestEveryRefusedValueIsNamedByItsPlace(t *testing.T) {
 		"table-version":    {"inbox_stored", `are both "inbox_stored"; they must differ`},
 		"amqp-url":         {"x", "is no address of a broker; use amqp://"},
 		"exchange":         {long, "has 256 bytes, at most 255 are allowed"},
-		"routing-key":      {long + topicMark, "has 256 bytes, at most 255 are allowed"},
+		"routing-key":      {long + server.TopicPlaceholder, "has 256 bytes, at most 255 are allowed"},
 		"allow-unroutable": {"maybe", "does not fit; use true or false"},
 		"listen":           {"9465", `is "9465", where nothing can listen; use HOST:PORT or :PORT, such as :9465`},
 		"log-level":        {"verbose", `is "verbose"; use debug, info, warn or error`},
@@ -140,9 +141,9 @@ func TestZeroIsTheDefault(t *testing.T) {
 
 // The publisher refuses each message whose exchange or routing key is longer.
 func TestLongestNameIsThePublishers(t *testing.T) {
-	for length, refused := range map[int]bool{maxName: false, maxName + 1: true} {
-		c := forwarding{url: "amqp://127.0.0.1:1/", exchange: strings.Repeat("x", length)}
-		publisher, err := rabbitmq.NewPublisher(c.publisher(), watermill.NopLogger{})
+	for length, refused := range map[int]bool{server.MaxNameLength: false, server.MaxNameLength + 1: true} {
+		c := server.ForwardConfig{URL: "amqp://127.0.0.1:1/", Exchange: strings.Repeat("x", length)}
+		publisher, err := rabbitmq.NewPublisher(c.Publisher(), watermill.NopLogger{})
 		require.NoError(t, err)
 		err = publisher.Publish("orders", message.NewMessage("1", nil))
 		require.Equal(t, refused, errors.Is(err, rabbitmq.ErrInvalid), "%v", err)

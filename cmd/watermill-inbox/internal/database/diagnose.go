@@ -12,9 +12,9 @@ import (
 
 // state is the SQLSTATE of an error of Postgres, or "".
 func SQLState(err error) string {
-	var server interface{ SQLState() string }
-	if errors.As(err, &server) {
-		return server.SQLState()
+	var pgErr interface{ SQLState() string }
+	if errors.As(err, &pgErr) {
+		return pgErr.SQLState()
 	}
 	return ""
 }

@@ -1,4 +1,5 @@
-package main
+// Package migration implements the migrate command: up, status, print and down.
+package migration
 
 import (
 	"context"
@@ -11,7 +12,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/migrate"
 )
 
-func migrateCommand(app *cli.App) *cobra.Command {
+func Command(app *cli.App) *cobra.Command {
 	cmd := cli.Group("migrate", "Create, update and remove the tables")
 	cmd.AddCommand(migrateUp(app), migrateStatus(app), migratePrint(app), migrateDown(app))
 	return cmd

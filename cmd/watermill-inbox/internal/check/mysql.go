@@ -1,4 +1,4 @@
-package main
+package check
 
 import (
 	"context"
@@ -12,21 +12,21 @@ import (
 const mysqlTableDenied = 1142 // ER_TABLEACCESS_DENIED_ERROR
 
 // checkMySQLTransactions finds a replica.
-func checkMySQLTransactions(ctx context.Context, db *database.DB) []finding {
+func checkMySQLTransactions(ctx context.Context, db *database.DB) []Finding {
 	var readOnly bool
 	// Most servers answer with a number, MariaDB's newer ones with OFF, ON or the name of a stricter mode.
 	if err := db.QueryRowContext(ctx, `SELECT CAST(@@global.read_only AS CHAR) NOT IN ('0', 'OFF')`).Scan(&readOnly); err != nil {
-		return []finding{bad("transactions", fmt.Sprintf("a query failed (%v)", err), "see the log of the database")}
+		return []Finding{bad("transactions", fmt.Sprintf("a query failed (%v)", err), "see the log of the database")}
 	}
 	if readOnly {
-		return []finding{bad("transactions", "this server only reads, as a replica does: read_only is on", "connect to the primary")}
+		return []Finding{bad("transactions", "this server only reads, as a replica does: read_only is on", "connect to the primary")}
 	}
-	return []finding{checkBegin(ctx, db)}
+	return []Finding{checkBegin(ctx, db)}
 }
 
 // checkMySQLPrivileges tries statements that change nothing, in a transaction that is rolled back: who has a privilege, by a role say,
 // the servers tell in different ways.
-func checkMySQLPrivileges(ctx context.Context, db *database.DB) []finding {
+func checkMySQLPrivileges(ctx context.Context, db *database.DB) []Finding {
 	names := db.Dialect.Names()
 	tables := []struct{ name, column string }{
 		{names.Inbox, "consumer"}, {names.Stored, "seq"}, {names.Failures, "consumer"},
@@ -56,15 +56,15 @@ func checkMySQLPrivileges(ctx context.Context, db *database.DB) []finding {
 			{"DELETE", "DELETE FROM %[1]s WHERE false"},
 		} {
 			if err := try(s.privilege, table.name, fmt.Sprintf(s.text, quoted, table.column)); err != nil {
-				return []finding{bad("privileges", fmt.Sprintf("those on %s could not be tried (%v)", table.name, err), "see whether the table is there, and the log of the database")}
+				return []Finding{bad("privileges", fmt.Sprintf("those on %s could not be tried (%v)", table.name, err), "see whether the table is there, and the log of the database")}
 			}
 		}
 	}
 	if len(missing) > 0 {
 		grants = append(grants, "GRANT SELECT ON "+quotedMySQL(names, names.Version)+" TO <user>")
-		return []finding{bad("privileges", "this user lacks "+strings.Join(missing, ", "), "as one who may grant them: "+strings.Join(grants, "; ")+";")}
+		return []Finding{bad("privileges", "this user lacks "+strings.Join(missing, ", "), "as one who may grant them: "+strings.Join(grants, "; ")+";")}
 	}
-	return []finding{ok("privileges")}
+	return []Finding{ok("privileges")}
 }
 
 func quotedMySQL(names dialect.Names, table string) string {

@@ -1,4 +1,4 @@
-package main
+package server
 
 import (
 	"context"
@@ -17,14 +17,14 @@ import (
 )
 
 // operating is the configuration of console.
-type operating struct {
-	listen, userHeader string
-	readOnly           bool
+type ConsoleConfig struct {
+	listen, UserHeader string
+	ReadOnly           bool
 	user               string // of this machine
 }
 
-func consoleCommand(app *cli.App) *cobra.Command {
-	var c operating
+func ConsoleCommand(app *cli.App) *cobra.Command {
+	var c ConsoleConfig
 	cmd := &cobra.Command{
 		Use: "console", Short: "Serve a web page that shows all this, with buttons that replay and discard", Args: cli.NoArgs,
 		Long: `Serve a web page for operators until it is stopped by Ctrl-C or SIGTERM: what waits, what failed and why, and buttons that
@@ -36,18 +36,18 @@ stands before it.`,
 	}
 	f := cmd.Flags()
 	f.StringVar(&c.listen, "listen", "127.0.0.1:9465", "address of the page")
-	f.BoolVar(&c.readOnly, "read-only", false, "change nothing, and show nothing of what messages contain")
-	f.StringVar(&c.userHeader, "user-header", "", "header in which a proxy with a login names the user, such as X-Forwarded-User; nobody else may reach the page then")
+	f.BoolVar(&c.ReadOnly, "read-only", false, "change nothing, and show nothing of what messages contain")
+	f.StringVar(&c.UserHeader, "user-header", "", "header in which a proxy with a login names the user, such as X-Forwarded-User; nobody else may reach the page then")
 	return cmd
 }
 
-func runConsole(ctx context.Context, app *cli.App, db *database.DB, c operating) error {
+func runConsole(ctx context.Context, app *cli.App, db *database.DB, c ConsoleConfig) error {
 	logger, err := app.Logger("info")
 	if err != nil {
 		return err
 	}
 	c.user = app.User()
-	page, err := console.New(console.Config{Inbox: db.Inbox, Outbox: db.Outbox, Access: c.access, Logger: logger})
+	page, err := console.New(console.Config{Inbox: db.Inbox, Outbox: db.Outbox, Access: c.Access, Logger: logger})
 	if err != nil {
 		return err
 	}
@@ -59,28 +59,28 @@ func runConsole(ctx context.Context, app *cli.App, db *database.DB, c operating)
 		return err
 	}
 	own := server.listener.Addr().(*net.TCPAddr).IP.IsLoopback()
-	if own && c.userHeader == "" {
-		server.Handler = forThisMachine(page)
+	if own && c.UserHeader == "" {
+		server.Handler = LoopbackOnly(page)
 	}
-	if !own && !c.readOnly && c.userHeader == "" {
+	if !own && !c.ReadOnly && c.UserHeader == "" {
 		_ = server.listener.Close()
 		return cli.Usagef("--listen is %q, which other machines reach, and the page has no login; use 127.0.0.1, --read-only, or a proxy with a login and --user-header", output.Clean(c.listen, 64))
 	}
 	server.WriteTimeout = time.Minute // for the download of a large payload
-	logger.Info("The page for operators is served", watermill.LogFields{"address": "http://" + server.address() + "/", "read_only": c.readOnly})
+	logger.Info("The page for operators is served", watermill.LogFields{"address": "http://" + server.address() + "/", "read_only": c.ReadOnly})
 	server.serve(ctx, logger, "The page is not served any more")
 	return nil
 }
 
 // access gives everybody who can reach the page the same rights, unless a proxy says who it is.
-func (c operating) access(r *http.Request) console.Access {
+func (c ConsoleConfig) Access(r *http.Request) console.Access {
 	access := console.Operator
-	if c.readOnly {
+	if c.ReadOnly {
 		access = console.ReadOnly
 	}
 	access.User = c.user
-	if c.userHeader != "" {
-		if access.User = r.Header.Get(c.userHeader); access.User == "" {
+	if c.UserHeader != "" {
+		if access.User = r.Header.Get(c.UserHeader); access.User == "" {
 			return console.Access{}
 		}
 	}
@@ -89,7 +89,7 @@ func (c operating) access(r *http.Request) console.Access {
 
 // forThisMachine refuses requests for another host's name, for a page that nobody logs in to: a name of somebody else's may lead a browser here,
 // and let its own pages read this one, or act as it.
-func forThisMachine(next http.Handler) http.Handler {
+func LoopbackOnly(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if !thisMachine(r.Host) {
 			http.Error(w, "open this page as http://127.0.0.1 or http://localhost", http.StatusForbidden)

@@ -1,4 +1,4 @@
-package main
+package messages
 
 import (
 	"context"
@@ -31,7 +31,7 @@ type failureGroupJSON struct {
 	LastError string `json:"last_error"`
 }
 
-func failuresCommand(app *cli.App) *cobra.Command {
+func FailuresCommand(app *cli.App) *cobra.Command {
 	var consumer, topic string
 	cmd := &cobra.Command{
 		Use: "failures", Short: "Show what fails, why, and how often", Args: cli.NoArgs,

@@ -1,4 +1,4 @@
-package main
+package messages
 
 import (
 	"time"
@@ -11,7 +11,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 )
 
-func inboxCommand(app *cli.App) *cobra.Command {
+func InboxCommand(app *cli.App) *cobra.Command {
 	cmd := cli.Group("inbox", "Messages that could not be handled: list, show, replay, edit and discard them")
 	cmd.Long = `Messages that could not be handled. Each has a number, which "list" shows and the other commands take.
 

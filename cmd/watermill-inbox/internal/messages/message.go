@@ -1,4 +1,6 @@
-package main
+// Package messages implements the commands that inspect and change messages: find, failures,
+// stats, inbox and outbox.
+package messages
 
 import (
 	"encoding/base64"

@@ -1,4 +1,4 @@
-package main
+package messages
 
 import (
 	"time"
@@ -11,7 +11,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
-func outboxCommand(app *cli.App) *cobra.Command {
+func OutboxCommand(app *cli.App) *cobra.Command {
 	cmd := cli.Group("outbox", "Messages to be published: list, show, requeue, edit and discard them")
 	cmd.Long = `Messages that the service has staged, and that its forwarder publishes. Each has a number, which "list" shows and the other
 commands take.

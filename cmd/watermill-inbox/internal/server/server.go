@@ -1,4 +1,6 @@
-package main
+// Package server implements the long-running commands, forward and console, and the HTTP server
+// that both use.
+package server
 
 import (
 	"context"
@@ -12,37 +14,8 @@ import (
 	"github.com/ThreeDotsLabs/watermill"
 
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
-	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/database"
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/output"
 )
-
-// pinger is a broker that says whether it can be used now.
-type pinger interface {
-	Ping(ctx context.Context) error
-}
-
-// endpoints are what a supervisor and Prometheus ask. Their answers hold no error's text: who may
-// ask need not know addresses and names.
-func endpoints(db *database.DB, broker pinger, metrics http.Handler) http.Handler {
-	mux := http.NewServeMux()
-	// The process is alive: it survives failures of database and broker by itself.
-	mux.HandleFunc("GET /healthz", func(w http.ResponseWriter, _ *http.Request) { _, _ = fmt.Fprintln(w, "ok") })
-	// It can do its work now.
-	mux.HandleFunc("GET /readyz", func(w http.ResponseWriter, r *http.Request) {
-		ctx, cancel := context.WithTimeout(r.Context(), 2*time.Second)
-		defer cancel()
-		switch {
-		case db.PingContext(ctx) != nil:
-			http.Error(w, "the database does not answer", http.StatusServiceUnavailable)
-		case broker.Ping(ctx) != nil:
-			http.Error(w, "the broker does not answer", http.StatusServiceUnavailable)
-		default:
-			_, _ = fmt.Fprintln(w, "ok")
-		}
-	})
-	mux.Handle("GET /metrics", metrics)
-	return mux
-}
 
 // server serves the endpoints.
 type server struct {

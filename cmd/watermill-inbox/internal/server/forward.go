@@ -1,4 +1,4 @@
-package main
+package server
 
 import (
 	"context"
@@ -20,37 +20,38 @@ import (
 )
 
 // forwarding is the configuration of forward.
-type forwarding struct {
+type ForwardConfig struct {
 	outboxstore.ForwarderConfig
-	url, exchange, routingKey string
+	URL, Exchange, routingKey string
 	allowUnroutable           bool
 	listen                    string
 	level                     string
+	version                   string // of the program, for the startup log
 	keepForwarded, keepDead   *config.Age
 }
 
 // topicMark stands for the message's topic in names.
-const topicMark = "{topic}"
+const TopicPlaceholder = "{topic}"
 
 // maxName is how long AMQP lets a name be, in bytes.
-const maxName = 255
+const MaxNameLength = 255
 
-func forwardCommand(app *cli.App) *cobra.Command {
-	var c forwarding
+func ForwardCommand(app *cli.App, version string) *cobra.Command {
+	c := ForwardConfig{version: version}
 	cmd := &cobra.Command{
 		Use: "forward", Short: "Publish the outbox to RabbitMQ, for producers without a forwarder of their own", Args: cli.NoArgs,
 		Long: `Publish what is committed in the outbox to RabbitMQ, at least once, until it is stopped by SIGTERM or Ctrl-C. A service with the
 library's router has a forwarder already. Any number may run on one outbox. Exchanges and queues are not declared: they must
 be there. Every flag can be set by an environment variable. Where nothing else is said, 0 stands for the default.`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			app.Secrets.Add(c.url)
+			app.Secrets.Add(c.URL)
 			return database.With(cmd.Context(), app, func(ctx context.Context, db *database.DB) error { return runForwarder(ctx, app, db, c) })
 		},
 	}
 	f := cmd.Flags()
-	f.StringVar(&c.url, "amqp-url", "", "RabbitMQ: amqp://user:password@host:5672/")
-	f.StringVar(&c.exchange, "exchange", "", "exchange to publish to; "+topicMark+" stands for the topic (default: the default exchange)")
-	f.StringVar(&c.routingKey, "routing-key", topicMark, "routing key; with the default exchange, the queue's name")
+	f.StringVar(&c.URL, "amqp-url", "", "RabbitMQ: amqp://user:password@host:5672/")
+	f.StringVar(&c.Exchange, "exchange", "", "exchange to publish to; "+TopicPlaceholder+" stands for the topic (default: the default exchange)")
+	f.StringVar(&c.routingKey, "routing-key", TopicPlaceholder, "routing key; with the default exchange, the queue's name")
 	f.BoolVar(&c.allowUnroutable, "allow-unroutable", false, "take a message for published although no queue is bound for it")
 	f.StringVar(&c.listen, "listen", "", "address of /healthz, /readyz and /metrics, such as :9464 (default: none)")
 	f.StringVar(&c.level, "log-level", "info", "debug, info, warn or error")
@@ -69,22 +70,22 @@ be there. Every flag can be set by an environment variable. Where nothing else i
 	return cmd
 }
 
-func runForwarder(ctx context.Context, app *cli.App, db *database.DB, c forwarding) (err error) {
+func runForwarder(ctx context.Context, app *cli.App, db *database.DB, c ForwardConfig) (err error) {
 	logger, err := app.Logger(c.level)
 	if err != nil {
 		return err
 	}
-	for name, pattern := range map[string]string{"exchange": c.exchange, "routing-key": c.routingKey} {
-		if n := len(strings.ReplaceAll(pattern, topicMark, "")); n > maxName {
-			return cli.Usagef("%s has %d bytes, at most %d are allowed", app.Source(name), n, maxName)
+	for name, pattern := range map[string]string{"exchange": c.Exchange, "routing-key": c.routingKey} {
+		if n := len(strings.ReplaceAll(pattern, TopicPlaceholder, "")); n > MaxNameLength {
+			return cli.Usagef("%s has %d bytes, at most %d are allowed", app.Source(name), n, MaxNameLength)
 		}
 	}
-	exported, err := newMetrics(db.Outbox)
+	exported, err := NewMetrics(db.Outbox)
 	if err != nil {
 		return err
 	}
-	defer exported.close()
-	publisher, err := rabbitmq.NewPublisher(c.publisher(), logger)
+	defer exported.Close()
+	publisher, err := rabbitmq.NewPublisher(c.Publisher(), logger)
 	if err != nil {
 		return cli.Usagef("%w", err)
 	}
@@ -106,7 +107,7 @@ func runForwarder(ctx context.Context, app *cli.App, db *database.DB, c forwardi
 		sides.Wait()
 	}()
 	if c.listen != "" {
-		server, err := listen(app, c.listen, endpoints(db, publisher, exported.handler))
+		server, err := listen(app, c.listen, Endpoints(db, publisher, exported.Handler))
 		if err != nil {
 			return err
 		}
@@ -122,16 +123,16 @@ func runForwarder(ctx context.Context, app *cli.App, db *database.DB, c forwardi
 	})
 	policy := outboxstore.PurgePolicy{Forwarded: time.Duration(*c.keepForwarded), Dead: time.Duration(*c.keepDead), Chunk: database.PurgeChunk}
 	sides.Go(func() { purgeLoop(side, db.Outbox, policy, telemetry.NewPurged(exported.provider).Outbox, logger) })
-	logger.Info("The forwarder runs", watermill.LogFields{"version": built().Version})
+	logger.Info("The forwarder runs", watermill.LogFields{"version": c.version})
 	err = forwarder.Run(ctx)
 	logger.Info("The forwarder has stopped", nil)
 	return err
 }
 
 // publisher is the configuration of the publisher. The topology is somebody else's.
-func (c forwarding) publisher() rabbitmq.PublisherConfig {
+func (c ForwardConfig) Publisher() rabbitmq.PublisherConfig {
 	name := func(pattern string) func(topic string) string {
-		return func(topic string) string { return strings.ReplaceAll(pattern, topicMark, topic) }
+		return func(topic string) string { return strings.ReplaceAll(pattern, TopicPlaceholder, topic) }
 	}
 	confirm := c.PublishTimeout // the publisher's default would end a longer publication
 	if confirm < time.Millisecond {
@@ -139,9 +140,9 @@ func (c forwarding) publisher() rabbitmq.PublisherConfig {
 	}
 	return rabbitmq.PublisherConfig{
 		Config: wmamqp.Config{
-			Connection:      wmamqp.ConnectionConfig{AmqpURI: c.url},
+			Connection:      wmamqp.ConnectionConfig{AmqpURI: c.URL},
 			Marshaler:       wmamqp.DefaultMarshaler{}, // the publisher puts its own, with these settings, in its place
-			Exchange:        wmamqp.ExchangeConfig{GenerateName: name(c.exchange)},
+			Exchange:        wmamqp.ExchangeConfig{GenerateName: name(c.Exchange)},
 			Publish:         wmamqp.PublishConfig{GenerateRoutingKey: name(c.routingKey)},
 			TopologyBuilder: rabbitmq.ExistingTopology{},
 		},

@@ -1,4 +1,4 @@
-package main
+package check
 
 import (
 	"context"
@@ -19,12 +19,12 @@ const overdue = time.Minute
 
 // checkBacklog reports stored messages that no handler serves. The database does not know the deployed handlers,
 // so without a list of them it reports overdue and dead messages.
-func checkBacklog(handlers []string) func(context.Context, *database.DB) []finding {
+func Backlog(handlers []string) func(context.Context, *database.DB) []Finding {
 	const check = "stored messages"
-	return func(ctx context.Context, db *database.DB) (found []finding) {
+	return func(ctx context.Context, db *database.DB) (found []Finding) {
 		backlog, err := inboxstore.New(db.UnitOfWork).Backlog(ctx)
 		if err != nil {
-			return []finding{warning(check, err.Error(), "see the log of the database")}
+			return []Finding{warning(check, err.Error(), "see the log of the database")}
 		}
 		for _, b := range backlog {
 			cause := fmt.Sprintf("consumer %q has %d waiting and %d dead messages", b.Consumer, b.Pending, b.Dead)
@@ -45,7 +45,7 @@ func checkBacklog(handlers []string) func(context.Context, *database.DB) []findi
 			}
 		}
 		if len(found) == 0 && len(handlers) > 0 {
-			return []finding{ok(check)}
+			return []Finding{ok(check)}
 		}
 		return found
 	}
@@ -57,7 +57,7 @@ func serves(handler string, b inboxstore.Backlog) bool {
 	return handler == b.Consumer || hasTopic && (b.Topic == "" || topic == b.Topic)
 }
 
-func validateHandlers(handlers []string) error {
+func ValidateHandlers(handlers []string) error {
 	for _, handler := range handlers {
 		for _, part := range strings.SplitN(handler, "=", 2) {
 			if part == "" || part != strings.TrimSpace(part) {

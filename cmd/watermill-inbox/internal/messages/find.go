@@ -1,4 +1,4 @@
-package main
+package messages
 
 import (
 	"context"
@@ -30,7 +30,7 @@ type findingJSON struct {
 	By             string     `json:"by,omitempty"`
 }
 
-func findCommand(app *cli.App) *cobra.Command {
+func FindCommand(app *cli.App) *cobra.Command {
 	var l inbox.Lookup
 	cmd := &cobra.Command{
 		Use: "find [ID]", Short: "Tell where a message is, and why it was skipped or has failed",

@@ -1,4 +1,4 @@
-package main
+package check
 
 import (
 	"context"
@@ -26,7 +26,7 @@ func needed(names dialect.Names) []privileges {
 }
 
 // checkPrivileges asks for every privilege by itself, so that nothing need be written to find out.
-func checkPrivileges(ctx context.Context, db *database.DB) []finding {
+func checkPrivileges(ctx context.Context, db *database.DB) []Finding {
 	switch db.Dialect.Name {
 	case dialect.MySQL.Name:
 		return checkMySQLPrivileges(ctx, db)
@@ -40,7 +40,7 @@ func checkPrivileges(ctx context.Context, db *database.DB) []finding {
 		for _, privilege := range p.needed {
 			var has bool
 			if err := db.QueryRowContext(ctx, "SELECT has_table_privilege($1, $2)", table, privilege).Scan(&has); err != nil {
-				return []finding{bad("privileges", fmt.Sprintf("those on %s could not be read (%v)", p.table, err),
+				return []Finding{bad("privileges", fmt.Sprintf("those on %s could not be read (%v)", p.table, err),
 					"if the table is missing, correct --table-…, or upgrade, for a newer release has removed it; else, as the owner of the tables: "+grants(names))}
 			}
 			if !has {
@@ -56,9 +56,9 @@ func checkPrivileges(ctx context.Context, db *database.DB) []finding {
 		}
 	}
 	if len(missing) > 0 {
-		return []finding{bad("privileges", "this role lacks "+strings.Join(missing, ", "), "as the owner of the tables: "+grants(names))}
+		return []Finding{bad("privileges", "this role lacks "+strings.Join(missing, ", "), "as the owner of the tables: "+grants(names))}
 	}
-	return []finding{ok("privileges")}
+	return []Finding{ok("privileges")}
 }
 
 // grants are the statements that give a role everything that it needs.

@@ -1,4 +1,4 @@
-package main
+package messages
 
 import (
 	"context"
@@ -35,7 +35,7 @@ type inboxStatsJSON struct {
 	Waiting  int64  `json:"waiting"` // failed, and to be tried again
 }
 
-func statsCommand(app *cli.App) *cobra.Command {
+func StatsCommand(app *cli.App) *cobra.Command {
 	var consumers []string
 	cmd := &cobra.Command{
 		Use: "stats", Short: "Count what is to be done, and what is dead", Args: cli.NoArgs,

@@ -1,4 +1,4 @@
-package main
+package check
 
 import (
 	"context"
@@ -10,38 +10,38 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 )
 
-func checkConnection(ctx context.Context, db *database.DB) []finding {
+func checkConnection(ctx context.Context, db *database.DB) []Finding {
 	if err := db.PingContext(ctx); err != nil {
 		cause, remedy := db.Diagnose(err)
-		return []finding{bad("connection", cause, remedy)}
+		return []Finding{bad("connection", cause, remedy)}
 	}
-	return []finding{ok("connection")}
+	return []Finding{ok("connection")}
 }
 
 // checkTransactions begins one, which shows a pooler that has none.
-func checkTransactions(ctx context.Context, db *database.DB) []finding {
+func checkTransactions(ctx context.Context, db *database.DB) []Finding {
 	switch db.Dialect.Name {
 	case dialect.MySQL.Name:
 		return checkMySQLTransactions(ctx, db)
 	case dialect.SQLite.Name:
-		return []finding{checkBegin(ctx, db)}
+		return []Finding{checkBegin(ctx, db)}
 	}
 	// Asked outside a transaction: a standby refuses to begin one that the driver wants to write in.
 	var standby, readOnly bool
 	err := db.QueryRowContext(ctx, "SELECT pg_is_in_recovery(), current_setting('default_transaction_read_only')::boolean").Scan(&standby, &readOnly)
 	switch {
 	case err != nil:
-		return []finding{bad("transactions", fmt.Sprintf("a query failed (%v)", err), "see the log of the database, and of the pooler")}
+		return []Finding{bad("transactions", fmt.Sprintf("a query failed (%v)", err), "see the log of the database, and of the pooler")}
 	case standby:
-		return []finding{bad("transactions", "this server is a standby: nothing can be written", "connect to the primary")}
+		return []Finding{bad("transactions", "this server is a standby: nothing can be written", "connect to the primary")}
 	case readOnly:
-		return []finding{bad("transactions", "transactions are read-only here: default_transaction_read_only is on",
+		return []Finding{bad("transactions", "transactions are read-only here: default_transaction_read_only is on",
 			"reset default_transaction_read_only for the role, the database and the connection string")}
 	}
-	return []finding{checkBegin(ctx, db)}
+	return []Finding{checkBegin(ctx, db)}
 }
 
-func checkBegin(ctx context.Context, db *database.DB) finding {
+func checkBegin(ctx context.Context, db *database.DB) Finding {
 	tx, err := db.BeginTx(ctx, nil)
 	if err == nil {
 		err = tx.Rollback()

@@ -1,4 +1,4 @@
-package main
+package server
 
 import (
 	"context"
@@ -13,28 +13,28 @@ import (
 )
 
 // exported are the metrics of a forwarder, for Prometheus.
-type exported struct {
+type Metrics struct {
 	provider *sdk.MeterProvider
-	handler  http.Handler
+	Handler  http.Handler
 	stop     func()
 }
 
 // newMetrics makes a registry of its own: nothing but what is meant gets out.
-func newMetrics(outbox *outboxstore.Store) (*exported, error) {
+func NewMetrics(outbox *outboxstore.Store) (*Metrics, error) {
 	registry := prometheus.NewRegistry()
 	reader, err := exporter.New(exporter.WithRegisterer(registry))
 	if err != nil {
 		return nil, err
 	}
 	provider := sdk.NewMeterProvider(sdk.WithReader(reader))
-	return &exported{
+	return &Metrics{
 		provider: provider,
-		handler:  promhttp.HandlerFor(registry, promhttp.HandlerOpts{ErrorHandling: promhttp.ContinueOnError}),
+		Handler:  promhttp.HandlerFor(registry, promhttp.HandlerOpts{ErrorHandling: promhttp.ContinueOnError}),
 		stop:     outbox.Observe(provider),
 	}, nil
 }
 
-func (e *exported) close() {
-	e.stop()
-	_ = e.provider.Shutdown(context.Background())
+func (m *Metrics) Close() {
+	m.stop()
+	_ = m.provider.Shutdown(context.Background())
 }

@@ -1,4 +1,4 @@
-package main
+package check
 
 import (
 	"context"
@@ -12,18 +12,18 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-func warning(check, cause, remedy string) finding {
-	return finding{Check: check, OK: true, Warning: true, Cause: cause, Remedy: remedy}
+func warning(check, cause, remedy string) Finding {
+	return Finding{Check: check, OK: true, Warning: true, Cause: cause, Remedy: remedy}
 }
 
 // checkWarnings shows what the router logs at its start.
-func checkWarnings(ctx context.Context, db *database.DB) []finding {
+func checkWarnings(ctx context.Context, db *database.DB) []Finding {
 	const check = "durability"
 	warnings, err := db.UnitOfWork.Warnings(ctx)
 	if err != nil {
-		return []finding{bad(check, fmt.Sprintf("the settings could not be read (%v)", err), "see the log of the database")}
+		return []Finding{bad(check, fmt.Sprintf("the settings could not be read (%v)", err), "see the log of the database")}
 	}
-	found := []finding{}
+	found := []Finding{}
 	durable := true
 	for _, w := range warnings {
 		durable = durable && w.Check != check
@@ -36,14 +36,14 @@ func checkWarnings(ctx context.Context, db *database.DB) []finding {
 }
 
 // checkNotices shows what may well be meant so, and would be noise in the log of a service.
-func checkNotices(ctx context.Context, db *database.DB) (found []finding) {
+func checkNotices(ctx context.Context, db *database.DB) (found []Finding) {
 	queries, err := db.Dialect.Queries("database.sql")
 	if err != nil || queries["notices"] == "" {
 		return nil
 	}
 	rows, err := db.QueryContext(ctx, queries["notices"])
 	if err != nil {
-		return []finding{bad("access", fmt.Sprintf("the grants could not be read (%v)", err), "see the log of the database")}
+		return []Finding{bad("access", fmt.Sprintf("the grants could not be read (%v)", err), "see the log of the database")}
 	}
 	defer func() { _ = rows.Close() }()
 	for rows.Next() {
@@ -62,20 +62,20 @@ func checkNotices(ctx context.Context, db *database.DB) (found []finding) {
 }
 
 // checkIndexes shows what a service does not wait for, and misses after some weeks.
-func checkIndexes(ctx context.Context, db *database.DB) []finding {
+func checkIndexes(ctx context.Context, db *database.DB) []Finding {
 	missing, err := migrate.MissingIndexes(ctx, db.DB, db.Dialect)
 	switch {
 	case err != nil:
-		return []finding{bad("index", err.Error(), "see the log of the database")}
+		return []Finding{bad("index", err.Error(), "see the log of the database")}
 	case len(missing) == 0:
 		return nil
 	}
-	return []finding{warning("index", "an index on the age of handled messages is missing or half built: after some weeks a purge reads the whole table, however little is old",
+	return []Finding{warning("index", "an index on the age of handled messages is missing or half built: after some weeks a purge reads the whole table, however little is old",
 		"as the owner run watermill-inbox migrate up; or, where another tool has made the tables, each by itself: "+strings.Join(missing, "; "))}
 }
 
 // checkPooler looks for a pooler that mixes up prepared statements. This tool sends none, but a service may.
-func checkPooler(ctx context.Context, db *database.DB) []finding {
+func checkPooler(ctx context.Context, db *database.DB) []Finding {
 	if db.Dialect.Name != dialect.Postgres.Name {
 		return nil
 	}
@@ -84,7 +84,7 @@ func checkPooler(ctx context.Context, db *database.DB) []finding {
 		err = uow.New(uow.SQL(db.DB), db.Dialect).CheckSchema(ctx, queries["version"], queries["probe"])
 	}
 	if errors.Is(err, uow.ErrStatementsShared) {
-		return []finding{warning("prepared statements", "the pooler lets one client run the prepared statements of another",
+		return []Finding{warning("prepared statements", "the pooler lets one client run the prepared statements of another",
 			"with lib/pq use uow.Unprepared() and binary_parameters=yes, with pgx default_query_exec_mode=exec; or let the pooler keep track of them")}
 	}
 	return nil

@@ -1,4 +1,6 @@
-package main
+// Package check implements the check command, which verifies that a database is ready for the
+// library and suggests a remedy for each problem.
+package check
 
 import (
 	"context"
@@ -17,7 +19,7 @@ import (
 )
 
 // finding is the outcome of one check.
-type finding struct {
+type Finding struct {
 	Check string `json:"check"`
 	OK    bool   `json:"ok"`
 	// Warning marks one that works, and may hurt one day. It has a cause and a remedy too.
@@ -26,10 +28,10 @@ type finding struct {
 	Remedy  string `json:"remedy,omitempty"`
 }
 
-func ok(check string) finding { return finding{Check: check, OK: true} }
+func ok(check string) Finding { return Finding{Check: check, OK: true} }
 
-func bad(check, cause, remedy string) finding {
-	return finding{Check: check, Cause: cause, Remedy: remedy}
+func bad(check, cause, remedy string) Finding {
+	return Finding{Check: check, Cause: cause, Remedy: remedy}
 }
 
 // horizon is what the retention is checked against.
@@ -37,7 +39,7 @@ type horizon struct{ processed, retry *config.Age }
 
 const checkTimeout = 30 * time.Second
 
-func checkCommand(app *cli.App) *cobra.Command {
+func Command(app *cli.App) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "check", Short: "Check the database, and say how to fix what is wrong", Args: cli.NoArgs,
 		Long: `Check connection, pooler mode, schema version, privileges, isolation and retention, warn of settings that may hurt later, and say how
@@ -50,7 +52,7 @@ to fix what is wrong. It changes no message. Run it as the role that the service
 	}
 	handlers := cmd.Flags().StringArray("handler", nil, "a deployed handler, as CONSUMER or CONSUMER=TOPIC; repeat it for each one to find stored messages that none serves")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		if err := validateHandlers(*handlers); err != nil {
+		if err := ValidateHandlers(*handlers); err != nil {
 			return err
 		}
 		ctx, cancel := context.WithTimeout(cmd.Context(), checkTimeout)
@@ -77,27 +79,27 @@ to fix what is wrong. It changes no message. Run it as the role that the service
 }
 
 // findings runs the checks. One that the later ones build upon ends them when it fails.
-func runChecks(ctx context.Context, app *cli.App, h horizon, handlers []string) ([]finding, error) {
-	found := []finding{checkRetention(h)}
+func runChecks(ctx context.Context, app *cli.App, h horizon, handlers []string) ([]Finding, error) {
+	found := []Finding{checkRetention(h)}
 	db, err := database.Open(app, false)
 	if err != nil {
 		return nil, err
 	}
 	defer func() { _ = db.Close() }()
-	for _, step := range []func(context.Context, *database.DB) []finding{
+	for _, step := range []func(context.Context, *database.DB) []Finding{
 		checkConnection, checkTransactions, checkVersion, checkPrivileges, checkStores, checkWarnings, checkNotices, checkIndexes, checkPooler,
-		checkBacklog(handlers),
+		Backlog(handlers),
 	} {
 		of := step(ctx, db)
 		found = append(found, of...)
-		if slices.ContainsFunc(of, func(f finding) bool { return !f.OK }) {
+		if slices.ContainsFunc(of, func(f Finding) bool { return !f.OK }) {
 			break
 		}
 	}
 	return found, nil
 }
 
-func writeFindings(w io.Writer, findings []finding) {
+func writeFindings(w io.Writer, findings []Finding) {
 	for _, f := range findings {
 		switch {
 		case f.Warning:
@@ -113,7 +115,7 @@ func writeFindings(w io.Writer, findings []finding) {
 	}
 }
 
-func checkRetention(h horizon) finding {
+func checkRetention(h horizon) Finding {
 	processed, retry := time.Duration(*h.processed), time.Duration(*h.retry)
 	if processed == 0 || retry == 0 || processed > retry { // 0 keeps for ever, or says nothing
 		return ok("retention")
@@ -125,33 +127,33 @@ func checkRetention(h horizon) finding {
 
 // checkVersion compares the version of the tables with what this release needs. What newer ones lack is found
 // by the stores.
-func checkVersion(ctx context.Context, db *database.DB) []finding {
+func checkVersion(ctx context.Context, db *database.DB) []Finding {
 	const check = "schema version"
 	migrateUp := "run: watermill-inbox migrate up"
 	v, err := db.SchemaVersion(ctx)
 	switch {
 	case database.SQLState(err) == "42501":
-		return []finding{bad("privileges", fmt.Sprintf("this role may not read the table %s, or use its schema (%v)", db.Dialect.Names().Version, err),
+		return []Finding{bad("privileges", fmt.Sprintf("this role may not read the table %s, or use its schema (%v)", db.Dialect.Names().Version, err),
 			"as the owner of the tables: "+grants(db.Dialect.Names()))}
 	case err != nil:
-		return []finding{bad(check, fmt.Sprintf("the version could not be read (%v)", err), "see whether this is the right database, and its log")}
+		return []Finding{bad(check, fmt.Sprintf("the version could not be read (%v)", err), "see whether this is the right database, and its log")}
 	case v == nil:
-		return []finding{bad(check, "the tables are not there, or not in the schema and under the names that were given",
+		return []Finding{bad(check, "the tables are not there, or not in the schema and under the names that were given",
 			migrateUp+"; or give --schema and the --table-… flags that the service uses")}
 	case *v < dialect.SchemaVersion:
-		return []finding{bad(check, fmt.Sprintf("the tables are at version %d, this release needs %d", *v, dialect.SchemaVersion), migrateUp)}
+		return []Finding{bad(check, fmt.Sprintf("the tables are at version %d, this release needs %d", *v, dialect.SchemaVersion), migrateUp)}
 	}
-	return []finding{ok(check)}
+	return []Finding{ok(check)}
 }
 
 // checkStores asks the stores themselves, which know what they need: columns, isolation, and SQLite's
 // patience.
-func checkStores(ctx context.Context, db *database.DB) []finding {
+func checkStores(ctx context.Context, db *database.DB) []Finding {
 	if err := db.Inbox.Check(ctx); err != nil {
-		return []finding{bad("inbox and isolation", err.Error(), "do what the cause says")}
+		return []Finding{bad("inbox and isolation", err.Error(), "do what the cause says")}
 	}
 	if err := db.Outbox.Check(ctx); err != nil {
-		return []finding{bad("outbox", err.Error(), "do what the cause says")}
+		return []Finding{bad("outbox", err.Error(), "do what the cause says")}
 	}
-	return []finding{ok("inbox and isolation"), ok("outbox")}
+	return []Finding{ok("inbox and isolation"), ok("outbox")}
 }
