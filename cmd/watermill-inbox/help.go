@@ -28,7 +28,7 @@ Name the database of the service first:
 
 Commands that change messages say what they are about to do, and ask.`
 
-const firstQuestions = `  watermill-inbox find ID                   where is this message? why was it skipped?
+const rootExamples = `  watermill-inbox find ID                   where is this message? why was it skipped?
   watermill-inbox failures                  what fails, why, and how often?
   watermill-inbox stats                     does work pile up?
   watermill-inbox inbox list                which messages are dead?
@@ -43,8 +43,8 @@ const (
 )
 
 // introduce gives the program its help: an introduction, examples, and the commands in groups.
-func introduce(root *cobra.Command, messages, setup []*cobra.Command) {
-	root.Long, root.Example = introduction, firstQuestions
+func addCommands(root *cobra.Command, messages, setup []*cobra.Command) {
+	root.Long, root.Example = introduction, rootExamples
 	root.AddGroup(&cobra.Group{ID: groupMessages, Title: "Messages:"}, &cobra.Group{ID: groupSetup, Title: "Set-up:"})
 	for group, commands := range map[string][]*cobra.Command{groupMessages: messages, groupSetup: setup} {
 		for _, cmd := range commands {

@@ -35,7 +35,7 @@ func TestExamplesOfTheHelpAreCommandLines(t *testing.T) {
 			args := words.FindAllString(line, -1)
 			require.Equal(t, "watermill-inbox", args[0], line)
 			app := &cli.App{Getenv: func(string) string { return "" }}
-			of, rest, err := root(app, new(bool)).Find(args[1:])
+			of, rest, err := newRootCommand(app, new(bool)).Find(args[1:])
 			require.NoError(t, err, line)
 			require.False(t, of.HasSubCommands(), line)
 			require.NoError(t, of.ParseFlags(rest), line)
@@ -45,6 +45,6 @@ func TestExamplesOfTheHelpAreCommandLines(t *testing.T) {
 			check(inner)
 		}
 	}
-	check(root(&cli.App{}, new(bool)))
+	check(newRootCommand(&cli.App{}, new(bool)))
 	require.Greater(t, found, 10)
 }

@@ -27,7 +27,7 @@ const (
 // run runs one command line and gives its exit code.
 func run(ctx context.Context, app *cli.App, args []string) int {
 	started := false
-	root := root(app, &started)
+	root := newRootCommand(app, &started)
 	root.SetArgs(args)
 	root.SetIn(app.Stdin)
 	root.SetOut(app.Stdout)
@@ -47,20 +47,20 @@ func run(ctx context.Context, app *cli.App, args []string) int {
 	return exitFailed
 }
 
-func root(app *cli.App, started *bool) *cobra.Command {
+func newRootCommand(app *cli.App, started *bool) *cobra.Command {
 	root := cli.Group("watermill-inbox", "Tell what became of messages, and let failed ones be tried again")
 	root.SilenceUsage, root.SilenceErrors = true, true
 	version := versionCommand(app)
-	asked := root.Flags().Bool("version", false, version.Short)
-	without := root.RunE
+	showVersion := root.Flags().Bool("version", false, version.Short)
+	runGroup := root.RunE
 	root.RunE = func(cmd *cobra.Command, args []string) error {
-		if *asked {
+		if *showVersion {
 			if err := cli.NoArgs(version, args); err != nil {
 				return err
 			}
 			return version.RunE(cmd, args)
 		}
-		return without(cmd, args)
+		return runGroup(cmd, args)
 	}
 	root.SetFlagErrorFunc(func(_ *cobra.Command, err error) error {
 		var invalid *pflag.InvalidValueError
@@ -70,7 +70,7 @@ func root(app *cli.App, started *bool) *cobra.Command {
 		return err
 	})
 	root.PersistentPreRunE = func(cmd *cobra.Command, _ []string) error {
-		if cmd != version && !*asked { // a settings file that is broken may be the reason to ask
+		if cmd != version && !*showVersion { // a settings file that is broken may be the reason to ask
 			if err := config.Load(app, cmd); err != nil {
 				return err
 			}
@@ -83,8 +83,8 @@ func root(app *cli.App, started *bool) *cobra.Command {
 	flags.StringVar(&app.DSN, "dsn", "", "database: postgres://user:password@host/name, mysql://user:password@host/name, or the path of a SQLite file")
 	flags.StringVar(&app.Names.Schema, "schema", "", "schema of the tables, or on MySQL their database (default: that of the connection)")
 	for name, table := range map[string]struct {
-		value    *string
-		fallback string
+		value       *string
+		defaultName string
 	}{
 		"table-inbox":    {&app.Names.Inbox, "inbox_messages"},
 		"table-stored":   {&app.Names.Stored, "inbox_stored"},
@@ -92,13 +92,13 @@ func root(app *cli.App, started *bool) *cobra.Command {
 		"table-outbox":   {&app.Names.Outbox, "outbox_messages"},
 		"table-version":  {&app.Names.Version, "inbox_schema"},
 	} {
-		flags.StringVar(table.value, name, table.fallback, "name of a table")
+		flags.StringVar(table.value, name, table.defaultName, "name of a table")
 	}
 	flags.VisitAll(config.BindEnv)
 	flags.StringVar(&app.ConfigFile, "config", "", "YAML file of settings, each under the name of its flag [$"+cli.EnvName("config")+"]")
 	flags.BoolVar(&app.JSON, "json", false, "write the result as JSON")
-	introduce(root,
+	addCommands(root,
 		[]*cobra.Command{messages.FindCommand(app), messages.FailuresCommand(app), messages.StatsCommand(app), messages.InboxCommand(app), messages.OutboxCommand(app), server.ConsoleCommand(app)},
-		[]*cobra.Command{migration.Command(app), check.Command(app), server.ForwardCommand(app, built().Version), version})
+		[]*cobra.Command{migration.Command(app), check.Command(app), server.ForwardCommand(app, currentVersion().Version), version})
 	return root
 }

@@ -19,7 +19,7 @@ func (e environment) forwardSettings(t *testing.T, args ...string) (map[string]s
 	t.Helper()
 	app := &cli.App{Getenv: func(name string) string { return e[name] }}
 	started := false
-	cmd, _, err := root(app, &started).Find([]string{"forward"})
+	cmd, _, err := newRootCommand(app, &started).Find([]string{"forward"})
 	require.NoError(t, err)
 	require.NoError(t, cmd.ParseFlags(args))
 	err = config.Load(app, cmd)

@@ -50,7 +50,7 @@ func TestEveryRefusedValueIsNamedByItsPlace(t *testing.T) {
 		"keep-dead":        {"7 days", "does not fit; use a number with its unit"},
 	}
 	started := false
-	forward, _, err := root(&cli.App{}, &started).Find([]string{"forward"})
+	forward, _, err := newRootCommand(&cli.App{}, &started).Find([]string{"forward"})
 	require.NoError(t, err)
 	file := filepath.Join(t.TempDir(), "app.yaml")
 	database := migrated(t)["WATERMILL_INBOX_DSN"]

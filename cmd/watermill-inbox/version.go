@@ -34,12 +34,12 @@ type versionJSON struct {
 func versionCommand(app *cli.App) *cobra.Command {
 	return &cobra.Command{
 		Use: "version", Short: "Show the version of this program, and of the tables that it needs", Args: cli.NoArgs,
-		RunE: func(*cobra.Command, []string) error { return tellVersion(app) },
+		RunE: func(*cobra.Command, []string) error { return printVersion(app) },
 	}
 }
 
-func tellVersion(app *cli.App) error {
-	v := built()
+func printVersion(app *cli.App) error {
+	v := currentVersion()
 	return app.Print(v, func(w io.Writer) {
 		output.Field(w, "version", v.Version)
 		output.Field(w, "library", v.Library)
@@ -60,13 +60,13 @@ func tellVersion(app *cli.App) error {
 var dialects = []dialect.Dialect{dialect.Postgres, dialect.SQLite, dialect.MySQL}
 
 // built is what this program says of itself.
-func built() versionJSON {
+func currentVersion() versionJSON {
 	info, _ := debug.ReadBuildInfo()
-	return newVersion(info)
+	return versionFromBuildInfo(info)
 }
 
 // newVersion reads what the go command has recorded; nil where it has recorded nothing.
-func newVersion(info *debug.BuildInfo) versionJSON {
+func versionFromBuildInfo(info *debug.BuildInfo) versionJSON {
 	v := versionJSON{
 		Version: "unknown", Go: runtime.Version(), Platform: runtime.GOOS + "/" + runtime.GOARCH,
 		Tables: dialect.SchemaVersion, Migrations: map[string]int{},

@@ -27,7 +27,7 @@ func TestVersionOfEveryBuild(t *testing.T) {
 		"nothing was recorded": {nil, versionJSON{Version: "unknown"}},
 		"no module":            {&debug.BuildInfo{}, versionJSON{Version: "unknown"}},
 	} {
-		got := newVersion(c.info)
+		got := versionFromBuildInfo(c.info)
 		c.want.Go, c.want.Platform, c.want.Tables, c.want.Migrations = got.Go, got.Platform, 1, map[string]int{"mysql": 1, "postgres": 2, "sqlite3": 1}
 		require.Equal(t, c.want, got, name)
 	}

@@ -15,7 +15,7 @@ import (
 )
 
 // overdue is how long a due message may go unclaimed before check assumes that it has no handler.
-const overdue = time.Minute
+const overdueAfter = time.Minute
 
 // checkBacklog reports stored messages that no handler serves. The database does not know the deployed handlers,
 // so without a list of them it reports overdue and dead messages.
@@ -24,7 +24,7 @@ func Backlog(handlers []string) func(context.Context, *database.DB) []Finding {
 	return func(ctx context.Context, db *database.DB) (found []Finding) {
 		backlog, err := inboxstore.New(db.UnitOfWork).Backlog(ctx)
 		if err != nil {
-			return []Finding{warning(check, err.Error(), "see the log of the database")}
+			return []Finding{warn(check, err.Error(), "see the log of the database")}
 		}
 		for _, b := range backlog {
 			cause := fmt.Sprintf("consumer %q has %d waiting and %d dead messages", b.Consumer, b.Pending, b.Dead)
@@ -36,16 +36,16 @@ func Backlog(handlers []string) func(context.Context, *database.DB) []Finding {
 			switch {
 			case slices.ContainsFunc(handlers, func(handler string) bool { return serves(handler, b) }):
 			case len(handlers) > 0:
-				found = append(found, warning(check, cause+", and no --handler serves them", remedy))
-			case b.Pending > 0 && b.Stalled > overdue:
-				found = append(found, warning(check, fmt.Sprintf("%s; its oldest message has been due for %s", cause, b.Stalled.Round(time.Second)),
+				found = append(found, warn(check, cause+", and no --handler serves them", remedy))
+			case b.Pending > 0 && b.Stalled > overdueAfter:
+				found = append(found, warn(check, fmt.Sprintf("%s; its oldest message has been due for %s", cause, b.Stalled.Round(time.Second)),
 					remedy+", or look for a failed message that blocks an ordering key"))
 			case b.Dead > 0:
-				found = append(found, warning(check, cause, "replay or discard them; to verify that a handler would receive them, list the deployed handlers with --handler"))
+				found = append(found, warn(check, cause, "replay or discard them; to verify that a handler would receive them, list the deployed handlers with --handler"))
 			}
 		}
 		if len(found) == 0 && len(handlers) > 0 {
-			return []Finding{ok(check)}
+			return []Finding{pass(check)}
 		}
 		return found
 	}

@@ -28,14 +28,14 @@ type Finding struct {
 	Remedy  string `json:"remedy,omitempty"`
 }
 
-func ok(check string) Finding { return Finding{Check: check, OK: true} }
+func pass(check string) Finding { return Finding{Check: check, OK: true} }
 
-func bad(check, cause, remedy string) Finding {
+func fail(check, cause, remedy string) Finding {
 	return Finding{Check: check, Cause: cause, Remedy: remedy}
 }
 
 // horizon is what the retention is checked against.
-type horizon struct{ processed, retry *config.Age }
+type retentionFlags struct{ processed, retry *config.Age }
 
 const checkTimeout = 30 * time.Second
 
@@ -45,7 +45,7 @@ func Command(app *cli.App) *cobra.Command {
 		Long: `Check connection, pooler mode, schema version, privileges, isolation and retention, warn of settings that may hurt later, and say how
 to fix what is wrong. It changes no message. Run it as the role that the service connects as. Exit code 1 if something is wrong.`,
 	}
-	h := horizon{
+	flags := retentionFlags{
 		processed: config.AgeFlag(cmd.Flags(), "retention", 7*24*time.Hour, "how long your service keeps processed rows: its Retention.Processed"),
 		retry: config.AgeFlag(cmd.Flags(), "retry-horizon", 0, "the longest time after which a message may come again: broker redelivery, "+
 			"replay from a dead-letter queue, a consumer that was down"),
@@ -57,7 +57,7 @@ to fix what is wrong. It changes no message. Run it as the role that the service
 		}
 		ctx, cancel := context.WithTimeout(cmd.Context(), checkTimeout)
 		defer cancel()
-		findings, err := runChecks(ctx, app, h, *handlers)
+		findings, err := runChecks(ctx, app, flags, *handlers)
 		if err != nil {
 			return err
 		}
@@ -79,8 +79,8 @@ to fix what is wrong. It changes no message. Run it as the role that the service
 }
 
 // findings runs the checks. One that the later ones build upon ends them when it fails.
-func runChecks(ctx context.Context, app *cli.App, h horizon, handlers []string) ([]Finding, error) {
-	found := []Finding{checkRetention(h)}
+func runChecks(ctx context.Context, app *cli.App, flags retentionFlags, handlers []string) ([]Finding, error) {
+	found := []Finding{checkRetention(flags)}
 	db, err := database.Open(app, false)
 	if err != nil {
 		return nil, err
@@ -90,9 +90,9 @@ func runChecks(ctx context.Context, app *cli.App, h horizon, handlers []string) 
 		checkConnection, checkTransactions, checkVersion, checkPrivileges, checkStores, checkWarnings, checkNotices, checkIndexes, checkPooler,
 		Backlog(handlers),
 	} {
-		of := step(ctx, db)
-		found = append(found, of...)
-		if slices.ContainsFunc(of, func(f Finding) bool { return !f.OK }) {
+		results := step(ctx, db)
+		found = append(found, results...)
+		if slices.ContainsFunc(results, func(f Finding) bool { return !f.OK }) {
 			break
 		}
 	}
@@ -115,14 +115,14 @@ func writeFindings(w io.Writer, findings []Finding) {
 	}
 }
 
-func checkRetention(h horizon) Finding {
-	processed, retry := time.Duration(*h.processed), time.Duration(*h.retry)
+func checkRetention(flags retentionFlags) Finding {
+	processed, retry := time.Duration(*flags.processed), time.Duration(*flags.retry)
 	if processed == 0 || retry == 0 || processed > retry { // 0 keeps for ever, or says nothing
-		return ok("retention")
+		return pass("retention")
 	}
-	return bad("retention",
-		fmt.Sprintf("processed rows are kept for %s, and a message may come again after %s: it would be handled twice", h.processed, h.retry),
-		fmt.Sprintf("set Retention.Processed to more than %s, or shorten the retries", h.retry))
+	return fail("retention",
+		fmt.Sprintf("processed rows are kept for %s, and a message may come again after %s: it would be handled twice", flags.processed, flags.retry),
+		fmt.Sprintf("set Retention.Processed to more than %s, or shorten the retries", flags.retry))
 }
 
 // checkVersion compares the version of the tables with what this release needs. What newer ones lack is found
@@ -133,27 +133,27 @@ func checkVersion(ctx context.Context, db *database.DB) []Finding {
 	v, err := db.SchemaVersion(ctx)
 	switch {
 	case database.SQLState(err) == "42501":
-		return []Finding{bad("privileges", fmt.Sprintf("this role may not read the table %s, or use its schema (%v)", db.Dialect.Names().Version, err),
-			"as the owner of the tables: "+grants(db.Dialect.Names()))}
+		return []Finding{fail("privileges", fmt.Sprintf("this role may not read the table %s, or use its schema (%v)", db.Dialect.Names().Version, err),
+			"as the owner of the tables: "+grantStatements(db.Dialect.Names()))}
 	case err != nil:
-		return []Finding{bad(check, fmt.Sprintf("the version could not be read (%v)", err), "see whether this is the right database, and its log")}
+		return []Finding{fail(check, fmt.Sprintf("the version could not be read (%v)", err), "see whether this is the right database, and its log")}
 	case v == nil:
-		return []Finding{bad(check, "the tables are not there, or not in the schema and under the names that were given",
+		return []Finding{fail(check, "the tables are not there, or not in the schema and under the names that were given",
 			migrateUp+"; or give --schema and the --table-… flags that the service uses")}
 	case *v < dialect.SchemaVersion:
-		return []Finding{bad(check, fmt.Sprintf("the tables are at version %d, this release needs %d", *v, dialect.SchemaVersion), migrateUp)}
+		return []Finding{fail(check, fmt.Sprintf("the tables are at version %d, this release needs %d", *v, dialect.SchemaVersion), migrateUp)}
 	}
-	return []Finding{ok(check)}
+	return []Finding{pass(check)}
 }
 
 // checkStores asks the stores themselves, which know what they need: columns, isolation, and SQLite's
 // patience.
 func checkStores(ctx context.Context, db *database.DB) []Finding {
 	if err := db.Inbox.Check(ctx); err != nil {
-		return []Finding{bad("inbox and isolation", err.Error(), "do what the cause says")}
+		return []Finding{fail("inbox and isolation", err.Error(), "do what the cause says")}
 	}
 	if err := db.Outbox.Check(ctx); err != nil {
-		return []Finding{bad("outbox", err.Error(), "do what the cause says")}
+		return []Finding{fail("outbox", err.Error(), "do what the cause says")}
 	}
-	return []Finding{ok("inbox and isolation"), ok("outbox")}
+	return []Finding{pass("inbox and isolation"), pass("outbox")}
 }

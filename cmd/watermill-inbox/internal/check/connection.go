@@ -13,9 +13,9 @@ import (
 func checkConnection(ctx context.Context, db *database.DB) []Finding {
 	if err := db.PingContext(ctx); err != nil {
 		cause, remedy := db.Diagnose(err)
-		return []Finding{bad("connection", cause, remedy)}
+		return []Finding{fail("connection", cause, remedy)}
 	}
-	return []Finding{ok("connection")}
+	return []Finding{pass("connection")}
 }
 
 // checkTransactions begins one, which shows a pooler that has none.
@@ -31,11 +31,11 @@ func checkTransactions(ctx context.Context, db *database.DB) []Finding {
 	err := db.QueryRowContext(ctx, "SELECT pg_is_in_recovery(), current_setting('default_transaction_read_only')::boolean").Scan(&standby, &readOnly)
 	switch {
 	case err != nil:
-		return []Finding{bad("transactions", fmt.Sprintf("a query failed (%v)", err), "see the log of the database, and of the pooler")}
+		return []Finding{fail("transactions", fmt.Sprintf("a query failed (%v)", err), "see the log of the database, and of the pooler")}
 	case standby:
-		return []Finding{bad("transactions", "this server is a standby: nothing can be written", "connect to the primary")}
+		return []Finding{fail("transactions", "this server is a standby: nothing can be written", "connect to the primary")}
 	case readOnly:
-		return []Finding{bad("transactions", "transactions are read-only here: default_transaction_read_only is on",
+		return []Finding{fail("transactions", "transactions are read-only here: default_transaction_read_only is on",
 			"reset default_transaction_read_only for the role, the database and the connection string")}
 	}
 	return []Finding{checkBegin(ctx, db)}
@@ -48,11 +48,11 @@ func checkBegin(ctx context.Context, db *database.DB) Finding {
 	}
 	switch {
 	case err == nil:
-		return ok("transactions")
+		return pass("transactions")
 	case errors.Is(err, driver.ErrBadConn) && db.PingContext(ctx) == nil:
 		// PgBouncer in statement mode cuts the connection at BEGIN; the driver says no more than that.
-		return bad("pooler mode", "single statements work, and the connection is cut as a transaction begins: the pooler is in statement mode",
+		return fail("pooler mode", "single statements work, and the connection is cut as a transaction begins: the pooler is in statement mode",
 			"set pool_mode = transaction, or session, for this database in pgbouncer.ini")
 	}
-	return bad("transactions", fmt.Sprintf("no transaction can be begun (%v)", err), "see the log of the database, and of the pooler")
+	return fail("transactions", fmt.Sprintf("no transaction can be begun (%v)", err), "see the log of the database, and of the pooler")
 }

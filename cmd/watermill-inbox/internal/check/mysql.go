@@ -16,10 +16,10 @@ func checkMySQLTransactions(ctx context.Context, db *database.DB) []Finding {
 	var readOnly bool
 	// Most servers answer with a number, MariaDB's newer ones with OFF, ON or the name of a stricter mode.
 	if err := db.QueryRowContext(ctx, `SELECT CAST(@@global.read_only AS CHAR) NOT IN ('0', 'OFF')`).Scan(&readOnly); err != nil {
-		return []Finding{bad("transactions", fmt.Sprintf("a query failed (%v)", err), "see the log of the database")}
+		return []Finding{fail("transactions", fmt.Sprintf("a query failed (%v)", err), "see the log of the database")}
 	}
 	if readOnly {
-		return []Finding{bad("transactions", "this server only reads, as a replica does: read_only is on", "connect to the primary")}
+		return []Finding{fail("transactions", "this server only reads, as a replica does: read_only is on", "connect to the primary")}
 	}
 	return []Finding{checkBegin(ctx, db)}
 }
@@ -47,7 +47,7 @@ func checkMySQLPrivileges(ctx context.Context, db *database.DB) []Finding {
 		return err
 	}
 	for _, table := range tables {
-		quoted := quotedMySQL(names, table.name)
+		quoted := qualifiedMySQLName(names, table.name)
 		grants = append(grants, "GRANT SELECT, INSERT, UPDATE, DELETE ON "+quoted+" TO <user>")
 		for _, s := range []struct{ privilege, text string }{
 			{"SELECT", "SELECT 1 FROM %[1]s WHERE false"},
@@ -56,18 +56,18 @@ func checkMySQLPrivileges(ctx context.Context, db *database.DB) []Finding {
 			{"DELETE", "DELETE FROM %[1]s WHERE false"},
 		} {
 			if err := try(s.privilege, table.name, fmt.Sprintf(s.text, quoted, table.column)); err != nil {
-				return []Finding{bad("privileges", fmt.Sprintf("those on %s could not be tried (%v)", table.name, err), "see whether the table is there, and the log of the database")}
+				return []Finding{fail("privileges", fmt.Sprintf("those on %s could not be tried (%v)", table.name, err), "see whether the table is there, and the log of the database")}
 			}
 		}
 	}
 	if len(missing) > 0 {
-		grants = append(grants, "GRANT SELECT ON "+quotedMySQL(names, names.Version)+" TO <user>")
-		return []Finding{bad("privileges", "this user lacks "+strings.Join(missing, ", "), "as one who may grant them: "+strings.Join(grants, "; ")+";")}
+		grants = append(grants, "GRANT SELECT ON "+qualifiedMySQLName(names, names.Version)+" TO <user>")
+		return []Finding{fail("privileges", "this user lacks "+strings.Join(missing, ", "), "as one who may grant them: "+strings.Join(grants, "; ")+";")}
 	}
-	return []Finding{ok("privileges")}
+	return []Finding{pass("privileges")}
 }
 
-func quotedMySQL(names dialect.Names, table string) string {
+func qualifiedMySQLName(names dialect.Names, table string) string {
 	if names.Schema == "" {
 		return "`" + table + "`"
 	}

@@ -17,7 +17,7 @@ type privileges struct {
 	sequence bool
 }
 
-func needed(names dialect.Names) []privileges {
+func requiredPrivileges(names dialect.Names) []privileges {
 	all := []string{"SELECT", "INSERT", "UPDATE", "DELETE"}
 	return []privileges{
 		{names.Inbox, all, false}, {names.Stored, all, true}, {names.Failures, all, false}, {names.Outbox, all, true},
@@ -35,13 +35,13 @@ func checkPrivileges(ctx context.Context, db *database.DB) []Finding {
 	}
 	names := db.Dialect.Names()
 	var missing []string
-	for _, p := range needed(names) {
-		table := qualified(names, p.table)
+	for _, p := range requiredPrivileges(names) {
+		table := qualifiedName(names, p.table)
 		for _, privilege := range p.needed {
 			var has bool
 			if err := db.QueryRowContext(ctx, "SELECT has_table_privilege($1, $2)", table, privilege).Scan(&has); err != nil {
-				return []Finding{bad("privileges", fmt.Sprintf("those on %s could not be read (%v)", p.table, err),
-					"if the table is missing, correct --table-…, or upgrade, for a newer release has removed it; else, as the owner of the tables: "+grants(names))}
+				return []Finding{fail("privileges", fmt.Sprintf("those on %s could not be read (%v)", p.table, err),
+					"if the table is missing, correct --table-…, or upgrade, for a newer release has removed it; else, as the owner of the tables: "+grantStatements(names))}
 			}
 			if !has {
 				missing = append(missing, privilege+" on "+p.table)
@@ -56,38 +56,38 @@ func checkPrivileges(ctx context.Context, db *database.DB) []Finding {
 		}
 	}
 	if len(missing) > 0 {
-		return []Finding{bad("privileges", "this role lacks "+strings.Join(missing, ", "), "as the owner of the tables: "+grants(names))}
+		return []Finding{fail("privileges", "this role lacks "+strings.Join(missing, ", "), "as the owner of the tables: "+grantStatements(names))}
 	}
-	return []Finding{ok("privileges")}
+	return []Finding{pass("privileges")}
 }
 
 // grants are the statements that give a role everything that it needs.
-func grants(names dialect.Names) string {
+func grantStatements(names dialect.Names) string {
 	var tables, statements []string
-	for _, p := range needed(names) {
+	for _, p := range requiredPrivileges(names) {
 		if slices.Contains(p.needed, "INSERT") {
-			tables = append(tables, qualified(names, p.table))
+			tables = append(tables, qualifiedName(names, p.table))
 		}
 		if p.sequence {
-			statements = append(statements, fmt.Sprintf("GRANT USAGE ON SEQUENCE %s TO <role>", qualified(names, p.table+"_seq_seq")))
+			statements = append(statements, fmt.Sprintf("GRANT USAGE ON SEQUENCE %s TO <role>", qualifiedName(names, p.table+"_seq_seq")))
 		}
 	}
 	statements = append([]string{
 		"GRANT SELECT, INSERT, UPDATE, DELETE ON " + strings.Join(tables, ", ") + " TO <role>",
-		"GRANT SELECT ON " + qualified(names, names.Version) + " TO <role>",
+		"GRANT SELECT ON " + qualifiedName(names, names.Version) + " TO <role>",
 	}, statements...)
 	if names.Schema != "" {
-		statements = append([]string{"GRANT USAGE ON SCHEMA " + quoted(names.Schema) + " TO <role>"}, statements...)
+		statements = append([]string{"GRANT USAGE ON SCHEMA " + quoteIdentifier(names.Schema) + " TO <role>"}, statements...)
 	}
 	return strings.Join(statements, "; ") + ";"
 }
 
 // qualified quotes a table; names hold no quote themselves, as Validate has seen to.
-func qualified(names dialect.Names, table string) string {
+func qualifiedName(names dialect.Names, table string) string {
 	if names.Schema == "" {
-		return quoted(table)
+		return quoteIdentifier(table)
 	}
-	return quoted(names.Schema) + "." + quoted(table)
+	return quoteIdentifier(names.Schema) + "." + quoteIdentifier(table)
 }
 
-func quoted(name string) string { return `"` + name + `"` }
+func quoteIdentifier(name string) string { return `"` + name + `"` }

@@ -12,7 +12,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-func warning(check, cause, remedy string) Finding {
+func warn(check, cause, remedy string) Finding {
 	return Finding{Check: check, OK: true, Warning: true, Cause: cause, Remedy: remedy}
 }
 
@@ -21,16 +21,16 @@ func checkWarnings(ctx context.Context, db *database.DB) []Finding {
 	const check = "durability"
 	warnings, err := db.UnitOfWork.Warnings(ctx)
 	if err != nil {
-		return []Finding{bad(check, fmt.Sprintf("the settings could not be read (%v)", err), "see the log of the database")}
+		return []Finding{fail(check, fmt.Sprintf("the settings could not be read (%v)", err), "see the log of the database")}
 	}
 	found := []Finding{}
 	durable := true
 	for _, w := range warnings {
 		durable = durable && w.Check != check
-		found = append(found, warning(w.Check, w.Cause, w.Remedy))
+		found = append(found, warn(w.Check, w.Cause, w.Remedy))
 	}
 	if durable {
-		found = append(found, ok(check))
+		found = append(found, pass(check))
 	}
 	return found
 }
@@ -43,20 +43,20 @@ func checkNotices(ctx context.Context, db *database.DB) (found []Finding) {
 	}
 	rows, err := db.QueryContext(ctx, queries["notices"])
 	if err != nil {
-		return []Finding{bad("access", fmt.Sprintf("the grants could not be read (%v)", err), "see the log of the database")}
+		return []Finding{fail("access", fmt.Sprintf("the grants could not be read (%v)", err), "see the log of the database")}
 	}
 	defer func() { _ = rows.Close() }()
 	for rows.Next() {
 		var check, cause, remedy string
 		if err := rows.Scan(&check, &cause, &remedy); err != nil {
-			return append(found, bad("access", err.Error(), "see the log of the database"))
+			return append(found, fail("access", err.Error(), "see the log of the database"))
 		}
 		if check != "search path" || db.Dialect.Names().Schema == "" {
-			found = append(found, warning(check, cause, remedy))
+			found = append(found, warn(check, cause, remedy))
 		}
 	}
 	if err := rows.Err(); err != nil {
-		found = append(found, bad("access", err.Error(), "see the log of the database"))
+		found = append(found, fail("access", err.Error(), "see the log of the database"))
 	}
 	return found
 }
@@ -66,11 +66,11 @@ func checkIndexes(ctx context.Context, db *database.DB) []Finding {
 	missing, err := migrate.MissingIndexes(ctx, db.DB, db.Dialect)
 	switch {
 	case err != nil:
-		return []Finding{bad("index", err.Error(), "see the log of the database")}
+		return []Finding{fail("index", err.Error(), "see the log of the database")}
 	case len(missing) == 0:
 		return nil
 	}
-	return []Finding{warning("index", "an index on the age of handled messages is missing or half built: after some weeks a purge reads the whole table, however little is old",
+	return []Finding{warn("index", "an index on the age of handled messages is missing or half built: after some weeks a purge reads the whole table, however little is old",
 		"as the owner run watermill-inbox migrate up; or, where another tool has made the tables, each by itself: "+strings.Join(missing, "; "))}
 }
 
@@ -84,7 +84,7 @@ func checkPooler(ctx context.Context, db *database.DB) []Finding {
 		err = uow.New(uow.SQL(db.DB), db.Dialect).CheckSchema(ctx, queries["version"], queries["probe"])
 	}
 	if errors.Is(err, uow.ErrStatementsShared) {
-		return []Finding{warning("prepared statements", "the pooler lets one client run the prepared statements of another",
+		return []Finding{warn("prepared statements", "the pooler lets one client run the prepared statements of another",
 			"with lib/pq use uow.Unprepared() and binary_parameters=yes, with pgx default_query_exec_mode=exec; or let the pooler keep track of them")}
 	}
 	return nil

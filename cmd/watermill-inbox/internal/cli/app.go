@@ -75,12 +75,12 @@ func (app *App) Notef(format string, args ...any) {
 
 // logger writes one JSON object a line to the standard error. Nothing in it shows a secret.
 func (app *App) Logger(level string) (watermill.LoggerAdapter, error) {
-	var at slog.Level
-	if err := at.UnmarshalText([]byte(level)); err != nil {
+	var minLevel slog.Level
+	if err := minLevel.UnmarshalText([]byte(level)); err != nil {
 		return nil, Usagef("%s is %q; use debug, info, warn or error", app.Source("log-level"), output.Clean(level, 64))
 	}
 	return watermill.NewSlogLogger(slog.New(slog.NewJSONHandler(app.Stderr, &slog.HandlerOptions{
-		Level: at,
+		Level: minLevel,
 		ReplaceAttr: func(_ []string, attr slog.Attr) slog.Attr {
 			switch value := attr.Value.Any().(type) {
 			case string:

@@ -27,8 +27,8 @@ func Group(name, short string) *cobra.Command {
 		if len(args) == 0 {
 			return Usagef("say what to do; see %s --help", path)
 		}
-		if near := cmd.SuggestionsFor(args[0]); len(near) > 0 {
-			return Usagef("there is no such command; did you mean %s %s?", path, near[0])
+		if suggestions := cmd.SuggestionsFor(args[0]); len(suggestions) > 0 {
+			return Usagef("there is no such command; did you mean %s %s?", path, suggestions[0])
 		}
 		return Usagef("there is no such command; see %s --help", path)
 	}}

@@ -12,8 +12,8 @@ import (
 // age is a duration as Go writes it, or in days: 90m, 36h, 7d.
 type Age time.Duration
 
-func (a *Age) Set(text string) error {
-	d, err := timeutil.ParseAge(text)
+func (a *Age) Set(value string) error {
+	d, err := timeutil.ParseAge(value)
 	*a = Age(d)
 	return err
 }
@@ -29,10 +29,10 @@ func (a *Age) String() string {
 }
 
 // ageFlag adds a flag for a duration.
-func AgeFlag(flags *pflag.FlagSet, name string, fallback time.Duration, text string) *Age {
-	a := Age(fallback)
-	flags.Var(&a, name, text)
-	if fallback == 0 {
+func AgeFlag(flags *pflag.FlagSet, name string, defaultValue time.Duration, usage string) *Age {
+	a := Age(defaultValue)
+	flags.Var(&a, name, usage)
+	if defaultValue == 0 {
 		flags.Lookup(name).DefValue = "0" // so that the help names no default: it means that nothing is set
 	}
 	return &a

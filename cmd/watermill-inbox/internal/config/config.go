@@ -31,9 +31,9 @@ func Load(app *cli.App, cmd *cobra.Command) error {
 	app.Sources = map[string]string{}
 	if app.ConfigFile == "" {
 		app.Sources["config"] = cli.EnvName("config")
-		app.ConfigFile = unwrapped(app.Getenv(cli.EnvName("config")))
+		app.ConfigFile = unquote(app.Getenv(cli.EnvName("config")))
 	}
-	file, err := readSettings(app, cmd.Root())
+	file, err := readFile(app, cmd.Root())
 	if err != nil {
 		return err
 	}
@@ -45,21 +45,21 @@ func Load(app *cli.App, cmd *cobra.Command) error {
 		}
 		value := flag.Value.String()
 		if !flag.Changed {
-			place := names[0]
-			if value = unwrapped(app.Getenv(names[0])); value == "" {
-				place, value = fmt.Sprintf("%s in %s, line %d,", flag.Name, app.ConfigFile, file[flag.Name].line), file[flag.Name].value
+			source := names[0]
+			if value = unquote(app.Getenv(names[0])); value == "" {
+				source, value = fmt.Sprintf("%s in %s, line %d,", flag.Name, app.ConfigFile, file[flag.Name].line), file[flag.Name].value
 			}
 			if value != "" {
-				app.Sources[flag.Name] = place
+				app.Sources[flag.Name] = source
 			}
 		}
 		switch {
 		case value == "":
-		case refers(flag, value):
-			err = errors.Join(err, unfilled(app.Source(flag.Name), names[0], value))
+		case isVariableReference(flag, value):
+			err = errors.Join(err, unexpandedVariableError(app.Source(flag.Name), names[0], value))
 		case !flag.Changed:
-			if fault := flags.Set(flag.Name, value); fault != nil {
-				err = errors.Join(err, InvalidValue(app.Source(flag.Name), flag, fault))
+			if setErr := flags.Set(flag.Name, value); setErr != nil {
+				err = errors.Join(err, InvalidValue(app.Source(flag.Name), flag, setErr))
 			}
 		}
 		if flag.Value.Type() == "int" && flag.Value.String() == "0" {
@@ -71,7 +71,7 @@ func Load(app *cli.App, cmd *cobra.Command) error {
 
 // unwrapped drops what comes with a variable's value by accident: the end of line of a secret's file, and the quotes that Docker
 // takes for a part of it.
-func unwrapped(value string) string {
+func unquote(value string) string {
 	value = strings.TrimSpace(value)
 	for _, quote := range []string{`"`, "'"} {
 		if inner, found := strings.CutPrefix(value, quote); found && strings.HasSuffix(inner, quote) {
@@ -84,31 +84,31 @@ func unwrapped(value string) string {
 // reference finds a variable that a shell or compose would have filled in: alone, or anywhere in braces. Any other $ is one, of a
 // password say.
 var (
-	reference = regexp.MustCompile(`^\s*\$(\w+|\(\w+\))\s*$`)
-	braced    = regexp.MustCompile(`\$\{\w`)
+	bareReference   = regexp.MustCompile(`^\s*\$(\w+|\(\w+\))\s*$`)
+	bracedReference = regexp.MustCompile(`\$\{\w`)
 )
 
 // refers reports whether a value refers to a variable. An exchange may be called $events.
-func refers(flag *pflag.Flag, value string) bool {
-	named := flag.Name == "exchange" || flag.Name == "routing-key"
-	return braced.MatchString(value) || !named && reference.MatchString(value)
+func isVariableReference(flag *pflag.Flag, value string) bool {
+	allowsDollar := flag.Name == "exchange" || flag.Name == "routing-key"
+	return bracedReference.MatchString(value) || !allowsDollar && bareReference.MatchString(value)
 }
 
 // unfilled refuses a reference: values are taken as they stand, and a database file could get that name.
-func unfilled(place, name, value string) error {
+func unexpandedVariableError(source, name, value string) error {
 	escape := ""
 	if strings.Contains(value, "://") {
 		escape = "; a $ that is meant is written as %24"
 	}
-	return cli.Usagef("%s refers to another variable, which is not filled in here; set %s to that variable's value%s", place, name, escape)
+	return cli.Usagef("%s refers to another variable, which is not filled in here; set %s to that variable's value%s", source, name, escape)
 }
 
 // misfit refuses what is no value of a flag, and says how one is written.
-func InvalidValue(place string, flag *pflag.Flag, err error) error {
+func InvalidValue(source string, flag *pflag.Flag, err error) error {
 	form := "a whole number"
-	_, days := flag.Value.(*Age)
+	_, isAge := flag.Value.(*Age)
 	switch kind := flag.Value.Type(); {
-	case days:
+	case isAge:
 		form = "a number with its unit, such as 90m, 36h or 30d, and not below 0"
 	case kind == "duration":
 		form = "a number with its unit, such as 500ms, 60s or 2h"
@@ -117,5 +117,5 @@ func InvalidValue(place string, flag *pflag.Flag, err error) error {
 	case errors.Is(err, strconv.ErrRange):
 		form = "a number of fewer digits"
 	}
-	return cli.Usagef("%s does not fit; use %s", place, form)
+	return cli.Usagef("%s does not fit; use %s", source, form)
 }

@@ -12,7 +12,7 @@ import (
 
 // plainText gives the text of a file as an editor has saved it: in UTF-8 or UTF-16, with a byte-order mark or without, and
 // with the line ends of any system. A legacy code page does not say which one it is, so nobody guesses.
-func plainText(file []byte) (string, error) {
+func decodeText(file []byte) (string, error) {
 	text := string(bytes.TrimPrefix(file, []byte("\ufeff")))
 	if order := utf16Order(file); order != nil {
 		units := make([]uint16, len(file)/2)

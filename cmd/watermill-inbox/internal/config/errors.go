@@ -13,7 +13,7 @@ import (
 var (
 	// libraryField is what the library calls a setting, as in "outboxstore: ForwarderConfig.Batch is 0".
 	libraryField = regexp.MustCompile(`(?:\w+: )*\b(ForwarderConfig|Names|Connection|DeadFilter|Filter)\.(\w+)`)
-	hump         = regexp.MustCompile(`([a-z])([A-Z])`)
+	wordBoundary = regexp.MustCompile(`([a-z])([A-Z])`)
 	outOfBounds  = regexp.MustCompile(`,? is (-?\d\S*); `)
 )
 
@@ -21,14 +21,14 @@ var (
 func TranslateError(app *cli.App, cmd *cobra.Command, err error) error {
 	var lines []string
 	for line := range strings.SplitSeq(err.Error(), "\n") {
-		named := libraryField.ReplaceAllStringFunc(line, func(field string) string {
-			if flag := settingOf(cmd.Flags(), field); flag != nil {
+		translated := libraryField.ReplaceAllStringFunc(line, func(field string) string {
+			if flag := flagForField(cmd.Flags(), field); flag != nil {
 				return app.Source(flag.Name)
 			}
 			return field
 		})
-		if named != line { // a field without a setting has its value from one that is named
-			lines = append(lines, outOfBounds.ReplaceAllString(named, ": $1 is out of bounds; "))
+		if translated != line { // a field without a setting has its value from one that is named
+			lines = append(lines, outOfBounds.ReplaceAllString(translated, ": $1 is out of bounds; "))
 		}
 	}
 	if lines == nil {
@@ -38,9 +38,9 @@ func TranslateError(app *cli.App, cmd *cobra.Command, err error) error {
 }
 
 // settingOf finds the flag that sets a field of the library.
-func settingOf(flags *pflag.FlagSet, field string) *pflag.Flag {
+func flagForField(flags *pflag.FlagSet, field string) *pflag.Flag {
 	parts := libraryField.FindStringSubmatch(field)
-	name := strings.ToLower(hump.ReplaceAllString(parts[2], "$1-$2"))
+	name := strings.ToLower(wordBoundary.ReplaceAllString(parts[2], "$1-$2"))
 	switch {
 	case parts[1] == "Names" && name != "schema":
 		name = "table-" + name

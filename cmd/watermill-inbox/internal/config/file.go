@@ -24,7 +24,7 @@ type setting struct {
 
 // readSettings reads the file. One file serves every command, so it may hold settings of others; a name
 // that no command knows is a mistake. What is wrong is named by its line and never quoted: it may be a secret.
-func readSettings(app *cli.App, root *cobra.Command) (map[string]setting, error) {
+func readFile(app *cli.App, root *cobra.Command) (map[string]setting, error) {
 	path := app.ConfigFile
 	if path == "" {
 		return nil, nil
@@ -37,34 +37,34 @@ func readSettings(app *cli.App, root *cobra.Command) (map[string]setting, error)
 	for _, cmd := range append(root.Commands(), root) {
 		cmd.Flags().VisitAll(func(flag *pflag.Flag) { known[flag.Name] = known[flag.Name] || flag.Annotations[EnvAnnotation] != nil })
 	}
-	text, err := plainText(file)
+	text, err := decodeText(file)
 	if err != nil {
 		return nil, cli.Usagef("%s: %w", path, err)
 	}
-	settings, err := parseSettings(text, known)
+	settings, err := parseFile(text, known)
 	if err != nil {
 		return nil, cli.Usagef("%s: %w", path, err)
 	}
 	return settings, nil
 }
 
-func parseSettings(text string, known map[string]bool) (map[string]setting, error) {
-	lines := tidy(strings.Split(text, "\n"), known)
+func parseFile(text string, known map[string]bool) (map[string]setting, error) {
+	lines := normalizeLines(strings.Split(text, "\n"), known)
 	var document yaml.Node
 	if err := yaml.Unmarshal([]byte(strings.Join(lines, "\n")), &document); err != nil {
-		return nil, broken(lines, err)
+		return nil, syntaxError(lines, err)
 	}
 	if document.IsZero() || document.Content[0].Tag == "!!null" {
 		return nil, nil // empty, but for comments
 	}
 	top := document.Content[0]
 	if top.Kind != yaml.MappingNode {
-		return nil, fmt.Errorf(noSettingIn, top.Line)
+		return nil, fmt.Errorf(noSettingFormat, top.Line)
 	}
 	settings := map[string]setting{}
-	var faults []error
-	fault := func(line int, format string, args ...any) {
-		faults = append(faults, fmt.Errorf("line %d "+format, append([]any{line}, args...)...))
+	var errs []error
+	addError := func(line int, format string, args ...any) {
+		errs = append(errs, fmt.Errorf("line %d "+format, append([]any{line}, args...)...))
 	}
 	for i := 0; i < len(top.Content); i += 2 {
 		key, value := top.Content[i], top.Content[i+1]
@@ -72,12 +72,12 @@ func parseSettings(text string, known map[string]bool) (map[string]setting, erro
 			value = value.Alias
 		}
 		name := settingName(key.Value)
-		before, twice := settings[name]
-		twice = twice && !before.merged
+		previous, duplicate := settings[name]
+		duplicate = duplicate && !previous.merged
 		var merged map[string]string
 		if key.Tag == "!!merge" && value.Decode(&merged) == nil {
 			for name, text := range merged {
-				if _, own := settings[settingName(name)]; !own {
+				if _, exists := settings[settingName(name)]; !exists {
 					settings[settingName(name)] = setting{text, key.Line, true}
 				}
 			}
@@ -85,13 +85,13 @@ func parseSettings(text string, known map[string]bool) (map[string]setting, erro
 		}
 		switch {
 		case value.Kind == yaml.MappingNode && value.Style&yaml.FlowStyle == 0:
-			fault(key.Line, "has names below its own; write each in full on a line of its own, as in table-inbox: inbox_messages")
+			addError(key.Line, "has names below its own; write each in full on a line of its own, as in table-inbox: inbox_messages")
 		case !known[name]:
-			fault(key.Line, "sets %q, which is no setting; see watermill-inbox forward --help", output.Clean(key.Value, 64))
+			addError(key.Line, "sets %q, which is no setting; see watermill-inbox forward --help", output.Clean(key.Value, 64))
 		case value.Kind != yaml.ScalarNode:
-			fault(key.Line, "sets %s to a list or a map; put the value in quotes if it begins with [ or {", name)
-		case twice:
-			fault(key.Line, "sets %s again, after line %d; delete one of the two", name, before.line)
+			addError(key.Line, "sets %s to a list or a map; put the value in quotes if it begins with [ or {", name)
+		case duplicate:
+			addError(key.Line, "sets %s again, after line %d; delete one of the two", name, previous.line)
 		case value.Tag == "!!null":
 			settings[name] = setting{line: key.Line}
 		default:
@@ -102,7 +102,7 @@ func parseSettings(text string, known map[string]bool) (map[string]setting, erro
 			settings[name] = setting{value: text, line: key.Line}
 		}
 	}
-	return settings, errors.Join(faults...)
+	return settings, errors.Join(errs...)
 }
 
 // settingName is the name of the flag, also for one that is written as its variable is.
@@ -111,14 +111,14 @@ func settingName(text string) string {
 }
 
 var (
-	settingLine = regexp.MustCompile(`^` + blank + `([A-Za-z_-]+)` + blank + `[:=]` + blank + `(.*?)` + blank + `$`)
-	roundQuotes = regexp.MustCompile(`^[“”„‘’‚]([^“”‘’]*)[“”‘’](,|\s+#.*)?$`)
-	wideComment = regexp.MustCompile(`\p{Zs}+#`)
-	fence       = regexp.MustCompile("^" + blank + "```\\w*" + blank + "$")
-	mark        = regexp.MustCompile(`^` + blank + `(---|\.\.\.)` + blank + `$`) // behind settings it ends them
-	comma       = regexp.MustCompile(`^\s*["']?[\w-]+["']?\s*:\s*["'].*["']\s*,\s*(#.*)?$`)
-	openQuote   = regexp.MustCompile(`^[^:]*:\s*["']`)
-	yamlLine    = regexp.MustCompile(`^yaml: line (\d+):`)
+	settingLine    = regexp.MustCompile(`^` + blank + `([A-Za-z_-]+)` + blank + `[:=]` + blank + `(.*?)` + blank + `$`)
+	smartQuotes    = regexp.MustCompile(`^[“”„‘’‚]([^“”‘’]*)[“”‘’](,|\s+#.*)?$`)
+	wideComment    = regexp.MustCompile(`\p{Zs}+#`)
+	codeFence      = regexp.MustCompile("^" + blank + "```\\w*" + blank + "$")
+	documentMarker = regexp.MustCompile(`^` + blank + `(---|\.\.\.)` + blank + `$`) // behind settings it ends them
+	trailingComma  = regexp.MustCompile(`^\s*["']?[\w-]+["']?\s*:\s*["'].*["']\s*,\s*(#.*)?$`)
+	openQuote      = regexp.MustCompile(`^[^:]*:\s*["']`)
+	yamlLine       = regexp.MustCompile(`^yaml: line (\d+):`)
 )
 
 // blank is whatever shows as nothing, as in text that was copied from a web page.
@@ -126,17 +126,17 @@ const blank = `[\s\p{Zs}\p{Cf}]*`
 
 // tidy corrects what can mean one thing only: a setting that is indented, has another sign than a colon and a space after its name, or
 // quotes of a word processor, and lines that only surround settings. Each line stays in its place.
-func tidy(lines []string, known map[string]bool) []string {
-	begun := false
+func normalizeLines(lines []string, known map[string]bool) []string {
+	inSettings := false
 	for i, line := range lines {
 		if m := settingLine.FindStringSubmatch(line); m != nil && known[settingName(m[1])] {
-			begun = true
+			inSettings = true
 			value := m[2]
 			if !strings.HasPrefix(value, `"`) && !strings.HasPrefix(value, "'") {
 				value = wideComment.ReplaceAllString(value, " #")
 			}
-			lines[i] = settingName(m[1]) + ": " + roundQuotes.ReplaceAllString(value, `"$1"$2`)
-		} else if fence.MatchString(line) || !begun && mark.MatchString(line) {
+			lines[i] = settingName(m[1]) + ": " + smartQuotes.ReplaceAllString(value, `"$1"$2`)
+		} else if codeFence.MatchString(line) || !inSettings && documentMarker.MatchString(line) {
 			lines[i] = ""
 		}
 	}
@@ -144,22 +144,22 @@ func tidy(lines []string, known map[string]bool) []string {
 }
 
 // broken says which line is no YAML. One that is none by itself is it, wherever the parser stopped.
-func broken(lines []string, err error) error {
+func syntaxError(lines []string, err error) error {
 	for i, line := range lines {
 		if strings.HasPrefix(strings.TrimSpace(line), "{") {
 			break // JSON goes over several lines
 		}
-		if comma.MatchString(line) {
+		if trailingComma.MatchString(line) {
 			return fmt.Errorf("line %d ends in a comma; leave it out, or put braces around all settings", i+1)
 		}
 		if strings.TrimLeft(line, " \t") != line {
 			continue // it belongs to the one before
 		}
-		var alone yaml.Node
-		switch err := yaml.Unmarshal([]byte(line), &alone); {
-		case err == nil && (alone.IsZero() || alone.Content[0].Kind == yaml.MappingNode):
+		var node yaml.Node
+		switch err := yaml.Unmarshal([]byte(line), &node); {
+		case err == nil && (node.IsZero() || node.Content[0].Kind == yaml.MappingNode):
 		case err == nil:
-			return fmt.Errorf(noSettingIn, i+1)
+			return fmt.Errorf(noSettingFormat, i+1)
 		case openQuote.MatchString(line):
 			return fmt.Errorf("line %d has a quotation mark too few or too many", i+1)
 		default:
@@ -172,4 +172,4 @@ func broken(lines []string, err error) error {
 	return errors.New("is no YAML or JSON of settings; write one a line, as in dsn: app.db")
 }
 
-const noSettingIn = "line %d has no setting; write one a line, as in dsn: app.db"
+const noSettingFormat = "line %d has no setting; write one a line, as in dsn: app.db"

@@ -34,7 +34,7 @@ type DB struct {
 }
 
 // connections are enough for a tool: the forwarder claims, writes back and renews at the same time.
-const connections = 4
+const maxConnections = 4
 
 // purgeChunk is how many rows of a kind are deleted in one transaction.
 const PurgeChunk = 1000
@@ -53,7 +53,7 @@ var secondURL = regexp.MustCompile(`(?i)[,;\s](postgres|postgresql|mysql|mariadb
 // address reads the connection string. Its faults say nothing of what it holds.
 func ParseAddress(app *cli.App) (Address, error) {
 	scheme, _, isURL := strings.Cut(app.DSN, "://")
-	_, inForm := secrets.MySQLPassword(app.DSN)
+	_, isMySQLDSN := secrets.MySQLPassword(app.DSN)
 	switch scheme = strings.ToLower(scheme); {
 	case app.DSN == "":
 		return Address{}, cli.Usagef("no database is named; set --dsn or %s to postgres://…, mysql://… or to the path of a SQLite file", cli.EnvName("dsn"))
@@ -71,18 +71,18 @@ func ParseAddress(app *cli.App) (Address, error) {
 		dsn.RawQuery = parameters.Encode()
 		return Address{driver: "postgres", DSN: dsn.String(), Dialect: dialect.Postgres}, nil
 	case isURL && (scheme == "mysql" || scheme == "mariadb"):
-		return mysqlURL(app)
-	case inForm:
-		return mysqlAddress(app)
+		return parseMySQLURL(app)
+	case isMySQLDSN:
+		return parseMySQLDSN(app)
 	case isURL && scheme != "file":
 		return Address{}, cli.Usagef("%s begins with a scheme that is not supported; use postgres://…, mysql://… or the path of a SQLite file", app.Source("dsn"))
 	}
-	return sqliteAddress(app)
+	return parseSQLiteDSN(app)
 }
 
 // sqliteAddress takes a path, and what services open a database by: file:app.db?_txlock=immediate, also without file:. It adds what
 // the library needs. The file's journal mode it leaves alone: that is the application's to choose.
-func sqliteAddress(app *cli.App) (Address, error) {
+func parseSQLiteDSN(app *cli.App) (Address, error) {
 	path, parameters, _ := strings.Cut(app.DSN, "?")
 	file := path
 	if !strings.HasPrefix(path, "file:") {
@@ -108,7 +108,7 @@ var fileMode = regexp.MustCompile(`[?&]mode=([^&#]*)`)
 
 // existing keeps SQLite from making the file: an empty one in the place of a name that was mistyped would look like a database
 // without messages. A mode that writes nothing, or in memory only, stays.
-func (a Address) existing() Address {
+func (a Address) withoutCreate() Address {
 	modes := fileMode.FindAllStringSubmatch(a.DSN, -1)
 	if writesNoFile := len(modes) > 0 && (modes[len(modes)-1][1] == "ro" || modes[len(modes)-1][1] == "memory"); a.file != "" && !writesNoFile {
 		a.DSN += "&mode=rw" // the last one counts
@@ -127,7 +127,7 @@ func Open(app *cli.App, create bool) (*DB, error) {
 		return nil, cli.Usagef("%w", err)
 	}
 	if !create {
-		a = a.existing()
+		a = a.withoutCreate()
 	} else if _, err := os.Stat(a.file); err != nil && serverAddress.MatchString(a.file) {
 		return nil, cli.Usagef("%s is the address of a server, not the name of a SQLite file; write it as postgres://host:port/database", app.Source("dsn"))
 	}
@@ -135,8 +135,8 @@ func Open(app *cli.App, create bool) (*DB, error) {
 	if err != nil {
 		return nil, err
 	}
-	db.SetMaxOpenConns(connections)
-	db.SetMaxIdleConns(connections)
+	db.SetMaxOpenConns(maxConnections)
+	db.SetMaxIdleConns(maxConnections)
 	// Unprepared: the database may be behind a pooler that gives each transaction another connection.
 	work := uow.New(uow.SQL(db, uow.Unprepared()), d)
 	outbox := outboxstore.New(work, outboxstore.MaxPayload(256<<20)) // an edited message may be as large as services make them, which nobody knows here
@@ -156,7 +156,7 @@ func With(ctx context.Context, app *cli.App, fn func(context.Context, *DB) error
 func (db *DB) Run(ctx context.Context, fn func(context.Context, *DB) error) error {
 	defer func() { _ = db.Close() }()
 	if db.file != "" {
-		if err := db.PingContext(ctx); cannotOpen(err) {
+		if err := db.PingContext(ctx); isCannotOpen(err) {
 			cause, remedy := db.Diagnose(err)
 			return fmt.Errorf("%s; %s", cause, remedy)
 		}

@@ -20,7 +20,7 @@ func SQLState(err error) string {
 }
 
 // cannotOpen reports whether SQLite finds no file, or may not open it.
-func cannotOpen(err error) bool {
+func isCannotOpen(err error) bool {
 	const cantOpen = 14 // https://sqlite.org/rescode.html#cantopen
 	var coded interface{ Code() int }
 	return errors.As(err, &coded) && coded.Code()&0xff == cantOpen
@@ -37,10 +37,10 @@ func (db *DB) Diagnose(err error) (cause, remedy string) {
 	}
 	code, text := SQLState(err), err.Error()
 	switch {
-	case serverAddress.MatchString(db.file) && cannotOpen(err):
+	case serverAddress.MatchString(db.file) && isCannotOpen(err):
 		return fmt.Sprintf("%s was taken for the name of a SQLite file, and there is none", db.file),
 			"write the address of a Postgres server as postgres://host:port/database"
-	case db.file != "" && cannotOpen(err):
+	case db.file != "" && isCannotOpen(err):
 		return fmt.Sprintf("there is no database file %s, or this user may not open it", db.file),
 			"correct the path, or run: watermill-inbox migrate up, which makes the file but not its directory"
 	case code == "28P01" || strings.Contains(text, "password authentication failed"):

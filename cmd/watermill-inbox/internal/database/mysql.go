@@ -17,16 +17,16 @@ import (
 )
 
 // mysqlAddress takes that form.
-func mysqlAddress(app *cli.App) (Address, error) {
+func parseMySQLDSN(app *cli.App) (Address, error) {
 	cfg, err := mysql.ParseDSN(app.DSN)
 	if err != nil { // it may hold a part of the password
 		return Address{}, cli.Usagef("%s is not valid: use mysql://<user>:<password>@<host>:<port>/<database>, or the form that your service uses, <user>:<password>@tcp(<host>:<port>)/<database>, with %%2F for a slash in its parameters", app.Source("dsn"))
 	}
-	return mysqlConfig(app, cfg)
+	return mysqlAddress(app, cfg)
 }
 
 // mysqlURL takes a URL with the driver's parameters.
-func mysqlURL(app *cli.App) (Address, error) {
+func parseMySQLURL(app *cli.App) (Address, error) {
 	if strings.Contains(app.DSN, "@tcp(") || strings.Contains(app.DSN, "@unix(") {
 		return Address{}, cli.Usagef("%s mixes two forms; leave out its scheme, or write mysql://<user>:<password>@<host>:<port>/<database>", app.Source("dsn"))
 	}
@@ -51,10 +51,10 @@ func mysqlURL(app *cli.App) (Address, error) {
 	}
 	cfg.User = u.User.Username()
 	cfg.Passwd, _ = u.User.Password()
-	return mysqlConfig(app, cfg)
+	return mysqlAddress(app, cfg)
 }
 
-func mysqlConfig(app *cli.App, cfg *mysql.Config) (Address, error) {
+func mysqlAddress(app *cli.App, cfg *mysql.Config) (Address, error) {
 	switch {
 	case cfg.DBName == "":
 		return Address{}, cli.Usagef("%s names no database; put it at the end, after a slash", app.Source("dsn"))
@@ -80,11 +80,11 @@ func (a Address) connect() (*sql.DB, error) {
 
 // Numbers of the servers' errors: https://dev.mysql.com/doc/mysql-errors/8.4/en/server-error-reference.html
 const (
-	mysqlTooMany        = 1040
-	mysqlNoDatabase     = 1049
-	mysqlDatabaseDenied = 1044
-	mysqlUserDenied     = 1045
-	mysqlShutdown       = 1053
+	mysqlTooManyConnections = 1040
+	mysqlNoDatabase         = 1049
+	mysqlDatabaseDenied     = 1044
+	mysqlUserDenied         = 1045
+	mysqlShutdown           = 1053
 )
 
 // diagnoseMySQL says why a MySQL or MariaDB lets nobody in.
@@ -98,7 +98,7 @@ func diagnoseMySQL(err error) (cause, remedy string, known bool) {
 		return detail("the server has no such database"), "correct the name in the connection string, or run CREATE DATABASE", true
 	case mysqlDatabaseDenied:
 		return detail("this user may not use the database, or there is none"), "correct its name in the connection string, or grant the user something in it", true
-	case mysqlTooMany:
+	case mysqlTooManyConnections:
 		return detail("the server has no connection left"), "raise max_connections, or use smaller pools", true
 	case mysqlShutdown:
 		return detail("the server is shutting down"), "wait for it, and run this again", true

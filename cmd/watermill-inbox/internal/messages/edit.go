@@ -21,34 +21,34 @@ import (
 )
 
 // editing is what edit does in one of the boxes.
-type editing struct {
+type editor struct {
 	read func(ctx context.Context, seq int64) (*message.Message, error)
-	edit func(ctx context.Context, seq int64, m inbox.Edit) (outboxstore.Changed, error)
+	edit func(ctx context.Context, seq int64, edit inbox.Edit) (outboxstore.Changed, error)
 }
 
-func inboxEdit(app *cli.App) *cobra.Command {
-	return editCommand(app, "Replay one dead message with another payload or metadata", func(db *database.DB) editing {
-		return editing{edit: db.Inbox.EditDead, read: func(ctx context.Context, seq int64) (*message.Message, error) {
+func inboxEditCommand(app *cli.App) *cobra.Command {
+	return editCommand(app, "Replay one dead message with another payload or metadata", func(db *database.DB) editor {
+		return editor{edit: db.Inbox.EditDead, read: func(ctx context.Context, seq int64) (*message.Message, error) {
 			row, err := db.Inbox.ReadDead(ctx, seq)
 			return row.Envelope.Message, err
 		}}
 	})
 }
 
-func outboxEdit(app *cli.App) *cobra.Command {
-	return editCommand(app, "Requeue one dead message with another payload or metadata", func(db *database.DB) editing {
-		return editing{edit: db.Outbox.Edit, read: func(ctx context.Context, seq int64) (*message.Message, error) {
+func outboxEditCommand(app *cli.App) *cobra.Command {
+	return editCommand(app, "Requeue one dead message with another payload or metadata", func(db *database.DB) editor {
+		return editor{edit: db.Outbox.Edit, read: func(ctx context.Context, seq int64) (*message.Message, error) {
 			row, err := db.Outbox.Read(ctx, seq)
 			return row.Envelope.Message, err
 		}}
 	})
 }
 
-func editCommand(app *cli.App, short string, of func(*database.DB) editing) *cobra.Command {
+func editCommand(app *cli.App, short string, newEditor func(*database.DB) editor) *cobra.Command {
 	var file, by string
 	var set, without []string
 	cmd := &cobra.Command{
-		Use: "edit NUMBER", Short: short, Args: oneNumber,
+		Use: "edit NUMBER", Short: short, Args: exactlyOneArg,
 		Long: short + ". Its id stays. The message as it was is kept for 30 days:\n" +
 			"watermill-inbox find names its number, and show shows it.",
 	}
@@ -58,56 +58,56 @@ func editCommand(app *cli.App, short string, of func(*database.DB) editing) *cob
 	flags.StringArrayVar(&without, "without", nil, "key of metadata to take out; may be repeated")
 	flags.StringVar(&by, "by", "", "who does it (default: the user of this shell)")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		seqs, err := numbers(args)
+		seqs, err := parseSeqs(args)
 		if err != nil {
 			return err
 		}
-		m := inbox.Edit{By: cmp.Or(by, app.User())}
+		edit := inbox.Edit{By: cmp.Or(by, app.User())}
 		switch {
 		case file == "" && len(set) == 0 && len(without) == 0:
 			return cli.Usagef("say what to change: --payload, --metadata or --without; to let the message go again as it is, use \"inbox replay\" or \"outbox requeue\"")
 		case slices.ContainsFunc(set, func(entry string) bool { return !strings.Contains(entry, "=") }):
 			return cli.Usagef("--metadata takes key=value")
-		case m.By == "":
+		case edit.By == "":
 			return cli.Usagef("the name of who edits the message is missing; set --by")
 		case file != "":
-			if m.Payload, err = readPayload(app, file); err != nil {
+			if edit.Payload, err = readPayload(app, file); err != nil {
 				return err
 			}
 		}
 		return database.With(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
-			box := of(db)
-			msg, err := box.read(ctx, seqs[0])
+			store := newEditor(db)
+			msg, err := store.read(ctx, seqs[0])
 			if err != nil {
 				return fmt.Errorf("number %d: %w", seqs[0], err)
 			}
 			if len(set) > 0 || len(without) > 0 {
-				m.Metadata = rowformat.TextMetadata(msg.Metadata) // the store keeps the bytes of unchanged entries
+				edit.Metadata = rowformat.TextMetadata(msg.Metadata) // the store keeps the bytes of unchanged entries
 				for _, entry := range set {
 					key, value, _ := strings.Cut(entry, "=")
-					m.Metadata[key] = value
+					edit.Metadata[key] = value
 				}
 				for _, key := range without {
-					delete(m.Metadata, key)
+					delete(edit.Metadata, key)
 				}
 			}
-			if err := m.Validate(); err != nil {
+			if err := edit.Validate(); err != nil {
 				return cli.Usagef("%w", err)
 			}
-			if err := app.Confirm(ctx, "lets message %s go again, changed by %s: %s", output.Clean(msg.UUID, inbox.MaxID), m.By, changes(m, set, without)); err != nil {
+			if err := app.Confirm(ctx, "lets message %s go again, changed by %s: %s", output.Clean(msg.UUID, inbox.MaxID), edit.By, describeEdit(edit, set, without)); err != nil {
 				return err
 			}
-			changed, err := box.edit(ctx, seqs[0], m)
+			changed, err := store.edit(ctx, seqs[0], edit)
 			if err != nil {
 				return err
 			}
-			return showEdited(app, changedJSON{changed.Asked, changed.Changed})
+			return showEditResult(app, changedJSON{changed.Asked, changed.Changed})
 		})
 	}
 	return app.WithYesFlag(cmd)
 }
 
-func showEdited(app *cli.App, changed changedJSON) error {
+func showEditResult(app *cli.App, changed changedJSON) error {
 	err := app.Print(changed, func(w io.Writer) { output.Row(w, fmt.Sprintf("%d of 1 message changed", changed.Changed)) })
 	if err == nil && changed.Changed == 0 {
 		app.Notef("It is not dead any more, or another message has taken its identity.")
@@ -117,16 +117,16 @@ func showEdited(app *cli.App, changed changedJSON) error {
 }
 
 // changes says what a message is changed in.
-func changes(m inbox.Edit, set, without []string) string {
+func describeEdit(edit inbox.Edit, set, without []string) string {
 	var parts []string
-	if m.Payload != nil {
-		parts = append(parts, fmt.Sprintf("another payload, of %s", count(len(m.Payload), "bytes")))
+	if edit.Payload != nil {
+		parts = append(parts, fmt.Sprintf("another payload, of %s", pluralize(len(edit.Payload), "bytes")))
 	}
 	if len(set) > 0 {
-		parts = append(parts, fmt.Sprintf("%s of metadata set", count(len(set), "keys")))
+		parts = append(parts, fmt.Sprintf("%s of metadata set", pluralize(len(set), "keys")))
 	}
 	if len(without) > 0 {
-		parts = append(parts, fmt.Sprintf("%s of metadata taken out", count(len(without), "keys")))
+		parts = append(parts, fmt.Sprintf("%s of metadata taken out", pluralize(len(without), "keys")))
 	}
 	return strings.Join(parts, ", ")
 }

@@ -48,9 +48,9 @@ only in numbers and ids are one group, with # in their place. The latest 5,000 o
 		return database.With(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
 			found, err := db.Inbox.FailureGroups(ctx, inboxstore.DeadFilter{Consumer: consumer, Topic: topic})
 			if err == nil && consumer == "" {
-				var refused inbox.Failures
-				refused, err = db.Outbox.FailureGroups(ctx, outboxstore.Filter{Topic: topic})
-				found = fingerprint.Join(found, refused)
+				var rejected inbox.Failures
+				rejected, err = db.Outbox.FailureGroups(ctx, outboxstore.Filter{Topic: topic})
+				found = fingerprint.Join(found, rejected)
 			}
 			if err != nil {
 				return err

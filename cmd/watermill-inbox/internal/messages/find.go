@@ -63,19 +63,19 @@ key, which tells of the first one.`,
 		case len(args) == 1 && l.Tenant != "":
 			return cli.Usagef("--tenant belongs to --key; an id has none")
 		case len(args) == 1 && args[0] == "":
-			return cli.Usagef("the id is empty\n%s", underAnotherID)
+			return cli.Usagef("the id is empty\n%s", invalidIDHint)
 		case len(args) == 1:
 			l.MessageID = args[0]
 		}
 		if err := l.Validate(); err != nil {
-			return cli.Usagef("%w\n%s", err, underAnotherID)
+			return cli.Usagef("%w\n%s", err, invalidIDHint)
 		}
 		return database.With(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
 			found, err := db.Inbox.Find(ctx, l)
 			if err == nil && l.Consumer == "" {
-				var staged []inbox.Finding
-				staged, err = db.Outbox.Find(ctx, l)
-				found = append(found, staged...)
+				var outboxFindings []inbox.Finding
+				outboxFindings, err = db.Outbox.Find(ctx, l)
+				found = append(found, outboxFindings...)
 			}
 			if err != nil {
 				return err
@@ -86,10 +86,10 @@ key, which tells of the first one.`,
 	return cmd
 }
 
-const underAnotherID = `A message whose id or key cannot be kept is dead under an id that begins with "invalid-": watermill-inbox inbox list --error inbox:`
+const invalidIDHint = `A message whose id or key cannot be kept is dead under an id that begins with "invalid-": watermill-inbox inbox list --error inbox:`
 
 // showFindings names the messages where they were looked for by their key.
-func showFindings(app *cli.App, found []inbox.Finding, named bool) error {
+func showFindings(app *cli.App, found []inbox.Finding, showIDs bool) error {
 	list := make([]findingJSON, len(found))
 	for i, f := range found {
 		list[i] = findingJSON{
@@ -100,7 +100,7 @@ func showFindings(app *cli.App, found []inbox.Finding, named bool) error {
 	}
 	err := app.Print(map[string]any{"findings": list}, func(w io.Writer) {
 		for _, f := range list {
-			if named {
+			if showIDs {
 				output.Row(w, f.MessageID+":", f.Sentence)
 				continue
 			}
@@ -109,10 +109,10 @@ func showFindings(app *cli.App, found []inbox.Finding, named bool) error {
 	})
 	if err == nil && len(found) == 0 {
 		app.Notef("Nobody knows it. The reason may be one of these:\n- It has not come here, or is being handled for the first time right now.")
-		if !named {
+		if !showIDs {
 			app.Notef("- It was skipped, because another message with its idempotency key came first: watermill-inbox find --key KEY")
 		}
-		app.Notef("- " + underAnotherID + "\n- It was discarded, or is older than the retention.")
+		app.Notef("- " + invalidIDHint + "\n- It was discarded, or is older than the retention.")
 		return cli.ErrReported
 	}
 	return err

@@ -25,12 +25,12 @@ func InboxCommand(app *cli.App) *cobra.Command {
 		"inbox replay --consumer billing --error 503", "handle all again that died of this error",
 		"inbox retry --consumer billing", "try those that wait now",
 	)
-	cmd.AddCommand(inboxList(app), inboxShow(app), inboxReplay(app), inboxEdit(app), inboxDiscard(app), inboxRetry(app), inboxGiveUp(app), inboxPurge(app))
+	cmd.AddCommand(inboxListCommand(app), inboxShowCommand(app), inboxReplayCommand(app), inboxEditCommand(app), inboxDiscardCommand(app), inboxRetryCommand(app), inboxGiveUpCommand(app), inboxPurgeCommand(app))
 	return cmd
 }
 
 // inboxFilter adds the flags of a filter and returns what reads them.
-func inboxFilter(cmd *cobra.Command) func() inboxstore.DeadFilter {
+func addInboxFilterFlags(cmd *cobra.Command) func() inboxstore.DeadFilter {
 	var f inboxstore.DeadFilter
 	flags := cmd.Flags()
 	flags.StringVar(&f.Consumer, "consumer", "", "only messages of this consumer")
@@ -45,10 +45,10 @@ func inboxFilter(cmd *cobra.Command) func() inboxstore.DeadFilter {
 }
 
 // inboxFilters are the flags of inboxFilter.
-var inboxFilters = []string{"consumer", "topic", "error", "group", "older-than"}
+var inboxFilterFlags = []string{"consumer", "topic", "error", "group", "older-than"}
 
 // inboxJSON is a dead message in JSON.
-type inboxJSON struct {
+type deadJSON struct {
 	Seq      int64  `json:"seq"`
 	State    string `json:"state"` // dead
 	Consumer string `json:"consumer"`
@@ -70,16 +70,16 @@ type editedJSON struct {
 	By        string     `json:"by"`
 }
 
-func newEditedRow(row inboxstore.EditedRow, payload bool) editedJSON {
+func newEditedJSON(row inboxstore.EditedRow, payload bool) editedJSON {
 	return editedJSON{
-		Seq: row.Seq, State: "edited", Consumer: row.Consumer, messageJSON: newMessage(row.Envelope, true, payload),
+		Seq: row.Seq, State: "edited", Consumer: row.Consumer, messageJSON: newMessageJSON(row.Envelope, true, payload),
 		Attempts: row.Attempts, LastError: row.LastError, EditedAt: output.JSONTime(row.DiedAt), By: row.By,
 	}
 }
 
-func newDeadRow(row inboxstore.DeadRow, metadata, payload bool) inboxJSON {
-	return inboxJSON{
-		Seq: row.Seq, State: "dead", Consumer: row.Consumer, messageJSON: newMessage(row.Envelope, metadata, payload),
+func newDeadJSON(row inboxstore.DeadRow, metadata, payload bool) deadJSON {
+	return deadJSON{
+		Seq: row.Seq, State: "dead", Consumer: row.Consumer, messageJSON: newMessageJSON(row.Envelope, metadata, payload),
 		Attempts: row.Attempts, LastError: row.LastError, DiedAt: output.JSONTime(row.DiedAt),
 	}
 }
@@ -108,14 +108,14 @@ type waitingJSON struct {
 	NextTryAt    *time.Time `json:"next_try_at"`
 }
 
-func newWaitingRow(row inboxstore.WaitingRow, metadata, payload bool) waitingJSON {
+func newWaitingJSON(row inboxstore.WaitingRow, metadata, payload bool) waitingJSON {
 	return waitingJSON{
-		Seq: row.Seq, State: "waiting", Consumer: row.Consumer, messageJSON: newMessage(row.Envelope, metadata, payload),
+		Seq: row.Seq, State: "waiting", Consumer: row.Consumer, messageJSON: newMessageJSON(row.Envelope, metadata, payload),
 		Attempts: row.Attempts, LastError: row.LastError, LastFailedAt: output.JSONTime(row.FailedAt), NextTryAt: output.JSONTime(row.Envelope.DueAt),
 	}
 }
 
-func newFailingRow(f inboxstore.Failing) failingJSON {
+func newFailingJSON(f inboxstore.Failing) failingJSON {
 	return failingJSON{
 		State: "failing", Consumer: f.Consumer, Topic: f.Topic, MessageID: f.MessageID, Attempts: f.Attempts,
 		LastError: f.LastError, FirstFailedAt: output.JSONTime(f.FirstFailedAt), LastFailedAt: output.JSONTime(f.LastFailedAt),

@@ -12,18 +12,18 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 )
 
-func inboxList(app *cli.App) *cobra.Command {
+func inboxListCommand(app *cli.App) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "list", Short: "List dead messages, or with --state those that are tried again", Args: cli.NoArgs,
 		Long: `List dead messages, without their payloads. With --state waiting it lists those that have failed and have their next try at a
 set time, and with --state failing all that have failed and may still be handled, the latest first.`,
 	}
-	filter := inboxFilter(cmd)
+	filter := addInboxFilterFlags(cmd)
 	var state string
 	var after int64
 	var limit int
 	cmd.Flags().StringVar(&state, "state", "dead", "dead, waiting or failing")
-	paging(cmd, &after, &limit)
+	addPagingFlags(cmd, &after, &limit)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		list := listDead
 		switch state {
@@ -38,7 +38,7 @@ set time, and with --state failing all that have failed and may still be handled
 		default:
 			return cli.Usagef("--state is %q; use dead, waiting or failing", output.Clean(state, 64))
 		}
-		if err := checkLimit(limit); err != nil {
+		if err := validateLimit(limit); err != nil {
 			return err
 		}
 		return database.With(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
@@ -55,9 +55,9 @@ func listDead(ctx context.Context, app *cli.App, db *database.DB, f inboxstore.D
 	if err != nil {
 		return err
 	}
-	list := make([]inboxJSON, len(rows))
+	list := make([]deadJSON, len(rows))
 	for i, row := range rows {
-		list[i] = newDeadRow(row, false, false)
+		list[i] = newDeadJSON(row, false, false)
 	}
 	err = app.Print(map[string]any{"messages": list}, func(w io.Writer) {
 		output.Row(w, "NUMBER", "CONSUMER", "TOPIC", "MESSAGE ID", "ATTEMPTS", "DIED", "LAST ERROR")
@@ -86,7 +86,7 @@ func listWaiting(ctx context.Context, app *cli.App, db *database.DB, f inboxstor
 	}
 	list := make([]waitingJSON, len(rows))
 	for i, row := range rows {
-		list[i] = newWaitingRow(row, false, false)
+		list[i] = newWaitingJSON(row, false, false)
 	}
 	err = app.Print(map[string]any{"messages": list}, func(w io.Writer) {
 		output.Row(w, "NUMBER", "CONSUMER", "TOPIC", "MESSAGE ID", "ATTEMPTS", "NEXT TRY", "LAST ERROR")
@@ -107,7 +107,7 @@ func listFailing(ctx context.Context, app *cli.App, db *database.DB, f inboxstor
 	}
 	list := make([]failingJSON, len(rows))
 	for i, row := range rows {
-		list[i] = newFailingRow(row)
+		list[i] = newFailingJSON(row)
 	}
 	return app.Print(map[string]any{"messages": list}, func(w io.Writer) {
 		output.Row(w, "CONSUMER", "TOPIC", "MESSAGE ID", "ATTEMPTS", "FAILED LAST", "LAST ERROR")

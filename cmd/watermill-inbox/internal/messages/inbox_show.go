@@ -14,12 +14,12 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 )
 
-func inboxShow(app *cli.App) *cobra.Command {
+func inboxShowCommand(app *cli.App) *cobra.Command {
 	var payload bool
-	cmd := &cobra.Command{Use: "show NUMBER", Short: "Show a message that is dead or waits, or as it was before it was edited", Args: oneNumber}
+	cmd := &cobra.Command{Use: "show NUMBER", Short: "Show a message that is dead or waits, or as it was before it was edited", Args: exactlyOneArg}
 	cmd.Flags().BoolVar(&payload, "payload", false, "show its payload, too")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		seqs, err := numbers(args)
+		seqs, err := parseSeqs(args)
 		if err != nil {
 			return err
 		}
@@ -27,16 +27,16 @@ func inboxShow(app *cli.App) *cobra.Command {
 			row, err := db.Inbox.ReadDead(ctx, seqs[0])
 			if errors.Is(err, inboxstore.ErrNoRow) {
 				if waiting, err := db.Inbox.ReadWaiting(ctx, seqs[0]); err == nil {
-					return showWaiting(app, newWaitingRow(waiting, true, payload), waiting)
+					return showWaiting(app, newWaitingJSON(waiting, true, payload), waiting)
 				}
-				if was, err := db.Inbox.ReadEdited(ctx, seqs[0]); err == nil {
-					return showEditedRow(app, newEditedRow(was, payload))
+				if original, err := db.Inbox.ReadEdited(ctx, seqs[0]); err == nil {
+					return showEdited(app, newEditedJSON(original, payload))
 				}
 			}
 			if err != nil {
 				return fmt.Errorf("number %d: %w", seqs[0], err)
 			}
-			j := newDeadRow(row, true, payload)
+			j := newDeadJSON(row, true, payload)
 			return app.Print(j, func(w io.Writer) {
 				output.Field(w, "number", j.Seq)
 				output.Field(w, "state", j.State)
@@ -65,7 +65,7 @@ func showWaiting(app *cli.App, j waitingJSON, row inboxstore.WaitingRow) error {
 	})
 }
 
-func showEditedRow(app *cli.App, j editedJSON) error {
+func showEdited(app *cli.App, j editedJSON) error {
 	return app.Print(j, func(w io.Writer) {
 		output.Field(w, "number", j.Seq)
 		output.Field(w, "state", j.State)

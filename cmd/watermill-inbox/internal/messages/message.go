@@ -33,7 +33,7 @@ type messageJSON struct {
 }
 
 // newMessage takes metadata and payload only if they are asked for: lists leave both out.
-func newMessage(e outboxstore.Envelope, metadata, payload bool) messageJSON {
+func newMessageJSON(e outboxstore.Envelope, metadata, payload bool) messageJSON {
 	m := messageJSON{
 		Topic: e.Topic, Tenant: e.Tenant, IdempotencyKey: e.IdempotencyKey, OrderingKey: e.OrderingKey,
 		ContentType: e.ContentType, Source: e.Source, OccurredAt: output.JSONTime(e.OccurredAt),

@@ -19,15 +19,15 @@ import (
 
 // operation changes dead rows, those that were named or those that a filter selects.
 type operation struct {
-	verb, done string // what it does, and what was done: "requeues", "requeued"
-	noun       string // what it is done to, in the plural
+	verb, participle string // what it does, and what was done: "requeues", "requeued"
+	noun             string // what it is done to, in the plural
 	// list gives the numbers of one page of dead rows after a number.
-	list  func(ctx context.Context, after int64) ([]int64, error)
-	do    func(ctx context.Context, seqs ...int64) (outboxstore.Changed, error)
-	page  func(ctx context.Context, filter inboxstore.DeadFilter) ([]int64, error) // of the inbox
-	state outboxstore.State                                                        // of the outbox's; none: dead
-	left  string                                                                   // why some were not changed
-	then  string                                                                   // what to know of those that were
+	list          func(ctx context.Context, after int64) ([]int64, error)
+	apply         func(ctx context.Context, seqs ...int64) (outboxstore.Changed, error)
+	page          func(ctx context.Context, filter inboxstore.DeadFilter) ([]int64, error) // of the inbox
+	state         outboxstore.State                                                        // of the outbox's; none: dead
+	unchangedHint string                                                                   // why some were not changed
+	changedHint   string                                                                   // what to know of those that were
 }
 
 // changedJSON is the output of every command that changes rows.
@@ -38,10 +38,10 @@ type changedJSON struct {
 
 // operate settles which rows are meant before it asks, and then changes exactly those: rows that die
 // meanwhile were in nobody's mind.
-func operate(ctx context.Context, app *cli.App, o operation, seqs []int64) error {
+func runOperation(ctx context.Context, app *cli.App, o operation, seqs []int64) error {
 	if len(seqs) == 0 {
 		var err error
-		if seqs, err = collect(ctx, app, o); err != nil {
+		if seqs, err = collectSeqs(ctx, app, o); err != nil {
 			return err
 		}
 		if len(seqs) == 0 {
@@ -49,28 +49,28 @@ func operate(ctx context.Context, app *cli.App, o operation, seqs []int64) error
 			return showChanged(app, o, changedJSON{})
 		}
 	}
-	if err := app.Confirm(ctx, "%s %s: number %s", o.verb, count(len(seqs), o.noun), some(seqs)); err != nil {
+	if err := app.Confirm(ctx, "%s %s: number %s", o.verb, pluralize(len(seqs), o.noun), formatSeqs(seqs)); err != nil {
 		return err
 	}
 	var total changedJSON
-	p := app.NewProgress(o.done)
+	p := app.NewProgress(o.participle)
 	for page := range slices.Chunk(seqs, outboxstore.MaxPage) {
-		changed, err := o.do(ctx, page...)
+		changed, err := o.apply(ctx, page...)
 		total.Asked += changed.Asked
 		total.Changed += changed.Changed
 		if err != nil {
-			return fmt.Errorf("%d of %d were %s before this: %w", total.Changed, len(seqs), o.done, err)
+			return fmt.Errorf("%d of %d were %s before this: %w", total.Changed, len(seqs), o.participle, err)
 		}
 		p.Report(int64(total.Asked), int64(len(seqs)))
 	}
 	if err := showChanged(app, o, total); err != nil {
 		return err
 	}
-	if total.Changed > 0 && o.then != "" {
-		app.Notef("%s", o.then)
+	if total.Changed > 0 && o.changedHint != "" {
+		app.Notef("%s", o.changedHint)
 	}
 	if total.Changed < total.Asked {
-		app.Notef("%s", cmp.Or(o.left, "The others are not dead any more, or another message has taken their identity."))
+		app.Notef("%s", cmp.Or(o.unchangedHint, "The others are not dead any more, or another message has taken their identity."))
 	}
 	if total.Changed == 0 {
 		return cli.ErrReported
@@ -80,11 +80,11 @@ func operate(ctx context.Context, app *cli.App, o operation, seqs []int64) error
 
 func showChanged(app *cli.App, o operation, changed changedJSON) error {
 	return app.Print(changed, func(w io.Writer) {
-		output.Row(w, fmt.Sprintf("%d of %s %s", changed.Changed, count(changed.Asked, o.noun), o.done))
+		output.Row(w, fmt.Sprintf("%d of %s %s", changed.Changed, pluralize(changed.Asked, o.noun), o.participle))
 	})
 }
 
-func collect(ctx context.Context, app *cli.App, o operation) (seqs []int64, err error) {
+func collectSeqs(ctx context.Context, app *cli.App, o operation) (seqs []int64, err error) {
 	p := app.NewProgress("found")
 	for after := int64(0); ; {
 		page, err := o.list(ctx, after)
@@ -101,7 +101,7 @@ func collect(ctx context.Context, app *cli.App, o operation) (seqs []int64, err 
 }
 
 // some names the first few numbers.
-func some(seqs []int64) string {
+func formatSeqs(seqs []int64) string {
 	const shown = 10
 	text := ""
 	for i, seq := range seqs {
@@ -117,7 +117,7 @@ func some(seqs []int64) string {
 }
 
 // count counts a noun, which is given in the plural.
-func count(n int, noun string) string {
+func pluralize(n int, noun string) string {
 	if n == 1 {
 		noun = strings.TrimSuffix(noun, "s")
 	}
@@ -125,7 +125,7 @@ func count(n int, noun string) string {
 }
 
 // numbers reads the arguments that name rows.
-func numbers(args []string) ([]int64, error) {
+func parseSeqs(args []string) ([]int64, error) {
 	seqs := make([]int64, len(args))
 	for i, arg := range args {
 		n, err := strconv.ParseInt(arg, 10, 64)
@@ -138,7 +138,7 @@ func numbers(args []string) ([]int64, error) {
 }
 
 // chosen checks that rows are named, or selected by one of the filters, or that all are meant, and not two of these.
-func chosen(cmd *cobra.Command, filters []string, seqs []int64, all bool) error {
+func validateSelection(cmd *cobra.Command, filters []string, seqs []int64, all bool) error {
 	filtered, empty := false, ""
 	for _, name := range filters {
 		switch {

@@ -25,12 +25,12 @@ commands take.
 		"outbox show 17", "number 17, with its error",
 		"outbox requeue --topic invoices", "the cause is fixed: publish its dead messages",
 	)
-	cmd.AddCommand(outboxList(app), outboxShow(app), outboxRequeue(app), outboxEdit(app), outboxDiscard(app), outboxRetry(app), outboxPurge(app))
+	cmd.AddCommand(outboxListCommand(app), outboxShowCommand(app), outboxRequeueCommand(app), outboxEditCommand(app), outboxDiscardCommand(app), outboxRetryCommand(app), outboxPurgeCommand(app))
 	return cmd
 }
 
 // outboxFilter adds the flags of a filter and returns what reads them.
-func outboxFilter(cmd *cobra.Command) func() outboxstore.Filter {
+func addOutboxFilterFlags(cmd *cobra.Command) func() outboxstore.Filter {
 	var f outboxstore.Filter
 	flags := cmd.Flags()
 	flags.StringVar(&f.Topic, "topic", "", "only messages of this topic")
@@ -46,7 +46,7 @@ func outboxFilter(cmd *cobra.Command) func() outboxstore.Filter {
 }
 
 // outboxFilters are the flags of outboxFilter.
-var outboxFilters = []string{"topic", "tenant", "ordering-key", "error", "group", "older-than"}
+var outboxFilterFlags = []string{"topic", "tenant", "ordering-key", "error", "group", "older-than"}
 
 // outboxJSON is a row of the outbox in JSON.
 type outboxJSON struct {
@@ -64,9 +64,9 @@ type outboxJSON struct {
 	Fault      string     `json:"fault,omitempty"` // why the row cannot be decoded
 }
 
-func newOutboxRow(row outboxstore.Row, metadata, payload bool) outboxJSON {
+func newOutboxJSON(row outboxstore.Row, metadata, payload bool) outboxJSON {
 	j := outboxJSON{
-		Seq: row.Seq, State: string(row.State), messageJSON: newMessage(row.Envelope, metadata, payload),
+		Seq: row.Seq, State: string(row.State), messageJSON: newMessageJSON(row.Envelope, metadata, payload),
 		DueAt: output.JSONTime(row.Envelope.DueAt), Attempt: row.Attempt, Rejections: row.Rejections, LastError: row.LastError,
 		Owner: row.Owner, LeaseUntil: output.JSONTime(row.LeaseUntil), FinishedAt: output.JSONTime(row.FinishedAt), By: row.By,
 	}

@@ -14,21 +14,21 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
-func outboxList(app *cli.App) *cobra.Command {
+func outboxListCommand(app *cli.App) *cobra.Command {
 	cmd := &cobra.Command{Use: "list", Short: "List messages in any state, without their payloads", Args: cli.NoArgs}
-	filter := outboxFilter(cmd)
+	filter := addOutboxFilterFlags(cmd)
 	var state string
 	var after int64
 	var limit int
 	cmd.Flags().StringVar(&state, "state", "", "only messages in this state: pending, leased, forwarded, dead or edited")
-	paging(cmd, &after, &limit)
+	addPagingFlags(cmd, &after, &limit)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		switch outboxstore.State(state) {
 		case "", outboxstore.Pending, outboxstore.Leased, outboxstore.Forwarded, outboxstore.Dead, outboxstore.Edited:
 		default:
 			return cli.Usagef("--state is %q; use pending, leased, forwarded, dead or edited", output.Clean(state, 64))
 		}
-		if err := checkLimit(limit); err != nil {
+		if err := validateLimit(limit); err != nil {
 			return err
 		}
 		return database.With(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
@@ -40,7 +40,7 @@ func outboxList(app *cli.App) *cobra.Command {
 			}
 			list := make([]outboxJSON, len(rows))
 			for i, row := range rows {
-				list[i] = newOutboxRow(row, false, false)
+				list[i] = newOutboxJSON(row, false, false)
 			}
 			if err := app.Print(map[string]any{"messages": list}, func(w io.Writer) { writeOutbox(w, rows) }); err != nil {
 				return err
@@ -55,12 +55,12 @@ func outboxList(app *cli.App) *cobra.Command {
 }
 
 // paging adds the flags of a page.
-func paging(cmd *cobra.Command, after *int64, limit *int) {
+func addPagingFlags(cmd *cobra.Command, after *int64, limit *int) {
 	cmd.Flags().Int64Var(after, "after", 0, "only messages with a greater number: the last one of the page before")
 	cmd.Flags().IntVar(limit, "limit", 100, "messages to list, 1 to 1000")
 }
 
-func checkLimit(limit int) error {
+func validateLimit(limit int) error {
 	if limit < 1 || limit > outboxstore.MaxPage {
 		return cli.Usagef("--limit: %d is out of bounds; use 1 to %d", limit, outboxstore.MaxPage)
 	}
@@ -74,7 +74,7 @@ func writeOutbox(w io.Writer, rows []outboxstore.Row) {
 		if since.Equal(time.Time{}) {
 			since = row.Envelope.DueAt
 		}
-		m := newOutboxRow(row, false, false)
+		m := newOutboxJSON(row, false, false)
 		failure := row.LastError
 		if m.Fault != "" {
 			failure = m.Fault

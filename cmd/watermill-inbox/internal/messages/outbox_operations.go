@@ -13,45 +13,45 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
-func outboxRequeue(app *cli.App) *cobra.Command {
-	return outboxOperation(app, "requeue [NUMBER...]", "Let dead messages be published again",
+func outboxRequeueCommand(app *cli.App) *cobra.Command {
+	return outboxOperationCommand(app, "requeue [NUMBER...]", "Let dead messages be published again",
 		func(db *database.DB) operation {
-			return operation{verb: "requeues", done: "requeued", noun: "dead messages", do: db.Outbox.Requeue}
+			return operation{verb: "requeues", participle: "requeued", noun: "dead messages", apply: db.Outbox.Requeue}
 		})
 }
 
-func outboxRetry(app *cli.App) *cobra.Command {
-	return outboxOperation(app, "retry [NUMBER...]", "Publish messages now that are due at a later time",
+func outboxRetryCommand(app *cli.App) *cobra.Command {
+	return outboxOperationCommand(app, "retry [NUMBER...]", "Publish messages now that are due at a later time",
 		func(db *database.DB) operation {
 			return operation{
-				verb: "publishes before their time, which cannot be taken back,", done: "made due", noun: "delayed messages", do: db.Outbox.RetryNow, left: "The others are due already, or being published.",
+				verb: "publishes before their time, which cannot be taken back,", participle: "made due", noun: "delayed messages", apply: db.Outbox.RetryNow, unchangedHint: "The others are due already, or being published.",
 				state: outboxstore.Pending,
 			}
 		})
 }
 
-func outboxDiscard(app *cli.App) *cobra.Command {
-	return outboxOperation(app, "discard [NUMBER...]", "Delete dead messages: they will never be published",
+func outboxDiscardCommand(app *cli.App) *cobra.Command {
+	return outboxOperationCommand(app, "discard [NUMBER...]", "Delete dead messages: they will never be published",
 		func(db *database.DB) operation {
-			return operation{verb: "deletes", done: "deleted", noun: "dead messages", do: db.Outbox.Discard}
+			return operation{verb: "deletes", participle: "deleted", noun: "dead messages", apply: db.Outbox.Discard}
 		})
 }
 
-func outboxOperation(app *cli.App, use, short string, of func(*database.DB) operation) *cobra.Command {
+func outboxOperationCommand(app *cli.App, use, short string, newOperation func(*database.DB) operation) *cobra.Command {
 	cmd := &cobra.Command{Use: use, Short: short}
-	filter := outboxFilter(cmd)
+	filter := addOutboxFilterFlags(cmd)
 	var all bool
 	cmd.Flags().BoolVar(&all, "all", false, "all messages that this command can change")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		seqs, err := numbers(args)
+		seqs, err := parseSeqs(args)
 		if err != nil {
 			return err
 		}
-		if err := chosen(cmd, outboxFilters, seqs, all); err != nil {
+		if err := validateSelection(cmd, outboxFilterFlags, seqs, all); err != nil {
 			return err
 		}
 		return database.With(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
-			o := of(db)
+			o := newOperation(db)
 			o.list = func(ctx context.Context, after int64) ([]int64, error) {
 				f := filter()
 				f.State, f.After, f.Limit = cmp.Or(o.state, outboxstore.Dead), after, outboxstore.MaxPage
@@ -65,17 +65,17 @@ func outboxOperation(app *cli.App, use, short string, of func(*database.DB) oper
 						return row.State == outboxstore.Pending && !row.Envelope.DueAt.After(time.Now())
 					})
 					if len(rows) > 0 {
-						return numbersOf(rows, func(row outboxstore.Row) int64 { return row.Seq }), nil
+						return seqsOf(rows, func(row outboxstore.Row) int64 { return row.Seq }), nil
 					}
 				}
 			}
-			return operate(ctx, app, o, seqs)
+			return runOperation(ctx, app, o, seqs)
 		})
 	}
 	return app.WithYesFlag(cmd)
 }
 
-func numbersOf[Row any](rows []Row, seq func(Row) int64) []int64 {
+func seqsOf[Row any](rows []Row, seq func(Row) int64) []int64 {
 	seqs := make([]int64, len(rows))
 	for i, row := range rows {
 		seqs[i] = seq(row)

@@ -12,12 +12,12 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/output"
 )
 
-func outboxShow(app *cli.App) *cobra.Command {
+func outboxShowCommand(app *cli.App) *cobra.Command {
 	var payload bool
-	cmd := &cobra.Command{Use: "show NUMBER", Short: "Show one message", Args: oneNumber}
+	cmd := &cobra.Command{Use: "show NUMBER", Short: "Show one message", Args: exactlyOneArg}
 	cmd.Flags().BoolVar(&payload, "payload", false, "show its payload, too")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		seqs, err := numbers(args)
+		seqs, err := parseSeqs(args)
 		if err != nil {
 			return err
 		}
@@ -26,7 +26,7 @@ func outboxShow(app *cli.App) *cobra.Command {
 			if err != nil {
 				return fmt.Errorf("number %d: %w", seqs[0], err)
 			}
-			j := newOutboxRow(row, true, payload)
+			j := newOutboxJSON(row, true, payload)
 			return app.Print(j, func(w io.Writer) {
 				output.Field(w, "number", j.Seq)
 				output.Field(w, "state", j.State)
@@ -48,7 +48,7 @@ func outboxShow(app *cli.App) *cobra.Command {
 }
 
 // oneNumber refuses all but one argument, without repeating it.
-func oneNumber(cmd *cobra.Command, args []string) error {
+func exactlyOneArg(cmd *cobra.Command, args []string) error {
 	if len(args) != 1 {
 		return cli.Usagef("%s takes the number of one row", cmd.CommandPath())
 	}

@@ -25,7 +25,7 @@ type purgeKind struct {
 	age        *config.Age
 }
 
-func inboxPurge(app *cli.App) *cobra.Command {
+func inboxPurgeCommand(app *cli.App) *cobra.Command {
 	cmd := &cobra.Command{Use: "purge", Short: "Delete what has been kept for long enough", Args: cli.NoArgs}
 	kinds := []purgeKind{
 		{flag: "processed", noun: "processed rows (a message that comes again after that is handled again)"},
@@ -39,7 +39,7 @@ func inboxPurge(app *cli.App) *cobra.Command {
 	})
 }
 
-func outboxPurge(app *cli.App) *cobra.Command {
+func outboxPurgeCommand(app *cli.App) *cobra.Command {
 	cmd := &cobra.Command{Use: "purge", Short: "Delete what has been kept for long enough", Args: cli.NoArgs}
 	kinds := []purgeKind{
 		{flag: "forwarded", noun: "published messages (appending one again after that publishes it again)"},
@@ -57,17 +57,17 @@ func purgeCommand(app *cli.App, cmd *cobra.Command, kinds []purgeKind, chunk fun
 		kinds[i].age = config.AgeFlag(cmd.Flags(), kind.flag, 0, "delete "+kind.noun+" older than this, such as 7d")
 	}
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		var what []string
+		var descriptions []string
 		for _, kind := range kinds {
 			if *kind.age > 0 {
-				what = append(what, fmt.Sprintf("%s older than %s", kind.noun, kind.age))
+				descriptions = append(descriptions, fmt.Sprintf("%s older than %s", kind.noun, kind.age))
 			}
 		}
-		if len(what) == 0 {
+		if len(descriptions) == 0 {
 			return cli.Usagef("say what to delete: --%s AGE", kinds[0].flag)
 		}
 		return database.With(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
-			if err := app.Confirm(ctx, "deletes %s", strings.Join(what, ", and ")); err != nil {
+			if err := app.Confirm(ctx, "deletes %s", strings.Join(descriptions, ", and ")); err != nil {
 				return err
 			}
 			return purgeAll(ctx, app, func() (int64, error) { return chunk(ctx, db) })
@@ -81,7 +81,7 @@ func purgeAll(ctx context.Context, app *cli.App, chunk func() (int64, error)) er
 	var total int64
 	p := app.NewProgress("deleted")
 	for {
-		began := time.Now()
+		start := time.Now()
 		n, err := chunk()
 		total += n
 		if err = errors.Join(err, ctx.Err()); err != nil {
@@ -91,7 +91,7 @@ func purgeAll(ctx context.Context, app *cli.App, chunk func() (int64, error)) er
 			break
 		}
 		p.Report(total, 0)
-		timeutil.Throttle(ctx, began)
+		timeutil.Throttle(ctx, start)
 	}
 	return app.Print(map[string]int64{"deleted": total}, func(w io.Writer) { output.Row(w, fmt.Sprintf("%d deleted", total)) })
 }

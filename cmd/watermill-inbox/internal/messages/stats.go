@@ -72,9 +72,9 @@ Messages that a consumer takes from its broker and handles at once are not count
 			}
 			return app.Print(result, func(w io.Writer) {
 				output.Row(w, "", "TO DO", "IN WORK", "DEAD", "TO RETRY", "OLDEST DUE")
-				output.Row(w, "outbox", atLeast(s.Pending), atLeast(s.Leased), atLeast(s.Dead), "", s.OldestAge)
+				output.Row(w, "outbox", formatCount(s.Pending), formatCount(s.Leased), formatCount(s.Dead), "", s.OldestAge)
 				for _, c := range result.Inbox {
-					output.Row(w, "inbox of "+c.Consumer, atLeast(c.Accepted), atLeast(c.Leased), atLeast(c.Dead), atLeast(c.Waiting), "")
+					output.Row(w, "inbox of "+c.Consumer, formatCount(c.Accepted), formatCount(c.Leased), formatCount(c.Dead), formatCount(c.Waiting), "")
 				}
 			})
 		})
@@ -83,7 +83,7 @@ Messages that a consumer takes from its broker and handles at once are not count
 }
 
 // atLeast shows a count that may have stopped at its bound.
-func atLeast(n int64) string {
+func formatCount(n int64) string {
 	if n >= outboxstore.StatsLimit {
 		return fmt.Sprintf("≥ %d", n)
 	}

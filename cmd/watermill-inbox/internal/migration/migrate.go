@@ -14,11 +14,11 @@ import (
 
 func Command(app *cli.App) *cobra.Command {
 	cmd := cli.Group("migrate", "Create, update and remove the tables")
-	cmd.AddCommand(migrateUp(app), migrateStatus(app), migratePrint(app), migrateDown(app))
+	cmd.AddCommand(upCommand(app), statusCommand(app), printCommand(app), downCommand(app))
 	return cmd
 }
 
-func migrateUp(app *cli.App) *cobra.Command {
+func upCommand(app *cli.App) *cobra.Command {
 	return &cobra.Command{
 		Use: "up", Short: "Create the tables, or bring them to the version of this release", Args: cli.NoArgs,
 		Long: "Create the tables, or bring them to the version of this release. Running it twice, or several at once, is safe.\n" +
@@ -58,7 +58,7 @@ func buildIndexes(ctx context.Context, app *cli.App, db *database.DB) error {
 	return err
 }
 
-func migrateDown(app *cli.App) *cobra.Command {
+func downCommand(app *cli.App) *cobra.Command {
 	const all = 0
 	var to int64
 	cmd := app.WithYesFlag(&cobra.Command{
@@ -68,9 +68,9 @@ func migrateDown(app *cli.App) *cobra.Command {
 				return cli.Usagef("--to: %d is out of bounds; use the number of the last migration to keep, 1 or more; without --to the tables go with every message", to)
 			}
 			return database.With(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
-				down := removeTables
+				down := dropTables
 				if to != all {
-					down = func(ctx context.Context, app *cli.App, db *database.DB) error { return backTo(ctx, app, db, to) }
+					down = func(ctx context.Context, app *cli.App, db *database.DB) error { return rollBackTo(ctx, app, db, to) }
 				}
 				if err := down(ctx, app, db); err != nil {
 					return err
@@ -84,7 +84,7 @@ func migrateDown(app *cli.App) *cobra.Command {
 	return cmd
 }
 
-func removeTables(ctx context.Context, app *cli.App, db *database.DB) error {
+func dropTables(ctx context.Context, app *cli.App, db *database.DB) error {
 	names := db.Dialect.Names()
 	if err := app.Confirm(ctx, "drops the tables %s, %s, %s, %s and %s with every message in them, and what is known of messages handled: they would be handled again",
 		names.Inbox, names.Stored, names.Failures, names.Outbox, names.Version); err != nil {
@@ -93,13 +93,13 @@ func removeTables(ctx context.Context, app *cli.App, db *database.DB) error {
 	return migrate.Down(ctx, db.DB, db.Dialect)
 }
 
-func backTo(ctx context.Context, app *cli.App, db *database.DB, version int64) error {
-	now, err := migrate.Version(ctx, db.DB, db.Dialect)
+func rollBackTo(ctx context.Context, app *cli.App, db *database.DB, version int64) error {
+	current, err := migrate.Version(ctx, db.DB, db.Dialect)
 	if err != nil {
 		return err
 	}
-	if now > 0 && now <= version {
-		app.Notef("There is nothing to take back: the newest migration is number %d.", now)
+	if current > 0 && current <= version {
+		app.Notef("There is nothing to take back: the newest migration is number %d.", current)
 		return nil
 	}
 	if err := app.Confirm(ctx, "takes back the migrations after number %d; every message stays", version); err != nil {
@@ -108,7 +108,7 @@ func backTo(ctx context.Context, app *cli.App, db *database.DB, version int64) e
 	return migrate.BackTo(ctx, db.DB, db.Dialect, version)
 }
 
-func migrateStatus(app *cli.App) *cobra.Command {
+func statusCommand(app *cli.App) *cobra.Command {
 	return &cobra.Command{
 		Use: "status", Short: "Show the version of the tables; exit code 1 if this release cannot work on them", Args: cli.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {

@@ -14,14 +14,14 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/migrate"
 )
 
-func migratePrint(app *cli.App) *cobra.Command {
+func printCommand(app *cli.App) *cobra.Command {
 	var name string
 	var after int
 	cmd := &cobra.Command{
 		Use: "print", Short: "Print the SQL of the migrations, for a tool of your own", Args: cli.NoArgs,
 		Long: "Print the SQL of the migrations, for a tool of your own. It needs no database: --dialect, or --dsn, says for which one.",
 		RunE: func(*cobra.Command, []string) error {
-			d, err := dialectOf(app, name)
+			d, err := resolveDialect(app, name)
 			if err != nil {
 				return err
 			}
@@ -29,7 +29,7 @@ func migratePrint(app *cli.App) *cobra.Command {
 			if err != nil {
 				return cli.Usagef("%w", err)
 			}
-			text = printAfter(text, after)
+			text = migrationsAfter(text, after)
 			return app.Print(map[string]any{"dialect": d.Name, "version": dialect.SchemaVersion, "sql": text},
 				func(w io.Writer) { _, _ = io.WriteString(w, text) })
 		},
@@ -40,11 +40,11 @@ func migratePrint(app *cli.App) *cobra.Command {
 }
 
 // fileName stands before the text of each migration.
-var fileName = regexp.MustCompile(`(?m)^-- (\d+)_\S+\.sql$`)
+var migrationHeader = regexp.MustCompile(`(?m)^-- (\d+)_\S+\.sql$`)
 
 // printAfter leaves out the migrations up to this number.
-func printAfter(text string, number int) string {
-	for _, found := range fileName.FindAllStringSubmatchIndex(text, -1) {
+func migrationsAfter(text string, number int) string {
+	for _, found := range migrationHeader.FindAllStringSubmatchIndex(text, -1) {
 		if n, err := strconv.Atoi(text[found[2]:found[3]]); err == nil && n > number {
 			return text[found[0]:]
 		}
@@ -52,7 +52,7 @@ func printAfter(text string, number int) string {
 	return ""
 }
 
-func dialectOf(app *cli.App, name string) (dialect.Dialect, error) {
+func resolveDialect(app *cli.App, name string) (dialect.Dialect, error) {
 	switch name {
 	case "postgres":
 		return dialect.Postgres, nil

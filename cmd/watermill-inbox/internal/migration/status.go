@@ -39,11 +39,11 @@ func showVersion(ctx context.Context, app *cli.App, db *database.DB) (current bo
 	case *s.Version < s.Wanted:
 		s.Fault = fmt.Sprintf("The tables are at version %d, this release needs %d. Run: watermill-inbox migrate up", *s.Version, s.Wanted)
 	default:
-		fault, err := unfit(ctx, db)
+		problem, err := schemaProblem(ctx, db)
 		if err != nil {
 			return false, err
 		}
-		s.Fault = fault
+		s.Fault = problem
 	}
 	s.Current = s.Fault == ""
 	if s.Current {
@@ -83,7 +83,7 @@ func indexAdvice(statements []string) string {
 
 // unfit says what the tables lack for this release, whatever their version is. A role that may only read the
 // version is told no more than that.
-func unfit(ctx context.Context, db *database.DB) (fault string, err error) {
+func schemaProblem(ctx context.Context, db *database.DB) (problem string, err error) {
 	for _, file := range []string{"inbox.sql", "outbox.sql"} {
 		queries, err := db.Dialect.Queries(file)
 		if err != nil {

@@ -40,35 +40,35 @@ func printable(text string) string {
 
 // cut bounds the text of a cell in a table.
 func Truncate(text string) string {
-	const bound = 80
-	if runes := []rune(text); len(runes) > bound {
-		return string(runes[:bound-1]) + "…"
+	const limit = 80
+	if runes := []rune(text); len(runes) > limit {
+		return string(runes[:limit-1]) + "…"
 	}
 	return text
 }
 
 // at shows a time, or nothing for the zero time.
-func Time(when time.Time) string {
-	if when.IsZero() {
+func Time(t time.Time) string {
+	if t.IsZero() {
 		return ""
 	}
-	return when.UTC().Format(time.RFC3339)
+	return t.UTC().Format(time.RFC3339)
 }
 
 // moment is a time in JSON; nil for the zero time.
-func JSONTime(when time.Time) *time.Time {
-	if when.IsZero() {
+func JSONTime(t time.Time) *time.Time {
+	if t.IsZero() {
 		return nil
 	}
-	when = when.UTC()
-	return &when
+	t = t.UTC()
+	return &t
 }
 
 // clean makes text from outside fit for a terminal, line by line.
-func Clean(text string, bound int) string {
+func Clean(text string, limit int) string {
 	lines := strings.Split(text, "\n")
 	for i, line := range lines {
-		lines[i] = printable(inbox.Clean(line, bound))
+		lines[i] = printable(inbox.Clean(line, limit))
 	}
 	return strings.Join(lines, "\n")
 }

@@ -47,22 +47,22 @@ func runConsole(ctx context.Context, app *cli.App, db *database.DB, c ConsoleCon
 		return err
 	}
 	c.user = app.User()
-	page, err := console.New(console.Config{Inbox: db.Inbox, Outbox: db.Outbox, Access: c.Access, Logger: logger})
+	handler, err := console.New(console.Config{Inbox: db.Inbox, Outbox: db.Outbox, Access: c.Access, Logger: logger})
 	if err != nil {
 		return err
 	}
 	if err := db.Inbox.Check(ctx); err != nil {
 		return err
 	}
-	server, err := listen(app, c.listen, page)
+	server, err := listen(app, c.listen, handler)
 	if err != nil {
 		return err
 	}
-	own := server.listener.Addr().(*net.TCPAddr).IP.IsLoopback()
-	if own && c.UserHeader == "" {
-		server.Handler = LoopbackOnly(page)
+	loopback := server.listener.Addr().(*net.TCPAddr).IP.IsLoopback()
+	if loopback && c.UserHeader == "" {
+		server.Handler = LoopbackOnly(handler)
 	}
-	if !own && !c.ReadOnly && c.UserHeader == "" {
+	if !loopback && !c.ReadOnly && c.UserHeader == "" {
 		_ = server.listener.Close()
 		return cli.Usagef("--listen is %q, which other machines reach, and the page has no login; use 127.0.0.1, --read-only, or a proxy with a login and --user-header", output.Clean(c.listen, 64))
 	}
@@ -91,7 +91,7 @@ func (c ConsoleConfig) Access(r *http.Request) console.Access {
 // and let its own pages read this one, or act as it.
 func LoopbackOnly(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if !thisMachine(r.Host) {
+		if !isLoopback(r.Host) {
 			http.Error(w, "open this page as http://127.0.0.1 or http://localhost", http.StatusForbidden)
 			return
 		}
@@ -100,7 +100,7 @@ func LoopbackOnly(next http.Handler) http.Handler {
 }
 
 // thisMachine reports whether an address, with or without a port, is one that only this machine has.
-func thisMachine(address string) bool {
+func isLoopback(address string) bool {
 	host := address
 	if name, _, err := net.SplitHostPort(address); err == nil {
 		host = name

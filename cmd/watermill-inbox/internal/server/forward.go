@@ -80,17 +80,17 @@ func runForwarder(ctx context.Context, app *cli.App, db *database.DB, c ForwardC
 			return cli.Usagef("%s has %d bytes, at most %d are allowed", app.Source(name), n, MaxNameLength)
 		}
 	}
-	exported, err := NewMetrics(db.Outbox)
+	metrics, err := NewMetrics(db.Outbox)
 	if err != nil {
 		return err
 	}
-	defer exported.Close()
+	defer metrics.Close()
 	publisher, err := rabbitmq.NewPublisher(c.Publisher(), logger)
 	if err != nil {
 		return cli.Usagef("%w", err)
 	}
 	defer func() { err = errors.Join(err, publisher.Close()) }()
-	c.Logger, c.MeterProvider = logger, exported.provider
+	c.Logger, c.MeterProvider = logger, metrics.provider
 	forwarder, err := outboxstore.NewForwarder(db.Outbox, publisher, c.ForwarderConfig)
 	if err != nil {
 		return cli.Usagef("%w", err)
@@ -100,29 +100,29 @@ func runForwarder(ctx context.Context, app *cli.App, db *database.DB, c ForwardC
 	}
 
 	// The order of the end: the forwarder drains, then the purge and the endpoints stop.
-	side, stop := context.WithCancel(context.WithoutCancel(ctx))
-	var sides sync.WaitGroup
+	background, stop := context.WithCancel(context.WithoutCancel(ctx))
+	var wg sync.WaitGroup
 	defer func() {
 		stop()
-		sides.Wait()
+		wg.Wait()
 	}()
 	if c.listen != "" {
-		server, err := listen(app, c.listen, Endpoints(db, publisher, exported.Handler))
+		server, err := listen(app, c.listen, Endpoints(db, publisher, metrics.Handler))
 		if err != nil {
 			return err
 		}
-		sides.Go(func() {
-			server.serve(side, logger, "Health and metrics are not served any more; the forwarder goes on")
+		wg.Go(func() {
+			server.serve(background, logger, "Health and metrics are not served any more; the forwarder goes on")
 		})
 		logger.Info("Health and metrics are served", watermill.LogFields{"address": server.address()})
 	}
-	sides.Go(func() { // with an empty outbox nothing else would show a wrong address or password
-		if err := publisher.Ping(side); err != nil && side.Err() == nil {
+	wg.Go(func() { // with an empty outbox nothing else would show a wrong address or password
+		if err := publisher.Ping(background); err != nil && background.Err() == nil {
 			logger.Error("RabbitMQ cannot be reached; the forwarder goes on trying when there are messages", err, nil)
 		}
 	})
 	policy := outboxstore.PurgePolicy{Forwarded: time.Duration(*c.keepForwarded), Dead: time.Duration(*c.keepDead), Chunk: database.PurgeChunk}
-	sides.Go(func() { purgeLoop(side, db.Outbox, policy, telemetry.NewPurged(exported.provider).Outbox, logger) })
+	wg.Go(func() { purgeLoop(background, db.Outbox, policy, telemetry.NewPurged(metrics.provider).Outbox, logger) })
 	logger.Info("The forwarder runs", watermill.LogFields{"version": c.version})
 	err = forwarder.Run(ctx)
 	logger.Info("The forwarder has stopped", nil)
@@ -134,9 +134,9 @@ func (c ForwardConfig) Publisher() rabbitmq.PublisherConfig {
 	name := func(pattern string) func(topic string) string {
 		return func(topic string) string { return strings.ReplaceAll(pattern, TopicPlaceholder, topic) }
 	}
-	confirm := c.PublishTimeout // the publisher's default would end a longer publication
-	if confirm < time.Millisecond {
-		confirm = 0 // the forwarder refuses it, under its name
+	confirmTimeout := c.PublishTimeout // the publisher's default would end a longer publication
+	if confirmTimeout < time.Millisecond {
+		confirmTimeout = 0 // the forwarder refuses it, under its name
 	}
 	return rabbitmq.PublisherConfig{
 		Config: wmamqp.Config{
@@ -147,6 +147,6 @@ func (c ForwardConfig) Publisher() rabbitmq.PublisherConfig {
 			TopologyBuilder: rabbitmq.ExistingTopology{},
 		},
 		AllowUnroutable: c.allowUnroutable,
-		ConfirmTimeout:  confirm,
+		ConfirmTimeout:  confirmTimeout,
 	}
 }

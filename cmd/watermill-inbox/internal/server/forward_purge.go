@@ -13,13 +13,13 @@ import (
 )
 
 // purgeEvery is the time between two purges, and before the first one.
-const purgeEvery = 5 * time.Minute
+const purgeInterval = 5 * time.Minute
 
 // purgeLoop deletes messages past their retention until ctx ends. Nobody else may: the producers of a
 // stand-alone forwarder only know how to insert.
 func purgeLoop(ctx context.Context, outbox *outboxstore.Store, policy outboxstore.PurgePolicy, purged telemetry.Counter, logger watermill.LoggerAdapter) {
 	for {
-		timer := time.NewTimer(purgeEvery - purgeEvery/10 + rand.N(purgeEvery/5)) // several forwarders spread
+		timer := time.NewTimer(purgeInterval - purgeInterval/10 + rand.N(purgeInterval/5)) // several forwarders spread
 		select {
 		case <-ctx.Done():
 			timer.Stop()
@@ -27,7 +27,7 @@ func purgeLoop(ctx context.Context, outbox *outboxstore.Store, policy outboxstor
 		case <-timer.C:
 		}
 		for ctx.Err() == nil {
-			began := time.Now()
+			start := time.Now()
 			n, err := outbox.Purge(ctx, policy)
 			purged.Add(ctx, n, "")
 			if err != nil && ctx.Err() == nil {
@@ -36,7 +36,7 @@ func purgeLoop(ctx context.Context, outbox *outboxstore.Store, policy outboxstor
 			if err != nil || n == 0 {
 				break
 			}
-			timeutil.Throttle(ctx, began)
+			timeutil.Throttle(ctx, start)
 		}
 	}
 }

@@ -18,13 +18,13 @@ import (
 )
 
 // server serves the endpoints.
-type server struct {
+type httpServer struct {
 	http.Server
 	listener net.Listener
 }
 
 // listen takes the address at once, so that a fault ends the program at its start.
-func listen(app *cli.App, address string, handler http.Handler) (*server, error) {
+func listen(app *cli.App, address string, handler http.Handler) (*httpServer, error) {
 	listener, err := net.Listen("tcp", address)
 	var malformed *net.AddrError
 	var unknown *net.DNSError
@@ -38,18 +38,18 @@ func listen(app *cli.App, address string, handler http.Handler) (*server, error)
 	case err != nil: // not wrapped: it has the type of a broken connection to the database
 		return nil, fmt.Errorf("%s cannot be used: %v; use an address of this machine, and a port that is free", app.Source("listen"), err) //nolint:errorlint // see above
 	}
-	return &server{listener: listener, Server: http.Server{
+	return &httpServer{listener: listener, Server: http.Server{
 		Handler: handler, ReadHeaderTimeout: 5 * time.Second, WriteTimeout: 15 * time.Second, IdleTimeout: time.Minute,
 	}}, nil
 }
 
-func (s *server) address() string { return s.listener.Addr().String() }
+func (s *httpServer) address() string { return s.listener.Addr().String() }
 
 // serve serves until ctx ends, and waits a moment for who is asking just then. lost is what is logged if it ends before.
-func (s *server) serve(ctx context.Context, logger watermill.LoggerAdapter, lost string) {
-	ended := make(chan struct{})
-	unlink := context.AfterFunc(ctx, func() {
-		defer close(ended)
+func (s *httpServer) serve(ctx context.Context, logger watermill.LoggerAdapter, failureMessage string) {
+	done := make(chan struct{})
+	stop := context.AfterFunc(ctx, func() {
+		defer close(done)
 		grace, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
 		defer cancel()
 		if s.Shutdown(grace) != nil {
@@ -57,9 +57,9 @@ func (s *server) serve(ctx context.Context, logger watermill.LoggerAdapter, lost
 		}
 	})
 	if err := s.Serve(s.listener); !errors.Is(err, http.ErrServerClosed) {
-		logger.Error(lost, err, nil)
+		logger.Error(failureMessage, err, nil)
 	}
-	if !unlink() {
-		<-ended
+	if !stop() {
+		<-done
 	}
 }
