@@ -8,9 +8,9 @@ import (
 	"github.com/spf13/pflag"
 )
 
-func init() { cobra.EnableCommandSorting = false } // they stand in the order in which somebody needs them
+func init() { cobra.EnableCommandSorting = false } // list commands in the order they are added
 
-// introduction is for somebody who sees the program for the first time, at night.
+// introduction is the root help text. It assumes no knowledge of the library.
 const introduction = `watermill-inbox tells what became of the messages of a service that uses the
 library watermill-inbox, and lets failed ones be tried again.
 
@@ -36,13 +36,13 @@ const rootExamples = `  watermill-inbox find ID                   where is this 
   watermill-inbox inbox replay 17           its cause is fixed: handle it again
   watermill-inbox check                     is the database set up as it should be?`
 
-// The groups of the commands in the help.
+// IDs of the command groups in the help.
 const (
 	groupMessages = "messages"
 	groupSetup    = "setup"
 )
 
-// introduce gives the program its help: an introduction, examples, and the commands in groups.
+// addCommands adds both command groups to root and sets its help text.
 func addCommands(root *cobra.Command, messages, setup []*cobra.Command) {
 	root.Long, root.Example = introduction, rootExamples
 	root.AddGroup(&cobra.Group{ID: groupMessages, Title: "Messages:"}, &cobra.Group{ID: groupSetup, Title: "Set-up:"})
@@ -56,7 +56,8 @@ func addCommands(root *cobra.Command, messages, setup []*cobra.Command) {
 	root.SetUsageTemplate(usageTemplate(root))
 }
 
-// usageTemplate is cobra's, but the help of a command does not repeat the names of the five tables, which hardly anybody changes.
+// usageTemplate returns cobra's template with the rarely used --table-* flags collapsed into one line in the help of
+// subcommands.
 func usageTemplate(root *cobra.Command) string {
 	shown := pflag.NewFlagSet("", pflag.ContinueOnError)
 	root.PersistentFlags().VisitAll(func(flag *pflag.Flag) {

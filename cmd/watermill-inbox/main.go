@@ -1,5 +1,5 @@
-// Command watermill-inbox looks after the tables of the library: it migrates and checks them, shows,
-// replays and discards messages, and forwards an outbox to RabbitMQ. docs/command-line.md has it all.
+// Command watermill-inbox administers the library's tables. It migrates and checks the schema, shows, replays and
+// discards messages, and forwards an outbox to RabbitMQ. See docs/command-line.md.
 package main
 
 import (

@@ -17,14 +17,14 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/server"
 )
 
-// The exit codes.
+// Exit codes.
 const (
 	exitOK     = 0
-	exitFailed = 1 // it failed, or a check found something
-	exitUsage  = 2 // the command line is wrong, or a confirmation is missing; nothing was done
+	exitFailed = 1 // the command failed, or a check found a problem
+	exitUsage  = 2 // invalid command line or missing confirmation; nothing was changed
 )
 
-// run runs one command line and gives its exit code.
+// run executes a command line and returns its exit code.
 func run(ctx context.Context, app *cli.App, args []string) int {
 	started := false
 	root := newRootCommand(app, &started)
@@ -41,7 +41,7 @@ func run(ctx context.Context, app *cli.App, args []string) int {
 	}
 	err = config.TranslateError(app, cmd, err)
 	_, _ = fmt.Fprintln(app.Stderr, "watermill-inbox: "+app.Secrets.Redact(err.Error()))
-	if !started || errors.Is(err, cli.ErrUsage) { // cobra's own errors come before the command starts
+	if !started || errors.Is(err, cli.ErrUsage) { // cobra's own errors precede the start of the command
 		return exitUsage
 	}
 	return exitFailed
@@ -70,7 +70,7 @@ func newRootCommand(app *cli.App, started *bool) *cobra.Command {
 		return err
 	})
 	root.PersistentPreRunE = func(cmd *cobra.Command, _ []string) error {
-		if cmd != version && !*showVersion { // a settings file that is broken may be the reason to ask
+		if cmd != version && !*showVersion { // the version must be available even with a broken settings file
 			if err := config.Load(app, cmd); err != nil {
 				return err
 			}

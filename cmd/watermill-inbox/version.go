@@ -17,17 +17,17 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 )
 
-// versionJSON is the output of version. What the build did not record is left out.
+// versionJSON is the output of version. Fields that the build did not record are omitted.
 type versionJSON struct {
-	Version  string `json:"version"`           // of this program; (devel) where it was built in a checkout
-	Library  string `json:"library,omitempty"` // the version of the library in it
+	Version  string `json:"version"`           // program version; (devel) if built in a checkout
+	Library  string `json:"library,omitempty"` // version of the linked library
 	Commit   string `json:"commit,omitempty"`
-	Modified bool   `json:"modified,omitempty"` // there were changes that are in no commit
+	Modified bool   `json:"modified,omitempty"` // built with uncommitted changes
 	Go       string `json:"go"`
 	Platform string `json:"platform"`
-	// Tables is the version that tables need at least, as migrate status has it.
+	// Tables is the minimum schema version, as shown by migrate status.
 	Tables int `json:"tables"`
-	// Migrations has the number of the newest one that this program knows, for each database.
+	// Migrations maps each dialect to its latest embedded migration.
 	Migrations map[string]int `json:"migrations"`
 }
 
@@ -59,13 +59,13 @@ func printVersion(app *cli.App) error {
 
 var dialects = []dialect.Dialect{dialect.Postgres, dialect.SQLite, dialect.MySQL}
 
-// built is what this program says of itself.
+// currentVersion describes the running binary.
 func currentVersion() versionJSON {
 	info, _ := debug.ReadBuildInfo()
 	return versionFromBuildInfo(info)
 }
 
-// newVersion reads what the go command has recorded; nil where it has recorded nothing.
+// versionFromBuildInfo converts info, which is nil if the binary has no build information.
 func versionFromBuildInfo(info *debug.BuildInfo) versionJSON {
 	v := versionJSON{
 		Version: "unknown", Go: runtime.Version(), Platform: runtime.GOOS + "/" + runtime.GOARCH,
@@ -79,7 +79,7 @@ func versionFromBuildInfo(info *debug.BuildInfo) versionJSON {
 	}
 	v.Version = cmp.Or(info.Main.Version, v.Version)
 	for _, module := range info.Deps {
-		if strings.HasPrefix(info.Main.Path, module.Path+"/") { // the program's module lies in the library's directory
+		if strings.HasPrefix(info.Main.Path, module.Path+"/") { // the CLI's module is nested in the library's
 			if module.Replace != nil {
 				module = module.Replace
 			}
@@ -97,7 +97,7 @@ func versionFromBuildInfo(info *debug.BuildInfo) versionJSON {
 	return v
 }
 
-// newestMigration is the number before the last file's name.
+// newestMigration returns the highest number among the dialect's migration files.
 func newestMigration(d dialect.Dialect) (newest int) {
 	files, _ := fs.Glob(d.Migrations, "*.sql")
 	for _, file := range files {

@@ -14,11 +14,11 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 )
 
-// overdue is how long a due message may go unclaimed before check assumes that it has no handler.
+// overdueAfter is how long a due message may go unclaimed before check assumes that it has no handler.
 const overdueAfter = time.Minute
 
-// checkBacklog reports stored messages that no handler serves. The database does not know the deployed handlers,
-// so without a list of them it reports overdue and dead messages.
+// Backlog returns a check for stored messages that no handler serves. The database does not know the deployed handlers,
+// so without a list of them the check reports overdue and dead messages.
 func Backlog(handlers []string) func(context.Context, *database.DB) []Finding {
 	const check = "stored messages"
 	return func(ctx context.Context, db *database.DB) (found []Finding) {
@@ -57,6 +57,7 @@ func serves(handler string, b inboxstore.Backlog) bool {
 	return handler == b.Consumer || hasTopic && (b.Topic == "" || topic == b.Topic)
 }
 
+// ValidateHandlers validates the values of --handler.
 func ValidateHandlers(handlers []string) error {
 	for _, handler := range handlers {
 		for _, part := range strings.SplitN(handler, "=", 2) {

@@ -18,11 +18,11 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 )
 
-// finding is the outcome of one check.
+// Finding is the result of one check.
 type Finding struct {
 	Check string `json:"check"`
 	OK    bool   `json:"ok"`
-	// Warning marks one that works, and may hurt one day. It has a cause and a remedy too.
+	// Warning marks a passed check that may cause problems later. Cause and Remedy are set.
 	Warning bool   `json:"warning,omitempty"`
 	Cause   string `json:"cause,omitempty"`
 	Remedy  string `json:"remedy,omitempty"`
@@ -34,7 +34,7 @@ func fail(check, cause, remedy string) Finding {
 	return Finding{Check: check, Cause: cause, Remedy: remedy}
 }
 
-// horizon is what the retention is checked against.
+// retentionFlags holds the values of --retention and --retry-horizon.
 type retentionFlags struct{ processed, retry *config.Age }
 
 const checkTimeout = 30 * time.Second
@@ -78,7 +78,8 @@ to fix what is wrong. It changes no message. Run it as the role that the service
 	return cmd
 }
 
-// findings runs the checks. One that the later ones build upon ends them when it fails.
+// runChecks runs the checks in order. It stops at the first failed database check, because each depends on those before
+// it.
 func runChecks(ctx context.Context, app *cli.App, flags retentionFlags, handlers []string) ([]Finding, error) {
 	found := []Finding{checkRetention(flags)}
 	db, err := database.Open(app, false)
@@ -117,7 +118,7 @@ func writeFindings(w io.Writer, findings []Finding) {
 
 func checkRetention(flags retentionFlags) Finding {
 	processed, retry := time.Duration(*flags.processed), time.Duration(*flags.retry)
-	if processed == 0 || retry == 0 || processed > retry { // 0 keeps for ever, or says nothing
+	if processed == 0 || retry == 0 || processed > retry { // 0 means unlimited retention, or no horizon
 		return pass("retention")
 	}
 	return fail("retention",
@@ -125,8 +126,8 @@ func checkRetention(flags retentionFlags) Finding {
 		fmt.Sprintf("set Retention.Processed to more than %s, or shorten the retries", flags.retry))
 }
 
-// checkVersion compares the version of the tables with what this release needs. What newer ones lack is found
-// by the stores.
+// checkVersion verifies that the schema is not older than this release requires. checkStores detects an incompatible
+// newer schema.
 func checkVersion(ctx context.Context, db *database.DB) []Finding {
 	const check = "schema version"
 	migrateUp := "run: watermill-inbox migrate up"
@@ -146,8 +147,7 @@ func checkVersion(ctx context.Context, db *database.DB) []Finding {
 	return []Finding{pass(check)}
 }
 
-// checkStores asks the stores themselves, which know what they need: columns, isolation, and SQLite's
-// patience.
+// checkStores runs the stores' own checks: columns, isolation level and SQLite's busy timeout.
 func checkStores(ctx context.Context, db *database.DB) []Finding {
 	if err := db.Inbox.Check(ctx); err != nil {
 		return []Finding{fail("inbox and isolation", err.Error(), "do what the cause says")}

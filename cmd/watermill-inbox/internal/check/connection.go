@@ -18,7 +18,7 @@ func checkConnection(ctx context.Context, db *database.DB) []Finding {
 	return []Finding{pass("connection")}
 }
 
-// checkTransactions begins one, which shows a pooler that has none.
+// checkTransactions detects read-only servers and poolers that do not support transactions.
 func checkTransactions(ctx context.Context, db *database.DB) []Finding {
 	switch db.Dialect.Name {
 	case dialect.MySQL.Name:
@@ -26,7 +26,7 @@ func checkTransactions(ctx context.Context, db *database.DB) []Finding {
 	case dialect.SQLite.Name:
 		return []Finding{checkBegin(ctx, db)}
 	}
-	// Asked outside a transaction: a standby refuses to begin one that the driver wants to write in.
+	// Query outside a transaction, because a standby rejects the driver's read-write BEGIN.
 	var standby, readOnly bool
 	err := db.QueryRowContext(ctx, "SELECT pg_is_in_recovery(), current_setting('default_transaction_read_only')::boolean").Scan(&standby, &readOnly)
 	switch {
@@ -50,7 +50,7 @@ func checkBegin(ctx context.Context, db *database.DB) Finding {
 	case err == nil:
 		return pass("transactions")
 	case errors.Is(err, driver.ErrBadConn) && db.PingContext(ctx) == nil:
-		// PgBouncer in statement mode cuts the connection at BEGIN; the driver says no more than that.
+		// PgBouncer in statement mode closes the connection at BEGIN. The driver reports only ErrBadConn.
 		return fail("pooler mode", "single statements work, and the connection is cut as a transaction begins: the pooler is in statement mode",
 			"set pool_mode = transaction, or session, for this database in pgbouncer.ini")
 	}

@@ -11,10 +11,10 @@ import (
 
 const mysqlTableDenied = 1142 // ER_TABLEACCESS_DENIED_ERROR
 
-// checkMySQLTransactions finds a replica.
+// checkMySQLTransactions detects a read-only replica.
 func checkMySQLTransactions(ctx context.Context, db *database.DB) []Finding {
 	var readOnly bool
-	// Most servers answer with a number, MariaDB's newer ones with OFF, ON or the name of a stricter mode.
+	// Most servers return a number. Newer MariaDB versions return OFF, ON or the name of a stricter mode.
 	if err := db.QueryRowContext(ctx, `SELECT CAST(@@global.read_only AS CHAR) NOT IN ('0', 'OFF')`).Scan(&readOnly); err != nil {
 		return []Finding{fail("transactions", fmt.Sprintf("a query failed (%v)", err), "see the log of the database")}
 	}
@@ -24,8 +24,8 @@ func checkMySQLTransactions(ctx context.Context, db *database.DB) []Finding {
 	return []Finding{checkBegin(ctx, db)}
 }
 
-// checkMySQLPrivileges tries statements that change nothing, in a transaction that is rolled back: who has a privilege, by a role say,
-// the servers tell in different ways.
+// checkMySQLPrivileges runs no-op statements in transactions that it rolls back. It does not query the grants, because
+// MySQL and MariaDB report role privileges differently.
 func checkMySQLPrivileges(ctx context.Context, db *database.DB) []Finding {
 	names := db.Dialect.Names()
 	tables := []struct{ name, column string }{

@@ -10,7 +10,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 )
 
-// privileges are what a service needs on a table; sequence says that it takes numbers, too.
+// privileges lists the privileges that a service needs on a table. If sequence is set, the service also needs USAGE on
+// the table's sequence.
 type privileges struct {
 	table    string
 	needed   []string
@@ -25,13 +26,13 @@ func requiredPrivileges(names dialect.Names) []privileges {
 	}
 }
 
-// checkPrivileges asks for every privilege by itself, so that nothing need be written to find out.
+// checkPrivileges queries each privilege individually, so that it needs no test writes.
 func checkPrivileges(ctx context.Context, db *database.DB) []Finding {
 	switch db.Dialect.Name {
 	case dialect.MySQL.Name:
 		return checkMySQLPrivileges(ctx, db)
 	case dialect.SQLite.Name:
-		return nil // it has the file's
+		return nil // SQLite has only file permissions
 	}
 	names := db.Dialect.Names()
 	var missing []string
@@ -61,7 +62,7 @@ func checkPrivileges(ctx context.Context, db *database.DB) []Finding {
 	return []Finding{pass("privileges")}
 }
 
-// grants are the statements that give a role everything that it needs.
+// grantStatements returns the SQL that grants a role all required privileges.
 func grantStatements(names dialect.Names) string {
 	var tables, statements []string
 	for _, p := range requiredPrivileges(names) {
@@ -82,7 +83,8 @@ func grantStatements(names dialect.Names) string {
 	return strings.Join(statements, "; ") + ";"
 }
 
-// qualified quotes a table; names hold no quote themselves, as Validate has seen to.
+// qualifiedName returns the quoted table name with its schema. Validated names contain no quotes, so nothing is
+// escaped.
 func qualifiedName(names dialect.Names, table string) string {
 	if names.Schema == "" {
 		return quoteIdentifier(table)

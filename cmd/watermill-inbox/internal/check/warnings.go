@@ -16,7 +16,7 @@ func warn(check, cause, remedy string) Finding {
 	return Finding{Check: check, OK: true, Warning: true, Cause: cause, Remedy: remedy}
 }
 
-// checkWarnings shows what the router logs at its start.
+// checkWarnings reports the warnings that the router logs at startup.
 func checkWarnings(ctx context.Context, db *database.DB) []Finding {
 	const check = "durability"
 	warnings, err := db.UnitOfWork.Warnings(ctx)
@@ -35,7 +35,7 @@ func checkWarnings(ctx context.Context, db *database.DB) []Finding {
 	return found
 }
 
-// checkNotices shows what may well be meant so, and would be noise in the log of a service.
+// checkNotices reports settings that may be intentional, which the router therefore does not log.
 func checkNotices(ctx context.Context, db *database.DB) (found []Finding) {
 	queries, err := db.Dialect.Queries("database.sql")
 	if err != nil || queries["notices"] == "" {
@@ -61,7 +61,7 @@ func checkNotices(ctx context.Context, db *database.DB) (found []Finding) {
 	return found
 }
 
-// checkIndexes shows what a service does not wait for, and misses after some weeks.
+// checkIndexes reports missing optional indexes. Services start without them, but purges slow down as the table grows.
 func checkIndexes(ctx context.Context, db *database.DB) []Finding {
 	missing, err := migrate.MissingIndexes(ctx, db.DB, db.Dialect)
 	switch {
@@ -74,7 +74,8 @@ func checkIndexes(ctx context.Context, db *database.DB) []Finding {
 		"as the owner run watermill-inbox migrate up; or, where another tool has made the tables, each by itself: "+strings.Join(missing, "; "))}
 }
 
-// checkPooler looks for a pooler that mixes up prepared statements. This tool sends none, but a service may.
+// checkPooler detects a pooler that shares prepared statements between clients. The other commands prepare no
+// statements, but a service may.
 func checkPooler(ctx context.Context, db *database.DB) []Finding {
 	if db.Dialect.Name != dialect.Postgres.Name {
 		return nil

@@ -19,16 +19,16 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 )
 
-// tool is one run of the program: what it talks to, and what every command shares.
+// App holds the I/O streams and the shared flag values of one run of the program.
 type App struct {
 	Stdin          io.Reader
-	Interactive    bool // somebody at a terminal can answer on stdin
+	Interactive    bool // whether Stdin is a terminal
 	Stdout, Stderr io.Writer
 	Getenv         func(string) string
 
 	DSN        string
-	ConfigFile string            // the file of settings
-	Sources    map[string]string // of settings that no flag gives
+	ConfigFile string            // path of the settings file
+	Sources    map[string]string // variable or file line that set a flag, by flag name
 	Names      dialect.Names
 	JSON       bool
 	Yes        bool
@@ -36,16 +36,18 @@ type App struct {
 	Secrets secrets.Redactor
 }
 
-// place says where a setting has its value from: the file with its line, a variable, or the flag.
+// Source describes where the named setting came from: a line of the settings file, an environment variable or the flag.
 func (app *App) Source(name string) string {
 	return cmp.Or(app.Sources[name], "--"+name)
 }
 
+// EnvName returns the environment variable for a flag.
 func EnvName(flag string) string {
 	return "WATERMILL_INBOX_" + strings.ToUpper(strings.ReplaceAll(flag, "-", "_"))
 }
 
-// account is the name of the process's user, whom no variable names in many containers.
+// User returns the name of the current user. It falls back to the process's account, because many containers set none
+// of the variables.
 func (app *App) User() string {
 	var account string
 	if current, err := user.Current(); err == nil {
@@ -54,7 +56,7 @@ func (app *App) User() string {
 	return cmp.Or(app.Getenv("USER"), app.Getenv("LOGNAME"), app.Getenv("USERNAME"), account)
 }
 
-// show writes a result: as JSON, or as text by a function of its own.
+// Print writes result to Stdout as JSON if --json is set. Otherwise it calls text with a writer that aligns columns.
 func (app *App) Print(result any, text func(w io.Writer)) error {
 	if app.JSON {
 		encoder := json.NewEncoder(app.Stdout)
@@ -67,13 +69,12 @@ func (app *App) Print(result any, text func(w io.Writer)) error {
 	return w.Flush()
 }
 
-// note writes a line that is not the result: a preview, progress. It goes to the standard error, so that
-// the output stays fit for a program.
+// Notef writes a redacted status line. It uses Stderr to keep Stdout machine-readable.
 func (app *App) Notef(format string, args ...any) {
 	_, _ = fmt.Fprintln(app.Stderr, app.Secrets.Redact(fmt.Sprintf(format, args...)))
 }
 
-// logger writes one JSON object a line to the standard error. Nothing in it shows a secret.
+// Logger returns a logger that writes redacted JSON lines to Stderr.
 func (app *App) Logger(level string) (watermill.LoggerAdapter, error) {
 	var minLevel slog.Level
 	if err := minLevel.UnmarshalText([]byte(level)); err != nil {

@@ -8,18 +8,19 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// errUsage marks an error of the command line.
+// ErrUsage marks an invalid command line or setting.
 var ErrUsage = errors.New("usage")
 
+// Usagef returns a formatted error that wraps ErrUsage.
 func Usagef(format string, args ...any) error {
 	return fmt.Errorf("%w: %w", ErrUsage, fmt.Errorf(format, args...))
 }
 
-// errFindings ends a command whose output has said already what is wrong.
+// ErrReported fails a command that has already printed the reason.
 var ErrReported = errors.New("something is wrong")
 
-// group is a command that only holds others. Without one of them it is a usage error, where cobra
-// would show the help and call that success. An argument is not repeated: it may be a connection string.
+// Group returns a command that only holds subcommands. A missing or unknown subcommand is a usage error, whereas cobra
+// would print the help and succeed. The error omits the argument, which may be a connection string.
 func Group(name, short string) *cobra.Command {
 	return &cobra.Command{Use: name, Short: short, Args: cobra.ArbitraryArgs, RunE: func(cmd *cobra.Command, args []string) error {
 		path := cmd.CommandPath()
@@ -34,7 +35,8 @@ func Group(name, short string) *cobra.Command {
 	}}
 }
 
-// noArgs refuses arguments without repeating them: one may be a connection string that belongs to --dsn.
+// NoArgs rejects positional arguments. The error omits them, because they may include a connection string meant for
+// --dsn.
 func NoArgs(cmd *cobra.Command, args []string) error {
 	if len(args) > 0 {
 		return Usagef("%s takes no argument; a connection string belongs to --dsn or %s", cmd.CommandPath(), EnvName("dsn"))
@@ -42,7 +44,7 @@ func NoArgs(cmd *cobra.Command, args []string) error {
 	return nil
 }
 
-// examples are command lines, each with what it is for.
+// Examples formats pairs of command line and description for the help.
 func Examples(lines ...string) string {
 	width := 0
 	for i := 0; i < len(lines); i += 2 {

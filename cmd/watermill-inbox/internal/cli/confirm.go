@@ -8,13 +8,14 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// confirmed adds the flag that stands for an answer.
+// WithYesFlag adds --yes, which skips the prompt of Confirm, and returns cmd.
 func (app *App) WithYesFlag(cmd *cobra.Command) *cobra.Command {
 	cmd.Flags().BoolVarP(&app.Yes, "yes", "y", false, "do it without asking; needed when standard input is no terminal")
 	return cmd
 }
 
-// confirm says what is about to be done, and returns an error unless it was asked for or is agreed to.
+// Confirm describes an action and prompts for confirmation unless --yes is set. It returns a usage error if the action
+// is not confirmed.
 func (app *App) Confirm(ctx context.Context, format string, args ...any) error {
 	app.Notef("This "+format+".", args...)
 	if app.Yes {
@@ -34,7 +35,7 @@ func (app *App) Confirm(ctx context.Context, format string, args ...any) error {
 		if text == "yes" {
 			return nil
 		}
-	case <-ctx.Done(): // Ctrl-C is an answer, too; the reader ends with the process
+	case <-ctx.Done(): // Ctrl-C declines; the goroutine ends with the process
 	}
 	return Usagef("nothing was done: the answer was not yes")
 }

@@ -2,18 +2,19 @@ package cli
 
 import "time"
 
-// progress tells at most once in two seconds how far long work has come.
+// Progress reports the progress of a long operation at most once every two seconds.
 type Progress struct {
 	app   *App
 	label string
 	last  time.Time
 }
 
+// NewProgress returns a Progress whose lines end in label, such as "deleted".
 func (app *App) NewProgress(label string) *Progress {
 	return &Progress{app: app, label: label, last: time.Now()}
 }
 
-// at tells that n of all are done; all is 0 when nobody knows.
+// Report notes that n of total items are done. A total of 0 means unknown.
 func (p *Progress) Report(n, total int64) {
 	if time.Since(p.last) < 2*time.Second {
 		return

@@ -9,7 +9,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/timeutil"
 )
 
-// age is a duration as Go writes it, or in days: 90m, 36h, 7d.
+// Age is a flag value that accepts a Go duration or a number of days: 90m, 36h, 7d.
 type Age time.Duration
 
 func (a *Age) Set(value string) error {
@@ -28,12 +28,12 @@ func (a *Age) String() string {
 	return d.String()
 }
 
-// ageFlag adds a flag for a duration.
+// AgeFlag defines a flag of type Age.
 func AgeFlag(flags *pflag.FlagSet, name string, defaultValue time.Duration, usage string) *Age {
 	a := Age(defaultValue)
 	flags.Var(&a, name, usage)
 	if defaultValue == 0 {
-		flags.Lookup(name).DefValue = "0" // so that the help names no default: it means that nothing is set
+		flags.Lookup(name).DefValue = "0" // 0 means unset, so omit it from the help
 	}
 	return &a
 }

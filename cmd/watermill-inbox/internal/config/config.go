@@ -15,18 +15,19 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
 )
 
-// variable is the annotation of a setting: a flag that an environment variable or the file may set.
+// EnvAnnotation is the annotation that marks a flag as a setting, which an environment variable or the settings file
+// may also set.
 const EnvAnnotation = "environment"
 
-// fromEnvironment makes flags settings, and says so in their help.
+// BindEnv marks flag as a setting and adds its environment variable to the help text.
 func BindEnv(flag *pflag.Flag) {
 	name := cli.EnvName(flag.Name)
 	flag.Usage += " [$" + name + "]"
 	flag.Annotations = map[string][]string{EnvAnnotation: {name}}
 }
 
-// settings gives flags that are not set the value of their variable, or else that of the file. A value
-// from there is never shown: it may be a secret in the wrong place.
+// Load fills each setting that is not on the command line from its environment variable, or else from the settings
+// file. Errors omit these values, because they may be misplaced secrets.
 func Load(app *cli.App, cmd *cobra.Command) error {
 	app.Sources = map[string]string{}
 	if app.ConfigFile == "" {
@@ -63,14 +64,14 @@ func Load(app *cli.App, cmd *cobra.Command) error {
 			}
 		}
 		if flag.Value.Type() == "int" && flag.Value.String() == "0" {
-			_ = flag.Value.Set(flag.DefValue) // the library's may be another one
+			_ = flag.Value.Set(flag.DefValue) // the library's default may differ
 		}
 	})
 	return err
 }
 
-// unwrapped drops what comes with a variable's value by accident: the end of line of a secret's file, and the quotes that Docker
-// takes for a part of it.
+// unquote trims whitespace, such as the final newline of a secret file, and the surrounding quotes that Docker keeps as
+// part of a value.
 func unquote(value string) string {
 	value = strings.TrimSpace(value)
 	for _, quote := range []string{`"`, "'"} {
@@ -81,20 +82,22 @@ func unquote(value string) string {
 	return value
 }
 
-// reference finds a variable that a shell or compose would have filled in: alone, or anywhere in braces. Any other $ is one, of a
-// password say.
+// These patterns match an unexpanded shell or Compose variable: $NAME or $(NAME) as the whole value, or ${NAME}
+// anywhere. Any other $ is literal, as in a password.
 var (
 	bareReference   = regexp.MustCompile(`^\s*\$(\w+|\(\w+\))\s*$`)
 	bracedReference = regexp.MustCompile(`\$\{\w`)
 )
 
-// refers reports whether a value refers to a variable. An exchange may be called $events.
+// isVariableReference reports whether value contains an unexpanded variable. Exchanges and routing keys may have names
+// such as $events.
 func isVariableReference(flag *pflag.Flag, value string) bool {
 	allowsDollar := flag.Name == "exchange" || flag.Name == "routing-key"
 	return bracedReference.MatchString(value) || !allowsDollar && bareReference.MatchString(value)
 }
 
-// unfilled refuses a reference: values are taken as they stand, and a database file could get that name.
+// unexpandedVariableError rejects a variable reference. Values are not expanded, so the reference could otherwise
+// become the name of a SQLite file.
 func unexpandedVariableError(source, name, value string) error {
 	escape := ""
 	if strings.Contains(value, "://") {
@@ -103,7 +106,7 @@ func unexpandedVariableError(source, name, value string) error {
 	return cli.Usagef("%s refers to another variable, which is not filled in here; set %s to that variable's value%s", source, name, escape)
 }
 
-// misfit refuses what is no value of a flag, and says how one is written.
+// InvalidValue returns a usage error for a value that flag cannot parse, with the expected format.
 func InvalidValue(source string, flag *pflag.Flag, err error) error {
 	form := "a whole number"
 	_, isAge := flag.Value.(*Age)

@@ -11,13 +11,14 @@ import (
 )
 
 var (
-	// libraryField is what the library calls a setting, as in "outboxstore: ForwarderConfig.Batch is 0".
+	// libraryField matches a field name in a library error, as in "outboxstore: ForwarderConfig.Batch is 0".
 	libraryField = regexp.MustCompile(`(?:\w+: )*\b(ForwarderConfig|Names|Connection|DeadFilter|Filter)\.(\w+)`)
 	wordBoundary = regexp.MustCompile(`([a-z])([A-Z])`)
 	outOfBounds  = regexp.MustCompile(`,? is (-?\d\S*); `)
 )
 
-// inSettings gives an error of the library, which checks the bounds, the places of settings for the names of its fields.
+// TranslateError turns a validation error of the library into a usage error that names the source of each setting
+// instead of its field. It returns other errors unchanged.
 func TranslateError(app *cli.App, cmd *cobra.Command, err error) error {
 	var lines []string
 	for line := range strings.SplitSeq(err.Error(), "\n") {
@@ -27,7 +28,7 @@ func TranslateError(app *cli.App, cmd *cobra.Command, err error) error {
 			}
 			return field
 		})
-		if translated != line { // a field without a setting has its value from one that is named
+		if translated != line { // a field without a flag derives from one that another line names
 			lines = append(lines, outOfBounds.ReplaceAllString(translated, ": $1 is out of bounds; "))
 		}
 	}
@@ -37,7 +38,7 @@ func TranslateError(app *cli.App, cmd *cobra.Command, err error) error {
 	return cli.Usagef("%s", strings.Join(lines, "\n"))
 }
 
-// settingOf finds the flag that sets a field of the library.
+// flagForField returns the flag that sets a library field, or nil.
 func flagForField(flags *pflag.FlagSet, field string) *pflag.Flag {
 	parts := libraryField.FindStringSubmatch(field)
 	name := strings.ToLower(wordBoundary.ReplaceAllString(parts[2], "$1-$2"))

@@ -15,15 +15,15 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/output"
 )
 
-// setting is a value in the file, and its place.
+// setting is a value in the settings file, with its line number.
 type setting struct {
 	value  string
 	line   int
-	merged bool // by YAML's <<, which the file's own settings win over
+	merged bool // from a YAML merge key (<<); explicit keys override it
 }
 
-// readSettings reads the file. One file serves every command, so it may hold settings of others; a name
-// that no command knows is a mistake. What is wrong is named by its line and never quoted: it may be a secret.
+// readFile reads the settings file. All commands share the file, so it rejects only the keys that no command knows.
+// Errors give the line number and omit the value, which may be a secret.
 func readFile(app *cli.App, root *cobra.Command) (map[string]setting, error) {
 	path := app.ConfigFile
 	if path == "" {
@@ -55,7 +55,7 @@ func parseFile(text string, known map[string]bool) (map[string]setting, error) {
 		return nil, syntaxError(lines, err)
 	}
 	if document.IsZero() || document.Content[0].Tag == "!!null" {
-		return nil, nil // empty, but for comments
+		return nil, nil // only comments or whitespace
 	}
 	top := document.Content[0]
 	if top.Kind != yaml.MappingNode {
@@ -97,7 +97,7 @@ func parseFile(text string, known map[string]bool) (map[string]setting, error) {
 		default:
 			text := value.Value
 			if value.Tag == "!!binary" {
-				_ = value.Decode(&text) // else it stays as it is
+				_ = value.Decode(&text) // invalid base64 is used verbatim
 			}
 			settings[name] = setting{value: text, line: key.Line}
 		}
@@ -105,7 +105,7 @@ func parseFile(text string, known map[string]bool) (map[string]setting, error) {
 	return settings, errors.Join(errs...)
 }
 
-// settingName is the name of the flag, also for one that is written as its variable is.
+// settingName converts a key to its flag name. The key may be spelled like the environment variable.
 func settingName(text string) string {
 	return strings.TrimPrefix(strings.ToLower(strings.ReplaceAll(text, "_", "-")), "watermill-inbox-")
 }
@@ -115,17 +115,17 @@ var (
 	smartQuotes    = regexp.MustCompile(`^[“”„‘’‚]([^“”‘’]*)[“”‘’](,|\s+#.*)?$`)
 	wideComment    = regexp.MustCompile(`\p{Zs}+#`)
 	codeFence      = regexp.MustCompile("^" + blank + "```\\w*" + blank + "$")
-	documentMarker = regexp.MustCompile(`^` + blank + `(---|\.\.\.)` + blank + `$`) // behind settings it ends them
+	documentMarker = regexp.MustCompile(`^` + blank + `(---|\.\.\.)` + blank + `$`) // ends the document if it follows a setting
 	trailingComma  = regexp.MustCompile(`^\s*["']?[\w-]+["']?\s*:\s*["'].*["']\s*,\s*(#.*)?$`)
 	openQuote      = regexp.MustCompile(`^[^:]*:\s*["']`)
 	yamlLine       = regexp.MustCompile(`^yaml: line (\d+):`)
 )
 
-// blank is whatever shows as nothing, as in text that was copied from a web page.
+// blank matches whitespace and the invisible characters in text copied from web pages.
 const blank = `[\s\p{Zs}\p{Cf}]*`
 
-// tidy corrects what can mean one thing only: a setting that is indented, has another sign than a colon and a space after its name, or
-// quotes of a word processor, and lines that only surround settings. Each line stays in its place.
+// normalizeLines corrects unambiguous mistakes: indented settings, separators other than ": ", smart quotes, code
+// fences and leading document markers. It preserves line numbers.
 func normalizeLines(lines []string, known map[string]bool) []string {
 	inSettings := false
 	for i, line := range lines {
@@ -143,17 +143,18 @@ func normalizeLines(lines []string, known map[string]bool) []string {
 	return lines
 }
 
-// broken says which line is no YAML. One that is none by itself is it, wherever the parser stopped.
+// syntaxError locates a YAML syntax error. It prefers the first line that is invalid in isolation to the line where the
+// parser stopped.
 func syntaxError(lines []string, err error) error {
 	for i, line := range lines {
 		if strings.HasPrefix(strings.TrimSpace(line), "{") {
-			break // JSON goes over several lines
+			break // JSON spans several lines
 		}
 		if trailingComma.MatchString(line) {
 			return fmt.Errorf("line %d ends in a comma; leave it out, or put braces around all settings", i+1)
 		}
 		if strings.TrimLeft(line, " \t") != line {
-			continue // it belongs to the one before
+			continue // continuation of the previous line
 		}
 		var node yaml.Node
 		switch err := yaml.Unmarshal([]byte(line), &node); {

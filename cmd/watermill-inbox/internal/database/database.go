@@ -23,26 +23,26 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// database is an open database with the stores on it.
+// DB is an open connection pool with its stores.
 type DB struct {
 	*sql.DB
-	file       string // of SQLite
+	file       string // SQLite only
 	Dialect    dialect.Dialect
 	UnitOfWork *uow.UnitOfWork
 	Inbox      *inboxstore.Store
 	Outbox     *outboxstore.Store
 }
 
-// connections are enough for a tool: the forwarder claims, writes back and renews at the same time.
+// maxConnections lets the forwarder claim messages, record results and renew leases concurrently.
 const maxConnections = 4
 
-// purgeChunk is how many rows of a kind are deleted in one transaction.
+// PurgeChunk is the number of rows of each kind that a purge deletes per transaction.
 const PurgeChunk = 1000
 
-// address is where a database is, and by which driver it is reached.
+// Address is a parsed connection string.
 type Address struct {
 	driver, DSN string
-	file        string // of SQLite, as it was given
+	file        string // SQLite only; the path as given
 	Dialect     dialect.Dialect
 }
 
@@ -50,7 +50,7 @@ type Address struct {
 // truncate that name in their errors, after which its password cannot be recognized and redacted.
 var secondURL = regexp.MustCompile(`(?i)[,;\s](postgres|postgresql|mysql|mariadb)://`)
 
-// address reads the connection string. Its faults say nothing of what it holds.
+// ParseAddress parses app.DSN. Errors omit the connection string, which may contain a password.
 func ParseAddress(app *cli.App) (Address, error) {
 	scheme, _, isURL := strings.Cut(app.DSN, "://")
 	_, isMySQLDSN := secrets.MySQLPassword(app.DSN)
@@ -66,7 +66,7 @@ func ParseAddress(app *cli.App) (Address, error) {
 		}
 		parameters := dsn.Query()
 		if !parameters.Has("connect_timeout") {
-			parameters.Set("connect_timeout", "10") // seconds; the driver would wait as long as the network does
+			parameters.Set("connect_timeout", "10") // seconds; the driver has no default timeout
 		}
 		dsn.RawQuery = parameters.Encode()
 		return Address{driver: "postgres", DSN: dsn.String(), Dialect: dialect.Postgres}, nil
@@ -80,8 +80,8 @@ func ParseAddress(app *cli.App) (Address, error) {
 	return parseSQLiteDSN(app)
 }
 
-// sqliteAddress takes a path, and what services open a database by: file:app.db?_txlock=immediate, also without file:. It adds what
-// the library needs. The file's journal mode it leaves alone: that is the application's to choose.
+// parseSQLiteDSN accepts a path or a DSN such as file:app.db?_txlock=immediate, with or without the file: prefix. It
+// adds the parameters that the library requires. The journal mode is left to the application.
 func parseSQLiteDSN(app *cli.App) (Address, error) {
 	path, parameters, _ := strings.Cut(app.DSN, "?")
 	file := path
@@ -90,11 +90,11 @@ func parseSQLiteDSN(app *cli.App) (Address, error) {
 			return Address{}, cli.Usagef("%s is in the form of key=value; use the form of a URL, postgres://…", app.Source("dsn"))
 		}
 		if !strings.Contains(parameters, "=") {
-			file, parameters = app.DSN, "" // the question mark is one of the file's name
+			file, parameters = app.DSN, "" // the question mark is part of the file name
 		}
 		path = "file:" + (&url.URL{Path: file}).EscapedPath()
 	}
-	path, _, _ = strings.Cut(path, "#") // SQLite ignores the rest
+	path, _, _ = strings.Cut(path, "#") // SQLite ignores the fragment
 	for name, parameter := range map[string]string{"_txlock=": "_txlock=immediate", "busy_timeout": "_pragma=busy_timeout(5000)"} {
 		if !strings.Contains(parameters, name) {
 			parameters += "&" + parameter
@@ -103,20 +103,20 @@ func parseSQLiteDSN(app *cli.App) (Address, error) {
 	return Address{driver: "sqlite", DSN: path + "?" + strings.TrimPrefix(parameters, "&"), file: file, Dialect: dialect.SQLite}, nil
 }
 
-// fileMode finds the mode of a SQLite address, of which the last one counts.
+// fileMode matches the mode parameter of a SQLite DSN.
 var fileMode = regexp.MustCompile(`[?&]mode=([^&#]*)`)
 
-// existing keeps SQLite from making the file: an empty one in the place of a name that was mistyped would look like a database
-// without messages. A mode that writes nothing, or in memory only, stays.
+// withoutCreate prevents SQLite from creating the file, because a mistyped path would look like an empty database.
+// Read-only and in-memory modes are preserved.
 func (a Address) withoutCreate() Address {
 	modes := fileMode.FindAllStringSubmatch(a.DSN, -1)
 	if writesNoFile := len(modes) > 0 && (modes[len(modes)-1][1] == "ro" || modes[len(modes)-1][1] == "memory"); a.file != "" && !writesNoFile {
-		a.DSN += "&mode=rw" // the last one counts
+		a.DSN += "&mode=rw" // the last mode takes precedence
 	}
 	return a
 }
 
-// open opens the database, and makes the stores on it. Only create lets it make a SQLite file.
+// Open opens the database and its stores. A missing SQLite file is created only if create is set.
 func Open(app *cli.App, create bool) (*DB, error) {
 	a, err := ParseAddress(app)
 	if err != nil {
@@ -137,13 +137,13 @@ func Open(app *cli.App, create bool) (*DB, error) {
 	}
 	db.SetMaxOpenConns(maxConnections)
 	db.SetMaxIdleConns(maxConnections)
-	// Unprepared: the database may be behind a pooler that gives each transaction another connection.
+	// Avoid prepared statements: a pooler may give each transaction a different connection.
 	work := uow.New(uow.SQL(db, uow.Unprepared()), d)
-	outbox := outboxstore.New(work, outboxstore.MaxPayload(256<<20)) // an edited message may be as large as services make them, which nobody knows here
+	outbox := outboxstore.New(work, outboxstore.MaxPayload(256<<20)) // for edits; the service's payload limit is unknown
 	return &DB{DB: db, file: a.file, Dialect: d, UnitOfWork: work, Inbox: inboxstore.New(work), Outbox: outbox}, nil
 }
 
-// with runs fn on the open database.
+// With opens an existing database and calls Run.
 func With(ctx context.Context, app *cli.App, fn func(context.Context, *DB) error) error {
 	db, err := Open(app, false)
 	if err != nil {
@@ -152,7 +152,7 @@ func With(ctx context.Context, app *cli.App, fn func(context.Context, *DB) error
 	return db.Run(ctx, fn)
 }
 
-// use runs fn and closes the database. What the database itself has refused is explained by check.
+// Run calls fn and closes db. It adds a hint to run the check command to database errors.
 func (db *DB) Run(ctx context.Context, fn func(context.Context, *DB) error) error {
 	defer func() { _ = db.Close() }()
 	if db.file != "" {
@@ -171,7 +171,7 @@ func (db *DB) Run(ctx context.Context, fn func(context.Context, *DB) error) erro
 	return err
 }
 
-// version is that of the tables; nil when they are not there.
+// SchemaVersion returns the version of the tables, or nil if they do not exist.
 func (db *DB) SchemaVersion(ctx context.Context) (v *int, err error) {
 	queries, err := db.Dialect.Queries("inbox.sql")
 	if err != nil {

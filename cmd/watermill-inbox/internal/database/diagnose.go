@@ -10,7 +10,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 )
 
-// state is the SQLSTATE of an error of Postgres, or "".
+// SQLState returns the SQLSTATE of a Postgres error, or "" for other errors.
 func SQLState(err error) string {
 	var pgErr interface{ SQLState() string }
 	if errors.As(err, &pgErr) {
@@ -19,17 +19,17 @@ func SQLState(err error) string {
 	return ""
 }
 
-// cannotOpen reports whether SQLite finds no file, or may not open it.
+// isCannotOpen reports whether a SQLite file is missing or inaccessible.
 func isCannotOpen(err error) bool {
 	const cantOpen = 14 // https://sqlite.org/rescode.html#cantopen
 	var coded interface{ Code() int }
 	return errors.As(err, &coded) && coded.Code()&0xff == cantOpen
 }
 
-// serverAddress is what people write who leave out postgres://.
+// serverAddress matches a host:port address without a scheme.
 var serverAddress = regexp.MustCompile(`^([^/@]+@)?[\w.-]+:\d+(/|$)`)
 
-// diagnose says why there is no connection.
+// Diagnose returns the likely cause of a connection error and a remedy.
 func (db *DB) Diagnose(err error) (cause, remedy string) {
 	detail := func(text string) string { return fmt.Sprintf("%s (%v)", text, err) }
 	if cause, remedy, known := diagnoseMySQL(err); known {

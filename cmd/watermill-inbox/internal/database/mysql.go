@@ -16,16 +16,16 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow/mysqluow"
 )
 
-// mysqlAddress takes that form.
+// parseMySQLDSN parses the driver's own format, user:password@tcp(host:port)/database.
 func parseMySQLDSN(app *cli.App) (Address, error) {
 	cfg, err := mysql.ParseDSN(app.DSN)
-	if err != nil { // it may hold a part of the password
+	if err != nil { // err may contain part of the password
 		return Address{}, cli.Usagef("%s is not valid: use mysql://<user>:<password>@<host>:<port>/<database>, or the form that your service uses, <user>:<password>@tcp(<host>:<port>)/<database>, with %%2F for a slash in its parameters", app.Source("dsn"))
 	}
 	return mysqlAddress(app, cfg)
 }
 
-// mysqlURL takes a URL with the driver's parameters.
+// parseMySQLURL parses a mysql:// or mariadb:// URL whose query holds driver parameters.
 func parseMySQLURL(app *cli.App) (Address, error) {
 	if strings.Contains(app.DSN, "@tcp(") || strings.Contains(app.DSN, "@unix(") {
 		return Address{}, cli.Usagef("%s mixes two forms; leave out its scheme, or write mysql://<user>:<password>@<host>:<port>/<database>", app.Source("dsn"))
@@ -34,7 +34,7 @@ func parseMySQLURL(app *cli.App) (Address, error) {
 	if err != nil {
 		return Address{}, cli.Usagef("%s is no valid URL; write special characters of the password as %%XX", app.Source("dsn"))
 	}
-	parameters := strings.ReplaceAll(u.RawQuery, "/", "%2F") // the driver takes the last slash for the one before the database
+	parameters := strings.ReplaceAll(u.RawQuery, "/", "%2F") // the driver reads the database name after the last slash
 	for parameter := range strings.SplitSeq(parameters, "&") {
 		if _, err := mysql.ParseDSN("/?" + parameter); err != nil {
 			name, _, _ := strings.Cut(parameter, "=")
@@ -62,7 +62,7 @@ func mysqlAddress(app *cli.App, cfg *mysql.Config) (Address, error) {
 		return Address{}, cli.Usagef("%s goes by a network that is your service's own; use tcp(<host>:<port>)", app.Source("dsn"))
 	}
 	if cfg.Timeout == 0 {
-		cfg.Timeout = 10 * time.Second // the driver would wait as long as the network does
+		cfg.Timeout = 10 * time.Second // the driver has no default timeout
 	}
 	return Address{driver: "mysql", DSN: cfg.FormatDSN(), Dialect: dialect.MySQL}, nil
 }
@@ -70,7 +70,7 @@ func mysqlAddress(app *cli.App, cfg *mysql.Config) (Address, error) {
 // connect opens the pool.
 func (a Address) connect() (*sql.DB, error) {
 	if a.Dialect.Name == dialect.MySQL.Name {
-		if err := mysql.SetLogger(&mysql.NopLogger{}); err != nil { // what it writes to the standard error comes with the errors too
+		if err := mysql.SetLogger(&mysql.NopLogger{}); err != nil { // the returned errors carry the same information
 			return nil, err
 		}
 		return mysqluow.Open(a.DSN)
@@ -78,7 +78,7 @@ func (a Address) connect() (*sql.DB, error) {
 	return sql.Open(a.driver, a.DSN)
 }
 
-// Numbers of the servers' errors: https://dev.mysql.com/doc/mysql-errors/8.4/en/server-error-reference.html
+// Server error numbers: https://dev.mysql.com/doc/mysql-errors/8.4/en/server-error-reference.html
 const (
 	mysqlTooManyConnections = 1040
 	mysqlNoDatabase         = 1049
@@ -87,7 +87,7 @@ const (
 	mysqlShutdown           = 1053
 )
 
-// diagnoseMySQL says why a MySQL or MariaDB lets nobody in.
+// diagnoseMySQL explains the connection errors of MySQL and MariaDB.
 func diagnoseMySQL(err error) (cause, remedy string, known bool) {
 	detail := func(text string) string { return fmt.Sprintf("%s (%v)", text, err) }
 	switch dialect.MySQLNumber(err) {

@@ -20,7 +20,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
-// editing is what edit does in one of the boxes.
+// editor reads and edits dead messages of the inbox or the outbox.
 type editor struct {
 	read func(ctx context.Context, seq int64) (*message.Message, error)
 	edit func(ctx context.Context, seq int64, edit inbox.Edit) (outboxstore.Changed, error)
@@ -116,7 +116,7 @@ func showEditResult(app *cli.App, changed changedJSON) error {
 	return err
 }
 
-// changes says what a message is changed in.
+// describeEdit summarizes an edit for the confirmation prompt.
 func describeEdit(edit inbox.Edit, set, without []string) string {
 	var parts []string
 	if edit.Payload != nil {

@@ -16,16 +16,16 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
-// failureGroupJSON is a group of failed messages in JSON.
+// failureGroupJSON is the JSON form of a group of failed messages.
 type failureGroupJSON struct {
-	Consumer string     `json:"consumer,omitempty"` // none: the broker has refused them
+	Consumer string     `json:"consumer,omitempty"` // empty for outbox messages that the broker rejected
 	Topic    string     `json:"topic,omitempty"`
-	Error    string     `json:"error"` // what --group takes
+	Error    string     `json:"error"` // the value for --group
 	Dead     int        `json:"dead"`
 	Failing  int        `json:"failing"`
 	First    *time.Time `json:"first_failed_at"`
 	Last     *time.Time `json:"last_failed_at"`
-	// The last of them, as an example.
+	// The remaining fields describe the group's latest message.
 	MessageID string `json:"message_id"`
 	Seq       int64  `json:"seq,omitempty"`
 	LastError string `json:"last_error"`

@@ -13,11 +13,11 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 )
 
-// findingJSON is what one consumer, or the outbox, knows of a message.
+// findingJSON is the state of a message in one consumer or in the outbox.
 type findingJSON struct {
 	Sentence       string     `json:"sentence"`
 	State          string     `json:"state"`
-	Consumer       string     `json:"consumer,omitempty"` // none: the outbox
+	Consumer       string     `json:"consumer,omitempty"` // empty for the outbox
 	Topic          string     `json:"topic,omitempty"`
 	MessageID      string     `json:"message_id"`
 	Tenant         string     `json:"tenant,omitempty"`
@@ -88,7 +88,7 @@ key, which tells of the first one.`,
 
 const invalidIDHint = `A message whose id or key cannot be kept is dead under an id that begins with "invalid-": watermill-inbox inbox list --error inbox:`
 
-// showFindings names the messages where they were looked for by their key.
+// showFindings prints the result of find. A lookup by idempotency key sets showIDs.
 func showFindings(app *cli.App, found []inbox.Finding, showIDs bool) error {
 	list := make([]findingJSON, len(found))
 	for i, f := range found {

@@ -29,7 +29,7 @@ func InboxCommand(app *cli.App) *cobra.Command {
 	return cmd
 }
 
-// inboxFilter adds the flags of a filter and returns what reads them.
+// addInboxFilterFlags defines the filter flags and returns a function that builds the filter.
 func addInboxFilterFlags(cmd *cobra.Command) func() inboxstore.DeadFilter {
 	var f inboxstore.DeadFilter
 	flags := cmd.Flags()
@@ -44,10 +44,10 @@ func addInboxFilterFlags(cmd *cobra.Command) func() inboxstore.DeadFilter {
 	}
 }
 
-// inboxFilters are the flags of inboxFilter.
+// inboxFilterFlags lists the flags that addInboxFilterFlags defines.
 var inboxFilterFlags = []string{"consumer", "topic", "error", "group", "older-than"}
 
-// inboxJSON is a dead message in JSON.
+// deadJSON is the JSON form of a dead message.
 type deadJSON struct {
 	Seq      int64  `json:"seq"`
 	State    string `json:"state"` // dead
@@ -58,7 +58,7 @@ type deadJSON struct {
 	DiedAt    *time.Time `json:"died_at"`
 }
 
-// editedJSON is a message as it was before it was changed and went again, in JSON.
+// editedJSON is the JSON form of the original version of an edited message.
 type editedJSON struct {
 	Seq      int64  `json:"seq"`
 	State    string `json:"state"` // edited
@@ -84,7 +84,7 @@ func newDeadJSON(row inboxstore.DeadRow, metadata, payload bool) deadJSON {
 	}
 }
 
-// failingJSON is a message whose deliveries have failed and that may still be handled, in JSON.
+// failingJSON is the JSON form of a message that has failed but is not dead.
 type failingJSON struct {
 	State         string     `json:"state"` // failing
 	Consumer      string     `json:"consumer"`
@@ -96,7 +96,7 @@ type failingJSON struct {
 	LastFailedAt  *time.Time `json:"last_failed_at"`
 }
 
-// waitingJSON is a failed message that waits for its next try, in JSON.
+// waitingJSON is the JSON form of a failed message with a scheduled retry.
 type waitingJSON struct {
 	Seq      int64  `json:"seq"`
 	State    string `json:"state"` // waiting

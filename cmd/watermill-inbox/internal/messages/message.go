@@ -16,7 +16,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
-// messageJSON is what inbox and outbox rows have in common, in JSON.
+// messageJSON holds the JSON fields that inbox and outbox rows share.
 type messageJSON struct {
 	Topic          string            `json:"topic"`
 	MessageID      string            `json:"message_id"`
@@ -27,19 +27,19 @@ type messageJSON struct {
 	Source         string            `json:"source,omitempty"`
 	OccurredAt     *time.Time        `json:"occurred_at,omitempty"`
 	Metadata       map[string]string `json:"metadata,omitempty"`
-	// Payload is text, or base64 of bytes that are none.
+	// Payload is base64-encoded unless it is valid UTF-8.
 	Payload         *string `json:"payload,omitempty"`
 	PayloadEncoding string  `json:"payload_encoding,omitempty"` // "text" or "base64"
 }
 
-// newMessage takes metadata and payload only if they are asked for: lists leave both out.
+// newMessageJSON converts an envelope. Metadata and payload are optional, because lists omit them.
 func newMessageJSON(e outboxstore.Envelope, metadata, payload bool) messageJSON {
 	m := messageJSON{
 		Topic: e.Topic, Tenant: e.Tenant, IdempotencyKey: e.IdempotencyKey, OrderingKey: e.OrderingKey,
 		ContentType: e.ContentType, Source: e.Source, OccurredAt: output.JSONTime(e.OccurredAt),
 	}
 	if e.Message == nil {
-		return m // a row that cannot be decoded
+		return m // the row could not be decoded
 	}
 	m.MessageID = e.Message.UUID
 	if metadata {
@@ -56,7 +56,7 @@ func newMessageJSON(e outboxstore.Envelope, metadata, payload bool) messageJSON 
 	return m
 }
 
-// write shows the message, a field a line.
+// write prints one field per line, without the payload.
 func (m messageJSON) write(w io.Writer) {
 	output.Field(w, "topic", m.Topic)
 	output.Field(w, "message id", m.MessageID)
@@ -73,7 +73,7 @@ func (m messageJSON) write(w io.Writer) {
 	}
 }
 
-// writePayload comes last: it may be long.
+// writePayload prints the payload. Call it last, because the payload may be long.
 func (m messageJSON) writePayload(w io.Writer) {
 	if m.Payload == nil {
 		return

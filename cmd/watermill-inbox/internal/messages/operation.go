@@ -17,17 +17,17 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
-// operation changes dead rows, those that were named or those that a filter selects.
+// operation is a bulk change of rows that are selected by number or by filter.
 type operation struct {
-	verb, participle string // what it does, and what was done: "requeues", "requeued"
-	noun             string // what it is done to, in the plural
-	// list gives the numbers of one page of dead rows after a number.
+	verb, participle string // such as "requeues", "requeued"
+	noun             string // plural, such as "dead messages"
+	// list returns the next page of matching sequence numbers.
 	list          func(ctx context.Context, after int64) ([]int64, error)
 	apply         func(ctx context.Context, seqs ...int64) (outboxstore.Changed, error)
-	page          func(ctx context.Context, filter inboxstore.DeadFilter) ([]int64, error) // of the inbox
-	state         outboxstore.State                                                        // of the outbox's; none: dead
-	unchangedHint string                                                                   // why some were not changed
-	changedHint   string                                                                   // what to know of those that were
+	page          func(ctx context.Context, filter inboxstore.DeadFilter) ([]int64, error) // inbox only
+	state         outboxstore.State                                                        // outbox only; defaults to dead
+	unchangedHint string                                                                   // printed if any row was skipped
+	changedHint   string                                                                   // printed if any row was changed
 }
 
 // changedJSON is the output of every command that changes rows.
@@ -36,8 +36,8 @@ type changedJSON struct {
 	Changed int `json:"changed"`
 }
 
-// operate settles which rows are meant before it asks, and then changes exactly those: rows that die
-// meanwhile were in nobody's mind.
+// runOperation resolves the selection before it prompts, and then changes only those rows. Rows that match later were
+// not confirmed.
 func runOperation(ctx context.Context, app *cli.App, o operation, seqs []int64) error {
 	if len(seqs) == 0 {
 		var err error
@@ -100,7 +100,7 @@ func collectSeqs(ctx context.Context, app *cli.App, o operation) (seqs []int64, 
 	}
 }
 
-// some names the first few numbers.
+// formatSeqs lists the first ten numbers and counts the rest.
 func formatSeqs(seqs []int64) string {
 	const shown = 10
 	text := ""
@@ -116,7 +116,7 @@ func formatSeqs(seqs []int64) string {
 	return text
 }
 
-// count counts a noun, which is given in the plural.
+// pluralize returns n followed by the plural noun, or by its singular if n is 1.
 func pluralize(n int, noun string) string {
 	if n == 1 {
 		noun = strings.TrimSuffix(noun, "s")
@@ -124,7 +124,7 @@ func pluralize(n int, noun string) string {
 	return strconv.Itoa(n) + " " + noun
 }
 
-// numbers reads the arguments that name rows.
+// parseSeqs parses arguments as sequence numbers.
 func parseSeqs(args []string) ([]int64, error) {
 	seqs := make([]int64, len(args))
 	for i, arg := range args {
@@ -137,7 +137,7 @@ func parseSeqs(args []string) ([]int64, error) {
 	return seqs, nil
 }
 
-// chosen checks that rows are named, or selected by one of the filters, or that all are meant, and not two of these.
+// validateSelection requires either sequence numbers, or a filter or --all.
 func validateSelection(cmd *cobra.Command, filters []string, seqs []int64, all bool) error {
 	filtered, empty := false, ""
 	for _, name := range filters {
@@ -150,7 +150,7 @@ func validateSelection(cmd *cobra.Command, filters []string, seqs []int64, all b
 		}
 	}
 	switch {
-	case empty != "" && len(seqs) == 0 && !filtered && !all: // a script's variable that is not set would select everything
+	case empty != "" && len(seqs) == 0 && !filtered && !all: // an unset variable in a script would select everything
 		return cli.Usagef("--%s is empty; give it a value, or say --all", empty)
 	case len(seqs) > 0 && (filtered || all):
 		return cli.Usagef("give numbers or a filter, not both")

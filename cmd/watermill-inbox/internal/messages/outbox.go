@@ -29,7 +29,7 @@ commands take.
 	return cmd
 }
 
-// outboxFilter adds the flags of a filter and returns what reads them.
+// addOutboxFilterFlags defines the filter flags and returns a function that builds the filter.
 func addOutboxFilterFlags(cmd *cobra.Command) func() outboxstore.Filter {
 	var f outboxstore.Filter
 	flags := cmd.Flags()
@@ -45,10 +45,10 @@ func addOutboxFilterFlags(cmd *cobra.Command) func() outboxstore.Filter {
 	}
 }
 
-// outboxFilters are the flags of outboxFilter.
+// outboxFilterFlags lists the flags that addOutboxFilterFlags defines.
 var outboxFilterFlags = []string{"topic", "tenant", "ordering-key", "error", "group", "older-than"}
 
-// outboxJSON is a row of the outbox in JSON.
+// outboxJSON is the JSON form of an outbox row.
 type outboxJSON struct {
 	Seq   int64  `json:"seq"`
 	State string `json:"state"`
@@ -60,8 +60,8 @@ type outboxJSON struct {
 	Owner      string     `json:"owner,omitempty"`
 	LeaseUntil *time.Time `json:"lease_until,omitempty"`
 	FinishedAt *time.Time `json:"finished_at,omitempty"`
-	By         string     `json:"by,omitempty"`    // who has edited the message
-	Fault      string     `json:"fault,omitempty"` // why the row cannot be decoded
+	By         string     `json:"by,omitempty"`    // name of the editor
+	Fault      string     `json:"fault,omitempty"` // decoding error
 }
 
 func newOutboxJSON(row outboxstore.Row, metadata, payload bool) outboxJSON {

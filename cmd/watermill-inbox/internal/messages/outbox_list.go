@@ -54,7 +54,7 @@ func outboxListCommand(app *cli.App) *cobra.Command {
 	return cmd
 }
 
-// paging adds the flags of a page.
+// addPagingFlags defines --after and --limit.
 func addPagingFlags(cmd *cobra.Command, after *int64, limit *int) {
 	cmd.Flags().Int64Var(after, "after", 0, "only messages with a greater number: the last one of the page before")
 	cmd.Flags().IntVar(limit, "limit", 100, "messages to list, 1 to 1000")

@@ -47,7 +47,7 @@ func outboxShowCommand(app *cli.App) *cobra.Command {
 	return cmd
 }
 
-// oneNumber refuses all but one argument, without repeating it.
+// exactlyOneArg requires one argument. The error omits the arguments, which may be secrets.
 func exactlyOneArg(cmd *cobra.Command, args []string) error {
 	if len(args) != 1 {
 		return cli.Usagef("%s takes the number of one row", cmd.CommandPath())

@@ -19,7 +19,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
-// purgeKind is a kind of row that is deleted by its age.
+// purgeKind is a kind of row with its own age flag.
 type purgeKind struct {
 	flag, noun string
 	age        *config.Age
@@ -76,7 +76,7 @@ func purgeCommand(app *cli.App, cmd *cobra.Command, kinds []purgeKind, chunk fun
 	return app.WithYesFlag(cmd)
 }
 
-// purgeAll deletes chunk by chunk until nothing is left to delete.
+// purgeAll calls chunk until it deletes no more rows.
 func purgeAll(ctx context.Context, app *cli.App, chunk func() (int64, error)) error {
 	var total int64
 	p := app.NewProgress("deleted")

@@ -13,10 +13,10 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
-// statsJSON is the output of stats. A count of counted_up_to or more means at least that many.
+// statsJSON is the output of stats. A count that reaches CountedUpTo is a lower bound.
 type statsJSON struct {
 	Outbox      outboxStatsJSON  `json:"outbox"`
-	Inbox       []inboxStatsJSON `json:"inbox"` // of each consumer that has stored messages, or was asked for
+	Inbox       []inboxStatsJSON `json:"inbox"` // the requested consumers, or all with stored messages
 	CountedUpTo int              `json:"counted_up_to"`
 }
 
@@ -32,7 +32,7 @@ type inboxStatsJSON struct {
 	Accepted int64  `json:"accepted"`
 	Leased   int64  `json:"leased"`
 	Dead     int64  `json:"dead"`
-	Waiting  int64  `json:"waiting"` // failed, and to be tried again
+	Waiting  int64  `json:"waiting"` // failed, with a retry scheduled
 }
 
 func StatsCommand(app *cli.App) *cobra.Command {
@@ -82,7 +82,7 @@ Messages that a consumer takes from its broker and handles at once are not count
 	return cmd
 }
 
-// atLeast shows a count that may have stopped at its bound.
+// formatCount marks a count that reached the limit as a lower bound.
 func formatCount(n int64) string {
 	if n >= outboxstore.StatsLimit {
 		return fmt.Sprintf("≥ %d", n)

@@ -41,7 +41,8 @@ func upCommand(app *cli.App) *cobra.Command {
 	}
 }
 
-// buildIndexes fails only when it is interrupted: a deployment can go on without them, and the status names what is missing.
+// buildIndexes builds the optional indexes. A failed build is an error only if ctx is canceled: deployments can proceed
+// without the indexes, and the status lists the missing ones.
 func buildIndexes(ctx context.Context, app *cli.App, db *database.DB) error {
 	missing, err := migrate.MissingIndexes(ctx, db.DB, db.Dialect)
 	if err != nil {
@@ -119,7 +120,7 @@ func statusCommand(app *cli.App) *cobra.Command {
 	}
 }
 
-// status shows the version, and fails if this release cannot work on the tables.
+// showStatus prints the schema version and fails if the schema is incompatible with this release.
 func showStatus(ctx context.Context, app *cli.App, db *database.DB) error {
 	current, err := showVersion(ctx, app, db)
 	if err == nil && !current {

@@ -39,10 +39,10 @@ func printCommand(app *cli.App) *cobra.Command {
 	return cmd
 }
 
-// fileName stands before the text of each migration.
+// migrationHeader matches the comment that precedes each migration.
 var migrationHeader = regexp.MustCompile(`(?m)^-- (\d+)_\S+\.sql$`)
 
-// printAfter leaves out the migrations up to this number.
+// migrationsAfter returns the migrations in text whose number is greater than number.
 func migrationsAfter(text string, number int) string {
 	for _, found := range migrationHeader.FindAllStringSubmatchIndex(text, -1) {
 		if n, err := strconv.Atoi(text[found[2]:found[3]]); err == nil && n > number {

@@ -16,17 +16,18 @@ import (
 // schemaJSON is the output of migrate up, down and status.
 type schemaJSON struct {
 	Dialect string `json:"dialect"`
-	Version *int   `json:"version"` // null: the tables are not there
+	Version *int   `json:"version"` // null if the tables do not exist
 	Wanted  int    `json:"wanted"`
-	Current bool   `json:"current"` // this release can work on the tables
+	Current bool   `json:"current"` // whether the schema is compatible with this release
 	Fault   string `json:"fault,omitempty"`
-	// Migration is the number of the newest one; none where another tool has made the tables, or this role may not see it.
+	// Migration is the latest applied migration. It is omitted if another tool created the tables or the role cannot
+	// read the history.
 	Migration int64 `json:"migration,omitempty"`
-	// MissingIndexes are the statements that build them. This release works without.
+	// MissingIndexes holds the statements that build the missing optional indexes.
 	MissingIndexes []string `json:"missing_indexes,omitempty"`
 }
 
-// showVersion says whether this release can work on the tables, too.
+// showVersion prints the schema version and reports whether it is compatible with this release.
 func showVersion(ctx context.Context, app *cli.App, db *database.DB) (current bool, err error) {
 	s := schemaJSON{Dialect: db.Dialect.Name, Wanted: dialect.SchemaVersion}
 	s.Version, err = db.SchemaVersion(ctx)
@@ -75,14 +76,14 @@ func showVersion(ctx context.Context, app *cli.App, db *database.DB) (current bo
 	})
 }
 
-// indexAdvice says how to build what a service can do without.
+// indexAdvice explains how to build the missing optional indexes.
 func indexAdvice(statements []string) string {
 	return "An index on the age of handled messages is missing or half built; without it a purge reads the whole table after some weeks.\n" +
 		"As the owner run watermill-inbox migrate up; or, where another tool has made the tables, each of these by itself:\n" + strings.Join(statements, "\n")
 }
 
-// unfit says what the tables lack for this release, whatever their version is. A role that may only read the
-// version is told no more than that.
+// schemaProblem describes what the tables lack for this release, regardless of their version. It ignores permission
+// errors, so a role that can read only the version still gets a status.
 func schemaProblem(ctx context.Context, db *database.DB) (problem string, err error) {
 	for _, file := range []string{"inbox.sql", "outbox.sql"} {
 		queries, err := db.Dialect.Queries(file)

@@ -11,7 +11,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 )
 
-// line writes a line of a table. Cells come from rows as they are; none can end its line or its column.
+// Row writes a table row. It replaces control characters, so a cell cannot break the layout.
 func Row(w io.Writer, cells ...any) {
 	texts := make([]string, len(cells))
 	for i, cell := range cells {
@@ -20,15 +20,14 @@ func Row(w io.Writer, cells ...any) {
 	_, _ = fmt.Fprintln(w, strings.Join(texts, "\t"))
 }
 
-// field writes a name and a value, unless the value is empty.
+// Field writes a name and a value, unless the value is empty or 0.
 func Field(w io.Writer, name string, value any) {
 	if value != "" && value != 0 {
 		Row(w, name+":", value)
 	}
 }
 
-// printable replaces what a terminal would obey instead of showing: control characters, and those that
-// turn the direction of text.
+// printable replaces unprintable characters, including terminal and bidirectional controls.
 func printable(text string) string {
 	return strings.Map(func(r rune) rune {
 		if unicode.IsPrint(r) {
@@ -38,7 +37,7 @@ func printable(text string) string {
 	}, text)
 }
 
-// cut bounds the text of a cell in a table.
+// Truncate limits a table cell to 80 characters.
 func Truncate(text string) string {
 	const limit = 80
 	if runes := []rune(text); len(runes) > limit {
@@ -47,7 +46,7 @@ func Truncate(text string) string {
 	return text
 }
 
-// at shows a time, or nothing for the zero time.
+// Time formats t as RFC 3339 in UTC. It returns "" for the zero time.
 func Time(t time.Time) string {
 	if t.IsZero() {
 		return ""
@@ -55,7 +54,7 @@ func Time(t time.Time) string {
 	return t.UTC().Format(time.RFC3339)
 }
 
-// moment is a time in JSON; nil for the zero time.
+// JSONTime returns t in UTC, or nil for the zero time.
 func JSONTime(t time.Time) *time.Time {
 	if t.IsZero() {
 		return nil
@@ -64,7 +63,7 @@ func JSONTime(t time.Time) *time.Time {
 	return &t
 }
 
-// clean makes text from outside fit for a terminal, line by line.
+// Clean makes untrusted text safe for a terminal and limits each line to limit bytes.
 func Clean(text string, limit int) string {
 	lines := strings.Split(text, "\n")
 	for i, line := range lines {

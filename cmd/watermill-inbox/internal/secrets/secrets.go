@@ -9,12 +9,14 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/output"
 )
 
+// Placeholder replaces each secret.
 const Placeholder = "[redacted]"
 
-// secrets are texts that must not be shown: connection strings and the passwords in them.
+// Redactor removes connection strings and passwords from text. The zero value is ready to use.
 type Redactor struct{ secrets []string }
 
-// add takes a connection string of either form, a URL or libpq's key=value.
+// Add registers a connection string and its password as secrets. It accepts a URL, a MySQL DSN or libpq's key=value
+// format.
 func (r *Redactor) Add(address string) {
 	if password, ok := MySQLPassword(address); ok {
 		r.secrets = append(r.secrets, address, password)
@@ -24,7 +26,7 @@ func (r *Redactor) Add(address string) {
 		if match := bareUserinfo.FindStringSubmatch(address); match != nil {
 			r.secrets = append(r.secrets, match[1])
 		}
-		return // the path of a file
+		return // a file path is not a secret
 	}
 	r.secrets = append(r.secrets, address)
 	if u, err := url.Parse(address); err == nil {
@@ -40,16 +42,17 @@ func (r *Redactor) Add(address string) {
 
 var (
 	passwordParameter = regexp.MustCompile(`\bpassword\s*=\s*('(?:[^'\\]|\\.)*'|[^\s&]+)`)
-	// bareUserinfo has the password of a server's address without its scheme, which is taken for a file.
+	// bareUserinfo captures the password in a server address without a scheme, which is otherwise treated as a file
+	// path.
 	bareUserinfo = regexp.MustCompile(`^/*[^/@:\s]+:([^/@]+)@`)
-	// userinfo is the part of a URL before its host, also of one that the program was not told of:
-	// one that was given as an argument by mistake. Where a text is cut, the host may be missing.
+	// userinfo matches the credentials of any URL, including one passed as an argument by mistake. Truncated text may
+	// end before the host.
 	userinfo = regexp.MustCompile(`\b([a-zA-Z][a-zA-Z0-9+.-]*://)[^\s"'<>…]+([@…])`)
-	// misplaced is the same without a scheme, in the value of a setting that is no address.
+	// embeddedUserinfo matches credentials without a scheme in the value of an unrelated setting.
 	embeddedUserinfo = regexp.MustCompile(`([^\s"'<>/@:]+:)[^\s"'<>/@:]+@`)
 )
 
-// redact makes the text of an error fit to be shown: without secrets, on a terminal.
+// Redact replaces the secrets in text and makes it safe for a terminal.
 func (r *Redactor) Redact(text string) string {
 	for _, secret := range r.secrets {
 		if secret != "" {
@@ -62,11 +65,11 @@ func (r *Redactor) Redact(text string) string {
 	return output.Clean(text, 4096)
 }
 
-// mysqlForm is what services open a MySQL or MariaDB by: user:password@tcp(host:port)/database. The address of a server on the same
-// machine may be left out.
+// mysqlDSN matches the MySQL driver's format, user:password@tcp(host:port)/database. The address of a local server may
+// be omitted.
 var mysqlDSN = regexp.MustCompile(`^(?:[^:@/]*(?::(.*))?@(?:[\w-]*\(|(?:tcp|unix)?/)|(?:tcp|unix)\()`)
 
-// inMySQLForm reports whether dsn is in that form, and gives its password.
+// MySQLPassword returns the password in dsn and reports whether dsn has the MySQL driver's format.
 func MySQLPassword(dsn string) (password string, ok bool) {
 	scheme, rest, _ := strings.Cut(dsn, ":")
 	match := mysqlDSN.FindStringSubmatch(dsn)

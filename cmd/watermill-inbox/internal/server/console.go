@@ -16,11 +16,11 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/console"
 )
 
-// operating is the configuration of console.
+// ConsoleConfig holds the flags of the console command.
 type ConsoleConfig struct {
 	listen, UserHeader string
 	ReadOnly           bool
-	user               string // of this machine
+	user               string // the local user
 }
 
 func ConsoleCommand(app *cli.App) *cobra.Command {
@@ -66,13 +66,14 @@ func runConsole(ctx context.Context, app *cli.App, db *database.DB, c ConsoleCon
 		_ = server.listener.Close()
 		return cli.Usagef("--listen is %q, which other machines reach, and the page has no login; use 127.0.0.1, --read-only, or a proxy with a login and --user-header", output.Clean(c.listen, 64))
 	}
-	server.WriteTimeout = time.Minute // for the download of a large payload
+	server.WriteTimeout = time.Minute // allows large payload downloads
 	logger.Info("The page for operators is served", watermill.LogFields{"address": "http://" + server.address() + "/", "read_only": c.ReadOnly})
 	server.serve(ctx, logger, "The page is not served any more")
 	return nil
 }
 
-// access gives everybody who can reach the page the same rights, unless a proxy says who it is.
+// Access returns the permissions of a request, which are the same for all users. If UserHeader is set, a request
+// without that header is denied.
 func (c ConsoleConfig) Access(r *http.Request) console.Access {
 	access := console.Operator
 	if c.ReadOnly {
@@ -87,8 +88,8 @@ func (c ConsoleConfig) Access(r *http.Request) console.Access {
 	return access
 }
 
-// forThisMachine refuses requests for another host's name, for a page that nobody logs in to: a name of somebody else's may lead a browser here,
-// and let its own pages read this one, or act as it.
+// LoopbackOnly rejects requests whose Host header is not a loopback address. This protects a console without
+// authentication from DNS rebinding.
 func LoopbackOnly(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if !isLoopback(r.Host) {
@@ -99,7 +100,7 @@ func LoopbackOnly(next http.Handler) http.Handler {
 	})
 }
 
-// thisMachine reports whether an address, with or without a port, is one that only this machine has.
+// isLoopback reports whether address, with or without a port, is localhost or a loopback IP.
 func isLoopback(address string) bool {
 	host := address
 	if name, _, err := net.SplitHostPort(address); err == nil {

@@ -19,21 +19,21 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/router/rabbitmq"
 )
 
-// forwarding is the configuration of forward.
+// ForwardConfig holds the flags of the forward command.
 type ForwardConfig struct {
 	outboxstore.ForwarderConfig
 	URL, Exchange, routingKey string
 	allowUnroutable           bool
 	listen                    string
 	level                     string
-	version                   string // of the program, for the startup log
+	version                   string // program version for the startup log
 	keepForwarded, keepDead   *config.Age
 }
 
-// topicMark stands for the message's topic in names.
+// TopicPlaceholder is replaced by the message's topic in the exchange and the routing key.
 const TopicPlaceholder = "{topic}"
 
-// maxName is how long AMQP lets a name be, in bytes.
+// MaxNameLength is AMQP's limit for exchange names and routing keys, in bytes.
 const MaxNameLength = 255
 
 func ForwardCommand(app *cli.App, version string) *cobra.Command {
@@ -99,7 +99,7 @@ func runForwarder(ctx context.Context, app *cli.App, db *database.DB, c ForwardC
 		return err
 	}
 
-	// The order of the end: the forwarder drains, then the purge and the endpoints stop.
+	// On shutdown, the forwarder drains before the purge loop and the HTTP server stop.
 	background, stop := context.WithCancel(context.WithoutCancel(ctx))
 	var wg sync.WaitGroup
 	defer func() {
@@ -116,7 +116,7 @@ func runForwarder(ctx context.Context, app *cli.App, db *database.DB, c ForwardC
 		})
 		logger.Info("Health and metrics are served", watermill.LogFields{"address": server.address()})
 	}
-	wg.Go(func() { // with an empty outbox nothing else would show a wrong address or password
+	wg.Go(func() { // reports a wrong address or password even if the outbox is empty
 		if err := publisher.Ping(background); err != nil && background.Err() == nil {
 			logger.Error("RabbitMQ cannot be reached; the forwarder goes on trying when there are messages", err, nil)
 		}
@@ -129,19 +129,19 @@ func runForwarder(ctx context.Context, app *cli.App, db *database.DB, c ForwardC
 	return err
 }
 
-// publisher is the configuration of the publisher. The topology is somebody else's.
+// Publisher returns the configuration of a publisher that declares no exchanges or queues.
 func (c ForwardConfig) Publisher() rabbitmq.PublisherConfig {
 	name := func(pattern string) func(topic string) string {
 		return func(topic string) string { return strings.ReplaceAll(pattern, TopicPlaceholder, topic) }
 	}
-	confirmTimeout := c.PublishTimeout // the publisher's default would end a longer publication
+	confirmTimeout := c.PublishTimeout // the publisher's default could expire first
 	if confirmTimeout < time.Millisecond {
-		confirmTimeout = 0 // the forwarder refuses it, under its name
+		confirmTimeout = 0 // let the forwarder reject the value, so the error names the right flag
 	}
 	return rabbitmq.PublisherConfig{
 		Config: wmamqp.Config{
 			Connection:      wmamqp.ConnectionConfig{AmqpURI: c.URL},
-			Marshaler:       wmamqp.DefaultMarshaler{}, // the publisher puts its own, with these settings, in its place
+			Marshaler:       wmamqp.DefaultMarshaler{}, // the publisher substitutes its own marshaler with these settings
 			Exchange:        wmamqp.ExchangeConfig{GenerateName: name(c.Exchange)},
 			Publish:         wmamqp.PublishConfig{GenerateRoutingKey: name(c.routingKey)},
 			TopologyBuilder: rabbitmq.ExistingTopology{},

@@ -9,18 +9,18 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/database"
 )
 
-// pinger is a broker that says whether it can be used now.
+// pinger reports whether the broker is available.
 type pinger interface {
 	Ping(ctx context.Context) error
 }
 
-// endpoints are what a supervisor and Prometheus ask. Their answers hold no error's text: who may
-// ask need not know addresses and names.
+// Endpoints returns the handler for /healthz, /readyz and /metrics. Responses omit error details, which could reveal
+// addresses and names.
 func Endpoints(db *database.DB, broker pinger, metrics http.Handler) http.Handler {
 	mux := http.NewServeMux()
-	// The process is alive: it survives failures of database and broker by itself.
+	// Liveness ignores the database and the broker, because the forwarder recovers from outages.
 	mux.HandleFunc("GET /healthz", func(w http.ResponseWriter, _ *http.Request) { _, _ = fmt.Fprintln(w, "ok") })
-	// It can do its work now.
+	// Readiness requires both.
 	mux.HandleFunc("GET /readyz", func(w http.ResponseWriter, r *http.Request) {
 		ctx, cancel := context.WithTimeout(r.Context(), 2*time.Second)
 		defer cancel()

@@ -12,14 +12,14 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
-// exported are the metrics of a forwarder, for Prometheus.
+// Metrics exports the forwarder's metrics to Prometheus.
 type Metrics struct {
 	provider *sdk.MeterProvider
 	Handler  http.Handler
 	stop     func()
 }
 
-// newMetrics makes a registry of its own: nothing but what is meant gets out.
+// NewMetrics uses a separate registry, so that only the forwarder's metrics are exposed.
 func NewMetrics(outbox *outboxstore.Store) (*Metrics, error) {
 	registry := prometheus.NewRegistry()
 	reader, err := exporter.New(exporter.WithRegisterer(registry))

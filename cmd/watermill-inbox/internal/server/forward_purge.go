@@ -12,14 +12,14 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
-// purgeEvery is the time between two purges, and before the first one.
+// purgeInterval is the delay before each purge, including the first.
 const purgeInterval = 5 * time.Minute
 
-// purgeLoop deletes messages past their retention until ctx ends. Nobody else may: the producers of a
-// stand-alone forwarder only know how to insert.
+// purgeLoop deletes messages past their retention until ctx is canceled. A standalone forwarder must purge, because its
+// producers only insert.
 func purgeLoop(ctx context.Context, outbox *outboxstore.Store, policy outboxstore.PurgePolicy, purged telemetry.Counter, logger watermill.LoggerAdapter) {
 	for {
-		timer := time.NewTimer(purgeInterval - purgeInterval/10 + rand.N(purgeInterval/5)) // several forwarders spread
+		timer := time.NewTimer(purgeInterval - purgeInterval/10 + rand.N(purgeInterval/5)) // ±10% jitter
 		select {
 		case <-ctx.Done():
 			timer.Stop()

@@ -17,13 +17,13 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/output"
 )
 
-// server serves the endpoints.
+// httpServer is an HTTP server with a bound listener.
 type httpServer struct {
 	http.Server
 	listener net.Listener
 }
 
-// listen takes the address at once, so that a fault ends the program at its start.
+// listen binds the address immediately, so that an unusable address fails at startup.
 func listen(app *cli.App, address string, handler http.Handler) (*httpServer, error) {
 	listener, err := net.Listen("tcp", address)
 	var malformed *net.AddrError
@@ -35,7 +35,7 @@ func listen(app *cli.App, address string, handler http.Handler) (*httpServer, er
 			example = ":" + address
 		}
 		return nil, cli.Usagef("%s is %q, where nothing can listen; use HOST:PORT or :PORT, such as %s", app.Source("listen"), output.Clean(address, 64), example)
-	case err != nil: // not wrapped: it has the type of a broken connection to the database
+	case err != nil: // not wrapped, or it would be classified as a database connection error
 		return nil, fmt.Errorf("%s cannot be used: %v; use an address of this machine, and a port that is free", app.Source("listen"), err) //nolint:errorlint // see above
 	}
 	return &httpServer{listener: listener, Server: http.Server{
@@ -45,7 +45,8 @@ func listen(app *cli.App, address string, handler http.Handler) (*httpServer, er
 
 func (s *httpServer) address() string { return s.listener.Addr().String() }
 
-// serve serves until ctx ends, and waits a moment for who is asking just then. lost is what is logged if it ends before.
+// serve handles requests until ctx is canceled, then allows one second for a graceful shutdown. It logs failureMessage
+// if the server stops earlier.
 func (s *httpServer) serve(ctx context.Context, logger watermill.LoggerAdapter, failureMessage string) {
 	done := make(chan struct{})
 	stop := context.AfterFunc(ctx, func() {
