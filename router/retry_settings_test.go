@@ -193,6 +193,8 @@ func TestA14_RetrySettingsWithoutEffect(t *testing.T) {
 		"SubscriberConfig.OrderingKey is set, but no inbox":        {router: func(c *router.Config) { c.EnableInbox = router.Off }, own: router.SubscriberConfig{OrderingKey: key}},
 		"SubscriberConfig.OrderingKey is set, but EnableAccepted":  {own: router.SubscriberConfig{OrderingKey: key, EnableAccepted: router.Off}},
 		"SubscriberConfig.Retry.Aside is set, but EnableAccepted":  {own: router.SubscriberConfig{Retry: router.Retry{Aside: router.On}, EnableAccepted: router.Off}},
+		"SubscriberConfig.Ordered and Retry.Aside are both on":     {own: router.SubscriberConfig{Ordered: router.On, Retry: router.Retry{Aside: router.On}}},
+		"SubscriberConfig.Ordered of handler h is 7":               {own: router.SubscriberConfig{Ordered: 7}},
 		"SubscriberConfig.OrderingKey is set, but MaxAttempts wit": {own: router.SubscriberConfig{OrderingKey: key, Retry: router.Retry{MaxAttempts: 2}}},
 	} {
 		b := prepareBench(func(c *router.Config) {

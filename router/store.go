@@ -2,7 +2,6 @@ package router
 
 import (
 	"context"
-	"errors"
 	"io/fs"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
@@ -33,8 +32,9 @@ func inspectStore(cfg Config) (f storeFeatures) {
 	f.names, _ = unwrap.As[nameStore](cfg.Inbox)
 	f.backlog, _ = unwrap.As[backlogStore](cfg.Inbox)
 	if d := cfg.UnitOfWork.Dialect(); d.SQL != nil {
-		_, err := fs.Stat(d.SQL, "retry.sql")
-		f.noRetryQueue = errors.Is(err, fs.ErrNotExist)
+		_, inboxErr := fs.Stat(d.SQL, "inbox.sql") // the memory store's dialect has no files
+		_, retryErr := fs.Stat(d.SQL, "retry.sql")
+		f.noRetryQueue = inboxErr == nil && retryErr != nil
 	}
 	return f
 }

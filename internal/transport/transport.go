@@ -72,10 +72,10 @@ const (
 
 // known has the traits of bare subscribers. Unordered includes those that lose their order when a message is nacked.
 var known = map[string]Traits{
-	"kafka.Subscriber":       {Ordering: Ordered, HoldLimit: longHold},
+	"kafka.Subscriber":       {Ordering: Ordered},
 	sqlName:                  {Ordering: Ordered, HoldLimit: TransactionHold, InFlight: 1, Serial: true},
-	amqpName:                 {Ordering: Unordered, HoldLimit: longHold, InFlight: 1},
-	"googlecloud.Subscriber": {Ordering: Unordered, HoldLimit: longHold, MayOrder: true},
+	amqpName:                 {Ordering: Unordered, InFlight: 1},
+	"googlecloud.Subscriber": {Ordering: Unordered, MayOrder: true},
 	"redisstream.Subscriber": {Ordering: Unordered, InFlight: 1},
 	"nats.Subscriber":        {Ordering: Unordered},
 	"jetstream.Subscriber":   {Ordering: Unordered},
@@ -94,7 +94,7 @@ func Inspect(topic string, attempts int, subscribers ...message.Subscriber) Trai
 	if depth >= 0 {
 		name := telemetry.Component(layers[depth])
 		t = known[name]
-		t.Name, t.OrderingReason = name, "the default for "+name
+		t.Name, t.OrderingReason, t.HoldLimit = name, "the default for "+name, cmp.Or(t.HoldLimit, longHold)
 		t.InProcess, t.TrustEmpty = depth == 0 && name == goChannelName, depth == 0 && name != amqpName
 		if name == sqsName && strings.HasSuffix(topic, ".fifo") {
 			t.Ordering, t.OrderingReason = Ordered, "the topic is an SQS FIFO queue"

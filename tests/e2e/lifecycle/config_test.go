@@ -19,6 +19,9 @@ type config struct {
 	OneConsumer     bool // each topic has its own router, and the handlers share a consumer name
 	InboxSubscriber bool // handlers use inboxstore.NewSubscriber instead of a broker
 	OtherName       bool // such a handler is not named after its consumer
+	Embedded        bool // handlers are added to the embedded router, without Configure if they have no settings
+	Unordered       bool // SubscriberConfig.Ordered selects the inbox for retries, instead of Retry.Aside
+	WrappedStore    bool // a wrapper hides the optional methods of the inbox store
 	Service         bool
 	MessageID       bool // the id is in the metadata
 	IdempotencyKeys bool // the key is in the payload
@@ -45,6 +48,7 @@ func drawConfig(t *rapid.T) config {
 		Rejects:         oneIn(t, 2),
 		DeadLetterTopic: oneIn(t, 6),
 		Output:          oneIn(t, 3),
+		WrappedStore:    oneIn(t, 3),
 		Tries:           pick(t, 1, 1, 1, 2),
 		MaxAttempts:     pick(t, 2, 3),
 	}
@@ -53,6 +57,7 @@ func drawConfig(t *rapid.T) config {
 	}
 	if !c.Chain {
 		c.Mode = pick(t, "transactional", "shared", "batch", "leased")
+		c.Embedded, c.Unordered = oneIn(t, 3), oneIn(t, 3)
 		c.Service = oneIn(t, 4)
 		c.InboxSubscriber = oneIn(t, 6)
 		c.OtherName = c.InboxSubscriber && oneIn(t, 2)

@@ -3,6 +3,7 @@ package lifecycle_test
 import (
 	"context"
 	"errors"
+	"reflect"
 	"time"
 
 	"github.com/ThreeDotsLabs/watermill"
@@ -116,6 +117,13 @@ func (s *system) identity() (c middleware.InboxConfig) {
 	return c
 }
 
+func (s *system) handlerStore() router.Inbox {
+	if s.cfg.WrappedStore {
+		return struct{ router.Inbox }{s.inbox}
+	}
+	return s.inbox
+}
+
 func (s *system) subscriberConfig(consumer string) inboxstore.SubscriberConfig {
 	// A claim that is given back can delay its message by a quarter of the lease, so the lease is short.
 	lease := 2 * time.Second
@@ -127,8 +135,11 @@ func (s *system) subscriberConfig(consumer string) inboxstore.SubscriberConfig {
 
 func (s *system) startRouter(topics []string) error {
 	cfg := router.Config{
-		Inbox: s.inbox, Outbox: s.outbox, Accepted: s.subscriberConfig(""),
+		Inbox: s.handlerStore(), Outbox: s.outbox, Accepted: s.subscriberConfig(""),
 		Retry: router.Retry{Tries: s.cfg.Tries, Interval: time.Microsecond, Pauses: s.backoff, MaxAttempts: s.cfg.MaxAttempts, Aside: router.On},
+	}
+	if s.cfg.Unordered {
+		cfg.Retry.Aside = router.Auto
 	}
 	if s.cfg.Service {
 		cfg.Service = serviceName
@@ -166,6 +177,9 @@ func (s *system) addHandler(r *router.Router, topic string) (err error) {
 	} else if s.cfg.OrderingKeys {
 		cfg.OrderingKey = func(msg *message.Message) string { return msg.Metadata.Get("order") }
 	}
+	if s.cfg.Unordered {
+		cfg.Ordered = router.Off
+	}
 	if s.cfg.OtherName {
 		name += "_worker"
 	}
@@ -178,13 +192,20 @@ func (s *system) addHandler(r *router.Router, topic string) (err error) {
 	case "leased":
 		cfg.Mode = router.Leased
 	}
-	r.AddHandler(name, topic, router.Configure(source, cfg), outputTopic, nil, s.app.handler(topic))
+	if !s.cfg.Embedded || !reflect.ValueOf(cfg).IsZero() {
+		source = router.Configure(source, cfg)
+	}
+	if s.cfg.Embedded {
+		r.Router.AddHandler(name, topic, source, outputTopic, newSink(), s.app.handler(topic))
+	} else {
+		r.AddHandler(name, topic, source, outputTopic, nil, s.app.handler(topic))
+	}
 	return nil
 }
 
 func (s *system) startChain() error {
 	cfg := middleware.ChainConfig{
-		InboxConfig: s.identity(), Inbox: s.inbox, Outbox: s.outbox,
+		InboxConfig: s.identity(), Inbox: s.handlerStore(), Outbox: s.outbox,
 		Application: []message.HandlerMiddleware{s.app.middleware},
 		Retry:       middleware.RetryConfig{Tries: s.cfg.Tries, Interval: time.Microsecond},
 		Policy:      middleware.RetryPolicy{Pauses: s.backoff, MaxAttempts: s.cfg.MaxAttempts, Aside: true},

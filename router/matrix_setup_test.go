@@ -1,0 +1,242 @@
+package router_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill/components/cqrs"
+	"github.com/ThreeDotsLabs/watermill/message"
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/middleware"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+	"github.com/watermill-inbox/watermill-inbox/router"
+	"github.com/watermill-inbox/watermill-inbox/tests/testlog"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+// wiring is a way to put a handler behind the pipeline.
+type wiring struct{ method, wrapper, mode string }
+
+func forEachWiring(t *testing.T, test func(*testing.T, wiring)) {
+	for _, method := range []string{"AddHandler", "AddConsumerHandler", "AddNoPublisherHandler", "AddBatchHandler", "embedded", "embedded late", "cqrs", "Chain"} {
+		for _, wrapper := range []string{"bare", "decorator", "wrapped store"} {
+			for _, mode := range []string{"transactional", "shared", "leased"} {
+				if mode == "transactional" || method != "AddBatchHandler" && method != "Chain" {
+					t.Run(method+"/"+wrapper+"/"+mode, func(t *testing.T) { test(t, wiring{method, wrapper, mode}) })
+				}
+			}
+		}
+	}
+}
+
+// partitioned is a broker that delivers each partition in order, and redelivers after a nack. Each partition starts 1 ms after the previous one.
+type partitioned struct {
+	name        string
+	partitions  [][]string
+	metadata    message.Metadata
+	acks, nacks atomic.Int64
+}
+
+func (b *partitioned) String() string { return b.name }
+func (*partitioned) Close() error     { return nil }
+
+func (b *partitioned) answers() string {
+	return fmt.Sprintf("%d acks, %d nacks", b.acks.Load(), b.nacks.Load())
+}
+
+func (b *partitioned) Subscribe(ctx context.Context, _ string) (<-chan *message.Message, error) {
+	out := make(chan *message.Message)
+	var partitions sync.WaitGroup
+	for i, ids := range b.partitions {
+		partitions.Go(func() {
+			time.Sleep(time.Duration(i) * time.Millisecond)
+			b.deliver(ctx, ids, out)
+		})
+	}
+	context.AfterFunc(ctx, func() { partitions.Wait(); close(out) })
+	return out, nil
+}
+
+func (b *partitioned) deliver(ctx context.Context, ids []string, out chan<- *message.Message) {
+	for len(ids) > 0 {
+		msg := message.NewMessageWithContext(ctx, ids[0], []byte("{}"))
+		msg.Metadata.Set("name", "event") // for cqrs
+		maps.Copy(msg.Metadata, b.metadata)
+		select {
+		case out <- msg:
+		case <-ctx.Done():
+			return
+		}
+		select {
+		case <-msg.Acked():
+			b.acks.Add(1)
+			ids = ids[1:]
+		case <-msg.Nacked():
+			b.nacks.Add(1)
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// application runs one handler on memory stores. Its transactional writes are outbox rows, which no forwarder removes.
+type application struct {
+	wiring
+	scenario    scenario
+	broker      *partitioned
+	inbox       *inboxstore.Memory
+	outbox      *outboxstore.Memory
+	log         *testlog.Logger
+	deadLetters published
+	written     atomic.Int64
+}
+
+func newApplication(w wiring, s scenario) *application {
+	work := uow.NewMemory()
+	return &application{
+		wiring: w, scenario: s, broker: &partitioned{name: s.transport}, log: testlog.New(),
+		inbox: inboxstore.NewMemory(work), outbox: outboxstore.NewMemory(work), deadLetters: make(published, 10),
+	}
+}
+
+// write adds a row with a unique id, so that the outbox cannot hide a second effect.
+func (a *application) write(msg *message.Message) error {
+	id := fmt.Sprint(msg.UUID, " ", a.written.Add(1))
+	return a.outbox.Publisher().Publish("writes", message.NewMessageWithContext(msg.Context(), id, nil))
+}
+
+// writes returns the ids of the messages whose writes are committed, in order.
+func (a *application) writes(t *testing.T) (ids []string) {
+	rows, err := a.outbox.List(t.Context(), outboxstore.Filter{})
+	require.NoError(t, err)
+	for _, row := range rows {
+		ids = append(ids, strings.Fields(row.Envelope.Message.UUID)[0])
+	}
+	return ids
+}
+
+func (a *application) stored(t *testing.T) inboxstore.Stored {
+	stored, err := a.inbox.Stored(t.Context(), "billing")
+	require.NoError(t, err)
+	return stored
+}
+
+// tracedStore hides the optional methods of a store, as a tracing wrapper does.
+type tracedStore struct{ router.Inbox }
+
+func (a *application) start(t *testing.T, handle message.NoPublishHandlerFunc) (stop func()) {
+	var store router.Inbox = a.inbox
+	var subscriber message.Subscriber = a.broker
+	var err error
+	switch a.wrapper {
+	case "wrapped store":
+		store = tracedStore{store}
+	case "decorator":
+		subscriber, err = message.MessageTransformSubscriberDecorator(func(*message.Message) {})(subscriber)
+		require.NoError(t, err)
+	}
+	if a.method == "Chain" {
+		return a.startChain(t, store, subscriber, handle)
+	}
+	cfg := router.Config{Inbox: store, Outbox: a.outbox, Retry: a.scenario.retry}
+	if cfg.Retry.Tries = 1; a.scenario.deadLetter {
+		cfg.DeadLetter = router.DeadLetter{Topic: "dead", Publisher: a.deadLetters}
+	}
+	r, err := router.New(cfg, a.log)
+	require.NoError(t, err)
+	switch own := (router.SubscriberConfig{Ordered: a.scenario.ordered}); {
+	case a.mode == "shared":
+		own.Batch = 10
+		subscriber = router.Configure(subscriber, own)
+	case a.mode == "leased":
+		own.Mode = router.Leased
+		subscriber = router.Configure(subscriber, own)
+	case own.Ordered != router.Auto:
+		subscriber = router.Configure(subscriber, own)
+	}
+	if a.method == "embedded late" {
+		r.AddConsumerHandler("idle", "idle", &partitioned{name: "kafka.Subscriber"}, nothing)
+		stop = run(t, r.Run, r.Running())
+		r.Router.AddNoPublisherHandler("billing", "orders", subscriber, handle)
+		require.NoError(t, r.RunHandlers(t.Context()))
+		return stop
+	}
+	a.register(t, r, subscriber, handle)
+	return run(t, r.Run, r.Running())
+}
+
+type event struct{}
+
+func (a *application) register(t *testing.T, r *router.Router, subscriber message.Subscriber, handle message.NoPublishHandlerFunc) {
+	switch a.method {
+	case "AddHandler":
+		r.AddHandler("billing", "orders", subscriber, "out", nil, func(msg *message.Message) ([]*message.Message, error) { return nil, handle(msg) })
+	case "AddConsumerHandler":
+		r.AddConsumerHandler("billing", "orders", subscriber, handle)
+	case "AddNoPublisherHandler":
+		r.AddNoPublisherHandler("billing", "orders", subscriber, handle)
+	case "AddBatchHandler":
+		r.AddBatchHandler("billing", "orders", subscriber, router.BatchConfig{}, func(_ context.Context, batch []*message.Message) (_ []*message.Message, err error) {
+			for _, msg := range batch {
+				err = errors.Join(err, handle(msg))
+			}
+			return nil, err
+		})
+	case "embedded":
+		r.Router.AddNoPublisherHandler("billing", "orders", subscriber, handle)
+	case "cqrs":
+		processor, err := cqrs.NewEventProcessorWithConfig(r.Router, cqrs.EventProcessorConfig{
+			GenerateSubscribeTopic: func(cqrs.EventProcessorGenerateSubscribeTopicParams) (string, error) { return "orders", nil },
+			SubscriberConstructor: func(cqrs.EventProcessorSubscriberConstructorParams) (message.Subscriber, error) {
+				return subscriber, nil
+			},
+			OnHandle:  func(p cqrs.EventProcessorOnHandleParams) error { return handle(p.Message) },
+			Marshaler: cqrs.JSONMarshaler{GenerateName: cqrs.StructName},
+		})
+		require.NoError(t, err)
+		require.NoError(t, processor.AddHandlers(cqrs.NewEventHandler("billing", func(context.Context, *event) error { return nil })))
+	}
+}
+
+func (a *application) startChain(t *testing.T, store router.Inbox, subscriber message.Subscriber, handle message.NoPublishHandlerFunc) (stop func()) {
+	cfg := middleware.ChainConfig{
+		InboxConfig: middleware.InboxConfig{Logger: a.log}, Inbox: store, Outbox: a.outbox, Retry: middleware.RetryConfig{Tries: 1}, Policy: a.scenario.chain,
+	}
+	if a.scenario.deadLetter {
+		cfg.DeadLetterTopic, cfg.DeadLetterPublisher = "dead", a.deadLetters
+	}
+	chain, err := middleware.Chain(cfg)
+	require.NoError(t, err)
+	stored, err := inboxstore.NewSubscriber(a.inbox, inboxstore.SubscriberConfig{Consumer: "billing", Poll: 5 * time.Second})
+	require.NoError(t, err)
+	r := message.NewDefaultRouter(a.log)
+	r.AddMiddleware(chain...)
+	r.AddNoPublisherHandler("billing", "orders", subscriber, handle)
+	r.AddNoPublisherHandler("billing_stored", "orders", stored, handle)
+	stopRouter := run(t, r.Run, r.Running())
+	return func() {
+		stopRouter()
+		assert.NoError(t, stored.Close())
+	}
+}
+
+func run(t *testing.T, run func(context.Context) error, running <-chan struct{}) (stop func()) {
+	ctx, cancel := context.WithCancel(t.Context())
+	ended := make(chan error, 1)
+	go func() { ended <- run(ctx) }()
+	receive(t, running)
+	return func() {
+		cancel()
+		assert.NoError(t, receive(t, ended))
+	}
+}

@@ -1,0 +1,216 @@
+package router
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill"
+	"github.com/ThreeDotsLabs/watermill/message"
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/transport"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+// setup is the input of resolve. The zero value is a router with an inbox and a handler on an unknown subscriber.
+type setup struct {
+	subscriber message.Subscriber
+	topic      string
+	router     Config
+	own        SubscriberConfig
+	batch      *BatchConfig
+	noInbox    bool
+	opaque     bool // the store is in a wrapper that the router cannot see through
+}
+
+func (s setup) resolve(t *testing.T) (plan, []string) {
+	cfg := s.router
+	if cfg.UnitOfWork = uow.NewMemory(); !s.noInbox {
+		cfg.Inbox = inboxstore.NewMemory(cfg.UnitOfWork)
+	}
+	if s.opaque {
+		cfg.Inbox = opaqueStore{cfg.Inbox}
+	}
+	cfg.setDefaults(watermill.NopLogger{})
+	if s.subscriber == nil {
+		s.subscriber = transport.Named("custom.Subscriber")
+	}
+	spec := handlerSpec{name: "billing", topic: s.topic, batch: s.batch}
+	for c, ok := Configure(s.subscriber, s.own).(*configured); ok; c, ok = c.Subscriber.(*configured) {
+		c.apply(&spec)
+	}
+	store := inspectStore(cfg)
+	p := resolve(cfg, store, spec, spec.inspect())
+	require.NoError(t, errors.Join(p.validate(cfg)...))
+	var warnings []string
+	for _, n := range p.notices(cfg, store) {
+		if strings.HasPrefix(n.text, "WARNING") {
+			warnings = append(warnings, n.text)
+		}
+	}
+	return p, warnings
+}
+
+type opaqueStore struct{ Inbox }
+
+func (opaqueStore) Unwrap() Inbox { return nil }
+
+// rabbit has the optional methods of the subscriber of package rabbitmq.
+type rabbit struct {
+	message.Subscriber
+	inFlight    int
+	deadLetters bool
+}
+
+func (r rabbit) InFlight() int        { return r.inFlight }
+func (r rabbit) InOrder() bool        { return r.inFlight == 1 }
+func (r rabbit) DeadLetters(int) bool { return r.deadLetters }
+
+func decorated(s message.Subscriber) message.Subscriber { return struct{ message.Subscriber }{s} }
+
+var (
+	kafka        = transport.Named("kafka.Subscriber")
+	amqp         = transport.Named("amqp.Subscriber")
+	sqs          = transport.Named("sqs.Subscriber")
+	sqlPubSub    = transport.Named("sql.Subscriber")
+	googlePubSub = transport.Named("googlecloud.Subscriber")
+	goChannel    = transport.Named("gochannel.GoChannel")
+	fromInbox    = transport.Named("inboxstore.Subscriber")
+)
+
+// B6, A22: this table specifies what happens to a broker's message when its handler fails.
+func TestB6_A22_ResolveFailure(t *testing.T) {
+	const defaults, none = "[2s 10s 1m0s 5m0s 30m0s 2h0m0s]", "none"
+	minute := []time.Duration{time.Minute}
+	key := func(*message.Message) string { return "key" }
+	retry := func(r Retry) SubscriberConfig { return SubscriberConfig{Retry: r} }
+	for _, test := range []struct {
+		name      string
+		setup     setup
+		onFailure strategy
+		backoff   string
+		attempts  string // failed deliveries until the message is dead
+		warning   string
+	}{
+		// An ordered subscriber holds the message. An unordered subscriber stores it.
+		{"Kafka", setup{subscriber: kafka}, failHold, defaults, "7", ""},
+		{"watermill-sql", setup{subscriber: sqlPubSub}, failHold, defaults, "7", ""},
+		{"RabbitMQ, one in flight", setup{subscriber: rabbit{inFlight: 1}}, failHold, defaults, "7", ""},
+		{"RabbitMQ", setup{subscriber: rabbit{inFlight: 16}}, failStore, defaults, "7", ""},
+		{"watermill-amqp", setup{subscriber: amqp}, failStore, defaults, "7", ""},
+		{"SQS", setup{subscriber: sqs, topic: "orders"}, failStore, defaults, "7", ""},
+		{"SQS FIFO", setup{subscriber: sqs, topic: "orders.fifo"}, failHold, defaults, "7", ""},
+		{"Google Pub/Sub can have ordering keys", setup{subscriber: googlePubSub}, failStore, defaults, "7", "SubscriberConfig.Ordered"},
+		{"inbox subscriber", setup{subscriber: fromInbox}, failStore, defaults, "7", ""},
+		{"unknown subscriber", setup{}, failHoldUntilConcurrent, defaults, "7", ""},
+
+		// A wrapper never removes an order. Parallel does, unless the broker keeps it across subscriptions.
+		{"decorated Kafka", setup{subscriber: decorated(decorated(kafka))}, failHold, defaults, "7", ""},
+		{"decorated RabbitMQ, one in flight", setup{subscriber: decorated(rabbit{inFlight: 1})}, failHold, defaults, "7", ""},
+		{"decorated watermill-amqp", setup{subscriber: decorated(amqp)}, failHoldUntilConcurrent, defaults, "7", ""},
+		{"decorated inbox subscriber", setup{subscriber: decorated(fromInbox)}, failStore, defaults, "7", ""},
+		{"Parallel", setup{subscriber: Parallel(decorated(rabbit{inFlight: 1}), 4)}, failStore, defaults, "7", ""},
+		{"Parallel of Kafka", setup{subscriber: Parallel(kafka, 4)}, failHold, defaults, "7", ""},
+
+		// Settings override inference. The subscriber's settings override the router's.
+		{"Ordered on", setup{own: SubscriberConfig{Ordered: On}}, failHold, defaults, "7", ""},
+		{"Ordered off", setup{subscriber: kafka, own: SubscriberConfig{Ordered: Off}}, failStore, defaults, "7", ""},
+		{"Ordered off for Google Pub/Sub", setup{subscriber: googlePubSub, own: SubscriberConfig{Ordered: Off}}, failStore, defaults, "7", ""},
+		{"Ordered on, but concurrent", setup{subscriber: rabbit{inFlight: 16}, own: SubscriberConfig{Ordered: On}}, failHold, defaults, "7", "InFlight to 1"},
+		{"Aside on", setup{subscriber: kafka, router: Config{Retry: Retry{Aside: On}}}, failStore, defaults, "7", ""},
+		{"Aside off", setup{subscriber: amqp, own: retry(Retry{Aside: Off})}, failHold, defaults, "7", ""},
+		{"Ordered beats the router's Aside", setup{router: Config{Retry: Retry{Aside: On}}, own: SubscriberConfig{Ordered: On}}, failHold, defaults, "7", ""},
+
+		// The backoff schedule.
+		{"Pauses", setup{subscriber: amqp, own: retry(Retry{Pauses: minute})}, failStore, "[1m0s]", "2", ""},
+		{"Pauses and MaxAttempts", setup{subscriber: amqp, own: retry(Retry{Pauses: minute, MaxAttempts: 10})}, failStore, "[1m0s]", "10", ""},
+		{"never dead", setup{subscriber: amqp, own: retry(Retry{Pauses: minute, MaxAttempts: -1})}, failStore, "[1m0s]", "unlimited", ""},
+		{"short retention", setup{subscriber: amqp, router: Config{Retention: Retention{Processed: 2 * time.Hour}}}, failStore, "[2s 10s 1m0s 5m0s 30m0s]", "6", ""},
+		{"MaxAttempts alone", setup{subscriber: amqp, router: Config{Retry: Retry{MaxAttempts: 10}}}, failNack, none, "10", "turns delayed retries off"},
+		{"MaxAttempts replaces the router's Pauses", setup{router: Config{Retry: Retry{Pauses: minute}}, own: retry(Retry{MaxAttempts: 10})}, failNack, none, "10", "turns delayed retries off"},
+		{"MaxAttempts with empty Pauses", setup{own: retry(Retry{MaxAttempts: 10, Pauses: []time.Duration{}})}, failNack, none, "10", ""},
+		{"a single attempt", setup{own: retry(Retry{MaxAttempts: 1})}, failNack, none, "1", ""},
+
+		// Dead-lettering outside the inbox.
+		{"dead-letter topic", setup{subscriber: amqp, router: Config{DeadLetter: DeadLetter{Topic: "dead"}}}, failTopic, defaults, "7", ""},
+		{"dead-letter exchange", setup{subscriber: rabbit{deadLetters: true}}, failBroker, none, "5", ""},
+		{"decorated dead-letter exchange", setup{subscriber: decorated(rabbit{deadLetters: true})}, failBroker, none, "5", ""},
+		{"Pauses beat the exchange", setup{subscriber: rabbit{deadLetters: true}, own: retry(Retry{Pauses: minute})}, failStore, "[1m0s]", "2", ""},
+		{"OrderingKey beats the exchange", setup{subscriber: rabbit{inFlight: 1, deadLetters: true}, own: SubscriberConfig{OrderingKey: key}}, failHold, defaults, "7", ""},
+
+		// Without stored messages, there is no backoff.
+		{"EnableAccepted off", setup{own: SubscriberConfig{EnableAccepted: Off}}, failNack, none, "5", ""},
+		{"EnableAccepted off with Pauses", setup{router: Config{EnableAccepted: Off, Retry: Retry{Pauses: minute}}}, failNack, none, "5", "Retry.Pauses has no effect"},
+		{"opaque store", setup{opaque: true}, failNack, none, "5", "Unwrap method"},
+		{"inbox off", setup{own: SubscriberConfig{EnableInbox: Off}}, failNack, none, "unlimited", "may be handled twice"},
+		{"no inbox", setup{noInbox: true}, failNack, none, "unlimited", ""},
+		{"GoChannel", setup{subscriber: goChannel}, failNack, none, "unlimited", ""},
+	} {
+		t.Run(test.name, func(t *testing.T) {
+			p, warnings := test.setup.resolve(t)
+			fields := p.logFields()
+			assert.Equal(t, []any{string(test.onFailure), test.backoff, test.attempts}, []any{fields["on_failure"], fields["backoff"], fields["max_attempts"]})
+			assert.NotEmpty(t, fields["on_failure_reason"])
+			if test.warning == "" {
+				assert.Empty(t, warnings)
+			} else if assert.Len(t, warnings, 1) {
+				assert.Contains(t, warnings[0], test.warning)
+			}
+		})
+	}
+}
+
+// A13, A22: the consumer, mode, inbox and concurrency of a plan.
+func TestA13_A22_ResolveExecution(t *testing.T) {
+	for want, s := range map[string]setup{
+		"billing transactional inbox=true (the default for brokers) concurrency=unknown":       {},
+		"billing transactional inbox=false (GoChannel does not redeliver) concurrency=unknown": {subscriber: goChannel},
+		"billing transactional inbox=true (Config.EnableInbox) concurrency=unknown":            {subscriber: goChannel, router: Config{EnableInbox: On}},
+		"billing transactional inbox=false (Config.Inbox is nil) concurrency=1":                {subscriber: amqp, noInbox: true, own: SubscriberConfig{Batch: 10}},
+		"billing leased inbox=true (SubscriberConfig.EnableInbox) concurrency=16": {
+			subscriber: decorated(rabbit{inFlight: 16}), router: Config{EnableInbox: Off}, own: SubscriberConfig{Mode: Leased, EnableInbox: On},
+		},
+		"shop/billing shared inbox=true (the default for brokers) concurrency=40": {subscriber: Parallel(amqp, 40), router: Config{Service: "shop"}, own: SubscriberConfig{Batch: 10}},
+		"invoices batch inbox=true (the default for brokers) concurrency=unknown": {subscriber: decorated(goChannel), batch: &BatchConfig{}, own: SubscriberConfig{Consumer: "invoices"}},
+	} {
+		p, _ := s.resolve(t)
+		f := p.logFields()
+		assert.Equal(t, want, fmt.Sprintf("%s %s inbox=%t (%s) concurrency=%s", f["consumer"], f["mode"], f["inbox"], f["inbox_reason"], f["concurrency"]))
+	}
+}
+
+// B6: a delivery is not held longer than its transport allows. Zero selects the middleware's default.
+func TestB6_ResolveHoldLimit(t *testing.T) {
+	joiner := func(context.Context) (uow.Joined, bool) { return uow.Joined{}, false }
+	for want, setups := range map[time.Duration][]setup{
+		15 * time.Minute: {{subscriber: kafka}, {subscriber: decorated(amqp)}, {subscriber: rabbit{inFlight: 1}}},
+		5 * time.Second:  {{subscriber: sqlPubSub}, {subscriber: decorated(sqlPubSub)}, {own: SubscriberConfig{Joiner: joiner}}},
+		0:                {{}, {own: SubscriberConfig{Ordered: On}}},
+	} {
+		for _, s := range setups {
+			p, _ := s.resolve(t)
+			assert.Equal(t, want, p.brokerPolicy.Hold, "%+v", s)
+		}
+	}
+}
+
+// A22: a pipeline has only the stages that its plan needs.
+func TestA22_PipelineOmitsUnneededStages(t *testing.T) {
+	count := func(s setup) []int {
+		h := &handler{router: &Router{cfg: Config{Inbox: inboxstore.NewMemory(uow.NewMemory())}}}
+		h.plan, _ = s.resolve(t)
+		stages, err := h.buildStages()
+		require.NoError(t, err)
+		return []int{len(stages.Outer()), len(stages.Inner())}
+	}
+	assert.Equal(t, []int{8, 4}, count(setup{}), "inner: Seen, UnitOfWork, Inbox, RefuseOutput")
+	assert.Equal(t, []int{7, 1}, count(setup{noInbox: true}), "no Attempts; inner: UnitOfWork")
+	assert.Equal(t, []int{8, 3}, count(setup{own: SubscriberConfig{Mode: Leased}}), "inner: Seen, Leased, RefuseOutput")
+	assert.Equal(t, []int{8, 0}, count(setup{batch: &BatchConfig{}}))
+}

@@ -1,0 +1,88 @@
+package router_test
+
+import (
+	"io/fs"
+	"testing"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/middleware"
+	"github.com/watermill-inbox/watermill-inbox/router"
+	"github.com/watermill-inbox/watermill-inbox/tests/testlog"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+// unwrappingStore says which store it wraps.
+type unwrappingStore struct {
+	router.Inbox
+	inner router.Inbox
+}
+
+func (s unwrappingStore) Unwrap() router.Inbox { return s.inner }
+
+// A22, A1: setting Config.Service does not repeat a handled message behind a wrapped store. An opaque wrapper gets a warning.
+func TestA22_A1_ServiceWithAWrappedStore(t *testing.T) {
+	for name, wrap := range map[string]func(router.Inbox) router.Inbox{
+		"embedded": func(s router.Inbox) router.Inbox { return &tracedStore{tracedStore{s}} },
+		"Unwrap":   func(s router.Inbox) router.Inbox { return unwrappingStore{unwrappingStore{Inbox: s}, s} },
+		"opaque":   func(s router.Inbox) router.Inbox { return unwrappingStore{Inbox: s} },
+	} {
+		t.Run(name, func(t *testing.T) {
+			work, runs := uow.New(uow.SQLX(openSQLite(t)), dialect.SQLite), 0
+			var b *bench
+			for _, service := range []string{"", "shop"} {
+				b = newBench(t, func(c *router.Config) { *c = router.Config{Inbox: wrap(inboxstore.New(work)), Service: service} })
+				in, msg := make(chan *message.Message), message.NewMessage("m", nil)
+				b.AddConsumerHandler("h", "in", channelSubscriber(in), func(*message.Message) error { runs++; return nil })
+				stopped := b.start(t, t.Context())
+				in <- msg
+				receive(t, msg.Acked())
+				require.NoError(t, b.Close())
+				require.NoError(t, stopped())
+			}
+			warned := b.log.Has("info", "WARNING: the inbox store cannot look up former consumer names", "Unwrap")
+			assert.Equal(t, name == "opaque", warned)
+			assert.Equal(t, !warned, runs == 1)
+		})
+	}
+}
+
+// A22: Chain warns if its store cannot follow the policy.
+func TestA22_ChainWarnsOfAnOpaqueStore(t *testing.T) {
+	log := testlog.New()
+	_, err := middleware.Chain(middleware.ChainConfig{
+		InboxConfig: middleware.InboxConfig{Logger: log}, Inbox: unwrappingStore{Inbox: inboxstore.NewMemory(uow.NewMemory())},
+		Policy: middleware.RetryPolicy{Aside: true, Pauses: []time.Duration{time.Minute}},
+	})
+	require.NoError(t, err)
+	assert.True(t, log.Has("info", "WARNING: the inbox store cannot store failed messages", "Unwrap"), log)
+}
+
+// withoutRetries is a dialect's directory without retry.sql.
+type withoutRetries struct{ fs.FS }
+
+func (w withoutRetries) Open(name string) (fs.File, error) {
+	if name == "retry.sql" {
+		return nil, fs.ErrNotExist
+	}
+	return w.FS.Open(name)
+}
+
+// A22: the router warns if the dialect cannot store failed messages.
+func TestA22_DialectWithoutARetryQueueIsWarnedOf(t *testing.T) {
+	db, custom := openSQLite(t), dialect.SQLite
+	custom.SQL = withoutRetries{custom.SQL}
+	for warnings, d := range []dialect.Dialect{dialect.SQLite, custom} {
+		b := newBench(t, func(c *router.Config) { *c = router.Config{Inbox: inboxstore.New(uow.New(uow.SQLX(db), d))} })
+		b.AddConsumerHandler("h", "in", &partitioned{name: "nats.Subscriber"}, nothing)
+		stopped := b.start(t, t.Context())
+		require.NoError(t, b.Close())
+		require.NoError(t, stopped())
+		assert.Equal(t, warnings, b.log.Count("info", "WARNING: the dialect cannot store failed messages", "retry.sql"), b.log)
+	}
+}
