@@ -39,18 +39,17 @@ func newBuses(outbox message.Publisher) (b buses, err error) {
 // newProcessors takes the embedded router. With a real broker each handler and each group needs a queue, or a consumer group, of
 // its own: make the subscriber in the constructors, by p.HandlerName and p.EventGroupName.
 func newProcessors(r *router.Router, subscriber message.Subscriber) (*cqrs.CommandProcessor, *cqrs.EventProcessor, *cqrs.EventGroupProcessor, error) {
-	configured := router.Configure(subscriber, router.SubscriberConfig{})
 	commands, err1 := cqrs.NewCommandProcessorWithConfig(r.Router, cqrs.CommandProcessorConfig{
 		GenerateSubscribeTopic: func(p cqrs.CommandProcessorGenerateSubscribeTopicParams) (string, error) { return p.CommandName, nil },
 		SubscriberConstructor: func(cqrs.CommandProcessorSubscriberConstructorParams) (message.Subscriber, error) {
-			return configured, nil
+			return subscriber, nil
 		},
 		Marshaler: marshaler,
 	})
 	events, err2 := cqrs.NewEventProcessorWithConfig(r.Router, cqrs.EventProcessorConfig{
 		GenerateSubscribeTopic: func(cqrs.EventProcessorGenerateSubscribeTopicParams) (string, error) { return eventsTopic, nil },
 		SubscriberConstructor: func(cqrs.EventProcessorSubscriberConstructorParams) (message.Subscriber, error) {
-			return configured, nil
+			return subscriber, nil
 		},
 		AckOnUnknownEvent: true, // the topic has others
 		Marshaler:         marshaler,
@@ -58,7 +57,7 @@ func newProcessors(r *router.Router, subscriber message.Subscriber) (*cqrs.Comma
 	groups, err3 := cqrs.NewEventGroupProcessorWithConfig(r.Router, cqrs.EventGroupProcessorConfig{
 		GenerateSubscribeTopic: func(cqrs.EventGroupProcessorGenerateSubscribeTopicParams) (string, error) { return eventsTopic, nil },
 		SubscriberConstructor: func(cqrs.EventGroupProcessorSubscriberConstructorParams) (message.Subscriber, error) {
-			return configured, nil
+			return subscriber, nil
 		},
 		Marshaler: marshaler,
 	})

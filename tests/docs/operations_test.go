@@ -48,7 +48,7 @@ func logged(t *testing.T) (all string, errors []string) {
 	line := regexp.MustCompile(`(\w+)\.(Error|logError|failed)\((?:r\.f, )?"([^"]+)"`)
 	var source strings.Builder
 	for path, text := range tree(t, ".go") {
-		library := regexp.MustCompile(`^\.\./\.\./(middleware|router|inboxstore|outboxstore|uow|console)/`).MatchString(path)
+		library := regexp.MustCompile(`^\.\./\.\./(middleware|router|inboxstore|outboxstore|uow|console|internal/transport)/`).MatchString(path)
 		if !library || strings.HasSuffix(path, "_test.go") {
 			continue
 		}
