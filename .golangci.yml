@@ -83,7 +83,9 @@ linters:
             - github.com/watermill-inbox/watermill-inbox/internal/storage
             - github.com/watermill-inbox/watermill-inbox/internal/rowformat
             - github.com/watermill-inbox/watermill-inbox/internal/delivery
+            - github.com/watermill-inbox/watermill-inbox/internal/timeutil
             - github.com/watermill-inbox/watermill-inbox/internal/transport
+            - github.com/watermill-inbox/watermill-inbox/internal/unwrap
             - github.com/watermill-inbox/watermill-inbox/internal/telemetry
             - github.com/watermill-inbox/watermill-inbox/outboxstore # accepted messages are a queue on its machinery
             - github.com/watermill-inbox/watermill-inbox/uow$
@@ -106,6 +108,7 @@ linters:
             - github.com/watermill-inbox/watermill-inbox/internal/rowformat
             - github.com/watermill-inbox/watermill-inbox/internal/delivery
             - github.com/watermill-inbox/watermill-inbox/internal/pipeline
+            - github.com/watermill-inbox/watermill-inbox/internal/timeutil
             - github.com/watermill-inbox/watermill-inbox/internal/transport
             - github.com/watermill-inbox/watermill-inbox/internal/unwrap
             - github.com/watermill-inbox/watermill-inbox/internal/telemetry
@@ -172,7 +175,7 @@ linters:
             - github.com/watermill-inbox/watermill-inbox/outboxstore
             - github.com/watermill-inbox/watermill-inbox/uow$
         nobody-imports-router:
-          files: ["$all", "!**/router/**", "!**/examples/**", "!**/cmd/**", "!**/tests/**", "!**/uow/wmsqlv4/*_test.go"]
+          files: ["$all", "!**/router/**", "!**/examples/**", "!**/cmd/**", "!**/tests/**", "!**/uow/wmsqlv4/*_test.go", "!**/internal/transport/*_test.go"]
           deny:
             - pkg: github.com/watermill-inbox/watermill-inbox/router
               desc: the router is put together from the other packages and known to programs only

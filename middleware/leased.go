@@ -12,6 +12,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/telemetry"
+	"github.com/watermill-inbox/watermill-inbox/internal/timeutil"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -105,7 +106,7 @@ func (l *leased) handle(msg *message.Message, next message.HandlerFunc) ([]*mess
 		return nil, nil
 	case outcome == inbox.InFlight:
 		l.metrics.InFlight.Add(msg.Context(), 1, key.Consumer)
-		l.pause(msg.Context(), min(h.lease.Left, maxHold)) // else the broker would bring it again and again
+		timeutil.Sleep(msg.Context(), min(h.lease.Left, maxHold), l.cfg.UnitOfWork.Closing) // else the broker would bring it again and again
 		return nil, inbox.ErrInFlight
 	}
 	return h.run(msg, next)

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/timeutil"
 )
 
 // retryLookup asks a store until it answers, or the delivery or the router ends. say gets each error.
@@ -16,12 +17,8 @@ func retryLookup(ctx context.Context, closing <-chan struct{}, say func(error), 
 			return nil
 		}
 		say(err)
-		select {
-		case <-time.After(pause):
-			continue
-		case <-ctx.Done():
-		case <-closing:
+		if !timeutil.Sleep(ctx, pause, closing) {
+			return fmt.Errorf("%w: %w", inbox.ErrInterrupted, err)
 		}
-		return fmt.Errorf("%w: %w", inbox.ErrInterrupted, err)
 	}
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/pipeline"
+	"github.com/watermill-inbox/watermill-inbox/internal/timeutil"
 )
 
 // RetryConfig configures [Retry].
@@ -73,9 +74,7 @@ func (c RetryConfig) withBackoff(next message.HandlerFunc) message.HandlerFunc {
 				delay = requested.Duration
 				delays.Reset()
 			}
-			select {
-			case <-time.After(delay):
-			case <-ctx.Done():
+			if !timeutil.Sleep(ctx, delay) {
 				return produced, context.Cause(ctx)
 			}
 		}

@@ -15,6 +15,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/timeutil"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -108,7 +109,7 @@ func (u *unitOfWork) handle(msg *message.Message, next message.HandlerFunc) ([]*
 		case ended && !ran:
 			return nil, u.cfg.expired(msg, "before the transaction began", err)
 		case errors.As(err, &taken):
-			u.pause(ctx, taken.hold-time.Since(began)) // else the broker would bring it again and again
+			timeutil.Sleep(ctx, taken.hold-time.Since(began), u.cfg.Closing) // else the broker would bring it again and again
 			return nil, err
 		case ended, unusable(err), inbox.Transient(err) && !errors.Is(err, inbox.ErrStore):
 			return nil, err
@@ -202,16 +203,5 @@ func (u *unitOfWork) wait(ctx context.Context, msg *message.Message, delay time.
 		}
 		u.cfg.Logger.Error(text, err, u.fields(msg).Add(watermill.LogFields{"next_try_in": delay.String()}))
 	}
-	return u.pause(ctx, delay)
-}
-
-// pause reports false when the delivery or the router ends meanwhile.
-func (u *unitOfWork) pause(ctx context.Context, delay time.Duration) bool {
-	select {
-	case <-time.After(delay):
-		return true
-	case <-ctx.Done():
-	case <-u.cfg.Closing:
-	}
-	return false
+	return timeutil.Sleep(ctx, delay, u.cfg.Closing)
 }

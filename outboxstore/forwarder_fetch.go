@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/ThreeDotsLabs/watermill"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/timeutil"
 )
 
 // fetch claims rows and hands them to the workers until ctx ends.
@@ -18,14 +20,14 @@ func (r *run) fetch(ctx context.Context) {
 	for ctx.Err() == nil {
 		limit, perKey, wait := r.next()
 		if limit == 0 {
-			sleep(ctx, wait, r.room, r.again)
+			timeutil.Sleep(ctx, wait, r.room, r.again)
 			continue
 		}
 		limit = min(limit, maxRows)
 		items, err := r.claim(ctx, limit, perKey)
 		if err != nil {
 			if ctx.Err() == nil {
-				sleep(ctx, trouble.failed(r.f, "rows could not be claimed; it is tried again", err))
+				timeutil.Sleep(ctx, trouble.failed(r.f, "rows could not be claimed; it is tried again", err))
 			}
 			continue
 		}
@@ -46,7 +48,7 @@ func (r *run) fetch(ctx context.Context) {
 			continue
 		}
 		// A commit of this process, a key that may go on, or the next look.
-		sleep(ctx, grow(max(cfg.Poll/16, time.Millisecond), cfg.Poll, idle), r.f.source.Wake(), r.again)
+		timeutil.Sleep(ctx, grow(max(cfg.Poll/16, time.Millisecond), cfg.Poll, idle), r.f.source.Wake(), r.again)
 		idle++
 	}
 }
@@ -129,14 +131,14 @@ func (r *run) write(ctx context.Context) {
 		}
 		for end := time.Now().Add(gathering); ctx.Err() == nil && r.gathers(); {
 			if left := time.Until(end); left > 0 {
-				sleep(ctx, left, r.changed, r.quiet)
+				timeutil.Sleep(ctx, left, r.changed, r.quiet)
 			} else {
 				break
 			}
 		}
 		for r.pending() && ctx.Err() == nil {
 			if err := r.flush(ctx); err != nil {
-				sleep(ctx, trouble.failed(r.f, "outcomes could not be written; it is tried again", err))
+				timeutil.Sleep(ctx, trouble.failed(r.f, "outcomes could not be written; it is tried again", err))
 			} else {
 				trouble.over(r.f, "outcomes can be written again")
 			}
@@ -157,7 +159,7 @@ func (r *run) keep(ctx context.Context) {
 	wait := cfg.Lease / 4
 	var trouble trouble
 	for {
-		if sleep(ctx, wait); ctx.Err() != nil {
+		if timeutil.Sleep(ctx, wait); ctx.Err() != nil {
 			return
 		}
 		r.judgeLate()

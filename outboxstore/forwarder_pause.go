@@ -1,7 +1,6 @@
 package outboxstore
 
 import (
-	"context"
 	"math/rand/v2"
 	"time"
 )
@@ -17,19 +16,4 @@ func grow(low, high time.Duration, steps int) time.Duration {
 	}
 	d = min(d, high)
 	return min(high, d-d/5+rand.N(d/5*2+1))
-}
-
-// sleep waits for d, for the end of ctx or for one of the signals, two at most. A nil signal never comes.
-func sleep(ctx context.Context, d time.Duration, signals ...<-chan struct{}) {
-	for len(signals) < 2 {
-		signals = append(signals, nil)
-	}
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-	case <-ctx.Done():
-	case <-signals[0]:
-	case <-signals[1]:
-	}
 }

@@ -7,6 +7,8 @@ import (
 	"runtime/debug"
 	"sync"
 	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/timeutil"
 )
 
 // Run publishes until ctx ends. It survives failures of the database and of the broker: it pauses
@@ -209,7 +211,7 @@ func (r *run) lastFlush(ctx context.Context, end time.Time) error {
 		if err == nil || time.Now().After(end) {
 			return err
 		}
-		sleep(ctx, 200*time.Millisecond)
+		timeutil.Sleep(ctx, 200*time.Millisecond)
 	}
 }
 

@@ -91,17 +91,12 @@ func (w *workers) panicOn() {
 // purgeLoop deletes rows past their retention, in chunks, until ctx ends. The first purge comes
 // after a full period, so that a process that restarts in a loop does not purge in one.
 func (r *Router) purgeLoop(ctx context.Context) error {
-	for {
-		period := r.cfg.Retention.Every
-		select {
-		case <-time.After(period - period/10 + rand.N(period/5)):
-		case <-ctx.Done():
-			return nil
-		}
+	for period := r.cfg.Retention.Every; timeutil.Sleep(ctx, period-period/10+rand.N(period/5)); {
 		if err := r.purge(ctx); err != nil && ctx.Err() == nil {
 			r.logger.Error("Purge of old rows failed; it is tried again at the next period", err, watermill.LogFields{"every": period.String()})
 		}
 	}
+	return nil
 }
 
 func (r *Router) purge(ctx context.Context) error {
@@ -144,9 +139,7 @@ func (r *Router) watchPool(ctx context.Context) error {
 			r.logger.Info("WARNING: the database's pool closes connections that the next transactions need, and new ones take their time", watermill.LogFields{"cause": w.Cause, "remedy": w.Remedy})
 			return nil
 		}
-		select {
-		case <-time.After(poolPeriod):
-		case <-ctx.Done():
+		if !timeutil.Sleep(ctx, poolPeriod) {
 			return nil
 		}
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage"
+	"github.com/watermill-inbox/watermill-inbox/internal/timeutil"
 )
 
 const (
@@ -84,9 +85,7 @@ func (r *Router) watchBacklog(ctx context.Context) error {
 		default:
 			r.reportBacklog(backlog, warned, startup)
 		}
-		select {
-		case <-time.After(backlogPeriod):
-		case <-ctx.Done():
+		if !timeutil.Sleep(ctx, backlogPeriod) {
 			return nil
 		}
 	}

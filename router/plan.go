@@ -139,11 +139,11 @@ func whyNoStored(cfg Config, store storeFeatures, spec handlerSpec) string {
 
 // chooseWaiting decides where a failed message waits. The first matching case wins.
 func (p *plan) chooseWaiting(noStored string) (strategy, string) {
-	wantsInbox := p.retry.Pauses != nil || p.retry.Aside == On || p.spec.cfg.OrderingKey != nil
+	wantsInbox := p.inbox && (p.retry.Pauses != nil || p.retry.Aside == On || p.spec.cfg.OrderingKey != nil)
 	switch {
 	case p.inbox && p.transport.Inbox:
 		return failStore, "the subscriber reads from the inbox"
-	case p.transport.DeadLetters && !(p.inbox && wantsInbox):
+	case p.transport.DeadLetters && !wantsInbox:
 		return failBroker, "the subscriber is configured for the broker's dead-letter exchange"
 	case !p.inbox:
 		return failNack, "the inbox is off"

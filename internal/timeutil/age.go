@@ -1,4 +1,4 @@
-// Package timeutil parses ages and throttles background work.
+// Package timeutil parses ages and provides interruptible sleeps.
 package timeutil
 
 import (

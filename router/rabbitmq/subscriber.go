@@ -17,6 +17,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/timeutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/transport"
 )
 
@@ -293,13 +294,7 @@ func pausesOf(r wmamqp.ReconnectConfig) *backoff.ExponentialBackOff {
 
 // pause reports false when the subscription ends meanwhile.
 func (q *subscription) pause(d time.Duration) bool {
-	select {
-	case <-time.After(d):
-		return true
-	case <-q.ctx.Done():
-	case <-q.subscriber.closing:
-	}
-	return false
+	return timeutil.Sleep(q.ctx, d, q.subscriber.closing)
 }
 
 func (q *subscription) fields() watermill.LogFields {
