@@ -45,19 +45,11 @@ func (s *servedQueues) serves(b inboxstore.Backlog) bool {
 	})
 }
 
-func (r *Router) serve(s *servedQueues, open bool) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.served[s] = true; !open {
-		delete(r.served, s)
-	}
-}
-
 func (r *Router) serves(b inboxstore.Backlog) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	for s := range r.served {
-		if s.serves(b) {
+	for h := range r.handlers {
+		if h.served.serves(b) {
 			return true
 		}
 	}
@@ -119,9 +111,7 @@ func (r *Router) reportBacklog(backlog []inboxstore.Backlog, warned map[address]
 // renamedFrom returns the consumer that had the given bare name before Config.Service was set, or "".
 func (r *Router) renamedFrom(bare string) string {
 	name, _ := rowformat.ResolveConsumer(r.cfg.naming(bare, ""))
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if name == bare || r.cfg.NewService || r.consumers[name] == nil {
+	if name == bare || r.cfg.NewService || !slices.Contains(r.consumerNames(), name) {
 		return ""
 	}
 	return name

@@ -74,7 +74,6 @@ func (g *guard) subscribe(ctx context.Context, topic string) (_ <-chan *message.
 	if err := s.subscribeStored(); err != nil {
 		r.fail(err)
 	}
-	r.serve(s.served, true)
 	r.drains.Go(func() { s.run(ctx) })
 	return s.out, nil
 }
@@ -82,7 +81,7 @@ func (g *guard) subscribe(ctx context.Context, topic string) (_ <-chan *message.
 func (g *guard) newSubscription(ctx context.Context, topic string) *subscription {
 	s := &subscription{
 		handler:    &handler{router: g.router, concurrent: make(chan struct{}), ending: make(chan struct{}), stopped: make(chan struct{})},
-		subscriber: g.inner, request: &subscribeRequest{spec: handlerSpec{topic: topic}}, served: &servedQueues{}, out: make(chan *message.Message),
+		subscriber: g.inner, request: &subscribeRequest{spec: handlerSpec{topic: topic}}, out: make(chan *message.Message),
 	}
 	ctx = transport.WithHandshake(context.WithoutCancel(ctx), &transport.Handshake{OnInbox: s.served.add, OnDecoder: func(d transport.Decoder) bool {
 		if s.request.done.Load() {

@@ -6,9 +6,7 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
-	"maps"
 	"reflect"
-	"slices"
 	"sync"
 	"sync/atomic"
 
@@ -27,6 +25,7 @@ import (
 // handler is the runtime state of a subscribed handler.
 type handler struct {
 	router     *Router
+	served     servedQueues
 	late       bool                              // it was added to the running embedded router; see wrapLate
 	decode     atomic.Pointer[transport.Decoder] // set if the subscriber delivers unreadable messages
 	concurrent chan struct{}                     // closed when the subscriber delivers a message before the previous one is settled
@@ -49,6 +48,9 @@ func (h *handler) start(ctx context.Context, spec handlerSpec) (err error) {
 	p := &h.plan
 	if err := errors.Join(append(p.validate(r.cfg), r.claim(h))...); err != nil {
 		return err
+	}
+	if h.hasConsumer() {
+		r.metrics.Announce(p.consumer)
 	}
 	r.logger.Info("Handler plan", p.logFields())
 	for _, n := range p.notices(r.cfg, r.store) {
@@ -145,35 +147,38 @@ func isClosed(c <-chan struct{}) bool {
 	}
 }
 
-// claim reserves the consumer's name. Two handlers with the same name would skip each other's messages.
+// claim registers a handler. It rejects a consumer name that is in use, because the handlers would skip each other's messages.
 func (r *Router) claim(h *handler) error {
 	p := &h.plan
-	if !p.inbox || p.consumer == "" {
-		return nil
-	}
-	r.metrics.Announce(p.consumer)
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if other := r.consumers[p.consumer]; other != nil {
-		return fmt.Errorf("router: the consumer name %q of topic %q is taken by a handler of topic %q: the second would skip what the first has handled; give each its own",
-			p.consumer, p.spec.topic, other.plan.spec.topic)
+	for other := range r.handlers {
+		if h.hasConsumer() && other.plan.inbox && other.plan.consumer == p.consumer {
+			return fmt.Errorf("router: the consumer name %q of topic %q is taken by a handler of topic %q: the second would skip what the first has handled; give each its own",
+				p.consumer, p.spec.topic, other.plan.spec.topic)
+		}
 	}
-	r.consumers[p.consumer] = h
+	r.handlers[h] = true
 	return nil
 }
+
+func (h *handler) hasConsumer() bool { return h.plan.inbox && h.plan.consumer != "" }
 
 // unclaim frees the name, so that a stopped handler can be added again.
 func (r *Router) unclaim(h *handler) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.consumers[h.plan.consumer] == h {
-		delete(r.consumers, h.plan.consumer)
-	}
+	delete(r.handlers, h)
 }
 
 // consumerNames returns the consumers that have an inbox and an open subscription.
-func (r *Router) consumerNames() []string {
+func (r *Router) consumerNames() (names []string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return slices.Sorted(maps.Keys(r.consumers))
+	for h := range r.handlers {
+		if h.hasConsumer() {
+			names = append(names, h.plan.consumer)
+		}
+	}
+	return names
 }

@@ -56,9 +56,8 @@ type Router struct {
 
 	mu              sync.Mutex
 	registered      []handlerSpec
-	consumers       map[string]*handler    // of the subscriptions that are open
-	served          map[*servedQueues]bool // of the subscriptions that are open
-	subscribers     []message.Subscriber   // to be closed at the end
+	handlers        map[*handler]bool    // those with an open subscription
+	subscribers     []message.Subscriber // to be closed at the end
 	closePublishers []func() error
 	failures        []error // of the start
 }
@@ -81,8 +80,7 @@ func New(cfg Config, logger watermill.LoggerAdapter) (*Router, error) {
 	}
 	r := &Router{
 		Router: inner, cfg: cfg, logger: logger, metrics: telemetry.NewInbox(cfg.MeterProvider), store: store,
-		closing: make(chan struct{}), ending: make(chan struct{}), releasing: make(chan struct{}), done: make(chan struct{}), consumers: map[string]*handler{},
-		served: map[*servedQueues]bool{},
+		closing: make(chan struct{}), ending: make(chan struct{}), releasing: make(chan struct{}), done: make(chan struct{}), handlers: map[*handler]bool{},
 	}
 	if cfg.Publisher != nil {
 		if r.forwarder, err = outboxstore.NewForwarder(cfg.Outbox, cfg.Publisher, cfg.Forwarder); err != nil {
@@ -254,13 +252,10 @@ func begin(f func() []error) *work {
 func (w *work) await(over context.Context, fault string) error {
 	select {
 	case <-w.done:
-		return w.err
 	case <-over.Done():
 	}
-	select { // both may be true
-	case <-w.done:
-		return w.err
-	default:
+	if !isClosed(w.done) {
 		return errors.New("router: " + fault + "; fix it")
 	}
+	return w.err
 }

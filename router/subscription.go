@@ -22,7 +22,6 @@ type subscription struct {
 	*handler
 	subscriber message.Subscriber // Watermill's decorator
 	request    *subscribeRequest
-	served     *servedQueues
 	started    bool // the handler has its plan
 
 	ctx                  context.Context
@@ -50,7 +49,6 @@ func (s *subscription) run(ctx context.Context) {
 	if !commits {
 		s.cancel() // also interrupts handlers that have exceeded the close timeout
 	}
-	r.serve(s.served, false)
 	r.unclaim(s.handler)
 	if r.isClosing() { // Watermill logs an error if all handlers stop before its router closes
 		select {
