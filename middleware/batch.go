@@ -104,6 +104,7 @@ func Batch(work *uow.UnitOfWork, store BatchStore, cfg BatchConfig, fn BatchFunc
 		inbox: &inboxMiddleware{store: store, cfg: cfg.Inbox, lines: batchEnded, metrics: telemetry.NewInbox(cfg.Inbox.MeterProvider)},
 		full:  make(chan struct{}, 1),
 	}
+	b.drained = b.enough
 	b.alone = func(msg *message.Message) ([]*message.Message, error) {
 		produced, err := b.call(msg.Context(), []*message.Message{msg})
 		// What the function has put around it, such as Permanent, is said of this message too.

@@ -1,11 +1,8 @@
 package middleware
 
 import (
-	"cmp"
-	"context"
 	"runtime"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/ThreeDotsLabs/watermill/message"
@@ -28,25 +25,9 @@ type batcher struct {
 
 	failedBefore failedBefore
 
-	mu      sync.Mutex
-	waiting []*member
+	queue   // its mutex also guards leading
 	leading bool
 }
-
-// member is a message that waits to be handled.
-type member struct {
-	msg          *message.Message
-	ctx          context.Context // as it was delivered
-	key          inbox.Key
-	asDelivered  delivery.Snapshot
-	place        uint64
-	failedBefore bool
-	answer       chan answer
-}
-
-// answer is what became of a member: nil says that it is handled, anything else that it is to be
-// handled by itself now, by its own goroutine, which closes the answer then.
-type answer chan struct{}
 
 func (b *batcher) handle(msg *message.Message) ([]*message.Message, error) {
 	m := &member{msg: msg, ctx: msg.Context(), key: keyOf(msg, b.cfg.Inbox), asDelivered: delivery.Capture(msg), answer: make(chan answer, 1)}
@@ -97,20 +78,6 @@ func (b *batcher) join(m *member) {
 		b.leading = true
 		go b.lead()
 	}
-}
-
-// leave takes a message out of the line, unless it is being handled already.
-func (b *batcher) leave(m *member) bool {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	i := slices.Index(b.waiting, m)
-	if i < 0 {
-		return false
-	}
-	if b.waiting = slices.Delete(b.waiting, i, i+1); len(b.waiting) == 0 {
-		b.enough()
-	}
-	return true
 }
 
 // enough tells a leader that there is nothing to wait for.
@@ -168,7 +135,7 @@ func (b *batcher) take() (batch []*member, behind bool) {
 		b.leading = false
 		return nil, false
 	}
-	slices.SortStableFunc(b.waiting, func(x, y *member) int { return cmp.Compare(x.place, y.place) })
+	b.sort()
 	n := min(len(b.waiting), b.cfg.MaxMessages)
 	if i := slices.IndexFunc(b.waiting[:n], func(m *member) bool { return m.failedBefore }); i >= 0 {
 		n = max(1, i)

@@ -26,9 +26,7 @@ func (b *batcher) run(batch []*member) {
 		batch = b.together(batch)
 	}
 	for _, m := range batch {
-		alone := make(answer)
-		m.answer <- alone
-		<-alone
+		<-m.release()
 	}
 }
 
@@ -150,14 +148,6 @@ func (a *attempt) call(ctx context.Context) error {
 	return handlerErr
 }
 
-func keysOf(members []*member) []inbox.Key {
-	keys := make([]inbox.Key, len(members))
-	for i, m := range members {
-		keys[i] = m.key
-	}
-	return keys
-}
-
 func claimsOf(members []*member) map[string]inbox.Claim {
 	claims := map[string]inbox.Claim{}
 	for _, m := range members {
@@ -224,11 +214,4 @@ func (a *attempt) divide(named BatchError) (others, failed []*member) {
 		}
 	}
 	return others, failed
-}
-
-// restore makes the messages again what was delivered.
-func restore(members []*member) {
-	for _, m := range members {
-		m.asDelivered.Restore(m.msg)
-	}
 }

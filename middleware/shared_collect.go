@@ -1,12 +1,9 @@
 package middleware
 
 import (
-	"cmp"
-	"context"
 	"errors"
 	"runtime"
 	"slices"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -29,8 +26,7 @@ type sharer struct {
 	inbox        *inboxMiddleware    // counts and logs as for messages that are handled by themselves
 	failedBefore failedBefore
 
-	mu      sync.Mutex
-	waiting []*sharedMessage
+	queue   // its mutex also guards the fields below
 	leaders map[*leader]bool
 	pace    time.Duration // what the quickest message of a transaction takes
 	rest    time.Time     // until then nothing is shared
@@ -42,7 +38,7 @@ type sharer struct {
 type driverFit struct{ asked, unfit atomic.Bool }
 
 // fits asks the driver once.
-func (s *sharer) fits(m *sharedMessage) bool {
+func (s *sharer) fits(m *member) bool {
 	if s.driver.asked.Load() {
 		return !s.driver.unfit.Load()
 	}
@@ -75,22 +71,8 @@ type leader struct {
 // patience is how long a message waits for its transaction, and a leader may be at one before another takes the lead.
 const patience = time.Second
 
-// sharedMessage is a message that waits for its transaction.
-type sharedMessage struct {
-	msg         *message.Message
-	ctx         context.Context // as it was delivered
-	key         inbox.Key
-	asDelivered delivery.Snapshot
-	place       uint64
-	loan        *uow.Loan          // of the transaction in which it was handled, unless that was rolled back
-	cancel      func()             // ends the context that it had there
-	produced    []*message.Message // for Watermill to publish
-	firsts      *inbox.Firsts      // why it is skipped
-	answer      chan answer
-}
-
 func (s *sharer) handle(msg *message.Message) ([]*message.Message, error) {
-	m := &sharedMessage{msg: msg, ctx: msg.Context(), key: keyOf(msg, s.cfg.Inbox)}
+	m := &member{msg: msg, ctx: msg.Context(), key: keyOf(msg, s.cfg.Inbox)}
 	if m.key.Validate() != nil || !s.join(m) {
 		return s.single(m)
 	}
@@ -121,7 +103,7 @@ func (s *sharer) handle(msg *message.Message) ([]*message.Message, error) {
 }
 
 // settle does what the handler has asked for after its commit: here, where it harms and delays nobody else.
-func (m *sharedMessage) settle() {
+func (m *member) settle() {
 	if m.loan == nil {
 		return
 	}
@@ -139,7 +121,7 @@ func (m *sharedMessage) settle() {
 }
 
 // single handles a message in a transaction of its own.
-func (s *sharer) single(m *sharedMessage) ([]*message.Message, error) {
+func (s *sharer) single(m *member) ([]*message.Message, error) {
 	failed := true
 	defer func() { s.failedBefore.note(m.key.MessageID, failed) }()
 	produced, err := s.alone(m.msg)
@@ -148,7 +130,7 @@ func (s *sharer) single(m *sharedMessage) ([]*message.Message, error) {
 }
 
 // join puts a message in line, unless it has to be handled by itself.
-func (s *sharer) join(m *sharedMessage) bool {
+func (s *sharer) join(m *member) bool {
 	if s.driver.unfit.Load() || s.failedBefore.has(m.key.MessageID) || delivery.In(m.ctx).IsRetry() {
 		return false
 	}
@@ -208,17 +190,6 @@ func (s *sharer) split(more int) (transactions, messages int) {
 	return transactions, min(s.cfg.MaxMessages, (all+transactions-1)/transactions)
 }
 
-// leave takes a message out of the line, unless it is being handled already.
-func (s *sharer) leave(m *sharedMessage) bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	i := slices.Index(s.waiting, m)
-	if i >= 0 {
-		s.waiting = slices.Delete(s.waiting, i, i+1)
-	}
-	return i >= 0
-}
-
 // lead handles what waits until nothing does. What comes meanwhile shares the next transaction.
 func (s *sharer) lead(l *leader) {
 	for {
@@ -239,15 +210,8 @@ func (s *sharer) lead(l *leader) {
 	}
 }
 
-// release lets a message be handled by itself, by its own goroutine. What it returns is closed then.
-func (m *sharedMessage) release() answer {
-	v := make(answer)
-	m.answer <- v
-	return v
-}
-
 // take removes the messages from the line that came first, in their order, all of one consumer. Without any the leader's time is over.
-func (s *sharer) take(l *leader) (taken []*sharedMessage) {
+func (s *sharer) take(l *leader) (taken []*member) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	l.taken = 0
@@ -255,10 +219,10 @@ func (s *sharer) take(l *leader) (taken []*sharedMessage) {
 		delete(s.leaders, l)
 		return nil
 	}
-	slices.SortStableFunc(s.waiting, func(x, y *sharedMessage) int { return cmp.Compare(x.place, y.place) })
+	s.sort()
 	_, share := s.split(0)
 	consumer := s.waiting[0].key.Consumer
-	s.waiting = slices.DeleteFunc(s.waiting, func(m *sharedMessage) bool {
+	s.waiting = slices.DeleteFunc(s.waiting, func(m *member) bool {
 		if len(taken) == share || m.key.Consumer != consumer {
 			return false
 		}

@@ -31,7 +31,7 @@ const maxRounds = 4
 
 // together handles the messages in one transaction, and returns those that have to be handled by themselves. When one fails the others
 // are handled together once more.
-func (s *sharer) together(members []*sharedMessage) (left []*sharedMessage) {
+func (s *sharer) together(members []*member) (left []*member) {
 	began := time.Now()
 	for round := 1; len(members) > 1; round++ {
 		t := &sharedTx{sharer: s, members: members}
@@ -56,9 +56,9 @@ func (s *sharer) together(members []*sharedMessage) (left []*sharedMessage) {
 			return append(left, members...)
 		}
 		t.logRolledBack("A message has failed in a transaction that it shared; it is handled by itself, and the others again", err)
-		members = slices.DeleteFunc(slices.Clone(members), func(m *sharedMessage) bool {
+		members = slices.DeleteFunc(slices.Clone(members), func(m *member) bool {
 			// Another copy of it would fail as well.
-			failed := slices.ContainsFunc(t.failed, func(f *sharedMessage) bool { return f.key.MessageID == m.key.MessageID })
+			failed := slices.ContainsFunc(t.failed, func(f *member) bool { return f.key.MessageID == m.key.MessageID })
 			if failed {
 				left = append(left, m)
 			}
@@ -71,12 +71,12 @@ func (s *sharer) together(members []*sharedMessage) (left []*sharedMessage) {
 // sharedTx is one transaction that messages share.
 type sharedTx struct {
 	*sharer
-	members   []*sharedMessage
-	outcomes  []inbox.Outcome  // one a member
-	apart     bool             // rows are staged one by one
-	ran       []*sharedMessage // whose handlers have run
-	failed    []*sharedMessage // whose handler has failed, or has yet to return
-	err       error            // of that handler
+	members   []*member
+	outcomes  []inbox.Outcome // one a member
+	apart     bool            // rows are staged one by one
+	ran       []*member       // whose handlers have run
+	failed    []*member       // whose handler has failed, or has yet to return
+	err       error           // of that handler
 	committed bool
 	began     time.Time
 	quickest  time.Duration
@@ -137,7 +137,7 @@ func (t *sharedTx) transact() error {
 		}
 		for _, m := range t.ran {
 			if err := m.ctx.Err(); err != nil { // while others were being handled
-				t.failed = []*sharedMessage{m}
+				t.failed = []*member{m}
 				return err
 			}
 		}
@@ -164,7 +164,7 @@ func (t *sharedTx) stage(ctx context.Context) (end func(context.Context) error, 
 		for _, m := range t.members {
 			m.firsts = firsts
 		}
-		outcomes, allow, err := t.whole.TryBeginShared(asking, sharedKeys(t.members))
+		outcomes, allow, err := t.whole.TryBeginShared(asking, keysOf(t.members))
 		if !errors.Is(err, errors.ErrUnsupported) {
 			t.outcomes = outcomes
 			return allow, err
@@ -207,7 +207,7 @@ func (t *sharedTx) begin(ctx context.Context, i int) error {
 		return err
 	}
 	if outcome == inbox.InFlight { // the others had better not wait; on some databases the transaction has failed with it
-		t.failed = []*sharedMessage{m}
+		t.failed = []*member{m}
 		return inbox.ErrInFlight
 	}
 	t.outcomes[i] = outcome
@@ -219,7 +219,7 @@ func (t *sharedTx) ended(ctx context.Context) (committed bool, err error) {
 	if len(t.ran) == 0 {
 		return false, nil
 	}
-	keys := sharedKeys(t.ran)
+	keys := keysOf(t.ran)
 	if committed, err = t.inbox.rowsExist(ctx, keys); committed {
 		t.inbox.logEnded(ctx, t.err, keys[len(keys)-1])
 	}
@@ -232,8 +232,8 @@ const slow = 5 * time.Second
 var errSlow = fmt.Errorf("the handler has taken longer than %s while others waited for their common commit", slow)
 
 // run runs the handler of one message. Until it has succeeded it counts as failed.
-func (t *sharedTx) run(ctx context.Context, m *sharedMessage) error {
-	t.failed, t.err = []*sharedMessage{m}, m.ctx.Err()
+func (t *sharedTx) run(ctx context.Context, m *member) error {
+	t.failed, t.err = []*member{m}, m.ctx.Err()
 	if t.err != nil { // before its turn came
 		return t.err
 	}
@@ -280,7 +280,7 @@ func (t *sharedTx) run(ctx context.Context, m *sharedMessage) error {
 
 // settle tells the messages of a transaction that is committed. Those whose handler has not run, or has failed after it had committed, and
 // those that another delivery holds are left to be handled by themselves.
-func (t *sharedTx) settle() (left []*sharedMessage) {
+func (t *sharedTx) settle() (left []*member) {
 	metrics := t.inbox.metrics
 	metrics.Commit.Since(t.members[0].ctx, t.began, t.members[0].key.Consumer)
 	for i, m := range t.members {
@@ -312,12 +312,4 @@ func (t *sharedTx) logRolledBack(text string, err error) {
 		fields["message_uuid"] = strings.Join(ids, ", ")
 	}
 	t.cfg.Inbox.Logger.Info(text, fields)
-}
-
-func sharedKeys(members []*sharedMessage) []inbox.Key {
-	keys := make([]inbox.Key, len(members))
-	for i, m := range members {
-		keys[i] = m.key
-	}
-	return keys
 }

@@ -1,0 +1,82 @@
+package middleware
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"sync"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+// queue holds the messages of [Batch] or [Shared] that wait for a transaction.
+type queue struct {
+	mu      sync.Mutex
+	waiting []*member
+	drained func() // if set, is called when the last message leaves
+}
+
+// leave removes a message, and reports false if its transaction has already taken it.
+func (q *queue) leave(m *member) bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	i := slices.Index(q.waiting, m)
+	if i < 0 {
+		return false
+	}
+	if q.waiting = slices.Delete(q.waiting, i, i+1); len(q.waiting) == 0 && q.drained != nil {
+		q.drained()
+	}
+	return true
+}
+
+// sort restores the order of the subscription. The caller holds the mutex.
+func (q *queue) sort() {
+	slices.SortStableFunc(q.waiting, func(x, y *member) int { return cmp.Compare(x.place, y.place) })
+}
+
+// member is a message in a queue.
+type member struct {
+	msg          *message.Message
+	ctx          context.Context // as delivered
+	key          inbox.Key
+	asDelivered  delivery.Snapshot
+	place        uint64
+	answer       chan answer
+	failedBefore bool // Batch only
+
+	// Shared only.
+	loan     *uow.Loan          // of the transaction that handled the message; nil after a rollback
+	cancel   func()             // cancels the message's context in that transaction
+	produced []*message.Message // for Watermill to publish
+	firsts   *inbox.Firsts      // why the message is skipped
+}
+
+// answer is nil if the member is handled. Otherwise the member's goroutine handles it separately, and then closes the answer.
+type answer chan struct{}
+
+// release lets the member's goroutine handle it separately.
+func (m *member) release() answer {
+	done := make(answer)
+	m.answer <- done
+	return done
+}
+
+func keysOf(members []*member) []inbox.Key {
+	keys := make([]inbox.Key, len(members))
+	for i, m := range members {
+		keys[i] = m.key
+	}
+	return keys
+}
+
+// restore undoes all changes to the messages.
+func restore(members []*member) {
+	for _, m := range members {
+		m.asDelivered.Restore(m.msg)
+	}
+}
