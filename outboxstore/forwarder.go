@@ -14,6 +14,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/telemetry"
+	"github.com/watermill-inbox/watermill-inbox/internal/unwrap"
 )
 
 // Forwarder publishes what is committed in an outbox: at least once, under the message's own id.
@@ -54,7 +55,7 @@ func NewForwarder(source Source, publisher message.Publisher, cfg ForwarderConfi
 	publish := func(_ context.Context, msg *message.Message, row Claimed) error {
 		return publisher.Publish(row.Envelope.Topic, msg)
 	}
-	if s, ok := source.(*Store); ok {
+	if s, ok := unwrap.As[*Store](source); ok {
 		s.work.Forwards()
 	}
 	of := ofOutbox

@@ -55,7 +55,11 @@ func TestA10_C1_SearchPathOfAHandler(t *testing.T) {
 				_, dsn := openTenants(t)
 				work := way.open(t, dsn, 8).work
 				in, out, broker := inboxstore.New(work), outboxstore.New(work), &receiver{}
-				r, err := router.New(router.Config{UnitOfWork: work, Inbox: in, Outbox: out, Publisher: broker}, nil)
+				cfg := router.Config{UnitOfWork: work, Inbox: in, Outbox: out, Publisher: broker}
+				if tenant != "bolt" { // a wrapper around the outbox must not change the result
+					cfg.Outbox = struct{ router.Outbox }{out}
+				}
+				r, err := router.New(cfg, nil)
 				require.NoError(t, err)
 				source := gochannel.NewGoChannel(gochannel.Config{Persistent: true}, nil)
 				defer source.Close()
