@@ -85,7 +85,6 @@ linters:
             - github.com/watermill-inbox/watermill-inbox/internal/delivery
             - github.com/watermill-inbox/watermill-inbox/internal/timeutil
             - github.com/watermill-inbox/watermill-inbox/internal/transport
-            - github.com/watermill-inbox/watermill-inbox/internal/unwrap
             - github.com/watermill-inbox/watermill-inbox/internal/telemetry
             - github.com/watermill-inbox/watermill-inbox/outboxstore # accepted messages are a queue on its machinery
             - github.com/watermill-inbox/watermill-inbox/uow$

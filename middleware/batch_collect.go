@@ -1,14 +1,15 @@
 package middleware
 
 import (
+	"context"
 	"runtime"
 	"slices"
-	"time"
 
 	"github.com/ThreeDotsLabs/watermill/message"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/timeutil"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -114,11 +115,7 @@ func (b *batcher) gather() {
 	if n == 0 || n >= b.cfg.MaxMessages {
 		return
 	}
-	select {
-	case <-b.full:
-	case <-time.After(b.cfg.Wait):
-	case <-b.cfg.UnitOfWork.Closing:
-	}
+	timeutil.Sleep(context.Background(), b.cfg.Wait, b.full, b.cfg.UnitOfWork.Closing)
 }
 
 // take removes the next batch from the line: the messages that came first, in their order. A

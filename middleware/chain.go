@@ -98,8 +98,7 @@ func Chain(cfg ChainConfig) ([]message.HandlerMiddleware, error) {
 		return nil, err
 	}
 	if _, ok := unwrap.As[Postponer](cfg.Inbox); !ok && (cfg.Policy.Aside || cfg.Policy.OrderingKey != "") {
-		cfg.Logger.Info("WARNING: the inbox store cannot store failed messages, so Policy.Aside and Policy.OrderingKey have no effect. "+
-			"If it wraps a store of package inboxstore, embed that store or return it from an Unwrap method", nil)
+		cfg.Logger.Info("WARNING: the inbox store cannot store failed messages, so Policy.Aside and Policy.OrderingKey have no effect. "+pipeline.UnwrapRemedy, nil)
 	}
 	begin := beginDelivery(cfg.Consumer)
 	cfg.Consumer = deliveryConsumer

@@ -59,6 +59,9 @@ func (c RetryConfig) withBackoff(next message.HandlerFunc) message.HandlerFunc {
 			original.Restore(msg)
 			d.Report(delivery.Unknown, nil)
 			produced, err := next(msg)
+			if err == nil { // a middleware can nack the message and drop the error
+				err = unlessNacked(msg, nil)
+			}
 			if err != nil {
 				d.Report(delivery.Failed, err)
 			}

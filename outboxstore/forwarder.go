@@ -14,7 +14,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/telemetry"
-	"github.com/watermill-inbox/watermill-inbox/internal/unwrap"
+	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
 // Forwarder publishes what is committed in an outbox: at least once, under the message's own id.
@@ -55,8 +55,8 @@ func NewForwarder(source Source, publisher message.Publisher, cfg ForwarderConfi
 	publish := func(_ context.Context, msg *message.Message, row Claimed) error {
 		return publisher.Publish(row.Envelope.Topic, msg)
 	}
-	if s, ok := unwrap.As[*Store](source); ok {
-		s.work.Forwards()
+	if s, ok := source.(interface{ UnitOfWork() *uow.UnitOfWork }); ok { // also a wrapped store
+		s.UnitOfWork().Forwards()
 	}
 	of := ofOutbox
 	of.system = telemetry.System(telemetry.TypeName(publisher))

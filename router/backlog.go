@@ -3,7 +3,6 @@ package router
 import (
 	"context"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/ThreeDotsLabs/watermill"
@@ -23,34 +22,23 @@ const (
 // address selects stored messages. An empty topic matches every topic.
 type address struct{ consumer, topic string }
 
-// servedQueues are the addresses for which a handler has subscribed to the inbox.
-type servedQueues struct {
-	mu        sync.Mutex
-	addresses []address
-}
-
-func (s *servedQueues) add(consumer, topic string) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if a := (address{consumer, topic}); !slices.Contains(s.addresses, a) {
-		s.addresses = append(s.addresses, a)
+// serve records that the handler has subscribed to the stored messages of an address.
+func (h *handler) serve(consumer, topic string) {
+	h.router.mu.Lock()
+	defer h.router.mu.Unlock()
+	if a := (address{consumer, topic}); !slices.Contains(h.served, a) {
+		h.served = append(h.served, a)
 	}
-}
-
-func (s *servedQueues) serves(b inboxstore.Backlog) bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return slices.ContainsFunc(s.addresses, func(a address) bool {
-		return a.consumer == b.Consumer && (a.topic == "" || b.Topic == "" || a.topic == b.Topic || storage.EscapeASCII(a.topic) == b.Topic)
-	})
 }
 
 func (r *Router) serves(b inboxstore.Backlog) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for h := range r.handlers {
-		if h.served.serves(b) {
-			return true
+		for _, a := range h.served {
+			if a.consumer == b.Consumer && (a.topic == "" || b.Topic == "" || a.topic == b.Topic || storage.EscapeASCII(a.topic) == b.Topic) {
+				return true
+			}
 		}
 	}
 	return false

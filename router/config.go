@@ -17,9 +17,8 @@ import (
 
 // Inbox is the inbox store of a router: *inboxstore.Store or *inboxstore.Memory.
 //
-// A wrapper must embed the store, or return it from a method named Unwrap. The router calls methods outside this interface,
-// such as Postpone, on the outermost layer that has them. A wrapper that changes keys or payloads must therefore return nil
-// from Unwrap, which turns off delayed retries and replays.
+// The router also needs methods outside this interface, such as Postpone. A wrapper that leaves keys and payloads unchanged
+// makes them available by returning the store from a method named Unwrap. The router warns at startup if they are missing.
 type Inbox interface {
 	middleware.BatchStore
 	middleware.LeaseStore

@@ -83,7 +83,7 @@ func (g *guard) newSubscription(ctx context.Context, topic string) *subscription
 		handler:    &handler{router: g.router, concurrent: make(chan struct{}), ending: make(chan struct{}), stopped: make(chan struct{})},
 		subscriber: g.inner, request: &subscribeRequest{spec: handlerSpec{topic: topic}}, out: make(chan *message.Message),
 	}
-	ctx = transport.WithHandshake(context.WithoutCancel(ctx), &transport.Handshake{OnInbox: s.served.add, OnDecoder: func(d transport.Decoder) bool {
+	ctx = transport.WithHandshake(context.WithoutCancel(ctx), &transport.Handshake{OnInbox: s.serve, OnDecoder: func(d transport.Decoder) bool {
 		if s.request.done.Load() {
 			return false
 		}

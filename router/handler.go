@@ -25,7 +25,7 @@ import (
 // handler is the runtime state of a subscribed handler.
 type handler struct {
 	router     *Router
-	served     servedQueues
+	served     []address                         // guarded by router.mu
 	late       bool                              // it was added to the running embedded router; see wrapLate
 	decode     atomic.Pointer[transport.Decoder] // set if the subscriber delivers unreadable messages
 	concurrent chan struct{}                     // closed when the subscriber delivers a message before the previous one is settled
@@ -78,7 +78,7 @@ func (h *handler) retryPolicy(msg *message.Message) middleware.RetryPolicy {
 		policy.OrderingKey = h.orderingKey(msg)
 		policy.Aside = policy.Aside || p.storesKeyed && policy.OrderingKey != ""
 	}
-	if p.waiting == failHoldUntilConcurrent {
+	if p.onBackoff == failHoldUntilConcurrent {
 		policy.Crowded, policy.Aside = h.concurrent, policy.Aside || isClosed(h.concurrent)
 	}
 	policy.Ending = h.ending

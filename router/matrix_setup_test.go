@@ -98,6 +98,7 @@ type application struct {
 	outbox      *outboxstore.Memory
 	log         *testlog.Logger
 	deadLetters published
+	middlewares []message.HandlerMiddleware
 	written     atomic.Int64
 }
 
@@ -131,8 +132,8 @@ func (a *application) stored(t *testing.T) inboxstore.Stored {
 	return stored
 }
 
-// tracedStore hides the optional methods of a store, as a tracing wrapper does.
-type tracedStore struct{ router.Inbox }
+// embeddingStore hides the optional methods of a store.
+type embeddingStore struct{ router.Inbox }
 
 func (a *application) start(t *testing.T, handle message.NoPublishHandlerFunc) (stop func()) {
 	var store router.Inbox = a.inbox
@@ -140,7 +141,7 @@ func (a *application) start(t *testing.T, handle message.NoPublishHandlerFunc) (
 	var err error
 	switch a.wrapper {
 	case "wrapped store":
-		store = tracedStore{store}
+		store = embeddingStore{unwrappingStore{tracedStore{store}}}
 	case "decorator":
 		subscriber, err = message.MessageTransformSubscriberDecorator(func(*message.Message) {})(subscriber)
 		require.NoError(t, err)
@@ -154,6 +155,7 @@ func (a *application) start(t *testing.T, handle message.NoPublishHandlerFunc) (
 	}
 	r, err := router.New(cfg, a.log)
 	require.NoError(t, err)
+	r.AddMiddleware(a.middlewares...)
 	switch own := (router.SubscriberConfig{Ordered: a.scenario.ordered}); {
 	case a.mode == "shared":
 		own.Batch = 10
@@ -211,6 +213,7 @@ func (a *application) register(t *testing.T, r *router.Router, subscriber messag
 func (a *application) startChain(t *testing.T, store router.Inbox, subscriber message.Subscriber, handle message.NoPublishHandlerFunc) (stop func()) {
 	cfg := middleware.ChainConfig{
 		InboxConfig: middleware.InboxConfig{Logger: a.log}, Inbox: store, Outbox: a.outbox, Retry: middleware.RetryConfig{Tries: 1}, Policy: a.scenario.chain,
+		Application: a.middlewares,
 	}
 	if a.scenario.deadLetter {
 		cfg.DeadLetterTopic, cfg.DeadLetterPublisher = "dead", a.deadLetters

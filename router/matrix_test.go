@@ -85,7 +85,8 @@ func (s scenario) run(t *testing.T, w wiring) {
 	assert.Equal(t, fmt.Sprintf("4 acks, %d nacks", s.nacks), app.broker.answers())
 	assert.Equal(t, inboxstore.Stored{Dead: s.dead}, app.stored(t))
 	assert.Equal(t, s.deadLetter, len(app.deadLetters) == 1)
-	assert.Equal(t, s.name == "MaxAttempts alone" && w.method != "Chain", app.log.Has("info", "WARNING"), app.log)
+	inferred := w.wrapper == "decorator" && s.transport == "nats.Subscriber" && !s.deadLetter // the decorator may have added an order
+	assert.Equal(t, w.method != "Chain" && (s.name == "MaxAttempts alone" || inferred), app.log.Has("info", "WARNING"), app.log)
 	if s.dead > 0 {
 		_, err := app.inbox.ReplayAllDead(context.Background(), inboxstore.DeadFilter{})
 		require.NoError(t, err)
@@ -130,6 +131,29 @@ func TestA5_A22_EarlyAckIsDeferred(t *testing.T) {
 				}
 				return app.write(msg)
 			})()
+			time.Sleep(time.Minute)
+			assert.Equal(t, []string{"m"}, app.writes(t))
+			assert.Equal(t, "1 acks, 1 nacks", app.broker.answers())
+		})
+	})
+}
+
+// A5, A22: a message is redelivered if a middleware nacks it and returns no error.
+func TestA5_A22_NackOfAMiddlewareReachesTheBroker(t *testing.T) {
+	forEachWiring(t, func(t *testing.T, w wiring) {
+		synctest.Test(t, func(t *testing.T) {
+			app := newApplication(w, scenario{transport: "nats.Subscriber"})
+			app.broker.partitions = [][]string{{"m"}}
+			app.middlewares = append(app.middlewares, func(next message.HandlerFunc) message.HandlerFunc {
+				return func(msg *message.Message) ([]*message.Message, error) {
+					if app.broker.nacks.Load() == 0 {
+						msg.Nack()
+						return nil, nil
+					}
+					return next(msg)
+				}
+			})
+			defer app.start(t, app.write)()
 			time.Sleep(time.Minute)
 			assert.Equal(t, []string{"m"}, app.writes(t))
 			assert.Equal(t, "1 acks, 1 nacks", app.broker.answers())

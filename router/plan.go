@@ -61,9 +61,9 @@ type plan struct {
 	ordering             transport.Ordering
 
 	onFailure strategy
-	// waiting applies whenever a message has to wait. It differs from onFailure if that is a dead-letter topic,
+	// onBackoff applies whenever a message has to wait. It differs from onFailure if that is a dead-letter topic,
 	// to which publishing can fail, or if there is no backoff schedule, because an error can still request a delay.
-	waiting     strategy
+	onBackoff   strategy
 	storesKeyed bool  // a failed message with an ordering key is stored, even if others are held
 	retry       Retry // the subscriber's settings merged with the router's
 
@@ -96,11 +96,11 @@ func resolve(cfg Config, store storeFeatures, spec handlerSpec, traits transport
 	}
 	noStored := whyNoStored(cfg, store, spec)
 	p.receivesStored = p.inbox && noStored == "" && !traits.Inbox
-	p.waiting, p.reasons.onFailure = p.chooseWaiting(noStored)
+	p.onBackoff, p.reasons.onFailure = p.chooseBackoff(noStored)
 	p.storesKeyed = p.retry.Aside != Off
 	p.resolvePolicies(cfg)
 
-	p.onFailure = p.waiting
+	p.onFailure = p.onBackoff
 	if cfg.DeadLetter.Topic != "" {
 		p.onFailure, p.reasons.onFailure = failTopic, "Config.DeadLetter"
 	} else if p.backsOff() && len(p.storedPolicy.Pauses) == 0 {
@@ -137,14 +137,13 @@ func whyNoStored(cfg Config, store storeFeatures, spec handlerSpec) string {
 	return ""
 }
 
-// chooseWaiting decides where a failed message waits. The first matching case wins.
-func (p *plan) chooseWaiting(noStored string) (strategy, string) {
-	wantsInbox := p.inbox && (p.retry.Pauses != nil || p.retry.Aside == On || p.spec.cfg.OrderingKey != nil)
+// chooseBackoff decides where a failed message waits. The first matching case wins.
+func (p *plan) chooseBackoff(noStored string) (strategy, string) {
 	switch {
 	case p.inbox && p.transport.Inbox:
 		return failStore, "the subscriber reads from the inbox"
-	case p.transport.DeadLetters && !wantsInbox:
-		return failBroker, "the subscriber is configured for the broker's dead-letter exchange"
+	case p.transport.DeadLetters && !p.overridesBroker():
+		return failBroker, "the subscriber has NoRequeueOnNack or a low delivery limit"
 	case !p.inbox:
 		return failNack, "the inbox is off"
 	case !p.receivesStored: // holding instead could block an unordered queue for hours
@@ -161,11 +160,16 @@ func (p *plan) chooseWaiting(noStored string) (strategy, string) {
 	return failHoldUntilConcurrent, "the ordering is unknown; set SubscriberConfig.Ordered"
 }
 
-// backsOff reports whether a failed message can wait between deliveries.
-func (p *plan) backsOff() bool { return p.waiting != failNack && p.waiting != failBroker }
+// overridesBroker reports whether a setting asks for a backoff, which takes precedence over the broker's dead-lettering.
+func (p *plan) overridesBroker() bool {
+	return p.inbox && (p.retry.Pauses != nil || p.retry.Aside == On || p.spec.cfg.OrderingKey != nil || p.spec.cfg.Ordered == On)
+}
 
-// closed is the RetryPolicy.Crowded of unordered subscribers. If the dialect cannot store a message, it is nacked instead of held.
-var closed = func() chan struct{} { c := make(chan struct{}); close(c); return c }()
+// backsOff reports whether a failed message can wait between deliveries.
+func (p *plan) backsOff() bool { return p.onBackoff != failNack && p.onBackoff != failBroker }
+
+// alwaysCrowded is the RetryPolicy.Crowded of unordered subscribers. If the dialect cannot store a message, it is nacked instead of held.
+var alwaysCrowded = func() chan struct{} { c := make(chan struct{}); close(c); return c }()
 
 func (p *plan) resolvePolicies(cfg Config) {
 	const year = 365 * 24 * time.Hour
@@ -178,8 +182,8 @@ func (p *plan) resolvePolicies(cfg Config) {
 	if p.spec.cfg.Joiner != nil {
 		policy.Hold = transport.TransactionHold
 	}
-	if policy.Aside = p.waiting == failStore; policy.Aside && p.retry.Aside == Auto {
-		policy.Crowded = closed
+	if policy.Aside = p.onBackoff == failStore; policy.Aside && p.retry.Aside == Auto {
+		policy.Crowded = alwaysCrowded
 	}
 	if p.receivesStored && p.backsOff() {
 		p.brokerPolicy = policy

@@ -17,7 +17,9 @@ func (p *plan) logFields() watermill.LogFields {
 	if p.transport.Inbox {
 		policy = p.storedPolicy
 	}
-	if n := policy.MaxAttempts; p.inbox && n == 0 && len(policy.Pauses) > 0 {
+	if n := policy.MaxAttempts; p.onFailure == failBroker {
+		attempts = "set by the broker"
+	} else if p.inbox && n == 0 && len(policy.Pauses) > 0 {
 		attempts = fmt.Sprint(len(policy.Pauses) + 1)
 	} else if p.inbox && n >= 0 {
 		attempts = fmt.Sprint(cmp.Or(n, middleware.DefaultAttempts))
@@ -41,8 +43,7 @@ func (p *plan) logFields() watermill.LogFields {
 
 const (
 	warnOrdering = "WARNING: failed messages lose their order, and the router cannot tell whether this subscriber has one. " +
-		"Set SubscriberConfig.Ordered to On or Off with router.Configure, or set Retry.Aside"
-	unwrapRemedy = "If it wraps a store of package inboxstore, embed that store or return it from an Unwrap method"
+		"Set SubscriberConfig.Ordered to On or Off with router.Configure, or set OrderingKey or Retry.Aside"
 
 	// maxSubscriptions is the limit for watermill-amqp: each subscription takes one of a connection's 2,047 channels.
 	maxSubscriptions = 2000
@@ -69,11 +70,11 @@ func (p *plan) notices(cfg Config, store storeFeatures) (all []notice) {
 		watermill.LogFields{"setting": p.reasons.inbox})
 	add(p.inbox && p.formerName != "" && store.names == nil,
 		"WARNING: the inbox store cannot look up former consumer names, so messages handled before Config.Service was set can be handled again. "+
-			unwrapRemedy+". A new service sets Config.NewService", nil)
+			pipeline.UnwrapRemedy+". A new service sets Config.NewService", nil)
 
 	acceptedOff := cmp.Or(spec.cfg.EnableAccepted, cfg.EnableAccepted) == Off
 	add(p.inbox && store.acceptor == nil && !acceptedOff && !p.transport.Inbox,
-		"WARNING: the inbox store cannot deliver stored messages, so failed messages are retried without backoff and replays are not delivered. "+unwrapRemedy, nil)
+		"WARNING: the inbox store cannot deliver stored messages, so failed messages are retried without backoff and replays are not delivered. "+pipeline.UnwrapRemedy, nil)
 	add(p.onFailure == failNack && p.inbox && acceptedOff && len(p.retry.Pauses) > 0,
 		"WARNING: Retry.Pauses has no effect while EnableAccepted is off. Turn it on, or remove Retry.Pauses", nil)
 	add(p.onFailure == failStore && store.noRetryQueue,
@@ -82,9 +83,12 @@ func (p *plan) notices(cfg Config, store storeFeatures) (all []notice) {
 		"WARNING: Retry.MaxAttempts without Retry.Pauses turns delayed retries off. Set Retry.Pauses to a backoff schedule, "+
 			"or to an empty slice to keep immediate retries", watermill.LogFields{"max_attempts": p.retry.MaxAttempts})
 
-	add(p.onFailure == failStore && p.transport.MayOrder && p.retry.Aside == Auto && spec.cfg.Ordered == Auto && spec.cfg.OrderingKey == nil, warnOrdering, nil)
+	add(p.onFailure == failStore && p.doubtsOrdering(), warnOrdering, nil)
 	add(spec.cfg.Ordered == On && p.transport.Concurrent && p.transport.Ordering != transport.Ordered,
 		"WARNING: SubscriberConfig.Ordered is on, but the subscriber delivers several messages at a time. Set its InFlight to 1 and remove router.Parallel", nil)
+	add(p.transport.WrapsDeadLetters && p.backsOff() && !p.overridesBroker(),
+		"WARNING: a wrapper hides the subscriber's dead-letter settings, so failed messages are retried with backoff instead. "+
+			"Set Retry.Pauses to keep that, or add the wrapper with AddSubscriberDecorators", nil)
 	for _, text := range p.transport.Warnings {
 		add(true, text, nil)
 	}
@@ -94,9 +98,14 @@ func (p *plan) notices(cfg Config, store storeFeatures) (all []notice) {
 		"WARNING: fewer messages are in flight than are to share a transaction, so few of them do", p.inFlightAdvice())
 	add(p.inbox && !p.outbox && spec.publishTopic != "" && !spec.hasPublisher && !cfg.AcceptOutputLoss,
 		"WARNING: this handler has a publish topic, but no outbox is in force for it: each message for which it returns others will fail. Set Config.Outbox", nil)
-	add(p.outbox && cfg.Publisher == nil && spec.hasPublisher,
+	add(p.outbox && cfg.Publisher == nil && (spec.hasPublisher || !spec.wrapped && spec.publishTopic != ""),
 		"WARNING: this handler's messages are staged in the outbox, but this router has no Publisher to forward them. Set Config.Publisher, or run a forwarder elsewhere", nil)
 	return all
+}
+
+// doubtsOrdering reports whether storing a failed message can break an order about which the application has said nothing.
+func (p *plan) doubtsOrdering() bool {
+	return p.transport.MayOrder && !p.transport.Inbox && p.retry.Aside == Auto && p.spec.cfg.Ordered == Auto && p.spec.cfg.OrderingKey == nil
 }
 
 func (p *plan) inFlightAdvice() watermill.LogFields {

@@ -105,7 +105,7 @@ func TestB6_A22_ResolveFailure(t *testing.T) {
 		{"RabbitMQ", setup{subscriber: rabbit{inFlight: 16}}, failStore, defaults, "7", ""},
 		{"watermill-amqp", setup{subscriber: amqp}, failStore, defaults, "7", ""},
 		{"SQS", setup{subscriber: sqs, topic: "orders"}, failStore, defaults, "7", ""},
-		{"SQS FIFO", setup{subscriber: sqs, topic: "orders.fifo"}, failHold, defaults, "7", ""},
+		{"SQS FIFO", setup{subscriber: sqs, topic: "orders.fifo"}, failStore, defaults, "7", "SubscriberConfig.Ordered"},
 		{"Google Pub/Sub can have ordering keys", setup{subscriber: googlePubSub}, failStore, defaults, "7", "SubscriberConfig.Ordered"},
 		{"inbox subscriber", setup{subscriber: fromInbox}, failStore, defaults, "7", ""},
 		{"unknown subscriber", setup{}, failHoldUntilConcurrent, defaults, "7", ""},
@@ -139,15 +139,16 @@ func TestB6_A22_ResolveFailure(t *testing.T) {
 
 		// Dead-lettering outside the inbox.
 		{"dead-letter topic", setup{subscriber: amqp, router: Config{DeadLetter: DeadLetter{Topic: "dead"}}}, failTopic, defaults, "7", ""},
-		{"dead-letter exchange", setup{subscriber: rabbit{deadLetters: true}}, failBroker, none, "5", ""},
-		{"decorated dead-letter exchange", setup{subscriber: decorated(rabbit{deadLetters: true})}, failBroker, none, "5", ""},
+		{"dead-letter exchange", setup{subscriber: rabbit{deadLetters: true}}, failBroker, none, "set by the broker", ""},
+		{"decorated dead-letter exchange", setup{subscriber: decorated(rabbit{deadLetters: true})}, failHoldUntilConcurrent, defaults, "7", "AddSubscriberDecorators"},
+		{"Ordered beats the exchange", setup{subscriber: rabbit{inFlight: 1, deadLetters: true}, own: SubscriberConfig{Ordered: On}}, failHold, defaults, "7", ""},
 		{"Pauses beat the exchange", setup{subscriber: rabbit{deadLetters: true}, own: retry(Retry{Pauses: minute})}, failStore, "[1m0s]", "2", ""},
 		{"OrderingKey beats the exchange", setup{subscriber: rabbit{inFlight: 1, deadLetters: true}, own: SubscriberConfig{OrderingKey: key}}, failHold, defaults, "7", ""},
 
 		// Without stored messages, there is no backoff.
 		{"EnableAccepted off", setup{own: SubscriberConfig{EnableAccepted: Off}}, failNack, none, "5", ""},
 		{"EnableAccepted off with Pauses", setup{router: Config{EnableAccepted: Off, Retry: Retry{Pauses: minute}}}, failNack, none, "5", "Retry.Pauses has no effect"},
-		{"opaque store", setup{opaque: true}, failNack, none, "5", "Unwrap method"},
+		{"opaque store", setup{opaque: true}, failNack, none, "5", "Unwrap"},
 		{"inbox off", setup{own: SubscriberConfig{EnableInbox: Off}}, failNack, none, "unlimited", "may be handled twice"},
 		{"no inbox", setup{noInbox: true}, failNack, none, "unlimited", ""},
 		{"GoChannel", setup{subscriber: goChannel}, failNack, none, "unlimited", ""},
@@ -191,7 +192,7 @@ func TestB6_ResolveHoldLimit(t *testing.T) {
 	for want, setups := range map[time.Duration][]setup{
 		15 * time.Minute: {{subscriber: kafka}, {subscriber: decorated(amqp)}, {subscriber: rabbit{inFlight: 1}}},
 		5 * time.Second:  {{subscriber: sqlPubSub}, {subscriber: decorated(sqlPubSub)}, {own: SubscriberConfig{Joiner: joiner}}},
-		0:                {{}, {own: SubscriberConfig{Ordered: On}}},
+		0:                {{}, {subscriber: decorated(sqs)}, {own: SubscriberConfig{Ordered: On}}},
 	} {
 		for _, s := range setups {
 			p, _ := s.resolve(t)

@@ -23,6 +23,7 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/telemetry"
+	"github.com/watermill-inbox/watermill-inbox/internal/timeutil"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
@@ -43,8 +44,7 @@ type Router struct {
 	used      atomic.Bool
 	asked     <-chan struct{} // closed when the context of Run ends
 	closing   chan struct{}   // closed when nothing more is passed on to handlers
-	closeOnce sync.Once
-	ending    chan struct{} // closed when Watermill's router is closing, or has returned
+	ending    chan struct{}   // closed when Watermill's router is closing, or has returned
 	endOnce   sync.Once
 	releasing chan struct{} // closed when the subscribers are about to be closed
 	done      chan struct{} // closed when Run has returned
@@ -160,7 +160,9 @@ func (r *Router) closeWhenAsked(ctx context.Context, returned <-chan struct{}) {
 func (r *Router) beginClosing() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.closeOnce.Do(func() { close(r.closing) })
+	if !isClosed(r.closing) {
+		close(r.closing)
+	}
 }
 
 func (r *Router) isClosing() bool { return isClosed(r.closing) || isClosed(r.asked) }
@@ -174,88 +176,62 @@ func (r *Router) fail(err error) {
 	}
 }
 
-// release closes what Watermill would have closed earlier, each subscriber and each handler's
-// publisher, and waits until the subscriptions have ended.
+// release closes the subscribers and the handlers' publishers, and waits until the subscriptions have ended.
+// Application code that blocks cannot delay it beyond the close timeout.
 func (r *Router) release() error {
 	r.mu.Lock()
 	subscribers, closePublishers := r.subscribers, r.closePublishers
 	r.subscribers, r.closePublishers = nil, nil
 	r.mu.Unlock()
 	close(r.releasing)
-	// User code that does not return must not hold Run beyond its timeout.
-	over, cancel := context.WithTimeout(context.Background(), r.cfg.CloseTimeout+time.Second)
-	defer cancel()
-	subscriptions := begin(func() []error {
-		// Their contexts have ended. Many subscribers, Watermill's among them, cannot be closed while they subscribe.
-		subscribed := begin(func() []error { r.subscribing.Wait(); return nil })
-		select {
-		case <-subscribed.done:
-		case <-time.After(min(r.cfg.CloseTimeout/8, 2*time.Second)):
-		}
-		errs := closeInTurn(subscribers, r.cfg.CloseTimeout/4)
+	deadline := time.Now().Add(r.cfg.CloseTimeout + time.Second)
+	var subscriberErr, publisherErr error
+	subscriptions := begin(func() {
+		// Many subscribers, including Watermill's, cannot be closed during Subscribe. Their contexts are already canceled.
+		await(begin(r.subscribing.Wait), min(r.cfg.CloseTimeout/8, 2*time.Second))
+		subscriberErr = closeInTurn(subscribers, r.cfg.CloseTimeout/4)
 		r.drains.Wait()
-		return errs
 	})
-	select { // a publisher may be of one piece with a subscriber, so they are closed together only when time runs short
-	case <-subscriptions.done:
-	case <-time.After(r.cfg.CloseTimeout / 2):
-	}
-	publishers := begin(func() (errs []error) {
+	await(subscriptions, r.cfg.CloseTimeout/2) // a publisher can be the same object as a subscriber
+	publishers := begin(func() {
 		for _, closePublisher := range closePublishers {
-			errs = append(errs, closePublisher())
+			publisherErr = errors.Join(publisherErr, closePublisher())
 		}
-		return errs
 	})
+	result := func(done <-chan struct{}, err *error, problem string) error {
+		if await(done, time.Until(deadline)) {
+			return *err
+		}
+		return errors.New("router: " + problem + "; fix it")
+	}
 	return errors.Join(
-		subscriptions.await(over, "a subscriber did not end its subscription although its context has ended and it was closed"),
-		publishers.await(over, "the publisher of a handler did not close"),
+		result(subscriptions, &subscriberErr, "a subscriber did not end its subscription although its context has ended and it was closed"),
+		result(publishers, &publisherErr, "the publisher of a handler did not close"),
 	)
 }
 
-// closeInTurn closes one subscriber after another: handlers may share one whose Close is not safe for concurrent use. Those
-// that have not had their turn in time are closed all at once.
-func closeInTurn(subscribers []message.Subscriber, within time.Duration) []error {
-	errs := make([]error, len(subscribers))
-	turns, cancel := context.WithTimeout(context.Background(), within)
-	defer cancel()
+// closeInTurn closes subscribers sequentially, because handlers can share a subscriber whose Close is not safe for concurrent use.
+// After the timeout it closes the rest concurrently.
+func closeInTurn(subscribers []message.Subscriber, timeout time.Duration) error {
+	errs, deadline := make([]error, len(subscribers)), time.Now().Add(timeout)
 	var closing sync.WaitGroup
 	for i, s := range subscribers {
-		closed := make(chan struct{})
-		closing.Go(func() {
-			defer close(closed)
-			errs[i] = s.Close()
-		})
-		select {
-		case <-closed:
-		case <-turns.Done():
-		}
+		closing.Add(1)
+		await(begin(func() { defer closing.Done(); errs[i] = s.Close() }), time.Until(deadline))
 	}
 	closing.Wait()
-	return errs
+	return errors.Join(errs...)
 }
 
-// work is done in a goroutine, which is left behind when it takes too long.
-type work struct {
-	done chan struct{}
-	err  error // once done is closed
+// begin runs f in a goroutine, and returns a channel that is closed when f returns.
+func begin(f func()) <-chan struct{} {
+	done := make(chan struct{})
+	go func() { defer close(done); f() }()
+	return done
 }
 
-func begin(f func() []error) *work {
-	w := &work{done: make(chan struct{})}
-	go func() {
-		defer close(w.done)
-		w.err = errors.Join(f()...)
-	}()
-	return w
-}
-
-func (w *work) await(over context.Context, fault string) error {
-	select {
-	case <-w.done:
-	case <-over.Done():
-	}
-	if !isClosed(w.done) {
-		return errors.New("router: " + fault + "; fix it")
-	}
-	return w.err
+// await reports whether done is closed within the timeout.
+func await(done <-chan struct{}, timeout time.Duration) bool {
+	timeutil.Sleep(context.Background(), timeout, done)
+	return isClosed(done)
 }

@@ -1,7 +1,9 @@
 package router_test
 
 import (
+	"context"
 	"io/fs"
+	"strings"
 	"testing"
 	"time"
 
@@ -10,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/router"
@@ -17,20 +20,41 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// unwrappingStore says which store it wraps.
-type unwrappingStore struct {
-	router.Inbox
-	inner router.Inbox
+// tracedStore overrides a method that writes keys, so the router cannot tell whether it changes them.
+type tracedStore struct{ router.Inbox }
+
+func (s tracedStore) TryBegin(ctx context.Context, key inbox.Key) (inbox.Outcome, error) {
+	return s.Inbox.TryBegin(ctx, key)
 }
 
-func (s unwrappingStore) Unwrap() router.Inbox { return s.inner }
+// unwrappingStore declares that it does not.
+type unwrappingStore struct{ tracedStore }
 
-// A22, A1: setting Config.Service does not repeat a handled message behind a wrapped store. An opaque wrapper gets a warning.
+func (s unwrappingStore) Unwrap() router.Inbox { return s.Inbox }
+
+// encryptingStore overrides a method that writes payloads, with a pointer receiver.
+type encryptingStore struct{ router.Inbox }
+
+func (s *encryptingStore) Bury(ctx context.Context, dead inbox.Dead) error {
+	return s.Inbox.Bury(ctx, dead)
+}
+
+type genericStore[T any] struct{ router.Inbox }
+
+func (s genericStore[T]) Bury(ctx context.Context, dead inbox.Dead) error {
+	return s.Inbox.Bury(ctx, dead)
+}
+
+// A22, A1: setting Config.Service does not repeat a handled message behind a wrapped store.
+// A wrapper that may change keys or payloads is never bypassed, and gets a warning.
 func TestA22_A1_ServiceWithAWrappedStore(t *testing.T) {
 	for name, wrap := range map[string]func(router.Inbox) router.Inbox{
-		"embedded": func(s router.Inbox) router.Inbox { return &tracedStore{tracedStore{s}} },
-		"Unwrap":   func(s router.Inbox) router.Inbox { return unwrappingStore{unwrappingStore{Inbox: s}, s} },
-		"opaque":   func(s router.Inbox) router.Inbox { return unwrappingStore{Inbox: s} },
+		"embedded":           func(s router.Inbox) router.Inbox { return &embeddingStore{embeddingStore{s}} },
+		"Unwrap":             func(s router.Inbox) router.Inbox { return unwrappingStore{tracedStore{s}} },
+		"opaque TryBegin":    func(s router.Inbox) router.Inbox { return &tracedStore{s} },
+		"opaque inner layer": func(s router.Inbox) router.Inbox { return embeddingStore{tracedStore{s}} },
+		"opaque Bury":        func(s router.Inbox) router.Inbox { return &encryptingStore{s} },
+		"opaque generic":     func(s router.Inbox) router.Inbox { return genericStore[int]{s} },
 	} {
 		t.Run(name, func(t *testing.T) {
 			work, runs := uow.New(uow.SQLX(openSQLite(t)), dialect.SQLite), 0
@@ -46,7 +70,7 @@ func TestA22_A1_ServiceWithAWrappedStore(t *testing.T) {
 				require.NoError(t, stopped())
 			}
 			warned := b.log.Has("info", "WARNING: the inbox store cannot look up former consumer names", "Unwrap")
-			assert.Equal(t, name == "opaque", warned)
+			assert.Equal(t, strings.HasPrefix(name, "opaque"), warned)
 			assert.Equal(t, !warned, runs == 1)
 		})
 	}
@@ -56,7 +80,7 @@ func TestA22_A1_ServiceWithAWrappedStore(t *testing.T) {
 func TestA22_ChainWarnsOfAnOpaqueStore(t *testing.T) {
 	log := testlog.New()
 	_, err := middleware.Chain(middleware.ChainConfig{
-		InboxConfig: middleware.InboxConfig{Logger: log}, Inbox: unwrappingStore{Inbox: inboxstore.NewMemory(uow.NewMemory())},
+		InboxConfig: middleware.InboxConfig{Logger: log}, Inbox: tracedStore{inboxstore.NewMemory(uow.NewMemory())},
 		Policy: middleware.RetryPolicy{Aside: true, Pauses: []time.Duration{time.Minute}},
 	})
 	require.NoError(t, err)

@@ -119,14 +119,14 @@ func (s *subscription) ensureStarted(msg *message.Message) bool {
 // Held messages could otherwise use up its capacity, or the broker's delivery limit.
 func (s *subscription) detectConcurrency(msg *message.Message) {
 	p := &s.plan
-	if p.waiting != failHoldUntilConcurrent || isClosed(s.concurrent) {
+	if p.onBackoff != failHoldUntilConcurrent || isClosed(s.concurrent) {
 		return
 	}
 	if s.previous == nil || settled(s.previous) {
 		s.previous = msg
 		return
 	}
-	if p.transport.MayOrder && p.onFailure == failHoldUntilConcurrent && p.spec.cfg.OrderingKey == nil {
+	if p.onFailure == failHoldUntilConcurrent && p.doubtsOrdering() {
 		s.router.logger.Info(warnOrdering, s.fields())
 	}
 	s.previous = nil

@@ -21,16 +21,15 @@ func IsErrorReply(msg *message.Message) bool { return msg != nil && msg.Metadata
 
 // ErrorReplies collects a handler's error replies, so that they survive the rollback of its writes.
 type ErrorReplies struct {
-	mu      sync.Mutex
-	topics  []string
-	byTopic map[string][]*message.Message
+	mu     sync.Mutex
+	stages []func(context.Context, Stager) error
 }
 
 type repliesKey struct{}
 
 // WithErrorReplies returns a context in which the outbox's publisher collects error replies instead of inserting them.
 func WithErrorReplies(ctx context.Context) (context.Context, *ErrorReplies) {
-	r := &ErrorReplies{byTopic: map[string][]*message.Message{}}
+	r := &ErrorReplies{}
 	return context.WithValue(ctx, repliesKey{}, r), r
 }
 
@@ -45,10 +44,7 @@ func CollectErrorReply(topic string, msg *message.Message) bool {
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.byTopic[topic] == nil {
-		r.topics = append(r.topics, topic)
-	}
-	r.byTopic[topic] = append(r.byTopic[topic], msg)
+	r.stages = append(r.stages, func(ctx context.Context, outbox Stager) error { return outbox.Stage(ctx, topic, msg) })
 	return true
 }
 
@@ -56,7 +52,7 @@ func CollectErrorReply(topic string, msg *message.Message) bool {
 func (r *ErrorReplies) Any() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return len(r.topics) > 0
+	return len(r.stages) > 0
 }
 
 // Stager inserts messages into an outbox, in the transaction of ctx.
@@ -68,8 +64,8 @@ type Stager interface {
 func (r *ErrorReplies) Stage(ctx context.Context, outbox Stager) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	for _, topic := range r.topics {
-		if err := outbox.Stage(ctx, topic, r.byTopic[topic]...); err != nil {
+	for _, stage := range r.stages {
+		if err := stage(ctx, outbox); err != nil {
 			return err
 		}
 	}

@@ -9,6 +9,9 @@ import (
 // DefaultTries is the number of times a delivery is handled in the process before it counts as failed.
 const DefaultTries = 3
 
+// UnwrapRemedy ends the warnings about a store whose optional methods are hidden.
+const UnwrapRemedy = "If it wraps a store of package inboxstore and does not change keys or payloads, return that store from a method named Unwrap"
+
 // Problems collects configuration errors, so that they are reported together.
 type Problems struct {
 	Prefix string

@@ -15,25 +15,26 @@ import (
 const (
 	warnBatchLoss = "WARNING: the queue schema of watermill-sql v4 loses the rest of a batch when a handler runs into the AckDeadline, " +
 		"and with a Joiner whenever the service stops. Set SubscribeBatchSize to 1"
-	warnUnreadable = "WARNING: the settings of this subscriber version cannot be read. Upgrade watermill-inbox. Until then, "
+	warnUnknownVersion = "WARNING: the settings of this subscriber version cannot be read. Upgrade watermill-inbox. Until then, "
 )
 
-func (t *Traits) readPrivate(subscriber message.Subscriber) {
+// readPrivate adds warnings, and reports whether a nack does not requeue the message.
+func (t *Traits) readPrivate(subscriber message.Subscriber) (deadLetters bool) {
 	v, warning := reflect.Indirect(reflect.ValueOf(subscriber)), ""
 	switch path := v.Type().PkgPath(); {
 	case v.Type().Name() != "Subscriber":
 	case strings.Contains(path, "/watermill-amqp"):
 		if noRequeue := field(v, "config", "Consume", "NoRequeueOnNack"); noRequeue.Kind() == reflect.Bool {
-			t.DeadLetters = noRequeue.Bool()
+			deadLetters = noRequeue.Bool()
 		} else {
-			warning = warnUnreadable + "failed messages are stored in the inbox even with Consume.NoRequeueOnNack"
+			warning = warnUnknownVersion + "failed messages are stored in the inbox even with Consume.NoRequeueOnNack"
 		}
 	case strings.Contains(path, "/watermill-sql/v4/"):
 		// After one ack, a queue schema deletes the whole batch:
 		// https://github.com/ThreeDotsLabs/watermill-sql/blob/v4.1.2/pkg/sql/subscriber.go#L356
 		offsets, size := field(v, "config", "OffsetsAdapter"), field(v, "config", "SchemaAdapter", "SubscribeBatchSize")
 		if !offsets.IsValid() {
-			warning = warnUnreadable + "make sure that a queue schema has SubscribeBatchSize 1"
+			warning = warnUnknownVersion + "make sure that a queue schema has SubscribeBatchSize 1"
 		} else if strings.HasSuffix(offsets.Type().Name(), "QueueOffsetsAdapter") && size.CanInt() && size.Int() != 1 {
 			warning = warnBatchLoss
 		}
@@ -41,6 +42,7 @@ func (t *Traits) readPrivate(subscriber message.Subscriber) {
 	if warning != "" && !slices.Contains(t.Warnings, warning) {
 		t.Warnings = append(t.Warnings, warning)
 	}
+	return deadLetters
 }
 
 // field follows a path of field names through pointers and interfaces. It returns the zero Value if a field is missing.
@@ -59,8 +61,8 @@ func field(v reflect.Value, path ...string) reflect.Value {
 // Split returns the subscriber inside a message.MessageTransformSubscriberDecorator, and a decorator with the same transform.
 // Watermill's router hides each handler's subscriber in such a decorator.
 func Split(decorated message.Subscriber) (inner message.Subscriber, decorate message.SubscriberDecorator, ok bool) {
-	inner, _ = unwrap.Field[message.Subscriber](decorated, true)
-	transform, _ := unwrap.Field[func(*message.Message)](decorated, true)
+	inner, _ = unwrap.Field[message.Subscriber](decorated)
+	transform, _ := unwrap.Field[func(*message.Message)](decorated)
 	if inner == nil || transform == nil {
 		return nil, nil, false
 	}

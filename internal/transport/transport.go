@@ -43,8 +43,9 @@ type Traits struct {
 	InProcess bool
 	// Inbox is set if the subscriber delivers the stored messages of an inbox.
 	Inbox bool
-	// DeadLetters is set if the broker is configured to dead-letter failed messages.
-	DeadLetters bool
+	// DeadLetters is set if the subscriber is configured for the broker to dead-letter failed messages.
+	// WrapsDeadLetters is set for a wrapper around such a subscriber. The exchange may not exist, so a guess must not select it.
+	DeadLetters, WrapsDeadLetters bool
 	// TrustEmpty is set if every empty message comes from a producer. See [EmptyCounter].
 	TrustEmpty bool
 	// Redelivered reports whether the broker has delivered the message before.
@@ -72,9 +73,9 @@ const (
 
 // known has the traits of bare subscribers. Unordered includes those that lose their order when a message is nacked.
 var known = map[string]Traits{
-	"kafka.Subscriber":       {Ordering: Ordered},
+	"kafka.Subscriber":       {Ordering: Ordered, HoldLimit: longHold},
 	sqlName:                  {Ordering: Ordered, HoldLimit: TransactionHold, InFlight: 1, Serial: true},
-	amqpName:                 {Ordering: Unordered, InFlight: 1},
+	amqpName:                 {Ordering: Unordered, HoldLimit: longHold, InFlight: 1},
 	"googlecloud.Subscriber": {Ordering: Unordered, MayOrder: true},
 	"redisstream.Subscriber": {Ordering: Unordered, InFlight: 1},
 	"nats.Subscriber":        {Ordering: Unordered},
@@ -94,10 +95,9 @@ func Inspect(topic string, attempts int, subscribers ...message.Subscriber) Trai
 	if depth >= 0 {
 		name := telemetry.Component(layers[depth])
 		t = known[name]
-		t.Name, t.OrderingReason, t.HoldLimit = name, "the default for "+name, cmp.Or(t.HoldLimit, longHold)
-		t.InProcess, t.TrustEmpty = depth == 0 && name == goChannelName, depth == 0 && name != amqpName
-		if name == sqsName && strings.HasSuffix(topic, ".fifo") {
-			t.Ordering, t.OrderingReason = Ordered, "the topic is an SQS FIFO queue"
+		t.Name, t.OrderingReason, t.MayOrder = name, "the default for "+name, t.MayOrder || name == sqsName && strings.HasSuffix(topic, ".fifo")
+		if depth == 0 {
+			t.InProcess, t.TrustEmpty, t.HoldLimit = name == goChannelName, name != amqpName, cmp.Or(t.HoldLimit, longHold)
 		}
 	}
 	brokerOrders := t.Ordering == Ordered // across all subscriptions
@@ -112,7 +112,7 @@ func Inspect(topic string, attempts int, subscribers ...message.Subscriber) Trai
 	case subscriptions > 1 && !brokerOrders:
 		t.Ordering, t.OrderingReason, t.MayOrder = Unordered, "router.Parallel", false
 	case depth > 0 && t.Ordering == Unordered:
-		t.Ordering, t.OrderingReason = Unknown, t.Name+" is unordered, but its wrapper may add an order"
+		t.Ordering, t.OrderingReason, t.MayOrder = Unknown, t.Name+" is unordered, but its wrapper may add an order", true
 	}
 	if len(layers) > 0 {
 		t.Name = cmp.Or(t.Name, telemetry.TypeName(layers[0]))
@@ -136,11 +136,12 @@ func (t *Traits) readMethods(layers []message.Subscriber, attempts int) {
 	if s, i := find[interface{ InFlight() int }](layers); i >= 0 {
 		t.InFlight = s.InFlight()
 	}
-	for _, layer := range layers {
-		t.readPrivate(layer)
-	}
-	if s, i := find[interface{ DeadLetters(attempts int) bool }](layers); i >= 0 {
-		t.DeadLetters = s.DeadLetters(attempts)
+	for i, layer := range layers {
+		deadLetters := t.readPrivate(layer)
+		if s, ok := layer.(interface{ DeadLetters(attempts int) bool }); ok {
+			deadLetters = s.DeadLetters(attempts)
+		}
+		t.DeadLetters, t.WrapsDeadLetters = t.DeadLetters || deadLetters && i == 0, t.WrapsDeadLetters || deadLetters && i > 0
 	}
 }
 

@@ -56,7 +56,12 @@ func TestA22_InspectLooksThroughWrappers(t *testing.T) {
 		"embedded with a mutex": {&struct {
 			sync.Mutex
 			message.Subscriber
-		}{Subscriber: kafka}, transport.Ordered},
+		}{Subscriber: kafka}, transport.Unknown},
+		"multiplexer": {struct {
+			message.Subscriber
+			byTopic map[string]message.Subscriber
+		}{Subscriber: kafka}, transport.Unknown},
+		"Unwrap panics":              {closure(nil), transport.Unknown},
 		"private field":              {&privateField{kafka}, transport.Ordered},
 		"Unwrap":                     {closure(func() message.Subscriber { return kafka }), transport.Ordered},
 		"Unwrap returns nil":         {closure(func() message.Subscriber { return nil }), transport.Unknown},

@@ -33,7 +33,7 @@ func (n named) String() string { return n.name }
 // foreignLayers unwraps subscribers and omits this library's wrappers. It also returns the argument of [Parallel], or 0.
 func foreignLayers(subscribers []message.Subscriber) (layers []message.Subscriber, subscriptions int) {
 	for _, s := range subscribers {
-		for _, layer := range unwrap.Layers(s, true) {
+		for _, layer := range unwrap.Layers(s, func(reflect.Type) bool { return true }) {
 			if p, ok := layer.(*parallel); ok {
 				subscriptions = max(subscriptions, p.n)
 			} else if _, ok := layer.(interface{ transparent() }); !ok {
