@@ -56,6 +56,7 @@ linters:
             - $gostd
             - github.com/jmoiron/sqlx
             - github.com/watermill-inbox/watermill-inbox/dialect
+            - github.com/watermill-inbox/watermill-inbox/internal/timeutil
             - github.com/watermill-inbox/watermill-inbox/internal/txmark
         inbox:
           list-mode: strict

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/internal/timeutil"
 )
 
 // endTimeout bounds a rollback, a commit once the caller's context has ended, both as far as the driver
@@ -194,12 +195,5 @@ func (t *tx) settle(ctx context.Context, cause error) error {
 // from the upper half, so that two transactions that met once do not meet again in step.
 func pause(ctx context.Context, try int) bool {
 	delay := min(10*time.Millisecond<<min(try, 10), time.Second)
-	timer := time.NewTimer(delay/2 + rand.N(delay/2))
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return true
-	case <-ctx.Done():
-		return false
-	}
+	return timeutil.Sleep(ctx, delay/2+rand.N(delay/2))
 }
