@@ -68,6 +68,7 @@ linters:
           files: ["**/internal/telemetry/**", "!$test"]
           allow:
             - $gostd
+            - github.com/watermill-inbox/watermill-inbox/internal/timeutil
             - go.opentelemetry.io/otel$ # the API only: the user chooses the SDK
             - go.opentelemetry.io/otel/attribute
             - go.opentelemetry.io/otel/metric

@@ -3,7 +3,6 @@ package middleware
 import (
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"time"
 
@@ -33,7 +32,7 @@ func (b *batcher) run(batch []*member) {
 // together handles the members in one transaction, and returns those that it could not handle.
 func (b *batcher) together(batch []*member) (left []*member) {
 	a := &attempt{b: b, members: batch}
-	err := a.protected()
+	err := isolated(func(err *error) { *err = a.transact() })
 	var named BatchError
 	switch {
 	case err == nil:
@@ -64,24 +63,6 @@ type attempt struct {
 	firsts   *inbox.Firsts   // why some are skipped
 	fresh    []*member       // those that the function got
 	began    time.Time       // the part that is under way, if durations are wanted
-}
-
-// protected runs the transaction in a goroutine of its own, because a function that panics or ends
-// its goroutine must not take the leader with it. Handled one by one the message that did it will do
-// it again, in its own goroutine.
-func (a *attempt) protected() error {
-	result := make(chan error, 1)
-	go func() {
-		err := errUnfinished
-		defer func() {
-			if p := recover(); p != nil {
-				err = fmt.Errorf("panic: %v", p)
-			}
-			result <- err
-		}()
-		err = a.transact()
-	}()
-	return <-result
 }
 
 func (a *attempt) transact() error {

@@ -3,6 +3,8 @@ package middleware
 import (
 	"cmp"
 	"context"
+	"errors"
+	"fmt"
 	"slices"
 	"sync"
 
@@ -79,4 +81,21 @@ func restore(members []*member) {
 	for _, m := range members {
 		m.asDelivered.Restore(m.msg)
 	}
+}
+
+// isolated runs a transaction in a new goroutine, so that a panic or runtime.Goexit in a handler cannot end the leader.
+// A panic after the transaction has set its result does not replace that result.
+func isolated(transaction func(result *error)) error {
+	err, done := errUnfinished, make(chan struct{})
+	go func() {
+		defer close(done)
+		defer func() {
+			if p := recover(); p != nil && errors.Is(err, errUnfinished) {
+				err = fmt.Errorf("panic: %v", p)
+			}
+		}()
+		transaction(&err)
+	}()
+	<-done
+	return err
 }

@@ -35,7 +35,7 @@ func (s *sharer) together(members []*member) (left []*member) {
 	began := time.Now()
 	for round := 1; len(members) > 1; round++ {
 		t := &sharedTx{sharer: s, members: members}
-		err := t.protected()
+		err := isolated(t.attempt)
 		if err == nil || t.committed { // by a handler that has failed then, if there is an error
 			return append(left, t.settle()...)
 		}
@@ -82,30 +82,18 @@ type sharedTx struct {
 	quickest  time.Duration
 }
 
-// protected runs the transaction in a goroutine of its own, because a handler that panics or ends its goroutine must not take the leader
-// with it. By itself the message will do it again, in its own goroutine.
-func (t *sharedTx) protected() error {
-	result := make(chan error, 1)
-	go func() {
-		err := errUnfinished
-		defer func() {
-			if p := recover(); p != nil && errors.Is(err, errUnfinished) {
-				err = fmt.Errorf("panic: %v", p)
+// attempt runs the transaction, and the handlers' rollback hooks unless it commits.
+func (t *sharedTx) attempt(err *error) {
+	defer func() {
+		for _, m := range t.ran {
+			if !t.committed {
+				defer m.loan.Settle(false) // in reverse order, even if a hook panics
 			}
-			result <- err
-		}()
-		defer func() {
-			for _, m := range t.ran {
-				if !t.committed {
-					defer m.loan.Settle(false) // the latest first, and though another one panics
-				}
-			}
-		}()
-		if err = t.transact(); err != nil {
-			err = readable(err)
 		}
 	}()
-	return <-result
+	if *err = t.transact(); *err != nil {
+		*err = readable(*err)
+	}
 }
 
 // transact lives as long as the context of its first message.

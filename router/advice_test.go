@@ -52,7 +52,8 @@ func TestStartSaysThatTooFewMessagesAreInFlight(t *testing.T) {
 	ordinary := map[string]message.Subscriber{
 		"amqp": amqp, "few amqp": router.Parallel(amqp, 16), "enough amqp": router.Parallel(amqp, 100),
 		"rabbitmq": knownFlight{b.subscriber(), 16}, "enough": knownFlight{b.subscriber(), 100},
-		"sql": router.Parallel(sql, 400), "unknown": b.subscriber(), "many unknown": router.Parallel(b.subscriber(), 2),
+		"wrapped": wrapped{knownFlight{b.subscriber(), 16}},
+		"sql":     router.Parallel(sql, 400), "unknown": b.subscriber(), "many unknown": router.Parallel(b.subscriber(), 2),
 	}
 	for name, subscriber := range ordinary {
 		b.AddConsumerHandler(name, "in", router.Configure(subscriber, router.SubscriberConfig{Batch: 100}), nothing)
@@ -70,6 +71,7 @@ func TestStartSaysThatTooFewMessagesAreInFlight(t *testing.T) {
 		"amqp":          {"in_flight=1", "setting=SubscriberConfig.Batch", "messages=100", "router.Parallel(subscriber, 400)"},
 		"few amqp":      {"in_flight=16", "messages=100", "router.Parallel(subscriber, 400)"},
 		"rabbitmq":      {"in_flight=16", "messages=100", "router.Parallel(subscriber, 400)"},
+		"wrapped":       {"in_flight=16", "InFlight of the wrapped subscriber to 400"},
 		"sql":           {"in_flight=1", "messages=100", "set it to 1"},
 		"batches":       {"in_flight=1", "setting=BatchConfig.MaxMessages", "messages=100", "router.Parallel(subscriber, 200)"},
 		"large batches": {"in_flight=1", "messages=1000", "router.Parallel(subscriber, 2000)"},
@@ -77,7 +79,7 @@ func TestStartSaysThatTooFewMessagesAreInFlight(t *testing.T) {
 	} {
 		require.Equal(t, 1, b.log.Count("info", append(parts, warning, "consumer="+consumer)...), "%s: %s", consumer, b.log)
 	}
-	require.Equal(t, 7, b.log.Count("info", warning), b.log)
+	require.Equal(t, 8, b.log.Count("info", warning), b.log)
 }
 
 // A running router says once that the database's pool closes connections which are needed again.

@@ -134,13 +134,11 @@ const poolPeriod = 5 * time.Second
 
 // watchPool warns once if the connection pool keeps closing and reopening connections.
 func (r *Router) watchPool(ctx context.Context) error {
-	for {
+	for timeutil.Sleep(ctx, poolPeriod) {
 		if w, found := r.cfg.UnitOfWork.IdleWarning(); found {
 			r.logger.Info("WARNING: the database's pool closes connections that the next transactions need, and new ones take their time", watermill.LogFields{"cause": w.Cause, "remedy": w.Remedy})
-			return nil
-		}
-		if !timeutil.Sleep(ctx, poolPeriod) {
-			return nil
+			break
 		}
 	}
+	return nil
 }

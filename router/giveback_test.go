@@ -117,3 +117,26 @@ func TestA20_NothingIsPassedOnWhileClosing(t *testing.T) {
 		}
 	})
 }
+
+// deadLettering is an ordered subscriber whose nack discards a message.
+type deadLettering struct{ parting }
+
+func (deadLettering) InOrder() bool        { return true }
+func (deadLettering) DeadLetters(int) bool { return true }
+
+// B6, A20: a held message is requeued at its hold limit and at shutdown, even if a nack would discard it.
+func TestB6_A20_HeldMessageIsNotDeadLettered(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newBench(t, pauses(time.Hour))
+		in, back := make(chan *message.Message), make(chan string, 2)
+		b.AddConsumerHandler("h", "in", deadLettering{parting{in, back}}, func(*message.Message) error { return errPlanned })
+		stopped := b.start(t, t.Context())
+		in <- message.NewMessage("hold limit", nil)
+		time.Sleep(20 * time.Minute)
+		in <- message.NewMessage("shutdown", nil)
+		time.Sleep(time.Minute)
+		require.NoError(t, b.Close())
+		require.NoError(t, stopped())
+		require.Equal(t, []string{"hold limit", "shutdown"}, []string{receive(t, back), receive(t, back)})
+	})
+}

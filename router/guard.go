@@ -143,7 +143,6 @@ func (s *subscription) prepare() error {
 	if !spec.wrapped {
 		s.identify()
 	}
-	s.started = true
 	return s.start(s.ctx, *spec)
 }
 

@@ -117,10 +117,7 @@ func (h *handler) join(ctx context.Context) (uow.Joined, bool) {
 		if !p.inbox {
 			text += ". The inbox is off for this handler, so its effects may double until then"
 		}
-		t := reflect.TypeOf(p.spec.subscriber()) // the import path shows the major version
-		if t.Kind() == reflect.Pointer {
-			t = t.Elem()
-		}
+		t := reflect.Indirect(reflect.ValueOf(p.spec.subscriber())).Type() // the import path shows the major version
 		h.router.logger.Error(text, uow.ErrNoTransaction, h.fields().Add(watermill.LogFields{"subscriber": t.PkgPath() + "." + t.Name()}))
 	})
 	return with, false

@@ -104,7 +104,7 @@ func resolve(cfg Config, store storeFeatures, spec handlerSpec, traits transport
 	if cfg.DeadLetter.Topic != "" {
 		p.onFailure, p.reasons.onFailure = failTopic, "Config.DeadLetter"
 	} else if p.backsOff() && len(p.storedPolicy.Pauses) == 0 {
-		p.onFailure, p.reasons.onFailure = failNack, p.reasons.backoff
+		p.onFailure, p.reasons.onFailure = failNack, "Retry.Pauses is empty, or unset while Retry.MaxAttempts is set"
 	}
 	return p
 }
@@ -119,7 +119,7 @@ func enabled(store string, exists bool, own, router Switch, traits transport.Tra
 	case router != Auto:
 		return router == On, "Config.Enable" + store
 	case traits.InProcess:
-		return false, "GoChannel does not redeliver"
+		return false, "GoChannel is not durable"
 	}
 	return true, "the default for brokers"
 }
@@ -154,6 +154,8 @@ func (p *plan) chooseBackoff(noStored string) (strategy, string) {
 		return failHold, "Retry.Aside is off"
 	case p.ordering == transport.Ordered:
 		return failHold, "the subscriber is ordered"
+	case p.ordering == transport.Unknown && p.nackDiscards() && p.transport.Requeue == nil:
+		return failStore, "the subscriber cannot requeue a held message"
 	case p.ordering == transport.Unordered:
 		return failStore, "the subscriber is unordered"
 	}
@@ -164,6 +166,9 @@ func (p *plan) chooseBackoff(noStored string) (strategy, string) {
 func (p *plan) overridesBroker() bool {
 	return p.inbox && (p.retry.Pauses != nil || p.retry.Aside == On || p.spec.cfg.OrderingKey != nil || p.spec.cfg.Ordered == On)
 }
+
+// nackDiscards reports whether a nack can remove a message from its queue.
+func (p *plan) nackDiscards() bool { return p.transport.DeadLetters || p.transport.WrapsDeadLetters }
 
 // backsOff reports whether a failed message can wait between deliveries.
 func (p *plan) backsOff() bool { return p.onBackoff != failNack && p.onBackoff != failBroker }
@@ -191,12 +196,7 @@ func (p *plan) resolvePolicies(cfg Config) {
 	p.storedPolicy = policy
 	p.storedPolicy.Aside = true // the message is already in the inbox
 
-	switch {
-	case p.retry.Pauses != nil:
-		p.reasons.backoff = "Retry.Pauses"
-	case p.retry.MaxAttempts != 0:
-		p.reasons.backoff = "Retry.MaxAttempts is set without Retry.Pauses"
-	default:
-		p.reasons.backoff, p.acceptedBackoff = "the default schedule, limited by Retention", acceptedBackoff(cfg.Accepted)
+	if p.reasons.backoff = "Retry.Pauses"; p.retry.Pauses == nil && p.retry.MaxAttempts == 0 {
+		p.reasons.backoff, p.acceptedBackoff = "the default", acceptedBackoff(cfg.Accepted)
 	}
 }

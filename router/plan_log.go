@@ -43,7 +43,7 @@ func (p *plan) logFields() watermill.LogFields {
 
 const (
 	warnOrdering = "WARNING: failed messages lose their order, and the router cannot tell whether this subscriber has one. " +
-		"Set SubscriberConfig.Ordered to On or Off with router.Configure, or set OrderingKey or Retry.Aside"
+		"Set SubscriberConfig.Ordered with router.Configure: On keeps the order, like Retry.Aside Off, and Off accepts the loss"
 
 	// maxSubscriptions is the limit for watermill-amqp: each subscription takes one of a connection's 2,047 channels.
 	maxSubscriptions = 2000
@@ -84,8 +84,11 @@ func (p *plan) notices(cfg Config, store storeFeatures) (all []notice) {
 			"or to an empty slice to keep immediate retries", watermill.LogFields{"max_attempts": p.retry.MaxAttempts})
 
 	add(p.onFailure == failStore && p.doubtsOrdering(), warnOrdering, nil)
+	add(p.onFailure == failHoldUntilConcurrent && p.transport.InFlight == 1 && spec.cfg.OrderingKey == nil,
+		"WARNING: a failed message blocks this queue during its backoff, because the subscriber's wrapper may add an order. "+
+			"Set SubscriberConfig.Ordered with router.Configure: Off lets other messages pass, and On keeps the order", nil)
 	add(spec.cfg.Ordered == On && p.transport.Concurrent && p.transport.Ordering != transport.Ordered,
-		"WARNING: SubscriberConfig.Ordered is on, but the subscriber delivers several messages at a time. Set its InFlight to 1 and remove router.Parallel", nil)
+		"WARNING: SubscriberConfig.Ordered is on, but the subscriber delivers several messages at a time. Remove router.Parallel, and set InFlight to 1 if it has that setting", nil)
 	add(p.transport.WrapsDeadLetters && p.backsOff() && !p.overridesBroker(),
 		"WARNING: a wrapper hides the subscriber's dead-letter settings, so failed messages are retried with backoff instead. "+
 			"Set Retry.Pauses to keep that, or add the wrapper with AddSubscriberDecorators", nil)
@@ -105,7 +108,7 @@ func (p *plan) notices(cfg Config, store storeFeatures) (all []notice) {
 
 // doubtsOrdering reports whether storing a failed message can break an order about which the application has said nothing.
 func (p *plan) doubtsOrdering() bool {
-	return p.transport.MayOrder && !p.transport.Inbox && p.retry.Aside == Auto && p.spec.cfg.Ordered == Auto && p.spec.cfg.OrderingKey == nil
+	return p.transport.MayOrder && !p.transport.Inbox && p.retry.Aside == Auto && p.spec.cfg.Ordered == Auto
 }
 
 func (p *plan) inFlightAdvice() watermill.LogFields {
@@ -116,6 +119,8 @@ func (p *plan) inFlightAdvice() watermill.LogFields {
 	remedy := fmt.Sprintf("let more be in flight, by router.Parallel(subscriber, %d), unless their order counts", min(enough, maxSubscriptions))
 	if p.transport.Serial {
 		remedy = "set it to 1: the subscriptions of watermill-sql wait for one another"
+	} else if p.transport.WrapsInFlight {
+		remedy = fmt.Sprintf("set InFlight of the wrapped subscriber to %d, unless ordering matters", min(enough, maxSubscriptions))
 	}
 	return watermill.LogFields{"setting": setting, "messages": p.batchSize, "in_flight": p.transport.InFlight, "remedy": remedy}
 }

@@ -96,7 +96,7 @@ func TestB6_A22_ResolveFailure(t *testing.T) {
 		onFailure strategy
 		backoff   string
 		attempts  string // failed deliveries until the message is dead
-		warning   string
+		warning   string // a part of each warning, separated by "; "
 	}{
 		// An ordered subscriber holds the message. An unordered subscriber stores it.
 		{"Kafka", setup{subscriber: kafka}, failHold, defaults, "7", ""},
@@ -113,7 +113,7 @@ func TestB6_A22_ResolveFailure(t *testing.T) {
 		// A wrapper never removes an order. Parallel does, unless the broker keeps it across subscriptions.
 		{"decorated Kafka", setup{subscriber: decorated(decorated(kafka))}, failHold, defaults, "7", ""},
 		{"decorated RabbitMQ, one in flight", setup{subscriber: decorated(rabbit{inFlight: 1})}, failHold, defaults, "7", ""},
-		{"decorated watermill-amqp", setup{subscriber: decorated(amqp)}, failHoldUntilConcurrent, defaults, "7", ""},
+		{"decorated watermill-amqp", setup{subscriber: decorated(amqp)}, failHoldUntilConcurrent, defaults, "7", "blocks this queue"},
 		{"decorated inbox subscriber", setup{subscriber: decorated(fromInbox)}, failStore, defaults, "7", ""},
 		{"Parallel", setup{subscriber: Parallel(decorated(rabbit{inFlight: 1}), 4)}, failStore, defaults, "7", ""},
 		{"Parallel of Kafka", setup{subscriber: Parallel(kafka, 4)}, failHold, defaults, "7", ""},
@@ -140,7 +140,7 @@ func TestB6_A22_ResolveFailure(t *testing.T) {
 		// Dead-lettering outside the inbox.
 		{"dead-letter topic", setup{subscriber: amqp, router: Config{DeadLetter: DeadLetter{Topic: "dead"}}}, failTopic, defaults, "7", ""},
 		{"dead-letter exchange", setup{subscriber: rabbit{deadLetters: true}}, failBroker, none, "set by the broker", ""},
-		{"decorated dead-letter exchange", setup{subscriber: decorated(rabbit{deadLetters: true})}, failHoldUntilConcurrent, defaults, "7", "AddSubscriberDecorators"},
+		{"decorated, and a nack discards", setup{subscriber: decorated(rabbit{deadLetters: true})}, failStore, defaults, "7", "lose their order; AddSubscriberDecorators"},
 		{"Ordered beats the exchange", setup{subscriber: rabbit{inFlight: 1, deadLetters: true}, own: SubscriberConfig{Ordered: On}}, failHold, defaults, "7", ""},
 		{"Pauses beat the exchange", setup{subscriber: rabbit{deadLetters: true}, own: retry(Retry{Pauses: minute})}, failStore, "[1m0s]", "2", ""},
 		{"OrderingKey beats the exchange", setup{subscriber: rabbit{inFlight: 1, deadLetters: true}, own: SubscriberConfig{OrderingKey: key}}, failHold, defaults, "7", ""},
@@ -158,10 +158,10 @@ func TestB6_A22_ResolveFailure(t *testing.T) {
 			fields := p.logFields()
 			assert.Equal(t, []any{string(test.onFailure), test.backoff, test.attempts}, []any{fields["on_failure"], fields["backoff"], fields["max_attempts"]})
 			assert.NotEmpty(t, fields["on_failure_reason"])
-			if test.warning == "" {
-				assert.Empty(t, warnings)
-			} else if assert.Len(t, warnings, 1) {
-				assert.Contains(t, warnings[0], test.warning)
+			want := strings.FieldsFunc(test.warning, func(r rune) bool { return r == ';' })
+			require.Len(t, warnings, len(want))
+			for i, part := range want {
+				assert.Contains(t, warnings[i], part)
 			}
 		})
 	}
@@ -170,10 +170,10 @@ func TestB6_A22_ResolveFailure(t *testing.T) {
 // A13, A22: the consumer, mode, inbox and concurrency of a plan.
 func TestA13_A22_ResolveExecution(t *testing.T) {
 	for want, s := range map[string]setup{
-		"billing transactional inbox=true (the default for brokers) concurrency=unknown":       {},
-		"billing transactional inbox=false (GoChannel does not redeliver) concurrency=unknown": {subscriber: goChannel},
-		"billing transactional inbox=true (Config.EnableInbox) concurrency=unknown":            {subscriber: goChannel, router: Config{EnableInbox: On}},
-		"billing transactional inbox=false (Config.Inbox is nil) concurrency=1":                {subscriber: amqp, noInbox: true, own: SubscriberConfig{Batch: 10}},
+		"billing transactional inbox=true (the default for brokers) concurrency=unknown":   {},
+		"billing transactional inbox=false (GoChannel is not durable) concurrency=unknown": {subscriber: goChannel},
+		"billing transactional inbox=true (Config.EnableInbox) concurrency=unknown":        {subscriber: goChannel, router: Config{EnableInbox: On}},
+		"billing transactional inbox=false (Config.Inbox is nil) concurrency=1":            {subscriber: amqp, noInbox: true, own: SubscriberConfig{Batch: 10}},
 		"billing leased inbox=true (SubscriberConfig.EnableInbox) concurrency=16": {
 			subscriber: decorated(rabbit{inFlight: 16}), router: Config{EnableInbox: Off}, own: SubscriberConfig{Mode: Leased, EnableInbox: On},
 		},

@@ -76,7 +76,8 @@ func (m Mode) String() string {
 }
 
 // Configure attaches settings to a subscriber. They apply wherever it is used, including Watermill's cqrs processors.
-// If calls are nested, the outermost wins. Put your own wrappers inside it, so that its settings are checked before any handler starts.
+// If calls are nested, the outermost replaces all settings of the others.
+// Put your own wrappers inside it, so that its settings are checked before any handler starts.
 func Configure(subscriber message.Subscriber, cfg SubscriberConfig) message.Subscriber {
 	if cfg.Batch > 1 {
 		subscriber = forBatches(subscriber, 2*min(cfg.Batch, inboxstore.MaxBatch))

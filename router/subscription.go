@@ -22,7 +22,6 @@ type subscription struct {
 	*handler
 	subscriber message.Subscriber // Watermill's decorator
 	request    *subscribeRequest
-	started    bool // the handler has its plan
 
 	ctx                  context.Context
 	cancel, cancelStored context.CancelFunc
@@ -100,10 +99,9 @@ func (s *subscription) pump(ctx context.Context) {
 
 // ensureStarted starts a handler that Watermill has hidden from the router, with the names in its first message.
 func (s *subscription) ensureStarted(msg *message.Message) bool {
-	if s.started {
+	if s.plan.mode != "" {
 		return true
 	}
-	s.started = true
 	ctx, spec := msg.Context(), s.request.spec
 	spec.name, spec.subscribers = message.HandlerNameFromCtx(ctx), []message.Subscriber{transport.Named(message.SubscriberNameFromCtx(ctx))}
 	err := s.start(s.ctx, spec)

@@ -141,9 +141,7 @@ func (c *configured) apply(spec *handlerSpec) {
 // subscriber returns the application's subscriber without the configured layers, or nil if it is unknown.
 func (s handlerSpec) subscriber() message.Subscriber {
 	for _, layer := range s.subscribers {
-		if c, ok := layer.(*configured); !ok {
-			return layer
-		} else if !isConfigured(c.Subscriber) {
+		if c, ok := layer.(*configured); ok && !isConfigured(c.Subscriber) {
 			return c.Subscriber
 		}
 	}

@@ -21,8 +21,9 @@ var ErrContextLost = errors.New("a middleware or decorator handed on a message w
 // The application's middlewares run between [Stages.Outer] and [Stages.Inner]. An application's retry therefore never
 // runs inside the transaction, and an error that it swallows is never recorded as a success.
 type Stages struct {
-	Requeue  func(*message.Message) // nacks a message after a transient error, without dead-lettering it
-	CustomID bool                   // the message id is not the UUID
+	Requeue    func(*message.Message) // nacks a message after a transient error, without dead-lettering it
+	RequeueAll bool                   // applies Requeue after every error
+	CustomID   bool                   // the message id is not the UUID
 
 	Telemetry        message.HandlerMiddleware // records the span and counts nacks
 	Abandoned        message.HandlerMiddleware // acks after the rollback of a joined transaction, so that its owner starts over

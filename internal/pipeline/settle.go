@@ -33,7 +33,7 @@ func (s Stages) settle(next message.HandlerFunc) message.HandlerFunc {
 		returned = true
 		if err != nil {
 			own.Nack()
-			if s.Requeue != nil && inbox.Transient(err) {
+			if s.Requeue != nil && (s.RequeueAll || inbox.Transient(err)) {
 				s.Requeue(msg)
 			}
 			return nil, err

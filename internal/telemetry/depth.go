@@ -7,6 +7,8 @@ import (
 
 	"go.opentelemetry.io/otel/attribute"
 	"go.opentelemetry.io/otel/metric"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/timeutil"
 )
 
 // Depth is how much is in a queue.
@@ -81,11 +83,7 @@ func (w *watch) depths(ctx context.Context) []Depth {
 	}
 	if looking := w.looking; looking != nil && !w.failed {
 		w.mu.Unlock()
-		select {
-		case <-looking:
-		case <-time.After(patience):
-		case <-ctx.Done():
-		}
+		timeutil.Sleep(ctx, patience, looking)
 		w.mu.Lock()
 	}
 	return w.known

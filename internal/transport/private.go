@@ -15,6 +15,8 @@ import (
 const (
 	warnBatchLoss = "WARNING: the queue schema of watermill-sql v4 loses the rest of a batch when a handler runs into the AckDeadline, " +
 		"and with a Joiner whenever the service stops. Set SubscribeBatchSize to 1"
+	warnNoRequeue = "WARNING: Consume.NoRequeueOnNack is set, so watermill-amqp discards every nacked message, even at shutdown. " +
+		"Give the queue a dead-letter exchange, or remove the setting"
 	warnUnknownVersion = "WARNING: the settings of this subscriber version cannot be read. Upgrade watermill-inbox. Until then, "
 )
 
@@ -24,10 +26,10 @@ func (t *Traits) readPrivate(subscriber message.Subscriber) (deadLetters bool) {
 	switch path := v.Type().PkgPath(); {
 	case v.Type().Name() != "Subscriber":
 	case strings.Contains(path, "/watermill-amqp"):
-		if noRequeue := field(v, "config", "Consume", "NoRequeueOnNack"); noRequeue.Kind() == reflect.Bool {
-			deadLetters = noRequeue.Bool()
-		} else {
+		if noRequeue := field(v, "config", "Consume", "NoRequeueOnNack"); noRequeue.Kind() != reflect.Bool {
 			warning = warnUnknownVersion + "failed messages are stored in the inbox even with Consume.NoRequeueOnNack"
+		} else if deadLetters = noRequeue.Bool(); deadLetters {
+			warning = warnNoRequeue
 		}
 	case strings.Contains(path, "/watermill-sql/v4/"):
 		// After one ack, a queue schema deletes the whole batch:

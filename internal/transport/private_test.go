@@ -40,6 +40,8 @@ func TestB6_BrokerThatTakesFailedMessagesAway(t *testing.T) {
 		theirs, err := wmamqp.NewSubscriberWithConnection(cfg, watermill.NopLogger{}, &wmamqp.ConnectionWrapper{})
 		require.NoError(t, err)
 		assert.Equal(t, noRequeue, deadLetters(theirs))
+		wrapped := transport.Inspect("orders", 5, struct{ message.Subscriber }{theirs})
+		assert.Equal(t, []bool{false, noRequeue, noRequeue}, []bool{wrapped.DeadLetters, wrapped.WrapsDeadLetters, len(wrapped.Warnings) == 1})
 		assert.Equal(t, noRequeue, deadLetters(parallel(t, theirs, 4)))
 	}
 }

@@ -35,6 +35,8 @@ type Traits struct {
 	HoldLimit time.Duration
 	// InFlight is the number of concurrent deliveries, or 0 if that is unknown.
 	InFlight int
+	// WrapsInFlight is set if InFlight is a setting of a wrapped subscriber, which [Parallel] cannot change.
+	WrapsInFlight bool
 	// Concurrent is set if the subscriber is known to deliver several messages at a time.
 	Concurrent bool
 	// Serial is set if additional subscriptions wait for each other.
@@ -103,7 +105,7 @@ func Inspect(topic string, attempts int, subscribers ...message.Subscriber) Trai
 	brokerOrders := t.Ordering == Ordered // across all subscriptions
 	if s, i := find[interface{ InOrder() bool }](layers); i >= 0 {
 		t.Name, t.HoldLimit, depth = cmp.Or(t.Name, telemetry.TypeName(s)), cmp.Or(t.HoldLimit, longHold), i
-		t.Ordering, t.OrderingReason, t.MayOrder = Ordered, "the subscriber's InOrder method", false
+		t.Ordering, t.OrderingReason, t.MayOrder = Ordered, "the subscriber's in-flight limit", false
 		if t.Concurrent = !s.InOrder(); t.Concurrent {
 			t.Ordering, brokerOrders = Unordered, false
 		}
@@ -134,7 +136,7 @@ func (t *Traits) readMethods(layers []message.Subscriber, attempts int) {
 		t.Requeue = s.GiveBack
 	}
 	if s, i := find[interface{ InFlight() int }](layers); i >= 0 {
-		t.InFlight = s.InFlight()
+		t.InFlight, t.WrapsInFlight = s.InFlight(), i > 0
 	}
 	for i, layer := range layers {
 		deadLetters := t.readPrivate(layer)

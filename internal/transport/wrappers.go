@@ -56,11 +56,7 @@ func ForBatches(s message.Subscriber, size int) message.Subscriber {
 }
 
 func packageOf(s message.Subscriber) string {
-	t := reflect.TypeOf(s)
-	if t.Kind() == reflect.Pointer {
-		t = t.Elem()
-	}
-	return t.PkgPath()
+	return reflect.Indirect(reflect.ValueOf(s)).Type().PkgPath()
 }
 
 // Parallel returns a subscriber with n messages in flight. After an error, the result fails to subscribe.
