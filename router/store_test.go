@@ -60,7 +60,9 @@ func TestA22_A1_ServiceWithAWrappedStore(t *testing.T) {
 			work, runs := uow.New(uow.SQLX(openSQLite(t)), dialect.SQLite), 0
 			var b *bench
 			for _, service := range []string{"", "shop"} {
-				b = newBench(t, func(c *router.Config) { *c = router.Config{Inbox: wrap(inboxstore.New(work)), Service: service} })
+				b = newBench(t, func(c *router.Config) {
+					*c = router.Config{Inbox: wrap(inboxstore.New(work)), Service: service, Accepted: inboxstore.SubscriberConfig{Consumer: "ignored"}}
+				})
 				in, msg := make(chan *message.Message), message.NewMessage("m", nil)
 				b.AddConsumerHandler("h", "in", channelSubscriber(in), func(*message.Message) error { runs++; return nil })
 				stopped := b.start(t, t.Context())

@@ -34,8 +34,9 @@ func (c Config) validate(store storeFeatures) error {
 	if errs = append(errs, inboxErr, outboxErr); c.UnitOfWork != nil || storesValid {
 		errs = append(errs, c.UnitOfWork.Validate())
 	}
-	if store.acceptor != nil && inboxErr == nil {
-		p.Check(c.Accepted.Consumer != "", "Accepted.Consumer is set; leave it empty, it is the consumer of each handler")
+	if _, unwrapped := c.Inbox.(inboxstore.Acceptor); store.acceptor != nil && inboxErr == nil {
+		p.Check(unwrapped && c.Accepted.Consumer != "", // earlier releases ignore it for a wrapped store
+			"Accepted.Consumer is set; leave it empty, it is the consumer of each handler")
 		_, err := inboxstore.NewSubscriber(store.acceptor, c.Accepted)
 		errs = append(errs, err)
 	}
