@@ -114,7 +114,7 @@ func (s *Store) Stored(ctx context.Context, consumer string) (Stored, error) {
 	return counts, err
 }
 
-// stored counts both queues of a consumer, and returns how long its oldest accepted message has been due.
+// stored counts both queues of a consumer, and returns how long its oldest accepted message or retry has been due.
 func stored(ctx context.Context, store acceptor, consumer string) (Stored, time.Duration, error) {
 	// A replay moves rows from the first queue to the second. In this order they are not missed.
 	own, err := store.stats(ctx, consumer)
@@ -122,9 +122,9 @@ func stored(ctx context.Context, store acceptor, consumer string) (Stored, time.
 		return Stored{}, 0, err
 	}
 	retries, err := store.stats(ctx, rowformat.RetryQueue(consumer))
-	counts := Stored{Accepted: own.Pending, Leased: own.Leased, Dead: own.Dead, Waiting: retries.Pending + retries.Leased}
+	counts, age := Stored{Accepted: own.Pending, Leased: own.Leased, Dead: own.Dead, Waiting: retries.Pending + retries.Leased}, max(own.OldestAge, retries.OldestAge)
 	if err != nil || own.Pending == 0 {
-		return counts, own.OldestAge, err
+		return counts, age, err
 	}
 	retrying, err := store.countRetrying(ctx, consumer)
 	retrying = min(retrying, own.Pending)
@@ -132,7 +132,7 @@ func stored(ctx context.Context, store acceptor, consumer string) (Stored, time.
 	if own.Pending < outboxstore.StatsLimit { // otherwise the two counts cover different rows
 		counts.Accepted -= retrying
 	}
-	return counts, own.OldestAge, err
+	return counts, age, err
 }
 
 // countRetrying counts the accepted messages that wait for a retry.

@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"slices"
+	"time"
 
 	"github.com/ThreeDotsLabs/watermill/message"
 
@@ -63,7 +64,13 @@ func (m *Memory) stats(ctx context.Context, consumer string) (outboxstore.Stats,
 	if rowformat.IsRetryQueue(consumer) {
 		m.mu.Lock()
 		defer m.mu.Unlock()
-		return outboxstore.Stats{Pending: int64(len(m.retriesOf(rowformat.Consumer(consumer))))}, nil
+		var stats outboxstore.Stats
+		for _, r := range m.retriesOf(rowformat.Consumer(consumer)) {
+			if stats.Pending++; r.receipt == "" {
+				stats.OldestAge = max(stats.OldestAge, time.Since(r.due))
+			}
+		}
+		return stats, nil
 	}
 	stats, err := m.queue(consumer).Stats(ctx)
 	m.mu.Lock()

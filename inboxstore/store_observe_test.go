@@ -1,14 +1,19 @@
 package inboxstore_test
 
 import (
+	"context"
 	"testing"
+	"time"
 
 	"github.com/ThreeDotsLabs/watermill/message"
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+	otelmetric "go.opentelemetry.io/otel/metric"
 	"go.opentelemetry.io/otel/sdk/metric"
 	"go.opentelemetry.io/otel/sdk/metric/metricdata"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/migrate"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
@@ -43,4 +48,39 @@ func TestObserveShowsConsumersThatNobodyHandles(t *testing.T) {
 		}
 	}
 	require.Equal(t, map[string]int64{"old name": 1, "new name": 0}, accepted)
+}
+
+// C12: the age of stored messages includes an overdue retry, so that the alert fires when no consumer runs. A scheduled retry has no age.
+func TestC12_OldestAgeIncludesOverdueRetries(t *testing.T) {
+	db := open(t)
+	require.NoError(t, migrate.Up(t.Context(), db, dialect.SQLite))
+	for name, store := range map[string]interface {
+		Postpone(context.Context, inbox.Postponed, func(int) time.Duration) (int, time.Duration, error)
+		Observe(otelmetric.MeterProvider, func() []string) func()
+	}{"SQLite": inboxstore.New(uow.New(uow.SQL(db), dialect.SQLite)), "memory": inboxstore.NewMemory(uow.NewMemory())} {
+		t.Run(name, func(t *testing.T) {
+			for consumer, delay := range map[string]time.Duration{"overdue": time.Millisecond, "scheduled": time.Hour} {
+				failed := inbox.Postponed{Key: inbox.Key{Consumer: consumer, MessageID: "m"}, UUID: "m", Topic: "orders", Error: "unavailable"}
+				_, _, err := store.Postpone(t.Context(), failed, func(int) time.Duration { return delay })
+				require.NoError(t, err)
+			}
+			require.EventuallyWithT(t, func(c *assert.CollectT) {
+				reader := metric.NewManualReader() // a new observer, because each caches its result
+				defer store.Observe(metric.NewMeterProvider(metric.WithReader(reader)), func() []string { return []string{"overdue", "scheduled"} })()
+				var all metricdata.ResourceMetrics
+				require.NoError(c, reader.Collect(t.Context(), &all))
+				require.NotEmpty(c, all.ScopeMetrics)
+				hasAge := map[string]bool{}
+				for _, m := range all.ScopeMetrics[0].Metrics {
+					if gauge, ok := m.Data.(metricdata.Gauge[float64]); ok {
+						for _, point := range gauge.DataPoints {
+							consumer, _ := point.Attributes.Value("consumer")
+							hasAge[consumer.AsString()] = point.Value > 0
+						}
+					}
+				}
+				assert.Equal(c, map[string]bool{"overdue": true, "scheduled": false}, hasAge)
+			}, 30*time.Second, 5*time.Millisecond)
+		})
+	}
 }

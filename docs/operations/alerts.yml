@@ -27,7 +27,7 @@ groups:
         for: 5m
         labels: {severity: page}
         annotations:
-          summary: Accepted messages are not handled by {{ $labels.consumer }}; the oldest has waited for {{ $value | humanizeDuration }}.
+          summary: Accepted messages or retries are not handled by {{ $labels.consumer }}; the oldest has waited for {{ $value | humanizeDuration }}.
           runbook: docs/operations/runbook.md#watermillinboxacceptedstuck
 
       - alert: WatermillInboxNoDepth
