@@ -23,10 +23,7 @@ type guard struct {
 }
 
 func (r *Router) guard(decorated message.Subscriber) (message.Subscriber, error) {
-	inner, err := expose(decorated)
-	if err != nil {
-		return nil, err
-	}
+	inner := expose(decorated)
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.subscribers = append(r.subscribers, inner)

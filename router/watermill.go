@@ -150,12 +150,11 @@ func (s handlerSpec) subscriber() message.Subscriber {
 
 // expose rebuilds Watermill's decorator around a configured subscriber, for a handler of the embedded router that has none.
 // If this version of Watermill does not allow that, it returns the decorator unchanged.
-func expose(decorated message.Subscriber) (message.Subscriber, error) {
-	inner, decorate, ok := transport.Split(decorated)
-	if !ok || isConfigured(inner) {
-		return decorated, nil
+func expose(decorated message.Subscriber) message.Subscriber {
+	if inner, transform := transport.Split(decorated); inner != nil && transform != nil && !isConfigured(inner) {
+		decorated, _ = message.MessageTransformSubscriberDecorator(transform)(configure(inner, func(*handlerSpec) {})) // never fails
 	}
-	return decorate(configure(inner, func(*handlerSpec) {}))
+	return decorated
 }
 
 // identify completes the spec of a handler of the embedded router. It sends a probe message through Watermill's decorator.

@@ -60,13 +60,10 @@ func field(v reflect.Value, path ...string) reflect.Value {
 	return v
 }
 
-// Split returns the subscriber inside a message.MessageTransformSubscriberDecorator, and a decorator with the same transform.
+// Split returns the subscriber and the transform of a message.MessageTransformSubscriberDecorator. A result is nil if it cannot be read.
 // Watermill's router hides each handler's subscriber in such a decorator.
-func Split(decorated message.Subscriber) (inner message.Subscriber, decorate message.SubscriberDecorator, ok bool) {
+func Split(decorated message.Subscriber) (inner message.Subscriber, transform func(*message.Message)) {
 	inner, _ = unwrap.Field[message.Subscriber](decorated)
-	transform, _ := unwrap.Field[func(*message.Message)](decorated)
-	if inner == nil || transform == nil {
-		return nil, nil, false
-	}
-	return inner, message.MessageTransformSubscriberDecorator(transform), true
+	transform, _ = unwrap.Field[func(*message.Message)](decorated)
+	return inner, transform
 }
