@@ -81,6 +81,7 @@ linters:
             - github.com/ThreeDotsLabs/watermill/message$
             - github.com/watermill-inbox/watermill-inbox/dialect
             - github.com/watermill-inbox/watermill-inbox/inbox$
+            - github.com/watermill-inbox/watermill-inbox/internal/logline
             - github.com/watermill-inbox/watermill-inbox/internal/fingerprint
             - github.com/watermill-inbox/watermill-inbox/internal/storage
             - github.com/watermill-inbox/watermill-inbox/internal/rowformat
@@ -106,6 +107,7 @@ linters:
             - github.com/cenkalti/backoff/v5
             - github.com/watermill-inbox/watermill-inbox/dialect$ # the classes of errors in which uow answers
             - github.com/watermill-inbox/watermill-inbox/inbox$
+            - github.com/watermill-inbox/watermill-inbox/internal/logline
             - github.com/watermill-inbox/watermill-inbox/internal/rowformat
             - github.com/watermill-inbox/watermill-inbox/internal/delivery
             - github.com/watermill-inbox/watermill-inbox/internal/pipeline
@@ -132,6 +134,7 @@ linters:
             - github.com/watermill-inbox/watermill-inbox/dialect
             - github.com/watermill-inbox/watermill-inbox/inbox$
             - github.com/watermill-inbox/watermill-inbox/inboxstore
+            - github.com/watermill-inbox/watermill-inbox/internal/logline
             - github.com/watermill-inbox/watermill-inbox/internal/delivery
             - github.com/watermill-inbox/watermill-inbox/internal/storage
             - github.com/watermill-inbox/watermill-inbox/internal/rowformat
@@ -169,6 +172,7 @@ linters:
             - github.com/watermill-inbox/watermill-inbox/dialect$
             - github.com/watermill-inbox/watermill-inbox/inbox$
             - github.com/watermill-inbox/watermill-inbox/inboxstore
+            - github.com/watermill-inbox/watermill-inbox/internal/logline
             - github.com/watermill-inbox/watermill-inbox/internal/timeutil
             - github.com/watermill-inbox/watermill-inbox/internal/fingerprint
             - github.com/watermill-inbox/watermill-inbox/internal/storage
