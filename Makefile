@@ -1,21 +1,21 @@
 SHELL := /bin/bash
 
-# The linter is pinned: another version finds other things. Its name carries the version, so a new pin is a new file.
+# The linter is pinned because findings differ between versions. The version is in the file name, so a new pin triggers an install.
 LINT_VERSION := v2.15.0
 LINT         := .bin/golangci-lint-$(LINT_VERSION)
 APIDIFF      := golang.org/x/exp/cmd/apidiff@v0.0.0-20261211212107-2c960c75c82f
 
-# The race detector needs a C compiler; `make test-extended RACE=` disables it. A busy machine may take long for one package.
-# C that was translated into Go, SQLite above all, keeps its data outside of Go's heap, where the detector sees nothing. It is left
-# out: it would take several times as long.
+# The race detector needs a C compiler; `make test-extended RACE=` disables it.
+# SQLite's translated C code is excluded: its data is outside the Go heap, where the detector cannot see it, and
+# instrumenting it makes the tests several times slower.
 TRANSLATED := modernc.org/sqlite/lib modernc.org/libc/... modernc.org/memory
 RACE    ?= -race $(foreach package,$(TRANSLATED),'-gcflags=$(package)=-race=false -d=checkptr=0')
-# A process with the race detector in it sleeps for a second as it ends, and the tests start hundreds.
+# A race-enabled process sleeps for a second at exit, and the tests start hundreds of processes.
 export GORACE ?= atexit_sleep_ms=0
 TIMEOUT ?= 40m
 
-# The modules of go.work. The library's own go.mod holds the oldest versions that it works with, and make test-extended uses those.
-# What programs, benchmarks and whole-system tests need stands in modules of their own, so that no user gets it.
+# The modules of go.work. The library's own go.mod holds the oldest supported versions, and make test-extended uses those.
+# Programs, benchmarks and end-to-end tests are separate modules, so that users do not inherit their dependencies.
 LIBRARY := github.com/watermill-inbox/watermill-inbox
 PACKAGES = $(patsubst $(LIBRARY)%,.%/...,$(shell GOWORK= go list -m -mod=readonly))
 
@@ -36,20 +36,20 @@ help: ## Print this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-14s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
 .PHONY: demo
-demo: ## See duplicates, with and without the library: orders in processes that are killed; nothing to install
+demo: ## Handle orders while killing processes, with and without the inbox; needs no server
 	go run ./examples/orders
 
 .PHONY: console
-console: ## See the page for operators over a shop in which much goes wrong; nothing to install
+console: ## Serve the web console for a sample shop with failing messages; needs no server
 	go run ./examples/console
 
 .PHONY: demo-real
-demo-real: ## Run the demo on a real Postgres and RabbitMQ; ARGS=-mysql takes MariaDB
+demo-real: ## Run the demo on Postgres and RabbitMQ; ARGS=-mysql uses MariaDB
 	$(WITH_SERVICES) -- go run ./examples/orders -real $(ARGS)
 
-# Built first: "go run" calls Ctrl-C a failure.
+# The program is built first because "go run" reports Ctrl-C as a failure.
 .PHONY: services
-services: ## Start the servers for programs and tests of yours, print the variables to export, wait for Ctrl-C
+services: ## Start temporary servers, print their environment variables, and wait for Ctrl-C
 	@go build -o .bin/services ./tests/services/run && exec .bin/services
 
 .PHONY: test-unit
@@ -84,7 +84,7 @@ test-extended: ## Test with the race detector, all servers and the oldest depend
 	@$(WITH_SERVICES) -- $(GOTEST) -extended -- -parallel 3 $(RACE) $(TEST_FLAGS)
 
 .PHONY: lint
-lint: $(LINT) ## Run the linters, the import rules among them
+lint: $(LINT) ## Run the linters, including the import rules
 	$(LINT) run --allow-parallel-runners $(PACKAGES)
 
 $(LINT):
@@ -96,7 +96,7 @@ fmt: $(LINT) ## Format every file
 	$(LINT) fmt ./...
 
 .PHONY: verify
-verify: api ## Check modules, formatting, generated code, and that no exported name is gone
+verify: api ## Check modules, formatting, generated code and API compatibility
 	.ci/tidy -diff
 	@unformatted=$$(gofmt -l .); \
 	if [ -n "$$unformatted" ]; then echo "not formatted, run make fmt:" $$unformatted >&2; exit 1; fi
@@ -106,19 +106,19 @@ verify: api ## Check modules, formatting, generated code, and that no exported n
 	  if [ "$$before" != "$$(git status --porcelain; git diff)" ]; then \
 	    echo "generated files are not current: commit what go generate changed" >&2; git status --short >&2; exit 1; fi; fi
 
-# Another SEED has other faults in another order. BROKEN=inbox-off and its kin, which a wrong name lists, run a
-# program that is wrong, and end with a violation. DATABASE=mariadb takes that in place of Postgres.
+# SEED selects the faults and their order. BROKEN=inbox-off runs a deliberately broken program, which must end with
+# a violation; an unknown value lists the variants. DATABASE=mariadb uses MariaDB instead of Postgres.
 SEED    ?= $(shell date +%s)
 MINUTES ?= 1
 DATABASE ?= postgres
 
 .PHONY: faults
-faults: ## Break everything around producers and consumers, by a seed: SEED=n MINUTES=m
+faults: ## Inject random faults into producers, consumers and servers: SEED=n MINUTES=m
 	go run ./tests/e2e/faults/run -seed $(SEED) -minutes $(MINUTES) -broken "$(BROKEN)" -database "$(DATABASE)"
 
-# BENCH="-run '^F' -rounds 3 -json bench.json -chart bench.svg" narrows it and keeps the figures.
+# BENCH="-run '^F' -rounds 3 -json bench.json -chart bench.svg" selects cases and saves the results.
 .PHONY: bench
-bench: ## Measure the library against what is used today, on real servers: half an hour
+bench: ## Benchmark the library against Watermill and hand-written code; takes about 30 minutes
 	go run ./tests/bench $(BENCH)
 
 .PHONY: api
@@ -128,9 +128,9 @@ api: ## Check that a program written for an earlier release still compiles; part
 	  if [ -n "$$broken" ]; then \
 	    printf '%s\n' "$$broken" "programs written for $$released no longer compile: keep the old name, deprecated, beside the new" >&2; exit 1; fi; done
 
-# Pinned as the linter is; what it knows it asks vuln.go.dev for, each time.
+# govulncheck is pinned, but it downloads the current database from vuln.go.dev on each run.
 .PHONY: vuln
-vuln: ## Look for known vulnerabilities in what the code calls
+vuln: ## Check for known vulnerabilities
 	go run golang.org/x/vuln/cmd/govulncheck@v1.11.0 $(PACKAGES)
 
 .PHONY: tidy
@@ -142,5 +142,5 @@ release: ## Tag and push the published modules under one version: VERSION=v1.2.3
 	.ci/release "$(VERSION)" $(REMOTE)
 
 .PHONY: clean
-clean: ## Delete what was built here
+clean: ## Delete build output
 	rm -rf .bin coverage.*

@@ -5,7 +5,7 @@
 //
 //   - [github.com/watermill-inbox/watermill-inbox/router] runs handlers with deduplication, retries and the outbox. Start here.
 //   - [github.com/watermill-inbox/watermill-inbox/uow] manages transactions. Handlers get theirs from uow.Tx.
-//   - [github.com/watermill-inbox/watermill-inbox/inboxstore] records handled messages, and stores accepted, retrying and dead ones.
+//   - [github.com/watermill-inbox/watermill-inbox/inboxstore] records processed messages, and stores accepted, retrying and dead ones.
 //   - [github.com/watermill-inbox/watermill-inbox/outboxstore] stores outgoing messages and forwards them to the broker.
 //   - [github.com/watermill-inbox/watermill-inbox/dialect] selects the database: PostgreSQL, MySQL, MariaDB or SQLite.
 //   - [github.com/watermill-inbox/watermill-inbox/migrate] creates and upgrades the tables.
@@ -14,7 +14,7 @@
 //
 //   - [github.com/watermill-inbox/watermill-inbox/middleware] marks errors as permanent, and has the pipeline for a plain Watermill router.
 //   - [github.com/watermill-inbox/watermill-inbox/router/rabbitmq] is a RabbitMQ subscriber and publisher with confirms and concurrency.
-//   - [github.com/watermill-inbox/watermill-inbox/console] is a web console for dead and waiting messages.
+//   - [github.com/watermill-inbox/watermill-inbox/console] is a web console for inspecting and replaying messages.
 //   - [github.com/watermill-inbox/watermill-inbox/inbox] defines the keys and errors that stores and middlewares share.
 //   - The packages under uow adapt pgx, MySQL, ent and watermill-sql.
 //   - The command cmd/watermill-inbox migrates, checks and operates the tables.

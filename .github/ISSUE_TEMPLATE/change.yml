@@ -1,4 +1,4 @@
-name: Something is missing
+name: Feature request
 description: A database, a transport, a setting, a page of the documentation
 labels: [enhancement]
 body:
@@ -12,4 +12,4 @@ body:
     id: proposal
     attributes:
       label: What would you like to write instead?
-      description: A few lines of code as you wish they worked, if you have an idea
+      description: Optional: a few lines of code that show the API you would like

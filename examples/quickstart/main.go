@@ -1,6 +1,5 @@
-// The README's first program: a billing consumer on Postgres and RabbitMQ that charges each order
-// once, however often the broker delivers it or somebody places it, and a producer whose event is
-// published if and only if its order is committed. Run it again: order 1 has one charge still.
+// Quickstart is the README's example, on PostgreSQL and RabbitMQ. It publishes an order through the
+// outbox and charges it in an idempotent consumer. Running it twice charges the order only once.
 package main
 
 import (
@@ -39,14 +38,14 @@ func main() {
 	url := cmp.Or(os.Getenv("AMQP_URL"), os.Getenv("WATERMILL_INBOX_AMQP_URL"))
 	if dsn == "" || url == "" {
 		log.Fatal("set WATERMILL_INBOX_DSN and WATERMILL_INBOX_AMQP_URL, such as postgres://localhost/app and amqp://guest:guest@localhost:5672/; " +
-			"make services starts both servers and prints the lines")
+			"make services starts both servers and prints these variables")
 	}
 
 	db, err := sqlx.Open("postgres", dsn)
 	check(err)
 	defer db.Close()
-	db.SetMaxOpenConns(20) // 16 messages are handled at a time
-	db.SetMaxIdleConns(20) // else Go closes many connections after their transaction
+	db.SetMaxOpenConns(20) // a handler processes 16 messages concurrently
+	db.SetMaxIdleConns(20) // database/sql keeps only 2 idle connections by default
 	check(migrate.Up(ctx, db.DB, dialect.Postgres))
 	_, err = db.Exec(`CREATE TABLE IF NOT EXISTS charges (order_id text NOT NULL)`)
 	check(err)
@@ -54,7 +53,7 @@ func main() {
 	queues := func(consumer string) amqp.Config {
 		return amqp.NewDurablePubSubConfig(url, amqp.GenerateQueueNameTopicNameWithSuffix(consumer))
 	}
-	// Each consumer has a queue of its own: on one queue they would share the messages, and each event would reach only one of them.
+	// Each consumer needs its own queue. On a shared queue, each event reaches only one consumer.
 	queue := func(consumer string) message.Subscriber {
 		subscriber, err := rabbitmq.NewSubscriber(rabbitmq.SubscriberConfig{Config: queues(consumer)}, logger)
 		check(err)
@@ -68,7 +67,7 @@ func main() {
 }
 
 func run(ctx context.Context, db *sqlx.DB, queue func(consumer string) message.Subscriber, publisher message.Publisher, logger watermill.LoggerAdapter, order string) error {
-	work := uow.New(uow.SQLX(db), dialect.Postgres) // db is yours to open and close
+	work := uow.New(uow.SQLX(db), dialect.Postgres) // the caller opens and closes db
 	inbox, outbox := inboxstore.New(work), outboxstore.New(work)
 
 	r, err := router.New(router.Config{Inbox: inbox, Outbox: outbox, Publisher: publisher}, logger)
@@ -82,7 +81,7 @@ func run(ctx context.Context, db *sqlx.DB, queue func(consumer string) message.S
 		}
 		log.Printf("charging order %s", msg.Payload)
 		_, err = tx.ExecContext(msg.Context(), `INSERT INTO charges (order_id) VALUES ($1)`, string(msg.Payload))
-		return err // committed with the inbox row, or not at all
+		return err // nil commits the charge and the inbox row together
 	})
 
 	go func() {
@@ -92,11 +91,11 @@ func run(ctx context.Context, db *sqlx.DB, queue func(consumer string) message.S
 	return r.Run(ctx)
 }
 
-// place writes an order and stages its event in one transaction. The event's id is made of the order's own key: whoever places
-// an order again, because the answer was lost say, sends the same event.
+// place writes an order and its event in one transaction. The event's ID is derived from the order,
+// so a client that retries the request produces a duplicate, not a second event.
 func place(ctx context.Context, work *uow.UnitOfWork, outbox *outboxstore.Store, order string) error {
 	return work.Do(ctx, func(ctx context.Context) error {
-		// … insert the order with uow.Tx here; the event is committed with it, or not at all.
+		// Insert the order here with uow.Tx. It commits together with the event.
 		msg := message.NewMessageWithContext(ctx, "placed-"+order, []byte(order))
 		return outbox.Publisher().Publish("orders_placed", msg)
 	})

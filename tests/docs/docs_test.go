@@ -42,11 +42,11 @@ func TestDocumentsNameTestsThatExist(t *testing.T) {
 		}
 	}
 	all := source.String()
-	for _, document := range []string{"docs/guarantees.md", "CONTRIBUTING.md"} {
+	for document, atLeast := range map[string]int{"tests/README.md": 500, "CONTRIBUTING.md": 1} {
 		text, err := os.ReadFile(filepath.Join(root, document))
 		require.NoError(t, err)
 		named := regexp.MustCompile("`((?:Test|Fuzz|Example|[A-D][0-9]+_)[A-Za-z0-9_]*)`").FindAllStringSubmatch(string(text), -1)
-		require.Greater(t, len(named), 10)
+		require.GreaterOrEqual(t, len(named), atLeast, document)
 		for _, m := range named {
 			found := strings.Contains(all, "func "+m[1]+"(") || strings.Contains(all, `"`+m[1]+`"`)
 			require.True(t, found, "%s names %s", document, m[1])
@@ -58,8 +58,9 @@ func TestDocumentsNameTestsThatExist(t *testing.T) {
 func TestGuaranteesCoverEveryStatement(t *testing.T) {
 	page, err := os.ReadFile(filepath.Join(root, "docs/guarantees.md"))
 	require.NoError(t, err)
-	promises, tests, found := strings.Cut(string(page), "\n## Tests\n")
-	require.True(t, found)
+	index, err := os.ReadFile(filepath.Join(root, "tests/README.md"))
+	require.NoError(t, err)
+	promises, tests := string(page), string(index)
 	numbers := func(text, next string) (all []string) {
 		for _, m := range regexp.MustCompile(`(?m)^\| ([A-E][0-9]+) \| `+next).FindAllStringSubmatch(text, -1) {
 			all = append(all, m[1])
