@@ -1,4 +1,4 @@
-# Prometheus rules. What each alert means and what to do: runbook.md. "page" wants somebody now, "ticket" today.
+# Prometheus alerting rules. runbook.md explains each alert. Severity "page" needs action now, "ticket" within a day.
 groups:
   - name: watermill-inbox
     rules:
@@ -7,10 +7,10 @@ groups:
         for: 5m
         labels: {severity: page}
         annotations:
-          summary: Committed messages of {{ $labels.job }} are not published; the oldest has waited for {{ $value | humanizeDuration }}.
+          summary: Outbox messages of {{ $labels.job }} are not being published; the oldest has been due for {{ $value | humanizeDuration }}.
           runbook: docs/operations/runbook.md#watermillinboxoutboxstuck
 
-      # A message whose failures do not count is due anew each time it is tried, so its age does not show it.
+      # A failure that is not counted can reset the message's due time, so oldest_age may not reveal it.
       - alert: WatermillInboxOutboxFailing
         expr: >-
           (sum by (job, topic) (increase(watermill_inbox_outbox_unavailable_total[5m])) > 0
@@ -19,7 +19,7 @@ groups:
         for: 5m
         labels: {severity: page}
         annotations:
-          summary: Messages of {{ $labels.job }} for {{ $labels.topic }} are tried again and again, and none is published.
+          summary: Every attempt of {{ $labels.job }} to publish to {{ $labels.topic }} is failing.
           runbook: docs/operations/runbook.md#watermillinboxoutboxfailing
 
       - alert: WatermillInboxAcceptedStuck
@@ -27,7 +27,7 @@ groups:
         for: 5m
         labels: {severity: page}
         annotations:
-          summary: Accepted messages or retries are not handled by {{ $labels.consumer }}; the oldest has waited for {{ $value | humanizeDuration }}.
+          summary: Consumer {{ $labels.consumer }} is not handling its accepted messages or retries; the oldest has been due for {{ $value | humanizeDuration }}.
           runbook: docs/operations/runbook.md#watermillinboxacceptedstuck
 
       - alert: WatermillInboxNoDepth
@@ -38,7 +38,7 @@ groups:
         for: 5m
         labels: {severity: page}
         annotations:
-          summary: No process of {{ or $labels.job "any service" }} shows how much its tables hold; the database does not answer, or nothing runs.
+          summary: No process of {{ or $labels.job "any service" }} reports its backlog; the database is unavailable or the service is down.
           runbook: docs/operations/runbook.md#watermillinboxnodepth
 
       - alert: WatermillInboxWorkLost
@@ -55,21 +55,21 @@ groups:
         for: 10m
         labels: {severity: page}
         annotations:
-          summary: More than a fifth of the runs of {{ $labels.consumer }} fail.
+          summary: More than 20% of the handler runs of {{ $labels.consumer }} fail.
           runbook: docs/operations/runbook.md#watermillinboxhandlerfailing
 
       - alert: WatermillInboxDeadMessages
         expr: max by (job, consumer) (watermill_inbox_stored_depth{state="dead"}) > 0
         labels: {severity: ticket}
         annotations:
-          summary: "{{ $value }} messages could not be handled by {{ $labels.consumer }} and wait for a person."
+          summary: "Consumer {{ $labels.consumer }} has {{ $value }} dead messages."
           runbook: docs/operations/runbook.md#watermillinboxdeadmessages
 
       - alert: WatermillInboxOutboxDeadMessages
         expr: max by (job) (watermill_inbox_outbox_depth{state="dead"}) > 0
         labels: {severity: ticket}
         annotations:
-          summary: "{{ $value }} messages of {{ $labels.job }} were refused by the broker and wait for a person."
+          summary: "The outbox of {{ $labels.job }} has {{ $value }} dead messages."
           runbook: docs/operations/runbook.md#watermillinboxoutboxdeadmessages
 
       - alert: WatermillInboxLeaseLost
@@ -78,5 +78,5 @@ groups:
           or sum by (job, consumer) (increase(watermill_inbox_lease_lost_total[15m])) > 0
         labels: {severity: ticket}
         annotations:
-          summary: Work of {{ $labels.topic }}{{ $labels.consumer }} outlived its lease and is done twice.
+          summary: A lease for {{ $labels.topic }}{{ $labels.consumer }} expired; a message may have been published or handled twice.
           runbook: docs/operations/runbook.md#watermillinboxleaselost

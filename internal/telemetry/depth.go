@@ -11,36 +11,37 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/timeutil"
 )
 
-// Depth is how much is in a queue.
+// Depth is the size and age of a queue's backlog.
 type Depth struct {
-	Consumer  string // none: the outbox
+	Consumer  string // empty for the outbox
 	States    map[string]int64
 	OldestAge time.Duration
 }
 
 const (
-	// lookEvery is how long a look at the database is good for; one that takes long is good for longer,
-	// so that looking takes at most a twentieth of the time.
+	// lookEvery is the minimum time for which a query result is cached. A slow result is cached for
+	// lookShare times the query's duration, so that the queries use at most 5% of the time.
 	lookEvery = 5 * time.Second
 	lookShare = 20
-	// lookTimeout bounds one look, patience how long a collection of metrics waits for it.
+	// lookTimeout limits one query. patience limits how long a metrics collection waits for it.
 	lookTimeout = 10 * time.Second
 	patience    = time.Second
 )
 
-// Observe shows what look returns as the gauges "depth" and "oldest_age" of a queue, until stop is called.
-// It looks only when metrics are collected, at most every few seconds and never twice at a time. While
-// the database is away nothing is shown, and no collection waits for it. A nil provider is
-// OpenTelemetry's global one.
+// Observe reports the result of look as the queue's "depth" and "oldest_age" gauges until stop is
+// called. A nil provider means OpenTelemetry's global provider.
+//
+// It calls look only when metrics are collected, at most every few seconds, and never concurrently.
+// After look fails, the gauges are absent and collections do not wait for the next call.
 func Observe(provider metric.MeterProvider, queue string, look func(context.Context) ([]Depth, error)) (stop func()) {
 	m := newMeter(provider, "")
 	depth, _ := m.Int64ObservableGauge(queue+"depth", metric.WithUnit("{message}"),
-		metric.WithDescription("Messages that are not finished, by state. 10,000 means at least that many."))
+		metric.WithDescription("Unfinished and dead messages, by state. Counting stops at 10,000."))
 	oldest, _ := m.Float64ObservableGauge(queue+"oldest_age", metric.WithUnit("s"),
-		metric.WithDescription("How long the oldest waiting message has been due."))
+		metric.WithDescription("Time since the oldest unclaimed message became due, including overdue retries."))
 	ctx, cancel := context.WithCancel(context.Background())
 	w := &watch{ctx: ctx, look: look}
-	// It fails only for instruments of another meter.
+	// RegisterCallback fails only for instruments of another meter.
 	registration, _ := m.RegisterCallback(func(ctx context.Context, o metric.Observer) error {
 		for _, d := range w.depths(ctx) {
 			var of []attribute.KeyValue
@@ -61,19 +62,20 @@ func Observe(provider metric.MeterProvider, queue string, look func(context.Cont
 	}
 }
 
-// watch remembers the last look.
+// watch caches the result of the last query.
 type watch struct {
-	ctx  context.Context // ends with the observation
+	ctx  context.Context // canceled when the observation stops
 	look func(context.Context) ([]Depth, error)
 
 	mu      sync.Mutex
 	known   []Depth
-	until   time.Time     // when the next look is due
-	looking chan struct{} // closed when the look that is under way has ended; nil: there is none
-	failed  bool          // the last look
+	until   time.Time     // when the cached result expires
+	looking chan struct{} // closed when the running query ends; nil if none is running
+	failed  bool          // whether the last query failed
 }
 
-// depths gives what is known, after a look if that is due and does not take long.
+// depths returns the cached result. If the result has expired, depths starts a query and waits
+// briefly for it.
 func (w *watch) depths(ctx context.Context) []Depth {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -97,7 +99,7 @@ func (w *watch) refresh(looking chan struct{}) {
 	depths, err := w.look(ctx)
 	good := max(lookEvery, lookShare*time.Since(start))
 	if err != nil {
-		depths, good = nil, lookEvery // what was true before may be true no longer
+		depths, good = nil, lookEvery // a stale result would hide the outage
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -105,7 +107,7 @@ func (w *watch) refresh(looking chan struct{}) {
 	w.until = time.Now().Add(good)
 }
 
-// end waits for a look that is under way; its context has ended.
+// end waits for the running query, if any. The caller has already canceled its context.
 func (w *watch) end() {
 	w.mu.Lock()
 	looking := w.looking

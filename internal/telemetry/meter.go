@@ -1,6 +1,6 @@
-// Package telemetry holds the library's metrics: their names and meanings, and the instruments, which
-// are made once, with one attribute set a consumer or topic. Without a meter provider a measurement
-// costs a few nanoseconds and no clock is read.
+// Package telemetry defines the library's metrics and their OpenTelemetry instruments. Attribute
+// sets are created once per consumer or topic. Without a meter provider, a measurement costs a few
+// nanoseconds and does not read the clock.
 package telemetry
 
 import (
@@ -15,13 +15,13 @@ import (
 	"go.opentelemetry.io/otel/metric/noop"
 )
 
-// Scope names the library to OpenTelemetry.
+// Scope is the library's OpenTelemetry instrumentation scope.
 const Scope = "github.com/watermill-inbox/watermill-inbox"
 
-// buckets of every duration, in seconds: from a commit on a fast disk to a message that waited for a day.
+// buckets are the histogram boundaries in seconds. They range from a fast commit to a day of lag.
 var buckets = []float64{0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30, 60, 300, 1800, 7200, 86400}
 
-// meter makes instruments whose measurements are told apart by one label.
+// meter creates instruments that share one attribute, named by label.
 type meter struct {
 	metric.Meter
 	label     string
@@ -30,7 +30,7 @@ type meter struct {
 	known     sync.Map // value of the label → *options
 }
 
-// options are the attributes of one value of the label, as the instruments take them.
+// options holds the prebuilt attribute options for one value of the label.
 type options struct {
 	add    []metric.AddOption
 	record []metric.RecordOption
@@ -43,7 +43,8 @@ func newMeter(provider metric.MeterProvider, label string) *meter {
 	return &meter{Meter: provider.Meter(Scope), label: label}
 }
 
-// The API's only error is an invalid name, and it returns a working no-op with it.
+// Creating an instrument fails only for an invalid name, and still returns a usable instrument, so
+// the errors below are ignored.
 
 func (m *meter) counter(name, unit, description string) Counter {
 	instrument, _ := m.Int64Counter(name, metric.WithUnit(unit), metric.WithDescription(description))
@@ -58,8 +59,9 @@ func (m *meter) duration(name, description string) Duration {
 	return d
 }
 
-// enabled asks an instrument whether anybody wants its measurements. Only those of OpenTelemetry 1.40 and newer can say;
-// to require that would break services with an older SDK.
+// enabled returns a function that reports whether the instrument's measurements are recorded.
+// Instruments have an Enabled method only since OpenTelemetry 1.40, and requiring that version
+// would break services with an older SDK.
 func enabled(instrument any) func(context.Context) bool {
 	if asked, ok := instrument.(interface{ Enabled(context.Context) bool }); ok {
 		return asked.Enabled
@@ -72,8 +74,8 @@ func enabled(instrument any) func(context.Context) bool {
 	return func(context.Context) bool { return wanted }
 }
 
-// of gives the attributes of a value; none for "". A value that is new shows all of its counters at 0,
-// because a counter that appears with its first event hides that event from a rate.
+// of returns the attribute options for a label value, or no attributes for "". For a new value it
+// initializes every counter to 0, because a rate misses the event that creates a counter.
 func (m *meter) of(value string) *options {
 	if known, ok := m.known.Load(value); ok {
 		return known.(*options)
@@ -91,15 +93,15 @@ func (m *meter) of(value string) *options {
 	return known.(*options)
 }
 
-// Announce shows the counters of a consumer or topic before anything has happened.
+// Announce initializes the counters of a consumer or topic to 0.
 func (m *meter) Announce(value string) { m.of(value) }
 
-// Timed reports whether any duration is wanted.
+// Timed reports whether any of the meter's histograms is recorded.
 func (m *meter) Timed(ctx context.Context) bool {
 	return slices.ContainsFunc(m.durations, func(d Duration) bool { return d.enabled(ctx) })
 }
 
-// Now reads the clock if any duration is wanted; else it is zero.
+// Now returns the current time if any histogram is recorded, and the zero time otherwise.
 func (m *meter) Now(ctx context.Context) time.Time {
 	if m.Timed(ctx) {
 		return time.Now()
@@ -121,15 +123,16 @@ func (c Counter) Add(ctx context.Context, n int64, of string) {
 	}
 }
 
-// Duration measures how long something of a consumer or topic took.
+// Duration is a histogram of durations, per consumer or topic.
 type Duration struct {
 	meter      *meter
 	instrument metric.Float64Histogram
 	enabled    func(context.Context) bool
 }
 
-// Since records the time since start, and returns the present one, from which the next duration may be
-// measured. A start of zero, as [meter.Now] gives it, records nothing.
+// Since records the time elapsed since start. It returns the current time, which can start the next
+// measurement. If start is zero, as returned by [meter.Now] when metrics are off, it records
+// nothing.
 func (d Duration) Since(ctx context.Context, start time.Time, of string) time.Time {
 	if start.IsZero() {
 		return start

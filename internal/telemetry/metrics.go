@@ -2,71 +2,98 @@ package telemetry
 
 import "go.opentelemetry.io/otel/metric"
 
-// Inbox are the metrics of handlers, each with the attribute "consumer".
+// Inbox holds the handler metrics. Each has the attribute "consumer".
 type Inbox struct {
 	*meter
 	Handled, Skipped, Failed, Abandoned, AbandonRefused, InFlight, Dead, LeaseLost Counter
 	Stage, Handler, Commit                                                         Duration
 }
 
-// NewInbox makes them. A nil provider is OpenTelemetry's global one.
+// NewInbox creates the handler metrics. A nil provider means OpenTelemetry's global provider.
 func NewInbox(provider metric.MeterProvider) *Inbox {
 	m := newMeter(provider, "consumer")
 	return &Inbox{
 		meter:          m,
-		Handled:        m.counter("watermill_inbox.handled", "{message}", "Messages whose handler succeeded and whose transaction was committed."),
-		Skipped:        m.counter("watermill_inbox.skipped", "{delivery}", "Deliveries of messages that were handled already."),
-		Failed:         m.counter("watermill_inbox.failed", "{run}", "Runs of a handler that failed and were rolled back."),
-		Abandoned:      m.counter("watermill_inbox.abandoned", "{delivery}", "Deliveries that were given back to the broker, whatever the reason; they come again."),
-		AbandonRefused: m.counter("watermill_inbox.abandon_refused", "{message}", "Failed messages whose handler had committed their transaction itself; what had not run never will."),
-		InFlight:       m.counter("watermill_inbox.in_flight", "{delivery}", "Deliveries put off because another one of the message was being handled."),
-		Dead:           m.counter("watermill_inbox.dead", "{message}", "Messages kept as dead rows."),
-		LeaseLost:      m.counter("watermill_inbox.lease_lost", "{run}", "Runs in leased mode that outlived their lease and were not completed."),
-		Stage:          m.duration("watermill_inbox.stage.duration", "Staging of inbox rows, with the wait for another delivery of the message."),
-		Handler:        m.duration("watermill_inbox.handler.duration", "Runs of a handler, with the staging of what it returned."),
-		Commit:         m.duration("watermill_inbox.commit.duration", "Commits of handlers' transactions."),
+		Handled:        m.counter("watermill_inbox.handled", "{message}", "Messages that were processed: the handler succeeded and the transaction committed."),
+		Skipped:        m.counter("watermill_inbox.skipped", "{delivery}", "Deliveries that were skipped as duplicates."),
+		Failed:         m.counter("watermill_inbox.failed", "{run}", "Handler runs that failed. Each immediate retry is a separate run."),
+		Abandoned:      m.counter("watermill_inbox.abandoned", "{delivery}", "Deliveries that were returned to the broker for redelivery, for any reason."),
+		AbandonRefused: m.counter("watermill_inbox.abandon_refused", "{message}", "Messages whose handler committed the transaction itself and then failed. They are not retried."),
+		InFlight:       m.counter("watermill_inbox.in_flight", "{delivery}", "Deliveries that could not run because another delivery of the same message was running."),
+		Dead:           m.counter("watermill_inbox.dead", "{message}", "Messages that became dead in the inbox."),
+		LeaseLost:      m.counter("watermill_inbox.lease_lost", "{run}", "Handler runs in leased mode whose result was discarded because the lease was lost."),
+		Stage:          m.duration("watermill_inbox.stage.duration", "Time to insert the inbox row, including any wait for a concurrent delivery of the same message."),
+		Handler:        m.duration("watermill_inbox.handler.duration", "Time to run the handler and write the messages that it returned to the outbox."),
+		Commit:         m.duration("watermill_inbox.commit.duration", "Time to commit the handler's transaction."),
 	}
 }
 
-// Queue are the metrics of what is delivered out of a table, each but Claim with the label of the queue.
+// Queue holds the metrics of a table that messages are delivered from. Each has the queue's label
+// as an attribute, except the outbox's Claim.
 type Queue struct {
 	*meter
 	Published, Rejected, Dead, Unclassified, Unavailable, LeaseLost, Panics Counter
 	Claim, Publish, Lag                                                     Duration
 }
 
-// Names of queues, with which the names of their metrics begin.
+// Metric name prefixes of the two queues.
 const (
 	Outbox = "watermill_inbox.outbox." // with the attribute "topic"
-	Stored = "watermill_inbox.stored." // accepted messages, with the attribute "consumer"
+	Stored = "watermill_inbox.stored." // accepted, retried and replayed messages, with the attribute "consumer"
 )
 
-// NewQueue makes them. A nil provider is OpenTelemetry's global one.
+// NewQueue creates the metrics of queue, which is [Outbox] or [Stored]. A nil provider means
+// OpenTelemetry's global provider.
 func NewQueue(provider metric.MeterProvider, queue, label string) *Queue {
 	m := newMeter(provider, label)
+	// The instruments are the same, but the outbox delivers to a broker and the inbox to a handler.
+	describe := func(outbox, stored string) string {
+		if queue == Stored {
+			return stored
+		}
+		return outbox
+	}
 	return &Queue{
-		meter:        m,
-		Published:    m.counter(queue+"published", "{message}", "Messages that the publisher, or the handler, took."),
-		Rejected:     m.counter(queue+"rejected", "{refusal}", "Refusals that were counted against a message."),
-		Dead:         m.counter(queue+"dead", "{message}", "Messages given up after too many refusals."),
-		Unclassified: m.counter(queue+"unclassified", "{failure}", "Failures of which nobody can tell whether the message or the broker is at fault."),
-		Unavailable:  m.counter(queue+"unavailable", "{failure}", "Publications that failed because the broker is down."),
-		LeaseLost:    m.counter(queue+"lease_lost", "{message}", "Outcomes that were not recorded because the lease was lost; the message may be published again."),
-		Panics:       m.counter(queue+"panic", "{panic}", "Panics of the publisher."),
-		Claim:        m.duration(queue+"claim.duration", "Claims of due messages, also those that found none."),
-		Publish:      m.duration(queue+"publish.duration", "From handing a message over until the answer."),
-		Lag:          m.duration(queue+"lag", "From when a message was due, by default its commit, until it was taken."),
+		meter: m,
+		Published: m.counter(queue+"published", "{message}", describe(
+			"Messages that the broker accepted.",
+			"Stored messages that were delivered to a handler and finished without a failure.")),
+		Rejected: m.counter(queue+"rejected", "{refusal}", describe(
+			"Failed publishes that counted toward the message's rejection limit.",
+			"Deliveries of stored messages that were nacked or timed out.")),
+		Dead: m.counter(queue+"dead", "{message}", describe(
+			"Messages that became dead because they were rejected too often or could not be decoded.",
+			"Stored messages that became dead because they could not be decoded.")),
+		Unclassified: m.counter(queue+"unclassified", "{failure}", describe(
+			"Failed publishes whose error indicated neither a rejection nor an outage.",
+			"Deliveries of stored messages that failed without a nack, for example by timing out before a worker was free.")),
+		Unavailable: m.counter(queue+"unavailable", "{failure}", describe(
+			"Publishes that failed because the broker or the destination was unavailable.",
+			"Not used for stored messages; always 0.")),
+		LeaseLost: m.counter(queue+"lease_lost", "{message}", describe(
+			"Outcomes that were not recorded because the lease was lost. The message may be published again.",
+			"Outcomes that were not recorded because the lease was lost. The message may be delivered again.")),
+		Panics: m.counter(queue+"panic", "{panic}", describe(
+			"Panics in the publisher.",
+			"Panics while a stored message was passed to its handler. Handler panics count as failed runs instead.")),
+		Claim: m.duration(queue+"claim.duration", "Time to claim due messages, including claims that found none."),
+		Publish: m.duration(queue+"publish.duration", describe(
+			"Time from passing a message to the publisher until the publisher returns.",
+			"Time from offering a stored message to the handler until its ack or nack.")),
+		Lag: m.duration(queue+"lag", describe(
+			"Time from a message's due time, by default its commit, until the broker accepted it.",
+			"Time from a stored message's due time until it was acked.")),
 	}
 }
 
-// Purged are the counters of rows that were deleted past their retention.
+// Purged counts the rows that were deleted after their retention period.
 type Purged struct{ Inbox, Outbox Counter }
 
-// NewPurged makes them. A nil provider is OpenTelemetry's global one.
+// NewPurged creates the purge counters. A nil provider means OpenTelemetry's global provider.
 func NewPurged(provider metric.MeterProvider) Purged {
 	m := newMeter(provider, "")
 	return Purged{
-		Inbox:  m.counter("watermill_inbox.purged", "{row}", "Inbox rows deleted past their retention."),
-		Outbox: m.counter("watermill_inbox.outbox.purged", "{row}", "Outbox rows deleted past their retention."),
+		Inbox:  m.counter("watermill_inbox.purged", "{row}", "Inbox rows that were deleted after their retention period."),
+		Outbox: m.counter("watermill_inbox.outbox.purged", "{row}", "Outbox rows that were deleted after their retention period."),
 	}
 }

@@ -5,8 +5,8 @@ import (
 	"strings"
 )
 
-// System names the broker behind a subscriber or publisher by the package of its type, as Watermill's contexts name it.
-// For most that is what OpenTelemetry's conventions for messaging call the broker.
+// System returns the messaging.system attribute for a subscriber or publisher, given its
+// [Component] name. For most brokers, the package name matches OpenTelemetry's convention.
 func System(component string) string {
 	name, _, _ := strings.Cut(component, ".")
 	if name == "amqp" {
@@ -15,7 +15,7 @@ func System(component string) string {
 	return name
 }
 
-// Component is the name of a type as Watermill's contexts have it.
+// Component returns the name that Watermill uses for a subscriber or publisher in message contexts.
 func Component(v any) string {
 	if s, ok := v.(fmt.Stringer); ok {
 		return s.String()
@@ -23,5 +23,6 @@ func Component(v any) string {
 	return TypeName(v)
 }
 
-// TypeName is Component for where what a type says of itself, an address with a password perhaps, has no place.
+// TypeName returns the name of v's type. Unlike [Component], it ignores a String method, whose
+// result could contain a password.
 func TypeName(v any) string { return strings.TrimLeft(fmt.Sprintf("%T", v), "*") }
