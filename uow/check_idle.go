@@ -8,30 +8,34 @@ import (
 	"time"
 )
 
-// A new connection costs as much as ten transactions and more, so a tenth of them is worth a word. A service that falls idle closes
-// connections as well, but not all the time.
+// Thresholds for IdleWarning. A new connection costs at least as much as ten transactions, so
+// closing one per ten transactions is worth a warning. A service also closes connections when its
+// load drops, so the rate must persist for several periods.
 const (
 	idlePeriod   = 5 * time.Second
-	idlePeriods  = 3 // in a row
-	closedAtMost = 5 // connections in a second
+	idlePeriods  = 3 // consecutive periods
+	closedAtMost = 5 // connections per second
 )
 
-// idle knows whether a pool of database/sql keeps the connections that the next transactions need.
+// idle detects a database/sql pool that keeps closing connections and opening new ones.
 type idle struct {
 	db    *sql.DB
-	begun atomic.Int64 // transactions
+	begun atomic.Int64 // number of transactions begun
 
 	mu        sync.Mutex
-	at        time.Time // of the last look, with what there was then
+	at        time.Time // time of the last sample
 	before    int64
 	closed    int64
-	wasteful  int // periods in a row
+	wasteful  int // consecutive periods above the thresholds
 	hasWarned bool
 }
 
-// IdleWarning warns of a pool of database/sql that goes on closing connections which the next transactions need, as it does with
-// messages in flight and Go's default of 2 idle connections. It warns once, of what has happened between the calls, so it is to be
-// called every few seconds, as the router does. Pools of another kind, such as pgxpool's, have no such setting.
+// IdleWarning returns a warning if a database/sql pool keeps closing connections because its idle
+// limit is too low. This is common with concurrent handlers and Go's default of 2 idle connections.
+//
+// It compares pool statistics between calls, so call it every few seconds, as the router does. It
+// returns the warning at most once. It never warns about other pools, such as pgxpool, which have
+// no idle limit.
 func (w *UnitOfWork) IdleWarning() (warning Warning, found bool) {
 	if w.Validate() != nil {
 		return Warning{}, false

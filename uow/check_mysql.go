@@ -7,10 +7,10 @@ import (
 	"fmt"
 )
 
-// What MySQL and MariaDB need of a connection, and package mysqluow gives.
+// opened is the usual remedy for a misconfigured MySQL or MariaDB connection.
 const opened = "open the pool by mysqluow.Open"
 
-// checkSession refuses connections on which the promises cannot hold.
+// checkSession rejects MySQL and MariaDB connections on which the guarantees would not hold.
 func (w *UnitOfWork) checkSession(ctx context.Context) error {
 	if !w.dialect.Stepwise() {
 		return nil
@@ -33,7 +33,7 @@ func (w *UnitOfWork) checkSession(ctx context.Context) error {
 }
 
 // checkJSONNull rejects servers whose JSON_TABLE reads a JSON null as the text "null". It tests the
-// behavior because forks and proxies report version numbers of their own.
+// behavior because forks and proxies report different version numbers.
 func (w *UnitOfWork) checkJSONNull(ctx context.Context) error {
 	const probe = `SELECT VERSION(), k IS NULL FROM JSON_TABLE('[{"key":null}]', '$[*]' COLUMNS (k VARBINARY(255) PATH '$.key')) AS g`
 	var version string
@@ -48,8 +48,9 @@ func (w *UnitOfWork) checkJSONNull(ctx context.Context) error {
 	return nil
 }
 
-// checkLevel refuses every other isolation level than Read Committed, which is not the servers' default: above it, strangers'
-// messages wait for each other, and a message that another transaction has just staged is neither seen nor stepped over.
+// checkLevel requires Read Committed, which is not the default of MySQL or MariaDB. At stricter
+// levels, unrelated messages block each other, and a row that another transaction has just inserted
+// is neither visible nor skipped.
 func (w *UnitOfWork) checkLevel(ctx context.Context) error {
 	if w.isolation == sql.LevelReadCommitted {
 		return nil
@@ -66,8 +67,12 @@ func (w *UnitOfWork) checkLevel(ctx context.Context) error {
 	return nil
 }
 
-// Unguarded reports whether a transaction can go on after the server has rolled it back because of a deadlock. MySQL and MariaDB then
-// commit each statement at once, unless the pool was opened by package mysqluow, which sets this variable on each connection.
+// Unguarded reports whether the database is MySQL or MariaDB and the pool was not opened with
+// package mysqluow.
+//
+// After a deadlock, these servers roll back the transaction and autocommit every later statement.
+// Package mysqluow rejects those statements; an unguarded pool runs them. Unguarded detects
+// mysqluow by a session variable that it sets on each connection.
 func (w *UnitOfWork) Unguarded(ctx context.Context) (unguarded bool, err error) {
 	if err := w.Validate(); err != nil || !w.dialect.Stepwise() {
 		return false, err
@@ -80,7 +85,8 @@ func (w *UnitOfWork) Unguarded(ctx context.Context) (unguarded bool, err error) 
 
 const isUnguarded = `SELECT @mysqluow_guards IS NULL`
 
-// driverWarnings are those that no query of the dialect can find out.
+// driverWarnings returns the warnings about MySQL driver settings, which the dialect's "warnings"
+// query cannot detect.
 func (w *UnitOfWork) driverWarnings(ctx context.Context) (found []Warning, err error) {
 	if !w.dialect.Stepwise() {
 		return nil, nil
@@ -102,7 +108,7 @@ func (w *UnitOfWork) driverWarnings(ctx context.Context) (found []Warning, err e
 	}
 	before, err := prepared(ctx, conn)
 	if err != nil {
-		return found, nil //nolint:nilerr // a proxy may refuse SHOW STATUS, and the other warnings count all the same
+		return found, nil //nolint:nilerr // a proxy may reject SHOW STATUS; the other warnings still apply
 	}
 	if err := scan(ctx, conn, `SELECT ?`, []any{1}, new(int)); err != nil {
 		return nil, err
@@ -118,7 +124,7 @@ func (w *UnitOfWork) driverWarnings(ctx context.Context) (found []Warning, err e
 	return found, err
 }
 
-// prepared counts the statements that the server has prepared for this connection.
+// prepared returns the number of statements that the server has prepared for this connection.
 func prepared(ctx context.Context, conn Conn) (n int, err error) {
 	var name string
 	err = scan(ctx, conn, `SHOW SESSION STATUS LIKE 'Com_stmt_prepare'`, nil, &name, &n)

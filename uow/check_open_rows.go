@@ -9,9 +9,11 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 )
 
-// MixesRows reports whether the driver takes what is left of rows that nobody has closed for the answer to the next statement, as lib/pq
-// did for long: a later user of the transaction finds no rows then, and does not learn that a statement of its own has failed. It opens a
-// connection for that, and closes it.
+// MixesRows reports whether the PostgreSQL driver mistakes the remainder of an unclosed result set
+// for the response to the next statement, as older versions of lib/pq do. With such a driver, the
+// next user of the transaction gets no rows and does not see the errors of its statements.
+//
+// MixesRows runs the test on a connection from the pool and then discards that connection.
 func (w *UnitOfWork) MixesRows(ctx context.Context) (mixes bool, err error) {
 	if err := w.Validate(); err != nil {
 		return false, err
@@ -24,7 +26,7 @@ func (w *UnitOfWork) MixesRows(ctx context.Context) (mixes bool, err error) {
 	if err != nil {
 		return false, err
 	}
-	defer func() { // nobody shall have it afterwards
+	defer func() { // discard the connection, which the test may have corrupted
 		_ = conn.Raw(func(any) error { return driver.ErrBadConn })
 		_ = conn.Close()
 	}()
@@ -47,5 +49,5 @@ func (w *UnitOfWork) MixesRows(ctx context.Context) (mixes bool, err error) {
 	if ended := ctx.Err(); ended != nil {
 		return false, ended
 	}
-	return errors.Is(err, sql.ErrNoRows) || err == nil && got != sent, nil // any other error says that it minds the open ones
+	return errors.Is(err, sql.ErrNoRows) || err == nil && got != sent, nil // any other error means that the driver noticed the open rows
 }

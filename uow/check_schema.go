@@ -8,22 +8,22 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 )
 
-// checkRetries bounds how often the tables are looked at anew when the database is busy, as it may well
-// be when one process of several starts again.
+// checkRetries limits the retries of a startup check on a busy database. The database is often busy
+// when one of several processes restarts.
 const checkRetries = 5
 
 const (
 	remedy = "run the migrations: migrate.Up, or the files of migrate.Print"
-	// Which of these it is cannot be seen from here: a migration may leave the version as it was.
+	// The cause is ambiguous, because a migration need not change the schema version.
 	others = "if they have run, correct the names of the tables in dialect.Names, or upgrade the library, for a newer release has changed the tables"
 )
 
-// CheckSchema compares the version of the tables, which a query reads, with the one that this release
-// needs, and runs probe, a query that names every column of the store's own tables and reads no row. It
-// is for the stores' checks at the start.
+// CheckSchema checks that the tables are compatible with this release. The stores call it at
+// startup. query must return the schema version. probe must select every column of the store's
+// tables and return no rows.
 //
-// Newer tables are no fault as long as probe passes: in a rolling deployment processes of the release
-// before start again after the migration, and a service may have to go back to that release.
+// A newer schema version is accepted as long as probe succeeds. Processes of the previous release
+// must be able to start after a migration, during a rolling deployment or a rollback.
 func (w *UnitOfWork) CheckSchema(ctx context.Context, query, probe string) error {
 	if err := w.Validate(); err != nil {
 		return err

@@ -2,15 +2,16 @@ package uow
 
 import "context"
 
-// Warning is something about a database that works, and loses messages one day, or time every day.
+// Warning describes a database setting that does not prevent startup but may lose messages or
+// reduce performance.
 type Warning struct {
-	Check  string // what was looked at, such as durability
+	Check  string // name of the check, such as "durability"
 	Cause  string
 	Remedy string
 }
 
-// Warnings asks the database for settings that are no reason to refuse it, but that somebody should know of.
-// The router logs them at its start, and `watermill-inbox check` shows them.
+// Warnings checks the database and the dialect for risky settings that do not prevent startup. The
+// router logs the warnings at startup, and `watermill-inbox check` prints them.
 func (w *UnitOfWork) Warnings(ctx context.Context) (found []Warning, err error) {
 	var unknown []Warning
 	if err := w.Validate(); err != nil {
@@ -37,11 +38,11 @@ func (w *UnitOfWork) Warnings(ctx context.Context) (found []Warning, err error) 
 		return each(ctx, conn, w.warnings, func(rows Rows) error {
 			var one Warning
 			err := rows.Scan(&one.Check, &one.Cause, &one.Remedy)
-			if one.Check != "schema" || w.tables.query != "" { // it is not named
+			if one.Check != "schema" || w.tables.query != "" { // the schema warning does not apply if Names.Schema is set
 				found = append(found, one)
 			}
 			return err
 		})
-	}, Retry(checkRetries)) // not ReadOnly: a sequence may have to be asked for a number
+	}, Retry(checkRetries)) // not ReadOnly, because the sequence check may call nextval
 	return append(unknown, found...), err
 }

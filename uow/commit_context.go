@@ -6,11 +6,14 @@ import (
 	"time"
 )
 
-// overtime is the context of a commit: it ends endTimeout after the caller's has. Without that end a database
-// that has gone silent would be waited for until the operating system gives the connection up, or for ever.
-// It costs next to nothing unless the driver asks for its end, as pgx does.
+// overtime is the context for a commit. It is canceled endTimeout after the caller's context is.
+// Without this limit, a commit to an unresponsive database would block until the operating system
+// drops the connection, possibly indefinitely.
+//
+// The cancelable context is created lazily, so it costs almost nothing unless the driver watches
+// for cancellation, as pgx does.
 type overtime struct {
-	context.Context // the caller's, for its values
+	context.Context // the caller's context, which supplies the values
 
 	asked  sync.Once
 	own    context.Context
@@ -30,10 +33,10 @@ func (o *overtime) Deadline() (deadline time.Time, ok bool) { return time.Time{}
 func (o *overtime) Done() <-chan struct{}                   { return o.watch().Done() }
 func (o *overtime) Err() error                              { return o.watch().Err() }
 
-// AfterFunc spares package context a goroutine for what is derived from this one.
+// AfterFunc lets package context derive contexts from o without starting a goroutine.
 func (o *overtime) AfterFunc(f func()) (stop func() bool) { return context.AfterFunc(o.watch(), f) }
 
-// close ends what follows the caller's context.
+// close stops watching the caller's context and releases the resources of o.
 func (o *overtime) close() {
 	if o.own != nil {
 		o.stop()

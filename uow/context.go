@@ -10,29 +10,29 @@ import (
 	"github.com/jmoiron/sqlx"
 )
 
-// tx is one transaction in a context.
+// tx is the state of a transaction that a context carries.
 type tx struct {
 	work   *UnitOfWork
 	conn   Conn
-	stores Conn // conn as the stores see it, where that differs: see KeepTables
+	stores Conn // conn with schema-qualified table names, or nil; see KeepTables
 	joined bool
-	// delivered: a transport's transaction, which may bring several messages
+	// delivered is set for a transport's transaction, which may deliver several messages.
 	delivered bool
-	part      bool         // it is lent to one of several: see [Lend]
-	nested    atomic.Int32 // savepoints that are open
-	done      atomic.Bool  // a context that is kept longer carries nothing any more
+	part      bool         // one handler's use of a shared transaction; see [Lend]
+	nested    atomic.Int32 // number of open savepoints
+	done      atomic.Bool  // ended; contexts that outlive it can no longer use it
 
 	mu      sync.Mutex
 	hooks   []func(committed bool)
 	confirm func(context.Context) (bool, error)
-	broken  error // a savepoint was lost: nothing of this transaction may be kept
-	half    error // some steps of a named statement were carried out, and others were not: the same, unless a savepoint takes them back
+	broken  error // BEGIN or a rollback to a savepoint failed; must not commit
+	half    error // a multi-step statement failed midway; must not commit until a savepoint undoes it
 }
 
 type contextKey struct{}
 
-// carried is a transaction in a context, with those of other databases around it. The same one comes twice
-// where a Do of its own is nested in another database's.
+// carried is a linked list of the transactions in a context, innermost first. A transaction appears
+// twice if its Do is nested again inside the Do of another database.
 type carried struct {
 	tx    *tx
 	outer *carried
@@ -59,7 +59,7 @@ func innermost(ctx context.Context) *tx {
 	return nil
 }
 
-// find gives the transaction of this unit of work's own database.
+// find returns the transaction of this unit of work that ctx carries, or nil.
 func (w *UnitOfWork) find(ctx context.Context) *tx {
 	for c := carriedBy(ctx); c != nil; c = c.outer {
 		if c.tx.work == w {
@@ -69,8 +69,9 @@ func (w *UnitOfWork) find(ctx context.Context) *tx {
 	return nil
 }
 
-// StoreConn is Conn for the stores: it finds the library's tables where [UnitOfWork.KeepTables] has found them, and runs the
-// dialect's statements, which may each be several.
+// StoreConn is the variant of [UnitOfWork.Conn] that the stores use. The returned Conn qualifies
+// the library's table names with the schemas recorded by [UnitOfWork.KeepTables]. It also runs
+// multi-step statements; see [dialect.Dialect.Stepwise].
 func (w *UnitOfWork) StoreConn(ctx context.Context) (Conn, error) {
 	conn, err := w.Conn(ctx)
 	if err != nil {
@@ -85,8 +86,8 @@ func (w *UnitOfWork) StoreConn(ctx context.Context) (Conn, error) {
 	return conn, nil
 }
 
-// Conn gives the transaction that ctx carries for this unit of work.
-// Without one the error is [ErrNoTransaction]; a transaction of another unit of work does not count.
+// Conn returns the transaction of this unit of work that ctx carries. It returns [ErrNoTransaction]
+// if there is none, even if ctx carries a transaction of another unit of work.
 func (w *UnitOfWork) Conn(ctx context.Context) (Conn, error) {
 	if t := w.find(ctx); t != nil {
 		if t.done.Load() {
@@ -100,8 +101,9 @@ func (w *UnitOfWork) Conn(ctx context.Context) (Conn, error) {
 	return nil, errNone
 }
 
-// Detach returns ctx without any unit of work, for work that must not join one, such as a message
-// that an in-process broker hands on together with its publisher's context.
+// Detach returns a context derived from ctx that carries no transaction. Use it for work that must
+// not join the transaction, such as handling a message that an in-process broker delivers with its
+// publisher's context.
 func Detach(ctx context.Context) context.Context {
 	if innermost(ctx) == nil {
 		return ctx
@@ -109,23 +111,25 @@ func Detach(ctx context.Context) context.Context {
 	return context.WithValue(ctx, contextKey{}, (*carried)(nil))
 }
 
-// Attach returns ctx with the unit of work that from carries, for the messages of a batch: they share
-// a transaction, and each keeps the values of its own context.
+// Attach returns a context derived from ctx that carries the transactions of from. It lets several
+// messages use one transaction while each keeps its own context values.
 func Attach(ctx, from context.Context) context.Context {
 	return context.WithValue(ctx, contextKey{}, carriedBy(from))
 }
 
-// Tx gives the driver's transaction that ctx carries: *sqlx.Tx, *sql.Tx or pgx.Tx, whichever the unit
-// of work was opened with. Where units of work of several databases nest, it is the innermost one's.
-// Do not commit it or roll it back: Do does. Tx itself may begin the transaction, so it is not safe for
-// concurrent use.
+// Tx returns the driver's transaction that ctx carries. T is *sql.Tx, *sqlx.Tx or pgx.Tx, depending
+// on the driver of the unit of work. If units of work of several databases are nested, Tx returns
+// the innermost transaction.
+//
+// Do not commit or roll back the transaction; [UnitOfWork.Do] does that. Tx is not safe for
+// concurrent use, because it may send a deferred BEGIN.
 func Tx[T any](ctx context.Context) (T, error) {
 	var zero T
 	t := innermost(ctx)
 	if t == nil {
 		return zero, errNone
 	}
-	if t.part && t.done.Load() { // the driver's transaction goes on, with others
+	if t.part && t.done.Load() { // the shared transaction is still open, but this handler's turn is over
 		return zero, errKept
 	}
 	if d, ok := t.conn.(*deferredConn); ok {
@@ -145,10 +149,14 @@ func Tx[T any](ctx context.Context) (T, error) {
 	return zero, fmt.Errorf("%w: asked for %s, carries %T; ask for *sql.Tx of uow.SQL, *sqlx.Tx of uow.SQLX, pgx.Tx of pgxuow.Pool", ErrWrongType, reflect.TypeFor[T](), native)
 }
 
-// AfterCommit calls fn once the transaction that ctx carries is committed, in the goroutine of Do (or of [Loan.Settle])
-// and after Do is done with it, so that fn needs a context without it: [Detach](ctx). It is not called
-// when the transaction is rolled back, nor when the savepoint around this call is. In a joined
-// transaction AfterCommit returns [ErrJoined], without one [ErrNoTransaction].
+// AfterCommit registers fn to run after the transaction in ctx commits. fn does not run if the
+// transaction, or the savepoint in which fn was registered, is rolled back.
+//
+// fn runs in the goroutine that called [UnitOfWork.Do] or [Loan.Settle]. The transaction has ended
+// by then, so fn must use [Detach](ctx) instead of ctx.
+//
+// AfterCommit returns [ErrJoined] in a joined transaction, and [ErrNoTransaction] if ctx carries no
+// transaction.
 func AfterCommit(ctx context.Context, fn func()) error {
 	return innermost(ctx).afterEnd(func(committed bool) {
 		if committed {
@@ -157,10 +165,11 @@ func AfterCommit(ctx context.Context, fn func()) error {
 	})
 }
 
-// AfterEnd calls fn once, with true when the work around this call was committed and with false
-// when it was rolled back, the latter already when only its savepoint was. It is for stores: it
-// takes the transaction of this unit of work, where [AfterCommit] takes the innermost one. Errors
-// as AfterCommit.
+// AfterEnd registers fn to run once, with true after a commit or with false after a rollback. If
+// the savepoint in which fn was registered is rolled back, fn runs at that point, with false.
+//
+// AfterEnd is intended for stores. It uses the transaction of this unit of work, whereas
+// [AfterCommit] uses the innermost transaction. It returns the same errors as AfterCommit.
 func (w *UnitOfWork) AfterEnd(ctx context.Context, fn func(committed bool)) error {
 	return w.find(ctx).afterEnd(fn)
 }
@@ -180,9 +189,12 @@ func (t *tx) afterEnd(fn func(committed bool)) error {
 	return nil
 }
 
-// Confirm registers fn for the case that something inside the unit of work ended the transaction
-// itself: Do then calls fn, with a context that carries no transaction, to learn whether the work
-// was committed. Without it such an end is always an error. The last registration counts.
+// Confirm registers fn to report whether the transaction committed, in case code inside the unit of
+// work commits or rolls it back directly. [UnitOfWork.Do] then calls fn with a context that carries
+// no transaction. If fn reports a commit, Do does not return [ErrEnded].
+//
+// Without a registered function, ending the transaction directly is always an error. A later call
+// to Confirm replaces the earlier function.
 func Confirm(ctx context.Context, fn func(ctx context.Context) (committed bool, err error)) error {
 	t := innermost(ctx)
 	if t == nil {
@@ -194,17 +206,17 @@ func Confirm(ctx context.Context, fn func(ctx context.Context) (committed bool, 
 	return nil
 }
 
-// finish ends the transaction for those who still have its context, and calls the hooks.
+// finish marks the transaction as ended for contexts that still carry it, and calls the hooks.
 func (t *tx) finish(committed bool) {
 	t.done.Store(true)
 	t.end(0, committed)
 }
 
-// end calls the hooks that were registered from mark on, latest first, and forgets them. A hook
-// that panics does not keep the others from running.
+// end removes the hooks from index mark onward and calls them in reverse order. If a hook panics,
+// the others still run.
 func (t *tx) end(mark int, committed bool) {
 	t.mu.Lock()
-	mark = min(mark, len(t.hooks)) // fewer are left when the transaction ended before what was nested in it
+	mark = min(mark, len(t.hooks)) // the hooks are gone if the transaction ended before a nested Do did
 	due := t.hooks[mark:]
 	t.hooks = t.hooks[:mark:mark]
 	t.mu.Unlock()

@@ -6,8 +6,9 @@ import (
 	"errors"
 )
 
-// begin opens the transaction, or, where the driver can send BEGIN together with the first statement,
-// takes the connection for it. Either way nothing runs while the database cannot be reached.
+// begin begins the transaction. If the driver can send BEGIN with the first statement, begin only
+// acquires a connection. In both cases it fails before the callback runs if no connection is
+// available.
 func (t *tx) begin(ctx context.Context, opts sql.TxOptions) (Conn, error) {
 	p, ok := t.work.beginner.(Pipeliner)
 	if !ok {
@@ -20,14 +21,14 @@ func (t *tx) begin(ctx context.Context, opts sql.TxOptions) (Conn, error) {
 	return &deferredConn{tx: t, ctx: ctx, reserved: reserved}, nil
 }
 
-// deferredConn is a transaction that is opened by its first use. A query of a store, such as the one
-// that stages the inbox row, takes BEGIN with it. Everything else, above all a handler that asks for
-// the driver's own transaction, opens it first: nobody ever holds one that is not open.
+// deferredConn is a transaction that begins on first use. A store's query, such as the insert of
+// the inbox row, is sent together with BEGIN. Every other use sends BEGIN first, so a handler never
+// receives a driver transaction that has not begun.
 type deferredConn struct {
 	tx       *tx
-	ctx      context.Context // of Do: a narrower one must not decide whether the transaction opens
+	ctx      context.Context // Do's context; a statement's shorter deadline must not cancel BEGIN
 	reserved Reserved
-	conn     Conn // nil until the first use; a notOpen when there is nothing to use
+	conn     Conn // nil until first use; notOpen if the transaction never began
 }
 
 func (d *deferredConn) Query(ctx context.Context, query string, args ...any) (Rows, error) {
@@ -56,7 +57,7 @@ func (d *deferredConn) Native() any {
 	return d.conn.Native()
 }
 
-// open begins now, unless that has been done.
+// open sends BEGIN unless it has already been sent.
 func (d *deferredConn) open() error {
 	if d.conn == nil {
 		conn, err := d.reserved.Begin(d.ctx)
@@ -71,15 +72,15 @@ func (d *deferredConn) open() error {
 	return nil
 }
 
-// failed keeps the failure to begin for every later use and for Do: a function that swallows it must
-// not look as if it had been committed.
+// failed records a failed BEGIN, so that every later use and Do return the error. Otherwise a
+// callback that ignores the error would appear to have committed.
 func (d *deferredConn) failed(ctx context.Context, err error) error {
 	err = d.tx.work.notBegun(ctx, err)
 	d.conn, d.tx.broken = notOpen{err}, err
 	return err
 }
 
-// Commit and Rollback have nothing to say to the server where nothing has been opened.
+// Commit commits the transaction. If BEGIN was never sent, it only releases the connection.
 func (d *deferredConn) Commit(ctx context.Context) error {
 	if d.unused() {
 		return nil
@@ -87,7 +88,7 @@ func (d *deferredConn) Commit(ctx context.Context) error {
 	return d.conn.Commit(ctx)
 }
 
-// Rollback is as Commit.
+// Rollback rolls back the transaction. If BEGIN was never sent, it only releases the connection.
 func (d *deferredConn) Rollback(ctx context.Context) error {
 	if d.unused() {
 		return nil
@@ -104,7 +105,7 @@ func (d *deferredConn) unused() bool {
 	return true
 }
 
-// notOpen stands in place of a transaction that could not be opened, or ended before it was.
+// notOpen is the Conn of a transaction that failed to begin, or that ended before BEGIN was sent.
 type notOpen struct{ err error }
 
 func (n notOpen) Exec(context.Context, string, ...any) (int64, error) { return 0, n.err }
@@ -116,5 +117,5 @@ func (n notOpen) Rollback(context.Context) error {
 	if errors.Is(n.err, ErrEnded) {
 		return n.err
 	}
-	return nil // what could not begin needs no end
+	return nil // BEGIN failed, so there is nothing to roll back
 }

@@ -12,15 +12,19 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/timeutil"
 )
 
-// endTimeout bounds a rollback, a commit once the caller's context has ended, both as far as the driver
-// heeds a context there (lib/pq does not), and the question whether a transaction was committed. All of
-// them run although the caller's context may have ended.
+// endTimeout limits operations that must run even if the caller's context is canceled: a rollback,
+// a commit (counted from the cancellation), and the check of whether a transaction committed.
+// Commit and rollback are limited only if the driver honors their context; lib/pq does not.
 const endTimeout = 5 * time.Second
 
-// Do calls fn in a transaction: the one of this unit of work that ctx already carries, behind a
-// savepoint, or else one of its own, which it commits when fn returns nil while ctx has not ended.
-// Otherwise it rolls back, also when ctx has been cancelled, and returns the cause; a panic and
-// runtime.Goexit go on after the rollback.
+// Do calls fn in a transaction.
+//
+// If ctx already carries a transaction of this unit of work, fn runs in a savepoint of that
+// transaction. Otherwise Do begins a new transaction, and commits it if fn returns nil and ctx has
+// not been canceled.
+//
+// If fn returns an error or ctx is canceled, Do rolls back fn's writes and returns the cause. If fn
+// panics or calls runtime.Goexit, Do rolls back and lets the panic or Goexit continue.
 func (w *UnitOfWork) Do(ctx context.Context, fn func(ctx context.Context) error, opts ...Option) error {
 	if err := w.Validate(); err != nil {
 		return err
@@ -39,8 +43,8 @@ func (w *UnitOfWork) Do(ctx context.Context, fn func(ctx context.Context) error,
 	return because(ctx, err)
 }
 
-// because adds the end of ctx to an error: a driver whose statement is ended by its context may
-// report no more than a bad connection.
+// because joins ctx.Err() to err if ctx is canceled. When a cancellation interrupts a statement,
+// some drivers report only a bad connection.
 func because(ctx context.Context, err error) error {
 	if ended := ctx.Err(); err != nil && ended != nil && !errors.Is(err, ended) {
 		return errors.Join(ended, err)
@@ -48,10 +52,15 @@ func because(ctx context.Context, err error) error {
 	return err
 }
 
-// Join calls fn in a transaction that the caller owns: a *sql.Tx or *sqlx.Tx, or a pgx.Tx where the
-// unit of work is pgxuow's; or a transport's [Joined]. The work is a savepoint, rolled back to when fn fails and never committed
-// here. When the transaction is of no use any more, because it was ended before or by fn, or could
-// not go back to the savepoint and was therefore rolled back, the error is an [OpError] of "join".
+// Join calls fn in a savepoint of a transaction that the caller owns. If fn fails, Join rolls back
+// to the savepoint. Join never commits; the caller does.
+//
+// native is a *sql.Tx or *sqlx.Tx, a pgx.Tx if the unit of work uses pgxuow, or a transport's
+// [Joined].
+//
+// If the transaction is no longer usable, Join returns an [OpError] whose Op is "join". This
+// happens if the transaction had already ended, if fn ended it, or if the rollback to the savepoint
+// failed. In the last case, Join rolls back the whole transaction.
 func (w *UnitOfWork) Join(ctx context.Context, native any, fn func(ctx context.Context) error) error {
 	if err := w.Validate(); err != nil {
 		return err
@@ -86,8 +95,8 @@ func (w *UnitOfWork) Join(ctx context.Context, native any, fn func(ctx context.C
 	return because(ctx, err)
 }
 
-// once runs fn in one transaction of its own. There is no recover: the deferred roll-back runs
-// while a panic or Goexit passes through, and the stack trace stays the one of the fault.
+// once runs fn in one new transaction. It rolls back in a deferred call instead of recovering, so a
+// panic keeps its original stack trace.
 func (w *UnitOfWork) once(ctx context.Context, fn func(context.Context) error, o options) (err error) {
 	if err := ctx.Err(); err != nil {
 		return err
@@ -104,7 +113,7 @@ func (w *UnitOfWork) once(ctx context.Context, fn func(context.Context) error, o
 	returned := false
 	defer func() {
 		if !returned {
-			_ = t.abort(ctx, nil) // the panic is the fault that counts
+			_ = t.abort(ctx, nil) // the panic takes precedence over a rollback error
 		}
 	}()
 	err = fn(carry(ctx, t))
@@ -121,7 +130,7 @@ func (w *UnitOfWork) once(ctx context.Context, fn func(context.Context) error, o
 	return t.commit(ctx)
 }
 
-// notBegun is the error of a transaction that could not be opened.
+// notBegun wraps a failure to begin a transaction in an OpError, unless it is the error of ctx.
 func (w *UnitOfWork) notBegun(ctx context.Context, err error) error {
 	if errors.Is(err, ctx.Err()) {
 		return err
@@ -132,7 +141,7 @@ func (w *UnitOfWork) notBegun(ctx context.Context, err error) error {
 func (t *tx) commit(ctx context.Context) error {
 	returned := false
 	defer func() {
-		if !returned { // a driver that panics must not keep its locks
+		if !returned { // release the locks if the driver panics
 			_ = t.rollback(ctx)
 			t.finish(false)
 		}
@@ -171,8 +180,8 @@ func (t *tx) rollback(ctx context.Context) error {
 	return t.conn.Rollback(ctx)
 }
 
-// settle finds out what became of a transaction that was ended behind our back. cause is what fn
-// returned.
+// settle determines the outcome of a transaction that fn, or code that it called, ended directly.
+// cause is the error that fn returned.
 func (t *tx) settle(ctx context.Context, cause error) error {
 	if t.confirm == nil {
 		t.finish(false)
@@ -191,8 +200,9 @@ func (t *tx) settle(ctx context.Context, cause error) error {
 	return errors.Join(cause, fmt.Errorf("%w (it was rolled back)", errEndedInside))
 }
 
-// pause waits before another try, and reports whether ctx let it: 10 ms doubling to 1 s, each taken at random
-// from the upper half, so that two transactions that met once do not meet again in step.
+// pause sleeps before a retry and returns false if ctx is canceled first. The backoff doubles from
+// 10 ms to 1 s. The actual delay is a random 50–100% of that, so that conflicting transactions do
+// not retry in lockstep.
 func pause(ctx context.Context, try int) bool {
 	delay := min(10*time.Millisecond<<min(try, 10), time.Second)
 	return timeutil.Sleep(ctx, delay/2+rand.N(delay/2))

@@ -1,4 +1,5 @@
-// Package uow carries one database transaction, a unit of work, in a context. Handler, inbox and outbox share it:
+// Package uow implements the unit of work: a database transaction carried by a context. A handler,
+// the inbox and the outbox share this transaction, so their writes commit atomically.
 //
 //	work := uow.New(uow.SQL(db), dialect.Postgres)
 //	err := work.Do(ctx, func(ctx context.Context) error {
@@ -6,16 +7,20 @@
 //		…
 //	})
 //
-// A router does this around each handler, which then needs no more than [Tx].
+// [UnitOfWork.Do] begins a transaction, calls the function with a context that carries it, and
+// commits. It rolls back if the function returns an error, panics or calls runtime.Goexit, or if
+// the context is canceled. Inside the function, [Tx] returns the driver's transaction. The router
+// calls Do around each handler, so a handler needs only Tx.
 //
-// [UnitOfWork.Do] begins the transaction, calls a function with a context that carries it, and
-// commits; it rolls back when the function returns an error, panics, calls runtime.Goexit or lets
-// its context end. Inside, [Tx] gives the driver's own transaction, and a nested Do or a
-// [UnitOfWork.Join] of a transaction that the caller owns is a savepoint.
+// A nested Do runs in a savepoint. [UnitOfWork.Join] runs a function in a savepoint of a
+// transaction that the caller owns.
 //
-// A unit of work belongs to the goroutine that runs its function, like the transaction itself.
-// A UnitOfWork value is safe for concurrent use.
+// Use [AfterCommit] to run code after the commit. Use [Detach] to get a context for a goroutine or
+// a call that must not join the transaction.
 //
-// What is to happen after the commit is given to [AfterCommit], and a goroutine or a call that must not join the transaction gets [Detach](ctx).
-// The rest is for drivers ([Beginner]), for transports that bring a transaction of their own ([Joiner]), and for the stores.
+// A [UnitOfWork] value is safe for concurrent use. A transaction is not: use it only in the
+// goroutine that runs the function passed to Do.
+//
+// The rest of the API is for driver adapters ([Beginner]), for transports that deliver messages in
+// a transaction ([Joiner]), and for the stores.
 package uow

@@ -5,64 +5,69 @@ import (
 	"database/sql"
 )
 
-// Beginner opens transactions by one driver API. [SQL] and [SQLX] are built in, pgx has the package
-// pgxuow; another driver is a type of about fifty lines. It may be a [Pipeliner] and a [Looker] too.
+// Beginner is a driver adapter: it begins transactions through one driver API. [SQL] and [SQLX] are
+// built in, and package pgxuow supports pgx. An adapter for another driver takes about fifty lines.
+//
+// A Beginner may also implement [Pipeliner], [Looker] and [Renewer].
 type Beginner interface {
-	// Validate reports a configuration fault, such as a nil database. It opens nothing.
+	// Validate returns a configuration error, such as a nil database. It does not connect.
 	Validate() error
-	// Begin opens a transaction. ctx bounds only the wait until it is open: a transaction that is
-	// open does not end with ctx.
+	// Begin begins a transaction. ctx limits only the wait for the transaction to begin. Canceling
+	// ctx afterward must not end the transaction.
 	Begin(ctx context.Context, opts sql.TxOptions) (Conn, error)
-	// Adopt wraps a transaction that the caller owns, and refuses a type that is not the driver's.
+	// Adopt wraps a transaction that the caller owns. It returns an error if tx is not a
+	// transaction type of this driver.
 	Adopt(tx any) (Conn, error)
-	// Ping asks the database for a sign of life.
+	// Ping checks that the database is reachable.
 	Ping(ctx context.Context) error
 }
 
-// Pipeliner is a Beginner that can send BEGIN and the first statement in one round trip. [UnitOfWork.Do]
-// makes use of it by itself.
+// Pipeliner is a [Beginner] that can send BEGIN and the first statement in one round trip.
+// [UnitOfWork.Do] uses it automatically.
 type Pipeliner interface {
 	Beginner
-	// Reserve is Begin up to the point where BEGIN would be sent: it takes a connection.
+	// Reserve acquires a connection for a transaction but does not send BEGIN.
 	Reserve(ctx context.Context, opts sql.TxOptions) (Reserved, error)
 }
 
-// Reserved is a connection on which nothing has been sent yet. One of its methods is called, once.
-// Where Begin or BeginQuery gives no Conn, the connection has been given back.
+// Reserved is an acquired connection on which BEGIN has not been sent. The caller calls exactly one
+// of its methods, once. If Begin or BeginQuery returns a nil Conn, it has released the connection.
 type Reserved interface {
-	// Begin sends BEGIN alone.
+	// Begin sends only BEGIN.
 	Begin(ctx context.Context) (Conn, error)
-	// BeginQuery sends BEGIN and a statement that returns rows. It gives a Conn whenever the
-	// transaction is open, also together with an error, which is then the statement's; without a
-	// Conn the error is that of BEGIN. The rows are closed before the Conn is used again.
+	// BeginQuery sends BEGIN together with a statement that returns rows.
+	//
+	// If BEGIN fails, BeginQuery returns a nil Conn and that error. If only the statement fails, it
+	// returns the open Conn and the statement's error. The caller closes the rows before using the
+	// Conn again.
 	BeginQuery(ctx context.Context, query string, args ...any) (Conn, Rows, error)
-	// Release gives the connection back.
+	// Release returns the connection to the pool.
 	Release()
 }
 
-// Looker is a Beginner that can read outside of any transaction.
+// Looker is an optional interface of a [Beginner] that can query outside a transaction.
 type Looker interface {
-	// Look runs one query by itself, in one round trip, which must be safe behind a pooler that gives
-	// each transaction another connection. Where that cannot be had the error is
-	// [errors.ErrUnsupported]. The caller closes the rows.
+	// Look runs one query outside a transaction, in one round trip. It must be safe behind a
+	// connection pooler in transaction mode. If the driver cannot meet these requirements, Look
+	// returns [errors.ErrUnsupported]. The caller closes the rows.
 	Look(ctx context.Context, query string, args ...any) (Rows, error)
 }
 
-// Conn is an open transaction as the stores use it. It is not safe for concurrent use.
+// Conn is the interface through which the stores use an open transaction. It is not safe for
+// concurrent use.
 type Conn interface {
 	// Exec runs a statement and returns the number of rows affected.
 	Exec(ctx context.Context, query string, args ...any) (int64, error)
 	// Query runs a statement that returns rows. The caller closes them.
 	Query(ctx context.Context, query string, args ...any) (Rows, error)
-	// Commit and Rollback end the transaction. When something else has ended it before, the error
-	// is [ErrEnded].
+	// Commit and Rollback end the transaction. They return [ErrEnded] if it has already ended.
 	Commit(ctx context.Context) error
 	Rollback(ctx context.Context) error
-	// Native is the driver's transaction, for [Tx].
+	// Native returns the driver's transaction, which [Tx] passes to the application.
 	Native() any
 }
 
-// Rows are the result of a query, a subset of *sql.Rows.
+// Rows is the result of a query. Its methods are a subset of those of *sql.Rows.
 type Rows interface {
 	Next() bool
 	Scan(dest ...any) error

@@ -8,44 +8,47 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 )
 
-// Errors of a context that carries no fitting transaction.
+// Errors returned when a context carries no suitable transaction.
 var (
-	// ErrNoTransaction is returned where a unit of work is required and the context carries none
-	// of this database.
+	// ErrNoTransaction is returned when an operation requires a transaction and the context carries
+	// none, or only that of another unit of work.
 	ErrNoTransaction = errors.New("uow: no unit of work in the context")
-	// ErrWrongType is returned by [Tx] when the transaction has another type than the one asked for.
+	// ErrWrongType is returned by [Tx] when the transaction is not of the requested type, and by
+	// [UnitOfWork.Join] when it is not of the driver's type.
 	ErrWrongType = errors.New("uow: the unit of work carries another transaction type")
-	// ErrJoined is returned by [AfterCommit] in a joined transaction: its owner commits it, and the library does not learn when.
+	// ErrJoined is returned by [AfterCommit] in a joined transaction. The transaction's owner
+	// commits it, so the library cannot tell when the commit happens.
 	ErrJoined = errors.New("uow: the transaction is joined: its owner commits it, so nothing can be called after the commit")
 )
 
-// Errors of ending a transaction.
+// Errors related to the end of a transaction.
 var (
-	// ErrEnded is returned when the function, or something it called, ended the transaction itself, and
-	// where the transaction's context is used after its end.
+	// ErrEnded is returned when code inside a unit of work commits or rolls back the transaction
+	// directly. It is also returned when a context is used after its transaction has ended.
 	ErrEnded = errors.New("uow: the transaction is over")
-	// ErrOutcomeUnknown is returned when the connection broke during COMMIT: the work may be
-	// committed or not.
+	// ErrOutcomeUnknown is returned when the connection is lost during COMMIT. The transaction may
+	// or may not have committed.
 	ErrOutcomeUnknown = errors.New("uow: the connection broke during commit, the outcome is unknown")
-	// ErrRollbackOnly is returned when a savepoint could not be restored, so that nothing of the
-	// transaction may be kept.
+	// ErrRollbackOnly is returned when a rollback to a savepoint fails. The whole transaction is
+	// then rolled back.
 	ErrRollbackOnly = errors.New("uow: a savepoint could not be restored, the transaction was rolled back")
 )
 
-// What to do about ErrNoTransaction and ErrEnded.
+// These errors add advice to ErrNoTransaction and ErrEnded.
 var (
 	errNone        = fmt.Errorf("%w; call this inside Do, or inside a handler behind the unit of work middleware (in leased mode there is none)", ErrNoTransaction)
 	errEndedInside = fmt.Errorf("%w: the function ended it itself; leave that to Do: return nil to commit, an error to roll back", ErrEnded)
 	errKept        = fmt.Errorf("%w, but its context is still in use: give a goroutine, and what runs after the commit, uow.Detach(ctx)", ErrEnded)
 )
 
-// OpError is a failure of the transaction itself, not of a statement in it.
+// OpError reports a failure to begin, join, commit or roll back a transaction, as opposed to the
+// failure of a statement in it.
 type OpError struct {
 	// Op is "begin", "join", "commit" or "rollback".
 	Op string
 	// Err is the driver's error.
 	Err error
-	// Work is the unit of work that failed; a handler may use several.
+	// Work is the unit of work that failed. A handler may use several.
 	Work *UnitOfWork
 }
 
@@ -57,10 +60,11 @@ func (e *OpError) Error() string {
 	return text
 }
 
-// failedBefore is how lib/pq and pgx say that there is nothing left to commit.
+// failedBefore matches the errors that lib/pq and pgx return for a commit after a failed statement.
 var failedBefore = regexp.MustCompile(`(?i)operation in a failed transaction|commit unexpectedly resulted in rollback`)
 
-// Unwrap gives the driver's error, and ErrOutcomeUnknown for a connection lost during COMMIT.
+// Unwrap returns the driver's error. If the connection was lost during COMMIT, it also returns
+// [ErrOutcomeUnknown].
 func (e *OpError) Unwrap() []error {
 	if e.Op == "commit" && dialect.Connection(e.Err) {
 		return []error{e.Err, ErrOutcomeUnknown}
@@ -68,9 +72,10 @@ func (e *OpError) Unwrap() []error {
 	return []error{e.Err}
 }
 
-// Class says what err means for this unit of work's database. A connection that broke while a
-// transaction began or ended is [dialect.Infrastructure]; a network error of the function's own,
-// such as a failed call to another service, is not.
+// Class classifies err for this unit of work's database.
+//
+// A connection lost while a transaction begins or ends is [dialect.Infrastructure]. Any other
+// network error, such as a handler's failed call to another service, is [dialect.Other].
 func (w *UnitOfWork) Class(err error) dialect.Class {
 	if err == nil || w.Validate() != nil { // nothing was sent to a database
 		return dialect.Other

@@ -14,8 +14,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// Work that joins a transaction of yours is a savepoint in it: a failure takes back its own writes only, and
-// you commit.
+// Join runs a function in a savepoint of your transaction. A failure rolls back only that
+// function's writes. You commit the transaction yourself.
 func ExampleUnitOfWork_Join() {
 	dir, err := os.MkdirTemp("", "example")
 	check(err)

@@ -14,7 +14,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// A handler needs nothing but a context with a transaction, so a unit test calls it in one.
+// A handler needs only a context that carries a transaction, so a unit test can call it inside Do.
 func ExampleUnitOfWork_Do() {
 	charge := func(msg *message.Message) error { // the handler
 		tx, err := uow.Tx[*sqlx.Tx](msg.Context())

@@ -7,14 +7,16 @@ import (
 	"errors"
 )
 
-// Renewer is a Beginner that can close the connections it keeps, so that the next transaction makes a
-// new one. [UnitOfWork.Do] asks for that when the server has refused to write: after a failover a
-// connection may lead to the old primary, which reads now, and stay healthy for ever.
+// Renewer is an optional interface of a [Beginner] that can close its pooled connections, so that
+// the next transaction reconnects.
+//
+// [UnitOfWork.Do] calls Renew when a read-only server rejects a write. After a failover,
+// connections to the former primary, now a replica, could otherwise stay in the pool indefinitely.
 type Renewer interface {
 	Renew(ctx context.Context)
 }
 
-// try runs fn once, and renews the connections when it met a server that only reads.
+// try runs fn once, and renews the connections if the server turns out to be read-only.
 func (w *UnitOfWork) try(ctx context.Context, fn func(context.Context) error, o options) error {
 	err := w.once(ctx, fn, o)
 	if r, ok := w.beginner.(Renewer); ok && !o.readOnly && readsOnly(err) {
@@ -25,15 +27,17 @@ func (w *UnitOfWork) try(ctx context.Context, fn func(context.Context) error, o 
 	return err
 }
 
-// readsOnly recognises the refusal: that of a statement, and that of a BEGIN which asks to write, as lib/pq's does.
+// readsOnly reports whether a read-only PostgreSQL server rejected a statement, or a BEGIN that
+// requests write access, as lib/pq's does.
 func readsOnly(err error) bool {
 	const readOnly, notSupported = "25006", "0A000"
 	var op *OpError
 	return state(err) == readOnly || state(err) == notSupported && errors.As(err, &op) && op.Op == "begin"
 }
 
-// Renew closes idle connections until one leads to a server that writes. database/sql gives the one that was used
-// last, and has no way to close them all.
+// Renew closes idle connections until it finds one to a writable server. It tests them one at a
+// time, because database/sql returns the most recently used connection and has no method that
+// closes all of them.
 func (b stdBeginner) Renew(ctx context.Context) {
 	for range b.db.Stats().OpenConnections {
 		if closed, err := closeReader(ctx, b.db); !closed || err != nil {
@@ -50,7 +54,7 @@ func closeReader(ctx context.Context, db *sql.DB) (closed bool, err error) {
 	defer func() { _ = conn.Close() }()
 	err = conn.QueryRowContext(ctx, `SELECT pg_is_in_recovery() OR current_setting('transaction_read_only')::boolean`).Scan(&closed)
 	if closed || err != nil {
-		_ = conn.Raw(func(any) error { return driver.ErrBadConn }) // database/sql closes it then
+		_ = conn.Raw(func(any) error { return driver.ErrBadConn }) // makes database/sql discard the connection
 	}
 	return closed, err
 }

@@ -5,33 +5,49 @@ import (
 	"time"
 )
 
-// Joiner finds the transaction with which a transport delivers a message, in the context of the
-// delivery. False means that this one has none; it is then handled in a transaction of its own.
-// It must be safe for concurrent use. Packages wmsqluow and wmsqlv4 have those of watermill-sql v3 and v4.
+// Joiner extracts from a delivery's context the transaction in which the transport delivers the
+// message. It returns false if there is none, and the message is then handled in a new transaction.
+// A Joiner must be safe for concurrent use.
+//
+// Packages wmsqluow and wmsqlv4 provide the Joiners for watermill-sql v3 and v4.
 type Joiner func(ctx context.Context) (Joined, bool)
 
-// Joined is a transaction that its transport commits once the delivery is acknowledged.
+// Joined is a transaction that a transport owns and commits after the delivery is acked.
 type Joined struct {
-	// Tx is the driver's transaction, of a type that [UnitOfWork.Join] takes. One that brings several messages is known again by its
-	// pointer; a wrapper that is made anew for each of them has a method Unwrap() any, which gives what it wraps.
+	// Tx is the driver's transaction, of a type that [UnitOfWork.Join] accepts.
+	//
+	// A transaction that delivers several messages is identified by its pointer. If the Joiner
+	// creates a new wrapper for each message, the wrapper must have an Unwrap() any method that
+	// returns the underlying transaction.
 	Tx any
-	// Abandon rolls Tx back for good, also while it is in use: it is called from another
-	// goroutine. It is to be set only where the transport then fails as it is told of the
-	// acknowledgement, and delivers again in a fresh transaction. Default: none, such a delivery is
-	// nacked, which may bring it again in the same transaction.
+	// Abandon rolls back the whole transaction. It may be called from another goroutine while Tx is
+	// in use.
+	//
+	// After calling Abandon, the library acks the delivery. Set Abandon only if the transport then
+	// fails to record that ack and redelivers the message in a new transaction.
+	//
+	// If Abandon is nil, a delivery whose transaction is unusable is nacked, and the transport may
+	// redeliver it in the same transaction.
 	Abandon func() error
-	// Interrupt takes the place of Abandon while a handler that ignores the end of its context still works in Tx. It is for
-	// drivers whose transactions only one goroutine may use at a time: afterwards nothing of Tx can be committed. Default: Abandon.
+	// Interrupt is called instead of Abandon when a handler ignores the cancellation of its context
+	// and may still be using Tx. It must ensure that Tx can no longer commit. Set it for drivers
+	// whose transactions are not safe for concurrent use.
+	//
+	// Defaults to Abandon. It is not called if Abandon is nil.
 	Interrupt func() error
 }
 
-// minMargin is the shortest time that is left for rolling back before a deadline.
+// minMargin is the minimum time reserved for a rollback before a deadline.
 const minMargin = time.Second
 
-// BeforeDeadline returns a context for joined work, which ends before ctx does: its transport may
-// commit at the deadline whatever has become of the work, so by then the savepoint must have been
-// rolled back to. The margin is a tenth of the time that is left, at least 1 s. Without a deadline
-// there is none. late is the moment at which work that has not ended by itself must be stopped.
+// BeforeDeadline returns a context for work in a joined transaction that expires before ctx does.
+// The transport may commit at the deadline of ctx regardless of the outcome of the work, so
+// unfinished work must be rolled back before then.
+//
+// The margin is a tenth of the remaining time, and at least 1 second. late is halfway through the
+// margin. Work that is still running at that time must be interrupted.
+//
+// If ctx has no deadline, work has none either, and late is the zero time.
 func BeforeDeadline(ctx context.Context) (work context.Context, cancel context.CancelFunc, late time.Time) {
 	deadline, ok := ctx.Deadline()
 	if !ok {

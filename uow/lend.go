@@ -6,17 +6,18 @@ import (
 	"sync"
 )
 
-// errLeftBehind is the error of work that goes on although the function that began it has returned.
+// errLeftBehind reports a nested Do that is still running after the handler has returned.
 var errLeftBehind = errors.New("uow: a nested unit of work has not come to its end: wait for the goroutines that work in the transaction")
 
-// Loan is a transaction in the hands of one of several who work in it, one after the other.
+// Loan gives one handler temporary use of a shared transaction.
 type Loan struct {
-	part   *tx // nil where there is no transaction
+	part   *tx // nil if there is no transaction
 	settle sync.Once
 }
 
-// Lend is [Attach] for messages that are handled one after the other: the context that it returns carries the transaction until
-// [Loan.End], as it would carry one of its own until the commit.
+// Lend returns a context derived from ctx that can use the transaction of from until [Loan.End] is
+// called. It is the variant of [Attach] for messages that are handled one after another in a shared
+// transaction.
 func Lend(ctx, from context.Context) (context.Context, *Loan) {
 	whole := innermost(from)
 	if whole == nil {
@@ -26,14 +27,18 @@ func Lend(ctx, from context.Context) (context.Context, *Loan) {
 	return context.WithValue(ctx, contextKey{}, &carried{part, carriedBy(from).outer}), &Loan{part: part}
 }
 
-// End lets the context carry nothing any more. It fails when a nested [UnitOfWork.Do] still runs, whose savepoint would take in what
-// comes next, or when one could not be rolled back; the transaction must not be committed then.
+// End revokes the lent context's access to the transaction. If it returns an error, the transaction
+// must not be committed.
+//
+// End fails if a nested [UnitOfWork.Do] is still running, because its savepoint would include the
+// next handler's writes. It also fails if a rollback to a savepoint failed or a multi-step
+// statement was only partly applied.
 func (l *Loan) End() error {
 	if l.part == nil {
 		return nil
 	}
 	l.part.done.Store(true)
-	if l.part.nested.Load() > 0 { // looked at after done is set, and Do looks at done after it has counted
+	if l.part.nested.Load() > 0 { // Do increments nested before it reads done, so one side sees the other
 		return errLeftBehind
 	}
 	if l.part.broken == nil {
@@ -42,8 +47,9 @@ func (l *Loan) End() error {
 	return l.part.broken
 }
 
-// Settle says what became of the transaction, once it is over, to those who have asked for it by [AfterCommit] or
-// [UnitOfWork.AfterEnd] in the context that was lent.
+// Settle runs the callbacks that were registered on the lent context with [AfterCommit] or
+// [UnitOfWork.AfterEnd]. Call it with the outcome after the shared transaction has ended. Only the
+// first call has an effect.
 func (l *Loan) Settle(committed bool) {
 	l.settle.Do(func() {
 		if l.part != nil {

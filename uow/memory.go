@@ -9,9 +9,11 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 )
 
-// NewMemory makes a unit of work without a database, for unit tests of handlers together with the
-// memory stores. Commit, roll back, savepoints and hooks behave as with a database; there is no
-// transaction for [Tx] to give, so its error is [ErrWrongType], and [UnitOfWork.Join] refuses.
+// NewMemory returns a unit of work without a database, for unit tests of handlers that use the
+// in-memory stores. Commits, rollbacks, savepoints and hooks behave as they do with a database.
+//
+// There is no driver transaction, so [Tx] returns [ErrWrongType] and [UnitOfWork.Join] returns an
+// error.
 func NewMemory() *UnitOfWork { return New(memoryBeginner{}, memoryDialect) }
 
 var memoryDialect = dialect.Dialect{
@@ -34,8 +36,9 @@ func (memoryBeginner) Adopt(any) (Conn, error) {
 	return nil, errors.New("uow: a unit of work in memory cannot join a database's transaction")
 }
 
-// memoryConn takes savepoint statements, which need no work here: the memory stores undo by
-// [AfterEnd]. Everything else is refused.
+// memoryConn is the transaction of [NewMemory]. Exec does nothing, which is enough for savepoints
+// because the in-memory stores undo their changes through [UnitOfWork.AfterEnd]. Query returns an
+// error.
 type memoryConn struct{ ended bool }
 
 func (c *memoryConn) Native() any { return c }

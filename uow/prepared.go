@@ -10,30 +10,38 @@ import (
 	"sync"
 )
 
-// maxStatements bounds how many statements are kept prepared on each connection. The stores together
-// have about sixty; one that finds no place any more is slower and says nothing.
+// maxStatements limits the number of cached prepared statements. The PostgreSQL dialect has about
+// 120 statements, including those for the console and the checks. Statements beyond the limit run
+// unprepared, which is slower and is not logged.
 const maxStatements = 128
 
-// SQLOption changes what [SQL] and [SQLX] return.
+// SQLOption configures [SQL] and [SQLX].
 type SQLOption func(*stdBeginner)
 
-// Unprepared sends every statement as it is and keeps none prepared. It is for a database behind a
-// pooler that gives each transaction another connection, such as PgBouncer in transaction mode:
-// a statement prepared on one connection is unknown, or another one, on the next, and the stores' checks
-// refuse it when they find out. With lib/pq add
-// binary_parameters=yes to the connection string, else each statement costs a round trip more.
+// Unprepared disables the cache of prepared statements. Use it behind a connection pooler that
+// assigns a server connection per transaction, such as PgBouncer in transaction mode. There, a
+// statement prepared in one transaction may be missing in the next, or its name may refer to
+// another client's statement. With lib/pq, also add binary_parameters=yes to the connection string
+// to avoid an extra round trip per statement.
 //
-// A pool of one connection shows less of a pooler than a larger one does: say it there yourself.
+// Without this option, the stores' startup checks return [ErrStatementsShared] if they detect such
+// a pooler. Detection is unreliable if the pool is limited to one connection, so do not depend on
+// it in that case.
 //
-// Default: statements with arguments are prepared once on each connection. lib/pq would otherwise
-// need two round trips for each of them, and SQLite would parse it anew. pgx, which does this by
-// itself, is left to its default_query_exec_mode; inside another driver, one for tracing say, it is not
-// recognised.
+// By default, the stores' statements that have arguments are prepared once per connection.
+// Otherwise lib/pq would need two round trips for each execution, and SQLite would parse the
+// statement each time.
+//
+// The cache is not used with pgx, which prepares statements according to its
+// default_query_exec_mode. However, pgx is not recognized when another driver wraps it, for example
+// for tracing.
 func Unprepared() SQLOption { return func(b *stdBeginner) { b.unprepared = true } }
 
-// statements keeps the stores' statements prepared. Preparing takes a connection of its own, and a
-// pool may have only one: so a statement that is met unprepared inside a transaction is sent as it
-// is, and prepared before the next transaction begins. A nil *statements keeps nothing.
+// statements is the cache of the stores' prepared statements. A nil *statements caches nothing.
+//
+// Preparing needs a free connection, and the pool may have only one. A statement that is first seen
+// inside a transaction therefore runs unprepared, and is prepared before the next transaction
+// begins.
 type statements struct {
 	db      *sql.DB
 	sharing sharing
@@ -47,8 +55,7 @@ func newStatements(db *sql.DB) *statements {
 	return &statements{db: db, sharing: sharing{looking: make(chan struct{}, 1)}, ready: map[string]*sql.Stmt{}, wanted: map[string]bool{}}
 }
 
-// keepsStatements reports whether the driver keeps statements prepared itself, in the way that its
-// own settings say: pgx does.
+// keepsStatements reports whether the driver is pgx, which manages prepared statements itself.
 func keepsStatements(db *sql.DB) bool {
 	driver := reflect.TypeOf(db.Driver())
 	if driver != nil && driver.Kind() == reflect.Pointer {
@@ -57,8 +64,11 @@ func keepsStatements(db *sql.DB) bool {
 	return driver != nil && strings.HasPrefix(driver.PkgPath(), "github.com/jackc/pgx/")
 }
 
-// get gives the prepared statement, or nil. Without arguments there is nothing to gain: such a
-// statement takes one round trip anyway, and its text may name a savepoint that never comes again.
+// get returns the prepared statement for query. If there is none, it queues query for prepare and
+// returns nil.
+//
+// Statements without arguments are never prepared. They take one round trip anyway, and may contain
+// a savepoint name that is used only once.
 func (s *statements) get(query string, args []any) *sql.Stmt {
 	if s == nil || len(args) == 0 || s.sharing.avoid.Load() {
 		return nil
@@ -72,8 +82,8 @@ func (s *statements) get(query string, args []any) *sql.Stmt {
 	return stmt
 }
 
-// prepare prepares what was wanted. A statement that cannot be prepared is nobody's loss here: it
-// will be sent as it is, and fail where its error is looked for.
+// prepare prepares the queued statements. It ignores failures: such a statement runs unprepared,
+// and its caller receives any error then.
 func (s *statements) prepare(ctx context.Context) {
 	if s == nil || !s.wants() || !s.safe(ctx) {
 		return
@@ -94,7 +104,7 @@ func (s *statements) wants() bool {
 	return len(s.wanted) > 0
 }
 
-// take gives what was wanted, to one caller.
+// take returns the queued statements and clears the queue, so that only one caller prepares them.
 func (s *statements) take() []string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -106,7 +116,8 @@ func (s *statements) take() []string {
 	return wanted
 }
 
-// keep gives the statement that is to be used: the first one, when two prepared it at a time.
+// keep caches stmt and returns it. If another goroutine prepared the same query first, keep closes
+// stmt and returns the cached statement.
 func (s *statements) keep(query string, stmt *sql.Stmt) *sql.Stmt {
 	s.mu.Lock()
 	delete(s.wanted, query)
@@ -122,9 +133,9 @@ func (s *statements) keep(query string, stmt *sql.Stmt) *sql.Stmt {
 	return first
 }
 
-// failed forgets a statement that the server cannot run any more: a migration has changed what it
-// returns, or the server behind the connection is another one. Those of all connections go, and the
-// next use prepares anew.
+// failed evicts stmt if err shows that the server can no longer run it. This happens when a
+// migration changes its result type, or when the connection now leads to a different server
+// session. The statement is closed on all connections and prepared again after its next use.
 func (s *statements) failed(query string, stmt *sql.Stmt, err error) {
 	switch state(err) {
 	case statementUnknown, statementUnfit:

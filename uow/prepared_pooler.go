@@ -12,40 +12,45 @@ import (
 	"time"
 )
 
-// ErrStatementsShared is returned by the stores' checks where prepared statements would be mixed up with those of others.
+// ErrStatementsShared is returned by the stores' startup checks when a connection pooler would mix
+// up the prepared statements of different clients. See [Unprepared].
 var ErrStatementsShared = errors.New("uow: the pooler before this database lets one client run the prepared statements of another, so that messages would be lost; " +
 	"open the unit of work by uow.SQL(db, uow.Unprepared()) or uow.SQLX(db, uow.Unprepared()), and with lib/pq add binary_parameters=yes to the connection string")
 
-// errUnclear is no fault: what may be mixed up is not prepared.
+// errUnclear means that the pooler probe was inconclusive. Callers never see it; statements then
+// run unprepared as a precaution.
 var errUnclear = errors.New("uow: the next connection may have the server of the one before")
 
 var errBusy = errors.New("uow: all connections are in use")
 
 const (
-	maxLooks = 5  // a process takes for such a pooler: each costs some fifty round trips
-	samples  = 20 // transactions in which a busy pooler gives another server at least once
+	maxLooks = 5  // pooler probes per cache; each costs about 50 round trips
+	samples  = 20 // enough transactions for a busy pooler to switch server connections
 
 	lookTimeout   = 10 * time.Second
-	secondTimeout = time.Second // who has the other connections may be waiting for this one
+	secondTimeout = time.Second // short, because holders of the other connections may be waiting for ours
 )
 
-// sharing knows whether a pooler mixes up prepared statements. lib/pq numbers them, each connection from 1.
-// A pooler that gives every transaction another server, and keeps no track of statements, lets the second
-// client find the first one's under its own number: it runs another statement, and where the arguments fit
-// nobody notices.
+// sharing records whether a connection pooler mixes up prepared statements.
+//
+// lib/pq names statements by number, starting at 1 on each connection. If a pooler assigns a server
+// connection per transaction and does not track statements, a client can find another client's
+// statement under its own number. It then runs the wrong statement, without an error if the
+// arguments happen to fit.
 type sharing struct {
-	possible atomic.Bool // on Postgres
-	known    atomic.Bool // until something makes it doubtful
-	avoid    atomic.Bool // no statement is prepared any more: they are mixed up, or nobody can tell
+	possible atomic.Bool // the database is PostgreSQL
+	known    atomic.Bool // a probe has produced a result; reset by doubt
+	avoid    atomic.Bool // do not prepare: statements are mixed up, or the probe was inconclusive
 
 	proved atomic.Bool
 
-	looking chan struct{} // holds one while somebody looks, who alone may use looks
+	looking chan struct{} // semaphore held during a probe; guards looks
 	looks   int
 }
 
-// safe reports whether statements may be prepared now. The first time it finds out, which takes some fifty round trips: in
-// the background for a caller that has a deadline. The answer is no until then.
+// safe reports whether statements may be prepared now. The first call probes for a pooler, which
+// takes about 50 round trips. If ctx has a deadline, the probe runs in the background, and safe
+// returns false until it finishes.
 func (s *statements) safe(ctx context.Context) bool {
 	if !s.sharing.possible.Load() || s.sharing.known.Load() {
 		return !s.sharing.avoid.Load()
@@ -67,20 +72,21 @@ func (s *statements) safe(ctx context.Context) bool {
 	return false
 }
 
-// wait is safe for what cannot go on without the answer.
+// wait is like safe, but waits for a running probe to finish.
 func (s *statements) wait(ctx context.Context) bool {
 	if s.safe(ctx) {
 		return true
 	}
 	select {
-	case s.sharing.looking <- struct{}{}: // the look of another caller is done
+	case s.sharing.looking <- struct{}{}: // the running probe has finished
 		<-s.sharing.looking
 	case <-ctx.Done():
 	}
 	return s.sharing.clear()
 }
 
-// check is for the start, which waits for the answer, too.
+// check is the startup check. It waits for the probe and returns ErrStatementsShared if the pooler
+// mixes up statements.
 func (s *statements) check(ctx context.Context) error {
 	if s == nil || !s.sharing.possible.Load() {
 		return nil
@@ -96,13 +102,13 @@ func (s *statements) check(ctx context.Context) error {
 	return nil
 }
 
-// clear reports whether somebody has looked, and nothing speaks against preparing.
+// clear reports whether a probe has finished and found preparing to be safe.
 func (s *sharing) clear() bool { return s.known.Load() && !s.avoid.Load() }
 
 func (s *sharing) look(ctx context.Context, db *sql.DB) (proved bool) {
 	defer func() { <-s.looking }()
 	if s.looks == maxLooks {
-		s.known.Store(true) // as it was found the last time
+		s.known.Store(true) // out of probes; keep the last result
 	}
 	if s.known.Load() || busy(db) {
 		return s.proved.Load()
@@ -117,7 +123,7 @@ func (s *sharing) look(ctx context.Context, db *sql.DB) (proved bool) {
 		return false
 	}
 	s.looks++
-	refused := strings.HasPrefix(state(err), "42") || strings.HasPrefix(state(err), "0A") // and will be again
+	refused := strings.HasPrefix(state(err), "42") || strings.HasPrefix(state(err), "0A") // the server rejects the probe, and would do so again
 	if err == nil || refused || errors.Is(err, errUnclear) || s.looks == maxLooks {
 		s.proved.Store(proved)
 		s.avoid.Store(proved || err != nil && !refused)
@@ -126,17 +132,20 @@ func (s *sharing) look(ctx context.Context, db *sql.DB) (proved bool) {
 	return proved
 }
 
-// busy reports whether a look would keep others from their work. It takes two connections, or the only one.
+// busy reports whether the pool has too few free connections for a probe. A probe needs two, unless
+// the pool is limited to one.
 func busy(db *sql.DB) bool {
 	stats := db.Stats()
 	return stats.MaxOpenConnections > 1 && stats.InUse+2 > stats.MaxOpenConnections
 }
 
-// doubt makes the next one look again: a server has not known a statement that was prepared, or another one.
+// doubt requests a new probe, unless preparing is already disabled. It is called when the server
+// reports a prepared statement as missing, duplicate or mismatched.
 func (s *sharing) doubt() { s.known.Store(s.avoid.Load()) }
 
-// shared proves two things: the server knows statements by the driver's numbers, and a client does not keep its server
-// for itself.
+// shared reports whether prepared statements are shared between clients. That is the case if the
+// server knows statements by the driver's numbers and a client does not have exclusive use of its
+// server connection.
 func shared(ctx context.Context, db *sql.DB, conn *sql.Conn) (bool, error) {
 	mark := rand.Text()
 	numbered, taken, err := numbers(ctx, conn, mark)
@@ -148,11 +157,12 @@ func shared(ctx context.Context, db *sql.DB, conn *sql.Conn) (bool, error) {
 	}
 	for range samples {
 		if found, err := ask[string](ctx, conn, readMark); err != nil || found != mark {
-			return err == nil, err // another server: the pooler has other clients
+			return err == nil, err // a missing mark means that the pooler switched server connections
 		}
 	}
-	// Without others the pooler gives the same server every time, to a second connection too. The session of a pool of one
-	// may be set up: there is no other way to look than to end it.
+	// A pooler without other clients assigns the same server connection every time, so check
+	// whether a second connection sees the mark. Skip this in a pool of one connection: it would
+	// require closing that connection, whose session the application may have configured.
 	switch {
 	case db.Stats().MaxOpenConnections != 1:
 	case taken:
@@ -182,9 +192,9 @@ const readMark = `SELECT coalesce(current_setting('watermill_inbox.client', true
 
 var number = regexp.MustCompile(`^[0-9]+$`)
 
-// numbers reports whether the server knows a statement by the number that the driver gave it, and whether that number was
-// taken: by another client, or by one that had this server before. It prepares one in a transaction, in which it has one
-// server, and closes it there.
+// numbers prepares a test statement and reports whether the server knows it by the driver's number.
+// taken reports whether a current or former client of the server connection already used that
+// number. The test runs in a transaction so that the pooler keeps the same server connection.
 func numbers(ctx context.Context, conn *sql.Conn, mark string) (numbered, taken bool, err error) {
 	if _, err := conn.ExecContext(ctx, `BEGIN`); err != nil {
 		return false, false, err
@@ -197,7 +207,7 @@ func numbers(ctx context.Context, conn *sql.Conn, mark string) (numbered, taken 
 	}()
 	var own driver.Stmt
 	text := `SELECT 1 /* ` + mark + ` */`
-	err = conn.Raw(func(native any) (err error) { // database/sql would prepare anew where it likes
+	err = conn.Raw(func(native any) (err error) { // database/sql could re-prepare the statement at any time
 		if c, ok := native.(driver.ConnPrepareContext); ok {
 			own, err = c.PrepareContext(ctx, text)
 		} else {
@@ -215,17 +225,18 @@ func numbers(ctx context.Context, conn *sql.Conn, mark string) (numbered, taken 
 	return number.MatchString(name), false, errors.Join(err, conn.Raw(func(any) error { return own.Close() }))
 }
 
-// ask runs a query that gives one value.
+// ask runs a query that returns a single value.
 func ask[T any](ctx context.Context, conn *sql.Conn, query string) (value T, err error) {
 	err = conn.QueryRowContext(ctx, query).Scan(&value)
 	return value, err
 }
 
-// SQLSTATEs of prepared statements: https://www.postgresql.org/docs/current/errcodes-appendix.html
+// SQLSTATE codes for prepared statement errors. See
+// https://www.postgresql.org/docs/current/errcodes-appendix.html
 const (
 	statementUnknown = "26000"
 	statementExists  = "42P05"
-	statementUnfit   = "08P01" // it takes another number of arguments
+	statementUnfit   = "08P01" // wrong number of arguments
 	resultChanged    = "0A000"
 )
 

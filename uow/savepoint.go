@@ -9,9 +9,9 @@ import (
 
 var savepoints atomic.Int64
 
-// savepoint calls fn between SAVEPOINT and RELEASE. On failure the transaction goes back to the
-// savepoint, so what fn wrote is gone and the transaction stays usable, even on Postgres after a
-// failed statement. When it cannot go back, nothing of the transaction may be kept any more.
+// savepoint calls fn between SAVEPOINT and RELEASE. If fn fails, it rolls back to the savepoint.
+// That undoes fn's writes and leaves the transaction usable, even after a failed statement on
+// PostgreSQL. If that rollback fails, the transaction can no longer commit.
 func (t *tx) savepoint(ctx context.Context, fn func(context.Context) error) (err error) {
 	if err := ctx.Err(); err != nil {
 		return err
@@ -21,8 +21,8 @@ func (t *tx) savepoint(ctx context.Context, fn func(context.Context) error) (err
 	if t.done.Load() {
 		return errKept
 	}
-	// The number is unique in the process, because a transaction may be joined while it carries
-	// savepoints of this package already: of two with one name a rollback would find the inner one.
+	// The name is unique in the process because a joined transaction may already contain savepoints
+	// of this package. With duplicate names, a rollback would stop at the inner savepoint.
 	name := fmt.Sprintf("uow_%d", savepoints.Add(1))
 	if _, err := t.conn.Exec(ctx, "SAVEPOINT "+name); err != nil {
 		return fmt.Errorf("uow: savepoint: %w", err)
@@ -38,7 +38,7 @@ func (t *tx) savepoint(ctx context.Context, fn func(context.Context) error) (err
 	err = fn(carry(ctx, t))
 	returned = true
 
-	if err == nil && t.half != half { //nolint:errorlint // another one than before
+	if err == nil && t.half != half { //nolint:errorlint // detects a partial statement inside fn
 		err = t.half
 	}
 	if err == nil {
@@ -57,20 +57,20 @@ func (t *tx) savepoint(ctx context.Context, fn func(context.Context) error) (err
 	return err
 }
 
-// restore rolls back to the savepoint under a context of its own: the caller's may have ended.
+// restore rolls back to the savepoint, even if ctx is canceled.
 func (t *tx) restore(ctx context.Context, name string, mark int) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), endTimeout)
 	defer cancel()
 	defer t.end(mark, false)
 	_, err := t.conn.Exec(ctx, "ROLLBACK TO SAVEPOINT "+name)
 	if err == nil {
-		_, err = t.conn.Exec(ctx, "RELEASE SAVEPOINT "+name) // else failed ones would pile up
+		_, err = t.conn.Exec(ctx, "RELEASE SAVEPOINT "+name) // otherwise rolled-back savepoints accumulate
 	}
 	if err != nil {
 		t.broken = fmt.Errorf("%w: %w", ErrRollbackOnly, err)
 		if t.joined {
-			// The owner must not commit half of our work. When even this fails, the connection
-			// is gone and the server rolls back.
+			// The owner must not commit part of our work. If this rollback fails too, the
+			// connection is lost and the server rolls back.
 			_ = t.conn.Rollback(ctx)
 		}
 		return t.broken

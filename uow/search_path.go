@@ -15,28 +15,31 @@ import (
 	"github.com/jmoiron/sqlx"
 )
 
-// tables finds the schemas in which the library's tables lie. Their names are looked up by search_path, and a
-// handler may set that in the transaction which it shares with the stores, to choose a tenant's schema say: a
-// message that it sends would be staged there, where no forwarder looks. So the statement that begins a message
-// also tells which schemas the connection had in its path, and what follows names the one of each table.
+// tables resolves the PostgreSQL schemas of the library's tables.
+//
+// Unqualified table names are resolved through search_path. A handler may change search_path in the
+// transaction that it shares with the stores, for example to select a tenant's schema. Its outgoing
+// messages could then be written to an outbox that no forwarder reads. To prevent this, the
+// statement that inserts the inbox row also returns the current path, and later statements qualify
+// each table with the schema found on that path.
 type tables struct {
-	query    string // "" where the schema is named, or there are none
-	outbox   string // its quoted name
+	query    string // "" if Names.Schema is set or the dialect has no "tables" query
+	outbox   string // quoted name of the outbox table
 	forwards atomic.Bool
 
 	mu    sync.Mutex
-	found map[string]*place // by the schemas of the path
-	many  bool              // found is full
-	// joined are transactions in which a transport delivers several messages: what a handler has set is still there for
-	// the next one.
+	found map[string]*place // keyed by search path
+	many  bool              // more than maxPlaces paths were seen
+	// joined holds the table locations for transactions in which a transport delivers several
+	// messages. A search_path set by one handler is still in effect for the next message.
 	joined map[weak.Pointer[byte]]*place
 }
 
-// place is where the tables were found by one path.
+// place holds the schemas of the tables for one search path.
 type place struct {
-	schemas map[string]string // by the quoted name of the table
+	schemas map[string]string // keyed by quoted table name
 	qualify *strings.Replacer
-	until   time.Time // a table that is made in an earlier schema of the path is found from then on
+	until   time.Time // expiry, so that a table created earlier on the path is eventually found
 
 	mu         sync.Mutex
 	statements map[string]string
@@ -51,27 +54,39 @@ func newPlace(schemas map[string]string) *place {
 }
 
 const (
-	// maxPlaces is more than one service has. A pool that gives each tenant a connection with a path of its own has
-	// more, and each would want statements of its own prepared: there the path decides alone.
+	// maxPlaces limits the number of cached search paths. A pool with a different path per tenant
+	// can exceed it, and each path would need its own prepared statements. Beyond the limit, table
+	// names stay unqualified and search_path alone resolves them.
 	maxPlaces  = 8
 	placeValid = 10 * time.Second
 )
 
-// Forwards says that this process publishes the messages of the outbox: handlers then send by it whatever search_path
-// they set. It is for forwarders. In a process that has none, a handler's path goes on to choose the outbox, whose
-// forwarder may be anywhere.
+// Forwards declares that this process runs a forwarder for the outbox. The forwarder calls it. From
+// then on, a handler with an inbox writes to the original outbox table even if it changes
+// search_path.
+//
+// In a process without a forwarder, the handler's search_path selects the outbox table, because
+// that outbox may be forwarded by another process.
 func (w *UnitOfWork) Forwards() {
 	if w.Validate() == nil {
 		w.tables.forwards.Store(true)
 	}
 }
 
-// KeepTables makes the stores' statements find their tables where they are now, whatever search_path becomes
-// in the rest of the transaction that ctx carries. It is for stores, and for functions of an application that set the
-// path where no inbox has come before. path is the text of current_schemas(false) where a statement has told it, else "",
-// which costs a query.
+// KeepTables pins the stores' tables to the PostgreSQL schemas in which search_path currently finds
+// them. Later changes to search_path in the transaction that ctx carries do not affect pinned
+// tables.
 //
-// A handler that has set the path, and whose messages belong into the outbox of that one, calls it with "" afterwards.
+// Applications pass "" for path, which costs one query, and call KeepTables in two cases:
+//
+//   - In a transaction without an inbox, call it before changing search_path, so that outgoing
+//     messages still go to the original outbox.
+//   - In a handler with an inbox, call it after changing search_path if outgoing messages should go
+//     to the outbox on the new path. The inbox tables stay pinned.
+//
+// The inbox calls KeepTables before the handler runs, and passes the result of
+// current_schemas(false) as path. That call pins the outbox only if [UnitOfWork.Forwards] has been
+// called.
 func (w *UnitOfWork) KeepTables(ctx context.Context, path string) error {
 	t := w.find(ctx)
 	if t == nil || w.tables.query == "" || t.stores != nil && path != "" {
@@ -81,7 +96,7 @@ func (w *UnitOfWork) KeepTables(ctx context.Context, path string) error {
 	if at == nil || err != nil {
 		return err
 	}
-	if before, ok := t.stores.(located); ok { // what the inbox has begun, it ends where that was
+	if before, ok := t.stores.(located); ok { // only the outbox moves; the inbox must finish in the tables where it began
 		schemas := maps.Clone(before.at.schemas)
 		delete(schemas, w.tables.outbox)
 		if schema, found := at.schemas[w.tables.outbox]; found {
@@ -95,7 +110,7 @@ func (w *UnitOfWork) KeepTables(ctx context.Context, path string) error {
 	return nil
 }
 
-// by gives the place of a path. Nil means to leave the names as they are.
+// by returns the table locations for a search path. Nil means that the names stay unqualified.
 func (t *tables) by(ctx context.Context, conn Conn, path string) (*place, error) {
 	t.mu.Lock()
 	at, many := t.found[path], t.many
@@ -122,20 +137,21 @@ func (t *tables) by(ctx context.Context, conn Conn, path string) (*place, error)
 	return at, nil
 }
 
-// look asks where the tables are.
+// look queries the schema of each table.
 func (t *tables) look(ctx context.Context, conn Conn) (schemas map[string]string, err error) {
 	schemas = map[string]string{}
 	return schemas, each(ctx, conn, t.query, func(rows Rows) error {
 		var table, schema string
 		err := rows.Scan(&table, &schema)
-		if !strings.ContainsAny(schema, `"'\`) { // it comes to stand between quotes of either kind
+		if !strings.ContainsAny(schema, `"'\`) { // the name is inserted into quoted identifiers and string literals
 			schemas[quoted(table)] = quoted(schema)
 		}
 		return err
 	})
 }
 
-// missed forgets where the tables were when one is not there any more: it has been moved.
+// missed clears the cache if err reports an undefined table, which may have moved to another
+// schema.
 func (t *tables) missed(err error) {
 	if state(err) != "42P01" {
 		return
@@ -145,7 +161,7 @@ func (t *tables) missed(err error) {
 	clear(t.found)
 }
 
-// join remembers where the tables were when a transport's transaction brought its first message.
+// join records the table locations at the first message of a transport's transaction.
 func (t *tables) join(native any, at *place) {
 	tx := address(native)
 	if tx == nil {
@@ -162,7 +178,7 @@ func (t *tables) join(native any, at *place) {
 	}, key)
 }
 
-// rejoin is for the messages after that: nil for the first one.
+// rejoin returns the locations that join recorded for the transaction, or nil if there are none.
 func (t *tables) rejoin(native any) *place {
 	tx := address(native)
 	if tx == nil {
@@ -173,9 +189,10 @@ func (t *tables) rejoin(native any) *place {
 	return t.joined[weak.Make(tx)]
 }
 
-// address tells a driver's transaction from others, whatever its type. Nil is for one that is no pointer.
+// address returns a pointer that identifies a driver's transaction of any type. It returns nil if
+// the transaction is not a pointer.
 func address(native any) *byte {
-	if extended, ok := native.(*sqlx.Tx); ok { // another one may be made around the same transaction
+	if extended, ok := native.(*sqlx.Tx); ok { // several wrappers may share one transaction
 		native = extended.Tx
 	}
 	if wrapped, ok := native.(interface{ Unwrap() any }); ok { // likewise
@@ -188,7 +205,7 @@ func address(native any) *byte {
 	return (*byte)(v.UnsafePointer())
 }
 
-// statement gives a statement with the schemas in place.
+// statement returns query with schema-qualified table names.
 func (p *place) statement(query string) string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -202,7 +219,7 @@ func (p *place) statement(query string) string {
 	return qualified
 }
 
-// located is a transaction as the stores see it after KeepTables.
+// located is a Conn that qualifies table names with the schemas recorded by KeepTables.
 type located struct {
 	Conn
 	at     *place

@@ -12,7 +12,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/txmark"
 )
 
-// SQL opens units of work on db, which the caller opens and closes. [Tx] gives *sql.Tx.
+// SQL returns a [Beginner] for a database/sql pool. With it, [Tx] returns a *sql.Tx. The caller
+// opens and closes db.
 func SQL(db *sql.DB, opts ...SQLOption) Beginner {
 	return newStdBeginner("*sql.DB", db, func(ctx context.Context, opts *sql.TxOptions) (*sql.Tx, any, error) {
 		tx, err := db.BeginTx(ctx, opts)
@@ -20,8 +21,8 @@ func SQL(db *sql.DB, opts ...SQLOption) Beginner {
 	}, opts)
 }
 
-// SQLX opens units of work on db, which the caller opens and closes. [Tx] gives *sqlx.Tx, and
-// *sql.Tx as well.
+// SQLX returns a [Beginner] for a sqlx pool. With it, [Tx] returns a *sqlx.Tx or a *sql.Tx. The
+// caller opens and closes db.
 func SQLX(db *sqlx.DB, opts ...SQLOption) Beginner {
 	if db == nil {
 		db = &sqlx.DB{}
@@ -43,7 +44,7 @@ type stdBeginner struct {
 	begin      beginFunc
 	unprepared bool
 	pgx        bool
-	plain      bool // statements are sent as they are, and that is safe: MySQL
+	plain      bool // MySQL: statements run unprepared, which is also safe for Look
 	statements *statements
 	idle       *idle
 }
@@ -62,8 +63,8 @@ func newStdBeginner(name string, db *sql.DB, begin beginFunc, opts []SQLOption) 
 	return b
 }
 
-// direct sends every statement as it is. MySQL and MariaDB lose the plans that the dialect counts on when a statement is
-// prepared on the server.
+// direct returns a copy of b that never prepares statements. With server-side prepared statements,
+// MySQL and MariaDB do not use the query plans that the dialect relies on.
 func (b stdBeginner) direct() Beginner {
 	b.statements, b.plain = nil, true
 	return b
@@ -78,10 +79,9 @@ func (b stdBeginner) Validate() error {
 
 func (b stdBeginner) Ping(ctx context.Context) error { return b.db.PingContext(ctx) }
 
-// Begin hands database/sql a context that follows ctx only until the transaction is open. With
-// ctx itself, database/sql would roll back behind our back when ctx ends, and a commit that comes
-// a moment later would report a transaction that "has already been committed or rolled back"
-// instead of the cancellation.
+// Begin passes database/sql a context that follows ctx only until the transaction has begun. Given
+// ctx itself, database/sql would roll back automatically on cancellation. A commit just afterward
+// would then report "has already been committed or rolled back" instead of the cancellation.
 func (b stdBeginner) Begin(ctx context.Context, opts sql.TxOptions) (Conn, error) {
 	b.idle.begun.Add(1)
 	b.statements.prepare(ctx)
@@ -93,7 +93,7 @@ func (b stdBeginner) Begin(ctx context.Context, opts sql.TxOptions) (Conn, error
 	unlink := context.AfterFunc(ctx, cancel)
 	tx, native, err := b.begin(own, &opts)
 	if err == nil && !unlink() {
-		_ = tx.Rollback() // the end of ctx is what counts
+		_ = tx.Rollback() // the cancellation takes precedence over a rollback error
 		err = ctx.Err()
 	}
 	if err != nil {
@@ -107,9 +107,9 @@ func (b stdBeginner) Begin(ctx context.Context, opts sql.TxOptions) (Conn, error
 	return &stdConn{tx: tx, native: native, release: cancel, pgx: b.pgx, statements: b.statements}, nil
 }
 
-// Look has a choice of two ways that are one round trip and safe: a driver that minds its statements
-// itself, or a statement that is prepared. Sent as it is by another driver, a query with arguments
-// may take two, and a pooler may give each of them another connection.
+// Look requires a prepared statement, or a driver that handles arguments safely itself (pgx or
+// MySQL). Other drivers may need two round trips for an unprepared query with arguments, and a
+// pooler may send each to a different server connection.
 func (b stdBeginner) Look(ctx context.Context, query string, args ...any) (Rows, error) {
 	if b.pgx || b.plain {
 		return stdRows(b.db.QueryContext(ctx, query, args...))
@@ -132,7 +132,7 @@ func (b stdBeginner) Look(ctx context.Context, query string, args ...any) (Rows,
 
 func stdRows(rows *sql.Rows, err error) (Rows, error) {
 	if err != nil {
-		return nil, mapEnded(err) // and no Rows, which would be a nil pointer that is not nil
+		return nil, mapEnded(err) // a nil *sql.Rows would be a non-nil Rows
 	}
 	return rows, nil
 }
@@ -156,7 +156,7 @@ type stdConn struct {
 	native     any
 	release    context.CancelFunc
 	pgx        bool
-	statements *statements // nil for a joined transaction: its database may be another *sql.DB
+	statements *statements // nil for a joined transaction, which may belong to another *sql.DB
 }
 
 func (c *stdConn) Native() any { return c.native }
@@ -165,7 +165,7 @@ func (c *stdConn) Exec(ctx context.Context, query string, args ...any) (int64, e
 	var res sql.Result
 	var err error
 	if stmt := c.statements.get(query, args); stmt != nil {
-		res, err = c.tx.StmtContext(ctx, stmt).ExecContext(ctx, args...) //nolint:sqlclosecheck // the end of the transaction closes it
+		res, err = c.tx.StmtContext(ctx, stmt).ExecContext(ctx, args...) //nolint:sqlclosecheck // closed when the transaction ends
 		c.statements.failed(query, stmt, err)
 	} else {
 		res, err = c.tx.ExecContext(ctx, query, args...)
@@ -178,27 +178,29 @@ func (c *stdConn) Exec(ctx context.Context, query string, args ...any) (int64, e
 
 func (c *stdConn) Query(ctx context.Context, query string, args ...any) (Rows, error) {
 	if stmt := c.statements.get(query, args); stmt != nil {
-		rows, err := c.tx.StmtContext(ctx, stmt).QueryContext(ctx, args...) //nolint:sqlclosecheck // the end of the transaction closes it
+		rows, err := c.tx.StmtContext(ctx, stmt).QueryContext(ctx, args...) //nolint:sqlclosecheck // closed when the transaction ends
 		c.statements.failed(query, stmt, err)
 		return stdRows(rows, err)
 	}
 	return stdRows(c.tx.QueryContext(ctx, query, args...))
 }
 
-// Commit and Rollback of database/sql take no context; pgx heeds the one that the transaction began with.
+// Commit commits the transaction. The Commit method of database/sql takes no context, but pgx
+// honors the context that began the transaction. With pgx, that context is therefore canceled when
+// ctx is.
 func (c *stdConn) Commit(ctx context.Context) error {
 	defer c.release()
 	if c.pgx {
 		defer context.AfterFunc(ctx, c.release)()
 	}
 	err := c.tx.Commit()
-	if errors.Is(err, context.Canceled) { // its answer is waited for no longer
+	if errors.Is(err, context.Canceled) { // we stopped waiting for the response, so the outcome is unknown
 		return fmt.Errorf("%w: %w", driver.ErrBadConn, err)
 	}
 	return mapEnded(err)
 }
 
-// Rollback is as Commit.
+// Rollback rolls back the transaction. It handles ctx in the same way as Commit.
 func (c *stdConn) Rollback(ctx context.Context) error {
 	defer c.release()
 	if c.pgx {

@@ -9,17 +9,18 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 )
 
-// errBehind is a row that a transaction does not see and cannot insert either: it was committed after the transaction's
-// snapshot. The same work in a fresh one succeeds.
+// errBehind reports a row that the transaction can neither see nor insert, because the row was
+// committed after the transaction's snapshot was taken. A retry in a new transaction sees the row.
 var errBehind = errors.New("uow: a row was committed that this transaction's snapshot does not show")
 
-// stepTries bounds how often a named statement begins anew because a row was committed between two of its steps.
+// stepTries limits the attempts of a multi-step statement that restarts because a conflicting row
+// was committed between two of its steps.
 const stepTries = 5
 
-// steps runs named statements that consist of several; see [dialect.Dialect.Steps].
+// steps parses and caches multi-step statements; see [dialect.Dialect.Steps].
 type steps struct {
 	dialect dialect.Dialect
-	read    sync.Map // the steps by the statement's text
+	read    sync.Map // statement text to []dialect.Step
 }
 
 func (s *steps) of(query string) ([]dialect.Step, error) {
@@ -33,7 +34,7 @@ func (s *steps) of(query string) ([]dialect.Step, error) {
 	return list, err
 }
 
-// look sends a named statement of one step outside of a transaction.
+// look runs a statement outside a transaction. The statement must have only one step.
 func (s *steps) look(ctx context.Context, l Looker, query string, args []any) (Rows, error) {
 	list, err := s.of(query)
 	if err != nil {
@@ -49,14 +50,15 @@ func (s *steps) look(ctx context.Context, l Looker, query string, args []any) (R
 	return l.Look(ctx, list[0].Text, picked...)
 }
 
-// stepped is a transaction as the stores see it on such a database.
+// stepped is the Conn that the stores use with a stepwise dialect. It runs each statement's steps
+// in order.
 type stepped struct {
 	Conn
 	steps *steps
 	tx    *tx
 }
 
-// Exec gives the number of rows that the last step has affected.
+// Exec runs all steps and returns the number of rows that the last step affected.
 func (c stepped) Exec(ctx context.Context, query string, args ...any) (n int64, err error) {
 	list, err := c.steps.of(query)
 	if err != nil {
@@ -78,7 +80,8 @@ func (c stepped) run(ctx context.Context, list []dialect.Step, args []any) (n in
 	return n, nil
 }
 
-// Query gives the rows of the step that has some. Those after it run when the rows have been read to their end.
+// Query returns the rows of the step that produces them. Any later steps run after the caller has
+// read the last row.
 func (c stepped) Query(ctx context.Context, query string, args ...any) (rows Rows, err error) {
 	list, err := c.steps.of(query)
 	if err != nil {
@@ -116,8 +119,9 @@ func (c stepped) query(ctx context.Context, list []dialect.Step, args []any) (Ro
 	return &inserted{}, nil
 }
 
-// failed notes that steps before this one have been carried out, if there are any. Whoever overlooks the error must not commit them: a
-// message would be known, and not be there.
+// failed marks the transaction as partly written if a step other than the first fails. This
+// prevents a commit even if the caller ignores the error. Otherwise a message could be recorded as
+// seen without being stored.
 func (c stepped) failed(step int, err error) error {
 	if err != nil && step > 0 && !errors.As(err, new(repeated)) {
 		c.tx.half = fmt.Errorf("uow: a statement was carried out in part, so that nothing of the transaction may be kept: %w", err)
@@ -125,12 +129,13 @@ func (c stepped) failed(step int, err error) error {
 	return err
 }
 
-// repeated is the error of a step that met a row which was not there when an earlier one looked. It has changed nothing.
+// repeated wraps the duplicate-key error of a step whose conflicting row was committed after an
+// earlier step checked for it. The failed step changed nothing.
 type repeated struct{ error }
 
 func (r repeated) Unwrap() error { return r.error }
 
-// again runs a named statement anew while that happens.
+// again calls fn until it returns something other than a repeated error, at most stepTries times.
 func again(fn func() error) error {
 	for try := 1; ; try++ {
 		err := fn()
@@ -143,7 +148,7 @@ func again(fn func() error) error {
 	}
 }
 
-// exec and ask send one step with its arguments.
+// exec runs one step with the arguments that it uses.
 func (c stepped) exec(ctx context.Context, step dialect.Step, args []any) (int64, error) {
 	picked, err := pick(step, args)
 	if err != nil {
@@ -175,7 +180,7 @@ func pick(step dialect.Step, args []any) ([]any, error) {
 	return picked, nil
 }
 
-// followed are rows after which more is to be done. An error of that is the rows' own.
+// followed is a Rows that runs the remaining steps after its last row. Err returns their error.
 type followed struct {
 	Rows
 	rest func() error
@@ -199,7 +204,8 @@ func (r *followed) Next() bool {
 
 func (r *followed) Err() error { return r.err }
 
-// inserted is the answer of an INSERT where the server gives none: its row, if it has inserted one.
+// inserted emulates the result of INSERT ... RETURNING on servers that lack it. It has one row if
+// the INSERT added a row, and none otherwise.
 type inserted struct {
 	row  []string
 	left bool

@@ -10,25 +10,25 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 )
 
-// UnitOfWork runs functions in transactions of one database. Stores are made on it, so they know
-// whether a context carries a transaction of their own database or of another one.
+// UnitOfWork runs functions in transactions on one database. Each store is created with a
+// UnitOfWork, so it can tell whether the transaction in a context belongs to its database.
 type UnitOfWork struct {
 	beginner  Beginner
 	dialect   dialect.Dialect
 	isolation sql.IsolationLevel
 	fault     error
 	tables    *tables
-	warnings  string // the query for them, or ""
-	steps     *steps // nil where each named statement is one
+	warnings  string // the dialect's "warnings" query, or ""
+	steps     *steps // nil unless the dialect is stepwise
 }
 
-// New makes a unit of work over an open database. It opens nothing; faults in the arguments are
-// reported, all at once, by [UnitOfWork.Validate], by router.New and by the first use.
+// New returns a unit of work for an open database. It does not connect. Invalid arguments are
+// reported together by [UnitOfWork.Validate], by router.New and on first use.
 func New(b Beginner, d dialect.Dialect) *UnitOfWork {
 	w := &UnitOfWork{beginner: b, dialect: d}
 	w.tables = &tables{outbox: d.Names().Rewrite("outbox_messages"), found: map[string]*place{}, joined: map[weak.Pointer[byte]]*place{}}
 	if d.Validate() == nil {
-		questions, _ := d.Queries("database.sql") // a dialect of an application's own may have none
+		questions, _ := d.Queries("database.sql") // a custom dialect may omit this file
 		w.warnings = questions["warnings"]
 		if d.Names().Schema == "" {
 			w.tables.query = questions["tables"]
@@ -49,12 +49,14 @@ func New(b Beginner, d dialect.Dialect) *UnitOfWork {
 	return w
 }
 
-// WithIsolation returns a unit of work on the same database whose transactions have the given
-// level. Default: [sql.LevelDefault], the server's default. It is another unit of work than the
-// original: stores, router and Do must be given the same one.
+// WithIsolation returns a unit of work on the same database whose transactions use the given
+// isolation level. The default level is [sql.LevelDefault], which leaves the choice to the server.
+//
+// The result is a separate unit of work and does not share transactions with w. Use the same value
+// for the stores, the router and calls to Do.
 func (w *UnitOfWork) WithIsolation(level sql.IsolationLevel) *UnitOfWork {
 	if w == nil {
-		return nil // which says what it lacks
+		return nil // Validate on nil reports the missing database
 	}
 	c := *w
 	c.isolation = level
@@ -62,7 +64,7 @@ func (w *UnitOfWork) WithIsolation(level sql.IsolationLevel) *UnitOfWork {
 	return &c
 }
 
-// Dialect is the dialect that the unit of work was made with.
+// Dialect returns the dialect that was passed to [New].
 func (w *UnitOfWork) Dialect() dialect.Dialect {
 	if w == nil {
 		return dialect.Dialect{}
@@ -70,7 +72,7 @@ func (w *UnitOfWork) Dialect() dialect.Dialect {
 	return w.dialect
 }
 
-// Isolation is the level of its transactions.
+// Isolation returns the isolation level of the unit of work's transactions.
 func (w *UnitOfWork) Isolation() sql.IsolationLevel {
 	if w == nil {
 		return sql.LevelDefault
@@ -78,7 +80,7 @@ func (w *UnitOfWork) Isolation() sql.IsolationLevel {
 	return w.isolation
 }
 
-// Validate reports every fault of the configuration at once. It opens nothing.
+// Validate returns all configuration errors, joined. It does not connect to the database.
 func (w *UnitOfWork) Validate() error {
 	if w == nil || w.beginner == nil {
 		return errNoDatabase
@@ -99,8 +101,10 @@ func (w *UnitOfWork) validate() error {
 	return err
 }
 
-// Ping asks the database for a sign of life. That it is busy is one: a new connection to a SQLite file finds it locked
-// while another process writes without a WAL, or closes the last connection to it.
+// Ping checks that the database is reachable.
+//
+// A busy database counts as reachable. A new SQLite connection finds the file locked while another
+// process writes to it without WAL mode, or closes its last connection to it.
 func (w *UnitOfWork) Ping(ctx context.Context) error {
 	if err := w.Validate(); err != nil {
 		return err
@@ -112,9 +116,11 @@ func (w *UnitOfWork) Ping(ctx context.Context) error {
 	return err
 }
 
-// Look runs one query of a store outside of any transaction, whatever ctx carries, in one round
-// trip. It sees what is committed. Where the driver cannot, or not safely behind a pooler, the error
-// is [errors.ErrUnsupported]; see [Looker]. The caller closes the rows.
+// Look runs a store's query outside any transaction, in one round trip. It ignores a transaction in
+// ctx, so it sees only committed data. The caller must close the rows.
+//
+// Look returns [errors.ErrUnsupported] if the driver cannot run the query that way, or cannot do so
+// safely behind a connection pooler. See [Looker].
 func (w *UnitOfWork) Look(ctx context.Context, query string, args ...any) (Rows, error) {
 	if err := w.Validate(); err != nil {
 		return nil, err
@@ -129,7 +135,7 @@ func (w *UnitOfWork) Look(ctx context.Context, query string, args ...any) (Rows,
 	return l.Look(ctx, query, args...)
 }
 
-// Option changes one call of [UnitOfWork.Do].
+// Option configures one call of [UnitOfWork.Do].
 type Option func(*options)
 
 type options struct {
@@ -138,15 +144,19 @@ type options struct {
 	readOnly  bool
 }
 
-// Retry lets Do run its function again, up to n times more, each time in a fresh transaction,
-// when it failed with a serialization failure, a deadlock or a busy database. The function must
-// not keep anything from one run to the next. A nested Do does not retry: its transaction is lost.
+// Retry makes Do retry its function up to n times after a [dialect.Retryable] error, such as a
+// serialization failure, a deadlock or a busy database. Each attempt runs in a new transaction, so
+// the function must not keep state between attempts.
+//
+// Retry has no effect on a nested Do, because these errors require restarting the outer
+// transaction.
 func Retry(n int) Option { return func(o *options) { o.retries = n } }
 
-// At sets the isolation level of this transaction. It has no effect on a nested Do.
+// At sets the isolation level for one transaction. It has no effect on a nested Do.
 func At(level sql.IsolationLevel) Option { return func(o *options) { o.isolation = &level } }
 
-// ReadOnly says that the function only reads. A SQLite that is opened with _txlock=immediate then
-// waits for no writer, where its driver knows the difference, as modernc.org/sqlite does. It has no
-// effect on a nested Do.
+// ReadOnly begins a read-only transaction. It has no effect on a nested Do.
+//
+// On SQLite opened with _txlock=immediate, a read-only transaction does not wait for writers,
+// provided that the driver honors the option. modernc.org/sqlite does.
 func ReadOnly() Option { return func(o *options) { o.readOnly = true } }

@@ -1,5 +1,7 @@
-// Package entuow lets an ent client work in the transaction of a unit of work. It is a module of its own so that only its
-// users require ent.
+// Package entuow runs the queries of an ent client in the transaction of a unit of work. Start with
+// [Driver].
+//
+// It is a separate module so that only its users depend on ent.
 package entuow
 
 import (
@@ -10,21 +12,27 @@ import (
 
 	"entgo.io/ent/dialect"
 	entsql "entgo.io/ent/dialect/sql"
-	"github.com/jmoiron/sqlx" //nolint:depguard // uow.SQLX has its transactions, and what is in them is all that ent takes
+	"github.com/jmoiron/sqlx" //nolint:depguard // needed to unwrap the *sql.Tx from a transaction of uow.SQLX
 
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// Driver makes of ent's driver one for a client that serves a whole program:
+// Driver wraps an ent driver so that one client can be used both inside and outside units of work.
+// work and drv must use the same database.
 //
 //	client := ent.NewClient(ent.Driver(entuow.Driver(work, drv)))
 //
-// With a context that carries a transaction of the unit of work, as that of a handler's message or of [uow.UnitOfWork.Do] does,
-// the client works in it. With one that carries none it works on drv; with a transaction of another unit of work, also one by WithIsolation, it
-// returns an error. Both must lead to one database.
+// The context of each call decides where the client runs it:
 //
-// Client.Tx inside of such a transaction begins a savepoint: its Rollback takes back what came after it, and its Commit
-// leaves the rest to the transaction's owner. The options of Client.BeginTx have no effect there.
+//   - If the context carries a transaction of work, as in a handler or in [uow.UnitOfWork.Do], the
+//     client uses that transaction.
+//   - If it carries no transaction, the client uses drv directly.
+//   - If it carries only a transaction of another unit of work, the client returns an error. The
+//     result of WithIsolation counts as another unit of work.
+//
+// Inside a unit of work, Client.Tx creates a savepoint. Its Rollback undoes the writes made since
+// the savepoint. Its Commit releases the savepoint, and the writes commit with the enclosing
+// transaction. The options of Client.BeginTx are ignored in that case.
 func Driver(work *uow.UnitOfWork, drv *entsql.Driver) dialect.Driver {
 	if drv == nil {
 		drv = entsql.OpenDB("", nil)
@@ -49,10 +57,11 @@ func (d driver) Close() error {
 	return d.pool.Close()
 }
 
-// Tx is what ent's builders call too, for a node with its edges say.
+// Tx implements Client.Tx. Ent's builders also call it, for example to create a node with its
+// edges.
 func (d driver) Tx(ctx context.Context) (dialect.Tx, error) { return d.BeginTx(ctx, nil) }
 
-// BeginTx is what Client.BeginTx looks for.
+// BeginTx implements the optional method that Client.BeginTx requires.
 func (d driver) BeginTx(ctx context.Context, opts *entsql.TxOptions) (dialect.Tx, error) {
 	tx, err := d.carried(ctx)
 	switch {
@@ -80,14 +89,14 @@ func (d driver) at(ctx context.Context) (entsql.Conn, error) {
 	return entsql.Conn{ExecQuerier: tx}, nil
 }
 
-// carried gives the transaction of this database that ctx carries, or nil.
+// carried returns the transaction of d.work that ctx carries, or nil if ctx carries no transaction.
 func (d driver) carried(ctx context.Context) (*sql.Tx, error) {
 	if err := d.validate(); err != nil {
 		return nil, err
 	}
 	conn, err := d.work.Conn(ctx)
 	if errors.Is(err, uow.ErrNoTransaction) {
-		if uow.Detach(ctx) != ctx { // what ent wrote on its pool would stay when that transaction is rolled back
+		if uow.Detach(ctx) != ctx { // writes on ent's pool would not roll back with the other transaction
 			return nil, fmt.Errorf("entuow: %w; give Driver the unit of work that has the transaction, or ent a context by uow.Detach for work of its own", err)
 		}
 		return nil, nil

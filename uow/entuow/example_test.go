@@ -17,14 +17,15 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/migrate"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
-	"github.com/watermill-inbox/watermill-inbox/router" //nolint:depguard // the example is a program
+	"github.com/watermill-inbox/watermill-inbox/router" //nolint:depguard // the example is a complete program
 	"github.com/watermill-inbox/watermill-inbox/uow"
 	"github.com/watermill-inbox/watermill-inbox/uow/entuow"
-	"github.com/watermill-inbox/watermill-inbox/uow/entuow/testdata/ent" // yours
+	"github.com/watermill-inbox/watermill-inbox/uow/entuow/testdata/ent" // your generated ent package
 )
 
-// A whole service with one ent client. An order and its event are committed together or not at all, and the handler that
-// fails after it has written, and then gets its message twice, charges the order once.
+// This example is a complete service with one ent client. An order and its event commit atomically.
+// The handler fails once after writing and later receives a duplicate, yet the order is charged
+// only once.
 func Example() {
 	dir, err := os.MkdirTemp("", "example")
 	check(err)
@@ -44,7 +45,7 @@ func Example() {
 	broker := gochannel.NewGoChannel(gochannel.Config{BlockPublishUntilSubscriberAck: true}, nil)
 	r, err := router.New(router.Config{
 		UnitOfWork: work, Inbox: inboxstore.New(work), Outbox: outbox, Publisher: broker,
-		EnableInbox: router.On, EnableOutbox: router.On, // GoChannel has neither by default
+		EnableInbox: router.On, EnableOutbox: router.On, // both are off by default for GoChannel
 	}, nil)
 	check(err)
 	runs, charged := 0, make(chan bool, 1)
@@ -74,7 +75,7 @@ func Example() {
 	fmt.Println("order-1:", place("order-1", errors.New("sold out")))
 	fmt.Println("order-2:", place("order-2", nil))
 	<-charged
-	check(broker.Publish("orders_placed", message.NewMessage("order-2", []byte("order-2")))) // again
+	check(broker.Publish("orders_placed", message.NewMessage("order-2", []byte("order-2")))) // a duplicate
 	check(r.Close())
 	check(<-ended)
 

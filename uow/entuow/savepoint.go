@@ -14,15 +14,15 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// endTimeout bounds the way back to a savepoint, which is gone also when the caller's context has ended.
+// endTimeout limits a rollback to a savepoint, which runs even if the caller's context is canceled.
 const endTimeout = 5 * time.Second
 
 var savepoints atomic.Int64
 
-// savepoint is ent's transaction inside of another one.
+// savepoint implements an ent transaction as a savepoint in the unit of work's transaction.
 type savepoint struct {
 	statements
-	ctx  context.Context // as with a transaction of database/sql, its end takes the work back
+	ctx  context.Context // if it is canceled, Commit rolls back instead, as in database/sql
 	tx   *sql.Tx
 	name string
 	over bool
@@ -37,7 +37,8 @@ func begin(ctx context.Context, tx *sql.Tx) (dialect.Tx, error) {
 	return s, nil
 }
 
-// at refuses what comes after the end: it would be part of the transaction around this one.
+// at rejects statements after Commit or Rollback, because they would run in the enclosing
+// transaction.
 func (s *savepoint) at(context.Context) (entsql.Conn, error) {
 	if s.over {
 		return entsql.Conn{}, sql.ErrTxDone
@@ -45,13 +46,15 @@ func (s *savepoint) at(context.Context) (entsql.Conn, error) {
 	return entsql.Conn{ExecQuerier: s.tx}, nil
 }
 
-// left reports whether the transaction around this one is over for the function that began it, though it may go on with others.
+// left reports whether the caller's turn in a shared transaction is over. The transaction itself
+// may still be in use by other handlers.
 func (s *savepoint) left() bool {
 	_, err := uow.Tx[*sql.Tx](s.ctx)
 	return errors.Is(err, uow.ErrEnded)
 }
 
-// Commit leaves the work to the transaction around it, or takes it back where that fails.
+// Commit releases the savepoint, so that its writes commit with the enclosing transaction. If the
+// release fails, Commit rolls back to the savepoint.
 func (s *savepoint) Commit() error {
 	if s.over || s.left() {
 		return sql.ErrTxDone
@@ -67,8 +70,8 @@ func (s *savepoint) Commit() error {
 	return nil
 }
 
-// Rollback takes back the work since the savepoint. Where that fails the whole transaction is rolled back, so that its owner
-// cannot commit what should be gone.
+// Rollback undoes the writes made since the savepoint. If that fails, it rolls back the whole
+// transaction, so that the owner cannot commit those writes.
 func (s *savepoint) Rollback() error {
 	if s.over || s.left() {
 		return sql.ErrTxDone
@@ -78,10 +81,10 @@ func (s *savepoint) Rollback() error {
 	defer cancel()
 	_, err := s.tx.ExecContext(ctx, "ROLLBACK TO SAVEPOINT "+s.name)
 	if err == nil {
-		_, err = s.tx.ExecContext(ctx, "RELEASE SAVEPOINT "+s.name) // else failed ones would pile up
+		_, err = s.tx.ExecContext(ctx, "RELEASE SAVEPOINT "+s.name) // otherwise rolled-back savepoints accumulate
 	}
 	if err != nil {
-		_ = s.tx.Rollback() // if this fails too, the connection is gone, and the server rolls back
+		_ = s.tx.Rollback() // if this fails too, the connection is lost and the server rolls back
 		return fmt.Errorf("%w: %w", uow.ErrRollbackOnly, err)
 	}
 	return nil

@@ -7,8 +7,8 @@ import (
 	entsql "entgo.io/ent/dialect/sql"
 )
 
-// statements runs each statement where the function says. ExecContext and QueryContext are for clients that were generated
-// with ent's feature sql/execquery.
+// statements runs each statement on the connection that the function returns. ExecContext and
+// QueryContext support clients generated with ent's sql/execquery feature.
 type statements func(ctx context.Context) (entsql.Conn, error)
 
 func (s statements) Exec(ctx context.Context, query string, args, v any) error {

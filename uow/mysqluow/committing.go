@@ -8,9 +8,10 @@ import (
 
 var errCommits = errors.New("would commit the unit of work at once, whatever becomes of the message; run it before, on the pool")
 
-// refuse gives an error for a statement with which the server would commit the transaction at once, the inbox row with it, whatever becomes
-// of the message, or which would lead what follows on this connection to another database.
-// The list: https://dev.mysql.com/doc/refman/8.4/en/implicit-commit.html
+// refuse returns an error for a statement that is not allowed in a unit of work. Most of these
+// statements commit implicitly, which would commit the inbox row even if the handler later fails.
+// ROLLBACK would leave the connection in autocommit mode, and USE would change its database for
+// later transactions. See https://dev.mysql.com/doc/refman/8.4/en/implicit-commit.html
 func refuse(words [4]string, query string) error {
 	switch words[0] {
 	case "USE":
@@ -43,12 +44,13 @@ func errTransaction(words [4]string, query string) error {
 	return fmt.Errorf("mysqluow: %s would commit the unit of work at once, whatever becomes of the message; the unit of work begins and ends its transaction itself: %.60s", words[0], query)
 }
 
-// firstWords gives the first words of a statement in capitals, without comments. Texts and numbers end them.
+// firstWords returns the first four words of a statement in upper case, skipping comments. It stops
+// at a string literal or a digit.
 func firstWords(query string) (words [4]string) {
 	for n := 0; n < len(words); {
 		query = strings.TrimLeft(query, " \t\r\n(=@:;,.`")
 		switch {
-		case strings.HasPrefix(query, "/*!"), strings.HasPrefix(query, "/*M!"): // the server runs what is in there
+		case strings.HasPrefix(query, "/*!"), strings.HasPrefix(query, "/*M!"): // the server executes these comments
 			query = strings.TrimLeft(query, "/*M!0123456789")
 		case strings.HasPrefix(query, "/*"):
 			_, query, _ = strings.Cut(query, "*/")

@@ -13,8 +13,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/txmark"
 )
 
-// ErrRolledBack is returned by everything that a transaction does after the server has rolled it back. It comes with the
-// server's error.
+// ErrRolledBack is returned by statements and by Commit after the server has rolled back the
+// transaction, for example because of a deadlock. The returned error also wraps the server's error.
 var ErrRolledBack error = rolledBack{}
 
 type rolledBack struct{}
@@ -23,24 +23,25 @@ func (rolledBack) Error() string {
 	return "mysqluow: the server has rolled this transaction back; begin a new one"
 }
 
-// TransactionAborted is for [dialect.Aborted].
+// TransactionAborted marks the error for [dialect.Aborted].
 func (rolledBack) TransactionAborted() {}
 
-// conn is a connection on which a transaction ends when the server has ended it.
+// conn wraps a driver connection and rejects further statements in a transaction that the server
+// has rolled back.
 type conn struct {
 	fullConn
-	timeoutEnds bool // a transaction, and not only its statement
+	timeoutEnds bool // a lock timeout rolls back the whole transaction, not only the statement
 
-	open     bool  // a transaction
-	unit     bool  // it is a unit of work
-	used     bool  // with something in it
-	lost     error // why it is none any more, for the server
-	reading  int   // results that are open
-	moved    bool  // somebody may have set another isolation level
-	readOnly bool  // the server has become a replica, so that the pool must not keep the connection
+	open     bool  // a transaction is open
+	unit     bool  // the transaction belongs to a unit of work
+	used     bool  // the transaction has run a statement
+	lost     error // set when the server has rolled back the transaction
+	reading  int   // number of open result sets
+	moved    bool  // the application may have changed the isolation level
+	readOnly bool  // the server has become a replica, so the pool must discard the connection
 }
 
-// fullConn is what the driver's connection can do.
+// fullConn lists the interfaces that the driver's connection must implement.
 type fullConn interface {
 	driver.Conn
 	driver.ConnBeginTx
@@ -53,7 +54,7 @@ type fullConn interface {
 	driver.NamedValueChecker
 }
 
-// Errors with which the server rolls the whole transaction back:
+// Error numbers after which the server has rolled back the whole transaction. See
 // https://dev.mysql.com/doc/refman/8.4/en/innodb-error-handling.html
 const (
 	deadlock      = 1213
@@ -62,10 +63,12 @@ const (
 	lockTimeout   = 1205 // with innodb_rollback_on_timeout
 )
 
-// IsValid is asked when the connection goes back to the pool.
+// IsValid reports whether the pool may reuse the connection. database/sql calls it when the
+// connection is released.
 func (c *conn) IsValid() bool { return !c.readOnly && c.fullConn.IsValid() }
 
-// see looks at the error of a statement.
+// see records whether a statement's error means that the transaction was rolled back or that the
+// server is read-only. It returns err unchanged.
 func (c *conn) see(err error) error {
 	if err == nil {
 		return nil
@@ -90,7 +93,7 @@ func (c *conn) see(err error) error {
 
 func (c *conn) BeginTx(ctx context.Context, opts driver.TxOptions) (driver.Tx, error) {
 	if opts.Isolation == driver.IsolationLevel(sql.LevelReadCommitted) && !c.moved {
-		opts.Isolation = driver.IsolationLevel(sql.LevelDefault) // it is that, and asking for it costs a round trip
+		opts.Isolation = driver.IsolationLevel(sql.LevelDefault) // already the session's level; setting it again costs a round trip
 	}
 	inner, err := c.fullConn.BeginTx(ctx, opts)
 	if err != nil {
@@ -124,10 +127,12 @@ func (c *conn) end() (lost error) {
 	return lost
 }
 
-// errReading is a fault of the caller. The driver would report a broken connection.
+// errReading reports that the caller left a result set open. The driver would misreport this as a
+// broken connection.
 var errReading = errors.New("mysqluow: the rows of another statement are open, and this database sends nothing else until they are closed; read them into a slice first")
 
-// ready says why a statement must not be sent.
+// ready returns an error if query must not be sent. It also tracks statements that change the
+// isolation level or join a unit of work.
 func (c *conn) ready(query string) error {
 	switch {
 	case c.lost != nil:
@@ -137,7 +142,7 @@ func (c *conn) ready(query string) error {
 	}
 	words := firstWords(query)
 	c.moved = c.moved || words[0] == "SET" && slices.ContainsFunc(words[1:], func(word string) bool { return strings.HasSuffix(word, "ISOLATION") || word == "TRANSACTION" })
-	if c.open && words[0] == "SAVEPOINT" && words[1] == "UOW_" { // a unit of work joins somebody's transaction
+	if c.open && words[0] == "SAVEPOINT" && words[1] == "UOW_" { // a unit of work is joining the caller's transaction
 		c.unit, c.used = true, true
 	}
 	if c.unit {
@@ -146,8 +151,9 @@ func (c *conn) ready(query string) error {
 	return nil
 }
 
-// restart runs a statement that commits at once, in a unit of work that has nothing to commit yet: one that makes a table, say. What comes
-// next is in a transaction again; the server has ended the one before although the statement may have failed.
+// restart runs a statement that commits implicitly, such as CREATE TABLE, and then starts a new
+// transaction. It is used only while the unit of work has nothing to commit. The server ends the
+// old transaction even if the statement fails.
 func (c *conn) restart(ctx context.Context, query string, args []driver.NamedValue) (driver.Result, error) {
 	result, err := c.fullConn.ExecContext(ctx, query, args)
 	if _, again := c.fullConn.ExecContext(context.WithoutCancel(ctx), `START TRANSACTION`, nil); again != nil {

@@ -1,5 +1,8 @@
-// Package mysqluow opens a MySQL or MariaDB so that every promise of this library holds on it. Units of work on the pool are
-// those of uow.SQL and uow.SQLX. The driver is github.com/go-sql-driver/mysql, which the program imports.
+// Package mysqluow opens MySQL and MariaDB connection pools with the settings and safeguards that
+// the library's guarantees require. Call [Open] and pass the pool to uow.SQL, or wrap it with sqlx
+// for uow.SQLX.
+//
+// The program must import the driver, github.com/go-sql-driver/mysql.
 package mysqluow
 
 import (
@@ -11,17 +14,24 @@ import (
 	"strings"
 )
 
-// Open opens a pool by a connection string of the driver: user:password@tcp(host:port)/database. It sets what the promises need,
-// and leaves the rest as it is:
+// Open opens a pool for a connection string of the form user:password@tcp(host:port)/database. The
+// pool differs from that of sql.Open as follows:
 //
-//   - After a deadlock the server has rolled the transaction back, and commits at once whatever comes next. Here the rest of the
-//     transaction is refused, and its commit fails.
-//   - Transactions are at Read Committed, unless they ask for another level. The servers' default makes strangers' messages wait
-//     for each other.
-//   - The driver puts the arguments into the statements (interpolateParams): the server forgets good plans of prepared ones.
-//   - A connection to a server that has become a replica leaves the pool.
-//   - The driver asks the server for the greatest packet, and does not break the connection by a greater one.
-//   - A statement waits for a lock for 5 s at most, unless the connection string sets innodb_lock_wait_timeout.
+//   - After the server rolls back a transaction, for example because of a deadlock, its remaining
+//     statements and its commit fail with [ErrRolledBack]. The server would otherwise autocommit
+//     those statements.
+//   - In a unit of work, USE and statements that would end the transaction are rejected. DDL such
+//     as CREATE TABLE is allowed only before the transaction's first other statement.
+//   - The character sets utf8, utf8mb3 and ascii are upgraded to utf8mb4.
+//   - Transactions default to Read Committed. At the server's default level, unrelated messages
+//     block each other.
+//   - The driver interpolates arguments into statements (interpolateParams), because the server
+//     chooses worse plans for prepared statements.
+//   - A connection is discarded when its server has become a replica.
+//   - The driver reads the maximum packet size from the server, unless the connection string sets
+//     maxAllowedPacket. An oversized statement then fails without breaking the connection.
+//   - A statement waits at most 5 seconds for a row lock, unless the connection string sets
+//     innodb_lock_wait_timeout.
 func Open(dsn string) (*sql.DB, error) {
 	found, err := sql.Open("mysql", dsn)
 	if err != nil && !strings.Contains(err.Error(), "unknown driver") {
@@ -41,7 +51,8 @@ func Open(dsn string) (*sql.DB, error) {
 	return sql.OpenDB(Connector(inner)), nil
 }
 
-// complete adds parameters, of which the last ones count.
+// complete appends the parameters of [Open] to dsn. If a parameter occurs twice, the driver uses
+// the last value.
 func complete(dsn string) string {
 	separator := "?"
 	if strings.Contains(dsn[strings.LastIndex(dsn, "/")+1:], "?") {
@@ -49,7 +60,7 @@ func complete(dsn string) string {
 	}
 	completed := dsn + separator + "interpolateParams=true"
 	for _, parameter := range []struct{ name, value string }{
-		{"innodb_lock_wait_timeout", "5"}, // seconds, of which the server's default is 50
+		{"innodb_lock_wait_timeout", "5"}, // seconds; the server's default is 50
 		{"maxAllowedPacket", "0"},
 	} {
 		if !strings.Contains(dsn, "?"+parameter.name+"=") && !strings.Contains(dsn, "&"+parameter.name+"=") {
@@ -59,8 +70,12 @@ func complete(dsn string) string {
 	return completed
 }
 
-// Connector is for who makes the driver's connector: sql.OpenDB(mysqluow.Connector(c)). It guards transactions and sets their
-// isolation level, as [Open] does. InterpolateParams is the configuration's own to set.
+// Connector wraps a driver connector that you created yourself:
+//
+//	db := sql.OpenDB(mysqluow.Connector(c))
+//
+// Like [Open], it guards transactions and sets their isolation level. It does not change the
+// driver's configuration, so set InterpolateParams there yourself.
 func Connector(c driver.Connector) driver.Connector { return connector{c} }
 
 type connector struct{ driver.Connector }
@@ -81,8 +96,9 @@ func (c connector) Connect(ctx context.Context) (driver.Conn, error) {
 	return guarded, nil
 }
 
-// setUp sets the level by a statement, because the variable of that name differs between servers. By @mysqluow_guards package uow knows
-// this connection, whatever else has been put around the driver.
+// setUp configures a new session. It sets the isolation level with a statement, because the
+// variable's name differs between servers. @mysqluow_guards lets package uow recognize the
+// connection even if the driver is wrapped again.
 func (c *conn) setUp(ctx context.Context) error {
 	for _, statement := range []string{`SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED`, `SET @mysqluow_guards = 1`} {
 		if _, err := c.fullConn.ExecContext(ctx, statement, nil); err != nil {
@@ -100,7 +116,7 @@ func (c *conn) setUp(ctx context.Context) error {
 		return err
 	}
 	c.timeoutEnds = timeoutEnds == "1"
-	if charset == "utf8" || charset == "utf8mb3" || charset == "ascii" { // they are parts of utf8mb4, and have no emoji
+	if charset == "utf8" || charset == "utf8mb3" || charset == "ascii" { // subsets of utf8mb4 that cannot encode emoji
 		_, err = c.fullConn.ExecContext(ctx, `SET NAMES utf8mb4`, nil)
 	}
 	return err

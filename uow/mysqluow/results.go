@@ -7,10 +7,10 @@ import (
 	"reflect"
 )
 
-// Statements and rows have methods that the driver's may lack, where a tracing library is in between: database/sql is told then what it
-// takes for granted without them.
+// The wrappers in this file implement optional driver interfaces that the wrapped value may lack,
+// for example under a tracing driver. In that case they fall back to the defaults of database/sql.
 
-// stmt is a prepared statement.
+// stmt wraps a prepared statement with the same checks as conn.
 type stmt struct {
 	driver.Stmt
 	c     *conn
@@ -56,7 +56,8 @@ func values(args []driver.NamedValue) []driver.Value {
 	return plain
 }
 
-// rows may meet a deadlock after the first ones, where they are locked as they are read, and as late as they are closed.
+// rows wraps a result set to detect a rollback by the server. A locking read can deadlock after it
+// has returned some rows, or even during Close.
 type rows struct {
 	driver.Rows
 	c *conn
@@ -78,7 +79,7 @@ func (r rows) Close() error {
 }
 
 func (r rows) seen(err error) error {
-	if err == io.EOF { //nolint:errorlint // database/sql asks in the same way
+	if err == io.EOF { //nolint:errorlint // database/sql compares in the same way
 		return err
 	}
 	return r.c.see(err)

@@ -13,8 +13,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// joined is a transaction of the caller's, who alone ends it, except that we roll it back when a
-// savepoint in it is lost.
+// joined is a transaction that the caller owns and ends. The library rolls it back only if a
+// rollback to a savepoint fails.
 type joined struct{ tx pgx.Tx }
 
 func (j joined) Native() any { return j.tx }
@@ -32,12 +32,14 @@ func (j joined) Query(ctx context.Context, query string, args ...any) (uow.Rows,
 	return rows{Rows: r}, nil
 }
 
-// fault adds the cause to "conn busy", and to the errors that explain knows.
+// fault adds the likely cause to pgx's "conn busy" error and to the errors that explain recognizes.
 func (j joined) fault(err error) error {
 	if err == nil {
 		return nil
 	}
-	if strings.HasSuffix(err.Error(), "conn busy") { // pgx has no type for it; the connection itself may be the subscriber's again
+	// pgx does not export this error, and the connection cannot be inspected because the subscriber
+	// may be using it again.
+	if strings.HasSuffix(err.Error(), "conn busy") {
 		return fmt.Errorf("%w: %w", errOpenRows, err)
 	}
 	return mapEnded(explain(err))
@@ -46,34 +48,40 @@ func (j joined) fault(err error) error {
 func (j joined) Commit(ctx context.Context) error   { return mapEnded(lost(j.tx.Commit(ctx))) }
 func (j joined) Rollback(ctx context.Context) error { return mapEnded(lost(j.tx.Rollback(ctx))) }
 
-// own is a transaction that a unit of work has begun, with the connection that it holds until its end: so its
-// status may be looked at although the handler has ended it.
+// own is a transaction that a unit of work began. It holds the pooled connection until Commit or
+// Rollback, so it can read the connection's status even if the handler has ended the transaction.
 type own struct {
 	joined
-	pooled *pgxpool.Conn // nil when given back
+	pooled *pgxpool.Conn // nil after release
 }
 
-// errOpenRows is a fault of the handler, not of the connection.
+// errOpenRows reports a bug in the handler, so it must not be classified as a connection failure.
 var errOpenRows = errors.New("pgxuow: rows or a batch of the handler's are still open; close them before the handler returns")
 
 func (o *own) Commit(ctx context.Context) error { return o.end(ctx, o.joined.Commit, errOpenRows) }
 
-// Rollback may leave rows open: pgx closes the connection then, and that takes the transaction back too.
+// Rollback succeeds even if the handler left rows open. pgx then closes the connection, which also
+// rolls back the transaction.
 func (o *own) Rollback(ctx context.Context) error { return o.end(ctx, o.joined.Rollback, nil) }
 
-// end ends the transaction by COMMIT or ROLLBACK, unless the handler has sent one itself, be it as text.
-// That shows in the status which came with the server's last answer. pgx alone would send a second COMMIT,
-// which the server answers with no more than a warning, and take that for success. openRows is the result
-// where the handler has left rows open, so that nothing can be sent.
+// end sends COMMIT or ROLLBACK and releases the connection.
+//
+// It returns uow.ErrEnded if the handler has already ended the transaction, even with raw SQL. It
+// detects this from the transaction status in the server's last response. pgx would send a second
+// COMMIT and report success, because the server responds with only a warning.
+//
+// It returns openRows if the handler left rows open, because no statement can be sent then.
 func (o *own) end(ctx context.Context, send func(context.Context) error, openRows error) error {
 	if o.pooled == nil {
 		return uow.ErrEnded
 	}
-	defer func() { // the pool closes a connection that is not fit for others
+	defer func() { // the pool closes the connection if it is not reusable
 		o.pooled.Release()
 		o.pooled = nil
 	}()
-	const outside = 'I' // of ReadyForQuery, https://www.postgresql.org/docs/current/protocol-message-formats.html
+	// The idle status of ReadyForQuery; see
+	// https://www.postgresql.org/docs/current/protocol-message-formats.html
+	const outside = 'I'
 	result := uow.ErrEnded
 	switch server := o.tx.Conn().PgConn(); {
 	case server.TxStatus() == outside && !server.IsClosed():
@@ -82,7 +90,7 @@ func (o *own) end(ctx context.Context, send func(context.Context) error, openRow
 	default:
 		return send(ctx)
 	}
-	// A handler that holds on to its transaction must not use the connection when it is somebody else's.
+	// Close the pgx.Tx, so that a handler that kept it cannot use the connection after its release.
 	_ = o.tx.Rollback(ctx)
 	return result
 }
@@ -94,7 +102,7 @@ func mapEnded(err error) error {
 	return err
 }
 
-// explain adds to the errors of a pooler that mixes up prepared statements what to do about them.
+// explain adds a remedy to errors caused by a pooler that mixes up prepared statements.
 func explain(err error) error {
 	const exists, unknown = "42P05", "26000"
 	var answer *pgconn.PgError
@@ -104,13 +112,15 @@ func explain(err error) error {
 	return err
 }
 
-// rows are pgx's rows with an error at Close, and with the batch that they came in.
+// rows adapts pgx.Rows to uow.Rows. Its Close returns an error and also closes the pgx batch, if
+// any, that produced the rows.
 type rows struct {
 	pgx.Rows
 	batch pgx.BatchResults
 }
 
-// Close gives an error that was not known before: pgx reads what was left unread.
+// Close closes the rows and returns any error that occurs while pgx discards the unread rows. It
+// returns nil if Err already reported an error.
 func (r rows) Close() error {
 	before := r.Err()
 	r.Rows.Close()

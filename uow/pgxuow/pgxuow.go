@@ -1,11 +1,17 @@
-// Package pgxuow opens units of work by pgx itself, without database/sql. It is a package of its own
-// so that only its users link pgx.
+// Package pgxuow runs units of work directly on pgx, without database/sql:
 //
-// A unit of work takes its connection at once, and begins with its first statement: BEGIN travels
-// with the statement that stages the inbox row, in one round trip, so that from pgx 5.12 on an inbox adds
-// none to a plain transaction. Every query exec mode of pgx will do; behind a pooler that gives each
-// transaction another connection, such as PgBouncer in transaction mode, use pgx.QueryExecModeExec.
-// Package migrate takes the *sql.DB that pgx's stdlib.OpenDBFromPool makes of the pool.
+//	work := uow.New(pgxuow.Pool(pool), dialect.Postgres)
+//
+// A unit of work acquires its connection immediately but defers BEGIN until the first statement.
+// With pgx 5.12 or later, BEGIN and the insert of the inbox row share one round trip, so the inbox
+// adds no round trip to the transaction.
+//
+// All query exec modes of pgx are supported. Behind a connection pooler in transaction mode, such
+// as PgBouncer, use pgx.QueryExecModeExec.
+//
+// Package migrate needs a *sql.DB. Create one from the pool with pgx's stdlib.OpenDBFromPool.
+//
+// This is a separate package so that only its users link pgx.
 package pgxuow
 
 import (
@@ -23,8 +29,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// Pool opens units of work on pool, which the caller opens and closes. [uow.Tx] gives pgx.Tx, and
-// [uow.UnitOfWork.Join] takes one.
+// Pool returns a [uow.Beginner] for a pgx pool. With it, [uow.Tx] returns a pgx.Tx, and
+// [uow.UnitOfWork.Join] accepts a pgx.Tx. The caller opens and closes pool.
 func Pool(pool *pgxpool.Pool) uow.Beginner { return beginner{pool} }
 
 type beginner struct{ pool *pgxpool.Pool }
@@ -42,8 +48,9 @@ func (b beginner) Validate() error {
 	return nil
 }
 
-// Renew closes every connection, those in use once they come back. A caller that has asked for a transaction which only
-// reads is no reason.
+// Renew resets the pool unless a test query shows that the server is writable. The test avoids a
+// reset when only the caller's transaction was read-only. Connections in use are closed when they
+// are released.
 func (b beginner) Renew(ctx context.Context) {
 	writes := false
 	query := `SELECT NOT pg_is_in_recovery() AND NOT current_setting('transaction_read_only')::boolean`
@@ -54,7 +61,7 @@ func (b beginner) Renew(ctx context.Context) {
 
 func (b beginner) Ping(ctx context.Context) error { return b.pool.Ping(ctx) }
 
-// Begin is Reserve and BEGIN at once.
+// Begin acquires a connection and sends BEGIN immediately.
 func (b beginner) Begin(ctx context.Context, opts sql.TxOptions) (uow.Conn, error) {
 	r, err := b.Reserve(ctx, opts)
 	if err != nil {
@@ -63,7 +70,7 @@ func (b beginner) Begin(ctx context.Context, opts sql.TxOptions) (uow.Conn, erro
 	return r.Begin(ctx)
 }
 
-// Reserve takes a connection from the pool, which looks at one that has been idle for a while.
+// Reserve acquires a connection. The pool first pings a connection that has been idle for a while.
 func (b beginner) Reserve(ctx context.Context, opts sql.TxOptions) (uow.Reserved, error) {
 	native, err := options(opts)
 	if err != nil {
@@ -76,7 +83,8 @@ func (b beginner) Reserve(ctx context.Context, opts sql.TxOptions) (uow.Reserved
 	return reserved{pooled, native}, nil
 }
 
-// Look is safe behind a pooler in the modes that are so at all: they send a query in one piece.
+// Look runs a query on the pool. The pgx exec modes that work behind a pooler send a query in one
+// round trip, so Look is safe in those modes.
 func (b beginner) Look(ctx context.Context, query string, args ...any) (uow.Rows, error) {
 	r, err := b.pool.Query(ctx, query, args...)
 	if err != nil {
@@ -85,7 +93,7 @@ func (b beginner) Look(ctx context.Context, query string, args ...any) (uow.Rows
 	return rows{Rows: r}, nil
 }
 
-// Adopt takes any pgx.Tx: one of a pool, of a connection, or a savepoint of pgx's own.
+// Adopt accepts any pgx.Tx, whether it comes from a pool, a single connection or a pgx savepoint.
 func (b beginner) Adopt(tx any) (uow.Conn, error) {
 	native, ok := tx.(pgx.Tx)
 	if v := reflect.ValueOf(tx); !ok || v.Kind() == reflect.Pointer && v.IsNil() {
@@ -114,7 +122,7 @@ func options(opts sql.TxOptions) (native pgx.TxOptions, err error) {
 	return native, nil
 }
 
-// refused is the error of a transaction that was not opened.
+// refused returns the error to report when a transaction could not begin.
 func refused(ctx context.Context, err error) error {
 	if ended := ctx.Err(); ended != nil {
 		return ended
@@ -122,8 +130,8 @@ func refused(ctx context.Context, err error) error {
 	return lost(explain(err))
 }
 
-// lost marks an error that is no answer, neither the server's nor pgx's own, so that it is known as a
-// broken connection.
+// lost wraps err in driver.ErrBadConn, so that it is classified as a broken connection. Server
+// errors and pgx's transaction state errors are returned unchanged.
 func lost(err error) error {
 	var answer *pgconn.PgError
 	if err == nil || errors.As(err, &answer) || errors.Is(err, pgx.ErrTxCommitRollback) || errors.Is(err, pgx.ErrTxClosed) {

@@ -17,7 +17,8 @@ type reserved struct {
 
 func (r reserved) Release() { r.pooled.Release() }
 
-// Begin hands ctx on as it is: no context ends an open transaction of pgx.
+// Begin sends BEGIN. It can pass ctx to pgx unchanged, because pgx does not roll back an open
+// transaction when that context is canceled.
 func (r reserved) Begin(ctx context.Context) (uow.Conn, error) {
 	tx, err := r.pooled.BeginTx(ctx, r.opts)
 	if err != nil {
@@ -27,14 +28,15 @@ func (r reserved) Begin(ctx context.Context) (uow.Conn, error) {
 	return &own{joined: joined{tx}, pooled: r.pooled}, nil
 }
 
-// A batch that begins a transaction is of pgx 5.12. The requirement stays lower, for those who use another driver.
+// Beginning a transaction in a batch requires pgx 5.12. These interfaces detect the feature at run
+// time, so that go.mod does not force that version on applications.
 type (
 	batchBeginner interface{ BeginTx(pgx.TxOptions) }
 	begun         interface{ Tx() pgx.Tx }
 )
 
-// BeginQuery sends both as one batch. The first time on a connection, in the modes that describe a
-// statement before they run it, the description costs a round trip of its own.
+// BeginQuery sends BEGIN and the query in one pgx batch. In exec modes that describe a statement
+// before running it, the first use on each connection costs an extra round trip.
 func (r reserved) BeginQuery(ctx context.Context, query string, args ...any) (uow.Conn, uow.Rows, error) {
 	batch := &pgx.Batch{}
 	begin, ok := any(batch).(batchBeginner)
@@ -61,8 +63,9 @@ func (r reserved) BeginQuery(ctx context.Context, query string, args ...any) (uo
 	return c, rows{first, results}, nil
 }
 
-// beginThenQuery is also for a query that the server cannot describe, so that neither was run: its error
-// must not pass for one of BEGIN.
+// beginThenQuery sends BEGIN and the query separately. It is the fallback for pgx before 5.12. It
+// is also used when the server cannot describe the query, so that the query's error is not reported
+// as a failed BEGIN.
 func (r reserved) beginThenQuery(ctx context.Context, query string, args ...any) (uow.Conn, uow.Rows, error) {
 	c, err := r.Begin(ctx)
 	if err != nil {

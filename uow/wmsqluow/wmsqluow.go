@@ -1,5 +1,7 @@
-// Package wmsqluow lets a handler work in the transaction in which the subscriber of watermill-sql/v3
-// reads its messages; for v4 there is package wmsqlv4. It is a package of its own so that only its users link watermill-sql.
+// Package wmsqluow lets a handler join the transaction in which a watermill-sql/v3 subscriber reads
+// its messages. See [Joiner]. For v4, use package wmsqlv4.
+//
+// It is a separate package so that only its users link watermill-sql.
 package wmsqluow
 
 import (
@@ -10,13 +12,13 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// Joiner gives the *sql.Tx of a delivery of the Subscriber of watermill-sql/v3. Set it for that subscriber,
-// in router.SubscriberConfig or middleware.UnitOfWorkConfig; the unit of work must be one of the
-// same database, opened by uow.SQL or uow.SQLX.
+// Joiner returns the *sql.Tx in which a watermill-sql/v3 Subscriber delivers a message. Set it for
+// that subscriber in router.SubscriberConfig or middleware.UnitOfWorkConfig. The unit of work must
+// use the same database, through uow.SQL or uow.SQLX.
 //
-// The subscriber delivers a nacked message again in the same transaction, so one that is of no use
-// any more is rolled back and the delivery acknowledged: writing the offset then fails, and the
-// subscriber begins anew.
+// The subscriber redelivers a nacked message in the same transaction. If that transaction becomes
+// unusable, the library therefore rolls it back and acks the delivery. The subscriber then fails to
+// write its offset and redelivers the message in a new transaction.
 func Joiner(ctx context.Context) (uow.Joined, bool) {
 	tx, ok := wmsql.TxFromContext(ctx)
 	if !ok || tx == nil {

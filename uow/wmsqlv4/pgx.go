@@ -14,10 +14,11 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// rollbackTimeout bounds a roll-back that a server which is gone does not answer.
+// rollbackTimeout limits the wait for a rollback if the server is unresponsive.
 const rollbackTimeout = 5 * time.Second
 
-// errInterrupted is for a handler that goes on although its context has ended.
+// errInterrupted is returned to a handler whose transaction was aborted because the handler kept
+// running after its context was canceled.
 var errInterrupted = errors.New("wmsqlv4: the transaction was ended because its handler went on past the end of its context")
 
 func native(ctx context.Context, own pgx.Tx) (uow.Joined, bool) {
@@ -36,8 +37,10 @@ func native(ctx context.Context, own pgx.Tx) (uow.Joined, bool) {
 	}, true
 }
 
-// lent is the subscriber's transaction while a handler has it. A pgx.Tx is for one goroutine, and the subscriber goes on with it, to roll it
-// back, when the delivery's context ends: from then on, and when it is over, a late handler does not reach it.
+// lent wraps the subscriber's transaction while a handler uses it. A pgx.Tx is not safe for
+// concurrent use, and the subscriber rolls it back when the delivery's context is canceled. lent
+// therefore rejects the handler's calls after that cancellation, and after the transaction has
+// ended.
 type lent struct {
 	pgx.Tx
 	delivery context.Context
@@ -45,10 +48,11 @@ type lent struct {
 	over     error
 }
 
-// Unwrap gives the subscriber's own, by which the unit of work knows it again at the next delivery.
+// Unwrap returns the subscriber's transaction, which lets the unit of work recognize it across
+// deliveries.
 func (l *lent) Unwrap() any { return l.Tx }
 
-// fault says why the transaction is not the handler's any more.
+// fault returns the reason why the handler may no longer use the transaction, or nil.
 func (l *lent) fault() error {
 	if err := l.delivery.Err(); err != nil {
 		return fmt.Errorf("wmsqlv4: the subscriber has taken its transaction back: %w", err)
@@ -58,7 +62,8 @@ func (l *lent) fault() error {
 	return l.over
 }
 
-// end notes that somebody ends the transaction: its connection may be somebody else's then.
+// end marks the transaction as ended, so that later calls fail with why. Its connection may be
+// reused by then. end returns an error if the transaction was already unusable.
 func (l *lent) end(why error) error {
 	if err := l.fault(); err != nil {
 		return err
@@ -72,7 +77,7 @@ func (l *lent) end(why error) error {
 	return nil
 }
 
-// cut ends the connection. Without it nothing is committed, and the server rolls back.
+// cut closes the network connection, which prevents a commit and makes the server roll back.
 func (l *lent) cut() error {
 	if err := l.end(errInterrupted); err != nil {
 		return err
@@ -143,9 +148,9 @@ func (l *lent) SendBatch(ctx context.Context, batch *pgx.Batch) pgx.BatchResults
 	return l.Tx.SendBatch(ctx, batch)
 }
 
-// refused are the rows of a query that was not sent.
+// refused is the result of a query that was rejected before it was sent.
 type refused struct {
-	pgx.Rows // for what other releases of pgx add
+	pgx.Rows // embedded to cover methods that other pgx versions add
 	err      error
 }
 
@@ -159,9 +164,9 @@ func (r refused) CommandTag() pgconn.CommandTag                { return pgconn.C
 func (r refused) FieldDescriptions() []pgconn.FieldDescription { return nil }
 func (r refused) Conn() *pgx.Conn                              { return nil }
 
-// refusedBatch are the results of a batch that was not sent.
+// refusedBatch is the result of a pgx.Batch that was rejected before it was sent.
 type refusedBatch struct {
-	pgx.BatchResults // likewise
+	pgx.BatchResults // embedded to cover methods that other pgx versions add
 	err              error
 }
 

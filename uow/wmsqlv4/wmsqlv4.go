@@ -1,5 +1,7 @@
-// Package wmsqlv4 lets a handler work in the transaction in which the subscriber of watermill-sql/v4 reads its messages. It is a
-// module of its own so that only its users require that release.
+// Package wmsqlv4 lets a handler join the transaction in which a watermill-sql/v4 subscriber reads
+// its messages. See [Joiner].
+//
+// It is a separate module so that only its users depend on watermill-sql/v4.
 package wmsqlv4
 
 import (
@@ -11,13 +13,16 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// Joiner gives the transaction of a delivery of watermill-sql's Subscriber: a *sql.Tx where that was made by BeginnerFromStdSQL,
-// a pgx.Tx where it was made by BeginnerFromPgx. Set it for that subscriber, in router.SubscriberConfig or
-// middleware.UnitOfWorkConfig; the unit of work must be one of the same database and driver, opened by uow.SQL or uow.SQLX in the
-// first case, and by pgxuow.Pool in the second.
+// Joiner returns the transaction in which a watermill-sql/v4 Subscriber delivers a message. Set it
+// for that subscriber in router.SubscriberConfig or middleware.UnitOfWorkConfig. The unit of work
+// must use the same database and driver as the subscriber:
 //
-// The subscriber delivers a nacked message again in the same transaction, so one that is of no use any more is rolled back and
-// the delivery acknowledged: writing that down then fails, and the subscriber begins anew.
+//   - With BeginnerFromStdSQL, the transaction is a *sql.Tx. Use uow.SQL or uow.SQLX.
+//   - With BeginnerFromPgx, the transaction is a pgx.Tx. Use pgxuow.Pool.
+//
+// The subscriber redelivers a nacked message in the same transaction. If that transaction becomes
+// unusable, the library therefore rolls it back and acks the delivery. The subscriber then fails to
+// record the ack and redelivers the message in a new transaction.
 func Joiner(ctx context.Context) (uow.Joined, bool) {
 	tx, _ := wmsql.TxFromContext(ctx)
 	switch tx := tx.(type) {
