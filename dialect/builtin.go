@@ -8,8 +8,8 @@ import (
 //go:embed postgres sqlite mysql
 var files embed.FS
 
-// Postgres is PostgreSQL 12 and later, over any driver whose errors have a SQLState method
-// (lib/pq, pgx).
+// Postgres is the dialect for PostgreSQL 12 and later. It works with any driver whose errors have a
+// SQLState method, such as lib/pq and pgx.
 var Postgres = Dialect{
 	Name:       "postgres",
 	SQL:        sub("postgres"),
@@ -17,9 +17,11 @@ var Postgres = Dialect{
 	Classify:   classifyPostgres,
 }
 
-// SQLite is SQLite 3.42 and later, over modernc.org/sqlite. Open it with
-// _txlock=immediate, a busy timeout and WAL: a transaction that reads first and writes later is
-// refused at once, whatever its busy timeout, when another one wrote in between.
+// SQLite is the dialect for SQLite 3.42 and later, with the driver modernc.org/sqlite.
+//
+// Open the database with _txlock=immediate, a busy timeout and WAL mode. Without _txlock=immediate,
+// a transaction that reads and then writes fails if another transaction wrote in between. The busy
+// timeout does not apply to that failure.
 var SQLite = Dialect{
 	Name:       "sqlite3",
 	SQL:        sub("sqlite"),
@@ -27,8 +29,9 @@ var SQLite = Dialect{
 	Classify:   classifySQLite,
 }
 
-// MySQL is MySQL 8.0.21 and later, and MariaDB 10.6 and later, over github.com/go-sql-driver/mysql. Open it by the package
-// mysqluow, which sets up its connections as the promises need it.
+// MySQL is the dialect for MySQL 8.0.21 and later and MariaDB 10.6 and later, with the driver
+// github.com/go-sql-driver/mysql. Open the pool with package mysqluow, which configures the
+// connections as the library's guarantees require.
 var MySQL = Dialect{
 	Name:       "mysql",
 	SQL:        sub("mysql"),
@@ -40,7 +43,7 @@ var MySQL = Dialect{
 func sub(dir string) fs.FS {
 	tree, err := fs.Sub(files, dir)
 	if err != nil {
-		panic(err) // the name is a constant, embedded above
+		panic(err) // unreachable: dir is a constant that names an embedded directory
 	}
 	return tree
 }

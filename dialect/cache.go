@@ -9,7 +9,8 @@ import (
 // embeddedSQL lists the file systems that cannot change, so their statements are safe to cache.
 var embeddedSQL = []fs.FS{Postgres.SQL, SQLite.SQL, MySQL.SQL}
 
-// parsedFiles maps a parsedFile to its Queries. Table names are not part of the key, which bounds its size.
+// parsedFiles maps a parsedFile to its Queries. Table names are not part of the key, which keeps
+// the cache small.
 var parsedFiles sync.Map
 
 type parsedFile struct {
@@ -18,7 +19,8 @@ type parsedFile struct {
 	stepwise bool
 }
 
-// parseCached parses each built-in file once, because every store loads several. The caller must not modify the result.
+// parseCached is like parse but caches the built-in files, because every store loads several of
+// them. The caller must not modify the result.
 func (d Dialect) parseCached(file string) (Queries, error) {
 	if !slices.Contains(embeddedSQL, d.SQL) {
 		return d.parse(file)

@@ -10,38 +10,42 @@ import (
 	"strings"
 )
 
-// Class says what an error of the database means for the unit of work that met it.
+// Class is the category of a database error. It determines how the library reacts, for example
+// whether it retries the transaction.
 type Class int
 
 const (
-	// Other is an error of the statement or of the data: the caller has to deal with it.
+	// Other is any error in no other class, such as an invalid statement or invalid data. The
+	// caller must handle it.
 	Other Class = iota
-	// Retryable is a serialization failure, a deadlock or a busy database: the same work in a
-	// fresh transaction may succeed.
+	// Retryable is a transient failure, such as a serialization failure, a deadlock or a busy
+	// database. A retry in a new transaction may succeed.
 	Retryable
-	// LockTimeout is a wait for a lock that reached its bound.
+	// LockTimeout is a timeout while waiting for a lock.
 	LockTimeout
-	// Infrastructure is a database that is unreachable, shutting down, out of resources or
-	// read-only: nothing is wrong with the work.
+	// Infrastructure is a database outage: the server is unreachable, shutting down, out of
+	// resources or read-only. The transaction's statements are not the cause.
 	Infrastructure
-	// Missing is a table or column that is not there: migrations have not run.
+	// Missing is a missing table, column or schema, usually because the migrations have not run.
 	Missing
 )
 
-// Connection reports whether err is a broken connection rather than an answer of the server.
-// Every dialect shares it, because database/sql and net define these errors.
+// Connection reports whether err is a connection failure rather than an error response from the
+// server. It applies to all dialects, because packages such as database/sql and net define these
+// errors.
 func Connection(err error) bool {
 	var network net.Error
-	if errors.As(err, &network) && error(network) == context.DeadlineExceeded { //nolint:errorlint // a dial that timed out "Is" it too
-		network = nil // the caller's own deadline has the methods of a network error, but is none
+	if errors.As(err, &network) && error(network) == context.DeadlineExceeded { //nolint:errorlint // errors.Is would also match a dial timeout
+		network = nil // context.DeadlineExceeded implements net.Error but is not a network failure
 	}
 	return errors.Is(err, driver.ErrBadConn) || errors.Is(err, sql.ErrConnDone) ||
 		errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, net.ErrClosed) ||
 		network != nil || mysqlConnection(err)
 }
 
-// Aborted reports whether a statement was refused because one before it in the transaction had failed, and the caller
-// went on as if it had not: by Postgres, or by the guard of package mysqluow.
+// Aborted reports whether a statement was rejected because an earlier failure had aborted its
+// transaction. This usually means that the caller ignored the earlier error. Both PostgreSQL and
+// package mysqluow reject such statements.
 func Aborted(err error) bool {
 	var guard interface{ TransactionAborted() }
 	if errors.As(err, &guard) {
@@ -51,10 +55,15 @@ func Aborted(err error) bool {
 	return errors.As(err, &server) && server.SQLState() == "25P02"
 }
 
-// DiskFailure reports whether the server's disk is full or fails: the cause is no statement and no message.
-// It knows the errors of every dialect. Postgres says the same of its shared memory and its temporary files, which one
-// greedy query can fill; their names are in the text in every language. Errors of other services have a Code, too, such as
-// HTTP's 522.
+// DiskFailure reports whether err means that the database's disk is full or failing, in any
+// built-in dialect. No particular statement or message causes such an error.
+//
+// It excludes errors about PostgreSQL's shared memory and temporary files, and MySQL's temporary
+// tables, because a single large query can exhaust those. It recognizes them by name, which does
+// not depend on the server's language.
+//
+// A SQLite error must also mention "disk", because errors of other services have a Code method too,
+// and a code such as HTTP 522 would otherwise match.
 func DiskFailure(err error) bool {
 	var server interface{ SQLState() string }
 	if errors.As(err, &server) {
@@ -71,8 +80,8 @@ func DiskFailure(err error) bool {
 	return errors.As(err, &engine) && (engine.Code()&0xff == full || engine.Code()&0xff == ioError) && strings.Contains(engine.Error(), "disk")
 }
 
-// classifyPostgres reads the SQLSTATE, which lib/pq and pgx both offer by a method.
-// The codes: https://www.postgresql.org/docs/current/errcodes-appendix.html
+// classifyPostgres classifies err by its SQLSTATE, which lib/pq and pgx both expose through a
+// method. See https://www.postgresql.org/docs/current/errcodes-appendix.html
 func classifyPostgres(err error) Class {
 	var server interface{ SQLState() string }
 	if !errors.As(err, &server) {
@@ -82,21 +91,21 @@ func classifyPostgres(err error) Class {
 	case code == "40001", code == "40P01":
 		return Retryable
 	case code == "26000", code == "0A000" && strings.Contains(err.Error(), "cached plan must not change result type"):
-		return Retryable // a statement that was prepared before a migration or a failover; the next use prepares it anew
+		return Retryable // prepared before a migration or failover; it will be prepared again
 	case code == "55P03":
 		return LockTimeout
 	case code == "42P01", code == "42703", code == "3F000":
 		return Missing
 	case code == "08P01":
-		return Other // a protocol violation: lib/pq's answer to a wrong number of arguments
+		return Other // protocol violation, which a wrong number of arguments causes with lib/pq
 	case strings.HasPrefix(code, "08"), strings.HasPrefix(code, "53"), strings.HasPrefix(code, "57P0"), code == "25006", code == "58030":
 		return Infrastructure
 	}
 	return Other
 }
 
-// classifySQLite reads the result code, whose low byte is the class, from the method that
-// modernc.org/sqlite offers. The codes: https://www.sqlite.org/rescode.html
+// classifySQLite classifies err by its primary result code, which is the low byte of the Code
+// method of modernc.org/sqlite errors. See https://www.sqlite.org/rescode.html
 func classifySQLite(err error) Class {
 	var engine interface{ Code() int }
 	if !errors.As(err, &engine) {

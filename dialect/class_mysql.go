@@ -7,24 +7,25 @@ import (
 	"strings"
 )
 
-// The codes: https://dev.mysql.com/doc/mysql-errors/8.4/en/server-error-reference.html and
+// mysqlDuplicate is the error number of a duplicate key. For all numbers in this file, see
+// https://dev.mysql.com/doc/mysql-errors/8.4/en/server-error-reference.html and
 // https://mariadb.com/docs/server/reference/error-codes/mariadb-error-code-reference
 const mysqlDuplicate = 1062
 
-// classifyMySQL reads the number of the server's error.
+// classifyMySQL classifies err by the server's error number.
 func classifyMySQL(err error) Class {
 	switch number := MySQLNumber(err); number {
-	case 1213, 1020, 1615, 1243: // a deadlock; a record that has changed since the snapshot; a statement to be prepared anew
+	case 1213, 1020, 1615, 1243: // deadlock, row changed since the snapshot, or stale prepared statement
 		return Retryable
 	case 1205, 3572:
 		return LockTimeout
-	case 1146, 1054, 1049, 1932: // table, column, database; a table without its file
+	case 1146, 1054, 1049, 1932: // missing table, column, database or table file
 		return Missing
 	case 1021, 1028, 1030, 1037, 1038, 1041, 1114, 1206, // out of disk space or memory
-		1047,                   // a node of Galera that is not ready
+		1047,                   // Galera node not ready
 		1040, 1129, 1203, 1226, // too many connections
-		1053, 1077, 1079, 1152, 1158, 1159, 1160, 1161, 1184, 1927, 2006, 2013, 4031, // it ends, or has ended the connection
-		1290, 1792, 1836, 3168, 3169: // it only reads, or another server has become the primary
+		1053, 1077, 1079, 1152, 1158, 1159, 1160, 1161, 1184, 1927, 2006, 2013, 4031, // shutdown or closed connection
+		1290, 1792, 1836, 3168, 3169: // read-only server or failover
 		if number == 1114 && temporaryTable(err) || number == 1290 && !ReadOnlyServer(err) {
 			return Other
 		}
@@ -33,29 +34,32 @@ func classifyMySQL(err error) Class {
 	return Other
 }
 
-// ReadOnlyServer reports whether MySQL or MariaDB refused to write because it is a replica, or has become one.
+// ReadOnlyServer reports whether MySQL or MariaDB rejected a write because the server or the
+// transaction is read-only, as on a replica.
 func ReadOnlyServer(err error) bool {
 	switch MySQLNumber(err) {
-	case 1290: // one of its options forbids the statement: --read-only, --super-read-only, --secure-file-priv
+	case 1290: // forbidden by a server option: --read-only, --super-read-only or --secure-file-priv
 		return strings.Contains(err.Error(), "read-only") || strings.Contains(err.Error(), "read_only")
-	case 1792, 1836: // a transaction that began so, InnoDB's mode
+	case 1792, 1836: // read-only transaction, or InnoDB in read-only mode
 		return true
 	}
 	return false
 }
 
-// temporaryTable reports whether the full table is one that the server has made for a query, which one greedy query can fill. Its name is
-// in the text in every language.
+// temporaryTable reports whether a "table is full" error refers to an internal temporary table,
+// which a single large query can fill. It matches the table name, which does not depend on the
+// server's language.
 func temporaryTable(err error) bool {
 	return strings.Contains(err.Error(), "#sql") || strings.Contains(err.Error(), "(temporary)")
 }
 
-// Duplicate reports whether MySQL or MariaDB refused a row because a unique index has it already. On the other databases the
-// library's statements step over such a row.
+// Duplicate reports whether err is a duplicate-key error from MySQL or MariaDB. It returns false
+// for other databases, where the library's statements skip conflicting rows instead of failing.
 func Duplicate(err error) bool { return MySQLNumber(err) == mysqlDuplicate }
 
-// MySQLNumber is the number of an error of MySQL or MariaDB, or 0. The driver offers it by a field and no method, and this package
-// imports no driver.
+// MySQLNumber returns the MySQL or MariaDB error number in err, or 0 if there is none. It uses
+// reflection because the driver exposes the number only as a field and this package imports no
+// driver.
 func MySQLNumber(err error) (number uint64) {
 	within(err, func(err error) bool {
 		v := reflect.ValueOf(err)
@@ -69,12 +73,14 @@ func MySQLNumber(err error) (number uint64) {
 	return number
 }
 
-// mysqlConnection recognises the driver's ErrInvalidConn, which has nothing but its text.
+// mysqlConnection reports whether err wraps the MySQL driver's ErrInvalidConn. Without importing
+// the driver, only its text identifies it.
 func mysqlConnection(err error) bool {
 	return within(err, func(err error) bool { return err.Error() == "invalid connection" })
 }
 
-// within reports whether fn says yes to err or to one that it wraps. It is errors.As for a type that cannot be named here.
+// within reports whether fn returns true for err or for any error that it wraps. It replaces
+// errors.As for types that this package cannot import.
 func within(err error, fn func(error) bool) bool {
 	if err == nil {
 		return false

@@ -1,12 +1,15 @@
-// Package dialect says what one database means to the stores: its native SQL, its migrations
-// and the classes of its errors.
+// Package dialect provides the database-specific parts of the stores: SQL statements, migrations
+// and error classification.
 //
-// A dialect is a value, not an implementation: a directory of named SQL statements, a directory
-// of numbered migrations and one function that classifies errors. [Postgres], [SQLite] and [MySQL] are
-// built in; tables under other names are a matter of [Dialect.WithNames]. The package imports no driver; it
-// recognises a driver's errors by their methods.
+// Pass [Postgres], [SQLite] or [MySQL] to uow.New and migrate.Up. Use [Dialect.WithNames] to change
+// the table names or the schema.
 //
-// For a database of another kind copy the directory of a similar one, translate it, and describe it by a [Dialect] of your own.
+// A [Dialect] is plain data: a directory of named SQL statements, a directory of numbered
+// migrations, and a function that classifies errors. To support another database, copy the
+// directory of a similar one, translate the SQL, and define a custom Dialect for it.
+//
+// The package imports no database driver. It recognizes driver errors by their methods, fields and
+// text.
 package dialect
 
 import (
@@ -15,49 +18,56 @@ import (
 	"io/fs"
 )
 
-// Dialect describes one database. The zero value is no dialect and fails [Dialect.Validate].
-// Copy and adapt it freely; the With methods return changed copies.
+// Dialect holds the SQL and the error classification for one kind of database. It is safe to copy
+// and modify; [Dialect.WithNames] returns a modified copy. The zero value fails [Dialect.Validate].
 type Dialect struct {
-	// Name is the dialect's name as goose spells it: "postgres", "sqlite3", "mysql".
+	// Name is the dialect's name in the migration tool goose, such as "postgres", "sqlite3" or
+	// "mysql".
 	Name string
-	// SQL holds files of statements in the database's own language, each below a line "-- name: NAME".
-	// They name the default tables; see [Names]. A dialect needs
+	// SQL holds the statement files. Each statement follows a line "-- name: NAME" and uses the
+	// default table names; see [Names].
 	//
-	//   - inbox.sql, batch.sql and leased.sql: the inbox row of a message, of several messages, and of one
-	//     that is handled outside of a transaction
-	//   - stored.sql and fence.sql: accepted messages, and how a handler's transaction takes one
-	//   - dead.sql: failures and dead messages
+	// These files are required:
+	//
+	//   - inbox.sql: the inbox row of a single message
+	//   - batch.sql: the inbox rows of several messages in one transaction
+	//   - leased.sql: the inbox row of a message that is handled outside a transaction
+	//   - stored.sql: the queue of accepted messages
+	//   - fence.sql: marking a claimed accepted message as processed or dead
+	//   - dead.sql: failure counts and dead messages
 	//   - outbox.sql: the outbox
 	//
-	// and may lack
+	// These files are optional:
 	//
-	//   - retry.sql: failed messages that wait for their next try
-	//   - lifecycle.sql: state changes that keep the row of a failed message; it requires retry.sql
-	//   - consumer.sql: consumers that have been given another name
-	//   - find.sql: what became of a message
-	//   - failures.sql: groups of failures that are alike
-	//   - edit.sql: dead messages that are changed before they go again
-	//   - hasten.sql: messages of the outbox that need not wait any longer
-	//   - console.sql: what package console shows
-	//   - database.sql: settings of the server to be warned of, and indexes that are built later
-	//   - parts.sql: text that several statements share, see [Dialect.Queries]
+	//   - retry.sql: the retry queue
+	//   - lifecycle.sql: state changes that keep the row of a failed message; requires retry.sql
+	//   - consumer.sql: renamed consumers
+	//   - find.sql: looking up the state of a message
+	//   - failures.sql: grouping similar failures
+	//   - edit.sql: editing dead messages before a replay or requeue
+	//   - hasten.sql: making scheduled or retrying outbox messages due immediately
+	//   - console.sql: the queries of package console
+	//   - database.sql: warnings about server settings, and indexes that are built after migration
+	//   - parts.sql: SQL fragments that several statements share; see [Dialect.Queries]
 	SQL fs.FS
 	// Migrations holds the numbered migrations in goose's format.
 	Migrations fs.FS
-	// Classify gives the class of an error that the database's driver returned.
+	// Classify returns the class of an error from the database driver.
 	Classify func(error) Class
 
 	names    Names
 	stepwise bool // see Stepwise
 }
 
-// SchemaVersion is the version that the tables need at least for this release of the library. A
-// migration raises it only where releases before it cannot work on its tables: the first release
-// starts on no other version than 1.
+// SchemaVersion is the minimum schema version that this release of the library requires.
+//
+// It is not the number of the latest migration. A migration raises the schema version only if
+// earlier releases cannot work with the migrated tables, because the oldest releases refuse to
+// start on any version other than 1.
 const SchemaVersion = 1
 
-// WithNames returns the dialect with its tables under other names. Zero fields keep their
-// default. A name that is not allowed is reported by [Dialect.Validate].
+// WithNames returns a copy of the dialect that uses the given table names. Empty fields use their
+// defaults. [Dialect.Validate] reports invalid names.
 func (d Dialect) WithNames(n Names) Dialect {
 	d.names = n
 	return d
@@ -66,7 +76,7 @@ func (d Dialect) WithNames(n Names) Dialect {
 // Names returns the names of the tables, with defaults filled in.
 func (d Dialect) Names() Names { return d.names.withDefaults() }
 
-// Validate reports every fault of the dialect at once.
+// Validate returns all configuration errors of the dialect, joined.
 func (d Dialect) Validate() error {
 	if d.Name == "" || d.SQL == nil || d.Migrations == nil || d.Classify == nil {
 		return errors.New("dialect: unknown dialect (zero value); use dialect.Postgres, dialect.SQLite or dialect.MySQL")

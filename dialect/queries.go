@@ -8,13 +8,15 @@ import (
 	"strings"
 )
 
-// Queries are the named statements of one SQL file, with the table names in place.
+// Queries maps statement names to the SQL of one file, with the configured table names substituted.
 type Queries map[string]string
 
-// Queries reads the named statements of a file of [Dialect.SQL]. [Dialect.Load] also checks that none is missing.
+// Queries returns the named statements of a file in [Dialect.SQL]. Use [Dialect.Load] to also check
+// that no required statement is missing.
 //
-// What several statements say stands once, below a line "-- part: NAME" in the same file or in parts.sql. They have {NAME} in
-// its place, or {NAME TEXT}, where the text stands for {1} in the part.
+// Statements can share SQL fragments, called parts. A part follows a line "-- part: NAME", in the
+// same file or in parts.sql. A statement includes it with {NAME}. The form {NAME TEXT} also
+// replaces {1} in the part with TEXT.
 func (d Dialect) Queries(file string) (Queries, error) {
 	parsed, err := d.parseCached(file)
 	if err != nil {
@@ -53,10 +55,12 @@ func (d Dialect) parse(file string) (Queries, error) {
 	return queries, nil
 }
 
-// heading is the line above a statement or part, however people set its colon, blanks and letter case.
+// heading matches the line that names a statement or part. It ignores case and extra spaces, and
+// the colon is optional.
 var heading = regexp.MustCompile(`(?i)^[ \t]*--[ \t]*(name|part)(?:[ \t]*:[ \t]*|[ \t]+)(\w+)[ \t]*$`)
 
-// plain gives each heading as the library's own files have it. One that is not recognised would put its statement into the one before it.
+// plain normalizes line endings and headings. An unrecognized heading would merge its statement
+// into the previous one.
 func plain(text string) string {
 	lines := strings.Split(strings.ReplaceAll(text, "\r\n", "\n"), "\n")
 	for i, line := range lines {
@@ -70,7 +74,8 @@ func plain(text string) string {
 	return strings.Join(lines, "\n")
 }
 
-// read gives the statements of a file as they stand there, and puts its parts to the others.
+// read returns the statements of a file without expanding their parts, and adds the file's parts to
+// parts.
 func (d Dialect) read(file string, parts map[string]string) (Queries, error) {
 	if d.SQL == nil {
 		return nil, d.Validate()
@@ -87,7 +92,7 @@ func (d Dialect) read(file string, parts map[string]string) (Queries, error) {
 			parts[strings.TrimSpace(name)] = body
 		}
 		if i == 0 {
-			continue // the file's head
+			continue // text before the first statement
 		}
 		name, body, _ := strings.Cut(texts[0], "\n")
 		name, body = strings.TrimSpace(name), trim(body)
@@ -101,7 +106,7 @@ func (d Dialect) read(file string, parts map[string]string) (Queries, error) {
 
 var place = regexp.MustCompile(`\{([a-z_]+)(?: ([^{}]*))?\}`)
 
-// assemble puts the parts into their places, and those that are in parts.
+// assemble expands the part references in body, including references inside parts.
 func assemble(body string, parts map[string]string) (string, error) {
 	const depth = 10
 	var err error
@@ -125,8 +130,8 @@ func assemble(body string, parts map[string]string) (string, error) {
 
 func trim(body string) string { return strings.TrimSuffix(strings.TrimSpace(stripComments(body)), ";") }
 
-// Require checks that the statements are there, so that a dialect made by hand fails when it is
-// loaded and not at the first message.
+// Require returns an error that lists the names missing from q. It lets an incomplete custom
+// dialect fail when it is loaded instead of at the first message.
 func (q Queries) Require(names ...string) error {
 	var missing []string
 	for _, name := range names {
@@ -140,7 +145,7 @@ func (q Queries) Require(names ...string) error {
 	return nil
 }
 
-// stripComments drops whole-line comments: they explain the file, the server need not read them.
+// stripComments removes whole-line comments, so that they are not sent to the server.
 func stripComments(sql string) string {
 	lines := strings.Split(sql, "\n")
 	kept := lines[:0]

@@ -9,62 +9,69 @@ import (
 	"strings"
 )
 
-// contents are the statements that the library knows of a file.
+// contents lists the statements that the library uses from one file.
 type contents struct {
-	mayLack  bool     // a dialect may lack the file, as one of an earlier release does: the stores then do without what it is for
-	required string   // names, without which no store is made; of two with a bar between them one is enough
-	optional []string // names that a dialect may do without
+	mayLack  bool     // the file is optional; without it, the stores disable its feature
+	required string   // space-separated names of required statements; "a|b" requires either
+	optional []string // names of optional statements
 }
 
-// known has every statement that the library uses, by file. What a statement takes and returns is said above it, in the files of
-// postgres if it is there, and tables.go says which of them use a table. [Dialect.Load] refuses a dialect that lacks a required one, and the start warns of names that are not here: see
+// known lists every statement that the library uses, by file. [Dialect.Load] rejects a dialect that
+// lacks a required statement. Startup warns about statements that are not listed here; see
 // [Dialect.Unknown].
 //
-// Applications have dialects of their own, written for any release, which must go on working. So nothing is taken out here.
+// The arguments and results of a statement are documented above its SQL, in the postgres directory
+// if the statement exists there. tables.go lists the statements that use each table. "Ledger" in a
+// statement name means the table inbox_messages.
 //
-// To add a statement, name it under optional, write it in the files of the databases that need it, and run it where the store has it, as
-// inboxstore does with find_first in begin.go, and with before_purge in store_purge.go. It is optional for one of three reasons, said beside it: some databases cannot do all of the work in
-// one statement, some need a setting before it, and dialects of earlier releases lack it.
+// Never remove an entry. Custom dialects written for any earlier release must keep working.
 //
-// To change what a statement takes or returns, add one of another name that the stores prefer. Either is required then: complete_claims|complete.
-// Where an argument is JSON, a field more needs no other name.
+// To add a statement, list it as optional, write it for the databases that need it, and run it only
+// if the dialect has it. For examples, see find_first in inboxstore/begin.go and before_purge in
+// inboxstore/store_purge.go. State beside the entry why it is optional: some databases need several
+// statements for the work, some need a setting first, or older dialects lack it.
 //
-// "Ledger" in these names is the table inbox_messages.
+// To change a statement's arguments or results, add a statement with a new name and make the stores
+// prefer it. Then require either name, as in complete_claims|complete. Adding a field to a JSON
+// argument does not need a new name.
 var known = map[string]contents{
 	"inbox.sql": {
 		required: "begin find exists purge purge_stored version isolation probe",
 		optional: []string{
-			"find_first",    // find with the id of the message that was there, for the log line of a duplicate
-			"before_purge",  // settings for purge, where the planner would read the table from its beginning (Postgres)
-			"patience",      // how long a connection waits for its turn, where it may be set not to (SQLite)
-			"faults",        // what people change about the table and lose messages by, such as partitions by time (Postgres)
-			"purge_numbers", // deletes numbers that are used up, where they come from a table (MySQL)
+			"find_first",    // like find, but also returns the original message's ID for the duplicate log line
+			"before_purge",  // planner settings that keep purge from scanning the whole table (Postgres)
+			"patience",      // returns the busy timeout, which must not be 0 (SQLite)
+			"faults",        // detects table changes that lose messages, such as partitioning by time (Postgres)
+			"purge_numbers", // deletes used sequence numbers from the table that generates them (MySQL)
 		},
 	},
 	"batch.sql": {
 		required: "begin_batch find_batch",
 		optional: []string{
-			"find_batch_first", // find_batch with the ids, as find_first
-			"guard", "unguard", // make every commit fail between them, where the database can; else messages do not share a transaction
+			"find_batch_first", // like find_batch, but also returns the original messages' IDs
+			// Between guard and unguard, every commit fails, so a handler cannot commit a shared
+			// transaction (Postgres). Without them, messages still share a transaction, but each
+			// inbox row is inserted just before its handler runs.
+			"guard", "unguard",
 		},
 	},
 	"leased.sql": {
 		required: "expire lease renew_lease complete_lease release_lease",
 		optional: []string{
-			"lease_left", // comes before expire, where one statement cannot both delete a row and read it
+			"lease_left", // runs before expire if one statement cannot both delete and read a row
 		},
 	},
 	"fence.sql": {
 		required: "fence fence_bury",
 		optional: []string{
-			"fence_ledger", "fence_bury_ledger", // follow fence and fence_bury, where one statement writes one table (SQLite)
+			"fence_ledger", "fence_bury_ledger", // run after fence and fence_bury if a statement can write only one table (SQLite)
 		},
 	},
 	"dead.sql": {
 		required: "fail uncount uncount_last forget failures purge_failures purge_rest unstage bury consumers list_dead " +
 			"replay_failures replay_ledger replay discard_dead",
 		optional: []string{
-			"purge_rest_failures", // follows purge_rest, where one statement writes one table (SQLite)
+			"purge_rest_failures", // runs after purge_rest if a statement can write only one table (SQLite)
 		},
 	},
 	"retry.sql": {
@@ -93,7 +100,7 @@ var known = map[string]contents{
 	"outbox.sql": {
 		required: "append find claim_bounded|claim complete_claims|complete remove_claims|remove release renew reject purge stats list requeue discard version probe",
 		optional: append([]string{
-			"purge_numbers", // as that of inbox.sql
+			"purge_numbers", // same purpose as in inbox.sql
 		}, ofQueues...),
 	},
 	"stored.sql": {
@@ -109,30 +116,31 @@ var known = map[string]contents{
 	"database.sql": {
 		mayLack: true,
 		optional: []string{
-			"tables",                          // the schemas in which the tables lie, where a handler can change in which ones they are looked for (Postgres)
-			"warnings",                        // settings with which the database loses messages one day
-			"notices",                         // what else `watermill-inbox check` has to say
-			"missing_indexes", "drop_indexes", // for indexes that are built while services go on: see package migrate (Postgres)
+			"tables",                          // returns the schema of each table, because a handler can change search_path (Postgres)
+			"warnings",                        // detects settings that can lose messages
+			"notices",                         // additional findings for `watermill-inbox check`
+			"missing_indexes", "drop_indexes", // indexes that are built while services run; see package migrate (Postgres)
 		},
 	},
 }
 
-// ofQueues are the optional statements of a queue, which the outbox is, and the accepted messages of each consumer are.
+// ofQueues lists the optional statements of a queue. The outbox is a queue, and so are the accepted
+// messages of each consumer.
 var ofQueues = []string{
-	"reserve",      // takes numbers for rows that need more than one append, where several transactions can write at a time
-	"behind",       // whether the sequence is behind its table, as after a move by logical replication (Postgres)
-	"append_one",   // append for a single row, where that is faster
-	"ledger",       // comes before append, where one statement writes one table (SQLite)
-	"before_find",  // frees messages whose lease has run out, where find cannot do so itself
-	"before_claim", // settings for claim, with which the planner keeps to its indexes (Postgres)
+	"reserve",      // reserves sequence numbers for an insert that needs several appends, if writers can be concurrent
+	"behind",       // reports whether the sequence is behind its table, as after logical replication (Postgres)
+	"append_one",   // faster variant of append for a single row
+	"ledger",       // runs before append if a statement can write only one table (SQLite)
+	"before_find",  // frees messages with expired leases if find cannot do so itself
+	"before_claim", // planner settings that make claim use its indexes (Postgres)
 }
 
-// Load is [Dialect.Queries], and an error that names the statements which the library needs of this file and has not found. A
-// file that a dialect may do without is empty then.
+// Load is like [Dialect.Queries], but returns an error that lists any required statements missing
+// from the file. If an optional file does not exist, Load returns empty Queries and no error.
 func (d Dialect) Load(file string) (Queries, error) {
 	expected, ok := known[file]
 	if !ok {
-		expected = known["stored.sql"] // a queue of an application's own
+		expected = known["stored.sql"] // an unknown file is treated as a custom queue
 	}
 	queries, err := d.Queries(file)
 	if expected.mayLack && errors.Is(err, fs.ErrNotExist) {
@@ -153,12 +161,13 @@ func (d Dialect) Load(file string) (Queries, error) {
 	return queries, nil
 }
 
-// Unknown names what the library does not use: statements, each after its file, and whole files. They are mistyped, or of a later release.
+// Unknown returns the dialect's files and statements that the library does not use. A statement is
+// listed as "file: name". Such names are usually misspelled or belong to a later release.
 func (d Dialect) Unknown() (unknown []string) {
 	if d.SQL == nil {
 		return nil
 	}
-	files, _ := fs.Glob(d.SQL, "*.sql") // what cannot be read is missed by Load, where it is needed
+	files, _ := fs.Glob(d.SQL, "*.sql") // Load reports unreadable files when they are needed
 	for _, file := range files {
 		queries, err := d.read(file, map[string]string{}) // only the names are needed
 		if err != nil || len(queries) == 0 {
@@ -166,7 +175,7 @@ func (d Dialect) Unknown() (unknown []string) {
 		}
 		expected, ok := known[file]
 		if !ok {
-			if _, err := d.Load(file); err != nil { // else it is a queue of an application's own
+			if _, err := d.Load(file); err != nil { // a file that loads is a custom queue
 				unknown = append(unknown, file)
 			}
 			continue

@@ -7,26 +7,32 @@ import (
 	"strings"
 )
 
-// Step is one of the statements of which a named one consists. See [Dialect.Steps].
+// Step is one SQL statement within a multi-step named statement. See [Dialect.Steps].
 type Step struct {
-	// Text has a ? where an argument stands.
+	// Text is the SQL, with a ? placeholder for each argument.
 	Text string
-	// Args are the places, from 0, that these arguments have among those of the named statement.
+	// Args holds, for each placeholder, the zero-based index of the named statement's argument.
 	Args []int
-	// Returns says that the rows of the named statement are this one's.
+	// Returns is true if this step produces the result rows of the named statement.
 	Returns bool
-	// Row, unless nil, is what the named statement returns when this step has inserted something. The server returns nothing
-	// for it. When it refuses a row that is there already, nothing is returned.
+	// Row, if not nil, emulates a RETURNING clause with constant values. The named statement
+	// returns Row if this step inserts a row. It returns no rows if the step inserts nothing or
+	// hits a duplicate key.
 	Row []string
-	// Stops says that nothing else is done, and nothing returned, when this step refuses a row that is there already.
+	// Stops is true if a duplicate key in this step skips the remaining steps. The named statement
+	// then returns no rows.
 	Stops bool
-	// Repeats says that the named statement begins anew then: somebody has committed the row since an earlier step looked for it.
+	// Repeats is true if a duplicate key in this step restarts the named statement. The duplicate
+	// means that another transaction committed the row after an earlier step checked for it.
 	Repeats bool
 }
 
-// Stepwise reports whether a named statement may be several, each of which ends in a semicolon at the end of a line. They
-// are sent one after the other, because this database has no statement that does as much at once. It holds for [MySQL] and its copies,
-// and not for a dialect of your own, whatever its name.
+// Stepwise reports whether a named statement may consist of several SQL statements, called steps.
+// Steps are separated by a semicolon at the end of a line and are sent one at a time. They are
+// needed if the database cannot do the work in a single statement.
+//
+// Stepwise is true for [MySQL] and copies of it. It is false for a Dialect built from scratch,
+// regardless of its Name.
 func (d Dialect) Stepwise() bool { return d.stepwise }
 
 var (
@@ -37,9 +43,14 @@ var (
 	intoList    = regexp.MustCompile(`\bINTO\s+@`)
 )
 
-// Steps takes a statement of [Queries] apart. The rows come from the one SELECT without INTO, or from an INSERT that ends in
-// RETURNING and constants. An INSERT that ends in ON DUPLICATE STOP or ON DUPLICATE REPEAT says what to do when a row is there already;
-// otherwise that is an error.
+// Steps splits a statement from [Queries] into its steps.
+//
+// At most one step may return rows. That step is either a SELECT without INTO or an INSERT that
+// ends in RETURNING followed by string constants.
+//
+// An INSERT may end in ON DUPLICATE STOP or ON DUPLICATE REPEAT to specify how a duplicate key is
+// handled; see [Step]. A duplicate key is an error in a step without one of these clauses or
+// RETURNING.
 func (d Dialect) Steps(query string) ([]Step, error) {
 	var steps []Step
 	returns := 0

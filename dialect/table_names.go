@@ -8,25 +8,28 @@ import (
 	"strings"
 )
 
-// Names are the names of the library's tables. Lower-case letters, digits and underscores are
-// allowed, a digit not first, at most 40 bytes, so that the names of indexes, which are derived by
-// a suffix, stay within Postgres' 63 bytes. Every name is quoted where it is used.
+// Names configures the names of the library's tables.
+//
+// A name may contain lower-case letters, digits and underscores, and must not start with a digit.
+// It is limited to 40 bytes, so that index names, which add a suffix, fit PostgreSQL's limit of 63
+// bytes. The library quotes every name in its SQL.
 type Names struct {
-	// Schema qualifies the tables. Default: none, the connection's search path decides.
+	// Schema is the schema that contains the tables. By default, table names are unqualified, and
+	// the connection's search path resolves them.
 	Schema string
-	// Inbox is the table of inbox rows. Default: inbox_messages.
+	// Inbox is the table of inbox rows, the deduplication records. Defaults to inbox_messages.
 	Inbox string
-	// Stored is the table of accepted, waiting and dead messages. Default: inbox_stored.
+	// Stored is the table of accepted, retrying and dead messages. Defaults to inbox_stored.
 	Stored string
-	// Failures is the table of failed deliveries. Default: inbox_failures.
+	// Failures is the table that counts failed deliveries. Defaults to inbox_failures.
 	Failures string
-	// Outbox is the table of outbox rows. Default: outbox_messages.
+	// Outbox is the table of outbox messages. Defaults to outbox_messages.
 	Outbox string
-	// Version is the table with the one row that holds the schema version. Default: inbox_schema.
+	// Version is the single-row table that holds the schema version. Defaults to inbox_schema.
 	Version string
 }
 
-// tableName is one of the names, with the default that the SQL files use.
+// tableName describes one field of Names and the default name that the SQL files use for it.
 type tableName struct {
 	field, fallback string
 	value           *string
@@ -81,15 +84,19 @@ func isSuffix(s string) bool {
 	return s == "" || len(s) > 1 && s[0] == '_' && strings.Trim(s, "abcdefghijklmnopqrstuvwxyz_") == ""
 }
 
-// ownTables are those names with a suffix that are tables as well.
+// ownTables lists the suffixes that denote auxiliary tables rather than indexes or constraints.
 var ownTables = []string{"_ids", "_numbers"}
 
-// Rewrite puts the configured names in the place of the default names, quoted: a table name with
-// its schema, the name of an index or constraint (table name and suffix) without. The SQL files
-// stay valid as they stand because their names are the defaults.
+// Rewrite replaces the default table names in sql with the configured names, in double quotes.
+// Table names are qualified with Schema if it is set. Index and constraint names, which consist of
+// a table name and a suffix, are renamed but not qualified.
+//
+// Because the SQL files use the default names instead of placeholders, they are valid without
+// rewriting.
 func (n Names) Rewrite(sql string) string { return n.rewrite(sql, quote) }
 
-// Rewrite is that of the dialect's [Names], with the quotes of its database.
+// Rewrite is like [Names.Rewrite], but uses the dialect's names and its database's identifier
+// quotes.
 func (d Dialect) Rewrite(sql string) string {
 	if d.stepwise {
 		return d.names.rewrite(sql, func(name string) string { return "`" + name + "`" })
@@ -126,7 +133,7 @@ func (n Names) rewrite(sql string, quote func(string) string) string {
 
 func quote(name string) string { return `"` + strings.ReplaceAll(name, `"`, `""`) + `"` }
 
-// clip bounds text from outside before it reaches an error.
+// clip truncates user-supplied text for use in an error message.
 func clip(s string) string {
 	const bound = 64
 	if len(s) > bound {

@@ -1,21 +1,29 @@
 package dialect
 
-// This file has no code. It lists the tables of the inbox, with the statements that insert into each and those that read or change it. Behind a
-// statement stand the dialects in which it does so, unless all do. A test compares the lists with the dialects, and prints them as they should be.
+// This file contains no code. It lists the inbox tables and the statements that insert into, read or
+// change each of them. Dialects are given in parentheses if an entry does not apply to all of them.
+// A test compares the lists with the SQL files and prints the correct lists if they differ.
 //
-// A column of the inbox row that is filled from the message, such as idempotency_key, passes these places. For the migrations see CONTRIBUTING.md.
+// To add a column to the inbox row that is filled from the message, such as idempotency_key, update
+// the following places. For the migration, see CONTRIBUTING.md.
 //
-//  1. The message is read by keyOf (middleware/key.go) into inbox.Key, and an accepted one comes as outboxstore.Envelope. Key is also put together
-//     where the inbox delivers a message itself: in deliver_message.go and memory_accept.go of inboxstore.
-//  2. begin takes the value as an argument: dialects of others must go on working, see "To change what a statement takes" in statements.go.
-//     begin_batch takes it from wireKey (inboxstore/begin_batch.go), and append and ledger take it from wireRow (outboxstore/envelope_wire.go).
-//  3. replay_ledger copies it from inbox_stored, which so needs the column as well, unless the value is in its metadata. The other
-//     statements that insert have no message: name_consumer, and behind, postpone and requeue_record of MySQL, whose row in inbox_messages is gone before the
-//     transaction ends.
-//  4. What shows it is among the statements that read. inboxstore/memory*.go does the same without a database.
-//  5. Tests that take back migrations, in migrate and cmd/watermill-inbox, know which is the newest.
+//  1. keyOf (middleware/key.go) reads the message into an inbox.Key. An accepted message arrives as
+//     an outboxstore.Envelope instead. When the inbox delivers a message itself, the Key is built in
+//     inboxstore/deliver_message.go or inboxstore/memory_accept.go.
+//  2. begin takes the value as an argument. Custom dialects must keep working; see "To change a
+//     statement's arguments" in statements.go. begin_batch reads the value from wireKey
+//     (inboxstore/begin_batch.go). append and ledger read it from wireRow
+//     (outboxstore/envelope_wire.go).
+//  3. replay_ledger copies the value from inbox_stored, so that table needs the column too, unless
+//     the value is in the message's metadata. The other inserting statements need no value.
+//     name_consumer has no message. MySQL's behind, postpone and requeue_record delete their row
+//     from inbox_messages before the transaction ends.
+//  4. Add the column to the reading statements that should return it, and to the in-memory store in
+//     inboxstore/memory*.go.
+//  5. Tests that revert migrations, in migrate and cmd/watermill-inbox, hard-code the latest one.
 //
-// tenant_id is part of the idempotency key: one key may be used once by each tenant. It does not say whose the row is.
+// tenant_id scopes the idempotency key: each tenant may use a key once. It does not indicate which
+// tenant owns the row.
 //
 // inbox_messages: the inbox rows, which the names of statements call the ledger.
 //

@@ -10,9 +10,13 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 )
 
-// BackTo takes back the migrations after the one with this number, the newest first, while services go on; every message
-// stays. Run it once the processes of the release that brought them are gone: they would migrate again as they start.
-// Number 1 has made the tables, and goes by [Down] only.
+// BackTo reverts all migrations with a number greater than version, newest first. It deletes no
+// messages, and services can keep running.
+//
+// First stop the processes of the release that introduced those migrations. If they migrate at
+// startup, they would apply the migrations again.
+//
+// version must be at least 1. Migration 1 creates the tables, and only [Down] reverts it.
 func BackTo(ctx context.Context, db *sql.DB, d dialect.Dialect, version int64) error {
 	if version < 1 {
 		return fmt.Errorf("migrate: back to %d: use 1 or more; Down removes the tables with every message", version)

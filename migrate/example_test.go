@@ -9,7 +9,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/migrate"
 )
 
-// The migrations are files for a tool of your own. Table names are those that you have configured.
+// FS returns the migration files for use with another migration tool. The files contain the
+// configured table names.
 func ExampleFS() {
 	files, err := migrate.FS(dialect.Postgres.WithNames(dialect.Names{Outbox: "billing_outbox"}))
 	if err != nil {

@@ -12,11 +12,11 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 )
 
-// errForeign is the answer to who would migrate tables of which goose's history knows nothing.
+// errForeign is returned when the tables exist but goose's migration history has no record of them.
 var errForeign = errors.New("these tables were made by another tool, which has to change them, or this user may not read their history; nothing was done")
 
-// Version is the number of the newest migration that [Up] has applied. It is 0 where there are no
-// tables, or another tool has made them. It changes nothing.
+// Version returns the number of the latest migration that [Up] has applied. It returns 0 if the
+// tables do not exist or were created by another tool. It does not modify the database.
 func Version(ctx context.Context, db *sql.DB, d dialect.Dialect) (version int64, err error) {
 	if db == nil {
 		return 0, errNoDatabase
@@ -37,8 +37,9 @@ func applied(ctx context.Context, db *sql.DB, d dialect.Dialect) (version int64,
 	return version, err
 }
 
-// ready says at once what keeps this role, or goose, from migrating: goose would try for minutes, or do nothing. It comes before
-// goose looks at its history, which on MySQL is made here.
+// ready checks the preconditions of a migration, so that it fails immediately with a clear error.
+// goose would retry for minutes or silently do nothing. Call ready before goose reads its history
+// table, because on MySQL ready creates that table.
 func ready(ctx context.Context, db *sql.DB, d dialect.Dialect) error {
 	if d.Name == dialect.Postgres.Name {
 		if err := permitted(ctx, db, d); err != nil {
@@ -51,7 +52,7 @@ func ready(ctx context.Context, db *sql.DB, d dialect.Dialect) error {
 	return ensureHistory(ctx, db, d)
 }
 
-// refuseForeign refuses tables that another tool has made.
+// refuseForeign returns errForeign if another tool created the tables.
 func refuseForeign(ctx context.Context, db *sql.DB, d dialect.Dialect) error {
 	_, there, err := locate(ctx, db, d, "")
 	if err != nil || !there {
@@ -60,7 +61,7 @@ func refuseForeign(ctx context.Context, db *sql.DB, d dialect.Dialect) error {
 	if version, err := applied(ctx, db, d); err != nil || version > 0 {
 		return err
 	}
-	if d.Stepwise() { // its tables are there before goose has noted the migration, which can be repeated
+	if d.Stepwise() { // MySQL creates the tables before goose records the migration, which is safe to rerun
 		if _, noted, err := locate(ctx, db, d, "_history"); err != nil || noted {
 			return err
 		}
@@ -81,7 +82,7 @@ func permitted(ctx context.Context, db *sql.DB, d dialect.Dialect) error {
 	switch {
 	case err != nil:
 		return err
-	case reserved: // goose writes no quotes
+	case reserved: // goose does not quote the schema name
 		return fmt.Errorf("the schema %s is called by a reserved word of SQL; use another schema, or run the files of migrate.FS or migrate.Print by a tool of your own", schema)
 	case schema == "":
 		return errors.New("no schema of the search_path exists; create one first")
@@ -95,7 +96,7 @@ func permitted(ctx context.Context, db *sql.DB, d dialect.Dialect) error {
 	return nil
 }
 
-// newest is the number of the last migration that this release knows.
+// newest returns the number of the latest migration that this release knows.
 func newest(d dialect.Dialect) (version int64) {
 	files, _ := fs.Glob(d.Migrations, "*.sql")
 	for _, name := range files {
@@ -106,8 +107,9 @@ func newest(d dialect.Dialect) (version int64) {
 	return version
 }
 
-// locate finds the table of the version, or one of goose's beside it, in the schema that the migrations are for, and not
-// further along the search_path. Those of a dialect that was made by hand are goose's business alone.
+// locate finds the table whose name is the version table's name plus suffix. It searches only the
+// schema being migrated, not the rest of search_path. For a custom dialect of another database, it
+// reports no table and leaves the checks to goose.
 func locate(ctx context.Context, db *sql.DB, d dialect.Dialect, suffix string) (table string, there bool, err error) {
 	names := d.Names()
 	name := names.Version + suffix
@@ -116,7 +118,7 @@ func locate(ctx context.Context, db *sql.DB, d dialect.Dialect, suffix string) (
 		err = db.QueryRowContext(ctx, `SELECT count(*) > 0 FROM sqlite_master WHERE name = '`+name+`'`).Scan(&there)
 		return `"` + name + `"`, there, err
 	case dialect.MySQL.Name:
-		if !d.Stepwise() { // a dialect of the application's own
+		if !d.Stepwise() { // a custom dialect
 			return "", false, nil
 		}
 		return locateMySQL(ctx, db, names.Schema, name)

@@ -14,25 +14,27 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 )
 
-// The second migration on Postgres is an index. A service works without it, and must not wait for it as it starts. So [Up]
-// records the migration in any case, that later ones can follow, and builds the index only on a small table that nobody
-// uses at that moment. Whether it is there is for the database to say, then, and not for the history of migrations.
+// The second PostgreSQL migration adds an index. Services work without it and must not wait for it
+// at startup. [Up] therefore always records the migration, so that later migrations can run, but
+// builds the index only if the table is small and not being written to. As a result, the system
+// catalog, not the migration history, shows whether the index exists.
 const (
 	indexVersion = 2
 	indexFile    = "00002_handled_messages_by_age.sql"
 
-	smallTable = 8 << 20 // bytes: some 80,000 messages, whose index takes a twentieth of a second
+	smallTable = 8 << 20 // bytes; about 80,000 rows, which take about 50 ms to index
 )
 
-// index is one step to what is missing.
+// index is a statement that creates a missing index or drops an invalid one.
 type index struct {
-	building         bool // somebody does it
-	held             bool // somebody may build another one on this table, and both would wait for each other: a deadlock
+	building         bool // another session is building this index
+	held             bool // another session may be building an index on this table; a second build could deadlock
 	table, statement string
 }
 
-// MissingIndexes gives the statements that [BuildIndexes] would run, for a tool of your own. Each has to run by itself, outside
-// of a transaction. There are none while somebody builds one.
+// MissingIndexes returns the statements that [BuildIndexes] would run, for use with another tool.
+// Run each statement separately, outside a transaction. Indexes that another session is currently
+// building are omitted.
 func MissingIndexes(ctx context.Context, db *sql.DB, d dialect.Dialect) (statements []string, err error) {
 	if db == nil {
 		return nil, errNoDatabase
@@ -49,9 +51,11 @@ func MissingIndexes(ctx context.Context, db *sql.DB, d dialect.Dialect) (stateme
 	return statements, wrap("look at the indexes", err)
 }
 
-// BuildIndexes builds the indexes that [Up] has left out, because the table is large or was in use. Nobody else waits for
-// it; it waits itself for the transactions that are open, and for others who build one. It belongs into a deployment
-// step, after Up, and may be repeated at any time.
+// BuildIndexes builds the indexes that [Up] skipped because the table was large or in use. Run it
+// as a deployment step after Up. It is safe to run again at any time.
+//
+// It does not block reads or writes. It waits for open transactions and for other index builds on
+// the table.
 func BuildIndexes(ctx context.Context, db *sql.DB, d dialect.Dialect) error {
 	if db == nil {
 		return errNoDatabase
@@ -72,9 +76,9 @@ func BuildIndexes(ctx context.Context, db *sql.DB, d dialect.Dialect) error {
 			}
 			tries++
 			if err == nil {
-				continue // and look: beside another one that is interrupted, a build may be passed over
+				continue // check again: IF NOT EXISTS skips the build if an interrupted one left an invalid index
 			}
-			// Two that begin at the same moment wait for each other, until the server ends one with a deadlock.
+			// Two builds that start at the same time deadlock, and the server aborts one of them.
 			if failed = err; d.Classify(err) != dialect.Retryable && !besides(err) {
 				break
 			}
@@ -88,13 +92,15 @@ func BuildIndexes(ctx context.Context, db *sql.DB, d dialect.Dialect) error {
 	return wrap("build indexes", failed)
 }
 
-// besides reports whether another one has changed the same index's entry in the catalogue, which Postgres calls an internal error.
+// besides reports whether err means that another session changed the same index's catalog entry
+// concurrently. PostgreSQL reports this as an internal error.
 func besides(err error) bool {
 	var server interface{ SQLState() string }
 	return errors.As(err, &server) && server.SQLState() == "XX000" && strings.Contains(err.Error(), "concurrently")
 }
 
-// buildSmall builds the index of a small table that nobody uses right now. Whoever comes meanwhile waits for the build.
+// buildSmall builds the index if the table is small and no transaction is writing to it. Writes
+// that arrive during the build wait for it.
 func buildSmall(ctx context.Context, db *sql.DB, d dialect.Dialect) error {
 	if !hasIndex(d) || replaced(ctx, db, d) {
 		return nil
@@ -108,7 +114,7 @@ func buildSmall(ctx context.Context, db *sql.DB, d dialect.Dialect) error {
 		return err
 	}
 	missing, err := missingIndexes(ctx, tx, d)
-	// With several partitions it would hold one while it waits for another.
+	// Skip multiple partitions: the build would hold the lock on one while waiting for another.
 	if err != nil || len(missing) != 1 || !strings.HasPrefix(missing[0].statement, "CREATE") {
 		return err
 	}
@@ -125,7 +131,7 @@ func buildSmall(ctx context.Context, db *sql.DB, d dialect.Dialect) error {
 	return tx.Commit()
 }
 
-// dropIndexes takes back what [Up] and [BuildIndexes] have built, while services go on.
+// dropIndexes drops the indexes that [Up] and [BuildIndexes] built. Services can keep running.
 func dropIndexes(ctx context.Context, db *sql.DB, d dialect.Dialect) error {
 	var statements []string
 	err := rows(ctx, db, d, "drop_indexes", func(scan func(...any) error) error {
@@ -155,7 +161,8 @@ func missingIndexes(ctx context.Context, db querier, d dialect.Dialect) (missing
 	return missing, err
 }
 
-// rows reads what a statement of the dialect finds. One without such a statement, or the file, has no indexes to build later.
+// rows runs a statement from database.sql and calls each for every row. It does nothing if the
+// dialect lacks the file or the statement, because such a dialect has no deferred indexes.
 func rows(ctx context.Context, db querier, d dialect.Dialect, statement string, each func(scan func(...any) error) error) error {
 	if err := d.Validate(); err != nil {
 		return err
@@ -180,20 +187,23 @@ func rows(ctx context.Context, db querier, d dialect.Dialect, statement string, 
 	return found.Err()
 }
 
-// replaced reports whether a newer release has migrated the tables, and may have replaced the index. A
-// role that may not see it is told what is missing all the same.
+// replaced reports whether a newer release has migrated the tables and may have replaced the index.
+// It returns false if the history cannot be read, so that a role without that privilege still
+// learns which indexes are missing.
 func replaced(ctx context.Context, db *sql.DB, d dialect.Dialect) bool {
 	version, err := applied(ctx, db, d)
 	return err == nil && version > newest(d)
 }
 
-// hasIndex is false for other databases, and for a dialect of the first release.
+// hasIndex reports whether the dialect has the index migration. Other databases, and PostgreSQL
+// dialects copied before that migration was added, do not.
 func hasIndex(d dialect.Dialect) bool {
 	_, err := fs.Stat(d.Migrations, indexFile)
 	return err == nil
 }
 
-// indexOptions puts a function that does nothing in the place of the file: Up and BackTo do what is to be done.
+// indexOptions replaces the index migration with a no-op in goose, because Up and BackTo build and
+// drop the index themselves.
 func indexOptions(d dialect.Dialect) []goose.ProviderOption {
 	if !hasIndex(d) {
 		return nil

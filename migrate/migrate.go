@@ -1,8 +1,9 @@
-// Package migrate creates and changes the library's tables by the migrations that a dialect
-// carries. The library itself never runs DDL: call [Up] from a deployment step, before the services start,
-// or give the files of [FS] or [Print] to a tool of your own.
+// Package migrate creates and upgrades the library's tables, using the migrations of a dialect. The
+// rest of the library never runs DDL. Call [Up] in a deployment step, before the services start:
 //
 //	err := migrate.Up(ctx, db, dialect.Postgres)
+//
+// To use another migration tool, get the SQL from [FS] or [Print].
 package migrate
 
 import (
@@ -21,10 +22,14 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 )
 
-// Up brings the tables to the version that this release works on. Running it twice, or from
-// several processes at once, is safe: on Postgres goose's table locker serialises them, on MySQL and
-// MariaDB a lock of the session, on SQLite the loser of a step runs again. A configured schema must exist. An index on a large table, for which a service would
-// wait, is left to [BuildIndexes].
+// Up applies all pending migrations. If the dialect names a schema, that schema must already exist.
+//
+// Up is safe to run repeatedly and from several processes concurrently. On PostgreSQL, a lock table
+// serializes the processes. On MySQL and MariaDB, a session lock does. On SQLite, a process that
+// loses the race retries.
+//
+// Up does not build an index on a large or busy table, because that would block running services.
+// Call [BuildIndexes] afterward.
 func Up(ctx context.Context, db *sql.DB, d dialect.Dialect) error {
 	p, err := provider(db, d)
 	if err != nil {
@@ -38,17 +43,17 @@ func Up(ctx context.Context, db *sql.DB, d dialect.Dialect) error {
 			if _, err := p.Up(ctx); err != nil {
 				return err
 			}
-			_ = buildSmall(ctx, db, d) // else it is left to BuildIndexes
+			_ = buildSmall(ctx, db, d) // on failure, BuildIndexes builds the index later
 			return nil
 		})
 	}
 	err = up()
 	if d.Name == dialect.SQLite.Name {
-		// No lock can be held here: SQLite has one writer, and goose must be it. When another
-		// process migrates at the same time, each step is still one transaction, so the loser's
-		// is rolled back whole and its next run finds the step done.
+		// SQLite has a single writer, which must be goose, so no lock can be held here. Each
+		// migration is one transaction. If two processes race, the loser's transaction is rolled
+		// back, and its retry finds the migration applied.
 		for try := 0; err != nil && !errors.Is(err, errForeign) && try < 10; try++ {
-			select { // a file that was opened without a busy timeout answers at once
+			select { // back off, because without a busy timeout SQLite fails immediately
 			case <-ctx.Done():
 				return wrap("up", err)
 			case <-time.After(time.Duration(try) * 10 * time.Millisecond):
@@ -59,7 +64,7 @@ func Up(ctx context.Context, db *sql.DB, d dialect.Dialect) error {
 	return wrap("up", err)
 }
 
-// Down takes everything back, newest first. The messages in the tables are lost.
+// Down reverts all migrations, newest first. It drops the tables and all messages in them.
 func Down(ctx context.Context, db *sql.DB, d dialect.Dialect) error {
 	p, err := provider(db, d)
 	if err != nil {
@@ -74,7 +79,7 @@ func Down(ctx context.Context, db *sql.DB, d dialect.Dialect) error {
 	}))
 }
 
-// newer explains a migration that this release does not know.
+// newer adds an explanation to goose's error about a migration that this release does not know.
 func newer(err error) error {
 	if errors.Is(err, goose.ErrVersionNotFound) {
 		return fmt.Errorf("a newer release has migrated the tables; take them down with that one, nothing was removed (%w)", err)
@@ -82,8 +87,8 @@ func newer(err error) error {
 	return err
 }
 
-// FS gives the migrations in goose's format with the configured table names in place, for a
-// migration tool of your own.
+// FS returns the migration files in goose's format, with the configured table names substituted.
+// Use it with another migration tool.
 func FS(d dialect.Dialect) (fs.FS, error) {
 	if err := d.Validate(); err != nil {
 		return nil, err
@@ -103,7 +108,8 @@ func FS(d dialect.Dialect) (fs.FS, error) {
 	return tree, nil
 }
 
-// Print gives the statements of [Up] as one text.
+// Print returns the SQL of all up migrations as one script, with the configured table names
+// substituted.
 func Print(d dialect.Dialect) (string, error) {
 	tree, err := FS(d)
 	if err != nil {
@@ -143,15 +149,17 @@ func provider(db *sql.DB, d dialect.Dialect) (*goose.Provider, error) {
 	return p, wrap("prepare", err)
 }
 
-// locked runs fn while no other process migrates. It is a lock in a table and not the session's
-// advisory lock, which breaks behind a pooler. It is taken here and not by goose's provider, which
-// would ask for another connection while it holds one, and so wait for ever in a pool of one.
+// locked runs fn while holding the PostgreSQL migration lock. On other databases it only calls fn.
+//
+// The lock is a row in a table, because session-level advisory locks do not work behind a
+// connection pooler. It is taken here rather than by goose's provider, which would request a second
+// connection and block indefinitely in a pool of one.
 func locked(ctx context.Context, db *sql.DB, d dialect.Dialect, fn func() error) (err error) {
 	if d.Name != dialect.Postgres.Name {
 		return fn()
 	}
 	locker, err := lock.NewPostgresTableLocker(lock.WithTableName(table(d, "_lock")),
-		lock.WithTableLockTimeout(200*time.Millisecond, 1500)) // five minutes: services that start together wait for each other
+		lock.WithTableLockTimeout(200*time.Millisecond, 1500)) // five minutes, because services that start together wait for each other
 	if err != nil {
 		return err
 	}
@@ -162,7 +170,8 @@ func locked(ctx context.Context, db *sql.DB, d dialect.Dialect, fn func() error)
 	return fn()
 }
 
-// table names a table of goose's beside our own.
+// table returns the name of a goose table: the version table's name plus suffix, in the same
+// schema.
 func table(d dialect.Dialect, suffix string) string {
 	names := d.Names()
 	if names.Schema != "" {

@@ -15,8 +15,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 )
 
-// sessionOptions lets only one process at a time migrate a MySQL or MariaDB, which commits at every change of a table. The
-// lock belongs to the connection on which goose works, so that a pool of one is enough.
+// sessionOptions serializes migrations on MySQL and MariaDB, where DDL is not transactional. The
+// lock is held on goose's connection, so a pool of one connection is enough.
 func sessionOptions(d dialect.Dialect) []goose.ProviderOption {
 	if !d.Stepwise() {
 		return nil
@@ -24,8 +24,9 @@ func sessionOptions(d dialect.Dialect) []goose.ProviderOption {
 	return []goose.ProviderOption{goose.WithSessionLocker(sessionLock(d.Names()))}
 }
 
-// sessionLock is named after the table of the version and its database, whichever one a connection begins in. A name may have 64
-// characters.
+// sessionLock is a MySQL named lock. Its name is derived from the version table and that table's
+// database, which may differ from the connection's default database. The name is hashed to fit the
+// limit of 64 characters.
 type sessionLock dialect.Names
 
 const (
@@ -34,13 +35,14 @@ const (
 	lockPause = 100 * time.Millisecond
 )
 
-// SessionLock waits here and not in the server, whose answer the driver may have been told not to wait for.
+// SessionLock polls for the lock instead of blocking in GET_LOCK, which could exceed the driver's
+// read timeout.
 func (l sessionLock) SessionLock(ctx context.Context, conn *sql.Conn) error {
 	for end := time.Now().Add(lockWait); time.Now().Before(end); {
-		var got sql.NullBool // NULL is an error, such as a deadlock with another lock of this connection
+		var got sql.NullBool // NULL means an error, such as a deadlock with another lock of this connection
 		err := conn.QueryRowContext(ctx, `SELECT GET_LOCK(`+lockName+`, 0)`, l.Schema, l.Version).Scan(&got)
 		if err != nil {
-			return cmp.Or(ctx.Err(), err) // an interruption ends the connection, of which the driver says no more than that
+			return cmp.Or(ctx.Err(), err) // on cancellation, the driver reports only a broken connection
 		}
 		if got.Bool {
 			return nil
@@ -57,12 +59,13 @@ func (l sessionLock) SessionLock(ctx context.Context, conn *sql.Conn) error {
 func (l sessionLock) SessionUnlock(ctx context.Context, conn *sql.Conn) error {
 	_, err := conn.ExecContext(ctx, `DO RELEASE_LOCK(`+lockName+`)`, l.Schema, l.Version)
 	if errors.Is(err, driver.ErrBadConn) {
-		return nil // the lock has gone with the connection
+		return nil // the server released the lock when the connection closed
 	}
 	return err
 }
 
-// Numbers of the servers' errors: https://dev.mysql.com/doc/mysql-errors/8.4/en/server-error-reference.html
+// Server error numbers. See
+// https://dev.mysql.com/doc/mysql-errors/8.4/en/server-error-reference.html
 const (
 	databaseDenied  = 1044
 	noDatabaseNamed = 1046
@@ -71,8 +74,9 @@ const (
 	noSuchTable     = 1146
 )
 
-// ensureHistory makes goose's table with its first row. goose would do it before it takes the lock, and the server commits in
-// between: who looks at that moment, or comes after an interruption there, finds an empty history, which goose refuses.
+// ensureHistory creates goose's history table and its first row while holding the lock. goose would
+// do this before locking, and the server commits between the two statements. A concurrent process,
+// or a rerun after an interruption, could then find an empty history, which goose rejects.
 func ensureHistory(ctx context.Context, db *sql.DB, d dialect.Dialect) (err error) {
 	history, err := database.NewStore(database.DialectMySQL, table(d, "_history"))
 	if err != nil {
@@ -97,12 +101,12 @@ func ensureHistory(ctx context.Context, db *sql.DB, d dialect.Dialect) (err erro
 			return err
 		}
 	case !errors.Is(err, database.ErrVersionNotFound):
-		return err // none: another process has made it
+		return err // nil if another process has created the history
 	}
 	return history.Insert(ctx, conn, database.InsertRequest{Version: 0})
 }
 
-// remedied adds to an error of MySQL or MariaDB what to do about it.
+// remedied adds a remedy to common MySQL and MariaDB errors.
 func remedied(err error) error {
 	switch dialect.MySQLNumber(err) {
 	case databaseDenied, tableDenied:
@@ -115,7 +119,7 @@ func remedied(err error) error {
 	return err
 }
 
-// locateMySQL is locate for MySQL and MariaDB.
+// locateMySQL implements locate for MySQL and MariaDB.
 func locateMySQL(ctx context.Context, db *sql.DB, schema, name string) (table string, there bool, err error) {
 	err = db.QueryRowContext(ctx, "SELECT CONCAT('`', table_schema, '`.`', table_name, '`') FROM information_schema.tables "+
 		`WHERE table_schema = COALESCE(NULLIF(?, ''), DATABASE()) AND table_name = ?`, schema, name).Scan(&table)
