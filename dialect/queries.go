@@ -97,7 +97,7 @@ func (d Dialect) read(file string, parts map[string]string) (Queries, error) {
 		name, body, _ := strings.Cut(texts[0], "\n")
 		name, body = strings.TrimSpace(name), trim(body)
 		if _, twice := queries[name]; twice || body == "" {
-			return nil, fmt.Errorf("dialect %s: %s: statement %q is empty or stands twice", d.Name, file, name)
+			return nil, fmt.Errorf("dialect %s: %s: statement %q is empty or defined twice", d.Name, file, name)
 		}
 		queries[name] = body
 	}
@@ -116,7 +116,7 @@ func assemble(body string, parts map[string]string) (string, error) {
 			m := place.FindStringSubmatch(found)
 			part, known := parts[m[1]]
 			if !known {
-				err = fmt.Errorf("has %s, and no part is called that", found)
+				err = fmt.Errorf("refers to undefined part %s", found)
 				return found
 			}
 			return strings.ReplaceAll(trim(part), "{1}", m[2])
@@ -125,7 +125,7 @@ func assemble(body string, parts map[string]string) (string, error) {
 			return body, err
 		}
 	}
-	return "", errors.New("has a part that contains itself")
+	return "", errors.New("uses a part that includes itself or is nested too deeply")
 }
 
 func trim(body string) string { return strings.TrimSuffix(strings.TrimSpace(stripComments(body)), ";") }

@@ -48,7 +48,7 @@ func TestNamesInUnusualDress(t *testing.T) {
 func TestQueriesRefuseWhatWouldGoUnnoticed(t *testing.T) {
 	for _, text := range []string{"-- name: a\nSELECT 1;\n-- name: a\nSELECT 2;", "-- name: a\n-- name: b\nSELECT 1;", "-- name: a\n-- only a remark\n;"} {
 		_, err := load(text)
-		require.ErrorContains(t, err, "is empty or stands twice", text)
+		require.ErrorContains(t, err, "is empty or defined twice", text)
 	}
 	_, err := dialect.SQLite.Queries("nowhere.sql")
 	require.ErrorContains(t, err, "nowhere.sql")

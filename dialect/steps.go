@@ -60,7 +60,7 @@ func (d Dialect) Steps(query string) ([]Step, error) {
 		for _, m := range argument.FindAllStringSubmatch(text, -1) {
 			n, err := strconv.Atoi(m[1])
 			if err != nil || n == 0 {
-				return nil, fmt.Errorf("the argument %s has no number from 1 on", m[0])
+				return nil, fmt.Errorf("invalid placeholder %s; placeholders start at $1", m[0])
 			}
 			s.Args = append(s.Args, n-1)
 		}
@@ -82,7 +82,7 @@ func (d Dialect) Steps(query string) ([]Step, error) {
 		steps = append(steps, s)
 	}
 	if returns > 1 {
-		return nil, fmt.Errorf("%d of its %d steps return rows, and one may: let the others end in INTO @variable", returns, len(steps))
+		return nil, fmt.Errorf("%d of its %d steps return rows, but only one may; add INTO @variable to the others", returns, len(steps))
 	}
 	return steps, nil
 }

@@ -35,7 +35,7 @@ func TestStepsOfANamedStatement(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, want, steps, text)
 	}
-	for text, fault := range map[string]string{"SELECT 1;\nSELECT 2": "2 of its 2 steps return rows", "SELECT $0": "$0 has no number"} {
+	for text, fault := range map[string]string{"SELECT 1;\nSELECT 2": "2 of its 2 steps return rows", "SELECT $0": "invalid placeholder $0"} {
 		_, err := mysql(map[string]string{"batch.sql": "-- name: find\n" + text}).Queries("batch.sql")
 		require.ErrorContains(t, err, `batch.sql: statement "find"`)
 		require.ErrorContains(t, err, fault)
@@ -51,9 +51,9 @@ func TestPartsStandInTheirPlaces(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, dialect.Queries{"find": "SELECT '{}' FROM `inbox_stored` AS o FORCE INDEX (`inbox_stored_due`) WHERE a AND o.at < NOW(6)"}, queries)
 
-	for text, fault := range map[string]string{"{nowhere}": "{nowhere}, and no part", "{self}": "contains itself"} {
+	for text, fault := range map[string]string{"{nowhere}": "refers to undefined part {nowhere}", "{self}": "uses a part that includes itself"} {
 		_, err := mysql(map[string]string{"batch.sql": "-- part: self\nx {self}\n-- name: find\nSELECT " + text}).Queries("batch.sql")
-		require.ErrorContains(t, err, `statement "find" has`)
+		require.ErrorContains(t, err, `statement "find" `+fault)
 		require.ErrorContains(t, err, fault)
 	}
 	queries, err = mysql(map[string]string{"batch.sql": "-- name: find\nSELECT '{name}'"}).Queries("batch.sql")

@@ -25,7 +25,7 @@ package dialect
 // tenant_id scopes the idempotency key: each tenant may use a key once. It does not indicate which
 // tenant owns the row.
 //
-// inbox_messages: the inbox rows, which the names of statements call the ledger.
+// inbox_messages: the inbox rows, called the ledger in statement names.
 //
 //	inserted by
 //		batch.sql: begin_batch
@@ -50,7 +50,7 @@ package dialect
 //		retry.sql: behind (mysql), list_postponed, postpone (mysql)
 //		stored.sql: append, before_find (postgres, sqlite3), claim_bounded, find, stats
 //
-// inbox_stored: accepted, waiting and dead messages.
+// inbox_stored: accepted, retrying and dead messages.
 //
 //	inserted by
 //		dead.sql: bury
@@ -70,7 +70,7 @@ package dialect
 //		retry.sql: behind (mysql), list_postponed, postpone (mysql), postpone_again, postponed, purge_waiting, retried, retry_now, unpostpone
 //		stored.sql: append, behind (postgres), claim_bounded, find, ledger (sqlite3), reject, release, renew, reserve (postgres), stats
 //
-// inbox_failures: how often deliveries of a message have failed.
+// inbox_failures: the number of failed deliveries of each message.
 //
 //	inserted by
 //		dead.sql: fail

@@ -16,9 +16,9 @@ import (
 func TestD3_StatementsOfEachTable(t *testing.T) {
 	var lists strings.Builder
 	for _, table := range []struct{ name, rows string }{
-		{"inbox_messages", "the inbox rows, which the names of statements call the ledger"},
-		{"inbox_stored", "accepted, waiting and dead messages"},
-		{"inbox_failures", "how often deliveries of a message have failed"},
+		{"inbox_messages", "the inbox rows, called the ledger in statement names"},
+		{"inbox_stored", "accepted, retrying and dead messages"},
+		{"inbox_failures", "the number of failed deliveries of each message"},
 	} {
 		inserted, read := uses(t, table.name)
 		fmt.Fprintf(&lists, "// %s: %s.\n//\n//\tinserted by\n%s//\tread or changed by\n%s//\n", table.name, table.rows, inserted, read)

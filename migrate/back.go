@@ -19,7 +19,7 @@ import (
 // version must be at least 1. Migration 1 creates the tables, and only [Down] reverts it.
 func BackTo(ctx context.Context, db *sql.DB, d dialect.Dialect, version int64) error {
 	if version < 1 {
-		return fmt.Errorf("migrate: back to %d: use 1 or more; Down removes the tables with every message", version)
+		return fmt.Errorf("migrate: back to %d: the version must be at least 1; use Down to drop the tables and all their messages", version)
 	}
 	p, err := provider(db, d)
 	if err != nil {

@@ -13,7 +13,7 @@ import (
 )
 
 // errForeign is returned when the tables exist but goose's migration history has no record of them.
-var errForeign = errors.New("these tables were made by another tool, which has to change them, or this user may not read their history; nothing was done")
+var errForeign = errors.New("the tables exist but have no readable migration history, so nothing was changed; if another tool created them, migrate with that tool; otherwise use a user that can read the history table")
 
 // Version returns the number of the latest migration that [Up] has applied. It returns 0 if the
 // tables do not exist or were created by another tool. It does not modify the database.
@@ -25,7 +25,7 @@ func Version(ctx context.Context, db *sql.DB, d dialect.Dialect) (version int64,
 		return 0, err
 	}
 	version, err = applied(ctx, db, d)
-	return version, wrap("look at the history", err)
+	return version, wrap("read migration history", err)
 }
 
 func applied(ctx context.Context, db *sql.DB, d dialect.Dialect) (version int64, err error) {
@@ -83,13 +83,13 @@ func permitted(ctx context.Context, db *sql.DB, d dialect.Dialect) error {
 	case err != nil:
 		return err
 	case reserved: // goose does not quote the schema name
-		return fmt.Errorf("the schema %s is called by a reserved word of SQL; use another schema, or run the files of migrate.FS or migrate.Print by a tool of your own", schema)
+		return fmt.Errorf("the schema name %s is a reserved word in SQL; use another schema, or apply the SQL from migrate.FS or migrate.Print with another tool", schema)
 	case schema == "":
-		return errors.New("no schema of the search_path exists; create one first")
+		return errors.New("none of the schemas in search_path exists; create one first")
 	case !there:
 		return fmt.Errorf("the schema %q does not exist; create it first", schema)
 	case !mayCreate:
-		return fmt.Errorf("this role may not create tables in the schema %s; migrate as one that may", schema)
+		return fmt.Errorf("this role may not create tables in the schema %s; migrate as a role with the CREATE privilege on it", schema)
 	case !mayLock:
 		return errors.New("this role may not change these tables; migrate as their owner")
 	}

@@ -48,7 +48,7 @@ func MissingIndexes(ctx context.Context, db *sql.DB, d dialect.Dialect) (stateme
 			statements = append(statements, m.statement)
 		}
 	}
-	return statements, wrap("look at the indexes", err)
+	return statements, wrap("check indexes", err)
 }
 
 // BuildIndexes builds the indexes that [Up] skipped because the table was large or in use. Run it
@@ -70,7 +70,7 @@ func BuildIndexes(ctx context.Context, db *sql.DB, d dialect.Dialect) error {
 			return wrap("build indexes", err)
 		}
 		if !slices.ContainsFunc(missing, func(m index) bool { return m.held }) {
-			failed = errors.New("they are still missing: " + missing[0].statement)
+			failed = errors.New("an index is still missing; this statement had no effect: " + missing[0].statement)
 			for i := 0; i < len(missing) && err == nil; i++ {
 				_, err = db.ExecContext(ctx, missing[i].statement)
 			}

@@ -165,7 +165,7 @@ func TestD3_BackToAnyVersion(t *testing.T) {
 			}
 			require.NoError(t, migrate.Up(t.Context(), db, d.dialect))
 		}
-		require.ErrorContains(t, migrate.BackTo(t.Context(), db, d.dialect, 0), "use 1 or more")
+		require.ErrorContains(t, migrate.BackTo(t.Context(), db, d.dialect, 0), "must be at least 1")
 		before := d.has(t, db)
 		require.NoError(t, migrate.Up(t.Context(), db, next(t, d.dialect, "00098_newer.sql", `SELECT 1;`)))
 		require.ErrorContains(t, migrate.BackTo(t.Context(), db, d.dialect, 1), "a newer release has migrated the tables")

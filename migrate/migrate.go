@@ -82,7 +82,7 @@ func Down(ctx context.Context, db *sql.DB, d dialect.Dialect) error {
 // newer adds an explanation to goose's error about a migration that this release does not know.
 func newer(err error) error {
 	if errors.Is(err, goose.ErrVersionNotFound) {
-		return fmt.Errorf("a newer release has migrated the tables; take them down with that one, nothing was removed (%w)", err)
+		return fmt.Errorf("a newer release has migrated the tables, so nothing was reverted; use that release to revert its migrations (%w)", err)
 	}
 	return err
 }

@@ -53,7 +53,7 @@ func (l sessionLock) SessionLock(ctx context.Context, conn *sql.Conn) error {
 		case <-time.After(lockPause):
 		}
 	}
-	return fmt.Errorf("another process has been migrating these tables for %s; see who does by SHOW PROCESSLIST", lockWait)
+	return fmt.Errorf("another process has been migrating these tables for %s; find it with SHOW PROCESSLIST", lockWait)
 }
 
 func (l sessionLock) SessionUnlock(ctx context.Context, conn *sql.Conn) error {
@@ -110,11 +110,11 @@ func ensureHistory(ctx context.Context, db *sql.DB, d dialect.Dialect) (err erro
 func remedied(err error) error {
 	switch dialect.MySQLNumber(err) {
 	case databaseDenied, tableDenied:
-		return fmt.Errorf("%w; migrate as a user who may", err)
+		return fmt.Errorf("%w; migrate as a user with the required privileges", err)
 	case noDatabaseNamed:
-		return fmt.Errorf("%w; name it at the end of the connection string, after the slash, or by dialect.Names.Schema", err)
+		return fmt.Errorf("%w; add the database name after the slash in the connection string, or set dialect.Names.Schema", err)
 	case noSuchDatabase:
-		return fmt.Errorf("%w; create it first, or correct its name", err)
+		return fmt.Errorf("%w; create the database first, or correct its name", err)
 	}
 	return err
 }

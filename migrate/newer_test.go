@@ -60,7 +60,7 @@ func TestD3_ReleaseBeforeOnNewerTables(t *testing.T) {
 		require.NoError(t, migrate.Up(t.Context(), db, newer))
 		require.NoError(t, in.Check(t.Context()), "its own tables are whole")
 		err := out.Check(t.Context())
-		require.ErrorContains(t, err, "the tables are at version 99 and lack what this release needs")
+		require.ErrorContains(t, err, "the tables are at version 99, but a required table or column is missing")
 		require.ErrorContains(t, err, "source")
 		require.ErrorContains(t, err, "upgrade the library")
 	})

@@ -65,13 +65,13 @@ func (i *idle) look(now time.Time) (warning Warning, found bool) {
 		return Warning{}, false
 	}
 	i.hasWarned = true
-	remedy := "call SetMaxOpenConns and SetMaxIdleConns of the database with one number, that of the messages in flight"
+	remedy := "call SetMaxOpenConns and SetMaxIdleConns on the pool, both with the number of messages handled concurrently"
 	if stats.MaxOpenConnections > 0 {
-		remedy = fmt.Sprintf("call SetMaxIdleConns(%d) of the database, as many as SetMaxOpenConns allows", stats.MaxOpenConnections)
+		remedy = fmt.Sprintf("call SetMaxIdleConns(%d) on the pool to match SetMaxOpenConns", stats.MaxOpenConnections)
 	}
 	return Warning{
 		Check:  "idle connections",
-		Cause:  fmt.Sprintf("in %s %d transactions began, and %d connections were closed that could have served them", took.Round(time.Second), begun, closed),
+		Cause:  fmt.Sprintf("the pool's idle limit is too low: in %s, %d transactions began and %d reusable connections were closed", took.Round(time.Second), begun, closed),
 		Remedy: remedy,
 	}, true
 }

@@ -31,8 +31,8 @@ func TestIdleConnectionsThatAreClosed(t *testing.T) {
 		pause              time.Duration
 		remedy             string
 	}{
-		"Go's default":        {16, 2, 3, 0, "call SetMaxIdleConns(16) of the database"},
-		"no limit":            {0, 2, 3, 0, "call SetMaxOpenConns and SetMaxIdleConns of the database with one number"},
+		"Go's default":        {16, 2, 3, 0, "call SetMaxIdleConns(16) on the pool"},
+		"no limit":            {0, 2, 3, 0, "call SetMaxOpenConns and SetMaxIdleConns on the pool, both with the number"},
 		"enough":              {16, 16, 3, 0, ""},
 		"idle now and then":   {16, 2, 3, time.Minute, ""},
 		"hardly ever at work": {16, 2, 1, 0, ""},
@@ -66,7 +66,7 @@ func TestIdleConnectionsThatAreClosed(t *testing.T) {
 				}
 				require.Len(t, found, 1)
 				require.Contains(t, found[0].Remedy, test.remedy)
-				require.Equal(t, "in 5s 48 transactions began, and 42 connections were closed that could have served them", found[0].Cause)
+				require.Equal(t, "the pool's idle limit is too low: in 5s, 48 transactions began and 42 reusable connections were closed", found[0].Cause)
 			})
 		})
 	}

@@ -8,7 +8,7 @@ import (
 )
 
 // opened is the usual remedy for a misconfigured MySQL or MariaDB connection.
-const opened = "open the pool by mysqluow.Open"
+const opened = "open the pool with mysqluow.Open"
 
 // checkSession rejects MySQL and MariaDB connections on which the guarantees would not hold.
 func (w *UnitOfWork) checkSession(ctx context.Context) error {
@@ -21,10 +21,10 @@ func (w *UnitOfWork) checkSession(ctx context.Context) error {
 		return err
 	}
 	if database == nil {
-		return errors.New("the connection string names no database, and some statements need one even where dialect.Names.Schema is set; write its name behind the slash")
+		return errors.New("the connection string names no database, which is required even if dialect.Names.Schema is set; add the database name after the slash")
 	}
 	if charset != "utf8mb4" {
-		return fmt.Errorf("the connections' character set is %s, in which ids and metadata are garbled or refused; remove charset and collation from the connection string, or set charset=utf8mb4", charset)
+		return fmt.Errorf("the connection character set is %s, which can corrupt or reject message IDs and metadata; remove charset and collation from the connection string, or set charset=utf8mb4", charset)
 	}
 	if err := w.checkJSONNull(ctx); err != nil {
 		return err
@@ -62,7 +62,7 @@ func (w *UnitOfWork) checkLevel(ctx context.Context) error {
 		}
 	}
 	if level != "READ-COMMITTED" {
-		return fmt.Errorf("transactions are at the isolation level %s, and MySQL and MariaDB need READ COMMITTED; %s, or set the level by UnitOfWork.WithIsolation(sql.LevelReadCommitted)", level, opened)
+		return fmt.Errorf("the isolation level is %s, but the library requires READ COMMITTED on MySQL and MariaDB; %s, or call UnitOfWork.WithIsolation(sql.LevelReadCommitted)", level, opened)
 	}
 	return nil
 }
@@ -98,7 +98,7 @@ func (w *UnitOfWork) driverWarnings(ctx context.Context) (found []Warning, err e
 	if unguarded {
 		found = append(found, Warning{
 			Check:  "deadlocks",
-			Cause:  "nothing guards these connections: what a handler writes after it has ignored the error of a deadlock is committed, whatever becomes of the message",
+			Cause:  "the connections have no deadlock guard: if a handler ignores a deadlock error, its later writes are committed even if the message fails",
 			Remedy: opened,
 		})
 	}
@@ -117,7 +117,7 @@ func (w *UnitOfWork) driverWarnings(ctx context.Context) (found []Warning, err e
 	if after > before {
 		found = append(found, Warning{
 			Check:  "prepared statements",
-			Cause:  "the server prepares each statement, which costs a round trip more and, on a large table, a hundred times the time",
+			Cause:  "the server prepares each statement, which adds a round trip and can make queries on large tables 100 times slower",
 			Remedy: opened + ", or add interpolateParams=true to the connection string",
 		})
 	}

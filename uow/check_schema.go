@@ -13,9 +13,9 @@ import (
 const checkRetries = 5
 
 const (
-	remedy = "run the migrations: migrate.Up, or the files of migrate.Print"
+	remedy = "run the migrations with migrate.Up, or apply the SQL from migrate.Print"
 	// The cause is ambiguous, because a migration need not change the schema version.
-	others = "if they have run, correct the names of the tables in dialect.Names, or upgrade the library, for a newer release has changed the tables"
+	others = "if they have already run, check the table names in dialect.Names, or upgrade the library if a newer release has migrated the tables"
 )
 
 // CheckSchema checks that the tables are compatible with this release. The stores call it at
@@ -51,13 +51,13 @@ func (w *UnitOfWork) CheckSchema(ctx context.Context, query, probe string) error
 	case err == nil && version != nil && session != nil:
 		return session
 	case version != nil && *version < dialect.SchemaVersion && (err == nil || missing):
-		return fmt.Errorf("the tables are at version %d, this release needs %d; %s", *version, dialect.SchemaVersion, remedy)
+		return fmt.Errorf("the tables are at version %d, but this release requires version %d; %s", *version, dialect.SchemaVersion, remedy)
 	case version != nil && missing:
-		return fmt.Errorf("the tables are at version %d and lack what this release needs (%w); %s; %s", *version, err, remedy, others)
+		return fmt.Errorf("the tables are at version %d, but a required table or column is missing (%w); %s; %s", *version, err, remedy, others)
 	case missing:
-		return fmt.Errorf("the tables are not there (%w); %s", err, remedy)
+		return fmt.Errorf("the tables do not exist (%w); %s", err, remedy)
 	case err != nil && w.Class(err) == dialect.Other:
-		return fmt.Errorf("the tables could not be checked, is this database one of dialect %s?: %w", w.dialect.Name, err)
+		return fmt.Errorf("the tables could not be checked (does dialect %s match this database?): %w", w.dialect.Name, err)
 	case err != nil:
 		return fmt.Errorf("the tables could not be checked: %w", err)
 	case version == nil:

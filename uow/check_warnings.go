@@ -20,8 +20,8 @@ func (w *UnitOfWork) Warnings(ctx context.Context) (found []Warning, err error) 
 	for _, name := range w.dialect.Unknown() {
 		unknown = append(unknown, Warning{
 			Check:  "dialect",
-			Cause:  "nothing uses " + name + ": it is mistyped, or of another release",
-			Remedy: "correct its name, or delete it",
+			Cause:  "the library does not use " + name + "; the name is misspelled or belongs to another release",
+			Remedy: "correct the name, or remove it from the dialect",
 		})
 	}
 	if w.warnings == "" {

@@ -96,7 +96,7 @@ func (w *UnitOfWork) Conn(ctx context.Context) (Conn, error) {
 		return t.conn, nil
 	}
 	if innermost(ctx) != nil {
-		return nil, fmt.Errorf("%w of this database: the context carries one of another unit of work", ErrNoTransaction)
+		return nil, fmt.Errorf("%w for this database: the transaction in the context belongs to another unit of work", ErrNoTransaction)
 	}
 	return nil, errNone
 }
@@ -146,7 +146,7 @@ func Tx[T any](ctx context.Context) (T, error) {
 			return want, nil
 		}
 	}
-	return zero, fmt.Errorf("%w: asked for %s, carries %T; ask for *sql.Tx of uow.SQL, *sqlx.Tx of uow.SQLX, pgx.Tx of pgxuow.Pool", ErrWrongType, reflect.TypeFor[T](), native)
+	return zero, fmt.Errorf("%w: requested %s, but the context carries %T; request *sql.Tx with uow.SQL, *sqlx.Tx with uow.SQLX, or pgx.Tx with pgxuow.Pool", ErrWrongType, reflect.TypeFor[T](), native)
 }
 
 // AfterCommit registers fn to run after the transaction in ctx commits. fn does not run if the

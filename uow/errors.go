@@ -15,30 +15,30 @@ var (
 	ErrNoTransaction = errors.New("uow: no unit of work in the context")
 	// ErrWrongType is returned by [Tx] when the transaction is not of the requested type, and by
 	// [UnitOfWork.Join] when it is not of the driver's type.
-	ErrWrongType = errors.New("uow: the unit of work carries another transaction type")
+	ErrWrongType = errors.New("uow: wrong transaction type")
 	// ErrJoined is returned by [AfterCommit] in a joined transaction. The transaction's owner
 	// commits it, so the library cannot tell when the commit happens.
-	ErrJoined = errors.New("uow: the transaction is joined: its owner commits it, so nothing can be called after the commit")
+	ErrJoined = errors.New("uow: cannot register an after-commit callback in a joined transaction, because its owner commits it")
 )
 
 // Errors related to the end of a transaction.
 var (
 	// ErrEnded is returned when code inside a unit of work commits or rolls back the transaction
 	// directly. It is also returned when a context is used after its transaction has ended.
-	ErrEnded = errors.New("uow: the transaction is over")
+	ErrEnded = errors.New("uow: the transaction has already ended")
 	// ErrOutcomeUnknown is returned when the connection is lost during COMMIT. The transaction may
 	// or may not have committed.
-	ErrOutcomeUnknown = errors.New("uow: the connection broke during commit, the outcome is unknown")
+	ErrOutcomeUnknown = errors.New("uow: the connection was lost during commit, so the outcome is unknown")
 	// ErrRollbackOnly is returned when a rollback to a savepoint fails. The whole transaction is
 	// then rolled back.
-	ErrRollbackOnly = errors.New("uow: a savepoint could not be restored, the transaction was rolled back")
+	ErrRollbackOnly = errors.New("uow: the rollback to a savepoint failed, so the whole transaction is rolled back")
 )
 
 // These errors add advice to ErrNoTransaction and ErrEnded.
 var (
-	errNone        = fmt.Errorf("%w; call this inside Do, or inside a handler behind the unit of work middleware (in leased mode there is none)", ErrNoTransaction)
-	errEndedInside = fmt.Errorf("%w: the function ended it itself; leave that to Do: return nil to commit, an error to roll back", ErrEnded)
-	errKept        = fmt.Errorf("%w, but its context is still in use: give a goroutine, and what runs after the commit, uow.Detach(ctx)", ErrEnded)
+	errNone        = fmt.Errorf("%w; use the context that Do passes to its callback, or the message context in a handler with the unit of work middleware (leased mode has no transaction)", ErrNoTransaction)
+	errEndedInside = fmt.Errorf("%w: the callback committed or rolled it back directly; return nil to commit or an error to roll back instead", ErrEnded)
+	errKept        = fmt.Errorf("%w, but its context is still in use; pass uow.Detach(ctx) to goroutines and to code that runs after the commit", ErrEnded)
 )
 
 // OpError reports a failure to begin, join, commit or roll back a transaction, as opposed to the
@@ -55,7 +55,7 @@ type OpError struct {
 func (e *OpError) Error() string {
 	text := fmt.Sprintf("uow: %s: %v", e.Op, e.Err)
 	if e.Op == "commit" && failedBefore.MatchString(text) {
-		text += "; a statement in it had failed and the function returned no error: do what may fail in a work.Do of its own, or avoid the failure, by ON CONFLICT say"
+		text += "; a statement failed but the callback returned nil: run statements that may fail in a nested work.Do, or avoid the error, for example with ON CONFLICT"
 	}
 	return text
 }

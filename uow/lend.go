@@ -7,7 +7,7 @@ import (
 )
 
 // errLeftBehind reports a nested Do that is still running after the handler has returned.
-var errLeftBehind = errors.New("uow: a nested unit of work has not come to its end: wait for the goroutines that work in the transaction")
+var errLeftBehind = errors.New("uow: a nested unit of work is still running; wait for all goroutines that use the transaction before returning")
 
 // Loan gives one handler temporary use of a shared transaction.
 type Loan struct {

@@ -33,7 +33,7 @@ func (memoryBeginner) Begin(ctx context.Context, _ sql.TxOptions) (Conn, error) 
 }
 
 func (memoryBeginner) Adopt(any) (Conn, error) {
-	return nil, errors.New("uow: a unit of work in memory cannot join a database's transaction")
+	return nil, errors.New("uow: an in-memory unit of work cannot join a database transaction")
 }
 
 // memoryConn is the transaction of [NewMemory]. Exec does nothing, which is enough for savepoints
@@ -51,7 +51,7 @@ func (c *memoryConn) Exec(context.Context, string, ...any) (int64, error) {
 }
 
 func (c *memoryConn) Query(context.Context, string, ...any) (Rows, error) {
-	return nil, errors.New("uow: a unit of work in memory runs no SQL")
+	return nil, errors.New("uow: an in-memory unit of work cannot run SQL")
 }
 
 func (c *memoryConn) Commit(context.Context) error   { return c.finish() }

@@ -14,12 +14,12 @@ import (
 
 // ErrStatementsShared is returned by the stores' startup checks when a connection pooler would mix
 // up the prepared statements of different clients. See [Unprepared].
-var ErrStatementsShared = errors.New("uow: the pooler before this database lets one client run the prepared statements of another, so that messages would be lost; " +
-	"open the unit of work by uow.SQL(db, uow.Unprepared()) or uow.SQLX(db, uow.Unprepared()), and with lib/pq add binary_parameters=yes to the connection string")
+var ErrStatementsShared = errors.New("uow: the connection pooler shares prepared statements between clients, which can lose messages; " +
+	"use uow.SQL(db, uow.Unprepared()) or uow.SQLX(db, uow.Unprepared()), and with lib/pq add binary_parameters=yes to the connection string")
 
 // errUnclear means that the pooler probe was inconclusive. Callers never see it; statements then
 // run unprepared as a precaution.
-var errUnclear = errors.New("uow: the next connection may have the server of the one before")
+var errUnclear = errors.New("uow: cannot determine whether a pooler shares server connections between clients")
 
 var errBusy = errors.New("uow: all connections are in use")
 

@@ -148,7 +148,7 @@ func (b stdBeginner) Adopt(tx any) (Conn, error) {
 			return &stdConn{tx: tx.Tx, native: tx, release: func() {}}, nil
 		}
 	}
-	return nil, fmt.Errorf("%w: cannot join %T; pass a *sql.Tx or *sqlx.Tx that is open", ErrWrongType, tx)
+	return nil, fmt.Errorf("%w: cannot join %T; pass an open *sql.Tx or *sqlx.Tx", ErrWrongType, tx)
 }
 
 type stdConn struct {

@@ -11,7 +11,7 @@ import (
 
 // errBehind reports a row that the transaction can neither see nor insert, because the row was
 // committed after the transaction's snapshot was taken. A retry in a new transaction sees the row.
-var errBehind = errors.New("uow: a row was committed that this transaction's snapshot does not show")
+var errBehind = errors.New("uow: a conflicting row was committed after this transaction's snapshot was taken")
 
 // stepTries limits the attempts of a multi-step statement that restarts because a conflicting row
 // was committed between two of its steps.
@@ -124,7 +124,7 @@ func (c stepped) query(ctx context.Context, list []dialect.Step, args []any) (Ro
 // seen without being stored.
 func (c stepped) failed(step int, err error) error {
 	if err != nil && step > 0 && !errors.As(err, new(repeated)) {
-		c.tx.half = fmt.Errorf("uow: a statement was carried out in part, so that nothing of the transaction may be kept: %w", err)
+		c.tx.half = fmt.Errorf("uow: a multi-step statement was only partly applied, so the transaction cannot commit: %w", err)
 	}
 	return err
 }
@@ -173,7 +173,7 @@ func pick(step dialect.Step, args []any) ([]any, error) {
 	picked := make([]any, len(step.Args))
 	for i, n := range step.Args {
 		if n >= len(args) {
-			return nil, fmt.Errorf("uow: a statement of the dialect has $%d, and gets %d arguments", n+1, len(args))
+			return nil, fmt.Errorf("uow: a dialect statement uses $%d but received %d arguments", n+1, len(args))
 		}
 		picked[i] = args[n]
 	}
@@ -219,7 +219,7 @@ func (r *inserted) Next() bool {
 
 func (r *inserted) Scan(dest ...any) error {
 	if len(dest) != len(r.row) {
-		return fmt.Errorf("uow: a row of %d columns is read into %d", len(r.row), len(dest))
+		return fmt.Errorf("uow: cannot scan %d columns into %d destinations", len(r.row), len(dest))
 	}
 	for i, d := range dest {
 		switch d := d.(type) {
@@ -228,7 +228,7 @@ func (r *inserted) Scan(dest ...any) error {
 		case **string:
 			*d = &r.row[i]
 		default:
-			return fmt.Errorf("uow: a text is read into %T", d)
+			return fmt.Errorf("uow: cannot scan a text column into %T", d)
 		}
 	}
 	return nil

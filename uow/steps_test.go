@@ -104,7 +104,7 @@ func TestStepsFollowTheirRows(t *testing.T) {
 	require.ErrorContains(t, inStore(t, &steps{}, func(conn uow.Conn) error {
 		_, err := read(conn, lockAndDelete, "a")
 		return err
-	}), "has $2, and gets 1 arguments")
+	}), "uses $2 but received 1 arguments")
 }
 
 // A row that is committed between two steps makes them begin anew, and not for ever.
@@ -152,7 +152,7 @@ func TestRowOfAnInsert(t *testing.T) {
 	}
 }
 
-// Whoever overlooks that a statement was carried out in part cannot commit the part, unless a savepoint has taken it back.
+// Whoever overlooks that a statement was only partly applied cannot commit the part, unless a savepoint has taken it back.
 func TestHalfAStatementIsNotCommitted(t *testing.T) {
 	const half = "INSERT INTO known VALUES (1);\nINSERT INTO t VALUES (1)"
 	overlook := func(ctx context.Context, work *uow.UnitOfWork) {
@@ -169,14 +169,14 @@ func TestHalfAStatementIsNotCommitted(t *testing.T) {
 	require.ErrorContains(t, work.Do(t.Context(), func(ctx context.Context) error {
 		overlook(ctx, work)
 		return nil
-	}), "carried out in part")
+	}), "only partly applied")
 
 	db, work := fresh()
 	require.NoError(t, work.Do(t.Context(), func(ctx context.Context) error {
 		require.ErrorContains(t, work.Do(ctx, func(ctx context.Context) error {
 			overlook(ctx, work)
 			return nil
-		}), "carried out in part")
+		}), "only partly applied")
 		return nil
 	}))
 	require.Contains(t, strings.Join(db.sent, "\n"), "ROLLBACK TO SAVEPOINT")

@@ -96,7 +96,7 @@ func (w *UnitOfWork) validate() error {
 	}
 	err := errors.Join(w.beginner.Validate(), w.dialect.Validate())
 	if w.isolation < sql.LevelDefault || w.isolation > sql.LevelLinearizable {
-		err = errors.Join(err, fmt.Errorf("uow: isolation level %d is unknown; use a level of database/sql", int(w.isolation)))
+		err = errors.Join(err, fmt.Errorf("uow: unknown isolation level %d; use a sql.IsolationLevel constant", int(w.isolation)))
 	}
 	return err
 }

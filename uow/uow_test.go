@@ -71,7 +71,7 @@ func TestA16_TxGivesTheTypeItIsAskedFor(t *testing.T) {
 	require.NoError(t, uow.New(uow.SQL(db.DB), dialect.SQLite).Do(t.Context(), func(ctx context.Context) error {
 		_, err := uow.Tx[*sqlx.Tx](ctx)
 		require.ErrorIs(t, err, uow.ErrWrongType)
-		require.ErrorContains(t, err, "asked for *sqlx.Tx, carries *sql.Tx")
+		require.ErrorContains(t, err, "requested *sqlx.Tx, but the context carries *sql.Tx")
 		return nil
 	}))
 	_, err := uow.Tx[*sql.Tx](t.Context())
@@ -205,5 +205,5 @@ func TestD4_MistypedStatementIsWarnedOf(t *testing.T) {
 	require.NoError(t, err)
 	require.Len(t, warnings, 1)
 	require.Contains(t, warnings[0].Cause, "fence.sql: fence_leger")
-	require.Contains(t, warnings[0].Remedy, "correct its name")
+	require.Contains(t, warnings[0].Remedy, "correct the name")
 }

@@ -76,7 +76,7 @@ func (d driver) BeginTx(ctx context.Context, opts *entsql.TxOptions) (dialect.Tx
 func (d driver) validate() error {
 	err := d.work.Validate()
 	if db, ok := d.pool.ExecQuerier.(*sql.DB); !ok || db == nil {
-		err = errors.Join(err, errors.New("entuow: ent's driver has no pool; pass one of sql.OpenDB(dialect, db) of entgo.io/ent/dialect/sql"))
+		err = errors.Join(err, errors.New("entuow: the ent driver has no *sql.DB; create it with OpenDB(dialect, db) from entgo.io/ent/dialect/sql"))
 	}
 	return err
 }
@@ -97,7 +97,7 @@ func (d driver) carried(ctx context.Context) (*sql.Tx, error) {
 	conn, err := d.work.Conn(ctx)
 	if errors.Is(err, uow.ErrNoTransaction) {
 		if uow.Detach(ctx) != ctx { // writes on ent's pool would not roll back with the other transaction
-			return nil, fmt.Errorf("entuow: %w; give Driver the unit of work that has the transaction, or ent a context by uow.Detach for work of its own", err)
+			return nil, fmt.Errorf("entuow: %w; pass that unit of work to Driver, or call ent with uow.Detach(ctx) to run outside the transaction", err)
 		}
 		return nil, nil
 	}
@@ -110,6 +110,6 @@ func (d driver) carried(ctx context.Context) (*sql.Tx, error) {
 	case *sqlx.Tx:
 		return tx.Tx, nil
 	default:
-		return nil, fmt.Errorf("%w: ent needs one of database/sql, the context carries %T; open the unit of work by uow.SQL(db)", uow.ErrWrongType, tx)
+		return nil, fmt.Errorf("%w: ent requires a database/sql transaction, but the context carries %T; create the unit of work with uow.SQL(db)", uow.ErrWrongType, tx)
 	}
 }

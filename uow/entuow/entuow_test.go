@@ -230,14 +230,14 @@ func TestA16_EntIsToldWhatItCannotUse(t *testing.T) {
 	}
 	pool := entsql.OpenDB(dialect.SQLite.Name, db)
 	require.ErrorContains(t, add(t.Context(), nil, pool), "uow: no database; pass uow.SQL(db)")
-	require.ErrorContains(t, add(t.Context(), work, nil), "entuow: ent's driver has no pool; pass one of")
-	require.ErrorContains(t, ent.NewClient(ent.Driver(entuow.Driver(work, nil))).Close(), "entuow: ent's driver has no pool")
+	require.ErrorContains(t, add(t.Context(), work, nil), "entuow: the ent driver has no *sql.DB; create it with")
+	require.ErrorContains(t, ent.NewClient(ent.Driver(entuow.Driver(work, nil))).Close(), "entuow: the ent driver has no *sql.DB")
 
 	memory := uow.NewMemory()
 	require.NoError(t, memory.Do(t.Context(), func(ctx context.Context) error {
 		err := add(ctx, memory, pool)
 		require.ErrorIs(t, err, uow.ErrWrongType)
-		require.ErrorContains(t, err, "open the unit of work by uow.SQL(db)")
+		require.ErrorContains(t, err, "create the unit of work with uow.SQL(db)")
 		return nil
 	}))
 
@@ -253,7 +253,7 @@ func TestA16_EntIsToldWhatItCannotUse(t *testing.T) {
 func TestA16_EntRefusesTheTransactionOfAnotherUnitOfWork(t *testing.T) {
 	each(t, func(t *testing.T, b bench) {
 		require.NoError(t, b.work.WithIsolation(sql.LevelSerializable).Do(t.Context(), func(ctx context.Context) error {
-			require.ErrorContains(t, b.Order.Create().SetID("a").Exec(ctx), "give Driver the unit of work that has the transaction")
+			require.ErrorContains(t, b.Order.Create().SetID("a").Exec(ctx), "belongs to another unit of work; pass that unit of work to Driver")
 			return nil
 		}))
 		b.requireOrders(t)

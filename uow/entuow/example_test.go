@@ -55,7 +55,7 @@ func Example() {
 			return err
 		}
 		if runs == 1 {
-			return errors.New("the bank does not answer")
+			return errors.New("bank unavailable")
 		}
 		return uow.AfterCommit(msg.Context(), func() { charged <- true })
 	})

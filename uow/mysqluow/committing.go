@@ -6,7 +6,7 @@ import (
 	"strings"
 )
 
-var errCommits = errors.New("would commit the unit of work at once, whatever becomes of the message; run it before, on the pool")
+var errCommits = errors.New("would implicitly commit the unit of work, even if the message later fails; run it on the pool beforehand")
 
 // refuse returns an error for a statement that is not allowed in a unit of work. Most of these
 // statements commit implicitly, which would commit the inbox row even if the handler later fails.
@@ -15,7 +15,7 @@ var errCommits = errors.New("would commit the unit of work at once, whatever bec
 func refuse(words [4]string, query string) error {
 	switch words[0] {
 	case "USE":
-		return fmt.Errorf("mysqluow: USE in a unit of work would hold for the next messages of this connection as well; write the database before the name of the table instead: %.60s", query)
+		return fmt.Errorf("mysqluow: USE in a unit of work would also affect later messages on this connection; qualify table names with the database instead: %.60s", query)
 	case "CREATE", "DROP":
 		if words[1] == "TEMPORARY" || words[1] == "OR" && words[3] == "TEMPORARY" || words[1] == "PREPARE" {
 			return nil
@@ -24,7 +24,7 @@ func refuse(words [4]string, query string) error {
 		if words[1] == "TO" || words[2] == "TO" {
 			return nil
 		}
-		return fmt.Errorf("mysqluow: after ROLLBACK the server would commit each statement at once; return an error from the unit of work instead: %.60s", query)
+		return fmt.Errorf("mysqluow: ROLLBACK in a unit of work would make the server autocommit later statements; return an error to roll back instead: %.60s", query)
 	case "SET":
 		if words[1] != "AUTOCOMMIT" && words[2] != "AUTOCOMMIT" {
 			return nil
@@ -41,7 +41,7 @@ func refuse(words [4]string, query string) error {
 }
 
 func errTransaction(words [4]string, query string) error {
-	return fmt.Errorf("mysqluow: %s would commit the unit of work at once, whatever becomes of the message; the unit of work begins and ends its transaction itself: %.60s", words[0], query)
+	return fmt.Errorf("mysqluow: %s would commit the unit of work early, even if the message later fails; let the unit of work begin and end the transaction: %.60s", words[0], query)
 }
 
 // firstWords returns the first four words of a statement in upper case, skipping comments. It stops

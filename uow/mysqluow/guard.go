@@ -20,7 +20,7 @@ var ErrRolledBack error = rolledBack{}
 type rolledBack struct{}
 
 func (rolledBack) Error() string {
-	return "mysqluow: the server has rolled this transaction back; begin a new one"
+	return "mysqluow: the server has rolled back this transaction; retry in a new transaction"
 }
 
 // TransactionAborted marks the error for [dialect.Aborted].
@@ -129,7 +129,7 @@ func (c *conn) end() (lost error) {
 
 // errReading reports that the caller left a result set open. The driver would misreport this as a
 // broken connection.
-var errReading = errors.New("mysqluow: the rows of another statement are open, and this database sends nothing else until they are closed; read them into a slice first")
+var errReading = errors.New("mysqluow: cannot run a statement while the rows of another query are open; read them into a slice and close them first")
 
 // ready returns an error if query must not be sent. It also tracks statements that change the
 // isolation level or join a unit of work.

@@ -38,11 +38,11 @@ func Open(dsn string) (*sql.DB, error) {
 		return nil, fmt.Errorf("mysqluow: the connection string is not of the form user:password@tcp(host:port)/database: %w", err)
 	}
 	if err != nil {
-		return nil, fmt.Errorf(`mysqluow: %w; add to the program: import _ "github.com/go-sql-driver/mysql"`, err)
+		return nil, fmt.Errorf(`mysqluow: %w; add import _ "github.com/go-sql-driver/mysql" to the program`, err)
 	}
 	opener, ok := found.Driver().(driver.DriverContext)
 	if err := found.Close(); err != nil || !ok {
-		return nil, errors.Join(err, fmt.Errorf("mysqluow: the driver %T is none of github.com/go-sql-driver/mysql from version 1.6 on", found.Driver()))
+		return nil, errors.Join(err, fmt.Errorf("mysqluow: unsupported driver %T; use github.com/go-sql-driver/mysql 1.6 or later", found.Driver()))
 	}
 	inner, err := opener.OpenConnector(complete(dsn))
 	if err != nil {
@@ -87,7 +87,7 @@ func (c connector) Connect(ctx context.Context) (driver.Conn, error) {
 	}
 	inner, ok := opened.(fullConn)
 	if !ok {
-		return nil, errors.Join(fmt.Errorf("mysqluow: a connection of this driver, %T, lacks a method", opened), opened.Close())
+		return nil, errors.Join(fmt.Errorf("mysqluow: connection type %T does not implement all required database/sql/driver interfaces; use github.com/go-sql-driver/mysql 1.6 or later", opened), opened.Close())
 	}
 	guarded := &conn{fullConn: inner}
 	if err := guarded.setUp(ctx); err != nil {

@@ -56,7 +56,7 @@ type own struct {
 }
 
 // errOpenRows reports a bug in the handler, so it must not be classified as a connection failure.
-var errOpenRows = errors.New("pgxuow: rows or a batch of the handler's are still open; close them before the handler returns")
+var errOpenRows = errors.New("pgxuow: the handler left rows or batch results open; close them before the handler returns")
 
 func (o *own) Commit(ctx context.Context) error { return o.end(ctx, o.joined.Commit, errOpenRows) }
 
@@ -107,7 +107,7 @@ func explain(err error) error {
 	const exists, unknown = "42P05", "26000"
 	var answer *pgconn.PgError
 	if errors.As(err, &answer) && (answer.Code == exists || answer.Code == unknown) {
-		return fmt.Errorf("%w; behind a pooler such as PgBouncer in transaction mode set default_query_exec_mode=exec in the connection string", err)
+		return fmt.Errorf("%w; behind a pooler such as PgBouncer in transaction mode, set default_query_exec_mode=exec in the connection string", err)
 	}
 	return err
 }

@@ -97,7 +97,7 @@ func (b beginner) Look(ctx context.Context, query string, args ...any) (uow.Rows
 func (b beginner) Adopt(tx any) (uow.Conn, error) {
 	native, ok := tx.(pgx.Tx)
 	if v := reflect.ValueOf(tx); !ok || v.Kind() == reflect.Pointer && v.IsNil() {
-		return nil, fmt.Errorf("%w: cannot join %T; pass a pgx.Tx that is open", uow.ErrWrongType, tx)
+		return nil, fmt.Errorf("%w: cannot join %T; pass an open pgx.Tx", uow.ErrWrongType, tx)
 	}
 	return joined{native}, nil
 }
@@ -114,7 +114,7 @@ func options(opts sql.TxOptions) (native pgx.TxOptions, err error) {
 	case sql.LevelSerializable:
 		native.IsoLevel = pgx.Serializable
 	default:
-		return native, fmt.Errorf("pgxuow: isolation level %s is not one of Postgres", opts.Isolation)
+		return native, fmt.Errorf("pgxuow: isolation level %s is not supported by PostgreSQL", opts.Isolation)
 	}
 	if opts.ReadOnly {
 		native.AccessMode = pgx.ReadOnly

@@ -79,7 +79,7 @@ func TestA16_TxIsPgxsOwn(t *testing.T) {
 	require.NoError(t, work.Do(t.Context(), func(ctx context.Context) error {
 		_, err := uow.Tx[*sql.Tx](ctx)
 		require.ErrorIs(t, err, uow.ErrWrongType)
-		require.ErrorContains(t, err, "asked for *sql.Tx, carries *pgx.")
+		require.ErrorContains(t, err, "requested *sql.Tx, but the context carries *pgx.")
 		return insert(ctx, "one")
 	}))
 	tx, err := pool.Begin(t.Context())
@@ -183,7 +183,7 @@ func TestA5_RowsThatAreLeftOpen(t *testing.T) {
 			return result
 		})
 		if result == nil {
-			require.ErrorContains(t, err, "still open")
+			require.ErrorContains(t, err, "left rows or batch results open")
 		} else {
 			require.Equal(t, result, err)
 		}

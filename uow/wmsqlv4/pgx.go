@@ -19,7 +19,7 @@ const rollbackTimeout = 5 * time.Second
 
 // errInterrupted is returned to a handler whose transaction was aborted because the handler kept
 // running after its context was canceled.
-var errInterrupted = errors.New("wmsqlv4: the transaction was ended because its handler went on past the end of its context")
+var errInterrupted = errors.New("wmsqlv4: the transaction was aborted because the handler kept running after its context was canceled")
 
 func native(ctx context.Context, own pgx.Tx) (uow.Joined, bool) {
 	if own == nil {
@@ -55,7 +55,7 @@ func (l *lent) Unwrap() any { return l.Tx }
 // fault returns the reason why the handler may no longer use the transaction, or nil.
 func (l *lent) fault() error {
 	if err := l.delivery.Err(); err != nil {
-		return fmt.Errorf("wmsqlv4: the subscriber has taken its transaction back: %w", err)
+		return fmt.Errorf("wmsqlv4: the delivery has ended, so the handler can no longer use the subscriber's transaction: %w", err)
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
