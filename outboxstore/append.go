@@ -10,15 +10,21 @@ import (
 	"time"
 )
 
-// Append stages envelopes in the unit of work of ctx and returns one result for each, in the order
-// given. Without a unit of work it returns uow.ErrNoTransaction. A message that is there already,
-// by topic and id or by tenant and idempotency key, is no error, and at Read Committed leaves the
-// transaction usable; above it, one that was committed after the transaction's snapshot is a
-// serialization failure. A later envelope that repeats an earlier one reports the earlier one.
+// Append inserts envelopes into the outbox in the unit of work of ctx. It accepts any number of
+// envelopes and returns one result for each, in the same order. It returns uow.ErrNoTransaction if
+// ctx has no unit of work. All envelopes are validated before any is written; see [ErrInvalid].
 //
-// Everything is checked before anything is written; see [ErrInvalid]. Any number of envelopes may
-// be given. Of two transactions that stage the same message at a time, the second one waits for
-// the end of the first, at most [LockWait].
+// An envelope is a duplicate if the outbox has a message with the same topic and ID, or with the
+// same tenant and idempotency key. A duplicate is not an error: its result is [AlreadyEnqueued] and
+// contains the stored message. The same applies to an envelope that duplicates an earlier envelope
+// of the same call.
+//
+// At Read Committed, a duplicate leaves the transaction usable. At stricter isolation levels, a
+// duplicate of a row that was committed after the transaction's snapshot causes a serialization
+// failure.
+//
+// If two transactions append the same message concurrently, the second waits for the first to end,
+// for at most [LockWait].
 func (s *Store) Append(ctx context.Context, envelopes ...Envelope) ([]Result, error) {
 	if err := s.Validate(); err != nil {
 		return nil, err
@@ -39,7 +45,8 @@ func (s *Store) Append(ctx context.Context, envelopes ...Envelope) ([]Result, er
 		if err != nil {
 			return nil, fmt.Errorf("outboxstore: append: %w", s.explainNumber(err))
 		}
-		open, err = s.find(ctx, b, collided) // what is left was purged or rolled back in between: insert again
+		// If a conflicting row has since been purged or rolled back, its slot is inserted again.
+		open, err = s.find(ctx, b, collided)
 		if err != nil {
 			return nil, fmt.Errorf("outboxstore: append: look-up of what was there: %w", err)
 		}
@@ -51,29 +58,31 @@ func (s *Store) Append(ctx context.Context, envelopes ...Envelope) ([]Result, er
 	return b.results, nil
 }
 
-// appendTries bounds how often Append starts anew because rows that it collided with are gone when it looks.
+// appendTries limits how often Append attempts an insert when the rows that it conflicted with
+// disappear before it can read them.
 const appendTries = 5
 
-// errVanishing is what Append gives up with then.
+// errVanishing is returned when Append has used up appendTries.
 var errVanishing = errors.New("outboxstore: append: rows of the same identity come and go; try again")
 
-// What follows are the steps of Append, in the order in which they run.
+// The steps of Append follow, in the order in which they run.
 
-// batch is one call of Append on its way. A slot is an envelope's place in the order given.
+// batch holds the state of one Append call. A slot is an envelope's index in the call's arguments.
 type batch struct {
 	envelopes []Envelope
-	byTopic   bool             // the topic is part of a message's identity
-	slots     map[identity]int // the first slot of each identity, see slot
-	firsts    []int            // slots that repeat no earlier one
-	earlier   map[int]int      // the others, with the one that each repeats
-	results   []Result         // by slot; without an Outcome as long as nothing is known
-	due       []int64          // of the rows that are new, in microseconds
+	byTopic   bool             // whether the topic is part of a message's identity
+	slots     map[identity]int // the first slot with each identity; see [batch.slot]
+	firsts    []int            // slots that do not duplicate an earlier slot
+	earlier   map[int]int      // maps each duplicate slot to the slot that it duplicates
+	results   []Result         // indexed by slot; Outcome is zero until the result is known
+	due       []int64          // due times of the inserted rows, in microseconds
 }
 
-// newBatch tells the envelopes that repeat an earlier one from those that are to be inserted.
+// newBatch separates the envelopes to insert from those that duplicate an earlier envelope of the
+// same call.
 func newBatch(envelopes []Envelope, byTopic bool) *batch {
 	b := &batch{envelopes: envelopes, byTopic: byTopic, results: make([]Result, len(envelopes))}
-	if len(envelopes) == 1 { // as in most calls, which need no maps
+	if len(envelopes) == 1 { // the common case, which needs no maps
 		b.firsts = []int{0}
 		return b
 	}
@@ -95,7 +104,7 @@ slots:
 	return b
 }
 
-// slot gives the first slot of an identity.
+// slot returns the first slot that has the identity id.
 func (b *batch) slot(id identity) (i int, ok bool) {
 	if len(b.envelopes) == 1 {
 		return 0, slices.Contains(b.identities(0), id)
@@ -104,7 +113,7 @@ func (b *batch) slot(id identity) (i int, ok bool) {
 	return i, ok
 }
 
-// identities are those of slot i.
+// identities returns the identities of the envelope in slot i.
 func (b *batch) identities(i int) []identity {
 	e := &b.envelopes[i]
 	if b.byTopic {
@@ -113,10 +122,12 @@ func (b *batch) identities(i int) []identity {
 	return e.identities("")
 }
 
-// insert stages the rows of the given slots, and returns the slots that collided with rows that are there.
+// insert inserts the rows of the given slots and returns the slots that conflicted with existing
+// rows.
 //
-// Where several transactions can write at a time, rows go in by identity, across all statements of a call: see
-// [compare]. Their numbers follow the order given all the same; several statements therefore take them in advance.
+// On databases with concurrent writers, rows are inserted in identity order to avoid deadlocks; see
+// [compare]. Sequence numbers must still follow the caller's order, so insert reserves them in
+// advance if it needs more than one statement.
 func (s *Store) insert(ctx context.Context, b *batch, slots []int) (collided []int, err error) {
 	rows, err := b.encode(ctx, slots)
 	if err != nil {
@@ -140,7 +151,7 @@ func (s *Store) insert(ctx context.Context, b *batch, slots []int) (collided []i
 	return b.open(slots), nil
 }
 
-// encode gives the rows of the slots, in their order.
+// encode returns the rows for the given slots, in the same order.
 func (b *batch) encode(ctx context.Context, slots []int) ([]wireRow, error) {
 	rows := make([]wireRow, len(slots))
 	for n, i := range slots {
@@ -155,14 +166,14 @@ func (b *batch) encode(ctx context.Context, slots []int) ([]wireRow, error) {
 	return rows, nil
 }
 
-// One statement takes at most this many rows and bytes: enough to be fast, small enough for any
-// server's memory.
+// chunkRows and chunkBytes limit the size of one insert statement. They are large enough for good
+// throughput and small enough for any server's memory.
 const (
 	chunkRows  = 1000
 	chunkBytes = 4 << 20
 )
 
-// cut divides rows into chunks, one a statement, and gives each its place there.
+// cut splits rows into chunks, one per statement, and sets each row's Place within its chunk.
 func cut(rows []wireRow) (chunks [][]wireRow) {
 	from, size := 0, 0
 	for i := range rows {
@@ -177,7 +188,7 @@ func cut(rows []wireRow) (chunks [][]wireRow) {
 	return append(chunks, rows[from:])
 }
 
-// number reserves numbers and gives them to the rows, by their places in the order given.
+// number reserves sequence numbers and assigns them to rows in the caller's order.
 func (s *Store) number(ctx context.Context, rows []wireRow) error {
 	var numbers []int64
 	err := s.rows(ctx, "reserve", []any{len(rows)}, func(scan scanFunc) error {
@@ -199,13 +210,14 @@ func (s *Store) number(ctx context.Context, rows []wireRow) error {
 	return nil
 }
 
-// insertChunk inserts rows by one statement, and records those that were new.
+// insertChunk inserts rows with one statement and records the results of the new rows.
 func (s *Store) insertChunk(ctx context.Context, b *batch, rows []wireRow) error {
 	statement, args, err := s.inserting(rows)
 	if err != nil {
 		return err
 	}
-	if _, needed := s.sql["ledger"]; needed { // the inbox rows of accepted messages, where one statement cannot insert both
+	// Accepted messages also need inbox rows. Some databases cannot insert both in one statement.
+	if _, needed := s.sql["ledger"]; needed {
 		if err := s.rows(ctx, "ledger", args, func(scanFunc) error { return nil }); err != nil {
 			return err
 		}
@@ -219,7 +231,7 @@ func (s *Store) insertChunk(ctx context.Context, b *batch, rows []wireRow) error
 	})
 }
 
-// inserting gives the statement for rows, and its arguments.
+// inserting returns the name and arguments of the statement that inserts rows.
 func (s *Store) inserting(rows []wireRow) (statement string, args []any, err error) {
 	bound, r := lockBound(s.limits.lockWait), rows[0]
 	if _, has := s.sql["append_one"]; has && len(rows) == 1 && r.Seq == nil {
@@ -231,7 +243,8 @@ func (s *Store) inserting(rows []wireRow) (statement string, args []any, err err
 
 func lockBound(d time.Duration) string { return fmt.Sprintf("%dms", d.Milliseconds()) }
 
-// enqueued records rows that are new, from a JSON array of [seq, topic, id, due].
+// enqueued records the results of newly inserted rows. fresh is a JSON array of [seq, topic, id,
+// due] arrays.
 func (b *batch) enqueued(fresh string) error {
 	var rows [][4]json.RawMessage
 	if err := json.Unmarshal([]byte(fresh), &rows); err != nil {
@@ -257,7 +270,7 @@ func (b *batch) enqueued(fresh string) error {
 	return nil
 }
 
-// open gives those of the slots that have no result yet.
+// open returns the given slots that have no result yet.
 func (b *batch) open(slots []int) []int {
 	var open []int
 	for _, i := range slots {
@@ -268,7 +281,8 @@ func (b *batch) open(slots []int) []int {
 	return open
 }
 
-// find looks up the rows that the given slots collided with, and returns the slots for which there is none.
+// find reads the rows that the given slots conflicted with. It returns the slots for which no row
+// was found.
 func (s *Store) find(ctx context.Context, b *batch, collided []int) (open []int, err error) {
 	for part := range slices.Chunk(collided, chunkRows) {
 		wanted := make([]wireIdentity, len(part))
@@ -291,7 +305,7 @@ func (s *Store) find(ctx context.Context, b *batch, collided []int) (open []int,
 			if err := scan(append([]any{&i}, r.dest()...)...); err != nil {
 				return err
 			}
-			e, _ := r.envelope() // whether it can be decoded matters when it is published
+			e, _ := r.envelope() // a decoding error is reported when the row is published
 			b.stored(i, e, r.seq)
 			return nil
 		})
@@ -302,7 +316,8 @@ func (s *Store) find(ctx context.Context, b *batch, collided []int) (open []int,
 	return b.open(collided), nil
 }
 
-// stored records the row that slot i collided with. Of a row without a number no payload is known.
+// stored records that slot i duplicates the stored envelope e. If seq is 0, the stored payload is
+// unknown, so no conflict is reported.
 func (b *batch) stored(i int, e Envelope, seq int64) {
 	b.results[i] = Result{
 		Outcome: AlreadyEnqueued, Envelope: e, Seq: seq,
@@ -310,14 +325,15 @@ func (b *batch) stored(i int, e Envelope, seq int64) {
 	}
 }
 
-// repeat gives the slots that repeat an earlier one its result.
+// repeat sets the results of the slots that duplicate an earlier slot of the same call.
 func (b *batch) repeat() {
 	for i, first := range b.earlier {
 		b.stored(i, b.results[first].Envelope, b.results[first].Seq)
 	}
 }
 
-// wakeAfterCommit lets the forwarders of this process look for new rows, due at the given times, once they are committed.
+// wakeAfterCommit wakes this store's forwarders after the transaction commits. due holds the due
+// times of the new rows, which the next claim must cover.
 func (s *Store) wakeAfterCommit(ctx context.Context, due []int64) error {
 	if len(due) == 0 {
 		return nil

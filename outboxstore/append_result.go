@@ -2,17 +2,19 @@ package outboxstore
 
 import "fmt"
 
-// Outcome is what became of an envelope that was appended.
+// Outcome indicates whether an appended envelope was inserted or was a duplicate.
 type Outcome int
 
 const (
-	// Enqueued means that the row is new. It is there for others once the transaction is committed.
+	// Enqueued means that a new row was inserted. It becomes visible to other transactions on
+	// commit.
 	Enqueued Outcome = iota + 1
-	// AlreadyEnqueued means that the message is in the outbox already, published or not.
+	// AlreadyEnqueued means that the message is a duplicate of a message in the outbox, which may
+	// or may not have been published yet.
 	AlreadyEnqueued
 )
 
-// String gives the outcome's name as logs show it.
+// String returns "enqueued" or "already enqueued".
 func (o Outcome) String() string {
 	switch o {
 	case Enqueued:
@@ -23,14 +25,16 @@ func (o Outcome) String() string {
 	return fmt.Sprintf("Outcome(%d)", int(o))
 }
 
-// Result says what became of one envelope.
+// Result is the result of appending one envelope.
 type Result struct {
 	Outcome Outcome
-	// Envelope is the stored one. When it is new, this is the one given, with its own Message.
+	// Envelope is the envelope that the outbox contains. For a new row, it is the caller's
+	// envelope, with the same Message pointer. For a duplicate, it is the envelope that was stored
+	// earlier.
 	Envelope Envelope
-	// Seq is the row's number: rows of one ordering key are published in its order.
+	// Seq is the row's sequence number. Rows with the same ordering key are published in Seq order.
 	Seq int64
-	// Conflict is true when the stored message has another payload, although it has the same topic
-	// and id, or the same tenant and idempotency key.
+	// Conflict is true if the envelope is a duplicate and its payload differs from the stored
+	// payload.
 	Conflict bool
 }

@@ -7,21 +7,21 @@ import (
 	"strings"
 )
 
-// explainNumber adds to an error that refuses a row's number what to do: the table's sequence is behind. No other value that is
-// there already makes a statement fail.
+// explainNumber adds a remedy to a primary key violation, which means that the table's sequence is
+// behind its rows. Conflicts on the other unique indexes do not fail a statement.
 func (s *Store) explainNumber(err error) error {
 	const uniqueViolation = "23505"
 	var server interface{ SQLState() string }
 	_, numbered := s.sql["behind"]
 	if numbered && errors.As(err, &server) && server.SQLState() == uniqueViolation &&
-		strings.Contains(err.Error(), s.work.Dialect().Names().Rewrite(s.table()+"_pkey")) { // not that of a trigger's table
+		strings.Contains(err.Error(), s.work.Dialect().Names().Rewrite(s.table()+"_pkey")) { // not a violation in a table that a trigger writes
 		return fmt.Errorf("%w; %w", s.errBehind(), err)
 	}
 	return err
 }
 
-// vanishing is the error of an append that has collided with rows, and found none, again and again. The numbers of new rows
-// may be what collides.
+// vanishing returns the error for an append that repeatedly conflicted with rows that it could not
+// find. It checks whether the cause is a sequence that issues numbers already in use.
 func (s *Store) vanishing(ctx context.Context) error {
 	if _, numbered := s.sql["behind"]; !numbered {
 		return errVanishing

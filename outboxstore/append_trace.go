@@ -10,9 +10,12 @@ import (
 	"go.opentelemetry.io/otel/trace"
 )
 
-// traced gives the metadata of msg together with the producer's trace context, that of the message
-// or else of ctx, by OpenTelemetry's global propagator, which does nothing unless the program sets
-// one. A trace context that the message brings along stays.
+// traced returns the metadata of msg with the producer's trace context added. It uses the span in
+// the message's context, or else the span in ctx. Metadata that already contains a trace context is
+// returned unchanged.
+//
+// The trace context is written by OpenTelemetry's global propagator, which does nothing unless the
+// program sets one.
 func traced(ctx context.Context, msg *message.Message) map[string]string {
 	if own := msg.Context(); trace.SpanContextFromContext(own).IsValid() {
 		ctx = own

@@ -2,9 +2,11 @@ package outboxstore
 
 import "context"
 
-// AppendTx is [Store.Append] in a transaction that the caller owns, a *sql.Tx or *sqlx.Tx. It is
-// never committed here; when it fails, only its own rows are taken back. A forwarder of this
-// process is not woken by the caller's commit, it finds the rows at its next poll.
+// AppendTx is like [Store.Append], but uses the caller's transaction tx, such as a *sql.Tx or
+// *sqlx.Tx. AppendTx never commits tx. If it fails, it rolls back only the rows that it inserted.
+//
+// The caller's commit does not wake this process's forwarders. They find the rows on their next
+// poll.
 func (s *Store) AppendTx(ctx context.Context, tx any, envelopes ...Envelope) (results []Result, err error) {
 	if err := s.Validate(); err != nil {
 		return nil, err
@@ -16,8 +18,9 @@ func (s *Store) AppendTx(ctx context.Context, tx any, envelopes ...Envelope) (re
 	return results, err
 }
 
-// AppendOwn is [Store.Append] in a transaction of its own, whatever ctx carries: the rows are
-// committed when it returns nil. It runs anew after a serialization failure or a deadlock.
+// AppendOwn is like [Store.Append], but uses a new transaction and ignores any transaction in ctx.
+// If it returns a nil error, the rows are committed. It retries after a serialization failure or a
+// deadlock.
 func (s *Store) AppendOwn(ctx context.Context, envelopes ...Envelope) (results []Result, err error) {
 	err = s.own(ctx, func(ctx context.Context) error {
 		results, err = s.Append(ctx, envelopes...)

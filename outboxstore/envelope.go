@@ -10,35 +10,43 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 )
 
-// Envelope is a message on its way to a topic. Only Topic and Message are required. Text is UTF-8
-// without NUL; see the bounds [MaxTopic], [MaxText], [DefaultMaxPayload] and [MaxMetadata].
+// Envelope is a message together with its topic and publishing options. Only Topic and Message are
+// required.
+//
+// Text fields and metadata must be valid UTF-8 without NUL bytes. For the size limits, see
+// [MaxTopic], [MaxText], [DefaultMaxPayload] and [MaxMetadata].
 type Envelope struct {
-	// Topic is where the message goes. Topic and message id are its identity: one message may go
-	// to two topics.
+	// Topic is the topic to publish to. The outbox deduplicates by topic and message ID, so the
+	// same message can be published to several topics.
 	Topic string
-	// Message is what is published: id, payload and metadata arrive as they are. They are copied
-	// when the envelope is appended.
+	// Message is the message to publish. Its ID, payload and metadata are preserved. They are
+	// copied when the envelope is appended.
 	Message *message.Message
-	// IdempotencyKey, unless empty, is a second identity, given by the business: another message of
-	// the same tenant and key is the same message. Tenant scopes it; no tenant is the tenant "".
+	// IdempotencyKey is an optional business key for deduplication. Messages with the same Tenant
+	// and IdempotencyKey are duplicates, even if their IDs differ. An empty Tenant is treated like
+	// any other tenant.
 	Tenant, IdempotencyKey string
-	// OrderingKey, unless empty, makes the message wait until all earlier ones of its key are
-	// published or dead.
+	// OrderingKey is an optional key for ordered publishing. The message is not published until all
+	// earlier messages with the same key are published or dead.
 	OrderingKey string
-	// ContentType and Source (the producing module) reach the broker as metadata; see
-	// [MetadataContentType].
+	// ContentType is the payload's content type, and Source names the module that produced the
+	// message. Both are sent to the broker as metadata; see [MetadataContentType].
 	ContentType, Source string
-	// OccurredAt is when it happened, to the microsecond. Zero: nothing is said. The message is
-	// due at this time if it is past, so undelayed messages come in order of occurrence.
+	// OccurredAt is the optional time of the event, stored with microsecond precision. If it is in
+	// the past and the message is not scheduled, it is also the message's due time, so older events
+	// are claimed first.
 	OccurredAt time.Time
-	// DueAt is the time before which the message is not published. Zero: at once.
+	// DueAt is the earliest time at which the message is published. If it is zero, the message is
+	// due immediately, unless it was delayed with Watermill's delay package.
 	DueAt time.Time
 }
 
-// NewEnvelope makes an envelope that is checked against the default bounds and shares nothing with
-// e: payload and metadata are copied. A message without an id gets a ULID, which is in order of
-// time and so keeps the outbox's index small; an OccurredAt that is zero becomes now. It reports
-// every fault at once, each an [ErrInvalid] or an error of package inbox.
+// NewEnvelope returns a validated copy of e, including copies of the payload and metadata. A zero
+// OccurredAt is set to the current time. A message without an ID gets a ULID, which is time-ordered
+// and therefore keeps the outbox index compact.
+//
+// NewEnvelope checks the default limits and returns all validation errors, joined. Each wraps
+// [ErrInvalid] or inbox.ErrInvalidMessageID.
 func NewEnvelope(e Envelope) (Envelope, error) {
 	e = e.copy()
 	if e.Message != nil && e.Message.UUID == "" {
@@ -53,12 +61,12 @@ func NewEnvelope(e Envelope) (Envelope, error) {
 	return e, nil
 }
 
-// NewMessage is [NewEnvelope].
+// NewMessage is the former name of [NewEnvelope].
 //
-// Deprecated: use [NewEnvelope]. What is made is an envelope.
+// Deprecated: use [NewEnvelope].
 func NewMessage(e Envelope) (Envelope, error) { return NewEnvelope(e) }
 
-// copy gives the envelope a message of its own, with the context of the given one.
+// copy returns e with a deep copy of its message. The copy keeps the message's context.
 func (e Envelope) copy() Envelope {
 	if e.Message == nil {
 		return e
@@ -73,8 +81,8 @@ func (e Envelope) copy() Envelope {
 	return e
 }
 
-// identity is a message id of a topic or an idempotency key of a tenant. Where the topic is no part of
-// a message's identity, it is "".
+// identity is a deduplication key: a message ID scoped by topic, or an idempotency key scoped by
+// tenant. Inbox queues ignore the topic, so their message IDs have an empty scope.
 type identity struct{ kind, scope, value string }
 
 func (e *Envelope) identities(topic string) []identity {
@@ -85,9 +93,9 @@ func (e *Envelope) identities(topic string) []identity {
 	return ids
 }
 
-// compare is the order in which rows are inserted, by their identities. Transactions that stage the same messages in
-// different order all take them in this one, so none waits for another in a circle. A row with an
-// idempotency key goes by that, because repeats of idempotency keys come under fresh ids.
+// compare defines the order in which rows are inserted. All transactions use this order, so two
+// that append the same messages in different orders cannot deadlock. A row with an idempotency key
+// is sorted by that key, because its duplicates usually have different IDs.
 func compare(a, b []identity) int {
 	x, y := a[len(a)-1], b[len(b)-1]
 	return cmp.Or(cmp.Compare(x.kind, y.kind), cmp.Compare(x.scope, y.scope), cmp.Compare(x.value, y.value))

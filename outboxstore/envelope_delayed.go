@@ -6,14 +6,17 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 )
 
-// Metadata of Watermill's package delay: until when a message is delayed, to the second, and for how long from the call that said so.
+// Metadata keys of Watermill's delay package: the due time, with one-second precision, and the
+// duration of the delay.
 const (
 	delayedUntil = "_watermill_delayed_until"
 	delayedFor   = "_watermill_delayed_for"
 )
 
-// dueAt is the envelope's DueAt, or the time until which package delay has delayed the message. The metadata goes on with it: a
-// Pub/Sub that knows it finds a time that has passed, and so does this outbox when the message is handed on.
+// dueAt returns DueAt if it is set, and otherwise the due time set by Watermill's delay package.
+//
+// The delay metadata is published with the message. By then its time has passed, so neither a
+// Pub/Sub that supports delays nor this outbox delays the message a second time.
 func (e *Envelope) dueAt() time.Time {
 	if !e.DueAt.IsZero() || e.Message == nil {
 		return e.DueAt
@@ -31,7 +34,7 @@ func delayed(msg *message.Message) time.Time {
 	if err != nil || until.Year() > 9999 || !until.Add(time.Second).After(now) {
 		return time.Time{}
 	}
-	if pause, err := time.ParseDuration(msg.Metadata[delayedFor]); err == nil { // the fraction of the second
+	if pause, err := time.ParseDuration(msg.Metadata[delayedFor]); err == nil { // recover sub-second precision
 		if exact := now.Add(pause); exact.After(until) && exact.Before(until.Add(time.Second)) {
 			return exact
 		}

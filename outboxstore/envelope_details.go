@@ -11,9 +11,12 @@ import (
 
 type detailsKey struct{}
 
-// SetDetails puts what e says besides topic and message on the message's context, where the
-// drop-in publisher finds it. It replaces what was there. It says it of this message only: another
-// one that is given the same context, as a handler's answer often is, inherits nothing.
+// SetDetails attaches the fields of e, except Topic and Message, to the context of msg.
+// [Store.Publisher] reads them from there. SetDetails replaces all fields that were attached
+// earlier.
+//
+// The fields apply only to msg. Another message that reuses the context, as a handler's output
+// often does, does not inherit them.
 func SetDetails(msg *message.Message, e Envelope) {
 	setDetails(msg, e)
 	delivery.SetKeyInherited(msg, false)
@@ -24,31 +27,33 @@ func setDetails(msg *message.Message, e Envelope) {
 	msg.SetContext(context.WithValue(msg.Context(), detailsKey{}, e))
 }
 
-// SetOrderingKey puts an ordering key on the message's context; see [SetDetails].
+// SetOrderingKey attaches an ordering key to the context of msg and keeps the other attached
+// fields. See [SetDetails].
 func SetOrderingKey(msg *message.Message, key string) {
 	e := FromMessage("", msg)
 	e.OrderingKey = key
 	setDetails(msg, e)
 }
 
-// SetIdempotencyKey puts an idempotency key and its tenant on the message's context; see
-// [SetDetails].
+// SetIdempotencyKey attaches a tenant and an idempotency key to the context of msg and keeps the
+// other attached fields. See [SetDetails].
 func SetIdempotencyKey(msg *message.Message, tenant, key string) {
 	e := FromMessage("", msg)
 	e.Tenant, e.IdempotencyKey = tenant, key
 	SetDetails(msg, e)
 }
 
-// SetDueAt puts the time before which the message is not published on its context; see
-// [SetDetails].
+// SetDueAt schedules msg to be published no earlier than at. It attaches the time to the context of
+// msg and keeps the other attached fields. See [SetDetails].
 func SetDueAt(msg *message.Message, at time.Time) {
 	e := FromMessage("", msg)
 	e.DueAt = at
 	setDetails(msg, e)
 }
 
-// FromMessage makes the envelope of a message from what its context carries. A message that the
-// forwarder hands to a publisher carries it too.
+// FromMessage returns an envelope for msg and topic, with the fields that [SetDetails] attached to
+// the message's context. A broker's publisher can also call it to read the envelope of a message
+// that it receives from the forwarder.
 func FromMessage(topic string, msg *message.Message) Envelope {
 	e, _ := msg.Context().Value(detailsKey{}).(Envelope)
 	if e.Message != msg {
@@ -58,24 +63,24 @@ func FromMessage(topic string, msg *message.Message) Envelope {
 	return e
 }
 
-// WithDetails is [SetDetails].
+// WithDetails is the former name of [SetDetails]. It modifies msg in place.
 //
-// Deprecated: use [SetDetails]. The message is changed, not copied.
+// Deprecated: use [SetDetails].
 func WithDetails(msg *message.Message, e Envelope) { SetDetails(msg, e) }
 
-// WithOrderingKey is [SetOrderingKey].
+// WithOrderingKey is the former name of [SetOrderingKey]. It modifies msg in place.
 //
-// Deprecated: use [SetOrderingKey]. The message is changed, not copied.
+// Deprecated: use [SetOrderingKey].
 func WithOrderingKey(msg *message.Message, key string) { SetOrderingKey(msg, key) }
 
-// WithIdempotencyKey is [SetIdempotencyKey].
+// WithIdempotencyKey is the former name of [SetIdempotencyKey]. It modifies msg in place.
 //
-// Deprecated: use [SetIdempotencyKey]. The message is changed, not copied.
+// Deprecated: use [SetIdempotencyKey].
 func WithIdempotencyKey(msg *message.Message, tenant, key string) {
 	SetIdempotencyKey(msg, tenant, key)
 }
 
-// WithDueAt is [SetDueAt].
+// WithDueAt is the former name of [SetDueAt]. It modifies msg in place.
 //
-// Deprecated: use [SetDueAt]. The message is changed, not copied.
+// Deprecated: use [SetDueAt].
 func WithDueAt(msg *message.Message, at time.Time) { SetDueAt(msg, at) }

@@ -10,34 +10,37 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 )
 
-// Bounds of an envelope, in bytes.
+// Size limits of an envelope, in bytes.
 const (
-	// MaxTopic bounds a topic.
+	// MaxTopic is the maximum length of a topic.
 	MaxTopic = 255
-	// MaxText bounds each of tenant, idempotency key, ordering key, content type and source.
+	// MaxText is the maximum length of a tenant, idempotency key, ordering key, content type or
+	// source.
 	MaxText = inbox.MaxID
-	// DefaultMaxPayload bounds a payload, unless [MaxPayload] says otherwise.
+	// DefaultMaxPayload is the default maximum size of a payload. Use [MaxPayload] to change the
+	// limit.
 	DefaultMaxPayload = 1 << 20
-	// MaxMetadata bounds the keys and values of a message's metadata taken together.
+	// MaxMetadata is the maximum total size of a message's metadata keys and values.
 	MaxMetadata = 64 << 10
 )
 
-// DefaultLockWait bounds how long Append waits for another transaction that has staged the same
-// message and not ended yet.
+// DefaultLockWait is the default for [LockWait].
 const DefaultLockWait = 5 * time.Second
 
-// Option changes a store.
+// Option configures a [Store] or a [Memory].
 type Option func(*limits)
 
-// MaxPayload bounds payloads, in bytes. From 1 to 256 MiB; default [DefaultMaxPayload].
+// MaxPayload sets the maximum payload size in bytes. It must be between 1 byte and 256 MiB.
+// Defaults to [DefaultMaxPayload].
 func MaxPayload(bytes int) Option { return func(l *limits) { l.payload = bytes } }
 
-// LockWait bounds the wait for another transaction that has staged the same message. At least 1 ms;
-// default [DefaultLockWait]. On SQLite the connection's busy timeout is the bound instead.
+// LockWait sets how long Append waits for another open transaction that has appended the same
+// message. On SQLite, the connection's busy timeout applies instead. It must be at least 1
+// millisecond. Defaults to [DefaultLockWait].
 func LockWait(d time.Duration) Option { return func(l *limits) { l.lockWait = d } }
 
 type limits struct {
-	owner    string // the package whose limits they are, for texts
+	owner    string // the package name used in error messages
 	payload  int
 	lockWait time.Duration
 }
@@ -55,8 +58,8 @@ func (l limits) validate() error {
 	return errors.Join(errs...)
 }
 
-// check reports every fault of the envelopes at once, each with its index. Of a great many it
-// shows the first ones.
+// check validates envelopes and returns the first 20 errors, joined. Each error includes the
+// envelope's index.
 func (l limits) check(envelopes []Envelope) error {
 	const shown = 20
 	var errs []error
@@ -115,7 +118,7 @@ func (l limits) faults(e *Envelope) (faults []error) {
 	return faults
 }
 
-// checkEdit reports what of a change is out of the bounds of a message.
+// checkEdit validates the payload and metadata of an edit against the limits for a message.
 func (l limits) checkEdit(m inbox.Edit) error {
 	var errs []error
 	if fault := l.payloadFault(m.Payload); fault != "" {

@@ -12,17 +12,17 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 )
 
-// wireRow is a row on its way into the database. The names are those that outbox.sql uses.
+// wireRow is the JSON form of a row to insert. The field names must match those in outbox.sql.
 type wireRow struct {
-	N        int     `json:"n"`     // place in the order given
-	Place    int     `json:"place"` // place in the order of inserting
-	Seq      *int64  `json:"seq"`   // null: the statement takes a number
+	N        int     `json:"n"`     // position in the caller's order
+	Place    int     `json:"place"` // position in the insert order
+	Seq      *int64  `json:"seq"`   // if null, the statement assigns a sequence number
 	Topic    string  `json:"topic"`
 	ID       string  `json:"id"`
 	Tenant   string  `json:"tenant"`
 	Key      *string `json:"key"`
 	Ordering *string `json:"ordering"`
-	Payload  string  `json:"payload"` // hexadecimal: JSON holds no bytes
+	Payload  string  `json:"payload"` // hex-encoded, because JSON has no binary type
 	Metadata string  `json:"metadata"`
 	Type     *string `json:"type"`
 	Source   *string `json:"source"`
@@ -30,7 +30,7 @@ type wireRow struct {
 	Due      *int64  `json:"due"`
 }
 
-// wireIdentity asks for the row of an envelope.
+// wireIdentity is the JSON form of the keys used to look up an envelope's row.
 type wireIdentity struct {
 	N      int     `json:"n"`
 	Topic  string  `json:"topic"`
@@ -47,7 +47,8 @@ func encodeRow(e *Envelope, metadata string) wireRow {
 	}
 }
 
-// encodeMetadata writes an object whose text is close to what was sent: HTML is nothing special.
+// encodeMetadata encodes metadata as a JSON object. It does not escape HTML characters, so that the
+// stored text stays close to the original.
 func encodeMetadata(metadata map[string]string) (string, error) {
 	if len(metadata) == 0 {
 		return "{}", nil
@@ -61,13 +62,14 @@ func encodeMetadata(metadata map[string]string) (string, error) {
 	return string(bytes.TrimSpace(out.Bytes())), nil
 }
 
-// encodeList writes rows or leases as the one parameter in which they travel.
+// encodeList encodes a list of rows or leases as JSON, to be passed as a single statement
+// parameter.
 func encodeList(list any) (string, error) {
 	text, err := json.Marshal(list)
 	return string(text), err
 }
 
-// record is a row as the statements find and claim return it.
+// record holds the columns that the find, claim and list statements have in common.
 type record struct {
 	seq                          int64
 	topic, id, tenant            string
@@ -81,8 +83,8 @@ func (r *record) dest() []any {
 	return []any{&r.seq, &r.topic, &r.id, &r.tenant, &r.key, &r.ordering, &r.payload, &r.metadata, &r.ctype, &r.source, &r.occurred, &r.due}
 }
 
-// envelope makes the row's envelope. The error is metadata that no Append has written; the
-// envelope is complete but for them.
+// envelope converts the row to an envelope. If the metadata cannot be decoded, which means that
+// another program wrote it, envelope returns an error and the envelope with empty metadata.
 func (r *record) envelope() (Envelope, error) {
 	m := message.NewMessage(r.id, r.payload)
 	e := Envelope{
@@ -90,7 +92,7 @@ func (r *record) envelope() (Envelope, error) {
 		ContentType: value(r.ctype), Source: value(r.source), OccurredAt: r.occurred.UTC(), DueAt: r.due.UTC(),
 	}
 	if r.metadata == "{}" {
-		return e, nil // as of most messages
+		return e, nil // the common case
 	}
 	if err := json.Unmarshal([]byte(r.metadata), &m.Metadata); err != nil {
 		m.Metadata = message.Metadata{}

@@ -6,31 +6,37 @@ import (
 	"strings"
 )
 
-// Errors of appending.
+// Errors returned when appending messages.
 var (
-	// ErrInvalid is returned for an envelope that a database cannot keep: a topic, text, payload or
-	// metadata beyond its bound. Ids that cannot be kept are inbox.ErrNoMessageID and
-	// inbox.ErrInvalidMessageID. Nothing has been written, and the transaction is usable.
+	// ErrInvalid is returned for an envelope that cannot be stored, for example because its topic
+	// is empty or its payload is too large. Nothing has been written, and the transaction remains
+	// usable.
+	//
+	// A missing or invalid message ID is reported as inbox.ErrNoMessageID or
+	// inbox.ErrInvalidMessageID instead.
 	ErrInvalid = errors.New("outboxstore: the envelope is invalid")
-	// ErrConflict is returned by the drop-in publisher when a message with the same topic and id but
-	// another payload, or one with the same idempotency key but another topic, is in the outbox
-	// already: the new one would vanish.
+	// ErrConflict is returned by [Store.Publisher] and [Store.Stage] when a different message would
+	// be dropped as a duplicate. That is the case if the outbox already contains either of these:
+	//
+	//   - a message with the same topic and ID but a different payload
+	//   - a message with the same tenant and idempotency key but a different topic
 	ErrConflict = errors.New("outboxstore: another message with this identity is in the outbox")
 )
 
-// Errors of leases.
+// Errors returned by lease operations.
 var (
-	// ErrLeaseLost is returned when some of the rows named were not held under the receipt given:
-	// the lease had expired and another forwarder has the row, or it is finished. The other rows
-	// were changed. The error is a [*LeaseLostError].
+	// ErrLeaseLost is returned when some of the given rows are no longer held under the given lease
+	// token. Either the lease expired and the row was claimed again, or the row is already
+	// finished. The remaining rows were updated. The error is a [*LeaseLostError].
 	ErrLeaseLost = errors.New("outboxstore: the lease is lost")
 )
 
-// LeaseLostError says which leases were not the current ones. It is an [ErrLeaseLost].
+// LeaseLostError lists the leases that were no longer held. It wraps [ErrLeaseLost].
 type LeaseLostError struct {
 	// Op is the operation: "complete", "release", "renew" or "reject".
 	Op string
-	// Asked is how many rows were named, Lost are those that were not changed.
+	// Asked is the number of leases passed to the operation. Lost lists the leases whose rows were
+	// not updated.
 	Asked int
 	Lost  []Lease
 }
@@ -49,5 +55,5 @@ func (e *LeaseLostError) Error() string {
 		ErrLeaseLost, e.Op, e.Asked, len(e.Lost), strings.Join(seqs, ", "), more)
 }
 
-// Unwrap gives ErrLeaseLost.
+// Unwrap returns [ErrLeaseLost].
 func (e *LeaseLostError) Unwrap() error { return ErrLeaseLost }

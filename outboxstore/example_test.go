@@ -11,7 +11,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// printer stands for a broker.
+// printer is a stand-in for a broker's publisher.
 type printer struct{}
 
 func (printer) Publish(topic string, messages ...*message.Message) error {
@@ -23,8 +23,9 @@ func (printer) Publish(topic string, messages ...*message.Message) error {
 
 func (printer) Close() error { return nil }
 
-// What is published in a unit of work goes out once it is committed, and never if it is rolled back. The
-// router has a forwarder of its own; this one is for a producer without a router.
+// A message published in a unit of work reaches the broker only after the transaction commits. If
+// the transaction is rolled back, the message is discarded. The router runs a forwarder
+// automatically; this example creates one for a producer that has no router.
 func ExampleForwarder() {
 	ctx := context.Background()
 	work := uow.NewMemory() // with a database: uow.New(uow.SQLX(db), dialect.Postgres)
@@ -42,7 +43,7 @@ func ExampleForwarder() {
 	if err != nil {
 		panic(err)
 	}
-	n, err := forwarder.RunOnce(ctx) // Run goes on until its context ends
+	n, err := forwarder.RunOnce(ctx) // use Run to publish until ctx is canceled
 	fmt.Println(n, err)
 	// Output:
 	// order-1: <nil>

@@ -17,13 +17,16 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// Forwarder publishes what is committed in an outbox: at least once, under the message's own id.
-// Rows of one ordering key go one at a time and in order, the others in parallel. Any number of
-// forwarders may work on one outbox. Its methods are safe for concurrent use.
+// Forwarder publishes committed outbox messages to a broker. It publishes each message at least
+// once, always with the message's original ID.
+//
+// Messages with the same ordering key are published one at a time, in order. Other messages are
+// published in parallel. Any number of forwarders can share an outbox. A Forwarder is safe for
+// concurrent use.
 type Forwarder struct {
 	source   Source
 	deliver  Deliver
-	each     EachPublisher // nil unless the publisher is one
+	each     EachPublisher // nil unless the publisher implements EachPublisher
 	cfg      ForwarderConfig
 	subject  subject
 	metrics  *telemetry.Queue
@@ -32,12 +35,14 @@ type Forwarder struct {
 	breakers *breakers
 }
 
-// ErrRunning is returned by Run when the forwarder runs already.
+// ErrRunning is returned by [Forwarder.Run] if the forwarder is already running.
 var ErrRunning = errors.New("outboxstore: the forwarder is running already")
 
-// NewForwarder makes a forwarder. It starts nothing and reports every fault at once. The publisher
-// is the caller's to close, after Run has returned; it must be safe for concurrent use. What it
-// returns is read by [ErrRejected], [ErrBusy] and [ErrUnavailable].
+// NewForwarder returns a forwarder that publishes the messages of source with publisher. It does
+// not start the forwarder. It returns all configuration errors, joined.
+//
+// The publisher must be safe for concurrent use. The caller closes it after Run has returned. For
+// how the publisher's errors are handled, see [ErrRejected], [ErrBusy] and [ErrUnavailable].
 func NewForwarder(source Source, publisher message.Publisher, cfg ForwarderConfig) (*Forwarder, error) {
 	cfg.setDefaults()
 	err := cfg.validate()
@@ -55,7 +60,7 @@ func NewForwarder(source Source, publisher message.Publisher, cfg ForwarderConfi
 	publish := func(_ context.Context, msg *message.Message, row Claimed) error {
 		return publisher.Publish(row.Envelope.Topic, msg)
 	}
-	if s, ok := source.(interface{ UnitOfWork() *uow.UnitOfWork }); ok { // also a wrapped store
+	if s, ok := source.(interface{ UnitOfWork() *uow.UnitOfWork }); ok { // also matches a wrapped store
 		s.UnitOfWork().Forwards()
 	}
 	of := ofOutbox
@@ -65,7 +70,7 @@ func NewForwarder(source Source, publisher message.Publisher, cfg ForwarderConfi
 	return f, nil
 }
 
-// validate tells a forwarder that NewForwarder has not made.
+// validate returns an error if f was not created by NewForwarder or NewConsumer.
 func (f *Forwarder) validate() error {
 	if f == nil || f.source == nil {
 		return errors.New("outboxstore: the forwarder is nil or a zero value; make it by outboxstore.NewForwarder, and look at its error")
@@ -83,19 +88,25 @@ func newForwarder(source Source, deliver Deliver, cfg ForwarderConfig, of subjec
 	return f
 }
 
-// RunOnce publishes one batch, row by row in the calling goroutine, and returns how many rows were
-// published. It starts no goroutine: leases are renewed between two messages, so Lease should be
-// longer than PublishTimeout by a third. When ctx ends it stops before the next message and
-// gives the rest back. Rows that were refused are no error; a broker that counts as down, a
-// failure of the database and the end of ctx are.
+// RunOnce claims up to Batch rows, publishes them one by one in the calling goroutine, and returns
+// the number published. If ctx is canceled, it stops before the next message and releases the
+// remaining rows.
 //
-// When the publisher panics, the panic goes on after the other rows have been written back; the
-// row itself stays leased until its lease expires.
+// RunOnce starts no goroutines, so it renews leases only between messages. Lease should therefore
+// be at least a third longer than PublishTimeout.
+//
+// A rejected message is not an error. RunOnce returns an error if the broker is unavailable, if
+// publishing fails with unclassified errors and no message is published, if the database fails, or
+// if ctx is canceled.
+//
+// If the publisher panics, RunOnce records the outcomes of the other rows and lets the panic
+// continue. The row that caused the panic stays leased until its lease expires, unless the panic
+// makes it dead.
 func (f *Forwarder) RunOnce(ctx context.Context) (int, error) {
 	if err := f.validate(); err != nil {
 		return 0, err
 	}
-	s := newSession(ctx, f) // of this goroutine alone, which therefore reads it without the lock
+	s := newSession(ctx, f) // only this goroutine uses s, so it can read s without the lock
 	items, err := s.claim(ctx, f.cfg.Batch, f.cfg.Batch)
 	if err != nil {
 		return 0, err
@@ -104,7 +115,7 @@ func (f *Forwarder) RunOnce(ctx context.Context) (int, error) {
 	defer func() {
 		if !returned { // the publisher panicked, or called runtime.Goexit
 			s.giveBackAll()
-			_ = s.flush(ctx) // the panic is what counts; leases that stay expire
+			_ = s.flush(ctx) // the panic takes precedence; unreleased leases expire
 		}
 	}()
 	var failed error
@@ -113,7 +124,7 @@ func (f *Forwarder) RunOnce(ctx context.Context) (int, error) {
 			break
 		}
 		if !it.waits() {
-			continue // of a key that an earlier failure holds back
+			continue // for example, an earlier row of its ordering key has failed
 		}
 		failed = errors.Join(failed, s.renewInTurn(ctx))
 		s.one(context.WithoutCancel(ctx), followers(items[i:]))
@@ -125,8 +136,8 @@ func (f *Forwarder) RunOnce(ctx context.Context) (int, error) {
 	return int(s.published), errors.Join(s.verdict.err, failed, err, ctx.Err())
 }
 
-// followers gives the first row and, when it has a key, the later ones of the key, which are given
-// back with it when it fails.
+// followers returns the first item and the later items with the same ordering key, which must be
+// released if the first item fails.
 func followers(items []*item) []*item {
 	key := items[0].claimed.Envelope.OrderingKey
 	lane := items[:1:1]
@@ -141,7 +152,7 @@ func followers(items []*item) []*item {
 	return lane
 }
 
-// fields are what a log line says of a row: never its payload, never its receipt.
+// fields returns the log fields of a row. They must never include the payload or the lease token.
 func (f *Forwarder) fields(c Claimed) watermill.LogFields {
 	return watermill.LogFields{
 		"topic": c.Envelope.Topic, f.subject.label: f.subject.of(c), "message_uuid": c.Envelope.Message.UUID,
@@ -149,12 +160,13 @@ func (f *Forwarder) fields(c Claimed) watermill.LogFields {
 	}
 }
 
-// count counts an event of a row.
+// count increments counter for the row's topic or consumer.
 func (f *Forwarder) count(counter telemetry.Counter, c Claimed) {
 	counter.Add(context.Background(), 1, f.subject.of(c))
 }
 
-// measure records how long a publication took, and how long the message had been due by its end.
+// measure records the duration of a publish call. After a successful call, it also records the lag
+// since the message became due.
 func (f *Forwarder) measure(it *item, err error) {
 	ctx, of := context.Background(), f.subject.of(it.claimed)
 	if !f.metrics.Timed(ctx) {
@@ -166,12 +178,12 @@ func (f *Forwarder) measure(it *item, err error) {
 	}
 }
 
-// logError writes a line about the rows: what they are of, and what happened.
+// logError logs an error line that starts with "Outbox" or "Inbox".
 func (f *Forwarder) logError(text string, err error, fields watermill.LogFields) {
 	f.cfg.Logger.Error(f.subject.noun+" "+text, err, f.subject.fields(fields))
 }
 
-// brief bounds the text of an error from outside before it reaches a log.
+// brief truncates an external error to 512 bytes for logging.
 func brief(err error) error {
 	const bound = 512
 	if text := err.Error(); len(text) > bound {
@@ -180,17 +192,17 @@ func brief(err error) error {
 	return err
 }
 
-// item is a row that this process holds.
+// item is a row that this process has leased.
 type item struct {
 	claimed Claimed
 	bytes   int64     // size of payload and metadata when it was claimed
-	due     time.Time // since when it was due, by this process's own clock
-	until   time.Time // the lease lasts at least so long, by this process's own clock
-	before  int64     // rows that this forwarder had published when this one was claimed
-	started time.Time // when its publication began; zero: it waits, or is done
-	behind  []*item   // the later rows of its key, which wait for it
-	done    bool      // it was published, has failed, was given back or lost, or is behind a row that failed
+	due     time.Time // when the row became due, on the local clock
+	until   time.Time // the earliest time at which the lease can expire, on the local clock
+	before  int64     // the session's count of published rows when this row was claimed
+	started time.Time // when publishing began; zero unless the row is being published
+	behind  []*item   // the later rows with the same ordering key
+	done    bool      // published, failed, released, lost, or blocked by a failed row
 }
 
-// waits reports whether the row is yet to be published.
+// waits reports whether the row is still queued for publishing.
 func (it *item) waits() bool { return !it.done && it.started.IsZero() }

@@ -6,31 +6,33 @@ import (
 	"time"
 )
 
-// breakers are circuit breakers, one for each topic whose destination takes nothing for now. Its rows wait together: what each
-// would find out by itself costs the other topics their time.
+// breakers holds a circuit breaker for each busy topic (see [ErrBusy]). While a breaker is open,
+// the topic's rows are deferred without a publish call, because trying each of them would slow down
+// the other topics.
 type breakers struct {
-	least, most time.Duration // between two tries
-	yield       time.Duration // the extra delay of a row that has had its turn
+	least, most time.Duration // minimum and maximum backoff between probes
+	yield       time.Duration // extra delay for a row that has already had its turn
 
 	mu     sync.Mutex
 	topics map[string]*breaker
-	waited map[int64]int // the last attempt of rows that have only ever waited for their topic, by number
+	waited map[int64]int // by Seq, the last attempt of each row that was deferred on every claim
 }
 
-// breaker is one of them.
+// breaker is the circuit breaker of one topic.
 type breaker struct {
-	answers int       // that said so, since one was published
-	until   time.Time // it is open, and the next row is tried then
-	putOff  int       // rows since until was set
-	several bool      // rows were put off the time before
-	said    time.Time // when a line has said so last
+	answers int       // consecutive busy probes since the last successful publish
+	until   time.Time // the breaker is open until this time
+	putOff  int       // rows deferred since until was set
+	several bool      // whether more than one row was deferred in the previous open period
+	said    time.Time // when the busy topic was last logged
 	turns   turns
 }
 
 const (
-	maxTopics = 10_000  // bounds what is remembered of topics
-	maxWaited = 100_000 // and of rows
-	// So many rows come again together, and the next ones so much later: all at once would keep the other topics waiting.
+	maxTopics = 10_000  // maximum number of topics tracked
+	maxWaited = 100_000 // maximum number of rows tracked
+	// Deferred rows become due in groups of wave rows, spaced by the interval between. If they all
+	// became due together, they would delay the other topics.
 	wave, between = 250, 250 * time.Millisecond
 )
 
@@ -43,7 +45,8 @@ func newBreakers(cfg ForwarderConfig) *breakers {
 	}
 }
 
-// open notes that a topic's destination takes nothing, and reports whether a line is to say so: one a minute does for all.
+// open opens the breaker of a busy topic. It reports whether the caller should log the failure,
+// which it allows at most once per minute per topic.
 func (b *breakers) open(topic string) (say bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -55,7 +58,7 @@ func (b *breakers) open(topic string) (say bool) {
 		t = &breaker{}
 		b.topics[topic] = t
 	}
-	if now.After(t.until) { // else one that was on its way says the same
+	if now.After(t.until) { // while open, results of in-flight calls do not extend the backoff
 		t.until = now.Add(grow(b.least, b.most, t.answers))
 		t.answers++
 		t.several, t.putOff = t.putOff > 1, 0
@@ -67,7 +70,7 @@ func (b *breakers) open(topic string) (say bool) {
 	return say
 }
 
-// isOpen reports whether a topic waits.
+// isOpen reports whether the topic's breaker is open.
 func (b *breakers) isOpen(topic string) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -75,7 +78,8 @@ func (b *breakers) isOpen(topic string) bool {
 	return t != nil && time.Now().Before(t.until)
 }
 
-// putOff says how long a row of such a topic waits, and remembers that it was claimed for nothing.
+// putOff returns the delay for a row of a busy topic and records that the row was deferred. refused
+// is true if the publisher returned [ErrBusy] for this row, and false if the row was not tried.
 func (b *breakers) putOff(c Claimed, refused bool) time.Duration {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -96,7 +100,8 @@ func (b *breakers) putOff(c Claimed, refused bool) time.Duration {
 	case t.several && stalled && hadTurn:
 		wait += b.yield
 	case t.several && stalled, !t.several && c.Attempt > stalledAfter:
-		// Forwarders do not share their turns, and a new forwarder has no history, so a fixed order could still starve a row.
+		// Add jitter. Forwarders do not share their turn state, and a new forwarder has none, so a
+		// fixed order could still starve a row.
 		wait += rand.N(2 * gathering)
 	case t.several && refused:
 		wait += b.least
@@ -104,7 +109,7 @@ func (b *breakers) putOff(c Claimed, refused bool) time.Duration {
 	return wait
 }
 
-// close notes that a topic's destination has taken a row.
+// close closes the breaker of the row's topic after the row was published.
 func (b *breakers) close(c Claimed) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -114,7 +119,8 @@ func (b *breakers) close(c Claimed) {
 	}
 }
 
-// onlyWaited reports whether the row is claimed for the first time, or was put off each time before.
+// onlyWaited reports whether this is the row's first claim, or all earlier claims only deferred the
+// row because its topic was busy.
 func (b *breakers) onlyWaited(c Claimed) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -125,7 +131,8 @@ func (b *breakers) waitedOnly(c Claimed) bool {
 	return c.Attempt == 1 || b.waited[c.Lease.Seq] == c.Attempt-1
 }
 
-// leaveWaiting gives a row back, with those behind it, if its topic waits, and reports whether it did.
+// leaveWaiting releases the rows of lane if the first row's topic has an open breaker. It reports
+// whether it released them.
 func (s *session) leaveWaiting(lane []*item) bool {
 	c := lane[0].claimed
 	if !s.f.breakers.isOpen(c.Envelope.Topic) {
@@ -141,7 +148,8 @@ func (s *session) leaveWaiting(lane []*item) bool {
 	return true
 }
 
-// busy gives rows back whose destination takes nothing for now.
+// busy handles an [ErrBusy] failure. It opens the topic's breaker and releases the rows, the first
+// with a delay.
 func (s *session) busy(lane []*item, err error) {
 	c := lane[0].claimed
 	s.f.count(s.f.metrics.Unavailable, c)

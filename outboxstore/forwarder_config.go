@@ -14,51 +14,60 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 )
 
-// ForwarderConfig configures a forwarder. The zero value has every default.
+// ForwarderConfig configures a [Forwarder]. Fields left at their zero value use their defaults.
 type ForwarderConfig struct {
-	// Owner names the forwarder in the table, for people who look. Default: host, process and a
-	// random part.
+	// Owner is the name stored in the rows that this forwarder leases. It is informational only.
+	// Defaults to the host name, the process ID and a random suffix.
 	Owner string
-	// Batch is how many rows one claim leases, 1 to 10,000. A running forwarder holds up to two
-	// batches at a time. Default: 200.
+	// Batch is the claim size: the maximum number of rows that one claim leases. A running
+	// forwarder holds up to twice this many rows. It must be between 1 and 10,000. Defaults to 200.
 	Batch int
-	// BatchBytes limits the payloads and metadata of one claim; see [ClaimRequest.MaxBytes]. A running
-	// forwarder holds at most twice this size plus two messages. Default: 16 MiB.
+	// BatchBytes limits the total size of the payloads and metadata in one claim; see
+	// [ClaimRequest.MaxBytes]. A running forwarder holds at most twice this size plus two messages.
+	// Defaults to 16 MiB.
 	BatchBytes int64
-	// Workers is how many rows are published at a time, 1 to 10,000. A publisher that pipelines
-	// does well with a few hundred. Default: 8.
+	// Workers is the maximum number of concurrent publish calls. A publisher that pipelines its
+	// requests benefits from a few hundred. It must be between 1 and 10,000. Defaults to 8.
 	Workers int
-	// PerKey is how many rows of one ordering key one claim leases where many keys have rows, 1 to
-	// Batch. Where few have, a key may have more. Default: 50, or Batch if that is less.
+	// PerKey limits how many rows of one ordering key a claim leases. If only a few keys have rows,
+	// the forwarder raises the limit to Batch divided by the number of keys. It must be between 1
+	// and Batch. Defaults to 50, or to Batch if that is smaller.
 	PerKey int
-	// Poll is the longest time between two looks for rows of other processes; it is less while
-	// rows come. Default: 1 s.
+	// Poll is the maximum interval between polls for new rows, such as those committed by other
+	// processes. The forwarder polls more often while it keeps finding rows. Defaults to 1 second.
 	Poll time.Duration
-	// Lease is how long rows are held without a sign of life. It is renewed after a quarter. At
-	// least 100 ms; default: 1 min.
+	// Lease is how long claimed rows stay reserved for this forwarder without a renewal. The
+	// forwarder renews its leases every quarter of this duration. It must be at least 100
+	// milliseconds. Defaults to 1 minute.
 	Lease time.Duration
-	// PublishTimeout ends the context of a message that is being published, and how long its lease
-	// is renewed: a publisher that takes no notice of it loses the row to another forwarder once
-	// the lease has run out. Default: 30 s.
+	// PublishTimeout is the timeout for one publish call. When it expires, the forwarder cancels
+	// the message's context and stops renewing the row's lease. If the publisher ignores the
+	// cancellation, another forwarder can claim the row after the lease expires. Defaults to 30
+	// seconds.
 	PublishTimeout time.Duration
-	// DrainTimeout is how long messages that are being published when Run is told to end may go
-	// on. Default: 10 s.
+	// DrainTimeout is the graceful shutdown timeout: how long in-flight publish calls may continue
+	// after the context of Run is canceled. Defaults to 10 seconds.
 	DrainTimeout time.Duration
-	// MaxRejections is the number of refusals and panics at which a row is dead. Default: 5.
+	// MaxRejections is the number of rejections at which a row becomes dead. A publisher panic
+	// counts as a rejection. Defaults to 5.
 	MaxRejections int
-	// MinRetry and MaxRetry bound the delay after a rejection, which doubles. Default: 5 s and
-	// 5 min.
+	// MinRetry and MaxRetry set the exponential backoff after a rejection or a busy destination.
+	// The delay starts at MinRetry and doubles up to MaxRetry, with ±20% jitter. They default to 5
+	// seconds and 5 minutes.
 	MinRetry, MaxRetry time.Duration
-	// MaxPause bounds the pause of claiming while the broker is down, which doubles from 1 s. A row that
-	// fails while nothing tells why is tried again after at most this time. While the database is down the
-	// pause is 5 s at most. Default: 30 s.
+	// MaxPause is the maximum backoff during an outage. While the broker is unavailable, the
+	// forwarder pauses claiming for a period that doubles from 1 second up to MaxPause. The same
+	// backoff applies to a row whose failure cannot be attributed to either the message or the
+	// broker. While the database is unavailable, the backoff is also capped at 5 seconds. Defaults
+	// to 30 seconds.
 	MaxPause time.Duration
-	// DeleteForwarded deletes rows once they are published, so that appending the same message
-	// again is not recognised. Default: they are kept until [Store.Purge] deletes them.
+	// DeleteForwarded deletes rows as soon as they are published. The outbox then cannot detect a
+	// duplicate of a published message. By default, published rows are kept until [Store.Purge]
+	// deletes them.
 	DeleteForwarded bool
-	// Logger takes what an operator should know. It never gets payloads. Default: none.
+	// Logger receives failures and recoveries. Payloads are never logged. Defaults to no logging.
 	Logger watermill.LoggerAdapter
-	// MeterProvider takes the metrics. Default: OpenTelemetry's global one.
+	// MeterProvider receives the metrics. Defaults to OpenTelemetry's global provider.
 	MeterProvider metric.MeterProvider
 }
 

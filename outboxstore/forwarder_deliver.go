@@ -9,19 +9,20 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 )
 
-// Metadata under which a published message carries what its envelope says besides: each only when
-// the producer set it, and never in the place of a key of the producer's own.
+// Metadata keys that the forwarder adds to a published message. A key is added only if the
+// corresponding envelope field is set. It never overwrites an entry that the producer set.
 const (
-	// MetadataContentType is the envelope's ContentType.
+	// MetadataContentType is the key for [Envelope.ContentType].
 	MetadataContentType = "watermill-inbox-content-type"
-	// MetadataSource is the envelope's Source.
+	// MetadataSource is the key for [Envelope.Source].
 	MetadataSource = "watermill-inbox-source"
-	// MetadataOccurredAt is the envelope's OccurredAt, as time.RFC3339Nano in UTC.
+	// MetadataOccurredAt is the key for [Envelope.OccurredAt], formatted as time.RFC3339Nano in
+	// UTC.
 	MetadataOccurredAt = "watermill-inbox-occurred-at"
 )
 
-// outgoing makes the message that the publisher gets: a fresh one each time, because publishers may
-// change what they are given. Its context carries the envelope, for [FromMessage].
+// outgoing builds the message to pass to the publisher. It returns a new copy on each call, because
+// publishers may modify the message. The message's context carries the envelope for [FromMessage].
 func outgoing(ctx context.Context, e Envelope) *message.Message {
 	m := message.NewMessage(e.Message.UUID, slices.Clone(e.Message.Payload))
 	m.Metadata = maps.Clone(e.Message.Metadata)
@@ -40,16 +41,18 @@ func outgoing(ctx context.Context, e Envelope) *message.Message {
 	return m
 }
 
-// publish hands one row on. ctx ends when the forwarder can wait no longer. The
-// message's context ends then too, or after PublishTimeout, but not when the publisher has returned:
-// an in-process broker may hand it on to the handler.
+// publish passes one row to the publisher. The message's context is canceled if the call exceeds
+// PublishTimeout, or if ctx is canceled during the call, which happens when the drain times out.
+//
+// The context is not canceled when the publisher returns, because an in-process broker may pass it
+// to a handler.
 func (f *Forwarder) publish(ctx context.Context, c Claimed) (err error) {
 	own, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	timer := time.AfterFunc(f.cfg.PublishTimeout, cancel)
 	defer timer.Stop()
 	defer context.AfterFunc(ctx, cancel)()
 	ctx, end := f.span(own, c)
-	outcome := "panic" // unless the publisher returns
+	outcome := "panic" // overwritten if the publisher returns
 	defer func() { end(outcome, err) }()
 	err = f.deliver(ctx, outgoing(ctx, c.Envelope), c)
 	outcome = "published"

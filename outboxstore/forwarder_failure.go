@@ -2,27 +2,37 @@ package outboxstore
 
 import "errors"
 
-// What a publisher may say of a failure, for the [Forwarder]. A failure that says nothing is a
-// rejection only if another row was published meanwhile; otherwise the broker counts as down.
+// Error classes that tell the [Forwarder] how to handle a publisher's error. A publisher classifies
+// an error with [Rejected], [Unavailable] or [Busy].
+//
+// An unclassified error counts as a rejection only if another message was published after the
+// failed one was claimed, which shows that the broker is available. Otherwise the message is
+// retried without counting a rejection. After 10 consecutive unclassified errors, the forwarder
+// treats the broker as unavailable.
 var (
-	// ErrRejected is the class of failures that are the message's fault: it is too large, its
-	// exchange does not exist, nothing is bound to it. It spends a rejection.
+	// ErrRejected indicates a failure caused by the message, for example because it is too large,
+	// its exchange does not exist, or no queue is bound for it. It counts toward
+	// [ForwarderConfig.MaxRejections].
 	ErrRejected = errors.New("outboxstore: the message was rejected")
-	// ErrUnavailable is the class of failures that are not: the broker is down, or blocks its
-	// publishers. It spends nothing; claiming pauses.
+	// ErrUnavailable indicates an outage: the broker is down or is blocking publishers. It does not
+	// count as a rejection. The forwarder pauses claiming and retries with backoff.
 	ErrUnavailable = errors.New("outboxstore: the broker is unavailable")
-	// ErrBusy is the class of failures of one destination, such as a queue that is full, while the broker takes messages
-	// for others. It spends nothing; the row is tried again after a delay that grows, and the others go on.
+	// ErrBusy indicates that one destination, such as a full queue, is temporarily not accepting
+	// messages while the broker is available. It does not count as a rejection. The forwarder
+	// retries that topic with backoff and continues to publish other topics.
 	ErrBusy = errors.New("outboxstore: the message's destination takes nothing for now")
 )
 
-// Rejected marks err, unless nil, as an [ErrRejected]. Its text stays as it is.
+// Rejected wraps err so that it matches [ErrRejected], without changing its text. It returns nil if
+// err is nil.
 func Rejected(err error) error { return classify(err, ErrRejected) }
 
-// Unavailable marks err, unless nil, as an [ErrUnavailable]. Its text stays as it is.
+// Unavailable wraps err so that it matches [ErrUnavailable], without changing its text. It returns
+// nil if err is nil.
 func Unavailable(err error) error { return classify(err, ErrUnavailable) }
 
-// Busy marks err, unless nil, as an [ErrBusy]. Its text stays as it is.
+// Busy wraps err so that it matches [ErrBusy], without changing its text. It returns nil if err is
+// nil.
 func Busy(err error) error { return classify(err, ErrBusy) }
 
 func classify(err, class error) error {
@@ -37,5 +47,5 @@ type classified struct {
 	class error
 }
 
-// Unwrap gives the failure and its class.
+// Unwrap returns the original error and its class.
 func (c *classified) Unwrap() []error { return []error{c.error, c.class} }

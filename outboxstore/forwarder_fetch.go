@@ -12,7 +12,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/timeutil"
 )
 
-// fetch claims rows and hands them to the workers until ctx ends.
+// fetch claims rows and queues them for the workers until ctx is canceled.
 func (r *run) fetch(ctx context.Context) {
 	cfg := r.f.cfg
 	idle, maxRows := 0, cfg.Batch
@@ -47,14 +47,14 @@ func (r *run) fetch(ctx context.Context) {
 		if full {
 			continue
 		}
-		// A commit of this process, a key that may go on, or the next look.
+		// Wait for a local commit, an unblocked ordering key or the next poll.
 		timeutil.Sleep(ctx, grow(max(cfg.Poll/16, time.Millisecond), cfg.Poll, idle), r.f.source.Wake(), r.again)
 		idle++
 	}
 }
 
-// next says how many rows may be claimed now; none until the time given has passed, or there is
-// room.
+// next returns the limits for the next claim. If limit is 0, the caller must not claim yet. It
+// should call next again after wait, or earlier if rows are finished.
 func (r *run) next() (limit, perKey int, wait time.Duration) {
 	cfg := r.f.cfg
 	r.mu.Lock()
@@ -63,7 +63,9 @@ func (r *run) next() (limit, perKey int, wait time.Duration) {
 	if v.down {
 		if r.pauseEnd.IsZero() {
 			steps := v.downs - 1
-			if v.untried { // the broker may be up, and these rows be refused: the others behind them have their turn first
+			// The broker may be available and rejecting only these rows. Use the shortest pause
+			// until the other rows have been tried.
+			if v.untried {
 				steps, v.untried = 0, false
 			}
 			r.pauseEnd = time.Now().Add(grow(min(time.Second, cfg.MaxPause), cfg.MaxPause, steps))
@@ -75,15 +77,15 @@ func (r *run) next() (limit, perKey int, wait time.Duration) {
 	}
 	r.pauseEnd = time.Time{}
 	switch {
-	case v.downs > 0 && r.queued > 0: // a probe is under way
+	case v.downs > 0 && r.queued > 0: // a probe of the broker is in progress
 		return 0, 0, cfg.Poll
 	case v.downs > 0:
 		return min(probes, cfg.Batch), 1, 0
 	case len(r.held) > cfg.Batch || r.atByteLimit():
 		return 0, 0, cfg.Poll
 	}
-	// Where few keys have rows, each may have more of a claim: a lane that is claimed anew every few
-	// rows waits more than it publishes.
+	// With few ordering keys, give each key a larger share of the claim. Otherwise a key would
+	// spend more time waiting for claims than publishing.
 	return cfg.Batch, max(cfg.PerKey, cfg.Batch/max(1, r.keys)), 0
 }
 
@@ -101,7 +103,8 @@ func sizes(items iter.Seq[*item]) (total, largest int64) {
 	return total, largest
 }
 
-// distinctKeys counts the ordering keys of a claim. A row without one stands for many.
+// distinctKeys returns the number of ordering keys in a claim. If any row has no key, it returns
+// the number of rows.
 func distinctKeys(items []*item) int {
 	keys := map[string]bool{}
 	for _, it := range items {
@@ -114,13 +117,14 @@ func distinctKeys(items []*item) int {
 	return len(keys)
 }
 
-// gathering is how long an outcome may wait for others before it is written. Each write is a commit,
-// which costs more than the rows in it where they are few. Nobody waits for it: the message is published.
+// gathering is how long an outcome may be buffered so that it can be written together with others.
+// Each write needs a commit, which dominates the cost of a small write. The buffering does not
+// delay the message, which is already published.
 const gathering = 50 * time.Millisecond
 
-// write writes outcomes into the table as they come, together with those that come a moment later or
-// while it writes, so that the batches grow with the load. When nothing is being published it writes
-// at once: a key may go on then.
+// write records outcomes in the table until ctx is canceled. It combines outcomes that arrive
+// within [gathering] or during the previous write, so writes grow with the load. If no publish call
+// is in progress, it writes immediately, because that may unblock an ordering key.
 func (r *run) write(ctx context.Context) {
 	var trouble trouble
 	for {
@@ -146,14 +150,16 @@ func (r *run) write(ctx context.Context) {
 	}
 }
 
-// gathers reports whether more outcomes are about to come than there are.
+// gathers reports whether to wait for more outcomes before writing. That is the case while workers
+// are publishing, less than half a claim is buffered, and the forwarder is not stopping.
 func (r *run) gathers() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.active > 0 && 2*len(r.out.complete) < r.f.cfg.Batch && !r.stopping
 }
 
-// keep renews the leases, after a quarter of their time or, when that failed, after an eighth.
+// keep renews the leases every quarter of the lease duration. After a failed renewal, it retries
+// after an eighth.
 func (r *run) keep(ctx context.Context) {
 	cfg := r.f.cfg
 	wait := cfg.Lease / 4
@@ -173,11 +179,13 @@ func (r *run) keep(ctx context.Context) {
 	}
 }
 
-// databasePause bounds the pause while the database is away: after a failover work goes on at once.
+// databasePause is the maximum backoff while the database is unavailable. It is short so that work
+// resumes quickly after a failover.
 const databasePause = 5 * time.Second
 
-// trouble counts the failures of one kind in a row. The database may be down for long: after some failures only
-// every sixth is logged, about twice a minute.
+// trouble counts consecutive failures of one database operation. To limit logging during a long
+// outage, only the first five failures and then every sixth are logged. At the maximum backoff,
+// that is about twice a minute.
 type trouble int
 
 func (t *trouble) failed(f *Forwarder, text string, err error) (pause time.Duration) {

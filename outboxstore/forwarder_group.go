@@ -9,23 +9,26 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 )
 
-// EachPublisher is a publisher that says of each of several messages what became of it, as that of
-// package rabbitmq does. A running forwarder hands it rows without an ordering key together, which
-// costs less than a call a row.
+// EachPublisher is a publisher that can publish several messages in one call and return a separate
+// result for each. The publisher of package rabbitmq implements it.
+//
+// [Forwarder.Run] uses PublishEach for messages without an ordering key, which is cheaper than one
+// Publish call per message.
 type EachPublisher interface {
 	message.Publisher
-	// PublishEach publishes messages to a topic and returns one error, or nil, for each.
+	// PublishEach publishes messages to topic. It returns one error per message, in the same order,
+	// with nil for each message that was published.
 	PublishEach(topic string, messages ...*message.Message) []error
 }
 
-// groupSize is how many rows go to an [EachPublisher] in one call.
+// groupSize is the maximum number of rows in one call to an [EachPublisher].
 const groupSize = 64
 
-// entries sorts claimed rows into what one worker takes at a time: the rows of an ordering key, those
-// that an [EachPublisher] gets together, or a single row.
+// entries splits claimed rows into entries for the worker queue. An entry contains the rows of one
+// ordering key, a group of rows for an [EachPublisher], or a single row.
 func (r *run) entries(items []*item) (entries [][]*item) {
 	type kind struct{ ordering, topic string }
-	growing := map[kind]int{} // the place of the entry that takes more
+	growing := map[kind]int{} // index of the entry that is currently being filled
 	for _, it := range items {
 		k, most := kind{ordering: it.claimed.Envelope.OrderingKey}, len(items)
 		if k.ordering == "" {
@@ -46,8 +49,9 @@ func (r *run) entries(items []*item) (entries [][]*item) {
 	return r.cutLast(entries)
 }
 
-// cutLast makes one entry, the last, of those for which the broker was down again and again: it may be down because of
-// one of them. One worker takes them one by one, those with the most failures last, so that the others get through.
+// cutLast merges the entries whose first row has failed with [ErrUnavailable] at least twice into a
+// single, final entry, because one of those rows may be causing the outage. One worker publishes
+// them in sequence, those with the most failures last, so that the other rows are published first.
 func (r *run) cutLast(entries [][]*item) [][]*item {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -67,13 +71,14 @@ func (r *run) cutLast(entries [][]*item) [][]*item {
 	return append(entries, slices.Concat(again...))
 }
 
-// joins reports whether a row may be published together with others. One that was tried before goes by
-// itself: a publisher may have panicked on it, and the next panic must be counted against it alone.
+// joins reports whether a row can be grouped with others for PublishEach. A row that may have been
+// tried before is published individually, unless its topic was only busy. The row may have caused a
+// publisher panic, and the next panic must be attributed to the right row.
 func (r *run) joins(it *item) bool {
 	return r.f.each != nil && it.claimed.Fault == nil && r.f.breakers.onlyWaited(it.claimed)
 }
 
-// group publishes rows of one topic in one call.
+// group publishes rows of one topic with a single PublishEach call.
 func (r *run) group(publishing context.Context, group []*item) {
 	r.begin()
 	defer r.end()
@@ -121,5 +126,5 @@ func (r *run) group(publishing context.Context, group []*item) {
 	}
 }
 
-// errNoAnswer stands for what a publisher has not said of a message.
+// errNoAnswer is used for a message for which PublishEach returned no result.
 var errNoAnswer = errors.New("outboxstore: the publisher returned fewer answers than it was given messages")

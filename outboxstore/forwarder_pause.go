@@ -5,12 +5,13 @@ import (
 	"time"
 )
 
-// grow doubles from low with every step, up to high, and takes 20 % more or less at random, so that
-// what failed together does not come back together. It is never below 80 % of low nor above high.
+// grow returns an exponential backoff delay: low, doubled steps times and capped at high. It adds
+// ±20% jitter so that operations that failed together are not retried together. The result is never
+// below 80% of low or above high.
 func grow(low, high time.Duration, steps int) time.Duration {
 	d := low
 	for ; steps > 0 && d < high; steps-- {
-		if d *= 2; d <= 0 { // more than a Duration holds
+		if d *= 2; d <= 0 { // overflow
 			d = high
 		}
 	}

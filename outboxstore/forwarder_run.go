@@ -11,15 +11,19 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/timeutil"
 )
 
-// Run publishes until ctx ends. It survives failures of the database and of the broker: it pauses
-// and goes on by itself. When ctx ends it claims nothing more, lets what is being published come to
-// its end, at most DrainTimeout, writes everything back and gives the rest back, at most 5 s later; then it returns
-// nil, or what could not be written. Nothing that it started goes on, except a publisher that does
-// not return.
+// Run publishes messages until ctx is canceled. If the database or the broker is unavailable, Run
+// retries with backoff instead of returning.
 //
-// When the publisher panics, Run drains in the same way and panics on in the caller's goroutine;
-// the row itself stays leased until its lease expires. Run may be called again after it has
-// returned; while it runs, another call returns [ErrRunning].
+// When ctx is canceled, Run shuts down gracefully. It stops claiming and waits up to DrainTimeout
+// for in-flight publish calls. It then records the outcomes and releases the remaining rows, which
+// can take up to 5 more seconds. Run returns nil, or an error if those writes failed. No goroutine
+// outlives Run unless a publish call is stuck.
+//
+// If the publisher panics, Run shuts down in the same way and then panics in the caller's
+// goroutine. The row that caused the panic stays leased until its lease expires, unless the panic
+// makes it dead.
+//
+// Run can be called again after it has returned. A concurrent call returns [ErrRunning].
 func (f *Forwarder) Run(ctx context.Context) error {
 	if err := f.validate(); err != nil {
 		return err
@@ -61,29 +65,34 @@ func (f *Forwarder) Run(ctx context.Context) error {
 	return err
 }
 
-// lastWrites is how long after the drain the outcomes may take to be written.
+// lastWrites is the time allowed after DrainTimeout for writing the final outcomes.
 const lastWrites = 5 * time.Second
 
-// run is a session with workers. Four things go on at a time: fetch claims rows and queues them, the workers publish them, write
-// puts the outcomes into the table, and keep renews the leases.
+// run is the state of one Run call: a session and its workers. Four activities run concurrently:
+//
+//   - fetch claims rows and queues them.
+//   - The workers publish the queued rows.
+//   - write records the outcomes in the table.
+//   - keep renews the leases.
 type run struct {
 	*session
-	queue chan []*item // see [run.entries]; it fills only with what was lost meanwhile: see [run.next]
-	quiet wake         // nothing is being published
+	queue chan []*item // see [run.entries]; [run.next] keeps it from filling unless leases are lost
+	quiet wake         // signaled when no worker is publishing
 
 	workers     sync.WaitGroup
-	started     int // workers
+	started     int // number of workers started
 	startWorker func()
 
 	// Guarded by the session's lock.
-	queued, active int // entries that wait, and that a worker has
-	keys           int // ordering keys in the last claim
+	queued, active int // number of entries in the queue, and being published
+	keys           int // number of ordering keys in the last nonempty claim
 	stopping       bool
 	panicking      any
 	pauseEnd       time.Time
 }
 
-// worker publishes what comes until the queue is closed. A panic ends Run.
+// worker publishes queued entries until the queue is closed. If the publisher panics, worker stops
+// Run.
 func (r *run) worker(publishing context.Context, stop context.CancelFunc) {
 	returned := false
 	defer func() {
@@ -113,7 +122,8 @@ func (r *run) worker(publishing context.Context, stop context.CancelFunc) {
 	returned = true
 }
 
-// lane publishes rows of one key in order, or a single row.
+// lane publishes rows one at a time, in order, and stops at the first failure. The rows usually
+// share an ordering key.
 func (r *run) lane(publishing context.Context, lane []*item) {
 	r.begin()
 	defer r.end()
@@ -129,7 +139,7 @@ func (r *run) lane(publishing context.Context, lane []*item) {
 	}
 }
 
-// begin counts an entry as being published, end as done.
+// begin records that a worker has taken an entry from the queue. It must be paired with end.
 func (r *run) begin() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -154,8 +164,8 @@ func (r *run) mustStop() bool {
 	return r.stopping || r.verdict.down
 }
 
-// enqueue hands rows to the workers, of which there are as many as were needed at a time: hundreds may be
-// allowed, and the garbage collector looks at each.
+// enqueue queues rows for the workers. It starts workers only on demand, because Workers can be in
+// the hundreds and the garbage collector scans every goroutine's stack.
 func (r *run) enqueue(ctx context.Context, items []*item) {
 	entries := r.entries(items)
 	r.mu.Lock()
@@ -168,13 +178,14 @@ func (r *run) enqueue(ctx context.Context, items []*item) {
 	for _, rows := range entries {
 		select {
 		case r.queue <- rows:
-		case <-ctx.Done(): // it is full of rows whose leases were lost while every worker hung
+		case <-ctx.Done(): // the queue can fill with rows whose leases expired while all workers were stuck
 			r.giveBack(rows)
 		}
 	}
 }
 
-// stopQueue gives back what waits and ends the workers once they are done.
+// stopQueue closes the queue and releases the rows in it. Each worker exits after its current
+// publish call.
 func (r *run) stopQueue() {
 	r.mu.Lock()
 	r.stopping = true
@@ -185,8 +196,8 @@ func (r *run) stopQueue() {
 	}
 }
 
-// waitFor waits for the workers until the end of the drain. Then it ends their publications, and
-// waits a moment more for those that take notice.
+// waitFor waits until the workers exit or the drain deadline end passes. At the deadline, it
+// cancels their publish calls and waits one more second for them to return.
 func (r *run) waitFor(end time.Time, abort context.CancelFunc) {
 	done := make(chan struct{})
 	go func() { r.workers.Wait(); close(done) }()
@@ -204,7 +215,8 @@ func (r *run) waitFor(end time.Time, abort context.CancelFunc) {
 	r.f.logError("publisher does not return; the rows it has come again when their leases expire", nil, nil)
 }
 
-// lastFlush writes what is left, again and again until the end of the drain, and at least once.
+// lastFlush writes the remaining outcomes. It makes at least one attempt and retries until the
+// drain deadline end.
 func (r *run) lastFlush(ctx context.Context, end time.Time) error {
 	for {
 		err := r.flush(ctx)

@@ -7,33 +7,35 @@ import (
 	"time"
 )
 
-// session is what one Run or RunOnce holds: the rows under lease, and what became of them. Its
-// methods are safe for concurrent use.
+// session is the state of one Run or RunOnce call: the leased rows and their outcomes. It is shared
+// between goroutines and guarded by mu.
 type session struct {
 	f *Forwarder
 
 	mu        sync.Mutex
-	held      map[int64]*item // by number; until the outcome is in the table
-	out       outcomes        // to be written
+	held      map[int64]*item // leased rows by Seq, kept until their outcome is written
+	out       outcomes        // outcomes not yet written
 	published int64
 	verdict   verdict
-	ending    context.Context // ends before the publisher's does, at the beginning of the drain
-	cuts      map[int64]int   // how often the broker was down for a row that is not published yet
-	renewed   time.Time       // when the leases were claimed or renewed last
+	ending    context.Context // canceled when the drain begins, before publish calls are canceled
+	cuts      map[int64]int   // by Seq, the number of ErrUnavailable failures of each unpublished row
+	renewed   time.Time       // when the leases were last claimed or renewed
 
-	writing sync.Mutex // one write at a time: renewal and outcome would lock rows in different order
-	changed wake       // something is to be written
-	room    wake       // something has been written, so fewer rows are held
-	again   wake       // more may be due than the last claim saw: a key went on, or the broker is back
+	writing sync.Mutex // serializes renewals and outcome writes, which lock rows in different orders
+	changed wake       // signaled when there are outcomes to write
+	room    wake       // signaled when outcomes were written, so fewer rows are held
+	again   wake       // signaled to claim early, such as when a key is unblocked or the broker recovers
 }
 
 func newSession(ctx context.Context, f *Forwarder) *session {
 	return &session{f: f, ending: ctx, held: map[int64]*item{}, cuts: map[int64]int{}, changed: newWake(), room: newWake(), again: newWake()}
 }
 
-// claim leases rows and takes them into the session.
+// claim leases rows and adds them to the session.
 func (s *session) claim(ctx context.Context, limit, perKey int) ([]*item, error) {
-	start := time.Now() // before the database's clock is read, so the lease lasts at least as long as is reckoned here
+	// Read the local clock before the database reads its clock, so that the local estimate of the
+	// lease's expiry is never late.
+	start := time.Now()
 	claimed, err := s.f.source.Claim(ctx, ClaimRequest{
 		Owner: s.f.cfg.Owner, Limit: limit, Lease: s.f.cfg.Lease, PerKey: min(perKey, limit), MaxBytes: s.f.cfg.BatchBytes,
 	})
@@ -51,10 +53,13 @@ func (s *session) claim(ctx context.Context, limit, perKey int) ([]*item, error)
 	for _, c := range claimed {
 		key := c.Envelope.OrderingKey
 		if earlier := s.held[c.Lease.Seq]; earlier != nil && !earlier.started.IsZero() {
-			// Its lease has run out while a publisher of this process still has it: the publisher hangs, or the
-			// database was away and the lease could not be renewed. Another worker might hang as well,
-			// until none is left. It comes again soon: the answer may be here by then.
-			// The inbox can also make a row due just before its delivery returns, so the delay grows with the time taken.
+			// This process is still publishing the row under an expired lease. Either the publisher
+			// is stuck, or the database was unavailable and the renewal failed. Publishing the row
+			// again could eventually block every worker, so release it with a delay, during which
+			// the first call may return.
+			//
+			// The inbox can also make a row due just before its delivery returns. The delay
+			// therefore starts short and grows with the duration of the call.
 			delay := min(max(time.Since(earlier.started), gathering), s.f.cfg.Lease/4)
 			time.AfterFunc(delay+2*gathering, s.again.signal)
 			s.out.release = append(s.out.release, Release{Lease: c.Lease, Delay: delay})
@@ -62,11 +67,11 @@ func (s *session) claim(ctx context.Context, limit, perKey int) ([]*item, error)
 			s.changed.signal()
 			continue
 		}
-		if behind[key] { // it must not overtake
+		if behind[key] { // it must not overtake the earlier row of its key
 			s.out.release = append(s.out.release, Release{Lease: c.Lease})
 			continue
 		}
-		age := c.Until.Add(-s.f.cfg.Lease).Sub(c.Envelope.DueAt) // both by the database's clock
+		age := c.Until.Add(-s.f.cfg.Lease).Sub(c.Envelope.DueAt) // both times come from the database clock
 		it := &item{claimed: c, bytes: c.bytes(), due: start.Add(-age), until: start.Add(s.f.cfg.Lease), before: s.published}
 		items = append(items, it)
 		s.held[c.Lease.Seq] = it
@@ -74,9 +79,9 @@ func (s *session) claim(ctx context.Context, limit, perKey int) ([]*item, error)
 	return items, nil
 }
 
-// one publishes the first row of a lane, and reports whether the next one may follow. When it
-// fails, the others are not published either: they are given back, or wait with it for the verdict. ctx is the
-// publisher's and ends only when the session can wait for it no longer.
+// one publishes the first row of lane and reports whether the caller can continue with the next
+// row. If the row fails, the later rows are not published. They are released, or held until the
+// failure is classified; see [verdict]. ctx is canceled only when the drain times out.
 func (s *session) one(ctx context.Context, lane []*item) bool {
 	it := lane[0]
 	it.behind = lane[1:]
@@ -93,7 +98,7 @@ func (s *session) one(ctx context.Context, lane []*item) bool {
 	}
 	returned := false
 	defer func() {
-		if !returned { // a panic, or runtime.Goexit: seen here, and it goes on
+		if !returned { // record a panic or runtime.Goexit without recovering from it
 			s.panicked(lane)
 		}
 	}()
@@ -102,8 +107,9 @@ func (s *session) one(ctx context.Context, lane []*item) bool {
 	return s.finish(ctx, lane, err)
 }
 
-// start reports whether the row is still held, and marks it as being published. A process that was
-// stopped for longer than the lease must not publish what another one has published since.
+// start marks the row as being published. It returns false if the row is no longer queued or its
+// lease may have expired. A process that was suspended for longer than the lease must not publish a
+// row that another process has taken over.
 func (s *session) start(it *item) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -114,7 +120,8 @@ func (s *session) start(it *item) bool {
 	return true
 }
 
-// finish records what became of a publication.
+// finish records the result of publishing the first row of lane. It reports whether the row was
+// published.
 func (s *session) finish(ctx context.Context, lane []*item, err error) (goOn bool) {
 	it := lane[0]
 	s.mu.Lock()
@@ -142,11 +149,11 @@ func (s *session) finish(ctx context.Context, lane []*item, err error) (goOn boo
 	case errors.Is(err, ErrUnavailable):
 		s.f.count(s.f.metrics.Unavailable, it.claimed)
 		s.cuts[it.claimed.Lease.Seq]++
-		s.release(lane, 0) // due as before: its age tells how long nothing has been published
+		s.release(lane, 0) // keep the due time, so that the row's age reflects the outage
 		s.goDown(err)
 	case errors.Is(err, context.Canceled) && (ctx.Err() != nil || s.f.subject.consumer != ""):
-		s.release(lane, 0) // interrupted: that says nothing of the row
-	case ctx.Err() != nil: // the publisher has words of its own for that
+		s.release(lane, 0) // an interrupted call is not a rejection
+	case ctx.Err() != nil: // the publisher may report the cancellation with a different error
 		s.release(lane, 0)
 	default:
 		s.suspect(lane, err)
@@ -154,8 +161,9 @@ func (s *session) finish(ctx context.Context, lane []*item, err error) (goOn boo
 	return false
 }
 
-// panicked counts the panic against the row, and leaves its lease to expire: this process may be
-// about to end, and the row had better not follow it at once into the next one.
+// panicked counts a publisher panic as a rejection of the first row and releases the other rows.
+// The first row stays leased until its lease expires, so that it does not immediately crash another
+// process too.
 func (s *session) panicked(lane []*item) {
 	it := lane[0]
 	s.f.count(s.f.metrics.Panics, it.claimed)
@@ -170,7 +178,7 @@ func (s *session) panicked(lane []*item) {
 
 var errPanic = errors.New("outboxstore: the publisher panicked")
 
-// markDead makes a row dead that cannot be decoded, so that it holds up no other.
+// markDead marks a row that cannot be decoded as dead, so that it does not block other rows.
 func (s *session) markDead(it *item, fault error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -182,14 +190,14 @@ func (s *session) markDead(it *item, fault error) {
 	s.out.reject = append(s.out.reject, Rejection{Lease: it.claimed.Lease, Error: fault.Error(), Allowed: 1})
 }
 
-// giveBack releases rows that wait.
+// giveBack releases those of the items that are still queued.
 func (s *session) giveBack(items []*item) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.releaseWaiting(items)
 }
 
-// giveBackAll releases everything that is not being published and has no outcome.
+// giveBackAll releases every row that is not being published and has no outcome.
 func (s *session) giveBackAll() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -201,7 +209,8 @@ func (s *session) giveBackAll() {
 	}
 }
 
-// releaseWaiting is giveBack for a caller that holds the lock, as do those of all methods below.
+// releaseWaiting is like giveBack, but the caller must hold s.mu. The same applies to the remaining
+// methods in this file.
 func (s *session) releaseWaiting(items []*item) {
 	for _, it := range items {
 		if it.waits() {
@@ -211,7 +220,7 @@ func (s *session) releaseWaiting(items []*item) {
 	s.changed.signal()
 }
 
-// release gives rows back, the first one after a delay.
+// release schedules the rows for release. The delay applies only to the first row.
 func (s *session) release(lane []*item, delay time.Duration) {
 	for i, it := range lane {
 		if i > 0 {
@@ -222,12 +231,12 @@ func (s *session) release(lane []*item, delay time.Duration) {
 	}
 }
 
-// reject counts a refusal of the first row and gives the others back.
+// reject counts a rejection of the first row and releases the other rows.
 func (s *session) reject(lane []*item, err error) {
 	c, cfg := lane[0].claimed, s.f.cfg
 	s.f.count(s.f.metrics.Rejected, c)
 	fields := s.f.fields(c)
-	fields["rejections"] = c.Rejections + 1 // with this one, as the row will say
+	fields["rejections"] = c.Rejections + 1 // include this rejection, to match the stored count
 	if c.Rejections+1 >= cfg.MaxRejections {
 		s.f.count(s.f.metrics.Dead, c)
 		s.f.logError("message was refused too often and is dead", brief(err), fields)

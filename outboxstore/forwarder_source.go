@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// Source is what a [Forwarder] needs of an outbox: [Store] and [Memory] have it. The methods are
-// described at [Store].
+// Source is the outbox interface that a [Forwarder] uses. [Store] and [Memory] implement it. See
+// [Store] for the documentation of each method.
 type Source interface {
 	Claim(ctx context.Context, request ClaimRequest) ([]Claimed, error)
 	Complete(ctx context.Context, leases []Lease, keep bool) (int, error)

@@ -8,15 +8,15 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/telemetry"
 )
 
-// subject says how a forwarder speaks of what it does: to operators in its log lines, and in the
-// names of its metrics and spans.
+// subject holds the names that a forwarder uses in logs, metrics and spans. They differ between the
+// outbox and an inbox queue.
 type subject struct {
-	noun     string // what the rows are of, as a sentence begins with it
-	metrics  string // what the names of the metrics begin with
-	label    string // what metrics and log lines are told apart by
-	consumer string // the value of label; none: the row's topic
-	system   string // the broker, as OpenTelemetry's conventions for messaging call it
-	span     string // the operation; the topic follows in the span's name
+	noun     string // first word of log messages: "Outbox" or "Inbox"
+	metrics  string // prefix of metric names
+	label    string // metric attribute and log field: "topic" or "consumer"
+	consumer string // value of label; if empty, the row's topic is used
+	system   string // value of OpenTelemetry's messaging.system attribute
+	span     string // operation name; a span is named after the operation and the topic
 	kind     trace.SpanKind
 }
 
@@ -30,7 +30,7 @@ func ofConsumer(name string) subject {
 	}
 }
 
-// of is what the row belongs to.
+// of returns the label value for a row: the consumer, or the row's topic for the outbox.
 func (s subject) of(c Claimed) string {
 	if s.consumer != "" {
 		return s.consumer
@@ -38,7 +38,7 @@ func (s subject) of(c Claimed) string {
 	return c.Envelope.Topic
 }
 
-// fields adds the consumer, if there is one, to those of a log line.
+// fields returns the given log fields with the consumer added, if there is one.
 func (s subject) fields(fields watermill.LogFields) watermill.LogFields {
 	if s.consumer == "" {
 		return fields
@@ -46,7 +46,7 @@ func (s subject) fields(fields watermill.LogFields) watermill.LogFields {
 	return watermill.LogFields{s.label: s.consumer}.Add(fields)
 }
 
-// attributes are the span attributes of a row.
+// attributes returns the span attributes of a row.
 func (s subject) attributes(c Claimed) []attribute.KeyValue {
 	operation := "send"
 	if s.kind == trace.SpanKindConsumer {

@@ -11,7 +11,8 @@ import (
 	"go.opentelemetry.io/otel/trace"
 )
 
-// errorType is one of few values, as the conventions have it.
+// errorType returns the error.type attribute for err. OpenTelemetry's conventions require a small
+// set of values.
 func errorType(err error) string {
 	for name, class := range map[string]error{"rejected": ErrRejected, "unavailable": ErrUnavailable, "busy": ErrBusy} {
 		if errors.Is(err, class) {
@@ -21,7 +22,8 @@ func errorType(err error) string {
 	return "_OTHER"
 }
 
-// span starts the span of one publication, a child of the producer's.
+// span starts the span for publishing one row, as a child of the producer's span. The returned
+// function ends it.
 func (f *Forwarder) span(ctx context.Context, c Claimed) (context.Context, func(outcome string, err error)) {
 	ctx = otel.GetTextMapPropagator().Extract(ctx, propagation.MapCarrier(c.Envelope.Message.Metadata))
 	ctx, span := f.tracer.Start(ctx, f.subject.span+" "+c.Envelope.Topic, trace.WithSpanKind(f.subject.kind))

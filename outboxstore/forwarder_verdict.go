@@ -7,19 +7,24 @@ import (
 	"github.com/ThreeDotsLabs/watermill"
 )
 
-// verdict is how a session tells a message that is refused from a broker that is down, where the
-// publisher does not say. A row that fails is suspected, and its key waits with it. Another row
-// that is published meanwhile proves that the broker is up, so the row is to blame. When probes
-// many rows fail in a row, or the publisher says that the broker is down, nobody is. When nothing
-// is left to try, the rows are tried again later, with no blame and no end.
+// verdict is the state that a session uses to distinguish a rejection from an outage when the
+// publisher returns an unclassified error. The failed row becomes a suspect and blocks its ordering
+// key until one of the following happens:
+//
+//   - Another row is published after the suspect was claimed. The broker is available, so the
+//     failure counts as a rejection.
+//   - The number of consecutive unclassified failures reaches [probes], or the publisher returns
+//     [ErrUnavailable]. This is an outage, and no rejection is counted.
+//   - No other row is left to try. The suspect is retried later, without a rejection and with no
+//     limit on retries.
 type verdict struct {
 	suspects []suspicion
-	fails    int // unexplained failures since something was published
+	fails    int // unclassified failures since the broker last responded or the last pause ended
 	down     bool
-	downs    int            // times that the broker was found to be down since something was published
-	untried  bool           // the last row that failed without a reason had not been tried before
-	tried    map[int64]bool // those that have failed so since something was published
-	err      error          // what stopped the publishing, if nothing was published since
+	downs    int            // outages detected since the broker last responded
+	untried  bool           // whether the last unclassified failure was that row's first
+	tried    map[int64]bool // rows with an unclassified failure since the broker last responded
+	err      error          // the error that stopped publishing; nil once the broker responds
 }
 
 type suspicion struct {
@@ -28,10 +33,11 @@ type suspicion struct {
 	since time.Time
 }
 
-// probes is how many rows are tried to find out whether the broker is up.
+// probes is the number of rows that are tried to determine whether the broker is available.
 const probes = 10
 
-// suspect records a failure that says nothing. The caller holds the session's lock, here and below.
+// suspect records an unclassified failure. The caller must hold s.mu, as for all methods in this
+// file except judge and judgeLate.
 func (s *session) suspect(lane []*item, err error) {
 	v := &s.verdict
 	s.f.count(s.f.metrics.Unclassified, lane[0].claimed)
@@ -53,10 +59,11 @@ func (s *session) suspect(lane []*item, err error) {
 	}
 }
 
-// maxCuts bounds what is remembered of rows for which the broker was down: others may have published them since.
+// maxCuts limits the number of failed rows that a session tracks. Without a limit, the entries of
+// rows that other forwarders later publish would accumulate.
 const maxCuts = 10_000
 
-// alive records that the broker answered.
+// alive records that the broker responded, which ends an outage.
 func (s *session) alive() {
 	if len(s.cuts) > maxCuts {
 		clear(s.cuts)
@@ -69,7 +76,8 @@ func (s *session) alive() {
 	v.fails, v.down, v.downs, v.untried, v.tried, v.err = 0, false, 0, false, nil, nil
 }
 
-// goDown records that the broker is down: nothing more is published, and no failure counts as a refusal.
+// goDown records a broker outage. Publishing pauses, and the suspects are released without a
+// rejection.
 func (s *session) goDown(err error) {
 	v := &s.verdict
 	v.err = fmt.Errorf("outboxstore: the broker is down: %w", err)
@@ -82,10 +90,11 @@ func (s *session) goDown(err error) {
 	s.releaseSuspects()
 }
 
-// judgeSuspects rejects the suspects since whose claim something was published: the broker was up.
+// judgeSuspects rejects each suspect that was claimed before the latest successful publish, because
+// the broker was available at the time.
 func (s *session) judgeSuspects() {
 	v := &s.verdict
-	if s.ending.Err() != nil { // a publisher may end with the process, and say so in words of its own
+	if s.ending.Err() != nil { // during shutdown, the error may only mean that the publisher was closed
 		s.releaseSuspects()
 	}
 	left := v.suspects[:0]
@@ -99,8 +108,8 @@ func (s *session) judgeSuspects() {
 	v.suspects = left
 }
 
-// releaseSuspects gives the suspects back without counting a refusal. Each comes again after a delay, so that
-// others are tried before it.
+// releaseSuspects releases the suspects without counting a rejection. Each gets a backoff delay, so
+// that other rows are tried first.
 func (s *session) releaseSuspects() {
 	cfg := s.f.cfg
 	for _, suspect := range s.verdict.suspects {
@@ -110,7 +119,7 @@ func (s *session) releaseSuspects() {
 	s.verdict.suspects = nil
 }
 
-// judge is called when nothing is left to try, and decides about every suspect.
+// judge rejects or releases every suspect. It is called when no other row is left to try.
 func (s *session) judge() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -129,8 +138,8 @@ func (s *session) conclude() {
 	}
 }
 
-// judgeLate decides about suspects for which a stuck publication of another row has kept the verdict
-// open too long.
+// judgeLate rejects or releases all suspects if any has been undecided for longer than
+// PublishTimeout. That happens when the publish call of another row is stuck.
 func (s *session) judgeLate() {
 	s.mu.Lock()
 	defer s.mu.Unlock()

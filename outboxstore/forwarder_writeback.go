@@ -8,18 +8,18 @@ import (
 	"github.com/ThreeDotsLabs/watermill"
 )
 
-// outcomes are what is to be written into the table.
+// outcomes holds the results that have not been written to the table yet.
 type outcomes struct {
 	complete []Lease
 	reject   []Rejection
 	release  []Release
 }
 
-// flush writes what is known. What could not be written is kept for the next time. It goes on
-// although ctx has ended: see [Store.Complete].
+// flush writes the buffered outcomes. Outcomes that cannot be written stay buffered for the next
+// call. The writes continue even if ctx is canceled; see [Store.Complete].
 //
-// The order of the three does not matter to ordering keys: whatever part of a key is still leased
-// here closes it for the others.
+// The order of the three writes does not affect ordering keys, because a row that is still leased
+// blocks the later rows of its key.
 func (s *session) flush(ctx context.Context) error {
 	s.writing.Lock()
 	defer s.writing.Unlock()
@@ -56,7 +56,7 @@ func (s *session) flush(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// written forgets rows whose outcome is in the table, or will never be.
+// written removes rows from the session after their outcome was written or their lease was lost.
 func (s *session) written(op string, leases []Lease, lost *LeaseLostError) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -70,7 +70,7 @@ func (s *session) written(op string, leases []Lease, lost *LeaseLostError) {
 			lost, watermill.LogFields{"operation": op, "rows": len(lost.Lost)})
 	}
 	for _, l := range leases {
-		// A row that was given back may be held again already, under another receipt.
+		// A released row may already have been claimed again under a new lease token.
 		if it := s.held[l.Seq]; it != nil && it.claimed.Lease == l {
 			delete(s.held, l.Seq)
 			if it.claimed.Envelope.OrderingKey != "" {
@@ -81,16 +81,16 @@ func (s *session) written(op string, leases []Lease, lost *LeaseLostError) {
 	s.room.signal()
 }
 
-// pending reports whether anything is to be written.
+// pending reports whether any outcomes are buffered.
 func (s *session) pending() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return len(s.out.complete)+len(s.out.reject)+len(s.out.release) > 0
 }
 
-// renew extends the leases of what is held: of rows that wait and of outcomes that are not written
-// yet, and of a row that is being published until PublishTimeout after its start. A publisher that takes
-// longer may never return, so what waits behind such a row is given back.
+// renew extends the leases of the held rows, including those whose outcome is not written yet. It
+// skips a row whose publish call has exceeded PublishTimeout. That call may never return, so renew
+// releases the rows queued behind the row.
 func (s *session) renew(ctx context.Context) error {
 	s.writing.Lock()
 	defer s.writing.Unlock()
@@ -127,15 +127,15 @@ func (s *session) renew(ctx context.Context) error {
 			continue
 		}
 		if it.waits() {
-			it.done = true // another forwarder publishes it
+			it.done = true // another forwarder has taken over the row
 			delete(s.held, l.Seq)
 		}
 	}
 	return err
 }
 
-// renewInTurn writes back and renews when a quarter of the lease is over. It is for RunOnce, which
-// has no goroutine that does it.
+// renewInTurn writes the outcomes and renews the leases if a quarter of the lease duration has
+// passed. RunOnce calls it between messages, because it has no background goroutines.
 func (s *session) renewInTurn(ctx context.Context) error {
 	s.mu.Lock()
 	due := time.Since(s.renewed) >= s.f.cfg.Lease/4

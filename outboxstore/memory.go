@@ -14,10 +14,13 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// Memory is an outbox for unit tests. It keeps the contract of [Store] except durability: rows are there
-// once their unit of work is committed, and a transaction that stages the same message waits
-// for the one that did so first. Its clock is the process's. It is safe for concurrent use. Its
-// unit of work is uow.NewMemory, or any other whose transactions are not joined.
+// Memory is an in-memory outbox for unit tests. It behaves like [Store], except that it is not
+// durable, uses the process's clock, and has no AppendTx method. It is safe for concurrent use.
+//
+// As with Store, rows become visible when their unit of work commits, and a transaction that
+// appends a duplicate waits for the transaction that appended the message first.
+//
+// Use it with uow.NewMemory or any other unit of work. Joined transactions are not supported.
 type Memory struct {
 	work   *uow.UnitOfWork
 	limits limits
@@ -41,11 +44,11 @@ type memoryRow struct {
 	until               time.Time
 	finished            time.Time
 
-	staged uow.Conn      // the transaction that staged it, nil when it is committed
-	ended  chan struct{} // closed when that transaction has ended
+	staged uow.Conn      // the open transaction that inserted or locked the row, or nil
+	ended  chan struct{} // closed when that transaction ends
 }
 
-// NewMemory makes an empty outbox.
+// NewMemory returns an empty in-memory outbox.
 func NewMemory(work *uow.UnitOfWork, opts ...Option) *Memory {
 	m := &Memory{
 		work: work, limits: defaultLimits, wake: newWake(),
@@ -58,7 +61,7 @@ func NewMemory(work *uow.UnitOfWork, opts ...Option) *Memory {
 	return m
 }
 
-// UnitOfWork is the unit of work that the outbox was made on.
+// UnitOfWork returns the unit of work that the outbox was created with.
 func (m *Memory) UnitOfWork() *uow.UnitOfWork {
 	if m == nil {
 		return nil
@@ -66,7 +69,7 @@ func (m *Memory) UnitOfWork() *uow.UnitOfWork {
 	return m.work
 }
 
-// Validate reports every fault of the configuration at once.
+// Validate returns all configuration errors, joined.
 func (m *Memory) Validate() error {
 	switch {
 	case m == nil:
@@ -77,10 +80,10 @@ func (m *Memory) Validate() error {
 	return m.fault
 }
 
-// Check has nothing to look for.
+// Check returns the result of Validate, because there is no schema to verify.
 func (m *Memory) Check(context.Context) error { return m.Validate() }
 
-// Wake is as [Store.Wake].
+// Wake returns a channel that is signaled when new rows may be due. See [Store.Wake].
 func (m *Memory) Wake() <-chan struct{} {
 	if m == nil {
 		return nil
@@ -88,25 +91,26 @@ func (m *Memory) Wake() <-chan struct{} {
 	return m.wake
 }
 
-// Publisher is as [Store.Publisher].
+// Publisher returns a message.Publisher that inserts messages into the outbox. See
+// [Store.Publisher].
 func (m *Memory) Publisher(cfg ...PublisherConfig) message.Publisher { return newPublisher(m, cfg) }
 
-// Stage is as [Store.Stage].
+// Stage inserts messages in the unit of work of ctx. See [Store.Stage].
 func (m *Memory) Stage(ctx context.Context, topic string, messages ...*message.Message) error {
 	return stage(ctx, m, envelopes(topic, messages, nil))
 }
 
-// Collect is as [Store.Collect].
+// Collect returns a context in which published messages are buffered. See [Store.Collect].
 func (m *Memory) Collect(ctx context.Context) (collecting context.Context, stage func(ctx context.Context) error) {
 	return collect(ctx, m)
 }
 
-// Observe is as [Store.Observe].
+// Observe exports the outbox's statistics as gauges until stop is called. See [Store.Observe].
 func (m *Memory) Observe(provider metric.MeterProvider) (stop func()) {
 	return observe(provider, m.Stats)
 }
 
-// AppendOwn is as [Store.AppendOwn].
+// AppendOwn inserts envelopes in a new transaction. See [Store.AppendOwn].
 func (m *Memory) AppendOwn(ctx context.Context, envelopes ...Envelope) (results []Result, err error) {
 	if err := m.Validate(); err != nil {
 		return nil, err
@@ -121,7 +125,7 @@ func (m *Memory) AppendOwn(ctx context.Context, envelopes ...Envelope) (results 
 	return results, nil
 }
 
-// Append is as [Store.Append].
+// Append inserts envelopes in the unit of work of ctx. See [Store.Append].
 func (m *Memory) Append(ctx context.Context, envelopes ...Envelope) ([]Result, error) {
 	if err := m.Validate(); err != nil {
 		return nil, err
@@ -158,7 +162,7 @@ func (m *Memory) Append(ctx context.Context, envelopes ...Envelope) ([]Result, e
 	return b.results, nil
 }
 
-// memoryTx is what one call of Append has staged.
+// memoryTx holds the rows inserted by one Append call.
 type memoryTx struct {
 	conn  uow.Conn
 	at    time.Time
@@ -166,10 +170,11 @@ type memoryTx struct {
 	ended chan struct{}
 }
 
-// errLockWait stands for the database's error when the wait for another transaction is over.
+// errLockWait is the in-memory equivalent of a database's lock timeout error.
 var errLockWait = errors.New("outboxstore: another transaction that staged the same message has not ended")
 
-// put stages slot i, or records the row it collides with, once that one's transaction has ended.
+// put inserts slot i or records it as a duplicate. If another open transaction holds the
+// conflicting row, put first waits for that transaction to end.
 func (m *Memory) put(ctx context.Context, b *batch, i int, seq int64, fresh *memoryTx, bound <-chan time.Time) error {
 	for {
 		blocker := m.tryPut(ctx, b, i, seq, fresh)
@@ -221,7 +226,7 @@ func (m *Memory) tryPut(ctx context.Context, b *batch, i int, seq int64, fresh *
 	return nil
 }
 
-// end makes the rows of one Append visible, or takes them away.
+// end makes the rows of one Append call visible on commit, or removes them on rollback.
 func (m *Memory) end(tx *memoryTx, committed bool) {
 	m.mu.Lock()
 	for _, row := range tx.rows {
@@ -237,7 +242,7 @@ func (m *Memory) end(tx *memoryTx, committed bool) {
 	}
 }
 
-// remove forgets a row. The caller holds the lock.
+// remove deletes a row. The caller must hold m.mu.
 func (m *Memory) remove(row *memoryRow) {
 	delete(m.rows, row.seq)
 	for _, id := range row.envelope.identities(row.envelope.Topic) {

@@ -10,7 +10,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 )
 
-// Claim is as [Store.Claim].
+// Claim leases the oldest due rows. See [Store.Claim].
 func (m *Memory) Claim(ctx context.Context, request ClaimRequest) ([]Claimed, error) {
 	if err := request.validate(); err != nil {
 		return nil, err
@@ -40,7 +40,7 @@ func (m *Memory) Claim(ctx context.Context, request ClaimRequest) ([]Claimed, er
 	return claimed, nil
 }
 
-// due gives the rows that may be leased, in order. The caller holds the lock.
+// due returns the rows that can be leased, in claim order. The caller must hold m.mu.
 func (m *Memory) due(now time.Time, perKey int, limits map[string]int64) []*memoryRow {
 	var open []*memoryRow
 	for _, row := range m.rows {
@@ -52,7 +52,7 @@ func (m *Memory) due(now time.Time, perKey int, limits map[string]int64) []*memo
 
 	type lane struct {
 		rows   int
-		closed bool      // a row of the key is not free: the ones behind it wait
+		closed bool      // a row of this key cannot be claimed, so later rows cannot be either
 		since  time.Time // the latest due time so far
 	}
 	lanes := map[string]*lane{}

@@ -11,7 +11,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
 )
 
-// Edit is as [Store.Edit].
+// Edit changes a dead message and requeues it. See [Store.Edit].
 func (m *Memory) Edit(ctx context.Context, seq int64, change inbox.Edit) (Changed, error) {
 	if err := m.Validate(); err != nil {
 		return Changed{}, err
@@ -37,7 +37,8 @@ func (m *Memory) Edit(ctx context.Context, seq int64, change inbox.Edit) (Change
 	return m.Requeue(ctx, seq)
 }
 
-// keepAsWas keeps a copy of a dead row under a topic's name of its own. The caller holds the lock.
+// keepAsWas stores the original version of a dead row under its topic plus the first unused suffix.
+// The caller must hold m.mu.
 func (m *Memory) keepAsWas(row *memoryRow, by string) {
 	copied := *row
 	copied.envelope = row.envelope.copy()
@@ -56,5 +57,5 @@ func (m *Memory) keepAsWas(row *memoryRow, by string) {
 	m.taken[copied.envelope.identities(copied.envelope.Topic)[0]] = &copied
 }
 
-// keptAsWas is for how long a copy is kept at least.
+// keptAsWas is the minimum retention of the original version of an edited message.
 const keptAsWas = 30 * 24 * time.Hour

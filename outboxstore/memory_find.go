@@ -11,7 +11,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/fingerprint"
 )
 
-// Find is as [Store.Find].
+// Find returns the state of a message in the outbox. See [Store.Find].
 func (m *Memory) Find(_ context.Context, l inbox.Lookup) (found []inbox.Finding, err error) {
 	if err := errors.Join(l.Validate(), m.Validate()); err != nil {
 		return nil, err
@@ -41,7 +41,7 @@ func (m *Memory) Find(_ context.Context, l inbox.Lookup) (found []inbox.Finding,
 	return found, nil
 }
 
-// FailureGroups is as [Store.FailureGroups].
+// FailureGroups groups dead and retrying messages by topic and error. See [Store.FailureGroups].
 func (m *Memory) FailureGroups(ctx context.Context, filter Filter) (inbox.Failures, error) {
 	filter.State, filter.After, filter.Limit = "", 0, MaxPage
 	var groups fingerprint.Groups

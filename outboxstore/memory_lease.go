@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// Complete is as [Store.Complete].
+// Complete marks leased rows as published. See [Store.Complete].
 func (m *Memory) Complete(_ context.Context, leases []Lease, keep bool) (int, error) {
 	return m.change("complete", plain(leases), func(row *memoryRow, _ wireLease, now time.Time) {
 		if !keep {
@@ -16,7 +16,7 @@ func (m *Memory) Complete(_ context.Context, leases []Lease, keep bool) (int, er
 	})
 }
 
-// Release is as [Store.Release].
+// Release ends leases without counting a rejection. See [Store.Release].
 func (m *Memory) Release(_ context.Context, releases []Release) (int, error) {
 	list := make([]wireLease, len(releases))
 	for i, r := range releases {
@@ -25,7 +25,7 @@ func (m *Memory) Release(_ context.Context, releases []Release) (int, error) {
 	return m.change("release", list, func(row *memoryRow, l wireLease, now time.Time) { row.free(l, now) })
 }
 
-// Renew is as [Store.Renew].
+// Renew extends leases. See [Store.Renew].
 func (m *Memory) Renew(_ context.Context, leases []Lease, lease time.Duration) (int, error) {
 	if lease < time.Millisecond {
 		return 0, fmt.Errorf("outboxstore: renew: the lease is %s; use at least 1ms", lease)
@@ -33,7 +33,7 @@ func (m *Memory) Renew(_ context.Context, leases []Lease, lease time.Duration) (
 	return m.change("renew", plain(leases), func(row *memoryRow, _ wireLease, now time.Time) { row.until = now.Add(lease) })
 }
 
-// Reject is as [Store.Reject].
+// Reject records a rejection for each row. See [Store.Reject].
 func (m *Memory) Reject(_ context.Context, rejections []Rejection) (int, error) {
 	return m.change("reject", rejected(rejections), func(row *memoryRow, l wireLease, now time.Time) {
 		row.rejections++
@@ -47,7 +47,7 @@ func (m *Memory) Reject(_ context.Context, rejections []Rejection) (int, error) 
 	})
 }
 
-// change applies fn to the rows whose receipt is the current one.
+// change applies fn to each row that is still held under the given lease token.
 func (m *Memory) change(op string, list []wireLease, fn func(row *memoryRow, l wireLease, now time.Time)) (int, error) {
 	if err := m.Validate(); err != nil || len(list) == 0 {
 		return 0, err
@@ -66,7 +66,7 @@ func (m *Memory) change(op string, list []wireLease, fn func(row *memoryRow, l w
 	return len(changed), lost(op, list, changed)
 }
 
-// free makes the row pending, after the lease's delay.
+// free ends the row's lease and makes the row due again after the delay in l.
 func (r *memoryRow) free(l wireLease, now time.Time) {
 	r.state, r.owner, r.receipt, r.until = Pending, "", "", time.Time{}
 	if at := now.Add(time.Duration(l.Delay) * time.Microsecond); l.Delay > 0 && at.After(r.due) {

@@ -6,10 +6,11 @@ import (
 	"slices"
 )
 
-// What package inboxstore needs of the outbox in memory; see queue.go.
+// This file contains the Memory methods that package inboxstore uses. See queue.go.
 
-// CompleteIn is for package inboxstore alone. It deletes a finished row in the unit of work of ctx, and reports whether it was held
-// under the lease. Until the end of that unit of work no claim sees the row, and no other holder changes it, as if it were locked.
+// CompleteIn deletes a leased row when the unit of work of ctx commits. It reports whether the row
+// was still held under lease. Until the unit of work ends, the row is locked: claims skip it, and
+// lease operations do not change it. CompleteIn is intended only for package inboxstore.
 func (m *Memory) CompleteIn(ctx context.Context, lease Lease) (bool, error) {
 	if err := m.Validate(); err != nil {
 		return false, err
@@ -40,8 +41,8 @@ func (m *Memory) CompleteIn(ctx context.Context, lease Lease) (bool, error) {
 	return err == nil, err
 }
 
-// Take is for package inboxstore alone. It removes the messages that wait or are leased and fit, and returns them in order of their
-// numbers.
+// Take removes the [Pending] and [Leased] rows for which fit returns true, and returns them in Seq
+// order. It is intended only for package inboxstore.
 func (m *Memory) Take(fit func(Row) bool) []Row {
 	if m.Validate() != nil {
 		return nil
@@ -59,8 +60,9 @@ func (m *Memory) Take(fit func(Row) bool) []Row {
 	return taken
 }
 
-// Replace is for package inboxstore alone. It puts an envelope in the place of one with the same message id that is not published,
-// whatever its topic, and reports whether there is one. One that is leased stays so.
+// Replace replaces the envelope of a [Pending] or [Leased] row that has the same message ID as e,
+// regardless of topic. It reports whether it found such a row. A leased row keeps its lease.
+// Replace is intended only for package inboxstore.
 func (m *Memory) Replace(e Envelope) bool {
 	if m.Validate() != nil {
 		return false
@@ -83,14 +85,15 @@ func (m *Memory) Replace(e Envelope) bool {
 	return false
 }
 
-// WakeUp is for package inboxstore alone, as [Store.WakeUp] is.
+// WakeUp wakes the forwarders, like [Store.WakeUp]. It is intended only for package inboxstore.
 func (m *Memory) WakeUp() {
 	if m != nil {
 		m.wake.signal()
 	}
 }
 
-// CheckEnvelopes is for package inboxstore alone, as [Store.CheckEnvelopes] is.
+// CheckEnvelopes validates envelopes, like [Store.CheckEnvelopes]. It is intended only for package
+// inboxstore.
 func (m *Memory) CheckEnvelopes(envelopes ...Envelope) error {
 	if err := m.Validate(); err != nil {
 		return err

@@ -9,7 +9,8 @@ import (
 	"time"
 )
 
-// List is as [Store.List].
+// List returns one page of the rows that match filter. It does not return payloads; use
+// [Memory.Read] for those. See [Store.List].
 func (m *Memory) List(ctx context.Context, filter Filter) ([]Row, error) {
 	rows, err := sift(ctx, filter, m.list)
 	if err != nil {
@@ -21,7 +22,7 @@ func (m *Memory) List(ctx context.Context, filter Filter) ([]Row, error) {
 	return rows, nil
 }
 
-// Read is as [Store.Read].
+// Read returns one row, including its payload. See [Store.Read].
 func (m *Memory) Read(ctx context.Context, seq int64) (Row, error) {
 	rows, err := m.list(ctx, Filter{After: seq - 1, Limit: 1})
 	switch {
@@ -80,7 +81,7 @@ func (r *memoryRow) fits(f Filter, now time.Time) bool {
 	return strings.Contains(r.lastError, f.Error) && (f.Age == 0 || !since.After(now.Add(-f.Age)))
 }
 
-// Requeue is as [Store.Requeue].
+// Requeue makes dead rows pending again. See [Store.Requeue].
 func (m *Memory) Requeue(ctx context.Context, seqs ...int64) (Changed, error) {
 	changed, err := m.operate(ctx, seqs, func(row *memoryRow) {
 		delete(m.rows, row.seq)
@@ -95,22 +96,22 @@ func (m *Memory) Requeue(ctx context.Context, seqs ...int64) (Changed, error) {
 	return changed, err
 }
 
-// RequeueAll is as [Store.RequeueAll].
+// RequeueAll requeues one page of the dead rows that match filter. See [Store.RequeueAll].
 func (m *Memory) RequeueAll(ctx context.Context, filter Filter) (Changed, error) {
 	return onDead(ctx, filter, m.List, m.Requeue)
 }
 
-// Discard is as [Store.Discard].
+// Discard deletes dead rows. See [Store.Discard].
 func (m *Memory) Discard(ctx context.Context, seqs ...int64) (Changed, error) {
 	return m.operate(ctx, seqs, m.remove)
 }
 
-// DiscardAll is as [Store.DiscardAll].
+// DiscardAll deletes one page of the dead rows that match filter. See [Store.DiscardAll].
 func (m *Memory) DiscardAll(ctx context.Context, filter Filter) (Changed, error) {
 	return onDead(ctx, filter, m.List, m.Discard)
 }
 
-// operate applies fn to those of the rows that are dead.
+// operate applies fn to each of the given rows that is dead.
 func (m *Memory) operate(ctx context.Context, seqs []int64, fn func(row *memoryRow)) (Changed, error) {
 	seqs = distinct(seqs)
 	changed := Changed{Asked: len(seqs)}
@@ -128,7 +129,7 @@ func (m *Memory) operate(ctx context.Context, seqs []int64, fn func(row *memoryR
 	return changed, nil
 }
 
-// RetryNow is as [Store.RetryNow].
+// RetryNow makes scheduled and retrying rows due immediately. See [Store.RetryNow].
 func (m *Memory) RetryNow(_ context.Context, seqs ...int64) (Changed, error) {
 	if err := m.Validate(); err != nil {
 		return Changed{}, err
@@ -147,7 +148,7 @@ func (m *Memory) RetryNow(_ context.Context, seqs ...int64) (Changed, error) {
 	return changed, nil
 }
 
-// Purge is as [Store.Purge].
+// Purge deletes published and dead rows whose retention has expired. See [Store.Purge].
 func (m *Memory) Purge(_ context.Context, policy PurgePolicy) (int64, error) {
 	if err := m.Validate(); err != nil {
 		return 0, err
@@ -168,7 +169,7 @@ func (m *Memory) Purge(_ context.Context, policy PurgePolicy) (int64, error) {
 	return total, nil
 }
 
-// Stats is as [Store.Stats].
+// Stats returns the number of rows in each state. See [Store.Stats].
 func (m *Memory) Stats(context.Context) (Stats, error) {
 	if err := m.Validate(); err != nil {
 		return Stats{}, err

@@ -12,31 +12,37 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// PublisherConfig configures a drop-in publisher.
+// PublisherConfig configures the publisher returned by [Store.Publisher].
 type PublisherConfig struct {
-	// Describe, unless nil, is called for every message before it is staged. It gets what the
-	// message's context carries (see [SetDetails]) and may say more, such as an ordering key taken
-	// from the metadata. It must be safe for concurrent use. Default: nil.
+	// Describe is an optional function that can change a message's envelope before it is stored,
+	// for example to set an ordering key from the metadata. The envelope already contains the
+	// fields set with [SetDetails]. Describe must be safe for concurrent use.
 	Describe func(e *Envelope)
 }
 
-// Publisher is a message.Publisher that stages into the unit of work found in each message's own
-// context, so Watermill's cqrs buses work on it unchanged. Without a unit of work Publish returns
-// uow.ErrNoTransaction; when the outbox has another payload under the same topic and id, it
-// returns [ErrConflict]. A message that is there already with the same payload is no error. What
-// is said of [Store.Append] holds. Close does nothing. It is safe for concurrent use as far as the
-// messages belong to different units of work. In a handler in leased mode, which has no unit of work,
-// the messages are collected; see [Store.Collect].
+// Publisher returns a message.Publisher that inserts messages into the outbox instead of sending
+// them to a broker. Each message is inserted in the unit of work carried by that message's context,
+// so Watermill's cqrs buses work with it unchanged. The rules of [Store.Append] apply.
+//
+// Publish returns uow.ErrNoTransaction if a message's context has no unit of work. The exception is
+// a handler in leased mode, whose messages are buffered; see [Store.Collect].
+//
+// Publish skips a duplicate without an error. It returns [ErrConflict] if the stored message has
+// the same topic and ID but a different payload, or the same idempotency key but a different topic.
+//
+// Concurrent calls are safe if their messages belong to different units of work. Close does
+// nothing.
 func (s *Store) Publisher(cfg ...PublisherConfig) message.Publisher {
 	return newPublisher(s, cfg)
 }
 
-// Stage is Publish for messages whose transaction is the one of ctx, whatever theirs may be.
+// Stage inserts messages into the outbox in the unit of work of ctx, ignoring any unit of work in
+// the messages' contexts. It treats duplicates as [Store.Publisher] does.
 func (s *Store) Stage(ctx context.Context, topic string, messages ...*message.Message) error {
 	return stage(ctx, s, envelopes(topic, messages, nil))
 }
 
-// appender is what a publisher needs of a store.
+// appender is the subset of store methods that a publisher uses.
 type appender interface {
 	Append(ctx context.Context, envelopes ...Envelope) ([]Result, error)
 	UnitOfWork() *uow.UnitOfWork
@@ -58,8 +64,9 @@ func newPublisher(store appender, cfg []PublisherConfig) publisher {
 	return p
 }
 
-// Publish looks at everything before it writes anything: each message has a unit of work, and each
-// can be kept. Then messages that follow each other in one transaction go in one insert.
+// Publish first checks that every message is valid and has a unit of work or a collector, so that a
+// failed check writes nothing. It then appends consecutive messages of the same transaction in one
+// call.
 func (p publisher) Publish(topic string, messages ...*message.Message) error {
 	if slices.ContainsFunc(messages, delivery.IsErrorReply) {
 		messages = slices.DeleteFunc(slices.Clone(messages), func(msg *message.Message) bool { return delivery.CollectErrorReply(topic, msg) })
@@ -103,14 +110,14 @@ func (p publisher) Publish(topic string, messages ...*message.Message) error {
 	return nil
 }
 
-// Close does nothing: the store holds nothing open.
+// Close does nothing, because the store holds no resources.
 func (publisher) Close() error { return nil }
 
 func envelopes(topic string, messages []*message.Message, describe []func(*Envelope)) []Envelope {
 	all := make([]Envelope, len(messages))
 	for i, msg := range messages {
 		if msg == nil {
-			all[i] = Envelope{Topic: topic} // CheckEnvelopes names it
+			all[i] = Envelope{Topic: topic} // validation reports the nil message
 			continue
 		}
 		all[i] = FromMessage(topic, msg)

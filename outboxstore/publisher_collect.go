@@ -7,7 +7,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// collector keeps the messages of a handler that has no transaction, until there is one.
+// collector buffers the messages of a handler that runs outside a transaction, until they can be
+// inserted in one.
 type collector struct {
 	work *uow.UnitOfWork
 
@@ -18,11 +19,15 @@ type collector struct {
 
 type collectorKey struct{}
 
-// Collect returns a context in which the drop-in publisher keeps messages instead of staging them, for
-// a handler that works outside of a transaction. stage ends that and stages them, in the order
-// of publishing, in the unit of work of the context given to it; it may be called again in another one
-// when that is rolled back. A handler's own unit of work of this database, which is innermost, goes
-// first: what is published in it is staged in it.
+// Collect returns a context in which [Store.Publisher] buffers messages in memory instead of
+// inserting them. It is for handlers that run outside a transaction.
+//
+// The returned stage function stops the buffering and inserts the buffered messages, in publish
+// order, in the unit of work of its context. If that transaction is rolled back, stage can be
+// called again with a new one.
+//
+// If the handler starts a unit of work on this database, messages published in that unit of work
+// are inserted there directly and are not buffered.
 func (s *Store) Collect(ctx context.Context) (collecting context.Context, stage func(ctx context.Context) error) {
 	return collect(ctx, s)
 }
@@ -38,7 +43,7 @@ func collect(ctx context.Context, store appender) (context.Context, func(ctx con
 	}
 }
 
-// collectorOf gives the collector of ctx for this database.
+// collectorOf returns the collector in ctx if it belongs to work, or nil.
 func collectorOf(ctx context.Context, work *uow.UnitOfWork) *collector {
 	if c, _ := ctx.Value(collectorKey{}).(*collector); c != nil && c.work == work {
 		return c
@@ -46,7 +51,8 @@ func collectorOf(ctx context.Context, work *uow.UnitOfWork) *collector {
 	return nil
 }
 
-// open refuses what comes after the handler's end.
+// open returns uow.ErrEnded if the collector no longer accepts messages because the handler has
+// finished.
 func (c *collector) open() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -56,7 +62,7 @@ func (c *collector) open() error {
 	return nil
 }
 
-// add keeps copies: a message is immutable once it is published.
+// add buffers copies of the envelopes, so that later changes by the caller do not affect them.
 func (c *collector) add(envelopes []Envelope) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -9,32 +9,44 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// What package inboxstore needs of an outbox. It has the accepted messages of each consumer in a queue that works as the outbox does:
-// appended, claimed and written back by the same code, on a table of its own, and delivered to a handler instead of a broker.
+// This file contains the API that package inboxstore uses. The inbox keeps each consumer's stored
+// messages in a queue that shares the outbox's code for appending, claiming and recording outcomes.
+// The queues use a separate table, and their messages are delivered to a handler instead of a
+// broker.
 
-// QueueConfig is for package inboxstore alone. It describes a queue in another table of the outbox's shape.
+// QueueConfig describes a queue in a table with the same structure as the outbox table. It is
+// intended only for package inboxstore.
 type QueueConfig struct {
-	// Package is the package that error texts name. Required.
+	// Package is the package name used in validation errors. Required.
 	Package string
-	// Statements is the dialect's file of statements: append, find, claim, release, renew, reject,
-	// stats, and reserve and ledger where the database needs them. Required.
+	// Statements is the name of the dialect's SQL file for the queue. The file must define append,
+	// find, claim_bounded (or claim), release, renew, reject and stats. It also defines reserve and
+	// ledger if the database needs them. Required.
 	Statements string
-	// Scope names the queue within its table, as [Store.Scope] does. The statements append, ledger, find,
-	// claim and stats take it as their last argument; claim_bounded takes it before the topic filter.
+	// Scope is the name of the queue within its table; see [Store.Scope]. The statements append,
+	// ledger, find, claim and stats take it as their last argument. The statement claim_bounded
+	// takes it before the topic filter.
 	Scope string
 }
 
-// NewQueue is for package inboxstore alone; an outbox is made by [New]. It makes a store on a queue, which appends, claims and
-// writes back as an outbox does. It does not complete rows, which is for the caller, and has no operations on them.
+// NewQueue returns a Store for an inbox queue. It is intended only for package inboxstore; use
+// [New] to create an outbox.
+//
+// The store appends, claims, releases, renews and rejects rows as an outbox does. It supports
+// neither Complete nor the operator methods, such as List and Requeue. The caller must complete the
+// rows.
 func NewQueue(work *uow.UnitOfWork, cfg QueueConfig, opts ...Option) *Store {
 	s := &Store{work: work, limits: defaultLimits, wake: newWake(), queue: &cfg.Scope}
 	s.limits.owner = cfg.Package
 	return s.load(opts, cfg.Statements)
 }
 
-// Scope is for package inboxstore alone: an outbox has no queues in it, and the store that it returns for one says so by
-// [Store.Validate] and at its first use. Of a store by [NewQueue] it gives the queue of that name in the same table. A message is
-// identified within it by its id, whatever its topic, and by tenant and idempotency key.
+// Scope returns a Store for the named queue in the same table. It is intended only for package
+// inboxstore. Within a queue, a message is identified by its ID, regardless of topic, and also by
+// its tenant and idempotency key.
+//
+// s must come from [NewQueue]. If s is an outbox, the returned store reports an error from
+// [Store.Validate] and on first use.
 func (s *Store) Scope(name string) *Store {
 	if err := s.Validate(); err != nil {
 		return &Store{work: s.UnitOfWork(), fault: err, wake: newWake(), queue: &name}
@@ -48,7 +60,8 @@ func (s *Store) Scope(name string) *Store {
 
 var errNoQueues = errors.New("outboxstore: Scope was called on an outbox, which has no queues in it; use the store that outboxstore.New returned")
 
-// scoped adds the name of the queue, if this is one, to the arguments of a statement that takes it last.
+// scoped appends the queue name to a statement's arguments. For the outbox, it returns args
+// unchanged.
 func (s *Store) scoped(args ...any) []any {
 	if s.queue == nil {
 		return args
@@ -56,8 +69,8 @@ func (s *Store) scoped(args ...any) []any {
 	return append(args, *s.queue)
 }
 
-// WakeUp is for package inboxstore alone. It makes the forwarders of this store look at everything at once: rows have become
-// due that were not appended here.
+// WakeUp makes this store's forwarders run a full claim immediately. Call it when rows have become
+// due other than through Append. It is intended only for package inboxstore.
 func (s *Store) WakeUp() {
 	if s == nil {
 		return
@@ -66,13 +79,20 @@ func (s *Store) WakeUp() {
 	s.wake.signal()
 }
 
-// Deliver is for package inboxstore alone. It hands the message of a row to a handler and waits for the answer: nil completes the
-// row, a failure marked by [Rejected] is counted and the row comes again after a delay, and context.Canceled gives the row back as
-// if it had not been delivered. The message's context ends with ctx, or after PublishTimeout.
+// Deliver passes a row's message to a handler and waits for the result. It is intended only for
+// package inboxstore.
+//
+//   - Returning nil completes the row.
+//   - An error wrapped with [Rejected] counts as a rejection, and the row is retried after a delay.
+//   - context.Canceled releases the row without counting a rejection.
+//
+// ctx is also the message's context. It is canceled when the call exceeds PublishTimeout, or
+// DrainTimeout during shutdown.
 type Deliver func(ctx context.Context, msg *message.Message, row Claimed) error
 
-// NewConsumer is for package inboxstore alone. It makes a forwarder that delivers the rows of a queue to the consumer of that name.
-// Its log lines, counters and spans are those of an inbox. Otherwise it is as [NewForwarder].
+// NewConsumer returns a forwarder that delivers the rows of a queue to the named consumer. It is
+// intended only for package inboxstore. The forwarder behaves like one from [NewForwarder], but
+// uses the inbox's names for its log lines, metrics and spans.
 func NewConsumer(source Source, consumer string, deliver Deliver, cfg ForwarderConfig) (*Forwarder, error) {
 	cfg.setDefaults()
 	err := cfg.validate()
@@ -85,7 +105,8 @@ func NewConsumer(source Source, consumer string, deliver Deliver, cfg ForwarderC
 	return newForwarder(source, deliver, cfg, ofConsumer(consumer)), nil
 }
 
-// CheckEnvelopes is for package inboxstore alone. It reports every fault of the envelopes, as Append does before it writes anything.
+// CheckEnvelopes validates envelopes as Append does, without writing them, and returns the errors
+// joined. It is intended only for package inboxstore.
 func (s *Store) CheckEnvelopes(envelopes ...Envelope) error {
 	if err := s.Validate(); err != nil {
 		return err

@@ -13,48 +13,57 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// State is where a row stands. Every state has an exit: a pending row is claimed, the lease of a
-// leased one ends, a forwarded one is purged, a dead one is requeued, discarded or purged.
+// State is the state of an outbox row. A pending row becomes leased when it is claimed. A leased
+// row becomes published or dead, or is claimed again after its lease is released or expires. A
+// published row is eventually purged. A dead row is requeued, discarded or purged.
 type State string
 
 // The states of a row.
 const (
-	// Pending rows wait, due or delayed.
+	// Pending rows are unpublished and not leased. This value also covers scheduled and retrying
+	// rows, whose due time is in the future.
 	Pending State = "pending"
-	// Leased rows are held by a forwarder.
+	// Leased rows are running: a forwarder has claimed them for publishing.
 	Leased State = "leased"
-	// Forwarded rows are published, and kept so that appending them again is recognised.
+	// Forwarded rows are published. They are retained to detect duplicates.
 	Forwarded State = "forwarded"
-	// Dead rows were refused too often. They are kept with their last error.
+	// Dead rows were rejected too often or cannot be decoded. They are retained with their last
+	// error.
 	Dead State = "dead"
-	// Edited rows have a message as it was before [Store.Edit] changed it. They are kept for 30 days.
+	// Edited rows hold the original version of a message that [Store.Edit] changed. They are
+	// retained for 30 days plus the retention of published rows.
 	Edited State = "edited"
 )
 
-// Row is a row of the outbox as an operator sees it.
+// Row is an outbox row, as returned by [Store.List] and [Store.Read].
 type Row struct {
-	// Seq is the row's number. A row that is requeued gets a new one.
+	// Seq is the row's sequence number. Requeuing a row assigns a new one.
 	Seq   int64
 	State State
-	// Envelope is the message. Its DueAt is the time from which the row may be claimed.
+	// Envelope is the stored message. Its DueAt is the earliest time at which the row can be
+	// claimed.
 	Envelope Envelope
-	// Attempt counts the claims, Rejections the refusals and panics, both since the row was
-	// appended or requeued.
+	// Attempt is the number of times that the row was claimed. Rejections is the number of
+	// rejections, including publisher panics. Requeuing the row resets both to 0.
 	Attempt, Rejections int
-	// LastError is the last refusal. It stays when the row is requeued.
+	// LastError is the error of the last rejection. Requeuing the row does not clear it.
 	LastError string
-	// Owner is the forwarder that holds a leased row until LeaseUntil.
+	// Owner is the name of the forwarder that holds the row's lease, and LeaseUntil is when the
+	// lease expires. Both are set only for a leased row.
 	Owner      string
 	LeaseUntil time.Time
-	// FinishedAt is when the row was published, died or was edited.
+	// FinishedAt is when the row was published or became dead. For an [Edited] row, it is the time
+	// of the edit.
 	FinishedAt time.Time
-	// By is who has edited the message.
+	// By is the name of the editor. It is set only for an [Edited] row.
 	By string
-	// Fault, unless nil, says why the row cannot be decoded: another program wrote it.
+	// Fault is the decoding error if the row's metadata is malformed, and nil otherwise. Only
+	// another program can write such a row.
 	Fault error
 }
 
-// asEdited tells the copy of a message that was changed from one that is published. It was made when it was due.
+// asEdited converts r to an [Edited] row if it is the original version of an edited message.
+// Originals are stored as published rows, with the time of the edit as their due time.
 func (r Row) asEdited() Row {
 	if topic, by, text, copied := rowformat.ParseOriginal(r.Envelope.Topic, r.LastError); copied && r.State == Forwarded {
 		r.State, r.Envelope.Topic, r.By, r.LastError, r.FinishedAt = Edited, topic, by, text, r.Envelope.DueAt
@@ -62,21 +71,24 @@ func (r Row) asEdited() Row {
 	return r
 }
 
-// failed reports whether the broker has refused the row, which is dead or published again.
+// failed reports whether the row is dead, or has been rejected and is still being retried.
 func (r Row) failed() bool {
 	return r.State == Dead || r.Rejections > 0 && (r.State == Pending || r.State == Leased)
 }
 
-// ErrNoRow is returned by Read when there is no row of that number: there never was one, it was
-// requeued under a new number, or it was deleted.
+// ErrNoRow is returned by Read if no row has the given sequence number. The row may have been
+// deleted, or requeued under a new number.
 var ErrNoRow = errors.New("outboxstore: there is no such row")
 
-// Changed says how many rows an operation was asked to change, and how many it changed.
+// Changed is the result of an operation on several rows. Asked is the number of distinct rows
+// requested, and Changed is the number of rows that were changed.
 type Changed struct{ Asked, Changed int }
 
-// List gives one page of rows in order of their numbers, without their payloads: [Store.Read] has
-// those. What it costs does not depend on the number of forwarded rows, unless it is asked for [Forwarded] or
-// [Edited] ones.
+// List returns one page of the rows that match filter, in Seq order. It does not return payloads;
+// use [Store.Read] for those.
+//
+// If filter.State is [Pending], [Leased] or [Dead], the cost of List does not depend on the number
+// of published rows.
 func (s *Store) List(ctx context.Context, filter Filter) ([]Row, error) {
 	rows, err := sift(ctx, filter, func(ctx context.Context, f Filter) ([]Row, error) { return s.list(ctx, f, false) })
 	if err != nil {
@@ -85,7 +97,8 @@ func (s *Store) List(ctx context.Context, filter Filter) ([]Row, error) {
 	return rows, nil
 }
 
-// Read gives one row with its payload, or ErrNoRow.
+// Read returns the row with sequence number seq, including its payload. It returns [ErrNoRow] if
+// there is no such row.
 func (s *Store) Read(ctx context.Context, seq int64) (Row, error) {
 	rows, err := s.list(ctx, Filter{After: seq - 1, Limit: 1}, true)
 	switch {
@@ -124,10 +137,14 @@ func (s *Store) list(ctx context.Context, f Filter, payload bool) (found []Row, 
 	return found, err
 }
 
-// Requeue makes dead rows pending again, due at once, with no claim and no rejection on record; the
-// last error stays. Each gets a new number and so goes last in its ordering key, behind rows that
-// were appended after it; among themselves they keep their order. Rows that are not dead are left
-// alone and not counted as changed: what is published is not published again by this.
+// Requeue makes dead rows pending and due immediately. It resets their Attempt and Rejections to 0
+// and keeps their last error.
+//
+// Each row gets a new sequence number, which moves it behind all existing rows with the same
+// ordering key. The requeued rows keep their relative order.
+//
+// Rows that are not dead are skipped and not counted as changed, so Requeue cannot republish a
+// published message.
 func (s *Store) Requeue(ctx context.Context, seqs ...int64) (Changed, error) {
 	changed, err := s.operate(ctx, "requeue", seqs)
 	if changed.Changed > 0 {
@@ -137,23 +154,25 @@ func (s *Store) Requeue(ctx context.Context, seqs ...int64) (Changed, error) {
 	return changed, err
 }
 
-// RequeueAll requeues one page of the dead rows that a filter selects. Call it until it was asked
-// for less than the filter's limit, with the filter's Age set if rows may die again meanwhile.
+// RequeueAll requeues one page of the dead rows that match filter. To requeue all of them, call it
+// repeatedly until Asked is less than the filter's Limit. If requeued rows can become dead again
+// during the loop, set the filter's Age to exclude them.
 func (s *Store) RequeueAll(ctx context.Context, filter Filter) (Changed, error) {
 	return onDead(ctx, filter, s.List, s.Requeue)
 }
 
-// Discard deletes dead rows. Rows that are not dead are left alone and not counted as changed.
+// Discard deletes dead rows. Rows that are not dead are skipped and not counted as changed.
 func (s *Store) Discard(ctx context.Context, seqs ...int64) (Changed, error) {
 	return s.operate(ctx, "discard", seqs)
 }
 
-// DiscardAll discards one page of the dead rows that a filter selects; see [Store.RequeueAll].
+// DiscardAll deletes one page of the dead rows that match filter. To delete all of them, call it
+// repeatedly until Asked is less than the filter's Limit.
 func (s *Store) DiscardAll(ctx context.Context, filter Filter) (Changed, error) {
 	return onDead(ctx, filter, s.List, s.Discard)
 }
 
-// operate runs a statement on dead rows, a page of them a transaction.
+// operate runs a statement on the given rows, in one transaction per [MaxPage] rows.
 func (s *Store) operate(ctx context.Context, statement string, seqs []int64) (Changed, error) {
 	if err := s.Validate(); err != nil {
 		return Changed{}, err
@@ -182,7 +201,7 @@ func (s *Store) operate(ctx context.Context, statement string, seqs []int64) (Ch
 	return total, nil
 }
 
-// onDead applies an operation to the dead rows that a filter selects.
+// onDead applies operation to one page of the dead rows that match filter.
 func onDead(
 	ctx context.Context, filter Filter,
 	list func(context.Context, Filter) ([]Row, error), operation func(context.Context, ...int64) (Changed, error),
@@ -202,5 +221,6 @@ func onDead(
 	return operation(ctx, seqs...)
 }
 
-// distinct sorts numbers, so that two operations lock rows in one order.
+// distinct sorts seqs and removes duplicates. Sorting makes concurrent operations lock rows in the
+// same order.
 func distinct(seqs []int64) []int64 { return slices.Compact(slices.Sorted(slices.Values(seqs))) }

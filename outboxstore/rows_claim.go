@@ -16,19 +16,21 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// ClaimRequest asks for rows to publish.
+// ClaimRequest holds the parameters of [Store.Claim].
 type ClaimRequest struct {
-	// Owner names the forwarder, for people who look at the table. Required, at most [MaxText] bytes.
+	// Owner is the forwarder's name, which is stored in the leased rows for information. It is
+	// required and can be at most [MaxText] bytes long.
 	Owner string
-	// Limit is how many rows are leased at most. At least 1.
+	// Limit is the maximum number of rows to lease. It must be at least 1.
 	Limit int
-	// Lease is how long they are leased, by the database's clock. At least 1 ms.
+	// Lease is the lease duration, measured on the database clock. It must be at least 1
+	// millisecond.
 	Lease time.Duration
-	// PerKey is how many rows of one ordering key are leased at most. Default: Limit.
+	// PerKey is the maximum number of rows to lease for one ordering key. Defaults to Limit.
 	PerKey int
-	// MaxBytes limits the total size of payloads and metadata. The row that reaches the limit is the last one
-	// leased, so a larger message is still claimed. A dialect without the statement claim_bounded ignores it.
-	// Default: no limit.
+	// MaxBytes limits the total size of payloads and metadata. The row that reaches the limit is
+	// the last one leased, so a message larger than the limit can still be claimed. A dialect
+	// without the claim_bounded statement ignores MaxBytes. Defaults to no limit.
 	MaxBytes int64
 }
 
@@ -55,25 +57,32 @@ func (r *ClaimRequest) validate() error {
 	return errors.Join(errs...)
 }
 
-// Claimed is a row under lease.
+// Claimed is a row leased by [Store.Claim].
 type Claimed struct {
-	// Lease is what the row is completed, released, renewed and rejected by.
+	// Lease identifies the row in calls to Complete, Release, Renew and Reject.
 	Lease    Lease
 	Envelope Envelope
-	// Attempt counts the claims of the row, from 1; Rejections counts the refusals and panics.
+	// Attempt is the number of times that the row was claimed, including this claim. Rejections is
+	// the number of earlier rejections, including publisher panics.
 	Attempt, Rejections int
-	// Until is the end of the lease, by the database's clock.
+	// Until is when the lease expires, on the database clock.
 	Until time.Time
-	// Fault, unless nil, says why the row cannot be decoded: another program wrote it.
+	// Fault is the decoding error if the row's metadata is malformed, and nil otherwise. Only
+	// another program can write such a row.
 	Fault error
 
 	storedBytes int64 // the size that the store counted against MaxBytes
 }
 
-// Claim leases the oldest due rows in a short transaction of its own, in order of due time and
-// number; rows of one ordering key in order of their numbers, and only when no earlier row of the
-// key is unfinished elsewhere. Rows whose lease has expired are due again. No row means that none
-// is due. Two claims never hold one row at a time. It is safe for concurrent use.
+// Claim leases the oldest due rows in a separate, short transaction. It returns them ordered by due
+// time and then by Seq. A row whose lease has expired can be claimed again. Claim is safe for
+// concurrent use, and a row has only one valid lease at a time.
+//
+// Rows with the same ordering key are always returned in Seq order. Such a row is leased only if
+// every earlier row of its key is published, dead, or part of the same claim.
+//
+// An empty result means that this claim found no due rows. To limit its cost, a claim may scan only
+// part of the table. A later claim finds the rows that it skipped.
 func (s *Store) Claim(ctx context.Context, request ClaimRequest) ([]Claimed, error) {
 	if err := request.validate(); err != nil {
 		return nil, err
@@ -85,7 +94,7 @@ func (s *Store) Claim(ctx context.Context, request ClaimRequest) ([]Claimed, err
 	for range claimSegments {
 		claimed, stopped, err := s.claim(ctx, request, view)
 		if err != nil {
-			s.scan.appended(0) // nothing is known: look at everything next time
+			s.scan.appended(0) // the scan position is unreliable, so make the next claim a full one
 			return nil, fmt.Errorf("outboxstore: claim: %w", err)
 		}
 		view.scan.seen(claimed, stopped)
@@ -93,21 +102,22 @@ func (s *Store) Claim(ctx context.Context, request ClaimRequest) ([]Claimed, err
 			return s.fill(ctx, request, view, claimed), nil
 		}
 		if len(claimed) > 0 || view.cursor == stopped {
-			return claimed, nil // some, or none in all keys from the first to the last
+			return claimed, nil // found rows, or scanned all keys without finding any
 		}
-		view.cursor = stopped // on to the next keys, or from the last key to the first
+		view.cursor = stopped // continue with the next keys, or wrap around to the first key
 	}
 	return nil, nil
 }
 
-// fill goes on with the first key where a claim has come to the last one and has room left.
+// fill claims more rows, starting from the first ordering key, when a claim reached the last key
+// with capacity left.
 func (s *Store) fill(ctx context.Context, request ClaimRequest, view view, claimed []Claimed) []Claimed {
 	request.Limit -= len(claimed)
 	request.MaxBytes -= totalBytes(claimed)
 	view.cursor = ""
 	more, stopped, err := s.claim(ctx, request, view)
 	if err != nil {
-		return claimed // the next claim meets the fault as well
+		return claimed // if the error persists, the next claim reports it
 	}
 	view.scan.seen(more, stopped)
 	claimed = append(claimed, more...)
@@ -115,7 +125,8 @@ func (s *Store) fill(ctx context.Context, request ClaimRequest, view view, claim
 	return claimed
 }
 
-// claimSegments bounds how many parts of the keys one claim looks at that has found nothing.
+// claimSegments is the maximum number of ordering key ranges that one Claim call scans while it
+// finds no rows.
 const claimSegments = 5
 
 func (s *Store) claim(ctx context.Context, request ClaimRequest, view view) (claimed []Claimed, stopped string, err error) {
@@ -148,7 +159,7 @@ func (s *Store) claim(ctx context.Context, request ClaimRequest, view view) (cla
 		return nil, "", err
 	}
 	if s.work.Dialect().Name == dialect.SQLite.Name && !request.filledBy(claimed) {
-		stopped = "" // it has looked at every key
+		stopped = "" // on SQLite, such a claim has scanned every key
 	}
 	if view.full && totalBytes(claimed) >= request.MaxBytes {
 		view.scan.repeatFull()
@@ -170,7 +181,8 @@ func (s *Store) claimStatement(request ClaimRequest, view view, receipt string) 
 	return "claim_bounded", args
 }
 
-// claimedRow has pointers, because the statement answers with a row of NULLs when nothing is due.
+// claimedRow is a result row of the claim statement. Its fields are nullable because the statement
+// returns a row of NULLs when no row is due.
 type claimedRow struct {
 	stopped                      *string
 	seq                          *int64
@@ -201,9 +213,9 @@ func (r *claimedRow) claimed(receipt string) Claimed {
 	return c
 }
 
-// inOrder sorts rows by due time and number: a database returns them as it likes. A row of a key
-// counts as due no earlier than the rows before it, so that the key's order holds whatever the due
-// times are.
+// inOrder sorts rows by due time and then by Seq, because databases return them in no particular
+// order. A row is treated as due no earlier than the preceding rows of its ordering key, which
+// keeps each key in Seq order.
 func inOrder(rows []Claimed) {
 	slices.SortFunc(rows, func(a, b Claimed) int { return cmp.Compare(a.Lease.Seq, b.Lease.Seq) })
 	since := make(map[int64]time.Time, len(rows))

@@ -1,7 +1,7 @@
 package outboxstore
 
-// bytes returns the size of the row's payload and metadata. Rows that were not read from a database
-// are measured by their message.
+// bytes returns the size of the row's payload and metadata. If the store recorded no size, it
+// measures the message.
 func (c *Claimed) bytes() int64 {
 	msg := c.Envelope.Message
 	if c.storedBytes > 0 || msg == nil {

@@ -6,16 +6,19 @@ import (
 )
 
 const (
-	// maxKeys bounds how many ordering keys one claim passes over on its way to one that is due.
-	// The next claim goes on from there.
+	// maxKeys is the maximum number of ordering keys that one claim statement scans. The next claim
+	// resumes after the last key scanned.
 	maxKeys = 1000
-	// fullEvery is the time between two claims that look at everything. The others look only at
-	// rows that became due at most markLag before the newest one seen. While a long transaction
-	// elsewhere keeps the index entries of forwarded rows alive, a claim would otherwise step over
-	// all of them every time.
+	// fullEvery is the interval between full claims, which consider all due times and expired
+	// leases. For rows without an ordering key, the other claims skip due times more than markLag
+	// before the newest one seen.
+	//
+	// This matters when a long transaction keeps the index entries of published rows from being
+	// removed. Every claim would otherwise have to scan past all of those entries.
 	fullEvery = time.Second
 	markLag   = time.Second
-	// beforeAnyDue is a time, in microseconds, that every database can tell and no envelope may have.
+	// beforeAnyDue is a time, in microseconds, that is earlier than any valid due time and that
+	// every dialect accepts.
 	beforeAnyDue = -1 << 56
 )
 
@@ -47,16 +50,16 @@ func (s *scans) appended(due int64) {
 	}
 }
 
-// scan remembers where claims have been. It is a hint only: what it misses, because it committed
-// late or came from another process, is found by the next full claim.
+// scan records the position of earlier claims. It is only a hint. The next full claim finds any
+// rows that the position skips, such as rows that were committed late or by another process.
 type scan struct {
 	topic string // the filter of these claims; empty for none
 
 	mu     sync.Mutex
-	cursor string    // the ordering key after which the next claim looks on
+	cursor string    // the next claim resumes after this ordering key
 	mark   int64     // due time of the newest row seen, in microseconds
-	full   time.Time // of the last claim that looked at everything
-	found  int       // rows of the last claim: the next one makes room for as many at once
+	full   time.Time // time of the last full claim
+	found  int       // number of rows in the last claim, used to preallocate the next result
 }
 
 type view struct {
@@ -64,7 +67,7 @@ type view struct {
 	cursor string
 	from   int64 // microseconds
 	full   bool
-	likely int // how many rows there may be
+	likely int // expected number of rows
 }
 
 func (s *scan) next() view {
@@ -97,7 +100,8 @@ func (s *scan) repeatFull() {
 	s.full = time.Time{}
 }
 
-// appended makes sure that rows of this process which are due since the given time are looked at.
+// appended moves the scan position back, if necessary, so that the next claim includes rows with
+// the given due time. A due time of 0 requests a full claim.
 func (s *scan) appended(due int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

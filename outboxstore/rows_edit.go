@@ -11,11 +11,15 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// Edit is what changes of a message.
+// Edit describes a change to a dead message. See [Store.Edit].
 type Edit = inbox.Edit
 
-// Edit requeues one dead row with another payload, or other metadata, as [Store.Requeue] does otherwise: under the same id. The message as it
-// was is kept beside it for 30 days, with who has changed it: [Store.Find] tells its number, and [Store.Read] reads it.
+// Edit replaces the payload or metadata of a dead row, and requeues the row as [Store.Requeue]
+// does. The message ID does not change. A row that is not dead is skipped and not counted as
+// changed.
+//
+// The original version and the editor's name are retained for at least 30 days, in an [Edited] row.
+// Use [Store.Find] to get that row's sequence number and [Store.Read] to read it.
 func (s *Store) Edit(ctx context.Context, seq int64, m Edit) (Changed, error) {
 	if err := s.Validate(); err != nil {
 		return Changed{}, err
@@ -55,7 +59,7 @@ func (s *Store) Edit(ctx context.Context, seq int64, m Edit) (Changed, error) {
 	return changed, nil
 }
 
-// exec runs a statement that returns no rows, in the transaction of the context.
+// exec runs the named statement in the transaction of ctx and returns the number of affected rows.
 func (s *Store) exec(ctx context.Context, name string, args ...any) (int64, error) {
 	conn, err := s.work.StoreConn(ctx)
 	if err != nil {

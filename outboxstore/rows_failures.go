@@ -13,16 +13,24 @@ import (
 )
 
 const (
-	// FailuresRead bounds how many failed messages FailureGroups reads, here and in package inboxstore, so that asking costs the same
-	// whatever has failed.
+	// FailuresRead limits the number of rows of each kind, such as dead or retrying, that
+	// FailureGroups reads in this package and in package inboxstore. The limit keeps the cost
+	// independent of the number of failed messages.
 	FailuresRead = 5_000
-	// FailuresSearched is that bound where a filter selects some of them.
+	// FailuresSearched replaces [FailuresRead] when the filter selects only some messages, for
+	// example by topic or error text.
 	FailuresSearched = 25_000
 )
 
-// FailureGroups puts messages together that the broker has refused for one topic and the same reason: dead ones, and those that are
-// published again. When one of the latter was refused is not kept: the time from which it is due stands for it, or now if that is to come.
-// Of the filter Topic, Error, Group and Age count. What a group has can be listed, requeued and discarded by its topic and Filter.Group.
+// FailureGroups groups dead and retrying messages by topic and error. Errors that differ only in
+// numbers and IDs belong to the same group. Only the Topic, Error, Group and Age fields of filter
+// are used.
+//
+// The time of a retrying message's last rejection is not stored. FailureGroups uses the message's
+// due time instead, or the current time if that is earlier.
+//
+// To list, requeue or discard the messages of a group, set [Filter.Topic] to the group's Topic and
+// [Filter.Group] to its Error.
 func (s *Store) FailureGroups(ctx context.Context, filter Filter) (found inbox.Failures, err error) {
 	if err := errors.Join(filter.prepare(), s.Validate()); err != nil {
 		return found, err

@@ -13,25 +13,28 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
 )
 
-// Filter selects rows: those that fit everything that is set. The zero value selects all.
+// Filter selects the rows that match all of its nonzero fields. The zero value matches all rows.
 type Filter struct {
-	// State is where the rows stand. Those that are [Edited] are found by a topic only if they are asked for.
+	// State selects the rows in this state. If Topic is set, [Edited] rows match only when State is
+	// Edited.
 	State                      State
 	Topic, Tenant, OrderingKey string
-	// Error is a part of the last error's text.
+	// Error selects the rows whose last error contains this text.
 	Error string
-	// Group is what the errors of a group have in common, as inbox.FailureGroup has it.
+	// Group selects the rows of a failure group. Set it to the Error of an inbox.FailureGroup
+	// returned by [Store.FailureGroups].
 	Group string
-	// Age is how long ago the row was finished or, where it is not, became due. By the database's
-	// clock.
+	// Age selects the rows that were finished at least this long ago, on the database clock. For
+	// unfinished rows, the age is measured from the due time.
 	Age time.Duration
-	// After is the number after which rows are listed: that of the last row of the page before.
+	// After selects the rows with a greater Seq. For pagination, set it to the Seq of the last row
+	// of the previous page.
 	After int64
-	// Limit is the size of a page, at most [MaxPage]. Default: 100.
+	// Limit is the page size. It must not exceed [MaxPage]. Defaults to 100.
 	Limit int
 }
 
-// MaxPage is the greatest number of rows that are listed, requeued or discarded at a time.
+// MaxPage is the maximum page size for List, RequeueAll and DiscardAll.
 const MaxPage = 1000
 
 func (f *Filter) prepare() error {
@@ -61,8 +64,10 @@ func (f *Filter) prepare() error {
 	return errors.Join(errs...)
 }
 
-// sift gives one page of the rows that a filter selects. The database finds more: for a group those that hold a part of what their errors have in
-// common, and with what is published the copies of messages that were edited.
+// sift returns one page of the rows that match f. The database cannot evaluate every filter
+// exactly, so sift queries a superset and filters it in Go. For a failure group, the superset is
+// the rows whose error contains a literal part of the group's fingerprint. Published rows and the
+// originals of edited messages share a stored state, so a query for either returns both.
 func sift(ctx context.Context, f Filter, list func(context.Context, Filter) ([]Row, error)) (found []Row, err error) {
 	if err := f.prepare(); err != nil {
 		return nil, err
@@ -94,7 +99,7 @@ func sift(ctx context.Context, f Filter, list func(context.Context, Filter) ([]R
 	}
 }
 
-// means reports whether a row that the database has found is one of those that the filter selects.
+// means reports whether row matches the parts of the filter that the database cannot evaluate.
 func (f Filter) means(row Row) bool {
 	return (f.State == "" || f.State == row.State) &&
 		(f.State != Edited || (f.Topic == "" || f.Topic == row.Envelope.Topic) && time.Since(row.FinishedAt) >= f.Age) &&

@@ -12,11 +12,15 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// Lookup names the message that Find is about.
+// Lookup identifies a message for [Store.Find], by message ID or by tenant and idempotency key.
 type Lookup = inbox.Lookup
 
-// Find tells what became of a message on its way to the broker: one finding for each topic that it was staged for, and none if the outbox does
-// not know it, or has forgotten it. Of an idempotency key it is the message that came first.
+// Find returns the state of a message in the outbox, with one finding for each topic that the
+// message was appended to. The original versions of an edited message are additional findings. The
+// result is empty if the message was never appended or its rows have been deleted.
+//
+// A lookup by idempotency key finds the first message that was appended with that key, because
+// duplicates are not stored.
 func (s *Store) Find(ctx context.Context, l Lookup) (found []inbox.Finding, err error) {
 	if err := errors.Join(l.Validate(), s.Validate()); err != nil {
 		return nil, err
@@ -51,7 +55,8 @@ func scanFinding(scan scanFunc) (f inbox.Finding, err error) {
 	return asEdited(f, due.UTC()), err
 }
 
-// asEdited tells the copy of a message that was changed from one that is published. It was made when it was due.
+// asEdited converts f to an edited finding if it describes the original version of an edited
+// message. Originals are stored as published rows, with the time of the edit as their due time.
 func asEdited(f inbox.Finding, due time.Time) inbox.Finding {
 	if topic, by, text, copied := rowformat.ParseOriginal(f.Topic, f.LastError); copied && f.State == inbox.StatePublished {
 		f.State, f.Topic, f.By, f.LastError, f.At = inbox.StateEdited, topic, by, text, due
@@ -59,7 +64,8 @@ func asEdited(f inbox.Finding, due time.Time) inbox.Finding {
 	return f
 }
 
-// standing says in the words of a finding where a row stands, and since or from when.
+// standing converts a row's state to the state of a finding. It also returns the finding's time:
+// the finish time for published and dead rows, and the due time otherwise.
 func standing(state State, due, finished time.Time) (inbox.State, time.Time) {
 	switch state {
 	case Pending:

@@ -11,42 +11,45 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// MaxErrorLength is the greatest length, in bytes, of an error text that is kept with a row.
+// MaxErrorLength is the length, in bytes, at which a row's stored error text is truncated.
 const MaxErrorLength = 2048
 
-// Lease names a row and the claim under which it is held.
+// Lease identifies a row and the claim that holds it.
 type Lease struct {
-	// Seq is the row's number.
+	// Seq is the row's sequence number.
 	Seq int64
-	// Receipt is opaque and fresh with every claim. Keep it out of logs.
+	// Receipt is the lease token, an opaque value that is new for every claim. Do not log it.
 	Receipt string
 }
 
-// String names the row, without the receipt.
+// String describes the row without the lease token.
 func (l Lease) String() string { return fmt.Sprintf("outbox row %d", l.Seq) }
 
-// GoString is as String, so that no format shows the receipt.
+// GoString returns the same text as String, so that %#v does not print the lease token.
 func (l Lease) GoString() string { return l.String() }
 
-// Release gives one row back.
+// Release describes a lease to end with [Store.Release].
 type Release struct {
 	Lease Lease
-	// Delay is how long the row waits until it is due again. 0: it is due as it was, at its old
-	// place in the order.
+	// Delay is the time until the row is due again. If it is 0, the row keeps its due time and
+	// therefore its position in the claim order.
 	Delay time.Duration
 }
 
-// Rejection counts a refusal of one row.
+// Rejection describes a rejection to record with [Store.Reject].
 type Rejection struct {
 	Lease Lease
-	// Error says why. It is made valid UTF-8 and cut to [MaxErrorLength].
+	// Error is the reason for the rejection. It is converted to valid UTF-8 and truncated at
+	// [MaxErrorLength] bytes.
 	Error string
-	// Delay is how long the row waits until it is due again.
+	// Delay is the time until the row is due again.
 	Delay time.Duration
-	// Allowed is the number of rejections at which the row is dead. At least 1.
+	// Allowed is the number of rejections at which the row becomes dead. Values below 1 are treated
+	// as 1.
 	Allowed int
-	// Hold keeps the lease until it expires, unless the row is dead. It is for a publisher that
-	// panicked: the process may be about to end, and the row had better not follow it to the next.
+	// Hold keeps the row leased until the lease expires, unless this rejection makes the row dead.
+	// The forwarder sets it after a publisher panic, so that the row does not immediately crash
+	// another process too.
 	Hold bool
 }
 
@@ -59,11 +62,16 @@ type wireLease struct {
 	Held    bool   `json:"held"`
 }
 
-// Complete marks rows as published and returns how many. keep leaves them in the table until they
-// are purged, so that appending them again is recognised; otherwise they are deleted. Like
-// [Store.Release], [Store.Renew] and [Store.Reject] it changes exactly those rows whose receipt is
-// the current one, in one statement, and returns a [*LeaseLostError] that names the others. All
-// four run to their end, at most 10 s, although ctx has been cancelled.
+// Complete marks leased rows as published and returns the number of rows changed. If keep is true,
+// the rows are retained until they are purged, so that duplicates are still detected. Otherwise
+// they are deleted.
+//
+// The following rules apply to Complete, [Store.Release], [Store.Renew] and [Store.Reject]:
+//
+//   - They update, in one transaction, only the rows that are still held under the given lease
+//     token.
+//   - They return a [*LeaseLostError] that lists any other rows.
+//   - They ignore the cancellation of ctx, and time out after 10 seconds.
 func (s *Store) Complete(ctx context.Context, leases []Lease, keep bool) (int, error) {
 	if err := s.Validate(); err != nil {
 		return 0, err
@@ -73,13 +81,15 @@ func (s *Store) Complete(ctx context.Context, leases []Lease, keep bool) (int, e
 		statement = "remove"
 	}
 	list := plain(leases)
-	if s.sql[statement+"_claims"] == "" { // a dialect that was written for the first release does it row by row
+	// Older custom dialects lack this statement. They take one lease token per row.
+	if s.sql[statement+"_claims"] == "" {
 		return s.change(ctx, "complete", statement, list, list)
 	}
 	return s.change(ctx, "complete", statement+"_claims", list, byClaim(leases))
 }
 
-// Release gives rows back, without their owner and receipt. See [Store.Complete].
+// Release ends leases without counting a rejection, so that the rows can be claimed again. It
+// returns the number of rows changed. See [Store.Complete] for the handling of lost leases.
 func (s *Store) Release(ctx context.Context, releases []Release) (int, error) {
 	if err := s.Validate(); err != nil {
 		return 0, err
@@ -89,12 +99,13 @@ func (s *Store) Release(ctx context.Context, releases []Release) (int, error) {
 		list[i] = wireLease{Seq: r.Lease.Seq, Receipt: r.Lease.Receipt, Delay: max(0, r.Delay.Microseconds())}
 	}
 	n, err := s.change(ctx, "release", "release", list, list)
-	s.scan.appended(0) // they may be due at an old time
+	s.scan.appended(0) // released rows may be due before the scan position
 	return n, err
 }
 
-// Renew makes the leases end after the given time from now, by the database's clock. See
-// [Store.Complete].
+// Renew sets the leases to expire after the duration lease, measured from now on the database
+// clock. It returns the number of rows changed. See [Store.Complete] for the handling of lost
+// leases.
 func (s *Store) Renew(ctx context.Context, leases []Lease, lease time.Duration) (int, error) {
 	if lease < time.Millisecond {
 		return 0, fmt.Errorf("outboxstore: renew: the lease is %s; use at least 1ms", lease)
@@ -103,8 +114,9 @@ func (s *Store) Renew(ctx context.Context, leases []Lease, lease time.Duration) 
 	return s.change(ctx, "renew", "renew", list, list, lease.Microseconds())
 }
 
-// Reject counts a refusal of each row. The row is due again after its delay, or dead. See
-// [Store.Complete].
+// Reject records a rejection for each row and returns the number of rows changed. A row that
+// reaches its Allowed number of rejections becomes dead. Any other row is retried after its Delay,
+// or after its lease expires if Hold is set. See [Store.Complete] for the handling of lost leases.
 func (s *Store) Reject(ctx context.Context, rejections []Rejection) (changed int, err error) {
 	list := rejected(rejections)
 	err = storage.RetryEscaped(func(text func(string) string) (err error) {
@@ -125,13 +137,14 @@ func rejected(rejections []Rejection) []wireLease {
 			Error: inbox.Clean(r.Error, MaxErrorLength), Allowed: max(1, r.Allowed), Held: r.Hold,
 		}
 		if list[i].Error == "" {
-			list[i].Error = "rejected" // a dead row says why, and an empty text says nothing
+			list[i].Error = "rejected" // a dead row must have a nonempty error
 		}
 	}
 	return list
 }
 
-// change runs a statement on the rows of list. sent says the same in the form that the statement takes.
+// change runs a lease statement on the rows in list. sent holds the same leases in the form that
+// the statement expects.
 func (s *Store) change(ctx context.Context, op, statement string, list []wireLease, sent any, more ...any) (int, error) {
 	if err := s.Validate(); err != nil || len(list) == 0 {
 		return 0, err
@@ -185,8 +198,8 @@ func plain(leases []Lease) []wireLease {
 	return list
 }
 
-// wireClaim are rows that were claimed together. The statement that every message needs takes its leases so: it reads
-// them in half the time.
+// wireClaim is the JSON form of rows that share a lease token. Complete runs for every message and
+// uses this form because the database parses it in half the time.
 type wireClaim struct {
 	Receipt string  `json:"receipt"`
 	Seqs    []int64 `json:"seqs"`

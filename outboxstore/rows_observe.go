@@ -8,10 +8,13 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/telemetry"
 )
 
-// Observe shows [Store.Stats] as gauges of the provider, OpenTelemetry's global one if it is nil, until
-// stop is called: watermill_inbox.outbox.depth by state, and watermill_inbox.outbox.oldest_age. The
-// database is asked only when metrics are collected, at most every 5 s; while it is away nothing is shown,
-// and no collection waits for it. A router does this by itself.
+// Observe exports [Store.Stats] as the gauges watermill_inbox.outbox.depth (by state) and
+// watermill_inbox.outbox.oldest_age, until stop is called. If provider is nil, it uses
+// OpenTelemetry's global provider. The router calls Observe automatically.
+//
+// The database is queried only when metrics are collected, and at most every 5 seconds. A
+// collection waits at most 1 second for the query. While the database is unavailable, the gauges
+// are omitted.
 func (s *Store) Observe(provider metric.MeterProvider) (stop func()) {
 	return observe(provider, s.Stats)
 }

@@ -6,15 +6,17 @@ import (
 	"time"
 )
 
-// PurgePolicy says how long finished rows are kept, by the database's clock. The zero value deletes none. A router purges by its own
-// Retention, where 0 means a default.
+// PurgePolicy sets the retention of published and dead rows for [Store.Purge]. Ages are measured on
+// the database clock. The zero value deletes no messages. This differs from the router's Retention,
+// where 0 selects a default.
 type PurgePolicy struct {
-	// Forwarded is how long published rows are kept; 0 or less: for ever. Appending the same message again within that time is
-	// recognised.
+	// Forwarded is the retention of published rows. Duplicates of a published message are detected
+	// only while its row is retained. If it is 0 or negative, the rows are kept indefinitely.
 	Forwarded time.Duration
-	// Dead is how long dead rows are kept; 0 or less: for ever.
+	// Dead is the retention of dead rows. If it is 0 or negative, the rows are kept indefinitely.
 	Dead time.Duration
-	// Chunk is how many rows of each kind are deleted at most; 0 or less: 1,000.
+	// Chunk is the maximum number of published rows, and separately of dead rows, that one call
+	// deletes. If it is 0 or negative, it defaults to 1,000.
 	Chunk int
 }
 
@@ -34,9 +36,11 @@ type purgeKind struct {
 	age   time.Duration
 }
 
-// Purge deletes at most one chunk of each kind of row that is older than its retention, in
-// transactions of its own, and returns how many it deleted. Several processes may purge at once:
-// they pass over each other's rows. Call it until it returns less than the chunk.
+// Purge deletes published and dead rows whose retention has expired, and returns the number
+// deleted. One call deletes at most policy.Chunk rows of each state, in separate transactions. To
+// delete all expired rows, call it repeatedly until it returns less than the chunk size.
+//
+// Several processes can purge concurrently. Each skips the rows that another has locked.
 func (s *Store) Purge(ctx context.Context, policy PurgePolicy) (int64, error) {
 	if err := s.Validate(); err != nil {
 		return 0, err
@@ -66,8 +70,8 @@ func (s *Store) Purge(ctx context.Context, policy PurgePolicy) (int64, error) {
 	return total, nil
 }
 
-// purgeNumbers deletes those that messages were given, where the database needs a table for them. It has a row for each append, however
-// long messages are kept.
+// purgeNumbers deletes used sequence numbers on databases that allocate them from a table (MySQL).
+// That table gains a row with each append, so it must be purged regardless of the retention policy.
 func (s *Store) purgeNumbers(ctx context.Context, chunk int) error {
 	for deleted := int64(chunk); s.sql["purge_numbers"] != "" && deleted >= int64(chunk); {
 		err := s.own(ctx, func(ctx context.Context) error {

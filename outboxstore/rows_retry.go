@@ -6,8 +6,9 @@ import (
 	"fmt"
 )
 
-// RetryNow lets rows be published at once that wait for a later time: delayed ones, and those that the broker has refused. Within its ordering key a row
-// keeps its place. One that is due already, or is being published, is left alone and not counted as changed.
+// RetryNow makes scheduled and retrying rows due immediately. A row keeps its position within its
+// ordering key. Rows that are already due, leased, published or dead are skipped and not counted as
+// changed.
 func (s *Store) RetryNow(ctx context.Context, seqs ...int64) (Changed, error) {
 	if err := s.Validate(); err != nil {
 		return Changed{}, err

@@ -8,20 +8,23 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// StatsLimit bounds the counts of [Stats], so that asking costs the same whatever the backlog is.
+// StatsLimit is the number of rows at which [Store.Stats] stops counting, which keeps its cost
+// independent of the backlog.
 const StatsLimit = 10_000
 
-// Stats is the state of the outbox, by partial indexes that hold no forwarded row. A count of
-// [StatsLimit] or more means at least that many.
+// Stats summarizes the unpublished rows of the outbox. A count of [StatsLimit] or more is a lower
+// bound. The counts use partial indexes that exclude published rows.
 type Stats struct {
-	// Pending rows wait, due or delayed. Leased rows are being published. Dead rows were refused.
+	// Pending is the number of pending, scheduled and retrying rows. Leased is the number of
+	// running rows. Dead is the number of dead rows.
 	Pending, Leased, Dead int64
-	// OldestAge is how long the oldest pending row has been due; 0 when none is. Of rows with an
-	// ordering key only the first [StatsLimit] count.
+	// OldestAge is how long the oldest unclaimed row has been due, or 0 if no such row is due. Of
+	// the rows with an ordering key, only the first [StatsLimit] are considered.
 	OldestAge time.Duration
 }
 
-// Stats counts, in a transaction of its own.
+// Stats returns the number of rows in each state and the age of the backlog. It runs in a separate,
+// read-only transaction.
 func (s *Store) Stats(ctx context.Context) (Stats, error) {
 	var stats Stats
 	err := s.own(ctx, func(ctx context.Context) error {

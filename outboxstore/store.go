@@ -1,27 +1,26 @@
-// Package outboxstore keeps the outbox: messages that are committed together with the work that
-// they report, and published afterwards.
+// Package outboxstore implements the transactional outbox. Messages are stored in the same
+// transaction as the application's writes, and are published after that transaction commits.
 //
 //	err := work.Do(ctx, func(ctx context.Context) error {
-//		// What the handler writes into the database goes here, in the same transaction.
+//		// The application's database writes go here, in the same transaction.
 //		placed := message.NewMessageWithContext(ctx, watermill.NewULID(), payload)
 //		return outbox.Publisher().Publish("orders_placed", placed)
 //	})
 //
-// [New] makes the outbox in the database of a unit of work; [NewMemory] makes one in the process, for unit tests.
-// Messages get into it by [Store.Publisher], a drop-in message.Publisher that stages into the unit of work of the
-// message's context, or by [Store.Append], which also says what became of each. A [Forwarder] publishes them once they
-// are committed: it leases rows, hands them to the broker's publisher outside of any transaction, and writes the outcome
-// back under the lease's receipt. So each is published at least once, and those of one ordering key in order. A router
-// runs a forwarder by itself; a program without one makes its own by [NewForwarder].
+// [New] creates an outbox in a database. [NewMemory] creates an in-memory outbox for unit tests.
 //
-// What the broker has refused too often is dead: [Store.List], [Store.Requeue], [Store.Edit] and [Store.Discard] are for
-// operators, and [Store.Find] tells what became of a message. [Store.Purge] deletes what is old.
+// [Store.Publisher] returns a message.Publisher that inserts each message in the unit of work (the
+// transaction) carried by the message's context. [Store.Append] also inserts messages, and reports
+// which of them were duplicates.
 //
-// In the source, each file begins with the part that it belongs to: envelope (a message with its keys and times, and the
-// bounds of both), publisher and append (how it is staged), rows (how rows are leased, written back, listed, changed and
-// deleted), forwarder (what publishes them) and memory (the same outbox without a database). The parts share store.go,
-// store_wake.go and errors.go; queue.go has what package inboxstore needs. Begin with Append in append.go for the way in,
-// and with Run in forwarder_run.go for the way out.
+// A [Forwarder] publishes committed messages. It leases rows, passes them to the broker's publisher
+// outside any transaction, and records the outcomes. Messages are published at least once, and
+// messages with the same ordering key are published in order. The router runs a forwarder
+// automatically. A program without a router creates one with [NewForwarder].
+//
+// A message that the broker rejects too often becomes dead (a dead letter). Operators manage dead
+// messages with [Store.List], [Store.Requeue], [Store.Edit] and [Store.Discard]. [Store.Find]
+// reports the state of a message, and [Store.Purge] deletes rows whose retention has expired.
 package outboxstore
 
 import (
@@ -35,11 +34,15 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// Store keeps outbox rows in a database. It is safe for concurrent use and holds no connection.
-// Use one Store a process and database: a commit wakes the forwarders of the Store that staged.
+// Store is an outbox in a database. It is safe for concurrent use and holds no connection between
+// calls.
 //
-// Producers use Publisher, or Append and its sisters AppendTx and AppendOwn. Operators use List, Read, Find, FailureGroups, Stats,
-// Requeue, RetryNow, Edit and Discard. Claim, Complete, Release, Renew and Reject are what a [Forwarder] calls.
+// Use one Store per process and database, because a commit wakes only the forwarders of the Store
+// that appended the messages.
+//
+// Producers use Publisher, Append, AppendTx or AppendOwn. Operators use List, Read, Find,
+// FailureGroups, Stats, Requeue, RetryNow, Edit and Discard. A [Forwarder] calls Claim, Complete,
+// Release, Renew and Reject.
 type Store struct {
 	work   *uow.UnitOfWork
 	sql    dialect.Queries
@@ -47,17 +50,17 @@ type Store struct {
 	fault  error
 	wake   wake
 	scan   scans
-	queue  *string // the name of a queue within its table; nil: the outbox itself
+	queue  *string // the name of the inbox queue within its table; nil for the outbox
 }
 
-// New makes a store on the database of work. It opens nothing; a fault in the arguments is
-// reported by [Store.Validate], by router.New and by the first use.
+// New returns an outbox in the database of work. It does not connect to the database. Invalid
+// arguments are reported by [Store.Validate], by router.New and on first use.
 func New(work *uow.UnitOfWork, opts ...Option) *Store {
 	s := &Store{work: work, limits: defaultLimits, wake: newWake()}
 	return s.load(opts, "outbox.sql", "failures.sql", "find.sql", "hasten.sql", "edit.sql")
 }
 
-// load applies the options and reads the statements.
+// load applies the options and loads the SQL statements from the dialect's files.
 func (s *Store) load(opts []Option, files ...string) *Store {
 	for _, opt := range opts {
 		opt(&s.limits)
@@ -77,7 +80,7 @@ func (s *Store) load(opts []Option, files ...string) *Store {
 	return s
 }
 
-// Validate reports every fault of the configuration at once. It opens nothing.
+// Validate returns all configuration errors, joined. It does not connect to the database.
 func (s *Store) Validate() error {
 	switch {
 	case s == nil:
@@ -88,7 +91,7 @@ func (s *Store) Validate() error {
 	return s.fault
 }
 
-// UnitOfWork is the unit of work that the store was made on.
+// UnitOfWork returns the unit of work that the store was created with.
 func (s *Store) UnitOfWork() *uow.UnitOfWork {
 	if s == nil {
 		return nil
@@ -96,8 +99,9 @@ func (s *Store) UnitOfWork() *uow.UnitOfWork {
 	return s.work
 }
 
-// Wake is signalled when a transaction that appended here has been committed by this process. It
-// holds one signal, so a forwarder that is busy misses none.
+// Wake returns a channel that is signaled when a transaction that appended to this Store commits,
+// or when this Store makes rows due, as Requeue does. The channel buffers one signal, so a busy
+// forwarder does not miss a wakeup.
 func (s *Store) Wake() <-chan struct{} {
 	if s == nil {
 		return nil
@@ -105,7 +109,8 @@ func (s *Store) Wake() <-chan struct{} {
 	return s.wake
 }
 
-// Check asks the database whether the tables are there, with all that this release needs.
+// Check verifies that the database has the schema version, tables and columns that this release
+// requires.
 func (s *Store) Check(ctx context.Context) error {
 	if err := s.Validate(); err != nil {
 		return err
@@ -118,8 +123,9 @@ func (s *Store) Check(ctx context.Context) error {
 
 type scanFunc func(dest ...any) error
 
-// rows runs a statement in the transaction of the context and calls each for every row. It reads
-// to the end, so that the statement has finished before the next one starts.
+// rows runs the named statement in the transaction of ctx and calls each for every row. It reads
+// the whole result even after each fails, so that the statement finishes before the next one
+// starts.
 func (s *Store) rows(ctx context.Context, name string, args []any, each func(scanFunc) error) (err error) {
 	if err := s.Validate(); err != nil {
 		return err
@@ -142,7 +148,7 @@ func (s *Store) rows(ctx context.Context, name string, args []any, each func(sca
 	return errors.Join(first, rows.Err())
 }
 
-// own runs fn in a short transaction of its own, whatever the context carries.
+// own runs fn in a new, short transaction, ignoring any transaction in ctx.
 func (s *Store) own(ctx context.Context, fn func(ctx context.Context) error, opts ...uow.Option) error {
 	if err := s.Validate(); err != nil {
 		return err
@@ -151,15 +157,16 @@ func (s *Store) own(ctx context.Context, fn func(ctx context.Context) error, opt
 }
 
 const (
-	// ownRetries bounds how often a transaction of the store's own runs anew after a deadlock, a
-	// serialization failure or a busy database.
+	// ownRetries is the maximum number of retries of a transaction started by [Store.own], after a
+	// deadlock, a serialization failure or a busy database.
 	ownRetries = 5
-	// settleTimeout bounds a write that runs to its end although the caller's context has ended.
+	// settleTimeout is the timeout for a write that ignores the cancellation of the caller's
+	// context.
 	settleTimeout = 10 * time.Second
 )
 
-// settle is own for writes that must not be lost to a cancellation: what was published is
-// published, and a lease that is given back spares the next forwarder a wait.
+// settle is like own, but ignores the cancellation of ctx. An unrecorded publish would be repeated,
+// and an unreleased lease would make the next forwarder wait for it to expire.
 func (s *Store) settle(ctx context.Context, fn func(ctx context.Context) error, opts ...uow.Option) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), settleTimeout)
 	defer cancel()
@@ -169,13 +176,14 @@ func (s *Store) settle(ctx context.Context, fn func(ctx context.Context) error, 
 	}
 	err := s.own(ctx, fn, opts...)
 	if err != nil && bounded && last.Err() != nil {
-		return errNoAnswerAtEnd // not that of a context which was cancelled, which means that all is well
+		return errNoAnswerAtEnd // callers would mistake context.Canceled for a clean shutdown
 	}
 	return err
 }
 
 var errNoAnswerAtEnd = errors.New("the database has not answered before the forwarder's end")
 
-// lastKey has, in a context, another one with which settle ends after all: that of a forwarder which has been told
-// to end and cannot wait for a database that has gone silent.
+// lastKey is the context key for a second context that does cancel [Store.settle]. A forwarder
+// cancels that context at its shutdown deadline, so that an unresponsive database cannot block
+// shutdown.
 type lastKey struct{}

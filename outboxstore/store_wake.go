@@ -7,7 +7,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// wake is a signal that is either set or not.
+// wake is a notification channel that buffers at most one signal.
 type wake chan struct{}
 
 func newWake() wake { return make(wake, 1) }
@@ -15,12 +15,12 @@ func newWake() wake { return make(wake, 1) }
 func (w wake) signal() {
 	select {
 	case w <- struct{}{}:
-	default: // it is set already
+	default: // a signal is already buffered
 	}
 }
 
-// afterCommit calls fn when the transaction of ctx is committed. Where the caller owns it there is no
-// hook on its commit, and the forwarders find the rows by polling.
+// afterCommit calls fn after the transaction of ctx commits. A joined transaction has no commit
+// hook, so fn is not called and forwarders find the rows by polling.
 func afterCommit(ctx context.Context, work *uow.UnitOfWork, fn func()) error {
 	err := work.AfterEnd(ctx, func(committed bool) {
 		if committed {
