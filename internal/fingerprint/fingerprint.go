@@ -1,4 +1,4 @@
-// Package fingerprint groups error messages that differ only in numbers and ids.
+// Package fingerprint groups error messages that differ only in numbers and IDs.
 package fingerprint
 
 import (
@@ -10,15 +10,18 @@ import (
 )
 
 const (
-	// maxText limits a fingerprint. A longer text keeps both ends, because either can distinguish it.
+	// maxText is the maximum length of a fingerprint. A longer text is reduced to its first and
+	// last bytes, because either end can distinguish it from other errors.
 	maxText, firstBytes, lastBytes = 300, 180, 90
-	// maxCut limits the part used of an error that was truncated when stored. Its end depends on the length of its numbers.
+	// maxCut limits how much of an error is used if the error was truncated when it was stored. The
+	// point of truncation varies with the length of the numbers in the error, so the end must be
+	// ignored.
 	maxCut = 1024
-	// minID is the minimum length of a hexadecimal id.
+	// minID is the minimum length of a hexadecimal ID.
 	minID = 8
 	// Empty is the fingerprint of an empty message.
 	Empty = "(no text)"
-	// variable replaces a number or an id.
+	// variable replaces a number or an ID.
 	variable = '#'
 	// blank replaces any white space other than a single space, so that users can type the fingerprint.
 	blank = "  "
@@ -26,8 +29,9 @@ const (
 	cut = "…"
 )
 
-// Text returns the fingerprint of an error message: its first line, with # for each number and id.
-// If that line is a heading, the lines below it are included. The result has only printable characters.
+// Text returns the fingerprint of an error message: its first line, with # in place of each number
+// and ID. See [firstLine] for the cases in which later lines are included. The result contains only
+// printable characters.
 func Text(message string) string {
 	message = firstLine(strings.TrimSpace(message))
 	if message == "" {
@@ -46,7 +50,7 @@ func Text(message string) string {
 	return fmt.Sprintf("%s%s%08x%s%s", part(text[:firstBytes]), cut, sum.Sum32(), cut, part(text[len(text)-lastBytes:]))
 }
 
-// part repairs a string that was cut at an arbitrary byte.
+// part removes invalid UTF-8 and surrounding space from a string that was cut at an arbitrary byte.
 func part(text string) string { return strings.TrimSpace(strings.ToValidUTF8(text, "")) }
 
 // Literal returns the longest substring that all errors with the given fingerprint contain, for use in a database search.
@@ -65,7 +69,8 @@ func Literal(text string) string {
 	return longest
 }
 
-// firstLine returns the first line of text. After a heading, it includes the next line or list.
+// firstLine returns the first line of text. It also includes the next line after a line that ends
+// in a colon, and any directly following list items that start with "* ".
 func firstLine(text string) string {
 	end, heading := 0, true
 	for line := range strings.Lines(text) {
@@ -81,7 +86,7 @@ func firstLine(text string) string {
 	return strings.TrimSpace(text[:end])
 }
 
-// withoutValues replaces each number and id with #.
+// withoutValues replaces each number and ID with #.
 func withoutValues(text string) []byte {
 	out := make([]byte, 0, len(text))
 	for len(text) > 0 {
@@ -97,7 +102,7 @@ func withoutValues(text string) []byte {
 		case c == variable:
 			out = appendVariable(out)
 		case (c == '-' || c == '+') && len(text) > 1 && digit(text[1]) && (len(out) == 0 || strings.IndexByte(" =(:[", out[len(out)-1]) >= 0):
-			// the sign of a number
+			// Drop the sign of a number.
 		case visible(c), c == ' ' && len(text) > 1 && visible(text[1]):
 			out = append(out, c)
 		default:
@@ -142,8 +147,8 @@ func wordLength(text string) int {
 	return len(text)
 }
 
-// valueLength returns the length of a leading UUID, id, hexadecimal number, duration or number with an exponent, or 0.
-// word is the length of the first word.
+// valueLength returns the length of the UUID, ID, hexadecimal number, duration or number with an
+// exponent at the start of text, or 0 if there is none. word is the length of the first word.
 func valueLength(text string, word int) int {
 	const uuid = 36
 	rest := text[word:]
@@ -172,7 +177,7 @@ func valueLength(text string, word int) int {
 	return 0
 }
 
-// id reports whether word is a hexadecimal id.
+// id reports whether word is a hexadecimal ID.
 func id(word string) bool { return len(word) >= minID && hexadecimal(word) }
 
 func isUUID(text string) bool {
@@ -184,7 +189,8 @@ func isUUID(text string) bool {
 	return true
 }
 
-// appendWord masks the digits in words such as x509 or 503rd, and masks a word entirely if letters and digits alternate.
+// appendWord appends word with its digits masked, as in x509 or 503rd. It masks the whole word if
+// the word switches between letters and digits more than once.
 func appendWord(out []byte, word string) []byte {
 	turns := 0
 	for i := 1; i < len(word); i++ {

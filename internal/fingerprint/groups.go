@@ -16,7 +16,8 @@ type Failure struct {
 	First, Last                       time.Time
 }
 
-// Groups collects failures by consumer or topic and by fingerprint.
+// Groups groups failures by consumer and fingerprint. Outbox failures have no consumer and are
+// grouped by topic and fingerprint.
 type Groups struct {
 	groups map[group]*inbox.FailureGroup
 	texts  map[string]string // fingerprints by error message

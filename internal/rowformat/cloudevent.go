@@ -7,7 +7,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 )
 
-// CloudEventID returns the message id of a CloudEvent. It includes the source, because event ids are unique only per source.
+// CloudEventID returns the message ID of a CloudEvent. It includes the source, because event IDs
+// are unique only per source. A result that would exceed inbox.MaxID is replaced by its SHA-256
+// hash.
 func CloudEventID(source, id string) string {
 	whole := source + " " + id
 	if len(whole) <= inbox.MaxID {

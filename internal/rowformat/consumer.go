@@ -9,16 +9,22 @@ import (
 
 // Naming contains the inputs that determine a consumer's name.
 type Naming struct {
-	// Explicit is a configured name, or the consumer of a stored message. It is used unchanged.
+	// Explicit is a configured consumer name, or the consumer of a stored message. If set, it is
+	// used unchanged.
 	Explicit string
-	// Handler is the default name. Service, if set, qualifies it.
+	// Handler is the handler's name, which is the default consumer name. If Service is set, the
+	// default is "Service/Handler".
 	Handler, Service string
-	// NewService is set if the service has never run without its name.
+	// NewService is true if the service has always run with Service set, so it has no rows under
+	// unqualified handler names.
 	NewService bool
 }
 
-// ResolveConsumer returns the consumer's name, and the former name whose handled messages also count as duplicates, if any.
-// The bare and the qualified name of a handler are each other's former name.
+// ResolveConsumer returns the consumer's name and its former name, if any. Messages that were
+// processed under the former name also count as duplicates.
+//
+// By default, the name is "Service/Handler" and the former name is "Handler", unless NewService is
+// set. If Explicit equals Handler, the two names are reversed.
 func ResolveConsumer(s Naming) (name, former string) {
 	if s.Service == "" || s.Handler == "" {
 		return cmp.Or(s.Explicit, s.Handler), ""
@@ -33,12 +39,13 @@ func ResolveConsumer(s Naming) (name, former string) {
 	return cmp.Or(s.Explicit, qualified), ""
 }
 
-// MayBelongTo reports whether name can be a current or former default name of a handler of the service.
+// MayBelongTo reports whether name could be the current or former default consumer name of one of
+// the service's handlers.
 func MayBelongTo(name string, s Naming) bool {
 	return s.Service != "" && strings.HasPrefix(name, s.Service+"/") || !s.NewService && !strings.Contains(name, "/")
 }
 
-// ConsumerProblem returns the reason why name cannot be stored, or "".
+// ConsumerProblem returns the reason why name is not a valid consumer name, or "" if it is valid.
 func ConsumerProblem(name string) string {
 	if name == "" {
 		return "is empty"

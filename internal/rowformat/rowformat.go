@@ -1,9 +1,11 @@
-// Package rowformat reads and writes all state that stored rows encode in text columns: the retry queue in the consumer
-// name, the originals of edited messages, the rename marker, and the delivery header in the metadata.
-// It also derives the names of consumers and the ids of CloudEvents, which rows contain.
+// Package rowformat reads and writes the state that stored rows encode in text columns: the retry
+// queue suffix of the consumer name, the original versions of edited messages, the rename marker,
+// and the delivery header in the metadata. It also derives consumer names and the message IDs of
+// CloudEvents.
 //
-// These formats are permanent, because earlier releases share the tables. The parts.sql file of each dialect has their
-// SQL equivalents. Do not encode further state in consumer names or in last_error.
+// These formats must not change, because earlier releases share the same tables. Each dialect's
+// parts.sql file contains their SQL equivalents. Do not encode further state in consumer names or
+// in last_error.
 package rowformat
 
 import (
@@ -20,7 +22,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 )
 
-// RetrySuffix ends the consumer column of a broker's message while it is retrying, blocked or replayed.
+// RetrySuffix is appended to the consumer column of rows in a retry queue. A retry queue holds
+// messages from a broker that are retrying, blocked by an earlier message, or being replayed.
 const RetrySuffix = " (waits for its next try)"
 
 // RetryQueue returns the name of a consumer's retry queue.
@@ -32,16 +35,20 @@ func IsRetryQueue(queue string) bool { return strings.HasSuffix(queue, RetrySuff
 // Consumer returns the consumer that owns queue.
 func Consumer(queue string) string { return strings.TrimSuffix(queue, RetrySuffix) }
 
-// RenameMarker is the message id of the inbox row that records when a consumer got its name.
+// RenameMarker is the message ID of the inbox row that records when a consumer started to use its
+// current name.
 const RenameMarker = "(since then the consumer has this name)"
 
-// OriginalMark is part of the consumer or topic under which the original of an edited message is stored.
+// OriginalMark starts the suffix of the consumer or topic under which the original version of an
+// edited message is stored. See [OriginalSuffix].
 const OriginalMark = " (as it was"
 
-// OriginalSuffix returns the name suffix of the nth original of a message, counting from 1.
+// OriginalSuffix returns the consumer or topic suffix for the version of a message that was saved
+// before its nth edit, counting from 1.
 func OriginalSuffix(n int) string { return fmt.Sprintf("%s %d)", OriginalMark, n) }
 
-// EditorLine returns the line that names the editor. It precedes the last error of an original.
+// EditorLine returns the line that names the editor. It is prepended to the last error of an edited
+// message's original version.
 func EditorLine(editor string) string { return editor + "\n" }
 
 // OriginalOwner removes an [OriginalSuffix] from name and reports whether there was one.
@@ -57,8 +64,11 @@ func OriginalOwner(name string) (owner string, ok bool) {
 	return name[:at], true
 }
 
-// ParseOriginal reports whether a finished row is the original of an edited message, and splits its name and last error.
-// The name alone does not decide, because users can choose a name with the same suffix.
+// ParseOriginal reports whether a finished row is the original version of an edited message. name
+// is the row's consumer or topic, and text is its last error. For an original, it returns the name
+// without its suffix, the editor, and the error without the editor line.
+//
+// The suffix alone is not sufficient, because users can choose a name that ends the same way.
 func ParseOriginal(name, text string) (owner, editor, lastError string, ok bool) {
 	owner, suffixed := OriginalOwner(name)
 	editor, lastError, hasEditor := strings.Cut(text, "\n")
@@ -70,28 +80,31 @@ func ParseOriginal(name, text string) (owner, editor, lastError string, ok bool)
 
 // Origin describes how a message entered the inbox. The zero value describes an accepted message.
 type Origin struct {
-	// Broker is set for a message that was taken over from a broker.
+	// Broker is set if the message was delivered by a broker rather than stored by Accept.
 	Broker bool `json:"broker,omitempty"`
 	// Undecorated is set if the message was captured before the router's subscriber decorators.
 	Undecorated bool `json:"undecorated,omitempty"`
-	// KeyConfirmed is set if the row's idempotency key was computed behind the application's middlewares.
-	// An unconfirmed key is an estimate and must not be used to drop a message.
+	// KeyConfirmed is set if the row's idempotency key was computed after the application's
+	// middlewares ran. An unconfirmed key is an estimate and must not be used to drop a message.
 	KeyConfirmed bool `json:"key_confirmed,omitempty"`
 	// Edited is set if an operator has edited the message.
 	Edited bool `json:"operator_edited,omitempty"`
-	// RecomputeKey is set if the idempotency key depends on the stored message alone.
+	// RecomputeKey is set if the idempotency key can be recomputed from the stored message alone.
 	RecomputeKey bool `json:"recompute_key,omitempty"`
-	// GeneratedID is set if the row's id is not the id that deduplicates the message.
+	// GeneratedID is set if the row's message ID is not the ID that deduplicates the message.
 	GeneratedID bool `json:"generated_id,omitempty"`
-	// InnerID is the id that the inbox layer has used, if it differs from the row's id. The row's idempotency key belongs to it.
+	// InnerID is the message ID that the inbox middleware used, if it differs from the row's ID.
+	// The row's idempotency key belongs to that ID.
 	InnerID string `json:"inner_id,omitempty"`
 	// TransportID, TransportTenant and TransportKey mark the parts of the key that depend on the transport's context.
 	TransportID     bool `json:"transport_id,omitempty"`
 	TransportTenant bool `json:"transport_tenant,omitempty"`
 	TransportKey    bool `json:"transport_key,omitempty"`
-	// Decorated is set if a router or a chain captured the message behind the subscriber decorators.
+	// Decorated is set if a router or a middleware chain captured the message after the subscriber
+	// decorators ran.
 	Decorated bool `json:"decorated,omitempty"`
-	// AddedMetadata holds the entries that subscriber decorators added, as a URL query, which preserves binary values.
+	// AddedMetadata holds the metadata entries that subscriber decorators added. It is encoded as a
+	// URL query, which preserves binary values.
 	AddedMetadata string `json:"added_metadata,omitempty"`
 }
 
@@ -106,8 +119,8 @@ func AddedMetadata(original, decorated message.Metadata) string {
 	return added.Encode()
 }
 
-// RestoreAdded sets the entries of AddedMetadata that the decorators have left empty on a retry.
-// It skips the keys of the stored metadata, so that an edit can clear an entry.
+// RestoreAdded copies the entries of o.AddedMetadata to msg if the decorators left them empty on a
+// retry. It skips keys that are present in stored, so that an edit can clear an entry.
 func (o Origin) RestoreAdded(msg *message.Message, stored message.Metadata) {
 	added, _ := url.ParseQuery(o.AddedMetadata) // malformed entries are left out
 	for key := range added {
@@ -129,10 +142,12 @@ type header struct {
 	Metadata  [][2][]byte `json:"metadata,omitempty"` // set only if some entry is not valid text
 	NoPayload bool        `json:"no_payload,omitempty"`
 	// Row ties the header to its row, so that a copy in the metadata of another message is ignored.
-	// Release 20a0752 omits it, and writes headers in retry queues only.
+	// The version at commit 20a0752 omits Row and writes headers only in retry queues.
 	Row string `json:"row,omitempty"`
 	Origin
-	// Accepted marks an accepted message that release 20a0752 moved to a retry queue. SQL expects it to be the last field.
+	// Accepted is set for an accepted message. Decode reads it only from headers without Row, to
+	// recognize accepted messages that the version at commit 20a0752 moved to a retry queue. The
+	// SQL statements require it to be the last field.
 	Accepted bool `json:"accepted,omitempty"`
 }
 
@@ -144,7 +159,7 @@ func Encode(queue, id string, msg *message.Message, origin Origin) string {
 	return string(encoded)
 }
 
-// EncodeMap is [Encode] without the conversion to JSON.
+// EncodeMap is like [Encode], but returns the metadata as a map instead of JSON.
 func EncodeMap(queue, id string, msg *message.Message, origin Origin) map[string]string {
 	text := TextMetadata(msg.Metadata)
 	h := header{UUID: []byte(msg.UUID), NoPayload: msg.Payload == nil, Row: rowName(queue, id), Origin: origin, Accepted: !origin.Broker}
@@ -160,7 +175,8 @@ func EncodeMap(queue, id string, msg *message.Message, origin Origin) map[string
 	return text
 }
 
-// Decode reverses [Encode] in place. On entry, msg holds the id, payload and metadata of a row in queue.
+// Decode reverses [Encode] in place and returns the message's origin. On entry, msg holds the ID,
+// payload and metadata of a row in queue.
 func Decode(queue string, msg *message.Message) Origin {
 	var h header
 	encoded, found := msg.Metadata[headerKey]
@@ -182,7 +198,7 @@ func Decode(queue string, msg *message.Message) Origin {
 		}
 		text := TextMetadata(exact)
 		delete(text, headerKey)
-		if h.Row != "" && !maps.Equal(text, msg.Metadata) { // an earlier release has edited the text
+		if h.Row != "" && !maps.Equal(text, msg.Metadata) { // an earlier release edited the metadata without updating the header
 			exact = WithBytes(msg.Metadata, exact)
 		}
 		msg.Metadata = exact
@@ -196,7 +212,8 @@ func Decode(queue string, msg *message.Message) Origin {
 	return h.Origin
 }
 
-// ReservedEntry returns the key of a metadata entry that Decode would take for the header of msg in queue, or "".
+// ReservedEntry returns the key of the metadata entry that [Decode] would mistake for the delivery
+// header if msg were stored in queue. It returns "" if there is none.
 func ReservedEntry(queue string, msg *message.Message) string {
 	if encoded, found := msg.Metadata[headerKey]; found {
 		var h header
@@ -207,7 +224,8 @@ func ReservedEntry(queue string, msg *message.Message) string {
 	return ""
 }
 
-// Parse is [Decode] for the columns of a row. Malformed metadata, which only another program can write, is left out.
+// Parse builds a message from the columns of a row and applies [Decode]. It ignores malformed
+// metadata, which only another program can write.
 func Parse(queue, id string, payload []byte, metadata string) (*message.Message, Origin) {
 	msg := message.NewMessage(id, payload)
 	_ = json.Unmarshal([]byte(metadata), &msg.Metadata)
@@ -225,7 +243,8 @@ func TextMetadata(metadata map[string]string) map[string]string {
 	return text
 }
 
-// WithBytes returns a copy of edited metadata in which the unchanged text forms of original entries have their bytes again.
+// WithBytes returns a copy of edited in which each entry that the editor left unchanged is restored
+// to its exact bytes in original. Editors see only the text form of an entry; see [TextMetadata].
 func WithBytes(edited, original map[string]string) map[string]string {
 	metadata := maps.Clone(edited)
 	for key, value := range original {
@@ -238,7 +257,7 @@ func WithBytes(edited, original map[string]string) map[string]string {
 	return metadata
 }
 
-// fit returns valid text of at most limit bytes.
+// fit converts text to valid UTF-8 without NUL bytes and truncates it to at most limit bytes.
 func fit(text string, limit int) string {
 	if len(text) > limit {
 		limit -= len("…")

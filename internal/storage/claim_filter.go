@@ -7,10 +7,12 @@ type (
 	limitsKey struct{}
 )
 
-// The inbox passes these filters to the claims of its queues. An excluded row blocks the later rows of its ordering key.
+// The inbox passes these filters to the claims of its queues through the context. A row that a
+// filter excludes still blocks the later rows of its ordering key.
 
-// WithClaimTopic restricts the claims of an SQL queue to rows of topic and rows that are addressed by consumer alone.
-// An empty topic removes the filter. Dialects without the statement claim_bounded ignore it.
+// WithClaimTopic restricts the claims of an SQL queue to rows of topic and rows that are addressed
+// to the consumer regardless of topic. An empty topic removes the filter. Dialects without the
+// claim_bounded statement ignore the filter.
 func WithClaimTopic(ctx context.Context, topic string) context.Context {
 	return context.WithValue(ctx, topicKey{}, topic)
 }
@@ -21,7 +23,8 @@ func ClaimTopic(ctx context.Context) string {
 	return topic
 }
 
-// WithClaimLimits restricts the claims of a memory queue. For each ordering key in limits, rows with a higher number are excluded.
+// WithClaimLimits restricts the claims of an in-memory queue. limits maps an ordering key to the
+// highest sequence number that can be claimed for that key.
 func WithClaimLimits(ctx context.Context, limits map[string]int64) context.Context {
 	return context.WithValue(ctx, limitsKey{}, limits)
 }

@@ -13,8 +13,8 @@ type EditStatements struct {
 	Exec       func(statement string, args ...any) (int64, error) // runs in the transaction that locks the message
 }
 
-// Apply stores the original of a dead message under the first unused suffix, and then edits the message.
-// text encodes strings for the database.
+// Apply saves the original version of a dead message under the first unused name suffix, and then
+// edits the message. text encodes strings for the database; see [RetryEscaped].
 func (s EditStatements) Apply(seq int64, e inbox.Edit, text func(string) string) error {
 	for n := 1; ; n++ {
 		kept, err := s.Exec(s.Keep, seq, rowformat.OriginalSuffix(n), text(rowformat.EditorLine(e.By)))

@@ -6,7 +6,9 @@ import (
 	"unicode/utf16"
 )
 
-// RetryEscaped runs write. If the database's encoding lacks a character, as LATIN1 can, it runs write again with escaped text.
+// RetryEscaped calls write with a text function that returns its argument unchanged. If the write
+// fails because the database's encoding, such as LATIN1, cannot represent a character, it calls
+// write again with [EscapeASCII].
 func RetryEscaped(write func(text func(string) string) error) error {
 	const untranslatable = "22P05"
 	err := write(func(text string) string { return text })

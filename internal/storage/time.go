@@ -6,8 +6,9 @@ import (
 	"time"
 )
 
-// Time scans a nullable timestamp in microseconds since 1970. In SQLite, other programs can store fractions or text in such a column.
-// An unreadable value becomes the zero time, so that a single row cannot fail a whole query.
+// Time scans a nullable timestamp stored as microseconds since the Unix epoch. It also accepts
+// floats and text, which other programs can store in such a column in SQLite. An unreadable value
+// becomes the zero time, so that a single row cannot fail a whole query.
 type Time struct{ t time.Time }
 
 // UTC returns the time, or the zero time for NULL. The year is between 1 and 9999.
