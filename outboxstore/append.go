@@ -48,7 +48,7 @@ func (s *Store) Append(ctx context.Context, envelopes ...Envelope) ([]Result, er
 		// If a conflicting row has since been purged or rolled back, its slot is inserted again.
 		open, err = s.find(ctx, b, collided)
 		if err != nil {
-			return nil, fmt.Errorf("outboxstore: append: look-up of what was there: %w", err)
+			return nil, fmt.Errorf("outboxstore: append: read duplicate rows: %w", err)
 		}
 	}
 	b.repeat()
@@ -63,7 +63,7 @@ func (s *Store) Append(ctx context.Context, envelopes ...Envelope) ([]Result, er
 const appendTries = 5
 
 // errVanishing is returned when Append has used up appendTries.
-var errVanishing = errors.New("outboxstore: append: rows of the same identity come and go; try again")
+var errVanishing = errors.New("outboxstore: append: conflicting rows were repeatedly deleted before they could be read; retry the transaction")
 
 // The steps of Append follow, in the order in which they run.
 
@@ -201,7 +201,7 @@ func (s *Store) number(ctx context.Context, rows []wireRow) error {
 		return err
 	}
 	if len(numbers) != len(rows) {
-		return fmt.Errorf("%d numbers were reserved, not %d", len(numbers), len(rows))
+		return fmt.Errorf("the database reserved %d sequence numbers, expected %d", len(numbers), len(rows))
 	}
 	slices.Sort(numbers)
 	for i := range rows {
@@ -262,7 +262,7 @@ func (b *batch) enqueued(fresh string) error {
 		}
 		i, ok := b.slot(identity{"id", topic, id})
 		if !ok {
-			return fmt.Errorf("row %d was returned, but not given", seq)
+			return fmt.Errorf("the insert returned row %d, which matches no envelope", seq)
 		}
 		b.results[i] = Result{Outcome: Enqueued, Envelope: b.envelopes[i], Seq: seq}
 		b.due = append(b.due, due)

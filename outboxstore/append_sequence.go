@@ -45,5 +45,5 @@ func (s *Store) table() string {
 
 func (s *Store) errBehind() error {
 	table := s.work.Dialect().Names().Rewrite(s.table())
-	return fmt.Errorf("the sequence of %[1]s is behind its table, as after a move by logical replication; as its owner run: SELECT setval(pg_get_serial_sequence('%[1]s', 'seq'), (SELECT max(seq) FROM %[1]s))", table)
+	return fmt.Errorf("the sequence of %[1]s is behind the table's rows, which can happen after logical replication; as the table's owner, run: SELECT setval(pg_get_serial_sequence('%[1]s', 'seq'), (SELECT max(seq) FROM %[1]s))", table)
 }

@@ -76,5 +76,5 @@ func TestC1_RowThatVanishesIsAppendedAnew(t *testing.T) {
 		before[statements[name]] = `UPDATE outbox_messages SET message_id = 'b' WHERE message_id = 'away'`
 	}
 	_, err = outbox.AppendOwn(t.Context(), envelope("b", "new"))
-	require.ErrorContains(t, err, "come and go; try again")
+	require.ErrorContains(t, err, "deleted before they could be read; retry the transaction")
 }

@@ -50,10 +50,10 @@ var defaultLimits = limits{owner: "outboxstore", payload: DefaultMaxPayload, loc
 func (l limits) validate() error {
 	var errs []error
 	if l.payload < 1 || l.payload > 256<<20 {
-		errs = append(errs, fmt.Errorf("%s: MaxPayload is %d; use 1 to 268435456 bytes", l.owner, l.payload))
+		errs = append(errs, fmt.Errorf("%s: MaxPayload must be between 1 and 268435456 bytes (256 MiB), got %d", l.owner, l.payload))
 	}
 	if l.lockWait < time.Millisecond {
-		errs = append(errs, fmt.Errorf("%s: LockWait is %s; use at least 1ms", l.owner, l.lockWait))
+		errs = append(errs, fmt.Errorf("%s: LockWait must be at least 1ms, got %s", l.owner, l.lockWait))
 	}
 	return errors.Join(errs...)
 }
@@ -66,7 +66,7 @@ func (l limits) check(envelopes []Envelope) error {
 	for i := range envelopes {
 		for _, fault := range l.faults(&envelopes[i]) {
 			if len(errs) == shown {
-				return errors.Join(append(errs, errors.New(l.owner+": and more"))...)
+				return errors.Join(append(errs, errors.New(l.owner+": further errors omitted"))...)
 			}
 			errs = append(errs, fmt.Errorf("%s: envelope %d: %w", l.owner, i, fault))
 		}
@@ -97,7 +97,7 @@ func (l limits) faults(e *Envelope) (faults []error) {
 		value time.Time
 	}{{"OccurredAt", e.OccurredAt}, {"DueAt", e.DueAt}} {
 		if year := at.value.UTC().Year(); !at.value.IsZero() && (year < 1 || year > 9999) {
-			invalid("%s lies in the year %d, years 1 to 9999 are allowed", at.field, year)
+			invalid("%s must be in the years 1 to 9999, got year %d", at.field, year)
 		}
 	}
 	if e.Message == nil {
@@ -105,7 +105,7 @@ func (l limits) faults(e *Envelope) (faults []error) {
 		return faults
 	}
 	if e.Message.UUID == "" {
-		faults = append(faults, fmt.Errorf("%w; make it with message.NewMessage(watermill.NewULID(), payload)", inbox.ErrNoMessageID))
+		faults = append(faults, fmt.Errorf("%w; create it with message.NewMessage(watermill.NewULID(), payload)", inbox.ErrNoMessageID))
 	} else if fault := inbox.TextFault(e.Message.UUID, inbox.MaxID); fault != "" {
 		faults = append(faults, fmt.Errorf("%w: it %s", inbox.ErrInvalidMessageID, fault))
 	}
@@ -134,7 +134,7 @@ func (l limits) payloadFault(payload []byte) string {
 	if len(payload) <= l.payload {
 		return ""
 	}
-	return fmt.Sprintf("has %d bytes, at most %d are allowed; send a reference, or raise %s.MaxPayload", len(payload), l.payload, l.owner)
+	return fmt.Sprintf("has %d bytes, at most %d are allowed; send a reference to the data instead, or raise %s.MaxPayload", len(payload), l.payload, l.owner)
 }
 
 func metadataFault(metadata map[string]string) string {

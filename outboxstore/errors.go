@@ -20,7 +20,7 @@ var (
 	//
 	//   - a message with the same topic and ID but a different payload
 	//   - a message with the same tenant and idempotency key but a different topic
-	ErrConflict = errors.New("outboxstore: another message with this identity is in the outbox")
+	ErrConflict = errors.New("outboxstore: the outbox contains a different message with the same ID or idempotency key")
 )
 
 // Errors returned by lease operations.
@@ -28,7 +28,7 @@ var (
 	// ErrLeaseLost is returned when some of the given rows are no longer held under the given lease
 	// token. Either the lease expired and the row was claimed again, or the row is already
 	// finished. The remaining rows were updated. The error is a [*LeaseLostError].
-	ErrLeaseLost = errors.New("outboxstore: the lease is lost")
+	ErrLeaseLost = errors.New("outboxstore: the lease was lost")
 )
 
 // LeaseLostError lists the leases that were no longer held. It wraps [ErrLeaseLost].
@@ -51,8 +51,8 @@ func (e *LeaseLostError) Error() string {
 	if len(e.Lost) > shown {
 		more = ", …"
 	}
-	return fmt.Sprintf("%v: %s of %d rows did not change %d of them (%s%s)",
-		ErrLeaseLost, e.Op, e.Asked, len(e.Lost), strings.Join(seqs, ", "), more)
+	return fmt.Sprintf("%v: %s skipped %d of %d rows (seq %s%s)",
+		ErrLeaseLost, e.Op, len(e.Lost), e.Asked, strings.Join(seqs, ", "), more)
 }
 
 // Unwrap returns [ErrLeaseLost].

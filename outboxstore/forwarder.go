@@ -36,7 +36,7 @@ type Forwarder struct {
 }
 
 // ErrRunning is returned by [Forwarder.Run] if the forwarder is already running.
-var ErrRunning = errors.New("outboxstore: the forwarder is running already")
+var ErrRunning = errors.New("outboxstore: the forwarder is already running")
 
 // NewForwarder returns a forwarder that publishes the messages of source with publisher. It does
 // not start the forwarder. It returns all configuration errors, joined.
@@ -52,7 +52,7 @@ func NewForwarder(source Source, publisher message.Publisher, cfg ForwarderConfi
 		err = errors.Join(err, s.Validate())
 	}
 	if publisher == nil {
-		err = errors.Join(err, errors.New("outboxstore: the forwarder's publisher is nil; pass the publisher of your broker"))
+		err = errors.Join(err, errors.New("outboxstore: the forwarder's publisher is nil; pass your broker's publisher"))
 	}
 	if err != nil {
 		return nil, err
@@ -73,7 +73,7 @@ func NewForwarder(source Source, publisher message.Publisher, cfg ForwarderConfi
 // validate returns an error if f was not created by NewForwarder or NewConsumer.
 func (f *Forwarder) validate() error {
 	if f == nil || f.source == nil {
-		return errors.New("outboxstore: the forwarder is nil or a zero value; make it by outboxstore.NewForwarder, and look at its error")
+		return errors.New("outboxstore: the forwarder is nil or a zero value; create it with outboxstore.NewForwarder and check the returned error")
 	}
 	return nil
 }

@@ -71,5 +71,5 @@ func TestC3_ForwarderHoldsLimitedBytes(t *testing.T) {
 
 func TestD4_NegativeBatchBytesIsRejected(t *testing.T) {
 	_, err := outboxstore.NewForwarder(outboxstore.NewMemory(uow.NewMemory()), make(gatedPublisher), outboxstore.ForwarderConfig{BatchBytes: -1})
-	require.ErrorContains(t, err, "ForwarderConfig.BatchBytes is -1; use at least 1")
+	require.ErrorContains(t, err, "ForwarderConfig.BatchBytes must not be negative, got -1; use 0 for the default")
 }

@@ -113,14 +113,14 @@ func (c ForwarderConfig) validate() error {
 		fault("Owner %s", text)
 	}
 	if c.BatchBytes < 1 {
-		fault("BatchBytes is %d; use at least 1", c.BatchBytes)
+		fault("BatchBytes must not be negative, got %d; use 0 for the default", c.BatchBytes)
 	}
 	for _, n := range []struct {
 		field     string
 		value, to int
 	}{{"Batch", c.Batch, 10_000}, {"Workers", c.Workers, 10_000}, {"PerKey", c.PerKey, max(c.Batch, 1)}, {"MaxRejections", c.MaxRejections, 1_000_000}} {
 		if n.value < 1 || n.value > n.to {
-			fault("%s is %d; use 1 to %d", n.field, n.value, n.to)
+			fault("%s must be between 1 and %d, got %d", n.field, n.to, n.value)
 		}
 	}
 	for _, d := range []struct {
@@ -133,7 +133,7 @@ func (c ForwarderConfig) validate() error {
 		{"MaxPause", c.MaxPause, time.Millisecond},
 	} {
 		if d.value < d.least {
-			fault("%s is %s; use at least %s", d.field, d.value, d.least)
+			fault("%s must be at least %s, got %s", d.field, d.least, d.value)
 		}
 	}
 	return errors.Join(errs...)

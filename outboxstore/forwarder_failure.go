@@ -20,7 +20,7 @@ var (
 	// ErrBusy indicates that one destination, such as a full queue, is temporarily not accepting
 	// messages while the broker is available. It does not count as a rejection. The forwarder
 	// retries that topic with backoff and continues to publish other topics.
-	ErrBusy = errors.New("outboxstore: the message's destination takes nothing for now")
+	ErrBusy = errors.New("outboxstore: the destination is temporarily not accepting messages")
 )
 
 // Rejected wraps err so that it matches [ErrRejected], without changing its text. It returns nil if

@@ -127,4 +127,4 @@ func (r *run) group(publishing context.Context, group []*item) {
 }
 
 // errNoAnswer is used for a message for which PublishEach returned no result.
-var errNoAnswer = errors.New("outboxstore: the publisher returned fewer answers than it was given messages")
+var errNoAnswer = errors.New("outboxstore: PublishEach returned fewer results than messages")

@@ -80,7 +80,7 @@ func (s *session) alive() {
 // rejection.
 func (s *session) goDown(err error) {
 	v := &s.verdict
-	v.err = fmt.Errorf("outboxstore: the broker is down: %w", err)
+	v.err = fmt.Errorf("outboxstore: the broker is unavailable: %w", err)
 	if !v.down {
 		v.down = true
 		v.downs++
@@ -130,7 +130,7 @@ func (s *session) conclude() {
 	s.judgeSuspects()
 	for _, suspect := range s.verdict.suspects {
 		s.f.logError("message failed, nothing else was there to publish, so nobody knows why; it is tried again", brief(suspect.err), s.f.fields(suspect.lane[0].claimed))
-		s.verdict.err = fmt.Errorf("outboxstore: nothing could be published: %w", suspect.err)
+		s.verdict.err = fmt.Errorf("outboxstore: no message could be published: %w", suspect.err)
 	}
 	if len(s.verdict.suspects) > 0 {
 		s.releaseSuspects()

@@ -75,7 +75,7 @@ func (m *Memory) Validate() error {
 	case m == nil:
 		return errors.New("outboxstore: the memory outbox is nil; pass outboxstore.NewMemory(work)")
 	case m.wake == nil:
-		return errors.New("outboxstore: the memory outbox is a zero value; make it by outboxstore.NewMemory(work)")
+		return errors.New("outboxstore: the memory outbox is a zero value; create it with outboxstore.NewMemory(work)")
 	}
 	return m.fault
 }
@@ -139,7 +139,7 @@ func (m *Memory) Append(ctx context.Context, envelopes ...Envelope) ([]Result, e
 	}
 	fresh := &memoryTx{conn: conn, at: time.Now(), ended: make(chan struct{})}
 	if err := m.work.AfterEnd(ctx, func(committed bool) { m.end(fresh, committed) }); err != nil {
-		return nil, fmt.Errorf("outboxstore: the memory outbox needs a transaction of its own: %w", err)
+		return nil, fmt.Errorf("outboxstore: the memory outbox requires a transaction started by UnitOfWork.Do: %w", err)
 	}
 	b := newBatch(envelopes, true)
 	place := map[int]int64{}
@@ -171,7 +171,7 @@ type memoryTx struct {
 }
 
 // errLockWait is the in-memory equivalent of a database's lock timeout error.
-var errLockWait = errors.New("outboxstore: another transaction that staged the same message has not ended")
+var errLockWait = errors.New("outboxstore: timed out waiting for another transaction that appended the same message")
 
 // put inserts slot i or records it as a duplicate. If another open transaction holds the
 // conflicting row, put first waits for that transaction to end.

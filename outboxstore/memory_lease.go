@@ -28,7 +28,7 @@ func (m *Memory) Release(_ context.Context, releases []Release) (int, error) {
 // Renew extends leases. See [Store.Renew].
 func (m *Memory) Renew(_ context.Context, leases []Lease, lease time.Duration) (int, error) {
 	if lease < time.Millisecond {
-		return 0, fmt.Errorf("outboxstore: renew: the lease is %s; use at least 1ms", lease)
+		return 0, fmt.Errorf("outboxstore: renew: the lease must be at least 1ms, got %s", lease)
 	}
 	return m.change("renew", plain(leases), func(row *memoryRow, _ wireLease, now time.Time) { row.until = now.Add(lease) })
 }

@@ -86,7 +86,7 @@ func (p publisher) Publish(topic string, messages ...*message.Message) error {
 			}
 		}
 		if errors.Is(err, uow.ErrNoTransaction) {
-			err = fmt.Errorf("the message's own context has no transaction; make it by message.NewMessageWithContext, with the context of Do or of the handler's message: %w", err)
+			err = fmt.Errorf("the message's context has no transaction; create the message with message.NewMessageWithContext, passing the context of the Do callback or of the handler's message: %w", err)
 		}
 		if err != nil {
 			return fmt.Errorf("outboxstore: publish to %q: %w", topic, err)
@@ -140,7 +140,7 @@ func stage(ctx context.Context, store appender, all []Envelope) error {
 	for i, r := range results {
 		sameID := r.Envelope.Topic == all[i].Topic && r.Envelope.Message.UUID == all[i].Message.UUID
 		if r.Conflict && sameID || r.Envelope.Topic != all[i].Topic {
-			return fmt.Errorf("%w: topic %q, id %q, row %d", ErrConflict, all[i].Topic, all[i].Message.UUID, r.Seq)
+			return fmt.Errorf("%w: topic %q, ID %q, existing row %d", ErrConflict, all[i].Topic, all[i].Message.UUID, r.Seq)
 		}
 	}
 	return nil

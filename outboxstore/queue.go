@@ -58,7 +58,7 @@ func (s *Store) Scope(name string) *Store {
 	return scoped
 }
 
-var errNoQueues = errors.New("outboxstore: Scope was called on an outbox, which has no queues in it; use the store that outboxstore.New returned")
+var errNoQueues = errors.New("outboxstore: Scope is not supported on an outbox; use the store that outboxstore.New returned")
 
 // scoped appends the queue name to a statement's arguments. For the outbox, it returns args
 // unchanged.
@@ -97,7 +97,7 @@ func NewConsumer(source Source, consumer string, deliver Deliver, cfg ForwarderC
 	cfg.setDefaults()
 	err := cfg.validate()
 	if source == nil || deliver == nil {
-		err = errors.Join(err, errors.New("outboxstore: a consumer needs a source and a function that delivers"))
+		err = errors.Join(err, errors.New("outboxstore: NewConsumer requires a non-nil source and deliver function"))
 	}
 	if err != nil {
 		return nil, err

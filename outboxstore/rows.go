@@ -78,7 +78,7 @@ func (r Row) failed() bool {
 
 // ErrNoRow is returned by Read if no row has the given sequence number. The row may have been
 // deleted, or requeued under a new number.
-var ErrNoRow = errors.New("outboxstore: there is no such row")
+var ErrNoRow = errors.New("outboxstore: row not found")
 
 // Changed is the result of an operation on several rows. Asked is the number of distinct rows
 // requested, and Changed is the number of rows that were changed.
@@ -98,7 +98,7 @@ func (s *Store) List(ctx context.Context, filter Filter) ([]Row, error) {
 }
 
 // Read returns the row with sequence number seq, including its payload. It returns [ErrNoRow] if
-// there is no such row.
+// row not found.
 func (s *Store) Read(ctx context.Context, seq int64) (Row, error) {
 	rows, err := s.list(ctx, Filter{After: seq - 1, Limit: 1}, true)
 	switch {

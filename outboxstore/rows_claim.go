@@ -43,16 +43,16 @@ func (r *ClaimRequest) validate() error {
 	}
 	var errs []error
 	if r.MaxBytes < 0 {
-		errs = append(errs, fmt.Errorf("outboxstore: ClaimRequest.MaxBytes is %d; use at least 1, or 0 for no limit", r.MaxBytes))
+		errs = append(errs, fmt.Errorf("outboxstore: ClaimRequest.MaxBytes must not be negative, got %d; use 0 for no limit", r.MaxBytes))
 	}
 	if r.Owner == "" || len(r.Owner) > MaxText {
-		errs = append(errs, fmt.Errorf("outboxstore: ClaimRequest.Owner has %d bytes; use 1 to %d", len(r.Owner), MaxText))
+		errs = append(errs, fmt.Errorf("outboxstore: ClaimRequest.Owner must be 1 to %d bytes long, got %d", MaxText, len(r.Owner)))
 	}
 	if r.Limit < 1 || r.PerKey < 1 {
-		errs = append(errs, fmt.Errorf("outboxstore: ClaimRequest.Limit is %d and PerKey %d; use at least 1", r.Limit, r.PerKey))
+		errs = append(errs, fmt.Errorf("outboxstore: ClaimRequest.Limit and PerKey must be at least 1, got %d and %d", r.Limit, r.PerKey))
 	}
 	if r.Lease < time.Millisecond {
-		errs = append(errs, fmt.Errorf("outboxstore: ClaimRequest.Lease is %s; use at least 1ms", r.Lease))
+		errs = append(errs, fmt.Errorf("outboxstore: ClaimRequest.Lease must be at least 1ms, got %s", r.Lease))
 	}
 	return errors.Join(errs...)
 }

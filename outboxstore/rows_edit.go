@@ -29,7 +29,7 @@ func (s *Store) Edit(ctx context.Context, seq int64, m Edit) (Changed, error) {
 		return Changed{}, err
 	}
 	if s.sql["edit_staged"] == "" {
-		return Changed{}, fmt.Errorf("outboxstore: dialect %s has no file edit.sql, so it cannot change a message: %w", s.work.Dialect().Name, errors.ErrUnsupported)
+		return Changed{}, fmt.Errorf("outboxstore: Edit requires the file edit.sql, which dialect %s does not have: %w", s.work.Dialect().Name, errors.ErrUnsupported)
 	}
 	err := storage.RetryEscaped(func(text func(string) string) error {
 		return s.own(ctx, func(ctx context.Context) error {

@@ -36,7 +36,7 @@ func (s *Store) FailureGroups(ctx context.Context, filter Filter) (found inbox.F
 		return found, err
 	}
 	if s.sql["refused"] == "" {
-		return found, fmt.Errorf("outboxstore: dialect %s has no file failures.sql, so it cannot group failures: %w", s.work.Dialect().Name, errors.ErrUnsupported)
+		return found, fmt.Errorf("outboxstore: FailureGroups requires the file failures.sql, which dialect %s does not have: %w", s.work.Dialect().Name, errors.ErrUnsupported)
 	}
 	part := cmp.Or(filter.Error, fingerprint.Literal(filter.Group))
 	rows := FailuresRead

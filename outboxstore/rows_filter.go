@@ -46,7 +46,7 @@ func (f *Filter) prepare() error {
 		errs = append(errs, fmt.Errorf("outboxstore: Filter."+format, args...))
 	}
 	if !slices.Contains([]State{"", Pending, Leased, Forwarded, Dead, Edited}, f.State) {
-		fault("State is %q; use one of the states, or none", inbox.Clean(string(f.State), 64))
+		fault("State must be empty, pending, leased, forwarded, dead or edited, got %q", inbox.Clean(string(f.State), 64))
 	}
 	for _, text := range []struct{ field, value string }{
 		{"Topic", f.Topic}, {"Tenant", f.Tenant}, {"OrderingKey", f.OrderingKey}, {"Error", f.Error}, {"Group", f.Group},
@@ -56,10 +56,10 @@ func (f *Filter) prepare() error {
 		}
 	}
 	if f.Age < 0 {
-		fault("Age is %s; use at least 0", f.Age)
+		fault("Age must not be negative, got %s", f.Age)
 	}
 	if f.Limit < 1 || f.Limit > MaxPage {
-		fault("Limit is %d; use 1 to %d", f.Limit, MaxPage)
+		fault("Limit must be between 1 and %d, got %d", MaxPage, f.Limit)
 	}
 	return errors.Join(errs...)
 }

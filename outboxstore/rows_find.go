@@ -26,7 +26,7 @@ func (s *Store) Find(ctx context.Context, l Lookup) (found []inbox.Finding, err 
 		return nil, err
 	}
 	if s.sql["find_staged"] == "" {
-		return nil, fmt.Errorf("outboxstore: dialect %s has no file find.sql, so it cannot say what became of a message: %w", s.work.Dialect().Name, errors.ErrUnsupported)
+		return nil, fmt.Errorf("outboxstore: Find requires the file find.sql, which dialect %s does not have: %w", s.work.Dialect().Name, errors.ErrUnsupported)
 	}
 	statement, args := "find_staged", []any{l.MessageID}
 	if l.MessageID == "" {

@@ -108,7 +108,7 @@ func (s *Store) Release(ctx context.Context, releases []Release) (int, error) {
 // leases.
 func (s *Store) Renew(ctx context.Context, leases []Lease, lease time.Duration) (int, error) {
 	if lease < time.Millisecond {
-		return 0, fmt.Errorf("outboxstore: renew: the lease is %s; use at least 1ms", lease)
+		return 0, fmt.Errorf("outboxstore: renew: the lease must be at least 1ms, got %s", lease)
 	}
 	list := plain(leases)
 	return s.change(ctx, "renew", "renew", list, list, lease.Microseconds())

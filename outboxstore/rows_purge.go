@@ -46,7 +46,7 @@ func (s *Store) Purge(ctx context.Context, policy PurgePolicy) (int64, error) {
 		return 0, err
 	}
 	if err := s.purgeNumbers(ctx, policy.chunk()); err != nil {
-		return 0, fmt.Errorf("outboxstore: purge of numbers: %w", err)
+		return 0, fmt.Errorf("outboxstore: purge sequence numbers: %w", err)
 	}
 	var total int64
 	for _, kind := range policy.kinds() {
@@ -63,7 +63,7 @@ func (s *Store) Purge(ctx context.Context, policy PurgePolicy) (int64, error) {
 			return err
 		})
 		if err != nil {
-			return total, fmt.Errorf("outboxstore: purge of %s rows: %w", kind.state, err)
+			return total, fmt.Errorf("outboxstore: purge %s rows: %w", kind.state, err)
 		}
 		total += deleted
 	}

@@ -14,7 +14,7 @@ func (s *Store) RetryNow(ctx context.Context, seqs ...int64) (Changed, error) {
 		return Changed{}, err
 	}
 	if s.sql["hasten"] == "" {
-		return Changed{}, fmt.Errorf("outboxstore: dialect %s has no file hasten.sql, so it cannot shorten a wait: %w", s.work.Dialect().Name, errors.ErrUnsupported)
+		return Changed{}, fmt.Errorf("outboxstore: RetryNow requires the file hasten.sql, which dialect %s does not have: %w", s.work.Dialect().Name, errors.ErrUnsupported)
 	}
 	changed, err := s.operate(ctx, "hasten", seqs)
 	if changed.Changed > 0 {

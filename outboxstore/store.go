@@ -72,7 +72,7 @@ func (s *Store) load(opts []Option, files ...string) *Store {
 	for _, file := range files {
 		queries, err := s.work.Dialect().Load(file)
 		if err != nil && s.queue == nil && s.work.Dialect().Name == "memory" {
-			err = fmt.Errorf("%w; a unit of work in memory has its outbox by outboxstore.NewMemory", err)
+			err = fmt.Errorf("%w; use outboxstore.NewMemory with an in-memory unit of work", err)
 		}
 		maps.Copy(s.sql, queries)
 		s.fault = errors.Join(s.fault, err)
@@ -86,7 +86,7 @@ func (s *Store) Validate() error {
 	case s == nil:
 		return errors.New("outboxstore: the store is nil; pass outboxstore.New(work)")
 	case s.wake == nil:
-		return errors.New("outboxstore: the store is a zero value; make it by outboxstore.New(work)")
+		return errors.New("outboxstore: the store is a zero value; create it with outboxstore.New(work)")
 	}
 	return s.fault
 }
@@ -181,7 +181,7 @@ func (s *Store) settle(ctx context.Context, fn func(ctx context.Context) error, 
 	return err
 }
 
-var errNoAnswerAtEnd = errors.New("the database has not answered before the forwarder's end")
+var errNoAnswerAtEnd = errors.New("the database did not respond before the forwarder's shutdown deadline")
 
 // lastKey is the context key for a second context that does cancel [Store.settle]. A forwarder
 // cancels that context at its shutdown deadline, so that an unresponsive database cannot block

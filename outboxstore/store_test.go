@@ -28,11 +28,11 @@ func TestC1_MessageWithoutItsContext(t *testing.T) {
 
 func TestD4_FaultsAreReportedBeforeAnythingIsOpened(t *testing.T) {
 	store := outboxstore.New(uow.NewMemory(), outboxstore.MaxPayload(0), outboxstore.LockWait(0))
-	require.ErrorContains(t, store.Validate(), "has its outbox by outboxstore.NewMemory")
+	require.ErrorContains(t, store.Validate(), "use outboxstore.NewMemory with an in-memory unit of work")
 	require.NotContains(t, store.Validate().Error(), "%!")
 	memory := outboxstore.NewMemory(uow.NewMemory(), outboxstore.MaxPayload(0), outboxstore.LockWait(0))
-	require.ErrorContains(t, memory.Validate(), "MaxPayload is 0")
-	require.ErrorContains(t, memory.Validate(), "LockWait is 0s")
+	require.ErrorContains(t, memory.Validate(), "MaxPayload must be between 1 and 268435456 bytes (256 MiB), got 0")
+	require.ErrorContains(t, memory.Validate(), "LockWait must be at least 1ms, got 0s")
 	require.Error(t, outboxstore.New(nil).Validate())
 }
 
