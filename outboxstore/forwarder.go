@@ -178,11 +178,6 @@ func (f *Forwarder) measure(it *item, err error) {
 	}
 }
 
-// logError logs an error line that starts with "Outbox" or "Inbox".
-func (f *Forwarder) logError(text string, err error, fields watermill.LogFields) {
-	f.cfg.Logger.Error(f.subject.noun+" "+text, err, f.subject.fields(fields))
-}
-
 // brief truncates an external error to 512 bytes for logging.
 func brief(err error) error {
 	const bound = 512

@@ -154,7 +154,7 @@ func (s *session) busy(lane []*item, err error) {
 	c := lane[0].claimed
 	s.f.count(s.f.metrics.Unavailable, c)
 	if s.f.breakers.open(c.Envelope.Topic) {
-		s.f.logError("messages of this topic wait: their destination takes nothing for now; it is tried again by itself", brief(err), s.f.fields(c))
+		s.f.logError(logTopicBusy, brief(err), s.f.fields(c))
 	}
 	s.release(lane, s.f.breakers.putOff(c, true))
 }

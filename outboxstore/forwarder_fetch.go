@@ -9,6 +9,7 @@ import (
 
 	"github.com/ThreeDotsLabs/watermill"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/logline"
 	"github.com/watermill-inbox/watermill-inbox/internal/timeutil"
 )
 
@@ -27,11 +28,11 @@ func (r *run) fetch(ctx context.Context) {
 		items, err := r.claim(ctx, limit, perKey)
 		if err != nil {
 			if ctx.Err() == nil {
-				timeutil.Sleep(ctx, trouble.failed(r.f, "rows could not be claimed; it is tried again", err))
+				timeutil.Sleep(ctx, trouble.failed(r.f, logClaimFailed, err))
 			}
 			continue
 		}
-		trouble.over(r.f, "rows can be claimed again")
+		trouble.over(r.f, logClaimRecovered)
 		full := len(items) == limit
 		maxRows = cfg.Batch
 		if total, _ := sizes(slices.Values(items)); total >= cfg.BatchBytes {
@@ -142,9 +143,9 @@ func (r *run) write(ctx context.Context) {
 		}
 		for r.pending() && ctx.Err() == nil {
 			if err := r.flush(ctx); err != nil {
-				timeutil.Sleep(ctx, trouble.failed(r.f, "outcomes could not be written; it is tried again", err))
+				timeutil.Sleep(ctx, trouble.failed(r.f, logOutcomeWriteFailed, err))
 			} else {
-				trouble.over(r.f, "outcomes can be written again")
+				trouble.over(r.f, logOutcomeWriteRecovered)
 			}
 		}
 	}
@@ -170,10 +171,10 @@ func (r *run) keep(ctx context.Context) {
 		}
 		r.judgeLate()
 		if err := r.renew(ctx); err != nil {
-			trouble.failed(r.f, "leases could not be renewed", err)
+			trouble.failed(r.f, logLeaseRenewalFailed, err)
 			wait = cfg.Lease / 8
 		} else {
-			trouble.over(r.f, "leases can be renewed again")
+			trouble.over(r.f, logLeaseRenewalRecovered)
 			wait = cfg.Lease / 4
 		}
 	}
@@ -188,18 +189,18 @@ const databasePause = 5 * time.Second
 // that is about twice a minute.
 type trouble int
 
-func (t *trouble) failed(f *Forwarder, text string, err error) (pause time.Duration) {
+func (t *trouble) failed(f *Forwarder, line logline.Error, err error) (pause time.Duration) {
 	high := min(databasePause, f.cfg.MaxPause)
 	pause = grow(min(time.Second, high), high, int(*t))
 	if *t++; *t <= 5 || *t%6 == 0 {
-		f.logError(text, brief(err), watermill.LogFields{"failures": int(*t), "pause": pause.String()})
+		f.logError(line, brief(err), watermill.LogFields{"failures": int(*t), "pause": pause.String()})
 	}
 	return pause
 }
 
-func (t *trouble) over(f *Forwarder, text string) {
+func (t *trouble) over(f *Forwarder, line logline.Info) {
 	if *t > 0 {
-		f.cfg.Logger.Info(f.subject.noun+" "+text, f.subject.fields(watermill.LogFields{"failures": int(*t)}))
+		f.logInfo(line, watermill.LogFields{"failures": int(*t)})
 	}
 	*t = 0
 }

@@ -103,7 +103,7 @@ func (r *run) worker(publishing context.Context, stop context.CancelFunc) {
 		if p == nil {
 			p = errors.New("outboxstore: the publisher called runtime.Goexit")
 		}
-		r.f.logError("forwarder stops because its publisher panicked", fmt.Errorf("%v\n%s", p, debug.Stack()), nil)
+		r.f.logError(logForwarderPanicked, fmt.Errorf("%v\n%s", p, debug.Stack()), nil)
 		r.mu.Lock()
 		if r.panicking == nil {
 			r.panicking = p
@@ -212,7 +212,7 @@ func (r *run) waitFor(end time.Time, abort context.CancelFunc) {
 			abort()
 		}
 	}
-	r.f.logError("publisher does not return; the rows it has come again when their leases expire", nil, nil)
+	r.f.logError(logPublisherStuck, nil, nil)
 }
 
 // lastFlush writes the remaining outcomes. It makes at least one attempt and retries until the

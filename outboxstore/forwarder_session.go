@@ -167,7 +167,7 @@ func (s *session) finish(ctx context.Context, lane []*item, err error) (goOn boo
 func (s *session) panicked(lane []*item) {
 	it := lane[0]
 	s.f.count(s.f.metrics.Panics, it.claimed)
-	s.f.logError("publisher panicked", errPanic, s.f.fields(it.claimed))
+	s.f.logError(logPublisherPanicked, errPanic, s.f.fields(it.claimed))
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	it.started = time.Time{}
@@ -186,7 +186,7 @@ func (s *session) markDead(it *item, fault error) {
 	it.started = time.Time{}
 	it.done = true
 	s.f.count(s.f.metrics.Dead, it.claimed)
-	s.f.logError("message cannot be decoded and is dead", fault, s.f.fields(it.claimed))
+	s.f.logError(logMessageUndecodable, fault, s.f.fields(it.claimed))
 	s.out.reject = append(s.out.reject, Rejection{Lease: it.claimed.Lease, Error: fault.Error(), Allowed: 1})
 }
 
@@ -239,9 +239,9 @@ func (s *session) reject(lane []*item, err error) {
 	fields["rejections"] = c.Rejections + 1 // include this rejection, to match the stored count
 	if c.Rejections+1 >= cfg.MaxRejections {
 		s.f.count(s.f.metrics.Dead, c)
-		s.f.logError("message was refused too often and is dead", brief(err), fields)
+		s.f.logError(logRejectionsExhausted, brief(err), fields)
 	} else {
-		s.f.logError("message was refused, it is tried again later", brief(err), fields)
+		s.f.logError(logMessageRejected, brief(err), fields)
 	}
 	lane[0].done = true
 	s.out.reject = append(s.out.reject, Rejection{

@@ -70,7 +70,7 @@ func (s *session) alive() {
 	}
 	v := &s.verdict
 	if v.down || v.downs > 0 {
-		s.f.cfg.Logger.Info("The broker takes outbox messages again", nil)
+		logBrokerRecovered.Log(s.f.cfg.Logger, nil)
 		s.again.signal()
 	}
 	v.fails, v.down, v.downs, v.untried, v.tried, v.err = 0, false, 0, false, nil, nil
@@ -84,7 +84,7 @@ func (s *session) goDown(err error) {
 	if !v.down {
 		v.down = true
 		v.downs++
-		s.f.cfg.Logger.Error("The broker takes no outbox messages; forwarding pauses and goes on by itself", brief(err), watermill.LogFields{"times": v.downs})
+		logBrokerUnavailable.Log(s.f.cfg.Logger, brief(err), watermill.LogFields{"times": v.downs})
 		s.again.signal()
 	}
 	s.releaseSuspects()
@@ -129,7 +129,7 @@ func (s *session) judge() {
 func (s *session) conclude() {
 	s.judgeSuspects()
 	for _, suspect := range s.verdict.suspects {
-		s.f.logError("message failed, nothing else was there to publish, so nobody knows why; it is tried again", brief(suspect.err), s.f.fields(suspect.lane[0].claimed))
+		s.f.logError(logFailureUnclassified, brief(suspect.err), s.f.fields(suspect.lane[0].claimed))
 		s.verdict.err = fmt.Errorf("outboxstore: no message could be published: %w", suspect.err)
 	}
 	if len(s.verdict.suspects) > 0 {

@@ -66,8 +66,7 @@ func (s *session) written(op string, leases []Lease, lost *LeaseLostError) {
 				s.f.count(s.f.metrics.LeaseLost, it.claimed)
 			}
 		}
-		s.f.logError("leases were lost before the outcome was written; what was published may be published again",
-			lost, watermill.LogFields{"operation": op, "rows": len(lost.Lost)})
+		s.f.logError(logLeasesLost, lost, watermill.LogFields{"operation": op, "rows": len(lost.Lost)})
 	}
 	for _, l := range leases {
 		// A released row may already have been claimed again under a new lease token.

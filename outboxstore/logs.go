@@ -1,0 +1,133 @@
+package outboxstore
+
+import (
+	"strings"
+
+	"github.com/ThreeDotsLabs/watermill"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/logline"
+)
+
+// The message prefixes listed in docs/operations/metrics.md cannot change.
+
+// Lines about the broker. Only an outbox forwarder logs them.
+var (
+	logBrokerUnavailable = logline.Error{
+		Event:   "outbox_broker_unavailable",
+		Message: "The broker takes no outbox messages",
+		Detail:  "The broker is unavailable. Publishing is paused and is retried with backoff. No rejections are counted.",
+		Remedy:  "Check the broker.",
+	}
+	logBrokerRecovered = logline.Info{
+		Event:   "outbox_broker_recovered",
+		Message: "The broker takes outbox messages again",
+		Detail:  "The broker is available again, and publishing has resumed.",
+	}
+)
+
+// Lines that are logged through [Forwarder.logError] and [Forwarder.logInfo]. Each also has an
+// inbox variant; see [subject.variant].
+var (
+	logTopicBusy = logline.Error{
+		Event:   "outbox_topic_busy",
+		Message: "Outbox messages of this topic wait",
+		Detail:  "The topic's destination is temporarily not accepting messages. They are retried with backoff. Other topics are not affected.",
+		Remedy:  "Check the error. Common causes are a full queue and an exchange that cannot be declared.",
+	}
+	logMessageRejected = logline.Error{
+		Event:   "outbox_message_rejected",
+		Message: "Outbox message was refused, it is tried again later",
+		Detail:  "The message was rejected and will be retried with backoff.",
+		Remedy:  "Check the error.",
+	}
+	logRejectionsExhausted = logline.Error{
+		Event:   "outbox_rejections_exhausted",
+		Message: "Outbox message was refused too often and is dead",
+		Detail:  "The message has reached MaxRejections and will not be retried.",
+		Remedy:  "Fix the cause, then requeue the message.",
+	}
+	logMessageUndecodable = logline.Error{
+		Event:   "outbox_message_undecodable",
+		Message: "Outbox message cannot be decoded and is dead",
+		Detail:  "The row's metadata is not a JSON object with string values.",
+		Remedy:  "Fix the program that wrote the row.",
+	}
+	logFailureUnclassified = logline.Error{
+		Event:   "outbox_failure_unclassified",
+		Message: "Outbox message failed, nothing else was there to publish",
+		Detail:  "No other message was published, so the forwarder cannot tell a rejection from an outage. The message will be retried, and no rejection is counted.",
+		Remedy:  "Check the error.",
+	}
+	logLeasesLost = logline.Error{
+		Event:   "outbox_leases_lost",
+		Message: "Outbox leases were lost",
+		Detail:  "The leases were lost before the outcomes were recorded. The messages may be delivered again.",
+		Remedy:  "If this repeats, check for a slow database or a stalled process, or raise Lease.",
+	}
+	logClaimFailed = logline.Error{
+		Event:   "outbox_claim_failed",
+		Message: "Outbox rows could not be claimed",
+		Detail:  "The query for due messages failed and will be retried with backoff.",
+		Remedy:  "Check the database.",
+	}
+	logClaimRecovered = logline.Info{
+		Event:   "outbox_claim_recovered",
+		Message: "Outbox rows can be claimed again",
+	}
+	logOutcomeWriteFailed = logline.Error{
+		Event:   "outbox_outcome_write_failed",
+		Message: "Outbox outcomes could not be written",
+		Detail:  "Recording the results of deliveries failed and will be retried with backoff. If the leases expire first, the messages may be delivered again.",
+		Remedy:  "Check the database.",
+	}
+	logOutcomeWriteRecovered = logline.Info{
+		Event:   "outbox_outcome_write_recovered",
+		Message: "Outbox outcomes can be written again",
+	}
+	logLeaseRenewalFailed = logline.Error{
+		Event:   "outbox_lease_renewal_failed",
+		Message: "Outbox leases could not be renewed",
+		Detail:  "If the leases expire before a renewal succeeds, the messages can be claimed and delivered again.",
+		Remedy:  "Check the database.",
+	}
+	logLeaseRenewalRecovered = logline.Info{
+		Event:   "outbox_lease_renewal_recovered",
+		Message: "Outbox leases can be renewed again",
+	}
+	logPublisherPanicked = logline.Error{
+		Event:   "outbox_publisher_panicked",
+		Message: "Outbox publisher panicked",
+		Detail:  "The panic counts as a rejection of this message.",
+		Remedy:  "Fix the publisher.",
+	}
+	logForwarderPanicked = logline.Error{
+		Event:   "outbox_forwarder_panicked",
+		Message: "Outbox forwarder stops because its publisher panicked",
+		Detail:  "The forwarder shuts down and then raises the panic again.",
+		Remedy:  "Fix the publisher and restart the process.",
+	}
+	logPublisherStuck = logline.Error{
+		Event:   "outbox_publisher_stuck",
+		Message: "Outbox publisher does not return",
+		Detail:  "A delivery is still running after the shutdown timeout. Its messages are delivered again after their leases expire.",
+		Remedy:  "Configure a timeout in the publisher.",
+	}
+)
+
+// variant returns the event and message of an outbox log line as s logs them. For an inbox queue,
+// the prefixes "outbox" and "Outbox" become "inbox" and "Inbox".
+func (s subject) variant(event, message string) (string, string) {
+	return strings.ToLower(s.noun) + strings.TrimPrefix(event, "outbox"), s.noun + strings.TrimPrefix(message, "Outbox")
+}
+
+// logError logs the forwarder's variant of an error line.
+func (f *Forwarder) logError(line logline.Error, err error, fields watermill.LogFields) {
+	line.Event, line.Message = f.subject.variant(line.Event, line.Message)
+	line.Log(f.cfg.Logger, err, f.subject.fields(fields))
+}
+
+// logInfo logs the forwarder's variant of an info line.
+func (f *Forwarder) logInfo(line logline.Info, fields watermill.LogFields) {
+	line.Event, line.Message = f.subject.variant(line.Event, line.Message)
+	line.Log(f.cfg.Logger, f.subject.fields(fields))
+}

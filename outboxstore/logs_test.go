@@ -1,0 +1,33 @@
+package outboxstore
+
+import (
+	"errors"
+	"testing"
+
+	"github.com/ThreeDotsLabs/watermill"
+	"github.com/stretchr/testify/require"
+)
+
+func TestLogLinesNameTheirQueue(t *testing.T) {
+	for _, c := range []struct {
+		of          subject
+		noun, event string
+		consumer    any
+	}{
+		{ofOutbox, "Outbox", "outbox", nil},
+		{ofConsumer("billing"), "Inbox", "inbox", "billing"},
+	} {
+		logger := watermill.NewCaptureLogger()
+		f := &Forwarder{cfg: ForwarderConfig{Logger: logger}, subject: c.of}
+		f.logError(logClaimFailed, errors.New("connection refused"), nil)
+		f.logInfo(logClaimRecovered, nil)
+
+		failed, recovered := logger.Captured()[watermill.ErrorLogLevel][0], logger.Captured()[watermill.InfoLogLevel][0]
+		require.Equal(t, c.noun+" rows could not be claimed", failed.Msg)
+		require.Equal(t, c.event+"_claim_failed", failed.Fields["event"])
+		require.Equal(t, c.consumer, failed.Fields["consumer"])
+		require.Equal(t, c.noun+" rows can be claimed again", recovered.Msg)
+		require.Equal(t, c.event+"_claim_recovered", recovered.Fields["event"])
+		require.Equal(t, c.consumer, recovered.Fields["consumer"])
+	}
+}
