@@ -166,8 +166,8 @@ func (b *batch) encode(ctx context.Context, slots []int) ([]wireRow, error) {
 	return rows, nil
 }
 
-// chunkRows and chunkBytes limit the size of one insert statement. They are large enough for good
-// throughput and small enough for any server's memory.
+// chunkRows and chunkBytes limit the size of one insert statement. They balance throughput against
+// the server's memory use.
 const (
 	chunkRows  = 1000
 	chunkBytes = 4 << 20
