@@ -17,53 +17,66 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/unwrap"
 )
 
-// Burier keeps messages that cannot be handled. The stores of package inboxstore fit.
+// Burier stores dead letters, which are messages that cannot be handled. The stores of package
+// inboxstore implement it.
 type Burier interface {
-	// Bury returns inbox.ErrInFlight when another delivery of the message is being handled or was.
+	// Bury stores a message as dead. It returns [inbox.ErrInFlight] if the message is already
+	// processed or another delivery is handling it.
 	Bury(ctx context.Context, dead inbox.Dead) error
 }
 
-// FailureStore is what [Attempts] needs of an inbox. The stores of package inboxstore fit.
+// FailureStore counts failed deliveries and stores dead letters for [Attempts]. The stores of
+// package inboxstore implement it.
 type FailureStore interface {
 	Burier
-	// Fail counts a failed delivery and returns how many of the message's deliveries have failed.
+	// Fail records a failed delivery and returns the message's total number of failed deliveries.
 	Fail(ctx context.Context, f inbox.Failure) (attempts int, err error)
-	// Uncount takes back the count of a delivery that was counted as it began.
+	// Uncount reverts the count of one delivery that was counted before its handler ran. See
+	// [AttemptsConfig.CountBeforeStart].
 	Uncount(ctx context.Context, consumer, messageID string) error
-	// Forget forgets the failures of a message.
+	// Forget resets the failure count of a message.
 	Forget(ctx context.Context, consumer, messageID string) error
 }
 
 // AttemptsConfig configures [Attempts].
 type AttemptsConfig struct {
 	InboxConfig
-	// Max is the number of failed deliveries at which a message is dead. Each delivery counts once,
-	// however often the retry policy tries it in the process. Default: 5; negative: never, only a
-	// permanent failure makes it dead.
+	// Max is the number of failed deliveries after which a message is dead. A delivery counts once,
+	// regardless of its immediate retries. If Max is negative, the number of deliveries is
+	// unlimited, but a permanent error still makes the message dead.
+	//
+	// Defaults to 5.
 	Max int
-	// CountBeforeStart counts a delivery before the handler runs, in a transaction of its own, so
-	// that a message which kills the process is dead at last too. It costs two short transactions a
-	// message. Default: a delivery is counted when it has failed.
+	// CountBeforeStart counts each delivery in a separate transaction before the handler runs, so
+	// that a message that crashes the process eventually becomes dead. It costs two extra short
+	// transactions per message.
+	//
+	// By default, a delivery is counted after it has failed.
 	CountBeforeStart bool
-	// Retry gives the policy of a message, which takes the place of Max and CountBeforeStart. Default: none, a failed delivery
-	// is nacked at once.
+	// Retry returns the retry policy for a message. The policy overrides CountBeforeStart. It also
+	// overrides Max if it sets MaxAttempts or Pauses.
+	//
+	// By default there is no backoff: a failed delivery is nacked immediately.
 	Retry func(*message.Message) RetryPolicy
 }
 
-// DefaultAttempts is the number of failed deliveries at which a message is dead.
+// DefaultAttempts is the default number of failed deliveries after which a message is dead.
 const DefaultAttempts = 5
 
-// countTimeout bounds a count, which runs although the delivery's context has ended. It leaves time to wait
-// for a connection of a busy pool.
+// countTimeout limits a write that records a failure. Such a write continues after the delivery's
+// context is canceled. The timeout allows for waiting on a busy connection pool.
 const countTimeout = 30 * time.Second
 
-// Attempts counts the deliveries of a message that fail, across restarts, and keeps the message as a
-// dead inbox row when there were Max of them, or when its error is [Permanent]; the delivery is
-// acknowledged then. It belongs outside of the retry policy. Errors that are not the message's fault
-// are not counted. When the count cannot be written the delivery is nacked, and nothing is lost.
+// Attempts returns a middleware that counts a message's failed deliveries in the store, so that the
+// count survives restarts. After [AttemptsConfig.Max] failed deliveries, or after a [Permanent]
+// error, it stores the message as dead and acks the delivery. Place it outside [Retry].
 //
-// A message whose id or idempotency key cannot be stored is dead immediately. An invalid id is replaced by one that
-// begins with "invalid-". A failed delivery of a message that is already handled is acknowledged as a duplicate.
+// Errors for which [inbox.Transient] returns true are not counted. If the count cannot be written,
+// the delivery is nacked, so the message is not lost.
+//
+// A message whose ID or idempotency key cannot be stored is dead immediately. An invalid ID is
+// replaced with a generated ID that begins with "invalid-". If a delivery fails but the message is
+// already processed, the delivery is acked as a duplicate.
 func Attempts(store FailureStore, cfg AttemptsConfig) message.HandlerMiddleware {
 	cfg.setDefaults()
 	cfg.Max = cmp.Or(cfg.Max, DefaultAttempts)
@@ -77,30 +90,32 @@ func Attempts(store FailureStore, cfg AttemptsConfig) message.HandlerMiddleware 
 
 type attempts struct {
 	store     FailureStore
-	postponer Postponer // nil if the store lacks the methods
-	seer      Seer      // likewise
+	postponer Postponer // nil if the store is not a Postponer
+	seer      Seer      // nil if the store is not a Seer
 	cfg       AttemptsConfig
 	metrics   *telemetry.Inbox
 	pauses    pauses
-	// phantoms are empty messages, on a plain Watermill router: that of package router knows more of them.
+	// phantoms counts empty messages on a plain Watermill router, to detect those that a producer
+	// really sent. Package router detects them before they get here.
 	phantoms transport.EmptyCounter
 	ids      idChanges
 }
 
-// turn is one delivery on its way through [Attempts].
+// turn is the state of one delivery in [Attempts].
 type turn struct {
 	*attempts
 	ctx       context.Context
 	msg       *message.Message
-	record    record            // as identified in front of the application's middlewares
+	record    record            // as identified before the application's middlewares
 	entered   delivery.Snapshot // the message at that point
-	queuedID  string            // the id that behind has looked up
+	queuedID  string            // the ID under which behind looked the message up
 	policy    RetryPolicy
 	grace     time.Duration // see RetryPolicy.grace
 	holdUntil time.Time
 }
 
-// handle passes the delivery on, unless it is behind an earlier message of its ordering key or is still backing off.
+// handle calls next, unless the message is blocked by an earlier message of its ordering key or is
+// still backing off.
 func (a *attempts) handle(msg *message.Message, next message.HandlerFunc) ([]*message.Message, error) {
 	defer msg.SetContext(msg.Context())
 	t := turn{attempts: a, msg: msg, record: a.enter(msg)}
@@ -139,10 +154,11 @@ func (t *turn) setPolicy() {
 	t.policy, t.record.details.OrderingKey = p, p.OrderingKey
 }
 
-// errDue says that a failed message was held in its place until its next try.
+// errDue tells handle that the backoff of a held delivery has elapsed, so it can retry.
 var errDue = errors.New("the message's next try is due")
 
-// deliver passes the message on once and acts on the result. waits is set if a retry of the message blocks its ordering key.
+// deliver calls next once and acts on the result. waits is true if a stored retry of this message
+// blocks its ordering key.
 func (t *turn) deliver(waits bool, next message.HandlerFunc) ([]*message.Message, error) {
 	d, begun := t.record.delivery, t.begin()
 	if begun > t.policy.MaxAttempts && begun > 0 {
@@ -181,11 +197,12 @@ func (t *turn) deliver(waits bool, next message.HandlerFunc) ([]*message.Message
 	return nil, t.failed(err, begun > 0)
 }
 
-// errHeld is the answer to a delivery that came before the message's next try was due.
+// errHeld nacks a redelivery that cannot be held for the rest of the message's backoff.
 var errHeld = fmt.Errorf("%w: the message has failed, and waits for its next try", inbox.ErrInterrupted)
 
-// begin counts the delivery, if so configured, and returns which one it is, else 0. While the database
-// is away nothing is counted: the unit of work holds the delivery until it is back.
+// begin counts the delivery if CountBeforeStart is set, and returns the message's new count. It
+// returns 0 if the delivery was not counted. It ignores store errors, because [UnitOfWork] holds
+// the delivery while the database is unavailable.
 func (t *turn) begin() int {
 	if !t.policy.CountBeforeStart || t.policy.MaxAttempts < 0 || t.record.key.Validate() != nil || delivery.UnreadableIn(t.ctx) != nil {
 		return 0
@@ -199,7 +216,8 @@ func (t *turn) begin() int {
 
 var errBegun = errors.New("the delivery was begun and has not ended: the process ended first")
 
-// adjust corrects the count of a delivery that was counted as it began, whatever has become of its context.
+// adjust calls write to update the message's failure record, even if the delivery's context is
+// canceled. Errors are only logged.
 func (t *turn) adjust(operation string, write func(ctx context.Context, consumer, messageID string) error) {
 	ctx, cancel := t.record.storeContext(t.ctx)
 	defer cancel()
@@ -207,7 +225,7 @@ func (t *turn) adjust(operation string, write func(ctx context.Context, consumer
 	t.logUncounted(write(ctx, key.Consumer, key.MessageID), operation, key)
 }
 
-// logUncounted logs what could not be written. The delivery's outcome stands.
+// logUncounted logs a failed write of a failure record. It does nothing if err is nil.
 func (a *attempts) logUncounted(err error, operation string, key inbox.Key) {
 	if err != nil {
 		a.cfg.Logger.Error("The failures of a message could not be written; it may be dead a delivery sooner or later than configured", err,
@@ -215,7 +233,7 @@ func (a *attempts) logUncounted(err error, operation string, key inbox.Key) {
 	}
 }
 
-// logNextTry says when a message is tried again.
+// logNextTry logs when a failed message will be retried.
 func (a *attempts) logNextTry(key inbox.Key, topic string, attempts int, wait time.Duration, cause error) {
 	a.cfg.Logger.Info("Message has failed and is tried again later", fields(key).Add(watermill.LogFields{
 		"topic": topic, "attempts": attempts, "next_try_in": wait.Round(time.Second / 10).String(), "next_try_at": time.Now().Add(wait).UTC().Format(time.RFC3339),

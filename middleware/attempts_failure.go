@@ -9,7 +9,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 )
 
-// failed counts a failure, and then schedules a retry or marks the message as dead. It returns nil if the delivery can be acknowledged.
+// failed counts a failure, and then schedules a retry or marks the message as dead. It returns nil
+// if the delivery can be acked.
 func (t *turn) failed(cause error, begun bool) error {
 	r := t.withOrigin(t.record.confirmed())
 	if r.delivery.Stored == nil && r.key.IdempotencyKey != "" {
@@ -29,7 +30,8 @@ func (t *turn) failed(cause error, begun bool) error {
 	}
 	n, kept, err := t.count(r, cause, begun)
 	switch {
-	case errors.Is(err, inbox.ErrInFlight): // the lease is lost, and its new holder decides
+	case errors.Is(err, inbox.ErrInFlight):
+		// The lease is lost, so the delivery that now holds it decides the outcome.
 		return errors.Join(cause, err)
 	case err != nil:
 		t.logUncounted(err, "count", r.key)
@@ -44,7 +46,9 @@ func (t *turn) failed(cause error, begun bool) error {
 	return t.backOff(r, n, cause)
 }
 
-// isDuplicate reports whether a failed message needs no handling. A middleware can reject a redelivery before the inbox layer sees it.
+// isDuplicate reports whether the inbox already has the message, and if so records the delivery as
+// skipped. The check is needed because a middleware can fail a redelivery before the inbox layer
+// sees it.
 func (t *turn) isDuplicate(r record) bool {
 	key := r.key
 	if key.Claim == nil && !r.details.KeyConfirmed {
@@ -68,7 +72,7 @@ func (t *turn) isDuplicate(r record) bool {
 	return seen
 }
 
-// count counts a failed delivery. kept reports whether the message now waits in the inbox.
+// count counts a failed delivery. kept reports whether the message was stored in the retry queue.
 func (t *turn) count(r record, cause error, counted bool) (n int, kept bool, err error) {
 	if t.policy.Aside {
 		if n, kept, err = t.postpone(r, cause, counted); err == nil || errors.Is(err, inbox.ErrInFlight) {
@@ -81,7 +85,8 @@ func (t *turn) count(r record, cause error, counted bool) (n int, kept bool, err
 	return n, false, err
 }
 
-// backOff holds a failed delivery until its retry. It moves the message to the inbox if other deliveries wait for it.
+// backOff holds a failed delivery until its retry is due. If other deliveries start waiting for it,
+// backOff moves the message to the retry queue.
 func (t *turn) backOff(r record, n int, cause error) error {
 	wait, key := t.policy.pause(n, cause), t.record.key
 	if wait <= 0 {
@@ -91,7 +96,7 @@ func (t *turn) backOff(r record, n int, cause error) error {
 	t.pauses.begin(key, wait, t.policy.Crowded == nil)
 	result := t.hold(wait)
 	if result == heldCrowded {
-		r.details.Grace = 0 // count has applied it
+		r.details.Grace = 0 // count has already applied the grace period
 		if _, kept, _ := t.postpone(r, cause, true); kept {
 			t.pauses.over(key)
 			return nil
@@ -102,16 +107,18 @@ func (t *turn) backOff(r record, n int, cause error) error {
 	}
 	if result == heldDue {
 		t.pauses.over(key)
-		if unlessNacked(t.msg, nil) == nil { // otherwise the broker already has its answer
+		if unlessNacked(t.msg, nil) == nil { // a nacked message is redelivered by the broker
 			return errDue
 		}
 	}
 	return cause
 }
 
-// markInvalidDead stores a message that is unreadable or has an unusable key. No retry can help it.
+// markInvalidDead stores a message as dead because it is unreadable or has an unusable key.
+// Retrying such a message cannot succeed.
 func (t *turn) markInvalidDead(r record, cause error) error {
-	if r.delivery.Stored == nil && delivery.UnreadableIn(t.ctx) != nil { // only the marshaler could tell its identity
+	if r.delivery.Stored == nil && delivery.UnreadableIn(t.ctx) != nil {
+		// The identity of a message is unknown if the marshaler cannot decode it.
 		r.key, r.details.UUID = inbox.Key{Consumer: r.key.Consumer}, ""
 	}
 	if !validID(r.key.MessageID) {
@@ -123,7 +130,8 @@ func (t *turn) markInvalidDead(r record, cause error) error {
 	return t.markDead(r, 1, cause, "Message cannot be handled and is kept as a dead inbox row; the error says what to fix")
 }
 
-// markDead stores the message as dead. If that fails, the message stays with its broker, and its next delivery backs off.
+// markDead stores the message as dead. If that fails, the message stays with its broker, and its
+// next delivery backs off.
 func (t *turn) markDead(r record, attempts int, cause error, text string) error {
 	r = r.distinct()
 	ctx, cancel := r.storeContext(t.ctx)
@@ -147,7 +155,8 @@ func (t *turn) markDead(r record, attempts int, cause error, text string) error 
 	return errors.Join(cause, err)
 }
 
-// forgetOuterID resets the failures that were counted before the message was stored under another id.
+// forgetOuterID resets the failure count of the delivered ID if the message was stored under a
+// different ID.
 func (t *turn) forgetOuterID(stored record) {
 	if id := t.record.key.MessageID; id != stored.key.MessageID && validID(id) {
 		t.adjust("forget", t.store.Forget)

@@ -7,7 +7,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 )
 
-// withOrigin adds the facts that a retry of a broker's message cannot determine, because it lacks the transport's context.
+// withOrigin adds to r the facts that depend on the transport's context values. They must be
+// stored, because a retry from the inbox does not have those values.
 func (t *turn) withOrigin(r record) record {
 	d := r.delivery
 	if d.Stored != nil || delivery.UnreadableIn(t.ctx) != nil {
@@ -21,30 +22,32 @@ func (t *turn) withOrigin(r record) record {
 	r.details.Decorated = d.HasInbox && !d.Undecorated
 	r.details.AddedMetadata = d.TransportMetadata(t.entered.Metadata)
 	if _, confirmed := d.Confirmed(); !confirmed && t.ids.always(r.key.Consumer) {
-		// The final id is unknown, and other messages can have the same id here.
+		// The final ID is unknown, and other messages can have the same ID at this point.
 		r.innerID = digest(fmt.Sprintf("%q %s", d.Original.Metadata, d.Original.Payload))
 	}
 	return r
 }
 
-// reproducible reports whether the stored bytes alone yield the idempotency key of r.
-// Such a key is computed again, so that a corrected key function applies to stored messages.
+// reproducible reports whether the idempotency key of r can be computed from the stored message
+// alone. Such a key is recomputed on a retry, so that a corrected key function also applies to
+// stored messages.
 func (t *turn) reproducible(r record) bool {
 	bare, _ := estimateKey(r.key.Consumer, r.delivery.Original.Message(r.delivery.WithoutTransport(r.delivery)), t.cfg.InboxConfig)
 	return bare.IdempotencyKey == r.key.IdempotencyKey && bare.Tenant == r.key.Tenant
 }
 
-// idChanges records which consumers have middlewares that change message ids.
+// idChanges records which consumers have middlewares that change message IDs.
 type idChanges struct{ changed, unchanged sync.Map }
 
-// always reports whether all of the consumer's deliveries so far, and at least one, had their id changed.
+// always reports whether the ID was changed in every delivery of the consumer so far. It returns
+// false before the first delivery.
 func (c *idChanges) always(consumer string) bool {
 	_, changed := c.changed.Load(consumer)
 	_, unchanged := c.unchanged.Load(consumer)
 	return changed && !unchanged
 }
 
-// observe records a delivery, and reports whether it is the consumer's first with a changed id.
+// observe records a delivery, and reports whether it is the consumer's first with a changed ID.
 func (c *idChanges) observe(consumer string, changed bool) (first bool) {
 	set := &c.unchanged
 	if changed {
@@ -57,7 +60,7 @@ func (c *idChanges) observe(consumer string, changed bool) (first bool) {
 	return changed && !known
 }
 
-// detectChangedID warns once if the middlewares of a consumer change message ids.
+// detectChangedID warns once per consumer if a middleware changes message IDs.
 func (t *turn) detectChangedID() {
 	d := t.record.delivery
 	if key, ok := d.Confirmed(); ok && d.Stored == nil && t.ids.observe(key.Consumer, key.MessageID != t.record.key.MessageID) {

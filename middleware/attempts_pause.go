@@ -7,11 +7,11 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 )
 
-// defaultHold is less than what most transports wait for an answer, before they deliver a message again.
+// defaultHold is shorter than the ack timeout after which most transports redeliver a message.
 const defaultHold = 20 * time.Second
 
-// pauses are those of the messages that are held in their place, over several deliveries of each if need be. After a restart a message is
-// tried at once.
+// pauses tracks the backoff of messages that stay with their broker. One backoff can span several
+// deliveries. The state is in memory, so after a restart the messages are retried immediately.
 type pauses struct {
 	mu  sync.Mutex
 	end map[inbox.Key]pauseEnd
@@ -19,7 +19,7 @@ type pauses struct {
 
 type pauseEnd struct {
 	time.Time
-	inPlace bool // the message cannot move to the inbox
+	inPlace bool // the message cannot move to the retry queue
 }
 
 func (p *pauses) begin(key inbox.Key, wait time.Duration, inPlace bool) {
@@ -37,7 +37,8 @@ func (p *pauses) begin(key inbox.Key, wait time.Duration, inPlace bool) {
 	p.end[plain(key)] = pauseEnd{time.Now().Add(wait), inPlace}
 }
 
-// left is how long the message of the key has to wait yet.
+// left returns the remaining backoff of a message, and whether the message must stay with its
+// broker.
 func (p *pauses) left(key inbox.Key) (left time.Duration, inPlace bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -58,21 +59,22 @@ func (p *pauses) over(key inbox.Key) {
 	delete(p.end, plain(key))
 }
 
-// plain is a key under which the message of every delivery is found.
+// plain reduces a key to the consumer and message ID, which are the same in every delivery.
 func plain(key inbox.Key) inbox.Key {
 	return inbox.Key{Consumer: key.Consumer, MessageID: key.MessageID}
 }
 
-// held is what has become of a delivery that was held in its place.
+// held is the reason why a delivery is no longer held.
 type held int
 
 const (
-	heldLong    held = iota // as long as possible: the rest of the pause is that of the next delivery
-	heldDue                 // the pause is over
-	heldCrowded             // others wait for it
+	heldLong    held = iota // the hold ended early; the next delivery waits out the rest
+	heldDue                 // the backoff has elapsed
+	heldCrowded             // other deliveries are waiting for this delivery
 )
 
-// resume waits for the rest of a pause that an earlier delivery has begun, and reports whether the message may be tried.
+// resume waits out the backoff that an earlier delivery started, and reports whether the handler
+// may run.
 func (t *turn) resume() bool {
 	left, inPlace := t.pauses.left(t.record.key)
 	if inPlace {
@@ -81,7 +83,8 @@ func (t *turn) resume() bool {
 	return left <= 0 || t.hold(left) != heldLong
 }
 
-// hold holds a delivery in its place for a pause, at most until the broker would lose its patience.
+// hold blocks for the given backoff. It returns at holdUntil at the latest, so that the broker's
+// ack timeout does not expire.
 func (t *turn) hold(pause time.Duration) held {
 	timer := time.NewTimer(min(pause, time.Until(t.holdUntil)))
 	defer timer.Stop()

@@ -9,19 +9,28 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 )
 
-// Postponer is a [FailureStore] that keeps failed messages until their next try. The stores of package inboxstore fit.
+// Postponer is a retry queue: it stores failed messages until their delayed retry is due. It is an
+// optional extension of [FailureStore]. The stores of package inboxstore implement it.
 type Postponer interface {
-	// Postpone counts a failed delivery, and keeps the message for the pause that the function gives for so many of them; with 0
-	// it only counts. Where it cannot keep anything the error is errors.ErrUnsupported.
+	// Postpone counts a failed delivery and stores the message for a delayed retry. pause returns
+	// the backoff for a given number of failed deliveries. If pause returns 0, the failure is only
+	// counted.
+	//
+	// Postpone returns [errors.ErrUnsupported] if the store cannot store messages.
 	Postpone(ctx context.Context, p inbox.Postponed, pause func(attempts int) time.Duration) (attempts int, wait time.Duration, err error)
-	// Behind keeps a message while an earlier one of its ordering key waits, and reports whether one does, or whether a copy of the
-	// message itself waits first.
+	// Behind stores a message if an earlier message with the same ordering key is unfinished in the
+	// inbox.
+	//
+	// If kept is true, the message is stored and the delivery can be acked. If waits is true, a
+	// stored retry of this same message is first in its ordering key; call Retire after the
+	// delivery has succeeded.
 	Behind(ctx context.Context, p inbox.Postponed) (kept, waits bool, err error)
-	// Retire deletes the copy of a message that was handled.
+	// Retire deletes the stored retry of a message that another delivery has processed.
 	Retire(ctx context.Context, key inbox.Key) error
 }
 
-// behind stores the message if an earlier message of its ordering key is in the inbox. See [Postponer].
+// behind stores the message if an earlier message of its ordering key is unfinished in the inbox.
+// See [Postponer].
 func (t *turn) behind() (kept, waits bool, err error) {
 	r := t.record
 	if t.postponer == nil || t.policy.OrderingKey == "" || r.key.Validate() != nil || delivery.UnreadableIn(t.ctx) != nil {
@@ -37,22 +46,24 @@ func (t *turn) behind() (kept, waits bool, err error) {
 	})
 	if kept {
 		r.delivery.Report(delivery.Blocked, nil)
-		if r.delivery.SeenFormerly != nil && t.isDuplicate(r) { // the store checks the current name only
+		// The store checks only the consumer's current name.
+		if r.delivery.SeenFormerly != nil && t.isDuplicate(r) {
 			t.retire()
 		}
 	}
 	return kept, waits, err
 }
 
-// retire deletes the pending retry of a handled message, which releases its ordering key.
+// retire deletes the stored retry of a processed message, which unblocks its ordering key.
 func (t *turn) retire() {
 	key := t.record.key
 	key.MessageID = t.queuedID
 	t.adjust("retire", func(ctx context.Context, _, _ string) error { return t.postponer.Retire(ctx, key) })
 }
 
-// postpone counts a failed delivery and stores the message for a retry. kept is false if the policy has no pause for it.
-// If the write fails, the delivery backs off in place, even if others wait.
+// postpone counts a failed delivery and stores the message in the retry queue. kept is false if the
+// policy has no backoff for this failure. If the write fails, the delivery is held for its backoff
+// instead, even if other deliveries are waiting.
 func (t *turn) postpone(r record, cause error, counted bool) (attempts int, kept bool, err error) {
 	if t.postponer == nil {
 		return 0, false, errors.ErrUnsupported

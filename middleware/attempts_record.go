@@ -13,19 +13,22 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 )
 
-// record is a delivery as [Attempts] hands it to the store.
+// record describes a delivery in the form that [Attempts] passes to the store.
 type record struct {
 	delivery *delivery.Delivery
 	key      inbox.Key
 	topic    string
 	details  delivery.Details
-	innerID  string // set if the middlewares change the id; a digest of the message if it has not passed them
+	// innerID is set if the application's middlewares change the message ID. It is the changed ID,
+	// or a digest of the message if the delivery failed before that ID was known.
+	innerID string
 }
 
-// enter identifies a delivery in front of the application's middlewares.
+// enter determines the key of a delivery before the application's middlewares run.
 func (a *attempts) enter(msg *message.Message) record {
 	d, consumer := delivery.Ensure(msg), a.cfg.Consumer(msg)
-	if d.Stored != nil && d.Stored.Key.Consumer != consumer { // to another consumer, the inbox is a broker
+	if d.Stored != nil && d.Stored.Key.Consumer != consumer {
+		// For any other consumer, a stored message counts as a new delivery from a broker.
 		d = delivery.New(msg, d.Pipeline)
 	}
 	r := record{delivery: d, topic: message.SubscribeTopicFromCtx(msg.Context())}
@@ -46,7 +49,8 @@ func (a *attempts) enter(msg *message.Message) record {
 		var complete bool
 		entry, complete = estimateKey(consumer, msg, a.cfg.InboxConfig)
 		r.key, r.details.Origin = stored.Key, stored.Origin
-		if !stored.KeyConfirmed && stored.InnerID == "" { // an estimate must not replace a confirmed key
+		// An estimate must not replace a confirmed key.
+		if !stored.KeyConfirmed && stored.InnerID == "" {
 			estimate := retryKey(stored, entry, entry, complete, true)
 			r.key.Tenant, r.key.IdempotencyKey = estimate.Tenant, estimate.IdempotencyKey
 		}
@@ -55,7 +59,8 @@ func (a *attempts) enter(msg *message.Message) record {
 	return r.storable()
 }
 
-// confirmed returns the record with the idempotency key that the inbox layer has used, if a try got that far.
+// confirmed returns the record with the idempotency key that the inbox layer used. The record is
+// unchanged if the delivery never reached that layer.
 func (r record) confirmed() record {
 	key, ok := r.delivery.Confirmed()
 	if !ok {
@@ -71,7 +76,8 @@ func (r record) confirmed() record {
 	return r.storable()
 }
 
-// storable removes an idempotency key that the database cannot store. It is computed again on the next delivery.
+// storable removes an idempotency key that the database cannot store. The next delivery computes
+// the key again.
 func (r record) storable() record {
 	if inbox.TextFault(r.key.Tenant, inbox.MaxID) != "" || inbox.TextFault(r.key.IdempotencyKey, inbox.MaxID) != "" {
 		r.key.Tenant, r.key.IdempotencyKey, r.details.KeyConfirmed = "", "", false
@@ -79,7 +85,8 @@ func (r record) storable() record {
 	return r
 }
 
-// withGeneratedID replaces a missing or invalid id. Deliveries with the same invalid id get the same replacement.
+// withGeneratedID replaces a missing or invalid ID. Deliveries with the same invalid ID get the
+// same replacement.
 func (r record) withGeneratedID() record {
 	suffix := watermill.NewULID()
 	if r.key.MessageID != "" {
@@ -90,8 +97,9 @@ func (r record) withGeneratedID() record {
 	return r
 }
 
-// distinct returns the record under the id of its row. If a middleware has changed the id, neither id will do:
-// several messages can share the outer id, and the inner id can belong to just one part of the message.
+// distinct returns the record with the ID under which the message is stored. If a middleware
+// changed the ID, distinct combines both IDs, because neither identifies the message: several
+// messages can share the outer ID, and the inner ID can belong to just one part of the message.
 func (r record) distinct() record {
 	if r.innerID != "" && r.delivery.Stored == nil && !r.details.GeneratedID {
 		r.key.MessageID, r.details.GeneratedID = qualify(r.key.MessageID, r.innerID), true
@@ -105,7 +113,8 @@ func digest(text string) string {
 	return base32.HexEncoding.EncodeToString(sum[:])[:26]
 }
 
-// storeContext returns the context for recording a failure, which must outlast the delivery's context.
+// storeContext returns the context for recording a failure. It is not canceled with the delivery's
+// context.
 func (r record) storeContext(ctx context.Context) (context.Context, context.CancelFunc) {
 	return context.WithTimeout(delivery.WithDetails(context.WithoutCancel(ctx), r.details), countTimeout)
 }

@@ -16,23 +16,27 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// BatchFunc handles several messages of one consumer in one transaction, which ctx and the context
-// of each message carry; what your middlewares say of one message is in its own context. None of them
-// has been handled before, no two are the same message, and they are in the order in which they came.
-// What it returns is staged in the outbox, in the same transaction.
+// BatchFunc is a batch handler: it handles several messages of one consumer in one transaction.
+// Both ctx and each message's context carry that transaction. Read values that middlewares set for
+// a message from that message's context.
 //
-// An error rolls everything back, and the messages are then handled one by one, each in a
-// transaction of its own, so one that cannot be handled keeps no other from it: the function must
-// do the same for a batch of one. A [BatchError] names the ones that failed, and the others are
-// handled together again.
+// The messages are in delivery order. The inbox has already removed duplicates, including those
+// within the batch. The returned messages are inserted into the outbox in the same transaction.
+//
+// If the function returns an error, the whole transaction is rolled back. The function is then
+// called once per message, each time in a separate transaction, so that a failing message does not
+// block the others. It must therefore also work for a batch of one message. Return a [BatchError]
+// to identify the failed messages; the others are then retried together.
 type BatchFunc func(ctx context.Context, messages []*message.Message) ([]*message.Message, error)
 
-// BatchError is the error of a [BatchFunc] that knows which messages failed: their indexes in the
-// batch, and why. Their work is rolled back together with the batch's, and each of them is handled by
-// itself then. Return nil when there are none: an empty one is an error of the whole batch.
+// BatchError identifies the messages that failed in a [BatchFunc]. It maps the index of each failed
+// message in the batch to its error.
+//
+// The whole batch is rolled back, and each failed message is then retried in a separate
+// transaction. An empty BatchError fails the whole batch, so return nil if no message failed.
 type BatchError map[int]error
 
-// Error names the first of them.
+// Error returns the number of failed messages and the error with the lowest index.
 func (e BatchError) Error() string {
 	if len(e) == 0 {
 		return "a batch error without messages"
@@ -41,38 +45,45 @@ func (e BatchError) Error() string {
 	return fmt.Sprintf("%d messages of the batch failed, number %d first: %v", len(e), first, e[first])
 }
 
-// Unwrap gives the errors in no particular order.
+// Unwrap returns the errors in no particular order.
 func (e BatchError) Unwrap() []error { return slices.Collect(maps.Values(e)) }
 
-// BatchStore is what [Batch] needs of an inbox. Those of package inboxstore fit.
+// BatchStore is an [InboxStore] that can insert several inbox rows in one call, for [Batch] and
+// [Shared]. The stores of package inboxstore implement it.
 type BatchStore interface {
 	InboxStore
-	// TryBeginBatch stages the rows of several messages of one consumer, one outcome a key.
+	// TryBeginBatch inserts the inbox rows of several messages of one consumer in the unit of work
+	// of ctx. It returns one outcome per key, in the order of keys.
 	TryBeginBatch(ctx context.Context, keys []inbox.Key) ([]inbox.Outcome, error)
 }
 
 // BatchConfig configures [Batch].
 type BatchConfig struct {
-	// MaxMessages is the greatest number of messages in a batch, 1 to 1,000. Default: 100.
+	// MaxMessages is the maximum number of messages in a batch, from 1 to 1,000. Defaults to 100.
 	MaxMessages int
-	// Wait is how long a batch that is not full waits for more messages. Default: 0, a batch is what
-	// has come while the one before was being handled, so a lone message is not delayed.
+	// Wait is how long an incomplete batch waits for more messages.
+	//
+	// Defaults to 0: a batch consists of the messages that arrived while the previous batch was
+	// running, so a single message is not delayed.
 	Wait time.Duration
-	// Order gives a message's place in its subscription. Default: the order of arrival here.
+	// Order returns a message's position in its subscription. Batches are sorted by it. By default,
+	// messages keep the order in which they reach the handler.
 	Order func(*message.Message) uint64
-	// Inbox and UnitOfWork configure the middlewares that a batch stands for.
+	// Inbox and UnitOfWork configure deduplication and the transaction, as they do for the [Inbox]
+	// and [UnitOfWork] middlewares.
 	Inbox      InboxConfig
 	UnitOfWork UnitOfWorkConfig
-	// Outbox stages what the function returns. Default: none, then it must return no messages.
+	// Outbox stores the messages that the function returns. If it is nil, a function that returns
+	// messages fails with [ErrBatchOutput].
 	Outbox Stager
 }
 
-// DefaultBatch is the greatest number of messages in a batch, unless the configuration says otherwise.
+// DefaultBatch is the default for [BatchConfig.MaxMessages] and [SharedConfig.MaxMessages].
 const DefaultBatch = 100
 
 const maxBatch = 1000
 
-// Validate reports every fault at once.
+// Validate returns all configuration errors, joined.
 func (c BatchConfig) Validate() error {
 	var errs []error
 	if c.MaxMessages < 0 || c.MaxMessages > maxBatch {
@@ -84,13 +95,18 @@ func (c BatchConfig) Validate() error {
 	return errors.Join(errs...)
 }
 
-// Batch makes a handler that takes what is ready, up to MaxMessages, and handles it in one
-// transaction of work, with one insert of inbox rows and one commit. It stands in place of
-// [UnitOfWork], [Inbox], [Outbox] and the handler's function, and makes the same promises for every
-// message. A nil store handles without an inbox. One batch is handled at a time, so a subscription
-// should have at least twice MaxMessages in flight. More than 1000 messages count as 1000, and a
-// negative Wait as none; with a negative MaxMessages every message fails by the error of
-// [BatchConfig.Validate].
+// Batch returns a Watermill handler that collects up to MaxMessages messages and passes them to fn
+// in one call. Each batch uses one transaction of work, with one insert of inbox rows and one
+// commit.
+//
+// The handler includes [UnitOfWork], [Inbox] and [Outbox], and provides the same guarantees for
+// every message. If store is nil, messages are not deduplicated.
+//
+// Only one batch runs at a time. To fill the next batch meanwhile, the subscription should have at
+// least twice MaxMessages in flight.
+//
+// A MaxMessages above 1,000 is treated as 1,000, and a negative Wait as 0. If MaxMessages is
+// negative, every message fails with the error from [BatchConfig.Validate].
 func Batch(work *uow.UnitOfWork, store BatchStore, cfg BatchConfig, fn BatchFunc) message.HandlerFunc {
 	cfg.MaxMessages, cfg.Wait = min(cfg.MaxMessages, maxBatch), max(cfg.Wait, 0)
 	if err := cfg.Validate(); err != nil {
@@ -107,9 +123,10 @@ func Batch(work *uow.UnitOfWork, store BatchStore, cfg BatchConfig, fn BatchFunc
 	b.drained = b.enough
 	b.alone = func(msg *message.Message) ([]*message.Message, error) {
 		produced, err := b.call(msg.Context(), []*message.Message{msg})
-		// What the function has put around it, such as Permanent, is said of this message too.
+		// Unpack only a bare BatchError. A wrapper around it, such as Permanent, also applies to
+		// this message and must be kept.
 		if named, bare := err.(BatchError); bare && named[0] != nil { //nolint:errorlint // see above
-			err = named[0] // the log and the dead row tell of this message, not of a batch
+			err = named[0] // the log and the dead row describe this message, not a batch
 		}
 		return produced, err
 	}

@@ -13,16 +13,16 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// batcher collects the messages that Watermill hands over one by one, each in a goroutine of its
-// own, and lets one goroutine at a time handle what has come.
+// batcher collects the messages that Watermill delivers, each in a separate goroutine. A single
+// goroutine, the leader, handles them in batches.
 type batcher struct {
 	work  *uow.UnitOfWork
 	store BatchStore
 	cfg   BatchConfig
 	fn    BatchFunc
-	alone message.HandlerFunc // the ordinary middlewares, around a batch of one
-	inbox *inboxMiddleware    // counts, logs and judges for a batch as for single messages
-	full  chan struct{}       // says that there is nothing to wait for
+	alone message.HandlerFunc // handles a batch of one through the ordinary middlewares
+	inbox *inboxMiddleware    // provides the metrics, logs and commit checks of Inbox
+	full  chan struct{}       // signals the leader to stop waiting for more messages
 
 	failedBefore failedBefore
 
@@ -57,13 +57,14 @@ func (b *batcher) handle(msg *message.Message) ([]*message.Message, error) {
 	failed := true
 	defer func() { b.failedBefore.note(m.key.MessageID, failed) }()
 	produced, err := b.alone(msg)
-	// One message that outlasts a time-out of the application's ends it for its whole batch. Which one it
-	// was shows when they come again, each by itself.
+	// One slow message can make its whole batch exceed an application's timeout. Treat a canceled
+	// context as a failure, so that the redeliveries run separately and only the slow message times
+	// out again.
 	failed = err != nil && (!inbox.Transient(err) || m.ctx.Err() != nil)
 	return produced, err
 }
 
-// join puts a message in line, and starts a leader unless there is one.
+// join adds a message to the queue, and starts a leader if none is running.
 func (b *batcher) join(m *member) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -81,7 +82,7 @@ func (b *batcher) join(m *member) {
 	}
 }
 
-// enough tells a leader that there is nothing to wait for.
+// enough tells the leader to stop waiting for more messages.
 func (b *batcher) enough() {
 	select {
 	case b.full <- struct{}{}:
@@ -89,7 +90,7 @@ func (b *batcher) enough() {
 	}
 }
 
-// lead handles batch after batch until nothing waits.
+// lead handles batches until the queue is empty.
 func (b *batcher) lead() {
 	for behind := false; ; {
 		if !behind {
@@ -103,9 +104,9 @@ func (b *batcher) lead() {
 	}
 }
 
-// gather lets messages that are on their way join.
+// gather gives more messages time to join the next batch.
 func (b *batcher) gather() {
-	runtime.Gosched() // goroutines that Watermill has started already
+	runtime.Gosched() // let the goroutines that Watermill has already started join
 	if b.cfg.Wait == 0 {
 		return
 	}
@@ -118,14 +119,14 @@ func (b *batcher) gather() {
 	timeutil.Sleep(context.Background(), b.cfg.Wait, b.full, b.cfg.UnitOfWork.Closing)
 }
 
-// take removes the next batch from the line: the messages that came first, in their order. A
-// message that has failed by itself is a batch of its own, so that it breaks no more of them.
-// Without any the leader's time is over. It reports whether others had to stay behind.
+// take removes the next batch from the queue, in subscription order. A message that has failed
+// before forms a batch of one, so that it cannot roll back other messages. behind reports whether
+// messages remain in the queue. If the queue is empty, take returns nil and the leader must exit.
 func (b *batcher) take() (batch []*member, behind bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	select {
-	case <-b.full: // said of the messages that are taken now
+	case <-b.full: // discard the signal, which refers to the messages taken now
 	default:
 	}
 	if len(b.waiting) == 0 {

@@ -14,12 +14,12 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// ErrBatchOutput is returned when a batch function returned messages while it has no outbox: they
-// belong to no single message, so Watermill could not publish them.
+// ErrBatchOutput is returned if a [BatchFunc] returns messages but has no outbox. Watermill cannot
+// publish those messages, because they do not belong to a single delivery.
 var ErrBatchOutput = errors.New("batch: the function returned messages, but it has no outbox to stage them in; configure one")
 
-// run gives every member its answer: together where that works, and one by one, in their order,
-// where it does not.
+// run handles the batch in one transaction. It then handles the members that this transaction did
+// not complete, separately and one after another.
 func (b *batcher) run(batch []*member) {
 	if len(batch) > 1 {
 		batch = b.together(batch)
@@ -55,18 +55,19 @@ func (b *batcher) together(batch []*member) (left []*member) {
 	return batch
 }
 
-// attempt is one run of a batch.
+// attempt is one attempt to handle a batch in a single transaction.
 type attempt struct {
 	b        *batcher
 	members  []*member
-	outcomes []inbox.Outcome // one a member
-	firsts   *inbox.Firsts   // why some are skipped
-	fresh    []*member       // those that the function got
-	began    time.Time       // the part that is under way, if durations are wanted
+	outcomes []inbox.Outcome // one per member
+	firsts   *inbox.Firsts   // why duplicates are skipped
+	fresh    []*member       // the members passed to the batch handler
+	began    time.Time       // start of the current phase, if durations are measured
 }
 
 func (a *attempt) transact() error {
-	// The end of any one context ends the transaction: handled one by one each message has its own.
+	// Canceling any member's context cancels the transaction. The members are then handled
+	// separately, each with its own context.
 	ctx, cancel := context.WithCancel(uow.Detach(context.WithoutCancel(a.members[0].ctx)))
 	defer cancel()
 	for _, m := range a.members {
@@ -91,7 +92,7 @@ func (a *attempt) transact() error {
 	}, uow.Retry(a.b.cfg.UnitOfWork.Retries))
 }
 
-// begin stages the inbox rows and picks the messages that the function gets.
+// begin inserts the inbox rows and selects the messages for the batch handler.
 func (a *attempt) begin(ctx context.Context) (err error) {
 	a.outcomes, a.fresh = make([]inbox.Outcome, len(a.members)), a.fresh[:0] // the zero value is Fresh
 	if a.b.store != nil {
@@ -108,7 +109,7 @@ func (a *attempt) begin(ctx context.Context) (err error) {
 	return nil
 }
 
-// call calls the function and stages what it returns.
+// call runs the batch handler and inserts the returned messages into the outbox.
 func (a *attempt) call(ctx context.Context) error {
 	handlerErr := errUnfinished
 	if a.b.store != nil {
@@ -118,7 +119,7 @@ func (a *attempt) call(ctx context.Context) error {
 	}
 	messages := make([]*message.Message, len(a.fresh))
 	for i, m := range a.fresh {
-		// What a middleware says of one message, such as its tenant, must not be said of another.
+		// Each message keeps its own context values, such as a tenant set by a middleware.
 		m.msg.SetContext(delivery.WithValuesOf(ctx, uow.Attach(m.ctx, ctx)))
 		messages[i] = m.msg
 	}
@@ -139,9 +140,9 @@ func claimsOf(members []*member) map[string]inbox.Claim {
 	return claims
 }
 
-// call calls the function, for a batch and for a single message alike.
+// call runs the batch handler, for a whole batch or for a single message.
 func (b *batcher) call(ctx context.Context, messages []*message.Message) ([]*message.Message, error) {
-	produced, err := b.fn(ctx, slices.Clone(messages)) // it may sort and filter what it gets in place
+	produced, err := b.fn(ctx, slices.Clone(messages)) // fn may sort or filter the slice in place
 	if err != nil {
 		return nil, readable(err)
 	}
@@ -156,8 +157,8 @@ func (b *batcher) call(ctx context.Context, messages []*message.Message) ([]*mes
 	return produced, nil
 }
 
-// settle answers the members of a batch that is committed. A message that another delivery holds is
-// left to be handled by itself.
+// settle completes the members of a committed batch. It returns the members that another delivery
+// is handling; they must be handled separately.
 func (a *attempt) settle() (left []*member) {
 	a.b.inbox.metrics.Commit.Since(a.members[0].ctx, a.began, a.members[0].key.Consumer)
 	for i, m := range a.members {
@@ -175,10 +176,12 @@ func (a *attempt) settle() (left []*member) {
 	return left
 }
 
-// divide tells the messages that the function named from the others. An error that names nobody, or
-// nobody who was there, is one of the whole batch. What was named need not be at fault: after one failed
-// statement Postgres refuses those of all messages behind it, and a database that is away fails every
-// one. Each is handled by itself next, which shows whether it fails.
+// divide separates the members listed in named from the others. It returns no failed members if
+// named is empty or has an invalid index or a nil error. The whole batch then counts as failed.
+//
+// A listed message is not necessarily the cause: after one failed statement, PostgreSQL rejects the
+// statements of all later messages, and an outage fails every message. Handling each listed message
+// separately shows whether it really fails.
 func (a *attempt) divide(named BatchError) (others, failed []*member) {
 	failing := make(map[*member]bool, len(named))
 	for i, err := range named {

@@ -13,7 +13,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// ChainInbox is what [Chain] needs of an inbox. The stores of package inboxstore fit.
+// ChainInbox is the inbox store that [Chain] requires. The stores of package inboxstore implement
+// it.
 type ChainInbox interface {
 	InboxStore
 	FailureStore
@@ -22,7 +23,8 @@ type ChainInbox interface {
 	Validate() error
 }
 
-// ChainOutbox is what [Chain] needs of an outbox. The stores of package outboxstore fit.
+// ChainOutbox is the outbox store that [Chain] requires. The stores of package outboxstore
+// implement it.
 type ChainOutbox interface {
 	Stager
 	UnitOfWork() *uow.UnitOfWork
@@ -31,46 +33,63 @@ type ChainOutbox interface {
 
 // ChainConfig configures [Chain]. Only Inbox is required.
 type ChainConfig struct {
-	// InboxConfig says for all of them who the consumer is, what identifies a message, and where the lines about failures go: without its Logger
-	// nothing tells of a message that is dead. Of handlers with one consumer's name each skips what another has handled. Messages that the inbox
-	// delivers itself are those of its subscriber's consumer, whatever Consumer says.
+	// InboxConfig sets the consumer name, the message identity and the logger for all middlewares
+	// of the chain. Set its Logger, or dead messages are not logged.
+	//
+	// Handlers with the same consumer name skip each other's processed messages. A message
+	// delivered by an inbox subscriber belongs to that subscriber's consumer, regardless of the
+	// Consumer function.
 	InboxConfig
-	// UnitOfWork is the transaction in which every handler runs. Default: that of Inbox.
+	// UnitOfWork provides the transaction in which each handler runs. Defaults to the unit of work
+	// of Inbox, and must not differ from it.
 	UnitOfWork *uow.UnitOfWork
-	// Inbox remembers what was handled, and what has failed.
+	// Inbox records processed messages, failures and dead letters.
 	Inbox ChainInbox
-	// Outbox takes the messages that handlers return, on the same unit of work. Something has to forward them: see package outboxstore.
-	// Default: none, and a handler that returns messages fails by [ErrOutputWithoutOutbox].
+	// Outbox stores the messages that handlers return. It must use the same unit of work as Inbox.
+	// The chain does not publish these messages; run a forwarder from package outboxstore.
+	//
+	// If Outbox is nil, a handler that returns messages fails with [ErrOutputWithoutOutbox], unless
+	// AcceptOutputLoss is set.
 	Outbox ChainOutbox
-	// AcceptOutputLoss lets handlers return messages without an outbox. Watermill publishes them after the commit, and a crash in between
-	// loses them.
+	// AcceptOutputLoss lets handlers return messages without an outbox. Watermill publishes them
+	// after the commit, so a crash between the commit and the publication loses them.
 	AcceptOutputLoss bool
 
-	// Application are the application's own middlewares, the outermost first. They see every try of the handler, and nothing that they do is in
-	// its transaction. Those that are added to the Watermill router behind the chain would lie inside of the transaction instead.
+	// Application lists the application's middlewares, outermost first. They run outside the
+	// handler's transaction, and run again for every immediate retry. Middlewares that are added to
+	// the Watermill router after the chain run inside the transaction instead.
 	//
-	// Every try starts with the message as it was delivered. A middleware that passes on a copy must give it the context of the original:
-	// copied.SetContext(msg.Context()). A middleware that returns nil for an error acknowledges a message whose work is rolled back.
+	// Every retry starts with the message as it was delivered. A middleware that passes on a copy
+	// of the message must preserve the context: copied.SetContext(msg.Context()). If a middleware
+	// swallows an error, the message is acked although its transaction was rolled back.
 	Application []message.HandlerMiddleware
 
-	// Retry says how a delivery is tried again in this process.
+	// Retry configures immediate retries, which run in the process during the same delivery.
 	Retry RetryConfig
-	// Policy says what becomes of a message whose delivery has failed. Default: it is nacked, and dead after 5 failed deliveries.
+	// Policy determines what happens after a delivery has failed. By default the message is nacked,
+	// and is dead after 5 failed deliveries.
 	Policy RetryPolicy
-	// DeadLetterTopic and DeadLetterPublisher, which go together, are for messages whose delivery has failed. Policy is then for those that could
-	// not be published there. Default: none.
+	// DeadLetterTopic and DeadLetterPublisher send a message to a dead-letter topic as soon as a
+	// delivery has failed, including its immediate retries. Policy then applies only to messages
+	// that could not be published to that topic.
+	//
+	// Set both or neither. By default there is no dead-letter topic.
 	DeadLetterTopic     string
 	DeadLetterPublisher message.Publisher
 
-	// Redelivered reports whether the broker says that it has delivered the message before, as for [Seen]. It is a hint. Default: whether the
-	// subscriber has marked the message, as that of watermill-amqp/v3 does.
+	// Redelivered reports whether the broker has flagged the message as a redelivery. It is only a
+	// hint for [Seen] and does not affect correctness.
+	//
+	// The default reads the flag that the subscriber sets on the message, as the subscriber of
+	// watermill-amqp/v3 does.
 	Redelivered func(*message.Message) bool
-	// Transaction configures [UnitOfWork]. Its Logger and Consumer are those of InboxConfig unless they are set.
+	// Transaction configures [UnitOfWork]. Its Logger and Consumer default to those of InboxConfig.
 	Transaction UnitOfWorkConfig
 }
 
-// Chain returns the middlewares that make the handlers of a plain Watermill router idempotent, outermost first.
-// It reports all configuration errors together. Add the result before any other middleware:
+// Chain returns the middlewares that make the handlers of a plain Watermill router idempotent,
+// outermost first. It returns all configuration errors together. Add the result before any other
+// middleware:
 //
 //	inbox := inboxstore.New(work)
 //	chain, err := middleware.Chain(middleware.ChainConfig{
@@ -79,19 +98,23 @@ type ChainConfig struct {
 //	...
 //	watermillRouter.AddMiddleware(chain...)
 //
-// By default a failed message is nacked, and is marked as dead after 5 failed deliveries. Replayed messages, and messages
-// stored by [RetryPolicy.Aside], stay in the inbox until an inbox subscriber delivers them. Add a second handler for each
-// consumer, with the same function and topics and any name:
+// By default a failed message is nacked, and is dead after 5 failed deliveries.
 //
-//	waiting, err := inboxstore.NewSubscriber(inbox, inboxstore.SubscriberConfig{Consumer: "billing"})
+// Replayed messages, and messages that [RetryPolicy.Aside] moves to the retry queue, stay in the
+// inbox until an inbox subscriber delivers them. To receive them, add a second handler for each
+// consumer. Give it the same function and topics, and any name:
+//
+//	stored, err := inboxstore.NewSubscriber(inbox, inboxstore.SubscriberConfig{Consumer: "billing"})
 //	...
 //	watermillRouter.AddConsumerHandler("billing", "orders_placed", subscriber, charge)
-//	watermillRouter.AddConsumerHandler("billing_waiting", "orders_placed", waiting, charge)
+//	watermillRouter.AddConsumerHandler("billing_stored", "orders_placed", stored, charge)
 //
-// The chain applies to all handlers of the router. Handlers that use [Batch], [Leased] or [Shared] need a separate router.
+// The chain applies to all handlers of the router. Handlers that use [Batch], [Leased] or [Shared]
+// need a separate router.
 //
-// Do not add the chain to a router of package router, which runs the same pipeline. That router also checks the database
-// at startup, shuts down gracefully, delivers stored messages, forwards the outbox and purges old rows.
+// Do not add the chain to a router of package router, which already runs the same pipeline. That
+// router also checks the database at startup, shuts down gracefully, delivers stored messages,
+// forwards the outbox and purges old rows.
 func Chain(cfg ChainConfig) ([]message.HandlerMiddleware, error) {
 	cfg.setDefaults()
 	if err := cfg.Validate(); err != nil {
@@ -133,8 +156,9 @@ func Chain(cfg ChainConfig) ([]message.HandlerMiddleware, error) {
 	return slices.Concat([]message.HandlerMiddleware{begin}, s.Outer(), cfg.Application, []message.HandlerMiddleware{requireDelivery}, s.Inner()), nil
 }
 
-// beginDelivery determines the consumer of a message. A stored message belongs to its stored consumer, although another
-// handler receives it: under that handler's name it would be handled twice.
+// beginDelivery starts the delivery and determines its consumer. A stored message keeps the
+// consumer it was stored for, although a handler with another name receives it. Under that
+// handler's name, the message would be handled twice.
 func beginDelivery(configured func(*message.Message) string) message.HandlerMiddleware {
 	return func(next message.HandlerFunc) message.HandlerFunc {
 		return func(msg *message.Message) ([]*message.Message, error) {
@@ -142,7 +166,8 @@ func beginDelivery(configured func(*message.Message) string) message.HandlerMidd
 			defer msg.SetContext(ctx)
 			route := delivery.RouteIn(ctx)
 			route.Consumer = inbox.ConsumerFrom(ctx)
-			if route.Consumer == "" || delivery.In(ctx) != nil && delivery.StoredOf(msg) == nil { // the context of another delivery
+			// Ignore a consumer name that was inherited from the context of another delivery.
+			if route.Consumer == "" || delivery.In(ctx) != nil && delivery.StoredOf(msg) == nil {
 				route.Consumer = configured(msg)
 			}
 			delivery.Begin(msg, delivery.Pipeline{Route: route, HasInbox: true})
@@ -174,11 +199,12 @@ func (c *ChainConfig) setDefaults() {
 	if c.Transaction.Logger == nil {
 		c.Transaction.Logger = c.Logger
 	}
-	// The dead-letter topic would take the message before its pause.
+	// With a dead-letter topic, ending the immediate retries early would dead-letter the message
+	// before the requested delay has passed.
 	c.Retry.LongPausesOutside = c.Retry.LongPausesOutside || c.Policy.Longest > 0 && c.DeadLetterTopic == ""
 }
 
-// Validate reports all configuration errors.
+// Validate returns all configuration errors, joined.
 func (c ChainConfig) Validate() error {
 	p := pipeline.Problems{Prefix: "chain: "}
 	p.Check(c.Inbox == nil, "Inbox is nil; pass inboxstore.New(work)")

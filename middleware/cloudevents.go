@@ -8,11 +8,13 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
 )
 
-// cloudEvents are the prefixes of a CloudEvent's attributes in the headers of HTTP and NATS, of Kafka, and of AMQP.
+// cloudEvents lists the header prefixes of CloudEvents attributes: "ce-" for HTTP and NATS, "ce_"
+// for Kafka, and the other two for AMQP.
 var cloudEvents = []string{"ce-", "ce_", "cloudEvents:", "cloudEvents_"}
 
-// CloudEventID is an [InboxConfig.MessageID] for CloudEvents in binary mode: source and id, such as ce-source and ce-id, which identify an
-// event together. Two sources may count from 1 each. A message that is no CloudEvent has its UUID.
+// CloudEventID is an [InboxConfig.MessageID] function for CloudEvents in binary mode. It combines
+// the event's source and id attributes, such as the headers ce-source and ce-id, because an event
+// ID is unique only within its source. For a message that is not a CloudEvent, it returns the UUID.
 func CloudEventID(msg *message.Message) string {
 	for _, prefix := range cloudEvents {
 		if id := header(msg, prefix+"id"); id != "" {
@@ -22,7 +24,8 @@ func CloudEventID(msg *message.Message) string {
 	return msg.UUID
 }
 
-// header gives metadata that came as a header: Go's HTTP server, for one, writes Ce-Id.
+// header returns a metadata value, ignoring the case of name. Go's HTTP server, for example,
+// changes ce-id to Ce-Id.
 func header(msg *message.Message, name string) string {
 	if value := msg.Metadata[name]; value != "" {
 		return value

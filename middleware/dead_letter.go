@@ -13,9 +13,14 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 )
 
-// DeadLetter publishes a message whose delivery has failed to a topic, and acknowledges the delivery: Watermill's poison queue for the errors of
-// [ShouldDeadLetter], with a log line that names the message, which that does not write. It belongs outside of [Interrupted] and the retries,
-// and inside of [Attempts], which counts what could not be published. The error is that of an empty topic.
+// DeadLetter returns a middleware that publishes a failed message to a dead-letter topic and acks
+// the delivery. It is Watermill's poison queue, filtered by [ShouldDeadLetter], plus a log line
+// that identifies the message.
+//
+// Place it outside [Interrupted] and [Retry]. Place it inside [Attempts], which counts the failure
+// if the message cannot be published.
+//
+// DeadLetter returns an error if topic is empty.
 func DeadLetter(publisher message.Publisher, topic string, cfg InboxConfig) (message.HandlerMiddleware, error) {
 	cfg.setDefaults()
 	publish, err := middleware.PoisonQueueWithFilter(recovering{publisher}, topic, ShouldDeadLetter)
@@ -27,8 +32,9 @@ func DeadLetter(publisher message.Publisher, topic string, cfg InboxConfig) (mes
 	return func(next message.HandlerFunc) message.HandlerFunc { return publish(say(asReceived(next))) }, nil
 }
 
-// asReceived reports a failure, which the poison queue turns into an ack. It also restores a message whose payload was
-// decoded in place, because a message that is sent again from the topic is decoded again.
+// asReceived records a failure before the poison queue turns it into an ack. It also restores a
+// message whose payload was decoded in place, because a message that is republished from the
+// dead-letter topic is decoded again.
 func asReceived(next message.HandlerFunc) message.HandlerFunc {
 	return func(msg *message.Message) ([]*message.Message, error) {
 		d := delivery.Of(msg)
@@ -36,7 +42,8 @@ func asReceived(next message.HandlerFunc) message.HandlerFunc {
 		if err != nil && d != nil {
 			d.Report(delivery.Failed, err)
 			if !bytes.Equal(msg.Payload, d.Original.Payload) {
-				added := maps.Clone(msg.Metadata) // Watermill's own entries, such as those of DelayOnError, stay
+				// Keep Watermill's own metadata entries, such as those of DelayOnError.
+				added := maps.Clone(msg.Metadata)
 				maps.DeleteFunc(added, func(key, _ string) bool { return !strings.HasPrefix(key, "_watermill") })
 				d.Original.Restore(msg)
 				if msg.Metadata == nil {
@@ -49,7 +56,8 @@ func asReceived(next message.HandlerFunc) message.HandlerFunc {
 	}
 }
 
-// recovering makes an error of a panic of the publisher, such as a nil pointer's: it must not pass by what counts.
+// recovering converts a panic of the publisher, such as a nil pointer dereference, into an error. A
+// panic would bypass [Attempts] and never be counted.
 type recovering struct{ message.Publisher }
 
 func (r recovering) Publish(topic string, messages ...*message.Message) (err error) {

@@ -1,12 +1,26 @@
-// Package middleware holds the Watermill middlewares that make a handler take effect once. Package router arranges them. For a plain Watermill
-// router [Chain] gives them in their order, from one configuration.
+// Package middleware provides Watermill middlewares for idempotent consumers and a transactional
+// outbox. With them, a handler's database writes commit exactly once per message.
 //
-//   - [UnitOfWork] runs the handler in a transaction, [Inbox] skips what its consumer has handled already, and [Outbox] stages what it returns.
-//     [Seen] skips most redeliveries without a transaction.
-//   - After a failure [Retry] tries again in the process. Then [Attempts] counts the delivery, until the message is dead, or [DeadLetter] publishes
-//     it to a topic. [ShouldRetry], [ShouldDeadLetter] and [Permanent] tell the errors apart.
-//   - [Shared] lets messages share transactions. [Batch] is for handlers that take several messages at a time, and [Leased] for those that must not
-//     hold a transaction, because they call a remote service say. Each stands in place of UnitOfWork, Inbox and Outbox.
+// Most services use package router, which installs these middlewares. On a plain Watermill router,
+// start with [Chain], which returns them in the correct order.
 //
-// The middlewares ask little of a store: those of packages inboxstore and outboxstore fit, and so can one of your own.
+// The individual middlewares are:
+//
+//   - [UnitOfWork] runs the handler in a transaction.
+//   - [Inbox] skips messages that the consumer has already processed. [Seen] skips redelivered
+//     duplicates without starting a transaction.
+//   - [Outbox] inserts the messages that the handler returns into the outbox.
+//   - [Retry] retries a failed handler in the process. [Permanent] marks an error that must not be
+//     retried.
+//   - [Attempts] counts failed deliveries, applies a backoff schedule and stores dead letters in
+//     the inbox. [DeadLetter] publishes failed messages to a dead-letter topic instead.
+//
+// Each of the following replaces UnitOfWork, Inbox and Outbox:
+//
+//   - [Shared] handles several messages in one transaction, with an ordinary handler.
+//   - [Batch] passes several messages to a batch handler in one call.
+//   - [Leased] runs a handler outside any transaction, for example to call a remote service.
+//
+// The middlewares access storage through small interfaces. The stores of packages inboxstore and
+// outboxstore implement them, and a custom store can too.
 package middleware

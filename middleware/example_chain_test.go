@@ -15,8 +15,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// A plain Watermill router whose handlers take effect once. The order is delivered twice, and its handler fails at first: one invoice waits in
-// the outbox.
+// This example makes the handlers of a plain Watermill router idempotent. The order is delivered
+// twice and the handler's first run fails, but the outbox receives exactly one invoice.
 func ExampleChain() {
 	ctx := context.Background()
 	work := uow.NewMemory() // with a database: uow.New(uow.SQLX(db), dialect.Postgres)

@@ -13,8 +13,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// A handler that calls a remote service runs without a transaction. What it publishes is kept until it
-// has succeeded.
+// A handler that calls a remote service runs without a transaction. The messages that it publishes
+// reach the outbox only if it succeeds.
 func ExampleLeased() {
 	work := uow.NewMemory() // uow.New(uow.SQLX(db), dialect.Postgres) in a service
 	inbox, outbox := inboxstore.NewMemory(work), outboxstore.NewMemory(work)
@@ -33,7 +33,7 @@ func ExampleLeased() {
 		}
 		return nil, nil
 	})
-	for range 3 { // as a broker delivers
+	for range 3 { // simulate three deliveries of the same message
 		msg := message.NewMessageWithContext(context.Background(), "order-1", nil)
 		_, err := ship(msg)
 		stats, _ := outbox.Stats(context.Background())

@@ -13,7 +13,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// deliver hands a message over as a broker does: again and again until it is acked.
+// deliver simulates a broker: it redelivers a message until the handler succeeds.
 func deliver(handler message.HandlerFunc, id string) (deliveries int) {
 	for {
 		deliveries++
@@ -24,7 +24,7 @@ func deliver(handler message.HandlerFunc, id string) (deliveries int) {
 	}
 }
 
-// failsOnce is a handler whose first run fails, as any does now and then.
+// failsOnce returns a handler that fails on its first run.
 func failsOnce(charges *int) message.HandlerFunc {
 	run := 0
 	return func(*message.Message) ([]*message.Message, error) {
@@ -36,7 +36,7 @@ func failsOnce(charges *int) message.HandlerFunc {
 	}
 }
 
-// Watermill's Deduplicator remembers a message before its handler has succeeded. When the handler
+// Watermill's Deduplicator records a message before its handler has succeeded. If the handler
 // fails, the redelivery is dropped and the message is lost.
 func Example_deduplicatorLosesAFailedMessage() {
 	charges := 0
@@ -50,8 +50,8 @@ func Example_deduplicatorLosesAFailedMessage() {
 	// charges: 0
 }
 
-// The inbox remembers a message in the handler's own transaction: the row of a failed handler is
-// rolled back with it, so the redelivery runs; a redelivery of a success is skipped.
+// The inbox records a message in the handler's transaction. If the handler fails, the record is
+// rolled back, so the redelivery runs the handler again. After a success, redeliveries are skipped.
 func Example() {
 	charges := 0
 	work := uow.NewMemory() // with a database: uow.New(uow.SQLX(db), dialect.Postgres)
@@ -62,7 +62,7 @@ func Example() {
 
 	fmt.Println("deliveries:", deliver(handler, "order-1"))
 	fmt.Println("charges:", charges)
-	deliver(handler, "order-1") // the broker lost the ack and delivers again
+	deliver(handler, "order-1") // the broker lost the ack and redelivers
 	fmt.Println("charges after a redelivery:", charges)
 	// Output:
 	// deliveries: 2

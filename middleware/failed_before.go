@@ -2,14 +2,15 @@ package middleware
 
 import "sync"
 
-// failedBefore are the ids of messages that failed by themselves, or whose context ended among others: each is handled by itself until it
-// no longer fails, so that no second transaction is rolled back because of it.
+// failedBefore is the set of IDs of messages that failed, or whose context was canceled, while they
+// were handled separately. These messages keep getting separate transactions until they stop
+// failing, so that they do not roll back other messages again.
 type failedBefore struct {
 	mu  sync.Mutex
 	ids map[string]struct{}
 }
 
-// maxFailedBefore bounds what is remembered. A forgotten one costs one transaction that is rolled back.
+// maxFailedBefore limits the size of the set. An evicted ID can cost one more rollback.
 const maxFailedBefore = 1000
 
 func (f *failedBefore) has(id string) bool {

@@ -10,8 +10,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 )
 
-// logFailures writes a line for each failure, which names the message. It leaves out what is not the message's fault, and handlers that were
-// interrupted because their delivery was cancelled.
+// logFailures returns a middleware that logs each failure with the message's UUID. It ignores
+// transient errors (see [inbox.Transient]) and errors caused by the cancellation of the delivery.
 func logFailures(cfg InboxConfig, write func(string, error, watermill.LogFields), text string) message.HandlerMiddleware {
 	return func(next message.HandlerFunc) message.HandlerFunc {
 		return func(msg *message.Message) ([]*message.Message, error) {

@@ -18,32 +18,46 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// InboxStore is what [Inbox] needs of a store. Those of package inboxstore fit.
+// InboxStore stores the inbox rows with which [Inbox] deduplicates messages. The stores of package
+// inboxstore implement it.
 type InboxStore interface {
-	// TryBegin stages the message's row in the unit of work of ctx and says what it found.
+	// TryBegin inserts the message's inbox row in the unit of work of ctx. The outcome reports
+	// whether the message is new, a duplicate, or being handled by another delivery.
 	TryBegin(ctx context.Context, key inbox.Key) (inbox.Outcome, error)
-	// Complete is called when the handler has succeeded, still in the unit of work. It is a hook for stores of your own, to write something with
-	// the success: for those of package inboxstore the row that TryBegin has staged says it all.
+	// Complete is called in the unit of work after the handler has succeeded. A custom store can
+	// use it to record the success. The stores of package inboxstore need only the row that
+	// TryBegin inserted.
 	Complete(ctx context.Context, key inbox.Key) error
-	// Abandon reports whether no row says that the message is handled, so that its redelivery will run the handler. It only reads, outside any
-	// unit of work.
+	// Abandon reports whether the message is still unprocessed, so that a redelivery would run the
+	// handler. It only reads, and is called outside any unit of work.
 	Abandon(ctx context.Context, key inbox.Key) (bool, error)
 }
 
-// InboxConfig configures [Inbox]. The functions must be pure and safe for concurrent use. Their results behind the
-// application's middlewares deduplicate the message. [Attempts] also calls them in front of those middlewares.
+// InboxConfig configures [Inbox] and the other middlewares that identify messages.
+//
+// Its functions must be pure and safe for concurrent use. Deduplication uses the values that they
+// return after the application's middlewares have run. [Attempts] also calls them before those
+// middlewares.
 type InboxConfig struct {
-	// Consumer names the consumer. It is part of the key, so it must stay the same from release
-	// to release. Default: the stored consumer of a message that the inbox delivers, otherwise the name of Watermill's handler.
+	// Consumer returns the consumer name, under which the inbox deduplicates the message. The name
+	// must stay the same across releases.
+	//
+	// Defaults to the name of the Watermill handler. For a message that the inbox delivers, it
+	// defaults to the consumer that the message was stored for.
 	Consumer func(*message.Message) string
-	// MessageID gives the message's id. Default: its UUID.
+	// MessageID returns the ID of a message. Defaults to the message's UUID.
 	MessageID func(*message.Message) string
-	// IdempotencyKey gives a second identity that the business knows, or "" for none, and the
-	// tenant that scopes it. Default: none.
+	// IdempotencyKey returns a message's idempotency key, such as an order number, and the tenant
+	// within which the key is unique. A message with the same consumer, tenant and key as an
+	// earlier message is a duplicate, even if its ID differs. Return an empty key for a message
+	// that has none.
+	//
+	// By default, messages are deduplicated by ID only.
 	IdempotencyKey func(*message.Message) (tenant, key string)
-	// Logger gets skipped messages at debug level and misuse at info or error level. Default: none.
+	// Logger receives skipped duplicates at debug level, and failures and misuse at info or error
+	// level. By default nothing is logged.
 	Logger watermill.LoggerAdapter
-	// MeterProvider takes the metrics. Default: OpenTelemetry's global one.
+	// MeterProvider receives the metrics. Defaults to OpenTelemetry's global provider.
 	MeterProvider metric.MeterProvider
 }
 
@@ -64,10 +78,17 @@ func defaultConsumer(msg *message.Message) string {
 	return delivery.Consumer(msg, message.HandlerNameFromCtx(msg.Context()))
 }
 
-// Inbox lets a message through to the handler once per consumer. It stages the message's row in
-// the unit of work of the message's context, so it belongs inside [UnitOfWork]; a redelivery of
-// what was committed is acknowledged without calling the handler. Errors: [inbox.ErrInFlight],
-// the errors of [inbox.Key.Validate], [uow.ErrNoTransaction] where there is no unit of work.
+// Inbox returns a middleware that deduplicates messages per consumer. It inserts the message's
+// inbox row in the unit of work of the message's context, so place it inside [UnitOfWork]. Once
+// that row is committed, redeliveries are acked without calling the handler.
+//
+// Besides the handler's errors, the middleware returns:
+//
+//   - [inbox.ErrInFlight] if another delivery of the message is being handled
+//   - [inbox.ErrStore] if the inbox row cannot be inserted
+//   - [inbox.ErrPhantom] for a delivery without an ID, payload and metadata
+//   - the errors of [inbox.Key.Validate]
+//   - [uow.ErrNoTransaction] if the context has no unit of work
 func Inbox(store InboxStore, cfg InboxConfig) message.HandlerMiddleware {
 	cfg.setDefaults()
 	i := &inboxMiddleware{store: store, cfg: cfg, lines: handlerEnded, metrics: telemetry.NewInbox(cfg.MeterProvider)}
@@ -85,7 +106,8 @@ type inboxMiddleware struct {
 	metrics *telemetry.Inbox
 }
 
-// endedLines are the log lines about a handler, or a batch function, that committed the transaction itself.
+// endedLines are the log lines for a handler or batch handler that committed the transaction
+// itself.
 type endedLines struct{ succeeded, failed string }
 
 var (
@@ -113,7 +135,7 @@ func (i *inboxMiddleware) handle(msg *message.Message, next message.HandlerFunc)
 	began = i.metrics.Stage.Since(ctx, began, key.Consumer)
 	switch {
 	case errors.Is(err, uow.ErrNoTransaction):
-		return nil, err // the middlewares are in a wrong order
+		return nil, err // the middlewares are in the wrong order
 	case err != nil:
 		return nil, fmt.Errorf("%w: %w", inbox.ErrStore, err)
 	case outcome == inbox.Duplicate:
@@ -127,17 +149,17 @@ func (i *inboxMiddleware) handle(msg *message.Message, next message.HandlerFunc)
 	return h.run(msg, next)
 }
 
-// inFlightError marks the inbox's own answer that another delivery has the message. The same error may come
-// from the handler.
+// inFlightError marks an inbox.ErrInFlight that the inbox returned for this delivery, to
+// distinguish it from the same error returned by the handler.
 type inFlightError struct {
 	error
-	hold time.Duration // how long the delivery may last before it is nacked
+	hold time.Duration // how long to hold the delivery in total before nacking it
 }
 
 func (e inFlightError) Unwrap() error { return e.error }
 
-// patience is how long the inbox waits for another delivery of a message. A store of an application's own that does not
-// say it has waited already.
+// patience returns how long the store waits for another delivery of the same message. It returns 0
+// for a store without a LockWait method, which is assumed to have waited already.
 func (i *inboxMiddleware) patience() time.Duration {
 	if s, ok := unwrap.As[interface{ LockWait() time.Duration }](i.store); ok {
 		return s.LockWait()
@@ -145,20 +167,20 @@ func (i *inboxMiddleware) patience() time.Duration {
 	return 0
 }
 
-// handling is one run of the handler, behind a row that is staged.
+// handling is one run of the handler, after its inbox row has been inserted.
 type handling struct {
 	*inboxMiddleware
 	ctx   context.Context
 	key   inbox.Key
-	began time.Time // the part that is under way, if durations are wanted
-	err   error     // what the handler has returned
+	began time.Time // start of the current phase, if durations are measured
+	err   error     // the handler's result
 }
 
-// errUnfinished stands for the result of a handler that did not return.
+// errUnfinished is the result of a handler that panicked or called runtime.Goexit.
 var errUnfinished = errors.New("the handler panicked")
 
 func (h *handling) run(msg *message.Message, next message.HandlerFunc) (produced []*message.Message, err error) {
-	// These two fail where there is no transaction to end, as with the Disabled store.
+	// These calls fail if there is no transaction, which the Disabled store allows.
 	_ = uow.Confirm(h.ctx, func(ctx context.Context) (bool, error) { return h.ended(ctx, h.err, h.key) })
 	_ = uow.AfterCommit(h.ctx, h.committed)
 	defer func() {
@@ -167,7 +189,7 @@ func (h *handling) run(msg *message.Message, next message.HandlerFunc) (produced
 		}
 	}()
 	produced, h.err = next(msg)
-	h.began = h.metrics.Handler.Since(h.ctx, h.began, h.key.Consumer) // the commit
+	h.began = h.metrics.Handler.Since(h.ctx, h.began, h.key.Consumer) // the commit phase starts here
 	if h.err != nil {
 		return nil, h.err
 	}
@@ -178,14 +200,14 @@ func (h *handling) run(msg *message.Message, next message.HandlerFunc) (produced
 }
 
 func (h *handling) committed() {
-	if h.err == nil { // else the handler committed, and failed afterwards
+	if h.err == nil { // otherwise the handler committed and then failed
 		h.metrics.Commit.Since(h.ctx, h.began, h.key.Consumer)
 		h.metrics.Handled.Add(h.ctx, 1, h.key.Consumer)
 	}
 }
 
-// ended answers the unit of work when the handler has ended the transaction itself: the rows, looked up in
-// fresh transactions, decide whether the messages are handled.
+// ended is the [uow.Confirm] callback for a handler that ended the transaction itself. It reads the
+// inbox rows in new transactions to find out whether the handler committed.
 func (i *inboxMiddleware) ended(ctx context.Context, handlerErr error, keys ...inbox.Key) (committed bool, err error) {
 	if committed, err = i.rowsExist(ctx, keys); committed {
 		i.logEnded(ctx, handlerErr, keys...)
@@ -193,8 +215,8 @@ func (i *inboxMiddleware) ended(ctx context.Context, handlerErr error, keys ...i
 	return committed, err
 }
 
-// rowsExist reports whether the rows are there although nobody here has committed them. Each is looked up: after a rollback
-// one may be there again because another delivery has handled its message since.
+// rowsExist reports whether the inbox rows of all keys are committed. It checks every row, because
+// after a rollback another delivery may have processed some of the messages.
 func (i *inboxMiddleware) rowsExist(ctx context.Context, keys []inbox.Key) (bool, error) {
 	for _, key := range keys {
 		if gone, err := i.store.Abandon(ctx, key); err != nil || gone {
@@ -215,8 +237,9 @@ func (i *inboxMiddleware) logEnded(ctx context.Context, handlerErr error, keys .
 	}
 }
 
-// unusableKey marks a fault of the delivery's own key, which no retry can fix. The same errors of
-// package inbox may come from the handler, about a message that it sends; those are its own.
+// unusableKey marks a validation error in the delivery's key, which no retry can fix. A handler can
+// return the same errors of package inbox for a message that it sends; those are ordinary handler
+// errors.
 type unusableKey struct{ error }
 
 func (u unusableKey) Unwrap() error { return u.error }
@@ -227,13 +250,13 @@ func unusable(err error) bool {
 	return errors.As(err, &key) || errors.As(err, &message)
 }
 
-// IsPhantom reports whether a delivery is empty through and through, as those are that a closing AMQP channel yields. A Kafka
-// tombstone without a header is as empty, and somebody has sent it.
+// IsPhantom reports whether msg has no UUID, payload or metadata. A closing AMQP channel yields
+// such empty messages. A real message, such as a Kafka tombstone without headers, can be empty too.
 func IsPhantom(msg *message.Message) bool {
 	return msg.UUID == "" && len(msg.Payload) == 0 && len(msg.Metadata) == 0
 }
 
-// unsent reports whether nobody has sent a message, as far as that can be told.
+// unsent reports whether msg is empty and is not known to come from a producer.
 func unsent(msg *message.Message, key inbox.Key) bool {
 	return key.MessageID == "" && IsPhantom(msg) && !delivery.RouteIn(msg.Context()).Sent
 }

@@ -12,8 +12,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 )
 
-// errNacked is the error of a handler that has nacked its message itself and returned nil. The message comes
-// again, so nothing may be kept: committed, it would be skipped then.
+// errNacked is the error for a handler that nacked its message and returned nil. The transaction
+// must be rolled back, or the inbox would skip the redelivery that the handler asked for.
 var errNacked = fmt.Errorf("%w: the handler nacked the message itself, so its work is rolled back; let it return an error instead", inbox.ErrInterrupted)
 
 func unlessNacked(msg *message.Message, err error) error {
@@ -28,8 +28,8 @@ func unlessNacked(msg *message.Message, err error) error {
 	}
 }
 
-// readable replaces an error whose text cannot be read, such as a nil pointer that became an error on its way out of the handler:
-// logging or storing it would panic.
+// readable replaces an error whose Error method panics, such as a typed nil pointer, so that the
+// error can be logged and stored.
 func readable(err error) (tame error) {
 	defer func() {
 		if recover() != nil {
@@ -40,8 +40,9 @@ func readable(err error) (tame error) {
 	return err
 }
 
-// expired is the error of a delivery whose context has ended before its handler could begin. Where that was a time-out it is logged: nothing
-// else names the message, which comes again and may be late again.
+// expired returns the error for a delivery whose context was canceled before its handler started.
+// It also logs a timeout, because no other log line identifies the message, and the redelivery may
+// time out again.
 func (c UnitOfWorkConfig) expired(msg *message.Message, when string, err error) error {
 	err = fmt.Errorf("%w %s: %w", inbox.ErrInterrupted, when, err)
 	if !errors.Is(msg.Context().Err(), context.DeadlineExceeded) {
@@ -54,10 +55,16 @@ func (c UnitOfWorkConfig) expired(msg *message.Message, when string, err error) 
 	return err
 }
 
-// Interrupted marks a failure as [inbox.ErrInterrupted] when the delivery's own context has ended,
-// which a handler's own time-out has not. It belongs between the dead-letter path and Watermill's
-// Retry: a context that ends while Retry pauses comes out of it as a bare context.Canceled. A
-// handler that ends its goroutine leaves nobody to settle the message, so it is nacked here.
+// Interrupted is a middleware that wraps a failure in [inbox.ErrInterrupted] if the delivery's
+// context is canceled or past its deadline. Such a failure is not counted or dead-lettered. A
+// timeout that the handler sets itself is an ordinary failure, and so is the HandleTimeout of an
+// inbox subscriber.
+//
+// Place it inside [DeadLetter] and outside the retry middleware, which returns a bare
+// context.Canceled if the context is canceled during its backoff.
+//
+// Interrupted also nacks the message if the handler calls runtime.Goexit, because Watermill would
+// neither ack nor nack it.
 func Interrupted(next message.HandlerFunc) message.HandlerFunc {
 	return func(msg *message.Message) ([]*message.Message, error) {
 		ctx := msg.Context()

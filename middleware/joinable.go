@@ -11,12 +11,17 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/transport"
 )
 
-// Joinable makes a subscriber fit for [UnitOfWorkConfig.Joiner] on a plain Watermill router. Such a router closes its subscribers
-// while handlers run, and watermill-sql's then commits what one has half done. This one hands on nothing more when it is closed, or
-// when the router's context ends, lets a handler that has begun finish, and closes when the last has. After timeout, which is to be below the
-// router's CloseTimeout, it ends their contexts, and their work is rolled back. Wrap a subscriber once, for all of its handlers.
+// Joinable wraps a subscriber so that it shuts down safely when [UnitOfWorkConfig.Joiner] is used
+// on a plain Watermill router. That router closes its subscribers while handlers are still running,
+// and a watermill-sql subscriber then commits their partial writes.
 //
-// The library's own router waits by itself.
+// When the wrapper is closed or the router's context is canceled, the wrapper stops delivering
+// messages. It waits for running handlers to finish, and then closes the subscriber. If they are
+// still running after timeout, it cancels their contexts and their writes are rolled back. timeout
+// must be shorter than the router's CloseTimeout.
+//
+// Wrap each subscriber once, and use the wrapper for all of its handlers. Package router does not
+// need Joinable, because it already waits for handlers.
 func Joinable(subscriber message.Subscriber, timeout time.Duration) message.Subscriber {
 	return &joinable{Wrapper: transport.Wrapper{Subscriber: subscriber}, timeout: timeout, closeOnce: sync.OnceValue(subscriber.Close)}
 }
@@ -29,11 +34,12 @@ type joinable struct {
 	mu     sync.Mutex
 	closed bool
 	stops  []context.CancelFunc
-	open   int // topics that are handed on
+	open   int // subscriptions that are still delivering
 	topics sync.WaitGroup
 }
 
-// Subscribe keeps the end of ctx from the subscriber and from the message that is being handled: Watermill ends it before it calls Close.
+// Subscribe hides the cancellation of ctx from the subscriber and from the running handler, because
+// Watermill cancels ctx before it calls Close.
 func (j *joinable) Subscribe(ctx context.Context, topic string) (<-chan *message.Message, error) {
 	inner, end := context.WithCancel(context.WithoutCancel(ctx))
 	in, err := j.Subscriber.Subscribe(inner, topic)
@@ -51,23 +57,25 @@ func (j *joinable) Subscribe(ctx context.Context, topic string) (<-chan *message
 	j.stops = append(j.stops, stop)
 	j.open++
 	j.topics.Go(func() {
-		defer close(out) // the router takes this for the end of the handler, and its process may end then
+		// The router treats a closed channel as the end of the handler, and the process may then
+		// exit, so close it last.
+		defer close(out)
 		defer end()
 		if !j.handOn(ctx, in, out) {
 			end()
 		}
 		if j.leave() {
-			_ = j.closeOnce() // writes down what was acknowledged
-		} else { // others may go on with the subscriber
+			_ = j.closeOnce() // lets the subscriber commit the acks
+		} else { // other subscriptions still use the subscriber
 			defer time.AfterFunc(j.timeout/4, end).Stop()
 		}
-		for range in { // what comes is not acknowledged, and comes again
+		for range in { // these messages are not acked, so they are redelivered
 		}
 	})
 	return out, nil
 }
 
-// leave reports whether no other topic is handed on.
+// leave unregisters a subscription, and reports whether it was the last.
 func (j *joinable) leave() (last bool) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -75,7 +83,9 @@ func (j *joinable) leave() (last bool) {
 	return j.open == 0
 }
 
-// handOn returns when ctx has ended, and reports whether no handler is at work: a transaction brings one message after the other.
+// handOn forwards messages from in to out until ctx is canceled or in is closed. It forwards one
+// message at a time, as a subscriber's transaction does. idle is false if a handler is still
+// running after the timeout.
 func (j *joinable) handOn(ctx context.Context, in <-chan *message.Message, out chan<- *message.Message) (idle bool) {
 	for ctx.Err() == nil {
 		var msg *message.Message
@@ -102,7 +112,8 @@ func (j *joinable) handOn(ctx context.Context, in <-chan *message.Message, out c
 	return true
 }
 
-// settled waits until the subscriber has its answer, or no longer wants one.
+// settled waits until msg is acked or nacked, or its delivery is canceled. It returns false if
+// until fires first.
 func settled[T any](delivered context.Context, msg *message.Message, until <-chan T) bool {
 	select {
 	case <-msg.Acked():
@@ -114,7 +125,8 @@ func settled[T any](delivered context.Context, msg *message.Message, until <-cha
 	return true
 }
 
-// Close is called for each handler.
+// Close waits for running handlers and closes the subscriber once. Watermill calls it once per
+// handler.
 func (j *joinable) Close() error {
 	j.mu.Lock()
 	j.closed = true

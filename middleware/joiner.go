@@ -16,12 +16,18 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// errRolledBack marks a delivery whose joined transaction has been rolled back for good.
+// errRolledBack marks a delivery whose joined transaction was rolled back completely, not just to a
+// savepoint.
 var errRolledBack = errors.New("the joined transaction is rolled back, its owner begins a fresh one")
 
-// Abandoned acknowledges a delivery whose joined transaction was rolled back, because that is how its
-// owner finds out: it cannot write down the acknowledgement, and delivers again in a fresh
-// transaction. Nacked, the message would come back into the dead one. It belongs outermost.
+// Abandoned is a middleware that acks a delivery whose joined transaction was rolled back. See
+// [UnitOfWorkConfig.Joiner].
+//
+// The ack is how the subscriber detects the rollback: it fails to record the ack, and redelivers
+// the message in a new transaction. A nack would redeliver the message in the transaction that was
+// rolled back.
+//
+// Place it outside all other middlewares except [Telemetry].
 func Abandoned(next message.HandlerFunc) message.HandlerFunc {
 	return func(msg *message.Message) ([]*message.Message, error) {
 		produced, err := next(msg)
@@ -32,17 +38,17 @@ func Abandoned(next message.HandlerFunc) message.HandlerFunc {
 	}
 }
 
-// joined runs the handler in the transport's transaction. Nothing is tried again here: a transaction
-// that is lost, or whose snapshot hides what it collided with, stays so, and only its owner can
-// begin another one.
+// joined runs the handler in the transport's transaction. It never retries, because a lost
+// connection or a serialization failure needs a new transaction, and only the transport can begin
+// that.
 func (u *unitOfWork) joined(msg *message.Message, with uow.Joined, next message.HandlerFunc) (produced []*message.Message, err error) {
 	ctx, asDelivered, succeeded := msg.Context(), delivery.Capture(msg), false
 	work, cancel, late := uow.BeforeDeadline(ctx)
 	defer cancel()
-	begun := work.Err() == nil // else there is no time for anything
+	begun := work.Err() == nil // otherwise the deadline is too close to start
 	stop := u.rollBackAt(late, msg, with)
 	defer func() {
-		stop() // a panic may be passing
+		stop() // also needed if the handler panics
 		msg.SetContext(ctx)
 		if !succeeded {
 			asDelivered.Restore(msg)
@@ -74,12 +80,16 @@ func (u *unitOfWork) joined(msg *message.Message, with uow.Joined, next message.
 	return nil, err
 }
 
-// lastSecond is the end of a delivery in which [uow.BeforeDeadline] leaves no time for work.
+// lastSecond is the minimum margin that [uow.BeforeDeadline] reserves before a delivery's deadline.
+// No work starts during that time.
 const lastSecond = time.Second
 
-// hold keeps a delivery until its deadline, when the transport ends it by itself. Nacked, it
-// would come again for what little time is left. A transaction that only one goroutine may use at a time is handed back by a nack all
-// the same, so late that the message finds no time when it comes again, and is held untouched.
+// hold blocks until the delivery's deadline, when the transport ends the delivery. An earlier nack
+// would redeliver the message with too little time left.
+//
+// handBack is set for a transaction that is not safe for concurrent use, which must be returned to
+// the transport with a nack. hold then returns lastSecond before the deadline. That is too late for
+// the redelivery to start, so it is held without using the transaction.
 func (u *unitOfWork) hold(ctx context.Context, handBack bool) {
 	if deadline, bounded := ctx.Deadline(); bounded && handBack {
 		var cancel context.CancelFunc
@@ -92,20 +102,20 @@ func (u *unitOfWork) hold(ctx context.Context, handBack bool) {
 	}
 }
 
-// useless reports whether nothing can be done in the joined transaction after err, also when the
-// message is delivered again.
+// useless reports whether err leaves the joined transaction unusable, even for a redelivery.
 func (u *unitOfWork) useless(err error) bool {
 	var op *uow.OpError
 	return errors.As(err, &op) && op.Work == u.work && op.Op == "join" || u.work.Class(err) == dialect.Retryable
 }
 
-// rollBack rolls the joined transaction back, with whatever else its owner has done in it. Those that are read
-// with a message come after it into the dead transaction: only the first is worth a line.
+// rollBack rolls back the whole joined transaction, including the transport's other writes in it.
+// The remaining messages that were fetched in that transaction fail too, before their handler runs.
+// They are logged at debug level, so that there is only one warning.
 func (u *unitOfWork) rollBack(msg *message.Message, with uow.Joined, ran bool, cause error) error {
 	if with.Abandon == nil {
 		return fmt.Errorf("%w: the joined transaction is of no use any more, its owner must begin a fresh one: %w", inbox.ErrInterrupted, cause)
 	}
-	_ = with.Abandon() // it fails where the transaction is over already
+	_ = with.Abandon() // fails only if the transaction has already ended
 	text := "the joined transaction is of no use any more and is rolled back; the message will be delivered again in a fresh one"
 	fields := u.fields(msg).Add(watermill.LogFields{"err": inbox.Clean(cause.Error(), shortErrorLength)})
 	if ran {
@@ -116,11 +126,13 @@ func (u *unitOfWork) rollBack(msg *message.Message, with uow.Joined, ran bool, c
 	return fmt.Errorf("%w: %w: %w", inbox.ErrInterrupted, errRolledBack, cause)
 }
 
-// rollBackAt rolls the joined transaction back at a moment when its handler should have given up long ago, so
-// that the owner does not commit, at its deadline, what such a handler has done by then. stop tells
-// whether that has happened.
+// rollBackAt schedules a rollback of the joined transaction at the time late, in case the handler
+// ignores the cancellation of its context. Otherwise the transport would commit the handler's
+// partial writes at its deadline. stop cancels the timer and reports whether the rollback has
+// happened.
 func (u *unitOfWork) rollBackAt(late time.Time, msg *message.Message, with uow.Joined) (stop func() (rolledBack bool)) {
-	if with.Abandon == nil || time.Until(late) <= 0 { // there is no deadline, or too little time to begin
+	// There is nothing to schedule without a deadline, or if it is too close for work to start.
+	if with.Abandon == nil || time.Until(late) <= 0 {
 		return func() bool { return false }
 	}
 	interrupt := with.Interrupt

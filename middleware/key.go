@@ -7,7 +7,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 )
 
-// keyOf returns the key that deduplicates msg. It is called behind the application's middlewares,
+// keyOf returns the key that deduplicates msg. It is called after the application's middlewares,
 // and records the key for [Attempts], which stores it after a failure.
 func keyOf(msg *message.Message, cfg InboxConfig) (key inbox.Key) {
 	d := delivery.Of(msg)
@@ -29,10 +29,11 @@ func keyOf(msg *message.Message, cfg InboxConfig) (key inbox.Key) {
 		current, complete := estimateKey(d.Stored.Key.Consumer, msg, cfg)
 		first := d.IsFirst(current.MessageID)
 		if !complete && (lacksKey(d.Stored) || !first) {
-			current.Tenant, current.IdempotencyKey = cfg.IdempotencyKey(msg) // panics, as on the first delivery
+			// Let the function panic, as it would on the first delivery.
+			current.Tenant, current.IdempotencyKey = cfg.IdempotencyKey(msg)
 		}
 		key = retryKey(d.Stored, entry.Key, current, complete, first)
-	case msg.UUID != entry.UUID: // a middleware has derived another message from the delivered one
+	case msg.UUID != entry.UUID: // a middleware derived a new message from the delivered message
 		key = derivedKey(d.Stored, computeKey(msg, cfg))
 	default:
 		key = d.Stored.Key
@@ -41,7 +42,8 @@ func keyOf(msg *message.Message, cfg InboxConfig) (key inbox.Key) {
 	return key
 }
 
-// computeKey applies the application's functions to msg, unless its context has a key from inbox.WithKey.
+// computeKey applies the application's key functions to msg, unless its context has a key from
+// inbox.WithKey.
 func computeKey(msg *message.Message, cfg InboxConfig) inbox.Key {
 	key := inbox.Key{Consumer: cfg.Consumer(msg)}
 	if given, ok := inbox.KeyFrom(msg.Context(), key.Consumer, msg.UUID); ok {
@@ -52,8 +54,9 @@ func computeKey(msg *message.Message, cfg InboxConfig) inbox.Key {
 	return key
 }
 
-// estimateKey applies the application's functions to a message that can lack the context or the decoding they expect.
-// The result of a function that panics stays empty. complete reports whether IdempotencyKey has returned.
+// estimateKey applies the application's key functions to a message that may lack the context values
+// or the decoding that they expect. If a function panics, its part of the key stays empty. complete
+// reports whether IdempotencyKey returned without a panic.
 func estimateKey(consumer string, msg *message.Message, cfg InboxConfig) (key inbox.Key, complete bool) {
 	key.Consumer = consumer
 	func() {
@@ -65,7 +68,8 @@ func estimateKey(consumer string, msg *message.Message, cfg InboxConfig) (key in
 	return key, true
 }
 
-// hasFixedKey reports whether a stored message has the key of its envelope, as accepted messages do.
+// hasFixedKey reports whether a stored message always keeps its stored key, as accepted messages
+// do.
 func hasFixedKey(s *delivery.Stored) bool {
 	return !s.GeneratedID && (!s.Broker || s.Key.Claim != nil)
 }
@@ -73,7 +77,9 @@ func hasFixedKey(s *delivery.Stored) bool {
 // lacksKey reports whether no delivery of a stored message has produced a usable idempotency key yet.
 func lacksKey(s *delivery.Stored) bool { return !s.KeyConfirmed && s.Key.IdempotencyKey == "" }
 
-// derivedKey keeps a message that is derived from an accepted message from being skipped as a duplicate of that message.
+// derivedKey returns the key for a message that a middleware derived from a stored message. If it
+// shares the ID or idempotency key of an accepted message, it gets that message's key and claim.
+// Otherwise it would be skipped as a duplicate of that message.
 func derivedKey(s *delivery.Stored, key inbox.Key) inbox.Key {
 	if s.Key.Claim == nil {
 		return key

@@ -7,41 +7,45 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 )
 
-// A retry lacks the context values of the transport. A key function that reads them would return the same result for all
-// stored messages, which would then be dropped as duplicates. A retry therefore uses the stored key, unless that is missing,
-// is only an estimate, or is known to be reproducible.
+// A retry from the inbox lacks the transport's context values. A key function that reads them would
+// return the same result for all stored messages, which would then be dropped as duplicates. A
+// retry therefore uses the stored key, unless that key is missing, is only an estimate, or is known
+// to be reproducible.
 
-// maxPrefix leaves room for a digest within inbox.MaxID.
+// maxPrefix limits the prefix in qualify, to leave room for a digest within inbox.MaxID.
 const maxPrefix = 200
 
-// keyPart is the id, tenant or idempotency key of a broker's message that the inbox delivers.
+// keyPart is the ID, tenant or idempotency key of a broker's message that the inbox redelivers.
 type keyPart struct {
 	stored        string
-	entry         string // computed on this delivery, in front of the application's middlewares
-	current       string // computed on this delivery, behind them
+	entry         string // computed on this delivery, before the application's middlewares
+	current       string // computed on this delivery, after them
 	fromTransport bool
 }
 
-// refine returns the value of a part that the inbox layer has not confirmed.
-// estimate is set if the stored value was computed in front of the middlewares.
+// refine returns the value of a part that the inbox layer has not confirmed. estimate is true if
+// the stored value was computed before the application's middlewares.
 func (p keyPart) refine(estimate bool) string {
 	switch {
 	case p.current == p.entry && (estimate || p.fromTransport):
 		return p.stored
 	case p.fromTransport && p.entry != p.stored:
-		// No delivery had both the transport and the middlewares. Combining their results keeps different messages apart.
+		// The stored value has the transport's contribution, and the current value has that of the
+		// middlewares. Combining them keeps different messages distinct.
 		return qualify(p.stored, p.current)
 	}
 	return p.current
 }
 
-// resolve returns the tenant or idempotency key. confirmed is set if the inbox layer has used the stored value for this message.
+// resolve returns the tenant or idempotency key. confirmed is true if the inbox layer has used the
+// stored value for this message.
 func (p keyPart) resolve(s *delivery.Stored, confirmed bool) string {
 	edited := s.Edited && !s.KeyConfirmed
 	switch {
 	case !p.fromTransport && (edited || p.stored == ""):
 		return p.current
-	case s.RecomputeKey && (confirmed || p.current == p.entry): // a derived message must not inherit the key
+	case s.RecomputeKey && (confirmed || p.current == p.entry):
+		// The condition keeps a derived message from inheriting the stored key.
 		return cmp.Or(p.current, p.stored)
 	case confirmed || edited:
 		return p.stored
@@ -49,12 +53,13 @@ func (p keyPart) resolve(s *delivery.Stored, confirmed bool) string {
 	return p.refine(!s.KeyConfirmed && s.InnerID == "" && !s.GeneratedID)
 }
 
-// retryKey returns the key of a broker's message that the inbox delivers. entry and current are the results of the
-// application's functions in front of and behind its middlewares. complete is as in estimateKey.
-// first is false for the later parts of a message that a middleware splits.
+// retryKey returns the key of a broker's message that the inbox redelivers. entry and current are
+// the results of the key functions before and after the application's middlewares. complete comes
+// from estimateKey. If a middleware splits the message, first is true only for the first part.
 func retryKey(s *delivery.Stored, entry, current inbox.Key, complete, first bool) inbox.Key {
 	key := s.Key
-	// A chain cannot tell the transport's values from a decorator's. An id that the retry reproduces needs no transport.
+	// A chain cannot distinguish the transport's context values from a decorator's. If the retry
+	// reproduces the stored ID, that ID does not depend on the transport.
 	transportID := s.TransportID && key.MessageID != qualify(entry.MessageID, s.InnerID)
 	switch {
 	case transportID && s.InnerID != "" && first:
@@ -74,7 +79,7 @@ func retryKey(s *delivery.Stored, entry, current inbox.Key, complete, first bool
 	return key
 }
 
-// qualify returns an id that starts like prefix, and differs whenever prefix or detail differs.
+// qualify returns an ID that starts like prefix, and differs whenever prefix or detail differs.
 func qualify(prefix, detail string) string {
 	if len(prefix) > maxPrefix {
 		detail = prefix + detail

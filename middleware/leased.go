@@ -16,8 +16,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// LeaseStore is what [Leased] needs of an inbox. The stores of package inboxstore fit. All methods
-// work in the unit of work of ctx.
+// LeaseStore is an [InboxStore] that can lease messages, for [Leased]. Its lease methods run in the
+// unit of work of ctx. The stores of package inboxstore implement it.
 type LeaseStore interface {
 	InboxStore
 	TakeLease(ctx context.Context, key inbox.Key, d time.Duration) (inbox.Outcome, inbox.Lease, error)
@@ -26,43 +26,58 @@ type LeaseStore interface {
 	ReleaseLease(ctx context.Context, key inbox.Key, lease inbox.Lease) error
 }
 
-// Collector is what [Leased] needs of an outbox. The stores of package outboxstore fit.
+// Collector is an outbox that can buffer published messages until a transaction is available, for
+// [Leased]. The stores of package outboxstore implement it.
 type Collector interface {
 	Stager
-	// Collect returns a context in which published messages are kept, and a function that stages
-	// them in the unit of work of its context.
+	// Collect returns a context in which published messages are buffered in memory. The returned
+	// function inserts them into the outbox, in the unit of work of the context passed to it.
 	Collect(ctx context.Context) (collecting context.Context, stage func(ctx context.Context) error)
 }
 
-// DefaultLease is how long a message is held without a sign of life of its handler's process.
+// DefaultLease is the default lease duration: how long a message stays reserved for a process that
+// has stopped renewing its lease.
 const DefaultLease = time.Minute
 
 // LeasedConfig configures [Leased].
 type LeasedConfig struct {
-	// Lease gives the lease of a message; it is renewed after a quarter. At least 100 ms. Default:
-	// [DefaultLease] for every message.
+	// Lease returns the lease duration for a message, which must be at least 100 ms. The lease is
+	// renewed every quarter of that duration while the handler runs.
+	//
+	// Defaults to [DefaultLease] for every message.
 	Lease func(*message.Message) time.Duration
-	// Inbox is the configuration of the inbox, UnitOfWork that of the short transactions.
+	// Inbox configures deduplication. UnitOfWork configures the short transactions before and after
+	// the handler; its Joiner is ignored.
 	Inbox      InboxConfig
 	UnitOfWork UnitOfWorkConfig
-	// Outbox takes what the handler returns, and what it publishes by the outbox's publisher.
-	// Default: none, both are as without this middleware.
+	// Outbox stores the messages that the handler returns or publishes through the outbox's
+	// publisher. They are inserted when the handler has succeeded.
+	//
+	// If Outbox is nil, published messages are not buffered, and Watermill publishes the returned
+	// messages.
 	Outbox Collector
 }
 
-// maxHold bounds how long a delivery of a message that is in flight is held before it is nacked.
+// maxHold limits how long a delivery is held before it is nacked, if another delivery has the
+// lease.
 const maxHold = 5 * time.Second
 
-// Leased runs the handler at least once, outside of any transaction, for work that must not hold
-// one: a call of a remote service, or a write to another database. It takes the place of
-// [UnitOfWork], [Inbox] and [Outbox].
+// Leased returns a middleware that runs the handler under a lease, outside any transaction. Use it
+// for work that must not keep a transaction open, such as calling a remote service or writing to
+// another database. It replaces [UnitOfWork], [Inbox] and [Outbox].
 //
-// The message is first held under a lease, in a transaction of its own, which is renewed while the
-// handler runs; when it is lost the handler's context ends. Success and all outgoing messages
-// are committed together, in a second transaction, if the lease is still the current one; otherwise
-// nothing is, and the error is [inbox.ErrLeaseLost]. A failure frees the message, so that its redelivery
-// runs at once. A delivery during the lease is held, for its rest or 5 s, and is then [inbox.ErrInFlight];
-// after a crash it is taken over once the lease has run out, so the handler must be idempotent itself.
+// The handler runs at least once and must be idempotent: after a crash, a redelivery runs it again
+// once the lease has expired.
+//
+// A first transaction takes the lease, which is renewed while the handler runs. If the handler
+// succeeds, a second transaction marks the message as processed and inserts all outgoing messages.
+// If the handler fails, the lease is released, so that a redelivery can run immediately.
+//
+// If the lease is lost, the handler's context is canceled, the second transaction is not committed,
+// and the middleware returns [inbox.ErrLeaseLost].
+//
+// Another delivery that arrives during the lease is held for the rest of the lease, up to 5
+// seconds. It then fails with [inbox.ErrInFlight].
 func Leased(work *uow.UnitOfWork, store LeaseStore, cfg LeasedConfig) message.HandlerMiddleware {
 	cfg.Inbox.setDefaults()
 	cfg.UnitOfWork.setDefaults()
@@ -82,7 +97,7 @@ func Leased(work *uow.UnitOfWork, store LeaseStore, cfg LeasedConfig) message.Ha
 }
 
 type leased struct {
-	*unitOfWork // of the transactions before and after the handler
+	*unitOfWork // runs the transactions before and after the handler
 	store       LeaseStore
 	cfg         LeasedConfig
 	metrics     *telemetry.Inbox
@@ -106,13 +121,14 @@ func (l *leased) handle(msg *message.Message, next message.HandlerFunc) ([]*mess
 		return nil, nil
 	case outcome == inbox.InFlight:
 		l.metrics.InFlight.Add(msg.Context(), 1, key.Consumer)
-		timeutil.Sleep(msg.Context(), min(h.lease.Left, maxHold), l.cfg.UnitOfWork.Closing) // else the broker would bring it again and again
+		// Delay the nack, or the broker would redeliver the message in a tight loop.
+		timeutil.Sleep(msg.Context(), min(h.lease.Left, maxHold), l.cfg.UnitOfWork.Closing)
 		return nil, inbox.ErrInFlight
 	}
 	return h.run(msg, next)
 }
 
-// run calls the handler and then settles the message, whatever the handler's end is.
+// run calls the handler. It then completes the message or releases the lease, even after a panic.
 func (h *hold) run(msg *message.Message, next message.HandlerFunc) (produced []*message.Message, err error) {
 	ctx, asDelivered, completed := msg.Context(), delivery.Capture(msg), false
 	stage := func(context.Context) error { return nil }
@@ -125,7 +141,7 @@ func (h *hold) run(msg *message.Message, next message.HandlerFunc) (produced []*
 		if err == errUnfinished { //nolint:errorlint // the variable itself: a panic is passing
 			h.metrics.Failed.Add(ctx, 1, h.key.Consumer)
 		}
-		if !completed { // failed, or a panic is passing
+		if !completed { // the handler failed or is panicking
 			asDelivered.Restore(msg)
 			h.release(ctx)
 		}
@@ -150,7 +166,7 @@ func (h *hold) run(msg *message.Message, next message.HandlerFunc) (produced []*
 	case err == nil && h.cfg.Outbox != nil && len(produced) > 0 && topic == "":
 		err = ErrNoPublishTopic
 	case err == nil:
-		err = ctx.Err() // it is not completed: the handler may have left off for that
+		err = ctx.Err() // a canceled handler may have returned nil without finishing
 	}
 	if err != nil {
 		h.metrics.Failed.Add(ctx, 1, h.key.Consumer)
@@ -158,7 +174,8 @@ func (h *hold) run(msg *message.Message, next message.HandlerFunc) (produced []*
 	}
 	msg.SetContext(ctx)
 	err = h.complete(msg, func(ctx context.Context) error {
-		if failures.Any() { // the command counts as handled, and its sender is told that it has failed: nothing else goes out
+		if failures.Any() {
+			// The command counts as processed, but only its error reply is published.
 			return failures.Stage(ctx, h.cfg.Outbox)
 		}
 		if err := stage(ctx); err != nil || h.cfg.Outbox == nil || len(produced) == 0 {
@@ -181,7 +198,8 @@ func (h *hold) run(msg *message.Message, next message.HandlerFunc) (produced []*
 	return produced, nil
 }
 
-// refused says that the handler's work was for nothing, or was done twice.
+// refused counts and logs a lease that was lost after the handler started. The handler's external
+// effects may happen twice.
 func (h *hold) refused(err error) error {
 	h.metrics.LeaseLost.Add(context.Background(), 1, h.key.Consumer)
 	h.cfg.Inbox.Logger.Info("WARNING: the lease of the message was lost while its handler ran: it is not completed and none of its messages are sent; another delivery handles it. Raise Lease, or look why the process or its database stood still",

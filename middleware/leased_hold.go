@@ -13,22 +13,24 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// hold is the lease of one message while its handler runs. A message that the inbox itself delivers
-// is held by its own lease, which its subscriber renews: there is nothing to take, renew or release
-// here, and it is completed by its claim.
+// hold is the lease on one message while its handler runs.
+//
+// A message that the inbox delivers is already leased by the inbox subscriber (key.Claim), which
+// also renews that lease. hold then takes and renews nothing, and completes the message through the
+// claim.
 type hold struct {
 	*leased
 	key    inbox.Key
 	d      time.Duration
 	lease  inbox.Lease
-	firsts *inbox.Firsts // why the delivery is skipped
+	firsts *inbox.Firsts // why a duplicate is skipped
 }
 
-// releaseTimeout bounds how long a failed handler's message is tried to be freed.
+// releaseTimeout limits the time spent releasing the lease after a handler has failed.
 const releaseTimeout = 5 * time.Second
 
-// take takes the lease in a transaction of its own; while the database is away it waits. When the
-// answer to its commit was lost, it finds its own lease.
+// take acquires the lease in a separate transaction, and waits while the database is unavailable.
+// If the response to the commit is lost, the retry recognizes the lease by its token.
 func (h *hold) take(msg *message.Message) (outcome inbox.Outcome, err error) {
 	if h.key.Claim != nil {
 		return inbox.Fresh, nil
@@ -48,19 +50,21 @@ func (h *hold) take(msg *message.Message) (outcome inbox.Outcome, err error) {
 			outcome, h.lease = inbox.Fresh, mine
 			return nil, nil
 		}
-		return nil, inbox.ErrInFlight // the transaction may be of no use any more
+		return nil, inbox.ErrInFlight // roll back, because the transaction may be aborted
 	})
 	switch {
 	case errors.Is(err, inbox.ErrInFlight):
 		return inbox.InFlight, nil
-	case err != nil && !inbox.Transient(err): // the handler has not run, so it is not the message's fault
+	case err != nil && !inbox.Transient(err):
+		// The handler has not run, so the failure must not count against the message.
 		err = fmt.Errorf("%w: %w", inbox.ErrStore, err)
 	}
 	return outcome, err
 }
 
-// complete records the success, in a transaction with what stage stages; while the database is away
-// it waits. When the answer to its commit was lost, it finds the message handled.
+// complete marks the message as processed and calls stage, in one transaction. It waits while the
+// database is unavailable. If the response to the commit is lost, the retry finds the message
+// processed and succeeds.
 func (h *hold) complete(msg *message.Message, stage func(context.Context) error) error {
 	tries := 0
 	_, err := h.unitOfWork.handle(msg, func(msg *message.Message) ([]*message.Message, error) {
@@ -97,9 +101,9 @@ func (h *hold) finish(ctx context.Context) error {
 	return h.store.Complete(ctx, h.key)
 }
 
-// release frees the message. When that fails the lease runs out by itself.
+// release releases the lease. If that fails, the lease simply expires.
 func (h *hold) release(ctx context.Context) {
-	if h.key.Claim != nil { // nothing is written, but the inbox knows that the handler has failed
+	if h.key.Claim != nil { // this writes nothing, but tells the inbox that the handler failed
 		_ = h.store.ReleaseLease(ctx, h.key, h.lease)
 		return
 	}
@@ -113,9 +117,8 @@ func (h *hold) release(ctx context.Context) {
 	}
 }
 
-// renew extends the lease after each quarter of it, until stop is called or ctx ends. When the lease
-// is lost, or could not be renewed for its whole length, so that it must be taken for lost, it ends ctx
-// by cancel.
+// renew extends the lease every quarter of its duration, until stop is called or ctx is canceled.
+// It calls cancel if the lease is lost, or if no renewal has succeeded for a whole lease duration.
 func (h *hold) renew(ctx context.Context, cancel context.CancelCauseFunc) (stop func()) {
 	if h.key.Claim != nil {
 		return func() {}
@@ -123,7 +126,7 @@ func (h *hold) renew(ctx context.Context, cancel context.CancelCauseFunc) (stop 
 	done := make(chan struct{})
 	var beating sync.WaitGroup
 	beating.Go(func() {
-		valid := time.Now() // when the last sign of life was given, by a clock that stands still for no adjustment
+		valid := time.Now() // start of the last successful renewal, on the monotonic clock
 		beat := time.NewTicker(max(h.d/4, time.Millisecond))
 		defer beat.Stop()
 		for {
@@ -151,7 +154,7 @@ func (h *hold) renew(ctx context.Context, cancel context.CancelCauseFunc) (stop 
 	})
 }
 
-// beat renews once. The bound lets the next beat come in time.
+// beat renews the lease once. The timeout keeps a slow renewal from delaying the next.
 func (h *hold) beat(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, max(h.d/4, 50*time.Millisecond))
 	defer cancel()

@@ -9,7 +9,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/timeutil"
 )
 
-// retryLookup asks a store until it answers, or the delivery or the router ends. say gets each error.
+// retryLookup calls ask with backoff until it succeeds, ctx is canceled or closing is closed. It
+// passes each error to say.
 func retryLookup(ctx context.Context, closing <-chan struct{}, say func(error), ask func() error) error {
 	for pause := time.Second; ; pause = min(2*pause, 10*time.Second) {
 		err := ask()

@@ -7,26 +7,29 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 )
 
-// ErrNoPublishTopic is returned when a handler returned messages and nothing says where they go.
+// ErrNoPublishTopic is returned if a handler returns messages but has no publish topic.
 var ErrNoPublishTopic = errors.New("outbox: the handler returned messages, but it has no publish topic; add it with AddHandler and a topic")
 
-// ErrOutputWithoutOutbox is returned when a handler with an inbox returned messages while no outbox is in force: a crash between its commit and
-// their publication would lose them.
+// ErrOutputWithoutOutbox is returned if a handler with an inbox returns messages but has no outbox.
+// A crash between the commit and the publication would lose those messages.
 var ErrOutputWithoutOutbox = errors.New("router: the handler returned messages, but no outbox is in force for it, so a crash after its commit would lose them; configure Outbox, or set AcceptOutputLoss")
 
-// Stager is what [Outbox] needs of an outbox. The stores of package outboxstore fit.
+// Stager inserts messages into an outbox, for [Outbox]. The stores of package outboxstore implement
+// it.
 type Stager interface {
-	// Stage writes the messages into the unit of work of ctx.
+	// Stage inserts the messages into the outbox, in the unit of work of ctx.
 	Stage(ctx context.Context, topic string, messages ...*message.Message) error
 }
 
-// Outbox stages the messages that the handler returns in the outbox, in the handler's own unit of
-// work and under its publish topic, and gives the router none to publish. Watermill publishes them
-// after the middlewares, so after the commit, and a crash in between would lose them.
+// Outbox returns a middleware that inserts the handler's returned messages into the outbox, in the
+// handler's transaction and under its publish topic. Place it inside [UnitOfWork].
+//
+// The middleware returns no messages to the Watermill router. The router would publish them after
+// the commit, so a crash in between would lose them.
 func Outbox(outbox Stager) message.HandlerMiddleware {
 	return func(next message.HandlerFunc) message.HandlerFunc {
 		return func(msg *message.Message) ([]*message.Message, error) {
-			ctx := msg.Context() // the handler may leave another one behind, that has ended
+			ctx := msg.Context() // the handler may replace it with a context that it cancels
 			produced, err := next(msg)
 			if err != nil {
 				return nil, err
@@ -36,7 +39,8 @@ func Outbox(outbox Stager) message.HandlerMiddleware {
 	}
 }
 
-// RefuseOutput takes the place of [Outbox] where there is none: a handler that returns messages fails by [ErrOutputWithoutOutbox].
+// RefuseOutput is a middleware that replaces [Outbox] if there is no outbox. It fails a handler
+// that returns messages with [ErrOutputWithoutOutbox].
 func RefuseOutput(next message.HandlerFunc) message.HandlerFunc {
 	return func(msg *message.Message) ([]*message.Message, error) {
 		produced, err := next(msg)

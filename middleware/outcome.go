@@ -6,8 +6,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 )
 
-// reported wraps a layer that commits the handler's work, and reports the outcome to the layers outside.
-// The application's middlewares in between can replace or drop the error.
+// reported wraps a layer that commits the handler's work, and records its outcome in the delivery.
+// The outer layers cannot rely on the returned error, because the application's middlewares can
+// replace or drop it.
 func reported(next message.HandlerFunc) message.HandlerFunc {
 	return func(msg *message.Message) (produced []*message.Message, err error) {
 		d := delivery.Of(msg)

@@ -12,22 +12,30 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 )
 
-// What happens after a failure is decided here, by its error and by how many deliveries of the message have failed. [Retry] asks before it tries the
-// handler again in this process, [DeadLetter] and [Attempts] ask once the delivery has failed. What an
-// application calls permanent, by [RetryConfig] and router.Retry, [Retry] marks as [Permanent] does.
+// This file decides what happens after a failure, based on the error and on the number of failed
+// deliveries. [Retry] consults it before each immediate retry. [DeadLetter] and [Attempts] consult
+// it after the delivery has failed. Errors that RetryConfig.Permanent or router.Retry classify as
+// permanent have already been marked with [Permanent] by then.
 
-// ShouldRetry is for Watermill's Retry: an error that is not the message's fault goes back to the
-// broker, one that no retry can fix goes straight to the dead-letter path.
+// ShouldRetry reports whether a failure should be retried in the process. It can be used as the
+// ShouldRetry function of Watermill's Retry middleware.
+//
+// It returns false for [inbox.Transient] errors, after which the broker redelivers the message. It
+// also returns false for errors that no retry can fix: a [Permanent] error, an invalid message ID
+// or key, or a message that cannot be decoded.
 func ShouldRetry(params middleware.RetryParams) bool {
 	return !inbox.Transient(params.Err) && !unusable(params.Err) && !IsPermanent(params.Err)
 }
 
-// ShouldDeadLetter is for Watermill's PoisonQueueWithFilter: only errors that are the message's
-// fault qualify.
+// ShouldDeadLetter reports whether err qualifies a message for the dead-letter topic, which is true
+// unless err is [inbox.Transient]. It can be used as the filter of Watermill's
+// PoisonQueueWithFilter.
 func ShouldDeadLetter(err error) bool { return !inbox.Transient(err) }
 
-// Permanent marks err, unless nil, as one that no further try can fix: the message is not tried
-// again, but goes to the dead-letter path at once. Its text and identity stay.
+// Permanent marks err as an error that no retry can fix. A message that fails with it is
+// dead-lettered immediately, without retries.
+//
+// The result has the same text as err and matches it in [errors.Is]. Permanent(nil) returns nil.
 func Permanent(err error) error {
 	if err == nil {
 		return nil
@@ -39,7 +47,8 @@ func Permanent(err error) error {
 	return permanentError{err}
 }
 
-// IsPermanent reports whether err, or an error that it wraps, was marked by [Permanent], or by that of package backoff.
+// IsPermanent reports whether err, or an error that it wraps, was marked by [Permanent] or
+// [backoff.Permanent].
 func IsPermanent(err error) bool {
 	var own permanentError
 	var foreign *backoff.PermanentError
@@ -50,8 +59,8 @@ type permanentError struct{ error }
 
 func (p permanentError) Unwrap() error { return p.error }
 
-// unwrapped keeps the mark of package backoff out of sight: Watermill's Retry would return what is inside of it, and nothing of what
-// is around.
+// unwrapped hides a backoff.PermanentError from errors.As. Watermill's Retry would otherwise return
+// only the error inside it and drop all wrappers around it.
 type unwrapped struct{ error }
 
 func (u unwrapped) Is(target error) bool { return errors.Is(u.error, target) }
@@ -60,38 +69,59 @@ func (u unwrapped) As(target any) bool {
 	return !mark && errors.As(u.error, target)
 }
 
-// RetryPolicy says how a message goes on whose delivery has failed. The zero value is the behaviour without one.
+// RetryPolicy determines what [Attempts] does after a delivery has failed. With the zero value, the
+// delivery is nacked without backoff, and the message is dead after [AttemptsConfig.Max] failed
+// deliveries.
 type RetryPolicy struct {
-	// MaxAttempts is the number of failed deliveries at which the message is dead. Default: one more than there are
-	// Pauses, or without any [AttemptsConfig.Max]; negative: never.
+	// MaxAttempts is the number of failed deliveries after which the message is dead. A negative
+	// value means no limit.
+	//
+	// Defaults to len(Pauses)+1, or to [AttemptsConfig.Max] if Pauses is empty.
 	MaxAttempts int
-	// CountBeforeStart is as in [AttemptsConfig].
+	// CountBeforeStart counts each delivery before the handler runs. See
+	// [AttemptsConfig.CountBeforeStart].
 	CountBeforeStart bool
-	// Pauses lie between the failed deliveries, 20 % more or less each; the last one repeats. Default: none.
+	// Pauses is the backoff schedule between failed deliveries, with ±20% jitter. The last entry
+	// repeats if MaxAttempts allows more deliveries. By default there is no backoff.
 	Pauses []time.Duration
-	// Longest bounds the pauses that errors ask for. Default: none, they are not listened to.
+	// Longest limits the delay that an error can request for the next delivery; see [RetryAfter].
+	// The requested delay replaces the entry from Pauses, and up to 20% jitter is added after the
+	// limit is applied.
+	//
+	// Defaults to 0, which makes the policy ignore requested delays.
 	Longest time.Duration
-	// Aside lets the message wait in the inbox during a pause, and acknowledges its delivery. It needs a [Postponer], and a
-	// subscriber that delivers what waits in the consumer's inbox, as [Chain] shows. Default: the delivery is held, and nacked after the pause.
+	// Aside enables delayed retries: a failed message is stored in the inbox's retry queue for its
+	// backoff, and the delivery is acked. It requires a store that implements [Postponer], and an
+	// inbox subscriber for the consumer, as shown in [Chain].
+	//
+	// By default, the delivery is held unacknowledged during the backoff and then retried. See
+	// Hold.
 	Aside bool
-	// Hold is how long a delivery may be held at a time. After that it is nacked, and the rest of the pause is that of its next one.
-	// Default: 20 s.
+	// Hold limits how long one delivery is held for backoff. When the limit is reached, the
+	// delivery is nacked, and the redelivery waits out the rest of the backoff.
+	//
+	// Defaults to 20 seconds.
 	Hold time.Duration
-	// OrderingKey, unless empty, lets later messages of that key wait behind one that waits in the inbox.
+	// OrderingKey preserves the order of messages that have the same non-empty key. While an
+	// earlier message with this key is unfinished in the inbox, later messages are stored behind
+	// it.
 	OrderingKey string
-	// Crowded, when it is closed, says that other deliveries wait for the one that is held: the message waits in the inbox from
-	// then on. Default: none, it never does.
+	// Crowded is closed by the caller to signal that other deliveries are waiting for the held
+	// delivery. The held message then moves to the retry queue, as with Aside. If Crowded is nil, a
+	// held message never moves.
 	Crowded <-chan struct{}
-	// Ending, when it is closed, ends the time for which deliveries are held. Default: the delivery's context alone does.
+	// Ending is closed by the caller to stop holding deliveries, for example at shutdown. Canceling
+	// the delivery's context has the same effect.
 	Ending <-chan struct{}
 }
 
-// dead reports whether a message is, after so many failed deliveries.
+// dead reports whether a message is dead after the given number of failed deliveries.
 func (p RetryPolicy) dead(attempts int, cause error) bool {
 	return IsPermanent(cause) || p.MaxAttempts > 0 && attempts >= p.MaxAttempts
 }
 
-// pause is the time until the next try. The error may know better, as that of a remote service does that asks for patience.
+// pause returns the backoff before the next delivery, or 0 for none. A delay requested by the
+// error, for example for a rate-limited service, takes priority over the schedule.
 func (p RetryPolicy) pause(attempts int, cause error) time.Duration {
 	if p.dead(attempts, cause) {
 		return 0
@@ -106,8 +136,9 @@ func (p RetryPolicy) pause(attempts int, cause error) time.Duration {
 	return pause - pause/5 + rand.N(pause/5*2+1)
 }
 
-// grace is how long after its first failure a message can ask for a pause without using up an attempt. It is the length
-// of the backoff schedule, so short requested pauses cannot shorten the message's life. An explicit MaxAttempts counts every failure.
+// grace returns the period after a message's first failure during which failures that request a
+// delay are not counted. It is the total length of the backoff schedule, so that short requested
+// delays cannot exhaust the attempts early. With an explicit MaxAttempts, every failure counts.
 func (p RetryPolicy) grace() (total time.Duration) {
 	if p.MaxAttempts != 0 || p.Longest <= 0 {
 		return 0
@@ -118,7 +149,7 @@ func (p RetryPolicy) grace() (total time.Duration) {
 	return total
 }
 
-// unstoredPause is the backoff of a message that should be dead but could not be stored.
+// unstoredPause returns the backoff for a message that should be dead but could not be stored.
 func (p RetryPolicy) unstoredPause(attempts int) time.Duration {
 	if len(p.Pauses) > 0 {
 		return p.Pauses[min(max(attempts, 1), len(p.Pauses))-1]
@@ -127,7 +158,8 @@ func (p RetryPolicy) unstoredPause(attempts int) time.Duration {
 	return time.Second << min(max(0, attempts-max(1, p.MaxAttempts)), maxDoublings)
 }
 
-// RetryAfter gives the pause that err asks for, by that of package backoff, or 0.
+// RetryAfter returns the retry delay that err requests through a [backoff.RetryAfterError], or 0 if
+// it requests none.
 func RetryAfter(err error) time.Duration {
 	var asked *backoff.RetryAfterError
 	if errors.As(err, &asked) {
@@ -136,8 +168,9 @@ func RetryAfter(err error) time.Duration {
 	return 0
 }
 
-// ShortErrors cuts the text of errors to 1 KiB of valid UTF-8, because logs show it and the
-// dead-letter path puts it into a header of the message. The error's identity stays.
+// ShortErrors is a middleware that truncates error texts to 1 KiB plus an ellipsis and makes them
+// valid UTF-8. The texts appear in logs and in a header of dead-lettered messages. [errors.Is] and
+// [errors.As] still match the original error.
 func ShortErrors(next message.HandlerFunc) message.HandlerFunc {
 	return func(msg *message.Message) ([]*message.Message, error) {
 		produced, err := next(msg)

@@ -22,7 +22,7 @@ type queue struct {
 	drained func() // if set, is called when the last message leaves
 }
 
-// leave removes a message, and reports false if its transaction has already taken it.
+// leave removes a message from the queue. It returns false if a leader has already taken it.
 func (q *queue) leave(m *member) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -52,16 +52,18 @@ type member struct {
 	failedBefore bool // Batch only
 
 	// Shared only.
-	loan     *uow.Loan          // of the transaction that handled the message; nil after a rollback
+	loan     *uow.Loan          // the message's use of the shared transaction; nil after a rollback
 	cancel   func()             // cancels the message's context in that transaction
 	produced []*message.Message // for Watermill to publish
-	firsts   *inbox.Firsts      // why the message is skipped
+	firsts   *inbox.Firsts      // why a duplicate is skipped
 }
 
-// answer is nil if the member is handled. Otherwise the member's goroutine handles it separately, and then closes the answer.
+// answer is the leader's reply to a member. It is nil if the message needs no further handling.
+// Otherwise the member's goroutine handles the message in a separate transaction, and then closes
+// the channel.
 type answer chan struct{}
 
-// release lets the member's goroutine handle it separately.
+// release tells the member's goroutine to handle the message in a separate transaction.
 func (m *member) release() answer {
 	done := make(answer)
 	m.answer <- done
@@ -83,8 +85,9 @@ func restore(members []*member) {
 	}
 }
 
-// isolated runs a transaction in a new goroutine, so that a panic or runtime.Goexit in a handler cannot end the leader.
-// A panic after the transaction has set its result does not replace that result.
+// isolated runs a transaction in a new goroutine, so that a panic or runtime.Goexit in a handler
+// cannot end the leader. A panic after the transaction has set its result does not replace that
+// result.
 func isolated(transaction func(result *error)) error {
 	err, done := errUnfinished, make(chan struct{})
 	go func() {

@@ -18,21 +18,29 @@ import (
 
 // RetryConfig configures [Retry].
 type RetryConfig struct {
-	// Tries is how often a delivery is handled in this process before it has failed. Default: 3. 1 means no retry.
+	// Tries is the maximum number of times the handler runs during one delivery, including the
+	// first run. 1 disables immediate retries. Defaults to 3.
 	Tries int
-	// Interval is the pause before the second try; it doubles, with ±20% jitter. Default: 100 ms.
+	// Interval is the delay before the first retry. It doubles for each further retry, with ±20%
+	// jitter. Defaults to 100 ms.
 	Interval time.Duration
-	// MaxInterval bounds the pause. Default: 10 s.
+	// MaxInterval limits the growth of the delay, before jitter. Defaults to 10 seconds.
 	MaxInterval time.Duration
-	// Permanent reports whether no further try can fix an error of a handler, as if that were marked by [Permanent]. Default: none is.
+	// Permanent reports whether no retry can fix a handler's error. Such an error is treated as if
+	// it were marked with [Permanent]. If the function is nil, only marked errors are permanent.
 	Permanent func(error) bool
-	// LongPausesOutside ends the tries in this process when an error asks for a longer pause than the next one, by [RetryAfter]: what is
-	// outside of them, as [Attempts] with [RetryPolicy.Longest], has to heed it. Default: the delivery is held for that pause.
+	// LongPausesOutside stops the immediate retries if an error requests a delay (see [RetryAfter])
+	// that is longer than the next backoff. An outer middleware must then apply the delay, as
+	// [Attempts] does if [RetryPolicy.Longest] is set.
+	//
+	// By default, [Retry] holds the delivery for the requested delay.
 	LongPausesOutside bool
 }
 
-// Retry tries a delivery again in this process, as [ShouldRetry] says, and logs each failure.
-// It belongs outside of [Recover] and [UnitOfWork], so that each try has a fresh transaction.
+// Retry returns a middleware for immediate retries: it reruns a failed handler during the same
+// delivery, with exponential backoff, if [ShouldRetry] allows it. It also logs the failures.
+//
+// Place it outside [Recover] and [UnitOfWork], so that each retry gets a new transaction.
 func Retry(retry RetryConfig, cfg InboxConfig) message.HandlerMiddleware {
 	cfg.setDefaults()
 	retry.Tries = cmp.Or(retry.Tries, pipeline.DefaultTries)
@@ -47,8 +55,8 @@ func Retry(retry RetryConfig, cfg InboxConfig) message.HandlerMiddleware {
 	}
 }
 
-// withBackoff calls next up to Tries times. It replaces Watermill's Retry, which advances the backoff
-// twice per failure when ShouldRetry is set.
+// withBackoff calls next up to Tries times. It replaces Watermill's Retry, which advances the
+// backoff twice per failure when ShouldRetry is set.
 func (c RetryConfig) withBackoff(next message.HandlerFunc) message.HandlerFunc {
 	return func(msg *message.Message) ([]*message.Message, error) {
 		ctx, d, original := msg.Context(), delivery.Of(msg), delivery.Capture(msg)
@@ -85,7 +93,8 @@ func (c RetryConfig) withBackoff(next message.HandlerFunc) message.HandlerFunc {
 	}
 }
 
-// markPermanent marks the errors that are permanent by the application's function, or by package backoff.
+// markPermanent applies [Permanent] to errors that the application's function or package backoff
+// classifies as permanent.
 func markPermanent(next message.HandlerFunc, permanent func(error) bool) message.HandlerFunc {
 	marked := func(msg *message.Message) ([]*message.Message, error) {
 		produced, err := next(msg)
@@ -97,5 +106,6 @@ func markPermanent(next message.HandlerFunc, permanent func(error) bool) message
 	if permanent == nil {
 		return marked
 	}
-	return ShortErrors(Recover(marked)) // a panic of the application's function must not pass by what counts
+	// A panic in the application's function would otherwise bypass Attempts and never be counted.
+	return ShortErrors(Recover(marked))
 }

@@ -9,16 +9,20 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/telemetry"
 )
 
-// Seer is what [Seen] needs of an inbox. The stores of package inboxstore fit.
+// Seer checks for duplicates without a transaction, for [Seen] and [SeenFormerly]. The stores of
+// package inboxstore implement it.
 type Seer interface {
-	// Seen looks, outside of any transaction, whether a message is handled already. False says
-	// nothing.
+	// Seen reports whether the message is known to be a duplicate. It reads outside any
+	// transaction, so false does not prove that the message is new.
 	Seen(ctx context.Context, key inbox.Key) (bool, error)
 }
 
-// Seen skips a delivery that the broker has marked as a redelivery, if it is a duplicate, at the
-// cost of one round trip where [Inbox] would need a whole transaction. It belongs outside
-// [UnitOfWork]. It decides nothing else: what it does not find, or cannot read, is left to Inbox.
+// Seen returns a middleware that skips redelivered duplicates with one database round trip, where
+// [Inbox] needs a whole transaction. It checks only messages for which redelivered returns true.
+// Place it outside [UnitOfWork].
+//
+// Seen is only an optimization. If the lookup fails or finds nothing, the message continues to
+// Inbox.
 func Seen(store Seer, cfg InboxConfig, redelivered func(*message.Message) bool) message.HandlerMiddleware {
 	cfg.setDefaults()
 	metrics := telemetry.NewInbox(cfg.MeterProvider)

@@ -6,8 +6,12 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/telemetry"
 )
 
-// SeenFormerly skips what a consumer has handled under another name that it had, which the store looks up, as far as look says so. It is
-// no hint, as [Seen] is: while the store cannot tell the delivery is held, until it ends or closing is closed.
+// SeenFormerly returns a middleware that skips messages that the consumer processed under a former
+// name. store must look messages up under that name. Only messages for which look returns true are
+// checked.
+//
+// Unlike [Seen], this check is required for correctness. If the lookup fails, the delivery is held
+// and the lookup is retried, until the delivery's context is canceled or closing is closed.
 func SeenFormerly(store Seer, cfg InboxConfig, look func(*message.Message) bool, closing <-chan struct{}) message.HandlerMiddleware {
 	cfg.setDefaults()
 	metrics := telemetry.NewInbox(cfg.MeterProvider)

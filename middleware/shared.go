@@ -13,18 +13,23 @@ import (
 
 // SharedConfig configures [Shared].
 type SharedConfig struct {
-	// MaxMessages is the greatest number of messages in a transaction, 1 to 1,000. Default: 100.
+	// MaxMessages is the maximum number of messages in a shared transaction, from 1 to 1,000.
+	// Defaults to 100.
 	MaxMessages int
-	// Order gives a message's place in its subscription. Default: the order of arrival here.
+	// Order returns a message's position in its subscription. The messages of a transaction are
+	// handled in that order. By default, messages keep the order in which they reach the
+	// middleware.
 	Order func(*message.Message) uint64
-	// Inbox and UnitOfWork configure the middlewares that this one stands for. UnitOfWork has no Joiner.
+	// Inbox and UnitOfWork configure deduplication and the transaction, as they do for the [Inbox]
+	// and [UnitOfWork] middlewares. UnitOfWork.Joiner must be nil.
 	Inbox      InboxConfig
 	UnitOfWork UnitOfWorkConfig
-	// Outbox stages what the handler returns. Default: none, the messages are returned after the commit.
+	// Outbox stores the messages that the handler returns. If it is nil, they are returned to
+	// Watermill after the commit.
 	Outbox Stager
 }
 
-// Validate reports every fault.
+// Validate returns all configuration errors, joined.
 func (c SharedConfig) Validate() (err error) {
 	if c.MaxMessages < 0 || c.MaxMessages > maxBatch {
 		err = fmt.Errorf("shared: MaxMessages is %d; use 1 to %d", c.MaxMessages, maxBatch)
@@ -35,16 +40,28 @@ func (c SharedConfig) Validate() (err error) {
 	return err
 }
 
-// Shared lets the messages of an ordinary handler share transactions: those that have come while others were being handled are handled
-// one after the other, with one insert of inbox rows and one commit. It stands in place of [UnitOfWork], [Inbox] and [Outbox], and makes
-// the same promises for every message. Without a store that remembers messages each is handled by itself.
+// Shared returns a middleware that runs an ordinary handler for several messages in one shared
+// transaction. Messages that arrive while others are being handled are collected, and then handled
+// one after another with a single commit. With a [SharedStore], their inbox rows are also inserted
+// together.
 //
-// When a message fails everything is rolled back; the others are handled together once more, and that one by itself. So a handler runs
-// more often than it would otherwise: it is for effects in the database. What one message sets for the transaction, by SET LOCAL
-// say, holds for those behind it. Where transactions fail as a whole, because handlers wait for one another's rows say, messages have
-// their own for a while. So have those that would have to wait for longer than a second, and one that takes longer than five.
+// Shared replaces [UnitOfWork], [Inbox] and [Outbox], and provides the same guarantees for every
+// message. If store is nil or inboxstore.Disabled, every message gets a separate transaction.
 //
-// With a configuration that [SharedConfig.Validate] refuses every message fails by its error.
+// If one message fails, the whole transaction is rolled back. The failed message is retried in a
+// separate transaction, and the others are retried together. A handler can therefore run several
+// times for a message that never failed, so use Shared only for handlers whose effects are in the
+// database. Transaction settings, such as SET LOCAL, also apply to the later messages in the
+// transaction.
+//
+// Shared falls back to separate transactions:
+//
+//   - temporarily for all messages, after a shared transaction fails as a whole, for example in a
+//     deadlock
+//   - for a message that has waited one second for a shared transaction
+//   - for a message whose handler runs longer than five seconds; that run is canceled and repeated
+//
+// If [SharedConfig.Validate] returns an error, every message fails with that error.
 func Shared(work *uow.UnitOfWork, store BatchStore, cfg SharedConfig) message.HandlerMiddleware {
 	if err := cfg.Validate(); err != nil {
 		return func(message.HandlerFunc) message.HandlerFunc {

@@ -15,29 +15,31 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// sharer collects the messages that Watermill hands over, each in a goroutine of its own, and handles what has come.
+// sharer collects the messages that Watermill delivers, each in a separate goroutine, and handles
+// them in shared transactions.
 type sharer struct {
 	work         *uow.UnitOfWork
 	store        BatchStore
-	whole        SharedStore // the same if it stages the rows of a transaction at once, else nil
+	whole        SharedStore // store, if it can insert all inbox rows together; otherwise nil
 	cfg          SharedConfig
-	next         message.HandlerFunc // the handler, whose output is staged
-	alone        message.HandlerFunc // the same in a transaction of its own
-	inbox        *inboxMiddleware    // counts and logs as for messages that are handled by themselves
+	next         message.HandlerFunc // the handler, wrapped in Outbox if there is an outbox
+	alone        message.HandlerFunc // next in a separate transaction
+	inbox        *inboxMiddleware    // provides the metrics, logs and commit checks of Inbox
 	failedBefore failedBefore
 
 	queue   // its mutex also guards the fields below
 	leaders map[*leader]bool
-	pace    time.Duration // what the quickest message of a transaction takes
-	rest    time.Time     // until then nothing is shared
+	pace    time.Duration // moving average of the fastest handler run per transaction
+	rest    time.Time     // sharing is suspended until this time
 
 	driver driverFit
 }
 
-// driverFit knows whether the connections keep those apart who share a transaction.
+// driverFit caches whether the database driver is safe for shared transactions.
 type driverFit struct{ asked, unfit atomic.Bool }
 
-// fits asks the driver once.
+// fits reports whether the driver is safe for shared transactions. It caches the first successful
+// check, and warns once if the driver is unsafe.
 func (s *sharer) fits(m *member) bool {
 	if s.driver.asked.Load() {
 		return !s.driver.unfit.Load()
@@ -45,7 +47,7 @@ func (s *sharer) fits(m *member) bool {
 	mixes, err := s.work.MixesRows(m.ctx)
 	unguarded, err2 := s.work.Unguarded(m.ctx)
 	if err != nil || err2 != nil {
-		return false // not now: the database is away
+		return false // the database is unavailable, so check again next time
 	}
 	unfit := mixes || unguarded
 	s.driver.unfit.Store(unfit)
@@ -62,13 +64,14 @@ func (s *sharer) fits(m *member) bool {
 	return !unfit
 }
 
-// leader is a goroutine that handles what waits.
+// leader is a goroutine that takes messages from the queue and handles them.
 type leader struct {
-	since time.Time // when it began what it is at
-	taken int       // messages that it has
+	since time.Time // when its current transaction started
+	taken int       // number of messages in that transaction
 }
 
-// patience is how long a message waits for its transaction, and a leader may be at one before another takes the lead.
+// patience is how long a message waits for a shared transaction. It is also how long a leader can
+// spend on one transaction before new messages stop counting on it.
 const patience = time.Second
 
 func (s *sharer) handle(msg *message.Message) ([]*message.Message, error) {
@@ -102,34 +105,36 @@ func (s *sharer) handle(msg *message.Message) ([]*message.Message, error) {
 	return m.produced, nil
 }
 
-// settle does what the handler has asked for after its commit: here, where it harms and delays nobody else.
+// settle runs the handler's after-commit hooks. It runs in the message's goroutine, so that a slow
+// or panicking hook does not affect other messages.
 func (m *member) settle() {
 	if m.loan == nil {
 		return
 	}
 	settled := false
 	defer func() {
-		if !settled { // it panicked: the next try must find what was delivered
+		if !settled { // a hook panicked, and the retry needs the original message
 			m.asDelivered.Restore(m.msg)
 		}
 	}()
 	m.loan.Settle(true)
 	settled = true
-	if len(m.produced) == 0 { // else a publisher may heed it
+	if len(m.produced) == 0 { // otherwise Watermill's publisher may still use the context
 		m.cancel()
 	}
 }
 
-// single handles a message in a transaction of its own.
+// single handles a message in a separate transaction.
 func (s *sharer) single(m *member) ([]*message.Message, error) {
 	failed := true
 	defer func() { s.failedBefore.note(m.key.MessageID, failed) }()
 	produced, err := s.alone(m.msg)
-	failed = err != nil && (!inbox.Transient(err) || m.ctx.Err() != nil || errors.Is(err, errNacked)) // see batcher.handle
+	// See batcher.handle for why a canceled context counts as a failure.
+	failed = err != nil && (!inbox.Transient(err) || m.ctx.Err() != nil || errors.Is(err, errNacked))
 	return produced, err
 }
 
-// join puts a message in line, unless it has to be handled by itself.
+// join adds a message to the queue. It returns false if the message needs a separate transaction.
 func (s *sharer) join(m *member) bool {
 	if s.driver.unfit.Load() || s.failedBefore.has(m.key.MessageID) || delivery.In(m.ctx).IsRetry() {
 		return false
@@ -158,7 +163,8 @@ func (s *sharer) join(m *member) bool {
 	return true
 }
 
-// led reports whether a leader will soon take what waits: one that has been at something for long may be at it for longer.
+// led reports whether a leader is likely to take the queued messages soon. A leader whose
+// transaction has already run for a long time does not count.
 func (s *sharer) led(now time.Time) bool {
 	for l := range s.leaders {
 		if now.Sub(l.since) < patience {
@@ -169,15 +175,19 @@ func (s *sharer) led(now time.Time) bool {
 }
 
 const (
-	// fewLeaders are enough where handlers take computing time: with one, client and server would wait for one another.
+	// fewLeaders is the number of concurrent transactions for fast, CPU-bound handlers. With only
+	// one, the client and the database server would take turns being idle.
 	fewLeaders = 3
-	// manyLeaders are for handlers that wait, as they do for a database that is not on the same machine.
+	// manyLeaders is the maximum number for I/O-bound handlers, such as those that use a remote
+	// database.
 	manyLeaders = 16
-	// waits is what a handler takes that does little but wait: more than a few statements on the same machine.
+	// waits is the handler duration from which a handler counts as I/O-bound. It is longer than a
+	// few statements take on a local database.
 	waits = 300 * time.Microsecond
 )
 
-// split says how many transactions there may be at a time, and how many messages each takes, when there are more to come.
+// split returns how many transactions may run concurrently, and how many messages each should take.
+// more is the number of messages that are about to be queued.
 func (s *sharer) split(more int) (transactions, messages int) {
 	if s.pace < waits {
 		return fewLeaders, s.cfg.MaxMessages
@@ -190,10 +200,11 @@ func (s *sharer) split(more int) (transactions, messages int) {
 	return transactions, min(s.cfg.MaxMessages, (all+transactions-1)/transactions)
 }
 
-// lead handles what waits until nothing does. What comes meanwhile shares the next transaction.
+// lead handles queued messages until the queue is empty. Messages that arrive during one
+// transaction share the next.
 func (s *sharer) lead(l *leader) {
 	for {
-		runtime.Gosched() // goroutines that Watermill has started already may join
+		runtime.Gosched() // let the goroutines that Watermill has already started join
 		switch members := s.take(l); len(members) {
 		case 0:
 			return
@@ -204,13 +215,14 @@ func (s *sharer) lead(l *leader) {
 				members = s.together(members)
 			}
 			for _, m := range members {
-				m.release() // beside what comes next, as without this middleware
+				m.release() // they run concurrently, as they would without Shared
 			}
 		}
 	}
 }
 
-// take removes the messages from the line that came first, in their order, all of one consumer. Without any the leader's time is over.
+// take removes the next messages of one consumer from the queue, in subscription order. If the
+// queue is empty, it unregisters the leader and returns nil.
 func (s *sharer) take(l *leader) (taken []*member) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -230,16 +242,18 @@ func (s *sharer) take(l *leader) (taken []*member) {
 		return true
 	})
 	if l.since, l.taken = time.Now(), len(taken); l.taken == 1 {
-		s.pace -= s.pace / 16 // nobody measures it: forget it by and by, or a slow hour would keep messages apart for ever
+		// A single message is not measured. Decay the estimate, or one slow period would prevent
+		// sharing indefinitely.
+		s.pace -= s.pace / 16
 	}
 	return taken
 }
 
-// restFor is how much longer than a transaction took in vain messages have their own, so that sharing costs no more than a twentieth of
-// the time where it wins nothing.
+// restFor is the factor for suspending shared transactions after they have failed. Sharing is
+// suspended for restFor times the wasted time, so that it wastes at most about 5% of the total.
 const restFor = 20
 
-// maxRest bounds that.
+// maxRest limits how long sharing is suspended.
 const maxRest = time.Minute
 
 func (s *sharer) pause(lost time.Duration) {
@@ -248,7 +262,8 @@ func (s *sharer) pause(lost time.Duration) {
 	s.rest = time.Now().Add(min(restFor*lost, maxRest))
 }
 
-// learn notes what the quickest handler of a transaction took. The others may have waited for a processor.
+// learn updates pace with the fastest handler run of a transaction. Slower runs are ignored,
+// because they may include time spent waiting for a CPU.
 func (s *sharer) learn(quickest time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

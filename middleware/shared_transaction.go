@@ -16,27 +16,34 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// SharedStore is a [BatchStore] that keeps handlers from committing a transaction in which others have yet to run. With any other one
-// the rows are staged one by one, each before its handler.
+// SharedStore is a [BatchStore] that can safely insert all inbox rows of a shared transaction
+// before the first handler runs. It must prevent a handler from committing early, which would mark
+// the remaining messages as processed. With any other store, [Shared] inserts each row just before
+// the message's handler runs.
 type SharedStore interface {
 	BatchStore
-	// TryBeginShared is as TryBeginBatch. Until end is called every commit of the transaction fails. Where the database cannot do that the
-	// error is errors.ErrUnsupported, and nothing has been written. A store that embeds another one has the method from there, which
-	// knows nothing of what the outer one changes, so it is not called.
+	// TryBeginShared works like TryBeginBatch, but also makes any commit of the transaction fail
+	// until end is called. If the database does not support this, it writes nothing and returns
+	// [errors.ErrUnsupported].
+	//
+	// Shared does not call this method on a store that embeds another SharedStore, because the
+	// promoted method would bypass the wrapper.
 	TryBeginShared(ctx context.Context, keys []inbox.Key) (outcomes []inbox.Outcome, end func(context.Context) error, err error)
 }
 
-// maxRounds is how many transactions may fail because of single messages before all are handled by themselves.
+// maxRounds is how many times individual messages may fail a shared transaction before all of its
+// messages get separate transactions.
 const maxRounds = 4
 
-// together handles the messages in one transaction, and returns those that have to be handled by themselves. When one fails the others
-// are handled together once more.
+// together handles the messages in one transaction, and returns those that need separate
+// transactions. If a message fails, the others are retried together.
 func (s *sharer) together(members []*member) (left []*member) {
 	began := time.Now()
 	for round := 1; len(members) > 1; round++ {
 		t := &sharedTx{sharer: s, members: members}
 		err := isolated(t.attempt)
-		if err == nil || t.committed { // by a handler that has failed then, if there is an error
+		if err == nil || t.committed {
+			// If there is an error, a handler committed the transaction itself and then failed.
 			return append(left, t.settle()...)
 		}
 		for _, m := range t.ran {
@@ -57,7 +64,7 @@ func (s *sharer) together(members []*member) (left []*member) {
 		}
 		t.logRolledBack("A message has failed in a transaction that it shared; it is handled by itself, and the others again", err)
 		members = slices.DeleteFunc(slices.Clone(members), func(m *member) bool {
-			// Another copy of it would fail as well.
+			// Also remove duplicates of a failed message, which would fail too.
 			failed := slices.ContainsFunc(t.failed, func(f *member) bool { return f.key.MessageID == m.key.MessageID })
 			if failed {
 				left = append(left, m)
@@ -68,21 +75,21 @@ func (s *sharer) together(members []*member) (left []*member) {
 	return append(left, members...)
 }
 
-// sharedTx is one transaction that messages share.
+// sharedTx is one shared transaction.
 type sharedTx struct {
 	*sharer
 	members   []*member
-	outcomes  []inbox.Outcome // one a member
-	apart     bool            // rows are staged one by one
-	ran       []*member       // whose handlers have run
-	failed    []*member       // whose handler has failed, or has yet to return
-	err       error           // of that handler
+	outcomes  []inbox.Outcome // one per member
+	apart     bool            // inbox rows are inserted one at a time
+	ran       []*member       // members whose handler has started
+	failed    []*member       // members whose handler has failed or has not returned yet
+	err       error           // the result of the last handler
 	committed bool
 	began     time.Time
 	quickest  time.Duration
 }
 
-// attempt runs the transaction, and the handlers' rollback hooks unless it commits.
+// attempt runs the transaction. If it does not commit, attempt runs the handlers' rollback hooks.
 func (t *sharedTx) attempt(err *error) {
 	defer func() {
 		for _, m := range t.ran {
@@ -96,7 +103,7 @@ func (t *sharedTx) attempt(err *error) {
 	}
 }
 
-// transact lives as long as the context of its first message.
+// transact runs the handlers in a transaction that uses the context of the first message.
 func (t *sharedTx) transact() error {
 	first := t.members[0]
 	err := t.work.Do(uow.Detach(first.ctx), func(ctx context.Context) error {
@@ -112,7 +119,9 @@ func (t *sharedTx) transact() error {
 				err = t.begin(ctx, i)
 			}
 			switch {
-			case errors.Is(err, uow.ErrEnded): // by the handler before: what became of it is asked for at the end
+			case errors.Is(err, uow.ErrEnded):
+				// The previous handler ended the transaction. Do calls t.ended to find out whether it
+				// committed.
 				return nil
 			case err != nil:
 				return err
@@ -124,7 +133,7 @@ func (t *sharedTx) transact() error {
 			}
 		}
 		for _, m := range t.ran {
-			if err := m.ctx.Err(); err != nil { // while others were being handled
+			if err := m.ctx.Err(); err != nil { // canceled while later messages were being handled
 				t.failed = []*member{m}
 				return err
 			}
@@ -136,7 +145,8 @@ func (t *sharedTx) transact() error {
 	})
 	switch {
 	case err == nil, t.committed:
-	case dialect.Aborted(err): // a statement of one of the last two has failed, and it went on as if it had not
+	case dialect.Aborted(err):
+		// One of the last two handlers ignored a failed statement.
 		t.failed = t.ran[max(0, len(t.ran)-2):]
 	case len(t.failed) == 0 && first.ctx.Err() != nil:
 		t.failed = t.members[:1]
@@ -144,7 +154,8 @@ func (t *sharedTx) transact() error {
 	return err
 }
 
-// stage stages the rows of all messages, or lets each be staged before its handler runs.
+// stage inserts the inbox rows of all messages if the store supports that. Otherwise it sets
+// t.apart, so that each row is inserted just before its handler runs.
 func (t *sharedTx) stage(ctx context.Context) (end func(context.Context) error, err error) {
 	t.outcomes = make([]inbox.Outcome, len(t.members))
 	if t.whole != nil {
@@ -160,13 +171,13 @@ func (t *sharedTx) stage(ctx context.Context) (end func(context.Context) error, 
 	}
 	t.apart = true
 	for i := range t.outcomes {
-		t.outcomes[i] = inbox.InFlight // until its turn comes
+		t.outcomes[i] = inbox.InFlight // placeholder until the row is inserted
 	}
 	return func(context.Context) error { return nil }, uow.Confirm(ctx, t.ended)
 }
 
-// whole gives the store if it stages the rows of a transaction at once by a method of its own: one that embeds another store may have the method
-// from there.
+// whole returns store as a SharedStore, or nil if it does not implement that interface. It also
+// returns nil if store embeds a SharedStore, because the promoted method would bypass the wrapper.
 func whole(store BatchStore) SharedStore {
 	own, ok := store.(SharedStore)
 	t := reflect.TypeOf(store)
@@ -186,7 +197,7 @@ func whole(store BatchStore) SharedStore {
 
 var sharedStore = reflect.TypeFor[SharedStore]()
 
-// begin stages the row of one message.
+// begin inserts the inbox row of one message.
 func (t *sharedTx) begin(ctx context.Context, i int) error {
 	m := t.members[i]
 	ctx, m.firsts = inbox.WithFirsts(ctx)
@@ -194,7 +205,9 @@ func (t *sharedTx) begin(ctx context.Context, i int) error {
 	if err != nil {
 		return err
 	}
-	if outcome == inbox.InFlight { // the others had better not wait; on some databases the transaction has failed with it
+	// Do not make the other messages wait for another delivery. On some databases, this outcome has
+	// also aborted the transaction.
+	if outcome == inbox.InFlight {
 		t.failed = []*member{m}
 		return inbox.ErrInFlight
 	}
@@ -202,7 +215,8 @@ func (t *sharedTx) begin(ctx context.Context, i int) error {
 	return nil
 }
 
-// ended answers the unit of work when a handler has ended the transaction itself, as that of [Inbox] does. It was the last one that ran.
+// ended is the [uow.Confirm] callback for a handler that ended the transaction itself. That handler
+// is the last in t.ran. See inboxMiddleware.ended.
 func (t *sharedTx) ended(ctx context.Context) (committed bool, err error) {
 	if len(t.ran) == 0 {
 		return false, nil
@@ -214,15 +228,16 @@ func (t *sharedTx) ended(ctx context.Context) (committed bool, err error) {
 	return committed, err
 }
 
-// slow is how long a handler may take while others wait for the commit. By itself it has all the time that it needs.
+// slow limits how long a handler can run in a shared transaction, where other messages wait for the
+// commit. The limit does not apply in a separate transaction.
 const slow = 5 * time.Second
 
 var errSlow = fmt.Errorf("the handler has taken longer than %s while others waited for their common commit", slow)
 
-// run runs the handler of one message. Until it has succeeded it counts as failed.
+// run runs the handler for one message. The message counts as failed until the handler succeeds.
 func (t *sharedTx) run(ctx context.Context, m *member) error {
 	t.failed, t.err = []*member{m}, m.ctx.Err()
-	if t.err != nil { // before its turn came
+	if t.err != nil { // canceled before its handler started
 		return t.err
 	}
 	t.err = errUnfinished
@@ -234,7 +249,7 @@ func (t *sharedTx) run(ctx context.Context, m *member) error {
 	t.ran = append(t.ran, m)
 	m.msg.SetContext(own)
 	defer func() {
-		_ = m.loan.End() // once more, where the handler has not returned
+		_ = m.loan.End() // in case the handler panicked
 		m.msg.SetContext(m.ctx)
 		if t.err != nil {
 			t.inbox.metrics.Failed.Add(m.ctx, 1, m.key.Consumer)
@@ -246,7 +261,7 @@ func (t *sharedTx) run(ctx context.Context, m *member) error {
 		t.quickest = took
 	}
 	if !timer.Stop() {
-		cancel(errSlow) // it may be about to
+		cancel(errSlow) // the timer has fired, but may not have canceled yet
 	}
 	if t.err = unlessNacked(m.msg, err); t.err == nil {
 		t.err = own.Err()
@@ -266,8 +281,9 @@ func (t *sharedTx) run(ctx context.Context, m *member) error {
 	return t.err
 }
 
-// settle tells the messages of a transaction that is committed. Those whose handler has not run, or has failed after it had committed, and
-// those that another delivery holds are left to be handled by themselves.
+// settle completes the members of a committed transaction. It returns those that need a separate
+// transaction: messages whose handler did not run, whose handler failed after committing, or that
+// another delivery is handling.
 func (t *sharedTx) settle() (left []*member) {
 	metrics := t.inbox.metrics
 	metrics.Commit.Since(t.members[0].ctx, t.began, t.members[0].key.Consumer)
@@ -287,7 +303,7 @@ func (t *sharedTx) settle() (left []*member) {
 	return left
 }
 
-// logRolledBack says why a transaction was rolled back.
+// logRolledBack logs why a shared transaction was rolled back.
 func (t *sharedTx) logRolledBack(text string, err error) {
 	fields := watermill.LogFields{
 		"consumer": t.members[0].key.Consumer, "messages": len(t.members), "cause": inbox.Clean(err.Error(), shortErrorLength),

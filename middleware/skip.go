@@ -12,8 +12,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/telemetry"
 )
 
-// skip notes that a delivery is acknowledged without its handler, because the inbox has the message already: as a count, a debug line that says why,
-// and a mark of the delivery's span. Everything that skips a duplicate calls it: [Seen], [SeenFormerly], [Inbox], [Batch], [Shared] and [Leased].
+// skip records that a delivery is skipped as a duplicate. It sets the delivery's outcome,
+// increments the metric, marks the span and logs the reason at debug level. Every middleware that
+// skips duplicates must call it.
 func skip(msg *message.Message, metrics *telemetry.Inbox, key inbox.Key, firsts *inbox.Firsts, logger watermill.LoggerAdapter) {
 	ctx := msg.Context()
 	delivery.Of(msg).Report(delivery.Duplicate, nil)

@@ -13,10 +13,12 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/telemetry"
 )
 
-// Telemetry puts a span around a delivery, with all tries of its handler, and counts the deliveries that
-// are given back. It is the outermost middleware. The span is a child of the producer's, whose trace
-// context the message's metadata carries, by OpenTelemetry's global propagator and tracer provider; its
-// attributes are those of OpenTelemetry's conventions for messaging, never the payload.
+// Telemetry returns a middleware that records one span per delivery, including its immediate
+// retries, and counts nacked deliveries. Place it outside all other middlewares.
+//
+// It uses OpenTelemetry's global tracer provider and propagator. The span is a child of the
+// producer's span, whose trace context is read from the message's metadata. The attributes follow
+// OpenTelemetry's messaging conventions and never include the payload.
 func Telemetry(cfg InboxConfig) message.HandlerMiddleware {
 	cfg.setDefaults()
 	metrics, tracer := telemetry.NewInbox(cfg.MeterProvider), otel.Tracer(telemetry.Scope)

@@ -21,24 +21,31 @@ import (
 
 // UnitOfWorkConfig configures [UnitOfWork].
 type UnitOfWorkConfig struct {
-	// Retries is how often a serialization failure, a deadlock or a busy database is answered by
-	// a fresh transaction before it is an error like any other. Default: 10. A handler's wait for a row that MySQL or MariaDB has
-	// ended is answered so twice at most.
+	// Retries is how many times the handler is rerun in a new transaction after a serialization
+	// failure, a deadlock or a busy database. After that, the error is returned as an ordinary
+	// failure. A lock wait timeout on MySQL or MariaDB is retried at most twice.
+	//
+	// Defaults to 10.
 	Retries int
-	// WaitInitial and WaitMax bound the pause between two tries while the database is away. It
-	// doubles, with jitter. Defaults: 1 s and 5 s.
+	// WaitInitial and WaitMax are the initial and maximum backoff while the database is
+	// unavailable. The backoff doubles after each retry, with ±50% jitter. They default to 1 second
+	// and 5 seconds.
 	WaitInitial, WaitMax time.Duration
-	// Closing, when it is closed, ends the waiting for a database that is away. Default: none,
-	// the delivery's context alone ends it.
+	// Closing is closed by the caller at shutdown to stop held deliveries from waiting, for example
+	// for an unavailable database. Canceling the delivery's context has the same effect.
 	Closing <-chan struct{}
-	// Joiner finds the transaction with which the transport delivers a message; the handler then
-	// works in that one, behind a savepoint, and the transport commits it. It belongs together with
-	// [Abandoned]. Default: none, every delivery has a transaction of its own, whatever its context
-	// carries.
+	// Joiner finds the transaction in which the transport delivers a message. The handler then runs
+	// in a savepoint of this joined transaction, and the transport commits it. Use it together with
+	// the [Abandoned] middleware.
+	//
+	// If Joiner is nil, every delivery gets a new transaction, even if its context already carries
+	// a transaction.
 	Joiner uow.Joiner
-	// Logger is told when the database is away. Default: none.
+	// Logger receives log lines about outages, transaction conflicts and timeouts. By default
+	// nothing is logged.
 	Logger watermill.LoggerAdapter
-	// Consumer names the consumer in log lines. Default: the name of Watermill's handler.
+	// Consumer returns the consumer name for log lines. It has the same default as
+	// [InboxConfig.Consumer].
 	Consumer func(*message.Message) string
 }
 
@@ -54,20 +61,24 @@ func (c *UnitOfWorkConfig) setDefaults() {
 
 const (
 	pingTimeout = 5 * time.Second
-	// lostConnections is how often in a row a transaction may lose its connection, while the
-	// database answers others, before that is put down to the handler: one that idles longer than
-	// the server lets a transaction idle loses it every time.
+	// lostConnections is how many times a delivery may lose its transaction while the database is
+	// reachable, before the failure is attributed to the handler. A handler that exceeds the
+	// server's idle-in-transaction timeout loses its connection every time.
 	lostConnections = 3
 	logEvery        = 10 * time.Second
 )
 
-// UnitOfWork runs the handler in a transaction of work, which it commits when the handler succeeds
-// and rolls back when it fails, panics or lets its context end. The message's context carries the
-// transaction and is put back on the way out.
+// UnitOfWork returns a middleware that runs the handler in a transaction of work. It commits if the
+// handler succeeds. It rolls back if the handler fails or panics, or if the delivery's context is
+// canceled. The message's context carries the transaction while the handler runs, and is restored
+// afterwards.
 //
-// While the database is unreachable or read-only it holds the delivery and tries again, until the
-// delivery's context ends or Closing does; the error is then [inbox.ErrInterrupted]. A delivery whose
-// message another one has is held for as long as the inbox waits for that, before it is [inbox.ErrInFlight].
+// While the database is unavailable or read-only, the middleware holds the delivery and retries
+// with backoff. It returns [inbox.ErrInterrupted] if the delivery's context is canceled or
+// [UnitOfWorkConfig.Closing] is closed during that wait.
+//
+// If another delivery of the same message is being handled, this delivery is held for the inbox
+// store's LockWait and then fails with [inbox.ErrInFlight].
 func UnitOfWork(work *uow.UnitOfWork, cfg UnitOfWorkConfig) message.HandlerMiddleware {
 	cfg.setDefaults()
 	u := &unitOfWork{work: work, cfg: cfg}
@@ -81,11 +92,11 @@ func UnitOfWork(work *uow.UnitOfWork, cfg UnitOfWorkConfig) message.HandlerMiddl
 type unitOfWork struct {
 	work   *uow.UnitOfWork
 	cfg    UnitOfWorkConfig
-	logged atomic.Pointer[time.Time] // when the last line about an absent database was written
+	logged atomic.Pointer[time.Time] // when an outage was last logged
 }
 
 func (u *unitOfWork) handle(msg *message.Message, next message.HandlerFunc) ([]*message.Message, error) {
-	var pause *backoff.ExponentialBackOff // made when it is needed, which is hardly ever
+	var pause *backoff.ExponentialBackOff // allocated only during an outage
 	ctx := msg.Context()
 	if u.cfg.Joiner != nil {
 		if with, ok := u.cfg.Joiner(ctx); ok {
@@ -95,7 +106,7 @@ func (u *unitOfWork) handle(msg *message.Message, next message.HandlerFunc) ([]*
 	asDelivered, succeeded := delivery.Capture(msg), false
 	defer func() {
 		if !succeeded {
-			asDelivered.Restore(msg) // for the retry policy's next try, and for the dead-letter path
+			asDelivered.Restore(msg) // retries and dead-lettering need the original message
 		}
 	}()
 	for lost := 0; ; {
@@ -109,7 +120,8 @@ func (u *unitOfWork) handle(msg *message.Message, next message.HandlerFunc) ([]*
 		case ended && !ran:
 			return nil, u.cfg.expired(msg, "before the transaction began", err)
 		case errors.As(err, &taken):
-			timeutil.Sleep(ctx, taken.hold-time.Since(began), u.cfg.Closing) // else the broker would bring it again and again
+			// Delay the nack, or the broker would redeliver the message in a tight loop.
+			timeutil.Sleep(ctx, taken.hold-time.Since(began), u.cfg.Closing)
 			return nil, err
 		case ended, unusable(err), inbox.Transient(err) && !errors.Is(err, inbox.ErrStore):
 			return nil, err
@@ -134,9 +146,9 @@ func (u *unitOfWork) handle(msg *message.Message, next message.HandlerFunc) ([]*
 	}
 }
 
-// once handles the message in one transaction, and reports whether a handler ran. An in-process
-// broker may hand on the publisher's context together with its transaction, which is not this
-// delivery's: hence Detach.
+// once handles the message in a transaction, retrying after conflicts, and reports whether the
+// handler ran. It detaches ctx, because an in-process broker can pass on the publisher's context
+// together with the publisher's transaction.
 func (u *unitOfWork) once(ctx context.Context, msg *message.Message, asDelivered delivery.Snapshot, next message.HandlerFunc) (produced []*message.Message, ran bool, err error) {
 	defer msg.SetContext(ctx)
 	tries := 0
@@ -161,17 +173,17 @@ func (u *unitOfWork) once(ctx context.Context, msg *message.Message, asDelivered
 	return produced, true, nil
 }
 
-// lockWaits is how often a handler runs anew after a wait for a lock, which takes long.
+// lockWaits limits the retries after a lock wait timeout. It is low because each wait is long.
 const lockWaits = 2
 
-// waited reports whether the handler has waited for a row until MySQL or MariaDB ended that, which bound every wait. On the other databases
-// the bound is the handler's own.
+// waited reports whether err is a lock wait timeout on MySQL or MariaDB, which limit every lock
+// wait. On other databases the handler has set such a timeout itself, so it is not retried.
 func (u *unitOfWork) waited(err error) bool {
 	return err != nil && u.work.Dialect().Stepwise() && u.work.Class(err) == dialect.LockTimeout
 }
 
-// away reports whether err came from a database that was away, and if so, whether it answers others
-// although this transaction was lost.
+// away reports whether err was caused by an unavailable database or a lost transaction. answers
+// reports whether the database nevertheless appears to be reachable.
 func (u *unitOfWork) away(ctx context.Context, err error) (away, answers bool) {
 	var op *uow.OpError
 	failed := errors.As(err, &op) && op.Work == u.work
@@ -182,7 +194,7 @@ func (u *unitOfWork) away(ctx context.Context, err error) (away, answers bool) {
 	ping, cancel := context.WithTimeout(ctx, pingTimeout)
 	defer cancel()
 	pinged := u.work.Ping(ping)
-	// A ping that waited in vain for a connection of a busy pool says nothing about the database.
+	// A ping can time out waiting for a connection from a busy pool, which is not an outage.
 	answers = pinged == nil || errors.Is(pinged, context.DeadlineExceeded)
 	return lost || !answers, answers
 }

@@ -1,5 +1,6 @@
-// Package delivery carries the state of one delivery between the subscriber, the middlewares and the store.
-// The state travels in the message's context, because the application's middlewares lie between these layers.
+// Package delivery carries the state of one delivery between the subscriber, the middlewares and
+// the store. The state travels in the message's context, because the application's middlewares run
+// between these layers.
 package delivery
 
 import (
@@ -13,8 +14,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
 )
 
-// Delivery is one delivery of a message to one handler, with all its tries.
-// The exported fields are set before the application's middlewares run, and are read-only afterwards.
+// Delivery is one delivery of a message to one handler, including its immediate retries. The
+// exported fields are set before the application's middlewares run, and are read-only afterwards.
 type Delivery struct {
 	context.Context // embedding the parent saves an allocation per message
 	Pipeline
@@ -34,7 +35,7 @@ type Delivery struct {
 	bound        bool // handler is set
 	begun        bool // a pipeline has adopted the delivery
 	entry        Entry
-	key          inbox.Key // as confirmed behind the application's middlewares
+	key          inbox.Key // as confirmed after the application's middlewares
 	firstID      *string   // see IsFirst
 	outcome      Outcome
 	cause        error
@@ -48,21 +49,24 @@ type Pipeline struct {
 	Undecorated bool
 	// HasInbox is set if the pipeline is known to end in an inbox layer.
 	HasInbox bool
-	// Subscription, if set, is the context of the subscription. Retries also have its values.
+	// Subscription, if set, is the context of the subscription. Its values are also available to
+	// retries from the inbox.
 	Subscription context.Context
 	// SeenFormerly, if set, reports whether the consumer handled a message under its former name.
 	SeenFormerly func(context.Context, inbox.Key) (bool, error)
 }
 
-// Route is set where a message enters the router or a chain. Messages derived from it inherit the route.
+// Route is set when a message enters the router or a chain. Messages derived from that message
+// inherit the route.
 type Route struct {
 	// Handler is the router's state for the handler.
 	Handler any
 	// Consumer is the consumer that a chain has determined.
 	Consumer string
-	// Position numbers the messages of a subscription, because Watermill's goroutines can reorder them.
+	// Position numbers the messages of a subscription, because Watermill's goroutines can reorder
+	// them.
 	Position uint64
-	// Sent is set if the message comes from a producer, even if it is empty.
+	// Sent is set if the message is known to come from a producer, even if it is empty.
 	Sent bool
 	// FromInbox is set if the inbox delivers the message.
 	FromInbox bool
@@ -90,12 +94,12 @@ type Stored struct {
 	Unreadable error
 }
 
-// Entry identifies a message in front of the application's middlewares.
+// Entry is the identity of a message before the application's middlewares run.
 type Entry struct {
 	UUID string
 	// Key is the result of the application's key functions at that point.
 	Key inbox.Key
-	// ID is the id of the message's row, and equals Key.MessageID on a delivery from the broker.
+	// ID is the ID of the message's row. It equals Key.MessageID on a delivery from the broker.
 	ID string
 	// Set is false in a pipeline that does not count failures.
 	Set bool
@@ -121,8 +125,8 @@ func In(ctx context.Context) *Delivery {
 	return d
 }
 
-// Of returns the delivery of msg, or nil. It ignores the delivery of another handler,
-// whose context an in-process broker can pass on with a message.
+// Of returns the delivery of msg, or nil. It ignores the delivery of another handler, whose context
+// an in-process broker can pass on with a message.
 func Of(msg *message.Message) *Delivery {
 	d := In(msg.Context())
 	if d == nil {
@@ -148,10 +152,12 @@ func StoredOf(msg *message.Message) *Stored {
 	return nil
 }
 
-// IsRetry reports whether the inbox delivers a message that has been delivered before. d may be nil.
+// IsRetry reports whether the inbox is redelivering a message that was delivered before. d may be
+// nil.
 func (d *Delivery) IsRetry() bool { return d != nil && d.Stored != nil && d.Stored.Retry }
 
-// Consumer returns the consumer of a message that the inbox delivers, whichever handler receives it, or else fallback.
+// Consumer returns the stored consumer of a message that the inbox delivers, whichever handler
+// receives it. For any other message it returns fallback.
 func Consumer(msg *message.Message, fallback string) string {
 	if stored := StoredOf(msg); stored != nil {
 		return stored.Key.Consumer
@@ -159,7 +165,7 @@ func Consumer(msg *message.Message, fallback string) string {
 	return fallback
 }
 
-// New starts a broker's delivery and adds it to the context of msg.
+// New starts a delivery from a broker and adds it to the context of msg.
 func New(msg *message.Message, p Pipeline) *Delivery {
 	ctx := msg.Context()
 	d := &Delivery{Context: ctx, Pipeline: p, Original: Capture(msg), Message: msg, handler: message.HandlerNameFromCtx(ctx), bound: true, begun: true}
@@ -168,7 +174,8 @@ func New(msg *message.Message, p Pipeline) *Delivery {
 	return d
 }
 
-// Begin is called where msg enters a pipeline. It adopts the delivery that the inbox subscriber has prepared, or starts a new one.
+// Begin is called when msg enters a pipeline. It adopts the delivery that the inbox subscriber has
+// prepared, or starts a new delivery.
 func Begin(msg *message.Message, p Pipeline) *Delivery {
 	d := Of(msg)
 	if d == nil || d.Stored == nil || !d.adopt(msg, p) {
@@ -189,13 +196,15 @@ func (d *Delivery) adopt(msg *message.Message, p Pipeline) bool {
 	return d.Message == msg
 }
 
-// storedDecorated reports whether the message was stored behind the decorators, so that their second run has to be undone.
+// storedDecorated reports whether the message was stored after the subscriber decorators had run.
+// The changes from their second run must then be undone.
 func (d *Delivery) storedDecorated() bool {
 	return d.Stored != nil && d.Stored.Broker && !d.Stored.Undecorated
 }
 
-// AfterDecorators is called behind the decorators of a delivery that began in front of them. A decorator can replace
-// a message with several others. Each gets its own delivery, unless its UUID shows that it is a copy.
+// AfterDecorators is called after the subscriber decorators, for a delivery that began before them.
+// A decorator can replace a message with several others. Each gets a separate delivery, unless its
+// UUID shows that it is a copy.
 func AfterDecorators(msg *message.Message, uuidIsID bool) {
 	d := Of(msg)
 	if d == nil {
@@ -214,7 +223,8 @@ func AfterDecorators(msg *message.Message, uuidIsID bool) {
 	}
 }
 
-// Ensure returns the delivery of msg. It begins one if the middlewares were assembled by hand.
+// Ensure returns the delivery of msg. It begins a delivery if there is none, which happens when the
+// middlewares are used without a router or chain.
 func Ensure(msg *message.Message) *Delivery {
 	if d := Of(msg); d != nil && d.continues(msg) {
 		return d
@@ -228,7 +238,7 @@ func (d *Delivery) continues(msg *message.Message) bool {
 	return d.begun && (!d.entry.Set || d.entry.UUID == msg.UUID)
 }
 
-// Enter records the identity of the message in front of the application's middlewares.
+// Enter records the identity of the message before the application's middlewares run.
 func (d *Delivery) Enter(entry Entry) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -243,8 +253,9 @@ func (d *Delivery) Entry() Entry {
 	return d.entry
 }
 
-// Confirm records the key under which the inbox layer deduplicates the message.
-// A middleware can pass on several messages. The first key with another id than the delivered message has priority.
+// Confirm records the key under which the inbox layer deduplicates the message. If a middleware
+// passes on several messages, Confirm keeps the first key whose ID differs from that of the
+// delivered message.
 func (d *Delivery) Confirm(key inbox.Key) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -260,7 +271,8 @@ func (d *Delivery) Confirmed() (inbox.Key, bool) {
 	return d.key, d.key.Consumer != ""
 }
 
-// IsFirst reports whether id is the first id that the inbox layer has computed during this delivery.
+// IsFirst reports whether id is the first ID that the inbox layer has computed during this
+// delivery.
 func (d *Delivery) IsFirst(id string) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -5,7 +5,7 @@ package delivery
 type Outcome string
 
 const (
-	// Unknown means that no layer has reported on the current try.
+	// Unknown means that no layer has reported an outcome for the current handler run.
 	Unknown Outcome = ""
 	// Handled means that the handler's work is committed.
 	Handled Outcome = "handled"
@@ -15,7 +15,8 @@ const (
 	Failed Outcome = "failed"
 	// Blocked means that the message is stored behind an earlier message of its ordering key.
 	Blocked Outcome = "blocked"
-	// Filtered means that a middleware returned success without passing the message to the inbox layer.
+	// Filtered means that a middleware returned success without passing the message to the inbox
+	// layer.
 	Filtered Outcome = "filtered"
 )
 
@@ -40,14 +41,15 @@ func (d *Delivery) Leave(err error) {
 	}
 }
 
-// FailedInside reports whether the last try failed in the inbox layer or the handler, rather than in a middleware.
+// FailedInside reports whether the last run failed in the inbox layer or the handler, rather than
+// in an application's middleware.
 func (d *Delivery) FailedInside() bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.failedInside
 }
 
-// Outcome returns the latest report.
+// Outcome returns the most recently recorded outcome and its cause. d may be nil.
 func (d *Delivery) Outcome() (Outcome, error) {
 	if d == nil {
 		return Unknown, nil

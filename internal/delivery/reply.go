@@ -7,7 +7,8 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 )
 
-// These are the metadata keys of Watermill's package requestreply. Importing it would add dependencies to every service.
+// These are the metadata keys of Watermill's package requestreply. Importing that package would add
+// dependencies to every service.
 const (
 	operationKey = "_watermill_requestreply_op_id"
 	hasErrorKey  = "_watermill_requestreply_has_error"
@@ -27,13 +28,15 @@ type ErrorReplies struct {
 
 type repliesKey struct{}
 
-// WithErrorReplies returns a context in which the outbox's publisher collects error replies instead of inserting them.
+// WithErrorReplies returns a context in which the outbox's publisher collects error replies instead
+// of inserting them.
 func WithErrorReplies(ctx context.Context) (context.Context, *ErrorReplies) {
 	r := &ErrorReplies{}
 	return context.WithValue(ctx, repliesKey{}, r), r
 }
 
-// CollectErrorReply adds an error reply to the collection in its context, and reports whether it did.
+// CollectErrorReply adds an error reply to the collection in its context, and reports whether it
+// did.
 func CollectErrorReply(topic string, msg *message.Message) bool {
 	if !IsErrorReply(msg) {
 		return false

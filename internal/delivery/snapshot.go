@@ -9,14 +9,16 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 )
 
-// Snapshot is a read-only copy of a message. Decorators, middlewares and handlers can change a message in place.
+// Snapshot is a read-only copy of a message. It is needed because decorators, middlewares and
+// handlers can change a message in place.
 type Snapshot struct {
 	UUID     string
 	Payload  message.Payload
 	Metadata message.Metadata
 }
 
-// Capture takes a snapshot of msg. An unchanged message shares the memory of its delivery's Original.
+// Capture takes a snapshot of msg. If msg is unchanged, the snapshot shares memory with the
+// delivery's Original.
 func Capture(msg *message.Message) Snapshot {
 	var s Snapshot
 	if d := In(msg.Context()); d != nil {

@@ -11,11 +11,12 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
 )
 
-// ErrDuplicate is returned by Bury for a message that is already handled or accepted.
-// It wraps inbox.ErrInFlight, the error that Bury documents.
+// ErrDuplicate is returned by Bury for a message that is already processed or accepted. It wraps
+// inbox.ErrInFlight, the error that Bury documents.
 var ErrDuplicate = fmt.Errorf("%w, or has been handled", inbox.ErrInFlight)
 
-// Details extend the arguments of Fail, Postpone, Behind and Bury, whose signatures custom stores implement.
+// Details are extra arguments for Fail, Postpone, Behind and Bury. They travel in the context,
+// because custom stores implement those methods and their signatures cannot change.
 type Details struct {
 	rowformat.Origin
 	UUID, OrderingKey string
@@ -29,7 +30,7 @@ type (
 	inheritedKey struct{}
 )
 
-// WithDetails returns the context for a call to the store.
+// WithDetails returns a context that carries details, for a call to the store.
 func WithDetails(ctx context.Context, details Details) context.Context {
 	return context.WithValue(ctx, detailsKey{}, details)
 }
@@ -40,19 +41,21 @@ func DetailsIn(ctx context.Context) (Details, bool) {
 	return details, ok
 }
 
-// WithBatchClaims returns the context for TryBeginBatch. claims has the claims of the batch's stored messages, by message id.
+// WithBatchClaims returns a context for TryBeginBatch that carries the claims (leases) of the
+// batch's stored messages, by message ID.
 func WithBatchClaims(ctx context.Context, claims map[string]inbox.Claim) context.Context {
 	return context.WithValue(ctx, batchKey{}, claims)
 }
 
-// BatchClaim returns the claim that [WithBatchClaims] has set for a message id, or nil.
+// BatchClaim returns the claim that [WithBatchClaims] has set for a message ID, or nil.
 func BatchClaim(ctx context.Context, id string) inbox.Claim {
 	claims, _ := ctx.Value(batchKey{}).(map[string]inbox.Claim)
 	return claims[id]
 }
 
-// SetKeyInherited records whether the idempotency key in the envelope details of msg comes from its inbox row.
-// That key is unique per consumer only, so it must not deduplicate a message that the handler passes on.
+// SetKeyInherited records whether the idempotency key in the envelope details of msg comes from its
+// inbox row. That key is unique only per consumer, so it must not deduplicate a message that the
+// handler republishes.
 func SetKeyInherited(msg *message.Message, inherited bool) {
 	if inherited == KeyInherited(msg) {
 		return

@@ -9,12 +9,13 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
 )
 
-// WithoutTransport returns ctx without the values that the message had when the delivery began, as on a retry.
-// The values of the subscription and of Watermill's router remain.
+// WithoutTransport returns ctx without the values that the message had when the delivery began, to
+// simulate a retry from the inbox. The values of the subscription and of Watermill's router remain.
 func (d *Delivery) WithoutTransport(ctx context.Context) context.Context { return masked{ctx, d} }
 
-// TransportMetadata encodes the entries that the decorators have added, if a decorator has read the transport's context.
-// Other decorators produce their entries again on a retry.
+// TransportMetadata encodes the metadata entries that the decorators added, if a decorator read a
+// value from the transport's context. Otherwise it returns "", because the decorators can produce
+// the same entries again on a retry.
 func (d *Delivery) TransportMetadata(decorated message.Metadata) string {
 	if !d.transportRead.Load() {
 		return ""

@@ -8,11 +8,11 @@ import (
 // Unreadable describes a message that its subscriber's marshaler cannot decode.
 type Unreadable struct {
 	Err      error
-	Original string // the data that the subscriber needs besides the payload to decode the message later
+	Original string // what the subscriber needs, besides the payload, to decode it later
 	rejected atomic.Bool
 }
 
-// UnreadableError is the failure of an unreadable message. The message has no usable id.
+// UnreadableError is the failure of an unreadable message. The message has no usable ID.
 type UnreadableError struct{ Err error }
 
 func (e UnreadableError) Error() string { return e.Err.Error() }
@@ -33,7 +33,8 @@ func UnreadableIn(ctx context.Context) *Unreadable {
 	return u
 }
 
-// Reject tells the subscriber not to requeue the message, which cannot be stored.
+// Reject tells the subscriber to reject the message without requeuing it. It is used if the message
+// cannot be stored.
 func (u *Unreadable) Reject() { u.rejected.Store(true) }
 
 // Rejected reports whether Reject was called. u may be nil.

@@ -1,5 +1,5 @@
-// Package pipeline defines the order of the stages around a handler, for both router.Router and middleware.Chain.
-// Package middleware imports this package, so the callers supply its middlewares.
+// Package pipeline defines the order of the stages around a handler, for both router.Router and
+// middleware.Chain. Package middleware imports this package, so the callers supply the middlewares.
 package pipeline
 
 import (
@@ -18,15 +18,16 @@ var ErrContextLost = errors.New("a middleware or decorator handed on a message w
 
 // Stages are the parts of a pipeline, outermost first. Nil stages are omitted.
 //
-// The application's middlewares run between [Stages.Outer] and [Stages.Inner]. An application's retry therefore never
-// runs inside the transaction, and an error that it swallows is never recorded as a success.
+// The application's middlewares run between [Stages.Outer] and [Stages.Inner]. An application's
+// retry therefore never runs inside the transaction, and an error that it swallows is never
+// recorded as a success.
 type Stages struct {
 	Requeue    func(*message.Message) // nacks a message after a transient error, without dead-lettering it
 	RequeueAll bool                   // applies Requeue after every error
-	CustomID   bool                   // the message id is not the UUID
+	CustomID   bool                   // the message ID is not the UUID
 
 	Telemetry        message.HandlerMiddleware // records the span and counts nacks
-	Abandoned        message.HandlerMiddleware // acks after the rollback of a joined transaction, so that its owner starts over
+	Abandoned        message.HandlerMiddleware // acks after a joined transaction is rolled back
 	Attempts         message.HandlerMiddleware // counts a failure; holds or stores the message, or marks it as dead
 	MarkUnreadable   message.HandlerMiddleware // adds metadata for the dead row, but not for the dead-letter topic
 	DeadLetter       message.HandlerMiddleware // publishes a failed message and acks it
@@ -42,12 +43,14 @@ type Stages struct {
 	Inbox       message.HandlerMiddleware // inserts the inbox row, or skips a duplicate
 	Outbox      message.HandlerMiddleware // inserts the returned messages
 
-	// Shared replaces the stages from Seen to Outbox, except for redelivered messages. A redelivery may fail again
-	// or be in flight elsewhere, which would hold up the other messages of its transaction.
+	// Shared replaces the stages from Seen to Outbox, except for redelivered messages. A redelivery
+	// may fail again or be in flight elsewhere, which would delay the other messages of its
+	// transaction.
 	Shared      message.HandlerMiddleware
 	Redelivered func(*message.Message) bool
 
-	// If Replies is set, the writes of a command that publishes an error reply are rolled back to a savepoint of Work.
+	// If Replies is set, the writes of a command that publishes an error reply are rolled back to a
+	// savepoint of Work.
 	Work    *uow.UnitOfWork
 	Replies delivery.Stager
 

@@ -11,8 +11,9 @@ import (
 
 var errCommandFailed = errors.New("the command failed and its handler published an error reply")
 
-// rollBackFailedCommand supports AckCommandErrors of Watermill's package requestreply, which turns an error into a reply
-// and returns nil. The handler's writes are rolled back. The inbox row and the reply are committed.
+// rollBackFailedCommand supports AckCommandErrors of Watermill's package requestreply, which turns
+// a handler's error into a reply and returns nil. The handler's writes are rolled back. The inbox
+// row and the reply are committed.
 func (s Stages) rollBackFailedCommand(next message.HandlerFunc) message.HandlerFunc {
 	return func(msg *message.Message) (produced []*message.Message, err error) {
 		if !delivery.ExpectsReply(msg) {

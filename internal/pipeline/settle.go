@@ -10,8 +10,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
-// settle gives the other stages a copy of the message, so that the broker gets its answer only after the commit or rollback.
-// A handler that acks by itself can still fail afterwards.
+// settle passes a copy of the message to the other stages, so that the broker receives the ack or
+// nack only after the commit or rollback. A handler that calls Ack itself can still fail
+// afterwards.
 func (s Stages) settle(next message.HandlerFunc) message.HandlerFunc {
 	return func(msg *message.Message) ([]*message.Message, error) {
 		growStack()
@@ -48,11 +49,12 @@ func (s Stages) settle(next message.HandlerFunc) message.HandlerFunc {
 	}
 }
 
-// stackRoom is the stack space that a delivery needs down to the database driver. The runtime rounds the stack up to 16 KiB.
+// stackRoom is the stack space that a delivery needs down to the database driver. The runtime
+// rounds the stack up to 16 KiB.
 const stackRoom = 9 << 10
 
-// growStack grows the stack in one step while it is shallow. Watermill starts a goroutine for each message, and copying
-// its stack at every doubling costs a tenth of the CPU time per message.
+// growStack grows the stack in one step while it is shallow. Watermill starts a goroutine for each
+// message, and copying its stack at every doubling costs a tenth of the CPU time per message.
 //
 //go:noinline
 func growStack() byte {

@@ -6,10 +6,11 @@ import (
 	"time"
 )
 
-// DefaultTries is the number of times a delivery is handled in the process before it counts as failed.
+// DefaultTries is the default number of handler runs per delivery, including the first run.
 const DefaultTries = 3
 
-// UnwrapRemedy ends the warnings about a store whose optional methods are hidden.
+// UnwrapRemedy is the remedy in warnings about a store whose optional methods are hidden by a
+// wrapper.
 const UnwrapRemedy = "If it wraps a store of package inboxstore and does not change keys or payloads, return that store from a method named Unwrap"
 
 // Problems collects configuration errors, so that they are reported together.
@@ -33,7 +34,7 @@ func (p *Problems) Duration(field string, d time.Duration) {
 	p.Check(d < 0, "%s is %s; use a positive duration", field, d)
 }
 
-// Tries checks the settings of in-process retries. name is the field that contains them.
+// Tries checks the settings for immediate retries. name is the field that contains them.
 func (p *Problems) Tries(name string, tries int, interval, maxInterval time.Duration) {
 	p.Check(tries < 0, "%s.Tries is %d; use at least 1", name, tries)
 	p.Duration(name+".Interval", interval)
@@ -50,7 +51,8 @@ func (p *Problems) Backoff(name string, pauses []time.Duration, maxAttempts int)
 		name, maxAttempts, len(pauses), maxAttempts-1)
 }
 
-// JoinDistinct joins errors and omits repeated texts: every store reports the errors of their common unit of work.
+// JoinDistinct joins errors and omits repeated texts. Repeats occur because every store reports the
+// errors of the unit of work that the stores share.
 func JoinDistinct(errs ...error) error {
 	seen := map[string]bool{}
 	var distinct []error

@@ -1,5 +1,5 @@
-// Package txmark marks the context with which a unit of work begins a transaction.
-// Package mysqluow uses the mark to distinguish these transactions from those of a migration tool.
+// Package txmark marks the context with which a unit of work begins a transaction. Package mysqluow
+// uses the mark to distinguish these transactions from those of a migration tool.
 package txmark
 
 import "context"

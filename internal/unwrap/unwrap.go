@@ -8,10 +8,11 @@ import (
 	"sync"
 )
 
-const maxDepth = 16 // ends cycles
+const maxDepth = 16 // stops cycles
 
-// Layers returns v and the values that it wraps, outermost first. The Unwrap method of a wrapper decides.
-// Without that method, Layers continues with the result of [Field] if follow accepts the wrapper's type.
+// Layers returns v and the values that it wraps, outermost first. It follows a wrapper's Unwrap
+// method if there is such a method. Otherwise it continues with the result of [Field], if follow
+// returns true for the wrapper's type.
 func Layers[T any](v T, follow func(reflect.Type) bool) (layers []T) {
 	defer func() { _ = recover() }() // Unwrap can be promoted from a nil pointer
 	for v, ok := nonNil[T](reflect.ValueOf(v)); ok && len(layers) < maxDepth; {
@@ -35,8 +36,9 @@ func As[I, T any](store T) (found I, ok bool) {
 	return found, ok
 }
 
-// passesThrough reports whether a store wrapper embeds only the store and inherits the methods that write keys and payloads.
-// A wrapper that declares one of them may change consumer names, and bypassing it would then mix up the messages of two services.
+// passesThrough reports whether a store wrapper embeds only the store and inherits the methods that
+// write keys and payloads. A wrapper that declares any of these methods may change consumer names.
+// Bypassing it could then mix up the messages of two services.
 func passesThrough[T any](t reflect.Type) bool {
 	var embedded []reflect.Type
 	for i := 0; t.Kind() == reflect.Struct && i < t.NumField(); i++ {
@@ -51,7 +53,9 @@ func passesThrough[T any](t reflect.Type) bool {
 	return !strings.Contains(t.Name(), "[") && !declaresWrites(t) && !declaresWrites(reflect.PointerTo(t))
 }
 
-// declaresWrites uses constant names, because a variable name would keep the linker from removing any unused method.
+// declaresWrites reports whether t itself declares a method that writes keys or payloads. It looks
+// methods up by constant names, because a variable name would keep the linker from removing any
+// unused method.
 func declaresWrites(t reflect.Type) bool {
 	declared := func(m reflect.Method, ok bool) bool {
 		if !ok {
@@ -64,8 +68,9 @@ func declaresWrites(t reflect.Type) bool {
 		declared(t.MethodByName("TakeLease")) || declared(t.MethodByName("Bury"))
 }
 
-// Field returns the value of the only field of the struct v that holds a T. The field can be unexported.
-// It fails if the struct also has a collection of T, or a mutex, which suggests that the field changes.
+// Field returns the value of the only field of the struct v that holds a T. The field can be
+// unexported. ok is false if the struct also has a collection of T, or a mutex, which suggests that
+// the field changes.
 func Field[T any](v any) (none T, ok bool) {
 	s, want := reflect.Indirect(reflect.ValueOf(v)), reflect.TypeFor[T]()
 	if s.Kind() != reflect.Struct {
