@@ -155,7 +155,7 @@ func (t *turn) setPolicy() {
 }
 
 // errDue tells handle that the backoff of a held delivery has elapsed, so it can retry.
-var errDue = errors.New("the message's next try is due")
+var errDue = errors.New("the message's retry is due")
 
 // deliver calls next once and acts on the result. waits is true if a stored retry of this message
 // blocks its ordering key.
@@ -198,7 +198,7 @@ func (t *turn) deliver(waits bool, next message.HandlerFunc) ([]*message.Message
 }
 
 // errHeld nacks a redelivery that cannot be held for the rest of the message's backoff.
-var errHeld = fmt.Errorf("%w: the message has failed, and waits for its next try", inbox.ErrInterrupted)
+var errHeld = fmt.Errorf("%w: the message failed earlier and its retry is not due yet", inbox.ErrInterrupted)
 
 // begin counts the delivery if CountBeforeStart is set, and returns the message's new count. It
 // returns 0 if the delivery was not counted. It ignores store errors, because [UnitOfWork] holds
@@ -214,7 +214,7 @@ func (t *turn) begin() int {
 	return n
 }
 
-var errBegun = errors.New("the delivery was begun and has not ended: the process ended first")
+var errBegun = errors.New("the delivery started but did not finish; the process may have crashed")
 
 // adjust calls write to update the message's failure record, even if the delivery's context is
 // canceled. Errors are only logged.

@@ -39,10 +39,10 @@ type BatchError map[int]error
 // Error returns the number of failed messages and the error with the lowest index.
 func (e BatchError) Error() string {
 	if len(e) == 0 {
-		return "a batch error without messages"
+		return "the batch failed with an empty BatchError"
 	}
 	first := slices.Min(slices.Collect(maps.Keys(e)))
-	return fmt.Sprintf("%d messages of the batch failed, number %d first: %v", len(e), first, e[first])
+	return fmt.Sprintf("%d message(s) in the batch failed, the first at index %d: %v", len(e), first, e[first])
 }
 
 // Unwrap returns the errors in no particular order.
@@ -87,10 +87,10 @@ const maxBatch = 1000
 func (c BatchConfig) Validate() error {
 	var errs []error
 	if c.MaxMessages < 0 || c.MaxMessages > maxBatch {
-		errs = append(errs, fmt.Errorf("batch: MaxMessages is %d; use 1 to %d", c.MaxMessages, maxBatch))
+		errs = append(errs, fmt.Errorf("batch: MaxMessages must be between 1 and %d, got %d; use 0 for the default", maxBatch, c.MaxMessages))
 	}
 	if c.Wait < 0 {
-		errs = append(errs, fmt.Errorf("batch: Wait is %s; use a positive duration", c.Wait))
+		errs = append(errs, fmt.Errorf("batch: Wait must not be negative, got %s; use 0 for no wait", c.Wait))
 	}
 	return errors.Join(errs...)
 }

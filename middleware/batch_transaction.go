@@ -16,7 +16,7 @@ import (
 
 // ErrBatchOutput is returned if a [BatchFunc] returns messages but has no outbox. Watermill cannot
 // publish those messages, because they do not belong to a single delivery.
-var ErrBatchOutput = errors.New("batch: the function returned messages, but it has no outbox to stage them in; configure one")
+var ErrBatchOutput = errors.New("batch: the batch handler returned messages, but it has no outbox; configure Outbox")
 
 // run handles the batch in one transaction. It then handles the members that this transaction did
 // not complete, separately and one after another.

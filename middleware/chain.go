@@ -217,18 +217,18 @@ func (c ChainConfig) Validate() error {
 	}
 	if c.Inbox != nil && inboxErr == nil {
 		work := c.Inbox.UnitOfWork()
-		p.Check(c.UnitOfWork != nil && c.UnitOfWork != work, "Inbox was made on another unit of work than UnitOfWork; pass the same one to both, or leave UnitOfWork out")
-		p.Check(c.Outbox != nil && outboxErr == nil && c.Outbox.UnitOfWork() != work, "Outbox was made on another unit of work than Inbox; make both on the same one")
+		p.Check(c.UnitOfWork != nil && c.UnitOfWork != work, "UnitOfWork must be the unit of work of Inbox; leave UnitOfWork unset to use that of Inbox")
+		p.Check(c.Outbox != nil && outboxErr == nil && c.Outbox.UnitOfWork() != work, "Outbox and Inbox use different units of work; create both with the same unit of work")
 	}
 	for i, m := range c.Application {
-		p.Check(m == nil, "Application[%d] is nil; pass a middleware, or leave it out", i)
+		p.Check(m == nil, "Application[%d] is nil; remove it from the list", i)
 	}
-	p.Check((c.DeadLetterTopic == "") != (c.DeadLetterPublisher == nil), "DeadLetterTopic and DeadLetterPublisher go together; set both or neither")
+	p.Check((c.DeadLetterTopic == "") != (c.DeadLetterPublisher == nil), "only one of DeadLetterTopic and DeadLetterPublisher is set; set both or neither")
 	p.Tries("Retry", c.Retry.Tries, c.Retry.Interval, c.Retry.MaxInterval)
 	p.Backoff("Policy", c.Policy.Pauses, c.Policy.MaxAttempts)
 	p.Duration("Policy.Longest", c.Policy.Longest)
 	p.Duration("Policy.Hold", c.Policy.Hold)
-	p.Check(c.Transaction.Retries < 0, "Transaction.Retries is %d; use at least 1", c.Transaction.Retries)
+	p.Check(c.Transaction.Retries < 0, "Transaction.Retries must not be negative, got %d; use 0 for the default", c.Transaction.Retries)
 	p.Duration("Transaction.WaitInitial", c.Transaction.WaitInitial)
 	p.Duration("Transaction.WaitMax", c.Transaction.WaitMax)
 	return pipeline.JoinDistinct(append(p.Errors, inboxErr, outboxErr)...)

@@ -29,7 +29,7 @@ func ExampleLeased() {
 			return nil, err
 		}
 		if tries == 1 {
-			return nil, errors.New("the carrier does not answer")
+			return nil, errors.New("the carrier is unavailable")
 		}
 		return nil, nil
 	})
@@ -37,10 +37,10 @@ func ExampleLeased() {
 		msg := message.NewMessageWithContext(context.Background(), "order-1", nil)
 		_, err := ship(msg)
 		stats, _ := outbox.Stats(context.Background())
-		fmt.Println("tries:", tries, "error:", err, "waiting in the outbox:", stats.Pending)
+		fmt.Println("runs:", tries, "error:", err, "pending in the outbox:", stats.Pending)
 	}
 	// Output:
-	// tries: 1 error: the carrier does not answer waiting in the outbox: 0
-	// tries: 2 error: <nil> waiting in the outbox: 1
-	// tries: 2 error: <nil> waiting in the outbox: 1
+	// runs: 1 error: the carrier is unavailable pending in the outbox: 0
+	// runs: 2 error: <nil> pending in the outbox: 1
+	// runs: 2 error: <nil> pending in the outbox: 1
 }

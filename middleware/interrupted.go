@@ -14,7 +14,7 @@ import (
 
 // errNacked is the error for a handler that nacked its message and returned nil. The transaction
 // must be rolled back, or the inbox would skip the redelivery that the handler asked for.
-var errNacked = fmt.Errorf("%w: the handler nacked the message itself, so its work is rolled back; let it return an error instead", inbox.ErrInterrupted)
+var errNacked = fmt.Errorf("%w: the handler called Nack, so its transaction is rolled back; return an error instead", inbox.ErrInterrupted)
 
 func unlessNacked(msg *message.Message, err error) error {
 	if err != nil {
@@ -33,7 +33,7 @@ func unlessNacked(msg *message.Message, err error) error {
 func readable(err error) (tame error) {
 	defer func() {
 		if recover() != nil {
-			tame = fmt.Errorf("the handler returned a %T that has no text; where nothing has failed let it return nil itself, not a nil pointer", err)
+			tame = fmt.Errorf("the handler returned an error of type %T whose Error method panics; on success, return nil instead of a typed nil pointer", err)
 		}
 	}()
 	_ = err.Error()
@@ -48,7 +48,7 @@ func (c UnitOfWorkConfig) expired(msg *message.Message, when string, err error) 
 	if !errors.Is(msg.Context().Err(), context.DeadlineExceeded) {
 		return err
 	}
-	err = fmt.Errorf("%w; its time-out began at the delivery: raise it, or lower the number of messages in flight", err)
+	err = fmt.Errorf("%w; the timeout starts when the message is delivered, so raise it or reduce the number of messages in flight", err)
 	c.Logger.Error("Message has waited longer than its time-out allows; it is delivered again", err, watermill.LogFields{
 		"message_uuid": inbox.Clean(msg.UUID, inbox.MaxID), "consumer": c.Consumer(msg),
 	})

@@ -18,7 +18,7 @@ import (
 
 // errRolledBack marks a delivery whose joined transaction was rolled back completely, not just to a
 // savepoint.
-var errRolledBack = errors.New("the joined transaction is rolled back, its owner begins a fresh one")
+var errRolledBack = errors.New("the joined transaction was rolled back; the subscriber will begin a new transaction")
 
 // Abandoned is a middleware that acks a delivery whose joined transaction was rolled back. See
 // [UnitOfWorkConfig.Joiner].
@@ -64,18 +64,18 @@ func (u *unitOfWork) joined(msg *message.Message, with uow.Joined, next message.
 	})
 	switch {
 	case stop():
-		return nil, fmt.Errorf("%w: the handler went on although its context had ended: %w", inbox.ErrInterrupted, errRolledBack)
+		return nil, fmt.Errorf("%w: the handler kept running after its context was canceled: %w", inbox.ErrInterrupted, errRolledBack)
 	case err == nil:
 		succeeded = true
 		return produced, nil
 	case errors.Is(err, uow.ErrWrongType) && !ran:
-		return nil, fmt.Errorf("%w: Joiner and unit of work do not fit: consumer %q has one database driver, its subscriber %s another; open both by database/sql (uow.SQL or uow.SQLX), or both by pgx (pgxuow.Pool): %w",
+		return nil, fmt.Errorf("%w: cannot join the subscriber's transaction: consumer %q and its subscriber %s use different database drivers; open both with database/sql (uow.SQL or uow.SQLX) or both with pgx (pgxuow.Pool): %w",
 			inbox.ErrStore, u.cfg.Consumer(msg), message.SubscriberNameFromCtx(ctx), err)
 	case u.useless(err):
 		return nil, u.rollBack(msg, with, ran, err)
 	case work.Err() != nil && ctx.Err() == nil:
 		u.hold(ctx, begun && with.Interrupt != nil)
-		return nil, fmt.Errorf("%w shortly before the delivery's deadline, at which its transaction may be committed; raise that deadline: %w", inbox.ErrInterrupted, err)
+		return nil, fmt.Errorf("%w shortly before the delivery's deadline, when the subscriber may commit the joined transaction; raise the subscriber's ack deadline: %w", inbox.ErrInterrupted, err)
 	}
 	return nil, err
 }
@@ -113,7 +113,7 @@ func (u *unitOfWork) useless(err error) bool {
 // They are logged at debug level, so that there is only one warning.
 func (u *unitOfWork) rollBack(msg *message.Message, with uow.Joined, ran bool, cause error) error {
 	if with.Abandon == nil {
-		return fmt.Errorf("%w: the joined transaction is of no use any more, its owner must begin a fresh one: %w", inbox.ErrInterrupted, cause)
+		return fmt.Errorf("%w: the joined transaction is unusable; the subscriber must begin a new transaction: %w", inbox.ErrInterrupted, cause)
 	}
 	_ = with.Abandon() // fails only if the transaction has already ended
 	text := "the joined transaction is of no use any more and is rolled back; the message will be delivered again in a fresh one"

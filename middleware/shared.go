@@ -32,10 +32,10 @@ type SharedConfig struct {
 // Validate returns all configuration errors, joined.
 func (c SharedConfig) Validate() (err error) {
 	if c.MaxMessages < 0 || c.MaxMessages > maxBatch {
-		err = fmt.Errorf("shared: MaxMessages is %d; use 1 to %d", c.MaxMessages, maxBatch)
+		err = fmt.Errorf("shared: MaxMessages must be between 1 and %d, got %d; use 0 for the default", maxBatch, c.MaxMessages)
 	}
 	if c.UnitOfWork.Joiner != nil {
-		err = errors.Join(err, errors.New("shared: UnitOfWork.Joiner is set: a message works in its subscriber's transaction or shares one with others; remove it, or use UnitOfWork, Inbox and Outbox"))
+		err = errors.Join(err, errors.New("shared: UnitOfWork.Joiner must be nil, because a joined transaction cannot be shared; remove it, or replace Shared with the UnitOfWork, Inbox and Outbox middlewares"))
 	}
 	return err
 }

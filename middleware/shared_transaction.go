@@ -232,7 +232,7 @@ func (t *sharedTx) ended(ctx context.Context) (committed bool, err error) {
 // commit. The limit does not apply in a separate transaction.
 const slow = 5 * time.Second
 
-var errSlow = fmt.Errorf("the handler has taken longer than %s while others waited for their common commit", slow)
+var errSlow = fmt.Errorf("the handler exceeded the %s limit for a shared transaction", slow)
 
 // run runs the handler for one message. The message counts as failed until the handler succeeds.
 func (t *sharedTx) run(ctx context.Context, m *member) error {

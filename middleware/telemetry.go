@@ -41,7 +41,7 @@ func Telemetry(cfg InboxConfig) message.HandlerMiddleware {
 			if err != nil {
 				outcome = delivery.Failed
 				metrics.Abandoned.Add(ctx, 1, cfg.Consumer(msg))
-				span.SetStatus(codes.Error, "given back")
+				span.SetStatus(codes.Error, "nacked")
 			} else if outcome == delivery.Failed {
 				span.SetStatus(codes.Error, "failed")
 			}

@@ -132,7 +132,7 @@ func (u *unitOfWork) handle(msg *message.Message, next message.HandlerFunc) ([]*
 		}
 		if ran && answers && !dialect.DiskFailure(err) {
 			if lost++; lost >= lostConnections {
-				return nil, fmt.Errorf("the transaction was lost %d times while the database answers others; does the handler idle in it, or write past its rights?: %w", lost, err)
+				return nil, fmt.Errorf("the transaction was lost %d times although the database is reachable; check the handler for long idle periods and for writes that the database does not permit: %w", lost, err)
 			}
 		}
 		if pause == nil {
@@ -141,7 +141,7 @@ func (u *unitOfWork) handle(msg *message.Message, next message.HandlerFunc) ([]*
 		}
 		asDelivered.Restore(msg)
 		if !u.wait(ctx, msg, pause.NextBackOff(), err) {
-			return nil, fmt.Errorf("%w while the database was away: %w", inbox.ErrInterrupted, err)
+			return nil, fmt.Errorf("%w while the database was unavailable: %w", inbox.ErrInterrupted, err)
 		}
 	}
 }

@@ -13,7 +13,7 @@ import (
 
 // ErrDuplicate is returned by Bury for a message that is already processed or accepted. It wraps
 // inbox.ErrInFlight, the error that Bury documents.
-var ErrDuplicate = fmt.Errorf("%w, or has been handled", inbox.ErrInFlight)
+var ErrDuplicate = fmt.Errorf("%w, or the message is already processed or accepted", inbox.ErrInFlight)
 
 // Details are extra arguments for Fail, Postpone, Behind and Bury. They travel in the context,
 // because custom stores implement those methods and their signatures cannot change.

@@ -13,8 +13,8 @@ import (
 )
 
 // ErrContextLost is returned for a message that no longer has the context of its delivery.
-var ErrContextLost = errors.New("a middleware or decorator handed on a message without the context of the one that it got, " +
-	"as msg.Copy makes it; give it that context: copied.SetContext(msg.Context())")
+var ErrContextLost = errors.New("a middleware or decorator passed on a message without the original message's context; " +
+	"after msg.Copy, call copied.SetContext(msg.Context())")
 
 // Stages are the parts of a pipeline, outermost first. Nil stages are omitted.
 //

@@ -11,7 +11,7 @@ const DefaultTries = 3
 
 // UnwrapRemedy is the remedy in warnings about a store whose optional methods are hidden by a
 // wrapper.
-const UnwrapRemedy = "If it wraps a store of package inboxstore and does not change keys or payloads, return that store from a method named Unwrap"
+const UnwrapRemedy = "If the store wraps an inboxstore store and does not change keys or payloads, add an Unwrap method that returns the wrapped store"
 
 // Problems collects configuration errors, so that they are reported together.
 type Problems struct {
@@ -31,12 +31,12 @@ func (p *Problems) Add(err error) { p.Check(err != nil, "%w", err) }
 
 // Duration rejects a negative duration.
 func (p *Problems) Duration(field string, d time.Duration) {
-	p.Check(d < 0, "%s is %s; use a positive duration", field, d)
+	p.Check(d < 0, "%s must not be negative, got %s; use 0 for the default", field, d)
 }
 
 // Tries checks the settings for immediate retries. name is the field that contains them.
 func (p *Problems) Tries(name string, tries int, interval, maxInterval time.Duration) {
-	p.Check(tries < 0, "%s.Tries is %d; use at least 1", name, tries)
+	p.Check(tries < 0, "%s.Tries must not be negative, got %d; use 0 for the default", name, tries)
 	p.Duration(name+".Interval", interval)
 	p.Duration(name+".MaxInterval", maxInterval)
 }
@@ -44,11 +44,11 @@ func (p *Problems) Tries(name string, tries int, interval, maxInterval time.Dura
 // Backoff checks a backoff schedule. name is the field that contains it.
 func (p *Problems) Backoff(name string, pauses []time.Duration, maxAttempts int) {
 	for i, pause := range pauses {
-		p.Check(pause <= 0, "%s.Pauses[%d] is %s; use a positive duration", name, i, pause)
+		p.Check(pause <= 0, "%s.Pauses[%d] must be positive, got %s", name, i, pause)
 	}
 	p.Check(maxAttempts > 0 && len(pauses) >= maxAttempts,
-		"%s.MaxAttempts is %d, and there are %d Pauses: only the first %d would be used; leave one of them out, or the rest of the pauses",
-		name, maxAttempts, len(pauses), maxAttempts-1)
+		"%s.MaxAttempts is %d, so only the first %d of the %d Pauses would be used; leave MaxAttempts unset or shorten Pauses",
+		name, maxAttempts, maxAttempts-1, len(pauses))
 }
 
 // JoinDistinct joins errors and omits repeated texts. Repeats occur because every store reports the
