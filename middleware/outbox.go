@@ -12,7 +12,9 @@ var ErrNoPublishTopic = errors.New("outbox: the handler returned messages, but i
 
 // ErrOutputWithoutOutbox is returned if a handler with an inbox returns messages but has no outbox.
 // A crash between the commit and the publication would lose those messages.
-var ErrOutputWithoutOutbox = errors.New("router: the handler returned messages, but it has no outbox, so a crash after the commit would lose them; configure Outbox or set AcceptOutputLoss")
+//
+// The start of the error text is stable, because alerts match it.
+var ErrOutputWithoutOutbox = errors.New("router: the handler returned messages, but no outbox is in force for it, so a crash after the commit would lose them; configure Outbox or set AcceptOutputLoss")
 
 // Stager inserts messages into an outbox, for [Outbox]. The stores of package outboxstore implement
 // it.
