@@ -162,8 +162,7 @@ var errDue = errors.New("the message's retry is due")
 func (t *turn) deliver(waits bool, next message.HandlerFunc) ([]*message.Message, error) {
 	d, begun := t.record.delivery, t.begin()
 	if begun > t.policy.MaxAttempts && begun > 0 {
-		err := t.markDead(t.withOrigin(t.record), begun-1, errBegun,
-			"Message has ended the process too often and is kept as a dead inbox row; replay it when the cause is fixed")
+		err := t.markDead(t.withOrigin(t.record), begun-1, errBegun, logDeadAfterCrashes)
 		if !errors.Is(err, inbox.ErrInFlight) {
 			return nil, err
 		}
@@ -228,14 +227,14 @@ func (t *turn) adjust(operation string, write func(ctx context.Context, consumer
 // logUncounted logs a failed write of a failure record. It does nothing if err is nil.
 func (a *attempts) logUncounted(err error, operation string, key inbox.Key) {
 	if err != nil {
-		a.cfg.Logger.Error("The failures of a message could not be written; it may be dead a delivery sooner or later than configured", err,
+		logFailureNotRecorded.Log(a.cfg.Logger, err,
 			fields(key).Add(watermill.LogFields{"operation": operation}))
 	}
 }
 
 // logNextTry logs when a failed message will be retried.
 func (a *attempts) logNextTry(key inbox.Key, topic string, attempts int, wait time.Duration, cause error) {
-	a.cfg.Logger.Info("Message has failed and is tried again later", fields(key).Add(watermill.LogFields{
+	logRetryScheduled.Log(a.cfg.Logger, fields(key).Add(watermill.LogFields{
 		"topic": topic, "attempts": attempts, "next_try_in": wait.Round(time.Second / 10).String(), "next_try_at": time.Now().Add(wait).UTC().Format(time.RFC3339),
 		"error": inbox.Clean(cause.Error(), shortErrorLength),
 	}))

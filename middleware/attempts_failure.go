@@ -7,6 +7,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/logline"
 )
 
 // failed counts a failure, and then schedules a retry or marks the message as dead. It returns nil
@@ -39,9 +40,9 @@ func (t *turn) failed(cause error, begun bool) error {
 	case kept:
 		return nil
 	case IsPermanent(cause):
-		return t.markDead(r, n, cause, "Message has failed for good and is kept as a dead inbox row; replay it when the cause is fixed")
+		return t.markDead(r, n, cause, logDeadPermanently)
 	case t.policy.dead(n, cause):
-		return t.markDead(r, n, cause, "Message has failed too often and is kept as a dead inbox row; replay it when the cause is fixed")
+		return t.markDead(r, n, cause, logDeadAfterAttempts)
 	}
 	return t.backOff(r, n, cause)
 }
@@ -127,12 +128,12 @@ func (t *turn) markInvalidDead(r record, cause error) error {
 		}
 		r = r.withGeneratedID()
 	}
-	return t.markDead(r, 1, cause, "Message cannot be handled and is kept as a dead inbox row; the error says what to fix")
+	return t.markDead(r, 1, cause, logDeadInvalid)
 }
 
 // markDead stores the message as dead. If that fails, the message stays with its broker, and its
 // next delivery backs off.
-func (t *turn) markDead(r record, attempts int, cause error, text string) error {
+func (t *turn) markDead(r record, attempts int, cause error, line logline.Error) error {
 	r = r.distinct()
 	ctx, cancel := r.storeContext(t.ctx)
 	defer cancel()
@@ -146,7 +147,7 @@ func (t *turn) markDead(r record, attempts int, cause error, text string) error 
 		t.forgetOuterID(r)
 		r.delivery.Report(delivery.Failed, cause)
 		t.metrics.Dead.Add(ctx, 1, r.key.Consumer)
-		t.cfg.Logger.Error(text, cause, fields(r.key).Add(watermill.LogFields{"topic": r.topic, "attempts": attempts}))
+		line.Log(t.cfg.Logger, cause, fields(r.key).Add(watermill.LogFields{"topic": r.topic, "attempts": attempts}))
 		return nil
 	case !errors.Is(err, inbox.ErrInFlight):
 		t.logUnstored(err, r)
@@ -164,6 +165,6 @@ func (t *turn) forgetOuterID(stored record) {
 }
 
 func (t *turn) logUnstored(err error, r record) {
-	t.cfg.Logger.Error("Failed message could not be stored; it stays unacknowledged and is retried with backoff. Check the database and its size limits", err,
+	logFailedMessageNotStored.Log(t.cfg.Logger, err,
 		fields(r.key).Add(watermill.LogFields{"topic": r.topic, "bytes": len(r.delivery.Original.Payload)}))
 }

@@ -64,7 +64,6 @@ func (c *idChanges) observe(consumer string, changed bool) (first bool) {
 func (t *turn) detectChangedID() {
 	d := t.record.delivery
 	if key, ok := d.Confirmed(); ok && d.Stored == nil && t.ids.observe(key.Consumer, key.MessageID != t.record.key.MessageID) {
-		t.cfg.Logger.Info("WARNING: a middleware changes the message id, so failed messages cannot be stored under their final id. "+
-			"Compute the id in MessageID from the delivered message", fields(key))
+		logMessageIDChanged.Log(t.cfg.Logger, fields(key))
 	}
 }

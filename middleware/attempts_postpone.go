@@ -39,7 +39,7 @@ func (t *turn) behind() (kept, waits bool, err error) {
 	r = t.withOrigin(r).distinct()
 	t.queuedID = r.key.MessageID
 	err = retryLookup(t.ctx, t.policy.Ending, func(err error) {
-		t.cfg.Logger.Error("Nobody can tell whether an earlier message of the ordering key waits, the delivery is held", err, fields(r.key))
+		logOrderingLookupFailed.Log(t.cfg.Logger, err, fields(r.key))
 	}, func() (err error) {
 		kept, waits, err = t.postponer.Behind(delivery.WithDetails(t.ctx, r.details), r.postponed())
 		return err

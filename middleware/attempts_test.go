@@ -142,7 +142,7 @@ func TestB6_CountBeforeStart(t *testing.T) {
 	outcome = func() error { t.Error("it ran once more"); return nil }
 	require.NoError(t, call(t, h, "kills"))
 	require.Len(t, b.dead(t), 2)
-	require.Contains(t, b.dead(t)[1], "kills 3 the delivery was begun and has not ended")
+	require.Contains(t, b.dead(t)[1], "kills 3 the delivery started but did not finish")
 	require.Equal(t, 1, b.log.Count("error", "ended the process too often", "message_uuid=kills"))
 	b.requireEffects(t, "good")
 }

@@ -152,11 +152,11 @@ func TestA9_BatchFunctionCommits(t *testing.T) {
 				b.requireEffects(t, "a", "b")
 				require.Len(t, b.calls, 1)
 				if result == nil && produced == nil {
-					require.Equal(t, 2, b.log.Count("info", "WARNING: the batch function committed"))
+					require.Equal(t, 2, b.log.Count("info", "WARNING: the batch handler committed"))
 					return
 				}
 				for _, id := range []string{"a", "b"} { // the line says what has not run
-					require.Equal(t, 1, b.log.Count("error", "its inbox row is committed with it", "message_uuid="+id))
+					require.Equal(t, 1, b.log.Count("error", "The inbox row is committed", "message_uuid="+id))
 				}
 			})
 		})
@@ -243,13 +243,13 @@ func TestD5_BatchIsWhatCameMeanwhile(t *testing.T) {
 
 func TestBatchConfigFaults(t *testing.T) {
 	err := middleware.BatchConfig{MaxMessages: 1001, Wait: -time.Second}.Validate()
-	require.ErrorContains(t, err, "MaxMessages is 1001; use 1 to 1000")
-	require.ErrorContains(t, err, "Wait is -1s")
+	require.ErrorContains(t, err, "MaxMessages must be between 1 and 1000, got 1001")
+	require.ErrorContains(t, err, "Wait must not be negative, got -1s")
 	require.NoError(t, middleware.BatchConfig{}.Validate())
 
 	b := newBatches(t, 5000) // as programs have it that were written before anybody said so
 	b.cfg.Wait = -time.Second
 	require.NoError(t, b.deliver(t, b.handler(nil), "a")[0])
 	b = newBatches(t, -1)
-	require.ErrorContains(t, b.deliver(t, b.handler(nil), "a")[0], "MaxMessages is -1")
+	require.ErrorContains(t, b.deliver(t, b.handler(nil), "a")[0], "MaxMessages must be between 1 and 1000, got -1")
 }

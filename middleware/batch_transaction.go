@@ -49,7 +49,7 @@ func (b *batcher) together(batch []*member) (left []*member) {
 		return append(others, failed...)
 	}
 	restore(batch)
-	b.cfg.Inbox.Logger.Info("Batch is rolled back and its messages are handled one by one", watermill.LogFields{
+	logBatchRolledBack.Log(b.cfg.Inbox.Logger, watermill.LogFields{
 		"consumer": batch[0].key.Consumer, "messages": len(batch), "cause": inbox.Clean(err.Error(), shortErrorLength),
 	})
 	return batch

@@ -121,7 +121,7 @@ func Chain(cfg ChainConfig) ([]message.HandlerMiddleware, error) {
 		return nil, err
 	}
 	if _, ok := unwrap.As[Postponer](cfg.Inbox); !ok && (cfg.Policy.Aside || cfg.Policy.OrderingKey != "") {
-		cfg.Logger.Info("WARNING: the inbox store cannot store failed messages, so Policy.Aside and Policy.OrderingKey have no effect. "+pipeline.UnwrapRemedy, nil)
+		logRetryQueueUnsupported.Log(cfg.Logger, nil)
 	}
 	begin := beginDelivery(cfg.Consumer)
 	cfg.Consumer = deliveryConsumer

@@ -136,7 +136,7 @@ func TestA12_ChainWithMiddlewaresThatCopy(t *testing.T) {
 			require.False(t, s.deliver(t, "m", ""))
 			assert.Zero(t, runs)
 			assert.Equal(t, []string{"m 1"}, b.failing(t), "it is counted as any failure")
-			assert.True(t, b.log.Has("error", "Handler failed", "without the context of the one that it got", "message_uuid=m"))
+			assert.True(t, b.log.Has("error", "Handler failed", "without the original message's context", "message_uuid=m"))
 		})
 	}
 }

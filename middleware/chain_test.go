@@ -203,10 +203,12 @@ func TestD4_FaultsOfAChain(t *testing.T) {
 		Transaction: middleware.UnitOfWorkConfig{Retries: -1, WaitMax: -1},
 	})
 	for _, want := range []string{
-		"Inbox was made on another unit of work than UnitOfWork; pass the same one to both", "Outbox was made on another unit of work than Inbox; make both on the same one",
-		"Application[1] is nil; pass a middleware", "DeadLetterTopic and DeadLetterPublisher go together; set both or neither",
-		"Retry.Tries is -1; use at least 1", "Retry.Interval is -1s; use a positive duration", "Policy.Pauses[1] is 0s; use a positive duration",
-		"Policy.MaxAttempts is 2, and there are 2 Pauses", "Policy.Hold is -1ns", "Transaction.Retries is -1; use at least 1", "Transaction.WaitMax is -1ns",
+		"UnitOfWork must be the unit of work of Inbox; leave UnitOfWork unset", "Outbox and Inbox use different units of work; create both with the same unit of work",
+		"Application[1] is nil; remove it", "only one of DeadLetterTopic and DeadLetterPublisher is set; set both or neither",
+		"Retry.Tries must not be negative, got -1; use 0 for the default", "Retry.Interval must not be negative, got -1s; use 0 for the default",
+		"Policy.Pauses[1] must be positive, got 0s",
+		"Policy.MaxAttempts is 2, so only the first 1 of the 2 Pauses", "Policy.Hold must not be negative, got -1ns",
+		"Transaction.Retries must not be negative, got -1; use 0 for the default", "Transaction.WaitMax must not be negative, got -1ns",
 	} {
 		require.ErrorContains(t, err, want)
 	}

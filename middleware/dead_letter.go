@@ -28,7 +28,7 @@ func DeadLetter(publisher message.Publisher, topic string, cfg InboxConfig) (mes
 		return nil, err
 	}
 	logger := cfg.Logger.With(watermill.LogFields{"dead_letter_topic": topic})
-	say := logFailures(cfg, logger.Error, "Message failed for good and goes to the dead-letter topic; replay it from there once it is fixed")
+	say := logFailures(cfg, logger, logDeadLetterTopic.Log)
 	return func(next message.HandlerFunc) message.HandlerFunc { return publish(say(asReceived(next))) }, nil
 }
 

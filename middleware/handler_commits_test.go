@@ -47,7 +47,7 @@ func TestA9_HandlerCommitsAndFails(t *testing.T) {
 		require.False(t, s.deliver(t, "m", ""))
 		require.True(t, s.deliver(t, "m", ""), "what was committed with the row would be done twice")
 		b.requireEffects(t, "m")
-		require.Equal(t, 1, b.log.Count("error", "its inbox row is committed with it", "its redelivery will be skipped", "what had not run never will",
+		require.Equal(t, 1, b.log.Count("error", "The inbox row is committed", "redeliveries are skipped", "the rest of the handler will never run",
 			errPlanned.Error(), "message_uuid=m", "consumer=consumer"))
 		require.Zero(t, b.log.Count("info", "WARNING"))
 		b.requireCounts(t, "consumer", map[string]int64{
@@ -65,7 +65,7 @@ func TestA9_HandlerCommitsAndPanics(t *testing.T) {
 		}, b.chain(middleware.Recover)...)
 		require.False(t, s.deliver(t, "m", ""))
 		require.True(t, s.deliver(t, "m", ""))
-		require.Equal(t, 1, b.log.Count("error", "its inbox row is committed with it"))
+		require.Equal(t, 1, b.log.Count("error", "The inbox row is committed"))
 		b.requireEffects(t, "m")
 	})
 }

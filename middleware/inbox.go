@@ -13,6 +13,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/logline"
 	"github.com/watermill-inbox/watermill-inbox/internal/telemetry"
 	"github.com/watermill-inbox/watermill-inbox/internal/unwrap"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -108,17 +109,14 @@ type inboxMiddleware struct {
 
 // endedLines are the log lines for a handler or batch handler that committed the transaction
 // itself.
-type endedLines struct{ succeeded, failed string }
+type endedLines struct {
+	succeeded logline.Info
+	failed    logline.Error
+}
 
 var (
-	handlerEnded = endedLines{
-		"WARNING: the handler committed the transaction itself; the message is handled. Let the unit of work commit",
-		"The handler committed the transaction itself and then failed: its inbox row is committed with it, so its redelivery will be skipped and what had not run never will. Let the unit of work commit",
-	}
-	batchEnded = endedLines{
-		"WARNING: the batch function committed the transaction itself; the message is handled. Let the unit of work commit",
-		"The batch function committed the transaction itself and then failed: its inbox row is committed with it, so its redelivery will be skipped and what had not run never will. Let the unit of work commit",
-	}
+	handlerEnded = endedLines{logHandlerCommitted, logHandlerCommittedAndFailed}
+	batchEnded   = endedLines{logBatchCommitted, logBatchCommittedAndFailed}
 )
 
 func (i *inboxMiddleware) handle(msg *message.Message, next message.HandlerFunc) ([]*message.Message, error) {
@@ -229,11 +227,11 @@ func (i *inboxMiddleware) rowsExist(ctx context.Context, keys []inbox.Key) (bool
 func (i *inboxMiddleware) logEnded(ctx context.Context, handlerErr error, keys ...inbox.Key) {
 	for _, key := range keys {
 		if handlerErr == nil {
-			i.cfg.Logger.Info(i.lines.succeeded, fields(key))
+			i.lines.succeeded.Log(i.cfg.Logger, fields(key))
 			continue
 		}
 		i.metrics.AbandonRefused.Add(ctx, 1, key.Consumer)
-		i.cfg.Logger.Error(i.lines.failed, handlerErr, fields(key))
+		i.lines.failed.Log(i.cfg.Logger, handlerErr, fields(key))
 	}
 }
 

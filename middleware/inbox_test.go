@@ -52,11 +52,11 @@ func TestB8_SkippedMessageNamesTheOneThatCameFirst(t *testing.T) {
 	require.NoError(t, call(t, h, "first"))
 	require.Zero(t, b.log.Count("debug", "first_message_uuid"), "it is the message itself")
 	require.NoError(t, call(t, h, "second"))
-	require.Equal(t, 1, b.log.Count("debug", "handled already", "message_uuid=second", "first_message_uuid=first", "idempotency_key=order 7", "tenant=acme"), b.log)
+	require.Equal(t, 1, b.log.Count("debug", "duplicate of a processed message", "message_uuid=second", "first_message_uuid=first", "idempotency_key=order 7", "tenant=acme"), b.log)
 	_, err := b.store.AcceptOwn(t.Context(), inboxstore.Envelope{Consumer: "consumer", Envelope: outboxstore.Envelope{Topic: "t", Message: message.NewMessage("kept", nil)}})
 	require.NoError(t, err)
 	require.NoError(t, call(t, h, "kept"))
-	require.Equal(t, 1, b.log.Count("debug", "accepted already", "message_uuid=kept"), b.log)
+	require.Equal(t, 1, b.log.Count("debug", "duplicate of an accepted message", "message_uuid=kept"), b.log)
 	b.requireEffects(t, "first")
 }
 

@@ -49,7 +49,7 @@ func (c UnitOfWorkConfig) expired(msg *message.Message, when string, err error) 
 		return err
 	}
 	err = fmt.Errorf("%w; the timeout starts when the message is delivered, so raise it or reduce the number of messages in flight", err)
-	c.Logger.Error("Message has waited longer than its time-out allows; it is delivered again", err, watermill.LogFields{
+	logTimedOutInQueue.Log(c.Logger, err, watermill.LogFields{
 		"message_uuid": inbox.Clean(msg.UUID, inbox.MaxID), "consumer": c.Consumer(msg),
 	})
 	return err

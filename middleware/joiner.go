@@ -116,12 +116,11 @@ func (u *unitOfWork) rollBack(msg *message.Message, with uow.Joined, ran bool, c
 		return fmt.Errorf("%w: the joined transaction is unusable; the subscriber must begin a new transaction: %w", inbox.ErrInterrupted, cause)
 	}
 	_ = with.Abandon() // fails only if the transaction has already ended
-	text := "the joined transaction is of no use any more and is rolled back; the message will be delivered again in a fresh one"
 	fields := u.fields(msg).Add(watermill.LogFields{"err": inbox.Clean(cause.Error(), shortErrorLength)})
 	if ran {
-		u.cfg.Logger.Info("WARNING: "+text, fields)
+		logJoinedRolledBack.Log(u.cfg.Logger, fields)
 	} else {
-		u.cfg.Logger.Debug("Not handled: "+text, fields)
+		logJoinedNotHandled.Log(u.cfg.Logger, fields)
 	}
 	return fmt.Errorf("%w: %w: %w", inbox.ErrInterrupted, errRolledBack, cause)
 }
@@ -144,7 +143,7 @@ func (u *unitOfWork) rollBackAt(late time.Time, msg *message.Message, with uow.J
 	done.Add(1)
 	timer := time.AfterFunc(time.Until(late), func() {
 		defer done.Done()
-		u.cfg.Logger.Error("Handler goes on although its context has ended, and the transport is about to commit; the joined transaction is rolled back. Let the handler heed its context", context.DeadlineExceeded, fields)
+		logHandlerIgnoresContext.Log(u.cfg.Logger, context.DeadlineExceeded, fields)
 		_ = interrupt()
 	})
 	return sync.OnceValue(func() bool {

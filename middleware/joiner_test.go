@@ -65,7 +65,7 @@ func TestA16_DeadJoinedTransactionIsAbandoned(t *testing.T) {
 	require.True(t, inbox.Transient(err))
 	require.Equal(t, 1, abandoned)
 	require.NoError(t, call(t, middleware.Abandoned(handler), "m1"))
-	require.True(t, b.log.Has("debug", "the joined transaction", "m1"))
+	require.True(t, b.log.Has("debug", "joined transaction is unusable", "m1"))
 	b.requireEffects(t)
 }
 

@@ -202,7 +202,7 @@ func (h *hold) run(msg *message.Message, next message.HandlerFunc) (produced []*
 // effects may happen twice.
 func (h *hold) refused(err error) error {
 	h.metrics.LeaseLost.Add(context.Background(), 1, h.key.Consumer)
-	h.cfg.Inbox.Logger.Info("WARNING: the lease of the message was lost while its handler ran: it is not completed and none of its messages are sent; another delivery handles it. Raise Lease, or look why the process or its database stood still",
+	logLeaseLost.Log(h.cfg.Inbox.Logger,
 		fields(h.key).Add(watermill.LogFields{"lease": h.d.String()}))
 	return fmt.Errorf("%w (the handler had already started)", err)
 }

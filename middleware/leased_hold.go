@@ -113,7 +113,7 @@ func (h *hold) release(ctx context.Context) {
 		return h.store.ReleaseLease(ctx, h.key, h.lease)
 	}, uow.Retry(h.unitOfWork.cfg.Retries))
 	if err != nil && !errors.Is(err, inbox.ErrLeaseLost) {
-		h.cfg.Inbox.Logger.Error("Message could not be freed after its handler failed; it comes again once its lease has run out", err, fields(h.key))
+		logLeaseNotReleased.Log(h.cfg.Inbox.Logger, err, fields(h.key))
 	}
 }
 

@@ -142,7 +142,7 @@ func TestA15_StaleHolderIsRefused(t *testing.T) {
 				err := call(t, handler, "m1")
 				require.ErrorIs(t, err, inbox.ErrLeaseLost)
 				require.True(t, inbox.Transient(err))
-				require.True(t, b.log.Has("info", "WARNING: the lease", "m1"))
+				require.True(t, b.log.Has("info", "WARNING: lease lost", "m1"))
 				b.requireRows(t, "m1 l")
 				require.Empty(t, b.column(t, `SELECT message_id FROM outbox_messages`))
 				b.requireCounts(t, "consumer", map[string]int64{"watermill_inbox.lease_lost": 1})
@@ -263,7 +263,7 @@ func TestA15_A8_LostAnswersOfCommits(t *testing.T) {
 	require.Zero(t, answers.left)
 	b.requireRows(t, "m1 p")
 	require.Equal(t, []string{"out"}, b.column(t, `SELECT message_id FROM outbox_messages`))
-	require.False(t, b.log.Has("info", "WARNING: the lease"))
+	require.False(t, b.log.Has("info", "WARNING: lease lost"))
 }
 
 // A11, A15: what has no usable key is neither leased nor handled, as in a transaction.

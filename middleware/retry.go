@@ -48,10 +48,10 @@ func Retry(retry RetryConfig, cfg InboxConfig) message.HandlerMiddleware {
 	retry.MaxInterval = cmp.Or(retry.MaxInterval, 10*time.Second)
 	return func(next message.HandlerFunc) message.HandlerFunc {
 		if retry.Tries > 1 { // a failure that a retry may fix is not logged as an error
-			next = logFailures(cfg, info(cfg.Logger), "A try of the handler failed; its work is rolled back")(next)
+			next = logFailures(cfg, cfg.Logger, info(logRunFailed))(next)
 		}
 		next = retry.withBackoff(markPermanent(next, retry.Permanent))
-		return logFailures(cfg, cfg.Logger.Error, "Handler failed; its work is rolled back")(next)
+		return logFailures(cfg, cfg.Logger, logHandlerFailed.Log)(next)
 	}
 }
 

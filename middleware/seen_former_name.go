@@ -23,7 +23,7 @@ func SeenFormerly(store Seer, cfg InboxConfig, look func(*message.Message) bool,
 			}
 			seen := false
 			err := retryLookup(ctx, closing, func(err error) {
-				cfg.Logger.Error("Nobody can tell whether the message was handled under the consumer's former name, the delivery is held", err, fields(key))
+				logFormerNameLookupFailed.Log(cfg.Logger, err, fields(key))
 			}, func() (err error) {
 				seen, err = store.Seen(ctx, key)
 				return err

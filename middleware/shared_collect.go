@@ -57,9 +57,9 @@ func (s *sharer) fits(m *member) bool {
 	fields := watermill.LogFields{"consumer": m.key.Consumer}
 	switch {
 	case mixes:
-		s.cfg.Inbox.Logger.Info("WARNING: messages share no transaction, because this database driver would give one of them rows that another has left open. Use lib/pq v1.12.3 or newer, or pgx", fields)
+		logSharedDriverUnsafe.Log(s.cfg.Inbox.Logger, fields)
 	case unguarded:
-		s.cfg.Inbox.Logger.Info("WARNING: messages share no transaction, because nothing guards these connections: after a deadlock that one of them ignores, the work of the others would be lost. Open the pool by mysqluow.Open", fields)
+		logSharedUnguarded.Log(s.cfg.Inbox.Logger, fields)
 	}
 	return !unfit
 }

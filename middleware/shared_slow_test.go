@@ -113,7 +113,7 @@ func slowAmongOthers(t *testing.T, heeds bool, wait time.Duration) {
 		require.NoError(t, errors.Join(s.deliver(t, h, messages(t, "a slow b")...)...))
 		require.Equal(t, []string{"a slow", "a b", "slow"}, s.runs)
 		require.Equal(t, map[string]time.Duration{"a": wait, "b": wait, "slow": wait + time.Hour}, took)
-		require.Equal(t, 1, s.log.Count("info", "A message has failed in a transaction that it shared", "message_uuid=slow", "longer than 5s"), s.log)
+		require.Equal(t, 1, s.log.Count("info", "A message has failed in a transaction that it shared", "message_uuid=slow", "exceeded the 5s limit"), s.log)
 	})
 }
 

@@ -245,9 +245,9 @@ func TestA9_A21_HandlerEndsWhatOthersShare(t *testing.T) {
 		line   string
 	}{
 		"commits and succeeds":    {(*sql.Tx).Commit, nil, "info", "WARNING: the handler committed the transaction itself"},
-		"commits and fails":       {(*sql.Tx).Commit, errPlanned, "error", "its inbox row is committed with it"},
+		"commits and fails":       {(*sql.Tx).Commit, errPlanned, "error", "The inbox row is committed"},
 		"rolls back and succeeds": {(*sql.Tx).Rollback, nil, "info", "handled by themselves"},
-		"rolls back and fails":    {(*sql.Tx).Rollback, errPlanned, "info", "it is handled by itself, and the others again"},
+		"rolls back and fails":    {(*sql.Tx).Rollback, errPlanned, "info", "in a separate transaction, and the others are retried together"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/logline"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -55,14 +56,14 @@ func (s *sharer) together(members []*member) (left []*member) {
 		}
 		if round == maxRounds || len(t.failed) == 0 {
 			if s.work.Class(err) == dialect.LockTimeout {
-				t.logRolledBack("Messages that shared a transaction are handled by themselves: another delivery has one of them", err)
+				t.logRolledBack(logSharedLockTimeout, err)
 				return append(left, members...)
 			}
-			t.logRolledBack("Messages that shared a transaction are handled by themselves for a while, which is slower", err)
+			t.logRolledBack(logSharingSuspended, err)
 			s.pause(time.Since(began))
 			return append(left, members...)
 		}
-		t.logRolledBack("A message has failed in a transaction that it shared; it is handled by itself, and the others again", err)
+		t.logRolledBack(logSharedMessageFailed, err)
 		members = slices.DeleteFunc(slices.Clone(members), func(m *member) bool {
 			// Also remove duplicates of a failed message, which would fail too.
 			failed := slices.ContainsFunc(t.failed, func(f *member) bool { return f.key.MessageID == m.key.MessageID })
@@ -304,7 +305,7 @@ func (t *sharedTx) settle() (left []*member) {
 }
 
 // logRolledBack logs why a shared transaction was rolled back.
-func (t *sharedTx) logRolledBack(text string, err error) {
+func (t *sharedTx) logRolledBack(line logline.Info, err error) {
 	fields := watermill.LogFields{
 		"consumer": t.members[0].key.Consumer, "messages": len(t.members), "cause": inbox.Clean(err.Error(), shortErrorLength),
 	}
@@ -315,5 +316,5 @@ func (t *sharedTx) logRolledBack(text string, err error) {
 	if len(ids) > 0 {
 		fields["message_uuid"] = strings.Join(ids, ", ")
 	}
-	t.cfg.Inbox.Logger.Info(text, fields)
+	line.Log(t.cfg.Inbox.Logger, fields)
 }

@@ -27,8 +27,8 @@ func skip(msg *message.Message, metrics *telemetry.Inbox, key inbox.Key, firsts 
 		said["first_message_uuid"], said["idempotency_key"], said["tenant"] = first.MessageID, key.IdempotencyKey, key.Tenant
 	}
 	if first.Accepted {
-		logger.Debug("Message is accepted already and will be handled, skipped", said)
+		logDuplicateAccepted.Log(logger, said)
 		return
 	}
-	logger.Debug("Message is handled already, skipped", said)
+	logDuplicateProcessed.Log(logger, said)
 }

@@ -157,7 +157,7 @@ func (u *unitOfWork) once(ctx context.Context, msg *message.Message, asDelivered
 			asDelivered.Restore(msg)
 		}
 		if tries == 2 {
-			u.cfg.Logger.Info("The transaction met another one and is tried again; if this repeats, the handler may be writing past the transaction of uow.Tx", u.fields(msg))
+			logTransactionConflict.Log(u.cfg.Logger, u.fields(msg))
 		}
 		msg.SetContext(ctx)
 		produced, err = next(msg)
@@ -209,11 +209,11 @@ func (u *unitOfWork) fields(msg *message.Message) watermill.LogFields {
 func (u *unitOfWork) wait(ctx context.Context, msg *message.Message, delay time.Duration, err error) bool {
 	now := time.Now()
 	if last := u.logged.Load(); (last == nil || now.Sub(*last) > logEvery) && u.logged.CompareAndSwap(last, &now) {
-		text := "Database is away, the delivery is held and tried again; nothing is lost or counted"
+		line := logDatabaseUnavailable
 		if u.work.Class(err) == dialect.Missing {
-			text = "Tables are missing, the delivery is held and tried again; run the migrations (an in-memory SQLite is one database per connection)"
+			line = logTablesMissing
 		}
-		u.cfg.Logger.Error(text, err, u.fields(msg).Add(watermill.LogFields{"next_try_in": delay.String()}))
+		line.Log(u.cfg.Logger, err, u.fields(msg).Add(watermill.LogFields{"next_try_in": delay.String()}))
 	}
 	return timeutil.Sleep(ctx, delay, u.cfg.Closing)
 }

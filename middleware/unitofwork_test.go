@@ -111,8 +111,8 @@ func TestA5_MessageThatWaitsLongerThanItsTimeout(t *testing.T) {
 			_, err = handler(message.NewMessageWithContext(late, "late", nil))
 			require.ErrorIs(t, err, inbox.ErrInterrupted)
 			require.ErrorIs(t, err, context.DeadlineExceeded)
-			require.ErrorContains(t, err, "its time-out began at the delivery: raise it, or lower the number of messages in flight")
-			require.Equal(t, 1, b.log.Count("error", line, "message_uuid=late", "consumer=", "lower the number"), b.log)
+			require.ErrorContains(t, err, "the timeout starts when the message is delivered, so raise it or reduce the number of messages in flight")
+			require.Equal(t, 1, b.log.Count("error", line, "message_uuid=late", "consumer=", "reduce the number"), b.log)
 		})
 	}
 }

@@ -1,0 +1,229 @@
+package middleware
+
+import (
+	"github.com/watermill-inbox/watermill-inbox/internal/logline"
+	"github.com/watermill-inbox/watermill-inbox/internal/pipeline"
+)
+
+// The message prefixes listed in docs/operations/metrics.md are a stable interface and cannot
+// change. Detail restates them where they are unclear.
+
+// Handler failures and retries.
+var (
+	logRunFailed = logline.Info{
+		Event:   "handler_run_failed",
+		Message: "A try of the handler failed; its work is rolled back",
+		Detail:  "One run of the handler failed. It is retried immediately if the error and the retry limit allow.",
+	}
+	logHandlerFailed = logline.Error{
+		Event:   "handler_failed",
+		Message: "Handler failed; its work is rolled back",
+		Detail:  "The delivery failed and gets no more immediate retries. The message is retried later or dead-lettered.",
+	}
+	logRetryScheduled = logline.Info{
+		Event:   "retry_scheduled",
+		Message: "Message has failed and is tried again later",
+		Detail:  "The message will be retried at next_try_at.",
+	}
+	logTimedOutInQueue = logline.Error{
+		Event:   "delivery_timed_out_before_handler",
+		Message: "Message has waited longer than its time-out allows",
+		Detail:  "The delivery timed out before its handler started. The message will be redelivered.",
+		Remedy:  "Raise the timeout, or reduce the number of messages in flight.",
+	}
+	logFailureNotRecorded = logline.Error{
+		Event:   "failure_count_write_failed",
+		Message: "The failures of a message could not be written",
+		Detail:  "The failure record could not be updated. The message may become dead one delivery earlier or later than configured.",
+		Remedy:  "Check the database.",
+	}
+	logFailedMessageNotStored = logline.Error{
+		Event:   "failed_message_not_stored",
+		Message: "Failed message could not be stored",
+		Detail:  "The message is not acked and will be retried with backoff.",
+		Remedy:  "Check the database and its size limits.",
+	}
+	logOrderingLookupFailed = logline.Error{
+		Event:   "ordering_key_lookup_failed",
+		Message: "Nobody can tell whether an earlier message of the ordering key waits",
+		Detail:  "The lookup for earlier messages with the same ordering key failed. The delivery is held while the lookup is retried.",
+		Remedy:  "Check the database.",
+	}
+	logRetryQueueUnsupported = logline.Info{
+		Event:   "chain_retry_queue_unsupported",
+		Message: "WARNING: the inbox store cannot store failed messages",
+		Detail:  "Policy.Aside and Policy.OrderingKey have no effect.",
+		Remedy:  pipeline.UnwrapRemedy + ".",
+	}
+)
+
+// Dead letters.
+var (
+	logDeadAfterAttempts = logline.Error{
+		Event:   "message_dead_attempts_exhausted",
+		Message: "Message has failed too often and is kept as a dead inbox row",
+		Detail:  "The message has exhausted its attempts and is stored as a dead letter.",
+		Remedy:  "Fix the cause, then replay the message.",
+	}
+	logDeadPermanently = logline.Error{
+		Event:   "message_dead_permanent_error",
+		Message: "Message has failed for good and is kept as a dead inbox row",
+		Detail:  "The message failed with a permanent error and is stored as a dead letter.",
+		Remedy:  "Fix the cause, then replay the message.",
+	}
+	logDeadAfterCrashes = logline.Error{
+		Event:   "message_dead_after_crashes",
+		Message: "Message has ended the process too often and is kept as a dead inbox row",
+		Detail:  "The message has exhausted its attempts, and its last delivery never finished, probably because the process crashed. It is stored as a dead letter.",
+		Remedy:  "Find and fix the cause of the crash, then replay the message.",
+	}
+	logDeadInvalid = logline.Error{
+		Event:   "message_dead_invalid",
+		Message: "Message cannot be handled and is kept as a dead inbox row",
+		Detail:  "The message cannot be decoded, or its ID or idempotency key is missing or invalid. It is stored as a dead letter.",
+		Remedy:  "Fix the producer, the marshaler or the key function; the error shows which.",
+	}
+	logDeadLetterTopic = logline.Error{
+		Event:   "message_to_dead_letter_topic",
+		Message: "Message failed for good and goes to the dead-letter topic",
+		Detail:  "The delivery failed, so the message is being published to the dead-letter topic.",
+		Remedy:  "Fix the cause, then republish the message from the dead-letter topic.",
+	}
+)
+
+// Deduplication. The debug lines are written for every duplicate, so they have no extra fields.
+var (
+	logDuplicateProcessed = logline.Debug{
+		Event:   "duplicate_skipped",
+		Message: "Skipped duplicate of a processed message",
+	}
+	logDuplicateAccepted = logline.Debug{
+		Event:   "duplicate_of_accepted_skipped",
+		Message: "Skipped duplicate of an accepted message",
+	}
+	logFormerNameLookupFailed = logline.Error{
+		Event:   "former_consumer_lookup_failed",
+		Message: "Nobody can tell whether the message was handled under the consumer's former name",
+		Detail:  "The duplicate check under the consumer's former name failed. The delivery is held while the check is retried.",
+		Remedy:  "Check the database.",
+	}
+	logMessageIDChanged = logline.Info{
+		Event:   "middleware_changes_message_id",
+		Message: "WARNING: a middleware changes the message id",
+		Detail:  "Failed messages cannot be stored under their final ID.",
+		Remedy:  "Compute the ID from the delivered message in the MessageID function.",
+	}
+)
+
+// Transactions and outages.
+var (
+	logDatabaseUnavailable = logline.Error{
+		Event:   "database_unavailable",
+		Message: "Database is away, the delivery is held and tried again",
+		Detail:  "The database is unavailable. The delivery is held and retried, and the wait does not count as an attempt.",
+		Remedy:  "Check the database.",
+	}
+	logTablesMissing = logline.Error{
+		Event:   "tables_missing",
+		Message: "Tables are missing, the delivery is held",
+		Detail:  "The delivery is retried until the tables exist.",
+		Remedy:  "Run the migrations. With SQLite, use a file: an in-memory database is separate for each connection.",
+	}
+	logTransactionConflict = logline.Info{
+		Event:   "transaction_conflict",
+		Message: "The transaction met another one and is tried again",
+		Detail:  "The transaction conflicted with another transaction and is being retried.",
+		Remedy:  "If this repeats, check whether the handler writes directly on the pool instead of through uow.Tx.",
+	}
+	logHandlerCommitted = logline.Info{
+		Event:   "handler_committed",
+		Message: "WARNING: the handler committed the transaction itself; the message is handled",
+		Remedy:  "Remove the commit from the handler. The unit of work commits the transaction.",
+	}
+	logHandlerCommittedAndFailed = logline.Error{
+		Event:   "handler_committed_then_failed",
+		Message: "The handler committed the transaction itself and then failed",
+		Detail:  "The inbox row is committed, so redeliveries are skipped and the rest of the handler will never run for this message.",
+		Remedy:  "Complete the remaining work manually, and remove the commit from the handler.",
+	}
+	logJoinedRolledBack = logline.Info{
+		Event:   "joined_transaction_rolled_back",
+		Message: "WARNING: unusable joined transaction was rolled back",
+		Detail:  "The message will be redelivered in a new transaction.",
+	}
+	logJoinedNotHandled = logline.Debug{
+		Event:   "joined_transaction_unusable",
+		Message: "Handler not run: joined transaction is unusable",
+		Detail:  "The transaction is rolled back. The message will be redelivered in a new transaction.",
+	}
+	logHandlerIgnoresContext = logline.Error{
+		Event:   "handler_ignores_cancellation",
+		Message: "Handler goes on although its context has ended",
+		Detail:  "The handler is still running after its context was canceled. The joined transaction is rolled back so that the transport cannot commit partial writes.",
+		Remedy:  "Make the handler return when its context is canceled.",
+	}
+)
+
+// Leased mode.
+var (
+	logLeaseLost = logline.Info{
+		Event:   "handler_lease_lost",
+		Message: "WARNING: lease lost while the handler was running",
+		Detail:  "This delivery does not mark the message as processed, and its outgoing messages are discarded. Another delivery handles the message.",
+		Remedy:  "Raise Lease, or find out why the process or the database stalled.",
+	}
+	logLeaseNotReleased = logline.Error{
+		Event:   "handler_lease_release_failed",
+		Message: "Message could not be freed after its handler failed",
+		Detail:  "The lease could not be released. The message can be retried once the lease has expired.",
+	}
+)
+
+// Shared transactions and batch handlers.
+var (
+	logSharedDriverUnsafe = logline.Info{
+		Event:   "shared_transactions_driver_unsafe",
+		Message: "WARNING: messages share no transaction, because this database driver is unsafe for it",
+		Detail:  "Shared transactions are disabled. With this driver, rows that one handler leaves open would corrupt the next handler's query results.",
+		Remedy:  "Use lib/pq v1.12.3 or newer, or pgx.",
+	}
+	logSharedUnguarded = logline.Info{
+		Event:   "shared_transactions_unguarded",
+		Message: "WARNING: messages share no transaction, because nothing guards these connections",
+		Detail:  "Shared transactions are disabled. On this pool, a handler that ignores a deadlock error would lose the writes of the other messages.",
+		Remedy:  "Open the pool with mysqluow.Open.",
+	}
+	logSharedMessageFailed = logline.Info{
+		Event:   "shared_transaction_message_failed",
+		Message: "A message has failed in a transaction that it shared",
+		Detail:  "The shared transaction was rolled back. The failed message is retried in a separate transaction, and the others are retried together.",
+	}
+	logSharedLockTimeout = logline.Info{
+		Event:   "shared_transaction_lock_timeout",
+		Message: "Messages that shared a transaction are handled by themselves",
+		Detail:  "The shared transaction timed out waiting for a lock, usually because another delivery is handling one of its messages. Each message is retried in a separate transaction.",
+	}
+	logSharingSuspended = logline.Info{
+		Event:   "shared_transactions_suspended",
+		Message: "Messages that shared a transaction are handled by themselves",
+		Detail:  "The shared transaction was rolled back, and each message is retried in a separate transaction. Sharing is suspended for up to a minute, which lowers throughput.",
+		Remedy:  "If this repeats, fix the error in the cause field.",
+	}
+	logBatchRolledBack = logline.Info{
+		Event:   "batch_rolled_back",
+		Message: "Batch is rolled back and its messages are handled one by one",
+		Detail:  "The batch handler is called again for each message, in a separate transaction.",
+	}
+	logBatchCommitted = logline.Info{
+		Event:   "batch_handler_committed",
+		Message: "WARNING: the batch handler committed the transaction itself",
+		Detail:  "The message is processed.",
+		Remedy:  "Remove the commit from the batch handler. The unit of work commits the transaction.",
+	}
+	logBatchCommittedAndFailed = logline.Error{
+		Event:   "batch_handler_committed_then_failed",
+		Message: "The batch function committed the transaction itself and then failed",
+		Detail:  "The inbox row is committed, so redeliveries are skipped and the rest of the batch handler will never run for this message.",
+		Remedy:  "Complete the remaining work manually, and remove the commit from the batch handler.",
+	}
+)
