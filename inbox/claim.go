@@ -2,32 +2,34 @@ package inbox
 
 import "context"
 
-// Claim is the hold that a store has on an accepted or waiting message, which it now delivers itself. The store
-// makes it and knows its own; for everybody else it is opaque. String names the row.
+// Claim is a store's lease on a stored message that the inbox is delivering, such as an accepted
+// message or a delayed retry. It is opaque to all code except the store that created it. String
+// identifies the row.
 type Claim interface{ String() string }
 
 type keyContext struct{}
 
-// delivered is the key of a message, and the UUID that it has.
+// delivered is the context value that holds the key and the UUID of the message being delivered.
 type delivered struct {
 	uuid string
 	key  Key
 }
 
-// WithKey returns a context that says under which key, and which claim, the inbox itself delivers a
-// message. The middlewares take this key for that consumer: what the message says of itself may differ
-// from what it was accepted under.
+// WithKey returns a context that carries the key, including its claim, of a message that the inbox
+// delivers. The middlewares use this key for the key's consumer instead of deriving a key from the
+// message, because a derived key could differ from the key under which the message was accepted.
 func WithKey(ctx context.Context, key Key) context.Context {
 	return WithKeyOf(ctx, key.MessageID, key)
 }
 
-// WithKeyOf is [WithKey] for a message whose UUID is not its id.
+// WithKeyOf is like [WithKey], but for a message whose UUID differs from key.MessageID.
 func WithKeyOf(ctx context.Context, uuid string, key Key) context.Context {
 	return context.WithValue(ctx, keyContext{}, delivered{uuid, key})
 }
 
-// KeyFrom gives the key under which the inbox delivers the message of that UUID to the consumer. An
-// in-process broker may hand a context on with another message, whose key it is not.
+// KeyFrom returns the key that [WithKey] or [WithKeyOf] stored in ctx, and reports whether it was
+// found. The key is returned only if both consumer and uuid match, because an in-process broker can
+// pass the context of one message along with a different message.
 func KeyFrom(ctx context.Context, consumer, uuid string) (Key, bool) {
 	d, found := ctx.Value(keyContext{}).(delivered)
 	if !found || d.key.Consumer != consumer || d.uuid != uuid {
@@ -36,8 +38,9 @@ func KeyFrom(ctx context.Context, consumer, uuid string) (Key, bool) {
 	return d.key, true
 }
 
-// ConsumerFrom gives the consumer to which the inbox delivers the message with that context, or "". The context must be the delivery's own: see
-// [KeyFrom].
+// ConsumerFrom returns the consumer of the key that [WithKey] or [WithKeyOf] stored in ctx, or ""
+// if there is no key. Unlike [KeyFrom], it does not check the message's UUID, so the caller must
+// know that ctx belongs to the current delivery.
 func ConsumerFrom(ctx context.Context) string {
 	d, _ := ctx.Value(keyContext{}).(delivered)
 	return d.key.Consumer

@@ -8,24 +8,27 @@ import (
 	"strings"
 )
 
-// Edit changes a dead message for its replay. Its id, ordering key and topic stay. The inbox computes the idempotency key of a broker's message again.
+// Edit describes the changes to apply to a dead message before it is replayed or requeued. The
+// message keeps its ID, ordering key and topic. If the message reached the inbox from a broker, its
+// idempotency key is recomputed.
 type Edit struct {
-	// Payload takes the place of the message's own, unless it is nil.
+	// Payload replaces the message's payload. Nil leaves the payload unchanged.
 	Payload []byte
-	// Metadata takes the place of all of the message's own, unless it is nil.
+	// Metadata replaces all of the message's metadata. Nil leaves the metadata unchanged.
 	Metadata map[string]string
-	// By names who does it. It is kept with the message as it was. Required.
+	// By names the person who makes the edit. It is stored with the copy of the original message.
+	// It is required and must be a single line.
 	By string
 }
 
 const (
-	// maxEditedPayload is the greatest payload that a store may be told to take.
+	// maxEditedPayload is the highest payload limit that a store can be configured with.
 	maxEditedPayload = 256 << 20
-	// maxEditedMetadata bounds a value, as that of a message that dies.
+	// maxEditedMetadata limits the size of one metadata value, in bytes.
 	maxEditedMetadata = 64 << 10
 )
 
-// Validate reports every fault at once.
+// Validate checks the edit and returns all problems joined in one error.
 func (m Edit) Validate() error {
 	var errs []error
 	if m.Payload == nil && m.Metadata == nil {

@@ -2,32 +2,37 @@ package inbox
 
 import "errors"
 
-// Errors that are not the message's fault. The retry policy and the dead-letter path leave them
-// alone; the broker delivers the message again.
+// Transient errors, which are not caused by the message. They do not count as failed attempts and
+// do not make the message dead. The message is redelivered. See [Transient].
 var (
 	// ErrInFlight is returned while another delivery of the message is being handled.
 	ErrInFlight = errors.New("inbox: another delivery of this message is being handled")
-	// ErrInterrupted is returned when the delivery's context ended or the router closed.
+	// ErrInterrupted is returned when the delivery's context is canceled or times out, or when the
+	// router closes.
 	ErrInterrupted = errors.New("inbox: handling was interrupted")
-	// ErrStore is returned when the inbox itself could not be read or written, so that the handler
-	// has not run.
+	// ErrStore is returned when the inbox could not be read or written. Usually the handler has not
+	// run. In leased mode, the error can also occur after the handler has run, when the message is
+	// marked as processed.
 	ErrStore = errors.New("inbox: the inbox could not be read or written")
-	// ErrPhantom is returned for a delivery without id, payload and metadata: a closing AMQP
-	// channel yields such a thing, nobody sent it.
+	// ErrPhantom is returned for a delivery that has no ID, payload or metadata. An AMQP channel
+	// can produce such an empty delivery while it closes, although no message was sent.
 	ErrPhantom = errors.New("inbox: the delivery is empty, it is no message")
 )
 
-// Errors of a key, which no retry can fix.
+// Errors for an invalid [Key]. Retrying cannot fix them.
 var (
-	// ErrNoMessageID is returned for a message without an id, as foreign producers send it.
+	// ErrNoMessageID is returned for a message without an ID. Producers that do not use Watermill
+	// often send such messages.
 	ErrNoMessageID = errors.New("inbox: the message has no id")
-	// ErrInvalidMessageID is returned for an id that a database cannot keep.
+	// ErrInvalidMessageID is returned for a message ID that cannot be stored; see [TextFault].
 	ErrInvalidMessageID = errors.New("inbox: the message id is invalid")
-	// ErrInvalidKey is returned for a consumer, tenant or idempotency key that a database cannot keep.
+	// ErrInvalidKey is returned for an empty consumer, and for a consumer, tenant or idempotency
+	// key that cannot be stored.
 	ErrInvalidKey = errors.New("inbox: the key is invalid")
 )
 
-// Transient reports whether err is one of the errors that are not the message's fault.
+// Transient reports whether err is a temporary condition that the message did not cause:
+// [ErrInFlight], [ErrLeaseLost], [ErrInterrupted], [ErrStore] or [ErrPhantom].
 func Transient(err error) bool {
 	return errors.Is(err, ErrInFlight) || errors.Is(err, ErrLeaseLost) || errors.Is(err, ErrInterrupted) || errors.Is(err, ErrStore) || errors.Is(err, ErrPhantom)
 }

@@ -2,29 +2,35 @@ package inbox
 
 import "time"
 
-// FailureGroup is a number of messages that have failed for the same reason.
+// FailureGroup summarizes messages that failed with similar errors in one consumer or, in the
+// outbox, for one topic.
 type FailureGroup struct {
-	// Consumer could not handle them. None: they could not be published, to Topic.
+	// Consumer is the consumer that failed to handle the messages. For outbox messages, Consumer is
+	// empty and Topic is the topic to which they could not be published.
 	Consumer, Topic string
-	// Error is what their errors have in common: the first line, with # for each number and id, and what a heading has below it. A long one lacks
-	// its middle.
+	// Error is the pattern that the errors share: their first line, with # in place of each number
+	// and ID. If the first line ends with a colon, the line or list below it is included. A long
+	// pattern is shortened in the middle.
 	Error string
-	// Dead messages have no next try of their own, Failing ones have.
+	// Dead is the number of dead messages in the group, and Failing is the number of retrying
+	// messages.
 	Dead, Failing int
-	// First and Last are when the first and the last of them failed.
+	// First and Last are the times of the earliest and the latest failure in the group.
 	First, Last time.Time
-	// MessageID, Seq and LastError are those of the last one. Seq is 0 where it has no row of its own.
+	// MessageID, Seq and LastError describe the message that failed most recently. Seq is its row
+	// number. Seq is 0 for a retrying inbox message.
 	MessageID string
 	Seq       int64
 	LastError string
 }
 
-// Failures are the groups of failed messages, the largest first.
+// Failures holds groups of failed messages, largest group first.
 type Failures struct {
 	Groups []FailureGroup
-	// MoreDead and MoreFailing say that there are more of these than were read: the groups are those of the latest ones.
+	// MoreDead and MoreFailing report that the store reached its limit while reading dead or
+	// retrying messages, respectively. The groups may then cover only some of those messages.
 	MoreDead, MoreFailing bool
 }
 
-// More reports whether there are more failed messages than were read.
+// More reports whether the groups may be incomplete because the store reached a read limit.
 func (f Failures) More() bool { return f.MoreDead || f.MoreFailing }

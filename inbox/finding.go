@@ -6,20 +6,24 @@ import (
 	"time"
 )
 
-// Lookup names the message of which Find of a store tells what became of it: by its id, or by its idempotency key.
+// Lookup selects the message that a store's Find method searches for. Set either MessageID or
+// IdempotencyKey.
 type Lookup struct {
-	// MessageID is the message's own id.
+	// MessageID selects the message with this ID.
 	MessageID string
-	// IdempotencyKey, with its Tenant, finds the message that came first under an idempotency key, where MessageID is empty.
+	// IdempotencyKey and Tenant select the first message that used this idempotency key within the
+	// tenant.
 	IdempotencyKey, Tenant string
-	// Consumer, unless empty, is the only one that is asked for. The outbox knows none.
+	// Consumer restricts the search to one consumer. Empty means all consumers. The outbox ignores
+	// this field.
 	Consumer string
-	// Latest bounds how many messages are looked through for a key that none holds any more: the latest that died, and as many that wait for
-	// their next try. 0: all of them.
+	// Latest limits the scan that is needed when no inbox row holds IdempotencyKey. The inbox then
+	// examines at most this many of the most recent dead messages, and at most this many messages
+	// in retry queues. Zero means no limit.
 	Latest int
 }
 
-// Validate reports every fault of the lookup at once.
+// Validate checks the lookup and returns all problems joined in one error.
 func (l Lookup) Validate() error {
 	var errs []error
 	switch {
@@ -41,58 +45,73 @@ func (l Lookup) Validate() error {
 	return errors.Join(errs...)
 }
 
-// State is what became of a message, for one consumer or on its way to one topic.
+// State is the state of a message in one consumer's inbox, or in the outbox for one topic.
 type State string
 
-// The states that Find tells apart.
+// The states that Find reports.
 const (
-	// StateHandled messages are done: a redelivery is skipped. Where only the message itself is still kept the finding has its number, and a
-	// redelivery is handled again.
+	// StateHandled means that the message is processed, so a redelivery is skipped. If
+	// [Finding.Seq] is not 0, only the stored message remains: its inbox row has been deleted, and
+	// a redelivery is handled again.
 	StateHandled State = "handled"
-	// StateAccepted messages wait in the inbox for their first try, or are replayed.
+	// StateAccepted means that the message is pending or scheduled in the inbox. It was accepted or
+	// replayed, and has not failed since.
 	StateAccepted State = "accepted"
-	// StateRunning messages are being handled under a lease. A transaction that handles one is not seen before its end.
+	// StateRunning means that the message is being handled under a lease. A broker's message that
+	// is being handled in a transaction has no lease, and its inbox row is not visible until that
+	// transaction commits.
 	StateRunning State = "running"
-	// StateWaiting messages have failed, or stand behind one that has, and wait in the inbox for their next try.
+	// StateWaiting means that the message is retrying: it has failed, and the inbox stores it for a
+	// delayed retry. If [Finding.Attempts] is 0, the message has not failed, but is blocked behind
+	// an earlier message with the same ordering key.
 	StateWaiting State = "waiting"
-	// StateFailing messages have failed, and come again from their broker.
+	// StateFailing means that the message is retrying through its broker: it has failed, and the
+	// broker is expected to redeliver it.
 	StateFailing State = "failing"
-	// StateDead messages could not be handled, or published.
+	// StateDead means that the message is a dead letter: handling or publishing it has failed
+	// permanently or has exhausted its attempts.
 	StateDead State = "dead"
-	// StateStaged messages wait in the outbox.
+	// StateStaged means that the message is pending, scheduled or retrying in the outbox.
 	StateStaged State = "staged"
-	// StatePublishing messages are held by a forwarder.
+	// StatePublishing means that the outbox message is running: a forwarder has leased it.
 	StatePublishing State = "publishing"
-	// StatePublished messages have reached the broker.
+	// StatePublished means that the broker has accepted the outbox message.
 	StatePublished State = "published"
-	// StateEdited messages went again with another payload or other metadata. The finding's number is that of the copy as it was.
+	// StateEdited marks the saved original of a message that was edited and then replayed or
+	// requeued. [Finding.Seq] is the row number of the original.
 	StateEdited State = "edited"
 )
 
-// Finding is what a store knows of one message: String says it in a sentence.
+// Finding describes the state of one message for one consumer, or in the outbox for one topic.
+// [Finding.String] formats it as a sentence.
 type Finding struct {
 	State State
-	// Consumer has taken the message. None: it is in the outbox.
+	// Consumer is the consumer that received the message. It is empty for an outbox message.
 	Consumer         string
 	Topic, MessageID string
-	// Tenant and IdempotencyKey are the message's idempotency key, if it has one.
+	// Tenant and IdempotencyKey identify the message's idempotency key, if it has one.
 	Tenant, IdempotencyKey string
-	// Seq is the number of the message's row in its box; 0: it has none, as what a broker has delivered and was handled.
+	// Seq is the row number of the stored message or outbox message. It is 0 if the finding does
+	// not come from such a row, for example for a processed message that has an inbox row.
 	Seq int64
-	// At is when the message came into its state. For one that waits it is the time from which it is due.
+	// At is the time at which the message entered its state, with two exceptions. For an unfinished
+	// message that has a row number, it is the due time. For [StateFailing], it is the time of the
+	// last failure.
 	At time.Time
-	// Until is the end of the lease under which the message is held.
+	// Until is the time at which the lease of a running message expires.
 	Until time.Time
-	// Now is the database's time, by which the others are to be read.
+	// Now is the database's time when the finding was read. Compare At and Until with Now rather
+	// than with the local clock.
 	Now time.Time
-	// Attempts is how many deliveries, or publications, have failed, and LastError why the last one did.
+	// Attempts is the number of failed deliveries or rejected publish attempts. LastError is the
+	// error of the most recent failure.
 	Attempts  int
 	LastError string
-	// By is who sent an edited message again.
+	// By names the person who edited the message. It is set only for [StateEdited].
 	By string
 }
 
-// String says what became of the message, in one sentence with times in UTC.
+// String describes the finding in one sentence, with times in UTC.
 func (f Finding) String() string {
 	switch f.State {
 	case StateHandled:
@@ -142,7 +161,7 @@ func (f Finding) String() string {
 	return fmt.Sprintf("in the unknown state %q", Clean(string(f.State), 64))
 }
 
-// waits says since or until when a message waits.
+// waits describes the due time.
 func (f Finding) waits(purpose string) string {
 	if f.At.After(f.Now) {
 		return fmt.Sprintf("waits %s until %s", purpose, clock(f.At))
@@ -150,7 +169,7 @@ func (f Finding) waits(purpose string) string {
 	return fmt.Sprintf("waits %s since %s", purpose, clock(f.At))
 }
 
-// reason is the last error, short enough for a sentence.
+// reason returns the last error, truncated to fit in a sentence.
 func (f Finding) reason() string {
 	const bound = 300
 	if f.LastError == "" {

@@ -5,22 +5,24 @@ import (
 	"sync"
 )
 
-// First is the message for which a delivery is skipped: an earlier delivery of the same one, or another message with the same
-// idempotency key.
+// First identifies the original message of which a delivery is a duplicate. The original is either
+// an earlier delivery with the same ID or another message with the same idempotency key.
 type First struct {
-	// MessageID is its id, where the store knows it.
+	// MessageID is the ID of the original. It is empty if the store does not know the ID.
 	MessageID string
-	// Accepted says that it is not handled yet, but waits in the inbox, which will deliver it.
+	// Accepted reports that the original is an accepted message that is not processed yet. The
+	// inbox will deliver it.
 	Accepted bool
 }
 
-// Firsts are the messages for which deliveries are skipped.
+// Firsts collects the original message for each duplicate that a store detects. See [WithFirsts].
 type Firsts struct {
-	mu          sync.Mutex // stores may be asked at once with the context of one delivery
+	mu          sync.Mutex // several stores may use one delivery's context concurrently
 	byMessageID map[string]First
 }
 
-// Of gives the one for which the delivery of a message is skipped.
+// Of returns the original of the duplicate that has the given ID. It returns the zero value if no
+// store has recorded an original.
 func (f *Firsts) Of(messageID string) First {
 	if f == nil {
 		return First{}
@@ -32,7 +34,8 @@ func (f *Firsts) Of(messageID string) First {
 
 type firstsKey struct{}
 
-// firstsContext is one allocation for both: each delivery has one.
+// firstsContext holds the context and its Firsts in one allocation, because every delivery creates
+// both.
 type firstsContext struct {
 	context.Context
 	firsts Firsts
@@ -45,13 +48,15 @@ func (c *firstsContext) Value(key any) any {
 	return c.Context.Value(key)
 }
 
-// WithFirsts returns a context with which a store says why its answer is [Duplicate], and where it says so.
+// WithFirsts returns a derived context and an empty [Firsts]. When a store is called with that
+// context and returns [Duplicate], it records the original message in the Firsts.
 func WithFirsts(ctx context.Context) (context.Context, *Firsts) {
 	c := &firstsContext{Context: ctx}
 	return c, &c.firsts
 }
 
-// TellFirst is for stores: it says why the answer for a key is [Duplicate], if somebody wants to know.
+// TellFirst records first as the original message of which key is a duplicate. Stores call it when
+// they return [Duplicate]. It does nothing unless ctx derives from [WithFirsts].
 func TellFirst(ctx context.Context, key Key, first First) {
 	f, _ := ctx.Value(firstsKey{}).(*Firsts)
 	if f == nil {

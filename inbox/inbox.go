@@ -1,18 +1,23 @@
-// Package inbox holds what the middlewares and the stores say to each other. A service meets little of it:
-//   - the errors with which a delivery is refused, such as [ErrInFlight]; [Transient] tells them from those that are the message's fault;
-//   - [Lookup] and [Finding], which say what became of a message, and [Failures], which groups those that have failed;
-//   - [Edit], for a dead message that is changed before it goes again.
+// Package inbox defines the types and errors that the middlewares and the stores share. It imports
+// only the standard library.
 //
-// It imports nothing but the standard library.
+// Applications need only a few of them:
+//   - Errors such as [ErrInFlight] explain why a delivery was not processed. [Transient] identifies
+//     the errors that the message did not cause.
+//   - [Lookup] and [Finding] are the query and the result of a search for a message.
+//   - [Failures] groups failed messages by error.
+//   - [Edit] describes changes to a dead message before it is replayed.
 //
-// # For stores
+// # Implementing a store
 //
-// A store of your own answers with an [Outcome] for a [Key], and takes a [Failure], a [Postponed] or a [Dead] message. The rest is for those of this
-// library, and for what stands between them and the handler:
-//   - [Key.Validate], [TextFault] and [Clean] are the bounds of what every database can keep;
-//   - [WithKey], [WithKeyOf], [KeyFrom] and [ConsumerFrom] carry the key, with its [Claim], of a message that the inbox delivers itself;
-//   - [WithFirsts] and [TellFirst] carry back why a message is a [Duplicate];
-//   - [Lease] holds a message that is handled outside of a transaction.
+// A custom store returns an [Outcome] for each [Key], and records [Failure], [Postponed] and [Dead]
+// values. The remaining declarations support this library's own stores and middlewares:
+//   - [Key.Validate], [TextFault] and [Clean] enforce the text limits that all supported databases
+//     share.
+//   - [WithKey], [WithKeyOf], [KeyFrom] and [ConsumerFrom] pass the key and the [Claim] of a
+//     message that the inbox delivers through its context.
+//   - [WithFirsts] and [TellFirst] report the original message of a [Duplicate].
+//   - [Lease] reserves a message that is handled outside a transaction.
 package inbox
 
 import (
@@ -21,81 +26,89 @@ import (
 	"unicode/utf8"
 )
 
-// MaxID is the greatest length, in bytes, of a message id, a consumer's name, a tenant and an
+// MaxID is the maximum length, in bytes, of a message ID, a consumer name, a tenant and an
 // idempotency key.
 const MaxID = 255
 
-// Key identifies a message for one consumer. Everything is compared byte by byte.
+// Key identifies a message for one consumer, and is the basis of deduplication. Its strings are
+// compared byte by byte.
 type Key struct {
-	// Consumer is the stable name of the handler: renaming it makes it a new consumer, which
-	// handles every message anew.
+	// Consumer is the name under which the inbox deduplicates, usually the handler's name. It must
+	// be stable: a new name is a new consumer, which does not recognize messages that were
+	// processed under the old name.
 	Consumer string
-	// MessageID is the message's own id.
+	// MessageID is the ID of the message.
 	MessageID string
-	// IdempotencyKey, unless empty, is a second identity, which the business knows: another message
-	// with the same consumer, tenant and key is a duplicate.
+	// IdempotencyKey is an optional business identifier, such as an order number. Another message
+	// with the same consumer, tenant and idempotency key is a duplicate, even if its ID differs.
 	IdempotencyKey string
-	// Tenant scopes IdempotencyKey. No tenant is the tenant "".
+	// Tenant is the scope of IdempotencyKey. The empty string is a tenant like any other.
 	Tenant string
-	// Claim, unless nil, is the hold under which the inbox itself delivers the message; see [WithKey].
+	// Claim is the lease under which the inbox delivers an accepted message; see [WithKey]. It is
+	// nil for other deliveries.
 	Claim Claim
 }
 
-// Dead is a message that could not be handled and is kept with the reason.
+// Dead is a dead letter: a message that could not be handled and is stored with its error.
 type Dead struct {
 	Consumer, MessageID string
-	// Tenant and IdempotencyKey are the message's idempotency key, if it has one.
+	// Tenant and IdempotencyKey identify the message's idempotency key, if it has one.
 	Tenant, IdempotencyKey string
-	// Topic is where the message came from.
+	// Topic is the topic from which the message was received.
 	Topic    string
 	Payload  []byte
 	Metadata map[string]string
-	// Error says why it could not be handled. Stores clean it and cut it.
+	// Error is the reason why the message could not be handled. Stores sanitize and truncate it.
 	Error string
-	// Attempts is how many deliveries failed.
+	// Attempts is the number of failed deliveries.
 	Attempts int
 }
 
-// Failure is a delivery that failed, or has begun.
+// Failure describes a failed delivery for a store to count. A delivery can also be counted in
+// advance, when it starts, so that a crash counts as a failure.
 type Failure struct {
 	Consumer, MessageID string
-	// Topic is where the message came from.
+	// Topic is the topic from which the message was received.
 	Topic string
-	// Error says why. Stores clean it and cut it.
+	// Error is the reason for the failure. Stores sanitize and truncate it.
 	Error string
-	// Counted says that the delivery was counted when it began.
+	// Counted reports that the delivery was already counted when it started, so the store must not
+	// count it again.
 	Counted bool
 }
 
-// Postponed is a message whose delivery has failed, to be handled again after a pause.
+// Postponed is a message to store for a delayed retry after its delivery has failed.
 type Postponed struct {
-	// Key is the message's, as its delivery had it.
+	// Key is the key that the delivery used.
 	Key Key
-	// UUID, Topic, Payload and Metadata are the message as it was delivered.
+	// UUID, Topic, Payload and Metadata hold the message in the form in which it was delivered.
 	UUID, Topic string
 	Payload     []byte
 	Metadata    map[string]string
-	// OrderingKey, unless empty, makes later messages of that key wait for this one.
+	// OrderingKey is optional. Later messages with the same ordering key are blocked until this
+	// message is processed or dead.
 	OrderingKey string
-	// Error says why the delivery failed. Stores clean it and cut it.
+	// Error is the reason why the delivery failed. Stores sanitize and truncate it.
 	Error string
-	// Counted says that the delivery was counted when it began.
+	// Counted reports that the delivery was already counted when it started, so the store must not
+	// count it again.
 	Counted bool
 }
 
-// Outcome is what the inbox answers to a delivery.
+// Outcome is the result of checking a delivery against the inbox.
 type Outcome int
 
 const (
-	// Fresh means that the consumer has not handled the message: run the handler.
+	// Fresh means that the consumer has not processed the message. Run the handler.
 	Fresh Outcome = iota
-	// Duplicate means that it has: acknowledge and skip.
+	// Duplicate means that the consumer has already processed or accepted the message. Ack the
+	// delivery without running the handler.
 	Duplicate
 	// InFlight means that another delivery of the message is being handled right now.
 	InFlight
 )
 
-// String gives the outcome's name as logs show it.
+// String returns the name of the outcome as it appears in logs.
 func (o Outcome) String() string {
 	switch o {
 	case Fresh:
@@ -108,7 +121,9 @@ func (o Outcome) String() string {
 	return fmt.Sprintf("Outcome(%d)", int(o))
 }
 
-// Validate checks every part of the key against the bounds that all databases share.
+// Validate checks that the key has a message ID and a consumer, and that every supported database
+// can store its strings. The error wraps [ErrNoMessageID], [ErrInvalidMessageID] or
+// [ErrInvalidKey].
 func (k Key) Validate() error {
 	if k.MessageID == "" {
 		return fmt.Errorf("%w; fix its sender, or name another source of the id in MessageID", ErrNoMessageID)
@@ -129,8 +144,9 @@ func (k Key) Validate() error {
 	return nil
 }
 
-// TextFault returns why text cannot be stored, or "" if it can: more than bound bytes, invalid UTF-8, or a NUL, which
-// Postgres refuses.
+// TextFault validates text for storage. It returns a description of the problem, or "" if there is
+// none. Text is invalid if it is longer than bound bytes, is not valid UTF-8, or contains a NUL
+// byte, which PostgreSQL rejects.
 func TextFault(text string, bound int) string {
 	switch {
 	case len(text) > bound:
@@ -143,8 +159,9 @@ func TextFault(text string, bound int) string {
 	return ""
 }
 
-// Clean makes text from outside fit to be stored, logged or sent in a header: valid UTF-8, without
-// NUL, at most bound bytes and an ellipsis.
+// Clean sanitizes untrusted text so that it can be stored, logged or sent in a header. It replaces
+// invalid UTF-8 and NUL bytes with "?". If text is longer than bound bytes, Clean truncates it to
+// that length and appends an ellipsis.
 func Clean(text string, bound int) string {
 	cut := text
 	if len(cut) > bound {

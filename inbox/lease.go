@@ -5,15 +5,17 @@ import (
 	"time"
 )
 
-// ErrLeaseLost is returned when a message in leased mode is no longer this delivery's: its lease ran
-// out, and another delivery has taken it over or may have. It is not the message's fault.
+// ErrLeaseLost is returned in leased mode when a delivery no longer holds the lease on its message.
+// The lease has expired, and another delivery may have taken over the message. The error is
+// transient; see [Transient].
 var ErrLeaseLost = errors.New("inbox: the lease of the message is lost; another delivery has taken it over")
 
-// Lease is the hold of a delivery on a message that is handled outside of a transaction.
+// Lease is a delivery's time-limited reservation of a message that is handled outside a
+// transaction.
 type Lease struct {
-	// Receipt is opaque and fresh for every hold. Keep it out of logs.
+	// Receipt is the lease token. It is opaque and unique to each lease. Do not log it.
 	Receipt string
-	// Left is how long another delivery still holds the message, by the database's clock, where the
-	// outcome is [InFlight]; 0 when that is not known.
+	// Left is the time that remains on another delivery's lease, by the database's clock. It is set
+	// only if the outcome is [InFlight], and is 0 if the time is unknown.
 	Left time.Duration
 }

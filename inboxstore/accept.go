@@ -13,16 +13,21 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// Accept writes messages into the inbox, in the unit of work of ctx, and returns one result for each,
-// in the order given. Without a unit of work it returns uow.ErrNoTransaction. They are handled later,
-// by a [Subscriber] or by the router's handler of that consumer.
+// Accept stores messages in the durable inbox, in the unit of work of ctx. A [Subscriber] or the
+// router delivers them later to the handler of their consumer. Accept returns one result per
+// envelope, in the same order, or [uow.ErrNoTransaction] if ctx has no unit of work.
 //
-// A message that the consumer has already, by id or by tenant and idempotency key, is no error, and
-// at Read Committed leaves the transaction usable; above it, one that was committed after the
-// transaction's snapshot is a serialization failure. A later envelope that repeats an earlier one
-// reports the earlier one. Everything is checked before anything is written; see
-// outboxstore.ErrInvalid. Any number of envelopes may be given. Of two transactions that accept the
-// same message at a time, the second one waits for the end of the first, at most [LockWait].
+// There is no limit on the number of envelopes. All of them are validated before any is written;
+// see [outboxstore.ErrInvalid].
+//
+// A duplicate, by ID or by tenant and idempotency key, is not an error: its outcome is
+// [AlreadyAccepted]. This includes an envelope that duplicates an earlier envelope of the same
+// call. At Read Committed, a duplicate leaves the transaction usable. At higher isolation levels,
+// Accept returns a serialization failure if the original was committed after the transaction took
+// its snapshot.
+//
+// If two transactions accept the same message concurrently, the second waits for the first to end,
+// for at most [LockWait].
 func (s *Store) Accept(ctx context.Context, envelopes ...Envelope) ([]Result, error) {
 	if _, err := s.conn(ctx); err != nil {
 		return nil, err
@@ -30,9 +35,11 @@ func (s *Store) Accept(ctx context.Context, envelopes ...Envelope) ([]Result, er
 	return accept(ctx, s, envelopes)
 }
 
-// AcceptTx is [Store.Accept] in a transaction that the caller owns, such as a *sql.Tx. It is never
-// committed here; when it fails, only its own rows are taken back. A subscriber of this process is
-// not woken by the caller's commit, it finds the messages at its next poll.
+// AcceptTx is like [Store.Accept], but uses a transaction that the caller owns, such as a *sql.Tx.
+// It never commits the transaction. If AcceptTx fails, only the rows that it wrote are rolled back.
+//
+// The caller's commit does not wake subscribers in this process. They find the messages when they
+// next poll.
 func (s *Store) AcceptTx(ctx context.Context, tx any, envelopes ...Envelope) (results []Result, err error) {
 	if err := s.Validate(); err != nil {
 		return nil, err
@@ -44,8 +51,9 @@ func (s *Store) AcceptTx(ctx context.Context, tx any, envelopes ...Envelope) (re
 	return results, err
 }
 
-// AcceptOwn is [Store.Accept] in a transaction of its own, whatever ctx carries: the messages are
-// committed when it returns nil. It runs anew after a serialization failure or a deadlock.
+// AcceptOwn is like [Store.Accept], but uses a new transaction, even if ctx carries a unit of work.
+// The messages are committed if the error is nil. The transaction is retried after a serialization
+// failure or a deadlock.
 func (s *Store) AcceptOwn(ctx context.Context, envelopes ...Envelope) (results []Result, err error) {
 	err = s.own(ctx, func(ctx context.Context) error {
 		results, err = s.Accept(ctx, envelopes...)
@@ -57,7 +65,7 @@ func (s *Store) AcceptOwn(ctx context.Context, envelopes ...Envelope) (results [
 	return results, nil
 }
 
-// Acceptor is an inbox that accepts messages: *Store or *Memory.
+// Acceptor is a store with a durable inbox. It is implemented by [*Store] and [*Memory].
 type Acceptor interface {
 	Accept(ctx context.Context, envelopes ...Envelope) ([]Result, error)
 	AcceptOwn(ctx context.Context, envelopes ...Envelope) ([]Result, error)
@@ -66,7 +74,7 @@ type Acceptor interface {
 	acceptor
 }
 
-// checkStore reports the faults of the store that a subscriber, publisher or webhook is to work on.
+// checkStore validates the store that was passed to a subscriber, publisher or webhook.
 func checkStore(store Acceptor, whose string) error {
 	if store == nil {
 		return fmt.Errorf("inboxstore: the %s's store is nil; pass inboxstore.New(work)", whose)
@@ -74,9 +82,9 @@ func checkStore(store Acceptor, whose string) error {
 	return store.Validate()
 }
 
-// acceptor has the accepted messages of one consumer.
+// acceptor is the internal interface to the stored messages of a Store or Memory.
 type acceptor interface {
-	origin() any // what tells its rows from another store's
+	origin() any // equal for stores that are known to share their rows
 	checkStored(envelopes []outboxstore.Envelope) error
 	appendStored(ctx context.Context, consumer string, envelopes []outboxstore.Envelope) ([]outboxstore.Result, error)
 	openQueue(consumer string) outboxstore.Source
@@ -89,7 +97,8 @@ type acceptor interface {
 	lifecycle() lifecycle
 }
 
-// lifecycle has the exported transitions. They are not part of acceptor, which would add them to Acceptor.
+// lifecycle holds the exported transition methods. They are not part of acceptor, because that
+// would add them to the public Acceptor interface.
 type lifecycle interface {
 	Postpone(ctx context.Context, p inbox.Postponed, pause func(attempts int) time.Duration) (int, time.Duration, error)
 	Bury(ctx context.Context, d inbox.Dead) error
@@ -140,14 +149,14 @@ func result(consumer string, r outboxstore.Result) Result {
 	outcome := Accepted
 	if r.Outcome != outboxstore.Enqueued {
 		outcome = AlreadyAccepted
-		msg := r.Envelope.Message.Copy() // it can be the caller's message
+		msg := r.Envelope.Message.Copy() // the original may be the caller's message
 		rowformat.Decode(consumer, msg)
 		msg.UUID, r.Envelope.Message = r.Envelope.Message.UUID, msg
 	}
 	return Result{Outcome: outcome, Envelope: Envelope{Consumer: consumer, Envelope: r.Envelope}, Seq: r.Seq, Conflict: r.Conflict}
 }
 
-// identityOnly is the result for a duplicate whose payload is not stored.
+// identityOnly returns the result for a duplicate whose original payload is not stored.
 func identityOnly(key inbox.Key) outboxstore.Result {
 	return outboxstore.Result{Outcome: outboxstore.AlreadyEnqueued, Envelope: outboxstore.Envelope{
 		Message: message.NewMessage(key.MessageID, nil), Tenant: key.Tenant, IdempotencyKey: key.IdempotencyKey,

@@ -9,27 +9,30 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
-// Envelope is a message for one consumer, to be accepted now and handled later. Only Consumer and
-// Message are required; the bounds are those of package outboxstore. Topic says where the message
-// came from, for the handler and for operators; by default it is the consumer's name. Consumer and
-// message id are its identity.
+// Envelope is a message to store in the durable inbox for one consumer. The consumer and the
+// message ID together identify it. Only Consumer and Message are required. The size limits of
+// [outboxstore.Envelope] apply.
+//
+// Topic tells the handler and operators where the message came from. It defaults to the consumer's
+// name.
 type Envelope struct {
-	// Consumer is the name of the handler that the message is for.
+	// Consumer is the consumer that will handle the message, usually the handler's name.
 	Consumer string
 	outboxstore.Envelope
 }
 
-// Outcome is what became of an envelope.
+// Outcome indicates whether an envelope was stored or was a duplicate.
 type Outcome int
 
 const (
-	// Accepted means that the message is new. It is there once the transaction is committed.
+	// Accepted means that the message is new. It is stored when the transaction commits.
 	Accepted Outcome = iota + 1
-	// AlreadyAccepted means that the consumer has the message already: accepted before, retrying, or handled.
+	// AlreadyAccepted means that the message is a duplicate: the consumer has already accepted or
+	// processed it, or is retrying it.
 	AlreadyAccepted
 )
 
-// String gives the outcome's name as logs show it.
+// String returns the name of the outcome as it appears in logs.
 func (o Outcome) String() string {
 	switch o {
 	case Accepted:
@@ -40,21 +43,25 @@ func (o Outcome) String() string {
 	return fmt.Sprintf("Outcome(%d)", int(o))
 }
 
-// Result says what became of one envelope.
+// Result is the result of accepting one envelope.
 type Result struct {
 	Outcome Outcome
-	// Envelope is the one that was stored first. When it is new, this is the one given, with its own
-	// Message. Of a message that a broker delivered, or that was handled so long ago that its copy
-	// is purged, only identity is known, and Seq is 0.
+	// Envelope is the stored envelope. For a new message, it is the envelope that was passed in,
+	// with the same Message pointer. For a duplicate, it is the original.
+	//
+	// The original is not available if it was processed directly from a broker or its stored copy
+	// has been purged. Envelope then holds only the consumer, ID, tenant and idempotency key, and
+	// Seq is 0.
 	Envelope Envelope
-	// Seq is the row's number: messages of one ordering key are handled in its order.
+	// Seq is the row number. Messages with the same ordering key are handled in Seq order.
 	Seq int64
-	// Conflict is true when the stored message has another payload, although it has the same id, or
-	// the same tenant and idempotency key.
+	// Conflict reports that the message is a duplicate whose payload differs from the stored
+	// original.
 	Conflict bool
 }
 
-// checkConsumers reports every envelope whose consumer cannot be kept.
+// checkConsumers returns an error for each envelope whose consumer name is invalid, joined into
+// one.
 func checkConsumers(envelopes []Envelope) error {
 	var errs []error
 	for i, e := range envelopes {
@@ -65,8 +72,9 @@ func checkConsumers(envelopes []Envelope) error {
 	return errors.Join(errs...)
 }
 
-// byConsumer gives the slots of each consumer. The consumers are sorted, and so are the rows of each
-// as they are inserted: two batches in opposite order cannot wait for each other.
+// byConsumer returns the sorted consumer names and the envelope indexes for each consumer. Each
+// consumer's rows are also sorted when they are inserted. The consistent order prevents a deadlock
+// between calls that pass the same envelopes in different orders.
 func byConsumer(envelopes []Envelope) (consumers []string, slots map[string][]int) {
 	slots = map[string][]int{}
 	for i, e := range envelopes {

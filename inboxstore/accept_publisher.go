@@ -12,21 +12,29 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// PublisherConfig configures a publisher.
+// PublisherConfig configures [NewPublisher].
 type PublisherConfig struct {
-	// Consumers gives the consumers of a topic. A topic without any is an error, because its messages
-	// would vanish. Default: the topic is the name of its one consumer.
+	// Consumers maps each topic to the consumers that receive its messages. Publishing to a topic
+	// without consumers is an error, because the messages would be lost.
+	//
+	// If Consumers is nil, each topic has one consumer, whose name is the topic.
 	Consumers map[string][]string
-	// Own commits messages in a transaction of the publisher's own where a message's context carries
-	// no unit of work, as the forwarder of an outbox needs it. Default: that is uow.ErrNoTransaction.
+	// Own makes the publisher commit a message in a new transaction if the message's context
+	// carries no unit of work. Set it when an outbox forwarder uses the publisher.
+	//
+	// By default, publishing without a unit of work returns [uow.ErrNoTransaction].
 	Own bool
 }
 
-// NewPublisher makes a message.Publisher that accepts, so that the inbox can stand in for a broker: each
-// message goes to every consumer of its topic, in the unit of work of the message's own context. One
-// that is there already is no error, unless its payload is another: that is outboxstore.ErrConflict.
-// Close does nothing. It is safe for concurrent use as far as the messages belong to different units
-// of work.
+// NewPublisher returns a Watermill publisher that writes to the durable inbox, so that the inbox
+// can replace a broker. Publish accepts each message for every consumer of its topic, in the unit
+// of work of the message's context.
+//
+// A duplicate is not an error, unless its payload differs from the stored message. Publish then
+// returns [outboxstore.ErrConflict].
+//
+// The publisher is safe for concurrent use if the messages belong to different units of work. Its
+// Close method does nothing.
 func NewPublisher(store Acceptor, cfg PublisherConfig) (message.Publisher, error) {
 	errs := []error{checkStore(store, "publisher")}
 	for topic, consumers := range cfg.Consumers {
@@ -47,7 +55,7 @@ type publisher struct {
 	cfg   PublisherConfig
 }
 
-// Publish is of Watermill's Publisher.
+// Publish implements [message.Publisher].
 func (p publisher) Publish(topic string, messages ...*message.Message) error {
 	consumers := []string{topic}
 	if p.cfg.Consumers != nil {
@@ -84,5 +92,5 @@ func (p publisher) accept(ctx context.Context, envelopes []Envelope) ([]Result, 
 	return results, err
 }
 
-// Close does nothing: the store holds nothing open.
+// Close does nothing, because the publisher holds no resources.
 func (publisher) Close() error { return nil }

@@ -11,12 +11,13 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
-// queues are the accepted messages, a queue a consumer, on the machinery of the outbox.
+// queues holds the accepted messages in one queue per consumer. The queues reuse the implementation
+// of the outbox.
 type queues struct {
-	any *outboxstore.Store // of no consumer
+	any *outboxstore.Store // not scoped to a consumer
 
 	mu   sync.Mutex
-	subs map[string]*outboxstore.Store // of the consumers that have subscribed in this process
+	subs map[string]*outboxstore.Store // queues of the consumers that have subscribed in this process
 }
 
 func (s *Store) openQueues() error {
@@ -26,8 +27,9 @@ func (s *Store) openQueues() error {
 	return s.stored.any.Validate()
 }
 
-// queue gives the queue of a consumer. Only those of subscribers are remembered, because only they
-// have somebody to wake; consumers' names may come from outside.
+// queue returns the queue of a consumer. Only queues with subscribers are cached, because only they
+// need wake-ups. Caching every queue could use unlimited memory, since consumer names may come from
+// external input.
 func (q *queues) queue(consumer string) *outboxstore.Store {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -37,7 +39,7 @@ func (q *queues) queue(consumer string) *outboxstore.Store {
 	return q.any.Scope(consumer)
 }
 
-// subscribed gives the queue of a consumer, and remembers it.
+// subscribed returns the queue of a consumer and caches it.
 func (q *queues) subscribed(consumer string) *outboxstore.Store {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -47,8 +49,9 @@ func (q *queues) subscribed(consumer string) *outboxstore.Store {
 	return q.subs[consumer]
 }
 
-// wakeAccepted makes the subscribers of a consumer in this process look at once: messages have become
-// due that were not accepted here, such as dead ones that are replayed.
+// wakeAccepted makes the consumer's subscribers in this process poll for accepted messages
+// immediately. It is needed when messages become due without a call to Accept, for example after a
+// replay.
 func (s *Store) wakeAccepted(consumer string) { s.stored.queue(consumer).WakeUp() }
 
 func (s *Store) checkStored(envelopes []outboxstore.Envelope) error {
@@ -67,7 +70,8 @@ func (s *Store) appendStored(ctx context.Context, consumer string, envelopes []o
 	return results, nil
 }
 
-// sqlQueue is a queue whose messages are completed in both tables.
+// sqlQueue is a queue of accepted messages. Completing a message updates both inbox_stored and
+// inbox_messages.
 type sqlQueue struct {
 	*outboxstore.Store
 	store *Store
@@ -77,7 +81,7 @@ func (s *Store) openQueue(consumer string) outboxstore.Source {
 	return sqlQueue{s.stored.subscribed(consumer), s}
 }
 
-// Complete marks messages as handled.
+// Complete marks messages as processed.
 func (q sqlQueue) Complete(ctx context.Context, leases []outboxstore.Lease, _ bool) (int, error) {
 	if len(leases) == 0 {
 		return 0, nil
@@ -98,25 +102,28 @@ func (q sqlQueue) Complete(ctx context.Context, leases []outboxstore.Lease, _ bo
 	return len(seqs), lost
 }
 
-// Stored is the state of a consumer's accepted messages. A count of outboxstore.StatsLimit or more
-// means at least that many.
+// Stored holds the number of a consumer's stored messages in each state. A count of
+// [outboxstore.StatsLimit] or more means at least that many.
 type Stored struct {
-	// Accepted messages wait, due or delayed. Leased ones are delivered or about to be. Dead ones
-	// could not be handled.
+	// Accepted counts the accepted messages that are pending or scheduled. Leased counts the
+	// accepted messages that are running. Dead counts all dead messages.
 	Accepted, Leased, Dead int64
-	// Waiting messages wait for a retry. A broker's message also counts here while it is blocked, replayed or being retried.
+	// Waiting counts retrying messages. It includes every broker's message in the retry queue, even
+	// one that is blocked by its ordering key, was replayed, or is running.
 	Waiting int64
 }
 
-// Stored counts the accepted, waiting and dead messages of a consumer, in a transaction of its own.
+// Stored counts a consumer's stored messages by state. It does not use the unit of work of ctx.
 func (s *Store) Stored(ctx context.Context, consumer string) (Stored, error) {
 	counts, _, err := stored(ctx, s, consumer)
 	return counts, err
 }
 
-// stored counts both queues of a consumer, and returns how long its oldest accepted message or retry has been due.
+// stored counts the messages in both queues of a consumer. It also returns how long the most
+// overdue accepted message or retry has been due.
 func stored(ctx context.Context, store acceptor, consumer string) (Stored, time.Duration, error) {
-	// A replay moves rows from the first queue to the second. In this order they are not missed.
+	// A replay moves rows from the consumer's queue to its retry queue. Reading the queues in that
+	// order ensures that such rows are not missed.
 	own, err := store.stats(ctx, consumer)
 	if err != nil {
 		return Stored{}, 0, err
@@ -135,7 +142,7 @@ func stored(ctx context.Context, store acceptor, consumer string) (Stored, time.
 	return counts, age, err
 }
 
-// countRetrying counts the accepted messages that wait for a retry.
+// countRetrying counts the accepted messages that are retrying.
 func (s *Store) countRetrying(ctx context.Context, consumer string) (n int64, err error) {
 	if !s.hasLifecycle() {
 		return 0, nil
@@ -147,7 +154,8 @@ func (s *Store) countRetrying(ctx context.Context, consumer string) (n int64, er
 	return n, err
 }
 
-// StoredConsumers names the consumers that have messages in the store, accepted, handled or dead.
+// StoredConsumers returns the sorted names of all consumers that have stored messages, in any
+// state.
 func (s *Store) StoredConsumers(ctx context.Context) (names []string, err error) {
 	if err := s.Validate(); err != nil {
 		return nil, err
@@ -166,7 +174,8 @@ func (s *Store) StoredConsumers(ctx context.Context) (names []string, err error)
 	return slices.Compact(names), nil
 }
 
-// stats is Stored with the age of the oldest message that waits.
+// stats returns the statistics of one queue. The name can be a consumer or a consumer's retry
+// queue.
 func (s *Store) stats(ctx context.Context, consumer string) (outboxstore.Stats, error) {
 	if err := s.Validate(); err != nil {
 		return outboxstore.Stats{}, err

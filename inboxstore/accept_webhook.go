@@ -16,35 +16,56 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
-// DefaultMaxBody bounds the body of a webhook, unless [WebhookConfig.MaxBody] says otherwise.
+// DefaultMaxBody is the default for [WebhookConfig.MaxBody], 1 MiB.
 const DefaultMaxBody = 1 << 20
 
-// WebhookConfig configures a webhook. Consumers is required, and one of IDHeader and ID.
+// WebhookConfig configures [Webhook]. Consumers is required, and so is exactly one of IDHeader and
+// ID.
 type WebhookConfig struct {
-	// Consumers are the handlers that each event is for. It is accepted for all of them or for none.
+	// Consumers lists the consumers that receive each event. An event is accepted for all of them
+	// atomically.
 	Consumers []string
-	// IDHeader names the header that holds the event's id, such as "Webhook-Id".
+	// IDHeader is the name of the header that holds the event ID, such as "Webhook-Id".
 	IDHeader string
-	// ID gives the event's id instead, from the request or its body, as [CloudEventID] does; an error is answered with 400.
-	// It must be safe for concurrent use.
+	// ID extracts the event ID from the request or its body; [CloudEventID] is an example. If it
+	// returns an error, the response is 400. It must be safe for concurrent use.
 	ID func(r *http.Request, body []byte) (string, error)
-	// Verify, unless nil, is asked first whether the request is from whom it says: an error is
-	// answered with 401. It is the place for a signature over the body. Of a compressed event body is what was
-	// compressed, and the request's own body, which may be read too, what was sent. Default: none.
+	// Verify authenticates the request, for example by checking a signature over the body. It is
+	// called before ID and Describe. If it returns an error, the response is 401.
+	//
+	// For a compressed event, body holds the decompressed content, and r.Body provides the bytes
+	// that were sent.
+	//
+	// By default, requests are not authenticated.
 	Verify func(r *http.Request, body []byte) error
-	// Describe, unless nil, may say more of each envelope: an ordering key, a tenant, metadata.
-	// Default: the topic is the consumer's name, the content type the request's, nothing else.
+	// Describe can modify each consumer's envelope before it is accepted, for example to set an
+	// ordering key, a tenant or metadata.
+	//
+	// By default, an envelope has only the message, the consumer's name as its topic, and the
+	// request's content type.
 	Describe func(r *http.Request, e *Envelope)
-	// MaxBody bounds the body, in bytes; a longer one is answered with 413. At most the payload bound of
-	// the store, see [MaxPayload]. Default: [DefaultMaxBody].
+	// MaxBody is the maximum size of the body in bytes, both before and after decompression. The
+	// response to a larger body is 413. MaxBody should not exceed the store's [MaxPayload], because
+	// the response to a body above that limit is 400.
+	//
+	// Defaults to [DefaultMaxBody].
 	MaxBody int64
-	// RetryAfter is what senders are told when the database is away, in whole seconds. Default: 10 s.
+	// RetryAfter is the value of the Retry-After header in a 503 response, rounded down to whole
+	// seconds. It must be at least 1 second.
+	//
+	// Defaults to 10 seconds.
 	RetryAfter time.Duration
-	// RefuseChanged answers 409 to an event that comes again with another body. Default: its id decides, since many senders
-	// count their attempts in the body, and take everything but 2xx for a failure; the first body stands.
+	// RefuseChanged makes the webhook respond with 409 if an event has a known ID but a different
+	// body.
+	//
+	// By default, such an event is a duplicate: the response is 200 and the first body is kept.
+	// Many senders include an attempt counter in the body, and treat every status other than 2xx as
+	// a failure.
 	RefuseChanged bool
-	// Logger is told when the database is away, and of events that come again with another body. It
-	// never gets payloads. Default: none.
+	// Logger logs events that could not be stored, and events that repeat an ID with a different
+	// body. Payloads are never logged.
+	//
+	// By default, nothing is logged.
 	Logger watermill.LoggerAdapter
 }
 
@@ -82,12 +103,20 @@ func (c *WebhookConfig) prepare() error {
 	return errors.Join(errs...)
 }
 
-// Webhook makes a handler that accepts events by POST: the body is committed in the inbox, in one
-// transaction of its own, before the answer is sent, and handled later. It answers 200 when the event is
-// accepted and when it was before, so a sender may repeat it as often as it likes; 400 for an id
-// that is missing or cannot be kept, 401 as Verify says, 405, 409 with RefuseChanged (a consumer that did
-// not know the id has accepted the event all the same), 413, 415 for an encoding other than gzip and
-// deflate, and 503 with Retry-After when it could not be committed.
+// Webhook returns an HTTP handler that stores POSTed events in the durable inbox, to be handled
+// later. It commits each event in a separate transaction before it responds. Duplicates are
+// detected, so senders can safely retry.
+//
+// The response status is:
+//   - 200 if the event was accepted, now or earlier;
+//   - 400 if the ID is missing or invalid, the body cannot be read, or the envelope is invalid;
+//   - 401 if [WebhookConfig.Verify] returns an error;
+//   - 405 if the method is not POST;
+//   - 409 if [WebhookConfig.RefuseChanged] is set and the ID was accepted with a different body
+//     (the event is still accepted for consumers that did not have the ID);
+//   - 413 if the body exceeds [WebhookConfig.MaxBody];
+//   - 415 if the content encoding is neither gzip nor deflate;
+//   - 503, with a Retry-After header, if the event could not be committed.
 func Webhook(store Acceptor, cfg WebhookConfig) (http.Handler, error) {
 	if err := errors.Join(cfg.prepare(), checkStore(store, "webhook")); err != nil {
 		return nil, err
@@ -100,7 +129,7 @@ type webhook struct {
 	cfg   WebhookConfig
 }
 
-// ServeHTTP is of http.Handler.
+// ServeHTTP implements [http.Handler].
 func (h *webhook) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if r.Method != http.MethodPost {
 		w.Header().Set("Allow", http.MethodPost)
@@ -137,9 +166,10 @@ func (h *webhook) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	h.accept(w, r, id, sent, body)
 }
 
-// anew lets the next function read the request's body from its beginning. A decoder may have stopped before its end.
+// anew rewinds the request body for the next callback. The previous callback may have read only
+// part of it.
 func anew(r *http.Request, sent io.ReadCloser) {
-	_ = sent.Close() // it cannot fail
+	_ = sent.Close() // rewinds the body and cannot fail
 	r.Body = sent
 }
 
@@ -167,7 +197,7 @@ func (h *webhook) accept(w http.ResponseWriter, r *http.Request, id string, sent
 	fields := watermill.LogFields{"message_uuid": inbox.Clean(id, inbox.MaxID), "consumers": strings.Join(h.cfg.Consumers, ", ")}
 	switch {
 	case errors.Is(err, inbox.ErrNoMessageID):
-		answer(w, http.StatusBadRequest, "the event has no id that can be used") // the error's advice is for Go programs
+		answer(w, http.StatusBadRequest, "the event has no id that can be used") // the error's advice applies only to Go callers
 		return
 	case errors.Is(err, inbox.ErrInvalidMessageID), errors.Is(err, outboxstore.ErrInvalid):
 		answer(w, http.StatusBadRequest, err.Error())
@@ -183,7 +213,8 @@ func (h *webhook) accept(w http.ResponseWriter, r *http.Request, id string, sent
 		if result.Outcome == Accepted {
 			outcome = Accepted
 		}
-		// Under another id it is the same event by its idempotency key, whatever its body says.
+		// A duplicate with a different ID matched by idempotency key. It is the same event even if
+		// its body differs.
 		if result.Conflict && result.Envelope.Message.UUID == envelopes[i].Message.UUID {
 			if h.cfg.RefuseChanged {
 				h.cfg.Logger.Error("Event came again with another body under the same id and is refused; its sender uses an id twice", errChanged, fields)
@@ -202,5 +233,5 @@ func answer(w http.ResponseWriter, status int, text string) {
 	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 	w.Header().Set("X-Content-Type-Options", "nosniff")
 	w.WriteHeader(status)
-	_, _ = io.WriteString(w, text+"\n") // a sender that is gone asks again
+	_, _ = io.WriteString(w, text+"\n") // a disconnected sender will retry
 }

@@ -12,11 +12,12 @@ import (
 	"strings"
 )
 
-// errEncoding is a Content-Encoding that cannot be decoded here.
+// errEncoding reports an unsupported Content-Encoding.
 var errEncoding = errors.New("send the event as it is, or with Content-Encoding gzip or deflate")
 
-// readBody gives the event's body, decoded, and lets the configuration's functions read the request's own, which stays as
-// it was sent. Both have at most bound bytes, else the error is a *http.MaxBytesError.
+// readBody returns the decompressed body. It replaces r.Body with a rewindable copy of the bytes
+// that were sent, so that the configured callbacks can read them. If either form exceeds bound
+// bytes, the error is an *http.MaxBytesError.
 func readBody(w http.ResponseWriter, r *http.Request, bound int64) ([]byte, error) {
 	sent, err := io.ReadAll(http.MaxBytesReader(w, r.Body, bound))
 	if err != nil {
@@ -25,7 +26,7 @@ func readBody(w http.ResponseWriter, r *http.Request, bound int64) ([]byte, erro
 	r.Body = &replayed{sent: sent}
 	body := sent
 	encodings := strings.Split(strings.Join(r.Header.Values("Content-Encoding"), ","), ",")
-	for i := len(encodings) - 1; i >= 0; i-- { // the last one was applied last
+	for i := len(encodings) - 1; i >= 0; i-- { // undo the encodings in reverse order
 		if body, err = decode(body, strings.ToLower(strings.TrimSpace(encodings[i])), bound); err != nil {
 			return nil, err
 		}
@@ -41,14 +42,14 @@ func decode(body []byte, encoding string, bound int64) ([]byte, error) {
 		return body, nil
 	}
 	if len(body) == 0 {
-		return body, nil // some senders name the encoding all the same
+		return body, nil // some senders declare an encoding for an empty body
 	}
 	switch encoding {
 	case "gzip", "x-gzip":
 		decoded, err = gzip.NewReader(bytes.NewReader(body))
 	case "deflate":
 		if decoded, err = zlib.NewReader(bytes.NewReader(body)); errors.Is(err, zlib.ErrHeader) {
-			decoded, err = flate.NewReader(bytes.NewReader(body)), nil // some senders leave out the frame
+			decoded, err = flate.NewReader(bytes.NewReader(body)), nil // some senders omit the zlib wrapper
 		}
 	default:
 		return nil, errEncoding
@@ -66,7 +67,8 @@ func decode(body []byte, encoding string, bound int64) ([]byte, error) {
 	return text, nil
 }
 
-// replayed is a request's body that begins anew when it was read to its end, or closed: each of several functions may read it.
+// replayed is a request body that rewinds after EOF or Close, so that several callbacks can read it
+// in turn.
 type replayed struct {
 	sent []byte
 	next int

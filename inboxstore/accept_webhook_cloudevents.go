@@ -9,8 +9,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
 )
 
-// CloudEventID is a [WebhookConfig.ID] for CloudEvents, in binary and in structured mode: source and id, which identify an event together. Two
-// sources may count from 1 each.
+// CloudEventID is a [WebhookConfig.ID] function for CloudEvents in binary or structured mode. It
+// combines the event's source and id attributes, because an id is unique only within its source.
 func CloudEventID(r *http.Request, body []byte) (string, error) {
 	source, id := r.Header.Get("Ce-Source"), r.Header.Get("Ce-Id")
 	if kind, _, _ := mime.ParseMediaType(r.Header.Get("Content-Type")); id == "" && kind == "application/cloudevents+json" {

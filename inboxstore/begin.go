@@ -11,25 +11,29 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 )
 
-// States of an inbox row, as the table has them.
+// States of an inbox row, as stored in inbox_messages.
 const (
-	stateFresh     = "fresh" // answered for a row that begin has just staged
+	stateFresh     = "fresh" // not stored; begin returns it for a row that it has just inserted
 	stateProcessed = "p"
-	stateAccepted  = "a" // accepted and not handled yet: inbox_stored has the message
-	stateLeased    = "l" // being handled outside of a transaction
+	stateAccepted  = "a" // accepted but not yet processed; the message is in inbox_stored
+	stateLeased    = "l" // being handled outside a transaction
 )
 
-// findTries bounds how often TryBegin starts anew because the row it collided with was gone when
-// it looked: rolled back or purged in between.
+// findTries limits how often TryBegin attempts its insert. It repeats the insert when the
+// conflicting row is rolled back or purged before TryBegin can read it.
 const findTries = 3
 
-// TryBegin stages the message's row in the unit of work of ctx, as its first statement, and says
-// what it found. [inbox.Fresh]: the row is inserted, and stays if the transaction is committed.
-// [inbox.Duplicate]: the message is handled already. [inbox.InFlight]: another delivery of it was
-// still being handled after the lock wait; the transaction can only be rolled back then.
-// A retry whose stored row was deleted after its claim is also [inbox.InFlight].
+// TryBegin deduplicates a delivery by inserting its inbox row in the unit of work of ctx. Call it
+// before any other statement in the transaction. The outcome is one of:
+//   - [inbox.Fresh]: the row was inserted. The message counts as processed if the transaction
+//     commits.
+//   - [inbox.Duplicate]: the consumer has already processed or accepted the message.
+//   - [inbox.InFlight]: another delivery holds a lease on the message, or was still handling it
+//     when [LockWait] expired. The caller must roll back the transaction. This is also the outcome
+//     for a retry whose stored row was deleted after it was claimed.
 //
-// A serialization failure is returned as the driver's error: a fresh transaction decides again.
+// A serialization failure is returned as an error that wraps the driver's error. Call TryBegin
+// again in a new transaction.
 func (s *Store) TryBegin(ctx context.Context, key inbox.Key) (inbox.Outcome, error) {
 	if err := errors.Join(key.Validate(), s.Validate()); err != nil {
 		return inbox.InFlight, err
@@ -42,8 +46,8 @@ func (s *Store) TryBegin(ctx context.Context, key inbox.Key) (inbox.Outcome, err
 	return outcome, err
 }
 
-// stage is TryBegin for a message that a broker delivers. It also says for how long a lease still
-// holds the message, if one does.
+// stage implements TryBegin for a key without a claim from this store. If another delivery has
+// leased the message, stage also returns the time left on that lease.
 func (s *Store) stage(ctx context.Context, key inbox.Key) (outcome inbox.Outcome, left time.Duration, err error) {
 	for range findTries {
 		state, first, err := s.begin(ctx, key)
@@ -75,11 +79,12 @@ func (s *Store) stage(ctx context.Context, key inbox.Key) (outcome inbox.Outcome
 	return inbox.InFlight, 0, nil
 }
 
-// handled reports whether a delivery that finds a row in this state has nothing left to do.
+// handled reports whether an inbox row in this state makes a new delivery a duplicate.
 func handled(state string) bool { return state == stateProcessed || state == stateAccepted }
 
-// begin inserts, and looks again when the row it collided with was not in its snapshot. At Read
-// Committed the second statement sees what was committed while the first one waited. With the state comes the id of the message that was there.
+// begin inserts the inbox row. It returns stateFresh, or the state and message ID of the
+// conflicting row. If the insert cannot see that row, begin runs a second query. At Read Committed,
+// that query sees rows that were committed while the insert was waiting.
 func (s *Store) begin(ctx context.Context, key inbox.Key) (state, first string, err error) {
 	var found, path *string
 	if _, err = s.row(ctx, "begin", s.staging(key), &found, &path); err == nil {
@@ -91,15 +96,17 @@ func (s *Store) begin(ctx context.Context, key inbox.Key) (state, first string, 
 	return s.find(ctx, key)
 }
 
-// keepTables makes what follows in the transaction find the tables, whatever the handler does to search_path.
+// keepTables ensures that later statements in the transaction find the library's tables, even if
+// the handler changes search_path.
 func (s *Store) keepTables(ctx context.Context, path string) error {
-	if !strings.HasPrefix(path, "{") { // a dialect without schemas, or one written for the first release
+	if !strings.HasPrefix(path, "{") { // the dialect has no schemas, or its statement does not return them
 		return nil
 	}
 	return s.work.KeepTables(ctx, path)
 }
 
-// staging are the arguments of begin, expire and lease_left. Dialects of others take exactly these: see dialect/statements.go.
+// staging returns the arguments of the begin, expire and lease_left statements. Custom dialects
+// depend on this exact list; see dialect/statements.go.
 func (s *Store) staging(key inbox.Key) []any {
 	return []any{lockBound(s.lockWait), key.Consumer, key.MessageID, key.Tenant, nullable(key.IdempotencyKey)}
 }
@@ -113,18 +120,21 @@ func (s *Store) find(ctx context.Context, key inbox.Key) (state, first string, e
 	return state, first, err
 }
 
-// lookup are the arguments of find.
+// lookup returns the arguments of the find and find_first statements.
 func lookup(key inbox.Key) []any {
 	return []any{key.Consumer, key.MessageID, key.Tenant, nullable(key.IdempotencyKey)}
 }
 
-// Complete records that the handler has succeeded. In the transactional mode the row that TryBegin
-// staged says so already, so this costs nothing; the commit makes it true.
+// Complete is called after the handler has succeeded. It does nothing, because the row that
+// [Store.TryBegin] inserted marks the message as processed when the transaction commits.
 func (s *Store) Complete(context.Context, inbox.Key) error { return nil }
 
-// Abandon reports whether a failed message will be handled again. It only reads, in a transaction of its
-// own: rolling back has removed the message's row, unless something inside the handler had committed it.
-// The answer is false then, and the row stays, because what was committed with it would be done twice.
+// Abandon reports whether a redelivery of a failed message will be handled again. It only reads, in
+// a separate transaction.
+//
+// Normally the rollback has removed the inbox row, and Abandon returns true. If the handler
+// committed the transaction before it failed, the row exists and Abandon returns false. The row is
+// not deleted, because handling the message again would repeat the committed writes.
 func (s *Store) Abandon(ctx context.Context, key inbox.Key) (bool, error) {
 	var state string
 	var found bool

@@ -12,15 +12,21 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 )
 
-// MaxBatch is the greatest number of keys that [Store.TryBeginBatch] takes.
+// MaxBatch is the maximum number of keys that [Store.TryBeginBatch] accepts.
 const MaxBatch = 1000
 
-// TryBeginBatch is [Store.TryBegin] for several messages of one consumer: one outcome a key, in the
-// order given. It takes one statement, one more if any of them were there, one for all accepted messages,
-// and one for each retry of a broker's message. Of two keys that are the same message the first is [inbox.Fresh] and the later
-// one [inbox.Duplicate], which holds only if the transaction is committed. When another delivery holds one
-// of the rows for longer than the lock wait, the error is of class dialect.LockTimeout and does not say
-// which: the messages are better begun one by one then. At most [MaxBatch] keys.
+// TryBeginBatch is like [Store.TryBegin] for up to [MaxBatch] messages of one consumer. It returns
+// one outcome per key, in the same order.
+//
+// If two keys identify the same new message, the first is [inbox.Fresh] and the second is
+// [inbox.Duplicate]. The second outcome is valid only if the transaction commits.
+//
+// If another delivery locks one of the rows for longer than [LockWait], the error has the class
+// dialect.LockTimeout and does not identify the message. Call TryBegin for each message separately
+// in that case.
+//
+// The rows are inserted with one statement. One more statement is needed if any rows already exist,
+// one for all accepted messages together, and one for each delayed retry of a broker's message.
 func (s *Store) TryBeginBatch(ctx context.Context, keys []inbox.Key) ([]inbox.Outcome, error) {
 	if err := s.Validate(); err != nil {
 		return nil, err
@@ -28,7 +34,7 @@ func (s *Store) TryBeginBatch(ctx context.Context, keys []inbox.Key) ([]inbox.Ou
 	return apart(ctx, s, keys, s.fence, s.beginWithin(s.lockWait))
 }
 
-// beginWithin begins messages that a broker has delivered, and waits no longer for another delivery of one of them.
+// beginWithin returns a beginFunc for messages from a broker that uses wait as its lock timeout.
 func (s *Store) beginWithin(wait time.Duration) beginFunc {
 	return func(ctx context.Context, keys []inbox.Key) ([]inbox.Outcome, error) {
 		return s.beginBatch(ctx, keys, wait)
@@ -59,17 +65,18 @@ func (s *Store) beginBatch(ctx context.Context, keys []inbox.Key, wait time.Dura
 	return b.outcomes(ctx), nil
 }
 
-// keyBatch is a batch of keys on its way through the statements.
+// keyBatch holds the keys of one TryBeginBatch call and their intermediate results. A slot is an
+// index into keys.
 type keyBatch struct {
 	keys    []inbox.Key
-	results []inbox.Outcome  // InFlight until something better is known
-	firsts  []inbox.First    // why a result is Duplicate
-	repeats []int            // slots of keys that are the same message as an earlier one
-	rows    []wireKey        // the others, sorted
-	slots   map[identity]int // their slots
+	results []inbox.Outcome  // InFlight until a statement determines the outcome
+	firsts  []inbox.First    // the original message of each Duplicate
+	repeats []int            // slots of keys that duplicate an earlier key
+	rows    []wireKey        // the remaining keys, in insertion order
+	slots   map[identity]int // the slot of each identity in rows
 }
 
-// wireKey is a key as the statements of batch.sql take it.
+// wireKey is the JSON form of a key in the statements of batch.sql.
 type wireKey struct {
 	N      int    `json:"n"`
 	ID     string `json:"id"`
@@ -108,15 +115,15 @@ func newKeyBatch(keys []inbox.Key) (*keyBatch, error) {
 	return b, nil
 }
 
-// byIdentity is the order in which rows are inserted. Batches of the same messages all take them in this one, so none waits
-// for another in a circle. A message with an idempotency key goes by that, because a repeat has the same key and often another
-// id.
+// byIdentity defines the order in which rows are inserted. A consistent order prevents deadlocks
+// between transactions that insert the same messages. A message with an idempotency key is sorted
+// by that key, because its duplicates have the same key but often a different ID.
 func byIdentity(a, b []identity) int {
 	x, y := a[len(a)-1], b[len(b)-1]
 	return cmp.Or(cmp.Compare(x.kind, y.kind), cmp.Compare(x.tenant, y.tenant), cmp.Compare(x.value, y.value))
 }
 
-// stageBatch inserts what is not there yet.
+// stageBatch inserts the rows that do not exist yet and marks their keys as Fresh.
 func (s *Store) stageBatch(ctx context.Context, b *keyBatch, wait time.Duration) error {
 	list, err := json.Marshal(b.rows)
 	if err != nil {
@@ -147,8 +154,8 @@ func (s *Store) stageBatch(ctx context.Context, b *keyBatch, wait time.Duration)
 	return s.keepTables(ctx, deref(path))
 }
 
-// findBatch looks at the rows that were there. One that is gone again stays in flight: the next
-// delivery of its message finds out.
+// findBatch reads the rows that conflicted with the insert. If such a row has since been deleted,
+// its key stays InFlight, and the next delivery of the message resolves it.
 func (s *Store) findBatch(ctx context.Context, b *keyBatch) error {
 	there := slices.DeleteFunc(slices.Clone(b.rows), func(row wireKey) bool { return b.results[row.slot] == inbox.Fresh })
 	if len(there) == 0 {
@@ -179,7 +186,8 @@ func (s *Store) findBatch(ctx context.Context, b *keyBatch) error {
 	})
 }
 
-// outcomes makes a repeated key a duplicate, unless the first of its message is in flight.
+// outcomes returns the final results. A key that duplicates an earlier key in the batch is
+// Duplicate, or InFlight if the earlier key is InFlight.
 func (b *keyBatch) outcomes(ctx context.Context) []inbox.Outcome {
 	for _, i := range b.repeats {
 		b.results[i] = inbox.Duplicate
@@ -223,7 +231,8 @@ func (s *Store) each(ctx context.Context, name string, args []any, fn func(scan 
 	return rows.Err()
 }
 
-// TryBeginBatch is as [Store.TryBeginBatch], but waits for no other delivery: its row is in flight.
+// TryBeginBatch is like [Store.TryBeginBatch], but does not wait for other deliveries. A message
+// that another transaction is handling is reported as [inbox.InFlight].
 func (m *Memory) TryBeginBatch(ctx context.Context, keys []inbox.Key) ([]inbox.Outcome, error) {
 	if err := m.Validate(); err != nil {
 		return nil, err
@@ -255,7 +264,7 @@ func (m *Memory) beginBatch(ctx context.Context, keys []inbox.Key) ([]inbox.Outc
 	return b.outcomes(ctx), nil
 }
 
-// TryBeginBatch finds every message fresh.
+// TryBeginBatch validates the keys and returns [inbox.Fresh] for each of them.
 func (Disabled) TryBeginBatch(_ context.Context, keys []inbox.Key) ([]inbox.Outcome, error) {
 	_, err := newKeyBatch(keys)
 	return make([]inbox.Outcome, len(keys)), err // the zero value is Fresh

@@ -10,12 +10,14 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 )
 
-// TakeLease is [Store.TryBegin] for a message that will be handled outside of a transaction: once the
-// unit of work of ctx is committed, the message is held under the lease's receipt for the time d, by
-// the database's clock. A lease that has run out is taken over. [inbox.InFlight] comes with the time for which
-// another delivery still holds the message.
+// TakeLease is like [Store.TryBegin] for a message that will be handled outside a transaction. If
+// the outcome is [inbox.Fresh], the caller holds the returned lease after the unit of work of ctx
+// commits. The lease lasts for d, measured by the database's clock.
 //
-// The message is then completed by [Store.CompleteLease], or freed by [Store.ReleaseLease].
+// TakeLease takes over an expired lease. If another delivery still holds the lease, the outcome is
+// [inbox.InFlight] and [inbox.Lease.Left] is the time remaining.
+//
+// End the lease with [Store.CompleteLease] or [Store.ReleaseLease].
 func (s *Store) TakeLease(ctx context.Context, key inbox.Key, d time.Duration) (inbox.Outcome, inbox.Lease, error) {
 	if err := errors.Join(validateLease(key, d), s.Validate()); err != nil {
 		return inbox.InFlight, inbox.Lease{}, err
@@ -29,30 +31,32 @@ func (s *Store) TakeLease(ctx context.Context, key inbox.Key, d time.Duration) (
 	return outcome, lease, err
 }
 
-// RenewLease makes the lease end after the time d from now, in the unit of work of ctx. When it is no
-// longer the current one, the error is [inbox.ErrLeaseLost].
+// RenewLease sets the lease to expire d from now, in the unit of work of ctx. It returns
+// [inbox.ErrLeaseLost] if the caller no longer holds the lease.
 func (s *Store) RenewLease(ctx context.Context, key inbox.Key, lease inbox.Lease, d time.Duration) error {
 	return s.changeLease(ctx, "renew_lease", key, lease, d.Microseconds())
 }
 
-// CompleteLease records, in the unit of work of ctx, that the message is handled. When the lease is
-// no longer the current one, the error is [inbox.ErrLeaseLost], and the transaction must be rolled back
-// with everything that depends on it.
+// CompleteLease marks a leased message as processed, in the unit of work of ctx. It returns
+// [inbox.ErrLeaseLost] if the caller no longer holds the lease. The caller must then roll back the
+// transaction, including all writes that depend on the message.
 func (s *Store) CompleteLease(ctx context.Context, key inbox.Key, lease inbox.Lease) error {
 	return s.changeLease(ctx, "complete_lease", key, lease)
 }
 
-// ReleaseLease frees a message that was not handled, in the unit of work of ctx: its next delivery
-// runs at once. When the lease is no longer the current one, the error is [inbox.ErrLeaseLost].
+// ReleaseLease ends the lease on an unprocessed message, in the unit of work of ctx, so that the
+// next delivery can run immediately. It returns [inbox.ErrLeaseLost] if the caller no longer holds
+// the lease.
 func (s *Store) ReleaseLease(ctx context.Context, key inbox.Key, lease inbox.Lease) error {
-	if c := claimOf(s, key); c != nil { // its lease is the subscriber's
+	if c := claimOf(s, key); c != nil { // the Subscriber owns this lease and releases it
 		c.settle(false)
 		return nil
 	}
 	return s.changeLease(ctx, "release_lease", key, lease)
 }
 
-// changeLease changes the one row that the lease names.
+// changeLease runs a statement that changes the message's inbox row only if the lease token
+// matches.
 func (s *Store) changeLease(ctx context.Context, statement string, key inbox.Key, lease inbox.Lease, more ...any) error {
 	n, err := s.exec(ctx, statement, append([]any{key.Consumer, key.MessageID, lease.Receipt}, more...)...)
 	switch {
@@ -64,7 +68,8 @@ func (s *Store) changeLease(ctx context.Context, statement string, key inbox.Key
 	return nil
 }
 
-// expire frees a message whose lease has run out, or says for how long it still holds.
+// expire deletes the message's inbox row if its lease has expired. Otherwise it returns the time
+// left on the lease.
 func (s *Store) expire(ctx context.Context, key inbox.Key) (freed bool, left time.Duration, err error) {
 	args := s.staging(key)
 	var micros, n int64
@@ -81,7 +86,7 @@ func (s *Store) expire(ctx context.Context, key inbox.Key) (freed bool, left tim
 
 func microseconds(n int64) time.Duration { return time.Duration(max(0, n)) * time.Microsecond }
 
-// MinLease is the shortest lease of a message.
+// MinLease is the shortest lease duration that [Store.TakeLease] accepts.
 const MinLease = 100 * time.Millisecond
 
 func validateLease(key inbox.Key, d time.Duration) error {

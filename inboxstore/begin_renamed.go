@@ -12,8 +12,12 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
-// NameConsumer remembers, the first time, that a consumer has its name from now on, and reports whether there are messages left that it
-// took under its former name before: [Store.SeenFormerly] finds those. The router does so for the names that a service gives.
+// NameConsumer records that a consumer was renamed from former to consumer. The first call stores
+// the time of the rename, and later calls do not change it. The router calls NameConsumer for
+// consumer names that include a service name.
+//
+// It reports whether any inbox rows remain that were written under the former name before the
+// rename. Use [Store.SeenFormerly] to check a message against those rows.
 func (s *Store) NameConsumer(ctx context.Context, consumer, former string) (kept bool, err error) {
 	if !s.has("name_consumer") {
 		return false, s.Validate()
@@ -36,8 +40,11 @@ func (s *Store) NameConsumer(ctx context.Context, consumer, former string) (kept
 	return kept, nil
 }
 
-// SeenFormerly reports whether the consumer of the key took the message under its former name, before [Store.NameConsumer]. What is
-// taken under that name since is another's.
+// SeenFormerly reports whether the key's consumer processed or accepted the message under its
+// former name, before the rename that [Store.NameConsumer] recorded. Rows written under the former
+// name after the rename are ignored, because they belong to another service.
+//
+// If key has a claim, only a processed message counts as seen.
 func (s *Store) SeenFormerly(ctx context.Context, key inbox.Key, former string) (seen bool, err error) {
 	if err := errors.Join(key.Validate(), s.Validate()); err != nil || !s.has("find_former") {
 		return false, err
@@ -50,7 +57,8 @@ func (s *Store) SeenFormerly(ctx context.Context, key inbox.Key, former string) 
 	if errors.Is(err, errors.ErrUnsupported) || s.work.Class(err) == dialect.Retryable || seen && key.Claim != nil {
 		err = s.read(ctx, func(ctx context.Context) error {
 			state, _, err := s.findFormer(ctx, key, former)
-			// Skipping marks an accepted message as handled, so it requires a message that is handled, not only accepted.
+			// Skipping an accepted message marks it as processed. That is safe only if the former
+			// consumer has processed the message, not merely accepted it.
 			seen = state == stateProcessed || state == stateAccepted && key.Claim == nil
 			return err
 		})
@@ -65,7 +73,8 @@ func formerArgs(key inbox.Key, former string) []any {
 	return []any{key.Consumer, rowformat.RenameMarker, former, key.MessageID, key.Tenant, nullable(key.IdempotencyKey)}
 }
 
-// findFormer is Store.find for the messages that a consumer took under its former name.
+// findFormer is like Store.find, but searches the rows that a consumer wrote under its former name
+// before the rename.
 func (s *Store) findFormer(ctx context.Context, key inbox.Key, former string) (state, id string, err error) {
 	var one int
 	if found, err := s.row(ctx, "find_former", formerArgs(key, former), &one); err != nil || !found {
@@ -75,8 +84,9 @@ func (s *Store) findFormer(ctx context.Context, key inbox.Key, former string) (s
 	return s.find(ctx, key)
 }
 
-// appendRenamed accepts the messages that the consumer has not handled under its former name. Only a store on which
-// NameConsumer was called knows that name. Other stores accept such messages, and the router skips them on delivery.
+// appendRenamed accepts only the messages that the consumer has not processed under its former
+// name. A store knows that name only after NameConsumer was called on it. Other stores accept such
+// duplicates, and the router skips them on delivery.
 func (s *Store) appendRenamed(ctx context.Context, consumer, former string, envelopes []outboxstore.Envelope) ([]outboxstore.Result, error) {
 	results := make([]outboxstore.Result, len(envelopes))
 	var fresh []outboxstore.Envelope
@@ -100,8 +110,10 @@ func (s *Store) appendRenamed(ctx context.Context, consumer, former string, enve
 	return results, err
 }
 
-// NameConsumer is as [Store.NameConsumer].
+// NameConsumer does nothing and returns false. Memory does not track renames, because its rows do
+// not outlive the process. See [Store.NameConsumer].
 func (m *Memory) NameConsumer(context.Context, string, string) (bool, error) { return false, nil }
 
-// SeenFormerly is as [Store.SeenFormerly]: nothing outlives the process, so nothing was there before a consumer had its name.
+// SeenFormerly always returns false, because Memory does not track renames. See
+// [Store.SeenFormerly].
 func (m *Memory) SeenFormerly(context.Context, inbox.Key, string) (bool, error) { return false, nil }

@@ -9,17 +9,19 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 )
 
-// Seen looks whether a message is handled already, without a transaction and without waiting: one
-// round trip, where TryBegin would need three to say so. It is a hint for a delivery that is likely
-// to be a duplicate. True stands, until retention deletes the row; false says nothing, and only
-// TryBegin decides: the message may be under way, dead or new. Where the driver has no such query
-// (see uow.Looker) it is false.
+// Seen reports whether the consumer has already processed or accepted a message. It is a fast path
+// for deliveries that are likely to be duplicates: it uses no transaction and waits for no lock, so
+// it needs one round trip where [Store.TryBegin] needs three.
+//
+// True means that the delivery can be skipped. False is inconclusive, because the message may be
+// running, dead or new; call TryBegin to decide. Seen always returns false if the driver does not
+// implement uow.Looker.
 func (s *Store) Seen(ctx context.Context, key inbox.Key) (bool, error) {
 	if err := key.Validate(); err != nil {
 		return false, err
 	}
 	if s.Validate() != nil || key.Claim != nil {
-		return false, s.Validate() // a message that is claimed here has its row, and is not handled
+		return false, s.Validate() // a claimed message has an inbox row but is not processed yet
 	}
 	state, id, err := s.look(ctx, key)
 	if s.work.Class(err) == dialect.Retryable { // the statement was prepared before a migration or a failover
@@ -49,7 +51,7 @@ func (s *Store) look(ctx context.Context, key inbox.Key) (state, id string, err 
 	return state, id, err
 }
 
-// Seen is as [Store.Seen].
+// Seen behaves like [Store.Seen].
 func (m *Memory) Seen(ctx context.Context, key inbox.Key) (bool, error) {
 	if err := errors.Join(key.Validate(), m.made()); err != nil || key.Claim != nil {
 		return false, err
@@ -65,5 +67,5 @@ func (m *Memory) Seen(ctx context.Context, key inbox.Key) (bool, error) {
 	return false, nil
 }
 
-// Seen answers false to every valid key.
+// Seen returns false for every valid key.
 func (Disabled) Seen(_ context.Context, key inbox.Key) (bool, error) { return false, key.Validate() }

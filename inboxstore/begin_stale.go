@@ -7,11 +7,13 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 )
 
-// A claimed retry is stale once its stored row is gone. For example, a redelivery can handle the message, and Purge can then
-// delete both the inbox row and the stored row. A stale retry would look like a new message, so it is reported as in flight,
-// like an accepted message that has lost its lease.
+// A claimed retry is stale if its stored row has been deleted. For example, a redelivery can
+// process the message, and Purge can then delete both the inbox row and the stored row. A stale
+// retry would look like a new message. It is therefore reported as in flight, like an accepted
+// message that has lost its lease.
 
-// retryClaim returns the claim of the retry that store delivers for key, or nil.
+// retryClaim returns the claim for key if store is delivering the message from its retry queue, and
+// nil otherwise.
 func retryClaim(ctx context.Context, store acceptor, key inbox.Key) *claim {
 	if key.Claim == nil {
 		key.Claim = delivery.BatchClaim(ctx, key.MessageID)
@@ -23,8 +25,9 @@ func retryClaim(ctx context.Context, store acceptor, key inbox.Key) *claim {
 	return held
 }
 
-// isAcked reports whether the delivery is acknowledged. An early ack also deletes the stored row.
-// That looks the same as a purge, so the retry runs rather than being lost.
+// isAcked reports whether the delivery has been acked. An ack before the handler runs also deletes
+// the stored row, which cannot be distinguished from a purge. An acked retry is therefore never
+// considered stale, so that it is not lost.
 func (c *claim) isAcked() bool {
 	select {
 	case <-c.acked:
@@ -34,7 +37,8 @@ func (c *claim) isAcked() bool {
 	}
 }
 
-// unstageStale removes the staged inbox row of a stale retry. Checking before the row is staged would race with Purge.
+// unstageStale reports whether key belongs to a stale retry and, if so, deletes the inbox row that
+// was just inserted for it. Checking before the insert would race with Purge.
 func (s *Store) unstageStale(ctx context.Context, key inbox.Key) (stale bool, err error) {
 	held := retryClaim(ctx, s, key)
 	if held == nil || !s.has("retry_exists") {

@@ -13,12 +13,15 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 )
 
-// Edit is what changes of a message.
+// Edit describes the changes that [Store.EditDead] applies to a dead message.
 type Edit = inbox.Edit
 
-// EditDead replays one dead message with another payload, or other metadata, as [Store.ReplayDead] does otherwise: under the same id. The message
-// as it was is kept beside it for 30 days, with who has changed it: [Store.Find] tells its number, and [Store.ReadEdited] reads it. Where the
-// message is not replayed, nothing is changed.
+// EditDead changes the payload or metadata of a dead message and replays it under the same ID, as
+// [Store.ReplayDead] does. If the message cannot be replayed, nothing is changed.
+//
+// The original message and the editor's name are saved. [Store.Find] reports the row number of the
+// original, and [Store.ReadEdited] reads it. [Store.Purge] deletes the original after 30 days plus
+// [Retention.Stored], or never if that retention is disabled.
 func (s *Store) EditDead(ctx context.Context, seq int64, m Edit) (Changed, error) {
 	changed := Changed{Asked: 1}
 	if err := errors.Join(validateEdit(ctx, s.ReadDead, seq, m), s.Validate()); err != nil {
@@ -48,7 +51,8 @@ func (s *Store) EditDead(ctx context.Context, seq int64, m Edit) (Changed, error
 	return changed, nil
 }
 
-// validateEdit validates an edit, except for metadata that it copies from the dead message, which can be binary.
+// validateEdit validates an edit. Metadata entries that are copied unchanged from the dead message
+// are exempt, because they can be binary.
 func validateEdit(ctx context.Context, read func(context.Context, int64) (DeadRow, error), seq int64, e Edit) error {
 	if err := e.Validate(); err == nil || e.Metadata == nil {
 		return err
@@ -63,10 +67,10 @@ func validateEdit(ctx context.Context, read func(context.Context, int64) (DeadRo
 	return e.Validate()
 }
 
-// errStays rolls a change back whose message does not go again.
+// errStays rolls back an edit whose message cannot be replayed.
 var errStays = errors.New("the message is not dead any more, or another one has its identity")
 
-// edit changes a dead message in the transaction of ctx, and keeps it as it was.
+// edit saves a copy of a dead message and then changes the message, in the transaction of ctx.
 func (s *Store) edit(ctx context.Context, seq int64, m Edit, text func(string) string) error {
 	switch dead, err := s.exec(ctx, "hold_dead", seq); {
 	case err != nil:
@@ -85,7 +89,8 @@ func (s *Store) edit(ctx context.Context, seq int64, m Edit, text func(string) s
 	}}.Apply(seq, m, text)
 }
 
-// deadRecord loads the id and metadata of a dead message with list_dead, which every dialect has.
+// deadRecord loads the ID and metadata of a dead message. It uses list_dead because every dialect
+// has that statement.
 func (s *Store) deadRecord(ctx context.Context, seq int64) (*record, error) {
 	var r record
 	var metadata string
@@ -99,15 +104,16 @@ func (s *Store) deadRecord(ctx context.Context, seq int64) (*record, error) {
 	return &r, nil
 }
 
-// EditedRow is a dead message as it was before it was changed and went again.
+// EditedRow is the saved original of a dead message that was edited and replayed.
 type EditedRow struct {
-	// DeadRow is the message. Its DiedAt is when it was changed.
+	// DeadRow is the original message. Its DiedAt field holds the time of the edit.
 	DeadRow
-	// By is who has changed it.
+	// By names the person who edited the message.
 	By string
 }
 
-// ReadEdited gives a message as it was before [Store.EditDead], by the number of its copy, or [ErrNoRow].
+// ReadEdited returns the original of a message that [Store.EditDead] changed. seq is the row number
+// of the saved original. ReadEdited returns [ErrNoRow] if there is no such row.
 func (s *Store) ReadEdited(ctx context.Context, seq int64) (EditedRow, error) {
 	var row EditedRow
 	if !s.has("read_as_was") {

@@ -14,36 +14,41 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
-// DeadRow is a dead message as an operator sees it.
+// DeadRow describes a dead message (a dead letter) in the inbox.
 type DeadRow struct {
-	// Seq is the row's number. A message that is replayed gets a new one.
+	// Seq is the row number. A replayed message gets a new number.
 	Seq      int64
 	Consumer string
-	// Envelope is the message, with the topic that it came from.
+	// Envelope holds the message and the topic from which it was received.
 	Envelope outboxstore.Envelope
-	// Attempts is how many deliveries failed before it died.
+	// Attempts is the number of failed deliveries.
 	Attempts int
-	// LastError is why it died, and DiedAt when, by the database's clock.
+	// LastError is the reason why the message is dead. DiedAt is when it was marked as dead, by the
+	// database's clock.
 	LastError string
 	DiedAt    time.Time
 }
 
-// DeadFilter selects dead messages: those that fit everything that is set. The zero value selects all.
+// DeadFilter selects dead or retrying messages. A message must match every field that is set. The
+// zero value matches all messages.
 type DeadFilter struct {
 	Consumer, Topic string
-	// Error is a part of the last error's text.
+	// Error selects messages whose last error contains this text.
 	Error string
-	// Group is what the errors of a group have in common, as inbox.FailureGroup has it.
+	// Group selects the messages of one failure group. Set it to [inbox.FailureGroup.Error].
 	Group string
-	// Age is how long ago the message died. By the database's clock.
+	// Age selects messages that were marked as dead at least this long ago, by the database's
+	// clock. For retrying messages, it is measured from the last failure.
 	Age time.Duration
-	// After is the number after which rows are listed: that of the last row of the page before.
+	// After selects rows with a greater row number. To get the next page, set it to the Seq of the
+	// last row of the previous page.
 	After int64
-	// Limit is the size of a page, at most [MaxPage]. Default: 100.
+	// Limit is the page size, at most [MaxPage]. Defaults to 100.
 	Limit int
 }
 
-// MaxPage is the greatest number of rows that are listed, replayed or discarded at a time.
+// MaxPage is the maximum number of rows that are listed in one call, or replayed or discarded in
+// one transaction.
 const MaxPage = outboxstore.MaxPage
 
 func (f *DeadFilter) prepare() error {
@@ -68,15 +73,18 @@ func (f *DeadFilter) prepare() error {
 	return errors.Join(errs...)
 }
 
-// Changed says how many rows an operation was asked to change, and how many it changed.
+// Changed holds the number of rows that an operation was asked to change, and the number that it
+// changed.
 type Changed = outboxstore.Changed
 
-// ErrNoRow is returned by ReadDead when there is no dead message of that number: there never was one,
-// it was replayed, handled or deleted.
+// ErrNoRow is returned by [Store.ReadDead], [Store.ReadWaiting] and [Store.ReadEdited] if no
+// message in the requested state has the given row number. The message may have been replayed,
+// processed or deleted.
 var ErrNoRow = errors.New("inboxstore: there is no such dead message")
 
-// ListDead gives one page of dead messages in order of their numbers, without their payloads: ReadDead
-// has those. A message that was delivered again and handled after it had died is not among them.
+// ListDead returns one page of dead messages, ordered by row number. Payloads are omitted; use
+// [Store.ReadDead] to get them. A dead message that was later redelivered and processed is not
+// listed.
 func (s *Store) ListDead(ctx context.Context, filter DeadFilter) ([]DeadRow, error) {
 	rows, err := inGroup(ctx, filter, func(ctx context.Context, f DeadFilter) ([]DeadRow, error) { return s.listDead(ctx, f, false) },
 		func(row DeadRow) (int64, string) { return row.Seq, row.LastError })
@@ -86,7 +94,7 @@ func (s *Store) ListDead(ctx context.Context, filter DeadFilter) ([]DeadRow, err
 	return rows, nil
 }
 
-// ReadDead gives one dead message with its payload, or [ErrNoRow].
+// ReadDead returns the dead message with row number seq, including its payload, or [ErrNoRow].
 func (s *Store) ReadDead(ctx context.Context, seq int64) (DeadRow, error) {
 	rows, err := s.listDead(ctx, DeadFilter{After: seq - 1, Limit: 1}, true)
 	switch {
@@ -134,8 +142,9 @@ func scanDead(scan func(...any) error) (row DeadRow, err error) {
 	return row, nil
 }
 
-// ReplayDead requeues dead messages in the order of their numbers, each last in its ordering key and with a new retry budget.
-// The inbox delivers them as it delivers retries. A message that is no longer dead, or is a known duplicate, is not changed.
+// ReplayDead makes dead messages pending again, in order of row number, and the inbox then delivers
+// them. Each message gets a full set of attempts and is placed last among the messages with its
+// ordering key. A message that is no longer dead, or is a known duplicate, is not changed.
 func (s *Store) ReplayDead(ctx context.Context, seqs ...int64) (Changed, error) {
 	changed, consumers, err := s.operateDead(ctx, seqs, s.replay)
 	for _, consumer := range consumers {
@@ -144,15 +153,18 @@ func (s *Store) ReplayDead(ctx context.Context, seqs ...int64) (Changed, error) 
 	return changed, err
 }
 
-// ReplayAllDead replays one page of the dead messages that a filter selects: the first one of which
-// anything can be replayed. Call it until it was asked for less than the filter's limit, with the
-// filter's Age set if messages may die again meanwhile.
+// ReplayAllDead replays one page of the dead messages that match filter. It skips pages in which no
+// message can be replayed.
+//
+// To replay all matching messages, call it repeatedly until Asked in the result is less than the
+// filter's limit. If replayed messages may fail again meanwhile, set [DeadFilter.Age] so that they
+// are not selected again.
 func (s *Store) ReplayAllDead(ctx context.Context, filter DeadFilter) (Changed, error) {
 	return onPage(ctx, filter, s.ListDead, deadNumber, s.ReplayDead)
 }
 
-// DiscardDead deletes dead messages. One that is not dead any more is left alone and not counted as
-// changed.
+// DiscardDead deletes dead messages. A message that is no longer dead is skipped and does not count
+// as changed.
 func (s *Store) DiscardDead(ctx context.Context, seqs ...int64) (Changed, error) {
 	changed, _, err := s.operateDead(ctx, seqs, func(ctx context.Context, page []int64) ([]string, error) {
 		return s.consumers(ctx, "discard_dead", seqList(page...))
@@ -160,18 +172,18 @@ func (s *Store) DiscardDead(ctx context.Context, seqs ...int64) (Changed, error)
 	return changed, err
 }
 
-// DiscardAllDead discards one page of the dead messages that a filter selects; see
-// [Store.ReplayAllDead].
+// DiscardAllDead deletes one page of the dead messages that match filter. See [Store.ReplayAllDead]
+// for paging.
 func (s *Store) DiscardAllDead(ctx context.Context, filter DeadFilter) (Changed, error) {
 	return onPage(ctx, filter, s.ListDead, deadNumber, s.DiscardDead)
 }
 
-// deadOperation changes dead rows, given by their numbers, and returns the consumer of
-// each that it did change.
+// deadOperation changes the rows with the given numbers. It returns the consumer of each row that
+// it changed.
 type deadOperation func(ctx context.Context, seqs []int64) (consumers []string, err error)
 
-// operateDead runs an operation on dead rows, a page of them a transaction, and returns the consumers that
-// had one.
+// operateDead runs an operation on the given rows, with one transaction per page. It returns the
+// consumers whose rows were changed.
 func (s *Store) operateDead(ctx context.Context, seqs []int64, operation deadOperation) (total Changed, consumers []string, err error) {
 	if err := s.Validate(); err != nil {
 		return total, nil, err
@@ -190,8 +202,9 @@ func (s *Store) operateDead(ctx context.Context, seqs []int64, operation deadOpe
 	return total, slices.Compact(consumers), nil
 }
 
-// operatePage gives the consumer of each row that was changed. When a delivery is handling one of the
-// messages for longer than the lock wait, that one alone is left as it is: the others go one by one.
+// operatePage runs an operation in one transaction and returns the consumer of each changed row.
+// After a lock timeout, it retries the rows one at a time, so that only the messages that a
+// delivery has locked are skipped.
 func (s *Store) operatePage(ctx context.Context, page []int64, operation deadOperation) (changed []string, err error) {
 	err = s.own(ctx, func(ctx context.Context) (err error) {
 		changed, err = operation(ctx, page)
@@ -216,7 +229,7 @@ func (s *Store) operatePage(ctx context.Context, page []int64, operation deadOpe
 	return changed, nil
 }
 
-// consumers runs a statement that returns consumers.
+// consumers runs a statement that returns consumer names.
 func (s *Store) consumers(ctx context.Context, name string, args ...any) (consumers []string, err error) {
 	err = s.each(ctx, name, args, func(scan func(...any) error) error {
 		var consumer string
@@ -227,8 +240,8 @@ func (s *Store) consumers(ctx context.Context, name string, args ...any) (consum
 	return consumers, err
 }
 
-// onPage applies an operation to a page of the messages that a filter selects. A page of which nothing could be changed is passed
-// over: the caller would get it for ever.
+// onPage applies an operation to one page of the messages that match filter. It skips pages in
+// which nothing can be changed. Otherwise a caller that loops would get the same page indefinitely.
 func onPage[Row any](
 	ctx context.Context, filter DeadFilter,
 	list func(context.Context, DeadFilter) ([]Row, error), number func(Row) int64, operation func(context.Context, ...int64) (Changed, error),

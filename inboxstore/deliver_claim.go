@@ -10,7 +10,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
-// claim is the lease on a stored message that is being delivered. The claim of an accepted message also travels in its key.
+// claim is the lease on a stored message that is being delivered. For an accepted message, the
+// claim is also set in the message's inbox.Key.
 type claim struct {
 	lease        outboxstore.Lease
 	store        acceptor
@@ -21,16 +22,16 @@ type claim struct {
 	failedBefore bool // an earlier delivery has failed
 
 	mu      sync.Mutex
-	open    int  // transactions that have fenced it and not ended
-	fences  int  // how often it was fenced
-	settled bool // nothing is left to write back
+	open    int  // open transactions that have fenced the row (see Store.fence)
+	fences  int  // number of times that the row was fenced
+	settled bool // the outcome is stored, so the subscriber has nothing to write
 	moved   bool // Postpone or Bury has committed
 }
 
-// String names the row, never the receipt.
+// String identifies the row. It never includes the lease token.
 func (c *claim) String() string { return c.lease.String() }
 
-// claimOf gives the claim of a key that this store has delivered.
+// claimOf returns the claim in key if it belongs to store, and nil otherwise.
 func claimOf(store acceptor, key inbox.Key) *claim {
 	if c, ok := key.Claim.(*claim); ok && sameRows(c.store, store) {
 		return c
@@ -38,14 +39,16 @@ func claimOf(store acceptor, key inbox.Key) *claim {
 	return nil
 }
 
-// sameRows reports whether two stores are known to have the same rows: an application may make one twice, or wrap it.
+// sameRows reports whether two stores are known to share their rows. Comparing the stores directly
+// is not enough, because an application can wrap a store or create two on one unit of work.
 func sameRows(a, b acceptor) bool { return a.origin() == b.origin() }
 
 func (s *Store) origin() any  { return s.work }
 func (m *Memory) origin() any { return m }
 
-// errOtherStore is the answer to a message that the inbox has accepted and delivers itself, by a store of which this one cannot know that it
-// has the same rows. It is no duplicate: nobody has handled it.
+// errOtherStore is returned when an accepted message has its inbox row in this store, but was
+// claimed through a store on a different unit of work. Reporting a duplicate would lose the
+// message, because it has not been processed.
 var errOtherStore = errors.New("inboxstore: the message is delivered by the subscriber of a store on another unit of work, from the same tables; make the subscriber on the inbox of the handler's own")
 
 // heldBy returns the claim under which an inbox delivers the message, or nil if a broker delivers it.
@@ -65,8 +68,8 @@ func heldBy(ctx context.Context, key inbox.Key) *claim {
 	return nil
 }
 
-// WasAccepted reports whether the message that the inbox delivers under a key was accepted, and not taken over from a broker when a delivery had
-// failed.
+// WasAccepted reports whether the inbox is delivering an accepted message. It returns false for a
+// message that came from a broker, including a delayed retry of such a message.
 func WasAccepted(ctx context.Context, key inbox.Key) bool {
 	if d := delivery.In(ctx); d != nil && d.Stored != nil {
 		return !d.Stored.Broker
@@ -107,15 +110,16 @@ func (c *claim) hasTransitioned() bool {
 	return c.moved
 }
 
-// look gives how often the row was fenced, and whether its lease must be renewed: not while a
-// handler's transaction has locked the row.
+// look returns how often the row was fenced, and whether its lease needs renewal. It needs none
+// while a handler's transaction locks the row, or after the outcome is stored.
 func (c *claim) look() (fences int, waits bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.fences, c.open == 0 && !c.settled
 }
 
-// rolledBack reports whether a handler has had the message, and nothing of what it did was committed.
+// rolledBack reports whether a handler has started on the message and all of its transactions have
+// rolled back.
 func (c *claim) rolledBack() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -128,7 +132,8 @@ func (c *claim) settle(settled bool) {
 	c.end(settled)
 }
 
-// apart begins the messages of a batch that the inbox itself delivers by their claims, and then the others.
+// apart splits the keys of a batch. It first passes the keys with a claim from store to fence, and
+// then passes the remaining keys to begin.
 func apart(ctx context.Context, store acceptor, keys []inbox.Key, fence, begin beginFunc) ([]inbox.Outcome, error) {
 	var claimed, others []int
 	var twins [][]int
@@ -137,7 +142,7 @@ func apart(ctx context.Context, store acceptor, keys []inbox.Key, fence, begin b
 		switch c := claimOf(store, key); {
 		case c == nil:
 			others = append(others, i)
-		case rows[c.lease.Seq]: // under an old lease and a new one: by itself each shows which it has
+		case rows[c.lease.Seq]: // an old and a new lease on one row; fence separately to see which is valid
 			twins = append(twins, []int{i})
 		default:
 			rows[c.lease.Seq] = true
@@ -153,10 +158,12 @@ func apart(ctx context.Context, store acceptor, keys []inbox.Key, fence, begin b
 	return outcomes, begin.some(ctx, keys, others, outcomes)
 }
 
-// beginFunc begins messages in the unit of work of ctx, one outcome a key.
+// beginFunc performs TryBegin for several keys in the unit of work of ctx. It returns one outcome
+// per key.
 type beginFunc func(ctx context.Context, keys []inbox.Key) ([]inbox.Outcome, error)
 
-// some begins those of the keys that have these slots.
+// some calls f for the keys at the indexes in slots, and writes the results to the same indexes of
+// outcomes.
 func (f beginFunc) some(ctx context.Context, keys []inbox.Key, slots []int, outcomes []inbox.Outcome) error {
 	if len(slots) == 0 {
 		return nil

@@ -14,10 +14,13 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
-// fence marks accepted messages as handled, if their receipts are still current: a receipt is a fencing token. It is the first
-// statement of the unit of work of ctx. [inbox.Fresh]: the mark holds once the transaction is committed, and until that has ended nobody
-// else can claim the message. [inbox.Duplicate]: it has been handled meanwhile. [inbox.InFlight]: the lease has run out and another
-// delivery has the message. No two keys may be of one row.
+// fence marks accepted messages as processed if their lease tokens are still current, so the lease
+// token acts as a fencing token. It runs as the first statement in the unit of work of ctx. No two
+// keys may refer to the same row. Each outcome is one of:
+//   - [inbox.Fresh]: the message is processed if the transaction commits. It cannot be claimed
+//     again while the transaction is open.
+//   - [inbox.Duplicate]: another delivery has processed the message.
+//   - [inbox.InFlight]: the lease is lost, and the message is not processed yet.
 func (s *Store) fence(ctx context.Context, keys []inbox.Key) ([]inbox.Outcome, error) {
 	outcomes, fenced := make([]inbox.Outcome, len(keys)), make([]bool, len(keys))
 	claims, leases := make([]*claim, len(keys)), make([]outboxstore.Lease, len(keys))
@@ -54,8 +57,8 @@ func (s *Store) fence(ctx context.Context, keys []inbox.Key) ([]inbox.Outcome, e
 	return outcomes, nil
 }
 
-// complete marks messages as handled, in the transaction of ctx, and returns the numbers of those whose
-// lease is the current one.
+// complete marks messages as processed in the transaction of ctx, if their leases are still
+// current. It returns the row numbers of the messages that it marked.
 func (s *Store) complete(ctx context.Context, leases []outboxstore.Lease) (seqs map[int64]bool, err error) {
 	text, err := wireLeases(leases)
 	if err != nil {
@@ -64,7 +67,7 @@ func (s *Store) complete(ctx context.Context, leases []outboxstore.Lease) (seqs 
 	seqs = map[int64]bool{}
 	var path string
 	err = s.each(ctx, "fence", []any{text}, func(scan func(...any) error) error {
-		var handled any // a number, or text: the number and the schemas of the path
+		var handled any // the row number, or text with the row number and the search path
 		if err := scan(&handled); err != nil {
 			return err
 		}
@@ -82,7 +85,7 @@ func (s *Store) complete(ctx context.Context, leases []outboxstore.Lease) (seqs 
 	return seqs, err
 }
 
-// wireLeases writes leases as the one parameter in which they travel.
+// wireLeases encodes leases as JSON, for use as a single statement parameter.
 func wireLeases(leases []outboxstore.Lease) (string, error) {
 	type wireLease struct {
 		Seq     int64  `json:"seq"`
@@ -96,7 +99,8 @@ func wireLeases(leases []outboxstore.Lease) (string, error) {
 	return string(text), err
 }
 
-// second runs what some databases need before or after another statement, such as its second half.
+// second runs an optional statement if the dialect defines it. Some databases need two statements
+// for a step that others perform in one.
 func (s *Store) second(ctx context.Context, name string, args ...any) error {
 	if !s.has(name) {
 		return nil
@@ -104,8 +108,8 @@ func (s *Store) second(ctx context.Context, name string, args ...any) error {
 	return s.each(ctx, name, args, func(func(...any) error) error { return nil })
 }
 
-// completeOwn is complete in a transaction of its own, which runs to its end although ctx has been
-// cancelled: what was handled is handled.
+// completeOwn runs complete in a separate transaction. It ignores the cancellation of ctx, because
+// messages that were already handled must still be marked as processed.
 func (s *Store) completeOwn(ctx context.Context, leases []outboxstore.Lease) (seqs map[int64]bool, err error) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), settleTimeout)
 	defer cancel()
@@ -118,8 +122,9 @@ func (s *Store) completeOwn(ctx context.Context, leases []outboxstore.Lease) (se
 
 const settleTimeout = 10 * time.Second
 
-// completeUnhandled finishes an accepted message that a middleware has filtered out. As for a broker's message,
-// no inbox row remains, so the message can be sent again.
+// completeUnhandled finishes an accepted message that a middleware has filtered out. It deletes the
+// inbox row so that the message can be sent again. This matches a filtered message from a broker,
+// which also leaves no inbox row.
 func (s *Store) completeUnhandled(ctx context.Context, held *claim) error {
 	err := s.own(ctx, func(ctx context.Context) error {
 		if current, err := s.complete(ctx, []outboxstore.Lease{held.lease}); err != nil || !current[held.lease.Seq] {

@@ -21,15 +21,15 @@ type deliveries struct {
 	consumer string
 	queue    string // the consumer's own queue or its retry queue
 	source   *source
-	timeout  time.Duration   // of accepted messages
-	ending   context.Context // ends with the subscription
+	timeout  time.Duration   // SubscriberConfig.HandleTimeout, for accepted messages
+	ending   context.Context // canceled when the subscription ends
 	places   chan struct{}   // limits the concurrent deliveries of both queues
 	out      chan *message.Message
 	open     sync.WaitGroup
 }
 
 var (
-	// errNacked stands for the handler's error, which a subscriber does not see.
+	// errNacked is used in place of the handler's error, which a subscriber does not see.
 	errNacked     = errors.New("the delivery was nacked")
 	errOtherTopic = errors.New("the message belongs to another topic; add claim_bounded to the dialect, so that claims skip it")
 
@@ -38,7 +38,7 @@ var (
 	errFailed = fmt.Errorf("the message is retrying or dead: %w", context.Canceled)
 )
 
-// deliver passes one message on and waits for the answer.
+// deliver sends one message to the subscription's channel and waits for its ack or nack.
 func (d *deliveries) deliver(ctx context.Context, msg *message.Message, row outboxstore.Claimed) error {
 	d.open.Add(1)
 	defer d.open.Done()
@@ -57,7 +57,8 @@ func (d *deliveries) deliver(ctx context.Context, msg *message.Message, row outb
 	case <-ctx.Done():
 		return ctx.Err()
 	}
-	// A timeout is not the fault of a message that has spent much of it waiting for a worker.
+	// A timeout is not attributed to the message if it spent a tenth or more of that time waiting
+	// for a worker.
 	prompt := time.Since(queued) < d.timeout/10
 	state.Stored.TimedOut = func() bool { return prompt && ctx.Err() != nil && d.ending.Err() == nil }
 	select {
@@ -79,7 +80,7 @@ func (d *deliveries) deliver(ctx context.Context, msg *message.Message, row outb
 	return outboxstore.Rejected(errNacked)
 }
 
-// prepare restores msg to the message that was stored, and gives it the context of its delivery.
+// prepare restores msg to the form in which it was stored, and sets its delivery context.
 func (d *deliveries) prepare(ctx context.Context, msg *message.Message, row outboxstore.Claimed) (*claim, *delivery.Delivery) {
 	e, origin := row.Envelope, rowformat.Decode(d.queue, msg)
 	key := inbox.Key{Consumer: d.consumer, MessageID: e.Message.UUID, Tenant: e.Tenant, IdempotencyKey: e.IdempotencyKey}
@@ -87,7 +88,7 @@ func (d *deliveries) prepare(ctx context.Context, msg *message.Message, row outb
 		lease: row.Lease, store: d.source.store, key: key, retry: rowformat.IsRetryQueue(d.queue), ordered: e.OrderingKey != "",
 		failedBefore: row.Rejections > 0, acked: msg.Acked(),
 	})
-	if !held.retry { // a retry has no inbox row to fence: it begins like a broker's delivery
+	if !held.retry { // a retry has no inbox row to fence, so it is deduplicated like a broker's delivery
 		key.Claim = held
 	}
 	state := &delivery.Delivery{
@@ -107,7 +108,8 @@ func (d *deliveries) prepare(ctx context.Context, msg *message.Message, row outb
 	return held, state
 }
 
-// answer waits for the ack or nack. After the handle timeout it keeps waiting until the subscription ends.
+// answer waits for the ack or nack. After HandleTimeout expires, it keeps waiting until the
+// subscription ends.
 func (d *deliveries) answer(ctx context.Context, msg *message.Message) (acked bool) {
 	for _, done := range []<-chan struct{}{ctx.Done(), d.ending.Done()} {
 		select {
@@ -121,7 +123,8 @@ func (d *deliveries) answer(ctx context.Context, msg *message.Message) (acked bo
 	return false
 }
 
-// acknowledged applies the outcome of an acknowledged delivery. If it returns nil, the forwarder completes the row.
+// acknowledged stores the outcome of an acked delivery. If it returns nil, the forwarder completes
+// the row.
 func (d *deliveries) acknowledged(held *claim, state *delivery.Delivery, row outboxstore.Claimed) error {
 	if held.isSettled() {
 		return nil
@@ -153,7 +156,7 @@ func (d *deliveries) acknowledged(held *claim, state *delivery.Delivery, row out
 		}
 	case outcome == delivery.Filtered && !held.retry:
 		err = store.completeUnhandled(ctx, held)
-	case outcome == delivery.Filtered, outcome == delivery.Duplicate: // no inbox row may exist that hides the failures
+	case outcome == delivery.Filtered, outcome == delivery.Duplicate: // without an inbox row, the failures would still be listed
 		err = store.lifecycle().Forget(ctx, key.Consumer, key.MessageID)
 	}
 	if err != nil && !errors.Is(err, delivery.ErrDuplicate) {

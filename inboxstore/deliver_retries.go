@@ -9,7 +9,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
-// retryQueue is a consumer's retry queue as one subscription sees it.
+// retryQueue is one subscription's view of a consumer's retry queue.
 type retryQueue interface {
 	outboxstore.Source
 	WakeUp()
@@ -18,7 +18,7 @@ type retryQueue interface {
 // sqlRetries is the retryQueue of a Store.
 type sqlRetries struct {
 	*outboxstore.Store
-	escaped *outboxstore.Store // the same queue with its own scan position
+	escaped *outboxstore.Store // the same queue, with a separate scan position for the escaped topic
 	store   *Store
 	topic   string
 }
@@ -37,14 +37,16 @@ func (q sqlRetries) Claim(ctx context.Context, request outboxstore.ClaimRequest)
 		claimed, err = q.Store.Claim(storage.WithClaimTopic(ctx, text(q.topic)), request)
 		return err
 	})
-	// Store.write also escapes the topic if the database's encoding lacks a character elsewhere in the row.
+	// Store.write also escapes the topic if another field of the row has a character that the
+	// database's encoding lacks, so try the escaped topic too.
 	if escaped := storage.EscapeASCII(q.topic); err == nil && len(claimed) == 0 && escaped != q.topic {
 		return q.escaped.Claim(storage.WithClaimTopic(ctx, escaped), request)
 	}
 	return claimed, err
 }
 
-// Reject requeues nacked messages without counting a failure: Postpone counts failures, so a nack is an interruption.
+// Reject releases nacked messages without counting a failure. Postpone counts real failures, so a
+// nack means that the delivery was interrupted.
 func (q sqlRetries) Reject(ctx context.Context, rejections []outboxstore.Rejection) (int, error) {
 	return q.Release(ctx, released(rejections))
 }
@@ -57,7 +59,8 @@ func released(rejections []outboxstore.Rejection) []outboxstore.Release {
 	return releases
 }
 
-// Complete deletes handled and duplicate messages. A row whose lease was revoked stays.
+// Complete deletes processed and duplicate messages. It does not delete a row whose lease was
+// revoked.
 func (q sqlRetries) Complete(ctx context.Context, leases []outboxstore.Lease, _ bool) (int, error) {
 	if len(leases) == 0 {
 		return 0, nil

@@ -9,12 +9,13 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
-// source is the queue of a consumer's accepted messages as one subscription sees it. It knows which of
-// them handlers' own transactions have taken out of the queue, and leaves those alone.
+// source wraps one of a consumer's queues for one subscription. It tracks which messages already
+// have a stored outcome, for example from the handler's transaction, and does not write to those
+// rows again.
 type source struct {
 	outboxstore.Source
 	store   acceptor
-	retries *listener // of the same subscription; nil if the dialect has no retry queue
+	retries *listener // the subscription's retry queue; nil if the dialect has none
 
 	mu     sync.Mutex
 	claims map[outboxstore.Lease]*claim
@@ -24,7 +25,7 @@ func newSource(store acceptor, queue outboxstore.Source, retries *listener) *sou
 	return &source{Source: queue, store: store, retries: retries, claims: map[outboxstore.Lease]*claim{}}
 }
 
-// hold gives the claim of a message that is about to be delivered.
+// hold registers and returns the claim of a message that is about to be delivered.
 func (s *source) hold(c *claim) *claim {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -38,7 +39,8 @@ func (s *source) claim(l outboxstore.Lease) *claim {
 	return s.claims[l]
 }
 
-// writeBack calls fn with what is not finished already, and forgets the claims once that is written.
+// writeBack calls fn with the entries whose outcome is not stored yet. If fn succeeds or reports
+// only lost leases, writeBack drops the claims of all entries.
 func writeBack[T any](ctx context.Context, s *source, list []T, lease func(T) outboxstore.Lease, fn func([]T) (int, error)) (int, error) {
 	var left []T
 	for _, entry := range list {
@@ -70,27 +72,28 @@ func writeBack[T any](ctx context.Context, s *source, list []T, lease func(T) ou
 	return n + len(list) - len(left), err
 }
 
-// Complete writes back the acknowledged messages that no handler's transaction has completed.
+// Complete completes the acked messages that were not already completed by a handler's transaction.
 func (s *source) Complete(ctx context.Context, leases []outboxstore.Lease, keep bool) (int, error) {
 	return writeBack(ctx, s, leases, func(l outboxstore.Lease) outboxstore.Lease { return l },
 		func(left []outboxstore.Lease) (int, error) { return s.Source.Complete(ctx, left, keep) })
 }
 
-// Release is as outboxstore.Store.Release.
+// Release is like [outboxstore.Store.Release], but skips messages whose outcome is already stored.
 func (s *source) Release(ctx context.Context, releases []outboxstore.Release) (int, error) {
 	return writeBack(ctx, s, releases, func(r outboxstore.Release) outboxstore.Lease { return r.Lease },
 		func(left []outboxstore.Release) (int, error) { return s.Source.Release(ctx, left) })
 }
 
-// Reject is as outboxstore.Store.Reject. A message that was nacked although its handler's transaction
-// has been committed is handled.
+// Reject is like [outboxstore.Store.Reject], but skips messages whose outcome is already stored. A
+// message that was nacked after its handler's transaction committed stays processed.
 func (s *source) Reject(ctx context.Context, rejections []outboxstore.Rejection) (int, error) {
 	return writeBack(ctx, s, rejections, func(r outboxstore.Rejection) outboxstore.Lease { return r.Lease },
 		func(left []outboxstore.Rejection) (int, error) { return s.Source.Reject(ctx, left) })
 }
 
-// Renew renews the leases of messages that wait. One whose handler's transaction is open needs no
-// renewal, and one that was fenced since is not lost because its row did not change.
+// Renew renews leases, except for rows that are finished or locked by a handler's transaction. If a
+// handler fences a row during the renewal, the row is not updated, but its lease is not reported as
+// lost.
 func (s *source) Renew(ctx context.Context, leases []outboxstore.Lease, lease time.Duration) (int, error) {
 	var waiting []outboxstore.Lease
 	before := map[outboxstore.Lease]int{}
@@ -115,7 +118,8 @@ func (s *source) Renew(ctx context.Context, leases []outboxstore.Lease, lease ti
 	})
 }
 
-// lostOf leaves those leases in a *outboxstore.LeaseLostError that are lost indeed.
+// lostOf filters an *outboxstore.LeaseLostError down to the leases for which lost returns true, and
+// returns nil if none remain. It returns any other error unchanged.
 func lostOf(err error, lost func(outboxstore.Lease) bool) error {
 	var e *outboxstore.LeaseLostError
 	if !errors.As(err, &e) {

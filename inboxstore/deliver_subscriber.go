@@ -13,25 +13,28 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
-// Subscriber delivers the messages that a consumer's inbox has accepted, at least once, as
-// Watermill's subscribers do; behind the inbox middleware they take effect once. Messages of one
-// ordering key come one at a time and in order, the others in parallel. Any number of subscribers, in
-// any number of processes, may deliver the messages of one consumer. It is safe for concurrent use.
+// Subscriber is a Watermill subscriber that delivers a consumer's stored messages: accepted
+// messages, delayed retries and replayed messages. Delivery is at least once. With the inbox
+// middleware, each message's database writes commit exactly once.
 //
-// A message is claimed under a lease. Behind the middleware the handler's transaction takes it out of
-// the queue as its first statement, and the lock of that row keeps everybody else away until the
-// transaction ends; a delivery whose lease was lost cannot commit. Without the middleware an ack
-// completes the message under the lease.
+// Messages with the same ordering key are delivered one at a time, in order. Other messages are
+// delivered concurrently. Any number of subscribers, in any number of processes, can serve one
+// consumer. A Subscriber is safe for concurrent use.
+//
+// Each message is claimed under a lease. With the inbox middleware, the first statement of the
+// handler's transaction marks an accepted message as processed. That locks the row against other
+// claims until the transaction ends, and a delivery that has lost its lease cannot commit. Without
+// the middleware, an ack completes the message if the lease is still held.
 type Subscriber struct {
 	store Acceptor
 	cfg   SubscriberConfig
 
 	closing  *closing
-	mu       sync.Mutex // between Subscribe and Close
+	mu       sync.Mutex // synchronizes Subscribe and Close
 	sessions sync.WaitGroup
 }
 
-// closing ends with Close.
+// closing is a context that Close cancels.
 type closing struct {
 	context.Context
 	end context.CancelFunc
@@ -40,7 +43,8 @@ type closing struct {
 // ErrClosed is returned by Subscribe after Close.
 var ErrClosed = errors.New("inboxstore: the subscriber is closed")
 
-// NewSubscriber makes a subscriber. It starts nothing and reports every fault at once.
+// NewSubscriber returns a subscriber for the stored messages in store. It starts no goroutines. It
+// returns all configuration problems joined in one error.
 func NewSubscriber(store Acceptor, cfg SubscriberConfig) (*Subscriber, error) {
 	cfg.setDefaults()
 	if err := errors.Join(cfg.validate(), checkStore(store, "subscriber")); err != nil {
@@ -50,12 +54,16 @@ func NewSubscriber(store Acceptor, cfg SubscriberConfig) (*Subscriber, error) {
 	return &Subscriber{store: store, cfg: cfg, closing: &closing{ctx, end}}, nil
 }
 
-// Subscribe delivers the messages of the consumer, the topic unless the configuration names another
-// one, until ctx ends or Close is called. Then nothing more is handed out, messages that are being
-// handled may go on for CloseTimeout, the others are given back, and the channel is closed.
+// Subscribe delivers a consumer's stored messages until ctx is canceled or Close is called. The
+// consumer is [SubscriberConfig.Consumer], or topic if that field is empty.
 //
-// Accepted messages are addressed by consumer alone. A broker's message that is retried or replayed is delivered only if it
-// came from topic. To receive the messages of all topics, leave Consumer empty and pass the consumer's name as topic.
+// Accepted messages are delivered regardless of their topic. A retried or replayed message from a
+// broker is delivered only if it came from topic. To receive the messages of all topics, leave
+// Consumer empty and pass the consumer's name as topic.
+//
+// When the subscription ends, no more messages are delivered. Messages that are being handled have
+// [SubscriberConfig.CloseTimeout] to finish, and the other claimed messages are released. The
+// channel is then closed.
 func (s *Subscriber) Subscribe(ctx context.Context, topic string) (<-chan *message.Message, error) {
 	if s == nil || s.closing == nil {
 		return nil, errors.New("inboxstore: the subscriber is nil; see the error of inboxstore.NewSubscriber")
@@ -90,7 +98,7 @@ func (s *Subscriber) Subscribe(ctx context.Context, topic string) (<-chan *messa
 			cfg = s.cfg.waiting()
 		}
 		forwarder, err := outboxstore.NewConsumer(d.source, consumer, d.deliver, cfg)
-		if err != nil { // of the first one, then: the configuration is the same
+		if err != nil { // both queues share their settings, so this fails before any forwarder starts
 			cancel()
 			return nil, err
 		}
@@ -111,7 +119,7 @@ func (s *Subscriber) Subscribe(ctx context.Context, topic string) (<-chan *messa
 	return out, nil
 }
 
-// Close ends all subscriptions and waits for them. It may be called more than once.
+// Close ends all subscriptions and waits for them to finish. It can be called more than once.
 func (s *Subscriber) Close() error {
 	if s == nil || s.closing == nil {
 		return nil

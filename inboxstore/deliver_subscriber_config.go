@@ -12,37 +12,63 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
-// SubscriberConfig configures a subscriber. The zero value has every default.
+// SubscriberConfig configures a [Subscriber]. The zero value uses all defaults.
 type SubscriberConfig struct {
-	// Consumer is the consumer whose messages are delivered; see [Subscriber.Subscribe]. They are handled under this name,
-	// whatever the handler's name is. Default: the topic is the consumer's name.
+	// Consumer is the consumer whose messages are delivered. The messages are deduplicated under
+	// this name, regardless of the handler's name.
+	//
+	// Defaults to the topic that is passed to [Subscriber.Subscribe].
 	Consumer string
-	// Workers is how many messages of a subscription are delivered at a time, 1 to 10,000. On SQLite,
-	// where one transaction writes at a time, few are best. Default: 8.
+	// Workers is the maximum number of concurrent deliveries per subscription, from 1 to 10,000.
+	// Use few workers on SQLite, which allows only one writer at a time.
+	//
+	// Defaults to 8.
 	Workers int
-	// Batch is how many messages one claim leases, 1 to 10,000; a subscription holds up to two
-	// batches at a time, which other processes do not get then. Default: 50.
+	// Batch is the claim size: the maximum number of messages that one query leases, from 1 to
+	// 10,000. A subscription holds up to twice this number of accepted messages, and as many
+	// retries. Other processes cannot claim those messages meanwhile.
+	//
+	// Defaults to 50.
 	Batch int
-	// BatchBytes limits the size of one claim, as [outboxstore.ForwarderConfig.BatchBytes] does. Default: 16 MiB.
+	// BatchBytes limits the size of one claim in bytes; see
+	// [outboxstore.ForwarderConfig.BatchBytes].
+	//
+	// Defaults to 16 MiB.
 	BatchBytes int64
-	// Poll is the longest time between two looks for messages that other processes accepted; it is
-	// less while messages come. Default: 1 s.
+	// Poll is the maximum interval between polls for messages that other processes have accepted.
+	// The interval is shorter while messages are arriving. The retry queue uses three times this
+	// interval.
+	//
+	// Defaults to 1 second.
 	Poll time.Duration
-	// Lease is how long messages are held without a sign of life; renewed after a quarter. At least
-	// 100 ms; default: 1 min.
+	// Lease is how long a claim on a message lasts unless it is renewed. The subscriber renews it
+	// after a quarter of this time. It must be at least 100 milliseconds.
+	//
+	// Defaults to 1 minute.
 	Lease time.Duration
-	// HandleTimeout limits a delivery of an accepted message: its context ends, and the delivery counts as failed.
-	// It does not apply to a broker's message, whose first delivery has no such limit. Default: 30 min.
+	// HandleTimeout limits one delivery of an accepted message. When it expires, the message's
+	// context is canceled and the delivery counts as failed. It does not apply to retries of a
+	// broker's message, because the first delivery of that message had no such limit.
+	//
+	// Defaults to 30 minutes.
 	HandleTimeout time.Duration
-	// MinRetry and MaxRetry bound the delay after a message was nacked, which doubles. Default: 1 s
-	// and 5 min.
+	// MinRetry and MaxRetry set the exponential backoff after a nack. The delay starts at MinRetry
+	// and doubles up to MaxRetry.
+	//
+	// They default to 1 second and 5 minutes.
 	MinRetry, MaxRetry time.Duration
-	// CloseTimeout is how long messages that are being handled when the subscription ends may go on.
-	// Default: 30 s.
+	// CloseTimeout is the graceful shutdown timeout: how long messages that are being handled can
+	// continue after the subscription ends.
+	//
+	// Defaults to 30 seconds.
 	CloseTimeout time.Duration
-	// Logger takes what an operator should know. It never gets payloads. Default: none.
+	// Logger receives the subscriber's log lines. Payloads are never logged.
+	//
+	// By default, nothing is logged.
 	Logger watermill.LoggerAdapter
-	// MeterProvider takes the metrics, watermill_inbox.stored.*. Default: OpenTelemetry's global one.
+	// MeterProvider receives the watermill_inbox.stored.* metrics.
+	//
+	// Defaults to OpenTelemetry's global provider.
 	MeterProvider metric.MeterProvider
 }
 
@@ -98,8 +124,9 @@ func (c SubscriberConfig) validate() error {
 	return errors.Join(errs...)
 }
 
-// waiting are the settings for failed messages that wait for their next try. This process knows when its own are due, and looks for
-// those of others less often: an idle consumer costs little more than without.
+// waiting returns the forwarder settings for the retry queue. It polls less often, to keep idle
+// consumers cheap. Polling is needed only for retries that other processes scheduled, because this
+// process sets a timer for each retry that it schedules.
 func (c SubscriberConfig) waiting() outboxstore.ForwarderConfig {
 	cfg := c.forwarder()
 	cfg.Poll = 3 * c.Poll
@@ -107,8 +134,8 @@ func (c SubscriberConfig) waiting() outboxstore.ForwarderConfig {
 	return cfg
 }
 
-// forwarder is what the machinery of the outbox is told. No number of nacks makes a message dead
-// there: the attempts are counted around the handler.
+// forwarder returns the settings for the outbox forwarder that drives a subscription. Nacks must
+// not make a message dead there, because the middleware around the handler counts the attempts.
 func (c SubscriberConfig) forwarder() outboxstore.ForwarderConfig {
 	return outboxstore.ForwarderConfig{
 		Batch: c.Batch, BatchBytes: c.BatchBytes, Workers: c.Workers, Poll: c.Poll, Lease: c.Lease, PublishTimeout: c.HandleTimeout, DrainTimeout: c.CloseTimeout,

@@ -22,7 +22,8 @@ type listener struct {
 	warned          sync.Once
 }
 
-// listeners are the subscriptions of a store in this process. Other processes find due messages by polling.
+// listeners holds a store's subscriptions in this process, so that they can be woken. Other
+// processes find due messages by polling.
 type listeners struct {
 	mu  sync.Mutex
 	all []*listener
@@ -58,7 +59,8 @@ func wakeRetries(store acceptor, consumer string) {
 	}
 }
 
-// wakeBlocked is called when accepted messages have left their ordering keys. It wakes the retry queue only if that has
+// wakeBlocked is called after writing the outcomes of accepted messages with ordering keys, which
+// may unblock messages in the retry queue. It wakes the retry queue only if that queue may have
 // messages, so that ordinary traffic causes no extra claims.
 func (l *listener) wakeBlocked(ctx context.Context, store acceptor) {
 	if l.drained.Swap(true) {
@@ -71,7 +73,8 @@ func (l *listener) wakeBlocked(ctx context.Context, store acceptor) {
 	}
 }
 
-// scheduled is called after Postpone has committed.
+// scheduled is called after Postpone has committed. It sets a timer that wakes the subscribers when
+// the retry is due.
 func scheduled(store acceptor, held *claim, r *record, wait time.Duration) {
 	consumer := r.key.Consumer // the timer must not retain the payload
 	if held != nil {
@@ -86,7 +89,8 @@ func scheduled(store acceptor, held *claim, r *record, wait time.Duration) {
 	}
 }
 
-// buried is called after Bury has committed.
+// buried is called after Bury has committed. If the message has an ordering key, it wakes the
+// subscribers for the next message with that key.
 func buried(store acceptor, held *claim, r *record) {
 	if held != nil {
 		held.transitioned()
@@ -98,7 +102,8 @@ func buried(store acceptor, held *claim, r *record) {
 	}
 }
 
-// warnOfTopic warns once if this process subscribes to the record's consumer, but only on other topics.
+// warnOfTopic logs a warning, once, if this process subscribes to the record's consumer but not to
+// the record's topic.
 func warnOfTopic(store acceptor, r *record) {
 	all := store.listeners().of(r.key.Consumer)
 	if len(all) == 0 || slices.ContainsFunc(all, func(l *listener) bool { return matchesTopic(l.topic, r.topic) }) {

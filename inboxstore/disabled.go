@@ -6,19 +6,21 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 )
 
-// Disabled is a store that remembers nothing: every delivery is fresh, at no cost.
+// Disabled is a store that turns deduplication off. It records nothing and treats every delivery as
+// new.
 type Disabled struct{}
 
-// TryBegin answers [inbox.Fresh] to every valid key.
+// TryBegin returns [inbox.Fresh] for every valid key.
 func (Disabled) TryBegin(_ context.Context, key inbox.Key) (inbox.Outcome, error) {
 	return inbox.Fresh, key.Validate()
 }
 
-// RemembersNothing tells middleware.Shared that no row will say which messages were committed.
+// RemembersNothing is a marker method. It stops middleware.Shared from sharing transactions,
+// because there are no inbox rows to show which messages were committed.
 func (Disabled) RemembersNothing() {}
 
 // Complete does nothing.
 func (Disabled) Complete(context.Context, inbox.Key) error { return nil }
 
-// Abandon reports that no row stands.
+// Abandon always returns true: there is no inbox row, so a redelivery is handled again.
 func (Disabled) Abandon(context.Context, inbox.Key) (bool, error) { return true, nil }

@@ -14,7 +14,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// A message is accepted in the transaction of the work that it belongs to, and handled later.
+// Accept stores a message in the caller's transaction, to be handled later. Accepting the same
+// message again is not an error.
 func ExampleMemory_Accept() {
 	work := uow.NewMemory()
 	inbox := inboxstore.NewMemory(work)
@@ -39,9 +40,9 @@ func ExampleMemory_Accept() {
 	// already accepted
 }
 
-// A webhook answers 200 when the event is committed, however often it comes.
+// A webhook responds with 200 after the event is committed, and also when the event is a duplicate.
 func ExampleWebhook() {
-	inbox := inboxstore.NewMemory(uow.NewMemory()) // inboxstore.New(work) on a database
+	inbox := inboxstore.NewMemory(uow.NewMemory()) // with a database, use inboxstore.New(work)
 	webhook, err := inboxstore.Webhook(inbox, inboxstore.WebhookConfig{Consumers: []string{"billing"}, IDHeader: "Webhook-Id"})
 	if err != nil {
 		panic(err)

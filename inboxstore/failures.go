@@ -13,9 +13,11 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
-// Fail counts a delivery that has failed and returns how many of the message's deliveries have, in a
-// transaction of its own: the handler's is rolled back. It waits for nothing but another failure of
-// the same message. A failure that was counted as its delivery began is not counted again.
+// Fail records a failed delivery and returns the message's total number of failed deliveries. If
+// f.Counted is set, the delivery was counted when it started and is not counted again.
+//
+// Fail uses a separate transaction, because the handler's transaction is rolled back. It does not
+// wait for running handlers, only for concurrent updates of the same message's failure count.
 func (s *Store) Fail(ctx context.Context, f inbox.Failure) (attempts int, err error) {
 	if err := (inbox.Key{Consumer: f.Consumer, MessageID: f.MessageID}).Validate(); err != nil {
 		return 0, err
@@ -30,7 +32,7 @@ func (s *Store) Fail(ctx context.Context, f inbox.Failure) (attempts int, err er
 	return attempts, nil
 }
 
-// fail is Fail in the transaction of ctx.
+// fail implements Fail in the transaction of ctx.
 func (s *Store) fail(ctx context.Context, f inbox.Failure, text func(string) string) (attempts int, err error) {
 	excused, err := s.inGrace(ctx, f)
 	if excused && f.Counted {
@@ -49,7 +51,8 @@ func (s *Store) fail(ctx context.Context, f inbox.Failure, text func(string) str
 	return attempts, err
 }
 
-// inGrace reports whether a failure falls in the grace period of delivery.Details.
+// inGrace reports whether a failure is within delivery.Details.Grace of the message's first
+// failure. Such a failure is not counted.
 func (s *Store) inGrace(ctx context.Context, f inbox.Failure) (bool, error) {
 	details, _ := delivery.DetailsIn(ctx)
 	if details.Grace <= 0 || !s.hasLifecycle() {
@@ -60,8 +63,8 @@ func (s *Store) inGrace(ctx context.Context, f inbox.Failure) (bool, error) {
 	return err == nil && found && microseconds(age) < details.Grace, err
 }
 
-// Uncount takes back the count of a delivery that was counted as it began and has not failed: it was
-// interrupted, or put off.
+// Uncount decrements the failure count of a message. Call it for a delivery that was counted when
+// it started, but was then interrupted or deferred instead of failing.
 func (s *Store) Uncount(ctx context.Context, consumer, messageID string) error {
 	err := s.own(ctx, func(ctx context.Context) error {
 		n, err := s.exec(ctx, "uncount", consumer, messageID)
@@ -76,7 +79,7 @@ func (s *Store) Uncount(ctx context.Context, consumer, messageID string) error {
 	return nil
 }
 
-// Forget forgets the failures of a message.
+// Forget resets the failure count of a message and deletes its last error.
 func (s *Store) Forget(ctx context.Context, consumer, messageID string) error {
 	err := s.own(ctx, func(ctx context.Context) error {
 		_, err := s.exec(ctx, "forget", consumer, messageID)
@@ -88,19 +91,21 @@ func (s *Store) Forget(ctx context.Context, consumer, messageID string) error {
 	return nil
 }
 
-// Failing is a message whose deliveries have failed, and that is neither handled nor dead.
+// Failing describes a retrying message: it has failed deliveries and is neither processed nor dead.
 type Failing struct {
 	Consumer, MessageID, Topic string
-	// Attempts is how many deliveries have failed.
+	// Attempts is the number of failed deliveries.
 	Attempts int
-	// LastError is the last one's error.
+	// LastError is the error of the last failed delivery.
 	LastError string
-	// FirstFailedAt and LastFailedAt are by the database's clock.
+	// FirstFailedAt and LastFailedAt are the times of the first and last failure, by the database's
+	// clock.
 	FirstFailedAt, LastFailedAt time.Time
 }
 
-// Failing lists messages whose deliveries have failed, the latest first. Of the filter it takes
-// Consumer, Topic, Error, Group, Age and Limit.
+// Failing lists retrying messages, most recent failure first. Unlike [Store.ListWaiting], it
+// includes messages that are retried through the broker's redelivery. [DeadFilter.After] is
+// ignored.
 func (s *Store) Failing(ctx context.Context, filter DeadFilter) (found []Failing, err error) {
 	if err := errors.Join(filter.prepare(), s.Validate()); err != nil {
 		return nil, err

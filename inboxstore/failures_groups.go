@@ -12,9 +12,12 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
-// FailureGroups puts dead and failing messages together that failed in one consumer for the same reason. It reads the latest
-// [outboxstore.FailuresRead] of each kind, and looks through more of them for a filter. Of the filter After and Limit do not count. What a group has can be listed, replayed and
-// discarded by its consumer and DeadFilter.Group.
+// FailureGroups groups dead and retrying messages by consumer and by similar errors. To list,
+// replay or discard the messages of a group, use its consumer and [DeadFilter.Group].
+//
+// It examines the most recent [outboxstore.FailuresRead] dead messages and as many retrying
+// messages. If the filter has a consumer, topic or error text to search for, the limit is
+// [outboxstore.FailuresSearched] instead. The filter's After and Limit fields are ignored.
 func (s *Store) FailureGroups(ctx context.Context, filter DeadFilter) (found inbox.Failures, err error) {
 	if err := errors.Join(filter.prepare(), s.Validate()); err != nil {
 		return found, err
@@ -62,7 +65,8 @@ func (s *Store) FailureGroups(ctx context.Context, filter DeadFilter) (found inb
 	return found, nil
 }
 
-// FailureGroups is as [Store.FailureGroups].
+// FailureGroups is like [Store.FailureGroups], but groups at most [MaxPage] dead messages and
+// [MaxPage] retrying messages.
 func (m *Memory) FailureGroups(ctx context.Context, filter DeadFilter) (inbox.Failures, error) {
 	filter.After, filter.Limit = 0, MaxPage
 	dead, err := m.ListDead(ctx, filter)
@@ -83,7 +87,9 @@ func (m *Memory) FailureGroups(ctx context.Context, filter DeadFilter) (inbox.Fa
 	return inbox.Failures{Groups: groups.All(), MoreDead: len(dead) == MaxPage, MoreFailing: len(failing) == MaxPage}, err
 }
 
-// inGroup gives one page of the messages whose errors are alike. The database finds those that hold a part of what they have in common.
+// inGroup returns one page of messages from list and applies f.Group, if set. The database cannot
+// compute fingerprints, so it preselects rows by a substring of the group's pattern, and the exact
+// match is checked here.
 func inGroup[Row any](ctx context.Context, f DeadFilter, list func(context.Context, DeadFilter) ([]Row, error), of func(Row) (seq int64, text string)) (found []Row, err error) {
 	if err := f.prepare(); err != nil {
 		return nil, err

@@ -13,9 +13,11 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
-// This file has the transitions of a message that is not handled. memory_lifecycle.go mirrors it.
+// This file implements the state transitions of unprocessed messages. memory_lifecycle.go mirrors
+// it for Memory.
 //
-// A consumer has one live row in inbox_stored per message id. A transition updates that row in place:
+// A consumer has one live row in inbox_stored per message ID. A transition updates that row in
+// place:
 //
 //	Postpone  delivered -> retrying
 //	Behind    delivered -> blocked
@@ -23,21 +25,33 @@ import (
 //	giveUp    retrying or blocked -> dead
 //	replay    dead -> pending, last in its ordering key
 //
-// An accepted message stays in its consumer's queue, and holds its id and idempotency key until it is dead.
-// A broker's message waits in the retry queue and holds neither. It is deduplicated on delivery, exactly like a redelivery.
+// A blocked message is one that must wait for an earlier message with the same ordering key.
 //
-// A delivery from the inbox changes its row only under its lease. A failed delivery from the broker revokes that lease.
+// An accepted message stays in its consumer's queue. Its inbox row reserves its ID and idempotency
+// key until the message is dead. A broker's message is stored in the retry queue and has no inbox
+// row. It is deduplicated on delivery, exactly like a redelivery.
 //
-// A retry becomes redundant when another delivery handles the message, or a concurrent Accept takes its id. A redundant
-// retry is not listed, does not block its ordering key, and is deleted when it is due.
+// A delivery from the inbox can change its row only while it holds the lease. If a delivery of the
+// same message from the broker fails, that lease is revoked.
+//
+// A retry becomes redundant when another delivery processes the message, or when a concurrent
+// Accept takes its ID. A redundant retry is not listed, does not block its ordering key, and is
+// deleted when it is due.
 
-// Postpone counts a failed delivery, as [Store.Fail] does, and schedules the retry in the same transaction.
-// pause returns the backoff for a number of failed deliveries. If it returns 0, the failure is only counted.
+// Postpone schedules a delayed retry of a failed message. In the same transaction, it counts the
+// failure as [Store.Fail] does. It returns the number of failed deliveries and the delay until the
+// retry.
 //
-// The delivery can then be acknowledged: a [Subscriber] of the consumer delivers the message when it is due.
-// An accepted message stays accepted. A broker's message can still be handled by a redelivery, which makes the retry a duplicate.
+// The pause function returns the backoff for a given number of failed deliveries. If it returns 0,
+// the failure is counted but no retry is scheduled.
 //
-// The error is inbox.ErrInFlight if the delivery has lost its lease, and errors.ErrUnsupported if the dialect has no retry.sql.
+// After a retry is scheduled, the caller can ack the delivery: a [Subscriber] of the consumer
+// delivers the message when it is due. An accepted message stays in the durable inbox. A broker's
+// message can still be processed through a redelivery, in which case the retry is skipped as a
+// duplicate.
+//
+// Postpone returns [inbox.ErrInFlight] if the delivery has lost its lease, and
+// [errors.ErrUnsupported] if the dialect has no retry.sql.
 func (s *Store) Postpone(ctx context.Context, p inbox.Postponed, pause func(attempts int) time.Duration) (attempts int, wait time.Duration, err error) {
 	if err := s.Validate(); err != nil {
 		return 0, 0, err
@@ -65,7 +79,7 @@ func (s *Store) Postpone(ctx context.Context, p inbox.Postponed, pause func(atte
 			return s.reschedule(ctx, held, r, wait, text)
 		}
 		if state, err := s.inboxState(ctx, p.Key.Consumer, p.Key.MessageID); err != nil || handled(state) {
-			return err // the message was handled or accepted meanwhile, and needs no retry
+			return err // a message that is now processed or accepted needs no retry
 		}
 		return s.insert(ctx, r, wait, text)
 	})
@@ -84,8 +98,10 @@ func (s *Store) insert(ctx context.Context, r *record, wait time.Duration, text 
 		r.key.Tenant, nullable(r.key.IdempotencyKey), nullable(r.orderingKey), wait.Microseconds(), nil, nil, nil)
 }
 
-// enqueue runs a statement that adds a broker's message to the retry queue. The message supersedes earlier deliveries of its id,
-// because its producer may have corrected it: a waiting row keeps only its position, and a dead row is deleted.
+// enqueue runs a statement that adds a broker's message to the retry queue. The message supersedes
+// earlier deliveries with the same ID, because its producer may have corrected it. An existing row
+// in the retry queue keeps its position but gets the new content, unless an operator has edited it.
+// An existing dead row is deleted.
 func (s *Store) enqueue(ctx context.Context, r *record, text textFunc, statement string, args ...any) error {
 	content := []any{r.queue, r.key.MessageID, text(r.topic), r.payload(), text(r.metadata())}
 	if !s.hasLifecycle() {
@@ -97,7 +113,7 @@ func (s *Store) enqueue(ctx context.Context, r *record, text textFunc, statement
 		return err
 	}
 	_, state, err := s.findRecord(ctx, r.queue, r.key.MessageID)
-	if err == nil && state != "" { // this locks the row, so that it cannot die with its old payload
+	if err == nil && state != "" { // lock the row so that it cannot be marked dead with its old payload
 		err = replace(r.origin.KeyConfirmed)
 	}
 	if err == nil {
@@ -119,7 +135,8 @@ func (s *Store) deleteSuperseded(ctx context.Context, r *record) error {
 	if err != nil || state != recordDead {
 		return err
 	}
-	// Blocking a message does not lock its existing row. If that row has died since, it is the only copy.
+	// Blocking a message does not lock its existing row. If that row has since been marked as dead,
+	// it is the only copy and must be kept.
 	if _, state, err = s.findRecord(ctx, r.queue, r.key.MessageID); err != nil || state == "" {
 		return err
 	}
@@ -127,7 +144,7 @@ func (s *Store) deleteSuperseded(ctx context.Context, r *record) error {
 	return err
 }
 
-// reschedule ends the lease of a failed delivery and delays its row.
+// reschedule ends the lease of a failed delivery and makes its row due after wait.
 func (s *Store) reschedule(ctx context.Context, held *claim, failed *record, wait time.Duration, text textFunc) error {
 	if held.retry && s.hasLifecycle() {
 		r, err := s.lockFailed(ctx, held, failed)
@@ -140,9 +157,13 @@ func (s *Store) reschedule(ctx context.Context, held *claim, failed *record, wai
 	return s.fenced(ctx, "postpone_again", held.lease.Seq, held.lease.Receipt, text(failed.lastError.String), failed.attempts, wait.Microseconds())
 }
 
-// Behind stores a broker's message if an earlier message of its ordering key is unfinished in the inbox.
-// If kept is true, the delivery can be acknowledged, and the inbox delivers the message in order.
-// If waits is true, the message itself is first in its key: call [Store.Retire] after the delivery has succeeded.
+// Behind preserves message order during delayed retries. It stores a broker's message if the inbox
+// holds an unfinished earlier message with the same ordering key.
+//
+// If kept is true, the inbox has the message and will deliver it in order, so the caller can ack
+// the delivery. Otherwise the caller handles the message. If waits is true, the first stored
+// message of the ordering key is a retry of this same message; call [Store.Retire] after the
+// delivery succeeds.
 func (s *Store) Behind(ctx context.Context, p inbox.Postponed) (kept, waits bool, err error) {
 	if heldBy(ctx, p.Key) != nil || !s.has("postponed") {
 		return false, false, s.Validate()
@@ -162,7 +183,7 @@ func (s *Store) Behind(ctx context.Context, p inbox.Postponed) (kept, waits bool
 	for _, l := range s.subscribed.of(p.Key.Consumer) {
 		l.drained.Store(false)
 	}
-	if now, known := s.peekHead(ctx, p); !known || now != head { // a head that has finished meanwhile could not wake this message
+	if now, known := s.peekHead(ctx, p); !known || now != head { // a head that finished meanwhile could not wake this message
 		wakeConsumer(s, p.Key.Consumer)
 	}
 	return kept, waits, nil
@@ -184,7 +205,8 @@ func (s *Store) block(ctx context.Context, r *record, text textFunc) (kept, wait
 	return true, false, s.enqueue(ctx, r, text, "behind", r.key.Tenant, nullable(r.key.IdempotencyKey), r.orderingKey)
 }
 
-// head returns the id of the first unhandled message with the ordering key of r, or "". It deletes handled retries on the way.
+// head returns the ID of the first unprocessed message with the ordering key of r, or "". It
+// deletes any earlier retries whose messages are already processed.
 func (s *Store) head(ctx context.Context, r *record) (id string, err error) {
 	for previous := ""; ; previous = id {
 		if found, err := s.row(ctx, "postponed", []any{r.queue, r.orderingKey}, &id); err != nil || !found {
@@ -199,7 +221,7 @@ func (s *Store) head(ctx context.Context, r *record) (id string, err error) {
 	}
 }
 
-// Retire deletes the pending retry of a message that another delivery has handled.
+// Retire deletes a message from the retry queue after another delivery has processed it.
 func (s *Store) Retire(ctx context.Context, key inbox.Key) error {
 	if err := s.Validate(); err != nil {
 		return err
@@ -211,10 +233,12 @@ func (s *Store) Retire(ctx context.Context, key inbox.Key) error {
 	return nil
 }
 
-// Bury marks a message as dead and resets its failure count, in a transaction of its own.
-// It replaces a dead message with the same id.
+// Bury marks a message as dead and resets its failure count, in a separate transaction. It replaces
+// any dead message with the same consumer and ID.
 //
-// The error is inbox.ErrInFlight if the message is handled, is accepted, or is held by another delivery. Nothing changes then.
+// Bury changes nothing and returns [inbox.ErrInFlight] if the message is already processed or
+// another delivery holds it. The same applies to an accepted message, unless ctx belongs to the
+// inbox's delivery of that message.
 func (s *Store) Bury(ctx context.Context, d inbox.Dead) error {
 	failed := newDeadRecord(ctx, d)
 	if err := errors.Join(failed.key.Validate(), s.Validate()); err != nil {
@@ -257,7 +281,7 @@ func (s *Store) bury(ctx context.Context, held *claim, failed *record, text text
 		}
 		return s.markDead(ctx, r, text)
 	}
-	// The message passes through the retry queue, where it may already have a row.
+	// Move the message through the retry queue, where it may already have a row.
 	if err := s.insert(ctx, failed, 0, text); err != nil {
 		return err
 	}
@@ -272,7 +296,8 @@ func (s *Store) bury(ctx context.Context, held *claim, failed *record, text text
 	return s.markDead(ctx, r, text)
 }
 
-// giveUp marks a retrying or blocked message as dead and returns its consumer. The error is inbox.ErrInFlight for any other row.
+// giveUp marks a retrying or blocked message as dead and returns its consumer. It returns
+// inbox.ErrInFlight for any other row.
 func (s *Store) giveUp(ctx context.Context, seq int64, text textFunc) (consumer string, err error) {
 	if !s.hasLifecycle() {
 		return s.giveUpByCopy(ctx, seq, text)
@@ -292,7 +317,7 @@ func (s *Store) giveUp(ctx context.Context, seq int64, text textFunc) (consumer 
 	return r.key.Consumer, err
 }
 
-// markDead marks a locked record as dead, which releases its id, idempotency key and ordering key.
+// markDead marks a locked record as dead, which releases its ID, idempotency key and ordering key.
 func (s *Store) markDead(ctx context.Context, r *record, text textFunc) (err error) {
 	other := r.key.Consumer
 	if rowformat.IsRetryQueue(r.queue) {
@@ -304,7 +329,7 @@ func (s *Store) markDead(ctx context.Context, r *record, text textFunc) (err err
 	if err != nil {
 		return err
 	}
-	// A row of this id in the consumer's other queue is finished or redundant.
+	// If the consumer's other queue has a row with this ID, that row is finished or redundant.
 	if _, err := s.exec(ctx, "unpostpone", other, r.key.MessageID); err != nil {
 		return err
 	}
@@ -312,12 +337,13 @@ func (s *Store) markDead(ctx context.Context, r *record, text textFunc) (err err
 	return s.update(ctx, r, 0, text)
 }
 
-// replay requeues dead messages in the order of seqs, and returns the consumer of each message that it has requeued.
+// replay replays dead messages in the order of seqs. It returns the consumer of each replayed
+// message.
 func (s *Store) replay(ctx context.Context, seqs []int64) (consumers []string, err error) {
 	if !s.hasLifecycle() {
 		return s.replayAccepted(ctx, seqs...)
 	}
-	var accepted []int64 // consecutive accepted messages share their statements
+	var accepted []int64 // consecutive accepted messages are replayed together
 	flush := func() error {
 		replayed, err := s.replayAccepted(ctx, accepted...)
 		consumers, accepted = append(consumers, replayed...), nil
@@ -347,7 +373,8 @@ func (s *Store) replay(ctx context.Context, seqs []int64) (consumers []string, e
 	return consumers, err
 }
 
-// replayAccepted requeues the messages that can take back their id and idempotency key.
+// replayAccepted replays dead messages as accepted messages. A message stays dead if another inbox
+// row now holds its ID or idempotency key.
 func (s *Store) replayAccepted(ctx context.Context, seqs ...int64) (consumers []string, err error) {
 	if len(seqs) == 0 {
 		return nil, nil
@@ -362,8 +389,9 @@ func (s *Store) replayAccepted(ctx context.Context, seqs ...int64) (consumers []
 	return s.consumers(ctx, "replay", list)
 }
 
-// replayFromBroker moves a locked record to the retry queue, unless it is a known duplicate.
-// It need not wait for concurrent deliveries, because the retry is deduplicated again.
+// replayFromBroker moves a locked record to the retry queue, unless it is a known duplicate. It
+// does not need to wait for concurrent deliveries, because the retry is deduplicated when it is
+// delivered.
 func (s *Store) replayFromBroker(ctx context.Context, r *record) (requeued bool, err error) {
 	if state, _, err := s.find(ctx, r.confirmedKey()); err != nil || handled(state) {
 		return false, err

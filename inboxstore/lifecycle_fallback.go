@@ -10,11 +10,11 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 )
 
-// Dialects without lifecycle.sql cannot move a row between queues, so they copy it. The copy has no ordering key,
-// and is replayed as an accepted message.
+// Dialects without lifecycle.sql cannot move a row between queues, so they copy it. The copy has no
+// ordering key and is replayed as an accepted message.
 
-// insertDead stores a new dead row and deletes the message's row in the retry queue.
-// It also serves direct calls of Bury, on every dialect.
+// insertDead stores a new dead row and deletes the message's row in the retry queue. On every
+// dialect, it is also used when the application calls Bury directly.
 func (s *Store) insertDead(ctx context.Context, r *record, text textFunc) error {
 	if err := s.requireUnhandled(ctx, r); err != nil {
 		return err
@@ -28,7 +28,7 @@ func (s *Store) insertDead(ctx context.Context, r *record, text textFunc) error 
 	return s.deleteRetry(ctx, key)
 }
 
-// giveUpByCopy is the fallback of Store.giveUp.
+// giveUpByCopy implements Store.giveUp for dialects without lifecycle.sql.
 func (s *Store) giveUpByCopy(ctx context.Context, seq int64, text textFunc) (consumer string, err error) {
 	if !s.has("give_up") {
 		return "", inbox.ErrInFlight
@@ -49,7 +49,7 @@ func (s *Store) giveUpByCopy(ctx context.Context, seq int64, text textFunc) (con
 	r.message, r.origin = rowformat.Parse(r.queue, r.key.MessageID, payload, metadata)
 	r.fail(cmp.Or(cause, waitsBehind), r.attempts)
 	consumer, id := r.key.Consumer, r.key.MessageID
-	if r.queue == consumer { // an accepted message holds its id
+	if r.queue == consumer { // an accepted message has an inbox row, which must be deleted
 		if _, err := s.exec(ctx, "unstage", consumer, id); err != nil {
 			return "", err
 		}

@@ -13,7 +13,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
 )
 
-// MaxErrorLength is the greatest length, in bytes, of an error text that is kept with a row.
+// MaxErrorLength is the length, in bytes, to which an error text is truncated before it is stored
+// with a message.
 const MaxErrorLength = 2048
 
 // States of a row in inbox_stored.
@@ -23,7 +24,8 @@ const (
 	recordDead    = "dead"
 )
 
-// record is a stored message. Store.lock loads neither its payload, topic nor ordering key, which no transition changes.
+// record is a stored message. Store.lock does not load the payload, topic or ordering key, because
+// no transition changes them.
 type record struct {
 	seq                int64
 	queue, state       string
@@ -50,8 +52,9 @@ func newRecord(ctx context.Context, p inbox.Postponed) *record {
 	}
 }
 
-// newDeadRecord returns the record of a message that is passed to Bury. If the application calls Bury directly,
-// the message is addressed by consumer alone, like an accepted message.
+// newDeadRecord returns the record of a message that is passed to Bury. If the application calls
+// Bury directly, the record is treated like an accepted message: after a replay, any handler of the
+// consumer can receive it, regardless of topic.
 func newDeadRecord(ctx context.Context, d inbox.Dead) *record {
 	details, ok := delivery.DetailsIn(ctx)
 	if !ok {
@@ -72,14 +75,16 @@ func (r *record) fail(cause string, attempts int) {
 	r.lastError, r.attempts = sql.NullString{String: inbox.Clean(cause, MaxErrorLength), Valid: true}, attempts
 }
 
-// refineKey adopts the idempotency key that a delivery of this record has computed.
+// refineKey updates the record of a broker's message with the idempotency key that its latest
+// delivery computed.
 func (r *record) refineKey(ctx context.Context, key inbox.Key) {
 	if details, ok := delivery.DetailsIn(ctx); ok && r.origin.Broker {
 		r.key.Tenant, r.key.IdempotencyKey, r.origin = key.Tenant, key.IdempotencyKey, details.Origin
 	}
 }
 
-// confirmedKey returns the part of the record's key that can prove it a duplicate.
+// confirmedKey returns the key to use for deduplicating the record. It omits an unconfirmed
+// idempotency key, which is only an estimate and must not cause the message to be dropped.
 func (r *record) confirmedKey() inbox.Key {
 	if r.origin.Broker && !r.origin.KeyConfirmed {
 		return inbox.Key{Consumer: r.key.Consumer, MessageID: r.key.MessageID}
@@ -100,7 +105,8 @@ func (r *record) payload() []byte {
 	return r.message.Payload
 }
 
-// edit applies an edit. Metadata entries that an editor has seen in text form and left unchanged keep their bytes.
+// edit applies e to the record. An editor sees binary or long metadata entries in a sanitized form.
+// Entries that are unchanged in that form keep their original bytes.
 func (r *record) edit(e Edit) {
 	if e.Payload != nil {
 		r.message.Payload = slices.Clone(e.Payload)
@@ -111,7 +117,8 @@ func (r *record) edit(e Edit) {
 	r.origin.Edited, r.origin.KeyConfirmed = r.origin.Broker, false
 }
 
-// displayed returns the message of a row for operators, who know it by its id. A payload that was not loaded stays nil.
+// displayed returns the message of a row for display to operators. Its UUID is set to the row's
+// message ID, which operators search by. A payload that was not loaded stays nil.
 func displayed(queue, id string, payload []byte, metadata string) *message.Message {
 	msg, _ := rowformat.Parse(queue, id, payload, metadata)
 	msg.UUID = id
@@ -126,7 +133,8 @@ func failureOf(p inbox.Postponed) inbox.Failure {
 	return inbox.Failure{Consumer: p.Key.Consumer, MessageID: p.Key.MessageID, Topic: p.Topic, Error: p.Error, Counted: p.Counted}
 }
 
-// unlessFresh turns the answer of the inbox into the error of a transition that requires an unhandled message.
+// unlessFresh converts the result of TryBegin to an error, for transitions that require an
+// unprocessed message. It returns nil only for inbox.Fresh.
 func unlessFresh(outcome inbox.Outcome, err error) error {
 	switch {
 	case err != nil, outcome == inbox.Fresh:

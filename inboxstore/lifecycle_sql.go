@@ -15,14 +15,16 @@ import (
 // textFunc adapts text to the encoding of the database.
 type textFunc = func(string) string
 
-// write runs fn in a transaction of its own, and again with escaped text if the database's encoding lacks a character.
+// write runs fn in a separate transaction. If the database's encoding cannot represent a character,
+// write runs fn again with a textFunc that escapes the text.
 func (s *Store) write(ctx context.Context, fn func(ctx context.Context, text textFunc) error) error {
 	return storage.RetryEscaped(func(text textFunc) error {
 		return s.own(ctx, func(ctx context.Context) error { return fn(ctx, text) })
 	})
 }
 
-// hasLifecycle is false for dialects that were copied from an earlier release.
+// hasLifecycle reports whether the dialect has lifecycle.sql and retry.sql. A custom dialect that
+// was copied before these files existed lacks them.
 func (s *Store) hasLifecycle() bool { return s.has("lock_record") && s.has("postpone") }
 
 func (s *Store) findRecord(ctx context.Context, queue, id string) (seq int64, state string, err error) {
@@ -30,8 +32,8 @@ func (s *Store) findRecord(ctx context.Context, queue, id string) (seq int64, st
 	return seq, state, err
 }
 
-// lock locks and loads a record. A lease without a receipt matches a row that has no valid lease.
-// The error is inbox.ErrInFlight if no row matches.
+// lock locks and loads a record. If the lease has no token, the row must be unleased or its lease
+// must have expired. It returns inbox.ErrInFlight if no row matches.
 func (s *Store) lock(ctx context.Context, lease outboxstore.Lease) (*record, error) {
 	r := &record{seq: lease.Seq}
 	var metadata string
@@ -63,7 +65,8 @@ func (s *Store) update(ctx context.Context, r *record, delay time.Duration, text
 	return err
 }
 
-// fenced runs a statement that changes a row under its lease. The error is inbox.ErrInFlight if the lease is lost.
+// fenced runs a statement that changes a row only if its lease token matches. It returns
+// inbox.ErrInFlight if the lease is lost.
 func (s *Store) fenced(ctx context.Context, statement string, args ...any) error {
 	var seq int64
 	if found, err := s.row(ctx, statement, args, &seq); err != nil || !found {
@@ -72,8 +75,8 @@ func (s *Store) fenced(ctx context.Context, statement string, args ...any) error
 	return nil
 }
 
-// requireUnhandled fails if the record is a duplicate or is being handled. It stages and removes the inbox row,
-// so that other deliveries wait for the transaction of ctx.
+// requireUnhandled returns an error if the record is a duplicate or is being handled. It inserts
+// and then deletes the inbox row, so that other deliveries wait for the transaction of ctx.
 func (s *Store) requireUnhandled(ctx context.Context, r *record) error {
 	outcome, _, err := s.stage(ctx, r.confirmedKey())
 	if err = unlessFresh(outcome, err); err == nil {
@@ -82,8 +85,8 @@ func (s *Store) requireUnhandled(ctx context.Context, r *record) error {
 	return err
 }
 
-// peekHead returns the id of the first unfinished message of an ordering key, or "", without a transaction.
-// known is false if the query fails or the driver does not support it.
+// peekHead returns the ID of the first unfinished message of an ordering key, or "", without using
+// a transaction. known is false if the query fails or the driver does not support it.
 func (s *Store) peekHead(ctx context.Context, p inbox.Postponed) (id string, known bool) {
 	rows, err := s.work.Look(ctx, s.sql["postponed"], rowformat.RetryQueue(p.Key.Consumer), p.OrderingKey)
 	if err == nil {
@@ -100,7 +103,7 @@ func (s *Store) deleteRetry(ctx context.Context, key inbox.Key) (err error) {
 	return err
 }
 
-// inboxState returns the state of a message's inbox row, or "".
+// inboxState returns the state of a message's inbox row, or "" if there is no row.
 func (s *Store) inboxState(ctx context.Context, consumer, id string) (state string, err error) {
 	_, err = s.row(ctx, "exists", []any{consumer, id}, &state)
 	return state, err

@@ -11,45 +11,59 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// Memory is a store for unit tests. It keeps the contract of [Store] except durability: rows are
-// committed and rolled back with the unit of work, a second delivery waits for the first one, and keys
-// are compared byte by byte. It is safe for concurrent use. Its unit of work is [uow.NewMemory]; on
-// a database's it cannot tell how a transaction ended that the handler ended itself.
+// Memory is an in-memory inbox for unit tests. It is safe for concurrent use. As with [Store], rows
+// commit and roll back with the unit of work, a second delivery of a message waits for the first,
+// and keys are compared byte by byte. It supports accepted messages, leases, delayed retries and
+// dead messages.
+//
+// Memory differs from Store in these ways:
+//   - Its contents are lost when the process exits.
+//   - It has no AcceptTx, TryBeginShared, Backlog or StoredConsumers method.
+//   - It lacks the operator methods for retrying messages: ListWaiting, ReadWaiting, RetryNow,
+//     RetryAllNow, GiveUp and GiveUpAll.
+//   - It takes no options, so the defaults of [LockWait] and [MaxPayload] apply.
+//   - It does not track consumer renames, and never purges the originals of edited messages.
+//
+// The documentation of each method notes any smaller differences.
+//
+// Use Memory with [uow.NewMemory]. With a database's unit of work, Memory cannot tell whether a
+// transaction committed if the handler ended the transaction itself.
 type Memory struct {
 	work     *uow.UnitOfWork
 	lockWait time.Duration
 
 	mu   sync.Mutex
 	rows map[identity]*memoryRow
-	// dead are the messages that could not be handled. They are not among the rows: they may come again.
+	// dead holds the dead messages. They have no entry in rows, so a redelivery is handled again.
 	dead map[identity]*memoryDead
-	// failures are the deliveries that failed, by message.
+	// failures holds the failure count of each message.
 	failures map[identity]*Failing
-	lastSeq  int64 // of retrying and dead messages
+	lastSeq  int64 // the last row number assigned to a retry, dead message or saved original
 	edited   []EditedRow
-	// queues are the accepted messages, and lastAccepted is their highest number, by consumer.
+	// queues holds each consumer's accepted messages, and lastAccepted holds the highest row number
+	// in each queue.
 	queues       map[string]*outboxstore.Memory
 	lastAccepted map[string]int64
-	// retries are the brokers' messages that are retrying, blocked or replayed.
+	// retries holds the messages from brokers that are retrying, blocked or replayed.
 	retries map[identity]*memoryRetry
 
 	subscribed listeners
 }
 
-// identity is a message id or an idempotency key of a consumer.
+// identity is a message ID or an idempotency key, scoped to a consumer.
 type identity struct{ consumer, kind, tenant, value string }
 
 type memoryRow struct {
 	key      inbox.Key
-	ids      []identity // under which it is found
+	ids      []identity // the row's keys in Memory.rows
 	at       time.Time
-	owner    uow.Conn        // the transaction that staged it, nil when committed
+	owner    uow.Conn        // the open transaction that locks the row, or nil
 	ended    chan struct{}   // closed when that transaction ends
-	accepted *memoryAccepted // of a message that was accepted
-	lease    *memoryLease    // of a message that is handled outside of a transaction
+	accepted *memoryAccepted // set for an accepted message
+	lease    *memoryLease    // set while the message is handled outside a transaction
 }
 
-// NewMemory makes an empty store.
+// NewMemory returns an empty in-memory store that uses work for its transactions.
 func NewMemory(work *uow.UnitOfWork) *Memory {
 	return &Memory{
 		work: work, lockWait: DefaultLockWait, rows: map[identity]*memoryRow{}, dead: map[identity]*memoryDead{},
@@ -58,7 +72,7 @@ func NewMemory(work *uow.UnitOfWork) *Memory {
 	}
 }
 
-// LockWait is as [Store.LockWait].
+// LockWait returns [DefaultLockWait]. See [Store.LockWait].
 func (m *Memory) LockWait() time.Duration {
 	if m == nil {
 		return 0
@@ -66,7 +80,7 @@ func (m *Memory) LockWait() time.Duration {
 	return m.lockWait
 }
 
-// UnitOfWork is the unit of work that the store was made on.
+// UnitOfWork returns the unit of work that was passed to [NewMemory].
 func (m *Memory) UnitOfWork() *uow.UnitOfWork {
 	if m == nil {
 		return nil
@@ -74,7 +88,8 @@ func (m *Memory) UnitOfWork() *uow.UnitOfWork {
 	return m.work
 }
 
-// Validate reports a missing unit of work.
+// Validate returns an error if the store was not created by [NewMemory], or if its unit of work is
+// missing or invalid.
 func (m *Memory) Validate() error {
 	if err := m.made(); err != nil {
 		return err
@@ -85,7 +100,8 @@ func (m *Memory) Validate() error {
 	return m.work.Validate()
 }
 
-// made reports a store that was not made by NewMemory. What takes no transaction asks for nothing more.
+// made returns an error if m was not created by NewMemory. Methods that use no transaction need
+// only this check.
 func (m *Memory) made() error {
 	if m == nil || m.rows == nil {
 		return errors.New("inboxstore: the store is nil; pass inboxstore.NewMemory(uow.NewMemory())")
@@ -93,10 +109,10 @@ func (m *Memory) made() error {
 	return nil
 }
 
-// Check has nothing to look for.
+// Check only calls [Memory.Validate], because there is no database to check.
 func (m *Memory) Check(context.Context) error { return m.Validate() }
 
-// TryBegin is as [Store.TryBegin].
+// TryBegin behaves like [Store.TryBegin].
 func (m *Memory) TryBegin(ctx context.Context, key inbox.Key) (inbox.Outcome, error) {
 	if err := errors.Join(key.Validate(), m.Validate()); err != nil {
 		return inbox.InFlight, err
@@ -121,17 +137,17 @@ func (m *Memory) TryBegin(ctx context.Context, key inbox.Key) (inbox.Outcome, er
 	return outcome, err
 }
 
-// first is the message of a row for which others are skipped.
+// first describes row as the original message of a duplicate.
 func (m *Memory) first(row *memoryRow) inbox.First {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return inbox.First{MessageID: row.key.MessageID, Accepted: row.unhandled()}
 }
 
-// errLockWait stands for the database's error when the wait for another transaction is over.
+// errLockWait is the equivalent of a database's lock timeout error.
 var errLockWait = errors.New("inboxstore: another transaction that took the same message has not ended")
 
-// take is stage, but waits for the transaction that has staged the row.
+// take is like stage, but waits up to lockWait if another transaction locks the row.
 func (m *Memory) take(ctx context.Context, conn uow.Conn, key inbox.Key) (*memoryRow, inbox.Outcome, error) {
 	bound := time.NewTimer(m.lockWait)
 	defer bound.Stop()
@@ -150,13 +166,14 @@ func (m *Memory) take(ctx context.Context, conn uow.Conn, key inbox.Key) (*memor
 	}
 }
 
-// stage puts the row in, or gives the one that has one of the key's identities, the message id before the
-// idempotency key. Where another transaction decides, ended is closed with it.
+// stage inserts the inbox row for key, or returns the existing row that conflicts with it. A match
+// by message ID takes precedence over a match by idempotency key. If the outcome depends on another
+// open transaction, ended is a channel that is closed when that transaction ends.
 func (m *Memory) stage(ctx context.Context, conn uow.Conn, key inbox.Key) (row *memoryRow, found inbox.Outcome, ended <-chan struct{}, err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	ids := identities(key)
-	var tells *memoryRow // the one that says what became of the message
+	var tells *memoryRow // the row that determines the outcome
 	for _, id := range ids {
 		there, taken := m.rows[id]
 		if !taken {
@@ -168,7 +185,7 @@ func (m *Memory) stage(ctx context.Context, conn uow.Conn, key inbox.Key) (row *
 		}
 		if row == nil {
 			row, tells = there, there
-		} else if row.lease != nil && (there.owner == nil || there.owner == conn) { // one that is being handled may still fail
+		} else if row.lease != nil && (there.owner == nil || there.owner == conn) { // a leased message may still fail, so prefer this row
 			tells = there
 		}
 	}
@@ -210,10 +227,10 @@ func identities(key inbox.Key) []identity {
 	return ids
 }
 
-// Complete is as [Store.Complete].
+// Complete does nothing, like [Store.Complete].
 func (m *Memory) Complete(context.Context, inbox.Key) error { return nil }
 
-// Abandon is as [Store.Abandon].
+// Abandon behaves like [Store.Abandon].
 func (m *Memory) Abandon(_ context.Context, key inbox.Key) (bool, error) {
 	if err := m.made(); err != nil {
 		return false, err
@@ -224,7 +241,7 @@ func (m *Memory) Abandon(_ context.Context, key inbox.Key) (bool, error) {
 	return !found || row.unhandled() || row.lease != nil, nil
 }
 
-// Purge is as [Store.Purge].
+// Purge is like [Store.Purge], but never deletes the originals of edited messages.
 func (m *Memory) Purge(_ context.Context, keep Retention, limit int) (int64, error) {
 	if err := m.made(); err != nil {
 		return 0, err
@@ -245,7 +262,7 @@ func (m *Memory) Purge(_ context.Context, keep Retention, limit int) (int64, err
 			stored++
 		}
 		if old(row.at, keep.Processed, processed) && !needed[inbox.Key{Consumer: row.key.Consumer, IdempotencyKey: row.key.IdempotencyKey}] {
-			for _, id := range row.ids { // a row goes as a whole, and counts once
+			for _, id := range row.ids { // delete all of the row's entries, but count the row once
 				delete(m.rows, id)
 				delete(m.dead, id)
 				delete(m.retries, id)
@@ -269,7 +286,8 @@ func (m *Memory) Purge(_ context.Context, keep Retention, limit int) (int64, err
 	return processed + dead + stored, nil
 }
 
-// neededKeys returns the idempotency keys of unhandled dead and retrying messages, without tenants. The caller holds the lock.
+// neededKeys returns the idempotency keys of unprocessed dead and retrying messages, without
+// tenants. The caller holds the lock.
 func (m *Memory) neededKeys() map[inbox.Key]bool {
 	needed := map[inbox.Key]bool{}
 	need := func(id identity, key inbox.Key) {

@@ -15,7 +15,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// Accept is as [Store.Accept].
+// Accept behaves like [Store.Accept].
 func (m *Memory) Accept(ctx context.Context, envelopes ...Envelope) ([]Result, error) {
 	if err := m.Validate(); err != nil {
 		return nil, err
@@ -26,7 +26,7 @@ func (m *Memory) Accept(ctx context.Context, envelopes ...Envelope) ([]Result, e
 	return accept(ctx, m, envelopes)
 }
 
-// AcceptOwn is as [Store.AcceptOwn].
+// AcceptOwn behaves like [Store.AcceptOwn].
 func (m *Memory) AcceptOwn(ctx context.Context, envelopes ...Envelope) (results []Result, err error) {
 	if err := m.Validate(); err != nil {
 		return nil, err
@@ -41,7 +41,8 @@ func (m *Memory) AcceptOwn(ctx context.Context, envelopes ...Envelope) (results 
 	return results, nil
 }
 
-// Stored is as [Store.Stored].
+// Stored is like [Store.Stored], but checks only the first [MaxPage] accepted messages for
+// failures. Any further retrying messages among them are counted as Accepted.
 func (m *Memory) Stored(ctx context.Context, consumer string) (Stored, error) {
 	counts, _, err := stored(ctx, m, consumer)
 	return counts, err
@@ -83,29 +84,30 @@ func (m *Memory) stats(ctx context.Context, consumer string) (outboxstore.Stats,
 	return stats, err
 }
 
-// memoryAccepted is what a row keeps of a message that was accepted.
+// memoryAccepted is the copy of an accepted message that its inbox row keeps.
 type memoryAccepted struct {
 	envelope outboxstore.Envelope
 	seq      int64
 	handled  bool
 }
 
-// unhandled reports whether the row is that of an accepted message that is not handled.
+// unhandled reports whether the row belongs to an accepted message that is not processed yet.
 func (r *memoryRow) unhandled() bool { return r.accepted != nil && !r.accepted.handled }
 
-// taken reports whether the row exists and its message is handled or accepted.
+// taken reports whether the row is committed and its message is processed or accepted. The row may
+// be nil.
 func (r *memoryRow) taken() bool { return r != nil && r.owner == nil && r.lease == nil }
 
-// processed reports whether the row says, to everybody, that its message is handled.
+// processed reports whether the row is committed and its message is processed.
 func (r *memoryRow) processed() bool { return r.owner == nil && r.lease == nil && !r.unhandled() }
 
-// queue gives the queue of a consumer.
+// queue returns the queue of a consumer, and creates it if needed.
 func (m *Memory) queue(consumer string) *outboxstore.Memory {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.queues[consumer] == nil {
 		opts := []outboxstore.Option{outboxstore.LockWait(m.lockWait)}
-		if consumer != "" { // checkStored has the bound of what is accepted; a broker's dead message may be larger
+		if consumer != "" { // checkStored limits accepted payloads; a replayed message may be larger
 			opts = append(opts, outboxstore.MaxPayload(256<<20))
 		}
 		m.queues[consumer] = outboxstore.NewMemory(m.work, opts...)
@@ -119,15 +121,15 @@ func (m *Memory) checkStored(envelopes []outboxstore.Envelope) error {
 	return m.queue("").CheckEnvelopes(envelopes...)
 }
 
-// appendStored stages the row of each message, in the order of their identities, and then a copy of
-// the new ones in the queue.
+// appendStored inserts the inbox row of each message, sorted by identity. It then appends the new
+// messages to the consumer's queue.
 func (m *Memory) appendStored(ctx context.Context, consumer string, envelopes []outboxstore.Envelope) ([]outboxstore.Result, error) {
 	conn, err := m.work.Conn(ctx)
 	if err != nil {
 		return nil, err
 	}
 	keys := make([]inbox.Key, len(envelopes))
-	slots := make([]int, len(envelopes)) // of each envelope, the slot that it repeats or its own
+	slots := make([]int, len(envelopes)) // for each envelope, the index of its first occurrence
 	var order []int
 	seen := map[identity]int{}
 	for i, e := range envelopes {
@@ -186,7 +188,7 @@ func (m *Memory) retrying(key inbox.Key) *memoryRow {
 	return &memoryRow{key: r.key, accepted: &memoryAccepted{envelope: r.envelope(), seq: r.seq}}
 }
 
-// keep puts the new messages into the queue, in the order given.
+// keep appends the new messages to the queue in the order of envelopes.
 func (m *Memory) keep(
 	ctx context.Context, consumer string, envelopes []outboxstore.Envelope, fresh []int, rows []*memoryRow, results []outboxstore.Result,
 ) error {
@@ -209,15 +211,15 @@ func (m *Memory) keep(
 	return nil
 }
 
-// compare is the order in which rows are taken, as in the outbox: one with an idempotency key goes by
-// that, because it comes again under fresh ids.
+// compare defines the order in which rows are locked, which is the same as in the outbox. A message
+// with an idempotency key is sorted by that key, because its duplicates can have different IDs.
 func compare(a, b inbox.Key) int {
 	last := func(k inbox.Key) identity { ids := identities(k); return ids[len(ids)-1] }
 	x, y := last(a), last(b)
 	return cmp.Or(cmp.Compare(x.kind, y.kind), cmp.Compare(x.tenant, y.tenant), cmp.Compare(x.value, y.value))
 }
 
-// already is the result for an envelope whose message is there.
+// already returns the result for an envelope that duplicates row.
 func already(row *memoryRow, given outboxstore.Envelope) outboxstore.Result {
 	if row.accepted == nil {
 		return identityOnly(row.key)
@@ -239,7 +241,8 @@ func copyMessage(msg *message.Message) *message.Message {
 	return msg
 }
 
-// rowOf gives the row that has one of the key's identities. The caller holds the lock.
+// rowOf returns the row with the key's message ID or idempotency key, or nil. The caller holds the
+// lock.
 func (m *Memory) rowOf(key inbox.Key) *memoryRow {
 	for _, id := range identities(key) {
 		if row := m.rows[id]; row != nil {

@@ -14,7 +14,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
-// Fail is as [Store.Fail].
+// Fail behaves like [Store.Fail].
 func (m *Memory) Fail(ctx context.Context, f inbox.Failure) (attempts int, err error) {
 	key := inbox.Key{Consumer: f.Consumer, MessageID: f.MessageID}
 	if err := errors.Join(key.Validate(), m.made()); err != nil {
@@ -39,7 +39,7 @@ func (m *Memory) Fail(ctx context.Context, f inbox.Failure) (attempts int, err e
 	return known.Attempts, nil
 }
 
-// Uncount is as [Store.Uncount].
+// Uncount behaves like [Store.Uncount].
 func (m *Memory) Uncount(_ context.Context, consumer, messageID string) error {
 	if err := m.made(); err != nil {
 		return err
@@ -55,7 +55,7 @@ func (m *Memory) Uncount(_ context.Context, consumer, messageID string) error {
 	return nil
 }
 
-// Forget is as [Store.Forget].
+// Forget behaves like [Store.Forget].
 func (m *Memory) Forget(_ context.Context, consumer, messageID string) error {
 	if err := m.made(); err != nil {
 		return err
@@ -66,7 +66,7 @@ func (m *Memory) Forget(_ context.Context, consumer, messageID string) error {
 	return nil
 }
 
-// Failing is as [Store.Failing].
+// Failing behaves like [Store.Failing].
 func (m *Memory) Failing(_ context.Context, filter DeadFilter) (found []Failing, err error) {
 	if err := errors.Join(filter.prepare(), m.made()); err != nil {
 		return nil, err
@@ -101,7 +101,7 @@ func (d *memoryDead) row() DeadRow {
 	return DeadRow{Seq: d.seq, Consumer: d.key.Consumer, Envelope: e, Attempts: d.attempts, LastError: d.lastError.String, DiedAt: d.diedAt}
 }
 
-// ListDead is as [Store.ListDead].
+// ListDead behaves like [Store.ListDead].
 func (m *Memory) ListDead(_ context.Context, filter DeadFilter) ([]DeadRow, error) {
 	if err := errors.Join(filter.prepare(), m.made()); err != nil {
 		return nil, err
@@ -117,7 +117,7 @@ func (m *Memory) ListDead(_ context.Context, filter DeadFilter) ([]DeadRow, erro
 	return rows[:min(len(rows), filter.Limit)], nil
 }
 
-// ReadDead is as [Store.ReadDead].
+// ReadDead behaves like [Store.ReadDead].
 func (m *Memory) ReadDead(_ context.Context, seq int64) (DeadRow, error) {
 	if err := m.made(); err != nil {
 		return DeadRow{}, err
@@ -128,7 +128,8 @@ func (m *Memory) ReadDead(_ context.Context, seq int64) (DeadRow, error) {
 	return DeadRow{}, ErrNoRow
 }
 
-// deadRows gives the dead messages that are not handled, in order of their numbers.
+// deadRows returns copies of the dead messages that match fit, ordered by row number. It omits
+// messages that have a committed inbox row, because those are no longer dead.
 func (m *Memory) deadRows(fit func(*memoryDead) bool) (rows []memoryDead) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -144,27 +145,28 @@ func (m *Memory) deadRows(fit func(*memoryDead) bool) (rows []memoryDead) {
 	return rows
 }
 
-// ReplayDead is as [Store.ReplayDead].
+// ReplayDead behaves like [Store.ReplayDead].
 func (m *Memory) ReplayDead(ctx context.Context, seqs ...int64) (Changed, error) {
 	return m.operateDead(seqs, func(d memoryDead) (bool, error) { return m.replay(ctx, d) })
 }
 
-// ReplayAllDead is as [Store.ReplayAllDead].
+// ReplayAllDead behaves like [Store.ReplayAllDead].
 func (m *Memory) ReplayAllDead(ctx context.Context, filter DeadFilter) (Changed, error) {
 	return onPage(ctx, filter, m.ListDead, deadNumber, m.ReplayDead)
 }
 
-// DiscardDead is as [Store.DiscardDead].
+// DiscardDead behaves like [Store.DiscardDead].
 func (m *Memory) DiscardDead(_ context.Context, seqs ...int64) (Changed, error) {
 	return m.operateDead(seqs, func(memoryDead) (bool, error) { return true, nil })
 }
 
-// DiscardAllDead is as [Store.DiscardAllDead].
+// DiscardAllDead behaves like [Store.DiscardAllDead].
 func (m *Memory) DiscardAllDead(ctx context.Context, filter DeadFilter) (Changed, error) {
 	return onPage(ctx, filter, m.ListDead, deadNumber, m.DiscardDead)
 }
 
-// operateDead removes the dead rows for which the operation says so.
+// operateDead calls operation for each dead message in seqs, and removes the dead row if operation
+// returns true.
 func (m *Memory) operateDead(seqs []int64, operation func(memoryDead) (bool, error)) (Changed, error) {
 	if err := m.made(); err != nil {
 		return Changed{}, err
@@ -179,7 +181,7 @@ func (m *Memory) operateDead(seqs []int64, operation func(memoryDead) (bool, err
 			total.Changed++
 			id := identities(row.key)[0]
 			m.mu.Lock()
-			if d := m.dead[id]; d != nil && d.seq == row.seq { // else it has been delivered and is dead again
+			if d := m.dead[id]; d != nil && d.seq == row.seq { // a different number means that the message is dead again
 				delete(m.dead, id)
 			}
 			m.mu.Unlock()

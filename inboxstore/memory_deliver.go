@@ -11,7 +11,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
-// memoryQueue is a queue whose messages are completed in the rows too.
+// memoryQueue is a queue of accepted messages. Completing a message also updates its inbox row.
 type memoryQueue struct {
 	*outboxstore.Memory
 	store    *Memory
@@ -22,7 +22,8 @@ func (m *Memory) openQueue(consumer string) outboxstore.Source {
 	return memoryQueue{m.queue(consumer), m, consumer}
 }
 
-// Claim leases due messages that are not behind a broker's message of their ordering key.
+// Claim leases due messages, except those that are blocked by an earlier message with the same
+// ordering key in the retry queue.
 func (q memoryQueue) Claim(ctx context.Context, request outboxstore.ClaimRequest) ([]outboxstore.Claimed, error) {
 	q.store.mu.Lock()
 	defer q.store.mu.Unlock()
@@ -35,9 +36,9 @@ func (q memoryQueue) Claim(ctx context.Context, request outboxstore.ClaimRequest
 	return q.Memory.Claim(storage.WithClaimLimits(ctx, limits), request)
 }
 
-// Complete marks messages as handled.
+// Complete marks messages as processed.
 func (q memoryQueue) Complete(ctx context.Context, leases []outboxstore.Lease, _ bool) (int, error) {
-	n, err := q.Memory.Complete(ctx, leases, false) // the row has a copy
+	n, err := q.Memory.Complete(ctx, leases, false) // the inbox row keeps a copy of the message
 	q.store.mu.Lock()
 	defer q.store.mu.Unlock()
 	for _, l := range leases {
@@ -57,7 +58,7 @@ func (m *Memory) handled(consumer string, seq int64) {
 	}
 }
 
-// fence is as that of [Store], for one message.
+// fence is like Store.fence, for one message.
 func (m *Memory) fence(ctx context.Context, key inbox.Key, c *claim) (inbox.Outcome, error) {
 	c.begin()
 	fenced, err := m.queue(key.Consumer).CompleteIn(ctx, c.lease)
@@ -97,7 +98,8 @@ func (m *Memory) fenceBatch(ctx context.Context, keys []inbox.Key) ([]inbox.Outc
 	return outcomes, nil
 }
 
-// removeAccepted removes an accepted message and its inbox row under its lease. It calls then with the lock held.
+// removeAccepted removes an accepted message and its inbox row, if the lease is still current. It
+// then calls the then function while holding the lock.
 func (m *Memory) removeAccepted(ctx context.Context, held *claim, then func(outboxstore.Envelope)) error {
 	queue := m.queue(held.key.Consumer)
 	m.mu.Lock()

@@ -8,7 +8,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 )
 
-// EditDead is as [Store.EditDead].
+// EditDead is like [Store.EditDead], but the saved original is never purged.
 func (m *Memory) EditDead(ctx context.Context, seq int64, change inbox.Edit) (Changed, error) {
 	if err := errors.Join(validateEdit(ctx, m.ReadDead, seq, change), m.made()); err != nil {
 		return Changed{}, err
@@ -30,7 +30,7 @@ func (m *Memory) EditDead(ctx context.Context, seq int64, change inbox.Edit) (Ch
 	return changed, err
 }
 
-// ReadEdited is as [Store.ReadEdited].
+// ReadEdited behaves like [Store.ReadEdited].
 func (m *Memory) ReadEdited(_ context.Context, seq int64) (EditedRow, error) {
 	if err := m.made(); err != nil {
 		return EditedRow{}, err

@@ -13,7 +13,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
-// Find is as [Store.Find].
+// Find is like [Store.Find], but ignores [inbox.Lookup.Latest].
 func (m *Memory) Find(ctx context.Context, l inbox.Lookup) (found []inbox.Finding, err error) {
 	if err := errors.Join(l.Validate(), m.made()); err != nil {
 		return nil, err
@@ -32,7 +32,8 @@ func (m *Memory) Find(ctx context.Context, l inbox.Lookup) (found []inbox.Findin
 	return found, nil
 }
 
-// holders gives the messages that have an idempotency key, or had it before they died.
+// holders returns the messages that hold the lookup's idempotency key. For consumers without such a
+// message, it returns the dead and retrying messages that have the key.
 func (m *Memory) holders(l inbox.Lookup) []holder {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -61,7 +62,7 @@ func (m *Memory) holders(l inbox.Lookup) []holder {
 	return choose(l, sorted(holding), sorted(former))
 }
 
-// facts gives what would be the rows of one message.
+// facts returns the rows that a Store would have for one message.
 func (m *Memory) facts(ctx context.Context, messageID string) (rows facts, err error) {
 	now := time.Now()
 	m.mu.Lock()
@@ -127,7 +128,7 @@ func (m *Memory) facts(ctx context.Context, messageID string) (rows facts, err e
 	return rows, nil
 }
 
-// queueFact is what a queue knows of a message.
+// queueFact converts a finding from a consumer's queue to a fact.
 func queueFact(queue string, finding inbox.Finding) fact {
 	f := fact{table: "stored", queue: queue, Finding: finding, at: finding.At, finished: finding.At}
 	switch finding.State {

@@ -9,13 +9,14 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 )
 
-// memoryLease is the hold on a message that is handled outside of a transaction.
+// memoryLease is the lease on a message that is handled outside a transaction.
 type memoryLease struct {
 	receipt string
 	until   time.Time
 }
 
-// leased is for how long a lease holds the row's message; expired says that one did and has run out.
+// leased returns the time left on the row's lease. expired reports that the row has a lease and
+// that it has expired.
 func (r *memoryRow) leased() (left time.Duration, expired bool) {
 	if r.lease == nil {
 		return 0, false
@@ -24,7 +25,7 @@ func (r *memoryRow) leased() (left time.Duration, expired bool) {
 	return max(0, left), left <= 0
 }
 
-// TakeLease is as [Store.TakeLease].
+// TakeLease behaves like [Store.TakeLease].
 func (m *Memory) TakeLease(ctx context.Context, key inbox.Key, d time.Duration) (inbox.Outcome, inbox.Lease, error) {
 	if err := errors.Join(validateLease(key, d), m.Validate()); err != nil {
 		return inbox.InFlight, inbox.Lease{}, err
@@ -47,17 +48,17 @@ func (m *Memory) TakeLease(ctx context.Context, key inbox.Key, d time.Duration) 
 	return outcome, inbox.Lease{Left: left}, nil
 }
 
-// RenewLease is as [Store.RenewLease].
+// RenewLease behaves like [Store.RenewLease].
 func (m *Memory) RenewLease(ctx context.Context, key inbox.Key, lease inbox.Lease, d time.Duration) error {
 	return m.changeLease(ctx, key, lease, func(row *memoryRow) { row.lease.until = time.Now().Add(d) })
 }
 
-// CompleteLease is as [Store.CompleteLease].
+// CompleteLease behaves like [Store.CompleteLease].
 func (m *Memory) CompleteLease(ctx context.Context, key inbox.Key, lease inbox.Lease) error {
 	return m.changeLease(ctx, key, lease, func(row *memoryRow) { row.lease, row.at = nil, time.Now() })
 }
 
-// ReleaseLease is as [Store.ReleaseLease].
+// ReleaseLease behaves like [Store.ReleaseLease].
 func (m *Memory) ReleaseLease(ctx context.Context, key inbox.Key, lease inbox.Lease) error {
 	if c := claimOf(m, key); c != nil {
 		c.settle(false)
@@ -66,8 +67,8 @@ func (m *Memory) ReleaseLease(ctx context.Context, key inbox.Key, lease inbox.Le
 	return m.changeLease(ctx, key, lease, func(row *memoryRow) { m.remove(row) })
 }
 
-// changeLease changes the row when the unit of work of ctx is committed. Until then it is locked: its
-// owner is that transaction, and others wait for it.
+// changeLease applies change to the row when the unit of work of ctx commits. Until that
+// transaction ends, it owns the row, and other deliveries wait for it.
 func (m *Memory) changeLease(ctx context.Context, key inbox.Key, lease inbox.Lease, change func(*memoryRow)) error {
 	if err := m.Validate(); err != nil {
 		return err
@@ -99,7 +100,7 @@ func (m *Memory) changeLease(ctx context.Context, key inbox.Key, lease inbox.Lea
 	return err
 }
 
-// remove forgets a row. The caller holds the lock.
+// remove deletes a row. The caller holds the lock.
 func (m *Memory) remove(row *memoryRow) {
 	for _, id := range row.ids {
 		if m.rows[id] == row {

@@ -16,7 +16,7 @@ import (
 
 // This file mirrors the transitions of lifecycle.go.
 
-// Postpone is as [Store.Postpone].
+// Postpone behaves like [Store.Postpone].
 func (m *Memory) Postpone(ctx context.Context, p inbox.Postponed, pause func(attempts int) time.Duration) (attempts int, wait time.Duration, err error) {
 	held := heldBy(ctx, p.Key)
 	if held != nil && !sameRows(held.store, m) {
@@ -72,7 +72,8 @@ func (m *Memory) failRetry(ctx context.Context, held *claim, failed *record) (*m
 	return r, nil
 }
 
-// enqueue puts a record last in the retry queue, or replaces the message like Store.enqueue. The caller holds the lock.
+// enqueue appends a record to the retry queue. If the queue already has the message, enqueue
+// replaces its content as Store.enqueue does. The caller holds the lock.
 func (m *Memory) enqueue(r *record) *memoryRetry {
 	id := identities(r.key)[0]
 	delete(m.dead, id)
@@ -88,7 +89,7 @@ func (m *Memory) enqueue(r *record) *memoryRetry {
 	return m.retries[id]
 }
 
-// Behind is as [Store.Behind].
+// Behind behaves like [Store.Behind].
 func (m *Memory) Behind(ctx context.Context, p inbox.Postponed) (kept, waits bool, err error) {
 	if err := m.made(); err != nil || heldBy(ctx, p.Key) != nil {
 		return false, false, err
@@ -120,7 +121,7 @@ func (m *Memory) Behind(ctx context.Context, p inbox.Postponed) (kept, waits boo
 	return true, false, nil
 }
 
-// Retire is as [Store.Retire].
+// Retire behaves like [Store.Retire].
 func (m *Memory) Retire(_ context.Context, key inbox.Key) error {
 	if err := m.made(); err != nil {
 		return err
@@ -132,7 +133,7 @@ func (m *Memory) Retire(_ context.Context, key inbox.Key) error {
 	return nil
 }
 
-// Bury is as [Store.Bury].
+// Bury behaves like [Store.Bury].
 func (m *Memory) Bury(ctx context.Context, d inbox.Dead) (err error) {
 	failed := newDeadRecord(ctx, d)
 	if err := errors.Join(failed.key.Validate(), m.Validate()); err != nil {
@@ -157,7 +158,8 @@ func (m *Memory) Bury(ctx context.Context, d inbox.Dead) (err error) {
 	return err
 }
 
-// buryUnhandled marks a message without an inbox row as dead. It stages that row first, to wait for other deliveries.
+// buryUnhandled marks a message that has no inbox row as dead. It inserts that row temporarily, in
+// order to wait for other deliveries.
 func (m *Memory) buryUnhandled(ctx context.Context, held *claim, r *record) error {
 	if err := unlessFresh(m.TryBegin(ctx, r.confirmedKey())); err != nil {
 		return err
@@ -191,7 +193,7 @@ func (m *Memory) markDead(r *record, e outboxstore.Envelope) {
 	delete(m.retries, id)
 }
 
-// replay requeues a dead message and reports whether it has done so.
+// replay makes a dead message pending again and reports whether it did so.
 func (m *Memory) replay(ctx context.Context, d memoryDead) (requeued bool, err error) {
 	id := identities(d.key)[0]
 	if d.origin.Broker {

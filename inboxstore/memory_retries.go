@@ -14,13 +14,13 @@ import (
 // memoryRetry is a broker's message in a retry queue of a Memory.
 type memoryRetry struct {
 	record
-	after      int64 // the number of the last message that was accepted before it
+	after      int64 // row number of the last message that was accepted before this one
 	claims     int
 	receipt    string // empty unless leased
 	due, until time.Time
 }
 
-// envelope returns a copy of the record's message under its id.
+// envelope returns a copy of the record's message, with the message ID as its UUID.
 func (r *record) envelope() outboxstore.Envelope {
 	msg := copyMessage(r.message)
 	msg.UUID = r.key.MessageID
@@ -38,7 +38,8 @@ func (m *Memory) retriesOf(consumer string) (queue []*memoryRetry) {
 	return queue
 }
 
-// acceptedHeads returns the number of the first unhandled accepted message of each ordering key. The caller holds the lock.
+// acceptedHeads returns the row number of the first unprocessed accepted message for each ordering
+// key. The caller holds the lock.
 func (m *Memory) acceptedHeads(consumer string) map[string]int64 {
 	heads := map[string]int64{}
 	for id, row := range m.rows {
@@ -81,7 +82,7 @@ func (q memoryRetries) Claim(_ context.Context, request outboxstore.ClaimRequest
 	for _, r := range q.store.retriesOf(q.consumer) {
 		head, found := heads[r.orderingKey]
 		if r.orderingKey != "" {
-			heads[r.orderingKey] = 0 // blocks the rest of the key
+			heads[r.orderingKey] = 0 // blocks later messages with this ordering key
 		}
 		due := !r.due.After(now) || r.orderingKey != "" && r.claims <= r.attempts && q.store.rows[identities(r.key)[0]].taken()
 		if found && head <= r.after || !due || r.receipt != "" && r.until.After(now) || !matchesTopic(q.topic, r.topic) {

@@ -1,21 +1,31 @@
-// Package inboxstore keeps the inbox: the rows by which a consumer recognises a message that comes again, and the messages that it
-// delivers itself.
+// Package inboxstore implements the inbox of an idempotent consumer. The inbox records which
+// messages each consumer has processed, so that duplicates are skipped. It also stores accepted
+// messages, delayed retries and dead letters.
 //
-// [Store] keeps it in the database of a unit of work, in the handler's own transaction; [Memory]
-// keeps it in the process, for unit tests; [Disabled] keeps nothing. A router needs no more than one of them:
+// Create a store on a unit of work and pass it to the router:
 //
 //	inbox := inboxstore.New(work)
 //
-// It has three parts, and the names of the files begin with the part:
+// [Store] keeps the inbox in the database of the unit of work. [Memory] keeps it in memory, for
+// unit tests. [Disabled] turns deduplication off.
 //
-//   - begin: the inbox rows. [Store.TryBegin] inserts the row of a delivery, in the handler's transaction, or finds that the
-//     message is a duplicate. This is where to begin reading.
-//   - accept and deliver: messages that are stored before they are handled. [Store.Accept], [Webhook] and [NewPublisher] take
-//     them, and a [Subscriber] delivers them.
-//   - lifecycle, failures, waiting and dead: failed deliveries are counted. Their messages are retried or marked as dead.
-//     An operator can replay, edit or discard a dead message: see [Store.ListDead] and [Store.ReplayDead].
+// # Deduplication
 //
-// The files called store have what concerns all three, such as retention, and those called memory do the same without a database.
+// [Store.TryBegin] inserts an inbox row for a delivery, or reports that the message is a duplicate.
+// The row is written in the handler's transaction, so it commits or rolls back together with the
+// handler's writes. The router and the middlewares call TryBegin for you.
+//
+// # Durable inbox
+//
+// [Store.Accept], [Webhook] and [NewPublisher] store messages so that they can be handled later. A
+// [Subscriber] delivers these accepted messages.
+//
+// # Retries and dead letters
+//
+// The store counts the failed deliveries of each message. A failed message is either retried or
+// marked as dead. Operators can list, replay, edit and discard dead messages; see [Store.ListDead]
+// and [Store.ReplayDead]. [Store.Find] reports the state of one message, and [Store.Purge] deletes
+// old rows.
 package inboxstore
 
 import (
@@ -32,10 +42,11 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// DefaultLockWait bounds how long a delivery waits for another one of the same message.
+// DefaultLockWait is the default for the [LockWait] option.
 const DefaultLockWait = 5 * time.Second
 
-// Store keeps inbox rows in a database. It is safe for concurrent use and holds no connection.
+// Store is an inbox in a SQL database. It is safe for concurrent use and holds no connection
+// between calls.
 type Store struct {
 	work        *uow.UnitOfWork
 	sql         dialect.Queries
@@ -44,23 +55,28 @@ type Store struct {
 	fault       error
 	stored      queues
 	subscribed  listeners
-	formerNames sync.Map // by consumer, while rows of the former name remain
+	formerNames sync.Map // consumer to former name, while rows with that name remain
 }
 
-// Option changes a store.
+// Option configures a [Store].
 type Option func(*Store)
 
-// LockWait bounds how long a delivery waits while another one of the same message is being
-// handled. At least 1 ms; default [DefaultLockWait]. On SQLite the connection's busy timeout is
-// the bound instead.
+// LockWait sets the lock timeout: how long a delivery waits while another delivery of the same
+// message is being handled. It must be at least 1 millisecond. On SQLite, the connection's busy
+// timeout applies instead.
+//
+// Defaults to [DefaultLockWait].
 func LockWait(d time.Duration) Option { return func(s *Store) { s.lockWait = d } }
 
-// MaxPayload bounds the payloads of messages that are accepted, in bytes. From 1 to 256 MiB; default
-// outboxstore.DefaultMaxPayload, 1 MiB.
+// MaxPayload sets the maximum payload size of an accepted message, in bytes. It must be between 1
+// byte and 256 MiB.
+//
+// Defaults to [outboxstore.DefaultMaxPayload], which is 1 MiB.
 func MaxPayload(bytes int) Option { return func(s *Store) { s.maxPayload = bytes } }
 
-// New makes a store on the database of work. It opens nothing; a fault in the arguments is
-// reported by [Store.Validate], by router.New and by the first use.
+// New returns a store that uses the database of work. It does not connect to the database. Invalid
+// arguments are reported later: by [Store.Validate], by router.New, or when the store is first
+// used.
 func New(work *uow.UnitOfWork, opts ...Option) *Store {
 	s := &Store{work: work, lockWait: DefaultLockWait, maxPayload: outboxstore.DefaultMaxPayload}
 	for _, opt := range opts {
@@ -75,7 +91,8 @@ func New(work *uow.UnitOfWork, opts ...Option) *Store {
 	return s
 }
 
-// Validate reports every fault of the configuration at once. It opens nothing.
+// Validate returns all configuration problems joined in one error. It does not connect to the
+// database.
 func (s *Store) Validate() error {
 	if s == nil || s.work == nil && s.fault == nil {
 		return errNoStore
@@ -85,10 +102,11 @@ func (s *Store) Validate() error {
 
 var errNoStore = errors.New("inboxstore: the store is nil; pass inboxstore.New(work)")
 
-// has reports whether the dialect has a statement that it may do without.
+// has reports whether the dialect defines the optional statement name.
 func (s *Store) has(name string) bool { return s != nil && s.sql[name] != "" }
 
-// LockWait is how long TryBegin waits for another delivery of the same message; see the option.
+// LockWait returns how long [Store.TryBegin] waits for another delivery of the same message. The
+// [LockWait] option sets this timeout.
 func (s *Store) LockWait() time.Duration {
 	if s == nil {
 		return 0
@@ -96,7 +114,7 @@ func (s *Store) LockWait() time.Duration {
 	return s.lockWait
 }
 
-// UnitOfWork is the unit of work that the store was made on.
+// UnitOfWork returns the unit of work that was passed to [New].
 func (s *Store) UnitOfWork() *uow.UnitOfWork {
 	if s == nil {
 		return nil
@@ -104,9 +122,11 @@ func (s *Store) UnitOfWork() *uow.UnitOfWork {
 	return s.work
 }
 
-// Check asks the database whether the tables are there, with all that this release needs, whether the
-// isolation level of its transactions is one that the inbox has been proved at, whether somebody has changed
-// the table in a way that loses messages, and, on SQLite, whether a connection waits for its turn to write.
+// Check verifies that the database is ready for the inbox. It returns an error if:
+//   - the tables are missing, or their schema is too old for this release;
+//   - the transaction isolation level is not one that the inbox supports;
+//   - the inbox table was altered so that messages would be lost or handled twice; or
+//   - the database is SQLite and its busy timeout is 0.
 func (s *Store) Check(ctx context.Context) error {
 	if err := s.Validate(); err != nil {
 		return err
@@ -139,7 +159,7 @@ func (s *Store) Check(ctx context.Context) error {
 	return nil
 }
 
-// conn gives the transaction of the context.
+// conn returns the transaction in ctx.
 func (s *Store) conn(ctx context.Context) (uow.Conn, error) {
 	if err := s.Validate(); err != nil {
 		return nil, err
@@ -184,7 +204,7 @@ func (s *Store) exec(ctx context.Context, name string, args ...any) (int64, erro
 	return conn.Exec(ctx, s.sql[name], args...)
 }
 
-// own runs fn in a transaction of its own, whatever the context carries.
+// own runs fn in a new transaction, even if ctx already carries a transaction.
 func (s *Store) own(ctx context.Context, fn func(ctx context.Context) error, opts ...uow.Option) error {
 	if err := s.Validate(); err != nil {
 		return err
@@ -192,7 +212,7 @@ func (s *Store) own(ctx context.Context, fn func(ctx context.Context) error, opt
 	return s.work.Do(uow.Detach(ctx), fn, append(opts, uow.Retry(5))...)
 }
 
-// read is own for a function that only reads.
+// read is like own, but the transaction is read-only.
 func (s *Store) read(ctx context.Context, fn func(ctx context.Context) error) error {
 	return s.own(ctx, fn, uow.ReadOnly())
 }

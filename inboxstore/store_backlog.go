@@ -9,21 +9,24 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
-// Backlog counts the unhandled messages that have the same address. A count of outboxstore.StatsLimit or more is a lower bound.
+// Backlog counts the unprocessed stored messages of one consumer and topic. A count of
+// [outboxstore.StatsLimit] or more means at least that many.
 type Backlog struct {
 	Consumer string
-	// Topic is set for messages from a broker, which only a handler of that topic receives.
-	// It is empty for messages that any handler of the consumer receives.
+	// Topic is set for messages that came from a broker, which are delivered only to a handler of
+	// that topic. It is empty for messages that any handler of the consumer can receive.
 	Topic string
-	// Pending counts accepted, retrying, blocked and leased messages.
+	// Pending counts all unfinished messages: pending, scheduled, running and retrying.
 	Pending int64
 	// Dead counts dead messages.
 	Dead int64
-	// Stalled is how long the consumer's oldest message has been due. It is 0 while the consumer has leased a message.
+	// Stalled is how long the consumer's most overdue message has been due, across all topics. It
+	// is 0 while any stored message of the consumer is running.
 	Stalled time.Duration
 }
 
-// Backlog lists the unhandled messages of all consumers by address. Use it to find messages that no handler serves.
+// Backlog counts the unprocessed stored messages of all consumers, by consumer and topic. Use it to
+// find messages that no handler receives.
 func (s *Store) Backlog(ctx context.Context) (all []Backlog, err error) {
 	consumers, err := s.StoredConsumers(ctx)
 	if err != nil {

@@ -13,13 +13,17 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 )
 
-// Lookup names the message that Find is about.
+// Lookup selects the message that [Store.Find] searches for.
 type Lookup = inbox.Lookup
 
-// Find tells what became of a message: one finding for each consumer that has taken it, or that has failed to, and none where no
-// consumer knows it. A handler's transaction that has not ended shows nothing. Of an idempotency key it is, for each consumer, the message
-// that holds it, whose repeats are skipped; where none does, the dead ones and those that wait for their next try, for which it looks through
-// as many as Lookup.Latest says.
+// Find returns the state of a message, with a finding for each consumer that has processed, stored,
+// leased or failed it. The saved original of an edited message is an additional finding. The result
+// is empty if no consumer has a record of the message. Changes made by uncommitted transactions are
+// not visible.
+//
+// A lookup by idempotency key returns, for each consumer, the message that holds the key and causes
+// later messages with that key to be skipped. If no message holds the key, Find returns the dead
+// and retrying messages that have it. [inbox.Lookup.Latest] limits that search.
 func (s *Store) Find(ctx context.Context, l Lookup) (found []inbox.Finding, err error) {
 	if err := errors.Join(l.Validate(), s.Validate()); err != nil {
 		return nil, err
@@ -50,7 +54,7 @@ func (s *Store) Find(ctx context.Context, l Lookup) (found []inbox.Finding, err 
 	return found, nil
 }
 
-// holder is a message that has an idempotency key, for a consumer.
+// holder identifies a message that has a given idempotency key in one consumer.
 type holder struct{ consumer, id string }
 
 func (s *Store) holders(ctx context.Context, l Lookup) ([]holder, error) {
@@ -66,7 +70,7 @@ func (s *Store) holders(ctx context.Context, l Lookup) ([]holder, error) {
 	return choose(l, holding, former), err
 }
 
-// keyed runs a statement that returns messages by their idempotency key.
+// keyed runs a statement that selects messages by idempotency key.
 func (s *Store) keyed(ctx context.Context, statement string, args ...any) (found []holder, err error) {
 	err = s.each(ctx, statement, args, func(scan func(...any) error) error {
 		var h holder
@@ -78,7 +82,8 @@ func (s *Store) keyed(ctx context.Context, statement string, args ...any) (found
 	return found, err
 }
 
-// choose gives the messages that a lookup is about: those that hold its key, and for other consumers those that held it.
+// choose returns the messages that match a lookup by idempotency key. For each consumer, it returns
+// the message that holds the key or, if there is none, the former holders.
 func choose(l Lookup, holding, former []holder) (chosen []holder) {
 	held := map[string]bool{}
 	for _, h := range holding {
@@ -93,17 +98,17 @@ func choose(l Lookup, holding, former []holder) (chosen []holder) {
 	return chosen
 }
 
-// fact is one row that has to do with a message.
+// fact is one database row about a message.
 type fact struct {
 	table string // taken, stored, failed
 	queue string // the consumer, or one of its queues
 	state string
 	inbox.Finding
-	copied       bool // it has the message as it was before it was edited
+	copied       bool // the row is the saved original of an edited message
 	at, finished time.Time
 }
 
-// facts are all rows of one message, those of a consumer in any order.
+// facts holds all rows about one message. The rows of a consumer can be in any order.
 type facts []fact
 
 func (s *Store) facts(ctx context.Context, messageID string) (rows facts, err error) {
@@ -119,7 +124,8 @@ func (s *Store) facts(ctx context.Context, messageID string) (rows facts, err er
 	return rows, err
 }
 
-// findings says what the rows mean together, for one consumer or for all.
+// findings combines the rows into findings for one consumer, or for all consumers if consumer is
+// empty.
 func (rows facts) findings(consumer string) (found []inbox.Finding) {
 	handled, running, told := map[string]bool{}, map[string]bool{}, map[string]bool{}
 	accepted := map[string]bool{}
@@ -151,8 +157,13 @@ func (rows facts) findings(consumer string) (found []inbox.Finding) {
 	return found
 }
 
-// meaning is the state that a row stands for; none if it has nothing to say beside the others: a message that is handled has left its failures
-// and copies behind, one that the inbox keeps is told by its copy, and a dead one that is being handled again is dead no more.
+// meaning returns the state that a row represents, or "" if another row takes precedence:
+//   - A processed inbox row hides the message's failures and stored rows.
+//   - The stored row of an accepted message describes it instead of its inbox row.
+//   - A dead row is hidden while the message is running again.
+//
+// The arguments report whether the message is processed, is running, or already has a finding for
+// the row's consumer.
 func (f fact) meaning(handled, running, told bool) inbox.State {
 	switch {
 	case f.copied:
@@ -167,9 +178,9 @@ func (f fact) meaning(handled, running, told bool) inbox.State {
 		return inbox.StateFailing
 	case f.table == "failed":
 		return ""
-	case f.state == "processed": // what recognises a redelivery is purged
+	case f.state == "processed": // the inbox row has been deleted
 		return inbox.StateHandled
-	case f.state == "dead" && running, f.state == "leased" && told: // in the leased mode both tables hold it, for the same process
+	case f.state == "dead" && running, f.state == "leased" && told: // leased mode records one lease in both tables
 		return ""
 	case f.state == "dead":
 		return inbox.StateDead

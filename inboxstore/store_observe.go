@@ -9,16 +9,21 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/telemetry"
 )
 
-// maxObserved bounds how many consumers without a handler in the process are shown: their names may come
-// from outside.
+// maxObserved limits the number of observed consumers that have no handler in this process. Their
+// names may come from external input, so metric cardinality needs a limit.
 const maxObserved = 100
 
-// Observe shows [Store.Stored] of the consumers as gauges of the provider, OpenTelemetry's global one if it
-// is nil, until stop is called: watermill_inbox.stored.depth by consumer and state, and
-// watermill_inbox.stored.oldest_age by consumer. Other consumers that have messages in the store are shown
-// as well, at most 100: nobody may be there to handle those. The database is asked only when metrics are
-// collected, at most every 5 s; while it is away nothing is shown, and no collection waits for it. A router
-// does this by itself for its handlers.
+// Observe exports the counts of [Store.Stored] as OpenTelemetry gauges until stop is called. If
+// provider is nil, the global provider is used. A router calls Observe automatically for its
+// handlers.
+//
+// The gauges are watermill_inbox.stored.depth, by consumer and state, and
+// watermill_inbox.stored.oldest_age, by consumer. They cover the names that the consumers function
+// returns. They also cover up to 100 other consumers that have stored messages, because those
+// messages may have no handler.
+//
+// The database is queried only when metrics are collected, and at most every 5 seconds. While the
+// database is unavailable, the gauges report no values and collection is not blocked.
 func (s *Store) Observe(provider metric.MeterProvider, consumers func() []string) (stop func()) {
 	return observe(provider, func(ctx context.Context) ([]string, error) {
 		own := named(consumers)
@@ -28,12 +33,13 @@ func (s *Store) Observe(provider metric.MeterProvider, consumers func() []string
 	}, s)
 }
 
-// Observe is as [Store.Observe], for the given consumers only.
+// Observe is like [Store.Observe], but covers only the names that the consumers function returns.
 func (m *Memory) Observe(provider metric.MeterProvider, consumers func() []string) (stop func()) {
 	return observe(provider, func(context.Context) ([]string, error) { return named(consumers), nil }, m)
 }
 
-// named gives what the function says. There may be none: a program that handles nothing shows what others leave behind.
+// named calls consumers, which may be nil: a program without handlers can still export the backlog
+// of other programs.
 func named(consumers func() []string) []string {
 	if consumers == nil {
 		return nil

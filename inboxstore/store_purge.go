@@ -9,21 +9,24 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
 )
 
-// Retention says how long rows are kept, by the database's clock. The zero value keeps everything.
+// Retention specifies how long [Store.Purge] keeps rows, measured by the database's clock. A zero
+// or negative duration keeps the rows indefinitely, so the zero value keeps everything.
 type Retention struct {
-	// Processed is how long handled messages are remembered; 0 and negative: for ever. In that time a
-	// redelivery is recognised as a duplicate, so it must be longer than the longest time after which a
-	// message may come again: a broker's redelivery, a replay from a dead-letter queue, a consumer that was down.
+	// Processed is how long the inbox row of a processed message is kept. Duplicates are detected
+	// only during this period. It must exceed the longest delay after which a message can arrive
+	// again, for example through a broker's redelivery, a replay from a dead-letter queue, or a
+	// consumer that was offline.
 	Processed time.Duration
-	// Stored is how long accepted messages keep their payload once they are handled; 0 and negative: for ever.
-	// What is accepted and not handled is never purged by age.
+	// Stored is how long an accepted message and its payload are kept after the message is
+	// processed. An accepted message that is neither processed nor dead is never purged.
 	Stored time.Duration
-	// Dead is how long dead messages are kept; 0 and negative: for ever. Failures of deliveries are counted
-	// for as long, and at least for Processed.
+	// Dead is how long dead messages are kept. Failure counts are kept for the greater of Dead and
+	// Processed, or indefinitely if dead messages are.
 	Dead time.Duration
 }
 
-// failures is how long failed deliveries are counted. A message may wait for its next try meanwhile.
+// failures returns how long failure counts are kept. A count may belong to a message that is still
+// retrying.
 func (r Retention) failures() time.Duration {
 	if r.Dead <= 0 {
 		return 0
@@ -31,10 +34,15 @@ func (r Retention) failures() time.Duration {
 	return max(r.Dead, r.Processed)
 }
 
-// Purge deletes at most limit rows of each kind that are older than their retention, in a
-// transaction of its own, and returns how many it deleted. Several processes may purge at once:
-// they pass over each other's rows. Call it until it returns less than limit.
-// A handled message is remembered beyond its retention while a dead or retrying message has its idempotency key.
+// Purge deletes rows that are older than their retention, and returns the total number deleted. It
+// deletes at most limit rows of each kind (inbox rows, processed stored messages, dead messages and
+// failure counts), each kind in a separate transaction. Call it repeatedly until it returns less
+// than limit.
+//
+// Several processes can purge concurrently; each skips the rows that another has locked.
+//
+// The inbox row of a processed message is kept beyond its retention while a dead or retrying
+// message has the same idempotency key.
 func (s *Store) Purge(ctx context.Context, keep Retention, limit int) (int64, error) {
 	if err := s.Validate(); err != nil {
 		return 0, err
@@ -79,8 +87,9 @@ func (s *Store) Purge(ctx context.Context, keep Retention, limit int) (int64, er
 	return total, nil
 }
 
-// purgeProcessed deletes the inbox rows of messages that were handled, and with them their failures and dead copies of
-// before: they would be listed as dead again, and a replay would handle the message twice.
+// purgeProcessed deletes expired inbox rows together with the failure counts, dead rows and retries
+// of the same messages. Otherwise an old dead row would be listed again, and replaying it would
+// process the message twice.
 func (s *Store) purgeProcessed(ctx context.Context, age int64, limit int) (int64, error) {
 	type wireMessage struct {
 		Consumer string `json:"consumer"`

@@ -8,13 +8,14 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 )
 
-// files hold what the store needs of a dialect.
+// files lists the SQL files that the store loads from a dialect.
 var files = []string{
 	"inbox.sql", "batch.sql", "leased.sql", "fence.sql", "dead.sql", "retry.sql", "consumer.sql", "find.sql", "failures.sql", "edit.sql",
 	"lifecycle.sql",
 }
 
-// load reads the files of a dialect into one set of statements, and reports every fault at once.
+// load merges the statements of a dialect's files into one set. It returns all problems joined in
+// one error.
 func load(d dialect.Dialect) (dialect.Queries, error) {
 	all := dialect.Queries{}
 	var errs []error

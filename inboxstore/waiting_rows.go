@@ -15,30 +15,35 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
-// WaitingRow is a failed message that waits for its next try, as an operator sees it.
+// WaitingRow describes a retrying message: a failed message that the inbox stores for a delayed
+// retry. It can also describe a broker's message that is blocked behind an earlier message with the
+// same ordering key.
 type WaitingRow struct {
-	// Seq is the row's number.
+	// Seq is the row number.
 	Seq      int64
 	Consumer string
-	// Envelope is the message, with the topic that it came from. DueAt is the time of its next try.
+	// Envelope holds the message and the topic from which it was received. Its DueAt field is the
+	// time of the next attempt.
 	Envelope outboxstore.Envelope
-	// Attempts is how many deliveries have failed.
+	// Attempts is the number of failed deliveries.
 	Attempts int
-	// LastError is the last one's error, and FailedAt its time, by the database's clock. A message that waits behind another one of its
-	// ordering key need not have failed.
+	// LastError is the error of the last failed delivery, and FailedAt is its time by the
+	// database's clock. For a blocked message that has not failed, LastError is a fixed explanation
+	// and FailedAt is zero.
 	LastError string
 	FailedAt  time.Time
 }
 
-// ListWaiting gives one page of the failed messages that wait for their next try, in order of their numbers and without
-// their payloads: ReadWaiting has those. Of the filter Age counts from the last failure. One that was handled meanwhile is
-// not among them.
+// ListWaiting returns one page of retrying messages, ordered by row number. Payloads are omitted;
+// use [Store.ReadWaiting] to get them. [DeadFilter.Age] is measured from the last failure. A
+// message that another delivery has since processed is not listed.
 func (s *Store) ListWaiting(ctx context.Context, filter DeadFilter) ([]WaitingRow, error) {
 	return inGroup(ctx, filter, func(ctx context.Context, f DeadFilter) ([]WaitingRow, error) { return s.listWaiting(ctx, f, false) },
 		func(row WaitingRow) (int64, string) { return row.Seq, row.LastError })
 }
 
-// ReadWaiting gives one message that waits for its next try with its payload, or [ErrNoRow].
+// ReadWaiting returns the retrying message with row number seq, including its payload, or
+// [ErrNoRow].
 func (s *Store) ReadWaiting(ctx context.Context, seq int64) (WaitingRow, error) {
 	rows, err := s.listWaiting(ctx, DeadFilter{After: seq - 1, Limit: 1}, true)
 	switch {
@@ -50,7 +55,7 @@ func (s *Store) ReadWaiting(ctx context.Context, seq int64) (WaitingRow, error) 
 	return rows[0], nil
 }
 
-// waitsBehind stands for the error of a message that has not failed.
+// waitsBehind is used in place of the error for a blocked message that has not failed.
 const waitsBehind = "waits behind a failed message of its ordering key"
 
 func (s *Store) listWaiting(ctx context.Context, f DeadFilter, payload bool) (found []WaitingRow, err error) {
@@ -92,8 +97,9 @@ func scanWaiting(scan func(...any) error) (row WaitingRow, err error) {
 	return row, nil
 }
 
-// RetryNow lets messages that wait for their next try have it at once. One that waits no longer, or is being tried, is left alone
-// and not counted as changed.
+// RetryNow makes retrying messages due immediately, skipping the rest of their backoff. A message
+// that is already due, is running, or is no longer retrying is skipped and does not count as
+// changed.
 func (s *Store) RetryNow(ctx context.Context, seqs ...int64) (Changed, error) {
 	changed, queues, err := s.operateDead(ctx, seqs, func(ctx context.Context, page []int64) ([]string, error) {
 		if !s.has("retry_now") {
@@ -107,13 +113,14 @@ func (s *Store) RetryNow(ctx context.Context, seqs ...int64) (Changed, error) {
 	return changed, err
 }
 
-// RetryAllNow is [Store.RetryNow] for one page of the messages that a filter selects; see [Store.ReplayAllDead].
+// RetryAllNow calls [Store.RetryNow] for one page of the retrying messages that match filter. See
+// [Store.ReplayAllDead] for paging.
 func (s *Store) RetryAllNow(ctx context.Context, filter DeadFilter) (Changed, error) {
 	return onPage(ctx, filter, s.ListWaiting, waitingNumber, s.RetryNow)
 }
 
-// GiveUp makes messages dead at once that wait for their next try. One that waits no longer, or that a delivery is handling or has
-// handled, is left alone and not counted as changed.
+// GiveUp marks retrying messages as dead immediately. A message that is running, processed, or no
+// longer retrying is skipped and does not count as changed.
 func (s *Store) GiveUp(ctx context.Context, seqs ...int64) (Changed, error) {
 	if err := s.Validate(); err != nil {
 		return Changed{}, err
@@ -121,12 +128,12 @@ func (s *Store) GiveUp(ctx context.Context, seqs ...int64) (Changed, error) {
 	seqs = slices.Compact(slices.Sorted(slices.Values(seqs)))
 	total := Changed{Asked: len(seqs)}
 	consumers := map[string]bool{}
-	defer func() { // not earlier, or blocked messages would be delivered before they are given up
+	defer func() { // wake last, or blocked messages could be delivered before they are marked dead
 		for consumer := range consumers {
 			wakeConsumer(s, consumer)
 		}
 	}()
-	for _, seq := range seqs { // each by itself: one whose message somebody is handling stays as it is
+	for _, seq := range seqs { // one transaction each, so that a locked message does not affect the others
 		var consumer string
 		err := s.write(ctx, func(ctx context.Context, text textFunc) (err error) {
 			consumer, err = s.giveUp(ctx, seq, text)
@@ -144,7 +151,8 @@ func (s *Store) GiveUp(ctx context.Context, seqs ...int64) (Changed, error) {
 	return total, nil
 }
 
-// GiveUpAll is [Store.GiveUp] for one page of the messages that a filter selects; see [Store.ReplayAllDead].
+// GiveUpAll calls [Store.GiveUp] for one page of the retrying messages that match filter. See
+// [Store.ReplayAllDead] for paging.
 func (s *Store) GiveUpAll(ctx context.Context, filter DeadFilter) (Changed, error) {
 	return onPage(ctx, filter, s.ListWaiting, waitingNumber, s.GiveUp)
 }
