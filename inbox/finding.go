@@ -30,10 +30,10 @@ func (l Lookup) Validate() error {
 	case l.MessageID == "" && l.IdempotencyKey == "":
 		errs = append(errs, errors.New("inbox: Lookup has neither MessageID nor IdempotencyKey; set one of them"))
 	case l.MessageID != "" && l.IdempotencyKey != "":
-		errs = append(errs, errors.New("inbox: Lookup has both MessageID and IdempotencyKey; set one of them"))
+		errs = append(errs, errors.New("inbox: Lookup has both MessageID and IdempotencyKey; set only one of them"))
 	}
 	if l.Latest < 0 {
-		errs = append(errs, fmt.Errorf("inbox: Lookup.Latest is %d; set how many messages are looked through, or 0 for all", l.Latest))
+		errs = append(errs, fmt.Errorf("inbox: Lookup.Latest is %d; use a positive limit, or 0 to search all messages", l.Latest))
 	}
 	for _, part := range []struct{ field, value string }{
 		{"MessageID", l.MessageID}, {"IdempotencyKey", l.IdempotencyKey}, {"Tenant", l.Tenant}, {"Consumer", l.Consumer},
@@ -111,44 +111,45 @@ type Finding struct {
 	By string
 }
 
-// String describes the finding in one sentence, with times in UTC.
+// String describes the finding in one sentence, with times in UTC. The sentence starts with the
+// standard state name: pending, scheduled, running, retrying, dead, processed or published. For the
+// original of an edited message, it starts with "edited". Row numbers are written as #17.
 func (f Finding) String() string {
 	switch f.State {
 	case StateHandled:
 		if f.Seq != 0 {
-			return fmt.Sprintf("handled by %s at %s; a redelivery is handled again, since what recognised it is purged", f.Consumer, clock(f.At))
+			return fmt.Sprintf("processed by %s at %s; a redelivery would be handled again, because the inbox row was deleted", f.Consumer, clock(f.At))
 		}
-		return fmt.Sprintf("handled by %s at %s; a redelivery is skipped", f.Consumer, clock(f.At))
+		return fmt.Sprintf("processed by %s at %s; a redelivery is skipped", f.Consumer, clock(f.At))
 	case StateAccepted:
-		return fmt.Sprintf("accepted for %s as number %d, and %s", f.Consumer, f.Seq, f.waits("to be handled"))
+		return f.waits("for " + f.Consumer)
 	case StateRunning:
 		if f.Until.Before(f.Now) {
-			return fmt.Sprintf("taken by %s, whose hold ended at %s without a result; it is handled again", f.Consumer, clock(f.Until))
+			return fmt.Sprintf("running in %s, but its lease expired at %s; it will be delivered again", f.Consumer, clock(f.Until))
 		}
-		return fmt.Sprintf("being handled by %s, which holds it until %s", f.Consumer, clock(f.Until))
+		return fmt.Sprintf("running in %s, leased until %s", f.Consumer, clock(f.Until))
 	case StateWaiting:
 		if f.Attempts == 0 {
-			return fmt.Sprintf("waits for %s as number %d, behind a failed message of its ordering key", f.Consumer, f.Seq)
+			return fmt.Sprintf("pending for %s (#%d), blocked by an earlier message with the same ordering key", f.Consumer, f.Seq)
 		}
-		return fmt.Sprintf("failed %s in %s, and as number %d %s: %s", times(f.Attempts), f.Consumer, f.Seq, f.waits("for its next try"), f.reason())
+		return fmt.Sprintf("retrying in %s (#%d), next attempt %s; failed %s: %s", f.Consumer, f.Seq, f.due(), times(f.Attempts), f.reason())
 	case StateFailing:
-		return fmt.Sprintf("failed %s in %s, last at %s, and comes again from its broker: %s", times(f.Attempts), f.Consumer, clock(f.At), f.reason())
+		return fmt.Sprintf("retrying in %s through broker redelivery, last attempt at %s; failed %s: %s", f.Consumer, clock(f.At), times(f.Attempts), f.reason())
 	case StateDead:
 		if f.Consumer == "" {
-			return fmt.Sprintf("dead on its way to topic %s as number %d, since %s, refused %s: %s", f.Topic, f.Seq, clock(f.At), times(f.Attempts), f.reason())
+			return fmt.Sprintf("dead in the outbox for topic %s (#%d) since %s; rejected %s: %s", f.Topic, f.Seq, clock(f.At), times(f.Attempts), f.reason())
 		}
-		return fmt.Sprintf("dead in %s as number %d, since %s, failed %s: %s", f.Consumer, f.Seq, clock(f.At), times(f.Attempts), f.reason())
+		return fmt.Sprintf("dead in %s (#%d) since %s; failed %s: %s", f.Consumer, f.Seq, clock(f.At), times(f.Attempts), f.reason())
 	case StateStaged:
-		text := fmt.Sprintf("staged for topic %s as number %d, and %s", f.Topic, f.Seq, f.waits("to be published"))
 		if f.Attempts > 0 {
-			text += fmt.Sprintf(", refused %s: %s", times(f.Attempts), f.reason())
+			return fmt.Sprintf("retrying in the outbox for topic %s (#%d), next attempt %s; rejected %s: %s", f.Topic, f.Seq, f.due(), times(f.Attempts), f.reason())
 		}
-		return text
+		return f.waits("in the outbox for topic " + f.Topic)
 	case StatePublishing:
 		if f.Until.Before(f.Now) {
-			return fmt.Sprintf("taken as number %d to be published to topic %s by a forwarder whose hold ended at %s; it is published again", f.Seq, f.Topic, clock(f.Until))
+			return fmt.Sprintf("running in the outbox for topic %s (#%d), but the forwarder's lease expired at %s; a forwarder will claim it again", f.Topic, f.Seq, clock(f.Until))
 		}
-		return fmt.Sprintf("being published to topic %s as number %d, by a forwarder that holds it until %s", f.Topic, f.Seq, clock(f.Until))
+		return fmt.Sprintf("running in the outbox for topic %s (#%d), leased by a forwarder until %s", f.Topic, f.Seq, clock(f.Until))
 	case StatePublished:
 		return fmt.Sprintf("published to topic %s at %s", f.Topic, clock(f.At))
 	case StateEdited:
@@ -156,24 +157,33 @@ func (f Finding) String() string {
 		if where == "" {
 			where = "topic " + f.Topic
 		}
-		return fmt.Sprintf("edited for %s by %s at %s; number %d has it as it was", where, f.By, clock(f.At), f.Seq)
+		return fmt.Sprintf("edited for %s by %s at %s; the original is #%d", where, f.By, clock(f.At), f.Seq)
 	}
 	return fmt.Sprintf("in the unknown state %q", Clean(string(f.State), 64))
 }
 
-// waits describes the due time.
-func (f Finding) waits(purpose string) string {
+// waits describes a message that has not failed: scheduled before its due time, and pending after.
+func (f Finding) waits(where string) string {
+	state := "pending"
 	if f.At.After(f.Now) {
-		return fmt.Sprintf("waits %s until %s", purpose, clock(f.At))
+		state = "scheduled"
 	}
-	return fmt.Sprintf("waits %s since %s", purpose, clock(f.At))
+	return fmt.Sprintf("%s %s (#%d), %s", state, where, f.Seq, f.due())
+}
+
+// due describes the due time, which can be in the past or in the future.
+func (f Finding) due() string {
+	if f.At.After(f.Now) {
+		return "due at " + clock(f.At)
+	}
+	return "due since " + clock(f.At)
 }
 
 // reason returns the last error, truncated to fit in a sentence.
 func (f Finding) reason() string {
 	const bound = 300
 	if f.LastError == "" {
-		return "no error was kept"
+		return "no error was recorded"
 	}
 	return Clean(f.LastError, bound)
 }
