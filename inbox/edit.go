@@ -32,14 +32,14 @@ const (
 func (m Edit) Validate() error {
 	var errs []error
 	if m.Payload == nil && m.Metadata == nil {
-		errs = append(errs, errors.New("inbox: Edit has neither Payload nor Metadata; set what is to change, or replay the message as it is"))
+		errs = append(errs, errors.New("inbox: Edit has neither Payload nor Metadata; set at least one, or replay the message without an edit"))
 	}
 	if len(m.Payload) > maxEditedPayload {
 		errs = append(errs, fmt.Errorf("inbox: Edit.Payload has %d bytes, at most %d are allowed", len(m.Payload), maxEditedPayload))
 	}
 	for _, key := range slices.Sorted(maps.Keys(m.Metadata)) {
 		if fault := TextFault(key, MaxID); fault != "" {
-			errs = append(errs, fmt.Errorf("inbox: a key of Edit.Metadata, %q, %s", Clean(key, 64), fault))
+			errs = append(errs, fmt.Errorf("inbox: Edit.Metadata key %q %s", Clean(key, 64), fault))
 		} else if fault := TextFault(m.Metadata[key], maxEditedMetadata); fault != "" {
 			errs = append(errs, fmt.Errorf("inbox: Edit.Metadata[%q] %s", key, fault))
 		}
@@ -47,9 +47,9 @@ func (m Edit) Validate() error {
 	fault := TextFault(m.By, MaxID)
 	switch {
 	case m.By == "":
-		fault = "is empty; name who edits the message"
+		fault = "is empty; set it to the editor's name"
 	case fault == "" && strings.ContainsAny(m.By, "\r\n"):
-		fault = "has several lines; use one"
+		fault = "has several lines; remove the line breaks"
 	}
 	if fault != "" {
 		errs = append(errs, fmt.Errorf("inbox: Edit.By %s", fault))

@@ -16,16 +16,16 @@ var (
 	ErrStore = errors.New("inbox: the inbox could not be read or written")
 	// ErrPhantom is returned for a delivery that has no ID, payload or metadata. An AMQP channel
 	// can produce such an empty delivery while it closes, although no message was sent.
-	ErrPhantom = errors.New("inbox: the delivery is empty, it is no message")
+	ErrPhantom = errors.New("inbox: the delivery is empty: it has no ID, payload or metadata")
 )
 
 // Errors for an invalid [Key]. Retrying cannot fix them.
 var (
 	// ErrNoMessageID is returned for a message without an ID. Producers that do not use Watermill
 	// often send such messages.
-	ErrNoMessageID = errors.New("inbox: the message has no id")
+	ErrNoMessageID = errors.New("inbox: the message has no ID")
 	// ErrInvalidMessageID is returned for a message ID that cannot be stored; see [TextFault].
-	ErrInvalidMessageID = errors.New("inbox: the message id is invalid")
+	ErrInvalidMessageID = errors.New("inbox: the message ID is invalid")
 	// ErrInvalidKey is returned for an empty consumer, and for a consumer, tenant or idempotency
 	// key that cannot be stored.
 	ErrInvalidKey = errors.New("inbox: the key is invalid")

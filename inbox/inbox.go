@@ -126,7 +126,7 @@ func (o Outcome) String() string {
 // [ErrInvalidKey].
 func (k Key) Validate() error {
 	if k.MessageID == "" {
-		return fmt.Errorf("%w; fix its sender, or name another source of the id in MessageID", ErrNoMessageID)
+		return fmt.Errorf("%w; make the producer set an ID, or configure a MessageID function that derives one", ErrNoMessageID)
 	}
 	if fault := TextFault(k.MessageID, MaxID); fault != "" {
 		return fmt.Errorf("%w: it %s", ErrInvalidMessageID, fault)
@@ -154,7 +154,7 @@ func TextFault(text string, bound int) string {
 	case !utf8.ValidString(text):
 		return "is not valid UTF-8"
 	case strings.IndexByte(text, 0) >= 0:
-		return "holds a NUL byte"
+		return "contains a NUL byte"
 	}
 	return ""
 }

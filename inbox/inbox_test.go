@@ -40,7 +40,7 @@ func TestA11_KeyBounds(t *testing.T) {
 		{ok(func(k *inbox.Key) { k.Consumer = "" }), inbox.ErrInvalidKey, "consumer is empty"},
 		{ok(func(k *inbox.Key) { k.Consumer = longest + "x" }), inbox.ErrInvalidKey, "consumer has 256"},
 		{ok(func(k *inbox.Key) { k.Tenant = "\xff" }), inbox.ErrInvalidKey, "tenant is not"},
-		{ok(func(k *inbox.Key) { k.IdempotencyKey = "\x00" }), inbox.ErrInvalidKey, "idempotency key holds"},
+		{ok(func(k *inbox.Key) { k.IdempotencyKey = "\x00" }), inbox.ErrInvalidKey, "idempotency key contains"},
 	} {
 		err := test.key.Validate()
 		if test.want == nil {

@@ -60,7 +60,7 @@ func (p publisher) Publish(topic string, messages ...*message.Message) error {
 	consumers := []string{topic}
 	if p.cfg.Consumers != nil {
 		if consumers = p.cfg.Consumers[topic]; len(consumers) == 0 {
-			return fmt.Errorf("inboxstore: publish: topic %q has no consumer; name one in PublisherConfig.Consumers", topic)
+			return fmt.Errorf("inboxstore: publish: topic %q has no consumer; add a consumer to PublisherConfig.Consumers", topic)
 		}
 	}
 	for _, msg := range messages {
@@ -77,7 +77,7 @@ func (p publisher) Publish(topic string, messages ...*message.Message) error {
 		}
 		for _, r := range results {
 			if r.Conflict {
-				return fmt.Errorf("%w: consumer %q, id %q, row %d", outboxstore.ErrConflict, r.Envelope.Consumer, msg.UUID, r.Seq)
+				return fmt.Errorf("%w: consumer %q, ID %q, row %d", outboxstore.ErrConflict, r.Envelope.Consumer, msg.UUID, r.Seq)
 			}
 		}
 	}

@@ -165,7 +165,7 @@ func (s *Store) StoredConsumers(ctx context.Context) (names []string, err error)
 		return err
 	})
 	if err != nil {
-		return nil, fmt.Errorf("inboxstore: stored: %w", err)
+		return nil, fmt.Errorf("inboxstore: list consumers: %w", err)
 	}
 	for i, name := range names {
 		names[i], _ = rowformat.OriginalOwner(rowformat.Consumer(name))
@@ -182,7 +182,7 @@ func (s *Store) stats(ctx context.Context, consumer string) (outboxstore.Stats, 
 	}
 	stats, err := s.stored.queue(consumer).Stats(ctx)
 	if err != nil {
-		return stats, fmt.Errorf("inboxstore: stored: %w", err)
+		return stats, fmt.Errorf("inboxstore: count stored messages: %w", err)
 	}
 	return stats, nil
 }

@@ -84,7 +84,7 @@ func (c *WebhookConfig) prepare() error {
 		errs = append(errs, fmt.Errorf("inboxstore: WebhookConfig."+format, args...))
 	}
 	if len(c.Consumers) == 0 {
-		fault("Consumers is empty; name the handlers that the events are for")
+		fault("Consumers is empty; list the consumers that should receive the events")
 	}
 	for _, consumer := range c.Consumers {
 		if err := checkConsumers([]Envelope{{Consumer: consumer}}); err != nil {
@@ -92,7 +92,7 @@ func (c *WebhookConfig) prepare() error {
 		}
 	}
 	if (c.IDHeader == "") == (c.ID == nil) {
-		fault("IDHeader and ID: set one of them")
+		fault("IDHeader and ID: set exactly one of them")
 	}
 	if c.MaxBody < 1 || c.MaxBody > 256<<20 {
 		fault("MaxBody is %d; use 1 to 268435456 bytes", c.MaxBody)
@@ -133,7 +133,7 @@ type webhook struct {
 func (h *webhook) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if r.Method != http.MethodPost {
 		w.Header().Set("Allow", http.MethodPost)
-		answer(w, http.StatusMethodNotAllowed, "send the event by POST")
+		answer(w, http.StatusMethodNotAllowed, "method not allowed; use POST")
 		return
 	}
 	body, err := readBody(w, r, h.cfg.MaxBody)
@@ -160,7 +160,7 @@ func (h *webhook) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	anew(r, sent)
 	id, err := h.id(r, body)
 	if err != nil {
-		answer(w, http.StatusBadRequest, "the event has no id that can be used")
+		answer(w, http.StatusBadRequest, "the event has no valid ID")
 		return
 	}
 	h.accept(w, r, id, sent, body)
@@ -197,15 +197,15 @@ func (h *webhook) accept(w http.ResponseWriter, r *http.Request, id string, sent
 	fields := watermill.LogFields{"message_uuid": inbox.Clean(id, inbox.MaxID), "consumers": strings.Join(h.cfg.Consumers, ", ")}
 	switch {
 	case errors.Is(err, inbox.ErrNoMessageID):
-		answer(w, http.StatusBadRequest, "the event has no id that can be used") // the error's advice applies only to Go callers
+		answer(w, http.StatusBadRequest, "the event has no valid ID") // the error's advice applies only to Go callers
 		return
 	case errors.Is(err, inbox.ErrInvalidMessageID), errors.Is(err, outboxstore.ErrInvalid):
 		answer(w, http.StatusBadRequest, err.Error())
 		return
 	case err != nil:
-		h.cfg.Logger.Error("Event could not be accepted, its sender is asked to send it again; is the database away?", err, fields)
+		logWebhookAcceptFailed.Log(h.cfg.Logger, err, fields)
 		w.Header().Set("Retry-After", strconv.Itoa(int(h.cfg.RetryAfter.Seconds())))
-		answer(w, http.StatusServiceUnavailable, "the event could not be accepted, send it again")
+		answer(w, http.StatusServiceUnavailable, "the event could not be stored; send it again")
 		return
 	}
 	outcome := AlreadyAccepted
@@ -217,17 +217,17 @@ func (h *webhook) accept(w http.ResponseWriter, r *http.Request, id string, sent
 		// its body differs.
 		if result.Conflict && result.Envelope.Message.UUID == envelopes[i].Message.UUID {
 			if h.cfg.RefuseChanged {
-				h.cfg.Logger.Error("Event came again with another body under the same id and is refused; its sender uses an id twice", errChanged, fields)
+				logWebhookChangedBodyRejected.Log(h.cfg.Logger, errChanged, fields)
 				answer(w, http.StatusConflict, errChanged.Error())
 				return
 			}
-			h.cfg.Logger.Info("Event came again with another body under the same id; the first one stands", fields)
+			logWebhookChangedBodyIgnored.Log(h.cfg.Logger, fields)
 		}
 	}
 	answer(w, http.StatusOK, outcome.String())
 }
 
-var errChanged = errors.New("another event was accepted under this id")
+var errChanged = errors.New("another event with this ID and a different body was already accepted")
 
 func answer(w http.ResponseWriter, status int, text string) {
 	w.Header().Set("Content-Type", "text/plain; charset=utf-8")

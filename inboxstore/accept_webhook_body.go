@@ -13,7 +13,7 @@ import (
 )
 
 // errEncoding reports an unsupported Content-Encoding.
-var errEncoding = errors.New("send the event as it is, or with Content-Encoding gzip or deflate")
+var errEncoding = errors.New("unsupported Content-Encoding; send the event uncompressed, or use gzip or deflate")
 
 // readBody returns the decompressed body. It replaces r.Body with a rewindable copy of the bytes
 // that were sent, so that the configured callbacks can read them. If either form exceeds bound

@@ -21,7 +21,7 @@ func CloudEventID(r *http.Request, body []byte) (string, error) {
 		source, id = event.Source, event.ID
 	}
 	if id == "" {
-		return "", errors.New("no CloudEvent: it has neither a header Ce-Id nor an id in its body")
+		return "", errors.New("the request is not a CloudEvent: it has neither a Ce-Id header nor an application/cloudevents+json body with an id")
 	}
 	return rowformat.CloudEventID(source, id), nil
 }

@@ -50,7 +50,7 @@ func TestB1_WebhookAnswers(t *testing.T) {
 		{"again", http.MethodPost, "a", "{}", "", good, 200, "already accepted"},
 		{"another body", http.MethodPost, "a", "[]", "", good, 200, "already accepted"},
 		{"another body, refused", http.MethodPost, "a", "[]", "", strict, 409, "another event"},
-		{"no id", http.MethodPost, "", "{}", "", good, 400, "has no id"},
+		{"no id", http.MethodPost, "", "{}", "", good, 400, "has no valid ID"},
 		{"long id", http.MethodPost, strings.Repeat("x", 256), "{}", "", good, 400, "256 bytes, at most 255"},
 		{"long body", http.MethodPost, "b", strings.Repeat("x", 21), "", good, 413, "more than 20 bytes"},
 		{"forged", http.MethodPost, "c", "{}", "forged", good, 401, "verified"},
@@ -106,7 +106,7 @@ func TestB1_WebhookIDFromTheBody(t *testing.T) {
 	}{
 		{strings.NewReader("id=a"), 200, "accepted"},
 		{strings.NewReader("id=a"), 200, "already accepted"},
-		{strings.NewReader("{}"), 400, "has no id that can be used"},
+		{strings.NewReader("{}"), 400, "has no valid ID"},
 		{iotest.ErrReader(io.ErrUnexpectedEOF), 400, "could not be read"},
 	} {
 		response := httptest.NewRecorder()

@@ -87,7 +87,7 @@ type wireKey struct {
 
 func newKeyBatch(keys []inbox.Key) (*keyBatch, error) {
 	if len(keys) > MaxBatch {
-		return nil, fmt.Errorf("inboxstore: a batch of %d messages; at most %d are allowed", len(keys), MaxBatch)
+		return nil, fmt.Errorf("inboxstore: the batch has %d messages; at most %d are allowed", len(keys), MaxBatch)
 	}
 	b := &keyBatch{keys: keys, results: make([]inbox.Outcome, len(keys)), firsts: make([]inbox.First, len(keys)), slots: make(map[identity]int, len(keys))}
 	for i, key := range keys {
@@ -95,7 +95,7 @@ func newKeyBatch(keys []inbox.Key) (*keyBatch, error) {
 			return nil, err
 		}
 		if key.Consumer != keys[0].Consumer {
-			return nil, errors.New("inboxstore: a batch of messages of two consumers; begin each consumer's by themselves")
+			return nil, errors.New("inboxstore: the batch mixes keys of two consumers; use a separate batch for each consumer")
 		}
 		b.results[i] = inbox.InFlight
 		ids := identities(key)
@@ -142,7 +142,7 @@ func (s *Store) stageBatch(ctx context.Context, b *keyBatch, wait time.Duration)
 		for _, id := range ids {
 			i, given := b.slots[identities(inbox.Key{Consumer: b.keys[0].Consumer, MessageID: id})[0]]
 			if !given {
-				return fmt.Errorf("row %q was staged, but not given", inbox.Clean(id, inbox.MaxID))
+				return fmt.Errorf("the database inserted message %q, which is not in the batch", inbox.Clean(id, inbox.MaxID))
 			}
 			b.results[i] = inbox.Fresh
 		}

@@ -91,7 +91,7 @@ const MinLease = 100 * time.Millisecond
 
 func validateLease(key inbox.Key, d time.Duration) error {
 	if key.Claim != nil {
-		return errors.New("inboxstore: the message is delivered by the inbox itself, under a lease already; complete it by TryBegin")
+		return errors.New("inboxstore: the inbox is already delivering this message under a lease; call TryBegin instead of TakeLease")
 	}
 	if d < MinLease {
 		return fmt.Errorf("inboxstore: the lease is %s; use at least %s", d, MinLease)

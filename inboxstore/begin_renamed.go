@@ -30,7 +30,7 @@ func (s *Store) NameConsumer(ctx context.Context, consumer, former string) (kept
 		return err
 	})
 	if err != nil {
-		return false, fmt.Errorf("inboxstore: name consumer: %w", err)
+		return false, fmt.Errorf("inboxstore: record the consumer's name: %w", err)
 	}
 	if kept {
 		s.formerNames.Store(consumer, former)
@@ -64,7 +64,7 @@ func (s *Store) SeenFormerly(ctx context.Context, key inbox.Key, former string) 
 		})
 	}
 	if err != nil {
-		return false, fmt.Errorf("inboxstore: seen formerly: %w", err)
+		return false, fmt.Errorf("inboxstore: check for a duplicate under the former consumer name: %w", err)
 	}
 	return seen, nil
 }

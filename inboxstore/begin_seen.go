@@ -31,7 +31,7 @@ func (s *Store) Seen(ctx context.Context, key inbox.Key) (bool, error) {
 	case errors.Is(err, errors.ErrUnsupported):
 		return false, nil
 	case err != nil:
-		return false, fmt.Errorf("inboxstore: seen: %w", err)
+		return false, fmt.Errorf("inboxstore: check for a duplicate: %w", err)
 	}
 	if handled(state) {
 		inbox.TellFirst(ctx, key, inbox.First{MessageID: id, Accepted: state == stateAccepted})

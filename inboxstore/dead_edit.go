@@ -28,7 +28,7 @@ func (s *Store) EditDead(ctx context.Context, seq int64, m Edit) (Changed, error
 		return Changed{}, err
 	}
 	if !s.has("edit") {
-		return Changed{}, fmt.Errorf("inboxstore: dialect %s has no file edit.sql, so it cannot change a message: %w", s.work.Dialect().Name, errors.ErrUnsupported)
+		return Changed{}, fmt.Errorf("inboxstore: dialect %s has no edit.sql, which EditDead requires: %w", s.work.Dialect().Name, errors.ErrUnsupported)
 	}
 	var consumers []string
 	err := s.write(ctx, func(ctx context.Context, text textFunc) (err error) {
@@ -68,7 +68,7 @@ func validateEdit(ctx context.Context, read func(context.Context, int64) (DeadRo
 }
 
 // errStays rolls back an edit whose message cannot be replayed.
-var errStays = errors.New("the message is not dead any more, or another one has its identity")
+var errStays = errors.New("the message is no longer dead, or another message has its ID or idempotency key")
 
 // edit saves a copy of a dead message and then changes the message, in the transaction of ctx.
 func (s *Store) edit(ctx context.Context, seq int64, m Edit, text func(string) string) error {
@@ -129,7 +129,7 @@ func (s *Store) ReadEdited(ctx context.Context, seq int64) (EditedRow, error) {
 	})
 	switch {
 	case err != nil:
-		return row, fmt.Errorf("inboxstore: read edited: %w", err)
+		return row, fmt.Errorf("inboxstore: read original of edited message: %w", err)
 	case !found:
 		return row, ErrNoRow
 	}

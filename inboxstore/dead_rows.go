@@ -80,7 +80,7 @@ type Changed = outboxstore.Changed
 // ErrNoRow is returned by [Store.ReadDead], [Store.ReadWaiting] and [Store.ReadEdited] if no
 // message in the requested state has the given row number. The message may have been replayed,
 // processed or deleted.
-var ErrNoRow = errors.New("inboxstore: there is no such dead message")
+var ErrNoRow = errors.New("inboxstore: message not found")
 
 // ListDead returns one page of dead messages, ordered by row number. Payloads are omitted; use
 // [Store.ReadDead] to get them. A dead message that was later redelivered and processed is not
@@ -89,7 +89,7 @@ func (s *Store) ListDead(ctx context.Context, filter DeadFilter) ([]DeadRow, err
 	rows, err := inGroup(ctx, filter, func(ctx context.Context, f DeadFilter) ([]DeadRow, error) { return s.listDead(ctx, f, false) },
 		func(row DeadRow) (int64, string) { return row.Seq, row.LastError })
 	if err != nil {
-		return nil, fmt.Errorf("inboxstore: list: %w", err)
+		return nil, fmt.Errorf("inboxstore: list dead messages: %w", err)
 	}
 	return rows, nil
 }
@@ -99,7 +99,7 @@ func (s *Store) ReadDead(ctx context.Context, seq int64) (DeadRow, error) {
 	rows, err := s.listDead(ctx, DeadFilter{After: seq - 1, Limit: 1}, true)
 	switch {
 	case err != nil:
-		return DeadRow{}, fmt.Errorf("inboxstore: read: %w", err)
+		return DeadRow{}, fmt.Errorf("inboxstore: read dead message: %w", err)
 	case len(rows) == 0 || rows[0].Seq != seq:
 		return DeadRow{}, ErrNoRow
 	}
@@ -195,7 +195,7 @@ func (s *Store) operateDead(ctx context.Context, seqs []int64, operation deadOpe
 		total.Changed += len(changed)
 		consumers = append(consumers, changed...)
 		if err != nil {
-			return total, consumers, fmt.Errorf("inboxstore: dead messages: %w", err)
+			return total, consumers, fmt.Errorf("inboxstore: change stored messages: %w", err)
 		}
 	}
 	slices.Sort(consumers)

@@ -49,7 +49,7 @@ func (m *Memory) origin() any { return m }
 // errOtherStore is returned when an accepted message has its inbox row in this store, but was
 // claimed through a store on a different unit of work. Reporting a duplicate would lose the
 // message, because it has not been processed.
-var errOtherStore = errors.New("inboxstore: the message is delivered by the subscriber of a store on another unit of work, from the same tables; make the subscriber on the inbox of the handler's own")
+var errOtherStore = errors.New("inboxstore: the message was delivered by a subscriber whose store uses the same tables on another unit of work; pass the handler's own inbox store to NewSubscriber")
 
 // heldBy returns the claim under which an inbox delivers the message, or nil if a broker delivers it.
 // The claim can belong to another store.

@@ -31,10 +31,10 @@ type deliveries struct {
 var (
 	// errNacked is used in place of the handler's error, which a subscriber does not see.
 	errNacked     = errors.New("the delivery was nacked")
-	errOtherTopic = errors.New("the message belongs to another topic; add claim_bounded to the dialect, so that claims skip it")
+	errOtherTopic = errors.New("the message belongs to another topic; add the claim_bounded statement to the dialect so that claims skip such messages")
 
 	// These errors make the forwarder release the later messages of the ordering key without counting a rejection.
-	errEnding = fmt.Errorf("the subscription ends: %w", context.Canceled)
+	errEnding = fmt.Errorf("the subscription is closing: %w", context.Canceled)
 	errFailed = fmt.Errorf("the message is retrying or dead: %w", context.Canceled)
 )
 
@@ -139,7 +139,7 @@ func (d *deliveries) acknowledged(held *claim, state *delivery.Delivery, row out
 	var err error
 	switch {
 	case outcome == delivery.Failed, outcome == delivery.Unknown && state.Stored.Decorated && !state.Entry().Set:
-		reason := "acknowledged although its handler had failed: a dead-letter topic or another middleware has taken it"
+		reason := "acknowledged although its handler had failed, for example by a middleware that sent it to a dead-letter topic"
 		if outcome == delivery.Unknown { // for example, a decoder that drops its own output as malformed
 			reason = "acknowledged before it reached the inbox middlewares; if a subscriber decorator drops it, apply that decorator to the broker's subscriber only"
 		}

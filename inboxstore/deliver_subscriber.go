@@ -66,7 +66,7 @@ func NewSubscriber(store Acceptor, cfg SubscriberConfig) (*Subscriber, error) {
 // channel is then closed.
 func (s *Subscriber) Subscribe(ctx context.Context, topic string) (<-chan *message.Message, error) {
 	if s == nil || s.closing == nil {
-		return nil, errors.New("inboxstore: the subscriber is nil; see the error of inboxstore.NewSubscriber")
+		return nil, errors.New("inboxstore: the subscriber is nil; check the error of inboxstore.NewSubscriber")
 	}
 	consumer, _ := rowformat.ResolveConsumer(rowformat.Naming{Explicit: s.cfg.Consumer, Handler: topic})
 	if topic = storedTopic(topic); s.cfg.Consumer == "" {
@@ -104,8 +104,7 @@ func (s *Subscriber) Subscribe(ctx context.Context, topic string) (<-chan *messa
 		}
 		running.Go(func() {
 			if err := forwarder.Run(ctx); err != nil {
-				s.cfg.Logger.Error("Inbox subscription ended before everything was written back; what is left comes again when its lease expires",
-					err, watermill.LogFields{"consumer": consumer})
+				logSubscriptionOutcomesUnsaved.Log(s.cfg.Logger, err, watermill.LogFields{"consumer": consumer})
 			}
 			d.open.Wait()
 		})

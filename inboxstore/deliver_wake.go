@@ -110,7 +110,7 @@ func warnOfTopic(store acceptor, r *record) {
 		return
 	}
 	all[0].warned.Do(func() {
-		all[0].logger.Info("WARNING: a failed message waits in the inbox, but no inbox subscriber of this process has its topic. Subscribe to the same topic as the broker's handler",
+		logRetryTopicNotSubscribed.Log(all[0].logger,
 			watermill.LogFields{"consumer": r.key.Consumer, "topic": r.topic, "subscribed_topic": all[0].topic})
 	})
 }

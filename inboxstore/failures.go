@@ -27,7 +27,7 @@ func (s *Store) Fail(ctx context.Context, f inbox.Failure) (attempts int, err er
 		return err
 	})
 	if err != nil {
-		return 0, fmt.Errorf("inboxstore: fail: %w", err)
+		return 0, fmt.Errorf("inboxstore: count failure: %w", err)
 	}
 	return attempts, nil
 }
@@ -74,7 +74,7 @@ func (s *Store) Uncount(ctx context.Context, consumer, messageID string) error {
 		return err
 	})
 	if err != nil {
-		return fmt.Errorf("inboxstore: uncount: %w", err)
+		return fmt.Errorf("inboxstore: decrement failure count: %w", err)
 	}
 	return nil
 }
@@ -86,7 +86,7 @@ func (s *Store) Forget(ctx context.Context, consumer, messageID string) error {
 		return err
 	})
 	if err != nil {
-		return fmt.Errorf("inboxstore: forget: %w", err)
+		return fmt.Errorf("inboxstore: reset failure count: %w", err)
 	}
 	return nil
 }
@@ -126,7 +126,7 @@ func (s *Store) Failing(ctx context.Context, filter DeadFilter) (found []Failing
 		})
 	})
 	if err != nil {
-		return nil, fmt.Errorf("inboxstore: failing: %w", err)
+		return nil, fmt.Errorf("inboxstore: list failures: %w", err)
 	}
 	return found, nil
 }

@@ -23,7 +23,7 @@ func (s *Store) FailureGroups(ctx context.Context, filter DeadFilter) (found inb
 		return found, err
 	}
 	if !s.has("dead_errors") {
-		return found, fmt.Errorf("inboxstore: dialect %s has no file failures.sql, so it cannot group failures: %w", s.work.Dialect().Name, errors.ErrUnsupported)
+		return found, fmt.Errorf("inboxstore: dialect %s has no failures.sql, which FailureGroups requires: %w", s.work.Dialect().Name, errors.ErrUnsupported)
 	}
 	part := cmp.Or(filter.Error, fingerprint.Literal(filter.Group))
 	args := []any{filter.Consumer, filter.Topic, part, filter.Age.Microseconds(), outboxstore.FailuresRead}

@@ -84,7 +84,7 @@ func (s *Store) Postpone(ctx context.Context, p inbox.Postponed, pause func(atte
 		return s.insert(ctx, r, wait, text)
 	})
 	if err != nil {
-		return 0, 0, fmt.Errorf("inboxstore: postpone: %w", err)
+		return 0, 0, fmt.Errorf("inboxstore: schedule retry: %w", err)
 	}
 	if wait > 0 {
 		scheduled(s, held, r, wait)
@@ -178,7 +178,7 @@ func (s *Store) Behind(ctx context.Context, p inbox.Postponed) (kept, waits bool
 		return err
 	})
 	if err != nil {
-		return false, false, fmt.Errorf("inboxstore: behind: %w", err)
+		return false, false, fmt.Errorf("inboxstore: check the ordering key: %w", err)
 	}
 	for _, l := range s.subscribed.of(p.Key.Consumer) {
 		l.drained.Store(false)
@@ -227,7 +227,7 @@ func (s *Store) Retire(ctx context.Context, key inbox.Key) error {
 		return err
 	}
 	if err := s.own(ctx, func(ctx context.Context) error { return s.deleteRetry(ctx, key) }); err != nil {
-		return fmt.Errorf("inboxstore: retire: %w", err)
+		return fmt.Errorf("inboxstore: delete retry: %w", err)
 	}
 	wakeConsumer(s, key.Consumer)
 	return nil
@@ -255,7 +255,7 @@ func (s *Store) Bury(ctx context.Context, d inbox.Dead) error {
 		return s.bury(ctx, held, failed, text)
 	})
 	if err != nil {
-		return fmt.Errorf("inboxstore: bury: %w", err)
+		return fmt.Errorf("inboxstore: mark message as dead: %w", err)
 	}
 	buried(s, held, failed)
 	return nil

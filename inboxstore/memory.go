@@ -145,7 +145,7 @@ func (m *Memory) first(row *memoryRow) inbox.First {
 }
 
 // errLockWait is the equivalent of a database's lock timeout error.
-var errLockWait = errors.New("inboxstore: another transaction that took the same message has not ended")
+var errLockWait = errors.New("inboxstore: timed out waiting for another transaction that holds the same message")
 
 // take is like stage, but waits up to lockWait if another transaction locks the row.
 func (m *Memory) take(ctx context.Context, conn uow.Conn, key inbox.Key) (*memoryRow, inbox.Outcome, error) {
@@ -201,7 +201,7 @@ func (m *Memory) stage(ctx context.Context, conn uow.Conn, key inbox.Key) (row *
 	row = &memoryRow{key: key, ids: ids, at: time.Now(), owner: conn, ended: make(chan struct{})}
 	err = m.work.AfterEnd(ctx, func(committed bool) { m.end(row, committed) })
 	if err != nil {
-		return nil, inbox.InFlight, nil, errors.Join(errors.New("inboxstore: the memory store needs a transaction of its own"), err)
+		return nil, inbox.InFlight, nil, errors.Join(errors.New("inboxstore: the memory store needs a transaction that the unit of work started, not a joined transaction"), err)
 	}
 	for _, id := range ids {
 		m.rows[id] = row

@@ -148,13 +148,13 @@ func (s *Store) Check(ctx context.Context) error {
 	})
 	switch {
 	case err != nil:
-		return fmt.Errorf("inboxstore: the isolation level could not be read, is this database one of dialect %s?: %w", s.work.Dialect().Name, err)
+		return fmt.Errorf("inboxstore: cannot read the isolation level or table settings; check that the database matches dialect %s: %w", s.work.Dialect().Name, err)
 	case fault != "":
 		return errors.New("inboxstore: the table " + fault)
 	case patience <= 0:
-		return errors.New("inboxstore: SQLite's busy_timeout is 0, so handlers and the forwarder fail on each other; open it with ?_txlock=immediate&_pragma=busy_timeout(5000)&_pragma=journal_mode(WAL)")
+		return errors.New("inboxstore: SQLite's busy_timeout is 0, so concurrent writes fail instead of waiting for the lock; open the database with ?_txlock=immediate&_pragma=busy_timeout(5000)&_pragma=journal_mode(WAL)")
 	case !slices.Contains([]string{"read uncommitted", "read committed", "repeatable read", "serializable"}, level):
-		return fmt.Errorf("inboxstore: isolation level %q is unknown; use uow.WithIsolation", inbox.Clean(level, 32))
+		return fmt.Errorf("inboxstore: isolation level %q is unknown; set a supported level with uow.WithIsolation", inbox.Clean(level, 32))
 	}
 	return nil
 }

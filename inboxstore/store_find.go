@@ -29,7 +29,7 @@ func (s *Store) Find(ctx context.Context, l Lookup) (found []inbox.Finding, err 
 		return nil, err
 	}
 	if !s.has("find_message") {
-		return nil, fmt.Errorf("inboxstore: dialect %s has no file find.sql, so it cannot say what became of a message: %w", s.work.Dialect().Name, errors.ErrUnsupported)
+		return nil, fmt.Errorf("inboxstore: dialect %s has no find.sql, which Find requires: %w", s.work.Dialect().Name, errors.ErrUnsupported)
 	}
 	err = s.read(ctx, func(ctx context.Context) error {
 		found = nil

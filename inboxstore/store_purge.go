@@ -53,7 +53,7 @@ func (s *Store) Purge(ctx context.Context, keep Retention, limit int) (int64, er
 			return err
 		})
 		if err != nil {
-			return 0, fmt.Errorf("inboxstore: purge of numbers: %w", err)
+			return 0, fmt.Errorf("inboxstore: purge sequence numbers: %w", err)
 		}
 	}
 	var total int64
@@ -80,7 +80,7 @@ func (s *Store) Purge(ctx context.Context, keep Retention, limit int) (int64, er
 			return err
 		})
 		if err != nil {
-			return total, fmt.Errorf("inboxstore: purge of %s rows: %w", kind.name, err)
+			return total, fmt.Errorf("inboxstore: purge %s rows: %w", kind.name, err)
 		}
 		total += n
 	}

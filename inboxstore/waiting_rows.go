@@ -72,7 +72,7 @@ func (s *Store) listWaiting(ctx context.Context, f DeadFilter, payload bool) (fo
 		})
 	})
 	if err != nil {
-		return nil, fmt.Errorf("inboxstore: waiting messages: %w", err)
+		return nil, fmt.Errorf("inboxstore: list retrying messages: %w", err)
 	}
 	return found, nil
 }
@@ -142,7 +142,7 @@ func (s *Store) GiveUp(ctx context.Context, seqs ...int64) (Changed, error) {
 		switch {
 		case errors.Is(err, inbox.ErrInFlight), s.work.Class(err) == dialect.LockTimeout:
 		case err != nil:
-			return total, fmt.Errorf("inboxstore: waiting messages: %w", err)
+			return total, fmt.Errorf("inboxstore: mark retrying message as dead: %w", err)
 		default:
 			consumers[consumer] = true
 			total.Changed++

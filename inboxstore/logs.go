@@ -1,0 +1,35 @@
+package inboxstore
+
+import "github.com/watermill-inbox/watermill-inbox/internal/logline"
+
+// Message prefixes that docs/operations/metrics.md lists cannot change.
+var (
+	logWebhookAcceptFailed = logline.Error{
+		Event:   "webhook_accept_failed",
+		Message: "Event could not be accepted",
+		Detail:  "The webhook could not store the event. It responds with 503 so that the sender retries.",
+		Remedy:  "Check the database.",
+	}
+	logWebhookChangedBodyRejected = logline.Error{
+		Event:   "webhook_changed_body_rejected",
+		Message: "Event came again with another body",
+		Detail:  "An event with this ID and a different body was already accepted. The first body is kept, and the webhook responds with 409.",
+		Remedy:  "Ask the sender to use a unique ID for each event.",
+	}
+	logWebhookChangedBodyIgnored = logline.Info{
+		Event:   "webhook_changed_body_ignored",
+		Message: "Event came again with another body",
+		Detail:  "An event with this ID and a different body was already accepted. The first body is kept, and the webhook responds with 200.",
+	}
+	logSubscriptionOutcomesUnsaved = logline.Error{
+		Event:   "inbox_subscription_outcomes_unsaved",
+		Message: "Inbox subscription ended before everything was written back",
+		Detail:  "The outcomes of some deliveries were not saved. Those messages are delivered again when their leases expire.",
+	}
+	logRetryTopicNotSubscribed = logline.Info{
+		Event:   "inbox_retry_topic_not_subscribed",
+		Message: "WARNING: a failed message waits in the inbox, but no inbox subscriber of this process has its topic",
+		Detail:  "This process cannot retry or replay the message, because it subscribes to the consumer's inbox only for other topics.",
+		Remedy:  "Subscribe the inbox subscriber to the same topic as the broker's handler.",
+	}
+)
