@@ -24,7 +24,7 @@ import (
 //   - It takes no options, so the defaults of [LockWait] and [MaxPayload] apply.
 //   - It does not track consumer renames, and never purges the originals of edited messages.
 //
-// The documentation of each method notes any smaller differences.
+// Smaller differences are noted on the methods.
 //
 // Use Memory with [uow.NewMemory]. With a database's unit of work, Memory cannot tell whether a
 // transaction committed if the handler ended the transaction itself.

@@ -42,7 +42,7 @@ func (m *Memory) AcceptOwn(ctx context.Context, envelopes ...Envelope) (results 
 }
 
 // Stored is like [Store.Stored], but checks only the first [MaxPage] accepted messages for
-// failures. Any further retrying messages among them are counted as Accepted.
+// failures. Later accepted messages are counted as Accepted even if they are retrying.
 func (m *Memory) Stored(ctx context.Context, consumer string) (Stored, error) {
 	counts, _, err := stored(ctx, m, consumer)
 	return counts, err
@@ -177,7 +177,8 @@ func (m *Memory) appendStored(ctx context.Context, consumer string, envelopes []
 	return results, nil
 }
 
-// retrying describes a message that is in the retry queue and has no inbox row. It returns nil for any other message.
+// retrying returns a temporary row for a message that is in the retry queue and has no inbox row.
+// It returns nil for any other message.
 func (m *Memory) retrying(key inbox.Key) *memoryRow {
 	m.mu.Lock()
 	defer m.mu.Unlock()

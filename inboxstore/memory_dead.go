@@ -145,7 +145,8 @@ func (m *Memory) deadRows(fit func(*memoryDead) bool) (rows []memoryDead) {
 	return rows
 }
 
-// ReplayDead behaves like [Store.ReplayDead].
+// ReplayDead is like [Store.ReplayDead]. If the application stored the dead message by calling
+// [Memory.Bury] directly, the replay converts binary metadata to valid text.
 func (m *Memory) ReplayDead(ctx context.Context, seqs ...int64) (Changed, error) {
 	return m.operateDead(seqs, func(d memoryDead) (bool, error) { return m.replay(ctx, d) })
 }
