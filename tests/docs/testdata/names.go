@@ -1,5 +1,5 @@
-// Package names declares what the snippets of the documents take for granted: each is checked as if it
-// stood in this package. The imports are those of a snippet that shows none.
+// Package names declares the identifiers that documentation snippets may use without defining them.
+// A snippet without a package clause is type-checked as part of this package, with these imports.
 package names
 
 import (
@@ -9,6 +9,9 @@ import (
 	"errors"
 	"log"
 	"net/http"
+	"os"
+	"os/signal"
+	"syscall"
 	"testing"
 	"time"
 
@@ -74,7 +77,7 @@ var (
 	mux    *http.ServeMux
 )
 
-// What a service has of its own.
+// These types stand in for the application's own types.
 type (
 	OrderPlaced  struct{ ID string }
 	OrderCharged struct{ ID string }
