@@ -20,15 +20,16 @@ import (
 // workers are the background workers of a running router.
 type workers struct {
 	router *Router
-	stops  []func() // one after the other, in the order of their start
+	stops  []func() // called sequentially, in the order in which the workers started
 
 	mu       sync.Mutex
 	errs     []error
 	panicked any
 }
 
-// startWorkers starts what the configuration asks for. The workers outlive ctx: stop ends them. The forwarder
-// stops first, because it drains.
+// startWorkers starts the background workers that the configuration requires. They ignore the
+// cancellation of ctx and run until stop is called. The forwarder stops first, because it has to
+// drain.
 func (r *Router) startWorkers(ctx context.Context) *workers {
 	w := &workers{router: r}
 	ctx = context.WithoutCancel(ctx)
@@ -47,7 +48,7 @@ func (r *Router) startWorkers(ctx context.Context) *workers {
 	return w
 }
 
-// start runs a worker until it is told to stop.
+// start runs a worker in a goroutine until stop is called.
 func (w *workers) start(ctx context.Context, name string, run func(context.Context) error) {
 	ctx, cancel := context.WithCancel(ctx)
 	var running sync.WaitGroup
@@ -55,8 +56,8 @@ func (w *workers) start(ctx context.Context, name string, run func(context.Conte
 	w.stops = append(w.stops, func() { cancel(); running.Wait() })
 }
 
-// watch keeps what a worker returned, or the panic that ended it, and closes the router then: one
-// that went on without its forwarder would look healthy and deliver nothing.
+// watch runs a worker. If the worker fails or panics, watch records the cause and closes the
+// router. A router that continued without its forwarder would look healthy but publish nothing.
 func (w *workers) watch(ctx context.Context, name string, run func(context.Context) error) {
 	defer func() {
 		if p := recover(); p != nil {
@@ -81,15 +82,16 @@ func (w *workers) stop() error {
 	return errors.Join(w.errs...)
 }
 
-// panicOn lets a panic of a publisher go on in the goroutine of Run.
+// panicOn rethrows a worker's panic, such as one from the publisher, in the goroutine of Run.
 func (w *workers) panicOn() {
 	if w.panicked != nil {
 		panic(w.panicked)
 	}
 }
 
-// purgeLoop deletes rows past their retention, in chunks, until ctx ends. The first purge comes
-// after a full period, so that a process that restarts in a loop does not purge in one.
+// purgeLoop periodically deletes rows that are past their retention, until ctx is canceled. It
+// waits one period before the first purge, so that a process in a crash loop does not purge at
+// every restart.
 func (r *Router) purgeLoop(ctx context.Context) error {
 	for period := r.cfg.Retention.Every; timeutil.Sleep(ctx, period-period/10+rand.N(period/5)); {
 		if err := r.purge(ctx); err != nil && ctx.Err() == nil {
@@ -116,7 +118,7 @@ func (r *Router) purge(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// chunks deletes chunk by chunk until less than one was left.
+// chunks calls purge repeatedly until a call deletes fewer than size rows.
 func chunks(ctx context.Context, size int, count telemetry.Counter, purge func() (int64, error)) error {
 	for ctx.Err() == nil {
 		began := time.Now()

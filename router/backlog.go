@@ -15,7 +15,8 @@ import (
 
 const (
 	backlogPeriod = 5 * time.Minute
-	// maxBacklogLines limits the log lines of one report, because consumer names can come from outside.
+	// maxBacklogLines limits the number of log lines per report, because consumer names can come
+	// from external input.
 	maxBacklogLines = 50
 )
 
@@ -44,7 +45,8 @@ func (r *Router) serves(b inboxstore.Backlog) bool {
 	return false
 }
 
-// watchBacklog reports stored messages that no handler serves, at startup and later if they are overdue.
+// watchBacklog logs stored messages that have no handler in this router. At startup it logs all of
+// them. Later checks log only those that are overdue.
 func (r *Router) watchBacklog(ctx context.Context) error {
 	if r.store.backlog == nil {
 		return nil
@@ -96,7 +98,8 @@ func (r *Router) reportBacklog(backlog []inboxstore.Backlog, warned map[address]
 	}
 }
 
-// renamedFrom returns the consumer that had the given bare name before Config.Service was set, or "".
+// renamedFrom returns the current name of the consumer that was named bare before Config.Service
+// was set, or "" if this router has no such consumer.
 func (r *Router) renamedFrom(bare string) string {
 	name, _ := rowformat.ResolveConsumer(r.cfg.naming(bare, ""))
 	if name == bare || r.cfg.NewService || !slices.Contains(r.consumerNames(), name) {

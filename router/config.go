@@ -15,10 +15,11 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// Inbox is the inbox store of a router: *inboxstore.Store or *inboxstore.Memory.
+// Inbox is the inbox store of a router: [*inboxstore.Store] or [*inboxstore.Memory].
 //
-// The router also needs methods outside this interface, such as Postpone. A wrapper that leaves keys and payloads unchanged
-// makes them available by returning the store from a method named Unwrap. The router warns at startup if they are missing.
+// The router also needs methods outside this interface, such as Postpone, and logs a warning at
+// startup if it cannot find them. A wrapper that leaves keys and payloads unchanged can provide
+// them by returning the wrapped store from a method named Unwrap.
 type Inbox interface {
 	middleware.BatchStore
 	middleware.LeaseStore
@@ -31,7 +32,7 @@ type Inbox interface {
 	Observe(provider metric.MeterProvider, consumers func() []string) (stop func())
 }
 
-// Outbox is what the router needs of an outbox store: *outboxstore.Store or *outboxstore.Memory.
+// Outbox is the outbox store of a router: [*outboxstore.Store] or [*outboxstore.Memory].
 type Outbox interface {
 	middleware.Collector
 	outboxstore.Source
@@ -42,82 +43,112 @@ type Outbox interface {
 	Observe(provider metric.MeterProvider) (stop func())
 }
 
-// Config configures a router. Only one of Inbox, Outbox and UnitOfWork is required.
+// Config configures a router. At least one of Inbox, Outbox and UnitOfWork must be set.
 type Config struct {
-	// UnitOfWork is the transaction in which every handler runs. Default: that on which Inbox and Outbox were made.
+	// UnitOfWork provides the transactions in which handlers run. Defaults to the unit of work of
+	// Inbox or Outbox.
 	UnitOfWork *uow.UnitOfWork
-	// Inbox remembers what was handled, on the same unit of work. Default: none, messages are not
-	// deduplicated.
+	// Inbox records processed messages, so that duplicates are skipped. It must use the same unit
+	// of work as the router. If Inbox is nil, messages are not deduplicated.
 	Inbox Inbox
-	// Outbox keeps outgoing messages until they are published, on the same unit of work. Default:
-	// none, Watermill publishes what handlers return after the commit, which those with an inbox need AcceptOutputLoss for.
+	// Outbox stores outgoing messages until they are published. It must use the same unit of work
+	// as the router.
+	//
+	// If Outbox is nil, Watermill publishes the messages that a handler returns after the commit. A
+	// handler with an inbox can then return messages only if AcceptOutputLoss is set.
 	Outbox Outbox
-	// Publisher is where this router's forwarder publishes the outbox, also what other processes have staged: services with different brokers need outbox
-	// tables of their own. When it returns nil the
-	// broker must have the message: with watermill-amqp set Publish.ConfirmDelivery. It is the
-	// caller's to close. Default: none, another process forwards.
+	// Publisher is the broker publisher to which this router's forwarder sends outbox messages. If
+	// it is nil, the router runs no forwarder, and another process must run one.
+	//
+	// The forwarder also publishes the messages that other processes have inserted, so services
+	// with different brokers need separate outbox tables.
+	//
+	// Publish must return nil only after the broker has accepted the message. With watermill-amqp,
+	// set Publish.ConfirmDelivery. The caller is responsible for closing Publisher.
 	Publisher message.Publisher
 
-	// Service is the name of this service where several have one database: it goes before the handlers' names in those of their
-	// consumers, which must be unique among all that share the tables. It may be set at any time: what consumers of the bare names
-	// had handled until the first start with it counts. Default: none, a consumer has its handler's name.
+	// Service is the name of this service. Set it if several services share the inbox tables,
+	// because consumer names must be unique among them. The consumer of a handler is then named
+	// "service/handler". By default a consumer has the name of its handler.
+	//
+	// Service can be added to an existing deployment. Messages that were processed under the
+	// unprefixed names before the first startup with Service still count as duplicates.
 	Service string
-	// NewService says that this service has never run on these tables without its name: consumers of the bare names are another's,
-	// and what they have handled does not count.
+	// NewService declares that this service has never used these tables without Service. Consumers
+	// with unprefixed names then belong to another service, so the messages that they have
+	// processed do not count as duplicates.
 	NewService bool
 
-	// EnableInbox and EnableOutbox are the defaults for all subscribers. Default: Auto, which is
-	// on for every transport but the in-process GoChannel.
+	// EnableInbox and EnableOutbox turn the inbox and the outbox on or off for all subscribers.
+	// [SubscriberConfig] can override them. Both default to [Auto], which is on for every transport
+	// except the in-process GoChannel.
 	EnableInbox, EnableOutbox Switch
-	// EnableAccepted lets every handler with an inbox get, beside its broker's messages, those that
-	// its consumer's inbox has accepted and dead ones that are replayed. Default: Auto, which is on.
+	// EnableAccepted controls the delivery of stored messages. If it is on, every handler with an
+	// inbox receives its consumer's accepted messages, delayed retries and replays, in addition to
+	// the messages from its broker. Defaults to [Auto], which is on.
 	EnableAccepted Switch
-	// Accepted says how they are delivered. Poll is 5 s by default, CloseTimeout, Logger and
-	// MeterProvider are the router's.
+	// Accepted configures the delivery of stored messages. Its Consumer must be empty. Its Poll
+	// defaults to 5 seconds. Its CloseTimeout, Logger and MeterProvider default to the router's.
 	Accepted inboxstore.SubscriberConfig
-	// AcceptOutputLoss lets a handler with an inbox and a publisher, but no outbox, start: a crash
-	// between its commit and its publication loses what it returned. Default: the router refuses.
+	// AcceptOutputLoss allows a handler that has an inbox but no outbox to return messages. Those
+	// messages are lost if the process crashes between the commit and their publication. By default
+	// such a handler fails startup if it has a publisher.
 	AcceptOutputLoss bool
 
-	// Retry is the policy for failed handlers.
+	// Retry is the retry policy for failed messages. [SubscriberConfig] can override it.
 	Retry Retry
-	// DeadLetter is a topic for messages whose delivery has failed. Default: none; a message whose
-	// deliveries fail Retry.MaxAttempts times is kept as a dead inbox row.
+	// DeadLetter sets a dead-letter topic, which receives a message after its first failed
+	// delivery. By default there is no such topic, and a message is stored as dead in the inbox
+	// after Retry.MaxAttempts failed deliveries.
 	DeadLetter DeadLetter
-	// Retention says how long rows are kept.
+	// Retention sets how long rows are retained before they are purged.
 	Retention Retention
 	// Forwarder configures the forwarder that runs with the router when Publisher is set.
 	Forwarder outboxstore.ForwarderConfig
 
-	// CloseTimeout is how long handlers that have begun may go on when the router closes, and
-	// after them the forwarder. Default: 30 s.
+	// CloseTimeout is how long a graceful shutdown waits for running handlers. The forwarder then
+	// drains for up to Forwarder.DrainTimeout, which defaults to the shorter of CloseTimeout and 10
+	// seconds.
+	//
+	// CloseTimeout defaults to 30 seconds.
 	CloseTimeout time.Duration
-	// MeterProvider takes the metrics. Default: OpenTelemetry's global one.
+	// MeterProvider receives the metrics. Defaults to OpenTelemetry's global provider.
 	MeterProvider metric.MeterProvider
 }
 
-// DeadLetter is where messages go that failed for good, by Watermill's poison queue middleware.
+// DeadLetter configures a dead-letter topic. A message is published there when its delivery has
+// failed, after any immediate retries. The router uses Watermill's poison queue middleware for
+// this.
 type DeadLetter struct {
-	// Topic and Publisher go together. The message is published directly, then acknowledged: the outbox's
-	// own publisher, which needs a transaction, does not fit.
+	// Topic and Publisher must be set together. The message is published outside any transaction
+	// and then acked. Publisher therefore cannot be the outbox's publisher, which requires a
+	// transaction.
 	Topic     string
 	Publisher message.Publisher
 }
 
-// Retention says how long rows are kept, by the database's clock. Here 0 is the default, other than in [inboxstore.Retention] and
-// [outboxstore.PurgePolicy], where it keeps rows for ever.
+// Retention sets how long rows are retained, measured by the database clock.
+//
+// A zero field selects the default. This differs from [inboxstore.Retention] and
+// [outboxstore.PurgePolicy], where zero retains rows indefinitely.
 type Retention struct {
-	// Processed is how long a redelivery is recognised. 0 means 7 days, negative for ever.
+	// Processed is how long the inbox row of a processed message is retained, and thus how long
+	// duplicates are detected. A negative value means indefinitely. Defaults to 7 days.
 	Processed time.Duration
-	// Stored is how long accepted messages are kept with their payload once they are handled. 0 means 24 h, negative for ever.
+	// Stored is how long an accepted message and its payload are retained after it is processed. A
+	// negative value means indefinitely. Defaults to 24 hours.
 	Stored time.Duration
-	// Forwarded is how long published outbox rows are kept. 0 means 24 h, negative for ever.
+	// Forwarded is how long published outbox messages are retained. A negative value means
+	// indefinitely. Defaults to 24 hours.
 	Forwarded time.Duration
-	// Dead is how long dead rows are kept, in the inbox and in the outbox. 0 means 30 days, negative for ever.
+	// Dead is how long dead messages are retained, in both the inbox and the outbox. A negative
+	// value means indefinitely. Defaults to 30 days.
 	Dead time.Duration
-	// Every is the time between two purges, and from the start to the first. 0 means 5 min, negative is refused.
+	// Every is the purge interval, with ±10% jitter. The first purge runs one interval after
+	// startup. It must not be negative. Defaults to 5 minutes.
 	Every time.Duration
-	// Chunk is how many rows one statement deletes. 0 means 1,000, negative is refused.
+	// Chunk is the maximum number of rows that one purge statement deletes. It must not be
+	// negative. Defaults to 1,000.
 	Chunk int
 }
 
@@ -130,7 +161,7 @@ func (c *Config) setDefaults(logger watermill.LoggerAdapter) {
 	}
 	c.CloseTimeout = cmp.Or(c.CloseTimeout, 30*time.Second)
 
-	c.Retry.Horizon = cmp.Or(c.Retry.Horizon, time.Hour) // the tries in the process have their defaults in middleware.Retry
+	c.Retry.Horizon = cmp.Or(c.Retry.Horizon, time.Hour) // middleware.Retry sets the other defaults
 
 	keep := &c.Retention
 	keep.Processed = cmp.Or(keep.Processed, 7*24*time.Hour)

@@ -13,7 +13,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// Three messages wait in the inbox itself, which needs no broker. They are handled in one transaction.
+// This example handles three messages in one transaction. They are accepted into the durable inbox,
+// so it needs no broker.
 func ExampleRouter_AddBatchHandler() {
 	ctx := context.Background()
 	work := uow.NewMemory() // with a database: uow.New(uow.SQLX(db), dialect.Postgres)

@@ -12,8 +12,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// The producer sent one order under two message ids. An idempotency key, which the business knows, makes the
-// second one a duplicate.
+// The producer sends the same order under two message IDs. The order ID serves as the idempotency
+// key, so the second message is skipped as a duplicate.
 func ExampleConfigure() {
 	broker := gochannel.NewGoChannel(gochannel.Config{BlockPublishUntilSubscriberAck: true}, nil)
 	work := uow.NewMemory() // with a database: uow.New(uow.SQLX(db), dialect.Postgres)

@@ -15,7 +15,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// A message that cannot be handled is kept with its error, and handled again once the cause is fixed.
+// A message that fails permanently is stored as dead, with its error. It is replayed after the
+// cause is fixed.
 func Example_replay() {
 	ctx := context.Background()
 	broker := gochannel.NewGoChannel(gochannel.Config{BlockPublishUntilSubscriberAck: true}, nil)
@@ -29,7 +30,7 @@ func Example_replay() {
 	handled := make(chan string, 1)
 	r.AddConsumerHandler("billing", "orders_placed", broker, func(msg *message.Message) error {
 		if !fixed.Load() {
-			return middleware.Permanent(errors.New("the rate is missing")) // no further try would help
+			return middleware.Permanent(errors.New("the rate is missing")) // a retry would not help
 		}
 		handled <- msg.UUID
 		return nil

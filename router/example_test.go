@@ -19,8 +19,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// A whole service on SQLite, with Watermill's in-process broker in the place of a real one. The order is
-// delivered twice and charged once.
+// This example is a complete service on SQLite. It uses Watermill's in-process GoChannel as the
+// broker. The order is delivered twice but charged only once.
 func Example() {
 	dir, err := os.MkdirTemp("", "example")
 	must(err)
@@ -35,7 +35,7 @@ func Example() {
 	work := uow.New(uow.SQLX(db), dialect.SQLite)
 	r, err := router.New(router.Config{
 		Inbox: inboxstore.New(work), Outbox: outboxstore.New(work), Publisher: broker,
-		EnableInbox: router.On, EnableOutbox: router.On, // GoChannel has neither by default
+		EnableInbox: router.On, EnableOutbox: router.On, // both are off by default for GoChannel
 	}, nil)
 	must(err)
 	r.AddConsumerHandler("billing", "orders_placed", broker, func(msg *message.Message) error {

@@ -15,8 +15,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/transport"
 )
 
-// guard is the subscriber decorator. It owns the context and the Close of the subscriber, so that running handlers can
-// finish during shutdown. Watermill would cancel their contexts first.
+// guard is the router's subscriber decorator. It controls when the subscriber's context is canceled
+// and when the subscriber is closed, so that running handlers can finish during shutdown. Watermill
+// alone would cancel their contexts first.
 type guard struct {
 	inner  message.Subscriber
 	router *Router
@@ -30,7 +31,8 @@ func (r *Router) guard(decorated message.Subscriber) (message.Subscriber, error)
 	return &guard{inner, r}, nil
 }
 
-// Subscribe leaves its error for Run or RunHandlers to return, because Watermill leaks a goroutine after an error.
+// Subscribe never returns an error, because Watermill would then leak a goroutine. It records the
+// error for Run or RunHandlers to return, and returns a closed channel.
 func (g *guard) Subscribe(ctx context.Context, topic string) (<-chan *message.Message, error) {
 	defer g.router.subscribed.Add(1)
 	out, err := g.subscribe(ctx, topic)
@@ -91,7 +93,8 @@ func (g *guard) newSubscription(ctx context.Context, topic string) *subscription
 	return s
 }
 
-// open subscribes, and gives up if the router closes first. Some subscribers ignore their context while the broker is unresponsive.
+// open subscribes to topic, and returns early if the router closes first. This is necessary because
+// some subscribers ignore their context while the broker is unresponsive.
 func (s *subscription) open(topic string) error {
 	type result struct {
 		err      error
@@ -126,7 +129,8 @@ func (s *subscription) open(topic string) error {
 	return errClosedMeanwhile
 }
 
-// prepare starts the handler. If Watermill hides it from the router, its first message does so instead.
+// prepare starts the handler. If this Watermill version hides the handler from the router,
+// ensureStarted starts it at its first message instead.
 func (s *subscription) prepare() error {
 	spec := &s.request.spec
 	if !spec.wrapped && s.router.IsRunning() {
@@ -159,7 +163,8 @@ func (s *subscription) subscribeStored() error {
 	return err
 }
 
-// Close waits for running handlers. Run closes the subscriber after the forwarder, because an in-process broker can also be the publisher.
+// Close waits for running handlers but leaves the subscriber open. Run closes the subscriber after
+// the forwarder has stopped, because an in-process broker can also be the forwarder's publisher.
 func (g *guard) Close() error {
 	g.router.beginClosing()
 	g.router.endOnce.Do(func() { close(g.router.ending) })
@@ -167,7 +172,8 @@ func (g *guard) Close() error {
 	return nil
 }
 
-// enter adds one to each group. It fails if the router is closing, because Run may have waited for the groups already.
+// enter increments each group and reports whether it did. It does nothing if the router is closing,
+// because Run may already have waited for the groups.
 func (r *Router) enter(groups ...*sync.WaitGroup) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -180,8 +186,9 @@ func (r *Router) enter(groups ...*sync.WaitGroup) bool {
 	return true
 }
 
-// forget drops the reference to a stopped handler's decorated subscriber, which keeps the handler's function alive.
-// Run closes the application's subscriber instead, which other handlers may still use.
+// forget drops the reference to a stopped handler's decorated subscriber, so that the handler's
+// function can be garbage collected. The application's subscriber takes its place in the list that
+// Run closes at shutdown. It cannot be closed earlier, because other handlers may still use it.
 func (r *Router) forget(decorated, own message.Subscriber) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

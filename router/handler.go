@@ -28,13 +28,13 @@ type handler struct {
 	served     []address                         // guarded by router.mu
 	late       bool                              // it was added to the running embedded router; see wrapLate
 	decode     atomic.Pointer[transport.Decoder] // set if the subscriber delivers unreadable messages
-	concurrent chan struct{}                     // closed when the subscriber delivers a message before the previous one is settled
+	concurrent chan struct{}                     // closed at the first concurrent delivery
 	ending     chan struct{}                     // closed when the subscription is about to end
 	stopped    chan struct{}                     // closed when the handler receives no more messages
 
 	// These are set by start, before the first message.
 	plan   plan
-	former *formerName // nil if the consumer has none
+	former *formerName // nil if the consumer has no former name
 	stages pipeline.Stages
 
 	composed    sync.Map // see perHandler
@@ -66,7 +66,8 @@ func (h *handler) start(ctx context.Context, spec handlerSpec) (err error) {
 	return err
 }
 
-// retryPolicy adds the runtime inputs to the plan: the message's origin, its ordering key and the observed concurrency.
+// retryPolicy returns the retry policy for msg. It adjusts the plan's policy for the message's
+// origin, its ordering key and the observed concurrency.
 func (h *handler) retryPolicy(msg *message.Message) middleware.RetryPolicy {
 	p, policy := &h.plan, h.plan.brokerPolicy
 	if key, stored := h.storedKey(msg); stored {
@@ -85,7 +86,8 @@ func (h *handler) retryPolicy(msg *message.Message) middleware.RetryPolicy {
 	return policy
 }
 
-// storedKey returns the key of a message that an inbox delivers. ok is false if the broker delivers it.
+// storedKey returns the inbox key of a stored message. ok is false if the message comes from the
+// broker.
 func (h *handler) storedKey(msg *message.Message) (key inbox.Key, ok bool) {
 	if stored := delivery.StoredOf(msg); stored != nil {
 		return stored.Key, true
@@ -93,9 +95,11 @@ func (h *handler) storedKey(msg *message.Message) (key inbox.Key, ok bool) {
 	return inbox.KeyFrom(msg.Context(), h.plan.consumer, msg.UUID)
 }
 
-// orderingKey returns the ordering key of msg, or its hash if the database cannot store it.
+// orderingKey returns the ordering key of msg, or the key's hash if the database cannot store the
+// key.
 func (h *handler) orderingKey(msg *message.Message) (key string) {
-	defer func() { _ = recover() }() // a panic here would not be counted, and the message would be redelivered indefinitely
+	// A panic here would not count as an attempt, so the message would be redelivered indefinitely.
+	defer func() { _ = recover() }()
 	key = h.plan.spec.cfg.OrderingKey(msg)
 	if inbox.TextFault(key, inbox.MaxID) != "" {
 		sum := sha256.Sum256([]byte(key))
@@ -104,7 +108,8 @@ func (h *handler) orderingKey(msg *message.Message) (key string) {
 	return key
 }
 
-// join calls the subscriber's Joiner. If that finds no transaction, the handler gets a separate one.
+// join calls the subscriber's Joiner. If the Joiner finds no transaction, the handler runs in a
+// separate transaction.
 func (h *handler) join(ctx context.Context) (uow.Joined, bool) {
 	p := &h.plan
 	with, found := p.spec.cfg.Joiner(ctx)
@@ -144,7 +149,8 @@ func isClosed(c <-chan struct{}) bool {
 	}
 }
 
-// claim registers a handler. It rejects a consumer name that is in use, because the handlers would skip each other's messages.
+// claim registers a handler. It rejects a consumer name that is in use, because two handlers with
+// the same consumer would skip each other's messages.
 func (r *Router) claim(h *handler) error {
 	p := &h.plan
 	r.mu.Lock()
@@ -161,7 +167,7 @@ func (r *Router) claim(h *handler) error {
 
 func (h *handler) hasConsumer() bool { return h.plan.inbox && h.plan.consumer != "" }
 
-// unclaim frees the name, so that a stopped handler can be added again.
+// unclaim frees the consumer name, so that a stopped handler can be added again.
 func (r *Router) unclaim(h *handler) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -12,8 +12,10 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 )
 
-// AddHandler adds a handler that returns messages, like Watermill's AddHandler. With an outbox, the messages are inserted
-// under publishTopic in the handler's transaction, and the forwarder sends them to Config.Publisher. publisher is then
+// AddHandler adds a handler that returns messages, like Watermill's AddHandler.
+//
+// With an outbox, the returned messages are inserted under publishTopic in the handler's
+// transaction, and the forwarder sends them to Config.Publisher. The publisher argument is then
 // unused and may be nil.
 func (r *Router) AddHandler(handlerName, subscribeTopic string, subscriber message.Subscriber, publishTopic string, publisher message.Publisher, handlerFunc message.HandlerFunc) *message.Handler {
 	subscriber = r.register(handlerSpec{name: handlerName, topic: subscribeTopic, publishTopic: publishTopic, hasPublisher: publisher != nil}, subscriber, handlerFunc != nil)
@@ -26,7 +28,8 @@ var withInnerStages = innerStages(func(*handler) bool { return true })
 func (r *Router) AddConsumerHandler(handlerName, subscribeTopic string, subscriber message.Subscriber, handlerFunc message.NoPublishHandlerFunc) *message.Handler {
 	subscriber = r.register(handlerSpec{name: handlerName, topic: subscribeTopic}, subscriber, handlerFunc != nil)
 	inner := withInnerStages(func(msg *message.Message) ([]*message.Message, error) { return nil, handlerFunc(msg) })
-	// Watermill 1.5.0 lacks AddConsumerHandler, and 1.5.1 would force a newer Prometheus client on all users.
+	// Watermill 1.5.0 lacks AddConsumerHandler, and 1.5.1 would force a newer Prometheus client on
+	// all users.
 	return r.Router.AddNoPublisherHandler(handlerName, subscribeTopic, subscriber, func(msg *message.Message) error {
 		_, err := inner(msg)
 		return err
@@ -40,20 +43,25 @@ func (r *Router) AddNoPublisherHandler(handlerName, subscribeTopic string, subsc
 
 // BatchConfig configures a batch handler.
 type BatchConfig struct {
-	// MaxMessages is the maximum size of a batch, from 1 to 1,000. Default: 100.
+	// MaxMessages is the maximum number of messages in a batch, from 1 to 1,000. Defaults to 100.
 	MaxMessages int
 	// Wait is how long an incomplete batch waits for more messages.
-	// Default: 0, so a batch has the messages that arrived during the previous one, and a single message is not delayed.
+	//
+	// Defaults to 0. A batch then contains the messages that arrived while the previous batch was
+	// being handled, and a single message is not delayed.
 	Wait time.Duration
-	// PublishTopic is the outbox topic of the messages that the function returns. Default: none, and it must return no messages.
+	// PublishTopic is the outbox topic for the messages that the batch function returns. If it is
+	// empty, the function must not return messages.
 	PublishTopic string
 }
 
-// AddBatchHandler adds a handler that receives several messages in one transaction. See [middleware.BatchFunc].
-// Batches run one at a time, in the order of the subscription, on one database connection.
+// AddBatchHandler adds a handler that receives several messages in one transaction. See
+// [middleware.BatchFunc]. Batches run one at a time, in the order of the subscription, on one
+// database connection.
 //
-// The subscription should have at least twice MaxMessages in flight. A subscriber of package rabbitmq does by default.
-// Watermill's AMQP subscriber has one message in flight; use [Parallel] to raise that.
+// The subscription should have at least twice MaxMessages in flight. A subscriber of package
+// rabbitmq does so by default. Watermill's AMQP subscriber has one message in flight; use
+// [Parallel] to raise that number.
 func (r *Router) AddBatchHandler(handlerName, subscribeTopic string, subscriber message.Subscriber, cfg BatchConfig, fn middleware.BatchFunc) *message.Handler {
 	spec := handlerSpec{name: handlerName, topic: subscribeTopic, publishTopic: cfg.PublishTopic, batch: &cfg}
 	subscriber = r.register(spec, forBatches(subscriber, cmp.Or(cfg.MaxMessages, middleware.DefaultBatch)), fn != nil)
@@ -64,7 +72,8 @@ func (r *Router) AddBatchHandler(handlerName, subscribeTopic string, subscriber 
 }
 
 // RunHandlers starts handlers that were added to the running router, like Watermill's RunHandlers.
-// A handler that fails to start is not retried. It can be added again after [message.Handler.Stopped].
+// A handler that fails to start is not retried. It can be added again after
+// [message.Handler.Stopped].
 func (r *Router) RunHandlers(ctx context.Context) error {
 	err := r.Router.RunHandlers(ctx)
 	r.mu.Lock()
@@ -74,7 +83,8 @@ func (r *Router) RunHandlers(ctx context.Context) error {
 	return err
 }
 
-// register records a handler for the startup checks, and returns a subscriber that describes it.
+// register records a handler for the startup checks. It returns a wrapper around subscriber that
+// carries the handler's spec.
 func (r *Router) register(spec handlerSpec, subscriber message.Subscriber, hasFunction bool) message.Subscriber {
 	spec.wrapped = true
 	own := spec
@@ -95,7 +105,8 @@ func (r *Router) register(spec handlerSpec, subscriber message.Subscriber, hasFu
 	return outer
 }
 
-// noPublisher replaces a nil publisher, which decorators such as that of Watermill's metrics would wrap and close.
+// noPublisher replaces a nil publisher. Decorators such as Watermill's metrics decorator would
+// otherwise wrap the nil publisher and call Close on it.
 type noPublisher struct{}
 
 func (noPublisher) Publish(string, ...*message.Message) error {

@@ -11,8 +11,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 )
 
-// ErrOutputWithoutOutbox is returned when a handler with an inbox returns messages without an outbox.
-// A crash between the commit and their publication would lose them.
+// ErrOutputWithoutOutbox is returned when a handler that has an inbox but no outbox returns
+// messages. A crash between the commit and their publication would lose those messages.
 var ErrOutputWithoutOutbox = middleware.ErrOutputWithoutOutbox
 
 // buildStages returns the stages that the plan needs. Package pipeline defines their order.
@@ -72,7 +72,8 @@ func (h *handler) addTransaction(s *pipeline.Stages) {
 		return
 	}
 	s.Transaction = middleware.UnitOfWork(router.UnitOfWork, transaction)
-	s.Work, s.Replies = router.UnitOfWork, router.Outbox // the outbox's publisher works even if the handler's outbox is off
+	// The outbox's publisher works even if the handler's outbox is off.
+	s.Work, s.Replies = router.UnitOfWork, router.Outbox
 	if p.inbox {
 		s.Inbox = middleware.Inbox(store, identity)
 	}
@@ -86,7 +87,7 @@ func (h *handler) addTransaction(s *pipeline.Stages) {
 	}
 }
 
-// batchHandler converts fn to a handler of single messages.
+// batchHandler adapts fn to a handler that is called with one message at a time.
 func (h *handler) batchHandler(fn middleware.BatchFunc) message.HandlerFunc {
 	store, outbox := h.stores()
 	return middleware.Batch(h.router.cfg.UnitOfWork, store, middleware.BatchConfig{

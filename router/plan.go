@@ -12,7 +12,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 )
 
-// handlerSpec is a handler as the application has registered it.
+// handlerSpec describes a handler as the application registered it.
 type handlerSpec struct {
 	name, topic  string
 	publishTopic string
@@ -21,12 +21,12 @@ type handlerSpec struct {
 	cfg          SubscriberConfig
 	configured   bool                 // cfg comes from Configure
 	subscribers  []message.Subscriber // the known layers of the subscriber, outermost first
-	wrapped      bool                 // the inner stages are already around the handler's function
-	missing      string               // "subscriber" or "function", if that is nil
+	wrapped      bool                 // the inner stages already wrap the handler's function
+	missing      string               // "subscriber" or "function" if that argument is nil
 	parallelErr  error
 }
 
-// execution is the way in which a handler runs.
+// execution is the mode in which a handler runs.
 type execution string
 
 const (
@@ -36,16 +36,16 @@ const (
 	execLeased        execution = "leased"
 )
 
-// strategy is the treatment of a broker's message after a failed delivery.
+// strategy is how a message from the broker is treated after a failed delivery.
 type strategy string
 
 const (
 	failNack                strategy = "nack"                  // the broker redelivers it immediately
 	failBroker              strategy = "broker"                // it is nacked, and the broker dead-letters it
 	failTopic               strategy = "topic"                 // it is published to the dead-letter topic
-	failHold                strategy = "hold"                  // it stays unacknowledged during the backoff, which keeps the order
-	failStore               strategy = "store"                 // it is acknowledged and waits in the inbox
-	failHoldUntilConcurrent strategy = "hold_until_concurrent" // hold, and store once the subscriber has delivered concurrently
+	failHold                strategy = "hold"                  // it stays unacked during the backoff
+	failStore               strategy = "store"                 // it is acked and stored in the retry queue
+	failHoldUntilConcurrent strategy = "hold_until_concurrent" // hold until concurrency is seen, then store
 )
 
 // plan is the resolved behavior of a handler. It is not modified after resolve.
@@ -61,8 +61,9 @@ type plan struct {
 	ordering             transport.Ordering
 
 	onFailure strategy
-	// onBackoff applies whenever a message has to wait. It differs from onFailure if that is a dead-letter topic,
-	// to which publishing can fail, or if there is no backoff schedule, because an error can still request a delay.
+	// onBackoff is the strategy for a message that has to back off. It differs from onFailure in
+	// two cases. With a dead-letter topic, it applies if publishing to that topic fails. Without a
+	// backoff schedule, it applies if the handler's error requests a delay.
 	onBackoff   strategy
 	storesKeyed bool  // a failed message with an ordering key is stored, even if others are held
 	retry       Retry // the subscriber's settings merged with the router's
@@ -84,7 +85,9 @@ func resolve(cfg Config, store storeFeatures, spec handlerSpec, traits transport
 		p.mode, p.batchSize = execBatch, cmp.Or(spec.batch.MaxMessages, middleware.DefaultBatch)
 	case spec.cfg.Mode == Leased:
 		p.mode = execLeased
-	case spec.cfg.Batch > 1 && p.inbox: // only inbox rows show which messages a failed transaction left unhandled
+	// Sharing needs the inbox: after a failed transaction, only inbox rows show which messages are
+	// still unprocessed.
+	case spec.cfg.Batch > 1 && p.inbox:
 		p.mode, p.batchSize = execShared, spec.cfg.Batch
 	}
 	p.ordering, p.reasons.ordering = traits.Ordering, traits.OrderingReason
@@ -124,7 +127,8 @@ func enabled(store string, exists bool, own, router Switch, traits transport.Tra
 	return true, "the default for brokers"
 }
 
-// whyNoStored returns the reason why the router cannot deliver a handler's stored messages, or "".
+// whyNoStored returns the reason why the router cannot deliver a handler's stored messages, or ""
+// if it can.
 func whyNoStored(cfg Config, store storeFeatures, spec handlerSpec) string {
 	switch {
 	case cmp.Or(spec.cfg.EnableAccepted, cfg.EnableAccepted) == Off:
@@ -137,7 +141,8 @@ func whyNoStored(cfg Config, store storeFeatures, spec handlerSpec) string {
 	return ""
 }
 
-// chooseBackoff decides where a failed message waits. The first matching case wins.
+// chooseBackoff returns the strategy for a message that has to back off, and the reason for it. The
+// first matching case wins.
 func (p *plan) chooseBackoff(noStored string) (strategy, string) {
 	switch {
 	case p.inbox && p.transport.Inbox:
@@ -162,7 +167,8 @@ func (p *plan) chooseBackoff(noStored string) (strategy, string) {
 	return failHoldUntilConcurrent, "the ordering is unknown; set SubscriberConfig.Ordered"
 }
 
-// overridesBroker reports whether a setting asks for a backoff, which takes precedence over the broker's dead-lettering.
+// overridesBroker reports whether a setting asks for a backoff, which takes precedence over the
+// broker's dead-lettering.
 func (p *plan) overridesBroker() bool {
 	return p.inbox && (p.retry.Pauses != nil || p.retry.Aside == On || p.spec.cfg.OrderingKey != nil || p.spec.cfg.Ordered == On)
 }
@@ -173,7 +179,8 @@ func (p *plan) nackDiscards() bool { return p.transport.DeadLetters || p.transpo
 // backsOff reports whether a failed message can wait between deliveries.
 func (p *plan) backsOff() bool { return p.onBackoff != failNack && p.onBackoff != failBroker }
 
-// alwaysCrowded is the RetryPolicy.Crowded of unordered subscribers. If the dialect cannot store a message, it is nacked instead of held.
+// alwaysCrowded is a closed channel, used as the RetryPolicy.Crowded of unordered subscribers. As a
+// result, a message that the dialect cannot store is nacked instead of held.
 var alwaysCrowded = func() chan struct{} { c := make(chan struct{}); close(c); return c }()
 
 func (p *plan) resolvePolicies(cfg Config) {

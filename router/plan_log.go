@@ -45,7 +45,8 @@ const (
 	warnOrdering = "WARNING: failed messages lose their order, and the router cannot tell whether this subscriber has one. " +
 		"Set SubscriberConfig.Ordered with router.Configure: On keeps the order, like Retry.Aside Off, and Off accepts the loss"
 
-	// maxSubscriptions is the limit for watermill-amqp: each subscription takes one of a connection's 2,047 channels.
+	// maxSubscriptions is the highest concurrency that a warning recommends. With watermill-amqp,
+	// each subscription uses one of the connection's 2,047 channels.
 	maxSubscriptions = 2000
 )
 
@@ -55,7 +56,8 @@ type notice struct {
 	fields watermill.LogFields
 }
 
-// notices returns the guarantees that the handler lacks, and the settings that have no effect.
+// notices returns the startup log lines about guarantees that the handler lacks and settings that
+// have no effect.
 func (p *plan) notices(cfg Config, store storeFeatures) (all []notice) {
 	add := func(applies bool, text string, fields watermill.LogFields) {
 		if applies {
@@ -106,7 +108,8 @@ func (p *plan) notices(cfg Config, store storeFeatures) (all []notice) {
 	return all
 }
 
-// doubtsOrdering reports whether storing a failed message can break an order about which the application has said nothing.
+// doubtsOrdering reports whether storing a failed message might break the subscriber's order, and
+// the application has set neither Ordered nor Retry.Aside.
 func (p *plan) doubtsOrdering() bool {
 	return p.transport.MayOrder && !p.transport.Inbox && p.retry.Aside == Auto && p.spec.cfg.Ordered == Auto
 }
@@ -125,7 +128,8 @@ func (p *plan) inFlightAdvice() watermill.LogFields {
 	return watermill.LogFields{"setting": setting, "messages": p.batchSize, "in_flight": p.transport.InFlight, "remedy": remedy}
 }
 
-// couldShare reports whether SubscriberConfig.Batch is unset and would raise the handler's throughput.
+// couldShare reports whether SubscriberConfig.Batch is unset and would raise the handler's
+// throughput.
 func (p *plan) couldShare() bool {
 	return p.spec.cfg.Batch == 0 && p.mode == execTransactional && p.inbox && p.spec.cfg.Joiner == nil && !p.retry.CountBeforeStart && p.transport.Concurrent
 }

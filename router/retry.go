@@ -9,41 +9,70 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 )
 
-// Retry is the policy for failed handlers, each try in a fresh transaction.
+// Retry is the retry policy for failed messages. It has two levels:
+//
+//   - Immediate retries run the handler again in the process, during the same delivery. Tries,
+//     Interval and MaxInterval configure them.
+//   - Delayed retries deliver the message again after a delivery has failed. Pauses, Aside and
+//     MaxAttempts configure them.
+//
+// A transactional handler gets a new transaction for each run.
 type Retry struct {
-	// Tries is how often a delivery is handled in this process before it has failed. Default: 3. 1
-	// means no retry.
+	// Tries is the maximum number of handler runs per delivery, including the first. If all of them
+	// fail, the delivery has failed. 1 disables immediate retries. Defaults to 3.
 	Tries int
-	// Pauses is the backoff schedule between failed deliveries, with ±20% jitter. It needs an inbox.
-	// After the last pause and another failure the message is dead. If MaxAttempts allows more deliveries, the last pause repeats.
-	// Default: 2 s, 10 s, 1 min, 5 min, 30 min and 2 h. If MaxAttempts is set, there is no default, and the router logs a warning;
-	// an empty slice selects immediate retries without that warning.
+	// Pauses is the backoff schedule between failed deliveries, with ±20% jitter. It requires an
+	// inbox. A message that fails again after the last delay is dead. If MaxAttempts allows more
+	// deliveries, the last delay repeats.
+	//
+	// Defaults to 2 seconds, 10 seconds, 1 minute, 5 minutes, 30 minutes and 2 hours. The default
+	// omits delays longer than half of Retention.Processed, or of Retention.Dead if Processed is
+	// negative.
+	//
+	// If MaxAttempts is set, Pauses has no default: failed messages are redelivered without
+	// backoff, and the router logs a warning. An empty, non-nil slice selects that behavior without
+	// the warning.
 	Pauses []time.Duration
-	// Aside stores a failed message in the inbox during its backoff, so that other messages pass it.
-	// Off holds the delivery instead, which keeps the order. Default: Auto, which follows SubscriberConfig.Ordered.
+	// Aside selects where a failed message spends its backoff. [On] stores it in the retry queue,
+	// so that later messages overtake it. [Off] holds the delivery unacked, which preserves the
+	// order.
+	//
+	// Defaults to [Auto], which follows SubscriberConfig.Ordered.
 	Aside Switch
-	// MaxAttempts is the number of failed deliveries, over restarts of the process and of the broker,
-	// at which a message becomes a dead inbox row; negative: never. Default: one more than there are Pauses. It has no effect
-	// without an inbox. With DeadLetter, which takes a message after its first failed delivery, it is
-	// for those that could not be published there.
+	// MaxAttempts is the number of failed deliveries after which a message is stored as dead in the
+	// inbox. The count survives restarts of the process and the broker. A negative value means no
+	// limit. It has no effect without an inbox.
+	//
+	// With Config.DeadLetter, a message goes to the dead-letter topic after its first failed
+	// delivery. MaxAttempts then applies only if that publication fails.
+	//
+	// Defaults to len(Pauses)+1, or to 5 if the handler has no delayed retries.
 	MaxAttempts int
-	// CountBeforeStart counts a delivery before its handler runs, so that a message which kills the
-	// process is dead at last too, for two short transactions a message. Default: a delivery is
-	// counted when it has failed.
+	// CountBeforeStart counts each delivery before the handler runs, so that a message that crashes
+	// the process eventually becomes dead. This costs two additional short transactions per
+	// message. By default a delivery is counted after it has failed.
 	CountBeforeStart bool
-	// Permanent reports whether no further try can fix an error of a handler: its message is not
-	// tried again, but dead at once, as with [middleware.Permanent]. Default: none is.
+	// Permanent reports whether a handler error is permanent. The message then becomes dead without
+	// any retry, as with [middleware.Permanent]. By default only errors that are marked as
+	// permanent have that effect.
 	Permanent func(error) bool
-	// Interval is the pause before the second try; it doubles. Default: 100 ms.
+	// Interval is the delay before the first immediate retry. The delay doubles for each further
+	// retry, up to MaxInterval, and has ±20% jitter.
+	//
+	// Defaults to 100 milliseconds. With the default of 3 tries, the two delays are then 80–120 and
+	// 160–240 milliseconds.
 	Interval time.Duration
-	// MaxInterval bounds the pause. Default: 10 s.
+	// MaxInterval limits the growth of the delay between immediate retries. Jitter is applied
+	// afterward, so a delay can be up to 20% longer. The first delay is Interval even if that
+	// exceeds MaxInterval. Defaults to 10 seconds.
 	MaxInterval time.Duration
-	// Horizon is the longest time after which a message may be delivered again, by delay queues,
-	// the broker's redelivery or a replay. Retention.Processed must be longer. Default: 1 h.
+	// Horizon declares the longest time after which you expect a message to be delivered again,
+	// whether through a delay queue, a broker redelivery or a replay. The router uses it only to
+	// check that Retention.Processed is longer. Defaults to 1 hour.
 	Horizon time.Duration
 }
 
-// defaultPauses bridge the outage of a service that the handler calls.
+// defaultPauses is long enough to outlast an outage of a service that the handler calls.
 var defaultPauses = []time.Duration{2 * time.Second, 10 * time.Second, time.Minute, 5 * time.Minute, 30 * time.Minute, 2 * time.Hour}
 
 // retry merges the subscriber's retry settings with the router's.
@@ -66,7 +95,8 @@ func (c SubscriberConfig) retry(router Retry) Retry {
 	return r
 }
 
-// backoff returns the schedule. The default omits pauses that approach the retention, after which a retry could not be deduplicated.
+// backoff returns the backoff schedule. The default schedule omits delays longer than half of the
+// retention, because a retry after the retention could not be deduplicated.
 func (r Retry) backoff(keep Retention) []time.Duration {
 	if r.Pauses != nil || r.MaxAttempts != 0 {
 		return r.Pauses

@@ -1,15 +1,18 @@
 // Package router extends Watermill's router with idempotent consumers and a transactional outbox:
 //
-//	r, err := router.New(router.Config{Inbox: inboxstore.New(work), Outbox: outboxstore.New(work), Publisher: publisher}, logger)
+//	r, err := router.New(router.Config{
+//		Inbox: inboxstore.New(work), Outbox: outboxstore.New(work), Publisher: publisher,
+//	}, logger)
 //	...
 //	r.AddConsumerHandler("billing", "orders_placed", subscriber, charge)
 //	err = r.Run(ctx)
 //
-// At startup the router checks the configuration and the database, and logs a plan for each handler: its consumer,
-// mode, ordering and failure strategy. It also runs the forwarder and the purge, and shuts down gracefully.
+// At startup the router checks the configuration and the database. It logs a plan for each handler,
+// which lists the consumer, mode, ordering and failure strategy. The router also runs the outbox
+// forwarder, purges old rows and shuts down gracefully.
 //
-// [Configure] sets options per subscriber, such as [Mode] and [Retry]. [Parallel] adds concurrency, and
-// [Router.AddBatchHandler] adds a handler for several messages at a time.
+// [Configure] sets options per subscriber, such as [Mode] and [Retry]. [Parallel] adds concurrency.
+// [Router.AddBatchHandler] adds a handler that receives several messages at a time.
 package router
 
 import (
@@ -27,7 +30,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
-// ErrUsed is returned by Run when the router has run, is running or was closed: it runs once.
+// ErrUsed is returned by [Router.Run] if the router is running, has already run or was closed. A
+// router runs only once.
 var ErrUsed = errors.New("router: this router is running, has run or was closed; make a new one")
 
 // Router embeds Watermill's router and adds the inbox, the outbox and retries to every handler.
@@ -42,28 +46,30 @@ type Router struct {
 	store     storeFeatures
 
 	used      atomic.Bool
-	asked     <-chan struct{} // closed when the context of Run ends
-	closing   chan struct{}   // closed when nothing more is passed on to handlers
-	ending    chan struct{}   // closed when Watermill's router is closing, or has returned
+	asked     <-chan struct{} // closed when the context of Run is canceled
+	closing   chan struct{}   // closed when handlers get no new messages
+	ending    chan struct{}   // closed when Watermill's router is closing or has returned
 	endOnce   sync.Once
 	releasing chan struct{} // closed when the subscribers are about to be closed
 	done      chan struct{} // closed when Run has returned
 	pumps     sync.WaitGroup
 	drains    sync.WaitGroup
 
-	subscribing           sync.WaitGroup // calls of Subscribe that have not returned
-	subscribed, assembled atomic.Int64   // handlers that were subscribed for, and those that have their middlewares
+	subscribing sync.WaitGroup // Subscribe calls in progress
+	// subscribed counts the handlers that have subscribed. assembled counts the handlers to which
+	// Watermill has applied the middlewares.
+	subscribed, assembled atomic.Int64
 
 	mu              sync.Mutex
 	registered      []handlerSpec
 	handlers        map[*handler]bool    // those with an open subscription
-	subscribers     []message.Subscriber // to be closed at the end
+	subscribers     []message.Subscriber // closed at shutdown
 	closePublishers []func() error
-	failures        []error // of the start
+	failures        []error // startup errors, returned by Run or RunHandlers
 }
 
-// New makes a router. It opens nothing and starts nothing; every fault of the configuration is
-// reported at once. A nil logger logs nothing.
+// New returns a router. It opens no connections and starts no goroutines. If the configuration is
+// invalid, the error lists every problem. A nil logger disables logging.
 func New(cfg Config, logger watermill.LoggerAdapter) (*Router, error) {
 	if logger == nil {
 		logger = watermill.NopLogger{}
@@ -73,7 +79,7 @@ func New(cfg Config, logger watermill.LoggerAdapter) (*Router, error) {
 	if err := cfg.validate(store); err != nil {
 		return nil, err
 	}
-	// Watermill waits a little longer than we do, so that our own timeout decides.
+	// Watermill's timeout is longer, so that Config.CloseTimeout expires first.
 	inner, err := message.NewRouter(message.RouterConfig{CloseTimeout: cfg.CloseTimeout + 5*time.Second}, logger)
 	if err != nil {
 		return nil, err
@@ -91,10 +97,13 @@ func New(cfg Config, logger watermill.LoggerAdapter) (*Router, error) {
 	return r, nil
 }
 
-// Run checks what can be checked, then handles messages until ctx ends, Close is called or every
-// subscription has ended. It returns when the handlers that had begun are done, the forwarder has
-// drained, the background workers have stopped and the subscribers are closed, in this order. Run
-// may be called once.
+// Run checks the handlers' settings and the database, and then handles messages until ctx is
+// canceled, [Router.Close] is called or every subscription has ended.
+//
+// Run then shuts down gracefully, in this order: it waits for running handlers, drains the
+// forwarder, stops the background workers and closes the subscribers.
+//
+// Run can be called only once. Later calls return [ErrUsed].
 func (r *Router) Run(ctx context.Context) error {
 	if !r.used.CompareAndSwap(false, true) {
 		return ErrUsed
@@ -124,8 +133,10 @@ func (r *Router) Run(ctx context.Context) error {
 	return err
 }
 
-// Close ends Run and waits for it, and so for every handler: one that calls it itself must do so in a
-// goroutine. Before Run it makes Run refuse; twice is as good as once.
+// Close starts a graceful shutdown and waits until [Router.Run] has returned. It is safe to call
+// more than once. If Close is called before Run, Run returns [ErrUsed].
+//
+// Close waits for running handlers, so a handler must call it in a separate goroutine.
 func (r *Router) Close() error {
 	r.beginClosing()
 	if !r.used.CompareAndSwap(false, true) {
@@ -136,9 +147,11 @@ func (r *Router) Close() error {
 	return nil
 }
 
-// closeWhenAsked closes Watermill's router on Close or at the end of ctx. It waits until Watermill
-// runs, because its Close blocks on handlers that have not started; it must be called even though
-// ctx ends the handlers, because without any handler Watermill looks at nothing else.
+// closeWhenAsked closes Watermill's router when Close is called or ctx is canceled.
+//
+// It first waits until that router is running, because Watermill's Close blocks on handlers that
+// have not started. Canceling ctx is not enough: a Watermill router without handlers stops only
+// when it is closed.
 func (r *Router) closeWhenAsked(ctx context.Context, returned <-chan struct{}) {
 	select {
 	case <-r.Running():
@@ -151,7 +164,9 @@ func (r *Router) closeWhenAsked(ctx context.Context, returned <-chan struct{}) {
 	case <-returned:
 		return
 	}
-	r.beginClosing() // when ctx has ended: Watermill closes no subscriber then, and deliveries that wait would wait on
+	// If ctx was canceled, Watermill closes no subscriber, so held deliveries must be released
+	// here.
+	r.beginClosing()
 	if err := r.Router.Close(); err != nil {
 		r.logger.Error("Router did not close in time: a handler is still running; give it a time-out or raise CloseTimeout", err, watermill.LogFields{"close_timeout": r.cfg.CloseTimeout.String()})
 	}
@@ -176,8 +191,9 @@ func (r *Router) fail(err error) {
 	}
 }
 
-// release closes the subscribers and the handlers' publishers, and waits until the subscriptions have ended.
-// Application code that blocks cannot delay it beyond the close timeout.
+// release closes the subscribers and the handlers' publishers, and waits until the subscriptions
+// have ended. It waits at most one second longer than the close timeout, even if application code
+// blocks.
 func (r *Router) release() error {
 	r.mu.Lock()
 	subscribers, closePublishers := r.subscribers, r.closePublishers
@@ -187,7 +203,8 @@ func (r *Router) release() error {
 	deadline := time.Now().Add(r.cfg.CloseTimeout + time.Second)
 	var subscriberErr, publisherErr error
 	subscriptions := begin(func() {
-		// Many subscribers, including Watermill's, cannot be closed during Subscribe. Their contexts are already canceled.
+		// Many subscribers, including Watermill's, cannot be closed during Subscribe. Their
+		// contexts are already canceled.
 		await(begin(r.subscribing.Wait), min(r.cfg.CloseTimeout/8, 2*time.Second))
 		subscriberErr = closeInTurn(subscribers, r.cfg.CloseTimeout/4)
 		r.drains.Wait()
@@ -210,8 +227,8 @@ func (r *Router) release() error {
 	)
 }
 
-// closeInTurn closes subscribers sequentially, because handlers can share a subscriber whose Close is not safe for concurrent use.
-// After the timeout it closes the rest concurrently.
+// closeInTurn closes subscribers sequentially, because handlers can share a subscriber whose Close
+// is not safe for concurrent use. After the timeout it closes the rest concurrently.
 func closeInTurn(subscribers []message.Subscriber, timeout time.Duration) error {
 	errs, deadline := make([]error, len(subscribers)), time.Now().Add(timeout)
 	var closing sync.WaitGroup

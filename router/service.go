@@ -16,7 +16,8 @@ func (c Config) naming(handler, explicit string) rowformat.Naming {
 	return rowformat.Naming{Explicit: explicit, Handler: handler, Service: c.Service, NewService: c.NewService}
 }
 
-// recordNames records when the consumers got their qualified names. Later rows under a bare name belong to another service.
+// recordNames records when each consumer was first named with the service prefix. Rows written
+// later under the unprefixed name belong to another service.
 func (r *Router) recordNames(ctx context.Context, specs []handlerSpec) error {
 	if r.store.names == nil || r.cfg.Service == "" {
 		return nil
@@ -32,7 +33,7 @@ func (r *Router) recordNames(ctx context.Context, specs []handlerSpec) error {
 	return errors.Join(errs...)
 }
 
-// formerName looks up the messages that a consumer handled under its former name.
+// formerName looks up the messages that a consumer processed under its former name.
 type formerName struct {
 	router           *Router
 	consumer, former string
@@ -58,8 +59,8 @@ func (f *formerName) Seen(ctx context.Context, key inbox.Key) (bool, error) {
 	return r.store.names.SeenFormerly(ctx, key, f.former)
 }
 
-// mayHaveRows reports whether rows can remain under the former name. Once they are purged, the result stays false.
-// The first successful call records the consumer's name.
+// mayHaveRows reports whether rows can remain under the former name. Once they are purged, the
+// result stays false. The first successful call records the consumer's name.
 func (f *formerName) mayHaveRows(ctx context.Context) bool {
 	if !f.mu.TryLock() { // another delivery is checking
 		return true
@@ -68,7 +69,7 @@ func (f *formerName) mayHaveRows(ctx context.Context) bool {
 	if f.checked.IsZero() || f.hasRows && time.Since(f.checked) >= f.router.cfg.Retention.Every {
 		hasRows, err := f.router.store.names.NameConsumer(ctx, f.consumer, f.former)
 		if err != nil {
-			return true // the lookup also fails, and holds the delivery
+			return true // the following lookup fails too, and the delivery is held
 		}
 		f.hasRows, f.checked = hasRows, time.Now()
 	}

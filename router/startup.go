@@ -17,12 +17,12 @@ import (
 
 const checkTimeout = 30 * time.Second
 
-// check reports at startup the errors that would otherwise occur at the first message.
-// Handlers of the embedded router are checked when they subscribe.
+// check returns at startup the errors that would otherwise occur at the first message. Handlers of
+// the embedded router are checked later, when they subscribe.
 func (r *Router) check(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
-	go func() { // Close does not wait for an unresponsive database
+	go func() { // Close must not wait for an unresponsive database
 		select {
 		case <-r.closing:
 			cancel()
@@ -57,7 +57,7 @@ func (r *Router) check(ctx context.Context) error {
 	return nil
 }
 
-// warnOfDatabase logs the database settings that can lose messages.
+// warnOfDatabase logs a warning for each database setting that can lose messages.
 func (r *Router) warnOfDatabase(ctx context.Context) {
 	warnings, err := r.cfg.UnitOfWork.Warnings(ctx)
 	if err != nil {
@@ -68,9 +68,11 @@ func (r *Router) warnOfDatabase(ctx context.Context) {
 	}
 }
 
-// checkHandlers validates provisional plans: a Configure inside an application's wrapper is found only on subscribing.
+// checkHandlers validates the plans of the registered handlers, and returns the consumers that
+// could use shared transactions. The plans are provisional, because a Configure inside an
+// application's wrapper is found only when the handler subscribes.
 func (r *Router) checkHandlers(specs []handlerSpec) (couldShare []string, errs []error) {
-	handlers := map[string]string{} // by consumer
+	handlers := map[string]string{} // handler names by consumer
 	for _, spec := range specs {
 		p := resolve(r.cfg, r.store, spec, spec.inspect())
 		errs = append(errs, p.validate(r.cfg)...)

@@ -9,7 +9,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/unwrap"
 )
 
-// storeFeatures has the methods of the inbox store that [Inbox] does not require. A field is nil if the store lacks them.
+// storeFeatures holds the optional interfaces of the inbox store, which [Inbox] does not require. A
+// field is nil if the store does not implement that interface.
 type storeFeatures struct {
 	acceptor     inboxstore.Acceptor
 	names        nameStore
@@ -17,7 +18,8 @@ type storeFeatures struct {
 	noRetryQueue bool // a custom dialect has no retry.sql
 }
 
-// nameStore records when a consumer got its name.
+// nameStore records when a consumer was renamed, and finds messages that were processed under its
+// former name.
 type nameStore interface {
 	NameConsumer(ctx context.Context, consumer, former string) (kept bool, err error)
 	SeenFormerly(ctx context.Context, key inbox.Key, former string) (bool, error)

@@ -11,45 +11,70 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// SubscriberConfig overrides the router's settings for one subscriber. Zero fields use the router's settings.
-// The functions must be pure and safe for concurrent use.
+// SubscriberConfig overrides the router's settings for one subscriber. Zero fields use the router's
+// settings. Its functions must be pure and safe for concurrent use.
 type SubscriberConfig struct {
-	// Consumer is the name under which messages are deduplicated. It must be unique among all services that share the tables.
-	// Keep it across releases: a renamed consumer handles redeliveries again. Default: the handler's name, prefixed by Config.Service.
+	// Consumer is the name under which messages are deduplicated. It must be unique among all
+	// services that share the tables. Keep it stable across releases, because a renamed consumer
+	// does not recognize duplicates of earlier messages.
+	//
+	// Defaults to the handler's name, prefixed with Config.Service.
 	Consumer string
-	// MessageID returns the message's id. Default: its UUID.
+	// MessageID returns the ID by which a message is deduplicated. Defaults to the message's UUID.
 	MessageID func(*message.Message) string
-	// IdempotencyKey returns a business key that also deduplicates the message, or "", and the tenant that scopes it. Default: none.
+	// IdempotencyKey returns a business key by which the message is also deduplicated, and the
+	// tenant that scopes the key. An empty key means that the message has none. By default messages
+	// are deduplicated only by ID.
 	IdempotencyKey func(*message.Message) (tenant, key string)
-	// Redelivered reports whether the broker has delivered the message before. Such a message is looked up before its
-	// transaction, which skips a duplicate in one round trip. It is a hint and changes no outcome.
-	// Default: the subscriber's Redelivered method, or else the mark of watermill-amqp/v3.
+	// Redelivered reports whether the broker has delivered the message before. The router looks up
+	// such a message in the inbox before it begins a transaction, so a duplicate is skipped in one
+	// round trip. The result affects only performance.
+	//
+	// Defaults to the subscriber's Redelivered method, or else to the redelivery flag that
+	// watermill-amqp/v3 sets in the metadata.
 	Redelivered func(*message.Message) bool
-	// Joiner runs the handler in the subscriber's transaction, such as wmsqluow.Joiner for watermill-sql. The subscriber commits it.
-	// Default: none, and each delivery has a new transaction, even if its context carries one.
+	// Joiner runs the handler in the subscriber's transaction, which the subscriber commits. For
+	// example, use wmsqluow.Joiner with watermill-sql.
+	//
+	// By default each delivery gets a new transaction, even if its context carries one.
 	Joiner uow.Joiner
-	// Mode selects how the handler runs. Default: Transactional.
+	// Mode selects how the handler runs. Defaults to [Transactional].
 	Mode Mode
-	// Batch is the maximum number of messages that share a transaction, up to 1,000. Use it for handlers whose effects are
-	// all in the database; see [middleware.Shared]. A subscriber of package rabbitmq raises its in-flight limit to match;
-	// others need [Parallel]. Default: 1.
+	// Batch is the maximum number of messages that share a transaction, up to 1,000. Use it for
+	// handlers whose effects are all in the database; see [middleware.Shared].
+	//
+	// Sharing needs several messages in flight. A subscriber of package rabbitmq raises its default
+	// in-flight limit to match. Other subscribers need [Parallel].
+	//
+	// Defaults to 1, which gives each message a separate transaction.
 	Batch int
-	// Lease is how long a message stays reserved in Leased mode without a heartbeat. It is renewed after a quarter of that time.
-	// At least 100 ms. Default: 1 min.
+	// Lease is how long a message stays reserved in [Leased] mode without a heartbeat. The lease is
+	// renewed after a quarter of that time. It must be at least 100 milliseconds. Defaults to 1
+	// minute.
 	Lease time.Duration
-	// Retry overrides the router's retry settings field by field. Pauses and MaxAttempts are overridden together.
+	// Retry overrides the router's retry settings field by field. Pauses and MaxAttempts are an
+	// exception: setting either overrides both.
 	Retry Retry
-	// Ordered states whether the subscriber delivers messages in order, and overrides Config.Retry.Aside.
-	// With On, a failed message is held during its backoff, and the messages behind it wait.
-	// With Off, it waits in the inbox and others pass.
-	// Default: Auto, which infers the ordering from the subscriber. The router logs the result at startup.
+	// Ordered states whether the subscriber delivers messages in order, and overrides
+	// Config.Retry.Aside. With [On], a failed message is held during its backoff and blocks the
+	// messages behind it. With [Off], it is stored in the retry queue and later messages overtake
+	// it.
+	//
+	// Defaults to [Auto], which infers the ordering from the subscriber. The router logs the result
+	// at startup.
 	Ordered Switch
-	// OrderingKey returns the key within which the subscriber delivers messages one at a time, or "". A failed message then
-	// waits in the inbox, and later messages of its key wait behind it. This costs one lookup per message. Default: none.
+	// OrderingKey returns the ordering key of a message, or "" if it has none. The subscriber must
+	// deliver messages with the same key one at a time.
+	//
+	// A failed message with a key is stored in the retry queue, and later messages with that key
+	// are queued behind it. Messages with other keys continue. This costs one lookup per message.
+	// By default messages have no ordering key.
 	OrderingKey func(*message.Message) string
-	// EnableInbox and EnableOutbox override the router's settings. Default: Auto, the router's setting.
+	// EnableInbox and EnableOutbox turn the inbox and the outbox on or off for this subscriber.
+	// Both default to [Auto], which uses the router's setting.
 	EnableInbox, EnableOutbox Switch
-	// EnableAccepted lets the handler receive accepted messages, retries and replays from the inbox. Default: Auto, the router's setting.
+	// EnableAccepted lets the handler receive accepted messages, delayed retries and replays from
+	// the inbox. Defaults to [Auto], which uses the router's setting.
 	EnableAccepted Switch
 }
 
@@ -57,10 +82,11 @@ type SubscriberConfig struct {
 type Mode int
 
 const (
-	// Transactional commits the handler's writes, the inbox row and the outgoing messages atomically: exactly one effect.
+	// Transactional commits the handler's writes, the inbox row and the outgoing messages in one
+	// transaction, so each message takes effect exactly once.
 	Transactional Mode = iota
-	// Leased runs the handler at least once, under a lease and without a transaction. Use it for external effects,
-	// such as calls to a remote service; see [middleware.Leased].
+	// Leased runs the handler at least once, under a lease and without a transaction. Use it for
+	// external effects, such as calls to a remote service; see [middleware.Leased].
 	Leased
 )
 
@@ -75,9 +101,11 @@ func (m Mode) String() string {
 	return fmt.Sprintf("Mode(%d)", int(m))
 }
 
-// Configure attaches settings to a subscriber. They apply wherever it is used, including Watermill's cqrs processors.
-// If calls are nested, the outermost replaces all settings of the others.
-// Put your own wrappers inside it, so that its settings are checked before any handler starts.
+// Configure attaches settings to a subscriber. They apply to every handler of a [Router] that uses
+// the returned subscriber, including the handlers of Watermill's cqrs processors.
+//
+// If calls are nested, the outermost call replaces all settings of the inner calls. Apply Configure
+// outside any custom wrappers, so that the router can check the settings before any handler starts.
 func Configure(subscriber message.Subscriber, cfg SubscriberConfig) message.Subscriber {
 	if cfg.Batch > 1 {
 		subscriber = forBatches(subscriber, 2*min(cfg.Batch, inboxstore.MaxBatch))
@@ -89,15 +117,17 @@ func Configure(subscriber message.Subscriber, cfg SubscriberConfig) message.Subs
 	})
 }
 
-// Parallel lets a handler process n messages concurrently under one consumer name. Messages lose their order.
-// n must be at least 1. Parallel can be used inside or outside [Configure].
+// Parallel lets a handler process n messages concurrently under one consumer name. Message order is
+// not preserved. n must be at least 1. Parallel can be used inside or outside [Configure].
 //
-// It subscribes n times, so the subscriptions of a topic must compete for its messages, as those of a RabbitMQ queue do.
-// A subscriber of package rabbitmq subscribes once, with n messages in flight. With watermill-amqp, leave
-// Consume.Qos.PrefetchCount at 1, or messages wait in one subscription while another is idle.
+// Parallel subscribes n times, so the subscriptions of a topic must compete for its messages, as
+// those of a RabbitMQ queue do. A subscriber of package rabbitmq instead subscribes once, with n
+// messages in flight. With watermill-amqp, leave Consume.Qos.PrefetchCount at 1, or messages queue
+// up in one subscription while another is idle.
 //
-// Do not use it where every subscription receives every message, as with core NATS or Kafka without a consumer group.
-// GoChannel is rejected at startup. The subscriptions of a watermill-sql consumer group wait for each other.
+// Do not use Parallel if every subscription receives every message, as with core NATS or Kafka
+// without a consumer group. GoChannel is rejected at startup. The subscriptions of a watermill-sql
+// consumer group wait for each other.
 func Parallel(subscriber message.Subscriber, n int) message.Subscriber {
 	switch s := subscriber.(type) {
 	case nil:
@@ -109,7 +139,8 @@ func Parallel(subscriber message.Subscriber, n int) message.Subscriber {
 	return configure(merged, func(spec *handlerSpec) { spec.parallelErr = err })
 }
 
-// forBatches raises the in-flight limit of a subscriber, so that batches of the given size can fill.
+// forBatches raises the in-flight limit of a subscriber, so that batches of the given size can
+// fill.
 func forBatches(subscriber message.Subscriber, size int) message.Subscriber {
 	if c, ok := subscriber.(*configured); ok {
 		return configure(forBatches(c.Subscriber, size), c.describe)

@@ -17,7 +17,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 )
 
-// subscription passes the messages of the broker and of the inbox to a handler.
+// subscription passes messages from the broker and from the inbox to a handler.
 type subscription struct {
 	*handler
 	subscriber message.Subscriber // Watermill's decorator
@@ -43,7 +43,8 @@ func (s *subscription) run(ctx context.Context) {
 	if s.stored != nil {
 		r.drains.Go(func() { s.drain(s.stored) })
 	}
-	// A transport needs its context to commit a joined transaction. It is stopped by its Close, after all handlers.
+	// A subscriber needs its context to commit a joined transaction. At shutdown it is therefore
+	// stopped with Close, after all handlers, and not by canceling the context.
 	commits := s.awaitSettled() && s.plan.spec.cfg.Joiner != nil && r.isClosing()
 	if !commits {
 		s.cancel() // also interrupts handlers that have exceeded the close timeout
@@ -67,7 +68,8 @@ func (s *subscription) run(ctx context.Context) {
 	r.forget(s.subscriber, s.request.spec.subscriber())
 }
 
-// pump passes messages on until the router closes, the handler is stopped or the subscription ends.
+// pump passes messages to the handler until the router closes, the handler is stopped or the
+// subscription ends.
 func (s *subscription) pump(ctx context.Context) {
 	for {
 		select {
@@ -97,7 +99,9 @@ func (s *subscription) pump(ctx context.Context) {
 	}
 }
 
-// ensureStarted starts a handler that Watermill has hidden from the router, with the names in its first message.
+// ensureStarted starts a handler that Watermill has hidden from the router. It takes the names of
+// the handler and the subscriber from the context of the first message. It reports whether the
+// handler has started.
 func (s *subscription) ensureStarted(msg *message.Message) bool {
 	if s.plan.mode != "" {
 		return true
@@ -113,8 +117,9 @@ func (s *subscription) ensureStarted(msg *message.Message) bool {
 	return err == nil
 }
 
-// detectConcurrency ends the holding of failed messages once a subscriber of unknown ordering delivers concurrently.
-// Held messages could otherwise use up its capacity, or the broker's delivery limit.
+// detectConcurrency switches from holding failed messages to storing them when a subscriber of
+// unknown ordering first delivers concurrently. Held messages could otherwise exhaust the
+// subscriber's capacity or the broker's delivery limit.
 func (s *subscription) detectConcurrency(msg *message.Message) {
 	p := &s.plan
 	if p.onBackoff != failHoldUntilConcurrent || isClosed(s.concurrent) {
@@ -148,7 +153,8 @@ func (s *subscription) pass(ctx context.Context, msg *message.Message) bool {
 	if s.former != nil {
 		p.SeenFormerly = s.former.Seen
 	}
-	// A failed message is stored as it is here, before the decorators, because its retry enters here.
+	// A failed message is stored as captured here, before the subscriber decorators change it,
+	// because its retry passes through those decorators again.
 	s.decodeAgain(msg, delivery.Begin(msg, p).Stored)
 	if ctx.Err() != nil || s.router.isClosing() { // select does not prefer these cases
 		s.requeue(msg)
@@ -168,10 +174,12 @@ func (s *subscription) pass(ctx context.Context, msg *message.Message) bool {
 
 // adopt prepares a message context that does not derive from the subscription's.
 func (s *subscription) adopt(ctx context.Context) context.Context {
-	if delivery.In(ctx) != nil { // an in-process broker has passed on the context of another delivery
+	// An in-process broker can forward the context of another delivery.
+	if delivery.In(ctx) != nil {
 		ctx = delivery.WithUnreadable(ctx, nil)
 	}
-	if ctx.Done() == nil { // a redelivery of watermill-redisstream could not be canceled
+	// watermill-redisstream redelivers with a context that cannot be canceled.
+	if ctx.Done() == nil {
 		ctx = delivery.WithValuesOf(s.ctx, ctx)
 	}
 	if s.plan.spec.cfg.Joiner != nil {
@@ -180,7 +188,8 @@ func (s *subscription) adopt(ctx context.Context) context.Context {
 	return ctx
 }
 
-// isSent reports whether an empty message comes from a producer, rather than from a closing AMQP channel.
+// isSent reports whether an empty message comes from a producer, rather than from a closing AMQP
+// channel.
 func (s *subscription) isSent(msg *message.Message) bool {
 	_, stored := s.storedKey(msg)
 	return stored || s.plan.transport.TrustEmpty || s.hasCustomID(msg) || s.empty.Sent(s.plan.transport.Name)
@@ -192,13 +201,14 @@ func (s *subscription) hasCustomID(msg *message.Message) bool {
 	return id != nil && id(msg) != ""
 }
 
-// passed is a message that was sent to the handler, with its original id.
+// passed is a message that was sent to the handler, with its original ID.
 type passed struct {
 	*message.Message
 	id string
 }
 
-// track records a message. It drops settled messages whenever the list has doubled, so the amortized cost is constant.
+// track records an in-flight message. It drops acked and nacked messages whenever the list has
+// doubled, so the amortized cost is constant.
 func (s *subscription) track(p passed) {
 	if len(s.inFlight) >= 2*s.unsettled+16 {
 		s.dropSettled()
@@ -241,7 +251,8 @@ func (s *subscription) logInterrupted() {
 
 func settled(m *message.Message) bool { return isClosed(m.Acked()) || isClosed(m.Nacked()) }
 
-// drain requeues messages until in is closed. Some subscribers ignore their context while they send.
+// drain requeues messages until in is closed. Some subscribers ignore their context while they
+// send, and would block without a receiver.
 func (s *subscription) drain(in <-chan *message.Message) {
 	for msg := range in {
 		s.requeue(msg)

@@ -8,21 +8,23 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 )
 
-// Switch is a setting with three values. Its text forms are auto, on, off, true and false, in any
-// case; they parse from JSON (also as a bool), YAML, flags and the environment.
+// Switch is a setting that is [Auto], [On] or [Off]. It can be parsed from JSON, YAML, flags and
+// environment variables. Its text forms are auto, on, off, true and false, in any letter case. JSON
+// booleans are also accepted.
 type Switch int
 
 const (
-	// Auto lets the transport decide: on for everything that can redeliver, off for Watermill's
-	// in-process GoChannel. On a subscriber it means the router's setting.
+	// Auto selects the default, which each field documents. For the inbox and the outbox, it is on
+	// for every transport except Watermill's in-process GoChannel. In a SubscriberConfig, it defers
+	// to the router's setting.
 	Auto Switch = iota
-	// On always wins.
+	// On enables the setting.
 	On
-	// Off always wins.
+	// Off disables the setting.
 	Off
 )
 
-// ParseSwitch reads a text form. The empty text is [Auto].
+// ParseSwitch parses the text form of a [Switch]. An empty string is [Auto].
 func ParseSwitch(text string) (Switch, error) {
 	switch strings.ToLower(strings.TrimSpace(text)) {
 	case "auto", "":
@@ -35,7 +37,7 @@ func ParseSwitch(text string) (Switch, error) {
 	return Auto, fmt.Errorf("router: switch %q is unknown; use auto, on, off, true or false", inbox.Clean(text, 32))
 }
 
-// String gives auto, on or off.
+// String returns "auto", "on" or "off".
 func (s Switch) String() string {
 	switch s {
 	case Auto:
@@ -48,10 +50,10 @@ func (s Switch) String() string {
 	return fmt.Sprintf("Switch(%d)", int(s))
 }
 
-// Set parses text, for package flag.
+// Set parses text. It implements [flag.Value].
 func (s *Switch) Set(text string) error { return s.UnmarshalText([]byte(text)) }
 
-// MarshalText gives the text form.
+// MarshalText returns the text form. It fails if s is not Auto, On or Off.
 func (s Switch) MarshalText() ([]byte, error) {
 	if err := s.validate("Switch"); err != nil {
 		return nil, err
@@ -68,7 +70,7 @@ func (s *Switch) UnmarshalText(text []byte) (err error) {
 	return err
 }
 
-// UnmarshalJSON parses a text form, a bool, or null for [Auto].
+// UnmarshalJSON parses a JSON string or boolean. It parses null as [Auto].
 func (s *Switch) UnmarshalJSON(data []byte) error {
 	var value any
 	if err := json.Unmarshal(data, &value); err != nil {

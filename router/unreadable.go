@@ -12,10 +12,12 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 )
 
-// A message that the marshaler cannot decode fails permanently and is stored as dead under a generated id.
-// A replay decodes it again, and the result is handled like a delivery from the broker.
+// A message that the marshaler cannot decode fails permanently and is stored as dead under a
+// generated ID. A replay decodes it again, and the result is handled like a delivery from the
+// broker.
 
-// metadataUnread is the metadata key for the data that the subscriber needs to decode the message again.
+// metadataUnread is the metadata key for the data that the subscriber needs to decode the message
+// again.
 const metadataUnread = "watermill_inbox_unread"
 
 // rejectUnreadable fails an unreadable message before the application's middlewares see it.
@@ -54,7 +56,8 @@ func markUnreadable(next message.HandlerFunc) message.HandlerFunc {
 	}
 }
 
-// decodeAgain replaces a replayed unreadable message with the result of the subscriber's current marshaler.
+// decodeAgain replaces a replayed unreadable message with the result of the subscriber's current
+// marshaler.
 func (h *handler) decodeAgain(msg *message.Message, stored *delivery.Stored) {
 	if stored == nil || msg.Metadata[metadataUnread] == "" {
 		return
@@ -75,5 +78,5 @@ func (h *handler) decodeAgain(msg *message.Message, stored *delivery.Stored) {
 		return
 	}
 	msg.UUID, msg.Payload, msg.Metadata = again.UUID, again.Payload, again.Metadata
-	stored.GeneratedID, stored.Undecorated = true, true // rows of earlier releases lack these flags
+	stored.GeneratedID, stored.Undecorated = true, true // rows written by earlier releases lack these flags
 }

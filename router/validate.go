@@ -11,7 +11,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 )
 
-// validate reports all errors of the router's configuration.
+// validate returns all errors in the router's configuration.
 func (c Config) validate(store storeFeatures) error {
 	p := pipeline.Problems{Prefix: "router: "}
 	errs := []error{c.EnableInbox.validate("EnableInbox"), c.EnableOutbox.validate("EnableOutbox"), c.EnableAccepted.validate("EnableAccepted")}
@@ -21,7 +21,7 @@ func (c Config) validate(store storeFeatures) error {
 		inboxErr = c.Inbox.Validate()
 		p.Check(inboxErr == nil && c.Inbox.UnitOfWork() != c.UnitOfWork, "Inbox was made on another unit of work than UnitOfWork; pass the same one to both")
 		if c.Inbox.UnitOfWork() == c.UnitOfWork {
-			other = "Inbox" // UnitOfWork may be its default
+			other = "Inbox" // UnitOfWork may have been taken from Inbox
 		}
 	}
 	if c.Outbox != nil {
@@ -73,7 +73,7 @@ func (r Retry) validate(p *pipeline.Problems, name string, keep Retention) {
 		keep.Processed, name, r.Horizon)
 }
 
-// validate returns the errors of a handler's settings.
+// validate returns all errors in a handler's settings.
 func (p *plan) validate(router Config) []error {
 	spec, cfg := p.spec, p.spec.cfg
 	name := cmp.Or(spec.name, "of topic "+spec.topic)
@@ -121,7 +121,8 @@ func (p *plan) validateMode(v *pipeline.Problems) {
 	v.Check(leased && batch, "Mode is leased, but a batch has one transaction; add a handler of single messages")
 }
 
-// validateRetry also rejects the subscriber's settings that need a stored message but cannot get one.
+// validateRetry checks the retry policy. It also rejects subscriber settings that require storing a
+// failed message when the handler cannot store and redeliver it.
 func (p *plan) validateRetry(v *pipeline.Problems, router Config) {
 	cfg := p.spec.cfg
 	p.retry.validate(v, "SubscriberConfig.Retry", router.Retention)

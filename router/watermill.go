@@ -15,10 +15,12 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/transport"
 )
 
-// This file attaches the pipeline to Watermill's router, which tells neither middlewares nor decorators which handler they serve.
+// This file attaches the pipeline to Watermill's router. Middlewares and decorators have to
+// discover which handler they serve, because Watermill does not pass that information.
 
-// attach installs the outer stages and the decorators. The router's own methods put the inner stages around the handler's
-// function. For handlers of the embedded router, wrapEmbedded and wrapLate add them as the last middleware.
+// attach installs the outer stages and the decorators. The inner stages are installed elsewhere:
+// AddHandler and similar methods wrap the handler's function in them, and wrapEmbedded and wrapLate
+// add them as the last middleware for handlers of the embedded router.
 func (r *Router) attach() {
 	outer := perHandler(func(h *handler, next message.HandlerFunc) message.HandlerFunc {
 		return pipeline.Wrap(next, h.stages.Outer())
@@ -37,7 +39,8 @@ func (r *Router) attach() {
 	r.AddPublisherDecorators(r.deferClose)
 }
 
-// perHandler returns a middleware that calls compose at the first message of each handler, and reuses the result.
+// perHandler returns a middleware that calls compose at the first message of each handler, and
+// reuses the result.
 func perHandler(compose func(h *handler, next message.HandlerFunc) message.HandlerFunc) message.HandlerMiddleware {
 	return func(next message.HandlerFunc) message.HandlerFunc {
 		return func(msg *message.Message) ([]*message.Message, error) {
@@ -64,24 +67,28 @@ func innerStages(selected func(*handler) bool) message.HandlerMiddleware {
 	})
 }
 
-// wrapEmbedded is the last plugin, so the inner stages follow the middlewares of the application's plugins.
+// wrapEmbedded is a plugin that adds the inner stages for handlers of the embedded router. It runs
+// last, so that these stages come after any middlewares that the application's plugins add.
 func wrapEmbedded(embedded *message.Router) error {
 	embedded.AddMiddleware(innerStages(func(h *handler) bool { return !h.plan.spec.wrapped && !h.late }))
 	return nil
 }
 
-// wrapLate adds the inner stages of a handler that was added to the running embedded router.
-// That handler's own middlewares come after the one of wrapEmbedded, and would run inside the transaction.
+// wrapLate adds the inner stages for a handler that was added to the running embedded router. The
+// middleware of wrapEmbedded cannot be used: the handler's own middlewares come after it, so they
+// would run inside the transaction.
 func (r *Router) wrapLate(own *handler) {
 	own.late = true
-	// Starting handlers read the list of middlewares, which AddMiddleware changes without a lock.
-	// The wait is limited, because a handler whose subscription a decorator has rejected never starts.
+	// Wait for handlers that are starting: they read the list of middlewares, which AddMiddleware
+	// changes without a lock. The wait has a timeout, because a handler never starts if a decorator
+	// has rejected its subscription.
 	for end := time.Now().Add(time.Second); r.assembled.Load() < r.subscribed.Load(); time.Sleep(time.Millisecond) {
 		if time.Now().After(end) {
 			r.assembled.Store(r.subscribed.Load())
 		}
 	}
-	stopped := own.stopped // Watermill keeps the middleware, which must not keep the handler
+	// Watermill retains the middleware, so it must not reference the handler.
+	stopped := own.stopped
 	r.AddMiddleware(func(next message.HandlerFunc) message.HandlerFunc {
 		if isClosed(stopped) {
 			return next
@@ -90,8 +97,9 @@ func (r *Router) wrapLate(own *handler) {
 	})
 }
 
-// configured is a subscriber that describes its handler. Watermill passes only its own wrapper to the router's decorator,
-// so the decorator puts a request into the context of Subscribe, and each configured layer fills in its part.
+// configured is a subscriber wrapper that carries a handler's settings. The router's decorator
+// cannot access it directly, because Watermill wraps it first. The decorator therefore puts a
+// subscribeRequest into the context of Subscribe, and each configured layer fills in its part.
 type configured struct {
 	transport.Wrapper
 	describe func(*handlerSpec)
@@ -106,14 +114,18 @@ func isConfigured(s message.Subscriber) bool {
 	return ok
 }
 
-// subscribeRequest travels in the context of Subscribe, and in the message contexts that derive from it.
+// subscribeRequest collects the spec of a handler. It is stored in the context of Subscribe, and so
+// also in the message contexts that derive from it.
 type subscribeRequest struct {
 	spec handlerSpec
-	done atomic.Bool // spec is complete; a later Subscribe comes from a handler that uses its message's context
+	// done is set when spec is complete. A later Subscribe comes from a handler that uses its
+	// message's context, and must not change spec.
+	done atomic.Bool
 }
 
-// substitute replaces a request for one call. Its subscriber is used instead of the handler's, so that its messages
-// pass Watermill's decorator and get the handler's name and topics.
+// substitute replaces the subscribeRequest for one Subscribe call. The configured layer then calls
+// subscribe instead of the handler's subscriber. The resulting messages still pass through
+// Watermill's decorator, which adds the handler's name and topics to their contexts.
 type substitute struct {
 	subscribe func(context.Context, string) (<-chan *message.Message, error)
 	request   *subscribeRequest
@@ -138,7 +150,8 @@ func (c *configured) apply(spec *handlerSpec) {
 	spec.subscribers = append(slices.Clip(spec.subscribers), c)
 }
 
-// subscriber returns the application's subscriber without the configured layers, or nil if it is unknown.
+// subscriber returns the application's subscriber without the configured layers, or nil if it is
+// unknown.
 func (s handlerSpec) subscriber() message.Subscriber {
 	for _, layer := range s.subscribers {
 		if c, ok := layer.(*configured); ok && !isConfigured(c.Subscriber) {
@@ -148,8 +161,9 @@ func (s handlerSpec) subscriber() message.Subscriber {
 	return nil
 }
 
-// expose rebuilds Watermill's decorator around a configured subscriber, for a handler of the embedded router that has none.
-// If this version of Watermill does not allow that, it returns the decorator unchanged.
+// expose rebuilds Watermill's decorator with a configured layer inside it, for handlers of the
+// embedded router that have no such layer. If this version of Watermill does not allow that, expose
+// returns the decorator unchanged.
 func expose(decorated message.Subscriber) message.Subscriber {
 	if inner, transform := transport.Split(decorated); inner != nil && transform != nil && !isConfigured(inner) {
 		decorated, _ = message.MessageTransformSubscriberDecorator(transform)(configure(inner, func(*handlerSpec) {})) // never fails
@@ -157,7 +171,8 @@ func expose(decorated message.Subscriber) message.Subscriber {
 	return decorated
 }
 
-// identify completes the spec of a handler of the embedded router. It sends a probe message through Watermill's decorator.
+// identify finds the name and topics of a handler of the embedded router, by sending a probe
+// message through Watermill's decorator.
 func (s *subscription) identify() {
 	probe := func(ctx context.Context, _ string) (<-chan *message.Message, error) {
 		out := make(chan *message.Message, 1)
@@ -178,8 +193,8 @@ func (s *subscription) identify() {
 	}
 }
 
-// deferClose keeps Watermill from closing a publisher when its handler stops, because other handlers and the forwarder
-// may still use it. Run closes it at the end.
+// deferClose prevents Watermill from closing a publisher when its handler stops, because other
+// handlers and the forwarder may still use the publisher. Run closes it at shutdown.
 func (r *Router) deferClose(publisher message.Publisher) (message.Publisher, error) {
 	if _, none := publisher.(noPublisher); none || publisher == nil {
 		return nil, nil //nolint:nilnil // the handler has no publisher

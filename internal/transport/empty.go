@@ -5,15 +5,18 @@ import (
 	"time"
 )
 
-// EmptyCounter distinguishes a producer's empty messages, such as Kafka tombstones, from those that a closing AMQP channel yields.
-// A channel yields only a few, whereas a real message keeps being redelivered. It is safe for concurrent use.
+// EmptyCounter distinguishes empty messages sent by a producer, such as Kafka tombstones, from the
+// spurious empty messages of a closing AMQP channel. A closing channel yields only a few, whereas a
+// real message is redelivered repeatedly. EmptyCounter is safe for concurrent use.
 type EmptyCounter struct {
 	mu   sync.Mutex
 	n    int
 	last time.Time
 }
 
-// Sent counts an empty message of the named subscriber, and reports whether it must come from a producer.
+// Sent counts an empty message from the named subscriber. It reports whether the count is so high
+// that the message must come from a producer. The count resets after a minute without empty
+// messages.
 func (c *EmptyCounter) Sent(subscriber string) bool {
 	limit := 10
 	if subscriber == amqpName {

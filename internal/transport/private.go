@@ -10,7 +10,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/unwrap"
 )
 
-// This file reads unexported fields of Watermill's types. If a release renames them, the router logs a warning.
+// This file reads unexported fields of Watermill's types. If a release renames them, the router
+// logs a warning.
 
 const (
 	warnBatchLoss = "WARNING: the queue schema of watermill-sql v4 loses the rest of a batch when a handler runs into the AckDeadline, " +
@@ -20,7 +21,8 @@ const (
 	warnUnknownVersion = "WARNING: the settings of this subscriber version cannot be read. Upgrade watermill-inbox. Until then, "
 )
 
-// readPrivate adds warnings, and reports whether a nack does not requeue the message.
+// readPrivate reads the unexported settings of a watermill-amqp or watermill-sql subscriber, and
+// adds warnings about them to t. It reports whether a nack removes the message from its queue.
 func (t *Traits) readPrivate(subscriber message.Subscriber) (deadLetters bool) {
 	v, warning := reflect.Indirect(reflect.ValueOf(subscriber)), ""
 	switch path := v.Type().PkgPath(); {
@@ -47,7 +49,8 @@ func (t *Traits) readPrivate(subscriber message.Subscriber) (deadLetters bool) {
 	return deadLetters
 }
 
-// field follows a path of field names through pointers and interfaces. It returns the zero Value if a field is missing.
+// field follows a path of field names through pointers and interfaces. It returns the zero Value if
+// a field is missing.
 func field(v reflect.Value, path ...string) reflect.Value {
 	for _, name := range path {
 		if v.Kind() != reflect.Struct {
@@ -60,8 +63,9 @@ func field(v reflect.Value, path ...string) reflect.Value {
 	return v
 }
 
-// Split returns the subscriber and the transform of a message.MessageTransformSubscriberDecorator. A result is nil if it cannot be read.
-// Watermill's router hides each handler's subscriber in such a decorator.
+// Split returns the subscriber and the transform inside a
+// message.MessageTransformSubscriberDecorator. A result is nil if it cannot be read. Watermill's
+// router wraps each handler's subscriber in such a decorator.
 func Split(decorated message.Subscriber) (inner message.Subscriber, transform func(*message.Message)) {
 	inner, _ = unwrap.Field[message.Subscriber](decorated)
 	transform, _ = unwrap.Field[func(*message.Message)](decorated)

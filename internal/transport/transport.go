@@ -13,7 +13,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/telemetry"
 )
 
-// Ordering says whether a subscriber delivers messages in order.
+// Ordering describes whether a subscriber delivers messages in order.
 type Ordering string
 
 // An Ordered subscriber can still deliver several partitions concurrently.
@@ -25,17 +25,19 @@ const (
 
 // Traits describe a subscriber.
 type Traits struct {
-	// Name is the type of the subscriber inside all wrappers, as far as it is known. It is safe to log.
+	// Name is the type of the subscriber inside all wrappers, as far as it is known. It is safe to
+	// log.
 	Name           string
 	Ordering       Ordering
 	OrderingReason string
-	// MayOrder is set if the broker can keep an order that the subscriber does not reveal.
+	// MayOrder is set if the broker might deliver in order although Ordering is not Ordered.
 	MayOrder bool
 	// HoldLimit is how long a delivery may stay unacknowledged, or 0 if that is unknown.
 	HoldLimit time.Duration
 	// InFlight is the number of concurrent deliveries, or 0 if that is unknown.
 	InFlight int
-	// WrapsInFlight is set if InFlight is a setting of a wrapped subscriber, which [Parallel] cannot change.
+	// WrapsInFlight is set if InFlight is a setting of a wrapped subscriber, which [Parallel]
+	// cannot change.
 	WrapsInFlight bool
 	// Concurrent is set if the subscriber is known to deliver several messages at a time.
 	Concurrent bool
@@ -45,16 +47,19 @@ type Traits struct {
 	InProcess bool
 	// Inbox is set if the subscriber delivers the stored messages of an inbox.
 	Inbox bool
-	// DeadLetters is set if the subscriber is configured for the broker to dead-letter failed messages.
-	// WrapsDeadLetters is set for a wrapper around such a subscriber. The exchange may not exist, so a guess must not select it.
+	// DeadLetters is set if the subscriber is configured so that the broker dead-letters failed
+	// messages. WrapsDeadLetters is set instead if such a subscriber is inside a wrapper. They are
+	// separate because unwrapping is a guess, and a guess must not send messages to a dead-letter
+	// exchange that may not exist.
 	DeadLetters, WrapsDeadLetters bool
 	// TrustEmpty is set if every empty message comes from a producer. See [EmptyCounter].
 	TrustEmpty bool
 	// Redelivered reports whether the broker has delivered the message before.
 	Redelivered func(*message.Message) bool
-	// Requeue, if set, is a nack that never dead-letters the message.
+	// Requeue nacks a message without dead-lettering it. It is nil if the subscriber cannot do
+	// that.
 	Requeue func(*message.Message)
-	// Warnings are log messages about the subscriber's settings.
+	// Warnings are the log lines about the subscriber's settings.
 	Warnings []string
 }
 
@@ -68,12 +73,14 @@ const (
 )
 
 const (
-	longHold = 15 * time.Minute // RabbitMQ closes the channel of a delivery after 30 minutes
-	// TransactionHold is the hold limit of a subscriber that keeps a transaction open during a delivery.
+	longHold = 15 * time.Minute // RabbitMQ closes the channel if a delivery is unacked for 30 minutes
+	// TransactionHold is the hold limit of a subscriber that keeps a transaction open during a
+	// delivery.
 	TransactionHold = 5 * time.Second
 )
 
-// known has the traits of bare subscribers. Unordered includes those that lose their order when a message is nacked.
+// known holds the traits of unwrapped subscribers, by name. A subscriber counts as Unordered if a
+// nack breaks its order.
 var known = map[string]Traits{
 	"kafka.Subscriber":       {Ordering: Ordered, HoldLimit: longHold},
 	sqlName:                  {Ordering: Ordered, HoldLimit: TransactionHold, InFlight: 1, Serial: true},
@@ -88,8 +95,9 @@ var known = map[string]Traits{
 	inboxName:                {Ordering: Unordered, Inbox: true},
 }
 
-// Inspect returns the traits of a subscription to topic. subscribers are the known layers of its subscriber, outermost first.
-// attempts is the number of deliveries before which a broker's limit counts as dead-lettering.
+// Inspect returns the traits of a subscription to topic. subscribers are the known layers of its
+// subscriber, outermost first. A broker's delivery limit counts as dead-lettering if it is lower
+// than attempts.
 func Inspect(topic string, attempts int, subscribers ...message.Subscriber) Traits {
 	layers, subscriptions := foreignLayers(subscribers)
 	t := Traits{Ordering: Unknown, OrderingReason: "the subscriber is unknown", MayOrder: true}
@@ -126,7 +134,8 @@ func Inspect(topic string, attempts int, subscribers ...message.Subscriber) Trai
 	return t
 }
 
-// readMethods adds the results of the other optional methods, and the private settings.
+// readMethods fills in the traits that come from optional methods other than InOrder, and from
+// unexported settings.
 func (t *Traits) readMethods(layers []message.Subscriber, attempts int) {
 	t.Redelivered = IsMarkedRedelivered
 	if s, i := find[interface{ Redelivered(*message.Message) bool }](layers); i >= 0 {

@@ -20,7 +20,8 @@ func (w Wrapper) String() string { return telemetry.Component(w.Subscriber) }
 
 func (Wrapper) transparent() {}
 
-// Named stands in for a subscriber of which only Watermill's name is known.
+// Named returns a placeholder for a subscriber of which only the name is known. Only its String
+// method can be called.
 func Named(name string) message.Subscriber { return named{name: name} }
 
 type named struct {
@@ -30,7 +31,8 @@ type named struct {
 
 func (n named) String() string { return n.name }
 
-// foreignLayers unwraps subscribers and omits this library's wrappers. It also returns the argument of [Parallel], or 0.
+// foreignLayers returns all layers of the subscribers except this library's wrappers. It also
+// returns the number of subscriptions that [Parallel] opens, or 0 without Parallel.
 func foreignLayers(subscribers []message.Subscriber) (layers []message.Subscriber, subscriptions int) {
 	for _, s := range subscribers {
 		for _, layer := range unwrap.Layers(s, func(reflect.Type) bool { return true }) {
@@ -44,10 +46,12 @@ func foreignLayers(subscribers []message.Subscriber) (layers []message.Subscribe
 	return layers, subscriptions
 }
 
-// ForBatches returns a subscriber with enough messages in flight for batches of the given size, if s supports that.
+// ForBatches returns a subscriber with enough messages in flight for batches of the given size. It
+// returns s if s does not support that.
 func ForBatches(s message.Subscriber, size int) message.Subscriber {
 	if b, ok := s.(interface{ WithBatches(int) message.Subscriber }); ok && size > 0 {
-		// If an application's wrapper has the method by embedding, the result lacks that wrapper.
+		// An application's wrapper can inherit WithBatches by embedding. The result would then lack
+		// that wrapper, so it is not used.
 		if sized := b.WithBatches(size); packageOf(sized) == packageOf(s) {
 			return sized
 		}
@@ -59,7 +63,8 @@ func packageOf(s message.Subscriber) string {
 	return reflect.Indirect(reflect.ValueOf(s)).Type().PkgPath()
 }
 
-// Parallel returns a subscriber with n messages in flight. After an error, the result fails to subscribe.
+// Parallel returns a subscriber with n messages in flight. If it returns an error, Subscribe on the
+// returned subscriber fails with the same error.
 func Parallel(s message.Subscriber, n int) (_ message.Subscriber, err error) {
 	switch w, ok := s.(interface{ WithInFlight(int) message.Subscriber }); {
 	case n < 1:
@@ -79,7 +84,7 @@ type parallel struct {
 	err error
 }
 
-// Subscribe subscribes n times. If a subscription fails, it ends the others.
+// Subscribe subscribes n times. If one of those calls fails, it cancels the other subscriptions.
 func (p *parallel) Subscribe(ctx context.Context, topic string) (<-chan *message.Message, error) {
 	if p.err != nil {
 		return nil, p.err
@@ -104,7 +109,8 @@ func (p *parallel) Subscribe(ctx context.Context, topic string) (<-chan *message
 	return out, nil
 }
 
-// pump forwards messages until in is closed. After ctx is canceled it nacks them, because out may have no receiver.
+// pump forwards messages until in is closed. After ctx is canceled it nacks them, because out may
+// have no receiver.
 func pump(ctx context.Context, in <-chan *message.Message, out chan<- *message.Message) {
 	for msg := range in {
 		select {

@@ -13,12 +13,12 @@ var (
 	hostList = regexp.MustCompile(`^\w+://([^/?#]*@)?[^/?#@]*,[^/?#@]*([/?#]|$)`)
 )
 
-// redacted returns a broker's address without passwords.
+// redacted returns a broker URL with its passwords masked.
 func redacted(address string) string {
-	u, _ := url.Parse(address) // the configuration was checked
+	u, _ := url.Parse(address) // validate has checked the address
 	shown := u.Redacted()
-	// An @ outside the user info may end a password that the parser did not recognize: that of a
-	// second address, or one with an unescaped slash.
+	// An @ outside the user info may mark the end of a password that the parser did not recognize.
+	// That happens if the password belongs to a second URL or contains an unescaped slash.
 	if u.User = nil; strings.Contains(u.String(), "@") {
 		return u.Scheme + "://xxxxx" + shown[strings.LastIndex(shown, "@"):]
 	}

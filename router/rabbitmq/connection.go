@@ -16,43 +16,46 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 )
 
-// redialAfter is how long a failure to connect answers for everybody, so that many callers at once
-// do not each knock at a broker that is away. Connection.Reconnect of the configuration wins over it, up to
-// slowestRedial: until the next try every message fails that is to be published.
+// redialAfter is how long a failed dial's error is returned to all callers before the next dial.
+// This keeps concurrent callers from each dialing an unavailable broker.
+//
+// Connection.Reconnect can lengthen that delay up to about slowestRedial. The limit is low because
+// every publication fails until the next dial.
 const (
 	redialAfter   = 100 * time.Millisecond
 	slowestRedial = time.Second
 )
 
-// connection is one connection to the broker, opened when it is first needed and again when it was lost.
+// connection is a connection to the broker. It is opened on first use and reopened after it is
+// lost.
 type connection struct {
 	cfg    wmamqp.ConnectionConfig
 	logger watermill.LoggerAdapter
-	// writeTimeout bounds a write: a broker that blocks its publishers does not read, and the
-	// driver's writes heed no context.
+	// writeTimeout limits each write. A broker that blocks publishers stops reading, and the
+	// driver's writes cannot be canceled with a context.
 	writeTimeout time.Duration
-	dialing      context.Context // ends when nobody waits for a connection any more
+	dialing      context.Context // canceled by stopDialing during Close
 	stopDialing  context.CancelFunc
 
 	mu              sync.Mutex
 	conn            *amqp.Connection
-	wire            *wire // under conn
+	wire            *wire // the network connection of conn
 	attempt         *attempt
-	pauses          backoff.BackOff // between tries; used by one at a time
+	pauses          backoff.BackOff // backoff between dials; only one dial runs at a time
 	closed          bool
 	watchers        sync.WaitGroup
-	watched         chan struct{} // closed when it is known why conn was lost
-	lostOverMessage atomic.Int64  // how many connections were lost over a message that the driver cannot read
+	watched         chan struct{} // closed when watch has finished with conn
+	lostOverMessage atomic.Int64  // connections lost to a message that the driver cannot decode
 
 	blocked atomic.Bool
 }
 
-// attempt is one try to connect, which several callers may wait for.
+// attempt is a single dial. Several callers can wait for its result.
 type attempt struct {
 	done chan struct{}
 	conn *amqp.Connection
 	err  error
-	next time.Time // when the next try may follow a failure
+	next time.Time // after a failure, the earliest time for the next dial
 }
 
 func newConnection(cfg wmamqp.ConnectionConfig, writeTimeout time.Duration, logger watermill.LoggerAdapter) *connection {
@@ -69,7 +72,7 @@ func newConnection(cfg wmamqp.ConnectionConfig, writeTimeout time.Duration, logg
 	return c
 }
 
-// channel opens a channel, on a new connection if there is none. It does not try twice.
+// channel opens a channel, and connects first if necessary. It does not retry.
 func (c *connection) channel(ctx context.Context) (*amqp.Channel, error) {
 	conn, err := c.open(ctx)
 	if err != nil {
@@ -83,7 +86,8 @@ func (c *connection) channel(ctx context.Context) (*amqp.Channel, error) {
 	return channel, nil
 }
 
-// whyClosed gives the reason for which a channel was closed, once, from what its NotifyClose yields.
+// whyClosed returns the reason why a channel was closed, given the Go channel from its NotifyClose.
+// The reason can be received only once; later calls return amqp.ErrClosed.
 func whyClosed(closing <-chan *amqp.Error) error {
 	select {
 	case said := <-closing:
@@ -95,7 +99,7 @@ func whyClosed(closing <-chan *amqp.Error) error {
 	return amqp.ErrClosed
 }
 
-// open gives the connection, or waits for the one try to open it.
+// open returns the connection. If there is none, it waits for a dial that all callers share.
 func (c *connection) open(ctx context.Context) (*amqp.Connection, error) {
 	c.mu.Lock()
 	if c.closed {
@@ -121,7 +125,7 @@ func (c *connection) open(ctx context.Context) (*amqp.Connection, error) {
 	}
 }
 
-// over reports whether a try has ended and no longer answers.
+// over reports whether the dial has finished and its result should no longer be reused.
 func (a *attempt) over() bool {
 	select {
 	case <-a.done:
@@ -131,7 +135,7 @@ func (a *attempt) over() bool {
 	}
 }
 
-// dial connects and hands the result to everybody who waits.
+// dial connects and stores the result in a for all waiting callers.
 func (c *connection) dial(a *attempt) {
 	defer close(a.done)
 	var w *wire
@@ -153,7 +157,7 @@ func (c *connection) dial(a *attempt) {
 	}
 	c.conn, c.wire, a.conn = conn, w, conn
 	c.blocked.Store(false)
-	// Both channels are registered before anybody uses the connection.
+	// Register both listeners before any caller can use the connection.
 	blockings, closing := conn.NotifyBlocked(make(chan amqp.Blocking, 1)), conn.NotifyClose(make(chan *amqp.Error, 1))
 	watched := make(chan struct{})
 	c.watched = watched
@@ -165,9 +169,9 @@ func (c *connection) dial(a *attempt) {
 	c.logger.Info("Connected to RabbitMQ", watermill.LogFields{"broker": redacted(c.cfg.AmqpURI)})
 }
 
-// bound gives the broker writeTimeout to answer what heeds no context: opening a channel, declaring.
-// One that is frozen loses its connection, long before heartbeats tell. The function that it returns
-// ends the bound.
+// bound starts a timeout for driver calls that take no context, such as opening a channel or
+// declaring an exchange. If end is not called within writeTimeout, the network connection is
+// closed. This detects a frozen broker much sooner than heartbeats do.
 func (c *connection) bound() (end func()) {
 	w := c.current()
 	if w == nil {
@@ -176,15 +180,16 @@ func (c *connection) bound() (end func()) {
 	return c.cutAfter(w, c.writeTimeout)
 }
 
-// current gives the wire under the connection, or under the last one.
+// current returns the network connection that was opened last, or nil before the first.
 func (c *connection) current() *wire {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.wire
 }
 
-// cutAfter cuts the wire when the broker has not answered in time. A deadline would not do: each heartbeat of the broker
-// puts the driver's off, and one that hears nothing may go on to send them.
+// cutAfter closes w after d, unless stop is called first. A read deadline would not work: the
+// driver extends the deadline at each heartbeat, and a broker that has stopped reading can still
+// send heartbeats.
 func (c *connection) cutAfter(w *wire, d time.Duration) (stop func()) {
 	timer := time.AfterFunc(d, func() {
 		c.logger.Info("WARNING: RabbitMQ has not answered in time, so its connection is cut", watermill.LogFields{
@@ -195,11 +200,11 @@ func (c *connection) cutAfter(w *wire, d time.Duration) (stop func()) {
 	return func() { timer.Stop() }
 }
 
-// grace is what Close may take beyond its time-out.
+// grace is how long Close may take beyond its timeout.
 const grace = 500 * time.Millisecond
 
-// closeWithin cuts whatever wire there is once a Close has taken so long, and lets nobody connect any more. The function
-// that it returns ends the bound.
+// closeWithin starts the timeout for Close. If end is not called within d plus grace, dialing is
+// stopped and the network connection is closed.
 func (c *connection) closeWithin(d time.Duration) (end func()) {
 	timer := time.AfterFunc(d+grace, func() {
 		c.stopDialing()
@@ -213,10 +218,12 @@ func (c *connection) closeWithin(d time.Duration) (end func()) {
 	return func() { timer.Stop() }
 }
 
-// disconnectTimeout is how long the broker may take to answer the end of a connection: nothing is in flight any more.
+// disconnectTimeout is how long the broker may take to confirm that the connection is closed. It
+// can be short, because no messages are in flight by then.
 const disconnectTimeout = 2 * time.Second
 
-// disconnect ends a connection in good order, if the broker answers in time. One that blocks its publishers reads nothing.
+// disconnect closes a connection gracefully, or forcibly if the broker does not respond in time. A
+// blocked connection is closed forcibly without waiting, because the broker does not read from it.
 func (c *connection) disconnect(conn *amqp.Connection, w *wire) error {
 	if c.blocked.Load() {
 		_ = w.Close()
@@ -225,14 +232,14 @@ func (c *connection) disconnect(conn *amqp.Connection, w *wire) error {
 	return conn.Close()
 }
 
-// lost reports whether the last connection is.
+// lost reports whether the most recent connection was lost.
 func (c *connection) lost() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.conn != nil && c.conn.IsClosed()
 }
 
-// frame is the longest frame that the broker has agreed to, in bytes; 0 is any.
+// frame returns the maximum frame size negotiated with the broker, in bytes. 0 means no limit.
 func (c *connection) frame() int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -242,7 +249,8 @@ func (c *connection) frame() int {
 	return c.conn.Config.FrameSize
 }
 
-// watch follows a connection to its end.
+// watch tracks and logs the broker's resource alarms until the connection ends, and then logs an
+// unexpected loss.
 func (c *connection) watch(blockings <-chan amqp.Blocking, closing <-chan *amqp.Error) {
 	for b := range blockings {
 		c.blocked.Store(b.Active)
@@ -261,7 +269,7 @@ func (c *connection) watch(blockings <-chan amqp.Blocking, closing <-chan *amqp.
 		c.mu.Lock()
 		closed := c.closed
 		c.mu.Unlock()
-		if closed { // one that does not answer is cut
+		if closed { // expected: Close cuts an unresponsive connection
 			return
 		}
 		c.logger.Error("The connection to RabbitMQ is lost; it is opened again when it is needed", err,
@@ -269,8 +277,11 @@ func (c *connection) watch(blockings <-chan amqp.Blocking, closing <-chan *amqp.
 	}
 }
 
-// config is the driver's, with a bound on every write. Until greeted is called stopDialing ends the
-// connection: the driver waits on for a broker that takes a connection and says nothing.
+// config returns the driver's configuration, with a timeout on every write. Its Dial function
+// stores the network connection in *under.
+//
+// Until greeted is called, stopDialing closes that connection. Otherwise the driver would keep
+// waiting for a broker that accepts the connection but never sends the AMQP handshake.
 func (c *connection) config(under **wire) (cfg amqp.Config, greeted func()) {
 	if c.cfg.AmqpConfig != nil {
 		cfg = *c.cfg.AmqpConfig
@@ -278,7 +289,8 @@ func (c *connection) config(under **wire) (cfg amqp.Config, greeted func()) {
 	if cfg.TLSClientConfig == nil {
 		cfg.TLSClientConfig = c.cfg.TLSConfig
 	}
-	cfg.TLSClientConfig = cfg.TLSClientConfig.Clone() // the driver writes into both, and others may use them
+	// The driver modifies the TLS configuration and the properties, which other code may share.
+	cfg.TLSClientConfig = cfg.TLSClientConfig.Clone()
 	cfg.Properties = maps.Clone(cfg.Properties)
 	dial := c.dialTCP
 	if cfg.Dial != nil {
@@ -297,7 +309,8 @@ func (c *connection) config(under **wire) (cfg amqp.Config, greeted func()) {
 	return cfg, func() { stop() }
 }
 
-// interruptible makes an application's own Dial return at stopDialing, of which it knows nothing.
+// interruptible wraps an application's Dial function, which takes no context, so that it returns
+// when stopDialing is called.
 func (c *connection) interruptible(dial func(network, address string) (net.Conn, error)) func(network, address string) (net.Conn, error) {
 	return func(network, address string) (net.Conn, error) {
 		var conn net.Conn
@@ -321,7 +334,7 @@ func (c *connection) interruptible(dial func(network, address string) (net.Conn,
 	}
 }
 
-// dialTCP dials as the driver does by itself, until stopDialing.
+// dialTCP dials like the driver's default dialer, but stopDialing can cancel it.
 func (c *connection) dialTCP(network, address string) (net.Conn, error) {
 	timeout := c.writeTimeout
 	if u, err := amqp.ParseURI(c.cfg.AmqpURI); err == nil && u.ConnectionTimeout > 0 {
@@ -331,10 +344,10 @@ func (c *connection) dialTCP(network, address string) (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	return conn, conn.SetDeadline(time.Now().Add(timeout)) // of the greeting; the driver clears it
+	return conn, conn.SetDeadline(time.Now().Add(timeout)) // for the handshake; the driver clears it
 }
 
-// close ends the connection. It is idempotent, and waits for what watches it.
+// close closes the connection and waits for its goroutines. It is idempotent.
 func (c *connection) close() {
 	c.mu.Lock()
 	c.closed = true
@@ -343,7 +356,8 @@ func (c *connection) close() {
 	c.mu.Unlock()
 	c.stopDialing()
 	if conn != nil {
-		if err := c.disconnect(conn, w); err != nil { // everything was confirmed, or is unknown anyway
+		// The error is harmless: each message was already confirmed or reported as failed.
+		if err := c.disconnect(conn, w); err != nil {
 			c.logger.Debug("The connection to RabbitMQ was not closed in good order", watermill.LogFields{"reason": err.Error()})
 		}
 	}

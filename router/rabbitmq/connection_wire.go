@@ -6,8 +6,9 @@ import (
 	"time"
 )
 
-// wire is the network connection under the driver's. It fails a write that takes too long, and can hold writes back, to
-// send many small ones as one: each costs both ends more than the message in it.
+// wire is the network connection that the driver uses. It adds a write timeout. It can also buffer
+// small writes and send them together, because the overhead of a write exceeds the cost of a small
+// message, for both client and broker.
 type wire struct {
 	net.Conn
 	timeout time.Duration
@@ -17,10 +18,10 @@ type wire struct {
 	held    []byte
 }
 
-// maxHeld is how many bytes are held back at most.
+// maxHeld is the number of buffered bytes at which the buffer is flushed.
 const maxHeld = 32 << 10
 
-// Write is the driver's.
+// Write sends p, or buffers it while a hold is active. The driver calls it.
 func (w *wire) Write(p []byte) (int, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -34,8 +35,8 @@ func (w *wire) Write(p []byte) (int, error) {
 	return len(p), w.flush()
 }
 
-// hold holds writes back, everybody's, until the function that it returns is called. Nothing may be waited for
-// meanwhile.
+// hold buffers the writes of all goroutines until send is called. The caller must not wait for the
+// broker in between, because the request may still be in the buffer.
 func (w *wire) hold() (send func()) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -45,7 +46,7 @@ func (w *wire) hold() (send func()) {
 		defer w.mu.Unlock()
 		w.holders--
 		if w.flush() != nil {
-			_ = w.Close() // the driver has been told that it was sent; it learns it so
+			_ = w.Close() // Write reported success, so this is how the driver sees the failure
 		}
 	}
 }

@@ -7,46 +7,53 @@ import (
 	"slices"
 )
 
-// Errors of use.
+// Usage errors.
 var (
 	// ErrClosed is returned by a publisher or subscriber that was closed.
 	ErrClosed = errors.New("rabbitmq: closed")
 )
 
-// Errors of messages that the broker will never take as they are. They are outboxstore.ErrRejected, except where the exchange
-// cannot be declared: that is an outboxstore.ErrBusy, because another message would fail the same way.
+// Errors for a message that the broker cannot accept. The publisher wraps them in
+// [outboxstore.ErrRejected]. The exception is an exchange that cannot be declared: that error wraps
+// [outboxstore.ErrBusy], because every message for the exchange would fail in the same way.
 var (
 	// ErrUnroutable is returned when no queue is bound for a message's exchange and routing key.
 	ErrUnroutable = errors.New("rabbitmq: no queue takes the message")
-	// ErrRefused is returned when the broker closed the channel because of the message: its exchange
-	// does not exist, cannot be declared or may not be written to, or the message is larger than the broker allows.
+	// ErrRefused is returned when the broker closed the channel because of the message. Either the
+	// message exceeds the broker's size limit, or its exchange does not exist, cannot be declared
+	// or is not writable by the user.
 	ErrRefused = errors.New("rabbitmq: the broker has refused this")
-	// ErrInvalid is returned for a message that cannot be written in AMQP.
+	// ErrInvalid is returned for a message that cannot be encoded in AMQP.
 	ErrInvalid = errors.New("rabbitmq: the message cannot be written in AMQP")
 )
 
-// Errors that are not the message's fault. They are outboxstore.ErrUnavailable. Whether the broker
-// has the message is unknown, except for ErrBlocked.
+// Errors for a broker outage. The publisher wraps them in [outboxstore.ErrUnavailable]. After
+// ErrBlocked, the message was not sent. After the other errors, the broker may or may not have
+// received it.
 var (
-	// ErrBlocked is returned while the broker takes no publications because it is short of memory
-	// or disk.
+	// ErrBlocked is returned while the broker blocks publishers because it is low on memory or disk
+	// space.
 	ErrBlocked = errors.New("rabbitmq: the broker has blocked its publishers, it is short of memory or disk")
-	// ErrUnconfirmed is returned when the broker has not answered within ConfirmTimeout, or the
-	// message's context has ended before.
+	// ErrUnconfirmed is returned when ConfirmTimeout expires, or the message's context is canceled,
+	// before the broker confirms the message.
 	ErrUnconfirmed = errors.New("rabbitmq: the broker has not confirmed the message")
-	// ErrConnection is returned when there is no connection, or it was lost.
+	// ErrConnection is returned when the connection or channel cannot be opened or was lost. It is
+	// not wrapped in ErrUnavailable if the broker closed the connection with an error while only
+	// this message was in flight, because the message may be the cause.
 	ErrConnection = errors.New("rabbitmq: no connection to the broker")
 )
 
-// ErrNacked is returned when the broker could not store a message: a queue is full and rejects publications, say. It is an
-// outboxstore.ErrBusy: neither the message nor the broker is at fault.
+// ErrNacked is returned when the broker could not store a message, for example because a queue is
+// full and rejects new messages. The publisher wraps it in [outboxstore.ErrBusy], because it is
+// neither a problem with the message nor a broker outage.
 var ErrNacked = errors.New("rabbitmq: the broker refused the message for now")
 
-// PublishError is the error of a [Publisher.Publish] of several messages of which some failed: their
-// indexes, and why. The others are published.
+// PublishError is returned by [Publisher.Publish] when a call with several messages has at least
+// one failure. It maps the index of each failed message to its error. All other messages were
+// published.
 type PublishError map[int]error
 
-// Error names the first of them.
+// Error returns the number of failed messages and the error with the lowest index.
 func (e PublishError) Error() string {
 	if len(e) == 0 {
 		return "rabbitmq: a publish error without messages"
@@ -55,5 +62,5 @@ func (e PublishError) Error() string {
 	return fmt.Sprintf("rabbitmq: %d messages failed, number %d first: %v", len(e), first, e[first])
 }
 
-// Unwrap gives the errors in no particular order.
+// Unwrap returns the errors in no particular order.
 func (e PublishError) Unwrap() []error { return slices.Collect(maps.Values(e)) }

@@ -8,7 +8,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/router/rabbitmq"
 )
 
-// A message of a producer that knows nothing of Watermill has an id, and its headers and properties are metadata.
+// This message comes from a producer that does not use Watermill. Its message-id property becomes
+// the UUID, and its headers and other properties become metadata.
 func ExampleMarshaler() {
 	msg, err := rabbitmq.Marshaler{}.Unmarshal(amqp.Delivery{
 		MessageId: "order-1", ContentType: "application/json", Headers: amqp.Table{"cents": int32(100)}, Body: []byte(`{}`),

@@ -12,18 +12,21 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 )
 
-// Marshaler makes Watermill messages of AMQP ones, and the other way round. No message that a broker
-// yields is an error: headers of every type become metadata, and so do the properties, under the
-// names that this package lists. It is the marshaler of this package's publisher and subscriber
-// unless the configuration has one of its own, and may be used with watermill-amqp.
+// Marshaler converts between Watermill messages and AMQP messages. It is the default marshaler of
+// this package's publisher and subscriber, and also works with watermill-amqp.
 //
-// A message's id is the header that Watermill's own marshaler writes, else the message-id property,
-// else none. Outgoing messages carry both.
+// Unmarshaling never fails. Headers of every type become metadata. Properties also become metadata,
+// under keys such as [MetadataContentType].
+//
+// The ID of an incoming message comes from the header named by UUIDHeader, or else from the
+// message-id property. If both are missing, the ID is empty. Outgoing messages carry the ID in that
+// header, and also in the property unless [MetadataMessageID] is set or the ID exceeds 255 bytes.
 type Marshaler struct {
-	// Transient sends messages that need not outlive a restart of the broker. Default: persistent.
+	// Transient publishes non-persistent messages, which can be lost when the broker restarts. By
+	// default messages are persistent.
 	Transient bool
-	// UUIDHeader names the header with the message's id. Default: watermill-amqp's
-	// "_watermill_message_uuid".
+	// UUIDHeader is the name of the header that holds the message ID. Defaults to
+	// "_watermill_message_uuid", as in watermill-amqp.
 	UUIDHeader string
 }
 
@@ -38,21 +41,24 @@ func (m Marshaler) uuidHeader() string {
 
 const reserved = "amqp."
 
-// maxHeaders bounds the metadata, in bytes: headers and properties of a message must fit into one
-// frame, of which RabbitMQ allows 128 KiB, and the broker ends the connection over a larger one.
+// maxHeaders is the size limit for metadata, in bytes. The headers and properties of a message must
+// fit in one frame. RabbitMQ allows frames of 128 KiB, and closes the connection if it receives a
+// larger frame.
 const maxHeaders = 124 << 10
 
-// maxTexts is more than a frame takes besides the headers: all properties at their longest.
+// maxTexts is an upper limit on the rest of a header frame: all properties at their maximum length.
 const maxTexts = 4 << 10
 
-// maxKeys bounds the number of headers: the driver ends the connection over a message that has more.
+// maxKeys is the maximum number of headers. The driver closes the connection if it receives a
+// message with more.
 const maxKeys = 8192
 
-// headerOverhead is what a header takes besides its name and value: the lengths of both, and the type.
+// headerOverhead is the size of a header's type tag and two length prefixes, in bytes.
 const headerOverhead = 6
 
-// Marshal writes a message. Metadata becomes headers, except for what stands for a property. The
-// error is an [ErrInvalid] that names what AMQP cannot have.
+// Marshal converts msg to an AMQP message. Metadata becomes headers, except for the keys that
+// represent properties. If the message cannot be encoded in AMQP, the error wraps [ErrInvalid] and
+// names the cause.
 func (m Marshaler) Marshal(msg *message.Message) (amqp.Publishing, error) {
 	p := amqp.Publishing{Body: msg.Payload, Headers: make(amqp.Table, len(msg.Metadata)+1), DeliveryMode: amqp.Persistent}
 	if m.Transient {
@@ -61,8 +67,9 @@ func (m Marshaler) Marshal(msg *message.Message) (amqp.Publishing, error) {
 	for key, value := range msg.Metadata {
 		switch {
 		case key == MetadataExpiration && msg.Metadata[middleware.ReasonForPoisonedKey] != "":
-			// Watermill's poison queue sends the message on as it came. A dead letter that expires is lost;
-			// RabbitMQ takes the property off its own as well.
+			// Omit the expiration, which Watermill's poison queue copies from the original message.
+			// A dead letter that expires is lost. RabbitMQ also removes this property when it
+			// dead-letters a message.
 		case strings.HasPrefix(key, reserved):
 			if err := property(&p, key, value); err != nil {
 				return amqp.Publishing{}, err
@@ -75,7 +82,7 @@ func (m Marshaler) Marshal(msg *message.Message) (amqp.Publishing, error) {
 		}
 	}
 	for key, from := range substitutes {
-		// What a substitute says is on its own key as well, so one that does not fit is left there.
+		// Ignore a fallback value that is invalid as a property. It is still sent as a header.
 		if value := msg.Metadata[from]; value != "" && msg.Metadata[key] == "" {
 			_ = property(&p, key, value)
 		}
@@ -90,7 +97,8 @@ func (m Marshaler) Marshal(msg *message.Message) (amqp.Publishing, error) {
 	return p, nil
 }
 
-// headersFit refuses headers over which the driver or the broker would end the connection.
+// headersFit returns an error for headers that would make the driver or the broker close the
+// connection.
 func headersFit(headers amqp.Table) error {
 	for key := range headers {
 		if len(key) > maxShort {
@@ -117,16 +125,16 @@ func headersSize(headers amqp.Table) (size int) {
 	return size
 }
 
-// frameOfHeaders is how long the frame is in which the properties and headers of a message are sent.
+// frameOfHeaders returns the size of the frame that carries a message's properties and headers.
 func frameOfHeaders(p amqp.Publishing) int {
-	size := 8 + 14 + 4 + 10 // the frame, what it begins with, the length of the headers, the properties of fixed length
+	size := 8 + 14 + 4 + 10 // framing, content header, table length, fixed-size properties
 	for _, value := range texts(&p) {
 		size += 1 + len(*value)
 	}
 	return size + headersSize(p.Headers)
 }
 
-// fits is headersFit and the same of the properties, for a message that a marshaler of the application's has written.
+// fits checks the properties and headers from a custom marshaler against the AMQP limits.
 func fits(p amqp.Publishing) error {
 	for key, value := range texts(&p) {
 		if len(*value) > maxShort {
@@ -136,7 +144,7 @@ func fits(p amqp.Publishing) error {
 	return headersFit(p.Headers)
 }
 
-// Unmarshal reads a message. It never fails.
+// Unmarshal converts an AMQP delivery to a Watermill message. It never fails.
 func (m Marshaler) Unmarshal(d amqp.Delivery) (*message.Message, error) {
 	metadata := make(message.Metadata, len(d.Headers)+4)
 	id := ""

@@ -6,9 +6,11 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 )
 
-// marshalerOf is the configured marshaler. Those of watermill-amqp fail on every header that is not text, such as the one
-// in which a quorum queue counts deliveries; so this package reads in their place. It also writes for the default one, with
-// its settings, unless that has a hook.
+// marshalerOf returns the marshaler to use for cfg. A custom marshaler is returned unchanged.
+//
+// The marshalers of watermill-amqp fail on any header that is not a string, such as the delivery
+// count of a quorum queue, so [Marshaler] unmarshals in their place. It also marshals in place of
+// DefaultMarshaler, with the same settings, unless PostprocessPublishing is set.
 func marshalerOf(cfg wmamqp.Config) wmamqp.Marshaler {
 	switch m := cfg.Marshaler.(type) {
 	case nil:
@@ -36,21 +38,23 @@ func marshalerOf(cfg wmamqp.Config) wmamqp.Marshaler {
 	return cfg.Marshaler
 }
 
-// tolerant writes as a marshaler of watermill-amqp does, and reads every message.
+// tolerant marshals with a watermill-amqp marshaler and unmarshals with [Marshaler].
 type tolerant struct {
 	wmamqp.Marshaler
 	reader     Marshaler
-	correlated bool // the id is the correlation-id
+	correlated bool // the message ID is in the correlation-id property
 }
 
-// fromBroker are the names under which Unmarshal finds properties. The marshalers inside know only headers.
+// fromBroker holds the metadata keys under which Unmarshal stores properties. The watermill-amqp
+// marshalers would send them as ordinary headers.
 var fromBroker = map[string]bool{
 	MetadataMessageID: true, MetadataCorrelationID: true, MetadataContentType: true, MetadataContentEncoding: true, MetadataType: true,
 	MetadataAppID: true, MetadataReplyTo: true, MetadataExpiration: true, MetadataPriority: true, MetadataTimestamp: true,
 	MetadataRedelivered: true, MetadataExchange: true, MetadataRoutingKey: true, MetadataUserID: true,
 }
 
-// Marshal leaves out what Unmarshal has read of a message's way here.
+// Marshal calls the wrapped marshaler. It then removes the headers that came from the properties or
+// the broker's headers of an earlier delivery.
 func (t tolerant) Marshal(msg *message.Message) (amqp.Publishing, error) {
 	p, err := t.Marshaler.Marshal(msg)
 	for name := range p.Headers {

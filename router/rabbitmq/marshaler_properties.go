@@ -12,22 +12,24 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
-// Metadata under which a message carries its AMQP properties, each only when it is set. Names that
-// begin with "amqp." are taken: what came in under them as a property goes out as the property.
+// Metadata keys for AMQP properties. An incoming message has a key only if the property is set. On
+// an outgoing message, these keys are sent as properties, not as headers. The prefix "amqp." is
+// reserved.
 const (
-	// MetadataMessageID is the message-id property, where it is not the message's UUID.
+	// MetadataMessageID is the message-id property. It is set only if that differs from the
+	// message's UUID.
 	MetadataMessageID = "amqp.message-id"
 	// MetadataCorrelationID is the correlation-id property.
 	MetadataCorrelationID = "amqp.correlation-id"
-	// MetadataContentType is the content-type property. Outgoing messages without it get the content
-	// type of their outbox envelope.
+	// MetadataContentType is the content-type property. For outgoing messages, it defaults to the
+	// content type of the outbox envelope.
 	MetadataContentType = "amqp.content-type"
 	// MetadataContentEncoding is the content-encoding property.
 	MetadataContentEncoding = "amqp.content-encoding"
-	// MetadataType is the type property. Outgoing messages without it get the name that Watermill's
-	// cqrs component gives a message.
+	// MetadataType is the type property. For outgoing messages, it defaults to the event or command
+	// name that Watermill's cqrs component sets.
 	MetadataType = "amqp.type"
-	// MetadataAppID is the app-id property. Outgoing messages without it get the source of their
+	// MetadataAppID is the app-id property. For outgoing messages, it defaults to the source of the
 	// outbox envelope.
 	MetadataAppID = "amqp.app-id"
 	// MetadataReplyTo is the reply-to property.
@@ -36,27 +38,27 @@ const (
 	MetadataExpiration = "amqp.expiration"
 	// MetadataPriority is the priority property, 0 to 255.
 	MetadataPriority = "amqp.priority"
-	// MetadataTimestamp is the timestamp property, as time.RFC3339 in UTC; AMQP has whole seconds. One
-	// after the year 9999 is the number of its seconds.
-	// Outgoing messages without it get the time of occurrence of their outbox envelope.
+	// MetadataTimestamp is the timestamp property, in RFC 3339 format and UTC. AMQP timestamps have
+	// whole seconds. A time after the year 9999 is written as Unix seconds. For outgoing messages,
+	// it defaults to the occurrence time of the outbox envelope.
 	MetadataTimestamp = "amqp.timestamp"
 )
 
-// Metadata that the broker has written about a delivery. It does not go out.
+// Metadata keys that describe an incoming delivery. They are omitted when a message is published.
 const (
 	// MetadataRedelivered is "true" when the broker has delivered the message before.
 	MetadataRedelivered = "amqp.redelivered"
 	// MetadataExchange is the exchange that the message was published to.
 	MetadataExchange = "amqp.exchange"
-	// MetadataRoutingKey is the routing key that it was published with.
+	// MetadataRoutingKey is the routing key that the message was published with.
 	MetadataRoutingKey = "amqp.routing-key"
-	// MetadataUserID is the user-id property. The broker checks it against the connection, so it
-	// would refuse the next one.
+	// MetadataUserID is the user-id property. It is not republished, because the broker rejects a
+	// user-id that differs from the user of the connection.
 	MetadataUserID = "amqp.user-id"
 )
 
-// brokersHeaders are headers that tell a message's way through the broker. Sent on they would tell
-// another message's.
+// brokersHeaders are the headers that record a message's delivery history. They are not
+// republished, because that history does not apply to the new message.
 var brokersHeaders = map[string]bool{
 	"x-death": true, "x-delivery-count": true, "x-acquired-count": true,
 	"x-first-death-exchange": true, "x-first-death-queue": true, "x-first-death-reason": true,
@@ -64,23 +66,24 @@ var brokersHeaders = map[string]bool{
 	transport.RedeliveredKey: true,
 }
 
-// copies are headers with further routing keys.
+// copies are the headers that RabbitMQ interprets as additional routing keys.
 var copies = map[string]bool{"CC": true, "BCC": true}
 
-// metadataName is where Watermill's cqrs marshalers write the name of an event or command.
+// metadataName is the key under which Watermill's cqrs marshalers store the name of an event or
+// command.
 const metadataName = "name"
 
-// substitutes are the keys from which a property is taken that has none of its own.
+// substitutes maps the metadata key of a property to the fallback key that is used if it is unset.
 var substitutes = map[string]string{
 	MetadataContentType: outboxstore.MetadataContentType, MetadataAppID: outboxstore.MetadataSource,
 	MetadataTimestamp: outboxstore.MetadataOccurredAt, MetadataType: metadataName,
 }
 
-// Redelivered reports whether the broker says that it has delivered the message before, as far as
-// [Marshaler] has read it.
+// Redelivered reports whether the broker has delivered the message before. It reads
+// [MetadataRedelivered], so it works only for messages that [Marshaler] has unmarshaled.
 func Redelivered(msg *message.Message) bool { return msg.Metadata[MetadataRedelivered] == "true" }
 
-// texts are the properties that are text, by their metadata.
+// texts returns pointers to the string properties of p, by metadata key.
 func texts(p *amqp.Publishing) map[string]*string {
 	return map[string]*string{
 		MetadataMessageID: &p.MessageId, MetadataCorrelationID: &p.CorrelationId, MetadataContentType: &p.ContentType,
@@ -89,13 +92,13 @@ func texts(p *amqp.Publishing) map[string]*string {
 	}
 }
 
-// maxExpiration is the longest time that RabbitMQ lets a message live, in milliseconds: ten years.
+// maxExpiration is the longest message TTL that RabbitMQ allows: ten years, in milliseconds.
 const maxExpiration = 10 * 365 * 24 * 3600 * 1000
 
-// maxShort is the greatest length of a short string in AMQP: a property, a header's name.
+// maxShort is the maximum length of an AMQP short string, such as a property or a header name.
 const maxShort = 255
 
-// property sets the property that a metadata key stands for.
+// property sets the property of p that the metadata key represents.
 func property(p *amqp.Publishing, key, value string) error {
 	if text, ok := texts(p)[key]; ok {
 		value = asSent(value)
@@ -126,5 +129,5 @@ func property(p *amqp.Publishing, key, value string) error {
 		}
 		p.Timestamp = at
 	}
-	return nil // what the broker wrote stays behind
+	return nil // other "amqp." keys, such as MetadataExchange, are not published
 }

@@ -15,10 +15,12 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 )
 
-// text writes a header's value of any AMQP type as text that says the same. Text stays as it is, a
-// number is decimal, a time is RFC 3339, a boolean is true or false, nothing is empty. A table is a
-// JSON object and an array a JSON array, of values written in the same way. Bytes that are no text
-// are "base64:" and their base64.
+// text converts a header value of any AMQP type to a string:
+//
+//   - A string is unchanged, and a void value is empty.
+//   - A number is decimal, a time is RFC 3339, and a boolean is "true" or "false".
+//   - A table is a JSON object, and an array is a JSON array.
+//   - Bytes that are not valid text are base64-encoded and prefixed with "base64:".
 func text(value any) string {
 	switch v := value.(type) {
 	case nil:
@@ -39,7 +41,7 @@ func text(value any) string {
 		return instant(v, time.RFC3339Nano)
 	case amqp.Table, []any:
 		written, err := json.Marshal(plain(v))
-		if err != nil { // plain leaves nothing that JSON lacks
+		if err != nil { // unexpected: plain returns only values that JSON can encode
 			return readable(fmt.Sprint(v))
 		}
 		return readable(string(written))
@@ -48,7 +50,7 @@ func text(value any) string {
 	}
 }
 
-// plain is a value as JSON can have it.
+// plain converts a header value to a value that JSON can encode.
 func plain(value any) any {
 	switch v := value.(type) {
 	case nil, bool, int, int8, int16, int32, int64, uint8, uint16, uint32, uint64:
@@ -74,7 +76,7 @@ func plain(value any) any {
 	}
 }
 
-// number is a floating-point number, or its text where JSON has none.
+// number returns original, or a string for NaN and infinity, which JSON cannot encode.
 func number(v float64, original any) any {
 	if math.IsNaN(v) || math.IsInf(v, 0) {
 		return text(v)
@@ -82,14 +84,14 @@ func number(v float64, original any) any {
 	return original
 }
 
-// decimal writes value / 10^scale with every digit.
+// decimal formats Value / 10^Scale without losing digits.
 func decimal(d amqp.Decimal) string {
 	unscaled := big.NewInt(int64(d.Value))
 	return new(big.Rat).SetFrac(unscaled, new(big.Int).Exp(big.NewInt(10), big.NewInt(int64(d.Scale)), nil)).FloatString(int(d.Scale))
 }
 
-// instant is a time in RFC 3339, or the seconds since 1970 where that has no year for it: senders that
-// take milliseconds for seconds are many.
+// instant formats a time with layout. A year outside the RFC 3339 range is formatted as Unix
+// seconds instead. Such years are common, because many producers send milliseconds as seconds.
 func instant(at time.Time, layout string) string {
 	if year := at.UTC().Year(); year < 0 || year > 9999 {
 		return strconv.FormatInt(at.Unix(), 10)
@@ -97,7 +99,7 @@ func instant(at time.Time, layout string) string {
 	return at.UTC().Format(layout)
 }
 
-// parseInstant reads what instant has written.
+// parseInstant parses the output of instant.
 func parseInstant(text string) (time.Time, error) {
 	if seconds, err := strconv.ParseInt(text, 10, 64); err == nil {
 		return time.Unix(seconds, 0).UTC(), nil
@@ -105,7 +107,7 @@ func parseInstant(text string) (time.Time, error) {
 	return time.Parse(time.RFC3339Nano, text)
 }
 
-// asSent is what readable was given.
+// asSent reverses readable.
 func asSent(text string) string {
 	if encoded, ok := strings.CutPrefix(text, base64Prefix); ok {
 		if raw, err := base64.StdEncoding.DecodeString(encoded); err == nil && readable(string(raw)) == text {
@@ -117,7 +119,8 @@ func asSent(text string) string {
 
 const base64Prefix = "base64:"
 
-// readable is text that every database can keep.
+// readable returns s if every database can store it as text. Otherwise it returns s in base64,
+// prefixed with base64Prefix.
 func readable(s string) string {
 	if inbox.TextFault(s, math.MaxInt) == "" {
 		return s
@@ -125,8 +128,9 @@ func readable(s string) string {
 	return base64Prefix + base64.StdEncoding.EncodeToString([]byte(s))
 }
 
-// key is a header's name as metadata can have it. Names that would mean something else on the way out
-// get a prefix: those of properties, and those of copies, which the broker has sent already.
+// key converts a header name to a metadata key. It adds the prefix "header." to names that would
+// have a special meaning if the message were republished. Those are the names that start with
+// "amqp.", and CC and BCC, whose copies the broker has already routed.
 func key(name string) string {
 	if name = strings.ReplaceAll(strings.ToValidUTF8(name, "?"), "\x00", "?"); strings.HasPrefix(name, reserved) || copies[name] {
 		return "header." + name

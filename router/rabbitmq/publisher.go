@@ -12,32 +12,39 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
-// Publisher publishes messages and returns when the broker has confirmed them. It connects when it
-// is first used, and again when the connection was lost. It is safe for concurrent use: messages of
-// all callers are in flight together, so many callers, or many messages in a call, are many times as
-// fast as one.
+// Publisher publishes messages to RabbitMQ and waits for the broker to confirm them. It connects on
+// first use and reconnects after the connection is lost.
 //
-// An error is an outboxstore.ErrRejected when the broker refuses the message as it is, an outboxstore.ErrBusy when its destination takes
-// nothing for now, and an outboxstore.ErrUnavailable when the broker does not: see the errors of this package.
+// Publisher is safe for concurrent use. The messages of all callers are in flight together, so
+// concurrent calls, or calls with many messages, have much higher throughput than publishing one
+// message at a time.
+//
+// Errors are classified for the outbox forwarder:
+//
+//   - [outboxstore.ErrRejected]: the message itself cannot be accepted.
+//   - [outboxstore.ErrBusy]: the message's destination is temporarily not accepting messages.
+//   - [outboxstore.ErrUnavailable]: the broker is unreachable or is not accepting any messages.
+//
+// This package's error variables identify the specific cause.
 type Publisher struct {
 	cfg        PublisherConfig
 	logger     watermill.LoggerAdapter
 	connection *connection
-	places     *semaphore.Weighted // one for each message in flight
-	exclusive  sync.RWMutex        // held for writing while a suspect is in flight, see admit
+	places     *semaphore.Weighted // one slot per message in flight
+	exclusive  sync.RWMutex        // write-locked while a suspect is in flight; see admit
 	opening    chan struct{}       // held by the caller that opens the channel
 
 	mu       sync.Mutex
 	channel  *confirmChannel
-	declared map[string]bool    // exchanges, on the channel's connection
-	unknown  map[string]unknown // exchanges whose type the broker does not know
-	suspects map[returnKey]bool // messages of which one has made the broker close a channel
+	declared map[string]bool    // exchanges declared since the channel was opened
+	unknown  map[string]unknown // exchanges whose type the broker does not support
+	suspects map[returnKey]bool // messages that may have caused a channel to close
 	closed   bool
 	inFlight sync.WaitGroup
 }
 
-// NewPublisher makes a publisher. It opens nothing; every fault of the configuration is reported at
-// once. A nil logger logs nothing.
+// NewPublisher returns a publisher. It does not connect to the broker. If the configuration is
+// invalid, the error lists every problem. A nil logger disables logging.
 func NewPublisher(cfg PublisherConfig, logger watermill.LoggerAdapter) (*Publisher, error) {
 	cfg.setDefaults()
 	if err := cfg.validate(); err != nil {
@@ -53,9 +60,11 @@ func NewPublisher(cfg PublisherConfig, logger watermill.LoggerAdapter) (*Publish
 	}, nil
 }
 
-// Publish publishes messages to the exchange, and with the routing key, that the configuration has
-// for the topic. It returns when each of them is confirmed or has failed, or when its context has
-// ended. The error of several messages is a [PublishError], unless all is well.
+// Publish publishes messages to the exchange and routing key that the configuration generates for
+// topic. It returns when every message is confirmed or has failed. A message fails if its context
+// is canceled before the confirmation.
+//
+// If a call with several messages fails, the error is a [PublishError].
 func (p *Publisher) Publish(topic string, messages ...*message.Message) error {
 	errs := p.PublishEach(topic, messages...)
 	if len(errs) == 1 {
@@ -73,7 +82,8 @@ func (p *Publisher) Publish(topic string, messages ...*message.Message) error {
 	return nil
 }
 
-// PublishEach is [Publisher.Publish] with one error, or nil, for each message.
+// PublishEach is like [Publisher.Publish], but returns one error per message. The error of a
+// published message is nil.
 func (p *Publisher) PublishEach(topic string, messages ...*message.Message) []error {
 	if !p.enter() {
 		return slices.Repeat([]error{outboxstore.Unavailable(ErrClosed)}, len(messages))
@@ -85,7 +95,7 @@ func (p *Publisher) PublishEach(topic string, messages ...*message.Message) []er
 		b := p.nextBatch(topic, messages[at:], errs[at:])
 		left := p.send(b)
 		if at += b.taken - left; at < len(messages) {
-			waits.Go(b.wait) // the next ones may have to wait for it
+			waits.Go(b.wait) // the next batch may need the slots that this batch holds
 		} else {
 			b.wait()
 		}
@@ -94,8 +104,8 @@ func (p *Publisher) PublishEach(topic string, messages ...*message.Message) []er
 	return errs
 }
 
-// send publishes a batch, on a channel that is open and knows the exchange. It returns how many of the
-// messages that the batch has taken must go with another one.
+// send publishes a batch. It first opens the channel and declares the exchange if necessary. It
+// returns the number of trailing messages that were left for the next batch.
 func (p *Publisher) send(b *batch) (left int) {
 	if len(b.publications) == 0 {
 		return 0
@@ -115,11 +125,13 @@ func (p *Publisher) send(b *batch) (left int) {
 	if b.dropOversized(channel.frame); len(b.publications) == 0 {
 		return 0
 	}
-	// The plugin for delayed messages returns every one that it delays, and delivers it later.
+	// Do not set the mandatory flag for a delayed-message exchange. That plugin returns every
+	// delayed message as unroutable, although it delivers the message later.
 	return channel.publish(b, !p.cfg.AllowUnroutable && p.cfg.Exchange.Type != "x-delayed-message")
 }
 
-// open gives the channel, once it is open and the batch's exchange is declared. One caller at a time opens.
+// open returns the channel, after opening it and declaring the batch's exchange if necessary. Only
+// one caller at a time does either.
 func (p *Publisher) open(b *batch) (*confirmChannel, error) {
 	if channel := p.ready(b.exchange); channel != nil {
 		return channel, nil
@@ -142,7 +154,7 @@ func (p *Publisher) open(b *batch) (*confirmChannel, error) {
 			return nil, outboxstore.Unavailable(err)
 		}
 		p.mu.Lock()
-		p.channel, p.declared = channel, map[string]bool{"": true} // the default exchange is there
+		p.channel, p.declared = channel, map[string]bool{"": true} // the default exchange always exists
 		p.mu.Unlock()
 	}
 	if b.exchange != "" {
@@ -153,7 +165,7 @@ func (p *Publisher) open(b *batch) (*confirmChannel, error) {
 	return channel, nil
 }
 
-// ready gives the channel if it is open and the exchange is declared.
+// ready returns the channel if it is open and the exchange is declared. Otherwise it returns nil.
 func (p *Publisher) ready(exchange string) *confirmChannel {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -163,8 +175,11 @@ func (p *Publisher) ready(exchange string) *confirmChannel {
 	return p.channel
 }
 
-// Ping connects if there is no connection, and reports whether messages can be published now. That the broker is short of
-// memory or disk it says to connections that have published, so a publisher that has not yet does not know.
+// Ping connects if necessary, and returns an error if the broker is unreachable or has blocked this
+// publisher.
+//
+// RabbitMQ reports a memory or disk alarm only to connections that have published. Ping therefore
+// cannot detect an alarm before the first Publish.
 func (p *Publisher) Ping(ctx context.Context) error {
 	if _, err := p.connection.open(ctx); err != nil {
 		return err
@@ -175,7 +190,7 @@ func (p *Publisher) Ping(ctx context.Context) error {
 	return nil
 }
 
-// enter counts a call in, unless the publisher is closed.
+// enter registers a call that Close must wait for. It returns false if the publisher is closed.
 func (p *Publisher) enter() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -186,8 +201,9 @@ func (p *Publisher) enter() bool {
 	return true
 }
 
-// Close waits for the messages in flight and closes the connection, within ConfirmTimeout. It may be called at any time and
-// more than once.
+// Close waits for the messages in flight and closes the connection. If that takes longer than
+// ConfirmTimeout plus half a second, the connection is closed forcibly. Close is safe to call at
+// any time and more than once.
 func (p *Publisher) Close() error {
 	p.mu.Lock()
 	p.closed = true
@@ -198,5 +214,5 @@ func (p *Publisher) Close() error {
 	return nil
 }
 
-// String names the publisher in Watermill's logs and metrics.
+// String returns the publisher's name for Watermill's logs and metrics.
 func (*Publisher) String() string { return "rabbitmq.Publisher" }

@@ -12,15 +12,15 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
-// batch is one or more messages of a call that are published together. Whatever it takes to send one message and to wait
-// for its confirmation is done once for all of them.
+// batch is a group of messages from one Publish call that are sent together. They share the
+// overhead of sending and of waiting for confirmations.
 type batch struct {
 	publisher     *Publisher
-	ctx           context.Context // the messages', bounded by ConfirmTimeout
+	ctx           context.Context // the messages' context, limited by ConfirmTimeout
 	exchange, key string
 	publications  []*publication
-	taken         int  // how many messages of the call these are, and those that cannot be sent
-	exclusive     bool // a suspect: see [Publisher.admit]
+	taken         int  // messages taken from the call, including invalid messages
+	exclusive     bool // the batch is a single suspect; see [Publisher.admit]
 	channel       *confirmChannel
 	release       []func()
 }
@@ -31,19 +31,21 @@ type publication struct {
 	at        int // its index in the call
 	written   amqp.Publishing
 	result    *error
-	confirmed *amqp.DeferredConfirmation // guarded by the channel's lock, as the next one
+	confirmed *amqp.DeferredConfirmation // confirmed and returned are guarded by confirmChannel.mu
 	returned  bool
 }
 
-// returnKey is all that a return of the broker says of its message. Of two messages with the same one the second waits until
-// the first is confirmed, so that no return is taken for the other's.
+// returnKey holds the fields by which a returned (unroutable) message is identified. If two
+// messages have the same key, the second is sent only after the first is confirmed, so that a
+// return is never attributed to the wrong message.
 type returnKey struct{ id, exchange, key string }
 
-// maxBatch is how many messages are published together at most. More cost hardly less.
+// maxBatch is the maximum number of messages in a batch. Larger batches are barely more efficient.
 const maxBatch = 64
 
-// nextBatch takes the first messages of a call: as many as fit, and whose contexts end together. It writes the errors of
-// those that cannot be sent.
+// nextBatch builds a batch from the leading messages. The batch ends at the size limit, at a
+// suspect, or at a message whose context has a different Done channel. The errors of messages that
+// cannot be encoded are stored in results.
 func (p *Publisher) nextBatch(topic string, messages []*message.Message, results []error) *batch {
 	b := &batch{publisher: p, exchange: p.cfg.Exchange.GenerateName(topic), key: p.cfg.Publish.GenerateRoutingKey(topic)}
 	ctx, cancel := context.WithTimeout(messages[0].Context(), p.cfg.ConfirmTimeout)
@@ -74,7 +76,7 @@ func (p *Publisher) nextBatch(topic string, messages []*message.Message, results
 	return b
 }
 
-// write makes a message ready to be sent.
+// write marshals a message and checks it against the AMQP limits.
 func (p *Publisher) write(b *batch, msg *message.Message) (amqp.Publishing, error) {
 	if len(b.exchange) > maxShort || len(b.key) > maxShort {
 		return amqp.Publishing{}, fmt.Errorf("%w: the exchange has %d bytes and the routing key %d, at most %d are allowed",
@@ -88,15 +90,15 @@ func (p *Publisher) write(b *batch, msg *message.Message) (amqp.Publishing, erro
 		err = fits(written)
 	}
 	if written.MessageId == "" && len(msg.UUID) <= maxShort {
-		written.MessageId = msg.UUID // a return is told by it
+		written.MessageId = msg.UUID // identifies the message if the broker returns it
 	}
 	return written, err
 }
 
-// dropOversized rejects messages whose headers and properties do not fit into one frame, as long as the broker and this side
-// have agreed on: the broker would end the connection over one.
+// dropOversized rejects messages whose headers and properties exceed the negotiated frame size. The
+// broker would close the connection if it received such a message.
 func (b *batch) dropOversized(frame int) {
-	if frame <= 0 || frame >= maxHeaders+maxTexts { // there is no limit, or everything fits that was let through
+	if frame <= 0 || frame >= maxHeaders+maxTexts { // no limit, or every valid message fits
 		return
 	}
 	b.publications = slices.DeleteFunc(b.publications, func(m *publication) bool {
@@ -109,13 +111,16 @@ func (b *batch) dropOversized(frame int) {
 	})
 }
 
-// wait returns when the broker has answered for every message, or the batch's context has ended, and writes the results.
+// wait blocks until the broker has acked or nacked every message, or the batch's context is done.
+// It then stores the results.
 func (b *batch) wait() {
 	defer b.finish()
 	if b.channel == nil {
 		return // it was not sent
 	}
-	for _, m := range slices.Backward(b.publications) { // the last answer comes last: the others are there then
+	// Start with the last message. Its confirmation usually arrives last, so the loop blocks only
+	// once.
+	for _, m := range slices.Backward(b.publications) {
 		if m.confirmed != nil {
 			select {
 			case <-m.confirmed.Done():
@@ -131,7 +136,7 @@ func (b *batch) wait() {
 	}
 }
 
-// outcome is what became of a message that was sent.
+// outcome returns the result of a message that was sent.
 func (b *batch) outcome(m *publication) error {
 	select {
 	case <-m.confirmed.Done():
@@ -140,7 +145,7 @@ func (b *batch) outcome(m *publication) error {
 		return b.unconfirmed()
 	}
 	switch {
-	case !m.confirmed.Acked() && b.channel.IsClosed(): // the driver nacks what is in flight then
+	case !m.confirmed.Acked() && b.channel.IsClosed(): // the driver nacks all unconfirmed messages on close
 		return b.channel.closeError(b, m)
 	case !m.confirmed.Acked():
 		return outboxstore.Busy(fmt.Errorf("%w: %s", ErrNacked, b))
@@ -150,7 +155,7 @@ func (b *batch) outcome(m *publication) error {
 	return nil
 }
 
-// fail gives every message the same error, and none is left to send.
+// fail sets err as the result of every message. It returns 0, because no message is left to send.
 func (b *batch) fail(err error) (left int) {
 	for _, m := range b.publications {
 		*m.result = err
@@ -158,19 +163,20 @@ func (b *batch) fail(err error) (left int) {
 	return 0
 }
 
-// finish gives back what the batch has taken, last taken first.
+// finish releases the batch's resources in reverse order of acquisition.
 func (b *batch) finish() {
 	for _, release := range slices.Backward(b.release) {
 		release()
 	}
 }
 
-// unconfirmed is the error of messages whose time is over. The broker may have them.
+// unconfirmed returns the error for messages whose context was done before their confirmation. The
+// broker may still have received them.
 func (b *batch) unconfirmed() error {
 	return outboxstore.Unavailable(fmt.Errorf("%w: %s: %w", ErrUnconfirmed, b, b.ctx.Err()))
 }
 
-// String says where the batch is published.
+// String returns the batch's exchange and routing key, for error messages.
 func (b *batch) String() string {
 	return fmt.Sprintf("exchange %q, routing key %q", inbox.Clean(b.exchange, maxShort), inbox.Clean(b.key, maxShort))
 }

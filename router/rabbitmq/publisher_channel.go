@@ -15,18 +15,19 @@ import (
 type confirmChannel struct {
 	*amqp.Channel
 	wire    *wire
-	frame   int // the longest one of the connection, in bytes; 0 is any
+	frame   int // the connection's maximum frame size in bytes; 0 means no limit
 	closing chan *amqp.Error
-	// returnsRead can be received from once every return that came before a confirmation is entered in its publication. So who
-	// has seen a confirmation receives from it, and then knows whether the message was returned. It is closed with the channel.
+	// returnsRead synchronizes with readReturns. After a confirmation arrives, a receive from
+	// returnsRead guarantees that any earlier return of that message has been recorded. It is
+	// closed when the AMQP channel closes.
 	returnsRead chan struct{}
 
 	mu         sync.Mutex
 	inFlight   map[returnKey]*publication
-	freed      *sync.Cond                   // something has left inFlight
-	unawaited  []*amqp.DeferredConfirmation // of messages whose callers no longer wait
+	freed      *sync.Cond                   // signaled when messages leave inFlight
+	unawaited  []*amqp.DeferredConfirmation // confirmations that callers stopped waiting for
 	cause      error                        // why the channel was closed
-	unanswered int                          // how many messages the broker had not answered then
+	unanswered int                          // unconfirmed messages when the channel was closed
 }
 
 func newConfirmChannel(ctx context.Context, conn *connection) (*confirmChannel, error) {
@@ -49,8 +50,8 @@ func newConfirmChannel(ctx context.Context, conn *connection) (*confirmChannel, 
 	return c, nil
 }
 
-// publish sends the messages of a batch. It returns how many of those that the batch has taken must go with another
-// one, because a return could not tell them from messages in flight.
+// publish sends the messages of a batch. It returns the number of trailing messages that were left
+// for the next batch, because the first of them has the same returnKey as a message in flight.
 func (c *confirmChannel) publish(b *batch, mandatory bool) (left int) {
 	b.channel = c
 	left = c.enter(b)
@@ -58,7 +59,7 @@ func (c *confirmChannel) publish(b *batch, mandatory bool) (left int) {
 	for _, m := range b.publications {
 		confirmed, err := c.PublishWithDeferredConfirmWithContext(b.ctx, b.exchange, b.key, mandatory, false, m.written)
 		if err != nil {
-			// It was not sent, or not whole, so the channel was not closed because of it.
+			// The message was not sent completely, so it cannot have caused the channel to close.
 			*m.result = outboxstore.Unavailable(fmt.Errorf("%w: %w", ErrConnection, err))
 		}
 		c.mu.Lock()
@@ -68,8 +69,9 @@ func (c *confirmChannel) publish(b *batch, mandatory bool) (left int) {
 	return left
 }
 
-// enter puts the messages of a batch into inFlight, until the batch is finished. It waits until there is none with the first
-// one's key, and leaves out the rest from the next one on whose key is taken.
+// enter adds the messages of a batch to inFlight, where they stay until the batch finishes. It
+// waits until the first message's returnKey is free. If the key of a later message is in use, enter
+// truncates the batch before that message and returns the number of messages removed.
 func (c *confirmChannel) enter(b *batch) (left int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -97,9 +99,11 @@ func (c *confirmChannel) leave(publications []*publication) {
 	c.freed.Broadcast()
 }
 
-// readReturns enters what the broker could not route in its publication, until the channel is closed. The driver
-// hands over a return before it handles the confirmation that follows. It must never wait for long:
-// after five seconds it drops the return, and the message would be taken for published.
+// readReturns marks the publications that the broker returns as unroutable, until the channel
+// closes. The driver delivers a return before it processes the confirmation that follows.
+//
+// readReturns must not block for long. The driver drops a return after five seconds, and the
+// message would then count as published.
 func (c *confirmChannel) readReturns(returns <-chan amqp.Return) {
 	defer close(c.returnsRead)
 	for {
@@ -118,23 +122,24 @@ func (c *confirmChannel) readReturns(returns <-chan amqp.Return) {
 	}
 }
 
-// hasReturned reports whether the broker has returned the message. Receive from returnsRead before.
+// hasReturned reports whether the broker returned the message as unroutable. The caller must first
+// receive from returnsRead.
 func (c *confirmChannel) hasReturned(m *publication) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return m.returned
 }
 
-// keepUnawaited keeps a message's confirmation when its caller no longer waits for it: the broker may yet close
-// the channel because of the message.
+// keepUnawaited tracks a confirmation that its caller has stopped waiting for, because the broker
+// may still close the channel because of that message.
 func (c *confirmChannel) keepUnawaited(confirmed *amqp.DeferredConfirmation) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.unawaited = append(slices.DeleteFunc(c.unawaited, (*amqp.DeferredConfirmation).Acked), confirmed)
 }
 
-// whyClosed gives how many messages the broker had not answered when the channel was closed, whether or not
-// their callers still waited, and the reason.
+// whyClosed returns the number of messages that were unconfirmed when the channel closed, and the
+// reason why it closed. The number includes messages whose callers had stopped waiting.
 func (c *confirmChannel) whyClosed() (unanswered int, cause error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

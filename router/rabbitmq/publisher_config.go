@@ -12,20 +12,23 @@ import (
 
 // PublisherConfig configures a publisher.
 type PublisherConfig struct {
-	// Config is watermill-amqp's: connection, exchange, routing key, marshaler and topology.
-	// Publications are always confirmed, on one channel, so Publish.ConfirmDelivery,
-	// Publish.Mandatory and Publish.ChannelPoolSize have no effect; Publish.Transactional and
-	// Publish.Immediate are refused.
+	// Config is the watermill-amqp configuration: connection, exchange, routing key, marshaler and
+	// topology.
+	//
+	// The publisher always uses publisher confirms on a single channel. Publish.ConfirmDelivery,
+	// Publish.Mandatory and Publish.ChannelPoolSize have no effect. Publish.Transactional and
+	// Publish.Immediate must not be set.
 	wmamqp.Config
 
-	// AllowUnroutable takes a message for published although no queue is bound for it, as a fan-out
-	// without any subscriber yet may want. Default: such a message is refused with [ErrUnroutable].
+	// AllowUnroutable treats a message as published even if no queue is bound for it. The broker
+	// discards such a message. This suits a fanout exchange that may have no subscribers yet. By
+	// default an unroutable message fails with [ErrUnroutable].
 	AllowUnroutable bool
-	// ConfirmTimeout is how long the broker may take to confirm a message, and a write to it may
-	// last. Default: 30 s.
+	// ConfirmTimeout is how long the broker may take to confirm a message. It is also the timeout
+	// for each network write. Defaults to 30 seconds.
 	ConfirmTimeout time.Duration
-	// MaxInFlight is how many messages may wait for their confirmation at a time, 1 to 65,535; more
-	// wait for a place. Default: 1,000.
+	// MaxInFlight is the maximum number of unconfirmed messages, from 1 to 65,535. Further messages
+	// wait until a slot is free. Defaults to 1,000.
 	MaxInFlight int
 }
 
@@ -36,7 +39,7 @@ func (c *PublisherConfig) setDefaults() {
 	c.TopologyBuilder = cmp.Or[wmamqp.TopologyBuilder](c.TopologyBuilder, &wmamqp.DefaultTopologyBuilder{})
 }
 
-// validate reports every fault at once.
+// validate returns all errors in the configuration.
 func (c PublisherConfig) validate() error {
 	errs := faults(c.Config)
 	fault := func(format string, args ...any) { errs = append(errs, fmt.Errorf("rabbitmq: "+format, args...)) }
@@ -58,7 +61,7 @@ func (c PublisherConfig) validate() error {
 	return errors.Join(errs...)
 }
 
-// faults are those of what publisher and subscriber have in common.
+// faults returns the errors in the settings that the publisher and the subscriber have in common.
 func faults(c wmamqp.Config) (errs []error) {
 	fault := func(text string) { errs = append(errs, errors.New("rabbitmq: "+text)) }
 	driver := amqp.Config{}
@@ -69,7 +72,7 @@ func faults(c wmamqp.Config) (errs []error) {
 	switch {
 	case urlList.MatchString(c.Connection.AmqpURI), driver.Dial == nil && hostList.MatchString(c.Connection.AmqpURI):
 		fault("Connection.AmqpURI is a list of addresses; use one address, and reach a cluster through a load balancer or Connection.AmqpConfig.Dial")
-	case err != nil: // it quotes parts, which may be of the password
+	case err != nil: // err is omitted because it can quote part of the password
 		fault("Connection.AmqpURI is no address of a broker; use amqp://host:5672/ with user:password@ before the host, and characters such as / # ? % in them escaped, as %2F for /")
 	case address.Scheme == "amqp" && driver.Dial == nil && (c.Connection.TLSConfig != nil || driver.TLSClientConfig != nil):
 		fault("Connection has a configuration for TLS, but its address begins with amqp://, which sends everything as plain text, the password too; use amqps://, or leave the configuration out")

@@ -11,7 +11,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
-// declare declares the batch's exchange, on a channel of its own because a refusal closes it.
+// declare declares the batch's exchange. It uses a separate channel, because the broker closes the
+// channel if the declaration fails.
 func (p *Publisher) declare(b *batch) error {
 	p.mu.Lock()
 	u := p.unknown[b.exchange]
@@ -27,7 +28,7 @@ func (p *Publisher) declare(b *batch) error {
 	defer func() { _ = channel.Close() }()
 	if err := p.cfg.TopologyBuilder.ExchangeDeclare(channel, b.exchange, p.cfg.Config); err != nil {
 		name := inbox.Clean(b.exchange, maxShort)
-		if refusal(err) || unknownType(err) { // any message would fail the same way
+		if refusal(err) || unknownType(err) { // every message for this exchange would fail
 			busy := outboxstore.Busy(fmt.Errorf("%w: exchange %q cannot be declared: %w; fix the configuration or the user's rights, or use ExistingTopology", ErrRefused, name, err))
 			if unknownType(err) {
 				p.mu.Lock()
@@ -44,8 +45,9 @@ func (p *Publisher) declare(b *batch) error {
 	return nil
 }
 
-// unknown is the answer about an exchange whose type the broker does not know. It ends the connection of all over each
-// question, so it is asked again only now and then.
+// unknown is the cached error for an exchange whose type the broker does not support. Each attempt
+// to declare such an exchange makes the broker close the shared connection, so the declaration is
+// retried only after askUnknownAgain.
 type unknown struct {
 	err   error
 	until time.Time
@@ -53,8 +55,9 @@ type unknown struct {
 
 const askUnknownAgain = 30 * time.Second
 
-// unknownType reports whether the broker does not know the type of an exchange: a plugin is missing. It ends the connection
-// over that, which would else pass for an outage.
+// unknownType reports whether err means that the broker does not support an exchange type, usually
+// because a plugin is missing. The broker closes the connection in that case, which would otherwise
+// look like an outage.
 func unknownType(err error) bool {
 	var said *amqp.Error
 	return errors.As(err, &said) && said.Server && said.Code == amqp.CommandInvalid

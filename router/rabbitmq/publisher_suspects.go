@@ -12,16 +12,21 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
-// The broker closes a channel, or the whole connection, because of one message, and every message in flight fails with it. One
-// of them is rejected, and the others have to be published again without being counted as failed. The broker's words mostly say
-// which it was. Where they do not, every message that was in flight is a suspect: it is published with nothing else in
-// flight when it comes again, and the next close identifies it.
+// One message can make the broker close a channel or the whole connection, which fails every
+// message in flight. Only that message should be rejected. The others must be published again
+// without counting as rejections.
+//
+// The broker's error text usually identifies the message. If it does not, every message that was in
+// flight becomes a suspect. A suspect is next published with no other message in flight, so a
+// second close identifies the cause.
 
-// closeError is the error of a message that was in flight when the channel was closed.
+// closeError returns the error for a message that was in flight when the channel closed.
 func (c *confirmChannel) closeError(b *batch, m *publication) error {
 	unanswered, cause := c.whyClosed()
 	switch {
-	case fatal(cause) && unanswered == 1: // a fault of the broker's own looks the same: the outbox finds out which it is
+	// An internal broker error looks the same, so the error is left unclassified for the forwarder
+	// to diagnose.
+	case fatal(cause) && unanswered == 1:
 		return fmt.Errorf("%w: the broker has ended it over this message, or is at fault itself: message of %d bytes to %s: %w", ErrConnection, len(m.written.Body), b, cause)
 	case fatal(cause):
 		b.publisher.suspect(m.returnKey)
@@ -36,22 +41,22 @@ func (c *confirmChannel) closeError(b *batch, m *publication) error {
 	return outboxstore.Unavailable(fmt.Errorf("%w: the broker closed the channel because of another message: %w", ErrConnection, cause))
 }
 
-// The broker's own words for why it closes a channel name the exchange, the exchange and the routing
-// key, or the sizes.
+// These patterns match the broker's reasons for closing a channel. A reason names the routing key
+// and the exchange, only the exchange, or the message size and its limit.
 var (
 	aboutTopic    = regexp.MustCompile(`topic '([^']*)' in exchange '([^']*)' in vhost`)
 	aboutExchange = regexp.MustCompile(`exchange '([^']*)' in vhost`)
 	aboutSize     = regexp.MustCompile(`message size (\d+) is larger than (?:configured )?max(?:imum)? size (\d+)`)
 )
 
-// saysWhich reports whether the broker's words say which messages it refuses.
+// saysWhich reports whether the broker's error text identifies the rejected messages.
 func saysWhich(words string) bool {
 	return aboutExchange.MatchString(words) || aboutSize.MatchString(words)
 }
 
-// isAbout reports whether the broker's words are about this message.
+// isAbout reports whether the broker's error text refers to m.
 func isAbout(words string, m *publication) bool {
-	exchange := cmp.Or(m.exchange, "amq.default") // as the broker calls it
+	exchange := cmp.Or(m.exchange, "amq.default") // the broker's name for the default exchange
 	if match := aboutTopic.FindStringSubmatch(words); match != nil {
 		return match[1] == m.key && match[2] == exchange
 	}
@@ -65,18 +70,18 @@ func isAbout(words string, m *publication) bool {
 	return false
 }
 
-// suspect remembers a message that may be why the broker has closed the channel.
+// suspect records a message that may have caused the broker to close the channel.
 func (p *Publisher) suspect(k returnKey) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if len(p.suspects) >= 10*p.cfg.MaxInFlight { // those that never came again
+	if len(p.suspects) >= 10*p.cfg.MaxInFlight { // drop suspects that were never published again
 		clear(p.suspects)
 	}
 	p.suspects[k] = true
 }
 
-// suspected reports whether the message is a suspect. It is none any more when it is published now, with nothing else in
-// flight.
+// suspected reports whether the message is a suspect. If now is true, the message is about to be
+// published alone, so it is removed from the suspects.
 func (p *Publisher) suspected(k returnKey, now bool) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -87,8 +92,9 @@ func (p *Publisher) suspected(k returnKey, now bool) bool {
 	return suspected
 }
 
-// admit waits until a batch may be published. Batches are in flight together, but a suspect is published with nothing else in
-// flight, so that the next close of the channel identifies it. Call the returned function when the broker has answered.
+// admit waits until a batch may be published. Ordinary batches are in flight concurrently. A
+// suspect is published with no other message in flight, so that a channel close can be attributed
+// to it. Call end when the broker has responded.
 func (p *Publisher) admit(b *batch) (end func()) {
 	if b.exclusive {
 		p.exclusive.Lock()
@@ -98,8 +104,8 @@ func (p *Publisher) admit(b *batch) (end func()) {
 	return p.exclusive.RUnlock
 }
 
-// refusal reports whether the broker said no, rather than went away: an exception of the channel,
-// after which the connection goes on.
+// refusal reports whether err is a channel exception: the broker rejected an operation, and the
+// connection remains open.
 func refusal(err error) bool {
 	var said *amqp.Error
 	if !errors.As(err, &said) || !said.Server {
@@ -112,8 +118,9 @@ func refusal(err error) bool {
 	return false
 }
 
-// fatal reports whether the broker has ended the connection because of what it was sent, for a header that it cannot read,
-// say, and not because somebody stops it.
+// fatal reports whether the broker closed the connection because of an error, such as a header that
+// it cannot parse. A shutdown, a close by an operator and an unsupported exchange type do not
+// count.
 func fatal(err error) bool {
 	var said *amqp.Error
 	return errors.As(err, &said) && said.Server && !refusal(err) && !unknownType(err) && said.Code != amqp.ConnectionForced

@@ -21,12 +21,14 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/transport"
 )
 
-// Subscriber consumes queues. It connects when it is first used, and declares and consumes again by
-// itself when the connection, the channel or the queue was lost. A subscription has up to InFlight
-// messages in flight, and settles them in any order. It is safe for concurrent use.
+// Subscriber consumes messages from RabbitMQ queues. It connects on first use. If the connection,
+// channel or queue is lost, it declares the topology again and resumes consuming.
+//
+// Each subscription delivers up to InFlight messages at a time, which can be acked or nacked in any
+// order. Subscriber is safe for concurrent use.
 type Subscriber struct {
 	cfg        SubscriberConfig
-	sized      bool // cfg said how many messages are in flight
+	sized      bool // the in-flight limit was set explicitly
 	logger     watermill.LoggerAdapter
 	connection *connection
 
@@ -34,11 +36,11 @@ type Subscriber struct {
 	closed        bool
 	closing       chan struct{}
 	subscriptions sync.WaitGroup
-	isolated      []*connection // of subscriptions that have one of their own
+	isolated      []*connection // dedicated connections; see subscription.isolate
 }
 
-// NewSubscriber makes a subscriber. It opens nothing; every fault of the configuration is reported at
-// once. A nil logger logs nothing.
+// NewSubscriber returns a subscriber. It does not connect to the broker. If the configuration is
+// invalid, the error lists every problem. A nil logger disables logging.
 func NewSubscriber(cfg SubscriberConfig, logger watermill.LoggerAdapter) (*Subscriber, error) {
 	sized := cfg.InFlight != 0 || cfg.Consume.Qos.PrefetchCount > 1
 	cfg.setDefaults()
@@ -53,9 +55,11 @@ func NewSubscriber(cfg SubscriberConfig, logger watermill.LoggerAdapter) (*Subsc
 
 var _ message.SubscribeInitializer = (*Subscriber)(nil)
 
-// Subscribe declares what the topology says for the topic, and consumes its queue until ctx ends or
-// the subscriber is closed. What cannot be declared or consumed at the start is an error; later it is
-// tried again until it works. Two subscriptions of one topic share its messages.
+// Subscribe declares the topology for topic, and consumes its queue until ctx is canceled or the
+// subscriber is closed. Subscriptions to the same queue compete for its messages.
+//
+// Subscribe returns an error if the first attempt to declare or consume fails. Later failures are
+// retried indefinitely.
 func (s *Subscriber) Subscribe(ctx context.Context, topic string) (<-chan *message.Message, error) {
 	return s.subscribe(ctx, topic, s.cfg.InFlight)
 }
@@ -67,14 +71,14 @@ func (s *Subscriber) subscribe(ctx context.Context, topic string, inFlight int) 
 	q := &subscription{subscriber: s, connection: s.connection, topic: topic, places: make(chan struct{}, inFlight), out: make(chan *message.Message), keepsUnreadable: transport.OfferDecoder(ctx, s.reread)}
 	q.ctx, q.cancel = context.WithCancel(ctx)
 	running := false
-	defer func() { // also when a function of the configuration panics
+	defer func() { // deferred, because a function in the configuration may panic
 		if !running {
 			q.cancel()
 			q.rejoin()
 			s.subscriptions.Done()
 		}
 	}()
-	q.queue = s.cfg.Queue.GenerateName(topic) // once: it may give another name each time
+	q.queue = s.cfg.Queue.GenerateName(topic) // called once, because it may return a new name each time
 	if q.queue == "" {
 		return nil, fmt.Errorf("rabbitmq: subscribe to topic %q: Queue.GenerateName gives it no queue; return a name", topic)
 	}
@@ -83,7 +87,7 @@ func (s *Subscriber) subscribe(ctx context.Context, topic string, inFlight int) 
 	if err != nil && q.connection.lostOverMessages() > before {
 		q.isolate(err)
 		if first, err = q.consume(q.ctx); err != nil && q.connection.lostOverMessages() > 0 {
-			err = nil // the message is in this queue, and run goes on with it
+			err = nil // this queue has the undecodable message; run keeps retrying
 		}
 	}
 	if err != nil {
@@ -108,8 +112,8 @@ func (s *Subscriber) subscribe(ctx context.Context, topic string, inFlight int) 
 	return q.out, nil
 }
 
-// SubscribeInitialize declares what the topology says for the topic, so that its queue takes messages
-// before anybody consumes them.
+// SubscribeInitialize declares the topology for topic, so that its queue receives messages before
+// the first subscription.
 func (s *Subscriber) SubscribeInitialize(topic string) error {
 	if !s.enter() {
 		return ErrClosed
@@ -123,7 +127,8 @@ func (s *Subscriber) SubscribeInitialize(topic string) error {
 	return nil
 }
 
-// declare builds the topology on a channel of its own: a refusal closes it.
+// declare builds the topology. It uses a separate channel, because the broker closes the channel if
+// a declaration fails.
 func (s *Subscriber) declare(ctx context.Context, c *connection, topic, queue string) error {
 	exchange := s.cfg.Exchange.GenerateName(topic)
 	if _, binds := s.cfg.TopologyBuilder.(*wmamqp.DefaultTopologyBuilder); binds && exchange != "" && s.cfg.QueueBind.GenerateRoutingKey == nil {
@@ -141,7 +146,8 @@ func (s *Subscriber) declare(ctx context.Context, c *connection, topic, queue st
 	return err
 }
 
-// enter counts a use in, unless the subscriber is closed.
+// enter registers an operation that Close must wait for. It returns false if the subscriber is
+// closed.
 func (s *Subscriber) enter() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -152,8 +158,8 @@ func (s *Subscriber) enter() bool {
 	return true
 }
 
-// Close ends the subscriptions, as the end of their contexts does, waits for them and closes the
-// connection. It may be called at any time and more than once.
+// Close ends all subscriptions as if their contexts were canceled, waits for them and closes the
+// connection. It is safe to call at any time and more than once.
 func (s *Subscriber) Close() error {
 	s.mu.Lock()
 	if !s.closed {
@@ -173,12 +179,15 @@ func (s *Subscriber) Close() error {
 	return nil
 }
 
-// Redelivered reports whether the broker has delivered the message before. The router looks such a
-// message up before it begins a transaction.
+// Redelivered reports whether the broker has delivered the message before. The router looks up such
+// a message in the inbox before it begins a transaction.
 func (*Subscriber) Redelivered(msg *message.Message) bool { return Redelivered(msg) }
 
-// GiveBack nacks a message that was not handled through no fault of its own, because the router closes,
-// say. It goes back into its queue, also with Consume.NoRequeueOnNack. The router uses it.
+// GiveBack nacks and requeues a message that has not failed, even if Consume.NoRequeueOnNack is
+// set. The router calls it for messages that it cannot handle yet, for example during shutdown.
+//
+// The message is requeued after a delay, or when the subscription ends. The delay is 1 second and
+// doubles with each redelivery by a quorum queue, up to 5 minutes.
 func (*Subscriber) GiveBack(msg *message.Message) {
 	if givenBack, ok := msg.Context().Value(givenBackKey{}).(*atomic.Bool); ok {
 		givenBack.Store(true)
@@ -186,13 +195,16 @@ func (*Subscriber) GiveBack(msg *message.Message) {
 	msg.Nack()
 }
 
-// WithInFlight is a subscriber on the same connection with another window, for router.Parallel. Close
-// of either closes both.
+// WithInFlight returns a subscriber that shares the connection of s and has an in-flight limit of
+// n. router.Parallel calls it. Closing either subscriber closes both.
 func (s *Subscriber) WithInFlight(n int) message.Subscriber { return &window{s, n} }
 
-// WithBatches is a subscriber on the same connection with two batches in flight, so that one can fill
-// while the other is handled; it is s itself where the configuration says how many messages are. The
-// router uses it for batch handlers. Close of either closes both.
+// WithBatches returns a subscriber that shares the connection of s and has an in-flight limit of
+// twice maxMessages, so that one batch can fill while another is handled. If the configuration sets
+// the limit explicitly, WithBatches returns s.
+//
+// The router calls it for batch handlers and shared transactions. Closing either subscriber closes
+// both.
 func (s *Subscriber) WithBatches(maxMessages int) message.Subscriber {
 	if s.sized {
 		return s
@@ -200,21 +212,23 @@ func (s *Subscriber) WithBatches(maxMessages int) message.Subscriber {
 	return s.WithInFlight(2 * maxMessages)
 }
 
-// InFlight is how many messages of a subscription are handled at a time.
+// InFlight returns the maximum number of messages that a subscription delivers concurrently.
 func (s *Subscriber) InFlight() int { return s.cfg.InFlight }
 
-// InOrder reports whether one message is handled after the other, as InFlight 1 says: a failed one keeps its place then.
+// InOrder reports whether messages are delivered in order, which is the case if InFlight is 1. A
+// nacked message is then redelivered before the next message.
 func (s *Subscriber) InOrder() bool { return s.cfg.InFlight == 1 }
 
-// DeadLetters reports whether the broker takes a message to a dead-letter exchange before it has failed so many times: at the first one
-// with Consume.NoRequeueOnNack, or at the delivery limit in Queue.Arguments.
+// DeadLetters reports whether the broker is configured to dead-letter a message before it has
+// failed the given number of attempts. That is the case if Consume.NoRequeueOnNack is set, or if
+// Queue.Arguments has a dead-letter exchange and an x-delivery-limit below attempts.
 func (s *Subscriber) DeadLetters(attempts int) bool {
 	limit, limited := integer(s.cfg.Queue.Arguments["x-delivery-limit"])
 	_, named := s.cfg.Queue.Arguments["x-dead-letter-exchange"]
 	return s.cfg.Consume.NoRequeueOnNack || limited && named && limit < int64(attempts)
 }
 
-// integer reads a number of a queue's arguments, of whatever size.
+// integer converts a queue argument of any integer type to int64.
 func integer(argument any) (n int64, ok bool) {
 	v := reflect.ValueOf(argument)
 	switch {
@@ -226,24 +240,24 @@ func integer(argument any) (n int64, ok bool) {
 	return 0, false
 }
 
-// String names the subscriber in Watermill's logs and metrics.
+// String returns the subscriber's name for Watermill's logs and metrics.
 func (*Subscriber) String() string { return "rabbitmq.Subscriber" }
 
-// subscription is one consumer of one queue, over any number of channels.
+// subscription consumes one queue. It starts a new consumer whenever its channel is lost.
 type subscription struct {
 	subscriber   *Subscriber
-	connection   *connection // the subscriber's, or one of its own: see isolate
+	connection   *connection // shared with the subscriber, or dedicated; see isolate
 	topic, queue string
-	places       chan struct{} // one for each message that may be handled at a time
+	places       chan struct{} // a semaphore with one slot per message in flight
 	out          chan *message.Message
-	ctx          context.Context // that of the messages; ends with the subscription
+	ctx          context.Context // parent of the message contexts; canceled when the subscription ends
 	cancel       context.CancelFunc
 
-	narrow          int  // so many messages are to come one at a time: see isolate
-	keepsUnreadable bool // a router takes messages as well that the marshaler cannot read
+	narrow          int  // messages still to be fetched one at a time; see isolate
+	keepsUnreadable bool // the router accepts messages that the marshaler cannot decode
 }
 
-// run consumes from channel after channel until the subscription ends.
+// run runs c, and replaces it whenever it stops, until the subscription ends.
 func (q *subscription) run(c *consumer) {
 	s, pauses := q.subscriber, pausesOf(*q.subscriber.cfg.Connection.Reconnect)
 	if c == nil {
@@ -261,7 +275,8 @@ func (q *subscription) run(c *consumer) {
 		if undecodable(why) {
 			q.isolate(why)
 		} else {
-			if q.narrow == 0 && q.connection.lost() { // the message is gone, or was never in this queue
+			// The undecodable message was removed or was never in this queue.
+			if q.narrow == 0 && q.connection.lost() {
 				q.rejoin()
 			}
 			s.logger.Error("Consuming from RabbitMQ has stopped; it goes on by itself", why, q.fields())
@@ -270,7 +285,8 @@ func (q *subscription) run(c *consumer) {
 	}
 }
 
-// again consumes from a new channel, as soon as that can be had, and returns nil when the subscription ends first.
+// again retries with backoff until it has started a new consumer. It returns nil if the
+// subscription ends first.
 func (q *subscription) again(pauses *backoff.ExponentialBackOff) *consumer {
 	for q.pause(pauses.NextBackOff()) {
 		c, err := q.consume(q.ctx)
@@ -292,7 +308,7 @@ func pausesOf(r wmamqp.ReconnectConfig) *backoff.ExponentialBackOff {
 	return b
 }
 
-// pause reports false when the subscription ends meanwhile.
+// pause sleeps for d. It returns false if the subscription ends first.
 func (q *subscription) pause(d time.Duration) bool {
 	return timeutil.Sleep(q.ctx, d, q.subscriber.closing)
 }

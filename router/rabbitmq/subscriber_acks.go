@@ -6,22 +6,25 @@ import (
 	"time"
 )
 
-// straggle is how long an acknowledgement may wait for the ones before it.
+// straggle is how long an ack may be delayed while earlier messages are still being handled.
 const straggle = 20 * time.Millisecond
 
-// settler is what acks needs of a channel.
+// settler is the part of an AMQP channel that acks uses.
 type settler interface {
 	Ack(tag uint64, multiple bool) error
 	Nack(tag uint64, multiple, requeue bool) error
 	Reject(tag uint64, requeue bool) error
 }
 
-// acks sends acknowledgements. Messages are settled in any order; an acknowledgement of many at once
-// covers all up to a tag. So what lies before every message that is still being handled goes in one,
-// and the rest goes one by one, a moment later or when half of the window waits, because the broker
-// sends no more than the window has room for.
+// acks combines acknowledgments and sends them to the broker.
 //
-// A failure to send needs no answer: the channel is closed then, and the messages come again.
+// Messages finish in any order, but a multiple ack covers every tag up to the given tag. Only the
+// tags below the oldest unfinished message can therefore be sent as one multiple ack. The other
+// tags are acked individually after straggle. They are acked sooner if they fill half of the
+// window, because the broker stops delivering when too many messages are unacked.
+//
+// Send errors are ignored. They mean that the channel is closed, so the broker redelivers the
+// messages.
 type acks struct {
 	channel settler
 	window  int
@@ -31,7 +34,7 @@ type acks struct {
 
 	mu    sync.Mutex
 	open  map[uint64]struct{} // tags of messages that are being handled
-	ready []uint64            // tags to be acknowledged
+	ready []uint64            // tags waiting to be acked
 }
 
 func newAcks(channel settler, window int) *acks {
@@ -43,26 +46,27 @@ func newAcks(channel settler, window int) *acks {
 	return a
 }
 
-// handed notes a message that is about to be handled. Tags are handed over in their order.
+// handed records a message that is about to be handled. It must be called in tag order.
 func (a *acks) handed(tag uint64) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.open[tag] = struct{}{}
 }
 
-// ack settles a message that was handled.
+// ack queues the ack for a message that was handled.
 func (a *acks) ack(tag uint64) { a.settle(tag, tag) }
 
-// reject settles a message whose handler has failed, at once.
+// reject immediately rejects a message whose handler has failed.
 //
-// A quorum queue takes a message out that has come too often. From RabbitMQ 4.3 on it counts what was rejected, and not
-// what was nacked (https://www.rabbitmq.com/docs/4.3/nack); before, it counts both.
+// A quorum queue removes a message that exceeds its delivery limit. Since RabbitMQ 4.3,
+// basic.reject counts toward that limit and basic.nack does not
+// (https://www.rabbitmq.com/docs/4.3/nack). Earlier versions count both.
 func (a *acks) reject(tag uint64, requeue bool) {
 	_ = a.channel.Reject(tag, requeue)
 	a.settle(tag)
 }
 
-// giveBack puts a message back, at once, that has not failed.
+// giveBack immediately requeues a message that has not failed.
 func (a *acks) giveBack(tag uint64) {
 	_ = a.channel.Nack(tag, false, true)
 	a.settle(tag)
@@ -75,16 +79,17 @@ func (a *acks) settle(tag uint64, ready ...uint64) {
 	a.mu.Unlock()
 	select {
 	case a.wake <- struct{}{}:
-	default: // it will look
+	default: // a wake-up is already pending
 	}
 }
 
-// run sends what is settled whenever it is woken. While it sends, more is settled.
+// run sends the queued acks whenever it is woken. Acks that are queued during a send are combined
+// in the next send.
 func (a *acks) run() {
 	defer close(a.over)
 	timer := time.NewTimer(straggle)
 	defer timer.Stop()
-	for waits := false; ; { // whether something has waited since the timer was set
+	for waits := false; ; { // waits is true while the timer runs for delayed acks
 		late := false
 		select {
 		case <-a.wake:
@@ -102,8 +107,9 @@ func (a *acks) run() {
 	}
 }
 
-// flush sends what lies before every open message, and the rest if it is late or half of the window. It
-// reports whether something is left.
+// flush sends one multiple ack for the tags below the oldest unfinished message. It acks the other
+// tags individually if late is true or they fill half of the window. It reports whether any acks
+// remain queued.
 func (a *acks) flush(late bool) (left bool) {
 	upTo, single, left := a.collect(late)
 	if upTo > 0 {
@@ -138,7 +144,7 @@ func (a *acks) collect(late bool) (upTo uint64, single []uint64, left bool) {
 	return upTo, nil, len(behind) > 0
 }
 
-// close sends what is left.
+// close sends the remaining acks and stops run.
 func (a *acks) close() {
 	close(a.done)
 	<-a.over

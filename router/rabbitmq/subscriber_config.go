@@ -11,19 +11,26 @@ import (
 
 // SubscriberConfig configures a subscriber.
 type SubscriberConfig struct {
-	// Config is watermill-amqp's: connection, exchange, queue, binding, marshaler and topology.
+	// Config is the watermill-amqp configuration: connection, exchange, queue, binding, marshaler
+	// and topology.
 	wmamqp.Config
 
-	// InFlight is how many messages of one subscription may be handled at a time, 1 to 65,535. As
-	// many again wait in the process: the channel's prefetch count is twice InFlight. With 1 none
-	// waits, so that the order is kept when a message is nacked. Let the database's pool have as many
-	// connections; a batch handler needs only one. Default: Consume.Qos.PrefetchCount if that is
-	// above 1 (watermill-amqp's own configurations have 1), else two batches for a batch handler of
-	// package router, else 16.
+	// InFlight is the maximum number of messages that one subscription delivers concurrently, from
+	// 1 to 65,535. The database pool needs one connection per message in flight, but only one for a
+	// batch handler.
+	//
+	// The channel's prefetch count is twice InFlight, so the same number of messages is buffered in
+	// the process. If InFlight is 1, no message is buffered, which preserves the order after a
+	// nack.
+	//
+	// Defaults to Consume.Qos.PrefetchCount if that is above 1; the preset configurations of
+	// watermill-amqp set it to 1. Otherwise it defaults to 16. Package router replaces the 16 with
+	// twice BatchConfig.MaxMessages for a batch handler, and with four times SubscriberConfig.Batch
+	// for shared transactions.
 	InFlight int
-	// CloseTimeout is how long messages that were handed over may take to be settled when the
-	// subscription ends; after that the broker delivers them again. Their contexts end before.
-	// Default: 5 s.
+	// CloseTimeout is how long an ending subscription waits for delivered messages to be acked or
+	// nacked. Their contexts are canceled before the wait. The broker redelivers any messages that
+	// remain after the timeout. Defaults to 5 seconds.
 	CloseTimeout time.Duration
 }
 
@@ -42,7 +49,7 @@ func (c *SubscriberConfig) setDefaults() {
 	})
 }
 
-// validate reports every fault at once.
+// validate returns all errors in the configuration.
 func (c SubscriberConfig) validate() error {
 	errs := faults(c.Config)
 	fault := func(format string, args ...any) { errs = append(errs, fmt.Errorf("rabbitmq: "+format, args...)) }

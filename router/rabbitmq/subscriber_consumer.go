@@ -16,14 +16,15 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/transport"
 )
 
-// maxPrefetch is the greatest prefetch count that AMQP has.
+// maxPrefetch is the highest prefetch count that AMQP allows.
 const maxPrefetch = 65535
 
-// errCancelled is why consuming stops when the broker ends a consumer: its queue was deleted, or has
+// errCancelled is returned when the broker cancels a consumer, because its queue was deleted or has
 // moved to another node.
 var errCancelled = errors.New("rabbitmq: the broker cancelled the consumer; its queue was deleted or has moved")
 
-// consumer consumes on one channel, until it is closed or the subscription ends.
+// consumer is an AMQP consumer on one channel. It runs until the channel closes or the subscription
+// ends.
 type consumer struct {
 	*subscription
 	channel    *amqp.Channel
@@ -31,10 +32,10 @@ type consumer struct {
 	deliveries <-chan amqp.Delivery
 	closing    chan *amqp.Error
 	acks       *acks
-	handed     sync.WaitGroup // messages that were handed over and are not settled yet
-	waiting    []uint64       // tags that were not handed over when the subscription ended
-	cancelled  chan struct{}  // closed when the subscription has ended and the broker knows it
-	gone       chan struct{}  // closed when the channel is: what was handed over comes again
+	handed     sync.WaitGroup // delivered messages that are not yet acked or nacked
+	waiting    []uint64       // tags received but not delivered when the subscription ended
+	cancelled  chan struct{}  // closed when stop has canceled the consumer at the broker
+	gone       chan struct{}  // closed when the channel is lost or about to be closed
 }
 
 // consume declares the topology and starts a consumer.
@@ -57,9 +58,9 @@ func (q *subscription) consume(ctx context.Context) (*consumer, error) {
 	return c, nil
 }
 
-// prefetch is how many messages the broker sends ahead. As many again as are handled are on their way, so that no handler
-// idles while acknowledgements travel. But the second of two that go one at a time would overtake the first when that is put
-// back.
+// prefetch returns the channel's prefetch count. It is twice the in-flight limit, so that handlers
+// are not idle while acks travel to the broker. With a limit of 1 it is 1, because a prefetched
+// message would overtake a requeued message.
 func (q *subscription) prefetch() int {
 	if cap(q.places) == 1 {
 		return 1
@@ -78,14 +79,15 @@ func (c *consumer) start() (err error) {
 		return fmt.Errorf("prefetch count: %w", err)
 	}
 	if c.tag = cfg.Consume.Consumer; c.tag == "" {
-		c.tag = "watermill-inbox-" + watermill.NewShortUUID() // needed to end it
+		c.tag = "watermill-inbox-" + watermill.NewShortUUID() // needed to cancel the consumer
 	}
 	c.deliveries, err = c.channel.Consume(c.queue, c.tag, false, cfg.Consume.Exclusive, cfg.Consume.NoLocal, cfg.Consume.NoWait, cfg.Consume.Arguments)
 	return err
 }
 
-// run hands messages over until the channel or the subscription ends. In the first case it returns
-// the reason, and what was handed over will be delivered again; in the second, nil.
+// run delivers messages until the consumer is lost or the subscription ends. If the consumer is
+// lost, run returns the reason, and the broker redelivers all unacked messages. If the subscription
+// ends, run returns nil.
 func (c *consumer) run() error {
 	why := c.handOver()
 	if why == nil {
@@ -101,8 +103,9 @@ func (c *consumer) run() error {
 	return why
 }
 
-// handOver passes deliveries on. A consumer that was cancelled, or whose channel was closed, has a
-// closed channel of deliveries; that is no message.
+// handOver passes deliveries to the subscription's output. The driver closes the deliveries channel
+// when the consumer is canceled or its AMQP channel closes. That must not be mistaken for an empty
+// message.
 func (c *consumer) handOver() error {
 	for {
 		select {
@@ -128,7 +131,8 @@ func (c *consumer) handOver() error {
 	}
 }
 
-// widen lets as many messages come as usual, which the broker allows only to a new consumer.
+// widen restores the normal prefetch count. It restarts the consumer, because the broker applies a
+// new prefetch count only to new consumers.
 func (c *consumer) widen() error {
 	for _, tag := range c.endConsuming() {
 		c.acks.giveBack(tag)
@@ -140,7 +144,7 @@ func (c *consumer) widen() error {
 	return err
 }
 
-// reason says why there will be no more deliveries.
+// reason returns the reason why the deliveries channel was closed.
 func (c *consumer) reason() error {
 	if !c.channel.IsClosed() {
 		return errCancelled
@@ -148,8 +152,8 @@ func (c *consumer) reason() error {
 	return whyClosed(c.closing)
 }
 
-// pass hands one delivery over once there is a place for it, and reports false when the subscription
-// has ended meanwhile.
+// pass unmarshals a delivery and sends it to the output when a slot is free. It returns false if
+// the subscription ends first.
 func (c *consumer) pass(d amqp.Delivery) bool {
 	s := c.subscriber
 	msg, err := s.cfg.Marshaler.Unmarshal(d)
@@ -160,7 +164,7 @@ func (c *consumer) pass(d amqp.Delivery) bool {
 	ctx, cancel := context.WithCancel(c.ctx)
 	var unread *delivery.Unreadable
 	if err != nil {
-		msg, _ = Marshaler{}.Unmarshal(d) // which reads everything
+		msg, _ = Marshaler{}.Unmarshal(d) // never fails
 		unread = &delivery.Unreadable{Err: err, Original: original(d)}
 		ctx = delivery.WithUnreadable(ctx, unread)
 	}
@@ -181,7 +185,8 @@ func (c *consumer) pass(d amqp.Delivery) bool {
 	return true
 }
 
-// hand waits for a place and for somebody to take the message.
+// hand acquires a slot and sends msg to the output. It returns false if the subscription ends
+// first.
 func (c *consumer) hand(msg *message.Message) bool {
 	select {
 	case c.places <- struct{}{}:
@@ -190,7 +195,9 @@ func (c *consumer) hand(msg *message.Message) bool {
 	case <-c.subscriber.closing:
 		return false
 	}
-	if c.ctx.Err() == nil { // select takes any way that is open, and nobody wants a message whose context has ended
+	// Check first: select picks randomly among ready cases, and could deliver a message whose
+	// context is canceled.
+	if c.ctx.Err() == nil {
 		select {
 		case c.out <- msg:
 			return true
@@ -202,16 +209,18 @@ func (c *consumer) hand(msg *message.Message) bool {
 	return false
 }
 
-// stop ends the consumer, gives back what it has not handed over, and gives the rest time to be
-// settled.
+// stop cancels the consumer and requeues the messages that it has not delivered. It then waits up
+// to CloseTimeout for the delivered messages to be acked or nacked.
 func (c *consumer) stop() {
 	s := c.subscriber
 	over := time.After(s.cfg.CloseTimeout)
-	for _, tag := range append(c.waiting, c.endConsuming()...) { // before, the broker would have delivered them again at once, and counted that
+	// Cancel before requeuing. Otherwise the broker would immediately redeliver the messages to
+	// this consumer, and count those deliveries.
+	for _, tag := range append(c.waiting, c.endConsuming()...) {
 		c.acks.giveBack(tag)
 	}
 	close(c.cancelled)
-	c.cancel() // of Close: the handlers' contexts end as they do with the subscription's
+	c.cancel() // Close must also cancel the handlers' contexts
 	settled := make(chan struct{})
 	go func() { c.handed.Wait(); close(settled) }()
 	select {
@@ -220,18 +229,18 @@ func (c *consumer) stop() {
 	case <-over:
 	}
 	select {
-	case <-settled: // nothing was being handled, or it ends with its context
+	case <-settled: // no handler was running, or it returned on cancellation
 	case <-time.After(50 * time.Millisecond):
 		s.logger.Info("WARNING: the subscription ends while messages are being handled; they are delivered again", c.fields())
-		// The goroutine above ends when they do, or with run.
+		// The goroutine above exits when the handlers return or run closes c.gone.
 	}
 }
 
-// endConsuming ends the broker's consumer and gives the tags of the messages that were on their way.
+// endConsuming cancels the consumer at the broker and returns the tags of the prefetched messages.
 func (c *consumer) endConsuming() (waiting []uint64) {
 	defer c.connection.bound()()
 	cancelled := make(chan struct{})
-	go func() { // the driver waits for the deliveries to be taken
+	go func() { // Cancel can block until the deliveries are drained
 		defer close(cancelled)
 		_ = c.channel.Cancel(c.tag, false)
 	}()
@@ -242,22 +251,22 @@ func (c *consumer) endConsuming() (waiting []uint64) {
 	return waiting
 }
 
-// window is a subscriber with another number of messages in flight.
+// window is a Subscriber with a different in-flight limit.
 type window struct {
 	*Subscriber
 	n int
 }
 
-// Subscribe is as that of the subscriber.
+// Subscribe is like [Subscriber.Subscribe], with the window's in-flight limit.
 func (w *window) Subscribe(ctx context.Context, topic string) (<-chan *message.Message, error) {
 	return w.subscribe(ctx, topic, w.n)
 }
 
-// InFlight is as that of the subscriber.
+// InFlight returns the window's in-flight limit.
 func (w *window) InFlight() int { return w.n }
 
-// InOrder is as that of the subscriber.
+// InOrder reports whether the window's in-flight limit is 1.
 func (w *window) InOrder() bool { return w.n == 1 }
 
-// WithBatches is w: its number was asked for.
+// WithBatches returns w, because its in-flight limit was set explicitly.
 func (w *window) WithBatches(int) message.Subscriber { return w }

@@ -12,12 +12,12 @@ import (
 
 func newSubscriberConnection(cfg SubscriberConfig, logger watermill.LoggerAdapter) *connection {
 	connection := cfg.Connection
-	connection.Reconnect = nil // each subscription pauses by itself
+	connection.Reconnect = nil // each subscription has a separate backoff
 	return newConnection(connection, 30*time.Second, logger)
 }
 
-// undecodable reports whether the driver has ended a connection because of what the broker has sent: a message with more
-// headers than the driver takes, say.
+// undecodable reports whether the driver closed the connection because it could not decode data
+// from the broker, such as a message with too many headers.
 func undecodable(why error) bool {
 	var said *amqp.Error
 	if !errors.As(why, &said) || said.Server {
@@ -31,7 +31,7 @@ func undecodable(why error) bool {
 	return false
 }
 
-// lostOverMessages is how many connections were lost over such a message.
+// lostOverMessages returns the number of connections that were lost to an undecodable message.
 func (c *connection) lostOverMessages() int64 {
 	c.mu.Lock()
 	conn, watched := c.conn, c.watched
@@ -42,14 +42,19 @@ func (c *connection) lostOverMessages() int64 {
 	return c.lostOverMessage.Load()
 }
 
-// isolate gives the subscription a connection of its own. Which of those on the lost one has the message that cannot be
-// read nobody knows yet; from now on it ends no other's connection, and its queue is known by the next loss.
+// isolate moves the subscription to a dedicated connection after an undecodable message has closed
+// the shared connection. It is not yet known which queue has that message. With dedicated
+// connections, the message no longer interrupts other subscriptions, and the next connection loss
+// identifies its queue.
+//
+// If the subscription is already isolated, isolate logs that its queue has the message.
 func (q *subscription) isolate(why error) {
 	s := q.subscriber
 	if q.connection != s.connection {
-		// With each loss whatever is on its way counts as delivered, and the queue may have a limit. So what was on its way,
-		// with other such messages perhaps, comes one at a time. The end of that ends a queue that lives no longer than its
-		// consumer.
+		// Each connection loss counts as a delivery of every prefetched message, and the queue may
+		// have a delivery limit. Those messages are therefore fetched one at a time, because more
+		// of them may be undecodable. Auto-delete and exclusive queues are exempt: widen cancels
+		// the consumer afterward, which could delete the queue.
 		if !s.cfg.Queue.AutoDelete && !s.cfg.Queue.Exclusive {
 			q.narrow = q.prefetch()
 		}
@@ -65,7 +70,8 @@ func (q *subscription) isolate(why error) {
 	}
 }
 
-// rejoin closes the connection that the subscription has had to itself, and gives it the common one.
+// rejoin closes the subscription's dedicated connection, if any, and returns to the shared
+// connection.
 func (q *subscription) rejoin() {
 	s := q.subscriber
 	if q.connection == s.connection {

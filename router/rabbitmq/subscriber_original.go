@@ -13,7 +13,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 )
 
-// void stands for a header without a value, which package gob does not take.
+// void represents a nil header value, which package gob cannot encode.
 type void struct{}
 
 func init() {
@@ -22,20 +22,21 @@ func init() {
 	}
 }
 
-// original writes a delivery without its payload as text, so that a marshaler can read it another time.
+// original encodes a delivery, without its payload, as a string. reread uses it to unmarshal the
+// message again later.
 func original(d amqp.Delivery) string {
 	d.Acknowledger, d.Body = nil, nil
 	d.Headers, _ = replace(d.Headers, nil, void{}).(amqp.Table)
 	var written strings.Builder
 	text := base64.NewEncoder(base64.StdEncoding, &written)
-	packed := gzip.NewWriter(text) // a metadata value has a bound
+	packed := gzip.NewWriter(text) // compressed, because the size of metadata is limited
 	if err := errors.Join(gob.NewEncoder(packed).Encode(d), packed.Close(), text.Close()); err != nil {
-		return "" // a type that the driver did not have; reread says so
+		return "" // a header type is not registered with gob; reread reports the error
 	}
 	return written.String()
 }
 
-// replace gives a copy of a header's value with one value in it in place of another.
+// replace returns a deep copy of the header value in, with every occurrence of from replaced by to.
 func replace(in, from, to any) any {
 	switch value := in.(type) {
 	case amqp.Table:
@@ -58,7 +59,8 @@ func replace(in, from, to any) any {
 	return in
 }
 
-// reread gives a message to the configured marshaler again that it could not read.
+// reread rebuilds a delivery that could not be unmarshaled, and passes it to the configured
+// marshaler again.
 func (s *Subscriber) reread(payload []byte, original string) (*message.Message, error) {
 	var d amqp.Delivery
 	packed, err := gzip.NewReader(base64.NewDecoder(base64.StdEncoding, strings.NewReader(original)))

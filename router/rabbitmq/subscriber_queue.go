@@ -6,7 +6,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 )
 
-// queue is one queue of one broker, whatever user or subscriber consumes it.
+// queue identifies a queue on a broker, regardless of the user or subscriber that consumes it.
 type queue struct {
 	host  string
 	port  int
@@ -15,17 +15,18 @@ type queue struct {
 }
 
 func queueOf(address, name string) queue {
-	u, _ := amqp.ParseURI(address) // the configuration was checked
+	u, _ := amqp.ParseURI(address) // validate has checked the address
 	return queue{u.Host, u.Port, u.Vhost, name}
 }
 
-// consumed has the subscriptions of this process. Handlers often have a subscriber each, and share a queue all the same.
+// consumed counts the subscriptions to each queue in this process. It is global, because handlers
+// with separate subscribers can still share a queue.
 var consumed = struct {
 	sync.Mutex
 	queues map[queue]int
 }{queues: map[queue]int{}}
 
-// subscribed adds to the subscriptions of a queue and says how many there are.
+// subscribed adds n to the queue's subscription count and returns the new count.
 func (q queue) subscribed(n int) int {
 	consumed.Lock()
 	defer consumed.Unlock()

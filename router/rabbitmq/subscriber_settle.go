@@ -13,10 +13,10 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 )
 
-// givenBackKey has, in the context of a message, whether [Subscriber.GiveBack] has nacked it.
+// givenBackKey is the message context key for an *atomic.Bool that [Subscriber.GiveBack] sets.
 type givenBackKey struct{}
 
-// await waits for the handler's ack or nack and passes it on to the broker.
+// await waits for the handler's ack or nack and sends it to the broker.
 func (c *consumer) await(msg *message.Message, d amqp.Delivery, givenBack *atomic.Bool, unread *delivery.Unreadable) {
 	tag := d.DeliveryTag
 	gone, back := false, false
@@ -30,7 +30,7 @@ func (c *consumer) await(msg *message.Message, d amqp.Delivery, givenBack *atomi
 	case <-c.gone:
 		gone = true
 	}
-	if back { // its place is free meanwhile
+	if back { // delay in a goroutine, so that the message's slot is freed
 		go func() {
 			defer c.handed.Done()
 			c.pause(redeliveryDelay(d))
@@ -40,9 +40,10 @@ func (c *consumer) await(msg *message.Message, d amqp.Delivery, givenBack *atomi
 		c.handed.Done()
 	}
 	if gone {
-		// The channel is closed, or the time after the end is over: the message is delivered again. Its
-		// handler may finish all the same; what it commits is a duplicate then. It keeps its place
-		// meanwhile, so that the next channel adds nothing to what is being handled.
+		// The channel is closed or CloseTimeout has expired, so the broker redelivers the message.
+		// The handler may still commit, which makes the redelivery a duplicate. The message keeps
+		// its slot until the handler finishes, so that the next channel does not exceed the
+		// in-flight limit.
 		select {
 		case <-msg.Acked():
 		case <-msg.Nacked():
@@ -52,20 +53,25 @@ func (c *consumer) await(msg *message.Message, d amqp.Delivery, givenBack *atomi
 	<-c.places
 }
 
-// What is given back comes again at once, to this consumer as well, and each time counts where the queue has a limit.
+// These limits apply to the delay before GiveBack requeues a message. Without a delay, the broker
+// would redeliver it immediately, possibly to this consumer, and each redelivery can count toward
+// the queue's delivery limit.
 const (
-	minRedeliveryDelay = time.Second // in which a router that closes ends its subscriptions
+	minRedeliveryDelay = time.Second // long enough for a closing router to end its subscriptions
 	maxRedeliveryDelay = 5 * time.Minute
 )
 
-// redeliveryDelay is how long a message stays here that is given back. It is the longer the more often a quorum queue has delivered
-// it: one whose first handler runs on after a lost connection would else use up the queue's limit meanwhile.
+// redeliveryDelay returns how long to hold a message before requeuing it for GiveBack. The delay
+// doubles with a quorum queue's delivery count. Otherwise, redeliveries could exhaust the delivery
+// limit while the first handler is still running after a lost connection.
 func redeliveryDelay(d amqp.Delivery) time.Duration {
 	count, _ := strconv.Atoi(text(d.Headers["x-delivery-count"]))
 	return min(minRedeliveryDelay<<min(max(count, 0), 16), maxRedeliveryDelay)
 }
 
-// pause waits for so long, or until the subscription has ended and the broker knows it.
+// pause waits for d. If the subscription is ending, it instead waits until the consumer is
+// canceled, so that a requeued message is not redelivered to this consumer. It also returns when
+// the channel is lost.
 func (c *consumer) pause(d time.Duration) {
 	select {
 	case <-time.After(d):
@@ -91,7 +97,7 @@ func (c *consumer) ending() bool {
 	return true
 }
 
-// fail settles a message whose handler has failed.
+// fail rejects a message whose handler has failed.
 func (c *consumer) fail(tag uint64, requeue bool) {
 	if requeue {
 		c.pause(0)
@@ -99,8 +105,8 @@ func (c *consumer) fail(tag uint64, requeue bool) {
 	c.acks.reject(tag, requeue)
 }
 
-// refuse settles a message that a marshaler of the application's cannot read, where no router keeps it. Requeued it would
-// come back at once and for ever.
+// refuse rejects a message that a custom marshaler cannot decode, when there is no router to store
+// it. The message is not requeued, because it would be redelivered in an endless loop.
 func (c *consumer) refuse(d amqp.Delivery, err error) {
 	c.subscriber.logger.Error("Message cannot be unmarshaled and is rejected: it goes to the queue's dead-letter exchange, or is lost without one; fix the marshaler", err,
 		c.fields().Add(watermill.LogFields{"message_uuid": inbox.Clean(d.MessageId, inbox.MaxID)}))

@@ -6,15 +6,18 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 )
 
-// TopicTopologyBuilder is a topology builder that is told the topic, which BuildTopology is not: where several topics have one
-// queue, its name does not tell by which routing key the queue is bound. A subscriber calls BuildTopicTopology in place of
-// BuildTopology.
+// TopicTopologyBuilder is a topology builder that also receives the topic, which BuildTopology does
+// not. The topic is needed when several topics share a queue, because the routing key of a binding
+// cannot then be derived from the queue's name.
+//
+// If the configured builder implements this interface, [Subscriber] calls BuildTopicTopology
+// instead of BuildTopology.
 type TopicTopologyBuilder interface {
 	wmamqp.TopologyBuilder
 	BuildTopicTopology(channel *amqp.Channel, topic, queueName, exchangeName string, config wmamqp.Config, logger watermill.LoggerAdapter) error
 }
 
-// buildTopology declares what a subscription to the topic needs.
+// buildTopology declares the exchange, queue and binding for a subscription to topic.
 func (s *Subscriber) buildTopology(channel *amqp.Channel, topic, queue, exchange string) error {
 	if builder, told := s.cfg.TopologyBuilder.(TopicTopologyBuilder); told {
 		return builder.BuildTopicTopology(channel, topic, queue, exchange, s.cfg.Config, s.logger)
@@ -22,8 +25,8 @@ func (s *Subscriber) buildTopology(channel *amqp.Channel, topic, queue, exchange
 	return s.cfg.TopologyBuilder.BuildTopology(channel, queue, exchange, s.cfg.Config, s.logger)
 }
 
-// ExistingTopology is a topology builder for a broker whose exchanges, queues and bindings somebody
-// else has declared: it declares nothing.
+// ExistingTopology is a topology builder that declares nothing. Use it if the exchanges, queues and
+// bindings are managed outside the application.
 type ExistingTopology struct{}
 
 var _ wmamqp.TopologyBuilder = ExistingTopology{}

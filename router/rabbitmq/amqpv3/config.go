@@ -1,5 +1,5 @@
-// Package amqpv3 lets package rabbitmq work with the configuration of watermill-amqp/v3. It is a module of its own so that only
-// its users require that release.
+// Package amqpv3 converts a watermill-amqp/v3 configuration for use with package rabbitmq; see
+// [Config]. It is a separate module, so that only its users depend on watermill-amqp/v3.
 package amqpv3
 
 import (
@@ -7,12 +7,15 @@ import (
 	v3 "github.com/ThreeDotsLabs/watermill-amqp/v3/pkg/amqp"
 )
 
-// Config gives a configuration of watermill-amqp/v3 as package rabbitmq takes it, for a subscriber and for a publisher:
+// Config converts a watermill-amqp/v3 configuration to the v2 configuration that the publisher and
+// subscriber of package rabbitmq take:
 //
 //	rabbitmq.SubscriberConfig{Config: amqpv3.Config(amqp.NewDurableQueueConfig(url))}
 //
-// Exchanges, queues, bindings and messages are as v3 makes them: QueueBind.GenerateRoutingKey is given the topic, and a topology builder
-// v3's parameters. For the other settings holds what package rabbitmq says of v2's. What is changed in the result counts as well.
+// Exchanges, queues, bindings and messages are the same as with v3. In particular,
+// QueueBind.GenerateRoutingKey receives the topic, and a topology builder receives v3's parameters.
+// All other settings behave as package rabbitmq documents for v2. Changes to the returned
+// configuration also take effect.
 func Config(cfg v3.Config) v2.Config {
 	return v2.Config{
 		Connection: v2.ConnectionConfig{
@@ -54,7 +57,8 @@ func Config(cfg v3.Config) v2.Config {
 	}
 }
 
-// original is the way back, for a topology builder. What is one's own in each release, marshaler and builder, it leaves open.
+// original converts a configuration back to v3, for a topology builder. It leaves Marshaler and
+// TopologyBuilder unset, because their types are specific to each version.
 func original(cfg v2.Config) v3.Config {
 	return v3.Config{
 		Connection: v3.ConnectionConfig{
@@ -94,8 +98,8 @@ func original(cfg v2.Config) v3.Config {
 	}
 }
 
-// marshaler gives those of v3 as their twins in v2, which package rabbitmq knows, and in whose place it reads. Any other one fits
-// as it is.
+// marshaler converts the built-in marshalers of v3 to their v2 equivalents, so that package
+// rabbitmq recognizes them and unmarshals in their place. A custom marshaler is returned unchanged.
 func marshaler(m v3.Marshaler) v2.Marshaler {
 	switch m := m.(type) {
 	case v3.DefaultMarshaler:

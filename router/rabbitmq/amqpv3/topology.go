@@ -11,10 +11,10 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/router/rabbitmq"
 )
 
-// topology lets a builder of v3 declare what package rabbitmq needs.
+// topology adapts a v3 topology builder to package rabbitmq.
 type topology struct {
 	builder   v3.TopologyBuilder
-	marshaler v3.Marshaler // as the builder finds it in its configuration
+	marshaler v3.Marshaler // passed to the builder in its configuration
 }
 
 var _ rabbitmq.TopicTopologyBuilder = topology{}
@@ -32,7 +32,7 @@ func (t topology) config(cfg v2.Config) v3.Config {
 	return c
 }
 
-// BuildTopicTopology gives the builder the parameters that v3's subscriber gives it.
+// BuildTopicTopology calls the builder with the same parameters as v3's subscriber does.
 func (t topology) BuildTopicTopology(channel *amqp.Channel, topic, queueName, exchangeName string, config v2.Config, logger watermill.LoggerAdapter) error {
 	if config.QueueBind.GenerateRoutingKey == nil {
 		return errors.New("QueueBind.GenerateRoutingKey is nil; say by which routing key the queue is bound to its exchange, \"\" for a fan-out")
@@ -42,12 +42,13 @@ func (t topology) BuildTopicTopology(channel *amqp.Channel, topic, queueName, ex
 	}, t.config(config), logger)
 }
 
-// BuildTopology is for a caller that does not know the topic, such as watermill-amqp/v2: it takes the queue's name for it.
+// BuildTopology uses the queue name as the topic. It serves callers that do not pass the topic,
+// such as watermill-amqp/v2.
 func (t topology) BuildTopology(channel *amqp.Channel, queueName, exchangeName string, config v2.Config, logger watermill.LoggerAdapter) error {
 	return t.BuildTopicTopology(channel, queueName, queueName, exchangeName, config, logger)
 }
 
-// ExchangeDeclare is the builder's.
+// ExchangeDeclare calls the builder's ExchangeDeclare.
 func (t topology) ExchangeDeclare(channel *amqp.Channel, exchangeName string, config v2.Config) error {
 	return t.builder.ExchangeDeclare(channel, exchangeName, t.config(config))
 }
