@@ -62,7 +62,7 @@ func (w *workers) watch(ctx context.Context, name string, run func(context.Conte
 	defer func() {
 		if p := recover(); p != nil {
 			w.mu.Lock()
-			w.panicked = fmt.Sprintf("%v\n\n%s of the router:\n%s", p, name, debug.Stack())
+			w.panicked = fmt.Sprintf("%v\n\nstack of the router's %s worker:\n%s", p, name, debug.Stack())
 			w.mu.Unlock()
 			w.router.beginClosing()
 		}

@@ -47,7 +47,7 @@ func (g *guard) Subscribe(ctx context.Context, topic string) (<-chan *message.Me
 	return none, nil
 }
 
-var errClosedMeanwhile = fmt.Errorf("closed while it subscribed: %w", ErrUsed)
+var errClosedMeanwhile = fmt.Errorf("closed while subscribing: %w", ErrUsed)
 
 func (g *guard) subscribe(ctx context.Context, topic string) (_ <-chan *message.Message, err error) {
 	r := g.router
@@ -103,7 +103,7 @@ func (s *subscription) open(topic string) error {
 	r, results := s.router, make(chan result, 1)
 	r.drains.Go(func() {
 		defer r.subscribing.Done()
-		res := result{err: errors.New("the subscriber has ended its goroutine")}
+		res := result{err: errors.New("the subscriber called runtime.Goexit in Subscribe")}
 		defer func() {
 			res.panicked = recover()
 			results <- res

@@ -157,7 +157,7 @@ func (r *Router) claim(h *handler) error {
 	defer r.mu.Unlock()
 	for other := range r.handlers {
 		if h.hasConsumer() && other.plan.inbox && other.plan.consumer == p.consumer {
-			return fmt.Errorf("router: the consumer name %q of topic %q is taken by a handler of topic %q: the second would skip what the first has handled; give each its own",
+			return fmt.Errorf("router: the consumer name %q of topic %q is already used by a handler of topic %q, so the handlers would skip each other's messages; give each handler a unique SubscriberConfig.Consumer",
 				p.consumer, p.spec.topic, other.plan.spec.topic)
 		}
 	}

@@ -32,7 +32,7 @@ import (
 
 // ErrUsed is returned by [Router.Run] if the router is running, has already run or was closed. A
 // router runs only once.
-var ErrUsed = errors.New("router: this router is running, has run or was closed; make a new one")
+var ErrUsed = errors.New("router: the router is running, has already run or was closed; create a new router")
 
 // Router embeds Watermill's router and adds the inbox, the outbox and retries to every handler.
 // This includes handlers that are added to the embedded router, such as those of cqrs processors.
@@ -219,11 +219,11 @@ func (r *Router) release() error {
 		if await(done, time.Until(deadline)) {
 			return *err
 		}
-		return errors.New("router: " + problem + "; fix it")
+		return errors.New("router: " + problem)
 	}
 	return errors.Join(
-		result(subscriptions, &subscriberErr, "a subscriber did not end its subscription although its context has ended and it was closed"),
-		result(publishers, &publisherErr, "the publisher of a handler did not close"),
+		result(subscriptions, &subscriberErr, "a subscriber did not end its subscription within CloseTimeout; check that its Close returns and closes its message channels"),
+		result(publishers, &publisherErr, "the publisher of a handler did not close within CloseTimeout; check that its Close returns"),
 	)
 }
 

@@ -34,7 +34,7 @@ func (r *Router) check(ctx context.Context) error {
 	r.mu.Unlock()
 	couldShare, errs := r.checkHandlers(specs)
 	if err := r.cfg.UnitOfWork.Ping(ctx); err != nil {
-		return pipeline.JoinDistinct(append(errs, fmt.Errorf("router: the database does not answer: %w", err))...)
+		return pipeline.JoinDistinct(append(errs, fmt.Errorf("router: the database is unavailable: %w", err))...)
 	}
 	if r.cfg.Inbox != nil {
 		if err := r.cfg.Inbox.Check(ctx); err != nil {
@@ -80,7 +80,7 @@ func (r *Router) checkHandlers(specs []handlerSpec) (couldShare []string, errs [
 			continue
 		}
 		if first, taken := handlers[p.consumer]; taken {
-			errs = append(errs, fmt.Errorf("router: handlers %q and %q share the consumer name %q: the second would skip what the first has handled; give each its own", first, spec.name, p.consumer))
+			errs = append(errs, fmt.Errorf("router: handlers %q and %q share the consumer name %q, so they would skip each other's messages; give each handler a unique SubscriberConfig.Consumer", first, spec.name, p.consumer))
 		}
 		handlers[p.consumer] = spec.name
 		if p.couldShare() {

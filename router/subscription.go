@@ -80,7 +80,7 @@ func (s *subscription) pump(ctx context.Context) {
 		case msg, open := <-s.in:
 			if !open && ctx.Err() == nil && !isClosed(s.router.closing) { // other handlers continue, so the process looks healthy
 				s.router.logger.Error("Subscription has ended by itself and its handler gets nothing more; look at what its subscriber has logged, then start the process again",
-					errors.New("its channel was closed"), s.fields())
+					errors.New("the subscriber closed its message channel"), s.fields())
 			}
 			if !open || !s.ensureStarted(msg) {
 				return
@@ -245,7 +245,7 @@ func (s *subscription) logInterrupted() {
 		ids = append(ids, m.id)
 	}
 	s.router.logger.Error("Handler is interrupted at the close timeout; its work is rolled back and its messages will be delivered again. Raise CloseTimeout, which has to last for all messages in flight",
-		fmt.Errorf("%d messages were not done after %s", s.unsettled, s.router.cfg.CloseTimeout),
+		fmt.Errorf("%d messages were unfinished after %s", s.unsettled, s.router.cfg.CloseTimeout),
 		s.fields().Add(watermill.LogFields{"messages": s.unsettled, "message_uuid": strings.Join(ids, ", ")}))
 }
 

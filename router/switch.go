@@ -34,7 +34,7 @@ func ParseSwitch(text string) (Switch, error) {
 	case "off", "false":
 		return Off, nil
 	}
-	return Auto, fmt.Errorf("router: switch %q is unknown; use auto, on, off, true or false", inbox.Clean(text, 32))
+	return Auto, fmt.Errorf("router: invalid Switch value %q; use auto, on, off, true or false", inbox.Clean(text, 32))
 }
 
 // String returns "auto", "on" or "off".
@@ -85,14 +85,14 @@ func (s *Switch) UnmarshalJSON(data []byte) error {
 	case string:
 		return s.UnmarshalText([]byte(value))
 	}
-	return fmt.Errorf("router: a switch is a text or a bool, not %T", value)
+	return fmt.Errorf("router: a Switch must be a JSON string or boolean, got %T", value)
 }
 
 func (s Switch) valid() bool { return s >= Auto && s <= Off }
 
 func (s Switch) validate(field string) error {
 	if !s.valid() {
-		return fmt.Errorf("router: %s is %d; use router.Auto, router.On or router.Off", field, int(s))
+		return fmt.Errorf("router: %s must be router.Auto, router.On or router.Off, got %d", field, int(s))
 	}
 	return nil
 }

@@ -33,7 +33,7 @@ func (h *handler) rejectUnreadable(next message.HandlerFunc) message.HandlerFunc
 		remedy := "fix the marshaler, then replay the message"
 		if !h.plan.inbox && h.plan.onFailure != failTopic {
 			unread.Reject()
-			remedy = "neither an inbox nor a dead-letter topic keeps it, so it is rejected: it goes to the queue's dead-letter exchange, or is lost without one"
+			remedy = "the handler has no inbox or dead-letter topic, so the message is rejected: it goes to the queue's dead-letter exchange, or is lost if there is none"
 		}
 		return nil, delivery.UnreadableError{Err: fmt.Errorf("router: the subscriber's marshaler cannot read the message: %w; %s", unread.Err, remedy)}
 	}
@@ -64,7 +64,7 @@ func (h *handler) decodeAgain(msg *message.Message, stored *delivery.Stored) {
 	}
 	decode := h.decode.Load()
 	if decode == nil {
-		stored.Unreadable = errors.New("router: the message was kept as it could not be read, and its handler's subscriber cannot read it again; publish it anew")
+		stored.Unreadable = errors.New("router: the message was stored undecoded, and the handler's current subscriber cannot decode stored messages; publish the message again")
 		return
 	}
 	defer func() {

@@ -31,7 +31,7 @@ func (r *Router) attach() {
 	})
 	r.AddPlugin(func(*message.Router) error {
 		if !r.used.Load() {
-			return errors.New("router: call Run on the router itself, not on the embedded Watermill router: it would skip the checks and the forwarder")
+			return errors.New("router: Run was called on the embedded Watermill router, which skips the startup checks and the forwarder; call Run on the router that router.New returned")
 		}
 		return nil
 	})

@@ -68,9 +68,9 @@ func packageOf(s message.Subscriber) string {
 func Parallel(s message.Subscriber, n int) (_ message.Subscriber, err error) {
 	switch w, ok := s.(interface{ WithInFlight(int) message.Subscriber }); {
 	case n < 1:
-		err = fmt.Errorf("Parallel with %d subscriptions; use at least 1", n)
+		err = fmt.Errorf("Parallel requires at least 1 subscription, got %d", n)
 	case telemetry.Component(s) == goChannelName:
-		err = fmt.Errorf("Parallel of GoChannel: each of the %d subscriptions would get every message; use it without", n)
+		err = fmt.Errorf("Parallel cannot be used with GoChannel, because each of the %d subscriptions would receive every message; remove Parallel", n)
 	case ok:
 		return w.WithInFlight(n), nil
 	}

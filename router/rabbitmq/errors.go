@@ -18,13 +18,13 @@ var (
 // [outboxstore.ErrBusy], because every message for the exchange would fail in the same way.
 var (
 	// ErrUnroutable is returned when no queue is bound for a message's exchange and routing key.
-	ErrUnroutable = errors.New("rabbitmq: no queue takes the message")
+	ErrUnroutable = errors.New("rabbitmq: no queue is bound for the message")
 	// ErrRefused is returned when the broker closed the channel because of the message. Either the
 	// message exceeds the broker's size limit, or its exchange does not exist, cannot be declared
 	// or is not writable by the user.
-	ErrRefused = errors.New("rabbitmq: the broker has refused this")
+	ErrRefused = errors.New("rabbitmq: the broker rejected the message")
 	// ErrInvalid is returned for a message that cannot be encoded in AMQP.
-	ErrInvalid = errors.New("rabbitmq: the message cannot be written in AMQP")
+	ErrInvalid = errors.New("rabbitmq: the message cannot be encoded in AMQP")
 )
 
 // Errors for a broker outage. The publisher wraps them in [outboxstore.ErrUnavailable]. After
@@ -33,7 +33,7 @@ var (
 var (
 	// ErrBlocked is returned while the broker blocks publishers because it is low on memory or disk
 	// space.
-	ErrBlocked = errors.New("rabbitmq: the broker has blocked its publishers, it is short of memory or disk")
+	ErrBlocked = errors.New("rabbitmq: the broker has blocked publishers because it is low on memory or disk space")
 	// ErrUnconfirmed is returned when ConfirmTimeout expires, or the message's context is canceled,
 	// before the broker confirms the message.
 	ErrUnconfirmed = errors.New("rabbitmq: the broker has not confirmed the message")
@@ -46,7 +46,7 @@ var (
 // ErrNacked is returned when the broker could not store a message, for example because a queue is
 // full and rejects new messages. The publisher wraps it in [outboxstore.ErrBusy], because it is
 // neither a problem with the message nor a broker outage.
-var ErrNacked = errors.New("rabbitmq: the broker refused the message for now")
+var ErrNacked = errors.New("rabbitmq: the broker nacked the message because its queue is full or could not store it")
 
 // PublishError is returned by [Publisher.Publish] when a call with several messages has at least
 // one failure. It maps the index of each failed message to its error. All other messages were
@@ -56,10 +56,10 @@ type PublishError map[int]error
 // Error returns the number of failed messages and the error with the lowest index.
 func (e PublishError) Error() string {
 	if len(e) == 0 {
-		return "rabbitmq: a publish error without messages"
+		return "rabbitmq: empty PublishError"
 	}
 	first := slices.Min(slices.Collect(maps.Keys(e)))
-	return fmt.Sprintf("rabbitmq: %d messages failed, number %d first: %v", len(e), first, e[first])
+	return fmt.Sprintf("rabbitmq: %d messages failed, the first at index %d: %v", len(e), first, e[first])
 }
 
 // Unwrap returns the errors in no particular order.

@@ -76,7 +76,7 @@ func (m Marshaler) Marshal(msg *message.Message) (amqp.Publishing, error) {
 			}
 		case brokersHeaders[key]:
 		case copies[key]:
-			return amqp.Publishing{}, fmt.Errorf("%w: RabbitMQ takes the metadata key %s for a list of routing keys and closes the channel; name it otherwise", ErrInvalid, key)
+			return amqp.Publishing{}, fmt.Errorf("%w: the metadata key %s is reserved by RabbitMQ for a list of routing keys; rename the key", ErrInvalid, key)
 		default:
 			p.Headers[key] = value
 		}
@@ -102,14 +102,14 @@ func (m Marshaler) Marshal(msg *message.Message) (amqp.Publishing, error) {
 func headersFit(headers amqp.Table) error {
 	for key := range headers {
 		if len(key) > maxShort {
-			return fmt.Errorf("%w: a metadata key has %d bytes, at most %d are allowed", ErrInvalid, len(key), maxShort)
+			return fmt.Errorf("%w: a metadata key has %d bytes, but the limit is %d; shorten the key", ErrInvalid, len(key), maxShort)
 		}
 	}
 	if len(headers) > maxKeys {
-		return fmt.Errorf("%w: the metadata has %d keys in AMQP, at most %d are allowed: Go's driver reads no more; put them into the payload", ErrInvalid, len(headers), maxKeys)
+		return fmt.Errorf("%w: the message has %d headers, but the Go AMQP driver's limit is %d; move metadata to the payload", ErrInvalid, len(headers), maxKeys)
 	}
 	if size := headersSize(headers); size > maxHeaders {
-		return fmt.Errorf("%w: the metadata takes %d bytes in AMQP, at most %d are allowed; put it into the payload", ErrInvalid, size, maxHeaders)
+		return fmt.Errorf("%w: the encoded metadata has %d bytes, but the limit is %d; move metadata to the payload", ErrInvalid, size, maxHeaders)
 	}
 	return nil
 }
@@ -138,7 +138,7 @@ func frameOfHeaders(p amqp.Publishing) int {
 func fits(p amqp.Publishing) error {
 	for key, value := range texts(&p) {
 		if len(*value) > maxShort {
-			return fmt.Errorf("%w: %s has %d bytes, at most %d are allowed", ErrInvalid, key, len(*value), maxShort)
+			return fmt.Errorf("%w: %s has %d bytes, but the limit is %d", ErrInvalid, key, len(*value), maxShort)
 		}
 	}
 	return headersFit(p.Headers)

@@ -105,12 +105,12 @@ func property(p *amqp.Publishing, key, value string) error {
 		if key == MetadataExpiration {
 			ms, err := strconv.ParseUint(value, 10, 64)
 			if err != nil && !errors.Is(err, strconv.ErrRange) {
-				return fmt.Errorf("%w: %s is no number of milliseconds", ErrInvalid, key)
+				return fmt.Errorf("%w: %s must be a non-negative whole number of milliseconds", ErrInvalid, key)
 			}
 			value = strconv.FormatUint(min(ms, maxExpiration), 10)
 		}
 		if len(value) > maxShort {
-			return fmt.Errorf("%w: %s has %d bytes, at most %d are allowed", ErrInvalid, key, len(value), maxShort)
+			return fmt.Errorf("%w: %s has %d bytes, but the limit is %d", ErrInvalid, key, len(value), maxShort)
 		}
 		*text = value
 		return nil
@@ -119,13 +119,13 @@ func property(p *amqp.Publishing, key, value string) error {
 	case MetadataPriority:
 		n, err := strconv.ParseUint(value, 10, 8)
 		if err != nil {
-			return fmt.Errorf("%w: %s is no number from 0 to 255", ErrInvalid, key)
+			return fmt.Errorf("%w: %s must be an integer from 0 to 255", ErrInvalid, key)
 		}
 		p.Priority = uint8(n)
 	case MetadataTimestamp:
 		at, err := parseInstant(value)
 		if err != nil {
-			return fmt.Errorf("%w: %s is no time in RFC 3339", ErrInvalid, key)
+			return fmt.Errorf("%w: %s must be an RFC 3339 time or Unix seconds", ErrInvalid, key)
 		}
 		p.Timestamp = at
 	}

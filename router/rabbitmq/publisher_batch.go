@@ -79,7 +79,7 @@ func (p *Publisher) nextBatch(topic string, messages []*message.Message, results
 // write marshals a message and checks it against the AMQP limits.
 func (p *Publisher) write(b *batch, msg *message.Message) (amqp.Publishing, error) {
 	if len(b.exchange) > maxShort || len(b.key) > maxShort {
-		return amqp.Publishing{}, fmt.Errorf("%w: the exchange has %d bytes and the routing key %d, at most %d are allowed",
+		return amqp.Publishing{}, fmt.Errorf("%w: the exchange name has %d bytes and the routing key has %d, but the limit for each is %d",
 			ErrInvalid, len(b.exchange), len(b.key), maxShort)
 	}
 	written, err := p.cfg.Marshaler.Marshal(msg)
@@ -104,7 +104,7 @@ func (b *batch) dropOversized(frame int) {
 	b.publications = slices.DeleteFunc(b.publications, func(m *publication) bool {
 		size := frameOfHeaders(m.written)
 		if size > frame {
-			*m.result = outboxstore.Rejected(fmt.Errorf("%w: the metadata takes a frame of %d bytes, and this connection has at most %d; put it into the payload, or raise frame_max of the broker and FrameSize of the configuration",
+			*m.result = outboxstore.Rejected(fmt.Errorf("%w: the metadata needs a frame of %d bytes, but the connection's limit is %d; move data to the payload, or raise the broker's frame_max and Connection.AmqpConfig.FrameSize",
 				ErrInvalid, size, frame))
 		}
 		return size > frame

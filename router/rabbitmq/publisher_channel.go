@@ -38,7 +38,7 @@ func newConfirmChannel(ctx context.Context, conn *connection) (*confirmChannel, 
 	defer conn.bound()()
 	if err := channel.Confirm(false); err != nil {
 		_ = channel.Close()
-		return nil, fmt.Errorf("%w: confirm mode: %w", ErrConnection, err)
+		return nil, fmt.Errorf("%w: enable publisher confirms: %w", ErrConnection, err)
 	}
 	c := &confirmChannel{
 		Channel: channel, wire: conn.current(), frame: conn.frame(), inFlight: map[returnKey]*publication{}, returnsRead: make(chan struct{}),

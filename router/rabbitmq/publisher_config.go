@@ -44,19 +44,19 @@ func (c PublisherConfig) validate() error {
 	errs := faults(c.Config)
 	fault := func(format string, args ...any) { errs = append(errs, fmt.Errorf("rabbitmq: "+format, args...)) }
 	if c.Publish.GenerateRoutingKey == nil {
-		fault("Publish.GenerateRoutingKey is nil; say which routing key a topic has")
+		fault("Publish.GenerateRoutingKey is nil; set it to a function that returns a topic's routing key")
 	}
 	if c.Publish.Transactional {
-		fault("Publish.Transactional is set; publications are confirmed here, which AMQP does not allow in a transaction")
+		fault("Publish.Transactional is not supported, because AMQP cannot combine transactions with publisher confirms; set it to false")
 	}
 	if c.Publish.Immediate {
-		fault("Publish.Immediate is set; RabbitMQ does not have it")
+		fault("Publish.Immediate is not supported by RabbitMQ; set it to false")
 	}
 	if c.ConfirmTimeout < time.Millisecond {
-		fault("ConfirmTimeout is %s; use at least 1ms", c.ConfirmTimeout)
+		fault("ConfirmTimeout must be at least 1ms, got %s; use 0 for the default", c.ConfirmTimeout)
 	}
 	if c.MaxInFlight < 1 || c.MaxInFlight > 65535 {
-		fault("MaxInFlight is %d; use 1 to 65535", c.MaxInFlight)
+		fault("MaxInFlight must be between 1 and 65535, got %d; use 0 for the default", c.MaxInFlight)
 	}
 	return errors.Join(errs...)
 }
@@ -73,21 +73,21 @@ func faults(c wmamqp.Config) (errs []error) {
 	case urlList.MatchString(c.Connection.AmqpURI), driver.Dial == nil && hostList.MatchString(c.Connection.AmqpURI):
 		fault("Connection.AmqpURI is a list of addresses; use one address, and reach a cluster through a load balancer or Connection.AmqpConfig.Dial")
 	case err != nil: // err is omitted because it can quote part of the password
-		fault("Connection.AmqpURI is no address of a broker; use amqp://host:5672/ with user:password@ before the host, and characters such as / # ? % in them escaped, as %2F for /")
+		fault("Connection.AmqpURI is not a valid AMQP URI; use amqp://host:5672/ with user:password@ before the host, and percent-encode characters such as / # ? % in the credentials (%2F for /)")
 	case address.Scheme == "amqp" && driver.Dial == nil && (c.Connection.TLSConfig != nil || driver.TLSClientConfig != nil):
-		fault("Connection has a configuration for TLS, but its address begins with amqp://, which sends everything as plain text, the password too; use amqps://, or leave the configuration out")
+		fault("Connection has a TLS configuration, but AmqpURI starts with amqp://, which sends the password and all messages unencrypted; use amqps://, or remove the TLS configuration")
 	}
 	if c.Connection.TLSConfig != nil && driver.TLSClientConfig != nil {
-		fault("Connection.TLSConfig and Connection.AmqpConfig.TLSClientConfig are both set; set one")
+		fault("Connection.TLSConfig and Connection.AmqpConfig.TLSClientConfig are both set; set only one of them")
 	}
 	if driver.ChannelMax == 1 {
-		fault("Connection.AmqpConfig.ChannelMax is 1; use 0 for the broker's own limit, or at least 2: exchanges and queues are declared on a channel of their own")
+		fault("Connection.AmqpConfig.ChannelMax must be at least 2, got 1: declaring exchanges and queues needs a separate channel; use 0 for the broker's limit")
 	}
 	if driver.Recovery != nil {
-		fault("Connection.AmqpConfig.Recovery is set; leave it out, connections are recovered here, and the driver would do it a second time")
+		fault("Connection.AmqpConfig.Recovery is not supported, because this package already reconnects automatically; set it to nil")
 	}
 	if c.Exchange.GenerateName == nil {
-		fault("Exchange.GenerateName is nil; say which exchange a topic has, or \"\" for the default exchange")
+		fault("Exchange.GenerateName is nil; set it to a function that returns a topic's exchange name, or \"\" for the default exchange")
 	}
 	return errs
 }

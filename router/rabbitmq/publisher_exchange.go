@@ -29,7 +29,7 @@ func (p *Publisher) declare(b *batch) error {
 	if err := p.cfg.TopologyBuilder.ExchangeDeclare(channel, b.exchange, p.cfg.Config); err != nil {
 		name := inbox.Clean(b.exchange, maxShort)
 		if refusal(err) || unknownType(err) { // every message for this exchange would fail
-			busy := outboxstore.Busy(fmt.Errorf("%w: exchange %q cannot be declared: %w; fix the configuration or the user's rights, or use ExistingTopology", ErrRefused, name, err))
+			busy := outboxstore.Busy(fmt.Errorf("%w: exchange %q cannot be declared: %w; fix the configuration or the user's permissions, or use ExistingTopology", ErrRefused, name, err))
 			if unknownType(err) {
 				p.mu.Lock()
 				p.unknown[b.exchange] = unknown{busy, time.Now().Add(askUnknownAgain)}

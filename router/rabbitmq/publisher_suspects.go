@@ -27,7 +27,7 @@ func (c *confirmChannel) closeError(b *batch, m *publication) error {
 	// An internal broker error looks the same, so the error is left unclassified for the forwarder
 	// to diagnose.
 	case fatal(cause) && unanswered == 1:
-		return fmt.Errorf("%w: the broker has ended it over this message, or is at fault itself: message of %d bytes to %s: %w", ErrConnection, len(m.written.Body), b, cause)
+		return fmt.Errorf("%w: the broker closed the connection because of this message or an internal error: message of %d bytes to %s: %w", ErrConnection, len(m.written.Body), b, cause)
 	case fatal(cause):
 		b.publisher.suspect(m.returnKey)
 		return outboxstore.Unavailable(fmt.Errorf("%w: %w", ErrConnection, cause))

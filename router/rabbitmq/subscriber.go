@@ -66,7 +66,7 @@ func (s *Subscriber) Subscribe(ctx context.Context, topic string) (<-chan *messa
 
 func (s *Subscriber) subscribe(ctx context.Context, topic string, inFlight int) (<-chan *message.Message, error) {
 	if !s.enter() {
-		return nil, fmt.Errorf("%w; a router closes its subscribers when it ends: make a new one for the next", ErrClosed)
+		return nil, fmt.Errorf("%w; a router closes its subscribers at shutdown, so create a new subscriber for each router", ErrClosed)
 	}
 	q := &subscription{subscriber: s, connection: s.connection, topic: topic, places: make(chan struct{}, inFlight), out: make(chan *message.Message), keepsUnreadable: transport.OfferDecoder(ctx, s.reread)}
 	q.ctx, q.cancel = context.WithCancel(ctx)
@@ -80,7 +80,7 @@ func (s *Subscriber) subscribe(ctx context.Context, topic string, inFlight int) 
 	}()
 	q.queue = s.cfg.Queue.GenerateName(topic) // called once, because it may return a new name each time
 	if q.queue == "" {
-		return nil, fmt.Errorf("rabbitmq: subscribe to topic %q: Queue.GenerateName gives it no queue; return a name", topic)
+		return nil, fmt.Errorf("rabbitmq: subscribe to topic %q: Queue.GenerateName returned an empty string; return a queue name", topic)
 	}
 	before := q.connection.lostOverMessages()
 	first, err := q.consume(q.ctx)
@@ -132,7 +132,7 @@ func (s *Subscriber) SubscribeInitialize(topic string) error {
 func (s *Subscriber) declare(ctx context.Context, c *connection, topic, queue string) error {
 	exchange := s.cfg.Exchange.GenerateName(topic)
 	if _, binds := s.cfg.TopologyBuilder.(*wmamqp.DefaultTopologyBuilder); binds && exchange != "" && s.cfg.QueueBind.GenerateRoutingKey == nil {
-		return errors.New("QueueBind.GenerateRoutingKey is nil; say by which routing key the queue is bound to its exchange, \"\" for a fan-out")
+		return errors.New("QueueBind.GenerateRoutingKey is nil; set it to a function that returns the queue's binding key, or \"\" for a fanout exchange")
 	}
 	channel, err := c.channel(ctx)
 	if err != nil {

@@ -54,23 +54,23 @@ func (c SubscriberConfig) validate() error {
 	errs := faults(c.Config)
 	fault := func(format string, args ...any) { errs = append(errs, fmt.Errorf("rabbitmq: "+format, args...)) }
 	if c.Queue.GenerateName == nil {
-		fault("Queue.GenerateName is nil; say which queue a topic has")
+		fault("Queue.GenerateName is nil; set it to a function that returns a topic's queue name")
 	}
 	if c.InFlight < 1 || c.InFlight > 65535 {
-		fault("InFlight is %d; use 1 to 65535", c.InFlight)
+		fault("InFlight must be between 1 and 65535, got %d; use 0 for the default", c.InFlight)
 	}
 	if c.CloseTimeout < 0 {
-		fault("CloseTimeout is %s; use a positive duration", c.CloseTimeout)
+		fault("CloseTimeout must not be negative, got %s; use 0 for the default", c.CloseTimeout)
 	}
 	if c.Consume.Qos.PrefetchSize != 0 {
-		fault("Consume.Qos.PrefetchSize is %d; use 0, RabbitMQ has no limit in bytes", c.Consume.Qos.PrefetchSize)
+		fault("Consume.Qos.PrefetchSize must be 0, got %d; RabbitMQ does not support a prefetch limit in bytes", c.Consume.Qos.PrefetchSize)
 	}
 	if r := c.Connection.Reconnect; r.BackoffInitialInterval <= 0 || r.BackoffMaxInterval < r.BackoffInitialInterval || r.BackoffMultiplier < 1 {
-		fault("Connection.Reconnect starts at %s, grows by %g and ends at %s; start above 0, grow by at least 1 and end no lower",
+		fault("Connection.Reconnect needs a positive BackoffInitialInterval (got %s), a BackoffMultiplier of at least 1 (got %g) and a BackoffMaxInterval of at least the initial interval (got %s)",
 			r.BackoffInitialInterval, r.BackoffMultiplier, r.BackoffMaxInterval)
 	}
 	if _, offset := c.Consume.Arguments["x-stream-offset"]; offset || c.Queue.Arguments["x-queue-type"] == "stream" {
-		fault("Queue.Arguments or Consume.Arguments are those of a stream, which delivers nothing a second time: a message whose handler fails would be lost; use a quorum queue")
+		fault("Queue.Arguments or Consume.Arguments select a stream, which never redelivers, so a failed message would be lost; use a quorum queue")
 	}
 	return errors.Join(errs...)
 }

@@ -21,7 +21,7 @@ const maxPrefetch = 65535
 
 // errCancelled is returned when the broker cancels a consumer, because its queue was deleted or has
 // moved to another node.
-var errCancelled = errors.New("rabbitmq: the broker cancelled the consumer; its queue was deleted or has moved")
+var errCancelled = errors.New("rabbitmq: the broker canceled the consumer; its queue was deleted or has moved")
 
 // consumer is an AMQP consumer on one channel. It runs until the channel closes or the subscription
 // ends.
@@ -76,7 +76,7 @@ func (c *consumer) start() (err error) {
 		prefetch = 1
 	}
 	if err := c.channel.Qos(prefetch, cfg.Consume.Qos.PrefetchSize, cfg.Consume.Qos.Global); err != nil {
-		return fmt.Errorf("prefetch count: %w", err)
+		return fmt.Errorf("set the prefetch count: %w", err)
 	}
 	if c.tag = cfg.Consume.Consumer; c.tag == "" {
 		c.tag = "watermill-inbox-" + watermill.NewShortUUID() // needed to cancel the consumer

@@ -68,7 +68,7 @@ func (s *Subscriber) reread(payload []byte, original string) (*message.Message, 
 		err = gob.NewDecoder(packed).Decode(&d)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("its headers were not kept whole: %w", err)
+		return nil, fmt.Errorf("the stored AMQP headers are missing or truncated: %w", err)
 	}
 	d.Headers, _ = replace(d.Headers, void{}, nil).(amqp.Table)
 	d.Body = payload
