@@ -98,7 +98,7 @@ func TestA14_BatchHandlerFaults(t *testing.T) {
 	b := newBench(t, func(c *router.Config) { c.Outbox, c.Publisher = nil, nil })
 	b.AddBatchHandler("faulty", "in", b.subscriber(), router.BatchConfig{MaxMessages: 1001, Wait: -1, PublishTopic: "out"}, nil)
 	err := b.Run(t.Context())
-	for _, fault := range []string{`handler "faulty"`, "MaxMessages is 1001; use 1 to 1000", "Wait is -1ns", "no function", "no outbox is in force"} {
+	for _, fault := range []string{`handler "faulty"`, "MaxMessages is 1001; use 1 to 1000", "Wait is -1ns", "no function", "has a publish topic but no outbox"} {
 		require.ErrorContains(t, err, fault)
 	}
 }

@@ -59,7 +59,7 @@ func TestA14_NameOfAnEmbeddedHandlerIsTaken(t *testing.T) {
 	b.AddConsumerHandler("audit", "in", router.Configure(b.subscriber(), router.SubscriberConfig{Consumer: "billing"}), nothing)
 	stopped := b.start(t, t.Context())
 	b.publish(t, "in", "1")
-	require.ErrorContains(t, stopped(), `the consumer name "billing" of topic "in" is taken`)
+	require.ErrorContains(t, stopped(), `the consumer name "billing" of topic "in" is already used`)
 }
 
 // A12: the inner middlewares are next to the handler, also when it is added while the router runs
@@ -86,7 +86,7 @@ func TestA14_FaultyHandlerAddedWhileRunning(t *testing.T) {
 	b.AddConsumerHandler("first", "in", b.subscriber(), nothing)
 	stopped := b.start(t, t.Context())
 	second := b.AddConsumerHandler("second", "in", router.Configure(b.subscriber(), router.SubscriberConfig{Consumer: "first"}), nothing)
-	require.ErrorContains(t, b.RunHandlers(t.Context()), `the consumer name "first" of topic "in" is taken`)
+	require.ErrorContains(t, b.RunHandlers(t.Context()), `the consumer name "first" of topic "in" is already used`)
 	receive(t, second.Stopped())
 	handled := make(chan bool, 1)
 	b.AddConsumerHandler("second", "in", b.subscriber(), func(*message.Message) error { handled <- true; return nil })

@@ -127,7 +127,7 @@ func TestA20_InterruptedMessagesHaveOneLine(t *testing.T) {
 		require.NoError(t, b.Close())
 		require.NoError(t, stopped())
 		const line = "Handler is interrupted at the close timeout"
-		require.True(t, b.log.Has("error", line, "Raise CloseTimeout", "consumer=many", "messages=20", "message_uuid=m0, m1, m2, m3, m4", `err="20 messages were not done after 50ms"`), b.log)
+		require.True(t, b.log.Has("error", line, "Raise CloseTimeout", "consumer=many", "messages=20", "message_uuid=m0, m1, m2, m3, m4", `err="20 messages were unfinished after 50ms"`), b.log)
 		require.False(t, b.log.Has("error", line, "m5"), b.log)
 		require.True(t, b.log.Has("error", line, "consumer=one", "messages=1", "message_uuid=single"), b.log)
 		require.Equal(t, 2, b.log.Count("error"), b.log)
@@ -177,7 +177,7 @@ func TestD5_StopIsSafeAtAnyMoment(t *testing.T) {
 	})
 	t.Run("run on the embedded router", func(t *testing.T) {
 		b := newBench(t)
-		require.ErrorContains(t, b.Router.Router.Run(t.Context()), "call Run on the router itself")
+		require.ErrorContains(t, b.Router.Router.Run(t.Context()), "call Run on the router that router.New returned")
 	})
 }
 

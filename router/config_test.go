@@ -32,10 +32,10 @@ func TestD4_EveryFaultAtOnce(t *testing.T) {
 	})
 	_, err := router.New(b.cfg, nil)
 	for _, want := range []string{
-		"EnableInbox is 7", "Inbox was made on another unit of work", "EnableOutbox is on, but Outbox is nil",
-		"Publisher is set, but Outbox is nil", "DeadLetter.Topic and DeadLetter.Publisher go together",
-		"Retry.Tries is -1; use at least 1", "CloseTimeout is -1s", "Retention.Chunk is -5",
-		"Retention.Processed is 24h0m0s, not longer than Retry.Horizon, 48h0m0s",
+		"EnableInbox must be router.Auto, router.On or router.Off, got 7", "Inbox and UnitOfWork use different units of work", "EnableOutbox is on, but Outbox is nil",
+		"Publisher is set, but Outbox is nil", "DeadLetter.Topic and DeadLetter.Publisher must be set together",
+		"Retry.Tries is -1; use at least 1", "CloseTimeout is -1s", "Retention.Chunk must not be negative, got -5",
+		"Retention.Processed (24h0m0s) must be longer than Retry.Horizon (48h0m0s)",
 	} {
 		require.ErrorContains(t, err, want)
 	}
@@ -75,11 +75,11 @@ func TestD4_UnitOfWorkOfTheStores(t *testing.T) {
 		"nil":             {router.Config{Inbox: inboxstore.New(nil)}, "uow: no database; pass uow.SQL(db) or uow.SQLX(db) to uow.New"},
 		"two": {
 			router.Config{Inbox: inboxstore.NewMemory(work), Outbox: outboxstore.NewMemory(other)},
-			"router: Outbox was made on another unit of work than Inbox; pass the same one to both",
+			"router: Outbox and Inbox use different units of work; use the same unit of work for both",
 		},
 		"a third one": {
 			router.Config{UnitOfWork: other, Outbox: outboxstore.NewMemory(work)},
-			"router: Outbox was made on another unit of work than UnitOfWork; pass the same one to both",
+			"router: Outbox and UnitOfWork use different units of work; use the same unit of work for both",
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -111,8 +111,8 @@ func TestA14_A10_StartChecks(t *testing.T) {
 		`handlers "one" and "two" share the consumer name "same"`,
 		`handler "three" has a publisher and an inbox but no outbox`,
 		`handler "four": EnableOutbox is on, but Config.Outbox is nil`,
-		"SubscriberConfig.EnableInbox of handler four is 9",
-		`handler "five": the name of its consumer has 256 bytes, at most 255 are allowed`,
+		"SubscriberConfig.EnableInbox of handler four must be router.Auto, router.On or router.Off, got 9",
+		`handler "five": the consumer name has 256 bytes, at most 255 are allowed`,
 	} {
 		require.ErrorContains(t, err, want)
 	}
@@ -134,7 +134,7 @@ func TestA14_SharedConsumerOnTheEmbeddedRouter(t *testing.T) {
 		sub := router.Configure(b.subscriber(), router.SubscriberConfig{Consumer: "same"})
 		b.Router.Router.AddNoPublisherHandler(name, "in", sub, nothing)
 	}
-	require.ErrorContains(t, b.Run(t.Context()), `the consumer name "same" of topic "in" is taken`)
+	require.ErrorContains(t, b.Run(t.Context()), `the consumer name "same" of topic "in" is already used`)
 }
 
 // A10: a handler that the start could not see is refused at its first output; nothing is lost.

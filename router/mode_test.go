@@ -25,8 +25,8 @@ func TestA14_A15_ModeFaults(t *testing.T) {
 	b.AddBatchHandler("three", "in", router.Configure(b.subscriber(), router.SubscriberConfig{Mode: router.Leased, Joiner: joiner}), router.BatchConfig{}, batch)
 	err := b.Run(t.Context())
 	for _, fault := range []string{
-		`handler "one"`, "Lease is 1ms; use at least 100ms", "no inbox is in force", "Mode is leased, and Joiner is set",
-		`handler "two": Mode is 7`, `handler "three"`, "cannot join", "a batch has one transaction; add",
+		`handler "one"`, "Lease must be at least 100ms, got 1ms", "leased mode requires an inbox", "Joiner cannot be used in leased mode",
+		`handler "two": Mode must be router.Transactional or router.Leased, got 7`, `handler "three"`, "a batch handler cannot use Joiner", "a batch handler cannot use leased mode",
 	} {
 		require.ErrorContains(t, err, fault)
 	}

@@ -160,8 +160,8 @@ func TestA14_ParallelFaults(t *testing.T) {
 	err := b.Run(t.Context())
 	require.ErrorContains(t, err, `handler "nil" has no subscriber`)
 	require.ErrorContains(t, err, `handler "nil inside" has no subscriber`)
-	require.ErrorContains(t, err, `handler "fan-out": Parallel of GoChannel: each of the 2 subscriptions would get every message`)
-	require.ErrorContains(t, err, `handler "none": Parallel with 0 subscriptions; use at least 1`)
+	require.ErrorContains(t, err, `handler "fan-out": Parallel cannot be used with GoChannel, because each of the 2 subscriptions would receive every message`)
+	require.ErrorContains(t, err, `handler "none": Parallel requires at least 1 subscription, got 0`)
 	require.NoError(t, broker.Close())
 }
 

@@ -169,12 +169,12 @@ func TestB6_PausesOfAcceptedMessages(t *testing.T) {
 func TestA14_FaultsOfTheRetryPolicy(t *testing.T) {
 	b := prepareBench(pauses(time.Second, -time.Second, 100*time.Hour), func(c *router.Config) { c.Retry.Aside = 7 })
 	_, err := router.New(b.cfg, nil)
-	for _, text := range []string{"Retry.Pauses[1] is -1s", "Retry.Pauses[2] is 100h0m0s, and Retention.Processed 168h0m0s", "Retry.Aside is 7"} {
+	for _, text := range []string{"Retry.Pauses[1] is -1s", "Retry.Pauses[2] (100h0m0s) must be less than half of Retention.Processed (168h0m0s)", "Retry.Aside must be router.Auto, router.On or router.Off, got 7"} {
 		require.ErrorContains(t, err, text)
 	}
 	b = prepareBench(pauses(2*time.Hour), func(c *router.Config) { c.Retention.Processed, c.Retention.Dead = -1, time.Hour })
 	_, err = router.New(b.cfg, nil)
-	require.ErrorContains(t, err, "Retry.Pauses[0] is 2h0m0s, and Retention.Dead 1h0m0s")
+	require.ErrorContains(t, err, "Retry.Pauses[0] (2h0m0s) must be less than half of Retention.Dead (1h0m0s)")
 	own := newBench(t)
 	own.AddConsumerHandler("h", "in", router.Configure(own.subscriber(), router.SubscriberConfig{Retry: router.Retry{Tries: -1}}), nothing)
 	require.ErrorContains(t, own.Run(t.Context()), "SubscriberConfig.Retry.Tries is -1")
@@ -187,15 +187,15 @@ func TestA14_RetrySettingsWithoutEffect(t *testing.T) {
 		router func(*router.Config)
 		own    router.SubscriberConfig
 	}{
-		"Retry.Pauses is set, but Inbox is nil":                    {router: func(c *router.Config) { c.Inbox, c.Retry.Pauses = nil, []time.Duration{1} }},
-		"NewService is set, but Service is empty":                  {router: func(c *router.Config) { c.NewService = true }},
-		"MaxAttempts is 2, and there are 3 Pauses":                 {router: func(c *router.Config) { c.Retry.MaxAttempts, c.Retry.Pauses = 2, []time.Duration{1, 1, 1} }},
-		"SubscriberConfig.OrderingKey is set, but no inbox":        {router: func(c *router.Config) { c.EnableInbox = router.Off }, own: router.SubscriberConfig{OrderingKey: key}},
-		"SubscriberConfig.OrderingKey is set, but EnableAccepted":  {own: router.SubscriberConfig{OrderingKey: key, EnableAccepted: router.Off}},
-		"SubscriberConfig.Retry.Aside is set, but EnableAccepted":  {own: router.SubscriberConfig{Retry: router.Retry{Aside: router.On}, EnableAccepted: router.Off}},
-		"SubscriberConfig.Ordered and Retry.Aside are both on":     {own: router.SubscriberConfig{Ordered: router.On, Retry: router.Retry{Aside: router.On}}},
-		"SubscriberConfig.Ordered of handler h is 7":               {own: router.SubscriberConfig{Ordered: 7}},
-		"SubscriberConfig.OrderingKey is set, but MaxAttempts wit": {own: router.SubscriberConfig{OrderingKey: key, Retry: router.Retry{MaxAttempts: 2}}},
+		"Retry.Pauses is set, but Inbox is nil":                                                     {router: func(c *router.Config) { c.Inbox, c.Retry.Pauses = nil, []time.Duration{1} }},
+		"NewService is set, but Service is empty":                                                   {router: func(c *router.Config) { c.NewService = true }},
+		"MaxAttempts is 2, and there are 3 Pauses":                                                  {router: func(c *router.Config) { c.Retry.MaxAttempts, c.Retry.Pauses = 2, []time.Duration{1, 1, 1} }},
+		"SubscriberConfig.OrderingKey requires an inbox":                                            {router: func(c *router.Config) { c.EnableInbox = router.Off }, own: router.SubscriberConfig{OrderingKey: key}},
+		"SubscriberConfig.OrderingKey is set, but EnableAccepted":                                   {own: router.SubscriberConfig{OrderingKey: key, EnableAccepted: router.Off}},
+		"SubscriberConfig.Retry.Aside is set, but EnableAccepted":                                   {own: router.SubscriberConfig{Retry: router.Retry{Aside: router.On}, EnableAccepted: router.Off}},
+		"SubscriberConfig.Ordered and Retry.Aside are both on":                                      {own: router.SubscriberConfig{Ordered: router.On, Retry: router.Retry{Aside: router.On}}},
+		"SubscriberConfig.Ordered of handler h must be router.Auto, router.On or router.Off, got 7": {own: router.SubscriberConfig{Ordered: 7}},
+		"SubscriberConfig.OrderingKey requires a backoff schedule":                                  {own: router.SubscriberConfig{OrderingKey: key, Retry: router.Retry{MaxAttempts: 2}}},
 	} {
 		b := prepareBench(func(c *router.Config) {
 			if c.Retry.Tries = 1; c.Inbox != nil && c.Outbox != nil {

@@ -123,12 +123,12 @@ func messagesShare(t *testing.T, change func(*router.Config)) {
 // A14: what cannot share a transaction is refused at the start.
 func TestA14_FaultsOfBatch(t *testing.T) {
 	for text, cfg := range map[string]router.SubscriberConfig{
-		"Batch is 1001; use 1 to 1000":     {Batch: 1001},
-		"Batch is -1; use 1 to 1000":       {Batch: -1},
-		"Mode is leased, and Batch is set": {Batch: 2, Mode: router.Leased},
-		"Joiner and Batch are set":         {Batch: 2, Joiner: func(context.Context) (uow.Joined, bool) { return uow.Joined{}, false }},
-		"BatchConfig.MaxMessages":          {Batch: 2},
-		"Retry.CountBeforeStart and Batch": {Batch: 2, Retry: router.Retry{CountBeforeStart: true}},
+		"Batch must be between 1 and 1000, got 1001": {Batch: 1001},
+		"Batch must be between 1 and 1000, got -1":   {Batch: -1},
+		"Batch cannot be used in leased mode":        {Batch: 2, Mode: router.Leased},
+		"Joiner and Batch cannot be combined":        {Batch: 2, Joiner: func(context.Context) (uow.Joined, bool) { return uow.Joined{}, false }},
+		"BatchConfig.MaxMessages":                    {Batch: 2},
+		"Retry.CountBeforeStart and Batch":           {Batch: 2, Retry: router.Retry{CountBeforeStart: true}},
 	} {
 		b := newBench(t)
 		subscriber := router.Configure(b.subscriber(), cfg)

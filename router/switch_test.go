@@ -32,14 +32,14 @@ func TestA13_SwitchFromJSONAndFlags(t *testing.T) {
 	var cfg struct{ A, B, C, D, E router.Switch }
 	require.NoError(t, json.Unmarshal([]byte(`{"A":"off","B":true,"C":false,"D":null,"E":"auto"}`), &cfg))
 	require.Equal(t, []router.Switch{router.Off, router.On, router.Off, router.Auto, router.Auto}, []router.Switch{cfg.A, cfg.B, cfg.C, cfg.D, cfg.E})
-	require.ErrorContains(t, json.Unmarshal([]byte(`{"A":7}`), &cfg), "not float64")
+	require.ErrorContains(t, json.Unmarshal([]byte(`{"A":7}`), &cfg), "got float64")
 	require.ErrorContains(t, json.Unmarshal([]byte(`{"A":"maybe"}`), &cfg), "maybe")
 
 	text, err := json.Marshal(cfg)
 	require.NoError(t, err)
 	require.JSONEq(t, `{"A":"off","B":"on","C":"off","D":"auto","E":"auto"}`, string(text))
 	_, err = json.Marshal(router.Switch(9))
-	require.ErrorContains(t, err, "use router.Auto")
+	require.ErrorContains(t, err, "must be router.Auto")
 
 	flags := flag.NewFlagSet("test", flag.ContinueOnError)
 	flags.Var(&cfg.D, "inbox", "")

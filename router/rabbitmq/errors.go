@@ -22,7 +22,7 @@ var (
 	// ErrRefused is returned when the broker closed the channel because of the message. Either the
 	// message exceeds the broker's size limit, or its exchange does not exist, cannot be declared
 	// or is not writable by the user.
-	ErrRefused = errors.New("rabbitmq: the broker rejected the message")
+	ErrRefused = errors.New("rabbitmq: the broker rejected the operation")
 	// ErrInvalid is returned for a message that cannot be encoded in AMQP.
 	ErrInvalid = errors.New("rabbitmq: the message cannot be encoded in AMQP")
 )

@@ -275,7 +275,7 @@ func TestC6_HeadersBeyondTheFrame(t *testing.T) {
 			continue
 		}
 		requireRejected(t, err, rabbitmq.ErrInvalid)
-		require.ErrorContains(t, err, "at most 8192")
+		require.ErrorContains(t, err, "limit is 8192")
 	}
 	require.Positive(t, taken)
 	require.Less(t, longest, 8192)

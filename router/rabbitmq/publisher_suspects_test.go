@@ -218,7 +218,7 @@ func TestD6_PasswordsThatAreNotEscaped(t *testing.T) {
 	for _, special := range []string{"#", "/", "?", "%zz", " "} {
 		cfg := wmamqp.NewDurableQueueConfig("amqp://user:sec" + special + "ret@127.0.0.1:1/")
 		_, err := rabbitmq.NewPublisher(rabbitmq.PublisherConfig{Config: cfg}, nil)
-		require.ErrorContains(t, err, "escaped")
+		require.ErrorContains(t, err, "percent-encode")
 		require.NotContains(t, err.Error(), "sec")
 		require.NotContains(t, err.Error(), "%zz")
 	}

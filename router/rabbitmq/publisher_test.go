@@ -80,7 +80,7 @@ func TestC5_PartialSuccess(t *testing.T) {
 	require.Len(t, failed, 2)
 	requireRejected(t, failed[1], rabbitmq.ErrInvalid)
 	requireRejected(t, failed[3], rabbitmq.ErrInvalid)
-	require.ErrorContains(t, failed, "2 messages failed, number 1 first")
+	require.ErrorContains(t, failed, "2 messages failed, the first at index 1")
 	require.Equal(t, 3, ready(t, channel, name))
 }
 
@@ -113,7 +113,7 @@ func TestD4_ConfigurationFaults(t *testing.T) {
 		ConfirmTimeout: -1, MaxInFlight: 65536,
 	}, nil)
 	for _, fault := range []string{"Connection.AmqpURI", "Exchange.GenerateName", "Publish.GenerateRoutingKey", "Publish.Transactional", "Publish.Immediate",
-		"ConfirmTimeout is -1ns; use at least 1ms", "MaxInFlight is 65536; use 1 to 65535"} {
+		"ConfirmTimeout must be at least 1ms, got -1ns", "MaxInFlight must be between 1 and 65535, got 65536"} {
 		require.ErrorContains(t, err, fault)
 	}
 	_, err = rabbitmq.NewSubscriber(rabbitmq.SubscriberConfig{
@@ -121,7 +121,7 @@ func TestD4_ConfigurationFaults(t *testing.T) {
 			Reconnect: &wmamqp.ReconnectConfig{}, AmqpConfig: &amqp.Config{Recovery: &amqp.Recovery{}},
 		}},
 	}, watermill.NopLogger{})
-	for _, fault := range []string{"Connection.AmqpURI", "Exchange.GenerateName", "Queue.GenerateName", "InFlight is -1; use 1 to 65535", "CloseTimeout is -1s", "Connection.Reconnect", "Connection.AmqpConfig.Recovery"} {
+	for _, fault := range []string{"Connection.AmqpURI", "Exchange.GenerateName", "Queue.GenerateName", "InFlight must be between 1 and 65535, got -1", "CloseTimeout must not be negative, got -1s", "Connection.Reconnect", "Connection.AmqpConfig.Recovery"} {
 		require.ErrorContains(t, err, fault)
 	}
 }

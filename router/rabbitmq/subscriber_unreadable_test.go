@@ -105,6 +105,6 @@ func TestA11_UnreadableMessageWithoutInbox(t *testing.T) {
 	broken.Store(true)
 	send(2)
 	require.Equal(t, "m1 opened: {}", receive(t, handled))
-	require.True(t, log.Has("error", "so it is rejected", "m0"), "%s", log)
+	require.True(t, log.Has("error", "so the message is rejected", "m0"), "%s", log)
 	stop()
 }
