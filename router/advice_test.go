@@ -72,7 +72,7 @@ func TestStartSaysThatTooFewMessagesAreInFlight(t *testing.T) {
 		"few amqp":      {"in_flight=16", "messages=100", "router.Parallel(subscriber, 400)"},
 		"rabbitmq":      {"in_flight=16", "messages=100", "router.Parallel(subscriber, 400)"},
 		"wrapped":       {"in_flight=16", "InFlight of the wrapped subscriber to 400"},
-		"sql":           {"in_flight=1", "messages=100", "set it to 1"},
+		"sql":           {"in_flight=1", "messages=100", "Set SubscriberConfig.Batch to 1"},
 		"batches":       {"in_flight=1", "setting=BatchConfig.MaxMessages", "messages=100", "router.Parallel(subscriber, 200)"},
 		"large batches": {"in_flight=1", "messages=1000", "router.Parallel(subscriber, 2000)"},
 		"embedded":      {"in_flight=1", "messages=2", "router.Parallel(subscriber, 8)"},

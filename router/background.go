@@ -95,7 +95,7 @@ func (w *workers) panicOn() {
 func (r *Router) purgeLoop(ctx context.Context) error {
 	for period := r.cfg.Retention.Every; timeutil.Sleep(ctx, period-period/10+rand.N(period/5)); {
 		if err := r.purge(ctx); err != nil && ctx.Err() == nil {
-			r.logger.Error("Purge of old rows failed; it is tried again at the next period", err, watermill.LogFields{"every": period.String()})
+			logPurgeFailed.Log(r.logger, err, watermill.LogFields{"every": period.String()})
 		}
 	}
 	return nil
@@ -138,7 +138,7 @@ const poolPeriod = 5 * time.Second
 func (r *Router) watchPool(ctx context.Context) error {
 	for timeutil.Sleep(ctx, poolPeriod) {
 		if w, found := r.cfg.UnitOfWork.IdleWarning(); found {
-			r.logger.Info("WARNING: the database's pool closes connections that the next transactions need, and new ones take their time", watermill.LogFields{"cause": w.Cause, "remedy": w.Remedy})
+			logPoolChurn.Log(r.logger, watermill.LogFields{"cause": w.Cause, "remedy": w.Remedy})
 			break
 		}
 	}

@@ -63,7 +63,7 @@ func (r *Router) watchBacklog(ctx context.Context) error {
 		case r.isClosing():
 			return nil
 		case err != nil:
-			r.logger.Info("The inbox could not be checked for messages without a handler", watermill.LogFields{"err": err.Error()})
+			logBacklogCheckFailed.Log(r.logger, watermill.LogFields{"err": err.Error()})
 		default:
 			r.reportBacklog(backlog, warned, startup)
 		}
@@ -84,12 +84,11 @@ func (r *Router) reportBacklog(backlog []inboxstore.Backlog, warned map[address]
 		switch renamed := r.renamedFrom(b.Consumer); {
 		case startup && renamed != "":
 			fields["handler"], fields["consumer"] = b.Consumer, renamed
-			r.logger.Info("WARNING: messages wait for a consumer that has this handler's name, without that of the service, and are not delivered here. If they are this service's, set SubscriberConfig.Consumer to the handler's name", fields)
+			logBacklogFormerName.Log(r.logger, fields)
 		case b.Stalled > backlogPeriod, startup && rowformat.MayBelongTo(b.Consumer, r.cfg.naming("", "")):
-			r.logger.Info("WARNING: stored messages have no handler in this router. Unless another process serves them, "+
-				"run a handler with the inbox enabled, SubscriberConfig.Consumer set to this consumer, and this topic if one is shown", fields)
+			logBacklogNoHandler.Log(r.logger, fields)
 		case startup: // services can share the tables
-			r.logger.Info("The inbox has waiting or dead messages of another service", fields)
+			logBacklogOtherService.Log(r.logger, fields)
 		default:
 			continue
 		}

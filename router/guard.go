@@ -137,8 +137,7 @@ func (s *subscription) prepare() error {
 		s.router.wrapLate(s.handler)
 	}
 	if len(spec.subscribers) == 0 {
-		s.router.logger.Info("WARNING: this version of Watermill hides a handler from the router, so its failed messages are retried without backoff "+
-			"and replays are not delivered. Wrap its subscriber with router.Configure", watermill.LogFields{"topic": spec.topic})
+		logHandlerHidden.Log(s.router.logger, watermill.LogFields{"topic": spec.topic})
 		return nil
 	}
 	if !spec.wrapped {

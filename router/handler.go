@@ -52,9 +52,9 @@ func (h *handler) start(ctx context.Context, spec handlerSpec) (err error) {
 	if h.hasConsumer() {
 		r.metrics.Announce(p.consumer)
 	}
-	r.logger.Info("Handler plan", p.logFields())
+	logHandlerPlan.Log(r.logger, p.logFields())
 	for _, n := range p.notices(r.cfg, r.store) {
-		r.logger.Info(n.text, n.fields)
+		n.line.Log(r.logger, n.fields)
 	}
 	if p.inbox && p.formerName != "" && r.store.names != nil {
 		h.former = &formerName{router: r, consumer: p.consumer, former: p.formerName}
@@ -117,13 +117,12 @@ func (h *handler) join(ctx context.Context) (uow.Joined, bool) {
 		return with, found
 	}
 	h.logUnjoined.Do(func() {
-		text := "Joiner finds no transaction in what this subscriber delivers, so the handler works in one of its own, committed apart from the subscriber's. " +
-			"Use the Joiner for the subscriber's package and version (wmsqluow for watermill-sql/v3, wmsqlv4 for watermill-sql/v4), or remove it"
-		if !p.inbox {
-			text += ". The inbox is off for this handler, so its effects may double until then"
-		}
 		t := reflect.Indirect(reflect.ValueOf(p.spec.subscriber())).Type() // the import path shows the major version
-		h.router.logger.Error(text, uow.ErrNoTransaction, h.fields().Add(watermill.LogFields{"subscriber": t.PkgPath() + "." + t.Name()}))
+		fields := h.fields().Add(watermill.LogFields{"subscriber": t.PkgPath() + "." + t.Name()})
+		if !p.inbox {
+			fields["detail"] = logNoTransactionToJoin.Detail + " The inbox is off for this handler, so a message may take effect twice."
+		}
+		logNoTransactionToJoin.Log(h.router.logger, uow.ErrNoTransaction, fields)
 	})
 	return with, false
 }

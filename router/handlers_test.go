@@ -44,7 +44,7 @@ func TestB6_HandlerThatTheRouterDoesNotKnow(t *testing.T) {
 	b.Router.Router.AddNoPublisherHandler("unknown", "a", b.subscriber(), handler)
 	b.Router.Router.AddNoPublisherHandler("known", "b", router.Configure(b.subscriber(), router.SubscriberConfig{}), handler)
 	stopped := b.start(t, t.Context())
-	const warning = "WARNING: this version of Watermill hides a handler from the router"
+	const warning = "WARNING: this version of Watermill hides a handler"
 	require.Equal(t, 1, b.log.Count("info", warning, "router.Configure", "topic=a"), "%s", b.log)
 	for i, topic := range []string{"a", "b", "a"} {
 		b.publish(t, topic, strconv.Itoa(i))

@@ -42,7 +42,7 @@ func TestA16_JoinerThatFindsNothingIsNamed(t *testing.T) {
 			const said = "Joiner finds no transaction"
 			require.Equal(t, 1, b.log.Count("error", said), "%s", b.log)
 			require.True(t, b.log.Has("error", said, "router_test.wrapped", "billing", "orders", "wmsqlv4"), "%s", b.log)
-			require.Equal(t, test.double, b.log.Count("error", said, "may double"))
+			require.Equal(t, test.double, b.log.Count("error", said, "may take effect twice"))
 		})
 	}
 }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/ThreeDotsLabs/watermill"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/logline"
 	"github.com/watermill-inbox/watermill-inbox/internal/pipeline"
 	"github.com/watermill-inbox/watermill-inbox/internal/transport"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
@@ -41,70 +42,61 @@ func (p *plan) logFields() watermill.LogFields {
 	return fields
 }
 
-const (
-	warnOrdering = "WARNING: failed messages lose their order, and the router cannot tell whether this subscriber has one. " +
-		"Set SubscriberConfig.Ordered with router.Configure: On keeps the order, like Retry.Aside Off, and Off accepts the loss"
-
-	// maxSubscriptions is the highest concurrency that a warning recommends. With watermill-amqp,
-	// each subscription uses one of the connection's 2,047 channels.
-	maxSubscriptions = 2000
-)
+// maxSubscriptions is the highest concurrency that a warning recommends. With watermill-amqp, each
+// subscription uses one of the connection's 2,047 channels.
+const maxSubscriptions = 2000
 
 // notice is a startup log line about a handler.
 type notice struct {
-	text   string
+	line   logline.Info
 	fields watermill.LogFields
 }
 
 // notices returns the startup log lines about guarantees that the handler lacks and settings that
 // have no effect.
 func (p *plan) notices(cfg Config, store storeFeatures) (all []notice) {
-	add := func(applies bool, text string, fields watermill.LogFields) {
+	add := func(applies bool, line logline.Info, fields watermill.LogFields) {
 		if applies {
-			all = append(all, notice{text, fields.Add(watermill.LogFields{"consumer": p.consumer, "topic": p.spec.topic})})
+			all = append(all, notice{line, fields.Add(watermill.LogFields{"consumer": p.consumer, "topic": p.spec.topic})})
 		}
 	}
 	spec, inboxOff := p.spec, cfg.Inbox != nil && !p.inbox
 	add(inboxOff && p.transport.InProcess,
-		"The inbox is off for this handler: auto takes GoChannel for a transport that loses its messages with the process. Set EnableInbox to on to use it", nil)
+		logInboxOffInProcess, nil)
 	add(inboxOff && !p.transport.InProcess,
-		"WARNING: the inbox is off for a transport that can redeliver: its messages may be handled twice. Set it to auto, or make the handler idempotent",
+		logInboxOff,
 		watermill.LogFields{"setting": p.reasons.inbox})
 	add(p.inbox && p.formerName != "" && store.names == nil,
-		"WARNING: the inbox store cannot look up former consumer names, so messages handled before Config.Service was set can be handled again. "+
-			pipeline.UnwrapRemedy+". A new service sets Config.NewService", nil)
+		logNoFormerNames, nil)
 
 	acceptedOff := cmp.Or(spec.cfg.EnableAccepted, cfg.EnableAccepted) == Off
 	add(p.inbox && store.acceptor == nil && !acceptedOff && !p.transport.Inbox,
-		"WARNING: the inbox store cannot deliver stored messages, so failed messages are retried without backoff and replays are not delivered. "+pipeline.UnwrapRemedy, nil)
+		logNoStoredMessages, nil)
 	add(p.onFailure == failNack && p.inbox && acceptedOff && len(p.retry.Pauses) > 0,
-		"WARNING: Retry.Pauses has no effect while EnableAccepted is off. Turn it on, or remove Retry.Pauses", nil)
+		logPausesIgnored, nil)
 	add(p.onFailure == failStore && store.noRetryQueue,
-		"WARNING: the dialect cannot store failed messages, so they can be retried without backoff. Add retry.sql to the dialect", nil)
+		logNoRetryQueue, nil)
 	add(p.onFailure == failNack && p.backsOff() && p.retry.Pauses == nil && p.retry.MaxAttempts != 0 && p.retry.MaxAttempts != 1,
-		"WARNING: Retry.MaxAttempts without Retry.Pauses turns delayed retries off. Set Retry.Pauses to a backoff schedule, "+
-			"or to an empty slice to keep immediate retries", watermill.LogFields{"max_attempts": p.retry.MaxAttempts})
+		logMaxAttemptsWithoutPauses, watermill.LogFields{"max_attempts": p.retry.MaxAttempts})
 
-	add(p.onFailure == failStore && p.doubtsOrdering(), warnOrdering, nil)
+	add(p.onFailure == failStore && p.doubtsOrdering(), logOrderingUnknown, nil)
 	add(p.onFailure == failHoldUntilConcurrent && p.transport.InFlight == 1 && spec.cfg.OrderingKey == nil,
-		"WARNING: a failed message blocks this queue during its backoff, because the subscriber's wrapper may add an order. "+
-			"Set SubscriberConfig.Ordered with router.Configure: Off lets other messages pass, and On keeps the order", nil)
+		logQueueBlocks, nil)
 	add(spec.cfg.Ordered == On && p.transport.Concurrent && p.transport.Ordering != transport.Ordered,
-		"WARNING: SubscriberConfig.Ordered is on, but the subscriber delivers several messages at a time. Remove router.Parallel, and set InFlight to 1 if it has that setting", nil)
+		logOrderedButConcurrent, nil)
 	add(p.transport.WrapsDeadLetters && p.backsOff() && !p.overridesBroker(),
-		"WARNING: a wrapper hides the subscriber's dead-letter settings, so failed messages are retried with backoff instead. "+
-			"Set Retry.Pauses to keep that, or add the wrapper with AddSubscriberDecorators", nil)
-	for _, text := range p.transport.Warnings {
-		add(true, text, nil)
+		logDeadLettersHidden, nil)
+	for _, line := range p.transport.Warnings {
+		add(true, line, nil)
 	}
 
-	add(spec.cfg.Batch > 1 && !p.inbox, "WARNING: Batch does nothing without the inbox; set EnableInbox to on, or Batch to 1", nil)
+	add(spec.cfg.Batch > 1 && !p.inbox, logBatchWithoutInbox, nil)
 	add(p.transport.InFlight > 0 && p.transport.InFlight < p.batchSize,
-		"WARNING: fewer messages are in flight than are to share a transaction, so few of them do", p.inFlightAdvice())
+		logFewInFlight, p.inFlightAdvice())
 	add(p.inbox && !p.outbox && spec.publishTopic != "" && !spec.hasPublisher && !cfg.AcceptOutputLoss,
-		"WARNING: this handler has a publish topic, but no outbox is in force for it: each message for which it returns others will fail. Set Config.Outbox", nil)
+		logTopicWithoutOutbox, nil)
 	add(p.outbox && cfg.Publisher == nil && (spec.hasPublisher || !spec.wrapped && spec.publishTopic != ""),
-		"WARNING: this handler's messages are staged in the outbox, but this router has no Publisher to forward them. Set Config.Publisher, or run a forwarder elsewhere", nil)
+		logNoForwarder, nil)
 	return all
 }
 
@@ -119,11 +111,11 @@ func (p *plan) inFlightAdvice() watermill.LogFields {
 	if p.mode == execBatch {
 		enough, setting = 2*p.batchSize, "BatchConfig.MaxMessages"
 	}
-	remedy := fmt.Sprintf("let more be in flight, by router.Parallel(subscriber, %d), unless their order counts", min(enough, maxSubscriptions))
+	remedy := fmt.Sprintf("Raise the in-flight limit with router.Parallel(subscriber, %d), unless ordering matters.", min(enough, maxSubscriptions))
 	if p.transport.Serial {
-		remedy = "set it to 1: the subscriptions of watermill-sql wait for one another"
+		remedy = "Set " + setting + " to 1, because the subscriptions of watermill-sql wait for each other."
 	} else if p.transport.WrapsInFlight {
-		remedy = fmt.Sprintf("set InFlight of the wrapped subscriber to %d, unless ordering matters", min(enough, maxSubscriptions))
+		remedy = fmt.Sprintf("Set InFlight of the wrapped subscriber to %d, unless ordering matters.", min(enough, maxSubscriptions))
 	}
 	return watermill.LogFields{"setting": setting, "messages": p.batchSize, "in_flight": p.transport.InFlight, "remedy": remedy}
 }

@@ -50,8 +50,8 @@ func (s setup) resolve(t *testing.T) (plan, []string) {
 	require.NoError(t, errors.Join(p.validate(cfg)...))
 	var warnings []string
 	for _, n := range p.notices(cfg, store) {
-		if strings.HasPrefix(n.text, "WARNING") {
-			warnings = append(warnings, n.text)
+		if strings.HasPrefix(n.line.Message, "WARNING") {
+			warnings = append(warnings, n.line.Message+" "+n.line.Detail+" "+n.line.Remedy)
 		}
 	}
 	return p, warnings
@@ -149,7 +149,7 @@ func TestB6_A22_ResolveFailure(t *testing.T) {
 		{"EnableAccepted off", setup{own: SubscriberConfig{EnableAccepted: Off}}, failNack, none, "5", ""},
 		{"EnableAccepted off with Pauses", setup{router: Config{EnableAccepted: Off, Retry: Retry{Pauses: minute}}}, failNack, none, "5", "Retry.Pauses has no effect"},
 		{"opaque store", setup{opaque: true}, failNack, none, "5", "Unwrap"},
-		{"inbox off", setup{own: SubscriberConfig{EnableInbox: Off}}, failNack, none, "unlimited", "may be handled twice"},
+		{"inbox off", setup{own: SubscriberConfig{EnableInbox: Off}}, failNack, none, "unlimited", "may be processed twice"},
 		{"no inbox", setup{noInbox: true}, failNack, none, "unlimited", ""},
 		{"GoChannel", setup{subscriber: goChannel}, failNack, none, "unlimited", ""},
 	} {

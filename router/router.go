@@ -168,7 +168,7 @@ func (r *Router) closeWhenAsked(ctx context.Context, returned <-chan struct{}) {
 	// here.
 	r.beginClosing()
 	if err := r.Router.Close(); err != nil {
-		r.logger.Error("Router did not close in time: a handler is still running; give it a time-out or raise CloseTimeout", err, watermill.LogFields{"close_timeout": r.cfg.CloseTimeout.String()})
+		logCloseTimedOut.Log(r.logger, err, watermill.LogFields{"close_timeout": r.cfg.CloseTimeout.String()})
 	}
 }
 

@@ -31,7 +31,7 @@ func TestA14_DatabaseThatIsAwayFailsTheStart(t *testing.T) {
 	work := uow.New(uow.SQL(db), dialect.Postgres)
 	r, err := router.New(router.Config{Inbox: inboxstore.New(work)}, nil)
 	require.NoError(t, err)
-	require.ErrorContains(t, r.Run(t.Context()), "the database does not answer: connection refused")
+	require.ErrorContains(t, r.Run(t.Context()), "the database is unavailable: connection refused")
 }
 
 // A14: a handler whose settings contradict the router's.
@@ -50,7 +50,7 @@ func TestA10_OutboxWithoutAForwarderIsWarnedOf(t *testing.T) {
 	b := newBench(t, func(c *router.Config) { c.Publisher = nil })
 	b.AddHandler("h", "in", b.subscriber(), "out", b.broker, message.PassthroughHandler)
 	stopped := b.start(t, t.Context())
-	require.Equal(t, 1, b.log.Count("info", "this router has no Publisher to forward them"))
+	require.Equal(t, 1, b.log.Count("info", "router has no Publisher for the outbox"))
 	require.NoError(t, b.Close())
 	require.NoError(t, stopped())
 }
@@ -60,7 +60,7 @@ func TestA10_PublishTopicWithoutAnOutboxIsWarnedOf(t *testing.T) {
 	b := newBench(t, func(c *router.Config) { c.Outbox, c.Publisher = nil, nil })
 	b.AddHandler("h", "in", b.subscriber(), "out", nil, message.PassthroughHandler)
 	stopped := b.start(t, t.Context())
-	require.Equal(t, 1, b.log.Count("info", "this handler has a publish topic, but no outbox is in force for it", "consumer=h"))
+	require.Equal(t, 1, b.log.Count("info", "handler has publish topic but no outbox", "consumer=h"))
 	require.NoError(t, b.Close())
 	require.NoError(t, stopped())
 }

@@ -51,7 +51,7 @@ func (r *Router) check(ctx context.Context) error {
 	}
 	r.warnOfDatabase(ctx)
 	if len(couldShare) > 0 {
-		r.logger.Info("Messages could share transactions, and more be handled. For handlers whose effects are all in this database, and that set nothing for the transaction (SET LOCAL), set SubscriberConfig.Batch to 100, for others to 1",
+		logCouldShare.Log(r.logger,
 			watermill.LogFields{"consumers": strings.Join(couldShare, ", ")})
 	}
 	return nil
@@ -61,10 +61,10 @@ func (r *Router) check(ctx context.Context) error {
 func (r *Router) warnOfDatabase(ctx context.Context) {
 	warnings, err := r.cfg.UnitOfWork.Warnings(ctx)
 	if err != nil {
-		r.logger.Info("The database could not be looked at for settings that lose messages", watermill.LogFields{"err": err.Error()})
+		logDatabaseCheckFailed.Log(r.logger, watermill.LogFields{"err": err.Error()})
 	}
 	for _, w := range warnings {
-		r.logger.Info("WARNING: the database can lose messages", watermill.LogFields{"check": w.Check, "cause": w.Cause, "remedy": w.Remedy})
+		logDatabaseUnsafe.Log(r.logger, watermill.LogFields{"check": w.Check, "cause": w.Cause, "remedy": w.Remedy})
 	}
 }
 

@@ -79,7 +79,7 @@ func (s *subscription) pump(ctx context.Context) {
 			return
 		case msg, open := <-s.in:
 			if !open && ctx.Err() == nil && !isClosed(s.router.closing) { // other handlers continue, so the process looks healthy
-				s.router.logger.Error("Subscription has ended by itself and its handler gets nothing more; look at what its subscriber has logged, then start the process again",
+				logSubscriptionEnded.Log(s.router.logger,
 					errors.New("the subscriber closed its message channel"), s.fields())
 			}
 			if !open || !s.ensureStarted(msg) {
@@ -130,7 +130,7 @@ func (s *subscription) detectConcurrency(msg *message.Message) {
 		return
 	}
 	if p.onFailure == failHoldUntilConcurrent && p.doubtsOrdering() {
-		s.router.logger.Info(warnOrdering, s.fields())
+		logOrderingUnknown.Log(s.router.logger, s.fields())
 	}
 	s.previous = nil
 	close(s.concurrent)
@@ -244,7 +244,7 @@ func (s *subscription) logInterrupted() {
 	for _, m := range s.inFlight[:min(s.unsettled, 5)] {
 		ids = append(ids, m.id)
 	}
-	s.router.logger.Error("Handler is interrupted at the close timeout; its work is rolled back and its messages will be delivered again. Raise CloseTimeout, which has to last for all messages in flight",
+	logHandlerInterrupted.Log(s.router.logger,
 		fmt.Errorf("%d messages were unfinished after %s", s.unsettled, s.router.cfg.CloseTimeout),
 		s.fields().Add(watermill.LogFields{"messages": s.unsettled, "message_uuid": strings.Join(ids, ", ")}))
 }

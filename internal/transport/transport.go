@@ -10,6 +10,7 @@ import (
 
 	"github.com/ThreeDotsLabs/watermill/message"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/logline"
 	"github.com/watermill-inbox/watermill-inbox/internal/telemetry"
 )
 
@@ -60,7 +61,7 @@ type Traits struct {
 	// that.
 	Requeue func(*message.Message)
 	// Warnings are the log lines about the subscriber's settings.
-	Warnings []string
+	Warnings []logline.Info
 }
 
 // These are the names that Watermill gives to subscribers, in every major version.

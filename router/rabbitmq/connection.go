@@ -166,7 +166,7 @@ func (c *connection) dial(a *attempt) {
 		c.watch(blockings, closing)
 	})
 	c.mu.Unlock()
-	c.logger.Info("Connected to RabbitMQ", watermill.LogFields{"broker": redacted(c.cfg.AmqpURI)})
+	logConnected.Log(c.logger, watermill.LogFields{"broker": redacted(c.cfg.AmqpURI)})
 }
 
 // bound starts a timeout for driver calls that take no context, such as opening a channel or
@@ -192,7 +192,7 @@ func (c *connection) current() *wire {
 // send heartbeats.
 func (c *connection) cutAfter(w *wire, d time.Duration) (stop func()) {
 	timer := time.AfterFunc(d, func() {
-		c.logger.Info("WARNING: RabbitMQ has not answered in time, so its connection is cut", watermill.LogFields{
+		logTimeout.Log(c.logger, watermill.LogFields{
 			"waited": d.String(), "broker": redacted(c.cfg.AmqpURI),
 		})
 		_ = w.Close()
@@ -209,7 +209,7 @@ func (c *connection) closeWithin(d time.Duration) (end func()) {
 	timer := time.AfterFunc(d+grace, func() {
 		c.stopDialing()
 		if w := c.current(); w != nil {
-			c.logger.Info("WARNING: RabbitMQ has not answered in the time that closing may take, so its connection is cut", watermill.LogFields{
+			logCloseTimeout.Log(c.logger, watermill.LogFields{
 				"waited": d.String(), "broker": redacted(c.cfg.AmqpURI),
 			})
 			_ = w.Close()
@@ -255,10 +255,10 @@ func (c *connection) watch(blockings <-chan amqp.Blocking, closing <-chan *amqp.
 	for b := range blockings {
 		c.blocked.Store(b.Active)
 		if b.Active {
-			c.logger.Error("RabbitMQ has blocked its publishers; publishing goes on by itself when its alarm is over", errors.New(b.Reason),
+			logBlocked.Log(c.logger, errors.New(b.Reason),
 				watermill.LogFields{"reason": b.Reason})
 		} else {
-			c.logger.Info("RabbitMQ takes publications again", nil)
+			logUnblocked.Log(c.logger, nil)
 		}
 	}
 	c.blocked.Store(false)
@@ -272,7 +272,7 @@ func (c *connection) watch(blockings <-chan amqp.Blocking, closing <-chan *amqp.
 		if closed { // expected: Close cuts an unresponsive connection
 			return
 		}
-		c.logger.Error("The connection to RabbitMQ is lost; it is opened again when it is needed", err,
+		logConnectionLost.Log(c.logger, err,
 			watermill.LogFields{"broker": redacted(c.cfg.AmqpURI)})
 	}
 }
@@ -358,7 +358,7 @@ func (c *connection) close() {
 	if conn != nil {
 		// The error is harmless: each message was already confirmed or reported as failed.
 		if err := c.disconnect(conn, w); err != nil {
-			c.logger.Debug("The connection to RabbitMQ was not closed in good order", watermill.LogFields{"reason": err.Error()})
+			logConnectionCloseFailed.Log(c.logger, watermill.LogFields{"reason": err.Error()})
 		}
 	}
 	c.watchers.Wait()

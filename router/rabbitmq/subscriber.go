@@ -95,11 +95,11 @@ func (s *Subscriber) subscribe(ctx context.Context, topic string, inFlight int) 
 	}
 	running = true
 	if _, named := s.cfg.Queue.Arguments["x-dead-letter-exchange"]; s.cfg.Consume.NoRequeueOnNack && !named {
-		s.logger.Info("WARNING: Consume.NoRequeueOnNack is set and Queue.Arguments name no x-dead-letter-exchange: unless a policy gives the queue one, a message is lost when its handler fails once", q.fields())
+		logNoDeadLetterExchange.Log(s.logger, q.fields())
 	}
 	queue := queueOf(s.cfg.Connection.AmqpURI, q.queue)
 	if queue.subscribed(1) > 1 {
-		s.logger.Info("WARNING: subscriptions share this queue, and each message goes to one of them. Give each handler a queue of its own", q.fields())
+		logQueueShared.Log(s.logger, q.fields())
 	}
 	go func() {
 		defer s.subscriptions.Done()
@@ -279,7 +279,7 @@ func (q *subscription) run(c *consumer) {
 			if q.narrow == 0 && q.connection.lost() {
 				q.rejoin()
 			}
-			s.logger.Error("Consuming from RabbitMQ has stopped; it goes on by itself", why, q.fields())
+			logConsumerStopped.Log(s.logger, why, q.fields())
 		}
 		c = q.again(pauses)
 	}
@@ -291,11 +291,11 @@ func (q *subscription) again(pauses *backoff.ExponentialBackOff) *consumer {
 	for q.pause(pauses.NextBackOff()) {
 		c, err := q.consume(q.ctx)
 		if err == nil {
-			q.subscriber.logger.Info("Consuming from RabbitMQ again", q.fields())
+			logConsumerResumed.Log(q.subscriber.logger, q.fields())
 			return c
 		}
 		if q.ctx.Err() == nil {
-			q.subscriber.logger.Error("RabbitMQ's queue cannot be consumed; it is tried again", err, q.fields())
+			logConsumeFailed.Log(q.subscriber.logger, err, q.fields())
 		}
 	}
 	return nil

@@ -98,7 +98,7 @@ func (c *consumer) run() error {
 	c.acks.close()
 	defer c.connection.bound()()
 	if err := c.channel.Close(); err != nil && !errors.Is(err, amqp.ErrClosed) && why == nil {
-		c.subscriber.logger.Error("RabbitMQ's channel was not closed in good order; what was not acknowledged is delivered again", err, c.fields())
+		logChannelCloseFailed.Log(c.subscriber.logger, err, c.fields())
 	}
 	return why
 }
@@ -231,7 +231,7 @@ func (c *consumer) stop() {
 	select {
 	case <-settled: // no handler was running, or it returned on cancellation
 	case <-time.After(50 * time.Millisecond):
-		s.logger.Info("WARNING: the subscription ends while messages are being handled; they are delivered again", c.fields())
+		logEndedWithUnacked.Log(s.logger, c.fields())
 		// The goroutine above exits when the handlers return or run closes c.gone.
 	}
 }

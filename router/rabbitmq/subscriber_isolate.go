@@ -58,10 +58,10 @@ func (q *subscription) isolate(why error) {
 		if !s.cfg.Queue.AutoDelete && !s.cfg.Queue.Exclusive {
 			q.narrow = q.prefetch()
 		}
-		s.logger.Error("RabbitMQ has a message at the head of this queue that Go's driver cannot read, for too many headers say, so nothing behind it is handled; take it out by the broker's management", why, q.fields())
+		logQueueBlocked.Log(s.logger, why, q.fields())
 		return
 	}
-	s.logger.Error("A message that Go's driver cannot read has ended the connection to RabbitMQ; each queue gets a connection of its own now, and a later line names the queue that has the message", why, q.fields())
+	logUndecodable.Log(s.logger, why, q.fields())
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if !s.closed {

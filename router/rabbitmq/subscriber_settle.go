@@ -108,7 +108,7 @@ func (c *consumer) fail(tag uint64, requeue bool) {
 // refuse rejects a message that a custom marshaler cannot decode, when there is no router to store
 // it. The message is not requeued, because it would be redelivered in an endless loop.
 func (c *consumer) refuse(d amqp.Delivery, err error) {
-	c.subscriber.logger.Error("Message cannot be unmarshaled and is rejected: it goes to the queue's dead-letter exchange, or is lost without one; fix the marshaler", err,
+	logUnmarshalFailed.Log(c.subscriber.logger, err,
 		c.fields().Add(watermill.LogFields{"message_uuid": inbox.Clean(d.MessageId, inbox.MaxID)}))
 	c.acks.reject(d.DeliveryTag, false)
 }

@@ -1,0 +1,33 @@
+package transport
+
+import "github.com/watermill-inbox/watermill-inbox/internal/logline"
+
+// The router logs these lines from [Traits.Warnings]. The message prefixes that
+// docs/operations/metrics.md documents cannot change.
+var (
+	logBatchLoss = logline.Info{
+		Event:   "watermill_sql_queue_loses_messages",
+		Message: "WARNING: watermill-sql v4 queue schema can lose messages",
+		Detail: "The subscriber loses the remaining messages of a fetch when a handler exceeds the AckDeadline. " +
+			"With a Joiner, it also loses them whenever the service stops.",
+		Remedy: "Set SubscribeBatchSize to 1.",
+	}
+	logNoRequeue = logline.Info{
+		Event:   "watermill_amqp_discards_nacks",
+		Message: "WARNING: Consume.NoRequeueOnNack is set",
+		Detail:  "watermill-amqp discards every nacked message, even at shutdown.",
+		Remedy:  "Give the queue a dead-letter exchange, or remove the setting.",
+	}
+	logUnknownAMQPVersion = logline.Info{
+		Event:   "watermill_amqp_version_unknown",
+		Message: "WARNING: the settings of this subscriber version cannot be read",
+		Detail:  "Failed messages are stored in the inbox even if Consume.NoRequeueOnNack is set.",
+		Remedy:  "Upgrade watermill-inbox.",
+	}
+	logUnknownSQLVersion = logline.Info{
+		Event:   "watermill_sql_version_unknown",
+		Message: "WARNING: the settings of this subscriber version cannot be read",
+		Detail:  "The router cannot check whether a watermill-sql queue schema can lose messages.",
+		Remedy:  "Upgrade watermill-inbox. Until then, make sure that a queue schema has SubscribeBatchSize 1.",
+	}
+)

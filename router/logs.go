@@ -1,0 +1,192 @@
+package router
+
+import (
+	"github.com/watermill-inbox/watermill-inbox/internal/logline"
+	"github.com/watermill-inbox/watermill-inbox/internal/pipeline"
+)
+
+// The message prefixes that docs/operations/metrics.md documents cannot change.
+
+// Lines about a handler's plan, mostly logged when the handler subscribes.
+var (
+	logHandlerPlan = logline.Info{
+		Event:   "handler_plan",
+		Message: "Handler plan",
+	}
+	logInboxOffInProcess = logline.Info{
+		Event:   "inbox_off_for_gochannel",
+		Message: "The inbox is off for this handler",
+		Detail:  "The subscriber is a GoChannel, which cannot redeliver after a restart. The inbox is off by default for GoChannel.",
+		Remedy:  "To use the inbox, set EnableInbox to on.",
+	}
+	logInboxOff = logline.Info{
+		Event:   "inbox_off_for_broker",
+		Message: "WARNING: the inbox is off for a transport that can redeliver",
+		Detail:  "Messages are not deduplicated and may be processed twice.",
+		Remedy:  "Set EnableInbox to auto, or make the handler idempotent.",
+	}
+	logNoFormerNames = logline.Info{
+		Event:   "store_lacks_former_names",
+		Message: "WARNING: the inbox store cannot look up former consumer names",
+		Detail:  "Messages that were processed before Config.Service was set can be processed again.",
+		Remedy:  pipeline.UnwrapRemedy + ". For a new service, set Config.NewService instead.",
+	}
+	logNoStoredMessages = logline.Info{
+		Event:   "store_lacks_stored_delivery",
+		Message: "WARNING: the inbox store cannot deliver stored messages",
+		Detail:  "Failed messages are retried without backoff, and replays are not delivered.",
+		Remedy:  pipeline.UnwrapRemedy + ".",
+	}
+	logPausesIgnored = logline.Info{
+		Event:   "retry_pauses_ignored",
+		Message: "WARNING: Retry.Pauses has no effect",
+		Detail:  "EnableAccepted is off, so failed messages are redelivered without backoff.",
+		Remedy:  "Turn EnableAccepted on, or remove Retry.Pauses.",
+	}
+	logNoRetryQueue = logline.Info{
+		Event:   "dialect_lacks_retry_queue",
+		Message: "WARNING: the dialect cannot store failed messages",
+		Detail:  "Failed messages may be retried without backoff.",
+		Remedy:  "Add retry.sql to the dialect.",
+	}
+	logMaxAttemptsWithoutPauses = logline.Info{
+		Event:   "max_attempts_without_pauses",
+		Message: "WARNING: Retry.MaxAttempts without Retry.Pauses turns delayed retries off",
+		Detail:  "Failed messages are redelivered without backoff.",
+		Remedy:  "Set Retry.Pauses to a backoff schedule, or to an empty slice to keep this behavior without the warning.",
+	}
+	logOrderingUnknown = logline.Info{
+		Event:   "ordering_unknown",
+		Message: "WARNING: failed messages lose their order",
+		Detail:  "Later messages overtake a failed message during its backoff. The router cannot tell whether this subscriber delivers in order.",
+		Remedy:  "Set SubscriberConfig.Ordered with router.Configure: On preserves the order, like Retry.Aside Off, and Off accepts the reordering.",
+	}
+	logQueueBlocks = logline.Info{
+		Event:   "failed_message_blocks_queue",
+		Message: "WARNING: a failed message blocks this queue",
+		Detail:  "The router holds a failed message during its backoff, because the subscriber's wrapper might deliver in order.",
+		Remedy:  "Set SubscriberConfig.Ordered with router.Configure: Off lets later messages overtake it, and On preserves the order.",
+	}
+	logOrderedButConcurrent = logline.Info{
+		Event:   "ordered_subscriber_concurrent",
+		Message: "WARNING: SubscriberConfig.Ordered is on, but the subscriber is concurrent",
+		Detail:  "The subscriber delivers several messages at a time, so their order is not preserved.",
+		Remedy:  "Remove router.Parallel, and set InFlight to 1 if the subscriber has that setting.",
+	}
+	logDeadLettersHidden = logline.Info{
+		Event:   "dead_letter_settings_hidden",
+		Message: "WARNING: a wrapper hides the subscriber's dead-letter settings",
+		Detail:  "Failed messages are retried with backoff instead of going to the broker's dead-letter exchange.",
+		Remedy:  "Set Retry.Pauses to keep the backoff, or add the wrapper with AddSubscriberDecorators to use the exchange.",
+	}
+	logBatchWithoutInbox = logline.Info{
+		Event:   "shared_transaction_without_inbox",
+		Message: "WARNING: Batch does nothing without the inbox",
+		Detail:  "Shared transactions require the inbox, so each message gets a separate transaction.",
+		Remedy:  "Set EnableInbox to on, or Batch to 1.",
+	}
+	logFewInFlight = logline.Info{
+		Event:   "in_flight_below_batch_size",
+		Message: "WARNING: fewer messages are in flight than are to share a transaction",
+		Detail:  "The subscriber's in-flight limit is below the configured number of messages per transaction, so transactions never reach that size.",
+	}
+	logTopicWithoutOutbox = logline.Info{
+		Event:   "publish_topic_without_outbox",
+		Message: "WARNING: handler has publish topic but no outbox",
+		Detail:  "A delivery fails whenever the handler returns messages.",
+		Remedy:  "Set Config.Outbox, and make sure that EnableOutbox is on for this handler.",
+	}
+	logNoForwarder = logline.Info{
+		Event:   "outbox_without_publisher",
+		Message: "WARNING: router has no Publisher for the outbox",
+		Detail:  "The messages that this handler returns are inserted into the outbox, but this router does not publish them.",
+		Remedy:  "Set Config.Publisher, or run a forwarder in another process.",
+	}
+	logHandlerHidden = logline.Info{
+		Event:   "handler_hidden_by_watermill",
+		Message: "WARNING: this version of Watermill hides a handler",
+		Detail:  "The router cannot identify the handler before its first message. Failed messages are retried without backoff, and replays are not delivered.",
+		Remedy:  "Wrap the handler's subscriber with router.Configure.",
+	}
+	logNoTransactionToJoin = logline.Error{
+		Event:   "joiner_found_no_transaction",
+		Message: "Joiner finds no transaction in the message",
+		Detail:  "The handler runs in a separate transaction, which does not commit atomically with the subscriber's.",
+		Remedy: "Use the Joiner for the subscriber's package and version " +
+			"(wmsqluow for watermill-sql/v3, wmsqlv4 for watermill-sql/v4), or remove the Joiner.",
+	}
+)
+
+// Lines of the startup checks and the background workers.
+var (
+	logCouldShare = logline.Info{
+		Event:   "shared_transactions_available",
+		Message: "Messages could share transactions",
+		Detail:  "Shared transactions can increase the throughput of these consumers.",
+		Remedy: "Set SubscriberConfig.Batch to 100 if all of a handler's effects are in this database and it changes no " +
+			"transaction settings (SET LOCAL). Otherwise set Batch to 1 to silence this line.",
+	}
+	logDatabaseCheckFailed = logline.Info{
+		Event:   "database_settings_check_failed",
+		Message: "Database settings could not be checked",
+		Detail:  "The router starts without checking for settings that can lose messages.",
+	}
+	logDatabaseUnsafe = logline.Info{
+		Event:   "database_can_lose_messages",
+		Message: "WARNING: the database can lose messages",
+	}
+	logPoolChurn = logline.Info{
+		Event:   "connection_pool_churn",
+		Message: "WARNING: the database's pool closes connections that the next transactions need",
+		Detail:  "The connection pool keeps closing and reopening connections, which slows transactions down.",
+	}
+	logPurgeFailed = logline.Error{
+		Event:   "purge_failed",
+		Message: "Purge of old rows failed",
+		Detail:  "The purge is retried at the next interval.",
+	}
+	logBacklogCheckFailed = logline.Info{
+		Event:   "backlog_check_failed",
+		Message: "Inbox backlog could not be checked",
+		Detail:  "The check for stored messages without a handler is retried in 5 minutes.",
+	}
+	logBacklogFormerName = logline.Info{
+		Event:   "backlog_under_former_name",
+		Message: "WARNING: messages wait for a consumer that has this handler's name",
+		Detail:  "The messages are stored under the handler's name without the Config.Service prefix, so this router does not deliver them.",
+		Remedy:  "If they belong to this service, set SubscriberConfig.Consumer to the handler's name.",
+	}
+	logBacklogNoHandler = logline.Info{
+		Event:   "backlog_without_handler",
+		Message: "WARNING: stored messages have no handler in this router",
+		Remedy: "Unless another process handles them, add a handler with the inbox enabled. " +
+			"Set its SubscriberConfig.Consumer to this consumer, and subscribe it to this topic if a topic is shown.",
+	}
+	logBacklogOtherService = logline.Info{
+		Event:   "backlog_of_other_service",
+		Message: "The inbox has messages of another service",
+		Detail:  "The messages are unprocessed or dead. This is normal if several services share the tables.",
+	}
+)
+
+// Lines about the end of a subscription or of the router.
+var (
+	logSubscriptionEnded = logline.Error{
+		Event:   "subscription_ended",
+		Message: "Subscription has ended by itself",
+		Detail:  "The subscription ended unexpectedly, so its handler receives no more messages.",
+		Remedy:  "Check the subscriber's log lines, then restart the process.",
+	}
+	logHandlerInterrupted = logline.Error{
+		Event:   "handler_interrupted_at_close_timeout",
+		Message: "Handler is interrupted at the close timeout",
+		Detail:  "The handler's work is rolled back, and its messages will be redelivered.",
+		Remedy:  "Raise CloseTimeout so that all messages in flight can finish.",
+	}
+	logCloseTimedOut = logline.Error{
+		Event:   "router_close_timed_out",
+		Message: "Router did not close in time",
+		Detail:  "A handler is still running.",
+		Remedy:  "Add a timeout to the handler, or raise CloseTimeout.",
+	}
+)

@@ -1,0 +1,105 @@
+package rabbitmq
+
+import "github.com/watermill-inbox/watermill-inbox/internal/logline"
+
+// The message prefixes that docs/operations/metrics.md documents cannot change.
+
+// Lines about a connection.
+var (
+	logConnected = logline.Info{
+		Event:   "rabbitmq_connected",
+		Message: "Connected to RabbitMQ",
+	}
+	logConnectionLost = logline.Error{
+		Event:   "rabbitmq_connection_lost",
+		Message: "The connection to RabbitMQ is lost",
+		Detail:  "The connection is reopened when it is next needed.",
+		Remedy:  "Check the broker if no rabbitmq_connected event follows.",
+	}
+	logBlocked = logline.Error{
+		Event:   "rabbitmq_blocked",
+		Message: "RabbitMQ has blocked its publishers",
+		Detail:  "The broker has a resource alarm. Publishing resumes automatically when the alarm clears.",
+		Remedy:  "Free memory or disk space on the broker.",
+	}
+	logUnblocked = logline.Info{
+		Event:   "rabbitmq_unblocked",
+		Message: "RabbitMQ has unblocked its publishers",
+	}
+	logTimeout = logline.Info{
+		Event:   "rabbitmq_timeout",
+		Message: "WARNING: RabbitMQ has not answered in time",
+		Detail:  "An operation timed out, so the connection is closed forcibly.",
+		Remedy:  "Check whether the broker is overloaded, frozen or blocked by a resource alarm.",
+	}
+	logCloseTimeout = logline.Info{
+		Event:   "rabbitmq_close_timeout",
+		Message: "WARNING: RabbitMQ has not answered in the time that closing may take",
+		Detail:  "Close timed out, so the connection is closed forcibly.",
+		Remedy:  "Check the broker.",
+	}
+	logConnectionCloseFailed = logline.Debug{
+		Event:   "rabbitmq_connection_close_failed",
+		Message: "RabbitMQ connection did not close cleanly",
+	}
+)
+
+// Lines about a subscription.
+var (
+	logNoDeadLetterExchange = logline.Info{
+		Event:   "rabbitmq_no_dead_letter_exchange",
+		Message: "WARNING: Consume.NoRequeueOnNack is set",
+		Detail:  "Queue.Arguments has no x-dead-letter-exchange. Unless a policy sets that exchange, a nacked message is lost.",
+		Remedy:  "Set a dead-letter exchange in Queue.Arguments or with a policy.",
+	}
+	logQueueShared = logline.Info{
+		Event:   "rabbitmq_queue_shared",
+		Message: "WARNING: subscriptions share this queue",
+		Detail:  "Each message is delivered to only one of the subscriptions.",
+		Remedy:  "Give each handler a separate queue.",
+	}
+	logConsumerStopped = logline.Error{
+		Event:   "rabbitmq_consumer_stopped",
+		Message: "Consuming from RabbitMQ has stopped; it goes on by itself",
+		Detail:  "The subscription was interrupted and resumes automatically.",
+		Remedy:  "Check the broker if no rabbitmq_consumer_resumed event follows.",
+	}
+	logConsumerResumed = logline.Info{
+		Event:   "rabbitmq_consumer_resumed",
+		Message: "Consuming from RabbitMQ again",
+	}
+	logConsumeFailed = logline.Error{
+		Event:   "rabbitmq_consume_failed",
+		Message: "RabbitMQ's queue cannot be consumed",
+		Detail:  "The subscriber retries with backoff.",
+		Remedy:  "Check that the broker is reachable, the queue exists and the user has permission to use it.",
+	}
+	logChannelCloseFailed = logline.Error{
+		Event:   "rabbitmq_channel_close_failed",
+		Message: "RabbitMQ's channel was not closed in good order",
+		Detail:  "The channel did not close cleanly. The broker redelivers any unacked messages.",
+	}
+	logEndedWithUnacked = logline.Info{
+		Event:   "rabbitmq_subscription_ended_with_unacked",
+		Message: "WARNING: subscription ended with unacked messages",
+		Detail:  "Handlers were still running after CloseTimeout. The broker redelivers their messages.",
+	}
+	logUnmarshalFailed = logline.Error{
+		Event:   "rabbitmq_unmarshal_failed",
+		Message: "Message cannot be unmarshaled and is rejected",
+		Detail:  "The message goes to the queue's dead-letter exchange, or is lost if there is none.",
+		Remedy:  "Fix the marshaler.",
+	}
+	logUndecodable = logline.Error{
+		Event:   "rabbitmq_undecodable_message",
+		Message: "A message that Go's driver cannot read has ended the connection",
+		Detail:  "The AMQP driver closed the connection because it could not decode a message. Each subscription now gets a separate connection.",
+		Remedy:  "Wait for the rabbitmq_queue_blocked event, which names the queue that has the message.",
+	}
+	logQueueBlocked = logline.Error{
+		Event:   "rabbitmq_queue_blocked",
+		Message: "RabbitMQ has a message at the head of this queue that Go's driver cannot read",
+		Detail:  "The AMQP driver cannot decode the message, for example because it has too many headers. It blocks all messages behind it.",
+		Remedy:  "Remove the message from the queue with RabbitMQ's management tools.",
+	}
+)
