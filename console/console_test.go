@@ -85,7 +85,7 @@ func TestE1_EveryStateIsListed(t *testing.T) {
 		}
 		require.Contains(t, b.get(t, "failures?consumer=mailing", http.StatusOK), "no server")
 		require.NotContains(t, b.get(t, "failures?consumer=mailing", http.StatusOK), "rate is missing")
-		require.Contains(t, b.get(t, "find?id=handled", http.StatusOK), "handled by auditing at ")
+		require.Contains(t, b.get(t, "find?id=handled", http.StatusOK), "processed by auditing at ")
 		require.Contains(t, b.get(t, "find?id=unknown", http.StatusOK), "Nobody knows it")
 		for _, path := range []string{"inbox?state=lost", "inbox?older=soon", "inbox?after=x", "inbox?consumer=%00", "find?id=%00"} {
 			b.get(t, path, http.StatusBadRequest)

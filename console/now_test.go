@@ -140,5 +140,5 @@ func TestE1_RefusedMessagesThatAreDue(t *testing.T) {
 	page := b.get(t, "failures", http.StatusOK)
 	link := regexp.MustCompile(`class="open" href="\./([^"]*)"`).FindStringSubmatch(page)
 	require.NotNil(t, link, page)
-	require.Contains(t, b.get(t, html.UnescapeString(link[1]), http.StatusOK), "refused once: no exchange")
+	require.Contains(t, b.get(t, html.UnescapeString(link[1]), http.StatusOK), "rejected once: no exchange")
 }

@@ -30,7 +30,7 @@ func TestDocumentedBounds(t *testing.T) {
 	page, err := os.ReadFile("../docs/configuration.md")
 	require.NoError(t, err)
 	for _, row := range []string{
-		"| id, consumer, tenant, idempotency key, ordering key, topic | " + testutil.FormatBytes(inbox.MaxID) + " |",
+		"| message ID, consumer, tenant, idempotency key, ordering key, topic | " + testutil.FormatBytes(inbox.MaxID) + " |",
 		"| payload of an outgoing or accepted message | " + testutil.FormatBytes(New(uow.NewMemory()).maxPayload) + ",",
 		"| metadata of such a message | " + testutil.FormatBytes(outboxstore.MaxMetadata) + " |",
 		"| error that is kept with a message | " + testutil.FormatBytes(MaxErrorLength) + " |",

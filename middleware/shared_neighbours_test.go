@@ -72,7 +72,7 @@ func TestA9_A21_WorkThatIsLeftBehind(t *testing.T) {
 				require.NoError(t, errors.Join(s.deliver(t, h, messages(t, "a b c")...)...))
 				require.ElementsMatch(t, []string{"a", "b", "c"}, s.column(t, `SELECT name FROM effects`))
 				if begun {
-					require.Equal(t, 1, s.log.Count("info", "A message has failed in a transaction that it shared", "message_uuid=a", "wait for the goroutines"), s.log)
+					require.Equal(t, 1, s.log.Count("info", "A message has failed in a transaction that it shared", "message_uuid=a", "wait for all goroutines"), s.log)
 					return
 				}
 				for range 3 {

@@ -98,7 +98,7 @@ func TestA14_BatchHandlerFaults(t *testing.T) {
 	b := newBench(t, func(c *router.Config) { c.Outbox, c.Publisher = nil, nil })
 	b.AddBatchHandler("faulty", "in", b.subscriber(), router.BatchConfig{MaxMessages: 1001, Wait: -1, PublishTopic: "out"}, nil)
 	err := b.Run(t.Context())
-	for _, fault := range []string{`handler "faulty"`, "MaxMessages is 1001; use 1 to 1000", "Wait is -1ns", "no function", "has a publish topic but no outbox"} {
+	for _, fault := range []string{`handler "faulty"`, "MaxMessages must be between 1 and 1000, got 1001", "Wait must not be negative, got -1ns", "no function", "has a publish topic but no outbox"} {
 		require.ErrorContains(t, err, fault)
 	}
 }
@@ -156,7 +156,7 @@ func TestA14_FaultyBatchHandlerAddedWhileRunning(t *testing.T) {
 	b.AddBatchHandler("faulty", "in", sizing{b.subscriber()}, router.BatchConfig{MaxMessages: -1}, func(context.Context, []*message.Message) ([]*message.Message, error) {
 		return nil, nil
 	})
-	require.ErrorContains(t, b.RunHandlers(t.Context()), "MaxMessages is -1; use 1 to 1000")
+	require.ErrorContains(t, b.RunHandlers(t.Context()), "MaxMessages must be between 1 and 1000, got -1")
 	require.NoError(t, b.Close())
 	require.NoError(t, stopped())
 }

@@ -34,7 +34,7 @@ func TestD4_EveryFaultAtOnce(t *testing.T) {
 	for _, want := range []string{
 		"EnableInbox must be router.Auto, router.On or router.Off, got 7", "Inbox and UnitOfWork use different units of work", "EnableOutbox is on, but Outbox is nil",
 		"Publisher is set, but Outbox is nil", "DeadLetter.Topic and DeadLetter.Publisher must be set together",
-		"Retry.Tries is -1; use at least 1", "CloseTimeout is -1s", "Retention.Chunk must not be negative, got -5",
+		"Retry.Tries must not be negative, got -1; use 0 for the default", "router: CloseTimeout must not be negative, got -1s", "Retention.Chunk must not be negative, got -5",
 		"Retention.Processed (24h0m0s) must be longer than Retry.Horizon (48h0m0s)",
 	} {
 		require.ErrorContains(t, err, want)

@@ -95,7 +95,7 @@ func TestA11_TombstonesDoNotHoldTheirPartition(t *testing.T) {
 			}
 			assert.Equal(t, []string{"after"}, runs.got())
 			require.Len(t, dead, 1)
-			assert.Contains(t, dead[0].LastError, "no id")
+			assert.Contains(t, dead[0].LastError, "no ID")
 		})
 	}
 }

@@ -73,7 +73,7 @@ func TestA5_HandlerThatNacksItself(t *testing.T) {
 				require.NoError(t, b.Close())
 				require.NoError(t, stopped())
 				require.True(t, b.handled(t, "h", "1"))
-				require.True(t, b.log.Has("error", "the handler nacked the message itself"))
+				require.True(t, b.log.Has("error", "the handler called Nack"))
 			})
 		})
 	}

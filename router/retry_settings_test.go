@@ -169,7 +169,7 @@ func TestB6_PausesOfAcceptedMessages(t *testing.T) {
 func TestA14_FaultsOfTheRetryPolicy(t *testing.T) {
 	b := prepareBench(pauses(time.Second, -time.Second, 100*time.Hour), func(c *router.Config) { c.Retry.Aside = 7 })
 	_, err := router.New(b.cfg, nil)
-	for _, text := range []string{"Retry.Pauses[1] is -1s", "Retry.Pauses[2] (100h0m0s) must be less than half of Retention.Processed (168h0m0s)", "Retry.Aside must be router.Auto, router.On or router.Off, got 7"} {
+	for _, text := range []string{"Retry.Pauses[1] must be positive, got -1s", "Retry.Pauses[2] (100h0m0s) must be less than half of Retention.Processed (168h0m0s)", "Retry.Aside must be router.Auto, router.On or router.Off, got 7"} {
 		require.ErrorContains(t, err, text)
 	}
 	b = prepareBench(pauses(2*time.Hour), func(c *router.Config) { c.Retention.Processed, c.Retention.Dead = -1, time.Hour })
@@ -177,7 +177,7 @@ func TestA14_FaultsOfTheRetryPolicy(t *testing.T) {
 	require.ErrorContains(t, err, "Retry.Pauses[0] (2h0m0s) must be less than half of Retention.Dead (1h0m0s)")
 	own := newBench(t)
 	own.AddConsumerHandler("h", "in", router.Configure(own.subscriber(), router.SubscriberConfig{Retry: router.Retry{Tries: -1}}), nothing)
-	require.ErrorContains(t, own.Run(t.Context()), "SubscriberConfig.Retry.Tries is -1")
+	require.ErrorContains(t, own.Run(t.Context()), "SubscriberConfig.Retry.Tries must not be negative, got -1")
 }
 
 // A14: a setting that could have no effect is a fault, not a surprise on the day of the failure.
@@ -189,7 +189,7 @@ func TestA14_RetrySettingsWithoutEffect(t *testing.T) {
 	}{
 		"Retry.Pauses is set, but Inbox is nil":                                                     {router: func(c *router.Config) { c.Inbox, c.Retry.Pauses = nil, []time.Duration{1} }},
 		"NewService is set, but Service is empty":                                                   {router: func(c *router.Config) { c.NewService = true }},
-		"MaxAttempts is 2, and there are 3 Pauses":                                                  {router: func(c *router.Config) { c.Retry.MaxAttempts, c.Retry.Pauses = 2, []time.Duration{1, 1, 1} }},
+		"MaxAttempts is 2, so only the first 1 of the 3 Pauses":                                                  {router: func(c *router.Config) { c.Retry.MaxAttempts, c.Retry.Pauses = 2, []time.Duration{1, 1, 1} }},
 		"SubscriberConfig.OrderingKey requires an inbox":                                            {router: func(c *router.Config) { c.EnableInbox = router.Off }, own: router.SubscriberConfig{OrderingKey: key}},
 		"SubscriberConfig.OrderingKey is set, but EnableAccepted":                                   {own: router.SubscriberConfig{OrderingKey: key, EnableAccepted: router.Off}},
 		"SubscriberConfig.Retry.Aside is set, but EnableAccepted":                                   {own: router.SubscriberConfig{Retry: router.Retry{Aside: router.On}, EnableAccepted: router.Off}},

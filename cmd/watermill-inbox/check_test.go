@@ -55,7 +55,7 @@ func TestA14_CheckOnSQLite(t *testing.T) {
 	e.exec(t, `ALTER TABLE outbox_messages DROP COLUMN source`)
 	f = failed(t, e.run(t, "check", "--json"))
 	require.Equal(t, "outbox", f["check"])
-	require.Contains(t, f["cause"], "at version 7 and lack what this release needs")
+	require.Contains(t, f["cause"], "at version 7, but a required table or column is missing")
 	require.Contains(t, f["cause"], "upgrade the library")
 	e.exec(t, `UPDATE inbox_schema SET version = 1`)
 	require.Equal(t, "outbox", failed(t, e.run(t, "check", "--json"))["check"])

@@ -31,7 +31,7 @@ func TestEveryRefusedValueIsNamedByItsPlace(t *testing.T) {
 		"table-failures":   {"Bad", name},
 		"table-outbox":     {"Bad", name},
 		"table-version":    {"inbox_stored", `are both "inbox_stored"; they must differ`},
-		"amqp-url":         {"x", "is no address of a broker; use amqp://"},
+		"amqp-url":         {"x", "is not a valid AMQP URI; use amqp://"},
 		"exchange":         {long, "has 256 bytes, at most 255 are allowed"},
 		"routing-key":      {long + server.TopicPlaceholder, "has 256 bytes, at most 255 are allowed"},
 		"allow-unroutable": {"maybe", "does not fit; use true or false"},

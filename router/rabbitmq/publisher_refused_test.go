@@ -217,7 +217,7 @@ func TestC6_FullQueueIsNobodysFault(t *testing.T) {
 	}, wait, time.Millisecond)
 	cancel()
 	require.NoError(t, receive(t, stopped))
-	require.Equal(t, 1, log.Count("error", "takes nothing for now", name), "%s", log)
+	require.Equal(t, 1, log.Count("error", "event=outbox_topic_busy", name), "%s", log)
 }
 
 // C6: the plugin for delayed messages returns what it will deliver later.

@@ -89,7 +89,7 @@ func TestD3_CLIOnTablesOfAnotherTool(t *testing.T) {
 			for _, arguments := range [][]string{{"up"}, {"down", "--yes"}, {"down", "--to", "1", "--yes"}} {
 				code, stdout, stderr := tool.run(t, append([]string{"migrate"}, arguments...)...)
 				require.Equal(t, 1, code, "%s%s", stdout, stderr)
-				require.Contains(t, stderr, "made by another tool")
+				require.Contains(t, stderr, "if another tool created them")
 			}
 			code, _, stderr = tool.run(t, "migrate", "status")
 			require.Zero(t, code, stderr)

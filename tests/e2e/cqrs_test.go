@@ -140,7 +140,7 @@ func TestA14_MissingTablesFailTheStart(t *testing.T) {
 				require.NoError(t, err)
 				return r.Run(t.Context())
 			}
-			require.ErrorContains(t, start(), "the tables are at version 0, this release needs 1; run the migrations")
+			require.ErrorContains(t, start(), "the tables are at version 0, but this release requires version 1; run the migrations")
 			_, err = db.Exec(`UPDATE inbox_schema SET version = 99`)
 			require.NoError(t, err)
 			r, err := router.New(router.Config{UnitOfWork: work, Inbox: inboxstore.New(work)}, nil)
@@ -156,7 +156,7 @@ func TestA14_MissingTablesFailTheStart(t *testing.T) {
 			require.NoError(t, <-ended)
 			_, err = db.Exec(`DROP TABLE inbox_schema`)
 			require.NoError(t, err)
-			require.ErrorContains(t, start(), "the tables are not there")
+			require.ErrorContains(t, start(), "the tables do not exist")
 		})
 	}
 }

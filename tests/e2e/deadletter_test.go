@@ -179,6 +179,6 @@ func TestB6_MessageThatEndsTheProcess(t *testing.T) {
 	require.NoError(t, stdin.Close())
 	require.NoError(t, cmd.Wait(), "the consumer lives on")
 	require.Equal(t, 5, b.runs(t))
-	require.Contains(t, b.dead(t)[0].LastError, "the process ended first")
+	require.Contains(t, b.dead(t)[0].LastError, "the process may have crashed")
 	require.Equal(t, 5, b.dead(t)[0].Attempts)
 }

@@ -92,7 +92,7 @@ func TestA16_TxNamesTheTypeCarried(t *testing.T) {
 	require.NoError(t, work.Join(t.Context(), tx, func(ctx context.Context) error {
 		_, err := uow.Tx[*sqlx.Tx](ctx)
 		require.ErrorIs(t, err, uow.ErrWrongType)
-		require.ErrorContains(t, err, "asked for *sqlx.Tx, carries *sql.Tx")
+		require.ErrorContains(t, err, "requested *sqlx.Tx, but the context carries *sql.Tx")
 		return nil
 	}))
 }

@@ -101,7 +101,7 @@ func joinedWith(t *testing.T, trouble joinedTrouble) (fresh bool, log *testlog.L
 	if trouble.deadline == time.Minute {
 		require.EqualValues(t, 2, s.runs.Load(), "runs for the message in trouble")
 	}
-	return s.log.Has("info", "joined transaction", "fresh one") || s.log.Has("error", "joined transaction", "heed its context"), s.log
+	return s.log.Has("info", "joined transaction", "in a new transaction") || s.log.Has("error", "joined transaction", "return when its context is canceled"), s.log
 }
 
 // A16, the control: the same handlers, which write in watermill-sql's transaction without a joined
@@ -159,7 +159,7 @@ func TestA9_A16_HandlerCommitsTheJoinedTransaction(t *testing.T) {
 			if result == nil {
 				require.True(t, s.log.Has("info", "WARNING: the handler committed the transaction itself", id(1)), "%s", s.log)
 			} else {
-				require.True(t, s.log.Has("error", "its redelivery will be skipped", id(1)), "%s", s.log)
+				require.True(t, s.log.Has("error", "redeliveries are skipped", id(1)), "%s", s.log)
 			}
 		})
 	}

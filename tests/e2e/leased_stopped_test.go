@@ -179,7 +179,7 @@ func holderProcess(t *testing.T) {
 	r.AddMiddleware(func(next message.HandlerFunc) message.HandlerFunc {
 		return func(msg *message.Message) ([]*message.Message, error) {
 			produced, err := next(msg)
-			if err != nil && log.Has("info", "WARNING: the lease of the message was lost", id(0)) {
+			if err != nil && log.Has("info", "WARNING: lease lost while the handler was running", id(0)) {
 				fmt.Println("result refused")
 				select { // the other process is to be done by the redelivery, which would be held
 				case <-nack:

@@ -46,7 +46,7 @@ func TestC6_OutageUnderLoad(t *testing.T) {
 			down.Store(true)
 			for n := range perKey { // the load goes on, half of it before the forwarder has noticed
 				if n == perKey/2 {
-					require.Eventually(t, func() bool { return log.Count("error", "forwarding pauses") > 0 }, wait, time.Millisecond)
+					require.Eventually(t, func() bool { return log.Count("error", "event=outbox_broker_unavailable") > 0 }, wait, time.Millisecond)
 				}
 				var batch []outboxstore.Envelope
 				for _, key := range keys {
@@ -55,13 +55,13 @@ func TestC6_OutageUnderLoad(t *testing.T) {
 				_, err := store.AppendOwn(t.Context(), batch...)
 				require.NoError(t, err)
 			}
-			begun := log.Count("error", "forwarding pauses")
+			begun := log.Count("error", "event=outbox_broker_unavailable")
 			before, tries := source.calls.Load(), broker.tries.Load()
-			require.Eventually(t, func() bool { return log.Count("error", "forwarding pauses") >= begun+pauses }, time.Duration(size(3, 20))*wait, time.Millisecond)
+			require.Eventually(t, func() bool { return log.Count("error", "event=outbox_broker_unavailable") >= begun+pauses }, time.Duration(size(3, 20))*wait, time.Millisecond)
 			// Of each probe: one claim that finds rows, one that does not, a write-back; and the
 			// renewals, of which there is one in 15 s.
 			calls, tried := source.calls.Load()-before, broker.tries.Load()-tries
-			passed := log.Count("error", "forwarding pauses") - begun // more, if this goroutine came late
+			passed := log.Count("error", "event=outbox_broker_unavailable") - begun // more, if this goroutine came late
 			t.Logf("%d calls of the store and %d publications in %d pauses", calls, tried, passed)
 			require.LessOrEqual(t, calls, int64(6*(passed+2)), "the store is asked over and over")
 			require.LessOrEqual(t, tried, int64(20*(passed+2)), "the broker is asked over and over")

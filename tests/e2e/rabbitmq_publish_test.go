@@ -64,7 +64,7 @@ func TestC5_C6_RefusedMessagesDieAlone(t *testing.T) {
 	require.GreaterOrEqual(t, depth(t, channel, queue), 50)
 	require.Contains(t, missing().LastError, `exchange "no_such_`+queue+`"`)
 	require.Contains(t, missing().LastError, "NOT_FOUND")
-	require.Contains(t, unbound().LastError, "no queue takes the message")
+	require.Contains(t, unbound().LastError, "no queue is bound for the message")
 	require.Equal(t, 3, missing().Rejections)
 	require.Equal(t, 3, unbound().Rejections)
 	require.Equal(t, make([]int, 50), forwarded(), "nobody else was refused")

@@ -152,5 +152,5 @@ func TestA7_A21_CopyElsewhereAccusesNobody(t *testing.T) {
 	}
 	require.NoError(t, other.Rollback())
 	requireOnce(t, direct, "racer", good)
-	require.Zero(t, log.Count("info", "are handled by themselves for a while"), log)
+	require.Zero(t, log.Count("info", "event=shared_transactions_suspended"), log)
 }

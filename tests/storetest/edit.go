@@ -35,7 +35,7 @@ func editedMessageGoesAgain(t *testing.T, store FindingInbox) {
 		found, err := store.Find(t.Context(), inbox.Lookup{MessageID: "m"})
 		return err == nil && found[0].State == inbox.StateHandled
 	}, patience, time.Millisecond)
-	requireFound(t, store, inbox.Lookup{MessageID: "m"}, "handled by billing at T; a redelivery is skipped", "edited for billing by ann at T; number N has it as it was")
+	requireFound(t, store, inbox.Lookup{MessageID: "m"}, "processed by billing at T; a redelivery is skipped", "edited for billing by ann at T; the original is #N")
 
 	found, err := store.Find(t.Context(), inbox.Lookup{MessageID: "m"})
 	require.NoError(t, err)
@@ -109,7 +109,7 @@ func nameThatLooksLikeACopyStays(t *testing.T, store FindingInbox) {
 			Key: inbox.Key{Consumer: name, MessageID: "m"}, UUID: "m", Topic: "orders", Error: "no rate",
 		}, func(int) time.Duration { return time.Hour })
 		require.NoError(t, err)
-		requireFound(t, store, inbox.Lookup{MessageID: "m", Consumer: name}, "failed once in "+name+", and as number N waits for its next try until T: no rate")
+		requireFound(t, store, inbox.Lookup{MessageID: "m", Consumer: name}, "retrying in "+name+" (#N), next attempt due at T; failed once: no rate")
 		s, ok := store.(*inboxstore.Store)
 		if !ok {
 			continue
@@ -163,8 +163,8 @@ func editedMessageIsPublished(t *testing.T, store FindingOutbox) {
 		require.NoError(t, err)
 		require.Equal(t, outboxstore.Changed{Asked: 1, Changed: 1}, changed)
 	}
-	requireFound(t, store, inbox.Lookup{MessageID: "m"}, "staged for topic orders as number N, and waits to be published since T",
-		"edited for topic orders by ann at T; number N has it as it was", "edited for topic orders by ann at T; number N has it as it was")
+	requireFound(t, store, inbox.Lookup{MessageID: "m"}, "pending in the outbox for topic orders (#N), due since T",
+		"edited for topic orders by ann at T; the original is #N", "edited for topic orders by ann at T; the original is #N")
 	require.Equal(t, "two", string(claim().Envelope.Message.Payload))
 	found, err := store.Find(t.Context(), inbox.Lookup{MessageID: "m"})
 	require.NoError(t, err)

@@ -94,7 +94,7 @@ func Find(t *testing.T, h FindHarness) {
 	})
 }
 
-var variable = regexp.MustCompile(`\d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ|number \d+`)
+var variable = regexp.MustCompile(`\d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ|#\d+`)
 
 // requireFound compares what is found, without its times and numbers.
 func requireFound(t *testing.T, store Finder, l inbox.Lookup, want ...string) {
@@ -104,8 +104,8 @@ func requireFound(t *testing.T, store Finder, l inbox.Lookup, want ...string) {
 	var got []string
 	for _, f := range found {
 		got = append(got, variable.ReplaceAllStringFunc(f.String(), func(text string) string {
-			if text[0] == 'n' {
-				return "number N"
+			if text[0] == '#' {
+				return "#N"
 			}
 			at, err := time.Parse(time.RFC3339, text)
 			require.NoError(t, err)
@@ -153,10 +153,10 @@ func inboxTellsEveryState(t *testing.T, store FindingInbox) {
 	requireFound(t, store, inbox.Lookup{MessageID: "unknown"})
 
 	handle("handled")
-	requireFound(t, store, inbox.Lookup{MessageID: "handled"}, "handled by billing at T; a redelivery is skipped")
+	requireFound(t, store, inbox.Lookup{MessageID: "handled"}, "processed by billing at T; a redelivery is skipped")
 
 	accept("delayed", time.Now().Add(time.Hour))
-	requireFound(t, store, inbox.Lookup{MessageID: "delayed"}, "accepted for billing as number N, and waits to be handled until T")
+	requireFound(t, store, inbox.Lookup{MessageID: "delayed"}, "scheduled for billing (#N), due at T")
 
 	lease := func(id string, d time.Duration) {
 		t.Helper()
@@ -166,45 +166,45 @@ func inboxTellsEveryState(t *testing.T, store FindingInbox) {
 		}))
 	}
 	lease("leased", time.Minute)
-	requireFound(t, store, inbox.Lookup{MessageID: "leased"}, "being handled by billing, which holds it until T")
+	requireFound(t, store, inbox.Lookup{MessageID: "leased"}, "running in billing, leased until T")
 	lease("lost", 100*time.Millisecond)
 	require.Eventually(t, func() bool {
 		found, err := store.Find(t.Context(), inbox.Lookup{MessageID: "lost"})
 		return err == nil && len(found) == 1 && found[0].Now.After(found[0].Until)
 	}, patience, time.Millisecond)
-	requireFound(t, store, inbox.Lookup{MessageID: "lost"}, "taken by billing, whose hold ended at T without a result; it is handled again")
+	requireFound(t, store, inbox.Lookup{MessageID: "lost"}, "running in billing, but its lease expired at T; it will be delivered again")
 
 	fail("failing", consumer)
-	requireFound(t, store, inbox.Lookup{MessageID: "failing"}, "failed once in billing, last at T, and comes again from its broker: no rate")
+	requireFound(t, store, inbox.Lookup{MessageID: "failing"}, "retrying in billing through broker redelivery, last attempt at T; failed once: no rate")
 
 	postpone("waiting", "")
 	postpone("waiting", "")
-	requireFound(t, store, inbox.Lookup{MessageID: "waiting"}, "failed 2 times in billing, and as number N waits for its next try until T: no rate")
+	requireFound(t, store, inbox.Lookup{MessageID: "waiting"}, "retrying in billing (#N), next attempt due at T; failed 2 times: no rate")
 	handle("waiting")
-	requireFound(t, store, inbox.Lookup{MessageID: "waiting"}, "handled by billing at T; a redelivery is skipped")
+	requireFound(t, store, inbox.Lookup{MessageID: "waiting"}, "processed by billing at T; a redelivery is skipped")
 
 	die("dead", consumer)
-	requireFound(t, store, inbox.Lookup{MessageID: "dead"}, "dead in billing as number N, since T, failed 3 times: no rate")
+	requireFound(t, store, inbox.Lookup{MessageID: "dead"}, "dead in billing (#N) since T; failed 3 times: no rate")
 	fail("dead", consumer) // it came again; its death is what matters
-	requireFound(t, store, inbox.Lookup{MessageID: "dead"}, "dead in billing as number N, since T, failed 3 times: no rate")
+	requireFound(t, store, inbox.Lookup{MessageID: "dead"}, "dead in billing (#N) since T; failed 3 times: no rate")
 
 	die("again", consumer)
 	lease("again", time.Minute)
-	requireFound(t, store, inbox.Lookup{MessageID: "again"}, "being handled by billing, which holds it until T")
+	requireFound(t, store, inbox.Lookup{MessageID: "again"}, "running in billing, leased until T")
 
 	// Two consumers have had it.
 	fail("handled", "mailing")
 	die("handled", "auditing")
-	requireFound(t, store, inbox.Lookup{MessageID: "handled"}, "handled by billing at T; a redelivery is skipped",
-		"dead in auditing as number N, since T, failed 3 times: no rate", "failed once in mailing, last at T, and comes again from its broker: no rate")
-	requireFound(t, store, inbox.Lookup{MessageID: "handled", Consumer: "auditing"}, "dead in auditing as number N, since T, failed 3 times: no rate")
+	requireFound(t, store, inbox.Lookup{MessageID: "handled"}, "processed by billing at T; a redelivery is skipped",
+		"dead in auditing (#N) since T; failed 3 times: no rate", "retrying in mailing through broker redelivery, last attempt at T; failed once: no rate")
+	requireFound(t, store, inbox.Lookup{MessageID: "handled", Consumer: "auditing"}, "dead in auditing (#N) since T; failed 3 times: no rate")
 	requireFound(t, store, inbox.Lookup{MessageID: "handled", Consumer: "other"})
 
 	accept("accepted", time.Time{})
-	requireFound(t, store, inbox.Lookup{MessageID: "accepted"}, "accepted for billing as number N, and waits to be handled since T")
+	requireFound(t, store, inbox.Lookup{MessageID: "accepted"}, "pending for billing (#N), due since T")
 	messages, _ := subscribe(t, store, quick())
 	held := receive(t, messages)
-	requireFound(t, store, inbox.Lookup{MessageID: "accepted"}, "being handled by billing, which holds it until T")
+	requireFound(t, store, inbox.Lookup{MessageID: "accepted"}, "running in billing, leased until T")
 	held.Ack()
 	require.Eventually(t, func() bool {
 		found, err := store.Find(t.Context(), inbox.Lookup{MessageID: "accepted"})
@@ -218,7 +218,7 @@ func inboxTellsEveryState(t *testing.T, store FindingInbox) {
 			found, err := store.Find(t.Context(), inbox.Lookup{MessageID: "accepted"})
 			return err == nil && found[0].Seq != 0
 		}, patience, time.Millisecond)
-		requireFound(t, store, inbox.Lookup{MessageID: "accepted"}, "handled by billing at T; a redelivery is handled again, since what recognised it is purged")
+		requireFound(t, store, inbox.Lookup{MessageID: "accepted"}, "processed by billing at T; a redelivery would be handled again, because the inbox row was deleted")
 	}
 
 	for _, faulty := range []inbox.Lookup{{}, {MessageID: "m", IdempotencyKey: "k"}, {MessageID: "\xff"}, {MessageID: "m", Consumer: "\x00"}} {
@@ -232,7 +232,7 @@ func businessKeyNamesTheMessageThatCameFirst(t *testing.T, store FindingInbox) {
 	require.NoError(t, store.Bury(t.Context(), inbox.Dead{
 		Consumer: consumer, MessageID: key.MessageID, Tenant: "t", IdempotencyKey: "k", Topic: "orders", Error: "no rate", Attempts: 3,
 	}))
-	requireFound(t, store, inbox.Lookup{IdempotencyKey: "k", Tenant: "t"}, "dead in billing as number N, since T, failed 3 times: no rate")
+	requireFound(t, store, inbox.Lookup{IdempotencyKey: "k", Tenant: "t"}, "dead in billing (#N) since T; failed 3 times: no rate")
 	requireFound(t, store, inbox.Lookup{IdempotencyKey: "k"})
 	for _, id := range []string{"first", "second"} {
 		key.MessageID = id
@@ -251,7 +251,7 @@ func businessKeyNamesTheMessageThatCameFirst(t *testing.T, store FindingInbox) {
 		Consumer: "mailing", MessageID: "first", Tenant: "t", IdempotencyKey: "k", Topic: "orders", Error: "no address", Attempts: 3,
 	}))
 	requireFound(t, store, inbox.Lookup{IdempotencyKey: "k", Tenant: "t"},
-		"handled by billing at T; a redelivery is skipped", "dead in mailing as number N, since T, failed 3 times: no address")
+		"processed by billing at T; a redelivery is skipped", "dead in mailing (#N) since T; failed 3 times: no address")
 	requireFound(t, store, inbox.Lookup{MessageID: "second"})
 }
 
@@ -330,17 +330,17 @@ func outboxTellsEveryState(t *testing.T, store FindingOutbox) {
 	}
 	requireFound(t, store, inbox.Lookup{MessageID: "m"})
 	stage("later", time.Now().Add(time.Hour))
-	requireFound(t, store, inbox.Lookup{MessageID: "later"}, "staged for topic orders as number N, and waits to be published until T")
+	requireFound(t, store, inbox.Lookup{MessageID: "later"}, "scheduled in the outbox for topic orders (#N), due at T")
 	stage("m", time.Time{})
-	requireFound(t, store, inbox.Lookup{MessageID: "m"}, "staged for topic orders as number N, and waits to be published since T")
+	requireFound(t, store, inbox.Lookup{MessageID: "m"}, "pending in the outbox for topic orders (#N), due since T")
 	lease := claim(time.Minute)
-	requireFound(t, store, inbox.Lookup{MessageID: "m"}, "being published to topic orders as number N, by a forwarder that holds it until T")
+	requireFound(t, store, inbox.Lookup{MessageID: "m"}, "running in the outbox for topic orders (#N), leased by a forwarder until T")
 	_, err := store.Reject(t.Context(), []outboxstore.Rejection{{Lease: lease, Error: "no exchange", Allowed: 2}})
 	require.NoError(t, err)
-	requireFound(t, store, inbox.Lookup{MessageID: "m"}, "staged for topic orders as number N, and waits to be published since T, refused once: no exchange")
+	requireFound(t, store, inbox.Lookup{MessageID: "m"}, "retrying in the outbox for topic orders (#N), next attempt due since T; rejected once: no exchange")
 	_, err = store.Reject(t.Context(), []outboxstore.Rejection{{Lease: claim(time.Minute), Error: "no exchange", Allowed: 2}})
 	require.NoError(t, err)
-	requireFound(t, store, inbox.Lookup{MessageID: "m"}, "dead on its way to topic orders as number N, since T, refused 2 times: no exchange")
+	requireFound(t, store, inbox.Lookup{MessageID: "m"}, "dead in the outbox for topic orders (#N) since T; rejected 2 times: no exchange")
 	stage("n", time.Time{})
 	_, err = store.Complete(t.Context(), []outboxstore.Lease{claim(time.Minute)}, true)
 	require.NoError(t, err)
@@ -349,14 +349,14 @@ func outboxTellsEveryState(t *testing.T, store FindingOutbox) {
 	requireFound(t, store, inbox.Lookup{IdempotencyKey: "key of n", Tenant: "other"})
 	_, err = store.AppendOwn(t.Context(), outboxstore.Envelope{Topic: "audits", Message: envelope("n").Message})
 	require.NoError(t, err)
-	requireFound(t, store, inbox.Lookup{MessageID: "n"}, "staged for topic audits as number N, and waits to be published since T", "published to topic orders at T")
+	requireFound(t, store, inbox.Lookup{MessageID: "n"}, "pending in the outbox for topic audits (#N), due since T", "published to topic orders at T")
 	claim(time.Millisecond)
 	require.Eventually(t, func() bool {
 		found, err := store.Find(t.Context(), inbox.Lookup{MessageID: "n"})
 		return err == nil && found[0].Now.After(found[0].Until)
 	}, patience, time.Millisecond)
 	requireFound(t, store, inbox.Lookup{MessageID: "n"},
-		"taken as number N to be published to topic audits by a forwarder whose hold ended at T; it is published again", "published to topic orders at T")
+		"running in the outbox for topic audits (#N), but the forwarder's lease expired at T; a forwarder will claim it again", "published to topic orders at T")
 	_, err = store.Find(t.Context(), inbox.Lookup{})
 	require.ErrorContains(t, err, "inbox: Lookup")
 }

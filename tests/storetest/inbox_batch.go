@@ -110,7 +110,7 @@ func batchFaults(t *testing.T, b *inboxBench) {
 	require.ErrorIs(t, err, uow.ErrNoTransaction)
 	other.Consumer = "other"
 	for says, keys := range map[string][]inbox.Key{
-		"no id":         {id("a"), id("")},
+		"no ID":         {id("a"), id("")},
 		"two consumers": {id("a"), other},
 		"at most 1000":  slices.Repeat([]inbox.Key{id("a")}, 1001),
 	} {

@@ -112,9 +112,9 @@ func everyFaultIsNamedAndTheTransactionStaysUsable(t *testing.T, b *outboxBench)
 		big.Message.Metadata = message.Metadata{"k": strings.Repeat("v", outboxstore.MaxMetadata), "bad": "\xff"}
 		_, err := b.Append(ctx, envelope("good"), bad, big, envelope(""), outboxstore.Envelope{Topic: "t"})
 		for _, part := range []string{
-			"envelope 1: outboxstore: the envelope is invalid: Topic is empty", "Source holds a NUL byte", "envelope 1: inbox: the message id is invalid: it has 256 bytes",
+			"envelope 1: outboxstore: the envelope is invalid: Topic is empty", "Source contains a NUL byte", "envelope 1: inbox: the message ID is invalid: it has 256 bytes",
 			"envelope 2: outboxstore: the envelope is invalid: Message.Payload has 1048577 bytes, at most 1048576", "envelope 2: outboxstore: the envelope is invalid: Message.Metadata",
-			"envelope 3: inbox: the message has no id", "envelope 4: outboxstore: the envelope is invalid: Message is nil",
+			"envelope 3: inbox: the message has no ID", "envelope 4: outboxstore: the envelope is invalid: Message is nil",
 		} {
 			assert.ErrorContains(t, err, part)
 		}

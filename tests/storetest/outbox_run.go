@@ -325,7 +325,7 @@ func outageEndsByItself(t *testing.T, b *outboxBench) {
 			pauses := 0
 			source := &claiming{Source: b, before: func() {
 				before := pauses
-				if pauses = log.Count("error", "forwarding pauses"); pauses > before && ends.Load() {
+				if pauses = log.Count("error", "event=outbox_broker_unavailable"); pauses > before && ends.Load() {
 					up.Store(true)
 				}
 			}}
@@ -337,9 +337,9 @@ func outageEndsByItself(t *testing.T, b *outboxBench) {
 			}
 			b.add(t, batch...)
 			within(t, patience, func() bool {
-				return log.Has("error", "forwarding pauses", "times=3") || log.Count("error", "forwarding pauses") >= 3
+				return log.Has("error", "event=outbox_broker_unavailable", "times=3") || log.Count("error", "event=outbox_broker_unavailable") >= 3
 			}, "it pauses")
-			assert.Less(t, p.attempts(), 50*log.Count("error", "forwarding pauses"), "probes are few")
+			assert.Less(t, p.attempts(), 50*log.Count("error", "event=outbox_broker_unavailable"), "probes are few")
 			assert.Zero(t, b.stats(t).Dead)
 			ends.Store(true)
 			within(t, patience, func() bool { return p.count() == 200 }, "everything is published")

@@ -279,7 +279,7 @@ func everyFaultIsNamedBeforeAnythingIsWritten(t *testing.T, b *storedBench) {
 		big.Message.Payload = make([]byte, outboxstore.DefaultMaxPayload+1)
 		_, err = b.Accept(ctx, parcel("good"), other, big)
 		require.ErrorIs(t, err, inbox.ErrNoMessageID)
-		assert.ErrorContains(t, err, "envelope 1: inbox: the message has no id")
+		assert.ErrorContains(t, err, "envelope 1: inbox: the message has no ID")
 		assert.ErrorContains(t, err, "Message.Payload has 1048577 bytes, at most 1048576")
 		_, err = b.Accept(ctx, parcel("fine"))
 		return err

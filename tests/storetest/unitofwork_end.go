@@ -60,7 +60,7 @@ func failureLetPass(t *testing.T, b *bench) {
 		b.requireEffects(t, "m")
 		return
 	}
-	require.ErrorContains(t, err, "a statement in it had failed and the function returned no error")
+	require.ErrorContains(t, err, "a statement failed but the callback returned nil")
 	b.requireEffects(t)
 }
 

@@ -58,7 +58,7 @@ func TestA16_JoinerOfAnotherDriver(t *testing.T) {
 				return nil
 			})
 			require.Eventually(t, func() bool {
-				return log.Has("error", "Joiner and unit of work do not fit", `consumer \"billing\"`, "sql.Subscriber", "uow.SQLX", "pgxuow.Pool")
+				return log.Has("error", "use different database drivers", `consumer \"billing\"`, "sql.Subscriber", "uow.SQLX", "pgxuow.Pool")
 			}, wait, time.Millisecond, "%s", log)
 			stop()
 			w := ways[test.subscriber]

@@ -159,8 +159,8 @@ func TestE1_PageListsEveryState(t *testing.T) {
 		}
 		require.Contains(t, p.get(t, "failures?consumer=mailing"), "no server")
 		require.NotContains(t, p.get(t, "failures?consumer=mailing"), "rate is missing")
-		require.Contains(t, p.get(t, "find?id=handled"), "handled by auditing at ")
-		require.Contains(t, p.get(t, "find?key=invoice"), "handled by auditing at ")
+		require.Contains(t, p.get(t, "find?id=handled"), "processed by auditing at ")
+		require.Contains(t, p.get(t, "find?key=invoice"), "processed by auditing at ")
 		require.Contains(t, p.get(t, "find?id=unknown"), "Nobody knows it")
 		for path, part := range map[string]string{"inbox?state=waiting": "payload of accepted", "outbox?state=waiting": "staged"} {
 			detail := regexp.MustCompile(`href="\./((?:in|out)box/\d+)"`).FindStringSubmatch(p.get(t, path))

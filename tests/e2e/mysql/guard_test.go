@@ -61,7 +61,7 @@ func TestA5_HandlerThatEmptiesATable(t *testing.T) {
 		_, err := tx.Exec(empty)
 		return err
 	})
-	require.ErrorContains(t, deliver("m"), "TRUNCATE would commit the unit of work at once")
+	require.ErrorContains(t, deliver("m"), "TRUNCATE would implicitly commit the unit of work")
 	require.Zero(t, count(t, db, `SELECT COUNT(*) FROM charges`))
 	empty = `DELETE FROM report`
 	require.NoError(t, deliver("m"))
@@ -98,7 +98,7 @@ func TestA5_HandlerThatEmptiesATable(t *testing.T) {
 		defer func() { _ = own.Close() }()
 		_, err := own.Exec()
 		return err
-	})("prepared"), "TRUNCATE would commit")
+	})("prepared"), "TRUNCATE would implicitly commit")
 
 	owned, err := db.Begin()
 	require.NoError(t, err)
@@ -107,7 +107,7 @@ func TestA5_HandlerThatEmptiesATable(t *testing.T) {
 		require.NoError(t, err)
 		_, err = tx.Exec(`TRUNCATE TABLE report`)
 		return err
-	}), "TRUNCATE would commit")
+	}), "TRUNCATE would implicitly commit")
 	require.NoError(t, owned.Rollback())
 
 	tx, err := db.Begin() // no unit of work: a migration tool does so
@@ -176,7 +176,7 @@ func TestA19_HandlerThatWritesWhileItReads(t *testing.T) {
 		}
 		return rows.Err()
 	})
-	require.ErrorContains(t, deliver("m"), "the rows of another statement are open")
+	require.ErrorContains(t, deliver("m"), "the rows of another query are open")
 	require.Equal(t, 1, runs)
 }
 
@@ -212,7 +212,7 @@ func TestD4_D6_CharacterSets(t *testing.T) {
 			db := openOne(t, servicetest.MySQLDSN(t)+parameters)
 			require.NoError(t, migrate.Up(t.Context(), db, dialect.MySQL))
 			if garbled {
-				require.ErrorContains(t, check(t, db, dialect.MySQL), "the connections' character set is latin1")
+				require.ErrorContains(t, check(t, db, dialect.MySQL), "the connection character set is latin1")
 				return
 			}
 			require.NoError(t, check(t, db, dialect.MySQL))

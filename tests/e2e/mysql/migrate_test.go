@@ -166,12 +166,12 @@ func TestD3_RefusalsNameTheRemedy(t *testing.T) {
 	cfg.User, cfg.Passwd = cfg.DBName, ""
 	restricted := openOne(t, cfg.FormatDSN())
 
-	require.ErrorContains(t, migrate.Up(t.Context(), restricted, dialect.MySQL), "migrate as a user who may")
-	require.ErrorContains(t, migrate.Up(t.Context(), openOne(t, nameless.FormatDSN()), dialect.MySQL), "at the end of the connection string")
-	require.ErrorContains(t, migrate.Up(t.Context(), owner, dialect.MySQL.WithNames(dialect.Names{Schema: "nowhere"})), "create it first")
+	require.ErrorContains(t, migrate.Up(t.Context(), restricted, dialect.MySQL), "migrate as a user with the required privileges")
+	require.ErrorContains(t, migrate.Up(t.Context(), openOne(t, nameless.FormatDSN()), dialect.MySQL), "after the slash in the connection string")
+	require.ErrorContains(t, migrate.Up(t.Context(), owner, dialect.MySQL.WithNames(dialect.Names{Schema: "nowhere"})), "create the database first")
 	require.NoError(t, migrate.Up(t.Context(), owner, dialect.MySQL))
 	require.NoError(t, migrate.Up(t.Context(), restricted, dialect.MySQL))
-	require.ErrorContains(t, migrate.Down(t.Context(), restricted, dialect.MySQL), "migrate as a user who may")
+	require.ErrorContains(t, migrate.Down(t.Context(), restricted, dialect.MySQL), "migrate as a user with the required privileges")
 }
 
 // D3: what another tool has made is that tool's to change.
@@ -180,7 +180,7 @@ func TestD3_TablesOfAnotherTool(t *testing.T) {
 	require.NoError(t, migrate.Up(t.Context(), db, dialect.MySQL))
 	_, err := db.Exec(`DROP TABLE inbox_schema_history`)
 	require.NoError(t, err)
-	require.ErrorContains(t, migrate.Up(t.Context(), db, dialect.MySQL), "made by another tool")
+	require.ErrorContains(t, migrate.Up(t.Context(), db, dialect.MySQL), "if another tool created them")
 }
 
 // D3: tables in another database than the connection's own.

@@ -51,7 +51,7 @@ func TestD4_PoolsOfTheUsersOwn(t *testing.T) {
 	require.Empty(t, checks(uow.New(uow.SQL(own), dialect.MySQL)))
 
 	plain := unguarded(t, dsn, "")
-	require.ErrorContains(t, check(t, plain, dialect.MySQL), "REPEATABLE-READ, and MySQL and MariaDB need READ COMMITTED; open the pool by mysqluow.Open")
+	require.ErrorContains(t, check(t, plain, dialect.MySQL), "REPEATABLE-READ, but the library requires READ COMMITTED on MySQL and MariaDB; open the pool with mysqluow.Open")
 	work := uow.New(uow.SQL(plain), dialect.MySQL)
 	require.Equal(t, []string{"deadlocks", "lock wait", "prepared statements"}, checks(work))
 	variable := "transaction_isolation"

@@ -13,7 +13,7 @@ import (
 func Bytes(t *testing.T, q Queue) {
 	ctx := t.Context()
 	_, err := q.Claim(ctx, outboxstore.ClaimRequest{Owner: "test", Limit: 1, Lease: time.Hour, MaxBytes: -1})
-	require.ErrorContains(t, err, "MaxBytes is -1")
+	require.ErrorContains(t, err, "MaxBytes must not be negative, got -1")
 
 	// Payload and metadata both count, and an oversized message is claimed.
 	add(t, q, row{id: "a", payload: 600}, row{id: "b", metadata: 600}, row{id: "c"}, row{id: "huge", payload: 50_000, age: time.Hour})
