@@ -212,7 +212,7 @@ func (r *run) waitFor(end time.Time, abort context.CancelFunc) {
 			abort()
 		}
 	}
-	r.f.logError(logPublisherStuck, nil, nil)
+	r.f.logError(logPublisherStuck, context.DeadlineExceeded, nil)
 }
 
 // lastFlush writes the remaining outcomes. It makes at least one attempt and retries until the
