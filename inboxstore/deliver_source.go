@@ -88,7 +88,11 @@ func (s *source) Release(ctx context.Context, releases []outboxstore.Release) (i
 // message that was nacked after its handler's transaction committed stays processed.
 func (s *source) Reject(ctx context.Context, rejections []outboxstore.Rejection) (int, error) {
 	return writeBack(ctx, s, rejections, func(r outboxstore.Rejection) outboxstore.Lease { return r.Lease },
-		func(left []outboxstore.Rejection) (int, error) { return s.Source.Reject(ctx, left) })
+		func(left []outboxstore.Rejection) (int, error) {
+			others := s.buryUndecodable(ctx, left)
+			n, err := s.Source.Reject(ctx, others)
+			return n + len(left) - len(others), err
+		})
 }
 
 // Renew renews leases, except for rows that are finished or locked by a handler's transaction. If a

@@ -35,6 +35,7 @@ type record struct {
 	origin             rowformat.Origin
 	attempts           int
 	lastError          sql.NullString
+	undecodable        string // the metadata column, if it cannot be decoded
 }
 
 // newRecord returns the record of a broker's message that enters the retry queue.
@@ -92,8 +93,12 @@ func (r *record) confirmedKey() inbox.Key {
 	return r.key
 }
 
-// metadata returns the metadata column of the record.
+// metadata returns the metadata column of the record. Undecodable metadata is preserved, so that a
+// replay cannot deliver the message without it.
 func (r *record) metadata() string {
+	if r.undecodable != "" {
+		return r.undecodable
+	}
 	return rowformat.Encode(r.queue, r.key.MessageID, r.message, r.origin)
 }
 

@@ -44,6 +44,9 @@ func (s *Store) lock(ctx context.Context, lease outboxstore.Lease) (*record, err
 	}
 	r.key.Consumer = rowformat.Consumer(r.queue)
 	r.message, r.origin = rowformat.Parse(r.queue, r.key.MessageID, []byte{}, metadata)
+	if json.Unmarshal([]byte(metadata), new(map[string]string)) != nil {
+		r.undecodable = metadata
+	}
 	return r, nil
 }
 

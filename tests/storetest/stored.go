@@ -95,6 +95,7 @@ func Stored(t *testing.T, h StoredHarness) {
 		{"B6_CountedAndNotKept", true, countedAndNotKept},
 		{"B6_InterruptedTryCountsForNothing", h.Features.SQL, interruptedTryCountsForNothing},
 		{"B6_FailedMessageKeepsWhatItsRowSays", h.Features.SQL, failedMessageKeepsWhatItsRowSays},
+		{"B6_UndecodableMessageIsDead", h.Features.SQL, undecodableMessageIsDead},
 		{"B6_PurgeTakesCopiesOfHandledMessages", true, purgeTakesCopiesOfHandledMessages},
 		{"B7_MessagesBehindAFailedOneAreGivenUp", h.Features.SQL, messagesBehindAFailedOneAreGivenUp},
 		{"B7_OperatorDecidesAboutWaitingMessages", h.Features.SQL, operatorDecidesAboutWaitingMessages},

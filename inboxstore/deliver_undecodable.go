@@ -1,0 +1,46 @@
+package inboxstore
+
+import (
+	"context"
+	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+)
+
+// undecodableDelay is the backoff of an undecodable message that could not be marked as dead.
+const undecodableDelay = time.Minute
+
+// buryUndecodable marks the undecodable messages among rejections as dead, and returns the other
+// rejections.
+//
+// The forwarder allows an undecodable row only one rejection. The inbox's reject statement ignores
+// that limit, because marking a message as dead must also release its inbox row.
+func (s *source) buryUndecodable(ctx context.Context, rejections []outboxstore.Rejection) (left []outboxstore.Rejection) {
+	store, _ := s.store.lifecycle().(*Store) // Memory does not encode its messages
+	for _, r := range rejections {
+		if r.Allowed == 1 {
+			if store != nil && store.hasLifecycle() && store.buryRejected(ctx, r) == nil {
+				continue
+			}
+			r.Delay = undecodableDelay
+		}
+		left = append(left, r)
+	}
+	return left
+}
+
+// buryRejected marks the leased row of a rejection as dead.
+func (s *Store) buryRejected(ctx context.Context, rejection outboxstore.Rejection) error {
+	return s.write(ctx, func(ctx context.Context, text textFunc) error {
+		r, err := s.lock(ctx, rejection.Lease)
+		if err != nil {
+			return err
+		}
+		r.fail(rejection.Error, r.attempts+1)
+		if err := s.markDead(ctx, r, text); err != nil {
+			return err
+		}
+		_, err = s.exec(ctx, "forget", r.key.Consumer, r.key.MessageID)
+		return err
+	})
+}

@@ -1,0 +1,54 @@
+package storetest
+
+import (
+	"context"
+	"testing"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+)
+
+// A stored message whose metadata cannot be decoded becomes dead, keeps its metadata, and does not
+// block its ordering key.
+func undecodableMessageIsDead(t *testing.T, b *storedBench) {
+	for _, id := range []string{"accepted", "behind"} {
+		e := parcel(id)
+		e.OrderingKey = "k"
+		b.take(t, e)
+	}
+	b.postpone(t, t.Context(), failed("retry"), never)
+	table := b.work.Dialect().Rewrite("inbox_stored")
+	b.do(t, "UPDATE "+table+" SET metadata = 'no JSON' WHERE message_id <> 'behind'")
+	operator := b.StoredStore.(waitingLister)
+	_, err := operator.RetryAllNow(t.Context(), inboxstore.DeadFilter{Consumer: consumer})
+	require.NoError(t, err)
+
+	messages, _ := subscribe(t, b.StoredStore, quick())
+	msg := receive(t, messages)
+	require.Equal(t, "behind", msg.UUID)
+	b.done(t, msg)
+	b.requireStored(t, inboxstore.Stored{Dead: 2})
+
+	require.NoError(t, b.work.Do(t.Context(), func(ctx context.Context) error {
+		kept, err := query[int](ctx, b.work, "SELECT count(*) FROM "+table+" WHERE metadata = 'no JSON'")
+		require.Equal(t, []int{2}, kept)
+		return err
+	}))
+	dead, err := operator.ListDead(t.Context(), inboxstore.DeadFilter{Consumer: consumer, Error: "cannot be decoded"})
+	require.NoError(t, err)
+	require.Len(t, dead, 2)
+
+	editor := b.StoredStore.(interface {
+		EditDead(context.Context, int64, inboxstore.Edit) (inboxstore.Changed, error)
+	})
+	for _, row := range dead {
+		_, err = editor.EditDead(t.Context(), row.Seq, inboxstore.Edit{Metadata: map[string]string{"a": "b"}, By: "operator"})
+		require.NoError(t, err)
+		msg = receive(t, messages)
+		require.Equal(t, message.Metadata{"a": "b"}, msg.Metadata)
+		b.done(t, msg)
+	}
+	b.requireStored(t, inboxstore.Stored{})
+}
