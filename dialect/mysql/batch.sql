@@ -1,8 +1,18 @@
--- Statements that stage several inbox rows at once, for MySQL and MariaDB. What they take and return, says batch.sql of Postgres. The
--- table names are the defaults; the library puts the configured ones in their place.
+-- Statements that insert several inbox rows together, for MySQL and MariaDB. The library replaces
+-- the default table names with the configured ones.
 
--- Looks what is not there yet, and inserts it: all ids in order, and then all idempotency keys, so that two batches in opposite order cannot
--- wait for each other. Where a row has been committed meanwhile, all begins anew.
+-- Inserts the inbox rows of several messages, skipping each message whose ID or idempotency key
+-- already has a row. Returns one row per inserted message: a JSON array that contains its ID, and
+-- an empty string.
+--
+-- Arguments:
+--   $1  lock wait timeout (ignored)
+--   $2  consumer
+--   $3  JSON array of {n, id, tenant, key}, where n is the message's position
+--
+-- The statement first finds the new messages. It inserts their inbox rows in ID order and then
+-- their key rows, so that two transactions with the same messages cannot deadlock. If another
+-- transaction commits one of the rows in between, the statement restarts.
 -- name: begin_batch
 {whole} SELECT JSON_ARRAYAGG(JSON_OBJECT('id', CONVERT(g.id USING utf8mb4), 'tenant', CONVERT(g.tenant USING utf8mb4), 'key', CONVERT(g.k USING utf8mb4))) INTO @inbox_new
 FROM {ids $3}
@@ -17,6 +27,11 @@ ORDER BY x.state = 'k', x.id
 ON DUPLICATE REPEAT;
 SELECT JSON_ARRAY(CONVERT(g.id USING utf8mb4)), '' FROM {ids @inbox_new};
 
+-- Looks up the inbox rows that begin_batch conflicted with, choosing each row as find in inbox.sql
+-- does. Returns n and the row's state for each message. The state is NULL if the row no longer
+-- exists.
+--
+-- Arguments: $1 consumer, $2 JSON array of {n, id, tenant, key}, where n is the message's position.
 -- name: find_batch
 SELECT found.n, COALESCE(NULLIF(found.a, 'l'), NULLIF(found.b, 'l'), found.a, found.b)
 FROM (SELECT g.n,
@@ -25,7 +40,10 @@ FROM (SELECT g.n,
               WHERE k.consumer = $1 AND k.message_id = {key g.tenant, 0x00, g.k}) AS b
       FROM {ids $2}) AS found;
 
--- The same with the id of the message that was there.
+-- Looks up the same inbox rows as find_batch. Returns n, the row's state and the row's message ID
+-- for each message. The state is NULL if the row no longer exists.
+--
+-- Arguments: $1 consumer, $2 JSON array of {n, id, tenant, key}, where n is the message's position.
 -- name: find_batch_first
 SELECT found.n, COALESCE(NULLIF(found.a, 'l'), NULLIF(found.b, 'l'), found.a, found.b),
        IF(found.a <> 'l' OR found.a = 'l' AND COALESCE(found.b, 'l') = 'l', found.id, found.owner)

@@ -1,6 +1,9 @@
--- Questions about the database, for MySQL and MariaDB.
+-- Statements that inspect the database's configuration, for MySQL and MariaDB. The library replaces
+-- the default table names with the configured ones.
 
--- What works, and loses messages one day or holds them up: the name of the check, the cause and the remedy.
+-- Returns one row for each configuration problem that does not prevent startup but can lose or
+-- delay messages later. The columns are the check name, the cause and the remedy. The router logs
+-- these rows at startup, and `watermill-inbox check` prints them.
 -- name: warnings
 SELECT 'durability',
        'innodb_flush_log_at_trx_commit is not 1: a crash takes back the work of messages that were acknowledged just before',

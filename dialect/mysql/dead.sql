@@ -1,24 +1,58 @@
--- Statements of failures and dead messages, for MySQL and MariaDB. What they take and return, says dead.sql of Postgres. The table
--- names are the defaults; the library puts the configured ones in their place.
+-- Statements for failure records (inbox_failures) and dead inbox messages (inbox_stored), for MySQL
+-- and MariaDB. The library replaces the default table names with the configured ones.
 
+-- The table that the parts in parts.sql refer to as {table}.
 -- part: table
 inbox_stored
 
+-- Records a failed delivery and returns the message's number of failed deliveries. A new failure
+-- record starts at 1.
+--
+-- Arguments:
+--   $1  consumer
+--   $2  message ID
+--   $3  topic
+--   $4  error text
+--   $5  increment: 1, or 0 if the delivery is already counted or must not count
+--
+-- Handler transactions never write inbox_failures, so this statement waits only briefly, for
+-- another update of the same failure record.
 -- name: fail
 INSERT INTO inbox_failures (consumer, message_id, topic, attempts, last_error)
 VALUES ($1, $2, $3, GREATEST(1, $5), $4)
 ON DUPLICATE KEY UPDATE topic = $3, attempts = attempts + $5, last_error = $4, last_failed_at = {now};
 SELECT attempts FROM inbox_failures WHERE consumer = $1 AND message_id = $2;
 
+-- Decrements a message's failure count, to undo the count of a delivery that was interrupted. It
+-- changes nothing if the count is 1; uncount_last covers that case.
+--
+-- Arguments: $1 consumer, $2 message ID.
 -- name: uncount
 UPDATE inbox_failures SET attempts = attempts - 1 WHERE consumer = $1 AND message_id = $2 AND attempts > 1;
 
+-- Deletes a message's failure record if its count is 1.
+--
+-- Arguments: $1 consumer, $2 message ID.
 -- name: uncount_last
 DELETE FROM inbox_failures WHERE consumer = $1 AND message_id = $2 AND attempts = 1;
 
+-- Deletes a message's failure record.
+--
+-- Arguments: $1 consumer, $2 message ID.
 -- name: forget
 DELETE FROM inbox_failures WHERE consumer = $1 AND message_id = $2;
 
+-- Returns the failure records of messages that are not processed, most recent failure first.
+--
+-- Columns: consumer, message ID, topic, number of failed deliveries, last error, time of the first
+-- failure and time of the last failure. Times are microseconds since the Unix epoch.
+--
+-- Arguments:
+--   $1  consumer, or '' for any
+--   $2  topic, or '' for any
+--   $3  substring of the last error, or '' for any
+--   $4  minimum time since the last failure, in microseconds
+--   $5  maximum number of rows to return
 -- name: failures
 SELECT f.consumer, f.message_id, f.topic, f.attempts, f.last_error, f.first_failed_at, f.last_failed_at
 FROM inbox_failures AS f
@@ -27,6 +61,11 @@ WHERE ($1 = '' OR f.consumer = $1) AND ($2 = '' OR f.topic = $2) AND ($3 = '' OR
   AND NOT ({taken f.consumer, f.message_id} <=> 'p')
 ORDER BY f.last_failed_at DESC, f.attempts DESC LIMIT $5;
 
+-- Deletes the failure records and dead copies of messages whose inbox rows were just purged. These
+-- messages were processed after they had failed. Without the inbox row, a dead copy would be listed
+-- as dead again, and a replay would handle the message twice.
+--
+-- Arguments: $1 JSON array of {consumer, id}.
 -- name: purge_rest
 DELETE f FROM {messages $1}
 STRAIGHT_JOIN inbox_failures AS f FORCE INDEX (PRIMARY) ON f.consumer = g.consumer AND f.message_id = g.id;
@@ -34,16 +73,40 @@ DELETE o FROM {messages $1}
 STRAIGHT_JOIN inbox_stored AS o FORCE INDEX (inbox_stored_id) ON o.consumer = g.consumer AND o.message_id = g.id
 WHERE o.state = 'dead';
 
+-- Deletes failure records whose last failure is older than the retention, oldest first. Rows that
+-- another transaction has locked are skipped.
+--
+-- Arguments: $1 retention in microseconds, $2 maximum number of rows to delete.
 -- name: purge_failures
 {whole} SELECT {as_messages} INTO @inbox_gone
 FROM (SELECT consumer, message_id FROM inbox_failures FORCE INDEX (inbox_failures_age)
       WHERE last_failed_at < {now} - $1 ORDER BY last_failed_at LIMIT $2 FOR UPDATE SKIP LOCKED) AS old;
 DELETE f FROM {found @inbox_gone} STRAIGHT_JOIN inbox_failures AS f {of_found f};
 
+-- Deletes a message's inbox row and its key row. It is mainly used to undo begin within the same
+-- transaction.
+--
+-- Arguments: $1 consumer, $2 message ID.
 -- name: unstage
 DELETE m, k FROM inbox_messages AS m FORCE INDEX (PRIMARY) {with_key}
 WHERE m.consumer = $1 AND m.message_id = $2;
 
+-- Stores a message as dead. If the consumer already has a stored message with this ID, that row is
+-- overwritten.
+--
+-- Arguments:
+--   $1  consumer
+--   $2  message ID
+--   $3  topic
+--   $4  payload
+--   $5  metadata
+--   $6  error text
+--   $7  number of failed deliveries
+--   $8  tenant
+--   $9  idempotency key or NULL
+--
+-- The caller first runs begin and unstage, which ensure that no other delivery is handling the
+-- message. An existing row is therefore an earlier copy that is dead or whose inbox row was purged.
 -- name: bury
 UPDATE inbox_stored AS o FORCE INDEX (inbox_stored_id)
 SET o.state = 'dead', o.topic = $3, o.payload = $4, o.metadata = $5, o.last_error = $6, o.rejections = $7, o.tenant_id = $8, o.idempotency_key = $9,
@@ -53,10 +116,29 @@ WHERE o.consumer = $1 AND o.message_id = $2;
 INSERT INTO inbox_stored (seq, consumer, message_id, state, topic, payload, metadata, last_error, rejections, tenant_id, idempotency_key, finished_at)
 SELECT {first}, $1, $2, 'dead', $3, $4, $5, $6, $7, $8, $9, {now} {unless_kept};
 
--- The index has the consumers in order: it is jumped from one to the next.
+-- Returns the distinct values of the consumer column of inbox_stored in ascending order, including
+-- the names of retry queues.
+--
+-- The query skips from one consumer to the next in the index, so its cost does not depend on the
+-- number of messages.
 -- name: consumers
 SELECT consumer FROM inbox_stored FORCE INDEX FOR GROUP BY (inbox_stored_id) GROUP BY consumer;
 
+-- Returns one page of dead messages in sequence order. A message that has an inbox row again, for
+-- example because a redelivery processed it, is omitted.
+--
+-- Columns: sequence number, consumer, topic, message ID, tenant, idempotency key, ordering key,
+-- payload, metadata, content type, source, occurrence time, number of failed deliveries, last error
+-- and the time when the message became dead. Times are microseconds since the Unix epoch.
+--
+-- Arguments:
+--   $1  consumer, or '' for any
+--   $2  topic, or '' for any
+--   $3  substring of the last error, or '' for any
+--   $4  minimum time since the message became dead, in microseconds
+--   $5  sequence number after which the page starts
+--   $6  maximum number of rows to return
+--   $7  whether to return payloads
 -- name: list_dead
 SELECT o.seq, o.consumer, o.topic, o.message_id, o.tenant_id, o.idempotency_key, o.ordering_key,
        CASE WHEN $7 THEN o.payload END, o.metadata, o.content_type, o.source, o.occurred_at, o.rejections, o.last_error, o.finished_at
@@ -66,8 +148,15 @@ WHERE o.state = 'dead' AND o.seq > $5 AND ($1 = '' OR o.consumer = $1) AND ($2 =
   AND {taken o.consumer, o.message_id} IS NULL
 ORDER BY o.seq LIMIT $6;
 
--- Locks the dead messages, looks which of them can have their identities back, one of each idempotency key, and inserts those as
--- begin_batch does.
+-- Inserts inbox rows in state 'a' (accepted) for dead messages, as the first step of a replay.
+-- Other deliveries of these messages then count as duplicates. A message whose ID or idempotency
+-- key already has an inbox row gets no new row and stays dead.
+--
+-- Arguments: $1 JSON array of sequence numbers, $2 lock wait timeout (ignored).
+--
+-- The dead rows stay locked for the replay statement, which follows in the same transaction. If
+-- several of the messages share an idempotency key, only one gets a row. The rows are inserted in
+-- the same order as in begin_batch, to avoid deadlocks.
 -- name: replay_ledger
 {whole} SELECT JSON_ARRAYAGG(seq) INTO @inbox_dead FROM (
     SELECT o.seq FROM {seqs $1} {row inbox_stored} WHERE o.state = 'dead' {lock o}) AS dead;
@@ -84,12 +173,23 @@ SELECT x.consumer, x.id, x.tenant, x.k, x.state, x.owner FROM (
 ORDER BY x.state = 'k', x.consumer, x.id
 ON DUPLICATE REPEAT;
 
+-- Deletes the failure records of dead messages that are being replayed, so that they start with a
+-- full retry budget. A message that has no inbox row in state 'a' after replay_ledger keeps its
+-- record.
+--
+-- Arguments: $1 JSON array of sequence numbers.
 -- name: replay_failures
 DELETE f FROM {seqs $1} {row inbox_stored}
 STRAIGHT_JOIN inbox_messages AS m FORCE INDEX (PRIMARY) ON m.consumer = o.consumer AND m.message_id = o.message_id
 STRAIGHT_JOIN inbox_failures AS f FORCE INDEX (PRIMARY) ON f.consumer = o.consumer AND f.message_id = o.message_id
 WHERE o.state = 'dead' AND m.state = 'a';
 
+-- Makes dead messages pending again and returns the consumer of each. It changes only messages that
+-- have an inbox row in state 'a', which replay_ledger inserts. Each message is due immediately,
+-- with its attempt counts reset. It gets a new sequence number, which puts it last in its ordering
+-- key.
+--
+-- Arguments: $1 JSON array of sequence numbers.
 -- name: replay
 {number};
 UPDATE (SELECT o.seq, ROW_NUMBER() OVER (ORDER BY o.seq) - 1 AS place FROM {seqs $1} {row inbox_stored}
@@ -99,6 +199,9 @@ UPDATE (SELECT o.seq, ROW_NUMBER() OVER (ORDER BY o.seq) - 1 AS place FROM {seqs
 SET o.seq = {first} + g.place, o.lane = o.ordering_key, o.state = 'accepted', o.due_at = {now}, o.attempt = 0, o.rejections = 0, o.finished_at = NULL;
 SELECT consumer FROM inbox_stored WHERE {numbered};
 
+-- Deletes dead messages and returns the consumer of each.
+--
+-- Arguments: $1 JSON array of sequence numbers.
 -- name: discard_dead
 SELECT o.consumer FROM {seqs $1} {row inbox_stored} WHERE o.state = 'dead' {lock o};
 DELETE o FROM {seqs $1} {row inbox_stored} WHERE o.state = 'dead';

@@ -1,21 +1,39 @@
--- Statements that change a dead message before it goes again, for MySQL and MariaDB. What they take and return, says edit.sql of Postgres.
--- The table names are the defaults; the library puts the configured ones in their place.
+-- Statements that edit a dead message before it is replayed or requeued, for MySQL and MariaDB. The
+-- library replaces the default table names with the configured ones.
+--
+-- The original is kept as a copy in the same table, with a suffix on its consumer (inbox) or topic
+-- (outbox). The copy is stored as processed or published, so it is never claimed. Its finish time
+-- is 30 days in the future, so it is purged after 30 days plus the retention for that state, or
+-- never if that purge is disabled.
 
--- Locks the row by a change, as one that stays what it was counts as not found, with most settings of the driver. The message that
--- goes again begins from 0.
+-- Locks the dead row $1 by incrementing its attempt column. With most driver settings, an UPDATE
+-- that changes nothing does not count as affecting the row. The replay or requeue that follows
+-- resets the column to 0.
 -- part: hold
 SET attempt = attempt + 1 WHERE seq = $1 AND state = 'dead'
 
+-- Sets the payload $2 and the metadata $3 of the dead row $1. A NULL argument keeps the current
+-- value.
 -- part: change
 SET payload = COALESCE($2, payload), metadata = COALESCE($3, metadata) WHERE seq = $1 AND state = 'dead'
 
--- A copy is kept for 30 days.
+-- The finish time of the copy of an original: 30 days from now.
 -- part: until
 {now} + 2592000000000
 
+-- Locks a dead inbox message for editing. It affects no row if the message is not dead.
+--
+-- Arguments: $1 sequence number.
 -- name: hold_dead
 UPDATE inbox_stored {hold};
 
+-- Stores a copy of an inbox message before it is edited. It inserts nothing if a copy with this
+-- suffix already exists, and the caller then tries the next suffix.
+--
+-- Arguments:
+--   $1  sequence number
+--   $2  suffix for the copy's consumer
+--   $3  editor's name and a newline, which are prepended to the copy's last error
 -- name: keep_as_was
 {number_in inbox_stored};
 INSERT INTO inbox_stored (seq, consumer, topic, message_id, tenant_id, idempotency_key, ordering_key, payload, metadata, content_type, source, occurred_at,
@@ -26,21 +44,45 @@ FROM inbox_stored AS o
 WHERE o.seq = $1
   AND NOT EXISTS (SELECT 1 FROM inbox_stored AS k FORCE INDEX (inbox_stored_id) WHERE k.consumer = CONCAT(o.consumer, $2) AND k.message_id = o.message_id);
 
+-- Replaces the payload, the metadata or both of a dead inbox message.
+--
+-- Arguments:
+--   $1  sequence number
+--   $2  new payload, or NULL to keep it
+--   $3  new metadata, or NULL to keep it
 -- name: edit
 UPDATE inbox_stored {change};
 
+-- Returns the original of an edited inbox message, with the same columns as list_dead in dead.sql.
+-- The last column is the time of the edit, which the copy stores in due_at.
+--
+-- Arguments:
+--   $1  sequence number of the copy
+--   $2  text that the consumer of every copy contains (rowformat.OriginalMark)
 -- name: read_as_was
 SELECT o.seq, o.consumer, o.topic, o.message_id, o.tenant_id, o.idempotency_key, o.ordering_key, o.payload, o.metadata, o.content_type, o.source,
        o.occurred_at, o.rejections, o.last_error, o.due_at
 FROM inbox_stored AS o WHERE o.seq = $1 AND o.state = 'processed' AND LOCATE($2, o.consumer) > 0;
 
+-- Locks a dead outbox message for editing. It affects no row if the message is not dead.
+--
+-- Arguments: $1 sequence number.
 -- name: hold_dead_staged
 UPDATE outbox_messages {hold};
 
--- The topic of the copy, which loses its end where both together are longer than a topic may be.
+-- The topic of the copy: the original topic plus the suffix $2. The original topic is truncated if
+-- the result would exceed 255 bytes.
 -- part: copied
 CONCAT(LEFT(o.topic, 255 - LENGTH($2)), $2)
 
+-- Stores a copy of an outbox message before it is edited. It inserts nothing if a copy with this
+-- suffix already exists, and the caller then tries the next suffix. The copy has no idempotency
+-- key, because keys are unique in the outbox.
+--
+-- Arguments:
+--   $1  sequence number
+--   $2  suffix for the copy's topic
+--   $3  editor's name and a newline, which are prepended to the copy's last error
 -- name: keep_as_was_staged
 {number_in outbox_messages};
 INSERT INTO outbox_messages_ids (identity, seq)
@@ -53,5 +95,11 @@ SELECT i.seq, {copied}, o.message_id, o.tenant_id, o.ordering_key, o.payload, o.
 FROM outbox_messages AS o STRAIGHT_JOIN outbox_messages_ids AS i FORCE INDEX (PRIMARY) ON i.identity = CONCAT('i', {copied}, 0x00, o.message_id)
 WHERE o.seq = $1 AND i.seq = {first};
 
+-- Replaces the payload, the metadata or both of a dead outbox message.
+--
+-- Arguments:
+--   $1  sequence number
+--   $2  new payload, or NULL to keep it
+--   $3  new metadata, or NULL to keep it
 -- name: edit_staged
 UPDATE outbox_messages {change};

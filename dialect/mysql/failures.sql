@@ -1,13 +1,31 @@
--- Statements that read why messages failed, the latest first, for MySQL and MariaDB. What they take and return, says failures.sql of Postgres.
--- The table names are the defaults; the library puts the configured ones in their place.
+-- Statements that return the errors of failed messages, most recent first, for MySQL and MariaDB.
+-- Times are microseconds since the Unix epoch. The library replaces the default table names with
+-- the configured ones.
+--
+-- Each statement examines a limited number of rows and applies the consumer, topic and error
+-- filters only to those. If it reaches the limit, it adds a marker row with a NULL error, which
+-- means that there may be more failures.
 
+-- Whether the row o matches the consumer, topic and error filters $1 to $3.
 -- part: asked
 ($1 = '' OR o.consumer = $1) AND ($2 = '' OR o.topic = $2) AND ($3 = '' OR LOCATE($3, o.last_error) > 0)
 
--- Says that there are more than the $5 rows that were looked at.
+-- The marker row, which is returned if the statement has examined its limit of $5 rows.
 -- part: more
 SELECT 0, '', '', '', NULL, NULL, NULL FROM looked HAVING COUNT(*) = $5
 
+-- Returns the last errors of dead inbox messages. A message that has an inbox row again, for
+-- example because a redelivery processed it, is omitted.
+--
+-- Columns: sequence number, consumer, topic, message ID, error, first failure time and last failure
+-- time. Both times are the time when the message became dead.
+--
+-- Arguments:
+--   $1  consumer, or '' for any
+--   $2  topic, or '' for any
+--   $3  substring of the last error, or '' for any
+--   $4  minimum time since the message became dead, in microseconds
+--   $5  maximum number of rows to examine
 -- name: dead_errors
 WITH looked AS (
     SELECT seq FROM inbox_stored FORCE INDEX (inbox_stored_finished)
@@ -19,6 +37,16 @@ WHERE {asked} AND {taken o.consumer, o.message_id} IS NULL
 UNION ALL {more}
 ORDER BY at DESC, seq;
 
+-- Returns the last errors of inbox messages that have a failure record and are not processed. The
+-- columns are those of dead_errors, with sequence number 0 and the actual times of the first and
+-- last failure.
+--
+-- Arguments:
+--   $1  consumer, or '' for any
+--   $2  topic, or '' for any
+--   $3  substring of the last error, or '' for any
+--   $4  minimum time since the last failure, in microseconds
+--   $5  maximum number of rows to examine
 -- name: failing_errors
 WITH looked AS (
     SELECT consumer, message_id FROM inbox_failures FORCE INDEX (inbox_failures_age)
@@ -30,6 +58,23 @@ WHERE {asked} AND NOT ({taken o.consumer, o.message_id} <=> 'p')
 UNION ALL {more}
 ORDER BY at DESC;
 
+-- Returns the last errors of outbox messages that the broker has rejected and that are dead or
+-- retrying.
+--
+-- Columns: sequence number, topic, message ID, error, whether the message is dead, and a time. For
+-- a dead message, this is the time when it became dead. Otherwise it is the due time, capped at the
+-- current time.
+--
+-- Arguments:
+--   $1  topic, or '' for any
+--   $2  substring of the last error, or '' for any
+--   $3  minimum age of the returned time, in microseconds, or 0 for any
+--   $4  maximum number of rows to examine
+--
+-- No index separates retrying rows from other unfinished rows, so the statement examines both. The
+-- limit applies separately to dead rows, unclaimed rows without an ordering key, and unfinished
+-- rows with an ordering key. In a marker row, the dead column reports whether the limit was reached
+-- for dead rows or for the others.
 -- name: refused
 WITH dead AS (
     SELECT seq, 1 AS dead FROM outbox_messages FORCE INDEX (outbox_messages_finished) WHERE state = 'dead' ORDER BY finished_at DESC, seq DESC LIMIT $4

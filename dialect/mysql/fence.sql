@@ -1,6 +1,15 @@
--- Statements that end the wait of an accepted message, for MySQL and MariaDB. What they take and return, says fence.sql of
--- Postgres. The table names are the defaults; the library puts the configured ones in their place.
+-- Statements that mark a claimed accepted message as processed or dead, for MySQL and MariaDB. The
+-- lease token (the receipt column) acts as a fencing token: a process that has lost its lease
+-- cannot change the message. The library replaces the default table names with the configured ones.
 
+-- Marks accepted messages as processed, if their lease tokens are still current. It updates both
+-- inbox_stored and inbox_messages. Returns the sequence numbers of the marked messages.
+--
+-- Arguments: $1 JSON array of {seq, receipt}, where receipt is the lease token.
+--
+-- This is the first statement of the handler's transaction, so a process whose lease has been taken
+-- over cannot commit the handler's writes. The rows stay locked until the transaction ends, and
+-- claims skip locked rows.
 -- name: fence
 {held};
 UPDATE {leases} {row inbox_stored}
@@ -11,6 +20,11 @@ UPDATE {leases} {row inbox_stored}
 SET o.state = 'processed', o.finished_at = {now}, o.lane = NULL, {unleased}
 WHERE o.receipt = g.receipt AND o.state = 'leased';
 
+-- Marks an accepted message as dead and returns its sequence number. It returns no row if the lease
+-- token is no longer current. It also deletes the message's inbox row, so that the message can be
+-- accepted or replayed again.
+--
+-- Arguments: $1 sequence number, $2 lease token, $3 error text, $4 number of failed deliveries.
 -- name: fence_bury
 SELECT seq FROM inbox_stored WHERE seq = $1 AND receipt = $2 AND state = 'leased' FOR UPDATE;
 DELETE m, k FROM inbox_stored AS o STRAIGHT_JOIN inbox_messages AS m FORCE INDEX (PRIMARY) ON m.consumer = o.consumer AND m.message_id = o.message_id
@@ -20,5 +34,6 @@ UPDATE inbox_stored AS o
 SET o.state = 'dead', o.finished_at = {now}, o.lane = NULL, o.last_error = $3, o.rejections = $4, {unleased}
 WHERE o.seq = $1 AND o.receipt = $2 AND o.state = 'leased';
 
+-- The table that the parts in parts.sql refer to as {table}.
 -- part: table
 inbox_stored

@@ -1,6 +1,18 @@
--- Statements that tell what became of one message, for MySQL and MariaDB. What they take and return, says find.sql of Postgres. The table
--- names are the defaults; the library puts the configured ones in their place.
+-- Statements that look up a message by ID or idempotency key, for MySQL and MariaDB. Times are
+-- microseconds since the Unix epoch. The library replaces the default table names with the
+-- configured ones.
+--
+-- No index starts with the message ID. The statements therefore skip from one consumer or topic to
+-- the next in an index that starts with that column, and look up the message for each.
 
+-- Returns every inbox record of a message ID, across all consumers. The first column is the kind of
+-- record: 'taken' for inbox_messages, 'stored' for inbox_stored, or 'failed' for inbox_failures.
+--
+-- Columns: kind, consumer or queue name, state, sequence number, topic, tenant, idempotency key,
+-- number of failed deliveries, last error, record time, finish time, lease expiry and current time.
+-- The record time is recorded_at for 'taken', due_at for 'stored' and last_failed_at for 'failed'.
+--
+-- Arguments: $1 message ID.
 -- name: find_message
 SELECT 'taken', m.consumer, m.state, 0, '', m.tenant_id, COALESCE(m.idempotency_key, ''), 0, '', m.recorded_at, NULL, m.lease_until, k.now
 FROM {each_consumer inbox_messages FORCE INDEX FOR GROUP BY (PRIMARY)}
@@ -16,18 +28,32 @@ FROM {each_consumer inbox_failures FORCE INDEX FOR GROUP BY (PRIMARY)}
 STRAIGHT_JOIN inbox_failures AS f FORCE INDEX (PRIMARY) ON f.consumer = k.consumer AND f.message_id = $1
 ORDER BY 2, 4;
 
+-- Returns the consumer and message ID of each inbox row that has an idempotency key.
+--
+-- Arguments: $1 tenant, $2 idempotency key.
 -- name: find_holder
 SELECT m.consumer, m.owner
 FROM {each_consumer inbox_messages FORCE INDEX FOR GROUP BY (PRIMARY)}
 STRAIGHT_JOIN inbox_messages AS m FORCE INDEX (PRIMARY) ON m.consumer = k.consumer AND m.message_id = {key $1, 0x00, $2}
 ORDER BY 1;
 
--- The first $3 messages in the state {1} that have failed and wait, of all queues together.
+-- The sequence numbers of up to $3 rows in the state {1}, from all retry queues together.
 -- part: failed
 (SELECT o.seq FROM {each_consumer inbox_stored FORCE INDEX FOR GROUP BY (inbox_stored_id)}
  STRAIGHT_JOIN inbox_stored AS o FORCE INDEX (inbox_stored_due) ON o.consumer = k.consumer AND o.state = {1}
  WHERE RIGHT(k.consumer, LENGTH($4)) = $4 LIMIT $3)
 
+-- Returns the queue name and message ID of up to 100 dead or retry queue messages that have the
+-- given idempotency key.
+--
+-- Arguments:
+--   $1  tenant
+--   $2  idempotency key
+--   $3  number of rows to examine
+--   $4  suffix of retry queue names
+--
+-- These messages have no inbox row, so no index covers their idempotency key. The search is limited
+-- to the $3 most recent dead messages and $3 unclaimed and $3 running rows of the retry queues.
 -- name: find_former_holder
 SELECT o.consumer, o.message_id
 FROM ((SELECT seq FROM inbox_stored FORCE INDEX (inbox_stored_finished) WHERE state = 'dead' ORDER BY finished_at DESC, seq DESC LIMIT $3)
@@ -36,16 +62,24 @@ FROM ((SELECT seq FROM inbox_stored FORCE INDEX (inbox_stored_finished) WHERE st
 WHERE o.tenant_id = $1 AND o.idempotency_key = $2
 ORDER BY o.seq LIMIT 100;
 
+-- The result columns of find_staged and find_staged_key.
 -- part: staged
 o.topic, o.message_id, o.state, o.seq, o.tenant_id, COALESCE(o.idempotency_key, ''), o.rejections, COALESCE(o.last_error, ''),
        o.due_at, o.finished_at, o.lease_until, {now}
 
--- What an identity begins with that has a topic: all before its 0x00.
+-- The prefix of the outbox identity {1} up to its first 0x00: the letter 'i' followed by the topic.
 -- part: beginning
 SUBSTRING_INDEX({1}, 0x00, 1)
 
--- The identities have the topics in order. No other way leads to them than their primary key, so that the first one that is found behind a topic
--- is the next one's.
+-- Returns every outbox row with a message ID, across all topics.
+--
+-- Columns: topic, message ID, state, sequence number, tenant, idempotency key, number of
+-- rejections, last error, due time, finish time, lease expiry and current time.
+--
+-- Arguments: $1 message ID.
+--
+-- The topics are read from outbox_messages_ids, whose primary key sorts by topic. That table has no
+-- other index, so LIMIT 1 without ORDER BY returns the first identity of the next topic.
 -- name: find_staged
 /*M! SET STATEMENT max_recursive_iterations = 1000000 FOR */
 WITH RECURSIVE sending (topic) AS (
@@ -62,6 +96,9 @@ STRAIGHT_JOIN outbox_messages AS o FORCE INDEX (PRIMARY) ON o.seq = i.seq
 WHERE k.topic < 'j'
 ORDER BY 1, 4;
 
+-- Returns the outbox row that has the given idempotency key, with the same columns as find_staged.
+--
+-- Arguments: $1 tenant, $2 idempotency key.
 -- name: find_staged_key
 SELECT {staged}
 FROM outbox_messages_ids AS i STRAIGHT_JOIN outbox_messages AS o FORCE INDEX (PRIMARY) ON o.seq = i.seq

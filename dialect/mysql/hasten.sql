@@ -1,6 +1,10 @@
--- Statements that shorten a wait, for MySQL and MariaDB. What they take and return, says hasten.sql of Postgres. The table names are the
--- defaults; the library puts the configured ones in their place.
+-- The statement that makes outbox messages due early, for MySQL and MariaDB. The library replaces
+-- the default table names with the configured ones.
 
+-- Makes scheduled or retrying outbox messages due immediately, and returns their sequence numbers.
+-- Messages that are running, finished or already due are not changed.
+--
+-- Arguments: $1 JSON array of sequence numbers.
 -- name: hasten
 SELECT o.seq FROM {seqs $1} {row outbox_messages} WHERE o.state = 'pending' AND o.due_at > {now} {lock o};
 UPDATE {seqs $1} {row outbox_messages} SET o.due_at = {now} WHERE o.state = 'pending' AND o.due_at > {now};

@@ -1,14 +1,31 @@
--- Statements of the inbox, for MySQL and MariaDB. What they take and return, says inbox.sql of Postgres; parts.sql has what they
--- share with others. The table names are the defaults; the library puts the configured ones in their place.
+-- Inbox statements for MySQL and MariaDB: deduplication, retention and startup checks. Shared parts
+-- are in parts.sql. The library replaces the default table names with the configured ones.
 --
--- Statements of other files write inbox_messages as well: ../tables.go lists them all.
+-- An inbox row is the deduplication record of a message in inbox_messages. Its state is 'p'
+-- (processed), 'a' (accepted and not yet processed) or 'l' (being handled under a lease). A message
+-- with an idempotency key also has a key row, in state 'k', whose owner column holds the message
+-- ID. Other files also write this table; ../tables.go lists all statements that use it.
 
+-- The table that the parts in parts.sql refer to as {table}.
 -- part: table
 inbox_stored
 
--- Stages one row, and one of the idempotency key behind it, as batches do. A second delivery of the same message waits here, on the primary
--- key, until the first one has ended, at most innodb_lock_wait_timeout. Plain INSERT, because IGNORE would cut ids, and so take two
--- messages for one; and MariaDB 11 refuses one that has looked for the row and waited.
+-- Inserts the inbox row of a message, unless the consumer already has a row with the same message
+-- ID or idempotency key. For a message with an idempotency key, it also inserts the key row.
+-- Returns ('fresh', '') if the row was inserted, and no row otherwise.
+--
+-- Arguments:
+--   $1  lock wait timeout (ignored)
+--   $2  consumer
+--   $3  message ID
+--   $4  tenant
+--   $5  idempotency key or NULL
+--
+-- A concurrent delivery of the same message waits on the primary key until the first delivery's
+-- transaction ends. innodb_lock_wait_timeout limits the wait.
+--
+-- The statement is a plain INSERT. INSERT IGNORE would truncate long IDs and could mistake two
+-- messages for one. An INSERT that first checks for the row fails on MariaDB 11 if it has to wait.
 -- name: begin
 INSERT INTO inbox_messages (consumer, message_id, tenant_id, idempotency_key, state, owner)
 SELECT CAST($2 AS BINARY), CAST($3 AS BINARY), CAST($4 AS BINARY), CAST($5 AS BINARY), 'p', NULL
@@ -16,6 +33,13 @@ UNION ALL
 SELECT CAST($2 AS BINARY), {key CAST($4 AS BINARY), 0x00, CAST($5 AS BINARY)}, '', NULL, 'k', CAST($3 AS BINARY) FROM DUAL WHERE $5 IS NOT NULL
 RETURNING 'fresh', '';
 
+-- Returns the state of the inbox row that has the given message ID or idempotency key, or no row if
+-- there is none. If two rows match, a row that is not leased is preferred, because the handler of a
+-- leased row may still fail.
+--
+-- Arguments: $1 consumer, $2 message ID, $3 tenant, $4 idempotency key or NULL.
+--
+-- The library runs this lookup when begin has inserted nothing.
 -- name: find
 SELECT state FROM (
     SELECT state FROM inbox_messages WHERE consumer = $1 AND message_id = $2
@@ -27,6 +51,10 @@ SELECT state FROM (
 ORDER BY state = 'l'
 LIMIT 1;
 
+-- Returns the state and message ID of the inbox row that has the given message ID or idempotency
+-- key. It selects the same row as find. The returned ID identifies the original of a duplicate.
+--
+-- Arguments: $1 consumer, $2 message ID, $3 tenant, $4 idempotency key or NULL.
 -- name: find_first
 SELECT state, message_id FROM (
     SELECT state, message_id FROM inbox_messages WHERE consumer = $1 AND message_id = $2
@@ -38,15 +66,29 @@ SELECT state, message_id FROM (
 ORDER BY state = 'l'
 LIMIT 1;
 
+-- Returns the state of a message's inbox row, or no row if there is none.
+--
+-- Arguments: $1 consumer, $2 message ID.
 -- name: exists
 SELECT state FROM inbox_messages WHERE consumer = $1 AND message_id = $2;
 
--- A short form of the consumer and idempotency key in {1}. A collision only keeps a row longer.
+-- A CRC32 of the consumer and idempotency key in {1}. A hash collision only keeps a row longer.
 -- part: key_hash
 CRC32(CONCAT_WS(' ', {1}))
 
--- The keys of dead and retrying messages are read only if the chunk has an idempotency key. If the server truncates their list
--- at max_allowed_packet, no row with a key is deleted.
+-- Deletes processed inbox rows that are older than the retention, and returns the consumer and
+-- message ID of each. Rows that another transaction has locked are skipped.
+--
+-- Arguments: $1 retention in microseconds, $2 maximum number of rows to delete.
+--
+-- A row is kept while a dead or retrying message of its consumer has the same idempotency key.
+-- Without the row, that message would no longer be recognized as a duplicate. The comparison
+-- ignores the tenant, which may be unknown until the message has passed the middlewares. A row is
+-- also kept while its message is stored under the consumer's former name (see not_stored_formerly
+-- in parts.sql).
+--
+-- The idempotency keys of dead and retrying messages are read only if a candidate row has a key. If
+-- the server truncates that list at max_allowed_packet, no row with a key is deleted.
 -- name: purge
 SELECT COUNT(idempotency_key) > 0 INTO @inbox_keyed FROM (
     SELECT idempotency_key FROM inbox_messages AS h FORCE INDEX (inbox_messages_age)
@@ -69,23 +111,35 @@ DELETE m, k FROM {found @inbox_gone} STRAIGHT_JOIN inbox_messages AS m {of_found
 {with_key};
 SELECT UNHEX(g.consumer), UNHEX(g.id) FROM {found @inbox_gone};
 
+-- Deletes used rows from inbox_stored_numbers, the table that generates sequence numbers. The
+-- newest row is kept.
+--
+-- Arguments: $1 maximum number of rows to delete.
 -- name: purge_numbers
 {purge_numbers};
 
+-- Deletes processed or dead stored messages that finished longer ago than the retention, oldest
+-- first. Rows that another transaction has locked are skipped.
+--
+-- Arguments:
+--   $1  state ('processed' or 'dead')
+--   $2  retention in microseconds
+--   $3  maximum number of rows to delete
 -- name: purge_stored
 {whole} SELECT JSON_ARRAYAGG(seq) INTO @inbox_gone
 FROM (SELECT seq FROM inbox_stored FORCE INDEX (inbox_stored_finished)
       WHERE state = $1 AND finished_at < {now} - $2 ORDER BY finished_at LIMIT $3 FOR UPDATE SKIP LOCKED) AS old;
 DELETE o FROM {seqs @inbox_gone} {row inbox_stored};
 
+-- Returns the schema version.
 -- name: version
 SELECT MAX(version) FROM inbox_schema;
 
--- The isolation level of this connection.
+-- Returns the isolation level of the current connection.
 -- name: isolation
 SELECT LOWER(REPLACE(/*!80000 @@transaction_isolation *//*M! @@tx_isolation */, '-', ' '));
 
--- Whether the tables are there, with their columns. It reads no row.
+-- Fails if an inbox table or column is missing. It reads no rows.
 -- name: probe
 SELECT m.recorded_at, m.state, m.consumer, m.message_id, m.tenant_id, m.idempotency_key, m.receipt, m.lease_until, m.owner,
        s.seq, s.consumer, s.topic, s.message_id, s.tenant_id, s.idempotency_key, s.ordering_key, s.payload, s.metadata,

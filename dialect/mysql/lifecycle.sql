@@ -1,24 +1,60 @@
--- Statements that change the state of a stored message in place, for MySQL and MariaDB. ../postgres/lifecycle.sql documents them.
+-- Statements that read stored messages and change their state in place, for MySQL and MariaDB.
+-- inboxstore/lifecycle.go describes the state transitions. A queue name is a value of the consumer
+-- column: either a consumer or its retry queue. The library replaces the default table names with
+-- the configured ones.
 
+-- The table that the parts in parts.sql refer to as {table}.
 -- part: table
 inbox_stored
 
+-- Returns the sequence number and state of a stored message, or no row if there is none.
+--
+-- Arguments: $1 queue name, $2 message ID.
 -- name: find_record
 SELECT seq, state FROM inbox_stored FORCE INDEX (inbox_stored_id) WHERE consumer = $1 AND message_id = $2;
 
+-- Returns a row if a claimed retry is still stored. It runs after begin, to detect a retry whose
+-- row was deleted after the claim, for example by a purge.
+--
+-- Arguments: $1 consumer, $2 message ID, $3 sequence number.
 -- name: retry_exists
 SELECT 1 FROM inbox_stored WHERE seq = $3 AND message_id = $2 AND {owner consumer} = $1;
 
+-- Locks and returns a stored message. It returns no row if the message's lease does not match $2.
+--
+-- Columns: queue name, message ID, state, tenant, idempotency key ('' if none), metadata, last
+-- error and number of failed deliveries.
+--
+-- Arguments:
+--   $1  sequence number
+--   $2  the caller's lease token, or '' to require that the row has no unexpired lease
 -- name: lock_record
 SELECT consumer, message_id, state, tenant_id, COALESCE(idempotency_key, ''), metadata, last_error, rejections FROM inbox_stored
 WHERE seq = $1 AND (receipt = $2 OR $2 = '' AND (state <> 'leased' OR lease_until < {now})) FOR UPDATE;
 
+-- Updates a stored message that lock_record has returned, and ends its lease.
+--
+-- Arguments:
+--   $1  sequence number
+--   $2  queue name
+--   $3  new state: 'accepted' (unclaimed) or 'dead'
+--   $4  tenant
+--   $5  idempotency key or NULL
+--   $6  metadata
+--   $7  error text
+--   $8  number of failed deliveries
+--   $9  delay until the message is due, in microseconds
 -- name: update_record
 UPDATE inbox_stored AS o
 SET o.consumer = $2, o.state = $3, o.tenant_id = $4, o.idempotency_key = $5, o.metadata = $6, o.last_error = $7, o.rejections = $8,
     o.due_at = {now} + $9, o.finished_at = IF($3 = 'dead', {now}, NULL), o.lane = IF($3 = 'dead', NULL, o.ordering_key), {unleased}
 WHERE o.seq = $1;
 
+-- Moves a dead message that lock_record has returned to the end of a queue. The message is due
+-- immediately, with its attempt counts reset. Nothing changes if the queue already has the message
+-- ID.
+--
+-- Arguments: $1 queue name, $2 message ID, $3 sequence number.
 -- name: requeue_record
 {alone};
 SELECT COUNT(*) INTO @inbox_found FROM inbox_stored FORCE INDEX (inbox_stored_id) WHERE consumer = $1 AND message_id = $2;
@@ -27,9 +63,18 @@ UPDATE inbox_stored AS o
 SET o.seq = {first}, o.consumer = $1, o.lane = o.ordering_key, o.state = 'accepted', o.due_at = {now}, o.attempt = 0, o.rejections = 0, o.finished_at = NULL
 WHERE o.seq = $3 AND @inbox_found = 0;
 
+-- Returns the microseconds since a message's first failure, or no row if it has no failure record.
+--
+-- Arguments: $1 consumer, $2 message ID.
 -- name: failing_for
 SELECT {now} - first_failed_at FROM inbox_failures WHERE consumer = $1 AND message_id = $2;
 
+-- Returns the number of retrying messages among a consumer's accepted messages.
+--
+-- Arguments:
+--   $1  consumer
+--   $2  maximum number of rows to examine, applied separately to rows with and without an ordering
+--       key
 -- name: count_retrying
 SELECT COUNT(*) FROM (
     (SELECT rejections FROM inbox_stored FORCE INDEX (inbox_stored_due)
@@ -38,6 +83,12 @@ SELECT COUNT(*) FROM (
     (SELECT rejections FROM inbox_stored FORCE INDEX (inbox_stored_due) WHERE consumer = $1 AND state = 'accepted' AND ordering_key >= '' LIMIT $2)
 ) AS o WHERE rejections > 0;
 
+-- Counts a consumer's stored messages that came from a broker, by topic. Returns the topic, the
+-- number of messages in the retry queue and the number of dead messages.
+--
+-- Arguments:
+--   $1  consumer
+--   $2  maximum number of rows to count, applied separately to the retry queue and to dead messages
 -- name: count_by_topic
 SELECT topic, COUNT(*) - COUNT(dead), COUNT(dead) FROM (
     (SELECT o.topic, NULL AS dead FROM inbox_stored AS o WHERE o.consumer = {retry_queue $1} AND NOT {any_topic o} LIMIT $2)
@@ -46,6 +97,19 @@ SELECT topic, COUNT(*) - COUNT(dead), COUNT(dead) FROM (
      WHERE o.consumer = $1 AND o.state = 'dead' AND o.topic <> '' AND {from_broker o} AND {taken o.consumer, o.message_id} IS NULL LIMIT $2)
 ) AS found GROUP BY topic ORDER BY topic;
 
+-- Replaces the content of a stored message with that of a later delivery with the same ID. A
+-- message that an operator has edited is not replaced. If $8 is false, the message is replaced only
+-- if the payload differs.
+--
+-- Arguments:
+--   $1  queue name
+--   $2  message ID
+--   $3  topic
+--   $4  payload
+--   $5  metadata
+--   $6  tenant
+--   $7  idempotency key or NULL
+--   $8  whether the idempotency key is confirmed (see rowformat.Origin.KeyConfirmed)
 -- name: replace_message
 SET @inbox_payload = $4;
 UPDATE inbox_stored AS o FORCE INDEX (inbox_stored_id)

@@ -1,5 +1,16 @@
--- Statements of the outbox, for MySQL and MariaDB. What they take and return, says outbox.sql of Postgres; parts.sql has
--- what they share with others. The table names are the defaults; the library puts the configured ones in their place.
+-- Outbox statements for MySQL and MariaDB. Shared parts are in parts.sql. The library replaces the
+-- default table names with the configured ones.
+--
+-- The stored states are 'pending' (unclaimed: pending, scheduled or retrying), 'leased' (running),
+-- 'forwarded' (published) and 'dead'. The seq column is the sequence number, and the receipt column
+-- is the lease token. Times are passed as microseconds since the Unix epoch. A list is passed as
+-- one JSON argument, so the statement text never changes and the driver needs no array support.
+--
+-- The table outbox_messages_ids enforces uniqueness. It has one identity row for each message's
+-- topic and ID, and another for its tenant and idempotency key, if it has a key.
+
+-- These parts configure the queue operations in parts.sql. The outbox is a single queue without
+-- filters, so most of them are empty.
 
 -- part: table
 outbox_messages
@@ -19,25 +30,43 @@ pending
 
 -- part: and_topic
 
--- The rows of outbox_messages_ids that belong to the row o.
+-- Joins the identity rows of the outbox row o: a for its topic and ID, and b for its idempotency
+-- key.
 -- part: with_ids
 LEFT JOIN outbox_messages_ids AS a FORCE INDEX (PRIMARY) ON a.identity = CONCAT('i', o.topic, 0x00, o.message_id)
 LEFT JOIN outbox_messages_ids AS b FORCE INDEX (PRIMARY) ON b.identity = CONCAT('k', o.tenant_id, 0x00, o.idempotency_key)
 
--- Whether nobody has either identity of the message g.
+-- Whether the message g is new: neither its topic and ID nor its idempotency key has an identity
+-- row.
 -- part: unknown
 NOT EXISTS (SELECT 1 FROM outbox_messages_ids AS i WHERE i.identity = CONCAT('i', g.topic, 0x00, g.id))
       AND NOT EXISTS (SELECT 1 FROM outbox_messages_ids AS i WHERE i.identity = CONCAT('k', g.tenant, 0x00, g.k))
 
+-- The sequence number of the new message g: the number reserved for it in advance, or else its
+-- position in the block that {number} has reserved.
 -- part: given_number
 COALESCE(g.seq, {first} + g.n)
 
+-- Reserves and returns sequence numbers. An append that needs several statements reserves its
+-- numbers first, so that they follow the order in which the messages were given.
+--
+-- Arguments: $1 how many numbers to reserve.
 -- name: reserve
 {reserve};
 
--- What is not there yet goes in by its identity, so that two batches in opposite order cannot wait for each other. The insert of the
--- identities waits while another transaction stages the same ones. Where they have been committed meanwhile, all begins anew. MariaDB stores empty payloads
--- without the CONVERT when it takes a temporary table.
+-- Inserts messages into the outbox, skipping each message whose topic and ID, or whose tenant and
+-- idempotency key, already exist. Returns one row per inserted message: the JSON array
+-- [[seq, topic, id, due]], and an empty string.
+--
+-- Arguments:
+--   $1  lock wait timeout (ignored)
+--   $2  JSON array of messages (see wireRow in package outboxstore)
+--
+-- The identity rows are inserted first and in sorted order, so that two transactions with the same
+-- messages cannot deadlock. That insert waits for any open transaction that has inserted the same
+-- identity. If that transaction commits, the statement restarts.
+--
+-- Without the CONVERT of the payload, MariaDB stores empty payloads when it uses a temporary table.
 -- name: append
 {number}, @inbox_rows = $2;
 {whole} SELECT JSON_ARRAYAGG(JSON_ARRAY(HEX(x.identity), x.seq)) INTO @inbox_new FROM (
@@ -58,8 +87,25 @@ WHERE i.seq = {given_number};
 SELECT JSON_ARRAY(JSON_ARRAY(o.seq, CONVERT(o.topic USING utf8mb4), CONVERT(o.message_id USING utf8mb4), o.due_at)), ''
 FROM {ids @inbox_rows} STRAIGHT_JOIN outbox_messages AS o FORCE INDEX (PRIMARY) ON o.seq = {given_number};
 
--- append for a single row, which is what most handlers send, in one round trip less. The arguments are those of Postgres. Where
--- either identity is taken, the first INSERT refuses both, and the rest is left out.
+-- Inserts a single message, with the same behavior and result as append. Most handlers send only
+-- one message, and this form saves one round trip.
+--
+-- Arguments:
+--   $1   lock wait timeout (ignored)
+--   $2   topic
+--   $3   message ID
+--   $4   tenant
+--   $5   idempotency key or NULL
+--   $6   ordering key or NULL
+--   $7   payload in hexadecimal
+--   $8   metadata
+--   $9   content type or NULL
+--   $10  source or NULL
+--   $11  occurrence time or NULL
+--   $12  due time or NULL
+--
+-- If either identity already exists, the insert into outbox_messages_ids fails as a whole and the
+-- remaining steps are skipped.
 -- name: append_one
 {number};
 INSERT INTO outbox_messages_ids (identity, seq)
@@ -73,6 +119,13 @@ SELECT {first}, $2, $3, $4, $5, $6, $6, UNHEX($7), $8, $9, $10, $11, COALESCE($1
 SELECT JSON_ARRAY(JSON_ARRAY(seq, CONVERT(topic USING utf8mb4), CONVERT(message_id USING utf8mb4), due_at)), ''
 FROM outbox_messages WHERE seq = {first};
 
+-- Returns the existing outbox rows that append conflicted with. A match by topic and message ID
+-- takes precedence over a match by tenant and idempotency key.
+--
+-- Columns: n (from the argument), sequence number, topic, message ID, tenant, idempotency key,
+-- ordering key, payload, metadata, content type, source, occurrence time and due time.
+--
+-- Arguments: $1 JSON array of {n, topic, id, tenant, key}, where n is the message's position.
 -- name: find
 SELECT g.n, o.seq, o.topic, o.message_id, o.tenant_id, o.idempotency_key, o.ordering_key,
        o.payload, o.metadata, o.content_type, o.source, o.occurred_at, o.due_at
@@ -81,28 +134,86 @@ STRAIGHT_JOIN outbox_messages AS o FORCE INDEX (PRIMARY) ON o.seq = COALESCE(
     (SELECT i.seq FROM outbox_messages_ids AS i WHERE i.identity = CONCAT('i', g.topic, 0x00, g.id)),
     (SELECT i.seq FROM outbox_messages_ids AS i WHERE i.identity = CONCAT('k', g.tenant, 0x00, g.k)));
 
+-- Leases the oldest due rows and returns them, in no particular order. The row that brings the
+-- total size of payloads and metadata to the byte limit is the last row leased.
+--
+-- The first column is the ordering key at which the key scan stopped early, or NULL if the scan
+-- reached the last key. If nothing was leased, the result is one row in which all other columns are
+-- NULL. The other columns are sequence number, topic, message ID, tenant, idempotency key, ordering
+-- key, payload, metadata, content type, source, occurrence time, due time, number of claims, number
+-- of rejections and lease expiry.
+--
+-- Arguments:
+--   $1   lease owner
+--   $2   lease token
+--   $3   lease duration in microseconds
+--   $4   maximum number of rows
+--   $5   maximum number of rows per ordering key
+--   $6   ordering key after which the key scan starts, or '' to start at the first key
+--   $7   maximum number of ordering keys to scan
+--   $8   earliest due time of rows without an ordering key, or -2^56 for no limit
+--   $9   whether to reclaim expired leases on rows without an ordering key
+--   $10  byte limit
+--
+-- Rows with the same ordering key are leased in sequence order, starting at the key's oldest
+-- unfinished row (its head). The claim stops at the first row of the key that it cannot lease. The
+-- scan skips from key to key in the index, so its cost does not depend on how many rows are queued
+-- behind a head. See the claim part in parts.sql for the steps.
 -- name: claim_bounded
 {claim};
 
+-- Marks leased rows as published. Only rows whose lease token is still current are affected, and
+-- their sequence numbers are returned.
+--
+-- Arguments:
+--   $1  JSON array of {receipt, seqs}: each lease token with the sequence numbers of its rows
+--
+-- The rows are grouped by lease token because that is faster to parse than one token per row.
 -- name: complete_claims
 SELECT o.seq FROM {claims} {row outbox_messages} WHERE o.receipt = g.receipt AND o.state = 'leased' {lock o};
 UPDATE {claims} {row outbox_messages}
 SET o.state = 'forwarded', o.finished_at = {now}, o.lane = NULL, {unleased}
 WHERE o.receipt = g.receipt AND o.state = 'leased';
 
+-- Deletes leased rows that have been published. It replaces complete_claims when published rows are
+-- not retained. Only rows whose lease token is still current are affected, and their sequence
+-- numbers are returned.
+--
+-- Arguments:
+--   $1  JSON array of {receipt, seqs}: each lease token with the sequence numbers of its rows
 -- name: remove_claims
 SELECT o.seq FROM {claims} {row outbox_messages} WHERE o.receipt = g.receipt AND o.state = 'leased' {lock o};
 DELETE o, a, b FROM {claims} {row outbox_messages} {with_ids}
 WHERE o.receipt = g.receipt AND o.state = 'leased';
 
+-- Ends leases, so that the rows can be claimed again. A row keeps its due time and position, unless
+-- "delay" postpones it by that many microseconds from now. Only rows whose lease token is still
+-- current are affected, and their sequence numbers are returned.
+--
+-- Arguments: $1 JSON array of {seq, receipt, delay}, where receipt is the lease token.
 -- name: release
 {release};
 
+-- Sets leases to expire the given duration from now. Only rows whose lease token is still current
+-- are affected, and their sequence numbers are returned.
+--
+-- Arguments:
+--   $1  JSON array of {seq, receipt}, where receipt is the lease token
+--   $2  lease duration in microseconds
 -- name: renew
 {held};
 UPDATE {leases} {row outbox_messages} SET o.lease_until = {now} + $2 WHERE o.receipt = g.receipt AND o.state = 'leased';
 
--- An UPDATE of several tables reads the old values only where they come from a table of their own.
+-- Records a rejection of each leased row. A row whose rejection count reaches "allowed" becomes
+-- dead. Otherwise the row keeps its lease if "held" is true, or is released and becomes due after
+-- "delay" microseconds. Only rows whose lease token is still current are affected, and their
+-- sequence numbers are returned.
+--
+-- Arguments: $1 JSON array of {seq, receipt, delay, error, held, allowed}.
+--
+-- The new count is computed in a derived table, because an assignment in a multi-table UPDATE may
+-- read a column that the same statement has already changed. The LIMIT stops the optimizer from
+-- merging the derived table into the UPDATE.
 -- name: reject
 {held};
 UPDATE (SELECT o.seq, g.delay, g.error, g.held, o.rejections + 1 AS rejections, o.rejections + 1 >= g.allowed AS dies
@@ -117,9 +228,20 @@ SET o.rejections = g.rejections, o.last_error = g.error,
     o.lease_until = IF(g.held AND NOT g.dies, o.lease_until, NULL),
     o.due_at = IF(g.dies OR g.held, o.due_at, {delayed});
 
+-- Deletes used rows from outbox_messages_numbers, the table that generates sequence numbers. The
+-- newest row is kept.
+--
+-- Arguments: $1 maximum number of rows to delete.
 -- name: purge_numbers
 {purge_numbers};
 
+-- Deletes published or dead rows that finished longer ago than the retention, oldest first. Rows
+-- that another transaction has locked are skipped.
+--
+-- Arguments:
+--   $1  state ('forwarded' or 'dead')
+--   $2  retention in microseconds
+--   $3  maximum number of rows to delete
 -- name: purge
 {whole} SELECT JSON_ARRAYAGG(seq) INTO @inbox_gone
 FROM (SELECT seq FROM outbox_messages FORCE INDEX (outbox_messages_finished)
@@ -127,13 +249,37 @@ FROM (SELECT seq FROM outbox_messages FORCE INDEX (outbox_messages_finished)
 DELETE a, b FROM {seqs @inbox_gone} {row outbox_messages} {with_ids};
 DELETE o FROM {seqs @inbox_gone} {row outbox_messages};
 
+-- Returns the numbers of unclaimed, running and dead rows, and the microseconds for which the
+-- oldest unclaimed row has been due. The last value is 0 or NULL if no row is due.
+--
+-- Arguments: $1 maximum number of rows that each subquery counts.
 -- name: stats
 {stats};
 
+-- Whether the row o matches the filters $2 to $7 of the list statement.
 -- part: fits
 o.seq > $2 AND ($3 = '' OR o.topic = $3) AND ($4 = '' OR o.tenant_id = $4) AND ($5 = '' OR o.ordering_key = $5)
          AND ($6 = '' OR LOCATE($6, o.last_error) > 0) AND ($7 = 0 OR COALESCE(o.finished_at, o.due_at) <= {now} - $7)
 
+-- Returns one page of outbox rows in sequence order.
+--
+-- Columns: sequence number, topic, message ID, tenant, idempotency key, ordering key, payload,
+-- metadata, content type, source, occurrence time, due time, state, number of claims, number of
+-- rejections, lease owner, lease expiry, last error and finish time.
+--
+-- Arguments:
+--   $1  stored state, or '' for any
+--   $2  sequence number after which the page starts
+--   $3  topic, or '' for any
+--   $4  tenant, or '' for any
+--   $5  ordering key, or '' for any
+--   $6  substring of the last error, or '' for any
+--   $7  minimum time since the row finished or became due, in microseconds, or 0 for any
+--   $8  maximum number of rows to return
+--   $9  whether to return payloads
+--
+-- Unclaimed, running and dead rows are read from the index on state. Requests for published rows or
+-- for any state read the table in sequence order.
 -- name: list
 SELECT o.seq, o.topic, o.message_id, o.tenant_id, o.idempotency_key, o.ordering_key,
        CASE WHEN $9 THEN o.payload END, o.metadata, o.content_type, o.source, o.occurred_at, o.due_at,
@@ -148,6 +294,11 @@ FROM (SELECT seq FROM (
 {row outbox_messages}
 ORDER BY o.seq;
 
+-- Makes dead rows pending again, with their attempt and rejection counts reset, and returns their
+-- new sequence numbers. The new numbers keep the rows in their relative order and put each row last
+-- in its ordering key.
+--
+-- Arguments: $1 JSON array of sequence numbers.
 -- name: requeue
 {number};
 UPDATE (SELECT o.seq, ROW_NUMBER() OVER (ORDER BY o.seq) - 1 AS place FROM {seqs $1} {row outbox_messages} WHERE o.state = 'dead') AS g
@@ -161,14 +312,18 @@ STRAIGHT_JOIN outbox_messages_ids AS a FORCE INDEX (PRIMARY) ON a.identity = CON
 SET a.seq = o.seq WHERE {numbered o.};
 SELECT seq FROM outbox_messages WHERE {numbered};
 
+-- Deletes dead rows and returns their sequence numbers.
+--
+-- Arguments: $1 JSON array of sequence numbers.
 -- name: discard
 SELECT o.seq FROM {seqs $1} {row outbox_messages} WHERE o.state = 'dead' {lock o};
 DELETE o, a, b FROM {seqs $1} {row outbox_messages} {with_ids} WHERE o.state = 'dead';
 
+-- Returns the schema version.
 -- name: version
 SELECT MAX(version) FROM inbox_schema;
 
--- Whether the tables are there, with their columns. It reads no row.
+-- Fails if an outbox table or column is missing. It reads no rows.
 -- name: probe
 SELECT o.seq, o.topic, o.message_id, o.tenant_id, o.idempotency_key, o.ordering_key, o.payload, o.metadata, o.content_type, o.source,
        o.occurred_at, o.due_at, o.state, o.attempt, o.rejections, o.lease_owner, o.receipt, o.lease_until, o.last_error, o.finished_at, o.lane,

@@ -1,161 +1,208 @@
--- What several statements for MySQL and MariaDB have in common. {NAME} or {NAME TEXT} stands in its place.
+-- SQL fragments ("parts") that several statements for MySQL and MariaDB share. A statement includes
+-- a part with {NAME} or {NAME TEXT}. TEXT replaces {1} in the part. See Dialect.Queries.
 --
--- A statement here may be several: these servers neither return the rows of an UPDATE nor change data in a WITH. Lists go from one to the
--- next as JSON, in variables of the connection. Three rules hold in all of them. Candidates are found by a plain read, and
--- locked afterwards, by their primary key: a locking read locks every row that it looks at, and the first one behind them.
--- FORCE INDEX (PRIMARY) makes sure of that, because a small table would be read, and waited for, from end to end. Nothing that
--- writes payloads is sorted: MariaDB 10.11 has stored empty ones.
+-- MySQL and MariaDB cannot return rows from an UPDATE or modify data in a WITH clause. A named
+-- statement may therefore consist of several steps (see Dialect.Steps). Steps pass lists to each
+-- other as JSON in session variables. All statements follow three rules:
+--   - Find candidate rows with a nonlocking read, then lock them by primary key. A locking read
+--     locks every row that it examines, and the row that follows them.
+--   - Use FORCE INDEX (PRIMARY) when locking. Otherwise the server may scan a small table and wait
+--     for the locks on all of its rows.
+--   - Do not sort in a step that writes payloads. MariaDB 10.11 has stored empty payloads in such
+--     steps.
 --
--- /*! … */ is for MySQL, /*M! … */ for MariaDB. There must be no ? anywhere.
+-- Only MySQL executes /*! … */, and only MariaDB executes /*M! … */. The SQL must not contain a
+-- question mark, because each numbered argument is replaced with that placeholder.
 
--- The time in microseconds since 1970.
+-- The current time in microseconds since the Unix epoch.
 -- part: now
 TIMESTAMPDIFF(MICROSECOND, '1970-01-01', UTC_TIMESTAMP(6))
 
--- Before a SELECT that makes a list: MariaDB cuts lists at a length that may be set low.
+-- Precedes a SELECT that builds a JSON list. It raises group_concat_max_len on MariaDB, which would
+-- otherwise truncate a long list.
 -- part: whole
 /*M! SET STATEMENT group_concat_max_len = 67108864 FOR */
 
--- Locks the rows of {1} only. MySQL would lock the list as well, and refuses.
+-- Locks only the rows of the table alias {1}. Without the OF clause, MySQL would also try to lock
+-- the JSON_TABLE in the same query and return an error.
 -- part: lock
 FOR UPDATE /*!80000 OF {1} */
 
--- A list of numbers in {1}.
+-- Expands {1}, a JSON array of sequence numbers, into the table g.
 -- part: seqs
 JSON_TABLE({1}, '$[*]' COLUMNS (place FOR ORDINALITY, seq BIGINT PATH '$')) AS g
 
--- The leases in $1.
+-- Expands $1, a JSON array of leases with one object per row, into the table g.
 -- part: leases
 JSON_TABLE($1, '$[*]' COLUMNS (seq BIGINT PATH '$.seq', receipt VARBINARY(64) PATH '$.receipt', delay BIGINT PATH '$.delay',
     error TEXT CHARACTER SET utf8mb4 PATH '$.error', held TINYINT PATH '$.held', allowed BIGINT PATH '$.allowed')) AS g
 
--- The same, a receipt with the numbers of its rows.
+-- Expands $1, a JSON array of {receipt, seqs}, into the table g, with one row per sequence number.
 -- part: claims
 JSON_TABLE($1, '$[*]' COLUMNS (receipt VARBINARY(64) PATH '$.receipt', NESTED PATH '$.seqs[*]' COLUMNS (seq BIGINT PATH '$'))) AS g
 
--- The consumers in the table {1}, which is forced to the index that has them in order: it is jumped from one to the next.
+-- The distinct consumers of the table {1} and the current time, as the table k. {1} must force an
+-- index that starts with consumer, so that the server can skip from one consumer to the next.
 -- part: each_consumer
 (SELECT consumer, {now} AS now FROM {1} GROUP BY consumer) AS k
 
--- A row that the servers do not know before a statement runs. A subquery that begins with it, and compares with nothing but its columns and those
--- of the statement around it, looks for the best range of the index anew for each row of that statement. Without it, it would read the index from
--- end to end each time.
+-- A one-row table a with the columns {1}, whose values the optimizer cannot treat as constants.
+--
+-- A correlated subquery starts with this table and compares only with its columns and those of the
+-- outer query. The server then chooses the best index range again for each outer row. Without this
+-- table, it would scan the whole index for each outer row.
 -- part: anew
 (SELECT {1} UNION ALL SELECT {1} LIMIT 1) AS a
 
--- What identifies the messages of the list {1}.
+-- Expands {1}, a JSON array of messages, into the table g, with only the columns that identify a
+-- message.
 -- part: ids
 JSON_TABLE({1}, '$[*]' COLUMNS (n BIGINT PATH '$.n', seq BIGINT PATH '$.seq', topic VARBINARY(1024) PATH '$.topic', id VARBINARY(255) PATH '$.id',
     tenant VARBINARY(255) PATH '$.tenant', k VARBINARY(255) PATH '$.key')) AS g
 
--- All of the messages of the list {1}.
+-- Expands {1}, a JSON array of messages, into the table g, with all message columns.
 -- part: rows
 JSON_TABLE({1}, '$[*]' COLUMNS (n BIGINT PATH '$.n', seq BIGINT PATH '$.seq', topic VARBINARY(1024) PATH '$.topic', id VARBINARY(255) PATH '$.id',
     tenant VARBINARY(255) PATH '$.tenant', k VARBINARY(255) PATH '$.key', ordering VARBINARY(255) PATH '$.ordering',
     payload LONGTEXT CHARACTER SET utf8mb4 PATH '$.payload', metadata LONGTEXT CHARACTER SET utf8mb4 PATH '$.metadata',
     type VARBINARY(255) PATH '$.type', source VARBINARY(255) PATH '$.source', occurred BIGINT PATH '$.occurred', due BIGINT PATH '$.due')) AS g
 
--- The row of {1} with the number g.seq.
+-- Joins the row of the table {1} whose sequence number is g.seq, under the alias o.
 -- part: row
 STRAIGHT_JOIN {1} AS o FORCE INDEX (PRIMARY) ON o.seq = g.seq
 
--- Consumer and id of messages, in the argument {1}.
+-- Expands {1}, a JSON array of {consumer, id}, into the table g.
 -- part: messages
 JSON_TABLE({1}, '$[*]' COLUMNS (consumer VARBINARY(255) PATH '$.consumer', id VARBINARY(255) PATH '$.id')) AS g
 
--- The same of rows that a statement has found, as a list and from it. In hexadecimal, because somebody else's row may hold anything.
+-- Aggregates the consumer and message ID of the selected rows into a JSON array, which {found}
+-- expands again. The values are hex-encoded, because a row written by another program may contain
+-- arbitrary bytes.
 -- part: as_messages
 JSON_ARRAYAGG(JSON_OBJECT('consumer', HEX(consumer), 'id', HEX(message_id)))
 
+-- Expands {1}, a JSON array built by {as_messages}, into the table g. The values stay hex-encoded.
 -- part: found
 JSON_TABLE({1}, '$[*]' COLUMNS (consumer VARBINARY(560) PATH '$.consumer', id VARBINARY(1024) PATH '$.id')) AS g
 
--- The row {1} of such a message.
+-- The join condition that matches the table alias {1} to a message of {found} by primary key.
 -- part: of_found
 FORCE INDEX (PRIMARY) ON {1}.consumer = UNHEX(g.consumer) AND {1}.message_id = UNHEX(g.id)
 
--- The id of the second row in inbox_messages that a message with an idempotency key has. {1} are its tenant and key.
+-- The message_id of a key row. A message with an idempotency key has a second row in
+-- inbox_messages, the key row (state 'k'), which makes the key unique. {1} is the tenant, 0x00 and
+-- the idempotency key.
 -- part: key
 CONCAT(0x00, {1})
 
+-- The message_id of the key row that belongs to the row {1}. See {key}.
 -- part: key_of
 CONCAT(0x00, {1}.tenant_id, 0x00, {1}.idempotency_key)
 
--- The state in which a consumer has taken a message, or NULL. {1} are both, in this order. MariaDB may read the whole table for a NOT EXISTS.
+-- The state of a message's inbox row, or NULL if there is no such row. {1} is the consumer followed
+-- by the message ID. Statements use this scalar subquery because MariaDB may scan the whole table
+-- for a NOT EXISTS.
 -- part: taken
 (SELECT m.state FROM inbox_messages AS m WHERE (m.consumer, m.message_id) = ({1}))
 
--- The second row of the message m.
+-- Joins the key row of the inbox row m, if it has one, under the alias k. See {key}.
 -- part: with_key
 LEFT JOIN inbox_messages AS k FORCE INDEX (PRIMARY) ON k.consumer = m.consumer AND k.message_id = {key_of m}
 
--- Serializes the transactions that store the message $2 in the retry queue $1, since inbox_stored has no unique index on them.
+-- Serializes the transactions that store the message ID $2 in the retry queue $1, because
+-- inbox_stored has no unique index on these two columns. It inserts and deletes a row of
+-- inbox_messages, which stays locked until the transaction ends.
 -- part: alone
 INSERT INTO inbox_messages (consumer, message_id) VALUES ($1, $2) ON DUPLICATE KEY UPDATE consumer = $1;
 DELETE FROM inbox_messages WHERE consumer = $1 AND message_id = $2
 
--- Ends an INSERT into inbox_stored that follows an UPDATE of the same message, $2 of consumer $1.
+-- Ends an INSERT … SELECT into inbox_stored. Nothing is inserted if the queue $1 already has a row
+-- with the message ID $2.
 -- part: unless_kept
 FROM DUAL WHERE NOT EXISTS (SELECT 1 FROM inbox_stored AS o FORCE INDEX (inbox_stored_id) WHERE o.consumer = $1 AND o.message_id = $2)
 
--- A number for new rows of {table}, to which the statements that follow add the place of a row. LAST_INSERT_ID() stays as the handler
--- knows it.
+-- Reserves a block of sequence numbers for new rows of {table}. See {number_in}.
 -- part: number
 {number_in {table}}
 
+-- Reserves a block of 1,048,576 sequence numbers for the table {1} and stores the block's number in
+-- @inbox_number. Later steps number each row by adding its position to {first}. LAST_INSERT_ID() is
+-- restored, because the handler may depend on it.
 -- part: number_in
 INSERT INTO {1}_numbers (last) VALUES (LAST_INSERT_ID());
 SET @inbox_number = LAST_INSERT_ID(), @inbox_last = LAST_INSERT_ID((SELECT last FROM {1}_numbers WHERE id = LAST_INSERT_ID()))
 
+-- The first sequence number of the block that {number} has reserved.
 -- part: first
 @inbox_number * 1048576
 
--- The rows that have got such numbers.
+-- Matches the rows whose sequence numbers are in the block that {number} has reserved. {1} is an
+-- optional table prefix, such as "o.".
 -- part: numbered
 {1}seq >= {first} AND {1}seq < (@inbox_number + 1) * 1048576
 
--- Deletes numbers that are used up, $1 at most. The newest stays: after a move of the tables the server goes on from there.
+-- The body of the purge_numbers statement. Deletes up to $1 rows of the table that generates blocks
+-- of sequence numbers. The newest row is kept, so that numbering continues from it after the tables
+-- are moved to another server.
 -- part: purge_numbers
 {whole} SELECT JSON_ARRAYAGG(id) INTO @inbox_used FROM (
     SELECT id FROM {table}_numbers WHERE id < (SELECT MAX(newest.id) FROM {table}_numbers AS newest)
     ORDER BY id LIMIT $1 FOR UPDATE SKIP LOCKED) AS used;
 DELETE n FROM {seqs @inbox_used} STRAIGHT_JOIN {table}_numbers AS n FORCE INDEX (PRIMARY) ON n.id = g.seq;
 
--- When a message is due that does not say so.
+-- The due time of the new message g. Without an explicit due time, it is the earlier of the
+-- message's occurrence time and the current time.
 -- part: due_time
 COALESCE(g.due, LEAST(COALESCE(g.occurred, {now}), {now}))
 
--- Whether the row {1} may be leased.
+-- Whether the row {1} can be claimed: it is unclaimed and due, or its lease has expired.
 -- part: free
 IF({1}.state = '{waiting}', ({1}.due_at <= {now} {or_duplicate {1}}), {1}.state = 'leased' AND {1}.lease_until < {now})
 
--- The size of the row {1}, as counted against the byte limit of a claim.
+-- The size of the row {1} in bytes, as counted against the byte limit of a claim.
 -- part: bytes
 LENGTH({1}.payload) + LENGTH({1}.metadata)
 
--- Takes the lease from a row.
+-- The assignments that clear the lease of the row o.
 -- part: unleased
 o.receipt = NULL, o.lease_owner = NULL, o.lease_until = NULL
 
+-- The due time of the row o after the delay g.delay. A delay never makes a row due earlier.
 -- part: delayed
 IF(g.delay > 0, GREATEST(o.due_at, {now} + g.delay), o.due_at)
 
--- An ordering key may be empty: rows of programs in other languages have such. What follows a text is that text and 0x00.
--- The statements of a queue, for outbox.sql and stored.sql. {table} is its table, {waiting} the state of its waiting rows,
--- {of_queue N} what restricts them to the queue in argument N, {by_queue} the columns of such a restriction, {and_topic ROW} and {and_in_order ROW} the filters of a claim.
+-- The next five parts implement the queue operations that outbox.sql and stored.sql share. Each of
+-- those files defines these parts:
+--   - {table}: the table of the queue.
+--   - {waiting}: the stored state of unclaimed rows.
+--   - {of_queue N}: the condition that selects the queue named in argument N.
+--   - {by_queue}: the columns that {of_queue} compares.
+--   - {and_topic ROW}, {and_in_order ROW} and {or_duplicate ROW}: extra conditions of a claim.
+--   - {dead}: an extra condition for counting dead rows.
 
--- Takes numbers for rows that need more than one statement. $1 how many. A recursion ends at 1,000.
+-- The body of the reserve statement. Reserves and returns $1 sequence numbers. It joins two series
+-- of 1,000 numbers, because MySQL limits a recursion to 1,000 iterations.
 -- part: reserve
 {number};
 WITH RECURSIVE n (i) AS (SELECT 0 UNION ALL SELECT i + 1 FROM n WHERE i < 999), m (i) AS (SELECT 0 UNION ALL SELECT i + 1 FROM m WHERE i < 999)
 SELECT {first} + m.i * 1000 + n.i FROM m STRAIGHT_JOIN n WHERE m.i * 1000 + n.i < $1 LIMIT $1;
 
--- Leases the oldest due rows: what the arguments and the answer are, says outbox.sql of Postgres.
+-- The body of the claim_bounded statement, which leases the oldest due rows. outbox.sql and
+-- stored.sql document its arguments and result. It has six steps:
+--   1. Find the first unfinished row of each ordering key. The server skips from key to key in the
+--      index only if the GROUP BY has exactly this form.
+--   2. Follow each key for as long as its rows can be claimed. The depth is reduced when many keys
+--      have rows, and stays below MySQL's recursion limit of 1,000. This step also finds expired
+--      leases on rows without a key.
+--   3. Find due rows without a key. This step reads up to 2,000 more rows than requested, because
+--      concurrent claims may have locked the first rows.
+--   4. Lock the candidates, skipping rows that are already locked.
+--   5. Drop each row that follows a skipped row of its key, apply the row and byte limits, and
+--      lease the remaining rows.
+--   6. Return the leased rows.
 --
--- The first step jumps from key to key by the index, which takes the GROUP BY to be as it is. The second goes along each key as
--- far as its rows are free, and no further than is needed where many keys have rows; 1,000 steps are the most that MySQL allows. The third
--- finds rows without a key, and many more than are wanted, as other claims may hold the first ones. The fourth locks what it can get of them; the fifth leaves out the rows behind a gap
--- and applies the row and byte limits.
+-- Programs in other languages may write an empty ordering key, so the scan includes it when $6 is
+-- empty. Otherwise the scan starts at $6 followed by 0x00, the smallest value greater than $6.
 -- part: claim
 {whole} SELECT JSON_ARRAYAGG(scan.seq), IF(COUNT(*) >= $7, MAX(scan.lane), NULL) INTO @inbox_heads, @inbox_stop FROM (
     SELECT lane, MIN(seq) AS seq FROM {table} FORCE INDEX FOR GROUP BY ({table}_order)
@@ -211,18 +258,21 @@ SELECT s.stop, o.seq, o.topic, o.message_id, o.tenant_id, o.idempotency_key, o.o
 FROM (SELECT @inbox_stop AS stop) AS s LEFT JOIN (
     JSON_TABLE(@inbox_held, '$[*]' COLUMNS (seq BIGINT PATH '$[0]')) AS g {row {table}} AND o.receipt = $2) ON true;
 
--- Locks the rows of the leases and returns their numbers. What is to be done with them follows.
+-- Locks the rows whose lease tokens in $1 are still current, and returns their sequence numbers.
+-- The steps that follow it change these rows.
 -- part: held
 SELECT o.seq FROM {leases} {row {table}} WHERE o.receipt = g.receipt AND o.state = 'leased' {lock o};
 
--- Gives rows back, due at once where they stand in the order or after a delay. $1 leases.
+-- The body of the release statement, which ends the leases in $1 so that the rows can be claimed
+-- again. A row keeps its due time unless its lease specifies a delay.
 -- part: release
 {held};
 UPDATE {leases} {row {table}}
 SET o.state = '{waiting}', {unleased}, o.due_at = {delayed}
 WHERE o.receipt = g.receipt AND o.state = 'leased';
 
--- How many rows wait, are leased and are dead, and the age of the oldest one that is due. $1 rows to count at most.
+-- The body of the stats statement. Returns the numbers of unclaimed, running and dead rows, and how
+-- long the oldest unclaimed row has been due. $1 limits the rows that each subquery counts.
 -- part: stats
 SELECT (SELECT COUNT(*) FROM (SELECT 1 FROM {table} FORCE INDEX ({table}_due) WHERE {of_queue 2} state = '{waiting}' AND ordering_key IS NULL LIMIT $1) AS a)
          + (SELECT COUNT(*) FROM (SELECT 1 FROM {table} FORCE INDEX ({table}_due) WHERE {of_queue 2} state = '{waiting}' AND ordering_key >= '' LIMIT $1) AS b),
@@ -234,13 +284,15 @@ SELECT (SELECT COUNT(*) FROM (SELECT 1 FROM {table} FORCE INDEX ({table}_due) WH
            UNION ALL
            (SELECT MIN(due_at) FROM (SELECT due_at FROM {table} FORCE INDEX ({table}_due) WHERE {of_queue 2} state = '{waiting}' AND ordering_key >= '' LIMIT $1) AS f)) AS oldest));
 
--- The following parts read the formats that internal/rowformat defines.
+-- The remaining parts read the formats that internal/rowformat defines. A queue is a value of the
+-- consumer column of inbox_stored. Each consumer has a main queue under its own name, and a retry
+-- queue under that name plus a fixed suffix.
 
--- The retry queue of the consumer {1}.
+-- The name of the retry queue of the consumer {1}.
 -- part: retry_queue
 CONCAT({1}, ' (waits for its next try)')
 
--- Whether the name {1} is a retry queue.
+-- Whether {1} is the name of a retry queue.
 -- part: is_retry_queue
 RIGHT(CAST({1} AS BINARY), 25) = ' (waits for its next try)'
 
@@ -248,35 +300,40 @@ RIGHT(CAST({1} AS BINARY), 25) = ' (waits for its next try)'
 -- part: owner
 CASE WHEN {is_retry_queue {1}} THEN LEFT({1}, CHAR_LENGTH({1}) - 25) ELSE {1} END
 
--- The other queue of the consumer that owns the queue {1}.
+-- The other queue of the same consumer: the main queue if {1} is a retry queue, and the retry queue
+-- otherwise.
 -- part: other_queue
 CASE WHEN {is_retry_queue {1}} THEN LEFT({1}, CHAR_LENGTH({1}) - 25) ELSE {retry_queue {1}} END
 
--- Whether the row {1} of a retry queue is addressed by consumer alone.
+-- Whether any handler of the consumer may receive the row {1} of a retry queue, regardless of
+-- topic. This is true if the row has no topic, or if its metadata marks it as an accepted message.
 -- part: any_topic
 ({1}.topic = '' OR {1}.metadata LIKE '%"watermill-inbox-delivered":"%"accepted_":true_"%' AND NOT ({from_broker {1}}))
 
--- Whether the header of the row {1} marks a broker's message.
+-- Whether the metadata of the row {1} marks it as a message from a broker.
 -- part: from_broker
 {1}.metadata LIKE '%"watermill-inbox-delivered":"%"broker_":true%'
 
--- Whether the row {1} holds an edited message from a broker.
+-- Whether the metadata of the row {1} marks it as edited by an operator.
 -- part: edited
 {1}.metadata LIKE '%"watermill-inbox-delivered":"%"operator_edited_":true%'
 
--- The consumer name {1} after its last slash. The bare and the qualified name of a handler have it in common.
+-- The part of the consumer name {1} after its last slash. It is the same for a handler's bare name
+-- ("handler") and its qualified name ("service/handler").
 -- part: last_segment
 SUBSTRING_INDEX({1}, '/', -1)
 
--- The consumer of the row {1} after its first slash.
+-- The consumer name of the row {1} without its service prefix, which ends at the first slash.
 -- part: after_service
 SUBSTRING({1}.consumer, INSTR({1}.consumer, '/') + 1)
 
--- Whether the queue {1} has no unhandled message with the id of the inbox row h.
+-- Whether the queue {1} has no unprocessed message with the message ID of the inbox row h.
 -- part: not_in_queue
 (SELECT 1 FROM inbox_stored AS f FORCE INDEX (inbox_stored_id) WHERE f.consumer = {1} AND f.message_id = h.message_id AND f.state <> 'processed') IS NULL
 
--- Whether the message of the inbox row h is not stored under the handler's bare name. Its replay there would need h.
+-- Whether no unprocessed copy of the message of the inbox row h is stored under the handler's
+-- former name, which has no service prefix. If there is such a copy, purge must keep h, so that a
+-- retry or replay of the copy is recognized as a duplicate.
 -- part: not_stored_formerly
 (INSTR(h.consumer, '/') = 0
  OR {not_in_queue {last_segment h.consumer}} AND {not_in_queue {retry_queue {last_segment h.consumer}}}

@@ -1,9 +1,35 @@
--- Statements of failed messages that wait for their next try, for MySQL and MariaDB. What they take and return, says retry.sql of
--- Postgres. The table names are the defaults; the library puts the configured ones in their place.
+-- Statements for delayed retries, for MySQL and MariaDB. The library replaces the default table
+-- names with the configured ones.
+--
+-- A failed message from a broker is stored in its consumer's retry queue: the rows of inbox_stored
+-- whose consumer column is the consumer's name plus a fixed suffix. Such a message has no inbox
+-- row. A redelivery from the broker is therefore handled immediately, and if it succeeds, the
+-- stored copy is later skipped as a duplicate. A failed accepted message stays in its consumer's
+-- main queue.
 
+-- The table that the parts in parts.sql refer to as {table}.
 -- part: table
 inbox_stored
 
+-- Stores a failed message in a retry queue, due after the backoff. If the queue already has the
+-- message ID, that row keeps its content and sequence number and gets the new error, failure count
+-- and due time. Any lease on that row is revoked, so that the lease holder cannot delete it.
+--
+-- Arguments:
+--   $1   retry queue name
+--   $2   message ID
+--   $3   topic
+--   $4   payload
+--   $5   metadata
+--   $6   error text
+--   $7   number of failed deliveries
+--   $8   tenant
+--   $9   idempotency key or NULL
+--   $10  ordering key or NULL
+--   $11  backoff in microseconds
+--   $12  content type or NULL
+--   $13  source or NULL
+--   $14  occurrence time in microseconds since the Unix epoch, or NULL
 -- name: postpone
 {alone};
 UPDATE inbox_stored AS o FORCE INDEX (inbox_stored_id)
@@ -14,12 +40,25 @@ INSERT INTO inbox_stored (seq, consumer, message_id, topic, payload, metadata, l
                           ordering_key, lane, due_at, content_type, source, occurred_at)
 SELECT {first}, $1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $10, {now} + $11, $12, $13, $14 {unless_kept};
 
+-- Ends the lease of a stored message whose delivery has failed, and makes the message due after the
+-- backoff. Returns its sequence number, or no row if the lease token is no longer current.
+--
+-- Arguments:
+--   $1  sequence number
+--   $2  lease token
+--   $3  error text
+--   $4  number of failed deliveries
+--   $5  backoff in microseconds
 -- name: postpone_again
 SELECT seq FROM inbox_stored WHERE seq = $1 AND receipt = $2 AND state = 'leased' FOR UPDATE;
 UPDATE inbox_stored AS o
 SET o.state = 'accepted', {unleased}, o.last_error = $3, o.rejections = $4, o.due_at = {now} + $5
 WHERE o.seq = $1 AND o.receipt = $2 AND o.state = 'leased';
 
+-- Returns the ID of the first unfinished message with an ordering key, or no row if there is none.
+-- It searches both the retry queue and the main queue of the consumer.
+--
+-- Arguments: $1 retry queue name, $2 ordering key.
 -- name: postponed
 SELECT message_id FROM (
     (SELECT seq, message_id FROM inbox_stored FORCE INDEX (inbox_stored_order) WHERE consumer = $1 AND lane = $2 ORDER BY seq LIMIT 1)
@@ -27,22 +66,63 @@ SELECT message_id FROM (
     (SELECT seq, message_id FROM inbox_stored FORCE INDEX (inbox_stored_order) WHERE consumer = {owner $1} AND lane = $2 ORDER BY seq LIMIT 1)
 ) AS heads ORDER BY seq LIMIT 1;
 
+-- Stores a message in a retry queue, behind the unfinished messages of its ordering key. It changes
+-- nothing if the queue already has the message ID.
+--
+-- Arguments:
+--   $1  retry queue name
+--   $2  message ID
+--   $3  topic
+--   $4  payload
+--   $5  metadata
+--   $6  tenant
+--   $7  idempotency key or NULL
+--   $8  ordering key
 -- name: behind
 {alone};
 {number};
 INSERT INTO inbox_stored (seq, consumer, message_id, topic, payload, metadata, tenant_id, idempotency_key, ordering_key, lane)
 SELECT {first}, $1, $2, $3, $4, $5, $6, $7, $8, $8 {unless_kept};
 
+-- Deletes messages from a retry queue after their delivery was acked. A row whose lease token is no
+-- longer current is kept.
+--
+-- Arguments: $1 JSON array of {seq, receipt}, where receipt is the lease token.
 -- name: retried
 DELETE o FROM {leases} {row inbox_stored} WHERE o.receipt = g.receipt AND o.state = 'leased';
 
+-- Deletes the stored copy of a message from a queue, in any state.
+--
+-- Arguments: $1 queue name, $2 message ID.
 -- name: unpostpone
 DELETE o FROM inbox_stored AS o FORCE INDEX (inbox_stored_id) WHERE o.consumer = $1 AND o.message_id = $2;
 
+-- Deletes the retry queue copies of processed messages whose inbox rows were just purged. Without
+-- the inbox row, such a copy would be handled again.
+--
+-- Arguments: $1 JSON array of {consumer, id}, $2 suffix of retry queue names.
 -- name: purge_waiting
 DELETE o FROM {messages $1}
 STRAIGHT_JOIN inbox_stored AS o FORCE INDEX (inbox_stored_id) ON o.consumer = CONCAT(g.consumer, $2) AND o.message_id = g.id;
 
+-- Returns one page of retrying messages in sequence order, including the retry queue messages that
+-- are blocked behind their ordering key. It covers failed accepted messages as well as retry
+-- queues. Processed messages are omitted, and so are retry queue copies of messages that have since
+-- been accepted.
+--
+-- Columns: sequence number, consumer, topic, message ID, tenant, idempotency key, ordering key,
+-- payload, metadata, content type, source, due time, number of failed deliveries, last error and
+-- time of the last failure. Times are microseconds since the Unix epoch.
+--
+-- Arguments:
+--   $1  suffix of retry queue names
+--   $2  consumer, or '' for any
+--   $3  topic, or '' for any
+--   $4  substring of the last error, or '' for any
+--   $5  minimum time since the last failure, in microseconds, or 0 for any
+--   $6  sequence number after which the page starts
+--   $7  maximum number of rows to return
+--   $8  whether to return payloads
 -- name: list_postponed
 SELECT o.seq, o.own, o.topic, o.message_id, o.tenant_id, o.idempotency_key, o.ordering_key,
        CASE WHEN $8 THEN o.payload END, o.metadata, o.content_type, o.source, o.due_at, o.rejections, COALESCE(o.last_error, ''), f.last_failed_at
@@ -55,9 +135,14 @@ WHERE o.seq > $6 AND ($2 = '' OR o.own = $2) AND ($3 = '' OR o.topic = $3) AND (
   AND COALESCE({taken o.own, o.message_id}, '') NOT IN ('p', IF(o.own = o.consumer, 'p', 'a'))
 ORDER BY o.seq LIMIT $7;
 
+-- Whether the row o is a retrying message that is not yet due.
 -- part: early
 o.state = 'accepted' AND o.last_error IS NOT NULL AND o.due_at > {now}
 
+-- Makes retrying messages due immediately and returns the queue name of each. Messages that are
+-- running or already due are not changed.
+--
+-- Arguments: $1 JSON array of sequence numbers.
 -- name: retry_now
 SELECT o.consumer FROM {seqs $1} {row inbox_stored} WHERE {early} {lock o};
 UPDATE {seqs $1} {row inbox_stored} SET o.due_at = {now} WHERE {early};

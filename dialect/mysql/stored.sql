@@ -1,6 +1,13 @@
--- Statements of accepted messages, for MySQL and MariaDB: the queue that the inbox keeps of each consumer. What they take and
--- return, says stored.sql of Postgres; parts.sql has what they share with others. The table names are the defaults; the library
--- puts the configured ones in their place.
+-- Statements for the queues in inbox_stored, for MySQL and MariaDB. Each consumer has a main queue
+-- for accepted messages and a retry queue for failed messages from a broker. The consumer column
+-- holds the queue name. Shared parts are in parts.sql. The library replaces the default table names
+-- with the configured ones.
+--
+-- The statements mirror those in outbox.sql, which explains their design. The stored states are
+-- 'accepted' (unclaimed: pending, scheduled or retrying), 'leased' (running), 'processed' and
+-- 'dead'.
+
+-- These parts configure the queue operations in parts.sql.
 
 -- part: table
 inbox_stored
@@ -14,37 +21,60 @@ consumer = ${1} AND
 -- part: by_queue
 consumer,
 
+-- Excludes a dead row o whose message has an inbox row again, for example because a redelivery
+-- processed it.
 -- part: dead
 AND {taken o.consumer, o.message_id} IS NULL
 
--- Adds the condition that no earlier row with the ordering key of the row {1} is unfinished in the consumer's other queue.
--- Accepted messages and a broker's messages thus form one queue per key.
+-- Adds the condition that the consumer's other queue has no earlier unfinished row with the
+-- ordering key of the row {1}. Ordering therefore holds across the main queue and the retry queue.
 -- part: and_in_order
 AND ((IF(NOT EXISTS (SELECT 1 FROM inbox_stored AS a FORCE INDEX (inbox_stored_order) WHERE a.consumer = {other_queue $11} AND a.lane >= ''), NULL,
       (SELECT e.seq FROM inbox_stored AS e FORCE INDEX (inbox_stored_order) WHERE e.consumer = {other_queue $11} AND e.lane = {1}.lane
        ORDER BY e.consumer, e.lane, e.seq LIMIT 1)) < {1}.seq) IS NOT TRUE)
 
--- Makes the retry {1} due if the inbox has its id. It is then skipped as a duplicate, and no longer blocks its ordering key.
--- The limit on claims restores the backoff if the subscriber nacks it.
+-- Treats the retry queue row {1} as due if its message ID has since been processed or accepted. The
+-- row is then delivered early, is skipped as a duplicate, and stops blocking its ordering key.
+--
+-- This applies only while the row has no more claims (attempt) than failed deliveries (rejections).
+-- If the subscriber keeps nacking the row, the normal backoff therefore resumes.
 -- part: or_duplicate
 OR ({1}.attempt <= {1}.rejections AND {is_retry_queue $11} AND COALESCE({taken {owner $11}, {1}.message_id} IN ('p', 'a'), false))
 
--- Adds the topic filter in $12 to a condition on the row {1}. It is never NULL, which aggregates would skip.
+-- Adds the condition that the row {1} passes the topic filter $12. The condition is never NULL,
+-- because the aggregates in the claim would ignore a NULL.
 -- part: and_topic
 AND ((LENGTH($12) = 0 OR {1}.topic = $12 OR {any_topic {1}}) IS TRUE)
 
+-- The sequence number of the new message g: the number reserved for it in advance, or else its
+-- position in the block that {number} has reserved.
 -- part: given_number
 COALESCE(g.seq, {first} + g.n)
 
--- The places of the messages that are new.
+-- The positions (n) of the messages that append has found to be new, as the table u.
 -- part: new
 JSON_TABLE(@inbox_new, '$[*]' COLUMNS (n BIGINT PATH '$')) AS u
 
+-- Reserves and returns sequence numbers. An append that needs several statements reserves its
+-- numbers first, so that they follow the order in which the messages were given.
+--
+-- Arguments: $1 how many numbers to reserve.
 -- name: reserve
 {reserve};
 
--- A message is new when its row in inbox_messages is. That is inserted first, which waits while somebody handles the message; where it has
--- been committed meanwhile, all begins anew.
+-- Accepts messages for a consumer: inserts an inbox row and a stored message for each. It skips
+-- each message whose ID or idempotency key already has an inbox row, or whose ID is in the
+-- consumer's retry queue. An earlier stored message with the same ID is replaced if it is dead or
+-- its inbox row was purged. Returns one row per accepted message: the JSON array
+-- [[seq, '', id, due]], and an empty string.
+--
+-- Arguments:
+--   $1  lock wait timeout (ignored)
+--   $2  JSON array of messages (see wireRow in package outboxstore)
+--   $3  consumer
+--
+-- The inbox rows are inserted first. That insert waits for any open transaction that has inserted
+-- the same row. If that transaction commits, the statement restarts.
 -- name: append
 {number}, @inbox_rows = $2;
 {whole} SELECT JSON_ARRAYAGG(g.n) INTO @inbox_new FROM {ids @inbox_rows}
@@ -71,8 +101,20 @@ SELECT JSON_ARRAY(JSON_ARRAY(o.seq, '', CONVERT(o.message_id USING utf8mb4), o.d
 FROM {new} JOIN {ids @inbox_rows} ON g.n = u.n
 STRAIGHT_JOIN inbox_stored AS o FORCE INDEX (PRIMARY) ON o.seq = {given_number};
 
--- First of all it frees the messages whose lease has run out, as before_find of Postgres does: they are found, locked where nobody else
--- takes them over, and deleted.
+-- Returns the existing messages that append conflicted with. It matches by message ID, then by
+-- idempotency key, then by message ID in the retry queue. A match that has an inbox row but no
+-- stored copy, such as a message from a broker, has sequence number 0 and no payload.
+--
+-- Columns: n (from the argument), sequence number, topic, message ID, tenant, idempotency key,
+-- ordering key, payload, metadata, content type, source, occurrence time and due time.
+--
+-- Arguments:
+--   $1  JSON array of {n, topic, id, tenant, key}, where n is the message's position
+--   $2  consumer
+--
+-- The first three steps find, lock and delete matching inbox rows whose lease has expired, so that
+-- the next append can accept those messages. Rows that another transaction has locked are skipped.
+-- The other dialects do this in before_find.
 -- name: find
 {whole} SELECT {as_messages} INTO @inbox_gone FROM (
     SELECT i.consumer, i.message_id FROM {ids $1}
@@ -101,24 +143,67 @@ SELECT g.n, o.seq, o.topic, o.message_id, o.tenant_id, o.idempotency_key, o.orde
 FROM {ids $1} STRAIGHT_JOIN inbox_stored AS o FORCE INDEX (inbox_stored_id) ON o.consumer = {retry_queue $2} AND o.message_id = g.id
 WHERE {taken $2, g.id} IS NULL AND {taken $2, {key g.tenant, 0x00, g.k}} IS NULL;
 
+-- Leases the oldest due rows of a queue and returns them, in no particular order. A row that fails
+-- the topic filter is not leased and blocks the later rows of its ordering key. The result columns,
+-- the byte limit and the handling of ordering keys are the same as for claim_bounded in outbox.sql.
+--
+-- Arguments:
+--   $1   lease owner
+--   $2   lease token
+--   $3   lease duration in microseconds
+--   $4   maximum number of rows
+--   $5   maximum number of rows per ordering key
+--   $6   ordering key after which the key scan starts, or '' to start at the first key
+--   $7   maximum number of ordering keys to scan
+--   $8   earliest due time of rows without an ordering key, or -2^56 for no limit
+--   $9   whether to reclaim expired leases on rows without an ordering key
+--   $10  byte limit
+--   $11  queue name
+--   $12  topic, or '' for any
 -- name: claim_bounded
 {claim};
 
+-- Ends leases, so that the rows can be claimed again. A row keeps its due time and position, unless
+-- "delay" postpones it by that many microseconds from now. Only rows whose lease token is still
+-- current are affected, and their sequence numbers are returned.
+--
+-- Arguments: $1 JSON array of {seq, receipt, delay}, where receipt is the lease token.
 -- name: release
 {release};
 
--- A row whose handler's transaction is open is passed over: its lock keeps others away, and must not be waited for.
+-- Sets leases to expire the given duration from now. Only rows whose lease token is still current
+-- are affected, and their sequence numbers are returned.
+--
+-- Arguments:
+--   $1  JSON array of {seq, receipt}, where receipt is the lease token
+--   $2  lease duration in microseconds
+--
+-- A row that is locked by its handler's open transaction is skipped. That lock already keeps other
+-- claims away, and the renewal must not wait for it.
 -- name: renew
 {whole} SELECT JSON_ARRAYAGG(seq) INTO @inbox_held FROM (
     SELECT o.seq FROM {leases} {row inbox_stored} WHERE o.receipt = g.receipt AND o.state = 'leased' {lock o} SKIP LOCKED) AS held;
 UPDATE {seqs @inbox_held} {row inbox_stored} SET o.lease_until = {now} + $2;
 SELECT g.seq FROM {seqs @inbox_held};
 
+-- Records a nacked delivery of each leased row, and releases the row so that it becomes due after
+-- "delay" microseconds. Only rows whose lease token is still current are affected, and their
+-- sequence numbers are returned.
+--
+-- Arguments: $1 JSON array of {seq, receipt, delay, error}.
+--
+-- Unlike reject in outbox.sql, this statement never marks a row as dead. The middleware around the
+-- handler enforces the attempt limit.
 -- name: reject
 {held};
 UPDATE {leases} {row inbox_stored}
 SET o.rejections = o.rejections + 1, o.last_error = g.error, o.state = 'accepted', {unleased}, o.due_at = {delayed}
 WHERE o.receipt = g.receipt AND o.state = 'leased';
 
+-- Returns the numbers of unclaimed, running and dead rows in a queue, and the microseconds for
+-- which the oldest unclaimed row has been due. The last value is 0 or NULL if no row is due. A dead
+-- message that has an inbox row again is not counted.
+--
+-- Arguments: $1 maximum number of rows that each subquery counts, $2 queue name.
 -- name: stats
 {stats};

@@ -1,10 +1,18 @@
--- Statements that stage several inbox rows at once, for PostgreSQL. The table names are the
--- defaults; the library puts the configured ones in their place.
+-- Statements that insert several inbox rows together, for PostgreSQL. The library replaces the
+-- default table names with the configured ones.
 
--- Stages rows in the order given, and returns a JSON array of the ids of those that were not there, and the
--- schemas of the search_path, as begin does.
--- $1 lock wait bound, $2 consumer, $3 JSON array of {n, id, tenant, key}. The wait is bounded as in
--- begin. The caller sorts the rows, so that two batches in opposite order cannot deadlock.
+-- Inserts the inbox rows of several messages, skipping each message whose ID or idempotency key
+-- already has a row. Returns one row: a JSON array of the inserted message IDs (NULL if there are
+-- none), and the schemas in search_path.
+--
+-- Arguments:
+--   $1  lock wait timeout, such as '5000ms'
+--   $2  consumer
+--   $3  JSON array of {n, id, tenant, key}, where n is the message's position
+--
+-- Rows are inserted in order of n. The caller sorts the messages, so that two transactions with the
+-- same messages cannot deadlock. The lock wait is limited in the same way as in the begin statement
+-- of inbox.sql.
 -- name: begin_batch
 WITH bound AS MATERIALIZED (
     SELECT current_setting('lock_timeout') AS before,
@@ -22,8 +30,11 @@ WITH bound AS MATERIALIZED (
 SELECT (SELECT json_agg(message_id)::text FROM staged),
        concat(left(set_config('lock_timeout', (SELECT before FROM bound), true), 0), current_schemas(false)::text);
 
--- The states of the rows that begin_batch collided with, as find gives them one by one; a row that
--- is gone again has none. $1 consumer, $2 JSON array of {n, id, tenant, key}.
+-- Looks up the inbox rows that begin_batch conflicted with, choosing each row as find in inbox.sql
+-- does. Returns n and the row's state for each message. The state is NULL if the row no longer
+-- exists.
+--
+-- Arguments: $1 consumer, $2 JSON array of {n, id, tenant, key}, where n is the message's position.
 -- name: find_batch
 SELECT g.n, (
     SELECT found.state::text FROM (
@@ -35,7 +46,10 @@ SELECT g.n, (
     LIMIT 1)
 FROM json_to_recordset($2::text::json) AS g(n bigint, id text, tenant text, key text);
 
--- The same with the id of the message that was there.
+-- Looks up the same inbox rows as find_batch. Returns n, the row's state and the row's message ID
+-- for each message. A message whose row no longer exists is omitted.
+--
+-- Arguments: $1 consumer, $2 JSON array of {n, id, tenant, key}, where n is the message's position.
 -- name: find_batch_first
 SELECT g.n, found.state::text, found.message_id
 FROM json_to_recordset($2::text::json) AS g(n bigint, id text, tenant text, key text) CROSS JOIN LATERAL (
@@ -47,11 +61,16 @@ FROM json_to_recordset($2::text::json) AS g(n bigint, id text, tenant text, key 
     ORDER BY f.state = 'l'
     LIMIT 1) AS found;
 
--- Fails every commit of the transaction until unguard: at a commit Postgres runs the query of a cursor that is held beyond it.
--- The text is the error that a handler gets which commits. concat is not constant, so it is not looked at before.
+-- Makes any COMMIT of the current transaction fail until unguard runs. This stops a handler from
+-- committing a transaction that it shares with other messages.
+--
+-- At commit, PostgreSQL runs the query of every open WITH HOLD cursor. This query fails to cast its
+-- text to an integer, so the text appears in the error that the handler receives. concat prevents
+-- the planner from evaluating the cast earlier.
 -- name: guard
 DECLARE watermill_inbox_guard NO SCROLL CURSOR WITH HOLD FOR
 SELECT concat('Other messages share this transaction: let the library commit it, or set Batch to 1')::int;
 
+-- Closes the cursor that guard has opened, so that the transaction can commit.
 -- name: unguard
 CLOSE watermill_inbox_guard;

@@ -1,18 +1,34 @@
--- Statements of consumers that have been given another name, for PostgreSQL. The table names are the defaults; the library
--- puts the configured ones in their place.
+-- Statements for renamed consumers, for PostgreSQL. They let a consumer recognize the messages that
+-- it processed or accepted under its former name. The library replaces the default table names with
+-- the configured ones.
 
--- Remembers since when a consumer has its name, in a row that is never purged. $1 consumer, $2 the row's message id.
+-- Inserts the rename marker, an inbox row that records when a consumer first used its current name.
+-- An existing marker is not changed. The marker has state 'a', so it is never purged.
+--
+-- Arguments: $1 consumer, $2 message ID of the rename marker.
 -- name: name_consumer
 INSERT INTO inbox_messages (state, consumer, message_id) VALUES ('a', $1, $2) ON CONFLICT DO NOTHING;
 
--- Whether the consumer has taken anything under its former name. $1 consumer, $2 message id of the row above, $3 former name.
+-- Reports whether the former name has any processed or accepted inbox row that is older than the
+-- consumer's rename marker.
+--
+-- Arguments: $1 consumer, $2 message ID of the rename marker, $3 former name.
 -- name: has_former
 SELECT EXISTS (
     SELECT FROM inbox_messages AS m WHERE m.consumer = $3 AND m.message_id <> $2 AND m.state IN ('p', 'a')
     AND m.recorded_at < (SELECT n.recorded_at FROM inbox_messages AS n WHERE n.consumer = $1 AND n.message_id = $2));
 
--- Whether it has taken a message under that name, which another service may go on to use. $4 message id, $5 tenant,
--- $6 idempotency key or NULL.
+-- Returns a row if a message was processed or accepted under the consumer's former name, matched by
+-- message ID or idempotency key. Only inbox rows older than the rename marker count, because
+-- another service may still use the former name.
+--
+-- Arguments:
+--   $1  consumer
+--   $2  message ID of the rename marker
+--   $3  former name
+--   $4  message ID
+--   $5  tenant
+--   $6  idempotency key or NULL
 -- name: find_former
 SELECT 1 FROM (
     SELECT state, recorded_at FROM inbox_messages WHERE consumer = $3::text AND message_id = $4::text

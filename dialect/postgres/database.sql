@@ -1,16 +1,21 @@
--- Questions about the database, for PostgreSQL. The table names are the defaults; the library puts the
--- configured ones in their place.
+-- Statements that inspect the database's configuration, for PostgreSQL. The library replaces the
+-- default table names with the configured ones.
 
--- The tables that are found by this search_path, each with its schema.
+-- Returns the name and schema of each of the library's tables, as resolved by the current
+-- search_path.
 -- name: tables
 SELECT c.relname::text, n.nspname::text
 FROM pg_catalog.pg_class AS c JOIN pg_catalog.pg_namespace AS n ON n.oid = c.relnamespace
 WHERE c.oid IN (to_regclass('inbox_messages'), to_regclass('inbox_stored'), to_regclass('inbox_failures'),
                 to_regclass('outbox_messages'), to_regclass('inbox_schema'));
 
--- What works, and loses messages one day: the name of the check, the cause and the remedy. A sequence that has
--- given no number since it was made or set tells the next one only by giving it. A partitioned table may have no
--- index on the number alone.
+-- Returns one row for each configuration problem that does not prevent startup but can lose or
+-- reject messages later. The columns are the check name, the cause and the remedy. The router logs
+-- these rows at startup, and `watermill-inbox check` prints them.
+--
+-- A sequence that has not been used since it was created or restarted has no last value, so the
+-- sequence check calls nextval on it. That check skips partitioned tables, which may have no index
+-- on seq alone.
 -- name: warnings
 WITH own AS (
     SELECT c.oid, c.relkind, c.relpersistence, format('%I.%I', n.nspname, c.relname) AS name
@@ -60,7 +65,9 @@ WHERE c.relkind IN ('r', 'p') AND c.relname = (SELECT t.relname FROM pg_catalog.
   AND has_schema_privilege(c.relnamespace, 'USAGE') AND has_table_privilege(c.oid, 'INSERT')
 GROUP BY c.relname HAVING count(*) > 1;
 
--- What somebody who looks should know, though it may be meant so: as warnings.
+-- Returns one row for each setting that deserves attention but may be intentional. The columns are
+-- the check name, the cause and the remedy. `watermill-inbox check` prints these rows, and the
+-- router does not log them.
 -- name: notices
 SELECT 'access', format('besides the owner and this role, %s may read messages or write them', string_agg(DISTINCT a.name, ', ' ORDER BY a.name)),
        format('the service''s own role has to; from others, as the owner run: REVOKE ALL ON %s FROM %s', string_agg(DISTINCT a.tab, ', ' ORDER BY a.tab), string_agg(DISTINCT a.name, ', ' ORDER BY a.name))
@@ -82,11 +89,17 @@ SELECT 'time-outs', format('%s is %s: a transaction that takes longer is lost, a
 FROM pg_catalog.pg_settings
 WHERE name IN ('statement_timeout', 'idle_in_transaction_session_timeout', 'transaction_timeout') AND setting::bigint BETWEEN 1 AND 30000;
 
--- The indexes that the migrations have left to be built, because a service does not wait for them, as what to run, which blocks
--- nobody. What an interrupted build has left costs every write and serves nobody, so it goes first. Besides: whether
--- somebody builds one now; whether somebody holds the table who may build another one; the table.
+-- Returns the statements that build the index on the age of processed inbox rows, for
+-- inbox_messages or each of its partitions that lacks it. Migrations may leave this index out, so
+-- that a service does not wait for the build at startup. The statements use CONCURRENTLY and do not
+-- block reads or writes.
 --
--- Ours are known by form and name. An index of the owner's own may serve as well, and stays whatever it is.
+-- Columns: whether the index is being built now, whether another session holds a lock on the table
+-- that may belong to an index build, the table, and the statement to run.
+--
+-- An invalid index left by an interrupted build slows down writes and serves no query, so its DROP
+-- statement comes first. The library recognizes its own indexes by definition and name. An
+-- equivalent index created by the user also satisfies the check, and is never dropped.
 -- name: missing_indexes
 WITH inbox AS (
     SELECT c.oid, c.relnamespace, EXISTS (
@@ -111,7 +124,7 @@ FROM (
     FROM by_age WHERE own AND NOT indisvalid
     UNION ALL
     SELECT 2, oid::regclass, format('CREATE INDEX CONCURRENTLY %sON %s (recorded_at) WHERE state = ''p''',
-           CASE WHEN oid = to_regclass('inbox_messages') AND NOT EXISTS ( -- else the server finds a name
+           CASE WHEN oid = to_regclass('inbox_messages') AND NOT EXISTS ( -- otherwise the server chooses the name
                     SELECT FROM pg_catalog.pg_class AS c WHERE c.relname = replace('inbox_messages_handled', '"', '') AND c.relnamespace = inbox.relnamespace
                     AND c.oid NOT IN (SELECT indexrelid FROM by_age WHERE own AND NOT indisvalid))
                 THEN 'IF NOT EXISTS inbox_messages_handled ' ELSE '' END, oid::regclass)
@@ -119,7 +132,8 @@ FROM (
 ) AS step JOIN inbox ON inbox.oid = step.tab
 ORDER BY step.place, step.tab::text;
 
--- What takes them back. One that belongs to a partitioned index goes with that.
+-- Returns the statements that drop the indexes built from missing_indexes. An index that is
+-- attached to a partitioned index is not listed, because it is dropped with its parent.
 -- name: drop_indexes
 SELECT CASE c.relkind WHEN 'i' THEN format('DROP INDEX CONCURRENTLY IF EXISTS %s', c.oid::regclass)
                       ELSE format('SET LOCAL lock_timeout = ''1s''; DROP INDEX IF EXISTS %s', c.oid::regclass) END

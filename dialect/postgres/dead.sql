@@ -1,9 +1,18 @@
--- Statements of failures and dead messages, for PostgreSQL. The table names are the defaults; the
--- library puts the configured ones in their place.
+-- Statements for failure records (inbox_failures) and dead inbox messages (inbox_stored), for
+-- PostgreSQL. The library replaces the default table names with the configured ones.
 
--- Counts a failed delivery and returns how many there were. $1 consumer, $2 message id, $3 topic,
--- $4 error, $5 1 to count it, 0 when it was counted as it began. No handler's transaction touches this
--- table, so that nothing waits here but another failure of the same message, for a moment.
+-- Records a failed delivery and returns the message's number of failed deliveries. A new failure
+-- record starts at 1.
+--
+-- Arguments:
+--   $1  consumer
+--   $2  message ID
+--   $3  topic
+--   $4  error text
+--   $5  increment: 1, or 0 if the delivery is already counted or must not count
+--
+-- Handler transactions never write inbox_failures, so this statement waits only briefly, for
+-- another update of the same failure record.
 -- name: fail
 INSERT INTO inbox_failures AS f (consumer, message_id, topic, attempts, last_error)
 VALUES ($1, $2, $3, greatest(1, $5::int), $4)
@@ -11,21 +20,36 @@ ON CONFLICT (consumer, message_id) DO UPDATE
 SET topic = excluded.topic, attempts = f.attempts + $5::int, last_error = excluded.last_error, last_failed_at = now()
 RETURNING attempts;
 
--- Takes back the count of a delivery that was interrupted: one that counted for more is forgotten by
--- forget. $1 consumer, $2 message id.
+-- Decrements a message's failure count, to undo the count of a delivery that was interrupted. It
+-- changes nothing if the count is 1; uncount_last covers that case.
+--
+-- Arguments: $1 consumer, $2 message ID.
 -- name: uncount
 UPDATE inbox_failures SET attempts = attempts - 1 WHERE consumer = $1 AND message_id = $2 AND attempts > 1;
 
--- Forgets the only failure of a message. $1 consumer, $2 message id.
+-- Deletes a message's failure record if its count is 1.
+--
+-- Arguments: $1 consumer, $2 message ID.
 -- name: uncount_last
 DELETE FROM inbox_failures WHERE consumer = $1 AND message_id = $2 AND attempts = 1;
 
--- Forgets the failures of a message. $1 consumer, $2 message id.
+-- Deletes a message's failure record.
+--
+-- Arguments: $1 consumer, $2 message ID.
 -- name: forget
 DELETE FROM inbox_failures WHERE consumer = $1 AND message_id = $2;
 
--- Failures of messages that are not handled, the latest first. $1 consumer or '', $2 topic or '',
--- $3 part of the error or '', $4 age in microseconds, $5 rows at most.
+-- Returns the failure records of messages that are not processed, most recent failure first.
+--
+-- Columns: consumer, message ID, topic, number of failed deliveries, last error, time of the first
+-- failure and time of the last failure. Times are microseconds since the Unix epoch.
+--
+-- Arguments:
+--   $1  consumer, or '' for any
+--   $2  topic, or '' for any
+--   $3  substring of the last error, or '' for any
+--   $4  minimum time since the last failure, in microseconds
+--   $5  maximum number of rows to return
 -- name: failures
 SELECT f.consumer, f.message_id, f.topic, f.attempts, f.last_error,
        (extract(epoch FROM f.first_failed_at) * 1000000)::bigint, (extract(epoch FROM f.last_failed_at) * 1000000)::bigint
@@ -36,8 +60,11 @@ WHERE ($1::text = '' OR f.consumer = $1::text) AND ($2::text = '' OR f.topic = $
   AND NOT EXISTS (SELECT FROM inbox_messages AS m WHERE m.consumer = f.consumer AND m.message_id = f.message_id AND m.state = 'p' OFFSET 0)
 ORDER BY f.last_failed_at DESC, f.attempts DESC LIMIT $5::int;
 
--- Deletes what is left of messages that were handled after they had failed, now that nothing else says
--- that they were: a replay would handle them again. $1 JSON array of {consumer, id}.
+-- Deletes the failure records and dead copies of messages whose inbox rows were just purged. These
+-- messages were processed after they had failed. Without the inbox row, a dead copy would be listed
+-- as dead again, and a replay would handle the message twice.
+--
+-- Arguments: $1 JSON array of {consumer, id}.
 -- name: purge_rest
 WITH gone AS MATERIALIZED (
     SELECT * FROM json_to_recordset($1::text::json) AS g(consumer text, id text)
@@ -46,7 +73,10 @@ WITH gone AS MATERIALIZED (
 )
 DELETE FROM inbox_stored AS o USING gone AS g WHERE o.consumer = g.consumer AND o.message_id = g.id AND o.state = 'dead';
 
--- Deletes one chunk of failures. $1 age in microseconds, $2 rows at most.
+-- Deletes failure records whose last failure is older than the retention, oldest first. Rows that
+-- another transaction has locked are skipped.
+--
+-- Arguments: $1 retention in microseconds, $2 maximum number of rows to delete.
 -- name: purge_failures
 WITH old AS MATERIALIZED (
     SELECT tableoid AS part, ctid AS place FROM inbox_failures
@@ -58,14 +88,28 @@ DELETE FROM inbox_failures AS m
 USING unnest(ARRAY(SELECT part FROM old), ARRAY(SELECT place FROM old)) AS o(part, place)
 WHERE m.ctid = o.place AND m.tableoid = o.part;
 
--- Takes back the row that begin has staged in this transaction. $1 consumer, $2 message id.
+-- Deletes a message's inbox row. It is mainly used to undo begin within the same transaction.
+--
+-- Arguments: $1 consumer, $2 message ID.
 -- name: unstage
 DELETE FROM inbox_messages WHERE consumer = $1 AND message_id = $2;
 
--- Keeps a message that cannot be handled. It comes after begin and unstage, which have made sure that
--- nobody handles it, so what there is of it is an earlier copy, dead or forgotten: it is kept as it
--- came last. $1 consumer, $2 message id, $3 topic, $4 payload, $5 metadata, $6 error, $7 attempts,
--- $8 tenant, $9 idempotency key or NULL.
+-- Stores a message as dead. If the consumer already has a stored message with this ID, that row is
+-- overwritten.
+--
+-- Arguments:
+--   $1  consumer
+--   $2  message ID
+--   $3  topic
+--   $4  payload
+--   $5  metadata
+--   $6  error text
+--   $7  number of failed deliveries
+--   $8  tenant
+--   $9  idempotency key or NULL
+--
+-- The caller first runs begin and unstage, which ensure that no other delivery is handling the
+-- message. An existing row is therefore an earlier copy that is dead or whose inbox row was purged.
 -- name: bury
 INSERT INTO inbox_stored (consumer, message_id, state, topic, payload, metadata, last_error, rejections, tenant_id,
                           idempotency_key, finished_at)
@@ -75,8 +119,11 @@ SET state = 'dead', topic = excluded.topic, payload = excluded.payload, metadata
     rejections = excluded.rejections, tenant_id = excluded.tenant_id, idempotency_key = excluded.idempotency_key,
     ordering_key = NULL, content_type = NULL, source = NULL, occurred_at = NULL, finished_at = excluded.finished_at;
 
--- Consumers that have stored messages, in order. It steps from one to the next by the index, however many
--- messages each has.
+-- Returns the distinct values of the consumer column of inbox_stored in ascending order, including
+-- the names of retry queues.
+--
+-- The query skips from one consumer to the next in the index, so its cost does not depend on the
+-- number of messages.
 -- name: consumers
 WITH RECURSIVE known(consumer) AS (
     SELECT min(consumer) FROM inbox_stored
@@ -86,9 +133,21 @@ WITH RECURSIVE known(consumer) AS (
 )
 SELECT consumer FROM known WHERE consumer IS NOT NULL;
 
--- Dead messages in order of their numbers. One that was handled later is dead no more. $1 consumer or
--- '', $2 topic or '', $3 part of the error or '', $4 age in microseconds, $5 number after which,
--- $6 rows at most, $7 whether with payload.
+-- Returns one page of dead messages in sequence order. A message that has an inbox row again, for
+-- example because a redelivery processed it, is omitted.
+--
+-- Columns: sequence number, consumer, topic, message ID, tenant, idempotency key, ordering key,
+-- payload, metadata, content type, source, occurrence time, number of failed deliveries, last error
+-- and the time when the message became dead. Times are microseconds since the Unix epoch.
+--
+-- Arguments:
+--   $1  consumer, or '' for any
+--   $2  topic, or '' for any
+--   $3  substring of the last error, or '' for any
+--   $4  minimum time since the message became dead, in microseconds
+--   $5  sequence number after which the page starts
+--   $6  maximum number of rows to return
+--   $7  whether to return payloads
 -- name: list_dead
 SELECT o.seq, o.consumer, o.topic, o.message_id, o.tenant_id, o.idempotency_key, o.ordering_key,
        CASE WHEN $7::boolean THEN o.payload END, o.metadata, o.content_type, o.source,
@@ -102,9 +161,13 @@ WHERE o.state = 'dead' AND o.seq > $5::bigint
   AND NOT EXISTS (SELECT FROM inbox_messages AS m WHERE m.consumer = o.consumer AND m.message_id = o.message_id)
 ORDER BY o.seq LIMIT $6::int;
 
--- Takes the identities of dead messages, so that no delivery runs them while they wait again. One
--- whose message or idempotency key has been taken meanwhile stays dead. $1 JSON array of numbers, $2 lock
--- wait bound. The rows are locked for replay, which follows.
+-- Inserts inbox rows in state 'a' (accepted) for dead messages, as the first step of a replay.
+-- Other deliveries of these messages then count as duplicates. A message whose ID or idempotency
+-- key already has an inbox row gets no new row and stays dead.
+--
+-- Arguments: $1 JSON array of sequence numbers, $2 lock wait timeout, such as '5000ms'.
+--
+-- The dead rows stay locked for the replay statement, which follows in the same transaction.
 -- name: replay_ledger
 WITH bound AS MATERIALIZED (
     SELECT set_config('lock_timeout', CASE current_setting('statement_timeout') WHEN '0' THEN $2::text
@@ -120,17 +183,26 @@ SELECT 'a', consumer, message_id, tenant_id, idempotency_key FROM dead
 ORDER BY consumer, message_id
 ON CONFLICT DO NOTHING;
 
--- Forgets the failures of dead messages that have come again since: a replay begins anew. One that
--- replay_ledger could not take keeps them. $1 JSON array of numbers.
+-- Deletes the failure records of dead messages that are being replayed, so that they start with a
+-- full retry budget. A message that has no inbox row in state 'a' after replay_ledger keeps its
+-- record.
+--
+-- Arguments: $1 JSON array of sequence numbers.
 -- name: replay_failures
 DELETE FROM inbox_failures AS f USING inbox_stored AS o, inbox_messages AS m
 WHERE o.seq = ANY (ARRAY(SELECT r::text::bigint FROM json_array_elements($1::text::json) AS r)) AND o.state = 'dead'
   AND m.consumer = o.consumer AND m.message_id = o.message_id AND m.state = 'a'
   AND f.consumer = o.consumer AND f.message_id = o.message_id;
 
--- Makes dead messages wait again that have their identity, and returns their consumers. Attempts, lease
--- and due time begin anew, and each goes last in its ordering key. $1 JSON array of numbers. They are found
--- again by their place, as in requeue of outbox.sql; replay_ledger holds them there.
+-- Makes dead messages pending again and returns the consumer of each. It changes only messages that
+-- have an inbox row in state 'a', which replay_ledger inserts. Each message is due immediately,
+-- with its attempt counts reset. It gets a new sequence number, which puts it last in its ordering
+-- key.
+--
+-- Arguments: $1 JSON array of sequence numbers.
+--
+-- The UPDATE finds rows by physical location, as requeue in outbox.sql does. The locks that
+-- replay_ledger holds keep these locations valid.
 -- name: replay
 WITH numbered AS MATERIALIZED (
     SELECT d.part, d.place, nextval((SELECT pg_get_serial_sequence('inbox_stored', 'seq'))::regclass) AS number
@@ -145,7 +217,9 @@ FROM numbered AS n
 WHERE o.ctid = n.place AND o.tableoid = n.part
 RETURNING o.consumer;
 
--- Deletes dead messages and returns their consumers. $1 JSON array of numbers.
+-- Deletes dead messages and returns the consumer of each.
+--
+-- Arguments: $1 JSON array of sequence numbers.
 -- name: discard_dead
 DELETE FROM inbox_stored AS o
 WHERE o.seq = ANY (ARRAY(SELECT r::text::bigint FROM json_array_elements($1::text::json) AS r)) AND o.state = 'dead'

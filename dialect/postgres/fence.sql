@@ -1,11 +1,17 @@
--- Statements that end the wait of an accepted message, for PostgreSQL. The table names are the
--- defaults; the library puts the configured ones in their place.
+-- Statements that mark a claimed accepted message as processed or dead, for PostgreSQL. The lease
+-- token (the receipt column) acts as a fencing token: a process that has lost its lease cannot
+-- change the message. The library replaces the default table names with the configured ones.
 
--- Marks messages as handled, in both tables, and returns the numbers of those that were: the ones
--- whose receipt was the current one. With each come the schemas of the search_path, as from begin. $1 JSON array of {seq, receipt}. It is the first statement of a
--- handler's transaction, where the lock on the row keeps claims, which skip locked rows, away until
--- the end, and makes the commit of a holder whose lease has been taken over impossible. The numbers
--- are looked for as an array first, as in outbox.sql.
+-- Marks accepted messages as processed, if their lease tokens are still current. It updates both
+-- inbox_stored and inbox_messages. Returns one text value per marked message: its sequence number,
+-- a space, and the schemas in search_path (see begin in inbox.sql).
+--
+-- Arguments: $1 JSON array of {seq, receipt}, where receipt is the lease token.
+--
+-- This is the first statement of the handler's transaction, so a process whose lease has been taken
+-- over cannot commit the handler's writes. The rows stay locked until the transaction ends, and
+-- claims skip locked rows. The condition seq = ANY (ARRAY(…)) makes the planner use the primary
+-- key; see complete_claims in outbox.sql.
 -- name: fence
 WITH g AS MATERIALIZED (
     SELECT * FROM json_to_recordset($1::text::json) AS l(seq bigint, receipt text)
@@ -23,8 +29,11 @@ WITH g AS MATERIALIZED (
 )
 SELECT concat_ws(' ', seq, current_schemas(false)::text) FROM handled;
 
--- Makes a message dead that is held under a receipt, so that it may come again, and returns its
--- number. $1 number, $2 receipt, $3 error, $4 attempts.
+-- Marks an accepted message as dead and returns its sequence number. It returns no row if the lease
+-- token is no longer current. It also deletes the message's inbox row, so that the message can be
+-- accepted or replayed again.
+--
+-- Arguments: $1 sequence number, $2 lease token, $3 error text, $4 number of failed deliveries.
 -- name: fence_bury
 WITH buried AS (
     UPDATE inbox_stored

@@ -1,6 +1,10 @@
--- Statements that shorten a wait, for PostgreSQL. The table names are the defaults; the library puts the configured ones in their place.
+-- The statement that makes outbox messages due early, for PostgreSQL. The library replaces the
+-- default table names with the configured ones.
 
--- Makes messages of the outbox due that wait for a later time, and returns their numbers. $1 JSON array of numbers.
+-- Makes scheduled or retrying outbox messages due immediately, and returns their sequence numbers.
+-- Messages that are running, finished or already due are not changed.
+--
+-- Arguments: $1 JSON array of sequence numbers.
 -- name: hasten
 UPDATE outbox_messages SET due_at = now()
 WHERE seq = ANY (ARRAY(SELECT r::text::bigint FROM json_array_elements($1::text::json) AS r)) AND state = 'pending' AND due_at > now()

@@ -1,18 +1,31 @@
--- Statements of the inbox, for PostgreSQL. The table names are the defaults; the library puts the
--- configured ones in their place. Parameters are listed above each statement.
+-- Inbox statements for PostgreSQL: deduplication, retention and startup checks. The library
+-- replaces the default table names with the configured ones.
 --
--- Statements of other files write inbox_messages as well: ../tables.go lists them all.
+-- An inbox row is the deduplication record of a message in inbox_messages. Its state is 'p'
+-- (processed), 'a' (accepted and not yet processed) or 'l' (being handled under a lease). Other
+-- files also write this table; ../tables.go lists all statements that use it.
 
--- Stages one row and says what was there, and which schemas are in the search_path: the handler may
--- change that, and the tables must still be found. $1 lock wait bound (such as 5000ms), $2 consumer,
--- $3 message id, $4 tenant, $5 idempotency key or NULL.
+-- Inserts the inbox row of a message, unless the consumer already has a row with the same message
+-- ID or idempotency key. The first result column is 'fresh' if the row was inserted. Otherwise it
+-- is the state of the row with the same message ID, or NULL if the statement's snapshot has no such
+-- row. The second column lists the schemas in search_path, so that the library still finds its
+-- tables if the handler changes that setting.
 --
--- A second delivery of the same message waits here, on the unique index, until the first one has
--- ended. The bound of that wait is the server's own lock_timeout, because ending the wait by the
--- client's context would kill the connection and with it the caller's transaction; it is set for
--- this statement only and put back at its end, so the handler's own setting is untouched. A
--- statement_timeout that is shorter would end the wait as a failure; so it ends the wait before.
--- Without a conflict target both unique indexes count and no collision aborts the transaction.
+-- Arguments:
+--   $1  lock wait timeout, such as '5000ms'
+--   $2  consumer
+--   $3  message ID
+--   $4  tenant
+--   $5  idempotency key or NULL
+--
+-- A concurrent delivery of the same message waits on the unique index until the first delivery's
+-- transaction ends. The server's lock_timeout limits the wait, because canceling the client's
+-- context would close the connection and abort the caller's transaction. The statement restores
+-- lock_timeout when it ends, so the handler's setting is unaffected. The wait is also capped at 75%
+-- of statement_timeout, because reaching statement_timeout would count as a failed delivery.
+--
+-- ON CONFLICT has no target, so it covers both unique indexes and a conflict never aborts the
+-- transaction.
 -- name: begin
 WITH bound AS MATERIALIZED (
     SELECT current_setting('lock_timeout') AS before,
@@ -30,9 +43,14 @@ SELECT CASE WHEN EXISTS (SELECT FROM staged) THEN 'fresh'
        concat(left(set_config('lock_timeout', before, true), 0), current_schemas(false)::text)
 FROM bound;
 
--- The state of the row that begin collided with, when begin's own snapshot did not show it: it was
--- committed while begin waited, or it shares only the idempotency key. One that is being handled comes
--- last, as it may still fail. Parameters as above, from $2 on.
+-- Returns the state of the inbox row that has the given message ID or idempotency key, or no row if
+-- there is none. If two rows match, a row that is not leased is preferred, because the handler of a
+-- leased row may still fail.
+--
+-- Arguments: $1 consumer, $2 message ID, $3 tenant, $4 idempotency key or NULL.
+--
+-- The library runs this lookup when begin reports a conflict without a state. In that case the
+-- conflicting row was committed while begin waited, or it shares only the idempotency key.
 -- name: find
 SELECT state::text FROM (
     SELECT state FROM inbox_messages WHERE consumer = $1 AND message_id = $2
@@ -42,8 +60,10 @@ SELECT state::text FROM (
 ORDER BY state = 'l'
 LIMIT 1;
 
--- The same with the id of the message that was there. $1 consumer, $2 message id,
--- $3 tenant, $4 idempotency key or NULL.
+-- Returns the state and message ID of the inbox row that has the given message ID or idempotency
+-- key. It selects the same row as find. The returned ID identifies the original of a duplicate.
+--
+-- Arguments: $1 consumer, $2 message ID, $3 tenant, $4 idempotency key or NULL.
 -- name: find_first
 SELECT state::text, message_id FROM (
     SELECT state, message_id FROM inbox_messages WHERE consumer = $1 AND message_id = $2
@@ -53,14 +73,18 @@ SELECT state::text, message_id FROM (
 ORDER BY state = 'l'
 LIMIT 1;
 
--- Whether the row of one message is there. $1 consumer, $2 message id.
+-- Returns the state of a message's inbox row, or no row if there is none.
+--
+-- Arguments: $1 consumer, $2 message ID.
 -- name: exists
 SELECT state::text FROM inbox_messages WHERE consumer = $1 AND message_id = $2;
 
--- Comes before purge, in its transaction. Where most rows are old the planner would read the table from its beginning,
--- and pass over all that earlier chunks have deleted. It does so only where the index is there, in every partition: see
--- missing_indexes.
--- JIT is always off, because compiling the purge takes longer than running it.
+-- Sets planner options for purge, which follows in the same transaction.
+--
+-- When most rows are old, the planner would scan the table from the start and pass over the space
+-- that earlier purges have emptied. Sequential and bitmap scans are therefore disabled, but only if
+-- every partition has the index on recorded_at (see missing_indexes in database.sql). JIT is always
+-- disabled, because compiling the purge takes longer than running it.
 -- name: before_purge
 SELECT set_config('jit', 'off', true), NULL
 UNION ALL
@@ -74,16 +98,24 @@ WHERE NOT EXISTS (
         WHERE i.indrelid = t.oid AND i.indisvalid AND m.amname = 'btree' AND a.attname = 'recorded_at'
           AND coalesce(replace(pg_get_expr(i.indpred, i.indrelid), '"', ''), '') IN ('', '(state = ''p''::char)')));
 
--- Deletes one chunk of rows that were processed long ago, and returns what they were. $1 age in
--- microseconds, $2 rows at most. Rows that another purge holds are passed over.
+-- Deletes processed inbox rows that are older than the retention, and returns the consumer and
+-- message ID of each. Rows that another transaction has locked are skipped.
 --
--- What is deleted is found again by its place, here and in the statements of the other files. A place
--- is unique within a partition only, and people do partition these tables: so it has two parts. They
--- go through arrays because the planner then expects few, and looks them up one by one.
+-- Arguments: $1 retention in microseconds, $2 maximum number of rows to delete.
 --
--- A row is kept while a dead or retrying message of its consumer has the same idempotency key, because that message would
--- otherwise take effect as well. The tenant is ignored: it may be unknown until the message passes the middlewares.
--- The keys are collected in a jsonb object, whose lookups are fast with any plan.
+-- A row is kept while a dead or retrying message of its consumer has the same idempotency key.
+-- Without the row, that message would no longer be recognized as a duplicate. The comparison
+-- ignores the tenant, which may be unknown until the message has passed the middlewares. A row is
+-- also kept while its message is stored under the consumer's former name (see not_stored_formerly
+-- in parts.sql).
+--
+-- The idempotency keys to keep are collected in a jsonb object, whose lookups are fast with any
+-- plan.
+--
+-- The DELETE finds rows by physical location, as do the purges in the other files. The location is
+-- the pair (tableoid, ctid), because users may partition the table and a ctid is unique only within
+-- a partition. The locations are passed as arrays, so that the planner expects few rows and fetches
+-- them individually.
 -- name: purge
 WITH RECURSIVE queues(name) AS (
     SELECT min(consumer) FROM inbox_stored
@@ -110,8 +142,13 @@ USING unnest(ARRAY(SELECT part FROM old), ARRAY(SELECT place FROM old)) AS o(par
 WHERE m.ctid = o.place AND m.tableoid = o.part
 RETURNING m.consumer, m.message_id;
 
--- Deletes one chunk of finished messages that the inbox has kept. $1 state, $2 age in microseconds,
--- $3 rows at most.
+-- Deletes processed or dead stored messages that finished longer ago than the retention, oldest
+-- first. Rows that another transaction has locked are skipped.
+--
+-- Arguments:
+--   $1  state ('processed' or 'dead')
+--   $2  retention in microseconds
+--   $3  maximum number of rows to delete
 -- name: purge_stored
 WITH old AS MATERIALIZED (
     SELECT tableoid AS part, ctid AS place FROM inbox_stored
@@ -123,14 +160,15 @@ DELETE FROM inbox_stored AS m
 USING unnest(ARRAY(SELECT part FROM old), ARRAY(SELECT place FROM old)) AS o(part, place)
 WHERE m.ctid = o.place AND m.tableoid = o.part;
 
+-- Returns the schema version.
 -- name: version
 SELECT max(version) FROM inbox_schema;
 
--- The isolation level of this transaction.
+-- Returns the isolation level of the current transaction.
 -- name: isolation
 SELECT current_setting('transaction_isolation');
 
--- Whether the tables are there, with their columns. It reads no row.
+-- Fails if an inbox table or column is missing. It reads no rows.
 -- name: probe
 SELECT m.recorded_at, m.state, m.consumer, m.message_id, m.tenant_id, m.idempotency_key, m.receipt, m.lease_until,
        s.seq, s.consumer, s.topic, s.message_id, s.tenant_id, s.idempotency_key, s.ordering_key, s.payload, s.metadata,
@@ -139,8 +177,11 @@ SELECT m.recorded_at, m.state, m.consumer, m.message_id, m.tenant_id, m.idempote
        f.consumer, f.message_id, f.topic, f.attempts, f.last_error, f.first_failed_at, f.last_failed_at
 FROM inbox_messages AS m, inbox_stored AS s, inbox_failures AS f WHERE false;
 
--- Changes to the table with which messages are lost or handled twice: what is wrong, and the remedy. People make
--- them to delete old rows by the partition. 7 is a trigger for each row, before, insert: see pg_trigger.h.
+-- Returns one row for each schema change to inbox_messages that would cause messages to be lost or
+-- handled twice. The only column describes the problem and its remedy. Users typically make these
+-- changes when they partition the table in order to drop old rows.
+--
+-- tgtype & 7 = 7 matches a BEFORE INSERT … FOR EACH ROW trigger; see pg_trigger.h.
 -- name: faults
 SELECT format('%s has no unique index on consumer and message_id alone, so that a redelivered message is handled again; partition it by consumer, not by time', c.oid::regclass)
 FROM pg_catalog.pg_class AS c

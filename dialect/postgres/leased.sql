@@ -1,12 +1,22 @@
--- Statements of the leased mode, for PostgreSQL: the row of a message that is handled outside of a
--- transaction. The table names are the defaults; the library puts the configured ones in their place.
--- Times are the database's own.
+-- Statements for leased mode, for PostgreSQL. In leased mode the handler runs outside a
+-- transaction, and the message's inbox row holds a lease. The receipt column stores the lease
+-- token. Leases expire by the database's clock. The library replaces the default table names with
+-- the configured ones.
 
--- Frees a message whose holder has let its lease run out, and says for how long, in microseconds, one
--- that has not still holds it. $1 lock wait bound, $2 consumer, $3 message id, $4 tenant,
--- $5 idempotency key or NULL. The row may be another message's, with the same idempotency key: then it
--- goes as well, or nobody could handle this one for as long as the other does not come again. The
--- bound is set and put back as in begin of inbox.sql.
+-- Deletes inbox rows whose lease has expired and that have the given message ID or idempotency key,
+-- so that the message can be handled again. Returns the number of deleted rows, the microseconds
+-- that remain of an unexpired lease (0 if there is none), and the restored lock_timeout.
+--
+-- Arguments:
+--   $1  lock wait timeout, such as '5000ms'
+--   $2  consumer
+--   $3  message ID
+--   $4  tenant
+--   $5  idempotency key or NULL
+--
+-- The expired row may belong to another message with the same idempotency key. It is deleted too,
+-- because it would otherwise block this message until the other message is redelivered. The lock
+-- wait is limited in the same way as in the begin statement of inbox.sql.
 -- name: expire
 WITH bound AS MATERIALIZED (
     SELECT current_setting('lock_timeout') AS before,
@@ -26,26 +36,35 @@ SELECT (SELECT count(*) FROM expired),
           AND i.state = 'l'),
        set_config('lock_timeout', (SELECT before FROM bound), true);
 
--- Makes a row that this transaction has staged a leased one. $1 consumer, $2 message id, $3 receipt,
--- $4 lease in microseconds. The statements below change the row under its receipt only.
+-- Puts a lease on the inbox row that begin has inserted in this transaction.
+--
+-- Arguments: $1 consumer, $2 message ID, $3 lease token, $4 lease duration in microseconds.
 -- name: lease
 UPDATE inbox_messages
 SET state = 'l', receipt = $3, lease_until = clock_timestamp() + $4 * interval '1 microsecond'
 WHERE consumer = $1 AND message_id = $2;
 
--- Extends the lease. Parameters as above.
+-- Sets a lease to expire the given duration from now. It changes no row if the lease token is no
+-- longer current.
+--
+-- Arguments: $1 consumer, $2 message ID, $3 lease token, $4 lease duration in microseconds.
 -- name: renew_lease
 UPDATE inbox_messages
 SET lease_until = clock_timestamp() + $4 * interval '1 microsecond'
 WHERE consumer = $1 AND message_id = $2 AND receipt = $3 AND state = 'l';
 
--- The message is handled. $1 consumer, $2 message id, $3 receipt.
+-- Marks a leased inbox row as processed. It changes no row if the lease token is no longer current.
+--
+-- Arguments: $1 consumer, $2 message ID, $3 lease token.
 -- name: complete_lease
 UPDATE inbox_messages
 SET state = 'p', receipt = NULL, lease_until = NULL, recorded_at = now()
 WHERE consumer = $1 AND message_id = $2 AND receipt = $3 AND state = 'l';
 
--- The message was not handled, and may come again at once. Parameters as above.
+-- Deletes a leased inbox row, so that the next delivery of the message is handled immediately. It
+-- deletes nothing if the lease token is no longer current.
+--
+-- Arguments: $1 consumer, $2 message ID, $3 lease token.
 -- name: release_lease
 DELETE FROM inbox_messages
 WHERE consumer = $1 AND message_id = $2 AND receipt = $3 AND state = 'l';

@@ -1,29 +1,58 @@
--- Statements that change the state of a stored message in place, for PostgreSQL. See inboxstore/lifecycle.go.
--- Durations are in microseconds.
+-- Statements that read stored messages and change their state in place, for PostgreSQL.
+-- inboxstore/lifecycle.go describes the state transitions. A queue name is a value of the consumer
+-- column: either a consumer or its retry queue. The library replaces the default table names with
+-- the configured ones.
 
--- The number and state of a message's row. $1 queue, $2 message id.
+-- Returns the sequence number and state of a stored message, or no row if there is none.
+--
+-- Arguments: $1 queue name, $2 message ID.
 -- name: find_record
 SELECT seq, state FROM inbox_stored WHERE consumer = $1::text AND message_id = $2::text;
 
--- Returns a row if a claimed retry is still stored. It runs after begin. $1 consumer, $2 message id, $3 number.
--- Above Read Committed, a snapshot that predates a purge shows the purged inbox row beside the staged row.
--- A snapshot that also predates the inbox row does not, but such a transaction has been open for the whole retention.
--- At Serializable, the count conflicts with other deliveries, so it is skipped if this row version was not updated or deleted.
--- A claim or renewal locks the row before updating it, so the new version has xmax = xmin.
+-- Returns a row if a claimed retry is still stored. It runs after begin, to detect a retry whose
+-- row was deleted after the claim, for example by a purge.
+--
+-- Arguments: $1 consumer, $2 message ID, $3 sequence number.
+--
+-- Above Read Committed, a snapshot taken before a purge still shows the deleted retry. That
+-- snapshot also shows the purged inbox row beside the row that begin inserted, so a count of two
+-- reveals the purge. The count misses the purge if the snapshot is even older than the purged inbox
+-- row, but such a transaction has been open for the whole retention.
+--
+-- At Serializable, the count would conflict with other deliveries. It is therefore skipped if the
+-- retry's row version has not been updated or deleted, which means that xmax is 0 or equals xmin. A
+-- claim or renewal locks the row before updating it, which leaves xmax = xmin on the new version.
 -- name: retry_exists
 SELECT 1 FROM inbox_stored
 WHERE seq = $3::bigint AND message_id = $2::text
   AND CASE WHEN xmax = '0'::xid OR xmax = xmin THEN true
            ELSE (SELECT count(*) FROM inbox_messages WHERE consumer = $1::text AND message_id = $2::text) = 1 END;
 
--- Locks and returns a row. $1 number, $2 receipt of the caller's lease, or '' to require that the row has no valid lease.
+-- Locks and returns a stored message. It returns no row if the message's lease does not match $2.
+--
+-- Columns: queue name, message ID, state, tenant, idempotency key ('' if none), metadata, last
+-- error and number of failed deliveries.
+--
+-- Arguments:
+--   $1  sequence number
+--   $2  the caller's lease token, or '' to require that the row has no unexpired lease
 -- name: lock_record
 SELECT consumer, message_id, state, tenant_id, coalesce(idempotency_key, ''), metadata, last_error, rejections FROM inbox_stored
 WHERE seq = $1::bigint AND (receipt = $2::text OR $2::text = '' AND (state <> 'leased' OR lease_until < now()))
 FOR UPDATE;
 
--- Updates a locked row and ends its lease. $1 number, $2 queue, $3 'accepted' or 'dead', $4 tenant, $5 idempotency key or NULL,
--- $6 metadata, $7 error, $8 failed deliveries, $9 delay.
+-- Updates a stored message that lock_record has returned, and ends its lease.
+--
+-- Arguments:
+--   $1  sequence number
+--   $2  queue name
+--   $3  new state: 'accepted' (unclaimed) or 'dead'
+--   $4  tenant
+--   $5  idempotency key or NULL
+--   $6  metadata
+--   $7  error text
+--   $8  number of failed deliveries
+--   $9  delay until the message is due, in microseconds
 -- name: update_record
 UPDATE inbox_stored
 SET consumer = $2::text, state = $3::text, tenant_id = $4::text, idempotency_key = $5::text, metadata = $6::text,
@@ -31,19 +60,29 @@ SET consumer = $2::text, state = $3::text, tenant_id = $4::text, idempotency_key
     finished_at = CASE WHEN $3::text = 'dead' THEN now() END, receipt = NULL, lease_owner = NULL, lease_until = NULL
 WHERE seq = $1::bigint;
 
--- Moves a locked dead row to the end of a queue. $1 queue, $2 message id, $3 number.
--- It changes nothing if the queue already has the message.
+-- Moves a dead message that lock_record has returned to the end of a queue. The message is due
+-- immediately, with its attempt counts reset. Nothing changes if the queue already has the message
+-- ID.
+--
+-- Arguments: $1 queue name, $2 message ID, $3 sequence number.
 -- name: requeue_record
 UPDATE inbox_stored
 SET seq = nextval(pg_get_serial_sequence('inbox_stored', 'seq')::regclass), consumer = $1::text, state = 'accepted',
     due_at = now(), attempt = 0, rejections = 0, finished_at = NULL
 WHERE seq = $3::bigint AND NOT EXISTS (SELECT FROM inbox_stored AS r WHERE r.consumer = $1::text AND r.message_id = $2::text);
 
--- The time since the first failure of a message. $1 consumer, $2 message id.
+-- Returns the microseconds since a message's first failure, or no row if it has no failure record.
+--
+-- Arguments: $1 consumer, $2 message ID.
 -- name: failing_for
 SELECT (extract(epoch FROM now() - first_failed_at) * 1000000)::bigint FROM inbox_failures WHERE consumer = $1::text AND message_id = $2::text;
 
--- The number of accepted messages that wait for a retry. $1 consumer, $2 rows to examine, with and without an ordering key.
+-- Returns the number of retrying messages among a consumer's accepted messages.
+--
+-- Arguments:
+--   $1  consumer
+--   $2  maximum number of rows to examine, applied separately to rows with and without an ordering
+--       key
 -- name: count_retrying
 SELECT count(*) FROM (
     (SELECT state, rejections FROM inbox_stored
@@ -53,8 +92,12 @@ SELECT count(*) FROM (
      WHERE consumer = $1::text AND state IN ('accepted', 'leased') AND ordering_key IS NOT NULL ORDER BY ordering_key, seq LIMIT $2::int)
 ) AS o WHERE state = 'accepted' AND rejections > 0;
 
--- A consumer's messages from brokers, by topic: the topic, and the numbers of unfinished and dead messages.
--- $1 consumer, $2 rows to count, of each kind.
+-- Counts a consumer's stored messages that came from a broker, by topic. Returns the topic, the
+-- number of messages in the retry queue and the number of dead messages.
+--
+-- Arguments:
+--   $1  consumer
+--   $2  maximum number of rows to count, applied separately to the retry queue and to dead messages
 -- name: count_by_topic
 SELECT topic, count(*) - sum(dead), sum(dead) FROM (
     (SELECT o.topic, 0 AS dead FROM inbox_stored AS o WHERE o.consumer = {retry_queue $1::text} AND NOT {any_topic o} LIMIT $2::int)
@@ -64,8 +107,19 @@ SELECT topic, count(*) - sum(dead), sum(dead) FROM (
        AND NOT EXISTS (SELECT FROM inbox_messages AS m WHERE m.consumer = o.consumer AND m.message_id = o.message_id OFFSET 0) LIMIT $2::int)
 ) AS found GROUP BY topic ORDER BY topic;
 
--- Replaces a waiting message with a later delivery of the same id, unless it was edited. $1 queue, $2 message id, $3 topic, $4 payload,
--- $5 metadata, $6 tenant, $7 idempotency key or NULL, $8 whether that key is confirmed. An unconfirmed key requires a new payload.
+-- Replaces the content of a stored message with that of a later delivery with the same ID. A
+-- message that an operator has edited is not replaced. If $8 is false, the message is replaced only
+-- if the payload differs.
+--
+-- Arguments:
+--   $1  queue name
+--   $2  message ID
+--   $3  topic
+--   $4  payload
+--   $5  metadata
+--   $6  tenant
+--   $7  idempotency key or NULL
+--   $8  whether the idempotency key is confirmed (see rowformat.Origin.KeyConfirmed)
 -- name: replace_message
 UPDATE inbox_stored AS o
 SET topic = $3::text, payload = $4::bytea, metadata = $5::text, tenant_id = $6::text, idempotency_key = $7::text

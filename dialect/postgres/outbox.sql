@@ -1,27 +1,44 @@
--- Statements of the outbox, for PostgreSQL. The table names are the defaults; the library puts the
--- configured ones in their place. Parameters are listed above each statement. Rows and lists travel
--- as one JSON text, so that a statement's text never changes and no driver needs to know arrays.
--- Times travel as microseconds since 1970. Other programs write rows as well, and one value that cannot
--- be converted would fail a statement for all of them: so what lies outside of the years 1 to 9999 is cut
--- off, and an infinite time of occurrence is none.
+-- Outbox statements for PostgreSQL. The library replaces the default table names with the
+-- configured ones.
+--
+-- The stored states are 'pending' (unclaimed: pending, scheduled or retrying), 'leased' (running),
+-- 'forwarded' (published) and 'dead'. The seq column is the sequence number, and the receipt column
+-- is the lease token. Times are passed as microseconds since the Unix epoch. A list is passed as
+-- one JSON argument, so the statement text never changes and the driver needs no array support.
+--
+-- Other programs may also write rows, and one time that cannot be converted would fail a statement
+-- for all rows. Statements therefore clamp due times to the years 1 to 9999, cap occurrence times
+-- at the year 9999, and return an infinite occurrence time as NULL.
 
--- Takes numbers for rows that need more than one statement. $1 how many.
+-- Reserves and returns sequence numbers. An append that needs several statements reserves its
+-- numbers first, so that they follow the order in which the messages were given.
+--
+-- Arguments: $1 how many numbers to reserve.
 -- name: reserve
 SELECT nextval((SELECT pg_get_serial_sequence('outbox_messages', 'seq'))::regclass)
 FROM generate_series(1, $1::bigint);
 
--- Whether the sequence is behind its table, as after a move by logical replication.
+-- Reports whether the sequence of outbox_messages is behind the highest sequence number in the
+-- table. This happens after the data is moved by logical replication.
 -- name: behind
 SELECT coalesce(pg_sequence_last_value(pg_get_serial_sequence('outbox_messages', 'seq')::regclass), 0) < max(seq) FROM outbox_messages;
 
--- Stages rows and returns those that were new as a JSON array of [seq, topic, id, due]. $1 lock
--- wait bound (such as 5000ms), $2 rows.
+-- Inserts messages into the outbox, skipping each message whose topic and ID, or whose tenant and
+-- idempotency key, already exist. Returns one row: a JSON array with [seq, topic, id, due] for each
+-- inserted message (NULL if there are none), and the restored lock_timeout.
 --
--- Numbers are taken in the order in which the rows were given (n), but rows are inserted in the
--- order of their identity (place), so that two batches in opposite order cannot wait for each
--- other. A row that another transaction has staged is waited for on the unique index; the bound of
--- that wait is the server's own lock_timeout, set for this statement only and put back at its end.
--- Without a conflict target both unique indexes count and no collision aborts the transaction.
+-- Arguments:
+--   $1  lock wait timeout, such as '5000ms'
+--   $2  JSON array of messages (see wireRow in package outboxstore)
+--
+-- Sequence numbers follow the order in which the caller gave the messages (n). Rows are inserted in
+-- the order of their IDs and keys (place), so that two transactions with the same messages cannot
+-- deadlock.
+--
+-- If another transaction has inserted the same message, the statement waits on the unique index.
+-- lock_timeout limits the wait and is restored afterward, as in the begin statement of inbox.sql.
+-- ON CONFLICT has no target, so it covers both unique indexes and a conflict never aborts the
+-- transaction.
 -- name: append
 WITH bound AS MATERIALIZED (
     SELECT current_setting('lock_timeout') AS before,
@@ -53,9 +70,22 @@ FROM (SELECT json_agg(json_build_array(seq, topic, message_id,
                                        (extract(epoch FROM due_at) * 1000000)::bigint))::text AS rows
       FROM staged) AS fresh;
 
--- append for a single row, which is what most handlers send: a quarter less for the server. $1 lock wait
--- bound, $2 topic, $3 id, $4 tenant, $5 key, $6 ordering key, $7 payload, $8 metadata, $9 content type,
--- $10 source, $11 time of occurrence, $12 due time.
+-- Inserts a single message, with the same behavior and result as append. Most handlers send only
+-- one message, and this form takes about 25% less server time.
+--
+-- Arguments:
+--   $1   lock wait timeout, such as '5000ms'
+--   $2   topic
+--   $3   message ID
+--   $4   tenant
+--   $5   idempotency key or NULL
+--   $6   ordering key or NULL
+--   $7   payload in hexadecimal
+--   $8   metadata
+--   $9   content type or NULL
+--   $10  source or NULL
+--   $11  occurrence time or NULL
+--   $12  due time or NULL
 -- name: append_one
 WITH bound AS MATERIALIZED (
     SELECT current_setting('lock_timeout') AS before,
@@ -78,8 +108,16 @@ SELECT (SELECT json_build_array(json_build_array(seq, topic, message_id,
        set_config('lock_timeout', before, true)
 FROM bound;
 
--- The rows that append collided with. It is a statement of its own because append's snapshot does
--- not show a row that was committed while append waited. $1 identities.
+-- Returns the existing outbox rows that append conflicted with. A match by topic and message ID
+-- takes precedence over a match by tenant and idempotency key.
+--
+-- Columns: n (from the argument), sequence number, topic, message ID, tenant, idempotency key,
+-- ordering key, payload, metadata, content type, source, occurrence time and due time.
+--
+-- Arguments: $1 JSON array of {n, topic, id, tenant, key}, where n is the message's position.
+--
+-- This is a separate statement because the snapshot of append does not show a row that was
+-- committed while append waited.
 -- name: find
 SELECT g.n, o.seq, o.topic, o.message_id, o.tenant_id, o.idempotency_key, o.ordering_key,
        o.payload, o.metadata, o.content_type, o.source,
@@ -94,29 +132,52 @@ CROSS JOIN LATERAL (
     ORDER BY rank LIMIT 1
 ) AS o;
 
--- Comes before claim, in its transaction. Where no row has an ordering key the planner takes a look
--- into an empty index for a million rows, and the compilation for which it then sees a reason takes
--- a hundred times as long as the claim. The plan is always the same, by the indexes that are made for it, so
--- it is made once a connection: to make it costs as much as to claim some hundred rows. It may have been made
--- while the table was empty; therefore nothing but an index is allowed.
+-- Sets planner options for claim_bounded, which follows in the same transaction:
+--   - JIT is disabled. When no row has an ordering key, the planner estimates a million rows for
+--     the empty index, and the resulting compilation takes 100 times as long as the claim.
+--   - A generic plan is forced, so each connection plans the claim once. The best plan is always
+--     the same, and planning costs as much as claiming a few hundred rows.
+--   - Sequential and bitmap scans are disabled, because the plan may be created while the table is
+--     empty.
 -- name: before_claim
 SELECT set_config('jit', 'off', true), set_config('plan_cache_mode', 'force_generic_plan', true),
        set_config('enable_seqscan', 'off', true), set_config('enable_bitmapscan', 'off', true);
 
--- Leases the oldest due rows. $1 owner, $2 receipt, $3 lease, $4 rows at most, $5 rows of one key
--- at most, $6 the key after which the scan of keys begins, $7 keys to pass at most, $8 the due time
--- from which rows without a key are looked for, $9 whether expired leases are looked for, $10 the byte limit.
--- The row whose payload and metadata reach the byte limit is the last one leased. octet_length does not read TOASTed values.
--- Dialects of earlier releases have claim instead, which takes $1 to $9.
--- Due and lease time are read by date_part, which is faster than extract and exact to the microsecond from 1834 to 2106.
--- The first column is the key at which the scan of keys stopped early, or NULL; it comes with every
--- row and, where nothing was leased, alone.
+-- Leases the oldest due rows and returns them, in no particular order. The row that brings the
+-- total size of payloads and metadata to the byte limit is the last row leased.
 --
--- Rows with a key: only the oldest unfinished row of a key, its head, may open a lane. That can not
--- be undone by anything that commits later, so a snapshot that is out of date misleads nobody, and
--- no lock on the key is needed. The scan jumps from key to key, so it costs nothing that 100,000
--- rows wait behind a head. A lane is as long as its rows may be leased without a gap, first as the
--- snapshot shows them, then as they turn out once locked: behind a gap somebody else is at work.
+-- The first column is the ordering key at which the key scan stopped early, or NULL if the scan
+-- reached the last key. If nothing was leased, the result is one row in which all other columns are
+-- NULL. The other columns are sequence number, topic, message ID, tenant, idempotency key, ordering
+-- key, payload, metadata, content type, source, occurrence time, due time, number of claims, number
+-- of rejections and lease expiry.
+--
+-- Arguments:
+--   $1   lease owner
+--   $2   lease token
+--   $3   lease duration in microseconds
+--   $4   maximum number of rows
+--   $5   maximum number of rows per ordering key
+--   $6   ordering key after which the key scan starts, or '' to start at the first key
+--   $7   maximum number of ordering keys to scan
+--   $8   earliest due time of rows without an ordering key, or -2^56 for no limit
+--   $9   whether to reclaim expired leases on rows without an ordering key
+--   $10  byte limit
+--
+-- Rows with the same ordering key are leased in sequence order, starting at the key's oldest
+-- unfinished row (its head). The claim stops at the first row of the key that it cannot lease. The
+-- SQL calls such a run of rows a lane. The scan skips from key to key in the index, so its cost
+-- does not depend on how many rows are queued behind a head.
+--
+-- No lock on the key is needed: a finished row never becomes unfinished under the same sequence
+-- number, so an outdated snapshot cannot mistake a later row for the head. A lane is checked twice,
+-- first in the snapshot and again after its rows are locked. It is cut off at the first row that
+-- another transaction holds.
+--
+-- octet_length does not read TOASTed values. Due and lease times are converted with date_part,
+-- which is faster than extract and exact to the microsecond from 1834 to 2106.
+--
+-- Dialects written for earlier releases have a statement named claim instead, which takes $1 to $9.
 -- name: claim_bounded
 WITH RECURSIVE scan AS (
     (SELECT o.ordering_key, o.seq, 1 AS passed, 0 AS found_before,
@@ -195,12 +256,18 @@ FROM (SELECT max(ordering_key) AS ordering_key FROM scan
       WHERE passed >= $7::int OR found_before + free::int >= $4::int) AS stop
 LEFT JOIN claimed ON true;
 
--- Marks rows as published. $1 leases: a list of receipts, each with the numbers of its rows, because it
--- is read faster than a receipt with each row. Each of the statements below returns the numbers of the rows
--- that it changed: those whose receipt was the current one. The numbers are looked for as an array
--- first, which always takes the index: of a list in JSON the planner expects a hundred rows, and for
--- that many it would rather read a table of 20,000 rows from end to end. Where there is one receipt, which
--- row belongs to which needs no look.
+-- Marks leased rows as published. Only rows whose lease token is still current are affected, and
+-- their sequence numbers are returned.
+--
+-- Arguments:
+--   $1  JSON array of {receipt, seqs}: each lease token with the sequence numbers of its rows
+--
+-- The rows are grouped by lease token because that is faster to parse than one token per row. With
+-- a single token, the check of each (seq, receipt) pair is skipped.
+--
+-- The condition seq = ANY (ARRAY(…)) makes the planner use the primary key, here and in the
+-- statements below. For a join with a JSON list, the planner expects 100 rows and would scan even a
+-- table of 20,000 rows sequentially.
 -- name: complete_claims
 WITH g AS MATERIALIZED (
     SELECT l.receipt, translate(l.seqs, '[]', '{}')::bigint[] AS seqs
@@ -212,7 +279,12 @@ WHERE seq = ANY (ARRAY(SELECT unnest(seqs) FROM g)) AND state = 'leased' AND rec
   AND ((SELECT count(*) FROM g) = 1 OR (seq, receipt) IN (SELECT unnest(seqs), receipt FROM g))
 RETURNING seq;
 
--- Deletes rows that are published, where nothing is kept of them. $1 leases, as for complete_claims.
+-- Deletes leased rows that have been published. It replaces complete_claims when published rows are
+-- not retained. Only rows whose lease token is still current are affected, and their sequence
+-- numbers are returned.
+--
+-- Arguments:
+--   $1  JSON array of {receipt, seqs}: each lease token with the sequence numbers of its rows
 -- name: remove_claims
 WITH g AS MATERIALIZED (
     SELECT l.receipt, translate(l.seqs, '[]', '{}')::bigint[] AS seqs
@@ -223,7 +295,11 @@ WHERE seq = ANY (ARRAY(SELECT unnest(seqs) FROM g)) AND state = 'leased' AND rec
   AND ((SELECT count(*) FROM g) = 1 OR (seq, receipt) IN (SELECT unnest(seqs), receipt FROM g))
 RETURNING seq;
 
--- Gives rows back, due at once where they stand in the order or after a delay. $1 leases.
+-- Ends leases, so that the rows can be claimed again. A row keeps its due time and position, unless
+-- "delay" postpones it by that many microseconds from now. Only rows whose lease token is still
+-- current are affected, and their sequence numbers are returned.
+--
+-- Arguments: $1 JSON array of {seq, receipt, delay}, where receipt is the lease token.
 -- name: release
 WITH g AS MATERIALIZED (
     SELECT * FROM json_to_recordset($1::text::json) AS l(seq bigint, receipt text, delay bigint)
@@ -235,7 +311,12 @@ FROM g
 WHERE o.seq = ANY (ARRAY(SELECT seq FROM g)) AND o.seq = g.seq AND o.receipt = g.receipt AND o.state = 'leased'
 RETURNING o.seq;
 
--- Extends leases. $1 leases, $2 lease from now on.
+-- Sets leases to expire the given duration from now. Only rows whose lease token is still current
+-- are affected, and their sequence numbers are returned.
+--
+-- Arguments:
+--   $1  JSON array of {seq, receipt}, where receipt is the lease token
+--   $2  lease duration in microseconds
 -- name: renew
 WITH g AS MATERIALIZED (
     SELECT * FROM json_to_recordset($1::text::json) AS l(seq bigint, receipt text)
@@ -246,8 +327,12 @@ FROM g
 WHERE o.seq = ANY (ARRAY(SELECT seq FROM g)) AND o.seq = g.seq AND o.receipt = g.receipt AND o.state = 'leased'
 RETURNING o.seq;
 
--- Counts a rejection of each row, and makes it dead when that was the last one allowed. A row that
--- is held keeps its lease otherwise. $1 leases.
+-- Records a rejection of each leased row. A row whose rejection count reaches "allowed" becomes
+-- dead. Otherwise the row keeps its lease if "held" is true, or is released and becomes due after
+-- "delay" microseconds. Only rows whose lease token is still current are affected, and their
+-- sequence numbers are returned.
+--
+-- Arguments: $1 JSON array of {seq, receipt, delay, error, held, allowed}.
 -- name: reject
 WITH l AS MATERIALIZED (
     SELECT * FROM json_to_recordset($1::text::json) AS r(
@@ -271,8 +356,15 @@ FROM g
 WHERE o.seq = ANY (ARRAY(SELECT seq FROM g)) AND o.seq = g.seq AND o.receipt = g.receipt AND o.state = 'leased'
 RETURNING o.seq;
 
--- Deletes one chunk of finished rows. $1 state, $2 age, $3 rows at most. Rows that another purge
--- holds are passed over. They are found again by their place, as in purge of inbox.sql.
+-- Deletes published or dead rows that finished longer ago than the retention, oldest first. Rows
+-- that another transaction has locked are skipped.
+--
+-- Arguments:
+--   $1  state ('forwarded' or 'dead')
+--   $2  retention in microseconds
+--   $3  maximum number of rows to delete
+--
+-- The DELETE finds rows by physical location; see purge in inbox.sql.
 -- name: purge
 WITH old AS MATERIALIZED (
     SELECT tableoid AS part, ctid AS place FROM outbox_messages
@@ -285,8 +377,10 @@ DELETE FROM outbox_messages AS m
 USING unnest(ARRAY(SELECT part FROM old), ARRAY(SELECT place FROM old)) AS o(part, place)
 WHERE m.ctid = o.place AND m.tableoid = o.part;
 
--- How many rows wait, are leased and are dead, and the due time and age of the oldest one that is
--- due. $1 rows to count at most, of each kind and of rows with and without a key.
+-- Returns the numbers of unclaimed, running and dead rows, and the microseconds for which the
+-- oldest unclaimed row has been due. The last value is 0 or NULL if no row is due.
+--
+-- Arguments: $1 maximum number of rows that each subquery counts.
 -- name: stats
 WITH free AS MATERIALIZED (
     SELECT due_at FROM outbox_messages
@@ -302,10 +396,26 @@ SELECT (SELECT count(*) FROM free) + (SELECT count(*) FROM keyed WHERE state = '
        greatest(0, (extract(epoch FROM now() - least((SELECT min(least(greatest(due_at, '0001-01-01'), '9999-12-31')) FROM free),
                    (SELECT min(least(greatest(due_at, '0001-01-01'), '9999-12-31')) FROM keyed WHERE state = 'pending'))) * 1000000)::bigint);
 
--- One page of rows, by number. $1 state or '', $2 the number after which it begins, $3 topic, $4
--- tenant, $5 ordering key, $6 part of the last error (each '' for any), $7 age or 0, $8 rows at
--- most, $9 whether payloads are wanted. Each arm reads one partial index, and only that of the
--- state asked for; what has no index of its own is looked for in order of numbers.
+-- Returns one page of outbox rows in sequence order.
+--
+-- Columns: sequence number, topic, message ID, tenant, idempotency key, ordering key, payload,
+-- metadata, content type, source, occurrence time, due time, state, number of claims, number of
+-- rejections, lease owner, lease expiry, last error and finish time.
+--
+-- Arguments:
+--   $1  stored state, or '' for any
+--   $2  sequence number after which the page starts
+--   $3  topic, or '' for any
+--   $4  tenant, or '' for any
+--   $5  ordering key, or '' for any
+--   $6  substring of the last error, or '' for any
+--   $7  minimum time since the row finished or became due, in microseconds, or 0 for any
+--   $8  maximum number of rows to return
+--   $9  whether to return payloads
+--
+-- Only the UNION branches for the requested state run. Unclaimed, running and dead rows are read
+-- from partial indexes. Requests for published rows or for any state read the table in sequence
+-- order.
 -- name: list
 WITH fit AS NOT MATERIALIZED (
     SELECT o.seq, o.state, o.ordering_key FROM outbox_messages AS o
@@ -336,11 +446,16 @@ SELECT o.seq, o.topic, o.message_id, o.tenant_id, o.idempotency_key, o.ordering_
 FROM (SELECT seq FROM found ORDER BY seq LIMIT $8::int) AS page JOIN outbox_messages AS o USING (seq)
 ORDER BY o.seq;
 
--- Makes dead rows pending under new numbers, in the order of their old ones. The new number puts a
--- row last in its key, and keeps true that the rows before the head of a key stay finished.
--- $1 numbers. Rows are locked in order, so two of these cannot wait for each other in a circle. They are
--- found again by their place: by their number, where the statistics are from before a great dying, all of
--- the table is read for each of them.
+-- Makes dead rows pending again, with their attempt and rejection counts reset, and returns their
+-- new sequence numbers. The new numbers keep the rows in their relative order and put each row last
+-- in its ordering key.
+--
+-- Arguments: $1 JSON array of sequence numbers.
+--
+-- Renumbering is required because claim_bounded assumes that all rows before the head of a key stay
+-- finished. Rows are locked in sequence order, so that concurrent requeues cannot deadlock. The
+-- UPDATE finds rows by physical location. A join on seq would scan the whole table for each row if
+-- many rows have become dead since the last ANALYZE.
 -- name: requeue
 WITH dead AS MATERIALIZED (
     SELECT o.seq, o.tableoid AS part, o.ctid AS place FROM outbox_messages AS o
@@ -356,7 +471,9 @@ FROM numbered AS n
 WHERE o.ctid = n.place AND o.tableoid = n.part
 RETURNING o.seq;
 
--- Deletes dead rows. $1 numbers.
+-- Deletes dead rows and returns their sequence numbers.
+--
+-- Arguments: $1 JSON array of sequence numbers.
 -- name: discard
 WITH dead AS MATERIALIZED (
     SELECT o.tableoid AS part, o.ctid AS place FROM outbox_messages AS o
@@ -367,10 +484,11 @@ DELETE FROM outbox_messages AS o USING dead AS d
 WHERE o.ctid = d.place AND o.tableoid = d.part
 RETURNING o.seq;
 
+-- Returns the schema version.
 -- name: version
 SELECT max(version) FROM inbox_schema;
 
--- Whether the table is there, with its columns. It reads no row.
+-- Fails if the outbox table or one of its columns is missing. It reads no rows.
 -- name: probe
 SELECT seq, topic, message_id, tenant_id, idempotency_key, ordering_key, payload, metadata, content_type, source,
        occurred_at, due_at, state, attempt, rejections, lease_owner, receipt, lease_until, last_error, finished_at

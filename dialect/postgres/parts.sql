@@ -1,12 +1,15 @@
--- Text that several statements for PostgreSQL share. See Dialect.Queries.
+-- SQL fragments ("parts") that several statements for PostgreSQL share. A statement includes a part
+-- with {NAME} or {NAME TEXT}. TEXT replaces {1} in the part. See Dialect.Queries.
 
--- The following parts read the formats that internal/rowformat defines.
+-- The remaining parts read the formats that internal/rowformat defines. A queue is a value of the
+-- consumer column of inbox_stored. Each consumer has a main queue under its own name, and a retry
+-- queue under that name plus a fixed suffix.
 
--- The retry queue of the consumer {1}.
+-- The name of the retry queue of the consumer {1}.
 -- part: retry_queue
 ({1} || ' (waits for its next try)')
 
--- Whether the name {1} is a retry queue.
+-- Whether {1} is the name of a retry queue.
 -- part: is_retry_queue
 right({1}, 25) = ' (waits for its next try)'
 
@@ -14,35 +17,40 @@ right({1}, 25) = ' (waits for its next try)'
 -- part: owner
 CASE WHEN {is_retry_queue {1}} THEN left({1}, -25) ELSE {1} END
 
--- The other queue of the consumer that owns the queue {1}.
+-- The other queue of the same consumer: the main queue if {1} is a retry queue, and the retry queue
+-- otherwise.
 -- part: other_queue
 CASE WHEN {is_retry_queue {1}} THEN left({1}, -25) ELSE {retry_queue {1}} END
 
--- Whether the row {1} of a retry queue is addressed by consumer alone.
+-- Whether any handler of the consumer may receive the row {1} of a retry queue, regardless of
+-- topic. This is true if the row has no topic, or if its metadata marks it as an accepted message.
 -- part: any_topic
 ({1}.topic = '' OR {1}.metadata LIKE '%"watermill-inbox-delivered":"%"accepted_":true_"%' AND NOT ({from_broker {1}}))
 
--- Whether the header of the row {1} marks a broker's message.
+-- Whether the metadata of the row {1} marks it as a message from a broker.
 -- part: from_broker
 {1}.metadata LIKE '%"watermill-inbox-delivered":"%"broker_":true%'
 
--- Whether the row {1} holds an edited message from a broker.
+-- Whether the metadata of the row {1} marks it as edited by an operator.
 -- part: edited
 {1}.metadata LIKE '%"watermill-inbox-delivered":"%"operator_edited_":true%'
 
--- The consumer name {1} after its last slash. The bare and the qualified name of a handler have it in common.
+-- The part of the consumer name {1} after its last slash. It is the same for a handler's bare name
+-- ("handler") and its qualified name ("service/handler").
 -- part: last_segment
 reverse(split_part(reverse({1}), '/', 1))
 
--- The consumer of the row {1} after its first slash.
+-- The consumer name of the row {1} without its service prefix, which ends at the first slash.
 -- part: after_service
 substr({1}.consumer, strpos({1}.consumer, '/') + 1)
 
--- Whether the queue {1} has no unhandled message with the id of the inbox row h.
+-- Whether the queue {1} has no unprocessed message with the message ID of the inbox row h.
 -- part: not_in_queue
 (SELECT 1 FROM inbox_stored AS f WHERE f.consumer = {1} AND f.message_id = h.message_id AND f.state <> 'processed') IS NULL
 
--- Whether the message of the inbox row h is not stored under the handler's bare name. Its replay there would need h.
+-- Whether no unprocessed copy of the message of the inbox row h is stored under the handler's
+-- former name, which has no service prefix. If there is such a copy, purge must keep h, so that a
+-- retry or replay of the copy is recognized as a duplicate.
 -- part: not_stored_formerly
 (strpos(h.consumer, '/') = 0
  OR {not_in_queue {last_segment h.consumer}} AND {not_in_queue {retry_queue {last_segment h.consumer}}}

@@ -1,12 +1,31 @@
--- Statements of failed messages that wait for their next try, for PostgreSQL. They stand among the accepted
--- messages, in a queue of their own beside that of their consumer, and without a row in inbox_messages: so a
--- new delivery of the same message is handled at once, and the copy is skipped when it is due. The table names are
--- the defaults; the library puts the configured ones in their place.
+-- Statements for delayed retries, for PostgreSQL. The library replaces the default table names with
+-- the configured ones.
+--
+-- A failed message from a broker is stored in its consumer's retry queue: the rows of inbox_stored
+-- whose consumer column is the consumer's name plus a fixed suffix. Such a message has no inbox
+-- row. A redelivery from the broker is therefore handled immediately, and if it succeeds, the
+-- stored copy is later skipped as a duplicate. A failed accepted message stays in its consumer's
+-- main queue.
 
--- Stores a message until it is due. An existing row keeps its message and its position. Its lease is revoked, so that
--- the holder cannot delete the row. $1 queue, $2 message id, $3 topic, $4 payload, $5 metadata, $6 error, $7 failed deliveries, $8 tenant,
--- $9 idempotency key or NULL, $10 ordering key or NULL, $11 pause in microseconds, $12 content type or NULL, $13 source or NULL,
--- $14 when it happened, in microseconds since 1970, or NULL.
+-- Stores a failed message in a retry queue, due after the backoff. If the queue already has the
+-- message ID, that row keeps its content and sequence number and gets the new error, failure count
+-- and due time. Any lease on that row is revoked, so that the lease holder cannot delete it.
+--
+-- Arguments:
+--   $1   retry queue name
+--   $2   message ID
+--   $3   topic
+--   $4   payload
+--   $5   metadata
+--   $6   error text
+--   $7   number of failed deliveries
+--   $8   tenant
+--   $9   idempotency key or NULL
+--   $10  ordering key or NULL
+--   $11  backoff in microseconds
+--   $12  content type or NULL
+--   $13  source or NULL
+--   $14  occurrence time in microseconds since the Unix epoch, or NULL
 -- name: postpone
 INSERT INTO inbox_stored (consumer, message_id, topic, payload, metadata, last_error, rejections, tenant_id, idempotency_key,
                           ordering_key, due_at, content_type, source, occurred_at)
@@ -17,8 +36,15 @@ ON CONFLICT (consumer, message_id) DO UPDATE
 SET state = 'accepted', receipt = NULL, lease_owner = NULL, lease_until = NULL,
     last_error = excluded.last_error, rejections = excluded.rejections, due_at = excluded.due_at;
 
--- Makes a message wait again that is held under a receipt, and returns its number. $1 number, $2 receipt, $3 error,
--- $4 failed deliveries, $5 pause in microseconds.
+-- Ends the lease of a stored message whose delivery has failed, and makes the message due after the
+-- backoff. Returns its sequence number, or no row if the lease token is no longer current.
+--
+-- Arguments:
+--   $1  sequence number
+--   $2  lease token
+--   $3  error text
+--   $4  number of failed deliveries
+--   $5  backoff in microseconds
 -- name: postpone_again
 UPDATE inbox_stored
 SET state = 'accepted', receipt = NULL, lease_owner = NULL, lease_until = NULL, last_error = $3::text, rejections = $4::int,
@@ -26,8 +52,13 @@ SET state = 'accepted', receipt = NULL, lease_owner = NULL, lease_until = NULL, 
 WHERE seq = $1::bigint AND receipt = $2::text AND state = 'leased'
 RETURNING seq;
 
--- The first unfinished message of an ordering key, accepted or from a broker. $1 retry queue, $2 ordering key.
--- The range keeps the planner on the index of ordering keys.
+-- Returns the ID of the first unfinished message with an ordering key, or no row if there is none.
+-- It searches both the retry queue and the main queue of the consumer.
+--
+-- Arguments: $1 retry queue name, $2 ordering key.
+--
+-- The key is compared with >= and <= instead of =, which keeps the planner on the ordering key
+-- index.
 -- name: postponed
 SELECT message_id FROM (
     SELECT * FROM (SELECT seq, message_id FROM inbox_stored
@@ -39,14 +70,27 @@ SELECT message_id FROM (
                    ORDER BY ordering_key, seq LIMIT 1) AS head
 ) AS heads ORDER BY seq LIMIT 1;
 
--- Puts a message behind those of its ordering key that wait. An existing row is not changed. $1 queue,
--- $2 message id, $3 topic, $4 payload, $5 metadata, $6 tenant, $7 idempotency key or NULL, $8 ordering key.
+-- Stores a message in a retry queue, behind the unfinished messages of its ordering key. It changes
+-- nothing if the queue already has the message ID.
+--
+-- Arguments:
+--   $1  retry queue name
+--   $2  message ID
+--   $3  topic
+--   $4  payload
+--   $5  metadata
+--   $6  tenant
+--   $7  idempotency key or NULL
+--   $8  ordering key
 -- name: behind
 INSERT INTO inbox_stored (consumer, message_id, topic, payload, metadata, tenant_id, idempotency_key, ordering_key)
 VALUES ($1::text, $2::text, $3::text, $4::bytea, $5::text, $6::text, $7::text, $8::text)
 ON CONFLICT (consumer, message_id) DO NOTHING;
 
--- Deletes messages that have had their next try. $1 JSON array of {seq, receipt}.
+-- Deletes messages from a retry queue after their delivery was acked. A row whose lease token is no
+-- longer current is kept.
+--
+-- Arguments: $1 JSON array of {seq, receipt}, where receipt is the lease token.
 -- name: retried
 WITH g AS MATERIALIZED (
     SELECT * FROM json_to_recordset($1::text::json) AS l(seq bigint, receipt text)
@@ -54,22 +98,40 @@ WITH g AS MATERIALIZED (
 DELETE FROM inbox_stored AS o USING g
 WHERE o.seq = ANY (ARRAY(SELECT seq FROM g)) AND o.seq = g.seq AND o.receipt = g.receipt AND o.state = 'leased';
 
--- Deletes the copy of a message that waits no longer. $1 queue, $2 message id.
+-- Deletes the stored copy of a message from a queue, in any state.
+--
+-- Arguments: $1 queue name, $2 message ID.
 -- name: unpostpone
 DELETE FROM inbox_stored WHERE consumer = $1 AND message_id = $2;
 
--- Deletes the copies of messages that were handled, now that nothing else says that they were. $1 JSON array of {consumer, id}, $2 what
--- the names of the queues end with.
+-- Deletes the retry queue copies of processed messages whose inbox rows were just purged. Without
+-- the inbox row, such a copy would be handled again.
+--
+-- Arguments: $1 JSON array of {consumer, id}, $2 suffix of retry queue names.
 -- name: purge_waiting
 WITH gone AS MATERIALIZED (
     SELECT * FROM json_to_recordset($1::text::json) AS g(consumer text, id text)
 )
 DELETE FROM inbox_stored AS o USING gone AS g WHERE o.consumer = g.consumer || $2::text AND o.message_id = g.id;
 
--- Failed messages that wait for their next try, and those behind them, in order of their numbers, and not those that were handled meanwhile. An accepted
--- message waits in its consumer's own queue. $1 what the names of the other queues end with, $2 consumer
--- or '', $3 topic or '', $4 part of the error or '', $5 age in microseconds of the last failure, $6 number after which, $7 rows
--- at most, $8 whether with payload.
+-- Returns one page of retrying messages in sequence order, including the retry queue messages that
+-- are blocked behind their ordering key. It covers failed accepted messages as well as retry
+-- queues. Processed messages are omitted, and so are retry queue copies of messages that have since
+-- been accepted.
+--
+-- Columns: sequence number, consumer, topic, message ID, tenant, idempotency key, ordering key,
+-- payload, metadata, content type, source, due time, number of failed deliveries, last error and
+-- time of the last failure. Times are microseconds since the Unix epoch.
+--
+-- Arguments:
+--   $1  suffix of retry queue names
+--   $2  consumer, or '' for any
+--   $3  topic, or '' for any
+--   $4  substring of the last error, or '' for any
+--   $5  minimum time since the last failure, in microseconds, or 0 for any
+--   $6  sequence number after which the page starts
+--   $7  maximum number of rows to return
+--   $8  whether to return payloads
 -- name: list_postponed
 SELECT o.seq, o.own, o.topic, o.message_id, o.tenant_id, o.idempotency_key, o.ordering_key,
        CASE WHEN $8::boolean THEN o.payload END, o.metadata, o.content_type, o.source,
@@ -86,7 +148,10 @@ WHERE o.seq > $6::bigint AND ($2::text = '' OR o.own = $2::text)
                     AND (m.state = 'p' OR m.state = 'a' AND o.own <> o.consumer))
 ORDER BY o.seq LIMIT $7::int;
 
--- Makes such messages due, and returns their queues. $1 JSON array of numbers.
+-- Makes retrying messages due immediately and returns the queue name of each. Messages that are
+-- running or already due are not changed.
+--
+-- Arguments: $1 JSON array of sequence numbers.
 -- name: retry_now
 UPDATE inbox_stored SET due_at = now()
 WHERE seq = ANY (ARRAY(SELECT r::text::bigint FROM json_array_elements($1::text::json) AS r))

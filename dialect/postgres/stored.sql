@@ -1,22 +1,38 @@
--- Statements of accepted messages, for PostgreSQL: the queue that the inbox keeps of each consumer.
--- They are those of outbox.sql on another table, with the consumer as the last parameter, and work in
--- the same way; what is said there is not said again. The table names are the defaults; the library
--- puts the configured ones in their place.
+-- Statements for the queues in inbox_stored, for PostgreSQL. Each consumer has a main queue for
+-- accepted messages and a retry queue for failed messages from a broker. The consumer column holds
+-- the queue name. The library replaces the default table names with the configured ones.
+--
+-- The statements mirror those in outbox.sql, which explains their design. The stored states are
+-- 'accepted' (unclaimed: pending, scheduled or retrying), 'leased' (running), 'processed' and
+-- 'dead'.
 
--- Takes numbers for rows that need more than one statement. $1 how many.
+-- Reserves and returns sequence numbers. An append that needs several statements reserves its
+-- numbers first, so that they follow the order in which the messages were given.
+--
+-- Arguments: $1 how many numbers to reserve.
 -- name: reserve
 SELECT nextval((SELECT pg_get_serial_sequence('inbox_stored', 'seq'))::regclass)
 FROM generate_series(1, $1::bigint);
 
--- Whether the sequence is behind its table, as after a move by logical replication.
+-- Reports whether the sequence of inbox_stored is behind the highest sequence number in the table.
+-- This happens after the data is moved by logical replication.
 -- name: behind
 SELECT coalesce(pg_sequence_last_value(pg_get_serial_sequence('inbox_stored', 'seq')::regclass), 0) < max(seq) FROM inbox_stored;
 
--- Accepts messages and returns those that were new as a JSON array of [seq, '', id, due]. $1 lock wait
--- bound, $2 rows, $3 consumer. A message is new when its row in inbox_messages is: that is inserted
--- first, and waited for as in begin of inbox.sql; one that is there is not touched, because it is
--- locked for as long as its handler works. What is left of an earlier message of the same id,
--- which is dead or forgotten, gives way to the new one. A message in the retry queue is not new.
+-- Accepts messages for a consumer: inserts an inbox row and a stored message for each. It skips
+-- each message whose ID or idempotency key already has an inbox row, or whose ID is in the
+-- consumer's retry queue. An earlier stored message with the same ID is replaced if it is dead or
+-- its inbox row was purged. Returns one row: a JSON array with [seq, '', id, due] for each accepted
+-- message (NULL if there are none), and the restored lock_timeout.
+--
+-- Arguments:
+--   $1  lock wait timeout, such as '5000ms'
+--   $2  JSON array of messages (see wireRow in package outboxstore)
+--   $3  consumer
+--
+-- The inbox row is inserted first, with the same lock wait as in the begin statement of inbox.sql.
+-- The NOT EXISTS conditions avoid waiting for an existing inbox row, which stays locked while its
+-- handler runs.
 -- name: append
 WITH bound AS MATERIALIZED (
     SELECT current_setting('lock_timeout') AS before,
@@ -64,9 +80,14 @@ FROM (SELECT json_agg(json_build_array(seq, '', message_id,
                                        (extract(epoch FROM due_at) * 1000000)::bigint))::text AS fresh
       FROM staged) AS rows;
 
--- Comes before find, with its parameters: a message that a broker delivered to a process which has let
--- its lease run out is nobody's, and is accepted when append tries again. One that somebody takes over
--- right now is passed over.
+-- Deletes inbox rows whose lease has expired and that have the ID or idempotency key of one of the
+-- given messages. Such a row was left by an unfinished delivery in leased mode. The next append can
+-- then accept the message. Rows that another transaction has locked are skipped. This statement
+-- runs before find, with the same arguments.
+--
+-- Arguments:
+--   $1  JSON array of {n, topic, id, tenant, key}, where n is the message's position
+--   $2  consumer
 -- name: before_find
 WITH old AS MATERIALIZED (
     SELECT i.tableoid AS part, i.ctid AS place
@@ -80,8 +101,16 @@ DELETE FROM inbox_messages AS m
 USING unnest(ARRAY(SELECT part FROM old), ARRAY(SELECT place FROM old)) AS o(part, place)
 WHERE m.ctid = o.place AND m.tableoid = o.part;
 
--- The messages that append collided with. $1 identities, $2 consumer. One that a broker delivered has
--- no number and no payload, unless it is in the retry queue.
+-- Returns the existing messages that append conflicted with. It matches by message ID, then by
+-- idempotency key, then by message ID in the retry queue. A match that has an inbox row but no
+-- stored copy, such as a message from a broker, has sequence number 0 and no payload.
+--
+-- Columns: n (from the argument), sequence number, topic, message ID, tenant, idempotency key,
+-- ordering key, payload, metadata, content type, source, occurrence time and due time.
+--
+-- Arguments:
+--   $1  JSON array of {n, topic, id, tenant, key}, where n is the message's position
+--   $2  consumer
 -- name: find
 SELECT g.n, coalesce(o.seq, 0), coalesce(o.topic, ''), m.message_id, m.tenant_id, m.idempotency_key, o.ordering_key,
        o.payload, coalesce(o.metadata, '{}'), o.content_type, o.source,
@@ -103,32 +132,56 @@ CROSS JOIN LATERAL (
 ) AS m
 LEFT JOIN inbox_stored AS o ON o.consumer = m.consumer AND o.message_id = m.message_id AND o.state <> 'dead';
 
--- Comes before claim, in its transaction; why, says outbox.sql.
+-- Sets planner options for claim_bounded, which follows in the same transaction. See before_claim
+-- in outbox.sql for the reasons.
 -- name: before_claim
 SELECT set_config('jit', 'off', true), set_config('plan_cache_mode', 'force_generic_plan', true),
        set_config('enable_seqscan', 'off', true), set_config('enable_bitmapscan', 'off', true);
 
--- Adds the condition that no earlier row with the ordering key of the row {1} is unfinished in the consumer's other queue.
--- Accepted messages and a broker's messages thus form one queue per key. The range keeps the planner on the index of ordering keys.
+-- Adds the condition that the consumer's other queue has no earlier unfinished row with the
+-- ordering key of the row {1}. Ordering therefore holds across the main queue and the retry queue.
+-- The key is compared with >= and <= instead of =, which keeps the planner on the ordering key
+-- index.
 -- part: and_in_order
 AND ((SELECT e.seq FROM inbox_stored AS e
       WHERE e.consumer = {other_queue $11::text} AND e.state IN ('accepted', 'leased')
         AND e.ordering_key >= {1}.ordering_key AND e.ordering_key <= {1}.ordering_key
       ORDER BY e.ordering_key, e.seq LIMIT 1) < {1}.seq) IS NOT TRUE
 
--- Makes the retry {1} due if the inbox has its id. It is then skipped as a duplicate, and no longer blocks its ordering key.
--- The limit on claims restores the backoff if the subscriber nacks it.
+-- Treats the retry queue row {1} as due if its message ID has since been processed or accepted. The
+-- row is then delivered early, is skipped as a duplicate, and stops blocking its ordering key.
+--
+-- This applies only while the row has no more claims (attempt) than failed deliveries (rejections).
+-- If the subscriber keeps nacking the row, the normal backoff therefore resumes.
 -- part: or_duplicate
 OR ({1}.attempt <= {1}.rejections AND {is_retry_queue $11::text} AND coalesce(
     (SELECT m.state IN ('p', 'a') FROM inbox_messages AS m WHERE m.consumer = {owner $11::text} AND m.message_id = {1}.message_id), false))
 
--- Adds the topic filter in $12 to a condition on the row {1}. It is never NULL, which aggregates would skip.
+-- Adds the condition that the row {1} passes the topic filter $12. The condition is never NULL,
+-- because the aggregates in the claim would ignore a NULL.
 -- part: and_topic
 AND (($12::text = '' OR {1}.topic = $12::text OR {any_topic {1}}) IS TRUE)
 
--- Leases the oldest due rows of a consumer. Parameters as in outbox.sql, then $11 consumer, $12 topic or '' for all topics.
--- A row that fails the topic filter blocks the later rows of its ordering key.
--- Dialects of earlier releases have claim instead, which takes $1 to $9 and the consumer.
+-- Leases the oldest due rows of a queue and returns them, in no particular order. A row that fails
+-- the topic filter is not leased and blocks the later rows of its ordering key. The result columns,
+-- the byte limit and the handling of ordering keys are the same as for claim_bounded in outbox.sql.
+--
+-- Arguments:
+--   $1   lease owner
+--   $2   lease token
+--   $3   lease duration in microseconds
+--   $4   maximum number of rows
+--   $5   maximum number of rows per ordering key
+--   $6   ordering key after which the key scan starts, or '' to start at the first key
+--   $7   maximum number of ordering keys to scan
+--   $8   earliest due time of rows without an ordering key, or -2^56 for no limit
+--   $9   whether to reclaim expired leases on rows without an ordering key
+--   $10  byte limit
+--   $11  queue name
+--   $12  topic, or '' for any
+--
+-- Dialects written for earlier releases have a statement named claim instead, which takes $1 to $9
+-- and the queue name.
 -- name: claim_bounded
 WITH RECURSIVE scan AS (
     (SELECT o.ordering_key, o.seq, 1 AS passed, 0 AS found_before,
@@ -207,9 +260,14 @@ FROM (SELECT max(ordering_key) AS ordering_key FROM scan
       WHERE passed >= $7::int OR found_before + free::int >= $4::int) AS stop
 LEFT JOIN claimed ON true;
 
--- Gives rows back, due at once where they stand in the order or after a delay. $1 leases. Each of the
--- statements below returns the numbers of the rows that it changed: those whose receipt was the current
--- one. They look for the numbers as an array first, as those of outbox.sql do and for the same reason.
+-- Ends leases, so that the rows can be claimed again. A row keeps its due time and position, unless
+-- "delay" postpones it by that many microseconds from now. Only rows whose lease token is still
+-- current are affected, and their sequence numbers are returned.
+--
+-- Arguments: $1 JSON array of {seq, receipt, delay}, where receipt is the lease token.
+--
+-- The condition seq = ANY (ARRAY(…)) makes the planner use the primary key, here and in the
+-- statements below; see complete_claims in outbox.sql.
 -- name: release
 WITH g AS MATERIALIZED (
     SELECT * FROM json_to_recordset($1::text::json) AS l(seq bigint, receipt text, delay bigint)
@@ -221,8 +279,15 @@ FROM g
 WHERE o.seq = ANY (ARRAY(SELECT seq FROM g)) AND o.seq = g.seq AND o.receipt = g.receipt AND o.state = 'leased'
 RETURNING o.seq;
 
--- Extends leases. $1 leases, $2 lease from now on. A row whose handler's transaction is open is
--- passed over: its lock keeps others away, and must not be waited for.
+-- Sets leases to expire the given duration from now. Only rows whose lease token is still current
+-- are affected, and their sequence numbers are returned.
+--
+-- Arguments:
+--   $1  JSON array of {seq, receipt}, where receipt is the lease token
+--   $2  lease duration in microseconds
+--
+-- A row that is locked by its handler's open transaction is skipped. That lock already keeps other
+-- claims away, and the renewal must not wait for it.
 -- name: renew
 WITH g AS MATERIALIZED (
     SELECT * FROM json_to_recordset($1::text::json) AS l(seq bigint, receipt text)
@@ -235,8 +300,14 @@ WHERE seq = ANY (ARRAY(
     FOR UPDATE OF o SKIP LOCKED))
 RETURNING seq;
 
--- Counts a delivery that was nacked, and makes the row due again after its delay. No number of them
--- makes it dead here: the attempts are counted around the handler. $1 leases.
+-- Records a nacked delivery of each leased row, and releases the row so that it becomes due after
+-- "delay" microseconds. Only rows whose lease token is still current are affected, and their
+-- sequence numbers are returned.
+--
+-- Arguments: $1 JSON array of {seq, receipt, delay, error}.
+--
+-- Unlike reject in outbox.sql, this statement never marks a row as dead. The middleware around the
+-- handler enforces the attempt limit.
 -- name: reject
 WITH g AS MATERIALIZED (
     SELECT * FROM json_to_recordset($1::text::json) AS l(seq bigint, receipt text, delay bigint, error text)
@@ -249,8 +320,11 @@ FROM g
 WHERE o.seq = ANY (ARRAY(SELECT seq FROM g)) AND o.seq = g.seq AND o.receipt = g.receipt AND o.state = 'leased'
 RETURNING o.seq;
 
--- How many rows of a consumer wait, are leased and are dead, and the age of the oldest one that is
--- due. $1 rows to count at most, $2 consumer.
+-- Returns the numbers of unclaimed, running and dead rows in a queue, and the microseconds for
+-- which the oldest unclaimed row has been due. The last value is 0 or NULL if no row is due. A dead
+-- message that has an inbox row again is not counted.
+--
+-- Arguments: $1 maximum number of rows that each subquery counts, $2 queue name.
 -- name: stats
 WITH free AS MATERIALIZED (
     SELECT due_at FROM inbox_stored

@@ -1,8 +1,16 @@
--- Statements that stage several inbox rows at once, for SQLite. The table names are the defaults;
--- the library puts the configured ones in their place.
+-- Statements that insert several inbox rows together, for SQLite. The library replaces the default
+-- table names with the configured ones.
 
--- Stages rows in the order given, and returns the ids of those that were not there, a JSON array
--- each. ?1 is the lock wait bound elsewhere. ?2 consumer, ?3 JSON array of {n, id, tenant, key}.
+-- Inserts the inbox rows of several messages, skipping each message whose ID or idempotency key
+-- already has a row. Returns one row per inserted message: a JSON array that contains its ID, and
+-- an empty string.
+--
+-- Arguments:
+--   ?1  lock wait timeout (ignored, but must not be NULL)
+--   ?2  consumer
+--   ?3  JSON array of {n, id, tenant, key}, where n is the message's position
+--
+-- Rows are inserted in order of n.
 -- name: begin_batch
 INSERT INTO inbox_messages (consumer, message_id, tenant_id, idempotency_key)
 SELECT ?2, value ->> 'id', value ->> 'tenant', value ->> 'key'
@@ -12,8 +20,11 @@ ORDER BY value ->> 'n'
 ON CONFLICT DO NOTHING
 RETURNING json_array(message_id), '';
 
--- The states of the rows that begin_batch collided with, as find gives them one by one.
--- ?1 consumer, ?2 JSON array of {n, id, tenant, key}.
+-- Looks up the inbox rows that begin_batch conflicted with, choosing each row as find in inbox.sql
+-- does. Returns n and the row's state for each message. The state is NULL if the row no longer
+-- exists.
+--
+-- Arguments: ?1 consumer, ?2 JSON array of {n, id, tenant, key}, where n is the message's position.
 -- name: find_batch
 SELECT g.value ->> 'n', (
     SELECT state FROM (
@@ -25,7 +36,10 @@ SELECT g.value ->> 'n', (
     LIMIT 1)
 FROM json_each(?2) AS g;
 
--- The same with the id of the message that was there.
+-- Looks up the same inbox rows as find_batch. Returns n, the row's state and the row's message ID
+-- for each message. The state is NULL if the row no longer exists.
+--
+-- Arguments: ?1 consumer, ?2 JSON array of {n, id, tenant, key}, where n is the message's position.
 -- name: find_batch_first
 SELECT n, substr(found, 1, 1), substr(found, 2)
 FROM (SELECT g.value ->> 'n' AS n, (

@@ -1,6 +1,8 @@
--- Questions about the database, for SQLite.
+-- Statements that inspect the database's configuration, for SQLite.
 
--- What works, and loses messages one day: the name of the check, the cause and the remedy.
+-- Returns one row for each configuration problem that does not prevent startup but can lose
+-- messages later. The columns are the check name, the cause and the remedy. The router logs these
+-- rows at startup, and `watermill-inbox check` prints them.
 -- name: warnings
 SELECT 'durability',
        'synchronous is NORMAL, with a WAL: a power cut takes back the work of messages that were acknowledged just before',

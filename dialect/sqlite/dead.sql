@@ -1,7 +1,15 @@
--- Statements of failures and dead messages, for SQLite. What they do is said in the file of the same
--- name for PostgreSQL. The table names are the defaults; the library puts the configured ones in
--- their place.
+-- Statements for failure records (inbox_failures) and dead inbox messages (inbox_stored), for
+-- SQLite. The library replaces the default table names with the configured ones.
 
+-- Records a failed delivery and returns the message's number of failed deliveries. A new failure
+-- record starts at 1.
+--
+-- Arguments:
+--   ?1  consumer
+--   ?2  message ID
+--   ?3  topic
+--   ?4  error text
+--   ?5  increment: 1, or 0 if the delivery is already counted or must not count
 -- name: fail
 INSERT INTO inbox_failures AS f (consumer, message_id, topic, attempts, last_error)
 VALUES (?1, ?2, ?3, max(1, ?5), ?4)
@@ -9,15 +17,36 @@ ON CONFLICT (consumer, message_id) DO UPDATE
 SET topic = excluded.topic, attempts = f.attempts + ?5, last_error = excluded.last_error, last_failed_at = excluded.last_failed_at
 RETURNING attempts;
 
+-- Decrements a message's failure count, to undo the count of a delivery that was interrupted. It
+-- changes nothing if the count is 1; uncount_last covers that case.
+--
+-- Arguments: ?1 consumer, ?2 message ID.
 -- name: uncount
 UPDATE inbox_failures SET attempts = attempts - 1 WHERE consumer = ?1 AND message_id = ?2 AND attempts > 1;
 
+-- Deletes a message's failure record if its count is 1.
+--
+-- Arguments: ?1 consumer, ?2 message ID.
 -- name: uncount_last
 DELETE FROM inbox_failures WHERE consumer = ?1 AND message_id = ?2 AND attempts = 1;
 
+-- Deletes a message's failure record.
+--
+-- Arguments: ?1 consumer, ?2 message ID.
 -- name: forget
 DELETE FROM inbox_failures WHERE consumer = ?1 AND message_id = ?2;
 
+-- Returns the failure records of messages that are not processed, most recent failure first.
+--
+-- Columns: consumer, message ID, topic, number of failed deliveries, last error, time of the first
+-- failure and time of the last failure. Times are microseconds since the Unix epoch.
+--
+-- Arguments:
+--   ?1  consumer, or '' for any
+--   ?2  topic, or '' for any
+--   ?3  substring of the last error, or '' for any
+--   ?4  minimum time since the last failure, in microseconds
+--   ?5  maximum number of rows to return
 -- name: failures
 SELECT f.consumer, f.message_id, f.topic, f.attempts, f.last_error, f.first_failed_at, f.last_failed_at
 FROM inbox_failures AS f
@@ -26,15 +55,27 @@ WHERE (?1 = '' OR f.consumer = ?1) AND (?2 = '' OR f.topic = ?2) AND (?3 = '' OR
   AND NOT EXISTS (SELECT 1 FROM inbox_messages AS m WHERE m.consumer = f.consumer AND m.message_id = f.message_id AND m.state = 'p')
 ORDER BY f.last_failed_at DESC, f.attempts DESC LIMIT ?5;
 
+-- Deletes the dead copies of messages whose inbox rows were just purged. These messages were
+-- processed after they had failed. Without the inbox row, a dead copy would be listed as dead
+-- again, and a replay would handle the message twice.
+--
+-- Arguments: ?1 JSON array of {consumer, id}.
 -- name: purge_rest
 DELETE FROM inbox_stored
 WHERE state = 'dead'
   AND (consumer, message_id) IN (SELECT g.value ->> 'consumer', g.value ->> 'id' FROM json_each(?1) AS g);
 
+-- Deletes the failure records of messages whose inbox rows were just purged. It is separate from
+-- purge_rest because a SQLite statement writes only one table.
+--
+-- Arguments: ?1 JSON array of {consumer, id}.
 -- name: purge_rest_failures
 DELETE FROM inbox_failures
 WHERE (consumer, message_id) IN (SELECT g.value ->> 'consumer', g.value ->> 'id' FROM json_each(?1) AS g);
 
+-- Deletes failure records whose last failure is older than the retention, oldest first.
+--
+-- Arguments: ?1 retention in microseconds, ?2 maximum number of rows to delete.
 -- name: purge_failures
 DELETE FROM inbox_failures
 WHERE rowid IN (
@@ -43,9 +84,28 @@ WHERE rowid IN (
     ORDER BY last_failed_at
     LIMIT ?2);
 
+-- Deletes a message's inbox row. It is mainly used to undo begin within the same transaction.
+--
+-- Arguments: ?1 consumer, ?2 message ID.
 -- name: unstage
 DELETE FROM inbox_messages WHERE consumer = ?1 AND message_id = ?2;
 
+-- Stores a message as dead. If the consumer already has a stored message with this ID, that row is
+-- overwritten.
+--
+-- Arguments:
+--   ?1  consumer
+--   ?2  message ID
+--   ?3  topic
+--   ?4  payload
+--   ?5  metadata
+--   ?6  error text
+--   ?7  number of failed deliveries
+--   ?8  tenant
+--   ?9  idempotency key or NULL
+--
+-- The caller first runs begin and unstage, which ensure that no other delivery is handling the
+-- message. An existing row is therefore an earlier copy that is dead or whose inbox row was purged.
 -- name: bury
 INSERT INTO inbox_stored (consumer, message_id, state, topic, payload, metadata, last_error, rejections, tenant_id,
                           idempotency_key, finished_at)
@@ -55,6 +115,11 @@ SET state = 'dead', topic = excluded.topic, payload = excluded.payload, metadata
     rejections = excluded.rejections, tenant_id = excluded.tenant_id, idempotency_key = excluded.idempotency_key,
     ordering_key = NULL, content_type = NULL, source = NULL, occurred_at = NULL, finished_at = excluded.finished_at;
 
+-- Returns the distinct values of the consumer column of inbox_stored in ascending order, including
+-- the names of retry queues.
+--
+-- The query skips from one consumer to the next in the index, so its cost does not depend on the
+-- number of messages.
 -- name: consumers
 WITH RECURSIVE known(consumer) AS (
     SELECT min(consumer) FROM inbox_stored
@@ -64,6 +129,21 @@ WITH RECURSIVE known(consumer) AS (
 )
 SELECT consumer FROM known WHERE consumer IS NOT NULL;
 
+-- Returns one page of dead messages in sequence order. A message that has an inbox row again, for
+-- example because a redelivery processed it, is omitted.
+--
+-- Columns: sequence number, consumer, topic, message ID, tenant, idempotency key, ordering key,
+-- payload, metadata, content type, source, occurrence time, number of failed deliveries, last error
+-- and the time when the message became dead. Times are microseconds since the Unix epoch.
+--
+-- Arguments:
+--   ?1  consumer, or '' for any
+--   ?2  topic, or '' for any
+--   ?3  substring of the last error, or '' for any
+--   ?4  minimum time since the message became dead, in microseconds
+--   ?5  sequence number after which the page starts
+--   ?6  maximum number of rows to return
+--   ?7  whether to return payloads
 -- name: list_dead
 SELECT o.seq, o.consumer, o.topic, o.message_id, o.tenant_id, o.idempotency_key, o.ordering_key,
        CASE WHEN ?7 THEN o.payload END, o.metadata, o.content_type, o.source, o.occurred_at,
@@ -75,6 +155,13 @@ WHERE o.state = 'dead' AND o.state IN ('processed', 'dead') AND o.seq > ?5
   AND NOT EXISTS (SELECT 1 FROM inbox_messages AS m WHERE m.consumer = o.consumer AND m.message_id = o.message_id)
 ORDER BY o.seq LIMIT ?6;
 
+-- Inserts inbox rows in state 'a' (accepted) for dead messages, as the first step of a replay.
+-- Other deliveries of these messages then count as duplicates. A message whose ID or idempotency
+-- key already has an inbox row gets no new row and stays dead.
+--
+-- Arguments:
+--   ?1  JSON array of sequence numbers
+--   ?2  lock wait timeout (ignored, but must not be NULL)
 -- name: replay_ledger
 INSERT INTO inbox_messages (state, consumer, message_id, tenant_id, idempotency_key)
 SELECT 'a', o.consumer, o.message_id, o.tenant_id, o.idempotency_key FROM inbox_stored AS o
@@ -82,6 +169,11 @@ WHERE ?2 IS NOT NULL AND o.seq IN (SELECT value FROM json_each(?1)) AND o.state 
 ORDER BY o.consumer, o.message_id
 ON CONFLICT DO NOTHING;
 
+-- Deletes the failure records of dead messages that are being replayed, so that they start with a
+-- full retry budget. A message that has no inbox row in state 'a' after replay_ledger keeps its
+-- record.
+--
+-- Arguments: ?1 JSON array of sequence numbers.
 -- name: replay_failures
 DELETE FROM inbox_failures
 WHERE (consumer, message_id) IN (
@@ -89,6 +181,12 @@ WHERE (consumer, message_id) IN (
     JOIN inbox_messages AS m ON m.consumer = o.consumer AND m.message_id = o.message_id AND m.state = 'a'
     WHERE o.seq IN (SELECT value FROM json_each(?1)) AND o.state = 'dead');
 
+-- Makes dead messages pending again and returns the consumer of each. It changes only messages that
+-- have an inbox row in state 'a', which replay_ledger inserts. Each message is due immediately,
+-- with its attempt counts reset. It gets a new sequence number, which puts it last in its ordering
+-- key.
+--
+-- Arguments: ?1 JSON array of sequence numbers.
 -- name: replay
 UPDATE inbox_stored AS o
 SET seq = d.number, state = 'accepted', due_at = CAST(unixepoch('subsec') * 1000000 AS INTEGER), attempt = 0, rejections = 0,
@@ -100,5 +198,8 @@ FROM (SELECT s.seq AS old, (SELECT max(seq) FROM inbox_stored) + row_number() OV
 WHERE o.seq = d.old
 RETURNING consumer;
 
+-- Deletes dead messages and returns the consumer of each.
+--
+-- Arguments: ?1 JSON array of sequence numbers.
 -- name: discard_dead
 DELETE FROM inbox_stored WHERE seq IN (SELECT value FROM json_each(?1)) AND state = 'dead' RETURNING consumer;

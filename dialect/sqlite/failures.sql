@@ -1,8 +1,23 @@
--- Statements that read why messages failed, the latest first, for SQLite. They look at so many rows and no more, whatever they look for: a row
--- without an error says that there are more. The table names are the defaults; the library puts the configured ones in their place.
+-- Statements that return the errors of failed messages, most recent first, for SQLite. Times are
+-- microseconds since the Unix epoch. The library replaces the default table names with the
+-- configured ones.
+--
+-- Each statement examines a limited number of rows and applies the consumer, topic and error
+-- filters only to those. If it reaches the limit, it adds a marker row with a NULL error, which
+-- means that there may be more failures.
 
--- Dead messages of the inbox: number, consumer, topic, message id, error, and since when and when they last failed. One that was handled later is dead no more.
--- ?1 consumer or '', ?2 topic or '', ?3 part of the error or '', ?4 age in microseconds, ?5 rows to look at.
+-- Returns the last errors of dead inbox messages. A message that has an inbox row again, for
+-- example because a redelivery processed it, is omitted.
+--
+-- Columns: sequence number, consumer, topic, message ID, error, first failure time and last failure
+-- time. Both times are the time when the message became dead.
+--
+-- Arguments:
+--   ?1  consumer, or '' for any
+--   ?2  topic, or '' for any
+--   ?3  substring of the last error, or '' for any
+--   ?4  minimum time since the message became dead, in microseconds
+--   ?5  maximum number of rows to examine
 -- name: dead_errors
 WITH looked AS MATERIALIZED (
     SELECT seq, consumer, topic, message_id, last_error, finished_at FROM inbox_stored
@@ -17,7 +32,16 @@ UNION ALL
 SELECT 0, '', '', '', NULL, NULL, NULL WHERE (SELECT count(*) FROM looked) >= ?5
 ORDER BY at DESC, 1;
 
--- The same of deliveries that have failed, of messages that are not handled.
+-- Returns the last errors of inbox messages that have a failure record and are not processed. The
+-- columns are those of dead_errors, with sequence number 0 and the actual times of the first and
+-- last failure.
+--
+-- Arguments:
+--   ?1  consumer, or '' for any
+--   ?2  topic, or '' for any
+--   ?3  substring of the last error, or '' for any
+--   ?4  minimum time since the last failure, in microseconds
+--   ?5  maximum number of rows to examine
 -- name: failing_errors
 WITH looked AS MATERIALIZED (
     SELECT consumer, topic, message_id, last_error, first_failed_at, last_failed_at FROM inbox_failures
@@ -31,9 +55,23 @@ UNION ALL
 SELECT 0, '', '', '', NULL, NULL, NULL WHERE (SELECT count(*) FROM looked) >= ?5
 ORDER BY at DESC, 1;
 
--- Messages of the outbox that the broker has refused: number, topic, message id, error, whether they are dead, and when they died or are due, at most the time now.
--- No index tells those that are published again from others that wait. ?1 topic or '', ?2 part of the error or '', ?3 age in microseconds, ?4 rows to
--- look at, of the dead, of those that wait, and of those that do with an ordering key.
+-- Returns the last errors of outbox messages that the broker has rejected and that are dead or
+-- retrying.
+--
+-- Columns: sequence number, topic, message ID, error, whether the message is dead, and a time. For
+-- a dead message, this is the time when it became dead. Otherwise it is the due time, capped at the
+-- current time.
+--
+-- Arguments:
+--   ?1  topic, or '' for any
+--   ?2  substring of the last error, or '' for any
+--   ?3  minimum age of the returned time, in microseconds, or 0 for any
+--   ?4  maximum number of rows to examine
+--
+-- No index separates retrying rows from other unfinished rows, so the statement examines both. The
+-- limit applies separately to dead rows, unclaimed rows without an ordering key, and unfinished
+-- rows with an ordering key. In a marker row, the dead column reports whether the limit was reached
+-- for dead rows or for the others.
 -- name: refused
 WITH dead AS MATERIALIZED (
     SELECT seq, topic, message_id, last_error, true AS dead, finished_at AS since FROM outbox_messages

@@ -1,10 +1,15 @@
--- Statements that end the wait of an accepted message, for SQLite. The table names are the defaults;
--- the library puts the configured ones in their place. One statement writes one table here, so each
--- has a second half.
+-- Statements that mark a claimed accepted message as processed or dead, for SQLite. The lease token
+-- (the receipt column) acts as a fencing token: a process that has lost its lease cannot change the
+-- message. A SQLite statement writes only one table, so each operation has a second statement for
+-- inbox_messages. The library replaces the default table names with the configured ones.
 
--- Marks messages as handled, and returns the numbers of those that were: the ones whose receipt was
--- the current one. ?1 JSON array of {seq, receipt}. It is the first statement of a handler's
--- transaction, and makes the commit of a holder whose lease has been taken over impossible.
+-- Marks accepted messages as processed, if their lease tokens are still current. Returns the
+-- sequence numbers of the marked messages.
+--
+-- Arguments: ?1 JSON array of {seq, receipt}, where receipt is the lease token.
+--
+-- This is the first statement of the handler's transaction, so a process whose lease has been taken
+-- over cannot commit the handler's writes.
 -- name: fence
 UPDATE inbox_stored AS o
 SET state = 'processed', finished_at = CAST(unixepoch('subsec') * 1000000 AS INTEGER),
@@ -13,6 +18,10 @@ FROM json_each(?1) AS g
 WHERE o.seq = g.value ->> 'seq' AND o.receipt = g.value ->> 'receipt' AND o.state = 'leased'
 RETURNING seq;
 
+-- Marks the inbox rows of the messages that fence has marked as processed, and returns their
+-- message IDs. It runs after fence, with the same argument.
+--
+-- Arguments: ?1 JSON array of {seq, receipt}, where receipt is the lease token.
 -- name: fence_ledger
 UPDATE inbox_messages AS m
 SET state = 'p', recorded_at = CAST(unixepoch('subsec') * 1000000 AS INTEGER)
@@ -20,8 +29,10 @@ FROM json_each(?1) AS g JOIN inbox_stored AS o ON o.seq = g.value ->> 'seq'
 WHERE o.state = 'processed' AND m.consumer = o.consumer AND m.message_id = o.message_id AND m.state = 'a'
 RETURNING message_id;
 
--- Makes a message dead that is held under a receipt, so that it may come again, and returns its
--- number. ?1 number, ?2 receipt, ?3 error, ?4 attempts.
+-- Marks an accepted message as dead and returns its sequence number. It returns no row if the lease
+-- token is no longer current.
+--
+-- Arguments: ?1 sequence number, ?2 lease token, ?3 error text, ?4 number of failed deliveries.
 -- name: fence_bury
 UPDATE inbox_stored
 SET state = 'dead', finished_at = CAST(unixepoch('subsec') * 1000000 AS INTEGER), last_error = ?3, rejections = ?4,
@@ -29,6 +40,15 @@ SET state = 'dead', finished_at = CAST(unixepoch('subsec') * 1000000 AS INTEGER)
 WHERE seq = ?1 AND receipt = ?2 AND state = 'leased'
 RETURNING seq;
 
+-- Deletes the inbox row of the message that fence_bury has marked as dead, so that the message can
+-- be accepted or replayed again. Returns the message ID. It runs after fence_bury, with the same
+-- arguments.
+--
+-- Arguments:
+--   ?1  sequence number
+--   ?2  unused, must not be NULL
+--   ?3  unused, must not be NULL
+--   ?4  unused, must not be NULL
 -- name: fence_bury_ledger
 DELETE FROM inbox_messages
 WHERE (consumer, message_id) = (SELECT consumer, message_id FROM inbox_stored WHERE seq = ?1 AND ?2 IS NOT NULL AND ?3 IS NOT NULL AND ?4 IS NOT NULL AND state = 'dead')

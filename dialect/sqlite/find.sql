@@ -1,10 +1,17 @@
--- Statements that tell what became of one message, for SQLite. No index begins with the id of a message, so they step
--- from one consumer, or topic, to the next by the indexes that begin with those, and look the message up for each. The table
--- names are the defaults; the library puts the configured ones in their place. Times travel as microseconds since 1970.
+-- Statements that look up a message by ID or idempotency key, for SQLite. Times are microseconds
+-- since the Unix epoch. The library replaces the default table names with the configured ones.
+--
+-- No index starts with the message ID. The statements therefore skip from one consumer or topic to
+-- the next in an index that starts with that column, and look up the message for each.
 
--- All that the inbox knows of a message: 'taken' is its row in inbox_messages, 'stored' one in inbox_stored, 'failed' that of its
--- failed deliveries. Then: consumer or queue, state, number, topic, tenant, idempotency key, failed deliveries, last error, when it was
--- taken, is due or failed last, when it was finished, the end of its lease, and the time now. ?1 message id.
+-- Returns every inbox record of a message ID, across all consumers. The first column is the kind of
+-- record: 'taken' for inbox_messages, 'stored' for inbox_stored, or 'failed' for inbox_failures.
+--
+-- Columns: kind, consumer or queue name, state, sequence number, topic, tenant, idempotency key,
+-- number of failed deliveries, last error, record time, finish time, lease expiry and current time.
+-- The record time is recorded_at for 'taken', due_at for 'stored' and last_failed_at for 'failed'.
+--
+-- Arguments: ?1 message ID.
 -- name: find_message
 WITH RECURSIVE taking(consumer) AS (
     SELECT min(consumer) FROM inbox_messages
@@ -35,7 +42,9 @@ SELECT 'failed', f.consumer, '', 0, f.topic, '', '', f.attempts, f.last_error,
 FROM failing AS k JOIN inbox_failures AS f ON f.consumer = k.consumer AND f.message_id = ?1
 ORDER BY 2, 4;
 
--- The messages that hold an idempotency key: consumer and message id. ?1 tenant, ?2 idempotency key.
+-- Returns the consumer and message ID of each inbox row that has an idempotency key.
+--
+-- Arguments: ?1 tenant, ?2 idempotency key.
 -- name: find_holder
 WITH RECURSIVE taking(consumer) AS (
     SELECT min(consumer) FROM inbox_messages
@@ -46,8 +55,17 @@ SELECT m.consumer, m.message_id
 FROM taking AS k JOIN inbox_messages AS m ON m.consumer = k.consumer AND m.tenant_id = ?1 AND m.idempotency_key = ?2
 ORDER BY 1;
 
--- The messages of an idempotency key that are dead or wait for their next try. They hold it no more, so no index has them: the latest that died are
--- looked through, and as many of those that wait. ?1 tenant, ?2 idempotency key, ?3 rows to look at, ?4 what the names of the queues of failed messages end with.
+-- Returns the queue name and message ID of up to 100 dead or retry queue messages that have the
+-- given idempotency key.
+--
+-- Arguments:
+--   ?1  tenant
+--   ?2  idempotency key
+--   ?3  number of rows to examine
+--   ?4  suffix of retry queue names
+--
+-- These messages have no inbox row, so no index covers their idempotency key. The search is limited
+-- to the ?3 most recent dead messages and ?3 rows of the retry queues.
 -- name: find_former_holder
 WITH RECURSIVE storing(consumer) AS (
     SELECT min(consumer) FROM inbox_stored
@@ -64,8 +82,12 @@ SELECT consumer, message_id FROM (SELECT * FROM dead UNION ALL SELECT * FROM wai
 WHERE tenant_id = ?1 AND idempotency_key = ?2
 ORDER BY seq LIMIT 100;
 
--- All that the outbox knows of a message: topic, message id, state, number, tenant, idempotency key, refusals, last error, and when it is
--- due, was finished, the end of its lease, and the time now. ?1 message id.
+-- Returns every outbox row with a message ID, across all topics.
+--
+-- Columns: topic, message ID, state, sequence number, tenant, idempotency key, number of
+-- rejections, last error, due time, finish time, lease expiry and current time.
+--
+-- Arguments: ?1 message ID.
 -- name: find_staged
 WITH RECURSIVE sending(topic) AS (
     SELECT min(topic) FROM outbox_messages
@@ -79,7 +101,9 @@ SELECT o.topic, o.message_id, o.state, o.seq, o.tenant_id, coalesce(o.idempotenc
 FROM sending AS k JOIN outbox_messages AS o ON o.topic = k.topic AND o.message_id = ?1
 ORDER BY 1, 4;
 
--- The same of the message that has an idempotency key. ?1 tenant, ?2 idempotency key.
+-- Returns the outbox row that has the given idempotency key, with the same columns as find_staged.
+--
+-- Arguments: ?1 tenant, ?2 idempotency key.
 -- name: find_staged_key
 SELECT o.topic, o.message_id, o.state, o.seq, o.tenant_id, coalesce(o.idempotency_key, ''), o.rejections, coalesce(o.last_error, ''),
        o.due_at,

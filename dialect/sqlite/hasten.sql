@@ -1,6 +1,10 @@
--- Statements that shorten a wait, for SQLite. The table names are the defaults; the library puts the configured ones in their place.
+-- The statement that makes outbox messages due early, for SQLite. The library replaces the default
+-- table names with the configured ones.
 
--- Makes messages of the outbox due that wait for a later time, and returns their numbers. ?1 JSON array of numbers.
+-- Makes scheduled or retrying outbox messages due immediately, and returns their sequence numbers.
+-- Messages that are running, finished or already due are not changed.
+--
+-- Arguments: ?1 JSON array of sequence numbers.
 -- name: hasten
 UPDATE outbox_messages SET due_at = CAST(unixepoch('subsec') * 1000000 AS INTEGER)
 WHERE seq IN (SELECT value FROM json_each(?1)) AND state = 'pending' AND due_at > CAST(unixepoch('subsec') * 1000000 AS INTEGER)

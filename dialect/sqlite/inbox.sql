@@ -1,20 +1,35 @@
--- Statements of the inbox, for SQLite. The table names are the defaults; the library puts the
--- configured ones in their place. Parameters are listed above each statement.
+-- Inbox statements for SQLite: deduplication, retention and startup checks. The library replaces
+-- the default table names with the configured ones.
 --
--- Statements of other files write inbox_messages as well: ../tables.go lists them all.
+-- An inbox row is the deduplication record of a message in inbox_messages. Its state is 'p'
+-- (processed), 'a' (accepted and not yet processed) or 'l' (being handled under a lease). Other
+-- files also write this table; ../tables.go lists all statements that use it.
 
--- Stages one row. Of two deliveries at once the second waits for the write lock of the whole
--- database, bounded by the connection's busy timeout. ?1 is not used here: it is the lock wait
--- bound elsewhere. ?2 consumer, ?3 message id, ?4 tenant, ?5 idempotency key or NULL.
+-- Inserts the inbox row of a message, unless the consumer already has a row with the same message
+-- ID or idempotency key. Returns ('fresh', '') if the row was inserted, and no row otherwise.
+--
+-- Arguments:
+--   ?1  lock wait timeout (ignored, but must not be NULL)
+--   ?2  consumer
+--   ?3  message ID
+--   ?4  tenant
+--   ?5  idempotency key or NULL
+--
+-- A concurrent delivery waits for the database's write lock. The connection's busy timeout limits
+-- the wait.
 -- name: begin
 INSERT INTO inbox_messages (consumer, message_id, tenant_id, idempotency_key)
 SELECT ?2, ?3, ?4, ?5 WHERE ?1 IS NOT NULL
 ON CONFLICT DO NOTHING
 RETURNING 'fresh', '';
 
--- The state of the row that begin collided with, by message id or by idempotency key. One that is
--- being handled comes last, as it may still fail.
--- ?1 consumer, ?2 message id, ?3 tenant, ?4 idempotency key or NULL.
+-- Returns the state of the inbox row that has the given message ID or idempotency key, or no row if
+-- there is none. If two rows match, a row that is not leased is preferred, because the handler of a
+-- leased row may still fail.
+--
+-- Arguments: ?1 consumer, ?2 message ID, ?3 tenant, ?4 idempotency key or NULL.
+--
+-- The library runs this lookup when begin has inserted nothing.
 -- name: find
 SELECT state FROM (
     SELECT state FROM inbox_messages WHERE consumer = ?1 AND message_id = ?2
@@ -24,8 +39,10 @@ SELECT state FROM (
 ORDER BY state = 'l'
 LIMIT 1;
 
--- The same with the id of the message that was there. ?1 consumer, ?2 message id,
--- ?3 tenant, ?4 idempotency key or NULL.
+-- Returns the state and message ID of the inbox row that has the given message ID or idempotency
+-- key. It selects the same row as find. The returned ID identifies the original of a duplicate.
+--
+-- Arguments: ?1 consumer, ?2 message ID, ?3 tenant, ?4 idempotency key or NULL.
 -- name: find_first
 SELECT state, message_id FROM (
     SELECT state, message_id FROM inbox_messages WHERE consumer = ?1 AND message_id = ?2
@@ -35,14 +52,22 @@ SELECT state, message_id FROM (
 ORDER BY state = 'l'
 LIMIT 1;
 
--- Whether the row of one message is there. ?1 consumer, ?2 message id.
+-- Returns the state of a message's inbox row, or no row if there is none.
+--
+-- Arguments: ?1 consumer, ?2 message ID.
 -- name: exists
 SELECT state FROM inbox_messages WHERE consumer = ?1 AND message_id = ?2;
 
--- Deletes one chunk of rows that were processed long ago, and returns what they were. ?1 age in
--- microseconds, ?2 rows at most.
--- A row is kept while a dead or retrying message of its consumer has the same idempotency key, because that message would
--- otherwise take effect as well. The tenant is ignored: it may be unknown until the message passes the middlewares.
+-- Deletes processed inbox rows that are older than the retention, and returns the consumer and
+-- message ID of each.
+--
+-- Arguments: ?1 retention in microseconds, ?2 maximum number of rows to delete.
+--
+-- A row is kept while a dead or retrying message of its consumer has the same idempotency key.
+-- Without the row, that message would no longer be recognized as a duplicate. The comparison
+-- ignores the tenant, which may be unknown until the message has passed the middlewares. A row is
+-- also kept while its message is stored under the consumer's former name (see not_stored_formerly
+-- in parts.sql).
 -- name: purge
 WITH RECURSIVE queues(name) AS (
     SELECT min(consumer) FROM inbox_stored
@@ -66,8 +91,13 @@ WHERE rowid IN (
     LIMIT ?2)
 RETURNING consumer, message_id;
 
--- Deletes one chunk of finished messages that the inbox has kept. ?1 state, ?2 age in microseconds,
--- ?3 rows at most.
+-- Deletes processed or dead stored messages that finished longer ago than the retention, oldest
+-- first.
+--
+-- Arguments:
+--   ?1  state ('processed' or 'dead')
+--   ?2  retention in microseconds
+--   ?3  maximum number of rows to delete
 -- name: purge_stored
 DELETE FROM inbox_stored
 WHERE seq IN (
@@ -76,18 +106,20 @@ WHERE seq IN (
     ORDER BY finished_at
     LIMIT ?3);
 
+-- Returns the schema version.
 -- name: version
 SELECT max(version) FROM inbox_schema;
 
--- The isolation level of this transaction.
+-- Returns the isolation level of the current transaction, which is always serializable on SQLite.
 -- name: isolation
 SELECT 'serializable';
 
--- How long, in milliseconds, this connection waits for its turn to write. 0 means not at all.
+-- Returns the connection's busy timeout in milliseconds, which is how long it waits for the write
+-- lock. Zero means that it does not wait.
 -- name: patience
 SELECT timeout FROM pragma_busy_timeout;
 
--- Whether the tables are there, with their columns. It reads no row.
+-- Fails if an inbox table or column is missing. It reads no rows.
 -- name: probe
 SELECT m.recorded_at, m.state, m.consumer, m.message_id, m.tenant_id, m.idempotency_key, m.receipt, m.lease_until,
        s.seq, s.consumer, s.topic, s.message_id, s.tenant_id, s.idempotency_key, s.ordering_key, s.payload, s.metadata,

@@ -1,9 +1,20 @@
--- Statements of the leased mode, for SQLite: the row of a message that is handled outside of a
--- transaction. The table names are the defaults; the library puts the configured ones in their place.
+-- Statements for leased mode, for SQLite. In leased mode the handler runs outside a transaction,
+-- and the message's inbox row holds a lease. The receipt column stores the lease token. Leases
+-- expire by the database's clock. The library replaces the default table names with the configured
+-- ones.
 
--- How long, in microseconds, the holder of a message still has it: the first half of expire, because
--- one statement changes or reads here. ?1 is not used here: it is the lock wait bound elsewhere.
--- ?2 consumer, ?3 message id, ?4 tenant, ?5 idempotency key or NULL.
+-- Returns the microseconds that remain of the lease on a message, matched by message ID or
+-- idempotency key. The result is zero or negative if there is no unexpired lease.
+--
+-- Arguments:
+--   ?1  lock wait timeout (ignored, but must not be NULL)
+--   ?2  consumer
+--   ?3  message ID
+--   ?4  tenant
+--   ?5  idempotency key or NULL
+--
+-- This statement runs before expire, because on SQLite one statement cannot both delete expired
+-- rows and return the remaining ones.
 -- name: lease_left
 SELECT coalesce(max(i.lease_until - CAST(unixepoch('subsec') * 1000000 AS INTEGER)), 0)
 FROM inbox_messages AS i
@@ -11,8 +22,19 @@ WHERE ?1 IS NOT NULL AND i.state = 'l'
   AND i.rowid IN (SELECT rowid FROM inbox_messages WHERE consumer = ?2 AND message_id = ?3
                   UNION ALL SELECT rowid FROM inbox_messages WHERE consumer = ?2 AND tenant_id = ?4 AND idempotency_key = ?5);
 
--- Frees a message whose holder has let its lease run out. The row may be another message's, with the
--- same idempotency key. Parameters as above.
+-- Deletes inbox rows whose lease has expired and that have the given message ID or idempotency key,
+-- so that the message can be handled again. Returns (1, 0, '') for each deleted row. lease_left
+-- reports the time that remains of an unexpired lease.
+--
+-- Arguments:
+--   ?1  lock wait timeout (ignored, but must not be NULL)
+--   ?2  consumer
+--   ?3  message ID
+--   ?4  tenant
+--   ?5  idempotency key or NULL
+--
+-- The expired row may belong to another message with the same idempotency key. It is deleted too,
+-- because it would otherwise block this message until the other message is redelivered.
 -- name: expire
 DELETE FROM inbox_messages
 WHERE ?1 IS NOT NULL AND state = 'l' AND lease_until < CAST(unixepoch('subsec') * 1000000 AS INTEGER)
@@ -20,26 +42,35 @@ WHERE ?1 IS NOT NULL AND state = 'l' AND lease_until < CAST(unixepoch('subsec') 
                 UNION ALL SELECT rowid FROM inbox_messages WHERE consumer = ?2 AND tenant_id = ?4 AND idempotency_key = ?5)
 RETURNING 1, 0, '';
 
--- Makes a row that this transaction has staged a leased one. ?1 consumer, ?2 message id, ?3 receipt,
--- ?4 lease in microseconds. The statements below change the row under its receipt only.
+-- Puts a lease on the inbox row that begin has inserted in this transaction.
+--
+-- Arguments: ?1 consumer, ?2 message ID, ?3 lease token, ?4 lease duration in microseconds.
 -- name: lease
 UPDATE inbox_messages
 SET state = 'l', receipt = ?3, lease_until = CAST(unixepoch('subsec') * 1000000 AS INTEGER) + ?4
 WHERE consumer = ?1 AND message_id = ?2;
 
--- Extends the lease. Parameters as above.
+-- Sets a lease to expire the given duration from now. It changes no row if the lease token is no
+-- longer current.
+--
+-- Arguments: ?1 consumer, ?2 message ID, ?3 lease token, ?4 lease duration in microseconds.
 -- name: renew_lease
 UPDATE inbox_messages
 SET lease_until = CAST(unixepoch('subsec') * 1000000 AS INTEGER) + ?4
 WHERE consumer = ?1 AND message_id = ?2 AND receipt = ?3 AND state = 'l';
 
--- The message is handled. ?1 consumer, ?2 message id, ?3 receipt.
+-- Marks a leased inbox row as processed. It changes no row if the lease token is no longer current.
+--
+-- Arguments: ?1 consumer, ?2 message ID, ?3 lease token.
 -- name: complete_lease
 UPDATE inbox_messages
 SET state = 'p', receipt = NULL, lease_until = NULL, recorded_at = CAST(unixepoch('subsec') * 1000000 AS INTEGER)
 WHERE consumer = ?1 AND message_id = ?2 AND receipt = ?3 AND state = 'l';
 
--- The message was not handled, and may come again at once. Parameters as above.
+-- Deletes a leased inbox row, so that the next delivery of the message is handled immediately. It
+-- deletes nothing if the lease token is no longer current.
+--
+-- Arguments: ?1 consumer, ?2 message ID, ?3 lease token.
 -- name: release_lease
 DELETE FROM inbox_messages
 WHERE consumer = ?1 AND message_id = ?2 AND receipt = ?3 AND state = 'l';

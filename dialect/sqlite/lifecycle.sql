@@ -1,29 +1,74 @@
--- Statements that change the state of a stored message in place, for SQLite. ../postgres/lifecycle.sql documents them.
+-- Statements that read stored messages and change their state in place, for SQLite.
+-- inboxstore/lifecycle.go describes the state transitions. A queue name is a value of the consumer
+-- column: either a consumer or its retry queue. The library replaces the default table names with
+-- the configured ones.
 
+-- Returns the sequence number and state of a stored message, or no row if there is none.
+--
+-- Arguments: ?1 queue name, ?2 message ID.
 -- name: find_record
 SELECT seq, state FROM inbox_stored WHERE consumer = ?1 AND message_id = ?2;
 
+-- Returns a row if a claimed retry is still stored. It runs after begin, to detect a retry whose
+-- row was deleted after the claim, for example by a purge.
+--
+-- Arguments: ?1 consumer, ?2 message ID, ?3 sequence number.
 -- name: retry_exists
 SELECT 1 FROM inbox_stored WHERE seq = ?3 AND message_id = ?2 AND {owner consumer} = ?1;
 
+-- Returns a stored message. It returns no row if the message's lease does not match ?2. No row lock
+-- is needed, because the transaction holds the database's write lock.
+--
+-- Columns: queue name, message ID, state, tenant, idempotency key ('' if none), metadata, last
+-- error and number of failed deliveries.
+--
+-- Arguments:
+--   ?1  sequence number
+--   ?2  the caller's lease token, or '' to require that the row has no unexpired lease
 -- name: lock_record
 SELECT consumer, message_id, state, tenant_id, coalesce(idempotency_key, ''), metadata, last_error, rejections FROM inbox_stored
 WHERE seq = ?1 AND (receipt = ?2 OR ?2 = '' AND (state <> 'leased' OR lease_until < {now}));
 
+-- Updates a stored message that lock_record has returned, and ends its lease.
+--
+-- Arguments:
+--   ?1  sequence number
+--   ?2  queue name
+--   ?3  new state: 'accepted' (unclaimed) or 'dead'
+--   ?4  tenant
+--   ?5  idempotency key or NULL
+--   ?6  metadata
+--   ?7  error text
+--   ?8  number of failed deliveries
+--   ?9  delay until the message is due, in microseconds
 -- name: update_record
 UPDATE inbox_stored
 SET consumer = ?2, state = ?3, tenant_id = ?4, idempotency_key = ?5, metadata = ?6, last_error = ?7, rejections = ?8, due_at = {now} + ?9,
     finished_at = CASE WHEN ?3 = 'dead' THEN {now} END, receipt = NULL, lease_owner = NULL, lease_until = NULL
 WHERE seq = ?1;
 
+-- Moves a dead message that lock_record has returned to the end of a queue. The message is due
+-- immediately, with its attempt counts reset. Nothing changes if the queue already has the message
+-- ID.
+--
+-- Arguments: ?1 queue name, ?2 message ID, ?3 sequence number.
 -- name: requeue_record
 UPDATE inbox_stored
 SET seq = (SELECT max(seq) + 1 FROM inbox_stored), consumer = ?1, state = 'accepted', due_at = {now}, attempt = 0, rejections = 0, finished_at = NULL
 WHERE seq = ?3 AND NOT EXISTS (SELECT 1 FROM inbox_stored AS r WHERE r.consumer = ?1 AND r.message_id = ?2);
 
+-- Returns the microseconds since a message's first failure, or no row if it has no failure record.
+--
+-- Arguments: ?1 consumer, ?2 message ID.
 -- name: failing_for
 SELECT {now} - first_failed_at FROM inbox_failures WHERE consumer = ?1 AND message_id = ?2;
 
+-- Returns the number of retrying messages among a consumer's accepted messages.
+--
+-- Arguments:
+--   ?1  consumer
+--   ?2  maximum number of rows to examine, applied separately to rows with and without an ordering
+--       key
 -- name: count_retrying
 SELECT count(*) FROM (
     SELECT * FROM (SELECT state, rejections FROM inbox_stored
@@ -33,6 +78,12 @@ SELECT count(*) FROM (
                    WHERE consumer = ?1 AND state IN ('accepted', 'leased') AND ordering_key IS NOT NULL ORDER BY ordering_key, seq LIMIT ?2)
 ) WHERE state = 'accepted' AND rejections > 0;
 
+-- Counts a consumer's stored messages that came from a broker, by topic. Returns the topic, the
+-- number of messages in the retry queue and the number of dead messages.
+--
+-- Arguments:
+--   ?1  consumer
+--   ?2  maximum number of rows to count, applied separately to the retry queue and to dead messages
 -- name: count_by_topic
 SELECT topic, count(*) - sum(dead), sum(dead) FROM (
     SELECT * FROM (SELECT o.topic, 0 AS dead FROM inbox_stored AS o WHERE o.consumer = {retry_queue ?1} AND NOT {any_topic o} LIMIT ?2)
@@ -42,6 +93,19 @@ SELECT topic, count(*) - sum(dead), sum(dead) FROM (
                      AND NOT EXISTS (SELECT 1 FROM inbox_messages AS m WHERE m.consumer = o.consumer AND m.message_id = o.message_id) LIMIT ?2)
 ) GROUP BY topic ORDER BY topic;
 
+-- Replaces the content of a stored message with that of a later delivery with the same ID. A
+-- message that an operator has edited is not replaced. If ?8 is false, the message is replaced only
+-- if the payload differs.
+--
+-- Arguments:
+--   ?1  queue name
+--   ?2  message ID
+--   ?3  topic
+--   ?4  payload
+--   ?5  metadata
+--   ?6  tenant
+--   ?7  idempotency key or NULL
+--   ?8  whether the idempotency key is confirmed (see rowformat.Origin.KeyConfirmed)
 -- name: replace_message
 UPDATE inbox_stored AS o
 SET topic = ?3, payload = ?4, metadata = ?5, tenant_id = ?6, idempotency_key = ?7

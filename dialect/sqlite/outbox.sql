@@ -1,11 +1,22 @@
--- Statements of the outbox, for SQLite. The table names are the defaults; the library puts the
--- configured ones in their place. Parameters are listed above each statement. Rows and lists travel
--- as one JSON text. Times are microseconds since 1970. Every transaction begins IMMEDIATE, so there
--- is one writer at a time, which needs no locks on rows and no order of inserts: there is no
--- statement "reserve", and rows come in the order given.
+-- Outbox statements for SQLite. The library replaces the default table names with the configured
+-- ones.
+--
+-- The stored states are 'pending' (unclaimed: pending, scheduled or retrying), 'leased' (running),
+-- 'forwarded' (published) and 'dead'. The seq column is the sequence number, and the receipt column
+-- is the lease token. Times are passed as microseconds since the Unix epoch. A list is passed as
+-- one JSON argument, so the statement text never changes and the driver needs no array support.
+--
+-- SQLite has only one writer at a time, and with _txlock=immediate a transaction takes the write
+-- lock when it begins. The statements therefore need no row locks, rows are inserted in the order
+-- given, and there is no reserve statement.
 
--- Stages rows and returns each one that was new as a JSON array of [seq, topic, id, due]. ?1 is not
--- used here: it is the lock wait bound elsewhere. ?2 rows.
+-- Inserts messages into the outbox, skipping each message whose topic and ID, or whose tenant and
+-- idempotency key, already exist. Returns one row per inserted message: the JSON array
+-- [[seq, topic, id, due]], and an empty string.
+--
+-- Arguments:
+--   ?1  lock wait timeout (ignored, but must not be NULL)
+--   ?2  JSON array of messages (see wireRow in package outboxstore)
 -- name: append
 INSERT INTO outbox_messages (topic, message_id, tenant_id, idempotency_key, ordering_key,
                              payload, metadata, content_type, source, occurred_at, due_at)
@@ -19,7 +30,13 @@ ORDER BY g.key
 ON CONFLICT DO NOTHING
 RETURNING json_array(json_array(seq, topic, message_id, due_at)), '';
 
--- The rows that append collided with. ?1 identities.
+-- Returns the existing outbox rows that append conflicted with. A match by topic and message ID
+-- takes precedence over a match by tenant and idempotency key.
+--
+-- Columns: n (from the argument), sequence number, topic, message ID, tenant, idempotency key,
+-- ordering key, payload, metadata, content type, source, occurrence time and due time.
+--
+-- Arguments: ?1 JSON array of {n, topic, id, tenant, key}, where n is the message's position.
 -- name: find
 SELECT g.value ->> 'n', o.seq, o.topic, o.message_id, o.tenant_id, o.idempotency_key, o.ordering_key,
        o.payload, o.metadata, o.content_type, o.source, o.occurred_at, o.due_at
@@ -28,18 +45,34 @@ JOIN outbox_messages AS o ON o.seq = coalesce(
     (SELECT m.seq FROM outbox_messages AS m WHERE m.topic = g.value ->> 'topic' AND m.message_id = g.value ->> 'id'),
     (SELECT m.seq FROM outbox_messages AS m WHERE m.tenant_id = g.value ->> 'tenant' AND m.idempotency_key = g.value ->> 'key'));
 
--- Leases the oldest due rows. ?1 owner, ?2 receipt, ?3 lease, ?4 rows at most, ?5 rows of one key
--- at most, ?6 the key after which the scan of keys begins, ?7 keys to pass at most, ?8 the due time
--- from which rows without a key are looked for, ?9 whether expired leases are looked for, ?10 the byte limit.
--- The row whose payload and metadata reach the byte limit is the last one leased.
--- The first column is the last key that was looked at: the next claim after a full one goes on behind it. (?7 bounds
--- the scan of keys only beyond any number that one file serves.)
+-- Leases the oldest due rows and returns them, in no particular order. The row that brings the
+-- total size of payloads and metadata to the byte limit is the last row leased.
 --
--- Other programs may write a time as text, as SQLite's own functions do. Texts come after all numbers; once the row is
--- leased it is a number.
+-- The first column is the last ordering key whose first row could be leased. If the claim reached
+-- its row or byte limit, the next claim continues after that key. If nothing was leased, there are
+-- no rows. The other columns are sequence number, topic, message ID, tenant, idempotency key,
+-- ordering key, payload, metadata, content type, source, occurrence time, due time, number of
+-- claims, number of rejections and lease expiry.
 --
--- Rows with a key: only the oldest unfinished row of a key, its head, opens a lane, and a lane goes
--- on as far as its rows may be leased without a gap. The scan jumps from key to key.
+-- Arguments:
+--   ?1   lease owner
+--   ?2   lease token
+--   ?3   lease duration in microseconds
+--   ?4   maximum number of rows
+--   ?5   maximum number of rows per ordering key
+--   ?6   ordering key after which the key scan starts, or '' to start at the first key
+--   ?7   maximum number of ordering keys to scan (not enforced, but must be positive)
+--   ?8   earliest due time of rows without an ordering key, or -2^56 for no limit
+--   ?9   whether to reclaim expired leases on rows without an ordering key
+--   ?10  byte limit
+--
+-- Rows with the same ordering key are leased in sequence order, starting at the key's oldest
+-- unfinished row (its head). The claim stops at the first row of the key that it cannot lease. The
+-- SQL calls such a run of rows a lane. The scan skips from key to key in the index, so its cost
+-- does not depend on how many rows are queued behind a head.
+--
+-- Other programs may write due_at as text, as SQLite's date functions do. Text sorts after all
+-- numbers, so due_at >= '' detects it. Leasing a row converts its due time to a number.
 -- name: claim_bounded
 WITH RECURSIVE clock(now) AS MATERIALIZED (
     SELECT CAST(unixepoch('subsec') * 1000000 AS INTEGER)
@@ -103,8 +136,13 @@ WHERE seq IN (SELECT seq FROM picked)
 RETURNING (SELECT max(ordering_key) FROM heads), seq, topic, message_id, tenant_id, idempotency_key, ordering_key,
           payload, metadata, content_type, source, occurred_at, due_at, attempt, rejections, lease_until;
 
--- Marks rows as published. ?1 leases: a list of receipts, each with the numbers of its rows. Each of the
--- statements below returns the numbers of the rows that it changed: those whose receipt was the current one.
+-- Marks leased rows as published. Only rows whose lease token is still current are affected, and
+-- their sequence numbers are returned.
+--
+-- Arguments:
+--   ?1  JSON array of {receipt, seqs}: each lease token with the sequence numbers of its rows
+--
+-- The rows are grouped by lease token because that is faster to parse than one token per row.
 -- name: complete_claims
 UPDATE outbox_messages AS o
 SET state = 'forwarded', finished_at = CAST(unixepoch('subsec') * 1000000 AS INTEGER),
@@ -113,14 +151,23 @@ FROM json_each(?1) AS g, json_each(g.value, '$.seqs') AS s
 WHERE o.seq = s.value AND o.receipt = g.value ->> 'receipt' AND o.state = 'leased'
 RETURNING seq;
 
--- Deletes rows that are published, where nothing is kept of them. ?1 leases, as for complete_claims.
+-- Deletes leased rows that have been published. It replaces complete_claims when published rows are
+-- not retained. Only rows whose lease token is still current are affected, and their sequence
+-- numbers are returned.
+--
+-- Arguments:
+--   ?1  JSON array of {receipt, seqs}: each lease token with the sequence numbers of its rows
 -- name: remove_claims
 DELETE FROM outbox_messages
 WHERE seq IN (SELECT s.value FROM json_each(?1) AS g, json_each(g.value, '$.seqs') AS s) AND state = 'leased'
   AND (seq, receipt) IN (SELECT s.value, g.value ->> 'receipt' FROM json_each(?1) AS g, json_each(g.value, '$.seqs') AS s)
 RETURNING seq;
 
--- Gives rows back, due at once where they stand in the order or after a delay. ?1 leases.
+-- Ends leases, so that the rows can be claimed again. A row keeps its due time and position, unless
+-- "delay" postpones it by that many microseconds from now. Only rows whose lease token is still
+-- current are affected, and their sequence numbers are returned.
+--
+-- Arguments: ?1 JSON array of {seq, receipt, delay}, where receipt is the lease token.
 -- name: release
 UPDATE outbox_messages AS o
 SET state = 'pending', receipt = NULL, lease_owner = NULL, lease_until = NULL,
@@ -131,7 +178,12 @@ FROM json_each(?1) AS g
 WHERE o.seq = g.value ->> 'seq' AND o.receipt = g.value ->> 'receipt' AND o.state = 'leased'
 RETURNING seq;
 
--- Extends leases. ?1 leases, ?2 lease from now on.
+-- Sets leases to expire the given duration from now. Only rows whose lease token is still current
+-- are affected, and their sequence numbers are returned.
+--
+-- Arguments:
+--   ?1  JSON array of {seq, receipt}, where receipt is the lease token
+--   ?2  lease duration in microseconds
 -- name: renew
 UPDATE outbox_messages AS o
 SET lease_until = CAST(unixepoch('subsec') * 1000000 AS INTEGER) + ?2
@@ -139,8 +191,12 @@ FROM json_each(?1) AS g
 WHERE o.seq = g.value ->> 'seq' AND o.receipt = g.value ->> 'receipt' AND o.state = 'leased'
 RETURNING seq;
 
--- Counts a rejection of each row, and makes it dead when that was the last one allowed. A row that
--- is held keeps its lease otherwise. ?1 leases.
+-- Records a rejection of each leased row. A row whose rejection count reaches "allowed" becomes
+-- dead. Otherwise the row keeps its lease if "held" is true, or is released and becomes due after
+-- "delay" microseconds. Only rows whose lease token is still current are affected, and their
+-- sequence numbers are returned.
+--
+-- Arguments: ?1 JSON array of {seq, receipt, delay, error, held, allowed}.
 -- name: reject
 UPDATE outbox_messages AS o
 SET rejections = o.rejections + 1,
@@ -158,7 +214,12 @@ FROM (SELECT value ->> 'seq' AS seq, value ->> 'receipt' AS receipt, value ->> '
 WHERE o.seq = g.seq AND o.receipt = g.receipt AND o.state = 'leased'
 RETURNING seq;
 
--- Deletes one chunk of finished rows. ?1 state, ?2 age, ?3 rows at most.
+-- Deletes published or dead rows that finished longer ago than the retention, oldest first.
+--
+-- Arguments:
+--   ?1  state ('forwarded' or 'dead')
+--   ?2  retention in microseconds
+--   ?3  maximum number of rows to delete
 -- name: purge
 DELETE FROM outbox_messages
 WHERE seq IN (
@@ -168,8 +229,10 @@ WHERE seq IN (
     ORDER BY finished_at
     LIMIT ?3);
 
--- How many rows wait, are leased and are dead, and the age of the oldest one that is due. ?1 rows
--- to count at most, of each kind and of rows with and without a key.
+-- Returns the numbers of unclaimed, running and dead rows, and the microseconds for which the
+-- oldest unclaimed row has been due. The last value is 0 or NULL if no row is due.
+--
+-- Arguments: ?1 maximum number of rows that each subquery counts.
 -- name: stats
 WITH free AS MATERIALIZED (
     SELECT due_at FROM outbox_messages
@@ -186,10 +249,26 @@ SELECT (SELECT count(*) FROM free) + (SELECT count(*) FROM keyed WHERE state = '
            SELECT min(due_at) AS due_at FROM free WHERE due_at < ''
            UNION ALL SELECT min(due_at) FROM keyed WHERE state = 'pending' AND due_at < ''));
 
--- One page of rows, by number. ?1 state or '', ?2 the number after which it begins, ?3 topic, ?4
--- tenant, ?5 ordering key, ?6 part of the last error (each '' for any), ?7 age or 0, ?8 rows at
--- most, ?9 whether payloads are wanted. Each arm reads one partial index, and only that of the
--- state asked for; what has no index of its own is looked for in order of numbers.
+-- Returns one page of outbox rows in sequence order.
+--
+-- Columns: sequence number, topic, message ID, tenant, idempotency key, ordering key, payload,
+-- metadata, content type, source, occurrence time, due time, state, number of claims, number of
+-- rejections, lease owner, lease expiry, last error and finish time.
+--
+-- Arguments:
+--   ?1  stored state, or '' for any
+--   ?2  sequence number after which the page starts
+--   ?3  topic, or '' for any
+--   ?4  tenant, or '' for any
+--   ?5  ordering key, or '' for any
+--   ?6  substring of the last error, or '' for any
+--   ?7  minimum time since the row finished or became due, in microseconds, or 0 for any
+--   ?8  maximum number of rows to return
+--   ?9  whether to return payloads
+--
+-- Only the UNION branches for the requested state run. Unclaimed, running and dead rows are read
+-- from partial indexes. Requests for published rows or for any state read the table in sequence
+-- order.
 -- name: list
 WITH fit AS NOT MATERIALIZED (
     SELECT o.seq, o.state, o.ordering_key FROM outbox_messages AS o
@@ -217,8 +296,11 @@ SELECT o.seq, o.topic, o.message_id, o.tenant_id, o.idempotency_key, o.ordering_
 FROM (SELECT seq FROM found ORDER BY seq LIMIT ?8) AS page JOIN outbox_messages AS o USING (seq)
 ORDER BY o.seq;
 
--- Makes dead rows pending under new numbers, in the order of their old ones. The new number puts a
--- row last in its key. ?1 numbers.
+-- Makes dead rows pending again, with their attempt and rejection counts reset, and returns their
+-- new sequence numbers. The new numbers keep the rows in their relative order and put each row last
+-- in its ordering key.
+--
+-- Arguments: ?1 JSON array of sequence numbers.
 -- name: requeue
 UPDATE outbox_messages AS o
 SET seq = d.number, state = 'pending', due_at = CAST(unixepoch('subsec') * 1000000 AS INTEGER),
@@ -229,16 +311,19 @@ FROM (SELECT m.seq AS old, (SELECT max(seq) FROM outbox_messages) + row_number()
 WHERE o.seq = d.old
 RETURNING seq;
 
--- Deletes dead rows. ?1 numbers.
+-- Deletes dead rows and returns their sequence numbers.
+--
+-- Arguments: ?1 JSON array of sequence numbers.
 -- name: discard
 DELETE FROM outbox_messages
 WHERE seq IN (SELECT value FROM json_each(?1)) AND state = 'dead'
 RETURNING seq;
 
+-- Returns the schema version.
 -- name: version
 SELECT max(version) FROM inbox_schema;
 
--- Whether the table is there, with its columns. It reads no row.
+-- Fails if the outbox table or one of its columns is missing. It reads no rows.
 -- name: probe
 SELECT seq, topic, message_id, tenant_id, idempotency_key, ordering_key, payload, metadata, content_type, source,
        occurred_at, due_at, state, attempt, rejections, lease_owner, receipt, lease_until, last_error, finished_at

@@ -1,12 +1,31 @@
--- Statements of failed messages that wait for their next try, for SQLite. They stand among the accepted messages, in a
--- queue of their own beside that of their consumer, and without a row in inbox_messages: so a new delivery of the same
--- message is handled at once, and the copy is skipped when it is due. The table names are the defaults; the library puts
--- the configured ones in their place.
+-- Statements for delayed retries, for SQLite. The library replaces the default table names with the
+-- configured ones.
+--
+-- A failed message from a broker is stored in its consumer's retry queue: the rows of inbox_stored
+-- whose consumer column is the consumer's name plus a fixed suffix. Such a message has no inbox
+-- row. A redelivery from the broker is therefore handled immediately, and if it succeeds, the
+-- stored copy is later skipped as a duplicate. A failed accepted message stays in its consumer's
+-- main queue.
 
--- Stores a message until it is due. An existing row keeps its message and its position. Its lease is revoked, so that
--- the holder cannot delete the row. ?1 queue, ?2 message id, ?3 topic, ?4 payload, ?5 metadata, ?6 error, ?7 failed deliveries, ?8 tenant,
--- ?9 idempotency key or NULL, ?10 ordering key or NULL, ?11 pause in microseconds, ?12 content type or NULL, ?13 source or NULL,
--- ?14 when it happened, in microseconds since 1970, or NULL.
+-- Stores a failed message in a retry queue, due after the backoff. If the queue already has the
+-- message ID, that row keeps its content and sequence number and gets the new error, failure count
+-- and due time. Any lease on that row is revoked, so that the lease holder cannot delete it.
+--
+-- Arguments:
+--   ?1   retry queue name
+--   ?2   message ID
+--   ?3   topic
+--   ?4   payload
+--   ?5   metadata
+--   ?6   error text
+--   ?7   number of failed deliveries
+--   ?8   tenant
+--   ?9   idempotency key or NULL
+--   ?10  ordering key or NULL
+--   ?11  backoff in microseconds
+--   ?12  content type or NULL
+--   ?13  source or NULL
+--   ?14  occurrence time in microseconds since the Unix epoch, or NULL
 -- name: postpone
 INSERT INTO inbox_stored (consumer, message_id, topic, payload, metadata, last_error, rejections, tenant_id, idempotency_key,
                           ordering_key, due_at, content_type, source, occurred_at)
@@ -15,8 +34,15 @@ ON CONFLICT (consumer, message_id) DO UPDATE
 SET state = 'accepted', receipt = NULL, lease_owner = NULL, lease_until = NULL,
     last_error = excluded.last_error, rejections = excluded.rejections, due_at = excluded.due_at;
 
--- Makes a message wait again that is held under a receipt, and returns its number. ?1 number, ?2 receipt, ?3 error,
--- ?4 failed deliveries, ?5 pause in microseconds.
+-- Ends the lease of a stored message whose delivery has failed, and makes the message due after the
+-- backoff. Returns its sequence number, or no row if the lease token is no longer current.
+--
+-- Arguments:
+--   ?1  sequence number
+--   ?2  lease token
+--   ?3  error text
+--   ?4  number of failed deliveries
+--   ?5  backoff in microseconds
 -- name: postpone_again
 UPDATE inbox_stored
 SET state = 'accepted', receipt = NULL, lease_owner = NULL, lease_until = NULL, last_error = ?3, rejections = ?4,
@@ -24,7 +50,10 @@ SET state = 'accepted', receipt = NULL, lease_owner = NULL, lease_until = NULL, 
 WHERE seq = ?1 AND receipt = ?2 AND state = 'leased'
 RETURNING seq;
 
--- The first unfinished message of an ordering key, accepted or from a broker. ?1 retry queue, ?2 ordering key.
+-- Returns the ID of the first unfinished message with an ordering key, or no row if there is none.
+-- It searches both the retry queue and the main queue of the consumer.
+--
+-- Arguments: ?1 retry queue name, ?2 ordering key.
 -- name: postponed
 SELECT message_id FROM (
     SELECT * FROM (SELECT seq, message_id FROM inbox_stored
@@ -36,32 +65,63 @@ SELECT message_id FROM (
                    ORDER BY ordering_key, seq LIMIT 1) AS head
 ) AS heads ORDER BY seq LIMIT 1;
 
--- Puts a message behind those of its ordering key that wait. An existing row is not changed. ?1 queue,
--- ?2 message id, ?3 topic, ?4 payload, ?5 metadata, ?6 tenant, ?7 idempotency key or NULL, ?8 ordering key.
+-- Stores a message in a retry queue, behind the unfinished messages of its ordering key. It changes
+-- nothing if the queue already has the message ID.
+--
+-- Arguments:
+--   ?1  retry queue name
+--   ?2  message ID
+--   ?3  topic
+--   ?4  payload
+--   ?5  metadata
+--   ?6  tenant
+--   ?7  idempotency key or NULL
+--   ?8  ordering key
 -- name: behind
 INSERT INTO inbox_stored (consumer, message_id, topic, payload, metadata, tenant_id, idempotency_key, ordering_key, due_at)
 VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, CAST(unixepoch('subsec') * 1000000 AS INTEGER))
 ON CONFLICT (consumer, message_id) DO NOTHING;
 
--- Deletes messages that have had their next try. ?1 JSON array of {seq, receipt}.
+-- Deletes messages from a retry queue after their delivery was acked. A row whose lease token is no
+-- longer current is kept.
+--
+-- Arguments: ?1 JSON array of {seq, receipt}, where receipt is the lease token.
 -- name: retried
 DELETE FROM inbox_stored
 WHERE state = 'leased' AND (seq, receipt) IN (SELECT g.value ->> 'seq', g.value ->> 'receipt' FROM json_each(?1) AS g);
 
--- Deletes the copy of a message that waits no longer. ?1 queue, ?2 message id.
+-- Deletes the stored copy of a message from a queue, in any state.
+--
+-- Arguments: ?1 queue name, ?2 message ID.
 -- name: unpostpone
 DELETE FROM inbox_stored WHERE consumer = ?1 AND message_id = ?2;
 
--- Deletes the copies of messages that were handled, now that nothing else says that they were. ?1 JSON array of {consumer, id}, ?2 what
--- the names of the queues end with.
+-- Deletes the retry queue copies of processed messages whose inbox rows were just purged. Without
+-- the inbox row, such a copy would be handled again.
+--
+-- Arguments: ?1 JSON array of {consumer, id}, ?2 suffix of retry queue names.
 -- name: purge_waiting
 DELETE FROM inbox_stored
 WHERE (consumer, message_id) IN (SELECT (g.value ->> 'consumer') || ?2, g.value ->> 'id' FROM json_each(?1) AS g);
 
--- Failed messages that wait for their next try, and those behind them, in order of their numbers, and not those that were handled meanwhile. An accepted
--- message waits in its consumer's own queue. ?1 what the names of the other queues end with, ?2 consumer
--- or '', ?3 topic or '', ?4 part of the error or '', ?5 age in microseconds of the last failure, ?6 number after which, ?7 rows
--- at most, ?8 whether with payload.
+-- Returns one page of retrying messages in sequence order, including the retry queue messages that
+-- are blocked behind their ordering key. It covers failed accepted messages as well as retry
+-- queues. Processed messages are omitted, and so are retry queue copies of messages that have since
+-- been accepted.
+--
+-- Columns: sequence number, consumer, topic, message ID, tenant, idempotency key, ordering key,
+-- payload, metadata, content type, source, due time, number of failed deliveries, last error and
+-- time of the last failure. Times are microseconds since the Unix epoch.
+--
+-- Arguments:
+--   ?1  suffix of retry queue names
+--   ?2  consumer, or '' for any
+--   ?3  topic, or '' for any
+--   ?4  substring of the last error, or '' for any
+--   ?5  minimum time since the last failure, in microseconds, or 0 for any
+--   ?6  sequence number after which the page starts
+--   ?7  maximum number of rows to return
+--   ?8  whether to return payloads
 -- name: list_postponed
 SELECT o.seq, o.own, o.topic, o.message_id, o.tenant_id, o.idempotency_key, o.ordering_key,
        CASE WHEN ?8 THEN o.payload END, o.metadata, o.content_type, o.source, o.due_at, o.rejections, coalesce(o.last_error, ''), f.last_failed_at
@@ -75,7 +135,10 @@ WHERE (?2 = '' OR o.own = ?2) AND (?3 = '' OR o.topic = ?3) AND (?4 = '' OR inst
                     AND (m.state = 'p' OR m.state = 'a' AND o.own <> o.consumer))
 ORDER BY o.seq LIMIT ?7;
 
--- Makes such messages due, and returns their queues. ?1 JSON array of numbers.
+-- Makes retrying messages due immediately and returns the queue name of each. Messages that are
+-- running or already due are not changed.
+--
+-- Arguments: ?1 JSON array of sequence numbers.
 -- name: retry_now
 UPDATE inbox_stored SET due_at = CAST(unixepoch('subsec') * 1000000 AS INTEGER)
 WHERE seq IN (SELECT g.value FROM json_each(?1) AS g) AND state = 'accepted' AND last_error IS NOT NULL AND due_at > CAST(unixepoch('subsec') * 1000000 AS INTEGER)

@@ -1,10 +1,21 @@
--- Statements of accepted messages, for SQLite: the queue that the inbox keeps of each consumer. They
--- are those of outbox.sql on another table, with the consumer as the last parameter, and work in the
--- same way; what is said there is not said again. The table names are the defaults; the library puts
--- the configured ones in their place.
+-- Statements for the queues in inbox_stored, for SQLite. Each consumer has a main queue for
+-- accepted messages and a retry queue for failed messages from a broker. The consumer column holds
+-- the queue name. The library replaces the default table names with the configured ones.
+--
+-- The statements mirror those in outbox.sql, which explains their design. The stored states are
+-- 'accepted' (unclaimed: pending, scheduled or retrying), 'leased' (running), 'processed' and
+-- 'dead'.
 
--- Takes messages for the consumer, the first half of append: one statement writes one table here.
--- ?2 rows, ?3 consumer.
+-- Inserts the inbox rows of messages that are being accepted, and returns their message IDs. It
+-- skips each message whose ID or idempotency key already has an inbox row, or whose ID is in the
+-- consumer's retry queue.
+--
+-- Arguments:
+--   ?1  lock wait timeout (ignored, but must not be NULL)
+--   ?2  JSON array of messages (see wireRow in package outboxstore)
+--   ?3  consumer
+--
+-- This statement runs before append, because a SQLite statement writes only one table.
 -- name: ledger
 INSERT INTO inbox_messages (state, consumer, message_id, tenant_id, idempotency_key)
 SELECT 'a', ?3, g.value ->> 'id', g.value ->> 'tenant', g.value ->> 'key'
@@ -15,10 +26,15 @@ ORDER BY g.key
 ON CONFLICT DO NOTHING
 RETURNING message_id;
 
--- Accepts the messages that ledger has taken and returns each as a JSON array of [seq, '', id, due].
--- ?1 is not used here: it is the lock wait bound elsewhere. ?2 rows, ?3 consumer. A message is new
--- when it is taken and not kept. What is left of an earlier message of the same id, which is dead or
--- forgotten, gives way to the new one.
+-- Accepts messages for a consumer, after ledger has inserted their inbox rows. It stores each
+-- message that has an inbox row in state 'a' and no unfinished stored copy. An earlier stored
+-- message with the same ID is replaced if it is dead or its inbox row was purged. Returns one row
+-- per accepted message: the JSON array [[seq, '', id, due]], and an empty string.
+--
+-- Arguments:
+--   ?1  lock wait timeout (ignored, but must not be NULL)
+--   ?2  JSON array of messages (see wireRow in package outboxstore)
+--   ?3  consumer
 -- name: append
 INSERT INTO inbox_stored (consumer, topic, message_id, tenant_id, idempotency_key, ordering_key,
                           payload, metadata, content_type, source, occurred_at, due_at)
@@ -38,8 +54,13 @@ SET seq = excluded.seq, topic = excluded.topic, tenant_id = excluded.tenant_id, 
     due_at = excluded.due_at, state = 'accepted', attempt = 0, rejections = 0, last_error = NULL, finished_at = NULL
 RETURNING json_array(json_array(seq, '', message_id, due_at)), '';
 
--- Comes before find, with its parameters: a message that a broker delivered to a process which has let
--- its lease run out is nobody's, and is accepted when append tries again.
+-- Deletes inbox rows whose lease has expired and that have the ID or idempotency key of one of the
+-- given messages. Such a row was left by an unfinished delivery in leased mode. The next append can
+-- then accept the message. This statement runs before find, with the same arguments.
+--
+-- Arguments:
+--   ?1  JSON array of {n, topic, id, tenant, key}, where n is the message's position
+--   ?2  consumer
 -- name: before_find
 DELETE FROM inbox_messages
 WHERE state = 'l' AND lease_until < CAST(unixepoch('subsec') * 1000000 AS INTEGER)
@@ -49,8 +70,16 @@ WHERE state = 'l' AND lease_until < CAST(unixepoch('subsec') * 1000000 AS INTEGE
                 SELECT i.rowid FROM json_each(?1) AS g CROSS JOIN inbox_messages AS i
                 ON i.consumer = ?2 AND i.tenant_id = g.value ->> 'tenant' AND i.idempotency_key = g.value ->> 'key');
 
--- The messages that append collided with. ?1 identities, ?2 consumer. One that a broker delivered has
--- no number and no payload, unless it is in the retry queue.
+-- Returns the existing messages that append conflicted with. It matches by message ID, then by
+-- idempotency key, then by message ID in the retry queue. A match that has an inbox row but no
+-- stored copy, such as a message from a broker, has sequence number 0 and no payload.
+--
+-- Columns: n (from the argument), sequence number, topic, message ID, tenant, idempotency key,
+-- ordering key, payload, metadata, content type, source, occurrence time and due time.
+--
+-- Arguments:
+--   ?1  JSON array of {n, topic, id, tenant, key}, where n is the message's position
+--   ?2  consumer
 -- name: find
 SELECT g.value ->> 'n', coalesce(o.seq, 0), coalesce(o.topic, ''), m.message_id, m.tenant_id, m.idempotency_key, o.ordering_key,
        o.payload, coalesce(o.metadata, '{}'), o.content_type, o.source, o.occurred_at, coalesce(o.due_at, m.recorded_at)
@@ -68,25 +97,44 @@ WHERE NOT EXISTS (SELECT 1 FROM inbox_messages AS i WHERE i.consumer = ?2 AND i.
   AND NOT EXISTS (SELECT 1 FROM inbox_messages AS i
                   WHERE i.consumer = ?2 AND i.tenant_id = g.value ->> 'tenant' AND i.idempotency_key = g.value ->> 'key');
 
--- Adds the condition that no earlier row with the ordering key of the row {1} is unfinished in the consumer's other queue.
--- Accepted messages and a broker's messages thus form one queue per key.
+-- Adds the condition that the consumer's other queue has no earlier unfinished row with the
+-- ordering key of the row {1}. Ordering therefore holds across the main queue and the retry queue.
 -- part: and_in_order
 AND NOT EXISTS (SELECT 1 FROM inbox_stored AS e
                 WHERE e.consumer = {other_queue ?11} AND e.state IN ('accepted', 'leased') AND e.ordering_key IS NOT NULL
                   AND e.ordering_key = {1}.ordering_key AND e.seq < {1}.seq)
 
--- Makes the retry {1} due if the inbox has its id. It is then skipped as a duplicate, and no longer blocks its ordering key.
--- The limit on claims restores the backoff if the subscriber nacks it.
+-- Treats the retry queue row {1} as due if its message ID has since been processed or accepted. The
+-- row is then delivered early, is skipped as a duplicate, and stops blocking its ordering key.
+--
+-- This applies only while the row has no more claims (attempt) than failed deliveries (rejections).
+-- If the subscriber keeps nacking the row, the normal backoff therefore resumes.
 -- part: or_duplicate
 OR ({1}.attempt <= {1}.rejections AND {is_retry_queue ?11} AND coalesce(
     (SELECT m.state IN ('p', 'a') FROM inbox_messages AS m WHERE m.consumer = {owner ?11} AND m.message_id = {1}.message_id), false))
 
--- Adds the topic filter in ?12 to a condition on the row {1}. It is never NULL, which aggregates would skip.
+-- Adds the condition that the row {1} passes the topic filter ?12. The condition is never NULL,
+-- because the aggregates in the claim would ignore a NULL.
 -- part: and_topic
 AND ((?12 = '' OR {1}.topic = ?12 OR {any_topic {1}}) IS TRUE)
 
--- Leases the oldest due rows of a consumer. Parameters as in outbox.sql, then ?11 consumer, ?12 topic or '' for all topics.
--- A row that fails the topic filter blocks the later rows of its ordering key.
+-- Leases the oldest due rows of a queue and returns them, in no particular order. A row that fails
+-- the topic filter is not leased and blocks the later rows of its ordering key. The result columns,
+-- the byte limit and the handling of ordering keys are the same as for claim_bounded in outbox.sql.
+--
+-- Arguments:
+--   ?1   lease owner
+--   ?2   lease token
+--   ?3   lease duration in microseconds
+--   ?4   maximum number of rows
+--   ?5   maximum number of rows per ordering key
+--   ?6   ordering key after which the key scan starts, or '' to start at the first key
+--   ?7   maximum number of ordering keys to scan (not enforced, but must be positive)
+--   ?8   earliest due time of rows without an ordering key, or -2^56 for no limit
+--   ?9   whether to reclaim expired leases on rows without an ordering key
+--   ?10  byte limit
+--   ?11  queue name
+--   ?12  topic, or '' for any
 -- name: claim_bounded
 WITH RECURSIVE clock(now) AS MATERIALIZED (
     SELECT CAST(unixepoch('subsec') * 1000000 AS INTEGER)
@@ -150,8 +198,11 @@ WHERE seq IN (SELECT seq FROM picked)
 RETURNING (SELECT max(ordering_key) FROM heads), seq, topic, message_id, tenant_id, idempotency_key, ordering_key,
           payload, metadata, content_type, source, occurred_at, due_at, attempt, rejections, lease_until;
 
--- Gives rows back, due at once where they stand in the order or after a delay. ?1 leases. Each of the
--- statements below returns the numbers of the rows that it changed: those whose receipt was the current one.
+-- Ends leases, so that the rows can be claimed again. A row keeps its due time and position, unless
+-- "delay" postpones it by that many microseconds from now. Only rows whose lease token is still
+-- current are affected, and their sequence numbers are returned.
+--
+-- Arguments: ?1 JSON array of {seq, receipt, delay}, where receipt is the lease token.
 -- name: release
 UPDATE inbox_stored AS o
 SET state = 'accepted', receipt = NULL, lease_owner = NULL, lease_until = NULL,
@@ -162,7 +213,12 @@ FROM json_each(?1) AS g
 WHERE o.seq = g.value ->> 'seq' AND o.receipt = g.value ->> 'receipt' AND o.state = 'leased'
 RETURNING seq;
 
--- Extends leases. ?1 leases, ?2 lease from now on.
+-- Sets leases to expire the given duration from now. Only rows whose lease token is still current
+-- are affected, and their sequence numbers are returned.
+--
+-- Arguments:
+--   ?1  JSON array of {seq, receipt}, where receipt is the lease token
+--   ?2  lease duration in microseconds
 -- name: renew
 UPDATE inbox_stored AS o
 SET lease_until = CAST(unixepoch('subsec') * 1000000 AS INTEGER) + ?2
@@ -170,8 +226,14 @@ FROM json_each(?1) AS g
 WHERE o.seq = g.value ->> 'seq' AND o.receipt = g.value ->> 'receipt' AND o.state = 'leased'
 RETURNING seq;
 
--- Counts a delivery that was nacked, and makes the row due again after its delay. No number of them
--- makes it dead here: the attempts are counted around the handler. ?1 leases.
+-- Records a nacked delivery of each leased row, and releases the row so that it becomes due after
+-- "delay" microseconds. Only rows whose lease token is still current are affected, and their
+-- sequence numbers are returned.
+--
+-- Arguments: ?1 JSON array of {seq, receipt, delay, error}.
+--
+-- Unlike reject in outbox.sql, this statement never marks a row as dead. The middleware around the
+-- handler enforces the attempt limit.
 -- name: reject
 UPDATE inbox_stored AS o
 SET rejections = o.rejections + 1, last_error = g.value ->> 'error',
@@ -183,8 +245,11 @@ FROM json_each(?1) AS g
 WHERE o.seq = g.value ->> 'seq' AND o.receipt = g.value ->> 'receipt' AND o.state = 'leased'
 RETURNING seq;
 
--- How many rows of a consumer wait, are leased and are dead, and the age of the oldest one that is
--- due. ?1 rows to count at most, ?2 consumer.
+-- Returns the numbers of unclaimed, running and dead rows in a queue, and the microseconds for
+-- which the oldest unclaimed row has been due. The last value is 0 or NULL if no row is due. A dead
+-- message that has an inbox row again is not counted.
+--
+-- Arguments: ?1 maximum number of rows that each subquery counts, ?2 queue name.
 -- name: stats
 WITH free AS MATERIALIZED (
     SELECT due_at FROM inbox_stored
