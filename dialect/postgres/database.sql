@@ -27,21 +27,21 @@ WITH own AS (
                                                      to_regclass('outbox_messages')]) AS t(oid), pg_partition_tree(t.oid) AS p)
 )
 SELECT 'durability',
-       'synchronous_commit is off: a crash of the server takes back the work of messages that were acknowledged just before',
+       'synchronous_commit is off: a server crash can lose the committed work of messages that were already acked',
        CASE source WHEN 'client' THEN 'take synchronous_commit out of the connection string'
-                   ELSE format('run: ALTER ROLE %I IN DATABASE %I SET synchronous_commit = on; it holds for new connections', session_user, current_database()) END
+                   ELSE format('run: ALTER ROLE %I IN DATABASE %I SET synchronous_commit = on; the setting applies to new connections', session_user, current_database()) END
 FROM pg_catalog.pg_settings WHERE name = 'synchronous_commit' AND setting = 'off'
 UNION ALL
-SELECT 'durability', format('%s is off: a crash of the machine may damage the database, or take back what was acknowledged', name),
-       format('set %s = on in postgresql.conf, and reload it', name)
+SELECT 'durability', format('%s is off: an operating system crash or power failure can corrupt the database or lose committed transactions', name),
+       format('set %s = on in postgresql.conf and reload the configuration', name)
 FROM pg_catalog.pg_settings WHERE name IN ('fsync', 'full_page_writes') AND setting = 'off'
 UNION ALL
-SELECT 'durability', format('the table %s is unlogged: a crash of the server empties it, and a standby has none of it', name),
+SELECT 'durability', format('the table %s is unlogged: a server crash empties it, and it is not replicated to standbys', name),
        format('run: ALTER TABLE %s SET LOGGED', name)
 FROM own WHERE relpersistence = 'u'
 UNION ALL
-SELECT 'sequence', format('the sequence %s is behind its table, so that new messages are refused until it has caught up', q.name),
-       format('as its owner run: SELECT setval(%L, %s)', q.name, q.greatest)
+SELECT 'sequence', format('the sequence %s is behind the highest seq in its table, so inserting new messages can fail until the sequence catches up', q.name),
+       format('as the owner of the sequence, run: SELECT setval(%L, %s)', q.name, q.greatest)
 FROM (SELECT pg_get_serial_sequence('outbox_messages', 'seq') AS name, (SELECT max(seq) FROM outbox_messages) AS greatest
       WHERE EXISTS (SELECT FROM own WHERE oid = to_regclass('outbox_messages') AND relkind = 'r')
       UNION ALL SELECT pg_get_serial_sequence('inbox_stored', 'seq'), (SELECT max(seq) FROM inbox_stored)
@@ -49,17 +49,17 @@ FROM (SELECT pg_get_serial_sequence('outbox_messages', 'seq') AS name, (SELECT m
 WHERE CASE WHEN q.greatest > 0 AND has_sequence_privilege(q.name, 'USAGE') AND NOT pg_is_in_recovery()
       THEN coalesce(pg_sequence_last_value(q.name::regclass), nextval(q.name::regclass)) < q.greatest END
 UNION ALL
-SELECT 'privileges', format('this role may not use the sequence %s, so that messages are refused', q.name),
-       format('as its owner run: GRANT USAGE ON SEQUENCE %s TO %I', q.name, current_user)
+SELECT 'privileges', format('this role lacks the USAGE privilege on the sequence %s, so inserting messages fails', q.name),
+       format('as the owner of the sequence, run: GRANT USAGE ON SEQUENCE %s TO %I', q.name, current_user)
 FROM (VALUES (pg_get_serial_sequence('outbox_messages', 'seq')), (pg_get_serial_sequence('inbox_stored', 'seq'))) AS q(name)
 WHERE NOT has_sequence_privilege(q.name, 'USAGE')
 UNION ALL
-SELECT 'encoding', format('the database keeps its texts in %s: a message whose id or metadata has other characters cannot be kept', setting),
-       'move to a database that was made with ENCODING ''UTF8'''
+SELECT 'encoding', format('the database encoding is %s: a message whose ID or metadata has characters outside this encoding cannot be stored', setting),
+       'move to a database created with ENCODING ''UTF8'''
 FROM pg_catalog.pg_settings WHERE name = 'server_encoding' AND setting NOT IN ('UTF8', 'SQL_ASCII')
 UNION ALL
-SELECT 'schema', format('%s schemas have a table %I: a transaction that sets search_path where no inbox comes first sends by another outbox than the forwarder reads', count(*), c.relname),
-       'name the schema by dialect.Names, or call UnitOfWork.KeepTables before the path is set'
+SELECT 'schema', format('%s schemas have a table %I: a transaction that changes search_path before any inbox statement has run can write to an outbox table that the forwarder does not read', count(*), c.relname),
+       'set Schema in dialect.Names, or call UnitOfWork.KeepTables before changing search_path'
 FROM pg_catalog.pg_class AS c
 WHERE c.relkind IN ('r', 'p') AND c.relname = (SELECT t.relname FROM pg_catalog.pg_class AS t WHERE t.oid = to_regclass('outbox_messages'))
   AND has_schema_privilege(c.relnamespace, 'USAGE') AND has_table_privilege(c.oid, 'INSERT')
@@ -69,23 +69,23 @@ GROUP BY c.relname HAVING count(*) > 1;
 -- the check name, the cause and the remedy. `watermill-inbox check` prints these rows, and the
 -- router does not log them.
 -- name: notices
-SELECT 'access', format('besides the owner and this role, %s may read messages or write them', string_agg(DISTINCT a.name, ', ' ORDER BY a.name)),
-       format('the service''s own role has to; from others, as the owner run: REVOKE ALL ON %s FROM %s', string_agg(DISTINCT a.tab, ', ' ORDER BY a.tab), string_agg(DISTINCT a.name, ', ' ORDER BY a.name))
+SELECT 'access', format('in addition to the table owner and this role, %s may read messages or write them', string_agg(DISTINCT a.name, ', ' ORDER BY a.name)),
+       format('the service''s role needs this access; to remove it from the others, omit that role and run as the table owner: REVOKE ALL ON %s FROM %s', string_agg(DISTINCT a.tab, ', ' ORDER BY a.tab), string_agg(DISTINCT a.name, ', ' ORDER BY a.name))
 FROM (SELECT format('%I.%I', n.nspname, c.relname) AS tab, CASE g.grantee WHEN 0 THEN 'PUBLIC' ELSE quote_ident(pg_get_userbyid(g.grantee)) END AS name
       FROM pg_catalog.pg_class AS c JOIN pg_catalog.pg_namespace AS n ON n.oid = c.relnamespace, aclexplode(c.relacl) AS g
       WHERE c.oid IN (to_regclass('inbox_messages'), to_regclass('inbox_stored'), to_regclass('inbox_failures'), to_regclass('outbox_messages'))
         AND g.grantee <> c.relowner AND (g.grantee = 0 OR pg_get_userbyid(g.grantee) NOT IN (current_user, session_user))) AS a
 HAVING count(*) > 0
 UNION ALL
-SELECT 'search path', format('%s of this search_path have a table %I, and the first one counts', string_agg(quote_ident(n.nspname), ' and ' ORDER BY array_position(current_schemas(false), n.nspname)), c.relname),
-       'name the schema, in the service by dialect.Names and here by --schema'
+SELECT 'search path', format('the schemas %s in search_path each have a table %I; only the first is used', string_agg(quote_ident(n.nspname), ' and ' ORDER BY array_position(current_schemas(false), n.nspname)), c.relname),
+       'specify the schema with dialect.Names in the service and with --schema in this command'
 FROM pg_catalog.pg_class AS c JOIN pg_catalog.pg_namespace AS n ON n.oid = c.relnamespace
 WHERE n.nspname = ANY (current_schemas(false)) AND c.relkind IN ('r', 'p')
   AND c.relname IN (SELECT t.relname FROM pg_catalog.pg_class AS t WHERE t.oid IN (to_regclass('inbox_messages'), to_regclass('outbox_messages')))
 GROUP BY c.relname HAVING count(*) > 1
 UNION ALL
-SELECT 'time-outs', format('%s is %s: a transaction that takes longer is lost, and its message is handled again', name, current_setting(name)),
-       'give every handler less time than that, or raise it for the role of the service'
+SELECT 'time-outs', format('%s is %s: if a handler exceeds this timeout, its transaction is rolled back and its message is handled again', name, current_setting(name)),
+       'make sure that every handler takes less time than this timeout, or raise the timeout for the service''s role'
 FROM pg_catalog.pg_settings
 WHERE name IN ('statement_timeout', 'idle_in_transaction_session_timeout', 'transaction_timeout') AND setting::bigint BETWEEN 1 AND 30000;
 

@@ -183,7 +183,7 @@ FROM inbox_messages AS m, inbox_stored AS s, inbox_failures AS f WHERE false;
 --
 -- tgtype & 7 = 7 matches a BEFORE INSERT … FOR EACH ROW trigger; see pg_trigger.h.
 -- name: faults
-SELECT format('%s has no unique index on consumer and message_id alone, so that a redelivered message is handled again; partition it by consumer, not by time', c.oid::regclass)
+SELECT format('%s has no unique index on (consumer, message_id), so redelivered messages would be handled again; restore the primary key, and if the table is partitioned, partition it by consumer, not by time', c.oid::regclass)
 FROM pg_catalog.pg_class AS c
 WHERE c.oid = to_regclass('inbox_messages') AND c.relkind IN ('r', 'p') AND NOT EXISTS (
     SELECT FROM pg_catalog.pg_index AS i
@@ -192,7 +192,7 @@ WHERE c.oid = to_regclass('inbox_messages') AND c.relkind IN ('r', 'p') AND NOT 
                       JOIN pg_catalog.pg_attribute AS a ON a.attrelid = c.oid AND a.attnum = i.indkey[k]
                       WHERE a.attname NOT IN ('consumer', 'message_id', 'tenant_id')))
 UNION ALL
-SELECT format('%s has a trigger, %I, that puts its rows into tables which inherit from it, so that every message counts as a duplicate; use PARTITION BY', c.oid::regclass, t.tgname)
+SELECT format('%s has a trigger, %I, that redirects new rows to child tables, so every message would be treated as a duplicate; use PARTITION BY instead of inheritance', c.oid::regclass, t.tgname)
 FROM pg_catalog.pg_class AS c JOIN pg_catalog.pg_trigger AS t ON t.tgrelid = c.oid
 WHERE c.oid = to_regclass('inbox_messages') AND c.relkind = 'r' AND t.tgenabled <> 'D'
   AND t.tgtype & 7 = 7

@@ -5,13 +5,13 @@
 -- rows at startup, and `watermill-inbox check` prints them.
 -- name: warnings
 SELECT 'durability',
-       'synchronous is NORMAL, with a WAL: a power cut takes back the work of messages that were acknowledged just before',
+       'synchronous is NORMAL in WAL mode: a power failure can lose the committed work of messages that were already acked',
        'open the database with _pragma=synchronous(FULL)'
 FROM pragma_synchronous, pragma_database_list AS d
 WHERE d.name = 'main' AND d.file <> '' AND synchronous = 1 AND (SELECT journal_mode FROM pragma_journal_mode) = 'wal'
 UNION ALL
 SELECT 'durability',
-       'synchronous is OFF: a power cut may damage the database, or take back what was acknowledged',
+       'synchronous is OFF: a power failure can corrupt the database or lose committed transactions',
        'open the database with _pragma=synchronous(FULL)'
 FROM pragma_synchronous, pragma_database_list AS d
 WHERE d.name = 'main' AND d.file <> '' AND synchronous = 0;
