@@ -26,18 +26,21 @@ type ConsoleConfig struct {
 func ConsoleCommand(app *cli.App) *cobra.Command {
 	var c ConsoleConfig
 	cmd := &cobra.Command{
-		Use: "console", Short: "Serve a web page that shows all this, with buttons that replay and discard", Args: cli.NoArgs,
-		Long: `Serve a web page for operators until it is stopped by Ctrl-C or SIGTERM: what waits, what failed and why, and buttons that
-replay and discard. It has no login, so it listens on this machine only, unless it is read only or a proxy with a login
-stands before it.`,
+		Use: "console", Short: "Serve the web console (admin UI)", Args: cli.NoArgs,
+		Long: `Serve the web console, where you can inspect, replay, edit and discard messages. The server runs
+until it receives Ctrl-C or SIGTERM.
+
+The console has no authentication, so it listens on a loopback address by default. To listen on
+another address, set --read-only, or run it behind an authenticating proxy and set --user-header.
+With --user-header, make sure that only the proxy can reach the console: the header is trusted.`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return database.With(cmd.Context(), app, func(ctx context.Context, db *database.DB) error { return runConsole(ctx, app, db, c) })
 		},
 	}
 	f := cmd.Flags()
-	f.StringVar(&c.listen, "listen", "127.0.0.1:9465", "address of the page")
-	f.BoolVar(&c.ReadOnly, "read-only", false, "change nothing, and show nothing of what messages contain")
-	f.StringVar(&c.UserHeader, "user-header", "", "header in which a proxy with a login names the user, such as X-Forwarded-User; nobody else may reach the page then")
+	f.StringVar(&c.listen, "listen", "127.0.0.1:9465", "address to listen on")
+	f.BoolVar(&c.ReadOnly, "read-only", false, "disable all changes and hide message contents")
+	f.StringVar(&c.UserHeader, "user-header", "", "header in which an authenticating proxy passes the user name, such as X-Forwarded-User")
 	return cmd
 }
 
@@ -64,11 +67,11 @@ func runConsole(ctx context.Context, app *cli.App, db *database.DB, c ConsoleCon
 	}
 	if !loopback && !c.ReadOnly && c.UserHeader == "" {
 		_ = server.listener.Close()
-		return cli.Usagef("--listen is %q, which other machines reach, and the page has no login; use 127.0.0.1, --read-only, or a proxy with a login and --user-header", output.Clean(c.listen, 64))
+		return cli.Usagef("--listen %q would expose the console to other machines without authentication; listen on 127.0.0.1, set --read-only, or use an authenticating proxy with --user-header", output.Clean(c.listen, 64))
 	}
 	server.WriteTimeout = time.Minute // allows large payload downloads
-	logger.Info("The page for operators is served", watermill.LogFields{"address": "http://" + server.address() + "/", "read_only": c.ReadOnly})
-	server.serve(ctx, logger, "The page is not served any more")
+	logConsoleListening.Log(logger, watermill.LogFields{"address": "http://" + server.address() + "/", "read_only": c.ReadOnly})
+	server.serve(ctx, logger, logConsoleFailed)
 	return nil
 }
 
@@ -93,7 +96,7 @@ func (c ConsoleConfig) Access(r *http.Request) console.Access {
 func LoopbackOnly(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if !isLoopback(r.Host) {
-			http.Error(w, "open this page as http://127.0.0.1 or http://localhost", http.StatusForbidden)
+			http.Error(w, "the console accepts only loopback host names; use 127.0.0.1 or localhost in the URL", http.StatusForbidden)
 			return
 		}
 		next.ServeHTTP(w, r)

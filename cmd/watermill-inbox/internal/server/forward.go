@@ -39,33 +39,40 @@ const MaxNameLength = 255
 func ForwardCommand(app *cli.App, version string) *cobra.Command {
 	c := ForwardConfig{version: version}
 	cmd := &cobra.Command{
-		Use: "forward", Short: "Publish the outbox to RabbitMQ, for producers without a forwarder of their own", Args: cli.NoArgs,
-		Long: `Publish what is committed in the outbox to RabbitMQ, at least once, until it is stopped by SIGTERM or Ctrl-C. A service with the
-library's router has a forwarder already. Any number may run on one outbox. Exchanges and queues are not declared: they must
-be there. Every flag can be set by an environment variable. Where nothing else is said, 0 stands for the default.`,
+		Use: "forward", Short: "Run a standalone forwarder that publishes the outbox to RabbitMQ", Args: cli.NoArgs,
+		Long: `Publish committed outbox messages to RabbitMQ, at least once. The forwarder runs until it receives
+SIGTERM or Ctrl-C.
+
+Use this command for producers that only insert outbox rows. A service that uses the library's
+router already runs a forwarder. Any number of forwarders can share an outbox.
+
+The exchanges and queues must already exist; the forwarder does not declare them.
+
+A flag can also be set through the environment variable shown in brackets. A value of 0 selects
+the default, except for --keep-forwarded and --keep-dead.`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			app.Secrets.Add(c.URL)
 			return database.With(cmd.Context(), app, func(ctx context.Context, db *database.DB) error { return runForwarder(ctx, app, db, c) })
 		},
 	}
 	f := cmd.Flags()
-	f.StringVar(&c.URL, "amqp-url", "", "RabbitMQ: amqp://user:password@host:5672/")
-	f.StringVar(&c.Exchange, "exchange", "", "exchange to publish to; "+TopicPlaceholder+" stands for the topic (default: the default exchange)")
-	f.StringVar(&c.routingKey, "routing-key", TopicPlaceholder, "routing key; with the default exchange, the queue's name")
-	f.BoolVar(&c.allowUnroutable, "allow-unroutable", false, "take a message for published although no queue is bound for it")
-	f.StringVar(&c.listen, "listen", "", "address of /healthz, /readyz and /metrics, such as :9464 (default: none)")
-	f.StringVar(&c.level, "log-level", "info", "debug, info, warn or error")
-	f.StringVar(&c.Owner, "owner", "", "name of this forwarder in the table (default: host, process and a random part)")
-	f.IntVar(&c.Batch, "batch", 200, "messages that one claim leases, 1 to 10000")
-	f.IntVar(&c.Workers, "workers", 100, "messages that are published at a time, 1 to 10000")
-	f.DurationVar(&c.Poll, "poll", time.Second, "longest time between two looks for messages, at least 1ms")
-	f.DurationVar(&c.Lease, "lease", time.Minute, "how long messages are held without a sign of life, at least 100ms")
-	f.DurationVar(&c.PublishTimeout, "publish-timeout", 30*time.Second, "longest publication of a message, at least 1ms")
-	f.DurationVar(&c.DrainTimeout, "drain-timeout", 10*time.Second, "how long messages that are being published may go on at the end, at least 1ms")
-	f.IntVar(&c.MaxRejections, "max-rejections", 5, "refusals at which a message is dead, 1 to 1000000")
-	f.BoolVar(&c.DeleteForwarded, "delete-forwarded", false, "delete messages once they are published")
-	c.keepForwarded = config.AgeFlag(f, "keep-forwarded", 7*24*time.Hour, "how long published messages are kept; 0: for ever")
-	c.keepDead = config.AgeFlag(f, "keep-dead", 30*24*time.Hour, "how long dead messages are kept; 0: for ever")
+	f.StringVar(&c.URL, "amqp-url", "", "RabbitMQ URL, such as amqp://user:password@host:5672/")
+	f.StringVar(&c.Exchange, "exchange", "", "exchange to publish to; "+TopicPlaceholder+" is replaced by the topic (default: the default exchange)")
+	f.StringVar(&c.routingKey, "routing-key", TopicPlaceholder, "routing key, which is the queue name on the default exchange; "+TopicPlaceholder+" is replaced by the topic")
+	f.BoolVar(&c.allowUnroutable, "allow-unroutable", false, "treat a message as published even if it is not routed to any queue")
+	f.StringVar(&c.listen, "listen", "", "address on which to serve /healthz, /readyz and /metrics, such as :9464 (default: disabled)")
+	f.StringVar(&c.level, "log-level", "info", "minimum log level: debug, info, warn or error")
+	f.StringVar(&c.Owner, "owner", "", "name recorded on the rows that this forwarder leases (default: host name, process ID and a random suffix)")
+	f.IntVar(&c.Batch, "batch", 200, "maximum number of messages to claim per query, 1 to 10000")
+	f.IntVar(&c.Workers, "workers", 100, "maximum number of messages to publish concurrently, 1 to 10000")
+	f.DurationVar(&c.Poll, "poll", time.Second, "maximum interval between polls for new messages, at least 1ms")
+	f.DurationVar(&c.Lease, "lease", time.Minute, "how long a claim on a message lasts unless it is renewed, at least 100ms")
+	f.DurationVar(&c.PublishTimeout, "publish-timeout", 30*time.Second, "timeout for publishing one message, at least 1ms")
+	f.DurationVar(&c.DrainTimeout, "drain-timeout", 10*time.Second, "how long shutdown waits for publishes in progress, at least 1ms")
+	f.IntVar(&c.MaxRejections, "max-rejections", 5, "number of broker rejections after which a message is dead, 1 to 1000000")
+	f.BoolVar(&c.DeleteForwarded, "delete-forwarded", false, "delete messages as soon as they are published")
+	c.keepForwarded = config.AgeFlag(f, "keep-forwarded", 7*24*time.Hour, "how long to retain published messages; 0 retains them indefinitely")
+	c.keepDead = config.AgeFlag(f, "keep-dead", 30*24*time.Hour, "how long to retain dead messages; 0 retains them indefinitely")
 	f.VisitAll(config.BindEnv)
 	return cmd
 }
@@ -77,7 +84,7 @@ func runForwarder(ctx context.Context, app *cli.App, db *database.DB, c ForwardC
 	}
 	for name, pattern := range map[string]string{"exchange": c.Exchange, "routing-key": c.routingKey} {
 		if n := len(strings.ReplaceAll(pattern, TopicPlaceholder, "")); n > MaxNameLength {
-			return cli.Usagef("%s has %d bytes, at most %d are allowed", app.Source(name), n, MaxNameLength)
+			return cli.Usagef("%s is %d bytes long; the limit is %d", app.Source(name), n, MaxNameLength)
 		}
 	}
 	metrics, err := NewMetrics(db.Outbox)
@@ -111,21 +118,19 @@ func runForwarder(ctx context.Context, app *cli.App, db *database.DB, c ForwardC
 		if err != nil {
 			return err
 		}
-		wg.Go(func() {
-			server.serve(background, logger, "Health and metrics are not served any more; the forwarder goes on")
-		})
-		logger.Info("Health and metrics are served", watermill.LogFields{"address": server.address()})
+		wg.Go(func() { server.serve(background, logger, logEndpointsFailed) })
+		logEndpointsListening.Log(logger, watermill.LogFields{"address": server.address()})
 	}
 	wg.Go(func() { // reports a wrong address or password even if the outbox is empty
 		if err := publisher.Ping(background); err != nil && background.Err() == nil {
-			logger.Error("RabbitMQ cannot be reached; the forwarder goes on trying when there are messages", err, nil)
+			logBrokerUnavailable.Log(logger, err, nil)
 		}
 	})
 	policy := outboxstore.PurgePolicy{Forwarded: time.Duration(*c.keepForwarded), Dead: time.Duration(*c.keepDead), Chunk: database.PurgeChunk}
 	wg.Go(func() { purgeLoop(background, db.Outbox, policy, telemetry.NewPurged(metrics.provider).Outbox, logger) })
-	logger.Info("The forwarder runs", watermill.LogFields{"version": c.version})
+	logForwarderStarted.Log(logger, watermill.LogFields{"version": c.version})
 	err = forwarder.Run(ctx)
-	logger.Info("The forwarder has stopped", nil)
+	logForwarderStopped.Log(logger, nil)
 	return err
 }
 

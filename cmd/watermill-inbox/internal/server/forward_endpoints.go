@@ -26,9 +26,9 @@ func Endpoints(db *database.DB, broker pinger, metrics http.Handler) http.Handle
 		defer cancel()
 		switch {
 		case db.PingContext(ctx) != nil:
-			http.Error(w, "the database does not answer", http.StatusServiceUnavailable)
+			http.Error(w, "the database is unavailable", http.StatusServiceUnavailable)
 		case broker.Ping(ctx) != nil:
-			http.Error(w, "the broker does not answer", http.StatusServiceUnavailable)
+			http.Error(w, "the broker is unavailable", http.StatusServiceUnavailable)
 		default:
 			_, _ = fmt.Fprintln(w, "ok")
 		}

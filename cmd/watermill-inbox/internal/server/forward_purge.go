@@ -31,7 +31,7 @@ func purgeLoop(ctx context.Context, outbox *outboxstore.Store, policy outboxstor
 			n, err := outbox.Purge(ctx, policy)
 			purged.Add(ctx, n, "")
 			if err != nil && ctx.Err() == nil {
-				logger.Error("Purge of old messages failed; it is tried again in five minutes", err, nil)
+				logPurgeFailed.Log(logger, err, nil)
 			}
 			if err != nil || n == 0 {
 				break

@@ -15,6 +15,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/output"
+	"github.com/watermill-inbox/watermill-inbox/internal/logline"
 )
 
 // httpServer is an HTTP server with a bound listener.
@@ -34,9 +35,9 @@ func listen(app *cli.App, address string, handler http.Handler) (*httpServer, er
 		if _, err := strconv.ParseUint(address, 10, 16); err == nil {
 			example = ":" + address
 		}
-		return nil, cli.Usagef("%s is %q, where nothing can listen; use HOST:PORT or :PORT, such as %s", app.Source("listen"), output.Clean(address, 64), example)
+		return nil, cli.Usagef("%s is %q, which is not a valid listen address; use HOST:PORT or :PORT, such as %s", app.Source("listen"), output.Clean(address, 64), example)
 	case err != nil: // not wrapped, or it would be classified as a database connection error
-		return nil, fmt.Errorf("%s cannot be used: %v; use an address of this machine, and a port that is free", app.Source("listen"), err) //nolint:errorlint // see above
+		return nil, fmt.Errorf("%s cannot be used: %v; use a local address and a free port", app.Source("listen"), err) //nolint:errorlint // see above
 	}
 	return &httpServer{listener: listener, Server: http.Server{
 		Handler: handler, ReadHeaderTimeout: 5 * time.Second, WriteTimeout: 15 * time.Second, IdleTimeout: time.Minute,
@@ -45,9 +46,9 @@ func listen(app *cli.App, address string, handler http.Handler) (*httpServer, er
 
 func (s *httpServer) address() string { return s.listener.Addr().String() }
 
-// serve handles requests until ctx is canceled, then allows one second for a graceful shutdown. It logs failureMessage
+// serve handles requests until ctx is canceled, then allows one second for a graceful shutdown. It logs the failed line
 // if the server stops earlier.
-func (s *httpServer) serve(ctx context.Context, logger watermill.LoggerAdapter, failureMessage string) {
+func (s *httpServer) serve(ctx context.Context, logger watermill.LoggerAdapter, failed logline.Error) {
 	done := make(chan struct{})
 	stop := context.AfterFunc(ctx, func() {
 		defer close(done)
@@ -58,7 +59,7 @@ func (s *httpServer) serve(ctx context.Context, logger watermill.LoggerAdapter, 
 		}
 	})
 	if err := s.Serve(s.listener); !errors.Is(err, http.ErrServerClosed) {
-		logger.Error(failureMessage, err, nil)
+		failed.Log(logger, err, nil)
 	}
 	if !stop() {
 		<-done
