@@ -16,7 +16,7 @@ func TestB12_CheckReportsMessagesWithoutAHandler(t *testing.T) {
 	e.deadInbox(t, "stock", 1)
 
 	report := e.ok(t, "check", "--handler", "billing=refunds", "--handler", "shipping=refunds")
-	require.Contains(t, report, `consumer "billing" has 0 waiting and 1 dead messages from topic "orders", and no --handler serves them`)
+	require.Contains(t, report, `consumer "billing" has 0 unfinished and 1 dead messages from topic "orders", and no --handler matches them`)
 	require.Contains(t, report, `consumer "stock"`)
 	require.NotContains(t, report, `consumer "shipping"`)
 

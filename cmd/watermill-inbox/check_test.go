@@ -31,7 +31,7 @@ func TestA14_CheckOnSQLite(t *testing.T) {
 	e := environment{"WATERMILL_INBOX_DSN": file}
 	f := failed(t, e.run(t, "check", "--json"))
 	require.Equal(t, "connection", f["check"])
-	require.Contains(t, f["cause"], "no database file")
+	require.Contains(t, f["cause"], "does not exist or is not accessible")
 	require.NoFileExists(t, file)
 	f = failed(t, environment{"WATERMILL_INBOX_DSN": "127.0.0.1:5432/shop"}.run(t, "check", "--json"))
 	require.Contains(t, f["remedy"], "postgres://host:port/database")
@@ -49,7 +49,7 @@ func TestA14_CheckOnSQLite(t *testing.T) {
 	require.Equal(t, true, e.json(t, "check")["ok"])
 	require.NotContains(t, e.ok(t, "check"), "FAIL")
 	e.exec(t, `UPDATE inbox_schema SET version = 0`)
-	require.Contains(t, failed(t, e.run(t, "check", "--json"))["cause"], "at version 0, this release needs 1")
+	require.Contains(t, failed(t, e.run(t, "check", "--json"))["cause"], "version is 0, but this release requires 1")
 	e.exec(t, `UPDATE inbox_schema SET version = 7`)
 	require.Equal(t, true, e.json(t, "check")["ok"], "newer, and nothing is missing")
 	e.exec(t, `ALTER TABLE outbox_messages DROP COLUMN source`)

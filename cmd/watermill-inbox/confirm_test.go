@@ -27,7 +27,7 @@ func TestConfirmAsksAtATerminal(t *testing.T) {
 	for _, no := range []string{"", "\n", "y\n", "no\n", "yess\n"} {
 		code, stderr := answer(no, true)
 		require.Equal(t, exitUsage, code)
-		require.Contains(t, stderr, "This deletes 1 dead message: number 1.")
+		require.Contains(t, stderr, "This will permanently delete 1 dead message (number 1).")
 		require.Contains(t, stderr, "Type yes")
 	}
 	code, stderr := answer("yes\n", false)

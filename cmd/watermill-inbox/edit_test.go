@@ -19,7 +19,7 @@ func TestB10_Edit(t *testing.T) {
 
 	r := e.run(t, "inbox", "edit", "1", "--payload", file)
 	require.Equal(t, exitUsage, r.code)
-	require.Contains(t, r.stderr, "lets message billing-0 go again, changed by ann: another payload, of 10 bytes")
+	require.Contains(t, r.stderr, "replay message 1 (ID billing-0) with a new payload of 10 bytes, and record ann as the editor")
 	require.Equal(t, map[string]any{"asked": 1.0, "changed": 1.0},
 		e.json(t, "inbox", "edit", "1", "--yes", "--payload", file, "--metadata", "checked=yes, twice", "--without", "k"))
 	found := e.json(t, "find", "billing-0")["findings"].([]any)
@@ -42,7 +42,7 @@ func TestB10_Edit(t *testing.T) {
 	require.Len(t, was, 1)
 	show = e.json(t, "outbox", "show", fmt.Sprint(was[0]))
 	require.Equal(t, "edited orders bob refused by orders", fmt.Sprint(show["state"], " ", show["topic"], " ", show["by"], " ", show["last_error"]))
-	require.Contains(t, e.ok(t, "outbox", "list"), "edited by bob; before: refused by orders")
+	require.Contains(t, e.ok(t, "outbox", "list"), "edited by bob; original error: refused by orders")
 	for _, args := range [][]string{{}, {"--payload", "no such file"}, {"--payload", "-"}, {"--metadata", "a"}} {
 		require.Equal(t, exitUsage, e.run(t, append([]string{"inbox", "edit", "1"}, args...)...).code, "%q", args)
 	}

@@ -27,7 +27,7 @@ func TestB9_Failures(t *testing.T) {
 	require.Len(t, groups, 3)
 	first := groups[0].(map[string]any)
 	require.Equal(t, "billing 3 0 no rate for order #", fmt.Sprint(first["consumer"], " ", first["dead"], " ", first["failing"], " ", first["error"]))
-	require.Contains(t, e.ok(t, "failures"), "outbox, to orders")
+	require.Contains(t, e.ok(t, "failures"), "outbox topic orders")
 	require.Len(t, e.json(t, "failures", "--consumer", "billing")["groups"], 2)
 	require.Empty(t, e.json(t, "failures", "--topic", "other")["groups"])
 

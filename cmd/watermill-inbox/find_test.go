@@ -43,7 +43,7 @@ func TestB8_Find(t *testing.T) {
 	r := e.run(t, "find", "second", "--json")
 	require.Equal(t, exitFailed, r.code)
 	require.Empty(t, decode(t, r.stdout)["findings"])
-	require.Contains(t, r.stderr, "Nobody knows it")
+	require.Contains(t, r.stderr, "The message was not found")
 	for _, args := range [][]string{{}, {"a", "b"}, {"a", "--key", "k"}, {"a", "--tenant", "t"}, {"a\xff"}} {
 		require.Equal(t, exitUsage, e.run(t, append([]string{"find"}, args...)...).code, "%q", args)
 	}

@@ -56,7 +56,7 @@ func TestD5_EndpointsSayWhatIsDown(t *testing.T) {
 			broker.err = errors.New("10.0.0.1 is away")
 			code, body := get("/readyz")
 			require.Equal(t, http.StatusServiceUnavailable, code)
-			require.Equal(t, "the broker does not answer\n", body)
+			require.Equal(t, "the broker is unavailable\n", body)
 			broker.err = nil
 			code, _ = get("/readyz")
 			require.Equal(t, http.StatusOK, code)
@@ -64,7 +64,7 @@ func TestD5_EndpointsSayWhatIsDown(t *testing.T) {
 			require.NoError(t, db.Close())
 			code, body = get("/readyz")
 			require.Equal(t, http.StatusServiceUnavailable, code)
-			require.Equal(t, "the database does not answer\n", body)
+			require.Equal(t, "the database is unavailable\n", body)
 			code, _ = get("/healthz")
 			require.Equal(t, http.StatusOK, code)
 		})
@@ -118,7 +118,7 @@ func TestForwardWaitsForAConfirmationAsLongAsItIsTold(t *testing.T) {
 	require.Equal(t, time.Hour, c.Publisher().ConfirmTimeout)
 	for _, bad := range []string{"-1s", "1µs"} {
 		r := migrated(t).run(t, "forward", "--amqp-url", "amqp://127.0.0.1:1/", "--publish-timeout", bad)
-		require.Contains(t, r.stderr, "--publish-timeout: "+bad+" is out of bounds")
+		require.Contains(t, r.stderr, "--publish-timeout: "+bad+" is out of range")
 		require.NotContains(t, r.stderr, "--amqp-url")
 	}
 }

@@ -6,35 +6,43 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
 )
 
 func init() { cobra.EnableCommandSorting = false } // list commands in the order they are added
 
 // introduction is the root help text. It assumes no knowledge of the library.
-const introduction = `watermill-inbox tells what became of the messages of a service that uses the
-library watermill-inbox, and lets failed ones be tried again.
+const introduction = `Inspect and manage the messages of a service that uses the watermill-inbox library.
 
-The inbox has the messages that the service handles. Each of its handlers is a
-consumer there, and has a state of its own for each message. The outbox has the
-messages that the service publishes.
+The inbox tracks the messages that the service receives. Each handler is a consumer, and a
+message has a separate state for each consumer. A consumer skips a message that it has already
+processed. The outbox stores the messages that the service publishes.
 
-A message that fails is tried again. One that has failed for good is DEAD: it is
-kept until somebody replays, edits or discards it. One that comes again after it
-was handled is a duplicate, and is SKIPPED.
+Message states:
+  pending     stored and due, but not yet claimed by a process
+  scheduled   stored with a future due time, and has not failed
+  running     being handled or published
+  retrying    has failed and will be delivered again
+  dead        has failed permanently or exhausted its attempts
+  processed   the handler's transaction has committed (inbox)
+  published   the broker has accepted the message (outbox)
 
-Name the database of the service first:
+To get started, set the connection string of the service's database, or the path of its SQLite file:
 
-  export WATERMILL_INBOX_DSN='postgres://user:password@host/name'   # or a file of SQLite
+  export WATERMILL_INBOX_DSN='postgres://user:password@host/name'
 
-Commands that change messages say what they are about to do, and ask.`
+Commands that change messages ask for confirmation first.`
 
-const rootExamples = `  watermill-inbox find ID                   where is this message? why was it skipped?
-  watermill-inbox failures                  what fails, why, and how often?
-  watermill-inbox stats                     does work pile up?
-  watermill-inbox inbox list                which messages are dead?
-  watermill-inbox inbox show 17             what is wrong with number 17 of that list?
-  watermill-inbox inbox replay 17           its cause is fixed: handle it again
-  watermill-inbox check                     is the database set up as it should be?`
+var rootExamples = cli.Examples(
+	"find ID", "Show the state of a message",
+	"failures", "Count failed messages by error",
+	"stats", "Show the size of the backlog",
+	"inbox list", "List dead inbox messages",
+	"inbox show 17", "Show the error of message number 17 in that list",
+	"inbox replay 17", "Handle that message again after fixing the cause",
+	"check", "Check the database setup",
+)
 
 // IDs of the command groups in the help.
 const (
@@ -45,7 +53,7 @@ const (
 // addCommands adds both command groups to root and sets its help text.
 func addCommands(root *cobra.Command, messages, setup []*cobra.Command) {
 	root.Long, root.Example = introduction, rootExamples
-	root.AddGroup(&cobra.Group{ID: groupMessages, Title: "Messages:"}, &cobra.Group{ID: groupSetup, Title: "Set-up:"})
+	root.AddGroup(&cobra.Group{ID: groupMessages, Title: "Message Commands:"}, &cobra.Group{ID: groupSetup, Title: "Setup and Service Commands:"})
 	for group, commands := range map[string][]*cobra.Command{groupMessages: messages, groupSetup: setup} {
 		for _, cmd := range commands {
 			cmd.GroupID = group
@@ -65,6 +73,6 @@ func usageTemplate(root *cobra.Command) string {
 			shown.AddFlag(flag)
 		}
 	})
-	text := fmt.Sprintf("{{%q}}", shown.FlagUsages()+"      --table-...       names of the tables: see watermill-inbox --help")
+	text := fmt.Sprintf("{{%q}}", shown.FlagUsages()+"      --table-...       custom table names; see watermill-inbox --help")
 	return strings.Replace(root.UsageTemplate(), "{{.InheritedFlags.FlagUsages | trimTrailingWhitespaces}}", text, 1)
 }

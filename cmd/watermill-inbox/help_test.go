@@ -31,7 +31,10 @@ func TestExamplesOfTheHelpAreCommandLines(t *testing.T) {
 	check = func(cmd *cobra.Command) {
 		require.NotEmpty(t, cmd.Short, cmd.CommandPath())
 		for example := range strings.Lines(cmd.Example) {
-			line, _, _ := strings.Cut(strings.TrimSpace(example), "   ")
+			line := strings.TrimSpace(example)
+			if line == "" || strings.HasPrefix(line, "#") {
+				continue
+			}
 			args := words.FindAllString(line, -1)
 			require.Equal(t, "watermill-inbox", args[0], line)
 			app := &cli.App{Getenv: func(string) string { return "" }}

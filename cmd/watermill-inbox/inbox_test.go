@@ -55,7 +55,7 @@ func TestB7_InboxReplayAndDiscard(t *testing.T) {
 	e.deadInbox(t, "mailing", 2)
 	r := e.run(t, "inbox", "replay", "--consumer", "billing")
 	require.Equal(t, exitUsage, r.code)
-	require.Contains(t, r.stderr, "replays 3 dead messages")
+	require.Contains(t, r.stderr, "replay 3 dead messages")
 	require.Len(t, seqs(e.json(t, "inbox", "list")), 5)
 
 	require.Equal(t, map[string]any{"asked": 3.0, "changed": 3.0}, e.json(t, "inbox", "replay", "--yes", "--consumer", "billing"))
@@ -67,7 +67,7 @@ func TestB7_InboxReplayAndDiscard(t *testing.T) {
 		map[string]any{"consumer": "mailing", "accepted": 0.0, "leased": 0.0, "dead": 1.0, "waiting": 0.0},
 	}, counts)
 	require.Equal(t, counts, e.json(t, "stats")["inbox"], "every consumer, unless some are named")
-	require.Contains(t, e.ok(t, "stats", "--consumer", "billing"), "inbox of billing")
+	require.Contains(t, e.ok(t, "stats", "--consumer", "billing"), "\nbilling ")
 }
 
 // B7: messages that wait for their next try are listed with its time, shown, tried at once, and given up.
@@ -91,13 +91,13 @@ func TestB7_InboxRetryAndGiveUp(t *testing.T) {
 	none := e.run(t, "inbox", "list", "--json")
 	require.Equal(t, exitOK, none.code)
 	require.JSONEq(t, `{"messages": []}`, none.stdout)
-	require.Contains(t, none.stderr, "--state waiting", "that none is dead does not mean that none has failed")
-	require.Regexp(t, `inbox of billing +0 +0 +0 +3`, e.ok(t, "stats"))
+	require.Contains(t, none.stderr, "--state retrying", "that none is dead does not mean that none has failed")
+	require.Regexp(t, `(?m)^billing +0 +0 +0 +3`, e.ok(t, "stats"))
 	number := fmt.Sprint(first["seq"])
 	require.Equal(t, "waiting", e.json(t, "inbox", "show", number)["state"])
 	require.Contains(t, e.ok(t, "inbox", "show", number, "--payload"), "secret body")
 
-	require.Contains(t, e.run(t, "inbox", "replay", "--yes", number).stderr, "not yet")
+	require.Contains(t, e.run(t, "inbox", "replay", "--yes", number).stderr, "is retrying, not dead")
 	require.Equal(t, exitUsage, e.run(t, "inbox", "give-up", number).code, "nobody has confirmed it")
 	require.Equal(t, map[string]any{"asked": 1.0, "changed": 1.0}, e.json(t, "inbox", "give-up", "--yes", number))
 	require.Len(t, seqs(e.json(t, "inbox", "list")), 1)

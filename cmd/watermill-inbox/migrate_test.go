@@ -20,13 +20,13 @@ func TestMigrateUpStatusDown(t *testing.T) {
 	require.NoFileExists(t, file, "only up makes a file")
 
 	for range 2 {
-		require.Contains(t, e.ok(t, "migrate", "up"), "that of this release")
+		require.Contains(t, e.ok(t, "migrate", "up"), "The schema is up to date.")
 	}
 	require.FileExists(t, file)
 	require.Equal(t, map[string]any{"dialect": "sqlite3", "version": 1.0, "wanted": 1.0, "migration": 1.0, "current": true}, e.json(t, "migrate", "status"))
 
 	e.exec(t, `UPDATE inbox_schema SET version = 7`)
-	require.Contains(t, e.ok(t, "migrate", "up"), "can work on them")
+	require.Contains(t, e.ok(t, "migrate", "up"), "migrated by a newer release and is compatible")
 	require.Equal(t, map[string]any{"dialect": "sqlite3", "version": 7.0, "wanted": 1.0, "migration": 1.0, "current": true}, e.json(t, "migrate", "status"))
 	e.exec(t, `ALTER TABLE inbox_failures RENAME COLUMN attempts TO tries`)
 	for _, version := range []string{"7", "1"} { // a compatible migration leaves the version as it is
@@ -42,7 +42,7 @@ func TestMigrateUpStatusDown(t *testing.T) {
 
 	r = e.run(t, "migrate", "down")
 	require.Equal(t, exitUsage, r.code)
-	require.Contains(t, r.stderr, "drops the tables inbox_messages")
+	require.Contains(t, r.stderr, "drop the tables inbox_messages")
 	require.Contains(t, r.stderr, "--yes")
 	e.ok(t, "migrate", "status")
 

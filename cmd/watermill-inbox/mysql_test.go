@@ -30,15 +30,15 @@ func TestAddressesOfMySQL(t *testing.T) {
 		require.Equal(t, want, a.DSN)
 	}
 	for dsn, fault := range map[string]string{
-		"mysql://app:hunter2@db.example":                                  "names no database",
-		"app:hunter2@tcp(db.example)/":                                    "names no database",
+		"mysql://app:hunter2@db.example":                                  "has no database name",
+		"app:hunter2@tcp(db.example)/":                                    "has no database name",
 		"mysql://app:hunter2%@db.example/shop":                            "%XX",
-		"mysql://app:hunter2@tcp(db.example:3306)/shop":                   "mixes two forms",
+		"mysql://app:hunter2@tcp(db.example:3306)/shop":                   "mixes a URL with the Go driver's format",
 		"app:hunter2@tcp(db.example/shop":                                 "<user>:<password>@tcp(<host>:<port>)/<database>",
 		"app:hunter2@tcp(db.example)/shop?loc=Asia/Tokyo":                 "%2F for a slash",
 		"app:hunter2@cloudsql(shop:eu:db)/shop":                           "use tcp(<host>:<port>)",
-		"mysql://app:hunter2@db.example/shop?a=%":                         "a parameter a that is not valid",
-		"mysql://app:hunter2@db.example/shop?tls=true&loc=Europe/Nowhere": "a parameter loc that is not valid: unknown time zone Europe/Nowhere",
+		"mysql://app:hunter2@db.example/shop?a=%":                         "an invalid parameter a:",
+		"mysql://app:hunter2@db.example/shop?tls=true&loc=Europe/Nowhere": "an invalid parameter loc: unknown time zone Europe/Nowhere",
 	} {
 		app := &cli.App{DSN: dsn}
 		app.Secrets.Add(dsn)

@@ -48,7 +48,7 @@ func run(ctx context.Context, app *cli.App, args []string) int {
 }
 
 func newRootCommand(app *cli.App, started *bool) *cobra.Command {
-	root := cli.Group("watermill-inbox", "Tell what became of messages, and let failed ones be tried again")
+	root := cli.Group("watermill-inbox", "Inspect and manage inbox and outbox messages")
 	root.SilenceUsage, root.SilenceErrors = true, true
 	version := versionCommand(app)
 	showVersion := root.Flags().Bool("version", false, version.Short)
@@ -80,23 +80,24 @@ func newRootCommand(app *cli.App, started *bool) *cobra.Command {
 		return nil
 	}
 	flags := root.PersistentFlags()
-	flags.StringVar(&app.DSN, "dsn", "", "database: postgres://user:password@host/name, mysql://user:password@host/name, or the path of a SQLite file")
-	flags.StringVar(&app.Names.Schema, "schema", "", "schema of the tables, or on MySQL their database (default: that of the connection)")
+	flags.StringVar(&app.DSN, "dsn", "", "database connection string: a postgres:// or mysql:// URL, or the path of a SQLite file")
+	flags.StringVar(&app.Names.Schema, "schema", "", "PostgreSQL schema or MySQL database that contains the tables (default: the connection's)")
 	for name, table := range map[string]struct {
 		value       *string
 		defaultName string
+		contents    string
 	}{
-		"table-inbox":    {&app.Names.Inbox, "inbox_messages"},
-		"table-stored":   {&app.Names.Stored, "inbox_stored"},
-		"table-failures": {&app.Names.Failures, "inbox_failures"},
-		"table-outbox":   {&app.Names.Outbox, "outbox_messages"},
-		"table-version":  {&app.Names.Version, "inbox_schema"},
+		"table-inbox":    {&app.Names.Inbox, "inbox_messages", "deduplication records"},
+		"table-stored":   {&app.Names.Stored, "inbox_stored", "stored inbox messages"},
+		"table-failures": {&app.Names.Failures, "inbox_failures", "delivery failures"},
+		"table-outbox":   {&app.Names.Outbox, "outbox_messages", "outbox messages"},
+		"table-version":  {&app.Names.Version, "inbox_schema", "the schema version"},
 	} {
-		flags.StringVar(table.value, name, table.defaultName, "name of a table")
+		flags.StringVar(table.value, name, table.defaultName, "name of the table for "+table.contents)
 	}
 	flags.VisitAll(config.BindEnv)
-	flags.StringVar(&app.ConfigFile, "config", "", "YAML file of settings, each under the name of its flag [$"+cli.EnvName("config")+"]")
-	flags.BoolVar(&app.JSON, "json", false, "write the result as JSON")
+	flags.StringVar(&app.ConfigFile, "config", "", "YAML or JSON settings file whose keys are flag names [$"+cli.EnvName("config")+"]")
+	flags.BoolVar(&app.JSON, "json", false, "print the result as JSON")
 	addCommands(root,
 		[]*cobra.Command{messages.FindCommand(app), messages.FailuresCommand(app), messages.StatsCommand(app), messages.InboxCommand(app), messages.OutboxCommand(app), server.ConsoleCommand(app)},
 		[]*cobra.Command{migration.Command(app), check.Command(app), server.ForwardCommand(app, currentVersion().Version), version})

@@ -51,7 +51,7 @@ func TestD6_SecretsAreNeverShown(t *testing.T) {
 	e := environment{"WATERMILL_INBOX_DSN": "x.db", "WATERMILL_INBOX_BATCH": "amqp://me:hunter@x"}
 	r := e.run(t, "forward")
 	require.Equal(t, exitUsage, r.code)
-	require.Contains(t, r.stderr, "WATERMILL_INBOX_BATCH does not fit; use a whole number")
+	require.Contains(t, r.stderr, "WATERMILL_INBOX_BATCH is invalid; use an integer")
 	require.NotContains(t, r.stderr, "hunter")
 
 	long := "amqp://me:hunter" + strings.Repeat("2", 64) + "@x" // it is cut before its host

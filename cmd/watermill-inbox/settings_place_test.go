@@ -22,9 +22,9 @@ import (
 // A value that cannot be used is refused by the place where it stands, and with what can be used.
 func TestEveryRefusedValueIsNamedByItsPlace(t *testing.T) {
 	long := strings.Repeat("x", 256)
-	const name, number = `is "Bad"; use lower-case letters`, "is out of bounds; use "
+	const name, number = `is "Bad"; use lower-case letters`, "is out of range; use "
 	cases := map[string]struct{ value, fault string }{
-		"dsn":              {"ftp://x", "begins with a scheme that is not supported; use postgres://"},
+		"dsn":              {"ftp://x", "has an unsupported scheme; use postgres://"},
 		"schema":           {"Bad", name},
 		"table-inbox":      {"Bad", name},
 		"table-stored":     {"Bad", name},
@@ -32,10 +32,10 @@ func TestEveryRefusedValueIsNamedByItsPlace(t *testing.T) {
 		"table-outbox":     {"Bad", name},
 		"table-version":    {"inbox_stored", `are both "inbox_stored"; they must differ`},
 		"amqp-url":         {"x", "is not a valid AMQP URI; use amqp://"},
-		"exchange":         {long, "has 256 bytes, at most 255 are allowed"},
-		"routing-key":      {long + server.TopicPlaceholder, "has 256 bytes, at most 255 are allowed"},
-		"allow-unroutable": {"maybe", "does not fit; use true or false"},
-		"listen":           {"9465", `is "9465", where nothing can listen; use HOST:PORT or :PORT, such as :9465`},
+		"exchange":         {long, "is 256 bytes long; the limit is 255"},
+		"routing-key":      {long + server.TopicPlaceholder, "is 256 bytes long; the limit is 255"},
+		"allow-unroutable": {"maybe", "is invalid; use true or false"},
+		"listen":           {"9465", `is "9465", which is not a valid listen address; use HOST:PORT or :PORT, such as :9465`},
 		"log-level":        {"verbose", `is "verbose"; use debug, info, warn or error`},
 		"owner":            {long, "has 256 bytes, at most 255 are allowed"},
 		"batch":            {"-1", number + "1 to 10000"},
@@ -45,9 +45,9 @@ func TestEveryRefusedValueIsNamedByItsPlace(t *testing.T) {
 		"publish-timeout":  {"-1s", number + "at least 1ms"},
 		"drain-timeout":    {"-1s", number + "at least 1ms"},
 		"max-rejections":   {"-1", number + "1 to 1000000"},
-		"delete-forwarded": {"2", "does not fit; use true or false"},
-		"keep-forwarded":   {"-1h", "does not fit; use a number with its unit, such as 90m, 36h or 30d, and not below 0"},
-		"keep-dead":        {"7 days", "does not fit; use a number with its unit"},
+		"delete-forwarded": {"2", "is invalid; use true or false"},
+		"keep-forwarded":   {"-1h", "is invalid; use a non-negative duration, such as 90m, 36h or 30d"},
+		"keep-dead":        {"7 days", "is invalid; use a non-negative duration"},
 	}
 	started := false
 	forward, _, err := newRootCommand(&cli.App{}, &started).Find([]string{"forward"})
@@ -89,7 +89,7 @@ func TestEveryRefusedValueIsNamedByItsPlace(t *testing.T) {
 	require.Empty(t, cases, "these are no settings")
 
 	require.NoError(t, os.WriteFile(file, []byte("batch: 20000\ndsn: "+database+"\namqp-url: amqp://127.0.0.1:1/"), 0o600))
-	require.Equal(t, "watermill-inbox: usage: batch in "+file+", line 1: 20000 is out of bounds; use 1 to 10000\n",
+	require.Equal(t, "watermill-inbox: usage: batch in "+file+", line 1: 20000 is out of range; use 1 to 10000\n",
 		environment{}.run(t, "forward", "--config", file).stderr)
 	require.Contains(t, environment{"WATERMILL_INBOX_CONFIG": "none.yaml"}.run(t, "stats").stderr, "WATERMILL_INBOX_CONFIG: open none.yaml")
 }
@@ -103,9 +103,9 @@ func TestRefusedFiltersAreNamed(t *testing.T) {
 	}{
 		{[]string{"inbox", "list", "--topic", "\xff"}, "--topic is not valid UTF-8"},
 		{[]string{"outbox", "list", "--ordering-key", "\xff"}, "--ordering-key is not valid UTF-8"},
-		{[]string{"outbox", "list", "--limit", "0"}, "--limit: 0 is out of bounds; use 1 to 1000"},
-		{[]string{"outbox", "list", "--limit", "x"}, `--limit "x" does not fit; use a whole number`},
-		{[]string{"outbox", "list", "--limit", "99999999999999999999"}, `--limit "99999999999999999999" does not fit; use a number of fewer digits`},
+		{[]string{"outbox", "list", "--limit", "0"}, "--limit: 0 is out of range; use 1 to 1000"},
+		{[]string{"outbox", "list", "--limit", "x"}, `--limit "x" is invalid; use an integer`},
+		{[]string{"outbox", "list", "--limit", "99999999999999999999"}, `--limit "99999999999999999999" is invalid; use an integer with fewer digits`},
 		{[]string{"inbox", "purge", "--stored", "1h", "--table-stored", "Bad"}, `--table-stored is "Bad"`},
 	} {
 		r := e.run(t, c.args...)
@@ -124,7 +124,7 @@ func TestAddressThatIsTaken(t *testing.T) {
 	r := e.run(t, "forward", "--amqp-url", "amqp://127.0.0.1:1/")
 	require.Equal(t, exitFailed, r.code)
 	require.Contains(t, r.stderr, "WATERMILL_INBOX_LISTEN cannot be used")
-	require.Contains(t, r.stderr, "a port that is free")
+	require.Contains(t, r.stderr, "a free port")
 	require.NotContains(t, r.stderr, "inbox check")
 }
 

@@ -24,9 +24,9 @@ func TestSettingsComeFromFlagsVariablesAndAFile(t *testing.T) {
 	e.ok(t, "stats", "--dsn", database)
 
 	for text, fault := range map[string]string{
-		"exchnge: x\nbatch: 1": `"exchnge", which is no setting`,
-		"batch: hunter2":       "batch in " + file + ", line 1, does not fit; use a whole number",
-		"yes: true":            "no setting",
+		"exchnge: x\nbatch: 1": `unknown setting "exchnge"`,
+		"batch: hunter2":       "batch in " + file + ", line 1, is invalid; use an integer",
+		"yes: true":            "unknown setting",
 	} {
 		write(text)
 		r := e.run(t, "forward")

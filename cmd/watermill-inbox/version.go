@@ -4,15 +4,14 @@ import (
 	"cmp"
 	"fmt"
 	"io"
-	"io/fs"
 	"runtime"
 	"runtime/debug"
-	"strconv"
 	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/migration"
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/output"
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 )
@@ -33,7 +32,7 @@ type versionJSON struct {
 
 func versionCommand(app *cli.App) *cobra.Command {
 	return &cobra.Command{
-		Use: "version", Short: "Show the version of this program, and of the tables that it needs", Args: cli.NoArgs,
+		Use: "version", Short: "Show the program version and the required schema version", Args: cli.NoArgs,
 		RunE: func(*cobra.Command, []string) error { return printVersion(app) },
 	}
 }
@@ -44,16 +43,16 @@ func printVersion(app *cli.App) error {
 		output.Field(w, "version", v.Version)
 		output.Field(w, "library", v.Library)
 		if v.Modified {
-			v.Commit += ", with changes that are in no commit"
+			v.Commit += " (with uncommitted changes)"
 		}
 		output.Field(w, "commit", v.Commit)
 		output.Field(w, "go", v.Go+" "+v.Platform)
-		output.Field(w, "tables", fmt.Sprintf("version %d", v.Tables))
+		output.Field(w, "required schema", fmt.Sprintf("version %d", v.Tables))
 		var newest []string
 		for _, d := range dialects {
 			newest = append(newest, fmt.Sprintf("%d on %s", v.Migrations[d.Name], d.Name))
 		}
-		output.Field(w, "migrations", "up to number "+strings.Join(newest, ", "))
+		output.Field(w, "latest migration", strings.Join(newest, ", "))
 	})
 }
 
@@ -72,7 +71,7 @@ func versionFromBuildInfo(info *debug.BuildInfo) versionJSON {
 		Tables: dialect.SchemaVersion, Migrations: map[string]int{},
 	}
 	for _, d := range dialects {
-		v.Migrations[d.Name] = newestMigration(d)
+		v.Migrations[d.Name] = migration.Latest(d)
 	}
 	if info == nil {
 		return v
@@ -95,15 +94,4 @@ func versionFromBuildInfo(info *debug.BuildInfo) versionJSON {
 		}
 	}
 	return v
-}
-
-// newestMigration returns the highest number among the dialect's migration files.
-func newestMigration(d dialect.Dialect) (newest int) {
-	files, _ := fs.Glob(d.Migrations, "*.sql")
-	for _, file := range files {
-		number, _, _ := strings.Cut(file, "_")
-		n, _ := strconv.Atoi(number)
-		newest = max(newest, n)
-	}
-	return newest
 }

@@ -40,7 +40,7 @@ func TestVersionNeedsNoSettings(t *testing.T) {
 	e := environment{"WATERMILL_INBOX_CONFIG": file}
 	text := e.ok(t, "version")
 	require.Regexp(t, `(?m)^version: +\S+`, text)
-	require.Regexp(t, `(?m)^tables: +version 1$`, text)
+	require.Regexp(t, `(?m)^required schema: +version 1$`, text)
 	require.Equal(t, text, e.ok(t, "--version"))
 	require.EqualValues(t, 1, e.json(t, "version")["tables"])
 	require.Equal(t, e.json(t, "version"), e.json(t, "--version"))

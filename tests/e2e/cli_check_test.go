@@ -46,17 +46,17 @@ func TestA14_CLICheckNamesCauseAndRemedy(t *testing.T) {
 		args                 []string
 		check, cause, remedy string
 	}{
-		"no server":           {dsn: "postgres://someone:hunter2@127.0.0.1:1/x?sslmode=disable", check: "connection", cause: "does not answer", remedy: "whether the server runs"},
-		"no database":         {dsn: withPath(t, dsn, "/nowhere_at_all"), check: "connection", cause: "no such database", remedy: "CREATE DATABASE"},
-		"no tables":           {dsn: empty, check: "schema version", cause: "not there", remedy: "migrate up"},
-		"old schema":          {dsn: old, check: "schema version", cause: "at version 0, this release needs", remedy: "migrate up"},
-		"other schema":        {dsn: dsn, args: []string{"--schema", "elsewhere"}, check: "schema version", cause: "not in the schema", remedy: "--schema"},
+		"no server":           {dsn: "postgres://someone:hunter2@127.0.0.1:1/x?sslmode=disable", check: "connection", cause: "is unreachable", remedy: "check that the server is running"},
+		"no database":         {dsn: withPath(t, dsn, "/nowhere_at_all"), check: "connection", cause: "the database does not exist", remedy: "CREATE DATABASE"},
+		"no tables":           {dsn: empty, check: "schema version", cause: "the tables do not exist", remedy: "migrate up"},
+		"old schema":          {dsn: old, check: "schema version", cause: "version is 0, but this release requires", remedy: "migrate up"},
+		"other schema":        {dsn: dsn, args: []string{"--schema", "elsewhere"}, check: "schema version", cause: "do not exist in this schema", remedy: "--schema"},
 		"missing privileges":  {dsn: roleDSN, check: "privileges", cause: "DELETE on inbox_messages, SELECT on inbox_stored", remedy: "GRANT USAGE ON SEQUENCE"},
 		"read-only":           {dsn: withParameter(t, dsn, "default_transaction_read_only", "on"), check: "transactions", cause: "read-only", remedy: "reset default_transaction_read_only"},
 		"statement mode":      {lazyDSN: statementMode, check: "pooler mode", cause: "statement mode", remedy: "pool_mode = transaction"},
 		"retention too short": {dsn: dsn, args: []string{"--retention", "1d", "--retry-horizon", "2d"}, check: "retention", cause: "1d", remedy: "more than 2d"},
-		"unknown role":        {dsn: withUser(t, dsn, url.UserPassword("nobody_"+role, "hunter2")), check: "connection", cause: "does not let this role in", remedy: "create the role"},
-		"wrong password":      {lazyDSN: wrongPassword, check: "connection", cause: "refuses the password", remedy: "correct user and password"},
+		"unknown role":        {dsn: withUser(t, dsn, url.UserPassword("nobody_"+role, "hunter2")), check: "connection", cause: "not allowed to connect", remedy: "create the role"},
+		"wrong password":      {lazyDSN: wrongPassword, check: "connection", cause: "the password is wrong", remedy: "check the user and password"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			if c.lazyDSN != nil {
@@ -177,7 +177,7 @@ func TestA14_CLICheckWarns(t *testing.T) {
 		"access":              {dsn, role + " may read messages", "FROM " + role},
 		"search path":         {withParameter(t, dsn, "search_path", "public,other"), "public and other", "--schema"},
 		"time-outs":           {withParameter(t, dsn, "idle_in_transaction_session_timeout", "5000"), "idle_in_transaction_session_timeout is 5s", "less time"},
-		"prepared statements": {"", "prepared statements of another", "uow.Unprepared()"},
+		"prepared statements": {"", "shares prepared statements", "uow.Unprepared()"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			if c.dsn == "" {

@@ -34,7 +34,7 @@ func TestD3_CLITakesBackOneMigration(t *testing.T) {
 	require.Empty(t, missing())
 	code, _, stderr := tool.run(t, "migrate", "down", "--to", "1")
 	require.Equal(t, 2, code)
-	require.Contains(t, stderr, "every message stays")
+	require.Contains(t, stderr, "No messages will be deleted")
 	require.Empty(t, missing(), "nobody has said yes")
 	code, _, stderr = tool.run(t, "migrate", "down", "--to", "0", "--yes")
 	require.Equal(t, 2, code)
@@ -44,7 +44,8 @@ func TestD3_CLITakesBackOneMigration(t *testing.T) {
 	for range 2 {
 		code, stdout, stderr := tool.run(t, "migrate", "down", "--to", "1", "--yes")
 		require.Zero(t, code, stderr)
-		require.Contains(t, stdout, statement)
+		require.Contains(t, stdout, "the migrations after number 1 are not applied")
+		require.Contains(t, stdout, "\n"+statement, "a statement has its own line, so it can be copied")
 	}
 	requireRows(t, db, "inbox_messages", 1)
 	require.NoError(t, inboxstore.New(uow.New(uow.SQLX(db), dialect.Postgres)).Check(t.Context()))
@@ -65,12 +66,13 @@ func TestD3_CLITakesBackOneMigration(t *testing.T) {
 	require.Contains(t, stderr, "must be owner")
 	require.Equal(t, []string{statement}, missing())
 	for range 2 {
-		code, _, stderr := tool.run(t, "migrate", "up")
+		code, stdout, stderr := tool.run(t, "migrate", "up")
 		require.Zero(t, code, stderr)
+		require.Equal(t, "The schema is up to date. All migrations are applied (latest: 2).\n", stdout)
 		require.Empty(t, missing())
 	}
 	_, _, stderr = tool.run(t, "migrate", "down", "--to", "2", "--yes")
-	require.Contains(t, stderr, "nothing to take back")
+	require.Contains(t, stderr, "Nothing to roll back")
 }
 
 // D3: tables that another tool has made are left to it, and what it has to run is printed.

@@ -97,6 +97,10 @@ func replayDeadLetter(t *testing.T, tool cli, db *sqlx.DB, d dialect.Dialect) {
 	code, _, stderr := tool.run(t, "inbox", "replay", fmt.Sprint(dead.Messages[0].Seq))
 	require.Equal(t, 2, code, "without a terminal it wants --yes: %s", stderr)
 
+	code, _, stderr = tool.run(t, "inbox", "retry", "--yes", fmt.Sprint(dead.Messages[0].Seq), "9999")
+	require.Equal(t, 1, code)
+	require.Equal(t, fmt.Sprintf("Message %d is dead, not retrying; nothing was made due now.\nMessage 9999 was not found.\n", dead.Messages[0].Seq), stderr)
+
 	fixed.Store(true)
 	var changed struct{ Asked, Changed int }
 	tool.json(t, &changed, "inbox", "replay", "--yes", fmt.Sprint(dead.Messages[0].Seq))

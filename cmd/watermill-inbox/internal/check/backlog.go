@@ -24,10 +24,10 @@ func Backlog(handlers []string) func(context.Context, *database.DB) []Finding {
 	return func(ctx context.Context, db *database.DB) (found []Finding) {
 		backlog, err := inboxstore.New(db.UnitOfWork).Backlog(ctx)
 		if err != nil {
-			return []Finding{warn(check, err.Error(), "see the log of the database")}
+			return []Finding{warn(check, err.Error(), "check the database log")}
 		}
 		for _, b := range backlog {
-			cause := fmt.Sprintf("consumer %q has %d waiting and %d dead messages", b.Consumer, b.Pending, b.Dead)
+			cause := fmt.Sprintf("consumer %q has %d unfinished and %d dead messages", b.Consumer, b.Pending, b.Dead)
 			remedy := "run a handler with this consumer name"
 			if b.Topic != "" {
 				cause += fmt.Sprintf(" from topic %q", b.Topic)
@@ -36,12 +36,12 @@ func Backlog(handlers []string) func(context.Context, *database.DB) []Finding {
 			switch {
 			case slices.ContainsFunc(handlers, func(handler string) bool { return serves(handler, b) }):
 			case len(handlers) > 0:
-				found = append(found, warn(check, cause+", and no --handler serves them", remedy))
+				found = append(found, warn(check, cause+", and no --handler matches them", remedy))
 			case b.Pending > 0 && b.Stalled > overdueAfter:
 				found = append(found, warn(check, fmt.Sprintf("%s; its oldest message has been due for %s", cause, b.Stalled.Round(time.Second)),
 					remedy+", or look for a failed message that blocks an ordering key"))
 			case b.Dead > 0:
-				found = append(found, warn(check, cause, "replay or discard them; to verify that a handler would receive them, list the deployed handlers with --handler"))
+				found = append(found, warn(check, cause, "replay or discard the dead messages; to verify that a handler would receive them, list the deployed handlers with --handler"))
 			}
 		}
 		if len(found) == 0 && len(handlers) > 0 {

@@ -41,16 +41,22 @@ const checkTimeout = 30 * time.Second
 
 func Command(app *cli.App) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "check", Short: "Check the database, and say how to fix what is wrong", Args: cli.NoArgs,
-		Long: `Check connection, pooler mode, schema version, privileges, isolation and retention, warn of settings that may hurt later, and say how
-to fix what is wrong. It changes no message. Run it as the role that the service connects as. Exit code 1 if something is wrong.`,
+		Use: "check", Short: "Check the database setup and suggest fixes", Args: cli.NoArgs,
+		Long: `Check the connection, pooler mode, schema version, privileges, isolation level and retention, and
+warn about risky settings. Each problem is reported with its cause and a remedy.
+
+Run this command with the same database role and address as the service. It does not change any
+messages. The exit code is 1 if a check fails; warnings do not affect it.`,
+		Example: cli.Examples(
+			"check --retention 7d --retry-horizon 2d", "Also check that deduplication records outlive redeliveries",
+			"check --handler billing=orders --handler mailing", "Find stored messages that neither handler would receive",
+		),
 	}
 	flags := retentionFlags{
-		processed: config.AgeFlag(cmd.Flags(), "retention", 7*24*time.Hour, "how long your service keeps processed rows: its Retention.Processed"),
-		retry: config.AgeFlag(cmd.Flags(), "retry-horizon", 0, "the longest time after which a message may come again: broker redelivery, "+
-			"replay from a dead-letter queue, a consumer that was down"),
+		processed: config.AgeFlag(cmd.Flags(), "retention", 7*24*time.Hour, "how long the service retains deduplication records (its Retention.Processed)"),
+		retry:     config.AgeFlag(cmd.Flags(), "retry-horizon", 0, "maximum delay before a message can be redelivered, including consumer downtime and dead-letter replays"),
 	}
-	handlers := cmd.Flags().StringArray("handler", nil, "a deployed handler, as CONSUMER or CONSUMER=TOPIC; repeat it for each one to find stored messages that none serves")
+	handlers := cmd.Flags().StringArray("handler", nil, "a deployed handler, as CONSUMER or CONSUMER=TOPIC; list all handlers to find stored messages without one (repeatable)")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if err := ValidateHandlers(*handlers); err != nil {
 			return err
@@ -122,8 +128,8 @@ func checkRetention(flags retentionFlags) Finding {
 		return pass("retention")
 	}
 	return fail("retention",
-		fmt.Sprintf("processed rows are kept for %s, and a message may come again after %s: it would be handled twice", flags.processed, flags.retry),
-		fmt.Sprintf("set Retention.Processed to more than %s, or shorten the retries", flags.retry))
+		fmt.Sprintf("deduplication records are retained for %s, but a message can be redelivered after %s and would then be handled twice", flags.processed, flags.retry),
+		fmt.Sprintf("set Retention.Processed to more than %s, or shorten the retry horizon", flags.retry))
 }
 
 // checkVersion verifies that the schema is not older than this release requires. checkStores detects an incompatible
@@ -134,15 +140,15 @@ func checkVersion(ctx context.Context, db *database.DB) []Finding {
 	v, err := db.SchemaVersion(ctx)
 	switch {
 	case database.SQLState(err) == "42501":
-		return []Finding{fail("privileges", fmt.Sprintf("this role may not read the table %s, or use its schema (%v)", db.Dialect.Names().Version, err),
-			"as the owner of the tables: "+grantStatements(db.Dialect.Names()))}
+		return []Finding{fail("privileges", fmt.Sprintf("this role lacks SELECT on table %s or USAGE on its schema (%v)", db.Dialect.Names().Version, err),
+			"run as the table owner: "+grantStatements(db.Dialect.Names()))}
 	case err != nil:
-		return []Finding{fail(check, fmt.Sprintf("the version could not be read (%v)", err), "see whether this is the right database, and its log")}
+		return []Finding{fail(check, fmt.Sprintf("cannot read the schema version (%v)", err), "check that this is the right database, and check its log")}
 	case v == nil:
-		return []Finding{fail(check, "the tables are not there, or not in the schema and under the names that were given",
-			migrateUp+"; or give --schema and the --table-… flags that the service uses")}
+		return []Finding{fail(check, "the tables do not exist in this schema under the configured names",
+			migrateUp+"; or set --schema and the --table-… flags to the names that the service uses")}
 	case *v < dialect.SchemaVersion:
-		return []Finding{fail(check, fmt.Sprintf("the tables are at version %d, this release needs %d", *v, dialect.SchemaVersion), migrateUp)}
+		return []Finding{fail(check, fmt.Sprintf("the schema version is %d, but this release requires %d", *v, dialect.SchemaVersion), migrateUp)}
 	}
 	return []Finding{pass(check)}
 }
@@ -150,10 +156,10 @@ func checkVersion(ctx context.Context, db *database.DB) []Finding {
 // checkStores runs the stores' own checks: columns, isolation level and SQLite's busy timeout.
 func checkStores(ctx context.Context, db *database.DB) []Finding {
 	if err := db.Inbox.Check(ctx); err != nil {
-		return []Finding{fail("inbox and isolation", err.Error(), "do what the cause says")}
+		return []Finding{fail("inbox and isolation", err.Error(), "fix the problem described in the cause, then run this check again")}
 	}
 	if err := db.Outbox.Check(ctx); err != nil {
-		return []Finding{fail("outbox", err.Error(), "do what the cause says")}
+		return []Finding{fail("outbox", err.Error(), "fix the problem described in the cause, then run this check again")}
 	}
 	return []Finding{pass("inbox and isolation"), pass("outbox")}
 }

@@ -31,11 +31,11 @@ func checkTransactions(ctx context.Context, db *database.DB) []Finding {
 	err := db.QueryRowContext(ctx, "SELECT pg_is_in_recovery(), current_setting('default_transaction_read_only')::boolean").Scan(&standby, &readOnly)
 	switch {
 	case err != nil:
-		return []Finding{fail("transactions", fmt.Sprintf("a query failed (%v)", err), "see the log of the database, and of the pooler")}
+		return []Finding{fail("transactions", fmt.Sprintf("a query failed (%v)", err), "check the database and pooler logs")}
 	case standby:
-		return []Finding{fail("transactions", "this server is a standby: nothing can be written", "connect to the primary")}
+		return []Finding{fail("transactions", "this server is a read-only standby", "connect to the primary")}
 	case readOnly:
-		return []Finding{fail("transactions", "transactions are read-only here: default_transaction_read_only is on",
+		return []Finding{fail("transactions", "transactions are read-only because default_transaction_read_only is on",
 			"reset default_transaction_read_only for the role, the database and the connection string")}
 	}
 	return []Finding{checkBegin(ctx, db)}
@@ -51,8 +51,8 @@ func checkBegin(ctx context.Context, db *database.DB) Finding {
 		return pass("transactions")
 	case errors.Is(err, driver.ErrBadConn) && db.PingContext(ctx) == nil:
 		// PgBouncer in statement mode closes the connection at BEGIN. The driver reports only ErrBadConn.
-		return fail("pooler mode", "single statements work, and the connection is cut as a transaction begins: the pooler is in statement mode",
-			"set pool_mode = transaction, or session, for this database in pgbouncer.ini")
+		return fail("pooler mode", "single statements succeed but BEGIN closes the connection, which indicates a pooler in statement mode",
+			"set pool_mode = transaction (or session) for this database in pgbouncer.ini")
 	}
-	return fail("transactions", fmt.Sprintf("no transaction can be begun (%v)", err), "see the log of the database, and of the pooler")
+	return fail("transactions", fmt.Sprintf("cannot begin a transaction (%v)", err), "check the database and pooler logs")
 }

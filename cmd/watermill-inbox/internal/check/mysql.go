@@ -16,10 +16,10 @@ func checkMySQLTransactions(ctx context.Context, db *database.DB) []Finding {
 	var readOnly bool
 	// Most servers return a number. Newer MariaDB versions return OFF, ON or the name of a stricter mode.
 	if err := db.QueryRowContext(ctx, `SELECT CAST(@@global.read_only AS CHAR) NOT IN ('0', 'OFF')`).Scan(&readOnly); err != nil {
-		return []Finding{fail("transactions", fmt.Sprintf("a query failed (%v)", err), "see the log of the database")}
+		return []Finding{fail("transactions", fmt.Sprintf("a query failed (%v)", err), "check the database log")}
 	}
 	if readOnly {
-		return []Finding{fail("transactions", "this server only reads, as a replica does: read_only is on", "connect to the primary")}
+		return []Finding{fail("transactions", "this server has read_only enabled and is probably a replica", "connect to the primary")}
 	}
 	return []Finding{checkBegin(ctx, db)}
 }
@@ -56,13 +56,13 @@ func checkMySQLPrivileges(ctx context.Context, db *database.DB) []Finding {
 			{"DELETE", "DELETE FROM %[1]s WHERE false"},
 		} {
 			if err := try(s.privilege, table.name, fmt.Sprintf(s.text, quoted, table.column)); err != nil {
-				return []Finding{fail("privileges", fmt.Sprintf("those on %s could not be tried (%v)", table.name, err), "see whether the table is there, and the log of the database")}
+				return []Finding{fail("privileges", fmt.Sprintf("cannot test the privileges on %s (%v)", table.name, err), "check that the table exists, and check the database log")}
 			}
 		}
 	}
 	if len(missing) > 0 {
 		grants = append(grants, "GRANT SELECT ON "+qualifiedMySQLName(names, names.Version)+" TO <user>")
-		return []Finding{fail("privileges", "this user lacks "+strings.Join(missing, ", "), "as one who may grant them: "+strings.Join(grants, "; ")+";")}
+		return []Finding{fail("privileges", "this user lacks "+strings.Join(missing, ", "), "run as a user with GRANT OPTION: "+strings.Join(grants, "; ")+";")}
 	}
 	return []Finding{pass("privileges")}
 }

@@ -41,8 +41,8 @@ func checkPrivileges(ctx context.Context, db *database.DB) []Finding {
 		for _, privilege := range p.needed {
 			var has bool
 			if err := db.QueryRowContext(ctx, "SELECT has_table_privilege($1, $2)", table, privilege).Scan(&has); err != nil {
-				return []Finding{fail("privileges", fmt.Sprintf("those on %s could not be read (%v)", p.table, err),
-					"if the table is missing, correct --table-…, or upgrade, for a newer release has removed it; else, as the owner of the tables: "+grantStatements(names))}
+				return []Finding{fail("privileges", fmt.Sprintf("cannot read the privileges on %s (%v)", p.table, err),
+					"if the table is missing, check the --table-… flags, or upgrade this program if a newer release removed the table; otherwise run as the table owner: "+grantStatements(names))}
 			}
 			if !has {
 				missing = append(missing, privilege+" on "+p.table)
@@ -57,7 +57,7 @@ func checkPrivileges(ctx context.Context, db *database.DB) []Finding {
 		}
 	}
 	if len(missing) > 0 {
-		return []Finding{fail("privileges", "this role lacks "+strings.Join(missing, ", "), "as the owner of the tables: "+grantStatements(names))}
+		return []Finding{fail("privileges", "this role lacks "+strings.Join(missing, ", "), "run as the table owner: "+grantStatements(names))}
 	}
 	return []Finding{pass("privileges")}
 }

@@ -21,7 +21,7 @@ func checkWarnings(ctx context.Context, db *database.DB) []Finding {
 	const check = "durability"
 	warnings, err := db.UnitOfWork.Warnings(ctx)
 	if err != nil {
-		return []Finding{fail(check, fmt.Sprintf("the settings could not be read (%v)", err), "see the log of the database")}
+		return []Finding{fail(check, fmt.Sprintf("cannot read the database settings (%v)", err), "check the database log")}
 	}
 	found := []Finding{}
 	durable := true
@@ -43,20 +43,20 @@ func checkNotices(ctx context.Context, db *database.DB) (found []Finding) {
 	}
 	rows, err := db.QueryContext(ctx, queries["notices"])
 	if err != nil {
-		return []Finding{fail("access", fmt.Sprintf("the grants could not be read (%v)", err), "see the log of the database")}
+		return []Finding{fail("access", fmt.Sprintf("cannot read the grants (%v)", err), "check the database log")}
 	}
 	defer func() { _ = rows.Close() }()
 	for rows.Next() {
 		var check, cause, remedy string
 		if err := rows.Scan(&check, &cause, &remedy); err != nil {
-			return append(found, fail("access", err.Error(), "see the log of the database"))
+			return append(found, fail("access", err.Error(), "check the database log"))
 		}
 		if check != "search path" || db.Dialect.Names().Schema == "" {
 			found = append(found, warn(check, cause, remedy))
 		}
 	}
 	if err := rows.Err(); err != nil {
-		found = append(found, fail("access", err.Error(), "see the log of the database"))
+		found = append(found, fail("access", err.Error(), "check the database log"))
 	}
 	return found
 }
@@ -66,12 +66,12 @@ func checkIndexes(ctx context.Context, db *database.DB) []Finding {
 	missing, err := migrate.MissingIndexes(ctx, db.DB, db.Dialect)
 	switch {
 	case err != nil:
-		return []Finding{fail("index", err.Error(), "see the log of the database")}
+		return []Finding{fail("index", err.Error(), "check the database log")}
 	case len(missing) == 0:
 		return nil
 	}
-	return []Finding{warn("index", "an index on the age of handled messages is missing or half built: after some weeks a purge reads the whole table, however little is old",
-		"as the owner run watermill-inbox migrate up; or, where another tool has made the tables, each by itself: "+strings.Join(missing, "; "))}
+	return []Finding{warn("index", "the index on the age of processed messages is missing or incomplete, so purges will eventually scan the whole table",
+		"run watermill-inbox migrate up as the table owner; if another tool created the tables, run each of these statements separately: "+strings.Join(missing, "; "))}
 }
 
 // checkPooler detects a pooler that shares prepared statements between clients. The other commands prepare no
@@ -85,8 +85,8 @@ func checkPooler(ctx context.Context, db *database.DB) []Finding {
 		err = uow.New(uow.SQL(db.DB), db.Dialect).CheckSchema(ctx, queries["version"], queries["probe"])
 	}
 	if errors.Is(err, uow.ErrStatementsShared) {
-		return []Finding{warn("prepared statements", "the pooler lets one client run the prepared statements of another",
-			"with lib/pq use uow.Unprepared() and binary_parameters=yes, with pgx default_query_exec_mode=exec; or let the pooler keep track of them")}
+		return []Finding{warn("prepared statements", "the pooler shares prepared statements between clients",
+			"with lib/pq, use uow.Unprepared() and binary_parameters=yes; with pgx, use default_query_exec_mode=exec; or enable prepared statement tracking in the pooler")}
 	}
 	return nil
 }

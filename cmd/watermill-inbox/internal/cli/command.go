@@ -17,7 +17,7 @@ func Usagef(format string, args ...any) error {
 }
 
 // ErrReported fails a command that has already printed the reason.
-var ErrReported = errors.New("something is wrong")
+var ErrReported = errors.New("command failed")
 
 // Group returns a command that only holds subcommands. A missing or unknown subcommand is a usage error, whereas cobra
 // would print the help and succeed. The error omits the argument, which may be a connection string.
@@ -26,12 +26,12 @@ func Group(name, short string) *cobra.Command {
 		path := cmd.CommandPath()
 		cmd.SuggestionsMinimumDistance = 2
 		if len(args) == 0 {
-			return Usagef("say what to do; see %s --help", path)
+			return Usagef("missing command; see %s --help", path)
 		}
 		if suggestions := cmd.SuggestionsFor(args[0]); len(suggestions) > 0 {
-			return Usagef("there is no such command; did you mean %s %s?", path, suggestions[0])
+			return Usagef("unknown command; did you mean %s %s?", path, suggestions[0])
 		}
-		return Usagef("there is no such command; see %s --help", path)
+		return Usagef("unknown command; see %s --help", path)
 	}}
 }
 
@@ -39,20 +39,17 @@ func Group(name, short string) *cobra.Command {
 // --dsn.
 func NoArgs(cmd *cobra.Command, args []string) error {
 	if len(args) > 0 {
-		return Usagef("%s takes no argument; a connection string belongs to --dsn or %s", cmd.CommandPath(), EnvName("dsn"))
+		return Usagef("%s takes no arguments; to pass a connection string, use --dsn or %s", cmd.CommandPath(), EnvName("dsn"))
 	}
 	return nil
 }
 
-// Examples formats pairs of command line and description for the help.
+// Examples formats pairs of command line and description for the help. Each description becomes a
+// shell comment above its command line.
 func Examples(lines ...string) string {
-	width := 0
+	var examples []string
 	for i := 0; i < len(lines); i += 2 {
-		width = max(width, len(lines[i]))
+		examples = append(examples, fmt.Sprintf("  # %s\n  watermill-inbox %s", lines[i+1], lines[i]))
 	}
-	var text strings.Builder
-	for i := 0; i < len(lines); i += 2 {
-		_, _ = fmt.Fprintf(&text, "  watermill-inbox %-*s   %s\n", width, lines[i], lines[i+1])
-	}
-	return strings.TrimSuffix(text.String(), "\n")
+	return strings.Join(examples, "\n\n")
 }

@@ -10,21 +10,26 @@ import (
 
 // WithYesFlag adds --yes, which skips the prompt of Confirm, and returns cmd.
 func (app *App) WithYesFlag(cmd *cobra.Command) *cobra.Command {
-	cmd.Flags().BoolVarP(&app.Yes, "yes", "y", false, "do it without asking; needed when standard input is no terminal")
+	cmd.Flags().BoolVarP(&app.Yes, "yes", "y", false, "skip the confirmation prompt; required if standard input is not a terminal")
 	return cmd
+}
+
+// CanConfirm returns a usage error if --yes is not set and there is no terminal for a prompt.
+func (app *App) CanConfirm() error {
+	if !app.Yes && !app.Interactive {
+		return Usagef("--yes is required when standard input is not a terminal; nothing was changed")
+	}
+	return nil
 }
 
 // Confirm describes an action and prompts for confirmation unless --yes is set. It returns a usage error if the action
 // is not confirmed.
 func (app *App) Confirm(ctx context.Context, format string, args ...any) error {
-	app.Notef("This "+format+".", args...)
-	if app.Yes {
-		return nil
+	app.Notef("This will "+format+".", args...)
+	if err := app.CanConfirm(); err != nil || app.Yes {
+		return err
 	}
-	if !app.Interactive {
-		return Usagef("nothing was done: standard input is no terminal to ask on; repeat it with --yes")
-	}
-	app.Notef("Type yes to go on:")
+	app.Notef("Type yes to continue:")
 	answer := make(chan string, 1)
 	go func() {
 		text, _ := bufio.NewReader(app.Stdin).ReadString('\n')
@@ -37,5 +42,5 @@ func (app *App) Confirm(ctx context.Context, format string, args ...any) error {
 		}
 	case <-ctx.Done(): // Ctrl-C declines; the goroutine ends with the process
 	}
-	return Usagef("nothing was done: the answer was not yes")
+	return Usagef("canceled because the answer was not yes; nothing was changed")
 }

@@ -101,24 +101,24 @@ func isVariableReference(flag *pflag.Flag, value string) bool {
 func unexpandedVariableError(source, name, value string) error {
 	escape := ""
 	if strings.Contains(value, "://") {
-		escape = "; a $ that is meant is written as %24"
+		escape = "; write a literal $ in a URL as %24"
 	}
-	return cli.Usagef("%s refers to another variable, which is not filled in here; set %s to that variable's value%s", source, name, escape)
+	return cli.Usagef("%s contains a variable reference, but variables are not expanded; set %s to that variable's value%s", source, name, escape)
 }
 
 // InvalidValue returns a usage error for a value that flag cannot parse, with the expected format.
 func InvalidValue(source string, flag *pflag.Flag, err error) error {
-	form := "a whole number"
+	form := "an integer"
 	_, isAge := flag.Value.(*Age)
 	switch kind := flag.Value.Type(); {
 	case isAge:
-		form = "a number with its unit, such as 90m, 36h or 30d, and not below 0"
+		form = "a non-negative duration, such as 90m, 36h or 30d"
 	case kind == "duration":
-		form = "a number with its unit, such as 500ms, 60s or 2h"
+		form = "a duration, such as 500ms, 60s or 2h"
 	case kind == "bool":
 		form = "true or false"
 	case errors.Is(err, strconv.ErrRange):
-		form = "a number of fewer digits"
+		form = "an integer with fewer digits"
 	}
-	return cli.Usagef("%s does not fit; use %s", source, form)
+	return cli.Usagef("%s is invalid; use %s", source, form)
 }

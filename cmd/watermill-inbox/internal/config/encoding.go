@@ -17,14 +17,14 @@ func decodeText(file []byte) (string, error) {
 	if order := utf16Order(file); order != nil {
 		units := make([]uint16, len(file)/2)
 		if len(file)%2 != 0 || binary.Read(bytes.NewReader(file), order, units) != nil {
-			return "", errors.New("is in UTF-16 and cut off; save it again, as UTF-8")
+			return "", errors.New("the file is truncated UTF-16; save it as UTF-8")
 		}
 		text = strings.TrimPrefix(string(utf16.Decode(units)), "\ufeff")
 	}
 	text = strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(text)
 	for i, line := range strings.Split(text, "\n") {
 		if !utf8.ValidString(line) {
-			return "", fmt.Errorf("line %d is not in UTF-8; save the file as UTF-8", i+1)
+			return "", fmt.Errorf("line %d is not valid UTF-8; save the file as UTF-8", i+1)
 		}
 	}
 	return text, nil

@@ -29,7 +29,7 @@ func TranslateError(app *cli.App, cmd *cobra.Command, err error) error {
 			return field
 		})
 		if translated != line { // a field without a flag derives from one that another line names
-			lines = append(lines, outOfBounds.ReplaceAllString(translated, ": $1 is out of bounds; "))
+			lines = append(lines, outOfBounds.ReplaceAllString(translated, ": $1 is out of range; "))
 		}
 	}
 	if lines == nil {

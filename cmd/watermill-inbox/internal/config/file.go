@@ -85,13 +85,13 @@ func parseFile(text string, known map[string]bool) (map[string]setting, error) {
 		}
 		switch {
 		case value.Kind == yaml.MappingNode && value.Style&yaml.FlowStyle == 0:
-			addError(key.Line, "has names below its own; write each in full on a line of its own, as in table-inbox: inbox_messages")
+			addError(key.Line, "has nested keys; use full flag names at the top level, as in table-inbox: inbox_messages")
 		case !known[name]:
-			addError(key.Line, "sets %q, which is no setting; see watermill-inbox forward --help", output.Clean(key.Value, 64))
+			addError(key.Line, "has the unknown setting %q; watermill-inbox forward --help lists the settings", output.Clean(key.Value, 64))
 		case value.Kind != yaml.ScalarNode:
 			addError(key.Line, "sets %s to a list or a map; put the value in quotes if it begins with [ or {", name)
 		case duplicate:
-			addError(key.Line, "sets %s again, after line %d; delete one of the two", name, previous.line)
+			addError(key.Line, "sets %s, which is already set on line %d; remove one of the lines", name, previous.line)
 		case value.Tag == "!!null":
 			settings[name] = setting{line: key.Line}
 		default:
@@ -151,7 +151,7 @@ func syntaxError(lines []string, err error) error {
 			break // JSON spans several lines
 		}
 		if trailingComma.MatchString(line) {
-			return fmt.Errorf("line %d ends in a comma; leave it out, or put braces around all settings", i+1)
+			return fmt.Errorf("line %d ends with a comma; remove it, or enclose all settings in braces", i+1)
 		}
 		if strings.TrimLeft(line, " \t") != line {
 			continue // continuation of the previous line
@@ -162,15 +162,15 @@ func syntaxError(lines []string, err error) error {
 		case err == nil:
 			return fmt.Errorf(noSettingFormat, i+1)
 		case openQuote.MatchString(line):
-			return fmt.Errorf("line %d has a quotation mark too few or too many", i+1)
+			return fmt.Errorf("line %d has unbalanced quotes", i+1)
 		default:
 			return fmt.Errorf("line %d has special characters; put its value in quotes", i+1)
 		}
 	}
 	if m := yamlLine.FindStringSubmatch(err.Error()); m != nil {
-		return fmt.Errorf("is no YAML or JSON of settings, near line %s", m[1])
+		return fmt.Errorf("invalid YAML or JSON near line %s", m[1])
 	}
-	return errors.New("is no YAML or JSON of settings; write one a line, as in dsn: app.db")
+	return errors.New("invalid YAML or JSON; write one setting per line, as in dsn: app.db")
 }
 
-const noSettingFormat = "line %d has no setting; write one a line, as in dsn: app.db"
+const noSettingFormat = "line %d is not a key-value pair; write one setting per line, as in dsn: app.db"

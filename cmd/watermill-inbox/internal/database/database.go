@@ -56,13 +56,13 @@ func ParseAddress(app *cli.App) (Address, error) {
 	_, isMySQLDSN := secrets.MySQLPassword(app.DSN)
 	switch scheme = strings.ToLower(scheme); {
 	case app.DSN == "":
-		return Address{}, cli.Usagef("no database is named; set --dsn or %s to postgres://…, mysql://… or to the path of a SQLite file", cli.EnvName("dsn"))
+		return Address{}, cli.Usagef("no database is configured; set --dsn or %s to postgres://…, mysql://… or the path of a SQLite file", cli.EnvName("dsn"))
 	case isURL && secondURL.MatchString(app.DSN):
 		return Address{}, cli.Usagef("%s is a list of URLs; use one URL", app.Source("dsn"))
 	case isURL && (scheme == "postgres" || scheme == "postgresql"):
 		dsn, err := url.Parse(app.DSN)
 		if err != nil {
-			return Address{}, cli.Usagef("%s is no valid URL; write special characters of the password as %%XX", app.Source("dsn"))
+			return Address{}, cli.Usagef("%s is not a valid URL; percent-encode special characters in the password (%%XX)", app.Source("dsn"))
 		}
 		parameters := dsn.Query()
 		if !parameters.Has("connect_timeout") {
@@ -75,7 +75,7 @@ func ParseAddress(app *cli.App) (Address, error) {
 	case isMySQLDSN:
 		return parseMySQLDSN(app)
 	case isURL && scheme != "file":
-		return Address{}, cli.Usagef("%s begins with a scheme that is not supported; use postgres://…, mysql://… or the path of a SQLite file", app.Source("dsn"))
+		return Address{}, cli.Usagef("%s has an unsupported scheme; use postgres://…, mysql://… or the path of a SQLite file", app.Source("dsn"))
 	}
 	return parseSQLiteDSN(app)
 }
@@ -87,7 +87,7 @@ func parseSQLiteDSN(app *cli.App) (Address, error) {
 	file := path
 	if !strings.HasPrefix(path, "file:") {
 		if strings.Contains(path, "=") {
-			return Address{}, cli.Usagef("%s is in the form of key=value; use the form of a URL, postgres://…", app.Source("dsn"))
+			return Address{}, cli.Usagef("%s uses the unsupported key=value format; use a postgres://… URL", app.Source("dsn"))
 		}
 		if !strings.Contains(parameters, "=") {
 			file, parameters = app.DSN, "" // the question mark is part of the file name
@@ -129,7 +129,7 @@ func Open(app *cli.App, create bool) (*DB, error) {
 	if !create {
 		a = a.withoutCreate()
 	} else if _, err := os.Stat(a.file); err != nil && serverAddress.MatchString(a.file) {
-		return nil, cli.Usagef("%s is the address of a server, not the name of a SQLite file; write it as postgres://host:port/database", app.Source("dsn"))
+		return nil, cli.Usagef("%s looks like a server address without a scheme; use postgres://host:port/database", app.Source("dsn"))
 	}
 	db, err := a.connect()
 	if err != nil {
@@ -166,7 +166,7 @@ func (db *DB) Run(ctx context.Context, fn func(context.Context, *DB) error) erro
 		return fmt.Errorf("interrupted: %w", err)
 	}
 	if SQLState(err) != "" || dialect.Connection(err) || db.Dialect.Classify(err) != dialect.Other {
-		return fmt.Errorf("%w; to find out why, run: watermill-inbox check", err)
+		return fmt.Errorf("%w; to diagnose the problem, run: watermill-inbox check", err)
 	}
 	return err
 }

@@ -38,26 +38,26 @@ func (db *DB) Diagnose(err error) (cause, remedy string) {
 	code, text := SQLState(err), err.Error()
 	switch {
 	case serverAddress.MatchString(db.file) && isCannotOpen(err):
-		return fmt.Sprintf("%s was taken for the name of a SQLite file, and there is none", db.file),
-			"write the address of a Postgres server as postgres://host:port/database"
+		return fmt.Sprintf("%s has no URL scheme, so it was treated as a SQLite file, which does not exist", db.file),
+			"for PostgreSQL, use postgres://host:port/database"
 	case db.file != "" && isCannotOpen(err):
-		return fmt.Sprintf("there is no database file %s, or this user may not open it", db.file),
-			"correct the path, or run: watermill-inbox migrate up, which makes the file but not its directory"
+		return fmt.Sprintf("the database file %s does not exist or is not accessible", db.file),
+			"check the path and permissions, or run watermill-inbox migrate up, which creates the file but not its directory"
 	case code == "28P01" || strings.Contains(text, "password authentication failed"):
-		return detail("the server refuses the password, or the role does not exist"),
-			"correct user and password in the connection string; special characters of a password are written as %XX"
+		return detail("authentication failed: the password is wrong or the role does not exist"),
+			"check the user and password in the connection string; percent-encode special characters in the password (%XX)"
 	case code == "28000":
-		return detail("the server does not let this role in"), "create the role, or allow it in the server's pg_hba.conf"
+		return detail("this role is not allowed to connect"), "create the role, or allow it in the server's pg_hba.conf"
 	case code == "3D000" || strings.Contains(text, "no such database"):
-		return detail("the server has no such database"), "correct the name in the connection string, or run CREATE DATABASE"
+		return detail("the database does not exist"), "check the database name in the connection string, or run CREATE DATABASE"
 	case code == "53300":
-		return detail("the server has no connection left"), "raise max_connections, use smaller pools, or put PgBouncer in front"
+		return detail("the server has reached its connection limit"), "raise max_connections, use smaller pools, or use a pooler such as PgBouncer"
 	case strings.HasPrefix(code, "57P"):
-		return detail("the server is starting or shutting down"), "wait for it, and run this again"
+		return detail("the server is starting or shutting down"), "try again when the server is available"
 	case strings.Contains(text, "SSL"):
-		return detail("client and server do not agree on TLS"), "set sslmode in the connection string: verify-full, or disable where the network is trusted"
+		return detail("TLS negotiation failed"), "set sslmode in the connection string to verify-full, or to disable on a trusted network"
 	case errors.Is(err, context.DeadlineExceeded) || dialect.Connection(err):
-		return detail("the database does not answer"), "see whether the server runs, and whether host, port and firewall are right"
+		return detail("the database is unreachable"), "check that the server is running, and check the host, port and firewall"
 	}
-	return detail("the database cannot be opened"), "see whether this is a database of the kind that the connection string says, and its log"
+	return detail("the database cannot be opened"), "check that the connection string matches the database type, and check the database log"
 }

@@ -20,7 +20,7 @@ import (
 func parseMySQLDSN(app *cli.App) (Address, error) {
 	cfg, err := mysql.ParseDSN(app.DSN)
 	if err != nil { // err may contain part of the password
-		return Address{}, cli.Usagef("%s is not valid: use mysql://<user>:<password>@<host>:<port>/<database>, or the form that your service uses, <user>:<password>@tcp(<host>:<port>)/<database>, with %%2F for a slash in its parameters", app.Source("dsn"))
+		return Address{}, cli.Usagef("%s is invalid; use mysql://<user>:<password>@<host>:<port>/<database> or the Go driver's format, <user>:<password>@tcp(<host>:<port>)/<database>, with %%2F for a slash in a parameter", app.Source("dsn"))
 	}
 	return mysqlAddress(app, cfg)
 }
@@ -28,22 +28,22 @@ func parseMySQLDSN(app *cli.App) (Address, error) {
 // parseMySQLURL parses a mysql:// or mariadb:// URL whose query holds driver parameters.
 func parseMySQLURL(app *cli.App) (Address, error) {
 	if strings.Contains(app.DSN, "@tcp(") || strings.Contains(app.DSN, "@unix(") {
-		return Address{}, cli.Usagef("%s mixes two forms; leave out its scheme, or write mysql://<user>:<password>@<host>:<port>/<database>", app.Source("dsn"))
+		return Address{}, cli.Usagef("%s mixes a URL with the Go driver's format; remove the scheme, or use mysql://<user>:<password>@<host>:<port>/<database>", app.Source("dsn"))
 	}
 	u, err := url.Parse(app.DSN)
 	if err != nil {
-		return Address{}, cli.Usagef("%s is no valid URL; write special characters of the password as %%XX", app.Source("dsn"))
+		return Address{}, cli.Usagef("%s is not a valid URL; percent-encode special characters in the password (%%XX)", app.Source("dsn"))
 	}
 	parameters := strings.ReplaceAll(u.RawQuery, "/", "%2F") // the driver reads the database name after the last slash
 	for parameter := range strings.SplitSeq(parameters, "&") {
 		if _, err := mysql.ParseDSN("/?" + parameter); err != nil {
 			name, _, _ := strings.Cut(parameter, "=")
-			return Address{}, cli.Usagef("%s has a parameter %s that is not valid: %w", app.Source("dsn"), name, err)
+			return Address{}, cli.Usagef("%s has an invalid parameter %s: %w", app.Source("dsn"), name, err)
 		}
 	}
 	cfg, err := mysql.ParseDSN("/?" + parameters)
 	if err != nil {
-		return Address{}, cli.Usagef("%s has parameters that are not valid together: %w", app.Source("dsn"), err)
+		return Address{}, cli.Usagef("%s has conflicting parameters: %w", app.Source("dsn"), err)
 	}
 	cfg.Addr, cfg.DBName = u.Host, strings.Trim(u.Path, "/")
 	if u.Port() == "" {
@@ -57,9 +57,9 @@ func parseMySQLURL(app *cli.App) (Address, error) {
 func mysqlAddress(app *cli.App, cfg *mysql.Config) (Address, error) {
 	switch {
 	case cfg.DBName == "":
-		return Address{}, cli.Usagef("%s names no database; put it at the end, after a slash", app.Source("dsn"))
+		return Address{}, cli.Usagef("%s has no database name; add it after the address, as in /<database>", app.Source("dsn"))
 	case !slices.Contains([]string{"tcp", "tcp4", "tcp6", "unix"}, cfg.Net):
-		return Address{}, cli.Usagef("%s goes by a network that is your service's own; use tcp(<host>:<port>)", app.Source("dsn"))
+		return Address{}, cli.Usagef("%s uses a custom network type, which this program does not support; use tcp(<host>:<port>)", app.Source("dsn"))
 	}
 	if cfg.Timeout == 0 {
 		cfg.Timeout = 10 * time.Second // the driver has no default timeout
@@ -92,16 +92,16 @@ func diagnoseMySQL(err error) (cause, remedy string, known bool) {
 	detail := func(text string) string { return fmt.Sprintf("%s (%v)", text, err) }
 	switch dialect.MySQLNumber(err) {
 	case mysqlUserDenied:
-		return detail("the server refuses the password, or does not know this user from this host"),
-			"correct user and password in the connection string; in a URL special characters of a password are written as %XX", true
+		return detail("authentication failed: the password is wrong or the user may not connect from this host"),
+			"check the user and password in the connection string; in a URL, percent-encode special characters in the password (%XX)", true
 	case mysqlNoDatabase:
-		return detail("the server has no such database"), "correct the name in the connection string, or run CREATE DATABASE", true
+		return detail("the database does not exist"), "check the database name in the connection string, or run CREATE DATABASE", true
 	case mysqlDatabaseDenied:
-		return detail("this user may not use the database, or there is none"), "correct its name in the connection string, or grant the user something in it", true
+		return detail("this user has no access to the database, or the database does not exist"), "check the database name in the connection string, or grant the user privileges on the database", true
 	case mysqlTooManyConnections:
-		return detail("the server has no connection left"), "raise max_connections, or use smaller pools", true
+		return detail("the server has reached its connection limit"), "raise max_connections, or use smaller pools", true
 	case mysqlShutdown:
-		return detail("the server is shutting down"), "wait for it, and run this again", true
+		return detail("the server is shutting down"), "try again when the server is available", true
 	}
 	return "", "", false
 }

@@ -3,6 +3,7 @@ package messages
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -16,47 +17,59 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/database"
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/output"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
 // editor reads and edits dead messages of the inbox or the outbox.
 type editor struct {
-	read func(ctx context.Context, seq int64) (*message.Message, error)
-	edit func(ctx context.Context, seq int64, edit inbox.Edit) (outboxstore.Changed, error)
+	verb   string    // "replay" or "requeue"
+	resend operation // the same change without an edit; it explains an unchanged row
+	status func(ctx context.Context, db *database.DB, seq int64) (rowStatus, error)
+	read   func(ctx context.Context, seq int64) (*message.Message, error)
+	edit   func(ctx context.Context, seq int64, edit inbox.Edit) (outboxstore.Changed, error)
 }
 
 func inboxEditCommand(app *cli.App) *cobra.Command {
-	return editCommand(app, "Replay one dead message with another payload or metadata", func(db *database.DB) editor {
-		return editor{edit: db.Inbox.EditDead, read: func(ctx context.Context, seq int64) (*message.Message, error) {
-			row, err := db.Inbox.ReadDead(ctx, seq)
-			return row.Envelope.Message, err
-		}}
+	return editCommand(app, "inbox", "Replay a dead message with a new payload or metadata", func(db *database.DB) editor {
+		return editor{
+			verb: "replay", resend: inboxReplay(db), status: readInboxStatus, edit: db.Inbox.EditDead,
+			read: func(ctx context.Context, seq int64) (*message.Message, error) {
+				row, err := db.Inbox.ReadDead(ctx, seq)
+				return row.Envelope.Message, err
+			},
+		}
 	})
 }
 
 func outboxEditCommand(app *cli.App) *cobra.Command {
-	return editCommand(app, "Requeue one dead message with another payload or metadata", func(db *database.DB) editor {
-		return editor{edit: db.Outbox.Edit, read: func(ctx context.Context, seq int64) (*message.Message, error) {
-			row, err := db.Outbox.Read(ctx, seq)
-			return row.Envelope.Message, err
-		}}
+	return editCommand(app, "outbox", "Requeue a dead message with a new payload or metadata", func(db *database.DB) editor {
+		return editor{
+			verb: "requeue", resend: outboxRequeue(db), status: readOutboxStatus, edit: db.Outbox.Edit,
+			read: func(ctx context.Context, seq int64) (*message.Message, error) {
+				row, err := db.Outbox.Read(ctx, seq)
+				return row.Envelope.Message, err
+			},
+		}
 	})
 }
 
-func editCommand(app *cli.App, short string, newEditor func(*database.DB) editor) *cobra.Command {
+func editCommand(app *cli.App, box, short string, newEditor func(*database.DB) editor) *cobra.Command {
 	var file, by string
 	var set, without []string
 	cmd := &cobra.Command{
 		Use: "edit NUMBER", Short: short, Args: exactlyOneArg,
-		Long: short + ". Its id stays. The message as it was is kept for 30 days:\n" +
-			"watermill-inbox find names its number, and show shows it.",
+		Long: short + ". The message ID does not change.\n\n" +
+			"The original version is retained for at least 30 days. To see it, get its number from \"find ID\" and\n" +
+			"pass the number to \"" + box + " show\".",
+		Example: cli.Examples(box+" edit 17 --payload fixed.json --metadata currency=EUR", "Replace the payload and set a metadata key"),
 	}
 	flags := cmd.Flags()
-	flags.StringVar(&file, "payload", "", "file that holds the payload; - reads standard input")
-	flags.StringArrayVar(&set, "metadata", nil, "metadata to add or to change, as key=value; may be repeated")
-	flags.StringArrayVar(&without, "without", nil, "key of metadata to take out; may be repeated")
-	flags.StringVar(&by, "by", "", "who does it (default: the user of this shell)")
+	flags.StringVar(&file, "payload", "", "file that contains the new payload, or - for standard input")
+	flags.StringArrayVar(&set, "metadata", nil, "metadata to add or change, as key=value (repeatable)")
+	flags.StringArrayVar(&without, "without", nil, "metadata key to remove (repeatable)")
+	flags.StringVar(&by, "by", "", "name to record as the editor (default: the current user)")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		seqs, err := parseSeqs(args)
 		if err != nil {
@@ -65,11 +78,11 @@ func editCommand(app *cli.App, short string, newEditor func(*database.DB) editor
 		edit := inbox.Edit{By: cmp.Or(by, app.User())}
 		switch {
 		case file == "" && len(set) == 0 && len(without) == 0:
-			return cli.Usagef("say what to change: --payload, --metadata or --without; to let the message go again as it is, use \"inbox replay\" or \"outbox requeue\"")
+			return cli.Usagef("specify --payload, --metadata or --without; to send the message again unchanged, use \"inbox replay\" or \"outbox requeue\"")
 		case slices.ContainsFunc(set, func(entry string) bool { return !strings.Contains(entry, "=") }):
-			return cli.Usagef("--metadata takes key=value")
+			return cli.Usagef("--metadata must have the form key=value")
 		case edit.By == "":
-			return cli.Usagef("the name of who edits the message is missing; set --by")
+			return cli.Usagef("cannot determine the current user; set --by")
 		case file != "":
 			if edit.Payload, err = readPayload(app, file); err != nil {
 				return err
@@ -77,9 +90,19 @@ func editCommand(app *cli.App, short string, newEditor func(*database.DB) editor
 		}
 		return database.With(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
 			store := newEditor(db)
-			msg, err := store.read(ctx, seqs[0])
+			store.resend.participle = "edited and " + store.resend.participle
+			msg, readErr := store.read(ctx, seqs[0])
+			missing := errors.Is(readErr, inboxstore.ErrNoRow) || errors.Is(readErr, outboxstore.ErrNoRow)
+			if readErr != nil && !missing {
+				return fmt.Errorf("read message %d: %w", seqs[0], readErr)
+			}
+			status, err := store.status(ctx, db, seqs[0])
 			if err != nil {
-				return fmt.Errorf("number %d: %w", seqs[0], err)
+				return fmt.Errorf("read message %d: %w", seqs[0], err)
+			}
+			if missing {
+				app.Notef("%s", store.resend.explain(status, "nothing was edited"))
+				return cli.ErrReported
 			}
 			if len(set) > 0 || len(without) > 0 {
 				edit.Metadata = rowformat.TextMetadata(msg.Metadata) // the store keeps the bytes of unchanged entries
@@ -94,23 +117,37 @@ func editCommand(app *cli.App, short string, newEditor func(*database.DB) editor
 			if err := edit.Validate(); err != nil {
 				return cli.Usagef("%w", err)
 			}
-			if err := app.Confirm(ctx, "lets message %s go again, changed by %s: %s", output.Clean(msg.UUID, inbox.MaxID), edit.By, describeEdit(edit, set, without)); err != nil {
+			if !isDead(status) {
+				app.Notef("%s", store.resend.explain(status, "nothing was edited"))
+				if err := app.CanConfirm(); err != nil {
+					return err
+				}
+				return showEditResult(app, store, 0)
+			}
+			if err := app.Confirm(ctx, "%s message %d (ID %s) with %s, and record %s as the editor",
+				store.verb, seqs[0], output.Clean(msg.UUID, inbox.MaxID), describeEdit(edit, set, without), edit.By); err != nil {
 				return err
 			}
 			changed, err := store.edit(ctx, seqs[0], edit)
 			if err != nil {
 				return err
 			}
-			return showEditResult(app, changedJSON{changed.Asked, changed.Changed})
+			if changed.Changed == 0 {
+				if status, err = store.status(ctx, db, seqs[0]); err != nil {
+					return fmt.Errorf("message %d was not edited: %w", seqs[0], err)
+				}
+				store.resend.reportUnchanged(app, []rowStatus{status}, 1, 1)
+			}
+			return showEditResult(app, store, changed.Changed)
 		})
 	}
 	return app.WithYesFlag(cmd)
 }
 
-func showEditResult(app *cli.App, changed changedJSON) error {
-	err := app.Print(changed, func(w io.Writer) { output.Row(w, fmt.Sprintf("%d of 1 message changed", changed.Changed)) })
-	if err == nil && changed.Changed == 0 {
-		app.Notef("It is not dead any more, or another message has taken its identity.")
+// showEditResult prints the result of an edit. It fails the command if nothing was changed.
+func showEditResult(app *cli.App, store editor, changed int) error {
+	err := showChanged(app, store.resend, changedJSON{Asked: 1, Changed: changed})
+	if err == nil && changed == 0 {
 		return cli.ErrReported
 	}
 	return err
@@ -120,28 +157,28 @@ func showEditResult(app *cli.App, changed changedJSON) error {
 func describeEdit(edit inbox.Edit, set, without []string) string {
 	var parts []string
 	if edit.Payload != nil {
-		parts = append(parts, fmt.Sprintf("another payload, of %s", pluralize(len(edit.Payload), "bytes")))
+		parts = append(parts, fmt.Sprintf("a new payload of %s", pluralize(len(edit.Payload), "bytes")))
 	}
 	if len(set) > 0 {
-		parts = append(parts, fmt.Sprintf("%s of metadata set", pluralize(len(set), "keys")))
+		parts = append(parts, fmt.Sprintf("%s set", pluralize(len(set), "metadata keys")))
 	}
 	if len(without) > 0 {
-		parts = append(parts, fmt.Sprintf("%s of metadata taken out", pluralize(len(without), "keys")))
+		parts = append(parts, fmt.Sprintf("%s removed", pluralize(len(without), "metadata keys")))
 	}
-	return strings.Join(parts, ", ")
+	return strings.Join(parts, " and ")
 }
 
 func readPayload(app *cli.App, file string) (payload []byte, err error) {
 	if file == "-" {
 		if !app.Yes {
-			return nil, cli.Usagef("--payload - reads standard input, so nobody can answer there; repeat it with --yes")
+			return nil, cli.Usagef("--payload - requires --yes, because standard input cannot also be used for the confirmation prompt")
 		}
 		payload, err = io.ReadAll(app.Stdin)
 	} else {
 		payload, err = os.ReadFile(file)
 	}
 	if err != nil {
-		return nil, cli.Usagef("--payload cannot be read: %w", err)
+		return nil, cli.Usagef("cannot read --payload: %w", err)
 	}
 	if payload == nil {
 		payload = []byte{}

@@ -34,16 +34,24 @@ type failureGroupJSON struct {
 func FailuresCommand(app *cli.App) *cobra.Command {
 	var consumer, topic string
 	cmd := &cobra.Command{
-		Use: "failures", Short: "Show what fails, why, and how often", Args: cli.NoArgs,
-		Long: `Show what fails, why, and how often: dead and failing messages, counted by consumer, or topic, and error. Errors that differ
-only in numbers and ids are one group, with # in their place. The latest 5,000 of each kind are read, or 25,000 with a filter.`,
+		Use: "failures", Short: "Count dead and retrying messages by error", Args: cli.NoArgs,
+		Long: `Count dead and retrying messages by error, for each inbox consumer and outbox topic.
+
+Errors that differ only in numbers and IDs form one group, with # in place of those values. To
+select a group in another command, pass its ERROR text to --group.
+
+FIRST SEEN and LAST SEEN are the times of the earliest and latest recorded failure. They are not
+shown for an outbox group with retrying messages, because the outbox does not record those times.
+
+The command reads up to 5,000 dead and 5,000 retrying messages from the inbox, and a similar number
+from the outbox. With a filter, the limit is 25,000.`,
 		Example: cli.Examples(
-			"failures", "everything that fails",
-			`inbox replay --group "order #: rate is missing"`, "the cause of a group is fixed: handle its dead messages again",
+			"failures", "Count all failed messages",
+			`inbox replay --group "order #: rate is missing"`, "Replay the dead messages of a group after fixing the cause",
 		),
 	}
-	cmd.Flags().StringVar(&consumer, "consumer", "", "only messages of this consumer")
-	cmd.Flags().StringVar(&topic, "topic", "", "only messages of this topic")
+	cmd.Flags().StringVar(&consumer, "consumer", "", "filter by consumer; omits the outbox")
+	cmd.Flags().StringVar(&topic, "topic", "", "filter by topic")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		return database.With(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
 			found, err := db.Inbox.FailureGroups(ctx, inboxstore.DeadFilter{Consumer: consumer, Topic: topic})
@@ -70,17 +78,20 @@ func showFailures(app *cli.App, found inbox.Failures) error {
 		}
 	}
 	err := app.Print(map[string]any{"groups": list, "more": found.More()}, func(w io.Writer) {
-		output.Row(w, "DEAD", "FAILING", "WHERE", "FIRST", "LAST", "LAST MESSAGE", "ERROR")
+		output.Row(w, "DEAD", "RETRYING", "WHERE", "FIRST SEEN", "LAST SEEN", "LAST MESSAGE ID", "ERROR")
 		for _, g := range found.Groups {
-			where := "inbox of " + g.Consumer
+			where, first, last := "inbox consumer "+g.Consumer, output.Time(g.First), output.Time(g.Last)
 			if g.Consumer == "" {
-				where = "outbox, to " + g.Topic
+				where = "outbox topic " + g.Topic
+				if g.Failing > 0 { // the store substitutes due times for the unknown failure times
+					first, last = "-", "-"
+				}
 			}
-			output.Row(w, g.Dead, g.Failing, where, output.Time(g.First), output.Time(g.Last), g.MessageID, g.Error)
+			output.Row(w, g.Dead, g.Failing, where, first, last, g.MessageID, g.Error)
 		}
 	})
 	if found.More() {
-		app.Notef("There are more: these are the latest ones. Filters narrow it.")
+		app.Notef("The counts may be incomplete because the read limit was reached. With --consumer or --topic, the limit is higher.")
 	}
 	return err
 }

@@ -33,37 +33,37 @@ type findingJSON struct {
 func FindCommand(app *cli.App) *cobra.Command {
 	var l inbox.Lookup
 	cmd := &cobra.Command{
-		Use: "find [ID]", Short: "Tell where a message is, and why it was skipped or has failed",
-		Long: `Tell where a message is, and why it was skipped or has failed. The ID is that of the message, as log lines have it in
-message_uuid. The answer is a line for each consumer that the message has reached, and for each topic that it was to be
-published to:
+		Use: "find [ID]", Short: "Show the state of a message by its ID or idempotency key",
+		Long: `Show the state of a message. The ID is the value of the message_uuid field in the logs.
 
-  handled by billing at ...          it is done. If it comes again it is skipped, as a duplicate
-  accepted for billing ...           it waits to be handled: does the service run?
-  failed twice in billing ...        it is tried again by itself; "inbox retry NUMBER" does it now
-  dead in billing as number 17 ...   it has failed for good: fix the cause, then "inbox replay 17"
-  staged for topic orders ...        it waits to be published: does the forwarder run?
+The output has a line for each consumer that received the message and for each outbox topic that
+it was stored for. What to do depends on the state:
 
-A message is also skipped when another one with its idempotency key came first. It leaves nothing behind then: look for the
-key, which tells of the first one.`,
+  processed   nothing; a redelivery is skipped while the deduplication record is retained
+  pending     if the message stays pending, check that the service or forwarder is running
+  retrying    wait for the retry, or run "inbox retry NUMBER" or "outbox retry NUMBER"
+  dead        fix the cause, then run "inbox replay NUMBER" or "outbox requeue NUMBER"
+
+A message is also skipped if an earlier message has the same idempotency key. The skipped message
+leaves no record. Use --key to find the earlier message.`,
 		Example: cli.Examples(
-			"find 0198c6d2-70f4-7d1e-9b39-4f0c2f1be5a1", "what became of this message?",
-			"find --key order-4711 --tenant acme", "which message with this idempotency key came first?",
+			"find 0198c6d2-70f4-7d1e-9b39-4f0c2f1be5a1", "Show the state of a message",
+			"find --key order-4711 --tenant acme", "Find the first message with an idempotency key",
 		),
 	}
-	cmd.Flags().StringVar(&l.Consumer, "consumer", "", "only what this consumer did with it")
-	cmd.Flags().StringVar(&l.IdempotencyKey, "key", "", "idempotency key, in place of the ID")
-	cmd.Flags().StringVar(&l.Tenant, "tenant", "", "tenant of the key")
+	cmd.Flags().StringVar(&l.Consumer, "consumer", "", "show only the state for this consumer")
+	cmd.Flags().StringVar(&l.IdempotencyKey, "key", "", "search by this idempotency key instead of an ID")
+	cmd.Flags().StringVar(&l.Tenant, "tenant", "", "tenant that the idempotency key belongs to")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		switch {
 		case len(args) > 1:
-			return cli.Usagef("one message at a time; see watermill-inbox find --help")
+			return cli.Usagef("find takes only one message ID; see watermill-inbox find --help")
 		case (len(args) == 1) == (l.IdempotencyKey != ""):
-			return cli.Usagef("name the message by its id, or by --key; see watermill-inbox find --help")
+			return cli.Usagef("specify either a message ID or --key; see watermill-inbox find --help")
 		case len(args) == 1 && l.Tenant != "":
-			return cli.Usagef("--tenant belongs to --key; an id has none")
+			return cli.Usagef("--tenant can be used only with --key")
 		case len(args) == 1 && args[0] == "":
-			return cli.Usagef("the id is empty\n%s", invalidIDHint)
+			return cli.Usagef("the message ID is empty\n%s", invalidIDHint)
 		case len(args) == 1:
 			l.MessageID = args[0]
 		}
@@ -86,7 +86,7 @@ key, which tells of the first one.`,
 	return cmd
 }
 
-const invalidIDHint = `A message whose id or key cannot be kept is dead under an id that begins with "invalid-": watermill-inbox inbox list --error inbox:`
+const invalidIDHint = `A message with an invalid ID or key is stored as dead under an ID that starts with "invalid-". Run: watermill-inbox inbox list --error inbox:`
 
 // showFindings prints the result of find. A lookup by idempotency key sets showIDs.
 func showFindings(app *cli.App, found []inbox.Finding, showIDs bool) error {
@@ -108,11 +108,11 @@ func showFindings(app *cli.App, found []inbox.Finding, showIDs bool) error {
 		}
 	})
 	if err == nil && len(found) == 0 {
-		app.Notef("Nobody knows it. The reason may be one of these:\n- It has not come here, or is being handled for the first time right now.")
+		app.Notef("The message was not found. Possible reasons:\n- It has not been delivered yet, or its first delivery is still in progress.")
 		if !showIDs {
-			app.Notef("- It was skipped, because another message with its idempotency key came first: watermill-inbox find --key KEY")
+			app.Notef("- It was skipped because an earlier message has the same idempotency key. Run: watermill-inbox find --key KEY")
 		}
-		app.Notef("- " + invalidIDHint + "\n- It was discarded, or is older than the retention.")
+		app.Notef("- " + invalidIDHint + "\n- It was discarded, or purged after its retention period.")
 		return cli.ErrReported
 	}
 	return err

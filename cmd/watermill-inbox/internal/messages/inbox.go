@@ -12,18 +12,20 @@ import (
 )
 
 func InboxCommand(app *cli.App) *cobra.Command {
-	cmd := cli.Group("inbox", "Messages that could not be handled: list, show, replay, edit and discard them")
-	cmd.Long = `Messages that could not be handled. Each has a number, which "list" shows and the other commands take.
+	cmd := cli.Group("inbox", "Manage dead and retrying inbox messages")
+	cmd.Long = `Manage received messages that a handler failed to process.
 
-  dead      it has failed for good, and is kept until somebody replays, edits or discards it
-  waiting   it has failed, and is tried again at a set time
-  failing   it has failed, and may still be handled; those that wait are among them`
+  retrying   has failed and will be delivered again
+  dead       has failed permanently or exhausted its attempts, and is not delivered again
+             unless you replay or edit it
+
+Commands identify a stored message by its number, which "inbox list" and "find" show.`
 	cmd.Example = cli.Examples(
-		"inbox list --consumer billing", "which of its messages are dead?",
-		"inbox show 17 --payload", "number 17, with its error and its payload",
-		"inbox replay 17", "handle it again",
-		"inbox replay --consumer billing --error 503", "handle all again that died of this error",
-		"inbox retry --consumer billing", "try those that wait now",
+		"inbox list --consumer billing", "List the dead messages of a consumer",
+		"inbox show 17 --payload", "Show message number 17 with its error and payload",
+		"inbox replay 17", "Handle that message again",
+		"inbox replay --consumer billing --error 503", "Replay the dead messages whose last error contains 503",
+		"inbox retry --consumer billing", "Retry a consumer's retrying messages now",
 	)
 	cmd.AddCommand(inboxListCommand(app), inboxShowCommand(app), inboxReplayCommand(app), inboxEditCommand(app), inboxDiscardCommand(app), inboxRetryCommand(app), inboxGiveUpCommand(app), inboxPurgeCommand(app))
 	return cmd
@@ -33,11 +35,11 @@ func InboxCommand(app *cli.App) *cobra.Command {
 func addInboxFilterFlags(cmd *cobra.Command) func() inboxstore.DeadFilter {
 	var f inboxstore.DeadFilter
 	flags := cmd.Flags()
-	flags.StringVar(&f.Consumer, "consumer", "", "only messages of this consumer")
-	flags.StringVar(&f.Topic, "topic", "", "only messages of this topic")
-	flags.StringVar(&f.Error, "error", "", "only messages whose last error holds this text")
-	flags.StringVar(&f.Group, "group", "", "only messages of this group: an error as \"failures\" shows it")
-	older := config.AgeFlag(flags, "older-than", 0, "only messages that died, or failed last, so long ago, such as 36h or 7d")
+	flags.StringVar(&f.Consumer, "consumer", "", "filter by consumer")
+	flags.StringVar(&f.Topic, "topic", "", "filter by topic")
+	flags.StringVar(&f.Error, "error", "", "filter by a substring of the last error")
+	flags.StringVar(&f.Group, "group", "", "filter by error group, as shown in the ERROR column of \"failures\"")
+	older := config.AgeFlag(flags, "older-than", 0, "select messages that died or last failed at least this long ago, such as 36h or 7d")
 	return func() inboxstore.DeadFilter {
 		f.Age = time.Duration(*older)
 		return f

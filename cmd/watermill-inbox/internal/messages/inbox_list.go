@@ -3,40 +3,63 @@ package messages
 import (
 	"context"
 	"io"
+	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/database"
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/output"
+	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 )
 
 func inboxListCommand(app *cli.App) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "list", Short: "List dead messages, or with --state those that are tried again", Args: cli.NoArgs,
-		Long: `List dead messages, without their payloads. With --state waiting it lists those that have failed and have their next try at a
-set time, and with --state failing all that have failed and may still be handled, the latest first.`,
+		Use: "list", Short: "List dead or retrying messages", Args: cli.NoArgs,
+		Long: `List dead or retrying messages, without payloads.
+
+--state accepts these values in any letter case:
+
+  dead       dead messages
+  retrying   all messages that have failed and will be delivered again
+
+A retrying message that the broker will redeliver is not stored in the database, so it has no number
+or due time. Such messages are listed last.
+
+--state also accepts two values that each read a single table:
+
+  waiting    stored retrying messages, and pending messages that were replayed or are blocked behind
+             a failed message with the same ordering key; "inbox give-up --all" selects these
+  failing    the failure records of retrying messages, most recent first, without numbers`,
 	}
 	filter := addInboxFilterFlags(cmd)
 	var state string
 	var after int64
 	var limit int
-	cmd.Flags().StringVar(&state, "state", "dead", "dead, waiting or failing")
+	cmd.Flags().StringVar(&state, "state", "dead", "state to list: dead or retrying")
 	addPagingFlags(cmd, &after, &limit)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		list := listDead
-		switch state {
-		case "dead":
+		switch strings.ToLower(state) {
+		case stateDead:
+		case stateRetrying:
+			list = listRetrying
 		case "waiting":
 			list = listWaiting
 		case "failing":
 			if after != 0 {
-				return cli.Usagef("messages that fail have no number to go on after; use --limit and the filters")
+				return cli.Usagef("--after cannot be used with --state failing, which lists no message numbers; use --state retrying, or --limit and filters")
 			}
 			list = listFailing
+		case statePending, stateScheduled, stateRunning, stateProcessed:
+			return cli.Usagef(`inbox list cannot list %s messages; --state must be dead or retrying. `+
+				`Use "watermill-inbox console" to browse the other states, or "watermill-inbox find ID" to look up one message`, strings.ToLower(state))
+		case statePublished:
+			return cli.Usagef(`only outbox messages are published; --state must be dead or retrying. Use "watermill-inbox outbox list --state published" instead`)
 		default:
-			return cli.Usagef("--state is %q; use dead, waiting or failing", output.Clean(state, 64))
+			return cli.Usagef("--state is %q; use dead or retrying", output.Clean(state, 64))
 		}
 		if err := validateLimit(limit); err != nil {
 			return err
@@ -60,21 +83,28 @@ func listDead(ctx context.Context, app *cli.App, db *database.DB, f inboxstore.D
 		list[i] = newDeadJSON(row, false, false)
 	}
 	err = app.Print(map[string]any{"messages": list}, func(w io.Writer) {
-		output.Row(w, "NUMBER", "CONSUMER", "TOPIC", "MESSAGE ID", "ATTEMPTS", "DIED", "LAST ERROR")
+		output.Row(w, "NUMBER", "CONSUMER", "TOPIC", "MESSAGE ID", "ATTEMPTS", "DIED AT", "LAST ERROR")
 		for i, row := range rows {
 			output.Row(w, row.Seq, row.Consumer, list[i].Topic, list[i].MessageID, row.Attempts, output.Time(row.DiedAt), output.Truncate(row.LastError))
 		}
 	})
 	if len(rows) == f.Limit {
-		app.Notef("There may be more: go on with --after %d", rows[len(rows)-1].Seq)
+		noteNextPage(app, rows[len(rows)-1].Seq)
 	}
 	if err != nil || len(rows) > 0 || f.After != 0 {
 		return err
 	}
 	f.Limit = 1
 	waiting, err := db.Inbox.ListWaiting(ctx, f)
-	if len(waiting) > 0 {
-		app.Notef("None is dead, but some wait for their next try: see --state waiting")
+	if err != nil {
+		return err
+	}
+	failing, err := db.Inbox.Failing(ctx, f)
+	switch {
+	case len(failing) > 0 || len(waiting) > 0 && waiting[0].Attempts > 0:
+		app.Notef("No dead messages match, but some messages are retrying. To list them, add --state retrying")
+	case len(waiting) > 0:
+		app.Notef("No dead messages match, but some replayed or blocked messages are pending. To list them, add --state waiting")
 	}
 	return err
 }
@@ -84,18 +114,107 @@ func listWaiting(ctx context.Context, app *cli.App, db *database.DB, f inboxstor
 	if err != nil {
 		return err
 	}
-	list := make([]waitingJSON, len(rows))
-	for i, row := range rows {
-		list[i] = newWaitingJSON(row, false, false)
+	return showRetries(ctx, app, db, rows, nil, f.Limit)
+}
+
+// listRetrying lists the stored retrying messages by number. The last page also lists the messages that the broker will
+// redeliver, which have only a failure record.
+func listRetrying(ctx context.Context, app *cli.App, db *database.DB, f inboxstore.DeadFilter) error {
+	var rows []inboxstore.WaitingRow
+	err := eachWaiting(ctx, db, f, func(row inboxstore.WaitingRow) bool {
+		if row.Attempts > 0 { // replayed and blocked messages are pending
+			rows = append(rows, row)
+		}
+		return len(rows) < f.Limit
+	})
+	if err != nil {
+		return err
 	}
-	err = app.Print(map[string]any{"messages": list}, func(w io.Writer) {
-		output.Row(w, "NUMBER", "CONSUMER", "TOPIC", "MESSAGE ID", "ATTEMPTS", "NEXT TRY", "LAST ERROR")
-		for i, row := range rows {
-			output.Row(w, row.Seq, row.Consumer, list[i].Topic, list[i].MessageID, row.Attempts, output.Time(row.Envelope.DueAt), output.Truncate(row.LastError))
+	if len(rows) == f.Limit {
+		return showRetries(ctx, app, db, rows, nil, f.Limit)
+	}
+	unstored, more, err := unstoredFailures(ctx, db, f, rows)
+	if err != nil {
+		return err
+	}
+	room := f.Limit - len(rows)
+	err = showRetries(ctx, app, db, rows, unstored[:min(len(unstored), room)], f.Limit)
+	if more || len(unstored) > room {
+		app.Notef("There may be more retrying messages without a number. To see them, raise --limit or add filters.")
+	}
+	return err
+}
+
+// unstoredFailures returns the most recent failure records that have no stored message. It also reports whether there
+// may be older records. Records of the listed rows need no lookup.
+func unstoredFailures(ctx context.Context, db *database.DB, f inboxstore.DeadFilter, listed []inboxstore.WaitingRow) (records []inboxstore.Failing, more bool, err error) {
+	f.After, f.Limit = 0, inboxstore.MaxPage
+	records, err = db.Inbox.Failing(ctx, f)
+	if err != nil {
+		return nil, false, err
+	}
+	more = len(records) == f.Limit
+	known := map[inbox.Lookup]bool{}
+	for _, row := range listed {
+		known[inbox.Lookup{Consumer: row.Consumer, MessageID: row.Envelope.Message.UUID}] = true
+	}
+	var unstored []inboxstore.Failing
+	for _, record := range records {
+		l := inbox.Lookup{Consumer: record.Consumer, MessageID: record.MessageID}
+		if known[l] {
+			continue
+		}
+		found, err := db.Inbox.Find(ctx, l)
+		if err != nil {
+			return nil, false, err
+		}
+		stored := slices.ContainsFunc(found, func(f inbox.Finding) bool {
+			return f.Seq != 0 && f.State != inbox.StateEdited && f.State != inbox.StateHandled
+		})
+		if !stored {
+			unstored = append(unstored, record)
+		}
+	}
+	return unstored, more, nil
+}
+
+// eachWaiting calls yield for each row of Store.ListWaiting that matches f, until yield returns false.
+func eachWaiting(ctx context.Context, db *database.DB, f inboxstore.DeadFilter, yield func(inboxstore.WaitingRow) bool) error {
+	f.Limit = inboxstore.MaxPage
+	for {
+		page, err := db.Inbox.ListWaiting(ctx, f)
+		if err != nil {
+			return err
+		}
+		for _, row := range page {
+			if f.After = row.Seq; !yield(row) {
+				return nil
+			}
+		}
+		if len(page) < f.Limit {
+			return nil
+		}
+	}
+}
+
+// showRetries prints stored rows, followed by the messages that have only a failure record.
+func showRetries(ctx context.Context, app *cli.App, db *database.DB, rows []inboxstore.WaitingRow, unstored []inboxstore.Failing, limit int) error {
+	list := slices.Concat(
+		convert(rows, func(row inboxstore.WaitingRow) any { return newWaitingJSON(row, false, false) }),
+		convert(unstored, func(record inboxstore.Failing) any { return newFailingJSON(record) }))
+	err := app.Print(map[string]any{"messages": append([]any{}, list...)}, func(w io.Writer) { // [] instead of null
+		now := waitingTime(ctx, db, rows...)
+		output.Row(w, "NUMBER", "STATE", "CONSUMER", "TOPIC", "MESSAGE ID", "ATTEMPTS", "DUE AT", "LAST ERROR")
+		for _, row := range rows {
+			m := newMessageJSON(row.Envelope, false, false)
+			output.Row(w, row.Seq, waitingStatus(row, now).state, row.Consumer, m.Topic, m.MessageID, row.Attempts, output.Time(row.Envelope.DueAt), output.Truncate(row.LastError))
+		}
+		for _, record := range unstored {
+			output.Row(w, "-", stateRetrying, record.Consumer, record.Topic, record.MessageID, record.Attempts, "-", output.Truncate(record.LastError))
 		}
 	})
-	if len(rows) == f.Limit {
-		app.Notef("There may be more: go on with --after %d", rows[len(rows)-1].Seq)
+	if len(rows) == limit {
+		noteNextPage(app, rows[len(rows)-1].Seq)
 	}
 	return err
 }
@@ -110,7 +229,7 @@ func listFailing(ctx context.Context, app *cli.App, db *database.DB, f inboxstor
 		list[i] = newFailingJSON(row)
 	}
 	return app.Print(map[string]any{"messages": list}, func(w io.Writer) {
-		output.Row(w, "CONSUMER", "TOPIC", "MESSAGE ID", "ATTEMPTS", "FAILED LAST", "LAST ERROR")
+		output.Row(w, "CONSUMER", "TOPIC", "MESSAGE ID", "ATTEMPTS", "LAST FAILED AT", "LAST ERROR")
 		for _, row := range rows {
 			output.Row(w, row.Consumer, row.Topic, row.MessageID, row.Attempts, output.Time(row.LastFailedAt), output.Truncate(row.LastError))
 		}

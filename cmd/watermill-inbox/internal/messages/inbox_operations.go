@@ -11,59 +11,81 @@ import (
 )
 
 func inboxReplayCommand(app *cli.App) *cobra.Command {
-	return inboxOperationCommand(app, "replay [NUMBER...]", "Let dead messages be handled again, by their consumer",
-		func(db *database.DB) operation {
-			return operation{verb: "replays", participle: "replayed", noun: "dead messages", apply: db.Inbox.ReplayDead, page: deadPager(db), unchangedHint: notDeadHint}
-		})
+	return inboxOperationCommand(app, "replay [NUMBER...]", "Deliver dead messages to their consumer again",
+		`Deliver dead messages to their consumer again. The running service handles them. Each message gets
+a new number, and its attempt count is reset.`, inboxReplay)
 }
 
-func inboxDiscardCommand(app *cli.App) *cobra.Command {
-	return inboxOperationCommand(app, "discard [NUMBER...]", "Delete dead messages: they will never be handled",
-		func(db *database.DB) operation {
-			return operation{verb: "deletes", participle: "deleted", noun: "dead messages", apply: db.Inbox.DiscardDead, page: deadPager(db), unchangedHint: notDeadHint}
-		})
-}
-
-const (
-	notDeadHint    = `The others are not dead any more, or not yet: see "inbox list --state waiting". Or another message has taken their identity.`
-	notWaitingHint = "The others do not wait any more, or are being tried."
-	listDeadHint   = `See "inbox list" for the dead messages.`
-	notMadeDueHint = notWaitingHint + " Or they are due already: if they stay so, they are behind an earlier message of their ordering key, or no running handler has their consumer and topic."
-)
-
-func deadPager(db *database.DB) func(context.Context, inboxstore.DeadFilter) ([]int64, error) {
-	return func(ctx context.Context, f inboxstore.DeadFilter) ([]int64, error) {
-		rows, err := db.Inbox.ListDead(ctx, f)
-		return seqsOf(rows, func(row inboxstore.DeadRow) int64 { return row.Seq }), err
+func inboxReplay(db *database.DB) operation {
+	return operation{
+		action: "replay %s", participle: "replayed", wanted: stateDead, accepts: isDead, removes: true,
+		apply: db.Inbox.ReplayDead, page: deadPager(db),
+		refusedHint: "A dead message cannot be replayed while another message or a delivery in progress holds its ID or idempotency key.",
 	}
 }
 
-func waitingPager(db *database.DB) func(context.Context, inboxstore.DeadFilter) ([]int64, error) {
-	return func(ctx context.Context, f inboxstore.DeadFilter) ([]int64, error) {
+func inboxDiscardCommand(app *cli.App) *cobra.Command {
+	return inboxOperationCommand(app, "discard [NUMBER...]", "Permanently delete dead messages",
+		"Permanently delete dead messages. A deleted message cannot be replayed.",
+		func(db *database.DB) operation {
+			return operation{
+				action: "permanently delete %s", participle: "deleted", wanted: stateDead, accepts: hasDeadRow, removes: true,
+				apply: db.Inbox.DiscardDead, page: deadPager(db),
+				refusedHint: lockedHint,
+			}
+		})
+}
+
+const lockedHint = "A delivery in progress may have locked the message. Run the command again."
+
+func deadPager(db *database.DB) func(context.Context, inboxstore.DeadFilter) ([]rowStatus, error) {
+	return func(ctx context.Context, f inboxstore.DeadFilter) ([]rowStatus, error) {
+		rows, err := db.Inbox.ListDead(ctx, f)
+		return convert(rows, func(row inboxstore.DeadRow) rowStatus { return rowStatus{seq: row.Seq, state: stateDead, dead: true} }), err
+	}
+}
+
+func waitingPager(db *database.DB) func(context.Context, inboxstore.DeadFilter) ([]rowStatus, error) {
+	return func(ctx context.Context, f inboxstore.DeadFilter) ([]rowStatus, error) {
 		rows, err := db.Inbox.ListWaiting(ctx, f)
-		return seqsOf(rows, func(row inboxstore.WaitingRow) int64 { return row.Seq }), err
+		now := waitingTime(ctx, db, rows...)
+		return convert(rows, func(row inboxstore.WaitingRow) rowStatus { return waitingStatus(row, now) }), err
 	}
 }
 
 func inboxRetryCommand(app *cli.App) *cobra.Command {
-	return inboxOperationCommand(app, "retry [NUMBER...]", "Let waiting messages have their next try now",
+	return inboxOperationCommand(app, "retry [NUMBER...]", "Retry messages now, skipping their backoff",
+		`Make retrying messages due now, skipping the rest of their backoff. The running service handles
+them. For dead messages, use "inbox replay".`,
 		func(db *database.DB) operation {
-			return operation{verb: "retries", participle: "made due", noun: "waiting messages", apply: db.Inbox.RetryNow, page: waitingPager(db), unchangedHint: notMadeDueHint}
+			return operation{
+				action: "skip the backoff of %s", participle: "made due now", wanted: stateRetrying, accepts: isDelayed, apply: db.Inbox.RetryNow, page: waitingPager(db),
+				refusedHint: lockedHint,
+				dueHint:     "If a due message is not handled, an earlier message with the same ordering key is blocking it, or no handler is running for its consumer and topic.",
+			}
 		})
 }
 
 func inboxGiveUpCommand(app *cli.App) *cobra.Command {
-	return inboxOperationCommand(app, "give-up [NUMBER...]", "Make waiting messages dead: they are not tried again",
+	return inboxOperationCommand(app, "give-up [NUMBER...]", "Stop retrying messages and mark them as dead",
+		`Stop retrying messages and mark them as dead. You can replay them later.
+
+This command also applies to pending messages that were replayed, or that are blocked behind a
+failed message with the same ordering key. "inbox list --state waiting" lists all of them.`,
 		func(db *database.DB) operation {
-			return operation{verb: "gives up", participle: "made dead", noun: "waiting messages", apply: db.Inbox.GiveUp, page: waitingPager(db), unchangedHint: notWaitingHint, changedHint: listDeadHint}
+			return operation{
+				action: "mark %s as dead", participle: "marked as dead", wanted: stateRetrying, apply: db.Inbox.GiveUp, page: waitingPager(db),
+				accepts:     func(s rowStatus) bool { return s.waiting },
+				refusedHint: lockedHint, changedHint: `Run "watermill-inbox inbox list" to see the dead messages.`,
+			}
 		})
 }
 
-func inboxOperationCommand(app *cli.App, use, short string, newOperation func(*database.DB) operation) *cobra.Command {
-	cmd := &cobra.Command{Use: use, Short: short}
+func inboxOperationCommand(app *cli.App, use, short, long string, newOperation func(*database.DB) operation) *cobra.Command {
+	cmd := &cobra.Command{Use: use, Short: short, Long: long + selectionHelp}
 	filter := addInboxFilterFlags(cmd)
 	var all bool
-	cmd.Flags().BoolVar(&all, "all", false, "all messages that this command can change")
+	cmd.Flags().BoolVar(&all, "all", false, "select all messages that this command applies to")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		seqs, err := parseSeqs(args)
 		if err != nil {
@@ -74,7 +96,8 @@ func inboxOperationCommand(app *cli.App, use, short string, newOperation func(*d
 		}
 		return database.With(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
 			o := newOperation(db)
-			o.list = func(ctx context.Context, after int64) ([]int64, error) {
+			o.read = func(ctx context.Context, seq int64) (rowStatus, error) { return readInboxStatus(ctx, db, seq) }
+			o.list = func(ctx context.Context, after int64) ([]rowStatus, error) {
 				f := filter()
 				f.After, f.Limit = after, inboxstore.MaxPage
 				return o.page(ctx, f)

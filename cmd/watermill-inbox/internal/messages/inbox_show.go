@@ -16,8 +16,12 @@ import (
 
 func inboxShowCommand(app *cli.App) *cobra.Command {
 	var payload bool
-	cmd := &cobra.Command{Use: "show NUMBER", Short: "Show a message that is dead or waits, or as it was before it was edited", Args: exactlyOneArg}
-	cmd.Flags().BoolVar(&payload, "payload", false, "show its payload, too")
+	cmd := &cobra.Command{
+		Use: "show NUMBER", Short: "Show the details of a dead or retrying message", Args: exactlyOneArg,
+		Long: `Show the details of a message that "inbox list" lists with a number, or of the original version of
+an edited message. "find" shows the number of the original.`,
+	}
+	cmd.Flags().BoolVar(&payload, "payload", false, "include the payload")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		seqs, err := parseSeqs(args)
 		if err != nil {
@@ -26,15 +30,10 @@ func inboxShowCommand(app *cli.App) *cobra.Command {
 		return database.With(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
 			row, err := db.Inbox.ReadDead(ctx, seqs[0])
 			if errors.Is(err, inboxstore.ErrNoRow) {
-				if waiting, err := db.Inbox.ReadWaiting(ctx, seqs[0]); err == nil {
-					return showWaiting(app, newWaitingJSON(waiting, true, payload), waiting)
-				}
-				if original, err := db.Inbox.ReadEdited(ctx, seqs[0]); err == nil {
-					return showEdited(app, newEditedJSON(original, payload))
-				}
+				return showNotDead(ctx, app, db, seqs[0], payload)
 			}
 			if err != nil {
-				return fmt.Errorf("number %d: %w", seqs[0], err)
+				return fmt.Errorf("read message %d: %w", seqs[0], err)
 			}
 			j := newDeadJSON(row, true, payload)
 			return app.Print(j, func(w io.Writer) {
@@ -44,7 +43,7 @@ func inboxShowCommand(app *cli.App) *cobra.Command {
 				j.write(w)
 				output.Field(w, "attempts", j.Attempts)
 				output.Field(w, "died at", output.Time(row.DiedAt))
-				output.Field(w, "last error", j.LastError)
+				output.Multiline(w, "last error", j.LastError)
 				j.writePayload(w)
 			})
 		})
@@ -52,15 +51,34 @@ func inboxShowCommand(app *cli.App) *cobra.Command {
 	return cmd
 }
 
-func showWaiting(app *cli.App, j waitingJSON, row inboxstore.WaitingRow) error {
+// showNotDead shows a row that is not dead. If the store cannot read the row, it reports only the state.
+func showNotDead(ctx context.Context, app *cli.App, db *database.DB, seq int64, payload bool) error {
+	status, err := readInboxStatus(ctx, db, seq)
+	if err != nil {
+		return fmt.Errorf("read message %d: %w", seq, err)
+	}
+	if status.state == "" {
+		return notFound(app, seq)
+	}
+	if waiting, err := db.Inbox.ReadWaiting(ctx, seq); err == nil {
+		return showWaiting(app, newWaitingJSON(waiting, true, payload), waiting, status.state)
+	}
+	if original, err := db.Inbox.ReadEdited(ctx, seq); err == nil {
+		return showEdited(app, newEditedJSON(original, payload))
+	}
+	app.Notef(`Message %d is %s, so this command cannot show its details. Use "watermill-inbox console" instead.`, seq, status.state)
+	return cli.ErrReported
+}
+
+func showWaiting(app *cli.App, j waitingJSON, row inboxstore.WaitingRow, state string) error {
 	return app.Print(j, func(w io.Writer) {
 		output.Field(w, "number", j.Seq)
-		output.Field(w, "state", j.State)
+		output.Field(w, "state", state)
 		output.Field(w, "consumer", j.Consumer)
 		j.write(w)
 		output.Field(w, "attempts", j.Attempts)
-		output.Field(w, "next try at", output.Time(row.Envelope.DueAt))
-		output.Field(w, "last error", j.LastError)
+		output.Field(w, "due at", output.Time(row.Envelope.DueAt))
+		output.Multiline(w, "last error", j.LastError)
 		j.writePayload(w)
 	})
 }
@@ -74,7 +92,7 @@ func showEdited(app *cli.App, j editedJSON) error {
 		output.Field(w, "attempts", j.Attempts)
 		output.Field(w, "edited at", output.Time(*j.EditedAt))
 		output.Field(w, "edited by", j.By)
-		output.Field(w, "last error", j.LastError)
+		output.Multiline(w, "last error", j.LastError)
 		j.writePayload(w)
 	})
 }

@@ -59,7 +59,7 @@ func newMessageJSON(e outboxstore.Envelope, metadata, payload bool) messageJSON 
 // write prints one field per line, without the payload.
 func (m messageJSON) write(w io.Writer) {
 	output.Field(w, "topic", m.Topic)
-	output.Field(w, "message id", m.MessageID)
+	output.Field(w, "message ID", m.MessageID)
 	output.Field(w, "tenant", m.Tenant)
 	output.Field(w, "idempotency key", m.IdempotencyKey)
 	output.Field(w, "ordering key", m.OrderingKey)
@@ -80,6 +80,6 @@ func (m messageJSON) writePayload(w io.Writer) {
 	}
 	output.Row(w, fmt.Sprintf("payload (%s):", m.PayloadEncoding))
 	for text := range strings.Lines(*m.Payload) {
-		output.Row(w, strings.ReplaceAll(strings.TrimRight(text, "\r\n"), "\t", "    "))
+		output.Row(w, output.Line(text))
 	}
 }

@@ -19,16 +19,29 @@ import (
 
 // operation is a bulk change of rows that are selected by number or by filter.
 type operation struct {
-	verb, participle string // such as "requeues", "requeued"
-	noun             string // plural, such as "dead messages"
-	// list returns the next page of matching sequence numbers.
-	list          func(ctx context.Context, after int64) ([]int64, error)
-	apply         func(ctx context.Context, seqs ...int64) (outboxstore.Changed, error)
-	page          func(ctx context.Context, filter inboxstore.DeadFilter) ([]int64, error) // inbox only
-	state         outboxstore.State                                                        // outbox only; defaults to dead
-	unchangedHint string                                                                   // printed if any row was skipped
-	changedHint   string                                                                   // printed if any row was changed
+	action     string // completes "This will", with %s for the messages
+	participle string // such as "requeued"
+	wanted     string // the states that the operation applies to, such as "dead"
+	// accepts reports whether the operation applies to a row. It is false once the row is changed.
+	accepts func(rowStatus) bool
+	// removes reports whether a changed row's number ceases to exist.
+	removes bool
+	// list returns the next page of rows that match the filter.
+	list        func(ctx context.Context, after int64) ([]rowStatus, error)
+	read        func(ctx context.Context, seq int64) (rowStatus, error)
+	apply       func(ctx context.Context, seqs ...int64) (outboxstore.Changed, error)
+	page        func(ctx context.Context, filter inboxstore.DeadFilter) ([]rowStatus, error) // inbox only
+	state       outboxstore.State                                                            // outbox only; defaults to dead
+	refusedHint string                                                                       // why the store may leave an accepted row unchanged
+	dueHint     string                                                                       // printed if a skipped row is already due
+	changedHint string                                                                       // printed if any row was changed
 }
+
+func isDead(s rowStatus) bool    { return s.state == stateDead }
+func isDelayed(s rowStatus) bool { return s.delayed }
+
+// hasDeadRow also accepts the dead copy of a message that was redelivered later.
+func hasDeadRow(s rowStatus) bool { return s.dead }
 
 // changedJSON is the output of every command that changes rows.
 type changedJSON struct {
@@ -36,85 +49,213 @@ type changedJSON struct {
 	Changed int `json:"changed"`
 }
 
+// maxListed limits the numbers in a prompt, and the unchanged rows that are reported for a filter.
+const maxListed = 10
+
 // runOperation resolves the selection before it prompts, and then changes only those rows. Rows that match later were
 // not confirmed.
 func runOperation(ctx context.Context, app *cli.App, o operation, seqs []int64) error {
-	if len(seqs) == 0 {
-		var err error
-		if seqs, err = collectSeqs(ctx, app, o); err != nil {
-			return err
-		}
-		if len(seqs) == 0 {
-			app.Notef("No %s match.", o.noun)
-			return showChanged(app, o, changedJSON{})
-		}
-	}
-	if err := app.Confirm(ctx, "%s %s: number %s", o.verb, pluralize(len(seqs), o.noun), formatSeqs(seqs)); err != nil {
+	selected, err := selectRows(ctx, app, o, seqs)
+	if err != nil {
 		return err
 	}
-	var total changedJSON
-	p := app.NewProgress(o.participle)
-	for page := range slices.Chunk(seqs, outboxstore.MaxPage) {
-		changed, err := o.apply(ctx, page...)
-		total.Asked += changed.Asked
-		total.Changed += changed.Changed
-		if err != nil {
-			return fmt.Errorf("%d of %d were %s before this: %w", total.Changed, len(seqs), o.participle, err)
+	if len(selected) == 0 {
+		app.Notef("No %s messages match.", o.wanted)
+		return showChanged(app, o, changedJSON{})
+	}
+	var accepted, skipped []rowStatus
+	for _, row := range selected {
+		if o.accepts(row) {
+			accepted = append(accepted, row)
+		} else {
+			skipped = append(skipped, row)
 		}
-		p.Report(int64(total.Asked), int64(len(seqs)))
+	}
+	limit := maxListed
+	if len(seqs) > 0 {
+		limit = len(selected)
+	}
+	total := changedJSON{Asked: len(selected)}
+	if len(accepted) == 0 {
+		o.reportSkipped(app, skipped, limit, "nothing was "+o.participle)
+		if err := app.CanConfirm(); err != nil { // a script that lacks --yes fails in the same way in every state
+			return err
+		}
+		return cmp.Or(showChanged(app, o, total), cli.ErrReported)
+	}
+	o.reportSkipped(app, skipped, limit, "it will not be "+o.participle)
+	if err := app.Confirm(ctx, o.action, describeRows(accepted)); err != nil {
+		return err
+	}
+	var unchanged []rowStatus
+	done := 0
+	p := app.NewProgress(o.participle)
+	for page := range slices.Chunk(accepted, outboxstore.MaxPage) {
+		changed, err := o.apply(ctx, seqsOf(page)...)
+		total.Changed += changed.Changed
+		if err == nil {
+			var found []rowStatus
+			found, err = o.findUnchanged(ctx, page, changed.Changed, limit-len(unchanged))
+			unchanged = append(unchanged, found...)
+		}
+		if err != nil {
+			return fmt.Errorf("stopped after %d of %s %s: %w", total.Changed, pluralize(total.Asked, "messages"), o.participle, err)
+		}
+		done += len(page)
+		p.Report(int64(done), int64(len(accepted)))
 	}
 	if err := showChanged(app, o, total); err != nil {
 		return err
 	}
-	if total.Changed > 0 && o.changedHint != "" {
-		app.Notef("%s", o.changedHint)
-	}
-	if total.Changed < total.Asked {
-		app.Notef("%s", cmp.Or(o.unchangedHint, "The others are not dead any more, or another message has taken their identity."))
-	}
+	o.reportUnchanged(app, unchanged, len(accepted)-total.Changed, limit)
 	if total.Changed == 0 {
 		return cli.ErrReported
+	}
+	if o.changedHint != "" {
+		app.Notef("%s", o.changedHint)
 	}
 	return nil
 }
 
-func showChanged(app *cli.App, o operation, changed changedJSON) error {
-	return app.Print(changed, func(w io.Writer) {
-		output.Row(w, fmt.Sprintf("%d of %s %s", changed.Changed, pluralize(changed.Asked, o.noun), o.participle))
-	})
-}
-
-func collectSeqs(ctx context.Context, app *cli.App, o operation) (seqs []int64, err error) {
+// selectRows returns the rows with the given numbers, or those that match the filter if there are none.
+func selectRows(ctx context.Context, app *cli.App, o operation, seqs []int64) (rows []rowStatus, err error) {
 	p := app.NewProgress("found")
-	for after := int64(0); ; {
+	for _, seq := range slices.Compact(slices.Sorted(slices.Values(seqs))) {
+		row, err := o.read(ctx, seq)
+		if err != nil {
+			return nil, err
+		}
+		rows = append(rows, row)
+		p.Report(int64(len(rows)), 0)
+	}
+	for after := int64(0); len(seqs) == 0; {
 		page, err := o.list(ctx, after)
 		if err != nil {
 			return nil, err
 		}
 		if len(page) == 0 {
-			return seqs, nil
+			break
 		}
-		seqs = append(seqs, page...)
-		after = page[len(page)-1]
-		p.Report(int64(len(seqs)), 0)
+		rows = append(rows, page...)
+		after = page[len(page)-1].seq
+		p.Report(int64(len(rows)), 0)
+	}
+	return rows, nil
+}
+
+// findUnchanged returns the current state of up to limit rows of page that apply did not change. The stores return only
+// a count, so if some rows were changed, it cannot identify a row that another process changed in the same way.
+func (o operation) findUnchanged(ctx context.Context, page []rowStatus, changed, limit int) (rows []rowStatus, err error) {
+	for _, before := range page {
+		if len(rows) >= min(len(page)-changed, limit) {
+			break
+		}
+		row, err := o.read(ctx, before.seq)
+		if err != nil {
+			return nil, err
+		}
+		if changed == 0 || o.accepts(row) || o.removes && row.state != "" {
+			rows = append(rows, row)
+		}
+	}
+	return rows, nil
+}
+
+// explain returns a sentence that reports the state of an unchanged row, followed by outcome.
+func (o operation) explain(row rowStatus, outcome string) string {
+	switch {
+	case row.state == "":
+		return row.describe(o.wanted) + "."
+	case o.accepts(row):
+		return fmt.Sprintf("Message %d is still %s; %s.", row.seq, row.state, outcome)
+	case o.alreadyDue(row):
+		return fmt.Sprintf("Message %d is %s and already due; %s.", row.seq, row.state, outcome)
+	}
+	return row.describe(o.wanted) + "; " + outcome + "."
+}
+
+// alreadyDue reports whether a retry command skips row only because it is due.
+func (o operation) alreadyDue(row rowStatus) bool {
+	return o.dueHint != "" && (row.state == statePending || row.state == stateRetrying)
+}
+
+// reportSkipped explains up to limit rows that the operation does not apply to.
+func (o operation) reportSkipped(app *cli.App, rows []rowStatus, limit int, outcome string) {
+	for _, row := range rows[:min(len(rows), limit)] {
+		app.Notef("%s", o.explain(row, outcome))
+	}
+	if len(rows) > limit {
+		app.Notef("Also skipped: %s.", describeRows(rows[limit:]))
+	}
+	if slices.ContainsFunc(rows, o.alreadyDue) {
+		app.Notef("%s", o.dueHint)
 	}
 }
 
-// formatSeqs lists the first ten numbers and counts the rest.
-func formatSeqs(seqs []int64) string {
-	const shown = 10
-	text := ""
-	for i, seq := range seqs {
-		if i == shown {
-			return text + fmt.Sprintf(" and %d more", len(seqs)-shown)
-		}
-		if i > 0 {
-			text += ", "
-		}
-		text += strconv.FormatInt(seq, 10)
+// reportUnchanged explains the confirmed rows that the store did not change. rows holds the identified ones, out of n.
+func (o operation) reportUnchanged(app *cli.App, rows []rowStatus, n, limit int) {
+	for _, row := range rows {
+		app.Notef("%s", o.explain(row, "it was not "+o.participle))
 	}
-	return text
+	switch rest := pluralize(n-len(rows), "messages"); {
+	case n == len(rows):
+	case len(rows) == limit:
+		app.Notef("Also not %s: %s.", o.participle, rest)
+	default:
+		app.Notef("Another process changed %s before this command did.", rest)
+	}
+	if o.refusedHint != "" && slices.ContainsFunc(rows, o.accepts) {
+		app.Notef("%s", o.refusedHint)
+	}
 }
+
+func showChanged(app *cli.App, o operation, changed changedJSON) error {
+	return app.Print(changed, func(w io.Writer) {
+		output.Row(w, fmt.Sprintf("%d of %s %s", changed.Changed, pluralize(changed.Asked, "messages"), o.participle))
+	})
+}
+
+// describeRows counts rows by state and lists their first numbers, as in "1 scheduled and 2 retrying messages (numbers
+// 4, 7, 9)".
+func describeRows(rows []rowStatus) string {
+	var states, numbers []string
+	counts := map[string]int{}
+	for i, row := range rows {
+		if counts[row.state]++; counts[row.state] == 1 {
+			states = append(states, row.state)
+		}
+		if i < maxListed {
+			numbers = append(numbers, strconv.FormatInt(row.seq, 10))
+		}
+	}
+	for i, state := range states {
+		states[i] = fmt.Sprintf("%d %s", counts[state], state)
+	}
+	format, list := "%s messages (numbers %s)", strings.Join(numbers, ", ")
+	switch {
+	case len(rows) == 1:
+		format = "%s message (number %s)"
+	case len(rows) > maxListed:
+		list += fmt.Sprintf(" and %d more", len(rows)-maxListed)
+	}
+	return fmt.Sprintf(format, strings.Join(states, " and "), list)
+}
+
+func seqsOf(rows []rowStatus) []int64 {
+	return convert(rows, func(row rowStatus) int64 { return row.seq })
+}
+
+// convert returns the result of f for each row.
+func convert[Row, Result any](rows []Row, f func(Row) Result) []Result {
+	results := make([]Result, len(rows))
+	for i, row := range rows {
+		results[i] = f(row)
+	}
+	return results
+}
+
+// selectionHelp ends the help of each bulk operation.
+const selectionHelp = "\n\nSelect the messages by number, with filter flags, or with --all."
 
 // pluralize returns n followed by the plural noun, or by its singular if n is 1.
 func pluralize(n int, noun string) string {
@@ -130,7 +271,7 @@ func parseSeqs(args []string) ([]int64, error) {
 	for i, arg := range args {
 		n, err := strconv.ParseInt(arg, 10, 64)
 		if err != nil || n < 1 {
-			return nil, cli.Usagef("argument %d is not the number of a message; \"list\" shows it, and so does watermill-inbox find ID", i+1)
+			return nil, cli.Usagef("argument %d is not a message number; use \"list\" or \"watermill-inbox find ID\" to look up the number", i+1)
 		}
 		seqs[i] = n
 	}
@@ -151,11 +292,11 @@ func validateSelection(cmd *cobra.Command, filters []string, seqs []int64, all b
 	}
 	switch {
 	case empty != "" && len(seqs) == 0 && !filtered && !all: // an unset variable in a script would select everything
-		return cli.Usagef("--%s is empty; give it a value, or say --all", empty)
+		return cli.Usagef("--%s is empty; set a value, or use --all to select all messages", empty)
 	case len(seqs) > 0 && (filtered || all):
-		return cli.Usagef("give numbers or a filter, not both")
+		return cli.Usagef("message numbers cannot be combined with filters or --all")
 	case len(seqs) == 0 && !filtered && !all:
-		return cli.Usagef("say which: numbers from the list, a filter such as --%s, or --all; see %s --help", filters[0], cmd.CommandPath())
+		return cli.Usagef("no messages selected; specify message numbers, a filter such as --%s, or --all; see %s --help", filters[0], cmd.CommandPath())
 	}
 	return nil
 }

@@ -12,18 +12,22 @@ import (
 )
 
 func OutboxCommand(app *cli.App) *cobra.Command {
-	cmd := cli.Group("outbox", "Messages to be published: list, show, requeue, edit and discard them")
-	cmd.Long = `Messages that the service has staged, and that its forwarder publishes. Each has a number, which "list" shows and the other
-commands take.
+	cmd := cli.Group("outbox", "Manage outbox messages")
+	cmd.Long = `Manage the messages that the service has stored in the outbox for a forwarder to publish.
 
-  pending     to be published, now or at a set time
-  leased      being published by a forwarder
-  forwarded   published
-  dead        refused by the broker too often, and kept until somebody requeues, edits or discards it`
+  pending     due, but not yet claimed by a forwarder
+  scheduled   has a future due time, and has not failed
+  running     claimed by a forwarder and being published
+  retrying    failed to publish and will be retried
+  published   accepted by the broker
+  dead        rejected too many times or impossible to decode, and is not published unless you
+              requeue or edit it
+
+Commands identify a message by its number, which "outbox list" and "find" show.`
 	cmd.Example = cli.Examples(
-		"outbox list --state dead", "what does the broker refuse, and why?",
-		"outbox show 17", "number 17, with its error",
-		"outbox requeue --topic invoices", "the cause is fixed: publish its dead messages",
+		"outbox list --state dead", "List dead messages and their errors",
+		"outbox show 17", "Show message number 17",
+		"outbox requeue --topic invoices", "Requeue the dead messages of a topic after fixing the cause",
 	)
 	cmd.AddCommand(outboxListCommand(app), outboxShowCommand(app), outboxRequeueCommand(app), outboxEditCommand(app), outboxDiscardCommand(app), outboxRetryCommand(app), outboxPurgeCommand(app))
 	return cmd
@@ -33,12 +37,12 @@ commands take.
 func addOutboxFilterFlags(cmd *cobra.Command) func() outboxstore.Filter {
 	var f outboxstore.Filter
 	flags := cmd.Flags()
-	flags.StringVar(&f.Topic, "topic", "", "only messages of this topic")
-	flags.StringVar(&f.Tenant, "tenant", "", "only messages of this tenant")
-	flags.StringVar(&f.OrderingKey, "ordering-key", "", "only messages of this ordering key")
-	flags.StringVar(&f.Error, "error", "", "only messages whose last error holds this text")
-	flags.StringVar(&f.Group, "group", "", "only messages of this group: an error as \"failures\" shows it")
-	older := config.AgeFlag(flags, "older-than", 0, "only messages that died, were published or became due so long ago, such as 36h or 7d")
+	flags.StringVar(&f.Topic, "topic", "", "filter by topic")
+	flags.StringVar(&f.Tenant, "tenant", "", "filter by tenant")
+	flags.StringVar(&f.OrderingKey, "ordering-key", "", "filter by ordering key")
+	flags.StringVar(&f.Error, "error", "", "filter by a substring of the last error")
+	flags.StringVar(&f.Group, "group", "", "filter by error group, as shown in the ERROR column of \"failures\"")
+	older := config.AgeFlag(flags, "older-than", 0, "select messages that died, were published or became due at least this long ago, such as 36h or 7d")
 	return func() outboxstore.Filter {
 		f.Age = time.Duration(*older)
 		return f

@@ -1,9 +1,12 @@
 package messages
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -14,39 +17,77 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
+// outboxSelection is the meaning of a --state value: the stored states to read, and which of those rows to keep.
+type outboxSelection struct {
+	states []outboxstore.State
+	keep   func(row outboxstore.Row, now time.Time) bool // nil keeps all rows
+}
+
+var outboxSelections = map[string]outboxSelection{
+	"":           {states: []outboxstore.State{""}},
+	statePending: {states: []outboxstore.State{outboxstore.Pending}}, // the stored state, which scripts rely on
+	stateScheduled: {[]outboxstore.State{outboxstore.Pending}, func(row outboxstore.Row, now time.Time) bool {
+		return outboxState(row, now) == stateScheduled
+	}},
+	stateRetrying: {[]outboxstore.State{outboxstore.Pending, outboxstore.Leased}, func(row outboxstore.Row, now time.Time) bool {
+		return row.Rejections > 0 || outboxState(row, now) == stateRetrying
+	}},
+	stateRunning:   {states: []outboxstore.State{outboxstore.Leased}},
+	"leased":       {states: []outboxstore.State{outboxstore.Leased}},
+	statePublished: {states: []outboxstore.State{outboxstore.Forwarded}},
+	"forwarded":    {states: []outboxstore.State{outboxstore.Forwarded}},
+	stateDead:      {states: []outboxstore.State{outboxstore.Dead}},
+	stateEdited:    {states: []outboxstore.State{outboxstore.Edited}},
+}
+
+const outboxStates = "pending, scheduled, running, retrying, dead, published or edited"
+
 func outboxListCommand(app *cli.App) *cobra.Command {
-	cmd := &cobra.Command{Use: "list", Short: "List messages in any state, without their payloads", Args: cli.NoArgs}
+	cmd := &cobra.Command{
+		Use: "list", Short: "List outbox messages", Args: cli.NoArgs,
+		Long: `List outbox messages in order of their numbers, without payloads.
+
+--state accepts these values in any letter case:
+
+  pending     all unclaimed messages: pending, scheduled and retrying
+  scheduled   messages with a future due time that have not failed
+  running     messages that a forwarder has claimed (alias: leased)
+  retrying    messages that have failed and will be retried, or are being retried now
+  dead        dead messages
+  published   messages that the broker has accepted (alias: forwarded)
+  edited      the original versions of edited messages`,
+	}
 	filter := addOutboxFilterFlags(cmd)
 	var state string
 	var after int64
 	var limit int
-	cmd.Flags().StringVar(&state, "state", "", "only messages in this state: pending, leased, forwarded, dead or edited")
+	cmd.Flags().StringVar(&state, "state", "", "filter by state: "+outboxStates)
 	addPagingFlags(cmd, &after, &limit)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		switch outboxstore.State(state) {
-		case "", outboxstore.Pending, outboxstore.Leased, outboxstore.Forwarded, outboxstore.Dead, outboxstore.Edited:
-		default:
-			return cli.Usagef("--state is %q; use pending, leased, forwarded, dead or edited", output.Clean(state, 64))
+		selection, known := outboxSelections[strings.ToLower(state)]
+		if !known {
+			hint := ""
+			if strings.EqualFold(state, stateProcessed) {
+				hint = `. Only inbox messages are processed; for finished outbox messages, use --state published`
+			}
+			return cli.Usagef("--state is %q; use %s%s", output.Clean(state, 64), outboxStates, hint)
 		}
 		if err := validateLimit(limit); err != nil {
 			return err
 		}
 		return database.With(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
 			f := filter()
-			f.State, f.After, f.Limit = outboxstore.State(state), after, limit
-			rows, err := db.Outbox.List(ctx, f)
+			f.After, f.Limit = after, limit
+			rows, now, err := selection.list(ctx, db, f)
 			if err != nil {
 				return err
 			}
-			list := make([]outboxJSON, len(rows))
-			for i, row := range rows {
-				list[i] = newOutboxJSON(row, false, false)
-			}
-			if err := app.Print(map[string]any{"messages": list}, func(w io.Writer) { writeOutbox(w, rows) }); err != nil {
+			list := convert(rows, func(row outboxstore.Row) outboxJSON { return newOutboxJSON(row, false, false) })
+			if err := app.Print(map[string]any{"messages": list}, func(w io.Writer) { writeOutbox(w, rows, now) }); err != nil {
 				return err
 			}
 			if len(rows) == limit {
-				app.Notef("There may be more: go on with --after %d", rows[len(rows)-1].Seq)
+				noteNextPage(app, rows[len(rows)-1].Seq)
 			}
 			return nil
 		})
@@ -54,34 +95,91 @@ func outboxListCommand(app *cli.App) *cobra.Command {
 	return cmd
 }
 
+// list returns one page of the selected rows in order of their numbers, and the time to pass to outboxState.
+func (s outboxSelection) list(ctx context.Context, db *database.DB, f outboxstore.Filter) (rows []outboxstore.Row, now time.Time, err error) {
+	for _, state := range s.states {
+		f.State = state
+		page, at, err := listOutbox(ctx, db, f, s.keep)
+		if err != nil {
+			return nil, now, err
+		}
+		rows, now = append(rows, page...), cmp.Or(now, at)
+	}
+	slices.SortStableFunc(rows, func(a, b outboxstore.Row) int { return cmp.Compare(a.Seq, b.Seq) })
+	rows = slices.CompactFunc(rows, func(a, b outboxstore.Row) bool { return a.Seq == b.Seq }) // claimed between two reads
+	return rows[:min(len(rows), f.Limit)], now, nil
+}
+
+// listOutbox returns up to f.Limit rows that match f and keep, and the time to pass to outboxState.
+func listOutbox(ctx context.Context, db *database.DB, f outboxstore.Filter, keep func(outboxstore.Row, time.Time) bool) (rows []outboxstore.Row, now time.Time, err error) {
+	limit := f.Limit
+	if keep != nil {
+		f.Limit = outboxstore.MaxPage
+	}
+	for {
+		page, err := db.Outbox.List(ctx, f)
+		if err != nil {
+			return nil, now, err
+		}
+		if len(rows) == 0 { // all returned rows are judged by the same time
+			now = outboxTime(ctx, db, page...)
+		}
+		for _, row := range page {
+			f.After = row.Seq
+			if keep != nil && !keep(row, now) {
+				continue
+			}
+			if rows = append(rows, row); len(rows) == limit {
+				return rows, now, nil
+			}
+		}
+		if len(page) < f.Limit {
+			return rows, now, nil
+		}
+	}
+}
+
+func noteNextPage(app *cli.App, last int64) {
+	app.Notef("There may be more messages. To see the next page, add --after %d", last)
+}
+
 // addPagingFlags defines --after and --limit.
 func addPagingFlags(cmd *cobra.Command, after *int64, limit *int) {
-	cmd.Flags().Int64Var(after, "after", 0, "only messages with a greater number: the last one of the page before")
-	cmd.Flags().IntVar(limit, "limit", 100, "messages to list, 1 to 1000")
+	cmd.Flags().Int64Var(after, "after", 0, "start after this message number, for paging")
+	cmd.Flags().IntVar(limit, "limit", 100, "maximum number of messages to list, 1 to 1000")
 }
 
 func validateLimit(limit int) error {
 	if limit < 1 || limit > outboxstore.MaxPage {
-		return cli.Usagef("--limit: %d is out of bounds; use 1 to %d", limit, outboxstore.MaxPage)
+		return cli.Usagef("--limit: %d is out of range; use 1 to %d", limit, outboxstore.MaxPage)
 	}
 	return nil
 }
 
-func writeOutbox(w io.Writer, rows []outboxstore.Row) {
-	output.Row(w, "NUMBER", "STATE", "TOPIC", "MESSAGE ID", "REJECTIONS", "SINCE", "LAST ERROR")
+func writeOutbox(w io.Writer, rows []outboxstore.Row, now time.Time) {
+	output.Row(w, "NUMBER", "STATE", "TOPIC", "MESSAGE ID", "REJECTIONS", "TIME", "LAST ERROR")
 	for _, row := range rows {
-		since := row.FinishedAt
-		if since.Equal(time.Time{}) {
-			since = row.Envelope.DueAt
-		}
 		m := newOutboxJSON(row, false, false)
-		failure := row.LastError
-		if m.Fault != "" {
-			failure = m.Fault
-		}
+		failure := cmp.Or(m.Fault, row.LastError)
 		if row.State == outboxstore.Edited {
-			failure = fmt.Sprintf("edited by %s; before: %s", row.By, failure)
+			failure = fmt.Sprintf("edited by %s; original error: %s", row.By, failure)
 		}
-		output.Row(w, row.Seq, row.State, m.Topic, m.MessageID, row.Rejections, output.Time(since), output.Truncate(failure))
+		label, at := outboxEvent(row)
+		output.Row(w, row.Seq, outboxState(row, now), m.Topic, m.MessageID, row.Rejections, label+" "+output.Time(at), output.Truncate(failure))
 	}
+}
+
+// outboxEvent returns the time that matters in the row's state, and its label.
+func outboxEvent(row outboxstore.Row) (label string, at time.Time) {
+	switch row.State {
+	case outboxstore.Leased:
+		return "leased until", row.LeaseUntil
+	case outboxstore.Forwarded:
+		return "published at", row.FinishedAt
+	case outboxstore.Dead:
+		return "died at", row.FinishedAt
+	case outboxstore.Edited:
+		return "edited at", row.FinishedAt
+	}
+	return "due at", row.Envelope.DueAt
 }

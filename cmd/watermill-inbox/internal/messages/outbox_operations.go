@@ -3,7 +3,6 @@ package messages
 import (
 	"cmp"
 	"context"
-	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -14,34 +13,44 @@ import (
 )
 
 func outboxRequeueCommand(app *cli.App) *cobra.Command {
-	return outboxOperationCommand(app, "requeue [NUMBER...]", "Let dead messages be published again",
-		func(db *database.DB) operation {
-			return operation{verb: "requeues", participle: "requeued", noun: "dead messages", apply: db.Outbox.Requeue}
-		})
+	return outboxOperationCommand(app, "requeue [NUMBER...]", "Queue dead messages for publishing again",
+		`Queue dead messages for publishing again. A running forwarder publishes them. Each message gets a
+new number, and its rejection count is reset.`, outboxRequeue)
+}
+
+func outboxRequeue(db *database.DB) operation {
+	return operation{action: "requeue %s", participle: "requeued", wanted: stateDead, accepts: isDead, removes: true, apply: db.Outbox.Requeue}
 }
 
 func outboxRetryCommand(app *cli.App) *cobra.Command {
-	return outboxOperationCommand(app, "retry [NUMBER...]", "Publish messages now that are due at a later time",
+	return outboxOperationCommand(app, "retry [NUMBER...]", "Publish scheduled or retrying messages now",
+		`Make scheduled or retrying messages due now. A running forwarder publishes them. For dead messages,
+use "outbox requeue".
+
+Filters and --all also select scheduled messages that have never failed. Publishing them early
+cannot be undone.`,
 		func(db *database.DB) operation {
 			return operation{
-				verb: "publishes before their time, which cannot be taken back,", participle: "made due", noun: "delayed messages", apply: db.Outbox.RetryNow, unchangedHint: "The others are due already, or being published.",
-				state: outboxstore.Pending,
+				action: "publish %s ahead of schedule. This cannot be undone", participle: "made due now", wanted: "scheduled or retrying",
+				accepts: isDelayed, apply: db.Outbox.RetryNow, state: outboxstore.Pending,
+				dueHint: "If a due message is not published, check the forwarder, the broker, and earlier messages with the same ordering key.",
 			}
 		})
 }
 
 func outboxDiscardCommand(app *cli.App) *cobra.Command {
-	return outboxOperationCommand(app, "discard [NUMBER...]", "Delete dead messages: they will never be published",
+	return outboxOperationCommand(app, "discard [NUMBER...]", "Permanently delete dead messages",
+		"Permanently delete dead messages. A deleted message cannot be requeued.",
 		func(db *database.DB) operation {
-			return operation{verb: "deletes", participle: "deleted", noun: "dead messages", apply: db.Outbox.Discard}
+			return operation{action: "permanently delete %s", participle: "deleted", wanted: stateDead, accepts: isDead, removes: true, apply: db.Outbox.Discard}
 		})
 }
 
-func outboxOperationCommand(app *cli.App, use, short string, newOperation func(*database.DB) operation) *cobra.Command {
-	cmd := &cobra.Command{Use: use, Short: short}
+func outboxOperationCommand(app *cli.App, use, short, long string, newOperation func(*database.DB) operation) *cobra.Command {
+	cmd := &cobra.Command{Use: use, Short: short, Long: long + selectionHelp}
 	filter := addOutboxFilterFlags(cmd)
 	var all bool
-	cmd.Flags().BoolVar(&all, "all", false, "all messages that this command can change")
+	cmd.Flags().BoolVar(&all, "all", false, "select all messages that this command applies to")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		seqs, err := parseSeqs(args)
 		if err != nil {
@@ -52,33 +61,15 @@ func outboxOperationCommand(app *cli.App, use, short string, newOperation func(*
 		}
 		return database.With(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
 			o := newOperation(db)
-			o.list = func(ctx context.Context, after int64) ([]int64, error) {
+			o.read = func(ctx context.Context, seq int64) (rowStatus, error) { return readOutboxStatus(ctx, db, seq) }
+			o.list = func(ctx context.Context, after int64) ([]rowStatus, error) {
 				f := filter()
 				f.State, f.After, f.Limit = cmp.Or(o.state, outboxstore.Dead), after, outboxstore.MaxPage
-				for {
-					rows, err := db.Outbox.List(ctx, f)
-					if err != nil || len(rows) == 0 {
-						return nil, err
-					}
-					f.After = rows[len(rows)-1].Seq
-					rows = slices.DeleteFunc(rows, func(row outboxstore.Row) bool {
-						return row.State == outboxstore.Pending && !row.Envelope.DueAt.After(time.Now())
-					})
-					if len(rows) > 0 {
-						return seqsOf(rows, func(row outboxstore.Row) int64 { return row.Seq }), nil
-					}
-				}
+				rows, now, err := listOutbox(ctx, db, f, func(row outboxstore.Row, now time.Time) bool { return o.accepts(outboxStatus(row, now)) })
+				return convert(rows, func(row outboxstore.Row) rowStatus { return outboxStatus(row, now) }), err
 			}
 			return runOperation(ctx, app, o, seqs)
 		})
 	}
 	return app.WithYesFlag(cmd)
-}
-
-func seqsOf[Row any](rows []Row, seq func(Row) int64) []int64 {
-	seqs := make([]int64, len(rows))
-	for i, row := range rows {
-		seqs[i] = seq(row)
-	}
-	return seqs
 }

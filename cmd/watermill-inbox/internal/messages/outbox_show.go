@@ -2,6 +2,7 @@ package messages
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 
@@ -10,12 +11,13 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/database"
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/output"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
 func outboxShowCommand(app *cli.App) *cobra.Command {
 	var payload bool
-	cmd := &cobra.Command{Use: "show NUMBER", Short: "Show one message", Args: exactlyOneArg}
-	cmd.Flags().BoolVar(&payload, "payload", false, "show its payload, too")
+	cmd := &cobra.Command{Use: "show NUMBER", Short: "Show the details of an outbox message", Args: exactlyOneArg}
+	cmd.Flags().BoolVar(&payload, "payload", false, "include the payload")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		seqs, err := parseSeqs(args)
 		if err != nil {
@@ -23,23 +25,30 @@ func outboxShowCommand(app *cli.App) *cobra.Command {
 		}
 		return database.With(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
 			row, err := db.Outbox.Read(ctx, seqs[0])
+			if errors.Is(err, outboxstore.ErrNoRow) {
+				return notFound(app, seqs[0])
+			}
 			if err != nil {
-				return fmt.Errorf("number %d: %w", seqs[0], err)
+				return fmt.Errorf("read message %d: %w", seqs[0], err)
 			}
 			j := newOutboxJSON(row, true, payload)
 			return app.Print(j, func(w io.Writer) {
 				output.Field(w, "number", j.Seq)
-				output.Field(w, "state", j.State)
+				output.Field(w, "state", outboxState(row, outboxTime(ctx, db, row)))
 				j.write(w)
-				output.Field(w, "due at", output.Time(row.Envelope.DueAt))
+				if row.State != outboxstore.Edited { // the due time of an original is the time of the edit
+					output.Field(w, "due at", output.Time(row.Envelope.DueAt))
+				}
 				output.Field(w, "claims", j.Attempt)
 				output.Field(w, "rejections", j.Rejections)
-				output.Field(w, "owner", j.Owner)
-				output.Field(w, "lease until", output.Time(row.LeaseUntil))
-				output.Field(w, "finished at", output.Time(row.FinishedAt))
+				output.Field(w, "leased by", j.Owner)
+				if row.State != outboxstore.Pending {
+					label, at := outboxEvent(row)
+					output.Field(w, label, output.Time(at))
+				}
 				output.Field(w, "edited by", j.By)
-				output.Field(w, "last error", j.LastError)
-				output.Field(w, "cannot be decoded", j.Fault)
+				output.Multiline(w, "last error", j.LastError)
+				output.Multiline(w, "decoding error", j.Fault)
 				j.writePayload(w)
 			})
 		})
@@ -47,10 +56,16 @@ func outboxShowCommand(app *cli.App) *cobra.Command {
 	return cmd
 }
 
+// notFound reports that no row has the number seq, and fails the command.
+func notFound(app *cli.App, seq int64) error {
+	app.Notef("%s.", rowStatus{seq: seq}.describe(""))
+	return cli.ErrReported
+}
+
 // exactlyOneArg requires one argument. The error omits the arguments, which may be secrets.
 func exactlyOneArg(cmd *cobra.Command, args []string) error {
 	if len(args) != 1 {
-		return cli.Usagef("%s takes the number of one row", cmd.CommandPath())
+		return cli.Usagef("%s requires exactly one message number", cmd.CommandPath())
 	}
 	return nil
 }

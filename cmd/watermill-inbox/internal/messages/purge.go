@@ -22,15 +22,16 @@ import (
 // purgeKind is a kind of row with its own age flag.
 type purgeKind struct {
 	flag, noun string
+	warning    string // consequence of deleting these rows, as a sentence without a period
 	age        *config.Age
 }
 
 func inboxPurgeCommand(app *cli.App) *cobra.Command {
-	cmd := &cobra.Command{Use: "purge", Short: "Delete what has been kept for long enough", Args: cli.NoArgs}
+	cmd := &cobra.Command{Use: "purge", Short: "Delete old processed and dead messages", Args: cli.NoArgs}
 	kinds := []purgeKind{
-		{flag: "processed", noun: "processed rows (a message that comes again after that is handled again)"},
-		{flag: "stored", noun: "payloads of accepted messages that were handled"},
-		{flag: "dead", noun: "dead messages and records of failures"},
+		{flag: "processed", noun: "deduplication records of processed messages", warning: "If a message is redelivered after its deduplication record is deleted, it is handled again"},
+		{flag: "stored", noun: "stored copies of processed messages"},
+		{flag: "dead", noun: "dead messages and failure records"},
 	}
 	return purgeCommand(app, cmd, kinds, func(ctx context.Context, db *database.DB) (int64, error) {
 		return db.Inbox.Purge(ctx, inboxstore.Retention{
@@ -40,9 +41,9 @@ func inboxPurgeCommand(app *cli.App) *cobra.Command {
 }
 
 func outboxPurgeCommand(app *cli.App) *cobra.Command {
-	cmd := &cobra.Command{Use: "purge", Short: "Delete what has been kept for long enough", Args: cli.NoArgs}
+	cmd := &cobra.Command{Use: "purge", Short: "Delete old published and dead messages", Args: cli.NoArgs}
 	kinds := []purgeKind{
-		{flag: "forwarded", noun: "published messages (appending one again after that publishes it again)"},
+		{flag: "forwarded", noun: "published messages", warning: "If a published message is deleted and then added to the outbox again, it is published again"},
 		{flag: "dead", noun: "dead messages"},
 	}
 	return purgeCommand(app, cmd, kinds, func(ctx context.Context, db *database.DB) (int64, error) {
@@ -53,21 +54,29 @@ func outboxPurgeCommand(app *cli.App) *cobra.Command {
 }
 
 func purgeCommand(app *cli.App, cmd *cobra.Command, kinds []purgeKind, chunk func(context.Context, *database.DB) (int64, error)) *cobra.Command {
+	cmd.Long = cmd.Short + ". Specify at least one age."
 	for i, kind := range kinds {
+		if kind.warning != "" {
+			cmd.Long += "\n\n" + kind.warning + "."
+		}
 		kinds[i].age = config.AgeFlag(cmd.Flags(), kind.flag, 0, "delete "+kind.noun+" older than this, such as 7d")
 	}
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		var descriptions []string
+		warnings := ""
 		for _, kind := range kinds {
 			if *kind.age > 0 {
 				descriptions = append(descriptions, fmt.Sprintf("%s older than %s", kind.noun, kind.age))
+				if kind.warning != "" {
+					warnings += ".\n" + kind.warning
+				}
 			}
 		}
 		if len(descriptions) == 0 {
-			return cli.Usagef("say what to delete: --%s AGE", kinds[0].flag)
+			return cli.Usagef("specify at least one age, such as --%s 7d", kinds[0].flag)
 		}
 		return database.With(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
-			if err := app.Confirm(ctx, "deletes %s", strings.Join(descriptions, ", and ")); err != nil {
+			if err := app.Confirm(ctx, "delete %s%s", strings.Join(descriptions, ", and "), warnings); err != nil {
 				return err
 			}
 			return purgeAll(ctx, app, func() (int64, error) { return chunk(ctx, db) })
@@ -85,7 +94,7 @@ func purgeAll(ctx context.Context, app *cli.App, chunk func() (int64, error)) er
 		n, err := chunk()
 		total += n
 		if err = errors.Join(err, ctx.Err()); err != nil {
-			return fmt.Errorf("%d were deleted before this: %w", total, err)
+			return fmt.Errorf("purge stopped after deleting %s: %w", pluralize(int(total), "rows"), err)
 		}
 		if n == 0 {
 			break
@@ -93,5 +102,5 @@ func purgeAll(ctx context.Context, app *cli.App, chunk func() (int64, error)) er
 		p.Report(total, 0)
 		timeutil.Throttle(ctx, start)
 	}
-	return app.Print(map[string]int64{"deleted": total}, func(w io.Writer) { output.Row(w, fmt.Sprintf("%d deleted", total)) })
+	return app.Print(map[string]int64{"deleted": total}, func(w io.Writer) { output.Row(w, pluralize(int(total), "rows")+" deleted") })
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -38,18 +39,26 @@ type inboxStatsJSON struct {
 func StatsCommand(app *cli.App) *cobra.Command {
 	var consumers []string
 	cmd := &cobra.Command{
-		Use: "stats", Short: "Count what is to be done, and what is dead", Args: cli.NoArgs,
-		Long: `Count what is to be done, and what is dead. Counting stops at 10,000, so it is quick however much there is.
+		Use: "stats", Short: "Count unfinished and dead messages", Args: cli.NoArgs,
+		Long: `Count the unfinished and dead messages in the outbox and for each inbox consumer. Each count stops
+at 10,000, so the command is fast even with a large backlog.
 
-  TO DO       to be published (outbox), or accepted and to be handled (inbox)
-  IN WORK     being published or handled right now
-  DEAD        failed for good: see "failures"
-  TO RETRY    failed, and tried again later: see "inbox list --state waiting"
-  OLDEST DUE  for how long the oldest message of the outbox has been due: it grows while none is published
+A heading with + is the sum of several states:
 
-Messages that a consumer takes from its broker and handles at once are not counted: the broker has their number.`,
+  PENDING          due, but not yet claimed by a process
+  SCHEDULED        has a future due time, and has not failed
+  RUNNING          being published or handled
+  RETRYING         has failed and will be delivered again
+  BLOCKED          held back by a failed message with the same ordering key
+  DEAD             has failed permanently or exhausted its attempts; see "failures"
+  OLDEST DUE FOR   how long the oldest unclaimed outbox message has been due
+
+A message from a broker counts as RETRYING+BLOCKED for as long as it is in the retry queue, even
+after a replay or while its retry is running.
+
+Messages that are still in the broker are not counted, even if they have failed.`,
 	}
-	cmd.Flags().StringArrayVar(&consumers, "consumer", nil, "only the messages of this consumer; may be repeated")
+	cmd.Flags().StringArrayVar(&consumers, "consumer", nil, "inbox consumer to count; repeatable (default: all with stored messages)")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		return database.With(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
 			s, err := db.Outbox.Stats(ctx)
@@ -71,10 +80,15 @@ Messages that a consumer takes from its broker and handles at once are not count
 				result.Inbox = append(result.Inbox, inboxStatsJSON{consumer, stored.Accepted, stored.Leased, stored.Dead, stored.Waiting})
 			}
 			return app.Print(result, func(w io.Writer) {
-				output.Row(w, "", "TO DO", "IN WORK", "DEAD", "TO RETRY", "OLDEST DUE")
-				output.Row(w, "outbox", formatCount(s.Pending), formatCount(s.Leased), formatCount(s.Dead), "", s.OldestAge)
+				// The stores count different sets of states, so each needs its own headings.
+				output.Row(w, "", "PENDING+SCHEDULED+RETRYING", "RUNNING", "DEAD", "OLDEST DUE FOR")
+				output.Row(w, "outbox", formatCount(s.Pending), formatCount(s.Leased), formatCount(s.Dead), s.OldestAge.Round(time.Millisecond))
+				if len(result.Inbox) > 0 {
+					output.Row(w)
+					output.Row(w, "INBOX CONSUMER", "PENDING+SCHEDULED", "RUNNING", "DEAD", "RETRYING+BLOCKED")
+				}
 				for _, c := range result.Inbox {
-					output.Row(w, "inbox of "+c.Consumer, formatCount(c.Accepted), formatCount(c.Leased), formatCount(c.Dead), formatCount(c.Waiting), "")
+					output.Row(w, c.Consumer, formatCount(c.Accepted), formatCount(c.Leased), formatCount(c.Dead), formatCount(c.Waiting))
 				}
 			})
 		})

@@ -13,16 +13,18 @@ import (
 )
 
 func Command(app *cli.App) *cobra.Command {
-	cmd := cli.Group("migrate", "Create, update and remove the tables")
+	cmd := cli.Group("migrate", "Manage the database schema")
 	cmd.AddCommand(upCommand(app), statusCommand(app), printCommand(app), downCommand(app))
 	return cmd
 }
 
 func upCommand(app *cli.App) *cobra.Command {
 	return &cobra.Command{
-		Use: "up", Short: "Create the tables, or bring them to the version of this release", Args: cli.NoArgs,
-		Long: "Create the tables, or bring them to the version of this release. Running it twice, or several at once, is safe.\n" +
-			"A SQLite file is created if it is not there; a schema that is named by --schema must exist.",
+		Use: "up", Short: "Create the tables or apply missing migrations", Args: cli.NoArgs,
+		Long: `Create the tables or apply missing migrations, then build any missing indexes.
+
+It is safe to run this command repeatedly or concurrently. A missing SQLite file is created. A
+schema named by --schema must already exist.`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			db, err := database.Open(app, true)
 			if err != nil {
@@ -49,7 +51,7 @@ func buildIndexes(ctx context.Context, app *cli.App, db *database.DB) error {
 		return err
 	}
 	if len(missing) > 0 {
-		app.Notef("Services can start, and work while this runs. It waits for transactions that are open now.\n%s", strings.Join(missing, "\n"))
+		app.Notef("Building indexes. Services can start and run during the build, which waits for open transactions to finish.\n%s", strings.Join(missing, "\n"))
 	}
 	err = migrate.BuildIndexes(ctx, db.DB, db.Dialect)
 	if err != nil && ctx.Err() == nil {
@@ -63,10 +65,13 @@ func downCommand(app *cli.App) *cobra.Command {
 	const all = 0
 	var to int64
 	cmd := app.WithYesFlag(&cobra.Command{
-		Use: "down", Short: "Remove the tables with all messages; with --to, take back the newest migrations only", Args: cli.NoArgs,
+		Use: "down", Short: "Drop the tables, or roll back migrations with --to", Args: cli.NoArgs,
+		Long: `Drop the tables, including all messages and deduplication records.
+
+With --to, roll back only the migrations after the given number. No messages are deleted.`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if cmd.Flags().Changed("to") && to < 1 {
-				return cli.Usagef("--to: %d is out of bounds; use the number of the last migration to keep, 1 or more; without --to the tables go with every message", to)
+				return cli.Usagef("--to: %d is out of range; use the number of the last migration to keep (1 or more), or omit --to to drop the tables and all messages", to)
 			}
 			return database.With(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
 				down := dropTables
@@ -81,13 +86,14 @@ func downCommand(app *cli.App) *cobra.Command {
 			})
 		},
 	})
-	cmd.Flags().Int64Var(&to, "to", all, "take back the migrations after this number, as migrate print has them, and keep every message")
+	cmd.Flags().Int64Var(&to, "to", all, "number of the last migration to keep, as shown by \"migrate print\"")
 	return cmd
 }
 
 func dropTables(ctx context.Context, app *cli.App, db *database.DB) error {
 	names := db.Dialect.Names()
-	if err := app.Confirm(ctx, "drops the tables %s, %s, %s, %s and %s with every message in them, and what is known of messages handled: they would be handled again",
+	if err := app.Confirm(ctx, "drop the tables %s, %s, %s, %s and %s.\n"+
+		"All messages and deduplication records will be lost, so redelivered messages will be handled again",
 		names.Inbox, names.Stored, names.Failures, names.Outbox, names.Version); err != nil {
 		return err
 	}
@@ -100,10 +106,10 @@ func rollBackTo(ctx context.Context, app *cli.App, db *database.DB, version int6
 		return err
 	}
 	if current > 0 && current <= version {
-		app.Notef("There is nothing to take back: the newest migration is number %d.", current)
+		app.Notef("Nothing to roll back: the latest applied migration is %d.", current)
 		return nil
 	}
-	if err := app.Confirm(ctx, "takes back the migrations after number %d; every message stays", version); err != nil {
+	if err := app.Confirm(ctx, "roll back the migrations after number %d. No messages will be deleted", version); err != nil {
 		return err
 	}
 	return migrate.BackTo(ctx, db.DB, db.Dialect, version)
@@ -111,7 +117,10 @@ func rollBackTo(ctx context.Context, app *cli.App, db *database.DB, version int6
 
 func statusCommand(app *cli.App) *cobra.Command {
 	return &cobra.Command{
-		Use: "status", Short: "Show the version of the tables; exit code 1 if this release cannot work on them", Args: cli.NoArgs,
+		Use: "status", Short: "Show whether the schema is up to date", Args: cli.NoArgs,
+		Long: `Show whether the schema is up to date.
+
+The exit code is 1 if the tables are missing or incompatible with this release.`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return database.With(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
 				return showStatus(ctx, app, db)

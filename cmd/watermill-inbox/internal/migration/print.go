@@ -18,8 +18,10 @@ func printCommand(app *cli.App) *cobra.Command {
 	var name string
 	var after int
 	cmd := &cobra.Command{
-		Use: "print", Short: "Print the SQL of the migrations, for a tool of your own", Args: cli.NoArgs,
-		Long: "Print the SQL of the migrations, for a tool of your own. It needs no database: --dialect, or --dsn, says for which one.",
+		Use: "print", Short: "Print the migration SQL for use with another tool", Args: cli.NoArgs,
+		Long: `Print the migration SQL for use with another migration tool.
+
+This command does not connect to a database. It takes the SQL dialect from --dialect or --dsn.`,
 		RunE: func(*cobra.Command, []string) error {
 			d, err := resolveDialect(app, name)
 			if err != nil {
@@ -34,8 +36,8 @@ func printCommand(app *cli.App) *cobra.Command {
 				func(w io.Writer) { _, _ = io.WriteString(w, text) })
 		},
 	}
-	cmd.Flags().StringVar(&name, "dialect", "", "postgres, mysql or sqlite (default: that of --dsn)")
-	cmd.Flags().IntVar(&after, "after", 0, "only the migrations after this number, for tables that have the others")
+	cmd.Flags().StringVar(&name, "dialect", "", "SQL dialect: postgres, mysql or sqlite (default: inferred from --dsn)")
+	cmd.Flags().IntVar(&after, "after", 0, "print only the migrations after this number")
 	return cmd
 }
 

@@ -4,6 +4,8 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"io/fs"
+	"strconv"
 	"strings"
 
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
@@ -36,9 +38,9 @@ func showVersion(ctx context.Context, app *cli.App, db *database.DB) (current bo
 	}
 	switch {
 	case s.Version == nil:
-		s.Fault = "The tables are not there. Run: watermill-inbox migrate up"
+		s.Fault = "The tables do not exist. Run: watermill-inbox migrate up"
 	case *s.Version < s.Wanted:
-		s.Fault = fmt.Sprintf("The tables are at version %d, this release needs %d. Run: watermill-inbox migrate up", *s.Version, s.Wanted)
+		s.Fault = fmt.Sprintf("The schema version is %d, but this release requires %d. Run: watermill-inbox migrate up", *s.Version, s.Wanted)
 	default:
 		problem, err := schemaProblem(ctx, db)
 		if err != nil {
@@ -58,28 +60,42 @@ func showVersion(ctx context.Context, app *cli.App, db *database.DB) (current bo
 		}
 	}
 	return s.Current, app.Print(s, func(w io.Writer) {
+		output.Row(w, s.summary(Latest(db.Dialect)))
 		if len(s.MissingIndexes) > 0 {
-			defer output.Row(w, indexAdvice(s.MissingIndexes))
-		}
-		switch {
-		case !s.Current:
-			output.Row(w, s.Fault)
-		case *s.Version == s.Wanted:
-			text := fmt.Sprintf("The tables are at version %d, that of this release.", *s.Version)
-			if s.Migration > 0 {
-				text += fmt.Sprintf(" The newest migration is number %d.", s.Migration)
+			output.Row(w, "The index on the age of processed messages is missing or incomplete, so purges will eventually scan the whole table.")
+			output.Row(w, "Run watermill-inbox migrate up as the table owner. If another tool created the tables, run each of these statements separately:")
+			for _, statement := range s.MissingIndexes {
+				output.Row(w, statement)
 			}
-			output.Row(w, text)
-		default:
-			output.Row(w, fmt.Sprintf("The tables are at version %d, newer than the %d of this release, which can work on them.", *s.Version, s.Wanted))
 		}
 	})
 }
 
-// indexAdvice explains how to build the missing optional indexes.
-func indexAdvice(statements []string) string {
-	return "An index on the age of handled messages is missing or half built; without it a purge reads the whole table after some weeks.\n" +
-		"As the owner run watermill-inbox migrate up; or, where another tool has made the tables, each of these by itself:\n" + strings.Join(statements, "\n")
+// summary describes the schema, given the latest migration of this release. It never puts the
+// schema version beside a migration number, because the two are counted independently.
+func (s schemaJSON) summary(latest int) string {
+	switch {
+	case !s.Current:
+		return s.Fault
+	case *s.Version > s.Wanted || s.Migration > int64(latest):
+		return "The schema was migrated by a newer release and is compatible with this release."
+	case s.Migration > 0 && s.Migration < int64(latest):
+		return fmt.Sprintf("The schema is compatible with this release, but the migrations after number %d are not applied. Run: watermill-inbox migrate up", s.Migration)
+	case s.Migration == 0 || len(s.MissingIndexes) > 0:
+		return "The schema is compatible with this release."
+	}
+	return fmt.Sprintf("The schema is up to date. All migrations are applied (latest: %d).", s.Migration)
+}
+
+// Latest returns the highest number among the dialect's migration files.
+func Latest(d dialect.Dialect) (latest int) {
+	files, _ := fs.Glob(d.Migrations, "*.sql")
+	for _, file := range files {
+		number, _, _ := strings.Cut(file, "_")
+		n, _ := strconv.Atoi(number)
+		latest = max(latest, n)
+	}
+	return latest
 }
 
 // schemaProblem describes what the tables lack for this release, regardless of their version. It ignores permission
@@ -93,7 +109,7 @@ func schemaProblem(ctx context.Context, db *database.DB) (problem string, err er
 		err = db.Inbox.UnitOfWork().CheckSchema(ctx, queries["version"], queries["probe"])
 		switch {
 		case db.Dialect.Classify(err) == dialect.Missing:
-			return "This release cannot work here: " + err.Error(), nil
+			return "The schema is incompatible with this release: " + err.Error(), nil
 		case err != nil && database.SQLState(err) != "42501":
 			return "", err
 		}

@@ -27,6 +27,21 @@ func Field(w io.Writer, name string, value any) {
 	}
 }
 
+// Multiline is like Field for text that may span several lines, such as a stack trace. It indents
+// each further line to the value column, so that the text cannot imitate another field.
+func Multiline(w io.Writer, name, text string) {
+	label := name + ":"
+	for line := range strings.Lines(text) {
+		Row(w, label, Line(line))
+		label = ""
+	}
+}
+
+// Line removes the line ending from line and expands its tabs.
+func Line(line string) string {
+	return strings.ReplaceAll(strings.TrimRight(line, "\r\n"), "\t", "    ")
+}
+
 // printable replaces unprintable characters, including terminal and bidirectional controls.
 func printable(text string) string {
 	return strings.Map(func(r rune) rune {

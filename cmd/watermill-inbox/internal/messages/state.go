@@ -1,0 +1,207 @@
+package messages
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/database"
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+// State names in text output. JSON output uses the stores' names instead.
+const (
+	statePending   = "pending"
+	stateScheduled = "scheduled"
+	stateRunning   = "running"
+	stateRetrying  = "retrying"
+	stateDead      = "dead"
+	stateProcessed = "processed"
+	statePublished = "published"
+	stateEdited    = "edited" // the original version of an edited message
+)
+
+// rowStatus is the state of a numbered row, with the facts that decide which commands can change it.
+type rowStatus struct {
+	seq   int64
+	state string // empty if the row does not exist
+	// dead reports whether the row is stored as dead. Its state differs if the message was
+	// redelivered after it died.
+	dead bool
+	// delayed reports whether a retry command can move the row's due time forward.
+	delayed bool
+	// waiting reports whether the row is retrying, replayed or blocked, as in Store.ListWaiting.
+	waiting bool
+}
+
+// describe returns a sentence, without a period, that contrasts the row's state with wanted.
+func (s rowStatus) describe(wanted string) string {
+	switch s.state {
+	case "":
+		return fmt.Sprintf("Message %d was not found", s.seq)
+	case stateEdited:
+		return fmt.Sprintf("Message %d is the original version of an edited message, not %s", s.seq, wanted)
+	}
+	return fmt.Sprintf("Message %d is %s, not %s", s.seq, s.state, wanted)
+}
+
+// unclaimedState names the state of an unfinished row that has no lease.
+func unclaimedState(failed bool, due, now time.Time) string {
+	switch {
+	case failed:
+		return stateRetrying
+	case due.After(now):
+		return stateScheduled
+	}
+	return statePending
+}
+
+// outboxState names the state of an outbox row.
+func outboxState(row outboxstore.Row, now time.Time) string {
+	switch row.State {
+	case outboxstore.Pending:
+		// Some failures delay a claimed row without counting as a rejection.
+		failed := row.Rejections > 0 || row.Attempt > 0 && row.Envelope.DueAt.After(now)
+		return unclaimedState(failed, row.Envelope.DueAt, now)
+	case outboxstore.Leased:
+		return stateRunning
+	case outboxstore.Forwarded:
+		return statePublished
+	}
+	return string(row.State)
+}
+
+func outboxStatus(row outboxstore.Row, now time.Time) rowStatus {
+	return rowStatus{
+		seq: row.Seq, state: outboxState(row, now), dead: row.State == outboxstore.Dead,
+		delayed: row.State == outboxstore.Pending && row.Envelope.DueAt.After(now),
+	}
+}
+
+func waitingStatus(row inboxstore.WaitingRow, now time.Time) rowStatus {
+	due := row.Envelope.DueAt
+	return rowStatus{seq: row.Seq, state: unclaimedState(row.Attempts > 0, due, now), delayed: due.After(now), waiting: true}
+}
+
+// databaseTime returns the time by the database's clock, which decides whether a row is due. The
+// stores report that time only with a finding, so the caller passes an existing row. If the row
+// cannot be found, databaseTime uses the local clock.
+func databaseTime(ctx context.Context, find func(context.Context, inbox.Lookup) ([]inbox.Finding, error), e outboxstore.Envelope) time.Time {
+	if e.Message != nil {
+		if found, err := find(ctx, inbox.Lookup{MessageID: e.Message.UUID}); err == nil && len(found) > 0 {
+			return found[0].Now
+		}
+	}
+	return time.Now()
+}
+
+// outboxTime returns the time to pass to outboxState for rows.
+func outboxTime(ctx context.Context, db *database.DB, rows ...outboxstore.Row) time.Time {
+	for _, row := range rows {
+		if row.State == outboxstore.Pending {
+			return databaseTime(ctx, db.Outbox.Find, row.Envelope)
+		}
+	}
+	return time.Now()
+}
+
+// waitingTime returns the time to pass to waitingStatus for rows.
+func waitingTime(ctx context.Context, db *database.DB, rows ...inboxstore.WaitingRow) time.Time {
+	if len(rows) == 0 {
+		return time.Now()
+	}
+	return databaseTime(ctx, db.Inbox.Find, rows[0].Envelope)
+}
+
+func readOutboxStatus(ctx context.Context, db *database.DB, seq int64) (rowStatus, error) {
+	rows, err := db.Outbox.List(ctx, outboxstore.Filter{After: seq - 1, Limit: 1}) // Read would load the payload
+	if err != nil || len(rows) == 0 || rows[0].Seq != seq {
+		return rowStatus{seq: seq}, err
+	}
+	return outboxStatus(rows[0], outboxTime(ctx, db, rows...)), nil
+}
+
+func readInboxStatus(ctx context.Context, db *database.DB, seq int64) (rowStatus, error) {
+	s := rowStatus{seq: seq}
+	row, err := readStoredRow(ctx, db, seq)
+	if err != nil || row.state == "" {
+		return s, err
+	}
+	if row.state == "processed" {
+		s.state = stateProcessed
+		if _, original := rowformat.OriginalOwner(row.queue); original {
+			s.state = stateEdited
+		}
+		return s, nil
+	}
+	var found []inbox.Finding
+	if l := (inbox.Lookup{MessageID: row.messageID, Consumer: rowformat.Consumer(row.queue)}); l.Validate() == nil {
+		if found, err = db.Inbox.Find(ctx, l); err != nil {
+			return s, err
+		}
+	}
+	now := time.Now()
+	if len(found) > 0 {
+		now = found[0].Now
+	}
+	failedBefore := row.attempts > 0 || row.lastError != ""
+	s.waiting = row.state != "dead" && (failedBefore || rowformat.IsRetryQueue(row.queue))
+	switch row.state {
+	case "dead":
+		s.state, s.dead = stateDead, true
+	case "leased":
+		s.state = stateRunning
+	default:
+		s.state = unclaimedState(row.attempts > 0, row.due.UTC(), now)
+		s.delayed = failedBefore && row.due.UTC().After(now)
+	}
+	for _, f := range found { // a redelivery from the broker supersedes the stored copy
+		switch {
+		case f.State == inbox.StateHandled && f.Seq == 0:
+			s.state, s.waiting = stateProcessed, false
+		case f.State == inbox.StateRunning:
+			s.state = stateRunning
+		}
+	}
+	return s, nil
+}
+
+// storedRow holds the columns of inbox_stored that determine a row's state.
+type storedRow struct {
+	queue, messageID, state, lastError string
+	attempts                           int
+	due                                storage.Time
+}
+
+// readStoredRow returns the zero value if the row does not exist. It uses the console's statement,
+// because the store cannot read a pending, scheduled or processed message by its number.
+func readStoredRow(ctx context.Context, db *database.DB, seq int64) (row storedRow, err error) {
+	queries, err := db.Dialect.Load("console.sql")
+	if err != nil {
+		return row, err
+	}
+	err = db.UnitOfWork.Do(ctx, func(ctx context.Context) (err error) {
+		conn, err := db.UnitOfWork.StoreConn(ctx)
+		if err != nil {
+			return err
+		}
+		rows, err := conn.Query(ctx, queries["inbox_row"], seq, false)
+		if err != nil {
+			return err
+		}
+		defer func() { err = errors.Join(err, rows.Close()) }()
+		if !rows.Next() {
+			return rows.Err()
+		}
+		skip := new(any)
+		return rows.Scan(skip, &row.queue, skip, &row.messageID, &row.state, &row.attempts, &row.lastError, &row.due,
+			skip, skip, skip, skip, skip, skip, skip, skip, skip, skip, skip, skip)
+	}, uow.ReadOnly())
+	return row, err
+}
