@@ -103,7 +103,7 @@ func TestRefusedFiltersAreNamed(t *testing.T) {
 	}{
 		{[]string{"inbox", "list", "--topic", "\xff"}, "--topic is not valid UTF-8"},
 		{[]string{"outbox", "list", "--ordering-key", "\xff"}, "--ordering-key is not valid UTF-8"},
-		{[]string{"outbox", "list", "--limit", "0"}, "--limit: 0 is out of range; use 1 to 1000"},
+		{[]string{"outbox", "list", "--limit", "0"}, "--limit must be between 1 and 1000, got 0"},
 		{[]string{"outbox", "list", "--limit", "x"}, `--limit "x" is invalid; use an integer`},
 		{[]string{"outbox", "list", "--limit", "99999999999999999999"}, `--limit "99999999999999999999" is invalid; use an integer with fewer digits`},
 		{[]string{"inbox", "purge", "--stored", "1h", "--table-stored", "Bad"}, `--table-stored is "Bad"`},

@@ -11,8 +11,8 @@ import (
 )
 
 var (
-	// libraryField matches a field name in a library error, as in "outboxstore: ForwarderConfig.Batch is 0".
-	libraryField = regexp.MustCompile(`(?:\w+: )*\b(ForwarderConfig|Names|Connection|DeadFilter|Filter)\.(\w+)`)
+	// libraryField matches a field name in a library error, with its prefixes: "inboxstore: list dead: DeadFilter.Topic".
+	libraryField = regexp.MustCompile(`(?:\w[\w ]*: )*\b(ForwarderConfig|Names|Connection|DeadFilter|Filter)\.(\w+)`)
 	wordBoundary = regexp.MustCompile(`([a-z])([A-Z])`)
 	outOfBounds  = regexp.MustCompile(`,? is (-?\d\S*); `)
 )

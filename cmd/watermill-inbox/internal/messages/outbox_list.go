@@ -151,7 +151,7 @@ func addPagingFlags(cmd *cobra.Command, after *int64, limit *int) {
 
 func validateLimit(limit int) error {
 	if limit < 1 || limit > outboxstore.MaxPage {
-		return cli.Usagef("--limit: %d is out of range; use 1 to %d", limit, outboxstore.MaxPage)
+		return cli.Usagef("--limit must be between 1 and %d, got %d", outboxstore.MaxPage, limit)
 	}
 	return nil
 }
