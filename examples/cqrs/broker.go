@@ -7,10 +7,10 @@ import (
 	"github.com/ThreeDotsLabs/watermill/pubsub/gochannel"
 )
 
-// broker delivers every message twice under its id, as one does that has not seen the acknowledgement.
+// broker delivers every message twice with the same ID, as a real broker does when an ack is lost.
 type broker struct {
 	*gochannel.GoChannel
-	handled chan string // the id, once both deliveries are acknowledged
+	handled chan string // receives the message ID after both deliveries are acked
 }
 
 func newBroker() broker {

@@ -1,6 +1,8 @@
-// Watermill's cqrs component on the router and the outbox: a command places an order, an event lets it be charged, and a group
-// of handlers keeps a report. The broker delivers everything twice, and billing fails once after it has written. Each effect
-// is there once. Nothing has to be installed.
+// Command cqrs shows Watermill's cqrs component with the inbox and the outbox. A command handler
+// places an order, an event handler charges it, and a handler group updates a report.
+//
+// The broker delivers every message twice, and the billing handler fails once after writing. Each
+// write still commits exactly once. The example uses SQLite and needs no server.
 package main
 
 import (
@@ -25,7 +27,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// The command, and the events that follow from it.
+// PlaceOrder is the command. OrderPlaced and OrderCharged are the resulting events.
 type (
 	PlaceOrder   struct{ Order string }
 	OrderPlaced  struct{ Order string }
@@ -73,7 +75,7 @@ func run(ctx context.Context, db *sql.DB, out io.Writer) error {
 	if err := work.Do(ctx, func(ctx context.Context) error { return buses.commands.Send(ctx, PlaceOrder{"order-1"}) }); err != nil {
 		return err
 	}
-	for range 3 { // the command and both events
+	for range 3 { // wait for the command and both events
 		select {
 		case <-broker.handled:
 		case err := <-ended:
@@ -86,7 +88,8 @@ func run(ctx context.Context, db *sql.DB, out io.Writer) error {
 	return report(ctx, db, out)
 }
 
-// addHandlers adds a handler of the command, one of an event, and a group, which gets the events by one subscription.
+// addHandlers adds a command handler, an event handler and a handler group. The group receives both
+// event types through one subscription.
 func addHandlers(r *router.Router, subscriber message.Subscriber, buses buses, out io.Writer) error {
 	commands, events, groups, err := newProcessors(r, subscriber)
 	if err != nil {
@@ -98,7 +101,7 @@ func addHandlers(r *router.Router, subscriber message.Subscriber, buses buses, o
 			if err := write(ctx, c.Order+" is placed"); err != nil {
 				return err
 			}
-			return buses.events.Publish(ctx, OrderPlaced(*c)) // committed with the order, or not at all
+			return buses.events.Publish(ctx, OrderPlaced(*c)) // commits atomically with the order
 		})),
 		events.AddHandlers(cqrs.NewEventHandler("billing", func(ctx context.Context, e *OrderPlaced) error {
 			if err := write(ctx, e.Order+" is charged"); err != nil {
@@ -126,7 +129,7 @@ func addHandlers(r *router.Router, subscriber message.Subscriber, buses buses, o
 	)
 }
 
-// write writes in the transaction of the message.
+// write inserts a row into the effects table, in the transaction of the current message.
 func write(ctx context.Context, effect string) error {
 	tx, err := uow.Tx[*sql.Tx](ctx)
 	if err != nil {
@@ -136,7 +139,7 @@ func write(ctx context.Context, effect string) error {
 	return err
 }
 
-// report says how often each effect is there.
+// report prints how many times each write was committed.
 func report(ctx context.Context, db *sql.DB, out io.Writer) error {
 	rows, err := db.QueryContext(ctx, `SELECT name, count(*) FROM effects GROUP BY name ORDER BY name`)
 	if err != nil {

@@ -9,10 +9,12 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/router"
 )
 
-// All events have one topic, because a group subscribes to one. Each command has its own.
+// eventsTopic carries all events, because a handler group subscribes to a single topic. Each
+// command type has a separate topic.
 const eventsTopic = "events"
 
-// Names without the package have no dot, which some brokers do not take in a topic.
+// marshaler omits the package from type names. Command names are used as topics, and some brokers
+// do not allow a dot in a topic name.
 var marshaler = cqrs.JSONMarshaler{GenerateName: cqrs.StructName}
 
 type buses struct {
@@ -20,7 +22,8 @@ type buses struct {
 	events   *cqrs.EventBus
 }
 
-// newBuses takes the outbox's publisher: what is sent is committed with what was written.
+// newBuses creates the command bus and the event bus. Both publish through the outbox, so their
+// messages are committed together with the caller's database writes.
 func newBuses(outbox message.Publisher) (b buses, err error) {
 	b.commands, err = cqrs.NewCommandBusWithConfig(outbox, cqrs.CommandBusConfig{
 		GeneratePublishTopic: func(p cqrs.CommandBusGeneratePublishTopicParams) (string, error) { return p.CommandName, nil },
@@ -36,8 +39,11 @@ func newBuses(outbox message.Publisher) (b buses, err error) {
 	return b, err
 }
 
-// newProcessors takes the embedded router. With a real broker each handler and each group needs a queue, or a consumer group, of
-// its own: make the subscriber in the constructors, by p.HandlerName and p.EventGroupName.
+// newProcessors creates the cqrs processors on the embedded Watermill router, r.Router.
+//
+// With a real broker, each handler and each handler group needs a separate queue or consumer group.
+// Create those subscribers in the SubscriberConstructor functions, using HandlerName or
+// EventGroupName from the parameters.
 func newProcessors(r *router.Router, subscriber message.Subscriber) (*cqrs.CommandProcessor, *cqrs.EventProcessor, *cqrs.EventGroupProcessor, error) {
 	commands, err1 := cqrs.NewCommandProcessorWithConfig(r.Router, cqrs.CommandProcessorConfig{
 		GenerateSubscribeTopic: func(p cqrs.CommandProcessorGenerateSubscribeTopicParams) (string, error) { return p.CommandName, nil },
@@ -51,7 +57,7 @@ func newProcessors(r *router.Router, subscriber message.Subscriber) (*cqrs.Comma
 		SubscriberConstructor: func(cqrs.EventProcessorSubscriberConstructorParams) (message.Subscriber, error) {
 			return subscriber, nil
 		},
-		AckOnUnknownEvent: true, // the topic has others
+		AckOnUnknownEvent: true, // the topic also carries other event types
 		Marshaler:         marshaler,
 	})
 	groups, err3 := cqrs.NewEventGroupProcessorWithConfig(r.Router, cqrs.EventGroupProcessorConfig{

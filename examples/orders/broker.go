@@ -9,31 +9,32 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 )
 
-// How the broker misbehaves: together about a third of the messages come again.
+// The probabilities of duplicate deliveries. Together they duplicate about a third of the messages.
 const (
-	twins   = 0.15 // delivered twice at the same time, as after a rebalance
-	lostAck = 0.20 // delivered again after the handler has committed and acknowledged
+	twins   = 0.15 // delivered twice concurrently, as after a consumer rebalance
+	lostAck = 0.20 // redelivered after the handler has committed and acked
 )
 
-// broker is a broker in this process that misbehaves as real ones do. It delivers at least once:
-// a message that is not acknowledged comes again, and one that is may come again.
+// broker is an in-process broker with at-least-once delivery. It always redelivers a nacked
+// message, and sometimes redelivers an acked one, as real brokers do.
 type broker struct {
-	workers int // deliveries of one consumer that may be open at the same time
+	workers int // limit of unacked deliveries per consumer
 	dice    *dice
 	count   tally
 
 	mu     sync.Mutex
 	queues map[string][]*queue // topic → the queues of its consumers
 
-	open atomic.Int64 // deliveries that wait or are being handled
-	puts atomic.Int64 // deliveries ever made
+	open atomic.Int64 // deliveries that are queued or being handled
+	puts atomic.Int64 // total number of deliveries enqueued
 }
 
 func newBroker(workers int, dice *dice, count tally) *broker {
 	return &broker{workers: workers, dice: dice, count: count, queues: map[string][]*queue{}}
 }
 
-// bind gives the consumer a queue of its own, which from now on gets every message of the topic.
+// bind creates a queue for the consumer and returns its subscriber. The queue receives every
+// message that is published to the topic afterward.
 func (b *broker) bind(consumer, topic string) message.Subscriber {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -42,7 +43,7 @@ func (b *broker) bind(consumer, topic string) message.Subscriber {
 	return &brokerSubscriber{broker: b, queue: q, consumer: consumer, topic: topic}
 }
 
-// Publish is of Watermill's Publisher.
+// Publish implements [message.Publisher].
 func (b *broker) Publish(topic string, messages ...*message.Message) error {
 	b.mu.Lock()
 	queues := b.queues[topic]
@@ -62,7 +63,7 @@ func (b *broker) Publish(topic string, messages ...*message.Message) error {
 	return nil
 }
 
-// Close is of Watermill's Publisher. There is nothing to close: the queues die with the process.
+// Close implements [message.Publisher]. It does nothing, because the queues are only in memory.
 func (b *broker) Close() error { return nil }
 
 func (b *broker) put(q *queue, added ...delivery) {
@@ -71,8 +72,8 @@ func (b *broker) put(q *queue, added ...delivery) {
 	q.put(added...)
 }
 
-// quiet reports whether nothing waits and nothing is being handled. When two calls return the same
-// number and true, nothing has happened between them.
+// quiet returns the total number of deliveries enqueued, and reports whether the broker is idle. If
+// two calls return the same number and true, the broker was idle between them too.
 func (b *broker) quiet() (puts int64, quiet bool) {
 	puts = b.puts.Load()
 	return puts, b.open.Load() == 0
@@ -84,7 +85,7 @@ type brokerSubscriber struct {
 	consumer, topic string
 }
 
-// Subscribe is of Watermill's Subscriber.
+// Subscribe implements [message.Subscriber].
 func (s *brokerSubscriber) Subscribe(ctx context.Context, topic string) (<-chan *message.Message, error) {
 	if topic != s.topic {
 		return nil, fmt.Errorf("broker: the queue of %s is bound to topic %q, not to %q", s.consumer, s.topic, topic)
@@ -109,11 +110,13 @@ func (s *brokerSubscriber) Subscribe(ctx context.Context, topic string) (<-chan 
 	return out, nil
 }
 
-// Close is of Watermill's Subscriber. The context of Subscribe has ended everything before.
+// Close implements [message.Subscriber]. It does nothing, because a subscription stops when the
+// context passed to Subscribe is canceled.
 func (s *brokerSubscriber) Close() error { return nil }
 
-// deliver hands out one delivery and waits for the answer. Whatever is put back is put before
-// this delivery counts as closed, so that the broker never looks quiet in between.
+// deliver sends one delivery to the consumer and waits for its ack or nack. It enqueues any
+// redelivery before it decrements the count of open deliveries, so that the broker never appears
+// idle in between.
 func (s *brokerSubscriber) deliver(ctx context.Context, d delivery, out chan<- *message.Message) {
 	defer s.broker.open.Add(-1)
 	ctx, cancel := context.WithCancel(ctx)

@@ -18,27 +18,28 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/router"
 )
 
-// assignment is what a child is told. It travels by a pipe, because addresses hold passwords and
-// everyone can read arguments.
+// assignment is the configuration of a child process. The parent sends it through a pipe, because
+// connection strings contain passwords and other users can read command-line arguments.
 type assignment struct {
-	Driver          string // of the database: see database.go
-	Local           bool   // without servers
+	Driver          string // database driver, a key of dialects
+	Local           bool   // use SQLite and the durable inbox instead of servers
 	DSN, AMQPURL    string
 	Topics          Topics
 	Inbox           router.Switch
 	Orders, Workers int
 	Seed            uint64
-	Directory       string // of the counts
+	Directory       string // directory of the fileTally counters
 	Verbose         bool
 }
 
-// overdue is how long a child may take to finish when it has been asked to or its parent is gone. It
-// takes a moment, on a busy machine several close timeouts.
+// overdue is the time limit for a child to shut down after its parent has asked it to stop or has
+// died. Shutdown is normally fast, but on a busy machine it can take several close timeouts.
 const overdue = time.Minute
 
-// runChild is the program in one of its roles.
+// runChild runs a child process in the given role and returns its exit code.
 func runChild(role string, stdin io.Reader, stdout io.Closer, stderr io.Writer) int {
-	// Ctrl-C reaches every process of a terminal; what a child does then is its parent's to say.
+	// Ctrl-C reaches every process of the terminal. Ignore it, because the parent stops the
+	// children.
 	signal.Ignore(os.Interrupt)
 	var given assignment
 	if err := json.NewDecoder(stdin).Decode(&given); err != nil {
@@ -60,7 +61,7 @@ func runChild(role string, stdin io.Reader, stdout io.Closer, stderr io.Writer) 
 	return statusOK
 }
 
-// work does the role's work until it is done or ctx ends. It calls ready when it is about to begin.
+// work runs the role until it finishes or ctx is canceled. It calls ready when startup is complete.
 func work(ctx context.Context, role string, given assignment, stderr io.Writer, ready func()) error {
 	connections := given.Workers
 	if given.Local {
@@ -81,7 +82,7 @@ func work(ctx context.Context, role string, given assignment, stderr io.Writer, 
 		ready()
 		err := app.placeOrders(ctx, given.Orders, given.Workers)
 		if ctx.Err() != nil {
-			return ctx.Err() // a driver has names of its own for an interruption
+			return ctx.Err() // drivers report cancellation with different errors
 		}
 		return err
 	case forwarding:
@@ -92,7 +93,8 @@ func work(ctx context.Context, role string, given assignment, stderr io.Writer, 
 	return fmt.Errorf("unknown role %q", role)
 }
 
-// forward publishes the outbox of all the others.
+// forward runs a forwarder, which publishes the messages that the other processes write to the
+// outbox.
 func forward(ctx context.Context, app stack, given assignment, cfg config, ready func()) error {
 	publisher, err := app.publisher(given, newLogger(cfg))
 	if err != nil {
@@ -106,11 +108,12 @@ func forward(ctx context.Context, app stack, given assignment, cfg config, ready
 	return errors.Join(forwarder.Run(ctx), publisher.Close())
 }
 
-// consume is one of two processes that handle the messages of a consumer.
+// consume runs a router that handles the messages of one consumer. Each consumer has two such
+// processes.
 func consume(ctx context.Context, role string, app stack, given assignment, cfg config, ready func()) error {
 	count := newFileTally(given.Directory)
 	routerConfig := app.routerConfig(given.Inbox, countingMeters{count: count})
-	routerConfig.EnableAccepted = router.Off // the subscriber below is all there is
+	routerConfig.EnableAccepted = router.Off // handle only messages from the subscriber below
 	r, err := router.New(routerConfig, newLogger(cfg))
 	if err != nil {
 		return err
@@ -131,7 +134,8 @@ func consume(ctx context.Context, role string, app stack, given assignment, cfg 
 	return r.Run(ctx)
 }
 
-// publisher and subscriber are of the broker, or of the inboxes that stand in for it.
+// publisher returns a publisher for RabbitMQ or, in the default mode, for the durable inbox that
+// replaces the broker.
 func (s stack) publisher(given assignment, logger watermill.LoggerAdapter) (message.Publisher, error) {
 	if given.Local {
 		return s.inboxPublisher()
@@ -140,7 +144,7 @@ func (s stack) publisher(given assignment, logger watermill.LoggerAdapter) (mess
 }
 
 func (s stack) subscriber(consumer string, given assignment, logger watermill.LoggerAdapter) (message.Subscriber, error) {
-	workers := (given.Workers + 1) / 2 // of each of two processes
+	workers := (given.Workers + 1) / 2 // each consumer runs in two processes
 	if given.Local {
 		subscriber, err := s.inboxSubscriber(consumer, workers, logger)
 		return lossy{subscriber, consumer, newDice(given.Seed)}, err

@@ -7,14 +7,14 @@ import (
 	"go.opentelemetry.io/otel/metric/noop"
 )
 
-// countingMeters is a meter provider that counts skipped deliveries in a tally at once. Those of
-// OpenTelemetry's SDK count in memory, which dies with a process that is killed.
+// countingMeters is a meter provider that writes each skipped delivery directly to a tally. The
+// OpenTelemetry SDK counts in memory, so its counts would be lost when the process is killed.
 type countingMeters struct {
 	noop.MeterProvider
 	count tally
 }
 
-// Meter is of OpenTelemetry's MeterProvider.
+// Meter implements [metric.MeterProvider].
 func (c countingMeters) Meter(string, ...metric.MeterOption) metric.Meter {
 	return countingMeter{count: c.count}
 }
@@ -36,7 +36,7 @@ type countedSkips struct {
 	count tally
 }
 
-// Enabled says that somebody counts.
+// Enabled reports true, so that the library records skipped deliveries.
 func (countedSkips) Enabled(context.Context) bool { return true }
 
 func (c countedSkips) Add(_ context.Context, n int64, options ...metric.AddOption) {

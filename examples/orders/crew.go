@@ -5,7 +5,7 @@ import (
 	"math/rand/v2"
 )
 
-// crew is the processes of one pass.
+// crew manages the child processes of one pass.
 type crew struct {
 	cfg     config
 	given   assignment
@@ -13,14 +13,14 @@ type crew struct {
 	members []*process
 }
 
-// The roles of the processes besides the two consumers.
+// The roles of the child processes that are not consumers.
 const (
 	producing  = "orders"
 	forwarding = "forwarder"
 )
 
-// roster is who works: two of everything that may compete, so that what one of them leaves behind
-// when it is killed meets another one that goes on.
+// roster lists the role of each child process. The consumers and the forwarder run twice, so that a
+// surviving process can take over the work of a killed one.
 var roster = []string{producing, billing, billing, shipping, shipping, forwarding, forwarding}
 
 func newCrew(cfg config, given assignment) *crew {
@@ -38,8 +38,8 @@ func (c *crew) start() error {
 	return nil
 }
 
-// killOne kills one process that is at work and starts it again. It reports false when every one
-// that has work is still starting.
+// killOne kills a random process that has work left, and restarts it. It reports whether it killed
+// a process. Processes that are still starting are not killed.
 func (c *crew) killOne(at counts) (bool, error) {
 	var candidates []int
 	for i, member := range c.members {
@@ -52,7 +52,7 @@ func (c *crew) killOne(at counts) (bool, error) {
 	}
 	victim := candidates[c.random.IntN(len(candidates))]
 	if !c.members[victim].kill() {
-		return false, nil // it ended by itself a moment before
+		return false, nil // the process exited just before the signal
 	}
 	replacement, err := startProcess(c.cfg, c.members[victim].role, c.given)
 	if err != nil {
@@ -74,7 +74,8 @@ func (c *crew) hasWork(role string, at counts) bool {
 	return true
 }
 
-// check fails when a process ended that nobody killed and that had not finished.
+// check returns an error if a process has exited unexpectedly. Only the order service may exit, and
+// only without an error.
 func (c *crew) check() error {
 	for _, member := range c.members {
 		if member.finished() && (member.role != producing || member.err != nil) {
@@ -84,7 +85,7 @@ func (c *crew) check() error {
 	return nil
 }
 
-// stop lets every process finish what it has begun, and waits for them.
+// stop shuts down all processes gracefully and waits for them to exit.
 func (c *crew) stop() error {
 	for _, member := range c.members {
 		member.finish()

@@ -6,35 +6,38 @@ import (
 	"net/url"
 	"strings"
 
-	_ "github.com/go-sql-driver/mysql" // the driver of the real mode on MariaDB and MySQL
+	_ "github.com/go-sql-driver/mysql" // for -real -mysql
 	"github.com/jmoiron/sqlx"
-	_ "github.com/lib/pq"  // the driver of the real mode
-	_ "modernc.org/sqlite" // the driver of the default mode
+	_ "github.com/lib/pq"  // for -real
+	_ "modernc.org/sqlite" // for the default mode and -broker
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/migrate"
 	"github.com/watermill-inbox/watermill-inbox/uow/mysqluow"
 )
 
-// dialects are those of the drivers.
+// dialects maps each driver name to its SQL dialect.
 var dialects = map[string]dialect.Dialect{"postgres": dialect.Postgres, "mysql": dialect.MySQL, "sqlite": dialect.SQLite}
 
-// sqliteDSN opens a file that many goroutines write to. WAL lets readers and the writer work at the
-// same time. A transaction asks for the write lock at its start (immediate), because one that reads
-// first and writes later is refused at once when another one wrote in between. synchronous NORMAL
-// saves the fsync of each commit: a power cut may then take back the latest commits, an end of the
-// process may not, and the demonstration has no power cuts.
+// sqliteDSN returns the connection string of a SQLite file that has concurrent writers:
+//
+//   - WAL mode lets readers run concurrently with the writer.
+//   - _txlock=immediate takes the write lock when a transaction begins. Otherwise a transaction
+//     that reads and then writes would fail if another one had written in between.
+//   - synchronous(NORMAL) skips the fsync on each commit. A power failure can then lose the latest
+//     commits, but a killed process cannot, which is enough for the demo.
 func sqliteDSN(path string) string {
 	return "file:" + (&url.URL{Path: path}).EscapedPath() +
 		"?_txlock=immediate&_pragma=busy_timeout(5000)&_pragma=journal_mode(WAL)&_pragma=synchronous(NORMAL)"
 }
 
-// sqliteConnections is how many connections compete for the one write lock of a SQLite file. The
-// lock goes to the process that asks at the right moment, so among many somebody waits very long; the pool
-// in front of them is fair.
+// sqliteConnections is the pool size with -broker. It is small because SQLite's write lock is not
+// fair: if many connections compete for it, some of them wait a long time. Waiting for a pooled
+// connection is fair.
 const sqliteConnections = 4
 
-// openPool opens a pool that keeps its connections: making one costs more than a transaction.
+// openPool opens a pool that keeps its idle connections, because opening a connection costs more
+// than a transaction.
 func openPool(driver, dsn string, connections int) (*sqlx.DB, error) {
 	open := sql.Open
 	if driver == "mysql" {
@@ -50,8 +53,9 @@ func openPool(driver, dsn string, connections int) (*sqlx.DB, error) {
 	return db, nil
 }
 
-// The application's tables, in SQL that all databases share. charges and shipments have no
-// unique constraint on purpose: whatever takes effect twice stands there twice, to be counted.
+// tables creates the application's tables, in SQL that works on every supported database. The
+// charges and shipments tables deliberately have no unique constraint, so that duplicate writes can
+// be counted.
 const tables = `
 CREATE TABLE orders (
 	id    BIGINT PRIMARY KEY,
@@ -65,7 +69,7 @@ CREATE TABLE shipments (
 	order_id BIGINT NOT NULL
 );`
 
-// createTables makes the library's tables and the application's.
+// createTables creates the tables of the library and of the application.
 func createTables(ctx context.Context, db *sqlx.DB, d dialect.Dialect) error {
 	if err := migrate.Up(ctx, db.DB, d); err != nil {
 		return err
@@ -78,14 +82,14 @@ func createTables(ctx context.Context, db *sqlx.DB, d dialect.Dialect) error {
 	return nil
 }
 
-// counts are what stands in the tables.
+// counts holds the row counts of the tables.
 type counts struct {
 	Orders     int `db:"orders"`
-	Charges    int `db:"charges"`    // rows
-	Charged    int `db:"charged"`    // orders that have one
-	Shipments  int `db:"shipments"`  // rows
-	Shipped    int `db:"shipped"`    // orders that have one
-	Unfinished int `db:"unfinished"` // messages in the outbox that are still to be published
+	Charges    int `db:"charges"`    // rows in charges
+	Charged    int `db:"charged"`    // orders with at least one charge
+	Shipments  int `db:"shipments"`  // rows in shipments
+	Shipped    int `db:"shipped"`    // orders with at least one shipment
+	Unfinished int `db:"unfinished"` // outbox messages that are not yet published
 }
 
 func readCounts(ctx context.Context, db *sqlx.DB) (c counts, err error) {
@@ -99,17 +103,18 @@ func readCounts(ctx context.Context, db *sqlx.DB) (c counts, err error) {
 	return c, err
 }
 
-// done reports whether every order has had its effects and nothing waits to be published.
+// done reports whether every order is placed, charged and shipped, and the outbox is drained.
 func (c counts) done(orders int) bool {
 	return c.Orders == orders && c.Charged == orders && c.Shipped == orders && c.Unfinished == 0
 }
 
-// progress is how far the work has come, from 0 to 1.
+// progress returns the completed fraction of the work, from 0 to 1.
 func (c counts) progress(orders int) float64 {
 	return float64(c.Orders+c.Charged+c.Shipped) / float64(3*orders)
 }
 
-// insertOrder steps over an order that is there. It is the one statement of the application that differs between databases.
+// insertOrder returns a statement that inserts an order unless it already exists. This is the
+// application's only statement whose syntax differs between databases.
 func insertOrder(tx *sqlx.Tx) string {
 	if tx.DriverName() == "mysql" {
 		return `INSERT IGNORE INTO orders (id, cents) VALUES (?, ?)`

@@ -6,9 +6,10 @@ import (
 	"sync"
 )
 
-// dice decides what goes wrong. A roll depends on the seed, on what is asked about which message,
-// and on how often that was asked, but not on the order in which goroutines ask: the same seed
-// hits the same messages.
+// dice is the source of randomness for duplicate deliveries and handler failures. A roll depends
+// only on the seed, the kind of decision, the message, and the number of earlier rolls for that
+// decision and message. Goroutine scheduling has no influence, so the same seed affects the same
+// messages.
 type dice struct {
 	seed  uint64
 	mu    sync.Mutex
@@ -17,8 +18,8 @@ type dice struct {
 
 func newDice(seed uint64) *dice { return &dice{seed: seed, asked: map[uint64]uint64{}} }
 
-// roll gives a number from 0 up to 1. The message is named by its payload, because its id is new
-// in every run.
+// roll returns a number in [0, 1) for the decision named by what. It identifies the message by its
+// payload, because message IDs differ in every run.
 func (d *dice) roll(what string, payload []byte) float64 {
 	hash := fnv.New64a()
 	_, _ = hash.Write(append([]byte(what+"\x00"), payload...))

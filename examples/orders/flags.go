@@ -9,34 +9,34 @@ import (
 	"os"
 )
 
-// The variables that say where the real servers are.
+// The environment variables that hold the server addresses for -real.
 const (
 	postgresVariable = "WATERMILL_INBOX_POSTGRES_DSN"
 	mysqlVariable    = "WATERMILL_INBOX_MYSQL_DSN"
 	amqpVariable     = "WATERMILL_INBOX_AMQP_URL"
 )
 
-// config is what the flags say.
+// config holds the parsed flags and the settings derived from them.
 type config struct {
 	orders, workers, kills int
 	seed                   uint64
 	directory              string
 	keep, verbose          bool
 	broker, real, mysql    bool
-	metrics                string // the address of the endpoint; none: ""
+	metrics                string // listen address of the metrics endpoint; empty disables it
 
 	databaseDSN, amqpURL string
 	stderr               io.Writer
 	logger               *slog.Logger // nil unless verbose
 }
 
-// errHelp is returned when the user asked for help and got it.
+// errHelp is returned by parseFlags after it has printed the help text.
 var errHelp = errors.New("help was asked for")
 
 func parseFlags(args []string, stdout, stderr io.Writer) (config, error) {
 	cfg := config{stderr: stderr}
 	flags := flag.NewFlagSet("orders", flag.ContinueOnError)
-	flags.SetOutput(io.Discard) // errors are ours to print, once
+	flags.SetOutput(io.Discard) // run prints the error; the flag package would print it too
 	flags.IntVar(&cfg.orders, "orders", 1000, "how many orders are placed in each pass")
 	flags.Uint64Var(&cfg.seed, "seed", 1, "decides what goes wrong: the same seed hits the same messages")
 	flags.IntVar(&cfg.workers, "workers", 8, "how many messages each consumer handles at the same time, and how many\n"+

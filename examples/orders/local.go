@@ -13,12 +13,12 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 )
 
-// localConnections is the pool of one process: several of them compete for the one write lock of the
-// file, and inside a process the pool is fair.
+// localConnections is the pool size of each process in the default mode. It is small because all
+// processes compete for SQLite's single write lock, which is not fair.
 const localConnections = 2
 
-// newLocalSite is a site that needs no server: a SQLite file, in which the consumers' inboxes stand in
-// for a broker.
+// newLocalSite creates a site that needs no server. It uses a SQLite file, and the durable inbox in
+// that file replaces the broker.
 func newLocalSite(ctx context.Context, cfg config, p pass) (_ *site, err error) {
 	s := &site{
 		local: true, driver: "sqlite", dsn: sqliteDSN(filepath.Join(cfg.directory, p.file+".db")),
@@ -37,20 +37,20 @@ func newLocalSite(ctx context.Context, cfg config, p pass) (_ *site, err error) 
 	return s, nil
 }
 
-// accepted is how many messages the inboxes keep that are not handled yet.
+// accepted returns the number of messages in the durable inbox that are not yet processed.
 func (s *site) accepted() (total int, err error) {
 	return total, s.db.Get(&total, `SELECT count(*) FROM inbox_stored WHERE state IN ('accepted', 'leased')`)
 }
 
-// inboxPublisher publishes into the inboxes of the consumers.
+// inboxPublisher returns a publisher that writes to the consumers' durable inboxes.
 func (s stack) inboxPublisher() (message.Publisher, error) {
 	return inboxstore.NewPublisher(s.inbox, inboxstore.PublisherConfig{
 		Own: true, Consumers: map[string][]string{s.topics.Placed: {billing}, s.topics.Charged: {shipping}},
 	})
 }
 
-// inboxSubscriber delivers what a consumer's inbox has accepted. Its lease is short for the reason
-// that the forwarder's is.
+// inboxSubscriber returns a subscriber for the consumer's durable inbox. Its lease is short, so
+// that another process soon takes over the messages of a killed one.
 func (s stack) inboxSubscriber(consumer string, workers int, logger watermill.LoggerAdapter) (message.Subscriber, error) {
 	return inboxstore.NewSubscriber(s.inbox, inboxstore.SubscriberConfig{
 		Consumer: consumer, Workers: workers, Batch: 20, Poll: 50 * time.Millisecond, Lease: forwarderConfig().Lease,

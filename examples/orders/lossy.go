@@ -7,15 +7,16 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 )
 
-// lossy is a subscriber that loses acknowledgements, as a broker does with its connections: a message that was handled comes
-// again. The inbox that stands in for a broker never does that by itself.
+// lossy wraps a subscriber and simulates lost acks by redelivering some messages after they are
+// acked. A real broker does this when a connection breaks. The durable inbox, which replaces the
+// broker in the default mode, does not.
 type lossy struct {
 	message.Subscriber
 	consumer string
 	dice     *dice
 }
 
-// Subscribe is of Watermill's Subscriber.
+// Subscribe implements [message.Subscriber].
 func (l lossy) Subscribe(ctx context.Context, topic string) (<-chan *message.Message, error) {
 	in, err := l.Subscriber.Subscribe(ctx, topic)
 	if err != nil {
@@ -36,7 +37,7 @@ func (l lossy) Subscribe(ctx context.Context, topic string) (<-chan *message.Mes
 	return out, nil
 }
 
-// again delivers a message once more when it is acknowledged.
+// again waits for msg to be acked and then delivers a copy of it. It does nothing if msg is nacked.
 func again(ctx context.Context, msg *message.Message, out chan<- *message.Message) {
 	select {
 	case <-msg.Acked():

@@ -1,5 +1,7 @@
-// Command orders shows handlers that take effect once although everything around them misbehaves.
-// Run it with -h for what it does.
+// Command orders demonstrates that the inbox makes each handler's database writes commit exactly
+// once, despite duplicate deliveries, failing handlers and killed processes.
+//
+// The application is in service.go. Run the command with -h for details.
 package main
 
 import (
@@ -14,12 +16,12 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/router"
 )
 
-// The exit statuses.
+// Exit codes.
 const (
 	statusOK          = 0
-	statusBroken      = 1 // double or lost effects although the inbox was on, or an error
+	statusBroken      = 1 // an error, or duplicate or lost writes with the inbox on
 	statusUsage       = 2
-	statusInterrupted = 130 // as the shell says it for Ctrl-C
+	statusInterrupted = 130 // the shell's convention for Ctrl-C
 )
 
 func main() {
@@ -27,14 +29,14 @@ func main() {
 		os.Exit(runChild(os.Args[2], os.Stdin, os.Stdout, os.Stderr))
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	context.AfterFunc(ctx, stop) // a second Ctrl-C ends the program at once
+	context.AfterFunc(ctx, stop) // a second Ctrl-C terminates the program immediately
 	os.Exit(run(ctx, os.Args[1:], os.Stdout, os.Stderr))
 }
 
-// pass is one run of the load.
+// pass is one run of the workload, with the inbox either off or on.
 type pass struct {
-	name  string // in the table
-	file  string // in names of files, schemas and topics
+	name  string // shown in the output
+	file  string // used in the names of files, schemas and topics
 	inbox router.Switch
 }
 
@@ -43,7 +45,8 @@ var passes = []pass{
 	{name: "2 inbox on", file: "pass2_on", inbox: router.On},
 }
 
-// run is the program. The verdict is about the last pass.
+// run runs the demo and returns the exit code. Duplicate or lost writes affect the exit code only
+// in the last pass, where the inbox is on.
 func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	cfg, err := parseFlags(args, stdout, stderr)
 	switch {

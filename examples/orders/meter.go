@@ -8,13 +8,14 @@ import (
 	"go.opentelemetry.io/otel/sdk/metric/metricdata"
 )
 
-// consumerKey is the attribute by which the library's counters tell consumers apart.
+// consumerKey is the metric attribute that holds the consumer name.
 const consumerKey = "consumer"
 
-// skippedCounter is the library's counter of deliveries that the inbox recognised.
+// skippedCounter is the name of the library's counter of skipped duplicates.
 const skippedCounter = "watermill_inbox.skipped"
 
-// readSkipped takes the skipped deliveries of each consumer from the library's own counter.
+// readSkipped reads the library's counter of skipped duplicates and adds each consumer's value to
+// count.
 func readSkipped(ctx context.Context, reader *metric.ManualReader, count tally) error {
 	var all metricdata.ResourceMetrics
 	if err := reader.Collect(ctx, &all); err != nil {

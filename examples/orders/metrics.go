@@ -12,8 +12,8 @@ import (
 	"go.opentelemetry.io/otel/sdk/metric"
 )
 
-// newMeters counts in this process, and serves what the library measures to Prometheus if that was asked
-// for, until stop is called.
+// newMeters returns a meter provider whose metrics can be collected through the reader own. With
+// -metrics, it also serves them to Prometheus until stop is called.
 func newMeters(cfg config, own metric.Reader) (meters *metric.MeterProvider, stop func(), err error) {
 	if cfg.metrics == "" {
 		return metric.NewMeterProvider(metric.WithReader(own)), func() {}, nil
@@ -34,7 +34,7 @@ func newMeters(cfg config, own metric.Reader) (meters *metric.MeterProvider, sto
 	served := make(chan struct{})
 	go func() {
 		defer close(served)
-		_ = server.Serve(listener) // until it is closed
+		_ = server.Serve(listener) // returns when stop closes the server
 	}()
 	return metric.NewMeterProvider(metric.WithReader(own), metric.WithReader(exported)), func() {
 		_ = server.Close()

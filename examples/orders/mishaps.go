@@ -6,7 +6,7 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 )
 
-// How often a run of a handler goes wrong.
+// The probabilities that a handler call returns an error or panics.
 const (
 	failing   = 0.05
 	panicking = 0.02
@@ -14,8 +14,8 @@ const (
 
 var errMishap = errors.New("a mishap of the demonstration: the handler fails after its writes")
 
-// mishaps make handlers fail and panic now and then, at the worst moment: when all is written and
-// nothing is committed.
+// mishaps injects random errors and panics into handlers. It does so at the worst moment: after the
+// handler has written its rows and before the transaction commits.
 type mishaps struct{ dice *dice }
 
 func (m mishaps) handler(consumer string, next message.HandlerFunc) message.HandlerFunc {
@@ -28,7 +28,7 @@ func (m mishaps) handler(consumer string, next message.HandlerFunc) message.Hand
 	}
 }
 
-// consumerHandler is handler for a handler that returns no messages.
+// consumerHandler is like handler, but wraps a handler that returns no messages.
 func (m mishaps) consumerHandler(consumer string, next message.NoPublishHandlerFunc) message.NoPublishHandlerFunc {
 	wrapped := m.handler(consumer, func(msg *message.Message) ([]*message.Message, error) { return nil, next(msg) })
 	return func(msg *message.Message) error {

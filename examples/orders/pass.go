@@ -14,7 +14,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/router"
 )
 
-// runPass puts the load through the application on a SQLite file and the misbehaving broker.
+// runPass runs one pass in this process, with a SQLite file and the in-process broker (-broker).
 func runPass(ctx context.Context, cfg config, p pass) (result, error) {
 	db, err := openPool("sqlite", sqliteDSN(filepath.Join(cfg.directory, p.file+".db")), sqliteConnections)
 	if err != nil {
@@ -37,7 +37,7 @@ func runPass(ctx context.Context, cfg config, p pass) (result, error) {
 	app := newStack(db, dialect.SQLite, Topics{Placed: "orders_placed", Charged: "orders_charged"})
 
 	routerConfig := app.routerConfig(p.inbox, meters)
-	routerConfig.Publisher = broker // so this router runs the forwarder of the outbox too
+	routerConfig.Publisher = broker // with a Publisher, the router also runs the outbox forwarder
 	r, err := router.New(routerConfig, newLogger(cfg))
 	if err != nil {
 		return result{}, err
@@ -62,9 +62,9 @@ func runPass(ctx context.Context, cfg config, p pass) (result, error) {
 	return newResult(p.name, count, c, cfg.orders), err
 }
 
-// awaitQuiet waits until all orders are placed and nothing moves any more: no delivery is open and
-// nothing waits in the outbox. A message that goes from one to the other while we look shows in
-// the broker's number of deliveries.
+// awaitQuiet waits until all orders are placed, the broker is idle and the outbox is drained. It
+// checks the broker before and after it queries the database, to detect a message that moves
+// between the two during the query.
 func awaitQuiet(ctx context.Context, cfg config, p pass, db *sqlx.DB, b *broker) error {
 	shown := newProgress(cfg.stderr, p.name, cfg.orders)
 	defer shown.end()

@@ -10,21 +10,23 @@ import (
 	"sync"
 )
 
-// roleFlag makes this program one of its own processes. It is for the program itself.
+// roleFlag is the internal flag with which the program starts itself as a child process.
 const roleFlag = "-role"
 
-// process is a child: this program in another role. It gets its assignment on its standard input
-// and works until that ends, which it does when the parent closes it and also when the parent dies,
-// however it dies. It closes its standard output when it is at work.
+// process is a child process, which runs this program in one role.
+//
+// The child reads its assignment from standard input and then works until that pipe is closed. This
+// also happens if the parent dies, so no child is left running. The child closes its standard
+// output to signal that it has started.
 type process struct {
 	role  string
 	cmd   *exec.Cmd
 	stdin io.WriteCloser
 	log   *tail
 
-	working chan struct{} // closed when it is at work
-	ended   chan struct{} // closed when it has ended
-	err     error         // why, to be read after ended
+	working chan struct{} // closed when the process has started working
+	ended   chan struct{} // closed when the process has exited
+	err     error         // the result of cmd.Wait; valid after ended is closed
 }
 
 func startProcess(cfg config, role string, given assignment) (*process, error) {
@@ -48,8 +50,9 @@ func startProcess(cfg config, role string, given assignment) (*process, error) {
 	if err := p.cmd.Start(); err != nil {
 		return nil, fmt.Errorf("start %s: %w", role, err)
 	}
-	// Before anybody can call finish. It fits into the pipe; a child that dies early leaves a broken one, and how it
-	// ended says more than that.
+	// Write the assignment before returning, so that finish cannot close the pipe first. It fits in
+	// the pipe's buffer, so the write does not block. The write fails only if the child has already
+	// exited, and then p.err is more informative.
 	_ = json.NewEncoder(p.stdin).Encode(given)
 	go func() {
 		_, _ = io.Copy(io.Discard, stdout)
@@ -63,15 +66,15 @@ func startProcess(cfg config, role string, given assignment) (*process, error) {
 func (p *process) ready() bool    { return closed(p.working) }
 func (p *process) finished() bool { return closed(p.ended) }
 
-// kill ends the process by SIGKILL, which it cannot see coming, and reports whether it was that
-// which ended it.
+// kill sends SIGKILL to the process and waits for it to exit. It reports false if the process had
+// already exited.
 func (p *process) kill() bool {
 	err := p.cmd.Process.Kill()
 	<-p.ended
 	return err == nil && p.err != nil
 }
 
-// finish asks the process to come to an end.
+// finish asks the process to shut down gracefully.
 func (p *process) finish() { _ = p.stdin.Close() }
 
 func closed(c <-chan struct{}) bool {
@@ -83,7 +86,7 @@ func closed(c <-chan struct{}) bool {
 	}
 }
 
-// tail keeps the end of what a process wrote, for the case that it fails.
+// tail retains the last 4 KiB of a process's standard error, for use in error messages.
 type tail struct {
 	mu   sync.Mutex
 	text []byte

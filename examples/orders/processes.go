@@ -11,12 +11,12 @@ import (
 
 const (
 	lookEvery = 5 * time.Millisecond
-	// giveUp is how long nothing may move before what is missing counts as lost. It is longer than any
-	// lease, any wait for a lock and the start of all processes on a busy machine.
+	// giveUp is how long a pass may make no progress before its missing rows count as lost. It is
+	// longer than any lease, any lock wait, and the startup of all processes on a busy machine.
 	giveUp = time.Minute
 )
 
-// runProcesses puts the load through processes, and kills them.
+// runProcesses runs one pass in child processes, which it kills and restarts at random.
 func runProcesses(ctx context.Context, cfg config, p pass) (r result, err error) {
 	place, err := newSite(ctx, cfg, p)
 	if err != nil {
@@ -32,7 +32,8 @@ func runProcesses(ctx context.Context, cfg config, p pass) (r result, err error)
 	}()
 
 	workers := newCrew(cfg, place.assignment(cfg, p))
-	// The order of these two matters: nothing is removed under processes that still run.
+	// This deferred call runs first, so the processes stop before their tables and queues are
+	// removed.
 	defer func() { err = errors.Join(err, workers.stop()) }()
 	kills, err := supervise(ctx, cfg, p, place, workers)
 	if err != nil {
@@ -44,9 +45,10 @@ func runProcesses(ctx context.Context, cfg config, p pass) (r result, err error)
 	return r, err
 }
 
-// supervise starts the processes, kills and starts them until the work is done, and stops them.
-// What was delivered and not acknowledged cannot be seen from outside while consumers run, so the
-// queues are looked at when all have stopped: what is left there is work too.
+// supervise starts the processes, kills and restarts them until the work is done, and stops them.
+//
+// RabbitMQ's queue length excludes unacked deliveries, so supervise checks the queues again after
+// all processes have stopped. If messages remain, it starts the processes again.
 func supervise(ctx context.Context, cfg config, p pass, place *site, workers *crew) (kills int, err error) {
 	shown := newProgress(cfg.stderr, p.name, cfg.orders)
 	defer shown.end()
@@ -74,8 +76,9 @@ func supervise(ctx context.Context, cfg config, p pass, place *site, workers *cr
 	}
 }
 
-// killPlan draws the moments at which processes die. They are spread over the progress of the work
-// and not over time, so that every one hits work that is under way, however fast the machine is.
+// killPlan returns the random points at which to kill a process, as sorted fractions of the total
+// work. Using progress instead of time ensures that every kill interrupts work, however fast the
+// machine is.
 func killPlan(cfg config) []float64 {
 	random := rand.New(rand.NewPCG(cfg.seed, 0))
 	plan := make([]float64, cfg.kills)
@@ -86,8 +89,9 @@ func killPlan(cfg config) []float64 {
 	return plan
 }
 
-// watch kills and restarts until every order has its effects, the outbox is drained and nothing waits
-// in the queues, or until nothing has moved for so long that something must be lost.
+// watch kills and restarts processes according to plan. It returns when every order is charged and
+// shipped, and the outbox and the queues are empty. If there is no progress for the duration
+// giveUp, it returns with stalled set to true.
 func watch(ctx context.Context, cfg config, place *site, workers *crew, plan *[]float64, kills *int, shown *progress) (stalled bool, err error) {
 	ticks := time.NewTicker(lookEvery)
 	defer ticks.Stop()

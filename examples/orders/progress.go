@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// progress says how far a pass has come: a line that is rewritten on a terminal, a line a quarter
-// elsewhere.
+// progress prints the progress of a pass. On a terminal it updates a single line. Otherwise it
+// prints one line for each quarter of the work.
 type progress struct {
 	out      io.Writer
 	terminal bool
@@ -28,7 +28,7 @@ func newProgress(out io.Writer, name string, orders int) *progress {
 	return p
 }
 
-// show prints what is new. note is appended to the line.
+// show prints the counts and the note, if an update is due.
 func (p *progress) show(c counts, note string) {
 	line := fmt.Sprintf("pass %s: %d orders, %d charged, %d shipped of %d%s, %.1f s",
 		p.name, c.Orders, c.Charged, c.Shipped, p.orders, note, time.Since(p.started).Seconds())
@@ -43,7 +43,7 @@ func (p *progress) show(c counts, note string) {
 	}
 }
 
-// end leaves the terminal on a line of its own.
+// end terminates the progress line on a terminal.
 func (p *progress) end() {
 	if p.terminal {
 		_, _ = fmt.Fprintln(p.out)

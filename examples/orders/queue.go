@@ -6,17 +6,17 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 )
 
-// delivery is a message on its way to one consumer.
+// delivery is a message queued for one consumer.
 type delivery struct {
 	msg   *message.Message
-	again bool // it has misbehaved once, that is enough
+	again bool // the message has already been duplicated and is not duplicated again
 }
 
-// queue holds what waits for one consumer, without bound. The slice travels in a channel, so
-// waiting for an item and for the end of a context is one select.
+// queue is an unbounded queue of deliveries for one consumer. The slice of items is kept in a
+// channel, so that one select can wait for both an item and context cancellation.
 type queue struct {
-	waiting chan []delivery // the items, while there are any
-	empty   chan struct{}   // a token, while there are none
+	waiting chan []delivery // holds the items when the queue is not empty
+	empty   chan struct{}   // holds a token when the queue is empty
 }
 
 func newQueue() *queue {

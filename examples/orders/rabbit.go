@@ -11,7 +11,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/router/rabbitmq"
 )
 
-// rabbitConfig gives each topic a durable fanout exchange and each consumer a durable queue on it.
+// rabbitConfig configures a durable fanout exchange for each topic, and a durable queue on it for
+// the consumer.
 func rabbitConfig(url, consumer string) amqp.Config {
 	return amqp.NewDurablePubSubConfig(url, queueName(consumer))
 }
@@ -28,8 +29,8 @@ func newSubscriber(url, consumer string, inFlight int, logger watermill.LoggerAd
 	return rabbitmq.NewSubscriber(rabbitmq.SubscriberConfig{Config: rabbitConfig(url, consumer), InFlight: inFlight}, logger)
 }
 
-// declareQueue makes a consumer's queue before the first message is published: an exchange drops
-// what no queue is bound for.
+// declareQueue creates and binds a consumer's queue. It must run before the first message is
+// published, because an exchange without a bound queue drops messages.
 func declareQueue(url, consumer, topic string) error {
 	subscriber, err := rabbitmq.NewSubscriber(rabbitmq.SubscriberConfig{Config: rabbitConfig(url, consumer)}, watermill.NopLogger{})
 	if err != nil {
@@ -38,7 +39,7 @@ func declareQueue(url, consumer, topic string) error {
 	return errors.Join(subscriber.SubscribeInitialize(topic), subscriber.Close())
 }
 
-// withChannel calls fn with a channel of its own connection.
+// withChannel calls fn with a channel on a new connection, and then closes the connection.
 func withChannel(url string, fn func(*amqp091.Channel) error) (err error) {
 	connection, err := amqp091.Dial(url)
 	if err != nil {

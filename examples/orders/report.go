@@ -6,29 +6,30 @@ import (
 	"io"
 )
 
-// result is what one pass came to.
+// result is the outcome of one pass.
 type result struct {
-	name      string // as the table shows it
+	name      string // the name of the pass
 	orders    int
 	charged   int // orders with at least one charge
 	consumers []consumerResult
 	kills     int
 }
 
-// consumerResult is a line of the table.
+// consumerResult is one row of the result table.
 type consumerResult struct {
 	name                  string
 	delivered, skipped    int
 	effects, double, lost int
 }
 
-// handled is how many deliveries were: each has committed one row.
+// handled returns the number of processed deliveries. Each of them committed exactly one row.
 func (c consumerResult) handled() int { return c.effects }
 
-// failed is how many deliveries came to nothing: the handler failed, or its process was killed.
+// failed returns the number of deliveries that were neither processed nor skipped, because the
+// handler failed or its process was killed.
 func (c consumerResult) failed() int { return c.delivered - c.handled() - c.skipped }
 
-// newResult puts what was counted beside what stands in the database.
+// newResult combines the delivery counters with the row counts from the database.
 func newResult(name string, t tally, c counts, orders int) result {
 	line := func(consumer string, rows, distinct int) consumerResult {
 		return consumerResult{
@@ -63,13 +64,13 @@ func (r result) skipped() (n int) {
 	return n
 }
 
-// verdict is the last line of the program.
+// verdict returns the machine-readable totals that form the last line of the output.
 func (r result) verdict() string {
 	return fmt.Sprintf("orders=%d charged=%d double=%d lost=%d duplicates_skipped=%d",
 		r.orders, r.charged, r.double(), r.lost(), r.skipped())
 }
 
-// printTable prints one line a pass and consumer. Its head says how the numbers add up.
+// printTable prints one row for each pass and consumer. The header shows how the columns add up.
 func printTable(out io.Writer, results []result) error {
 	const heads, numbers = "%-12s  %-8s  %9s = %7s + %7s + %6s  %8s  %14s  %5s\n", "%-12s  %-8s  %9d   %7d   %7d   %6d  %8d  %14d  %5d\n"
 	_, err := fmt.Fprintf(out, heads, "pass", "consumer", "delivered", "handled", "skipped", "failed", "effects", "double effects", "lost")

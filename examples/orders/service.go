@@ -11,11 +11,11 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// This file is the application: an order service, a billing consumer and a shipping consumer, as
-// you would write them. None of them knows that messages come twice, that handlers fail halfway
-// or that processes are killed. The other files run them, disturb them and count.
+// This file is the application: an order service, a billing consumer and a shipping consumer. The
+// consumers contain no code for duplicate deliveries, partial failures or crashes. The other files
+// run the application, inject failures and count the results.
 
-// OrderPlaced and OrderCharged are the events, and the topics' payloads.
+// OrderPlaced and OrderCharged are the events. They are published as JSON payloads.
 type (
 	OrderPlaced struct {
 		OrderID int64 `json:"order_id"`
@@ -26,25 +26,26 @@ type (
 	}
 )
 
-// Topics are the names under which the events travel.
+// Topics holds the topic name of each event.
 type Topics struct{ Placed, Charged string }
 
-// Order is a row of the table orders.
+// Order is a row of the orders table.
 type Order struct {
 	ID    int64 `db:"id"`
 	Cents int64 `db:"cents"`
 }
 
-// OrderService takes orders.
+// OrderService places orders.
 type OrderService struct {
 	Work   *uow.UnitOfWork
-	Outbox message.Publisher // stages into the unit of work, publishes after the commit
+	Outbox message.Publisher // writes to the outbox; the forwarder publishes after the commit
 	Topic  string
 }
 
-// Place stores the order and announces it: both or neither, whatever fails in between. A caller
-// that does not know whether an earlier call succeeded calls it again: a known order changes
-// nothing and is not announced a second time.
+// Place stores the order and writes its OrderPlaced event to the outbox, in one transaction.
+//
+// Place is idempotent: if the order already exists, it writes nothing. A caller that does not know
+// whether an earlier call succeeded can safely call it again.
 func (s OrderService) Place(ctx context.Context, order Order) error {
 	return s.Work.Do(ctx, func(ctx context.Context) error {
 		tx, err := uow.Tx[*sqlx.Tx](ctx)
@@ -64,11 +65,11 @@ func (s OrderService) Place(ctx context.Context, order Order) error {
 		}
 		placed.SetContext(ctx)
 		return s.Outbox.Publish(s.Topic, placed)
-	}, uow.Retry(10)) // after a deadlock or a busy database, in a fresh transaction
+	}, uow.Retry(10)) // retry in a new transaction after a deadlock or a busy database
 }
 
-// Charge is the billing consumer. Its row, the event that it returns and the note that this message
-// is handled are committed together.
+// Charge is the handler of the billing consumer. The charge, the returned event and the inbox row
+// that deduplicates the message are committed in one transaction.
 func Charge(msg *message.Message) ([]*message.Message, error) {
 	var placed OrderPlaced
 	if err := json.Unmarshal(msg.Payload, &placed); err != nil {
@@ -89,7 +90,7 @@ func Charge(msg *message.Message) ([]*message.Message, error) {
 	return message.Messages{charged}, nil
 }
 
-// Ship is the shipping consumer.
+// Ship is the handler of the shipping consumer.
 func Ship(msg *message.Message) error {
 	var charged OrderCharged
 	if err := json.Unmarshal(msg.Payload, &charged); err != nil {

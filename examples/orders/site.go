@@ -16,8 +16,9 @@ import (
 	amqp091 "github.com/rabbitmq/amqp091-go"
 )
 
-// site is what one pass of the processes has: on the real servers a schema, topics and their queues,
-// all under a name that no other run has, or else a file; see [newLocalSite].
+// site holds the database and queues of one pass that runs in child processes. With -real, these
+// are a schema, topics and queues whose names are unique to the pass. Otherwise they are in a
+// SQLite file; see [newLocalSite].
 type site struct {
 	local     bool
 	driver    string
@@ -26,7 +27,7 @@ type site struct {
 	amqpURL   string
 	schema    string
 	topics    Topics
-	directory string // of the counts
+	directory string // directory of the fileTally counters
 }
 
 func newSite(ctx context.Context, cfg config, p pass) (_ *site, err error) {
@@ -55,7 +56,7 @@ func newSite(ctx context.Context, cfg config, p pass) (_ *site, err error) {
 	}
 	defer func() {
 		if err != nil {
-			_ = s.leave(context.WithoutCancel(ctx)) // what stood in the way of coming may do so now
+			_ = s.leave(context.WithoutCancel(ctx)) // may fail for the same reason as the setup
 		}
 	}()
 	if err := createTables(ctx, s.db, dialects[s.driver]); err != nil {
@@ -69,7 +70,8 @@ func newSite(ctx context.Context, cfg config, p pass) (_ *site, err error) {
 	return s, nil
 }
 
-// createSchema makes the schema that the site's own connections use. For MySQL it is a database.
+// createSchema creates the schema that the site's connections use. On MySQL, a schema is a
+// database.
 func createSchema(ctx context.Context, cfg config, driver, name string) error {
 	db, err := openPool(driver, cfg.databaseDSN, 1)
 	if err != nil {
@@ -79,7 +81,7 @@ func createSchema(ctx context.Context, cfg config, driver, name string) error {
 	return errors.Join(err, db.Close())
 }
 
-// queues gives each consumer's topic.
+// queues maps each consumer to its topic.
 func (s *site) queues() map[string]string {
 	return map[string]string{billing: s.topics.Placed, shipping: s.topics.Charged}
 }
@@ -91,7 +93,8 @@ func (s *site) assignment(cfg config, p pass) assignment {
 	}
 }
 
-// waiting is how many messages wait in the queues. Those that a consumer holds are not among them.
+// waiting returns the number of messages in the consumers' queues. On RabbitMQ, this excludes
+// messages that are delivered but not yet acked.
 func (s *site) waiting() (total int, err error) {
 	if s.local {
 		return s.accepted()
@@ -109,7 +112,8 @@ func (s *site) waiting() (total int, err error) {
 	return total, err
 }
 
-// leave removes everything. A file goes with its directory.
+// leave closes the pool and deletes the site's schema, queues and exchanges. A SQLite file is
+// deleted later, with the temporary directory.
 func (s *site) leave(ctx context.Context) error {
 	if s.local {
 		return s.db.Close()
@@ -135,7 +139,7 @@ func (s *site) leave(ctx context.Context) error {
 	return errors.Join(dropErr, s.db.Close(), deleteErr)
 }
 
-// withDatabase names the database in a connection string of MySQL's driver.
+// withDatabase sets the database name in a MySQL connection string.
 func withDatabase(dsn, name string) (string, error) {
 	cfg, err := mysql.ParseDSN(dsn)
 	if err != nil {
@@ -145,7 +149,8 @@ func withDatabase(dsn, name string) (string, error) {
 	return cfg.FormatDSN(), nil
 }
 
-// withSearchPath makes a schema the default one, in either form that a connection string has.
+// withSearchPath sets the default schema in a Postgres connection string, which may be a URL or a
+// list of key=value pairs.
 func withSearchPath(dsn, schema string) string {
 	address, err := url.Parse(dsn)
 	if err != nil || address.Scheme == "" {

@@ -8,14 +8,14 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 )
 
-// counted counts what a subscriber yields.
+// counted wraps a subscriber and counts its deliveries.
 type counted struct {
 	message.Subscriber
 	consumer string
 	count    tally
 }
 
-// Subscribe is of Watermill's Subscriber.
+// Subscribe implements [message.Subscriber].
 func (c counted) Subscribe(ctx context.Context, topic string) (<-chan *message.Message, error) {
 	in, err := c.Subscriber.Subscribe(ctx, topic)
 	if err != nil {
@@ -32,8 +32,8 @@ func (c counted) Subscribe(ctx context.Context, topic string) (<-chan *message.M
 	return out, nil
 }
 
-// slowAck holds a message for a few milliseconds when its work is committed, as a slow network
-// does: a process that is killed meanwhile has committed and not acknowledged.
+// slowAck is a middleware that delays each ack by up to 10 ms, as a slow network would. This makes
+// it more likely that a process is killed after the commit but before the ack.
 func slowAck(next message.HandlerFunc) message.HandlerFunc {
 	const slowest = 10 * time.Millisecond
 	return func(msg *message.Message) ([]*message.Message, error) {

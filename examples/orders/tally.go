@@ -8,20 +8,20 @@ import (
 	"sync"
 )
 
-// The columns of the table that are counted while the load runs. The others follow from what stands in
-// the database afterwards.
+// The columns of the result table that are counted during a pass. The other columns are computed
+// afterward from the rows in the database.
 const (
 	delivered = "delivered"
 	skipped   = "skipped"
 )
 
-// tally counts events of the consumers.
+// tally counts delivered and skipped messages for each consumer.
 type tally interface {
 	add(consumer, column string)
 	count(consumer, column string) int
 }
 
-// memoryTally counts in this process.
+// memoryTally is a tally in this process's memory.
 type memoryTally struct {
 	mu     sync.Mutex
 	counts map[[2]string]int
@@ -41,9 +41,9 @@ func (m *memoryTally) count(consumer, column string) int {
 	return m.counts[[2]string{consumer, column}]
 }
 
-// fileTally counts across processes that may be killed at any moment: one byte appended is one
-// event, the length of the file is the count. What has been written to a file is the kernel's, so
-// SIGKILL does not take it back, and appends of several processes do not overwrite each other.
+// fileTally is a tally shared by processes that can be killed at any time. Each event appends one
+// byte to a file, so the file's size is the count. Completed writes survive SIGKILL, and appends
+// from different processes do not overwrite each other.
 type fileTally struct {
 	directory string
 	mu        sync.Mutex
@@ -66,7 +66,7 @@ func (f *fileTally) add(consumer, column string) {
 	if file == nil {
 		var err error
 		if file, err = os.OpenFile(path, os.O_APPEND|os.O_CREATE|os.O_WRONLY, 0o600); err != nil {
-			panic(err) // a table with a wrong number is worse than none
+			panic(err) // better to crash than to report a wrong count
 		}
 		f.files[path] = file
 	}

@@ -18,7 +18,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// The consumers' names. The inbox remembers messages under them.
+// The consumer names. The inbox deduplicates messages separately for each name.
 const (
 	billing  = "billing"
 	shipping = "shipping"
@@ -26,7 +26,7 @@ const (
 
 var consumers = []string{billing, shipping}
 
-// stack is the library on one open database.
+// stack holds the library's components for one database.
 type stack struct {
 	db     *sqlx.DB
 	work   *uow.UnitOfWork
@@ -40,22 +40,25 @@ func newStack(db *sqlx.DB, d dialect.Dialect, topics Topics) stack {
 	return stack{db: db, work: work, inbox: inboxstore.New(work), outbox: outboxstore.New(work), topics: topics}
 }
 
-// routerConfig differs from the defaults only in what a demonstration cannot wait for.
+// routerConfig returns the router's configuration. Unlike the defaults, it uses short timeouts and
+// has a failed message redelivered without the router's backoff, so that the demo finishes quickly.
 func (s stack) routerConfig(inbox router.Switch, meters metric.MeterProvider) router.Config {
 	return router.Config{
-		UnitOfWork:    s.work,
-		Inbox:         s.inbox,
-		Outbox:        s.outbox,
-		EnableInbox:   inbox,
-		Retry:         router.Retry{Tries: 1, MaxAttempts: -1}, // so that each failure is a delivery that the table can count
+		UnitOfWork:  s.work,
+		Inbox:       s.inbox,
+		Outbox:      s.outbox,
+		EnableInbox: inbox,
+		// Disable immediate retries and dead letters, so that the result table counts every failure
+		// as one delivery.
+		Retry:         router.Retry{Tries: 1, MaxAttempts: -1},
 		Forwarder:     forwarderConfig(),
 		CloseTimeout:  10 * time.Second,
 		MeterProvider: meters,
 	}
 }
 
-// addConsumer adds one of the two consumers. What billing returns goes to the outbox, so it needs
-// no publisher.
+// addConsumer adds the handler of the named consumer to the router. The billing handler needs no
+// publisher, because the messages that it returns are written to the outbox.
 func (s stack) addConsumer(r *router.Router, name string, subscriber message.Subscriber, m mishaps) {
 	switch name {
 	case billing:
@@ -65,7 +68,7 @@ func (s stack) addConsumer(r *router.Router, name string, subscriber message.Sub
 	}
 }
 
-// placeOrders places the orders 1 to n that are not placed yet, several at a time.
+// placeOrders places the orders with IDs 1 to n concurrently. It skips orders that already exist.
 func (s stack) placeOrders(ctx context.Context, n, workers int) error {
 	var known []int64
 	if err := s.db.SelectContext(ctx, &known, `SELECT id FROM orders`); err != nil {
@@ -93,8 +96,9 @@ func newLogger(cfg config) watermill.LoggerAdapter {
 	return watermill.NewSlogLogger(cfg.logger)
 }
 
-// forwarderConfig has a short lease: what a killed forwarder holds is published by another one when
-// its lease has expired, and the demonstration should not wait a minute for that.
+// forwarderConfig returns a configuration with a short lease. Messages claimed by a killed
+// forwarder are published only after their lease expires, and the default of one minute would slow
+// the demo down.
 func forwarderConfig() outboxstore.ForwarderConfig {
 	return outboxstore.ForwarderConfig{Lease: 2 * time.Second}
 }

@@ -23,7 +23,7 @@ import (
 //go:embed schema.sql
 var schema string
 
-// openSQLite opens a new file, which goes with the service.
+// openSQLite creates a service on a temporary SQLite file. Closing the service deletes the file.
 func openSQLite(ctx context.Context) (*service, error) {
 	dir, err := os.MkdirTemp("", "orm")
 	if err != nil {
@@ -41,7 +41,8 @@ func openSQLite(ctx context.Context) (*service, error) {
 	return s, s.prepare(ctx)
 }
 
-// openPostgres opens a new schema, which goes with the service.
+// openPostgres creates a service on a temporary Postgres schema. Closing the service drops the
+// schema.
 func openPostgres(ctx context.Context, dsn string) (*service, error) {
 	config, err := pgxpool.ParseConfig(dsn)
 	if err != nil {
@@ -66,7 +67,8 @@ func openPostgres(ctx context.Context, dsn string) (*service, error) {
 	return s, s.prepare(ctx)
 }
 
-// prepare makes the tables of the library, and those of the service.
+// prepare creates the tables of the library and of the service. If that fails, it closes the
+// service.
 func (s *service) prepare(ctx context.Context) error {
 	err := migrate.Up(ctx, s.db, s.work.Dialect())
 	if err == nil {

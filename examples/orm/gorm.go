@@ -29,7 +29,7 @@ func (s gormShop) charge(msg *message.Message) error {
 	return tx.Create(&Charge{OrderID: string(msg.Payload)}).Error
 }
 
-// inTransaction gives GORM in the transaction that ctx carries.
+// inTransaction returns a GORM session that uses the transaction carried by ctx.
 func inTransaction(ctx context.Context, db *gorm.DB) (*gorm.DB, error) {
 	tx, err := uow.Tx[*sql.Tx](ctx)
 	if err != nil {

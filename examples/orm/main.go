@@ -1,6 +1,11 @@
-// The same small service with GORM, bun, sqlc and pgx. Each has a file, which shows how its handler writes in the message's
-// transaction, and how an event is sent in one that the ORM has begun. Nothing has to be installed; what needs Postgres runs
-// where WATERMILL_INBOX_DSN or POSTGRES_DSN names one.
+// Command orm runs the same small service with GORM, bun, sqlc and pgx. Each library has its own
+// source file, which shows two things:
+//
+//   - how a handler writes in the transaction of its message;
+//   - how to write an event to the outbox in a transaction that the library began.
+//
+// GORM, bun and sqlc run on SQLite and need no server. The pgx variants run only if
+// WATERMILL_INBOX_DSN or POSTGRES_DSN holds a Postgres connection string.
 package main
 
 import (
@@ -14,7 +19,7 @@ import (
 	"text/tabwriter"
 )
 
-// way is one way to write to a database.
+// way is a variant of the service that uses one database library.
 type way struct {
 	name string
 	open func(*service) (shop, error)
@@ -39,7 +44,7 @@ func main() {
 	check(show(ctx, os.Stdout, postgresWays, func(ctx context.Context) (*service, error) { return openPostgres(ctx, dsn) }))
 }
 
-// show runs the service in each way, on a database of its own, and writes a table of what came of it.
+// show runs each variant on a new database and writes a table of the results to out.
 func show(ctx context.Context, out io.Writer, ways []way, open func(context.Context) (*service, error)) error {
 	table := tabwriter.NewWriter(out, 16, 0, 3, ' ', 0)
 	_, _ = fmt.Fprintln(table, "\n\tevents sent\truns of the handler\tcharges")

@@ -17,26 +17,27 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// shop is what an ORM does in the service.
+// shop is the part of the service that each database library implements.
 type shop interface {
-	// place writes an order and sends its event in one transaction, which the ORM begins.
+	// place inserts an order and writes its event to the outbox, in one transaction that the
+	// database library begins.
 	place(ctx context.Context, order string) error
-	// charge is the event's handler. It writes in the transaction of the message.
+	// charge handles the event. It inserts a charge in the transaction of the message.
 	charge(msg *message.Message) error
 }
 
-// Order and Charge are the rows, for GORM and for bun.
+// Order and Charge are the models for GORM and bun.
 type (
 	Order  struct{ ID string }
 	Charge struct{ OrderID string }
 )
 
-// service is what all have in common.
+// service is the part that all variants share.
 type service struct {
 	work   *uow.UnitOfWork
 	outbox *outboxstore.Store
 	db     *sql.DB
-	pool   *pgxpool.Pool // on Postgres
+	pool   *pgxpool.Pool // nil on SQLite
 	close  func()
 }
 
@@ -48,7 +49,8 @@ const (
 
 var errSoldOut = errors.New("sold out")
 
-// reserve comes last in placing an order: what was written and sent before goes with the transaction.
+// reserve is the last step of placing an order. If it fails, the order and its event are both
+// rolled back.
 func reserve(order string) error {
 	if order == soldOut {
 		return errSoldOut
@@ -56,25 +58,27 @@ func reserve(order string) error {
 	return nil
 }
 
-// placed is the event of an order. Its id is the order's: sent twice, it has one effect.
+// placed returns the event for an order. The message ID is the order ID, so sending the event twice
+// charges the order only once.
 func placed(ctx context.Context, order string) *message.Message {
 	return message.NewMessageWithContext(ctx, order, []byte(order))
 }
 
-// send stages the event in the transaction that ctx carries.
+// send writes the order's event to the outbox, in the transaction carried by ctx.
 func (s *service) send(ctx context.Context, order string) error {
 	return s.outbox.Publisher().Publish(topic, placed(ctx, order))
 }
 
-// result is what is left in the end.
+// result counts the events in the outbox, the handler calls and the committed charges.
 type result struct{ events, runs, charges int }
 
 func (s *service) run(ctx context.Context, shop shop) (r result, err error) {
 	broker := gochannel.NewGoChannel(gochannel.Config{BlockPublishUntilSubscriberAck: true}, nil)
 	service, err := router.New(router.Config{
 		UnitOfWork: s.work, Inbox: inboxstore.New(s.work), Outbox: s.outbox, Publisher: broker,
-		EnableInbox: router.On, EnableOutbox: router.On, // GoChannel has neither by default
-		Forwarder: outboxstore.ForwarderConfig{Poll: 50 * time.Millisecond}, // a transaction that is joined wakes nobody
+		EnableInbox: router.On, EnableOutbox: router.On, // both default to off for GoChannel
+		// Poll frequently, because the commit of a joined transaction does not wake the forwarder.
+		Forwarder: outboxstore.ForwarderConfig{Poll: 50 * time.Millisecond},
 	}, nil)
 	if err != nil {
 		return r, err
@@ -109,7 +113,8 @@ func (s *service) run(ctx context.Context, shop shop) (r result, err error) {
 	case err := <-ended:
 		return r, err
 	}
-	if err := broker.Publish(topic, placed(ctx, order)); err != nil { // as a broker that has not seen the acknowledgement
+	// Deliver a duplicate, as a broker does when an ack is lost.
+	if err := broker.Publish(topic, placed(ctx, order)); err != nil {
 		return r, err
 	}
 	if err := errors.Join(service.Close(), <-ended); err != nil {

@@ -1,4 +1,5 @@
-# What is generated from this is checked in. After a change of the schema or the queries, here:
+# The generated code is checked in. After changing the schema or the queries, run this command in
+# this directory:
 #
 #   go run github.com/sqlc-dev/sqlc/cmd/sqlc@v1.31.1 generate
 version: "2"
