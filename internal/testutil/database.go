@@ -10,11 +10,12 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-const objectInUse = "55006" // an SQLSTATE
+const objectInUse = "55006" // SQLSTATE object_in_use
 
-// DropPostgres disconnects the clients of a database and drops it. Postgres 12 has no DROP DATABASE ... WITH (FORCE).
+// DropPostgres disconnects all clients of the named database and drops it. It does not use DROP
+// DATABASE ... WITH (FORCE), which Postgres 12 lacks.
 func DropPostgres(admin *sql.DB, name string) error {
-	ctx := context.Background() // a test's context ends before its cleanup
+	ctx := context.Background() // a test's context is canceled before its cleanup runs
 	if _, err := admin.ExecContext(ctx, "ALTER DATABASE "+name+" ALLOW_CONNECTIONS false"); err != nil {
 		return err
 	}
@@ -22,7 +23,8 @@ func DropPostgres(admin *sql.DB, name string) error {
 		if _, err := admin.ExecContext(ctx, "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE datname = $1", name); err != nil {
 			return err
 		}
-		// Postgres waits 5 s for terminated backends to exit. On a slow disk they need longer.
+		// Postgres waits 5 s for terminated backends to exit. They can take longer on a slow disk,
+		// so retry while the database is in use.
 		_, err := admin.ExecContext(ctx, "DROP DATABASE "+name)
 		var serverErr interface{ SQLState() string }
 		if !errors.As(err, &serverErr) || serverErr.SQLState() != objectInUse || time.Now().After(deadline) {
@@ -31,8 +33,8 @@ func DropPostgres(admin *sql.DB, name string) error {
 	}
 }
 
-// RequireIdle fails the test if a connection has leaked.
-// It polls because database/sql releases the connection of a canceled transaction in the background.
+// RequireIdle fails the test if the pool has leaked a connection. It polls for up to a minute,
+// because database/sql releases the connection of a canceled transaction in the background.
 func RequireIdle(t testing.TB, pool interface{ Stats() sql.DBStats }) {
 	t.Helper()
 	require.Eventually(t, func() bool { return pool.Stats().InUse == 0 }, time.Minute, time.Millisecond, "a connection leaked")

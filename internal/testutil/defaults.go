@@ -17,11 +17,15 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// Defaults maps the full names of settings, such as router.Config.Retry.Tries, to their defaults in the format of the manual.
-// The manual states a default in a table whose second column is "default", or after the name, as in `Retry.Tries` (3).
+// Defaults maps the full name of each setting, such as router.Config.Retry.Tries, to its default
+// value, formatted as in the manual. Tests use it to check the manual against the code.
+//
+// The manual states a default either in a table whose second column is "default", or in parentheses
+// after the name, as in `Retry.Tries` (3).
 type Defaults map[string]string
 
-// Add adds the fields of a configuration whose defaults are set. name is the name of its type.
+// Add records config and, recursively, its exported fields. The defaults must already be applied to
+// config. name is the prefix of the recorded names, such as "router.Config".
 func (v Defaults) Add(name string, config any) {
 	v.add(name, reflect.ValueOf(config))
 }
@@ -103,7 +107,9 @@ func FormatBytes(n int) string {
 	return grouped(int64(n)) + " bytes"
 }
 
-// find returns the full name of a setting, whose prefix the manual can omit. It prefers the match with the fewest parts, then sorts by name.
+// find returns the full name of the setting that ends in name, or "" if there is none. The manual
+// may omit a setting's prefix. If several settings match, find returns the one with the fewest
+// parts, and then the first in alphabetical order.
 func (v Defaults) find(name string) (full string) {
 	parts := func(name string) int { return strings.Count(name, ".") }
 	for _, known := range slices.Sorted(maps.Keys(v)) {
@@ -134,7 +140,8 @@ func (v Defaults) CompareTables(t testing.TB) {
 	require.Greater(t, compared, 10)
 }
 
-// CompareText checks the defaults in parentheses on the pages that match pattern. It ignores unknown settings, which belong to other packages.
+// CompareText checks the defaults given in parentheses on the manual pages whose file names match
+// the glob pattern. It ignores unknown settings, because they may belong to other packages.
 func (v Defaults) CompareText(t testing.TB, pattern string) {
 	compared := 0
 	for page, text := range pages(t, pattern) {
@@ -153,14 +160,15 @@ func (v Defaults) CompareText(t testing.TB, pattern string) {
 }
 
 func (v Defaults) compare(t testing.TB, page, full, given string) {
-	value, _, _ := strings.Cut(strings.Trim(given, "`"), ", at ") // limits can follow
+	value, _, _ := strings.Cut(strings.Trim(given, "`"), ", at ") // strip a limit, such as ", at most 100"
 	if _, constant, named := strings.Cut(value, "router."); named {
 		value = strings.ToLower(constant)
 	}
 	assert.Equal(t, v[full], value, "%s gives another default of %s than the code has", page, full)
 }
 
-// pages returns the pages of the manual that match pattern.
+// pages returns the text of each manual page whose file name matches the glob pattern, keyed by
+// path.
 func pages(t testing.TB, pattern string) map[string]string {
 	root, err := os.Getwd()
 	require.NoError(t, err)

@@ -10,13 +10,16 @@ import (
 // CallResult is the result of one method call.
 type CallResult struct {
 	Method   string
-	Returns  bool  // the method returns an error
+	Returns  bool  // whether the method's last result is an error
 	Err      error // the returned error
 	Panicked any
 }
 
-// CallEveryMethod calls each exported method of value twice, with zero and with simple arguments.
-// It tests values that are nil or uninitialized. Function arguments return zero values.
+// CallEveryMethod calls each exported method of value twice: first with zero values as arguments,
+// then with simple nonzero values. It recovers panics and records them in the results. Tests use it
+// to check how nil or uninitialized values behave.
+//
+// Context arguments are always ctx. Function arguments are always stubs that return zero values.
 func CallEveryMethod(ctx context.Context, value any) (results []CallResult) {
 	v := reflect.ValueOf(value)
 	for i := range v.NumMethod() {

@@ -2,12 +2,14 @@ package testutil
 
 import "testing"
 
-// Extended and NeedsPostgres are the only reasons to skip a test that the test runner accepts.
+// The test runner (tests/ci/gotest) recognizes the skip messages of Extended and NeedsPostgres. By
+// default, it treats any other skipped test as a failure.
 
-// Deferred is the skip message of an extended test.
+// Deferred is the skip message of [Extended].
 const Deferred = "runs in make test-extended"
 
-// Extended skips the test under -short, which make test sets.
+// Extended marks a test that runs only in "make test-extended". It skips the test if the -short
+// flag is set, as it is in "make test".
 func Extended(t testing.TB) {
 	t.Helper()
 	if testing.Short() {

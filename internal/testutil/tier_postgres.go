@@ -10,16 +10,19 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/tests/services"
 )
 
-// OldPostgres starts the skip message of [NeedsPostgres].
+// OldPostgres is the prefix of the skip message of [NeedsPostgres].
 const OldPostgres = "Postgres is too old"
 
-// NeedsPostgres skips the test if the shared Postgres is older than the major version that feature requires.
-// Use it only for requirements of the test or of another library: this library supports Postgres 12.
+// NeedsPostgres skips the test if the Postgres test server is older than the given major version.
+// feature names what requires that version, and appears in the skip message.
+//
+// Use it only when the test itself or a third-party library needs a newer version. This library
+// must work on Postgres 12.
 func NeedsPostgres(t testing.TB, major int, feature string) {
 	t.Helper()
 	dsn := os.Getenv(services.PostgresVariable)
 	if dsn == "" {
-		return // the test skips when it asks for a database
+		return // no server is configured; the test is skipped when it requests a database
 	}
 	db, err := sql.Open("postgres", dsn)
 	require.NoError(t, err)
