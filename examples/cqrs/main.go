@@ -41,6 +41,7 @@ func main() {
 	db, err := sql.Open("sqlite", "file:"+filepath.Join(dir, "app.db")+"?_txlock=immediate&_pragma=busy_timeout(5000)&_pragma=journal_mode(WAL)")
 	check(err)
 	defer db.Close()
+	fmt.Println("Placing one order. The broker delivers every message twice.")
 	check(run(context.Background(), db, os.Stdout))
 }
 
@@ -112,10 +113,10 @@ func addHandlers(r *router.Router, subscriber message.Subscriber, buses buses, o
 			}
 			if fails {
 				fails = false
-				_, _ = fmt.Fprintln(out, "billing fails after it has written and sent")
-				return errors.New("the bank does not answer")
+				_, _ = fmt.Fprintln(out, "Billing fails after writing a charge and an event. Both are rolled back.")
+				return errors.New("the bank is unavailable")
 			}
-			_, _ = fmt.Fprintln(out, "billing succeeds")
+			_, _ = fmt.Fprintln(out, "Billing is retried and succeeds.")
 			return nil
 		})),
 		groups.AddHandlersGroup("report",
@@ -146,6 +147,7 @@ func report(ctx context.Context, db *sql.DB, out io.Writer) error {
 		return err
 	}
 	defer rows.Close()
+	_, _ = fmt.Fprintln(out, "Committed writes:")
 	for rows.Next() {
 		var name string
 		var times int

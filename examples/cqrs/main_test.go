@@ -11,8 +11,10 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 func Example() {
 	main()
 	// Output:
-	// billing fails after it has written and sent
-	// billing succeeds
+	// Placing one order. The broker delivers every message twice.
+	// Billing fails after writing a charge and an event. Both are rolled back.
+	// Billing is retried and succeeds.
+	// Committed writes:
 	// 1 × order-1 is charged
 	// 1 × order-1 is placed
 	// 1 × report: order-1 is new

@@ -43,7 +43,7 @@ func runChild(role string, stdin io.Reader, stdout io.Closer, stderr io.Writer) 
 	signal.Ignore(os.Interrupt)
 	var given assignment
 	if err := json.NewDecoder(stdin).Decode(&given); err != nil {
-		_, _ = fmt.Fprintf(stderr, "%s: read the assignment: %v\n", role, err)
+		_, _ = fmt.Fprintf(stderr, "%s: read configuration from stdin: %v\n", role, err)
 		return statusUsage
 	}
 	ctx, cancel := context.WithCancel(context.Background())

@@ -79,7 +79,7 @@ func (c *crew) hasWork(role string, at counts) bool {
 func (c *crew) check() error {
 	for _, member := range c.members {
 		if member.finished() && (member.role != producing || member.err != nil) {
-			return fmt.Errorf("the process %s ended by itself: %w\n%s", member.role, member.err, member.log)
+			return fmt.Errorf("the %s process exited unexpectedly: %w\n%s", member.role, member.err, member.log)
 		}
 	}
 	return nil
@@ -94,7 +94,7 @@ func (c *crew) stop() error {
 	for _, member := range c.members {
 		<-member.ended
 		if member.err != nil && first == nil {
-			first = fmt.Errorf("the process %s did not stop cleanly: %w\n%s", member.role, member.err, member.log)
+			first = fmt.Errorf("the %s process did not shut down cleanly: %w\n%s", member.role, member.err, member.log)
 		}
 	}
 	c.members = nil

@@ -31,27 +31,27 @@ type config struct {
 }
 
 // errHelp is returned by parseFlags after it has printed the help text.
-var errHelp = errors.New("help was asked for")
+var errHelp = errors.New("help requested")
 
 func parseFlags(args []string, stdout, stderr io.Writer) (config, error) {
 	cfg := config{stderr: stderr}
 	flags := flag.NewFlagSet("orders", flag.ContinueOnError)
 	flags.SetOutput(io.Discard) // run prints the error; the flag package would print it too
-	flags.IntVar(&cfg.orders, "orders", 1000, "how many orders are placed in each pass")
-	flags.Uint64Var(&cfg.seed, "seed", 1, "decides what goes wrong: the same seed hits the same messages")
-	flags.IntVar(&cfg.workers, "workers", 8, "how many messages each consumer handles at the same time, and how many\n"+
-		"orders are placed at the same time, spread over two processes")
-	flags.StringVar(&cfg.directory, "dir", "", "where the directory with the database files is made (default: the system's\n"+
-		"temporary directory)")
-	flags.BoolVar(&cfg.keep, "keep", false, "keep that directory, and with -real the Postgres schemas and the RabbitMQ\n"+
-		"queues as well, and say where they are")
-	flags.BoolVar(&cfg.broker, "broker", false, "run in this process alone, with a broker that misbehaves instead of kills")
-	flags.BoolVar(&cfg.real, "real", false, "run on Postgres and RabbitMQ; make demo-real starts the servers and does this")
-	flags.BoolVar(&cfg.mysql, "mysql", false, "with -real: run on MariaDB or MySQL in place of Postgres")
-	flags.IntVar(&cfg.kills, "kills", 12, "how many processes are killed in each pass; not with -broker")
-	flags.StringVar(&cfg.metrics, "metrics", "", "with -broker: serve the library's metrics to Prometheus at this address, such\n"+
-		"as 127.0.0.1:9464, while it runs")
-	flags.BoolVar(&cfg.verbose, "v", false, "log to stderr what the library and Watermill log; it is a lot")
+	flags.IntVar(&cfg.orders, "orders", 1000, "number of orders to place in each pass")
+	flags.Uint64Var(&cfg.seed, "seed", 1, "random seed for injected failures; the same seed affects the same messages")
+	flags.IntVar(&cfg.workers, "workers", 8, "number of orders placed concurrently, and of messages that each consumer\n"+
+		"handles concurrently (split between its two processes, except with -broker)")
+	flags.StringVar(&cfg.directory, "dir", "", "directory in which to create the demo's data directory (default: the\n"+
+		"system's temporary directory)")
+	flags.BoolVar(&cfg.keep, "keep", false, "keep the data directory and print its path; with -real, also keep the\n"+
+		"database schemas and RabbitMQ queues")
+	flags.BoolVar(&cfg.broker, "broker", false, "run in one process, with an in-memory broker that delivers duplicates")
+	flags.BoolVar(&cfg.real, "real", false, "run on Postgres and RabbitMQ; make demo-real starts both and sets this flag")
+	flags.BoolVar(&cfg.mysql, "mysql", false, "use MariaDB or MySQL instead of Postgres; requires -real")
+	flags.IntVar(&cfg.kills, "kills", 12, "number of processes to kill in each pass; ignored with -broker")
+	flags.StringVar(&cfg.metrics, "metrics", "", "serve Prometheus metrics at this address, such as 127.0.0.1:9464, while the\n"+
+		"demo runs; requires -broker")
+	flags.BoolVar(&cfg.verbose, "v", false, "write the logs of the library and of Watermill to stderr")
 
 	switch err := flags.Parse(args); {
 	case errors.Is(err, flag.ErrHelp):
@@ -79,22 +79,22 @@ func (c *config) validate() error {
 		least int
 	}{{"orders", c.orders, 1}, {"workers", c.workers, 1}, {"kills", c.kills, 0}} {
 		if f.value < f.least {
-			errs = append(errs, fmt.Errorf("-%s is %d, it must be at least %d", f.name, f.value, f.least))
+			errs = append(errs, fmt.Errorf("-%s must be at least %d, got %d", f.name, f.least, f.value))
 		}
 	}
 	if c.broker && c.real {
-		errs = append(errs, errors.New("-broker and -real exclude one another: the one is a broker in this process, the other is RabbitMQ"))
+		errs = append(errs, errors.New("-broker and -real cannot be combined; use -broker for an in-memory broker or -real for RabbitMQ"))
 	}
 	if c.metrics != "" && !c.broker {
-		errs = append(errs, errors.New("-metrics needs -broker: without it the work is done in other processes"))
+		errs = append(errs, errors.New("-metrics requires -broker, because the other modes run the handlers in child processes"))
 	}
 	if c.mysql && !c.real {
-		errs = append(errs, errors.New("-mysql needs -real: without it the database is a SQLite file"))
+		errs = append(errs, errors.New("-mysql requires -real, because the other modes use SQLite"))
 	}
 	if c.real {
 		c.databaseDSN, c.amqpURL = os.Getenv(c.databaseVariable()), os.Getenv(amqpVariable)
 		if c.databaseDSN == "" || c.amqpURL == "" {
-			errs = append(errs, fmt.Errorf("-real needs servers: set %s and %s to their addresses, or run `make demo-real`, which starts both", c.databaseVariable(), amqpVariable))
+			errs = append(errs, fmt.Errorf("-real requires a database and RabbitMQ; set %s and %s, or run `make demo-real` to start both", c.databaseVariable(), amqpVariable))
 		}
 	}
 	return errors.Join(errs...)

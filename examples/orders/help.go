@@ -2,65 +2,70 @@ package main
 
 const helpText = `usage: orders [flags]
 
-Shows message handlers that take effect exactly once although everything around them misbehaves.
+Demonstrates that the inbox makes each handler's database writes commit exactly once, despite
+duplicate deliveries, failing handlers and killed processes.
 
-An order service places orders. A billing consumer charges each order that was placed, a shipping
-consumer ships each order that was charged. Every event goes through the outbox: it is committed
-together with the row that it announces, and published afterwards.
+An order service places orders. A billing consumer charges each placed order, and a shipping
+consumer ships each charged order. Every event goes through the transactional outbox: it is
+committed together with the service's own writes, and published afterward.
 
   order service ──outbox──▶ orders_placed ──▶ billing ──outbox──▶ orders_charged ──▶ shipping
    (orders)                                  (charges)                              (shipments)
 
-Nothing has to be installed: the database is a SQLite file, and the consumers' durable inboxes, in the
-same file, stand in for a broker. As a broker's, some of their acknowledgements get lost: a fifth of the
-messages come again after they were handled. The order service, two processes of each consumer and two
-of the outbox's forwarder are killed with SIGKILL at random moments and started again until the work is
-done. What was not committed then is delivered again, and what was published and not yet recorded as
-published is published again. The handlers fail and panic now and then when their rows are written but
-not committed.
+The workload runs twice:
 
-The same load runs twice:
+  pass 1  inbox off   plain at-least-once delivery: some orders are charged or shipped repeatedly
+  pass 2  inbox on    duplicates are skipped: each order is charged and shipped once
 
-  pass 1  inbox off   what every at-least-once consumer gets: orders charged and shipped twice
-  pass 2  inbox on    the same disturbances, each order charged and shipped once
+The charges and shipments tables have no unique constraint, so duplicate rows can be counted.
 
-The tables charges and shipments have no unique constraint, so double effects are there to see.
+In every mode, about 7% of handler calls fail or panic after writing and before the commit.
 
-The table that is printed has a line for each pass and consumer:
+Modes:
 
-  delivered       messages that the consumer was given, redeliveries included; each was one of these:
-    handled       the handler's work was committed
-    skipped       a duplicate: the inbox recognised a message that was handled, and acknowledged it
-    failed        rolled back, because the handler failed or panicked or its process was killed; it
-                  was delivered again
-  effects         rows that the consumer wrote, one each time that it handled a message
-  double effects  rows beyond the first of an order
-  lost            orders without a row
+  default  Needs no server. The database is a SQLite file, and the durable inbox in that file
+           replaces the broker. About 20% of the messages are redelivered after they are acked,
+           to simulate lost acks. The order service runs in one process; each consumer and the
+           outbox forwarder run in two. Random processes are killed with SIGKILL and restarted.
+  -real    Runs and kills the same processes, on Postgres and RabbitMQ. Lost acks are not
+           simulated, so duplicates come from the killed processes.
+  -broker  Runs in one process on SQLite, with an in-memory broker and no kills. The broker
+           delivers about a third of the messages twice, either concurrently or after the ack.
 
-In pass 1 shipping shows more double effects than billing, because an order that is charged twice
-is announced twice.
+The result table has one row for each pass and consumer:
 
-The last line is the verdict of pass 2; double, lost and duplicates_skipped are sums over both consumers.
-The exit status is 0 when double and lost are 0, else 1; 2 means wrong flags, 130 an interruption. The
-line before it says how many processes were killed in pass 2.
+` + columnLegend + `
+In pass 1, shipping has more duplicate rows than billing, because each duplicate charge also
+publishes another orders_charged event.
 
-With -real the same processes run on a real Postgres and RabbitMQ, and only kills bring messages back. With -broker everything runs in one
-process, with a broker that behaves as badly as real ones do: it delivers about a third of the messages
-again, some at the same time as the first delivery, some after the handler has committed and
-acknowledged.
+The output ends with the totals of pass 2 as key=value pairs. kills is the number of killed
+processes. double (duplicate rows), lost and duplicates_skipped are sums over both consumers.
+
+Exit codes: 0 if pass 2 has no duplicate rows and no lost orders; 1 if it has any, or on an
+error; 2 for invalid flags; 130 if interrupted.
 
 Flags:
+`
+
+// columnLegend explains the result table. It is printed below the table and in the help text.
+const columnLegend = `  delivered       messages the consumer received, including redeliveries
+  processed       deliveries whose transaction committed
+  skipped         duplicate deliveries that the inbox acked without calling the handler
+  failed          deliveries cut short by an error, a panic or a kill; nothing was committed
+  rows            charges or shipments in the database; there should be one per order
+  duplicate rows  extra charges or shipments for an order that already had one
+  lost            orders that the consumer never charged or shipped
 `
 
 const helpExamples = `
 Examples:
   go run ./examples/orders
   go run ./examples/orders -orders 200 -seed 7
-  go run ./examples/orders -keep -dir .        # then look at the tables with sqlite3
-  go run ./examples/orders -broker             # one process, a broker that misbehaves
+  go run ./examples/orders -keep -dir .        # keep the databases, to inspect with sqlite3
+  go run ./examples/orders -broker             # one process, with an in-memory broker
   go run ./examples/orders -broker -orders 100000 -metrics 127.0.0.1:9464
-  make demo-real                               # starts Postgres and RabbitMQ, runs with -real
-  make demo-real ARGS=-mysql                   # MariaDB in place of Postgres
+  make demo-real                               # start Postgres and RabbitMQ, and run with -real
+  make demo-real ARGS=-mysql                   # use MariaDB instead of Postgres
   ` + postgresVariable + `=postgres://... ` + amqpVariable + `=amqp://... \
     go run ./examples/orders -real -kills 30
 `

@@ -11,6 +11,7 @@ import (
 	"io"
 	"os"
 	"os/signal"
+	"strings"
 	"syscall"
 
 	"github.com/watermill-inbox/watermill-inbox/router"
@@ -41,8 +42,8 @@ type pass struct {
 }
 
 var passes = []pass{
-	{name: "1 inbox off", file: "pass1_off", inbox: router.Off},
-	{name: "2 inbox on", file: "pass2_on", inbox: router.On},
+	{name: "1 (inbox off)", file: "pass1_off", inbox: router.Off},
+	{name: "2 (inbox on)", file: "pass2_on", inbox: router.On},
 }
 
 // run runs the demo and returns the exit code. Duplicate or lost writes affect the exit code only
@@ -53,9 +54,10 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	case errors.Is(err, errHelp):
 		return statusOK
 	case err != nil:
-		_, _ = fmt.Fprintf(stderr, "orders: %v\nRun it with -h for help.\n", err)
+		_, _ = fmt.Fprintf(stderr, "orders: %v\nRun with -h for help.\n", err)
 		return statusUsage
 	}
+	printIntro(cfg)
 	results, err := runPasses(ctx, cfg)
 	switch {
 	case ctx.Err() != nil:
@@ -69,7 +71,7 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 		_, _ = fmt.Fprintf(stderr, "orders: %v\n", err)
 		return statusBroken
 	}
-	if last := results[len(results)-1]; last.double() != 0 || last.lost() != 0 {
+	if !results[len(results)-1].exactlyOnce() {
 		return statusBroken
 	}
 	return statusOK
@@ -80,7 +82,7 @@ func runPasses(ctx context.Context, cfg config) (results []result, err error) {
 		return nil, err
 	}
 	if cfg.keep {
-		_, _ = fmt.Fprintf(cfg.stderr, "orders: the files stay in %s\n", cfg.directory)
+		_, _ = fmt.Fprintf(cfg.stderr, "orders: keeping the data directory %s\n", cfg.directory)
 	} else {
 		defer func() { err = errors.Join(err, os.RemoveAll(cfg.directory)) }()
 	}
@@ -98,13 +100,34 @@ func runPasses(ctx context.Context, cfg config) (results []result, err error) {
 	return results, nil
 }
 
-func printResults(stdout io.Writer, cfg config, results []result) error {
-	err := printTable(stdout, results)
-	last := results[len(results)-1]
-	if !cfg.broker {
-		_, printErr := fmt.Fprintf(stdout, "kills=%d\n", last.kills)
-		err = errors.Join(err, printErr)
+// printIntro explains the demo before the first pass starts.
+func printIntro(cfg config) {
+	failures := "Handlers fail, messages are delivered twice, and processes are killed at random."
+	if cfg.broker {
+		failures = "Handlers fail and messages are delivered twice at random."
 	}
-	_, printErr := fmt.Fprintln(stdout, last.verdict())
-	return errors.Join(err, printErr)
+	_, _ = fmt.Fprintf(cfg.stderr, "This demo places %d orders. Each order must be charged once and shipped once.\n%s\n"+
+		"The workload runs twice: first without the inbox (no deduplication), then with it.\n\n", cfg.orders, failures)
+}
+
+// printResults prints the result table and its legend, a conclusion for each pass, and the totals
+// of the last pass.
+func printResults(stdout io.Writer, cfg config, results []result) error {
+	var out strings.Builder
+	out.WriteString("\n")
+	if err := printTable(&out, results); err != nil {
+		return err
+	}
+	out.WriteString("\n" + columnLegend + "\n")
+	for _, r := range results {
+		out.WriteString(r.conclusion() + "\n")
+	}
+	last := results[len(results)-1]
+	out.WriteString("\nTotals of pass " + last.name + ", for scripts:\n")
+	if !cfg.broker {
+		_, _ = fmt.Fprintf(&out, "kills=%d\n", last.kills)
+	}
+	out.WriteString(last.verdict() + "\n")
+	_, err := io.WriteString(stdout, out.String())
+	return err
 }

@@ -12,7 +12,7 @@ const (
 	panicking = 0.02
 )
 
-var errMishap = errors.New("a mishap of the demonstration: the handler fails after its writes")
+var errMishap = errors.New("injected failure: the handler returns an error after writing")
 
 // mishaps injects random errors and panics into handlers. It does so at the worst moment: after the
 // handler has written its rows and before the transaction commits.
@@ -40,7 +40,7 @@ func (m mishaps) consumerHandler(consumer string, next message.NoPublishHandlerF
 func (m mishaps) strike(consumer string, msg *message.Message) error {
 	switch roll := m.dice.roll("mishap "+consumer, msg.Payload); {
 	case roll < panicking:
-		panic("a mishap of the demonstration: the handler panics after its writes")
+		panic("injected failure: the handler panics after writing")
 	case roll < panicking+failing:
 		return errMishap
 	}

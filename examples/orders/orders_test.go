@@ -29,8 +29,10 @@ func TestInboxKeepsEffectsSingleWithABrokerThatMisbehaves(t *testing.T) {
 	out, status := start(t, "-broker", "-orders", "100", "-seed", "3", "-dir", t.TempDir())
 	require.Equal(t, statusOK, status, out)
 
-	assert.Positive(t, doubleEffects(t, out, "1 inbox off"), "without the inbox the disturbances must show\n%s", out)
-	assert.Zero(t, doubleEffects(t, out, "2 inbox on"), out)
+	assert.Positive(t, doubleEffects(t, out, "1 (inbox off)"), "without the inbox the disturbances must show\n%s", out)
+	assert.Zero(t, doubleEffects(t, out, "2 (inbox on)"), out)
+	assert.Regexp(t, `Pass 1 \(inbox off\): [1-9]\d* duplicate charges, [1-9]\d* duplicate shipments, 0 missing`, out)
+	assert.Contains(t, out, "Pass 2 (inbox on): every order was charged and shipped exactly once.")
 	v := verdict(t, out)
 	assert.Positive(t, v["duplicates_skipped"], out)
 	delete(v, "duplicates_skipped")
@@ -41,7 +43,7 @@ func TestInboxKeepsEffectsSingleWithABrokerThatMisbehaves(t *testing.T) {
 func TestInboxKeepsEffectsSingleInProcessesThatAreKilled(t *testing.T) {
 	out := requireSingle(t, size(120, 400), size(3, 10), "-kills", strconv.Itoa(size(4, 12)))
 	assert.Positive(t, verdict(t, out)["duplicates_skipped"], "the inbox had nothing to do\n%s", out)
-	assert.Positive(t, doubleEffects(t, out, "1 inbox off"), out)
+	assert.Positive(t, doubleEffects(t, out, "1 (inbox off)"), out)
 }
 
 func TestInboxKeepsEffectsSingleOnRealServers(t *testing.T) {
@@ -119,7 +121,11 @@ func TestInterruptionEndsCleanly(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	var stdout bytes.Buffer
 	// The first progress line comes when the pass runs.
-	status := run(ctx, []string{"-orders", "100000", "-dir", dir}, &stdout, writerFunc(func() { cancel() }))
+	status := run(ctx, []string{"-orders", "100000", "-dir", dir}, &stdout, writerFunc(func(text []byte) {
+		if bytes.HasPrefix(text, []byte("pass ")) {
+			cancel()
+		}
+	}))
 	assert.Equal(t, statusInterrupted, status)
 	assert.Empty(t, stdout.String())
 	entries, err := os.ReadDir(dir)
@@ -135,11 +141,11 @@ func TestUsage(t *testing.T) {
 		status int
 		says   []string
 	}{
-		{[]string{"-h"}, statusOK, []string{"pass 1", "double effects", "-orders", "-seed", "-workers", "-dir", "-keep", "-real", "-broker", "Examples:"}},
-		{[]string{"-orders", "0", "-workers", "-1"}, statusUsage, []string{"-orders is 0", "-workers is -1"}},
+		{[]string{"-h"}, statusOK, []string{"pass 1", "duplicate rows", "-orders", "-seed", "-workers", "-dir", "-keep", "-real", "-broker", "Examples:"}},
+		{[]string{"-orders", "0", "-workers", "-1"}, statusUsage, []string{"-orders must be at least 1, got 0", "-workers must be at least 1, got -1"}},
 		{[]string{"-nonsense"}, statusUsage, []string{"-nonsense", "-h"}},
 		{[]string{"nonsense"}, statusUsage, []string{`"nonsense"`}},
-		{[]string{"-real", "-broker"}, statusUsage, []string{"exclude one another"}},
+		{[]string{"-real", "-broker"}, statusUsage, []string{"-broker and -real cannot be combined"}},
 		{[]string{"-real"}, statusUsage, []string{postgresVariable, amqpVariable, "make demo-real"}},
 	} {
 		var stdout, stderr bytes.Buffer
@@ -195,9 +201,9 @@ func doubleEffects(t *testing.T, out, pass string) (sum int) {
 }
 
 // writerFunc calls a function at each write.
-type writerFunc func()
+type writerFunc func(text []byte)
 
 func (f writerFunc) Write(text []byte) (int, error) {
-	f()
+	f(text)
 	return len(text), nil
 }

@@ -24,7 +24,7 @@ func runProcesses(ctx context.Context, cfg config, p pass) (r result, err error)
 	}
 	defer func() {
 		if cfg.keep && cfg.real {
-			_, _ = fmt.Fprintf(cfg.stderr, "orders: kept: the schema %s and the topics %s and %s\n", place.schema, place.topics.Placed, place.topics.Charged)
+			_, _ = fmt.Fprintf(cfg.stderr, "orders: keeping schema %s and topics %s and %s\n", place.schema, place.topics.Placed, place.topics.Charged)
 			err = errors.Join(err, place.db.Close())
 			return
 		}
@@ -67,7 +67,7 @@ func supervise(ctx context.Context, cfg config, p pass, place *site, workers *cr
 		}
 		c, err := readCounts(ctx, place.db)
 		if stalled {
-			_, _ = fmt.Fprintf(cfg.stderr, "orders: nothing has moved for %s; %d messages are unfinished in the outbox, %d wait for their consumers\n",
+			_, _ = fmt.Fprintf(cfg.stderr, "orders: no progress for %s; %d messages are unpublished in the outbox and %d are in consumer queues\n",
 				giveUp, c.Unfinished, waiting)
 		}
 		if err != nil || stalled || waiting == 0 && c.Unfinished == 0 {
@@ -110,7 +110,7 @@ func watch(ctx context.Context, cfg config, place *site, workers *crew, plan *[]
 		if c != last {
 			last, moved = c, time.Now()
 		}
-		shown.show(c, fmt.Sprintf(", %d kills", *kills))
+		shown.show(c, fmt.Sprintf(", kills: %d", *kills))
 		if c.done(cfg.orders) {
 			if waiting, err := place.waiting(); err != nil || waiting == 0 {
 				return false, err

@@ -30,8 +30,8 @@ func newProgress(out io.Writer, name string, orders int) *progress {
 
 // show prints the counts and the note, if an update is due.
 func (p *progress) show(c counts, note string) {
-	line := fmt.Sprintf("pass %s: %d orders, %d charged, %d shipped of %d%s, %.1f s",
-		p.name, c.Orders, c.Charged, c.Shipped, p.orders, note, time.Since(p.started).Seconds())
+	line := fmt.Sprintf("pass %s: %d placed, %d charged, %d shipped%s, %.1f s",
+		p.name, c.Orders, c.Charged, c.Shipped, note, time.Since(p.started).Seconds())
 	quarter := int(4 * c.progress(p.orders))
 	switch {
 	case p.terminal && (time.Since(p.last) > 100*time.Millisecond || c.done(p.orders)):

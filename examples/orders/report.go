@@ -64,6 +64,19 @@ func (r result) skipped() (n int) {
 	return n
 }
 
+// exactlyOnce reports whether every order was charged once and shipped once.
+func (r result) exactlyOnce() bool { return r.double() == 0 && r.lost() == 0 }
+
+// conclusion describes the outcome of the pass in one sentence.
+func (r result) conclusion() string {
+	if r.exactlyOnce() {
+		return fmt.Sprintf("Pass %s: every order was charged and shipped exactly once.", r.name)
+	}
+	charges, shipments := r.consumers[0], r.consumers[1]
+	return fmt.Sprintf("Pass %s: %d duplicate charges, %d duplicate shipments, %d missing charges or shipments.",
+		r.name, charges.double, shipments.double, r.lost())
+}
+
 // verdict returns the machine-readable totals that form the last line of the output.
 func (r result) verdict() string {
 	return fmt.Sprintf("orders=%d charged=%d double=%d lost=%d duplicates_skipped=%d",
@@ -72,8 +85,8 @@ func (r result) verdict() string {
 
 // printTable prints one row for each pass and consumer. The header shows how the columns add up.
 func printTable(out io.Writer, results []result) error {
-	const heads, numbers = "%-12s  %-8s  %9s = %7s + %7s + %6s  %8s  %14s  %5s\n", "%-12s  %-8s  %9d   %7d   %7d   %6d  %8d  %14d  %5d\n"
-	_, err := fmt.Fprintf(out, heads, "pass", "consumer", "delivered", "handled", "skipped", "failed", "effects", "double effects", "lost")
+	const heads, numbers = "%-13s  %-8s  %9s = %9s + %7s + %6s  %6s  %14s  %4s\n", "%-13s  %-8s  %9d   %9d   %7d   %6d  %6d  %14d  %4d\n"
+	_, err := fmt.Fprintf(out, heads, "pass", "consumer", "delivered", "processed", "skipped", "failed", "rows", "duplicate rows", "lost")
 	for _, r := range results {
 		for _, c := range r.consumers {
 			_, lineErr := fmt.Fprintf(out, numbers, r.name, c.name, c.delivered, c.handled(), c.skipped, c.failed(), c.effects, c.double, c.lost)

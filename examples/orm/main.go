@@ -33,12 +33,15 @@ var (
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
 	defer stop()
-	fmt.Println("Two orders are placed. One is refused after its event was sent. The handler of the other fails once, after it has\n" +
-		"written, and gets the same message again when all is done.")
+	fmt.Println("Each database library places two orders:\n" +
+		"  1. The first order is sold out. It is rolled back, together with its outbox event.\n" +
+		"  2. The second order commits. Its billing handler fails once after writing a charge, is\n" +
+		"     retried, and succeeds. The event is then delivered again and skipped as a duplicate.\n" +
+		"Expected result: 1 outbox event, 2 handler calls and 1 charge.")
 	check(show(ctx, os.Stdout, sqliteWays, openSQLite))
 	dsn := cmp.Or(os.Getenv("POSTGRES_DSN"), os.Getenv("WATERMILL_INBOX_DSN"))
 	if dsn == "" {
-		fmt.Println("\npgx, and sqlc with pgx: set WATERMILL_INBOX_DSN, such as postgres://localhost/app")
+		fmt.Println("\nThe pgx variants need Postgres. To run them, set WATERMILL_INBOX_DSN, such as postgres://localhost/app")
 		return
 	}
 	check(show(ctx, os.Stdout, postgresWays, func(ctx context.Context) (*service, error) { return openPostgres(ctx, dsn) }))
@@ -47,7 +50,7 @@ func main() {
 // show runs each variant on a new database and writes a table of the results to out.
 func show(ctx context.Context, out io.Writer, ways []way, open func(context.Context) (*service, error)) error {
 	table := tabwriter.NewWriter(out, 16, 0, 3, ' ', 0)
-	_, _ = fmt.Fprintln(table, "\n\tevents sent\truns of the handler\tcharges")
+	_, _ = fmt.Fprintln(table, "\nlibrary\toutbox events\thandler calls\tcharges")
 	for _, way := range ways {
 		r, err := try(ctx, way, open)
 		if err != nil {

@@ -24,9 +24,9 @@ func TestEachORMOnPostgres(t *testing.T) {
 func requireSingle(t *testing.T, ways []way, open func(context.Context) (*service, error)) {
 	var out, want strings.Builder
 	require.NoError(t, show(t.Context(), &out, ways, open))
-	_, _ = fmt.Fprintf(&want, "\n%-16s%-16s%-22s%s\n", "", "events sent", "runs of the handler", "charges")
+	_, _ = fmt.Fprintf(&want, "\n%-16s%-16s%-16s%s\n", "library", "outbox events", "handler calls", "charges")
 	for _, way := range ways {
-		_, _ = fmt.Fprintf(&want, "%-16s%-16s%-22s%s\n", way.name, "1", "2", "1")
+		_, _ = fmt.Fprintf(&want, "%-16s%-16s%-16s%s\n", way.name, "1", "2", "1")
 	}
 	require.Equal(t, want.String(), out.String())
 }

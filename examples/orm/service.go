@@ -90,7 +90,7 @@ func (s *service) run(ctx context.Context, shop shop) (r result, err error) {
 			return err
 		}
 		if r.runs == 1 {
-			return errors.New("the first run fails after it has written")
+			return errors.New("injected failure: the first handler call fails after writing")
 		}
 		return uow.AfterCommit(msg.Context(), func() { charged <- true })
 	})
