@@ -1,10 +1,27 @@
-// Package storetest holds the promises of stores and units of work as test suites. Every store of
-// this module runs them, and a store of your own can do the same in a few lines:
+// Package storetest provides conformance test suites for inbox stores, outbox stores and units of
+// work. The built-in stores run these suites. Run them to check a custom store, dialect or driver
+// adapter against the same guarantees:
 //
 //	func TestInbox(t *testing.T) {
-//		storetest.Inbox(t, storetest.InboxHarness{New: newStore, Features: storetest.Features{SQL: true}})
+//		storetest.Inbox(t, storetest.InboxHarness{
+//			New:      newStore,
+//			Features: storetest.Features{SQL: true},
+//		})
 //	}
 //
-// New is called for every sub-test and must give an empty database of its own each time. It should
-// register a clean-up that checks that no connection is in use any more.
+// The suites are:
+//
+//   - [UnitOfWork]: commits, rollbacks, savepoints and joined transactions.
+//   - [Inbox]: deduplication, dead messages and retention.
+//   - [Leased]: leased mode, in which the handler runs outside a transaction.
+//   - [Stored]: the durable inbox and the retry queue.
+//   - [Outbox]: the transactional outbox and its forwarder.
+//   - [Find]: message lookup, failure groups and editing of dead messages.
+//
+// Each suite takes a harness, whose New function is called for every subtest. New must use a
+// separate database on each call, with the library's tables migrated and empty. It should also
+// register a cleanup function that checks for leaked connections.
+//
+// Each subtest's name starts with the IDs of the guarantees that it checks, such as A1. The
+// guarantees are listed in docs/guarantees.md.
 package storetest

@@ -50,7 +50,7 @@ func editedMessageGoesAgain(t *testing.T, store FindingInbox) {
 	_, err = store.ReadEdited(t.Context(), 1<<40)
 	require.ErrorIs(t, err, inboxstore.ErrNoRow)
 
-	// What is not dead stays as it is, and nothing is kept of it.
+	// Editing a row that is not a dead message changes nothing.
 	changed, err = store.EditDead(t.Context(), 1<<40, inbox.Edit{Payload: []byte("x"), By: "ann"})
 	require.NoError(t, err)
 	require.Equal(t, inboxstore.Changed{Asked: 1}, changed)
@@ -71,7 +71,7 @@ func messageIsEditedTwice(t *testing.T, store FindingInbox) {
 		changed, err = store.EditDead(t.Context(), rows[0].Seq, inbox.Edit{Payload: []byte{}, By: "bob"})
 		require.NoError(t, err)
 		require.Zero(t, changed.Changed, "it waits, and is dead no more")
-		if text == "first" { // it is handled, forgotten, and dies anew
+		if text == "first" { // process and purge the message, so that it can become dead again
 			s, err := inboxstore.NewSubscriber(store, quick())
 			require.NoError(t, err)
 			messages, err := s.Subscribe(t.Context(), "auditing")
@@ -102,7 +102,8 @@ func messageIsEditedTwice(t *testing.T, store FindingInbox) {
 	require.ElementsMatch(t, []string{"first", "second"}, as)
 }
 
-// A consumer may have any name, and keeps what it has under it.
+// A consumer name may resemble the suffix that marks the original of an edited message. That
+// consumer's messages must still be treated as ordinary messages.
 func nameThatLooksLikeACopyStays(t *testing.T, store FindingInbox) {
 	for _, name := range []string{"billing (as it was before 2026)", "billing (as it was 2)"} {
 		_, _, err := store.Postpone(t.Context(), inbox.Postponed{

@@ -13,7 +13,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
-// summary is what groups say without their times.
+// summary checks the timestamps of the failure groups, and returns one line for each group without
+// them.
 func summary(t *testing.T, found inbox.Failures, err error) (lines []string) {
 	t.Helper()
 	require.NoError(t, err)
@@ -31,7 +32,8 @@ func failuresOfTheInboxAreGrouped(t *testing.T, store FindingInbox) {
 	die := func(consumer, id, text string) {
 		t.Helper()
 		require.NoError(t, store.Bury(t.Context(), inbox.Dead{Consumer: consumer, MessageID: id, Topic: "orders", Error: text, Attempts: 3}))
-		for died := time.Now().UnixMilli(); time.Now().UnixMilli() == died; { // two that die in one millisecond die at the same time
+		// Wait for the next millisecond, so that each dead message has a distinct timestamp.
+		for died := time.Now().UnixMilli(); time.Now().UnixMilli() == died; {
 			runtime.Gosched()
 		}
 	}

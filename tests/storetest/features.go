@@ -15,48 +15,57 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// Features says what the database under test can do. The zero value is a store in memory.
+// Features describes the database under test. The suites use it to select subtests and expected
+// results. The zero value describes an in-memory store.
 type Features struct {
-	// SQL says that transactions take SQL text; without it effects are kept in the process.
+	// SQL indicates that transactions can execute SQL statements. If it is false, the suites record
+	// the handlers' writes in memory.
 	SQL bool
-	// SingleConnection says that the pool has one connection. What needs two transactions at once
-	// is left out then, and the rest shows that one is enough.
+	// SingleConnection indicates that the pool has only one connection. [UnitOfWork], [Inbox] and
+	// [Leased] then omit the checks that need two concurrent transactions. The remaining checks
+	// show that one connection is enough. [Outbox] and [Stored] ignore this field.
 	SingleConnection bool
-	// SingleWriter says that one transaction at a time may write, so that a second one waits where
-	// it begins (SQLite).
+	// SingleWriter indicates that only one transaction can write at a time, so that a second
+	// transaction blocks when it begins (SQLite).
 	SingleWriter bool
-	// AbortsOnError says that a failed statement spoils the transaction up to the last savepoint
-	// (Postgres).
+	// AbortsOnError indicates that a failed statement aborts the transaction until it is rolled
+	// back to a savepoint (Postgres).
 	AbortsOnError bool
-	// DeferredKeys says that foreign keys may be DEFERRABLE INITIALLY DEFERRED.
+	// DeferredKeys indicates that foreign keys can be DEFERRABLE INITIALLY DEFERRED.
 	DeferredKeys bool
-	// LockTimeout says that the transaction has Postgres' setting lock_timeout.
+	// LockTimeout indicates that the database has the Postgres setting lock_timeout. It also
+	// enables a subtest that calls pg_sleep.
 	LockTimeout bool
-	// Blind says that nothing can be read outside of a transaction, so that [Seer] never knows.
+	// Blind indicates that the driver cannot read outside a transaction. The Seen method of a
+	// [Seer] is then expected to always report false.
 	Blind bool
-	// Restricted says that the library's tables are another role's, and may be written but not altered.
+	// Restricted indicates that another database role owns the library's tables. The tests can
+	// write to the tables but cannot alter them.
 	Restricted bool
-	// Waiting counts, in SQL, the transactions of this database that wait for a lock. Without it
-	// a wait is taken for granted after a moment in which nothing happened.
+	// Waiting is an optional SQL query that counts the transactions in this database that are
+	// waiting for a lock. If it is empty, the suites assume that a call is blocked when it has not
+	// returned after 50 ms.
 	Waiting string
-	// Rows counts, in SQL, the inbox rows of handled messages. Without it the store is asked about
-	// every message of the test instead.
+	// Rows is an optional SQL query that counts the inbox rows of processed messages. After each
+	// subtest, [Inbox] checks that every committed handler write has an inbox row. If Rows is set,
+	// it also checks that there are no extra rows.
 	Rows string
 }
 
 const (
-	patience = 4 * time.Minute       // until something that must happen has failed to, on a slow disk too
-	moment   = 50 * time.Millisecond // in which something that must not happen would
-	retries  = 100                   // of a transaction with which others interfere; the slower the machine, the more
+	patience = 4 * time.Minute       // timeout for an expected event; allows for slow disks
+	moment   = 50 * time.Millisecond // how long to watch for an event that must not happen
+	retries  = 100                   // retry limit for conflicting transactions; allows for slow machines
 )
 
-// bench is one empty database and what handlers have done in it.
+// bench is a test fixture that holds an initially empty database and records effects. An effect is
+// a named write that stands for a handler's work.
 type bench struct {
 	Features
 	work *uow.UnitOfWork
 
 	mu   sync.Mutex
-	done []string // effects, where there is no SQL
+	done []string // committed effects, if Features.SQL is false
 }
 
 func newBench(t *testing.T, work *uow.UnitOfWork, f Features) *bench {
@@ -70,13 +79,13 @@ func newBench(t *testing.T, work *uow.UnitOfWork, f Features) *bench {
 	return b
 }
 
-// do runs one statement in a transaction of its own.
+// do runs one statement in a new transaction.
 func (b *bench) do(t *testing.T, statement string) {
 	t.Helper()
 	require.NoError(t, b.work.Do(context.Background(), func(ctx context.Context) error { return b.exec(ctx, statement) }), statement)
 }
 
-// exec runs one statement in the transaction of ctx.
+// exec runs one statement in the transaction carried by ctx.
 func (b *bench) exec(ctx context.Context, statement string) error {
 	conn, err := b.work.Conn(ctx)
 	if err != nil {
@@ -86,7 +95,7 @@ func (b *bench) exec(ctx context.Context, statement string) error {
 	return err
 }
 
-// query reads a column in the transaction of ctx.
+// query runs a single-column query in the transaction carried by ctx, and returns the values.
 func query[T any](ctx context.Context, work *uow.UnitOfWork, statement string) (column []T, err error) {
 	conn, err := work.Conn(ctx)
 	if err != nil {
@@ -107,8 +116,9 @@ func query[T any](ctx context.Context, work *uow.UnitOfWork, statement string) (
 	return column, rows.Err()
 }
 
-// effect is what a handler does: it leaves name behind, in the transaction of ctx. Names are sent
-// in hexadecimal, so that the suite needs neither placeholders nor a word about encodings.
+// effect simulates a handler's write by recording name in the transaction carried by ctx. The name
+// is hex-encoded, so that the statement needs no placeholders and works with any character
+// encoding.
 func (b *bench) effect(ctx context.Context, name string) error {
 	if b.SQL {
 		return b.exec(ctx, fmt.Sprintf(`INSERT INTO storetest_effects (name) VALUES ('%s')`, hex.EncodeToString([]byte(name))))
@@ -122,7 +132,7 @@ func (b *bench) effect(ctx context.Context, name string) error {
 	})
 }
 
-// effects are the names left behind by transactions that were committed, with their number.
+// effects returns how many times each effect was committed.
 func (b *bench) effects(t *testing.T) map[string]int {
 	t.Helper()
 	b.mu.Lock()
@@ -146,7 +156,7 @@ func (b *bench) effects(t *testing.T) map[string]int {
 	return count
 }
 
-// requireEffects checks that exactly these names were left behind, once each.
+// requireEffects checks that exactly the named effects were committed, once each.
 func (b *bench) requireEffects(t *testing.T, names ...string) {
 	t.Helper()
 	want := map[string]int{}
@@ -166,10 +176,11 @@ func (b *bench) requireEffects(t *testing.T, names ...string) {
 	require.Equal(t, want, got, "double=%d lost=%d", double, lost)
 }
 
-// requireBlocked waits until n transactions wait for a lock. done must not have anything to say.
+// requireBlocked waits until at least n transactions are waiting for a lock, if Features.Waiting is
+// set. It fails the test if any of the done channels yields a result.
 func requireBlocked[T any](t *testing.T, b *bench, n int, done ...<-chan T) {
 	t.Helper()
-	waits := time.After(moment) // where nothing shows a wait, a moment without an answer must do
+	waits := time.After(moment) // without Features.Waiting, this is the only evidence of blocking
 	if b.Waiting != "" {
 		require.Eventually(t, func() bool {
 			var waiting []int
@@ -185,19 +196,19 @@ func requireBlocked[T any](t *testing.T, b *bench, n int, done ...<-chan T) {
 		case v := <-c:
 			require.Fail(t, "did not wait", "%v", v)
 		case <-waits:
-			waits = closed // the moment is the same for all
+			waits = closed // all channels share one timeout
 		}
 	}
 }
 
-// closed is a time that has come.
+// closed acts as a timer that has already expired.
 var closed = func() <-chan time.Time {
 	c := make(chan time.Time)
 	close(c)
 	return c
 }()
 
-// receive takes what must come.
+// receive returns the next value from the channel. It fails the test on timeout.
 func receive[T any](t *testing.T, from <-chan T) T {
 	t.Helper()
 	select {
@@ -209,7 +220,7 @@ func receive[T any](t *testing.T, from <-chan T) T {
 	}
 }
 
-// ask runs fn in a goroutine of its own, to its end whatever end that is, and gives its result.
+// ask runs fn in a new goroutine and returns a channel that receives its result.
 func ask[T any](fn func() T) <-chan T {
 	result := make(chan T, 1)
 	go func() { result <- fn() }()

@@ -14,12 +14,13 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
-// Finder tells what became of a message.
+// Finder looks up the current state of a message by its ID or idempotency key.
 type Finder interface {
 	Find(ctx context.Context, lookup inbox.Lookup) ([]inbox.Finding, error)
 }
 
-// FindingInbox is an inbox that tells what became of a message.
+// FindingInbox is the inbox store that [Find] tests. It can look up messages, group failures and
+// edit dead messages. The value must also implement [Seer].
 type FindingInbox interface {
 	Finder
 	StoredStore
@@ -31,7 +32,8 @@ type FindingInbox interface {
 	ReadEdited(ctx context.Context, seq int64) (inboxstore.EditedRow, error)
 }
 
-// FindingOutbox is an outbox that does.
+// FindingOutbox is the outbox store that [Find] tests. It can look up messages, group failures,
+// edit dead messages and make scheduled messages due immediately.
 type FindingOutbox interface {
 	Finder
 	OutboxStore
@@ -40,13 +42,15 @@ type FindingOutbox interface {
 	RetryNow(ctx context.Context, seqs ...int64) (outboxstore.Changed, error)
 }
 
-// FindHarness makes the stores that the suite tests.
+// FindHarness creates the stores that [Find] tests.
 type FindHarness struct {
-	// New makes both stores on an empty database of their own.
+	// New returns an inbox store and an outbox store on a new, empty database.
 	New func(t testing.TB) (FindingInbox, FindingOutbox)
 }
 
-// Find tests that each state in which a message can be is told in the right sentence, and what an operator is told of failures.
+// Find runs the conformance suite for operator features. It checks the description of each message
+// state, the grouping of failures, the editing of dead messages, and the early publishing of
+// scheduled messages.
 func Find(t *testing.T, h FindHarness) {
 	t.Run("B8_InboxTellsEveryState", func(t *testing.T) {
 		in, _ := h.New(t)
@@ -96,7 +100,8 @@ func Find(t *testing.T, h FindHarness) {
 
 var variable = regexp.MustCompile(`\d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ|#\d+`)
 
-// requireFound compares what is found, without its times and numbers.
+// requireFound checks the descriptions that a lookup returns. It replaces timestamps with T and
+// sequence numbers with N before comparing.
 func requireFound(t *testing.T, store Finder, l inbox.Lookup, want ...string) {
 	t.Helper()
 	found, err := store.Find(t.Context(), l)
@@ -185,14 +190,14 @@ func inboxTellsEveryState(t *testing.T, store FindingInbox) {
 
 	die("dead", consumer)
 	requireFound(t, store, inbox.Lookup{MessageID: "dead"}, "dead in billing (#N) since T; failed 3 times: no rate")
-	fail("dead", consumer) // it came again; its death is what matters
+	fail("dead", consumer) // a redelivery fails; the lookup still reports the message as dead
 	requireFound(t, store, inbox.Lookup{MessageID: "dead"}, "dead in billing (#N) since T; failed 3 times: no rate")
 
 	die("again", consumer)
 	lease("again", time.Minute)
 	requireFound(t, store, inbox.Lookup{MessageID: "again"}, "running in billing, leased until T")
 
-	// Two consumers have had it.
+	// Other consumers have received the same message.
 	fail("handled", "mailing")
 	die("handled", "auditing")
 	requireFound(t, store, inbox.Lookup{MessageID: "handled"}, "processed by billing at T; a redelivery is skipped",
@@ -211,7 +216,7 @@ func inboxTellsEveryState(t *testing.T, store FindingInbox) {
 		return err == nil && len(found) == 1 && found[0].State == inbox.StateHandled
 	}, patience, time.Millisecond)
 
-	if _, ok := store.(*inboxstore.Store); ok { // it keeps payloads for as long as it is told to
+	if _, ok := store.(*inboxstore.Store); ok { // only the SQL store retains payloads after the inbox row is purged
 		require.Eventually(t, func() bool {
 			_, err := store.Purge(t.Context(), inboxstore.Retention{Processed: time.Microsecond}, 10)
 			require.NoError(t, err)
@@ -286,7 +291,7 @@ func skippedDeliveryNamesTheMessageThatCameFirst(t *testing.T, store FindingInbo
 		ctx, firsts := inbox.WithFirsts(t.Context())
 		seen, err := store.(middleware.Seer).Seen(ctx, inbox.Key{Consumer: consumer, MessageID: repeat.id, IdempotencyKey: repeat.key})
 		require.NoError(t, err)
-		if seen { // not every driver can look without a transaction
+		if seen { // some drivers cannot read outside a transaction
 			require.Equal(t, repeat.want, firsts.Of(repeat.id))
 		}
 	}

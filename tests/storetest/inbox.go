@@ -15,48 +15,53 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// InboxStore is a store of inbox rows. What it offers beyond is tested when it is there: [Burier],
-// [Purger], [Seer] and [Checker].
+// InboxStore is the deduplication store that [Inbox] tests.
 type InboxStore = middleware.InboxStore
 
-// Burier keeps messages that cannot be handled.
+// Burier is a store that can record a message as dead (a dead letter).
 type Burier = middleware.Burier
 
-// Purger deletes old rows.
+// Purger is a store that can delete rows whose retention has expired.
 type Purger interface {
 	Purge(ctx context.Context, keep inboxstore.Retention, limit int) (int64, error)
 }
 
-// Seer looks whether a message is handled, outside of any transaction.
+// Seer is a store that can check for a duplicate outside a transaction. Seen reports whether the
+// message is known to be a duplicate.
 type Seer interface {
 	Seen(ctx context.Context, key inbox.Key) (bool, error)
 }
 
-// Checker looks whether the database is ready for the store.
+// Checker is a store that can verify that its database is ready for use.
 type Checker interface {
 	Check(ctx context.Context) error
 }
 
-// ShortWait is the longest lock wait of the stores that Impatient makes in the harnesses, LongWait that of
-// all others.
+// ShortWait and LongWait are the lock wait timeouts that the suites expect. Configure ShortWait on
+// the stores that a harness's Impatient function creates, and LongWait on all other stores.
 const (
 	ShortWait = 200 * time.Millisecond
 	LongWait  = time.Minute
 )
 
-// InboxHarness makes the stores that the suite tests.
+// InboxHarness creates the stores that [Inbox] tests.
 type InboxHarness struct {
-	// New makes a store on an empty database of its own. A delivery must be ready to wait [LongWait] for
-	// another one, or a machine that stands still for a moment fails the suite.
+	// New returns a store and its unit of work on a new, empty database. The store must wait up to
+	// [LongWait] for a concurrent delivery of the same message. With a shorter timeout, a brief
+	// stall of the machine can fail the suite.
 	New func(t testing.TB) (*uow.UnitOfWork, InboxStore)
-	// Impatient makes such a store that waits for another delivery [ShortWait] at most. Without it
-	// the end of the wait is not tested.
+	// Impatient is like New, but the store's lock wait timeout is [ShortWait]. If Impatient is nil,
+	// the timeout is not tested.
 	Impatient func(t testing.TB) (*uow.UnitOfWork, InboxStore)
 	Features  Features
 }
 
-// Inbox tests an inbox store. The names of its sub-tests begin with the number of the promise that
-// they show; docs/guarantees.md has the promises.
+// Inbox runs the conformance suite for an inbox store. It checks deduplication, atomicity with the
+// handler's writes, and concurrent deliveries of the same message.
+//
+// Inbox also tests each of these optional interfaces that the store implements: [Burier], [Purger],
+// [Seer], [Checker], [Batcher], [DeadLetters] and [middleware.SharedStore]. A store that implements
+// DeadLetters must also implement Purger.
 func Inbox(t *testing.T, h InboxHarness) {
 	_, probe := h.New(t)
 	_, batches := probe.(Batcher)
@@ -121,7 +126,7 @@ func Inbox(t *testing.T, h InboxHarness) {
 	}
 	for _, test := range tests {
 		if !test.when {
-			continue // not skipped: there is nothing that could be started to make it run
+			continue // not t.Skip: the subtest does not apply to this store
 		}
 		t.Run(test.name, func(t *testing.T) { test.run(t, newInboxBench(t, h.New, h.Features)) })
 	}
@@ -148,11 +153,11 @@ func newInboxBench(t *testing.T, open func(testing.TB) (*uow.UnitOfWork, InboxSt
 	return b
 }
 
-// requireInvariant is the one promise behind all others: a message has a row if, and only if, its
-// handler has had an effect, and it has had one.
+// requireInvariant checks the inbox's central guarantee: a message has an inbox row if and only if
+// its handler's effect was committed, and no effect was committed twice.
 func (b *inboxBench) requireInvariant(t *testing.T) {
 	if t.Failed() {
-		return // the first failure says more
+		return // the earlier failure is more informative
 	}
 	effects := b.effects(t)
 	for name, n := range effects {
@@ -173,7 +178,7 @@ func (b *inboxBench) requireInvariant(t *testing.T) {
 
 var errLook = errors.New("only looking")
 
-// look asks the store about a message and leaves nothing behind.
+// look returns the outcome of TryBegin for the message, and rolls the transaction back.
 func (b *inboxBench) look(key inbox.Key) (outcome inbox.Outcome, err error) {
 	err = b.work.Do(context.Background(), func(ctx context.Context) error {
 		var err error
@@ -188,7 +193,7 @@ func (b *inboxBench) look(key inbox.Key) (outcome inbox.Outcome, err error) {
 	return outcome, err
 }
 
-// requireFresh checks that a message would be handled.
+// requireFresh checks that a delivery of the message would run the handler.
 func (b *inboxBench) requireFresh(t *testing.T, key inbox.Key) {
 	t.Helper()
 	outcome, err := b.look(key)
@@ -196,8 +201,8 @@ func (b *inboxBench) requireFresh(t *testing.T, key inbox.Key) {
 	require.Equal(t, inbox.Fresh, outcome, "%+q", key)
 }
 
-// deliver does what the middlewares do with one delivery: the row first, then the handler, all in
-// one transaction. The handler has an effect, and does fn if there is one.
+// deliver simulates the middleware for one delivery. In one transaction, it writes the inbox row,
+// records an effect, and calls fn if it is not nil.
 func (b *inboxBench) deliver(ctx context.Context, key inbox.Key, fn func(ctx context.Context) error) (outcome inbox.Outcome, err error) {
 	err = b.work.Do(ctx, func(ctx context.Context) error {
 		var err error
@@ -223,7 +228,7 @@ func (b *inboxBench) deliver(ctx context.Context, key inbox.Key, fn func(ctx con
 	return outcome, err
 }
 
-// requireOutcome delivers a message and checks the answer.
+// requireOutcome delivers a message and checks the outcome.
 func (b *inboxBench) requireOutcome(t *testing.T, want inbox.Outcome, key inbox.Key) {
 	t.Helper()
 	outcome, err := b.deliver(t.Context(), key, nil)
@@ -231,8 +236,9 @@ func (b *inboxBench) requireOutcome(t *testing.T, want inbox.Outcome, key inbox.
 	require.Equal(t, want, outcome, "%+q", key)
 }
 
-// id is the key of a message that needs no more than that.
+// id returns a key with the given message ID, a fixed consumer and no idempotency key.
 func id(messageID string) inbox.Key { return inbox.Key{Consumer: "consumer", MessageID: messageID} }
 
-// snapshots reports whether a transaction sees the database as it was when it began to read.
+// snapshots reports whether each transaction reads from a single snapshot, as at Repeatable Read
+// and above.
 func (b *inboxBench) snapshots() bool { return b.work.Isolation() >= sql.LevelRepeatableRead }

@@ -16,11 +16,11 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// Batcher stages the rows of several messages at once.
+// Batcher is a store that can write the inbox rows of several messages in one call.
 type Batcher = middleware.BatchStore
 
-// deliverBatch does what the middlewares do with several deliveries: the rows first, then an effect
-// for each message that is fresh, then fn if there is one, all in one transaction.
+// deliverBatch simulates the middleware for several deliveries. In one transaction, it writes the
+// inbox rows, records an effect for each new message, and calls fn if it is not nil.
 func (b *inboxBench) deliverBatch(ctx context.Context, keys []inbox.Key, fn func(ctx context.Context) error) (outcomes []inbox.Outcome, err error) {
 	err = b.work.Do(ctx, func(ctx context.Context) error {
 		var err error
@@ -69,12 +69,13 @@ func batch(t *testing.T, b *inboxBench) {
 	b.requireOutcome(t, fresh, id("d"))
 	b.requireBatch(t, []inbox.Key{id("d"), id("e"), id("a"), id("e")}, duplicate, fresh, duplicate, duplicate)
 
-	// The idempotency key is an identity too, within the batch and across; tenants are apart.
+	// Idempotency keys deduplicate both within one call and across calls, separately for each
+	// tenant.
 	b.requireBatch(t, []inbox.Key{business("1", "", "k"), business("2", "", "k"), business("3", "t", "k"), business("2", "", "")},
 		fresh, duplicate, fresh, fresh)
 	b.requireBatch(t, []inbox.Key{business("4", "", "k"), business("5", "", "l"), business("1", "", "m")}, duplicate, fresh, duplicate)
 
-	// Another consumer takes them once more.
+	// The same message is new to another consumer.
 	other := id("a")
 	other.Consumer = "other"
 	b.requireBatch(t, []inbox.Key{other}, fresh)
@@ -87,7 +88,8 @@ func batchFails(t *testing.T, b *inboxBench) {
 	b.requireFresh(t, business("c", "", "k"))
 }
 
-// Text that means something to SQL or JSON is only text, and ids are compared byte by byte.
+// Characters that are special in SQL or JSON are treated as data, and IDs are compared byte by
+// byte.
 func batchText(t *testing.T, b *inboxBench) {
 	keys := []inbox.Key{
 		id(`'; DROP TABLE inbox_messages; --`), id(`"quoted\"`), id("\\u0061"), id("a"), id("A"), id("a "), id("<&>"), id("\u2028\x7f"), id("\ufffd"), id("%_"),
@@ -119,8 +121,8 @@ func batchFaults(t *testing.T, b *inboxBench) {
 	}
 }
 
-// Batches over the same messages in any order, and single deliveries among them: each message has
-// one effect, and no deadlock reaches the caller.
+// Concurrent batches and single deliveries contain the same messages in random order. Each
+// idempotency key must have exactly one effect, and no deadlock error may reach the caller.
 func batchesAtOnce(t *testing.T, b *inboxBench) {
 	const workers, rounds, messages = 4, 10, 30
 	var all sync.WaitGroup
@@ -152,7 +154,7 @@ func batchesAtOnce(t *testing.T, b *inboxBench) {
 	}
 }
 
-// A batch waits for a delivery that holds one of its rows, as a single message does.
+// Like TryBegin, TryBeginBatch waits for a concurrent delivery that has locked one of its rows.
 func batchWaits(t *testing.T, b *inboxBench) {
 	first, release := b.hold(t, id("m"))
 	second := ask(func() answer {

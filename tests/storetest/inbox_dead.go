@@ -15,7 +15,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
-// DeadLetters counts failures and keeps dead messages.
+// DeadLetters is a store that counts failed deliveries and acts as a dead-letter queue. It can
+// list, read, replay and discard dead messages.
 type DeadLetters interface {
 	middleware.FailureStore
 	Failing(ctx context.Context, filter inboxstore.DeadFilter) ([]inboxstore.Failing, error)
@@ -59,7 +60,8 @@ func (b *inboxBench) listDead(t *testing.T, filter inboxstore.DeadFilter) (ids [
 func failures(t *testing.T, b *inboxBench) {
 	store := b.letters()
 	b.fail(t, "a", 1)
-	require.Error(t, b.work.Do(t.Context(), func(ctx context.Context) error { // a rollback around it takes nothing away
+	// Rolling back the handler's transaction does not undo the failure count.
+	require.Error(t, b.work.Do(t.Context(), func(ctx context.Context) error {
 		if !b.SingleConnection && !b.SingleWriter {
 			b.fail(t, "a", 2)
 		}
@@ -105,7 +107,7 @@ func failures(t *testing.T, b *inboxBench) {
 
 func failureBeside(t *testing.T, b *inboxBench) {
 	first, release := b.hold(t, id("m"))
-	b.fail(t, "m", 1) // while a delivery's row is uncommitted
+	b.fail(t, "m", 1) // does not block on the delivery's uncommitted inbox row
 	release <- nil
 	require.NoError(t, receive(t, first).err)
 }
@@ -117,7 +119,7 @@ func deadKept(t *testing.T, b *inboxBench) {
 		Consumer: "consumer", MessageID: "m", Topic: "topic", Payload: []byte{0, 0xff}, Metadata: map[string]string{"a": "b\x00", "": "empty"},
 		Error: "why\x00", Attempts: 5, Tenant: "t", IdempotencyKey: "k",
 	}))
-	b.fail(t, "m", 1) // its failures are forgotten
+	b.fail(t, "m", 1) // Bury has reset the failure count
 	require.NoError(t, store.Forget(t.Context(), "consumer", "m"))
 	_, seqs := b.listDead(t, inboxstore.DeadFilter{})
 	require.Len(t, seqs, 1)
@@ -131,12 +133,12 @@ func deadKept(t *testing.T, b *inboxBench) {
 	_, err = store.ReadDead(t.Context(), seqs[0]+1)
 	require.ErrorIs(t, err, inboxstore.ErrNoRow)
 
-	// It died again: the last word counts, there is one row.
+	// If the message becomes dead again, its existing row is updated with the new error.
 	b.die(t, "consumer", "m", "topic", "later")
 	row, err = store.ReadDead(t.Context(), seqs[0])
 	require.NoError(t, err)
 	require.Equal(t, "later", row.LastError)
-	// It came again and was handled: it is dead no more.
+	// If the message is redelivered and processed, it is no longer dead.
 	b.requireOutcome(t, inbox.Fresh, id("m"))
 	ids, _ := b.listDead(t, inboxstore.DeadFilter{})
 	require.Empty(t, ids)
@@ -178,13 +180,13 @@ func deadReplayed(t *testing.T, b *inboxBench) {
 	other.IdempotencyKey = "k"
 	b.requireOutcome(t, inbox.Fresh, other)
 	_, seqs := b.listDead(t, inboxstore.DeadFilter{})
-	b.fail(t, "a", 1) // they have come again and failed
+	b.fail(t, "a", 1) // both messages are redelivered and fail again
 	b.fail(t, "taken", 1)
 	changed, err := store.ReplayDead(t.Context(), seqs[0], seqs[3], seqs[0], 1<<40)
 	require.NoError(t, err)
 	require.Equal(t, inboxstore.Changed{Asked: 3, Changed: 1}, changed, "one waits; the key of another is taken, one never was")
 	b.fail(t, "a", 1)
-	b.fail(t, "taken", 2) // left alone, so it is not given new attempts
+	b.fail(t, "taken", 2) // not replayed, so its failure count is not reset
 	changed, err = store.ReplayDead(t.Context(), seqs[0])
 	require.NoError(t, err)
 	require.Zero(t, changed.Changed, "it waits already")
@@ -193,7 +195,7 @@ func deadReplayed(t *testing.T, b *inboxBench) {
 	require.Equal(t, inboxstore.Changed{Asked: 1, Changed: 1}, changed)
 	ids, _ := b.listDead(t, inboxstore.DeadFilter{})
 	require.Equal(t, []string{"c", "taken"}, ids)
-	for _, name := range []string{"a", "b"} { // a delivery of the broker's leaves it to the copy that waits
+	for _, name := range []string{"a", "b"} { // a broker delivery is a duplicate of the replayed message
 		outcome, err := b.look(id(name))
 		require.NoError(t, err)
 		require.Equal(t, inbox.Duplicate, outcome)
@@ -201,7 +203,7 @@ func deadReplayed(t *testing.T, b *inboxBench) {
 	changed, err = store.DiscardDead(t.Context(), seqs[0])
 	require.NoError(t, err)
 	require.Zero(t, changed.Changed, "it is not dead")
-	large := make([]byte, outboxstore.DefaultMaxPayload+1) // a broker's message may be larger than an accepted one
+	large := make([]byte, outboxstore.DefaultMaxPayload+1) // the size limit of Accept does not apply to broker messages
 	require.NoError(t, store.Bury(t.Context(), inbox.Dead{Consumer: "consumer", MessageID: "large", Payload: large, Error: "large"}))
 	changed, err = store.ReplayAllDead(t.Context(), inboxstore.DeadFilter{Error: "large"})
 	require.NoError(t, err)
@@ -240,7 +242,7 @@ func deadDiscarded(t *testing.T, b *inboxBench) {
 	require.Equal(t, inboxstore.Changed{Asked: 1, Changed: 1}, changed)
 	ids, _ := b.listDead(t, inboxstore.DeadFilter{})
 	require.Equal(t, []string{"m0"}, ids)
-	b.requireOutcome(t, inbox.Fresh, id("m1")) // what was discarded is as if it had never come
+	b.requireOutcome(t, inbox.Fresh, id("m1")) // a discarded message is treated as new
 	changed, err = store.DiscardDead(t.Context())
 	require.NoError(t, err)
 	require.Zero(t, changed)

@@ -10,7 +10,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 )
 
-// A message is given up while another delivery of it is being handled: that one decides.
+// Bury waits for a concurrent delivery of the same message. The message becomes dead only if that
+// delivery fails.
 func buryBeside(t *testing.T, b *inboxBench) {
 	for name, outcome := range map[string]error{"succeeds": nil, "fails": errPlanned} {
 		first, release := b.hold(t, id(name))
@@ -30,7 +31,8 @@ func buryBeside(t *testing.T, b *inboxBench) {
 	require.Equal(t, []string{"fails"}, ids)
 }
 
-// Of a page of dead messages one is being handled for longer than anybody waits.
+// ReplayAllDead skips a dead message whose concurrent delivery outlasts the lock wait timeout, and
+// replays the others.
 func replayPassesOver(t *testing.T, b *inboxBench) {
 	for _, name := range []string{"a", "b", "c"} {
 		b.die(t, "consumer", name, "topic", "error")
@@ -43,8 +45,8 @@ func replayPassesOver(t *testing.T, b *inboxBench) {
 	require.NoError(t, receive(t, first).err)
 }
 
-// A page of messages whose idempotency key has been taken, so that none of them can be replayed, does not hide
-// those behind it, nor does it come again and again.
+// A dead message cannot be replayed if another message has taken its idempotency key. A full page
+// of such messages must not hide later messages or make paginated replay loop endlessly.
 func deadReplayedInPages(t *testing.T, b *inboxBench) {
 	for _, name := range []string{"x", "y"} {
 		require.NoError(t, b.letters().Bury(t.Context(), inbox.Dead{Consumer: "consumer", MessageID: name, IdempotencyKey: name, Error: "error"}))
@@ -68,7 +70,8 @@ func deadReplayedInPages(t *testing.T, b *inboxBench) {
 	require.Equal(t, []string{"x", "y"}, ids)
 }
 
-// A message that died, came again and failed has all its attempts before it when it is replayed.
+// Replay resets the failure count, including failures of redeliveries after the message became
+// dead.
 func deadBeginsAnew(t *testing.T, b *inboxBench) {
 	b.die(t, "consumer", "m", "topic", "error")
 	b.fail(t, "m", 1)
@@ -79,8 +82,8 @@ func deadBeginsAnew(t *testing.T, b *inboxBench) {
 	b.fail(t, "m", 1)
 }
 
-// When the row is purged that says that a message was handled, its failures and its dead copy of before
-// must not come to light again: a replay would handle it twice.
+// Purging the inbox row of a processed message must not make its earlier failures or its dead copy
+// visible again. Otherwise a replay would process the message twice.
 func deadForgotten(t *testing.T, b *inboxBench) {
 	b.die(t, "consumer", "m", "topic", "error")
 	b.fail(t, "m", 1)

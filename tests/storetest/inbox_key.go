@@ -10,8 +10,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 )
 
-// encode and decode make the consumer and id of a key the name of an effect and back. No valid key
-// holds a NUL.
+// encode converts a key's consumer and message ID to an effect name, and decode reverses it. The
+// separator is NUL, which no valid key contains.
 func encode(key inbox.Key) string { return key.Consumer + "\x00" + key.MessageID }
 
 func decode(name string) inbox.Key {
@@ -28,16 +28,16 @@ func oncePerConsumer(t *testing.T, b *inboxBench) {
 	b.requireEffects(t, encode(one), encode(other))
 }
 
-// alike are texts that some collation takes for the same.
+// alike contains distinct strings that some database collations treat as equal.
 var alike = []string{
 	"aB1", "ab1", "AB1", "ab1 ", " ab1", "ab1\t", "ab1\n",
 	"caf\u00e9", "cafe\u0301", "cafe", // composed, decomposed, without accent
 	"stra\u00dfe", "strasse", "\u0131", "i", "I", "\u0130",
-	"\u212b", "\u00c5", "A\u030a", // the angstrom sign and two ways to write the letter
+	"\u212b", "\u00c5", "A\u030a", // the angstrom sign and two encodings of the same letter
 	"\u200bab1", "ab1\u00ad", "\U0001f600", "\U0001f601", "1", "01", "1.0", "NULL", "null", "%", "_",
 }
 
-// C15: also for everything else that a key is made of.
+// Every part of a key is compared byte by byte, not only the message ID.
 func byteByByte(t *testing.T, b *inboxBench) {
 	key := map[string]func(text string) inbox.Key{
 		"id":       func(text string) inbox.Key { return inbox.Key{Consumer: "ids", MessageID: text} },
@@ -64,8 +64,8 @@ func byteByByte(t *testing.T, b *inboxBench) {
 }
 
 func longestIds(t *testing.T, b *inboxBench) {
-	// 255 bytes that are 86 characters: a bound in characters would allow more, one in bytes must
-	// not cut. The two differ in the last byte only.
+	// The IDs are 255 bytes long, the maximum, and consist mostly of multibyte characters. They
+	// differ only in the last byte, so any truncation makes them collide.
 	long := strings.Repeat("\u20ac", 84) + "ab"
 	one, other := id(long+"1"), id(long+"2")
 	require.Len(t, one.MessageID, inbox.MaxID)
@@ -86,9 +86,9 @@ func businessKey(t *testing.T, b *inboxBench) {
 	b.requireOutcome(t, inbox.Fresh, with("3", "tenant", "k"))
 	b.requireOutcome(t, inbox.Duplicate, with("4", "tenant", "k"))
 	b.requireOutcome(t, inbox.Fresh, with("5", "", "other"))
-	b.requireOutcome(t, inbox.Duplicate, with("1", "", "another")) // the id counts as well
+	b.requireOutcome(t, inbox.Duplicate, with("1", "", "another")) // the message ID still deduplicates
 	b.requireOutcome(t, inbox.Duplicate, with("1", "", ""))
-	// No key is none, however many messages have none.
+	// Messages with an empty idempotency key are not duplicates of each other.
 	b.requireOutcome(t, inbox.Fresh, with("6", "tenant", ""))
 	b.requireOutcome(t, inbox.Fresh, with("7", "tenant", ""))
 	another := with("8", "", "k")
@@ -96,8 +96,8 @@ func businessKey(t *testing.T, b *inboxBench) {
 	b.requireOutcome(t, inbox.Fresh, another)
 }
 
-// Two messages share an idempotency key. The first fails and leaves nothing, so that the second is not
-// taken for its duplicate: with a row for failures it would be, and the work would never be done.
+// Two messages share an idempotency key, and the first fails. The failure must leave no inbox row.
+// Otherwise the second message would be skipped as a duplicate and the work would never be done.
 func businessKeyIsFree(t *testing.T, b *inboxBench) {
 	first, second := id("1"), id("2")
 	first.IdempotencyKey, second.IdempotencyKey = "k", "k"
@@ -107,7 +107,7 @@ func businessKeyIsFree(t *testing.T, b *inboxBench) {
 	b.requireOutcome(t, inbox.Duplicate, first)
 }
 
-// C17. What is refused is refused before the database sees it, so the transaction goes on.
+// Invalid keys are rejected before they reach the database, so the transaction remains usable.
 func refusedIds(t *testing.T, b *inboxBench) {
 	with := func(change func(*inbox.Key)) inbox.Key {
 		key := id("m")

@@ -26,7 +26,8 @@ func together(t *testing.T, b *inboxBench) {
 	b.requireEffects(t, encode(id("m")))
 }
 
-// C10: on Postgres the COMMIT of a spoilt transaction is a rollback that some layers call success.
+// On Postgres, committing an aborted transaction rolls it back, which some drivers report as
+// success. The unit of work must report an error.
 func swallowedError(t *testing.T, b *inboxBench) {
 	b.do(t, `INSERT INTO storetest_unique (name) VALUES ('taken')`)
 	outcome, err := b.deliver(t.Context(), id("m"), func(ctx context.Context) error {
@@ -48,7 +49,7 @@ func swallowedError(t *testing.T, b *inboxBench) {
 	b.requireOutcome(t, inbox.Fresh, id("m"))
 }
 
-// C11: every statement succeeds and COMMIT fails.
+// Every statement succeeds, but COMMIT fails on a deferred constraint.
 func failedCommit(t *testing.T, b *inboxBench) {
 	b.do(t, `CREATE TABLE storetest_parent (id integer PRIMARY KEY)`)
 	b.do(t, `CREATE TABLE storetest_child (parent integer REFERENCES storetest_parent (id) DEFERRABLE INITIALLY DEFERRED)`)
@@ -70,7 +71,7 @@ func failedCommit(t *testing.T, b *inboxBench) {
 func noTransaction(t *testing.T, b *inboxBench) {
 	_, err := b.store.TryBegin(t.Context(), id("m"))
 	require.ErrorIs(t, err, uow.ErrNoTransaction)
-	// C29: a transaction of another database is none.
+	// The store does not use the transaction of a different unit of work.
 	require.NoError(t, uow.NewMemory().Do(t.Context(), func(ctx context.Context) error {
 		_, err := b.store.TryBegin(ctx, id("m"))
 		require.ErrorIs(t, err, uow.ErrNoTransaction)
@@ -87,7 +88,7 @@ func processed(t *testing.T, b *inboxBench) {
 	}
 	b.requireEffects(t, encode(id("m")))
 	require.NoError(t, b.work.Do(t.Context(), func(ctx context.Context) error {
-		for _, want := range []inbox.Outcome{inbox.Fresh, inbox.Duplicate} { // its own row counts as well
+		for _, want := range []inbox.Outcome{inbox.Fresh, inbox.Duplicate} { // the transaction sees its own uncommitted row
 			outcome, err := b.store.TryBegin(ctx, id("twice in one transaction"))
 			require.NoError(t, err)
 			require.Equal(t, want, outcome)
@@ -108,14 +109,15 @@ func (b *inboxBench) bury(t *testing.T, key inbox.Key) {
 	}))
 }
 
-// C08: a message that was fixed and sent again must work, or replaying does nothing.
+// A dead message that is delivered again must run the handler. Otherwise resending it after a fix
+// would have no effect.
 func dead(t *testing.T, b *inboxBench) {
 	if purger, ok := b.store.(Purger); ok {
 		deadSurvivesFailure(t, b, purger)
 	}
 	b.bury(t, id("m"))
 	b.bury(t, id("m"))
-	for range 2 { // a failure leaves it dead
+	for range 2 { // the message stays dead if the handler fails again
 		outcome, err := b.deliver(t.Context(), id("m"), func(context.Context) error { return errPlanned })
 		require.ErrorIs(t, err, errPlanned)
 		require.Equal(t, inbox.Fresh, outcome)
@@ -128,7 +130,8 @@ func dead(t *testing.T, b *inboxBench) {
 	b.requireEffects(t, encode(id("m")))
 }
 
-// deadSurvivesFailure counts dead rows with Purge, so it needs a store without other dead rows.
+// deadSurvivesFailure checks that a failed redelivery does not delete the dead row. It counts dead
+// rows with Purge, so the store must have no other dead rows.
 func deadSurvivesFailure(t *testing.T, b *inboxBench, purger Purger) {
 	b.bury(t, id("kept"))
 	_, err := b.deliver(t.Context(), id("kept"), func(context.Context) error { return errPlanned })
@@ -142,7 +145,7 @@ func deadSurvivesFailure(t *testing.T, b *inboxBench, purger Purger) {
 	require.Zero(t, purge())
 }
 
-// A dead message that comes again is under its idempotency key as any other is.
+// A redelivered dead message is deduplicated by its idempotency key like any other message.
 func deadBusinessKey(t *testing.T, b *inboxBench) {
 	key := func(messageID, key string) inbox.Key {
 		return inbox.Key{Consumer: "consumer", MessageID: messageID, Tenant: "tenant", IdempotencyKey: key}
@@ -202,7 +205,8 @@ func abandoned(t *testing.T, b *inboxBench) {
 	require.False(t, gone, "the row stands")
 }
 
-// The row, looked up afterwards, is what tells a commit of the handler's own from a rollback.
+// If the handler ends the transaction itself, the presence of the inbox row shows whether it
+// committed or rolled back.
 func endsItself(t *testing.T, b *inboxBench) {
 	for name, committed := range map[string]bool{"commits": true, "rolls back": false} {
 		t.Run(name, func(t *testing.T) {
@@ -232,7 +236,8 @@ func endsItself(t *testing.T, b *inboxBench) {
 	}
 }
 
-// joined runs a delivery in a transaction whose owner decides.
+// joined checks that an inbox row written in a joined transaction is committed or rolled back by
+// the transaction's owner.
 func joined(t *testing.T, b *inboxBench) {
 	deliver := func(ctx context.Context, fail error) error {
 		conn, err := b.work.Conn(ctx)
@@ -252,7 +257,7 @@ func joined(t *testing.T, b *inboxBench) {
 	b.requireFresh(t, id("m"))
 	require.NoError(t, b.work.Do(t.Context(), func(ctx context.Context) error {
 		require.ErrorIs(t, deliver(ctx, errPlanned), errPlanned)
-		return deliver(ctx, nil) // the transaction is usable, and the row of the failure is gone
+		return deliver(ctx, nil) // the transaction is still usable, and the failed delivery left no row
 	}))
 	b.requireOutcome(t, inbox.Duplicate, id("m"))
 }

@@ -20,7 +20,7 @@ type answer struct {
 	err     error
 }
 
-// start delivers in a goroutine.
+// start delivers a message in a new goroutine.
 func (b *inboxBench) start(t *testing.T, key inbox.Key) <-chan answer {
 	return ask(func() answer {
 		outcome, err := b.deliver(t.Context(), key, nil)
@@ -28,14 +28,14 @@ func (b *inboxBench) start(t *testing.T, key inbox.Key) <-chan answer {
 	})
 }
 
-// hold delivers in a goroutine and returns while the handler is at work. It works until it is sent
-// its result.
+// hold delivers a message in a new goroutine and returns when the handler is running. The handler
+// blocks until an error or nil is sent on release, and then returns that value.
 func (b *inboxBench) hold(t *testing.T, key inbox.Key) (first <-chan answer, release chan<- error) {
 	t.Helper()
 	working, result := make(chan struct{}), make(chan error, 1)
 	t.Cleanup(func() {
 		select {
-		case result <- errPlanned: // a test that failed meanwhile leaves no goroutine behind
+		case result <- errPlanned: // unblock the goroutine if the test failed before releasing it
 		default:
 		}
 	})
@@ -70,7 +70,8 @@ func secondRuns(t *testing.T, b *inboxBench) {
 	b.requireEffects(t, encode(id("m")))
 }
 
-// C04: one of the two runs, the other skips, and nobody sees a deadlock.
+// Two deliveries wait for a third, which rolls back. One of the two runs the handler, the other is
+// skipped, and neither returns a deadlock error.
 func twoWait(t *testing.T, b *inboxBench) {
 	first, release := b.hold(t, id("m"))
 	second, third := b.start(t, id("m")), b.start(t, id("m"))
@@ -80,7 +81,7 @@ func twoWait(t *testing.T, b *inboxBench) {
 	require.ElementsMatch(t, []answer{{inbox.Fresh, nil}, {inbox.Duplicate, nil}}, []answer{receive(t, second), receive(t, third)})
 }
 
-// Two messages with one idempotency key wait for one another like two copies of one message.
+// Two messages with the same idempotency key block each other, like two deliveries of one message.
 func businessKeyRaces(t *testing.T, b *inboxBench) {
 	one, other := id("1"), id("2")
 	one.IdempotencyKey, other.IdempotencyKey = "k", "k"
@@ -127,7 +128,7 @@ func othersDoNotWait(t *testing.T, b *inboxBench) {
 
 func inFlight(t *testing.T, b *inboxBench) {
 	first, release := b.hold(t, id("m"))
-	// The first one is still at work when these give up.
+	// These deliveries time out while the first one is still running.
 	for range 2 {
 		require.Equal(t, answer{inbox.InFlight, inbox.ErrInFlight}, receive(t, b.start(t, id("m"))))
 	}
@@ -136,8 +137,7 @@ func inFlight(t *testing.T, b *inboxBench) {
 	b.requireOutcome(t, inbox.Duplicate, id("m"))
 }
 
-// The row of a dead message is there for both; the second one waits for the first all the same, and
-// no longer than for any other.
+// The lock wait and its timeout also apply when both deliveries find an existing dead row.
 func inFlightDead(t *testing.T, b *inboxBench) {
 	b.bury(t, id("m"))
 	first, release := b.hold(t, id("m"))
@@ -147,7 +147,8 @@ func inFlightDead(t *testing.T, b *inboxBench) {
 	b.requireOutcome(t, inbox.Duplicate, id("m"))
 }
 
-// A context's end would kill the connection, and with it the transaction of somebody else.
+// A lock wait timeout must leave a joined transaction usable. Implementing it with context
+// cancellation would close the connection and abort the owner's transaction.
 func inFlightJoined(t *testing.T, b *inboxBench) {
 	_, release := b.hold(t, id("m"))
 	owners := id("of the owner")
@@ -204,7 +205,7 @@ func lockTimeoutUntouched(t *testing.T, b *inboxBench) {
 		}))
 	}
 	require.NoError(t, b.work.Do(t.Context(), func(ctx context.Context) error {
-		b.requireLockTimeout(t, ctx, "0") // nor does the next transaction of the connection find it
+		b.requireLockTimeout(t, ctx, "0") // the setting does not leak into the next transaction
 		return nil
 	}))
 }
@@ -219,7 +220,7 @@ func uniqueViolation(t *testing.T, b *inboxBench) {
 	require.Error(t, err, "a duplicate would be acked, and the handler's work lost")
 	require.Equal(t, dialect.Other, b.work.Class(err), "nothing that trying again could fix: %v", err)
 	b.requireFresh(t, id("m"))
-	// The handler may also deal with it, behind a savepoint.
+	// The handler can also recover from the violation by using a savepoint.
 	outcome, err = b.deliver(t.Context(), id("m"), func(ctx context.Context) error {
 		if b.work.Do(ctx, insert) == nil {
 			return errors.New("the name was taken")
@@ -230,8 +231,9 @@ func uniqueViolation(t *testing.T, b *inboxBench) {
 	require.Equal(t, inbox.Fresh, outcome)
 }
 
-// A row that was committed after the snapshot is a duplicate at Read Committed. Above it the
-// transaction cannot see what it collided with; a fresh one can, and decides.
+// Another delivery commits the inbox row after this transaction's first read. At Read Committed,
+// the outcome is Duplicate. At higher isolation levels the transaction cannot see the row, so it
+// gets a retryable error, and the retry finds the duplicate.
 func behindSnapshot(t *testing.T, b *inboxBench) {
 	try := func(ctx context.Context, key inbox.Key) (inbox.Outcome, error) {
 		_, err := query[string](ctx, b.work, `SELECT name FROM storetest_effects`) // takes the snapshot
@@ -264,7 +266,7 @@ func behindSnapshot(t *testing.T, b *inboxBench) {
 	}, uow.Retry(5)))
 	require.Equal(t, b.snapshots(), runs > 1, "runs: %d", runs)
 
-	// Joined: the snapshot is the owner's, so is the error.
+	// A joined transaction cannot be retried here, so the error is returned to its owner.
 	var outcome inbox.Outcome
 	err := b.work.Do(t.Context(), func(ctx context.Context) error {
 		conn, err := b.work.Conn(ctx)

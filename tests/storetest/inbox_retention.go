@@ -25,7 +25,7 @@ func purge(t *testing.T, b *inboxBench) {
 	const rows, limit, atOnce = 5, 2, time.Microsecond
 	for i := range rows {
 		key := id(fmt.Sprint("m", i))
-		key.IdempotencyKey = key.MessageID // a row is one row, however it is found
+		key.IdempotencyKey = key.MessageID // the row still counts only once toward the limit
 		b.requireOutcome(t, inbox.Fresh, key)
 	}
 	b.bury(t, id("dead"))
@@ -36,7 +36,8 @@ func purge(t *testing.T, b *inboxBench) {
 	}
 	var chunks []int64
 	total := int64(0)
-	// A database's clock may tick in milliseconds, so the youngest row may need a moment to be old.
+	// The database clock may have millisecond resolution, so the newest row may not have expired
+	// yet.
 	require.Eventually(t, func() bool {
 		n, err := purger.Purge(t.Context(), inboxstore.Retention{Processed: atOnce, Dead: time.Hour}, limit)
 		require.NoError(t, err)
@@ -55,7 +56,7 @@ func purge(t *testing.T, b *inboxBench) {
 	b.forgetEffects(t)
 	key := id("m0")
 	key.IdempotencyKey = "m0"
-	b.requireOutcome(t, inbox.Fresh, key) // neither identity is left of it
+	b.requireOutcome(t, inbox.Fresh, key) // both its ID and its idempotency key were purged
 	require.Eventually(t, func() bool {
 		n, err := purger.Purge(t.Context(), inboxstore.Retention{Dead: atOnce}, limit)
 		require.NoError(t, err)
@@ -64,7 +65,8 @@ func purge(t *testing.T, b *inboxBench) {
 	b.requireOutcome(t, inbox.Duplicate, key)
 }
 
-// forgetEffects is for messages whose rows are gone, as they should be.
+// forgetEffects deletes the recorded effects. Call it after purging inbox rows, so that
+// requireInvariant does not report effects without a row.
 func (b *inboxBench) forgetEffects(t *testing.T) {
 	t.Helper()
 	if b.SQL {

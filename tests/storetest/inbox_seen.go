@@ -9,7 +9,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 )
 
-// requireSeen checks what the store says of a message outside of any transaction.
+// requireSeen checks the result of Seen outside a transaction, if the store is a [Seer].
 func (b *inboxBench) requireSeen(t *testing.T, want bool, key inbox.Key) {
 	t.Helper()
 	b.requireSeenIn(t, t.Context(), want, key)
@@ -36,7 +36,7 @@ func seen(t *testing.T, b *inboxBench) {
 	for range 3 {
 		b.requireSeen(t, true, paid)
 	}
-	b.requireSeen(t, true, again) // by what the business says
+	b.requireSeen(t, true, again) // matched by its idempotency key
 	b.requireSeen(t, false, other)
 	again.Tenant = "another"
 	b.requireSeen(t, false, again)
@@ -47,7 +47,7 @@ func seen(t *testing.T, b *inboxBench) {
 
 	if _, ok := b.store.(Burier); ok {
 		b.bury(t, id("dead"))
-		b.requireSeen(t, false, id("dead")) // it runs again when it is delivered
+		b.requireSeen(t, false, id("dead")) // a redelivery of a dead message must run the handler
 		b.requireOutcome(t, inbox.Fresh, id("dead"))
 		b.requireSeen(t, true, id("dead"))
 	}
@@ -59,13 +59,13 @@ func seen(t *testing.T, b *inboxBench) {
 
 func seenBeside(t *testing.T, b *inboxBench) {
 	first, release := b.hold(t, id("m"))
-	b.requireSeen(t, false, id("m")) // at once, although another delivery holds the row
+	b.requireSeen(t, false, id("m")) // does not block, although another delivery has locked the row
 	release <- nil
 	require.NoError(t, receive(t, first).err)
 	b.requireSeen(t, true, id("m"))
 
 	_, err := b.deliver(t.Context(), id("own"), func(ctx context.Context) error {
-		b.requireSeenIn(t, ctx, false, id("own")) // not what only this transaction knows
+		b.requireSeenIn(t, ctx, false, id("own")) // does not see this transaction's uncommitted row
 		return nil
 	})
 	require.NoError(t, err)

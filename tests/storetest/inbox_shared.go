@@ -12,8 +12,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// Handlers that share a transaction cannot commit the rows of those that have yet to run; or the store says that it cannot see to that, and
-// has written nothing.
+// A handler in a shared transaction must not be able to commit the inbox rows of messages whose
+// handlers have not run yet. A store that cannot prevent this must return errors.ErrUnsupported and
+// write nothing.
 func sharedTransaction(t *testing.T, b *inboxBench) {
 	keys := []inbox.Key{id("a"), business("b", "", "k")}
 	share := func(fn func(ctx context.Context, end func(context.Context) error) error) error {

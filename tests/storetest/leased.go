@@ -12,8 +12,10 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// LeasedStore is an inbox for messages that are handled outside of a transaction. inboxstore.Store and
-// inboxstore.Memory have these methods, and describe them.
+// LeasedStore is the inbox store that [Leased] tests. It supports leased mode, in which the handler
+// runs outside a transaction. The methods are documented on [inboxstore.Store].
+//
+// The value must also implement [DeadLetters] and [inboxstore.Acceptor].
 type LeasedStore interface {
 	InboxStore
 	Purger
@@ -24,14 +26,15 @@ type LeasedStore interface {
 	ReleaseLease(ctx context.Context, key inbox.Key, lease inbox.Lease) error
 }
 
-// LeasedHarness makes the stores that the suite tests.
+// LeasedHarness creates the stores that [Leased] tests.
 type LeasedHarness struct {
-	// New makes a store on an empty database of its own.
+	// New returns a store and its unit of work on a new, empty database.
 	New      func(t testing.TB) (*uow.UnitOfWork, LeasedStore)
 	Features Features
 }
 
-// Leased tests the leased mode of an inbox. The names of its sub-tests are as those of [Inbox].
+// Leased runs the conformance suite for leased mode. It checks how leases are taken, renewed,
+// released and completed, and how an expired lease is taken over.
 func Leased(t *testing.T, h LeasedHarness) {
 	for _, test := range []struct {
 		name string
@@ -65,7 +68,7 @@ type leasedBench struct {
 	LeasedStore
 }
 
-// take takes a lease, committed.
+// take calls TakeLease in a new transaction and commits it.
 func (b *leasedBench) take(t testing.TB, key inbox.Key, d time.Duration) (outcome inbox.Outcome, lease inbox.Lease) {
 	t.Helper()
 	require.NoError(t, b.work.Do(context.Background(), func(ctx context.Context) (err error) {
@@ -75,7 +78,7 @@ func (b *leasedBench) take(t testing.TB, key inbox.Key, d time.Duration) (outcom
 	return outcome, lease
 }
 
-// took takes a lease that must be to be had.
+// took takes a lease, and fails the test if the lease is not granted.
 func (b *leasedBench) took(t testing.TB, key inbox.Key, d time.Duration) inbox.Lease {
 	t.Helper()
 	outcome, lease := b.take(t, key, d)
@@ -84,7 +87,7 @@ func (b *leasedBench) took(t testing.TB, key inbox.Key, d time.Duration) inbox.L
 	return lease
 }
 
-// takeOver waits until a lease has run out and takes the message over.
+// takeOver waits until the current lease has expired, and takes a new one.
 func (b *leasedBench) takeOver(t testing.TB, key inbox.Key) (lease inbox.Lease) {
 	t.Helper()
 	require.Eventually(t, func() bool {
@@ -107,7 +110,7 @@ func (b *leasedBench) renew(key inbox.Key, lease inbox.Lease, d time.Duration) e
 	return b.work.Do(context.Background(), func(ctx context.Context) error { return b.RenewLease(ctx, key, lease, d) }, uow.Retry(retries))
 }
 
-// shortLease runs out soon, minute does not in a test.
+// Lease durations. A test waits for shortLease to expire, but finishes before minute does.
 const (
 	shortLease = inboxstore.MinLease
 	minute     = time.Minute

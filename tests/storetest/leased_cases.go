@@ -15,7 +15,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// While the lease is valid the message is in flight, and whoever asks is told for how long.
+// While a lease is valid, other callers get InFlight and the lease's remaining time.
 func leaseIsTakenOnce(t *testing.T, b *leasedBench) {
 	b.took(t, plainKey("a"), minute)
 	outcome, lease := b.take(t, plainKey("a"), minute)
@@ -54,7 +54,8 @@ func expiredLeaseIsTakenOver(t *testing.T, b *leasedBench) {
 	require.NoError(t, b.complete(key, second))
 }
 
-// What a stale holder wants to record is refused, together with everything in its transaction.
+// A holder whose lease was taken over cannot complete, release or renew it. The other writes in its
+// transaction are rolled back too.
 func staleHolderIsRefused(t *testing.T, b *leasedBench) {
 	key := plainKey("a")
 	stale := b.took(t, key, shortLease)
@@ -87,7 +88,8 @@ func releasedMessageRunsAtOnce(t *testing.T, b *leasedBench) {
 	require.NoError(t, b.complete(key, second))
 }
 
-// A lease that is renewed is not taken over when its first length is over, one that is not is.
+// A renewed lease cannot be taken over after its original duration. A lease that was not renewed
+// can.
 func renewedLeaseHolds(t *testing.T, b *leasedBench) {
 	renewed, control := plainKey("renewed"), plainKey("control")
 	lease := b.took(t, renewed, shortLease)
@@ -140,8 +142,8 @@ func ofManyAtOnceOneTakesIt(t *testing.T, b *leasedBench) {
 	}
 }
 
-// Another message with the same idempotency key waits for the holder, and takes over when that is gone,
-// or it could not be handled for as long as the first one does not come again.
+// A second message with the same idempotency key can take over an expired lease. Otherwise it would
+// be blocked until the first message is redelivered.
 func leasedBusinessKey(t *testing.T, b *leasedBench) {
 	first, second := plainKey("a"), plainKey("b")
 	first.Tenant, first.IdempotencyKey = "t", "k"
@@ -157,7 +159,8 @@ func leasedBusinessKey(t *testing.T, b *leasedBench) {
 	require.Equal(t, inbox.Duplicate, outcome)
 }
 
-// A handler whose mode was changed finds what the other mode left.
+// Transactional mode and leased mode respect each other's inbox rows, so a handler can switch
+// modes.
 func transactionalDeliveryOfALeasedMessage(t *testing.T, b *leasedBench) {
 	begin := func(key inbox.Key) (outcome inbox.Outcome) {
 		require.NoError(t, b.work.Do(t.Context(), func(ctx context.Context) (err error) {
@@ -181,7 +184,7 @@ func leasedRowsAreNeverPurged(t *testing.T, b *leasedBench) {
 	lease := b.took(t, key, minute)
 	done := b.took(t, plainKey("b"), minute)
 	require.NoError(t, b.complete(plainKey("b"), done))
-	require.Eventually(t, func() bool { // until the clock has moved on by a microsecond
+	require.Eventually(t, func() bool { // poll until the database clock has advanced
 		n, err := b.Purge(t.Context(), inboxstore.Retention{Processed: time.Microsecond}, 10)
 		require.NoError(t, err)
 		return n == 1

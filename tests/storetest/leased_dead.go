@@ -12,8 +12,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 )
 
-// A message that ends its process leaves a lease behind. It is given up all the same, and kept; but not
-// while its holder may still succeed.
+// A message that crashes its process leaves a lease behind. The message can be made dead after the
+// lease expires, but not earlier, because the holder may still succeed.
 func messageOfADeadProcessIsBuried(t *testing.T, b *leasedBench) {
 	key, store := plainKey("a"), b.LeasedStore.(DeadLetters)
 	dead := inbox.Dead{Consumer: key.Consumer, MessageID: key.MessageID, Payload: []byte("payload"), Error: "error"}
@@ -34,7 +34,8 @@ func messageOfADeadProcessIsBuried(t *testing.T, b *leasedBench) {
 	require.Equal(t, 1, changed.Changed)
 }
 
-// Its sender may send it again by another way than the broker that has given it up.
+// After the lease of a crashed process expires, the same message can be accepted into the durable
+// inbox.
 func messageOfADeadProcessIsAccepted(t *testing.T, b *leasedBench) {
 	store := b.LeasedStore.(inboxstore.Acceptor)
 	accept := func(name string) inboxstore.Outcome {
@@ -51,8 +52,9 @@ func messageOfADeadProcessIsAccepted(t *testing.T, b *leasedBench) {
 	require.Equal(t, inboxstore.AlreadyAccepted, accept("a"))
 }
 
-// Where the id is one message's and the idempotency key another's, the id says which one is there, although that is
-// held and may still fail. Nobody is waited for: neither a lease nor the transaction that has taken the key.
+// If the message ID matches one message and the idempotency key matches another, the result names
+// the message with the same ID. This holds even if that message is still running and may fail. The
+// call waits neither for the lease nor for the transaction that has locked the idempotency key.
 func heldMessageIsNamedByItsID(t *testing.T, b *leasedBench) {
 	store := b.LeasedStore.(inboxstore.Acceptor)
 	accept := func(key string) {
@@ -70,7 +72,7 @@ func heldMessageIsNamedByItsID(t *testing.T, b *leasedBench) {
 	require.NoError(t, b.complete(handled, b.took(t, handled, minute)))
 	accept("k1")
 	if b.SingleWriter || b.SingleConnection {
-		return // there is no other transaction
+		return // the rest needs two concurrent transactions
 	}
 	require.NoError(t, b.work.Do(t.Context(), func(ctx context.Context) error {
 		outcome, err := b.TryBegin(ctx, open)

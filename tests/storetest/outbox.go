@@ -13,8 +13,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// OutboxStore is an outbox as producers, forwarders and operators use it. outboxstore.Store and
-// outboxstore.Memory have these methods, and describe them.
+// OutboxStore is the outbox store that [Outbox] tests. It combines the methods that producers,
+// forwarders and operators use. The methods are documented on [outboxstore.Store].
 type OutboxStore interface {
 	outboxstore.Source
 	Checker
@@ -33,24 +33,25 @@ type OutboxStore interface {
 	UnitOfWork() *uow.UnitOfWork
 }
 
-// TxAppender appends in a transaction that the caller owns. An [OutboxStore] on a database has it.
+// TxAppender is an outbox store that can append messages in a transaction that the caller owns. An
+// [OutboxStore] must implement it if Features.SQL is true.
 type TxAppender interface {
 	AppendTx(ctx context.Context, tx any, envelopes ...outboxstore.Envelope) ([]outboxstore.Result, error)
 }
 
-// OutboxHarness makes the stores that the suite tests.
+// OutboxHarness creates the stores that [Outbox] tests.
 type OutboxHarness struct {
-	// New makes a store on an empty database of its own, and a second one on the same rows, as
-	// another process has it. They may be one where rows do not leave the process.
+	// New returns two stores that share a new, empty database. The second simulates another
+	// process. For an in-memory store, both results may be the same value.
 	New func(t testing.TB) (store, second OutboxStore)
-	// Impatient makes such stores, of which the second waits for another transaction [ShortWait] at
-	// most. Without it the end of the wait is not tested.
+	// Impatient is like New, but the second store's lock wait timeout is [ShortWait]. If Impatient
+	// is nil, the timeout is not tested.
 	Impatient func(t testing.TB) (store, second OutboxStore)
 	Features  Features
 }
 
-// Outbox tests an outbox store, and with it the forwarder. The names of its sub-tests are as those
-// of [Inbox].
+// Outbox runs the conformance suite for an outbox store. It checks appending, claiming, leases,
+// ordering keys, dead messages and retention. It also runs the forwarder on the store.
 func Outbox(t *testing.T, h OutboxHarness) {
 	tests := []struct {
 		name string
@@ -136,7 +137,7 @@ func Outbox(t *testing.T, h OutboxHarness) {
 	}
 }
 
-// outboxBench is one empty outbox.
+// outboxBench is a test fixture with an initially empty outbox.
 type outboxBench struct {
 	*bench
 	OutboxStore
@@ -150,16 +151,16 @@ func newOutboxBench(t *testing.T, open func(testing.TB) (store, second OutboxSto
 	return &outboxBench{&bench{Features: f, work: work}, store, second}
 }
 
-// table is the quoted name of the outbox table, for statements of the tests' own.
+// table returns the quoted name of the outbox table, for use in test statements.
 func (b *outboxBench) table() string { return b.work.Dialect().Rewrite("outbox_messages") }
 
-// doTable runs a statement on the outbox table, whose name stands as %s in it.
+// doTable runs a statement, after replacing %s in it with the name of the outbox table.
 func (b *outboxBench) doTable(t *testing.T, statement string) {
 	t.Helper()
 	b.do(t, fmt.Sprintf(statement, b.table()))
 }
 
-// countRows counts the rows of the outbox table that a condition in SQL selects.
+// countRows returns the number of outbox rows that match the SQL condition.
 func (b *outboxBench) countRows(t *testing.T, where string) (n int) {
 	t.Helper()
 	require.NoError(t, b.work.Do(context.Background(), func(ctx context.Context) error {
@@ -172,7 +173,7 @@ func (b *outboxBench) countRows(t *testing.T, where string) (n int) {
 	return n
 }
 
-// add commits envelopes.
+// add appends the envelopes in a new transaction and commits it.
 func (b *outboxBench) add(t testing.TB, envelopes ...outboxstore.Envelope) []outboxstore.Result {
 	t.Helper()
 	results, err := b.AppendOwn(context.Background(), envelopes...)
@@ -187,7 +188,8 @@ func (b *outboxBench) claim(t testing.TB, limit int) []outboxstore.Claimed {
 	return claimed
 }
 
-// claimAsMemory claims while a transaction is open, where that waits for nothing.
+// claimAsMemory claims messages while the caller has a transaction open. On a SQL store that could
+// block, so it claims nothing and returns nil there.
 func (b *outboxBench) claimAsMemory(t testing.TB) []outboxstore.Claimed {
 	if b.SQL {
 		return nil
@@ -203,7 +205,7 @@ func (b *outboxBench) stats(t testing.TB) outboxstore.Stats {
 	return stats
 }
 
-// kill makes a pending row dead.
+// kill makes the pending messages with the given IDs dead.
 func (b *outboxBench) kill(t testing.TB, ids ...string) {
 	t.Helper()
 	for len(ids) > 0 {
@@ -261,7 +263,7 @@ func leases(claimed []outboxstore.Claimed) []outboxstore.Lease {
 	return out
 }
 
-// within polls until the condition holds.
+// within polls until the condition holds. It fails the test after the timeout d.
 func within(t testing.TB, d time.Duration, condition func() bool, what string) {
 	t.Helper()
 	require.Eventually(t, condition, d, 5*time.Millisecond, what)

@@ -153,7 +153,9 @@ func payloadIsAnyBytesAndIsCopied(t *testing.T, b *outboxBench) {
 func anyNumberInOneCall(t *testing.T, b *outboxBench) {
 	n := 10_000
 	if b.SingleWriter {
-		n = 1_100 // several statements as well; under the race detector SQLite in Go is thirty times slower
+		// This still needs several statements. Pure-Go SQLite is 30 times slower under the race
+		// detector.
+		n = 1_100
 	}
 	batch := make([]outboxstore.Envelope, n)
 	for i := range batch {
@@ -173,8 +175,8 @@ func anyNumberInOneCall(t *testing.T, b *outboxBench) {
 	}
 }
 
-// Two transactions stage the same messages in opposite order, again and again: neither a deadlock
-// nor a lost message, and each message once.
+// Two transactions repeatedly append the same messages in opposite order. They must not deadlock,
+// and each message must be stored exactly once.
 func oppositeOrderCannotDeadlock(t *testing.T, b *outboxBench) {
 	rounds, n := 10, 200
 	if b.SingleWriter {
@@ -191,7 +193,7 @@ func oppositeOrderCannotDeadlock(t *testing.T, b *outboxBench) {
 					at = n - 1 - i
 				}
 				batch[i] = envelope(fmt.Sprintf("%d-%d", round, at))
-				if at%2 == 0 { // the same idempotency key under an id of its own
+				if at%2 == 0 { // same idempotency key, different message ID
 					batch[i] = envelope(fmt.Sprintf("%d-%d-%d", side, round, (at*7919)%1000))
 					batch[i].IdempotencyKey = fmt.Sprintf("%d-%d", round, at)
 				}
@@ -214,7 +216,8 @@ func oppositeOrderCannotDeadlock(t *testing.T, b *outboxBench) {
 	}
 }
 
-// The second transaction waits for the first one, and sees what became of it.
+// An append of a duplicate waits for the transaction that holds the original. Its outcome depends
+// on whether that transaction commits.
 func duplicateOfAnOpenTransactionWaits(t *testing.T, b *outboxBench) {
 	for _, outcome := range []struct {
 		err  error
@@ -246,7 +249,8 @@ func duplicateOfAnOpenTransactionWaits(t *testing.T, b *outboxBench) {
 	}
 }
 
-// The caller's transaction decides, whether it is given or carried.
+// Appended messages are rolled back with the caller's transaction, whether it is passed as an
+// argument or carried by the context.
 func callersTransactionIsJoined(t *testing.T, b *outboxBench) {
 	store, ok := b.OutboxStore.(TxAppender)
 	require.True(t, ok, "the store cannot join")

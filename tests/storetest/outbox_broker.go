@@ -7,9 +7,10 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 )
 
-// broker is a publisher that remembers what it took and fails as it is told.
+// broker is a fake publisher that records the messages that it accepts, and can be made to fail.
 type broker struct {
-	// fail, unless nil, is asked before a message is taken. It may block or panic.
+	// fail, if not nil, is called for each message. If it returns an error, Publish returns that
+	// error. It may block or panic.
 	fail func(topic string, msg *message.Message) error
 
 	mu    sync.Mutex
@@ -36,7 +37,7 @@ func (b *broker) Publish(topic string, messages ...*message.Message) error {
 
 func (b *broker) Close() error { return nil }
 
-// ids gives the ids of what was taken, in order.
+// ids returns the IDs of the published messages, in order.
 func (b *broker) ids() []string {
 	b.mu.Lock()
 	defer b.mu.Unlock()

@@ -69,7 +69,7 @@ func expiredLeaseIsTakenOverWithAFreshReceipt(t *testing.T, b *outboxBench) {
 func manyClaimersNeverShareARow(t *testing.T, b *outboxBench) {
 	n, claimers := 600, 6
 	if b.SingleWriter {
-		n, claimers = 150, 2 // it has one writer at a time, and does not hand it on in turn
+		n, claimers = 150, 2 // use less load: only one writer runs at a time, and the lock is not fair
 	}
 	var batch []outboxstore.Envelope
 	for i := range n {
@@ -105,7 +105,7 @@ func manyClaimersNeverShareARow(t *testing.T, b *outboxBench) {
 				_, err = store.Complete(t.Context(), leases(claimed), true)
 				assert.NoError(t, err)
 				if len(claimed) == 0 || b.SingleWriter {
-					time.Sleep(5 * time.Millisecond) // what is left is out with another claimer, or the writer is to be another's
+					time.Sleep(5 * time.Millisecond) // let other claimers finish their rows or get the write lock
 				}
 			}
 		})
@@ -125,12 +125,12 @@ func onlyTheOldestUnfinishedRowOpensItsKey(t *testing.T, b *outboxBench) {
 	require.Equal(t, []string{"a1", "b1", "a2", "b2", "free"}, ids(first))
 	require.Empty(t, b.claim(t, 10), "a3 waits for a1 and a2")
 
-	// a2 comes back while a1 is still out.
+	// a2 is released while a1 is still leased.
 	_, err = b.Release(t.Context(), []outboxstore.Release{{Lease: first[2].Lease}})
 	require.NoError(t, err)
 	require.Empty(t, b.claim(t, 10))
 
-	// a1 is refused and waits: the key is parked.
+	// a1 is rejected and will be retried in an hour, which blocks its ordering key.
 	_, err = b.Reject(t.Context(), []outboxstore.Rejection{{Lease: first[0].Lease, Delay: time.Hour, Allowed: 5}})
 	require.NoError(t, err)
 	require.Empty(t, b.claim(t, 10))
@@ -158,9 +158,9 @@ func deadRowLetsItsKeyGoOn(t *testing.T, b *outboxBench) {
 }
 
 func batchHoldsManyKeysInTurn(t *testing.T, b *outboxBench) {
-	keys := 2500 // more than one claim passes over
+	keys := 2500 // more keys than one claim statement scans
 	if b.SingleWriter {
-		keys = 200 // it passes over all
+		keys = 200 // SQLite's claim statement has no practical key limit
 	}
 	var batch []outboxstore.Envelope
 	for i := range keys {
@@ -191,8 +191,9 @@ func keysTakeTurnsOneByOne(t *testing.T, b *outboxBench) {
 	assert.Len(t, keys, 3, "a busy key stops the others")
 }
 
-// The row with the lowest number and the earliest due time may be committed last, and by another process,
-// whose commit wakes nobody here. No position that the forwarder keeps may have passed it by.
+// Another process may commit the row with the lowest sequence number and the earliest due time
+// last, without waking this forwarder. The forwarder must still find the row, so it cannot rely on
+// a cursor.
 func rowThatIsCommittedLateIsPublished(t *testing.T, b *outboxBench) {
 	p := &broker{}
 	start(t, forwarder(t, b, p, outboxstore.ForwarderConfig{Poll: 50 * time.Millisecond}))

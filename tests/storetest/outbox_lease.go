@@ -26,7 +26,7 @@ func releaseGivesBackAtOnceOrLater(t *testing.T, b *outboxBench) {
 	assert.Equal(t, 2, again[0].Attempt)
 	assert.Zero(t, again[0].Rejections)
 	assert.NotEqual(t, claimed[0].Lease.Receipt, again[0].Lease.Receipt)
-	delayed := again[1:] // on a slow machine it may have come with the first one
+	delayed := again[1:] // on a slow machine, it may already have been claimed with the first message
 	within(t, patience, func() bool { delayed = append(delayed, b.claim(t, 10)...); return len(delayed) > 0 }, "second comes after its delay")
 	assert.GreaterOrEqual(t, time.Since(released), 290*time.Millisecond)
 	require.Equal(t, []string{"second"}, ids(delayed))
@@ -44,7 +44,7 @@ func renewKeepsOthersAway(t *testing.T, b *outboxBench) {
 	n, err := b.Renew(t.Context(), leases(claimed), time.Minute)
 	require.NoError(t, err)
 	assert.Equal(t, 1, n)
-	time.Sleep(150 * time.Millisecond) // past the first lease: nothing signals that it has not expired
+	time.Sleep(150 * time.Millisecond) // outlast the original lease; there is no event to wait for
 	require.Empty(t, b.claim(t, 1))
 	_, err = b.Complete(t.Context(), leases(claimed), true)
 	require.NoError(t, err)
@@ -118,7 +118,7 @@ func purgeTakesOnlyFinishedRowsPastTheirRetention(t *testing.T, b *outboxBench) 
 	n, err := b.Purge(t.Context(), outboxstore.PurgePolicy{Forwarded: time.Hour, Dead: time.Hour})
 	require.NoError(t, err)
 	assert.Zero(t, n)
-	time.Sleep(10 * time.Millisecond) // so that a retention of a microsecond is over
+	time.Sleep(10 * time.Millisecond) // let the one-microsecond retention expire
 	n, err = b.Purge(t.Context(), outboxstore.PurgePolicy{Forwarded: time.Microsecond, Chunk: 1})
 	require.NoError(t, err)
 	assert.Equal(t, int64(1), n, "one chunk")
@@ -182,7 +182,8 @@ func completeTakesOnlyTheCurrentReceipt(t *testing.T, b *outboxBench) {
 		}
 		assert.Equal(t, want, b.add(t, envelope(a))[0].Outcome)
 
-		// A receipt of before is worth nothing either beside another row's that is the row's own by now.
+		// All rows of one claim share a lease token. A stale token must be rejected even if the
+		// same call passes the row's current token for another row.
 		b.claim(t, 10)
 		c, d, e := fmt.Sprint("c", keep), fmt.Sprint("d", keep), fmt.Sprint("e", keep)
 		b.add(t, envelope(c), envelope(d))

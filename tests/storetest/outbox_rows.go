@@ -61,7 +61,7 @@ func listByEveryField(t *testing.T, b *outboxBench) {
 	}
 	within(t, patience, func() bool { return len(b.list(t, outboxstore.Filter{Age: time.Millisecond})) == 7 }, "all but the one that is not due")
 
-	// Page by page.
+	// Pagination returns the same rows.
 	var paged []string
 	for filter := (outboxstore.Filter{Limit: 3}); ; {
 		rows := b.list(t, filter)
@@ -162,7 +162,8 @@ func requeuedRowsGoLast(t *testing.T, b *outboxBench) {
 	assert.Equal(t, []string{"3", "1", "2", "4"}, order, "behind what was there when they were requeued, before what came later")
 }
 
-// What the operator does about a fault of the broker: requeue, and everything is published.
+// After fixing the cause of broker rejections, an operator requeues the dead messages. All of them
+// must then be published.
 func requeuedRowIsPublished(t *testing.T, b *outboxBench) {
 	const n = 30
 	var batch []outboxstore.Envelope

@@ -18,7 +18,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/tests/testlog"
 )
 
-// start runs a forwarder and returns what ends it and gives Run's answer.
+// start runs a forwarder in a new goroutine. The returned function stops it and returns the error
+// from Run.
 func start(t testing.TB, f *outboxstore.Forwarder) (stop func() error) {
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error, 1)
@@ -73,12 +74,12 @@ func otherProcessesPoll(t *testing.T, b *outboxBench) {
 	within(t, patience, func() bool { return p.count() == 1 }, "the row is found")
 }
 
-// Several forwarders, failures, slow publications: per key one row at a time, and the first
-// publications in order.
+// With several forwarders, a slow broker and random failures, the messages of each ordering key
+// must be published one at a time and in order.
 func keysStayInOrderUnderFailures(t *testing.T, b *outboxBench) {
 	keys, perKey := 15, 30
 	if b.SingleWriter {
-		keys, perKey = 6, 12 // each look of each forwarder is a transaction that excludes the others
+		keys, perKey = 6, 12 // use less load: each poll takes the database's only write lock
 	}
 	var mu sync.Mutex
 	busy, next, fault := map[string]bool{}, map[string]int{}, ""
@@ -168,7 +169,8 @@ func publisherThatDoesNotReturnCannotHoldRun(t *testing.T, b *outboxBench) {
 	log := testlog.New()
 	stop := start(t, forwarder(t, b, p, outboxstore.ForwarderConfig{DrainTimeout: 50 * time.Millisecond, Logger: log}))
 	within(t, patience, func() bool { return p.count() == 1 }, "others go on")
-	within(t, patience, func() bool { return b.stats(t) == outboxstore.Stats{Leased: 1} }, "and are recorded") // Run waits for that only so long
+	// Wait for this before stopping, because Run waits only a limited time for the database.
+	within(t, patience, func() bool { return b.stats(t) == outboxstore.Stats{Leased: 1} }, "and are recorded")
 	require.NoError(t, stop())
 	assert.True(t, log.Has("error", "does not return"))
 	assert.Equal(t, outboxstore.Stats{Leased: 1}, b.stats(t), "its lease is left to expire")
@@ -189,7 +191,7 @@ func publisherThatHeedsItsContextIsInterruptedWithoutBlame(t *testing.T, b *outb
 		began := time.Now()
 		err := stop()
 		if time.Since(began) > 5*time.Second {
-			continue // for so long Run waits for the database, and leaves the row to its lease then
+			continue // Run may have timed out on the database and left the row leased; try again
 		}
 		require.NoError(t, err)
 		claimed := b.claim(t, 10)
@@ -215,7 +217,8 @@ func panicGoesOnInTheCallersGoroutine(t *testing.T, b *outboxBench) {
 	assert.Equal(t, []string{"b"}, ids(b.claim(t, 10)))
 }
 
-// A machine that stands still for longer than a lease loses it, and rightly: then a longer one must hold.
+// A machine that stalls for longer than the lease legitimately loses it. In that case the test is
+// repeated with a longer lease.
 func leaseIsRenewedWhilePublishingAndNoLonger(t *testing.T, b *outboxBench) {
 	for lease := time.Second; !renewedWhilePublishing(t, b, lease); lease *= 3 {
 		require.Less(t, lease, 9*time.Second, "a lease was not renewed")
@@ -223,7 +226,7 @@ func leaseIsRenewedWhilePublishingAndNoLonger(t *testing.T, b *outboxBench) {
 }
 
 func renewedWhilePublishing(t *testing.T, b *outboxBench, lease time.Duration) bool {
-	b.claim(t, 10) // what the last round has given back
+	b.claim(t, 10) // claim the rows that the previous round released
 	key := lease.String()
 	slow := b.add(t, keyed("slow "+key, key), keyed("behind "+key, key))[0].Seq
 	release := make(chan struct{})
@@ -248,7 +251,8 @@ func renewedWhilePublishing(t *testing.T, b *outboxBench, lease time.Duration) b
 	return true
 }
 
-// renewals counts the renewals with and without a row, and notes whether a lease was lost.
+// renewals wraps a source and counts the renewals that do and do not include a given row. It also
+// records whether a lease was lost.
 type renewals struct {
 	outboxstore.Source
 	of            int64
@@ -277,7 +281,7 @@ func databaseOutageIsSurvived(t *testing.T, b *outboxBench) {
 	source := &flaky{Source: b}
 	p := &broker{fail: func(_ string, msg *message.Message) error {
 		if msg.UUID == "first" {
-			source.down.Store(true) // after the claim, before the outcome is written
+			source.down.Store(true) // after the claim, before the outcome is recorded
 		}
 		return nil
 	}}
@@ -320,8 +324,9 @@ func outageEndsByItself(t *testing.T, b *outboxBench) {
 				return failure
 			}}
 			log := testlog.New()
-			// The outage ends with the first claim after a pause, when nothing is being published: a message that fails beside one
-			// that is published is to blame, and may fail once.
+			// End the outage at the first claim after a backoff, when no publish is in progress.
+			// Otherwise one message could fail while another succeeds. That failure would count as
+			// a rejection, and MaxRejections is 1.
 			pauses := 0
 			source := &claiming{Source: b, before: func() {
 				before := pauses
@@ -348,7 +353,7 @@ func outageEndsByItself(t *testing.T, b *outboxBench) {
 	}
 }
 
-// claiming is a source that does something before each claim.
+// claiming wraps a source and calls a hook before each claim.
 type claiming struct {
 	outboxstore.Source
 	before func()
@@ -359,7 +364,7 @@ func (c *claiming) Claim(ctx context.Context, r outboxstore.ClaimRequest) ([]out
 	return c.Source.Claim(ctx, r)
 }
 
-// flaky is a source whose database goes away.
+// flaky wraps a source and simulates a database outage while down is true.
 type flaky struct {
 	outboxstore.Source
 	down atomic.Bool

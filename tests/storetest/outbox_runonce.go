@@ -26,7 +26,7 @@ func forwarder(t testing.TB, source outboxstore.Source, publisher message.Publis
 	return f
 }
 
-// failing fails for the messages named.
+// failing returns a function for broker.fail that returns err for the given message IDs.
 func failing(err error, ids ...string) func(string, *message.Message) error {
 	return func(_ string, msg *message.Message) error {
 		for _, id := range ids {
@@ -73,7 +73,7 @@ func messageArrivesAsItWasSent(t *testing.T, b *outboxBench) {
 	rich.DueAt = time.Now()
 	b.add(t, rich)
 	p := &broker{}
-	time.Sleep(5 * time.Millisecond) // rich is due by any clock then
+	time.Sleep(5 * time.Millisecond) // make sure that rich is due by the database clock too
 	_, err := forwarder(t, b, p, outboxstore.ForwarderConfig{}).RunOnce(t.Context())
 	require.NoError(t, err)
 	require.Equal(t, []string{"plain", "rich"}, p.ids())
@@ -119,7 +119,8 @@ func rejectionSpendsOneAndParksItsKey(t *testing.T, b *outboxBench) {
 	assert.Equal(t, 5, p.attempts())
 }
 
-// An outage is one whatever else went through: the broker may have gone away in the middle of a batch.
+// An error marked as an outage is not counted as a rejection, even if other messages were
+// published. The broker may have become unavailable partway through the claimed messages.
 func outageBesideASuccessSpendsNothing(t *testing.T, b *outboxBench) {
 	b.add(t, envelope("good"), envelope("late"))
 	p := &broker{fail: failing(outboxstore.Unavailable(errBroker), "late")}
@@ -134,7 +135,7 @@ func unclassifiedFailureIsARejectionOnlyBesideASuccess(t *testing.T, b *outboxBe
 	b.add(t, keyed("poison", "k"), keyed("behind", "k"))
 	p := &broker{fail: failing(errBroker, "poison")}
 	f := forwarder(t, b, p, outboxstore.ForwarderConfig{MaxRejections: 1, MaxPause: time.Millisecond})
-	for range 5 { // alone: retried without end, never dead
+	for range 5 { // while no other message succeeds, it is retried and never becomes dead
 		within(t, patience, func() bool { _, err := f.RunOnce(t.Context()); return errors.Is(err, errBroker) }, "it is tried")
 	}
 	assert.Equal(t, outboxstore.Stats{Pending: 2}, b.stats(t))
@@ -178,17 +179,18 @@ func panicGoesOnAfterTheOthersAreWrittenBack(t *testing.T, b *outboxBench) {
 	}
 }
 
-// A machine that stands still for longer than a lease loses it, and rightly: then a longer one must hold.
+// A machine that stalls for longer than the lease legitimately loses it. In that case the test is
+// repeated with a longer lease.
 func runOnceRenewsBetweenMessages(t *testing.T, b *outboxBench) {
 	for lease := 2 * time.Second; ; lease *= 3 {
 		require.Less(t, lease, 20*time.Second, "a lease was not renewed")
-		b.claim(t, 10) // what the last round has given back
+		b.claim(t, 10) // claim the rows that the previous round released
 		for i := range 4 {
 			b.add(t, envelope(fmt.Sprint(i, lease)))
 		}
 		stolen := 0
 		p := &broker{fail: func(string, *message.Message) error {
-			time.Sleep(lease/4 + 50*time.Millisecond) // a slow broker: the batch takes longer than one lease
+			time.Sleep(lease/4 + 50*time.Millisecond) // a slow broker: the four messages take longer than one lease
 			stolen += len(b.claim(t, 10))
 			return nil
 		}}
@@ -201,7 +203,7 @@ func runOnceRenewsBetweenMessages(t *testing.T, b *outboxBench) {
 }
 
 func rowWhoseLeaseRanOutIsNotPublished(t *testing.T, b *outboxBench) {
-	for lease := time.Second; ; lease *= 4 { // on a slow machine it may run out before the first row is published
+	for lease := time.Second; ; lease *= 4 { // on a slow machine, the lease may expire before the first publish
 		require.Less(t, lease, patience, "the first row is not published")
 		slow, late := fmt.Sprint("slow ", lease), fmt.Sprint("late ", lease)
 		b.add(t, envelope(slow), envelope(late))
@@ -209,7 +211,7 @@ func rowWhoseLeaseRanOutIsNotPublished(t *testing.T, b *outboxBench) {
 		p := &broker{fail: func(_ string, msg *message.Message) error {
 			if msg.UUID == slow {
 				stood = true
-				time.Sleep(lease + 200*time.Millisecond) // the whole process stands still for longer than the lease
+				time.Sleep(lease + 200*time.Millisecond) // simulate a stall that outlasts the lease
 				claimed, err := b.second.Claim(context.Background(), request(10))
 				assert.NoError(t, err)
 				assert.Len(t, claimed, 2)
@@ -254,8 +256,8 @@ func outageSpendsNothing(t *testing.T, b *outboxBench) {
 	}
 }
 
-// The claim is committed when the publisher is called, and nothing else is open: a slow broker holds no lock
-// on the row, no connection and no snapshot.
+// The claim is committed before the publisher is called, and no other transaction is open. A slow
+// broker therefore holds no row lock, connection or snapshot.
 func nothingIsOpenWhilePublishing(t *testing.T, b *outboxBench) {
 	b.add(t, envelope("a"))
 	p := &broker{fail: func(string, *message.Message) error {

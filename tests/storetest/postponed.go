@@ -15,11 +15,12 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 )
 
-const never = time.Hour // until the next try of a message, as far as a test goes
+const never = time.Hour // a retry delay that does not elapse during a test
 
 func (b *storedBench) postponer() middleware.Postponer { return b.StoredStore.(middleware.Postponer) }
 
-// postpone keeps a message as a failed delivery does, whose context is that of a broker's or of the inbox's own.
+// postpone records a failed delivery and schedules its retry. For a message that the durable inbox
+// delivered, ctx must be the message's context.
 func (b *storedBench) postpone(t *testing.T, ctx context.Context, p inbox.Postponed, pause time.Duration) (attempts int) {
 	t.Helper()
 	attempts, wait, err := b.postponer().Postpone(ctx, p, func(int) time.Duration { return pause })
@@ -32,13 +33,15 @@ func failed(id string) inbox.Postponed {
 	return inbox.Postponed{Key: plainKey(id), UUID: id, Topic: "orders", Payload: []byte("payload of " + id), Error: "away"}
 }
 
-// redelivered keeps a message that the inbox has delivered, as a failure of its handler does.
+// redelivered returns the Postponed value for a message that the durable inbox delivered and whose
+// handler failed.
 func redelivered(t *testing.T, msg *message.Message) inbox.Postponed {
 	t.Helper()
 	return inbox.Postponed{Key: keyOf(t, msg), UUID: msg.UUID, Topic: "orders", Payload: msg.Payload, Metadata: msg.Metadata, Error: "away"}
 }
 
-// What is kept comes again as it was delivered, under its own key, and is handled once.
+// A retry has the same ID, payload, metadata and key as the original delivery, and is processed
+// once.
 func failedMessageComesAgainAsItWasDelivered(t *testing.T, b *storedBench) {
 	p := failed("order 7")
 	p.UUID, p.Payload = "\xff", []byte{0, 0xff}
@@ -46,7 +49,7 @@ func failedMessageComesAgainAsItWasDelivered(t *testing.T, b *storedBench) {
 	p.Metadata = map[string]string{"k": "v", "\xfe": "key", "binary": "\x00\xff", "": "empty"}
 	tombstone := failed("tombstone")
 	tombstone.Payload, tombstone.Metadata = nil, map[string]string{"Gr\xf6\xdfe": "cp1252", "Gr?e": "clean", "Gr??e": "clean as well"}
-	twin := failed("order 7 anew") // another message of the same idempotency key
+	twin := failed("order 7 anew") // a different message with the same idempotency key
 	twin.Key.Tenant, twin.Key.IdempotencyKey = "t", "k"
 	assert.Equal(t, 1, b.postpone(t, t.Context(), p, never))
 	assert.Equal(t, 2, b.postpone(t, t.Context(), p, moment), "the last word counts")
@@ -75,7 +78,8 @@ func failedMessageComesAgainAsItWasDelivered(t *testing.T, b *storedBench) {
 	b.requireEffects(t, "order 7", "tombstone")
 }
 
-// A4, A5: a copy that waits keeps no other delivery of its message from being handled, and is skipped then.
+// A4, A5: a copy in the retry queue does not block another delivery of the same message. If that
+// delivery succeeds, the copy is skipped as a duplicate.
 func deliveryBesideAWaitingCopyIsHandled(t *testing.T, b *storedBench) {
 	b.postpone(t, t.Context(), failed("a"), moment)
 	outcome, err := b.handle(b.second, plainKey("a"), nil)
@@ -91,7 +95,7 @@ func deliveryBesideAWaitingCopyIsHandled(t *testing.T, b *storedBench) {
 	b.requireEffects(t, "a")
 }
 
-// An accepted message that fails keeps its row and its id.
+// An accepted message keeps its sequence number and its message ID when it fails.
 func failedAcceptedMessageStaysAccepted(t *testing.T, b *storedBench) {
 	first := b.take(t, parcel("a"))[0]
 	messages, _ := subscribe(t, b.StoredStore, quick())
@@ -114,7 +118,7 @@ func failedAcceptedMessageStaysAccepted(t *testing.T, b *storedBench) {
 	b.requireStored(t, inboxstore.Stored{Waiting: 1})
 }
 
-// With an ordering key the key waits, and the others go on.
+// A failed message blocks later messages with the same ordering key. Other keys are not blocked.
 func laterMessagesOfItsKeyWaitBehindAFailedOne(t *testing.T, b *storedBench) {
 	var all []inboxstore.Envelope
 	for _, id := range []string{"x0", "x1", "y0", "x2"} {
@@ -143,7 +147,8 @@ func laterMessagesOfItsKeyWaitBehindAFailedOne(t *testing.T, b *storedBench) {
 	b.requireStored(t, inboxstore.Stored{})
 }
 
-// So it is with the messages of a broker: those that come while an earlier one of their key waits are put behind it.
+// Ordering also holds for broker deliveries. While a message is retrying, later messages with the
+// same ordering key are queued behind it.
 func deliveriesArePutBehindAFailedOneOfTheirKey(t *testing.T, b *storedBench) {
 	behind := func(id string) bool {
 		p := failed(id)
@@ -175,7 +180,8 @@ func deliveriesArePutBehindAFailedOneOfTheirKey(t *testing.T, b *storedBench) {
 	b.requireEffects(t, "x0", "x1", "x2", "x3")
 }
 
-// A failed message that comes again and is handled lets its key go on at once, whenever its copy would be due.
+// If a retrying message is redelivered and processed, its ordering key is unblocked immediately,
+// even though its copy in the retry queue is not yet due.
 func handledMessageLetsItsKeyGoOn(t *testing.T, b *storedBench) {
 	ordered := func(id string) inbox.Postponed {
 		p := failed(id)
@@ -198,7 +204,7 @@ func handledMessageLetsItsKeyGoOn(t *testing.T, b *storedBench) {
 	b.done(t, receive(t, messages)) // x1
 
 	b.postpone(t, t.Context(), ordered("y0"), never)
-	_, err = b.handle(b.second, plainKey("y0"), nil) // by a process that ended before it retired the copy
+	_, err = b.handle(b.second, plainKey("y0"), nil) // as if the process crashed before calling Retire
 	require.NoError(t, err)
 	kept, _, err = b.postponer().Behind(t.Context(), ordered("y1"))
 	require.NoError(t, err)
@@ -207,7 +213,8 @@ func handledMessageLetsItsKeyGoOn(t *testing.T, b *storedBench) {
 	b.requireEffects(t, "x0", "x1", "y0")
 }
 
-// What is to be dead is counted and not kept, and nothing is counted for a delivery whose lease is another's.
+// With a zero delay, Postpone counts the failure but does not store the message. If another process
+// has taken over the delivery's lease, Postpone returns ErrInFlight.
 func countedAndNotKept(t *testing.T, b *storedBench) {
 	for n := 1; n < 3; n++ {
 		require.Equal(t, n, b.postpone(t, t.Context(), failed("a"), 0))
@@ -218,7 +225,7 @@ func countedAndNotKept(t *testing.T, b *storedBench) {
 
 	b.take(t, parcel("held"))
 	cfg := quick()
-	cfg.Lease, cfg.HandleTimeout = 100*time.Millisecond, time.Millisecond // renewed no longer
+	cfg.Lease, cfg.HandleTimeout = 100*time.Millisecond, time.Millisecond // the lease is not renewed
 	messages, closeIt := subscribe(t, b.StoredStore, cfg)
 	stale := receive(t, messages)
 	others, _ := subscribe(t, b.second, quick())
@@ -234,7 +241,7 @@ func countedAndNotKept(t *testing.T, b *storedBench) {
 	b.requireEffects(t, "held")
 }
 
-// A message whose try was interrupted comes again, and still says how it failed.
+// An interrupted retry is redelivered. Its attempt count and last error do not change.
 func interruptedTryCountsForNothing(t *testing.T, b *storedBench) {
 	b.postpone(t, t.Context(), failed("a"), moment)
 	messages, closeIt := subscribe(t, b.StoredStore, quick())

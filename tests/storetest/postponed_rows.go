@@ -32,7 +32,7 @@ func (b *storedBench) waiting(t *testing.T, filter inboxstore.DeadFilter) []inbo
 	return rows
 }
 
-// An operator sees what waits, and decides: now, or never.
+// An operator can list retrying messages, and either retry them immediately or make them dead.
 func operatorDecidesAboutWaitingMessages(t *testing.T, b *storedBench) {
 	store := b.StoredStore.(waitingLister)
 	for i := range 4 {
@@ -85,7 +85,8 @@ func operatorDecidesAboutWaitingMessages(t *testing.T, b *storedBench) {
 	require.Equal(t, 0, changed.Changed)
 }
 
-// One whose idempotency key another delivery is handling right now is not given up: that one may fail for good, and this one be all there is.
+// GiveUpAll skips a message whose idempotency key is leased by another delivery. That delivery may
+// fail permanently, which would leave this message as the only one that can do the work.
 func messageWhoseKeyIsBeingHandledIsNotGivenUp(t *testing.T, b *storedBench) {
 	store := b.StoredStore.(waitingLister)
 	for _, id := range []string{"a", "b"} {
@@ -105,7 +106,8 @@ func messageWhoseKeyIsBeingHandledIsNotGivenUp(t *testing.T, b *storedBench) {
 	b.requireStored(t, inboxstore.Stored{Dead: 1, Waiting: 1})
 }
 
-// What was accepted says more than a message, which a failure does not take away.
+// An accepted message keeps its envelope fields, such as topic and content type, when it fails or
+// becomes dead.
 func failedMessageKeepsWhatItsRowSays(t *testing.T, b *storedBench) {
 	e := parcel("a")
 	e.Topic, e.ContentType, e.Source, e.OccurredAt = "orders.created", "text/plain", "shop", time.Date(2026, 1, 2, 3, 4, 5, 6000, time.UTC)
@@ -146,7 +148,8 @@ func failedMessageKeepsWhatItsRowSays(t *testing.T, b *storedBench) {
 	assert.Equal(t, want, said(dead[1].Envelope))
 }
 
-// A copy goes with the row that says that its message was handled: later it would be handled again.
+// Purging a processed message's inbox row also deletes its copy in the retry queue. Otherwise the
+// copy would later be processed again.
 func purgeTakesCopiesOfHandledMessages(t *testing.T, b *storedBench) {
 	b.postpone(t, t.Context(), failed("a"), never)
 	_, err := b.handle(b.second, plainKey("a"), nil)
@@ -165,7 +168,8 @@ type purger interface {
 	Purge(ctx context.Context, keep inboxstore.Retention, limit int) (int64, error)
 }
 
-// What waits behind a failed message is seen, and given up with it.
+// Messages that are queued behind a failed message are listed with it, and GiveUpAll makes them
+// dead too.
 func messagesBehindAFailedOneAreGivenUp(t *testing.T, b *storedBench) {
 	for _, id := range []string{"x0", "x1", "x2"} {
 		p := failed(id)
@@ -186,7 +190,8 @@ func messagesBehindAFailedOneAreGivenUp(t *testing.T, b *storedBench) {
 	b.requireStored(t, inboxstore.Stored{Dead: 3})
 }
 
-// A message that waits in its own queue, because it has an ordering key, can be given up as well.
+// GiveUp also works for a retrying accepted message that has an ordering key, and unblocks that
+// key.
 func orderedMessageIsGivenUp(t *testing.T, b *storedBench) {
 	for _, id := range []string{"x0", "x1"} {
 		e := parcel(id)

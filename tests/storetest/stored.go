@@ -14,8 +14,12 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// StoredStore is an inbox that accepts messages to be handled later. inboxstore.Store and
-// inboxstore.Memory have these methods, and describe them.
+// StoredStore is the durable inbox that [Stored] tests. It accepts messages and stores them until
+// they are handled. The methods are documented on [inboxstore.Store].
+//
+// The value must also implement [DeadLetters] and [middleware.Postponer]. If Features.SQL is true,
+// it must also implement [TxAcceptor], [middleware.LeaseStore], and these retry queue methods of
+// inboxstore.Store: ListWaiting, ReadWaiting, RetryNow, RetryAllNow, GiveUp and GiveUpAll.
 type StoredStore interface {
 	InboxStore
 	Burier
@@ -25,24 +29,25 @@ type StoredStore interface {
 	Stored(ctx context.Context, consumer string) (inboxstore.Stored, error)
 }
 
-// TxAcceptor accepts in a transaction that the caller owns. A [StoredStore] on a database has it.
+// TxAcceptor is a durable inbox that can accept messages in a transaction that the caller owns. A
+// [StoredStore] must implement it if Features.SQL is true.
 type TxAcceptor interface {
 	AcceptTx(ctx context.Context, tx any, envelopes ...inboxstore.Envelope) ([]inboxstore.Result, error)
 }
 
-// StoredHarness makes the stores that the suite tests.
+// StoredHarness creates the stores that [Stored] tests.
 type StoredHarness struct {
-	// New makes a store on an empty database of its own, and a second one on the same rows, as
-	// another process has it. They may be one where rows do not leave the process.
+	// New returns two stores that share a new, empty database. The second simulates another
+	// process. For an in-memory store, both results may be the same value.
 	New func(t testing.TB) (store, second StoredStore)
-	// Impatient makes such stores, of which the second waits for another transaction [ShortWait] at
-	// most. Without it the end of the wait is not tested.
+	// Impatient is like New, but the second store's lock wait timeout is [ShortWait]. If Impatient
+	// is nil, the timeout is not tested.
 	Impatient func(t testing.TB) (store, second StoredStore)
 	Features  Features
 }
 
-// Stored tests what an inbox accepts and delivers itself. The names of its sub-tests are as those of
-// [Inbox].
+// Stored runs the conformance suite for a durable inbox. It checks accepting messages, delivering
+// them under a lease, ordering keys, delayed retries and dead messages.
 func Stored(t *testing.T, h StoredHarness) {
 	tests := []struct {
 		name string
@@ -114,7 +119,7 @@ func Stored(t *testing.T, h StoredHarness) {
 	}
 }
 
-// storedBench is one empty inbox.
+// storedBench is a test fixture with an initially empty durable inbox.
 type storedBench struct {
 	*bench
 	StoredStore
@@ -128,12 +133,12 @@ func newStoredBench(t *testing.T, open func(testing.TB) (store, second StoredSto
 
 const consumer = "billing"
 
-// parcel makes an envelope for the consumer.
+// parcel returns an envelope with the given message ID for the test consumer.
 func parcel(id string) inboxstore.Envelope {
 	return inboxstore.Envelope{Consumer: consumer, Envelope: envelope(id)}
 }
 
-// take commits envelopes.
+// take accepts the envelopes in a new transaction and commits it.
 func (b *storedBench) take(t testing.TB, envelopes ...inboxstore.Envelope) []inboxstore.Result {
 	t.Helper()
 	results, err := b.AcceptOwn(context.Background(), envelopes...)
@@ -141,7 +146,7 @@ func (b *storedBench) take(t testing.TB, envelopes ...inboxstore.Envelope) []inb
 	return results
 }
 
-// requireStored waits until the consumer has so many messages of each kind.
+// requireStored waits until the consumer's message counts in each state equal want.
 func (b *storedBench) requireStored(t testing.TB, want inboxstore.Stored) {
 	t.Helper()
 	var got inboxstore.Stored
@@ -153,7 +158,7 @@ func (b *storedBench) requireStored(t testing.TB, want inboxstore.Stored) {
 	}, patience, time.Millisecond, "want %+v", want)
 }
 
-// quick has short times, so that what happens by itself happens soon.
+// quick returns a subscriber configuration with short poll and retry intervals.
 func quick() inboxstore.SubscriberConfig {
 	return inboxstore.SubscriberConfig{
 		Workers: 1, Poll: 5 * time.Millisecond, Lease: time.Minute, MinRetry: time.Millisecond, MaxRetry: 2 * time.Millisecond,
@@ -161,7 +166,8 @@ func quick() inboxstore.SubscriberConfig {
 	}
 }
 
-// subscribe delivers the consumer's messages until the test or close ends it.
+// subscribe subscribes to the consumer's durable inbox. The subscription ends when closeIt is
+// called or the test finishes.
 func subscribe(t testing.TB, store StoredStore, cfg inboxstore.SubscriberConfig) (messages <-chan *message.Message, closeIt func()) {
 	t.Helper()
 	s, err := inboxstore.NewSubscriber(store, cfg)
@@ -173,7 +179,7 @@ func subscribe(t testing.TB, store StoredStore, cfg inboxstore.SubscriberConfig)
 	return messages, closeIt
 }
 
-// keyOf is the key under which the inbox delivers the message.
+// keyOf returns the inbox key of a message that the durable inbox delivered.
 func keyOf(t testing.TB, msg *message.Message) inbox.Key {
 	t.Helper()
 	key, ok := inbox.KeyFrom(msg.Context(), consumer, msg.UUID)
@@ -181,7 +187,8 @@ func keyOf(t testing.TB, msg *message.Message) inbox.Key {
 	return key
 }
 
-// handle does what the middlewares do: the inbox row first, then the effect, in one transaction.
+// handle simulates the middleware for one delivery. In one transaction, it writes the inbox row,
+// calls the function also if it is not nil, and records an effect.
 func (b *storedBench) handle(store StoredStore, key inbox.Key, also func(ctx context.Context) error) (outcome inbox.Outcome, err error) {
 	err = store.UnitOfWork().Do(context.Background(), func(ctx context.Context) (err error) {
 		if outcome, err = store.TryBegin(ctx, key); err != nil || outcome != inbox.Fresh {
@@ -197,7 +204,7 @@ func (b *storedBench) handle(store StoredStore, key inbox.Key, also func(ctx con
 	return outcome, err
 }
 
-// effectOn is effect by a store of another unit of work.
+// effectOn is like effect, but uses the given unit of work.
 func (b *storedBench) effectOn(ctx context.Context, work *uow.UnitOfWork, name string) error {
 	other := &bench{Features: b.Features, work: work}
 	if b.SQL {

@@ -29,8 +29,8 @@ func acceptNeedsAUnitOfWork(t *testing.T, b *storedBench) {
 	b.requireStored(t, inboxstore.Stored{})
 }
 
-// Within a consumer the id and the idempotency key are each one message, whatever the topic; results
-// are in the order given.
+// For one consumer, both the message ID and the idempotency key identify a message, regardless of
+// the topic. Results are returned in the order of the arguments.
 func acceptedResultsComeInTheOrderGiven(t *testing.T, b *storedBench) {
 	first := parcel("stored")
 	first.IdempotencyKey, first.Tenant = "k1", "t"
@@ -80,8 +80,8 @@ func acceptedEnvelopeIsReturned(t *testing.T, b *storedBench) {
 	assert.Equal(t, consumer, b.take(t, bare)[0].Envelope.Topic, "without a topic it is the consumer's name")
 }
 
-// B1, A4: what a broker has delivered and a handler has handled is not accepted a second time, by id
-// or by idempotency key; its payload is not known any more.
+// B1, A4: a broker message that has been processed cannot be accepted again under the same ID or
+// idempotency key. The result has no payload, because none was stored.
 func handledMessageIsAlreadyAccepted(t *testing.T, b *storedBench) {
 	key := plainKey("by broker")
 	key.Tenant, key.IdempotencyKey = "t", "k"
@@ -102,7 +102,8 @@ func handledMessageIsAlreadyAccepted(t *testing.T, b *storedBench) {
 	b.requireStored(t, inboxstore.Stored{})
 }
 
-// The second transaction waits for the first one, and sees what became of it.
+// Accepting a duplicate waits for the transaction that holds the original. The outcome depends on
+// whether that transaction commits.
 func duplicateOfAnOpenAcceptWaits(t *testing.T, b *storedBench) {
 	for _, outcome := range []struct {
 		err  error
@@ -157,7 +158,8 @@ func rollbackLeavesNothingAccepted(t *testing.T, b *storedBench) {
 	assert.Equal(t, yes, b.take(t, parcel("a"))[0].Outcome)
 }
 
-// The caller's transaction decides, whether it is given or carried.
+// Accepted messages are rolled back with the caller's transaction, whether it is passed as an
+// argument or carried by the context.
 func callersTransactionAccepts(t *testing.T, b *storedBench) {
 	store, ok := b.StoredStore.(TxAcceptor)
 	require.True(t, ok, "the store cannot join")
@@ -194,7 +196,7 @@ func ownAcceptWhateverTheContextCarries(t *testing.T, b *storedBench) {
 func anyNumberOfSeveralConsumers(t *testing.T, b *storedBench) {
 	n := 6_000
 	if b.SingleWriter {
-		n = 2_300 // several statements of each consumer
+		n = 2_300 // still needs several statements for each consumer
 	}
 	batch := make([]inboxstore.Envelope, n)
 	for i := range batch {
@@ -218,8 +220,8 @@ func anyNumberOfSeveralConsumers(t *testing.T, b *storedBench) {
 	}
 }
 
-// Two transactions accept the same messages in opposite order, again and again: neither a deadlock
-// nor a lost message, and each message once.
+// Two transactions repeatedly accept the same messages in opposite order. They must not deadlock,
+// and each message must be stored exactly once.
 func oppositeAcceptsCannotDeadlock(t *testing.T, b *storedBench) {
 	rounds, n := 10, 200
 	if b.SingleWriter {
@@ -236,7 +238,7 @@ func oppositeAcceptsCannotDeadlock(t *testing.T, b *storedBench) {
 					at = n - 1 - i
 				}
 				batch[i] = parcel(fmt.Sprintf("%d-%d", round, at))
-				if at%2 == 0 { // the same idempotency key under an id of its own
+				if at%2 == 0 { // same idempotency key, different message ID
 					batch[i] = parcel(fmt.Sprintf("%d-%d-%d", side, round, (at*7919)%1000))
 					batch[i].IdempotencyKey = fmt.Sprintf("%d-%d", round, at)
 				}
@@ -274,7 +276,7 @@ func everyFaultIsNamedBeforeAnythingIsWritten(t *testing.T, b *storedBench) {
 		assert.ErrorContains(t, err, "envelope 2: outboxstore: the envelope is invalid: Consumer has 256 bytes")
 
 		other := parcel("")
-		other.Consumer = "zzz" // the last to be written
+		other.Consumer = "zzz" // sorts last, so it would be written last
 		big := parcel("big")
 		big.Message.Payload = make([]byte, outboxstore.DefaultMaxPayload+1)
 		_, err = b.Accept(ctx, parcel("good"), other, big)

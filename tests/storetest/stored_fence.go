@@ -14,8 +14,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 )
 
-// A broker's delivery of a message that is accepted, is being handled or has been handled is a
-// duplicate, and the accepted copy is handled once.
+// A broker delivery of an accepted message is a duplicate, whether that message is pending, running
+// or processed. The accepted message is processed once.
 func deliveryOfAnAcceptedMessageIsSkipped(t *testing.T, b *storedBench) {
 	b.take(t, parcel("a"))
 	skip := func() {
@@ -37,7 +37,8 @@ func deliveryOfAnAcceptedMessageIsSkipped(t *testing.T, b *storedBench) {
 	b.requireEffects(t, "a")
 }
 
-// An application may make the store twice, for a subscriber and for its handler.
+// An application may create two stores on one unit of work: one for the subscriber and one for the
+// handler.
 func twoStoresOnOneUnitOfWork(t *testing.T, b *storedBench) {
 	b.take(t, parcel("a"))
 	messages, _ := subscribe(t, b.StoredStore, quick())
@@ -61,7 +62,7 @@ func deadMessageMayComeAgain(t *testing.T, b *storedBench) {
 	b.requireEffects(t, "a")
 }
 
-// bury gives a message up that is being delivered, and acks it as the middleware does.
+// bury makes a delivered message dead and acks it, as the middleware does.
 func (b *storedBench) bury(t *testing.T, msg *message.Message) {
 	t.Helper()
 	require.NoError(t, b.Bury(msg.Context(), inbox.Dead{
@@ -70,8 +71,8 @@ func (b *storedBench) bury(t *testing.T, msg *message.Message) {
 	msg.Ack()
 }
 
-// B6, B1: a message that is given up is dead, with its payload; the same id may then be accepted
-// again, and the new one takes its place.
+// B6, B1: a dead message keeps its envelope. A new message with the same ID can be accepted, and
+// replaces the dead one.
 func buriedMessageIsDeadAndItsIDFree(t *testing.T, b *storedBench) {
 	first := parcel("a")
 	first.Tenant, first.IdempotencyKey, first.OrderingKey, first.ContentType, first.Source = "t", "k", "o", "text/plain", "shop"
@@ -105,7 +106,8 @@ func buriedMessageIsDeadAndItsIDFree(t *testing.T, b *storedBench) {
 	b.requireEffects(t, "a")
 }
 
-// B6, A4: a dead-letter topic takes a message whose handler has failed, and acks it. Sent again from there it runs.
+// B6, A4: a dead-letter middleware acks a message whose handler has failed. That ack must not mark
+// the message as processed, so the handler runs if the message is resent.
 func ackOfAFailedMessageIsNoSuccess(t *testing.T, b *storedBench) {
 	b.take(t, parcel("a"))
 	messages, _ := subscribe(t, b.StoredStore, quick())
@@ -120,8 +122,8 @@ func ackOfAFailedMessageIsNoSuccess(t *testing.T, b *storedBench) {
 	b.requireEffects(t, "a")
 }
 
-// B6, B7: a message that was accepted, died, came again from a broker and died again is replayed as the broker
-// had it, without what its first copy said of itself.
+// B6, B7: an accepted message becomes dead, is then delivered by a broker, and becomes dead again.
+// A replay uses the broker's version, without the envelope fields of the accepted version.
 func deadMessageIsKeptAsItCameLast(t *testing.T, b *storedBench) {
 	first := parcel("a")
 	first.ContentType, first.Source, first.OrderingKey, first.OccurredAt = "text/old", "old", "old", time.Now()
@@ -143,7 +145,7 @@ func deadMessageIsKeptAsItCameLast(t *testing.T, b *storedBench) {
 	b.done(t, msg)
 }
 
-// A9: the row of a message that is accepted does not say that it is handled.
+// A9: the inbox row of an accepted message does not mark it as processed.
 func acceptedMessageIsNoCommittedOne(t *testing.T, b *storedBench) {
 	b.take(t, parcel("a"))
 	abandoned, err := b.Abandon(t.Context(), plainKey("a"))
@@ -159,7 +161,8 @@ func acceptedMessageIsNoCommittedOne(t *testing.T, b *storedBench) {
 	msg.Ack()
 }
 
-// A18: age takes copies of handled messages, and neither what waits nor what is held.
+// A18: Purge deletes the stored copies of processed messages. It never deletes pending or running
+// messages.
 func acceptedMessagesAreNeverPurged(t *testing.T, b *storedBench) {
 	b.take(t, parcels(3)...)
 	messages, _ := subscribe(t, b.StoredStore, quick())
@@ -170,7 +173,7 @@ func acceptedMessagesAreNeverPurged(t *testing.T, b *storedBench) {
 	held := receive(t, messages)
 	defer held.Nack()
 
-	require.Eventually(t, func() bool { // until the clock has moved on by a microsecond
+	require.Eventually(t, func() bool { // poll until the database clock has advanced
 		n, err := b.Purge(t.Context(), inboxstore.Retention{Stored: time.Microsecond}, 10)
 		require.NoError(t, err)
 		return n == 1
@@ -191,15 +194,15 @@ func acceptedMessagesAreNeverPurged(t *testing.T, b *storedBench) {
 	assert.Equal(t, int64(2), stored.Accepted+stored.Leased)
 }
 
-// A18, B1: once the row that says that a message was handled is gone, the same id is a new message, although the
-// copy is still there.
+// A18, B1: after the inbox row of a processed message is purged, the same ID is accepted as a new
+// message, even if the old stored copy still exists.
 func forgottenMessageIsAcceptedAnew(t *testing.T, b *storedBench) {
 	e := parcel("a")
 	e.IdempotencyKey = "k"
 	b.take(t, e)
 	messages, _ := subscribe(t, b.StoredStore, quick())
 	b.done(t, receive(t, messages))
-	require.Eventually(t, func() bool { // until the clock has moved on
+	require.Eventually(t, func() bool { // poll until the database clock has advanced
 		n, err := b.Purge(t.Context(), inboxstore.Retention{Processed: time.Microsecond}, 10)
 		require.NoError(t, err)
 		return n == 1
@@ -209,8 +212,8 @@ func forgottenMessageIsAcceptedAnew(t *testing.T, b *storedBench) {
 	b.requireStored(t, inboxstore.Stored{})
 }
 
-// Whoever accepts or publishes a message again while it is being handled is told at once that it is there: the
-// handler may take longer than anybody wants to wait.
+// Accepting a duplicate of a running message returns AlreadyAccepted immediately. It must not wait
+// for the handler, which may be slow.
 func duplicateOfAMessageThatIsBeingHandledDoesNotWait(t *testing.T, b *storedBench) {
 	e := parcel("a")
 	e.IdempotencyKey = "k"
@@ -235,13 +238,13 @@ func duplicateOfAMessageThatIsBeingHandledDoesNotWait(t *testing.T, b *storedBen
 	b.requireEffects(t, "a")
 }
 
-// The fence is the lock: while the handler's transaction is open nobody else gets the message, even
-// though its lease has run out and nobody renews it.
+// The handler's transaction locks the message's row when it checks the lease token (fencing). While
+// that transaction is open, no other subscriber gets the message, even if the lease has expired.
 func fenceHidesTheRow(t *testing.T, b *storedBench) {
 	b.take(t, parcel("a"))
 	cfg := quick()
 	cfg.Lease = 100 * time.Millisecond
-	cfg.HandleTimeout = time.Millisecond // no renewal at all
+	cfg.HandleTimeout = time.Millisecond // the lease is not renewed
 	handle := func() inbox.Outcome {
 		messages, closeIt := subscribe(t, b.StoredStore, cfg)
 		defer closeIt()
@@ -249,7 +252,7 @@ func fenceHidesTheRow(t *testing.T, b *storedBench) {
 		defer msg.Ack()
 		outcome, err := b.handle(b.StoredStore, keyOf(t, msg), func(context.Context) error {
 			if b.SingleWriter {
-				return nil // nobody can claim at all
+				return nil // no other subscriber can claim while this transaction is open
 			}
 			others, stop := subscribe(t, b.second, quick())
 			defer stop()
@@ -264,7 +267,7 @@ func fenceHidesTheRow(t *testing.T, b *storedBench) {
 		require.NoError(t, err)
 		return outcome
 	}
-	for handle() != inbox.Fresh { // the machine stood still, and the lease had run out before the handler began
+	for handle() != inbox.Fresh { // on a slow machine, the lease may expire before the handler starts
 		cfg.Lease *= 4
 		require.Less(t, cfg.Lease, patience, "the message cannot be handled")
 	}
@@ -272,7 +275,8 @@ func fenceHidesTheRow(t *testing.T, b *storedBench) {
 	b.requireEffects(t, "a")
 }
 
-// A batch begins claimed messages and a broker's in one transaction, one outcome each.
+// One TryBeginBatch call can mix broker deliveries and durable inbox deliveries. It returns one
+// outcome for each.
 func fenceInABatch(t *testing.T, b *storedBench) {
 	b.take(t, parcels(2)...)
 	cfg := quick()
@@ -291,8 +295,8 @@ func fenceInABatch(t *testing.T, b *storedBench) {
 	b.requireStored(t, inboxstore.Stored{})
 }
 
-// A lease that has run out and the one that followed may meet in one batch: only the message's current
-// delivery is handled.
+// One TryBeginBatch call may contain a message twice, under an expired lease and under the current
+// one. Only the delivery with the current lease is handled.
 func oldAndNewLeaseInABatch(t *testing.T, b *storedBench) {
 	b.take(t, parcel("a"))
 	stale := quick()
@@ -300,7 +304,7 @@ func oldAndNewLeaseInABatch(t *testing.T, b *storedBench) {
 	messages, _ := subscribe(t, b.StoredStore, stale)
 	old := receive(t, messages)
 	messages, _ = subscribe(t, b.StoredStore, quick())
-	msg := receive(t, messages) // when the lease has run out
+	msg := receive(t, messages) // arrives after the first lease has expired
 	for _, end := range []error{errUndo, nil} {
 		require.ErrorIs(t, b.work.Do(t.Context(), func(ctx context.Context) error {
 			outcomes, err := b.TryBeginBatch(ctx, []inbox.Key{keyOf(t, old), keyOf(t, msg), keyOf(t, old)})
@@ -316,7 +320,8 @@ func oldAndNewLeaseInABatch(t *testing.T, b *storedBench) {
 	b.requireStored(t, inboxstore.Stored{})
 }
 
-// A holder whose lease was taken over cannot commit: its fence fails, before the handler and after.
+// A holder whose lease was taken over cannot commit. It gets InFlight before the new holder has
+// committed, and Duplicate afterward.
 func staleHolderCannotCommit(t *testing.T, b *storedBench) {
 	b.take(t, parcel("a"))
 	stale := quick()
@@ -324,7 +329,7 @@ func staleHolderCannotCommit(t *testing.T, b *storedBench) {
 	first, _ := subscribe(t, b.StoredStore, stale)
 	old := receive(t, first)
 	second, _ := subscribe(t, b.second, quick())
-	msg := receive(t, second) // when the lease has run out
+	msg := receive(t, second) // arrives after the first lease has expired
 
 	outcome, err := b.handle(b.StoredStore, keyOf(t, old), nil)
 	require.NoError(t, err)
@@ -341,8 +346,8 @@ func staleHolderCannotCommit(t *testing.T, b *storedBench) {
 	b.requireEffects(t, "a")
 }
 
-// What a handler did is rolled back with the fence, and a try in a fresh transaction has the message
-// still.
+// When the handler fails, its writes are rolled back but the lease stays valid. A retry in a new
+// transaction can still process the message.
 func failedHandlerLeavesTheMessage(t *testing.T, b *storedBench) {
 	b.take(t, parcel("a"))
 	messages, _ := subscribe(t, b.StoredStore, quick())
@@ -363,8 +368,8 @@ func failedHandlerLeavesTheMessage(t *testing.T, b *storedBench) {
 	b.requireEffects(t, "a")
 }
 
-// Many subscribers, some of whose handlers fail, and a broker that delivers everything too: each
-// message takes effect once.
+// Each message has exactly one effect, even with several subscribers, failing handlers, and a
+// broker that also delivers every message.
 func manySubscribersHandleEachMessageOnce(t *testing.T, b *storedBench) {
 	n := 100
 	if b.SingleWriter {
@@ -401,7 +406,7 @@ func manySubscribersHandleEachMessageOnce(t *testing.T, b *storedBench) {
 			})
 		}
 	}
-	for i := range all { // the broker is first with one half, and late with the other
+	for i := range all { // half of the messages are already accepted, and half are not
 		_, err := b.handle(b.second, plainKey(all[i].Message.UUID), nil)
 		require.NoError(t, err)
 	}

@@ -42,7 +42,7 @@ func acceptedMessageIsHandledOnce(t *testing.T, b *storedBench) {
 	b.requireEffects(t, "a")
 }
 
-// Where no inbox is around the handler, its ack completes the message.
+// If the handler runs without the inbox middleware, its ack marks the message as processed.
 func ackWithoutAnInboxCompletes(t *testing.T, b *storedBench) {
 	b.take(t, parcels(3)...)
 	messages, _ := subscribe(t, b.StoredStore, quick())
@@ -55,7 +55,7 @@ func ackWithoutAnInboxCompletes(t *testing.T, b *storedBench) {
 	require.Equal(t, inbox.Duplicate, outcome, "it counts as handled")
 }
 
-// A nack, and a handler that never gets as far, costs a delay and nothing else.
+// A nack only delays the message. It never makes the message dead.
 func nackComesAgainAndNeverDies(t *testing.T, b *storedBench) {
 	b.take(t, parcel("a"))
 	messages, _ := subscribe(t, b.StoredStore, quick())
@@ -67,9 +67,11 @@ func nackComesAgainAndNeverDies(t *testing.T, b *storedBench) {
 	b.requireEffects(t, "a")
 }
 
-// A row that is held and waits for its handler is renewed for as long as it waits, and so is one whose
-// handler has no transaction open, because the last one was rolled back. A machine that stands still for longer than a lease loses it, and
-// rightly: then a longer one must hold.
+// The subscriber renews the lease of a claimed message that has not reached a handler yet. It also
+// renews the lease of a message whose handler has rolled back its transaction.
+//
+// A machine that stalls for longer than the lease legitimately loses it. In that case the test is
+// repeated with a longer lease.
 func rowsThatWaitAreRenewed(t *testing.T, b *storedBench) {
 	lease := 200 * time.Millisecond
 	for !holds(t, b, lease) {
@@ -83,7 +85,7 @@ func holds(t *testing.T, b *storedBench, lease time.Duration) (held bool) {
 	cfg := quick()
 	cfg.Lease = lease
 	messages, closeIt := subscribe(t, b.StoredStore, cfg)
-	first := receive(t, messages) // the other one waits behind it
+	first := receive(t, messages) // the second message waits for the only worker
 	_, err := b.handle(b.StoredStore, keyOf(t, first), func(context.Context) error { return errUndo })
 	if err != nil {
 		require.ErrorIs(t, err, errUndo)
@@ -109,7 +111,7 @@ func holds(t *testing.T, b *storedBench, lease time.Duration) (held bool) {
 		first.Nack()
 	}
 	closeIt()
-	messages, closeIt = subscribe(t, b.StoredStore, quick()) // what is left, under a lease that holds
+	messages, closeIt = subscribe(t, b.StoredStore, quick()) // process the remaining messages under a long lease
 	for range left {
 		b.done(t, receive(t, messages))
 	}
@@ -118,7 +120,8 @@ func holds(t *testing.T, b *storedBench, lease time.Duration) (held bool) {
 	return held
 }
 
-// One message of a key at a time, in the order of acceptance, whatever fails in between.
+// Messages with the same ordering key are delivered one at a time, in the order in which they were
+// accepted, even if some deliveries fail.
 func orderingKeysComeInOrder(t *testing.T, b *storedBench) {
 	const perKey = 10
 	var all []inboxstore.Envelope
@@ -177,7 +180,7 @@ func oldestDueFirst(t *testing.T, b *storedBench) {
 	}
 }
 
-// A commit of this process wakes its subscriber at once, however rarely it polls.
+// A commit wakes the subscriber in the same process immediately, regardless of the poll interval.
 func commitWakesTheSubscriber(t *testing.T, b *storedBench) {
 	cfg := quick()
 	cfg.Poll = time.Hour
@@ -188,8 +191,8 @@ func commitWakesTheSubscriber(t *testing.T, b *storedBench) {
 	}
 }
 
-// Close hands nothing more out, lets a handler that has begun finish, and gives the rest back at
-// once.
+// Close stops new deliveries, waits for running handlers, and immediately releases the other
+// claimed messages.
 func closeWaitsForHandlersAndGivesBack(t *testing.T, b *storedBench) {
 	b.take(t, parcels(5)...)
 	cfg := quick()
@@ -233,7 +236,7 @@ func delayedMessageComesWhenItIsDue(t *testing.T, b *storedBench) {
 	late := parcel("late")
 	late.DueAt = time.Now().Add(time.Hour)
 	now := parcel("now")
-	now.OccurredAt = time.Now() // due then, however long it takes to be written
+	now.OccurredAt = time.Now() // sets the due time, however long the insert takes
 	b.take(t, late, soon, now)
 	messages, _ := subscribe(t, b.StoredStore, quick())
 	msg := receive(t, messages)

@@ -7,15 +7,15 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// UnitOfWorkHarness makes the units of work that the suite tests.
+// UnitOfWorkHarness creates the units of work that [UnitOfWork] tests.
 type UnitOfWorkHarness struct {
-	// New makes a unit of work on an empty database of its own.
+	// New returns a unit of work on a new, empty database.
 	New      func(t testing.TB) *uow.UnitOfWork
 	Features Features
 }
 
-// UnitOfWork tests a unit of work, and with it its Beginner: that a function's effects are
-// committed exactly when they may be. The names of its sub-tests are as those of [Inbox].
+// UnitOfWork runs the conformance suite for a unit of work and its driver adapter ([uow.Beginner]).
+// It checks commits, rollbacks, cancellation, savepoints, joined transactions and commit hooks.
 func UnitOfWork(t *testing.T, h UnitOfWorkHarness) {
 	tests := []struct {
 		name string
@@ -56,7 +56,7 @@ func UnitOfWork(t *testing.T, h UnitOfWorkHarness) {
 	})
 }
 
-// leave is a function that has one effect and returns err.
+// leave returns a function that records one effect and then returns err.
 func (b *bench) leave(name string, err error) func(context.Context) error {
 	return func(ctx context.Context) error {
 		if err := b.effect(ctx, name); err != nil {

@@ -49,14 +49,15 @@ func rollsBackOnPanic(t *testing.T, b *bench) {
 	b.requireEffects(t)
 }
 
-// A database that rolls back after a failed statement is no riddle to whoever has let its error pass.
+// The callback ignores the error of a failed statement. If the database then rolls back the
+// transaction, the error from Do must explain why.
 func failureLetPass(t *testing.T, b *bench) {
 	err := b.work.Do(t.Context(), func(ctx context.Context) error {
 		require.NoError(t, b.effect(ctx, "m"))
 		require.Error(t, b.exec(ctx, `INSERT INTO storetest_nowhere (name) VALUES ('m')`))
 		return nil
 	})
-	if err == nil { // it is taken back alone
+	if err == nil { // the database rolled back only the failed statement
 		b.requireEffects(t, "m")
 		return
 	}
@@ -79,14 +80,14 @@ func rollsBackOnGoexit(t *testing.T, b *bench) {
 	b.requireEffects(t)
 }
 
-// C30: the error is the context's, not that of a transaction that somebody rolled back.
+// After cancellation, Do returns the context's error, not an error about an ended transaction.
 func rollsBackOnContext(t *testing.T, b *bench) {
 	for _, result := range []error{nil, errPlanned} {
 		ctx, cancel := context.WithCancel(t.Context())
 		err := b.work.Do(ctx, func(ctx context.Context) error {
 			require.NoError(t, b.effect(ctx, "m"))
 			cancel()
-			<-time.After(moment) // in which a transaction bound to ctx would be rolled back behind our back
+			<-time.After(moment) // a transaction tied to ctx would be rolled back during this wait
 			require.NoError(t, b.effect(context.WithoutCancel(ctx), "m"))
 			return result
 		})
@@ -105,7 +106,7 @@ func rollsBackOnContext(t *testing.T, b *bench) {
 	require.ErrorIs(t, err, context.Canceled)
 
 	written := false
-	for limit := moment; !written; limit *= 4 { // a slow machine needs longer than a moment to get so far
+	for limit := moment; !written; limit *= 4 { // on a slow machine, the timeout may expire before the write
 		ctx, cancel = context.WithTimeout(t.Context(), limit)
 		err = b.work.Do(ctx, func(ctx context.Context) error {
 			if err := b.effect(ctx, "m"); err != nil {
@@ -121,12 +122,13 @@ func rollsBackOnContext(t *testing.T, b *bench) {
 	b.requireEffects(t)
 }
 
-// An ended context is the whole story: either the work stands and there was no error, or it does
-// not and the error says why. Only a server that does not answer to COMMIT for seconds leaves that open.
+// The outcome is definite whenever the context expires. Either the work is committed and Do returns
+// nil, or it is rolled back and Do returns the context's error. The outcome may be unknown only if
+// the server does not respond to COMMIT for several seconds.
 func contextAtAnyMoment(t *testing.T, b *bench) {
 	const runs = 100
 	var all sync.WaitGroup
-	const silence = 4 * time.Second // after which a commit may be given up
+	const silence = 4 * time.Second // minimum time before Do may report an unknown outcome
 	committed, unknown := make([]bool, runs), make([]bool, runs)
 	slots := make(chan struct{}, 4)
 	for i := range runs {
@@ -166,7 +168,8 @@ func contextAtAnyMoment(t *testing.T, b *bench) {
 	require.Equal(t, want, effects)
 }
 
-// A statement under way is ended with its context; the roll-back does not hang on it.
+// Canceling the context interrupts a running statement, so the rollback does not wait for it to
+// finish.
 func contextDuringStatement(t *testing.T, b *bench) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
@@ -231,7 +234,7 @@ func answers(committed bool, err error) func(context.Context) (bool, error) {
 	return func(context.Context) (bool, error) { return committed, err }
 }
 
-// The question runs in a fresh transaction, with a context that has not ended.
+// The Confirm callback runs outside any transaction, with a context that is not canceled.
 func askedOutside(t *testing.T, b *bench) {
 	ctx, cancel := context.WithCancel(t.Context())
 	asked := false

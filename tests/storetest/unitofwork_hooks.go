@@ -14,7 +14,7 @@ func afterCommit(t *testing.T, b *bench) {
 	require.NoError(t, b.work.Do(t.Context(), func(ctx context.Context) error {
 		require.NoError(t, uow.AfterCommit(ctx, func() {
 			order = append(order, "hook")
-			// Do has let go of the connection: even a pool of one has it free.
+			// Do has released the connection, so this query works even with a pool of one.
 			b.requireEffects(t, "m")
 		}))
 		require.NoError(t, b.work.Do(ctx, func(ctx context.Context) error {

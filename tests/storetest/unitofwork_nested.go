@@ -9,7 +9,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// C27: service A calls service B, and both use a unit of work.
+// A nested Do uses a savepoint, as when one service calls another and both use the unit of work.
 func nested(t *testing.T, b *bench) {
 	outer := func(inner func(ctx context.Context) error, result error) func() error {
 		return func() error {
@@ -71,7 +71,8 @@ func nested(t *testing.T, b *bench) {
 	}, nil), nil, "before", "after")
 }
 
-// requireRun runs fn and checks its error and what it leaves, from an empty table on.
+// requireRun clears the recorded effects, runs fn in a subtest, and checks its error and its
+// committed effects.
 func (b *bench) requireRun(t *testing.T, name string, fn func() error, want error, effects ...string) {
 	t.Helper()
 	t.Run(name, func(t *testing.T) {
@@ -96,13 +97,13 @@ func nestedStatementFails(t *testing.T, b *bench) {
 			require.NoError(t, b.effect(ctx, "inner"))
 			return b.exec(ctx, `INSERT INTO storetest_nowhere VALUES (1)`)
 		}))
-		return b.effect(ctx, "after") // usable, also where a failed statement spoils a transaction
+		return b.effect(ctx, "after") // the transaction is still usable, even on Postgres
 	}))
 	b.requireEffects(t, "before", "after")
 }
 
-// mark sets a savepoint of the application's own. loseSavepoint releases it, and with it every later
-// one, so that the roll-back to those fails.
+// mark creates an application savepoint. loseSavepoint releases it, which also releases every later
+// savepoint, so that a rollback to those fails.
 func (b *bench) mark(ctx context.Context) error { return b.exec(ctx, `SAVEPOINT application`) }
 
 func (b *bench) loseSavepoint(ctx context.Context) error {
@@ -120,13 +121,14 @@ func lostSavepoint(t *testing.T, b *bench) {
 		})
 		require.ErrorIs(t, inner, errPlanned)
 		require.ErrorIs(t, inner, uow.ErrRollbackOnly)
-		return nil // swallowed: but the inner effect cannot be taken back alone
+		return nil // ignore the error; Do must still roll back everything
 	})
 	require.ErrorIs(t, err, uow.ErrRollbackOnly)
 	b.requireEffects(t)
 }
 
-// joined calls fn in a transaction of an owner's, and then tells the owner what to return.
+// joined starts a transaction as its owner and calls fn with a function that joins it. The owner
+// then commits if result is nil, and rolls back otherwise.
 func (b *bench) joined(t *testing.T, result error, fn func(ctx context.Context, join func(func(context.Context) error) error)) error {
 	return b.work.Do(t.Context(), func(ctx context.Context) error {
 		conn, err := b.work.Conn(ctx)
@@ -170,7 +172,8 @@ func joinUndoesItsOwn(t *testing.T, b *bench) {
 	b.requireEffects(t, "owner", "joined")
 }
 
-// The owner may commit whatever we say: what cannot be taken back alone must go with everything.
+// If the joined work cannot be rolled back to its savepoint, the whole transaction must be rolled
+// back. Otherwise the owner could ignore the error and commit that work.
 func lostJoin(t *testing.T, b *bench) {
 	err := b.joined(t, nil, func(ctx context.Context, join func(func(context.Context) error) error) {
 		require.NoError(t, b.effect(ctx, "owner"))
@@ -194,7 +197,7 @@ func joinRefuses(t *testing.T, b *bench) {
 	}
 }
 
-// C29: the transaction of one database does not serve another one.
+// A unit of work never uses the transaction of another database.
 func twoDatabases(t *testing.T, a, b *bench) {
 	require.NoError(t, a.work.Do(t.Context(), func(ctx context.Context) error {
 		_, err := b.work.Conn(ctx)
@@ -213,7 +216,7 @@ func twoDatabases(t *testing.T, a, b *bench) {
 			require.ErrorIs(t, a.work.Do(ctx, a.leave("a nested, undone", errPlanned)), errPlanned)
 			require.NoError(t, a.work.Do(ctx, func(ctx context.Context) error {
 				_, err := b.work.Conn(ctx)
-				return err // a nested Do of one hides no transaction of the other
+				return err // a nested Do on one database does not hide the other's transaction
 			}))
 			return nil
 		}))
@@ -227,7 +230,7 @@ func twoDatabases(t *testing.T, a, b *bench) {
 				return false, nil
 			})
 		}), uow.ErrEnded)
-		b.requireEffects(t, "b") // committed, whatever becomes of a
+		b.requireEffects(t, "b") // committed independently of a's transaction
 		return nil
 	}))
 	a.requireEffects(t, "a", "a inside b")
