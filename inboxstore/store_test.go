@@ -106,7 +106,7 @@ func TestD4_StoresThatWereNotMade(t *testing.T) {
 		"uow.New":                               {inboxstore.New(nil), inboxstore.New(uow.New(nil, dialect.SQLite))},
 		"dialect.SQLite":                        {inboxstore.New(uow.New(uow.SQL(open(t)), dialect.Dialect{}))},
 		"the error of inboxstore.NewSubscriber": {(*inboxstore.Subscriber)(nil), new(inboxstore.Subscriber)},
-		"LockWait must be at least 1ms, got 0s":      {inboxstore.New(uow.New(uow.SQL(open(t)), dialect.SQLite), inboxstore.LockWait(0))},
+		"LockWait must be at least 1ms, got 0s": {inboxstore.New(uow.New(uow.SQL(open(t)), dialect.SQLite), inboxstore.LockWait(0))},
 	} {
 		for _, store := range stores {
 			said := false

@@ -189,7 +189,7 @@ func TestA14_RetrySettingsWithoutEffect(t *testing.T) {
 	}{
 		"Retry.Pauses is set, but Inbox is nil":                                                     {router: func(c *router.Config) { c.Inbox, c.Retry.Pauses = nil, []time.Duration{1} }},
 		"NewService is set, but Service is empty":                                                   {router: func(c *router.Config) { c.NewService = true }},
-		"MaxAttempts is 2, so only the first 1 of the 3 Pauses":                                                  {router: func(c *router.Config) { c.Retry.MaxAttempts, c.Retry.Pauses = 2, []time.Duration{1, 1, 1} }},
+		"MaxAttempts is 2, so only the first 1 of the 3 Pauses":                                     {router: func(c *router.Config) { c.Retry.MaxAttempts, c.Retry.Pauses = 2, []time.Duration{1, 1, 1} }},
 		"SubscriberConfig.OrderingKey requires an inbox":                                            {router: func(c *router.Config) { c.EnableInbox = router.Off }, own: router.SubscriberConfig{OrderingKey: key}},
 		"SubscriberConfig.OrderingKey is set, but EnableAccepted":                                   {own: router.SubscriberConfig{OrderingKey: key, EnableAccepted: router.Off}},
 		"SubscriberConfig.Retry.Aside is set, but EnableAccepted":                                   {own: router.SubscriberConfig{Retry: router.Retry{Aside: router.On}, EnableAccepted: router.Off}},

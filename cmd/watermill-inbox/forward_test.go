@@ -118,7 +118,7 @@ func TestForwardWaitsForAConfirmationAsLongAsItIsTold(t *testing.T) {
 	require.Equal(t, time.Hour, c.Publisher().ConfirmTimeout)
 	for _, bad := range []string{"-1s", "1µs"} {
 		r := migrated(t).run(t, "forward", "--amqp-url", "amqp://127.0.0.1:1/", "--publish-timeout", bad)
-		require.Contains(t, r.stderr, "--publish-timeout: "+bad+" is out of range")
+		require.Contains(t, r.stderr, "--publish-timeout must be at least 1ms, got "+bad)
 		require.NotContains(t, r.stderr, "--amqp-url")
 	}
 }

@@ -22,7 +22,7 @@ import (
 // A value that cannot be used is refused by the place where it stands, and with what can be used.
 func TestEveryRefusedValueIsNamedByItsPlace(t *testing.T) {
 	long := strings.Repeat("x", 256)
-	const name, number = `is "Bad"; use lower-case letters`, "is out of range; use "
+	const name, number = `is "Bad"; use lower-case letters`, "must be "
 	cases := map[string]struct{ value, fault string }{
 		"dsn":              {"ftp://x", "has an unsupported scheme; use postgres://"},
 		"schema":           {"Bad", name},
@@ -38,13 +38,13 @@ func TestEveryRefusedValueIsNamedByItsPlace(t *testing.T) {
 		"listen":           {"9465", `is "9465", which is not a valid listen address; use HOST:PORT or :PORT, such as :9465`},
 		"log-level":        {"verbose", `is "verbose"; use debug, info, warn or error`},
 		"owner":            {long, "has 256 bytes, at most 255 are allowed"},
-		"batch":            {"-1", number + "1 to 10000"},
-		"workers":          {"20000", number + "1 to 10000"},
+		"batch":            {"-1", number + "between 1 and 10000"},
+		"workers":          {"20000", number + "between 1 and 10000"},
 		"poll":             {"1us", number + "at least 1ms"},
 		"lease":            {"1ms", number + "at least 100ms"},
 		"publish-timeout":  {"-1s", number + "at least 1ms"},
 		"drain-timeout":    {"-1s", number + "at least 1ms"},
-		"max-rejections":   {"-1", number + "1 to 1000000"},
+		"max-rejections":   {"-1", number + "between 1 and 1000000"},
 		"delete-forwarded": {"2", "is invalid; use true or false"},
 		"keep-forwarded":   {"-1h", "is invalid; use a non-negative duration, such as 90m, 36h or 30d"},
 		"keep-dead":        {"7 days", "is invalid; use a non-negative duration"},
@@ -63,7 +63,7 @@ func TestEveryRefusedValueIsNamedByItsPlace(t *testing.T) {
 		require.True(t, found, "%s has no case", flag.Name)
 		delete(cases, flag.Name)
 		if _, bounds, found := strings.Cut(c.fault, number); found {
-			require.Contains(t, flag.Usage, bounds, "the help of %s", flag.Name)
+			require.Contains(t, flag.Usage, strings.Replace(bounds, "between 1 and", "1 to", 1), "the help of %s", flag.Name)
 		}
 		settings := "amqp-url: amqp://127.0.0.1:1/\ndsn: " + database + "\n"
 		if flag.Name == "dsn" || flag.Name == "amqp-url" {
@@ -89,7 +89,7 @@ func TestEveryRefusedValueIsNamedByItsPlace(t *testing.T) {
 	require.Empty(t, cases, "these are no settings")
 
 	require.NoError(t, os.WriteFile(file, []byte("batch: 20000\ndsn: "+database+"\namqp-url: amqp://127.0.0.1:1/"), 0o600))
-	require.Equal(t, "watermill-inbox: usage: batch in "+file+", line 1: 20000 is out of range; use 1 to 10000\n",
+	require.Equal(t, "watermill-inbox: usage: batch in "+file+", line 1, must be between 1 and 10000, got 20000\n",
 		environment{}.run(t, "forward", "--config", file).stderr)
 	require.Contains(t, environment{"WATERMILL_INBOX_CONFIG": "none.yaml"}.run(t, "stats").stderr, "WATERMILL_INBOX_CONFIG: open none.yaml")
 }

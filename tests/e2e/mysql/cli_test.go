@@ -58,7 +58,7 @@ func TestA14_CommandLine(t *testing.T) {
 	}
 	failed(dsn, "schema version")
 	ok(dsn, "migrate", "up")
-	require.Contains(t, ok(dsn, "migrate", "up"), "newest migration is number 1")
+	require.Contains(t, ok(dsn, "migrate", "up"), "All migrations are applied (latest: 1)")
 	require.NotContains(t, ok(dsn, "check"), "WARN")
 
 	bury := func(dsn string, ids ...string) {
@@ -99,7 +99,7 @@ func TestA14_CommandLine(t *testing.T) {
 	require.Contains(t, cause, "INSERT on inbox_messages")
 	require.NotContains(t, cause, "SELECT on")
 	exec(fmt.Sprintf("REVOKE SELECT ON `%s`.* FROM %s", cfg.DBName, user))
-	for _, grant := range strings.Split(strings.Trim(strings.TrimPrefix(remedy, "as one who may grant them:"), " ;"), "; ") {
+	for _, grant := range strings.Split(strings.Trim(strings.TrimPrefix(remedy, "run as a user with GRANT OPTION:"), " ;"), "; ") {
 		exec(strings.ReplaceAll(grant, "<user>", user))
 	}
 	url := fmt.Sprintf("mysql://%s:hunter2@%s/%s", restricted.User, cfg.Addr, cfg.DBName)
@@ -109,9 +109,9 @@ func TestA14_CommandLine(t *testing.T) {
 	ok(url, "inbox", "purge", "--dead", "1h", "--yes")
 
 	cause, _ = failed(strings.Replace(url, "hunter2", "hunter3", 1), "connection")
-	require.Contains(t, cause, "refuses the password")
+	require.Contains(t, cause, "the password is wrong")
 	require.NotContains(t, cause, "hunter3")
 	cause, _ = failed(dsn+"_no", "connection")
-	require.Contains(t, cause, "no such database")
+	require.Contains(t, cause, "the database does not exist")
 	ok(dsn, "migrate", "down", "--yes")
 }

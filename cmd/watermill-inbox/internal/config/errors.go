@@ -14,7 +14,6 @@ var (
 	// libraryField matches a field name in a library error, with its prefixes: "inboxstore: list dead: DeadFilter.Topic".
 	libraryField = regexp.MustCompile(`(?:\w[\w ]*: )*\b(ForwarderConfig|Names|Connection|DeadFilter|Filter)\.(\w+)`)
 	wordBoundary = regexp.MustCompile(`([a-z])([A-Z])`)
-	outOfBounds  = regexp.MustCompile(`,? is (-?\d\S*); `)
 )
 
 // TranslateError turns a validation error of the library into a usage error that names the source of each setting
@@ -29,7 +28,7 @@ func TranslateError(app *cli.App, cmd *cobra.Command, err error) error {
 			return field
 		})
 		if translated != line { // a field without a flag derives from one that another line names
-			lines = append(lines, outOfBounds.ReplaceAllString(translated, ": $1 is out of range; "))
+			lines = append(lines, translated)
 		}
 	}
 	if lines == nil {
