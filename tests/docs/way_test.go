@@ -19,7 +19,7 @@ import (
 func TestWayOfAMessageIsInTheCode(t *testing.T) {
 	text, err := os.ReadFile(filepath.Join(root, "docs/how-it-works.md"))
 	require.NoError(t, err)
-	_, way, found := strings.Cut(string(text), "## The way of a message\n")
+	_, way, found := strings.Cut(string(text), "## Message flow\n")
 	require.True(t, found)
 	way, _, _ = strings.Cut(way, "\n## ")
 
