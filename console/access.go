@@ -9,29 +9,33 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 )
 
-// Access is what somebody may do. The zero value may do nothing.
+// Access is the set of permissions of a console user. The zero value denies everything.
 type Access struct {
-	// User is who it is, for the log line of each change, and for the message that was edited.
+	// User is the user's name. It is logged with each change and stored with the original of an
+	// edited message.
 	User string
-	// See shows everything but what messages contain.
+	// See allows viewing everything except payloads and metadata. The other permissions have no
+	// effect without it.
 	See bool
-	// Payloads shows payloads and metadata.
+	// Payloads allows viewing payloads and metadata, and downloading payloads.
 	Payloads bool
-	// Replay lets messages go again, at once or later. To change one before, Payloads is needed as well.
+	// Replay allows the actions Replay, Requeue, Retry now and Publish now. Together with Payloads,
+	// it also allows editing a dead message.
 	Replay bool
-	// Discard deletes messages, and gives up those that would be tried again.
+	// Discard allows deleting dead messages (Discard) and marking retrying messages as dead (Give
+	// up).
 	Discard bool
 }
 
-// Ready-made answers for Config.Access. Give a copy its User.
+// Predefined permissions for [Config.Access] to return. Set User on a copy.
 var (
-	// ReadOnly sees all but what messages contain, and changes nothing.
+	// ReadOnly allows viewing everything except payloads and metadata. It allows no changes.
 	ReadOnly = Access{See: true}
-	// Operator may do everything.
+	// Operator allows everything.
 	Operator = Access{See: true, Payloads: true, Replay: true, Discard: true}
 )
 
-// may is a right that a handler needs.
+// may reports whether a user has the permission that a handler requires.
 type may func(Access) bool
 
 func see(a Access) bool      { return a.See }
@@ -40,7 +44,8 @@ func replay(a Access) bool   { return a.See && a.Replay }
 func discard(a Access) bool  { return a.See && a.Discard }
 func edit(a Access) bool     { return payloads(a) && replay(a) }
 
-// asked gives a handler the rights of the user, which are looked up for each request, and refuses it without the one that it needs.
+// asked wraps a handler with a permission check. It calls Config.Access for every request and
+// passes the result to next.
 func (c *console) asked(right may, next func(http.ResponseWriter, *http.Request, Access)) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		access := c.cfg.Access(r)
@@ -52,7 +57,8 @@ func (c *console) asked(right may, next func(http.ResponseWriter, *http.Request,
 			c.forbid(w, r, access, tried)
 			return
 		}
-		if _, err := url.ParseQuery(r.URL.RawQuery); err != nil { // what cannot be read would be no filter at all
+		// URL.Query drops malformed parameters, so a malformed filter would select every message.
+		if _, err := url.ParseQuery(r.URL.RawQuery); err != nil {
 			c.refuse(w, r, access, http.StatusBadRequest, "This address is not understood.", err.Error())
 			return
 		}
@@ -60,7 +66,7 @@ func (c *console) asked(right may, next func(http.ResponseWriter, *http.Request,
 	})
 }
 
-// forbid refuses a request, and writes down what somebody has tried to change.
+// forbid responds with status 403. If tried is not empty, it logs tried as the denied change.
 func (c *console) forbid(w http.ResponseWriter, r *http.Request, a Access, tried string) {
 	if tried != "" {
 		c.cfg.Logger.Info("The operator's page has refused a change", watermill.LogFields{"user": a.User, "tried": inbox.Clean(tried, inbox.MaxID)})

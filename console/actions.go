@@ -7,7 +7,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
-// action changes messages of one box and one state: those that are ticked, or all that match.
+// action is an operation on inbox or outbox messages. It applies either to the selected messages or
+// to all messages that match a filter.
 type action struct {
 	Name, Label string // as the form and the button have it
 	Done        string // what was done
@@ -24,10 +25,10 @@ func (a action) takes(r row) bool {
 	return a.state != "delayed" || r.Queue == "" || r.Attempts > 0 || rowformat.IsRetryQueue(r.Queue)
 }
 
-// Final reports whether the action is asked about first, however few messages it is for.
+// Final reports whether the action needs confirmation even for a single message.
 func (a action) Final() bool { return a.Loses || a.Warning != "" }
 
-// Again reports whether the messages go again.
+// Again reports whether the action causes messages to be handled or published.
 func (a action) Again() bool { return a.Name == "replay" || a.Name == "retry" }
 
 const (
@@ -37,7 +38,7 @@ const (
 	notWaiting = "They have not failed, wait no longer, or are being handled."
 )
 
-// action gives what a form has asked for.
+// action returns the action that a form names, and reports whether it exists.
 func (c *console) action(box, name string) (a action, known bool) {
 	switch {
 	case c.in != nil && box == "inbox":

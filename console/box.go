@@ -11,7 +11,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// box reads the rows of the inbox, or of the outbox.
+// box reads the rows of either the inbox or the outbox.
 type box struct {
 	name string // inbox or outbox
 	work *uow.UnitOfWork
@@ -29,13 +29,15 @@ func newBox(name string, work *uow.UnitOfWork) (*box, error) {
 	return &box{name: name, work: work, sql: queries}, nil
 }
 
-// read runs a statement and calls each for every row: in one round trip, or in a transaction where the driver has no other way.
+// read runs the named statement and calls each for every row. It takes one round trip if the driver
+// supports that, and uses a read-only transaction otherwise.
 func (b *box) read(ctx context.Context, name string, args []any, each func(scan func(...any) error) error) error {
 	rows, err := b.work.Look(ctx, b.sql[name], args...)
 	if err == nil {
 		return scanAll(rows, each)
 	}
-	if !errors.Is(err, errors.ErrUnsupported) && b.work.Class(err) != dialect.Retryable { // prepared before a migration or a failover
+	// A statement that was prepared before a migration or failover fails with a retryable error.
+	if !errors.Is(err, errors.ErrUnsupported) && b.work.Class(err) != dialect.Retryable {
 		return err
 	}
 	return b.work.Do(uow.Detach(ctx), func(ctx context.Context) error {
@@ -61,19 +63,19 @@ func scanAll(rows uow.Rows, each func(scan func(...any) error) error) (err error
 	return rows.Err()
 }
 
-// last gives the greatest number that there is.
+// last returns the highest message number in the table.
 func (b *box) last(ctx context.Context) (seq int64, err error) {
 	err = b.read(ctx, b.name+"_last", nil, func(scan func(...any) error) error { return scan(&seq) })
 	return seq, err
 }
 
-// row is a message as a list shows it.
+// row is a message in a list.
 type row struct {
-	Seq                            int64 // 0: it has no row of its own
+	Seq                            int64 // the message number; 0 if the message is not stored
 	Queue, Topic, MessageID, State string
 	Attempts                       int
 	LastError                      string
-	At                             time.Time // when it was finished, is due, or has failed
+	At                             time.Time // when the message finished, is due, or last failed
 	Until                          time.Time // the end of its lease
 }
 
@@ -81,7 +83,8 @@ func (r *row) dest(at, until *storage.Time) []any {
 	return []any{&r.Seq, &r.Queue, &r.Topic, &r.MessageID, &r.State, &r.Attempts, &r.LastError, at, until}
 }
 
-// list gives the rows that a statement finds among those that it looks at, and where it has ended if there are more.
+// list runs a list statement and returns the matching rows. If the statement reached its scan
+// limit, end is the position of the last row that it scanned.
 func (b *box) list(ctx context.Context, name string, args ...any) (found []row, end place, err error) {
 	err = b.read(ctx, name, args, func(scan func(...any) error) error {
 		var r row
@@ -98,7 +101,7 @@ func (b *box) list(ctx context.Context, name string, args ...any) (found []row, 
 	return found, end, err
 }
 
-// detail is one message with all that its row says.
+// detail is a stored message with all the columns that the message page shows.
 type detail struct {
 	row
 	Tenant, IdempotencyKey, OrderingKey, ContentType, Source, Owner string
@@ -108,7 +111,7 @@ type detail struct {
 	Payload                                                         []byte
 }
 
-// one gives the message of a number, or errNoRow.
+// one returns the message with the number seq, or errNoRow.
 func (b *box) one(ctx context.Context, seq int64, payload bool) (d detail, err error) {
 	found := false
 	err = b.read(ctx, b.name+"_row", []any{seq, payload}, func(scan func(...any) error) error {

@@ -17,19 +17,22 @@ import (
 )
 
 const (
-	// changeTime is how long one request changes messages. Then it says how far it has come, and has a button that goes on.
+	// changeTime limits how long one request changes messages. The result page then reports the
+	// progress and has a Continue button.
 	changeTime = 15 * time.Second
-	// countTime is how long the messages of a question are counted.
+	// countTime limits how long the confirmation page counts messages after it has found the first
+	// match.
 	countTime = 250 * time.Millisecond
-	// typedAbove is the number of messages above which it must be typed before they are discarded.
+	// typedAbove is the most messages that a user can discard without typing their count.
 	typedAbove = 100
-	// shown is how many of the messages a question shows.
+	// shown is the number of sample messages on the confirmation page.
 	shown = 5
-	// named is how many of them the log names.
+	// named is the maximum number of message IDs in a log line.
 	named = 20
 )
 
-// count counts the messages of an order for as long as a page may take, and gives the first of them.
+// count counts the messages that o applies to and returns the first few. If more is true, counting
+// stopped at a limit.
 func (c *console) count(ctx context.Context, o order) (n int, more bool, first []row, err error) {
 	if len(o.Seqs) > 0 {
 		first, err = o.ticked(ctx, shown)
@@ -50,7 +53,7 @@ func (c *console) count(ctx context.Context, o order) (n int, more bool, first [
 	return n, more, first, err
 }
 
-// confirm puts the question before an action.
+// confirm serves the confirmation page of an action.
 func (c *console) confirm(w http.ResponseWriter, r *http.Request, a Access) {
 	o, err := c.parseOrder(r.URL.Query())
 	switch {
@@ -64,7 +67,8 @@ func (c *console) confirm(w http.ResponseWriter, r *http.Request, a Access) {
 	c.question(w, r, a, o, nil)
 }
 
-// question asks whether an order is meant: how many messages, and which. Fault is what was wrong with the answer before.
+// question renders the confirmation page, with the number of affected messages and a sample. If
+// fault is not nil, the page shows it as the reason why the previous confirmation was rejected.
 func (c *console) question(w http.ResponseWriter, r *http.Request, a Access, o order, fault error) {
 	ctx, cancel := context.WithTimeout(r.Context(), c.cfg.Timeout)
 	defer cancel()
@@ -97,7 +101,8 @@ func (c *console) question(w http.ResponseWriter, r *http.Request, a Access, o o
 	})
 }
 
-// readForm reads the form of a request, or says why it cannot.
+// readForm parses the request's form and reports whether it succeeded. On failure it responds with
+// an error page.
 func (c *console) readForm(w http.ResponseWriter, r *http.Request, a Access) bool {
 	err := r.ParseForm()
 	var tooLong *http.MaxBytesError
@@ -110,7 +115,8 @@ func (c *console) readForm(w http.ResponseWriter, r *http.Request, a Access) boo
 	return err == nil
 }
 
-// change does what was asked for, and says how many messages it has changed and why not the others.
+// change runs an action. The result page reports how many messages were changed, and the state of
+// those that were not.
 func (c *console) change(w http.ResponseWriter, r *http.Request, a Access) {
 	if !c.readForm(w, r, a) {
 		return
@@ -124,7 +130,7 @@ func (c *console) change(w http.ResponseWriter, r *http.Request, a Access) {
 		c.forbid(w, r, a, o.Name+" "+o.box.name)
 		return
 	}
-	if o.Loses && o.filter.after == (place{}) { // else it goes on
+	if o.Loses && o.filter.after == (place{}) { // a continued action is already confirmed
 		if err := sure(r.PostForm); err != nil {
 			c.question(w, r, a, o, err)
 			return
@@ -153,12 +159,15 @@ func (c *console) change(w http.ResponseWriter, r *http.Request, a Access) {
 	c.write(w, r, a, status, "changed", o.Label+" messages", map[string]any{"Order": o, "More": did.next != (place{}), "IDs": did.ids, "Failed": err != nil})
 }
 
-// answerLater keeps a server's WriteTimeout from cutting off what the page says of a change: nobody would know what was done.
+// answerLater extends the write deadline. Otherwise the server's WriteTimeout could cut off the
+// result page, and the user would not learn what was changed.
 func answerLater(w http.ResponseWriter) {
-	_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(changeTime + time.Minute)) // what cannot do that has no such timeout
+	// The error is ignored, because some ResponseWriters do not support deadlines.
+	_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(changeTime + time.Minute))
 }
 
-// sure checks that what cannot be taken back was confirmed, by the number of messages where that is great.
+// sure returns an error unless the form confirms a discard. The user must have typed the message
+// count if it exceeds typedAbove or if counting was incomplete.
 func sure(form url.Values) error {
 	n, err := strconv.Atoi(form.Get("count"))
 	if err != nil {
@@ -171,14 +180,15 @@ func sure(form url.Values) error {
 	return nil
 }
 
-// did is what a request has changed.
+// did is the result of one request.
 type did struct {
 	outboxstore.Changed
-	ids  []string // of the first messages
-	next place    // where to go on, if the time was over
+	ids  []string // the IDs of the first messages, for the log
+	next place    // where to continue, if changeTime ran out
 }
 
-// carryOut changes the messages, a thousand a transaction, for as long as a request may take.
+// carryOut applies the action in chunks of up to 1,000 messages. An action on all matching messages
+// stops after changeTime.
 func (c *console) carryOut(ctx context.Context, o order) (all did, err error) {
 	if len(o.Seqs) > 0 {
 		rows, err := o.ticked(ctx, named)
@@ -190,7 +200,8 @@ func (c *console) carryOut(ctx context.Context, o order) (all did, err error) {
 	}
 	until := time.Now().Add(changeTime)
 	t, _ := tabOf(o.box, o.state)
-	seen := map[int64]bool{} // one that fails again at once is delayed again, and met again
+	// A retried message that fails again gets a later due time, so the scan can reach it twice.
+	seen := map[int64]bool{}
 	err = c.walk(ctx, o.box, t, o.settled(), func(found []row, end place) (bool, error) {
 		rest := slices.DeleteFunc(o.taken(found), func(r row) bool { return seen[r.Seq] })
 		for len(rest) > 0 {

@@ -6,13 +6,13 @@ import (
 	"time"
 )
 
-// The size of a chart, in its own units.
+// The size of a chart, in SVG user units.
 const (
 	chartWidth  = 120
 	chartHeight = 24
 )
 
-// line gives the points of a line through the last hour, as SVG has them; none while there is nothing to see.
+// line returns the points attribute of an SVG polyline, or "" if there are fewer than two points.
 func line(points []point, now time.Time, value func(point) float64) string {
 	top := 0.0
 	for _, p := range points {

@@ -1,11 +1,13 @@
-// Package console is a page for operators: what waits, what has failed and why, and buttons that send it again.
+// Package console provides a web console (admin UI) for the inbox and the outbox. It lists messages
+// by state, groups failures by error, and lets operators replay, retry, edit and discard messages.
 //
-// It is an http.Handler for a mux of yours, behind a login of yours:
+// The console is an [http.Handler]. It has no authentication, so mount it behind your own login:
 //
 //	page, err := console.New(console.Config{Inbox: inbox, Outbox: outbox, Access: access})
 //	mux.Handle("/messages/", http.StripPrefix("/messages", login(page)))
 //
-// Templates, style and script are part of the program. All works without the script.
+// The templates, style sheet and script are embedded in the binary. Only keyboard shortcuts,
+// multi-row selection and auto-refresh require JavaScript.
 package console
 
 import (
@@ -29,22 +31,32 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
-// Config is what the page shows, and to whom.
+// Config configures the console.
 type Config struct {
-	// Inbox and Outbox are the stores that it is about. One of them may be nil.
+	// Inbox and Outbox are the stores that the console shows. At least one is required.
 	Inbox  *inboxstore.Store
 	Outbox *outboxstore.Store
-	// Access says what the sender of a request may do. It is asked for each request, so it must be quick. Required: there is
-	// no login and no default. Use [ReadOnly], [Operator] or an Access of your own.
+	// Access returns the permissions of the user who sent a request: [ReadOnly], [Operator] or a
+	// custom [Access]. It is called for every request, so it must be fast.
+	//
+	// Access is required, because the console has no authentication.
 	Access func(*http.Request) Access
-	// Payload, unless nil, gives what is shown of a message's payload, decoded or without its secrets. The page offers neither the
-	// payload itself for download nor to change it then.
+	// Payload returns the text to display for a message's payload. Use it to decode payloads or to
+	// redact secrets. If it is set, payloads cannot be downloaded or edited in the console.
+	//
+	// By default, the console displays the stored payload.
 	Payload func(topic string, msg *message.Message) string
-	// Link, unless empty, is an address that the header leads to, such as that of a dashboard.
+	// Link is an optional HTTP or HTTPS URL, which the page header shows as "Dashboard".
 	Link string
-	// Timeout bounds what one page may ask of the database: then it says what it has left out. Default: 2 s.
+	// Timeout limits the total time of the queries for one page. When it expires, the page reports
+	// what is missing. It does not limit actions such as Replay.
+	//
+	// Defaults to 2 seconds.
 	Timeout time.Duration
-	// Logger gets a line for each change: who, what, how many. Default: slog's default logger.
+	// Logger receives errors and one line per change, with the user, the action and the number of
+	// messages.
+	//
+	// Defaults to [slog.Default].
 	Logger watermill.LoggerAdapter
 }
 
@@ -75,7 +87,7 @@ func (cfg *Config) prepare() error {
 	return errors.Join(errs...)
 }
 
-// console answers the requests.
+// console serves the HTTP requests.
 type console struct {
 	cfg    Config
 	in     *box // nil without an inbox
@@ -86,7 +98,7 @@ type console struct {
 //go:embed assets
 var embedded embed.FS
 
-// New makes the page. It opens nothing, and begins to ask the database when somebody looks at it.
+// New returns the console's HTTP handler. It does not query the database before the first request.
 func New(cfg Config) (http.Handler, error) {
 	err := cfg.prepare()
 	c := &console{cfg: cfg}
@@ -109,7 +121,7 @@ func (c *console) handler() http.Handler {
 	mux.Handle("GET /failures", c.asked(see, c.failures))
 	mux.Handle("GET /find", c.asked(see, c.find))
 	mux.Handle("GET /confirm", c.asked(see, c.confirm))
-	mux.Handle("POST /change", c.asked(see, c.change)) // which asks for the right that the action needs
+	mux.Handle("POST /change", c.asked(see, c.change)) // change checks the action's permission
 	for _, b := range []*box{c.in, c.out} {
 		if b == nil {
 			continue
@@ -119,7 +131,7 @@ func (c *console) handler() http.Handler {
 		mux.Handle("GET /"+b.name+"/{seq}/payload", c.asked(payloads, c.payload(b)))
 		mux.Handle("POST /"+b.name+"/{seq}/edit", c.asked(edit, c.edit(b)))
 	}
-	assets, _ := fs.Sub(embedded, "assets") // the name is a constant, embedded above
+	assets, _ := fs.Sub(embedded, "assets") // cannot fail: the directory is embedded above
 	for _, name := range []string{"style.css", "script.js", "robots.txt"} {
 		mux.HandleFunc("GET /"+name, func(w http.ResponseWriter, r *http.Request) {
 			w.Header().Set("Cache-Control", "no-cache")
@@ -132,10 +144,12 @@ func (c *console) handler() http.Handler {
 	return guarded(http.NewCrossOriginProtection().Handler(mux))
 }
 
-// maxForm bounds the body of a request: a payload that is changed by hand, and what a form says besides.
+// maxForm limits the size of a request body. It leaves room for an edited payload and the other
+// form fields.
 const maxForm = 4 << 20
 
-// guarded tells browsers to run nothing that the page has not brought itself, and to keep nothing.
+// guarded sets the security headers, disables caching and limits the request body. It also
+// normalizes the path that remains after http.StripPrefix.
 func guarded(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		header := w.Header()
@@ -143,12 +157,13 @@ func guarded(next http.Handler) http.Handler {
 		header.Set("X-Content-Type-Options", "nosniff")
 		header.Set("Referrer-Policy", "same-origin")
 		header.Set("Cache-Control", "no-store")
-		if asked, _, _ := strings.Cut(r.RequestURI, "?"); r.URL.Path == "" && !strings.HasSuffix(asked, "/") { // from here no link would lead anywhere
+		// Relative links resolve correctly only if the URL of the overview ends with a slash.
+		if asked, _, _ := strings.Cut(r.RequestURI, "?"); r.URL.Path == "" && !strings.HasSuffix(asked, "/") {
 			header.Set("Location", path.Base(asked)+"/")
 			w.WriteHeader(http.StatusTemporaryRedirect)
 			return
 		}
-		if !strings.HasPrefix(r.URL.Path, "/") { // it was stripped with the prefix
+		if !strings.HasPrefix(r.URL.Path, "/") { // the slash was stripped with the prefix
 			r = r.Clone(r.Context())
 			r.URL.Path, r.URL.RawPath = "/"+r.URL.Path, ""
 		}

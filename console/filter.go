@@ -14,7 +14,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
-// filter is what a list shows, and what "all that match" means. It stands in the address.
+// filter selects the messages of a list or of an action on all matching messages. It is encoded in
+// the URL's query.
 type filter struct {
 	State, Consumer, Topic, Error, Group, Older string
 
@@ -22,7 +23,8 @@ type filter struct {
 	after place
 }
 
-// place is where a list goes on: behind a row. Those without a number follow each other by their consumer and id.
+// place is a pagination cursor: the position of a row in a list. Rows are ordered by time, then by
+// number. Lists that do not read stored messages use the consumer and ID instead of the number.
 type place struct {
 	at           time.Time
 	seq          int64
@@ -54,7 +56,7 @@ func parseFilter(v url.Values) (f filter, err error) {
 	return f, nil
 }
 
-// values are the filter as an address has it, without the page.
+// values returns the filter as query parameters, without the cursor.
 func (f filter) values() url.Values {
 	v := url.Values{}
 	for name, value := range map[string]string{
@@ -67,14 +69,14 @@ func (f filter) values() url.Values {
 	return v
 }
 
-// Form is the filter as a form has it, which knows the state by its action.
+// Form returns the filter as form fields, without the state.
 func (f filter) Form() url.Values {
 	v := f.values()
 	v.Del("state")
 	return v
 }
 
-// For is the address of another list with as much of the filter as that one has.
+// For returns the query string of tab t, with the filters that t supports.
 func (f filter) For(t tab) template.URL {
 	v := f.values()
 	for name := range v {
@@ -86,7 +88,8 @@ func (f filter) For(t tab) template.URL {
 	return template.URL(v.Encode())
 }
 
-// fits refuses what a list cannot be narrowed by: it would show, or change, more than was asked for.
+// fits returns an error if tab t does not support one of the filters. Ignoring that filter would
+// show or change more messages than the user asked for.
 func (f filter) fits(t tab) error {
 	for name := range f.Form() {
 		if !t.Has(name) {
@@ -96,16 +99,18 @@ func (f filter) fits(t tab) error {
 	return nil
 }
 
-// trimmed is the filter without the spaces that are copied with a name. There are names with such spaces, so it comes second.
+// trimmed returns the filter without spaces around the consumer and topic, which pasted names often
+// have. Real names can have such spaces too, so callers try the untrimmed filter first.
 func (f filter) trimmed() filter {
 	f.Consumer, f.Topic = strings.TrimSpace(f.Consumer), strings.TrimSpace(f.Topic)
 	return f
 }
 
-// Narrow reports whether only some of the messages in a state are meant.
+// Narrow reports whether any filter other than the state is set.
 func (f filter) Narrow() bool { return f.Consumer+f.Topic+f.Error+f.Group+f.Older != "" }
 
-// Query gives the address of the same list with some things changed: name, value, name, value.
+// Query returns the filter's query string with changes applied. The changes are pairs of name and
+// value. An empty value removes the parameter.
 func (f filter) Query(changes ...string) template.URL {
 	v := f.values()
 	for i := 0; i+1 < len(changes); i += 2 {
@@ -114,10 +119,10 @@ func (f filter) Query(changes ...string) template.URL {
 			v.Del(changes[i])
 		}
 	}
-	return template.URL(v.Encode()) // which leaves nothing in it that could end an address
+	return template.URL(v.Encode()) // safe, because Encode escapes all special characters
 }
 
-// String is the place as an address has it.
+// String encodes the cursor for the "after" query parameter.
 func (p place) String() string {
 	if p.seq != 0 {
 		return fmt.Sprintf("%d.%d", p.at.UnixMicro(), p.seq)

@@ -21,10 +21,11 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
-// maxShown bounds what a page shows of a payload, and what can be changed there.
+// maxShown is the number of payload bytes that the console displays. Larger payloads cannot be
+// edited in the console.
 const maxShown = 256 << 10
 
-// numbered reads the number of a message from the address.
+// numbered parses the message number in the request path.
 func numbered(r *http.Request) (int64, error) {
 	seq, err := strconv.ParseInt(r.PathValue("seq"), 10, 64)
 	if err != nil || seq < 1 {
@@ -33,7 +34,7 @@ func numbered(r *http.Request) (int64, error) {
 	return seq, nil
 }
 
-// message shows all that is known of one message.
+// message returns the handler of the message page.
 func (c *console) message(b *box) func(http.ResponseWriter, *http.Request, Access) {
 	return func(w http.ResponseWriter, r *http.Request, a Access) {
 		ctx, cancel := context.WithTimeout(r.Context(), c.cfg.Timeout)
@@ -87,7 +88,8 @@ func (d detail) Standing() string {
 	return d.State
 }
 
-// metadata reads what a row has; somebody else's may be anything.
+// metadata decodes a row's metadata. Rows written by other programs may hold invalid JSON, which is
+// returned as a single entry.
 func metadata(text string) map[string]string {
 	var m map[string]string
 	if json.Unmarshal([]byte(text), &m) != nil {
@@ -108,7 +110,8 @@ func withoutHeader(d detail) string {
 	return string(text)
 }
 
-// readable gives a payload as text: JSON set out, with its numbers as they are, and what is no text as its first bytes.
+// readable formats a payload for display. JSON is indented without changing its numbers. A binary
+// payload is shown as the hex values of its first bytes.
 func (c *console) readable(d detail) string {
 	if c.cfg.Payload != nil {
 		topic, _, _, copied := rowformat.ParseOriginal(d.Topic, d.LastError)
@@ -134,7 +137,7 @@ func (c *console) readable(d detail) string {
 	return strings.ReplaceAll(string(payload), "\r\n", "\n") + rest
 }
 
-// whole leaves out the beginning of a character at the end of a text that was cut.
+// whole removes an incomplete UTF-8 sequence from the end of truncated text.
 func whole(text []byte) []byte {
 	for range utf8.UTFMax - 1 {
 		if r, size := utf8.DecodeLastRune(text); r != utf8.RuneError || size != 1 {
@@ -145,11 +148,12 @@ func whole(text []byte) []byte {
 	return text
 }
 
-// flat reports whether JSON can be set out without growing to many times its size, as it does where it is nested deeply.
+// flat reports whether JSON is shallow enough to indent. Indenting deeply nested JSON multiplies
+// its size.
 func flat(payload []byte) bool {
 	const deepest = 20
 	depth := 0
-	for _, c := range payload { // brackets in texts count as well: such a payload is shown as it is
+	for _, c := range payload { // brackets in strings count too, which at worst skips indenting
 		switch c {
 		case '[', '{':
 			if depth++; depth > deepest {
@@ -162,7 +166,8 @@ func flat(payload []byte) bool {
 	return true
 }
 
-// editable reports whether a browser gives a text back as it got it: it changes control characters, and makes all ends of lines alike.
+// editable reports whether a payload survives a round trip through a textarea. Browsers replace
+// control characters and normalize line endings.
 func editable(payload string) bool {
 	ends := strings.Count(payload, "\r\n")
 	return len(payload) <= maxShown && utf8.ValidString(payload) &&
@@ -170,7 +175,7 @@ func editable(payload string) bool {
 		!strings.ContainsFunc(payload, func(r rune) bool { return unicode.IsControl(r) && r != '\n' && r != '\r' && r != '\t' })
 }
 
-// payload is the payload itself, for a file.
+// payload returns the handler that serves a payload as a download.
 func (c *console) payload(b *box) func(http.ResponseWriter, *http.Request, Access) {
 	return func(w http.ResponseWriter, r *http.Request, a Access) {
 		ctx, cancel := context.WithTimeout(r.Context(), c.cfg.Timeout)
@@ -195,7 +200,7 @@ func (c *console) payload(b *box) func(http.ResponseWriter, *http.Request, Acces
 	}
 }
 
-// edit lets a dead message go again with another payload or other metadata.
+// edit returns the handler that replays or requeues a dead message with a new payload or metadata.
 func (c *console) edit(b *box) func(http.ResponseWriter, *http.Request, Access) {
 	return func(w http.ResponseWriter, r *http.Request, a Access) {
 		if !c.readForm(w, r, a) {
@@ -245,7 +250,8 @@ func (c *console) edit(b *box) func(http.ResponseWriter, *http.Request, Access) 
 	}
 }
 
-// edited reads what a form has changed. A browser sends each end of a line as two characters, so a text that had one gets it back.
+// edited returns the changes that the form makes to d. Browsers submit line endings as CRLF, so
+// they are converted to LF unless the original payload contains CRLF.
 func (c *console) edited(d detail, r *http.Request, a Access) (m inbox.Edit, err error) {
 	m.By = a.User
 	if m.By == "" {
@@ -272,7 +278,7 @@ func (c *console) edited(d detail, r *http.Request, a Access) (m inbox.Edit, err
 	return m, nil
 }
 
-// canonical writes metadata in the one way in which two that are the same look the same.
+// canonical returns metadata in a normalized JSON form, for comparison.
 func canonical(text string) string {
 	list, _ := json.Marshal(metadata(text))
 	return string(list)

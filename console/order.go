@@ -13,15 +13,15 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
-// order is what a form asks for.
+// order is a request to apply an action to a set of messages.
 type order struct {
 	action
 	box    *box
 	filter filter
-	Seqs   []int64   // the messages that are ticked; none: all that match
-	At     time.Time // when the question was put: what dies later was in nobody's mind
-	Last   int64     // and the greatest number that there was, if it is known
-	Asked  int       // before, by requests that have not come to an end
+	Seqs   []int64   // the selected messages; if empty, all that match the filter
+	At     time.Time // when confirmation was requested; messages that die later are excluded
+	Last   int64     // the highest message number at that time, or 0 if unknown
+	Asked  int       // messages attempted so far, across continued requests
 	Ended  int
 }
 
@@ -52,7 +52,7 @@ func (c *console) parseOrder(v url.Values) (o order, err error) {
 			return o, err
 		}
 	}
-	o.Asked, _ = strconv.Atoi(v.Get("asked")) // what is not a number is 0: it is only shown
+	o.Asked, _ = strconv.Atoi(v.Get("asked")) // only displayed, so an invalid value can be 0
 	o.Ended, _ = strconv.Atoi(v.Get("changed"))
 	o.At = time.Now()
 	if at := v.Get("at"); at != "" {
@@ -66,7 +66,7 @@ func (c *console) parseOrder(v url.Values) (o order, err error) {
 	return o, nil
 }
 
-// Form is the order as a form has it.
+// Form returns the order as form fields.
 func (o order) Form() url.Values {
 	v := o.filter.Form()
 	v.Set("box", o.box.name)
@@ -85,11 +85,11 @@ func (o order) Form() url.Values {
 	return v
 }
 
-// Box is the name of the box, and Dead whether the order is about dead messages.
+// Box returns "inbox" or "outbox".
 func (o order) Box() string { return o.box.name }
 func (o order) Dead() bool  { return o.state == "dead" }
 
-// Describe says which messages are meant.
+// Describe returns the phrase that identifies the messages on the confirmation page.
 func (o order) Describe() string {
 	if len(o.Seqs) > 0 {
 		return "of the " + o.box.name + " that you have ticked"
@@ -106,17 +106,17 @@ func (o order) Describe() string {
 	return text
 }
 
-// Back is the address of the list that the order is about.
+// Back returns the relative URL of the list that the order applies to.
 func (o order) Back() template.URL { return template.URL(o.box.name) + "?" + o.filter.Query() }
 
-// ticked reads the first messages that are ticked.
+// ticked reads the first n selected messages and returns those that the action applies to.
 func (o order) ticked(ctx context.Context, n int) (rows []row, err error) {
 	for _, seq := range o.Seqs[:min(len(o.Seqs), n)] {
 		d, err := o.box.one(ctx, seq, false)
 		switch {
 		case err == nil && d.Standing() == o.state:
 			rows = append(rows, d.row)
-		case err == nil: // somebody else was faster
+		case err == nil: // the state has changed since the list was loaded
 		case !errors.Is(err, errNoRow):
 			return nil, err
 		}
@@ -124,12 +124,14 @@ func (o order) ticked(ctx context.Context, n int) (rows []row, err error) {
 	return rows, nil
 }
 
-// taken leaves out what the action does not change, and what has come since the question was put.
+// taken removes the rows that the action does not apply to, and those stored after confirmation was
+// requested.
 func (o order) taken(rows []row) []row {
 	return slices.DeleteFunc(rows, func(r row) bool { return !o.takes(r) || o.Last > 0 && r.Seq > o.Last })
 }
 
-// settled is the filter as it was when the question was put: what has died since is left out, and what has grown old enough since.
+// settled returns the filter with its age measured from the time when confirmation was requested.
+// This excludes messages that have died, or have reached the age, since then.
 func (o order) settled() filter {
 	f := o.filter
 	f.older += time.Since(o.At)

@@ -10,10 +10,11 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 )
 
-// counted is where counting what waits stops: so many, and more.
+// counted is the limit at which counting stops. A count at the limit is shown as "10,000+".
 const counted = 10_000
 
-// number is a count, and whether there are more. One that was not read is unknown.
+// number is a count in the overview. More marks a lower limit, and Unknown marks a count that could
+// not be read.
 type number struct {
 	N             int64
 	More, Unknown bool
@@ -28,21 +29,22 @@ func (n number) String() string {
 
 func bounded(n int64, more bool) number { return number{N: n, More: more || n >= counted} }
 
-// standing is how much a consumer, or the outbox, has to do.
+// standing holds the message counts of one consumer or of the outbox.
 type standing struct {
-	Consumer                  string // none: the outbox
+	Consumer                  string // empty for the outbox
 	Waiting, Delayed, Running number
-	Oldest                    time.Duration // for which the first message has been due
+	Oldest                    time.Duration // how long the oldest pending message has been due
 
-	Cut bool // only the first messages with an ordering key were looked at
+	Cut bool // the scan of messages with an ordering key reached its limit
 
-	Failing, Dead number // from the failures, which are read less often
+	Failing, Dead number // from the failure groups, which are read less often
 }
 
-// Late reports whether the oldest has waited for longer than docs/operations/alerts.yml allows.
+// Late reports whether the oldest pending message exceeds the alert threshold in
+// docs/operations/alerts.yml.
 func (s standing) Late() bool { return s.Oldest > time.Minute }
 
-// State is the one whose list has something to show, the gravest first.
+// State returns the state that the row's name links to: the most urgent state that has messages.
 func (s standing) State() string {
 	for _, state := range []struct {
 		name string
@@ -58,7 +60,7 @@ func (s standing) State() string {
 	return "handled"
 }
 
-// overview asks how much everybody has to do, in one statement for each box.
+// overview returns the counts of every consumer and of the outbox.
 func (c *console) overview(ctx context.Context) (all []standing, err error) {
 	if c.in != nil {
 		if all, err = c.in.consumers(ctx); err != nil {
@@ -82,7 +84,8 @@ func (s *standing) scan(scan func(...any) error, before ...any) error {
 	return err
 }
 
-// consumers gives what each consumer has to do, in the order of their names. What has failed and waits for its next try is delayed, or running.
+// consumers returns the counts of each consumer, in no particular order. They include the
+// consumer's retry queue.
 func (b *box) consumers(ctx context.Context) (all []standing, err error) {
 	known := map[string]*standing{}
 	err = b.read(ctx, "inbox_overview", []any{counted}, func(scan func(...any) error) error {
@@ -92,7 +95,7 @@ func (b *box) consumers(ctx context.Context) (all []standing, err error) {
 			return err
 		}
 		if _, copied := rowformat.OriginalOwner(queue); copied && now.Waiting.N+now.Delayed.N+now.Running.N == 0 {
-			return nil // messages as they were, not a consumer
+			return nil // this name holds only originals of edited messages
 		}
 		name := rowformat.Consumer(queue)
 		s := known[name]
@@ -110,7 +113,7 @@ func (b *box) consumers(ctx context.Context) (all []standing, err error) {
 	return all, err
 }
 
-// byName puts the outbox, which has no name, last.
+// byName orders by consumer name, with the outbox last.
 func byName(a, b standing) int {
 	if a.Consumer == "" || b.Consumer == "" {
 		return cmp.Compare(b.Consumer, a.Consumer)
@@ -122,10 +125,12 @@ func (n number) plus(other number) number {
 	return number{N: n.N + other.N, More: n.More || other.More}
 }
 
-// withFailures adds what has failed. Of more failures than are read at once only the latest count.
+// withFailures adds the retrying and dead counts from the failure groups, and sorts the result. If
+// there are more failures than one read covers, only the latest are counted.
 func withFailures(all []standing, found failures, known bool) []standing {
 	all = slices.Clone(all)
-	for _, group := range found.in.Groups { // nothing that a consumer has begun with stays where it comes again from its broker
+	// A consumer whose deliveries have all failed may appear only in the failure groups.
+	for _, group := range found.in.Groups {
 		if !slices.ContainsFunc(all, func(s standing) bool { return s.Consumer == group.Consumer }) {
 			all = append(all, standing{Consumer: group.Consumer})
 		}

@@ -15,7 +15,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
-// now shows what everybody has to do, and below it why messages have failed.
+// now serves the overview: the message counts, followed by the failure groups.
 func (c *console) now(w http.ResponseWriter, r *http.Request, a Access) {
 	ctx, cancel := context.WithTimeout(r.Context(), c.cfg.Timeout)
 	defer cancel()
@@ -34,7 +34,7 @@ func (c *console) now(w http.ResponseWriter, r *http.Request, a Access) {
 		return
 	}
 	lines := charts(sample)
-	var since *time.Time // none while there is no chart
+	var since *time.Time // nil until there is a chart
 	for _, line := range lines {
 		if since == nil || line.Since.Before(*since) {
 			since = &line.Since
@@ -45,7 +45,7 @@ func (c *console) now(w http.ResponseWriter, r *http.Request, a Access) {
 	})
 }
 
-// charts are the lines of each consumer, by its name.
+// charts returns the charts by consumer name.
 func charts(s sample) map[string]chart {
 	all := map[string]chart{}
 	for name, points := range s.history {
@@ -61,13 +61,14 @@ func charts(s sample) map[string]chart {
 }
 
 type chart struct {
-	Depth, Oldest string // points
+	Depth, Oldest string // SVG polyline points
 	Deepest       int64
 	Eldest        time.Duration
 	Since         time.Time
 }
 
-// aside runs fn beside the caller. A panic, as of a driver, ends the request as it would there, and not the process.
+// aside runs fn in a goroutine. It converts a panic, for example in a driver, to an error, because
+// net/http recovers only panics in the handler's goroutine.
 func aside(fn func() error) <-chan error {
 	result := make(chan error, 1)
 	go func() {
@@ -83,12 +84,13 @@ func aside(fn func() error) <-chan error {
 	return result
 }
 
-// failures are those of both boxes.
+// failures holds the failure groups of the inbox and the outbox.
 type failures struct{ in, out inbox.Failures }
 
 func (f failures) all() inbox.Failures { return fingerprint.Join(f.in, f.out) }
 
-// group reads both boxes at once: together they would take too long for a page where each has a million failures.
+// group reads the failure groups of the inbox and the outbox concurrently. Sequential reads are too
+// slow when each has a million failures.
 func (c *console) group(ctx context.Context, f filter) (found failures, err error) {
 	outbox := aside(func() (err error) {
 		if c.out != nil && f.Consumer == "" {
@@ -100,7 +102,7 @@ func (c *console) group(ctx context.Context, f filter) (found failures, err erro
 		found.in, err = c.cfg.Inbox.FailureGroups(ctx, inboxstore.DeadFilter{Consumer: f.Consumer, Topic: f.Topic})
 	}
 	if err = errors.Join(err, <-outbox); err != nil {
-		return failures{}, err // half of them would look like all
+		return failures{}, err // a partial result would look complete
 	}
 	return found, nil
 }
@@ -128,7 +130,7 @@ func (c *console) failures(w http.ResponseWriter, r *http.Request, a Access) {
 	c.show(w, r, a, "failures", "Failures", map[string]any{"Filter": f, "Failures": found.all(), "Late": false})
 }
 
-// list shows the messages of one box in one state.
+// list returns the handler that lists the messages of b in one state.
 func (c *console) list(b *box) func(http.ResponseWriter, *http.Request, Access) {
 	return func(w http.ResponseWriter, r *http.Request, a Access) {
 		f, err := parseFilter(r.URL.Query())
@@ -174,7 +176,8 @@ func (c *console) list(b *box) func(http.ResponseWriter, *http.Request, Access) 
 	}
 }
 
-// cut reports whether a list leaves messages out that have an ordering key, of which only the first are looked at.
+// cut reports whether a list may be incomplete because it scans only the first 10,000 messages that
+// have an ordering key.
 func (c *console) cut(ctx context.Context, b *box, t tab, f filter) (bool, error) {
 	if t.most != mostOpen {
 		return false, nil
@@ -185,10 +188,11 @@ func (c *console) cut(ctx context.Context, b *box, t tab, f filter) (bool, error
 	}), err
 }
 
-// searched is how many dead messages are looked through for a key that no message holds. The command line looks through all.
+// searched limits the search for an idempotency key that no message currently holds. It applies
+// separately to dead and to retrying messages. The CLI has no such limit.
 const searched = 20_000
 
-// find tells what became of a message.
+// find serves the search by message ID or idempotency key.
 func (c *console) find(w http.ResponseWriter, r *http.Request, a Access) {
 	v := r.URL.Query()
 	l := inbox.Lookup{MessageID: v.Get("id"), IdempotencyKey: v.Get("key"), Tenant: v.Get("tenant"), Consumer: v.Get("consumer")}
@@ -198,7 +202,8 @@ func (c *console) find(w http.ResponseWriter, r *http.Request, a Access) {
 		ctx, cancel := context.WithTimeout(r.Context(), c.cfg.Timeout)
 		defer cancel()
 		found, err := c.findings(ctx, l)
-		if trimmed := strings.TrimSpace(l.MessageID); err == nil && len(found) == 0 && trimmed != "" && trimmed != l.MessageID { // copied with a space
+		// The ID may have been pasted with surrounding spaces.
+		if trimmed := strings.TrimSpace(l.MessageID); err == nil && len(found) == 0 && trimmed != "" && trimmed != l.MessageID {
 			l.MessageID = trimmed
 			found, err = c.findings(ctx, l)
 		}

@@ -13,30 +13,33 @@ import (
 )
 
 const (
-	// pageSize is how many rows a list shows.
+	// pageSize is the number of rows on one page of a list.
 	pageSize = 50
-	// lookTime is for how long a page looks for more. Then it says how far it has come.
+	// lookTime limits how long a page scans for matching rows. The page then reports how far it
+	// got.
 	lookTime = 200 * time.Millisecond
-	// mostFinished and mostOpen are how many rows a statement looks at: those that are not finished stand in a queue for each consumer.
+	// mostFinished and mostOpen limit the rows that one statement scans. The limit for unfinished
+	// messages is lower, because the statement applies it to each queue.
 	mostFinished, mostOpen = 10_000, 1_000
 )
 
-// look reads the part of a list that begins behind a place, and looks at so many rows for it. Unless end is the zero place, there are more behind it.
+// look scans at most rows rows after the filter's cursor and returns those that match. If end is
+// not zero, the scan can continue from there.
 type look func(c *console, ctx context.Context, b *box, f filter, rows int) (found []row, end place, err error)
 
-// tab is a state in which messages are listed.
+// tab is the list of the messages in one state.
 type tab struct {
-	State, Label, When string // When says what the time of a row is
+	State, Label, When string // When is the heading of the time column
 	look               look
-	most               int    // rows to look at in one statement
-	filters            string // what the list can be narrowed by
+	most               int    // the maximum rows that one statement scans
+	filters            string // the supported filters, separated by spaces
 	actions            []string
 }
 
-// Has reports whether the list can be narrowed by something.
+// Has reports whether the tab supports a filter.
 func (t tab) Has(filter string) bool { return slices.Contains(strings.Fields(t.filters), filter) }
 
-// The tabs of each box, the first of which is shown unless another one is asked for.
+// tabs holds the tabs of the inbox and the outbox. The first tab is the default.
 var tabs = map[string][]tab{
 	"inbox": {
 		{"dead", "Dead", "Died", finished("dead"), mostFinished, "consumer topic error group older", []string{"replay", "discard"}},
@@ -64,13 +67,13 @@ func tabOf(b *box, state string) (tab, bool) {
 	return all[i], true
 }
 
-// Times before and after those of any row.
+// The initial cursor times of ascending and descending lists.
 var (
 	earliest = time.Date(1, 1, 1, 0, 0, 0, 0, time.UTC)
 	latest   = time.Date(9999, 12, 31, 0, 0, 0, 0, time.UTC)
 )
 
-// from is where a list goes on, or where it begins.
+// from returns the filter's cursor, or a cursor at the time first if the filter has none.
 func (f filter) from(first time.Time) place {
 	if f.after == (place{}) {
 		return place{at: first}
@@ -78,7 +81,7 @@ func (f filter) from(first time.Time) place {
 	return f.after
 }
 
-// part is the text that the database looks for in errors.
+// part returns the substring that the database searches for in errors.
 func (f filter) part() string { return cmp.Or(f.Error, fingerprint.Literal(f.Group)) }
 
 func finished(state string) look {
@@ -105,8 +108,9 @@ func (c *console) handled(ctx context.Context, b *box, f filter, rows int) ([]ro
 	return b.list(ctx, "inbox_handled", f.Consumer, from.at.UnixMicro(), from.consumer, from.id, rows)
 }
 
-// walk calls each with the messages that match, and with where it has come to, until there are no more or it returns false. It looks at few rows first, and at
-// more with each step.
+// walk scans a list in steps until the list ends or each returns false. After every step, it calls
+// each with the matching rows and the cursor. Steps start small and grow, so that an unfiltered
+// page stays cheap.
 func (c *console) walk(ctx context.Context, b *box, t tab, f filter, each func(found []row, end place) (more bool, err error)) error {
 	for rows := pageSize + 1; ; rows = min(8*rows, t.most) {
 		found, end, err := t.look(c, ctx, b, f, rows)
@@ -124,8 +128,8 @@ func (c *console) walk(ctx context.Context, b *box, t tab, f filter, each func(f
 // page is one page of a list.
 type page struct {
 	Rows []row
-	Next string    // where the next one begins, if there is more
-	Seen time.Time // how far it has looked, if that is why it is not full
+	Next string    // the cursor of the next page, if any
+	Seen time.Time // how far the scan got, if it stopped before the page was full
 }
 
 func (c *console) page(ctx context.Context, b *box, t tab, f filter) (p page, err error) {
@@ -145,7 +149,7 @@ func (c *console) page(ctx context.Context, b *box, t tab, f filter) (p page, er
 	return p, err
 }
 
-// place is where the list goes on behind the row.
+// place returns the cursor that continues the list after r.
 func (r row) place() place {
 	if r.Seq != 0 {
 		return place{at: r.At, seq: r.Seq}
@@ -153,7 +157,8 @@ func (r row) place() place {
 	return place{at: r.At, consumer: r.Queue, id: r.MessageID}
 }
 
-// asWas reads a copy of a message as it was before it was edited: whose it is, who has edited it, and its error.
+// asWas decodes the original of an edited message into its consumer or topic, its editor and its
+// last error. For any other row, copied is false.
 func (r row) asWas() (owner, who, text string, copied bool) {
 	name := cmp.Or(r.Queue, r.Topic)
 	if r.State != "processed" && r.State != "forwarded" {
@@ -162,7 +167,7 @@ func (r row) asWas() (owner, who, text string, copied bool) {
 	return rowformat.ParseOriginal(name, r.LastError)
 }
 
-// Consumer is whose message it is.
+// Consumer returns the message's consumer, or "" for an outbox message.
 func (r row) Consumer() string {
 	if r.Queue == "" {
 		return ""
@@ -171,13 +176,13 @@ func (r row) Consumer() string {
 	return rowformat.Consumer(owner)
 }
 
-// Copied reports whether the row has a message as it was before it was edited.
+// Copied reports whether the row is the original of an edited message.
 func (r row) Copied() bool {
 	_, _, _, copied := r.asWas()
 	return copied
 }
 
-// Text is the last error. That of a copy says first who has edited the message.
+// Text returns the last error. For the original of an edited message, it also names the editor.
 func (r row) Text() string {
 	if _, who, text, copied := r.asWas(); copied {
 		return fmt.Sprintf("edited by %s; before: %s", who, text)

@@ -8,27 +8,28 @@ import (
 )
 
 const (
-	// freshFor is for how long one look at the database serves all who ask, unless something was changed by the page. With the shortest refresh a page
-	// that is left open asks less than one statement a second.
+	// freshFor is how long the counts are cached. A change made in the console invalidates the
+	// cache.
 	freshFor = 4 * time.Second
-	// groupedFor is the same for the failures, which take more reading.
+	// groupedFor is how long the failure groups are cached. They are more expensive to read.
 	groupedFor = 15 * time.Second
-	// sampleEvery is the time between two points of a chart, and sampleShare bounds what looking may take of it: a look that takes long is
-	// repeated less often.
+	// sampleEvery is the interval between chart points. After a slow sample, the interval is
+	// sampleShare times the sample's duration, which limits the load on the database.
 	sampleEvery = 10 * time.Second
 	sampleShare = 20
-	// remembered is how far a chart goes back, and how long it goes on when nobody looks.
+	// remembered is the time span of a chart, and how long sampling continues after the last
+	// request.
 	remembered = time.Hour
 )
 
-// point is one of a chart.
+// point is one data point of a consumer's charts.
 type point struct {
 	at     time.Time
 	depth  int64
 	oldest time.Duration
 }
 
-// sample is what a look has shown.
+// sample holds the cached counts, chart history and failure groups.
 type sample struct {
 	at        time.Time
 	standings []standing
@@ -38,17 +39,18 @@ type sample struct {
 	grouped  time.Time // when the failures were read
 }
 
-// sampler looks at the database while somebody looks at the page, and for an hour after that.
+// sampler caches the overview and records the chart history. It samples from the first request
+// until an hour after the last.
 type sampler struct {
 	look  func(context.Context) ([]standing, error)
 	group func(context.Context) (failures, error)
 
-	looking, grouping chan struct{} // each holds one token: one look at a time
+	looking, grouping chan struct{} // semaphores that allow one read of each kind at a time
 
 	mu     sync.Mutex
 	last   sample
-	asked  time.Time // when somebody looked last
-	spoilt int       // how often something was changed: a look that began before that is not fresh
+	asked  time.Time // the time of the last request
+	spoilt int       // counts changes; a read that overlaps a change is not cached
 	timer  *time.Timer
 }
 
@@ -56,7 +58,8 @@ func newSampler(look func(context.Context) ([]standing, error), group func(conte
 	return &sampler{look: look, group: group, looking: make(chan struct{}, 1), grouping: make(chan struct{}, 1), last: sample{history: map[string][]point{}}}
 }
 
-// now gives what is known, after a look unless the last one was a moment ago.
+// now returns the current sample. It queries the database if the cached counts are older than
+// freshFor.
 func (s *sampler) now(ctx context.Context) (sample, error) {
 	s.mu.Lock()
 	s.asked = time.Now()
@@ -64,7 +67,7 @@ func (s *sampler) now(ctx context.Context) (sample, error) {
 	return s.refresh(ctx, freshFor)
 }
 
-// forget makes the next one who asks see what has just been changed.
+// forget invalidates the cache, so that the next request sees a change.
 func (s *sampler) forget() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -72,7 +75,7 @@ func (s *sampler) forget() {
 	s.spoilt++
 }
 
-// grouped gives the failures of everybody, which are read less often.
+// grouped returns the unfiltered failure groups, which are cached for groupedFor.
 func (s *sampler) grouped(ctx context.Context) (failures, error) {
 	select {
 	case s.grouping <- struct{}{}:
@@ -123,14 +126,14 @@ func (s *sampler) refresh(ctx context.Context, freshFor time.Duration) (sample, 
 	return now, err
 }
 
-// known is the last look, and how often something was changed until now.
+// known returns the cached sample and the number of changes so far.
 func (s *sampler) known() (last sample, changes int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.last.copy(), s.spoilt
 }
 
-// copy gives the charts as they are now: they only grow.
+// copy returns a snapshot of the sample. It can share the points, because they are never modified.
 func (s sample) copy() sample {
 	history := make(map[string][]point, len(s.history))
 	for name, points := range s.history {
@@ -140,7 +143,8 @@ func (s sample) copy() sample {
 	return s
 }
 
-// remember adds a point to each chart, if the last one is old enough. The caller holds the lock.
+// remember appends a point to each chart whose last point is old enough, and drops expired points.
+// The caller holds s.mu.
 func (s *sampler) remember() {
 	maps.DeleteFunc(s.last.history, func(_ string, points []point) bool { return s.last.at.Sub(points[len(points)-1].at) > remembered })
 	for _, now := range s.last.standings {
@@ -155,7 +159,8 @@ func (s *sampler) remember() {
 	}
 }
 
-// schedule plans the next look, unless nobody has asked for long. The caller holds the lock.
+// schedule starts the timer for the next sample, unless the last request was over an hour ago. The
+// caller holds s.mu.
 func (s *sampler) schedule(pause time.Duration) {
 	if s.timer != nil {
 		s.timer.Stop()
@@ -166,6 +171,6 @@ func (s *sampler) schedule(pause time.Duration) {
 	s.timer = time.AfterFunc(pause, func() {
 		ctx, cancel := context.WithTimeout(context.Background(), sampleEvery)
 		defer cancel()
-		_, _ = s.refresh(ctx, 0) // what fails is missing in the chart; who asks is told
+		_, _ = s.refresh(ctx, 0) // a failed sample only omits a point; requests report errors
 	})
 }

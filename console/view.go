@@ -12,7 +12,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 )
 
-// templates are the pages, by name. html/template escapes whatever comes from rows for the place where it stands.
+// templates holds the page templates by name. html/template escapes all stored data for its
+// context.
 var templates = func() map[string]*template.Template {
 	pages := map[string]*template.Template{}
 	for _, name := range []string{"now", "failures", "list", "confirm", "changed", "message", "edited", "find", "refused"} {
@@ -25,7 +26,8 @@ var functions = template.FuncMap{
 	"text": text, "ago": ago, "utc": utc, "short": short, "count": count, "query": query, "json": asJSON, "bytes": size, "sentence": sentence, "boxof": boxOf,
 }
 
-// text makes what comes from a row fit to be shown: no control characters, and none that turn the direction of what is around it.
+// text sanitizes stored data for display. It replaces invalid UTF-8, bidirectional controls, and
+// control characters other than newline and tab.
 func text(value any) string {
 	return strings.Map(func(r rune) rune {
 		if r != '\n' && r != '\t' && (unicode.IsControl(r) || unicode.Is(unicode.Bidi_Control, r)) {
@@ -35,7 +37,7 @@ func text(value any) string {
 	}, strings.ToValidUTF8(fmt.Sprint(value), "�"))
 }
 
-// boxOf is where a finding has its row.
+// boxOf returns "inbox" or "outbox" for a finding.
 func boxOf(f inbox.Finding) string {
 	if f.Consumer == "" {
 		return "outbox"
@@ -43,10 +45,10 @@ func boxOf(f inbox.Finding) string {
 	return "inbox"
 }
 
-// sentence is what a finding says.
+// sentence returns the sanitized description of a finding.
 func sentence(f inbox.Finding) string { return text(f.String()) }
 
-// ago says how long ago a time is, or when it comes.
+// ago formats a time relative to now, such as "5 min ago" or "in 2 h".
 func ago(now, at time.Time) string {
 	switch d := now.Sub(at); {
 	case at.IsZero():
@@ -60,7 +62,7 @@ func ago(now, at time.Time) string {
 	}
 }
 
-// short writes a duration in its greatest unit.
+// short formats a duration in its largest unit, rounded down.
 func short(d time.Duration) string {
 	for _, unit := range []struct {
 		size time.Duration
@@ -80,7 +82,7 @@ func utc(at time.Time) string {
 	return at.UTC().Format("2006-01-02 15:04:05.000 UTC")
 }
 
-// count shows a number, and whether there are more.
+// count formats a number with thousands separators. It appends "+" if more is true.
 func count(n any, more bool) string {
 	digits := fmt.Sprint(n)
 	for i := len(digits) - 3; i > 0; i -= 3 {
@@ -99,7 +101,7 @@ func size(n int64) string {
 	return fmt.Sprintf("%d KiB", n>>10)
 }
 
-// query makes the part of an address that names things: name, value, name, value. What is empty is left out.
+// query builds a query string from pairs of name and value. It omits empty values.
 func query(pairs ...any) template.URL {
 	v := url.Values{}
 	for i := 0; i+1 < len(pairs); i += 2 {

@@ -1,33 +1,36 @@
--- Statements of the operator's page, for MySQL and MariaDB. What they take and return, says console.sql of Postgres; parts.sql has what they
--- share with others. The table names are the defaults; the library puts the configured ones in their place.
+-- Console statements for MySQL and MariaDB. postgres/console.sql documents their arguments and
+-- results. parts.sql has the parts that they share with other files. The library replaces the
+-- default table names with the configured names.
 
 -- part: queues
 {each_consumer inbox_stored FORCE INDEX FOR GROUP BY (inbox_stored_id)}
 
--- How many rows {1} has, and at most $1. No subquery in a FROM can have the k of the statement around it, so that a count cannot end early.
+-- Counts the rows of {1}, up to $1. A derived table cannot refer to the outer row k, so the count
+-- cannot use LIMIT. Instead, it runs only if there is no row at offset $1.
 -- part: at_most
 COALESCE((SELECT $1 FROM {1} LIMIT $1, 1), (SELECT COUNT(*) FROM {1}))
 
--- The rows of the queue k in the state {1}, without an ordering key. They come as the index has them, the first due first: ORDER BY would read
--- and sort them all.
+-- The rows of queue k that are in state {1} and have no ordering key. They are returned in index
+-- order, earliest due time first. ORDER BY would read and sort all of them.
 -- part: free
 {anew {1} AS state, CAST(NULL AS BINARY) AS no_key}
            STRAIGHT_JOIN inbox_stored AS o FORCE INDEX (inbox_stored_due)
            ON o.consumer >= k.consumer AND o.consumer <= k.consumer AND o.state = a.state AND o.ordering_key <=> a.no_key
 
--- Those that have one, key by key.
+-- The rows of queue k that are in state {1} and have an ordering key, in key order.
 -- part: keyed
 {anew {1} AS state, '' AS least}
            STRAIGHT_JOIN inbox_stored AS o FORCE INDEX (inbox_stored_due)
            ON o.consumer >= k.consumer AND o.consumer <= k.consumer AND o.state = a.state AND o.ordering_key >= a.least
 
--- Those of them that stand before the row k.stop.
+-- The rows of the part "keyed" that precede the row whose number is k.stop.
 -- part: first_keyed
 LEFT JOIN inbox_stored AS s FORCE INDEX (PRIMARY) ON s.seq = k.stop
     STRAIGHT_JOIN {keyed {1}} AND (o.ordering_key < COALESCE(s.ordering_key, REPEAT(0xFF, 256))
         OR o.ordering_key = s.ordering_key AND (o.due_at < s.due_at OR o.due_at = s.due_at AND o.seq < s.seq))
 
--- The first time when a message without an ordering key is due, or one with, unless that is later than {1}.
+-- The earliest due time of the messages with or without an ordering key, or NULL if it is after
+-- {1}.
 -- part: since
 NULLIF(LEAST(COALESCE(free.since, {1} + 1), COALESCE(keyed.since, {1} + 1), {1} + 1), {1} + 1)
 
@@ -46,7 +49,7 @@ LEFT JOIN (
     FROM (SELECT k.*, (SELECT o.seq FROM {keyed 'accepted'} LIMIT $1, 1) AS stop FROM {queues}) AS k {first_keyed 'accepted'}
     GROUP BY k.consumer) AS keyed ON keyed.consumer = k.consumer;
 
--- The rows of the outbox with an ordering key, in the state {1}.
+-- The outbox rows that are in state {1} and have an ordering key.
 -- part: keyed_of_outbox
 (SELECT state, seq, due_at FROM outbox_messages FORCE INDEX (outbox_messages_due) WHERE ordering_key >= '' AND state = {1})
 
@@ -64,15 +67,16 @@ JOIN (SELECT SUM(state = 'pending' AND due_at <= {now}) AS due, SUM(state = 'pen
              MIN(IF(state = 'pending', due_at, NULL)) AS since
       FROM ({keyed_of_outbox 'pending' LIMIT $1} UNION ALL {keyed_of_outbox 'leased' LIMIT $1}) AS c) AS keyed;
 
--- What a list shows of the row o, but for its queue and the time and the lease behind that.
+-- The list columns of row o, except the number, queue, time and lease expiry.
 -- part: shown
 COALESCE(o.topic, ''), COALESCE(o.message_id, ''), COALESCE(o.state, ''), COALESCE(o.rejections, 0), COALESCE(o.last_error, '')
 
--- Follows the rows g that a list looks at, which have places from 1 on. If there are {1}, the last one comes again, to say where the looking has ended.
+-- Joins to the scanned rows g, whose positions start at 1. If the scan reached the limit {1}, it
+-- repeats the last row as the cursor row.
 -- part: and_end
 JOIN (SELECT false AS ended UNION ALL SELECT true) AS e ON NOT e.ended OR g.place = {1}
 
--- The rows of {1} that go with them, and what they are asked for.
+-- Joins the scanned rows to table {1} and applies the topic and error filters.
 -- part: asked
 {and_end $8}
 LEFT JOIN {1} AS o FORCE INDEX (PRIMARY) ON o.seq = g.seq AND NOT e.ended
@@ -95,7 +99,7 @@ SELECT g.seq, '', {shown}, g.at, NULL
 {finished outbox_messages} AND (e.ended OR $2 = '')
 ORDER BY g.at DESC, g.seq DESC;
 
--- The queues k that a list is about, with what it wants of them: what is behind the last row of the page before.
+-- The queues k that match the consumer filter, each with the range of due times to scan.
 -- part: wanted_queues
 (SELECT consumer, IF($5 AND $6 <= now, now, $6) AS at, IF($5 AND $6 <= now, 9223372036854775807, $7) AS seq,
         IF($5 OR $1 = 'leased', 9223372036854775807, now) AS until
@@ -104,12 +108,13 @@ ORDER BY g.at DESC, g.seq DESC;
 -- part: wanted
 (o.due_at > k.at OR o.due_at = k.at AND o.seq > k.seq) AND o.due_at <= k.until
 
--- The first $8 of those that a statement has found in {1}.
+-- The first $8 rows of "found" by due time, joined to table {1} and filtered.
 -- part: first_due
 FROM (SELECT seq, at, ROW_NUMBER() OVER (ORDER BY at, seq) AS place FROM (SELECT seq, due_at AS at FROM found ORDER BY due_at, seq LIMIT $8) AS l) AS g
 {asked {1}}
 
--- Of each queue the first $8 without an ordering key are found: those that stand before the one behind them.
+-- In each queue, finds the first $8 rows without an ordering key: it locates the row at offset $8
+-- and takes the rows before it.
 -- name: inbox_open
 WITH found AS (
     SELECT o.seq, o.due_at
@@ -141,7 +146,7 @@ ORDER BY g.at, g.seq;
 -- part: numbered_by_name
 SELECT consumer, message_id, at, ROW_NUMBER() OVER (ORDER BY at DESC, consumer DESC, message_id DESC) AS place
 
--- The primary key stands at the end of every index, so that these are read in the order in which they are wanted.
+-- Every secondary index ends with the primary key, so the index order matches the list order.
 -- name: inbox_failed
 SELECT 0, g.consumer, COALESCE(f.topic, ''), g.message_id, IF(e.ended, '', 'failing'), COALESCE(f.attempts, 0), COALESCE(f.last_error, ''), g.at, NULL
 FROM ({numbered_by_name} FROM (
@@ -175,7 +180,7 @@ SELECT o.seq, o.consumer, {detail} FROM inbox_stored AS o WHERE o.seq = $1;
 -- name: outbox_row
 SELECT o.seq, '', {detail} FROM outbox_messages AS o WHERE o.seq = $1;
 
--- The greatest number that there is.
+-- Returns the highest message number, or 0 if the table is empty.
 -- name: inbox_last
 SELECT COALESCE(MAX(seq), 0) FROM inbox_stored;
 

@@ -1,10 +1,18 @@
--- Statements of the operator's page, for PostgreSQL. A list begins with the latest that was finished, or the first that is due, goes on behind a
--- time and what follows it, and looks at no more rows than it is told to, whatever it looks for. Where there are more, a row without a state says with
--- which one it has ended. The table names are the defaults; the library puts the configured ones in their place. Times travel as microseconds since 1970.
+-- Console statements for PostgreSQL.
+--
+-- Each list statement scans a limited number of rows after a cursor and then applies the filters,
+-- so its cost does not depend on the filters. If the scan reaches the limit, the statement returns
+-- an extra row with an empty state, which holds the cursor of the last scanned row.
+--
+-- The library replaces the default table names with the configured names. Times are passed as
+-- microseconds since 1970.
 
--- What each queue of the inbox holds, in one statement, since a page that is open asks for it again and again: the queue, how many
--- are due, delayed and leased, since when the first has been due, and whether there
--- are more with an ordering key, of which only the first are looked at. Consumers that keep nothing have a row as well. $1 rows to count at most, of each.
+-- Counts the messages in each inbox queue. It is a single statement, because the console runs it
+-- repeatedly. $1 is the limit of each count.
+--
+-- Returns the queue; the numbers of due, not yet due, and leased messages; the due time of the
+-- oldest due message; and whether the scan of messages with an ordering key reached the limit.
+-- Consumers without stored messages also get a row.
 -- name: inbox_overview
 WITH RECURSIVE storing(consumer) AS (
     SELECT min(consumer) FROM inbox_stored
@@ -33,7 +41,7 @@ CROSS JOIN LATERAL (
           ORDER BY o.ordering_key, o.seq LIMIT $1::int) AS c) AS keyed
 WHERE k.consumer IS NOT NULL;
 
--- The same of the outbox, without a name. $1 rows to count at most, of each.
+-- Like inbox_overview, for the outbox. It returns one row, without the queue column.
 -- name: outbox_overview
 WITH keyed AS MATERIALIZED (
     SELECT state, due_at FROM outbox_messages
@@ -50,9 +58,14 @@ SELECT (SELECT count(*) FROM (SELECT FROM outbox_messages WHERE state = 'pending
            (SELECT min(due_at) FROM keyed WHERE state = 'pending' AND due_at <= now())), '0001-01-01')) * 1000000)::bigint,
        (SELECT count(*) FROM keyed) >= $1::int;
 
--- Messages of the inbox that are finished, the latest first: number, consumer, topic, message id, state, failed deliveries, last error, when it was
--- finished, and the end of the lease. One that was handled later is dead no more. $1 state, $2 consumer or '', $3 topic or '', $4 part of the error
--- or '', $5 age in microseconds, $6 time and $7 number of the last one of the page before, $8 rows to look at.
+-- Lists processed or dead stored messages, newest first. It omits a dead message that has an inbox
+-- row, because that message was processed or accepted later.
+--
+-- Returns the number, consumer, topic, message ID, state, failed deliveries, last error, finish
+-- time and lease expiry.
+--
+-- $1 state, $2 consumer or '', $3 topic or '', $4 error substring or '', $5 minimum age in
+-- microseconds, $6 and $7 cursor (time and number), $8 scan limit.
 -- name: inbox_finished
 WITH looked AS MATERIALIZED (
     SELECT seq, consumer, topic, message_id, state, rejections, last_error, finished_at FROM inbox_stored
@@ -70,10 +83,15 @@ UNION ALL
 (SELECT seq, '', '', '', '', 0, '', (extract(epoch FROM finished_at) * 1000000)::bigint, NULL FROM looked ORDER BY finished_at DESC, seq DESC LIMIT 1 OFFSET $8::int - 1)
 ORDER BY at DESC, seq DESC;
 
--- Messages that are not finished, the first due first, as above but with the due time. $1 state, $2 consumer or '', $3 topic or '', $4 part of the
--- error or '', $5 whether those are meant that are due later, $6 time and $7 number of the last one of the page before, $8 rows to look at, $9 what the
--- names of the queues of failed messages end with. Each queue is looked at by itself, by the index of what is due. Of those with an ordering key only
--- the first 10,000 are.
+-- Lists unfinished stored messages, earliest due time first. It scans each queue separately, to use
+-- the index on the due time. It considers only the first 10,000 messages with an ordering key in
+-- each queue.
+--
+-- Returns the columns of inbox_finished, with the due time instead of the finish time.
+--
+-- $1 state, $2 consumer or '', $3 topic or '', $4 error substring or '', $5 true for messages that
+-- are not yet due and false for due messages, $6 and $7 cursor (time and number), $8 scan limit, $9
+-- name suffix of retry queues.
 -- name: inbox_open
 WITH RECURSIVE storing(consumer) AS (
     SELECT min(consumer) FROM inbox_stored
@@ -107,9 +125,13 @@ UNION ALL
  FROM looked ORDER BY due_at, seq LIMIT 1 OFFSET $8::int - 1)
 ORDER BY at, seq;
 
--- Deliveries that have failed, of messages that are neither handled nor dead, the latest first: as above, with the time of the last failure. $1 consumer
--- or '', $2 topic or '', $3 part of the error or '', $4 age in microseconds, $5 time, $6 consumer and $7 message id of the last one of the page before,
--- $8 rows to look at.
+-- Lists the failure records of messages that are not processed, latest failure first.
+--
+-- Returns the columns of inbox_finished, with the time of the last failure instead of the finish
+-- time.
+--
+-- $1 consumer or '', $2 topic or '', $3 error substring or '', $4 minimum age in microseconds, $5
+-- to $7 cursor (time, consumer and message ID), $8 scan limit.
 -- name: inbox_failed
 WITH looked AS MATERIALIZED (
     SELECT consumer, topic, message_id, attempts, last_error, last_failed_at FROM inbox_failures
@@ -127,8 +149,9 @@ UNION ALL
  FROM looked ORDER BY last_failed_at DESC, consumer DESC, message_id DESC LIMIT 1 OFFSET $8::int - 1)
 ORDER BY at DESC, consumer DESC, message_id DESC;
 
--- What was handled in the last 24 hours, the latest first, as above. $1 consumer or '', $2 time, $3 consumer and $4 message id of the last one of the page
--- before, $5 rows to look at.
+-- Lists the messages processed in the last 24 hours, newest first, with the columns of
+-- inbox_finished. $1 consumer or '', $2 to $4 cursor (time, consumer and message ID), $5 scan
+-- limit.
 -- name: inbox_handled
 WITH looked AS MATERIALIZED (
     SELECT consumer, message_id, recorded_at FROM inbox_messages
@@ -143,7 +166,7 @@ UNION ALL
  FROM looked ORDER BY recorded_at DESC, consumer DESC, message_id DESC LIMIT 1 OFFSET $5::int - 1)
 ORDER BY at DESC, consumer DESC, message_id DESC;
 
--- One message that the inbox keeps, whatever its state. $1 number, $2 whether with payload.
+-- Returns one stored message in any state. $1 number, $2 whether to include the payload.
 -- name: inbox_row
 SELECT o.seq, o.consumer, o.topic, o.message_id, o.state, o.rejections, coalesce(o.last_error, ''),
        (extract(epoch FROM least(greatest(o.due_at, '0001-01-01'), '9999-12-31 23:59:59.999999')) * 1000000)::bigint, (extract(epoch FROM o.lease_until) * 1000000)::bigint,
@@ -152,7 +175,8 @@ SELECT o.seq, o.consumer, o.topic, o.message_id, o.state, o.rejections, coalesce
        (extract(epoch FROM o.finished_at) * 1000000)::bigint, octet_length(o.payload), CASE WHEN $2::boolean THEN o.payload END
 FROM inbox_stored AS o WHERE o.seq = $1::bigint;
 
--- Messages of the outbox, as those of the inbox, without a consumer.
+-- The next three statements are the outbox equivalents of inbox_finished, inbox_open and inbox_row.
+-- Their consumer column is empty.
 -- name: outbox_finished
 WITH looked AS MATERIALIZED (
     SELECT seq, topic, message_id, state, rejections, last_error, finished_at FROM outbox_messages
@@ -204,7 +228,7 @@ SELECT o.seq, '', o.topic, o.message_id, o.state, o.rejections, coalesce(o.last_
        (extract(epoch FROM o.finished_at) * 1000000)::bigint, octet_length(o.payload), CASE WHEN $2::boolean THEN o.payload END
 FROM outbox_messages AS o WHERE o.seq = $1::bigint;
 
--- The greatest number that there is.
+-- Returns the highest message number, or 0 if the table is empty.
 -- name: inbox_last
 SELECT coalesce(max(seq), 0) FROM inbox_stored;
 

@@ -1,5 +1,6 @@
-// Command console shows the page for operators over a small shop on SQLite in which much goes wrong, so that every state of a message
-// is there to look at. It ends with Ctrl-C, and leaves nothing behind.
+// Command console serves the web console for a demo shop on SQLite. Many of the shop's messages
+// fail on purpose, so that the console has messages in each state. Ctrl-C stops the command and
+// deletes its database.
 package main
 
 import (
@@ -56,7 +57,8 @@ func run(ctx context.Context, listen string, every time.Duration, served func(ad
 	if err := migrate.Up(ctx, db, dialect.SQLite); err != nil {
 		return err
 	}
-	logger := watermill.NewSlogLogger(slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelError + 1}))) // it would be full of what is meant to fail
+	// Logging is disabled, because the deliberate failures would flood the terminal.
+	logger := watermill.NewSlogLogger(slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelError + 1})))
 	s, err := newShop(db, logger)
 	if err != nil {
 		return err
@@ -80,7 +82,8 @@ func run(ctx context.Context, listen string, every time.Duration, served func(ad
 	return errors.Join(err, <-closed)
 }
 
-// everything is right here, where nobody else comes; a page that others reach asks who it is.
+// everything grants every permission, which suits only a local demo. A console that other users can
+// reach must authenticate them.
 func everything(*http.Request) console.Access {
 	access := console.Operator
 	access.User = os.Getenv("USER")

@@ -20,7 +20,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// shop places orders, which three consumers handle as well as they can.
+// shop places orders and runs three consumers: billing, mailing and shipping.
 type shop struct {
 	inbox  *inboxstore.Store
 	outbox *outboxstore.Store
@@ -29,7 +29,7 @@ type shop struct {
 
 const (
 	orders   = "orders_placed"
-	invoices = "invoices" // which the broker refuses
+	invoices = "invoices" // the broker rejects this topic
 )
 
 func newShop(db *sql.DB, logger watermill.LoggerAdapter) (*shop, error) {
@@ -39,7 +39,7 @@ func newShop(db *sql.DB, logger watermill.LoggerAdapter) (*shop, error) {
 	var err error
 	s.router, err = router.New(router.Config{
 		UnitOfWork: work, Inbox: s.inbox, Outbox: s.outbox, Publisher: strict{broker},
-		EnableInbox: router.On, EnableOutbox: router.On, // GoChannel has neither by default
+		EnableInbox: router.On, EnableOutbox: router.On, // both are off by default for GoChannel
 		Retry:        router.Retry{Tries: 1, Pauses: []time.Duration{20 * time.Second, time.Minute, 5 * time.Minute}},
 		Forwarder:    outboxstore.ForwarderConfig{MaxRejections: 2, MinRetry: time.Second},
 		CloseTimeout: time.Second,
@@ -62,7 +62,8 @@ func newShop(db *sql.DB, logger watermill.LoggerAdapter) (*shop, error) {
 		}
 		return nil
 	})
-	// Parcels are accepted by the inbox itself. Each takes its time, outside of a transaction.
+	// Parcels are accepted into the durable inbox. The handler is slow, so it runs under a lease
+	// instead of in a transaction.
 	slow := router.Configure(broker, router.SubscriberConfig{Mode: router.Leased})
 	s.router.AddConsumerHandler("shipping", "parcels", slow, func(msg *message.Message) error {
 		select {
@@ -75,7 +76,7 @@ func newShop(db *sql.DB, logger watermill.LoggerAdapter) (*shop, error) {
 	return s, nil
 }
 
-// open runs the shop until ctx ends.
+// open runs the shop until ctx is canceled.
 func (s *shop) open(ctx context.Context, every time.Duration) error {
 	closed := make(chan error, 1)
 	go func() { closed <- s.router.Run(ctx) }()
@@ -93,7 +94,8 @@ func (s *shop) open(ctx context.Context, every time.Duration) error {
 	}
 }
 
-// place stages the events of one order, and now and then a parcel, an invoice and a reminder.
+// place adds an order's event to the outbox. Some orders also get an invoice, a scheduled reminder
+// or two parcels.
 func (s *shop) place(ctx context.Context, order int) error {
 	event := func(topic string) outboxstore.Envelope {
 		msg := message.NewMessage(watermill.NewULID(), fmt.Appendf(nil, `{"order":%d,"total":%d.50,"currency":"EUR"}`, order, 10+order%90))
@@ -118,14 +120,15 @@ func (s *shop) place(ctx context.Context, order int) error {
 	return err
 }
 
-// fate is the same for each delivery of a message: one that cannot be handled cannot be handled the next time either.
+// fate returns a pseudo-random number in [0, of). It depends only on the consumer and the message
+// ID, so a failing message fails on every delivery.
 func fate(consumer, id string, of uint32) uint32 {
 	hash := fnv.New32a()
 	_, _ = hash.Write([]byte(consumer + id))
 	return hash.Sum32() % of
 }
 
-// strict is a broker that has no exchange for invoices.
+// strict is a publisher that rejects invoices, like a broker that has no exchange for them.
 type strict struct{ message.Publisher }
 
 func (s strict) Publish(topic string, messages ...*message.Message) error {
