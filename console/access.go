@@ -59,7 +59,7 @@ func (c *console) asked(right may, next func(http.ResponseWriter, *http.Request,
 		}
 		// URL.Query drops malformed parameters, so a malformed filter would select every message.
 		if _, err := url.ParseQuery(r.URL.RawQuery); err != nil {
-			c.refuse(w, r, access, http.StatusBadRequest, "This address is not understood.", err.Error())
+			c.refuse(w, r, access, http.StatusBadRequest, "Invalid URL", err.Error())
 			return
 		}
 		next(w, r, access)
@@ -69,7 +69,7 @@ func (c *console) asked(right may, next func(http.ResponseWriter, *http.Request,
 // forbid responds with status 403. If tried is not empty, it logs tried as the denied change.
 func (c *console) forbid(w http.ResponseWriter, r *http.Request, a Access, tried string) {
 	if tried != "" {
-		c.cfg.Logger.Info("The operator's page has refused a change", watermill.LogFields{"user": a.User, "tried": inbox.Clean(tried, inbox.MaxID)})
+		logDenied.Log(c.cfg.Logger, watermill.LogFields{"user": a.User, "tried": inbox.Clean(tried, inbox.MaxID)})
 	}
-	c.refuse(w, r, a, http.StatusForbidden, "You may not do this.", "Ask the person who runs this page: its setting Access says what each user may do.")
+	c.refuse(w, r, a, http.StatusForbidden, "Permission denied", "Ask the administrator of this console for access. Permissions are set in Config.Access.")
 }

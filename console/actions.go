@@ -34,7 +34,7 @@ func (a action) Again() bool { return a.Name == "replay" || a.Name == "retry" }
 const (
 	notDead    = "They are not dead any more, or another message has their identity."
 	notLater   = "They are due already, or being published."
-	early      = "What was scheduled is published before its time, which cannot be taken back."
+	early      = "Scheduled messages will be published before their due time. This cannot be undone."
 	notWaiting = "They have not failed, wait no longer, or are being handled."
 )
 
@@ -46,15 +46,15 @@ func (c *console) action(box, name string) (a action, known bool) {
 		a, known = map[string]action{
 			"replay":  {"replay", "Replay", "replayed", notDead, false, "", "dead", replay, store.ReplayDead},
 			"discard": {"discard", "Discard", "discarded", notDead, true, "", "dead", discard, store.DiscardDead},
-			"retry":   {"retry", "Try now", "made due", notWaiting, false, "", "delayed", replay, store.RetryNow},
-			"give-up": {"give-up", "Give up", "made dead", notWaiting, false, "", "delayed", discard, store.GiveUp},
+			"retry":   {"retry", "Retry now", "queued for retry", notWaiting, false, "", "delayed", replay, store.RetryNow},
+			"give-up": {"give-up", "Give up", "marked as dead", notWaiting, false, "", "delayed", discard, store.GiveUp},
 		}[name]
 	case c.out != nil && box == "outbox":
 		store := c.cfg.Outbox
 		a, known = map[string]action{
 			"replay":  {"replay", "Requeue", "requeued", notDead, false, "", "dead", replay, store.Requeue},
 			"discard": {"discard", "Discard", "discarded", notDead, true, "", "dead", discard, store.Discard},
-			"retry":   {"retry", "Publish now", "made due", notLater, false, early, "delayed", replay, store.RetryNow},
+			"retry":   {"retry", "Publish now", "queued for publishing", notLater, false, early, "delayed", replay, store.RetryNow},
 		}[name]
 	}
 	return a, known

@@ -8,6 +8,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
 )
 
 // timedOut reports whether a query failed because Config.Timeout expired.
@@ -20,12 +22,14 @@ func (c *console) failed(ctx context.Context, w http.ResponseWriter, r *http.Req
 	switch {
 	case r.Context().Err() != nil: // the client has disconnected
 	case errors.Is(err, errNoRow):
-		c.refuse(w, r, a, http.StatusNotFound, "There is no such message.", "It was sent again under a new number, or deleted. Look it up by its id.")
+		c.refuse(w, r, a, http.StatusNotFound, "Message "+text(inbox.Clean(r.PathValue("seq"), 32))+" was not found.",
+			"A message gets a new number when it is replayed or requeued. Search for it by message ID.")
 	case timedOut(ctx, err):
-		c.refuse(w, r, a, http.StatusGatewayTimeout, "The database did not answer within "+c.cfg.Timeout.String()+".", "Narrow what is asked for, by a consumer or a topic, or try again.")
+		c.refuse(w, r, a, http.StatusGatewayTimeout, "Database timeout",
+			"The database did not respond within "+c.cfg.Timeout.String()+". Try again, or filter by consumer or topic.")
 	default:
-		c.cfg.Logger.Error("The operator's page could not read the database", err, nil)
-		c.refuse(w, r, a, http.StatusServiceUnavailable, "The database could not be asked.", "The log says why.")
+		logReadFailed.Log(c.cfg.Logger, err, nil)
+		c.refuse(w, r, a, http.StatusServiceUnavailable, "Database error", "A query failed. See the log for the error.")
 	}
 }
 
@@ -45,8 +49,8 @@ func (c *console) write(w http.ResponseWriter, r *http.Request, a Access, status
 		"HasInbox": c.in != nil, "HasOutbox": c.out != nil, "Path": strings.TrimPrefix(r.URL.Path, "/"), "Search": r.URL.Query().Get("id"),
 	})
 	if err != nil {
-		c.cfg.Logger.Error("The operator's page could not be written", err, nil)
-		http.Error(w, "the page could not be written; the log says why", http.StatusInternalServerError)
+		logRenderFailed.Log(c.cfg.Logger, err, nil)
+		http.Error(w, "the page could not be rendered; see the log for the error", http.StatusInternalServerError)
 		return
 	}
 	w.Header().Set("Content-Type", "text/html; charset=utf-8")

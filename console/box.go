@@ -24,7 +24,7 @@ func newBox(name string, work *uow.UnitOfWork) (*box, error) {
 		return nil, fmt.Errorf("console: %w", err)
 	}
 	if len(queries) == 0 {
-		return nil, fmt.Errorf("console: dialect %s has no file console.sql, which the page needs; the stores work without: %w", work.Dialect().Name, errors.ErrUnsupported)
+		return nil, fmt.Errorf("console: dialect %s has no console.sql; add that file to use the console: %w", work.Dialect().Name, errors.ErrUnsupported)
 	}
 	return &box{name: name, work: work, sql: queries}, nil
 }
@@ -132,4 +132,4 @@ func (b *box) one(ctx context.Context, seq int64, payload bool) (d detail, err e
 	return d, err
 }
 
-var errNoRow = errors.New("there is no such message: it was sent again under a new number, or deleted")
+var errNoRow = errors.New("message not found")

@@ -58,7 +58,7 @@ func (c *console) confirm(w http.ResponseWriter, r *http.Request, a Access) {
 	o, err := c.parseOrder(r.URL.Query())
 	switch {
 	case err != nil:
-		c.refuse(w, r, a, http.StatusBadRequest, "Nothing was done.", err.Error())
+		c.refuse(w, r, a, http.StatusBadRequest, "Nothing was changed.", err.Error())
 		return
 	case !o.right(a):
 		c.forbid(w, r, a, "")
@@ -108,7 +108,7 @@ func (c *console) readForm(w http.ResponseWriter, r *http.Request, a Access) boo
 	var tooLong *http.MaxBytesError
 	switch {
 	case errors.As(err, &tooLong):
-		c.refuse(w, r, a, http.StatusRequestEntityTooLarge, "Nothing was changed.", fmt.Sprintf("The page takes %d MiB. The command line takes more: watermill-inbox inbox edit --payload FILE", tooLong.Limit>>20))
+		c.refuse(w, r, a, http.StatusRequestEntityTooLarge, "Nothing was changed.", fmt.Sprintf("The console accepts forms of up to %d MiB. For a larger payload, run: watermill-inbox inbox edit --payload FILE", tooLong.Limit>>20))
 	case err != nil:
 		c.refuse(w, r, a, http.StatusBadRequest, "Nothing was changed.", err.Error())
 	}
@@ -124,7 +124,7 @@ func (c *console) change(w http.ResponseWriter, r *http.Request, a Access) {
 	o, err := c.parseOrder(r.PostForm)
 	switch {
 	case err != nil:
-		c.refuse(w, r, a, http.StatusBadRequest, "Nothing was done.", err.Error())
+		c.refuse(w, r, a, http.StatusBadRequest, "Nothing was changed.", err.Error())
 		return
 	case !o.right(a):
 		c.forbid(w, r, a, o.Name+" "+o.box.name)
@@ -150,10 +150,10 @@ func (c *console) change(w http.ResponseWriter, r *http.Request, a Access) {
 	}
 	status := http.StatusOK
 	if err != nil {
-		c.cfg.Logger.Error("The operator's page could not change messages; what was changed before stays so", err, fields)
+		logChangeFailed.Log(c.cfg.Logger, err, fields)
 		status = http.StatusServiceUnavailable
 	} else {
-		c.cfg.Logger.Info("The operator's page has changed messages", fields)
+		logChanged.Log(c.cfg.Logger, fields)
 	}
 	o.Asked, o.Ended, o.filter.after = o.Asked+did.Asked, o.Ended+did.Changed.Changed, did.next
 	c.write(w, r, a, status, "changed", o.Label+" messages", map[string]any{"Order": o, "More": did.next != (place{}), "IDs": did.ids, "Failed": err != nil})
@@ -171,7 +171,7 @@ func answerLater(w http.ResponseWriter) {
 func sure(form url.Values) error {
 	n, err := strconv.Atoi(form.Get("count"))
 	if err != nil {
-		return errors.New("messages are discarded only after a question: use the button of the page")
+		return errors.New("discarding requires confirmation; use the button below")
 	}
 	many := n > typedAbove || form.Get("more") != ""
 	if typed := strings.NewReplacer(",", "", ".", "", " ", "", "+", "").Replace(form.Get("typed")); many && typed != strconv.Itoa(n) {

@@ -99,7 +99,7 @@ func TestE2_FailureHalfWaySaysWhatWasChanged(t *testing.T) {
 	_, page := b.send(t, b.form(t, "change", "box=inbox&action=discard&all=1&count=60"))
 	gone := 60 - len(b.dead(t))
 	require.NotZero(t, gone)
-	require.Contains(t, page, fmt.Sprintf("<strong>%d</strong>", gone))
+	require.Contains(t, page, fmt.Sprintf("<strong>%d</strong> of ", gone))
 }
 
 // E2: after 15 s the page says how far it has come, and goes on from there.
@@ -115,7 +115,7 @@ func TestE2_GoingOn(t *testing.T) {
 			})
 			b.many(t, 13_000)
 			page := b.post(t, "change", http.StatusOK, "box", "inbox", "action", "discard", "all", "1", "count", "13000", "typed", "13000")
-			require.Contains(t, page, "Go on", "it has gone on for %d transactions", changed.Load())
+			require.Contains(t, page, "Continue", "it has gone on for %d transactions", changed.Load())
 		})
 	})
 	t.Run("counts each message once", func(t *testing.T) {
@@ -135,8 +135,8 @@ func TestE2_GoingOn(t *testing.T) {
 			slow.Store(true)
 			page := b.post(t, "change", http.StatusOK, "box", "inbox", "action", "replay", "all", "1")
 			slow.Store(false)
-			require.Contains(t, page, "Go on")
-			require.Contains(t, b.post(t, "change", http.StatusOK, fields(page)...), "Asked for <strong>60</strong>, replayed <strong>59</strong>")
+			require.Contains(t, page, "Continue")
+			require.Contains(t, b.post(t, "change", http.StatusOK, fields(page)...), "<strong>59</strong> of <strong>60</strong> messages replayed")
 		})
 	})
 }
@@ -152,8 +152,8 @@ func TestE2_TryNowTriesOnce(t *testing.T) {
 		BEGIN UPDATE inbox_stored SET due_at = new.due_at + 3600000000, rejections = rejections + 1 WHERE seq = new.seq; END`)
 	require.NoError(t, err)
 	question := b.get(t, "confirm?box=inbox&action=retry&all=1", http.StatusOK)
-	require.Contains(t, question, "Try now <strong>")
-	require.Contains(t, b.post(t, "change", http.StatusOK, fields(question)...), "Asked for <strong>60</strong>")
+	require.Contains(t, question, "Retry now <strong>")
+	require.Contains(t, b.post(t, "change", http.StatusOK, fields(question)...), "of <strong>60</strong> messages")
 }
 
 // E2: consumers that handle outside of a transaction have their failed messages in their own queue. The command line tries them now and gives them up; so does the page.
@@ -170,8 +170,8 @@ func TestE2_FailedMessageOfALeasedConsumerCanBeTriedNow(t *testing.T) {
 	waiting, err := b.inbox.ListWaiting(t.Context(), inboxstore.DeadFilter{})
 	require.NoError(t, err)
 	require.Len(t, waiting, 1, "watermill-inbox inbox retry takes it")
-	assert.Contains(t, b.get(t, fmt.Sprint("inbox/", waiting[0].Seq), http.StatusOK), "Try now")
-	assert.Contains(t, b.get(t, "confirm?box=inbox&action=retry&all=1", http.StatusOK), "Try now <strong>1</strong>")
+	assert.Contains(t, b.get(t, fmt.Sprint("inbox/", waiting[0].Seq), http.StatusOK), "Retry now")
+	assert.Contains(t, b.get(t, "confirm?box=inbox&action=retry&all=1", http.StatusOK), "Retry now <strong>1</strong>")
 }
 
 // E2: after 15 s in which nothing was found the page goes on, too.
@@ -191,8 +191,8 @@ func TestE2_GoingOnBeforeTheFirstMessage(t *testing.T) {
 		slow.Store(true)
 		page := b.post(t, "change", http.StatusOK, fields(question)...)
 		slow.Store(false)
-		require.Contains(t, page, "Go on")
-		require.Contains(t, b.post(t, "change", http.StatusOK, fields(page)...), "discarded <strong>1</strong>")
+		require.Contains(t, page, "Continue")
+		require.Contains(t, b.post(t, "change", http.StatusOK, fields(page)...), "<strong>1</strong> of <strong>1</strong> message discarded")
 	})
 }
 
@@ -221,8 +221,8 @@ func TestE2_WhatIsSaidAfterAChange(t *testing.T) {
 		b := onSQLite(t)
 		b.postpone(t, "m", time.Hour)
 		page := b.post(t, "change", http.StatusOK, "box", "inbox", "action", "give-up", "all", "1")
-		require.Contains(t, page, "made dead <strong>1</strong>")
-		require.NotContains(t, page, "They are handled, or published, as soon as there is time", "nobody handles them")
+		require.Contains(t, page, "<strong>1</strong> of <strong>1</strong> message marked as dead")
+		require.NotContains(t, page, "will handle", "nobody handles them")
 	})
 	t.Run("failed half-way", func(t *testing.T) {
 		b := onSQLite(t)
@@ -230,7 +230,7 @@ func TestE2_WhatIsSaidAfterAChange(t *testing.T) {
 		_, err := b.db.Exec(`CREATE TRIGGER full BEFORE DELETE ON inbox_stored WHEN old.message_id = 'm-60' BEGIN SELECT RAISE(ABORT, 'disk is full'); END`)
 		require.NoError(t, err)
 		_, page := b.send(t, b.form(t, "change", "box=inbox&action=discard&all=1&count=60"))
-		require.Contains(t, page, "Then the database failed")
+		require.Contains(t, page, "A database error stopped the action")
 		require.NotContains(t, page, "They are not dead any more", "all nine are")
 	})
 }

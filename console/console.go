@@ -63,7 +63,7 @@ type Config struct {
 func (cfg *Config) prepare() error {
 	var errs []error
 	if cfg.Inbox == nil && cfg.Outbox == nil {
-		errs = append(errs, errors.New("console: Config has neither Inbox nor Outbox; set what the page is about"))
+		errs = append(errs, errors.New("console: Config has neither Inbox nor Outbox; set at least one"))
 	}
 	if cfg.Inbox != nil {
 		errs = append(errs, cfg.Inbox.Validate())
@@ -72,13 +72,13 @@ func (cfg *Config) prepare() error {
 		errs = append(errs, cfg.Outbox.Validate())
 	}
 	if cfg.Access == nil {
-		errs = append(errs, errors.New("console: Config.Access is nil; say who may do what, as by func(*http.Request) console.Access { return console.ReadOnly } behind a login"))
+		errs = append(errs, errors.New("console: Config.Access is nil; set it to a function that returns the user's permissions, such as console.ReadOnly"))
 	}
 	if link, err := url.Parse(cfg.Link); cfg.Link != "" && (err != nil || link.Scheme != "https" && link.Scheme != "http") {
-		errs = append(errs, errors.New("console: Config.Link is no address; begin it with https://"))
+		errs = append(errs, errors.New("console: Config.Link must be a URL that starts with https:// or http://"))
 	}
 	if cfg.Timeout < 0 {
-		errs = append(errs, fmt.Errorf("console: Config.Timeout is %s; set how long a page may ask the database, or 0 for 2 s", cfg.Timeout))
+		errs = append(errs, fmt.Errorf("console: Config.Timeout must not be negative, got %s; use 0 for the default of 2s", cfg.Timeout))
 	}
 	cfg.Timeout = cmp.Or(cfg.Timeout, 2*time.Second)
 	if cfg.Logger == nil {
@@ -139,7 +139,7 @@ func (c *console) handler() http.Handler {
 		})
 	}
 	mux.Handle("GET /", c.asked(see, func(w http.ResponseWriter, r *http.Request, a Access) {
-		c.refuse(w, r, a, http.StatusNotFound, "There is no such page.", "")
+		c.refuse(w, r, a, http.StatusNotFound, "Page not found", "")
 	}))
 	return guarded(http.NewCrossOriginProtection().Handler(mux))
 }

@@ -80,13 +80,13 @@ func TestE1_EveryStateIsListed(t *testing.T) {
 			}
 		}
 		page := b.get(t, "", http.StatusOK)
-		for _, part := range []string{"order #: rate is missing", "no exchange", "auditing", "mailing", "the outbox"} {
+		for _, part := range []string{"order #: rate is missing", "no exchange", "auditing", "mailing", ">Outbox</a></th>"} {
 			require.Contains(t, page, part)
 		}
 		require.Contains(t, b.get(t, "failures?consumer=mailing", http.StatusOK), "no server")
 		require.NotContains(t, b.get(t, "failures?consumer=mailing", http.StatusOK), "rate is missing")
 		require.Contains(t, b.get(t, "find?id=handled", http.StatusOK), "processed by auditing at ")
-		require.Contains(t, b.get(t, "find?id=unknown", http.StatusOK), "Nobody knows it")
+		require.Contains(t, b.get(t, "find?id=unknown", http.StatusOK), "No record of this message was found")
 		for _, path := range []string{"inbox?state=lost", "inbox?older=soon", "inbox?after=x", "inbox?consumer=%00", "find?id=%00"} {
 			b.get(t, path, http.StatusBadRequest)
 		}
@@ -143,7 +143,7 @@ func TestE2_Changes(t *testing.T) {
 		require.NoError(t, err)
 		seq := fmt.Sprint(rows[0].Seq)
 		page := b.post(t, "change", http.StatusOK, "box", "inbox", "action", "replay", "seq", seq, "seq", "99999")
-		require.Contains(t, page, "Asked for <strong>2</strong>, replayed <strong>1</strong>")
+		require.Contains(t, page, "<strong>1</strong> of <strong>2</strong> messages replayed")
 		require.Contains(t, page, "not dead any more")
 		require.Equal(t, 1, b.log.Count("info", "user=ann", "action=replay", "asked=2", "changed=1", "numbers=["+seq), b.log)
 
@@ -155,7 +155,7 @@ func TestE2_Changes(t *testing.T) {
 		for _, field := range regexp.MustCompile(`<input type="hidden" name="([^"]+)" value="([^"]*)">`).FindAllStringSubmatch(question, -1) {
 			answer = append(answer, field[1], html.UnescapeString(field[2]))
 		}
-		require.Contains(t, b.post(t, "change", http.StatusOK, answer...), "Asked for <strong>2</strong>, discarded <strong>2</strong>")
+		require.Contains(t, b.post(t, "change", http.StatusOK, answer...), "<strong>2</strong> of <strong>2</strong> messages discarded")
 		rows, err = b.inbox.ListDead(t.Context(), inboxstore.DeadFilter{})
 		require.NoError(t, err)
 		require.Len(t, rows, 1, "what has died since was in nobody's mind")
@@ -164,8 +164,8 @@ func TestE2_Changes(t *testing.T) {
 		b.post(t, "change", http.StatusBadRequest, "box", "inbox", "action", "discard", "all", "1", "count", "101", "typed", "100")
 		b.post(t, "change", http.StatusBadRequest, "box", "inbox", "action", "replay")
 		b.post(t, "change", http.StatusBadRequest, "box", "nothing", "action", "replay", "all", "1")
-		require.Contains(t, b.post(t, "change", http.StatusOK, "box", "inbox", "action", "retry", "all", "1"), "made due <strong>1</strong>")
-		require.Contains(t, b.post(t, "change", http.StatusOK, "box", "outbox", "action", "replay", "all", "1"), "requeued <strong>1</strong>")
+		require.Contains(t, b.post(t, "change", http.StatusOK, "box", "inbox", "action", "retry", "all", "1"), "<strong>1</strong> of <strong>1</strong> message queued for retry")
+		require.Contains(t, b.post(t, "change", http.StatusOK, "box", "outbox", "action", "replay", "all", "1"), "<strong>1</strong> of <strong>1</strong> message requeued")
 	})
 }
 
@@ -246,7 +246,7 @@ func TestE5_EditedByThePage(t *testing.T) {
 		require.Contains(t, page, "Edit and replay")
 		require.Contains(t, b.post(t, "inbox/1/edit", http.StatusBadRequest, "payload", "a\r\nb", "metadata", `{ "k": "v" }`), "neither Payload nor Metadata")
 		require.Contains(t, b.post(t, "inbox/1/edit", http.StatusBadRequest, "metadata", `[]`), "JSON object")
-		require.Contains(t, b.post(t, "inbox/1/edit", http.StatusOK, "payload", "a\r\nc", "metadata", `{ "k": "v" }`), "goes again")
+		require.Contains(t, b.post(t, "inbox/1/edit", http.StatusOK, "payload", "a\r\nc", "metadata", `{ "k": "v" }`), "was edited and replayed")
 		require.Equal(t, 1, b.log.Count("info", "edited", "user=ann", "message_uuid=m", "changed=1", "payload=true", "metadata=false"), b.log)
 		found, err := b.inbox.Find(t.Context(), inbox.Lookup{MessageID: "m"})
 		require.NoError(t, err)
@@ -278,8 +278,8 @@ func TestE5_EditedByThePage(t *testing.T) {
 func TestE1_EmptyTables(t *testing.T) {
 	onEach(t, func(t *testing.T, b *bench) {
 		page := b.get(t, "", http.StatusOK)
-		require.Contains(t, page, "Nothing has failed")
-		require.Contains(t, page, "the outbox")
+		require.Contains(t, page, "No dead or retrying messages")
+		require.Contains(t, page, ">Outbox</a></th>")
 		require.Contains(t, b.get(t, "inbox?state=waiting", http.StatusOK), "No message is in this state")
 	})
 }
@@ -287,7 +287,7 @@ func TestE1_EmptyTables(t *testing.T) {
 // E6: what is wrong with the configuration is said at once.
 func TestE6_EveryFaultOfTheConfiguration(t *testing.T) {
 	_, err := console.New(console.Config{Link: "javascript:alert(1)", Timeout: -1})
-	for _, part := range []string{"neither Inbox nor Outbox", "Access is nil", "Link is no address", "Config.Timeout"} {
+	for _, part := range []string{"neither Inbox nor Outbox", "Access is nil", "Link must be a URL", "Config.Timeout"} {
 		require.ErrorContains(t, err, part)
 	}
 }

@@ -31,7 +31,7 @@ type place struct {
 	consumer, id string
 }
 
-var errForm = errors.New("the address or the form is not one of this page")
+var errForm = errors.New("the URL or form has an invalid parameter; start again from the list")
 
 func parseFilter(v url.Values) (f filter, err error) {
 	f = filter{
@@ -45,7 +45,7 @@ func parseFilter(v url.Values) (f filter, err error) {
 	}
 	if f.Older != "" {
 		if f.older, err = timeutil.ParseAge(f.Older); err != nil {
-			return f, fmt.Errorf("older than %q is %w; write 90m, 36h or 7d", inbox.Clean(f.Older, 32), err)
+			return f, fmt.Errorf("invalid \"Older than\" value %q: %w; use a duration such as 90m, 36h or 7d", inbox.Clean(f.Older, 32), err)
 		}
 	}
 	if after := v.Get("after"); after != "" {
@@ -93,7 +93,7 @@ func (f filter) For(t tab) template.URL {
 func (f filter) fits(t tab) error {
 	for name := range f.Form() {
 		if !t.Has(name) {
-			return fmt.Errorf("messages under %s cannot be selected by %s", t.Label, name)
+			return fmt.Errorf("the %s list does not support the filter %q", t.Label, name)
 		}
 	}
 	return nil

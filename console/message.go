@@ -66,7 +66,7 @@ func (c *console) message(b *box) func(http.ResponseWriter, *http.Request, Acces
 			data["Edit"] = edit(a) && d.State == "dead"
 			data["Editable"] = c.cfg.Payload == nil && editable(string(d.Payload))
 		}
-		c.show(w, r, a, "message", fmt.Sprintf("Message %d of the %s", d.Seq, b.name), data)
+		c.show(w, r, a, "message", fmt.Sprintf("Message %d in the %s", d.Seq, b.name), data)
 	}
 }
 
@@ -93,7 +93,7 @@ func (d detail) Standing() string {
 func metadata(text string) map[string]string {
 	var m map[string]string
 	if json.Unmarshal([]byte(text), &m) != nil {
-		return map[string]string{"cannot be read": text}
+		return map[string]string{"invalid metadata": text}
 	}
 	return m
 }
@@ -124,13 +124,13 @@ func (c *console) readable(d detail) string {
 	}
 	payload, rest := d.Payload, ""
 	if len(payload) > maxShown {
-		payload, rest = whole(payload[:maxShown]), fmt.Sprintf("\n… and %d bytes more", len(d.Payload)-maxShown)
+		payload, rest = whole(payload[:maxShown]), fmt.Sprintf("\n… and %d more bytes", len(d.Payload)-maxShown)
 	}
 	var out bytes.Buffer
 	switch {
 	case !utf8.Valid(payload):
 		const first = 512
-		return fmt.Sprintf("%d bytes that are no text, beginning with\n% x", len(d.Payload), payload[:min(len(payload), first)])
+		return fmt.Sprintf("%d bytes of binary data, starting with\n% x", len(d.Payload), payload[:min(len(payload), first)])
 	case flat(payload) && json.Indent(&out, payload, "", "  ") == nil:
 		return out.String()
 	}
@@ -181,7 +181,7 @@ func (c *console) payload(b *box) func(http.ResponseWriter, *http.Request, Acces
 		ctx, cancel := context.WithTimeout(r.Context(), c.cfg.Timeout)
 		defer cancel()
 		if c.cfg.Payload != nil {
-			c.refuse(w, r, a, http.StatusForbidden, "This page shows payloads, but does not hand them out.", "")
+			c.refuse(w, r, a, http.StatusForbidden, "Downloads are disabled", "Payloads cannot be downloaded, because Config.Payload is set.")
 			return
 		}
 		var d detail
@@ -241,11 +241,11 @@ func (c *console) edit(b *box) func(http.ResponseWriter, *http.Request, Access) 
 			"payload": change.Payload != nil, "metadata": change.Metadata != nil,
 		}
 		if err != nil {
-			c.cfg.Logger.Error("The operator's page could not change messages; this one stays as it was", err, fields)
-			c.refuse(w, r, a, http.StatusServiceUnavailable, "The message could not be changed.", "The log says why.")
+			logEditFailed.Log(c.cfg.Logger, err, fields)
+			c.refuse(w, r, a, http.StatusServiceUnavailable, "Database error", "The edit could not be saved. See the log for the error.")
 			return
 		}
-		c.cfg.Logger.Info("The operator's page has edited a message", fields)
+		logEdited.Log(c.cfg.Logger, fields)
 		c.show(w, r, a, "edited", "Edit a message", map[string]any{"Box": b.name, "Message": d, "Changed": changed.Changed > 0})
 	}
 }
@@ -255,7 +255,7 @@ func (c *console) edit(b *box) func(http.ResponseWriter, *http.Request, Access) 
 func (c *console) edited(d detail, r *http.Request, a Access) (m inbox.Edit, err error) {
 	m.By = a.User
 	if m.By == "" {
-		m.By = "somebody at the operator's page"
+		m.By = "an unnamed console user"
 	}
 	if values, sent := r.PostForm["payload"]; sent && c.cfg.Payload == nil {
 		text := values[0]

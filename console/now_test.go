@@ -110,7 +110,7 @@ func TestE1_ChangeDuringALookIsSeen(t *testing.T) {
 			colleague <- recorder.Body.String()
 		}()
 		time.Sleep(500 * time.Millisecond)
-		require.Contains(t, b.post(t, "change", http.StatusOK, "box", "inbox", "action", "discard", "seq", "1", "count", "1"), "discarded <strong>1</strong>")
+		require.Contains(t, b.post(t, "change", http.StatusOK, "box", "inbox", "action", "discard", "seq", "1", "count", "1"), "<strong>1</strong> of <strong>1</strong> message discarded")
 		require.Contains(t, <-colleague, "no rate")
 		slow.Store(false)
 		require.NotContains(t, b.get(t, "", http.StatusOK), "no rate", "it was discarded")

@@ -46,7 +46,7 @@ func (c *console) parseOrder(v url.Values) (o order, err error) {
 	}
 	if t, _ := tabOf(o.box, o.state); len(o.Seqs) == 0 {
 		if v.Get("all") == "" {
-			return o, errors.New("no message is ticked")
+			return o, errors.New("no message is selected")
 		}
 		if err := o.filter.fits(t); err != nil {
 			return o, err
@@ -92,12 +92,12 @@ func (o order) Dead() bool  { return o.state == "dead" }
 // Describe returns the phrase that identifies the messages on the confirmation page.
 func (o order) Describe() string {
 	if len(o.Seqs) > 0 {
-		return "of the " + o.box.name + " that you have ticked"
+		return "selected in the " + o.box.name
 	}
-	text := "of the " + o.box.name
+	text := "in the " + o.box.name
 	for _, part := range []struct{ name, value string }{
-		{"of consumer", o.filter.Consumer}, {"of topic", o.filter.Topic}, {"whose error is like", o.filter.Group}, {"whose error holds", o.filter.Error},
-		{"that died longer ago than", o.filter.Older},
+		{"with consumer", o.filter.Consumer}, {"with topic", o.filter.Topic}, {"in the error group", o.filter.Group}, {"whose error contains", o.filter.Error},
+		{"dead for longer than", o.filter.Older},
 	} {
 		if part.value != "" {
 			text += fmt.Sprintf(", %s “%s”", part.name, part.value)

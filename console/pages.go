@@ -40,7 +40,7 @@ func (c *console) now(w http.ResponseWriter, r *http.Request, a Access) {
 			since = &line.Since
 		}
 	}
-	c.show(w, r, a, "now", "Now", map[string]any{
+	c.show(w, r, a, "now", "Overview", map[string]any{
 		"Standings": withFailures(sample.standings, found, err == nil), "Charts": lines, "Since": since, "Failures": found.all(), "Filter": filter{}, "Late": err != nil,
 	})
 }
@@ -113,7 +113,7 @@ func (c *console) failures(w http.ResponseWriter, r *http.Request, a Access) {
 		err = f.fits(tab{Label: "Failures", filters: "consumer topic"})
 	}
 	if err != nil {
-		c.refuse(w, r, a, http.StatusBadRequest, "This filter is not understood.", err.Error())
+		c.refuse(w, r, a, http.StatusBadRequest, "Invalid filter", err.Error())
 		return
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), c.cfg.Timeout)
@@ -136,13 +136,13 @@ func (c *console) list(b *box) func(http.ResponseWriter, *http.Request, Access) 
 		f, err := parseFilter(r.URL.Query())
 		t, known := tabOf(b, f.State)
 		if err == nil && !known {
-			err = errors.New("there is no such state")
+			err = fmt.Errorf("the %s has no state %q", b.name, inbox.Clean(f.State, 32))
 		}
 		if err == nil {
 			err = f.fits(t)
 		}
 		if err != nil {
-			c.refuse(w, r, a, http.StatusBadRequest, "This filter is not understood.", err.Error())
+			c.refuse(w, r, a, http.StatusBadRequest, "Invalid filter", err.Error())
 			return
 		}
 		f.State = t.State
@@ -209,7 +209,7 @@ func (c *console) find(w http.ResponseWriter, r *http.Request, a Access) {
 		}
 		switch {
 		case l.Validate() != nil:
-			c.refuse(w, r, a, http.StatusBadRequest, "This search is not understood.", l.Validate().Error())
+			c.refuse(w, r, a, http.StatusBadRequest, "Invalid search", l.Validate().Error())
 			return
 		case err != nil:
 			c.failed(ctx, w, r, a, err)

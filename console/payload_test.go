@@ -45,7 +45,7 @@ func TestE4_PayloadIsShownAsItIs(t *testing.T) {
 			payload[i] = byte(i*i>>3) | 0x80
 		}
 		require.NoError(t, b.inbox.Bury(t.Context(), inbox.Dead{Consumer: "billing", MessageID: "m", Topic: "orders", Payload: payload, Error: "no rate", Attempts: 1}))
-		require.Contains(t, b.get(t, "inbox/1", http.StatusOK), "bytes that are no text")
+		require.Contains(t, b.get(t, "inbox/1", http.StatusOK), "bytes of binary data")
 	})
 }
 

@@ -42,15 +42,15 @@ func (t tab) Has(filter string) bool { return slices.Contains(strings.Fields(t.f
 // tabs holds the tabs of the inbox and the outbox. The first tab is the default.
 var tabs = map[string][]tab{
 	"inbox": {
-		{"dead", "Dead", "Died", finished("dead"), mostFinished, "consumer topic error group older", []string{"replay", "discard"}},
-		{"failing", "Failing", "Failed last", (*console).failing, mostFinished, "consumer topic error group older", nil},
+		{"dead", "Dead", "Dead since", finished("dead"), mostFinished, "consumer topic error group older", []string{"replay", "discard"}},
+		{"failing", "Failing", "Last failure", (*console).failing, mostFinished, "consumer topic error group older", nil},
 		{"waiting", "Waiting", "Due since", open("accepted", false), mostOpen, "consumer topic error group", nil},
 		{"delayed", "Delayed", "Due", open("accepted", true), mostOpen, "consumer topic error group", []string{"retry", "give-up"}},
 		{"running", "Running", "Due since", open("leased", false), mostOpen, "consumer topic error group", nil},
 		{"handled", "Handled in 24 h", "Handled", (*console).handled, mostFinished, "consumer", nil},
 	},
 	"outbox": {
-		{"dead", "Dead", "Died", finished("dead"), mostFinished, "topic error group older", []string{"replay", "discard"}},
+		{"dead", "Dead", "Dead since", finished("dead"), mostFinished, "topic error group older", []string{"replay", "discard"}},
 		{"waiting", "Waiting", "Due since", open("pending", false), mostOpen, "topic error group", nil},
 		{"delayed", "Delayed", "Due", open("pending", true), mostOpen, "topic error group", []string{"retry"}},
 		{"running", "Running", "Due since", open("leased", false), mostOpen, "topic error group", nil},
@@ -185,7 +185,7 @@ func (r row) Copied() bool {
 // Text returns the last error. For the original of an edited message, it also names the editor.
 func (r row) Text() string {
 	if _, who, text, copied := r.asWas(); copied {
-		return fmt.Sprintf("edited by %s; before: %s", who, text)
+		return fmt.Sprintf("edited by %s; last error before the edit: %s", who, text)
 	}
 	return r.LastError
 }

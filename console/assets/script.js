@@ -1,4 +1,5 @@
-// What the page does without being asked: keys, ticks and a refresh. Nothing here changes a message, and all else works without it.
+// Keyboard shortcuts, multi-row selection and auto-refresh. This script never changes a message,
+// and the rest of the console works without it.
 "use strict";
 
 const all = (selector) => [...document.querySelectorAll(selector)];
@@ -6,9 +7,9 @@ const rows = all("[data-row]");
 const ticks = all("input[name=seq][type=checkbox]");
 const refresh = document.getElementById("refresh");
 const keys = document.getElementById("keys");
-let here = -1; // the row that the keys are at
-let goes = false; // g was pressed
-let last = null; // the tick that was clicked last
+let here = -1; // the index of the highlighted row
+let goes = false; // whether the previous key was g
+let last = null; // the index of the last clicked checkbox
 
 all(".script").forEach((part) => { part.hidden = false; });
 
@@ -40,7 +41,8 @@ document.addEventListener("keydown", (event) => {
   const link = goes && document.querySelector(`[data-go="${CSS.escape(event.key)}"]`);
   goes = false;
   if (link) { event.preventDefault(); link.click(); return; }
-  if (event.key === "Enter" && !event.target.closest("a, button, summary")) { // which would send the form of a box that was ticked
+  if (event.key === "Enter" && !event.target.closest("a, button, summary")) {
+    // On a focused checkbox, Enter would submit the form.
     event.preventDefault();
     rows[here]?.querySelector("a.open")?.click();
     return;
@@ -49,7 +51,7 @@ document.addEventListener("keydown", (event) => {
 });
 document.getElementById("help").addEventListener("click", () => keys.showModal());
 
-// A click with Shift ticks all between it and the click before.
+// Shift-click selects or clears every row between this click and the previous one.
 ticks.forEach((tick, at) => tick.addEventListener("click", (event) => {
   if (event.shiftKey && last !== null) {
     const [from, to] = [Math.min(at, last), Math.max(at, last)];
@@ -59,7 +61,9 @@ ticks.forEach((tick, at) => tick.addEventListener("click", (event) => {
 }));
 document.getElementById("every")?.addEventListener("change", (event) => ticks.forEach((tick) => { tick.checked = event.target.checked; }));
 
-// The refresh waits while nobody looks, while rows are ticked, and while something is being read or written. An answer to a form is not asked for again.
+// Auto-refresh pauses while the tab is hidden, rows are selected, a dialog or details section is
+// open, or a text field has focus. It starts off on confirmation and result pages, because
+// reloading a result page would repeat the action.
 const answer = "answer" in document.body.dataset || document.querySelector(".ask");
 refresh.value = answer ? "0" : sessionStorage.getItem("refresh") || "0";
 refresh.addEventListener("change", () => sessionStorage.setItem("refresh", refresh.value));

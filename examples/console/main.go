@@ -29,12 +29,12 @@ import (
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	listen := flag.String("listen", "127.0.0.1:9465", "address of the page, on this machine")
-	every := flag.Duration("every", 300*time.Millisecond, "time between two orders")
+	listen := flag.String("listen", "127.0.0.1:9465", "listen address of the console, which has no login")
+	every := flag.Duration("every", 300*time.Millisecond, "interval between orders")
 	flag.Parse()
 	err := run(ctx, *listen, *every, func(address, file string) {
-		fmt.Println("The page for operators:", address, "- Ctrl-C ends it")
-		fmt.Printf("The same on the command line, in another terminal:\n  export WATERMILL_INBOX_DSN=%s\n  go run ./cmd/watermill-inbox --help\n", file)
+		fmt.Println("The console is at", address, "(press Ctrl-C to stop)")
+		fmt.Printf("To use the CLI on the same database, run in another terminal:\n  export WATERMILL_INBOX_DSN=%s\n  go run ./cmd/watermill-inbox --help\n", file)
 	})
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "console:", err)

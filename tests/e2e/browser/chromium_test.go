@@ -126,8 +126,8 @@ func (p *person) openUntil(path string, parts ...string) (text string) {
 func (p *person) answer() {
 	p.t.Helper()
 	p.clickAt(`//form[contains(@class, "ask")]/button`)
-	for strings.Contains(p.text(), "There are more") {
-		p.click("Go on")
+	for strings.Contains(p.text(), "The action paused") {
+		p.click("Continue")
 	}
 }
 

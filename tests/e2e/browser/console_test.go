@@ -100,7 +100,7 @@ func TestE2_E3_OperatorAtNight(t *testing.T) {
 	p.leave(chromedp.Click(chromedp.CSS("a.open")))
 	require.Contains(t, p.text(), "12345678901234567890", "numbers are as they were sent")
 	p.click("Replay")
-	require.Contains(t, p.text(), "Asked for 1, replayed 1.")
+	require.Contains(t, p.text(), "1 of 1 message replayed.")
 
 	// A second tab has the list that this one changes.
 	other := p.another()
@@ -109,16 +109,16 @@ func TestE2_E3_OperatorAtNight(t *testing.T) {
 	seq := ask[string](other, `document.querySelector("input[name=seq]").value`)
 	p.open("inbox/" + seq)
 	p.click("Replay")
-	other.click("Replay ticked")
-	require.Contains(t, other.text(), "Asked for 2, replayed 1.")
+	other.click("Replay: selected")
+	require.Contains(t, other.text(), "1 of 2 messages replayed.")
 	require.Contains(t, other.text(), "The others stay as they are. They are not dead any more")
 
 	// A group.
 	p.openUntil("failures", "no customer")
 	p.clickAt(`//tr[contains(., "no customer")]//a[contains(., "Replay")]`)
-	require.Contains(t, p.text(), "messages of the inbox")
+	require.Contains(t, p.text(), "messages in the inbox")
 	p.answer()
-	require.Contains(t, p.text(), "Asked for 1500, replayed 1500.")
+	require.Contains(t, p.text(), "1500 of 1500 messages replayed.")
 
 	// What cannot be taken back is asked for twice.
 	p.openUntil("failures", "rate is missing")
@@ -128,8 +128,8 @@ func TestE2_E3_OperatorAtNight(t *testing.T) {
 	require.Contains(t, p.text(), "type the number of messages, ")
 	p.do(chromedp.SendKeys(chromedp.CSS("input[name=typed]"), ask[string](p, `document.querySelector("input[name=count]").value`)))
 	p.answer()
-	require.Contains(t, p.text(), "Asked for 3000, discarded 3000.")
-	require.NotContains(t, p.openUntil("", "Nothing has failed", "alert(#)"), "rate is missing")
+	require.Contains(t, p.text(), "3000 of 3000 messages discarded.")
+	require.NotContains(t, p.openUntil("", "No dead or retrying messages", "alert(#)"), "rate is missing")
 }
 
 // E3: who may only read sees no button, and is refused what a button would send.
@@ -139,8 +139,8 @@ func TestE3_ReadersChangeNothing(t *testing.T) {
 	p.open("inbox")
 	s.readOnly.Store(true)
 	p.do(chromedp.Click(chromedp.CSS("input[name=seq]")))
-	p.click("Replay ticked") // of a page that was opened before
-	require.Contains(t, p.text(), "You may not do this")
+	p.click("Replay: selected") // of a page that was opened before
+	require.Contains(t, p.text(), "Permission denied")
 	for _, path := range []string{"", "failures", "inbox", "inbox/1"} {
 		p.open(path)
 		require.Empty(t, ask[[]string](p, `[...document.querySelectorAll("main button, main a.button")].map(b => b.textContent).filter(t => /Replay|Discard|Requeue|Download/.test(t))`), path)
@@ -211,7 +211,7 @@ func TestE8_WithoutScript(t *testing.T) {
 	_, err := chromedp.Call(p.ctx, emulation.SetScriptExecutionDisabled, emulation.SetScriptExecutionDisabledParams{Value: true})
 	require.NoError(t, err)
 	p.do(chromedp.Navigate(s.url+"inbox/17"), ready(".payload"), chromedp.Click(chromedp.CSS("button[value=replay]")), ready("[role=status]"))
-	require.Contains(t, p.text(), "Asked for 1, replayed 1.")
+	require.Contains(t, p.text(), "1 of 1 message replayed.")
 }
 
 // E2: a change that was refused, or has failed, is not sent again by the refresh: messages would be replayed, or discarded, without a click.
@@ -223,8 +223,8 @@ func TestE2_RefreshSendsNoChangeAgain(t *testing.T) {
 	p.open("inbox")
 	p.do(chromedp.Click(chromedp.CSS("input[name=seq]")))
 	s.readOnly.Store(true)
-	p.click("Replay ticked")
-	require.Contains(t, p.text(), "You may not do this")
+	p.click("Replay: selected")
+	require.Contains(t, p.text(), "Permission denied")
 	s.readOnly.Store(false)
 	if ask[string](p, `document.getElementById("refresh").value`) != "0" { // it is to come: let it
 		ask[string](p, `document.body.dataset.left = "yes"`)

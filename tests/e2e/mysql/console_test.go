@@ -140,7 +140,7 @@ func (p page) every(t *testing.T) {
 // E1: each list shows the messages of its state, and no others.
 func TestE1_PageListsEveryState(t *testing.T) {
 	onEachPage(t, func(t *testing.T, p page) {
-		require.Contains(t, p.get(t, ""), "Nothing has failed")
+		require.Contains(t, p.get(t, ""), "No dead or retrying messages")
 		require.Contains(t, p.get(t, "inbox?state=waiting"), "No message is in this state")
 		p.every(t)
 		for path, want := range map[string][]string{
@@ -161,7 +161,7 @@ func TestE1_PageListsEveryState(t *testing.T) {
 		require.NotContains(t, p.get(t, "failures?consumer=mailing"), "rate is missing")
 		require.Contains(t, p.get(t, "find?id=handled"), "processed by auditing at ")
 		require.Contains(t, p.get(t, "find?key=invoice"), "processed by auditing at ")
-		require.Contains(t, p.get(t, "find?id=unknown"), "Nobody knows it")
+		require.Contains(t, p.get(t, "find?id=unknown"), "No record of this message was found")
 		for path, part := range map[string]string{"inbox?state=waiting": "payload of accepted", "outbox?state=waiting": "staged"} {
 			detail := regexp.MustCompile(`href="\./((?:in|out)box/\d+)"`).FindStringSubmatch(p.get(t, path))
 			require.NotNil(t, detail, p.get(t, path))
@@ -187,7 +187,7 @@ func TestE1_PageCountsEveryState(t *testing.T) {
 				counts = append(counts, ago.ReplaceAllString(row, "T"))
 			}
 		}
-		require.Equal(t, []string{"auditing 0 0 0 0 0 –", "billing 2 2 0 0 3 T", "mailing 0 1 0 2 0 –", "shipping 0 0 2 0 0 –", "the outbox 2 2 2 0 1 T"}, counts)
+		require.Equal(t, []string{"auditing 0 0 0 0 0 –", "billing 2 2 0 0 3 T", "mailing 0 1 0 2 0 –", "shipping 0 0 2 0 0 –", "Outbox 2 2 2 0 1 T"}, counts)
 	})
 }
 
@@ -306,14 +306,14 @@ func TestE2_E5_PageChangesMessages(t *testing.T) {
 	onEachPage(t, func(t *testing.T, p page) {
 		p.every(t)
 		for _, change := range []struct{ box, action, done string }{
-			{"inbox", "retry", "made due <strong>1</strong>"}, {"outbox", "retry", "made due <strong>2</strong>"}, {"outbox", "replay", "requeued <strong>1</strong>"},
+			{"inbox", "retry", "<strong>1</strong> of <strong>1</strong> message queued for retry"}, {"outbox", "retry", "<strong>2</strong> of <strong>2</strong> messages queued for publishing"}, {"outbox", "replay", "<strong>1</strong> of <strong>1</strong> message requeued"},
 		} {
 			require.Contains(t, p.post(t, "change", url.Values{"box": {change.box}, "action": {change.action}, "all": {"1"}}), change.done, change)
 		}
 		rows, err := p.inbox.ListDead(t.Context(), inboxstore.DeadFilter{Error: "order 1"})
 		require.NoError(t, err)
 		require.Len(t, rows, 1)
-		require.Contains(t, p.post(t, fmt.Sprintf("inbox/%d/edit", rows[0].Seq), url.Values{"payload": {"better"}}), "goes again")
+		require.Contains(t, p.post(t, fmt.Sprintf("inbox/%d/edit", rows[0].Seq), url.Values{"payload": {"better"}}), "was edited and replayed")
 		require.Contains(t, p.get(t, "find?id=dead-1"), "edited for billing by ann at ")
 		require.ElementsMatch(t, []string{"dead-2", "dead-0"}, ids(p.get(t, "inbox")))
 	})

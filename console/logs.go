@@ -1,0 +1,47 @@
+package console
+
+import "github.com/watermill-inbox/watermill-inbox/internal/logline"
+
+// The messages are prefixes documented in docs/operations/metrics.md and must not change.
+var (
+	logChanged = logline.Info{
+		Event:   "console_messages_changed",
+		Message: "The operator's page has changed messages",
+		Detail:  "A console user ran an action. The field asked counts the messages attempted, and changed counts the messages changed.",
+	}
+	logEdited = logline.Info{
+		Event:   "console_message_edited",
+		Message: "The operator's page has edited a message",
+		Detail:  "A console user submitted an edit of a dead message. If changed is 1, the edited message was requeued and the original was retained.",
+	}
+	logDenied = logline.Info{
+		Event:   "console_change_denied",
+		Message: "The operator's page has refused a change",
+		Detail:  "The console denied an action, because the user lacks the permission.",
+		Remedy:  "If the user needs the permission, grant it in Config.Access.",
+	}
+	logChangeFailed = logline.Error{
+		Event:   "console_change_failed",
+		Message: "The operator's page could not change messages",
+		Detail:  "A console action failed. Changes that it committed before the error remain in effect.",
+		Remedy:  "Fix the cause of the error, then repeat the action.",
+	}
+	logEditFailed = logline.Error{
+		Event:   "console_edit_failed",
+		Message: "The operator's page could not change messages",
+		Detail:  "The console could not save an edited message.",
+		Remedy:  "Fix the cause of the error, then repeat the edit.",
+	}
+	logReadFailed = logline.Error{
+		Event:   "console_query_failed",
+		Message: "The operator's page could not read the database",
+		Detail:  "A database query of the console failed.",
+		Remedy:  "Check the database.",
+	}
+	logRenderFailed = logline.Error{
+		Event:   "console_render_failed",
+		Message: "The operator's page could not be written",
+		Detail:  "The console could not render a page template.",
+		Remedy:  "Report this as a bug in watermill-inbox.",
+	}
+)
