@@ -2,27 +2,41 @@ package console
 
 import (
 	"context"
+	"time"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
 // action is an operation on inbox or outbox messages. It applies either to the selected messages or
 // to all messages that match a filter.
 type action struct {
-	Name, Label string // as the form and the button have it
-	Done        string // what was done
-	Left        string // why some were not changed
-	Loses       bool   // messages are never handled
-	Warning     string // what else cannot be taken back
-	state       string
+	Name, Label string // the form value and the button text
+	Done        string // completes "3 messages ..." and "Message 9 was not ..."
+	Loses       bool   // the action deletes messages
+	Warning     string // shown on the confirmation page if the action has another irreversible effect
+	state       string // the list whose messages the action applies to
 	right       may
 	do          func(ctx context.Context, seqs ...int64) (outboxstore.Changed, error)
 }
 
-// takes reports whether a message of the action's state is one that it changes: those that wait for a time of their own have not failed.
+// takes reports whether the action applies to a row of its list.
 func (a action) takes(r row) bool {
-	return a.state != "delayed" || r.Queue == "" || r.Attempts > 0 || rowformat.IsRetryQueue(r.Queue)
+	switch a.state {
+	case "retrying":
+		return r.Seq != 0 && (a.Name != "retry" || r.due().After(time.Now()))
+	case "delayed":
+		return r.Queue == "" || r.failed(true) // no action applies to scheduled inbox messages
+	}
+	return true
+}
+
+// applies reports whether the action applies to a stored message.
+func (a action) applies(d detail) bool {
+	state := d.Standing()
+	if a.state == "delayed" && (state == "scheduled" || state == "retrying") && d.At.After(time.Now()) {
+		state = "delayed"
+	}
+	return state == a.state && a.takes(d.row)
 }
 
 // Final reports whether the action needs confirmation even for a single message.
@@ -31,31 +45,47 @@ func (a action) Final() bool { return a.Loses || a.Warning != "" }
 // Again reports whether the action causes messages to be handled or published.
 func (a action) Again() bool { return a.Name == "replay" || a.Name == "retry" }
 
-const (
-	notDead    = "They are not dead any more, or another message has their identity."
-	notLater   = "They are due already, or being published."
-	early      = "Scheduled messages will be published before their due time. This cannot be undone."
-	notWaiting = "They have not failed, wait no longer, or are being handled."
-)
+const early = "Scheduled messages will be published before their due time. This cannot be undone."
 
 // action returns the action that a form names, and reports whether it exists.
-func (c *console) action(box, name string) (a action, known bool) {
+//
+// state is the list that offered the action. It narrows Retry now, Publish now and Give up to
+// retrying or to scheduled messages. Without it they apply to the "delayed" list, which has both.
+func (c *console) action(box, name, state string) (a action, known bool) {
+	if state != "retrying" && state != "scheduled" {
+		state = "delayed"
+	}
 	switch {
 	case c.in != nil && box == "inbox":
 		store := c.cfg.Inbox
 		a, known = map[string]action{
-			"replay":  {"replay", "Replay", "replayed", notDead, false, "", "dead", replay, store.ReplayDead},
-			"discard": {"discard", "Discard", "discarded", notDead, true, "", "dead", discard, store.DiscardDead},
-			"retry":   {"retry", "Retry now", "queued for retry", notWaiting, false, "", "delayed", replay, store.RetryNow},
-			"give-up": {"give-up", "Give up", "marked as dead", notWaiting, false, "", "delayed", discard, store.GiveUp},
+			"replay":  {"replay", "Replay", "replayed", false, "", "dead", replay, store.ReplayDead},
+			"discard": {"discard", "Discard", "discarded", true, "", "dead", discard, store.DiscardDead},
+			"retry":   {"retry", "Retry now", "queued for retry", false, "", state, replay, store.RetryNow},
+			"give-up": {"give-up", "Give up", "marked as dead", false, "", state, discard, store.GiveUp},
 		}[name]
+		known = known && a.state != "scheduled"
 	case c.out != nil && box == "outbox":
 		store := c.cfg.Outbox
+		retry := action{"retry", "Publish now", "queued for publishing", false, early, state, replay, store.RetryNow}
+		if state == "retrying" {
+			retry.Label, retry.Done, retry.Warning = "Retry now", "queued for retry", ""
+		}
 		a, known = map[string]action{
-			"replay":  {"replay", "Requeue", "requeued", notDead, false, "", "dead", replay, store.Requeue},
-			"discard": {"discard", "Discard", "discarded", notDead, true, "", "dead", discard, store.Discard},
-			"retry":   {"retry", "Publish now", "queued for publishing", notLater, false, early, "delayed", replay, store.RetryNow},
+			"replay":  {"replay", "Requeue", "requeued", false, "", "dead", replay, store.Requeue},
+			"discard": {"discard", "Discard", "discarded", true, "", "dead", discard, store.Discard},
+			"retry":   retry,
 		}[name]
 	}
 	return a, known
+}
+
+// offered returns the actions of a tab that the user has permission for.
+func (c *console) offered(b *box, t tab, a Access) (actions []action) {
+	for _, name := range t.actions {
+		if does, ok := c.action(b.name, name, t.State); ok && does.right(a) {
+			actions = append(actions, does)
+		}
+	}
+	return actions
 }

@@ -41,7 +41,9 @@ func BenchmarkPages(b *testing.B) {
 func (s *bench) fill(b *testing.B, rows int, now, earlier, numbers string) {
 	numbers = fmt.Sprintf(numbers, rows)
 	payload := "'{\"order\":' || i || ',\"text\":\"" + fmt.Sprintf("%0200d", 0) + "\"}'"
+	later := now + " + 86400000000"
 	if now == "now()" {
+		later = now + " + interval '1 day'"
 		payload = "convert_to(" + payload + ", 'UTF8')"
 	} else {
 		payload = "CAST(" + payload + " AS BLOB)"
@@ -56,12 +58,16 @@ func (s *bench) fill(b *testing.B, rows int, now, earlier, numbers string) {
 		 SELECT ` + consumer + `, 'orders', 'dead-' || i, PAYLOAD, '{}', NOW, 'dead', 'order ' || i || ': rate is missing', 3, NOW FROM n`,
 		`INSERT INTO inbox_stored (consumer, topic, message_id, payload, metadata, due_at, state, finished_at) NUMBERS
 		 SELECT ` + consumer + `, 'orders', 'processed-' || i, PAYLOAD, '{}', NOW, 'processed', NOW FROM n`,
+		`INSERT INTO inbox_stored (consumer, topic, message_id, payload, metadata, due_at) NUMBERS SELECT ` + consumer + `, 'orders', 'scheduled-' || i, PAYLOAD, '{}', LATER FROM n`,
+		`INSERT INTO inbox_stored (consumer, topic, message_id, payload, metadata, due_at, last_error, rejections) NUMBERS
+		 SELECT ` + consumer + ` || ' (waits for its next try)', 'orders', 'failing-' || i, PAYLOAD, '{}', LATER, 'no server', 2 FROM n`,
+		`INSERT INTO outbox_messages (topic, message_id, payload, metadata, due_at) NUMBERS SELECT 'orders', 'scheduled-' || i, PAYLOAD, '{}', LATER FROM n`,
 		`INSERT INTO outbox_messages (topic, message_id, payload, metadata, due_at) NUMBERS SELECT 'orders', 'pending-' || i, PAYLOAD, '{}', NOW FROM n`,
 		`INSERT INTO outbox_messages (topic, message_id, payload, metadata, due_at, state, finished_at) NUMBERS SELECT 'orders', 'forwarded-' || i, PAYLOAD, '{}', NOW, 'forwarded', NOW FROM n`,
 		`INSERT INTO outbox_messages (topic, message_id, payload, metadata, due_at, state, last_error, rejections, finished_at) NUMBERS
 		 SELECT 'orders', 'refused-' || i, PAYLOAD, '{}', NOW, 'dead', 'no exchange ' || i, 5, NOW FROM n`,
 	} {
-		statement = strings.NewReplacer("NOW", now+earlier, "PAYLOAD", payload, "NUMBERS", numbers).Replace(statement)
+		statement = strings.NewReplacer("NOW", now+earlier, "LATER", later+earlier, "PAYLOAD", payload, "NUMBERS", numbers).Replace(statement)
 		_, err := s.db.Exec(statement)
 		require.NoError(b, err, statement)
 	}
@@ -72,9 +78,9 @@ func (s *bench) fill(b *testing.B, rows int, now, earlier, numbers string) {
 func (s *bench) measure(b *testing.B) {
 	for name, path := range map[string]string{
 		"now": "", "failures": "failures", "failures of one": "failures?consumer=consumer-3", "dead": "inbox", "dead of one": "inbox?consumer=consumer-3", "dead, part of the error": "inbox?error=order+17",
-		"dead, none": "inbox?error=nothing", "failing": "inbox?state=failing", "waiting": "inbox?state=waiting", "delayed": "inbox?state=delayed", "running": "inbox?state=running",
-		"handled": "inbox?state=handled", "message": "inbox/17", "find": "find?id=dead-17", "find unknown": "find?id=x", "find key": "find?key=x",
-		"outbox dead": "outbox", "outbox waiting": "outbox?state=waiting", "outbox published": "outbox?state=published",
+		"dead, none": "inbox?error=nothing", "retrying": "inbox?state=retrying", "pending": "inbox?state=pending", "scheduled": "inbox?state=scheduled", "running": "inbox?state=running",
+		"processed": "inbox?state=processed", "message": "inbox/17", "find": "find?id=dead-17", "find unknown": "find?id=x", "find key": "find?key=x",
+		"outbox dead": "outbox", "outbox pending": "outbox?state=pending", "outbox retrying": "outbox?state=retrying", "outbox published": "outbox?state=published",
 		"replay a group": "confirm?box=inbox&action=replay&all=1&group=order+%23%3A+rate+is+missing",
 	} {
 		b.Run(name, func(b *testing.B) {

@@ -76,8 +76,19 @@ type row struct {
 	Attempts                       int
 	LastError                      string
 	At                             time.Time // when the message finished, is due, or last failed
-	Until                          time.Time // the end of its lease
+	Until                          time.Time // the lease expiry; for a failure record, the due time of the retry
+
+	part     int  // which scan of a chain found the row
+	recorded bool // the stored message also has a failure record
 }
+
+// States that the list statements return in addition to the stored ones.
+const (
+	// failureRecord is the state of the rows of inbox_failed.
+	failureRecord = "failing"
+	// withRecord replaces "accepted" in inbox_open if the message has a failure record.
+	withRecord = "recorded"
+)
 
 func (r *row) dest(at, until *storage.Time) []any {
 	return []any{&r.Seq, &r.Queue, &r.Topic, &r.MessageID, &r.State, &r.Attempts, &r.LastError, at, until}
@@ -94,6 +105,9 @@ func (b *box) list(ctx context.Context, name string, args ...any) (found []row, 
 		if r.State == "" {
 			end = r.place()
 			return err
+		}
+		if r.State == withRecord {
+			r.State, r.recorded = "accepted", true
 		}
 		found = append(found, r)
 		return err
@@ -130,6 +144,19 @@ func (b *box) one(ctx context.Context, seq int64, payload bool) (d detail, err e
 		d.Metadata = withoutHeader(d)
 	}
 	return d, err
+}
+
+// rows returns the stored messages that have the numbers seqs. It skips numbers that do not exist.
+func (b *box) rows(ctx context.Context, seqs []int64) (found []row, err error) {
+	for _, seq := range seqs {
+		switch d, err := b.one(ctx, seq, false); {
+		case err == nil:
+			found = append(found, d.row)
+		case !errors.Is(err, errNoRow):
+			return nil, err
+		}
+	}
+	return found, nil
 }
 
 var errNoRow = errors.New("message not found")

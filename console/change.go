@@ -35,7 +35,8 @@ const (
 // stopped at a limit.
 func (c *console) count(ctx context.Context, o order) (n int, more bool, first []row, err error) {
 	if len(o.Seqs) > 0 {
-		first, err = o.ticked(ctx, shown)
+		first, err = o.box.rows(ctx, o.Seqs[:min(len(o.Seqs), shown)])
+		first = o.applicable(first)
 		if n = len(o.Seqs); n <= shown {
 			n = len(first)
 		}
@@ -92,12 +93,17 @@ func (c *console) question(w http.ResponseWriter, r *http.Request, a Access, o o
 		c.failed(ctx, w, r, a, err)
 		return
 	}
+	var none did
+	if n == 0 {
+		c.explain(ctx, o, &none, o.Seqs, nil, outboxstore.Changed{Asked: len(o.Seqs)})
+	}
 	status := http.StatusOK
 	if fault != nil {
 		status = http.StatusBadRequest
 	}
 	c.write(w, r, a, status, "confirm", o.Label+" messages", map[string]any{
-		"Order": o, "Count": n, "More": more, "First": first, "Typed": o.Loses && (n > typedAbove || more), "Fault": fault, "When": t.When, "Cut": cut && len(o.Seqs) == 0,
+		"Order": o, "Count": n, "More": more, "First": first, "Typed": o.Loses && (n > typedAbove || more), "Fault": fault, "Tab": t, "Cut": cut && len(o.Seqs) == 0,
+		"Unchanged": none.Unchanged,
 	})
 }
 
@@ -156,7 +162,10 @@ func (c *console) change(w http.ResponseWriter, r *http.Request, a Access) {
 		logChanged.Log(c.cfg.Logger, fields)
 	}
 	o.Asked, o.Ended, o.filter.after = o.Asked+did.Asked, o.Ended+did.Changed.Changed, did.next
-	c.write(w, r, a, status, "changed", o.Label+" messages", map[string]any{"Order": o, "More": did.next != (place{}), "IDs": did.ids, "Failed": err != nil})
+	c.write(w, r, a, status, "changed", o.Label+" messages", map[string]any{
+		"Order": o, "More": did.next != (place{}), "IDs": did.ids, "Failed": err != nil,
+		"Unchanged": did.Unchanged, "Others": did.Asked - did.Changed.Changed - len(did.Unchanged),
+	})
 }
 
 // answerLater extends the write deadline. Otherwise the server's WriteTimeout could cut off the
@@ -185,16 +194,24 @@ type did struct {
 	outboxstore.Changed
 	ids  []string // the IDs of the first messages, for the log
 	next place    // where to continue, if changeTime ran out
+
+	Unchanged []string // one sentence per message that was not changed
+	inspected int      // the messages read so far to write those sentences
 }
 
 // carryOut applies the action in chunks of up to 1,000 messages. An action on all matching messages
 // stops after changeTime.
 func (c *console) carryOut(ctx context.Context, o order) (all did, err error) {
 	if len(o.Seqs) > 0 {
-		rows, err := o.ticked(ctx, named)
-		if err == nil {
-			all.name(rows)
-			all.Changed, err = o.do(ctx, o.Seqs...)
+		seqs := slices.Compact(slices.Sorted(slices.Values(o.Seqs)))
+		seqs = seqs[:min(len(seqs), inspected)]
+		before, err := o.box.rows(ctx, seqs)
+		if err != nil {
+			return all, err
+		}
+		all.name(o.applicable(before))
+		if all.Changed, err = o.do(ctx, o.Seqs...); err == nil {
+			c.explain(ctx, o, &all, seqs, before, all.Changed)
 		}
 		return all, err
 	}
@@ -210,7 +227,7 @@ func (c *console) carryOut(ctx context.Context, o order) (all did, err error) {
 			all.name(rows)
 			seqs := make([]int64, len(rows))
 			for i, r := range rows {
-				seqs[i], seen[r.Seq] = r.Seq, o.state == "delayed"
+				seqs[i], seen[r.Seq] = r.Seq, !o.Dead()
 			}
 			changed, err := o.do(ctx, seqs...)
 			all.Asked += changed.Asked
@@ -218,6 +235,7 @@ func (c *console) carryOut(ctx context.Context, o order) (all did, err error) {
 			if err != nil {
 				return false, err
 			}
+			c.explain(ctx, o, &all, seqs, rows, changed)
 			if len(rest) > 0 && time.Now().After(until) {
 				all.next = rows[len(rows)-1].place()
 				return false, nil

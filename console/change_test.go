@@ -136,6 +136,7 @@ func TestE2_GoingOn(t *testing.T) {
 			page := b.post(t, "change", http.StatusOK, "box", "inbox", "action", "replay", "all", "1")
 			slow.Store(false)
 			require.Contains(t, page, "Continue")
+			require.Contains(t, page, "Message 1 was not replayed: it is still dead.")
 			require.Contains(t, b.post(t, "change", http.StatusOK, fields(page)...), "<strong>59</strong> of <strong>60</strong> messages replayed")
 		})
 	})
@@ -231,6 +232,6 @@ func TestE2_WhatIsSaidAfterAChange(t *testing.T) {
 		require.NoError(t, err)
 		_, page := b.send(t, b.form(t, "change", "box=inbox&action=discard&all=1&count=60"))
 		require.Contains(t, page, "A database error stopped the action")
-		require.NotContains(t, page, "They are not dead any more", "all nine are")
+		require.NotContains(t, page, "not discarded", "a database error says nothing about the state of the other nine")
 	})
 }

@@ -144,7 +144,7 @@ func TestE2_Changes(t *testing.T) {
 		seq := fmt.Sprint(rows[0].Seq)
 		page := b.post(t, "change", http.StatusOK, "box", "inbox", "action", "replay", "seq", seq, "seq", "99999")
 		require.Contains(t, page, "<strong>1</strong> of <strong>2</strong> messages replayed")
-		require.Contains(t, page, "not dead any more")
+		require.Contains(t, page, "Message 99999 was not found.")
 		require.Equal(t, 1, b.log.Count("info", "user=ann", "action=replay", "asked=2", "changed=1", "numbers=["+seq), b.log)
 
 		group := url.QueryEscape("order #: rate is missing")

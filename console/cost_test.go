@@ -50,7 +50,7 @@ func (c countedConn) Query(ctx context.Context, query string, args ...any) (uow.
 
 // E9: a page that is left open with the shortest refresh asks the database less than once a second, and nothing once it is closed for an hour.
 func TestE9_OpenPageCostsLittle(t *testing.T) {
-	for _, path := range []string{"/", "/failures", "/inbox", "/outbox?state=waiting"} {
+	for _, path := range []string{"/", "/failures", "/inbox", "/outbox?state=waiting", "/inbox?state=retrying"} {
 		t.Run(path, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				db, err := sql.Open("sqlite", "file:"+filepath.Join(t.TempDir(), "test.db")+"?_txlock=immediate&_pragma=journal_mode(WAL)")

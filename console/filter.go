@@ -20,6 +20,7 @@ type filter struct {
 	State, Consumer, Topic, Error, Group, Older string
 
 	older time.Duration
+	later bool // the retrying list may skip the scan of due messages
 	after place
 }
 
@@ -29,6 +30,7 @@ type place struct {
 	at           time.Time
 	seq          int64
 	consumer, id string
+	part         int // the scan to continue, if the list is a chain
 }
 
 var errForm = errors.New("the URL or form has an invalid parameter; start again from the list")
@@ -124,6 +126,10 @@ func (f filter) Query(changes ...string) template.URL {
 
 // String encodes the cursor for the "after" query parameter.
 func (p place) String() string {
+	if part := p.part; part != 0 {
+		p.part = 0
+		return fmt.Sprintf("p%d-%s", part, p.String())
+	}
 	if p.seq != 0 {
 		return fmt.Sprintf("%d.%d", p.at.UnixMicro(), p.seq)
 	}
@@ -131,6 +137,13 @@ func (p place) String() string {
 }
 
 func parsePlace(text string) (p place, err error) {
+	if rest, chained := strings.CutPrefix(text, "p"); chained {
+		var part string
+		part, text, _ = strings.Cut(rest, "-")
+		if p.part, err = strconv.Atoi(part); err != nil {
+			return p, errForm
+		}
+	}
 	number, names, _ := strings.Cut(text, ":")
 	consumer, id, _ := strings.Cut(names, ":")
 	at, seq, _ := strings.Cut(number, ".")

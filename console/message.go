@@ -7,9 +7,9 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
 	"strconv"
 	"strings"
-	"time"
 	"unicode"
 	"unicode/utf8"
 
@@ -52,14 +52,8 @@ func (c *console) message(b *box) func(http.ResponseWriter, *http.Request, Acces
 			c.failed(ctx, w, r, a, err)
 			return
 		}
-		var actions []action
-		for _, t := range tabs[b.name] {
-			for _, name := range t.actions {
-				if does, ok := c.action(b.name, name); ok && does.right(a) && d.Standing() == t.State && does.takes(d.row) {
-					actions = append(actions, does)
-				}
-			}
-		}
+		t, _ := tabOf(b, d.Standing())
+		actions := slices.DeleteFunc(c.offered(b, t, a), func(does action) bool { return !does.applies(d) })
 		data := map[string]any{"Self": fmt.Sprintf("%s/%d", b.name, d.Seq), "Box": b.name, "Message": d, "Findings": found, "Actions": actions, "Raw": c.cfg.Payload == nil}
 		if a.Payloads {
 			data["Metadata"], data["Payload"] = metadata(d.Metadata), c.readable(d)
@@ -68,24 +62,6 @@ func (c *console) message(b *box) func(http.ResponseWriter, *http.Request, Acces
 		}
 		c.show(w, r, a, "message", fmt.Sprintf("Message %d in the %s", d.Seq, b.name), data)
 	}
-}
-
-// Standing is the list in which the message is now.
-func (d detail) Standing() string {
-	switch d.State {
-	case "accepted", "pending":
-		if d.At.After(time.Now()) {
-			return "delayed"
-		}
-		return "waiting"
-	case "leased":
-		return "running"
-	case "processed":
-		return "handled"
-	case "forwarded":
-		return "published"
-	}
-	return d.State
 }
 
 // metadata decodes a row's metadata. Rows written by other programs may hold invalid JSON, which is
@@ -246,7 +222,9 @@ func (c *console) edit(b *box) func(http.ResponseWriter, *http.Request, Access) 
 			return
 		}
 		logEdited.Log(c.cfg.Logger, fields)
-		c.show(w, r, a, "edited", "Edit a message", map[string]any{"Box": b.name, "Message": d, "Changed": changed.Changed > 0})
+		var result did
+		c.explain(r.Context(), order{action: action{Done: "edited", state: "dead"}, box: b}, &result, []int64{seq}, nil, changed)
+		c.show(w, r, a, "edited", "Edit a message", map[string]any{"Box": b.name, "Message": d, "Changed": changed.Changed > 0, "Unchanged": result.Unchanged})
 	}
 }
 

@@ -25,7 +25,7 @@ func TestE1_NowShowsAConsumerThatOnlyFails(t *testing.T) {
 	b := onSQLite(t)
 	_, err := b.inbox.Fail(t.Context(), inbox.Failure{Consumer: "mailing", MessageID: "m", Topic: "orders", Error: "no server"})
 	require.NoError(t, err)
-	require.Contains(t, b.get(t, "", http.StatusOK), `inbox?state=failing&consumer=mailing"`)
+	require.Contains(t, b.get(t, "", http.StatusOK), `inbox?state=retrying&consumer=mailing"`)
 }
 
 // E1: what was not read is not shown as 0.
@@ -60,7 +60,7 @@ func TestE1_MoreThanTenThousandWithOrderingKeys(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) { // the 2 s of a page do not pass here
 		b := openBench(t, dialect.SQLite, "sqlite", sqliteFile(t))
 		b.keyed(t)
-		require.NotContains(t, html.UnescapeString(b.get(t, "", http.StatusOK)), `<a href="./inbox?state=waiting&consumer=billing">0</a>`, "one has waited for an hour")
+		require.NotContains(t, html.UnescapeString(b.get(t, "", http.StatusOK)), `<a href="./inbox?state=pending&consumer=billing">0</a>`, "one has waited for an hour")
 		for _, query := range []string{"", "&topic=refunds"} {
 			require.NotContains(t, b.get(t, "inbox?state=waiting"+query, http.StatusOK), "No message ", "m-10000 waits")
 		}

@@ -1,7 +1,6 @@
 package console
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"html/template"
@@ -27,7 +26,7 @@ type order struct {
 
 func (c *console) parseOrder(v url.Values) (o order, err error) {
 	known := false
-	if o.action, known = c.action(v.Get("box"), v.Get("action")); !known {
+	if o.action, known = c.action(v.Get("box"), v.Get("action"), v.Get("state")); !known {
 		return o, errForm
 	}
 	if o.box = c.in; v.Get("box") == "outbox" {
@@ -71,6 +70,7 @@ func (o order) Form() url.Values {
 	v := o.filter.Form()
 	v.Set("box", o.box.name)
 	v.Set("action", o.Name)
+	v.Set("state", o.state)
 	v.Set("at", strconv.FormatInt(o.At.UnixMicro(), 10))
 	v.Set("last", strconv.FormatInt(o.Last, 10))
 	if o.filter.after != (place{}) {
@@ -87,7 +87,9 @@ func (o order) Form() url.Values {
 
 // Box returns "inbox" or "outbox".
 func (o order) Box() string { return o.box.name }
-func (o order) Dead() bool  { return o.state == "dead" }
+
+// Dead reports whether the order applies to dead messages.
+func (o order) Dead() bool { return o.state == "dead" }
 
 // Describe returns the phrase that identifies the messages on the confirmation page.
 func (o order) Describe() string {
@@ -109,19 +111,9 @@ func (o order) Describe() string {
 // Back returns the relative URL of the list that the order applies to.
 func (o order) Back() template.URL { return template.URL(o.box.name) + "?" + o.filter.Query() }
 
-// ticked reads the first n selected messages and returns those that the action applies to.
-func (o order) ticked(ctx context.Context, n int) (rows []row, err error) {
-	for _, seq := range o.Seqs[:min(len(o.Seqs), n)] {
-		d, err := o.box.one(ctx, seq, false)
-		switch {
-		case err == nil && d.Standing() == o.state:
-			rows = append(rows, d.row)
-		case err == nil: // the state has changed since the list was loaded
-		case !errors.Is(err, errNoRow):
-			return nil, err
-		}
-	}
-	return rows, nil
+// applicable returns the stored messages among rows that the action applies to.
+func (o order) applicable(rows []row) []row {
+	return slices.DeleteFunc(slices.Clone(rows), func(r row) bool { return !o.applies(detail{row: r}) })
 }
 
 // taken removes the rows that the action does not apply to, and those stored after confirmation was
@@ -134,6 +126,9 @@ func (o order) taken(rows []row) []row {
 // This excludes messages that have died, or have reached the age, since then.
 func (o order) settled() filter {
 	f := o.filter
-	f.older += time.Since(o.At)
+	if o.Dead() {
+		f.older += time.Since(o.At)
+	}
+	f.later = o.Name == "retry"
 	return f
 }

@@ -35,6 +35,11 @@ type standing struct {
 	Waiting, Delayed, Running number
 	Oldest                    time.Duration // how long the oldest pending message has been due
 
+	// Delayed counts the messages outside retry queues that are not yet due. Scheduled counts those
+	// of them that have not failed, and failed counts the rest.
+	Scheduled number
+	failed    int64
+
 	Cut bool // the scan of messages with an ordering key reached its limit
 
 	Failing, Dead number // from the failure groups, which are read less often
@@ -49,21 +54,24 @@ func (s standing) State() string {
 	for _, state := range []struct {
 		name string
 		n    int64
-	}{{"dead", s.Dead.N}, {"failing", s.Failing.N}, {"waiting", s.Waiting.N}, {"running", s.Running.N}, {"delayed", s.Delayed.N}} {
-		if state.n > 0 && (s.Consumer != "" || state.name != "failing") {
+	}{{"dead", s.Dead.N}, {"retrying", s.Failing.N}, {"pending", s.Waiting.N}, {"running", s.Running.N}, {"scheduled", s.Scheduled.N}} {
+		if state.n > 0 {
 			return state.name
 		}
 	}
 	if s.Consumer == "" {
 		return "published"
 	}
-	return "handled"
+	return "processed"
 }
 
 // overview returns the counts of every consumer and of the outbox.
 func (c *console) overview(ctx context.Context) (all []standing, err error) {
 	if c.in != nil {
-		if all, err = c.in.consumers(ctx); err != nil {
+		if all, err = c.in.consumers(ctx); err == nil {
+			err = c.in.splitDelayed(ctx, all)
+		}
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -72,9 +80,48 @@ func (c *console) overview(ctx context.Context) (all []standing, err error) {
 		err = c.out.read(ctx, "outbox_overview", []any{counted}, func(scan func(...any) error) error {
 			return outbox.scan(scan)
 		})
-		all = append(all, outbox)
+		if all = append(all, outbox); err == nil {
+			err = c.out.splitDelayed(ctx, all[len(all)-1:])
+		}
 	}
 	return all, err
+}
+
+// splitDelayed divides the messages that are not yet due into scheduled and failed ones. No index
+// separates them, so it reads their rows, and only if there are any.
+func (b *box) splitDelayed(ctx context.Context, all []standing) (err error) {
+	type split struct{ scheduled, failed int64 }
+	splits := map[string]split{}
+	var end place
+	switch name := b.name + "_delayed"; {
+	case !slices.ContainsFunc(all, func(s standing) bool { return s.Delayed.N > 0 }):
+	case b.sql[name] != "":
+		err = b.read(ctx, name, []any{counted}, func(scan func(...any) error) error {
+			var consumer string
+			var n split
+			err := scan(&consumer, &n.scheduled, &n.failed)
+			splits[consumer] = n
+			return err
+		})
+	default: // a dialect copied from an earlier release lacks the statement
+		var rows []row
+		rows, end, err = b.delayed(ctx, filter{}, mostOpen)
+		for _, r := range rows {
+			n := splits[r.Queue]
+			if r.failed(true) {
+				n.failed++
+			} else {
+				n.scheduled++
+			}
+			splits[r.Queue] = n
+		}
+	}
+	for i := range all {
+		s, n := &all[i], splits[all[i].Consumer]
+		uncounted := end != (place{}) && n.scheduled+n.failed < s.Delayed.N
+		s.Scheduled, s.failed = number{N: n.scheduled, More: s.Delayed.More || uncounted}, n.failed
+	}
+	return err
 }
 
 func (s *standing) scan(scan func(...any) error, before ...any) error {
@@ -103,7 +150,10 @@ func (b *box) consumers(ctx context.Context) (all []standing, err error) {
 			s = &standing{Consumer: name}
 			known[name] = s
 		}
-		s.Waiting, s.Delayed, s.Running = s.Waiting.plus(now.Waiting), s.Delayed.plus(now.Delayed), s.Running.plus(now.Running)
+		s.Waiting, s.Running = s.Waiting.plus(now.Waiting), s.Running.plus(now.Running)
+		if !rowformat.IsRetryQueue(queue) { // the failure groups count the messages of a retry queue
+			s.Delayed = now.Delayed
+		}
 		s.Oldest, s.Cut = max(s.Oldest, now.Oldest), s.Cut || now.Cut
 		return nil
 	})
@@ -147,6 +197,11 @@ func withFailures(all []standing, found failures, known bool) []standing {
 				s.Failing.N += int64(group.Failing)
 				s.Dead.N += int64(group.Dead)
 			}
+		}
+		// The groups miss messages that have no failure record or are beyond the scan limit. The two
+		// counts overlap, so they cannot be added.
+		if s.failed > s.Failing.N {
+			s.Failing.N, s.Failing.More = s.failed, s.Failing.More || s.Scheduled.More
 		}
 	}
 	return all

@@ -164,14 +164,8 @@ func (c *console) list(b *box) func(http.ResponseWriter, *http.Request, Access) 
 			return
 		}
 		late = late || err != nil
-		var actions []action
-		for _, name := range t.actions {
-			if does, ok := c.action(b.name, name); ok && does.right(a) {
-				actions = append(actions, does)
-			}
-		}
 		c.show(w, r, a, "list", strings.ToUpper(b.name[:1])+b.name[1:], map[string]any{
-			"Box": b.name, "Tabs": tabs[b.name], "Tab": t, "Filter": f, "Page": p, "Late": late, "Cut": cut, "Actions": actions,
+			"Box": b.name, "Tabs": tabsWith(b, t), "Tab": t, "Filter": f, "Page": p, "Late": late, "Cut": cut, "Actions": c.offered(b, t, a),
 		})
 	}
 }

@@ -39,32 +39,67 @@ type tab struct {
 // Has reports whether the tab supports a filter.
 func (t tab) Has(filter string) bool { return slices.Contains(strings.Fields(t.filters), filter) }
 
+// Time returns the time that the tab shows for a row.
+func (t tab) Time(r row) time.Time {
+	if t.State == "retrying" {
+		return r.due()
+	}
+	return r.At
+}
+
 // tabs holds the tabs of the inbox and the outbox. The first tab is the default.
 var tabs = map[string][]tab{
 	"inbox": {
 		{"dead", "Dead", "Dead since", finished("dead"), mostFinished, "consumer topic error group older", []string{"replay", "discard"}},
-		{"failing", "Failing", "Last failure", (*console).failing, mostFinished, "consumer topic error group older", nil},
-		{"waiting", "Waiting", "Due since", open("accepted", false), mostOpen, "consumer topic error group", nil},
-		{"delayed", "Delayed", "Due", open("accepted", true), mostOpen, "consumer topic error group", []string{"retry", "give-up"}},
+		{"retrying", "Retrying", "Retry due", retrying("accepted", (*console).failing), mostOpen, "consumer topic error group", []string{"retry", "give-up"}},
+		{"pending", "Pending", "Due since", open("accepted", false), mostOpen, "consumer topic error group", nil},
+		{"scheduled", "Scheduled", "Due", (*console).scheduled, mostOpen, "consumer topic error group", nil},
 		{"running", "Running", "Due since", open("leased", false), mostOpen, "consumer topic error group", nil},
-		{"handled", "Handled in 24 h", "Handled", (*console).handled, mostFinished, "consumer", nil},
+		{"processed", "Processed (24 h)", "Processed", (*console).handled, mostFinished, "consumer", nil},
 	},
 	"outbox": {
 		{"dead", "Dead", "Dead since", finished("dead"), mostFinished, "topic error group older", []string{"replay", "discard"}},
-		{"waiting", "Waiting", "Due since", open("pending", false), mostOpen, "topic error group", nil},
-		{"delayed", "Delayed", "Due", open("pending", true), mostOpen, "topic error group", []string{"retry"}},
+		{"retrying", "Retrying", "Retry due", retrying("pending"), mostOpen, "topic error group", []string{"retry"}},
+		{"pending", "Pending", "Due since", open("pending", false), mostOpen, "topic error group", nil},
+		{"scheduled", "Scheduled", "Due", (*console).scheduled, mostOpen, "topic error group", []string{"retry"}},
 		{"running", "Running", "Due since", open("leased", false), mostOpen, "topic error group", nil},
 		{"published", "Published", "Published", finished("forwarded"), mostFinished, "topic error group older", nil},
 	},
 }
 
+// formerTabs holds the lists that URLs and forms of earlier releases select. No page offers them
+// as tabs, unless they are being shown.
+var formerTabs = map[string][]tab{
+	"inbox": {
+		{"failing", "Retrying, by last failure", "Last failure", (*console).failing, mostFinished, "consumer topic error group older", nil},
+		{"delayed", "Scheduled and retrying", "Due", open("accepted", true), mostOpen, "consumer topic error group", []string{"retry", "give-up"}},
+	},
+	"outbox": {
+		{"delayed", "Scheduled and retrying", "Due", open("pending", true), mostOpen, "topic error group", []string{"retry"}},
+	},
+}
+
+// renamed maps the state names of earlier releases to the current names of the same lists.
+var renamed = map[string]string{"waiting": "pending", "handled": "processed"}
+
+// tabOf returns the list of a state, and reports whether the state exists.
 func tabOf(b *box, state string) (tab, bool) {
-	all := tabs[b.name]
+	state = cmp.Or(renamed[state], state)
+	all := slices.Concat(tabs[b.name], formerTabs[b.name])
 	i := slices.IndexFunc(all, func(t tab) bool { return t.State == state })
 	if i < 0 {
 		return all[0], state == ""
 	}
 	return all[i], true
+}
+
+// tabsWith returns the tabs that the page of the list t shows.
+func tabsWith(b *box, t tab) []tab {
+	all := tabs[b.name]
+	if !slices.ContainsFunc(all, func(other tab) bool { return other.State == t.State }) {
+		return append(slices.Clip(all), t)
+	}
+	return all
 }
 
 // The initial cursor times of ascending and descending lists.
@@ -95,6 +130,64 @@ func open(state string, later bool) look {
 	return func(_ *console, ctx context.Context, b *box, f filter, rows int) ([]row, place, error) {
 		from := f.from(earliest)
 		return b.list(ctx, b.name+"_open", state, f.Consumer, f.Topic, f.part(), later, from.at.UnixMicro(), from.seq, rows, rowformat.RetrySuffix)
+	}
+}
+
+// scheduled scans the messages that are not yet due and have not failed.
+func (c *console) scheduled(ctx context.Context, b *box, f filter, rows int) ([]row, place, error) {
+	found, end, err := b.delayed(ctx, f, rows)
+	return slices.DeleteFunc(found, func(r row) bool { return r.failed(true) }), end, err
+}
+
+// delayed scans the messages that are not yet due. It skips retry queues if the dialect can.
+func (b *box) delayed(ctx context.Context, f filter, rows int) ([]row, place, error) {
+	state, suffix := "accepted", ""
+	if b.name == "outbox" {
+		state, suffix = "pending", rowformat.RetrySuffix // outbox_open requires a suffix
+	}
+	from := f.from(earliest)
+	return b.list(ctx, b.name+"_open", state, f.Consumer, f.Topic, f.part(), true, from.at.UnixMicro(), from.seq, rows, suffix)
+}
+
+// retrying returns the scan of a retrying list. No index covers all retrying messages, so it chains
+// several scans.
+//
+// The inbox starts with its failure records, passed as first. They cover nearly all of its retrying
+// messages, including those that the broker redelivers. The remaining scans find stored messages
+// that failed without such a record, as all outbox messages do. Due messages come last, because
+// they can be buried in a large backlog.
+func retrying(state string, first ...look) look {
+	stored := func(later bool) look {
+		return func(c *console, ctx context.Context, b *box, f filter, rows int) ([]row, place, error) {
+			if f.later && !later {
+				return nil, place{}, nil
+			}
+			found, end, err := open(state, later)(c, ctx, b, f, rows)
+			return slices.DeleteFunc(found, func(r row) bool { return r.recorded || !r.failed(later) }), end, err
+		}
+	}
+	return chain(append(first, stored(true), stored(false))...)
+}
+
+// chain returns a scan that runs parts one after another. The cursor records the current part.
+func chain(parts ...look) look {
+	return func(c *console, ctx context.Context, b *box, f filter, rows int) (all []row, _ place, _ error) {
+		part := f.after.part
+		for f.after.part = 0; part >= 0 && part < len(parts); part, f.after = part+1, (place{}) {
+			found, end, err := parts[part](c, ctx, b, f, rows)
+			if err != nil {
+				return nil, place{}, err
+			}
+			for _, r := range found {
+				r.part = part
+				all = append(all, r)
+			}
+			if end != (place{}) {
+				end.part = part
+				return all, end, nil
+			}
+		}
+		return all, place{}, nil
 	}
 }
 
@@ -136,6 +229,9 @@ func (c *console) page(ctx context.Context, b *box, t tab, f filter) (p page, er
 	began := time.Now()
 	err = c.walk(ctx, b, t, f, func(found []row, end place) (bool, error) {
 		p.Rows, p.Next, p.Seen = append(p.Rows, found...), "", time.Time{}
+		if t.State == "retrying" {
+			p.Rows = merged(p.Rows)
+		}
 		if len(p.Rows) > pageSize {
 			p.Rows = p.Rows[:pageSize]
 			p.Next = p.Rows[pageSize-1].place().String()
@@ -149,10 +245,26 @@ func (c *console) page(ctx context.Context, b *box, t tab, f filter) (p page, er
 	return p, err
 }
 
+// merged removes repeated messages from a retrying list. A message can become due between two
+// scans. Also, a dialect copied from an earlier release returns a message's failure record and its
+// stored row separately. The record then gets the number and due time of the stored row.
+func merged(rows []row) (unique []row) {
+	index := map[[2]string]int{}
+	for _, r := range rows {
+		key := [2]string{cmp.Or(r.Consumer(), r.Topic), r.MessageID}
+		if i, seen := index[key]; !seen {
+			index[key], unique = len(unique), append(unique, r)
+		} else if unique[i].Seq == 0 {
+			unique[i].Seq, unique[i].Until = r.Seq, r.due()
+		}
+	}
+	return unique
+}
+
 // place returns the cursor that continues the list after r.
 func (r row) place() place {
-	if r.Seq != 0 {
-		return place{at: r.At, seq: r.Seq}
+	if r.Seq != 0 && r.State != failureRecord {
+		return place{at: r.At, seq: r.Seq, part: r.part}
 	}
 	return place{at: r.At, consumer: r.Queue, id: r.MessageID}
 }

@@ -67,6 +67,29 @@ JOIN (SELECT SUM(state = 'pending' AND due_at <= {now}) AS due, SUM(state = 'pen
              MIN(IF(state = 'pending', due_at, NULL)) AS since
       FROM ({keyed_of_outbox 'pending' LIMIT $1} UNION ALL {keyed_of_outbox 'leased' LIMIT $1}) AS c) AS keyed;
 
+-- The queues k that are not retry queues.
+-- part: own_queues
+(SELECT * FROM {queues} WHERE NOT ({is_retry_queue k.consumer})) AS k
+
+-- name: inbox_delayed
+SELECT consumer, COUNT(IF(rejections = 0, 1, NULL)), COUNT(IF(rejections > 0, 1, NULL)) FROM (
+    SELECT k.consumer, o.rejections
+    FROM (SELECT k.*, (SELECT o.seq FROM {free 'accepted'} AND o.due_at > k.now LIMIT $1, 1) AS stop FROM {own_queues}) AS k
+    LEFT JOIN inbox_stored AS s FORCE INDEX (PRIMARY) ON s.seq = k.stop
+    STRAIGHT_JOIN {free 'accepted'} AND o.due_at > k.now AND (o.due_at < COALESCE(s.due_at, 9223372036854775807) OR o.due_at = s.due_at AND o.seq < s.seq)
+    UNION ALL
+    SELECT k.consumer, o.rejections
+    FROM (SELECT k.*, (SELECT o.seq FROM {keyed 'accepted'} LIMIT $1, 1) AS stop FROM {own_queues}) AS k {first_keyed 'accepted'} AND o.due_at > k.now
+) AS c GROUP BY consumer;
+
+-- name: outbox_delayed
+SELECT '', COUNT(IF(rejections = 0, 1, NULL)), COUNT(IF(rejections > 0, 1, NULL)) FROM (
+    (SELECT due_at, rejections FROM outbox_messages FORCE INDEX (outbox_messages_due)
+     WHERE state = 'pending' AND ordering_key IS NULL AND due_at > {now} LIMIT $1)
+    UNION ALL
+    (SELECT due_at, rejections FROM outbox_messages FORCE INDEX (outbox_messages_due) WHERE state = 'pending' AND ordering_key >= '' LIMIT $1)
+) AS c WHERE due_at > {now};
+
 -- The list columns of row o, except the number, queue, time and lease expiry.
 -- part: shown
 COALESCE(o.topic, ''), COALESCE(o.message_id, ''), COALESCE(o.state, ''), COALESCE(o.rejections, 0), COALESCE(o.last_error, '')
@@ -103,7 +126,7 @@ ORDER BY g.at DESC, g.seq DESC;
 -- part: wanted_queues
 (SELECT consumer, IF($5 AND $6 <= now, now, $6) AS at, IF($5 AND $6 <= now, 9223372036854775807, $7) AS seq,
         IF($5 OR $1 = 'leased', 9223372036854775807, now) AS until
- FROM {queues} WHERE $2 = '' OR consumer IN ($2, CONCAT($2, $9))) AS k
+ FROM {queues} WHERE ($2 = '' OR consumer IN ($2, CONCAT($2, $9))) AND ($9 <> '' OR NOT ({is_retry_queue consumer}))) AS k
 
 -- part: wanted
 (o.due_at > k.at OR o.due_at = k.at AND o.seq > k.seq) AND o.due_at <= k.until
@@ -124,7 +147,11 @@ WITH found AS (
     UNION ALL
     SELECT o.seq, o.due_at FROM (SELECT k.*, (SELECT o.seq FROM {keyed $1} LIMIT 10000, 1) AS stop FROM {wanted_queues}) AS k {first_keyed $1} AND {wanted}
 )
-SELECT g.seq, COALESCE(o.consumer, ''), {shown}, g.at, o.lease_until
+SELECT g.seq, COALESCE(o.consumer, ''), COALESCE(o.topic, ''), COALESCE(o.message_id, ''),
+       IF(o.state = 'accepted' AND o.rejections > 0
+              AND (SELECT 1 FROM inbox_failures AS f FORCE INDEX (PRIMARY) WHERE f.consumer = {owner o.consumer} AND f.message_id = o.message_id) IS NOT NULL,
+          'recorded', COALESCE(o.state, '')),
+       COALESCE(o.rejections, 0), COALESCE(o.last_error, ''), g.at, o.lease_until
 {first_due inbox_stored}
 ORDER BY g.at, g.seq;
 
@@ -148,13 +175,16 @@ SELECT consumer, message_id, at, ROW_NUMBER() OVER (ORDER BY at DESC, consumer D
 
 -- Every secondary index ends with the primary key, so the index order matches the list order.
 -- name: inbox_failed
-SELECT 0, g.consumer, COALESCE(f.topic, ''), g.message_id, IF(e.ended, '', 'failing'), COALESCE(f.attempts, 0), COALESCE(f.last_error, ''), g.at, NULL
+SELECT COALESCE(o.seq, r.seq, 0), g.consumer, COALESCE(f.topic, ''), g.message_id, IF(e.ended, '', 'failing'), COALESCE(f.attempts, 0), COALESCE(f.last_error, ''),
+       g.at, COALESCE(o.due_at, r.due_at)
 FROM ({numbered_by_name} FROM (
           SELECT consumer, message_id, last_failed_at AS at FROM inbox_failures FORCE INDEX (inbox_failures_age)
           WHERE (last_failed_at < $5 OR last_failed_at = $5 AND (consumer < $6 OR consumer = $6 AND message_id < $7)) AND last_failed_at <= {now} - $4
           ORDER BY last_failed_at DESC, consumer DESC, message_id DESC LIMIT $8) AS l) AS g
 {and_end $8}
 LEFT JOIN inbox_failures AS f FORCE INDEX (PRIMARY) ON f.consumer = g.consumer AND f.message_id = g.message_id AND NOT e.ended
+LEFT JOIN inbox_stored AS o FORCE INDEX (inbox_stored_id) ON o.consumer = f.consumer AND o.message_id = f.message_id AND o.state = 'accepted'
+LEFT JOIN inbox_stored AS r FORCE INDEX (inbox_stored_id) ON r.consumer = {retry_queue f.consumer} AND r.message_id = f.message_id AND r.state = 'accepted'
 WHERE e.ended OR ($1 = '' OR f.consumer = $1) AND ($2 = '' OR f.topic = $2) AND ($3 = '' OR LOCATE($3, f.last_error) > 0)
     AND NOT ({taken f.consumer, f.message_id} <=> 'p')
 ORDER BY g.at DESC, g.consumer DESC, g.message_id DESC;

@@ -58,6 +58,35 @@ SELECT (SELECT count(*) FROM (SELECT FROM outbox_messages WHERE state = 'pending
            (SELECT min(due_at) FROM keyed WHERE state = 'pending' AND due_at <= now())), '0001-01-01')) * 1000000)::bigint,
        (SELECT count(*) FROM keyed) >= $1::int;
 
+-- Counts the messages that are not yet due, outside retry queues. Returns the consumer, the number
+-- of scheduled messages and the number of failed messages. $1 is the scan limit, which applies
+-- separately to each consumer's messages with and without an ordering key.
+-- name: inbox_delayed
+WITH RECURSIVE storing(consumer) AS (
+    SELECT min(consumer) FROM inbox_stored
+    UNION ALL
+    SELECT (SELECT min(o.consumer) FROM inbox_stored AS o WHERE o.consumer > k.consumer) FROM storing AS k WHERE k.consumer IS NOT NULL
+)
+SELECT k.consumer, n.* FROM storing AS k CROSS JOIN LATERAL (
+    SELECT count(*) FILTER (WHERE rejections = 0), count(*) FILTER (WHERE rejections > 0) FROM (
+        SELECT * FROM (SELECT o.rejections FROM inbox_stored AS o WHERE o.consumer = k.consumer AND o.state = 'accepted' AND o.ordering_key IS NULL AND o.due_at > now()
+                       ORDER BY o.due_at, o.seq LIMIT $1::int) AS free
+        UNION ALL
+        SELECT rejections FROM (SELECT o.state, o.due_at, o.rejections FROM inbox_stored AS o WHERE o.consumer = k.consumer AND o.state IN ('accepted', 'leased') AND o.ordering_key IS NOT NULL
+                                ORDER BY o.ordering_key, o.seq LIMIT $1::int) AS keyed
+        WHERE state = 'accepted' AND due_at > now()) AS c) AS n
+WHERE NOT ({is_retry_queue k.consumer});
+
+-- Like inbox_delayed, for the outbox. It returns one row with an empty consumer.
+-- name: outbox_delayed
+SELECT '', count(*) FILTER (WHERE rejections = 0), count(*) FILTER (WHERE rejections > 0) FROM (
+    SELECT * FROM (SELECT o.rejections FROM outbox_messages AS o WHERE o.state = 'pending' AND o.ordering_key IS NULL AND o.due_at > now()
+                   ORDER BY o.due_at, o.seq LIMIT $1::int) AS free
+    UNION ALL
+    SELECT rejections FROM (SELECT o.state, o.due_at, o.rejections FROM outbox_messages AS o WHERE o.state IN ('pending', 'leased') AND o.ordering_key IS NOT NULL
+                            ORDER BY o.ordering_key, o.seq LIMIT $1::int) AS keyed
+    WHERE state = 'pending' AND due_at > now()) AS c;
+
 -- Lists processed or dead stored messages, newest first. It omits a dead message that has an inbox
 -- row, because that message was processed or accepted later.
 --
@@ -87,11 +116,12 @@ ORDER BY at DESC, seq DESC;
 -- the index on the due time. It considers only the first 10,000 messages with an ordering key in
 -- each queue.
 --
--- Returns the columns of inbox_finished, with the due time instead of the finish time.
+-- Returns the columns of inbox_finished, with the due time instead of the finish time. The state of
+-- a failed message is 'recorded' instead of 'accepted' if the message has a failure record.
 --
 -- $1 state, $2 consumer or '', $3 topic or '', $4 error substring or '', $5 true for messages that
 -- are not yet due and false for due messages, $6 and $7 cursor (time and number), $8 scan limit, $9
--- name suffix of retry queues.
+-- name suffix of retry queues, or '' to skip them.
 -- name: inbox_open
 WITH RECURSIVE storing(consumer) AS (
     SELECT min(consumer) FROM inbox_stored
@@ -111,12 +141,16 @@ WITH RECURSIVE storing(consumer) AS (
         (SELECT s.seq, s.consumer, s.topic, s.message_id, s.state, s.rejections, s.last_error, s.due_at, s.lease_until FROM inbox_stored AS s
          WHERE s.consumer = k.consumer AND s.state IN ('accepted', 'leased') AND s.ordering_key IS NOT NULL ORDER BY s.ordering_key, s.seq LIMIT 10000)
     ) AS o
-    WHERE ($2::text = '' OR k.consumer IN ($2::text, $2::text || $9::text))
+    WHERE ($2::text = '' OR k.consumer IN ($2::text, $2::text || $9::text)) AND ($9::text <> '' OR NOT ({is_retry_queue k.consumer}))
       AND o.state = $1::text AND (o.state = 'leased' OR (o.due_at > now()) = $5::boolean)
       AND (least(o.due_at, '9999-12-31 23:59:59.999999'), o.seq) > ('epoch'::timestamptz + $6::bigint * interval '1 microsecond', $7::bigint)
     ORDER BY o.due_at, o.seq LIMIT $8::int
 )
-SELECT o.seq, o.consumer, o.topic, o.message_id, o.state, o.rejections, coalesce(o.last_error, ''),
+SELECT o.seq, o.consumer, o.topic, o.message_id,
+       CASE WHEN o.state = 'accepted' AND o.rejections > 0
+                 AND EXISTS (SELECT FROM inbox_failures AS f WHERE f.consumer = {owner o.consumer} AND f.message_id = o.message_id OFFSET 0)
+            THEN 'recorded' ELSE o.state END,
+       o.rejections, coalesce(o.last_error, ''),
        (extract(epoch FROM least(greatest(o.due_at, '0001-01-01'), '9999-12-31 23:59:59.999999')) * 1000000)::bigint AS at, (extract(epoch FROM o.lease_until) * 1000000)::bigint
 FROM looked AS o
 WHERE ($3::text = '' OR o.topic = $3::text) AND ($4::text = '' OR strpos(o.last_error, $4::text) > 0)
@@ -128,7 +162,8 @@ ORDER BY at, seq;
 -- Lists the failure records of messages that are not processed, latest failure first.
 --
 -- Returns the columns of inbox_finished, with the time of the last failure instead of the finish
--- time.
+-- time. If the message is stored and unclaimed, the first column is its number and the last column
+-- is its due time. Otherwise they are 0 and NULL.
 --
 -- $1 consumer or '', $2 topic or '', $3 error substring or '', $4 minimum age in microseconds, $5
 -- to $7 cursor (time, consumer and message ID), $8 scan limit.
@@ -140,8 +175,10 @@ WITH looked AS MATERIALIZED (
       AND last_failed_at <= now() - $4::bigint * interval '1 microsecond'
     ORDER BY last_failed_at DESC, consumer DESC, message_id DESC LIMIT $8::int
 )
-SELECT 0::bigint, f.consumer, f.topic, f.message_id, 'failing', f.attempts, f.last_error, (extract(epoch FROM f.last_failed_at) * 1000000)::bigint AS at, NULL::bigint
-FROM looked AS f
+SELECT coalesce(o.seq, 0), f.consumer, f.topic, f.message_id, 'failing', f.attempts, f.last_error, (extract(epoch FROM f.last_failed_at) * 1000000)::bigint AS at, o.due
+FROM looked AS f LEFT JOIN LATERAL (
+    SELECT s.seq, (extract(epoch FROM least(greatest(s.due_at, '0001-01-01'), '9999-12-31 23:59:59.999999')) * 1000000)::bigint AS due FROM inbox_stored AS s
+    WHERE s.consumer IN (f.consumer, {retry_queue f.consumer}) AND s.message_id = f.message_id AND s.state = 'accepted' ORDER BY s.consumer LIMIT 1) AS o ON true
 WHERE ($1::text = '' OR f.consumer = $1::text) AND ($2::text = '' OR f.topic = $2::text) AND ($3::text = '' OR strpos(f.last_error, $3::text) > 0)
   AND NOT EXISTS (SELECT FROM inbox_messages AS m WHERE m.consumer = f.consumer AND m.message_id = f.message_id AND m.state = 'p' OFFSET 0)
 UNION ALL

@@ -54,6 +54,36 @@ SELECT (SELECT count(*) FROM (SELECT 1 FROM outbox_messages WHERE state = 'pendi
            SELECT due_at FROM keyed WHERE state = 'pending' AND due_at <= CAST(unixepoch('subsec') * 1000000 AS INTEGER))),
        (SELECT count(*) FROM keyed) >= ?1;
 
+-- Counts the messages that are not yet due, outside retry queues. Returns the consumer, the number
+-- of scheduled messages and the number of failed messages. ?1 is the scan limit, which applies
+-- separately to each consumer's messages with and without an ordering key.
+-- name: inbox_delayed
+WITH RECURSIVE storing(consumer) AS (
+    SELECT min(consumer) FROM inbox_stored
+    UNION ALL
+    SELECT (SELECT min(o.consumer) FROM inbox_stored AS o WHERE o.consumer > k.consumer) FROM storing AS k WHERE k.consumer IS NOT NULL
+), counted AS MATERIALIZED (
+    SELECT k.consumer, (SELECT json_array(count(*) FILTER (WHERE rejections = 0), count(*) FILTER (WHERE rejections > 0)) FROM (
+        SELECT * FROM (SELECT o.rejections FROM inbox_stored AS o WHERE o.consumer = k.consumer AND o.state = 'accepted' AND o.ordering_key IS NULL AND o.due_at > CAST(unixepoch('subsec') * 1000000 AS INTEGER)
+                       ORDER BY o.due_at, o.seq LIMIT ?1) AS free
+        UNION ALL
+        SELECT rejections FROM (SELECT o.state, o.due_at, o.rejections FROM inbox_stored AS o WHERE o.consumer = k.consumer AND o.state IN ('accepted', 'leased') AND o.ordering_key IS NOT NULL
+                                ORDER BY o.ordering_key, o.seq LIMIT ?1) AS keyed
+        WHERE state = 'accepted' AND due_at > CAST(unixepoch('subsec') * 1000000 AS INTEGER))) AS n
+    FROM storing AS k WHERE NOT ({is_retry_queue k.consumer})
+)
+SELECT consumer, n ->> 0, n ->> 1 FROM counted;
+
+-- Like inbox_delayed, for the outbox. It returns one row with an empty consumer.
+-- name: outbox_delayed
+SELECT '', count(*) FILTER (WHERE rejections = 0), count(*) FILTER (WHERE rejections > 0) FROM (
+    SELECT * FROM (SELECT o.rejections FROM outbox_messages AS o WHERE o.state = 'pending' AND o.ordering_key IS NULL AND o.due_at > CAST(unixepoch('subsec') * 1000000 AS INTEGER)
+                   ORDER BY o.due_at, o.seq LIMIT ?1) AS free
+    UNION ALL
+    SELECT rejections FROM (SELECT o.state, o.due_at, o.rejections FROM outbox_messages AS o WHERE o.state IN ('pending', 'leased') AND o.ordering_key IS NOT NULL
+                            ORDER BY o.ordering_key, o.seq LIMIT ?1) AS keyed
+    WHERE state = 'pending' AND due_at > CAST(unixepoch('subsec') * 1000000 AS INTEGER)) AS c;
+
 -- Lists processed or dead stored messages, newest first. It omits a dead message that has an inbox
 -- row, because that message was processed or accepted later.
 --
@@ -82,11 +112,12 @@ ORDER BY at DESC, seq DESC;
 -- the index on the due time. It considers only the first 10,000 messages with an ordering key in
 -- each queue.
 --
--- Returns the columns of inbox_finished, with the due time instead of the finish time.
+-- Returns the columns of inbox_finished, with the due time instead of the finish time. The state of
+-- a failed message is 'recorded' instead of 'accepted' if the message has a failure record.
 --
 -- ?1 state, ?2 consumer or '', ?3 topic or '', ?4 error substring or '', ?5 true for messages that
 -- are not yet due and false for due messages, ?6 and ?7 cursor (time and number), ?8 scan limit, ?9
--- name suffix of retry queues.
+-- name suffix of retry queues, or '' to skip them.
 -- name: inbox_open
 WITH RECURSIVE storing(consumer) AS (
     SELECT min(consumer) FROM inbox_stored
@@ -107,12 +138,16 @@ WITH RECURSIVE storing(consumer) AS (
         SELECT * FROM (SELECT s.seq FROM inbox_stored AS s
          WHERE s.consumer = k.consumer AND s.state IN ('accepted', 'leased') AND s.ordering_key IS NOT NULL ORDER BY s.ordering_key, s.seq LIMIT 10000)
     ))) AS found CROSS JOIN inbox_stored AS o ON o.seq = found.value
-    WHERE (?2 = '' OR k.consumer IN (?2, ?2 || ?9))
+    WHERE (?2 = '' OR k.consumer IN (?2, ?2 || ?9)) AND (?9 <> '' OR NOT ({is_retry_queue k.consumer}))
       AND o.state = ?1 AND (o.state = 'leased' OR (o.due_at > CAST(unixepoch('subsec') * 1000000 AS INTEGER)) = ?5)
       AND (o.due_at, o.seq) > (?6, ?7)
     ORDER BY o.due_at, o.seq LIMIT ?8
 )
-SELECT o.seq, o.consumer, o.topic, o.message_id, o.state, o.rejections, coalesce(o.last_error, ''), o.due_at AS at, o.lease_until
+SELECT o.seq, o.consumer, o.topic, o.message_id,
+       CASE WHEN o.state = 'accepted' AND o.rejections > 0
+                 AND EXISTS (SELECT 1 FROM inbox_failures AS f WHERE f.consumer = {owner o.consumer} AND f.message_id = o.message_id)
+            THEN 'recorded' ELSE o.state END,
+       o.rejections, coalesce(o.last_error, ''), o.due_at AS at, o.lease_until
 FROM looked AS o
 WHERE (?3 = '' OR o.topic = ?3) AND (?4 = '' OR instr(o.last_error, ?4) > 0)
 UNION ALL
@@ -122,7 +157,8 @@ ORDER BY at, seq;
 -- Lists the failure records of messages that are not processed, latest failure first.
 --
 -- Returns the columns of inbox_finished, with the time of the last failure instead of the finish
--- time.
+-- time. If the message is stored and unclaimed, the first column is its number and the last column
+-- is its due time. Otherwise they are 0 and NULL.
 --
 -- ?1 consumer or '', ?2 topic or '', ?3 error substring or '', ?4 minimum age in microseconds, ?5
 -- to ?7 cursor (time, consumer and message ID), ?8 scan limit.
@@ -134,8 +170,10 @@ WITH looked AS MATERIALIZED (
       AND last_failed_at <= CAST(unixepoch('subsec') * 1000000 AS INTEGER) - ?4
     ORDER BY last_failed_at DESC, consumer DESC, message_id DESC LIMIT ?8
 )
-SELECT 0, f.consumer, f.topic, f.message_id, 'failing', f.attempts, f.last_error, f.last_failed_at AS at, NULL
-FROM looked AS f
+SELECT coalesce(o.seq, 0), f.consumer AS consumer, f.topic, f.message_id AS message_id, 'failing', f.attempts, f.last_error, f.last_failed_at AS at, o.due_at
+FROM looked AS f LEFT JOIN inbox_stored AS o ON o.seq = (
+    SELECT s.seq FROM inbox_stored AS s
+    WHERE s.consumer IN (f.consumer, {retry_queue f.consumer}) AND s.message_id = f.message_id AND s.state = 'accepted' ORDER BY s.consumer LIMIT 1)
 WHERE (?1 = '' OR f.consumer = ?1) AND (?2 = '' OR f.topic = ?2) AND (?3 = '' OR instr(f.last_error, ?3) > 0)
   AND NOT EXISTS (SELECT 1 FROM inbox_messages AS m WHERE m.consumer = f.consumer AND m.message_id = f.message_id AND m.state = 'p')
 UNION ALL

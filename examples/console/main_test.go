@@ -29,8 +29,8 @@ func TestEveryStateIsThere(t *testing.T) {
 		require.NoError(t, err)
 	}
 	for _, list := range []string{
-		"inbox?state=dead", "inbox?state=failing", "inbox?state=delayed", "inbox?state=running", "inbox?state=handled",
-		"outbox?state=dead", "outbox?state=delayed", "outbox?state=published",
+		"inbox?state=dead", "inbox?state=retrying", "inbox?state=scheduled", "inbox?state=running", "inbox?state=processed",
+		"outbox?state=dead", "outbox?state=scheduled", "outbox?state=published",
 	} {
 		require.Eventually(t, func() bool {
 			response, err := http.Get(address + list)

@@ -111,7 +111,7 @@ func TestE2_E3_OperatorAtNight(t *testing.T) {
 	p.click("Replay")
 	other.click("Replay: selected")
 	require.Contains(t, other.text(), "1 of 2 messages replayed.")
-	require.Contains(t, other.text(), "The others stay as they are. They are not dead any more")
+	require.Contains(t, other.text(), "Message "+seq+" was not found.")
 
 	// A group.
 	p.openUntil("failures", "no customer")

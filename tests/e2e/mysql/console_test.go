@@ -152,6 +152,8 @@ func TestE1_PageListsEveryState(t *testing.T) {
 			"inbox?state=delayed": {"retried", "later", "later-keyed"}, "inbox?state=delayed&consumer=mailing": {"retried"},
 			"inbox?state=delayed&error=" + url.QueryEscape("no such account"): {"retried"}, "inbox?state=delayed&topic=orders": {"retried"},
 			"inbox?state=running": {"running", "running-keyed"}, "inbox?state=handled": {"handled"}, "inbox?state=handled&consumer=billing": nil,
+			"inbox?state=retrying": {"retried", "failing"}, "inbox?state=scheduled": {"later", "later-keyed"}, "inbox?state=pending": {"accepted", "accepted-keyed"},
+			"outbox?state=retrying": nil, "outbox?state=scheduled": {"tomorrow", "tomorrow-keyed"},
 			"outbox": {"refused"}, "outbox?state=waiting": {"staged", "staged-keyed"}, "outbox?state=delayed": {"tomorrow", "tomorrow-keyed"},
 			"outbox?state=running": {"held", "held-keyed"}, "outbox?state=published": {"published"}, "outbox?state=published&topic=other": nil,
 		} {
@@ -179,15 +181,35 @@ var (
 func TestE1_PageCountsEveryState(t *testing.T) {
 	onEachPage(t, func(t *testing.T, p page) {
 		p.every(t)
-		_, rows, _ := strings.Cut(p.get(t, ""), "<tbody>")
-		rows, _, _ = strings.Cut(rows, "</tbody>")
-		var counts []string
-		for row := range strings.SplitSeq(rows, "</tr>") {
-			if row = strings.Join(strings.Fields(tag.ReplaceAllString(row, " ")), " "); row != "" {
-				counts = append(counts, ago.ReplaceAllString(row, "T"))
-			}
+		require.Equal(t, []string{"auditing 0 0 0 0 0 –", "billing 2 2 0 0 3 T", "mailing 0 0 0 2 0 –", "shipping 0 0 2 0 0 –", "Outbox 2 2 2 0 1 T"}, p.counts(t))
+	})
+}
+
+// counts returns the rows of the overview as text.
+func (p page) counts(t *testing.T) (counts []string) {
+	t.Helper()
+	_, rows, _ := strings.Cut(p.get(t, ""), "<tbody>")
+	rows, _, _ = strings.Cut(rows, "</tbody>")
+	for row := range strings.SplitSeq(rows, "</tr>") {
+		if row = strings.Join(strings.Fields(tag.ReplaceAllString(row, " ")), " "); row != "" {
+			counts = append(counts, ago.ReplaceAllString(row, "T"))
 		}
-		require.Equal(t, []string{"auditing 0 0 0 0 0 –", "billing 2 2 0 0 3 T", "mailing 0 1 0 2 0 –", "shipping 0 0 2 0 0 –", "Outbox 2 2 2 0 1 T"}, counts)
+	}
+	return counts
+}
+
+// E1: a message that is not yet due is retrying if it has failed, and scheduled otherwise.
+func TestE1_PageSeparatesScheduledFromRetrying(t *testing.T) {
+	onEachPage(t, func(t *testing.T, p page) {
+		p.every(t)
+		p.change(t, `UPDATE inbox_stored SET rejections = 1, last_error = 'no server' WHERE message_id = 'later'`,
+			`UPDATE outbox_messages SET rejections = 1, last_error = 'no exchange' WHERE message_id = 'tomorrow-keyed'`)
+		require.Equal(t, []string{"auditing 0 0 0 0 0 –", "billing 2 1 0 1 3 T", "mailing 0 0 0 2 0 –", "shipping 0 0 2 0 0 –", "Outbox 2 1 2 1 1 T"}, p.counts(t))
+		require.ElementsMatch(t, []string{"retried", "failing", "later"}, p.all(t, "inbox?state=retrying"))
+		require.Equal(t, []string{"tomorrow-keyed"}, p.all(t, "outbox?state=retrying"))
+		require.Equal(t, 2, strings.Count(p.get(t, "inbox?state=retrying"), `type="checkbox" name="seq"`))
+		require.Contains(t, p.post(t, "change", url.Values{"box": {"inbox"}, "action": {"give-up"}, "state": {"retrying"}, "all": {"1"}}),
+			"<strong>2</strong> of <strong>2</strong> messages marked as dead")
 	})
 }
 
@@ -256,7 +278,7 @@ func TestE1_PagesFollowEachOther(t *testing.T) {
 		for list, want := range map[string]int{
 			"inbox": 120, "inbox?group=error+%23": 120, "outbox?state=waiting": 120, "inbox?state=waiting": 120,
 			"inbox?state=waiting&consumer=" + url.QueryEscape(consumers[1]): 40, "inbox?state=waiting&topic=" + url.QueryEscape(`it's "a" \topic`): 120,
-			"inbox?state=failing": 120, "inbox?state=failing&consumer=" + url.QueryEscape(consumers[2]): 40,
+			"inbox?state=retrying": 120, "inbox?state=failing": 120, "inbox?state=failing&consumer=" + url.QueryEscape(consumers[2]): 40,
 			"inbox?state=handled": 120, "inbox?state=handled&consumer=" + url.QueryEscape(consumers[1]): 40,
 		} {
 			require.Len(t, p.all(t, list), want, list)

@@ -1,0 +1,67 @@
+package console
+
+import (
+	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
+)
+
+// Standing returns the state name of a stored message. A failed message that is due is reported as
+// retrying, although the pending list shows it too.
+func (d detail) Standing() string {
+	switch d.State {
+	case "accepted", "pending":
+		later := d.At.After(time.Now())
+		switch {
+		case d.failed(later):
+			return "retrying"
+		case later:
+			return "scheduled"
+		}
+		return "pending"
+	case "leased":
+		return "running"
+	case "forwarded":
+		return "published"
+	}
+	return d.State
+}
+
+// failed reports whether an unclaimed stored message is retrying. later is true if the message is
+// not yet due. A retry queue has no scheduled messages. Its rows without failures are replayed
+// messages, or are blocked by their ordering key, and are normally due.
+func (r row) failed(later bool) bool {
+	return r.Attempts > 0 || later && rowformat.IsRetryQueue(r.Queue)
+}
+
+// due returns the due time of an unfinished message. It is zero if the message is not stored.
+func (r row) due() time.Time {
+	if r.State == failureRecord {
+		return r.Until
+	}
+	return r.At
+}
+
+// stateOf returns the state name of a finding.
+func stateOf(f inbox.Finding) string {
+	later := f.At.After(f.Now)
+	switch f.State {
+	case inbox.StateAccepted, inbox.StateStaged, inbox.StateWaiting:
+		switch {
+		case f.Attempts > 0, later && f.State == inbox.StateWaiting:
+			return "retrying"
+		case later:
+			return "scheduled"
+		}
+		return "pending"
+	case inbox.StateFailing:
+		return "retrying"
+	case inbox.StatePublishing:
+		return "running"
+	case inbox.StateHandled:
+		return "processed"
+	default:
+		return string(f.State)
+	}
+}

@@ -1,0 +1,86 @@
+package console
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+)
+
+// inspected limits the messages that one request reads back to report their state. It covers a full
+// page of selected messages.
+const inspected = 2 * pageSize
+
+// explain records the current state of the messages among seqs that an action did not change.
+//
+// The stores return only counts, so explain compares each message with its row in before, which was
+// read before the action. It omits a message that another process changed at the same time, or that
+// it cannot read. The result page reports those as a count.
+func (c *console) explain(ctx context.Context, o order, all *did, seqs []int64, before []row, result outboxstore.Changed) {
+	ctx, cancel := context.WithTimeout(ctx, c.cfg.Timeout)
+	defer cancel()
+	left := result.Asked - result.Changed
+	for _, seq := range seqs {
+		if left == 0 || all.inspected == inspected {
+			return
+		}
+		all.inspected++
+		after, err := o.box.one(ctx, seq, false)
+		found := err == nil
+		if !found && !errors.Is(err, errNoRow) {
+			return
+		}
+		i := slices.IndexFunc(before, func(r row) bool { return r.Seq == seq })
+		if result.Changed == 0 || i < 0 && !found || i >= 0 && found && sameState(before[i], after.row) {
+			all.Unchanged = append(all.Unchanged, c.unchanged(ctx, o.box, o.action, seq, after))
+			left--
+		}
+	}
+}
+
+// sameState reports whether a message has kept its state and, unless it is dead, its due time.
+func sameState(before, after row) bool {
+	if before.State == failureRecord {
+		before.State, before.At = "accepted", before.due()
+	}
+	return before.State == after.State && (after.State == "dead" || before.At.Equal(after.At))
+}
+
+// unchanged returns the sentence that reports the state of message seq, which action a did not
+// change. d is the message's current row, or zero if there is none.
+func (c *console) unchanged(ctx context.Context, b *box, a action, seq int64, d detail) string {
+	if d.Seq == 0 {
+		return fmt.Sprintf("Message %d was not found.", seq)
+	}
+	state := c.actualState(ctx, b, d)
+	switch {
+	case d.Copied():
+		state = "the original of an edited message"
+	case state == "dead" && a.state == "dead" && b == c.in:
+		state = "still dead. A message cannot be replayed while another message has its ID or idempotency key"
+	case state == "retrying" && a.Name == "retry" && !d.At.After(time.Now()):
+		state = "retrying and already due"
+	}
+	return fmt.Sprintf("Message %d was not %s: it is %s.", seq, a.Done, state)
+}
+
+// actualState returns the state name of a stored message. A dead or retrying inbox row is outdated
+// if another delivery has processed the message or is running it.
+func (c *console) actualState(ctx context.Context, b *box, d detail) string {
+	state := d.Standing()
+	if b != c.in || state != "dead" && state != "retrying" {
+		return state
+	}
+	// If the lookup fails, the row's own state is still worth reporting.
+	found, _ := c.cfg.Inbox.Find(ctx, inbox.Lookup{MessageID: d.MessageID, Consumer: d.Consumer()})
+	for _, f := range found {
+		if f.State == inbox.StateHandled || f.State == inbox.StateRunning {
+			return stateOf(f)
+		}
+	}
+	return state
+}
