@@ -88,7 +88,8 @@ func (c *console) overview(ctx context.Context) (all []standing, err error) {
 }
 
 // splitDelayed divides the messages that are not yet due into scheduled and failed ones. No index
-// separates them, so it reads their rows, and only if there are any.
+// separates them, so it must read their rows. That costs several times more than counting, so it
+// reads at most mostOpen rows per consumer, and runs only if there are such messages.
 func (b *box) splitDelayed(ctx context.Context, all []standing) (err error) {
 	type split struct{ scheduled, failed int64 }
 	splits := map[string]split{}
@@ -96,7 +97,7 @@ func (b *box) splitDelayed(ctx context.Context, all []standing) (err error) {
 	switch name := b.name + "_delayed"; {
 	case !slices.ContainsFunc(all, func(s standing) bool { return s.Delayed.N > 0 }):
 	case b.sql[name] != "":
-		err = b.read(ctx, name, []any{counted}, func(scan func(...any) error) error {
+		err = b.read(ctx, name, []any{mostOpen}, func(scan func(...any) error) error {
 			var consumer string
 			var n split
 			err := scan(&consumer, &n.scheduled, &n.failed)
@@ -118,7 +119,8 @@ func (b *box) splitDelayed(ctx context.Context, all []standing) (err error) {
 	}
 	for i := range all {
 		s, n := &all[i], splits[all[i].Consumer]
-		uncounted := end != (place{}) && n.scheduled+n.failed < s.Delayed.N
+		limited := end != (place{}) || s.Waiting.N+s.Delayed.N+s.Running.N > mostOpen
+		uncounted := limited && n.scheduled+n.failed < s.Delayed.N
 		s.Scheduled, s.failed = number{N: n.scheduled, More: s.Delayed.More || uncounted}, n.failed
 	}
 	return err

@@ -211,12 +211,12 @@ func TestE1_RetryingPages(t *testing.T) {
 
 // E1: a count that stops at its limit is marked as incomplete, because the rows beyond it can be in either state.
 func TestE1_ScheduledCountBeyondTheLimit(t *testing.T) {
-	for want, b := range map[string]*bench{"9,999+": onSQLite(t), "999+": onOldDialect(t)} {
-		_, err := b.db.Exec(`WITH RECURSIVE n(i) AS (SELECT 0 UNION ALL SELECT i + 1 FROM n WHERE i < 10100)
+	for _, b := range []*bench{onSQLite(t), onOldDialect(t)} {
+		_, err := b.db.Exec(`WITH RECURSIVE n(i) AS (SELECT 0 UNION ALL SELECT i + 1 FROM n WHERE i < 1100)
 			INSERT INTO inbox_stored (consumer, topic, message_id, payload, metadata, rejections, due_at)
 			SELECT 'billing', 'orders', 'm-' || i, x'7b7d', '{}', i = 0, (unixepoch() + 3600 + i) * 1000000 FROM n`)
 		require.NoError(t, err)
-		require.Equal(t, want, b.counts(t)["billing scheduled"])
+		require.Equal(t, map[string]string{"billing scheduled": "999+", "billing retrying": "1+"}, b.counts(t))
 	}
 }
 

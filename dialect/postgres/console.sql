@@ -61,13 +61,16 @@ SELECT (SELECT count(*) FROM (SELECT FROM outbox_messages WHERE state = 'pending
 -- Counts the messages that are not yet due, outside retry queues. Returns the consumer, the number
 -- of scheduled messages and the number of failed messages. $1 is the scan limit, which applies
 -- separately to each consumer's messages with and without an ordering key.
+--
+-- The consumers pass through an array, which the planner estimates at 10 rows. Its higher estimate
+-- for the CTE would trigger JIT compilation that takes longer than the query.
 -- name: inbox_delayed
 WITH RECURSIVE storing(consumer) AS (
     SELECT min(consumer) FROM inbox_stored
     UNION ALL
     SELECT (SELECT min(o.consumer) FROM inbox_stored AS o WHERE o.consumer > k.consumer) FROM storing AS k WHERE k.consumer IS NOT NULL
 )
-SELECT k.consumer, n.* FROM storing AS k CROSS JOIN LATERAL (
+SELECT k.consumer, n.* FROM unnest(ARRAY(SELECT consumer FROM storing)) AS k(consumer) CROSS JOIN LATERAL (
     SELECT count(*) FILTER (WHERE rejections = 0), count(*) FILTER (WHERE rejections > 0) FROM (
         SELECT * FROM (SELECT o.rejections FROM inbox_stored AS o WHERE o.consumer = k.consumer AND o.state = 'accepted' AND o.ordering_key IS NULL AND o.due_at > now()
                        ORDER BY o.due_at, o.seq LIMIT $1::int) AS free
