@@ -13,6 +13,7 @@
 -- Returns the queue; the numbers of due, not yet due, and leased messages; the due time of the
 -- oldest due message; and whether the scan of messages with an ordering key reached the limit.
 -- Consumers without stored messages also get a row.
+-- The unnest avoids costly JIT compilation; see inbox_delayed.
 -- name: inbox_overview
 WITH RECURSIVE storing(consumer) AS (
     SELECT min(consumer) FROM inbox_stored
@@ -25,7 +26,7 @@ WITH RECURSIVE storing(consumer) AS (
 )
 SELECT k.consumer, free.due + keyed.due, free.later + keyed.later, free.leased + keyed.leased,
        (extract(epoch FROM greatest(least(free.since, keyed.since), '0001-01-01')) * 1000000)::bigint, keyed.looked >= $1::int
-FROM (SELECT consumer FROM storing UNION SELECT consumer FROM taking) AS k
+FROM unnest(ARRAY(SELECT consumer FROM storing UNION SELECT consumer FROM taking)) AS k(consumer)
 CROSS JOIN LATERAL (
     SELECT (SELECT count(*) FROM (SELECT FROM inbox_stored AS o WHERE o.consumer = k.consumer AND o.state = 'accepted' AND o.ordering_key IS NULL
                                     AND o.due_at <= now() LIMIT $1::int) AS c) AS due,
