@@ -223,7 +223,7 @@ func TestE2_WhatIsSaidAfterAChange(t *testing.T) {
 		b.postpone(t, "m", time.Hour)
 		page := b.post(t, "change", http.StatusOK, "box", "inbox", "action", "give-up", "all", "1")
 		require.Contains(t, page, "<strong>1</strong> of <strong>1</strong> message marked as dead")
-		require.NotContains(t, page, "will handle", "nobody handles them")
+		require.NotContains(t, page, "will handle", "dead messages are not handled")
 	})
 	t.Run("failed half-way", func(t *testing.T) {
 		b := onSQLite(t)

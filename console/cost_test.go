@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"path/filepath"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -50,13 +51,20 @@ func (c countedConn) Query(ctx context.Context, query string, args ...any) (uow.
 
 // E9: a page that is left open with the shortest refresh asks the database less than once a second, and nothing once it is closed for an hour.
 func TestE9_OpenPageCostsLittle(t *testing.T) {
-	for _, path := range []string{"/", "/failures", "/inbox", "/outbox?state=waiting", "/inbox?state=retrying"} {
+	for _, path := range []string{"/", "/failures", "/inbox", "/outbox?state=waiting", "/inbox?state=retrying", "/outbox?state=retrying"} {
 		t.Run(path, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				db, err := sql.Open("sqlite", "file:"+filepath.Join(t.TempDir(), "test.db")+"?_txlock=immediate&_pragma=journal_mode(WAL)")
 				require.NoError(t, err)
 				defer func() { require.NoError(t, db.Close()) }()
 				require.NoError(t, migrate.Up(t.Context(), db, dialect.SQLite))
+				if strings.HasSuffix(path, "retrying") { // these lists scan past scheduled messages
+					_, err = db.Exec(`WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 6000)
+						INSERT INTO outbox_messages (topic, message_id, payload, metadata, due_at) SELECT 'orders', i, x'', '{}', (unixepoch() + 86400) * 1000000 FROM n;
+						INSERT INTO inbox_stored (consumer, topic, message_id, payload, metadata, due_at)
+						SELECT 'billing', topic, message_id, payload, metadata, due_at FROM outbox_messages`)
+					require.NoError(t, err)
+				}
 				var n atomic.Int64
 				work := uow.New(counted{uow.SQL(db), &n}, dialect.SQLite)
 				page, err := console.New(console.Config{

@@ -18,6 +18,8 @@ const (
 	// lookTime limits how long a page scans for matching rows. The page then reports how far it
 	// got.
 	lookTime = 200 * time.Millisecond
+	// briefSteps limits the scan steps of the unfiltered first page of a retrying or scheduled list.
+	briefSteps = 3
 	// mostFinished and mostOpen limit the rows that one statement scans. The limit for unfinished
 	// messages is lower, because the statement applies it to each queue.
 	mostFinished, mostOpen = 10_000, 1_000
@@ -226,7 +228,10 @@ type page struct {
 }
 
 func (c *console) page(ctx context.Context, b *box, t tab, f filter) (p page, err error) {
-	began := time.Now()
+	began, steps := time.Now(), 0
+	// These lists scan past other messages even without a filter. Their first page is often left
+	// open with auto-refresh, so it must not run many statements.
+	brief := (t.State == "retrying" || t.State == "scheduled") && !f.Narrow() && f.after == (place{})
 	err = c.walk(ctx, b, t, f, func(found []row, end place) (bool, error) {
 		p.Rows, p.Next, p.Seen = append(p.Rows, found...), "", time.Time{}
 		if t.State == "retrying" {
@@ -240,7 +245,8 @@ func (c *console) page(ctx context.Context, b *box, t tab, f filter) (p page, er
 		if end != (place{}) {
 			p.Next, p.Seen = end.String(), end.at
 		}
-		return time.Since(began) < lookTime, nil
+		steps++
+		return time.Since(began) < lookTime && (!brief || steps < briefSteps), nil
 	})
 	return p, err
 }
