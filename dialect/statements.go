@@ -112,6 +112,7 @@ var known = map[string]contents{
 		mayLack: true,
 		required: "inbox_overview inbox_finished inbox_open inbox_failed inbox_handled inbox_row inbox_last " +
 			"outbox_overview outbox_finished outbox_open outbox_row outbox_last",
+		optional: []string{"inbox_delayed", "outbox_delayed"}, // count scheduled messages; earlier dialects lack them
 	},
 	"database.sql": {
 		mayLack: true,

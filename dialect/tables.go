@@ -58,7 +58,7 @@ package dialect
 //		retry.sql: behind, postpone
 //		stored.sql: append
 //	read or changed by
-//		console.sql: inbox_finished, inbox_last, inbox_open, inbox_overview, inbox_row
+//		console.sql: inbox_delayed, inbox_failed, inbox_finished, inbox_last, inbox_open, inbox_overview, inbox_row
 //		database.sql: notices (postgres), tables (postgres), warnings (postgres, mysql)
 //		dead.sql: bury (mysql), consumers, discard_dead, list_dead, purge_rest, replay, replay_failures, replay_ledger
 //		edit.sql: edit, hold_dead, keep_as_was, read_as_was
@@ -75,7 +75,7 @@ package dialect
 //	inserted by
 //		dead.sql: fail
 //	read or changed by
-//		console.sql: inbox_failed
+//		console.sql: inbox_failed, inbox_open
 //		database.sql: notices (postgres), tables (postgres), warnings (postgres)
 //		dead.sql: fail (mysql), failures, forget, purge_failures, purge_rest (postgres, mysql), purge_rest_failures (sqlite3), replay_failures, uncount, uncount_last
 //		failures.sql: failing_errors

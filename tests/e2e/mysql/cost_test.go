@@ -264,6 +264,8 @@ func TestB8_E1_CostOfLookingDoesNotGrowWithTheTables(t *testing.T) {
 	)
 	look("console", "inbox_overview", 20*counted, 4, counted)
 	look("console", "outbox_overview", 20*counted, 1, counted)
+	look("console", "inbox_delayed", 20*counted, 2, counted)
+	look("console", "outbox_delayed", 20*counted, 1, counted)
 	for _, topic := range []string{"", "none"} { // which costs the same, and ends at the same row
 		found := looked + 1
 		if topic != "" {
