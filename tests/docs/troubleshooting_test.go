@@ -32,6 +32,11 @@ func TestTroubleshootingQuotesWhatIsWritten(t *testing.T) {
 		for _, attempts := range []int{0, 3} {
 			f := inbox.Finding{State: state, Consumer: "billing", Seq: 17, Attempts: attempts}
 			written.WriteString(f.String() + "\n")
+			scheduled := f
+			scheduled.At = f.Now.Add(time.Hour)
+			written.WriteString(scheduled.String() + "\n")
+			scheduled.Consumer, scheduled.Topic = "", "orders"
+			written.WriteString(scheduled.String() + "\n")
 			f.Now = f.Until.Add(time.Hour) // the lease has run out
 			written.WriteString(f.String() + "\n")
 			f.Consumer, f.Topic, f.Now = "", "orders", f.Until

@@ -1,0 +1,131 @@
+package docs
+
+import (
+	"go/ast"
+	"go/parser"
+	"go/token"
+	"go/types"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+)
+
+// logLine is a declaration of a logline.Error, logline.Info or logline.Debug.
+type logLine struct{ level, event, message string }
+
+// productFiles parses the Go files of the library and the CLI.
+func productFiles(t *testing.T) map[string]*ast.File {
+	excluded := regexp.MustCompile(`^\.\./\.\./(tests|examples)/|/testdata/|_test\.go$`)
+	files := map[string]*ast.File{}
+	for path, text := range tree(t, ".go") {
+		if excluded.MatchString(filepath.ToSlash(path)) {
+			continue
+		}
+		file, err := parser.ParseFile(token.NewFileSet(), path, text, parser.SkipObjectResolution)
+		require.NoError(t, err)
+		files[path] = file
+	}
+	return files
+}
+
+func declaredLogLines(t *testing.T) (lines []logLine) {
+	for path, file := range productFiles(t) {
+		for node := range ast.Preorder(file) {
+			literal, ok := node.(*ast.CompositeLit)
+			if !ok || literal.Type == nil || len(literal.Elts) == 0 {
+				continue
+			}
+			level, ok := strings.CutPrefix(types.ExprString(literal.Type), "logline.")
+			if !ok {
+				continue
+			}
+			fields := map[string]string{}
+			for _, element := range literal.Elts {
+				field, ok := element.(*ast.KeyValueExpr)
+				require.True(t, ok, "%s: name the fields of a log line", path)
+				if value, ok := field.Value.(*ast.BasicLit); ok {
+					fields[types.ExprString(field.Key)], _ = strconv.Unquote(value.Value)
+				}
+			}
+			require.Regexp(t, `^[a-z]+(_[a-z]+)+$`, fields["Event"], "%s: Event must be a snake_case string literal", path)
+			require.NotEmpty(t, fields["Message"], "%s: Message must be a string literal", path)
+			lines = append(lines, logLine{strings.ToLower(level), fields["Event"], fields["Message"]})
+		}
+	}
+	require.Greater(t, len(lines), 80)
+	return lines
+}
+
+// A direct call to a Watermill logger would write a line without an event field.
+func TestEveryLogLineIsDeclared(t *testing.T) {
+	arguments := map[string]int{"Error": 3, "Info": 2, "Debug": 2, "Trace": 2}
+	for path, file := range productFiles(t) {
+		if file.Name.Name == "logline" {
+			continue
+		}
+		for node := range ast.Preorder(file) {
+			call, ok := node.(*ast.CallExpr)
+			if !ok {
+				continue
+			}
+			method, ok := call.Fun.(*ast.SelectorExpr)
+			if !ok || types.ExprString(method) == "http.Error" {
+				continue
+			}
+			if n, logs := arguments[method.Sel.Name]; logs && n == len(call.Args) {
+				assert.Failf(t, "Log through internal/logline", "%s calls %s", path, types.ExprString(method))
+			}
+			if (method.Sel.Name == "Log" || method.Sel.Name == "logError") && len(call.Args) == 3 {
+				assert.NotEqual(t, "nil", types.ExprString(call.Args[1]), "%s: %s would log error=<nil>", path, types.ExprString(method))
+			}
+		}
+	}
+}
+
+func TestLogLinesAreDocumented(t *testing.T) {
+	var declared, documented []logLine
+	events := map[string]bool{}
+	for _, line := range declaredLogLines(t) {
+		assert.False(t, events[line.event], "event %s is declared twice", line.event)
+		events[line.event] = true
+		if line.level != "debug" {
+			declared = append(declared, line)
+		}
+	}
+	page, err := os.ReadFile(filepath.Join(root, "docs/operations/metrics.md"))
+	require.NoError(t, err)
+	for _, row := range regexp.MustCompile("(?m)^\\| (info|error) \\| `([^`]+)` \\| `([^`]+)` \\|").FindAllStringSubmatch(string(page), -1) {
+		documented = append(documented, logLine{level: row[1], message: row[2], event: row[3]})
+	}
+	assert.ElementsMatch(t, declared, documented, "list A is the code, list B is docs/operations/metrics.md")
+}
+
+// Users match on the prefixes that earlier releases documented. All other messages must be short.
+func TestLogPrefixesAreStable(t *testing.T) {
+	text, err := os.ReadFile("testdata/log_prefixes.txt")
+	require.NoError(t, err)
+	declared := declaredLogLines(t)
+	free := slices.Clone(declared)
+	for entry := range strings.Lines(string(text)) {
+		level, prefix, _ := strings.Cut(strings.TrimSpace(entry), " ")
+		matches := func(line logLine) bool { return line.level == level && strings.HasPrefix(line.message, prefix) }
+		assert.True(t, slices.ContainsFunc(declared, matches), "no %s line starts with %q", level, prefix)
+		free = slices.DeleteFunc(free, matches)
+	}
+	require.NotEmpty(t, free)
+	var words []int
+	for _, line := range free {
+		n := len(strings.Fields(line.message))
+		assert.LessOrEqual(t, n, 8, "%s: move the details of %q into Detail or Remedy", line.event, line.message)
+		words = append(words, n)
+	}
+	slices.Sort(words)
+	t.Logf("%d of %d messages have no fixed prefix; their median is %d words", len(free), len(declared), words[len(words)/2])
+}
