@@ -61,7 +61,7 @@ func TestC10_D5_ForwarderEndsOverASilentDatabase(t *testing.T) {
 	cancel()
 	select {
 	case err := <-ended:
-		require.ErrorContains(t, err, "the database has not answered")
+		require.ErrorContains(t, err, "the database did not respond")
 		require.NotErrorIs(t, err, context.Canceled, "a router takes that for a good end")
 	case <-time.After(30 * time.Second): // twice 10 s for each kind of outcome otherwise
 		t.Error("the forwarder waits for the database")
