@@ -24,7 +24,8 @@ func classifyMySQL(err error) Class {
 	case 1021, 1028, 1030, 1037, 1038, 1041, 1114, 1206, // out of disk space or memory
 		1047,                   // Galera node not ready
 		1040, 1129, 1203, 1226, // too many connections
-		1053, 1077, 1079, 1152, 1158, 1159, 1160, 1161, 1184, 1927, 2006, 2013, 4031, // shutdown or closed connection
+		// The server is shutting down or has closed the connection.
+		1053, 1077, 1079, 1152, 1158, 1159, 1160, 1161, 1184, 1927, 2006, 2013, 4031,
 		1290, 1792, 1836, 3168, 3169: // read-only server or failover
 		if number == 1114 && temporaryTable(err) || number == 1290 && !ReadOnlyServer(err) {
 			return Other

@@ -38,10 +38,14 @@ var known = map[string]contents{
 	"inbox.sql": {
 		required: "begin find exists purge purge_stored version isolation probe",
 		optional: []string{
-			"find_first",    // like find, but also returns the original message's ID for the duplicate log line
-			"before_purge",  // planner settings that keep purge from scanning the whole table (Postgres)
-			"patience",      // returns the busy timeout, which must not be 0 (SQLite)
-			"faults",        // detects table changes that lose messages, such as partitioning by time (Postgres)
+			// find_first is like find, but also returns the original message's ID for the duplicate
+			// log line.
+			"find_first",
+			"before_purge", // planner settings that keep purge from scanning the whole table (Postgres)
+			"patience",     // returns the busy timeout, which must not be 0 (SQLite)
+			// faults detects table changes that lose messages, such as partitioning by time
+			// (Postgres).
+			"faults",
 			"purge_numbers", // deletes used sequence numbers from the table that generates them (MySQL)
 		},
 	},
@@ -64,7 +68,9 @@ var known = map[string]contents{
 	"fence.sql": {
 		required: "fence fence_bury",
 		optional: []string{
-			"fence_ledger", "fence_bury_ledger", // run after fence and fence_bury if a statement can write only one table (SQLite)
+			// These run after fence and fence_bury if a statement can write only one table
+			// (SQLite).
+			"fence_ledger", "fence_bury_ledger",
 		},
 	},
 	"dead.sql": {
@@ -84,7 +90,9 @@ var known = map[string]contents{
 	"lifecycle.sql": {
 		mayLack:  true,
 		required: "find_record lock_record update_record requeue_record replace_message failing_for count_retrying count_by_topic",
-		optional: []string{"retry_exists"}, // detects a retry whose row was purged after its claim; earlier dialects lack it
+		// retry_exists detects a retry whose row was purged after its claim. Earlier dialects lack
+		// it.
+		optional: []string{"retry_exists"},
 	},
 	"parts.sql":    {mayLack: true}, // has no statements
 	"consumer.sql": {mayLack: true, required: "name_consumer has_former find_former"},
@@ -112,15 +120,20 @@ var known = map[string]contents{
 		mayLack: true,
 		required: "inbox_overview inbox_finished inbox_open inbox_failed inbox_handled inbox_row inbox_last " +
 			"outbox_overview outbox_finished outbox_open outbox_row outbox_last",
-		optional: []string{"inbox_delayed", "outbox_delayed"}, // count scheduled messages; earlier dialects lack them
+		// These count scheduled messages. Earlier dialects lack them.
+		optional: []string{"inbox_delayed", "outbox_delayed"},
 	},
 	"database.sql": {
 		mayLack: true,
 		optional: []string{
-			"tables",                          // returns the schema of each table, because a handler can change search_path (Postgres)
-			"warnings",                        // detects settings that can lose messages
-			"notices",                         // additional findings for `watermill-inbox check`
-			"missing_indexes", "drop_indexes", // indexes that are built while services run; see package migrate (Postgres)
+			// tables returns the schema of each table, because a handler can change search_path
+			// (Postgres).
+			"tables",
+			"warnings", // detects settings that can lose messages
+			"notices",  // additional findings for `watermill-inbox check`
+			// These manage the indexes that are built while services run; see package migrate
+			// (Postgres).
+			"missing_indexes", "drop_indexes",
 		},
 	},
 }
@@ -128,8 +141,12 @@ var known = map[string]contents{
 // ofQueues lists the optional statements of a queue. The outbox is a queue, and so are the accepted
 // messages of each consumer.
 var ofQueues = []string{
-	"reserve",      // reserves sequence numbers for an insert that needs several appends, if writers can be concurrent
-	"behind",       // reports whether the sequence is behind its table, as after logical replication (Postgres)
+	// reserve reserves sequence numbers for an insert that needs several appends, if writers can be
+	// concurrent.
+	"reserve",
+	// behind reports whether the sequence is behind its table, as after logical replication
+	// (Postgres).
+	"behind",
 	"append_one",   // faster variant of append for a single row
 	"ledger",       // runs before append if a statement can write only one table (SQLite)
 	"before_find",  // frees messages with expired leases if find cannot do so itself

@@ -104,7 +104,8 @@ func (d Dialect) Rewrite(sql string) string {
 	return d.names.Rewrite(sql)
 }
 
-// rewrite scans words instead of using a regular expression, which would dominate the cost of creating a store.
+// rewrite scans words instead of using a regular expression, which would dominate the cost of
+// creating a store.
 func (n Names) rewrite(sql string, quote func(string) string) string {
 	n = n.withDefaults()
 	tables := n.tables()

@@ -1,8 +1,8 @@
 package dialect
 
-// This file contains no code. It lists the inbox tables and the statements that insert into, read or
-// change each of them. Dialects are given in parentheses if an entry does not apply to all of them.
-// A test compares the lists with the SQL files and prints the correct lists if they differ.
+// This file contains no code. It lists the inbox tables and the statements that insert into, read
+// or change each of them. Dialects are given in parentheses if an entry does not apply to all of
+// them. A test compares the lists with the SQL files and prints the correct lists if they differ.
 //
 // To add a column to the inbox row that is filled from the message, such as idempotency_key, update
 // the following places. For the migration, see CONTRIBUTING.md.

@@ -197,7 +197,8 @@ func (h *webhook) accept(w http.ResponseWriter, r *http.Request, id string, sent
 	fields := watermill.LogFields{"message_uuid": inbox.Clean(id, inbox.MaxID), "consumers": strings.Join(h.cfg.Consumers, ", ")}
 	switch {
 	case errors.Is(err, inbox.ErrNoMessageID):
-		answer(w, http.StatusBadRequest, "the event has no valid ID") // the error's advice applies only to Go callers
+		// Omit the error's text, because its advice applies only to Go callers.
+		answer(w, http.StatusBadRequest, "the event has no valid ID")
 		return
 	case errors.Is(err, inbox.ErrInvalidMessageID), errors.Is(err, outboxstore.ErrInvalid):
 		answer(w, http.StatusBadRequest, err.Error())

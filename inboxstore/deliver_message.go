@@ -33,7 +33,8 @@ var (
 	errNacked     = errors.New("the delivery was nacked")
 	errOtherTopic = errors.New("the message belongs to another topic; add the claim_bounded statement to the dialect so that claims skip such messages")
 
-	// These errors make the forwarder release the later messages of the ordering key without counting a rejection.
+	// These errors make the forwarder release the later messages of the ordering key without
+	// counting a rejection.
 	errEnding = fmt.Errorf("the subscription is closing: %w", context.Canceled)
 	errFailed = fmt.Errorf("the message is retrying or dead: %w", context.Canceled)
 )
@@ -130,7 +131,8 @@ func (d *deliveries) acknowledged(held *claim, state *delivery.Delivery, row out
 		return nil
 	}
 	outcome, cause := state.Outcome()
-	if outcome == delivery.Unknown && held.rolledBack() { // the application calls the store without the middlewares
+	// This happens if the application calls the store without the middlewares.
+	if outcome == delivery.Unknown && held.rolledBack() {
 		outcome = delivery.Failed
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(state), settleTimeout)
@@ -156,7 +158,8 @@ func (d *deliveries) acknowledged(held *claim, state *delivery.Delivery, row out
 		}
 	case outcome == delivery.Filtered && !held.retry:
 		err = store.completeUnhandled(ctx, held)
-	case outcome == delivery.Filtered, outcome == delivery.Duplicate: // without an inbox row, the failures would still be listed
+	case outcome == delivery.Filtered, outcome == delivery.Duplicate:
+		// Without an inbox row, the failures would still be listed.
 		err = store.lifecycle().Forget(ctx, key.Consumer, key.MessageID)
 	}
 	if err != nil && !errors.Is(err, delivery.ErrDuplicate) {

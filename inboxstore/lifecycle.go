@@ -183,7 +183,8 @@ func (s *Store) Behind(ctx context.Context, p inbox.Postponed) (kept, waits bool
 	for _, l := range s.subscribed.of(p.Key.Consumer) {
 		l.drained.Store(false)
 	}
-	if now, known := s.peekHead(ctx, p); !known || now != head { // a head that finished meanwhile could not wake this message
+	// A head that finished meanwhile could not wake this message.
+	if now, known := s.peekHead(ctx, p); !known || now != head {
 		wakeConsumer(s, p.Key.Consumer)
 	}
 	return kept, waits, nil

@@ -185,7 +185,8 @@ func (m *Memory) stage(ctx context.Context, conn uow.Conn, key inbox.Key) (row *
 		}
 		if row == nil {
 			row, tells = there, there
-		} else if row.lease != nil && (there.owner == nil || there.owner == conn) { // a leased message may still fail, so prefer this row
+		} else if row.lease != nil && (there.owner == nil || there.owner == conn) {
+			// A leased message may still fail, so prefer this row.
 			tells = there
 		}
 	}

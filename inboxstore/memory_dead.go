@@ -182,7 +182,8 @@ func (m *Memory) operateDead(seqs []int64, operation func(memoryDead) (bool, err
 			total.Changed++
 			id := identities(row.key)[0]
 			m.mu.Lock()
-			if d := m.dead[id]; d != nil && d.seq == row.seq { // a different number means that the message is dead again
+			// A different number means that the message is dead again.
+			if d := m.dead[id]; d != nil && d.seq == row.seq {
 				delete(m.dead, id)
 			}
 			m.mu.Unlock()

@@ -180,13 +180,15 @@ func (f fact) meaning(handled, running, told bool) inbox.State {
 		return ""
 	case f.state == "processed": // the inbox row has been deleted
 		return inbox.StateHandled
-	case f.state == "dead" && running, f.state == "leased" && told: // leased mode records one lease in both tables
+	case f.state == "dead" && running, f.state == "leased" && told:
+		// Leased mode records one lease in both tables.
 		return ""
 	case f.state == "dead":
 		return inbox.StateDead
 	case f.state == "leased":
 		return inbox.StateRunning
-	case f.Attempts > 0 || rowformat.IsRetryQueue(f.queue) && f.LastError == "": // a replayed message has an error but no attempts
+	case f.Attempts > 0 || rowformat.IsRetryQueue(f.queue) && f.LastError == "":
+		// A replayed message has an error but no attempts.
 		return inbox.StateWaiting
 	}
 	return inbox.StateAccepted

@@ -47,7 +47,8 @@ func (s *Store) Purge(ctx context.Context, keep Retention, limit int) (int64, er
 	if err := s.Validate(); err != nil {
 		return 0, err
 	}
-	for deleted := int64(limit); s.has("purge_numbers") && deleted > 0 && deleted >= int64(limit); { // see outboxstore.Store.Purge
+	// Delete used sequence numbers, as outboxstore.Store.Purge does.
+	for deleted := int64(limit); s.has("purge_numbers") && deleted > 0 && deleted >= int64(limit); {
 		err := s.own(ctx, func(ctx context.Context) (err error) {
 			deleted, err = s.exec(ctx, "purge_numbers", limit)
 			return err

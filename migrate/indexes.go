@@ -27,8 +27,10 @@ const (
 
 // index is a statement that creates a missing index or drops an invalid one.
 type index struct {
-	building         bool // another session is building this index
-	held             bool // another session may be building an index on this table; a second build could deadlock
+	building bool // another session is building this index
+	// held is set if another session may be building an index on this table. A second build could
+	// deadlock.
+	held             bool
 	table, statement string
 }
 
@@ -76,7 +78,9 @@ func BuildIndexes(ctx context.Context, db *sql.DB, d dialect.Dialect) error {
 			}
 			tries++
 			if err == nil {
-				continue // check again: IF NOT EXISTS skips the build if an interrupted one left an invalid index
+				// Check again: IF NOT EXISTS skips the build if an interrupted one left an invalid
+				// index.
+				continue
 			}
 			// Two builds that start at the same time deadlock, and the server aborts one of them.
 			if failed = err; d.Classify(err) != dialect.Retryable && !besides(err) {

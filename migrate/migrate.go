@@ -158,8 +158,9 @@ func locked(ctx context.Context, db *sql.DB, d dialect.Dialect, fn func() error)
 	if d.Name != dialect.Postgres.Name {
 		return fn()
 	}
+	// Wait up to five minutes, because services that start together wait for each other.
 	locker, err := lock.NewPostgresTableLocker(lock.WithTableName(table(d, "_lock")),
-		lock.WithTableLockTimeout(200*time.Millisecond, 1500)) // five minutes, because services that start together wait for each other
+		lock.WithTableLockTimeout(200*time.Millisecond, 1500))
 	if err != nil {
 		return err
 	}

@@ -13,8 +13,9 @@ func (s *Store) explainNumber(err error) error {
 	const uniqueViolation = "23505"
 	var server interface{ SQLState() string }
 	_, numbered := s.sql["behind"]
+	// Match the constraint name to exclude a violation in a table that a trigger writes.
 	if numbered && errors.As(err, &server) && server.SQLState() == uniqueViolation &&
-		strings.Contains(err.Error(), s.work.Dialect().Names().Rewrite(s.table()+"_pkey")) { // not a violation in a table that a trigger writes
+		strings.Contains(err.Error(), s.work.Dialect().Names().Rewrite(s.table()+"_pkey")) {
 		return fmt.Errorf("%w; %w", s.errBehind(), err)
 	}
 	return err

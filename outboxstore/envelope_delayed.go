@@ -34,7 +34,8 @@ func delayed(msg *message.Message) time.Time {
 	if err != nil || until.Year() > 9999 || !until.Add(time.Second).After(now) {
 		return time.Time{}
 	}
-	if pause, err := time.ParseDuration(msg.Metadata[delayedFor]); err == nil { // recover sub-second precision
+	// Recover sub-second precision.
+	if pause, err := time.ParseDuration(msg.Metadata[delayedFor]); err == nil {
 		if exact := now.Add(pause); exact.After(until) && exact.Before(until.Add(time.Second)) {
 			return exact
 		}

@@ -44,7 +44,8 @@ func (m *Memory) Claim(ctx context.Context, request ClaimRequest) ([]Claimed, er
 func (m *Memory) due(now time.Time, perKey int, limits map[string]int64) []*memoryRow {
 	var open []*memoryRow
 	for _, row := range m.rows {
-		if row.staged == nil && row.state == Pending || row.state == Leased { // a row that a handler has locked still blocks its key
+		// A row that a handler has locked still blocks its key.
+		if row.staged == nil && row.state == Pending || row.state == Leased {
 			open = append(open, row)
 		}
 	}

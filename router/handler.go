@@ -117,7 +117,8 @@ func (h *handler) join(ctx context.Context) (uow.Joined, bool) {
 		return with, found
 	}
 	h.logUnjoined.Do(func() {
-		t := reflect.Indirect(reflect.ValueOf(p.spec.subscriber())).Type() // the import path shows the major version
+		// The import path shows the major version.
+		t := reflect.Indirect(reflect.ValueOf(p.spec.subscriber())).Type()
 		fields := h.fields().Add(watermill.LogFields{"subscriber": t.PkgPath() + "." + t.Name()})
 		if !p.inbox {
 			fields["detail"] = logNoTransactionToJoin.Detail + " The inbox is off for this handler, so a message may take effect twice."

@@ -61,7 +61,8 @@ func (s *subscription) run(ctx context.Context) {
 	r.pumps.Done()
 	if commits {
 		<-r.releasing
-		defer time.AfterFunc(r.cfg.CloseTimeout/4, s.cancel).Stop() // the Close of a shared subscriber may do nothing
+		// The Close of a shared subscriber may do nothing.
+		defer time.AfterFunc(r.cfg.CloseTimeout/4, s.cancel).Stop()
 	}
 	s.drain(s.in)
 	s.cancel()
@@ -78,7 +79,9 @@ func (s *subscription) pump(ctx context.Context) {
 		case <-s.router.closing:
 			return
 		case msg, open := <-s.in:
-			if !open && ctx.Err() == nil && !isClosed(s.router.closing) { // other handlers continue, so the process looks healthy
+			// Log the end of the subscription: other handlers continue, so the process looks
+			// healthy.
+			if !open && ctx.Err() == nil && !isClosed(s.router.closing) {
 				logSubscriptionEnded.Log(s.router.logger,
 					errors.New("the subscriber closed its message channel"), s.fields())
 			}

@@ -28,7 +28,8 @@ func (c Config) validate(store storeFeatures) error {
 		outboxErr = c.Outbox.Validate()
 		p.Check(outboxErr == nil && c.Outbox.UnitOfWork() != c.UnitOfWork, "Outbox and %s use different units of work; use the same unit of work for both", other)
 	}
-	storesValid := inboxErr == nil && outboxErr == nil // otherwise their errors explain a missing unit of work
+	// If a store is invalid, its error already explains a missing unit of work.
+	storesValid := inboxErr == nil && outboxErr == nil
 	p.Check(c.UnitOfWork == nil && storesValid,
 		"UnitOfWork is nil, and neither Inbox nor Outbox provides a unit of work; set UnitOfWork, or set Inbox to inboxstore.New(work)")
 	if errs = append(errs, inboxErr, outboxErr); c.UnitOfWork != nil || storesValid {

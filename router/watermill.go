@@ -166,7 +166,8 @@ func (s handlerSpec) subscriber() message.Subscriber {
 // returns the decorator unchanged.
 func expose(decorated message.Subscriber) message.Subscriber {
 	if inner, transform := transport.Split(decorated); inner != nil && transform != nil && !isConfigured(inner) {
-		decorated, _ = message.MessageTransformSubscriberDecorator(transform)(configure(inner, func(*handlerSpec) {})) // never fails
+		// This decorator never returns an error.
+		decorated, _ = message.MessageTransformSubscriberDecorator(transform)(configure(inner, func(*handlerSpec) {}))
 	}
 	return decorated
 }
@@ -188,7 +189,8 @@ func (s *subscription) identify() {
 	for msg := range in {
 		ctx := msg.Context()
 		spec.name, spec.publishTopic = message.HandlerNameFromCtx(ctx), message.PublishTopicFromCtx(ctx)
-		spec.topic = cmp.Or(message.SubscribeTopicFromCtx(ctx), spec.topic) // a decorator can subscribe to another topic
+		// A decorator can subscribe to another topic.
+		spec.topic = cmp.Or(message.SubscribeTopicFromCtx(ctx), spec.topic)
 		msg.Ack()
 	}
 }

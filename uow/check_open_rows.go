@@ -49,5 +49,6 @@ func (w *UnitOfWork) MixesRows(ctx context.Context) (mixes bool, err error) {
 	if ended := ctx.Err(); ended != nil {
 		return false, ended
 	}
-	return errors.Is(err, sql.ErrNoRows) || err == nil && got != sent, nil // any other error means that the driver noticed the open rows
+	// Any other error means that the driver noticed the open rows.
+	return errors.Is(err, sql.ErrNoRows) || err == nil && got != sent, nil
 }

@@ -54,7 +54,8 @@ func closeReader(ctx context.Context, db *sql.DB) (closed bool, err error) {
 	defer func() { _ = conn.Close() }()
 	err = conn.QueryRowContext(ctx, `SELECT pg_is_in_recovery() OR current_setting('transaction_read_only')::boolean`).Scan(&closed)
 	if closed || err != nil {
-		_ = conn.Raw(func(any) error { return driver.ErrBadConn }) // makes database/sql discard the connection
+		// ErrBadConn makes database/sql discard the connection.
+		_ = conn.Raw(func(any) error { return driver.ErrBadConn })
 	}
 	return closed, err
 }

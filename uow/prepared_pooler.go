@@ -123,7 +123,8 @@ func (s *sharing) look(ctx context.Context, db *sql.DB) (proved bool) {
 		return false
 	}
 	s.looks++
-	refused := strings.HasPrefix(state(err), "42") || strings.HasPrefix(state(err), "0A") // the server rejects the probe, and would do so again
+	// These errors mean that the server rejects the probe, and would do so again.
+	refused := strings.HasPrefix(state(err), "42") || strings.HasPrefix(state(err), "0A")
 	if err == nil || refused || errors.Is(err, errUnclear) || s.looks == maxLooks {
 		s.proved.Store(proved)
 		s.avoid.Store(proved || err != nil && !refused)

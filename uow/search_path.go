@@ -96,7 +96,8 @@ func (w *UnitOfWork) KeepTables(ctx context.Context, path string) error {
 	if at == nil || err != nil {
 		return err
 	}
-	if before, ok := t.stores.(located); ok { // only the outbox moves; the inbox must finish in the tables where it began
+	// Only the outbox moves; the inbox must finish in the tables where it began.
+	if before, ok := t.stores.(located); ok {
 		schemas := maps.Clone(before.at.schemas)
 		delete(schemas, w.tables.outbox)
 		if schema, found := at.schemas[w.tables.outbox]; found {
@@ -143,7 +144,9 @@ func (t *tables) look(ctx context.Context, conn Conn) (schemas map[string]string
 	return schemas, each(ctx, conn, t.query, func(rows Rows) error {
 		var table, schema string
 		err := rows.Scan(&table, &schema)
-		if !strings.ContainsAny(schema, `"'\`) { // the name is inserted into quoted identifiers and string literals
+		// Skip names with quotes or backslashes, because the name is inserted into quoted
+		// identifiers and string literals.
+		if !strings.ContainsAny(schema, `"'\`) {
 			schemas[quoted(table)] = quoted(schema)
 		}
 		return err

@@ -64,8 +64,8 @@ func addCommands(root *cobra.Command, messages, setup []*cobra.Command) {
 	root.SetUsageTemplate(usageTemplate(root))
 }
 
-// usageTemplate returns cobra's template with the rarely used --table-* flags collapsed into one line in the help of
-// subcommands.
+// usageTemplate returns cobra's template with the rarely used --table-* flags collapsed into one
+// line in the help of subcommands.
 func usageTemplate(root *cobra.Command) string {
 	shown := pflag.NewFlagSet("", pflag.ContinueOnError)
 	root.PersistentFlags().VisitAll(func(flag *pflag.Flag) {

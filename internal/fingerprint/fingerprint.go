@@ -53,7 +53,8 @@ func Text(message string) string {
 // part removes invalid UTF-8 and surrounding space from a string that was cut at an arbitrary byte.
 func part(text string) string { return strings.TrimSpace(strings.ToValidUTF8(text, "")) }
 
-// Literal returns the longest substring that all errors with the given fingerprint contain, for use in a database search.
+// Literal returns the longest substring that all errors with the given fingerprint contain, for use
+// in a database search.
 func Literal(text string) string {
 	longest := ""
 	if text == Empty {

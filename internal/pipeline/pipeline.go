@@ -26,10 +26,12 @@ type Stages struct {
 	RequeueAll bool                   // applies Requeue after every error
 	CustomID   bool                   // the message ID is not the UUID
 
-	Telemetry        message.HandlerMiddleware // records the span and counts nacks
-	Abandoned        message.HandlerMiddleware // acks after a joined transaction is rolled back
-	Attempts         message.HandlerMiddleware // counts a failure; holds or stores the message, or marks it as dead
-	MarkUnreadable   message.HandlerMiddleware // adds metadata for the dead row, but not for the dead-letter topic
+	Telemetry message.HandlerMiddleware // records the span and counts nacks
+	Abandoned message.HandlerMiddleware // acks after a joined transaction is rolled back
+	// Attempts counts a failure, and then holds the message, stores it or marks it as dead.
+	Attempts message.HandlerMiddleware
+	// MarkUnreadable adds metadata for the dead row, but not for the dead-letter topic.
+	MarkUnreadable   message.HandlerMiddleware
 	DeadLetter       message.HandlerMiddleware // publishes a failed message and acks it
 	Interrupted      message.HandlerMiddleware // makes the error of a canceled delivery transient
 	Retry            message.HandlerMiddleware // logs failures and retries in the process

@@ -96,7 +96,8 @@ type Origin struct {
 	// InnerID is the message ID that the inbox middleware used, if it differs from the row's ID.
 	// The row's idempotency key belongs to that ID.
 	InnerID string `json:"inner_id,omitempty"`
-	// TransportID, TransportTenant and TransportKey mark the parts of the key that depend on the transport's context.
+	// TransportID, TransportTenant and TransportKey mark the parts of the key that depend on the
+	// transport's context.
 	TransportID     bool `json:"transport_id,omitempty"`
 	TransportTenant bool `json:"transport_tenant,omitempty"`
 	TransportKey    bool `json:"transport_key,omitempty"`
@@ -198,7 +199,9 @@ func Decode(queue string, msg *message.Message) Origin {
 		}
 		text := TextMetadata(exact)
 		delete(text, headerKey)
-		if h.Row != "" && !maps.Equal(text, msg.Metadata) { // an earlier release edited the metadata without updating the header
+		// A difference means that an earlier release edited the metadata without updating the
+		// header.
+		if h.Row != "" && !maps.Equal(text, msg.Metadata) {
 			exact = WithBytes(msg.Metadata, exact)
 		}
 		msg.Metadata = exact
@@ -237,7 +240,8 @@ const maxValue = 64 << 10
 // TextMetadata returns a copy of metadata in which invalid text is replaced and long entries are truncated.
 func TextMetadata(metadata map[string]string) map[string]string {
 	text := make(map[string]string, len(metadata))
-	for _, key := range slices.Sorted(maps.Keys(metadata)) { // sorted, because two keys can have the same text form
+	// Sort the keys, because two keys can have the same text form.
+	for _, key := range slices.Sorted(maps.Keys(metadata)) {
 		text[fit(key, inbox.MaxID)] = fit(metadata[key], maxValue)
 	}
 	return text

@@ -10,7 +10,8 @@ import (
 // EditStatements are a store's statements for editing a dead message.
 type EditStatements struct {
 	Keep, Edit string
-	Exec       func(statement string, args ...any) (int64, error) // runs in the transaction that locks the message
+	// Exec runs a statement in the transaction that locks the message.
+	Exec func(statement string, args ...any) (int64, error)
 }
 
 // Apply saves the original version of a dead message under the first unused name suffix, and then

@@ -19,7 +19,8 @@ func RetryEscaped(write func(text func(string) string) error) error {
 	return err
 }
 
-// EscapeASCII replaces non-ASCII characters with JSON escapes, such as \u0141 for Ł. Escaped JSON keeps its meaning.
+// EscapeASCII replaces non-ASCII characters with JSON escapes, such as \u0141 for Ł. Escaped JSON
+// keeps its meaning.
 func EscapeASCII(text string) string {
 	const digits = "0123456789abcdef"
 	var out strings.Builder

@@ -39,7 +39,8 @@ type Queue struct {
 // Metric name prefixes of the two queues.
 const (
 	Outbox = "watermill_inbox.outbox." // with the attribute "topic"
-	Stored = "watermill_inbox.stored." // accepted, retried and replayed messages, with the attribute "consumer"
+	// Stored covers accepted, retried and replayed messages, with the attribute "consumer".
+	Stored = "watermill_inbox.stored."
 )
 
 // NewQueue creates the metrics of queue, which is [Outbox] or [Stored]. A nil provider means

@@ -13,7 +13,9 @@ func ParseAge(text string) (time.Duration, error) {
 	d, err := time.ParseDuration(text)
 	if days, ok := strings.CutSuffix(text, "d"); ok {
 		var n float64
-		if n, err = strconv.ParseFloat(days, 64); err == nil && !(n >= 0 && n <= 36500) { // the conversion of an out-of-range float depends on the CPU
+		// Check the range first, because the conversion of an out-of-range float depends on the
+		// CPU.
+		if n, err = strconv.ParseFloat(days, 64); err == nil && !(n >= 0 && n <= 36500) {
 			return 0, errors.New("more than a hundred years, or a negative time")
 		}
 		d = time.Duration(n * float64(24*time.Hour))

@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// Sleep waits for d, and reports whether it has elapsed. It returns early if ctx is canceled or a signal arrives.
-// It accepts up to two signals, which may be nil.
+// Sleep waits for d, and reports whether it has elapsed. It returns early if ctx is canceled or a
+// signal arrives. It accepts up to two signals, which may be nil.
 func Sleep(ctx context.Context, d time.Duration, signals ...<-chan struct{}) bool {
 	var s [2]<-chan struct{}
 	copy(s[:], signals)

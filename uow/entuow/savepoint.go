@@ -81,7 +81,8 @@ func (s *savepoint) Rollback() error {
 	defer cancel()
 	_, err := s.tx.ExecContext(ctx, "ROLLBACK TO SAVEPOINT "+s.name)
 	if err == nil {
-		_, err = s.tx.ExecContext(ctx, "RELEASE SAVEPOINT "+s.name) // otherwise rolled-back savepoints accumulate
+		// Release the savepoint, because rolled-back savepoints would otherwise accumulate.
+		_, err = s.tx.ExecContext(ctx, "RELEASE SAVEPOINT "+s.name)
 	}
 	if err != nil {
 		_ = s.tx.Rollback() // if this fails too, the connection is lost and the server rolls back

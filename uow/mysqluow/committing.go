@@ -50,7 +50,8 @@ func firstWords(query string) (words [4]string) {
 	for n := 0; n < len(words); {
 		query = strings.TrimLeft(query, " \t\r\n(=@:;,.`")
 		switch {
-		case strings.HasPrefix(query, "/*!"), strings.HasPrefix(query, "/*M!"): // the server executes these comments
+		case strings.HasPrefix(query, "/*!"), strings.HasPrefix(query, "/*M!"):
+			// The server executes these comments.
 			query = strings.TrimLeft(query, "/*M!0123456789")
 		case strings.HasPrefix(query, "/*"):
 			_, query, _ = strings.Cut(query, "*/")

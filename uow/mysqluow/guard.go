@@ -93,7 +93,8 @@ func (c *conn) see(err error) error {
 
 func (c *conn) BeginTx(ctx context.Context, opts driver.TxOptions) (driver.Tx, error) {
 	if opts.Isolation == driver.IsolationLevel(sql.LevelReadCommitted) && !c.moved {
-		opts.Isolation = driver.IsolationLevel(sql.LevelDefault) // already the session's level; setting it again costs a round trip
+		// The session already has this level, and setting it again costs a round trip.
+		opts.Isolation = driver.IsolationLevel(sql.LevelDefault)
 	}
 	inner, err := c.fullConn.BeginTx(ctx, opts)
 	if err != nil {
@@ -142,7 +143,8 @@ func (c *conn) ready(query string) error {
 	}
 	words := firstWords(query)
 	c.moved = c.moved || words[0] == "SET" && slices.ContainsFunc(words[1:], func(word string) bool { return strings.HasSuffix(word, "ISOLATION") || word == "TRANSACTION" })
-	if c.open && words[0] == "SAVEPOINT" && words[1] == "UOW_" { // a unit of work is joining the caller's transaction
+	// A unit of work is joining the caller's transaction.
+	if c.open && words[0] == "SAVEPOINT" && words[1] == "UOW_" {
 		c.unit, c.used = true, true
 	}
 	if c.unit {

@@ -116,7 +116,8 @@ func (c *conn) setUp(ctx context.Context) error {
 		return err
 	}
 	c.timeoutEnds = timeoutEnds == "1"
-	if charset == "utf8" || charset == "utf8mb3" || charset == "ascii" { // subsets of utf8mb4 that cannot encode emoji
+	// These character sets are subsets of utf8mb4 and cannot encode emoji.
+	if charset == "utf8" || charset == "utf8mb3" || charset == "ascii" {
 		_, err = c.fullConn.ExecContext(ctx, `SET NAMES utf8mb4`, nil)
 	}
 	return err

@@ -84,8 +84,8 @@ messages. The exit code is 1 if a check fails; warnings do not affect it.`,
 	return cmd
 }
 
-// runChecks runs the checks in order. It stops at the first failed database check, because each depends on those before
-// it.
+// runChecks runs the checks in order. It stops at the first failed database check, because each
+// depends on those before it.
 func runChecks(ctx context.Context, app *cli.App, flags retentionFlags, handlers []string) ([]Finding, error) {
 	found := []Finding{checkRetention(flags)}
 	db, err := database.Open(app, false)
@@ -132,8 +132,8 @@ func checkRetention(flags retentionFlags) Finding {
 		fmt.Sprintf("set Retention.Processed to more than %s, or shorten the retry horizon", flags.retry))
 }
 
-// checkVersion verifies that the schema is not older than this release requires. checkStores detects an incompatible
-// newer schema.
+// checkVersion verifies that the schema is not older than this release requires. checkStores
+// detects an incompatible newer schema.
 func checkVersion(ctx context.Context, db *database.DB) []Finding {
 	const check = "schema version"
 	migrateUp := "run: watermill-inbox migrate up"

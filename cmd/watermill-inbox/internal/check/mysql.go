@@ -24,8 +24,8 @@ func checkMySQLTransactions(ctx context.Context, db *database.DB) []Finding {
 	return []Finding{checkBegin(ctx, db)}
 }
 
-// checkMySQLPrivileges runs no-op statements in transactions that it rolls back. It does not query the grants, because
-// MySQL and MariaDB report role privileges differently.
+// checkMySQLPrivileges runs no-op statements in transactions that it rolls back. It does not query
+// the grants, because MySQL and MariaDB report role privileges differently.
 func checkMySQLPrivileges(ctx context.Context, db *database.DB) []Finding {
 	names := db.Dialect.Names()
 	tables := []struct{ name, column string }{

@@ -10,8 +10,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 )
 
-// privileges lists the privileges that a service needs on a table. If sequence is set, the service also needs USAGE on
-// the table's sequence.
+// privileges lists the privileges that a service needs on a table. If sequence is set, the service
+// also needs USAGE on the table's sequence.
 type privileges struct {
 	table    string
 	needed   []string
@@ -83,8 +83,8 @@ func grantStatements(names dialect.Names) string {
 	return strings.Join(statements, "; ") + ";"
 }
 
-// qualifiedName returns the quoted table name with its schema. Validated names contain no quotes, so nothing is
-// escaped.
+// qualifiedName returns the quoted table name with its schema. Validated names contain no quotes,
+// so nothing is escaped.
 func qualifiedName(names dialect.Names, table string) string {
 	if names.Schema == "" {
 		return quoteIdentifier(table)

@@ -61,7 +61,8 @@ func checkNotices(ctx context.Context, db *database.DB) (found []Finding) {
 	return found
 }
 
-// checkIndexes reports missing optional indexes. Services start without them, but purges slow down as the table grows.
+// checkIndexes reports missing optional indexes. Services start without them, but purges slow down
+// as the table grows.
 func checkIndexes(ctx context.Context, db *database.DB) []Finding {
 	missing, err := migrate.MissingIndexes(ctx, db.DB, db.Dialect)
 	switch {

@@ -36,7 +36,8 @@ type App struct {
 	Secrets secrets.Redactor
 }
 
-// Source describes where the named setting came from: a line of the settings file, an environment variable or the flag.
+// Source describes where the named setting came from: a line of the settings file, an environment
+// variable or the flag.
 func (app *App) Source(name string) string {
 	return cmp.Or(app.Sources[name], "--"+name)
 }
@@ -46,8 +47,8 @@ func EnvName(flag string) string {
 	return "WATERMILL_INBOX_" + strings.ToUpper(strings.ReplaceAll(flag, "-", "_"))
 }
 
-// User returns the name of the current user. It falls back to the process's account, because many containers set none
-// of the variables.
+// User returns the name of the current user. It falls back to the process's account, because many
+// containers set none of the variables.
 func (app *App) User() string {
 	var account string
 	if current, err := user.Current(); err == nil {
@@ -56,7 +57,8 @@ func (app *App) User() string {
 	return cmp.Or(app.Getenv("USER"), app.Getenv("LOGNAME"), app.Getenv("USERNAME"), account)
 }
 
-// Print writes result to Stdout as JSON if --json is set. Otherwise it calls text with a writer that aligns columns.
+// Print writes result to Stdout as JSON if --json is set. Otherwise it calls text with a writer
+// that aligns columns.
 func (app *App) Print(result any, text func(w io.Writer)) error {
 	if app.JSON {
 		encoder := json.NewEncoder(app.Stdout)

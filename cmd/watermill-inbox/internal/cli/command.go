@@ -19,8 +19,9 @@ func Usagef(format string, args ...any) error {
 // ErrReported fails a command that has already printed the reason.
 var ErrReported = errors.New("command failed")
 
-// Group returns a command that only holds subcommands. A missing or unknown subcommand is a usage error, whereas cobra
-// would print the help and succeed. The error omits the argument, which may be a connection string.
+// Group returns a command that only holds subcommands. A missing or unknown subcommand is a usage
+// error, whereas cobra would print the help and succeed. The error omits the argument, which may be
+// a connection string.
 func Group(name, short string) *cobra.Command {
 	return &cobra.Command{Use: name, Short: short, Args: cobra.ArbitraryArgs, RunE: func(cmd *cobra.Command, args []string) error {
 		path := cmd.CommandPath()
@@ -35,8 +36,8 @@ func Group(name, short string) *cobra.Command {
 	}}
 }
 
-// NoArgs rejects positional arguments. The error omits them, because they may include a connection string meant for
-// --dsn.
+// NoArgs rejects positional arguments. The error omits them, because they may include a connection
+// string meant for --dsn.
 func NoArgs(cmd *cobra.Command, args []string) error {
 	if len(args) > 0 {
 		return Usagef("%s takes no arguments; to pass a connection string, use --dsn or %s", cmd.CommandPath(), EnvName("dsn"))

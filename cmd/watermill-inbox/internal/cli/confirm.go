@@ -22,8 +22,8 @@ func (app *App) CanConfirm() error {
 	return nil
 }
 
-// Confirm describes an action and prompts for confirmation unless --yes is set. It returns a usage error if the action
-// is not confirmed.
+// Confirm describes an action and prompts for confirmation unless --yes is set. It returns a usage
+// error if the action is not confirmed.
 func (app *App) Confirm(ctx context.Context, format string, args ...any) error {
 	app.Notef("This will "+format+".", args...)
 	if err := app.CanConfirm(); err != nil || app.Yes {

@@ -15,8 +15,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
 )
 
-// EnvAnnotation is the annotation that marks a flag as a setting, which an environment variable or the settings file
-// may also set.
+// EnvAnnotation is the annotation that marks a flag as a setting, which an environment variable or
+// the settings file may also set.
 const EnvAnnotation = "environment"
 
 // BindEnv marks flag as a setting and adds its environment variable to the help text.
@@ -26,8 +26,8 @@ func BindEnv(flag *pflag.Flag) {
 	flag.Annotations = map[string][]string{EnvAnnotation: {name}}
 }
 
-// Load fills each setting that is not on the command line from its environment variable, or else from the settings
-// file. Errors omit these values, because they may be misplaced secrets.
+// Load fills each setting that is not on the command line from its environment variable, or else
+// from the settings file. Errors omit these values, because they may be misplaced secrets.
 func Load(app *cli.App, cmd *cobra.Command) error {
 	app.Sources = map[string]string{}
 	if app.ConfigFile == "" {
@@ -70,8 +70,8 @@ func Load(app *cli.App, cmd *cobra.Command) error {
 	return err
 }
 
-// unquote trims whitespace, such as the final newline of a secret file, and the surrounding quotes that Docker keeps as
-// part of a value.
+// unquote trims whitespace, such as the final newline of a secret file, and the surrounding quotes
+// that Docker keeps as part of a value.
 func unquote(value string) string {
 	value = strings.TrimSpace(value)
 	for _, quote := range []string{`"`, "'"} {
@@ -82,22 +82,22 @@ func unquote(value string) string {
 	return value
 }
 
-// These patterns match an unexpanded shell or Compose variable: $NAME or $(NAME) as the whole value, or ${NAME}
-// anywhere. Any other $ is literal, as in a password.
+// These patterns match an unexpanded shell or Compose variable: $NAME or $(NAME) as the whole
+// value, or ${NAME} anywhere. Any other $ is literal, as in a password.
 var (
 	bareReference   = regexp.MustCompile(`^\s*\$(\w+|\(\w+\))\s*$`)
 	bracedReference = regexp.MustCompile(`\$\{\w`)
 )
 
-// isVariableReference reports whether value contains an unexpanded variable. Exchanges and routing keys may have names
-// such as $events.
+// isVariableReference reports whether value contains an unexpanded variable. Exchanges and routing
+// keys may have names such as $events.
 func isVariableReference(flag *pflag.Flag, value string) bool {
 	allowsDollar := flag.Name == "exchange" || flag.Name == "routing-key"
 	return bracedReference.MatchString(value) || !allowsDollar && bareReference.MatchString(value)
 }
 
-// unexpandedVariableError rejects a variable reference. Values are not expanded, so the reference could otherwise
-// become the name of a SQLite file.
+// unexpandedVariableError rejects a variable reference. Values are not expanded, so the reference
+// could otherwise become the name of a SQLite file.
 func unexpandedVariableError(source, name, value string) error {
 	escape := ""
 	if strings.Contains(value, "://") {

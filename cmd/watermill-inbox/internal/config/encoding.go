@@ -10,8 +10,8 @@ import (
 	"unicode/utf8"
 )
 
-// decodeText decodes UTF-8 or UTF-16, with or without a byte order mark, and normalizes line endings. It rejects legacy
-// code pages, which cannot be identified reliably.
+// decodeText decodes UTF-8 or UTF-16, with or without a byte order mark, and normalizes line
+// endings. It rejects legacy code pages, which cannot be identified reliably.
 func decodeText(file []byte) (string, error) {
 	text := string(bytes.TrimPrefix(file, []byte("\ufeff")))
 	if order := utf16Order(file); order != nil {
@@ -30,8 +30,8 @@ func decodeText(file []byte) (string, error) {
 	return text, nil
 }
 
-// utf16Order returns the byte order of a UTF-16 file, or nil for other encodings. Without a byte order mark, it assumes
-// that the first character is ASCII.
+// utf16Order returns the byte order of a UTF-16 file, or nil for other encodings. Without a byte
+// order mark, it assumes that the first character is ASCII.
 func utf16Order(file []byte) binary.ByteOrder {
 	switch {
 	case len(file) < 2:

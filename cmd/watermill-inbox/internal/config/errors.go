@@ -11,13 +11,14 @@ import (
 )
 
 var (
-	// libraryField matches a field name in a library error, with its prefixes: "inboxstore: list dead: DeadFilter.Topic".
+	// libraryField matches a field name in a library error, with its prefixes: "inboxstore: list
+	// dead: DeadFilter.Topic".
 	libraryField = regexp.MustCompile(`(?:\w[\w ]*: )*\b(ForwarderConfig|Names|Connection|DeadFilter|Filter)\.(\w+)`)
 	wordBoundary = regexp.MustCompile(`([a-z])([A-Z])`)
 )
 
-// TranslateError turns a validation error of the library into a usage error that names the source of each setting
-// instead of its field. It returns other errors unchanged.
+// TranslateError turns a validation error of the library into a usage error that names the source
+// of each setting instead of its field. It returns other errors unchanged.
 func TranslateError(app *cli.App, cmd *cobra.Command, err error) error {
 	var lines []string
 	for line := range strings.SplitSeq(err.Error(), "\n") {

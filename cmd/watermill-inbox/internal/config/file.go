@@ -22,8 +22,8 @@ type setting struct {
 	merged bool // from a YAML merge key (<<); explicit keys override it
 }
 
-// readFile reads the settings file. All commands share the file, so it rejects only the keys that no command knows.
-// Errors give the line number and omit the value, which may be a secret.
+// readFile reads the settings file. All commands share the file, so it rejects only the keys that
+// no command knows. Errors give the line number and omit the value, which may be a secret.
 func readFile(app *cli.App, root *cobra.Command) (map[string]setting, error) {
 	path := app.ConfigFile
 	if path == "" {
@@ -111,11 +111,12 @@ func settingName(text string) string {
 }
 
 var (
-	settingLine    = regexp.MustCompile(`^` + blank + `([A-Za-z_-]+)` + blank + `[:=]` + blank + `(.*?)` + blank + `$`)
-	smartQuotes    = regexp.MustCompile(`^[“”„‘’‚]([^“”‘’]*)[“”‘’](,|\s+#.*)?$`)
-	wideComment    = regexp.MustCompile(`\p{Zs}+#`)
-	codeFence      = regexp.MustCompile("^" + blank + "```\\w*" + blank + "$")
-	documentMarker = regexp.MustCompile(`^` + blank + `(---|\.\.\.)` + blank + `$`) // ends the document if it follows a setting
+	settingLine = regexp.MustCompile(`^` + blank + `([A-Za-z_-]+)` + blank + `[:=]` + blank + `(.*?)` + blank + `$`)
+	smartQuotes = regexp.MustCompile(`^[“”„‘’‚]([^“”‘’]*)[“”‘’](,|\s+#.*)?$`)
+	wideComment = regexp.MustCompile(`\p{Zs}+#`)
+	codeFence   = regexp.MustCompile("^" + blank + "```\\w*" + blank + "$")
+	// documentMarker ends the document if it follows a setting.
+	documentMarker = regexp.MustCompile(`^` + blank + `(---|\.\.\.)` + blank + `$`)
 	trailingComma  = regexp.MustCompile(`^\s*["']?[\w-]+["']?\s*:\s*["'].*["']\s*,\s*(#.*)?$`)
 	openQuote      = regexp.MustCompile(`^[^:]*:\s*["']`)
 	yamlLine       = regexp.MustCompile(`^yaml: line (\d+):`)
@@ -124,8 +125,8 @@ var (
 // blank matches whitespace and the invisible characters in text copied from web pages.
 const blank = `[\s\p{Zs}\p{Cf}]*`
 
-// normalizeLines corrects unambiguous mistakes: indented settings, separators other than ": ", smart quotes, code
-// fences and leading document markers. It preserves line numbers.
+// normalizeLines corrects unambiguous mistakes: indented settings, separators other than ": ",
+// smart quotes, code fences and leading document markers. It preserves line numbers.
 func normalizeLines(lines []string, known map[string]bool) []string {
 	inSettings := false
 	for i, line := range lines {
@@ -143,8 +144,8 @@ func normalizeLines(lines []string, known map[string]bool) []string {
 	return lines
 }
 
-// syntaxError locates a YAML syntax error. It prefers the first line that is invalid in isolation to the line where the
-// parser stopped.
+// syntaxError locates a YAML syntax error. It prefers the first line that is invalid in isolation
+// to the line where the parser stopped.
 func syntaxError(lines []string, err error) error {
 	for i, line := range lines {
 		if strings.HasPrefix(strings.TrimSpace(line), "{") {

@@ -80,8 +80,9 @@ func ParseAddress(app *cli.App) (Address, error) {
 	return parseSQLiteDSN(app)
 }
 
-// parseSQLiteDSN accepts a path or a DSN such as file:app.db?_txlock=immediate, with or without the file: prefix. It
-// adds the parameters that the library requires. The journal mode is left to the application.
+// parseSQLiteDSN accepts a path or a DSN such as file:app.db?_txlock=immediate, with or without the
+// file: prefix. It adds the parameters that the library requires. The journal mode is left to the
+// application.
 func parseSQLiteDSN(app *cli.App) (Address, error) {
 	path, parameters, _ := strings.Cut(app.DSN, "?")
 	file := path
@@ -106,8 +107,8 @@ func parseSQLiteDSN(app *cli.App) (Address, error) {
 // fileMode matches the mode parameter of a SQLite DSN.
 var fileMode = regexp.MustCompile(`[?&]mode=([^&#]*)`)
 
-// withoutCreate prevents SQLite from creating the file, because a mistyped path would look like an empty database.
-// Read-only and in-memory modes are preserved.
+// withoutCreate prevents SQLite from creating the file, because a mistyped path would look like an
+// empty database. Read-only and in-memory modes are preserved.
 func (a Address) withoutCreate() Address {
 	modes := fileMode.FindAllStringSubmatch(a.DSN, -1)
 	if writesNoFile := len(modes) > 0 && (modes[len(modes)-1][1] == "ro" || modes[len(modes)-1][1] == "memory"); a.file != "" && !writesNoFile {
@@ -139,7 +140,8 @@ func Open(app *cli.App, create bool) (*DB, error) {
 	db.SetMaxIdleConns(maxConnections)
 	// Avoid prepared statements: a pooler may give each transaction a different connection.
 	work := uow.New(uow.SQL(db, uow.Unprepared()), d)
-	outbox := outboxstore.New(work, outboxstore.MaxPayload(256<<20)) // for edits; the service's payload limit is unknown
+	// Allow the largest payload in edits, because the service's limit is unknown.
+	outbox := outboxstore.New(work, outboxstore.MaxPayload(256<<20))
 	return &DB{DB: db, file: a.file, Dialect: d, UnitOfWork: work, Inbox: inboxstore.New(work), Outbox: outbox}, nil
 }
 

@@ -43,8 +43,8 @@ schema named by --schema must already exist.`,
 	}
 }
 
-// buildIndexes builds the optional indexes. A failed build is an error only if ctx is canceled: deployments can proceed
-// without the indexes, and the status lists the missing ones.
+// buildIndexes builds the optional indexes. A failed build is an error only if ctx is canceled:
+// deployments can proceed without the indexes, and the status lists the missing ones.
 func buildIndexes(ctx context.Context, app *cli.App, db *database.DB) error {
 	missing, err := migrate.MissingIndexes(ctx, db.DB, db.Dialect)
 	if err != nil {

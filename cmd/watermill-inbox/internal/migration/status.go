@@ -22,8 +22,8 @@ type schemaJSON struct {
 	Wanted  int    `json:"wanted"`
 	Current bool   `json:"current"` // whether the schema is compatible with this release
 	Fault   string `json:"fault,omitempty"`
-	// Migration is the latest applied migration. It is omitted if another tool created the tables or the role cannot
-	// read the history.
+	// Migration is the latest applied migration. It is omitted if another tool created the tables
+	// or the role cannot read the history.
 	Migration int64 `json:"migration,omitempty"`
 	// MissingIndexes holds the statements that build the missing optional indexes.
 	MissingIndexes []string `json:"missing_indexes,omitempty"`
@@ -98,8 +98,8 @@ func Latest(d dialect.Dialect) (latest int) {
 	return latest
 }
 
-// schemaProblem describes what the tables lack for this release, regardless of their version. It ignores permission
-// errors, so a role that can read only the version still gets a status.
+// schemaProblem describes what the tables lack for this release, regardless of their version. It
+// ignores permission errors, so a role that can read only the version still gets a status.
 func schemaProblem(ctx context.Context, db *database.DB) (problem string, err error) {
 	for _, file := range []string{"inbox.sql", "outbox.sql"} {
 		queries, err := db.Dialect.Queries(file)

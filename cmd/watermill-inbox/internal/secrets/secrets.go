@@ -15,8 +15,8 @@ const Placeholder = "[redacted]"
 // Redactor removes connection strings and passwords from text. The zero value is ready to use.
 type Redactor struct{ secrets []string }
 
-// Add registers a connection string and its password as secrets. It accepts a URL, a MySQL DSN or libpq's key=value
-// format.
+// Add registers a connection string and its password as secrets. It accepts a URL, a MySQL DSN or
+// libpq's key=value format.
 func (r *Redactor) Add(address string) {
 	if password, ok := MySQLPassword(address); ok {
 		r.secrets = append(r.secrets, address, password)
@@ -42,11 +42,11 @@ func (r *Redactor) Add(address string) {
 
 var (
 	passwordParameter = regexp.MustCompile(`\bpassword\s*=\s*('(?:[^'\\]|\\.)*'|[^\s&]+)`)
-	// bareUserinfo captures the password in a server address without a scheme, which is otherwise treated as a file
-	// path.
+	// bareUserinfo captures the password in a server address without a scheme, which is otherwise
+	// treated as a file path.
 	bareUserinfo = regexp.MustCompile(`^/*[^/@:\s]+:([^/@]+)@`)
-	// userinfo matches the credentials of any URL, including one passed as an argument by mistake. Truncated text may
-	// end before the host.
+	// userinfo matches the credentials of any URL, including one passed as an argument by mistake.
+	// Truncated text may end before the host.
 	userinfo = regexp.MustCompile(`\b([a-zA-Z][a-zA-Z0-9+.-]*://)[^\s"'<>…]+([@…])`)
 	// embeddedUserinfo matches credentials without a scheme in the value of an unrelated setting.
 	embeddedUserinfo = regexp.MustCompile(`([^\s"'<>/@:]+:)[^\s"'<>/@:]+@`)
@@ -65,8 +65,8 @@ func (r *Redactor) Redact(text string) string {
 	return output.Clean(text, 4096)
 }
 
-// mysqlDSN matches the MySQL driver's format, user:password@tcp(host:port)/database. The address of a local server may
-// be omitted.
+// mysqlDSN matches the MySQL driver's format, user:password@tcp(host:port)/database. The address of
+// a local server may be omitted.
 var mysqlDSN = regexp.MustCompile(`^(?:[^:@/]*(?::(.*))?@(?:[\w-]*\(|(?:tcp|unix)?/)|(?:tcp|unix)\()`)
 
 // MySQLPassword returns the password in dsn and reports whether dsn has the MySQL driver's format.

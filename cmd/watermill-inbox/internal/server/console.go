@@ -75,8 +75,8 @@ func runConsole(ctx context.Context, app *cli.App, db *database.DB, c ConsoleCon
 	return nil
 }
 
-// Access returns the permissions of a request, which are the same for all users. If UserHeader is set, a request
-// without that header is denied.
+// Access returns the permissions of a request, which are the same for all users. If UserHeader is
+// set, a request without that header is denied.
 func (c ConsoleConfig) Access(r *http.Request) console.Access {
 	access := console.Operator
 	if c.ReadOnly {

@@ -145,8 +145,9 @@ func (c ForwardConfig) Publisher() rabbitmq.PublisherConfig {
 	}
 	return rabbitmq.PublisherConfig{
 		Config: wmamqp.Config{
-			Connection:      wmamqp.ConnectionConfig{AmqpURI: c.URL},
-			Marshaler:       wmamqp.DefaultMarshaler{}, // the publisher substitutes its own marshaler with these settings
+			Connection: wmamqp.ConnectionConfig{AmqpURI: c.URL},
+			// The publisher substitutes its own marshaler with these settings.
+			Marshaler:       wmamqp.DefaultMarshaler{},
 			Exchange:        wmamqp.ExchangeConfig{GenerateName: name(c.Exchange)},
 			Publish:         wmamqp.PublishConfig{GenerateRoutingKey: name(c.routingKey)},
 			TopologyBuilder: rabbitmq.ExistingTopology{},

@@ -14,8 +14,8 @@ type pinger interface {
 	Ping(ctx context.Context) error
 }
 
-// Endpoints returns the handler for /healthz, /readyz and /metrics. Responses omit error details, which could reveal
-// addresses and names.
+// Endpoints returns the handler for /healthz, /readyz and /metrics. Responses omit error details,
+// which could reveal addresses and names.
 func Endpoints(db *database.DB, broker pinger, metrics http.Handler) http.Handler {
 	mux := http.NewServeMux()
 	// Liveness ignores the database and the broker, because the forwarder recovers from outages.
