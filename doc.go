@@ -1,13 +1,14 @@
 // Package watermillinbox is the root of a library for idempotent consumers and a transactional
-// outbox for Watermill. It has no API of its own.
+// outbox for Watermill. It exports nothing.
 //
 // Most services use these packages:
 //
 //   - [github.com/watermill-inbox/watermill-inbox/router] runs handlers with deduplication, retries
 //     and the outbox. Start here.
-//   - [github.com/watermill-inbox/watermill-inbox/uow] manages transactions. Handlers get theirs from uow.Tx.
+//   - [github.com/watermill-inbox/watermill-inbox/uow] manages transactions. A handler gets its
+//     transaction from uow.Tx.
 //   - [github.com/watermill-inbox/watermill-inbox/inboxstore] records processed messages, and
-//     stores accepted, retrying and dead ones.
+//     stores accepted, retrying and dead messages.
 //   - [github.com/watermill-inbox/watermill-inbox/outboxstore] stores outgoing messages and
 //     forwards them to the broker.
 //   - [github.com/watermill-inbox/watermill-inbox/dialect] selects the database: PostgreSQL, MySQL,
@@ -16,8 +17,8 @@
 //
 // The others are optional:
 //
-//   - [github.com/watermill-inbox/watermill-inbox/middleware] marks errors as permanent, and has
-//     the pipeline for a plain Watermill router.
+//   - [github.com/watermill-inbox/watermill-inbox/middleware] marks errors as permanent, and
+//     provides the pipeline for a plain Watermill router.
 //   - [github.com/watermill-inbox/watermill-inbox/router/rabbitmq] is a RabbitMQ subscriber and
 //     publisher with confirms and concurrency.
 //   - [github.com/watermill-inbox/watermill-inbox/console] is a web console for inspecting and

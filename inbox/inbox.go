@@ -104,7 +104,8 @@ const (
 	// Duplicate means that the consumer has already processed or accepted the message. Ack the
 	// delivery without running the handler.
 	Duplicate
-	// InFlight means that another delivery of the message is being handled right now.
+	// InFlight means that another delivery of the message is being handled. Do not run the handler
+	// or ack the delivery.
 	InFlight
 )
 

@@ -13,8 +13,8 @@ import (
 // message ID together identify it. Only Consumer and Message are required. The size limits of
 // [outboxstore.Envelope] apply.
 //
-// Topic tells the handler and operators where the message came from. It defaults to the consumer's
-// name.
+// Topic records where the message came from, for the handler and for operators. It defaults to the
+// consumer's name.
 type Envelope struct {
 	// Consumer is the consumer that will handle the message, usually the handler's name.
 	Consumer string

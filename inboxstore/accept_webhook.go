@@ -45,8 +45,10 @@ type WebhookConfig struct {
 	// request's content type.
 	Describe func(r *http.Request, e *Envelope)
 	// MaxBody is the maximum size of the body in bytes, both before and after decompression. The
-	// response to a larger body is 413. MaxBody should not exceed the store's [MaxPayload], because
-	// the response to a body above that limit is 400.
+	// response to a larger body is 413.
+	//
+	// MaxBody must be between 1 byte and 256 MiB. It should not exceed the store's [MaxPayload],
+	// because the response to a body above that limit is 400.
 	//
 	// Defaults to [DefaultMaxBody].
 	MaxBody int64

@@ -159,7 +159,8 @@ func (d *deliveries) acknowledged(held *claim, state *delivery.Delivery, row out
 	case outcome == delivery.Filtered && !held.retry:
 		err = store.completeUnhandled(ctx, held)
 	case outcome == delivery.Filtered, outcome == delivery.Duplicate:
-		// Without an inbox row, the failures would still be listed.
+		// Reset the failure count. Without an inbox row, the message would still be listed as
+		// retrying.
 		err = store.lifecycle().Forget(ctx, key.Consumer, key.MessageID)
 	}
 	if err != nil && !errors.Is(err, delivery.ErrDuplicate) {

@@ -53,7 +53,7 @@ type SubscriberConfig struct {
 	// Defaults to 30 minutes.
 	HandleTimeout time.Duration
 	// MinRetry and MaxRetry set the exponential backoff after a nack. The delay starts at MinRetry
-	// and doubles up to MaxRetry.
+	// and doubles up to MaxRetry, with ±20% jitter, and never exceeds MaxRetry.
 	//
 	// They default to 1 second and 5 minutes.
 	MinRetry, MaxRetry time.Duration

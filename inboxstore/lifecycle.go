@@ -183,7 +183,7 @@ func (s *Store) Behind(ctx context.Context, p inbox.Postponed) (kept, waits bool
 	for _, l := range s.subscribed.of(p.Key.Consumer) {
 		l.drained.Store(false)
 	}
-	// A head that finished meanwhile could not wake this message.
+	// If the first message of the ordering key finished meanwhile, it could not wake this message.
 	if now, known := s.peekHead(ctx, p); !known || now != head {
 		wakeConsumer(s, p.Key.Consumer)
 	}
@@ -298,7 +298,7 @@ func (s *Store) bury(ctx context.Context, held *claim, failed *record, text text
 }
 
 // giveUp marks a retrying or blocked message as dead and returns its consumer. It returns
-// inbox.ErrInFlight for any other row.
+// [inbox.ErrInFlight] for any other row.
 func (s *Store) giveUp(ctx context.Context, seq int64, text textFunc) (consumer string, err error) {
 	if !s.hasLifecycle() {
 		return s.giveUpByCopy(ctx, seq, text)

@@ -33,7 +33,7 @@ func (s *Store) findRecord(ctx context.Context, queue, id string) (seq int64, st
 }
 
 // lock locks and loads a record. If the lease has no token, the row must be unleased or its lease
-// must have expired. It returns inbox.ErrInFlight if no row matches.
+// must have expired. It returns [inbox.ErrInFlight] if no row matches.
 func (s *Store) lock(ctx context.Context, lease outboxstore.Lease) (*record, error) {
 	r := &record{seq: lease.Seq}
 	var metadata string
@@ -69,7 +69,7 @@ func (s *Store) update(ctx context.Context, r *record, delay time.Duration, text
 }
 
 // fenced runs a statement that changes a row only if its lease token matches. It returns
-// inbox.ErrInFlight if the lease is lost.
+// [inbox.ErrInFlight] if the lease is lost.
 func (s *Store) fenced(ctx context.Context, statement string, args ...any) error {
 	var seq int64
 	if found, err := s.row(ctx, statement, args, &seq); err != nil || !found {

@@ -100,7 +100,7 @@ func choose(l Lookup, holding, former []holder) (chosen []holder) {
 
 // fact is one database row about a message.
 type fact struct {
-	table string // taken, stored, failed
+	table string // "taken", "stored" or "failed"
 	queue string // the consumer, or one of its queues
 	state string
 	inbox.Finding

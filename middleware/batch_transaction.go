@@ -29,7 +29,8 @@ func (b *batcher) run(batch []*member) {
 	}
 }
 
-// together handles the members in one transaction, and returns those that it could not handle.
+// together handles the members of a batch in one transaction. It returns the members that it could
+// not handle.
 func (b *batcher) together(batch []*member) (left []*member) {
 	a := &attempt{b: b, members: batch}
 	err := isolated(func(err *error) { *err = a.transact() })

@@ -147,7 +147,7 @@ func (i *inboxMiddleware) handle(msg *message.Message, next message.HandlerFunc)
 	return h.run(msg, next)
 }
 
-// inFlightError marks an inbox.ErrInFlight that the inbox returned for this delivery, to
+// inFlightError marks an [inbox.ErrInFlight] that the inbox returned for this delivery, to
 // distinguish it from the same error returned by the handler.
 type inFlightError struct {
 	error

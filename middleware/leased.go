@@ -41,8 +41,8 @@ const DefaultLease = time.Minute
 
 // LeasedConfig configures [Leased].
 type LeasedConfig struct {
-	// Lease returns the lease duration for a message, which must be at least 100 ms. The lease is
-	// renewed every quarter of that duration while the handler runs.
+	// Lease returns the lease duration for a message, which must be at least 100 milliseconds. The
+	// lease is renewed every quarter of that duration while the handler runs.
 	//
 	// Defaults to [DefaultLease] for every message.
 	Lease func(*message.Message) time.Duration
@@ -138,7 +138,7 @@ func (h *hold) run(msg *message.Message, next message.HandlerFunc) (produced []*
 	defer func() {
 		stopRenewing()
 		msg.SetContext(ctx)
-		if err == errUnfinished { //nolint:errorlint // the variable itself: a panic is passing
+		if err == errUnfinished { //nolint:errorlint // unwrapped only if the handler did not return
 			h.metrics.Failed.Add(ctx, 1, h.key.Consumer)
 		}
 		if !completed { // the handler failed or is panicking

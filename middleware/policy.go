@@ -90,12 +90,12 @@ type RetryPolicy struct {
 	//
 	// Defaults to 0, which makes the policy ignore requested delays.
 	Longest time.Duration
-	// Aside enables delayed retries: a failed message is stored in the inbox's retry queue for its
-	// backoff, and the delivery is acked. It requires a store that implements [Postponer], and an
-	// inbox subscriber for the consumer, as shown in [Chain].
+	// Aside stores a failed message in the inbox's retry queue for its backoff, and acks the
+	// delivery. It requires a store that implements [Postponer], and an inbox subscriber for the
+	// consumer, as shown in [Chain].
 	//
-	// By default, the delivery is held unacknowledged during the backoff and then retried. See
-	// Hold.
+	// By default, the delivery is held unacked during the backoff and then retried. Hold limits how
+	// long it is held.
 	Aside bool
 	// Hold limits how long one delivery is held for backoff. When the limit is reached, the
 	// delivery is nacked, and the redelivery waits out the rest of the backoff.

@@ -22,7 +22,7 @@ type RetryConfig struct {
 	// first run. 1 disables immediate retries. Defaults to 3.
 	Tries int
 	// Interval is the delay before the first retry. It doubles for each further retry, with ±20%
-	// jitter. Defaults to 100 ms.
+	// jitter. Defaults to 100 milliseconds.
 	Interval time.Duration
 	// MaxInterval limits the growth of the delay, before jitter. Defaults to 10 seconds.
 	MaxInterval time.Duration

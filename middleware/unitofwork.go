@@ -71,7 +71,7 @@ const (
 // UnitOfWork returns a middleware that runs the handler in a transaction of work. It commits if the
 // handler succeeds. It rolls back if the handler fails or panics, or if the delivery's context is
 // canceled. The message's context carries the transaction while the handler runs, and is restored
-// afterwards.
+// afterward.
 //
 // While the database is unavailable or read-only, the middleware holds the delivery and retries
 // with backoff. It returns [inbox.ErrInterrupted] if the delivery's context is canceled or

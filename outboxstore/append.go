@@ -11,8 +11,8 @@ import (
 )
 
 // Append inserts envelopes into the outbox in the unit of work of ctx. It accepts any number of
-// envelopes and returns one result for each, in the same order. It returns uow.ErrNoTransaction if
-// ctx has no unit of work. All envelopes are validated before any is written; see [ErrInvalid].
+// envelopes and returns one result for each, in the same order. It returns [uow.ErrNoTransaction]
+// if ctx has no unit of work. All envelopes are validated before any is written; see [ErrInvalid].
 //
 // An envelope is a duplicate if the outbox has a message with the same topic and ID, or with the
 // same tenant and idempotency key. A duplicate is not an error: its result is [AlreadyEnqueued] and

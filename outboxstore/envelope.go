@@ -46,7 +46,7 @@ type Envelope struct {
 // and therefore keeps the outbox index compact.
 //
 // NewEnvelope checks the default limits and returns all validation errors, joined. Each wraps
-// [ErrInvalid] or inbox.ErrInvalidMessageID.
+// [ErrInvalid] or [inbox.ErrInvalidMessageID].
 func NewEnvelope(e Envelope) (Envelope, error) {
 	e = e.copy()
 	if e.Message != nil && e.Message.UUID == "" {

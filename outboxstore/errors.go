@@ -12,8 +12,8 @@ var (
 	// is empty or its payload is too large. Nothing has been written, and the transaction remains
 	// usable.
 	//
-	// A missing or invalid message ID is reported as inbox.ErrNoMessageID or
-	// inbox.ErrInvalidMessageID instead.
+	// A missing or invalid message ID is reported as [inbox.ErrNoMessageID] or
+	// [inbox.ErrInvalidMessageID] instead.
 	ErrInvalid = errors.New("outboxstore: the envelope is invalid")
 	// ErrConflict is returned by [Store.Publisher] and [Store.Stage] when a different message would
 	// be dropped as a duplicate. That is the case if the outbox already contains either of these:

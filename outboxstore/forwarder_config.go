@@ -49,11 +49,11 @@ type ForwarderConfig struct {
 	// after the context of Run is canceled. Defaults to 10 seconds.
 	DrainTimeout time.Duration
 	// MaxRejections is the number of rejections at which a row becomes dead. A publisher panic
-	// counts as a rejection. Defaults to 5.
+	// counts as a rejection. It must be between 1 and 1,000,000. Defaults to 5.
 	MaxRejections int
 	// MinRetry and MaxRetry set the exponential backoff after a rejection or a busy destination.
-	// The delay starts at MinRetry and doubles up to MaxRetry, with ±20% jitter. They default to 5
-	// seconds and 5 minutes.
+	// The delay starts at MinRetry and doubles up to MaxRetry, with ±20% jitter, and never exceeds
+	// MaxRetry. They default to 5 seconds and 5 minutes.
 	MinRetry, MaxRetry time.Duration
 	// MaxPause is the maximum backoff during an outage. While the broker is unavailable, the
 	// forwarder pauses claiming for a period that doubles from 1 second up to MaxPause. The same

@@ -169,7 +169,7 @@ func (m *Memory) Purge(_ context.Context, policy PurgePolicy) (int64, error) {
 	return total, nil
 }
 
-// Stats returns the number of rows in each state. See [Store.Stats].
+// Stats returns the number of unpublished rows in each state. See [Store.Stats].
 func (m *Memory) Stats(context.Context) (Stats, error) {
 	if err := m.Validate(); err != nil {
 		return Stats{}, err

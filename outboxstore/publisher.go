@@ -24,8 +24,8 @@ type PublisherConfig struct {
 // them to a broker. Each message is inserted in the unit of work carried by that message's context,
 // so Watermill's cqrs buses work with it unchanged. The rules of [Store.Append] apply.
 //
-// Publish returns uow.ErrNoTransaction if a message's context has no unit of work. The exception is
-// a handler in leased mode, whose messages are buffered; see [Store.Collect].
+// Publish returns [uow.ErrNoTransaction] if a message's context has no unit of work. The exception
+// is a handler in leased mode, whose messages are buffered; see [Store.Collect].
 //
 // Publish skips a duplicate without an error. It returns [ErrConflict] if the stored message has
 // the same topic and ID but a different payload, or the same idempotency key but a different topic.

@@ -51,7 +51,7 @@ func collectorOf(ctx context.Context, work *uow.UnitOfWork) *collector {
 	return nil
 }
 
-// open returns uow.ErrEnded if the collector no longer accepts messages because the handler has
+// open returns [uow.ErrEnded] if the collector no longer accepts messages because the handler has
 // finished.
 func (c *collector) open() error {
 	c.mu.Lock()

@@ -98,7 +98,7 @@ func (s *Store) List(ctx context.Context, filter Filter) ([]Row, error) {
 }
 
 // Read returns the row with sequence number seq, including its payload. It returns [ErrNoRow] if
-// row not found.
+// there is no such row.
 func (s *Store) Read(ctx context.Context, seq int64) (Row, error) {
 	rows, err := s.list(ctx, Filter{After: seq - 1, Limit: 1}, true)
 	switch {

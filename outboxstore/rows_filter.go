@@ -21,7 +21,7 @@ type Filter struct {
 	Topic, Tenant, OrderingKey string
 	// Error selects the rows whose last error contains this text.
 	Error string
-	// Group selects the rows of a failure group. Set it to the Error of an inbox.FailureGroup
+	// Group selects the rows of a failure group. Set it to the Error of an [inbox.FailureGroup]
 	// returned by [Store.FailureGroups].
 	Group string
 	// Age selects the rows that were finished at least this long ago, on the database clock. For

@@ -23,8 +23,8 @@ type Stats struct {
 	OldestAge time.Duration
 }
 
-// Stats returns the number of rows in each state and the age of the backlog. It runs in a separate,
-// read-only transaction.
+// Stats returns the number of unpublished rows in each state, and the age of the backlog. It runs
+// in a separate, read-only transaction.
 func (s *Store) Stats(ctx context.Context) (Stats, error) {
 	var stats Stats
 	err := s.own(ctx, func(ctx context.Context) error {

@@ -89,6 +89,10 @@ type Config struct {
 	EnableAccepted Switch
 	// Accepted configures the delivery of stored messages. Its Consumer must be empty. Its Poll
 	// defaults to 5 seconds. Its CloseTimeout, Logger and MeterProvider default to the router's.
+	//
+	// If its MinRetry or MaxRetry is set, accepted messages use that backoff instead of the default
+	// of Retry.Pauses, and are dead after 5 failed deliveries. Setting Retry.Pauses or
+	// Retry.MaxAttempts takes precedence.
 	Accepted inboxstore.SubscriberConfig
 	// AcceptOutputLoss allows a handler that has an inbox but no outbox to return messages. Those
 	// messages are lost if the process crashes between the commit and their publication. By default
@@ -103,7 +107,8 @@ type Config struct {
 	DeadLetter DeadLetter
 	// Retention sets how long rows are retained before they are purged.
 	Retention Retention
-	// Forwarder configures the forwarder that runs with the router when Publisher is set.
+	// Forwarder configures the forwarder that runs with the router when Publisher is set. Its
+	// Logger and MeterProvider default to the router's. For its DrainTimeout, see CloseTimeout.
 	Forwarder outboxstore.ForwarderConfig
 
 	// CloseTimeout is how long a graceful shutdown waits for running handlers. The forwarder then

@@ -41,16 +41,18 @@ type SubscriberConfig struct {
 	// Mode selects how the handler runs. Defaults to [Transactional].
 	Mode Mode
 	// Batch is the maximum number of messages that share a transaction, up to 1,000. Use it for
-	// handlers whose effects are all in the database; see [middleware.Shared].
+	// handlers whose effects are all in the database; see [middleware.Shared]. It has no effect
+	// without an inbox. It cannot be combined with [Leased] mode, Joiner, Retry.CountBeforeStart or
+	// a batch handler.
 	//
 	// Sharing needs several messages in flight. A subscriber of package rabbitmq raises its default
 	// in-flight limit to match. Other subscribers need [Parallel].
 	//
 	// Defaults to 1, which gives each message a separate transaction.
 	Batch int
-	// Lease is how long a message stays reserved in [Leased] mode without a heartbeat. The lease is
-	// renewed after a quarter of that time. It must be at least 100 milliseconds. Defaults to 1
-	// minute.
+	// Lease is how long a message stays reserved in [Leased] mode unless the lease is renewed. The
+	// router renews it after a quarter of that time. Lease must be at least 100 milliseconds.
+	// Defaults to 1 minute.
 	Lease time.Duration
 	// Retry overrides the router's retry settings field by field. Pauses and MaxAttempts are an
 	// exception: setting either overrides both.

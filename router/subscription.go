@@ -61,7 +61,7 @@ func (s *subscription) run(ctx context.Context) {
 	r.pumps.Done()
 	if commits {
 		<-r.releasing
-		// The Close of a shared subscriber may do nothing.
+		// Cancel after a timeout, because the Close method of a shared subscriber may do nothing.
 		defer time.AfterFunc(r.cfg.CloseTimeout/4, s.cancel).Stop()
 	}
 	s.drain(s.in)

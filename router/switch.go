@@ -61,7 +61,7 @@ func (s Switch) MarshalText() ([]byte, error) {
 	return []byte(s.String()), nil
 }
 
-// UnmarshalText parses a text form.
+// UnmarshalText parses text as [ParseSwitch] does.
 func (s *Switch) UnmarshalText(text []byte) (err error) {
 	parsed, err := ParseSwitch(string(text))
 	if err == nil {

@@ -10,7 +10,7 @@ import (
 // Renewer is an optional interface of a [Beginner] that can close its pooled connections, so that
 // the next transaction reconnects.
 //
-// [UnitOfWork.Do] calls Renew when a read-only server rejects a write. After a failover,
+// [UnitOfWork.Do] calls Renew when a read-only PostgreSQL server rejects a write. After a failover,
 // connections to the former primary, now a replica, could otherwise stay in the pool indefinitely.
 type Renewer interface {
 	Renew(ctx context.Context)

@@ -198,7 +198,7 @@ func address(native any) *byte {
 	if extended, ok := native.(*sqlx.Tx); ok { // several wrappers may share one transaction
 		native = extended.Tx
 	}
-	if wrapped, ok := native.(interface{ Unwrap() any }); ok { // likewise
+	if wrapped, ok := native.(interface{ Unwrap() any }); ok { // a Joiner may create a wrapper per message
 		native = wrapped.Unwrap()
 	}
 	v := reflect.ValueOf(native)

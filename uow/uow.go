@@ -103,8 +103,8 @@ func (w *UnitOfWork) validate() error {
 
 // Ping checks that the database is reachable.
 //
-// A busy database counts as reachable. A new SQLite connection finds the file locked while another
-// process writes to it without WAL mode, or closes its last connection to it.
+// A busy database counts as reachable, because a new SQLite connection can find the file briefly
+// locked. That happens while another process writes without WAL mode or closes its last connection.
 func (w *UnitOfWork) Ping(ctx context.Context) error {
 	if err := w.Validate(); err != nil {
 		return err

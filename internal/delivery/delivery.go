@@ -15,7 +15,7 @@ import (
 )
 
 // Delivery is one delivery of a message to one handler, including its immediate retries. The
-// exported fields are set before the application's middlewares run, and are read-only afterwards.
+// exported fields are set before the application's middlewares run, and are read-only afterward.
 type Delivery struct {
 	context.Context // embedding the parent saves an allocation per message
 	Pipeline

@@ -8,7 +8,7 @@ import (
 // Unreadable describes a message that its subscriber's marshaler cannot decode.
 type Unreadable struct {
 	Err      error
-	Original string // what the subscriber needs, besides the payload, to decode it later
+	Original string // data besides the payload that is needed to decode the message
 	rejected atomic.Bool
 }
 

@@ -11,8 +11,7 @@ import (
 )
 
 // settle passes a copy of the message to the other stages, so that the broker receives the ack or
-// nack only after the commit or rollback. A handler that calls Ack itself can still fail
-// afterwards.
+// nack only after the commit or rollback. A handler that calls Ack itself can still fail afterward.
 func (s Stages) settle(next message.HandlerFunc) message.HandlerFunc {
 	return func(msg *message.Message) ([]*message.Message, error) {
 		growStack()

@@ -14,7 +14,7 @@ import (
 const OldPostgres = "Postgres is too old"
 
 // NeedsPostgres skips the test if the Postgres test server is older than the given major version.
-// feature names what requires that version, and appears in the skip message.
+// feature is the name of the feature that requires that version. It appears in the skip message.
 //
 // Use it only when the test itself or a third-party library needs a newer version. This library
 // must work on Postgres 12.

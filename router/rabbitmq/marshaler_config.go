@@ -65,7 +65,7 @@ func (t tolerant) Marshal(msg *message.Message) (amqp.Publishing, error) {
 	return p, err
 }
 
-// Unmarshal never fails.
+// Unmarshal converts an AMQP delivery to a Watermill message. It never fails.
 func (t tolerant) Unmarshal(d amqp.Delivery) (*message.Message, error) {
 	msg, err := t.reader.Unmarshal(d)
 	if t.correlated && d.CorrelationId != "" {

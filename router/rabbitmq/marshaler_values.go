@@ -45,7 +45,7 @@ func text(value any) string {
 			return readable(fmt.Sprint(v))
 		}
 		return readable(string(written))
-	default: // the integers
+	default: // integer types
 		return readable(fmt.Sprint(v))
 	}
 }

@@ -25,10 +25,10 @@ type batch struct {
 	release       []func()
 }
 
-// publication is one message of a batch.
+// publication is one message of a publish call.
 type publication struct {
 	returnKey
-	at        int // its index in the call
+	at        int // index of the message in the call
 	written   amqp.Publishing
 	result    *error
 	confirmed *amqp.DeferredConfirmation // confirmed and returned are guarded by confirmChannel.mu
@@ -116,7 +116,7 @@ func (b *batch) dropOversized(frame int) {
 func (b *batch) wait() {
 	defer b.finish()
 	if b.channel == nil {
-		return // it was not sent
+		return // the message was not sent
 	}
 	// Start with the last message. Its confirmation usually arrives last, so the loop blocks only
 	// once.

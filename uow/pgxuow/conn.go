@@ -66,7 +66,7 @@ func (o *own) Rollback(ctx context.Context) error { return o.end(ctx, o.joined.R
 
 // end sends COMMIT or ROLLBACK and releases the connection.
 //
-// It returns uow.ErrEnded if the handler has already ended the transaction, even with raw SQL. It
+// It returns [uow.ErrEnded] if the handler has already ended the transaction, even with raw SQL. It
 // detects this from the transaction status in the server's last response. pgx would send a second
 // COMMIT and report success, because the server responds with only a warning.
 //

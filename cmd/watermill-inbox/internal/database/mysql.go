@@ -34,7 +34,7 @@ func parseMySQLURL(app *cli.App) (Address, error) {
 	if err != nil {
 		return Address{}, cli.Usagef("%s is not a valid URL; percent-encode special characters in the password (%%XX)", app.Source("dsn"))
 	}
-	// The driver reads the database name after the last slash.
+	// Escape slashes, because the driver reads the database name after the last slash.
 	parameters := strings.ReplaceAll(u.RawQuery, "/", "%2F")
 	for parameter := range strings.SplitSeq(parameters, "&") {
 		if _, err := mysql.ParseDSN("/?" + parameter); err != nil {
@@ -71,7 +71,7 @@ func mysqlAddress(app *cli.App, cfg *mysql.Config) (Address, error) {
 // connect opens the pool.
 func (a Address) connect() (*sql.DB, error) {
 	if a.Dialect.Name == dialect.MySQL.Name {
-		// The returned errors carry the same information.
+		// Disable the driver's log, because the returned errors carry the same information.
 		if err := mysql.SetLogger(&mysql.NopLogger{}); err != nil {
 			return nil, err
 		}

@@ -98,8 +98,9 @@ func Latest(d dialect.Dialect) (latest int) {
 	return latest
 }
 
-// schemaProblem describes what the tables lack for this release, regardless of their version. It
-// ignores permission errors, so a role that can read only the version still gets a status.
+// schemaProblem describes why the tables are incompatible with this release, regardless of their
+// version. It ignores permission errors, so a role that can read only the version still gets a
+// status.
 func schemaProblem(ctx context.Context, db *database.DB) (problem string, err error) {
 	for _, file := range []string{"inbox.sql", "outbox.sql"} {
 		queries, err := db.Dialect.Queries(file)

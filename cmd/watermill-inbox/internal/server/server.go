@@ -46,8 +46,8 @@ func listen(app *cli.App, address string, handler http.Handler) (*httpServer, er
 
 func (s *httpServer) address() string { return s.listener.Addr().String() }
 
-// serve handles requests until ctx is canceled, then allows one second for a graceful shutdown. It
-// logs the failed line if the server stops earlier.
+// serve handles requests until ctx is canceled, then allows one second for a graceful shutdown. If
+// the server stops earlier, serve logs the error.
 func (s *httpServer) serve(ctx context.Context, logger watermill.LoggerAdapter, failed logline.Error) {
 	done := make(chan struct{})
 	stop := context.AfterFunc(ctx, func() {
