@@ -124,7 +124,7 @@ func (v Defaults) find(name string) (full string) {
 func (v Defaults) CompareTables(t testing.TB) {
 	compared := 0
 	for page, text := range pages(t, "*.md") {
-		for _, table := range regexp.MustCompile(`(?m)^\| \w+ \| default \|.*\n\|[-|]+\n((?:\|.*\n)+)`).FindAllStringSubmatch(text, -1) {
+		for _, table := range regexp.MustCompile(`(?m)^\| \w+ \| Default \|.*\n\|[-|]+\n((?:\|.*\n)+)`).FindAllStringSubmatch(text, -1) {
 			for row := range strings.Lines(table[1]) {
 				cells := strings.Split(row, " | ")
 				for _, name := range regexp.MustCompile("`([^`]+)`").FindAllStringSubmatch(cells[0], -1) {
