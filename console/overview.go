@@ -36,9 +36,10 @@ type standing struct {
 	Oldest                    time.Duration // how long the oldest pending message has been due
 
 	// Delayed counts the messages outside retry queues that are not yet due. Scheduled counts those
-	// of them that have not failed, and failed counts the rest.
-	Scheduled number
-	failed    int64
+	// of them that have not failed, and failed counts the rest. unrecorded counts the failed messages
+	// that have no failure record, and are therefore in no failure group.
+	Scheduled          number
+	failed, unrecorded int64
 
 	Cut bool // the scan of messages with an ordering key reached its limit
 
@@ -91,7 +92,7 @@ func (c *console) overview(ctx context.Context) (all []standing, err error) {
 // separates them, so it must read their rows. That costs several times more than counting, so it
 // reads at most mostOpen rows per consumer, and runs only if there are such messages.
 func (b *box) splitDelayed(ctx context.Context, all []standing) (err error) {
-	type split struct{ scheduled, failed int64 }
+	type split struct{ scheduled, failed, unrecorded int64 }
 	splits := map[string]split{}
 	var end place
 	switch name := b.name + "_delayed"; {
@@ -100,7 +101,7 @@ func (b *box) splitDelayed(ctx context.Context, all []standing) (err error) {
 		err = b.read(ctx, name, []any{mostOpen}, func(scan func(...any) error) error {
 			var consumer string
 			var n split
-			err := scan(&consumer, &n.scheduled, &n.failed)
+			err := scan(&consumer, &n.scheduled, &n.failed, &n.unrecorded)
 			splits[consumer] = n
 			return err
 		})
@@ -121,7 +122,8 @@ func (b *box) splitDelayed(ctx context.Context, all []standing) (err error) {
 		s, n := &all[i], splits[all[i].Consumer]
 		limited := end != (place{}) || s.Waiting.N+s.Delayed.N+s.Running.N > mostOpen
 		uncounted := limited && n.scheduled+n.failed < s.Delayed.N
-		s.Scheduled, s.failed = number{N: n.scheduled, More: s.Delayed.More || uncounted}, n.failed
+		s.Scheduled = number{N: n.scheduled, More: s.Delayed.More || uncounted}
+		s.failed, s.unrecorded = n.failed, n.unrecorded
 	}
 	return err
 }
@@ -200,10 +202,9 @@ func withFailures(all []standing, found failures, known bool) []standing {
 				s.Dead.N += int64(group.Dead)
 			}
 		}
-		// The groups miss messages that have no failure record or are beyond the scan limit. The two
-		// counts overlap, so they cannot be added.
-		if s.failed > s.Failing.N {
-			s.Failing.N, s.Failing.More = s.failed, s.Failing.More || s.Scheduled.More
+		// The groups miss messages that have no failure record or are beyond their scan limit.
+		if n := max(s.Failing.N+s.unrecorded, s.failed); n > s.Failing.N {
+			s.Failing.N, s.Failing.More = n, s.Failing.More || s.Scheduled.More
 		}
 	}
 	return all

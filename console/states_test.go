@@ -125,6 +125,22 @@ func (b *bench) counts(t *testing.T) map[string]string {
 	return counts
 }
 
+// E1: the retrying count includes stored messages with and without a failure record, each once.
+func TestE1_RetryingCountMatchesTheList(t *testing.T) {
+	onEach(t, func(t *testing.T, b *bench) {
+		for _, id := range []string{"unrecorded", "recorded"} {
+			b.accept(t, id, time.Time{})
+			rejectNext(t, b.billingQueue(), time.Hour)
+		}
+		_, err := b.inbox.Fail(t.Context(), inbox.Failure{Consumer: "billing", MessageID: "recorded", Topic: "orders", Error: "no server"})
+		require.NoError(t, err)
+		b.postpone(t, "retried", time.Hour)
+
+		require.ElementsMatch(t, []string{"unrecorded", "recorded", "retried"}, b.listed(t, "inbox?state=retrying"))
+		require.Equal(t, map[string]string{"billing retrying": "3"}, b.counts(t))
+	})
+}
+
 // E1: lists, counts and badges tell scheduled and retrying messages apart, and the former state names select the same messages as before.
 func TestE1_StateNames(t *testing.T) {
 	onEachDialect(t, func(t *testing.T, b *bench) {

@@ -72,18 +72,20 @@ JOIN (SELECT SUM(state = 'pending' AND due_at <= {now}) AS due, SUM(state = 'pen
 (SELECT * FROM {queues} WHERE NOT ({is_retry_queue k.consumer})) AS k
 
 -- name: inbox_delayed
-SELECT consumer, COUNT(IF(rejections = 0, 1, NULL)), COUNT(IF(rejections > 0, 1, NULL)) FROM (
-    SELECT k.consumer, o.rejections
+SELECT consumer, COUNT(IF(rejections = 0, 1, NULL)), COUNT(IF(rejections > 0, 1, NULL)),
+       COUNT(IF(rejections > 0 AND (SELECT 1 FROM inbox_failures AS f FORCE INDEX (PRIMARY)
+                                    WHERE f.consumer = c.consumer AND f.message_id = c.message_id) IS NULL, 1, NULL)) FROM (
+    SELECT k.consumer, o.message_id, o.rejections
     FROM (SELECT k.*, (SELECT o.seq FROM {free 'accepted'} AND o.due_at > k.now LIMIT $1, 1) AS stop FROM {own_queues}) AS k
     LEFT JOIN inbox_stored AS s FORCE INDEX (PRIMARY) ON s.seq = k.stop
     STRAIGHT_JOIN {free 'accepted'} AND o.due_at > k.now AND (o.due_at < COALESCE(s.due_at, 9223372036854775807) OR o.due_at = s.due_at AND o.seq < s.seq)
     UNION ALL
-    SELECT k.consumer, o.rejections
+    SELECT k.consumer, o.message_id, o.rejections
     FROM (SELECT k.*, (SELECT o.seq FROM {keyed 'accepted'} LIMIT $1, 1) AS stop FROM {own_queues}) AS k {first_keyed 'accepted'} AND o.due_at > k.now
 ) AS c GROUP BY consumer;
 
 -- name: outbox_delayed
-SELECT '', COUNT(IF(rejections = 0, 1, NULL)), COUNT(IF(rejections > 0, 1, NULL)) FROM (
+SELECT '', COUNT(IF(rejections = 0, 1, NULL)), COUNT(IF(rejections > 0, 1, NULL)), 0 FROM (
     (SELECT due_at, rejections FROM outbox_messages FORCE INDEX (outbox_messages_due)
      WHERE state = 'pending' AND ordering_key IS NULL AND due_at > {now} LIMIT $1)
     UNION ALL

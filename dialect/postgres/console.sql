@@ -60,8 +60,9 @@ SELECT (SELECT count(*) FROM (SELECT FROM outbox_messages WHERE state = 'pending
        (SELECT count(*) FROM keyed) >= $1::int;
 
 -- Counts the messages that are not yet due, outside retry queues. Returns the consumer, the number
--- of scheduled messages and the number of failed messages. $1 is the scan limit, which applies
--- separately to each consumer's messages with and without an ordering key.
+-- of scheduled messages, the number of failed messages, and how many of the failed messages have no
+-- failure record. $1 is the scan limit, which applies separately to each consumer's messages with
+-- and without an ordering key.
 --
 -- The consumers pass through an array, which the planner estimates at 10 rows. Its higher estimate
 -- for the CTE would trigger JIT compilation that takes longer than the query.
@@ -72,18 +73,21 @@ WITH RECURSIVE storing(consumer) AS (
     SELECT (SELECT min(o.consumer) FROM inbox_stored AS o WHERE o.consumer > k.consumer) FROM storing AS k WHERE k.consumer IS NOT NULL
 )
 SELECT k.consumer, n.* FROM unnest(ARRAY(SELECT consumer FROM storing)) AS k(consumer) CROSS JOIN LATERAL (
-    SELECT count(*) FILTER (WHERE rejections = 0), count(*) FILTER (WHERE rejections > 0) FROM (
-        SELECT * FROM (SELECT o.rejections FROM inbox_stored AS o WHERE o.consumer = k.consumer AND o.state = 'accepted' AND o.ordering_key IS NULL AND o.due_at > now()
+    SELECT count(*) FILTER (WHERE rejections = 0), count(*) FILTER (WHERE rejections > 0),
+           count(*) FILTER (WHERE rejections > 0 AND NOT EXISTS (
+               SELECT FROM inbox_failures AS f WHERE f.consumer = k.consumer AND f.message_id = c.message_id OFFSET 0)) FROM (
+        SELECT * FROM (SELECT o.message_id, o.rejections FROM inbox_stored AS o WHERE o.consumer = k.consumer AND o.state = 'accepted' AND o.ordering_key IS NULL AND o.due_at > now()
                        ORDER BY o.due_at, o.seq LIMIT $1::int) AS free
         UNION ALL
-        SELECT rejections FROM (SELECT o.state, o.due_at, o.rejections FROM inbox_stored AS o WHERE o.consumer = k.consumer AND o.state IN ('accepted', 'leased') AND o.ordering_key IS NOT NULL
+        SELECT message_id, rejections FROM (SELECT o.message_id, o.state, o.due_at, o.rejections FROM inbox_stored AS o WHERE o.consumer = k.consumer AND o.state IN ('accepted', 'leased') AND o.ordering_key IS NOT NULL
                                 ORDER BY o.ordering_key, o.seq LIMIT $1::int) AS keyed
         WHERE state = 'accepted' AND due_at > now()) AS c) AS n
 WHERE NOT ({is_retry_queue k.consumer});
 
--- Like inbox_delayed, for the outbox. It returns one row with an empty consumer.
+-- Like inbox_delayed, for the outbox. It returns one row with an empty consumer. The last column is
+-- 0, because the outbox needs no failure records.
 -- name: outbox_delayed
-SELECT '', count(*) FILTER (WHERE rejections = 0), count(*) FILTER (WHERE rejections > 0) FROM (
+SELECT '', count(*) FILTER (WHERE rejections = 0), count(*) FILTER (WHERE rejections > 0), 0 FROM (
     SELECT * FROM (SELECT o.rejections FROM outbox_messages AS o WHERE o.state = 'pending' AND o.ordering_key IS NULL AND o.due_at > now()
                    ORDER BY o.due_at, o.seq LIMIT $1::int) AS free
     UNION ALL
