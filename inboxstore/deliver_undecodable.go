@@ -2,8 +2,11 @@ package inboxstore
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"time"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
@@ -19,17 +22,22 @@ func (s *source) buryUndecodable(ctx context.Context, rejections []outboxstore.R
 	store, _ := s.store.lifecycle().(*Store) // Memory does not encode its messages
 	for _, r := range rejections {
 		if r.Allowed == 1 {
-			if store != nil && store.hasLifecycle() && store.buryRejected(ctx, r) == nil {
+			err := errors.ErrUnsupported
+			if store != nil && store.hasLifecycle() {
+				err = store.buryRejected(ctx, r)
+			}
+			if err == nil {
 				continue
 			}
-			r.Delay = undecodableDelay
+			r.Delay, r.Error = undecodableDelay, fmt.Sprintf("%s; marking the message as dead failed: %v", r.Error, err)
 		}
 		left = append(left, r)
 	}
 	return left
 }
 
-// buryRejected marks the leased row of a rejection as dead.
+// buryRejected marks the leased row of a rejection as dead. It deletes the row instead if it is a
+// retry whose message has already been processed.
 func (s *Store) buryRejected(ctx context.Context, rejection outboxstore.Rejection) error {
 	return s.write(ctx, func(ctx context.Context, text textFunc) error {
 		r, err := s.lock(ctx, rejection.Lease)
@@ -37,7 +45,9 @@ func (s *Store) buryRejected(ctx context.Context, rejection outboxstore.Rejectio
 			return err
 		}
 		r.fail(rejection.Error, r.attempts+1)
-		if err := s.markDead(ctx, r, text); err != nil {
+		if err := s.markDead(ctx, r, text); errors.Is(err, delivery.ErrDuplicate) {
+			return s.deleteRetry(ctx, r.key)
+		} else if err != nil {
 			return err
 		}
 		_, err = s.exec(ctx, "forget", r.key.Consumer, r.key.MessageID)

@@ -2,7 +2,9 @@ package storetest
 
 import (
 	"context"
+	"slices"
 	"testing"
+	"time"
 
 	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/stretchr/testify/require"
@@ -19,10 +21,13 @@ func undecodableMessageIsDead(t *testing.T, b *storedBench) {
 		b.take(t, e)
 	}
 	b.postpone(t, t.Context(), failed("retry"), never)
+	b.postpone(t, t.Context(), failed("redundant"), time.Microsecond)
+	_, err := b.handle(b.StoredStore, plainKey("redundant"), nil)
+	require.NoError(t, err)
 	table := b.work.Dialect().Rewrite("inbox_stored")
 	b.do(t, "UPDATE "+table+" SET metadata = 'no JSON' WHERE message_id <> 'behind'")
 	operator := b.StoredStore.(waitingLister)
-	_, err := operator.RetryAllNow(t.Context(), inboxstore.DeadFilter{Consumer: consumer})
+	_, err = operator.RetryAllNow(t.Context(), inboxstore.DeadFilter{Consumer: consumer})
 	require.NoError(t, err)
 
 	messages, _ := subscribe(t, b.StoredStore, quick())
@@ -31,11 +36,14 @@ func undecodableMessageIsDead(t *testing.T, b *storedBench) {
 	b.done(t, msg)
 	b.requireStored(t, inboxstore.Stored{Dead: 2})
 
-	require.NoError(t, b.work.Do(t.Context(), func(ctx context.Context) error {
-		kept, err := query[int](ctx, b.work, "SELECT count(*) FROM "+table+" WHERE metadata = 'no JSON'")
-		require.Equal(t, []int{2}, kept)
-		return err
-	}))
+	require.Eventually(t, func() bool {
+		var states []string
+		err := b.work.Do(t.Context(), func(ctx context.Context) (err error) {
+			states, err = query[string](ctx, b.work, "SELECT state FROM "+table+" WHERE metadata = 'no JSON'")
+			return err
+		})
+		return err == nil && slices.Equal(states, []string{"dead", "dead"})
+	}, patience, 10*time.Millisecond, "the dead messages keep their metadata, and the redundant retry is deleted")
 	dead, err := operator.ListDead(t.Context(), inboxstore.DeadFilter{Consumer: consumer, Error: "cannot be decoded"})
 	require.NoError(t, err)
 	require.Len(t, dead, 2)
