@@ -233,7 +233,7 @@ func (c *console) edit(b *box) func(http.ResponseWriter, *http.Request, Access) 
 func (c *console) edited(d detail, r *http.Request, a Access) (m inbox.Edit, err error) {
 	m.By = a.User
 	if m.By == "" {
-		m.By = "an unnamed console user"
+		m.By = rowformat.UnnamedEditor
 	}
 	if values, sent := r.PostForm["payload"]; sent && c.cfg.Payload == nil {
 		text := values[0]

@@ -78,6 +78,9 @@ func ParseOriginal(name, text string) (owner, editor, lastError string, ok bool)
 	return owner, editor, lastError, true
 }
 
+// UnnamedEditor is stored as the editor of a message if the console does not know its user's name.
+const UnnamedEditor = "somebody at the operator's page"
+
 // Origin describes how a message entered the inbox. The zero value describes an accepted message.
 type Origin struct {
 	// Broker is set if the message was delivered by a broker rather than stored by Accept.

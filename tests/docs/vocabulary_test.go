@@ -40,8 +40,9 @@ func TestStandardVocabulary(t *testing.T) {
 		"next try": "retry", "order counts": "ordering matters", "gets through": "processes",
 		"somebody": "the component's name", "nobody": "the component's name",
 	}
-	// These texts are interfaces: log prefixes, a stored name, a check name and a Unix user.
-	fixed := []string{"(waits for its next try)", "", `"time-outs"`, "", "'time-outs'", "", "`time-outs`", "", "`nobody`", ""}
+	// These texts are interfaces: log prefixes, two stored names, a check name and a Unix user.
+	fixed := []string{"(waits for its next try)", "", "somebody at the operator's page", "",
+		`"time-outs"`, "", "'time-outs'", "", "`time-outs`", "", "`nobody`", ""}
 	prefixes, err := os.ReadFile("testdata/log_prefixes.txt")
 	require.NoError(t, err)
 	for entry := range strings.Lines(string(prefixes)) {
