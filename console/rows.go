@@ -25,7 +25,7 @@ const (
 	mostFinished, mostOpen = 10_000, 1_000
 )
 
-// look scans at most rows rows after the filter's cursor and returns those that match. If end is
+// look scans the given number of rows after the filter's cursor and returns those that match. If end is
 // not zero, the scan can continue from there.
 type look func(c *console, ctx context.Context, b *box, f filter, rows int) (found []row, end place, err error)
 

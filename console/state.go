@@ -5,6 +5,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 )
 
 // Standing returns the state name of a stored message. A failed message that is due is reported as
@@ -12,14 +13,8 @@ import (
 func (d detail) Standing() string {
 	switch d.State {
 	case "accepted", "pending":
-		later := d.At.After(time.Now())
-		switch {
-		case d.failed(later):
-			return "retrying"
-		case later:
-			return "scheduled"
-		}
-		return "pending"
+		now := time.Now()
+		return storage.UnclaimedState(d.failed(d.At.After(now)), d.At, now)
 	case "leased":
 		return "running"
 	case "forwarded":
@@ -45,16 +40,9 @@ func (r row) due() time.Time {
 
 // stateOf returns the state name of a finding.
 func stateOf(f inbox.Finding) string {
-	later := f.At.After(f.Now)
 	switch f.State {
 	case inbox.StateAccepted, inbox.StateStaged, inbox.StateWaiting:
-		switch {
-		case f.Attempts > 0, later && f.State == inbox.StateWaiting:
-			return "retrying"
-		case later:
-			return "scheduled"
-		}
-		return "pending"
+		return storage.UnclaimedState(f.Attempts > 0 || f.State == inbox.StateWaiting && f.At.After(f.Now), f.At, f.Now)
 	case inbox.StateFailing:
 		return "retrying"
 	case inbox.StatePublishing:

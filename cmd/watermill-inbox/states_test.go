@@ -20,7 +20,7 @@ import (
 )
 
 // outboxInEveryState stores these rows: 1 pending, 2 scheduled, 3 running, 4 retrying, 5 dead,
-// 6 published, 7 running after a rejection, and 8 retrying after a failure that did not count.
+// 6 published, 7 running after a rejection, and 8 delayed without a counted rejection.
 func outboxInEveryState(t *testing.T) environment {
 	e := migrated(t)
 	e.use(t, func(db *database.DB) {
@@ -71,7 +71,7 @@ func TestOutboxUsesStandardStateNames(t *testing.T) {
 	for i, want := range []struct{ state, time, json string }{
 		{"pending", "due at", "pending"}, {"scheduled", "due at", "pending"}, {"running", "leased until", "leased"},
 		{"retrying", "due at", "pending"}, {"dead", "died at", "dead"}, {"published", "published at", "forwarded"},
-		{"running", "leased until", "leased"}, {"retrying", "due at", "pending"},
+		{"running", "leased until", "leased"}, {"scheduled", "due at", "pending"},
 	} {
 		seq := fmt.Sprint(i + 1)
 		require.Regexp(t, `(?m)^`+seq+` +`+want.state+` .* `+want.time+` \d{4}-`, list)
@@ -83,7 +83,7 @@ func TestOutboxUsesStandardStateNames(t *testing.T) {
 func TestOutboxListAcceptsStandardStateNames(t *testing.T) {
 	e := outboxInEveryState(t)
 	for state, want := range map[string][]string{
-		"scheduled": {"2"}, "Running": {"3", "7"}, "RETRYING": {"4", "7", "8"}, "published": {"6"}, "Dead": {"5"},
+		"scheduled": {"2", "8"}, "Running": {"3", "7"}, "RETRYING": {"4", "7"}, "published": {"6"}, "Dead": {"5"},
 		"pending": {"1", "2", "4", "8"}, "leased": {"3", "7"}, "forwarded": {"6"},
 	} {
 		require.Equal(t, want, seqs(e.json(t, "outbox", "list", "--state", state)), state)
@@ -180,7 +180,7 @@ func TestConfirmationNamesOnlyTheRowsThatWillChange(t *testing.T) {
 	require.Equal(t, result{exitOK, "1 of 3 messages deleted\n", "Message 2 is scheduled, not dead; it will not be deleted.\n" +
 		"Message 9999 was not found.\nThis will permanently delete 1 dead message (number 5).\n"},
 		e.run(t, "outbox", "discard", "2", "5", "9999", "--yes"))
-	require.Contains(t, e.run(t, "outbox", "retry", "--all").stderr, "publish 1 scheduled and 2 retrying messages (numbers 2, 4, 8) ahead of schedule")
+	require.Contains(t, e.run(t, "outbox", "retry", "--all").stderr, "publish 2 scheduled and 1 retrying messages (numbers 2, 4, 8) ahead of schedule")
 	require.Contains(t, inboxInEveryState(t).run(t, "inbox", "give-up", "--all").stderr, "mark 1 retrying and 1 pending messages (numbers 5, 6) as dead")
 }
 

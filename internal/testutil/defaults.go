@@ -20,7 +20,7 @@ import (
 // Defaults maps the full name of each setting, such as router.Config.Retry.Tries, to its default
 // value, formatted as in the manual. Tests use it to check the manual against the code.
 //
-// The manual states a default either in a table whose second column is "default", or in parentheses
+// The manual states a default either in a table whose second column is "Default", or in parentheses
 // after the name, as in `Retry.Tries` (3).
 type Defaults map[string]string
 

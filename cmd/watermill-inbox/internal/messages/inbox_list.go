@@ -22,7 +22,7 @@ func inboxListCommand(app *cli.App) *cobra.Command {
 
 --state accepts these values in any letter case:
 
-  dead       dead messages
+  dead       messages that failed permanently or exhausted their attempts
   retrying   all messages that have failed and will be delivered again
 
 A retrying message that the broker will redeliver is not stored in the database, so it has no number

@@ -53,7 +53,7 @@ func outboxListCommand(app *cli.App) *cobra.Command {
   scheduled   messages with a future due time that have not failed
   running     messages that a forwarder has claimed (alias: leased)
   retrying    messages that have failed and will be retried, or are being retried now
-  dead        dead messages
+  dead        messages that were rejected too often or cannot be decoded
   published   messages that the broker has accepted (alias: forwarded)
   edited      the original versions of edited messages`,
 	}

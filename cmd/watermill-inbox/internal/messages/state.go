@@ -51,24 +51,11 @@ func (s rowStatus) describe(wanted string) string {
 	return fmt.Sprintf("Message %d is %s, not %s", s.seq, s.state, wanted)
 }
 
-// unclaimedState names the state of an unfinished row that has no lease.
-func unclaimedState(failed bool, due, now time.Time) string {
-	switch {
-	case failed:
-		return stateRetrying
-	case due.After(now):
-		return stateScheduled
-	}
-	return statePending
-}
-
 // outboxState names the state of an outbox row.
 func outboxState(row outboxstore.Row, now time.Time) string {
 	switch row.State {
 	case outboxstore.Pending:
-		// Some failures delay a claimed row without counting as a rejection.
-		failed := row.Rejections > 0 || row.Attempt > 0 && row.Envelope.DueAt.After(now)
-		return unclaimedState(failed, row.Envelope.DueAt, now)
+		return storage.UnclaimedState(row.Rejections > 0, row.Envelope.DueAt, now)
 	case outboxstore.Leased:
 		return stateRunning
 	case outboxstore.Forwarded:
@@ -86,7 +73,7 @@ func outboxStatus(row outboxstore.Row, now time.Time) rowStatus {
 
 func waitingStatus(row inboxstore.WaitingRow, now time.Time) rowStatus {
 	due := row.Envelope.DueAt
-	return rowStatus{seq: row.Seq, state: unclaimedState(row.Attempts > 0, due, now), delayed: due.After(now), waiting: true}
+	return rowStatus{seq: row.Seq, state: storage.UnclaimedState(row.Attempts > 0, due, now), delayed: due.After(now), waiting: true}
 }
 
 // databaseTime returns the time by the database's clock, which decides whether a row is due. The
@@ -158,7 +145,7 @@ func readInboxStatus(ctx context.Context, db *database.DB, seq int64) (rowStatus
 	case "leased":
 		s.state = stateRunning
 	default:
-		s.state = unclaimedState(row.attempts > 0, row.due.UTC(), now)
+		s.state = storage.UnclaimedState(row.attempts > 0, row.due.UTC(), now)
 		s.delayed = failedBefore && row.due.UTC().After(now)
 	}
 	for _, f := range found { // a redelivery from the broker supersedes the stored copy
