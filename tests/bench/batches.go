@@ -18,8 +18,8 @@ func batchCases() []benchmark {
 		all = append(all, benchmark{
 			name: "H4 batches, " + d.name,
 			lines: []line{
-				{"H4", d.name + ", RabbitMQ, batch handler with the inbox, a statement a message / Watermill's router without an inbox, 16 parallel", "msg/s", "ours", "plain", atLeast(1.8)},
-				{"H4", d.name + ", …, one statement a batch / Watermill's router without an inbox, 16 parallel", "msg/s", "ours, one statement", "plain", atLeast(1.8)},
+				{"H4", d.name + ", RabbitMQ, batch handler with the inbox, one statement per message / Watermill's router without an inbox, 16 concurrent", "msg/s", "ours", "plain", atLeast(1.8)},
+				{"H4", d.name + ", …, one statement per batch / Watermill's router without an inbox, 16 concurrent", "msg/s", "ours, one statement", "plain", atLeast(1.8)},
 			},
 			open: func(t *T) []side { return batchSides(t, d) },
 		})

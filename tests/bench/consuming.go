@@ -25,7 +25,7 @@ func consumingCases() []benchmark {
 		all = append(all, benchmark{
 			name: "H2 consuming, " + d.name,
 			lines: []line{
-				{"H2", d.name + ", RabbitMQ, 16 at a time, with the inbox / Watermill's router with a naive inbox middleware", "msg/s", "ours", "naive", atLeast(1)},
+				{"H2", d.name + ", RabbitMQ, 16 concurrent, with the inbox / Watermill's router with a naive inbox middleware", "msg/s", "ours", "naive", atLeast(1)},
 				{"H2", d.name + ", … / with Watermill's Deduplicator (in memory)", "msg/s", "ours", "deduplicator", target{}},
 				{"H2", d.name + ", … / without an inbox", "msg/s", "ours", "plain", target{}},
 				{"H2", d.name + ", …, with SubscriberConfig.Batch at 16 / without an inbox", "msg/s", "shared by 16", "plain", target{}},
@@ -38,8 +38,8 @@ func consumingCases() []benchmark {
 	return append(all, benchmark{
 		name: "H3 the README's program",
 		lines: []line{
-			{"H3", "lib/pq, Parallel(16) with the inbox / Watermill's documented set-up without one", "msg/s", "ours", "documented", atLeast(2.5)},
-			{"H3", "lib/pq, … with SetMaxIdleConns(16) / with the 2 idle connections that Go keeps", "msg/s", "ours", "two idle", target{}},
+			{"H3", "lib/pq, Parallel(16) with the inbox / Watermill's documented setup without an inbox", "msg/s", "ours", "documented", atLeast(2.5)},
+			{"H3", "lib/pq, … with SetMaxIdleConns(16) / with the default of 2 idle connections", "msg/s", "ours", "two idle", target{}},
 		},
 		open: documentedSides,
 	})

@@ -24,7 +24,7 @@ type driver struct {
 
 var (
 	libPQ     = driver{"lib/pq", newDatabase, openSQL("postgres")}
-	pgxStdlib = driver{"pgx by database/sql", newDatabase, openSQL("pgx")}
+	pgxStdlib = driver{"pgx via database/sql", newDatabase, openSQL("pgx")}
 	pgxNative = driver{"pgx", newDatabase, openPgx}
 	drivers   = []driver{libPQ, pgxStdlib, pgxNative} // for Postgres
 

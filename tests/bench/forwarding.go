@@ -36,14 +36,14 @@ func forwardingCases() []benchmark {
 		{
 			name: "F3 claim and complete",
 			lines: []line{
-				{"F3", "claim and complete with nothing published / bare SQL loop, batch 500, 4 workers", "msg/s", "ours", "hand", atLeast(0.85)},
+				{"F3", "claim and complete without publishing / bare SQL loop, batch 500, 4 workers", "msg/s", "ours", "hand", atLeast(0.85)},
 			},
 			open: claimSides,
 		},
 		{
 			name: "F4 a publisher that takes 1 ms",
 			lines: []line{
-				{"F4", "publisher of 1 ms a message, no ordering key / Watermill's forwarder", "msg/s", "ours", "watermill", atLeast(20)},
+				{"F4", "publisher that takes 1 ms per message, no ordering key / Watermill's forwarder", "msg/s", "ours", "watermill", atLeast(20)},
 				{"F4", "…, 500 ordering keys / Watermill's forwarder", "msg/s", "ours, keys", "watermill", atLeast(10)},
 			},
 			open: slowSides,
@@ -51,7 +51,7 @@ func forwardingCases() []benchmark {
 		{
 			name: "F6 one ordering key",
 			lines: []line{
-				{"F6", "one ordering key, confirms / one message a round trip", "msg/s", "ours", "round trips", atLeast(0.8)},
+				{"F6", "one ordering key, confirms / one message per round trip", "msg/s", "ours", "round trips", atLeast(0.8)},
 			},
 			open: oneKeySides,
 		},

@@ -32,25 +32,25 @@ func growthCases(full bool) []benchmark {
 			all = append(all, benchmark{
 				name: fmt.Sprintf("G1 inbox of %s rows, %s ids", number(float64(large)), ids),
 				lines: []line{
-					{"G1", "stage" + over, "ms", "stage large", "stage small", bound},
+					{"G1", "insert an inbox row" + over, "ms", "stage large", "stage small", bound},
 					{"G1", "skip a duplicate" + over, "ms", "skip large", "skip small", bound},
 					{"G1", "purge chunk of 1,000" + over, "ms", "purge large", "purge small", bound},
-					{"G1", "WAL a staged row" + over, "bytes", "wal large", "wal small", target{}},
+					{"G1", "WAL per inbox row" + over, "bytes", "wal large", "wal small", target{}},
 				},
 				open: func(t *T) []side {
 					return []side{inboxGrowth(t, "small", 1000, ids), inboxGrowth(t, "large", t.size(large), ids)}
 				},
 			})
 		}
-		over := fmt.Sprintf(", %s / 1,000 rows pending and as many forwarded", number(float64(large)))
+		over := fmt.Sprintf(", %s / 1,000 pending and as many published rows", number(float64(large)))
 		all = append(all, benchmark{
 			name: fmt.Sprintf("G1 outbox of %s rows", number(float64(large))),
 			lines: []line{
 				{"G1", "claim of 100" + over, "ms", "claim large", "claim small", atMost(1.3)},
 				// They count up to a bound, and so take longer until there are as many rows.
-				{"G1", fmt.Sprintf("stats, %s / %s rows pending and as many forwarded", number(float64(large)), number(outboxstore.StatsLimit)), "ms", "stats large", "stats bound", atMost(1.3)},
+				{"G1", fmt.Sprintf("stats, %s / %s pending and as many published rows", number(float64(large)), number(outboxstore.StatsLimit)), "ms", "stats large", "stats bound", atMost(1.3)},
 				{"G1", "stats" + over, "ms", "stats large", "stats small", target{}},
-				{"G1", "stage one" + over, "ms", "stage large", "stage small", atMost(1.3)},
+				{"G1", "append one outbox message" + over, "ms", "stage large", "stage small", atMost(1.3)},
 				{"G1", "purge chunk of 1,000" + over, "ms", "purge large", "purge small", atMost(1.3)},
 			},
 			open: func(t *T) []side {

@@ -21,7 +21,7 @@ func handlingCases() []benchmark {
 		all = append(all, benchmark{
 			name: "H1 handling, " + d.name,
 			lines: []line{
-				{"H1", d.name + ", a message with the inbox / hand-written inbox, same statement", "msg/s", "ours", "same", atLeast(0.95)},
+				{"H1", d.name + ", handling with the inbox / hand-written inbox, same statement", "msg/s", "ours", "same", atLeast(0.95)},
 				{"H1", d.name + ", … / hand-written inbox, bare INSERT", "msg/s", "ours", "bare", target{}},
 				{"H1", d.name + ", … / transaction without an inbox", "msg/s", "ours", "plain", target{}},
 				{"H1", d.name + ", hand-written inbox, bare INSERT / transaction without an inbox", "msg/s", "bare", "plain", target{}},

@@ -20,9 +20,9 @@ func mariaDBCases() []benchmark {
 		{
 			name: "M handling",
 			lines: []line{
-				{"M", "a message with the inbox, MariaDB / Postgres by lib/pq", "msg/s", "ours", "postgres", target{}},
+				{"M", "handling with the inbox, MariaDB / Postgres with lib/pq", "msg/s", "ours", "postgres", target{}},
 				{"M", "transaction without an inbox, MariaDB / Postgres", "msg/s", "plain", "postgres, plain", target{}},
-				{"M", "MariaDB, a message with the inbox / hand-written inbox, bare INSERT", "msg/s", "ours", "bare", target{}},
+				{"M", "MariaDB, handling with the inbox / hand-written inbox, bare INSERT", "msg/s", "ours", "bare", target{}},
 				{"M", "MariaDB, … / transaction without an inbox", "msg/s", "ours", "plain", target{}},
 			},
 			open: func(t *T) []side {
@@ -55,9 +55,9 @@ func mariaDBCases() []benchmark {
 		{
 			name: "M outbox",
 			lines: []line{
-				{"M", "a row and a message in the outbox, MariaDB / Postgres", "msg/s", "one", "postgres, one", target{}},
-				{"M", "100 messages in the outbox by one call, MariaDB / Postgres", "msg/s", "together", "postgres, together", target{}},
-				{"M", "claim and complete with nothing published, MariaDB / Postgres", "msg/s", "claimed", "postgres, claimed", target{}},
+				{"M", "insert a row and append an outbox message, MariaDB / Postgres", "msg/s", "one", "postgres, one", target{}},
+				{"M", "append 100 outbox messages in one call, MariaDB / Postgres", "msg/s", "together", "postgres, together", target{}},
+				{"M", "claim and complete without publishing, MariaDB / Postgres", "msg/s", "claimed", "postgres, claimed", target{}},
 			},
 			open: func(t *T) []side {
 				m, p := openHandling(t, mariaDB), openHandling(t, libPQ)

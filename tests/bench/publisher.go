@@ -15,7 +15,7 @@ func publisherCases() []benchmark {
 			{"P", "publisher, 64 goroutines / watermill-amqp with confirms, pool of 1", "msg/s", "ours", "stock 1", target{}},
 			{"P", "… / watermill-amqp with confirms, pool of 8", "msg/s", "ours", "stock 8", target{}},
 			{"P", "… / bare amqp091-go, deferred confirms, window of 500", "msg/s", "ours", "bare", target{}},
-			{"P", "publisher, 500 messages a call / bare amqp091-go", "msg/s", "ours, batches", "bare", target{}},
+			{"P", "publisher, 500 messages per call / bare amqp091-go", "msg/s", "ours, batches", "bare", target{}},
 		},
 		open: publisherSides,
 	}}
