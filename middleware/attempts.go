@@ -53,8 +53,9 @@ type AttemptsConfig struct {
 	//
 	// By default, a delivery is counted after it has failed.
 	CountBeforeStart bool
-	// Retry returns the retry policy for a message. The policy overrides CountBeforeStart. It also
-	// overrides Max if it sets MaxAttempts or Pauses.
+	// Retry returns the retry policy for a message. If Retry is set, the policy's CountBeforeStart
+	// is used and the field above is ignored. Max is ignored too if the policy sets MaxAttempts or
+	// Pauses.
 	//
 	// By default there is no backoff: a failed delivery is nacked immediately.
 	Retry func(*message.Message) RetryPolicy
@@ -95,8 +96,9 @@ type attempts struct {
 	cfg       AttemptsConfig
 	metrics   *telemetry.Inbox
 	pauses    pauses
-	// phantoms counts empty messages on a plain Watermill router, to detect those that a producer
-	// really sent. Package router detects them before they get here.
+	// phantoms counts empty messages on a plain Watermill router. A closing AMQP channel yields a
+	// few spurious ones, so only a high count shows that a producer really sent an empty message.
+	// Package router makes this distinction before the messages reach Attempts.
 	phantoms transport.EmptyCounter
 	ids      idChanges
 }
@@ -154,11 +156,13 @@ func (t *turn) setPolicy() {
 	t.policy, t.record.details.OrderingKey = p, p.OrderingKey
 }
 
-// errDue tells handle that the backoff of a held delivery has elapsed, so it can retry.
+// errDue tells handle that a failed delivery has waited out its backoff in the process, so the
+// handler should run again.
 var errDue = errors.New("the message's retry is due")
 
-// deliver calls next once and acts on the result. waits is true if a stored retry of this message
-// blocks its ordering key.
+// deliver calls next once and acts on the result. waits is true if the retry queue holds a copy of
+// this message that blocks later messages with the same ordering key. That copy is deleted if next
+// succeeds.
 func (t *turn) deliver(waits bool, next message.HandlerFunc) ([]*message.Message, error) {
 	d, begun := t.record.delivery, t.begin()
 	if begun > t.policy.MaxAttempts && begun > 0 {
@@ -166,7 +170,9 @@ func (t *turn) deliver(waits bool, next message.HandlerFunc) ([]*message.Message
 		if !errors.Is(err, inbox.ErrInFlight) {
 			return nil, err
 		}
-		// A counted delivery is still running. The inbox layer waits for it.
+		// The earlier delivery did not crash; it is still running. Continue to the inbox
+		// middleware, which detects the concurrent delivery and keeps the handler from running
+		// twice.
 	}
 	d.Report(delivery.Unknown, nil)
 	produced, err := next(t.msg)
@@ -196,12 +202,13 @@ func (t *turn) deliver(waits bool, next message.HandlerFunc) ([]*message.Message
 	return nil, t.failed(err, begun > 0)
 }
 
-// errHeld nacks a redelivery that cannot be held for the rest of the message's backoff.
+// errHeld nacks a redelivered message whose backoff has not elapsed yet, when the delivery cannot
+// wait any longer: RetryPolicy.Hold is reached, or the delivery is being shut down.
 var errHeld = fmt.Errorf("%w: the message failed earlier and its retry is not due yet", inbox.ErrInterrupted)
 
-// begin counts the delivery if CountBeforeStart is set, and returns the message's new count. It
-// returns 0 if the delivery was not counted. It ignores store errors, because [UnitOfWork] holds
-// the delivery while the database is unavailable.
+// begin increments the message's failure count in advance if CountBeforeStart is set, and returns
+// the new count. It returns 0 if the delivery was not counted. It ignores store errors, because
+// [UnitOfWork] then waits for the database to become available.
 func (t *turn) begin() int {
 	if !t.policy.CountBeforeStart || t.policy.MaxAttempts < 0 || t.record.key.Validate() != nil || delivery.UnreadableIn(t.ctx) != nil {
 		return 0

@@ -32,7 +32,7 @@ func (t *turn) failed(cause error, begun bool) error {
 	n, kept, err := t.count(r, cause, begun)
 	switch {
 	case errors.Is(err, inbox.ErrInFlight):
-		// The lease is lost, so the delivery that now holds it decides the outcome.
+		// Another delivery has taken over the message's lease, and will record its own outcome.
 		return errors.Join(cause, err)
 	case err != nil:
 		t.logUncounted(err, "count", r.key)
@@ -47,9 +47,9 @@ func (t *turn) failed(cause error, begun bool) error {
 	return t.backOff(r, n, cause)
 }
 
-// isDuplicate reports whether the inbox already has the message, and if so records the delivery as
-// skipped. The check is needed because a middleware can fail a redelivery before the inbox layer
-// sees it.
+// isDuplicate reports whether the message is already processed or accepted, and if so records the
+// delivery as skipped. Without this check, a duplicate that fails in an application's middleware,
+// before deduplication, would be counted as a failure.
 func (t *turn) isDuplicate(r record) bool {
 	key := r.key
 	if key.Claim == nil && !r.details.KeyConfirmed {
@@ -86,8 +86,9 @@ func (t *turn) count(r record, cause error, counted bool) (n int, kept bool, err
 	return n, false, err
 }
 
-// backOff holds a failed delivery until its retry is due. If other deliveries start waiting for it,
-// backOff moves the message to the retry queue.
+// backOff keeps a failed delivery unacked until its retry is due. If that delays other messages of
+// the subscription (see RetryPolicy.Crowded), backOff moves the message to the retry queue, so that
+// the delivery can be acked.
 func (t *turn) backOff(r record, n int, cause error) error {
 	wait, key := t.policy.pause(n, cause), t.record.key
 	if wait <= 0 {
@@ -131,8 +132,8 @@ func (t *turn) markInvalidDead(r record, cause error) error {
 	return t.markDead(r, 1, cause, logDeadInvalid)
 }
 
-// markDead stores the message as dead. If that fails, the message stays with its broker, and its
-// next delivery backs off.
+// markDead stores the message as dead. If that write fails, the delivery is nacked, and the
+// redelivery waits for a backoff before it runs the handler.
 func (t *turn) markDead(r record, attempts int, cause error, line logline.Error) error {
 	r = r.distinct()
 	ctx, cancel := r.storeContext(t.ctx)
@@ -156,8 +157,9 @@ func (t *turn) markDead(r record, attempts int, cause error, line logline.Error)
 	return errors.Join(cause, err)
 }
 
-// forgetOuterID resets the failure count of the delivered ID if the message was stored under a
-// different ID.
+// forgetOuterID resets the failure count that was recorded under the ID with which the message was
+// delivered. It does so only if the message has been stored under a different ID, for example
+// because a middleware changed the ID.
 func (t *turn) forgetOuterID(stored record) {
 	if id := t.record.key.MessageID; id != stored.key.MessageID && validID(id) {
 		t.adjust("forget", t.store.Forget)

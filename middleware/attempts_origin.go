@@ -7,8 +7,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 )
 
-// withOrigin adds to r the facts that depend on the transport's context values. They must be
-// stored, because a retry from the inbox does not have those values.
+// withOrigin records in r which parts of the message's key and metadata were derived from values
+// that the broker's subscriber put in the context. A retry from the inbox lacks those values, so it
+// must reuse the stored parts instead of recomputing them.
 func (t *turn) withOrigin(r record) record {
 	d := r.delivery
 	if d.Stored != nil || delivery.UnreadableIn(t.ctx) != nil {
@@ -22,7 +23,8 @@ func (t *turn) withOrigin(r record) record {
 	r.details.Decorated = d.HasInbox && !d.Undecorated
 	r.details.AddedMetadata = d.TransportMetadata(t.entered.Metadata)
 	if _, confirmed := d.Confirmed(); !confirmed && t.ids.always(r.key.Consumer) {
-		// The final ID is unknown, and other messages can have the same ID at this point.
+		// This consumer's middlewares always change the message ID, but the new ID is not known
+		// yet. Different messages can share the delivered ID, so identify this one by its content.
 		r.innerID = digest(fmt.Sprintf("%q %s", d.Original.Metadata, d.Original.Payload))
 	}
 	return r
@@ -39,15 +41,16 @@ func (t *turn) reproducible(r record) bool {
 // idChanges records which consumers have middlewares that change message IDs.
 type idChanges struct{ changed, unchanged sync.Map }
 
-// always reports whether the ID was changed in every delivery of the consumer so far. It returns
-// false before the first delivery.
+// always reports whether a middleware has changed the message ID in every delivery to the consumer
+// so far. It returns false before the first delivery.
 func (c *idChanges) always(consumer string) bool {
 	_, changed := c.changed.Load(consumer)
 	_, unchanged := c.unchanged.Load(consumer)
 	return changed && !unchanged
 }
 
-// observe records a delivery, and reports whether it is the consumer's first with a changed ID.
+// observe records whether a middleware changed the message ID in a delivery. It returns true the
+// first time that this happens for the consumer.
 func (c *idChanges) observe(consumer string, changed bool) (first bool) {
 	set := &c.unchanged
 	if changed {

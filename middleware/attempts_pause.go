@@ -10,8 +10,9 @@ import (
 // defaultHold is shorter than the ack timeout after which most transports redeliver a message.
 const defaultHold = 20 * time.Second
 
-// pauses tracks the backoff of messages that stay with their broker. One backoff can span several
-// deliveries. The state is in memory, so after a restart the messages are retried immediately.
+// pauses tracks the backoff of failed messages that remain unacked in the broker instead of moving
+// to the retry queue. A long backoff can span several redeliveries. The state is in memory, so
+// after a restart the messages are retried immediately.
 type pauses struct {
 	mu  sync.Mutex
 	end map[inbox.Key]pauseEnd
@@ -37,8 +38,8 @@ func (p *pauses) begin(key inbox.Key, wait time.Duration, inPlace bool) {
 	p.end[plain(key)] = pauseEnd{time.Now().Add(wait), inPlace}
 }
 
-// left returns the remaining backoff of a message, and whether the message must stay with its
-// broker.
+// left returns the remaining backoff of a message. inPlace is true if the message must wait
+// unacked, because it cannot be moved to the retry queue.
 func (p *pauses) left(key inbox.Key) (left time.Duration, inPlace bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -64,7 +65,7 @@ func plain(key inbox.Key) inbox.Key {
 	return inbox.Key{Consumer: key.Consumer, MessageID: key.MessageID}
 }
 
-// held is the reason why a delivery is no longer held.
+// held is the reason why a delivery stopped waiting for its backoff.
 type held int
 
 const (
@@ -83,7 +84,7 @@ func (t *turn) resume() bool {
 	return left <= 0 || t.hold(left) != heldLong
 }
 
-// hold blocks for the given backoff. It returns at holdUntil at the latest, so that the broker's
+// hold blocks for the given backoff. It returns by t.holdUntil at the latest, so that the broker's
 // ack timeout does not expire.
 func (t *turn) hold(pause time.Duration) held {
 	timer := time.NewTimer(min(pause, time.Until(t.holdUntil)))

@@ -18,19 +18,21 @@ type Postponer interface {
 	//
 	// Postpone returns [errors.ErrUnsupported] if the store cannot store messages.
 	Postpone(ctx context.Context, p inbox.Postponed, pause func(attempts int) time.Duration) (attempts int, wait time.Duration, err error)
-	// Behind stores a message if an earlier message with the same ordering key is unfinished in the
-	// inbox.
+	// Behind stores a message for later delivery if the inbox holds an earlier, unprocessed message
+	// with the same ordering key.
 	//
-	// If kept is true, the message is stored and the delivery can be acked. If waits is true, a
-	// stored retry of this same message is first in its ordering key; call Retire after the
-	// delivery has succeeded.
+	// If kept is true, the message is stored and the delivery can be acked. Otherwise the caller
+	// handles the message now. If waits is true, the retry queue also holds a copy of this message,
+	// which blocks the later messages with its ordering key. Call Retire to delete that copy once
+	// the handler has succeeded.
 	Behind(ctx context.Context, p inbox.Postponed) (kept, waits bool, err error)
-	// Retire deletes the stored retry of a message that another delivery has processed.
+	// Retire deletes a message's copy from the retry queue, after a redelivery from the broker has
+	// processed the message.
 	Retire(ctx context.Context, key inbox.Key) error
 }
 
-// behind stores the message if an earlier message of its ordering key is unfinished in the inbox.
-// See [Postponer].
+// behind stores the message for later delivery if the inbox holds an earlier, unprocessed message
+// with the same ordering key. See [Postponer.Behind] for the results.
 func (t *turn) behind() (kept, waits bool, err error) {
 	r := t.record
 	if t.postponer == nil || t.policy.OrderingKey == "" || r.key.Validate() != nil || delivery.UnreadableIn(t.ctx) != nil {
@@ -46,7 +48,8 @@ func (t *turn) behind() (kept, waits bool, err error) {
 	})
 	if kept {
 		r.delivery.Report(delivery.Blocked, nil)
-		// The store checks only the consumer's current name.
+		// Behind looks for duplicates only under the consumer's current name. If the consumer was
+		// renamed and processed the message under its former name, delete the stored copy.
 		if r.delivery.SeenFormerly != nil && t.isDuplicate(r) {
 			t.retire()
 		}
@@ -61,9 +64,9 @@ func (t *turn) retire() {
 	t.adjust("retire", func(ctx context.Context, _, _ string) error { return t.postponer.Retire(ctx, key) })
 }
 
-// postpone counts a failed delivery and stores the message in the retry queue. kept is false if the
-// policy has no backoff for this failure. If the write fails, the delivery is held for its backoff
-// instead, even if other deliveries are waiting.
+// postpone counts a failed delivery and stores the message in the retry queue. kept reports whether
+// the message was stored; it is not if the policy has no backoff for this failure. If the write
+// fails, the delivery waits out its backoff unacked, even if that delays other messages.
 func (t *turn) postpone(r record, cause error, counted bool) (attempts int, kept bool, err error) {
 	if t.postponer == nil {
 		return 0, false, errors.ErrUnsupported

@@ -28,7 +28,8 @@ type record struct {
 func (a *attempts) enter(msg *message.Message) record {
 	d, consumer := delivery.Ensure(msg), a.cfg.Consumer(msg)
 	if d.Stored != nil && d.Stored.Key.Consumer != consumer {
-		// For any other consumer, a stored message counts as a new delivery from a broker.
+		// The inbox stored this message for a different consumer. Its row does not apply to this
+		// consumer, so treat the message as if a broker had delivered it.
 		d = delivery.New(msg, d.Pipeline)
 	}
 	r := record{delivery: d, topic: message.SubscribeTopicFromCtx(msg.Context())}
@@ -49,7 +50,8 @@ func (a *attempts) enter(msg *message.Message) record {
 		var complete bool
 		entry, complete = estimateKey(consumer, msg, a.cfg.InboxConfig)
 		r.key, r.details.Origin = stored.Key, stored.Origin
-		// An estimate must not replace a confirmed key.
+		// A key computed here, before the application's middlewares, is only an estimate. Do not
+		// let it replace a stored key that an earlier delivery computed after them.
 		if !stored.KeyConfirmed && stored.InnerID == "" {
 			estimate := retryKey(stored, entry, entry, complete, true)
 			r.key.Tenant, r.key.IdempotencyKey = estimate.Tenant, estimate.IdempotencyKey
@@ -59,8 +61,9 @@ func (a *attempts) enter(msg *message.Message) record {
 	return r.storable()
 }
 
-// confirmed returns the record with the idempotency key that the inbox layer used. The record is
-// unchanged if the delivery never reached that layer.
+// confirmed returns the record with the tenant and idempotency key that were computed for
+// deduplication, after the application's middlewares. If the delivery failed before that point, the
+// record keeps the values computed before those middlewares.
 func (r record) confirmed() record {
 	key, ok := r.delivery.Confirmed()
 	if !ok {
@@ -97,9 +100,10 @@ func (r record) withGeneratedID() record {
 	return r
 }
 
-// distinct returns the record with the ID under which the message is stored. If a middleware
-// changed the ID, distinct combines both IDs, because neither identifies the message: several
-// messages can share the outer ID, and the inner ID can belong to just one part of the message.
+// distinct returns the record with the ID under which a failed or blocked message is stored. If a
+// middleware changed the message ID, distinct combines the delivered and the changed ID, because
+// neither is enough: several messages can share the delivered ID, and a middleware that splits a
+// message gives each part a different ID.
 func (r record) distinct() record {
 	if r.innerID != "" && r.delivery.Stored == nil && !r.details.GeneratedID {
 		r.key.MessageID, r.details.GeneratedID = qualify(r.key.MessageID, r.innerID), true

@@ -123,8 +123,8 @@ func Batch(work *uow.UnitOfWork, store BatchStore, cfg BatchConfig, fn BatchFunc
 	b.drained = b.enough
 	b.alone = func(msg *message.Message) ([]*message.Message, error) {
 		produced, err := b.call(msg.Context(), []*message.Message{msg})
-		// Unpack only a bare BatchError. A wrapper around it, such as Permanent, also applies to
-		// this message and must be kept.
+		// For a batch of one, replace a BatchError with the message's own error. Do not do so if
+		// the BatchError is wrapped, because that would drop a wrapper such as Permanent.
 		if named, bare := err.(BatchError); bare && named[0] != nil { //nolint:errorlint // see above
 			err = named[0] // the log and the dead row describe this message, not a batch
 		}

@@ -64,7 +64,8 @@ func (b *batcher) handle(msg *message.Message) ([]*message.Message, error) {
 	return produced, err
 }
 
-// join adds a message to the queue, and starts a leader if none is running.
+// join adds a message to the queue, and starts the goroutine that handles batches if it is not
+// running.
 func (b *batcher) join(m *member) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -82,7 +83,7 @@ func (b *batcher) join(m *member) {
 	}
 }
 
-// enough tells the leader to stop waiting for more messages.
+// enough tells the goroutine that is collecting a batch to stop waiting for more messages.
 func (b *batcher) enough() {
 	select {
 	case b.full <- struct{}{}:
@@ -121,7 +122,8 @@ func (b *batcher) gather() {
 
 // take removes the next batch from the queue, in subscription order. A message that has failed
 // before forms a batch of one, so that it cannot roll back other messages. behind reports whether
-// messages remain in the queue. If the queue is empty, take returns nil and the leader must exit.
+// messages remain in the queue. If the queue is empty, take returns nil and the calling goroutine
+// must exit.
 func (b *batcher) take() (batch []*member, behind bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()

@@ -18,8 +18,8 @@ import (
 // publish those messages, because they do not belong to a single delivery.
 var ErrBatchOutput = errors.New("batch: the batch handler returned messages, but it has no outbox; configure Outbox")
 
-// run handles the batch in one transaction. It then handles the members that this transaction did
-// not complete, separately and one after another.
+// run handles the batch in one transaction. Any messages that this transaction did not process or
+// skip are then handled one after another, each in a separate transaction.
 func (b *batcher) run(batch []*member) {
 	if len(batch) > 1 {
 		batch = b.together(batch)
@@ -29,8 +29,8 @@ func (b *batcher) run(batch []*member) {
 	}
 }
 
-// together handles the members of a batch in one transaction. It returns the members that it could
-// not handle.
+// together handles the messages of a batch in one transaction. It returns the messages that still
+// need a separate transaction, for example all of them after a rollback.
 func (b *batcher) together(batch []*member) (left []*member) {
 	a := &attempt{b: b, members: batch}
 	err := isolated(func(err *error) { *err = a.transact() })
@@ -67,8 +67,8 @@ type attempt struct {
 }
 
 func (a *attempt) transact() error {
-	// Canceling any member's context cancels the transaction. The members are then handled
-	// separately, each with its own context.
+	// Cancel the transaction if the context of any message in the batch is canceled. The messages
+	// are then handled separately, each with its own context.
 	ctx, cancel := context.WithCancel(uow.Detach(context.WithoutCancel(a.members[0].ctx)))
 	defer cancel()
 	for _, m := range a.members {
@@ -158,8 +158,9 @@ func (b *batcher) call(ctx context.Context, messages []*message.Message) ([]*mes
 	return produced, nil
 }
 
-// settle completes the members of a committed batch. It returns the members that another delivery
-// is handling; they must be handled separately.
+// settle records the result of each message of a committed batch, and lets its delivery return. It
+// returns the messages that were left out because a concurrent delivery is handling them; each of
+// those needs a separate transaction.
 func (a *attempt) settle() (left []*member) {
 	a.b.inbox.metrics.Commit.Since(a.members[0].ctx, a.began, a.members[0].key.Consumer)
 	for i, m := range a.members {
@@ -177,8 +178,9 @@ func (a *attempt) settle() (left []*member) {
 	return left
 }
 
-// divide separates the members listed in named from the others. It returns no failed members if
-// named is empty or has an invalid index or a nil error. The whole batch then counts as failed.
+// divide splits the batch into the messages that the batch handler listed as failed in named, and
+// the others. It returns no failed messages if named is empty or has an invalid index or a nil
+// error. The whole batch then counts as failed.
 //
 // A listed message is not necessarily the cause: after one failed statement, PostgreSQL rejects the
 // statements of all later messages, and an outage fails every message. Handling each listed message

@@ -156,9 +156,10 @@ func Chain(cfg ChainConfig) ([]message.HandlerMiddleware, error) {
 	return slices.Concat([]message.HandlerMiddleware{begin}, s.Outer(), cfg.Application, []message.HandlerMiddleware{requireDelivery}, s.Inner()), nil
 }
 
-// beginDelivery starts the delivery and determines its consumer. A stored message keeps the
-// consumer it was stored for, although a handler with another name receives it. Under that
-// handler's name, the message would be handled twice.
+// beginDelivery returns a middleware that starts the delivery and determines its consumer name. A
+// message from an inbox subscriber keeps the consumer name that it was stored under, even though
+// the receiving handler has another name. Deduplicating it under the handler's name would miss its
+// inbox row, so it could be processed twice.
 func beginDelivery(configured func(*message.Message) string) message.HandlerMiddleware {
 	return func(next message.HandlerFunc) message.HandlerFunc {
 		return func(msg *message.Message) ([]*message.Message, error) {
@@ -166,7 +167,8 @@ func beginDelivery(configured func(*message.Message) string) message.HandlerMidd
 			defer msg.SetContext(ctx)
 			route := delivery.RouteIn(ctx)
 			route.Consumer = inbox.ConsumerFrom(ctx)
-			// Ignore a consumer name that was inherited from the context of another delivery.
+			// An in-process broker can pass on the publishing handler's context, including that
+			// handler's consumer name. Ignore such an inherited name.
 			if route.Consumer == "" || delivery.In(ctx) != nil && delivery.StoredOf(msg) == nil {
 				route.Consumer = configured(msg)
 			}
@@ -199,8 +201,9 @@ func (c *ChainConfig) setDefaults() {
 	if c.Transaction.Logger == nil {
 		c.Transaction.Logger = c.Logger
 	}
-	// With a dead-letter topic, ending the immediate retries early would dead-letter the message
-	// before the requested delay has passed.
+	// If an error requests a long retry delay, let Attempts apply it instead of Retry. Do not do so
+	// with a dead-letter topic: the error would reach DeadLetter first, which would dead-letter the
+	// message without waiting.
 	c.Retry.LongPausesOutside = c.Retry.LongPausesOutside || c.Policy.Longest > 0 && c.DeadLetterTopic == ""
 }
 

@@ -32,9 +32,10 @@ func DeadLetter(publisher message.Publisher, topic string, cfg InboxConfig) (mes
 	return func(next message.HandlerFunc) message.HandlerFunc { return publish(say(asReceived(next))) }, nil
 }
 
-// asReceived records a failure before the poison queue turns it into an ack. It also restores a
-// message whose payload was decoded in place, because a message that is republished from the
-// dead-letter topic is decoded again.
+// asReceived records the delivery as failed before Watermill's poison queue swallows the error. If
+// a middleware or the handler changed the payload, for example by decompressing it, asReceived also
+// restores the original message. Otherwise a message republished from the dead-letter topic would
+// be decompressed twice.
 func asReceived(next message.HandlerFunc) message.HandlerFunc {
 	return func(msg *message.Message) ([]*message.Message, error) {
 		d := delivery.Of(msg)

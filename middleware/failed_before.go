@@ -10,7 +10,8 @@ type failedBefore struct {
 	ids map[string]struct{}
 }
 
-// maxFailedBefore limits the size of the set. An evicted ID can cost one more rollback.
+// maxFailedBefore limits the number of IDs in failedBefore. A message whose ID is evicted can share
+// a transaction again, and may roll it back once more.
 const maxFailedBefore = 1000
 
 func (f *failedBefore) has(id string) bool {

@@ -156,8 +156,9 @@ type inFlightError struct {
 
 func (e inFlightError) Unwrap() error { return e.error }
 
-// patience returns how long the store waits for another delivery of the same message. It returns 0
-// for a store without a LockWait method, which is assumed to have waited already.
+// patience returns the store's LockWait: the minimum time before a delivery is nacked because a
+// concurrent delivery is handling the same message. For a store without a LockWait method it
+// returns 0, so the delivery is nacked as soon as TryBegin reports the conflict.
 func (i *inboxMiddleware) patience() time.Duration {
 	if s, ok := unwrap.As[interface{ LockWait() time.Duration }](i.store); ok {
 		return s.LockWait()
@@ -178,7 +179,8 @@ type handling struct {
 var errUnfinished = errors.New("the handler panicked")
 
 func (h *handling) run(msg *message.Message, next message.HandlerFunc) (produced []*message.Message, err error) {
-	// These calls fail if there is no transaction, which the Disabled store allows.
+	// These calls fail only if there is no transaction. That is valid with inboxstore.Disabled,
+	// which turns deduplication off, so the errors are ignored.
 	_ = uow.Confirm(h.ctx, func(ctx context.Context) (bool, error) { return h.ended(ctx, h.err, h.key) })
 	_ = uow.AfterCommit(h.ctx, h.committed)
 	defer func() {
@@ -235,9 +237,9 @@ func (i *inboxMiddleware) logEnded(ctx context.Context, handlerErr error, keys .
 	}
 }
 
-// unusableKey marks a validation error in the delivery's key, which no retry can fix. A handler can
-// return the same errors of package inbox for a message that it sends; those are ordinary handler
-// errors.
+// unusableKey wraps the validation error for a delivered message whose ID or idempotency key is
+// missing or invalid, which no retry can fix. The wrapper distinguishes it from the same validation
+// error returned by a handler for an outgoing message, which is retried as usual.
 type unusableKey struct{ error }
 
 func (u unusableKey) Unwrap() error { return u.error }
@@ -254,7 +256,8 @@ func IsPhantom(msg *message.Message) bool {
 	return msg.UUID == "" && len(msg.Payload) == 0 && len(msg.Metadata) == 0
 }
 
-// unsent reports whether msg is empty and is not known to come from a producer.
+// unsent reports whether msg is a spurious empty message, such as a closing AMQP channel yields. It
+// returns false for an empty message that is known to come from a producer.
 func unsent(msg *message.Message, key inbox.Key) bool {
 	return key.MessageID == "" && IsPhantom(msg) && !delivery.RouteIn(msg.Context()).Sent
 }

@@ -38,8 +38,9 @@ type joinable struct {
 	topics sync.WaitGroup
 }
 
-// Subscribe hides the cancellation of ctx from the subscriber and from the running handler, because
-// Watermill cancels ctx before it calls Close.
+// Subscribe subscribes to the wrapped subscriber. Canceling ctx stops new deliveries, but does not
+// immediately cancel that subscription or the running handler. Watermill cancels ctx at shutdown
+// before it calls Close, and the handler must be able to finish.
 func (j *joinable) Subscribe(ctx context.Context, topic string) (<-chan *message.Message, error) {
 	inner, end := context.WithCancel(context.WithoutCancel(ctx))
 	in, err := j.Subscriber.Subscribe(inner, topic)
@@ -57,8 +58,8 @@ func (j *joinable) Subscribe(ctx context.Context, topic string) (<-chan *message
 	j.stops = append(j.stops, stop)
 	j.open++
 	j.topics.Go(func() {
-		// The router treats a closed channel as the end of the handler, and the process may then
-		// exit, so close it last.
+		// Close out last. The router treats a closed channel as the end of the handler, and the
+		// process could then exit before the subscriber has committed.
 		defer close(out)
 		defer end()
 		if !j.handOn(ctx, in, out) {
@@ -83,9 +84,9 @@ func (j *joinable) leave() (last bool) {
 	return j.open == 0
 }
 
-// handOn forwards messages from in to out until ctx is canceled or in is closed. It forwards one
-// message at a time, as a subscriber's transaction does. idle is false if a handler is still
-// running after the timeout.
+// handOn forwards messages from in to out until ctx is canceled or in is closed. It waits for each
+// message's ack or nack before it forwards the next. It returns false if a handler is still running
+// j.timeout after ctx was canceled.
 func (j *joinable) handOn(ctx context.Context, in <-chan *message.Message, out chan<- *message.Message) (idle bool) {
 	for ctx.Err() == nil {
 		var msg *message.Message
@@ -125,8 +126,8 @@ func settled[T any](delivered context.Context, msg *message.Message, until <-cha
 	return true
 }
 
-// Close waits for running handlers and closes the subscriber once. Watermill calls it once per
-// handler.
+// Close waits for running handlers and then closes the wrapped subscriber. Watermill calls Close
+// for every handler, but the wrapped subscriber is closed only once.
 func (j *joinable) Close() error {
 	j.mu.Lock()
 	j.closed = true

@@ -20,12 +20,12 @@ import (
 // savepoint.
 var errRolledBack = errors.New("the joined transaction was rolled back; the subscriber will begin a new transaction")
 
-// Abandoned is a middleware that acks a delivery whose joined transaction was rolled back. See
-// [UnitOfWorkConfig.Joiner].
+// Abandoned is a middleware that acks a delivery after the subscriber's transaction, which the
+// handler had joined, was rolled back. See [UnitOfWorkConfig.Joiner].
 //
-// The ack is how the subscriber detects the rollback: it fails to record the ack, and redelivers
-// the message in a new transaction. A nack would redeliver the message in the transaction that was
-// rolled back.
+// The ack does not lose the message. The subscriber tries to record the ack in the rolled-back
+// transaction, fails, and redelivers the message in a new transaction. After a nack, it would keep
+// redelivering the message in the rolled-back transaction.
 //
 // Place it outside all other middlewares except [Telemetry].
 func Abandoned(next message.HandlerFunc) message.HandlerFunc {
@@ -84,12 +84,13 @@ func (u *unitOfWork) joined(msg *message.Message, with uow.Joined, next message.
 // No work starts during that time.
 const lastSecond = time.Second
 
-// hold blocks until the delivery's deadline, when the transport ends the delivery. An earlier nack
-// would redeliver the message with too little time left.
+// hold blocks until the delivery's deadline, when the subscriber ends the delivery. After an
+// earlier nack, the subscriber would redeliver the message with too little time left to handle it.
 //
-// handBack is set for a transaction that is not safe for concurrent use, which must be returned to
-// the transport with a nack. hold then returns lastSecond before the deadline. That is too late for
-// the redelivery to start, so it is held without using the transaction.
+// handBack is set if the joined transaction is not safe for concurrent use. hold then returns one
+// second before the deadline, so that the nack arrives before the subscriber uses the transaction
+// again. The redelivery has too little time to start, so it waits for the deadline without touching
+// the transaction.
 func (u *unitOfWork) hold(ctx context.Context, handBack bool) {
 	if deadline, bounded := ctx.Deadline(); bounded && handBack {
 		var cancel context.CancelFunc
@@ -108,9 +109,10 @@ func (u *unitOfWork) useless(err error) bool {
 	return errors.As(err, &op) && op.Work == u.work && op.Op == "join" || u.work.Class(err) == dialect.Retryable
 }
 
-// rollBack rolls back the whole joined transaction, including the transport's other writes in it.
-// The remaining messages that were fetched in that transaction fail too, before their handler runs.
-// They are logged at debug level, so that there is only one warning.
+// rollBack rolls back the whole joined transaction, including the subscriber's own writes in it. If
+// the subscriber fetched more messages in that transaction, each of them then fails before its
+// handler runs (ran is false). Those failures are logged at debug level, so that one rollback
+// produces one warning.
 func (u *unitOfWork) rollBack(msg *message.Message, with uow.Joined, ran bool, cause error) error {
 	if with.Abandon == nil {
 		return fmt.Errorf("%w: the joined transaction is unusable; the subscriber must begin a new transaction: %w", inbox.ErrInterrupted, cause)
@@ -125,12 +127,13 @@ func (u *unitOfWork) rollBack(msg *message.Message, with uow.Joined, ran bool, c
 	return fmt.Errorf("%w: %w: %w", inbox.ErrInterrupted, errRolledBack, cause)
 }
 
-// rollBackAt schedules a rollback of the joined transaction at the time late, in case the handler
-// ignores the cancellation of its context. Otherwise the transport would commit the handler's
-// partial writes at its deadline. stop cancels the timer and reports whether the rollback has
-// happened.
+// rollBackAt schedules a rollback of the joined transaction for the given time, shortly before the
+// delivery's deadline, in case the handler ignores the cancellation of its context. Otherwise the
+// subscriber would commit the handler's partial writes at the deadline. stop cancels the timer and
+// reports whether the rollback has happened.
 func (u *unitOfWork) rollBackAt(late time.Time, msg *message.Message, with uow.Joined) (stop func() (rolledBack bool)) {
-	// There is nothing to schedule without a deadline, or if it is too close for work to start.
+	// Schedule no rollback if the subscriber does not support one, if the delivery has no deadline,
+	// or if the deadline is so close that the handler will not be started.
 	if with.Abandon == nil || time.Until(late) <= 0 {
 		return func() bool { return false }
 	}

@@ -29,7 +29,8 @@ func keyOf(msg *message.Message, cfg InboxConfig) (key inbox.Key) {
 		current, complete := estimateKey(d.Stored.Key.Consumer, msg, cfg)
 		first := d.IsFirst(current.MessageID)
 		if !complete && (lacksKey(d.Stored) || !first) {
-			// Let the function panic, as it would on the first delivery.
+			// estimateKey recovered a panic in IdempotencyKey, and no stored key applies. Call the
+			// function again, so that the panic fails this delivery as it would a first delivery.
 			current.Tenant, current.IdempotencyKey = cfg.IdempotencyKey(msg)
 		}
 		key = retryKey(d.Stored, entry.Key, current, complete, first)
@@ -68,8 +69,8 @@ func estimateKey(consumer string, msg *message.Message, cfg InboxConfig) (key in
 	return key, true
 }
 
-// hasFixedKey reports whether a stored message always keeps its stored key, as accepted messages
-// do.
+// hasFixedKey reports whether a message that the inbox delivers is always deduplicated under the
+// key in its row, which is never recomputed. This is true of messages stored by Accept.
 func hasFixedKey(s *delivery.Stored) bool {
 	return !s.GeneratedID && (!s.Broker || s.Key.Claim != nil)
 }
@@ -77,9 +78,10 @@ func hasFixedKey(s *delivery.Stored) bool {
 // lacksKey reports whether no delivery of a stored message has produced a usable idempotency key yet.
 func lacksKey(s *delivery.Stored) bool { return !s.KeyConfirmed && s.Key.IdempotencyKey == "" }
 
-// derivedKey returns the key for a message that a middleware derived from a stored message. If it
-// shares the ID or idempotency key of an accepted message, it gets that message's key and claim.
-// Otherwise it would be skipped as a duplicate of that message.
+// derivedKey returns the key for a new message that a middleware created from the stored message s.
+// If s was stored by Accept and the new message has the same ID or idempotency key, the result is
+// the key of s, including its lease. Without that lease, the new message would be skipped as a
+// duplicate of s. In all other cases, derivedKey returns key unchanged.
 func derivedKey(s *delivery.Stored, key inbox.Key) inbox.Key {
 	if s.Key.Claim == nil {
 		return key

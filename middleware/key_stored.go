@@ -7,15 +7,20 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 )
 
-// A retry from the inbox lacks the transport's context values. A key function that reads them would
-// return the same result for all stored messages, which would then be dropped as duplicates. A
-// retry therefore uses the stored key, unless that key is missing, is only an estimate, or is known
-// to be reproducible.
+// This file determines the deduplication key of a message that came from a broker, was stored in
+// the inbox, and is now retried from there.
+//
+// Such a retry lacks the context values that the broker's subscriber had set. A key function that
+// reads them would return the same result for all stored messages, which would then be dropped as
+// duplicates. A retry therefore uses the key in the message's row. The key is recomputed only if it
+// is missing, was computed before the application's middlewares ran, or is known not to depend on
+// those context values.
 
 // maxPrefix limits the prefix in qualify, to leave room for a digest within inbox.MaxID.
 const maxPrefix = 200
 
-// keyPart is the ID, tenant or idempotency key of a broker's message that the inbox redelivers.
+// keyPart holds the candidate values for one part of a deduplication key (the message ID, tenant or
+// idempotency key), when a message that came from a broker is retried from the inbox.
 type keyPart struct {
 	stored        string
 	entry         string // computed on this delivery, before the application's middlewares
@@ -23,29 +28,33 @@ type keyPart struct {
 	fromTransport bool
 }
 
-// refine returns the value of a part that the inbox layer has not confirmed. estimate is true if
-// the stored value was computed before the application's middlewares.
+// refine chooses the stored value, the recomputed value or a combination of both, when the stored
+// value is not known to be the one that deduplicates the message. estimate is true if the stored
+// value was computed before the application's middlewares ran.
 func (p keyPart) refine(estimate bool) string {
 	switch {
 	case p.current == p.entry && (estimate || p.fromTransport):
 		return p.stored
 	case p.fromTransport && p.entry != p.stored:
-		// The stored value has the transport's contribution, and the current value has that of the
-		// middlewares. Combining them keeps different messages distinct.
+		// Only the stored value reflects the context values of the broker's subscriber, and only
+		// the recomputed value reflects the changes made by the application's middlewares. Combine
+		// them, so that messages that differ in either get different keys.
 		return qualify(p.stored, p.current)
 	}
 	return p.current
 }
 
-// resolve returns the tenant or idempotency key. confirmed is true if the inbox layer has used the
-// stored value for this message.
+// resolve returns the tenant or idempotency key to use for a retry from the inbox. confirmed is
+// true if an earlier delivery used the stored value to deduplicate this message.
 func (p keyPart) resolve(s *delivery.Stored, confirmed bool) string {
 	edited := s.Edited && !s.KeyConfirmed
 	switch {
 	case !p.fromTransport && (edited || p.stored == ""):
 		return p.current
 	case s.RecomputeKey && (confirmed || p.current == p.entry):
-		// The condition keeps a derived message from inheriting the stored key.
+		// Prefer the recomputed value, and fall back to the stored one if it is empty. The case
+		// above excludes a new message to which a middleware gave a different key, because that
+		// message must not inherit the stored key.
 		return cmp.Or(p.current, p.stored)
 	case confirmed || edited:
 		return p.stored
@@ -53,13 +62,15 @@ func (p keyPart) resolve(s *delivery.Stored, confirmed bool) string {
 	return p.refine(!s.KeyConfirmed && s.InnerID == "" && !s.GeneratedID)
 }
 
-// retryKey returns the key of a broker's message that the inbox redelivers. entry and current are
-// the results of the key functions before and after the application's middlewares. complete comes
-// from estimateKey. If a middleware splits the message, first is true only for the first part.
+// retryKey returns the deduplication key for a message that came from a broker and is now retried
+// from the inbox. entry and current are the results of the key functions before and after the
+// application's middlewares. complete is false if the IdempotencyKey function panicked. If a
+// middleware splits the message into several, first is true only for the first of them.
 func retryKey(s *delivery.Stored, entry, current inbox.Key, complete, first bool) inbox.Key {
 	key := s.Key
-	// A chain cannot distinguish the transport's context values from a decorator's. If the retry
-	// reproduces the stored ID, that ID does not depend on the transport.
+	// TransportID says that the ID depends on context values that a retry lacks. Under Chain, it is
+	// also set for values that a subscriber decorator adds again on every retry. Ignore it if this
+	// retry has computed the same ID as the stored one.
 	transportID := s.TransportID && key.MessageID != qualify(entry.MessageID, s.InnerID)
 	switch {
 	case transportID && s.InnerID != "" && first:
@@ -79,7 +90,8 @@ func retryKey(s *delivery.Stored, entry, current inbox.Key, complete, first bool
 	return key
 }
 
-// qualify returns an ID that starts like prefix, and differs whenever prefix or detail differs.
+// qualify returns an ID of the form "<prefix>#<hash>", truncating a long prefix. The ID differs
+// whenever prefix or detail differs.
 func qualify(prefix, detail string) string {
 	if len(prefix) > maxPrefix {
 		detail = prefix + detail

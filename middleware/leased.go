@@ -175,7 +175,9 @@ func (h *hold) run(msg *message.Message, next message.HandlerFunc) (produced []*
 	msg.SetContext(ctx)
 	err = h.complete(msg, func(ctx context.Context) error {
 		if failures.Any() {
-			// The command counts as processed, but only its error reply is published.
+			// The handler replied with an error (see Watermill's package requestreply). Mark the
+			// command as processed and publish that reply, but discard the handler's other outgoing
+			// messages.
 			return failures.Stage(ctx, h.cfg.Outbox)
 		}
 		if err := stage(ctx); err != nil || h.cfg.Outbox == nil || len(produced) == 0 {

@@ -15,9 +15,9 @@ import (
 
 // hold is the lease on one message while its handler runs.
 //
-// A message that the inbox delivers is already leased by the inbox subscriber (key.Claim), which
-// also renews that lease. hold then takes and renews nothing, and completes the message through the
-// claim.
+// If the message is delivered from the inbox table and key.Claim is set, the inbox subscriber
+// already holds and renews a lease on it. hold then takes no second lease, and uses the
+// subscriber's lease to mark the message as processed.
 type hold struct {
 	*leased
 	key    inbox.Key
@@ -29,8 +29,9 @@ type hold struct {
 // releaseTimeout limits the time spent releasing the lease after a handler has failed.
 const releaseTimeout = 5 * time.Second
 
-// take acquires the lease in a separate transaction, and waits while the database is unavailable.
-// If the response to the commit is lost, the retry recognizes the lease by its token.
+// take acquires the lease in a separate transaction, retrying while the database is unavailable. If
+// an earlier try committed but its response was lost, take recognizes that lease by its token and
+// uses it.
 func (h *hold) take(msg *message.Message) (outcome inbox.Outcome, err error) {
 	if h.key.Claim != nil {
 		return inbox.Fresh, nil
@@ -62,9 +63,9 @@ func (h *hold) take(msg *message.Message) (outcome inbox.Outcome, err error) {
 	return outcome, err
 }
 
-// complete marks the message as processed and calls stage, in one transaction. It waits while the
-// database is unavailable. If the response to the commit is lost, the retry finds the message
-// processed and succeeds.
+// complete marks the message as processed and calls stage to insert its outgoing messages, in one
+// transaction. It retries while the database is unavailable. If an earlier try committed but its
+// response was lost, complete finds the message already processed and returns nil.
 func (h *hold) complete(msg *message.Message, stage func(context.Context) error) error {
 	tries := 0
 	_, err := h.unitOfWork.handle(msg, func(msg *message.Message) ([]*message.Message, error) {

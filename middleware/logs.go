@@ -91,7 +91,8 @@ var (
 	}
 )
 
-// Deduplication. The debug lines are written for every duplicate, so they have no extra fields.
+// Log lines about deduplication. The debug lines are written for every duplicate, so they omit
+// Detail and Remedy to stay short.
 var (
 	logDuplicateProcessed = logline.Debug{
 		Event:   "duplicate_skipped",

@@ -6,9 +6,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 )
 
-// reported wraps a layer that commits the handler's work, and records its outcome in the delivery.
-// The outer layers cannot rely on the returned error, because the application's middlewares can
-// replace or drop it.
+// reported wraps next, the middleware that commits the handler's work, and records in the
+// [delivery.Delivery] whether it succeeded. Outer middlewares read that record instead of the
+// returned error, which the application's middlewares can replace or drop.
 func reported(next message.HandlerFunc) message.HandlerFunc {
 	return func(msg *message.Message) (produced []*message.Message, err error) {
 		d := delivery.Of(msg)

@@ -102,16 +102,16 @@ type RetryPolicy struct {
 	//
 	// Defaults to 20 seconds.
 	Hold time.Duration
-	// OrderingKey preserves the order of messages that have the same non-empty key. While an
-	// earlier message with this key is unfinished in the inbox, later messages are stored behind
-	// it.
+	// OrderingKey preserves the order of messages that have the same non-empty key. While the inbox
+	// holds an earlier, unprocessed message with this key, such as one awaiting a retry, later
+	// messages are stored too and are delivered after it.
 	OrderingKey string
-	// Crowded is closed by the caller to signal that other deliveries are waiting for the held
-	// delivery. The held message then moves to the retry queue, as with Aside. If Crowded is nil, a
-	// held message never moves.
+	// Crowded is a channel that the caller closes when a failed delivery, kept unacked during its
+	// backoff, is delaying other messages. The failed message then moves to the retry queue, as
+	// with Aside. If Crowded is nil, the delivery stays unacked for its backoff.
 	Crowded <-chan struct{}
-	// Ending is closed by the caller to stop holding deliveries, for example at shutdown. Canceling
-	// the delivery's context has the same effect.
+	// Ending is a channel that the caller closes, for example at shutdown, to nack the deliveries
+	// that are waiting out a backoff. Canceling a delivery's context has the same effect.
 	Ending <-chan struct{}
 }
 
@@ -136,9 +136,10 @@ func (p RetryPolicy) pause(attempts int, cause error) time.Duration {
 	return pause - pause/5 + rand.N(pause/5*2+1)
 }
 
-// grace returns the period after a message's first failure during which failures that request a
-// delay are not counted. It is the total length of the backoff schedule, so that short requested
-// delays cannot exhaust the attempts early. With an explicit MaxAttempts, every failure counts.
+// grace returns how long after a message's first failure an error that requests a retry delay (see
+// [RetryAfter]) does not count as an attempt. Without this period, a series of short requested
+// delays would make the message dead sooner than the backoff schedule would. The period is the sum
+// of Pauses, or 0 if MaxAttempts is set or requested delays are ignored.
 func (p RetryPolicy) grace() (total time.Duration) {
 	if p.MaxAttempts != 0 || p.Longest <= 0 {
 		return 0

@@ -22,7 +22,8 @@ type queue struct {
 	drained func() // if set, is called when the last message leaves
 }
 
-// leave removes a message from the queue. It returns false if a leader has already taken it.
+// leave removes a message from the queue. It returns false if the message has already been taken
+// from the queue for a transaction.
 func (q *queue) leave(m *member) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -58,12 +59,13 @@ type member struct {
 	firsts   *inbox.Firsts      // why a duplicate is skipped
 }
 
-// answer is the leader's reply to a member. It is nil if the message needs no further handling.
-// Otherwise the member's goroutine handles the message in a separate transaction, and then closes
-// the channel.
+// answer tells the goroutine of a queued message what to do next. A nil answer means that the
+// message was processed or skipped together with others. Otherwise the goroutine must handle the
+// message in a separate transaction, and then close the channel.
 type answer chan struct{}
 
-// release tells the member's goroutine to handle the message in a separate transaction.
+// release tells the goroutine that is waiting with the queued message to handle it in a separate
+// transaction.
 func (m *member) release() answer {
 	done := make(answer)
 	m.answer <- done
@@ -86,8 +88,8 @@ func restore(members []*member) {
 }
 
 // isolated runs a transaction in a new goroutine, so that a panic or runtime.Goexit in a handler
-// cannot end the leader. A panic after the transaction has set its result does not replace that
-// result.
+// cannot end the calling goroutine, which serves the whole queue. A panic is returned as an error,
+// unless the transaction has already set its result.
 func isolated(transaction func(result *error)) error {
 	err, done := errUnfinished, make(chan struct{})
 	go func() {

@@ -106,6 +106,7 @@ func markPermanent(next message.HandlerFunc, permanent func(error) bool) message
 	if permanent == nil {
 		return marked
 	}
-	// A panic in the application's function would otherwise bypass Attempts and never be counted.
+	// Recover from a panic in RetryConfig.Permanent. Otherwise the panic would bypass Attempts, and
+	// the delivery would never be counted as failed.
 	return ShortErrors(Recover(marked))
 }

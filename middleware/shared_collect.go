@@ -70,8 +70,9 @@ type leader struct {
 	taken int       // number of messages in that transaction
 }
 
-// patience is how long a message waits for a shared transaction. It is also how long a leader can
-// spend on one transaction before new messages stop counting on it.
+// patience is how long a message waits for a shared transaction before it gets a separate one. A
+// shared transaction that has run for this long also counts as stalled, so new messages do not
+// queue up for its goroutine.
 const patience = time.Second
 
 func (s *sharer) handle(msg *message.Message) ([]*message.Message, error) {
@@ -129,7 +130,8 @@ func (s *sharer) single(m *member) ([]*message.Message, error) {
 	failed := true
 	defer func() { s.failedBefore.note(m.key.MessageID, failed) }()
 	produced, err := s.alone(m.msg)
-	// See batcher.handle for why a canceled context counts as a failure.
+	// Treat a canceled context as a failure, so that a message that timed out gets a separate
+	// transaction on redelivery and cannot make other messages time out.
 	failed = err != nil && (!inbox.Transient(err) || m.ctx.Err() != nil || errors.Is(err, errNacked))
 	return produced, err
 }
@@ -163,8 +165,8 @@ func (s *sharer) join(m *member) bool {
 	return true
 }
 
-// led reports whether a leader is likely to take the queued messages soon. A leader whose
-// transaction has already run for a long time does not count.
+// led reports whether one of the goroutines that run shared transactions is likely to take the
+// queued messages soon. That is the case if its current transaction is younger than patience.
 func (s *sharer) led(now time.Time) bool {
 	for l := range s.leaders {
 		if now.Sub(l.since) < patience {
@@ -178,8 +180,8 @@ const (
 	// fewLeaders is the number of concurrent transactions for fast, CPU-bound handlers. With only
 	// one, the client and the database server would take turns being idle.
 	fewLeaders = 3
-	// manyLeaders is the maximum number for I/O-bound handlers, such as those that use a remote
-	// database.
+	// manyLeaders is the maximum number of concurrent shared transactions for I/O-bound handlers,
+	// such as those that use a remote database.
 	manyLeaders = 16
 	// waits is the handler duration from which a handler counts as I/O-bound. It is longer than a
 	// few statements take on a local database.
@@ -221,8 +223,9 @@ func (s *sharer) lead(l *leader) {
 	}
 }
 
-// take removes the next messages of one consumer from the queue, in subscription order. If the
-// queue is empty, it unregisters the leader and returns nil.
+// take removes the messages for the next transaction from the queue. They belong to one consumer
+// and are in subscription order. If the queue is empty, take unregisters l and returns nil, and the
+// goroutine of l must exit.
 func (s *sharer) take(l *leader) (taken []*member) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -242,8 +245,9 @@ func (s *sharer) take(l *leader) (taken []*member) {
 		return true
 	})
 	if l.since, l.taken = time.Now(), len(taken); l.taken == 1 {
-		// A single message is not measured. Decay the estimate, or one slow period would prevent
-		// sharing indefinitely.
+		// s.pace, the estimated handler duration, is measured only in shared transactions, and a
+		// high estimate spreads messages out to one per transaction. Lower it gradually, or one
+		// slow period would prevent sharing indefinitely.
 		s.pace -= s.pace / 16
 	}
 	return taken
@@ -262,8 +266,8 @@ func (s *sharer) pause(lost time.Duration) {
 	s.rest = time.Now().Add(min(restFor*lost, maxRest))
 }
 
-// learn updates pace with the fastest handler run of a transaction. Slower runs are ignored,
-// because they may include time spent waiting for a CPU.
+// learn updates s.pace, the moving average of the handler's duration, with the fastest handler run
+// of a transaction. Slower runs are ignored, because they may include time spent waiting for a CPU.
 func (s *sharer) learn(quickest time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -27,13 +27,14 @@ type SharedStore interface {
 	// until end is called. If the database does not support this, it writes nothing and returns
 	// [errors.ErrUnsupported].
 	//
-	// Shared does not call this method on a store that embeds another SharedStore, because the
-	// promoted method would bypass the wrapper.
+	// If a wrapper type embeds a SharedStore, Shared calls the wrapper's TryBegin for each message
+	// instead. The inherited TryBeginShared would skip any logic that the wrapper adds to TryBegin.
 	TryBeginShared(ctx context.Context, keys []inbox.Key) (outcomes []inbox.Outcome, end func(context.Context) error, err error)
 }
 
-// maxRounds is how many times individual messages may fail a shared transaction before all of its
-// messages get separate transactions.
+// maxRounds is how many times a group of messages is tried in a shared transaction, each time
+// without the messages that failed before. After that, each remaining message gets a separate
+// transaction.
 const maxRounds = 4
 
 // together handles the messages in one transaction, and returns those that need separate
@@ -147,7 +148,8 @@ func (t *sharedTx) transact() error {
 	switch {
 	case err == nil, t.committed:
 	case dialect.Aborted(err):
-		// One of the last two handlers ignored a failed statement.
+		// A handler ignored a failed statement, which aborted the transaction. The abort can
+		// surface only in the next handler, so treat the last two messages as failed.
 		t.failed = t.ran[max(0, len(t.ran)-2):]
 	case len(t.failed) == 0 && first.ctx.Err() != nil:
 		t.failed = t.members[:1]
@@ -178,7 +180,8 @@ func (t *sharedTx) stage(ctx context.Context) (end func(context.Context) error, 
 }
 
 // whole returns store as a SharedStore, or nil if it does not implement that interface. It also
-// returns nil if store embeds a SharedStore, because the promoted method would bypass the wrapper.
+// returns nil for a wrapper that embeds a SharedStore, because the inherited TryBeginShared would
+// skip any logic that the wrapper adds to TryBegin.
 func whole(store BatchStore) SharedStore {
 	own, ok := store.(SharedStore)
 	t := reflect.TypeOf(store)
@@ -206,8 +209,9 @@ func (t *sharedTx) begin(ctx context.Context, i int) error {
 	if err != nil {
 		return err
 	}
-	// Do not make the other messages wait for another delivery. On some databases, this outcome has
-	// also aborted the transaction.
+	// A concurrent delivery is handling this message. Fail the shared transaction and retry the
+	// message separately, so that the other messages do not wait for that delivery. On some
+	// databases, the lock conflict has aborted the transaction anyway.
 	if outcome == inbox.InFlight {
 		t.failed = []*member{m}
 		return inbox.ErrInFlight
@@ -216,8 +220,9 @@ func (t *sharedTx) begin(ctx context.Context, i int) error {
 	return nil
 }
 
-// ended is the [uow.Confirm] callback for a handler that ended the transaction itself. That handler
-// is the last in t.ran. See inboxMiddleware.ended.
+// ended is the [uow.Confirm] callback that runs if a handler committed or rolled back the shared
+// transaction itself. It reports a commit if the inbox rows of all messages handled so far exist,
+// and then logs the last of those messages, whose handler ended the transaction.
 func (t *sharedTx) ended(ctx context.Context) (committed bool, err error) {
 	if len(t.ran) == 0 {
 		return false, nil
@@ -282,9 +287,9 @@ func (t *sharedTx) run(ctx context.Context, m *member) error {
 	return t.err
 }
 
-// settle completes the members of a committed transaction. It returns those that need a separate
-// transaction: messages whose handler did not run, whose handler failed after committing, or that
-// another delivery is handling.
+// settle records the result of each message after the commit, and lets its delivery return. It
+// returns the messages that still need a separate transaction: those whose handler did not run,
+// those whose handler committed and then failed, and those that a concurrent delivery is handling.
 func (t *sharedTx) settle() (left []*member) {
 	metrics := t.inbox.metrics
 	metrics.Commit.Since(t.members[0].ctx, t.began, t.members[0].key.Consumer)

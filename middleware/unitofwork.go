@@ -31,8 +31,9 @@ type UnitOfWorkConfig struct {
 	// unavailable. The backoff doubles after each retry, with ±50% jitter. They default to 1 second
 	// and 5 seconds.
 	WaitInitial, WaitMax time.Duration
-	// Closing is closed by the caller at shutdown to stop held deliveries from waiting, for example
-	// for an unavailable database. Canceling the delivery's context has the same effect.
+	// Closing is a channel that the caller closes at shutdown. Deliveries that are waiting, for
+	// example for an unavailable database, then stop waiting and return an error. Canceling a
+	// delivery's context has the same effect.
 	Closing <-chan struct{}
 	// Joiner finds the transaction in which the transport delivers a message. The handler then runs
 	// in a savepoint of this joined transaction, and the transport commits it. Use it together with
@@ -147,8 +148,8 @@ func (u *unitOfWork) handle(msg *message.Message, next message.HandlerFunc) ([]*
 }
 
 // once handles the message in a transaction, retrying after conflicts, and reports whether the
-// handler ran. It detaches ctx, because an in-process broker can pass on the publisher's context
-// together with the publisher's transaction.
+// handler ran. It ignores any transaction that ctx already carries, because an in-process broker
+// can pass on the publisher's context together with the publisher's transaction.
 func (u *unitOfWork) once(ctx context.Context, msg *message.Message, asDelivered delivery.Snapshot, next message.HandlerFunc) (produced []*message.Message, ran bool, err error) {
 	defer msg.SetContext(ctx)
 	tries := 0
@@ -176,8 +177,9 @@ func (u *unitOfWork) once(ctx context.Context, msg *message.Message, asDelivered
 // lockWaits limits the retries after a lock wait timeout. It is low because each wait is long.
 const lockWaits = 2
 
-// waited reports whether err is a lock wait timeout on MySQL or MariaDB, which limit every lock
-// wait. On other databases the handler has set such a timeout itself, so it is not retried.
+// waited reports whether err is a lock wait timeout that should be retried. That applies only to
+// MySQL and MariaDB, where every lock wait has a timeout by default. On other databases, such a
+// timeout is one that the handler chose to set, so it is an ordinary failure.
 func (u *unitOfWork) waited(err error) bool {
 	return err != nil && u.work.Dialect().Stepwise() && u.work.Class(err) == dialect.LockTimeout
 }

@@ -4,12 +4,13 @@ import "context"
 
 type markKey struct{}
 
-// Mark marks ctx as the context of a subscriber's delivery, so that [From] can find it.
+// Mark saves ctx, the context with which a subscriber delivered a message, as a value in the
+// returned context. [From] retrieves it from any derived context.
 func Mark(ctx context.Context) context.Context { return context.WithValue(ctx, markKey{}, ctx) }
 
-// From returns the context with which the subscriber delivered the message, or context.Background
-// if it was not marked. Released versions of the module uow/wmsqlv4 call it, so it must keep its
-// name and import path.
+// From returns the context with which the subscriber delivered the message, as saved by [Mark], or
+// context.Background if none was saved. Released versions of the module uow/wmsqlv4 call From, so
+// it must keep its name and import path.
 func From(ctx context.Context) context.Context {
 	if delivered, ok := ctx.Value(markKey{}).(context.Context); ok {
 		return delivered

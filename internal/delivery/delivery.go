@@ -22,7 +22,8 @@ type Delivery struct {
 
 	// Stored is set if the inbox delivers the message, and nil if a broker does.
 	Stored *Stored
-	// Original is the message as it entered the pipeline. This form is stored after a failure.
+	// Original is the message as it was before any middleware changed it. If the delivery fails,
+	// this version is stored for the retry or as the dead letter.
 	Original Snapshot
 	// Message is the message with which the delivery began.
 	Message *message.Message
@@ -45,9 +46,11 @@ type Delivery struct {
 // Pipeline describes the pipeline through which a delivery passes.
 type Pipeline struct {
 	Route
-	// Undecorated is set if the delivery begins before the subscriber decorators.
+	// Undecorated is set if the Delivery is created before Watermill's subscriber decorators run,
+	// so that Original does not include their changes.
 	Undecorated bool
-	// HasInbox is set if the pipeline is known to end in an inbox layer.
+	// HasInbox is set if the handler's middlewares are known to include one that deduplicates, such
+	// as middleware.Inbox.
 	HasInbox bool
 	// Subscription, if set, is the context of the subscription. Its values are also available to
 	// retries from the inbox.
@@ -56,17 +59,19 @@ type Pipeline struct {
 	SeenFormerly func(context.Context, inbox.Key) (bool, error)
 }
 
-// Route is set when a message enters the router or a chain. Messages derived from that message
-// inherit the route.
+// Route describes where a message came from and which handler it is for. It is set when the message
+// enters package router or middleware.Chain. New messages that a middleware or decorator creates
+// from that message inherit it.
 type Route struct {
-	// Handler is the router's state for the handler.
+	// Handler is package router's internal object for the handler that receives the message.
 	Handler any
-	// Consumer is the consumer that a chain has determined.
+	// Consumer is the consumer name under which middleware.Chain deduplicates the message.
 	Consumer string
-	// Position numbers the messages of a subscription, because Watermill's goroutines can reorder
-	// them.
+	// Position is the message's sequence number in its subscription. It is used to restore the
+	// order, because Watermill handles each message in a separate goroutine.
 	Position uint64
-	// Sent is set if the message is known to come from a producer, even if it is empty.
+	// Sent is set if the message is known to come from a producer. Without it, an empty message is
+	// assumed to be a spurious one, such as a closing AMQP channel yields.
 	Sent bool
 	// FromInbox is set if the inbox delivers the message.
 	FromInbox bool
@@ -97,11 +102,14 @@ type Stored struct {
 // Entry is the identity of a message before the application's middlewares run.
 type Entry struct {
 	UUID string
-	// Key is the result of the application's key functions at that point.
+	// Key is the result of the application's MessageID and IdempotencyKey functions before its
+	// middlewares run.
 	Key inbox.Key
-	// ID is the ID of the message's row. It equals Key.MessageID on a delivery from the broker.
+	// ID is the ID under which the message's failures are recorded. It is Key.MessageID if a broker
+	// delivers the message, and the ID of the stored row if the inbox does.
 	ID string
-	// Set is false in a pipeline that does not count failures.
+	// Set is true once [Delivery.Enter] has recorded the entry. Only middleware.Attempts does that,
+	// so Set stays false if that middleware is not used.
 	Set bool
 }
 
@@ -174,8 +182,9 @@ func New(msg *message.Message, p Pipeline) *Delivery {
 	return d
 }
 
-// Begin is called when msg enters a pipeline. It adopts the delivery that the inbox subscriber has
-// prepared, or starts a new delivery.
+// Begin returns the Delivery for a message that is entering the middlewares. For a message from the
+// inbox subscriber, it reuses the Delivery that the subscriber put in the context. For any other
+// message, it creates one.
 func Begin(msg *message.Message, p Pipeline) *Delivery {
 	d := Of(msg)
 	if d == nil || d.Stored == nil || !d.adopt(msg, p) {
@@ -196,15 +205,17 @@ func (d *Delivery) adopt(msg *message.Message, p Pipeline) bool {
 	return d.Message == msg
 }
 
-// storedDecorated reports whether the message was stored after the subscriber decorators had run.
-// The changes from their second run must then be undone.
+// storedDecorated reports whether the stored message already includes the changes of Watermill's
+// subscriber decorators. The decorators run again when the inbox delivers it, so the caller must
+// undo those repeated changes.
 func (d *Delivery) storedDecorated() bool {
 	return d.Stored != nil && d.Stored.Broker && !d.Stored.Undecorated
 }
 
-// AfterDecorators is called after the subscriber decorators, for a delivery that began before them.
-// A decorator can replace a message with several others. Each gets a separate delivery, unless its
-// UUID shows that it is a copy.
+// AfterDecorators is called once Watermill's subscriber decorators have run. A decorator can
+// replace the delivered message with new messages, and each of those gets a separate Delivery here.
+// A replacement with the original UUID is treated as the same message and keeps the Delivery,
+// provided that the UUID is the message ID (uuidIsID) or the message comes from the inbox.
 func AfterDecorators(msg *message.Message, uuidIsID bool) {
 	d := Of(msg)
 	if d == nil {
@@ -253,9 +264,9 @@ func (d *Delivery) Entry() Entry {
 	return d.entry
 }
 
-// Confirm records the key under which the inbox layer deduplicates the message. If a middleware
-// passes on several messages, Confirm keeps the first key whose ID differs from that of the
-// delivered message.
+// Confirm records the key that is used to deduplicate the message, after the application's
+// middlewares have run. If a middleware splits the message into several, Confirm is called for
+// each. It then keeps the first key whose ID differs from that of the delivered message.
 func (d *Delivery) Confirm(key inbox.Key) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -271,8 +282,8 @@ func (d *Delivery) Confirmed() (inbox.Key, bool) {
 	return d.key, d.key.Consumer != ""
 }
 
-// IsFirst reports whether id is the first ID that the inbox layer has computed during this
-// delivery.
+// IsFirst reports whether id equals the first ID passed to IsFirst during this delivery. If a
+// middleware splits a message into several, this identifies the first of them.
 func (d *Delivery) IsFirst(id string) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -5,7 +5,7 @@ package delivery
 type Outcome string
 
 const (
-	// Unknown means that no layer has reported an outcome for the current handler run.
+	// Unknown means that no middleware has reported an outcome for the current handler run yet.
 	Unknown Outcome = ""
 	// Handled means that the handler's work is committed.
 	Handled Outcome = "handled"
@@ -13,10 +13,11 @@ const (
 	Duplicate Outcome = "duplicate"
 	// Failed means that the handler or a middleware returned an error.
 	Failed Outcome = "failed"
-	// Blocked means that the message is stored behind an earlier message of its ordering key.
+	// Blocked means that the message was stored for later delivery, because an earlier message with
+	// the same ordering key is still unprocessed.
 	Blocked Outcome = "blocked"
-	// Filtered means that a middleware returned success without passing the message to the inbox
-	// layer.
+	// Filtered means that an application's middleware returned success without calling the next
+	// handler, so the message is acked without being handled or recorded in the inbox.
 	Filtered Outcome = "filtered"
 )
 
@@ -30,7 +31,9 @@ func (d *Delivery) Report(outcome Outcome, cause error) {
 	d.outcome, d.cause, d.failedInside = outcome, cause, d.failedInside && outcome == Failed
 }
 
-// Leave records the result of the inbox layer.
+// Leave records the result of the middleware that runs the handler and commits its work. The
+// outcome is Failed if err is not nil. Otherwise it is Handled, unless the message was skipped as a
+// Duplicate.
 func (d *Delivery) Leave(err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -41,8 +44,8 @@ func (d *Delivery) Leave(err error) {
 	}
 }
 
-// FailedInside reports whether the last run failed in the inbox layer or the handler, rather than
-// in an application's middleware.
+// FailedInside reports whether the last run failed in the handler, its transaction or the
+// deduplication, rather than in one of the application's middlewares around them.
 func (d *Delivery) FailedInside() bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()

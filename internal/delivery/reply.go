@@ -28,15 +28,16 @@ type ErrorReplies struct {
 
 type repliesKey struct{}
 
-// WithErrorReplies returns a context in which the outbox's publisher collects error replies instead
-// of inserting them.
+// WithErrorReplies returns a context in which the outbox's publisher buffers replies to failed
+// commands in the returned [ErrorReplies]. The caller inserts them into the outbox after it has
+// discarded the handler's other writes.
 func WithErrorReplies(ctx context.Context) (context.Context, *ErrorReplies) {
 	r := &ErrorReplies{}
 	return context.WithValue(ctx, repliesKey{}, r), r
 }
 
-// CollectErrorReply adds an error reply to the collection in its context, and reports whether it
-// did.
+// CollectErrorReply buffers msg if it is the reply to a failed command and its context comes from
+// [WithErrorReplies]. It reports whether it did; if not, the caller publishes msg as usual.
 func CollectErrorReply(topic string, msg *message.Message) bool {
 	if !IsErrorReply(msg) {
 		return false
@@ -51,7 +52,7 @@ func CollectErrorReply(topic string, msg *message.Message) bool {
 	return true
 }
 
-// Any reports whether the collection has a reply.
+// Any reports whether at least one error reply has been buffered.
 func (r *ErrorReplies) Any() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -11,8 +11,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
 )
 
-// ErrDuplicate is returned by Bury for a message that is already processed or accepted. It wraps
-// inbox.ErrInFlight, the error that Bury documents.
+// ErrDuplicate is returned by the inbox store's Bury method if the message cannot be marked as
+// dead, because it is already processed or was stored by Accept. It wraps inbox.ErrInFlight, so
+// callers that check only for that documented error still match it.
 var ErrDuplicate = fmt.Errorf("%w, or the message is already processed or accepted", inbox.ErrInFlight)
 
 // Details are extra arguments for Fail, Postpone, Behind and Bury. They travel in the context,
@@ -20,7 +21,8 @@ var ErrDuplicate = fmt.Errorf("%w, or the message is already processed or accept
 type Details struct {
 	rowformat.Origin
 	UUID, OrderingKey string
-	// Grace is the period after a message's first failure during which this failure is not counted.
+	// Grace is a period that starts at the message's first failure. If the failure being recorded
+	// falls within it, the message's attempt count is not incremented.
 	Grace time.Duration
 }
 
@@ -35,7 +37,8 @@ func WithDetails(ctx context.Context, details Details) context.Context {
 	return context.WithValue(ctx, detailsKey{}, details)
 }
 
-// DetailsIn returns the details in ctx. There are none if the application calls the store directly.
+// DetailsIn returns the [Details] that a middleware attached to ctx with [WithDetails]. It returns
+// false if there are none, as when the application calls the store directly.
 func DetailsIn(ctx context.Context) (Details, bool) {
 	details, ok := ctx.Value(detailsKey{}).(Details)
 	return details, ok
@@ -53,9 +56,10 @@ func BatchClaim(ctx context.Context, id string) inbox.Claim {
 	return claims[id]
 }
 
-// SetKeyInherited records whether the idempotency key in the envelope details of msg comes from its
-// inbox row. That key is unique only per consumer, so it must not deduplicate a message that the
-// handler republishes.
+// SetKeyInherited records whether the idempotency key attached to msg was copied from the inbox row
+// that delivered it, rather than set by the application. If the handler republishes msg, publishers
+// ignore a copied key. It is unique only within one consumer, so it could make an unrelated message
+// look like a duplicate.
 func SetKeyInherited(msg *message.Message, inherited bool) {
 	if inherited == KeyInherited(msg) {
 		return

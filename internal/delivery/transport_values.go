@@ -9,13 +9,15 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
 )
 
-// WithoutTransport returns ctx without the values that the message had when the delivery began, to
-// simulate a retry from the inbox. The values of the subscription and of Watermill's router remain.
+// WithoutTransport returns ctx without the per-message values that the broker's subscriber set. The
+// result simulates the context of a retry from the inbox, which lacks those values. Values from the
+// subscription's context and from Watermill's router remain.
 func (d *Delivery) WithoutTransport(ctx context.Context) context.Context { return masked{ctx, d} }
 
-// TransportMetadata encodes the metadata entries that the decorators added, if a decorator read a
-// value from the transport's context. Otherwise it returns "", because the decorators can produce
-// the same entries again on a retry.
+// TransportMetadata returns the metadata entries that Watermill's subscriber decorators added,
+// encoded for storage with a failed message. They need storing only if a decorator read a context
+// value set by the broker's subscriber, because a retry from the inbox lacks that value. Otherwise
+// TransportMetadata returns "", and the decorators add the entries again on the retry.
 func (d *Delivery) TransportMetadata(decorated message.Metadata) string {
 	if !d.transportRead.Load() {
 		return ""

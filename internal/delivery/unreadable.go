@@ -22,19 +22,21 @@ func (e UnreadableError) Unwrap() error { return e.Err }
 
 type unreadableKey struct{}
 
-// WithUnreadable marks the message of ctx as unreadable. A nil u removes the mark.
+// WithUnreadable returns a context that records that its message could not be decoded. A nil u
+// clears that record.
 func WithUnreadable(ctx context.Context, u *Unreadable) context.Context {
 	return context.WithValue(ctx, unreadableKey{}, u)
 }
 
-// UnreadableIn returns the mark in ctx, or nil.
+// UnreadableIn returns the decoding failure that [WithUnreadable] recorded in ctx, or nil if there
+// is none.
 func UnreadableIn(ctx context.Context) *Unreadable {
 	u, _ := ctx.Value(unreadableKey{}).(*Unreadable)
 	return u
 }
 
-// Reject tells the subscriber to reject the message without requeuing it. It is used if the message
-// cannot be stored.
+// Reject tells the subscriber to reject the undecodable message at the broker without requeuing it.
+// It is used if the handler has neither an inbox nor a dead-letter topic to keep the message in.
 func (u *Unreadable) Reject() { u.rejected.Store(true) }
 
 // Rejected reports whether Reject was called. u may be nil.

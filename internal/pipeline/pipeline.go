@@ -28,9 +28,12 @@ type Stages struct {
 
 	Telemetry message.HandlerMiddleware // records the span and counts nacks
 	Abandoned message.HandlerMiddleware // acks after a joined transaction is rolled back
-	// Attempts counts a failure, and then holds the message, stores it or marks it as dead.
+	// Attempts counts a failed delivery. It then waits out the backoff, moves the message to the
+	// retry queue, or marks it as dead.
 	Attempts message.HandlerMiddleware
-	// MarkUnreadable adds metadata for the dead row, but not for the dead-letter topic.
+	// MarkUnreadable adds a metadata entry to an undecodable message that is stored as dead, so
+	// that a replay decodes it again. A message sent to the dead-letter topic does not get the
+	// entry.
 	MarkUnreadable   message.HandlerMiddleware
 	DeadLetter       message.HandlerMiddleware // publishes a failed message and acks it
 	Interrupted      message.HandlerMiddleware // makes the error of a canceled delivery transient
@@ -51,8 +54,9 @@ type Stages struct {
 	Shared      message.HandlerMiddleware
 	Redelivered func(*message.Message) bool
 
-	// If Replies is set, the writes of a command that publishes an error reply are rolled back to a
-	// savepoint of Work.
+	// Work and Replies support Watermill's package requestreply. If Replies is set, the handler of
+	// a command runs in a savepoint of Work. If it replies with an error, its writes are rolled
+	// back and only that reply is inserted into the outbox, Replies.
 	Work    *uow.UnitOfWork
 	Replies delivery.Stager
 

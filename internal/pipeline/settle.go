@@ -10,8 +10,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
-// settle passes a copy of the message to the other stages, so that the broker receives the ack or
-// nack only after the commit or rollback. A handler that calls Ack itself can still fail afterward.
+// settle passes a copy of the message to the other stages, so that a handler's own call to Ack or
+// Nack does not reach the broker directly. The transaction can still fail after such a call, so the
+// original message is acked or nacked only after the commit or rollback.
 func (s Stages) settle(next message.HandlerFunc) message.HandlerFunc {
 	return func(msg *message.Message) ([]*message.Message, error) {
 		growStack()
@@ -61,7 +62,7 @@ func growStack() byte {
 	return touch(&room)
 }
 
-// touch keeps the compiler from removing the array.
+// touch uses the array of growStack, so that the compiler does not optimize it away.
 //
 //go:noinline
 func touch(room *[stackRoom]byte) byte { return room[0] }

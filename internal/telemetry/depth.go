@@ -32,7 +32,8 @@ const (
 // called. A nil provider means OpenTelemetry's global provider.
 //
 // It calls look only when metrics are collected, at most every few seconds, and never concurrently.
-// After look fails, the gauges are absent and collections do not wait for the next call.
+// After look fails, the gauges have no values until a later call succeeds. Meanwhile, collecting
+// metrics does not wait for look, so an outage does not slow it down.
 func Observe(provider metric.MeterProvider, queue string, look func(context.Context) ([]Depth, error)) (stop func()) {
 	m := newMeter(provider, "")
 	depth, _ := m.Int64ObservableGauge(queue+"depth", metric.WithUnit("{message}"),
@@ -41,7 +42,7 @@ func Observe(provider metric.MeterProvider, queue string, look func(context.Cont
 		metric.WithDescription("Time since the oldest unclaimed message became due, including overdue retries."))
 	ctx, cancel := context.WithCancel(context.Background())
 	w := &watch{ctx: ctx, look: look}
-	// RegisterCallback fails only for instruments of another meter.
+	// The error is ignored: RegisterCallback fails only for instruments that another meter created.
 	registration, _ := m.RegisterCallback(func(ctx context.Context, o metric.Observer) error {
 		for _, d := range w.depths(ctx) {
 			var of []attribute.KeyValue
@@ -62,7 +63,7 @@ func Observe(provider metric.MeterProvider, queue string, look func(context.Cont
 	}
 }
 
-// watch caches the result of the last query.
+// watch caches the result of the last query for a queue's depth and age.
 type watch struct {
 	ctx  context.Context // canceled when the observation stops
 	look func(context.Context) ([]Depth, error)

@@ -30,7 +30,7 @@ type meter struct {
 	known     sync.Map // value of the label → *options
 }
 
-// options holds the prebuilt attribute options for one value of the label.
+// options holds the prebuilt OpenTelemetry attribute options for one consumer or topic.
 type options struct {
 	add    []metric.AddOption
 	record []metric.RecordOption
@@ -74,8 +74,9 @@ func enabled(instrument any) func(context.Context) bool {
 	return func(context.Context) bool { return wanted }
 }
 
-// of returns the attribute options for a label value, or no attributes for "". For a new value it
-// initializes every counter to 0, because a rate misses the event that creates a counter.
+// of returns the attribute options for a consumer or topic name, or no attributes for "". For a new
+// name it initializes every counter to 0. Otherwise a series would start at 1, and a rate query
+// would miss that first event.
 func (m *meter) of(value string) *options {
 	if known, ok := m.known.Load(value); ok {
 		return known.(*options)

@@ -28,8 +28,9 @@ func NewInbox(provider metric.MeterProvider) *Inbox {
 	}
 }
 
-// Queue holds the metrics of a table that messages are delivered from. Each has the queue's label
-// as an attribute, except the outbox's Claim.
+// Queue holds the metrics of the outbox or of the inbox's stored messages. Outbox metrics have the
+// attribute "topic", except Claim, which has none. The metrics of stored messages have the
+// attribute "consumer".
 type Queue struct {
 	*meter
 	Published, Rejected, Dead, Unclassified, Unavailable, LeaseLost, Panics Counter
@@ -39,7 +40,8 @@ type Queue struct {
 // Metric name prefixes of the two queues.
 const (
 	Outbox = "watermill_inbox.outbox." // with the attribute "topic"
-	// Stored covers accepted, retried and replayed messages, with the attribute "consumer".
+	// Stored is the prefix for messages that are delivered from the inbox table: those stored by
+	// Accept, delayed retries and replays. These metrics have the attribute "consumer".
 	Stored = "watermill_inbox.stored."
 )
 

@@ -26,7 +26,8 @@ func Layers[T any](v T, follow func(reflect.Type) bool) (layers []T) {
 	return layers
 }
 
-// As returns the outermost layer of a store that implements I.
+// As returns store as an I. If store does not implement I, As returns the first store wrapped
+// inside it that does. See [Layers].
 func As[I, T any](store T) (found I, ok bool) {
 	for _, layer := range Layers(store, passesThrough[T]) {
 		if found, ok = any(layer).(I); ok {
@@ -36,9 +37,10 @@ func As[I, T any](store T) (found I, ok bool) {
 	return found, ok
 }
 
-// passesThrough reports whether a store wrapper embeds only the store and inherits the methods that
-// write keys and payloads. A wrapper that declares any of these methods may change consumer names.
-// Bypassing it could then mix up the messages of two services.
+// passesThrough reports whether it is safe to bypass a wrapper of type t and call the wrapped store
+// directly. The wrapper must embed only the store, and must not override a method that writes keys
+// or payloads. An override might, for example, add a prefix to consumer names, and bypassing it
+// would then mix up the messages of two services.
 func passesThrough[T any](t reflect.Type) bool {
 	var embedded []reflect.Type
 	for i := 0; t.Kind() == reflect.Struct && i < t.NumField(); i++ {
@@ -49,13 +51,14 @@ func passesThrough[T any](t reflect.Type) bool {
 	if len(embedded) != 1 || !embedded[0].AssignableTo(reflect.TypeFor[T]()) {
 		return false
 	}
-	// The compiler also generates the methods of generic types, so their origin is unknown.
+	// Never bypass a generic wrapper. All its methods appear as compiler-generated, so
+	// declaresWrites cannot distinguish its own methods from inherited ones.
 	return !strings.Contains(t.Name(), "[") && !declaresWrites(t) && !declaresWrites(reflect.PointerTo(t))
 }
 
-// declaresWrites reports whether t itself declares a method that writes keys or payloads. It looks
-// methods up by constant names, because a variable name would keep the linker from removing any
-// unused method.
+// declaresWrites reports whether t declares, rather than inherits, one of the store methods that
+// write keys or payloads. The method names must be constants: calling MethodByName with a variable
+// disables the linker's removal of unused methods for the whole program.
 func declaresWrites(t reflect.Type) bool {
 	declared := func(m reflect.Method, ok bool) bool {
 		if !ok {
@@ -68,9 +71,9 @@ func declaresWrites(t reflect.Type) bool {
 		declared(t.MethodByName("TakeLease")) || declared(t.MethodByName("Bury"))
 }
 
-// Field returns the value of the only field of the struct v that holds a T. The field can be
-// unexported. ok is false if the struct also has a collection of T, or a mutex, which suggests that
-// the field changes.
+// Field returns the T that the struct v wraps: the value of its only field of that type, which can
+// be unexported. ok is false if there is no such field or more than one. It is also false if v has
+// a slice or map of T, or a mutex, because v may then switch between several wrapped values.
 func Field[T any](v any) (none T, ok bool) {
 	s, want := reflect.Indirect(reflect.ValueOf(v)), reflect.TypeFor[T]()
 	if s.Kind() != reflect.Struct {
