@@ -34,13 +34,13 @@ var (
 	logFailureNotRecorded = logline.Error{
 		Event:   "failure_count_write_failed",
 		Message: "The failures of a message could not be written",
-		Detail:  "The failure record could not be updated. The message may become dead one delivery earlier or later than configured.",
+		Detail:  "The message's failure count could not be updated. The message may become dead one delivery earlier or later than configured.",
 		Remedy:  "Check the database.",
 	}
 	logFailedMessageNotStored = logline.Error{
 		Event:   "failed_message_not_stored",
 		Message: "Failed message could not be stored",
-		Detail:  "The message is not acked and will be retried with backoff.",
+		Detail:  "The message could not be written to the retry queue or stored as a dead letter. It is not acked and will be retried with backoff.",
 		Remedy:  "Check the database and its size limits.",
 	}
 	logOrderingLookupFailed = logline.Error{
@@ -52,7 +52,7 @@ var (
 	logRetryQueueUnsupported = logline.Info{
 		Event:   "chain_retry_queue_unsupported",
 		Message: "WARNING: the inbox store cannot store failed messages",
-		Detail:  "Policy.Aside and Policy.OrderingKey have no effect.",
+		Detail:  "The store does not implement middleware.Postponer, so there is no retry queue. Policy.Aside and Policy.OrderingKey have no effect.",
 		Remedy:  pipeline.UnwrapRemedy + ".",
 	}
 )
@@ -111,7 +111,7 @@ var (
 	logMessageIDChanged = logline.Info{
 		Event:   "middleware_changes_message_id",
 		Message: "WARNING: a middleware changes the message id",
-		Detail:  "Failed messages cannot be stored under their final ID.",
+		Detail:  "A failed message is stored under <id>#<hash> instead of the ID that deduplicates it. Stored messages can then overwrite each other or be processed twice.",
 		Remedy:  "Compute the ID from the delivered message in the MessageID function.",
 	}
 )
@@ -150,17 +150,17 @@ var (
 	logJoinedRolledBack = logline.Info{
 		Event:   "joined_transaction_rolled_back",
 		Message: "WARNING: unusable joined transaction was rolled back",
-		Detail:  "The message will be redelivered in a new transaction.",
+		Detail:  "The handler ran in the subscriber's transaction, which cannot continue after this error. The message will be redelivered in a new transaction.",
 	}
 	logJoinedNotHandled = logline.Debug{
 		Event:   "joined_transaction_unusable",
 		Message: "Handler not run: joined transaction is unusable",
-		Detail:  "The transaction is rolled back. The message will be redelivered in a new transaction.",
+		Detail:  "The subscriber's transaction, in which the handler would run, has failed and is rolled back. The message will be redelivered in a new transaction.",
 	}
 	logHandlerIgnoresContext = logline.Error{
 		Event:   "handler_ignores_cancellation",
 		Message: "Handler goes on although its context has ended",
-		Detail:  "The handler is still running after its context was canceled. The joined transaction is rolled back so that the transport cannot commit partial writes.",
+		Detail:  "The handler is still running after its context was canceled. The subscriber's transaction, in which the handler runs, is rolled back so that partial writes cannot be committed.",
 		Remedy:  "Make the handler return when its context is canceled.",
 	}
 )
@@ -185,13 +185,13 @@ var (
 	logSharedDriverUnsafe = logline.Info{
 		Event:   "shared_transactions_driver_unsafe",
 		Message: "WARNING: messages share no transaction, because this database driver is unsafe for it",
-		Detail:  "Shared transactions are disabled. With this driver, rows that one handler leaves open would corrupt the next handler's query results.",
+		Detail:  "Shared transactions are disabled. With this driver, a result set that one handler leaves open would corrupt the next handler's query results.",
 		Remedy:  "Use lib/pq v1.12.3 or newer, or pgx.",
 	}
 	logSharedUnguarded = logline.Info{
 		Event:   "shared_transactions_unguarded",
 		Message: "WARNING: messages share no transaction, because nothing guards these connections",
-		Detail:  "Shared transactions are disabled. On this pool, a handler that ignores a deadlock error would lose the writes of the other messages.",
+		Detail:  "Shared transactions are disabled. This MySQL or MariaDB pool keeps running statements after a deadlock has rolled back the transaction. A handler that ignored the deadlock error would lose the writes of the other messages.",
 		Remedy:  "Open the pool with mysqluow.Open.",
 	}
 	logSharedMessageFailed = logline.Info{
