@@ -15,9 +15,10 @@ type delivered struct {
 	key  Key
 }
 
-// WithKey returns a context that carries the key, including its claim, of a message that the inbox
-// delivers. The middlewares use this key for the key's consumer instead of deriving a key from the
-// message, because a derived key could differ from the key under which the message was accepted.
+// WithKey returns a context that carries the deduplication key of a stored message that the inbox
+// is delivering, including the lease in [Key.Claim]. When the middlewares handle that message for
+// key.Consumer, they use this key instead of computing one from the message. A computed key could
+// differ from the key under which the message was stored.
 func WithKey(ctx context.Context, key Key) context.Context {
 	return WithKeyOf(ctx, key.MessageID, key)
 }

@@ -11,8 +11,8 @@ var (
 	// router closes.
 	ErrInterrupted = errors.New("inbox: handling was interrupted")
 	// ErrStore is returned when the inbox could not be read or written. Usually the handler has not
-	// run. In leased mode, the error can also occur after the handler has run, when the message is
-	// marked as processed.
+	// run. With middleware.Leased, which runs the handler outside a transaction, the error can also
+	// mean that the handler has run but the message could not be marked as processed.
 	ErrStore = errors.New("inbox: the inbox could not be read or written")
 	// ErrPhantom is returned for a delivery that has no ID, payload or metadata. An AMQP channel
 	// can produce such an empty delivery while it closes, although no message was sent.

@@ -17,9 +17,10 @@ type Lookup struct {
 	// Consumer restricts the search to one consumer. Empty means all consumers. The outbox ignores
 	// this field.
 	Consumer string
-	// Latest limits the scan that is needed when no inbox row holds IdempotencyKey. The inbox then
-	// examines at most this many of the most recent dead messages, and at most this many messages
-	// in retry queues. Zero means no limit.
+	// Latest limits a search by IdempotencyKey. If no processed, accepted or leased message has
+	// that key, the inbox scans its dead and retrying messages for it. The scan covers at most the
+	// Latest most recent dead messages, and at most Latest messages in retry queues, so it can miss
+	// a match. Zero means no limit.
 	Latest int
 }
 
@@ -50,16 +51,17 @@ type State string
 
 // The states that Find reports.
 const (
-	// StateHandled means that the message is processed, so a redelivery is skipped. If
-	// [Finding.Seq] is not 0, only the stored message remains: its inbox row has been deleted, and
-	// a redelivery is handled again.
+	// StateHandled means that the message is processed. Normally a redelivery is then skipped as a
+	// duplicate. The exception is a finding whose [Finding.Seq] is not 0: the message is still
+	// stored, but its deduplication record has been deleted, so a redelivery would run the handler
+	// again.
 	StateHandled State = "handled"
 	// StateAccepted means that the message is pending or scheduled in the inbox. It was accepted or
 	// replayed, and has not failed since.
 	StateAccepted State = "accepted"
-	// StateRunning means that the message is being handled under a lease. A broker's message that
-	// is being handled in a transaction has no lease, and its inbox row is not visible until that
-	// transaction commits.
+	// StateRunning means that the message is being handled under a lease. A message that comes
+	// directly from a broker and is handled in a transaction is never reported as running: it has
+	// no lease, and its inbox row is invisible until the transaction commits.
 	StateRunning State = "running"
 	// StateWaiting means that the message is retrying: it has failed, and the inbox stores it for a
 	// delayed retry. If [Finding.Attempts] is 0, the message has not failed, but is blocked behind
@@ -91,12 +93,15 @@ type Finding struct {
 	Topic, MessageID string
 	// Tenant and IdempotencyKey identify the message's idempotency key, if it has one.
 	Tenant, IdempotencyKey string
-	// Seq is the row number of the stored message or outbox message. It is 0 if the finding does
-	// not come from such a row, for example for a processed message that has an inbox row.
+	// Seq is the number of the row that stores the message, in the inbox_stored table or in the
+	// outbox. It is 0 if the finding comes from a deduplication record or a failure count instead,
+	// as it does for most processed messages.
 	Seq int64
-	// At is the time at which the message entered its state, with two exceptions. For an unfinished
-	// message that has a row number, it is the due time. For [StateFailing], it is the time of the
-	// last failure.
+	// At is a time whose meaning depends on the state:
+	//   - For a stored inbox or outbox message that is pending, scheduled, running or retrying, it
+	//     is the due time.
+	//   - For [StateFailing], it is the time of the last failure.
+	//   - Otherwise, it is the time at which the message entered its state.
 	At time.Time
 	// Until is the time at which the lease of a running message expires.
 	Until time.Time

@@ -21,8 +21,8 @@ type Firsts struct {
 	byMessageID map[string]First
 }
 
-// Of returns the original of the duplicate that has the given ID. It returns the zero value if no
-// store has recorded an original.
+// Of returns the earlier message that caused the message with the given ID to be reported as a
+// duplicate. It returns the zero value if no store has recorded such a message in f.
 func (f *Firsts) Of(messageID string) First {
 	if f == nil {
 		return First{}
@@ -55,8 +55,9 @@ func WithFirsts(ctx context.Context) (context.Context, *Firsts) {
 	return c, &c.firsts
 }
 
-// TellFirst records first as the original message of which key is a duplicate. Stores call it when
-// they return [Duplicate]. It does nothing unless ctx derives from [WithFirsts].
+// TellFirst records that the delivery identified by key is a duplicate of the earlier message
+// first. Stores call it when they return [Duplicate], and the store's caller reads the record with
+// [Firsts.Of]. TellFirst does nothing unless ctx derives from [WithFirsts].
 func TellFirst(ctx context.Context, key Key, first First) {
 	f, _ := ctx.Value(firstsKey{}).(*Firsts)
 	if f == nil {

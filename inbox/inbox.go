@@ -44,8 +44,10 @@ type Key struct {
 	IdempotencyKey string
 	// Tenant is the scope of IdempotencyKey. The empty string is a tenant like any other.
 	Tenant string
-	// Claim is the lease under which the inbox delivers an accepted message; see [WithKey]. It is
-	// nil for other deliveries.
+	// Claim is set when an inbox subscriber delivers a message that Accept stored. It is the
+	// subscriber's lease on the stored row, and the store marks the message as processed only while
+	// that lease is valid. Claim is nil for a message from a broker, including its delayed retries.
+	// See [WithKey].
 	Claim Claim
 }
 
@@ -64,22 +66,24 @@ type Dead struct {
 	Attempts int
 }
 
-// Failure describes a failed delivery for a store to count. A delivery can also be counted in
-// advance, when it starts, so that a crash counts as a failure.
+// Failure describes a failed delivery, which a store adds to the message's failure count. A caller
+// can also record a Failure in advance, before the handler runs, so that the attempt is counted
+// even if the process crashes.
 type Failure struct {
 	Consumer, MessageID string
 	// Topic is the topic from which the message was received.
 	Topic string
 	// Error is the reason for the failure. Stores sanitize and truncate it.
 	Error string
-	// Counted reports that the delivery was already counted when it started, so the store must not
-	// count it again.
+	// Counted reports that this delivery was added to the failure count in advance, before the
+	// handler ran. The store then records the error without incrementing the count again.
 	Counted bool
 }
 
 // Postponed is a message to store for a delayed retry after its delivery has failed.
 type Postponed struct {
-	// Key is the key that the delivery used.
+	// Key holds the consumer, message ID and idempotency key under which the failed delivery was
+	// deduplicated.
 	Key Key
 	// UUID, Topic, Payload and Metadata hold the message in the form in which it was delivered.
 	UUID, Topic string
@@ -90,8 +94,8 @@ type Postponed struct {
 	OrderingKey string
 	// Error is the reason why the delivery failed. Stores sanitize and truncate it.
 	Error string
-	// Counted reports that the delivery was already counted when it started, so the store must not
-	// count it again.
+	// Counted reports that this delivery was added to the failure count in advance, before the
+	// handler ran. The store then records the error without incrementing the count again.
 	Counted bool
 }
 

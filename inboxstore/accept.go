@@ -97,8 +97,9 @@ type acceptor interface {
 	lifecycle() lifecycle
 }
 
-// lifecycle holds the exported transition methods. They are not part of acceptor, because that
-// would add them to the public Acceptor interface.
+// lifecycle holds the methods of Store and Memory that record what happens to a failed message.
+// Acceptor embeds acceptor, so declaring these exported methods there would add them to the public
+// API of Acceptor.
 type lifecycle interface {
 	Postpone(ctx context.Context, p inbox.Postponed, pause func(attempts int) time.Duration) (int, time.Duration, error)
 	Bury(ctx context.Context, d inbox.Dead) error
@@ -156,7 +157,8 @@ func result(consumer string, r outboxstore.Result) Result {
 	return Result{Outcome: outcome, Envelope: Envelope{Consumer: consumer, Envelope: r.Envelope}, Seq: r.Seq, Conflict: r.Conflict}
 }
 
-// identityOnly returns the result for a duplicate whose original payload is not stored.
+// identityOnly returns the Accept result for a duplicate of a message whose content is not stored.
+// The result has only the ID, tenant and idempotency key.
 func identityOnly(key inbox.Key) outboxstore.Result {
 	return outboxstore.Result{Outcome: outboxstore.AlreadyEnqueued, Envelope: outboxstore.Envelope{
 		Message: message.NewMessage(key.MessageID, nil), Tenant: key.Tenant, IdempotencyKey: key.IdempotencyKey,

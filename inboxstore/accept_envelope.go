@@ -46,10 +46,11 @@ func (o Outcome) String() string {
 // Result is the result of accepting one envelope.
 type Result struct {
 	Outcome Outcome
-	// Envelope is the stored envelope. For a new message, it is the envelope that was passed in,
-	// with the same Message pointer. For a duplicate, it is the original.
+	// Envelope is the envelope that the inbox has stored. For a new message, it is the envelope
+	// that was passed in, with the same Message pointer. For a duplicate, it is the envelope of the
+	// earlier message that has the same ID or idempotency key.
 	//
-	// The original is not available if it was processed directly from a broker or its stored copy
+	// The earlier message's content is not available if it was processed directly from a broker or
 	// has been purged. Envelope then holds only the consumer, ID, tenant and idempotency key, and
 	// Seq is 0.
 	Envelope Envelope

@@ -108,8 +108,9 @@ type Stored struct {
 	// Accepted counts the accepted messages that are pending or scheduled. Leased counts the
 	// accepted messages that are running. Dead counts all dead messages.
 	Accepted, Leased, Dead int64
-	// Waiting counts retrying messages. It includes every broker's message in the retry queue, even
-	// one that is blocked by its ordering key, was replayed, or is running.
+	// Waiting counts retrying messages. It also counts all other messages from a broker that are in
+	// the consumer's retry queue: those that are blocked behind an earlier message with the same
+	// ordering key, have been replayed, or are running.
 	Waiting int64
 }
 
@@ -119,11 +120,11 @@ func (s *Store) Stored(ctx context.Context, consumer string) (Stored, error) {
 	return counts, err
 }
 
-// stored counts the messages in both queues of a consumer. It also returns how long the most
-// overdue accepted message or retry has been due.
+// stored counts a consumer's messages by state, in its queue of accepted messages and in its retry
+// queue. It also returns how long the most overdue of these messages has been due.
 func stored(ctx context.Context, store acceptor, consumer string) (Stored, time.Duration, error) {
-	// A replay moves rows from the consumer's queue to its retry queue. Reading the queues in that
-	// order ensures that such rows are not missed.
+	// Read the consumer's main queue before its retry queue. A concurrent replay moves dead rows
+	// from the first to the second, so the opposite order could miss them in both counts.
 	own, err := store.stats(ctx, consumer)
 	if err != nil {
 		return Stored{}, 0, err

@@ -199,7 +199,7 @@ func (h *webhook) accept(w http.ResponseWriter, r *http.Request, id string, sent
 	fields := watermill.LogFields{"message_uuid": inbox.Clean(id, inbox.MaxID), "consumers": strings.Join(h.cfg.Consumers, ", ")}
 	switch {
 	case errors.Is(err, inbox.ErrNoMessageID):
-		// Omit the error's text, because its advice applies only to Go callers.
+		// Do not send err.Error() to the HTTP client: it suggests a change to the Go configuration.
 		answer(w, http.StatusBadRequest, "the event has no valid ID")
 		return
 	case errors.Is(err, inbox.ErrInvalidMessageID), errors.Is(err, outboxstore.ErrInvalid):
@@ -216,8 +216,8 @@ func (h *webhook) accept(w http.ResponseWriter, r *http.Request, id string, sent
 		if result.Outcome == Accepted {
 			outcome = Accepted
 		}
-		// A duplicate with a different ID matched by idempotency key. It is the same event even if
-		// its body differs.
+		// Report a changed body only if the event IDs are equal. An event that matched only by
+		// idempotency key is an ordinary duplicate, whose body may differ.
 		if result.Conflict && result.Envelope.Message.UUID == envelopes[i].Message.UUID {
 			if h.cfg.RefuseChanged {
 				logWebhookChangedBodyRejected.Log(h.cfg.Logger, errChanged, fields)

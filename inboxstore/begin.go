@@ -29,8 +29,9 @@ const findTries = 3
 //     commits.
 //   - [inbox.Duplicate]: the consumer has already processed or accepted the message.
 //   - [inbox.InFlight]: another delivery holds a lease on the message, or was still handling it
-//     when [LockWait] expired. The caller must roll back the transaction. This is also the outcome
-//     for a retry whose stored row was deleted after it was claimed.
+//     when [LockWait] expired. The caller must roll back the transaction. A delayed retry also gets
+//     this outcome if its row was deleted from the retry queue during the delivery, because the
+//     message may already be processed.
 //
 // A serialization failure is returned as an error that wraps the driver's error. Call TryBegin
 // again in a new transaction.
@@ -46,8 +47,9 @@ func (s *Store) TryBegin(ctx context.Context, key inbox.Key) (inbox.Outcome, err
 	return outcome, err
 }
 
-// stage implements TryBegin for a key without a claim from this store. If another delivery has
-// leased the message, stage also returns the time left on that lease.
+// stage inserts the inbox row for key and returns the outcome for TryBegin. It is used for all
+// messages except accepted messages that this store is delivering, which already have an inbox row.
+// If another delivery has leased the message, stage also returns the time left on that lease.
 func (s *Store) stage(ctx context.Context, key inbox.Key) (outcome inbox.Outcome, left time.Duration, err error) {
 	for range findTries {
 		state, first, err := s.begin(ctx, key)

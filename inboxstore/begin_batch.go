@@ -25,8 +25,9 @@ const MaxBatch = 1000
 // dialect.LockTimeout and does not identify the message. Call TryBegin for each message separately
 // in that case.
 //
-// The rows are inserted with one statement. One more statement is needed if any rows already exist,
-// one for all accepted messages together, and one for each delayed retry of a broker's message.
+// A batch of new messages from a broker costs one SQL statement. Duplicates add one statement in
+// total, and so do accepted messages. Each delayed retry of a message from a broker adds one
+// statement.
 func (s *Store) TryBeginBatch(ctx context.Context, keys []inbox.Key) ([]inbox.Outcome, error) {
 	if err := s.Validate(); err != nil {
 		return nil, err
@@ -154,8 +155,9 @@ func (s *Store) stageBatch(ctx context.Context, b *keyBatch, wait time.Duration)
 	return s.keepTables(ctx, deref(path))
 }
 
-// findBatch reads the rows that conflicted with the insert. If such a row has since been deleted,
-// its key stays InFlight, and the next delivery of the message resolves it.
+// findBatch reads the existing inbox rows that prevented the insert of some keys. If such a row has
+// been deleted since the insert, its key keeps the outcome InFlight, and the message is checked
+// again when it is redelivered.
 func (s *Store) findBatch(ctx context.Context, b *keyBatch) error {
 	there := slices.DeleteFunc(slices.Clone(b.rows), func(row wireKey) bool { return b.results[row.slot] == inbox.Fresh })
 	if len(there) == 0 {

@@ -44,7 +44,9 @@ func (s *Store) NameConsumer(ctx context.Context, consumer, former string) (kept
 // former name, before the rename that [Store.NameConsumer] recorded. Rows written under the former
 // name after the rename are ignored, because they belong to another service.
 //
-// If key has a claim, only a processed message counts as seen.
+// If the inbox is delivering an accepted message (key.Claim is set), SeenFormerly returns true only
+// if the message was processed under the former name. Having been accepted under that name is not
+// enough.
 func (s *Store) SeenFormerly(ctx context.Context, key inbox.Key, former string) (seen bool, err error) {
 	if err := errors.Join(key.Validate(), s.Validate()); err != nil || !s.has("find_former") {
 		return false, err
@@ -57,8 +59,9 @@ func (s *Store) SeenFormerly(ctx context.Context, key inbox.Key, former string) 
 	if errors.Is(err, errors.ErrUnsupported) || s.work.Class(err) == dialect.Retryable || seen && key.Claim != nil {
 		err = s.read(ctx, func(ctx context.Context) error {
 			state, _, err := s.findFormer(ctx, key, former)
-			// Skipping an accepted message marks it as processed. That is safe only if the former
-			// consumer has processed the message, not merely accepted it.
+			// If key.Claim is set, the caller marks the stored message as processed when seen is
+			// true. That is safe only if the message was processed under the former name. If it was
+			// merely accepted there, its handler may never run.
 			seen = state == stateProcessed || state == stateAccepted && key.Claim == nil
 			return err
 		})
@@ -84,9 +87,11 @@ func (s *Store) findFormer(ctx context.Context, key inbox.Key, former string) (s
 	return s.find(ctx, key)
 }
 
-// appendRenamed accepts only the messages that the consumer has not processed under its former
-// name. A store knows that name only after NameConsumer was called on it. Other stores accept such
-// duplicates, and the router skips them on delivery.
+// appendRenamed implements Accept for a renamed consumer. A message that the consumer processed
+// under its former name is reported as a duplicate, and the other messages are stored.
+//
+// It is used only after NameConsumer was called on this Store. Any other Store, such as one in
+// another process, stores those duplicates, and the router skips them when they are delivered.
 func (s *Store) appendRenamed(ctx context.Context, consumer, former string, envelopes []outboxstore.Envelope) ([]outboxstore.Result, error) {
 	results := make([]outboxstore.Result, len(envelopes))
 	var fresh []outboxstore.Envelope

@@ -8,19 +8,21 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 )
 
-// sharedWait limits how long a shared transaction waits for another delivery of one of its
-// messages. It is short because the wait delays all of the messages. In separate transactions, only
-// the contended message waits.
+// sharedWait is the lock timeout for inserting the inbox rows of a transaction that several
+// messages share. The insert waits if a concurrent transaction is handling one of those messages.
+// The timeout is short because that wait delays all of them, whereas with a transaction per message
+// it would delay only one.
 const sharedWait = time.Second
 
 // TryBeginShared is like [Store.TryBeginBatch] for a shared transaction, in which the handlers of
 // the messages run one after another.
 //
 // All inbox rows are inserted before the first handler runs. If a handler committed the
-// transaction, the remaining messages would wrongly count as processed. To prevent this, the
-// database rejects any commit and rolls back until end is called.
+// transaction, the remaining messages would wrongly count as processed. To prevent this, any commit
+// fails and rolls the transaction back until the returned end function is called. Call end after
+// the last handler, before committing.
 //
-// If the dialect does not support this guard, TryBeginShared writes nothing and returns
+// If the dialect cannot block commits in this way, TryBeginShared writes nothing and returns
 // [errors.ErrUnsupported].
 func (s *Store) TryBeginShared(ctx context.Context, keys []inbox.Key) (outcomes []inbox.Outcome, end func(context.Context) error, err error) {
 	if err := s.Validate(); err != nil {

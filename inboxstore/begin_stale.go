@@ -7,13 +7,14 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 )
 
-// A claimed retry is stale if its stored row has been deleted. For example, a redelivery can
-// process the message, and Purge can then delete both the inbox row and the stored row. A stale
-// retry would look like a new message. It is therefore reported as in flight, like an accepted
-// message that has lost its lease.
+// A delayed retry is stale if its row was deleted from the retry queue after a subscriber leased
+// it. For example, a redelivery from the broker processes the message, and Purge then deletes both
+// the inbox row and the retry's row. Without the inbox row, the retry would look like a new message
+// and be processed twice. TryBegin therefore returns inbox.InFlight for a stale retry, and the
+// handler does not run.
 
-// retryClaim returns the claim for key if store is delivering the message from its retry queue, and
-// nil otherwise.
+// retryClaim returns the subscriber's lease on the message if store is delivering it from the retry
+// queue, and nil otherwise.
 func retryClaim(ctx context.Context, store acceptor, key inbox.Key) *claim {
 	if key.Claim == nil {
 		key.Claim = delivery.BatchClaim(ctx, key.MessageID)
@@ -25,9 +26,9 @@ func retryClaim(ctx context.Context, store acceptor, key inbox.Key) *claim {
 	return held
 }
 
-// isAcked reports whether the delivery has been acked. An ack before the handler runs also deletes
-// the stored row, which cannot be distinguished from a purge. An acked retry is therefore never
-// considered stale, so that it is not lost.
+// isAcked reports whether the delivery has been acked. If a middleware acks a retry before its
+// handler runs, the subscriber deletes the retry's row. unstageStale must not mistake that for a
+// purge and skip the handler, because the message would be lost.
 func (c *claim) isAcked() bool {
 	select {
 	case <-c.acked:
@@ -37,8 +38,10 @@ func (c *claim) isAcked() bool {
 	}
 }
 
-// unstageStale reports whether key belongs to a stale retry and, if so, deletes the inbox row that
-// was just inserted for it. Checking before the insert would race with Purge.
+// unstageStale reports whether key belongs to a delayed retry whose row was deleted from the retry
+// queue during the delivery. If so, it deletes the inbox row that was just inserted for key,
+// because the message may already be processed. The check follows the insert because Purge could
+// otherwise run between the two.
 func (s *Store) unstageStale(ctx context.Context, key inbox.Key) (stale bool, err error) {
 	held := retryClaim(ctx, s, key)
 	if held == nil || !s.has("retry_exists") {

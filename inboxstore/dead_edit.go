@@ -19,9 +19,9 @@ type Edit = inbox.Edit
 // EditDead changes the payload or metadata of a dead message and replays it under the same ID, as
 // [Store.ReplayDead] does. If the message cannot be replayed, nothing is changed.
 //
-// The original message and the editor's name are saved. [Store.Find] reports the row number of the
-// original, and [Store.ReadEdited] reads it. [Store.Purge] deletes the original after 30 days plus
-// [Retention.Stored], or never if that retention is disabled.
+// A copy of the unedited message is saved with the editor's name. [Store.Find] reports the row
+// number of that copy, and [Store.ReadEdited] reads it. [Store.Purge] deletes it after 30 days plus
+// [Retention.Stored], or never if Retention.Stored is zero or negative.
 func (s *Store) EditDead(ctx context.Context, seq int64, m Edit) (Changed, error) {
 	changed := Changed{Asked: 1}
 	if err := errors.Join(validateEdit(ctx, s.ReadDead, seq, m), s.Validate()); err != nil {

@@ -153,12 +153,12 @@ func (s *Store) ReplayDead(ctx context.Context, seqs ...int64) (Changed, error) 
 	return changed, err
 }
 
-// ReplayAllDead replays one page of the dead messages that match filter. It skips pages in which no
-// message can be replayed.
+// ReplayAllDead replays one page of the dead messages that match filter. If no message on a page
+// can be replayed, for example because all are duplicates, it continues with the next page.
 //
-// To replay all matching messages, call it repeatedly until Asked in the result is less than the
-// filter's limit. If replayed messages may fail again meanwhile, set [DeadFilter.Age] so that they
-// are not selected again.
+// To replay all matching messages, call it repeatedly until the result's Asked field, the number of
+// messages on the page, is less than [DeadFilter.Limit]. If replayed messages may fail again
+// meanwhile, set [DeadFilter.Age] so that they are not selected again.
 func (s *Store) ReplayAllDead(ctx context.Context, filter DeadFilter) (Changed, error) {
 	return onPage(ctx, filter, s.ListDead, deadNumber, s.ReplayDead)
 }

@@ -31,7 +31,8 @@ type claim struct {
 // String identifies the row. It never includes the lease token.
 func (c *claim) String() string { return c.lease.String() }
 
-// claimOf returns the claim in key if it belongs to store, and nil otherwise.
+// claimOf returns key.Claim, the lease on an accepted message, if it was taken through store or
+// through another store with the same rows. It returns nil otherwise.
 func claimOf(store acceptor, key inbox.Key) *claim {
 	if c, ok := key.Claim.(*claim); ok && sameRows(c.store, store) {
 		return c
@@ -46,13 +47,14 @@ func sameRows(a, b acceptor) bool { return a.origin() == b.origin() }
 func (s *Store) origin() any  { return s.work }
 func (m *Memory) origin() any { return m }
 
-// errOtherStore is returned when an accepted message has its inbox row in this store, but was
-// claimed through a store on a different unit of work. Reporting a duplicate would lose the
-// message, because it has not been processed.
+// errOtherStore is returned when the subscriber and the handler use two stores that share their
+// tables but were created on different units of work. The handler's store then finds the inbox row
+// of the accepted message, but does not recognize the subscriber's lease. Reporting a duplicate
+// would lose the message, because it has not been processed.
 var errOtherStore = errors.New("inboxstore: the message was delivered by a subscriber whose store uses the same tables on another unit of work; pass the handler's own inbox store to NewSubscriber")
 
-// heldBy returns the claim under which an inbox delivers the message, or nil if a broker delivers it.
-// The claim can belong to another store.
+// heldBy returns the lease under which an inbox subscriber is delivering the message, or nil if the
+// message comes directly from a broker. The subscriber may use a different store than the caller.
 func heldBy(ctx context.Context, key inbox.Key) *claim {
 	held := key.Claim
 	if d := delivery.In(ctx); held == nil && d != nil && d.Stored != nil {
@@ -97,7 +99,8 @@ func (c *claim) isSettled() bool {
 	return c.settled
 }
 
-// transitioned records that the message is retrying or dead.
+// transitioned records that Postpone or Bury has stored the failed message as retrying or dead, so
+// the subscriber must not update its row after the ack or nack.
 func (c *claim) transitioned() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -110,8 +113,9 @@ func (c *claim) hasTransitioned() bool {
 	return c.moved
 }
 
-// look returns how often the row was fenced, and whether its lease needs renewal. It needs none
-// while a handler's transaction locks the row, or after the outcome is stored.
+// look returns how many attempts were made to mark the message as processed (see Store.fence), and
+// whether the subscriber must still renew the lease. Renewal is unnecessary while a handler's
+// transaction locks the row, and after the result of the delivery is stored.
 func (c *claim) look() (fences int, waits bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -126,14 +130,17 @@ func (c *claim) rolledBack() bool {
 	return c.fences > 0 && c.open == 0 && !c.settled
 }
 
-// settle records that the row is finished, or that a handler failed without a transaction.
+// settle records an attempt to finish the message outside a handler's transaction. If settled is
+// true, the result is stored and the subscriber need not update the row. Otherwise the attempt
+// counts as a rolled-back transaction.
 func (c *claim) settle(settled bool) {
 	c.begin()
 	c.end(settled)
 }
 
-// apart splits the keys of a batch. It first passes the keys with a claim from store to fence, and
-// then passes the remaining keys to begin.
+// apart returns the TryBegin outcome for each key of a batch. The keys of accepted messages that
+// store is delivering go to the fence function, which marks their existing inbox rows as processed.
+// The remaining keys then go to the begin function, which inserts new inbox rows.
 func apart(ctx context.Context, store acceptor, keys []inbox.Key, fence, begin beginFunc) ([]inbox.Outcome, error) {
 	var claimed, others []int
 	var twins [][]int

@@ -122,9 +122,10 @@ func (s *Store) completeOwn(ctx context.Context, leases []outboxstore.Lease) (se
 
 const settleTimeout = 10 * time.Second
 
-// completeUnhandled finishes an accepted message that a middleware has filtered out. It deletes the
-// inbox row so that the message can be sent again. This matches a filtered message from a broker,
-// which also leaves no inbox row.
+// completeUnhandled finishes an accepted message that a middleware acked without running the
+// handler. It deletes the message's inbox row, so that a later message with the same ID is not
+// skipped as a duplicate. A message from a broker that is filtered out in this way leaves no inbox
+// row either.
 func (s *Store) completeUnhandled(ctx context.Context, held *claim) error {
 	err := s.own(ctx, func(ctx context.Context) error {
 		if current, err := s.complete(ctx, []outboxstore.Lease{held.lease}); err != nil || !current[held.lease.Seq] {

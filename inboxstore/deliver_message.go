@@ -33,8 +33,9 @@ var (
 	errNacked     = errors.New("the delivery was nacked")
 	errOtherTopic = errors.New("the message belongs to another topic; add the claim_bounded statement to the dialect so that claims skip such messages")
 
-	// These errors make the forwarder release the later messages of the ordering key without
-	// counting a rejection.
+	// deliver returns these errors to the outbox forwarder that drives the subscription. Because
+	// they wrap context.Canceled, the forwarder counts no failed attempt, and releases its leases
+	// on later messages with the same ordering key.
 	errEnding = fmt.Errorf("the subscription is closing: %w", context.Canceled)
 	errFailed = fmt.Errorf("the message is retrying or dead: %w", context.Canceled)
 )
@@ -58,8 +59,9 @@ func (d *deliveries) deliver(ctx context.Context, msg *message.Message, row outb
 	case <-ctx.Done():
 		return ctx.Err()
 	}
-	// A timeout is not attributed to the message if it spent a tenth or more of that time waiting
-	// for a worker.
+	// A HandleTimeout counts as a failure of the message only if the message waited less than a
+	// tenth of that timeout for a free worker. After a longer wait, the handler did not get its
+	// full time, so the delivery counts as interrupted.
 	prompt := time.Since(queued) < d.timeout/10
 	state.Stored.TimedOut = func() bool { return prompt && ctx.Err() != nil && d.ending.Err() == nil }
 	select {
@@ -109,8 +111,9 @@ func (d *deliveries) prepare(ctx context.Context, msg *message.Message, row outb
 	return held, state
 }
 
-// answer waits for the ack or nack. After HandleTimeout expires, it keeps waiting until the
-// subscription ends.
+// answer waits until msg is acked or nacked, and reports whether it was acked. An expired
+// HandleTimeout does not end the wait. answer gives up and returns false only when both the
+// delivery's context and the subscription have ended.
 func (d *deliveries) answer(ctx context.Context, msg *message.Message) (acked bool) {
 	for _, done := range []<-chan struct{}{ctx.Done(), d.ending.Done()} {
 		select {
@@ -124,14 +127,16 @@ func (d *deliveries) answer(ctx context.Context, msg *message.Message) (acked bo
 	return false
 }
 
-// acknowledged stores the outcome of an acked delivery. If it returns nil, the forwarder completes
-// the row.
+// acknowledged handles the ack of a stored message. If the handler had failed, it marks the message
+// as dead. If it returns nil, the outbox forwarder that drives the subscription then marks the row
+// as processed or, for a retry, deletes it.
 func (d *deliveries) acknowledged(held *claim, state *delivery.Delivery, row outboxstore.Claimed) error {
 	if held.isSettled() {
 		return nil
 	}
 	outcome, cause := state.Outcome()
-	// This happens if the application calls the store without the middlewares.
+	// The middlewares report no outcome if the application calls TryBegin itself. A rolled-back
+	// transaction then shows that the handler failed.
 	if outcome == delivery.Unknown && held.rolledBack() {
 		outcome = delivery.Failed
 	}
@@ -159,8 +164,8 @@ func (d *deliveries) acknowledged(held *claim, state *delivery.Delivery, row out
 	case outcome == delivery.Filtered && !held.retry:
 		err = store.completeUnhandled(ctx, held)
 	case outcome == delivery.Filtered, outcome == delivery.Duplicate:
-		// Reset the failure count. Without an inbox row, the message would still be listed as
-		// retrying.
+		// The message was filtered out or is a duplicate, so it may have no inbox row that shows it
+		// as processed. Delete its failure count, or it would still be listed as retrying.
 		err = store.lifecycle().Forget(ctx, key.Consumer, key.MessageID)
 	}
 	if err != nil && !errors.Is(err, delivery.ErrDuplicate) {

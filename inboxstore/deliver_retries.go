@@ -37,16 +37,17 @@ func (q sqlRetries) Claim(ctx context.Context, request outboxstore.ClaimRequest)
 		claimed, err = q.Store.Claim(storage.WithClaimTopic(ctx, text(q.topic)), request)
 		return err
 	})
-	// Store.write also escapes the topic if another field of the row has a character that the
-	// database's encoding lacks, so try the escaped topic too.
+	// The topic may be stored with \uXXXX escapes even if the database's encoding can represent it:
+	// Store.write escapes all text of a row when any field needs it. Look for that spelling too.
 	if escaped := storage.EscapeASCII(q.topic); err == nil && len(claimed) == 0 && escaped != q.topic {
 		return q.escaped.Claim(storage.WithClaimTopic(ctx, escaped), request)
 	}
 	return claimed, err
 }
 
-// Reject releases nacked messages without counting a failure. Postpone counts real failures, so a
-// nack means that the delivery was interrupted.
+// Reject ends the leases of nacked retries, so that they are delivered again after their delay. It
+// does not count a failure: handler errors are counted by Postpone, so a nack here means that the
+// delivery was interrupted.
 func (q sqlRetries) Reject(ctx context.Context, rejections []outboxstore.Rejection) (int, error) {
 	return q.Release(ctx, released(rejections))
 }
@@ -59,8 +60,8 @@ func released(rejections []outboxstore.Rejection) []outboxstore.Release {
 	return releases
 }
 
-// Complete deletes processed and duplicate messages. It does not delete a row whose lease was
-// revoked.
+// Complete deletes acked messages from the retry queue. It skips a row whose lease token no longer
+// matches, for example because another delivery has rescheduled it.
 func (q sqlRetries) Complete(ctx context.Context, leases []outboxstore.Lease, _ bool) (int, error) {
 	if len(leases) == 0 {
 		return 0, nil

@@ -9,9 +9,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
-// source wraps one of a consumer's queues for one subscription. It tracks which messages already
-// have a stored outcome, for example from the handler's transaction, and does not write to those
-// rows again.
+// source wraps a consumer's queue of accepted messages, or its retry queue, for one subscription.
+// It tracks which delivered messages are already stored as processed, retrying or dead, for example
+// by the handler's transaction. Their rows are not updated again after the ack or nack.
 type source struct {
 	outboxstore.Source
 	store   acceptor
@@ -25,7 +25,8 @@ func newSource(store acceptor, queue outboxstore.Source, retries *listener) *sou
 	return &source{Source: queue, store: store, retries: retries, claims: map[outboxstore.Lease]*claim{}}
 }
 
-// hold registers and returns the claim of a message that is about to be delivered.
+// hold records the lease c of a message that is about to be delivered, so that s.claim can find it,
+// and returns c.
 func (s *source) hold(c *claim) *claim {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -39,8 +40,9 @@ func (s *source) claim(l outboxstore.Lease) *claim {
 	return s.claims[l]
 }
 
-// writeBack calls fn with the entries whose outcome is not stored yet. If fn succeeds or reports
-// only lost leases, writeBack drops the claims of all entries.
+// writeBack stores the results of deliveries by calling fn. It omits the entries of list whose
+// message is already stored as processed, retrying or dead. If fn succeeds or reports only lost
+// leases, writeBack stops tracking the leases of all entries.
 func writeBack[T any](ctx context.Context, s *source, list []T, lease func(T) outboxstore.Lease, fn func([]T) (int, error)) (int, error) {
 	var left []T
 	for _, entry := range list {
@@ -61,7 +63,8 @@ func writeBack[T any](ctx context.Context, s *source, list []T, lease func(T) ou
 		}
 	}
 	s.mu.Unlock()
-	// The next message of an ordering key can be in the other queue.
+	// Finishing a message can unblock the next one with the same ordering key. That message can be
+	// in the consumer's other queue (accepted messages or retries), so wake that queue too.
 	switch {
 	case s.retries == nil:
 	case delayed:
@@ -78,14 +81,16 @@ func (s *source) Complete(ctx context.Context, leases []outboxstore.Lease, keep 
 		func(left []outboxstore.Lease) (int, error) { return s.Source.Complete(ctx, left, keep) })
 }
 
-// Release is like [outboxstore.Store.Release], but skips messages whose outcome is already stored.
+// Release is like [outboxstore.Store.Release], but skips messages that are already stored as
+// processed, retrying or dead.
 func (s *source) Release(ctx context.Context, releases []outboxstore.Release) (int, error) {
 	return writeBack(ctx, s, releases, func(r outboxstore.Release) outboxstore.Lease { return r.Lease },
 		func(left []outboxstore.Release) (int, error) { return s.Source.Release(ctx, left) })
 }
 
-// Reject is like [outboxstore.Store.Reject], but skips messages whose outcome is already stored. A
-// message that was nacked after its handler's transaction committed stays processed.
+// Reject is like [outboxstore.Store.Reject], but skips messages that are already stored as
+// processed, retrying or dead. A message that was nacked after its handler's transaction committed
+// stays processed.
 func (s *source) Reject(ctx context.Context, rejections []outboxstore.Rejection) (int, error) {
 	return writeBack(ctx, s, rejections, func(r outboxstore.Rejection) outboxstore.Lease { return r.Lease },
 		func(left []outboxstore.Rejection) (int, error) {
@@ -95,9 +100,10 @@ func (s *source) Reject(ctx context.Context, rejections []outboxstore.Rejection)
 		})
 }
 
-// Renew renews leases, except for rows that are finished or locked by a handler's transaction. If a
-// handler fences a row during the renewal, the row is not updated, but its lease is not reported as
-// lost.
+// Renew extends the leases of messages, except those whose result is already stored or whose row is
+// locked by a handler's transaction. If a handler's transaction locks a row while Renew runs, that
+// lease is not extended. It is not reported as lost either, because the lock keeps other
+// subscribers from claiming the row.
 func (s *source) Renew(ctx context.Context, leases []outboxstore.Lease, lease time.Duration) (int, error) {
 	var waiting []outboxstore.Lease
 	before := map[outboxstore.Lease]int{}

@@ -47,8 +47,8 @@ type SubscriberConfig struct {
 	// Defaults to 1 minute.
 	Lease time.Duration
 	// HandleTimeout limits one delivery of an accepted message. When it expires, the message's
-	// context is canceled and the delivery counts as failed. It does not apply to retries of a
-	// broker's message, because the first delivery of that message had no such limit.
+	// context is canceled and the delivery counts as failed. Delayed retries of messages that came
+	// from a broker have no timeout, like their first delivery.
 	//
 	// Defaults to 30 minutes.
 	HandleTimeout time.Duration
@@ -134,8 +134,10 @@ func (c SubscriberConfig) waiting() outboxstore.ForwarderConfig {
 	return cfg
 }
 
-// forwarder returns the settings for the outbox forwarder that drives a subscription. Nacks must
-// not make a message dead there, because the middleware around the handler counts the attempts.
+// forwarder returns the settings for the outboxstore.Forwarder that a subscription reuses to claim
+// and deliver stored messages. MaxRejections is very high so that the forwarder does not mark a
+// nacked message as dead. The middleware around the handler counts the attempts and makes that
+// decision.
 func (c SubscriberConfig) forwarder() outboxstore.ForwarderConfig {
 	return outboxstore.ForwarderConfig{
 		Batch: c.Batch, BatchBytes: c.BatchBytes, Workers: c.Workers, Poll: c.Poll, Lease: c.Lease, PublishTimeout: c.HandleTimeout, DrainTimeout: c.CloseTimeout,

@@ -13,11 +13,11 @@ import (
 // undecodableDelay is the backoff of an undecodable message that could not be marked as dead.
 const undecodableDelay = time.Minute
 
-// buryUndecodable marks the undecodable messages among rejections as dead, and returns the other
-// rejections.
+// buryUndecodable marks messages as dead if their stored row could not be decoded, and returns the
+// remaining rejections. The forwarder flags such a row with Allowed == 1.
 //
-// The forwarder allows an undecodable row only one rejection. The inbox's reject statement ignores
-// that limit, because marking a message as dead must also release its inbox row.
+// In the outbox, Reject would mark that row as dead. The inbox's reject statement never does so,
+// because the message's inbox row must be deleted at the same time.
 func (s *source) buryUndecodable(ctx context.Context, rejections []outboxstore.Rejection) (left []outboxstore.Rejection) {
 	store, _ := s.store.lifecycle().(*Store) // Memory does not encode its messages
 	for _, r := range rejections {
@@ -36,8 +36,8 @@ func (s *source) buryUndecodable(ctx context.Context, rejections []outboxstore.R
 	return left
 }
 
-// buryRejected marks the leased row of a rejection as dead. It deletes the row instead if it is a
-// retry whose message has already been processed.
+// buryRejected marks the stored message that rejection refers to as dead. If the row is a delayed
+// retry and another delivery has already processed the message, it deletes the row instead.
 func (s *Store) buryRejected(ctx context.Context, rejection outboxstore.Rejection) error {
 	return s.write(ctx, func(ctx context.Context, text textFunc) error {
 		r, err := s.lock(ctx, rejection.Lease)

@@ -46,7 +46,8 @@ func (ls *listeners) of(consumer string) []*listener {
 	return slices.DeleteFunc(slices.Clone(ls.all), func(l *listener) bool { return l.consumer != consumer })
 }
 
-// wakeConsumer makes all subscriptions of a consumer claim immediately.
+// wakeConsumer makes this process's subscriptions to a consumer check for due messages now, instead
+// of at their next poll.
 func wakeConsumer(store acceptor, consumer string) {
 	store.wakeAccepted(consumer)
 	wakeRetries(store, consumer)
@@ -59,9 +60,10 @@ func wakeRetries(store acceptor, consumer string) {
 	}
 }
 
-// wakeBlocked is called after writing the outcomes of accepted messages with ordering keys, which
-// may unblock messages in the retry queue. It wakes the retry queue only if that queue may have
-// messages, so that ordinary traffic causes no extra claims.
+// wakeBlocked wakes the subscribers of the retry queue after accepted messages with ordering keys
+// have finished, because retries with the same keys may have been blocked behind them. It does
+// nothing if the retry queue is known to be empty, so that ordinary traffic causes no extra
+// queries.
 func (l *listener) wakeBlocked(ctx context.Context, store acceptor) {
 	if l.drained.Swap(true) {
 		return
@@ -102,8 +104,8 @@ func buried(store acceptor, held *claim, r *record) {
 	}
 }
 
-// warnOfTopic logs a warning, once, if this process subscribes to the record's consumer but not to
-// the record's topic.
+// warnOfTopic logs a warning, once, if this process cannot deliver the failed message r again: it
+// has inbox subscriptions for the message's consumer, but none for the message's topic.
 func warnOfTopic(store acceptor, r *record) {
 	all := store.listeners().of(r.key.Consumer)
 	if len(all) == 0 || slices.ContainsFunc(all, func(l *listener) bool { return matchesTopic(l.topic, r.topic) }) {

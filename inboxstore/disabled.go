@@ -15,8 +15,9 @@ func (Disabled) TryBegin(_ context.Context, key inbox.Key) (inbox.Outcome, error
 	return inbox.Fresh, key.Validate()
 }
 
-// RemembersNothing is a marker method. It stops middleware.Shared from sharing transactions,
-// because there are no inbox rows to show which messages were committed.
+// RemembersNothing is a marker method that makes middleware.Shared handle each message in a
+// separate transaction. Sharing a transaction requires inbox rows to show which messages were
+// committed, and Disabled writes none.
 func (Disabled) RemembersNothing() {}
 
 // Complete does nothing.

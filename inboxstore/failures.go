@@ -14,7 +14,8 @@ import (
 )
 
 // Fail records a failed delivery and returns the message's total number of failed deliveries. If
-// f.Counted is set, the delivery was counted when it started and is not counted again.
+// f.Counted is set, the delivery was already counted in advance, before the handler ran, and only
+// the error is recorded.
 //
 // Fail uses a separate transaction, because the handler's transaction is rolled back. It does not
 // wait for running handlers, only for concurrent updates of the same message's failure count.
@@ -51,8 +52,9 @@ func (s *Store) fail(ctx context.Context, f inbox.Failure, text func(string) str
 	return attempts, err
 }
 
-// inGrace reports whether a failure is within delivery.Details.Grace of the message's first
-// failure. Such a failure is not counted.
+// inGrace reports whether the message first failed less than a grace period ago. If so, the current
+// failure does not count as an attempt. The caller passes the period in ctx, as
+// delivery.Details.Grace, when a handler has asked to be retried later.
 func (s *Store) inGrace(ctx context.Context, f inbox.Failure) (bool, error) {
 	details, _ := delivery.DetailsIn(ctx)
 	if details.Grace <= 0 || !s.hasLifecycle() {
@@ -63,8 +65,9 @@ func (s *Store) inGrace(ctx context.Context, f inbox.Failure) (bool, error) {
 	return err == nil && found && microseconds(age) < details.Grace, err
 }
 
-// Uncount decrements the failure count of a message. Call it for a delivery that was counted when
-// it started, but was then interrupted or deferred instead of failing.
+// Uncount decrements the failure count of a message. A caller can count a delivery as failed in
+// advance, with [Store.Fail], so that a crash counts as an attempt. Uncount undoes that if the
+// delivery was then interrupted or deferred instead of failing.
 func (s *Store) Uncount(ctx context.Context, consumer, messageID string) error {
 	err := s.own(ctx, func(ctx context.Context) error {
 		n, err := s.exec(ctx, "uncount", consumer, messageID)

@@ -46,9 +46,9 @@ import (
 // the failure is counted but no retry is scheduled.
 //
 // After a retry is scheduled, the caller can ack the delivery: a [Subscriber] of the consumer
-// delivers the message when it is due. An accepted message stays in the durable inbox. A broker's
-// message can still be processed through a redelivery, in which case the retry is skipped as a
-// duplicate.
+// delivers the message when it is due. An accepted message keeps its row and gets a new due time. A
+// message from a broker is copied to the consumer's retry queue. If the broker redelivers it and
+// that delivery succeeds, the retry is skipped as a duplicate.
 //
 // Postpone returns [inbox.ErrInFlight] if the delivery has lost its lease, and
 // [errors.ErrUnsupported] if the dialect has no retry.sql.
@@ -125,7 +125,8 @@ func (s *Store) enqueue(ctx context.Context, r *record, text textFunc, statement
 	if err != nil {
 		return err
 	}
-	// This comes last, because the insert may have waited for a transaction that marked the message as dead.
+	// Delete the message's dead row only after the insert. The insert may have waited for a
+	// concurrent transaction that created that dead row.
 	return s.deleteSuperseded(ctx, r)
 }
 
@@ -135,8 +136,9 @@ func (s *Store) deleteSuperseded(ctx context.Context, r *record) error {
 	if err != nil || state != recordDead {
 		return err
 	}
-	// Blocking a message does not lock its existing row. If that row has since been marked as dead,
-	// it is the only copy and must be kept.
+	// Check that the message still has a row in the retry queue. Behind does not lock that row, so
+	// a concurrent transaction may have turned it into the dead row found above. Deleting the dead
+	// row would then lose the message.
 	if _, state, err = s.findRecord(ctx, r.queue, r.key.MessageID); err != nil || state == "" {
 		return err
 	}
@@ -157,13 +159,16 @@ func (s *Store) reschedule(ctx context.Context, held *claim, failed *record, wai
 	return s.fenced(ctx, "postpone_again", held.lease.Seq, held.lease.Receipt, text(failed.lastError.String), failed.attempts, wait.Microseconds())
 }
 
-// Behind preserves message order during delayed retries. It stores a broker's message if the inbox
-// holds an unfinished earlier message with the same ordering key.
+// Behind keeps a message from a broker from overtaking an earlier message with the same ordering
+// key. Call it before handling the message. If the inbox stores such an earlier message that is
+// neither processed nor dead, Behind queues the new message after it.
 //
-// If kept is true, the inbox has the message and will deliver it in order, so the caller can ack
-// the delivery. Otherwise the caller handles the message. If waits is true, the first stored
-// message of the ordering key is a retry of this same message; call [Store.Retire] after the
-// delivery succeeds.
+// The results tell the caller what to do:
+//   - kept is true: the inbox has stored the message and will deliver it in order. Ack the delivery
+//     without running the handler.
+//   - waits is true: the message is a redelivery, and its own delayed retry is first in line. Run
+//     the handler, and call [Store.Retire] on success to delete that retry.
+//   - Both are false: run the handler.
 func (s *Store) Behind(ctx context.Context, p inbox.Postponed) (kept, waits bool, err error) {
 	if heldBy(ctx, p.Key) != nil || !s.has("postponed") {
 		return false, false, s.Validate()
@@ -183,7 +188,8 @@ func (s *Store) Behind(ctx context.Context, p inbox.Postponed) (kept, waits bool
 	for _, l := range s.subscribed.of(p.Key.Consumer) {
 		l.drained.Store(false)
 	}
-	// If the first message of the ordering key finished meanwhile, it could not wake this message.
+	// If the earlier message finished while this one was being stored, its wake-up came too early.
+	// Wake the subscribers again, so that this message does not wait for the next poll.
 	if now, known := s.peekHead(ctx, p); !known || now != head {
 		wakeConsumer(s, p.Key.Consumer)
 	}
@@ -237,9 +243,10 @@ func (s *Store) Retire(ctx context.Context, key inbox.Key) error {
 // Bury marks a message as dead and resets its failure count, in a separate transaction. It replaces
 // any dead message with the same consumer and ID.
 //
-// Bury changes nothing and returns [inbox.ErrInFlight] if the message is already processed or
-// another delivery holds it. The same applies to an accepted message, unless ctx belongs to the
-// inbox's delivery of that message.
+// Bury changes nothing and returns [inbox.ErrInFlight] if the message is already processed or a
+// concurrent delivery is handling it. A message that [Store.Accept] stored can be marked as dead
+// only with the context of its delivery by a [Subscriber]; with any other context, Bury also
+// returns ErrInFlight.
 func (s *Store) Bury(ctx context.Context, d inbox.Dead) error {
 	failed := newDeadRecord(ctx, d)
 	if err := errors.Join(failed.key.Validate(), s.Validate()); err != nil {
@@ -282,7 +289,9 @@ func (s *Store) bury(ctx context.Context, held *claim, failed *record, text text
 		}
 		return s.markDead(ctx, r, text)
 	}
-	// Move the message through the retry queue, where it may already have a row.
+	// The message came directly from a broker, but an earlier failure may have left a row in the
+	// retry queue. Insert or update that row and then mark it as dead, so that only one row
+	// remains.
 	if err := s.insert(ctx, failed, 0, text); err != nil {
 		return err
 	}
@@ -318,7 +327,9 @@ func (s *Store) giveUp(ctx context.Context, seq int64, text textFunc) (consumer 
 	return r.key.Consumer, err
 }
 
-// markDead marks a locked record as dead, which releases its ID, idempotency key and ordering key.
+// markDead marks a stored message as dead. The caller has locked its row. Afterward, the message's
+// ID and idempotency key no longer make other messages duplicates, and it no longer blocks later
+// messages with its ordering key.
 func (s *Store) markDead(ctx context.Context, r *record, text textFunc) (err error) {
 	other := r.key.Consumer
 	if rowformat.IsRetryQueue(r.queue) {
@@ -330,7 +341,8 @@ func (s *Store) markDead(ctx context.Context, r *record, text textFunc) (err err
 	if err != nil {
 		return err
 	}
-	// If the consumer's other queue has a row with this ID, that row is finished or redundant.
+	// A message can have a row both among the accepted messages and in the retry queue. Delete the
+	// one that is not being marked as dead: it is already processed or is a redundant retry.
 	if _, err := s.exec(ctx, "unpostpone", other, r.key.MessageID); err != nil {
 		return err
 	}
@@ -390,9 +402,10 @@ func (s *Store) replayAccepted(ctx context.Context, seqs ...int64) (consumers []
 	return s.consumers(ctx, "replay", list)
 }
 
-// replayFromBroker moves a locked record to the retry queue, unless it is a known duplicate. It
-// does not need to wait for concurrent deliveries, because the retry is deduplicated when it is
-// delivered.
+// replayFromBroker replays a dead message that came from a broker, by moving its locked row to the
+// retry queue. The message stays dead if one with the same ID or idempotency key is already
+// processed or accepted. Concurrent deliveries need no check here, because the replayed message is
+// deduplicated when it is delivered.
 func (s *Store) replayFromBroker(ctx context.Context, r *record) (requeued bool, err error) {
 	if state, _, err := s.find(ctx, r.confirmedKey()); err != nil || handled(state) {
 		return false, err

@@ -10,11 +10,13 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 )
 
-// Dialects without lifecycle.sql cannot move a row between queues, so they copy it. The copy has no
-// ordering key and is replayed as an accepted message.
+// A custom dialect without lifecycle.sql cannot turn a row of the retry queue into a dead row in
+// place. The functions in this file insert a new dead row and delete the old row instead. The new
+// row has no ordering key, and a replay treats it as if Accept had stored it.
 
-// insertDead stores a new dead row and deletes the message's row in the retry queue. On every
-// dialect, it is also used when the application calls Bury directly.
+// insertDead stores a message as dead in a new row, and deletes its row in the retry queue, if any.
+// It is used for dialects without lifecycle.sql and, on any dialect, when the application calls
+// Bury itself rather than through the middlewares.
 func (s *Store) insertDead(ctx context.Context, r *record, text textFunc) error {
 	if err := s.requireUnhandled(ctx, r); err != nil {
 		return err

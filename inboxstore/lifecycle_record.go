@@ -24,8 +24,8 @@ const (
 	recordDead    = "dead"
 )
 
-// record is a stored message. Store.lock does not load the payload, topic or ordering key, because
-// no transition changes them.
+// record is the in-memory form of a row in inbox_stored. A record that Store.lock returns has no
+// payload, topic or ordering key, because changing a message's state does not need them.
 type record struct {
 	seq                int64
 	queue, state       string
@@ -76,16 +76,19 @@ func (r *record) fail(cause string, attempts int) {
 	r.lastError, r.attempts = sql.NullString{String: inbox.Clean(cause, MaxErrorLength), Valid: true}, attempts
 }
 
-// refineKey updates the record of a broker's message with the idempotency key that its latest
-// delivery computed.
+// refineKey replaces the stored tenant and idempotency key with those that the latest delivery
+// computed, because the stored ones may be estimates. It does nothing for an accepted message,
+// whose key is fixed.
 func (r *record) refineKey(ctx context.Context, key inbox.Key) {
 	if details, ok := delivery.DetailsIn(ctx); ok && r.origin.Broker {
 		r.key.Tenant, r.key.IdempotencyKey, r.origin = key.Tenant, key.IdempotencyKey, details.Origin
 	}
 }
 
-// confirmedKey returns the key to use for deduplicating the record. It omits an unconfirmed
-// idempotency key, which is only an estimate and must not cause the message to be dropped.
+// confirmedKey returns the key to use for deduplicating the record. If the message failed before
+// the inbox middleware computed its idempotency key, the stored key is only an estimate.
+// confirmedKey then returns just the consumer and message ID, so that a wrong estimate cannot make
+// the message look like a duplicate.
 func (r *record) confirmedKey() inbox.Key {
 	if r.origin.Broker && !r.origin.KeyConfirmed {
 		return inbox.Key{Consumer: r.key.Consumer, MessageID: r.key.MessageID}
@@ -93,8 +96,9 @@ func (r *record) confirmedKey() inbox.Key {
 	return r.key
 }
 
-// metadata returns the metadata column of the record. Undecodable metadata is preserved, so that a
-// replay cannot deliver the message without it.
+// metadata returns the value for the record's metadata column. If the stored value could not be
+// decoded, it is returned unchanged. Replacing it with empty metadata would let a replay deliver
+// the message with its metadata missing.
 func (r *record) metadata() string {
 	if r.undecodable != "" {
 		return r.undecodable
@@ -102,7 +106,8 @@ func (r *record) metadata() string {
 	return rowformat.Encode(r.queue, r.key.MessageID, r.message, r.origin)
 }
 
-// payload returns the payload column of the record, which must not be NULL.
+// payload returns the value for the record's payload column. A nil payload becomes an empty one,
+// because the column does not allow NULL.
 func (r *record) payload() []byte {
 	if r.message.Payload == nil {
 		return []byte{}
@@ -110,8 +115,8 @@ func (r *record) payload() []byte {
 	return r.message.Payload
 }
 
-// edit applies e to the record. An editor sees binary or long metadata entries in a sanitized form.
-// Entries that are unchanged in that form keep their original bytes.
+// edit applies an operator's changes to the record. The operator saw binary or long metadata
+// entries as sanitized text. If such an entry comes back unchanged, it keeps its original bytes.
 func (r *record) edit(e Edit) {
 	if e.Payload != nil {
 		r.message.Payload = slices.Clone(e.Payload)
@@ -138,8 +143,8 @@ func failureOf(p inbox.Postponed) inbox.Failure {
 	return inbox.Failure{Consumer: p.Key.Consumer, MessageID: p.Key.MessageID, Topic: p.Topic, Error: p.Error, Counted: p.Counted}
 }
 
-// unlessFresh converts the result of TryBegin to an error, for transitions that require an
-// unprocessed message. It returns nil only for inbox.Fresh.
+// unlessFresh returns nil if TryBegin returned inbox.Fresh, and an error for any other result.
+// Callers use it to avoid marking a message as dead that is already processed or is being handled.
 func unlessFresh(outcome inbox.Outcome, err error) error {
 	switch {
 	case err != nil, outcome == inbox.Fresh:

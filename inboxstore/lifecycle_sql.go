@@ -32,8 +32,9 @@ func (s *Store) findRecord(ctx context.Context, queue, id string) (seq int64, st
 	return seq, state, err
 }
 
-// lock locks and loads a record. If the lease has no token, the row must be unleased or its lease
-// must have expired. It returns [inbox.ErrInFlight] if no row matches.
+// lock locks and loads the stored message in row lease.Seq. If lease has a token, the row's token
+// must match it. If it has none, the row must not have an unexpired lease. lock returns
+// [inbox.ErrInFlight] if that condition fails or the row does not exist.
 func (s *Store) lock(ctx context.Context, lease outboxstore.Lease) (*record, error) {
 	r := &record{seq: lease.Seq}
 	var metadata string
@@ -50,7 +51,8 @@ func (s *Store) lock(ctx context.Context, lease outboxstore.Lease) (*record, err
 	return r, nil
 }
 
-// lockFailed locks the record of a claim and adds the failure of its delivery.
+// lockFailed locks and loads the stored message that is leased under held. It copies the error,
+// attempt count and idempotency key of failed into the returned record, but does not write them.
 func (s *Store) lockFailed(ctx context.Context, held *claim, failed *record) (*record, error) {
 	r, err := s.lock(ctx, held.lease)
 	if err != nil {
@@ -78,8 +80,9 @@ func (s *Store) fenced(ctx context.Context, statement string, args ...any) error
 	return nil
 }
 
-// requireUnhandled returns an error if the record is a duplicate or is being handled. It inserts
-// and then deletes the inbox row, so that other deliveries wait for the transaction of ctx.
+// requireUnhandled returns an error if the message is already processed or accepted, or is being
+// handled. To find out, it inserts the message's inbox row and deletes it again. As a side effect,
+// concurrent deliveries of the message block until the transaction of ctx ends.
 func (s *Store) requireUnhandled(ctx context.Context, r *record) error {
 	outcome, _, err := s.stage(ctx, r.confirmedKey())
 	if err = unlessFresh(outcome, err); err == nil {

@@ -26,8 +26,9 @@ import (
 //
 // Smaller differences are noted on the methods.
 //
-// Use Memory with [uow.NewMemory]. With a database's unit of work, Memory cannot tell whether a
-// transaction committed if the handler ended the transaction itself.
+// Use Memory with [uow.NewMemory]. It also works with a database's unit of work, but then the
+// handler must not commit or roll back the transaction itself: Memory cannot tell which of the two
+// happened.
 type Memory struct {
 	work     *uow.UnitOfWork
 	lockWait time.Duration
@@ -137,7 +138,8 @@ func (m *Memory) TryBegin(ctx context.Context, key inbox.Key) (inbox.Outcome, er
 	return outcome, err
 }
 
-// first describes row as the original message of a duplicate.
+// first returns the message that an inbox row records, to tell a duplicate delivery which earlier
+// message it repeats.
 func (m *Memory) first(row *memoryRow) inbox.First {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -147,7 +149,8 @@ func (m *Memory) first(row *memoryRow) inbox.First {
 // errLockWait is the equivalent of a database's lock timeout error.
 var errLockWait = errors.New("inboxstore: timed out waiting for another transaction that holds the same message")
 
-// take is like stage, but waits up to lockWait if another transaction locks the row.
+// take inserts the inbox row for key, or returns the existing row that conflicts with it. If
+// another transaction locks that row, take waits up to lockWait for it to end.
 func (m *Memory) take(ctx context.Context, conn uow.Conn, key inbox.Key) (*memoryRow, inbox.Outcome, error) {
 	bound := time.NewTimer(m.lockWait)
 	defer bound.Stop()
@@ -186,7 +189,8 @@ func (m *Memory) stage(ctx context.Context, conn uow.Conn, key inbox.Key) (row *
 		if row == nil {
 			row, tells = there, there
 		} else if row.lease != nil && (there.owner == nil || there.owner == conn) {
-			// A leased message may still fail, so prefer this row.
+			// The message ID matched a row that is only leased, and its handler may still fail. Let
+			// the row that matched by idempotency key decide the outcome instead.
 			tells = there
 		}
 	}
@@ -287,8 +291,9 @@ func (m *Memory) Purge(_ context.Context, keep Retention, limit int) (int64, err
 	return processed + dead + stored, nil
 }
 
-// neededKeys returns the idempotency keys of unprocessed dead and retrying messages, without
-// tenants. The caller holds the lock.
+// neededKeys returns the idempotency keys, by consumer and ignoring tenants, of dead and retrying
+// messages that have no inbox row. Purge keeps the inbox rows with these keys, so that a later
+// replay or retry is still recognized as a duplicate. The caller holds the lock.
 func (m *Memory) neededKeys() map[inbox.Key]bool {
 	needed := map[inbox.Key]bool{}
 	need := func(id identity, key inbox.Key) {

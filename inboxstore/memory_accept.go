@@ -84,7 +84,8 @@ func (m *Memory) stats(ctx context.Context, consumer string) (outboxstore.Stats,
 	return stats, err
 }
 
-// memoryAccepted is the copy of an accepted message that its inbox row keeps.
+// memoryAccepted holds the content and state of a message that Accept stored. It is part of the
+// message's inbox row, so that Accept can return it when a duplicate arrives.
 type memoryAccepted struct {
 	envelope outboxstore.Envelope
 	seq      int64
@@ -177,8 +178,9 @@ func (m *Memory) appendStored(ctx context.Context, consumer string, envelopes []
 	return results, nil
 }
 
-// retrying returns a temporary row for a message that is in the retry queue and has no inbox row.
-// It returns nil for any other message.
+// retrying lets Accept treat a message in the retry queue as a duplicate. Such a message has no
+// inbox row, so retrying returns a substitute row that is not stored. It returns nil if the message
+// is not in the retry queue or does have an inbox row.
 func (m *Memory) retrying(key inbox.Key) *memoryRow {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -220,7 +222,8 @@ func compare(a, b inbox.Key) int {
 	return cmp.Or(cmp.Compare(x.kind, y.kind), cmp.Compare(x.tenant, y.tenant), cmp.Compare(x.value, y.value))
 }
 
-// already returns the result for an envelope that duplicates row.
+// already returns the Accept result for the envelope given, which is a duplicate of the message in
+// row.
 func already(row *memoryRow, given outboxstore.Envelope) outboxstore.Result {
 	if row.accepted == nil {
 		return identityOnly(row.key)

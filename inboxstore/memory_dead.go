@@ -128,8 +128,8 @@ func (m *Memory) ReadDead(_ context.Context, seq int64) (DeadRow, error) {
 	return DeadRow{}, ErrNoRow
 }
 
-// deadRows returns copies of the dead messages that match fit, ordered by row number. It omits
-// messages that have a committed inbox row, because those are no longer dead.
+// deadRows returns copies of the dead messages that match fit, ordered by row number. It omits a
+// message that has a committed inbox row, because it has since been redelivered or accepted again.
 func (m *Memory) deadRows(fit func(*memoryDead) bool) (rows []memoryDead) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -182,7 +182,8 @@ func (m *Memory) operateDead(seqs []int64, operation func(memoryDead) (bool, err
 			total.Changed++
 			id := identities(row.key)[0]
 			m.mu.Lock()
-			// A different number means that the message is dead again.
+			// Delete only the entry that was read above. If the row number differs, the message has
+			// meanwhile been marked as dead again, and that new entry must stay.
 			if d := m.dead[id]; d != nil && d.seq == row.seq {
 				delete(m.dead, id)
 			}

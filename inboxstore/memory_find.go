@@ -32,8 +32,9 @@ func (m *Memory) Find(ctx context.Context, l inbox.Lookup) (found []inbox.Findin
 	return found, nil
 }
 
-// holders returns the messages that hold the lookup's idempotency key. For consumers without such a
-// message, it returns the dead and retrying messages that have the key.
+// holders returns, for each consumer, the message whose inbox row has the lookup's idempotency key.
+// If a consumer has no such row, it returns that consumer's dead and retrying messages with the
+// key.
 func (m *Memory) holders(l inbox.Lookup) []holder {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -62,7 +63,8 @@ func (m *Memory) holders(l inbox.Lookup) []holder {
 	return choose(l, sorted(holding), sorted(former))
 }
 
-// facts returns the rows that a Store would have for one message.
+// facts returns everything that Memory knows about one message ID, in the form of the rows that
+// Store.Find reads from the database.
 func (m *Memory) facts(ctx context.Context, messageID string) (rows facts, err error) {
 	now := time.Now()
 	m.mu.Lock()
@@ -128,7 +130,8 @@ func (m *Memory) facts(ctx context.Context, messageID string) (rows facts, err e
 	return rows, nil
 }
 
-// queueFact converts a finding from a consumer's queue to a fact.
+// queueFact converts a search result from a consumer's in-memory queue of accepted messages to the
+// equivalent inbox_stored row.
 func queueFact(queue string, finding inbox.Finding) fact {
 	f := fact{table: "stored", queue: queue, Finding: finding, at: finding.At, finished: finding.At}
 	switch finding.State {

@@ -158,8 +158,9 @@ func (m *Memory) Bury(ctx context.Context, d inbox.Dead) (err error) {
 	return err
 }
 
-// buryUnhandled marks a message that has no inbox row as dead. It inserts that row temporarily, in
-// order to wait for other deliveries.
+// buryUnhandled marks a message that has no inbox row as dead. It first inserts an inbox row and
+// removes it again. The insert waits for any concurrent delivery of the message, and buryUnhandled
+// returns an error if that delivery has processed it.
 func (m *Memory) buryUnhandled(ctx context.Context, held *claim, r *record) error {
 	if err := unlessFresh(m.TryBegin(ctx, r.confirmedKey())); err != nil {
 		return err

@@ -102,7 +102,8 @@ func (q memoryRetries) Claim(_ context.Context, request outboxstore.ClaimRequest
 	return claimed, nil
 }
 
-// change applies fn to the record of a lease. It returns 1, or 0 if the lease is lost.
+// change calls fn on the retry that lease refers to. It returns the number of retries changed: 1,
+// or 0 if the lease is lost.
 func (q memoryRetries) change(lease outboxstore.Lease, fn func(*memoryRetry)) int {
 	q.store.mu.Lock()
 	defer q.store.mu.Unlock()

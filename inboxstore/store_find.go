@@ -21,9 +21,10 @@ type Lookup = inbox.Lookup
 // is empty if no consumer has a record of the message. Changes made by uncommitted transactions are
 // not visible.
 //
-// A lookup by idempotency key returns, for each consumer, the message that holds the key and causes
-// later messages with that key to be skipped. If no message holds the key, Find returns the dead
-// and retrying messages that have it. [inbox.Lookup.Latest] limits that search.
+// A lookup by idempotency key returns, for each consumer, the processed, accepted or leased message
+// that has the key. This is the message of which later messages with that key are duplicates. If a
+// consumer has none, Find returns its dead and retrying messages with that key instead.
+// [inbox.Lookup.Latest] limits that search.
 func (s *Store) Find(ctx context.Context, l Lookup) (found []inbox.Finding, err error) {
 	if err := errors.Join(l.Validate(), s.Validate()); err != nil {
 		return nil, err
@@ -83,7 +84,8 @@ func (s *Store) keyed(ctx context.Context, statement string, args ...any) (found
 }
 
 // choose returns the messages that match a lookup by idempotency key. For each consumer, it returns
-// the message that holds the key or, if there is none, the former holders.
+// the entry in holding, which is the message whose inbox row has the key. If there is none, it
+// returns the consumer's entries in former, which are dead or retrying messages with the key.
 func choose(l Lookup, holding, former []holder) (chosen []holder) {
 	held := map[string]bool{}
 	for _, h := range holding {
@@ -98,7 +100,8 @@ func choose(l Lookup, holding, former []holder) (chosen []holder) {
 	return chosen
 }
 
-// fact is one database row about a message.
+// fact is one row that Find has read about a message: an inbox row, a stored message or a failure
+// count.
 type fact struct {
 	table string // "taken", "stored" or "failed"
 	queue string // the consumer, or one of its queues
@@ -157,13 +160,15 @@ func (rows facts) findings(consumer string) (found []inbox.Finding) {
 	return found
 }
 
-// meaning returns the state that a row represents, or "" if another row takes precedence:
-//   - A processed inbox row hides the message's failures and stored rows.
-//   - The stored row of an accepted message describes it instead of its inbox row.
-//   - A dead row is hidden while the message is running again.
+// meaning returns the state that Find reports for the row f, or "" if Find omits the row because
+// another row describes the message better:
+//   - Once the inbox row shows the message as processed, its failure count and stored rows are
+//     omitted.
+//   - The inbox row of an accepted message is omitted in favor of its stored row.
+//   - A dead row is omitted while the message is running again.
 //
-// The arguments report whether the message is processed, is running, or already has a finding for
-// the row's consumer.
+// For the row's consumer, handled reports that the message is processed, running that it is
+// running, and told that another row has already produced a finding.
 func (f fact) meaning(handled, running, told bool) inbox.State {
 	switch {
 	case f.copied:
@@ -181,14 +186,16 @@ func (f fact) meaning(handled, running, told bool) inbox.State {
 	case f.state == "processed": // the inbox row has been deleted
 		return inbox.StateHandled
 	case f.state == "dead" && running, f.state == "leased" && told:
-		// Leased mode records one lease in both tables.
+		// Another row already shows the message as running. With middleware.Leased, both the inbox
+		// row and the stored row can have a lease, and Find reports only one of them.
 		return ""
 	case f.state == "dead":
 		return inbox.StateDead
 	case f.state == "leased":
 		return inbox.StateRunning
 	case f.Attempts > 0 || rowformat.IsRetryQueue(f.queue) && f.LastError == "":
-		// A replayed message has an error but no attempts.
+		// The message has failed or, if it has no error, is blocked by its ordering key. A replayed
+		// message keeps its last error but has no attempts, so it is reported as pending below.
 		return inbox.StateWaiting
 	}
 	return inbox.StateAccepted

@@ -38,8 +38,8 @@ func (m *Memory) Observe(provider metric.MeterProvider, consumers func() []strin
 	return observe(provider, func(context.Context) ([]string, error) { return named(consumers), nil }, m)
 }
 
-// named calls consumers, which may be nil: a program without handlers can still export the backlog
-// of other programs.
+// named returns the result of consumers, or nil if that function is nil. A program that has no
+// handlers passes nil to export metrics only for the consumers found in the database.
 func named(consumers func() []string) []string {
 	if consumers == nil {
 		return nil

@@ -20,13 +20,15 @@ type Retention struct {
 	// Stored is how long an accepted message and its payload are kept after the message is
 	// processed. An accepted message that is neither processed nor dead is never purged.
 	Stored time.Duration
-	// Dead is how long dead messages are kept. Failure counts are kept for the greater of Dead and
-	// Processed, or indefinitely if dead messages are.
+	// Dead is how long dead messages are kept. It also affects the failure counts of messages: a
+	// count is kept for the greater of Dead and Processed, and is never purged if Dead is zero or
+	// negative.
 	Dead time.Duration
 }
 
-// failures returns how long failure counts are kept. A count may belong to a message that is still
-// retrying.
+// failures returns how long failure counts are kept, or 0 to keep them indefinitely. It uses the
+// longer of two retentions, because deleting the count of a message that is still retrying would
+// reset its attempts.
 func (r Retention) failures() time.Duration {
 	if r.Dead <= 0 {
 		return 0
@@ -42,7 +44,8 @@ func (r Retention) failures() time.Duration {
 // Several processes can purge concurrently; each skips the rows that another has locked.
 //
 // The inbox row of a processed message is kept beyond its retention while a dead or retrying
-// message has the same idempotency key.
+// message has the same idempotency key. A later replay or retry of that message is then still
+// skipped as a duplicate.
 func (s *Store) Purge(ctx context.Context, keep Retention, limit int) (int64, error) {
 	if err := s.Validate(); err != nil {
 		return 0, err
@@ -89,8 +92,9 @@ func (s *Store) Purge(ctx context.Context, keep Retention, limit int) (int64, er
 }
 
 // purgeProcessed deletes expired inbox rows together with the failure counts, dead rows and retries
-// of the same messages. Otherwise an old dead row would be listed again, and replaying it would
-// process the message twice.
+// of the same messages. A message that was dead and was later redelivered and processed still has
+// its dead row, which only the inbox row hides. If that dead row remained, it would be listed
+// again, and replaying it would process the message twice.
 func (s *Store) purgeProcessed(ctx context.Context, age int64, limit int) (int64, error) {
 	type wireMessage struct {
 		Consumer string `json:"consumer"`

@@ -13,9 +13,9 @@ const (
 	// maxText is the maximum length of a fingerprint. A longer text is reduced to its first and
 	// last bytes, because either end can distinguish it from other errors.
 	maxText, firstBytes, lastBytes = 300, 180, 90
-	// maxCut limits how much of an error is used if the error was truncated when it was stored. The
-	// point of truncation varies with the length of the numbers in the error, so the end must be
-	// ignored.
+	// maxCut is how many leading bytes are used for the fingerprint of an error that was truncated
+	// when it was stored. Two such errors that differ only in the length of a number are cut off at
+	// different words, so including their ends would give them different fingerprints.
 	maxCut = 1024
 	// minID is the minimum length of a hexadecimal ID.
 	minID = 8
@@ -23,7 +23,8 @@ const (
 	Empty = "(no text)"
 	// variable replaces a number or an ID.
 	variable = '#'
-	// blank replaces any white space other than a single space, so that users can type the fingerprint.
+	// blank, two spaces, replaces each tab, line break or run of white space in a fingerprint. A
+	// single space stays unchanged. Users can then type the fingerprint as a filter.
 	blank = "  "
 	// cut marks a truncation.
 	cut = "…"
@@ -126,7 +127,8 @@ func withoutValues(text string) []byte {
 	return out
 }
 
-// appendVariable appends #. It merges the parts of values such as 1,000.50, 10:04:05 and 127.0.0.1:5432.
+// appendVariable appends the placeholder # to out, unless out already ends in # or in # and a
+// separator. A value such as 1,000.50, 10:04:05 or 127.0.0.1:5432 thus becomes a single #.
 func appendVariable(out []byte) []byte {
 	n := len(out)
 	if n > 0 && out[n-1] == variable {
@@ -190,8 +192,9 @@ func isUUID(text string) bool {
 	return true
 }
 
-// appendWord appends word with its digits masked, as in x509 or 503rd. It masks the whole word if
-// the word switches between letters and digits more than once.
+// appendWord appends word to out with # in place of its digits: x509 becomes x#, and 503rd becomes
+// #rd. A word that switches between letters and digits more than once, such as a1b2, becomes a
+// single #.
 func appendWord(out []byte, word string) []byte {
 	turns := 0
 	for i := 1; i < len(word); i++ {

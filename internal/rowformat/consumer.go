@@ -9,8 +9,8 @@ import (
 
 // Naming contains the inputs that determine a consumer's name.
 type Naming struct {
-	// Explicit is a configured consumer name, or the consumer of a stored message. If set, it is
-	// used unchanged.
+	// Explicit is a consumer name that overrides the default name and gets no service prefix. It
+	// comes from the configuration or from the row of a stored message.
 	Explicit string
 	// Handler is the handler's name, which is the default consumer name. If Service is set, the
 	// default is "Service/Handler".
@@ -23,8 +23,9 @@ type Naming struct {
 // ResolveConsumer returns the consumer's name and its former name, if any. Messages that were
 // processed under the former name also count as duplicates.
 //
-// By default, the name is "Service/Handler" and the former name is "Handler", unless NewService is
-// set. If Explicit equals Handler, the two names are reversed.
+// If Service is set, the name defaults to "Service/Handler". The former name is then "Handler", or
+// empty if NewService is set. If Explicit equals Handler, the name is "Handler" and the former name
+// is "Service/Handler". In all other cases there is no former name.
 func ResolveConsumer(s Naming) (name, former string) {
 	if s.Service == "" || s.Handler == "" {
 		return cmp.Or(s.Explicit, s.Handler), ""

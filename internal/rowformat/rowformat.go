@@ -39,16 +39,17 @@ func Consumer(queue string) string { return strings.TrimSuffix(queue, RetrySuffi
 // current name.
 const RenameMarker = "(since then the consumer has this name)"
 
-// OriginalMark starts the suffix of the consumer or topic under which the original version of an
-// edited message is stored. See [OriginalSuffix].
+// OriginalMark is the start of [OriginalSuffix]. When a dead message is edited, its previous
+// version is saved in a row whose consumer or topic has that suffix, as in "billing (as it was 1)".
 const OriginalMark = " (as it was"
 
-// OriginalSuffix returns the consumer or topic suffix for the version of a message that was saved
-// before its nth edit, counting from 1.
+// OriginalSuffix returns the suffix " (as it was n)". Before the nth edit of a dead message,
+// counting from 1, the message is copied to a row whose consumer (in the outbox, topic) ends in
+// this suffix.
 func OriginalSuffix(n int) string { return fmt.Sprintf("%s %d)", OriginalMark, n) }
 
-// EditorLine returns the line that names the editor. It is prepended to the last error of an edited
-// message's original version.
+// EditorLine returns a line with the name of the person who edited a dead message. The saved copy
+// of the unedited message has this line at the start of its last_error column.
 func EditorLine(editor string) string { return editor + "\n" }
 
 // OriginalOwner removes an [OriginalSuffix] from name and reports whether there was one.
@@ -64,11 +65,12 @@ func OriginalOwner(name string) (owner string, ok bool) {
 	return name[:at], true
 }
 
-// ParseOriginal reports whether a finished row is the original version of an edited message. name
-// is the row's consumer or topic, and text is its last error. For an original, it returns the name
-// without its suffix, the editor, and the error without the editor line.
+// ParseOriginal reports whether a processed or published row is really the copy of a dead message
+// that was saved before an edit. name is the row's consumer or topic, and text is its last_error
+// column. In such a copy, name ends in an [OriginalSuffix] and text starts with an [EditorLine].
+// ParseOriginal then returns the name without the suffix, the editor's name, and the rest of text.
 //
-// The suffix alone is not sufficient, because users can choose a name that ends the same way.
+// Both signs are required, because a user can choose a name that happens to end like the suffix.
 func ParseOriginal(name, text string) (owner, editor, lastError string, ok bool) {
 	owner, suffixed := OriginalOwner(name)
 	editor, lastError, hasEditor := strings.Cut(text, "\n")
@@ -85,34 +87,46 @@ const UnnamedEditor = "somebody at the operator's page"
 type Origin struct {
 	// Broker is set if the message was delivered by a broker rather than stored by Accept.
 	Broker bool `json:"broker,omitempty"`
-	// Undecorated is set if the message was captured before the router's subscriber decorators.
+	// Undecorated is set if the row holds the message as the broker delivered it, before the
+	// router's subscriber decorators changed it. The decorators' changes are then applied on each
+	// retry.
 	Undecorated bool `json:"undecorated,omitempty"`
-	// KeyConfirmed is set if the row's idempotency key was computed after the application's
-	// middlewares ran. An unconfirmed key is an estimate and must not be used to drop a message.
+	// KeyConfirmed is set if the row's idempotency key is the one that the inbox middleware used,
+	// after the application's middlewares had run. Otherwise the key was estimated before they ran
+	// and may be wrong, so it must not be used to discard the message as a duplicate.
 	KeyConfirmed bool `json:"key_confirmed,omitempty"`
 	// Edited is set if an operator has edited the message.
 	Edited bool `json:"operator_edited,omitempty"`
-	// RecomputeKey is set if the idempotency key can be recomputed from the stored message alone.
+	// RecomputeKey is set if the idempotency key depends only on the stored message, and not on
+	// context values of the broker's delivery. A retry can then compute the key again instead of
+	// using the stored one.
 	RecomputeKey bool `json:"recompute_key,omitempty"`
-	// GeneratedID is set if the row's message ID is not the ID that deduplicates the message.
+	// GeneratedID is set if the library generated the row's message ID, for example "invalid-..."
+	// for a message without a valid ID. A retry then derives the ID for deduplication from the
+	// message instead of using the row's ID.
 	GeneratedID bool `json:"generated_id,omitempty"`
-	// InnerID is the message ID that the inbox middleware used, if it differs from the row's ID.
-	// The row's idempotency key belongs to that ID.
+	// InnerID is set if an application middleware changed the message ID before the inbox
+	// middleware ran, for example by unwrapping the message. It holds the changed ID. The row's
+	// idempotency key was computed for that inner message.
 	InnerID string `json:"inner_id,omitempty"`
-	// TransportID, TransportTenant and TransportKey mark the parts of the key that depend on the
-	// transport's context.
+	// TransportID, TransportTenant and TransportKey are set if the message ID, the tenant or the
+	// idempotency key, respectively, was computed from values that the broker's subscriber put in
+	// the message's context. A retry from the database lacks those values, so it relies on the
+	// stored ID, tenant or key.
 	TransportID     bool `json:"transport_id,omitempty"`
 	TransportTenant bool `json:"transport_tenant,omitempty"`
 	TransportKey    bool `json:"transport_key,omitempty"`
-	// Decorated is set if a router or a middleware chain captured the message after the subscriber
-	// decorators ran.
+	// Decorated is set if the row holds the message as it was after the subscriber decorators ran,
+	// and the handler is known to use the inbox middleware. If a retry of such a row is acked
+	// before it reaches the inbox middlewares, it is marked as dead instead of being deleted.
 	Decorated bool `json:"decorated,omitempty"`
 	// AddedMetadata holds the metadata entries that subscriber decorators added. It is encoded as a
 	// URL query, which preserves binary values.
 	AddedMetadata string `json:"added_metadata,omitempty"`
 }
 
-// AddedMetadata encodes the entries of decorated that original lacks.
+// AddedMetadata returns the metadata entries that subscriber decorators added to a message, encoded
+// as a URL query. original and decorated are the metadata before and after the decorators ran.
 func AddedMetadata(original, decorated message.Metadata) string {
 	added := url.Values{}
 	for key, value := range decorated {
@@ -123,8 +137,10 @@ func AddedMetadata(original, decorated message.Metadata) string {
 	return added.Encode()
 }
 
-// RestoreAdded copies the entries of o.AddedMetadata to msg if the decorators left them empty on a
-// retry. It skips keys that are present in stored, so that an edit can clear an entry.
+// RestoreAdded gives a retried message the metadata that subscriber decorators added on its first
+// delivery (o.AddedMetadata). It fills only entries that are missing or empty in msg. It skips keys
+// that are present in stored, the metadata of the stored row, so that a value that an operator has
+// cleared stays empty.
 func (o Origin) RestoreAdded(msg *message.Message, stored message.Metadata) {
 	added, _ := url.ParseQuery(o.AddedMetadata) // malformed entries are left out
 	for key := range added {
@@ -140,24 +156,31 @@ func (o Origin) RestoreAdded(msg *message.Message, stored message.Metadata) {
 
 const headerKey = "watermill-inbox-delivered"
 
-// header holds the parts of a message that the columns cannot represent.
+// header is stored as JSON in a row's metadata, under headerKey. It holds what the other columns
+// cannot: the message's original UUID, binary metadata, whether the payload was nil, and how the
+// message entered the inbox.
 type header struct {
 	UUID      []byte      `json:"uuid"`
 	Metadata  [][2][]byte `json:"metadata,omitempty"` // set only if some entry is not valid text
 	NoPayload bool        `json:"no_payload,omitempty"`
-	// Row ties the header to its row, so that a copy in the metadata of another message is ignored.
-	// The version at commit 20a0752 omits Row and writes headers only in retry queues.
+	// Row holds the consumer and message ID of the row for which the header was written. If a
+	// handler copies the header into another message's metadata, Row does not match and Decode
+	// ignores the header. The library at commit 20a0752 did not write Row, and wrote headers only
+	// for rows in retry queues.
 	Row string `json:"row,omitempty"`
 	Origin
-	// Accepted is set for an accepted message. Decode reads it only from headers without Row, to
-	// recognize accepted messages that the version at commit 20a0752 moved to a retry queue. The
-	// SQL statements require it to be the last field.
+	// Accepted is set if the message was stored by Accept rather than delivered by a broker. Decode
+	// needs it only for headers without Row, which the library wrote at commit 20a0752: that
+	// version also moved accepted messages to the retry queue. Accepted must stay the last field,
+	// because SQL statements match the end of the JSON text.
 	Accepted bool `json:"accepted,omitempty"`
 }
 
 func rowName(queue, id string) string { return Consumer(queue) + " " + id }
 
-// Encode returns the metadata column for msg, stored in queue under id.
+// Encode returns the JSON for the metadata column of the row that stores msg. queue and id are the
+// row's consumer and message ID columns. If necessary, Encode adds an entry from which [Decode]
+// restores origin, the message's UUID and any binary metadata.
 func Encode(queue, id string, msg *message.Message, origin Origin) string {
 	encoded, _ := json.Marshal(EncodeMap(queue, id, msg, origin)) // cannot fail for strings
 	return string(encoded)
@@ -179,8 +202,9 @@ func EncodeMap(queue, id string, msg *message.Message, origin Origin) map[string
 	return text
 }
 
-// Decode reverses [Encode] in place and returns the message's origin. On entry, msg holds the ID,
-// payload and metadata of a row in queue.
+// Decode restores a message that was read from a row to the form that was passed to [Encode], and
+// returns how the message entered the inbox. On entry, msg holds the row's message ID, payload and
+// metadata, and queue is the row's consumer column. Decode modifies msg in place.
 func Decode(queue string, msg *message.Message) Origin {
 	var h header
 	encoded, found := msg.Metadata[headerKey]
@@ -202,8 +226,8 @@ func Decode(queue string, msg *message.Message) Origin {
 		}
 		text := TextMetadata(exact)
 		delete(text, headerKey)
-		// A difference means that an earlier release edited the metadata without updating the
-		// header.
+		// The row holds the metadata twice: as text, and as exact bytes in the header. If they
+		// differ, an earlier release edited only the text, so apply those edits to the exact bytes.
 		if h.Row != "" && !maps.Equal(text, msg.Metadata) {
 			exact = WithBytes(msg.Metadata, exact)
 		}
@@ -218,8 +242,9 @@ func Decode(queue string, msg *message.Message) Origin {
 	return h.Origin
 }
 
-// ReservedEntry returns the key of the metadata entry that [Decode] would mistake for the delivery
-// header if msg were stored in queue. It returns "" if there is none.
+// ReservedEntry checks whether msg has a metadata entry that collides with the internal entry that
+// [Encode] adds, so that [Decode] would misread it if msg were stored in queue. It returns the key
+// of that entry, or "" if there is none.
 func ReservedEntry(queue string, msg *message.Message) string {
 	if encoded, found := msg.Metadata[headerKey]; found {
 		var h header
@@ -243,15 +268,17 @@ const maxValue = 64 << 10
 // TextMetadata returns a copy of metadata in which invalid text is replaced and long entries are truncated.
 func TextMetadata(metadata map[string]string) map[string]string {
 	text := make(map[string]string, len(metadata))
-	// Sort the keys, because two keys can have the same text form.
+	// Two keys can become equal when they are sanitized or truncated. Sorting ensures that the same
+	// one always wins.
 	for _, key := range slices.Sorted(maps.Keys(metadata)) {
 		text[fit(key, inbox.MaxID)] = fit(metadata[key], maxValue)
 	}
 	return text
 }
 
-// WithBytes returns a copy of edited in which each entry that the editor left unchanged is restored
-// to its exact bytes in original. Editors see only the text form of an entry; see [TextMetadata].
+// WithBytes keeps an edit from corrupting binary or long metadata. An operator edits the sanitized
+// text that [TextMetadata] returns for original. WithBytes returns a copy of edited in which each
+// entry that the operator did not change has its exact bytes from original again.
 func WithBytes(edited, original map[string]string) map[string]string {
 	metadata := maps.Clone(edited)
 	for key, value := range original {

@@ -7,12 +7,13 @@ type (
 	limitsKey struct{}
 )
 
-// The inbox passes these filters to the claims of its queues through the context. A row that a
-// filter excludes still blocks the later rows of its ordering key.
+// The inbox uses the context values below to restrict which rows a queue's Claim method leases. A
+// row that is excluded in this way still blocks later rows with the same ordering key.
 
-// WithClaimTopic restricts the claims of an SQL queue to rows of topic and rows that are addressed
-// to the consumer regardless of topic. An empty topic removes the filter. Dialects without the
-// claim_bounded statement ignore the filter.
+// WithClaimTopic returns a context that makes a SQL queue's Claim method lease only rows of the
+// given topic, and rows that any handler of the consumer can receive. An empty topic removes the
+// filter. A dialect that lacks the claim_bounded statement ignores the filter and leases rows of
+// all topics.
 func WithClaimTopic(ctx context.Context, topic string) context.Context {
 	return context.WithValue(ctx, topicKey{}, topic)
 }
@@ -23,8 +24,8 @@ func ClaimTopic(ctx context.Context) string {
 	return topic
 }
 
-// WithClaimLimits restricts the claims of an in-memory queue. limits maps an ordering key to the
-// highest sequence number that can be claimed for that key.
+// WithClaimLimits returns a context that restricts which rows an in-memory queue's Claim method
+// leases. limits maps an ordering key to the highest row number that may be leased for that key.
 func WithClaimLimits(ctx context.Context, limits map[string]int64) context.Context {
 	return context.WithValue(ctx, limitsKey{}, limits)
 }

@@ -14,8 +14,9 @@ type EditStatements struct {
 	Exec func(statement string, args ...any) (int64, error)
 }
 
-// Apply saves the original version of a dead message under the first unused name suffix, and then
-// edits the message. text encodes strings for the database; see [RetryEscaped].
+// Apply copies the dead message in row seq to a new row, and then applies e to row seq. The copy's
+// consumer or topic gets the first unused suffix of the series " (as it was 1)", " (as it was 2)"
+// and so on. text encodes strings for the database; see [RetryEscaped].
 func (s EditStatements) Apply(seq int64, e inbox.Edit, text func(string) string) error {
 	for n := 1; ; n++ {
 		kept, err := s.Exec(s.Keep, seq, rowformat.OriginalSuffix(n), text(rowformat.EditorLine(e.By)))
