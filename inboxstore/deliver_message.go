@@ -31,7 +31,7 @@ type deliveries struct {
 var (
 	// errNacked is used in place of the handler's error, which a subscriber does not see.
 	errNacked     = errors.New("the delivery was nacked")
-	errOtherTopic = errors.New("the message belongs to another topic; add the claim_bounded statement to the dialect so that claims skip such messages")
+	errOtherTopic = errors.New("the subscription claimed a retry from a topic that it does not subscribe to; add the claim_bounded statement to the custom SQL dialect so that claims filter by topic")
 
 	// deliver returns these errors to the outbox forwarder that drives the subscription. Because
 	// they wrap context.Canceled, the forwarder counts no failed attempt, and releases its leases
@@ -148,7 +148,7 @@ func (d *deliveries) acknowledged(held *claim, state *delivery.Delivery, row out
 	case outcome == delivery.Failed, outcome == delivery.Unknown && state.Stored.Decorated && !state.Entry().Set:
 		reason := "acknowledged although its handler had failed, for example by a middleware that sent it to a dead-letter topic"
 		if outcome == delivery.Unknown { // for example, a decoder that drops its own output as malformed
-			reason = "acknowledged before it reached the inbox middlewares; if a subscriber decorator drops it, apply that decorator to the broker's subscriber only"
+			reason = "the retry was acked before the inbox middlewares and the handler ran; if a subscriber decorator drops it, apply that decorator only to the broker's subscriber, not to the inbox subscriber"
 		}
 		if cause != nil {
 			reason += ": " + cause.Error()

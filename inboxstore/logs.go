@@ -24,12 +24,12 @@ var (
 	logSubscriptionOutcomesUnsaved = logline.Error{
 		Event:   "inbox_subscription_outcomes_unsaved",
 		Message: "Inbox subscription ended before everything was written back",
-		Detail:  "The outcomes of some deliveries were not saved. Those messages are delivered again when their leases expire.",
+		Detail:  "The subscription stopped before it saved the acks and nacks of some messages to the database. Those messages are delivered again when their leases expire.",
 	}
 	logRetryTopicNotSubscribed = logline.Info{
 		Event:   "inbox_retry_topic_not_subscribed",
 		Message: "WARNING: a failed message waits in the inbox, but no inbox subscriber of this process has its topic",
-		Detail:  "This process cannot retry or replay the message, because it subscribes to the consumer's inbox only for other topics.",
-		Remedy:  "Subscribe the inbox subscriber to the same topic as the broker's handler.",
+		Detail:  "A failed message was stored in the inbox, but this process cannot retry or replay it: its inbox subscribers for this consumer receive only other topics.",
+		Remedy:  "Subscribe the inbox subscriber to the topic on which the message arrived from the broker.",
 	}
 )
