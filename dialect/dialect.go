@@ -61,9 +61,9 @@ type Dialect struct {
 
 // SchemaVersion is the minimum schema version that this release of the library requires.
 //
-// It is not the number of the latest migration. A migration raises the schema version only if
-// earlier releases cannot work with the migrated tables, because the oldest releases refuse to
-// start on any version other than 1.
+// It is not the number of the latest migration. The oldest releases refuse to start on any schema
+// version other than 1. A migration therefore raises the version only if earlier releases could not
+// work with the migrated tables anyway.
 const SchemaVersion = 1
 
 // WithNames returns a copy of the dialect that uses the given table names. Empty fields use their

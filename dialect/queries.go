@@ -29,7 +29,8 @@ func (d Dialect) Queries(file string) (Queries, error) {
 	return queries, nil
 }
 
-// parse returns the statements of a file with their parts inserted and with the default table names.
+// parse returns the statements of a file, with references to shared SQL fragments (parts) expanded.
+// The statements still use the default table names.
 func (d Dialect) parse(file string) (Queries, error) {
 	parts := map[string]string{}
 	if _, err := d.read("parts.sql", parts); err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -59,8 +60,9 @@ func (d Dialect) parse(file string) (Queries, error) {
 // the colon is optional.
 var heading = regexp.MustCompile(`(?i)^[ \t]*--[ \t]*(name|part)(?:[ \t]*:[ \t]*|[ \t]+)(\w+)[ \t]*$`)
 
-// plain normalizes line endings and headings. An unrecognized heading would merge its statement
-// into the previous one.
+// plain normalizes line endings and the spelling of the "-- name:" and "-- part:" lines that start
+// each statement or fragment. If such a line went unrecognized, its SQL would be merged into the
+// previous statement.
 func plain(text string) string {
 	lines := strings.Split(strings.ReplaceAll(text, "\r\n", "\n"), "\n")
 	for i, line := range lines {
@@ -74,8 +76,8 @@ func plain(text string) string {
 	return strings.Join(lines, "\n")
 }
 
-// read returns the statements of a file without expanding their parts, and adds the file's parts to
-// parts.
+// read returns the statements of a file without expanding their references to shared SQL fragments.
+// It adds the fragments that the file defines with "-- part:" to parts.
 func (d Dialect) read(file string, parts map[string]string) (Queries, error) {
 	if d.SQL == nil {
 		return nil, d.Validate()
@@ -106,7 +108,8 @@ func (d Dialect) read(file string, parts map[string]string) (Queries, error) {
 
 var place = regexp.MustCompile(`\{([a-z_]+)(?: ([^{}]*))?\}`)
 
-// assemble expands the part references in body, including references inside parts.
+// assemble replaces each {NAME} in body with the SQL fragment parts[NAME]. Fragments may refer to
+// other fragments.
 func assemble(body string, parts map[string]string) (string, error) {
 	const depth = 10
 	var err error

@@ -53,9 +53,10 @@ var known = map[string]contents{
 		required: "begin_batch find_batch",
 		optional: []string{
 			"find_batch_first", // like find_batch, but also returns the original messages' IDs
-			// Between guard and unguard, every commit fails, so a handler cannot commit a shared
-			// transaction (Postgres). Without them, messages still share a transaction, but each
-			// inbox row is inserted just before its handler runs.
+			// guard makes every COMMIT fail until unguard runs, so that a handler cannot commit a
+			// transaction that several messages share (Postgres). In a dialect without these
+			// statements, each inbox row is instead inserted just before its handler runs, so that
+			// an early commit cannot mark unhandled messages as processed.
 			"guard", "unguard",
 		},
 	},
@@ -68,8 +69,9 @@ var known = map[string]contents{
 	"fence.sql": {
 		required: "fence fence_bury",
 		optional: []string{
-			// These run after fence and fence_bury if a statement can write only one table
-			// (SQLite).
+			// fence and fence_bury mark a stored message as processed or dead. If a statement can
+			// write only one table (SQLite), these two run afterward to update or delete the
+			// message's inbox row.
 			"fence_ledger", "fence_bury_ledger",
 		},
 	},
@@ -90,8 +92,8 @@ var known = map[string]contents{
 	"lifecycle.sql": {
 		mayLack:  true,
 		required: "find_record lock_record update_record requeue_record replace_message failing_for count_retrying count_by_topic",
-		// retry_exists detects a retry whose row was purged after its claim. Earlier dialects lack
-		// it.
+		// retry_exists checks that a message claimed from the retry queue is still stored, because
+		// a purge may have deleted it since the claim. Earlier dialects lack it.
 		optional: []string{"retry_exists"},
 	},
 	"parts.sql":    {mayLack: true}, // has no statements
@@ -126,8 +128,8 @@ var known = map[string]contents{
 	"database.sql": {
 		mayLack: true,
 		optional: []string{
-			// tables returns the schema of each table, because a handler can change search_path
-			// (Postgres).
+			// tables returns the schema in which search_path finds each of the library's tables, so
+			// that the stores keep using those tables if a handler changes search_path (Postgres).
 			"tables",
 			"warnings", // detects settings that can lose messages
 			"notices",  // additional findings for `watermill-inbox check`
@@ -141,11 +143,12 @@ var known = map[string]contents{
 // ofQueues lists the optional statements of a queue. The outbox is a queue, and so are the accepted
 // messages of each consumer.
 var ofQueues = []string{
-	// reserve reserves sequence numbers for an insert that needs several appends, if writers can be
-	// concurrent.
+	// reserve allocates sequence numbers in advance when one Append call needs several insert
+	// statements, so that the numbers follow the caller's order. Only databases with concurrent
+	// writers need it.
 	"reserve",
-	// behind reports whether the sequence is behind its table, as after logical replication
-	// (Postgres).
+	// behind reports whether the table's sequence would issue numbers that are already in use, as
+	// happens after the data is moved by logical replication (Postgres).
 	"behind",
 	"append_one",   // faster variant of append for a single row
 	"ledger",       // runs before append if a statement can write only one table (SQLite)

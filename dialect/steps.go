@@ -11,19 +11,21 @@ import (
 type Step struct {
 	// Text is the SQL, with a ? placeholder for each argument.
 	Text string
-	// Args holds, for each placeholder, the zero-based index of the named statement's argument.
+	// Args maps the placeholders in Text to the arguments of the whole multi-step statement:
+	// placeholder i takes the argument at index Args[i], counting from 0.
 	Args []int
-	// Returns is true if this step produces the result rows of the named statement.
+	// Returns is true if the rows of this step are the result of the whole multi-step statement.
 	Returns bool
-	// Row, if not nil, emulates a RETURNING clause with constant values. The named statement
-	// returns Row if this step inserts a row. It returns no rows if the step inserts nothing or
-	// hits a duplicate key.
+	// Row, if not nil, holds the constants of an INSERT's RETURNING clause, which the library
+	// emulates. If this step inserts a row, the multi-step statement returns Row as its result. If
+	// the step inserts nothing or hits a duplicate key, the statement returns no rows.
 	Row []string
-	// Stops is true if a duplicate key in this step skips the remaining steps. The named statement
-	// then returns no rows.
+	// Stops is true if a duplicate key in this step skips the remaining steps. The multi-step
+	// statement then returns no rows and no error.
 	Stops bool
-	// Repeats is true if a duplicate key in this step restarts the named statement. The duplicate
-	// means that another transaction committed the row after an earlier step checked for it.
+	// Repeats is true if a duplicate key in this step restarts the multi-step statement from its
+	// first step. The duplicate means that another transaction committed the row after an earlier
+	// step checked for it.
 	Repeats bool
 }
 

@@ -84,7 +84,8 @@ func isSuffix(s string) bool {
 	return s == "" || len(s) > 1 && s[0] == '_' && strings.Trim(s, "abcdefghijklmnopqrstuvwxyz_") == ""
 }
 
-// ownTables lists the suffixes that denote auxiliary tables rather than indexes or constraints.
+// ownTables lists the suffixes that form the name of an auxiliary table when appended to a table
+// name. Such names are qualified with the schema, unlike index and constraint names.
 var ownTables = []string{"_ids", "_numbers"}
 
 // Rewrite replaces the default table names in sql with the configured names, in double quotes.

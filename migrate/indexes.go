@@ -78,8 +78,8 @@ func BuildIndexes(ctx context.Context, db *sql.DB, d dialect.Dialect) error {
 			}
 			tries++
 			if err == nil {
-				// Check again: IF NOT EXISTS skips the build if an interrupted one left an invalid
-				// index.
+				// Loop to verify that the index now exists. If an interrupted build left an invalid
+				// index, CREATE INDEX IF NOT EXISTS succeeds without building anything.
 				continue
 			}
 			// Two builds that start at the same time deadlock, and the server aborts one of them.
@@ -118,7 +118,8 @@ func buildSmall(ctx context.Context, db *sql.DB, d dialect.Dialect) error {
 		return err
 	}
 	missing, err := missingIndexes(ctx, tx, d)
-	// Skip multiple partitions: the build would hold the lock on one while waiting for another.
+	// Build only if exactly one index is missing. With several, as on a partitioned table, this
+	// transaction would block writes to one partition while it waits to lock another.
 	if err != nil || len(missing) != 1 || !strings.HasPrefix(missing[0].statement, "CREATE") {
 		return err
 	}
@@ -165,8 +166,9 @@ func missingIndexes(ctx context.Context, db querier, d dialect.Dialect) (missing
 	return missing, err
 }
 
-// rows runs a statement from database.sql and calls each for every row. It does nothing if the
-// dialect lacks the file or the statement, because such a dialect has no deferred indexes.
+// rows runs a named statement from the dialect's file database.sql and calls each for every row. It
+// does nothing if the dialect lacks the file or the statement, because such a dialect has no
+// indexes for [BuildIndexes] to build.
 func rows(ctx context.Context, db querier, d dialect.Dialect, statement string, each func(scan func(...any) error) error) error {
 	if err := d.Validate(); err != nil {
 		return err

@@ -49,9 +49,9 @@ func Up(ctx context.Context, db *sql.DB, d dialect.Dialect) error {
 	}
 	err = up()
 	if d.Name == dialect.SQLite.Name {
-		// SQLite has a single writer, which must be goose, so no lock can be held here. Each
-		// migration is one transaction. If two processes race, the loser's transaction is rolled
-		// back, and its retry finds the migration applied.
+		// SQLite allows one writer at a time, so holding a migration lock would block goose itself.
+		// Concurrent processes race instead. Each migration is one transaction, so the loser is
+		// rolled back, and its retry finds the migration applied.
 		for try := 0; err != nil && !errors.Is(err, errForeign) && try < 10; try++ {
 			select { // back off, because without a busy timeout SQLite fails immediately
 			case <-ctx.Done():

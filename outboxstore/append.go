@@ -45,7 +45,8 @@ func (s *Store) Append(ctx context.Context, envelopes ...Envelope) ([]Result, er
 		if err != nil {
 			return nil, fmt.Errorf("outboxstore: append: %w", s.explainNumber(err))
 		}
-		// If a conflicting row has since been purged or rolled back, its slot is inserted again.
+		// Read the rows that the envelopes conflicted with. If such a row has since been purged or
+		// rolled back, the next iteration inserts the envelope again.
 		open, err = s.find(ctx, b, collided)
 		if err != nil {
 			return nil, fmt.Errorf("outboxstore: append: read duplicate rows: %w", err)
@@ -62,7 +63,8 @@ func (s *Store) Append(ctx context.Context, envelopes ...Envelope) ([]Result, er
 // disappear before it can read them.
 const appendTries = 5
 
-// errVanishing is returned when Append has used up appendTries.
+// errVanishing is returned when, appendTries times in a row, an insert conflicted with a row that
+// was gone when Append tried to read it.
 var errVanishing = errors.New("outboxstore: append: conflicting rows were repeatedly deleted before they could be read; retry the transaction")
 
 // The steps of Append follow, in the order in which they run.
@@ -104,7 +106,7 @@ slots:
 	return b
 }
 
-// slot returns the first slot that has the identity id.
+// slot returns the index of the first envelope that has the deduplication key id.
 func (b *batch) slot(id identity) (i int, ok bool) {
 	if len(b.envelopes) == 1 {
 		return 0, slices.Contains(b.identities(0), id)
@@ -113,7 +115,8 @@ func (b *batch) slot(id identity) (i int, ok bool) {
 	return i, ok
 }
 
-// identities returns the identities of the envelope in slot i.
+// identities returns the deduplication keys of envelope i: its message ID and, if it has one, its
+// idempotency key.
 func (b *batch) identities(i int) []identity {
 	e := &b.envelopes[i]
 	if b.byTopic {
@@ -122,11 +125,11 @@ func (b *batch) identities(i int) []identity {
 	return e.identities("")
 }
 
-// insert inserts the rows of the given slots and returns the slots that conflicted with existing
-// rows.
+// insert inserts the envelopes at the given indexes (slots). It returns the indexes of those that
+// conflicted with existing rows.
 //
-// On databases with concurrent writers, rows are inserted in identity order to avoid deadlocks; see
-// [compare]. Sequence numbers must still follow the caller's order, so insert reserves them in
+// On databases with concurrent writers, rows are sorted by deduplication key to avoid deadlocks;
+// see [compare]. Sequence numbers must still follow the caller's order, so insert reserves them in
 // advance if it needs more than one statement.
 func (s *Store) insert(ctx context.Context, b *batch, slots []int) (collided []int, err error) {
 	rows, err := b.encode(ctx, slots)
@@ -151,7 +154,8 @@ func (s *Store) insert(ctx context.Context, b *batch, slots []int) (collided []i
 	return b.open(slots), nil
 }
 
-// encode returns the rows for the given slots, in the same order.
+// encode converts the envelopes at the given indexes to rows for the insert statement, in the same
+// order.
 func (b *batch) encode(ctx context.Context, slots []int) ([]wireRow, error) {
 	rows := make([]wireRow, len(slots))
 	for n, i := range slots {
@@ -216,7 +220,9 @@ func (s *Store) insertChunk(ctx context.Context, b *batch, rows []wireRow) error
 	if err != nil {
 		return err
 	}
-	// Accepted messages also need inbox rows. Some databases cannot insert both in one statement.
+	// A message that is added to the durable inbox also needs a deduplication record in
+	// inbox_messages. If the database cannot write both tables in one statement, the "ledger"
+	// statement inserts those records first.
 	if _, needed := s.sql["ledger"]; needed {
 		if err := s.rows(ctx, "ledger", args, func(scanFunc) error { return nil }); err != nil {
 			return err
@@ -270,7 +276,7 @@ func (b *batch) enqueued(fresh string) error {
 	return nil
 }
 
-// open returns the given slots that have no result yet.
+// open returns those of the given envelope indexes that have no result yet.
 func (b *batch) open(slots []int) []int {
 	var open []int
 	for _, i := range slots {
@@ -281,8 +287,8 @@ func (b *batch) open(slots []int) []int {
 	return open
 }
 
-// find reads the rows that the given slots conflicted with. It returns the slots for which no row
-// was found.
+// find reads the existing rows that the envelopes at the indexes in collided conflicted with, and
+// records those envelopes as duplicates. It returns the indexes for which no row was found.
 func (s *Store) find(ctx context.Context, b *batch, collided []int) (open []int, err error) {
 	for part := range slices.Chunk(collided, chunkRows) {
 		wanted := make([]wireIdentity, len(part))
@@ -316,8 +322,8 @@ func (s *Store) find(ctx context.Context, b *batch, collided []int) (open []int,
 	return b.open(collided), nil
 }
 
-// stored records that slot i duplicates the stored envelope e. If seq is 0, the stored payload is
-// unknown, so no conflict is reported.
+// stored records that envelope i duplicates the stored envelope e, and whether their payloads
+// differ. If seq is 0, the stored payload is unknown, so no difference is reported.
 func (b *batch) stored(i int, e Envelope, seq int64) {
 	b.results[i] = Result{
 		Outcome: AlreadyEnqueued, Envelope: e, Seq: seq,
@@ -325,7 +331,8 @@ func (b *batch) stored(i int, e Envelope, seq int64) {
 	}
 }
 
-// repeat sets the results of the slots that duplicate an earlier slot of the same call.
+// repeat sets the results of the envelopes that duplicate an earlier envelope of the same Append
+// call.
 func (b *batch) repeat() {
 	for i, first := range b.earlier {
 		b.stored(i, b.results[first].Envelope, b.results[first].Seq)
@@ -333,7 +340,8 @@ func (b *batch) repeat() {
 }
 
 // wakeAfterCommit wakes this store's forwarders after the transaction commits. due holds the due
-// times of the new rows, which the next claim must cover.
+// times of the new rows. The next claim scans from the earliest of them or before, so that it does
+// not skip a row with a past due time.
 func (s *Store) wakeAfterCommit(ctx context.Context, due []int64) error {
 	if len(due) == 0 {
 		return nil

@@ -7,8 +7,9 @@ import (
 	"strings"
 )
 
-// explainNumber adds a remedy to a primary key violation, which means that the table's sequence is
-// behind its rows. Conflicts on the other unique indexes do not fail a statement.
+// explainNumber adds a remedy to a primary key violation during an append. Such a violation means
+// that the table's sequence issues numbers that are already in use. A duplicate message cannot be
+// the cause, because the insert skips duplicates without an error.
 func (s *Store) explainNumber(err error) error {
 	const uniqueViolation = "23505"
 	var server interface{ SQLState() string }

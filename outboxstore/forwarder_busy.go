@@ -6,8 +6,9 @@ import (
 	"time"
 )
 
-// breakers holds a circuit breaker for each busy topic (see [ErrBusy]). While a breaker is open,
-// the topic's rows are deferred without a publish call, because trying each of them would slow down
+// breakers holds a circuit breaker for each topic for which the publisher returned [ErrBusy], for
+// example because a queue is full. While a breaker is open, the topic's claimed rows are deferred:
+// they are released with a delay and without a publish call. Trying each of them would slow down
 // the other topics.
 type breakers struct {
 	least, most time.Duration // minimum and maximum backoff between probes
@@ -31,22 +32,26 @@ type breaker struct {
 const (
 	maxTopics = 10_000  // maximum number of topics tracked
 	maxWaited = 100_000 // maximum number of rows tracked
-	// Deferred rows become due in groups of wave rows, spaced by the interval between. If they all
-	// became due together, they would delay the other topics.
+	// The rows of a busy topic (see [ErrBusy]) are rescheduled in groups of 250 (wave) that become
+	// due 250 ms apart (between). If they all became due together, they would delay the other
+	// topics.
 	wave, between = 250, 250 * time.Millisecond
 )
 
 func newBreakers(cfg ForwarderConfig) *breakers {
 	return &breakers{
 		least: cfg.MinRetry, most: cfg.MaxRetry,
-		// Rows that become due within one poll interval are claimed together.
+		// yield moves a row that failed with ErrBusy behind the untried rows of its topic. It spans
+		// at least two poll intervals, if MaxRetry allows, because rows that become due within one
+		// interval are claimed together.
 		yield:  min(max(cfg.MinRetry, 2*cfg.Poll), cfg.MaxRetry),
 		topics: map[string]*breaker{}, waited: map[int64]int{},
 	}
 }
 
-// open opens the breaker of a busy topic. It reports whether the caller should log the failure,
-// which it allows at most once per minute per topic.
+// open opens the circuit breaker of a topic after an [ErrBusy] failure, which pauses publishing to
+// that topic. It reports whether the caller should log the failure, which it allows at most once
+// per minute per topic.
 func (b *breakers) open(topic string) (say bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -70,7 +75,7 @@ func (b *breakers) open(topic string) (say bool) {
 	return say
 }
 
-// isOpen reports whether the topic's breaker is open.
+// isOpen reports whether publishing to the topic is paused after an [ErrBusy] failure.
 func (b *breakers) isOpen(topic string) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -78,8 +83,9 @@ func (b *breakers) isOpen(topic string) bool {
 	return t != nil && time.Now().Before(t.until)
 }
 
-// putOff returns the delay for a row of a busy topic and records that the row was deferred. refused
-// is true if the publisher returned [ErrBusy] for this row, and false if the row was not tried.
+// putOff returns how long to delay a row whose topic is paused after an [ErrBusy] failure, and
+// records that the row was delayed. refused is true if the publisher returned ErrBusy for this row,
+// and false if the row was not tried.
 func (b *breakers) putOff(c Claimed, refused bool) time.Duration {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -100,8 +106,8 @@ func (b *breakers) putOff(c Claimed, refused bool) time.Duration {
 	case t.several && stalled && hadTurn:
 		wait += b.yield
 	case t.several && stalled, !t.several && c.Attempt > stalledAfter:
-		// Add jitter. Forwarders do not share their turn state, and a new forwarder has none, so a
-		// fixed order could still starve a row.
+		// Add jitter to vary which row is tried first after the pause. Each forwarder knows only
+		// its own failed attempts, so with a fixed order, some row might never be tried.
 		wait += rand.N(2 * gathering)
 	case t.several && refused:
 		wait += b.least
@@ -109,7 +115,8 @@ func (b *breakers) putOff(c Claimed, refused bool) time.Duration {
 	return wait
 }
 
-// close closes the breaker of the row's topic after the row was published.
+// close resumes publishing to the row's topic and resets the topic's backoff. It is called after
+// the row was published.
 func (b *breakers) close(c Claimed) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -119,8 +126,8 @@ func (b *breakers) close(c Claimed) {
 	}
 }
 
-// onlyWaited reports whether this is the row's first claim, or all earlier claims only deferred the
-// row because its topic was busy.
+// onlyWaited reports whether this is the row's first claim, or every earlier claim ended with this
+// forwarder delaying the row because its topic was busy (see [ErrBusy]).
 func (b *breakers) onlyWaited(c Claimed) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -131,8 +138,8 @@ func (b *breakers) waitedOnly(c Claimed) bool {
 	return c.Attempt == 1 || b.waited[c.Lease.Seq] == c.Attempt-1
 }
 
-// leaveWaiting releases the rows of lane if the first row's topic has an open breaker. It reports
-// whether it released them.
+// leaveWaiting releases the given rows without publishing them if the first row's topic is paused
+// after an [ErrBusy] failure. It reports whether it released them.
 func (s *session) leaveWaiting(lane []*item) bool {
 	c := lane[0].claimed
 	if !s.f.breakers.isOpen(c.Envelope.Topic) {
@@ -148,8 +155,8 @@ func (s *session) leaveWaiting(lane []*item) bool {
 	return true
 }
 
-// busy handles an [ErrBusy] failure. It opens the topic's breaker and releases the rows, the first
-// with a delay.
+// busy handles an [ErrBusy] failure of the first of the given rows. It pauses publishing to that
+// row's topic and releases all the rows. Only the first row gets a retry delay.
 func (s *session) busy(lane []*item, err error) {
 	c := lane[0].claimed
 	s.f.count(s.f.metrics.Unavailable, c)

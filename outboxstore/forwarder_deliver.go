@@ -42,7 +42,8 @@ func outgoing(ctx context.Context, e Envelope) *message.Message {
 }
 
 // publish passes one row to the publisher. The message's context is canceled if the call exceeds
-// PublishTimeout, or if ctx is canceled during the call, which happens when the drain times out.
+// PublishTimeout, or if ctx is canceled during the call, which happens when the graceful shutdown
+// times out.
 //
 // The context is not canceled when the publisher returns, because an in-process broker may pass it
 // to a handler.

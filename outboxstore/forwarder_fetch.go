@@ -36,8 +36,9 @@ func (r *run) fetch(ctx context.Context) {
 		full := len(items) == limit
 		maxRows = cfg.Batch
 		if total, _ := sizes(slices.Values(items)); total >= cfg.BatchBytes {
-			// The database locks every candidate row, and MySQL reads its payload to measure it.
-			// Ask for fewer rows while messages are large.
+			// The claim reached its byte limit, so ask for fewer rows next time. Requesting rows
+			// that do not fit is costly: the database locks each of them, and MySQL also reads its
+			// payload to measure it.
 			full, maxRows = true, 2*len(items)
 		}
 		if len(items) > 0 {
@@ -64,8 +65,8 @@ func (r *run) next() (limit, perKey int, wait time.Duration) {
 	if v.down {
 		if r.pauseEnd.IsZero() {
 			steps := v.downs - 1
-			// The broker may be available and rejecting only these rows. Use the shortest pause
-			// until the other rows have been tried.
+			// The row that failed last had not failed before, so the apparent outage may only be a
+			// run of bad messages. Use the shortest pause, to reach the rows behind them quickly.
 			if v.untried {
 				steps, v.untried = 0, false
 			}
@@ -90,8 +91,9 @@ func (r *run) next() (limit, perKey int, wait time.Duration) {
 	return cfg.Batch, max(cfg.PerKey, cfg.Batch/max(1, r.keys)), 0
 }
 
-// atByteLimit reports whether the held rows leave no room for another claim. The largest row is not
-// counted, so that one slow, oversized message does not stop all others. The caller holds the lock.
+// atByteLimit reports whether the rows that this forwarder has leased add up to BatchBytes, in
+// which case it must not claim more. The largest row is not counted, so that one slow, oversized
+// message does not stop all others. The caller must hold r.mu.
 func (r *run) atByteLimit() bool {
 	total, largest := sizes(maps.Values(r.held))
 	return total-largest >= r.f.cfg.BatchBytes
@@ -118,14 +120,15 @@ func distinctKeys(items []*item) int {
 	return len(keys)
 }
 
-// gathering is how long an outcome may be buffered so that it can be written together with others.
-// Each write needs a commit, which dominates the cost of a small write. The buffering does not
-// delay the message, which is already published.
+// gathering is how long the result of a publish call may be buffered, so that several results are
+// recorded in one database transaction. The commit dominates the cost of a small write. The
+// buffering does not delay the message, which is already published.
 const gathering = 50 * time.Millisecond
 
-// write records outcomes in the table until ctx is canceled. It combines outcomes that arrive
-// within [gathering] or during the previous write, so writes grow with the load. If no publish call
-// is in progress, it writes immediately, because that may unblock an ordering key.
+// write records the results of publish calls in the table until ctx is canceled. Results that
+// arrive within [gathering] or during the previous write are written together, so each write covers
+// more rows as the load grows. If no publish call is in progress, it writes immediately, because
+// the next row of an ordering key cannot be claimed until the previous one is recorded.
 func (r *run) write(ctx context.Context) {
 	var trouble trouble
 	for {
@@ -151,8 +154,9 @@ func (r *run) write(ctx context.Context) {
 	}
 }
 
-// gathers reports whether to wait for more outcomes before writing. That is the case while workers
-// are publishing, less than half a claim is buffered, and the forwarder is not stopping.
+// gathers reports whether to wait for more publish results before writing them to the table. That
+// is the case while workers are publishing, fewer than Batch/2 published rows are buffered, and the
+// forwarder is not stopping.
 func (r *run) gathers() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -49,9 +49,10 @@ func (r *run) entries(items []*item) (entries [][]*item) {
 	return r.cutLast(entries)
 }
 
-// cutLast merges the entries whose first row has failed with [ErrUnavailable] at least twice into a
-// single, final entry, because one of those rows may be causing the outage. One worker publishes
-// them in sequence, those with the most failures last, so that the other rows are published first.
+// cutLast reorders the entries (lists of rows) for the worker queue. A row that has failed with
+// [ErrUnavailable] at least twice may itself be causing the outage. Entries that start with such a
+// row are therefore merged into one final entry, so that the other rows are published first. One
+// worker publishes the merged entries in sequence, those with the most failures last.
 func (r *run) cutLast(entries [][]*item) [][]*item {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -71,9 +72,9 @@ func (r *run) cutLast(entries [][]*item) [][]*item {
 	return append(entries, slices.Concat(again...))
 }
 
-// joins reports whether a row can be grouped with others for PublishEach. A row that may have been
-// tried before is published individually, unless its topic was only busy. The row may have caused a
-// publisher panic, and the next panic must be attributed to the right row.
+// joins reports whether a row can be grouped with others in one PublishEach call. A row that was
+// claimed before is published individually, unless it was only delayed by [ErrBusy]. It may have
+// caused a publisher panic, and a panic in a group could not be attributed to one row.
 func (r *run) joins(it *item) bool {
 	return r.f.each != nil && it.claimed.Fault == nil && r.f.breakers.onlyWaited(it.claimed)
 }

@@ -65,7 +65,8 @@ func (f *Forwarder) Run(ctx context.Context) error {
 	return err
 }
 
-// lastWrites is the time allowed after DrainTimeout for writing the final outcomes.
+// lastWrites is the time allowed at shutdown, after DrainTimeout, for recording the last publish
+// results in the table.
 const lastWrites = 5 * time.Second
 
 // run is the state of one Run call: a session and its workers. Four activities run concurrently:
@@ -196,8 +197,8 @@ func (r *run) stopQueue() {
 	}
 }
 
-// waitFor waits until the workers exit or the drain deadline end passes. At the deadline, it
-// cancels their publish calls and waits one more second for them to return.
+// waitFor waits during shutdown until the workers exit or the deadline end passes. At the deadline,
+// it cancels their publish calls and waits one more second for them to return.
 func (r *run) waitFor(end time.Time, abort context.CancelFunc) {
 	done := make(chan struct{})
 	go func() { r.workers.Wait(); close(done) }()
@@ -215,8 +216,8 @@ func (r *run) waitFor(end time.Time, abort context.CancelFunc) {
 	r.f.logError(logPublisherStuck, context.DeadlineExceeded, nil)
 }
 
-// lastFlush writes the remaining outcomes. It makes at least one attempt and retries until the
-// drain deadline end.
+// lastFlush writes the remaining publish results to the table during shutdown. It makes at least
+// one attempt and retries until the deadline end.
 func (r *run) lastFlush(ctx context.Context, end time.Time) error {
 	for {
 		err := r.flush(ctx)

@@ -53,13 +53,14 @@ func (s *session) claim(ctx context.Context, limit, perKey int) ([]*item, error)
 	for _, c := range claimed {
 		key := c.Envelope.OrderingKey
 		if earlier := s.held[c.Lease.Seq]; earlier != nil && !earlier.started.IsZero() {
-			// This process is still publishing the row under an expired lease. Either the publisher
-			// is stuck, or the database was unavailable and the renewal failed. Publishing the row
-			// again could eventually block every worker, so release it with a delay, during which
-			// the first call may return.
+			// The claim returned a row that this process is still publishing under an expired
+			// lease. Either the publisher is stuck, or the database was unavailable and the renewal
+			// failed. Publishing the row again could eventually block every worker, so release it
+			// with a delay, during which the first call may return.
 			//
-			// The inbox can also make a row due just before its delivery returns. The delay
-			// therefore starts short and grows with the duration of the call.
+			// This also happens briefly in an inbox queue, where a row can become due again just
+			// before its delivery returns. The delay therefore starts short and grows with the
+			// duration of the call.
 			delay := min(max(time.Since(earlier.started), gathering), s.f.cfg.Lease/4)
 			time.AfterFunc(delay+2*gathering, s.again.signal)
 			s.out.release = append(s.out.release, Release{Lease: c.Lease, Delay: delay})
@@ -79,9 +80,10 @@ func (s *session) claim(ctx context.Context, limit, perKey int) ([]*item, error)
 	return items, nil
 }
 
-// one publishes the first row of lane and reports whether the caller can continue with the next
-// row. If the row fails, the later rows are not published. They are released, or held until the
-// failure is classified; see [verdict]. ctx is canceled only when the drain times out.
+// one publishes the first of the given rows, which must be published in order, and reports whether
+// the caller can continue with the next row. If the first row fails, the later rows are released
+// unpublished. If the cause of the failure is unknown, they stay leased until it is decided; see
+// [verdict]. ctx is canceled only when the graceful shutdown times out.
 func (s *session) one(ctx context.Context, lane []*item) bool {
 	it := lane[0]
 	it.behind = lane[1:]
@@ -120,8 +122,8 @@ func (s *session) start(it *item) bool {
 	return true
 }
 
-// finish records the result of publishing the first row of lane. It reports whether the row was
-// published.
+// finish records the result of publishing the first of the given rows, and reports whether it was
+// published. If it was not, the other rows, which must not overtake it, are not published either.
 func (s *session) finish(ctx context.Context, lane []*item, err error) (goOn bool) {
 	it := lane[0]
 	s.mu.Lock()
@@ -161,9 +163,9 @@ func (s *session) finish(ctx context.Context, lane []*item, err error) (goOn boo
 	return false
 }
 
-// panicked counts a publisher panic as a rejection of the first row and releases the other rows.
-// The first row stays leased until its lease expires, so that it does not immediately crash another
-// process too.
+// panicked handles a publisher panic on the first of the given rows. It counts a rejection of that
+// row and releases the others. The first row stays leased until its lease expires, so that it does
+// not immediately crash another process too.
 func (s *session) panicked(lane []*item) {
 	it := lane[0]
 	s.f.count(s.f.metrics.Panics, it.claimed)
@@ -190,14 +192,16 @@ func (s *session) markDead(it *item, fault error) {
 	s.out.reject = append(s.out.reject, Rejection{Lease: it.claimed.Lease, Error: fault.Error(), Allowed: 1})
 }
 
-// giveBack releases those of the items that are still queued.
+// giveBack releases the leases of the items that are still queued for publishing, so that they can
+// be claimed again. It skips items that are being published or already have a result.
 func (s *session) giveBack(items []*item) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.releaseWaiting(items)
 }
 
-// giveBackAll releases every row that is not being published and has no outcome.
+// giveBackAll releases the leases of all rows that are still queued for publishing, and of those
+// that failed for a reason that is still unknown.
 func (s *session) giveBackAll() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -220,7 +224,8 @@ func (s *session) releaseWaiting(items []*item) {
 	s.changed.signal()
 }
 
-// release schedules the rows for release. The delay applies only to the first row.
+// release buffers a lease release for each of the rows; the next flush writes them to the table.
+// The first row becomes due again after delay. The others keep their due times.
 func (s *session) release(lane []*item, delay time.Duration) {
 	for i, it := range lane {
 		if i > 0 {
@@ -231,7 +236,8 @@ func (s *session) release(lane []*item, delay time.Duration) {
 	}
 }
 
-// reject counts a rejection of the first row and releases the other rows.
+// reject counts a rejection of the first of the given rows, which failed with err. The other rows
+// were queued behind it and are released unpublished.
 func (s *session) reject(lane []*item, err error) {
 	c, cfg := lane[0].claimed, s.f.cfg
 	s.f.count(s.f.metrics.Rejected, c)

@@ -2,16 +2,17 @@ package outboxstore
 
 import "time"
 
-// stalledAfter is the number of consecutive busy probes after which the rows of a topic take turns
-// as the probe. Taking turns earlier would slow down a queue that is full but draining.
+// stalledAfter is the number of consecutive pauses of a topic, each caused by [ErrBusy], after
+// which the forwarder rotates through the topic's rows, trying those that have not failed yet
+// first. Rotating earlier would slow down a broker queue that is full but draining.
 const stalledAfter = 3
 
-// turns tracks which rows of a busy topic have failed with [ErrBusy], so that the other rows can be
-// tried first. A topic can feed several queues, and the rows for a full queue must not use up every
-// probe.
+// turns tracks which rows of a topic have failed with [ErrBusy], so that the other rows can be
+// tried first. A topic can feed several broker queues. If only the rows for a full queue were
+// retried, the rows for the other queues would never be published.
 //
-// A pass covers only the rows that were deferred before it began, so it ends even if new rows keep
-// arriving.
+// The rows are tried in passes. A pass covers only the rows that were already delayed when it
+// began, so it ends even if new rows keep arriving.
 type turns struct {
 	newest  int64          // the highest Seq seen
 	last    int64          // the highest Seq in this pass
@@ -19,16 +20,17 @@ type turns struct {
 	end     time.Time      // when every untried row of this pass will have been claimed again
 }
 
-// probed is called after a busy probe. It starts a new pass if no row is still waiting for its
-// turn.
+// probed is called when an [ErrBusy] failure pauses the topic. Once every row of the current pass
+// has had time to be tried, probed starts a new pass by forgetting which rows have failed.
 func (t *turns) probed() {
 	if time.Now().After(t.end) || len(t.refused) >= maxWaited {
 		t.last, t.refused = t.newest, map[int64]bool{}
 	}
 }
 
-// delay records that a row will be claimed again within d. It reports whether the row has failed
-// with [ErrBusy] during this pass.
+// delay records that row seq will be claimed again within d. refused is true if the row has just
+// failed with [ErrBusy]. delay reports whether the row has failed that way in the current pass over
+// the topic's rows; see [turns].
 func (t *turns) delay(seq int64, refused bool, d time.Duration) (hadTurn bool) {
 	t.newest = max(t.newest, seq)
 	if refused {

@@ -7,9 +7,10 @@ import (
 	"github.com/ThreeDotsLabs/watermill"
 )
 
-// verdict is the state that a session uses to distinguish a rejection from an outage when the
-// publisher returns an unclassified error. The failed row becomes a suspect and blocks its ordering
-// key until one of the following happens:
+// verdict is the state that a forwarder uses to decide whether the message or the broker caused a
+// publisher error that is unclassified: not marked as [ErrRejected], [ErrBusy] or [ErrUnavailable].
+// The failed row, called a suspect, stays leased and blocks its ordering key until one of the
+// following happens:
 //
 //   - Another row is published after the suspect was claimed. The broker is available, so the
 //     failure counts as a rejection.
@@ -33,11 +34,15 @@ type suspicion struct {
 	since time.Time
 }
 
-// probes is the number of rows that are tried to determine whether the broker is available.
+// probes is the number of consecutive unclassified publish errors (see [verdict]) at which the
+// broker is considered unavailable. During an outage, it is also the maximum number of rows claimed
+// to test whether the broker is back.
 const probes = 10
 
-// suspect records an unclassified failure. The caller must hold s.mu, as for all methods in this
-// file except judge and judgeLate.
+// suspect records that publishing the first of the given rows failed with an error that does not
+// show whether the message or the broker is the cause. [verdict] describes how that is decided.
+//
+// The caller must hold s.mu, as for all methods in this file except judge and judgeLate.
 func (s *session) suspect(lane []*item, err error) {
 	v := &s.verdict
 	s.f.count(s.f.metrics.Unclassified, lane[0].claimed)
@@ -59,8 +64,9 @@ func (s *session) suspect(lane []*item, err error) {
 	}
 }
 
-// maxCuts limits the number of failed rows that a session tracks. Without a limit, the entries of
-// rows that other forwarders later publish would accumulate.
+// maxCuts limits the size of the maps in which a forwarder remembers the rows that it failed to
+// publish. An entry is not removed when another forwarder publishes its row, so the maps would
+// otherwise keep growing.
 const maxCuts = 10_000
 
 // alive records that the broker responded, which ends an outage.
@@ -76,8 +82,8 @@ func (s *session) alive() {
 	v.fails, v.down, v.downs, v.untried, v.tried, v.err = 0, false, 0, false, nil, nil
 }
 
-// goDown records a broker outage. Publishing pauses, and the suspects are released without a
-// rejection.
+// goDown records a broker outage, which pauses publishing. Rows that failed earlier for an unknown
+// reason are released without counting a rejection, because the outage explains their failure.
 func (s *session) goDown(err error) {
 	v := &s.verdict
 	v.err = fmt.Errorf("outboxstore: the broker is unavailable: %w", err)
@@ -90,8 +96,9 @@ func (s *session) goDown(err error) {
 	s.releaseSuspects()
 }
 
-// judgeSuspects rejects each suspect that was claimed before the latest successful publish, because
-// the broker was available at the time.
+// judgeSuspects examines the rows that failed to publish for an unknown reason. If another message
+// has been published since such a row was claimed, the broker was available, so the row's failure
+// counts as a rejection. The other rows remain undecided.
 func (s *session) judgeSuspects() {
 	v := &s.verdict
 	if s.ending.Err() != nil { // during shutdown, the error may only mean that the publisher was closed
@@ -108,8 +115,8 @@ func (s *session) judgeSuspects() {
 	v.suspects = left
 }
 
-// releaseSuspects releases the suspects without counting a rejection. Each gets a backoff delay, so
-// that other rows are tried first.
+// releaseSuspects releases the rows that failed to publish for an unknown reason, without counting
+// a rejection. Each gets a backoff delay, so that other rows are tried first.
 func (s *session) releaseSuspects() {
 	cfg := s.f.cfg
 	for _, suspect := range s.verdict.suspects {
@@ -119,7 +126,9 @@ func (s *session) releaseSuspects() {
 	s.verdict.suspects = nil
 }
 
-// judge rejects or releases every suspect. It is called when no other row is left to try.
+// judge resolves all rows that failed to publish for an unknown reason. It is called when no other
+// row is left to try. A failure counts as a rejection if another message has been published since
+// the row was claimed. Otherwise the row is retried later, and no rejection is counted.
 func (s *session) judge() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -138,8 +147,9 @@ func (s *session) conclude() {
 	}
 }
 
-// judgeLate rejects or releases all suspects if any has been undecided for longer than
-// PublishTimeout. That happens when the publish call of another row is stuck.
+// judgeLate resolves all rows that failed to publish for an unknown reason, as [session.judge]
+// does, if one of them failed more than PublishTimeout ago. Otherwise a stuck publish call for
+// another row could postpone the decision indefinitely.
 func (s *session) judgeLate() {
 	s.mu.Lock()
 	defer s.mu.Unlock()

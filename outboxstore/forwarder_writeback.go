@@ -8,18 +8,20 @@ import (
 	"github.com/ThreeDotsLabs/watermill"
 )
 
-// outcomes holds the results that have not been written to the table yet.
+// outcomes buffers the row updates that the forwarder has not written to the table yet: rows to
+// mark as published, rejections to count, and leases to release.
 type outcomes struct {
 	complete []Lease
 	reject   []Rejection
 	release  []Release
 }
 
-// flush writes the buffered outcomes. Outcomes that cannot be written stay buffered for the next
-// call. The writes continue even if ctx is canceled; see [Store.Complete].
+// flush writes the buffered completions, rejections and lease releases to the table. Those that
+// cannot be written stay buffered for the next call. The writes continue even if ctx is canceled;
+// see [Store.Complete].
 //
-// The order of the three writes does not affect ordering keys, because a row that is still leased
-// blocks the later rows of its key.
+// The three kinds are written separately. This cannot reorder the messages of an ordering key,
+// because a row that is still leased blocks the later rows of its key.
 func (s *session) flush(ctx context.Context) error {
 	s.writing.Lock()
 	defer s.writing.Unlock()
@@ -56,7 +58,7 @@ func (s *session) flush(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// written removes rows from the session after their outcome was written or their lease was lost.
+// written stops tracking rows after their result was written to the table or their lease was lost.
 func (s *session) written(op string, leases []Lease, lost *LeaseLostError) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -87,9 +89,9 @@ func (s *session) pending() bool {
 	return len(s.out.complete)+len(s.out.reject)+len(s.out.release) > 0
 }
 
-// renew extends the leases of the held rows, including those whose outcome is not written yet. It
-// skips a row whose publish call has exceeded PublishTimeout. That call may never return, so renew
-// releases the rows queued behind the row.
+// renew extends the leases of this forwarder's rows, including those whose result is not written
+// yet. It does not renew a row whose publish call has exceeded PublishTimeout. That call may never
+// return, so renew also releases the rows that the same worker would publish next.
 func (s *session) renew(ctx context.Context) error {
 	s.writing.Lock()
 	defer s.writing.Unlock()

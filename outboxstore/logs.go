@@ -25,8 +25,8 @@ var (
 	}
 )
 
-// Lines that are logged through [Forwarder.logError] and [Forwarder.logInfo]. Each also has an
-// inbox variant; see [subject.variant].
+// Log lines that the outbox and the inbox's queues share. [Forwarder.logError] and
+// [Forwarder.logInfo] replace the prefix "Outbox" with "Inbox" when they log for an inbox queue.
 var (
 	logTopicBusy = logline.Error{
 		Event:   "outbox_topic_busy",
@@ -120,13 +120,15 @@ func (s subject) variant(event, message string) (string, string) {
 	return strings.ToLower(s.noun) + strings.TrimPrefix(event, "outbox"), s.noun + strings.TrimPrefix(message, "Outbox")
 }
 
-// logError logs the forwarder's variant of an error line.
+// logError logs an error line. If f delivers an inbox queue, the line starts with "Inbox" instead
+// of "Outbox".
 func (f *Forwarder) logError(line logline.Error, err error, fields watermill.LogFields) {
 	line.Event, line.Message = f.subject.variant(line.Event, line.Message)
 	line.Log(f.cfg.Logger, err, f.subject.fields(fields))
 }
 
-// logInfo logs the forwarder's variant of an info line.
+// logInfo logs an info line. If f delivers an inbox queue, the line starts with "Inbox" instead of
+// "Outbox".
 func (f *Forwarder) logInfo(line logline.Info, fields watermill.LogFields) {
 	line.Event, line.Message = f.subject.variant(line.Event, line.Message)
 	line.Log(f.cfg.Logger, f.subject.fields(fields))

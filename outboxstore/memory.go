@@ -173,8 +173,8 @@ type memoryTx struct {
 // errLockWait is the in-memory equivalent of a database's lock timeout error.
 var errLockWait = errors.New("outboxstore: timed out waiting for another transaction that appended the same message")
 
-// put inserts slot i or records it as a duplicate. If another open transaction holds the
-// conflicting row, put first waits for that transaction to end.
+// put inserts envelope i of b, or records it as a duplicate. If another open transaction has
+// inserted the conflicting row, put first waits for that transaction to end.
 func (m *Memory) put(ctx context.Context, b *batch, i int, seq int64, fresh *memoryTx, bound <-chan time.Time) error {
 	for {
 		blocker := m.tryPut(ctx, b, i, seq, fresh)

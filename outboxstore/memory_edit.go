@@ -37,8 +37,9 @@ func (m *Memory) Edit(ctx context.Context, seq int64, change inbox.Edit) (Change
 	return m.Requeue(ctx, seq)
 }
 
-// keepAsWas stores the original version of a dead row under its topic plus the first unused suffix.
-// The caller must hold m.mu.
+// keepAsWas saves a copy of a dead row before it is edited. The copy's topic gets a suffix such as
+// " (as it was 1)", with the first unused number, so that the copy is not a duplicate of the edited
+// row. The caller must hold m.mu.
 func (m *Memory) keepAsWas(row *memoryRow, by string) {
 	copied := *row
 	copied.envelope = row.envelope.copy()

@@ -25,7 +25,8 @@ type PublisherConfig struct {
 // so Watermill's cqrs buses work with it unchanged. The rules of [Store.Append] apply.
 //
 // Publish returns [uow.ErrNoTransaction] if a message's context has no unit of work. The exception
-// is a handler in leased mode, whose messages are buffered; see [Store.Collect].
+// is a handler in leased mode, which runs outside a transaction. Its messages are buffered and
+// inserted after it returns; see [Store.Collect].
 //
 // Publish skips a duplicate without an error. It returns [ErrConflict] if the stored message has
 // the same topic and ID but a different payload, or the same idempotency key but a different topic.
@@ -64,9 +65,9 @@ func newPublisher(store appender, cfg []PublisherConfig) publisher {
 	return p
 }
 
-// Publish first checks that every message is valid and has a unit of work or a collector, so that a
-// failed check writes nothing. It then appends consecutive messages of the same transaction in one
-// call.
+// Publish first checks that every message is valid and that its context has a unit of work or a
+// buffer from [Store.Collect], so that a failed check writes nothing. It then appends consecutive
+// messages of the same transaction in one call.
 func (p publisher) Publish(topic string, messages ...*message.Message) error {
 	if slices.ContainsFunc(messages, delivery.IsErrorReply) {
 		messages = slices.DeleteFunc(slices.Clone(messages), func(msg *message.Message) bool { return delivery.CollectErrorReply(topic, msg) })

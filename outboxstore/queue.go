@@ -19,9 +19,10 @@ import (
 type QueueConfig struct {
 	// Package is the package name used in validation errors. Required.
 	Package string
-	// Statements is the name of the dialect's SQL file for the queue. The file must define append,
-	// find, claim_bounded (or claim), release, renew, reject and stats. It also defines reserve and
-	// ledger if the database needs them. Required.
+	// Statements is the name of the dialect's SQL file for the queue. The file must define the
+	// statements append, find, claim_bounded (or claim), release, renew, reject and stats. If the
+	// database needs them, it also defines reserve, which reserves sequence numbers, and ledger,
+	// which inserts the inbox rows. Required.
 	Statements string
 	// Scope is the name of the queue within its table; see [Store.Scope]. The statements append,
 	// ledger, find, claim and stats take it as their last argument. The statement claim_bounded
@@ -69,8 +70,9 @@ func (s *Store) scoped(args ...any) []any {
 	return append(args, *s.queue)
 }
 
-// WakeUp makes this store's forwarders run a full claim immediately. Call it when rows have become
-// due other than through Append. It is intended only for package inboxstore.
+// WakeUp makes this store's forwarders look for due rows immediately, however long ago the rows
+// became due. Call it when rows have become due other than through Append. It is intended only for
+// package inboxstore.
 func (s *Store) WakeUp() {
 	if s == nil {
 		return

@@ -109,8 +109,8 @@ func (s *Store) Claim(ctx context.Context, request ClaimRequest) ([]Claimed, err
 	return nil, nil
 }
 
-// fill claims more rows, starting from the first ordering key, when a claim reached the last key
-// with capacity left.
+// fill tops up a claim that started in the middle of the ordering keys and reached the last key
+// before it reached its limits. It wraps around to the first key and claims more rows.
 func (s *Store) fill(ctx context.Context, request ClaimRequest, view view, claimed []Claimed) []Claimed {
 	request.Limit -= len(claimed)
 	request.MaxBytes -= totalBytes(claimed)
@@ -125,8 +125,8 @@ func (s *Store) fill(ctx context.Context, request ClaimRequest, view view, claim
 	return claimed
 }
 
-// claimSegments is the maximum number of ordering key ranges that one Claim call scans while it
-// finds no rows.
+// claimSegments is the maximum number of statements that one Claim call runs while it finds no
+// rows. Each statement scans the next range of up to [maxKeys] ordering keys.
 const claimSegments = 5
 
 func (s *Store) claim(ctx context.Context, request ClaimRequest, view view) (claimed []Claimed, stopped string, err error) {

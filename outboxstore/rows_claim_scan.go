@@ -9,9 +9,9 @@ const (
 	// maxKeys is the maximum number of ordering keys that one claim statement scans. The next claim
 	// resumes after the last key scanned.
 	maxKeys = 1000
-	// fullEvery is the interval between full claims, which consider all due times and expired
-	// leases. For rows without an ordering key, the other claims skip due times more than markLag
-	// before the newest one seen.
+	// fullEvery is the interval between full claims, which search all due rows and expired leases.
+	// The claims in between take a shortcut for rows without an ordering key: they start their
+	// index scan markLag before the latest due time claimed so far.
 	//
 	// This matters when a long transaction keeps the index entries of published rows from being
 	// removed. Every claim would otherwise have to scan past all of those entries.
@@ -22,8 +22,8 @@ const (
 	beforeAnyDue = -1 << 56
 )
 
-// scans holds one scan per topic filter. With a shared scan, the claims of one topic would move the
-// position past the rows of another.
+// scans holds a separate scan position (see [scan]) for each topic that claims are restricted to.
+// With a shared position, claiming the rows of one topic would skip the older rows of another.
 type scans struct {
 	mu      sync.Mutex
 	byTopic map[string]*scan
@@ -50,8 +50,10 @@ func (s *scans) appended(due int64) {
 	}
 }
 
-// scan records the position of earlier claims. It is only a hint. The next full claim finds any
-// rows that the position skips, such as rows that were committed late or by another process.
+// scan records where earlier claims stopped, so that the next claim can resume there instead of
+// scanning the index from the start. Resuming can skip rows, such as those committed late or by
+// another process. A periodic full claim, which searches all due times, finds them; see
+// [fullEvery].
 type scan struct {
 	topic string // the filter of these claims; empty for none
 
@@ -92,16 +94,18 @@ func (s *scan) seen(rows []Claimed, stopped string) {
 	}
 }
 
-// repeatFull makes the next claim a full one. A full claim that reached its byte limit may have left
-// expired leases or late commits, which other claims do not see.
+// repeatFull makes the next claim search all due rows and expired leases instead of resuming where
+// the last claim stopped. It is called when such a full search ended early at its byte limit,
+// because a resumed claim would miss the rows that were left over.
 func (s *scan) repeatFull() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.full = time.Time{}
 }
 
-// appended moves the scan position back, if necessary, so that the next claim includes rows with
-// the given due time. A due time of 0 requests a full claim.
+// appended moves the start of the next claim's index scan back, if necessary, so that the claim
+// includes rows with the given due time. If due is 0, the claim searches all due rows and expired
+// leases.
 func (s *scan) appended(due int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -17,8 +17,9 @@ const (
 	// FailureGroups reads in this package and in package inboxstore. The limit keeps the cost
 	// independent of the number of failed messages.
 	FailuresRead = 5_000
-	// FailuresSearched replaces [FailuresRead] when the filter selects only some messages, for
-	// example by topic or error text.
+	// FailuresSearched is the number of rows of each kind that FailureGroups reads at most when the
+	// filter selects only some messages, for example by topic or error text. Without such a filter,
+	// the limit is [FailuresRead].
 	FailuresSearched = 25_000
 )
 

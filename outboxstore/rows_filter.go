@@ -15,8 +15,9 @@ import (
 
 // Filter selects the rows that match all of its nonzero fields. The zero value matches all rows.
 type Filter struct {
-	// State selects the rows in this state. If Topic is set, [Edited] rows match only when State is
-	// Edited.
+	// State selects the rows in this state. If it is empty, rows in any state match, except that a
+	// filter with a Topic omits [Edited] rows (the saved originals of edited messages). Set State
+	// to Edited to list those by topic.
 	State                      State
 	Topic, Tenant, OrderingKey string
 	// Error selects the rows whose last error contains this text.
@@ -64,10 +65,13 @@ func (f *Filter) prepare() error {
 	return errors.Join(errs...)
 }
 
-// sift returns one page of the rows that match f. The database cannot evaluate every filter
-// exactly, so sift queries a superset and filters it in Go. For a failure group, the superset is
-// the rows whose error contains a literal part of the group's fingerprint. Published rows and the
-// originals of edited messages share a stored state, so a query for either returns both.
+// sift returns one page of the rows that match f. The database cannot evaluate two kinds of filter
+// exactly, so sift queries a superset and filters it in Go:
+//
+//   - For Filter.Group, it queries the rows whose error contains a fixed part of the group's error
+//     pattern.
+//   - For the states [Forwarded] and [Edited], the query returns both kinds of row, because the
+//     saved original of an edited message is stored as a published row.
 func sift(ctx context.Context, f Filter, list func(context.Context, Filter) ([]Row, error)) (found []Row, err error) {
 	if err := f.prepare(); err != nil {
 		return nil, err

@@ -55,8 +55,9 @@ func scanFinding(scan scanFunc) (f inbox.Finding, err error) {
 	return asEdited(f, due.UTC()), err
 }
 
-// asEdited converts f to an edited finding if it describes the original version of an edited
-// message. Originals are stored as published rows, with the time of the edit as their due time.
+// asEdited sets the state of the lookup result f to edited if f describes the saved original of an
+// edited message. Such an original is stored as a published row, with the time of the edit as its
+// due time.
 func asEdited(f inbox.Finding, due time.Time) inbox.Finding {
 	if topic, by, text, copied := rowformat.ParseOriginal(f.Topic, f.LastError); copied && f.State == inbox.StatePublished {
 		f.State, f.Topic, f.By, f.LastError, f.At = inbox.StateEdited, topic, by, text, due
@@ -64,8 +65,8 @@ func asEdited(f inbox.Finding, due time.Time) inbox.Finding {
 	return f
 }
 
-// standing converts a row's state to the state of a finding. It also returns the finding's time:
-// the finish time for published and dead rows, and the due time otherwise.
+// standing converts a row's state to the state that Find reports. It also returns the time that
+// Find reports: the finish time for published and dead rows, and the due time otherwise.
 func standing(state State, due, finished time.Time) (inbox.State, time.Time) {
 	switch state {
 	case Pending:

@@ -81,7 +81,8 @@ func (s *Store) Complete(ctx context.Context, leases []Lease, keep bool) (int, e
 		statement = "remove"
 	}
 	list := plain(leases)
-	// Older custom dialects lack this statement. They take one lease token per row.
+	// Older custom dialects lack the "_claims" statements, which take rows grouped by lease token.
+	// Fall back to the statement that takes one lease token per row.
 	if s.sql[statement+"_claims"] == "" {
 		return s.change(ctx, "complete", statement, list, list)
 	}
@@ -143,8 +144,9 @@ func rejected(rejections []Rejection) []wireLease {
 	return list
 }
 
-// change runs a lease statement on the rows in list. sent holds the same leases in the form that
-// the statement expects.
+// change runs a statement that completes, releases, renews or rejects the leased rows in list, and
+// returns the number of rows changed. sent is the statement's JSON argument: the same leases, in
+// the form that the statement expects.
 func (s *Store) change(ctx context.Context, op, statement string, list []wireLease, sent any, more ...any) (int, error) {
 	if err := s.Validate(); err != nil || len(list) == 0 {
 		return 0, err

@@ -165,8 +165,9 @@ const (
 	settleTimeout = 10 * time.Second
 )
 
-// settle is like own, but ignores the cancellation of ctx. An unrecorded publish would be repeated,
-// and an unreleased lease would make the next forwarder wait for it to expire.
+// settle runs fn in a new transaction and ignores the cancellation of ctx. It is used to record
+// publish results, which must be written even during shutdown. A message whose publication is not
+// recorded is published again, and a lease that is not released blocks its row until it expires.
 func (s *Store) settle(ctx context.Context, fn func(ctx context.Context) error, opts ...uow.Option) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), settleTimeout)
 	defer cancel()
@@ -183,7 +184,7 @@ func (s *Store) settle(ctx context.Context, fn func(ctx context.Context) error, 
 
 var errNoAnswerAtEnd = errors.New("the database did not respond before the forwarder's shutdown deadline")
 
-// lastKey is the context key for a second context that does cancel [Store.settle]. A forwarder
-// cancels that context at its shutdown deadline, so that an unresponsive database cannot block
-// shutdown.
+// lastKey is the key of a context value that holds another context. [Store.settle] ignores the
+// cancellation of its own context, but stops when this one is canceled. A forwarder cancels it at
+// its shutdown deadline, so that an unresponsive database cannot block shutdown.
 type lastKey struct{}

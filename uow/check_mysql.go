@@ -49,8 +49,8 @@ func (w *UnitOfWork) checkJSONNull(ctx context.Context) error {
 }
 
 // checkLevel requires Read Committed, which is not the default of MySQL or MariaDB. At stricter
-// levels, unrelated messages block each other, and a row that another transaction has just inserted
-// is neither visible nor skipped.
+// levels, unrelated messages block each other. A row that another transaction has just committed
+// also causes a duplicate-key error while remaining invisible to queries.
 func (w *UnitOfWork) checkLevel(ctx context.Context) error {
 	if w.isolation == sql.LevelReadCommitted {
 		return nil

@@ -49,6 +49,7 @@ func (w *UnitOfWork) MixesRows(ctx context.Context) (mixes bool, err error) {
 	if ended := ctx.Err(); ended != nil {
 		return false, ended
 	}
-	// Any other error means that the driver noticed the open rows.
+	// The driver mixes up results if the second query returned no row or the wrong value. Any other
+	// error means that it noticed the unclosed result set, which is safe.
 	return errors.Is(err, sql.ErrNoRows) || err == nil && got != sent, nil
 }

@@ -14,7 +14,8 @@ const checkRetries = 5
 
 const (
 	remedy = "run the migrations with migrate.Up, or apply the SQL from migrate.Print"
-	// The cause is ambiguous, because a migration need not change the schema version.
+	// others lists further remedies for a missing table or column. The schema version does not
+	// reveal the cause, because not every migration changes it.
 	others = "if they have already run, check the table names in dialect.Names, or upgrade the library if a newer release has migrated the tables"
 )
 

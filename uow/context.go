@@ -16,7 +16,8 @@ type tx struct {
 	conn   Conn
 	stores Conn // conn with schema-qualified table names, or nil; see KeepTables
 	joined bool
-	// delivered is set for a transport's transaction, which may deliver several messages.
+	// delivered is set if the transaction belongs to a transport, such as a watermill-sql
+	// subscriber, which may deliver several messages in it.
 	delivered bool
 	part      bool         // one handler's use of a shared transaction; see [Lend]
 	nested    atomic.Int32 // number of open savepoints
@@ -212,8 +213,8 @@ func (t *tx) finish(committed bool) {
 	t.end(0, committed)
 }
 
-// end removes the hooks from index mark onward and calls them in reverse order. If a hook panics,
-// the others still run.
+// end removes the callbacks that AfterCommit and AfterEnd registered, from index mark onward, and
+// calls them in reverse order. If a callback panics, the others still run.
 func (t *tx) end(mark int, committed bool) {
 	t.mu.Lock()
 	mark = min(mark, len(t.hooks)) // the hooks are gone if the transaction ended before a nested Do did

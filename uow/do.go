@@ -180,8 +180,9 @@ func (t *tx) rollback(ctx context.Context) error {
 	return t.conn.Rollback(ctx)
 }
 
-// settle determines the outcome of a transaction that fn, or code that it called, ended directly.
-// cause is the error that fn returned.
+// settle determines the result of Do when the callback committed or rolled back the transaction
+// directly. cause is the error that the callback returned. settle adds [ErrEnded] to it, unless the
+// function registered with [Confirm] reports a commit.
 func (t *tx) settle(ctx context.Context, cause error) error {
 	if t.confirm == nil {
 		t.finish(false)

@@ -16,7 +16,8 @@ type Renewer interface {
 	Renew(ctx context.Context)
 }
 
-// try runs fn once, and renews the connections if the server turns out to be read-only.
+// try runs fn in one transaction. If that fails because the server is read-only, as after a
+// failover, try makes the pool replace its connections; see [Renewer].
 func (w *UnitOfWork) try(ctx context.Context, fn func(context.Context) error, o options) error {
 	err := w.once(ctx, fn, o)
 	if r, ok := w.beginner.(Renewer); ok && !o.readOnly && readsOnly(err) {

@@ -23,8 +23,10 @@ type Joined struct {
 	// Abandon rolls back the whole transaction. It may be called from another goroutine while Tx is
 	// in use.
 	//
-	// After calling Abandon, the library acks the delivery. Set Abandon only if the transport then
-	// fails to record that ack and redelivers the message in a new transaction.
+	// After calling Abandon, the library acks the delivery, because a nack could redeliver the
+	// message in the rolled-back transaction. Set Abandon only if the transport records acks in
+	// that same transaction, as watermill-sql does. Recording the ack then fails, and the transport
+	// redelivers the message in a new transaction.
 	//
 	// If Abandon is nil, a delivery whose transaction is unusable is nacked, and the transport may
 	// redeliver it in the same transaction.
@@ -40,9 +42,9 @@ type Joined struct {
 // minMargin is the minimum time reserved for a rollback before a deadline.
 const minMargin = time.Second
 
-// BeforeDeadline returns a context for work in a joined transaction that expires before ctx does.
-// The transport may commit at the deadline of ctx regardless of the outcome of the work, so
-// unfinished work must be rolled back before then.
+// BeforeDeadline returns a context, work, that expires shortly before ctx does. Use it for work in
+// a transaction that a transport owns. The transport may commit at the deadline of ctx even if the
+// work is unfinished, so unfinished work must be rolled back before then.
 //
 // The margin is a tenth of the remaining time, and at least 1 second. late is halfway through the
 // margin. Work that is still running at that time must be interrupted.

@@ -48,9 +48,10 @@ type sharing struct {
 	looks   int
 }
 
-// safe reports whether statements may be prepared now. The first call probes for a pooler, which
-// takes about 50 round trips. If ctx has a deadline, the probe runs in the background, and safe
-// returns false until it finishes.
+// safe reports whether statements may be prepared now. The first call runs a probe that tests
+// whether a connection pooler mixes up the prepared statements of different clients, which takes
+// about 50 round trips. If ctx has a deadline, the probe runs in the background, and safe returns
+// false until it finishes.
 func (s *statements) safe(ctx context.Context) bool {
 	if !s.sharing.possible.Load() || s.sharing.known.Load() {
 		return !s.sharing.avoid.Load()
@@ -72,7 +73,8 @@ func (s *statements) safe(ctx context.Context) bool {
 	return false
 }
 
-// wait is like safe, but waits for a running probe to finish.
+// wait reports whether statements may be prepared. Unlike safe, it first waits for a running test
+// for a connection pooler to finish.
 func (s *statements) wait(ctx context.Context) bool {
 	if s.safe(ctx) {
 		return true
@@ -85,8 +87,8 @@ func (s *statements) wait(ctx context.Context) bool {
 	return s.sharing.clear()
 }
 
-// check is the startup check. It waits for the probe and returns ErrStatementsShared if the pooler
-// mixes up statements.
+// check tests at startup whether a connection pooler mixes up the prepared statements of different
+// clients, and returns ErrStatementsShared if it does.
 func (s *statements) check(ctx context.Context) error {
 	if s == nil || !s.sharing.possible.Load() {
 		return nil
@@ -102,7 +104,8 @@ func (s *statements) check(ctx context.Context) error {
 	return nil
 }
 
-// clear reports whether a probe has finished and found preparing to be safe.
+// clear reports whether the test for a connection pooler has finished and found that prepared
+// statements are safe to use.
 func (s *sharing) clear() bool { return s.known.Load() && !s.avoid.Load() }
 
 func (s *sharing) look(ctx context.Context, db *sql.DB) (proved bool) {
@@ -123,7 +126,8 @@ func (s *sharing) look(ctx context.Context, db *sql.DB) (proved bool) {
 		return false
 	}
 	s.looks++
-	// These errors mean that the server rejects the probe, and would do so again.
+	// SQLSTATE classes 42 (syntax or access error) and 0A (unsupported feature) mean that the
+	// server cannot run the pooler test, so repeating it would not help.
 	refused := strings.HasPrefix(state(err), "42") || strings.HasPrefix(state(err), "0A")
 	if err == nil || refused || errors.Is(err, errUnclear) || s.looks == maxLooks {
 		s.proved.Store(proved)
@@ -133,20 +137,21 @@ func (s *sharing) look(ctx context.Context, db *sql.DB) (proved bool) {
 	return proved
 }
 
-// busy reports whether the pool has too few free connections for a probe. A probe needs two, unless
-// the pool is limited to one.
+// busy reports whether the pool has too few free connections to test for a connection pooler. The
+// test needs two, unless the pool is limited to one.
 func busy(db *sql.DB) bool {
 	stats := db.Stats()
 	return stats.MaxOpenConnections > 1 && stats.InUse+2 > stats.MaxOpenConnections
 }
 
-// doubt requests a new probe, unless preparing is already disabled. It is called when the server
-// reports a prepared statement as missing, duplicate or mismatched.
+// doubt causes the test for a connection pooler to run again, unless prepared statements are
+// already disabled. It is called when the server reports that a prepared statement is missing,
+// already exists or takes different arguments.
 func (s *sharing) doubt() { s.known.Store(s.avoid.Load()) }
 
-// shared reports whether prepared statements are shared between clients. That is the case if the
-// server knows statements by the driver's numbers and a client does not have exclusive use of its
-// server connection.
+// shared reports whether a connection pooler lets clients run each other's prepared statements.
+// That requires two things: the statements are named by number on the server, as lib/pq names them,
+// and a client does not have exclusive use of its server connection.
 func shared(ctx context.Context, db *sql.DB, conn *sql.Conn) (bool, error) {
 	mark := rand.Text()
 	numbered, taken, err := numbers(ctx, conn, mark)
@@ -161,9 +166,10 @@ func shared(ctx context.Context, db *sql.DB, conn *sql.Conn) (bool, error) {
 			return err == nil, err // a missing mark means that the pooler switched server connections
 		}
 	}
-	// A pooler without other clients assigns the same server connection every time, so check
-	// whether a second connection sees the mark. Skip this in a pool of one connection: it would
-	// require closing that connection, whose session the application may have configured.
+	// conn always saw the session variable that it set, but an otherwise idle pooler also reuses
+	// the same server connection. So check whether a second connection sees the variable too. Skip
+	// this in a pool of one connection: it would require closing that connection, whose session the
+	// application may have configured.
 	switch {
 	case db.Stats().MaxOpenConnections != 1:
 	case taken:
@@ -193,9 +199,10 @@ const readMark = `SELECT coalesce(current_setting('watermill_inbox.client', true
 
 var number = regexp.MustCompile(`^[0-9]+$`)
 
-// numbers prepares a test statement and reports whether the server knows it by the driver's number.
-// taken reports whether a current or former client of the server connection already used that
-// number. The test runs in a transaction so that the pooler keeps the same server connection.
+// numbers prepares a test statement and reports whether its name on the server is a plain number,
+// as with lib/pq. Such names collide between clients. taken reports whether the name already
+// existed, created by a current or former client of the same server connection. The test runs in a
+// transaction so that a pooler cannot switch server connections.
 func numbers(ctx context.Context, conn *sql.Conn, mark string) (numbered, taken bool, err error) {
 	if _, err := conn.ExecContext(ctx, `BEGIN`); err != nil {
 		return false, false, err

@@ -69,8 +69,9 @@ func (t *tx) restore(ctx context.Context, name string, mark int) error {
 	if err != nil {
 		t.broken = fmt.Errorf("%w: %w", ErrRollbackOnly, err)
 		if t.joined {
-			// The owner must not commit part of our work. If this rollback fails too, the
-			// connection is lost and the server rolls back.
+			// The savepoint's writes could not be undone, so roll back the whole transaction before
+			// the caller that owns it can commit them. If this rollback fails too, the connection
+			// is lost and the server rolls back.
 			_ = t.conn.Rollback(ctx)
 		}
 		return t.broken

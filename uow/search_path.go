@@ -30,8 +30,9 @@ type tables struct {
 	mu    sync.Mutex
 	found map[string]*place // keyed by search path
 	many  bool              // more than maxPlaces paths were seen
-	// joined holds the table locations for transactions in which a transport delivers several
-	// messages. A search_path set by one handler is still in effect for the next message.
+	// joined holds the tables' schemas for each transaction in which a transport delivers several
+	// messages. They are recorded at the first message, because a search_path that one handler sets
+	// is still in effect for the next message.
 	joined map[weak.Pointer[byte]]*place
 }
 
@@ -62,11 +63,11 @@ const (
 )
 
 // Forwards declares that this process runs a forwarder for the outbox. The forwarder calls it. From
-// then on, a handler with an inbox writes to the original outbox table even if it changes
-// search_path.
+// then on, a handler that uses the inbox and changes PostgreSQL's search_path still writes to the
+// outbox table that the path selected before the change.
 //
-// In a process without a forwarder, the handler's search_path selects the outbox table, because
-// that outbox may be forwarded by another process.
+// In a process without a forwarder, the handler's new search_path selects the outbox table, because
+// another process may forward that outbox.
 func (w *UnitOfWork) Forwards() {
 	if w.Validate() == nil {
 		w.tables.forwards.Store(true)
@@ -96,7 +97,8 @@ func (w *UnitOfWork) KeepTables(ctx context.Context, path string) error {
 	if at == nil || err != nil {
 		return err
 	}
-	// Only the outbox moves; the inbox must finish in the tables where it began.
+	// If the tables are already pinned to schemas, update only the outbox's schema. The inbox must
+	// keep using the tables in which it recorded the message.
 	if before, ok := t.stores.(located); ok {
 		schemas := maps.Clone(before.at.schemas)
 		delete(schemas, w.tables.outbox)
@@ -111,7 +113,8 @@ func (w *UnitOfWork) KeepTables(ctx context.Context, path string) error {
 	return nil
 }
 
-// by returns the table locations for a search path. Nil means that the names stay unqualified.
+// by returns the schemas in which the given search path finds the library's tables. A nil result
+// means that table names stay unqualified.
 func (t *tables) by(ctx context.Context, conn Conn, path string) (*place, error) {
 	t.mu.Lock()
 	at, many := t.found[path], t.many
@@ -164,7 +167,9 @@ func (t *tables) missed(err error) {
 	clear(t.found)
 }
 
-// join records the table locations at the first message of a transport's transaction.
+// join remembers the tables' schemas for a transaction that a transport owns. It is called for the
+// first message in the transaction, so that later messages use the same tables even if a handler
+// changes search_path.
 func (t *tables) join(native any, at *place) {
 	tx := address(native)
 	if tx == nil {
@@ -181,7 +186,8 @@ func (t *tables) join(native any, at *place) {
 	}, key)
 }
 
-// rejoin returns the locations that join recorded for the transaction, or nil if there are none.
+// rejoin returns the tables' schemas that were recorded for the first message delivered in the
+// transaction native, or nil if there are none.
 func (t *tables) rejoin(native any) *place {
 	tx := address(native)
 	if tx == nil {

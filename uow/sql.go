@@ -107,9 +107,9 @@ func (b stdBeginner) Begin(ctx context.Context, opts sql.TxOptions) (Conn, error
 	return &stdConn{tx: tx, native: native, release: cancel, pgx: b.pgx, statements: b.statements}, nil
 }
 
-// Look requires a prepared statement, or a driver that handles arguments safely itself (pgx or
-// MySQL). Other drivers may need two round trips for an unprepared query with arguments, and a
-// pooler may send each to a different server connection.
+// Look runs a query outside a transaction. It returns [errors.ErrUnsupported] unless the driver is
+// pgx or MySQL, or prepared statements can be used. Other drivers may need two round trips for an
+// unprepared query with arguments, and a pooler may send each to a different server connection.
 func (b stdBeginner) Look(ctx context.Context, query string, args ...any) (Rows, error) {
 	if b.pgx || b.plain {
 		return stdRows(b.db.QueryContext(ctx, query, args...))
@@ -185,9 +185,9 @@ func (c *stdConn) Query(ctx context.Context, query string, args ...any) (Rows, e
 	return stdRows(c.tx.QueryContext(ctx, query, args...))
 }
 
-// Commit commits the transaction. The Commit method of database/sql takes no context, but pgx
-// honors the context that began the transaction. With pgx, that context is therefore canceled when
-// ctx is.
+// Commit commits the transaction. sql.Tx.Commit takes no context, but the pgx driver aborts a
+// commit when the context passed to BeginTx is canceled. With pgx, Commit therefore cancels that
+// context if ctx is canceled.
 func (c *stdConn) Commit(ctx context.Context) error {
 	defer c.release()
 	if c.pgx {

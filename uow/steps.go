@@ -119,9 +119,9 @@ func (c stepped) query(ctx context.Context, list []dialect.Step, args []any) (Ro
 	return &inserted{}, nil
 }
 
-// failed marks the transaction as partly written if a step other than the first fails. This
-// prevents a commit even if the caller ignores the error. Otherwise a message could be recorded as
-// seen without being stored.
+// failed prevents the transaction from committing if a multi-step statement fails after its first
+// step, even if the caller ignores the error. Otherwise a message's inbox row could be committed
+// without the message itself, and a redelivery would be dropped as a duplicate.
 func (c stepped) failed(step int, err error) error {
 	if err != nil && step > 0 && !errors.As(err, new(repeated)) {
 		c.tx.half = fmt.Errorf("uow: a multi-step statement was only partly applied, so the transaction cannot commit: %w", err)
@@ -135,7 +135,8 @@ type repeated struct{ error }
 
 func (r repeated) Unwrap() error { return r.error }
 
-// again calls fn until it returns something other than a repeated error, at most stepTries times.
+// again calls fn, and calls it again if it fails with an error of type [repeated], which means that
+// a concurrent transaction inserted a conflicting row. It makes at most stepTries attempts.
 func again(fn func() error) error {
 	for try := 1; ; try++ {
 		err := fn()

@@ -37,8 +37,8 @@ func begin(ctx context.Context, tx *sql.Tx) (dialect.Tx, error) {
 	return s, nil
 }
 
-// at rejects statements after Commit or Rollback, because they would run in the enclosing
-// transaction.
+// at returns the connection for the savepoint's statements. After Commit or Rollback it returns
+// sql.ErrTxDone, because a statement would then run in the enclosing transaction.
 func (s *savepoint) at(context.Context) (entsql.Conn, error) {
 	if s.over {
 		return entsql.Conn{}, sql.ErrTxDone
@@ -46,8 +46,9 @@ func (s *savepoint) at(context.Context) (entsql.Conn, error) {
 	return entsql.Conn{ExecQuerier: s.tx}, nil
 }
 
-// left reports whether the caller's turn in a shared transaction is over. The transaction itself
-// may still be in use by other handlers.
+// left reports whether the context that created the savepoint can no longer use the transaction,
+// for example because its handler has returned. If several messages share the transaction, it may
+// still be open and in use by another handler.
 func (s *savepoint) left() bool {
 	_, err := uow.Tx[*sql.Tx](s.ctx)
 	return errors.Is(err, uow.ErrEnded)

@@ -7,8 +7,9 @@ import (
 	entsql "entgo.io/ent/dialect/sql"
 )
 
-// statements runs each statement on the connection that the function returns. ExecContext and
-// QueryContext support clients generated with ent's sql/execquery feature.
+// statements adapts a function that selects a connection to ent's interface for running SQL. It
+// calls the function for every statement. ExecContext and QueryContext support clients generated
+// with ent's sql/execquery feature.
 type statements func(ctx context.Context) (entsql.Conn, error)
 
 func (s statements) Exec(ctx context.Context, query string, args, v any) error {

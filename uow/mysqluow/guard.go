@@ -143,7 +143,8 @@ func (c *conn) ready(query string) error {
 	}
 	words := firstWords(query)
 	c.moved = c.moved || words[0] == "SET" && slices.ContainsFunc(words[1:], func(word string) bool { return strings.HasSuffix(word, "ISOLATION") || word == "TRANSACTION" })
-	// A unit of work is joining the caller's transaction.
+	// A savepoint named uow_N shows that a unit of work has joined this transaction. From now on,
+	// reject statements that would end the transaction.
 	if c.open && words[0] == "SAVEPOINT" && words[1] == "UOW_" {
 		c.unit, c.used = true, true
 	}

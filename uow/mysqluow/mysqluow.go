@@ -74,8 +74,9 @@ func complete(dsn string) string {
 //
 //	db := sql.OpenDB(mysqluow.Connector(c))
 //
-// Like [Open], it guards transactions and sets their isolation level. It does not change the
-// driver's configuration, so set InterpolateParams there yourself.
+// As with [Open], transactions default to Read Committed, and their statements fail after the
+// server has rolled them back. Connector does not change the driver's configuration, so set
+// InterpolateParams there yourself.
 func Connector(c driver.Connector) driver.Connector { return connector{c} }
 
 type connector struct{ driver.Connector }

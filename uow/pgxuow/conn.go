@@ -37,8 +37,9 @@ func (j joined) fault(err error) error {
 	if err == nil {
 		return nil
 	}
-	// pgx does not export this error, and the connection cannot be inspected because the subscriber
-	// may be using it again.
+	// Match the text, because pgx does not export its "conn busy" error. Asking the connection
+	// whether it is busy would be unsafe: the subscriber that owns the transaction may be using it
+	// concurrently.
 	if strings.HasSuffix(err.Error(), "conn busy") {
 		return fmt.Errorf("%w: %w", errOpenRows, err)
 	}
