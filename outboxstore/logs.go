@@ -31,7 +31,7 @@ var (
 	logTopicBusy = logline.Error{
 		Event:   "outbox_topic_busy",
 		Message: "Outbox messages of this topic wait",
-		Detail:  "The topic's destination is temporarily not accepting messages. They are retried with backoff. Other topics are not affected.",
+		Detail:  "Messages of this topic are delayed because their destination is temporarily not accepting them. They are retried with backoff. Other topics are not affected.",
 		Remedy:  "Check the error. Common causes are a full queue and an exchange that cannot be declared.",
 	}
 	logMessageRejected = logline.Error{
@@ -55,13 +55,13 @@ var (
 	logFailureUnclassified = logline.Error{
 		Event:   "outbox_failure_unclassified",
 		Message: "Outbox message failed, nothing else was there to publish",
-		Detail:  "No other message was published, so the forwarder cannot tell a rejection from an outage. The message will be retried, and no rejection is counted.",
+		Detail:  "The error does not show whether the message or an outage caused the failure, and no other message was published that would rule out an outage. The message will be retried, and no rejection is counted.",
 		Remedy:  "Check the error.",
 	}
 	logLeasesLost = logline.Error{
 		Event:   "outbox_leases_lost",
 		Message: "Outbox leases were lost",
-		Detail:  "The leases were lost before the outcomes were recorded. The messages may be delivered again.",
+		Detail:  "This process no longer held the leases on some messages when it tried to record their results, usually because the leases had expired and the messages were claimed again. The messages may be delivered again.",
 		Remedy:  "If this repeats, check for a slow database or a stalled process, or raise Lease.",
 	}
 	logClaimFailed = logline.Error{
@@ -73,6 +73,7 @@ var (
 	logClaimRecovered = logline.Info{
 		Event:   "outbox_claim_recovered",
 		Message: "Outbox rows can be claimed again",
+		Detail:  "The query for due messages succeeded after earlier failures.",
 	}
 	logOutcomeWriteFailed = logline.Error{
 		Event:   "outbox_outcome_write_failed",
@@ -83,6 +84,7 @@ var (
 	logOutcomeWriteRecovered = logline.Info{
 		Event:   "outbox_outcome_write_recovered",
 		Message: "Outbox outcomes can be written again",
+		Detail:  "The results of deliveries were recorded in the database after earlier failures.",
 	}
 	logLeaseRenewalFailed = logline.Error{
 		Event:   "outbox_lease_renewal_failed",
@@ -93,6 +95,7 @@ var (
 	logLeaseRenewalRecovered = logline.Info{
 		Event:   "outbox_lease_renewal_recovered",
 		Message: "Outbox leases can be renewed again",
+		Detail:  "The leases on claimed messages were extended after earlier failures.",
 	}
 	logPublisherPanicked = logline.Error{
 		Event:   "outbox_publisher_panicked",
