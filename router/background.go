@@ -28,8 +28,8 @@ type workers struct {
 }
 
 // startWorkers starts the background workers that the configuration requires. They ignore the
-// cancellation of ctx and run until stop is called. The forwarder stops first, because it has to
-// drain.
+// cancellation of ctx and run until stop is called. The outbox forwarder is stopped first, so the
+// other workers keep running while it publishes its remaining messages.
 func (r *Router) startWorkers(ctx context.Context) *workers {
 	w := &workers{router: r}
 	ctx = context.WithoutCancel(ctx)

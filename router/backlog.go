@@ -20,10 +20,12 @@ const (
 	maxBacklogLines = 50
 )
 
-// address selects stored messages. An empty topic matches every topic.
+// address identifies the stored messages of one consumer and topic. An empty topic matches every
+// topic.
 type address struct{ consumer, topic string }
 
-// serve records that the handler has subscribed to the stored messages of an address.
+// serve records that the handler receives the stored messages of consumer and topic, so that
+// watchBacklog does not report them as having no handler.
 func (h *handler) serve(consumer, topic string) {
 	h.router.mu.Lock()
 	defer h.router.mu.Unlock()
@@ -97,8 +99,9 @@ func (r *Router) reportBacklog(backlog []inboxstore.Backlog, warned map[address]
 	}
 }
 
-// renamedFrom returns the current name of the consumer that was named bare before Config.Service
-// was set, or "" if this router has no such consumer.
+// renamedFrom maps a consumer name without the Config.Service prefix, such as "billing", to the
+// prefixed name that a handler of this router now uses, such as "shop/billing". It returns "" if
+// there is no such handler, or if Config.NewService is set.
 func (r *Router) renamedFrom(bare string) string {
 	name, _ := rowformat.ResolveConsumer(r.cfg.naming(bare, ""))
 	if name == bare || r.cfg.NewService || !slices.Contains(r.consumerNames(), name) {

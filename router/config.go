@@ -17,9 +17,10 @@ import (
 
 // Inbox is the inbox store of a router: [*inboxstore.Store] or [*inboxstore.Memory].
 //
-// The router also needs methods outside this interface, such as Postpone, and logs a warning at
-// startup if it cannot find them. A wrapper that leaves keys and payloads unchanged can provide
-// them by returning the wrapped store from a method named Unwrap.
+// For delayed retries and replays, the router also needs methods outside this interface, such as
+// Postpone. It logs a warning at startup if it cannot find them. If you wrap the store and leave
+// keys and payloads unchanged, give the wrapper an Unwrap method that returns the store, so that
+// the router can find those methods.
 type Inbox interface {
 	middleware.BatchStore
 	middleware.LeaseStore
@@ -74,25 +75,28 @@ type Config struct {
 	// Service can be added to an existing deployment. Messages that were processed under the
 	// unprefixed names before the first startup with Service still count as duplicates.
 	Service string
-	// NewService declares that this service has never used these tables without Service. Consumers
-	// with unprefixed names then belong to another service, so the messages that they have
-	// processed do not count as duplicates.
+	// NewService declares that this service has had Service set since it first used these tables.
+	// By default, a message that the consumer "handler" processed before Service was set also
+	// counts as a duplicate for "service/handler". NewService turns that check off. Set it if
+	// another service already uses the same handler names without a prefix.
 	NewService bool
 
 	// EnableInbox and EnableOutbox turn the inbox and the outbox on or off for all subscribers.
 	// [SubscriberConfig] can override them. Both default to [Auto], which is on for every transport
 	// except the in-process GoChannel.
 	EnableInbox, EnableOutbox Switch
-	// EnableAccepted controls the delivery of stored messages. If it is on, every handler with an
-	// inbox receives its consumer's accepted messages, delayed retries and replays, in addition to
-	// the messages from its broker. Defaults to [Auto], which is on.
+	// EnableAccepted controls whether handlers receive messages from the inbox tables, in addition
+	// to the messages from their broker. Those are delayed retries, replayed dead messages, and
+	// messages stored with [inboxstore.Store.Accept]. It applies only to handlers with an inbox.
+	// Defaults to [Auto], which is on.
 	EnableAccepted Switch
-	// Accepted configures the delivery of stored messages. Its Consumer must be empty. Its Poll
-	// defaults to 5 seconds. Its CloseTimeout, Logger and MeterProvider default to the router's.
+	// Accepted configures the subscriber that delivers messages from the inbox tables; see
+	// EnableAccepted. Its Consumer must be empty. Its Poll defaults to 5 seconds. Its CloseTimeout,
+	// Logger and MeterProvider default to the router's.
 	//
-	// If its MinRetry or MaxRetry is set, accepted messages use that backoff instead of the default
-	// of Retry.Pauses, and are dead after 5 failed deliveries. Setting Retry.Pauses or
-	// Retry.MaxAttempts takes precedence.
+	// If its MinRetry or MaxRetry is set, messages stored with [inboxstore.Store.Accept] are
+	// retried with that backoff, and are dead after 5 failed deliveries. Both fields are ignored
+	// for those retries if Retry.Pauses or Retry.MaxAttempts is set.
 	Accepted inboxstore.SubscriberConfig
 	// AcceptOutputLoss allows a handler that has an inbox but no outbox to return messages. Those
 	// messages are lost if the process crashes between the commit and their publication. By default
@@ -140,8 +144,8 @@ type Retention struct {
 	// Processed is how long the inbox row of a processed message is retained, and thus how long
 	// duplicates are detected. A negative value means indefinitely. Defaults to 7 days.
 	Processed time.Duration
-	// Stored is how long an accepted message and its payload are retained after it is processed. A
-	// negative value means indefinitely. Defaults to 24 hours.
+	// Stored is how long a message stored with [inboxstore.Store.Accept] is retained, with its
+	// payload, after it is processed. A negative value means indefinitely. Defaults to 24 hours.
 	Stored time.Duration
 	// Forwarded is how long published outbox messages are retained. A negative value means
 	// indefinitely. Defaults to 24 hours.

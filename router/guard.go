@@ -129,8 +129,9 @@ func (s *subscription) open(topic string) error {
 	return errClosedMeanwhile
 }
 
-// prepare starts the handler. If this Watermill version hides the handler from the router,
-// ensureStarted starts it at its first message instead.
+// prepare validates the handler's settings and builds its middlewares. With some Watermill
+// versions, the router cannot discover the handler's name and subscriber at this point. prepare
+// then logs a warning, and ensureStarted does the work when the first message arrives.
 func (s *subscription) prepare() error {
 	spec := &s.request.spec
 	if !spec.wrapped && s.router.IsRunning() {
@@ -163,7 +164,8 @@ func (s *subscription) subscribeStored() error {
 }
 
 // Close waits for running handlers but leaves the subscriber open. Run closes the subscriber after
-// the forwarder has stopped, because an in-process broker can also be the forwarder's publisher.
+// the outbox forwarder has stopped, because one object, such as a GoChannel, can be both this
+// subscriber and the forwarder's publisher.
 func (g *guard) Close() error {
 	g.router.beginClosing()
 	g.router.endOnce.Do(func() { close(g.router.ending) })
@@ -171,8 +173,8 @@ func (g *guard) Close() error {
 	return nil
 }
 
-// enter increments each group and reports whether it did. It does nothing if the router is closing,
-// because Run may already have waited for the groups.
+// enter adds 1 to each WaitGroup and returns true. If the router is closing, it adds nothing and
+// returns false, because Run may already have finished waiting for the groups.
 func (r *Router) enter(groups ...*sync.WaitGroup) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -185,9 +187,9 @@ func (r *Router) enter(groups ...*sync.WaitGroup) bool {
 	return true
 }
 
-// forget drops the reference to a stopped handler's decorated subscriber, so that the handler's
-// function can be garbage collected. The application's subscriber takes its place in the list that
-// Run closes at shutdown. It cannot be closed earlier, because other handlers may still use it.
+// forget replaces a stopped handler's decorated subscriber with the application's undecorated
+// subscriber, own, in the list that Run closes at shutdown. This lets the handler's function be
+// garbage collected. The subscriber cannot be closed yet, because other handlers may still use it.
 func (r *Router) forget(decorated, own message.Subscriber) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -41,7 +41,8 @@ type handler struct {
 	logUnjoined sync.Once
 }
 
-// start resolves and logs the plan, claims the consumer's name and builds the stages.
+// start prepares the handler for its first message. It resolves, validates and logs the settings,
+// reserves the consumer name and builds the middlewares.
 func (h *handler) start(ctx context.Context, spec handlerSpec) (err error) {
 	r := h.router
 	h.plan = resolve(r.cfg, r.store, spec, spec.inspect())
@@ -66,8 +67,9 @@ func (h *handler) start(ctx context.Context, spec handlerSpec) (err error) {
 	return err
 }
 
-// retryPolicy returns the retry policy for msg. It adjusts the plan's policy for the message's
-// origin, its ordering key and the observed concurrency.
+// retryPolicy returns the retry policy for msg. The policy depends on whether msg comes from the
+// broker or from the inbox, whether it has an ordering key, and whether the subscriber has been
+// seen to deliver messages concurrently.
 func (h *handler) retryPolicy(msg *message.Message) middleware.RetryPolicy {
 	p, policy := &h.plan, h.plan.brokerPolicy
 	if key, stored := h.storedKey(msg); stored {
@@ -98,7 +100,8 @@ func (h *handler) storedKey(msg *message.Message) (key inbox.Key, ok bool) {
 // orderingKey returns the ordering key of msg, or the key's hash if the database cannot store the
 // key.
 func (h *handler) orderingKey(msg *message.Message) (key string) {
-	// A panic here would not count as an attempt, so the message would be redelivered indefinitely.
+	// If the application's OrderingKey function panics, treat the message as having no key. The
+	// panic would not count as a failed attempt, so the message would be redelivered indefinitely.
 	defer func() { _ = recover() }()
 	key = h.plan.spec.cfg.OrderingKey(msg)
 	if inbox.TextFault(key, inbox.MaxID) != "" {

@@ -28,8 +28,8 @@ var withInnerStages = innerStages(func(*handler) bool { return true })
 func (r *Router) AddConsumerHandler(handlerName, subscribeTopic string, subscriber message.Subscriber, handlerFunc message.NoPublishHandlerFunc) *message.Handler {
 	subscriber = r.register(handlerSpec{name: handlerName, topic: subscribeTopic}, subscriber, handlerFunc != nil)
 	inner := withInnerStages(func(msg *message.Message) ([]*message.Message, error) { return nil, handlerFunc(msg) })
-	// Watermill 1.5.0 lacks AddConsumerHandler, and 1.5.1 would force a newer Prometheus client on
-	// all users.
+	// Call AddNoPublisherHandler, because AddConsumerHandler was added in Watermill 1.5.1.
+	// Requiring that version would force a newer Prometheus client on all users.
 	return r.Router.AddNoPublisherHandler(handlerName, subscribeTopic, subscriber, func(msg *message.Message) error {
 		_, err := inner(msg)
 		return err
@@ -84,7 +84,7 @@ func (r *Router) RunHandlers(ctx context.Context) error {
 }
 
 // register records a handler for the startup checks. It returns a wrapper around subscriber that
-// carries the handler's spec.
+// passes the handler's name, topics and settings to the router when Watermill subscribes.
 func (r *Router) register(spec handlerSpec, subscriber message.Subscriber, hasFunction bool) message.Subscriber {
 	spec.wrapped = true
 	own := spec

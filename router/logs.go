@@ -5,9 +5,10 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/pipeline"
 )
 
-// The message prefixes that docs/operations/metrics.md documents cannot change.
+// Users match log messages by the prefixes listed in docs/operations/metrics.md, so do not change
+// those prefixes.
 
-// Lines about a handler's plan, mostly logged when the handler subscribes.
+// Log lines about a handler's settings. Most are logged when the handler subscribes.
 var (
 	logHandlerPlan = logline.Info{
 		Event:   "handler_plan",

@@ -15,7 +15,8 @@ import (
 // messages. A crash between the commit and their publication would lose those messages.
 var ErrOutputWithoutOutbox = middleware.ErrOutputWithoutOutbox
 
-// buildStages returns the stages that the plan needs. Package pipeline defines their order.
+// buildStages returns the middlewares that the handler's settings require. Package pipeline defines
+// their order.
 func (h *handler) buildStages() (s pipeline.Stages, err error) {
 	p, router, identity := &h.plan, &h.router.cfg, h.inboxConfig()
 	s = pipeline.Stages{
@@ -72,7 +73,8 @@ func (h *handler) addTransaction(s *pipeline.Stages) {
 		return
 	}
 	s.Transaction = middleware.UnitOfWork(router.UnitOfWork, transaction)
-	// The outbox's publisher works even if the handler's outbox is off.
+	// A failed command's writes must be rolled back if it publishes an error reply through the
+	// outbox store's Publisher. That is possible even with EnableOutbox off, so always set these.
 	s.Work, s.Replies = router.UnitOfWork, router.Outbox
 	if p.inbox {
 		s.Inbox = middleware.Inbox(store, identity)
@@ -87,7 +89,8 @@ func (h *handler) addTransaction(s *pipeline.Stages) {
 	}
 }
 
-// batchHandler adapts fn to a handler that is called with one message at a time.
+// batchHandler adapts the batch function fn to Watermill, which passes one message per call. The
+// returned handler collects the messages of concurrent calls into batches for fn.
 func (h *handler) batchHandler(fn middleware.BatchFunc) message.HandlerFunc {
 	store, outbox := h.stores()
 	return middleware.Batch(h.router.cfg.UnitOfWork, store, middleware.BatchConfig{

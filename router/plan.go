@@ -48,7 +48,8 @@ const (
 	failHoldUntilConcurrent strategy = "hold_until_concurrent" // hold until concurrency is seen, then store
 )
 
-// plan is the resolved behavior of a handler. It is not modified after resolve.
+// plan holds a handler's effective settings, derived from the router's configuration, the
+// subscriber's configuration and the subscriber's type. It is not modified after resolve.
 type plan struct {
 	spec      handlerSpec
 	transport transport.Traits
@@ -61,9 +62,10 @@ type plan struct {
 	ordering             transport.Ordering
 
 	onFailure strategy
-	// onBackoff is the strategy for a message that has to back off. It differs from onFailure in
-	// two cases. With a dead-letter topic, it applies if publishing to that topic fails. Without a
-	// backoff schedule, it applies if the handler's error requests a delay.
+	// onBackoff is how a failed message waits for a delayed retry. It normally equals onFailure. If
+	// onFailure publishes to a dead-letter topic, onBackoff applies when that publication fails. If
+	// onFailure nacks because there is no backoff schedule, onBackoff applies when the handler's
+	// error requests a delay with backoff.RetryAfter.
 	onBackoff   strategy
 	storesKeyed bool  // a failed message with an ordering key is stored, even if others are held
 	retry       Retry // the subscriber's settings merged with the router's
@@ -74,7 +76,7 @@ type plan struct {
 	reasons struct{ inbox, outbox, ordering, onFailure, backoff string }
 }
 
-// resolve computes the plan of a handler. It has no side effects.
+// resolve computes a handler's effective settings. It has no side effects.
 func resolve(cfg Config, store storeFeatures, spec handlerSpec, traits transport.Traits) plan {
 	p := plan{spec: spec, transport: traits, mode: execTransactional, batchSize: 1, retry: spec.cfg.retry(cfg.Retry)}
 	p.consumer, p.formerName = rowformat.ResolveConsumer(cfg.naming(spec.name, spec.cfg.Consumer))
@@ -85,8 +87,8 @@ func resolve(cfg Config, store storeFeatures, spec handlerSpec, traits transport
 		p.mode, p.batchSize = execBatch, cmp.Or(spec.batch.MaxMessages, middleware.DefaultBatch)
 	case spec.cfg.Mode == Leased:
 		p.mode = execLeased
-	// Sharing needs the inbox: after a failed transaction, only inbox rows show which messages are
-	// still unprocessed.
+	// Messages can share a transaction only with the inbox: after the transaction fails, only the
+	// inbox rows show which of its messages are still unprocessed.
 	case spec.cfg.Batch > 1 && p.inbox:
 		p.mode, p.batchSize = execShared, spec.cfg.Batch
 	}
@@ -112,7 +114,9 @@ func resolve(cfg Config, store storeFeatures, spec handlerSpec, traits transport
 	return p
 }
 
-// enabled resolves EnableInbox or EnableOutbox. An unknown subscriber counts as a broker.
+// enabled reports whether a handler uses the inbox or the outbox (named by store), and why. The
+// subscriber's setting, own, overrides the router's. If both are Auto, the store is on for every
+// subscriber except GoChannel.
 func enabled(store string, exists bool, own, router Switch, traits transport.Traits) (on bool, reason string) {
 	switch {
 	case !exists:
@@ -167,8 +171,8 @@ func (p *plan) chooseBackoff(noStored string) (strategy, string) {
 	return failHoldUntilConcurrent, "the ordering is unknown; set SubscriberConfig.Ordered"
 }
 
-// overridesBroker reports whether a setting asks for a backoff, which takes precedence over the
-// broker's dead-lettering.
+// overridesBroker reports whether the application has asked for delayed retries or for ordering.
+// The router then retries a failed message even if the broker is configured to dead-letter it.
 func (p *plan) overridesBroker() bool {
 	return p.inbox && (p.retry.Pauses != nil || p.retry.Aside == On || p.spec.cfg.OrderingKey != nil || p.spec.cfg.Ordered == On)
 }
@@ -176,11 +180,13 @@ func (p *plan) overridesBroker() bool {
 // nackDiscards reports whether a nack can remove a message from its queue.
 func (p *plan) nackDiscards() bool { return p.transport.DeadLetters || p.transport.WrapsDeadLetters }
 
-// backsOff reports whether a failed message can wait between deliveries.
+// backsOff reports whether the router can delay the retry of a failed message, by keeping it
+// unacked or storing it in the retry queue. Otherwise the message is nacked immediately.
 func (p *plan) backsOff() bool { return p.onBackoff != failNack && p.onBackoff != failBroker }
 
-// alwaysCrowded is a closed channel, used as the RetryPolicy.Crowded of unordered subscribers. As a
-// result, a message that the dialect cannot store is nacked instead of held.
+// alwaysCrowded is a closed channel. As RetryPolicy.Crowded, it signals that other messages are
+// always waiting, so a failed message must not stay unacked during its backoff. It is used for
+// unordered subscribers: if the SQL dialect has no retry queue, their failed messages are nacked.
 var alwaysCrowded = func() chan struct{} { c := make(chan struct{}); close(c); return c }()
 
 func (p *plan) resolvePolicies(cfg Config) {

@@ -12,7 +12,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 )
 
-// logFields returns the fields of the plan's log line.
+// logFields returns the fields of the "Handler plan" log line, which lists a handler's settings.
 func (p *plan) logFields() watermill.LogFields {
 	policy, attempts, concurrency := p.brokerPolicy, "unlimited", "unknown"
 	if p.transport.Inbox {
@@ -100,8 +100,9 @@ func (p *plan) notices(cfg Config, store storeFeatures) (all []notice) {
 	return all
 }
 
-// doubtsOrdering reports whether storing a failed message might break the subscriber's order, and
-// the application has set neither Ordered nor Retry.Aside.
+// doubtsOrdering reports whether the subscriber might deliver in order, and the application has set
+// neither Ordered nor Retry.Aside. Moving a failed message to the retry queue could then reorder
+// messages unexpectedly, so the router logs a warning.
 func (p *plan) doubtsOrdering() bool {
 	return p.transport.MayOrder && !p.transport.Inbox && p.retry.Aside == Auto && p.spec.cfg.Ordered == Auto
 }

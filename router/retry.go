@@ -33,11 +33,12 @@ type Retry struct {
 	// backoff, and the router logs a warning. An empty, non-nil slice selects that behavior without
 	// the warning.
 	Pauses []time.Duration
-	// Aside selects where a failed message spends its backoff. [On] stores it in the retry queue,
-	// so that later messages overtake it. [Off] holds the delivery unacked, which preserves the
-	// order.
+	// Aside selects where a failed message waits for its delayed retry. [On] acks it and stores it
+	// in the retry queue in the database, so later messages overtake it. [Off] keeps the delivery
+	// unacked, which preserves the order.
 	//
-	// Defaults to [Auto], which follows SubscriberConfig.Ordered.
+	// Defaults to [Auto], which is Off for a subscriber that delivers in order and On for an
+	// unordered subscriber; see SubscriberConfig.Ordered.
 	Aside Switch
 	// MaxAttempts is the number of failed deliveries after which a message is stored as dead in the
 	// inbox. The count survives restarts of the process and the broker. A negative value means no
@@ -108,7 +109,8 @@ func (r Retry) backoff(keep Retention) []time.Duration {
 	return slices.DeleteFunc(slices.Clone(defaultPauses), func(pause time.Duration) bool { return retention > 0 && pause*2 > retention })
 }
 
-// acceptedBackoff returns the schedule that Config.Accepted sets for accepted messages, or nil.
+// acceptedBackoff returns the exponential backoff schedule from cfg.MinRetry to cfg.MaxRetry, or
+// nil if neither is set. It applies to messages stored with inboxstore.Store.Accept.
 func acceptedBackoff(cfg inboxstore.SubscriberConfig) (pauses []time.Duration) {
 	if cfg.MinRetry == 0 && cfg.MaxRetry == 0 {
 		return nil

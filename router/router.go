@@ -164,8 +164,8 @@ func (r *Router) closeWhenAsked(ctx context.Context, returned <-chan struct{}) {
 	case <-returned:
 		return
 	}
-	// If ctx was canceled, Watermill closes no subscriber, so held deliveries must be released
-	// here.
+	// If ctx was canceled, Watermill closes no subscriber, so nothing has signaled the shutdown
+	// yet. Signal it here, so that deliveries stop waiting for an unavailable database.
 	r.beginClosing()
 	if err := r.Router.Close(); err != nil {
 		logCloseTimedOut.Log(r.logger, err, watermill.LogFields{"close_timeout": r.cfg.CloseTimeout.String()})
@@ -203,8 +203,9 @@ func (r *Router) release() error {
 	deadline := time.Now().Add(r.cfg.CloseTimeout + time.Second)
 	var subscriberErr, publisherErr error
 	subscriptions := begin(func() {
-		// Many subscribers, including Watermill's, cannot be closed during Subscribe. Their
-		// contexts are already canceled.
+		// Wait briefly for Subscribe calls in progress, because many subscribers, including
+		// Watermill's, cannot be closed during Subscribe. The contexts of those calls are already
+		// canceled, so they should return soon.
 		await(begin(r.subscribing.Wait), min(r.cfg.CloseTimeout/8, 2*time.Second))
 		subscriberErr = closeInTurn(subscribers, r.cfg.CloseTimeout/4)
 		r.drains.Wait()

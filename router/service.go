@@ -16,8 +16,9 @@ func (c Config) naming(handler, explicit string) rowformat.Naming {
 	return rowformat.Naming{Explicit: explicit, Handler: handler, Service: c.Service, NewService: c.NewService}
 }
 
-// recordNames records when each consumer was first named with the service prefix. Rows written
-// later under the unprefixed name belong to another service.
+// recordNames stores the time at which each consumer first used the name "service/handler" instead
+// of "handler". Only inbox rows written under "handler" before that time count for deduplication.
+// Later rows with that name belong to another service.
 func (r *Router) recordNames(ctx context.Context, specs []handlerSpec) error {
 	if r.store.names == nil || r.cfg.Service == "" {
 		return nil
@@ -33,7 +34,8 @@ func (r *Router) recordNames(ctx context.Context, specs []handlerSpec) error {
 	return errors.Join(errs...)
 }
 
-// formerName looks up the messages that a consumer processed under its former name.
+// formerName finds the messages that a consumer processed before Config.Service added a prefix to
+// its name, so that they still count as duplicates.
 type formerName struct {
 	router           *Router
 	consumer, former string
@@ -59,8 +61,9 @@ func (f *formerName) Seen(ctx context.Context, key inbox.Key) (bool, error) {
 	return r.store.names.SeenFormerly(ctx, key, f.former)
 }
 
-// mayHaveRows reports whether rows can remain under the former name. Once they are purged, the
-// result stays false. The first successful call records the consumer's name.
+// mayHaveRows reports whether the inbox may still have rows under the consumer's name from before
+// Config.Service was set. Once those rows are purged, the result stays false. The first successful
+// call also stores the time of the rename, unless it is already stored.
 func (f *formerName) mayHaveRows(ctx context.Context) bool {
 	if !f.mu.TryLock() { // another delivery is checking
 		return true

@@ -17,8 +17,9 @@ import (
 
 const checkTimeout = 30 * time.Second
 
-// check returns at startup the errors that would otherwise occur at the first message. Handlers of
-// the embedded router are checked later, when they subscribe.
+// check validates the handlers' settings, the database connection and the schema, so that problems
+// fail startup instead of the first message. Handlers that were added directly to the embedded
+// Watermill router are validated later, when they subscribe.
 func (r *Router) check(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
@@ -68,9 +69,9 @@ func (r *Router) warnOfDatabase(ctx context.Context) {
 	}
 }
 
-// checkHandlers validates the plans of the registered handlers, and returns the consumers that
-// could use shared transactions. The plans are provisional, because a Configure inside an
-// application's wrapper is found only when the handler subscribes.
+// checkHandlers validates the settings of the registered handlers, and returns the consumers that
+// could benefit from SubscriberConfig.Batch. It cannot see a Configure call inside an application's
+// subscriber wrapper, so each handler is validated again when it subscribes.
 func (r *Router) checkHandlers(specs []handlerSpec) (couldShare []string, errs []error) {
 	handlers := map[string]string{} // handler names by consumer
 	for _, spec := range specs {

@@ -75,8 +75,9 @@ type SubscriberConfig struct {
 	// EnableInbox and EnableOutbox turn the inbox and the outbox on or off for this subscriber.
 	// Both default to [Auto], which uses the router's setting.
 	EnableInbox, EnableOutbox Switch
-	// EnableAccepted lets the handler receive accepted messages, delayed retries and replays from
-	// the inbox. Defaults to [Auto], which uses the router's setting.
+	// EnableAccepted lets the handler receive messages from the inbox tables: delayed retries,
+	// replayed dead messages, and messages stored with [inboxstore.Store.Accept]. Defaults to
+	// [Auto], which uses the router's setting.
 	EnableAccepted Switch
 }
 
@@ -128,8 +129,9 @@ func Configure(subscriber message.Subscriber, cfg SubscriberConfig) message.Subs
 // up in one subscription while another is idle.
 //
 // Do not use Parallel if every subscription receives every message, as with core NATS or Kafka
-// without a consumer group. GoChannel is rejected at startup. The subscriptions of a watermill-sql
-// consumer group wait for each other.
+// without a consumer group. With GoChannel, Parallel fails startup for that reason. With
+// watermill-sql it adds no concurrency, because only one subscription of a consumer group reads at
+// a time.
 func Parallel(subscriber message.Subscriber, n int) message.Subscriber {
 	switch s := subscriber.(type) {
 	case nil:

@@ -43,8 +43,9 @@ func (s *subscription) run(ctx context.Context) {
 	if s.stored != nil {
 		r.drains.Go(func() { s.drain(s.stored) })
 	}
-	// A subscriber needs its context to commit a joined transaction. At shutdown it is therefore
-	// stopped with Close, after all handlers, and not by canceling the context.
+	// With a Joiner, the subscriber commits the handler's transaction after the ack, and canceling
+	// its context would abort that commit. At shutdown such a subscriber is therefore stopped with
+	// Close, after all handlers have finished.
 	commits := s.awaitSettled() && s.plan.spec.cfg.Joiner != nil && r.isClosing()
 	if !commits {
 		s.cancel() // also interrupts handlers that have exceeded the close timeout
@@ -61,7 +62,8 @@ func (s *subscription) run(ctx context.Context) {
 	r.pumps.Done()
 	if commits {
 		<-r.releasing
-		// Cancel after a timeout, because the Close method of a shared subscriber may do nothing.
+		// Run now closes the subscriber, which should end the subscription. Cancel it after a
+		// timeout in case Close does nothing, as in a wrapper around a shared subscriber.
 		defer time.AfterFunc(r.cfg.CloseTimeout/4, s.cancel).Stop()
 	}
 	s.drain(s.in)
@@ -102,9 +104,9 @@ func (s *subscription) pump(ctx context.Context) {
 	}
 }
 
-// ensureStarted starts a handler that Watermill has hidden from the router. It takes the names of
-// the handler and the subscriber from the context of the first message. It reports whether the
-// handler has started.
+// ensureStarted finishes the setup of a handler whose name and subscriber the router could not
+// discover when it subscribed. It reads both names from the context of the first message. If the
+// setup fails, it requeues the message, starts the router's shutdown and returns false.
 func (s *subscription) ensureStarted(msg *message.Message) bool {
 	if s.plan.mode != "" {
 		return true
@@ -120,9 +122,10 @@ func (s *subscription) ensureStarted(msg *message.Message) bool {
 	return err == nil
 }
 
-// detectConcurrency switches from holding failed messages to storing them when a subscriber of
-// unknown ordering first delivers concurrently. Held messages could otherwise exhaust the
-// subscriber's capacity or the broker's delivery limit.
+// detectConcurrency notices when a subscriber of unknown ordering delivers a message before the
+// previous message is acked or nacked. From then on, failed messages spend their backoff in the
+// retry queue instead of staying unacked. Unacked messages could otherwise use up the subscriber's
+// in-flight limit or the broker's delivery limit.
 func (s *subscription) detectConcurrency(msg *message.Message) {
 	p := &s.plan
 	if p.onBackoff != failHoldUntilConcurrent || isClosed(s.concurrent) {
@@ -156,8 +159,9 @@ func (s *subscription) pass(ctx context.Context, msg *message.Message) bool {
 	if s.former != nil {
 		p.SeenFormerly = s.former.Seen
 	}
-	// A failed message is stored as captured here, before the subscriber decorators change it,
-	// because its retry passes through those decorators again.
+	// Begin takes a snapshot of the message, which is stored if the handler fails. The snapshot
+	// must precede the application's subscriber decorators, because the retry passes through those
+	// decorators again.
 	s.decodeAgain(msg, delivery.Begin(msg, p).Stored)
 	if ctx.Err() != nil || s.router.isClosing() { // select does not prefer these cases
 		s.requeue(msg)
@@ -175,13 +179,16 @@ func (s *subscription) pass(ctx context.Context, msg *message.Message) bool {
 	return true
 }
 
-// adopt prepares a message context that does not derive from the subscription's.
+// adopt adapts the context of a message whose subscriber did not derive it from the context that
+// the router passed to Subscribe.
 func (s *subscription) adopt(ctx context.Context) context.Context {
-	// An in-process broker can forward the context of another delivery.
+	// An in-process broker can pass on the context of the message that the publishing handler was
+	// processing. If that message was undecodable, this message must not inherit the error.
 	if delivery.In(ctx) != nil {
 		ctx = delivery.WithUnreadable(ctx, nil)
 	}
-	// watermill-redisstream redelivers with a context that cannot be canceled.
+	// watermill-redisstream redelivers with a context that cannot be canceled. Use the
+	// subscription's cancellation, so that shutdown can interrupt the handler.
 	if ctx.Done() == nil {
 		ctx = delivery.WithValuesOf(s.ctx, ctx)
 	}
@@ -191,8 +198,8 @@ func (s *subscription) adopt(ctx context.Context) context.Context {
 	return ctx
 }
 
-// isSent reports whether an empty message comes from a producer, rather than from a closing AMQP
-// channel.
+// isSent reports whether a message without an ID, payload or metadata was really sent by a
+// producer. watermill-amqp also emits such messages spuriously while its channel closes.
 func (s *subscription) isSent(msg *message.Message) bool {
 	_, stored := s.storedKey(msg)
 	return stored || s.plan.transport.TrustEmpty || s.hasCustomID(msg) || s.empty.Sent(s.plan.transport.Name)

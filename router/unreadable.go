@@ -12,15 +12,16 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 )
 
-// A message that the marshaler cannot decode fails permanently and is stored as dead under a
-// generated ID. A replay decodes it again, and the result is handled like a delivery from the
-// broker.
+// A message that the subscriber's marshaler cannot decode is stored as dead under a generated ID.
+// When an operator replays it, the marshaler runs again. If it succeeds, the decoded message is
+// handled as if the broker had just delivered it.
 
-// metadataUnread is the metadata key for the data that the subscriber needs to decode the message
-// again.
+// metadataUnread is a metadata key of a dead message that the marshaler could not decode. Its
+// value, such as the encoded AMQP headers, lets the subscriber decode the message again on replay.
 const metadataUnread = "watermill_inbox_unread"
 
-// rejectUnreadable fails an unreadable message before the application's middlewares see it.
+// rejectUnreadable returns a permanent error for a message that the subscriber's marshaler could
+// not decode, so neither the application's middlewares nor the handler see the message.
 func (h *handler) rejectUnreadable(next message.HandlerFunc) message.HandlerFunc {
 	return func(msg *message.Message) ([]*message.Message, error) {
 		unread := delivery.UnreadableIn(msg.Context())
@@ -39,7 +40,8 @@ func (h *handler) rejectUnreadable(next message.HandlerFunc) message.HandlerFunc
 	}
 }
 
-// markUnreadable adds metadataUnread to the message that is stored as dead.
+// markUnreadable adds the metadataUnread key to a message that the marshaler could not decode,
+// before the message is stored as dead. A replay uses that key to decode the message again.
 func markUnreadable(next message.HandlerFunc) message.HandlerFunc {
 	return func(msg *message.Message) ([]*message.Message, error) {
 		produced, err := next(msg)
@@ -56,8 +58,9 @@ func markUnreadable(next message.HandlerFunc) message.HandlerFunc {
 	}
 }
 
-// decodeAgain replaces a replayed unreadable message with the result of the subscriber's current
-// marshaler.
+// decodeAgain runs the subscriber's current marshaler on a replayed message that could not be
+// decoded when it first arrived. On success it overwrites the ID, payload and metadata of msg. On
+// failure it sets stored.Unreadable, so that the message becomes dead again.
 func (h *handler) decodeAgain(msg *message.Message, stored *delivery.Stored) {
 	if stored == nil || msg.Metadata[metadataUnread] == "" {
 		return

@@ -122,8 +122,9 @@ func (p *plan) validateMode(v *pipeline.Problems) {
 	v.Check(leased && batch, "a batch handler cannot use leased mode, because each batch runs in a transaction; use a single-message handler")
 }
 
-// validateRetry checks the retry policy. It also rejects subscriber settings that require storing a
-// failed message when the handler cannot store and redeliver it.
+// validateRetry checks the retry policy. OrderingKey and Retry.Aside move failed messages to the
+// retry queue, so it also rejects them if the handler has no inbox, has no backoff schedule, or has
+// EnableAccepted off.
 func (p *plan) validateRetry(v *pipeline.Problems, router Config) {
 	cfg := p.spec.cfg
 	p.retry.validate(v, "SubscriberConfig.Retry", router.Retention)

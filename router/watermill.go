@@ -15,12 +15,15 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/transport"
 )
 
-// This file attaches the pipeline to Watermill's router. Middlewares and decorators have to
-// discover which handler they serve, because Watermill does not pass that information.
+// This file installs the router's middlewares and decorators in Watermill's router. Watermill does
+// not tell a middleware or decorator which handler it is applied to, so each has to discover that.
 
-// attach installs the outer stages and the decorators. The inner stages are installed elsewhere:
-// AddHandler and similar methods wrap the handler's function in them, and wrapEmbedded and wrapLate
-// add them as the last middleware for handlers of the embedded router.
+// attach installs the subscriber and publisher decorators, and the outer stages: the middlewares
+// that run outside the application's middlewares, such as telemetry and retries.
+//
+// The inner stages (transaction, inbox and outbox) run inside the application's middlewares and are
+// installed elsewhere. AddHandler and similar methods wrap the handler's function in them. For
+// handlers added directly to the embedded Watermill router, wrapEmbedded and wrapLate add them.
 func (r *Router) attach() {
 	outer := perHandler(func(h *handler, next message.HandlerFunc) message.HandlerFunc {
 		return pipeline.Wrap(next, h.stages.Outer())
@@ -57,7 +60,8 @@ func perHandler(compose func(h *handler, next message.HandlerFunc) message.Handl
 	}
 }
 
-// innerStages returns a middleware that applies the inner stages to the selected handlers.
+// innerStages returns a middleware that adds the transaction, inbox and outbox middlewares to each
+// handler for which selected returns true.
 func innerStages(selected func(*handler) bool) message.HandlerMiddleware {
 	return perHandler(func(h *handler, next message.HandlerFunc) message.HandlerFunc {
 		if !selected(h) {
@@ -67,16 +71,18 @@ func innerStages(selected func(*handler) bool) message.HandlerMiddleware {
 	})
 }
 
-// wrapEmbedded is a plugin that adds the inner stages for handlers of the embedded router. It runs
-// last, so that these stages come after any middlewares that the application's plugins add.
+// wrapEmbedded is a Watermill plugin that adds the transaction, inbox and outbox middlewares to
+// handlers that were added directly to the embedded Watermill router. It is the last plugin, so
+// middlewares that the application's plugins add run outside the transaction.
 func wrapEmbedded(embedded *message.Router) error {
 	embedded.AddMiddleware(innerStages(func(h *handler) bool { return !h.plan.spec.wrapped && !h.late }))
 	return nil
 }
 
-// wrapLate adds the inner stages for a handler that was added to the running embedded router. The
-// middleware of wrapEmbedded cannot be used: the handler's own middlewares come after it, so they
-// would run inside the transaction.
+// wrapLate adds the transaction, inbox and outbox middlewares to a handler that was added directly
+// to the embedded Watermill router after startup. Watermill nests middlewares in the order in which
+// they were added. With the middleware that wrapEmbedded added at startup, the handler's own
+// middlewares would therefore run inside the transaction.
 func (r *Router) wrapLate(own *handler) {
 	own.late = true
 	// Wait for handlers that are starting: they read the list of middlewares, which AddMiddleware
@@ -87,7 +93,8 @@ func (r *Router) wrapLate(own *handler) {
 			r.assembled.Store(r.subscribed.Load())
 		}
 	}
-	// Watermill retains the middleware, so it must not reference the handler.
+	// Watermill never removes a middleware. Capture only the handler's stopped channel, so that the
+	// handler can be garbage collected after it stops.
 	stopped := own.stopped
 	r.AddMiddleware(func(next message.HandlerFunc) message.HandlerFunc {
 		if isClosed(stopped) {
@@ -97,9 +104,10 @@ func (r *Router) wrapLate(own *handler) {
 	})
 }
 
-// configured is a subscriber wrapper that carries a handler's settings. The router's decorator
-// cannot access it directly, because Watermill wraps it first. The decorator therefore puts a
-// subscribeRequest into the context of Subscribe, and each configured layer fills in its part.
+// configured is a subscriber wrapper that carries a handler's settings, such as those passed to
+// [Configure]. The router's subscriber decorator cannot read them directly, because Watermill wraps
+// the subscriber first. The decorator therefore puts a subscribeRequest into the context of
+// Subscribe, and each configured wrapper copies its settings into that request.
 type configured struct {
 	transport.Wrapper
 	describe func(*handlerSpec)
@@ -114,18 +122,20 @@ func isConfigured(s message.Subscriber) bool {
 	return ok
 }
 
-// subscribeRequest collects the spec of a handler. It is stored in the context of Subscribe, and so
-// also in the message contexts that derive from it.
+// subscribeRequest collects a handler's settings from the wrappers around its subscriber while
+// Subscribe runs. It is stored in the context of Subscribe, and so also in the message contexts
+// that derive from it.
 type subscribeRequest struct {
 	spec handlerSpec
-	// done is set when spec is complete. A later Subscribe comes from a handler that uses its
-	// message's context, and must not change spec.
+	// done is set when the router's Subscribe call has returned. A handler may later call Subscribe
+	// with its message's context, which still carries this request. That call must not change spec.
 	done atomic.Bool
 }
 
-// substitute replaces the subscribeRequest for one Subscribe call. The configured layer then calls
-// subscribe instead of the handler's subscriber. The resulting messages still pass through
-// Watermill's decorator, which adds the handler's name and topics to their contexts.
+// substitute is a context value that redirects one Subscribe call: the configured wrapper calls
+// subscribe instead of the handler's real subscriber. The router uses it to pass messages from
+// another source, such as the inbox, through Watermill's subscriber decorator, which adds the
+// handler's name and topics to their contexts.
 type substitute struct {
 	subscribe func(context.Context, string) (<-chan *message.Message, error)
 	request   *subscribeRequest
@@ -150,8 +160,8 @@ func (c *configured) apply(spec *handlerSpec) {
 	spec.subscribers = append(slices.Clip(spec.subscribers), c)
 }
 
-// subscriber returns the application's subscriber without the configured layers, or nil if it is
-// unknown.
+// subscriber returns the application's subscriber without the wrappers that carry the handler's
+// settings, or nil if it is unknown.
 func (s handlerSpec) subscriber() message.Subscriber {
 	for _, layer := range s.subscribers {
 		if c, ok := layer.(*configured); ok && !isConfigured(c.Subscriber) {
@@ -161,9 +171,10 @@ func (s handlerSpec) subscriber() message.Subscriber {
 	return nil
 }
 
-// expose rebuilds Watermill's decorator with a configured layer inside it, for handlers of the
-// embedded router that have no such layer. If this version of Watermill does not allow that, expose
-// returns the decorator unchanged.
+// expose takes the decorator that Watermill puts around a handler's subscriber, and rebuilds it
+// with a configured wrapper inside. The router needs that wrapper to inspect the subscriber and to
+// deliver retries, and handlers added directly to the embedded Watermill router may lack it. If the
+// decorator's unexported fields cannot be read, expose returns it unchanged.
 func expose(decorated message.Subscriber) message.Subscriber {
 	if inner, transform := transport.Split(decorated); inner != nil && transform != nil && !isConfigured(inner) {
 		// This decorator never returns an error.

@@ -6,8 +6,9 @@ import (
 )
 
 // EmptyCounter distinguishes empty messages sent by a producer, such as Kafka tombstones, from the
-// spurious empty messages of a closing AMQP channel. A closing channel yields only a few, whereas a
-// real message is redelivered repeatedly. EmptyCounter is safe for concurrent use.
+// spurious empty messages that a subscriber emits while its AMQP channel closes. Callers nack and
+// count each empty message. A closing channel yields only a few, whereas a real message keeps being
+// redelivered, so a high count means that it is real. EmptyCounter is safe for concurrent use.
 type EmptyCounter struct {
 	mu   sync.Mutex
 	n    int

@@ -6,17 +6,20 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 )
 
-// Decoder decodes a message that was stored as unreadable. Its arguments are the payload and the
-// Original field of the message's delivery.Unreadable.
+// Decoder tries again to decode a message that a subscriber's marshaler failed on, when that
+// message is replayed. original is the data besides the payload that the subscriber saved for this
+// purpose, such as the encoded AMQP headers.
 type Decoder func(payload []byte, original string) (*message.Message, error)
 
 // Handshake lets this library's subscribers send information to the router, even through wrappers.
 // It is stored in the context of Subscribe.
 type Handshake struct {
-	// OnInbox receives the consumer and topic filter of an inbox subscriber.
+	// OnInbox is called when an inboxstore.Subscriber subscribes. It tells the router which
+	// consumer's stored messages the subscription delivers, and for which topic ("" for all).
 	OnInbox func(consumer, topic string)
-	// OnDecoder receives the decoder of a subscriber. It reports whether the router accepts that
-	// subscriber's unreadable messages.
+	// OnDecoder is called by a subscriber that can pass on messages that its marshaler fails to
+	// decode. The router keeps the Decoder for replaying them. OnDecoder reports whether the router
+	// wants to receive those messages.
 	OnDecoder func(Decoder) bool
 }
 
@@ -27,7 +30,8 @@ func WithHandshake(ctx context.Context, h *Handshake) context.Context {
 	return context.WithValue(ctx, handshakeKey{}, h)
 }
 
-// ReportInbox calls OnInbox if ctx carries a handshake. It returns a context without the handshake.
+// ReportInbox tells the router that a subscription delivers the stored messages of consumer and
+// topic. It does nothing if ctx has no [Handshake]. It returns ctx without the Handshake.
 func ReportInbox(ctx context.Context, consumer, topic string) context.Context {
 	if h, _ := ctx.Value(handshakeKey{}).(*Handshake); h != nil {
 		h.OnInbox(consumer, topic)
@@ -35,8 +39,9 @@ func ReportInbox(ctx context.Context, consumer, topic string) context.Context {
 	return WithHandshake(ctx, nil)
 }
 
-// OfferDecoder calls OnDecoder if ctx carries a handshake. It reports whether the subscription must
-// deliver the messages that it cannot decode.
+// OfferDecoder gives the router a function that decodes a message again on replay. If it returns
+// true, the subscriber must deliver the messages that its marshaler cannot decode, so that the
+// router can store them as dead. It returns false if ctx has no [Handshake].
 func OfferDecoder(ctx context.Context, d Decoder) bool {
 	h, _ := ctx.Value(handshakeKey{}).(*Handshake)
 	return h != nil && h.OnDecoder(d)

@@ -2,8 +2,8 @@ package transport
 
 import "github.com/watermill-inbox/watermill-inbox/internal/logline"
 
-// The router logs these lines from [Traits.Warnings]. The message prefixes that
-// docs/operations/metrics.md documents cannot change.
+// The router logs these lines from [Traits.Warnings]. Users match log messages by the prefixes
+// listed in docs/operations/metrics.md, so do not change those prefixes.
 var (
 	logBatchLoss = logline.Info{
 		Event:   "watermill_sql_queue_loses_messages",

@@ -27,7 +27,8 @@ func (t *Traits) readPrivate(subscriber message.Subscriber) (deadLetters bool) {
 			warning = logNoRequeue
 		}
 	case strings.Contains(path, "/watermill-sql/v4/"):
-		// After one ack, a queue schema deletes the whole batch:
+		// A watermill-sql queue schema deletes all rows of a fetch once one of them is acked, so a
+		// SubscribeBatchSize other than 1 can lose messages:
 		// https://github.com/ThreeDotsLabs/watermill-sql/blob/v4.1.2/pkg/sql/subscriber.go#L356
 		offsets, size := field(v, "config", "OffsetsAdapter"), field(v, "config", "SchemaAdapter", "SubscribeBatchSize")
 		if !offsets.IsValid() {

@@ -31,29 +31,32 @@ type Traits struct {
 	Name           string
 	Ordering       Ordering
 	OrderingReason string
-	// MayOrder is set if the broker might deliver in order although Ordering is not Ordered.
+	// MayOrder is set if the subscriber is not known to deliver in order but might, as with an SQS
+	// FIFO queue or an unrecognized subscriber.
 	MayOrder bool
 	// HoldLimit is how long a delivery may stay unacknowledged, or 0 if that is unknown.
 	HoldLimit time.Duration
 	// InFlight is the number of concurrent deliveries, or 0 if that is unknown.
 	InFlight int
-	// WrapsInFlight is set if InFlight is a setting of a wrapped subscriber, which [Parallel]
-	// cannot change.
+	// WrapsInFlight is set if the InFlight value comes from a subscriber inside an application's
+	// wrapper. [Parallel] cannot change that subscriber's setting.
 	WrapsInFlight bool
 	// Concurrent is set if the subscriber is known to deliver several messages at a time.
 	Concurrent bool
-	// Serial is set if additional subscriptions wait for each other.
+	// Serial is set if only one subscription to a topic delivers at a time, as with watermill-sql.
+	// Subscribing several times then adds no concurrency.
 	Serial bool
 	// InProcess is set for a bare GoChannel, which cannot redeliver after a crash.
 	InProcess bool
 	// Inbox is set if the subscriber delivers the stored messages of an inbox.
 	Inbox bool
 	// DeadLetters is set if the subscriber is configured so that the broker dead-letters failed
-	// messages. WrapsDeadLetters is set instead if such a subscriber is inside a wrapper. They are
-	// separate because unwrapping is a guess, and a guess must not send messages to a dead-letter
-	// exchange that may not exist.
+	// messages. WrapsDeadLetters is set instead if such a subscriber was found inside an
+	// application's wrapper. The wrapper might not use that subscriber, so the router does not rely
+	// on the broker's dead-lettering in that case.
 	DeadLetters, WrapsDeadLetters bool
-	// TrustEmpty is set if every empty message comes from a producer. See [EmptyCounter].
+	// TrustEmpty is set if the subscriber never emits spurious empty messages, as watermill-amqp
+	// does while its channel closes. See [EmptyCounter].
 	TrustEmpty bool
 	// Redelivered reports whether the broker has delivered the message before.
 	Redelivered func(*message.Message) bool
@@ -75,13 +78,13 @@ const (
 
 const (
 	longHold = 15 * time.Minute // RabbitMQ closes the channel if a delivery is unacked for 30 minutes
-	// TransactionHold is the hold limit of a subscriber that keeps a transaction open during a
-	// delivery.
+	// TransactionHold is how long the router may keep a delivery unacked during a backoff if the
+	// subscriber keeps a database transaction open until the ack, as watermill-sql does.
 	TransactionHold = 5 * time.Second
 )
 
-// known holds the traits of unwrapped subscribers, by name. A subscriber counts as Unordered if a
-// nack breaks its order.
+// known holds the traits of Watermill's subscribers and of the inbox subscriber, by type name. A
+// subscriber counts as Unordered if later messages can overtake a nacked message.
 var known = map[string]Traits{
 	"kafka.Subscriber":       {Ordering: Ordered, HoldLimit: longHold},
 	sqlName:                  {Ordering: Ordered, HoldLimit: TransactionHold, InFlight: 1, Serial: true},
@@ -96,9 +99,10 @@ var known = map[string]Traits{
 	inboxName:                {Ordering: Unordered, Inbox: true},
 }
 
-// Inspect returns the traits of a subscription to topic. subscribers are the known layers of its
-// subscriber, outermost first. A broker's delivery limit counts as dead-lettering if it is lower
-// than attempts.
+// Inspect returns the traits of a subscription to topic, such as its ordering and concurrency.
+// subscribers are the subscriber's wrappers and the subscriber itself, outermost first, as far as
+// they are known. If the queue has a dead-letter exchange and a delivery limit below attempts,
+// Inspect reports that the broker dead-letters failed messages.
 func Inspect(topic string, attempts int, subscribers ...message.Subscriber) Traits {
 	layers, subscriptions := foreignLayers(subscribers)
 	t := Traits{Ordering: Unknown, OrderingReason: "the subscriber is unknown", MayOrder: true}

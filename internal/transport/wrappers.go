@@ -31,8 +31,9 @@ type named struct {
 
 func (n named) String() string { return n.name }
 
-// foreignLayers returns all layers of the subscribers except this library's wrappers. It also
-// returns the number of subscriptions that [Parallel] opens, or 0 without Parallel.
+// foreignLayers unwraps the subscribers, and returns every wrapper and wrapped subscriber that it
+// finds, except this library's wrappers. It also returns the number of subscriptions that
+// [Parallel] opens, or 0 without Parallel.
 func foreignLayers(subscribers []message.Subscriber) (layers []message.Subscriber, subscriptions int) {
 	for _, s := range subscribers {
 		for _, layer := range unwrap.Layers(s, func(reflect.Type) bool { return true }) {
@@ -50,8 +51,9 @@ func foreignLayers(subscribers []message.Subscriber) (layers []message.Subscribe
 // returns s if s does not support that.
 func ForBatches(s message.Subscriber, size int) message.Subscriber {
 	if b, ok := s.(interface{ WithBatches(int) message.Subscriber }); ok && size > 0 {
-		// An application's wrapper can inherit WithBatches by embedding. The result would then lack
-		// that wrapper, so it is not used.
+		// If s is an application's wrapper that inherits WithBatches by embedding a subscriber, the
+		// result is the inner subscriber without the wrapper. Its package then differs from that of
+		// s, so keep s.
 		if sized := b.WithBatches(size); packageOf(sized) == packageOf(s) {
 			return sized
 		}

@@ -280,8 +280,9 @@ func (c *connection) watch(blockings <-chan amqp.Blocking, closing <-chan *amqp.
 // config returns the driver's configuration, with a timeout on every write. Its Dial function
 // stores the network connection in *under.
 //
-// Until greeted is called, stopDialing closes that connection. Otherwise the driver would keep
-// waiting for a broker that accepts the connection but never sends the AMQP handshake.
+// Call greeted when the AMQP handshake is over. Until then, stopDialing also closes the network
+// connection, because the driver would otherwise keep waiting for a broker that accepts the
+// connection but never responds.
 func (c *connection) config(under **wire) (cfg amqp.Config, greeted func()) {
 	if c.cfg.AmqpConfig != nil {
 		cfg = *c.cfg.AmqpConfig

@@ -21,7 +21,7 @@ type wire struct {
 // maxHeld is the number of buffered bytes at which the buffer is flushed.
 const maxHeld = 32 << 10
 
-// Write sends p, or buffers it while a hold is active. The driver calls it.
+// Write sends p to the broker, or buffers it if [wire.hold] has turned buffering on.
 func (w *wire) Write(p []byte) (int, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -2,7 +2,8 @@ package rabbitmq
 
 import "github.com/watermill-inbox/watermill-inbox/internal/logline"
 
-// The message prefixes that docs/operations/metrics.md documents cannot change.
+// Users match log messages by the prefixes listed in docs/operations/metrics.md, so do not change
+// those prefixes.
 
 // Lines about a connection.
 var (

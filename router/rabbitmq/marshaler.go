@@ -46,7 +46,8 @@ const reserved = "amqp."
 // larger frame.
 const maxHeaders = 124 << 10
 
-// maxTexts is an upper limit on the rest of a header frame: all properties at their maximum length.
+// maxTexts is the most space, in bytes, that a message's AMQP properties can take in the frame that
+// they share with its headers.
 const maxTexts = 4 << 10
 
 // maxKeys is the maximum number of headers. The driver closes the connection if it receives a
@@ -82,7 +83,8 @@ func (m Marshaler) Marshal(msg *message.Message) (amqp.Publishing, error) {
 		}
 	}
 	for key, from := range substitutes {
-		// Ignore a fallback value that is invalid as a property. It is still sent as a header.
+		// If the default for a property is invalid, for example too long, leave the property unset.
+		// The value is still sent as a header under its original metadata key.
 		if value := msg.Metadata[from]; value != "" && msg.Metadata[key] == "" {
 			_ = property(&p, key, value)
 		}

@@ -53,8 +53,9 @@ var fromBroker = map[string]bool{
 	MetadataRedelivered: true, MetadataExchange: true, MetadataRoutingKey: true, MetadataUserID: true,
 }
 
-// Marshal calls the wrapped marshaler. It then removes the headers that came from the properties or
-// the broker's headers of an earlier delivery.
+// Marshal calls the wrapped marshaler. If the message was received from RabbitMQ, its metadata can
+// contain AMQP properties, such as amqp.routing-key, and delivery history, such as x-death. Marshal
+// removes the headers that the wrapped marshaler made from those keys.
 func (t tolerant) Marshal(msg *message.Message) (amqp.Publishing, error) {
 	p, err := t.Marshaler.Marshal(msg)
 	for name := range p.Headers {

@@ -22,15 +22,15 @@ const (
 	// MetadataCorrelationID is the correlation-id property.
 	MetadataCorrelationID = "amqp.correlation-id"
 	// MetadataContentType is the content-type property. For outgoing messages, it defaults to the
-	// content type of the outbox envelope.
+	// ContentType of the message's [outboxstore.Envelope].
 	MetadataContentType = "amqp.content-type"
 	// MetadataContentEncoding is the content-encoding property.
 	MetadataContentEncoding = "amqp.content-encoding"
 	// MetadataType is the type property. For outgoing messages, it defaults to the event or command
 	// name that Watermill's cqrs component sets.
 	MetadataType = "amqp.type"
-	// MetadataAppID is the app-id property. For outgoing messages, it defaults to the source of the
-	// outbox envelope.
+	// MetadataAppID is the app-id property. For outgoing messages, it defaults to the Source of the
+	// message's [outboxstore.Envelope].
 	MetadataAppID = "amqp.app-id"
 	// MetadataReplyTo is the reply-to property.
 	MetadataReplyTo = "amqp.reply-to"
@@ -40,7 +40,7 @@ const (
 	MetadataPriority = "amqp.priority"
 	// MetadataTimestamp is the timestamp property, in RFC 3339 format and UTC. AMQP timestamps have
 	// whole seconds. A time after the year 9999 is written as Unix seconds. For outgoing messages,
-	// it defaults to the occurrence time of the outbox envelope.
+	// it defaults to the OccurredAt time of the message's [outboxstore.Envelope].
 	MetadataTimestamp = "amqp.timestamp"
 )
 
@@ -73,7 +73,8 @@ var copies = map[string]bool{"CC": true, "BCC": true}
 // command.
 const metadataName = "name"
 
-// substitutes maps the metadata key of a property to the fallback key that is used if it is unset.
+// substitutes maps the metadata key of an AMQP property to the metadata key that supplies its
+// default. For example, amqp.type defaults to the value of "name".
 var substitutes = map[string]string{
 	MetadataContentType: outboxstore.MetadataContentType, MetadataAppID: outboxstore.MetadataSource,
 	MetadataTimestamp: outboxstore.MetadataOccurredAt, MetadataType: metadataName,

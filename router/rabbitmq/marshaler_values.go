@@ -129,8 +129,8 @@ func readable(s string) string {
 }
 
 // key converts a header name to a metadata key. It adds the prefix "header." to names that would
-// have a special meaning if the message were republished. Those are the names that start with
-// "amqp.", and CC and BCC, whose copies the broker has already routed.
+// have a special meaning if the message were republished: a name that starts with "amqp." would
+// become an AMQP property, and CC or BCC would make the broker route extra copies again.
 func key(name string) string {
 	if name = strings.ReplaceAll(strings.ToValidUTF8(name, "?"), "\x00", "?"); strings.HasPrefix(name, reserved) || copies[name] {
 		return "header." + name

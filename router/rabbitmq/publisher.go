@@ -105,7 +105,8 @@ func (p *Publisher) PublishEach(topic string, messages ...*message.Message) []er
 }
 
 // send publishes a batch. It first opens the channel and declares the exchange if necessary. It
-// returns the number of trailing messages that were left for the next batch.
+// returns the number of messages at the end of the batch that the caller must send in the next
+// batch; see [confirmChannel.publish].
 func (p *Publisher) send(b *batch) (left int) {
 	if len(b.publications) == 0 {
 		return 0

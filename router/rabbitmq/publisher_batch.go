@@ -43,9 +43,10 @@ type returnKey struct{ id, exchange, key string }
 // maxBatch is the maximum number of messages in a batch. Larger batches are barely more efficient.
 const maxBatch = 64
 
-// nextBatch builds a batch from the leading messages. The batch ends at the size limit, at a
-// suspect, or at a message whose context has a different Done channel. The errors of messages that
-// cannot be encoded are stored in results.
+// nextBatch builds a batch from the leading messages. The batch ends at the size limit, or before a
+// message whose context has a different Done channel. A message that may have caused an earlier
+// channel close gets a batch to itself. The errors of messages that cannot be encoded are stored in
+// results.
 func (p *Publisher) nextBatch(topic string, messages []*message.Message, results []error) *batch {
 	b := &batch{publisher: p, exchange: p.cfg.Exchange.GenerateName(topic), key: p.cfg.Publish.GenerateRoutingKey(topic)}
 	ctx, cancel := context.WithTimeout(messages[0].Context(), p.cfg.ConfirmTimeout)

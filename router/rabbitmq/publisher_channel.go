@@ -17,9 +17,10 @@ type confirmChannel struct {
 	wire    *wire
 	frame   int // the connection's maximum frame size in bytes; 0 means no limit
 	closing chan *amqp.Error
-	// returnsRead synchronizes with readReturns. After a confirmation arrives, a receive from
-	// returnsRead guarantees that any earlier return of that message has been recorded. It is
-	// closed when the AMQP channel closes.
+	// returnsRead synchronizes with the readReturns goroutine. The broker returns an unroutable
+	// message before it confirms that message. After a confirmation, a receive from returnsRead
+	// guarantees that any such return has been recorded. returnsRead is closed when the AMQP
+	// channel closes.
 	returnsRead chan struct{}
 
 	mu         sync.Mutex
@@ -50,8 +51,9 @@ func newConfirmChannel(ctx context.Context, conn *connection) (*confirmChannel, 
 	return c, nil
 }
 
-// publish sends the messages of a batch. It returns the number of trailing messages that were left
-// for the next batch, because the first of them has the same returnKey as a message in flight.
+// publish sends the messages of a batch. It stops before a message that has the same ID, exchange
+// and routing key as a message in flight, because the two could not be told apart if the broker
+// returned one as unroutable. It returns the number of messages left for the next batch.
 func (c *confirmChannel) publish(b *batch, mandatory bool) (left int) {
 	b.channel = c
 	left = c.enter(b)
@@ -69,9 +71,10 @@ func (c *confirmChannel) publish(b *batch, mandatory bool) (left int) {
 	return left
 }
 
-// enter adds the messages of a batch to inFlight, where they stay until the batch finishes. It
-// waits until the first message's returnKey is free. If the key of a later message is in use, enter
-// truncates the batch before that message and returns the number of messages removed.
+// enter adds the messages of a batch to inFlight, where they stay until the batch finishes. No two
+// messages in flight may have the same ID, exchange and routing key. If the first message
+// conflicts, enter waits. If a later message conflicts, enter truncates the batch before that
+// message and returns the number of messages removed.
 func (c *confirmChannel) enter(b *batch) (left int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -130,8 +133,9 @@ func (c *confirmChannel) hasReturned(m *publication) bool {
 	return m.returned
 }
 
-// keepUnawaited tracks a confirmation that its caller has stopped waiting for, because the broker
-// may still close the channel because of that message.
+// keepUnawaited remembers an unconfirmed message whose Publish call has timed out or was canceled.
+// That message can still make the broker close the channel, and the close must not be blamed on
+// another message.
 func (c *confirmChannel) keepUnawaited(confirmed *amqp.DeferredConfirmation) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -24,8 +24,9 @@ import (
 func (c *confirmChannel) closeError(b *batch, m *publication) error {
 	unanswered, cause := c.whyClosed()
 	switch {
-	// An internal broker error looks the same, so the error is left unclassified for the forwarder
-	// to diagnose.
+	// The only unconfirmed message may be the cause, but so may an internal broker error. The error
+	// is therefore marked as neither a rejection nor an outage, and the outbox forwarder has to
+	// determine which it is.
 	case fatal(cause) && unanswered == 1:
 		return fmt.Errorf("%w: the broker closed the connection because of this message or an internal error: message of %d bytes to %s: %w", ErrConnection, len(m.written.Body), b, cause)
 	case fatal(cause):
@@ -80,8 +81,9 @@ func (p *Publisher) suspect(k returnKey) {
 	p.suspects[k] = true
 }
 
-// suspected reports whether the message is a suspect. If now is true, the message is about to be
-// published alone, so it is removed from the suspects.
+// suspected reports whether the message may have caused an earlier channel or connection close, and
+// must therefore be published with no other message in flight. If now is true, the caller is about
+// to do that, so the message is removed from p.suspects.
 func (p *Publisher) suspected(k returnKey, now bool) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -92,9 +94,9 @@ func (p *Publisher) suspected(k returnKey, now bool) bool {
 	return suspected
 }
 
-// admit waits until a batch may be published. Ordinary batches are in flight concurrently. A
-// suspect is published with no other message in flight, so that a channel close can be attributed
-// to it. Call end when the broker has responded.
+// admit waits until a batch may be published. Batches normally run concurrently. A message that may
+// have caused an earlier channel close is published with no other message in flight, so that
+// another close can be attributed to it. Call end when the broker has responded.
 func (p *Publisher) admit(b *batch) (end func()) {
 	if b.exclusive {
 		p.exclusive.Lock()

@@ -6,7 +6,8 @@ import (
 	"time"
 )
 
-// straggle is how long an ack may be delayed while earlier messages are still being handled.
+// straggle is how long an ack may wait for earlier messages to finish, so that one AMQP ack can
+// cover them all.
 const straggle = 20 * time.Millisecond
 
 // settler is the part of an AMQP channel that acks uses.
@@ -18,10 +19,11 @@ type settler interface {
 
 // acks combines acknowledgments and sends them to the broker.
 //
-// Messages finish in any order, but a multiple ack covers every tag up to the given tag. Only the
-// tags below the oldest unfinished message can therefore be sent as one multiple ack. The other
-// tags are acked individually after straggle. They are acked sooner if they fill half of the
-// window, because the broker stops delivering when too many messages are unacked.
+// An AMQP ack with the multiple flag covers every delivery tag up to the given tag, but messages
+// finish in any order. Only the tags below the oldest unfinished message can therefore share one
+// ack. The other tags are acked individually after a short delay (straggle). They are acked sooner
+// if they amount to half of the in-flight limit (window), because the broker stops delivering when
+// too many messages are unacked.
 //
 // Send errors are ignored. They mean that the channel is closed, so the broker redelivers the
 // messages.
@@ -107,9 +109,9 @@ func (a *acks) run() {
 	}
 }
 
-// flush sends one multiple ack for the tags below the oldest unfinished message. It acks the other
-// tags individually if late is true or they fill half of the window. It reports whether any acks
-// remain queued.
+// flush sends the queued acks. One ack with the multiple flag covers the delivery tags below the
+// oldest unfinished message. The other tags are acked individually if late is true or they amount
+// to half of the in-flight limit. flush reports whether any acks remain queued.
 func (a *acks) flush(late bool) (left bool) {
 	upTo, single, left := a.collect(late)
 	if upTo > 0 {

@@ -103,9 +103,9 @@ func (c *consumer) run() error {
 	return why
 }
 
-// handOver passes deliveries to the subscription's output. The driver closes the deliveries channel
-// when the consumer is canceled or its AMQP channel closes. That must not be mistaken for an empty
-// message.
+// handOver passes the broker's deliveries to the Go channel that Subscribe returned. It returns nil
+// when the subscription ends. It returns an error if the driver closes the deliveries channel,
+// which happens when the broker cancels the consumer or the AMQP channel closes.
 func (c *consumer) handOver() error {
 	for {
 		select {
@@ -131,8 +131,8 @@ func (c *consumer) handOver() error {
 	}
 }
 
-// widen restores the normal prefetch count. It restarts the consumer, because the broker applies a
-// new prefetch count only to new consumers.
+// widen restores the normal prefetch count after [subscription.isolate] has lowered it to 1. It
+// restarts the consumer, because the broker applies a new prefetch count only to new consumers.
 func (c *consumer) widen() error {
 	for _, tag := range c.endConsuming() {
 		c.acks.giveBack(tag)
@@ -152,8 +152,8 @@ func (c *consumer) reason() error {
 	return whyClosed(c.closing)
 }
 
-// pass unmarshals a delivery and sends it to the output when a slot is free. It returns false if
-// the subscription ends first.
+// pass unmarshals a delivery and sends it to the handler once the in-flight limit allows. It
+// returns false if the subscription ends first.
 func (c *consumer) pass(d amqp.Delivery) bool {
 	s := c.subscriber
 	msg, err := s.cfg.Marshaler.Unmarshal(d)
@@ -185,8 +185,8 @@ func (c *consumer) pass(d amqp.Delivery) bool {
 	return true
 }
 
-// hand acquires a slot and sends msg to the output. It returns false if the subscription ends
-// first.
+// hand waits until the in-flight limit allows another message, and then sends msg to the handler.
+// It returns false if the subscription ends first.
 func (c *consumer) hand(msg *message.Message) bool {
 	select {
 	case c.places <- struct{}{}:
@@ -214,8 +214,9 @@ func (c *consumer) hand(msg *message.Message) bool {
 func (c *consumer) stop() {
 	s := c.subscriber
 	over := time.After(s.cfg.CloseTimeout)
-	// Cancel before requeuing. Otherwise the broker would immediately redeliver the messages to
-	// this consumer, and count those deliveries.
+	// Cancel the consumer before requeuing its prefetched messages. Otherwise the broker would
+	// immediately redeliver them to this consumer, which can count toward the queue's delivery
+	// limit.
 	for _, tag := range append(c.waiting, c.endConsuming()...) {
 		c.acks.giveBack(tag)
 	}
@@ -232,7 +233,8 @@ func (c *consumer) stop() {
 	case <-settled: // no handler was running, or it returned on cancellation
 	case <-time.After(50 * time.Millisecond):
 		logEndedWithUnacked.Log(s.logger, c.fields())
-		// The goroutine above exits when the handlers return or run closes c.gone.
+		// The goroutine that waits on c.handed does not leak: it exits when the handlers return, or
+		// when run closes c.gone.
 	}
 }
 
@@ -257,15 +259,15 @@ type window struct {
 	n int
 }
 
-// Subscribe is like [Subscriber.Subscribe], with the window's in-flight limit.
+// Subscribe is like [Subscriber.Subscribe], but delivers up to w.n messages concurrently.
 func (w *window) Subscribe(ctx context.Context, topic string) (<-chan *message.Message, error) {
 	return w.subscribe(ctx, topic, w.n)
 }
 
-// InFlight returns the window's in-flight limit.
+// InFlight returns the maximum number of messages that a subscription delivers concurrently.
 func (w *window) InFlight() int { return w.n }
 
-// InOrder reports whether the window's in-flight limit is 1.
+// InOrder reports whether messages are delivered in order, which requires an in-flight limit of 1.
 func (w *window) InOrder() bool { return w.n == 1 }
 
 // WithBatches returns w, because its in-flight limit was set explicitly.

@@ -51,10 +51,11 @@ func (c *connection) lostOverMessages() int64 {
 func (q *subscription) isolate(why error) {
 	s := q.subscriber
 	if q.connection != s.connection {
-		// Each connection loss counts as a delivery of every prefetched message, and the queue may
-		// have a delivery limit. Those messages are therefore fetched one at a time, because more
-		// of them may be undecodable. Auto-delete and exclusive queues are exempt: widen cancels
-		// the consumer afterward, which could delete the queue.
+		// This queue has a message that the driver cannot decode. Each time that message closes the
+		// connection, the broker counts a delivery for every prefetched message, which could
+		// exhaust the queue's delivery limit. So fetch the next messages one at a time. Skip this
+		// for auto-delete and exclusive queues: restoring the prefetch count requires canceling the
+		// consumer, which could delete the queue.
 		if !s.cfg.Queue.AutoDelete && !s.cfg.Queue.Exclusive {
 			q.narrow = q.prefetch()
 		}

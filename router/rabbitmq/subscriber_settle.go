@@ -41,9 +41,9 @@ func (c *consumer) await(msg *message.Message, d amqp.Delivery, givenBack *atomi
 	}
 	if gone {
 		// The channel is closed or CloseTimeout has expired, so the broker redelivers the message.
-		// The handler may still commit, which makes the redelivery a duplicate. The message keeps
-		// its slot until the handler finishes, so that the next channel does not exceed the
-		// in-flight limit.
+		// The handler may still commit, which makes the redelivery a duplicate. The message counts
+		// toward the in-flight limit until its handler finishes, so that a reconnect does not start
+		// more handlers than the limit allows.
 		select {
 		case <-msg.Acked():
 		case <-msg.Nacked():
@@ -61,9 +61,10 @@ const (
 	maxRedeliveryDelay = 5 * time.Minute
 )
 
-// redeliveryDelay returns how long to hold a message before requeuing it for GiveBack. The delay
-// doubles with a quorum queue's delivery count. Otherwise, redeliveries could exhaust the delivery
-// limit while the first handler is still running after a lost connection.
+// redeliveryDelay returns how long [Subscriber.GiveBack] waits before it requeues a message. The
+// delay doubles with each delivery that a quorum queue has counted. After a lost connection, the
+// router requeues a redelivered message for as long as its original handler is still running. With
+// a fixed delay, that could exhaust the queue's delivery limit.
 func redeliveryDelay(d amqp.Delivery) time.Duration {
 	count, _ := strconv.Atoi(text(d.Headers["x-delivery-count"]))
 	return min(minRedeliveryDelay<<min(max(count, 0), 16), maxRedeliveryDelay)
