@@ -47,7 +47,7 @@ var (
 	logNoRetryQueue = logline.Info{
 		Event:   "dialect_lacks_retry_queue",
 		Message: "WARNING: the dialect cannot store failed messages",
-		Detail:  "Failed messages may be retried without backoff.",
+		Detail:  "The custom SQL dialect has no retry.sql, so there is no retry queue. Failed messages may be retried without backoff.",
 		Remedy:  "Add retry.sql to the dialect.",
 	}
 	logMaxAttemptsWithoutPauses = logline.Info{
@@ -60,12 +60,12 @@ var (
 		Event:   "ordering_unknown",
 		Message: "WARNING: failed messages lose their order",
 		Detail:  "Later messages overtake a failed message during its backoff. The router cannot tell whether this subscriber delivers in order.",
-		Remedy:  "Set SubscriberConfig.Ordered with router.Configure: On preserves the order, like Retry.Aside Off, and Off accepts the reordering.",
+		Remedy:  "Set SubscriberConfig.Ordered with router.Configure: On preserves the order, and Off accepts the reordering. Setting Retry.Aside to Off also preserves the order.",
 	}
 	logQueueBlocks = logline.Info{
 		Event:   "failed_message_blocks_queue",
 		Message: "WARNING: a failed message blocks this queue",
-		Detail:  "The router holds a failed message during its backoff, because the subscriber's wrapper might deliver in order.",
+		Detail:  "A failed message stays unacked until its retry, which blocks the messages behind it. The subscriber is wrapped, so the router cannot tell whether their order matters.",
 		Remedy:  "Set SubscriberConfig.Ordered with router.Configure: Off lets later messages overtake it, and On preserves the order.",
 	}
 	logOrderedButConcurrent = logline.Info{
@@ -77,8 +77,8 @@ var (
 	logDeadLettersHidden = logline.Info{
 		Event:   "dead_letter_settings_hidden",
 		Message: "WARNING: a wrapper hides the subscriber's dead-letter settings",
-		Detail:  "Failed messages are retried with backoff instead of going to the broker's dead-letter exchange.",
-		Remedy:  "Set Retry.Pauses to keep the backoff, or add the wrapper with AddSubscriberDecorators to use the exchange.",
+		Detail:  "The subscriber is configured for the broker's dead-letter exchange, but the router cannot rely on that through the application's wrapper. Failed messages are retried with backoff instead.",
+		Remedy:  "To use the exchange, pass the unwrapped subscriber and add the wrapper with AddSubscriberDecorators. To keep the backoff and silence this warning, set Retry.Pauses.",
 	}
 	logBatchWithoutInbox = logline.Info{
 		Event:   "shared_transaction_without_inbox",
@@ -106,13 +106,13 @@ var (
 	logHandlerHidden = logline.Info{
 		Event:   "handler_hidden_by_watermill",
 		Message: "WARNING: this version of Watermill hides a handler",
-		Detail:  "The router cannot identify the handler before its first message. Failed messages are retried without backoff, and replays are not delivered.",
+		Detail:  "With this version of Watermill, the router cannot discover the handler's name before its first message. Failed messages are retried without backoff, and replays are not delivered.",
 		Remedy:  "Wrap the handler's subscriber with router.Configure.",
 	}
 	logNoTransactionToJoin = logline.Error{
 		Event:   "joiner_found_no_transaction",
 		Message: "Joiner finds no transaction in the message",
-		Detail:  "The handler runs in a separate transaction, which does not commit atomically with the subscriber's.",
+		Detail:  "SubscriberConfig.Joiner did not find the subscriber's transaction in the message's context. The handler runs in a separate transaction, which does not commit atomically with the subscriber's.",
 		Remedy: "Use the Joiner for the subscriber's package and version " +
 			"(wmsqluow for watermill-sql/v3, wmsqlv4 for watermill-sql/v4), or remove the Joiner.",
 	}
@@ -135,6 +135,7 @@ var (
 	logDatabaseUnsafe = logline.Info{
 		Event:   "database_can_lose_messages",
 		Message: "WARNING: the database can lose messages",
+		Detail:  "A database setting can cause messages to be lost. The cause field describes the setting, and the remedy field the fix.",
 	}
 	logPoolChurn = logline.Info{
 		Event:   "connection_pool_churn",
@@ -154,12 +155,13 @@ var (
 	logBacklogFormerName = logline.Info{
 		Event:   "backlog_under_former_name",
 		Message: "WARNING: messages wait for a consumer that has this handler's name",
-		Detail:  "The messages are stored under the handler's name without the Config.Service prefix, so this router does not deliver them.",
+		Detail:  "The inbox has messages whose consumer is the handler's name without the Config.Service prefix. This router uses the prefixed name, so it does not deliver them.",
 		Remedy:  "If they belong to this service, set SubscriberConfig.Consumer to the handler's name.",
 	}
 	logBacklogNoHandler = logline.Info{
 		Event:   "backlog_without_handler",
 		Message: "WARNING: stored messages have no handler in this router",
+		Detail:  "The inbox has unprocessed or dead messages for this consumer, but no handler in this router receives them.",
 		Remedy: "Unless another process handles them, add a handler with the inbox enabled. " +
 			"Set its SubscriberConfig.Consumer to this consumer, and subscribe it to this topic if a topic is shown.",
 	}

@@ -114,7 +114,7 @@ func (p *plan) inFlightAdvice() watermill.LogFields {
 	}
 	remedy := fmt.Sprintf("Raise the in-flight limit with router.Parallel(subscriber, %d), unless ordering matters.", min(enough, maxSubscriptions))
 	if p.transport.Serial {
-		remedy = "Set " + setting + " to 1, because the subscriptions of watermill-sql wait for each other."
+		remedy = "Set " + setting + " to 1, because watermill-sql delivers one message at a time, even with router.Parallel."
 	} else if p.transport.WrapsInFlight {
 		remedy = fmt.Sprintf("Set InFlight of the wrapped subscriber to %d, unless ordering matters.", min(enough, maxSubscriptions))
 	}

@@ -8,8 +8,8 @@ var (
 	logBatchLoss = logline.Info{
 		Event:   "watermill_sql_queue_loses_messages",
 		Message: "WARNING: watermill-sql v4 queue schema can lose messages",
-		Detail: "The subscriber loses the remaining messages of a fetch when a handler exceeds the AckDeadline. " +
-			"With a Joiner, it also loses them whenever the service stops.",
+		Detail: "The subscriber fetches several rows at a time and deletes all of them once one is acked. The unhandled messages are lost when a handler exceeds the AckDeadline. " +
+			"With SubscriberConfig.Joiner, they are also lost whenever the service stops.",
 		Remedy: "Set SubscribeBatchSize to 1.",
 	}
 	logNoRequeue = logline.Info{
@@ -21,7 +21,7 @@ var (
 	logUnknownAMQPVersion = logline.Info{
 		Event:   "watermill_amqp_version_unknown",
 		Message: "WARNING: the settings of this subscriber version cannot be read",
-		Detail:  "Failed messages are stored in the inbox even if Consume.NoRequeueOnNack is set.",
+		Detail:  "The router cannot read Consume.NoRequeueOnNack from this version of watermill-amqp. Even if it is set, failed messages are stored in the inbox instead of being dead-lettered by the broker.",
 		Remedy:  "Upgrade watermill-inbox.",
 	}
 	logUnknownSQLVersion = logline.Info{
