@@ -10,9 +10,10 @@
 --   $2  consumer
 --   $3  JSON array of {n, id, tenant, key}, where n is the message's position
 --
--- The statement first finds the new messages. It inserts their inbox rows in ID order and then
--- their key rows, so that two transactions with the same messages cannot deadlock. If another
--- transaction commits one of the rows in between, the statement restarts.
+-- The statement first finds the new messages. It inserts their inbox rows in ID order and then the
+-- rows that reserve their idempotency keys, so that two transactions with the same messages cannot
+-- deadlock. If another transaction commits one of the rows in between, the library runs the
+-- statement again, which then skips the duplicate.
 -- name: begin_batch
 {whole} SELECT JSON_ARRAYAGG(JSON_OBJECT('id', CONVERT(g.id USING utf8mb4), 'tenant', CONVERT(g.tenant USING utf8mb4), 'key', CONVERT(g.k USING utf8mb4))) INTO @inbox_new
 FROM {ids $3}
@@ -40,8 +41,9 @@ FROM (SELECT g.n,
               WHERE k.consumer = $1 AND k.message_id = {key g.tenant, 0x00, g.k}) AS b
       FROM {ids $2}) AS found;
 
--- Looks up the same inbox rows as find_batch. Returns n, the row's state and the row's message ID
--- for each message. The state is NULL if the row no longer exists.
+-- Like find_batch, looks up the existing inbox row with each message's ID or idempotency key, but
+-- also identifies the original of each duplicate. Returns n, the row's state and the row's message
+-- ID for each message. The state is NULL if the row no longer exists.
 --
 -- Arguments: $1 consumer, $2 JSON array of {n, id, tenant, key}, where n is the message's position.
 -- name: find_batch_first

@@ -5,32 +5,38 @@
 -- part: queues
 {each_consumer inbox_stored FORCE INDEX FOR GROUP BY (inbox_stored_id)}
 
--- Counts the rows of {1}, up to $1. A derived table cannot refer to the outer row k, so the count
--- cannot use LIMIT. Instead, it runs only if there is no row at offset $1.
+-- Counts the rows of the FROM clause {1}, up to a maximum of $1. If there is a row at offset $1,
+-- the result is $1. Otherwise COUNT(*) runs over the few rows that exist. Counting a derived table
+-- with a LIMIT is not possible here, because a derived table cannot refer to the outer query.
 -- part: at_most
 COALESCE((SELECT $1 FROM {1} LIMIT $1, 1), (SELECT COUNT(*) FROM {1}))
 
--- The rows of queue k that are in state {1} and have no ordering key. They are returned in index
--- order, earliest due time first. ORDER BY would read and sort all of them.
+-- A FROM clause for the inbox_stored rows o of the consumer k.consumer that are in state {1} and
+-- have no ordering key. It relies on the index order to return the earliest due time first, because
+-- ORDER BY would read and sort all matching rows.
 -- part: free
 {anew {1} AS state, CAST(NULL AS BINARY) AS no_key}
            STRAIGHT_JOIN inbox_stored AS o FORCE INDEX (inbox_stored_due)
            ON o.consumer >= k.consumer AND o.consumer <= k.consumer AND o.state = a.state AND o.ordering_key <=> a.no_key
 
--- The rows of queue k that are in state {1} and have an ordering key, in key order.
+-- A FROM clause for the inbox_stored rows o of the consumer k.consumer that are in state {1} and
+-- have an ordering key. The index returns them sorted by ordering key.
 -- part: keyed
 {anew {1} AS state, '' AS least}
            STRAIGHT_JOIN inbox_stored AS o FORCE INDEX (inbox_stored_due)
            ON o.consumer >= k.consumer AND o.consumer <= k.consumer AND o.state = a.state AND o.ordering_key >= a.least
 
--- The rows of the part "keyed" that precede the row whose number is k.stop.
+-- Emulates a LIMIT per consumer. It joins the inbox_stored rows o of k.consumer that are in state
+-- {1}, have an ordering key, and sort before the row with sequence number k.stop. If k.stop is
+-- NULL, it joins all of them.
 -- part: first_keyed
 LEFT JOIN inbox_stored AS s FORCE INDEX (PRIMARY) ON s.seq = k.stop
     STRAIGHT_JOIN {keyed {1}} AND (o.ordering_key < COALESCE(s.ordering_key, REPEAT(0xFF, 256))
         OR o.ordering_key = s.ordering_key AND (o.due_at < s.due_at OR o.due_at = s.due_at AND o.seq < s.seq))
 
--- The earliest due time of the messages with or without an ordering key, or NULL if it is after
--- {1}.
+-- The due time of the oldest due message, or NULL if no message is due at the current time {1}. It
+-- is the earlier of free.since (messages without an ordering key) and keyed.since (messages with
+-- one).
 -- part: since
 NULLIF(LEAST(COALESCE(free.since, {1} + 1), COALESCE(keyed.since, {1} + 1), {1} + 1), {1} + 1)
 
@@ -67,7 +73,7 @@ JOIN (SELECT SUM(state = 'pending' AND due_at <= {now}) AS due, SUM(state = 'pen
              MIN(IF(state = 'pending', due_at, NULL)) AS since
       FROM ({keyed_of_outbox 'pending' LIMIT $1} UNION ALL {keyed_of_outbox 'leased' LIMIT $1}) AS c) AS keyed;
 
--- The queues k that are not retry queues.
+-- A derived table k with the consumer names in inbox_stored, excluding the names of retry queues.
 -- part: own_queues
 (SELECT * FROM {queues} WHERE NOT ({is_retry_queue k.consumer})) AS k
 
@@ -92,16 +98,20 @@ SELECT '', COUNT(IF(rejections = 0, 1, NULL)), COUNT(IF(rejections > 0, 1, NULL)
     (SELECT due_at, rejections FROM outbox_messages FORCE INDEX (outbox_messages_due) WHERE state = 'pending' AND ordering_key >= '' LIMIT $1)
 ) AS c WHERE due_at > {now};
 
--- The list columns of row o, except the number, queue, time and lease expiry.
+-- The result columns that the console's message lists share: topic, message ID, state, failure
+-- count and last error of the row o.
 -- part: shown
 COALESCE(o.topic, ''), COALESCE(o.message_id, ''), COALESCE(o.state, ''), COALESCE(o.rejections, 0), COALESCE(o.last_error, '')
 
--- Joins to the scanned rows g, whose positions start at 1. If the scan reached the limit {1}, it
--- repeats the last row as the cursor row.
+-- Adds the pagination cursor to the scanned rows g, which g.place numbers from 1. If the scan
+-- reached its limit of {1} rows, this join duplicates the last row with e.ended = true. The
+-- duplicate bypasses the filters and tells the console where the next scan starts.
 -- part: and_end
 JOIN (SELECT false AS ended UNION ALL SELECT true) AS e ON NOT e.ended OR g.place = {1}
 
--- Joins the scanned rows to table {1} and applies the topic and error filters.
+-- Joins the scanned rows g to their full rows o in the table {1}, and filters them by the topic $3
+-- and the error substring $4. The extra row that holds the pagination cursor (e.ended) is always
+-- kept.
 -- part: asked
 {and_end $8}
 LEFT JOIN {1} AS o FORCE INDEX (PRIMARY) ON o.seq = g.seq AND NOT e.ended
@@ -124,7 +134,9 @@ SELECT g.seq, '', {shown}, g.at, NULL
 {finished outbox_messages} AND (e.ended OR $2 = '')
 ORDER BY g.at DESC, g.seq DESC;
 
--- The queues k that match the consumer filter, each with the range of due times to scan.
+-- A derived table k with the queues of the consumer $2, or of all consumers if $2 is empty. Retry
+-- queues are included unless $9 is empty. The scan of each queue starts after the due time k.at and
+-- sequence number k.seq, and ends at the due time k.until.
 -- part: wanted_queues
 (SELECT consumer, IF($5 AND $6 <= now, now, $6) AS at, IF($5 AND $6 <= now, 9223372036854775807, $7) AS seq,
         IF($5 OR $1 = 'leased', 9223372036854775807, now) AS until
@@ -133,13 +145,15 @@ ORDER BY g.at DESC, g.seq DESC;
 -- part: wanted
 (o.due_at > k.at OR o.due_at = k.at AND o.seq > k.seq) AND o.due_at <= k.until
 
--- The first $8 rows of "found" by due time, joined to table {1} and filtered.
+-- A FROM clause that takes the $8 rows with the earliest due times from the CTE "found", joins them
+-- to the table {1}, and applies the topic and error filters.
 -- part: first_due
 FROM (SELECT seq, at, ROW_NUMBER() OVER (ORDER BY at, seq) AS place FROM (SELECT seq, due_at AS at FROM found ORDER BY due_at, seq LIMIT $8) AS l) AS g
 {asked {1}}
 
--- In each queue, finds the first $8 rows without an ordering key: it locates the row at offset $8
--- and takes the rows before it.
+-- Lists unfinished stored messages, earliest due time first. See postgres/console.sql for the
+-- arguments and columns. To limit each queue to $8 rows without an ordering key, it looks up the
+-- row at offset $8 and selects the rows that sort before it.
 -- name: inbox_open
 WITH found AS (
     SELECT o.seq, o.due_at
@@ -175,7 +189,9 @@ ORDER BY g.at, g.seq;
 -- part: numbered_by_name
 SELECT consumer, message_id, at, ROW_NUMBER() OVER (ORDER BY at DESC, consumer DESC, message_id DESC) AS place
 
--- Every secondary index ends with the primary key, so the index order matches the list order.
+-- Lists the failure records of messages that are not processed, latest failure first. See
+-- postgres/console.sql for the arguments and columns. The index on last_failed_at also covers the
+-- sort by consumer and message ID, because InnoDB appends the primary key to every secondary index.
 -- name: inbox_failed
 SELECT COALESCE(o.seq, r.seq, 0), g.consumer, COALESCE(f.topic, ''), g.message_id, IF(e.ended, '', 'failing'), COALESCE(f.attempts, 0), COALESCE(f.last_error, ''),
        g.at, COALESCE(o.due_at, r.due_at)
@@ -212,7 +228,7 @@ SELECT o.seq, o.consumer, {detail} FROM inbox_stored AS o WHERE o.seq = $1;
 -- name: outbox_row
 SELECT o.seq, '', {detail} FROM outbox_messages AS o WHERE o.seq = $1;
 
--- Returns the highest message number, or 0 if the table is empty.
+-- Returns the highest sequence number in inbox_stored, or 0 if the table is empty.
 -- name: inbox_last
 SELECT COALESCE(MAX(seq), 0) FROM inbox_stored;
 

@@ -3,7 +3,8 @@
 -- table names with the configured ones.
 
 -- Inserts the rename marker, an inbox row that records when a consumer first used its current name.
--- An existing marker is not changed. The marker has state 'a', so it is never purged.
+-- An existing marker is not changed. The marker has state 'a' (accepted), so the purge, which
+-- deletes only processed rows, never removes it.
 --
 -- Arguments: $1 consumer, $2 message ID of the rename marker.
 -- name: name_consumer
@@ -13,16 +14,18 @@ INSERT INTO inbox_messages (state, consumer, message_id) VALUES ('a', $1, $2) ON
 -- part: since
 (SELECT n.recorded_at FROM inbox_messages AS n WHERE n.consumer = $1 AND n.message_id = $2)
 
--- Reports whether the former name has any processed or accepted inbox row that is older than the
--- consumer's rename marker.
+-- Reports whether a renamed consumer has any processed or accepted inbox rows under its former
+-- name. Only rows from before the rename count. The time of the rename is that of the rename
+-- marker, the inbox row that name_consumer inserts.
 --
 -- Arguments: $1 consumer, $2 message ID of the rename marker, $3 former name.
 -- name: has_former
 SELECT EXISTS (SELECT 1 FROM inbox_messages AS m WHERE m.consumer = $3 AND m.message_id <> $2 AND m.state IN ('p', 'a') AND m.recorded_at < {since});
 
 -- Returns a row if a message was processed or accepted under the consumer's former name, matched by
--- message ID or idempotency key. Only inbox rows older than the rename marker count, because
--- another service may still use the former name.
+-- message ID or idempotency key. Only inbox rows from before the rename count, because another
+-- service may still use the former name. The time of the rename is that of the rename marker, the
+-- inbox row that name_consumer inserts.
 --
 -- Arguments:
 --   $1  consumer

@@ -1,7 +1,8 @@
 -- Statements for failure records (inbox_failures) and dead inbox messages (inbox_stored), for MySQL
 -- and MariaDB. The library replaces the default table names with the configured ones.
 
--- The table that the parts in parts.sql refer to as {table}.
+-- The table name that replaces {table} when a statement in this file includes a shared SQL fragment
+-- from parts.sql.
 -- part: table
 inbox_stored
 
@@ -23,14 +24,16 @@ VALUES ($1, $2, $3, GREATEST(1, $5), $4)
 ON DUPLICATE KEY UPDATE topic = $3, attempts = attempts + $5, last_error = $4, last_failed_at = {now};
 SELECT attempts FROM inbox_failures WHERE consumer = $1 AND message_id = $2;
 
--- Decrements a message's failure count, to undo the count of a delivery that was interrupted. It
--- changes nothing if the count is 1; uncount_last covers that case.
+-- Decrements a message's failure count. The library uses it when a delivery was counted in advance
+-- as a failure, but was then interrupted or deferred. It changes nothing if the count is 1;
+-- uncount_last then deletes the failure record.
 --
 -- Arguments: $1 consumer, $2 message ID.
 -- name: uncount
 UPDATE inbox_failures SET attempts = attempts - 1 WHERE consumer = $1 AND message_id = $2 AND attempts > 1;
 
--- Deletes a message's failure record if its count is 1.
+-- Deletes a message's failure record if its failure count is 1. The library runs it when the only
+-- delivery that was counted as a failure turns out to have been interrupted or deferred.
 --
 -- Arguments: $1 consumer, $2 message ID.
 -- name: uncount_last
@@ -83,8 +86,9 @@ FROM (SELECT consumer, message_id FROM inbox_failures FORCE INDEX (inbox_failure
       WHERE last_failed_at < {now} - $1 ORDER BY last_failed_at LIMIT $2 FOR UPDATE SKIP LOCKED) AS old;
 DELETE f FROM {found @inbox_gone} STRAIGHT_JOIN inbox_failures AS f {of_found f};
 
--- Deletes a message's inbox row and its key row. It is mainly used to undo begin within the same
--- transaction.
+-- Deletes a message's inbox row and the extra row that reserves its idempotency key, so that later
+-- deliveries are not treated as duplicates. The library mainly uses it to remove the rows that the
+-- begin statement inserted earlier in the same transaction.
 --
 -- Arguments: $1 consumer, $2 message ID.
 -- name: unstage
@@ -105,8 +109,10 @@ WHERE m.consumer = $1 AND m.message_id = $2;
 --   $8  tenant
 --   $9  idempotency key or NULL
 --
--- The caller first runs begin and unstage, which ensure that no other delivery is handling the
--- message. An existing row is therefore an earlier copy that is dead or whose inbox row was purged.
+-- In the same transaction, the caller first inserts and deletes the message's inbox row (begin and
+-- unstage). This proves that the message is neither processed nor being handled, and blocks other
+-- deliveries until the commit. Overwriting is therefore safe: an existing stored row is either dead
+-- or left over from a message whose inbox row was purged.
 -- name: bury
 UPDATE inbox_stored AS o FORCE INDEX (inbox_stored_id)
 SET o.state = 'dead', o.topic = $3, o.payload = $4, o.metadata = $5, o.last_error = $6, o.rejections = $7, o.tenant_id = $8, o.idempotency_key = $9,
@@ -124,8 +130,9 @@ SELECT {first}, $1, $2, 'dead', $3, $4, $5, $6, $7, $8, $9, {now} {unless_kept};
 -- name: consumers
 SELECT consumer FROM inbox_stored FORCE INDEX FOR GROUP BY (inbox_stored_id) GROUP BY consumer;
 
--- Returns one page of dead messages in sequence order. A message that has an inbox row again, for
--- example because a redelivery processed it, is omitted.
+-- Returns one page of dead messages in sequence order. A dead message is omitted if it has a row in
+-- inbox_messages, which means that a later delivery of it was processed, was accepted or is being
+-- handled.
 --
 -- Columns: sequence number, consumer, topic, message ID, tenant, idempotency key, ordering key,
 -- payload, metadata, content type, source, occurrence time, number of failed deliveries, last error
@@ -174,8 +181,8 @@ ORDER BY x.state = 'k', x.consumer, x.id
 ON DUPLICATE REPEAT;
 
 -- Deletes the failure records of dead messages that are being replayed, so that they start with a
--- full retry budget. A message that has no inbox row in state 'a' after replay_ledger keeps its
--- record.
+-- full retry budget. A message that stays dead because it is a duplicate keeps its record. Such a
+-- message has no inbox row in state 'a' (accepted) after the preceding statement, replay_ledger.
 --
 -- Arguments: $1 JSON array of sequence numbers.
 -- name: replay_failures
@@ -184,10 +191,11 @@ STRAIGHT_JOIN inbox_messages AS m FORCE INDEX (PRIMARY) ON m.consumer = o.consum
 STRAIGHT_JOIN inbox_failures AS f FORCE INDEX (PRIMARY) ON f.consumer = o.consumer AND f.message_id = o.message_id
 WHERE o.state = 'dead' AND m.state = 'a';
 
--- Makes dead messages pending again and returns the consumer of each. It changes only messages that
--- have an inbox row in state 'a', which replay_ledger inserts. Each message is due immediately,
--- with its attempt counts reset. It gets a new sequence number, which puts it last in its ordering
--- key.
+-- Makes dead messages pending again and returns the consumer of each. It runs after replay_ledger,
+-- which inserts an inbox row in state 'a' (accepted) for each message that is not a duplicate. A
+-- message without such a row stays dead. Each replayed message is due immediately, with its attempt
+-- counts reset. It gets a new sequence number, so it is delivered after the other messages with its
+-- ordering key.
 --
 -- Arguments: $1 JSON array of sequence numbers.
 -- name: replay

@@ -1,14 +1,15 @@
 -- Statements that edit a dead message before it is replayed or requeued, for MySQL and MariaDB. The
 -- library replaces the default table names with the configured ones.
 --
--- The original is kept as a copy in the same table, with a suffix on its consumer (inbox) or topic
--- (outbox). The copy is stored as processed or published, so it is never claimed. Its finish time
--- is 30 days in the future, so it is purged after 30 days plus the retention for that state, or
--- never if that purge is disabled.
+-- Before an edit, the original message is saved as a second row in the same table, with a suffix
+-- such as " (as it was 1)" on its consumer (inbox) or topic (outbox). That row is stored as
+-- processed or published, so it is never delivered. Its finish time is set 30 days in the future.
+-- It is therefore purged after 30 days plus the retention of processed or published rows, or never
+-- if those rows are not purged.
 
--- Locks the dead row $1 by incrementing its attempt column. With most driver settings, an UPDATE
--- that changes nothing does not count as affecting the row. The replay or requeue that follows
--- resets the column to 0.
+-- Locks the dead row with sequence number $1 by updating it. The UPDATE increments attempt only so
+-- that the row counts as affected: with most driver settings, an unchanged row does not. The replay
+-- or requeue that follows the edit resets attempt to 0.
 -- part: hold
 SET attempt = attempt + 1 WHERE seq = $1 AND state = 'dead'
 
@@ -17,7 +18,8 @@ SET attempt = attempt + 1 WHERE seq = $1 AND state = 'dead'
 -- part: change
 SET payload = COALESCE($2, payload), metadata = COALESCE($3, metadata) WHERE seq = $1 AND state = 'dead'
 
--- The finish time of the copy of an original: 30 days from now.
+-- The finished_at value for the saved original of an edited message. It is 30 days from now, so
+-- that the purge keeps the original for at least that long.
 -- part: until
 {now} + 2592000000000
 
@@ -27,8 +29,9 @@ SET payload = COALESCE($2, payload), metadata = COALESCE($3, metadata) WHERE seq
 -- name: hold_dead
 UPDATE inbox_stored {hold};
 
--- Stores a copy of an inbox message before it is edited. It inserts nothing if a copy with this
--- suffix already exists, and the caller then tries the next suffix.
+-- Saves a copy of an inbox message before it is edited, under its consumer name plus a numbered
+-- suffix such as " (as it was 1)". It inserts nothing if an earlier edit has used that suffix, and
+-- the caller then tries the next number.
 --
 -- Arguments:
 --   $1  sequence number
@@ -53,12 +56,13 @@ WHERE o.seq = $1
 -- name: edit
 UPDATE inbox_stored {change};
 
--- Returns the original of an edited inbox message, with the same columns as list_dead in dead.sql.
--- The last column is the time of the edit, which the copy stores in due_at.
+-- Returns the version of an inbox message that keep_as_was saved before an edit, with the same
+-- columns as list_dead in dead.sql. The last column is the time of the edit, which the saved row
+-- stores in due_at.
 --
 -- Arguments:
---   $1  sequence number of the copy
---   $2  text that the consumer of every copy contains (rowformat.OriginalMark)
+--   $1  sequence number of the saved row
+--   $2  text that marks a saved version in the consumer column (rowformat.OriginalMark)
 -- name: read_as_was
 SELECT o.seq, o.consumer, o.topic, o.message_id, o.tenant_id, o.idempotency_key, o.ordering_key, o.payload, o.metadata, o.content_type, o.source,
        o.occurred_at, o.rejections, o.last_error, o.due_at
@@ -70,14 +74,15 @@ FROM inbox_stored AS o WHERE o.seq = $1 AND o.state = 'processed' AND LOCATE($2,
 -- name: hold_dead_staged
 UPDATE outbox_messages {hold};
 
--- The topic of the copy: the original topic plus the suffix $2. The original topic is truncated if
--- the result would exceed 255 bytes.
+-- The topic under which the original of an edited outbox message o is saved: its topic plus the
+-- suffix $2. The original topic is truncated if the result would exceed 255 bytes.
 -- part: copied
 CONCAT(LEFT(o.topic, 255 - LENGTH($2)), $2)
 
--- Stores a copy of an outbox message before it is edited. It inserts nothing if a copy with this
--- suffix already exists, and the caller then tries the next suffix. The copy has no idempotency
--- key, because keys are unique in the outbox.
+-- Saves a copy of an outbox message before it is edited, under its topic plus a numbered suffix
+-- such as " (as it was 1)". It inserts nothing if an earlier edit has used that suffix, and the
+-- caller then tries the next number. The copy has no idempotency key, because keys are unique in
+-- the outbox.
 --
 -- Arguments:
 --   $1  sequence number

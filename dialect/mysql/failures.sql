@@ -10,12 +10,14 @@
 -- part: asked
 ($1 = '' OR o.consumer = $1) AND ($2 = '' OR o.topic = $2) AND ($3 = '' OR LOCATE($3, o.last_error) > 0)
 
--- The marker row, which is returned if the statement has examined its limit of $5 rows.
+-- An extra result row with a NULL error. It is returned only if the statement reached its limit of
+-- $5 examined rows, and tells the caller that there may be more failures.
 -- part: more
 SELECT 0, '', '', '', NULL, NULL, NULL FROM looked HAVING COUNT(*) = $5
 
--- Returns the last errors of dead inbox messages. A message that has an inbox row again, for
--- example because a redelivery processed it, is omitted.
+-- Returns the last errors of dead inbox messages. A dead message is omitted if it has a row in
+-- inbox_messages, which means that a later delivery of it was processed, was accepted or is being
+-- handled.
 --
 -- Columns: sequence number, consumer, topic, message ID, error, first failure time and last failure
 -- time. Both times are the time when the message became dead.
@@ -73,8 +75,9 @@ ORDER BY at DESC;
 --
 -- No index separates retrying rows from other unfinished rows, so the statement examines both. The
 -- limit applies separately to dead rows, unclaimed rows without an ordering key, and unfinished
--- rows with an ordering key. In a marker row, the dead column reports whether the limit was reached
--- for dead rows or for the others.
+-- rows with an ordering key. If a limit is reached, the result includes an extra row with a NULL
+-- error, which means that there may be more failures. Its dead column is true if the limit on dead
+-- rows was reached, and false for the other limits.
 -- name: refused
 WITH dead AS (
     SELECT seq, 1 AS dead FROM outbox_messages FORCE INDEX (outbox_messages_finished) WHERE state = 'dead' ORDER BY finished_at DESC, seq DESC LIMIT $4

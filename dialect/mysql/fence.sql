@@ -34,6 +34,7 @@ UPDATE inbox_stored AS o
 SET o.state = 'dead', o.finished_at = {now}, o.lane = NULL, o.last_error = $3, o.rejections = $4, {unleased}
 WHERE o.seq = $1 AND o.receipt = $2 AND o.state = 'leased';
 
--- The table that the parts in parts.sql refer to as {table}.
+-- The table name that replaces {table} when a statement in this file includes a shared SQL fragment
+-- from parts.sql.
 -- part: table
 inbox_stored

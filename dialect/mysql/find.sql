@@ -28,7 +28,8 @@ FROM {each_consumer inbox_failures FORCE INDEX FOR GROUP BY (PRIMARY)}
 STRAIGHT_JOIN inbox_failures AS f FORCE INDEX (PRIMARY) ON f.consumer = k.consumer AND f.message_id = $1
 ORDER BY 2, 4;
 
--- Returns the consumer and message ID of each inbox row that has an idempotency key.
+-- Returns the consumer and message ID of each inbox row that has the given tenant and idempotency
+-- key.
 --
 -- Arguments: $1 tenant, $2 idempotency key.
 -- name: find_holder
@@ -67,11 +68,12 @@ ORDER BY o.seq LIMIT 100;
 o.topic, o.message_id, o.state, o.seq, o.tenant_id, COALESCE(o.idempotency_key, ''), o.rejections, COALESCE(o.last_error, ''),
        o.due_at, o.finished_at, o.lease_until, {now}
 
--- The prefix of the outbox identity {1} up to its first 0x00: the letter 'i' followed by the topic.
+-- Extracts 'i' plus the topic from {1}, a value of outbox_messages_ids.identity. Such a value
+-- consists of 'i', the topic, a 0x00 byte and the message ID.
 -- part: beginning
 SUBSTRING_INDEX({1}, 0x00, 1)
 
--- Returns every outbox row with a message ID, across all topics.
+-- Returns every outbox row with the given message ID, across all topics.
 --
 -- Columns: topic, message ID, state, sequence number, tenant, idempotency key, number of
 -- rejections, last error, due time, finish time, lease expiry and current time.

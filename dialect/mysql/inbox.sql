@@ -6,13 +6,14 @@
 -- with an idempotency key also has a key row, in state 'k', whose owner column holds the message
 -- ID. Other files also write this table; ../tables.go lists all statements that use it.
 
--- The table that the parts in parts.sql refer to as {table}.
+-- The table name that replaces {table} when a statement in this file includes a shared SQL fragment
+-- from parts.sql.
 -- part: table
 inbox_stored
 
 -- Inserts the inbox row of a message, unless the consumer already has a row with the same message
--- ID or idempotency key. For a message with an idempotency key, it also inserts the key row.
--- Returns ('fresh', '') if the row was inserted, and no row otherwise.
+-- ID or idempotency key. For a message with an idempotency key, it also inserts a second row that
+-- reserves that key. Returns ('fresh', '') if the row was inserted, and no row otherwise.
 --
 -- Arguments:
 --   $1  lock wait timeout (ignored)
@@ -39,7 +40,8 @@ RETURNING 'fresh', '';
 --
 -- Arguments: $1 consumer, $2 message ID, $3 tenant, $4 idempotency key or NULL.
 --
--- The library runs this lookup when begin has inserted nothing.
+-- The library runs this lookup when the begin statement could not insert the inbox row because of a
+-- conflict.
 -- name: find
 SELECT state FROM (
     SELECT state FROM inbox_messages WHERE consumer = $1 AND message_id = $2
@@ -72,7 +74,9 @@ LIMIT 1;
 -- name: exists
 SELECT state FROM inbox_messages WHERE consumer = $1 AND message_id = $2;
 
--- A CRC32 of the consumer and idempotency key in {1}. A hash collision only keeps a row longer.
+-- The CRC32 of {1}, a consumer name and an idempotency key. The purge statement compares these
+-- hashes to keep the inbox rows whose key a dead or retrying message also has. A collision is
+-- harmless: it only delays the deletion of an unrelated row.
 -- part: key_hash
 CRC32(CONCAT_WS(' ', {1}))
 
@@ -83,12 +87,13 @@ CRC32(CONCAT_WS(' ', {1}))
 --
 -- A row is kept while a dead or retrying message of its consumer has the same idempotency key.
 -- Without the row, that message would no longer be recognized as a duplicate. The comparison
--- ignores the tenant, which may be unknown until the message has passed the middlewares. A row is
--- also kept while its message is stored under the consumer's former name (see not_stored_formerly
--- in parts.sql).
+-- ignores the tenant, because a middleware may set the tenant and the message may have been stored
+-- before that middleware ran. A row is also kept while a dead or retrying copy of its message is
+-- stored under the consumer's former name (see not_stored_formerly in parts.sql).
 --
--- The idempotency keys of dead and retrying messages are read only if a candidate row has a key. If
--- the server truncates that list at max_allowed_packet, no row with a key is deleted.
+-- The statement collects the idempotency keys of dead and retrying messages only if a row to be
+-- purged has an idempotency key. If the server truncates that list at max_allowed_packet, the
+-- statement deletes only rows without an idempotency key.
 -- name: purge
 SELECT COUNT(idempotency_key) > 0 INTO @inbox_keyed FROM (
     SELECT idempotency_key FROM inbox_messages AS h FORCE INDEX (inbox_messages_age)

@@ -13,9 +13,9 @@ SELECT m.consumer, m.message_id, m.lease_until FROM inbox_messages AS m WHERE m.
     WHERE k.consumer = $2 AND k.message_id = {key $4, 0x00, $5} AND m.state = 'l'
 
 -- Deletes inbox rows whose lease has expired and that have the given message ID or idempotency key,
--- so that the message can be handled again. Returns the number of deleted rows (including key
--- rows), the microseconds that remain of an unexpired lease (0 if there is none), and an empty
--- string.
+-- so that the message can be handled again. Returns the number of deleted rows (including the extra
+-- rows that reserve idempotency keys), the microseconds that remain of an unexpired lease (0 if
+-- there is none), and an empty string.
 --
 -- Arguments:
 --   $1  lock wait timeout (ignored)
@@ -33,7 +33,7 @@ DELETE m, k FROM {found @inbox_gone} STRAIGHT_JOIN inbox_messages AS m {of_found
 WHERE m.state = 'l' AND m.lease_until < {now};
 SELECT ROW_COUNT(), (SELECT COALESCE(MAX(GREATEST(0, held.lease_until - {now})), 0) FROM ({holders}) AS held), '';
 
--- Puts a lease on the inbox row that begin has inserted in this transaction.
+-- Puts a lease on the inbox row that the begin statement has inserted in this transaction.
 --
 -- Arguments: $1 consumer, $2 message ID, $3 lease token, $4 lease duration in microseconds.
 -- name: lease

@@ -3,7 +3,8 @@
 -- column: either a consumer or its retry queue. The library replaces the default table names with
 -- the configured ones.
 
--- The table that the parts in parts.sql refer to as {table}.
+-- The table name that replaces {table} when a statement in this file includes a shared SQL fragment
+-- from parts.sql.
 -- part: table
 inbox_stored
 
@@ -13,14 +14,17 @@ inbox_stored
 -- name: find_record
 SELECT seq, state FROM inbox_stored FORCE INDEX (inbox_stored_id) WHERE consumer = $1 AND message_id = $2;
 
--- Returns a row if a claimed retry is still stored. It runs after begin, to detect a retry whose
--- row was deleted after the claim, for example by a purge.
+-- Returns a row if a message that was claimed from a retry queue is still in inbox_stored. It runs
+-- after begin has inserted the inbox row. This detects a stale retry: another delivery processed
+-- the message, and after the claim a purge deleted both its inbox row and its retry queue row. The
+-- library skips a stale retry, which would otherwise process the message twice.
 --
 -- Arguments: $1 consumer, $2 message ID, $3 sequence number.
 -- name: retry_exists
 SELECT 1 FROM inbox_stored WHERE seq = $3 AND message_id = $2 AND {owner consumer} = $1;
 
--- Locks and returns a stored message. It returns no row if the message's lease does not match $2.
+-- Locks and returns a stored message. It returns a row only if $2 is the message's lease token, or
+-- if $2 is empty and the message has no unexpired lease.
 --
 -- Columns: queue name, message ID, state, tenant, idempotency key ('' if none), metadata, last
 -- error and number of failed deliveries.
@@ -83,8 +87,9 @@ SELECT COUNT(*) FROM (
     (SELECT rejections FROM inbox_stored FORCE INDEX (inbox_stored_due) WHERE consumer = $1 AND state = 'accepted' AND ordering_key >= '' LIMIT $2)
 ) AS o WHERE rejections > 0;
 
--- Counts a consumer's stored messages that came from a broker, by topic. Returns the topic, the
--- number of messages in the retry queue and the number of dead messages.
+-- Counts, by topic, the messages that a consumer received from a broker and stored after they
+-- failed or were blocked by their ordering key. Returns the topic, the number of messages in the
+-- retry queue and the number of dead messages.
 --
 -- Arguments:
 --   $1  consumer
@@ -97,9 +102,10 @@ SELECT topic, COUNT(*) - COUNT(dead), COUNT(dead) FROM (
      WHERE o.consumer = $1 AND o.state = 'dead' AND o.topic <> '' AND {from_broker o} AND {taken o.consumer, o.message_id} IS NULL LIMIT $2)
 ) AS found GROUP BY topic ORDER BY topic;
 
--- Replaces the content of a stored message with that of a later delivery with the same ID. A
--- message that an operator has edited is not replaced. If $8 is false, the message is replaced only
--- if the payload differs.
+-- Overwrites a message in a retry queue with a later delivery of the same message ID, because the
+-- producer may have corrected the message. A message that an operator has edited is not replaced.
+-- If the payload is unchanged, the row is updated only if $8 is true, so that an estimated
+-- idempotency key does not overwrite the stored key.
 --
 -- Arguments:
 --   $1  queue name
@@ -109,7 +115,8 @@ SELECT topic, COUNT(*) - COUNT(dead), COUNT(dead) FROM (
 --   $5  metadata
 --   $6  tenant
 --   $7  idempotency key or NULL
---   $8  whether the idempotency key is confirmed (see rowformat.Origin.KeyConfirmed)
+--   $8  true if the idempotency key was computed after the application's middlewares ran, false if
+--       it is an estimate
 -- name: replace_message
 SET @inbox_payload = $4;
 UPDATE inbox_stored AS o FORCE INDEX (inbox_stored_id)

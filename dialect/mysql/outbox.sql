@@ -9,8 +9,9 @@
 -- The table outbox_messages_ids enforces uniqueness. It has one identity row for each message's
 -- topic and ID, and another for its tenant and idempotency key, if it has a key.
 
--- These parts configure the queue operations in parts.sql. The outbox is a single queue without
--- filters, so most of them are empty.
+-- The SQL fragments below fill in the placeholders of the claim, release and stats statements in
+-- parts.sql, which the outbox shares with the inbox. Most are empty, because the outbox is a single
+-- queue and needs no consumer or topic filter.
 
 -- part: table
 outbox_messages
@@ -30,25 +31,27 @@ pending
 
 -- part: and_topic
 
--- Joins the identity rows of the outbox row o: a for its topic and ID, and b for its idempotency
--- key.
+-- Joins the outbox row o to its rows in outbox_messages_ids, the table that enforces uniqueness.
+-- The alias a is the row for its topic and message ID, and b is the row for its idempotency key.
 -- part: with_ids
 LEFT JOIN outbox_messages_ids AS a FORCE INDEX (PRIMARY) ON a.identity = CONCAT('i', o.topic, 0x00, o.message_id)
 LEFT JOIN outbox_messages_ids AS b FORCE INDEX (PRIMARY) ON b.identity = CONCAT('k', o.tenant_id, 0x00, o.idempotency_key)
 
--- Whether the message g is new: neither its topic and ID nor its idempotency key has an identity
--- row.
+-- Whether the message g is not yet in the outbox: outbox_messages_ids, the table that enforces
+-- uniqueness, has no row for its topic and ID and none for its idempotency key.
 -- part: unknown
 NOT EXISTS (SELECT 1 FROM outbox_messages_ids AS i WHERE i.identity = CONCAT('i', g.topic, 0x00, g.id))
       AND NOT EXISTS (SELECT 1 FROM outbox_messages_ids AS i WHERE i.identity = CONCAT('k', g.tenant, 0x00, g.k))
 
--- The sequence number of the new message g: the number reserved for it in advance, or else its
--- position in the block that {number} has reserved.
+-- The sequence number of the message g that is being inserted. It is g.seq if the caller reserved a
+-- number in advance. Otherwise it is the first number of the block reserved for this statement,
+-- plus the message's position g.n.
 -- part: given_number
 COALESCE(g.seq, {first} + g.n)
 
--- Reserves and returns sequence numbers. An append that needs several statements reserves its
--- numbers first, so that they follow the order in which the messages were given.
+-- Reserves and returns sequence numbers. When the library splits a large list of messages across
+-- several INSERT statements, it reserves their numbers first, so that the numbers follow the
+-- caller's order.
 --
 -- Arguments: $1 how many numbers to reserve.
 -- name: reserve
@@ -62,9 +65,10 @@ COALESCE(g.seq, {first} + g.n)
 --   $1  lock wait timeout (ignored)
 --   $2  JSON array of messages (see wireRow in package outboxstore)
 --
--- The identity rows are inserted first and in sorted order, so that two transactions with the same
--- messages cannot deadlock. That insert waits for any open transaction that has inserted the same
--- identity. If that transaction commits, the statement restarts.
+-- The rows of outbox_messages_ids, which enforces uniqueness, are inserted first and in sorted
+-- order, so that two transactions with the same messages cannot deadlock. That insert waits for any
+-- open transaction that has inserted the same message. If that transaction commits, the library
+-- runs the statement again, which then skips the duplicate.
 --
 -- Without the CONVERT of the payload, MariaDB stores empty payloads when it uses a temporary table.
 -- name: append
@@ -104,8 +108,8 @@ FROM {ids @inbox_rows} STRAIGHT_JOIN outbox_messages AS o FORCE INDEX (PRIMARY) 
 --   $11  occurrence time or NULL
 --   $12  due time or NULL
 --
--- If either identity already exists, the insert into outbox_messages_ids fails as a whole and the
--- remaining steps are skipped.
+-- If the topic and ID or the idempotency key already exist, the insert into outbox_messages_ids
+-- fails as a whole and the remaining steps are skipped.
 -- name: append_one
 {number};
 INSERT INTO outbox_messages_ids (identity, seq)
@@ -204,10 +208,12 @@ WHERE o.receipt = g.receipt AND o.state = 'leased';
 {held};
 UPDATE {leases} {row outbox_messages} SET o.lease_until = {now} + $2 WHERE o.receipt = g.receipt AND o.state = 'leased';
 
--- Records a rejection of each leased row. A row whose rejection count reaches "allowed" becomes
--- dead. Otherwise the row keeps its lease if "held" is true, or is released and becomes due after
--- "delay" microseconds. Only rows whose lease token is still current are affected, and their
--- sequence numbers are returned.
+-- Records that each of the given leased outbox messages failed to publish, usually because the
+-- broker rejected it. A row whose rejection count reaches "allowed" becomes dead. Any other row is
+-- released and retried after "delay" microseconds, unless "held" is true. In that case it stays
+-- leased and is retried when the lease expires. The forwarder sets "held" after a publisher panic.
+-- Only rows whose lease token is still current are affected, and their sequence numbers are
+-- returned.
 --
 -- Arguments: $1 JSON array of {seq, receipt, delay, error, held, allowed}.
 --
@@ -295,8 +301,8 @@ FROM (SELECT seq FROM (
 ORDER BY o.seq;
 
 -- Makes dead rows pending again, with their attempt and rejection counts reset, and returns their
--- new sequence numbers. The new numbers keep the rows in their relative order and put each row last
--- in its ordering key.
+-- new sequence numbers. The rows keep their relative order, and each is published after the
+-- messages that are already queued with its ordering key.
 --
 -- Arguments: $1 JSON array of sequence numbers.
 -- name: requeue

@@ -18,8 +18,8 @@
 -- part: now
 TIMESTAMPDIFF(MICROSECOND, '1970-01-01', UTC_TIMESTAMP(6))
 
--- Precedes a SELECT that builds a JSON list. It raises group_concat_max_len on MariaDB, which would
--- otherwise truncate a long list.
+-- A prefix for a SELECT that uses JSON_ARRAYAGG. On MariaDB it raises group_concat_max_len to 64
+-- MiB for that SELECT, because the default would truncate a long array. MySQL ignores it.
 -- part: whole
 /*M! SET STATEMENT group_concat_max_len = 67108864 FOR */
 
@@ -32,7 +32,8 @@ FOR UPDATE /*!80000 OF {1} */
 -- part: seqs
 JSON_TABLE({1}, '$[*]' COLUMNS (place FOR ORDINALITY, seq BIGINT PATH '$')) AS g
 
--- Expands $1, a JSON array of leases with one object per row, into the table g.
+-- Expands $1, a JSON array with one object per leased message, into the table g. The receipt column
+-- is the lease token.
 -- part: leases
 JSON_TABLE($1, '$[*]' COLUMNS (seq BIGINT PATH '$.seq', receipt VARBINARY(64) PATH '$.receipt', delay BIGINT PATH '$.delay',
     error TEXT CHARACTER SET utf8mb4 PATH '$.error', held TINYINT PATH '$.held', allowed BIGINT PATH '$.allowed')) AS g
@@ -41,16 +42,18 @@ JSON_TABLE($1, '$[*]' COLUMNS (seq BIGINT PATH '$.seq', receipt VARBINARY(64) PA
 -- part: claims
 JSON_TABLE($1, '$[*]' COLUMNS (receipt VARBINARY(64) PATH '$.receipt', NESTED PATH '$.seqs[*]' COLUMNS (seq BIGINT PATH '$'))) AS g
 
--- The distinct consumers of the table {1} and the current time, as the table k. {1} must force an
--- index that starts with consumer, so that the server can skip from one consumer to the next.
+-- A derived table k with one row per distinct consumer, and the current time in k.now. {1} is a
+-- table name followed by a FORCE INDEX hint. The index must start with consumer, so that the server
+-- can use a loose index scan.
 -- part: each_consumer
 (SELECT consumer, {now} AS now FROM {1} GROUP BY consumer) AS k
 
--- A one-row table a with the columns {1}, whose values the optimizer cannot treat as constants.
+-- An optimizer workaround: a one-row derived table, aliased a, with the select list {1}. The UNION
+-- stops the optimizer from treating its values as constants.
 --
--- A correlated subquery starts with this table and compares only with its columns and those of the
--- outer query. The server then chooses the best index range again for each outer row. Without this
--- table, it would scan the whole index for each outer row.
+-- Put this table first in a correlated subquery, and compare indexed columns with its columns
+-- instead of literals. The server then computes a narrow index range for each outer row. With
+-- literals, it would scan the whole index for each outer row.
 -- part: anew
 (SELECT {1} UNION ALL SELECT {1} LIMIT 1) AS a
 
@@ -85,17 +88,19 @@ JSON_ARRAYAGG(JSON_OBJECT('consumer', HEX(consumer), 'id', HEX(message_id)))
 -- part: found
 JSON_TABLE({1}, '$[*]' COLUMNS (consumer VARBINARY(560) PATH '$.consumer', id VARBINARY(1024) PATH '$.id')) AS g
 
--- The join condition that matches the table alias {1} to a message of {found} by primary key.
+-- An index hint and ON clause that join the table alias {1} by its primary key (consumer,
+-- message_id) to g, the hex-encoded message list from the part named found.
 -- part: of_found
 FORCE INDEX (PRIMARY) ON {1}.consumer = UNHEX(g.consumer) AND {1}.message_id = UNHEX(g.id)
 
--- The message_id of a key row. A message with an idempotency key has a second row in
--- inbox_messages, the key row (state 'k'), which makes the key unique. {1} is the tenant, 0x00 and
--- the idempotency key.
+-- Builds the message_id of a key row. A key row is an extra row in inbox_messages (state 'k') that
+-- reserves a message's idempotency key, so that the primary key rejects a second message with that
+-- key. {1} lists the tenant, 0x00 and the idempotency key.
 -- part: key
 CONCAT(0x00, {1})
 
--- The message_id of the key row that belongs to the row {1}. See {key}.
+-- Builds the message_id of the extra row in inbox_messages that reserves the idempotency key of the
+-- row {1}. The result is NULL if {1} has no idempotency key.
 -- part: key_of
 CONCAT(0x00, {1}.tenant_id, 0x00, {1}.idempotency_key)
 
@@ -105,13 +110,14 @@ CONCAT(0x00, {1}.tenant_id, 0x00, {1}.idempotency_key)
 -- part: taken
 (SELECT m.state FROM inbox_messages AS m WHERE (m.consumer, m.message_id) = ({1}))
 
--- Joins the key row of the inbox row m, if it has one, under the alias k. See {key}.
+-- Joins the inbox row m to k, the extra row in inbox_messages that reserves its idempotency key.
+-- The columns of k are NULL if m has no idempotency key.
 -- part: with_key
 LEFT JOIN inbox_messages AS k FORCE INDEX (PRIMARY) ON k.consumer = m.consumer AND k.message_id = {key_of m}
 
--- Serializes the transactions that store the message ID $2 in the retry queue $1, because
--- inbox_stored has no unique index on these two columns. It inserts and deletes a row of
--- inbox_messages, which stays locked until the transaction ends.
+-- Takes a lock that stops concurrent transactions from both storing the message ID $2 in the retry
+-- queue $1. inbox_stored has no unique index that would prevent this. The lock is taken by
+-- inserting and deleting a dummy row of inbox_messages, and lasts until the transaction ends.
 -- part: alone
 INSERT INTO inbox_messages (consumer, message_id) VALUES ($1, $2) ON DUPLICATE KEY UPDATE consumer = $1;
 DELETE FROM inbox_messages WHERE consumer = $1 AND message_id = $2
@@ -132,12 +138,13 @@ FROM DUAL WHERE NOT EXISTS (SELECT 1 FROM inbox_stored AS o FORCE INDEX (inbox_s
 INSERT INTO {1}_numbers (last) VALUES (LAST_INSERT_ID());
 SET @inbox_number = LAST_INSERT_ID(), @inbox_last = LAST_INSERT_ID((SELECT last FROM {1}_numbers WHERE id = LAST_INSERT_ID()))
 
--- The first sequence number of the block that {number} has reserved.
+-- The first sequence number of the block that the part number_in has reserved for the rows that
+-- this statement inserts or renumbers.
 -- part: first
 @inbox_number * 1048576
 
--- Matches the rows whose sequence numbers are in the block that {number} has reserved. {1} is an
--- optional table prefix, such as "o.".
+-- Matches the rows that a replay or requeue has just renumbered: their sequence numbers are in the
+-- block that the part number_in has reserved. {1} is an optional table prefix, such as "o.".
 -- part: numbered
 {1}seq >= {first} AND {1}seq < (@inbox_number + 1) * 1048576
 
@@ -167,7 +174,8 @@ LENGTH({1}.payload) + LENGTH({1}.metadata)
 -- part: unleased
 o.receipt = NULL, o.lease_owner = NULL, o.lease_until = NULL
 
--- The due time of the row o after the delay g.delay. A delay never makes a row due earlier.
+-- The new due time of the row o when its lease is released: g.delay microseconds from now, or its
+-- current due time if that is later or there is no delay.
 -- part: delayed
 IF(g.delay > 0, GREATEST(o.due_at, {now} + g.delay), o.due_at)
 
@@ -258,8 +266,8 @@ SELECT s.stop, o.seq, o.topic, o.message_id, o.tenant_id, o.idempotency_key, o.o
 FROM (SELECT @inbox_stop AS stop) AS s LEFT JOIN (
     JSON_TABLE(@inbox_held, '$[*]' COLUMNS (seq BIGINT PATH '$[0]')) AS g {row {table}} AND o.receipt = $2) ON true;
 
--- Locks the rows whose lease tokens in $1 are still current, and returns their sequence numbers.
--- The steps that follow it change these rows.
+-- Locks the rows listed in $1 whose lease tokens are still current, and returns their sequence
+-- numbers. It precedes the UPDATE of these rows, because MySQL has no UPDATE … RETURNING.
 -- part: held
 SELECT o.seq FROM {leases} {row {table}} WHERE o.receipt = g.receipt AND o.state = 'leased' {lock o};
 
@@ -300,13 +308,13 @@ RIGHT(CAST({1} AS BINARY), 25) = ' (waits for its next try)'
 -- part: owner
 CASE WHEN {is_retry_queue {1}} THEN LEFT({1}, CHAR_LENGTH({1}) - 25) ELSE {1} END
 
--- The other queue of the same consumer: the main queue if {1} is a retry queue, and the retry queue
--- otherwise.
+-- Maps the name {1} of a consumer's retry queue to the name of its main queue, and vice versa.
 -- part: other_queue
 CASE WHEN {is_retry_queue {1}} THEN LEFT({1}, CHAR_LENGTH({1}) - 25) ELSE {retry_queue {1}} END
 
--- Whether any handler of the consumer may receive the row {1} of a retry queue, regardless of
--- topic. This is true if the row has no topic, or if its metadata marks it as an accepted message.
+-- Whether the row {1} of a retry queue is exempt from topic filters, so that any handler of its
+-- consumer may receive it. This is true if the row has no topic, or if its metadata shows that it
+-- was stored by Accept instead of delivered by a broker.
 -- part: any_topic
 ({1}.topic = '' OR {1}.metadata LIKE '%"watermill-inbox-delivered":"%"accepted_":true_"%' AND NOT ({from_broker {1}}))
 
@@ -327,13 +335,15 @@ SUBSTRING_INDEX({1}, '/', -1)
 -- part: after_service
 SUBSTRING({1}.consumer, INSTR({1}.consumer, '/') + 1)
 
--- Whether the queue {1} has no unprocessed message with the message ID of the inbox row h.
+-- True unless inbox_stored has an unprocessed row with consumer = {1} and the same message ID as h,
+-- the inbox_messages row that the purge statement is about to delete.
 -- part: not_in_queue
 (SELECT 1 FROM inbox_stored AS f FORCE INDEX (inbox_stored_id) WHERE f.consumer = {1} AND f.message_id = h.message_id AND f.state <> 'processed') IS NULL
 
--- Whether no unprocessed copy of the message of the inbox row h is stored under the handler's
--- former name, which has no service prefix. If there is such a copy, purge must keep h, so that a
--- retry or replay of the copy is recognized as a duplicate.
+-- A condition that the inbox row h must meet to be purged. After a consumer is renamed from
+-- "handler" to "service/handler", a dead or retrying copy of a processed message may remain in
+-- inbox_stored under the old name. The condition is false while such a copy exists, because without
+-- h a retry or replay would handle the message a second time.
 -- part: not_stored_formerly
 (INSTR(h.consumer, '/') = 0
  OR {not_in_queue {last_segment h.consumer}} AND {not_in_queue {retry_queue {last_segment h.consumer}}}

@@ -2,12 +2,13 @@
 -- names with the configured ones.
 --
 -- A failed message from a broker is stored in its consumer's retry queue: the rows of inbox_stored
--- whose consumer column is the consumer's name plus a fixed suffix. Such a message has no inbox
--- row. A redelivery from the broker is therefore handled immediately, and if it succeeds, the
--- stored copy is later skipped as a duplicate. A failed accepted message stays in its consumer's
--- main queue.
+-- whose consumer column is the consumer's name plus a fixed suffix. Such a message has no
+-- deduplication record in inbox_messages. A redelivery from the broker is therefore handled
+-- immediately, and if it succeeds, the stored copy is later skipped as a duplicate. A failed
+-- accepted message stays in its consumer's main queue.
 
--- The table that the parts in parts.sql refer to as {table}.
+-- The table name that replaces {table} when a statement in this file includes a shared SQL fragment
+-- from parts.sql.
 -- part: table
 inbox_stored
 
@@ -55,8 +56,8 @@ UPDATE inbox_stored AS o
 SET o.state = 'accepted', {unleased}, o.last_error = $3, o.rejections = $4, o.due_at = {now} + $5
 WHERE o.seq = $1 AND o.receipt = $2 AND o.state = 'leased';
 
--- Returns the ID of the first unfinished message with an ordering key, or no row if there is none.
--- It searches both the retry queue and the main queue of the consumer.
+-- Returns the ID of the first unfinished message with the given ordering key, or no row if there is
+-- none. It searches both the retry queue and the main queue of the consumer.
 --
 -- Arguments: $1 retry queue name, $2 ordering key.
 -- name: postponed
@@ -91,7 +92,7 @@ SELECT {first}, $1, $2, $3, $4, $5, $6, $7, $8, $8 {unless_kept};
 -- name: retried
 DELETE o FROM {leases} {row inbox_stored} WHERE o.receipt = g.receipt AND o.state = 'leased';
 
--- Deletes the stored copy of a message from a queue, in any state.
+-- Deletes a message's row from one queue of inbox_stored, regardless of the row's state.
 --
 -- Arguments: $1 queue name, $2 message ID.
 -- name: unpostpone

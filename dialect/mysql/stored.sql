@@ -7,7 +7,8 @@
 -- 'accepted' (unclaimed: pending, scheduled or retrying), 'leased' (running), 'processed' and
 -- 'dead'.
 
--- These parts configure the queue operations in parts.sql.
+-- The SQL fragments below fill in the placeholders of the claim, release and stats statements in
+-- parts.sql, which the inbox shares with the outbox.
 
 -- part: table
 inbox_stored
@@ -21,42 +22,49 @@ consumer = ${1} AND
 -- part: by_queue
 consumer,
 
--- Excludes a dead row o whose message has an inbox row again, for example because a redelivery
--- processed it.
+-- Excludes the row o from the count of dead messages if the same message was later processed or
+-- accepted, for example after a redelivery. Such a message has a row in inbox_messages.
 -- part: dead
 AND {taken o.consumer, o.message_id} IS NULL
 
--- Adds the condition that the consumer's other queue has no earlier unfinished row with the
--- ordering key of the row {1}. Ordering therefore holds across the main queue and the retry queue.
+-- Preserves message order across a consumer's two queues, the main queue and the retry queue. The
+-- row {1} cannot be claimed while the other queue has an earlier unfinished row with the same
+-- ordering key.
 -- part: and_in_order
 AND ((IF(NOT EXISTS (SELECT 1 FROM inbox_stored AS a FORCE INDEX (inbox_stored_order) WHERE a.consumer = {other_queue $11} AND a.lane >= ''), NULL,
       (SELECT e.seq FROM inbox_stored AS e FORCE INDEX (inbox_stored_order) WHERE e.consumer = {other_queue $11} AND e.lane = {1}.lane
        ORDER BY e.consumer, e.lane, e.seq LIMIT 1)) < {1}.seq) IS NOT TRUE)
 
--- Treats the retry queue row {1} as due if its message ID has since been processed or accepted. The
--- row is then delivered early, is skipped as a duplicate, and stops blocking its ordering key.
+-- Lets the row {1} of a retry queue be claimed before its backoff ends, if another delivery of the
+-- same message ID has since been processed or accepted. The retry is then skipped as a duplicate
+-- and no longer blocks later messages with its ordering key.
 --
--- This applies only while the row has no more claims (attempt) than failed deliveries (rejections).
--- If the subscriber keeps nacking the row, the normal backoff therefore resumes.
+-- This applies only while the row's claim count (attempt) does not exceed its failure count
+-- (rejections). Each early claim increments attempt, so a row whose early deliveries are nacked
+-- soon waits for its backoff again instead of being redelivered in a loop.
 -- part: or_duplicate
 OR ({1}.attempt <= {1}.rejections AND {is_retry_queue $11} AND COALESCE({taken {owner $11}, {1}.message_id} IN ('p', 'a'), false))
 
--- Adds the condition that the row {1} passes the topic filter $12. The condition is never NULL,
--- because the aggregates in the claim would ignore a NULL.
+-- Restricts a claim to the topic $12. The row {1} matches if $12 is empty, if it has that topic, or
+-- if it is exempt from topic filters (see any_topic in parts.sql). The condition is never NULL,
+-- because the claim aggregates it over the rows of an ordering key, and aggregates ignore NULL.
 -- part: and_topic
 AND ((LENGTH($12) = 0 OR {1}.topic = $12 OR {any_topic {1}}) IS TRUE)
 
--- The sequence number of the new message g: the number reserved for it in advance, or else its
--- position in the block that {number} has reserved.
+-- The sequence number of the message g that is being inserted. It is g.seq if the caller reserved a
+-- number in advance. Otherwise it is the first number of the block reserved for this statement,
+-- plus the message's position g.n.
 -- part: given_number
 COALESCE(g.seq, {first} + g.n)
 
--- The positions (n) of the messages that append has found to be new, as the table u.
+-- A table u with the position n, in the input array, of each message that is not a duplicate. The
+-- first steps of the append statement store these positions in @inbox_new.
 -- part: new
 JSON_TABLE(@inbox_new, '$[*]' COLUMNS (n BIGINT PATH '$')) AS u
 
--- Reserves and returns sequence numbers. An append that needs several statements reserves its
--- numbers first, so that they follow the order in which the messages were given.
+-- Reserves and returns sequence numbers. When the library splits a large list of messages across
+-- several INSERT statements, it reserves their numbers first, so that the numbers follow the
+-- caller's order.
 --
 -- Arguments: $1 how many numbers to reserve.
 -- name: reserve
@@ -74,7 +82,8 @@ JSON_TABLE(@inbox_new, '$[*]' COLUMNS (n BIGINT PATH '$')) AS u
 --   $3  consumer
 --
 -- The inbox rows are inserted first. That insert waits for any open transaction that has inserted
--- the same row. If that transaction commits, the statement restarts.
+-- the same row. If that transaction commits, the library runs the statement again, which then skips
+-- the duplicate.
 -- name: append
 {number}, @inbox_rows = $2;
 {whole} SELECT JSON_ARRAYAGG(g.n) INTO @inbox_new FROM {ids @inbox_rows}
@@ -202,7 +211,7 @@ WHERE o.receipt = g.receipt AND o.state = 'leased';
 
 -- Returns the numbers of unclaimed, running and dead rows in a queue, and the microseconds for
 -- which the oldest unclaimed row has been due. The last value is 0 or NULL if no row is due. A dead
--- message that has an inbox row again is not counted.
+-- message is not counted if a later delivery of it was processed or accepted.
 --
 -- Arguments: $1 maximum number of rows that each subquery counts, $2 queue name.
 -- name: stats

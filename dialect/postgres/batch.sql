@@ -46,8 +46,9 @@ SELECT g.n, (
     LIMIT 1)
 FROM json_to_recordset($2::text::json) AS g(n bigint, id text, tenant text, key text);
 
--- Looks up the same inbox rows as find_batch. Returns n, the row's state and the row's message ID
--- for each message. A message whose row no longer exists is omitted.
+-- Like find_batch, looks up the existing inbox row with each message's ID or idempotency key, but
+-- also identifies the original of each duplicate. Returns n, the row's state and the row's message
+-- ID for each message. A message whose row no longer exists is omitted.
 --
 -- Arguments: $1 consumer, $2 JSON array of {n, id, tenant, key}, where n is the message's position.
 -- name: find_batch_first
@@ -71,6 +72,7 @@ FROM json_to_recordset($2::text::json) AS g(n bigint, id text, tenant text, key 
 DECLARE watermill_inbox_guard NO SCROLL CURSOR WITH HOLD FOR
 SELECT concat('Other messages share this transaction: let the library commit it, or set Batch to 1')::int;
 
--- Closes the cursor that guard has opened, so that the transaction can commit.
+-- Allows a transaction that several messages share to commit again. It closes the cursor that the
+-- guard statement opened to make a handler's own COMMIT fail.
 -- name: unguard
 CLOSE watermill_inbox_guard;

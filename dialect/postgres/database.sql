@@ -13,9 +13,10 @@ WHERE c.oid IN (to_regclass('inbox_messages'), to_regclass('inbox_stored'), to_r
 -- reject messages later. The columns are the check name, the cause and the remedy. The router logs
 -- these rows at startup, and `watermill-inbox check` prints them.
 --
--- A sequence that has not been used since it was created or restarted has no last value, so the
--- sequence check calls nextval on it. That check skips partitioned tables, which may have no index
--- on seq alone.
+-- One check reports a sequence that is behind the highest seq value in its table. PostgreSQL
+-- reports no last value for a sequence that has not been used since it was created or restarted, so
+-- the check calls nextval on such a sequence. It skips partitioned tables, which may have no index
+-- for finding the highest seq quickly.
 -- name: warnings
 WITH own AS (
     SELECT c.oid, c.relkind, c.relpersistence, format('%I.%I', n.nspname, c.relname) AS name
@@ -132,8 +133,9 @@ FROM (
 ) AS step JOIN inbox ON inbox.oid = step.tab
 ORDER BY step.place, step.tab::text;
 
--- Returns the statements that drop the indexes built from missing_indexes. An index that is
--- attached to a partitioned index is not listed, because it is dropped with its parent.
+-- Returns the statements that drop the library's indexes on the age of processed inbox rows (see
+-- missing_indexes). An index that is attached to a partitioned index is not listed, because it is
+-- dropped with its parent.
 -- name: drop_indexes
 SELECT CASE c.relkind WHEN 'i' THEN format('DROP INDEX CONCURRENTLY IF EXISTS %s', c.oid::regclass)
                       ELSE format('SET LOCAL lock_timeout = ''1s''; DROP INDEX IF EXISTS %s', c.oid::regclass) END

@@ -20,14 +20,16 @@ ON CONFLICT (consumer, message_id) DO UPDATE
 SET topic = excluded.topic, attempts = f.attempts + $5::int, last_error = excluded.last_error, last_failed_at = now()
 RETURNING attempts;
 
--- Decrements a message's failure count, to undo the count of a delivery that was interrupted. It
--- changes nothing if the count is 1; uncount_last covers that case.
+-- Decrements a message's failure count. The library uses it when a delivery was counted in advance
+-- as a failure, but was then interrupted or deferred. It changes nothing if the count is 1;
+-- uncount_last then deletes the failure record.
 --
 -- Arguments: $1 consumer, $2 message ID.
 -- name: uncount
 UPDATE inbox_failures SET attempts = attempts - 1 WHERE consumer = $1 AND message_id = $2 AND attempts > 1;
 
--- Deletes a message's failure record if its count is 1.
+-- Deletes a message's failure record if its failure count is 1. The library runs it when the only
+-- delivery that was counted as a failure turns out to have been interrupted or deferred.
 --
 -- Arguments: $1 consumer, $2 message ID.
 -- name: uncount_last
@@ -88,7 +90,9 @@ DELETE FROM inbox_failures AS m
 USING unnest(ARRAY(SELECT part FROM old), ARRAY(SELECT place FROM old)) AS o(part, place)
 WHERE m.ctid = o.place AND m.tableoid = o.part;
 
--- Deletes a message's inbox row. It is mainly used to undo begin within the same transaction.
+-- Deletes a message's inbox row, so that later deliveries are not treated as duplicates. The
+-- library mainly uses it to remove a row that the begin statement inserted earlier in the same
+-- transaction.
 --
 -- Arguments: $1 consumer, $2 message ID.
 -- name: unstage
@@ -108,8 +112,10 @@ DELETE FROM inbox_messages WHERE consumer = $1 AND message_id = $2;
 --   $8  tenant
 --   $9  idempotency key or NULL
 --
--- The caller first runs begin and unstage, which ensure that no other delivery is handling the
--- message. An existing row is therefore an earlier copy that is dead or whose inbox row was purged.
+-- In the same transaction, the caller first inserts and deletes the message's inbox row (begin and
+-- unstage). This proves that the message is neither processed nor being handled, and blocks other
+-- deliveries until the commit. Overwriting is therefore safe: an existing stored row is either dead
+-- or left over from a message whose inbox row was purged.
 -- name: bury
 INSERT INTO inbox_stored (consumer, message_id, state, topic, payload, metadata, last_error, rejections, tenant_id,
                           idempotency_key, finished_at)
@@ -133,8 +139,9 @@ WITH RECURSIVE known(consumer) AS (
 )
 SELECT consumer FROM known WHERE consumer IS NOT NULL;
 
--- Returns one page of dead messages in sequence order. A message that has an inbox row again, for
--- example because a redelivery processed it, is omitted.
+-- Returns one page of dead messages in sequence order. A dead message is omitted if it has a row in
+-- inbox_messages, which means that a later delivery of it was processed, was accepted or is being
+-- handled.
 --
 -- Columns: sequence number, consumer, topic, message ID, tenant, idempotency key, ordering key,
 -- payload, metadata, content type, source, occurrence time, number of failed deliveries, last error
@@ -184,8 +191,8 @@ ORDER BY consumer, message_id
 ON CONFLICT DO NOTHING;
 
 -- Deletes the failure records of dead messages that are being replayed, so that they start with a
--- full retry budget. A message that has no inbox row in state 'a' after replay_ledger keeps its
--- record.
+-- full retry budget. A message that stays dead because it is a duplicate keeps its record. Such a
+-- message has no inbox row in state 'a' (accepted) after the preceding statement, replay_ledger.
 --
 -- Arguments: $1 JSON array of sequence numbers.
 -- name: replay_failures
@@ -194,10 +201,11 @@ WHERE o.seq = ANY (ARRAY(SELECT r::text::bigint FROM json_array_elements($1::tex
   AND m.consumer = o.consumer AND m.message_id = o.message_id AND m.state = 'a'
   AND f.consumer = o.consumer AND f.message_id = o.message_id;
 
--- Makes dead messages pending again and returns the consumer of each. It changes only messages that
--- have an inbox row in state 'a', which replay_ledger inserts. Each message is due immediately,
--- with its attempt counts reset. It gets a new sequence number, which puts it last in its ordering
--- key.
+-- Makes dead messages pending again and returns the consumer of each. It runs after replay_ledger,
+-- which inserts an inbox row in state 'a' (accepted) for each message that is not a duplicate. A
+-- message without such a row stays dead. Each replayed message is due immediately, with its attempt
+-- counts reset. It gets a new sequence number, so it is delivered after the other messages with its
+-- ordering key.
 --
 -- Arguments: $1 JSON array of sequence numbers.
 --

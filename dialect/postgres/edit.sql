@@ -1,10 +1,11 @@
 -- Statements that edit a dead message before it is replayed or requeued, for PostgreSQL. The
 -- library replaces the default table names with the configured ones.
 --
--- The original is kept as a copy in the same table, with a suffix on its consumer (inbox) or topic
--- (outbox). The copy is stored as processed or published, so it is never claimed. Its finish time
--- is 30 days in the future, so it is purged after 30 days plus the retention for that state, or
--- never if that purge is disabled.
+-- Before an edit, the original message is saved as a second row in the same table, with a suffix
+-- such as " (as it was 1)" on its consumer (inbox) or topic (outbox). That row is stored as
+-- processed or published, so it is never delivered. Its finish time is set 30 days in the future.
+-- It is therefore purged after 30 days plus the retention of processed or published rows, or never
+-- if those rows are not purged.
 
 -- Locks a dead inbox message for editing. It affects no row if the message is not dead.
 --
@@ -12,8 +13,9 @@
 -- name: hold_dead
 UPDATE inbox_stored SET attempt = attempt WHERE seq = $1::bigint AND state = 'dead';
 
--- Stores a copy of an inbox message before it is edited. It inserts nothing if a copy with this
--- suffix already exists, and the caller then tries the next suffix.
+-- Saves a copy of an inbox message before it is edited, under its consumer name plus a numbered
+-- suffix such as " (as it was 1)". It inserts nothing if an earlier edit has used that suffix, and
+-- the caller then tries the next number.
 --
 -- Arguments:
 --   $1  sequence number
@@ -36,12 +38,13 @@ WHERE o.seq = $1::bigint AND NOT EXISTS (SELECT FROM inbox_stored AS k WHERE k.c
 -- name: edit
 UPDATE inbox_stored SET payload = coalesce($2::bytea, payload), metadata = coalesce($3::text, metadata) WHERE seq = $1::bigint AND state = 'dead';
 
--- Returns the original of an edited inbox message, with the same columns as list_dead in dead.sql.
--- The last column is the time of the edit, which the copy stores in due_at.
+-- Returns the version of an inbox message that keep_as_was saved before an edit, with the same
+-- columns as list_dead in dead.sql. The last column is the time of the edit, which the saved row
+-- stores in due_at.
 --
 -- Arguments:
---   $1  sequence number of the copy
---   $2  text that the consumer of every copy contains (rowformat.OriginalMark)
+--   $1  sequence number of the saved row
+--   $2  text that marks a saved version in the consumer column (rowformat.OriginalMark)
 -- name: read_as_was
 SELECT o.seq, o.consumer, o.topic, o.message_id, o.tenant_id, o.idempotency_key, o.ordering_key, o.payload, o.metadata, o.content_type, o.source,
        (extract(epoch FROM CASE WHEN isfinite(o.occurred_at) THEN least(o.occurred_at, '9999-12-31') END) * 1000000)::bigint,
@@ -54,9 +57,10 @@ FROM inbox_stored AS o WHERE o.seq = $1::bigint AND o.state = 'processed' AND st
 -- name: hold_dead_staged
 UPDATE outbox_messages SET attempt = attempt WHERE seq = $1::bigint AND state = 'dead';
 
--- Stores a copy of an outbox message before it is edited. It inserts nothing if a copy with this
--- suffix already exists, and the caller then tries the next suffix. The copy has no idempotency
--- key, because keys are unique in the outbox.
+-- Saves a copy of an outbox message before it is edited, under its topic plus a numbered suffix
+-- such as " (as it was 1)". It inserts nothing if an earlier edit has used that suffix, and the
+-- caller then tries the next number. The copy has no idempotency key, because keys are unique in
+-- the outbox.
 --
 -- Arguments:
 --   $1  sequence number

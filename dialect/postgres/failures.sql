@@ -6,8 +6,9 @@
 -- filters only to those. If it reaches the limit, it adds a marker row with a NULL error, which
 -- means that there may be more failures.
 
--- Returns the last errors of dead inbox messages. A message that has an inbox row again, for
--- example because a redelivery processed it, is omitted.
+-- Returns the last errors of dead inbox messages. A dead message is omitted if it has a row in
+-- inbox_messages, which means that a later delivery of it was processed, was accepted or is being
+-- handled.
 --
 -- Columns: sequence number, consumer, topic, message ID, error, first failure time and last failure
 -- time. Both times are the time when the message became dead.
@@ -70,8 +71,9 @@ ORDER BY at DESC, 1;
 --
 -- No index separates retrying rows from other unfinished rows, so the statement examines both. The
 -- limit applies separately to dead rows, unclaimed rows without an ordering key, and unfinished
--- rows with an ordering key. In a marker row, the dead column reports whether the limit was reached
--- for dead rows or for the others.
+-- rows with an ordering key. If a limit is reached, the result includes an extra row with a NULL
+-- error, which means that there may be more failures. Its dead column is true if the limit on dead
+-- rows was reached, and false for the other limits.
 -- name: refused
 WITH dead AS MATERIALIZED (
     SELECT seq, topic, message_id, last_error, true AS dead, finished_at AS since FROM outbox_messages

@@ -49,8 +49,9 @@ FROM bound;
 --
 -- Arguments: $1 consumer, $2 message ID, $3 tenant, $4 idempotency key or NULL.
 --
--- The library runs this lookup when begin reports a conflict without a state. In that case the
--- conflicting row was committed while begin waited, or it shares only the idempotency key.
+-- The library runs this lookup when the begin statement could neither insert the inbox row nor see
+-- the conflicting row. That happens if the conflicting row was committed while begin waited for it,
+-- or if it has the same idempotency key but a different message ID.
 -- name: find
 SELECT state::text FROM (
     SELECT state FROM inbox_messages WHERE consumer = $1 AND message_id = $2
@@ -105,9 +106,9 @@ WHERE NOT EXISTS (
 --
 -- A row is kept while a dead or retrying message of its consumer has the same idempotency key.
 -- Without the row, that message would no longer be recognized as a duplicate. The comparison
--- ignores the tenant, which may be unknown until the message has passed the middlewares. A row is
--- also kept while its message is stored under the consumer's former name (see not_stored_formerly
--- in parts.sql).
+-- ignores the tenant, because a middleware may set the tenant and the message may have been stored
+-- before that middleware ran. A row is also kept while a dead or retrying copy of its message is
+-- stored under the consumer's former name (see not_stored_formerly in parts.sql).
 --
 -- The idempotency keys to keep are collected in a jsonb object, whose lookups are fast with any
 -- plan.

@@ -36,7 +36,7 @@ SELECT (SELECT count(*) FROM expired),
           AND i.state = 'l'),
        set_config('lock_timeout', (SELECT before FROM bound), true);
 
--- Puts a lease on the inbox row that begin has inserted in this transaction.
+-- Puts a lease on the inbox row that the begin statement has inserted in this transaction.
 --
 -- Arguments: $1 consumer, $2 message ID, $3 lease token, $4 lease duration in microseconds.
 -- name: lease

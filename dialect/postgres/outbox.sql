@@ -10,8 +10,9 @@
 -- for all rows. Statements therefore clamp due times to the years 1 to 9999, cap occurrence times
 -- at the year 9999, and return an infinite occurrence time as NULL.
 
--- Reserves and returns sequence numbers. An append that needs several statements reserves its
--- numbers first, so that they follow the order in which the messages were given.
+-- Reserves and returns sequence numbers. When the library splits a large list of messages across
+-- several INSERT statements, it reserves their numbers first, so that the numbers follow the
+-- caller's order.
 --
 -- Arguments: $1 how many numbers to reserve.
 -- name: reserve
@@ -169,10 +170,11 @@ SELECT set_config('jit', 'off', true), set_config('plan_cache_mode', 'force_gene
 -- SQL calls such a run of rows a lane. The scan skips from key to key in the index, so its cost
 -- does not depend on how many rows are queued behind a head.
 --
--- No lock on the key is needed: a finished row never becomes unfinished under the same sequence
--- number, so an outdated snapshot cannot mistake a later row for the head. A lane is checked twice,
--- first in the snapshot and again after its rows are locked. It is cut off at the first row that
--- another transaction holds.
+-- No lock on the ordering key is needed. A finished row never becomes unfinished under the same
+-- sequence number, so an outdated snapshot cannot mistake a later row for the key's oldest
+-- unfinished row. The rows of each key are checked twice, first in the snapshot and again after
+-- they are locked. If another transaction has locked a row, that row and the later rows of its key
+-- are not leased.
 --
 -- octet_length does not read TOASTed values. Due and lease times are converted with date_part,
 -- which is faster than extract and exact to the microsecond from 1834 to 2106.
@@ -327,10 +329,12 @@ FROM g
 WHERE o.seq = ANY (ARRAY(SELECT seq FROM g)) AND o.seq = g.seq AND o.receipt = g.receipt AND o.state = 'leased'
 RETURNING o.seq;
 
--- Records a rejection of each leased row. A row whose rejection count reaches "allowed" becomes
--- dead. Otherwise the row keeps its lease if "held" is true, or is released and becomes due after
--- "delay" microseconds. Only rows whose lease token is still current are affected, and their
--- sequence numbers are returned.
+-- Records that each of the given leased outbox messages failed to publish, usually because the
+-- broker rejected it. A row whose rejection count reaches "allowed" becomes dead. Any other row is
+-- released and retried after "delay" microseconds, unless "held" is true. In that case it stays
+-- leased and is retried when the lease expires. The forwarder sets "held" after a publisher panic.
+-- Only rows whose lease token is still current are affected, and their sequence numbers are
+-- returned.
 --
 -- Arguments: $1 JSON array of {seq, receipt, delay, error, held, allowed}.
 -- name: reject
@@ -447,15 +451,15 @@ FROM (SELECT seq FROM found ORDER BY seq LIMIT $8::int) AS page JOIN outbox_mess
 ORDER BY o.seq;
 
 -- Makes dead rows pending again, with their attempt and rejection counts reset, and returns their
--- new sequence numbers. The new numbers keep the rows in their relative order and put each row last
--- in its ordering key.
+-- new sequence numbers. The rows keep their relative order, and each is published after the
+-- messages that are already queued with its ordering key.
 --
 -- Arguments: $1 JSON array of sequence numbers.
 --
--- Renumbering is required because claim_bounded assumes that all rows before the head of a key stay
--- finished. Rows are locked in sequence order, so that concurrent requeues cannot deadlock. The
--- UPDATE finds rows by physical location. A join on seq would scan the whole table for each row if
--- many rows have become dead since the last ANALYZE.
+-- Renumbering is required because claim_bounded assumes that no unfinished row ever appears before
+-- the oldest unfinished row of an ordering key. Rows are locked in sequence order, so that
+-- concurrent requeues cannot deadlock. The UPDATE finds rows by physical location. A join on seq
+-- would scan the whole table for each row if many rows have become dead since the last ANALYZE.
 -- name: requeue
 WITH dead AS MATERIALIZED (
     SELECT o.seq, o.tableoid AS part, o.ctid AS place FROM outbox_messages AS o

@@ -2,10 +2,10 @@
 -- the configured ones.
 --
 -- A failed message from a broker is stored in its consumer's retry queue: the rows of inbox_stored
--- whose consumer column is the consumer's name plus a fixed suffix. Such a message has no inbox
--- row. A redelivery from the broker is therefore handled immediately, and if it succeeds, the
--- stored copy is later skipped as a duplicate. A failed accepted message stays in its consumer's
--- main queue.
+-- whose consumer column is the consumer's name plus a fixed suffix. Such a message has no
+-- deduplication record in inbox_messages. A redelivery from the broker is therefore handled
+-- immediately, and if it succeeds, the stored copy is later skipped as a duplicate. A failed
+-- accepted message stays in its consumer's main queue.
 
 -- Stores a failed message in a retry queue, due after the backoff. If the queue already has the
 -- message ID, that row keeps its content and sequence number and gets the new error, failure count
@@ -52,8 +52,8 @@ SET state = 'accepted', receipt = NULL, lease_owner = NULL, lease_until = NULL, 
 WHERE seq = $1::bigint AND receipt = $2::text AND state = 'leased'
 RETURNING seq;
 
--- Returns the ID of the first unfinished message with an ordering key, or no row if there is none.
--- It searches both the retry queue and the main queue of the consumer.
+-- Returns the ID of the first unfinished message with the given ordering key, or no row if there is
+-- none. It searches both the retry queue and the main queue of the consumer.
 --
 -- Arguments: $1 retry queue name, $2 ordering key.
 --
@@ -98,7 +98,7 @@ WITH g AS MATERIALIZED (
 DELETE FROM inbox_stored AS o USING g
 WHERE o.seq = ANY (ARRAY(SELECT seq FROM g)) AND o.seq = g.seq AND o.receipt = g.receipt AND o.state = 'leased';
 
--- Deletes the stored copy of a message from a queue, in any state.
+-- Deletes a message's row from one queue of inbox_stored, regardless of the row's state.
 --
 -- Arguments: $1 queue name, $2 message ID.
 -- name: unpostpone

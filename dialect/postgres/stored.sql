@@ -6,8 +6,9 @@
 -- 'accepted' (unclaimed: pending, scheduled or retrying), 'leased' (running), 'processed' and
 -- 'dead'.
 
--- Reserves and returns sequence numbers. An append that needs several statements reserves its
--- numbers first, so that they follow the order in which the messages were given.
+-- Reserves and returns sequence numbers. When the library splits a large list of messages across
+-- several INSERT statements, it reserves their numbers first, so that the numbers follow the
+-- caller's order.
 --
 -- Arguments: $1 how many numbers to reserve.
 -- name: reserve
@@ -132,33 +133,36 @@ CROSS JOIN LATERAL (
 ) AS m
 LEFT JOIN inbox_stored AS o ON o.consumer = m.consumer AND o.message_id = m.message_id AND o.state <> 'dead';
 
--- Sets planner options for claim_bounded, which follows in the same transaction. See before_claim
--- in outbox.sql for the reasons.
+-- Disables JIT, sequential scans and bitmap scans, and forces a generic plan, for the claim_bounded
+-- statement that follows in the same transaction. See before_claim in outbox.sql for the reasons.
 -- name: before_claim
 SELECT set_config('jit', 'off', true), set_config('plan_cache_mode', 'force_generic_plan', true),
        set_config('enable_seqscan', 'off', true), set_config('enable_bitmapscan', 'off', true);
 
--- Adds the condition that the consumer's other queue has no earlier unfinished row with the
--- ordering key of the row {1}. Ordering therefore holds across the main queue and the retry queue.
--- The key is compared with >= and <= instead of =, which keeps the planner on the ordering key
--- index.
+-- Preserves message order across a consumer's two queues, the main queue and the retry queue. The
+-- row {1} cannot be claimed while the other queue has an earlier unfinished row with the same
+-- ordering key. The key is compared with >= and <= instead of =, which keeps the planner on the
+-- ordering key index.
 -- part: and_in_order
 AND ((SELECT e.seq FROM inbox_stored AS e
       WHERE e.consumer = {other_queue $11::text} AND e.state IN ('accepted', 'leased')
         AND e.ordering_key >= {1}.ordering_key AND e.ordering_key <= {1}.ordering_key
       ORDER BY e.ordering_key, e.seq LIMIT 1) < {1}.seq) IS NOT TRUE
 
--- Treats the retry queue row {1} as due if its message ID has since been processed or accepted. The
--- row is then delivered early, is skipped as a duplicate, and stops blocking its ordering key.
+-- Lets the row {1} of a retry queue be claimed before its backoff ends, if another delivery of the
+-- same message ID has since been processed or accepted. The retry is then skipped as a duplicate
+-- and no longer blocks later messages with its ordering key.
 --
--- This applies only while the row has no more claims (attempt) than failed deliveries (rejections).
--- If the subscriber keeps nacking the row, the normal backoff therefore resumes.
+-- This applies only while the row's claim count (attempt) does not exceed its failure count
+-- (rejections). Each early claim increments attempt, so a row whose early deliveries are nacked
+-- soon waits for its backoff again instead of being redelivered in a loop.
 -- part: or_duplicate
 OR ({1}.attempt <= {1}.rejections AND {is_retry_queue $11::text} AND coalesce(
     (SELECT m.state IN ('p', 'a') FROM inbox_messages AS m WHERE m.consumer = {owner $11::text} AND m.message_id = {1}.message_id), false))
 
--- Adds the condition that the row {1} passes the topic filter $12. The condition is never NULL,
--- because the aggregates in the claim would ignore a NULL.
+-- Restricts a claim to the topic $12. The row {1} matches if $12 is empty, if it has that topic, or
+-- if it is exempt from topic filters (see any_topic in parts.sql). The condition is never NULL,
+-- because the claim aggregates it over the rows of an ordering key, and aggregates ignore NULL.
 -- part: and_topic
 AND (($12::text = '' OR {1}.topic = $12::text OR {any_topic {1}}) IS TRUE)
 
@@ -322,7 +326,7 @@ RETURNING o.seq;
 
 -- Returns the numbers of unclaimed, running and dead rows in a queue, and the microseconds for
 -- which the oldest unclaimed row has been due. The last value is 0 or NULL if no row is due. A dead
--- message that has an inbox row again is not counted.
+-- message is not counted if a later delivery of it was processed or accepted.
 --
 -- Arguments: $1 maximum number of rows that each subquery counts, $2 queue name.
 -- name: stats

@@ -36,8 +36,9 @@ SELECT g.value ->> 'n', (
     LIMIT 1)
 FROM json_each(?2) AS g;
 
--- Looks up the same inbox rows as find_batch. Returns n, the row's state and the row's message ID
--- for each message. The state is NULL if the row no longer exists.
+-- Like find_batch, looks up the existing inbox row with each message's ID or idempotency key, but
+-- also identifies the original of each duplicate. Returns n, the row's state and the row's message
+-- ID for each message. The state is NULL if the row no longer exists.
 --
 -- Arguments: ?1 consumer, ?2 JSON array of {n, id, tenant, key}, where n is the message's position.
 -- name: find_batch_first

@@ -7,12 +7,12 @@
 -- The library replaces the default table names with the configured names. Times are passed as
 -- microseconds since 1970.
 
--- Counts the messages in each inbox queue. It is a single statement, because the console runs it
--- repeatedly. ?1 is the limit of each count.
+-- Counts the messages in each queue of inbox_stored for the console. One statement covers all
+-- queues, because the console polls it. Each count examines at most ?1 rows.
 --
 -- Returns the queue; the numbers of due, not yet due, and leased messages; the due time of the
--- oldest due message; and whether the scan of messages with an ordering key reached the limit.
--- Consumers without stored messages also get a row.
+-- oldest due message; and whether the scan of messages with an ordering key reached the limit. A
+-- consumer that appears only in inbox_messages gets a row with zero counts.
 -- name: inbox_overview
 WITH RECURSIVE storing(consumer) AS (
     SELECT min(consumer) FROM inbox_stored
@@ -36,7 +36,8 @@ WITH RECURSIVE storing(consumer) AS (
 )
 SELECT consumer, due + (keyed ->> 0), later + (keyed ->> 1), leased + (keyed ->> 2), min(coalesce(since, keyed ->> 3), coalesce(keyed ->> 3, since)), (keyed ->> 4) >= ?1 FROM queue;
 
--- Like inbox_overview, for the outbox. It returns one row, without the queue column.
+-- Counts the due, not yet due and leased outbox messages for the console. It returns one row with
+-- the columns of inbox_overview, except for the queue name.
 -- name: outbox_overview
 WITH keyed AS MATERIALIZED (
     SELECT state, due_at FROM outbox_messages
@@ -54,10 +55,10 @@ SELECT (SELECT count(*) FROM (SELECT 1 FROM outbox_messages WHERE state = 'pendi
            SELECT due_at FROM keyed WHERE state = 'pending' AND due_at <= CAST(unixepoch('subsec') * 1000000 AS INTEGER))),
        (SELECT count(*) FROM keyed) >= ?1;
 
--- Counts the messages that are not yet due, outside retry queues. Returns the consumer, the number
--- of scheduled messages, the number of failed messages, and how many of the failed messages have no
--- failure record. ?1 is the scan limit, which applies separately to each consumer's messages with
--- and without an ordering key.
+-- Counts each consumer's accepted messages that are not yet due. Retry queues are not counted.
+-- Returns the consumer, the number of scheduled messages (which have never failed), the number of
+-- retrying messages, and how many of the retrying messages have no row in inbox_failures. For each
+-- consumer, it examines up to ?1 messages with an ordering key and up to ?1 without.
 -- name: inbox_delayed
 WITH RECURSIVE storing(consumer) AS (
     SELECT min(consumer) FROM inbox_stored
@@ -77,8 +78,9 @@ WITH RECURSIVE storing(consumer) AS (
 )
 SELECT consumer, n ->> 0, n ->> 1, n ->> 2 FROM counted;
 
--- Like inbox_delayed, for the outbox. It returns one row with an empty consumer. The last column is
--- 0, because the outbox needs no failure records.
+-- Counts the outbox messages that are not yet due. It returns one row with the columns of
+-- inbox_delayed: an empty consumer, the number of scheduled messages, the number of retrying
+-- messages, and 0. The last column applies only to the inbox.
 -- name: outbox_delayed
 SELECT '', count(*) FILTER (WHERE rejections = 0), count(*) FILTER (WHERE rejections > 0), 0 FROM (
     SELECT * FROM (SELECT o.rejections FROM outbox_messages AS o WHERE o.state = 'pending' AND o.ordering_key IS NULL AND o.due_at > CAST(unixepoch('subsec') * 1000000 AS INTEGER)
@@ -91,11 +93,11 @@ SELECT '', count(*) FILTER (WHERE rejections = 0), count(*) FILTER (WHERE reject
 -- Lists processed or dead stored messages, newest first. It omits a dead message that has an inbox
 -- row, because that message was processed or accepted later.
 --
--- Returns the number, consumer, topic, message ID, state, failed deliveries, last error, finish
--- time and lease expiry.
+-- Returns the sequence number, consumer, topic, message ID, state, failed deliveries, last error,
+-- finish time and lease expiry.
 --
 -- ?1 state, ?2 consumer or '', ?3 topic or '', ?4 error substring or '', ?5 minimum age in
--- microseconds, ?6 and ?7 cursor (time and number), ?8 scan limit.
+-- microseconds, ?6 and ?7 cursor (time and sequence number), ?8 scan limit.
 -- name: inbox_finished
 WITH looked AS MATERIALIZED (
     SELECT seq, consumer, topic, message_id, state, rejections, last_error, finished_at FROM inbox_stored
@@ -116,12 +118,13 @@ ORDER BY at DESC, seq DESC;
 -- the index on the due time. It considers only the first 10,000 messages with an ordering key in
 -- each queue.
 --
--- Returns the columns of inbox_finished, with the due time instead of the finish time. The state of
--- a failed message is 'recorded' instead of 'accepted' if the message has a failure record.
+-- Returns the columns of inbox_finished, with the due time instead of the finish time. A retrying
+-- message that has a row in inbox_failures is returned with the state 'recorded' instead of its
+-- stored state, 'accepted'.
 --
 -- ?1 state, ?2 consumer or '', ?3 topic or '', ?4 error substring or '', ?5 true for messages that
--- are not yet due and false for due messages, ?6 and ?7 cursor (time and number), ?8 scan limit, ?9
--- name suffix of retry queues, or '' to skip them.
+-- are not yet due and false for due messages, ?6 and ?7 cursor (time and sequence number), ?8 scan
+-- limit, ?9 name suffix of retry queues, or '' to skip them.
 -- name: inbox_open
 WITH RECURSIVE storing(consumer) AS (
     SELECT min(consumer) FROM inbox_stored
@@ -161,8 +164,8 @@ ORDER BY at, seq;
 -- Lists the failure records of messages that are not processed, latest failure first.
 --
 -- Returns the columns of inbox_finished, with the time of the last failure instead of the finish
--- time. If the message is stored and unclaimed, the first column is its number and the last column
--- is its due time. Otherwise they are 0 and NULL.
+-- time. If the message is awaiting a retry in inbox_stored, the first column is its sequence number
+-- and the last column is its due time. Otherwise they are 0 and NULL.
 --
 -- ?1 consumer or '', ?2 topic or '', ?3 error substring or '', ?4 minimum age in microseconds, ?5
 -- to ?7 cursor (time, consumer and message ID), ?8 scan limit.
@@ -202,7 +205,8 @@ SELECT * FROM (SELECT 0, consumer, '', message_id, '', 0, '', recorded_at, NULL
  FROM looked ORDER BY recorded_at DESC, consumer DESC, message_id DESC LIMIT 1 OFFSET ?5 - 1)
 ORDER BY at DESC, consumer DESC, message_id DESC;
 
--- Returns one stored message in any state. ?1 number, ?2 whether to include the payload.
+-- Returns one stored message in any state. Arguments: ?1 sequence number, ?2 whether to include the
+-- payload.
 -- name: inbox_row
 SELECT o.seq, o.consumer, o.topic, o.message_id, o.state, o.rejections, coalesce(o.last_error, ''),
        o.due_at, o.lease_until,
@@ -211,8 +215,9 @@ SELECT o.seq, o.consumer, o.topic, o.message_id, o.state, o.rejections, coalesce
        o.finished_at, length(CAST(o.payload AS BLOB)), CASE WHEN ?2 THEN o.payload END
 FROM inbox_stored AS o WHERE o.seq = ?1;
 
--- The next three statements are the outbox equivalents of inbox_finished, inbox_open and inbox_row.
--- Their consumer column is empty.
+-- Lists published or dead outbox messages, newest first. This statement and the next two have the
+-- same arguments and columns as inbox_finished, inbox_open and inbox_row. They return an empty
+-- consumer, because outbox messages have none.
 -- name: outbox_finished
 WITH looked AS MATERIALIZED (
     SELECT seq, topic, message_id, state, rejections, last_error, finished_at FROM outbox_messages
@@ -262,7 +267,7 @@ SELECT o.seq, '', o.topic, o.message_id, o.state, o.rejections, coalesce(o.last_
        o.finished_at, length(CAST(o.payload AS BLOB)), CASE WHEN ?2 THEN o.payload END
 FROM outbox_messages AS o WHERE o.seq = ?1;
 
--- Returns the highest message number, or 0 if the table is empty.
+-- Returns the highest sequence number in inbox_stored, or 0 if the table is empty.
 -- name: inbox_last
 SELECT coalesce(max(seq), 0) FROM inbox_stored;
 

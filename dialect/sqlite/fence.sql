@@ -18,8 +18,9 @@ FROM json_each(?1) AS g
 WHERE o.seq = g.value ->> 'seq' AND o.receipt = g.value ->> 'receipt' AND o.state = 'leased'
 RETURNING seq;
 
--- Marks the inbox rows of the messages that fence has marked as processed, and returns their
--- message IDs. It runs after fence, with the same argument.
+-- Marks rows of inbox_messages as processed, and returns their message IDs. It runs with the same
+-- argument after the fence statement, which has marked the same messages as processed in
+-- inbox_stored.
 --
 -- Arguments: ?1 JSON array of {seq, receipt}, where receipt is the lease token.
 -- name: fence_ledger

@@ -42,7 +42,8 @@ SELECT 'failed', f.consumer, '', 0, f.topic, '', '', f.attempts, f.last_error,
 FROM failing AS k JOIN inbox_failures AS f ON f.consumer = k.consumer AND f.message_id = ?1
 ORDER BY 2, 4;
 
--- Returns the consumer and message ID of each inbox row that has an idempotency key.
+-- Returns the consumer and message ID of each inbox row that has the given tenant and idempotency
+-- key.
 --
 -- Arguments: ?1 tenant, ?2 idempotency key.
 -- name: find_holder
@@ -82,7 +83,7 @@ SELECT consumer, message_id FROM (SELECT * FROM dead UNION ALL SELECT * FROM wai
 WHERE tenant_id = ?1 AND idempotency_key = ?2
 ORDER BY seq LIMIT 100;
 
--- Returns every outbox row with a message ID, across all topics.
+-- Returns every outbox row with the given message ID, across all topics.
 --
 -- Columns: topic, message ID, state, sequence number, tenant, idempotency key, number of
 -- rejections, last error, due time, finish time, lease expiry and current time.

@@ -29,7 +29,8 @@ RETURNING 'fresh', '';
 --
 -- Arguments: ?1 consumer, ?2 message ID, ?3 tenant, ?4 idempotency key or NULL.
 --
--- The library runs this lookup when begin has inserted nothing.
+-- The library runs this lookup when the begin statement could not insert the inbox row because of a
+-- conflict.
 -- name: find
 SELECT state FROM (
     SELECT state FROM inbox_messages WHERE consumer = ?1 AND message_id = ?2
@@ -65,9 +66,9 @@ SELECT state FROM inbox_messages WHERE consumer = ?1 AND message_id = ?2;
 --
 -- A row is kept while a dead or retrying message of its consumer has the same idempotency key.
 -- Without the row, that message would no longer be recognized as a duplicate. The comparison
--- ignores the tenant, which may be unknown until the message has passed the middlewares. A row is
--- also kept while its message is stored under the consumer's former name (see not_stored_formerly
--- in parts.sql).
+-- ignores the tenant, because a middleware may set the tenant and the message may have been stored
+-- before that middleware ran. A row is also kept while a dead or retrying copy of its message is
+-- stored under the consumer's former name (see not_stored_formerly in parts.sql).
 -- name: purge
 WITH RECURSIVE queues(name) AS (
     SELECT min(consumer) FROM inbox_stored

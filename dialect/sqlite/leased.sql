@@ -23,8 +23,9 @@ WHERE ?1 IS NOT NULL AND i.state = 'l'
                   UNION ALL SELECT rowid FROM inbox_messages WHERE consumer = ?2 AND tenant_id = ?4 AND idempotency_key = ?5);
 
 -- Deletes inbox rows whose lease has expired and that have the given message ID or idempotency key,
--- so that the message can be handled again. Returns (1, 0, '') for each deleted row. lease_left
--- reports the time that remains of an unexpired lease.
+-- so that the message can be handled again. Returns the constant row (1, 0, '') for each deleted
+-- row, to match the result columns of the other dialects. The separate statement lease_left reports
+-- the remaining time of an unexpired lease.
 --
 -- Arguments:
 --   ?1  lock wait timeout (ignored, but must not be NULL)
@@ -42,7 +43,7 @@ WHERE ?1 IS NOT NULL AND state = 'l' AND lease_until < CAST(unixepoch('subsec') 
                 UNION ALL SELECT rowid FROM inbox_messages WHERE consumer = ?2 AND tenant_id = ?4 AND idempotency_key = ?5)
 RETURNING 1, 0, '';
 
--- Puts a lease on the inbox row that begin has inserted in this transaction.
+-- Puts a lease on the inbox row that the begin statement has inserted in this transaction.
 --
 -- Arguments: ?1 consumer, ?2 message ID, ?3 lease token, ?4 lease duration in microseconds.
 -- name: lease

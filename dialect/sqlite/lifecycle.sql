@@ -9,15 +9,18 @@
 -- name: find_record
 SELECT seq, state FROM inbox_stored WHERE consumer = ?1 AND message_id = ?2;
 
--- Returns a row if a claimed retry is still stored. It runs after begin, to detect a retry whose
--- row was deleted after the claim, for example by a purge.
+-- Returns a row if a message that was claimed from a retry queue is still in inbox_stored. It runs
+-- after begin has inserted the inbox row. This detects a stale retry: another delivery processed
+-- the message, and after the claim a purge deleted both its inbox row and its retry queue row. The
+-- library skips a stale retry, which would otherwise process the message twice.
 --
 -- Arguments: ?1 consumer, ?2 message ID, ?3 sequence number.
 -- name: retry_exists
 SELECT 1 FROM inbox_stored WHERE seq = ?3 AND message_id = ?2 AND {owner consumer} = ?1;
 
--- Returns a stored message. It returns no row if the message's lease does not match ?2. No row lock
--- is needed, because the transaction holds the database's write lock.
+-- Returns a stored message. It returns a row only if ?2 is the message's lease token, or if ?2 is
+-- empty and the message has no unexpired lease. No row lock is needed, because the transaction
+-- holds the database's write lock.
 --
 -- Columns: queue name, message ID, state, tenant, idempotency key ('' if none), metadata, last
 -- error and number of failed deliveries.
@@ -78,8 +81,9 @@ SELECT count(*) FROM (
                    WHERE consumer = ?1 AND state IN ('accepted', 'leased') AND ordering_key IS NOT NULL ORDER BY ordering_key, seq LIMIT ?2)
 ) WHERE state = 'accepted' AND rejections > 0;
 
--- Counts a consumer's stored messages that came from a broker, by topic. Returns the topic, the
--- number of messages in the retry queue and the number of dead messages.
+-- Counts, by topic, the messages that a consumer received from a broker and stored after they
+-- failed or were blocked by their ordering key. Returns the topic, the number of messages in the
+-- retry queue and the number of dead messages.
 --
 -- Arguments:
 --   ?1  consumer
@@ -93,9 +97,10 @@ SELECT topic, count(*) - sum(dead), sum(dead) FROM (
                      AND NOT EXISTS (SELECT 1 FROM inbox_messages AS m WHERE m.consumer = o.consumer AND m.message_id = o.message_id) LIMIT ?2)
 ) GROUP BY topic ORDER BY topic;
 
--- Replaces the content of a stored message with that of a later delivery with the same ID. A
--- message that an operator has edited is not replaced. If ?8 is false, the message is replaced only
--- if the payload differs.
+-- Overwrites a message in a retry queue with a later delivery of the same message ID, because the
+-- producer may have corrected the message. A message that an operator has edited is not replaced.
+-- If the payload is unchanged, the row is updated only if ?8 is true, so that an estimated
+-- idempotency key does not overwrite the stored key.
 --
 -- Arguments:
 --   ?1  queue name
@@ -105,7 +110,8 @@ SELECT topic, count(*) - sum(dead), sum(dead) FROM (
 --   ?5  metadata
 --   ?6  tenant
 --   ?7  idempotency key or NULL
---   ?8  whether the idempotency key is confirmed (see rowformat.Origin.KeyConfirmed)
+--   ?8  true if the idempotency key was computed after the application's middlewares ran, false if
+--       it is an estimate
 -- name: replace_message
 UPDATE inbox_stored AS o
 SET topic = ?3, payload = ?4, metadata = ?5, tenant_id = ?6, idempotency_key = ?7

@@ -48,11 +48,12 @@ JOIN outbox_messages AS o ON o.seq = coalesce(
 -- Leases the oldest due rows and returns them, in no particular order. The row that brings the
 -- total size of payloads and metadata to the byte limit is the last row leased.
 --
--- The first column is the last ordering key whose first row could be leased. If the claim reached
--- its row or byte limit, the next claim continues after that key. If nothing was leased, there are
--- no rows. The other columns are sequence number, topic, message ID, tenant, idempotency key,
--- ordering key, payload, metadata, content type, source, occurrence time, due time, number of
--- claims, number of rejections and lease expiry.
+-- The first column is a cursor for the scan of ordering keys: the last key whose oldest unfinished
+-- row was available for leasing. If this claim reached its row or byte limit, the next claim
+-- continues after that key. If nothing was leased, there are no rows. The other columns are
+-- sequence number, topic, message ID, tenant, idempotency key, ordering key, payload, metadata,
+-- content type, source, occurrence time, due time, number of claims, number of rejections and lease
+-- expiry.
 --
 -- Arguments:
 --   ?1   lease owner
@@ -191,10 +192,12 @@ FROM json_each(?1) AS g
 WHERE o.seq = g.value ->> 'seq' AND o.receipt = g.value ->> 'receipt' AND o.state = 'leased'
 RETURNING seq;
 
--- Records a rejection of each leased row. A row whose rejection count reaches "allowed" becomes
--- dead. Otherwise the row keeps its lease if "held" is true, or is released and becomes due after
--- "delay" microseconds. Only rows whose lease token is still current are affected, and their
--- sequence numbers are returned.
+-- Records that each of the given leased outbox messages failed to publish, usually because the
+-- broker rejected it. A row whose rejection count reaches "allowed" becomes dead. Any other row is
+-- released and retried after "delay" microseconds, unless "held" is true. In that case it stays
+-- leased and is retried when the lease expires. The forwarder sets "held" after a publisher panic.
+-- Only rows whose lease token is still current are affected, and their sequence numbers are
+-- returned.
 --
 -- Arguments: ?1 JSON array of {seq, receipt, delay, error, held, allowed}.
 -- name: reject
@@ -297,8 +300,8 @@ FROM (SELECT seq FROM found ORDER BY seq LIMIT ?8) AS page JOIN outbox_messages 
 ORDER BY o.seq;
 
 -- Makes dead rows pending again, with their attempt and rejection counts reset, and returns their
--- new sequence numbers. The new numbers keep the rows in their relative order and put each row last
--- in its ordering key.
+-- new sequence numbers. The rows keep their relative order, and each is published after the
+-- messages that are already queued with its ordering key.
 --
 -- Arguments: ?1 JSON array of sequence numbers.
 -- name: requeue

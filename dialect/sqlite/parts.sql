@@ -21,13 +21,13 @@ substr({1}, -25) = ' (waits for its next try)'
 -- part: owner
 CASE WHEN {is_retry_queue {1}} THEN substr({1}, 1, length({1}) - 25) ELSE {1} END
 
--- The other queue of the same consumer: the main queue if {1} is a retry queue, and the retry queue
--- otherwise.
+-- Maps the name {1} of a consumer's retry queue to the name of its main queue, and vice versa.
 -- part: other_queue
 CASE WHEN {is_retry_queue {1}} THEN substr({1}, 1, length({1}) - 25) ELSE {retry_queue {1}} END
 
--- Whether any handler of the consumer may receive the row {1} of a retry queue, regardless of
--- topic. This is true if the row has no topic, or if its metadata marks it as an accepted message.
+-- Whether the row {1} of a retry queue is exempt from topic filters, so that any handler of its
+-- consumer may receive it. This is true if the row has no topic, or if its metadata shows that it
+-- was stored by Accept instead of delivered by a broker.
 -- part: any_topic
 ({1}.topic = '' OR {1}.metadata LIKE '%"watermill-inbox-delivered":"%"accepted_":true_"%' AND NOT ({from_broker {1}}))
 
@@ -48,13 +48,15 @@ substr({1}, length(rtrim({1}, replace({1}, '/', ''))) + 1)
 -- part: after_service
 substr({1}.consumer, instr({1}.consumer, '/') + 1)
 
--- Whether the queue {1} has no unprocessed message with the message ID of the inbox row h.
+-- True unless inbox_stored has an unprocessed row with consumer = {1} and the same message ID as h,
+-- the inbox_messages row that the purge statement is about to delete.
 -- part: not_in_queue
 (SELECT 1 FROM inbox_stored AS f WHERE f.consumer = {1} AND f.message_id = h.message_id AND f.state <> 'processed') IS NULL
 
--- Whether no unprocessed copy of the message of the inbox row h is stored under the handler's
--- former name, which has no service prefix. If there is such a copy, purge must keep h, so that a
--- retry or replay of the copy is recognized as a duplicate.
+-- A condition that the inbox row h must meet to be purged. After a consumer is renamed from
+-- "handler" to "service/handler", a dead or retrying copy of a processed message may remain in
+-- inbox_stored under the old name. The condition is false while such a copy exists, because without
+-- h a retry or replay would handle the message a second time.
 -- part: not_stored_formerly
 (instr(h.consumer, '/') = 0
  OR {not_in_queue {last_segment h.consumer}} AND {not_in_queue {retry_queue {last_segment h.consumer}}}

@@ -2,10 +2,10 @@
 -- configured ones.
 --
 -- A failed message from a broker is stored in its consumer's retry queue: the rows of inbox_stored
--- whose consumer column is the consumer's name plus a fixed suffix. Such a message has no inbox
--- row. A redelivery from the broker is therefore handled immediately, and if it succeeds, the
--- stored copy is later skipped as a duplicate. A failed accepted message stays in its consumer's
--- main queue.
+-- whose consumer column is the consumer's name plus a fixed suffix. Such a message has no
+-- deduplication record in inbox_messages. A redelivery from the broker is therefore handled
+-- immediately, and if it succeeds, the stored copy is later skipped as a duplicate. A failed
+-- accepted message stays in its consumer's main queue.
 
 -- Stores a failed message in a retry queue, due after the backoff. If the queue already has the
 -- message ID, that row keeps its content and sequence number and gets the new error, failure count
@@ -50,8 +50,8 @@ SET state = 'accepted', receipt = NULL, lease_owner = NULL, lease_until = NULL, 
 WHERE seq = ?1 AND receipt = ?2 AND state = 'leased'
 RETURNING seq;
 
--- Returns the ID of the first unfinished message with an ordering key, or no row if there is none.
--- It searches both the retry queue and the main queue of the consumer.
+-- Returns the ID of the first unfinished message with the given ordering key, or no row if there is
+-- none. It searches both the retry queue and the main queue of the consumer.
 --
 -- Arguments: ?1 retry queue name, ?2 ordering key.
 -- name: postponed
@@ -90,7 +90,7 @@ ON CONFLICT (consumer, message_id) DO NOTHING;
 DELETE FROM inbox_stored
 WHERE state = 'leased' AND (seq, receipt) IN (SELECT g.value ->> 'seq', g.value ->> 'receipt' FROM json_each(?1) AS g);
 
--- Deletes the stored copy of a message from a queue, in any state.
+-- Deletes a message's row from one queue of inbox_stored, regardless of the row's state.
 --
 -- Arguments: ?1 queue name, ?2 message ID.
 -- name: unpostpone

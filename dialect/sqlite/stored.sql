@@ -97,24 +97,28 @@ WHERE NOT EXISTS (SELECT 1 FROM inbox_messages AS i WHERE i.consumer = ?2 AND i.
   AND NOT EXISTS (SELECT 1 FROM inbox_messages AS i
                   WHERE i.consumer = ?2 AND i.tenant_id = g.value ->> 'tenant' AND i.idempotency_key = g.value ->> 'key');
 
--- Adds the condition that the consumer's other queue has no earlier unfinished row with the
--- ordering key of the row {1}. Ordering therefore holds across the main queue and the retry queue.
+-- Preserves message order across a consumer's two queues, the main queue and the retry queue. The
+-- row {1} cannot be claimed while the other queue has an earlier unfinished row with the same
+-- ordering key.
 -- part: and_in_order
 AND NOT EXISTS (SELECT 1 FROM inbox_stored AS e
                 WHERE e.consumer = {other_queue ?11} AND e.state IN ('accepted', 'leased') AND e.ordering_key IS NOT NULL
                   AND e.ordering_key = {1}.ordering_key AND e.seq < {1}.seq)
 
--- Treats the retry queue row {1} as due if its message ID has since been processed or accepted. The
--- row is then delivered early, is skipped as a duplicate, and stops blocking its ordering key.
+-- Lets the row {1} of a retry queue be claimed before its backoff ends, if another delivery of the
+-- same message ID has since been processed or accepted. The retry is then skipped as a duplicate
+-- and no longer blocks later messages with its ordering key.
 --
--- This applies only while the row has no more claims (attempt) than failed deliveries (rejections).
--- If the subscriber keeps nacking the row, the normal backoff therefore resumes.
+-- This applies only while the row's claim count (attempt) does not exceed its failure count
+-- (rejections). Each early claim increments attempt, so a row whose early deliveries are nacked
+-- soon waits for its backoff again instead of being redelivered in a loop.
 -- part: or_duplicate
 OR ({1}.attempt <= {1}.rejections AND {is_retry_queue ?11} AND coalesce(
     (SELECT m.state IN ('p', 'a') FROM inbox_messages AS m WHERE m.consumer = {owner ?11} AND m.message_id = {1}.message_id), false))
 
--- Adds the condition that the row {1} passes the topic filter ?12. The condition is never NULL,
--- because the aggregates in the claim would ignore a NULL.
+-- Restricts a claim to the topic ?12. The row {1} matches if ?12 is empty, if it has that topic, or
+-- if it is exempt from topic filters (see any_topic in parts.sql). The condition is never NULL,
+-- because the claim aggregates it over the rows of an ordering key, and aggregates ignore NULL.
 -- part: and_topic
 AND ((?12 = '' OR {1}.topic = ?12 OR {any_topic {1}}) IS TRUE)
 
@@ -247,7 +251,7 @@ RETURNING seq;
 
 -- Returns the numbers of unclaimed, running and dead rows in a queue, and the microseconds for
 -- which the oldest unclaimed row has been due. The last value is 0 or NULL if no row is due. A dead
--- message that has an inbox row again is not counted.
+-- message is not counted if a later delivery of it was processed or accepted.
 --
 -- Arguments: ?1 maximum number of rows that each subquery counts, ?2 queue name.
 -- name: stats
