@@ -27,7 +27,8 @@ type Access struct {
 	Discard bool
 }
 
-// Predefined permissions for [Config.Access] to return. Set User on a copy.
+// Predefined permissions for [Config.Access] to return. To record the user's name, copy the value
+// and set User on the copy.
 var (
 	// ReadOnly allows viewing everything except payloads and metadata. It allows no changes.
 	ReadOnly = Access{See: true}

@@ -19,7 +19,8 @@ type action struct {
 	do          func(ctx context.Context, seqs ...int64) (outboxstore.Changed, error)
 }
 
-// takes reports whether the action applies to a row of its list.
+// takes reports whether the action applies to r, a row from the list that offers the action. For
+// example, Retry now skips a message that is already due or is not stored.
 func (a action) takes(r row) bool {
 	switch a.state {
 	case "retrying":
@@ -49,8 +50,9 @@ const early = "Scheduled messages will be published before their due time. This 
 
 // action returns the action that a form names, and reports whether it exists.
 //
-// state is the list that offered the action. It narrows Retry now, Publish now and Give up to
-// retrying or to scheduled messages. Without it they apply to the "delayed" list, which has both.
+// state names the list that the form came from. If it is "retrying" or "scheduled", a retry or
+// give-up action on all matching messages covers only that state. For any other value, it covers
+// the scheduled and retrying messages that are not yet due.
 func (c *console) action(box, name, state string) (a action, known bool) {
 	if state != "retrying" && state != "scheduled" {
 		state = "delayed"

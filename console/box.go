@@ -36,7 +36,8 @@ func (b *box) read(ctx context.Context, name string, args []any, each func(scan 
 	if err == nil {
 		return scanAll(rows, each)
 	}
-	// A statement that was prepared before a migration or failover fails with a retryable error.
+	// Fall back to a transaction if the driver has no single-round-trip read, or if the error is
+	// retryable. For example, a migration or failover can invalidate a prepared statement.
 	if !errors.Is(err, errors.ErrUnsupported) && b.work.Class(err) != dialect.Retryable {
 		return err
 	}
@@ -82,11 +83,14 @@ type row struct {
 	recorded bool // the stored message also has a failure record
 }
 
-// States that the list statements return in addition to the stored ones.
+// State values that the queries in console.sql compute for a listed row. They are never stored.
 const (
-	// failureRecord is the state of the rows of inbox_failed.
+	// failureRecord marks a row of the query inbox_failed. Such a row comes from the table that
+	// records failed deliveries, so the message itself may not be stored.
 	failureRecord = "failing"
-	// withRecord replaces "accepted" in inbox_open if the message has a failure record.
+	// withRecord is the state that the query inbox_open returns instead of "accepted" for a stored
+	// message that also has a row in the table of failed deliveries. The retrying list uses it to
+	// avoid showing the message twice.
 	withRecord = "recorded"
 )
 

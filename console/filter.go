@@ -25,7 +25,8 @@ type filter struct {
 }
 
 // place is a pagination cursor: the position of a row in a list. Rows are ordered by time, then by
-// number. Lists that do not read stored messages use the consumer and ID instead of the number.
+// message number. Processed inbox messages and failed deliveries have no number, so their lists are
+// ordered by time, consumer and message ID.
 type place struct {
 	at           time.Time
 	seq          int64

@@ -2,7 +2,8 @@ package console
 
 import "github.com/watermill-inbox/watermill-inbox/internal/logline"
 
-// The messages are prefixes documented in docs/operations/metrics.md and must not change.
+// Do not change the Message texts. docs/operations/metrics.md documents them, and users match on
+// them.
 var (
 	logChanged = logline.Info{
 		Event:   "console_messages_changed",

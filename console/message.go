@@ -74,7 +74,9 @@ func metadata(text string) map[string]string {
 	return m
 }
 
-// withoutHeader returns the metadata of an inbox row as text, without the library's delivery header.
+// withoutHeader returns the metadata of a stored inbox message as JSON. It removes the internal
+// entry in which the library records how the message arrived, because that entry is not part of the
+// user's metadata.
 func withoutHeader(d detail) string {
 	msg := message.NewMessage(d.MessageID, nil)
 	if json.Unmarshal([]byte(d.Metadata), &msg.Metadata) != nil {

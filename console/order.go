@@ -122,8 +122,9 @@ func (o order) taken(rows []row) []row {
 	return slices.DeleteFunc(rows, func(r row) bool { return !o.takes(r) || o.Last > 0 && r.Seq > o.Last })
 }
 
-// settled returns the filter with its age measured from the time when confirmation was requested.
-// This excludes messages that have died, or have reached the age, since then.
+// settled returns the filter for an action on all matching messages. For dead messages, it measures
+// the minimum age from when the confirmation page was loaded. The action therefore skips messages
+// that died, or became old enough, after the user saw the count.
 func (o order) settled() filter {
 	f := o.filter
 	if o.Dead() {

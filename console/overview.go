@@ -13,8 +13,8 @@ import (
 // counted is the limit at which counting stops. A count at the limit is shown as "10,000+".
 const counted = 10_000
 
-// number is a count in the overview. More marks a lower limit, and Unknown marks a count that could
-// not be read.
+// number is a count in the overview. More means that counting stopped at a limit, so the true count
+// may exceed N. Unknown means that the count could not be read.
 type number struct {
 	N             int64
 	More, Unknown bool
@@ -35,9 +35,10 @@ type standing struct {
 	Waiting, Delayed, Running number
 	Oldest                    time.Duration // how long the oldest pending message has been due
 
-	// Delayed counts the messages outside retry queues that are not yet due. Scheduled counts those
-	// of them that have not failed, and failed counts the rest. unrecorded counts the failed messages
-	// that have no failure record, and are therefore in no failure group.
+	// Delayed, above, counts the stored messages that are not yet due, except for retries of
+	// messages from a broker. It splits into Scheduled (never failed) and failed (in backoff).
+	// unrecorded is the part of failed that has no row in the table of failed deliveries, so the
+	// counts by error miss it.
 	Scheduled          number
 	failed, unrecorded int64
 
@@ -46,11 +47,12 @@ type standing struct {
 	Failing, Dead number // from the failure groups, which are read less often
 }
 
-// Late reports whether the oldest pending message exceeds the alert threshold in
-// docs/operations/alerts.yml.
+// Late reports whether the oldest pending message has been due for more than a minute, which is the
+// alert threshold in docs/operations/alerts.yml.
 func (s standing) Late() bool { return s.Oldest > time.Minute }
 
-// State returns the state that the row's name links to: the most urgent state that has messages.
+// State returns the state whose list opens when the user clicks a consumer, or the outbox, in the
+// overview. It is the most urgent state that has messages.
 func (s standing) State() string {
 	for _, state := range []struct {
 		name string
@@ -135,8 +137,8 @@ func (s *standing) scan(scan func(...any) error, before ...any) error {
 	return err
 }
 
-// consumers returns the counts of each consumer, in no particular order. They include the
-// consumer's retry queue.
+// consumers returns the message counts of each consumer, in no particular order. The pending and
+// running counts cover both accepted messages and stored messages from a broker.
 func (b *box) consumers(ctx context.Context) (all []standing, err error) {
 	known := map[string]*standing{}
 	err = b.read(ctx, "inbox_overview", []any{counted}, func(scan func(...any) error) error {
@@ -179,8 +181,9 @@ func (n number) plus(other number) number {
 	return number{N: n.N + other.N, More: n.More || other.More}
 }
 
-// withFailures adds the retrying and dead counts from the failure groups, and sorts the result. If
-// there are more failures than one read covers, only the latest are counted.
+// withFailures returns a sorted copy of all with the retrying and dead counts filled in. It sums
+// them from found, which groups failed messages by error. found covers a limited number of recent
+// failures; if it reached that limit, the counts are marked as incomplete.
 func withFailures(all []standing, found failures, known bool) []standing {
 	all = slices.Clone(all)
 	// A consumer whose deliveries have all failed may appear only in the failure groups.
@@ -202,7 +205,9 @@ func withFailures(all []standing, found failures, known bool) []standing {
 				s.Dead.N += int64(group.Dead)
 			}
 		}
-		// The groups miss messages that have no failure record or are beyond their scan limit.
+		// The error groups omit retrying messages that have no row in the table of failed
+		// deliveries, and those beyond the read limit. Use the counts of stored rows if they give a
+		// higher total.
 		if n := max(s.Failing.N+s.unrecorded, s.failed); n > s.Failing.N {
 			s.Failing.N, s.Failing.More = n, s.Failing.More || s.Scheduled.More
 		}

@@ -182,8 +182,9 @@ func (c *console) cut(ctx context.Context, b *box, t tab, f filter) (bool, error
 	}), err
 }
 
-// searched limits the search for an idempotency key that no message currently holds. It applies
-// separately to dead and to retrying messages. The CLI has no such limit.
+// searched limits a search by idempotency key. If no deduplication record has the key, the search
+// scans at most this many dead messages and this many retrying messages, so it can miss a match.
+// The CLI's find command has no such limit.
 const searched = 20_000
 
 // find serves the search by message ID or idempotency key.

@@ -18,15 +18,17 @@ const (
 	// lookTime limits how long a page scans for matching rows. The page then reports how far it
 	// got.
 	lookTime = 200 * time.Millisecond
-	// briefSteps limits the scan steps of the unfiltered first page of a retrying or scheduled list.
+	// briefSteps is the number of scan steps (see walk) after which the first page of an unfiltered
+	// retrying or scheduled list is shown, even if it is not full.
 	briefSteps = 3
-	// mostFinished and mostOpen limit the rows that one statement scans. The limit for unfinished
-	// messages is lower, because the statement applies it to each queue.
+	// mostFinished and mostOpen limit the rows that one statement scans in a list of finished and
+	// of unfinished messages, respectively. mostOpen is lower, because it applies separately to
+	// each consumer.
 	mostFinished, mostOpen = 10_000, 1_000
 )
 
-// look scans the given number of rows after the filter's cursor and returns those that match. If end is
-// not zero, the scan can continue from there.
+// look is one step in reading a list. It scans the given number of rows after the cursor of f and
+// returns those that match f. end is the cursor for the next step, or zero at the end of the list.
 type look func(c *console, ctx context.Context, b *box, f filter, rows int) (found []row, end place, err error)
 
 // tab is the list of the messages in one state.
@@ -69,8 +71,8 @@ var tabs = map[string][]tab{
 	},
 }
 
-// formerTabs holds the lists that URLs and forms of earlier releases select. No page offers them
-// as tabs, unless they are being shown.
+// formerTabs holds lists that earlier releases had, so that old bookmarks and forms still work.
+// Such a list appears in the tab bar only while the user is viewing it.
 var formerTabs = map[string][]tab{
 	"inbox": {
 		{"failing", "Retrying, by last failure", "Last failure", (*console).failing, mostFinished, "consumer topic error group older", nil},
@@ -95,7 +97,8 @@ func tabOf(b *box, state string) (tab, bool) {
 	return all[i], true
 }
 
-// tabsWith returns the tabs that the page of the list t shows.
+// tabsWith returns the tab bar for the page of list t: the standard tabs, plus t if it is not one
+// of them.
 func tabsWith(b *box, t tab) []tab {
 	all := tabs[b.name]
 	if !slices.ContainsFunc(all, func(other tab) bool { return other.State == t.State }) {
@@ -118,7 +121,8 @@ func (f filter) from(first time.Time) place {
 	return f.after
 }
 
-// part returns the substring that the database searches for in errors.
+// part returns the text that a query requires in a message's last error. It is the error filter or,
+// if that is empty, the longest literal part of the error group filter.
 func (f filter) part() string { return cmp.Or(f.Error, fingerprint.Literal(f.Group)) }
 
 func finished(state string) look {
@@ -141,7 +145,8 @@ func (c *console) scheduled(ctx context.Context, b *box, f filter, rows int) ([]
 	return slices.DeleteFunc(found, func(r row) bool { return r.failed(true) }), end, err
 }
 
-// delayed scans the messages that are not yet due. It skips retry queues if the dialect can.
+// delayed scans the stored messages that are not yet due. For the inbox, the query omits messages
+// from a broker that await a retry. A console.sql copied from an earlier release includes them.
 func (b *box) delayed(ctx context.Context, f filter, rows int) ([]row, place, error) {
 	state, suffix := "accepted", ""
 	if b.name == "outbox" {
@@ -151,13 +156,15 @@ func (b *box) delayed(ctx context.Context, f filter, rows int) ([]row, place, er
 	return b.list(ctx, b.name+"_open", state, f.Consumer, f.Topic, f.part(), true, from.at.UnixMicro(), from.seq, rows, suffix)
 }
 
-// retrying returns the scan of a retrying list. No index covers all retrying messages, so it chains
-// several scans.
+// retrying returns the scan that lists retrying messages. No index covers all of them, so it runs
+// up to three scans in this order:
 //
-// The inbox starts with its failure records, passed as first. They cover nearly all of its retrying
-// messages, including those that the broker redelivers. The remaining scans find stored messages
-// that failed without such a record, as all outbox messages do. Due messages come last, because
-// they can be buried in a large backlog.
+//  1. For the inbox, the table of failed deliveries, whose scan is passed as first. It covers
+//     nearly all retrying messages, including those that the broker redelivers.
+//  2. Stored messages that have failed, are not in that table, and are not yet due. Outbox
+//     messages are never in that table.
+//  3. The same, but already due. This scan is last, because it may have to pass a large backlog of
+//     pending messages.
 func retrying(state string, first ...look) look {
 	stored := func(later bool) look {
 		return func(c *console, ctx context.Context, b *box, f filter, rows int) ([]row, place, error) {
@@ -229,8 +236,8 @@ type page struct {
 
 func (c *console) page(ctx context.Context, b *box, t tab, f filter) (p page, err error) {
 	began, steps := time.Now(), 0
-	// These lists scan past other messages even without a filter. Their first page is often left
-	// open with auto-refresh, so it must not run many statements.
+	// The retrying and scheduled lists must read and skip rows in other states, even without a
+	// filter. Users often leave the first page open with auto-refresh, so limit its queries.
 	brief := (t.State == "retrying" || t.State == "scheduled") && !f.Narrow() && f.after == (place{})
 	err = c.walk(ctx, b, t, f, func(found []row, end place) (bool, error) {
 		p.Rows, p.Next, p.Seen = append(p.Rows, found...), "", time.Time{}
@@ -251,9 +258,11 @@ func (c *console) page(ctx context.Context, b *box, t tab, f filter) (p page, er
 	return p, err
 }
 
-// merged removes repeated messages from a retrying list. A message can become due between two
-// scans. Also, a dialect copied from an earlier release returns a message's failure record and its
-// stored row separately. The record then gets the number and due time of the stored row.
+// merged removes repeated messages from a retrying list. A message is listed twice if it becomes
+// due between the scan of future retries and the scan of due retries.
+//
+// A console.sql copied from an earlier release also returns a message twice: as a failed delivery,
+// and as a stored row. merged keeps the first and adds the stored row's number and due time.
 func merged(rows []row) (unique []row) {
 	index := map[[2]string]int{}
 	for _, r := range rows {
@@ -275,8 +284,9 @@ func (r row) place() place {
 	return place{at: r.At, consumer: r.Queue, id: r.MessageID}
 }
 
-// asWas decodes the original of an edited message into its consumer or topic, its editor and its
-// last error. For any other row, copied is false.
+// asWas decodes a row that holds the saved original of an edited message. It returns the consumer
+// or topic, the user who made the edit, and the last error before the edit. For any other row,
+// copied is false.
 func (r row) asWas() (owner, who, text string, copied bool) {
 	name := cmp.Or(r.Queue, r.Topic)
 	if r.State != "processed" && r.State != "forwarded" {

@@ -75,7 +75,8 @@ func (s *sampler) forget() {
 	s.spoilt++
 }
 
-// grouped returns the unfiltered failure groups, which are cached for groupedFor.
+// grouped returns the dead and retrying messages of all consumers and topics, counted by error. It
+// caches the result for groupedFor.
 func (s *sampler) grouped(ctx context.Context) (failures, error) {
 	select {
 	case s.grouping <- struct{}{}:
@@ -126,7 +127,8 @@ func (s *sampler) refresh(ctx context.Context, freshFor time.Duration) (sample, 
 	return now, err
 }
 
-// known returns the cached sample and the number of changes so far.
+// known returns the cached sample and how often the cache has been invalidated. Callers compare
+// that count before and after a query, so that they do not cache an outdated result.
 func (s *sampler) known() (last sample, changes int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -23,9 +23,9 @@ func (d detail) Standing() string {
 	return d.State
 }
 
-// failed reports whether an unclaimed stored message is retrying. later is true if the message is
-// not yet due. A retry queue has no scheduled messages. Its rows without failures are replayed
-// messages, or are blocked by their ordering key, and are normally due.
+// failed reports whether an unclaimed stored message is retrying: it has a failed attempt, or it is
+// in a retry queue and not yet due (later is true). A retry queue holds a consumer's messages from
+// a broker. Those are never scheduled, so a future due time can only be a backoff.
 func (r row) failed(later bool) bool {
 	return r.Attempts > 0 || later && rowformat.IsRetryQueue(r.Queue)
 }
@@ -38,7 +38,7 @@ func (r row) due() time.Time {
 	return r.At
 }
 
-// stateOf returns the state name of a finding.
+// stateOf returns the state name that the console displays for a result of Store.Find.
 func stateOf(f inbox.Finding) string {
 	switch f.State {
 	case inbox.StateAccepted, inbox.StateStaged, inbox.StateWaiting:

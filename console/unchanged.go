@@ -11,15 +11,16 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
-// inspected limits the messages that one request reads back to report their state. It covers a full
-// page of selected messages.
+// inspected is the most messages that one request rereads after an action, to tell the user why
+// they were not changed. It is large enough for a fully selected list page.
 const inspected = 2 * pageSize
 
-// explain records the current state of the messages among seqs that an action did not change.
+// explain adds a sentence to all.Unchanged for each message in seqs that the action did not change.
 //
-// The stores return only counts, so explain compares each message with its row in before, which was
-// read before the action. It omits a message that another process changed at the same time, or that
-// it cannot read. The result page reports those as a count.
+// The stores report only how many messages changed. To identify the others, explain rereads each
+// message and compares it with its row in before, which was read before the action. This can miss a
+// message that another process changed at the same time, and it stops at a read error. The result
+// page shows only a count for the missed messages.
 func (c *console) explain(ctx context.Context, o order, all *did, seqs []int64, before []row, result outboxstore.Changed) {
 	ctx, cancel := context.WithTimeout(ctx, c.cfg.Timeout)
 	defer cancel()
@@ -68,8 +69,9 @@ func (c *console) unchanged(ctx context.Context, b *box, a action, seq int64, d 
 	return fmt.Sprintf("Message %d was not %s: it is %s.", seq, a.Done, state)
 }
 
-// actualState returns the state name of a stored message. A dead or retrying inbox row is outdated
-// if another delivery has processed the message or is running it.
+// actualState returns the state name of a stored message. If an inbox row is dead or retrying, but
+// a broker redelivery of the message has since been processed or is running, it returns "processed"
+// or "running" instead.
 func (c *console) actualState(ctx context.Context, b *box, d detail) string {
 	state := d.Standing()
 	if b != c.in || state != "dead" && state != "retrying" {

@@ -38,7 +38,7 @@ func text(value any) string {
 	}, strings.ToValidUTF8(fmt.Sprint(value), "�"))
 }
 
-// boxOf returns "inbox" or "outbox" for a finding.
+// boxOf reports where Store.Find found a message: "inbox" or "outbox".
 func boxOf(f inbox.Finding) string {
 	if f.Consumer == "" {
 		return "outbox"
@@ -46,7 +46,7 @@ func boxOf(f inbox.Finding) string {
 	return "inbox"
 }
 
-// sentence returns the sanitized description of a finding.
+// sentence returns the description of a result of Store.Find, sanitized for display.
 func sentence(f inbox.Finding) string { return text(f.String()) }
 
 // ago formats a time relative to now, such as "5 min ago" or "in 2 h".

@@ -51,7 +51,8 @@ func Backlog(handlers []string) func(context.Context, *database.DB) []Finding {
 	}
 }
 
-// serves reports whether a value of --handler matches the address of b.
+// serves reports whether handler, a value of --handler, would receive the messages that b counts.
+// The consumer must match, and so must the topic if both have one.
 func serves(handler string, b inboxstore.Backlog) bool {
 	topic, hasTopic := strings.CutPrefix(handler, b.Consumer+"=")
 	return handler == b.Consumer || hasTopic && (b.Topic == "" || topic == b.Topic)

@@ -132,8 +132,8 @@ func checkRetention(flags retentionFlags) Finding {
 		fmt.Sprintf("set Retention.Processed to more than %s, or shorten the retry horizon", flags.retry))
 }
 
-// checkVersion verifies that the schema is not older than this release requires. checkStores
-// detects an incompatible newer schema.
+// checkVersion verifies that the schema is not older than this release requires. It accepts any
+// newer schema; checkStores fails later if that schema is incompatible.
 func checkVersion(ctx context.Context, db *database.DB) []Finding {
 	const check = "schema version"
 	migrateUp := "run: watermill-inbox migrate up"

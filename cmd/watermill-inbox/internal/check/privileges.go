@@ -26,7 +26,8 @@ func requiredPrivileges(names dialect.Names) []privileges {
 	}
 }
 
-// checkPrivileges queries each privilege individually, so that it needs no test writes.
+// checkPrivileges verifies that the database role has the privileges that a service needs. It
+// changes no data.
 func checkPrivileges(ctx context.Context, db *database.DB) []Finding {
 	switch db.Dialect.Name {
 	case dialect.MySQL.Name:

@@ -35,7 +35,8 @@ func checkWarnings(ctx context.Context, db *database.DB) []Finding {
 	return found
 }
 
-// checkNotices reports settings that may be intentional, which the router therefore does not log.
+// checkNotices warns about database settings that are risky but may be intentional, such as other
+// roles having access to the messages. The router does not log these warnings at startup.
 func checkNotices(ctx context.Context, db *database.DB) (found []Finding) {
 	queries, err := db.Dialect.Queries("database.sql")
 	if err != nil || queries["notices"] == "" {

@@ -89,8 +89,8 @@ var (
 	bracedReference = regexp.MustCompile(`\$\{\w`)
 )
 
-// isVariableReference reports whether value contains an unexpanded variable. Exchanges and routing
-// keys may have names such as $events.
+// isVariableReference reports whether value contains an unexpanded variable, such as ${NAME}. For
+// --exchange and --routing-key, only the form with braces counts, because $events is a valid name.
 func isVariableReference(flag *pflag.Flag, value string) bool {
 	allowsDollar := flag.Name == "exchange" || flag.Name == "routing-key"
 	return bracedReference.MatchString(value) || !allowsDollar && bareReference.MatchString(value)

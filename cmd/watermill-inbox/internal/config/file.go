@@ -115,7 +115,8 @@ var (
 	smartQuotes = regexp.MustCompile(`^[“”„‘’‚]([^“”‘’]*)[“”‘’](,|\s+#.*)?$`)
 	wideComment = regexp.MustCompile(`\p{Zs}+#`)
 	codeFence   = regexp.MustCompile("^" + blank + "```\\w*" + blank + "$")
-	// documentMarker ends the document if it follows a setting.
+	// documentMarker matches a YAML "---" or "..." line. normalizeLines blanks such lines before
+	// the first setting. A later one ends the YAML document.
 	documentMarker = regexp.MustCompile(`^` + blank + `(---|\.\.\.)` + blank + `$`)
 	trailingComma  = regexp.MustCompile(`^\s*["']?[\w-]+["']?\s*:\s*["'].*["']\s*,\s*(#.*)?$`)
 	openQuote      = regexp.MustCompile(`^[^:]*:\s*["']`)
@@ -144,8 +145,9 @@ func normalizeLines(lines []string, known map[string]bool) []string {
 	return lines
 }
 
-// syntaxError locates a YAML syntax error. It prefers the first line that is invalid in isolation
-// to the line where the parser stopped.
+// syntaxError converts a YAML parser error to an error that names the faulty line. The parser may
+// stop after the actual mistake, so syntaxError first looks for a line that fails to parse alone.
+// If there is none, it uses the parser's line number.
 func syntaxError(lines []string, err error) error {
 	for i, line := range lines {
 		if strings.HasPrefix(strings.TrimSpace(line), "{") {

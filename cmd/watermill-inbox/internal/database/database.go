@@ -46,8 +46,9 @@ type Address struct {
 	Dialect     dialect.Dialect
 }
 
-// secondURL matches a list of URLs. The second one would be sent as part of the database name. Servers
-// truncate that name in their errors, after which its password cannot be recognized and redacted.
+// secondURL matches a connection string that lists several URLs, which must be rejected. The driver
+// would send the second URL as part of the database name. The server could then quote it,
+// truncated, in an error, and a truncated password would escape redaction.
 var secondURL = regexp.MustCompile(`(?i)[,;\s](postgres|postgresql|mysql|mariadb)://`)
 
 // ParseAddress parses app.DSN. Errors omit the connection string, which may contain a password.
@@ -140,7 +141,8 @@ func Open(app *cli.App, create bool) (*DB, error) {
 	db.SetMaxIdleConns(maxConnections)
 	// Avoid prepared statements: a pooler may give each transaction a different connection.
 	work := uow.New(uow.SQL(db, uow.Unprepared()), d)
-	// Allow the largest payload in edits, because the service's limit is unknown.
+	// This program does not know the service's MaxPayload, so use the highest allowed value.
+	// Otherwise "outbox edit" could reject a payload that the service accepts.
 	outbox := outboxstore.New(work, outboxstore.MaxPayload(256<<20))
 	return &DB{DB: db, file: a.file, Dialect: d, UnitOfWork: work, Inbox: inboxstore.New(work), Outbox: outbox}, nil
 }

@@ -145,8 +145,9 @@ func listRetrying(ctx context.Context, app *cli.App, db *database.DB, f inboxsto
 	return err
 }
 
-// unstoredFailures returns the most recent failure records that have no stored message. It also reports whether there
-// may be older records. Records of the listed rows need no lookup.
+// unstoredFailures returns the recent failures of messages that are not stored in the database,
+// because the broker will redeliver them. more reports whether there may be older failures. listed
+// holds messages that are known to be stored, which saves a query for each.
 func unstoredFailures(ctx context.Context, db *database.DB, f inboxstore.DeadFilter, listed []inboxstore.WaitingRow) (records []inboxstore.Failing, more bool, err error) {
 	f.After, f.Limit = 0, inboxstore.MaxPage
 	records, err = db.Inbox.Failing(ctx, f)
@@ -197,7 +198,8 @@ func eachWaiting(ctx context.Context, db *database.DB, f inboxstore.DeadFilter, 
 	}
 }
 
-// showRetries prints stored rows, followed by the messages that have only a failure record.
+// showRetries prints the stored messages in rows, followed by the failed messages in unstored,
+// which the broker will redeliver.
 func showRetries(ctx context.Context, app *cli.App, db *database.DB, rows []inboxstore.WaitingRow, unstored []inboxstore.Failing, limit int) error {
 	list := slices.Concat(
 		convert(rows, func(row inboxstore.WaitingRow) any { return newWaitingJSON(row, false, false) }),

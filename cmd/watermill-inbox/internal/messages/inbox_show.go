@@ -51,7 +51,9 @@ an edited message. "find" shows the number of the original.`,
 	return cmd
 }
 
-// showNotDead shows a row that is not dead. If the store cannot read the row, it reports only the state.
+// showNotDead shows an inbox message that is not dead. The store cannot read the details of every
+// such message, for example a processed one. In that case, showNotDead prints the state and fails
+// the command.
 func showNotDead(ctx context.Context, app *cli.App, db *database.DB, seq int64, payload bool) error {
 	status, err := readInboxStatus(ctx, db, seq)
 	if err != nil {

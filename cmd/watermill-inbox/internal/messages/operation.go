@@ -22,9 +22,11 @@ type operation struct {
 	action     string // completes "This will", with %s for the messages
 	participle string // such as "requeued"
 	wanted     string // the states that the operation applies to, such as "dead"
-	// accepts reports whether the operation applies to a row. It is false once the row is changed.
+	// accepts reports whether the operation applies to a row in its current state. After the
+	// operation has changed a row, accepts returns false for it.
 	accepts func(rowStatus) bool
-	// removes reports whether a changed row's number ceases to exist.
+	// removes is true if the operation deletes a row or moves it to a new number, so that the old
+	// number is no longer found.
 	removes bool
 	// list returns the next page of rows that match the filter.
 	list        func(ctx context.Context, after int64) ([]rowStatus, error)
@@ -40,7 +42,8 @@ type operation struct {
 func isDead(s rowStatus) bool    { return s.state == stateDead }
 func isDelayed(s rowStatus) bool { return s.delayed }
 
-// hasDeadRow also accepts the dead copy of a message that was redelivered later.
+// hasDeadRow reports whether a row is stored as dead. Unlike isDead, it is true even if the broker
+// has since redelivered the message and it is now running or processed.
 func hasDeadRow(s rowStatus) bool { return s.dead }
 
 // changedJSON is the output of every command that changes rows.
@@ -49,11 +52,12 @@ type changedJSON struct {
 	Changed int `json:"changed"`
 }
 
-// maxListed limits the numbers in a prompt, and the unchanged rows that are reported for a filter.
+// maxListed is the most message numbers that a prompt lists. If messages are selected by filter, it
+// is also the most unchanged messages that are reported individually.
 const maxListed = 10
 
-// runOperation resolves the selection before it prompts, and then changes only those rows. Rows that match later were
-// not confirmed.
+// runOperation reads the selected rows, asks for confirmation, and changes exactly those rows. A
+// row that starts to match the filter while the prompt is open is not changed.
 func runOperation(ctx context.Context, app *cli.App, o operation, seqs []int64) error {
 	selected, err := selectRows(ctx, app, o, seqs)
 	if err != nil {
@@ -143,8 +147,9 @@ func selectRows(ctx context.Context, app *cli.App, o operation, seqs []int64) (r
 	return rows, nil
 }
 
-// findUnchanged returns the current state of up to limit rows of page that apply did not change. The stores return only
-// a count, so if some rows were changed, it cannot identify a row that another process changed in the same way.
+// findUnchanged rereads page after o.apply, and returns up to limit rows that o.apply did not
+// change. The stores report only how many rows changed. If that count is not 0, a row that another
+// process changed in the same way looks like a success, and is not returned.
 func (o operation) findUnchanged(ctx context.Context, page []rowStatus, changed, limit int) (rows []rowStatus, err error) {
 	for _, before := range page {
 		if len(rows) >= min(len(page)-changed, limit) {
@@ -174,7 +179,8 @@ func (o operation) explain(row rowStatus, outcome string) string {
 	return row.describe(o.wanted) + "; " + outcome + "."
 }
 
-// alreadyDue reports whether a retry command skips row only because it is due.
+// alreadyDue reports whether o is a retry command that skips row because the row is already due, so
+// there is no delay to remove.
 func (o operation) alreadyDue(row rowStatus) bool {
 	return o.dueHint != "" && (row.state == statePending || row.state == stateRetrying)
 }
@@ -192,7 +198,8 @@ func (o operation) reportSkipped(app *cli.App, rows []rowStatus, limit int, outc
 	}
 }
 
-// reportUnchanged explains the confirmed rows that the store did not change. rows holds the identified ones, out of n.
+// reportUnchanged tells the user about the n confirmed messages that the store did not change. It
+// prints the state of those in rows, and only a count for the rest.
 func (o operation) reportUnchanged(app *cli.App, rows []rowStatus, n, limit int) {
 	for _, row := range rows {
 		app.Notef("%s", o.explain(row, "it was not "+o.participle))

@@ -17,7 +17,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
-// outboxSelection is the meaning of a --state value: the stored states to read, and which of those rows to keep.
+// outboxSelection defines the rows that a value of "outbox list --state" selects: the stored states
+// to query, and a filter for the results.
 type outboxSelection struct {
 	states []outboxstore.State
 	keep   func(row outboxstore.Row, now time.Time) bool // nil keeps all rows
@@ -95,7 +96,8 @@ func outboxListCommand(app *cli.App) *cobra.Command {
 	return cmd
 }
 
-// list returns one page of the selected rows in order of their numbers, and the time to pass to outboxState.
+// list returns one page of the selected rows in order of their numbers. now is the time to use when
+// deciding whether those rows are due.
 func (s outboxSelection) list(ctx context.Context, db *database.DB, f outboxstore.Filter) (rows []outboxstore.Row, now time.Time, err error) {
 	for _, state := range s.states {
 		f.State = state
@@ -110,7 +112,8 @@ func (s outboxSelection) list(ctx context.Context, db *database.DB, f outboxstor
 	return rows[:min(len(rows), f.Limit)], now, nil
 }
 
-// listOutbox returns up to f.Limit rows that match f and keep, and the time to pass to outboxState.
+// listOutbox returns up to f.Limit rows that match f and keep. now is the time to use when deciding
+// whether those rows are due.
 func listOutbox(ctx context.Context, db *database.DB, f outboxstore.Filter, keep func(outboxstore.Row, time.Time) bool) (rows []outboxstore.Row, now time.Time, err error) {
 	limit := f.Limit
 	if keep != nil {
@@ -169,7 +172,8 @@ func writeOutbox(w io.Writer, rows []outboxstore.Row, now time.Time) {
 	}
 }
 
-// outboxEvent returns the time that matters in the row's state, and its label.
+// outboxEvent returns the timestamp to display for a row, with a label that depends on its state,
+// such as "died at" or "published at".
 func outboxEvent(row outboxstore.Row) (label string, at time.Time) {
 	switch row.State {
 	case outboxstore.Leased:

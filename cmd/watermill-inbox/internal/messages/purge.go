@@ -19,7 +19,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
-// purgeKind is a kind of row with its own age flag.
+// purgeKind is a category of rows that purge can delete, such as dead messages, with the flag that
+// sets their minimum age.
 type purgeKind struct {
 	flag, noun string
 	warning    string // consequence of deleting these rows, as a sentence without a period

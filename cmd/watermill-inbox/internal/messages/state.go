@@ -31,16 +31,18 @@ const (
 type rowStatus struct {
 	seq   int64
 	state string // empty if the row does not exist
-	// dead reports whether the row is stored as dead. Its state differs if the message was
-	// redelivered after it died.
+	// dead reports whether the row is stored as dead. state can still be "running" or "processed",
+	// if the broker redelivered the message after it died.
 	dead bool
-	// delayed reports whether a retry command can move the row's due time forward.
+	// delayed reports whether the row has a future due time that a retry command can set to now.
 	delayed bool
-	// waiting reports whether the row is retrying, replayed or blocked, as in Store.ListWaiting.
+	// waiting reports whether Store.ListWaiting lists the row. It lists retrying messages, and
+	// messages from a broker that were replayed or are blocked by their ordering key.
 	waiting bool
 }
 
-// describe returns a sentence, without a period, that contrasts the row's state with wanted.
+// describe returns a sentence without a period, such as "Message 2 is scheduled, not dead", where
+// wanted is "dead".
 func (s rowStatus) describe(wanted string) string {
 	switch s.state {
 	case "":
@@ -76,9 +78,9 @@ func waitingStatus(row inboxstore.WaitingRow, now time.Time) rowStatus {
 	return rowStatus{seq: row.Seq, state: storage.UnclaimedState(row.Attempts > 0, due, now), delayed: due.After(now), waiting: true}
 }
 
-// databaseTime returns the time by the database's clock, which decides whether a row is due. The
-// stores report that time only with a finding, so the caller passes an existing row. If the row
-// cannot be found, databaseTime uses the local clock.
+// databaseTime returns the current time by the database's clock, which decides whether a row is
+// due. Only the results of Store.Find include that time, so databaseTime looks up e, which should
+// be a stored message. If the lookup fails, it returns the local time.
 func databaseTime(ctx context.Context, find func(context.Context, inbox.Lookup) ([]inbox.Finding, error), e outboxstore.Envelope) time.Time {
 	if e.Message != nil {
 		if found, err := find(ctx, inbox.Lookup{MessageID: e.Message.UUID}); err == nil && len(found) > 0 {
@@ -88,7 +90,9 @@ func databaseTime(ctx context.Context, find func(context.Context, inbox.Lookup) 
 	return time.Now()
 }
 
-// outboxTime returns the time to pass to outboxState for rows.
+// outboxTime returns the current time, for deciding whether rows are due. It reads the database's
+// clock only if one of the rows is unclaimed, because the state of other rows does not depend on
+// it.
 func outboxTime(ctx context.Context, db *database.DB, rows ...outboxstore.Row) time.Time {
 	for _, row := range rows {
 		if row.State == outboxstore.Pending {
@@ -98,7 +102,7 @@ func outboxTime(ctx context.Context, db *database.DB, rows ...outboxstore.Row) t
 	return time.Now()
 }
 
-// waitingTime returns the time to pass to waitingStatus for rows.
+// waitingTime returns the current time by the database's clock, for deciding whether rows are due.
 func waitingTime(ctx context.Context, db *database.DB, rows ...inboxstore.WaitingRow) time.Time {
 	if len(rows) == 0 {
 		return time.Now()

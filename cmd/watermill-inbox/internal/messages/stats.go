@@ -80,7 +80,8 @@ Messages that are still in the broker are not counted, even if they have failed.
 				result.Inbox = append(result.Inbox, inboxStatsJSON{consumer, stored.Accepted, stored.Leased, stored.Dead, stored.Waiting})
 			}
 			return app.Print(result, func(w io.Writer) {
-				// The stores count different sets of states, so each needs its own headings.
+				// The outbox counts retrying messages together with pending ones, and the inbox
+				// counts them separately, so the two tables have different headings.
 				output.Row(w, "", "PENDING+SCHEDULED+RETRYING", "RUNNING", "DEAD", "OLDEST DUE FOR")
 				output.Row(w, "outbox", formatCount(s.Pending), formatCount(s.Leased), formatCount(s.Dead), s.OldestAge.Round(time.Millisecond))
 				if len(result.Inbox) > 0 {

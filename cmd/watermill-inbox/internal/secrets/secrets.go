@@ -45,10 +45,11 @@ var (
 	// bareUserinfo captures the password in a server address without a scheme, which is otherwise
 	// treated as a file path.
 	bareUserinfo = regexp.MustCompile(`^/*[^/@:\s]+:([^/@]+)@`)
-	// userinfo matches the credentials of any URL, including one passed as an argument by mistake.
-	// Truncated text may end before the host.
+	// userinfo matches the user and password of any URL, including one passed as an argument by
+	// mistake. They end at "@", or at "…" if the text was truncated before the host.
 	userinfo = regexp.MustCompile(`\b([a-zA-Z][a-zA-Z0-9+.-]*://)[^\s"'<>…]+([@…])`)
-	// embeddedUserinfo matches credentials without a scheme in the value of an unrelated setting.
+	// embeddedUserinfo matches user:password@ without a URL scheme. This can occur in an error that
+	// quotes a connection string given to the wrong setting.
 	embeddedUserinfo = regexp.MustCompile(`([^\s"'<>/@:]+:)[^\s"'<>/@:]+@`)
 )
 

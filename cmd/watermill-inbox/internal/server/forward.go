@@ -146,7 +146,8 @@ func (c ForwardConfig) Publisher() rabbitmq.PublisherConfig {
 	return rabbitmq.PublisherConfig{
 		Config: wmamqp.Config{
 			Connection: wmamqp.ConnectionConfig{AmqpURI: c.URL},
-			// The publisher substitutes its own marshaler with these settings.
+			// The rabbitmq package replaces DefaultMarshaler with a rabbitmq.Marshaler that has the
+			// same settings.
 			Marshaler:       wmamqp.DefaultMarshaler{},
 			Exchange:        wmamqp.ExchangeConfig{GenerateName: name(c.Exchange)},
 			Publish:         wmamqp.PublishConfig{GenerateRoutingKey: name(c.routingKey)},
