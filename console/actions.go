@@ -2,6 +2,7 @@ package console
 
 import (
 	"context"
+	"strings"
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
@@ -46,6 +47,25 @@ func (a action) Final() bool { return a.Loses || a.Warning != "" }
 // Again reports whether the action causes messages to be handled or published.
 func (a action) Again() bool { return a.Name == "replay" || a.Name == "retry" }
 
+// Phrase returns the action as a command with an object, such as "Retry messages now".
+func (a action) Phrase(object string) string {
+	if verb, now := strings.CutSuffix(a.Label, " now"); now {
+		return verb + " " + object + " now"
+	}
+	return a.Verb() + " " + object
+}
+
+// Verb returns the words that precede the message count in the confirmation question.
+func (a action) Verb() string {
+	if verb, now := strings.CutSuffix(a.Label, " now"); now {
+		return "Immediately " + strings.ToLower(verb)
+	}
+	if a.Name == "give-up" {
+		return a.Label + " on"
+	}
+	return a.Label
+}
+
 const early = "Scheduled messages will be published before their due time. This cannot be undone."
 
 // action returns the action that a form names, and reports whether it exists.
@@ -54,6 +74,7 @@ const early = "Scheduled messages will be published before their due time. This 
 // give-up action on all matching messages covers only that state. For any other value, it covers
 // the scheduled and retrying messages that are not yet due.
 func (c *console) action(box, name, state string) (a action, known bool) {
+	state = strings.ToLower(state)
 	if state != "retrying" && state != "scheduled" {
 		state = "delayed"
 	}

@@ -101,7 +101,7 @@ func (c *console) question(w http.ResponseWriter, r *http.Request, a Access, o o
 	if fault != nil {
 		status = http.StatusBadRequest
 	}
-	c.write(w, r, a, status, "confirm", o.Label+" messages", map[string]any{
+	c.write(w, r, a, status, "confirm", o.Phrase("messages"), map[string]any{
 		"Order": o, "Count": n, "More": more, "First": first, "Typed": o.Loses && (n > typedAbove || more), "Fault": fault, "Tab": t, "Cut": cut && len(o.Seqs) == 0,
 		"Unchanged": none.Unchanged,
 	})
@@ -162,7 +162,7 @@ func (c *console) change(w http.ResponseWriter, r *http.Request, a Access) {
 		logChanged.Log(c.cfg.Logger, fields)
 	}
 	o.Asked, o.Ended, o.filter.after = o.Asked+did.Asked, o.Ended+did.Changed.Changed, did.next
-	c.write(w, r, a, status, "changed", o.Label+" messages", map[string]any{
+	c.write(w, r, a, status, "changed", o.Phrase("messages"), map[string]any{
 		"Order": o, "More": did.next != (place{}), "IDs": did.ids, "Failed": err != nil,
 		"Unchanged": did.Unchanged, "Others": did.Asked - did.Changed.Changed - len(did.Unchanged),
 	})

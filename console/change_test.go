@@ -84,7 +84,7 @@ func TestE2_WhatFailsAfterTheQuestionIsNotGivenUp(t *testing.T) {
 	}
 	fail("before")
 	question := b.get(t, "confirm?box=inbox&action=give-up&all=1", http.StatusOK)
-	require.Contains(t, question, "Give up <strong>1</strong> message ")
+	require.Contains(t, question, "Give up on <strong>1</strong> message ")
 	fail("after")
 	b.post(t, "change", http.StatusOK, fields(question)...)
 	require.Equal(t, []string{"before"}, b.dead(t))
@@ -153,7 +153,7 @@ func TestE2_TryNowTriesOnce(t *testing.T) {
 		BEGIN UPDATE inbox_stored SET due_at = new.due_at + 3600000000, rejections = rejections + 1 WHERE seq = new.seq; END`)
 	require.NoError(t, err)
 	question := b.get(t, "confirm?box=inbox&action=retry&all=1", http.StatusOK)
-	require.Contains(t, question, "Retry now <strong>")
+	require.Contains(t, question, "Immediately retry <strong>")
 	require.Contains(t, b.post(t, "change", http.StatusOK, fields(question)...), "of <strong>60</strong> messages")
 }
 
@@ -172,7 +172,7 @@ func TestE2_FailedMessageOfALeasedConsumerCanBeTriedNow(t *testing.T) {
 	require.NoError(t, err)
 	require.Len(t, waiting, 1, "watermill-inbox inbox retry takes it")
 	assert.Contains(t, b.get(t, fmt.Sprint("inbox/", waiting[0].Seq), http.StatusOK), "Retry now")
-	assert.Contains(t, b.get(t, "confirm?box=inbox&action=retry&all=1", http.StatusOK), "Retry now <strong>1</strong>")
+	assert.Contains(t, b.get(t, "confirm?box=inbox&action=retry&all=1", http.StatusOK), "Immediately retry <strong>1</strong>")
 }
 
 // E2: after 15 s in which nothing was found the page goes on, too.

@@ -8,12 +8,12 @@ var (
 	logChanged = logline.Info{
 		Event:   "console_messages_changed",
 		Message: "The operator's page has changed messages",
-		Detail:  "A console user ran an action. The field asked counts the messages attempted, and changed counts the messages changed.",
+		Detail:  "A console user ran an action. The \"asked\" field counts the messages that it tried to change, and \"changed\" counts those that it changed.",
 	}
 	logEdited = logline.Info{
 		Event:   "console_message_edited",
 		Message: "The operator's page has edited a message",
-		Detail:  "A console user submitted an edit of a dead message. If changed is 1, the edited message was requeued and the original was retained.",
+		Detail:  "A console user submitted an edit of a dead message. If the \"changed\" field is 1, the edited message was queued for delivery and the original was retained. If it is 0, nothing was changed.",
 	}
 	logDenied = logline.Info{
 		Event:   "console_change_denied",

@@ -86,8 +86,9 @@ var formerTabs = map[string][]tab{
 // renamed maps the state names of earlier releases to the current names of the same lists.
 var renamed = map[string]string{"waiting": "pending", "handled": "processed"}
 
-// tabOf returns the list of a state, and reports whether the state exists.
+// tabOf returns the list of a state, and reports whether the state exists. It ignores letter case.
 func tabOf(b *box, state string) (tab, bool) {
+	state = strings.ToLower(state)
 	state = cmp.Or(renamed[state], state)
 	all := slices.Concat(tabs[b.name], formerTabs[b.name])
 	i := slices.IndexFunc(all, func(t tab) bool { return t.State == state })

@@ -245,7 +245,7 @@ func TestE2_ActionsKeepToTheirState(t *testing.T) {
 			return b.post(t, "change", http.StatusOK, fields(b.get(t, link[0], http.StatusOK))...)
 		}
 		b.unfinished(t)
-		require.Contains(t, b.get(t, "confirm?box=outbox&action=retry&all=1", http.StatusOK), "Publish now <strong>2</strong>", "a form without a state selects both")
+		require.Contains(t, b.get(t, "confirm?box=outbox&action=retry&all=1", http.StatusOK), "Immediately publish <strong>2</strong>", "a form without a state selects both")
 		require.Contains(t, run("outbox?state=retrying", "Retry now"), "<strong>1</strong> of <strong>1</strong>")
 		require.Equal(t, []string{"tomorrow"}, b.listed(t, "outbox?state=delayed"))
 		rejectNext(t, b.outbox, time.Hour)
@@ -292,4 +292,70 @@ func TestE2_UnchangedMessagesReportTheirState(t *testing.T) {
 		page = b.post(t, "change", http.StatusOK, "box", "inbox", "action", "replay", "seq", b.number(t, "dead"), "seq", scheduled, "seq", "9999")
 		require.Equal(t, []string{"Message " + scheduled + " was not replayed: it is scheduled.", "Message 9999 was not found."}, matches(reports, page))
 	})
+}
+
+func TestStateAcceptsAnyLetterCase(t *testing.T) {
+	b := onSQLite(t)
+	b.unfinished(t)
+	require.ElementsMatch(t, []string{"nacked", "retried", "redelivered"}, b.listed(t, "inbox?state=RETRYING"))
+	require.Equal(t, []string{"pending"}, b.listed(t, "inbox?state=Waiting"))
+	b.get(t, "inbox?state=UNKNOWN", http.StatusBadRequest)
+
+	page := b.post(t, "change", http.StatusOK, "box", "outbox", "action", "retry", "state", "RETRYING", "all", "1")
+	require.Contains(t, page, "<strong>1</strong> of <strong>1</strong>")
+	require.Equal(t, []string{"tomorrow"}, b.listed(t, "outbox?state=Scheduled"), "the action must not include scheduled messages")
+}
+
+func TestResultDescribesChangedMessagesFirst(t *testing.T) {
+	b := onSQLite(t)
+	b.unfinished(t)
+	b.die(t, "billing", "dead", "no rate")
+	for _, c := range []struct {
+		box, action, unchanged string
+		changed                []string
+		want                   string
+	}{
+		{"inbox", "retry", "dead", []string{"nacked", "retried"}, "A running consumer will handle the 2 messages that were queued for retry."},
+		{"inbox", "replay", "scheduled", []string{"dead"}, "A running consumer will handle the message that was replayed."},
+		{"outbox", "retry", "staged", []string{"tomorrow"}, "A running forwarder will publish the message that was queued for publishing."},
+	} {
+		form := []string{"box", c.box, "action", c.action, "seq", b.number(t, c.unchanged)}
+		require.NotContains(t, b.post(t, "change", http.StatusOK, form...), "A running", "nothing was changed")
+		for _, id := range c.changed {
+			form = append(form, "seq", b.number(t, id))
+		}
+		before, _, found := strings.Cut(b.post(t, "change", http.StatusOK, form...), "<li>Message "+b.number(t, c.unchanged)+" was not ")
+		require.True(t, found)
+		require.Contains(t, before, c.want)
+	}
+}
+
+func TestUnconfirmedDiscardMentionsOnlyAnExistingButton(t *testing.T) {
+	b := onSQLite(t)
+	b.accept(t, "pending", time.Time{})
+	b.die(t, "billing", "dead", "no rate")
+	page := b.post(t, "change", http.StatusBadRequest, "box", "inbox", "action", "discard", "seq", b.number(t, "pending"))
+	require.Contains(t, page, "Nothing was changed.")
+	require.Contains(t, page, "was not discarded: it is pending.")
+	require.NotContains(t, page, "button below")
+
+	page = b.post(t, "change", http.StatusBadRequest, "box", "inbox", "action", "discard", "seq", b.number(t, "dead"))
+	require.Contains(t, page, "use the button below")
+	require.Contains(t, page, ">Discard 1</button>")
+}
+
+func TestActionTitlesAndButtons(t *testing.T) {
+	b := onSQLite(t)
+	b.unfinished(t)
+	for _, c := range []struct{ box, action, id, title, button string }{
+		{"inbox", "retry", "nacked", "Retry messages now", "Retry 1 now"},
+		{"inbox", "give-up", "retried", "Give up on messages", "Give up on 1"},
+		{"outbox", "retry", "tomorrow", "Publish messages now", "Publish 1 now"},
+	} {
+		seq := b.number(t, c.id)
+		page := b.get(t, "confirm?box="+c.box+"&action="+c.action+"&seq="+seq, http.StatusOK)
+		require.Contains(t, page, "<h1>"+c.title+"</h1>")
+		require.Contains(t, page, ">"+c.button+"</button>")
+		require.Contains(t, b.post(t, "change", http.StatusOK, "box", c.box, "action", c.action, "seq", seq), "<h1>"+c.title+"</h1>")
+	}
 }
