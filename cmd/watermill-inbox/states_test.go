@@ -134,7 +134,7 @@ func TestInboxListsEveryRetryingMessage(t *testing.T) {
 
 func TestHeadingsDescribeTheirValues(t *testing.T) {
 	outbox := outboxInEveryState(t)
-	require.Regexp(t, `PENDING\+SCHEDULED\+RETRYING +RUNNING +DEAD +OLDEST DUE FOR\noutbox +4 +2 +1 `, outbox.ok(t, "stats"))
+	require.Regexp(t, `PENDING\+SCHEDULED\+RETRYING +RUNNING +DEAD +OLDEST AGE\noutbox +4 +2 +1 `, outbox.ok(t, "stats"))
 	require.Regexp(t, `DEAD +RETRYING .*\n1 +1 +outbox topic orders +- +- `, outbox.ok(t, "failures"), "rejection times are not recorded")
 	require.Regexp(t, `PENDING\+SCHEDULED +RUNNING +DEAD +RETRYING\+BLOCKED\nbilling +2 +1 +1 +2\n`, inboxInEveryState(t).ok(t, "stats"))
 }
@@ -145,8 +145,8 @@ func TestUnchangedRowsAreReportedWithTheirState(t *testing.T) {
 		"outbox discard 2":             "Message 2 is scheduled, not dead; nothing was deleted.",
 		"outbox discard 9999":          "Message 9999 was not found.",
 		"outbox requeue 6 3 6":         "Message 3 is running, not dead; nothing was requeued.\nMessage 6 is published, not dead; nothing was requeued.",
-		"outbox retry 1":               "Message 1 is pending and already due; nothing was made due now.",
-		"outbox retry 5":               "Message 5 is dead, not scheduled or retrying; nothing was made due now.",
+		"outbox retry 1":               "Message 1 is pending and already due; nothing was queued for publishing.",
+		"outbox retry 5":               "Message 5 is dead, not scheduled or retrying; nothing was queued for publishing.",
 		"outbox edit 4 --without k":    "Message 4 is retrying, not dead; nothing was edited.",
 		"outbox edit 9999 --without k": "Message 9999 was not found.",
 		"inbox discard 1":              "Message 1 is pending, not dead; nothing was deleted.",
@@ -155,8 +155,8 @@ func TestUnchangedRowsAreReportedWithTheirState(t *testing.T) {
 		"inbox replay 3":               "Message 3 is running, not dead; nothing was replayed.",
 		"inbox replay 4":               "Message 4 is processed, not dead; nothing was replayed.",
 		"inbox replay 5":               "Message 5 is retrying, not dead; nothing was replayed.",
-		"inbox retry 2":                "Message 2 is scheduled, not retrying; nothing was made due now.",
-		"inbox retry 6":                "Message 6 is pending and already due; nothing was made due now.",
+		"inbox retry 2":                "Message 2 is scheduled, not retrying; nothing was retried.",
+		"inbox retry 6":                "Message 6 is pending and already due; nothing was retried.",
 		"inbox give-up 7":              "Message 7 is dead, not retrying; nothing was marked as dead.",
 		"inbox edit 2 --without k":     "Message 2 is scheduled, not dead; nothing was edited.",
 	} {
@@ -171,14 +171,14 @@ func TestUnchangedRowsAreReportedWithTheirState(t *testing.T) {
 	require.JSONEq(t, `{"asked": 2, "changed": 0}`, out.run(t, "outbox", "requeue", "6", "3", "6", "--yes", "--json").stdout)
 	require.Equal(t, exitUsage, out.run(t, "outbox", "discard", "2").code, "--yes is missing")
 	require.Contains(t, in.run(t, "inbox", "show", "2").stderr, "Message 2 is scheduled")
-	require.Equal(t, result{exitFailed, "", "Message 9999 was not found.\n"}, in.run(t, "inbox", "show", "9999"))
-	require.Equal(t, result{exitFailed, "", "Message 9999 was not found.\n"}, out.run(t, "outbox", "show", "9999"))
+	require.Equal(t, result{exitFailed, "", "Message 9999 was not found.\n" + renumbered}, in.run(t, "inbox", "show", "9999"))
+	require.Equal(t, result{exitFailed, "", "Message 9999 was not found.\n" + renumbered}, out.run(t, "outbox", "show", "9999"))
 }
 
 func TestConfirmationNamesOnlyTheRowsThatWillChange(t *testing.T) {
 	e := outboxInEveryState(t)
 	require.Equal(t, result{exitOK, "1 of 3 messages deleted\n", "Message 2 is scheduled, not dead; it will not be deleted.\n" +
-		"Message 9999 was not found.\nThis will permanently delete 1 dead message (number 5).\n"},
+		"Message 9999 was not found.\n" + renumbered + "This will permanently delete 1 dead message (number 5).\n"},
 		e.run(t, "outbox", "discard", "2", "5", "9999", "--yes"))
 	require.Contains(t, e.run(t, "outbox", "retry", "--all").stderr, "publish 2 scheduled and 1 retrying messages (numbers 2, 4, 8) ahead of schedule")
 	require.Contains(t, inboxInEveryState(t).run(t, "inbox", "give-up", "--all").stderr, "mark 1 retrying and 1 pending messages (numbers 5, 6) as dead")
@@ -247,4 +247,35 @@ func TestShowIndentsAMultilineError(t *testing.T) {
 		e.exec(t, "UPDATE "+table+" SET last_error = 'panic: boom\r\nstate: fine\n\tmain.go:7\x1b\n'")
 		require.Regexp(t, `\nlast error: +panic: boom\n {12,}state: fine\n {16,}main.go:7\x{FFFD}\n$`, e.ok(t, box, "show", "1"))
 	}
+}
+
+const renumbered = "A message gets a new number when it is replayed or requeued. To look it up by message ID, run: watermill-inbox find ID\n"
+
+func TestMissingNumberExplainsRenumbering(t *testing.T) {
+	e := outboxInEveryState(t)
+	for _, line := range []string{
+		"inbox replay 98 99", "inbox discard 99", "inbox edit 99 --without k",
+		"outbox requeue 98 99", "outbox discard 99", "outbox edit 99 --without k",
+	} {
+		r := e.run(t, append(strings.Fields(line), "--yes")...)
+		require.Equal(t, exitFailed, r.code, line)
+		require.Contains(t, r.stderr, "Message 99 was not found.\n"+renumbered, line)
+		require.Equal(t, 1, strings.Count(r.stderr, renumbered), line)
+	}
+	require.NotContains(t, e.run(t, "outbox", "requeue", "1", "--yes").stderr, renumbered, "the message exists")
+}
+
+func TestBlockedAcceptedMessageIsPending(t *testing.T) {
+	e := migrated(t)
+	e.use(t, func(db *database.DB) {
+		for _, id := range []string{"failed", "blocked"} {
+			accepted := outboxstore.Envelope{Message: message.NewMessage(id, nil), OrderingKey: "k"}
+			_, err := db.Inbox.AcceptOwn(t.Context(), inboxstore.Envelope{Consumer: "billing", Envelope: accepted})
+			require.NoError(t, err)
+		}
+	})
+	e.exec(t, `UPDATE inbox_stored SET attempt = 1, rejections = 1, last_error = 'timeout', due_at = due_at + 3600000000 WHERE seq = 1`)
+	require.Regexp(t, `RETRYING\+BLOCKED\nbilling +1 +0 +0 +1\n`, e.ok(t, "stats"))
+	require.Equal(t, []string{"1"}, seqs(e.json(t, "inbox", "list", "--state", "waiting")))
+	require.Contains(t, e.run(t, "inbox", "give-up", "2", "--yes").stderr, "Message 2 is pending, not retrying; nothing was marked as dead.")
 }

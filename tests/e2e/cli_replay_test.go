@@ -99,7 +99,7 @@ func replayDeadLetter(t *testing.T, tool cli, db *sqlx.DB, d dialect.Dialect) {
 
 	code, _, stderr = tool.run(t, "inbox", "retry", "--yes", fmt.Sprint(dead.Messages[0].Seq), "9999")
 	require.Equal(t, 1, code)
-	require.Equal(t, fmt.Sprintf("Message %d is dead, not retrying; nothing was made due now.\nMessage 9999 was not found.\n", dead.Messages[0].Seq), stderr)
+	require.Equal(t, fmt.Sprintf("Message %d is dead, not retrying; nothing was retried.\nMessage 9999 was not found.\n", dead.Messages[0].Seq), stderr)
 
 	fixed.Store(true)
 	var changed struct{ Asked, Changed int }

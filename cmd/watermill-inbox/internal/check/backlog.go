@@ -32,6 +32,8 @@ func Backlog(handlers []string) func(context.Context, *database.DB) []Finding {
 			if b.Topic != "" {
 				cause += fmt.Sprintf(" from topic %q", b.Topic)
 				remedy += " and topic"
+			} else { // the consumer's other messages are reported by topic
+				cause += " that are not tied to a topic, such as accepted messages"
 			}
 			switch {
 			case slices.ContainsFunc(handlers, func(handler string) bool { return serves(handler, b) }):

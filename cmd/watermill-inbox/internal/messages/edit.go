@@ -101,7 +101,7 @@ func editCommand(app *cli.App, box, short string, newEditor func(*database.DB) e
 				return fmt.Errorf("read message %d: %w", seqs[0], err)
 			}
 			if missing {
-				app.Notef("%s", store.resend.explain(status, "nothing was edited"))
+				store.resend.reportSkipped(app, []rowStatus{status}, 1, "nothing was edited")
 				return cli.ErrReported
 			}
 			if len(set) > 0 || len(without) > 0 {
@@ -118,7 +118,7 @@ func editCommand(app *cli.App, box, short string, newEditor func(*database.DB) e
 				return cli.Usagef("%w", err)
 			}
 			if !isDead(status) {
-				app.Notef("%s", store.resend.explain(status, "nothing was edited"))
+				store.resend.reportSkipped(app, []rowStatus{status}, 1, "nothing was edited")
 				if err := app.CanConfirm(); err != nil {
 					return err
 				}

@@ -28,11 +28,14 @@ func inboxListCommand(app *cli.App) *cobra.Command {
 A retrying message that the broker will redeliver is not stored in the database, so it has no number
 or due time. Such messages are listed last.
 
---state also accepts two values that each read a single table:
+--state also accepts these values:
 
-  waiting    stored retrying messages, and pending messages that were replayed or are blocked behind
-             a failed message with the same ordering key; "inbox give-up --all" selects these
-  failing    the failure records of retrying messages, most recent first, without numbers`,
+  waiting    the messages that "inbox give-up --all" selects: stored retrying messages, and pending
+             messages from a broker that were replayed or are blocked behind a failed message with
+             the same ordering key
+  failing    the last recorded failure of each retrying message, most recent first, without numbers
+
+A blocked message that the service stored with Accept is not listed. Use "find" or the console.`,
 	}
 	filter := addInboxFilterFlags(cmd)
 	var state string

@@ -59,7 +59,7 @@ func inboxRetryCommand(app *cli.App) *cobra.Command {
 them. For dead messages, use "inbox replay".`,
 		func(db *database.DB) operation {
 			return operation{
-				action: "skip the backoff of %s", participle: "made due now", wanted: stateRetrying, accepts: isDelayed, apply: db.Inbox.RetryNow, page: waitingPager(db),
+				action: "skip the backoff of %s", participle: "retried", wanted: stateRetrying, accepts: isDelayed, apply: db.Inbox.RetryNow, page: waitingPager(db),
 				refusedHint: lockedHint,
 				dueHint:     "If a due message is not handled, an earlier message with the same ordering key is blocking it, or no handler is running for its consumer and topic.",
 			}
@@ -70,8 +70,9 @@ func inboxGiveUpCommand(app *cli.App) *cobra.Command {
 	return inboxOperationCommand(app, "give-up [NUMBER...]", "Stop retrying messages and mark them as dead",
 		`Stop retrying messages and mark them as dead. You can replay them later.
 
-This command also applies to pending messages that were replayed, or that are blocked behind a
-failed message with the same ordering key. "inbox list --state waiting" lists all of them.`,
+This command also applies to pending messages from a broker that were replayed, or that are blocked
+behind a failed message with the same ordering key. It does not apply to blocked messages that the
+service stored with Accept. "inbox list --state waiting" lists the messages that it applies to.`,
 		func(db *database.DB) operation {
 			return operation{
 				action: "mark %s as dead", participle: "marked as dead", wanted: stateRetrying, apply: db.Inbox.GiveUp, page: waitingPager(db),

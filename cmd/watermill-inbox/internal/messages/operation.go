@@ -196,6 +196,16 @@ func (o operation) reportSkipped(app *cli.App, rows []rowStatus, limit int, outc
 	if slices.ContainsFunc(rows, o.alreadyDue) {
 		app.Notef("%s", o.dueHint)
 	}
+	o.noteRenumbering(app, rows)
+}
+
+const renumberedHint = "A message gets a new number when it is replayed or requeued. To look it up by message ID, run: watermill-inbox find ID"
+
+// noteRenumbering prints renumberedHint if a command for dead messages did not find one of rows.
+func (o operation) noteRenumbering(app *cli.App, rows []rowStatus) {
+	if o.wanted == stateDead && slices.ContainsFunc(rows, func(row rowStatus) bool { return row.state == "" }) {
+		app.Notef("%s", renumberedHint)
+	}
 }
 
 // reportUnchanged tells the user about the n confirmed messages that the store did not change. It
@@ -214,6 +224,7 @@ func (o operation) reportUnchanged(app *cli.App, rows []rowStatus, n, limit int)
 	if o.refusedHint != "" && slices.ContainsFunc(rows, o.accepts) {
 		app.Notef("%s", o.refusedHint)
 	}
+	o.noteRenumbering(app, rows)
 }
 
 func showChanged(app *cli.App, o operation, changed changedJSON) error {

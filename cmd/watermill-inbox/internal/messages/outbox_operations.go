@@ -31,7 +31,7 @@ Filters and --all also select scheduled messages that have never failed. Publish
 cannot be undone.`,
 		func(db *database.DB) operation {
 			return operation{
-				action: "publish %s ahead of schedule. This cannot be undone", participle: "made due now", wanted: "scheduled or retrying",
+				action: "publish %s ahead of schedule. This cannot be undone", participle: "queued for publishing", wanted: "scheduled or retrying",
 				accepts: isDelayed, apply: db.Outbox.RetryNow, state: outboxstore.Pending,
 				dueHint: "If a due message is not published, check the forwarder, the broker, and earlier messages with the same ordering key.",
 			}

@@ -59,6 +59,7 @@ func outboxShowCommand(app *cli.App) *cobra.Command {
 // notFound reports that no row has the number seq, and fails the command.
 func notFound(app *cli.App, seq int64) error {
 	app.Notef("%s.", rowStatus{seq: seq}.describe(""))
+	app.Notef("%s", renumberedHint)
 	return cli.ErrReported
 }
 

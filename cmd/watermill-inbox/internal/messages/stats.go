@@ -49,12 +49,13 @@ A heading with + is the sum of several states:
   SCHEDULED        has a future due time, and has not failed
   RUNNING          being published or handled
   RETRYING         has failed and will be delivered again
-  BLOCKED          held back by a failed message with the same ordering key
+  BLOCKED          from a broker, and held back by a failed message with the same ordering key
   DEAD             has failed permanently or exhausted its attempts; see "failures"
-  OLDEST DUE FOR   how long the oldest unclaimed outbox message has been due
+  OLDEST AGE       how long the oldest unclaimed outbox message has been due
 
-A message from a broker counts as RETRYING+BLOCKED for as long as it is in the retry queue, even
-after a replay or while its retry is running.
+A stored message from a broker counts as RETRYING+BLOCKED until it is processed or dead, even after
+a replay or while its retry is running. A blocked message that the service stored with Accept counts
+as PENDING.
 
 Messages that are still in the broker are not counted, even if they have failed.`,
 	}
@@ -82,7 +83,7 @@ Messages that are still in the broker are not counted, even if they have failed.
 			return app.Print(result, func(w io.Writer) {
 				// The outbox counts retrying messages together with pending ones, and the inbox
 				// counts them separately, so the two tables have different headings.
-				output.Row(w, "", "PENDING+SCHEDULED+RETRYING", "RUNNING", "DEAD", "OLDEST DUE FOR")
+				output.Row(w, "", "PENDING+SCHEDULED+RETRYING", "RUNNING", "DEAD", "OLDEST AGE")
 				output.Row(w, "outbox", formatCount(s.Pending), formatCount(s.Leased), formatCount(s.Dead), s.OldestAge.Round(time.Millisecond))
 				if len(result.Inbox) > 0 {
 					output.Row(w)
