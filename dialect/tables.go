@@ -75,7 +75,7 @@ package dialect
 //	inserted by
 //		dead.sql: fail
 //	read or changed by
-//		console.sql: inbox_failed, inbox_open
+//		console.sql: inbox_delayed, inbox_failed, inbox_open
 //		database.sql: notices (postgres), tables (postgres), warnings (postgres)
 //		dead.sql: fail (mysql), failures, forget, purge_failures, purge_rest (postgres, mysql), purge_rest_failures (sqlite3), replay_failures, uncount, uncount_last
 //		failures.sql: failing_errors
