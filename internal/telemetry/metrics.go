@@ -16,14 +16,14 @@ func NewInbox(provider metric.MeterProvider) *Inbox {
 		meter:          m,
 		Handled:        m.counter("watermill_inbox.handled", "{message}", "Messages that were processed: the handler succeeded and the transaction committed."),
 		Skipped:        m.counter("watermill_inbox.skipped", "{delivery}", "Deliveries that were skipped as duplicates."),
-		Failed:         m.counter("watermill_inbox.failed", "{run}", "Handler runs that failed. Each immediate retry is a separate run."),
-		Abandoned:      m.counter("watermill_inbox.abandoned", "{delivery}", "Deliveries that were returned to the broker for redelivery, for any reason."),
+		Failed:         m.counter("watermill_inbox.failed", "{run}", "Handler runs that failed. Each immediate retry is a separate run. A batch handler's call is counted only if it had a single message."),
+		Abandoned:      m.counter("watermill_inbox.abandoned", "{delivery}", "Deliveries that ended with an error and were nacked. A failed message that is stored for a retry or as a dead letter is acked instead, and is not counted."),
 		AbandonRefused: m.counter("watermill_inbox.abandon_refused", "{message}", "Messages whose handler committed the transaction itself and then failed. They are not retried."),
-		InFlight:       m.counter("watermill_inbox.in_flight", "{delivery}", "Deliveries that could not run because another delivery of the same message was running."),
-		Dead:           m.counter("watermill_inbox.dead", "{message}", "Messages that became dead in the inbox."),
-		LeaseLost:      m.counter("watermill_inbox.lease_lost", "{run}", "Handler runs in leased mode whose result was discarded because the lease was lost."),
-		Stage:          m.duration("watermill_inbox.stage.duration", "Time to insert the inbox row, including any wait for a concurrent delivery of the same message."),
-		Handler:        m.duration("watermill_inbox.handler.duration", "Time to run the handler and write the messages that it returned to the outbox."),
+		InFlight:       m.counter("watermill_inbox.in_flight", "{delivery}", "Deliveries that gave up without running the handler, because another delivery of the same message was still running."),
+		Dead:           m.counter("watermill_inbox.dead", "{message}", "Messages that were stored as dead letters because they exhausted their attempts, failed permanently or were invalid."),
+		LeaseLost:      m.counter("watermill_inbox.lease_lost", "{run}", "Handler runs in leased mode (outside a transaction) whose result was discarded because the lease on the message was lost."),
+		Stage:          m.duration("watermill_inbox.stage.duration", "Time to insert the inbox row that deduplicates a message, including any wait for a concurrent delivery of that message. Not recorded in leased mode."),
+		Handler:        m.duration("watermill_inbox.handler.duration", "Duration of one handler run. Except in leased mode, it includes inserting the returned messages into the outbox."),
 		Commit:         m.duration("watermill_inbox.commit.duration", "Time to commit the handler's transaction."),
 	}
 }
@@ -60,32 +60,32 @@ func NewQueue(provider metric.MeterProvider, queue, label string) *Queue {
 		meter: m,
 		Published: m.counter(queue+"published", "{message}", describe(
 			"Messages that the broker accepted.",
-			"Stored messages that were delivered to a handler and finished without a failure.")),
+			"Messages from the inbox table that were delivered and acked without a failure.")),
 		Rejected: m.counter(queue+"rejected", "{refusal}", describe(
-			"Failed publishes that counted toward the message's rejection limit.",
-			"Deliveries of stored messages that were nacked or timed out.")),
+			"Failed publishes that were attributed to the message and counted toward MaxRejections. Publisher panics are counted separately.",
+			"Deliveries from the inbox table that were nacked, or whose ack could not be processed. A handler failure that was stored as retrying or dead is not counted.")),
 		Dead: m.counter(queue+"dead", "{message}", describe(
 			"Messages that became dead because they were rejected too often or could not be decoded.",
-			"Stored messages that became dead because they could not be decoded.")),
+			"Messages in the inbox table that became dead because their metadata could not be decoded.")),
 		Unclassified: m.counter(queue+"unclassified", "{failure}", describe(
-			"Failed publishes whose error indicated neither a rejection nor an outage.",
-			"Deliveries of stored messages that failed without a nack, for example by timing out before a worker was free.")),
+			"Failed publishes whose error did not show whether the message or an outage was the cause. If the broker accepts other messages meanwhile, the failure also counts as rejected.",
+			"Always 0 with the inbox subscriber, which classifies every failed delivery.")),
 		Unavailable: m.counter(queue+"unavailable", "{failure}", describe(
 			"Publishes that failed because the broker or the destination was unavailable.",
-			"Not used for stored messages; always 0.")),
+			"Always 0. Only the outbox uses this counter.")),
 		LeaseLost: m.counter(queue+"lease_lost", "{message}", describe(
-			"Outcomes that were not recorded because the lease was lost. The message may be published again.",
-			"Outcomes that were not recorded because the lease was lost. The message may be delivered again.")),
+			"Messages whose result the forwarder could not record because it had lost its lease on them. They may be published again.",
+			"Messages from the inbox table whose result this process could not record because it had lost its lease on them. They may be delivered again.")),
 		Panics: m.counter(queue+"panic", "{panic}", describe(
 			"Panics in the publisher.",
-			"Panics while a stored message was passed to its handler. Handler panics count as failed runs instead.")),
-		Claim: m.duration(queue+"claim.duration", "Time to claim due messages, including claims that found none."),
+			"Panics in the code that passes a message from the inbox table to its handler. Handler panics count as failed runs instead.")),
+		Claim: m.duration(queue+"claim.duration", "Time to find and lease due messages in the database, even if none were found. Failed queries are not recorded."),
 		Publish: m.duration(queue+"publish.duration", describe(
 			"Time from passing a message to the publisher until the publisher returns.",
-			"Time from offering a stored message to the handler until its ack or nack.")),
+			"Duration of one delivery from the inbox table, until the handler's ack or nack. It includes any wait for a free worker.")),
 		Lag: m.duration(queue+"lag", describe(
-			"Time from a message's due time, by default its commit, until the broker accepted it.",
-			"Time from a stored message's due time until it was acked.")),
+			"Time from a message's due time until the broker accepted it. By default, a message is due when it is inserted, or at its OccurredAt if that is earlier. A retry delay sets a new due time.",
+			"Time from the due time of a message in the inbox table until its delivery succeeded. A retry delay sets a new due time.")),
 	}
 }
 
@@ -96,7 +96,7 @@ type Purged struct{ Inbox, Outbox Counter }
 func NewPurged(provider metric.MeterProvider) Purged {
 	m := newMeter(provider, "")
 	return Purged{
-		Inbox:  m.counter("watermill_inbox.purged", "{row}", "Inbox rows that were deleted after their retention period."),
+		Inbox:  m.counter("watermill_inbox.purged", "{row}", "Rows that were deleted from the inbox's tables after their retention period."),
 		Outbox: m.counter("watermill_inbox.outbox.purged", "{row}", "Outbox rows that were deleted after their retention period."),
 	}
 }
