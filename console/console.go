@@ -7,7 +7,7 @@
 //	mux.Handle("/messages/", http.StripPrefix("/messages", login(page)))
 //
 // The templates, style sheet and script are embedded in the binary. Only keyboard shortcuts,
-// multi-row selection and auto-refresh require JavaScript.
+// auto-refresh, "Select all" and Shift-click selection require JavaScript.
 package console
 
 import (
