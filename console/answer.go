@@ -26,7 +26,7 @@ func (c *console) failed(ctx context.Context, w http.ResponseWriter, r *http.Req
 			"A message gets a new number when it is replayed or requeued. Search for it by message ID.")
 	case timedOut(ctx, err):
 		c.refuse(w, r, a, http.StatusGatewayTimeout, "Database timeout",
-			"The database did not respond within "+c.cfg.Timeout.String()+". Try again, or filter by consumer or topic.")
+			"The database did not respond within "+c.cfg.Timeout.String()+". Try again. If this repeats, check the database.")
 	default:
 		logReadFailed.Log(c.cfg.Logger, err, nil)
 		c.refuse(w, r, a, http.StatusServiceUnavailable, "Database error", "A query failed. See the log for the error.")

@@ -114,7 +114,7 @@ func (c *console) readForm(w http.ResponseWriter, r *http.Request, a Access) boo
 	var tooLong *http.MaxBytesError
 	switch {
 	case errors.As(err, &tooLong):
-		c.refuse(w, r, a, http.StatusRequestEntityTooLarge, "Nothing was changed.", fmt.Sprintf("The console accepts forms of up to %d MiB. For a larger payload, run: watermill-inbox inbox edit --payload FILE", tooLong.Limit>>20))
+		c.refuse(w, r, a, http.StatusRequestEntityTooLarge, "Nothing was changed.", fmt.Sprintf("The console accepts forms of up to %d MiB. To save a larger payload, run: watermill-inbox inbox|outbox edit NUMBER --payload FILE", tooLong.Limit>>20))
 	case err != nil:
 		c.refuse(w, r, a, http.StatusBadRequest, "Nothing was changed.", err.Error())
 	}

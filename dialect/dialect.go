@@ -79,7 +79,7 @@ func (d Dialect) Names() Names { return d.names.withDefaults() }
 // Validate returns all configuration errors of the dialect, joined.
 func (d Dialect) Validate() error {
 	if d.Name == "" || d.SQL == nil || d.Migrations == nil || d.Classify == nil {
-		return errors.New("dialect: unknown dialect (zero value); use dialect.Postgres, dialect.SQLite or dialect.MySQL")
+		return errors.New("dialect: unknown dialect (Name, SQL, Migrations or Classify is not set); use dialect.Postgres, dialect.SQLite or dialect.MySQL, or set all four fields in a custom dialect")
 	}
 	err := d.Names().validate()
 	if d.Name == SQLite.Name && d.names.Schema != "" {

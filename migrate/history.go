@@ -85,7 +85,7 @@ func permitted(ctx context.Context, db *sql.DB, d dialect.Dialect) error {
 	case reserved: // goose does not quote the schema name
 		return fmt.Errorf("the schema name %s is a reserved word in SQL; use another schema, or apply the SQL from migrate.FS or migrate.Print with another tool", schema)
 	case schema == "":
-		return errors.New("none of the schemas in search_path exists; create one first")
+		return errors.New("search_path names no existing schema that this role may use; create one first, or grant the role USAGE on it")
 	case !there:
 		return fmt.Errorf("the schema %q does not exist; create it first", schema)
 	case !mayCreate:

@@ -15,7 +15,7 @@ var (
 	logBrokerUnavailable = logline.Error{
 		Event:   "outbox_broker_unavailable",
 		Message: "The broker takes no outbox messages",
-		Detail:  "The broker is unavailable. Publishing is paused and is retried with backoff. No rejections are counted.",
+		Detail:  "The publisher reported an outage, or 10 consecutive publish attempts failed with unclassified errors. Publishing is paused and is retried with backoff. No rejections are counted.",
 		Remedy:  "Check the broker.",
 	}
 	logBrokerRecovered = logline.Info{
@@ -31,7 +31,7 @@ var (
 	logTopicBusy = logline.Error{
 		Event:   "outbox_topic_busy",
 		Message: "Outbox messages of this topic wait",
-		Detail:  "Messages of this topic are delayed because their destination is temporarily not accepting them. They are retried with backoff. Other topics are not affected.",
+		Detail:  "Messages of this topic are delayed because their destination is temporarily not accepting them. They are retried with backoff. Other topics are still published, except for messages that follow a delayed one with the same ordering key.",
 		Remedy:  "Check the error. Common causes are a full queue and an exchange that cannot be declared.",
 	}
 	logMessageRejected = logline.Error{

@@ -59,7 +59,7 @@ func (s *Store) Scope(name string) *Store {
 	return scoped
 }
 
-var errNoQueues = errors.New("outboxstore: Scope is not supported on an outbox; use the store that outboxstore.New returned")
+var errNoQueues = errors.New("outboxstore: Scope is not supported on an outbox; use the store that outboxstore.New returned, without calling Scope")
 
 // scoped appends the queue name to a statement's arguments. For the outbox, it returns args
 // unchanged.

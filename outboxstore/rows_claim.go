@@ -49,7 +49,7 @@ func (r *ClaimRequest) validate() error {
 		errs = append(errs, fmt.Errorf("outboxstore: ClaimRequest.Owner must be 1 to %d bytes long, got %d", MaxText, len(r.Owner)))
 	}
 	if r.Limit < 1 || r.PerKey < 1 {
-		errs = append(errs, fmt.Errorf("outboxstore: ClaimRequest.Limit and PerKey must be at least 1, got %d and %d", r.Limit, r.PerKey))
+		errs = append(errs, fmt.Errorf("outboxstore: ClaimRequest.Limit and PerKey must be at least 1, got %d and %d; a PerKey of 0 defaults to Limit", r.Limit, r.PerKey))
 	}
 	if r.Lease < time.Millisecond {
 		errs = append(errs, fmt.Errorf("outboxstore: ClaimRequest.Lease must be at least 1ms, got %s", r.Lease))

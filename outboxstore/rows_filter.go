@@ -60,7 +60,7 @@ func (f *Filter) prepare() error {
 		fault("Age must not be negative, got %s", f.Age)
 	}
 	if f.Limit < 1 || f.Limit > MaxPage {
-		fault("Limit must be between 1 and %d, got %d", MaxPage, f.Limit)
+		fault("Limit must be between 1 and %d, got %d; use 0 for the default of 100", MaxPage, f.Limit)
 	}
 	return errors.Join(errs...)
 }

@@ -65,7 +65,7 @@ func (i *idle) look(now time.Time) (warning Warning, found bool) {
 		return Warning{}, false
 	}
 	i.hasWarned = true
-	remedy := "call SetMaxOpenConns and SetMaxIdleConns on the pool, both with the number of messages handled concurrently"
+	remedy := "call SetMaxOpenConns and SetMaxIdleConns on the pool, both with the number of messages handled concurrently plus a few spare connections"
 	if stats.MaxOpenConnections > 0 {
 		remedy = fmt.Sprintf("call SetMaxIdleConns(%d) on the pool to match SetMaxOpenConns", stats.MaxOpenConnections)
 	}

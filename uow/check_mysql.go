@@ -39,7 +39,7 @@ func (w *UnitOfWork) checkJSONNull(ctx context.Context) error {
 	var version string
 	var isNull bool
 	if err := w.scan(ctx, probe, &version, &isNull); err != nil {
-		return fmt.Errorf("checking JSON_TABLE, which requires MySQL 8.0.21 or MariaDB 10.6: %w", err)
+		return fmt.Errorf("checking JSON_TABLE (the library requires at least MySQL 8.0.21 or MariaDB 10.6): %w", err)
 	}
 	if !isNull {
 		return fmt.Errorf("server version %s reads JSON null as text, so messages without an idempotency key would be lost as duplicates; "+
@@ -62,7 +62,7 @@ func (w *UnitOfWork) checkLevel(ctx context.Context) error {
 		}
 	}
 	if level != "READ-COMMITTED" {
-		return fmt.Errorf("the isolation level is %s, but the library requires READ COMMITTED on MySQL and MariaDB; %s, or call UnitOfWork.WithIsolation(sql.LevelReadCommitted)", level, opened)
+		return fmt.Errorf("the isolation level is %s, but the library requires READ COMMITTED on MySQL and MariaDB; %s and set no other level, or call UnitOfWork.WithIsolation(sql.LevelReadCommitted)", level, opened)
 	}
 	return nil
 }

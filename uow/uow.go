@@ -88,7 +88,7 @@ func (w *UnitOfWork) Validate() error {
 	return w.fault
 }
 
-var errNoDatabase = errors.New("uow: no database; pass uow.SQL(db) or uow.SQLX(db) to uow.New")
+var errNoDatabase = errors.New("uow: no database; pass uow.SQL(db) or uow.SQLX(db) to uow.New, or pgxuow.Pool(pool) for native pgx")
 
 func (w *UnitOfWork) validate() error {
 	if w.beginner == nil {

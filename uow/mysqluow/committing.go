@@ -41,7 +41,7 @@ func refuse(words [4]string, query string) error {
 }
 
 func errTransaction(words [4]string, query string) error {
-	return fmt.Errorf("mysqluow: %s would commit the unit of work early, even if the message later fails; let the unit of work begin and end the transaction: %.60s", words[0], query)
+	return fmt.Errorf("mysqluow: %s can commit the unit of work early, even if the message later fails; remove the statement, because the unit of work begins and ends the transaction: %.60s", words[0], query)
 }
 
 // firstWords returns the first four words of a statement in upper case, skipping comments. It stops

@@ -35,7 +35,7 @@ import (
 func Open(dsn string) (*sql.DB, error) {
 	found, err := sql.Open("mysql", dsn)
 	if err != nil && !strings.Contains(err.Error(), "unknown driver") {
-		return nil, fmt.Errorf("mysqluow: the connection string is not of the form user:password@tcp(host:port)/database: %w", err)
+		return nil, fmt.Errorf("mysqluow: the connection string has an invalid parameter or is not of the form user:password@tcp(host:port)/database: %w", err)
 	}
 	if err != nil {
 		return nil, fmt.Errorf(`mysqluow: %w; add import _ "github.com/go-sql-driver/mysql" to the program`, err)
