@@ -36,7 +36,7 @@ func (s *Store) fence(ctx context.Context, keys []inbox.Key) ([]inbox.Outcome, e
 	}
 	current, err := s.complete(ctx, leases)
 	if err != nil {
-		return outcomes, fmt.Errorf("inboxstore: mark accepted message as processed: %w", err)
+		return outcomes, fmt.Errorf("inboxstore: mark a message stored with Accept as processed: %w", err)
 	}
 	for i, c := range claims {
 		if !current[c.lease.Seq] {

@@ -13,18 +13,18 @@ var (
 	logWebhookChangedBodyRejected = logline.Error{
 		Event:   "webhook_changed_body_rejected",
 		Message: "Event came again with another body",
-		Detail:  "An event with this ID and a different body was already accepted. The first body is kept, and the webhook responds with 409.",
+		Detail:  "The inbox already has an event with this ID and a different body. The first body is kept, and the webhook responds with 409.",
 		Remedy:  "Ask the sender to use a unique ID for each event.",
 	}
 	logWebhookChangedBodyIgnored = logline.Info{
 		Event:   "webhook_changed_body_ignored",
 		Message: "Event came again with another body",
-		Detail:  "An event with this ID and a different body was already accepted. The first body is kept, and the webhook responds with 200.",
+		Detail:  "The inbox already has an event with this ID and a different body. The first body is kept, and the webhook responds with 200.",
 	}
 	logSubscriptionOutcomesUnsaved = logline.Error{
 		Event:   "inbox_subscription_outcomes_unsaved",
 		Message: "Inbox subscription ended before everything was written back",
-		Detail:  "The subscription stopped before it saved the acks and nacks of some messages to the database. Those messages are delivered again when their leases expire.",
+		Detail:  "The subscription stopped before it saved the acks and nacks of some messages to the database. Those messages can be delivered again once their leases expire.",
 	}
 	logRetryTopicNotSubscribed = logline.Info{
 		Event:   "inbox_retry_topic_not_subscribed",

@@ -14,7 +14,7 @@ import (
 
 // errNacked is the error for a handler that nacked its message and returned nil. The transaction
 // must be rolled back, or the inbox would skip the redelivery that the handler asked for.
-var errNacked = fmt.Errorf("%w: the handler called Nack, so its transaction is rolled back; return an error instead", inbox.ErrInterrupted)
+var errNacked = fmt.Errorf("%w: the handler called Nack (or a middleware did), so any open transaction is rolled back; return an error instead", inbox.ErrInterrupted)
 
 func unlessNacked(msg *message.Message, err error) error {
 	if err != nil {

@@ -13,28 +13,28 @@ var (
 	logRunFailed = logline.Info{
 		Event:   "handler_run_failed",
 		Message: "A try of the handler failed; its work is rolled back",
-		Detail:  "One run of the handler failed. It is retried immediately if the error and the retry limit allow.",
+		Detail:  "One run of the handler failed. If the error and Retry.Tries allow, the handler runs again in the same delivery after a short delay.",
 	}
 	logHandlerFailed = logline.Error{
 		Event:   "handler_failed",
 		Message: "Handler failed; its work is rolled back",
-		Detail:  "The delivery failed and gets no more immediate retries. The message is retried later or dead-lettered.",
+		Detail:  "The handler will not run again in this delivery. The message is retried later or dead-lettered. Writes outside the message's transaction are not rolled back.",
 	}
 	logRetryScheduled = logline.Info{
 		Event:   "retry_scheduled",
 		Message: "Message has failed and is tried again later",
-		Detail:  "The message will be retried at next_try_at.",
+		Detail:  "The message's next retry is due at the time in the next_try_at field.",
 	}
 	logTimedOutInQueue = logline.Error{
 		Event:   "delivery_timed_out_before_handler",
 		Message: "Message has waited longer than its time-out allows",
-		Detail:  "The delivery timed out before its handler started. The message will be redelivered.",
-		Remedy:  "Raise the timeout, or reduce the number of messages in flight.",
+		Detail:  "The deadline of the message's context passed before its handler started. The message will be redelivered.",
+		Remedy:  "Raise the timeout that sets this deadline, or reduce the number of messages in flight.",
 	}
 	logFailureNotRecorded = logline.Error{
 		Event:   "failure_count_write_failed",
 		Message: "The failures of a message could not be written",
-		Detail:  "The message's failure count could not be updated. The message may become dead one delivery earlier or later than configured.",
+		Detail:  "The message's failure count or its entry in the retry queue could not be updated. With a wrong count, the message may become a dead letter earlier or later than configured.",
 		Remedy:  "Check the database.",
 	}
 	logFailedMessageNotStored = logline.Error{
@@ -46,7 +46,7 @@ var (
 	logOrderingLookupFailed = logline.Error{
 		Event:   "ordering_key_lookup_failed",
 		Message: "Nobody can tell whether an earlier message of the ordering key waits",
-		Detail:  "The lookup for earlier messages with the same ordering key failed. The delivery is held while the lookup is retried.",
+		Detail:  "The lookup for earlier messages with the same ordering key failed. The message stays unacked while the lookup is retried.",
 		Remedy:  "Check the database.",
 	}
 	logRetryQueueUnsupported = logline.Info{
@@ -80,7 +80,7 @@ var (
 	logDeadInvalid = logline.Error{
 		Event:   "message_dead_invalid",
 		Message: "Message cannot be handled and is kept as a dead inbox row",
-		Detail:  "The message cannot be decoded, or its ID or idempotency key is missing or invalid. It is stored as a dead letter.",
+		Detail:  "The message cannot be decoded, has no ID, or has an invalid ID, tenant or idempotency key. It is stored as a dead letter.",
 		Remedy:  "Fix the producer, the marshaler or the key function; the error shows which.",
 	}
 	logDeadLetterTopic = logline.Error{
@@ -105,13 +105,13 @@ var (
 	logFormerNameLookupFailed = logline.Error{
 		Event:   "former_consumer_lookup_failed",
 		Message: "Nobody can tell whether the message was handled under the consumer's former name",
-		Detail:  "The duplicate check under the consumer's former name failed. The delivery is held while the check is retried.",
+		Detail:  "The duplicate check under the name that the consumer had before Config.Service was set failed. The message stays unacked while the check is retried.",
 		Remedy:  "Check the database.",
 	}
 	logMessageIDChanged = logline.Info{
 		Event:   "middleware_changes_message_id",
 		Message: "WARNING: a middleware changes the message id",
-		Detail:  "A failed message is stored under <id>#<hash> instead of the ID that deduplicates it. Stored messages can then overwrite each other or be processed twice.",
+		Detail:  "If a message with a changed ID fails, the inbox stores it under <id>#<hash> instead of the ID that deduplicates it. Failed messages can then overwrite each other or be processed twice.",
 		Remedy:  "Compute the ID from the delivered message in the MessageID function.",
 	}
 )
@@ -121,13 +121,13 @@ var (
 	logDatabaseUnavailable = logline.Error{
 		Event:   "database_unavailable",
 		Message: "Database is away, the delivery is held and tried again",
-		Detail:  "The database is unavailable. The delivery is held and retried, and the wait does not count as an attempt.",
+		Detail:  "The database is unavailable or could not run the transaction; the error shows why. The message stays unacked while the transaction is retried, and the wait does not count as an attempt.",
 		Remedy:  "Check the database.",
 	}
 	logTablesMissing = logline.Error{
 		Event:   "tables_missing",
 		Message: "Tables are missing, the delivery is held",
-		Detail:  "The delivery is retried until the tables exist.",
+		Detail:  "The message stays unacked and is retried until the tables exist.",
 		Remedy:  "Run the migrations. With SQLite, use a file: an in-memory database is separate for each connection.",
 	}
 	logTransactionConflict = logline.Info{
@@ -170,7 +170,7 @@ var (
 	logLeaseLost = logline.Info{
 		Event:   "handler_lease_lost",
 		Message: "WARNING: lease lost while the handler was running",
-		Detail:  "This delivery does not mark the message as processed, and its outgoing messages are discarded. Another delivery handles the message.",
+		Detail:  "The lease, which reserves the message for this delivery, has expired or was taken over. This delivery does not mark the message as processed, and its outgoing messages are discarded. Another delivery handles the message, so the handler's other effects can happen twice.",
 		Remedy:  "Raise Lease, or find out why the process or the database stalled.",
 	}
 	logLeaseNotReleased = logline.Error{
@@ -185,13 +185,13 @@ var (
 	logSharedDriverUnsafe = logline.Info{
 		Event:   "shared_transactions_driver_unsafe",
 		Message: "WARNING: messages share no transaction, because this database driver is unsafe for it",
-		Detail:  "Shared transactions are disabled. With this driver, a result set that one handler leaves open would corrupt the next handler's query results.",
+		Detail:  "Each message gets a separate transaction. With this driver and a shared transaction, a result set that one handler leaves open would corrupt the next handler's query results.",
 		Remedy:  "Use lib/pq v1.12.3 or newer, or pgx.",
 	}
 	logSharedUnguarded = logline.Info{
 		Event:   "shared_transactions_unguarded",
 		Message: "WARNING: messages share no transaction, because nothing guards these connections",
-		Detail:  "Shared transactions are disabled. This MySQL or MariaDB pool keeps running statements after a deadlock has rolled back the transaction. A handler that ignored the deadlock error would lose the writes of the other messages.",
+		Detail:  "Each message gets a separate transaction. This MySQL or MariaDB pool keeps running statements after a deadlock has rolled back the transaction. In a shared transaction, a handler that ignored the deadlock error would lose the writes of the other messages.",
 		Remedy:  "Open the pool with mysqluow.Open.",
 	}
 	logSharedMessageFailed = logline.Info{
@@ -213,7 +213,7 @@ var (
 	logBatchRolledBack = logline.Info{
 		Event:   "batch_rolled_back",
 		Message: "Batch is rolled back and its messages are handled one by one",
-		Detail:  "The batch handler is called again for each message, in a separate transaction.",
+		Detail:  "Each message is retried as a batch of one, in a separate transaction.",
 	}
 	logBatchCommitted = logline.Info{
 		Event:   "batch_handler_committed",

@@ -8,7 +8,7 @@ import (
 )
 
 // ErrNoPublishTopic is returned if a handler returns messages but has no publish topic.
-var ErrNoPublishTopic = errors.New("outbox: the handler returned messages, but it has no publish topic; register it with AddHandler and a publish topic")
+var ErrNoPublishTopic = errors.New("outbox: the handler returned messages, but it has no publish topic; register it with AddHandler and a publish topic, or set router.BatchConfig.PublishTopic for a batch handler")
 
 // ErrOutputWithoutOutbox is returned if a handler with an inbox returns messages but has no outbox.
 // A crash between the commit and the publication would lose those messages.

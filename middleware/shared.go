@@ -35,7 +35,7 @@ func (c SharedConfig) Validate() (err error) {
 		err = fmt.Errorf("shared: MaxMessages must be between 1 and %d, got %d; use 0 for the default", maxBatch, c.MaxMessages)
 	}
 	if c.UnitOfWork.Joiner != nil {
-		err = errors.Join(err, errors.New("shared: UnitOfWork.Joiner must be nil, because a joined transaction cannot be shared; remove it, or replace Shared with the UnitOfWork, Inbox and Outbox middlewares"))
+		err = errors.Join(err, errors.New("shared: UnitOfWork.Joiner must be nil, because Shared begins one transaction for several messages and cannot join the subscriber's; remove it, or replace Shared with the UnitOfWork, Inbox and Outbox middlewares"))
 	}
 	return err
 }

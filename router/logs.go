@@ -24,7 +24,7 @@ var (
 		Event:   "inbox_off_for_broker",
 		Message: "WARNING: the inbox is off for a transport that can redeliver",
 		Detail:  "Messages are not deduplicated and may be processed twice.",
-		Remedy:  "Set EnableInbox to auto, or make the handler idempotent.",
+		Remedy:  "Turn on the EnableInbox setting that the setting field names, or make the handler idempotent.",
 	}
 	logNoFormerNames = logline.Info{
 		Event:   "store_lacks_former_names",
@@ -35,13 +35,13 @@ var (
 	logNoStoredMessages = logline.Info{
 		Event:   "store_lacks_stored_delivery",
 		Message: "WARNING: the inbox store cannot deliver stored messages",
-		Detail:  "Failed messages are retried without backoff, and replays are not delivered.",
+		Detail:  "Messages stored with Accept and replayed dead letters are not delivered, and failed messages are retried without backoff.",
 		Remedy:  pipeline.UnwrapRemedy + ".",
 	}
 	logPausesIgnored = logline.Info{
 		Event:   "retry_pauses_ignored",
 		Message: "WARNING: Retry.Pauses has no effect",
-		Detail:  "EnableAccepted is off, so failed messages are redelivered without backoff.",
+		Detail:  "EnableAccepted is off, so the router cannot deliver delayed retries from the inbox. Failed messages are redelivered without backoff.",
 		Remedy:  "Turn EnableAccepted on, or remove Retry.Pauses.",
 	}
 	logNoRetryQueue = logline.Info{
@@ -65,8 +65,8 @@ var (
 	logQueueBlocks = logline.Info{
 		Event:   "failed_message_blocks_queue",
 		Message: "WARNING: a failed message blocks this queue",
-		Detail:  "A failed message stays unacked until its retry, which blocks the messages behind it. The subscriber is wrapped, so the router cannot tell whether their order matters.",
-		Remedy:  "Set SubscriberConfig.Ordered with router.Configure: Off lets later messages overtake it, and On preserves the order.",
+		Detail:  "A failed message stays unacked until its retry, which blocks the messages behind it. The subscriber is wrapped or unknown, so the router cannot tell whether their order matters.",
+		Remedy:  "Set SubscriberConfig.Ordered with router.Configure: Off lets later messages overtake it, and On keeps blocking them to preserve the order.",
 	}
 	logOrderedButConcurrent = logline.Info{
 		Event:   "ordered_subscriber_concurrent",
@@ -83,8 +83,8 @@ var (
 	logBatchWithoutInbox = logline.Info{
 		Event:   "shared_transaction_without_inbox",
 		Message: "WARNING: Batch does nothing without the inbox",
-		Detail:  "Shared transactions require the inbox, so each message gets a separate transaction.",
-		Remedy:  "Set EnableInbox to on, or Batch to 1.",
+		Detail:  "SubscriberConfig.Batch lets several messages share a transaction, which requires the inbox. This handler has none, so each message gets a separate transaction.",
+		Remedy:  "Set Config.Inbox and turn EnableInbox on, or set Batch to 1.",
 	}
 	logFewInFlight = logline.Info{
 		Event:   "in_flight_below_batch_size",
@@ -123,7 +123,7 @@ var (
 	logCouldShare = logline.Info{
 		Event:   "shared_transactions_available",
 		Message: "Messages could share transactions",
-		Detail:  "Shared transactions can increase the throughput of these consumers.",
+		Detail:  "Handling several messages in one transaction can increase the throughput of these consumers.",
 		Remedy: "Set SubscriberConfig.Batch to 100 if all of a handler's effects are in this database and it changes no " +
 			"transaction settings (SET LOCAL). Otherwise set Batch to 1 to silence this line.",
 	}
@@ -150,7 +150,7 @@ var (
 	logBacklogCheckFailed = logline.Info{
 		Event:   "backlog_check_failed",
 		Message: "Inbox backlog could not be checked",
-		Detail:  "The check for stored messages without a handler is retried in 5 minutes.",
+		Detail:  "The check for unprocessed or dead inbox messages that have no handler is retried in 5 minutes.",
 	}
 	logBacklogFormerName = logline.Info{
 		Event:   "backlog_under_former_name",
@@ -183,7 +183,7 @@ var (
 	logHandlerInterrupted = logline.Error{
 		Event:   "handler_interrupted_at_close_timeout",
 		Message: "Handler is interrupted at the close timeout",
-		Detail:  "The handler's work is rolled back, and its messages will be redelivered.",
+		Detail:  "The handler's context is canceled, which rolls back any open transaction. Its unfinished messages will be redelivered.",
 		Remedy:  "Raise CloseTimeout so that all messages in flight can finish.",
 	}
 	logCloseTimedOut = logline.Error{

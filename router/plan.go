@@ -140,7 +140,7 @@ func whyNoStored(cfg Config, store storeFeatures, spec handlerSpec) string {
 	case store.acceptor == nil:
 		return "the inbox store cannot deliver stored messages"
 	case !slices.ContainsFunc(spec.subscribers, isConfigured) || spec.name == "" && spec.cfg.Consumer == "":
-		return "the handler is unknown to the router"
+		return "the router cannot discover the handler's name or subscriber"
 	}
 	return ""
 }
@@ -152,7 +152,7 @@ func (p *plan) chooseBackoff(noStored string) (strategy, string) {
 	case p.inbox && p.transport.Inbox:
 		return failStore, "the subscriber reads from the inbox"
 	case p.transport.DeadLetters && !p.overridesBroker():
-		return failBroker, "the subscriber has NoRequeueOnNack or a low delivery limit"
+		return failBroker, "the subscriber has NoRequeueOnNack, or a dead-letter exchange and a low x-delivery-limit"
 	case !p.inbox:
 		return failNack, "the inbox is off"
 	case !p.receivesStored: // holding instead could block an unordered queue for hours

@@ -245,7 +245,7 @@ func TestB6_StoreIsAwayForAMessageWithAnOrderingKey(t *testing.T) {
 	in <- msg
 	receive(t, msg.Acked())
 	assert.EqualValues(t, 2, away.asked.Load())
-	assert.True(t, b.log.Has("error", "The delivery is held", "message_uuid=m"), b.log)
+	assert.True(t, b.log.Has("error", "The message stays unacked while the lookup is retried", "message_uuid=m"), b.log)
 
 	away.asked.Store(0)
 	msg = message.NewMessage("n", nil)

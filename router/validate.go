@@ -70,7 +70,7 @@ func (r Retry) validate(p *pipeline.Problems, name string, keep Retention) {
 	p.Check(!r.Aside.valid(), "%s.Aside must be router.Auto, router.On or router.Off, got %d", name, int(r.Aside))
 	p.Duration(name+".Horizon", r.Horizon)
 	p.Check(keep.Processed > 0 && keep.Processed <= r.Horizon,
-		"Retention.Processed (%s) must be longer than %s.Horizon (%s), or a late redelivery would be processed twice; raise the retention or lower the horizon",
+		"Retention.Processed (%s) must be longer than %s.Horizon (%s), or a late redelivery could be processed twice; raise the retention or lower the horizon",
 		keep.Processed, name, r.Horizon)
 }
 
@@ -114,7 +114,7 @@ func (p *plan) validateMode(v *pipeline.Problems) {
 	v.Check(batch && joins, "a batch handler cannot use Joiner, because each batch runs in a new transaction; remove Joiner, or use a single-message handler")
 	v.Check(shares && batch, "a batch handler cannot use SubscriberConfig.Batch; set BatchConfig.MaxMessages instead")
 	v.Check(shares && leased, "Batch cannot be used in leased mode, which has no transaction to share; remove Batch or Mode")
-	v.Check(shares && joins, "Joiner and Batch cannot be combined, because a joined transaction cannot be shared; remove Joiner or Batch")
+	v.Check(shares && joins, "Joiner and Batch cannot be combined, because Joiner runs the handler in the subscriber's transaction, and Batch needs to begin one for several messages; remove Joiner or Batch")
 	v.Check(shares && p.retry.CountBeforeStart,
 		"Retry.CountBeforeStart and Batch cannot be combined, because a crash would count against every message in the shared transaction; remove either setting")
 	v.Check(leased && !p.inbox, "leased mode requires an inbox to store the lease; set Config.Inbox and EnableInbox")
@@ -129,7 +129,7 @@ func (p *plan) validateRetry(v *pipeline.Problems, router Config) {
 	cfg := p.spec.cfg
 	p.retry.validate(v, "SubscriberConfig.Retry", router.Retention)
 	v.Check(cfg.Ordered == On && cfg.Retry.Aside == On && cfg.OrderingKey == nil,
-		"SubscriberConfig.Ordered and Retry.Aside are both on, but storing a failed message breaks the order; remove either setting, or set OrderingKey")
+		"SubscriberConfig.Ordered and Retry.Aside are both on, but Aside moves a failed message to the retry queue, so later messages overtake it; remove either setting, or set OrderingKey")
 	acceptedOff := cmp.Or(cfg.EnableAccepted, router.EnableAccepted) == Off
 	check := func(setting string, set, stores bool) {
 		stores = set && stores && p.inbox

@@ -14,7 +14,7 @@ import (
 // ErrDuplicate is returned by the inbox store's Bury method if the message cannot be marked as
 // dead, because it is already processed or was stored by Accept. It wraps inbox.ErrInFlight, so
 // callers that check only for that documented error still match it.
-var ErrDuplicate = fmt.Errorf("%w, or the message is already processed or accepted", inbox.ErrInFlight)
+var ErrDuplicate = fmt.Errorf("%w, or the message is already processed or was stored with Accept", inbox.ErrInFlight)
 
 // Details are extra arguments for Fail, Postpone, Behind and Bury. They travel in the context,
 // because custom stores implement those methods and their signatures cannot change.

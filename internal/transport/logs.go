@@ -10,18 +10,18 @@ var (
 		Message: "WARNING: watermill-sql v4 queue schema can lose messages",
 		Detail: "The subscriber fetches several rows at a time and deletes all of them once one is acked. The unhandled messages are lost when a handler exceeds the AckDeadline. " +
 			"With SubscriberConfig.Joiner, they are also lost whenever the service stops.",
-		Remedy: "Set SubscribeBatchSize to 1.",
+		Remedy: "Set SubscribeBatchSize to 1 in the queue schema.",
 	}
 	logNoRequeue = logline.Info{
 		Event:   "watermill_amqp_discards_nacks",
 		Message: "WARNING: Consume.NoRequeueOnNack is set",
-		Detail:  "watermill-amqp discards every nacked message, even at shutdown.",
+		Detail:  "watermill-amqp does not requeue a nacked message, even at shutdown. The message is lost unless the queue has a dead-letter exchange.",
 		Remedy:  "Give the queue a dead-letter exchange, or remove the setting.",
 	}
 	logUnknownAMQPVersion = logline.Info{
 		Event:   "watermill_amqp_version_unknown",
 		Message: "WARNING: the settings of this subscriber version cannot be read",
-		Detail:  "The router cannot read Consume.NoRequeueOnNack from this version of watermill-amqp. Even if it is set, failed messages are stored in the inbox instead of being dead-lettered by the broker.",
+		Detail:  "The router cannot read Consume.NoRequeueOnNack from this version of watermill-amqp. It assumes that the setting is off, so a handler with an inbox keeps failed messages there instead of leaving them to the broker's dead-letter exchange.",
 		Remedy:  "Upgrade watermill-inbox.",
 	}
 	logUnknownSQLVersion = logline.Info{

@@ -56,7 +56,7 @@ var (
 	logQueueShared = logline.Info{
 		Event:   "rabbitmq_queue_shared",
 		Message: "WARNING: subscriptions share this queue",
-		Detail:  "Each message is delivered to only one of the subscriptions.",
+		Detail:  "Several subscriptions in this process consume the queue. Each message is delivered to only one of them.",
 		Remedy:  "Give each handler a separate queue.",
 	}
 	logConsumerStopped = logline.Error{
@@ -83,7 +83,7 @@ var (
 	logEndedWithUnacked = logline.Info{
 		Event:   "rabbitmq_subscription_ended_with_unacked",
 		Message: "WARNING: subscription ended with unacked messages",
-		Detail:  "Handlers were still running after CloseTimeout. The broker redelivers their messages.",
+		Detail:  "Handlers were still running after the subscriber's CloseTimeout. The broker redelivers their messages.",
 	}
 	logUnmarshalFailed = logline.Error{
 		Event:   "rabbitmq_unmarshal_failed",
@@ -94,7 +94,7 @@ var (
 	logUndecodable = logline.Error{
 		Event:   "rabbitmq_undecodable_message",
 		Message: "A message that Go's driver cannot read has ended the connection",
-		Detail:  "The AMQP driver closed the connection because it could not decode a message. Each subscription now gets a separate connection.",
+		Detail:  "The AMQP driver closed the connection because it could not decode a message. To find the message's queue, each subscription now gets a separate connection.",
 		Remedy:  "Wait for the rabbitmq_queue_blocked event, which names the queue that has the message.",
 	}
 	logQueueBlocked = logline.Error{

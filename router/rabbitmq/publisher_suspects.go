@@ -39,7 +39,7 @@ func (c *confirmChannel) closeError(b *batch, m *publication) error {
 	case !saysWhich(cause.Error()):
 		b.publisher.suspect(m.returnKey)
 	}
-	return outboxstore.Unavailable(fmt.Errorf("%w: the broker closed the channel because of another message: %w", ErrConnection, cause))
+	return outboxstore.Unavailable(fmt.Errorf("%w: the broker closed the channel because of an unconfirmed message, not necessarily this one: %w", ErrConnection, cause))
 }
 
 // These patterns match the broker's reasons for closing a channel. A reason names the routing key

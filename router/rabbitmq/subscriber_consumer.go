@@ -21,7 +21,7 @@ const maxPrefetch = 65535
 
 // errCancelled is returned when the broker cancels a consumer, because its queue was deleted or has
 // moved to another node.
-var errCancelled = errors.New("rabbitmq: the broker canceled the consumer; its queue was deleted or has moved")
+var errCancelled = errors.New("rabbitmq: the broker canceled the consumer, usually because its queue was deleted or has moved")
 
 // consumer is an AMQP consumer on one channel. It runs until the channel closes or the subscription
 // ends.
