@@ -72,7 +72,7 @@ func TestD4_UnitOfWorkOfTheStores(t *testing.T) {
 			router.Config{Inbox: (*inboxstore.Store)(nil), Outbox: outboxstore.NewMemory(work)}, "inboxstore: the store is nil; pass inboxstore.New(work)",
 		},
 		"of a nil outbox": {router.Config{Outbox: (*outboxstore.Store)(nil)}, "outboxstore: the store is nil; pass outboxstore.New(work)"},
-		"nil":             {router.Config{Inbox: inboxstore.New(nil)}, "uow: no database; pass uow.SQL(db) or uow.SQLX(db) to uow.New"},
+		"nil":             {router.Config{Inbox: inboxstore.New(nil)}, "uow: no database; pass uow.SQL(db) or uow.SQLX(db) to uow.New, or pgxuow.Pool(pool) for native pgx"},
 		"two": {
 			router.Config{Inbox: inboxstore.NewMemory(work), Outbox: outboxstore.NewMemory(other)},
 			"router: Outbox and Inbox use different units of work; use the same unit of work for both",

@@ -101,7 +101,7 @@ func joinedWith(t *testing.T, trouble joinedTrouble) (fresh bool, log *testlog.L
 	if trouble.deadline == time.Minute {
 		require.EqualValues(t, 2, s.runs.Load(), "runs for the message in trouble")
 	}
-	return s.log.Has("info", "joined transaction", "in a new transaction") || s.log.Has("error", "joined transaction", "return when its context is canceled"), s.log
+	return s.log.Has("info", "joined transaction", "in a new transaction") || s.log.Has("error", "event=handler_ignores_cancellation"), s.log
 }
 
 // A16, the control: the same handlers, which write in watermill-sql's transaction without a joined
