@@ -17,7 +17,7 @@ func TestB12_CheckReportsMessagesWithoutAHandler(t *testing.T) {
 
 	report := e.ok(t, "check", "--handler", "billing=refunds", "--handler", "shipping=refunds")
 	require.Contains(t, report, `consumer "billing" has 0 unfinished and 1 dead messages from topic "orders", and no --handler matches them`)
-	require.Contains(t, report, `consumer "stock" has 0 unfinished and 1 dead messages that are not tied to a topic, such as accepted messages, and no --handler`)
+	require.Contains(t, report, `consumer "stock" has 0 unfinished and 1 dead messages that are not tied to a topic, such as those stored with Accept, and no --handler`)
 	require.NotContains(t, report, `consumer "shipping"`)
 
 	e.use(t, func(db *database.DB) { // the other checks are slow

@@ -15,9 +15,10 @@ func init() { cobra.EnableCommandSorting = false } // list commands in the order
 // introduction is the root help text. It assumes no knowledge of the library.
 const introduction = `Inspect and manage the messages of a service that uses the watermill-inbox library.
 
-The inbox tracks the messages that the service receives. Each handler is a consumer, and a
+The inbox tracks the messages that the service receives. Each handler has a consumer name, and a
 message has a separate state for each consumer. A consumer skips a message that it has already
-processed. The outbox stores the messages that the service publishes.
+processed, as long as the record of that message is retained. The outbox stores the messages that
+the service publishes.
 
 Message states:
   pending     stored and due, but not yet claimed by a process
@@ -32,15 +33,15 @@ To get started, set the connection string of the service's database, or the path
 
   export WATERMILL_INBOX_DSN='postgres://user:password@host/name'
 
-Commands that change messages ask for confirmation first.`
+Commands such as replay, discard and purge ask for confirmation before they change messages.`
 
 var rootExamples = cli.Examples(
 	"find ID", "Show the state of a message",
 	"failures", "Count failed messages by error",
 	"stats", "Show the size of the backlog",
 	"inbox list", "List dead inbox messages",
-	"inbox show 17", "Show the error of message number 17 in that list",
-	"inbox replay 17", "Handle that message again after fixing the cause",
+	"inbox show 17", "Show inbox message number 17 and its last error",
+	"inbox replay 17", "Handle dead message number 17 again after fixing the cause",
 	"check", "Check the database setup",
 )
 

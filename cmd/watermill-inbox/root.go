@@ -80,7 +80,7 @@ func newRootCommand(app *cli.App, started *bool) *cobra.Command {
 		return nil
 	}
 	flags := root.PersistentFlags()
-	flags.StringVar(&app.DSN, "dsn", "", "database connection string: a postgres:// or mysql:// URL, or the path of a SQLite file")
+	flags.StringVar(&app.DSN, "dsn", "", "database connection string: a postgres:// or mysql:// URL, a DSN of Go's MySQL driver, or the path of a SQLite file")
 	flags.StringVar(&app.Names.Schema, "schema", "", "PostgreSQL schema or MySQL database that contains the tables (default: the connection's)")
 	for name, table := range map[string]struct {
 		value       *string
@@ -96,7 +96,7 @@ func newRootCommand(app *cli.App, started *bool) *cobra.Command {
 		flags.StringVar(table.value, name, table.defaultName, "name of the table for "+table.contents)
 	}
 	flags.VisitAll(config.BindEnv)
-	flags.StringVar(&app.ConfigFile, "config", "", "YAML or JSON settings file whose keys are flag names [$"+cli.EnvName("config")+"]")
+	flags.StringVar(&app.ConfigFile, "config", "", "YAML or JSON file whose keys are flag names: dsn, schema, table-... and the flags of forward [$"+cli.EnvName("config")+"]")
 	flags.BoolVar(&app.JSON, "json", false, "print the result as JSON")
 	addCommands(root,
 		[]*cobra.Command{messages.FindCommand(app), messages.FailuresCommand(app), messages.StatsCommand(app), messages.InboxCommand(app), messages.OutboxCommand(app), server.ConsoleCommand(app)},

@@ -127,7 +127,7 @@ func TestInboxListsEveryRetryingMessage(t *testing.T) {
 	} {
 		r := e.run(t, "inbox", "list", "--state", state)
 		require.Equal(t, exitUsage, r.code)
-		require.Contains(t, r.stderr, "must be dead or retrying")
+		require.Contains(t, r.stderr, "must be dead, retrying, waiting or failing")
 		require.Contains(t, r.stderr, "watermill-inbox "+instead)
 	}
 }

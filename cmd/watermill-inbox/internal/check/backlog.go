@@ -33,14 +33,14 @@ func Backlog(handlers []string) func(context.Context, *database.DB) []Finding {
 				cause += fmt.Sprintf(" from topic %q", b.Topic)
 				remedy += " and topic"
 			} else { // the consumer's other messages are reported by topic
-				cause += " that are not tied to a topic, such as accepted messages"
+				cause += " that are not tied to a topic, such as those stored with Accept"
 			}
 			switch {
 			case slices.ContainsFunc(handlers, func(handler string) bool { return serves(handler, b) }):
 			case len(handlers) > 0:
 				found = append(found, warn(check, cause+", and no --handler matches them", remedy))
 			case b.Pending > 0 && b.Stalled > overdueAfter:
-				found = append(found, warn(check, fmt.Sprintf("%s; its oldest message has been due for %s", cause, b.Stalled.Round(time.Second)),
+				found = append(found, warn(check, fmt.Sprintf("%s; among all of the consumer's messages, the most overdue has been due for %s", cause, b.Stalled.Round(time.Second)),
 					remedy+", or look for a failed message that blocks an ordering key"))
 			case b.Dead > 0:
 				found = append(found, warn(check, cause, "replay or discard the dead messages; to verify that a handler would receive them, list the deployed handlers with --handler"))

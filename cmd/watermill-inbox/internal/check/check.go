@@ -42,8 +42,9 @@ const checkTimeout = 30 * time.Second
 func Command(app *cli.App) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "check", Short: "Check the database setup and suggest fixes", Args: cli.NoArgs,
-		Long: `Check the connection, pooler mode, schema version, privileges, isolation level and retention, and
-warn about risky settings. Each problem is reported with its cause and a remedy.
+		Long: `Check the connection, pooler mode, schema version, privileges and isolation level, and warn about
+risky settings. With --retry-horizon, also check that deduplication records are retained long
+enough. Each problem is reported with its cause and a remedy.
 
 Run this command with the same database role and address as the service. It does not change any
 messages. The exit code is 1 if a check fails; warnings do not affect it.`,

@@ -36,7 +36,7 @@ func checkTransactions(ctx context.Context, db *database.DB) []Finding {
 		return []Finding{fail("transactions", "this server is a read-only standby", "connect to the primary")}
 	case readOnly:
 		return []Finding{fail("transactions", "transactions are read-only because default_transaction_read_only is on",
-			"reset default_transaction_read_only for the role, the database and the connection string")}
+			"reset default_transaction_read_only where it is set: the role, the database, the connection string or the server's configuration")}
 	}
 	return []Finding{checkBegin(ctx, db)}
 }

@@ -87,7 +87,7 @@ func parseFile(text string, known map[string]bool) (map[string]setting, error) {
 		case value.Kind == yaml.MappingNode && value.Style&yaml.FlowStyle == 0:
 			addError(key.Line, "has nested keys; use full flag names at the top level, as in table-inbox: inbox_messages")
 		case !known[name]:
-			addError(key.Line, "has the unknown setting %q; watermill-inbox forward --help lists the settings", output.Clean(key.Value, 64))
+			addError(key.Line, "has the unknown setting %q; the settings are dsn, schema, table-… and the flags of forward (see watermill-inbox forward --help)", output.Clean(key.Value, 64))
 		case value.Kind != yaml.ScalarNode:
 			addError(key.Line, "sets %s to a list or a map; put the value in quotes if it begins with [ or {", name)
 		case duplicate:

@@ -60,7 +60,7 @@ func mysqlAddress(app *cli.App, cfg *mysql.Config) (Address, error) {
 	case cfg.DBName == "":
 		return Address{}, cli.Usagef("%s has no database name; add it after the address, as in /<database>", app.Source("dsn"))
 	case !slices.Contains([]string{"tcp", "tcp4", "tcp6", "unix"}, cfg.Net):
-		return Address{}, cli.Usagef("%s uses a custom network type, which this program does not support; use tcp(<host>:<port>)", app.Source("dsn"))
+		return Address{}, cli.Usagef("%s uses a custom network type, which this program does not support; use tcp(<host>:<port>) or unix(<path>)", app.Source("dsn"))
 	}
 	if cfg.Timeout == 0 {
 		cfg.Timeout = 10 * time.Second // the driver has no default timeout
@@ -94,7 +94,7 @@ func diagnoseMySQL(err error) (cause, remedy string, known bool) {
 	detail := func(text string) string { return fmt.Sprintf("%s (%v)", text, err) }
 	switch dialect.MySQLNumber(err) {
 	case mysqlUserDenied:
-		return detail("authentication failed: the password is wrong or the user may not connect from this host"),
+		return detail("authentication failed: the password is wrong, the user does not exist, or the user may not connect from this host"),
 			"check the user and password in the connection string; in a URL, percent-encode special characters in the password (%XX)", true
 	case mysqlNoDatabase:
 		return detail("the database does not exist"), "check the database name in the connection string, or run CREATE DATABASE", true

@@ -40,11 +40,14 @@ func FailuresCommand(app *cli.App) *cobra.Command {
 Errors that differ only in numbers and IDs form one group, with # in place of those values. To
 select a group in another command, pass its ERROR text to --group.
 
-FIRST SEEN and LAST SEEN are the times of the earliest and latest recorded failure. They are not
-shown for an outbox group with retrying messages, because the outbox does not record those times.
+FIRST SEEN and LAST SEEN are the times of a group's earliest and latest failure. For a dead message,
+only the time when it died counts. They are not shown for an outbox group with retrying messages,
+because the outbox does not record when those messages failed.
 
-The command reads up to 5,000 dead and 5,000 retrying messages from the inbox, and a similar number
-from the outbox. With a filter, the limit is 25,000.`,
+The command reads the 5,000 most recent dead messages of the inbox and of the outbox, and the 5,000
+most recently failed retrying inbox messages. It looks for retrying outbox messages among 5,000
+unfinished messages with an ordering key and 5,000 without. With --consumer or --topic, each limit
+is 25,000, and the filter is applied to the messages that were read.`,
 		Example: cli.Examples(
 			"failures", "Count all failed messages",
 			`inbox replay --group "order #: rate is missing"`, "Replay the dead messages of a group after fixing the cause",
@@ -91,7 +94,7 @@ func showFailures(app *cli.App, found inbox.Failures) error {
 		}
 	})
 	if found.More() {
-		app.Notef("The counts may be incomplete because the read limit was reached. With --consumer or --topic, the limit is higher.")
+		app.Notef("The counts may be incomplete because the read limit was reached. The limit is 5,000 messages of each kind, such as dead or retrying, or 25,000 with --consumer or --topic.")
 	}
 	return err
 }

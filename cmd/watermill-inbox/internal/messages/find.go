@@ -36,16 +36,18 @@ func FindCommand(app *cli.App) *cobra.Command {
 		Use: "find [ID]", Short: "Show the state of a message by its ID or idempotency key",
 		Long: `Show the state of a message. The ID is the value of the message_uuid field in the logs.
 
-The output has a line for each consumer that received the message and for each outbox topic that
-it was stored for. What to do depends on the state:
+The output has a line for each consumer that has a record of the message and for each outbox topic
+that it is stored for. What to do depends on the state:
 
   processed   nothing; a redelivery is skipped while the deduplication record is retained
   pending     if the message stays pending, check that the service or forwarder is running
-  retrying    wait for the retry, or run "inbox retry NUMBER" or "outbox retry NUMBER"
+  retrying    wait for the retry or, if a number is shown, run
+              "inbox retry NUMBER" or "outbox retry NUMBER"
   dead        fix the cause, then run "inbox replay NUMBER" or "outbox requeue NUMBER"
 
-A message is also skipped if an earlier message has the same idempotency key. The skipped message
-leaves no record. Use --key to find the earlier message.`,
+A consumer also skips a message if it has a deduplication record of an earlier message with the same
+tenant and idempotency key. The skipped message leaves no record. Use --key and --tenant to find the
+earlier message.`,
 		Example: cli.Examples(
 			"find 0198c6d2-70f4-7d1e-9b39-4f0c2f1be5a1", "Show the state of a message",
 			"find --key order-4711 --tenant acme", "Find the first message with an idempotency key",
@@ -86,7 +88,7 @@ leaves no record. Use --key to find the earlier message.`,
 	return cmd
 }
 
-const invalidIDHint = `A message with an invalid ID or key is stored as dead under an ID that starts with "invalid-". Run: watermill-inbox inbox list --error inbox:`
+const invalidIDHint = `A message with an invalid ID or key is stored as dead, unless the service has a dead-letter topic. An invalid ID is replaced by one that starts with "invalid-". Run: watermill-inbox inbox list --error inbox:`
 
 // showFindings prints the result of find. A lookup by idempotency key sets showIDs.
 func showFindings(app *cli.App, found []inbox.Finding, showIDs bool) error {
@@ -110,7 +112,7 @@ func showFindings(app *cli.App, found []inbox.Finding, showIDs bool) error {
 	if err == nil && len(found) == 0 {
 		app.Notef("The message was not found. Possible reasons:\n- It has not been delivered yet, or its first delivery is still in progress.")
 		if !showIDs {
-			app.Notef("- It was skipped because an earlier message has the same idempotency key. Run: watermill-inbox find --key KEY")
+			app.Notef("- It was skipped because an earlier message has the same idempotency key. Run: watermill-inbox find --key KEY (add --tenant if the key has a tenant)")
 		}
 		app.Notef("- " + invalidIDHint + "\n- It was discarded, or purged after its retention period.")
 		return cli.ErrReported

@@ -16,14 +16,15 @@ func InboxCommand(app *cli.App) *cobra.Command {
 	cmd.Long = `Manage received messages that a handler failed to process.
 
   retrying   has failed and will be delivered again
-  dead       has failed permanently or exhausted its attempts, and is not delivered again
-             unless you replay or edit it
+  dead       has failed permanently or exhausted its attempts, and is not retried unless you
+             replay or edit it
 
-Commands identify a stored message by its number, which "inbox list" and "find" show.`
+Commands identify a message by its number, which "inbox list" and "find" show. A retrying message
+that the broker will redeliver is not stored in the database, so it has no number.`
 	cmd.Example = cli.Examples(
 		"inbox list --consumer billing", "List the dead messages of a consumer",
 		"inbox show 17 --payload", "Show message number 17 with its error and payload",
-		"inbox replay 17", "Handle that message again",
+		"inbox replay 17", "Handle dead message number 17 again",
 		"inbox replay --consumer billing --error 503", "Replay the dead messages whose last error contains 503",
 		"inbox retry --consumer billing", "Retry a consumer's retrying messages now",
 	)

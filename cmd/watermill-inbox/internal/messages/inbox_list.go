@@ -30,18 +30,19 @@ or due time. Such messages are listed last.
 
 --state also accepts these values:
 
-  waiting    the messages that "inbox give-up --all" selects: stored retrying messages, and pending
-             messages from a broker that were replayed or are blocked behind a failed message with
-             the same ordering key
+  waiting    the messages that "inbox give-up --all" selects: retrying messages that have a
+             number, replayed messages that are unfinished, and messages from a broker that are
+             blocked behind an earlier message with the same ordering key
   failing    the last recorded failure of each retrying message, most recent first, without numbers
 
-A blocked message that the service stored with Accept is not listed. Use "find" or the console.`,
+A blocked message that the service stored with Accept and that has never failed is not listed. Use
+"find" or the console to see it.`,
 	}
 	filter := addInboxFilterFlags(cmd)
 	var state string
 	var after int64
 	var limit int
-	cmd.Flags().StringVar(&state, "state", "dead", "state to list: dead or retrying")
+	cmd.Flags().StringVar(&state, "state", "dead", "state to list: dead, retrying, waiting or failing")
 	addPagingFlags(cmd, &after, &limit)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		list := listDead
@@ -57,12 +58,12 @@ A blocked message that the service stored with Accept is not listed. Use "find" 
 			}
 			list = listFailing
 		case statePending, stateScheduled, stateRunning, stateProcessed:
-			return cli.Usagef(`inbox list cannot list %s messages; --state must be dead or retrying. `+
+			return cli.Usagef(`inbox list cannot list %s messages; --state must be dead, retrying, waiting or failing. `+
 				`Use "watermill-inbox console" to browse the other states, or "watermill-inbox find ID" to look up one message`, strings.ToLower(state))
 		case statePublished:
-			return cli.Usagef(`only outbox messages are published; --state must be dead or retrying. Use "watermill-inbox outbox list --state published" instead`)
+			return cli.Usagef(`only outbox messages are published; --state must be dead, retrying, waiting or failing. Use "watermill-inbox outbox list --state published" instead`)
 		default:
-			return cli.Usagef("--state is %q; use dead or retrying", output.Clean(state, 64))
+			return cli.Usagef("--state is %q; use dead, retrying, waiting or failing", output.Clean(state, 64))
 		}
 		if err := validateLimit(limit); err != nil {
 			return err
@@ -107,7 +108,7 @@ func listDead(ctx context.Context, app *cli.App, db *database.DB, f inboxstore.D
 	case len(failing) > 0 || len(waiting) > 0 && waiting[0].Attempts > 0:
 		app.Notef("No dead messages match, but some messages are retrying. To list them, add --state retrying")
 	case len(waiting) > 0:
-		app.Notef("No dead messages match, but some replayed or blocked messages are pending. To list them, add --state waiting")
+		app.Notef("No dead messages match, but some messages are pending after a replay or are blocked by their ordering key. To list them, add --state waiting")
 	}
 	return err
 }

@@ -20,7 +20,7 @@ func inboxReplay(db *database.DB) operation {
 	return operation{
 		action: "replay %s", participle: "replayed", wanted: stateDead, accepts: isDead, removes: true,
 		apply: db.Inbox.ReplayDead, page: deadPager(db),
-		refusedHint: "A dead message cannot be replayed while another message or a delivery in progress holds its ID or idempotency key.",
+		refusedHint: "A dead message cannot be replayed while a delivery in progress locks it, while a copy of it is retrying, or while its consumer has a deduplication record with the same ID or idempotency key.",
 	}
 }
 
@@ -56,12 +56,13 @@ func waitingPager(db *database.DB) func(context.Context, inboxstore.DeadFilter) 
 func inboxRetryCommand(app *cli.App) *cobra.Command {
 	return inboxOperationCommand(app, "retry [NUMBER...]", "Retry messages now, skipping their backoff",
 		`Make retrying messages due now, skipping the rest of their backoff. The running service handles
-them. For dead messages, use "inbox replay".`,
+them. This does not apply to messages that the broker will redeliver, which have no number. For dead
+messages, use "inbox replay".`,
 		func(db *database.DB) operation {
 			return operation{
 				action: "skip the backoff of %s", participle: "retried", wanted: stateRetrying, accepts: isDelayed, apply: db.Inbox.RetryNow, page: waitingPager(db),
 				refusedHint: lockedHint,
-				dueHint:     "If a due message is not handled, an earlier message with the same ordering key is blocking it, or no handler is running for its consumer and topic.",
+				dueHint:     "If a due message is not handled, check that a handler is running for its consumer and topic, and that no earlier message with the same ordering key is blocking it.",
 			}
 		})
 }
@@ -70,9 +71,10 @@ func inboxGiveUpCommand(app *cli.App) *cobra.Command {
 	return inboxOperationCommand(app, "give-up [NUMBER...]", "Stop retrying messages and mark them as dead",
 		`Stop retrying messages and mark them as dead. You can replay them later.
 
-This command also applies to pending messages from a broker that were replayed, or that are blocked
-behind a failed message with the same ordering key. It does not apply to blocked messages that the
-service stored with Accept. "inbox list --state waiting" lists the messages that it applies to.`,
+This command also applies to replayed messages that are still pending, and to messages from a broker
+that are blocked behind an earlier message with the same ordering key. It does not apply to running
+messages, messages that the broker will redeliver, or messages that were stored with Accept and have
+never failed. "inbox list --state waiting" lists the messages that --all selects.`,
 		func(db *database.DB) operation {
 			return operation{
 				action: "mark %s as dead", participle: "marked as dead", wanted: stateRetrying, apply: db.Inbox.GiveUp, page: waitingPager(db),

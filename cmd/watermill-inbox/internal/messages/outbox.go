@@ -16,9 +16,9 @@ func OutboxCommand(app *cli.App) *cobra.Command {
 	cmd.Long = `Manage the messages that the service has stored in the outbox for a forwarder to publish.
 
   pending     due, but not yet claimed by a forwarder
-  scheduled   has a future due time, and has not failed
+  scheduled   has a future due time, and has not been rejected
   running     claimed by a forwarder and being published
-  retrying    failed to publish and will be retried
+  retrying    rejected by the broker and will be retried
   published   accepted by the broker
   dead        rejected too many times or impossible to decode, and is not published unless you
               requeue or edit it

@@ -51,9 +51,9 @@ func outboxListCommand(app *cli.App) *cobra.Command {
 --state accepts these values in any letter case:
 
   pending     all unclaimed messages: pending, scheduled and retrying
-  scheduled   messages with a future due time that have not failed
+  scheduled   messages with a future due time that the broker has not rejected
   running     messages that a forwarder has claimed (alias: leased)
-  retrying    messages that have failed and will be retried, or are being retried now
+  retrying    messages that the broker has rejected and that will be or are being retried
   dead        messages that were rejected too often or cannot be decoded
   published   messages that the broker has accepted (alias: forwarded)
   edited      the original versions of edited messages`,

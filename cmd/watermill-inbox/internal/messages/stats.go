@@ -40,22 +40,22 @@ func StatsCommand(app *cli.App) *cobra.Command {
 	var consumers []string
 	cmd := &cobra.Command{
 		Use: "stats", Short: "Count unfinished and dead messages", Args: cli.NoArgs,
-		Long: `Count the unfinished and dead messages in the outbox and for each inbox consumer. Each count stops
-at 10,000, so the command is fast even with a large backlog.
+		Long: `Count the unfinished and dead messages in the outbox and for each inbox consumer. Counting stops
+early to keep the command fast, so a count of 10,000 or more is a lower bound.
 
-A heading with + is the sum of several states:
+The headings are as follows. States that are joined with + are counted together.
 
   PENDING          due, but not yet claimed by a process
   SCHEDULED        has a future due time, and has not failed
   RUNNING          being published or handled
   RETRYING         has failed and will be delivered again
-  BLOCKED          from a broker, and held back by a failed message with the same ordering key
+  BLOCKED          from a broker, and held back by an earlier message with the same ordering key
   DEAD             has failed permanently or exhausted its attempts; see "failures"
   OLDEST AGE       how long the oldest unclaimed outbox message has been due
 
-A stored message from a broker counts as RETRYING+BLOCKED until it is processed or dead, even after
-a replay or while its retry is running. A blocked message that the service stored with Accept counts
-as PENDING.
+The inbox stores a message from a broker if it fails or is blocked. Unless it is dead, that message
+counts as RETRYING+BLOCKED until it is processed, even after a replay or while its retry is running.
+A blocked message that the service stored with Accept counts as PENDING.
 
 Messages that are still in the broker are not counted, even if they have failed.`,
 	}

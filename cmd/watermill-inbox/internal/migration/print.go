@@ -36,7 +36,7 @@ This command does not connect to a database. It takes the SQL dialect from --dia
 				func(w io.Writer) { _, _ = io.WriteString(w, text) })
 		},
 	}
-	cmd.Flags().StringVar(&name, "dialect", "", "SQL dialect: postgres, mysql or sqlite (default: inferred from --dsn)")
+	cmd.Flags().StringVar(&name, "dialect", "", "SQL dialect: postgres, mysql, mariadb or sqlite (default: inferred from --dsn)")
 	cmd.Flags().IntVar(&after, "after", 0, "print only the migrations after this number")
 	return cmd
 }
@@ -66,5 +66,5 @@ func resolveDialect(app *cli.App, name string) (dialect.Dialect, error) {
 		a, err := database.ParseAddress(app)
 		return a.Dialect, err
 	}
-	return dialect.Dialect{}, cli.Usagef("--dialect is %q; use postgres, mysql or sqlite", output.Clean(name, 64))
+	return dialect.Dialect{}, cli.Usagef("--dialect is %q; use postgres, mysql, mariadb or sqlite", output.Clean(name, 64))
 }

@@ -39,7 +39,7 @@ With --user-header, make sure that only the proxy can reach the console: the hea
 	}
 	f := cmd.Flags()
 	f.StringVar(&c.listen, "listen", "127.0.0.1:9465", "address to listen on")
-	f.BoolVar(&c.ReadOnly, "read-only", false, "disable all changes and hide message contents")
+	f.BoolVar(&c.ReadOnly, "read-only", false, "disable all changes and hide payloads and metadata")
 	f.StringVar(&c.UserHeader, "user-header", "", "header in which an authenticating proxy passes the user name, such as X-Forwarded-User")
 	return cmd
 }

@@ -44,12 +44,13 @@ func ForwardCommand(app *cli.App, version string) *cobra.Command {
 SIGTERM or Ctrl-C.
 
 Use this command for producers that only insert outbox rows. A service that uses the library's
-router already runs a forwarder. Any number of forwarders can share an outbox.
+router already runs a forwarder if its Config.Publisher is set. Any number of forwarders can share
+an outbox.
 
 The exchanges and queues must already exist; the forwarder does not declare them.
 
-A flag can also be set through the environment variable shown in brackets. A value of 0 selects
-the default, except for --keep-forwarded and --keep-dead.`,
+A flag can also be set through the environment variable shown in brackets. For a number or a
+duration, 0 selects the default. For --keep-forwarded and --keep-dead, 0 means indefinitely.`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			app.Secrets.Add(c.URL)
 			return database.With(cmd.Context(), app, func(ctx context.Context, db *database.DB) error { return runForwarder(ctx, app, db, c) })
@@ -84,7 +85,7 @@ func runForwarder(ctx context.Context, app *cli.App, db *database.DB, c ForwardC
 	}
 	for name, pattern := range map[string]string{"exchange": c.Exchange, "routing-key": c.routingKey} {
 		if n := len(strings.ReplaceAll(pattern, TopicPlaceholder, "")); n > MaxNameLength {
-			return cli.Usagef("%s is %d bytes long; the limit is %d", app.Source(name), n, MaxNameLength)
+			return cli.Usagef("%s is %d bytes long; the limit is %d (length measured without "+TopicPlaceholder+")", app.Source(name), n, MaxNameLength)
 		}
 	}
 	metrics, err := NewMetrics(db.Outbox)
