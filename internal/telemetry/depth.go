@@ -39,7 +39,7 @@ func Observe(provider metric.MeterProvider, queue string, look func(context.Cont
 	depth, _ := m.Int64ObservableGauge(queue+"depth", metric.WithUnit("{message}"),
 		metric.WithDescription("Unfinished and dead messages, by state. Counting is capped, so a value near or above 10,000 is a lower bound."))
 	oldest, _ := m.Float64ObservableGauge(queue+"oldest_age", metric.WithUnit("s"),
-		metric.WithDescription("Time since the oldest message that no process has claimed became due, or 0 if none is due. Overdue retries are included."))
+		metric.WithDescription("How long the oldest unclaimed message has been due, or 0 if no unclaimed message is due. Retries that are due are included."))
 	ctx, cancel := context.WithCancel(context.Background())
 	w := &watch{ctx: ctx, look: look}
 	// The error is ignored: RegisterCallback fails only for instruments that another meter created.

@@ -23,7 +23,7 @@ func NewInbox(provider metric.MeterProvider) *Inbox {
 		Dead:           m.counter("watermill_inbox.dead", "{message}", "Messages that were stored as dead letters because they exhausted their attempts, failed permanently or were invalid."),
 		LeaseLost:      m.counter("watermill_inbox.lease_lost", "{run}", "Handler runs in leased mode (outside a transaction) whose result was discarded because the lease on the message was lost."),
 		Stage:          m.duration("watermill_inbox.stage.duration", "Time to insert the inbox row that deduplicates a message, including any wait for a concurrent delivery of that message. Not recorded in leased mode."),
-		Handler:        m.duration("watermill_inbox.handler.duration", "Duration of one handler run. Except in leased mode, it includes inserting the returned messages into the outbox."),
+		Handler:        m.duration("watermill_inbox.handler.duration", "Duration of one handler run. If the handler runs in a transaction, this includes inserting the messages that it returns into the outbox."),
 		Commit:         m.duration("watermill_inbox.commit.duration", "Time to commit the handler's transaction."),
 	}
 }
@@ -63,13 +63,13 @@ func NewQueue(provider metric.MeterProvider, queue, label string) *Queue {
 			"Messages from the inbox table that were delivered and acked without a failure.")),
 		Rejected: m.counter(queue+"rejected", "{refusal}", describe(
 			"Failed publishes that were attributed to the message and counted toward MaxRejections. Publisher panics are counted separately.",
-			"Deliveries from the inbox table that were nacked, or whose ack could not be processed. A handler failure that was stored as retrying or dead is not counted.")),
+			"Deliveries from the inbox table that were nacked, or that were acked but whose result could not be recorded. A handler failure that was stored as retrying or dead is not counted.")),
 		Dead: m.counter(queue+"dead", "{message}", describe(
 			"Messages that became dead because they were rejected too often or could not be decoded.",
 			"Messages in the inbox table that became dead because their metadata could not be decoded.")),
 		Unclassified: m.counter(queue+"unclassified", "{failure}", describe(
 			"Failed publishes whose error did not show whether the message or an outage was the cause. If the broker accepts other messages meanwhile, the failure also counts as rejected.",
-			"Always 0 with the inbox subscriber, which classifies every failed delivery.")),
+			"Failed deliveries whose cause is unknown. Always 0 with the inbox subscriber, which reports the cause of every failure.")),
 		Unavailable: m.counter(queue+"unavailable", "{failure}", describe(
 			"Publishes that failed because the broker or the destination was unavailable.",
 			"Always 0. Only the outbox uses this counter.")),
@@ -84,7 +84,7 @@ func NewQueue(provider metric.MeterProvider, queue, label string) *Queue {
 			"Time from passing a message to the publisher until the publisher returns.",
 			"Duration of one delivery from the inbox table, until the handler's ack or nack. It includes any wait for a free worker.")),
 		Lag: m.duration(queue+"lag", describe(
-			"Time from a message's due time until the broker accepted it. By default, a message is due when it is inserted, or at its OccurredAt if that is earlier. A retry delay sets a new due time.",
+			"Time from a message's due time until the broker accepted it. By default, a message is due when it is inserted, or at Envelope.OccurredAt (the time of the event) if that is earlier. A retry delay sets a new due time.",
 			"Time from the due time of a message in the inbox table until its delivery succeeded. A retry delay sets a new due time.")),
 	}
 }
