@@ -166,7 +166,7 @@ func TestReferencesAreNotTakenForValues(t *testing.T) {
 			environment{}.run(t, "migrate", "up", "--dsn", value),
 		} {
 			require.Equal(t, exitUsage, r.code, value)
-			require.Contains(t, r.stderr, "set WATERMILL_INBOX_DSN to that variable's value")
+			require.Contains(t, r.stderr, "set the environment variable WATERMILL_INBOX_DSN to the actual value")
 		}
 	}
 	files, err := os.ReadDir(".")

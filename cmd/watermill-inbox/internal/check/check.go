@@ -57,7 +57,7 @@ messages. The exit code is 1 if a check fails; warnings do not affect it.`,
 		processed: config.AgeFlag(cmd.Flags(), "retention", 7*24*time.Hour, "how long the service retains deduplication records (its Retention.Processed)"),
 		retry:     config.AgeFlag(cmd.Flags(), "retry-horizon", 0, "maximum delay before a message can be redelivered, including consumer downtime and dead-letter replays"),
 	}
-	handlers := cmd.Flags().StringArray("handler", nil, "a deployed handler, as CONSUMER or CONSUMER=TOPIC; list all handlers to find stored messages without one (repeatable)")
+	handlers := cmd.Flags().StringArray("handler", nil, "a deployed handler, as CONSUMER or CONSUMER=TOPIC; repeat for every handler to find stored messages that no handler would receive")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if err := ValidateHandlers(*handlers); err != nil {
 			return err

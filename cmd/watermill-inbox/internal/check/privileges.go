@@ -43,7 +43,7 @@ func checkPrivileges(ctx context.Context, db *database.DB) []Finding {
 			var has bool
 			if err := db.QueryRowContext(ctx, "SELECT has_table_privilege($1, $2)", table, privilege).Scan(&has); err != nil {
 				return []Finding{fail("privileges", fmt.Sprintf("cannot read the privileges on %s (%v)", p.table, err),
-					"if the table is missing, check the --table-… flags, or upgrade this program if a newer release removed the table; otherwise run as the table owner: "+grantStatements(names))}
+					"if the table is missing, check the --table-… flags; if a newer release removed the table, upgrade this program; if the table exists, run as the table owner: "+grantStatements(names))}
 			}
 			if !has {
 				missing = append(missing, privilege+" on "+p.table)

@@ -103,7 +103,7 @@ func unexpandedVariableError(source, name, value string) error {
 	if strings.Contains(value, "://") {
 		escape = "; write a literal $ in a URL as %24"
 	}
-	return cli.Usagef("%s contains a variable reference, but variables are not expanded; set %s to that variable's value%s", source, name, escape)
+	return cli.Usagef("%s contains a variable reference, but variables are not expanded; set the environment variable %s to the actual value instead%s", source, name, escape)
 }
 
 // InvalidValue returns a usage error for a value that flag cannot parse, with the expected format.

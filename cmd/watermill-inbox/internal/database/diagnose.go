@@ -55,7 +55,7 @@ func (db *DB) Diagnose(err error) (cause, remedy string) {
 	case strings.HasPrefix(code, "57P"):
 		return detail("the server is starting or shutting down"), "try again when the server is available"
 	case strings.Contains(text, "SSL"):
-		return detail("TLS negotiation failed"), "set sslmode in the connection string to verify-full, or to disable on a trusted network"
+		return detail("TLS negotiation failed"), "set sslmode=verify-full in the connection string; on a trusted network, you can use sslmode=disable"
 	case errors.Is(err, context.DeadlineExceeded) || dialect.Connection(err):
 		return detail("the database is unreachable"), "check that the server is running, and check the host, port and firewall"
 	}

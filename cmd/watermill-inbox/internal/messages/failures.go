@@ -41,13 +41,19 @@ Errors that differ only in numbers and IDs form one group, with # in place of th
 select a group in another command, pass its ERROR text to --group.
 
 FIRST SEEN and LAST SEEN are the times of a group's earliest and latest failure. For a dead message,
-only the time when it died counts. They are not shown for an outbox group with retrying messages,
-because the outbox does not record when those messages failed.
+only the time when it died counts. Both columns show "-" for an outbox group with retrying
+messages, because the outbox does not record when those messages failed.
 
-The command reads the 5,000 most recent dead messages of the inbox and of the outbox, and the 5,000
-most recently failed retrying inbox messages. It looks for retrying outbox messages among 5,000
-unfinished messages with an ordering key and 5,000 without. With --consumer or --topic, each limit
-is 25,000, and the filter is applied to the messages that were read.`,
+The counts can be incomplete, because the command reads at most 5,000 messages of each kind:
+
+  - dead inbox messages, most recent first
+  - dead outbox messages, most recent first
+  - retrying inbox messages, most recently failed first
+  - unfinished outbox messages with an ordering key
+  - unfinished outbox messages without an ordering key
+
+Of the unfinished outbox messages, only the retrying ones are counted. With --consumer or --topic,
+the command reads up to 25,000 messages of each kind and then applies the filter.`,
 		Example: cli.Examples(
 			"failures", "Count all failed messages",
 			`inbox replay --group "order #: rate is missing"`, "Replay the dead messages of a group after fixing the cause",

@@ -30,9 +30,11 @@ or due time. Such messages are listed last.
 
 --state also accepts these values:
 
-  waiting    the messages that "inbox give-up --all" selects: retrying messages that have a
-             number, replayed messages that are unfinished, and messages from a broker that are
-             blocked behind an earlier message with the same ordering key
+  waiting    the messages that "inbox give-up --all" selects:
+             - retrying messages that have a number
+             - replayed messages that are unfinished
+             - messages from a broker that are blocked behind an earlier message with the same
+               ordering key
   failing    the last recorded failure of each retrying message, most recent first, without numbers
 
 A blocked message that the service stored with Accept and that has never failed is not listed. Use

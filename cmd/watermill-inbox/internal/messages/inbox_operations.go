@@ -20,7 +20,7 @@ func inboxReplay(db *database.DB) operation {
 	return operation{
 		action: "replay %s", participle: "replayed", wanted: stateDead, accepts: isDead, removes: true,
 		apply: db.Inbox.ReplayDead, page: deadPager(db),
-		refusedHint: "A dead message cannot be replayed while a delivery in progress locks it, while a copy of it is retrying, or while its consumer has a deduplication record with the same ID or idempotency key.",
+		refusedHint: "A dead message cannot be replayed while it is locked by a delivery in progress or while a copy of it is retrying. A replay is also refused if the consumer has a deduplication record with the same ID or idempotency key.",
 	}
 }
 
@@ -71,10 +71,18 @@ func inboxGiveUpCommand(app *cli.App) *cobra.Command {
 	return inboxOperationCommand(app, "give-up [NUMBER...]", "Stop retrying messages and mark them as dead",
 		`Stop retrying messages and mark them as dead. You can replay them later.
 
-This command also applies to replayed messages that are still pending, and to messages from a broker
-that are blocked behind an earlier message with the same ordering key. It does not apply to running
-messages, messages that the broker will redeliver, or messages that were stored with Accept and have
-never failed. "inbox list --state waiting" lists the messages that --all selects.`,
+This command also applies to:
+
+  - replayed messages that are still pending
+  - messages from a broker that are blocked behind an earlier message with the same ordering key
+
+It does not apply to:
+
+  - running messages
+  - messages that the broker will redeliver
+  - messages that were stored with Accept and have never failed
+
+To see which messages --all selects, run "inbox list --state waiting".`,
 		func(db *database.DB) operation {
 			return operation{
 				action: "mark %s as dead", participle: "marked as dead", wanted: stateRetrying, apply: db.Inbox.GiveUp, page: waitingPager(db),

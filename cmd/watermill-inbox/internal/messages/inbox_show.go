@@ -18,8 +18,11 @@ func inboxShowCommand(app *cli.App) *cobra.Command {
 	var payload bool
 	cmd := &cobra.Command{
 		Use: "show NUMBER", Short: "Show the details of a dead or retrying message", Args: exactlyOneArg,
-		Long: `Show the details of a message that "inbox list" lists with a number, or of the original version of
-an edited message. "find" shows the number of the original.`,
+		Long: `Show the details of an inbox message, such as its last error. To get the NUMBER of a dead or
+retrying message, run "inbox list".
+
+This command can also show the original version of an edited message. The original has its own
+number. To get that number, run "find ID".`,
 	}
 	cmd.Flags().BoolVar(&payload, "payload", false, "include the payload")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {

@@ -50,7 +50,7 @@ func outboxListCommand(app *cli.App) *cobra.Command {
 
 --state accepts these values in any letter case:
 
-  pending     all unclaimed messages: pending, scheduled and retrying
+  pending     all unclaimed messages, including scheduled and retrying ones
   scheduled   messages with a future due time that the broker has not rejected
   running     messages that a forwarder has claimed (alias: leased)
   retrying    messages that the broker has rejected and that will be or are being retried

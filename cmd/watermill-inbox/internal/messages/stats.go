@@ -53,9 +53,11 @@ The headings are as follows. States that are joined with + are counted together.
   DEAD             has failed permanently or exhausted its attempts; see "failures"
   OLDEST AGE       how long the oldest unclaimed outbox message has been due
 
-The inbox stores a message from a broker if it fails or is blocked. Unless it is dead, that message
-counts as RETRYING+BLOCKED until it is processed, even after a replay or while its retry is running.
-A blocked message that the service stored with Accept counts as PENDING.
+A message from a broker is stored in the inbox when it fails or is blocked. It then counts as
+RETRYING+BLOCKED whenever it is neither dead nor processed. This includes the time after a replay
+and while a retry is running.
+
+A message that the service stored with Accept counts as PENDING while it is blocked.
 
 Messages that are still in the broker are not counted, even if they have failed.`,
 	}

@@ -68,7 +68,8 @@ func downCommand(app *cli.App) *cobra.Command {
 		Use: "down", Short: "Drop the tables, or roll back migrations with --to", Args: cli.NoArgs,
 		Long: `Drop the tables, including all messages and deduplication records.
 
-With --to, roll back only the migrations after the given number. No messages are deleted.`,
+With --to, the command instead rolls back the migrations after the given number and keeps all
+messages.`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if cmd.Flags().Changed("to") && to < 1 {
 				return cli.Usagef("--to: %d is out of range; use the number of the last migration to keep (1 or more), or omit --to to drop the tables and all messages", to)

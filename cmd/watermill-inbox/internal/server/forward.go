@@ -49,8 +49,9 @@ an outbox.
 
 The exchanges and queues must already exist; the forwarder does not declare them.
 
-A flag can also be set through the environment variable shown in brackets. For a number or a
-duration, 0 selects the default. For --keep-forwarded and --keep-dead, 0 means indefinitely.`,
+A flag can also be set through the environment variable shown in brackets. Setting a number or a
+duration to 0 selects its default. The exceptions are --keep-forwarded and --keep-dead, where 0
+retains messages indefinitely.`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			app.Secrets.Add(c.URL)
 			return database.With(cmd.Context(), app, func(ctx context.Context, db *database.DB) error { return runForwarder(ctx, app, db, c) })
