@@ -123,28 +123,28 @@ func (f Finding) String() string {
 	switch f.State {
 	case StateHandled:
 		if f.Seq != 0 {
-			return fmt.Sprintf("processed by %s at %s; a redelivery would be handled again, because the inbox row was deleted", f.Consumer, clock(f.At))
+			return fmt.Sprintf("processed by consumer %s at %s; a redelivery would be handled again, because the inbox row was deleted", f.Consumer, clock(f.At))
 		}
-		return fmt.Sprintf("processed by %s at %s; a redelivery is skipped", f.Consumer, clock(f.At))
+		return fmt.Sprintf("processed by consumer %s at %s; a redelivery is skipped", f.Consumer, clock(f.At))
 	case StateAccepted:
-		return f.waits("for " + f.Consumer)
+		return f.waits("for consumer " + f.Consumer)
 	case StateRunning:
 		if f.Until.Before(f.Now) {
-			return fmt.Sprintf("running in %s, but its lease expired at %s; it will be delivered again", f.Consumer, clock(f.Until))
+			return fmt.Sprintf("running in consumer %s, but its lease expired at %s; it will be delivered again", f.Consumer, clock(f.Until))
 		}
-		return fmt.Sprintf("running in %s, leased until %s", f.Consumer, clock(f.Until))
+		return fmt.Sprintf("running in consumer %s, leased until %s", f.Consumer, clock(f.Until))
 	case StateWaiting:
 		if f.Attempts == 0 {
-			return fmt.Sprintf("pending for %s (#%d), blocked by an earlier message with the same ordering key", f.Consumer, f.Seq)
+			return fmt.Sprintf("pending for consumer %s (#%d), blocked by an earlier message with the same ordering key", f.Consumer, f.Seq)
 		}
-		return fmt.Sprintf("retrying in %s (#%d), next attempt %s; failed %s: %s", f.Consumer, f.Seq, f.due(), times(f.Attempts), f.reason())
+		return fmt.Sprintf("retrying in consumer %s (#%d), next attempt %s; failed %s: %s", f.Consumer, f.Seq, f.due(), times(f.Attempts), f.reason())
 	case StateFailing:
-		return fmt.Sprintf("retrying in %s through broker redelivery, last attempt at %s; failed %s: %s", f.Consumer, clock(f.At), times(f.Attempts), f.reason())
+		return fmt.Sprintf("retrying in consumer %s through broker redelivery, last attempt at %s; failed %s: %s", f.Consumer, clock(f.At), times(f.Attempts), f.reason())
 	case StateDead:
 		if f.Consumer == "" {
 			return fmt.Sprintf("dead in the outbox for topic %s (#%d) since %s; rejected %s: %s", f.Topic, f.Seq, clock(f.At), times(f.Attempts), f.reason())
 		}
-		return fmt.Sprintf("dead in %s (#%d) since %s; failed %s: %s", f.Consumer, f.Seq, clock(f.At), times(f.Attempts), f.reason())
+		return fmt.Sprintf("dead in consumer %s (#%d) since %s; failed %s: %s", f.Consumer, f.Seq, clock(f.At), times(f.Attempts), f.reason())
 	case StateStaged:
 		if f.Attempts > 0 {
 			return fmt.Sprintf("retrying in the outbox for topic %s (#%d), next attempt %s; rejected %s: %s", f.Topic, f.Seq, f.due(), times(f.Attempts), f.reason())
@@ -158,8 +158,8 @@ func (f Finding) String() string {
 	case StatePublished:
 		return fmt.Sprintf("published to topic %s at %s", f.Topic, clock(f.At))
 	case StateEdited:
-		where := f.Consumer
-		if where == "" {
+		where := "consumer " + f.Consumer
+		if f.Consumer == "" {
 			where = "topic " + f.Topic
 		}
 		return fmt.Sprintf("edited for %s by %s at %s; the original is #%d", where, f.By, clock(f.At), f.Seq)
