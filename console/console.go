@@ -72,7 +72,7 @@ func (cfg *Config) prepare() error {
 		errs = append(errs, cfg.Outbox.Validate())
 	}
 	if cfg.Access == nil {
-		errs = append(errs, errors.New("console: Config.Access is nil; set it to a function that returns the user's permissions, such as console.ReadOnly"))
+		errs = append(errs, errors.New("console: Config.Access is nil; set it to a function that returns console.ReadOnly, console.Operator or other permissions for each user"))
 	}
 	if link, err := url.Parse(cfg.Link); cfg.Link != "" && (err != nil || link.Scheme != "https" && link.Scheme != "http") {
 		errs = append(errs, errors.New("console: Config.Link must be a URL that starts with https:// or http://"))

@@ -137,7 +137,7 @@ func (k Key) Validate() error {
 		return fmt.Errorf("%w: it %s", ErrInvalidMessageID, fault)
 	}
 	if k.Consumer == "" {
-		return fmt.Errorf("%w: the consumer is empty; give the handler a name", ErrInvalidKey)
+		return fmt.Errorf("%w: the consumer name is empty; give the handler a name", ErrInvalidKey)
 	}
 	for _, part := range []struct{ name, value string }{
 		{"consumer", k.Consumer}, {"tenant", k.Tenant}, {"idempotency key", k.IdempotencyKey},

@@ -37,7 +37,7 @@ func TestA11_KeyBounds(t *testing.T) {
 		{ok(func(k *inbox.Key) { k.MessageID = longest + "x" }), inbox.ErrInvalidMessageID, "256 bytes, at most 255"},
 		{ok(func(k *inbox.Key) { k.MessageID = "a\x00" }), inbox.ErrInvalidMessageID, "NUL"},
 		{ok(func(k *inbox.Key) { k.MessageID = "\xc1\xbe" }), inbox.ErrInvalidMessageID, "UTF-8"},
-		{ok(func(k *inbox.Key) { k.Consumer = "" }), inbox.ErrInvalidKey, "consumer is empty"},
+		{ok(func(k *inbox.Key) { k.Consumer = "" }), inbox.ErrInvalidKey, "consumer name is empty"},
 		{ok(func(k *inbox.Key) { k.Consumer = longest + "x" }), inbox.ErrInvalidKey, "consumer has 256"},
 		{ok(func(k *inbox.Key) { k.Tenant = "\xff" }), inbox.ErrInvalidKey, "tenant is not"},
 		{ok(func(k *inbox.Key) { k.IdempotencyKey = "\x00" }), inbox.ErrInvalidKey, "idempotency key contains"},

@@ -53,7 +53,7 @@ func (l sessionLock) SessionLock(ctx context.Context, conn *sql.Conn) error {
 		case <-time.After(lockPause):
 		}
 	}
-	return fmt.Errorf("another process has been migrating these tables for %s; find it with SHOW PROCESSLIST", lockWait)
+	return fmt.Errorf("timed out after %s waiting for another process that is migrating these tables; find that process with SHOW PROCESSLIST", lockWait)
 }
 
 func (l sessionLock) SessionUnlock(ctx context.Context, conn *sql.Conn) error {

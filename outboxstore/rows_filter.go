@@ -47,7 +47,7 @@ func (f *Filter) prepare() error {
 		errs = append(errs, fmt.Errorf("outboxstore: Filter."+format, args...))
 	}
 	if !slices.Contains([]State{"", Pending, Leased, Forwarded, Dead, Edited}, f.State) {
-		fault("State must be empty, pending, leased, forwarded, dead or edited, got %q", inbox.Clean(string(f.State), 64))
+		fault("State must be pending, leased, forwarded, dead, edited or an empty string, got %q", inbox.Clean(string(f.State), 64))
 	}
 	for _, text := range []struct{ field, value string }{
 		{"Topic", f.Topic}, {"Tenant", f.Tenant}, {"OrderingKey", f.OrderingKey}, {"Error", f.Error}, {"Group", f.Group},

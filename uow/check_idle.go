@@ -71,7 +71,7 @@ func (i *idle) look(now time.Time) (warning Warning, found bool) {
 	}
 	return Warning{
 		Check:  "idle connections",
-		Cause:  fmt.Sprintf("the pool's idle limit is too low: in %s, %d transactions began and %d reusable connections were closed", took.Round(time.Second), begun, closed),
+		Cause:  fmt.Sprintf("the pool's idle limit is too low: in the last %s, %d transactions began and %d reusable connections were closed", took.Round(time.Second), begun, closed),
 		Remedy: remedy,
 	}, true
 }

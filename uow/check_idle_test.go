@@ -66,7 +66,7 @@ func TestIdleConnectionsThatAreClosed(t *testing.T) {
 				}
 				require.Len(t, found, 1)
 				require.Contains(t, found[0].Remedy, test.remedy)
-				require.Equal(t, "the pool's idle limit is too low: in 5s, 48 transactions began and 42 reusable connections were closed", found[0].Cause)
+				require.Equal(t, "the pool's idle limit is too low: in the last 5s, 48 transactions began and 42 reusable connections were closed", found[0].Cause)
 			})
 		})
 	}

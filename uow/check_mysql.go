@@ -62,7 +62,7 @@ func (w *UnitOfWork) checkLevel(ctx context.Context) error {
 		}
 	}
 	if level != "READ-COMMITTED" {
-		return fmt.Errorf("the isolation level is %s, but the library requires READ COMMITTED on MySQL and MariaDB; %s and set no other level, or call UnitOfWork.WithIsolation(sql.LevelReadCommitted)", level, opened)
+		return fmt.Errorf("the isolation level is %s, but the library requires READ COMMITTED on MySQL and MariaDB; %s and do not override its isolation level; alternatively, call UnitOfWork.WithIsolation(sql.LevelReadCommitted)", level, opened)
 	}
 	return nil
 }

@@ -16,7 +16,7 @@ const (
 	remedy = "run the migrations with migrate.Up, or apply the SQL from migrate.Print"
 	// others lists further remedies for a missing table or column. The schema version does not
 	// reveal the cause, because not every migration changes it.
-	others = "if they have already run, check the table names in dialect.Names, or upgrade the library if a newer release has migrated the tables"
+	others = "if the migrations have already run, check the table names in dialect.Names, or upgrade the library if a newer release has migrated the tables"
 )
 
 // CheckSchema checks that the tables are compatible with this release. The stores call it at

@@ -147,7 +147,7 @@ func Tx[T any](ctx context.Context) (T, error) {
 			return want, nil
 		}
 	}
-	return zero, fmt.Errorf("%w: requested %s, but the context carries %T; request *sql.Tx with uow.SQL, *sqlx.Tx with uow.SQLX, or pgx.Tx with pgxuow.Pool", ErrWrongType, reflect.TypeFor[T](), native)
+	return zero, fmt.Errorf("%w: requested %s, but the context carries %T; request the type that the unit of work provides: *sql.Tx for uow.SQL, *sqlx.Tx for uow.SQLX, or pgx.Tx for pgxuow.Pool", ErrWrongType, reflect.TypeFor[T](), native)
 }
 
 // AfterCommit registers fn to run after the transaction in ctx commits. fn does not run if the

@@ -37,8 +37,8 @@ func readsOnly(err error) bool {
 }
 
 // Renew closes idle connections until it finds one to a writable server. It tests them one at a
-// time, because database/sql returns the most recently used connection and has no method that
-// closes all of them.
+// time, because database/sql returns the most recently used connection. SetMaxIdleConns(0) would
+// close all idle connections, but would also change the pool's idle limit.
 func (b stdBeginner) Renew(ctx context.Context) {
 	for range b.db.Stats().OpenConnections {
 		if closed, err := closeReader(ctx, b.db); !closed || err != nil {
