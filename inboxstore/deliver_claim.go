@@ -51,7 +51,7 @@ func (m *Memory) origin() any { return m }
 // tables but were created on different units of work. The handler's store then finds the inbox row
 // of the accepted message, but does not recognize the subscriber's lease. Reporting a duplicate
 // would lose the message, because it has not been processed.
-var errOtherStore = errors.New("inboxstore: the subscriber's inbox store shares its tables with the handler's store but was created on another unit of work; pass the handler's inbox store to NewSubscriber")
+var errOtherStore = errors.New("inboxstore: the subscriber and the handler use the same inbox tables, but the subscriber's store was created on another unit of work; pass the handler's inbox store to NewSubscriber")
 
 // heldBy returns the lease under which an inbox subscriber is delivering the message, or nil if the
 // message comes directly from a broker. The subscriber may use a different store than the caller.

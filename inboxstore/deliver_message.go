@@ -148,7 +148,7 @@ func (d *deliveries) acknowledged(held *claim, state *delivery.Delivery, row out
 	case outcome == delivery.Failed, outcome == delivery.Unknown && state.Stored.Decorated && !state.Entry().Set:
 		reason := "acknowledged although its handler had failed, for example by a middleware that sent it to a dead-letter topic"
 		if outcome == delivery.Unknown { // for example, a decoder that drops its own output as malformed
-			reason = "the retry was acked before the inbox middlewares and the handler ran; if a subscriber decorator drops it, apply that decorator only to the broker's subscriber, not to the inbox subscriber"
+			reason = "the retry was acked before the inbox middlewares and the handler ran; if a subscriber decorator drops the message, apply that decorator only to the broker's subscriber, not to the inbox subscriber"
 		}
 		if cause != nil {
 			reason += ": " + cause.Error()

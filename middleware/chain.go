@@ -220,7 +220,7 @@ func (c ChainConfig) Validate() error {
 	}
 	if c.Inbox != nil && inboxErr == nil {
 		work := c.Inbox.UnitOfWork()
-		p.Check(c.UnitOfWork != nil && c.UnitOfWork != work, "UnitOfWork must be the unit of work of Inbox; leave UnitOfWork unset to use that of Inbox")
+		p.Check(c.UnitOfWork != nil && c.UnitOfWork != work, "UnitOfWork must be the unit of work of Inbox; leave UnitOfWork unset, because it defaults to Inbox.UnitOfWork()")
 		p.Check(c.Outbox != nil && outboxErr == nil && c.Outbox.UnitOfWork() != work, "Outbox and Inbox use different units of work; create both with the same unit of work")
 	}
 	for i, m := range c.Application {

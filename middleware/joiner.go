@@ -75,7 +75,7 @@ func (u *unitOfWork) joined(msg *message.Message, with uow.Joined, next message.
 		return nil, u.rollBack(msg, with, ran, err)
 	case work.Err() != nil && ctx.Err() == nil:
 		u.hold(ctx, begun && with.Interrupt != nil)
-		return nil, fmt.Errorf("%w shortly before the delivery's deadline, when the subscriber may commit the joined transaction; raise the subscriber's ack deadline: %w", inbox.ErrInterrupted, err)
+		return nil, fmt.Errorf("%w shortly before the delivery's deadline, because the subscriber may commit the joined transaction at that deadline; raise the subscriber's ack deadline: %w", inbox.ErrInterrupted, err)
 	}
 	return nil, err
 }

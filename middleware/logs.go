@@ -105,13 +105,13 @@ var (
 	logFormerNameLookupFailed = logline.Error{
 		Event:   "former_consumer_lookup_failed",
 		Message: "Nobody can tell whether the message was handled under the consumer's former name",
-		Detail:  "The duplicate check under the name that the consumer had before Config.Service was set failed. The message stays unacked while the check is retried.",
+		Detail:  "The duplicate check under the consumer's former name failed. The former name is the one used before Config.Service was set. The message stays unacked while the check is retried.",
 		Remedy:  "Check the database.",
 	}
 	logMessageIDChanged = logline.Info{
 		Event:   "middleware_changes_message_id",
 		Message: "WARNING: a middleware changes the message id",
-		Detail:  "If a message with a changed ID fails, the inbox stores it under <id>#<hash> instead of the ID that deduplicates it. Failed messages can then overwrite each other or be processed twice.",
+		Detail:  "The inbox deduplicates by the changed ID, but stores a failed message under <id>#<hash>, where <id> is the original ID. Failed messages can therefore overwrite each other or be processed twice.",
 		Remedy:  "Compute the ID from the delivered message in the MessageID function.",
 	}
 )

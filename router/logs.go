@@ -24,18 +24,18 @@ var (
 		Event:   "inbox_off_for_broker",
 		Message: "WARNING: the inbox is off for a transport that can redeliver",
 		Detail:  "Messages are not deduplicated and may be processed twice.",
-		Remedy:  "Turn on the EnableInbox setting that the setting field names, or make the handler idempotent.",
+		Remedy:  "Turn EnableInbox on, or make the handler idempotent. The setting field shows where EnableInbox is turned off.",
 	}
 	logNoFormerNames = logline.Info{
 		Event:   "store_lacks_former_names",
 		Message: "WARNING: the inbox store cannot look up former consumer names",
 		Detail:  "Messages that were processed before Config.Service was set can be processed again.",
-		Remedy:  pipeline.UnwrapRemedy + ". For a new service, set Config.NewService instead.",
+		Remedy:  pipeline.UnwrapRemedy + ". A new service has no former names, so it only needs to set Config.NewService.",
 	}
 	logNoStoredMessages = logline.Info{
 		Event:   "store_lacks_stored_delivery",
 		Message: "WARNING: the inbox store cannot deliver stored messages",
-		Detail:  "Messages stored with Accept and replayed dead letters are not delivered, and failed messages are retried without backoff.",
+		Detail:  "The router delivers neither replayed dead letters nor messages stored with Accept. Failed messages are retried without backoff.",
 		Remedy:  pipeline.UnwrapRemedy + ".",
 	}
 	logPausesIgnored = logline.Info{
@@ -66,7 +66,7 @@ var (
 		Event:   "failed_message_blocks_queue",
 		Message: "WARNING: a failed message blocks this queue",
 		Detail:  "A failed message stays unacked until its retry, which blocks the messages behind it. The subscriber is wrapped or unknown, so the router cannot tell whether their order matters.",
-		Remedy:  "Set SubscriberConfig.Ordered with router.Configure: Off lets later messages overtake it, and On keeps blocking them to preserve the order.",
+		Remedy:  "Set SubscriberConfig.Ordered with router.Configure: Off lets later messages overtake the failed message, and On keeps blocking them to preserve the order.",
 	}
 	logOrderedButConcurrent = logline.Info{
 		Event:   "ordered_subscriber_concurrent",
@@ -77,7 +77,7 @@ var (
 	logDeadLettersHidden = logline.Info{
 		Event:   "dead_letter_settings_hidden",
 		Message: "WARNING: a wrapper hides the subscriber's dead-letter settings",
-		Detail:  "The subscriber is configured for the broker's dead-letter exchange, but the router cannot rely on that through the application's wrapper. Failed messages are retried with backoff instead.",
+		Detail:  "The subscriber is configured for the broker's dead-letter exchange, but the application has wrapped the subscriber, so the router cannot rely on those settings. Failed messages are retried with backoff instead.",
 		Remedy:  "To use the exchange, pass the unwrapped subscriber and add the wrapper with AddSubscriberDecorators. To keep the backoff and silence this warning, set Retry.Pauses.",
 	}
 	logBatchWithoutInbox = logline.Info{
@@ -124,8 +124,8 @@ var (
 		Event:   "shared_transactions_available",
 		Message: "Messages could share transactions",
 		Detail:  "Handling several messages in one transaction can increase the throughput of these consumers.",
-		Remedy: "Set SubscriberConfig.Batch to 100 if all of a handler's effects are in this database and it changes no " +
-			"transaction settings (SET LOCAL). Otherwise set Batch to 1 to silence this line.",
+		Remedy: "Set SubscriberConfig.Batch to 100 for a handler that has no effects outside this database and " +
+			"changes no transaction settings (SET LOCAL). For any other handler, set Batch to 1 to silence this line.",
 	}
 	logDatabaseCheckFailed = logline.Info{
 		Event:   "database_settings_check_failed",
@@ -161,9 +161,9 @@ var (
 	logBacklogNoHandler = logline.Info{
 		Event:   "backlog_without_handler",
 		Message: "WARNING: stored messages have no handler in this router",
-		Detail:  "The inbox has unprocessed or dead messages for this consumer, but no handler in this router receives them.",
+		Detail:  "The inbox has unprocessed or dead messages for the consumer in the consumer field, but no handler in this router receives them.",
 		Remedy: "Unless another process handles them, add a handler with the inbox enabled. " +
-			"Set its SubscriberConfig.Consumer to this consumer, and subscribe it to this topic if a topic is shown.",
+			"Set the handler's SubscriberConfig.Consumer to that consumer. If the topic field is not empty, subscribe the handler to that topic.",
 	}
 	logBacklogOtherService = logline.Info{
 		Event:   "backlog_of_other_service",

@@ -109,7 +109,7 @@ func resolve(cfg Config, store storeFeatures, spec handlerSpec, traits transport
 	if cfg.DeadLetter.Topic != "" {
 		p.onFailure, p.reasons.onFailure = failTopic, "Config.DeadLetter"
 	} else if p.backsOff() && len(p.storedPolicy.Pauses) == 0 {
-		p.onFailure, p.reasons.onFailure = failNack, "Retry.Pauses is empty, or unset while Retry.MaxAttempts is set"
+		p.onFailure, p.reasons.onFailure = failNack, "Retry.Pauses is empty, or Retry.MaxAttempts is set without Retry.Pauses"
 	}
 	return p
 }

@@ -31,7 +31,7 @@ func (h *handler) rejectUnreadable(next message.HandlerFunc) message.HandlerFunc
 			}
 			return next(msg)
 		}
-		remedy := "fix the marshaler, then replay the message, or republish it if it went to a dead-letter topic"
+		remedy := "fix the marshaler, then replay the message from the inbox or republish it from the dead-letter topic"
 		if !h.plan.inbox && h.plan.onFailure != failTopic {
 			unread.Reject()
 			remedy = "the handler has no inbox or dead-letter topic, so the message is rejected: it goes to the queue's dead-letter exchange, or is lost if there is none"

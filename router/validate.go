@@ -138,7 +138,7 @@ func (p *plan) validateRetry(v *pipeline.Problems, router Config) {
 		v.Check(stores && acceptedOff,
 			"SubscriberConfig.%[1]s is set, but EnableAccepted is off, so messages in the retry queue would never be delivered; turn EnableAccepted on, or remove %[1]s", setting)
 		v.Check(stores && !acceptedOff && len(p.storedPolicy.Pauses) == 0,
-			"SubscriberConfig.%[1]s requires a backoff schedule, but Retry.Pauses is empty, or is unset while Retry.MaxAttempts is set; set Retry.Pauses, or remove %[1]s", setting)
+			"SubscriberConfig.%[1]s requires a backoff schedule, but an empty Retry.Pauses or a Retry.MaxAttempts without Retry.Pauses has turned backoff off; set Retry.Pauses to a list of delays, or remove %[1]s", setting)
 	}
 	check("OrderingKey", cfg.OrderingKey != nil, true)
 	check("Retry.Pauses", cfg.Retry.Pauses != nil, false)

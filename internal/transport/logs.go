@@ -8,8 +8,8 @@ var (
 	logBatchLoss = logline.Info{
 		Event:   "watermill_sql_queue_loses_messages",
 		Message: "WARNING: watermill-sql v4 queue schema can lose messages",
-		Detail: "The subscriber fetches several rows at a time and deletes all of them once one is acked. The unhandled messages are lost when a handler exceeds the AckDeadline. " +
-			"With SubscriberConfig.Joiner, they are also lost whenever the service stops.",
+		Detail: "The subscriber fetches several rows at a time and deletes all of them once one is acked. If a handler then exceeds the AckDeadline, its message and the remaining fetched messages are lost. " +
+			"With SubscriberConfig.Joiner, fetched but unhandled messages are also lost whenever the service stops.",
 		Remedy: "Set SubscribeBatchSize to 1 in the queue schema.",
 	}
 	logNoRequeue = logline.Info{
@@ -21,7 +21,7 @@ var (
 	logUnknownAMQPVersion = logline.Info{
 		Event:   "watermill_amqp_version_unknown",
 		Message: "WARNING: the settings of this subscriber version cannot be read",
-		Detail:  "The router cannot read Consume.NoRequeueOnNack from this version of watermill-amqp. It assumes that the setting is off, so a handler with an inbox keeps failed messages there instead of leaving them to the broker's dead-letter exchange.",
+		Detail:  "The router cannot read Consume.NoRequeueOnNack from this version of watermill-amqp, and assumes that the setting is off. If the handler has an inbox, failed messages stay in the inbox and do not go to the broker's dead-letter exchange.",
 		Remedy:  "Upgrade watermill-inbox.",
 	}
 	logUnknownSQLVersion = logline.Info{

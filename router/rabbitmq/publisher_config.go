@@ -87,7 +87,7 @@ func faults(c wmamqp.Config) (errs []error) {
 		fault("Connection.AmqpConfig.Recovery is not supported, because this package already reconnects automatically; set it to nil")
 	}
 	if c.Exchange.GenerateName == nil {
-		fault("Exchange.GenerateName is nil; set it to a function that returns a topic's exchange name, or \"\" for the default exchange")
+		fault("Exchange.GenerateName is nil; set it to a function that returns a topic's exchange name (return \"\" for the default exchange)")
 	}
 	return errs
 }

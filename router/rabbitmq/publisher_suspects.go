@@ -28,7 +28,7 @@ func (c *confirmChannel) closeError(b *batch, m *publication) error {
 	// is therefore marked as neither a rejection nor an outage, and the outbox forwarder has to
 	// determine which it is.
 	case fatal(cause) && unanswered == 1:
-		return fmt.Errorf("%w: the broker closed the connection because of this message or an internal error: message of %d bytes to %s: %w", ErrConnection, len(m.written.Body), b, cause)
+		return fmt.Errorf("%w: the broker closed the connection because of either an internal error or this message of %d bytes to %s: %w", ErrConnection, len(m.written.Body), b, cause)
 	case fatal(cause):
 		b.publisher.suspect(m.returnKey)
 		return outboxstore.Unavailable(fmt.Errorf("%w: %w", ErrConnection, cause))

@@ -132,7 +132,7 @@ func (s *Subscriber) SubscribeInitialize(topic string) error {
 func (s *Subscriber) declare(ctx context.Context, c *connection, topic, queue string) error {
 	exchange := s.cfg.Exchange.GenerateName(topic)
 	if _, binds := s.cfg.TopologyBuilder.(*wmamqp.DefaultTopologyBuilder); binds && exchange != "" && s.cfg.QueueBind.GenerateRoutingKey == nil {
-		return errors.New("QueueBind.GenerateRoutingKey is nil; set it to a function that returns the queue's binding key, or \"\" for a fanout exchange")
+		return errors.New("QueueBind.GenerateRoutingKey is nil; set it to a function that returns the queue's binding key (return \"\" for a fanout exchange)")
 	}
 	channel, err := c.channel(ctx)
 	if err != nil {

@@ -35,7 +35,7 @@ func (t topology) config(cfg v2.Config) v3.Config {
 // BuildTopicTopology calls the builder with the same parameters as v3's subscriber does.
 func (t topology) BuildTopicTopology(channel *amqp.Channel, topic, queueName, exchangeName string, config v2.Config, logger watermill.LoggerAdapter) error {
 	if config.QueueBind.GenerateRoutingKey == nil {
-		return errors.New("QueueBind.GenerateRoutingKey is nil; set it to a function that returns the queue's binding key, or \"\" for a fanout exchange")
+		return errors.New("QueueBind.GenerateRoutingKey is nil; set it to a function that returns the queue's binding key (return \"\" for a fanout exchange)")
 	}
 	return t.builder.BuildTopology(channel, v3.BuildTopologyParams{
 		Topic: topic, QueueName: queueName, ExchangeName: exchangeName, RoutingKey: config.QueueBind.GenerateRoutingKey(topic),
