@@ -30,7 +30,7 @@ func TestB8_Find(t *testing.T) {
 		}
 	})
 	out := e.ok(t, "find", "billing-0")
-	require.Contains(t, out, "dead in billing (#1) since ")
+	require.Contains(t, out, "dead in consumer billing (#1) since ")
 	require.Contains(t, out, "failed 3 times: failed in billing\npending in the outbox for topic orders (#1), due since ")
 	require.NotContains(t, e.ok(t, "find", "billing-0", "--consumer", "billing"), "orders")
 
@@ -38,7 +38,7 @@ func TestB8_Find(t *testing.T) {
 	require.Len(t, found, 1)
 	require.Equal(t, "first", found[0].(map[string]any)["message_id"])
 	require.Equal(t, "handled", found[0].(map[string]any)["state"])
-	require.Contains(t, e.ok(t, "find", "--key", "order 7", "--tenant", "acme"), "first:  processed by mailing at ")
+	require.Contains(t, e.ok(t, "find", "--key", "order 7", "--tenant", "acme"), "first:  processed by consumer mailing at ")
 
 	r := e.run(t, "find", "second", "--json")
 	require.Equal(t, exitFailed, r.code)

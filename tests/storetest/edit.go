@@ -35,7 +35,7 @@ func editedMessageGoesAgain(t *testing.T, store FindingInbox) {
 		found, err := store.Find(t.Context(), inbox.Lookup{MessageID: "m"})
 		return err == nil && found[0].State == inbox.StateHandled
 	}, patience, time.Millisecond)
-	requireFound(t, store, inbox.Lookup{MessageID: "m"}, "processed by billing at T; a redelivery is skipped", "edited for billing by ann at T; the original is #N")
+	requireFound(t, store, inbox.Lookup{MessageID: "m"}, "processed by consumer billing at T; a redelivery is skipped", "edited for consumer billing by ann at T; the original is #N")
 
 	found, err := store.Find(t.Context(), inbox.Lookup{MessageID: "m"})
 	require.NoError(t, err)
@@ -110,7 +110,7 @@ func nameThatLooksLikeACopyStays(t *testing.T, store FindingInbox) {
 			Key: inbox.Key{Consumer: name, MessageID: "m"}, UUID: "m", Topic: "orders", Error: "no rate",
 		}, func(int) time.Duration { return time.Hour })
 		require.NoError(t, err)
-		requireFound(t, store, inbox.Lookup{MessageID: "m", Consumer: name}, "retrying in "+name+" (#N), next attempt due at T; failed once: no rate")
+		requireFound(t, store, inbox.Lookup{MessageID: "m", Consumer: name}, "retrying in consumer "+name+" (#N), next attempt due at T; failed once: no rate")
 		s, ok := store.(*inboxstore.Store)
 		if !ok {
 			continue

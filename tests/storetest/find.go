@@ -158,10 +158,10 @@ func inboxTellsEveryState(t *testing.T, store FindingInbox) {
 	requireFound(t, store, inbox.Lookup{MessageID: "unknown"})
 
 	handle("handled")
-	requireFound(t, store, inbox.Lookup{MessageID: "handled"}, "processed by billing at T; a redelivery is skipped")
+	requireFound(t, store, inbox.Lookup{MessageID: "handled"}, "processed by consumer billing at T; a redelivery is skipped")
 
 	accept("delayed", time.Now().Add(time.Hour))
-	requireFound(t, store, inbox.Lookup{MessageID: "delayed"}, "scheduled for billing (#N), due at T")
+	requireFound(t, store, inbox.Lookup{MessageID: "delayed"}, "scheduled for consumer billing (#N), due at T")
 
 	lease := func(id string, d time.Duration) {
 		t.Helper()
@@ -171,45 +171,45 @@ func inboxTellsEveryState(t *testing.T, store FindingInbox) {
 		}))
 	}
 	lease("leased", time.Minute)
-	requireFound(t, store, inbox.Lookup{MessageID: "leased"}, "running in billing, leased until T")
+	requireFound(t, store, inbox.Lookup{MessageID: "leased"}, "running in consumer billing, leased until T")
 	lease("lost", 100*time.Millisecond)
 	require.Eventually(t, func() bool {
 		found, err := store.Find(t.Context(), inbox.Lookup{MessageID: "lost"})
 		return err == nil && len(found) == 1 && found[0].Now.After(found[0].Until)
 	}, patience, time.Millisecond)
-	requireFound(t, store, inbox.Lookup{MessageID: "lost"}, "running in billing, but its lease expired at T; it will be delivered again")
+	requireFound(t, store, inbox.Lookup{MessageID: "lost"}, "running in consumer billing, but its lease expired at T; it will be delivered again")
 
 	fail("failing", consumer)
-	requireFound(t, store, inbox.Lookup{MessageID: "failing"}, "retrying in billing through broker redelivery, last attempt at T; failed once: no rate")
+	requireFound(t, store, inbox.Lookup{MessageID: "failing"}, "retrying in consumer billing through broker redelivery, last attempt at T; failed once: no rate")
 
 	postpone("waiting", "")
 	postpone("waiting", "")
-	requireFound(t, store, inbox.Lookup{MessageID: "waiting"}, "retrying in billing (#N), next attempt due at T; failed 2 times: no rate")
+	requireFound(t, store, inbox.Lookup{MessageID: "waiting"}, "retrying in consumer billing (#N), next attempt due at T; failed 2 times: no rate")
 	handle("waiting")
-	requireFound(t, store, inbox.Lookup{MessageID: "waiting"}, "processed by billing at T; a redelivery is skipped")
+	requireFound(t, store, inbox.Lookup{MessageID: "waiting"}, "processed by consumer billing at T; a redelivery is skipped")
 
 	die("dead", consumer)
-	requireFound(t, store, inbox.Lookup{MessageID: "dead"}, "dead in billing (#N) since T; failed 3 times: no rate")
+	requireFound(t, store, inbox.Lookup{MessageID: "dead"}, "dead in consumer billing (#N) since T; failed 3 times: no rate")
 	fail("dead", consumer) // a redelivery fails; the lookup still reports the message as dead
-	requireFound(t, store, inbox.Lookup{MessageID: "dead"}, "dead in billing (#N) since T; failed 3 times: no rate")
+	requireFound(t, store, inbox.Lookup{MessageID: "dead"}, "dead in consumer billing (#N) since T; failed 3 times: no rate")
 
 	die("again", consumer)
 	lease("again", time.Minute)
-	requireFound(t, store, inbox.Lookup{MessageID: "again"}, "running in billing, leased until T")
+	requireFound(t, store, inbox.Lookup{MessageID: "again"}, "running in consumer billing, leased until T")
 
 	// Other consumers have received the same message.
 	fail("handled", "mailing")
 	die("handled", "auditing")
-	requireFound(t, store, inbox.Lookup{MessageID: "handled"}, "processed by billing at T; a redelivery is skipped",
-		"dead in auditing (#N) since T; failed 3 times: no rate", "retrying in mailing through broker redelivery, last attempt at T; failed once: no rate")
-	requireFound(t, store, inbox.Lookup{MessageID: "handled", Consumer: "auditing"}, "dead in auditing (#N) since T; failed 3 times: no rate")
+	requireFound(t, store, inbox.Lookup{MessageID: "handled"}, "processed by consumer billing at T; a redelivery is skipped",
+		"dead in consumer auditing (#N) since T; failed 3 times: no rate", "retrying in consumer mailing through broker redelivery, last attempt at T; failed once: no rate")
+	requireFound(t, store, inbox.Lookup{MessageID: "handled", Consumer: "auditing"}, "dead in consumer auditing (#N) since T; failed 3 times: no rate")
 	requireFound(t, store, inbox.Lookup{MessageID: "handled", Consumer: "other"})
 
 	accept("accepted", time.Time{})
-	requireFound(t, store, inbox.Lookup{MessageID: "accepted"}, "pending for billing (#N), due since T")
+	requireFound(t, store, inbox.Lookup{MessageID: "accepted"}, "pending for consumer billing (#N), due since T")
 	messages, _ := subscribe(t, store, quick())
 	held := receive(t, messages)
-	requireFound(t, store, inbox.Lookup{MessageID: "accepted"}, "running in billing, leased until T")
+	requireFound(t, store, inbox.Lookup{MessageID: "accepted"}, "running in consumer billing, leased until T")
 	held.Ack()
 	require.Eventually(t, func() bool {
 		found, err := store.Find(t.Context(), inbox.Lookup{MessageID: "accepted"})
@@ -223,7 +223,7 @@ func inboxTellsEveryState(t *testing.T, store FindingInbox) {
 			found, err := store.Find(t.Context(), inbox.Lookup{MessageID: "accepted"})
 			return err == nil && found[0].Seq != 0
 		}, patience, time.Millisecond)
-		requireFound(t, store, inbox.Lookup{MessageID: "accepted"}, "processed by billing at T; a redelivery would be handled again, because the inbox row was deleted")
+		requireFound(t, store, inbox.Lookup{MessageID: "accepted"}, "processed by consumer billing at T; a redelivery would be handled again, because the inbox row was deleted")
 	}
 
 	for _, faulty := range []inbox.Lookup{{}, {MessageID: "m", IdempotencyKey: "k"}, {MessageID: "\xff"}, {MessageID: "m", Consumer: "\x00"}} {
@@ -237,7 +237,7 @@ func businessKeyNamesTheMessageThatCameFirst(t *testing.T, store FindingInbox) {
 	require.NoError(t, store.Bury(t.Context(), inbox.Dead{
 		Consumer: consumer, MessageID: key.MessageID, Tenant: "t", IdempotencyKey: "k", Topic: "orders", Error: "no rate", Attempts: 3,
 	}))
-	requireFound(t, store, inbox.Lookup{IdempotencyKey: "k", Tenant: "t"}, "dead in billing (#N) since T; failed 3 times: no rate")
+	requireFound(t, store, inbox.Lookup{IdempotencyKey: "k", Tenant: "t"}, "dead in consumer billing (#N) since T; failed 3 times: no rate")
 	requireFound(t, store, inbox.Lookup{IdempotencyKey: "k"})
 	for _, id := range []string{"first", "second"} {
 		key.MessageID = id
@@ -256,7 +256,7 @@ func businessKeyNamesTheMessageThatCameFirst(t *testing.T, store FindingInbox) {
 		Consumer: "mailing", MessageID: "first", Tenant: "t", IdempotencyKey: "k", Topic: "orders", Error: "no address", Attempts: 3,
 	}))
 	requireFound(t, store, inbox.Lookup{IdempotencyKey: "k", Tenant: "t"},
-		"processed by billing at T; a redelivery is skipped", "dead in mailing (#N) since T; failed 3 times: no address")
+		"processed by consumer billing at T; a redelivery is skipped", "dead in consumer mailing (#N) since T; failed 3 times: no address")
 	requireFound(t, store, inbox.Lookup{MessageID: "second"})
 }
 

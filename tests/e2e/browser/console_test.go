@@ -174,7 +174,7 @@ func TestE8_Keys(t *testing.T) {
 	p.leave(press(kb.Enter))
 	require.Contains(t, p.text(), "Edit and replay")
 	p.leave(press("/"), press("handled"+kb.Enter))
-	require.Contains(t, p.text(), "processed by mailing at ")
+	require.Contains(t, p.text(), "processed by consumer mailing at ")
 }
 
 // E8: no page is wider than its window, on a telephone neither, in light and dark. With WATERMILL_INBOX_SCREENSHOTS they are kept in that directory.
