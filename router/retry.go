@@ -22,16 +22,18 @@ type Retry struct {
 	// fail, the delivery has failed. 1 disables immediate retries. Defaults to 3.
 	Tries int
 	// Pauses is the backoff schedule between failed deliveries, with ±20% jitter. It requires an
-	// inbox. A message that fails again after the last delay is dead. If MaxAttempts allows more
-	// deliveries, the last delay repeats.
+	// inbox.
+	//
+	// Without MaxAttempts, a message is dead when the delivery after the last delay fails. With
+	// MaxAttempts, the last delay repeats until that many deliveries have failed.
 	//
 	// Defaults to 2 seconds, 10 seconds, 1 minute, 5 minutes, 30 minutes and 2 hours. The default
-	// omits delays longer than half of Retention.Processed, or of Retention.Dead if Processed is
-	// negative.
+	// omits delays longer than half of Retention.Processed. If that retention is disabled, the
+	// limit is half of Retention.Dead.
 	//
-	// If MaxAttempts is set, Pauses has no default: failed messages are redelivered without
-	// backoff, and the router logs a warning. An empty, non-nil slice selects that behavior without
-	// the warning.
+	// The default does not apply if MaxAttempts is set. Failed messages are then redelivered
+	// without backoff, and the router logs a warning unless MaxAttempts is 1. To select this
+	// behavior without the warning, set Pauses to an empty, non-nil slice.
 	Pauses []time.Duration
 	// Aside selects where a failed message waits for its delayed retry. [On] acks it and stores it
 	// in the retry queue in the database, so later messages overtake it. [Off] keeps the delivery

@@ -10,7 +10,7 @@ import (
 // cover them all.
 const straggle = 20 * time.Millisecond
 
-// settler is the part of an AMQP channel that acks uses.
+// settler holds the methods of an AMQP channel that ack, nack or reject a delivery.
 type settler interface {
 	Ack(tag uint64, multiple bool) error
 	Nack(tag uint64, multiple, requeue bool) error

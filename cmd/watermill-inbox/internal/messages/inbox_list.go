@@ -25,10 +25,11 @@ func inboxListCommand(app *cli.App) *cobra.Command {
   dead       messages that failed permanently or exhausted their attempts
   retrying   all messages that have failed and will be delivered again
 
-A retrying message that the broker will redeliver is not stored in the database, so it has no number
-or due time. Such messages are listed last.
+Each message that the inbox stores has a number, which the other inbox commands take as an argument.
+If the broker will redeliver a message, the inbox stores only a record of its failure. Such messages
+are listed last, without a number or due time.
 
---state also accepts these values:
+Two older values of --state overlap with retrying:
 
   waiting    the messages that "inbox give-up --all" selects:
              - retrying messages that have a number
