@@ -127,12 +127,12 @@ func TestFaultsOfASettingsFileAreNamed(t *testing.T) {
 		"dsn: hunter.db\n\nkeep-dead: 30 days":                 {"line 3", "30d"},
 		"allow-unroutable: yes":                                {"line 1", "true or false"},
 		"batch: hunter":                                        {"line 1", "an integer"},
-		"dsn: ${DATABASE_URL}":                                 {"dsn in " + file + ", line 1", "set WATERMILL_INBOX_DSN to"},
+		"dsn: ${DATABASE_URL}":                                 {"dsn in " + file + ", line 1", "variable WATERMILL_INBOX_DSN to"},
 		"exchange: $events\nbatch: 1x":                         {"line 2", "an integer"},
-		"batch: $BATCH":                                        {"line 1", "set WATERMILL_INBOX_BATCH to"},
-		"dsn: hunter-${ENVIRONMENT}.db":                        {"set WATERMILL_INBOX_DSN to"},
-		"amqp-url: amqp://hunter:${PASSWORD:-hunter}@rabbit/":  {"set WATERMILL_INBOX_AMQP_URL to", "%24"},
-		"dsn: hunter.db\nexchange: \"${EXCHANGE}\"\nbatch: 1x": {"set WATERMILL_INBOX_EXCHANGE to", "an integer"},
+		"batch: $BATCH":                                        {"line 1", "variable WATERMILL_INBOX_BATCH to"},
+		"dsn: hunter-${ENVIRONMENT}.db":                        {"variable WATERMILL_INBOX_DSN to"},
+		"amqp-url: amqp://hunter:${PASSWORD:-hunter}@rabbit/":  {"variable WATERMILL_INBOX_AMQP_URL to", "%24"},
+		"dsn: hunter.db\nexchange: \"${EXCHANGE}\"\nbatch: 1x": {"variable WATERMILL_INBOX_EXCHANGE to", "an integer"},
 	} {
 		require.NoError(t, os.WriteFile(file, []byte(text), 0o600))
 		r := environment{}.run(t, "forward", "--config", file)

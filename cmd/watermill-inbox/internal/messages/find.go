@@ -88,7 +88,7 @@ earlier message.`,
 	return cmd
 }
 
-const invalidIDHint = `A message with an invalid ID or key is stored as dead, unless the service has a dead-letter topic. An invalid ID is replaced by one that starts with "invalid-". To list these dead messages, run: watermill-inbox inbox list --error "inbox:"`
+const invalidIDHint = `A message with an invalid ID or key is stored as dead, unless the service has a dead-letter topic. An invalid ID is replaced by one that starts with "invalid-". To list these dead messages, run: watermill-inbox inbox list --error inbox:`
 
 // showFindings prints the result of find. A lookup by idempotency key sets showIDs.
 func showFindings(app *cli.App, found []inbox.Finding, showIDs bool) error {
