@@ -58,7 +58,6 @@ func TestA14_NameOfAnEmbeddedHandlerIsTaken(t *testing.T) {
 	b.Router.Router.AddNoPublisherHandler("billing", "in", b.subscriber(), nothing)
 	b.AddConsumerHandler("audit", "in", router.Configure(b.subscriber(), router.SubscriberConfig{Consumer: "billing"}), nothing)
 	stopped := b.start(t, t.Context())
-	b.publish(t, "in", "1")
 	require.ErrorContains(t, stopped(), `the consumer name "billing" of topic "in" is already used`)
 }
 
