@@ -6,6 +6,7 @@ package logline
 
 import (
 	"maps"
+	"strings"
 
 	"github.com/ThreeDotsLabs/watermill"
 )
@@ -25,8 +26,8 @@ type line struct {
 // Error is a line that is logged at error level.
 type Error line
 
-// Info is a line that is logged at info level. Watermill has no warning level, so a warning is an
-// Info whose message starts with "WARNING: ".
+// Info is a line that is logged at info level. If its message starts with "WARNING: ", it is logged
+// at warning level instead, provided that the logger has such a level.
 type Info line
 
 // Debug is a line that is logged at debug level.
@@ -39,7 +40,11 @@ func (l Error) Log(logger watermill.LoggerAdapter, err error, fields watermill.L
 
 // Log writes the line with fields.
 func (l Info) Log(logger watermill.LoggerAdapter, fields watermill.LogFields) {
-	logger.Info(l.Message, line(l).with(fields))
+	log := logger.Info
+	if strings.HasPrefix(l.Message, warningPrefix) {
+		log = warnFunc(logger)
+	}
+	log(l.Message, line(l).with(fields))
 }
 
 // Log writes the line with fields.

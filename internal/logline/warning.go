@@ -1,0 +1,29 @@
+package logline
+
+import (
+	"log/slog"
+
+	"github.com/ThreeDotsLabs/watermill"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/unwrap"
+)
+
+const warningPrefix = "WARNING: "
+
+// warnFunc returns the function that logs a warning with logger. Watermill's logger interface has
+// no warning level, so the default is Info.
+func warnFunc(logger watermill.LoggerAdapter) func(string, watermill.LogFields) {
+	switch l := logger.(type) {
+	case interface {
+		Warn(msg string, fields watermill.LogFields)
+	}:
+		return l.Warn
+	case *watermill.SlogLoggerAdapter:
+		// The adapter does not expose its slog.Logger. If a Watermill release changes its fields,
+		// warnings fall back to the info level.
+		if inner, ok := unwrap.Field[*slog.Logger](l); ok {
+			return watermill.NewSlogLoggerWithLevelMapping(inner, map[slog.Level]slog.Level{slog.LevelInfo: slog.LevelWarn}).Info
+		}
+	}
+	return logger.Info
+}
