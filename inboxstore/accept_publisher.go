@@ -67,7 +67,7 @@ func (p publisher) Publish(topic string, messages ...*message.Message) error {
 		envelopes := make([]Envelope, len(consumers))
 		for i, consumer := range consumers {
 			envelopes[i] = Envelope{Consumer: consumer, Envelope: outboxstore.FromMessage(topic, msg)}
-			if delivery.KeyInherited(msg) {
+			if delivery.OptionsOf(msg).KeyInherited {
 				envelopes[i].IdempotencyKey = ""
 			}
 		}

@@ -107,8 +107,8 @@ func (d *deliveries) prepare(ctx context.Context, msg *message.Message, row outb
 	}
 	msg.SetContext(state)
 	if !origin.Broker { // a broker's message had no envelope on its first delivery
-		outboxstore.SetDetails(msg, e)
-		delivery.SetKeyInherited(msg, e.IdempotencyKey != "")
+		e.Topic, e.Message = "", nil
+		delivery.SetRowOptions(msg, delivery.Options{Envelope: e, KeyInherited: e.IdempotencyKey != ""})
 	}
 	return held, state
 }

@@ -69,7 +69,7 @@ type attempt struct {
 func (a *attempt) transact() error {
 	// Cancel the transaction if the context of any message in the batch is canceled. The messages
 	// are then handled separately, each with its own context.
-	ctx, cancel := context.WithCancel(uow.Detach(context.WithoutCancel(a.members[0].ctx)))
+	ctx, cancel := context.WithCancel(delivery.ForSeveral(uow.Detach(context.WithoutCancel(a.members[0].ctx))))
 	defer cancel()
 	for _, m := range a.members {
 		defer context.AfterFunc(m.ctx, cancel)()

@@ -160,7 +160,7 @@ func (b *batch) encode(ctx context.Context, slots []int) ([]wireRow, error) {
 	rows := make([]wireRow, len(slots))
 	for n, i := range slots {
 		e := &b.envelopes[i]
-		metadata, err := encodeMetadata(traced(ctx, e.Message))
+		metadata, err := encodeMetadata(storedMetadata(ctx, e.Message))
 		if err != nil {
 			return nil, err
 		}

@@ -1,7 +1,6 @@
 package outboxstore
 
 import (
-	"context"
 	"time"
 
 	"github.com/ThreeDotsLabs/watermill/message"
@@ -9,61 +8,55 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 )
 
-type detailsKey struct{}
-
-// SetDetails attaches the fields of e, except Topic and Message, to the context of msg.
-// [Store.Publisher] reads them from there. SetDetails replaces all fields that were attached
-// earlier.
+// SetDetails attaches the fields of e, except Topic and Message, to msg. [Store.Publisher] and
+// [Store.Stage] read them. SetDetails replaces all fields that were attached earlier, so an empty
+// Envelope removes them.
 //
-// The fields apply only to msg. Another message that reuses the context, as a handler's output
-// often does, does not inherit them.
-func SetDetails(msg *message.Message, e Envelope) {
-	setDetails(msg, e)
-	delivery.SetKeyInherited(msg, false)
-}
+// The fields survive msg.SetContext, and apply each time that msg is published. They are not part
+// of the message's metadata or context. A copy of msg does not have them, and neither does another
+// message with the same context.
+func SetDetails(msg *message.Message, e Envelope) { delivery.SetOptions(msg, e.options(false)) }
 
-func setDetails(msg *message.Message, e Envelope) {
-	e.Topic, e.Message = "", msg
-	msg.SetContext(context.WithValue(msg.Context(), detailsKey{}, e))
-}
-
-// SetOrderingKey attaches an ordering key to the context of msg and keeps the other attached
-// fields. See [SetDetails].
+// SetOrderingKey attaches an ordering key to msg and keeps the other attached fields. See
+// [SetDetails].
 func SetOrderingKey(msg *message.Message, key string) {
 	e := FromMessage("", msg)
 	e.OrderingKey = key
-	setDetails(msg, e)
+	delivery.SetOptions(msg, e.options(delivery.OptionsOf(msg).KeyInherited))
 }
 
-// SetIdempotencyKey attaches a tenant and an idempotency key to the context of msg and keeps the
-// other attached fields. See [SetDetails].
+// SetIdempotencyKey attaches a tenant and an idempotency key to msg and keeps the other attached
+// fields. See [SetDetails].
 func SetIdempotencyKey(msg *message.Message, tenant, key string) {
 	e := FromMessage("", msg)
 	e.Tenant, e.IdempotencyKey = tenant, key
 	SetDetails(msg, e)
 }
 
-// SetDueAt schedules msg to be published no earlier than at. It attaches the time to the context of
-// msg and keeps the other attached fields. See [SetDetails].
+// SetDueAt schedules msg to be published no earlier than at. It keeps the other attached fields.
+// See [SetDetails].
 func SetDueAt(msg *message.Message, at time.Time) {
 	e := FromMessage("", msg)
 	e.DueAt = at
-	setDetails(msg, e)
+	delivery.SetOptions(msg, e.options(delivery.OptionsOf(msg).KeyInherited))
 }
 
 // FromMessage returns an envelope for msg and topic, with the fields that [SetDetails] attached to
-// the message's context.
+// msg. A copy of the message has no attached fields.
 //
 // A broker's publisher or marshaler can call it to read the envelope of a message that it receives
-// from the forwarder, for example to use the ordering key as Kafka's partition key. A copy of the
-// message has no attached fields.
+// from the forwarder, for example to use the ordering key as Kafka's partition key. Such a message
+// carries the envelope in its context, as does a message that the inbox delivers.
 func FromMessage(topic string, msg *message.Message) Envelope {
-	e, _ := msg.Context().Value(detailsKey{}).(Envelope)
-	if e.Message != msg {
-		e = Envelope{}
-	}
+	e, _ := delivery.OptionsOf(msg).Envelope.(Envelope)
 	e.Topic, e.Message = topic, msg
 	return e
+}
+
+// options returns the fields of e that can be attached to a message.
+func (e Envelope) options(keyInherited bool) delivery.Options {
+	e.Topic, e.Message = "", nil
+	return delivery.Options{Envelope: e, KeyInherited: keyInherited}
 }
 
 // WithDetails is the former name of [SetDetails]. It modifies msg in place.

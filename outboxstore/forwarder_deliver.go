@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/ThreeDotsLabs/watermill/message"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 )
 
 // Metadata keys that the forwarder adds to a published message. A key is added only if the
@@ -37,7 +39,7 @@ func outgoing(ctx context.Context, e Envelope) *message.Message {
 	if !e.OccurredAt.IsZero() {
 		say(MetadataOccurredAt, e.OccurredAt.UTC().Format(time.RFC3339Nano))
 	}
-	SetDetails(m, e)
+	delivery.SetRowOptions(m, e.options(false))
 	return m
 }
 

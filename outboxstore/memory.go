@@ -206,7 +206,7 @@ func (m *Memory) tryPut(ctx context.Context, b *batch, i int, seq int64, fresh *
 		}
 	}
 	row := &memoryRow{seq: seq, envelope: e.copy(), state: Pending, due: e.dueAt(), staged: fresh.conn, ended: fresh.ended}
-	for key, text := range traced(ctx, e.Message) {
+	for key, text := range storedMetadata(ctx, e.Message) {
 		row.envelope.Message.Metadata[key] = text
 	}
 	row.envelope.Message.SetContext(context.Background())

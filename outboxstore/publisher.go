@@ -123,7 +123,7 @@ func envelopes(topic string, messages []*message.Message, describe []func(*Envel
 			continue
 		}
 		all[i] = FromMessage(topic, msg)
-		if delivery.KeyInherited(msg) {
+		if delivery.OptionsOf(msg).KeyInherited {
 			all[i].IdempotencyKey = ""
 		}
 		for _, fn := range describe {

@@ -211,8 +211,8 @@ func TestA22_PipelineOmitsUnneededStages(t *testing.T) {
 		require.NoError(t, err)
 		return []int{len(stages.Outer()), len(stages.Inner())}
 	}
-	assert.Equal(t, []int{8, 4}, count(setup{}), "inner: Seen, UnitOfWork, Inbox, RefuseOutput")
-	assert.Equal(t, []int{7, 1}, count(setup{noInbox: true}), "no Attempts; inner: UnitOfWork")
-	assert.Equal(t, []int{8, 3}, count(setup{own: SubscriberConfig{Mode: Leased}}), "inner: Seen, Leased, RefuseOutput")
-	assert.Equal(t, []int{8, 0}, count(setup{batch: &BatchConfig{}}))
+	assert.Equal(t, []int{8, 5}, count(setup{}), "inner: Seen, UnitOfWork, Inbox, RefuseOutput, correlation")
+	assert.Equal(t, []int{7, 2}, count(setup{noInbox: true}), "no Attempts; inner: UnitOfWork, correlation")
+	assert.Equal(t, []int{8, 4}, count(setup{own: SubscriberConfig{Mode: Leased}}), "inner: Seen, Leased, RefuseOutput, correlation")
+	assert.Equal(t, []int{8, 1}, count(setup{batch: &BatchConfig{}}), "inner: correlation")
 }

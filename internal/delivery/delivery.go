@@ -41,6 +41,8 @@ type Delivery struct {
 	outcome      Outcome
 	cause        error
 	failedInside bool
+
+	correlationID string // see NoteCorrelationID
 }
 
 // Pipeline describes the chain of middlewares through which a delivery passes.

@@ -15,6 +15,9 @@ type Snapshot struct {
 	UUID     string
 	Payload  message.Payload
 	Metadata message.Metadata
+
+	of      *message.Message // the captured message, if the snapshot comes from Capture
+	options *Options         // see SetOptions
 }
 
 // Capture takes a snapshot of msg. To save allocations, it reuses the payload and metadata of
@@ -24,7 +27,7 @@ func Capture(msg *message.Message) Snapshot {
 	if d := In(msg.Context()); d != nil {
 		s = d.Original
 	}
-	s.UUID = msg.UUID
+	s.UUID, s.of, s.options = msg.UUID, msg, attachmentOf(msg).load()
 	if !s.hasPayload(msg) {
 		s.Payload = slices.Clone(msg.Payload)
 	}
@@ -34,8 +37,12 @@ func Capture(msg *message.Message) Snapshot {
 	return s
 }
 
-// Restore resets the UUID, payload and metadata of msg to those of the snapshot.
+// Restore resets the UUID, payload and metadata of msg to those of the snapshot. If msg is the
+// captured message, Restore also resets its options.
 func (s Snapshot) Restore(msg *message.Message) {
+	if a := attachmentOf(msg); a != nil && s.of == msg {
+		a.options.Store(s.options)
+	}
 	if msg.UUID != s.UUID {
 		msg.UUID = s.UUID
 	}

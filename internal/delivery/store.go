@@ -5,8 +5,6 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/ThreeDotsLabs/watermill/message"
-
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
 )
@@ -61,21 +59,3 @@ func BatchClaim(ctx context.Context, id string) inbox.Claim {
 	claims, _ := ctx.Value(batchKey{}).(map[string]inbox.Claim)
 	return claims[id]
 }
-
-// SetKeyInherited records whether the idempotency key of msg was copied from its row in the inbox,
-// rather than set by the application. Publishers ignore a copied key if the handler republishes
-// msg. Such a key is unique only within one consumer, so elsewhere it could make an unrelated
-// message look like a duplicate.
-func SetKeyInherited(msg *message.Message, inherited bool) {
-	if inherited == KeyInherited(msg) {
-		return
-	}
-	var owner *message.Message
-	if inherited {
-		owner = msg
-	}
-	msg.SetContext(context.WithValue(msg.Context(), inheritedKey{}, owner))
-}
-
-// KeyInherited returns the value set by [SetKeyInherited].
-func KeyInherited(msg *message.Message) bool { return msg.Context().Value(inheritedKey{}) == msg }

@@ -78,7 +78,7 @@ func (s Stages) Inner() []message.HandlerMiddleware {
 	if s.Replies != nil {
 		stages = append(stages, s.rollBackFailedCommand)
 	}
-	return append(stages, present(s.RefuseOutput)...)
+	return append(stages, present(s.RefuseOutput, noteCorrelationID)...)
 }
 
 func (s Stages) sharedOr(separate []message.HandlerMiddleware) message.HandlerMiddleware {

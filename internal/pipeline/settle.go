@@ -7,7 +7,6 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
-	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
 // settle passes a copy of the message to the other stages, so that a handler's own call to Ack or
@@ -19,10 +18,7 @@ func (s Stages) settle(next message.HandlerFunc) message.HandlerFunc {
 		delivery.AfterDecorators(msg, !s.CustomID)
 		own := message.NewMessageWithContext(msg.Context(), msg.UUID, msg.Payload)
 		own.Metadata = msg.Metadata
-		if details := outboxstore.FromMessage("", msg); details != (outboxstore.Envelope{Message: msg}) {
-			outboxstore.SetDetails(own, details)
-			delivery.SetKeyInherited(own, delivery.KeyInherited(msg))
-		}
+		delivery.CopyOptions(own, msg)
 		returned := false
 		defer func() {
 			if !returned { // after runtime.Goexit, Watermill does not nack

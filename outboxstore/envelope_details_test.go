@@ -1,0 +1,76 @@
+package outboxstore_test
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+func withOptions(due time.Time) *message.Message {
+	msg := message.NewMessage("1", nil)
+	outboxstore.SetDueAt(msg, due)
+	outboxstore.SetOrderingKey(msg, "order-1")
+	outboxstore.SetIdempotencyKey(msg, "acme", "timeout-1")
+	return msg
+}
+
+func TestOptionsSurviveSetContext(t *testing.T) {
+	work, due := uow.NewMemory(), time.Now().Add(time.Hour)
+	outbox, msg := outboxstore.NewMemory(work), withOptions(due)
+	require.NoError(t, work.Do(t.Context(), func(ctx context.Context) error {
+		msg.SetContext(ctx)
+		return outbox.Publisher().Publish("timeouts", msg)
+	}))
+
+	row, err := outbox.Read(t.Context(), 1)
+	require.NoError(t, err)
+	e := row.Envelope
+	require.Equal(t, []string{"order-1", "acme", "timeout-1"}, []string{e.OrderingKey, e.Tenant, e.IdempotencyKey})
+	require.WithinDuration(t, due, e.DueAt, time.Microsecond)
+	require.Empty(t, e.Message.Metadata)
+	require.Empty(t, msg.Metadata)
+}
+
+func TestOptionsBelongToOneMessage(t *testing.T) {
+	msg := withOptions(time.Now())
+	for _, other := range []*message.Message{msg.Copy(), message.NewMessageWithContext(msg.Context(), msg.UUID, nil)} {
+		require.Equal(t, outboxstore.Envelope{Message: other}, outboxstore.FromMessage("", other))
+	}
+	outboxstore.SetDetails(msg, outboxstore.Envelope{})
+	require.Equal(t, outboxstore.Envelope{Message: msg}, outboxstore.FromMessage("", msg))
+}
+
+// relay adds each message to another outbox.
+type relay struct {
+	message.Publisher
+	work *uow.UnitOfWork
+}
+
+func (r relay) Publish(topic string, messages ...*message.Message) error {
+	return r.work.Do(context.Background(), func(ctx context.Context) error {
+		messages[0].SetContext(ctx)
+		return r.Publisher.Publish(topic, messages...)
+	})
+}
+
+func TestForwardedMessageDoesNotKeepOptionsInANewContext(t *testing.T) {
+	work := uow.NewMemory()
+	first, second := outboxstore.NewMemory(work), outboxstore.NewMemory(work)
+	require.NoError(t, work.Do(t.Context(), func(ctx context.Context) error {
+		return first.Stage(ctx, "timeouts", withOptions(time.Now().Add(-time.Hour)))
+	}))
+	forwarder, err := outboxstore.NewForwarder(first, relay{second.Publisher(), work}, outboxstore.ForwarderConfig{})
+	require.NoError(t, err)
+	_, err = forwarder.RunOnce(t.Context())
+	require.NoError(t, err)
+
+	row, err := second.Read(t.Context(), 1)
+	require.NoError(t, err)
+	require.Empty(t, row.Envelope.OrderingKey+row.Envelope.IdempotencyKey)
+}

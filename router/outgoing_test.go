@@ -1,0 +1,150 @@
+package router_test
+
+import (
+	"context"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+	wm "github.com/ThreeDotsLabs/watermill/message/router/middleware"
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+	"github.com/watermill-inbox/watermill-inbox/router"
+)
+
+// outgoing runs the router until it has handled the messages, and returns the outbox's envelopes by
+// message ID. It must be called in a synctest bubble.
+func (b *bench) outgoing(t *testing.T, messages ...*message.Message) map[string]outboxstore.Envelope {
+	stopped := b.start(t, t.Context())
+	require.NoError(t, b.broker.Publish("in", messages...))
+	time.Sleep(time.Minute)
+	require.NoError(t, b.Close())
+	require.NoError(t, stopped())
+
+	rows, err := b.outbox.List(t.Context(), outboxstore.Filter{})
+	require.NoError(t, err)
+	envelopes := map[string]outboxstore.Envelope{}
+	for _, row := range rows {
+		row, err = b.outbox.Read(t.Context(), row.Seq)
+		require.NoError(t, err)
+		envelopes[row.Envelope.Message.UUID] = row.Envelope
+	}
+	return envelopes
+}
+
+func correlated(id, correlationID string) *message.Message {
+	msg := message.NewMessage(id, nil)
+	wm.SetCorrelationID(correlationID, msg)
+	return msg
+}
+
+func correlationIDs(envelopes map[string]outboxstore.Envelope) map[string]string {
+	ids := map[string]string{}
+	for id, e := range envelopes {
+		ids[id] = wm.MessageCorrelationID(e.Message)
+	}
+	return ids
+}
+
+func TestC12_CorrelationIDReachesOutgoingMessages(t *testing.T) {
+	for name, cfg := range map[string]router.SubscriberConfig{"transactional": {}, "shared": {Batch: 10}, "leased": {Mode: router.Leased}} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				b := newBench(t)
+				b.AddMiddleware(wm.CorrelationID, func(next message.HandlerFunc) message.HandlerFunc {
+					return func(msg *message.Message) ([]*message.Message, error) {
+						wm.SetCorrelationID("generated", msg) // keeps an existing ID
+						return next(msg)
+					}
+				})
+				failed := false
+				b.AddHandler("h", "in", router.Configure(b.subscriber(), cfg), "out", nil, func(msg *message.Message) ([]*message.Message, error) {
+					if msg.UUID == "retried" && !failed {
+						failed = true
+						return nil, errPlanned
+					}
+					err := b.outbox.Publisher().Publish("out", message.NewMessageWithContext(msg.Context(), msg.UUID+" published", nil))
+					return message.Messages{message.NewMessage(msg.UUID+" returned", nil), correlated(msg.UUID+" own", "own")}, err
+				})
+
+				sent := map[string]string{"a": "A", "b": "B", "retried": "R", "none": "", "binary": "\x00", "long": strings.Repeat("x", outboxstore.MaxMetadata)}
+				inherited := map[string]string{"a": "A", "b": "B", "retried": "R", "none": "generated"}
+				var messages []*message.Message
+				want := map[string]string{}
+				for id, correlationID := range sent {
+					messages = append(messages, correlated(id, correlationID))
+					want[id+" published"], want[id+" returned"], want[id+" own"] = inherited[id], inherited[id], "own"
+				}
+				require.Equal(t, want, correlationIDs(b.outgoing(t, messages...)))
+			})
+		})
+	}
+}
+
+func TestC12_HandlerSetsTheCorrelationID(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b, out := newBench(t), message.NewMessage("out", nil)
+		b.AddHandler("h", "in", b.subscriber(), "out", nil, func(msg *message.Message) ([]*message.Message, error) {
+			wm.SetCorrelationID("late", msg)
+			return message.Messages{out}, nil
+		})
+		require.Equal(t, map[string]string{"out": "late"}, correlationIDs(b.outgoing(t, message.NewMessage("1", nil))))
+		require.Empty(t, out.Metadata, "the application's message is not modified")
+	})
+}
+
+func TestC12_BatchDoesNotMixCorrelationIDs(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newBench(t)
+		cfg := router.BatchConfig{MaxMessages: 2, Wait: time.Second, PublishTopic: "out"}
+		queue := make(channelSubscriber, 2) // delivers concurrently
+		queue <- correlated("a", "A")
+		queue <- correlated("b", "B")
+		b.AddBatchHandler("h", "in", queue, cfg, func(ctx context.Context, messages []*message.Message) ([]*message.Message, error) {
+			out := message.Messages{message.NewMessageWithContext(ctx, "summary", nil)}
+			for _, msg := range messages {
+				out = append(out, message.NewMessageWithContext(msg.Context(), msg.UUID, nil))
+			}
+			return out, nil
+		})
+		require.Equal(t, map[string]string{"a": "A", "b": "B", "summary": ""}, correlationIDs(b.outgoing(t)))
+	})
+}
+
+func TestOptionsOfAFailedRunDoNotReachTheRetry(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b, runs := newBench(t, func(c *router.Config) { c.Retry.Tries = 2 }), 0
+		b.AddHandler("h", "in", b.subscriber(), "out", nil, func(msg *message.Message) ([]*message.Message, error) {
+			if runs++; runs == 1 {
+				outboxstore.SetOrderingKey(msg, "failed run")
+				return nil, errPlanned
+			}
+			return message.Messages{msg}, nil
+		})
+		envelopes := b.outgoing(t, message.NewMessage("1", nil))
+		require.Len(t, envelopes, 1)
+		require.Empty(t, envelopes["1"].OrderingKey)
+	})
+}
+
+func TestRepublishedMessageDoesNotKeepItsInboxKey(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newBench(t)
+		b.AddHandler("h", "in", b.subscriber(), "out", nil, func(msg *message.Message) ([]*message.Message, error) {
+			outboxstore.SetOrderingKey(msg, "order-1")
+			msg.SetContext(context.Background())
+			return message.Messages{msg}, nil
+		})
+		_, err := b.inbox.AcceptOwn(t.Context(), inboxstore.Envelope{
+			Consumer: "h", Envelope: outboxstore.Envelope{Topic: "in", Message: message.NewMessage("1", nil), IdempotencyKey: "inbox key"},
+		})
+		require.NoError(t, err)
+		e := b.outgoing(t)["1"]
+		require.Equal(t, "order-1", e.OrderingKey)
+		require.Empty(t, e.IdempotencyKey)
+	})
+}
