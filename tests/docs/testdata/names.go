@@ -64,6 +64,8 @@ var (
 	subscriber message.Subscriber
 	publisher  message.Publisher
 
+	kafkaPublisher message.Publisher
+
 	config router.Config
 
 	id, order, url, dsn string
