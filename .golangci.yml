@@ -58,6 +58,7 @@ linters:
             - github.com/jmoiron/sqlx
             - github.com/watermill-inbox/watermill-inbox/dialect
             - github.com/watermill-inbox/watermill-inbox/internal/mysqlserver
+            - github.com/watermill-inbox/watermill-inbox/internal/connpool
             - github.com/watermill-inbox/watermill-inbox/internal/timeutil
             - github.com/watermill-inbox/watermill-inbox/internal/txmark
         inbox:
@@ -108,6 +109,7 @@ linters:
             - github.com/ThreeDotsLabs/watermill/message
             - github.com/cenkalti/backoff/v5
             - github.com/watermill-inbox/watermill-inbox/dialect$ # the classes of errors in which uow answers
+            - github.com/watermill-inbox/watermill-inbox/internal/connpool
             - github.com/watermill-inbox/watermill-inbox/inbox$
             - github.com/watermill-inbox/watermill-inbox/internal/logline
             - github.com/watermill-inbox/watermill-inbox/internal/rowformat
@@ -192,6 +194,7 @@ linters:
           allow:
             - $gostd
             - github.com/watermill-inbox/watermill-inbox/dialect$ # the numbers of MySQL's errors
+            - github.com/watermill-inbox/watermill-inbox/internal/connpool
             - github.com/watermill-inbox/watermill-inbox/uow$
             - github.com/watermill-inbox/watermill-inbox/internal/delivery
             - github.com/watermill-inbox/watermill-inbox/internal/txmark

@@ -10,6 +10,7 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/connpool"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -60,6 +61,7 @@ func (b *batcher) together(batch []*member) (left []*member) {
 type attempt struct {
 	b        *batcher
 	members  []*member
+	slot     *connpool.Request
 	outcomes []inbox.Outcome // one per member
 	firsts   *inbox.Firsts   // why duplicates are skipped
 	fresh    []*member       // the members passed to the batch handler
@@ -76,7 +78,8 @@ func (a *attempt) transact() error {
 		defer m.msg.SetContext(m.ctx)
 	}
 	tries := 0
-	return a.b.work.Do(ctx, func(ctx context.Context) error {
+	a.slot = a.b.cfg.UnitOfWork.request(ctx, a.members[0].key.Consumer, a.members...)
+	return a.b.work.Do(a.slot, func(ctx context.Context) error {
 		if tries++; tries > 1 {
 			restore(a.members)
 		}
@@ -122,7 +125,7 @@ func (a *attempt) call(ctx context.Context) error {
 	messages := make([]*message.Message, len(a.fresh))
 	for i, m := range a.fresh {
 		// Each message keeps its own context values, such as a tenant set by a middleware.
-		m.msg.SetContext(delivery.WithValuesOf(ctx, uow.Attach(m.ctx, ctx)))
+		m.msg.SetContext(delivery.WithValuesOf(ctx, uow.Attach(a.slot.Carry(m.ctx), ctx)))
 		messages[i] = m.msg
 	}
 	var produced []*message.Message

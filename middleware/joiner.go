@@ -55,7 +55,7 @@ func (u *unitOfWork) joined(msg *message.Message, with uow.Joined, next message.
 		}
 	}()
 	ran := false
-	err = u.work.Join(uow.Detach(work), with, func(ctx context.Context) error {
+	err = u.work.Join(u.cfg.request(work, u.cfg.Consumer(msg)), with, func(ctx context.Context) error {
 		ran = true
 		msg.SetContext(ctx)
 		var err error

@@ -13,6 +13,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/connpool"
 	"github.com/watermill-inbox/watermill-inbox/internal/logline"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -68,7 +69,10 @@ func (s *sharer) together(members []*member) (left []*member) {
 		members = slices.DeleteFunc(slices.Clone(members), func(m *member) bool {
 			// Also remove duplicates of a failed message, which would fail too.
 			failed := slices.ContainsFunc(t.failed, func(f *member) bool { return f.key.MessageID == m.key.MessageID })
-			if failed {
+			switch {
+			case failed && t.outcomes == nil && m.ctx.Err() != nil:
+				m.release() // do not keep a canceled message while the others wait for a slot
+			case failed:
 				left = append(left, m)
 			}
 			return failed
@@ -81,6 +85,7 @@ func (s *sharer) together(members []*member) (left []*member) {
 type sharedTx struct {
 	*sharer
 	members   []*member
+	slot      *connpool.Request
 	outcomes  []inbox.Outcome // one per member
 	apart     bool            // inbox rows are inserted one at a time
 	ran       []*member       // members whose handler has started
@@ -108,7 +113,8 @@ func (t *sharedTx) attempt(err *error) {
 // transact runs the handlers in a transaction that uses the context of the first message.
 func (t *sharedTx) transact() error {
 	first := t.members[0]
-	err := t.work.Do(uow.Detach(first.ctx), func(ctx context.Context) error {
+	t.slot = t.cfg.UnitOfWork.request(first.ctx, first.key.Consumer, t.members...)
+	err := t.work.Do(t.slot, func(ctx context.Context) error {
 		_ = t.work.AfterEnd(ctx, func(committed bool) { t.committed = committed })
 		t.began = t.inbox.metrics.Now(ctx)
 		end, err := t.stage(ctx)
@@ -154,6 +160,8 @@ func (t *sharedTx) transact() error {
 		t.failed = t.ran[max(0, len(t.ran)-2):]
 	case len(t.failed) == 0 && first.ctx.Err() != nil:
 		t.failed = t.members[:1]
+	case t.outcomes == nil: // the transaction did not begin; a canceled message ends the wait for a slot
+		t.failed = slices.DeleteFunc(slices.Clone(t.members), func(m *member) bool { return m.ctx.Err() == nil })
 	}
 	return err
 }
@@ -248,7 +256,7 @@ func (t *sharedTx) run(ctx context.Context, m *member) error {
 		return t.err
 	}
 	t.err = errUnfinished
-	own, cancel := context.WithCancelCause(m.ctx)
+	own, cancel := context.WithCancelCause(t.slot.Carry(m.ctx))
 	m.cancel = func() { cancel(nil) }
 	timer := time.AfterFunc(slow, func() { cancel(errSlow) })
 	defer timer.Stop()

@@ -31,6 +31,14 @@ type UnitOfWorkConfig struct {
 	// unavailable. The backoff doubles after each retry, with ±50% jitter. They default to 1 second
 	// and 5 seconds.
 	WaitInitial, WaitMax time.Duration
+	// SpareConnections is how many connections of the pool handler transactions leave free, so that
+	// a handler that queries the pool directly does not deadlock it. Further messages wait for a
+	// transaction to end. At least one transaction can always run. The limit applies only if the
+	// pool has a maximum size, and counts the transactions of all handlers on that pool.
+	//
+	// Defaults to a tenth of the pool, and at least 1. A negative value disables the limit, for
+	// handlers that wait for each other.
+	SpareConnections int
 	// Closing is a channel that the caller closes at shutdown. Deliveries that are waiting, for
 	// example for an unavailable database, then stop waiting and return an error. Canceling a
 	// delivery's context has the same effect.
@@ -82,7 +90,7 @@ const (
 // store's LockWait and then fails with [inbox.ErrInFlight].
 func UnitOfWork(work *uow.UnitOfWork, cfg UnitOfWorkConfig) message.HandlerMiddleware {
 	cfg.setDefaults()
-	u := &unitOfWork{work: work, cfg: cfg}
+	u := &unitOfWork{work: work, cfg: cfg, runsHandler: true}
 	return func(next message.HandlerFunc) message.HandlerFunc {
 		return reported(func(msg *message.Message) ([]*message.Message, error) {
 			return u.handle(msg, next)
@@ -94,6 +102,8 @@ type unitOfWork struct {
 	work   *uow.UnitOfWork
 	cfg    UnitOfWorkConfig
 	logged atomic.Pointer[time.Time] // when an outage was last logged
+	// runsHandler is false for the short transactions of leased mode, which need no slot.
+	runsHandler bool
 }
 
 func (u *unitOfWork) handle(msg *message.Message, next message.HandlerFunc) ([]*message.Message, error) {
@@ -164,9 +174,13 @@ func (u *unitOfWork) once(ctx context.Context, msg *message.Message, asDelivered
 		produced, err = next(msg)
 		return unlessNacked(msg, err)
 	}
-	err = u.work.Do(uow.Detach(ctx), try, uow.Retry(u.cfg.Retries))
+	begin := uow.Detach(ctx)
+	if u.runsHandler {
+		begin = u.cfg.request(begin, u.cfg.Consumer(msg))
+	}
+	err = u.work.Do(begin, try, uow.Retry(u.cfg.Retries))
 	for waits := 0; waits < min(lockWaits, u.cfg.Retries) && u.waited(err); waits++ {
-		err = u.work.Do(uow.Detach(ctx), try, uow.Retry(u.cfg.Retries))
+		err = u.work.Do(begin, try, uow.Retry(u.cfg.Retries))
 	}
 	if err != nil {
 		return nil, tries > 0 && !errors.Is(err, inbox.ErrStore), err

@@ -124,6 +124,15 @@ type Config struct {
 	// Logger and MeterProvider default to the router's. For its DrainTimeout, see CloseTimeout.
 	Forwarder outboxstore.ForwarderConfig
 
+	// SpareConnections is how many connections of the pool handler transactions leave free, so that
+	// a handler that queries the pool directly does not deadlock it. Further messages wait for a
+	// transaction to end. At least one transaction can always run. The limit applies only if the
+	// pool has a maximum size, and counts the transactions of all routers on that pool.
+	//
+	// Defaults to a tenth of the pool, and at least 1. A negative value disables the limit, for
+	// handlers that wait for each other.
+	SpareConnections int
+
 	// CloseTimeout is how long a graceful shutdown waits for running handlers. The forwarder then
 	// drains for up to Forwarder.DrainTimeout, which defaults to the shorter of CloseTimeout and 10
 	// seconds.

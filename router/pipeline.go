@@ -125,6 +125,7 @@ func (h *handler) inboxConfig() middleware.InboxConfig {
 
 func (h *handler) unitOfWorkConfig() middleware.UnitOfWorkConfig {
 	cfg := middleware.UnitOfWorkConfig{Closing: h.router.closing, Logger: h.router.logger, Consumer: h.consumer}
+	cfg.SpareConnections = h.router.cfg.SpareConnections
 	if h.plan.spec.cfg.Joiner != nil {
 		cfg.Joiner = h.join
 	}

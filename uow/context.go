@@ -8,6 +8,8 @@ import (
 	"sync/atomic"
 
 	"github.com/jmoiron/sqlx"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/connpool"
 )
 
 // tx is the state of a transaction that a context carries.
@@ -16,6 +18,7 @@ type tx struct {
 	conn   Conn
 	stores Conn // conn with schema-qualified table names, or nil; see KeepTables
 	joined bool
+	slot   *connpool.Request // nil unless this is a handler transaction
 	// delivered is set if the transaction belongs to a transport, such as a watermill-sql
 	// subscriber, which may deliver several messages in it.
 	delivered bool
@@ -211,6 +214,7 @@ func Confirm(ctx context.Context, fn func(ctx context.Context) (committed bool, 
 // registered.
 func (t *tx) finish(committed bool) {
 	t.done.Store(true)
+	t.slot.Release() // a callback may wait for another handler
 	t.end(0, committed)
 }
 

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/internal/connpool"
 	"github.com/watermill-inbox/watermill-inbox/internal/timeutil"
 )
 
@@ -78,6 +79,12 @@ func (w *UnitOfWork) Join(ctx context.Context, native any, fn func(ctx context.C
 		t.stores = located{conn, at, w.tables}
 	}
 	defer t.done.Store(true)
+	if slot, ok := ctx.(*connpool.Request); ok {
+		slot.Spare = -1 // the transaction already has its connection, so only watch it for a stall
+		_ = w.gate.Acquire(slot)
+		defer slot.Release()
+		slot.Began()
+	}
 	entered, cause := false, error(nil)
 	err = t.savepoint(carry(ctx, t), func(ctx context.Context) error {
 		entered = true
@@ -105,10 +112,18 @@ func (w *UnitOfWork) once(ctx context.Context, fn func(context.Context) error, o
 	if o.isolation != nil {
 		level = *o.isolation
 	}
-	t := &tx{work: w}
-	if t.conn, err = t.begin(ctx, sql.TxOptions{Isolation: level, ReadOnly: o.readOnly}); err != nil {
+	t, plain := &tx{work: w}, ctx
+	if slot, ok := ctx.(*connpool.Request); ok {
+		if err := w.gate.Acquire(slot); err != nil {
+			return err
+		}
+		defer slot.Release()               // in case the transaction does not reach finish
+		t.slot, plain = slot, slot.Context // a driver's hooks may pass their context to Do
+	}
+	if t.conn, err = t.begin(plain, sql.TxOptions{Isolation: level, ReadOnly: o.readOnly}); err != nil {
 		return w.notBegun(ctx, err)
 	}
+	t.slot.Began()
 
 	returned := false
 	defer func() {

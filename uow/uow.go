@@ -8,6 +8,7 @@ import (
 	"weak"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/internal/connpool"
 )
 
 // UnitOfWork runs functions in transactions on one database. Each store is created with a
@@ -18,6 +19,7 @@ type UnitOfWork struct {
 	isolation sql.IsolationLevel
 	fault     error
 	tables    *tables
+	gate      *connpool.Gate
 	warnings  string // the dialect's "warnings" query, or ""
 	steps     *steps // nil unless the dialect is stepwise
 }
@@ -25,7 +27,7 @@ type UnitOfWork struct {
 // New returns a unit of work for an open database. It does not connect. Invalid arguments are
 // reported together by [UnitOfWork.Validate], by router.New and on first use.
 func New(b Beginner, d dialect.Dialect) *UnitOfWork {
-	w := &UnitOfWork{beginner: b, dialect: d}
+	w := &UnitOfWork{beginner: b, dialect: d, gate: gateOf(b)}
 	w.tables = &tables{outbox: d.Names().Rewrite("outbox_messages"), found: map[string]*place{}, joined: map[weak.Pointer[byte]]*place{}}
 	if d.Validate() == nil {
 		questions, _ := d.Queries("database.sql") // a custom dialect may omit this file

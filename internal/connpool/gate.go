@@ -1,0 +1,196 @@
+package connpool
+
+import (
+	"container/list"
+	"context"
+	"slices"
+	"sync"
+	"time"
+)
+
+// Gate limits the handler transactions on one pool. Each transaction holds a slot, and requests
+// wait for a slot in the order of their arrival.
+//
+// There is one exception to the limit. An in-process broker can deliver a message with the context
+// of the publishing handler, which may hold a slot while it waits for the ack. Such nested requests
+// can exceed the limit, one at a time for each level of nesting.
+type Gate struct {
+	stats func() Stats
+
+	mu     sync.Mutex
+	open   map[*Request]struct{} // admitted and not yet released
+	slots  int                   // open requests that are subject to the limit
+	excess []*Request            // open requests that were admitted above the limit, outermost first
+	queue  list.List             // waiting requests
+	nested list.List             // the waiting requests that have parents
+	watch  watch
+}
+
+func newGate(stats func() Stats) *Gate {
+	return &Gate{stats: stats, open: map[*Request]struct{}{}}
+}
+
+// Acquire waits for a slot. If it returns nil, the caller must call [Request.Release]. Otherwise
+// the error is that of a canceled context. A graceful shutdown does not end the wait, because some
+// transports lose a message that is nacked then.
+//
+// Acquire does nothing if g is nil.
+func (g *Gate) Acquire(r *Request) error {
+	if g == nil {
+		return nil
+	}
+	if r.gate == nil { // on a retry, other goroutines may be reading the field
+		r.gate = g
+	}
+	size := g.stats().Size
+	g.mu.Lock()
+	if r.Spare < 0 || g.queue.Len() == 0 && g.hasRoom(r, size) {
+		g.admit(r)
+		g.mu.Unlock()
+		return nil
+	}
+	ready := make(chan struct{})
+	r.ready, r.queued = ready, g.queue.PushBack(r)
+	if r.parents = g.parentsOf(r); len(r.parents) > 0 {
+		r.nested = g.nested.PushBack(r)
+	}
+	g.dispatch()
+	g.mu.Unlock()
+	return g.wait(r, ready)
+}
+
+func (g *Gate) wait(r *Request, ready <-chan struct{}) error {
+	ctx := r.Context
+	if len(r.Members) > 0 {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithCancel(ctx)
+		defer cancel()
+		for _, member := range r.Members {
+			defer context.AfterFunc(member, cancel)()
+		}
+	}
+	select {
+	case <-ready:
+		return nil
+	case <-ctx.Done():
+	}
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if r.queued == nil { // admitted in the meantime
+		return nil
+	}
+	g.dequeue(r)
+	g.dispatch()
+	return ctx.Err()
+}
+
+// Began records that the transaction has a connection. r may be nil.
+func (r *Request) Began() {
+	if r == nil || r.gate == nil {
+		return
+	}
+	g := r.gate
+	now, waits := time.Now(), g.stats().Waits
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	r.began, r.waits, g.watch.progress = now, waits, now
+}
+
+// Release frees the slot. Further calls have no effect, and r may be nil.
+func (r *Request) Release() {
+	if r == nil || r.gate == nil {
+		return
+	}
+	g := r.gate
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if !g.isOpen(r) {
+		return
+	}
+	delete(g.open, r)
+	if r.Spare >= 0 {
+		g.slots--
+	}
+	if i := slices.Index(g.excess, r); i >= 0 {
+		g.excess = slices.Delete(g.excess, i, i+1)
+	}
+	if !r.began.IsZero() { // giving up the wait for a connection is not progress
+		r.began, g.watch.progress = time.Time{}, time.Now()
+	}
+	g.dispatch()
+	if len(g.open) == 0 {
+		g.stopWatch()
+	}
+}
+
+// The caller of each of the following methods holds g.mu.
+
+func (g *Gate) isOpen(r *Request) bool {
+	_, open := g.open[r]
+	return open
+}
+
+func (g *Gate) hasRoom(r *Request, size int) bool {
+	limit := r.limit(size)
+	return limit == 0 || g.slots < limit
+}
+
+func (g *Gate) admit(r *Request) {
+	g.open[r] = struct{}{}
+	if r.Spare >= 0 {
+		g.slots++
+	}
+	g.startWatch()
+}
+
+// dispatch admits the waiting requests for which there is room.
+func (g *Gate) dispatch() {
+	if g.queue.Len() == 0 {
+		return
+	}
+	size := g.stats().Size // it can change at any time
+	for e := g.queue.Front(); e != nil && g.hasRoom(e.Value.(*Request), size); e = g.queue.Front() {
+		g.wake(e.Value.(*Request))
+	}
+	for e := g.nested.Front(); e != nil; e = e.Next() {
+		if r := e.Value.(*Request); g.mayExceed(r) {
+			g.excess = append(g.excess, r)
+			g.wake(r)
+			return
+		}
+	}
+}
+
+func (g *Gate) wake(r *Request) {
+	g.dequeue(r)
+	g.admit(r)
+	close(r.ready)
+}
+
+func (g *Gate) dequeue(r *Request) {
+	g.queue.Remove(r.queued)
+	if r.nested != nil {
+		g.nested.Remove(r.nested)
+	}
+	r.queued, r.nested, r.parents = nil, nil, nil
+}
+
+// mayExceed reports whether the nested request r can be admitted above the limit.
+func (g *Gate) mayExceed(r *Request) bool {
+	if len(g.excess) > 0 {
+		return slices.Contains(r.parents, g.excess[len(g.excess)-1])
+	}
+	return slices.ContainsFunc(r.parents, g.isOpen)
+}
+
+// parentsOf returns the open transactions whose handlers passed their context on to r's messages.
+func (g *Gate) parentsOf(r *Request) (parents []*Request) {
+	for _, ctx := range append([]context.Context{r.Context}, r.Members...) {
+		for p := requestIn(ctx); p != nil; p = requestIn(p.Context) {
+			if g.isOpen(p) {
+				parents = append(parents, p)
+			}
+		}
+	}
+	return parents
+}

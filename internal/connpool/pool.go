@@ -1,0 +1,53 @@
+// Package connpool keeps handler transactions from taking the last connections of a pool, and
+// reports when those transactions stall.
+//
+// A handler that queries the pool directly needs a second connection. Without a limit, a backlog
+// lets handler transactions take every connection, and none of them can finish.
+package connpool
+
+import (
+	"runtime"
+	"sync"
+	"weak"
+)
+
+// Stats is a snapshot of a connection pool.
+type Stats struct {
+	// Size is the maximum number of connections, or 0 if it is unlimited or unknown.
+	Size int
+	// InUse is the number of connections that are not idle.
+	InUse int
+	// Waits is a counter that grows when callers have to wait for a connection.
+	Waits int64
+}
+
+// Gated is implemented by the driver adapters that know their pool.
+type Gated interface {
+	// Gate returns the pool's gate, or nil if there is no pool.
+	Gate() *Gate
+}
+
+// gates maps a weak pointer to a pool to its *Gate, so that an unused pool can be collected.
+var gates sync.Map
+
+// For returns the gate of pool, or nil if pool is nil. All callers get the same gate for the same
+// pool. stats must not need a connection or keep a reference to pool.
+func For[P any](pool *P, stats func(*P) Stats) *Gate {
+	if pool == nil {
+		return nil
+	}
+	key := weak.Make(pool)
+	gate, loaded := gates.LoadOrStore(key, newGate(func() Stats {
+		if pool := key.Value(); pool != nil {
+			return stats(pool)
+		}
+		return Stats{}
+	}))
+	if !loaded {
+		runtime.AddCleanup(pool, gates.Delete, any(key))
+	}
+	return gate.(*Gate)
+}
+
+// Unknown returns a new gate for a pool without statistics. It reports stalls but sets no limit.
+func Unknown() *Gate { return newGate(func() Stats { return Stats{} }) }

@@ -1,0 +1,67 @@
+package connpool
+
+import (
+	"container/list"
+	"context"
+	"time"
+)
+
+// Request is a context that marks a handler transaction. Pass it directly to uow.UnitOfWork.Do or
+// Join. Contexts derived from it do not mark a transaction, so the limit does not apply to the
+// transactions that a handler begins itself.
+//
+// A Request can be used for consecutive transactions on one pool.
+type Request struct {
+	context.Context
+	// Spare is the number of connections to leave free. Zero selects a tenth of the pool, and at
+	// least one. A negative value exempts the transaction from the limit.
+	Spare int
+	// Members holds the contexts of the messages, if several share the transaction. The wait for a
+	// slot ends when any of them is canceled.
+	Members []context.Context
+	// Consumer names the handler in a [Stall].
+	Consumer string
+	// Reporter receives a [Stall] if this transaction is the oldest of those that have stalled.
+	Reporter interface{ ReportStall(Stall) }
+
+	gate *Gate // set before the handler first runs
+
+	// gate.mu guards these fields.
+	parents        []*Request // see Gate.parentsOf
+	ready          chan struct{}
+	queued, nested *list.Element
+	began          time.Time // zero until the transaction has a connection
+	waits          int64     // Stats.Waits at that time
+}
+
+type requestKey struct{}
+
+// Value implements context.Context.
+func (r *Request) Value(key any) any {
+	if key == (requestKey{}) {
+		return r
+	}
+	return r.Context.Value(key)
+}
+
+// Carry returns a context for a message that is handled in r's transaction, but whose context is
+// not derived from r.
+func (r *Request) Carry(ctx context.Context) context.Context {
+	return context.WithValue(ctx, requestKey{}, r)
+}
+
+func requestIn(ctx context.Context) *Request {
+	r, _ := ctx.Value(requestKey{}).(*Request)
+	return r
+}
+
+// limit returns the number of slots in a pool of the given size, or 0 if there is no limit.
+func (r *Request) limit(size int) int {
+	switch {
+	case size <= 0 || r.Spare < 0:
+		return 0
+	case r.Spare == 0:
+		return max(1, size-max(1, size/10))
+	}
+	return max(1, size-r.Spare)
+}

@@ -1,0 +1,111 @@
+package connpool
+
+import (
+	"slices"
+	"time"
+)
+
+const (
+	checkEvery = time.Second
+	// exhaustedAfter is how long a pool must be full, without progress, to count as exhausted.
+	exhaustedAfter = 10 * time.Second
+	// stalledAfter applies to all other stalls. It is longer, because the handlers may only be slow.
+	stalledAfter = 30 * time.Second
+	// reportEvery is the minimum time between two reports of the same severity for one pool.
+	reportEvery = 5 * time.Minute
+)
+
+// Stall describes a period in which handler transactions were open, and none began or ended.
+type Stall struct {
+	// Duration is the time since a handler transaction last began or ended.
+	Duration time.Duration
+	// Exhausted is set if the pool has stayed full and callers have had to wait for a connection.
+	Exhausted bool
+	// Pool is the current state of the pool.
+	Pool Stats
+	// Open is the number of open handler transactions.
+	Open int
+	// Waiting is the number of handler transactions that are waiting for a slot or a connection.
+	Waiting int
+	// Consumers lists the consumers of the open transactions, sorted.
+	Consumers []string
+}
+
+// watch is the state of the stall detection. Its timer runs only while requests are open.
+type watch struct {
+	timer    *time.Timer
+	progress time.Time // when a transaction last began or ended
+	full     time.Time // since when every check has found the pool full, or zero
+
+	reportedStall, reportedExhausted time.Time
+}
+
+func (g *Gate) startWatch() {
+	if g.watch.timer == nil {
+		// A timer is not reused, because it belongs to the testing/synctest bubble that created it.
+		g.watch.timer = time.AfterFunc(checkEvery, g.check)
+	}
+}
+
+func (g *Gate) stopWatch() {
+	g.watch.timer.Stop()
+	g.watch.timer, g.watch.full = nil, time.Time{}
+}
+
+func (g *Gate) check() {
+	g.mu.Lock()
+	if g.watch.timer == nil {
+		g.mu.Unlock()
+		return
+	}
+	g.watch.timer.Reset(checkEvery)
+	g.dispatch() // the pool may have grown
+	stall, oldest := g.stall(time.Now())
+	g.mu.Unlock()
+	if oldest != nil {
+		oldest.Reporter.ReportStall(stall)
+	}
+}
+
+// stall returns the stall and its oldest transaction if a report is due, and otherwise nil.
+func (g *Gate) stall(now time.Time) (s Stall, oldest *Request) {
+	w := &g.watch
+	s = Stall{Duration: now.Sub(w.progress), Pool: g.stats(), Waiting: g.queue.Len()}
+	if s.Pool.Size == 0 || s.Pool.InUse < s.Pool.Size {
+		w.full = time.Time{}
+	} else if w.full.IsZero() {
+		w.full = now
+	}
+	if s.Duration < exhaustedAfter {
+		return s, nil
+	}
+	for r := range g.open {
+		if r.began.IsZero() {
+			s.Waiting++
+			continue
+		}
+		s.Open++
+		s.Consumers = append(s.Consumers, r.Consumer)
+		if oldest == nil || r.began.Before(oldest.began) {
+			oldest = r
+		}
+	}
+	if oldest == nil {
+		return s, nil
+	}
+	// pgxpool does not count a wait until it ends, so waiting messages are evidence too. They are
+	// not if handler transactions alone fill the pool, as one slow handler fills a pool of one.
+	waiters := s.Pool.Waits > oldest.waits || s.Waiting > 0 && s.Pool.InUse > s.Open
+	s.Exhausted = waiters && !w.full.IsZero() && now.Sub(w.full) >= exhaustedAfter
+	switch {
+	case s.Exhausted && now.Sub(w.reportedExhausted) >= reportEvery:
+		w.reportedExhausted, w.reportedStall = now, now
+	case !s.Exhausted && s.Duration >= stalledAfter && now.Sub(w.reportedStall) >= reportEvery:
+		w.reportedStall = now
+	default:
+		return s, nil
+	}
+	slices.Sort(s.Consumers)
+	s.Consumers = slices.Compact(s.Consumers)
+	return s, oldest
+}

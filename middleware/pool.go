@@ -1,0 +1,64 @@
+package middleware
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/connpool"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+// request returns the context with which to begin a handler transaction, so that the pool's limit
+// applies to it. The context carries no transaction. members are the messages that share the
+// transaction, if there are several.
+func (c *UnitOfWorkConfig) request(ctx context.Context, consumer string, members ...*member) *connpool.Request {
+	r := &connpool.Request{
+		Context: uow.Detach(ctx), Spare: c.SpareConnections, Consumer: consumer, Reporter: (*stallLogger)(c),
+		Members: make([]context.Context, len(members)),
+	}
+	for i, m := range members {
+		r.Members[i] = m.ctx
+	}
+	return r
+}
+
+// stallLogger keeps ReportStall out of the exported methods of UnitOfWorkConfig.
+type stallLogger UnitOfWorkConfig
+
+var errPoolExhausted = errors.New("all connections are in use, and no handler transaction is making progress")
+
+// ReportStall logs the stall with its likely cause and the fix.
+func (l *stallLogger) ReportStall(s connpool.Stall) {
+	fields := watermill.LogFields{
+		"consumers": strings.Join(s.Consumers, ", "), "stalled_for": s.Duration.Round(time.Second).String(),
+		"open_transactions": s.Open, "waiting_transactions": s.Waiting,
+	}
+	if s.Pool.Size > 0 {
+		fields["pool_size"] = s.Pool.Size
+	}
+	if s.Pool.InUse > 0 {
+		fields["pool_in_use"] = s.Pool.InUse
+	}
+	switch {
+	case s.Exhausted:
+		logPoolExhausted.Log(l.Logger, errPoolExhausted, fields)
+		return
+	case s.Pool.Size == 0:
+		fields["cause"] = "The handlers are slow or blocked, or they query the pool directly and wait for a second connection. The pool has no known limit, but a pooler such as PgBouncer may have one."
+		fields["remedy"] = "Run the handlers' queries on the transaction from uow.Tx. Behind a pooler, limit the pool to the connections that the pooler grants this process. Use leased mode for slow handlers."
+	case s.Pool.InUse >= s.Pool.Size:
+		fields["cause"] = "All connections are in use. The handlers are slow or blocked, or they query the pool directly and wait for a second connection."
+		fields["remedy"] = logPoolExhausted.Remedy
+	case s.Waiting > 0:
+		fields["cause"] = fmt.Sprintf("Messages are waiting because %d handler transactions are open. Their handlers are slow or blocked, or they wait for one of those messages.", s.Open)
+		fields["remedy"] = "Raise the pool size. If handlers wait for each other, set SpareConnections to -1. Use leased mode for slow handlers."
+	default:
+		fields["cause"] = "The pool has free connections. The handlers are slow or blocked, or they query the pool directly and wait for a lock or for a pooler such as PgBouncer."
+	}
+	logHandlersStalled.Log(l.Logger, fields)
+}

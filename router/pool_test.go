@@ -1,0 +1,102 @@
+package router_test
+
+import (
+	"context"
+	"database/sql"
+	"fmt"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+	"github.com/stretchr/testify/require"
+	_ "modernc.org/sqlite"
+
+	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/router"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+// pooledBench is a router on a real pool, with a memory inbox and a separate unit of work.
+func pooledBench(t *testing.T, db *sql.DB, spare int) *bench {
+	return newBench(t, func(cfg *router.Config) {
+		store := inboxstore.NewMemory(uow.New(uow.SQL(db), dialect.SQLite))
+		*cfg = router.Config{Inbox: store, SpareConnections: spare, Retry: router.Retry{Tries: 1, MaxAttempts: 1}}
+	})
+}
+
+func openPool(t *testing.T, size int) *sql.DB {
+	db, err := sql.Open("sqlite", ":memory:")
+	require.NoError(t, err)
+	t.Cleanup(func() { require.NoError(t, db.Close()) })
+	db.SetMaxOpenConns(size)
+	return db
+}
+
+func TestA24_RoutersShareTheLimitOfTheirPool(t *testing.T) {
+	for spare, want := range map[int]int{0: 9, 4: 6, 50: 1, -1: 10} {
+		t.Run(fmt.Sprint("SpareConnections ", spare), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				db, finish := openPool(t, 10), make(chan struct{})
+				var ran atomic.Int64
+				benches := []*bench{pooledBench(t, db, spare), pooledBench(t, db, spare)}
+				for _, b := range benches {
+					b.AddConsumerHandler("billing", "orders", b.subscriber(), func(*message.Message) error {
+						ran.Add(1)
+						<-finish
+						return nil
+					})
+					b.start(t, t.Context())
+				}
+				for i := range 20 {
+					benches[i%2].publish(t, "orders", fmt.Sprint("m", i))
+				}
+				synctest.Wait()
+				atOnce := ran.Load()
+				close(finish)
+				synctest.Wait()
+				require.EqualValues(t, want, atOnce)
+				require.EqualValues(t, 20, ran.Load())
+			})
+		})
+	}
+}
+
+// Some transports cannot redeliver a message after a restart, so a graceful shutdown handles it first.
+func TestA24_ShutdownWithAWaitingMessage(t *testing.T) {
+	b := pooledBench(t, openPool(t, 2), 0)
+	arrived, running, finish := make(chan string, 3), make(chan string, 3), make(chan struct{})
+	b.AddMiddleware(func(next message.HandlerFunc) message.HandlerFunc {
+		return func(msg *message.Message) ([]*message.Message, error) {
+			arrived <- msg.UUID
+			return next(msg)
+		}
+	})
+	handler := func(msg *message.Message) error {
+		running <- msg.UUID
+		<-finish
+		return nil
+	}
+	b.AddConsumerHandler("remote", "remote", b.subscriber(), handler)
+	b.AddConsumerHandler("local", "local", router.Configure(b.broker, router.SubscriberConfig{}), handler)
+	ctx, shutDown := context.WithCancel(t.Context())
+	defer shutDown()
+	stopped := b.start(t, ctx)
+	b.publish(t, "remote", "first")
+	require.Equal(t, "first", receive(t, running))
+	b.publish(t, "remote", "second")
+	b.publish(t, "local", "third")
+	for range 3 {
+		receive(t, arrived)
+	}
+
+	shutDown()
+	close(finish)
+	require.NoError(t, stopped())
+	require.ElementsMatch(t, []string{"second", "third"}, []string{receive(t, running), receive(t, running)})
+	failing, err := b.cfg.Inbox.(*inboxstore.Memory).Failing(t.Context(), inboxstore.DeadFilter{})
+	require.NoError(t, err)
+	require.Empty(t, failing)
+	require.False(t, b.log.Has("error", "event="), b.log)
+}

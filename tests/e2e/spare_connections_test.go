@@ -1,0 +1,50 @@
+package e2e
+
+import (
+	"context"
+	"testing"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+	"github.com/ThreeDotsLabs/watermill/pubsub/gochannel"
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/router"
+	"github.com/watermill-inbox/watermill-inbox/tests/services/servicetest"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+// A24: a service starts with a backlog, and each handler run needs a second connection.
+func TestA24_BacklogOnEveryPostgresDriver(t *testing.T) {
+	t.Parallel()
+	const messages = 40
+	for _, way := range []access{pgxNative, pgxStdlib, pqPrepared} {
+		t.Run(way.name, func(t *testing.T) {
+			dsn := servicetest.PostgresDSN(t)
+			db := openPostgres(t, dsn)
+			c := way.open(t, dsn, 4)
+			broker := gochannel.NewGoChannel(gochannel.Config{Persistent: true}, nil)
+			defer broker.Close()
+			for i := range messages {
+				require.NoError(t, broker.Publish("in", delivery(t.Context(), i)))
+			}
+			r, err := router.New(router.Config{Inbox: inboxstore.New(c.work), EnableInbox: router.On}, nil)
+			require.NoError(t, err)
+			defer r.Close()
+			for consumer, batch := range map[string]int{"separate": 1, "shared": 5} {
+				source := router.Configure(broker, router.SubscriberConfig{Batch: batch})
+				r.AddConsumerHandler(consumer, "in", source, func(msg *message.Message) error {
+					return c.work.Do(uow.Detach(msg.Context()), func(ctx context.Context) error {
+						return c.effect(ctx, consumer, msg.UUID)
+					})
+				})
+			}
+			stopped := make(chan error, 1)
+			go func() { stopped <- r.Run(t.Context()) }()
+			awaitEffects(t, db, "separate", messages)
+			awaitEffects(t, db, "shared", messages)
+			require.NoError(t, r.Close())
+			require.NoError(t, <-stopped)
+		})
+	}
+}
