@@ -57,6 +57,7 @@ linters:
             - $gostd
             - github.com/jmoiron/sqlx
             - github.com/watermill-inbox/watermill-inbox/dialect
+            - github.com/watermill-inbox/watermill-inbox/internal/health
             - github.com/watermill-inbox/watermill-inbox/internal/mysqlserver
             - github.com/watermill-inbox/watermill-inbox/internal/connpool
             - github.com/watermill-inbox/watermill-inbox/internal/timeutil
@@ -92,6 +93,7 @@ linters:
             - github.com/watermill-inbox/watermill-inbox/internal/timeutil
             - github.com/watermill-inbox/watermill-inbox/internal/transport
             - github.com/watermill-inbox/watermill-inbox/internal/telemetry
+            - github.com/watermill-inbox/watermill-inbox/internal/health
             - github.com/watermill-inbox/watermill-inbox/outboxstore # accepted messages are a queue on its machinery
             - github.com/watermill-inbox/watermill-inbox/uow$
             - go.opentelemetry.io/otel$
@@ -147,6 +149,7 @@ linters:
             - github.com/watermill-inbox/watermill-inbox/internal/transport
             - github.com/watermill-inbox/watermill-inbox/internal/unwrap
             - github.com/watermill-inbox/watermill-inbox/internal/telemetry
+            - github.com/watermill-inbox/watermill-inbox/internal/health
             - github.com/watermill-inbox/watermill-inbox/middleware
             - github.com/watermill-inbox/watermill-inbox/outboxstore
             - github.com/watermill-inbox/watermill-inbox/uow$
@@ -194,6 +197,7 @@ linters:
           allow:
             - $gostd
             - github.com/watermill-inbox/watermill-inbox/dialect$ # the numbers of MySQL's errors
+            - github.com/watermill-inbox/watermill-inbox/internal/health
             - github.com/watermill-inbox/watermill-inbox/internal/connpool
             - github.com/watermill-inbox/watermill-inbox/uow$
             - github.com/watermill-inbox/watermill-inbox/internal/delivery

@@ -33,6 +33,7 @@ type Forwarder struct {
 	metrics  *telemetry.Queue
 	tracer   trace.Tracer
 	running  atomic.Bool
+	failing  atomic.Pointer[session] // the session that last reported an outage
 	breakers *breakers
 }
 

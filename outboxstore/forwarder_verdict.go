@@ -1,6 +1,7 @@
 package outboxstore
 
 import (
+	"errors"
 	"fmt"
 	"time"
 
@@ -25,6 +26,11 @@ type verdict struct {
 	downs    int   // outages detected since the broker last responded
 	untried  bool  // whether the last unclassified failure was that row's first
 	err      error // the error that stopped publishing; nil once the broker responds
+
+	// These fields serve the router's readiness check, and are reset when the broker responds.
+	outage      outage
+	lastSeq     int64 // the row of the last unclassified failure
+	severalRows bool  // more than one row has had an unclassified failure
 }
 
 type suspicion struct {
@@ -59,6 +65,13 @@ func (s *session) suspect(lane []*item, err error, started time.Time) {
 	case v.fails >= probes:
 		s.goDown(err)
 	}
+	// A single failing row must not fail readiness. An unready service may get no more traffic, so
+	// no other row would ever show that the broker is available.
+	seq := lane[0].claimed.Lease.Seq
+	v.severalRows, v.lastSeq = v.severalRows || v.lastSeq != 0 && v.lastSeq != seq, seq
+	if v.downs > 0 && v.severalRows {
+		s.reportOutage(err)
+	}
 }
 
 // maxCuts limits the size of the map in which a forwarder remembers the rows that it failed to
@@ -77,6 +90,7 @@ func (s *session) alive() {
 		s.again.signal()
 	}
 	v.fails, v.down, v.downs, v.untried, v.err = 0, false, 0, false, nil
+	v.outage, v.lastSeq, v.severalRows = outage{}, 0, false
 }
 
 // goDown records a broker outage, which pauses publishing. Rows that failed earlier for an unknown
@@ -84,6 +98,9 @@ func (s *session) alive() {
 func (s *session) goDown(err error) {
 	v := &s.verdict
 	v.err = fmt.Errorf("outboxstore: the broker is unavailable: %w", err)
+	if errors.Is(err, ErrUnavailable) { // suspect reports the other outages
+		s.reportOutage(err)
+	}
 	if !v.down {
 		v.down = true
 		v.downs++

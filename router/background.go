@@ -61,6 +61,7 @@ func (w *workers) start(ctx context.Context, name string, run func(context.Conte
 func (w *workers) watch(ctx context.Context, name string, run func(context.Context) error) {
 	defer func() {
 		if p := recover(); p != nil {
+			w.router.health.workerFailed(ctx, name, p)
 			w.mu.Lock()
 			w.panicked = fmt.Sprintf("%v\n\nstack of the router's %s worker:\n%s", p, name, debug.Stack())
 			w.mu.Unlock()
@@ -68,6 +69,7 @@ func (w *workers) watch(ctx context.Context, name string, run func(context.Conte
 		}
 	}()
 	if err := run(ctx); err != nil && !errors.Is(err, context.Canceled) {
+		w.router.health.workerFailed(ctx, name, err)
 		w.mu.Lock()
 		w.errs = append(w.errs, fmt.Errorf("router: %s: %w", name, err))
 		w.mu.Unlock()

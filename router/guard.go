@@ -81,6 +81,7 @@ func (g *guard) subscribe(ctx context.Context, topic string) (_ <-chan *message.
 	}
 	s.stores = s.stored != nil && !r.store.noRetryQueue
 	close(s.prepared)
+	s.startHealthChecks()
 	r.drains.Go(func() { s.run(ctx) })
 	return s.out, nil
 }

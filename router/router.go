@@ -46,6 +46,8 @@ type Router struct {
 	metrics   *telemetry.Inbox
 	store     storeFeatures
 
+	health healthState
+
 	used      atomic.Bool
 	asked     <-chan struct{} // closed when the context of Run is canceled
 	closing   chan struct{}   // closed when handlers get no new messages

@@ -33,6 +33,9 @@ type subscription struct {
 	stores   bool          // the inbox can store and deliver the broker's messages
 	prepared chan struct{} // closed once stores is set
 
+	label  string       // names the handler in health errors
+	broker *brokerCheck // nil if the subscriber cannot be checked
+
 	previous  *message.Message // see detectConcurrency
 	inFlight  []passed         // can include settled messages
 	unsettled int              // the length of inFlight after its last compaction
@@ -43,6 +46,7 @@ type subscription struct {
 func (s *subscription) run(ctx context.Context) {
 	r := s.router
 	s.pump(ctx)
+	r.health.removeBroker(s.broker)
 	close(s.ending)
 	s.cancelStored()
 	if s.stored != nil {
@@ -92,11 +96,8 @@ func (s *subscription) pump(ctx context.Context) {
 		case <-started:
 			started, stored = nil, s.stored
 		case msg, open := <-s.in:
-			// Log the end of the subscription: other handlers continue, so the process looks
-			// healthy.
-			if !open && ctx.Err() == nil && !isClosed(s.router.closing) {
-				logSubscriptionEnded.Log(s.router.logger,
-					errors.New("the subscriber closed its message channel"), s.fields())
+			if !open {
+				s.reportEnd(ctx, "the subscriber closed its message channel")
 			}
 			if !open || !s.ensureStarted(msg) {
 				return
@@ -110,11 +111,21 @@ func (s *subscription) pump(ctx context.Context) {
 			}
 		case msg, open := <-stored:
 			if !open {
+				s.reportEnd(ctx, "the subscription to the inbox's stored messages has ended")
 				stored = nil
 			} else if !s.pass(ctx, msg) {
 				return
 			}
 		}
+	}
+}
+
+// reportEnd logs the end of a subscription and fails liveness, unless the handler was stopped or
+// the router is closing. Other handlers continue, so the process would otherwise look healthy.
+func (s *subscription) reportEnd(ctx context.Context, cause string) {
+	if ctx.Err() == nil && !s.router.isClosing() {
+		s.router.health.subscriptionEnded(s.label)
+		logSubscriptionEnded.Log(s.router.logger, errors.New(cause), s.fields())
 	}
 }
 

@@ -77,7 +77,7 @@ func (b stdBeginner) Validate() error {
 	return nil
 }
 
-func (b stdBeginner) Ping(ctx context.Context) error { return b.db.PingContext(ctx) }
+func (b stdBeginner) Ping(ctx context.Context) error { return pingSQL(ctx, b.db) }
 
 // Begin begins a transaction. Canceling ctx interrupts Begin, but does not affect the transaction
 // afterward. Otherwise database/sql would roll back on cancellation, and a later commit would

@@ -37,6 +37,7 @@ type Subscriber struct {
 	closing       chan struct{}
 	subscriptions sync.WaitGroup
 	isolated      []*connection // dedicated connections; see subscription.isolate
+	consumers     map[*subscription]consumerState
 }
 
 // NewSubscriber returns a subscriber. It does not connect to the broker. If the configuration is
@@ -50,7 +51,10 @@ func NewSubscriber(cfg SubscriberConfig, logger watermill.LoggerAdapter) (*Subsc
 	if logger == nil {
 		logger = watermill.NopLogger{}
 	}
-	return &Subscriber{cfg: cfg, sized: sized, logger: logger, connection: newSubscriberConnection(cfg, logger), closing: make(chan struct{})}, nil
+	return &Subscriber{
+		cfg: cfg, sized: sized, logger: logger, connection: newSubscriberConnection(cfg, logger),
+		closing: make(chan struct{}), consumers: map[*subscription]consumerState{},
+	}, nil
 }
 
 var _ message.SubscribeInitializer = (*Subscriber)(nil)
@@ -104,9 +108,11 @@ func (s *Subscriber) subscribe(ctx context.Context, topic string, inFlight int) 
 	if queue.subscribed(1) > 1 {
 		logQueueShared.Log(s.logger, q.fields())
 	}
+	q.report(first, ErrConnection) // first is nil if an undecodable message ended the connection
 	go func() {
 		defer s.subscriptions.Done()
 		defer close(q.out)
+		defer q.unreport()
 		defer queue.subscribed(-1)
 		defer q.cancel()
 		defer q.rejoin()
@@ -279,6 +285,7 @@ func (q *subscription) run(c *consumer) {
 		if why == nil {
 			return
 		}
+		q.report(nil, why)
 		if time.Since(began) > time.Minute {
 			pauses.Reset()
 		}
@@ -307,6 +314,7 @@ func (q *subscription) again(pauses *backoff.ExponentialBackOff) *consumer {
 	var renewed time.Time
 	for q.pause(pauses.NextBackOff()) {
 		c, err := q.consume(q.ctx)
+		q.report(c, err)
 		if err == nil {
 			logConsumerResumed.Log(q.subscriber.logger, q.fields())
 			return c

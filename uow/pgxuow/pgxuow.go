@@ -59,7 +59,7 @@ func (b beginner) Renew(ctx context.Context) {
 	}
 }
 
-func (b beginner) Ping(ctx context.Context) error { return b.pool.Ping(ctx) }
+func (b beginner) Ping(ctx context.Context) error { return ping(ctx, b.pool) }
 
 // Begin acquires a connection and sends BEGIN immediately.
 func (b beginner) Begin(ctx context.Context, opts sql.TxOptions) (uow.Conn, error) {

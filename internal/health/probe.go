@@ -1,0 +1,90 @@
+package health
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+)
+
+// Timeout limits each call of a check.
+const Timeout = 2 * time.Second
+
+// abandonAfter is how long a call that ignores its context prevents a new call. It doubles with
+// each such call, so a check recovers from a dead connection while few goroutines accumulate.
+const abandonAfter = 10 * time.Second
+
+// Probe runs a check in a goroutine, and shares the call among concurrent callers. The zero value
+// is ready to use.
+type Probe struct {
+	mu      sync.Mutex
+	last    *Call
+	running int
+}
+
+// Call is one call of a check.
+type Call struct {
+	started time.Time
+	done    chan struct{}
+	err     error
+}
+
+// Start returns the call in progress, or starts a new call of check. The check's context is
+// canceled after [Timeout] or when abort is closed. A panic in check becomes the call's error.
+func (p *Probe) Start(abort <-chan struct{}, check func(context.Context) error) *Call {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if c := p.last; c != nil && !c.finished() && time.Since(c.started) < abandonAfter<<(p.running-1) {
+		return c
+	}
+	c := &Call{started: time.Now(), done: make(chan struct{}), err: errors.New("the check called runtime.Goexit")}
+	p.last = c
+	p.running++
+	ctx, cancel := context.WithTimeout(context.Background(), Timeout)
+	go func() {
+		defer cancel()
+		select {
+		case <-abort:
+		case <-c.done:
+		case <-ctx.Done():
+		}
+	}()
+	go func() {
+		defer func() {
+			if panicked := recover(); panicked != nil {
+				c.err = fmt.Errorf("the check panicked: %v", panicked)
+			}
+			p.mu.Lock()
+			defer p.mu.Unlock()
+			p.running--
+			close(c.done)
+		}()
+		c.err = check(ctx)
+	}()
+	return c
+}
+
+// Done returns a channel that is closed when the check has returned.
+func (c *Call) Done() <-chan struct{} { return c.done }
+
+// Wait returns the check's result, or the error of ctx if ctx is canceled first.
+func (c *Call) Wait(ctx context.Context) error {
+	select {
+	case <-c.done:
+	case <-ctx.Done():
+	}
+	if c.finished() {
+		return c.err
+	}
+	return ctx.Err()
+}
+
+func (c *Call) finished() bool {
+	select {
+	case <-c.done:
+		return true
+	default:
+		return false
+	}
+}

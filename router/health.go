@@ -1,0 +1,180 @@
+package router
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/ThreeDotsLabs/watermill"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/health"
+)
+
+// Live returns an error if the router needs a restart: a subscription has ended by itself, a
+// background worker has failed, or [Router.Run] has returned. It does no I/O.
+//
+// Live returns nil before and during startup, during a graceful shutdown, and while the database or
+// a broker is unavailable. Stopping a handler with its Stop method is not a failure. If a handler's
+// subscription has ended, adding and running that handler again clears the failure.
+func (r *Router) Live() error {
+	h := &r.health
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	switch {
+	case len(h.ended) > 0:
+		return &healthError{subscriptionEnded, errors.New(strings.Join(slices.Sorted(maps.Keys(h.ended)), ", "))}
+	case h.workerErr != nil:
+		return &healthError{workerFailed, h.workerErr}
+	case isClosed(r.done):
+		return &healthError{check: routerStopped}
+	}
+	return nil
+}
+
+// Ready returns an error if the router cannot process messages: [Router.Live] fails, startup has
+// not finished, shutdown has begun, or the database or a broker is unavailable. After an outage,
+// Ready succeeds again by itself.
+//
+// Ready pings the database. If the pool is busy, it pings over one temporary connection outside the
+// pool. It also checks the handlers' subscribers, the outbox's publishers and DeadLetter.Publisher,
+// if they or the values that they wrap have one of these methods:
+//
+//	Ping(ctx context.Context) error // as in package rabbitmq
+//	IsConnected() bool              // as in watermill-amqp
+//
+// For an outbox publisher with neither method, Ready fails while the forwarder's attempts to
+// publish show an outage. Other subscribers and publishers are assumed to be available.
+//
+// Ready returns within 2 seconds, or when ctx is canceled. Concurrent calls share their checks.
+// Ready logs a line whenever its result changes.
+func (r *Router) Ready(ctx context.Context) error {
+	if err := r.checkState(); err != nil {
+		return r.recordReadiness(err)
+	}
+	// The checks do not use ctx, so the cause of a timeout is logged even if the caller has left.
+	err := r.health.round.Start(r.closing, func(ctx context.Context) error {
+		return r.recordReadiness(r.checkDependencies(ctx))
+	}).Wait(ctx)
+	var failed *healthError
+	if err != nil && !errors.As(err, &failed) {
+		return &healthError{checkIncomplete, err}
+	}
+	return err
+}
+
+// healthState is the state behind Live and Ready. The zero value is ready to use.
+type healthState struct {
+	round, pooled, direct health.Probe // all checks of Ready, and its two database pings
+	findPublishers        sync.Once
+
+	mu        sync.Mutex
+	ended     map[string]bool // the labels of the handlers whose subscription has ended by itself
+	workerErr error
+	brokers   []*brokerCheck
+
+	logging sync.Mutex // keeps the log lines in the order of the changes
+	logged  check      // the last result; empty during startup
+}
+
+// check is the outcome of a health check. It has no details, so it is safe in an HTTP response.
+type check string
+
+const (
+	healthy             check = "ok"
+	subscriptionEnded   check = "a subscription has ended"
+	workerFailed        check = "a background worker has failed"
+	routerStopped       check = "the router has stopped"
+	routerStarting      check = "the router has not started"
+	routerClosing       check = "the router is shutting down"
+	databaseUnavailable check = "the database is unavailable"
+	brokerUnavailable   check = "a broker is unavailable"
+	checkIncomplete     check = "the readiness check did not finish"
+)
+
+// healthError is the error of Live and Ready.
+type healthError struct {
+	check check
+	cause error // can be nil
+}
+
+func (e *healthError) Error() string {
+	if e.cause == nil {
+		return "router: " + string(e.check)
+	}
+	return fmt.Sprintf("router: %s: %v", e.check, e.cause)
+}
+
+func (e *healthError) Unwrap() error { return e.cause }
+
+// checkOf returns the outcome that a result of Live or Ready stands for.
+func checkOf(err error) check {
+	var failed *healthError
+	if errors.As(err, &failed) {
+		return failed.check
+	}
+	return healthy
+}
+
+// checkState runs the readiness checks that need no I/O.
+func (r *Router) checkState() error {
+	if err := r.Live(); err != nil {
+		return err
+	}
+	running := r.IsRunning()
+	switch {
+	case isClosed(r.closing), running && r.isClosing(): // Run sets r.asked before the router is running
+		return &healthError{check: routerClosing}
+	case !running:
+		return &healthError{check: routerStarting}
+	}
+	return nil
+}
+
+// recordReadiness returns the result of Ready, and logs it if it has changed. The router's current
+// state takes precedence over err, because a shutdown interrupts the other checks.
+func (r *Router) recordReadiness(err error) error {
+	h := &r.health
+	h.logging.Lock()
+	defer h.logging.Unlock()
+	err = cmp.Or(r.checkState(), err)
+	outcome := checkOf(err)
+	if outcome == routerStopped {
+		outcome = routerClosing // one line per shutdown
+	}
+	if outcome == h.logged || outcome == routerStarting {
+		return err
+	}
+	switch h.logged = outcome; outcome {
+	case healthy:
+		logReady.Log(r.logger, nil)
+	case routerClosing:
+		logNotReadyAtShutdown.Log(r.logger, nil)
+	default:
+		logNotReady.Log(r.logger, watermill.LogFields{"cause": err.Error()})
+	}
+	return err
+}
+
+// subscriptionEnded fails liveness until the handler subscribes again.
+func (h *healthState) subscriptionEnded(label string) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.ended == nil {
+		h.ended = map[string]bool{}
+	}
+	h.ended[label] = true
+}
+
+// workerFailed fails liveness, unless the worker was being stopped. ctx is the worker's context.
+func (h *healthState) workerFailed(ctx context.Context, name string, cause any) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if ctx.Err() == nil {
+		h.workerErr = errors.Join(h.workerErr, fmt.Errorf("%s: %v", name, cause))
+	}
+}

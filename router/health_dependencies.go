@@ -1,0 +1,144 @@
+package router
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"reflect"
+	"slices"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/health"
+	"github.com/watermill-inbox/watermill-inbox/internal/transport"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+)
+
+// checkDependencies checks the database and the brokers concurrently, and returns the first failure.
+func (r *Router) checkDependencies(ctx context.Context) error {
+	h := &r.health
+	h.findPublishers.Do(r.addPublisherChecks)
+	h.mu.Lock()
+	brokers := slices.Clone(h.brokers)
+	h.mu.Unlock()
+	calls := make([]*health.Call, len(brokers))
+	for i, b := range brokers {
+		calls[i] = b.probe.Start(r.closing, b.pinger.Ping)
+	}
+	if err := r.pingDatabase(ctx); err != nil {
+		return &healthError{databaseUnavailable, err}
+	}
+	for i, call := range calls {
+		if err := call.Wait(ctx); err != nil {
+			return &healthError{brokerUnavailable, fmt.Errorf("%s: %w", brokers[i].name, err)}
+		}
+	}
+	return nil
+}
+
+// poolWait is how long a ping through the pool may take before a second ping bypasses the pool.
+const poolWait = 250 * time.Millisecond
+
+// pingDatabase returns nil if the database responds, even if the pool has no free connection.
+func (r *Router) pingDatabase(ctx context.Context) error {
+	work := r.cfg.UnitOfWork
+	pooled := r.health.pooled.Start(r.closing, work.Ping)
+	if await(pooled.Done(), poolWait) {
+		if err := pooled.Wait(ctx); !errors.Is(err, context.DeadlineExceeded) {
+			return err
+		}
+	}
+	direct := r.health.direct.Start(r.closing, func(ctx context.Context) error {
+		// The pool itself may have used up the server's limit.
+		if err := work.Ping(health.BypassPool(ctx)); !health.AtConnectionLimit(err) {
+			return err
+		}
+		return nil
+	})
+	first, second := pooled, direct
+	select {
+	case <-pooled.Done():
+	case <-direct.Done():
+		first, second = direct, pooled
+	case <-ctx.Done():
+	}
+	if first.Wait(ctx) == nil || second.Wait(ctx) == nil { // either response proves availability
+		return nil
+	}
+	return direct.Wait(ctx)
+}
+
+// brokerCheck is the readiness check of one subscriber or publisher.
+type brokerCheck struct {
+	name   string
+	pinger transport.Pinger
+	probe  health.Probe
+	users  int // guarded by healthState.mu
+}
+
+// addBroker adds a check, or returns the existing check of pinger, which handlers can share. It
+// returns nil if pinger is nil.
+func (h *healthState) addBroker(name string, pinger transport.Pinger) *brokerCheck {
+	if pinger == nil {
+		return nil
+	}
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	canCompare := reflect.ValueOf(pinger).Comparable()
+	for _, b := range h.brokers {
+		if canCompare && b.pinger == pinger {
+			b.users++
+			return b
+		}
+	}
+	b := &brokerCheck{name: name, pinger: pinger, users: 1}
+	h.brokers = append(h.brokers, b)
+	return b
+}
+
+// removeBroker undoes the call of addBroker that returned b.
+func (h *healthState) removeBroker(b *brokerCheck) {
+	if b == nil {
+		return
+	}
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	b.users--
+	h.brokers = slices.DeleteFunc(h.brokers, func(b *brokerCheck) bool { return b.users == 0 })
+}
+
+// startHealthChecks adds the subscriber to the readiness check. It also clears the liveness failure
+// of the handler's previous subscription.
+func (s *subscription) startHealthChecks() {
+	h, spec := &s.router.health, s.request.spec
+	s.label = fmt.Sprintf("handler %q", spec.name)
+	if spec.name == "" { // see ensureStarted
+		s.label = fmt.Sprintf("the handler of topic %q", spec.topic)
+	}
+	s.broker = h.addBroker("the subscriber of "+s.label, transport.SubscriberPinger(spec.subscribers...))
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	delete(h.ended, s.label)
+}
+
+// addPublisherChecks adds the router's publishers to the readiness check.
+func (r *Router) addPublisherChecks() {
+	if r.forwarder != nil {
+		r.health.addBroker("Config.Publisher", outboxPinger(r.cfg.Publisher, r.forwarder))
+	}
+	r.health.addBroker("DeadLetter.Publisher", transport.PublisherPinger(r.cfg.DeadLetter.Publisher))
+}
+
+// outboxPinger returns the check of a forwarder's publisher. If the publisher cannot be checked,
+// the forwarder reports the outages that it detects while publishing.
+func outboxPinger(publisher message.Publisher, forwarder *outboxstore.Forwarder) transport.Pinger {
+	if pinger := transport.PublisherPinger(publisher); pinger != nil {
+		return pinger
+	}
+	return forwarderPinger{forwarder}
+}
+
+type forwarderPinger struct{ forwarder *outboxstore.Forwarder }
+
+func (p forwarderPinger) Ping(context.Context) error { return health.ForwarderOutage(p.forwarder) }

@@ -1,0 +1,29 @@
+package router
+
+import (
+	"testing"
+	"testing/synctest"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+// The public API cannot end the subscription to the inbox, so this test builds one.
+func TestA25_EndedInboxSubscriptionFailsLiveness(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r, err := New(Config{UnitOfWork: uow.NewMemory()}, nil)
+		require.NoError(t, err)
+		s, stored := (&guard{router: r}).newSubscription(t.Context(), "orders"), make(chan *message.Message)
+		defer s.cancel()
+		s.stored, s.request.spec.name = stored, "billing"
+		s.startHealthChecks()
+		go s.pump(t.Context())
+		synctest.Wait()
+		require.NoError(t, r.Live())
+		close(stored)
+		synctest.Wait()
+		require.ErrorContains(t, r.Live(), `handler "billing"`)
+	})
+}

@@ -1,0 +1,65 @@
+package rabbitmq
+
+import (
+	"context"
+	"fmt"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+)
+
+// Ping returns an error unless every subscription is consuming its queue. A subscription resumes
+// by itself after an outage, and Ping then succeeds again. If there are no subscriptions, Ping
+// connects if necessary, and returns an error if the broker is unreachable.
+//
+// The router's readiness check calls Ping.
+func (s *Subscriber) Ping(ctx context.Context) error {
+	if subscribed, err := s.checkConsumers(); subscribed || err != nil {
+		return err
+	}
+	_, err := s.connection.open(ctx)
+	return err
+}
+
+// consumerState holds the channel on which a subscription consumes, or the reason why it has none.
+type consumerState struct {
+	channel *amqp.Channel
+	err     error
+}
+
+func (s *Subscriber) checkConsumers() (subscribed bool, err error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.closed {
+		return false, ErrClosed
+	}
+	for q, state := range s.consumers {
+		// Check the channel too: a consumer that waits for a slow handler notices its loss late.
+		if state.channel != nil && state.channel.IsClosed() {
+			state.err = ErrConnection
+		}
+		if state.err != nil && q.ctx.Err() == nil { // a canceled subscription is about to end
+			return true, fmt.Errorf("rabbitmq: topic %q, queue %q is not being consumed: %w", q.topic, q.queue, state.err)
+		}
+	}
+	return len(s.consumers) > 0, nil
+}
+
+// report records for Ping that c is consuming. If c is nil, it records err as the reason.
+func (q *subscription) report(c *consumer, err error) {
+	state := consumerState{err: err}
+	if c != nil {
+		state = consumerState{channel: c.channel}
+	}
+	s := q.subscriber
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.consumers[q] = state
+}
+
+// unreport removes an ended subscription from those that Ping checks.
+func (q *subscription) unreport() {
+	s := q.subscriber
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	delete(s.consumers, q)
+}
