@@ -90,6 +90,7 @@ linters:
             - github.com/watermill-inbox/watermill-inbox/internal/storage
             - github.com/watermill-inbox/watermill-inbox/internal/rowformat
             - github.com/watermill-inbox/watermill-inbox/internal/delivery
+            - github.com/watermill-inbox/watermill-inbox/internal/testhook
             - github.com/watermill-inbox/watermill-inbox/internal/timeutil
             - github.com/watermill-inbox/watermill-inbox/internal/transport
             - github.com/watermill-inbox/watermill-inbox/internal/telemetry
@@ -117,6 +118,7 @@ linters:
             - github.com/watermill-inbox/watermill-inbox/internal/rowformat
             - github.com/watermill-inbox/watermill-inbox/internal/delivery
             - github.com/watermill-inbox/watermill-inbox/internal/pipeline
+            - github.com/watermill-inbox/watermill-inbox/internal/testhook
             - github.com/watermill-inbox/watermill-inbox/internal/timeutil
             - github.com/watermill-inbox/watermill-inbox/internal/transport
             - github.com/watermill-inbox/watermill-inbox/internal/unwrap
@@ -143,6 +145,7 @@ linters:
             - github.com/watermill-inbox/watermill-inbox/internal/logline
             - github.com/watermill-inbox/watermill-inbox/internal/delivery
             - github.com/watermill-inbox/watermill-inbox/internal/storage
+            - github.com/watermill-inbox/watermill-inbox/internal/testhook
             - github.com/watermill-inbox/watermill-inbox/internal/rowformat
             - github.com/watermill-inbox/watermill-inbox/internal/timeutil
             - github.com/watermill-inbox/watermill-inbox/internal/pipeline
@@ -215,6 +218,7 @@ linters:
             - "!**/uow/wmsqlv4/**"
             - "!**/uow/entuow/**"
             - "!**/router/rabbitmq/**"
+            - "!**/router/routertest/**" # only tests import it
             - "!**/cmd/**"
             - "!**/examples/**"
             - "!**/tests/**"

@@ -9,6 +9,7 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/internal/testhook"
 	"github.com/watermill-inbox/watermill-inbox/internal/transport"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
@@ -101,8 +102,17 @@ func (s *Subscriber) Subscribe(ctx context.Context, topic string) (<-chan *messa
 			cancel()
 			return nil, err
 		}
+		run := forwarder.Run
+		if driver := testhook.In[testhook.Driver](ctx); driver != nil {
+			run = driver.Adopt(ctx, name, func(ctx context.Context) (int, error) {
+				if q, ok := queue.(retryQueue); ok {
+					q.WakeUp() // search all due times
+				}
+				return forwarder.RunOnce(ctx)
+			})
+		}
 		running.Go(func() {
-			if err := forwarder.Run(ctx); err != nil {
+			if err := run(ctx); err != nil {
 				logSubscriptionOutcomesUnsaved.Log(s.cfg.Logger, err, watermill.LogFields{"consumer": consumer})
 			}
 			d.open.Wait()

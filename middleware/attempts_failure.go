@@ -102,7 +102,7 @@ func (t *turn) count(r record, cause error, counted bool) (n int, kept bool, err
 // the wait delays other messages (see RetryPolicy.Crowded), backOff moves the message to the retry
 // queue, so that the delivery can be acked.
 func (t *turn) backOff(r record, n int, cause error) error {
-	wait, key := t.policy.pause(n, cause), t.record.key
+	wait, key := t.pause(n, cause), t.record.key
 	if wait <= 0 {
 		return cause
 	}

@@ -87,6 +87,9 @@ func (t *turn) resume() bool {
 // hold waits for pause with the delivery unacked, and returns why the wait ended. It returns by
 // t.holdUntil at the latest, so that the broker's ack timeout does not expire.
 func (t *turn) hold(pause time.Duration) held {
+	if step := testStep(t.ctx); step != nil {
+		return t.holdInTest(step, pause)
+	}
 	timer := time.NewTimer(min(pause, time.Until(t.holdUntil)))
 	defer timer.Stop()
 	select {

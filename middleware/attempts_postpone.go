@@ -139,9 +139,9 @@ func (t *turn) postpone(r record, cause error, counted bool) (attempts int, kept
 	}
 	ctx, cancel := r.storeContext(t.ctx)
 	defer cancel()
-	p, policy := r.postponed(), t.policy
+	p := r.postponed()
 	p.Error, p.Counted = cause.Error(), counted
-	attempts, wait, err := t.postponer.Postpone(ctx, p, func(attempts int) time.Duration { return policy.pause(attempts, cause) })
+	attempts, wait, err := t.postponer.Postpone(ctx, p, func(attempts int) time.Duration { return t.pause(attempts, cause) })
 	if err != nil && !errors.Is(err, errors.ErrUnsupported) && !errors.Is(err, inbox.ErrInFlight) {
 		t.logUnstored(err, r)
 		t.policy.Crowded = nil
@@ -150,6 +150,7 @@ func (t *turn) postpone(r record, cause error, counted bool) (attempts int, kept
 		return attempts, false, err
 	}
 	t.forgetOuterID(r)
+	t.reportScheduled(r.key, wait)
 	t.logNextTry(r.key, r.topic, attempts, wait, cause)
 	return attempts, true, nil
 }

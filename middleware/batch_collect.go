@@ -26,8 +26,9 @@ type batcher struct {
 
 	failedBefore failedBefore
 
-	queue   // its mutex also guards leading
-	leading bool
+	queue    // its mutex also guards the fields below
+	leading  bool
+	complete <-chan struct{} // set only by package routertest; see gatherInTest
 }
 
 func (b *batcher) handle(msg *message.Message) ([]*message.Message, error) {
@@ -73,6 +74,9 @@ func (b *batcher) join(m *member) {
 		m.place = b.cfg.Order(m.msg)
 	}
 	b.waiting = append(b.waiting, m)
+	if step := testStep(m.ctx); step != nil {
+		b.complete = step.Batched()
+	}
 	if len(b.waiting) >= b.cfg.MaxMessages {
 		b.enough()
 	}
@@ -107,7 +111,7 @@ func (b *batcher) lead() {
 // gather gives more messages time to join the next batch.
 func (b *batcher) gather() {
 	runtime.Gosched() // let the goroutines that Watermill has already started join
-	if b.cfg.Wait == 0 {
+	if b.gatherInTest() || b.cfg.Wait == 0 {
 		return
 	}
 	b.mu.Lock()

@@ -85,7 +85,7 @@ func (c RetryConfig) withBackoff(next message.HandlerFunc) message.HandlerFunc {
 				delay = requested.Duration
 				delays.Reset()
 			}
-			if !timeutil.Sleep(ctx, delay) {
+			if testStep(ctx) == nil && !timeutil.Sleep(ctx, delay) {
 				return produced, context.Cause(ctx)
 			}
 		}

@@ -99,7 +99,7 @@ func (g *guard) newSubscription(ctx context.Context, topic string) *subscription
 		s.decode.Store(&d)
 		return true
 	}})
-	s.ctx, s.cancel = context.WithCancel(context.WithValue(ctx, subscribeKey{}, s.request))
+	s.ctx, s.cancel = context.WithCancel(context.WithValue(s.withTestHook(ctx), subscribeKey{}, s.request))
 	return s
 }
 

@@ -136,7 +136,10 @@ func (r *Router) Run(ctx context.Context) error {
 	r.beginClosing()
 	r.endOnce.Do(func() { close(r.ending) })
 	r.pumps.Wait()
-	err = errors.Join(err, background.stop(), r.release(), errors.Join(r.failures...))
+	err = errors.Join(err, background.stop(), r.release())
+	r.mu.Lock() // RunHandlers can run concurrently
+	err = errors.Join(err, errors.Join(r.failures...))
+	r.mu.Unlock()
 	background.panicOn()
 	return err
 }

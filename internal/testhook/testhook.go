@@ -1,0 +1,48 @@
+// Package testhook lets package routertest control time and polling. The hooks travel in contexts
+// that only routertest creates, so they have no effect in production.
+package testhook
+
+import (
+	"context"
+	"time"
+)
+
+// Driver replaces the poll loops of the inbox subscribers. It is in the context of the router.
+type Driver interface {
+	// Adopt takes over one inbox queue of the subscription with the context ctx. once claims and
+	// delivers due messages. The subscriber calls the returned function instead of its poll loop.
+	Adopt(ctx context.Context, queue string, once func(context.Context) (int, error)) func(context.Context) error
+}
+
+// Step replaces the timers of a delivery. It is in the context of the message. A delivery with a
+// Step has no jitter, and no delay between its immediate retries.
+type Step interface {
+	// Hold waits until d has passed on the test's clock. It returns false if ctx is canceled or
+	// ending is closed first.
+	Hold(ctx context.Context, d time.Duration, ending <-chan struct{}) bool
+	// Scheduled reports that a message was stored for a retry after d.
+	Scheduled(consumer, messageID string, d time.Duration)
+	// Batched reports that the message is queued for a batch handler. The returned channel is
+	// closed when no more messages will join the batch.
+	Batched() <-chan struct{}
+}
+
+// Handler describes the handler of a subscription. It is in the context of Subscribe, and its
+// method can be called after the handler has started.
+type Handler interface {
+	// Describe returns the handler's name, and whether later messages wait for an unacked message.
+	Describe() (name string, ordered bool)
+}
+
+type key[T any] struct{}
+
+// With returns a context that carries hook.
+func With[T any](ctx context.Context, hook T) context.Context {
+	return context.WithValue(ctx, key[T]{}, hook)
+}
+
+// In returns the hook of type T in ctx, or nil.
+func In[T any](ctx context.Context) T {
+	hook, _ := ctx.Value(key[T]{}).(T)
+	return hook
+}

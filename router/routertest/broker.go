@@ -1,0 +1,159 @@
+package routertest
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/testhook"
+)
+
+// broker records subscriptions and published messages. The harness decides when to deliver them.
+type broker struct {
+	mu            sync.Mutex
+	subscriptions []*subscription
+	log           []publication
+	taken         int // the number of log entries that take has returned
+}
+
+type publication struct {
+	topic string
+	msg   *message.Message
+}
+
+type subscription struct {
+	ctx     context.Context
+	cancel  context.CancelFunc
+	topic   string
+	handler testhook.Handler
+	sending sync.RWMutex // keeps out open during a send
+	out     chan *message.Message
+}
+
+// subscriber and publisher are separate types, because closing a handler's publisher must not end
+// the subscriptions.
+type (
+	subscriber struct{ broker *broker }
+	publisher  struct{ broker *broker }
+)
+
+func (s subscriber) Subscribe(ctx context.Context, topic string) (<-chan *message.Message, error) {
+	sub := &subscription{topic: topic, handler: testhook.In[testhook.Handler](ctx), out: make(chan *message.Message)}
+	if sub.handler == nil {
+		return nil, errors.New("routertest: Harness.Subscriber works only for handlers that the harness starts; add the handler to Harness.Router, and do not call Run or RunHandlers")
+	}
+	sub.ctx, sub.cancel = context.WithCancel(ctx)
+	context.AfterFunc(sub.ctx, func() {
+		sub.sending.Lock()
+		defer sub.sending.Unlock()
+		close(sub.out)
+	})
+	s.broker.mu.Lock()
+	defer s.broker.mu.Unlock()
+	s.broker.subscriptions = append(s.broker.subscriptions, sub)
+	return sub.out, nil
+}
+
+func (s subscriber) Close() error {
+	for _, sub := range s.broker.open() {
+		sub.cancel()
+	}
+	return nil
+}
+
+// InOrder makes the router treat the subscriber as unordered by default.
+func (subscriber) InOrder() bool { return false }
+
+// WithInFlight keeps router.Parallel from subscribing several times, which would repeat messages.
+func (s subscriber) WithInFlight(int) message.Subscriber { return s }
+
+func (p publisher) Publish(topic string, messages ...*message.Message) error {
+	if slices.Contains(messages, nil) {
+		return errors.New("routertest: Publish got a nil message; pass message.NewMessage(id, payload)")
+	}
+	p.broker.mu.Lock()
+	defer p.broker.mu.Unlock()
+	for _, msg := range messages {
+		p.broker.log = append(p.broker.log, publication{topic, clone(msg)})
+	}
+	return nil
+}
+
+func (publisher) Close() error { return nil }
+
+// take returns the messages that were published since the last call.
+func (b *broker) take() []publication {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	fresh := b.log[b.taken:]
+	b.taken = len(b.log)
+	return fresh
+}
+
+func (b *broker) published(topic string) (messages []*message.Message) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for _, p := range b.log {
+		if p.topic == topic {
+			messages = append(messages, clone(p.msg))
+		}
+	}
+	return messages
+}
+
+func (b *broker) open() []*subscription {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return slices.DeleteFunc(slices.Clone(b.subscriptions), func(s *subscription) bool { return s.ctx.Err() != nil })
+}
+
+// subscribers returns the subscriptions to topic. They are sorted by handler name, because
+// Watermill subscribes in random order.
+func (b *broker) subscribers(topic string) []*subscription {
+	found := slices.DeleteFunc(b.open(), func(s *subscription) bool { return s.topic != topic })
+	slices.SortFunc(found, func(a, b *subscription) int { return strings.Compare(a.name(), b.name()) })
+	return found
+}
+
+func (b *broker) topics() (topics []string) {
+	for _, s := range b.open() {
+		topics = append(topics, s.topic)
+	}
+	slices.Sort(topics)
+	return slices.Compact(topics)
+}
+
+func (s *subscription) name() string {
+	name, _ := s.handler.Describe()
+	return name
+}
+
+// deliver sends msg to the handler, and waits until it is acked or nacked.
+func (s *subscription) deliver(msg *message.Message) {
+	s.sending.RLock()
+	defer s.sending.RUnlock()
+	if s.ctx.Err() != nil {
+		return
+	}
+	select {
+	case s.out <- msg:
+	case <-s.ctx.Done():
+	}
+	select {
+	case <-msg.Acked():
+	case <-msg.Nacked():
+	case <-s.ctx.Done():
+	}
+}
+
+// clone copies the parts of msg that a broker transmits. Message.Copy would share the payload.
+func clone(msg *message.Message) *message.Message {
+	copied := message.NewMessage(msg.UUID, slices.Clone(msg.Payload))
+	maps.Copy(copied.Metadata, msg.Metadata)
+	return copied
+}

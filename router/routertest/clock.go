@@ -1,0 +1,186 @@
+package routertest
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"math"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
+)
+
+// clock is the harness's clock. It stands still between calls of set.
+//
+// The stores compare due times with the database's clock, which a test cannot change. So clock
+// remembers when each unfinished row is due on its own time, and rewrites the row's due_at column
+// whenever the two clocks disagree on whether the row is due. All times are in microseconds.
+type clock struct {
+	tables   tables
+	now      int64 // since New
+	began    int64 // the database's time at New
+	synced   int64 // the database's time at the last sync
+	rows     map[rowID]entry
+	changes  int      // increases when a sync finds rows that were added, changed or finished
+	backoffs sync.Map // the delays of the retries since the last sync, by retryID
+}
+
+type retryID struct{ consumer, messageID string }
+
+// entry is an unfinished row.
+type entry struct {
+	row
+	due      int64 // on the harness's clock
+	original int64 // due_at before the harness changed it
+}
+
+const (
+	// never is the due time of the rows that existed before New.
+	never = math.MaxInt64
+	// margin is how far the due_at of a waiting row stays ahead of the database's clock. It must
+	// exceed the time between a sync and the next claim.
+	margin = time.Minute
+)
+
+func newClock(ctx context.Context, t tables) (*clock, error) {
+	now, rows, err := t.read(ctx)
+	if err != nil {
+		return nil, err
+	}
+	c := &clock{tables: t, began: now, synced: now, rows: map[rowID]entry{}}
+	for _, r := range rows {
+		if r.leased { // a claim would take the row when its lease expires
+			return nil, fmt.Errorf("%s is leased, so another process is using the tables or has crashed; give the test its own database, schema or table names", r)
+		}
+		c.rows[r.rowID] = entry{r, never, r.dueAt}
+	}
+	return c, nil
+}
+
+// after returns the time d from now, rounded up.
+func (c *clock) after(d time.Duration) int64 {
+	if d%time.Microsecond > 0 {
+		return c.now + d.Microseconds() + 1
+	}
+	return c.now + d.Microseconds()
+}
+
+// next returns the next time at which a row becomes due, or end if that is earlier.
+func (c *clock) next(end int64) int64 {
+	for _, e := range c.rows {
+		if e.due > c.now {
+			end = min(end, e.due)
+		}
+	}
+	return end
+}
+
+// set moves the clock forward.
+func (c *clock) set(ctx context.Context, now int64) error {
+	passed := now - c.now
+	c.now = now
+	return c.tables.ageFailures(ctx, c.began, passed)
+}
+
+// due returns the unclaimed rows that are due, oldest first.
+func (c *clock) due() []entry {
+	due := slices.DeleteFunc(slices.Collect(maps.Values(c.rows)), func(e entry) bool { return !c.isDue(e) })
+	slices.SortFunc(due, func(a, b entry) int {
+		return cmp.Or(cmp.Compare(a.due, b.due), cmp.Compare(a.table(), b.table()), cmp.Compare(a.seq, b.seq))
+	})
+	return due
+}
+
+func (c *clock) isDue(e entry) bool {
+	e, unfinished := c.rows[e.rowID]
+	return unfinished && !e.leased && e.due <= c.now
+}
+
+// sync reads the unfinished rows, and makes exactly those claimable that are due on this clock.
+func (c *clock) sync(ctx context.Context) error {
+	now, rows, err := c.tables.read(ctx)
+	if err != nil {
+		return err
+	}
+	current, moved := make(map[rowID]entry, len(rows)), []row(nil)
+	if len(rows) != len(c.rows) {
+		c.changes++
+	}
+	for _, r := range rows {
+		e, known := c.rows[r.rowID]
+		if e.row != r {
+			c.changes++
+		}
+		if !known || e.dueAt != r.dueAt {
+			e.due, e.original = c.dueTime(r, now), r.dueAt
+		}
+		e.row = r
+		switch {
+		case r.leased:
+		case e.due <= c.now && r.dueAt > now:
+			e.dueAt = now
+		case e.due > c.now && r.dueAt < now+margin.Microseconds():
+			e.dueAt = now + 2*margin.Microseconds()
+		}
+		if current[r.rowID] = e; e.row != r {
+			moved = append(moved, e.row)
+		}
+	}
+	if err := c.tables.setDue(ctx, moved); err != nil {
+		return err
+	}
+	c.rows, c.synced = current, now
+	c.backoffs.Clear()
+	return c.checkOrderingKeys()
+}
+
+// dueTime converts a due_at that was written since the last sync to this clock.
+func (c *clock) dueTime(r row, now int64) int64 {
+	if backoff, ok := c.backoffs.Load(retryID{rowformat.Consumer(r.queue), r.messageID}); ok {
+		return c.after(backoff.(time.Duration))
+	}
+	const millisecond, second = 1e3, 1e6
+	// The application chose the due time between the last sync and now, so its delay is between
+	// these bounds. SQLite's clock is up to a millisecond behind.
+	least, most := r.dueAt-now-millisecond, r.dueAt-c.synced+millisecond
+	if least <= 0 {
+		return c.now
+	}
+	// Prefer a nearby whole second, so that equal delays stay equal however slowly the test runs.
+	if whole := (least + second - 1) / second * second; whole <= most && whole-least <= whole/10 {
+		return c.now + whole
+	}
+	return c.now + least
+}
+
+// checkOrderingKeys returns an error if a row of an earlier test blocks a row of this test.
+func (c *clock) checkOrderingKeys() error {
+	type lane struct{ consumer, key string }
+	old := map[lane]row{}
+	for _, e := range c.rows {
+		if e.due == never && e.orderingKey != "" {
+			old[lane{rowformat.Consumer(e.queue), e.orderingKey}] = e.row
+		}
+	}
+	for _, e := range c.rows {
+		if first, found := old[lane{rowformat.Consumer(e.queue), e.orderingKey}]; found && e.due != never {
+			return fmt.Errorf("%s existed before this test and blocks the ordering key %q; use another key, or give the test its own database, schema or table names", first, e.orderingKey)
+		}
+	}
+	return nil
+}
+
+// restore resets the due times of the rows that existed before New.
+func (c *clock) restore(ctx context.Context) error {
+	var moved []row
+	for _, e := range c.rows {
+		if e.due == never && e.dueAt != e.original {
+			e.dueAt = e.original
+			moved = append(moved, e.row)
+		}
+	}
+	return c.tables.setDue(ctx, moved)
+}

@@ -1,0 +1,138 @@
+package routertest_test
+
+import (
+	"database/sql"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill"
+	"github.com/ThreeDotsLabs/watermill/message"
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+	"github.com/watermill-inbox/watermill-inbox/router"
+	"github.com/watermill-inbox/watermill-inbox/router/routertest"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+func withHandler(t testing.TB, cfg ...router.Config) *routertest.Harness {
+	h := routertest.New(t, cfg...)
+	h.Router.AddConsumerHandler("h", "in", h.Subscriber, (&recorder{failing: "fails"}).handle)
+	return h
+}
+
+// reuse returns a second unit of work on the database of h.
+func reuse(h *routertest.Harness) router.Config {
+	return router.Config{UnitOfWork: uow.New(uow.SQL(h.DB), dialect.SQLite)}
+}
+
+func TestMisuseFailsTheTest(t *testing.T) {
+	t.Parallel()
+	for want, test := range map[string]func(testing.TB){
+		`no handler subscribes to topic "inn"; add a handler to Router with Harness.Subscriber, or use one of the topics ["in"]`: func(t testing.TB) {
+			_ = withHandler(t).Deliver("inn", msg("1"))
+		},
+		"none may be nil":       func(t testing.TB) { _ = withHandler(t).Deliver("in", nil) },
+		"at least one message":  func(t testing.TB) { _ = withHandler(t).Deliver("in") },
+		"Advance got -1s":       func(t testing.TB) { _ = withHandler(t).Advance(-time.Second) },
+		"pass at most 1":        func(t testing.TB) { routertest.New(t, oneTry, oneTry) },
+		"NewService is set":     func(t testing.TB) { routertest.New(t, router.Config{NewService: true}) },
+		"is not supported; use": func(t testing.TB) { routertest.New(t, router.Config{UnitOfWork: uow.NewMemory()}) },
+		"must be SQL stores": func(t testing.TB) {
+			routertest.New(t, router.Config{Inbox: inboxstore.NewMemory(reuse(routertest.New(t)).UnitOfWork)})
+		},
+		"another harness": func(t testing.TB) { routertest.New(t, router.Config{UnitOfWork: routertest.New(t).Work}) },
+		"migrate": func(t testing.TB) {
+			db, err := sql.Open("sqlite", filepath.Join(t.TempDir(), "empty.db"))
+			require.NoError(t, err)
+			defer db.Close()
+			routertest.New(t, router.Config{UnitOfWork: uow.New(uow.SQL(db), dialect.SQLite)})
+		},
+		"has no function": func(t testing.TB) {
+			h := routertest.New(t)
+			h.Router.AddConsumerHandler("h", "in", h.Subscriber, nil)
+			h.Dead()
+		},
+		"Batch must be between": func(t testing.TB) { // the router finds this error only when it subscribes
+			h := withHandler(t)
+			h.Router.Router.AddNoPublisherHandler("embedded", "in", router.Configure(h.Subscriber, router.SubscriberConfig{Batch: -1}), new(recorder).handle)
+			_ = h.Deliver("in", msg("1"))
+		},
+		"do not call Run or Close": func(t testing.TB) {
+			h := withHandler(t)
+			require.NoError(t, h.Router.Close())
+			h.Dead()
+		},
+		"not from a handler": func(t testing.TB) {
+			h := routertest.New(t)
+			h.Router.AddConsumerHandler("h", "in", h.Subscriber, func(*message.Message) error { return h.Advance(0) })
+			_ = h.Deliver("in", msg("1"))
+		},
+		`the outbox message "1" is leased`: func(t testing.TB) {
+			h := routertest.New(t)
+			commit(t, h, "out", "1", 0)
+			_, err := h.Outbox.Claim(t.Context(), outboxstore.ClaimRequest{Owner: "other", Limit: 1, Lease: time.Hour})
+			require.NoError(t, err)
+			routertest.New(t, reuse(h))
+		},
+		`the outbox message "old" existed before this test and blocks the ordering key "k"`: func(t testing.TB) {
+			add := func(h *routertest.Harness, id string) *routertest.Harness {
+				_, err := h.Outbox.AppendOwn(t.Context(), outboxstore.Envelope{Topic: "out", Message: msg(id), OrderingKey: "k"})
+				require.NoError(t, err)
+				return h
+			}
+			add(routertest.New(t, reuse(add(routertest.New(t), "old"))), "new").Published("out")
+		},
+	} {
+		assert.Contains(t, runFake(t, test).fatal, want)
+	}
+}
+
+func TestEndlessLoopFailsTheTest(t *testing.T) {
+	routertest.SetLimits(t, 5, 10)
+	f := runFake(t, func(t testing.TB) {
+		h := routertest.New(t)
+		h.Router.AddHandler("echo", "in", h.Subscriber, "in", nil, func(*message.Message) ([]*message.Message, error) {
+			return []*message.Message{msg(watermill.NewUUID())}, nil
+		})
+		_ = h.Deliver("in", msg("1"))
+	})
+	assert.Contains(t, f.fatal, `endless loop: the handlers still produce messages after 5 rounds (last: handler "echo"`)
+
+	f = runFake(t, func(t testing.TB) {
+		h := withHandler(t, router.Config{Retry: router.Retry{Pauses: []time.Duration{time.Second}, MaxAttempts: -1}})
+		_ = h.Deliver("in", msg("fails"))
+		_ = h.Advance(time.Hour)
+	})
+	assert.Contains(t, f.fatal, `more than 10 deliveries (last: handler "h"`)
+}
+
+func TestBlockedHandlerFailsTheTest(t *testing.T) {
+	t.Parallel()
+	release := make(chan struct{})
+	defer close(release)
+	f := runFake(t, func(t testing.TB) {
+		h := routertest.New(t, router.Config{CloseTimeout: 200 * time.Millisecond})
+		h.Router.AddConsumerHandler("h", "in", h.Subscriber, func(*message.Message) error { <-release; return nil })
+		_ = h.Deliver("in", msg("1"))
+	})
+	assert.Contains(t, f.fatal, `handler "h", topic "in", message "1" did not finish within 200ms`)
+}
+
+func TestLogsGoToTheTestUntilCleanup(t *testing.T) {
+	t.Parallel()
+	var h *routertest.Harness
+	f := runFake(t, func(t testing.TB) {
+		h = withHandler(t)
+		_ = h.Deliver("in", msg("fails"))
+	})
+	assert.Empty(t, f.fatal)
+	assert.Contains(t, f.logged(), `event="handler_failed"`)
+	assert.NotContains(t, f.logged(), "WARNING")
+	h.Router.Logger().Info("too late", nil)
+	assert.NotContains(t, f.logged(), "too late")
+}

@@ -1,0 +1,69 @@
+package routertest
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+
+	"github.com/ThreeDotsLabs/watermill"
+)
+
+// logger writes errors and info lines to the test's log.
+type logger struct {
+	out       *output
+	fields    watermill.LogFields
+	temporary bool // the database is the harness's own, so its durability does not matter
+}
+
+type output struct {
+	mu sync.Mutex
+	t  testing.TB // nil after cleanup, because logging after the end of a test panics
+}
+
+func newLogger(t testing.TB, temporary bool) watermill.LoggerAdapter {
+	out := &output{t: t}
+	t.Cleanup(func() {
+		out.mu.Lock()
+		defer out.mu.Unlock()
+		out.t = nil
+	})
+	return logger{out: out, temporary: temporary}
+}
+
+func (l logger) Error(msg string, err error, fields watermill.LogFields) {
+	l.write(fmt.Sprintf("ERROR %s: %v", msg, err), fields)
+}
+
+func (l logger) Info(msg string, fields watermill.LogFields) {
+	switch {
+	case msg == "Running router handlers": // Watermill logs this at every call of a Harness method
+	case l.temporary && fields["check"] == "durability":
+	default:
+		l.write(msg, fields)
+	}
+}
+
+func (logger) Debug(string, watermill.LogFields) {}
+func (logger) Trace(string, watermill.LogFields) {}
+
+func (l logger) With(fields watermill.LogFields) watermill.LoggerAdapter {
+	l.fields = l.fields.Add(fields)
+	return l
+}
+
+func (l logger) write(msg string, fields watermill.LogFields) {
+	var line strings.Builder
+	line.WriteString(msg)
+	fields = l.fields.Add(fields)
+	for _, name := range slices.Sorted(maps.Keys(fields)) {
+		fmt.Fprintf(&line, " %s=%q", name, fmt.Sprint(fields[name]))
+	}
+	l.out.mu.Lock()
+	defer l.out.mu.Unlock()
+	if l.out.t != nil {
+		l.out.t.Log(line.String())
+	}
+}

@@ -1,0 +1,187 @@
+// Package routertest runs handlers in tests, on the real router and the real SQL stores, without a
+// broker and without waiting:
+//
+//	h := routertest.New(t)
+//	h.Router.AddHandler("billing", "placed", h.Subscriber, "charged", nil, charge)
+//
+//	err := h.Deliver("placed", msg)  // returns the handler's error
+//	events := h.Published("charged")
+//	err = h.Advance(3 * time.Hour)   // runs retries and scheduled messages
+//	dead := h.Dead()
+//
+// The package imports the SQLite driver modernc.org/sqlite. Import it only from tests.
+package routertest
+
+import (
+	"context"
+	"database/sql"
+	"fmt"
+	"slices"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+
+	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+	"github.com/watermill-inbox/watermill-inbox/router"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+// Harness is a router with an in-process broker and a manual clock. Create it with [New].
+//
+// Handlers run only during a call of a Harness method, one delivery at a time. Each method starts
+// any new handlers, and returns when nothing is left to do at the current time: committed outbox
+// messages are published, and published and accepted messages are delivered.
+//
+// A method fails the test if the router cannot start, if a delivery takes longer than
+// [router.Config.CloseTimeout], or if the handlers keep producing messages. Call the methods from
+// the test's goroutine, and do not change the fields.
+type Harness struct {
+	// Router is the router under test. Add handlers and middlewares to it, but do not run it.
+	Router *router.Router
+	// Subscriber delivers each message of a topic to every handler of that topic. The router treats
+	// it as an unordered broker. It can be wrapped with [router.Configure].
+	Subscriber message.Subscriber
+	// Publisher publishes directly to the broker, without the outbox. Its messages are delivered
+	// during the current or the next call of a Harness method.
+	Publisher message.Publisher
+
+	// DB is the temporary SQLite database. It is nil if the configuration supplies a database.
+	DB *sql.DB
+	// Work is the router's unit of work.
+	Work *uow.UnitOfWork
+	// Inbox is the router's inbox store.
+	Inbox *inboxstore.Store
+	// Outbox is the router's outbox store.
+	Outbox *outboxstore.Store
+
+	t       testing.TB
+	ctx     context.Context // canceled at cleanup, to interrupt handlers
+	timeout time.Duration
+	broker  *broker
+	queues  *queues
+	clock   *clock
+	oldDead map[int64]bool // messages that were dead before New
+
+	calling sync.Mutex    // held during a method call; guards the fields below
+	stopped chan struct{} // nil before the router starts; closed when Run has returned
+	runErr  error
+	stuck   bool       // a step has timed out
+	backlog []*pending // unacked broker messages, in the order of publication
+	held    []*step
+	call    call
+}
+
+// Deliver sends messages to every handler of topic, in order, and runs the handlers of all messages
+// that follow from them. A batch handler receives the messages together. To test a duplicate, pass
+// the same message again. Handlers receive copies, without the message's context.
+//
+// Deliver returns the joined errors of all messages whose last delivery in this call failed, on any
+// topic. Use [errors.Is] or [errors.As] to inspect them. A duplicate is not an error. Neither is a
+// message that waits for an earlier message to preserve the order.
+//
+// Immediate retries run without delay. Delayed retries wait for [Harness.Advance]. A nacked message
+// is redelivered immediately, up to 25 deliveries in total, and then waits for Advance too.
+//
+// Deliver fails the test if topic has no handler.
+func (h *Harness) Deliver(topic string, messages ...*message.Message) error {
+	h.t.Helper()
+	if len(messages) == 0 || slices.Contains(messages, nil) {
+		h.t.Fatal("routertest: Deliver needs at least one message, and none may be nil; pass message.NewMessage(id, payload)")
+	}
+	return h.do(func() error {
+		subscribers := h.broker.subscribers(topic)
+		if len(subscribers) == 0 {
+			return fmt.Errorf("no handler subscribes to topic %q; add a handler to Router with Harness.Subscriber, or use one of the topics %q", topic, h.broker.topics())
+		}
+		if err := h.settle(); err != nil { // messages that were committed earlier go first
+			return err
+		}
+		for _, msg := range messages {
+			h.enqueue(topic, clone(msg))
+		}
+		return h.settle()
+	})
+}
+
+// Advance moves the clock forward by d without waiting. It runs the retries and scheduled messages
+// that become due, in the order of their due times, including those that are scheduled during the
+// call. The backoff schedule has no jitter. Advance returns errors like [Harness.Deliver].
+// Advance(0) runs only the messages that are already due.
+//
+// Advance does not change [time.Now] or the database's clock. A due time counts as a delay from the
+// moment at which it was set: a message that is due at time.Now().Add(time.Hour) needs another hour
+// of Advance, regardless of earlier calls.
+func (h *Harness) Advance(d time.Duration) error {
+	h.t.Helper()
+	if d < 0 {
+		h.t.Fatalf("routertest: Advance got %s, but the clock cannot go back; pass a duration of at least 0", d)
+	}
+	return h.do(func() error { return h.advance(d) })
+}
+
+// Published returns copies of all messages that have been published to topic, in order. They come
+// from the outbox, from Publisher, or from the dead-letter topic of the router. Messages that were
+// passed to [Harness.Deliver] are not included, and a scheduled message is included only when it is
+// due.
+func (h *Harness) Published(topic string) []*message.Message {
+	h.t.Helper()
+	_ = h.do(h.settle) // the router logs the handlers' errors
+	return h.broker.published(topic)
+}
+
+// Dead returns the messages that have become dead in the inbox since [New] and are still dead. Each
+// row has the payload and the last error. To replay a message, pass its Seq to
+// [inboxstore.Store.ReplayDead].
+func (h *Harness) Dead() (dead []inboxstore.DeadRow) {
+	h.t.Helper()
+	_ = h.do(func() error { // the router logs the handlers' errors
+		if err := h.settle(); err != nil {
+			return err
+		}
+		seqs, err := h.newDead()
+		for i := 0; err == nil && i < len(seqs); i++ {
+			var row inboxstore.DeadRow
+			row, err = h.Inbox.ReadDead(h.ctx, seqs[i]) // ListDead omits the payloads
+			dead = append(dead, row)
+		}
+		return err
+	})
+	return dead
+}
+
+// newDead returns the row numbers of the dead messages that are not in h.oldDead.
+func (h *Harness) newDead() (seqs []int64, err error) {
+	for filter := (inboxstore.DeadFilter{Limit: inboxstore.MaxPage}); ; {
+		page, err := h.Inbox.ListDead(h.ctx, filter)
+		if err != nil || len(page) == 0 {
+			return seqs, err
+		}
+		for _, row := range page {
+			if filter.After = row.Seq; !h.oldDead[row.Seq] {
+				seqs = append(seqs, row.Seq)
+			}
+		}
+	}
+}
+
+// do starts new handlers and runs fn. An error from either fails the test. do returns the errors of
+// the handlers.
+func (h *Harness) do(fn func() error) error {
+	h.t.Helper()
+	if !h.calling.TryLock() {
+		h.t.Fatal("routertest: another Harness method is running; call the methods only from the test's goroutine, and not from a handler")
+	}
+	defer h.calling.Unlock()
+	h.call = call{}
+	err := h.start()
+	if err == nil {
+		err = fn()
+	}
+	if err != nil {
+		h.t.Fatalf("routertest: %v", err)
+	}
+	return h.call.err()
+}

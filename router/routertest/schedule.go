@@ -1,0 +1,208 @@
+package routertest
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
+)
+
+// This file decides what runs next.
+
+// maxNacks is how often a nacked message is delivered before it waits for Advance.
+const maxNacks = 25
+
+// These limits stop endless loops. Tests lower them.
+var (
+	// maxRounds limits a chain of messages in which each causes the next without a delay.
+	maxRounds = 1000
+	// maxDeliveries limits one call. It stops loops that grow exponentially or include delays.
+	maxDeliveries = 10_000
+)
+
+// pending is a broker message that a handler has not acked.
+type pending struct {
+	sub     *subscription
+	msg     *message.Message
+	running bool
+	nacks   int
+}
+
+func (h *Harness) enqueue(topic string, msg *message.Message) {
+	for _, sub := range h.broker.subscribers(topic) {
+		h.backlog = append(h.backlog, &pending{sub: sub, msg: msg})
+	}
+}
+
+// advance settles at each due time within d.
+func (h *Harness) advance(d time.Duration) error {
+	for _, p := range h.backlog {
+		p.nacks = 0
+	}
+	for end := h.clock.after(d); ; {
+		if err := h.settle(); err != nil || h.clock.now == end {
+			return err
+		}
+		next := h.clock.next(end)
+		for _, s := range h.held {
+			next = min(next, s.due)
+		}
+		if err := h.clock.set(h.ctx, next); err != nil {
+			return err
+		}
+	}
+}
+
+// settle runs rounds until nothing is left to do at the current time. Each round handles the
+// messages that the previous round has produced.
+func (h *Harness) settle() error {
+	if err := h.sync(); err != nil {
+		return err
+	}
+	for range maxRounds {
+		busy := false
+		for _, phase := range []func() (bool, error){h.resumeHeld, h.claimDue, h.deliverBacklog} {
+			ran, err := phase()
+			if err != nil {
+				return err
+			}
+			busy = busy || ran
+		}
+		if !busy {
+			return nil
+		}
+	}
+	return fmt.Errorf("endless loop: the handlers still produce messages after %d rounds (last: %s); check for a handler that publishes to its own topic, directly or through other handlers", maxRounds, h.call.last)
+}
+
+// sync reads the rows that the last step has written.
+func (h *Harness) sync() error {
+	if h.call.deliveries > maxDeliveries {
+		return fmt.Errorf("endless loop: one call has made more than %d deliveries (last: %s); check for unlimited retries and for handlers that publish in a cycle, or split the work into several calls", maxDeliveries, h.call.last)
+	}
+	return h.clock.sync(h.ctx)
+}
+
+// finish waits until the steps are done or held.
+func (h *Harness) finish(steps ...*step) error {
+	for _, s := range steps {
+		if err := h.await(s, nil); err != nil {
+			return err
+		}
+	}
+	return h.sync()
+}
+
+// resumeHeld continues the deliveries whose backoff has ended.
+func (h *Harness) resumeHeld() (ran bool, err error) {
+	for {
+		i := slices.IndexFunc(h.held, func(s *step) bool { return s.due <= h.clock.now })
+		if i < 0 {
+			return ran, nil
+		}
+		s := h.held[i]
+		h.held, s.idle, ran = slices.Delete(h.held, i, i+1), false, true
+		close(s.hold.wake)
+		if err := h.finish(s); err != nil {
+			return ran, err
+		}
+	}
+}
+
+// claimDue publishes the due outbox rows, and delivers the due inbox rows.
+func (h *Harness) claimDue() (ran bool, err error) {
+	complete := make(chan struct{}) // a stored message is a batch of one
+	close(complete)
+	blocked := map[string]bool{} // queues whose due rows wait for their ordering keys or a handler
+	for _, r := range h.clock.due() {
+		if blocked[r.queue] || !h.clock.isDue(r) {
+			continue
+		}
+		name := fmt.Sprintf("a stored message of consumer %q", rowformat.Consumer(r.queue))
+		if r.queue == outboxQueue {
+			name = "the outbox forwarder"
+		}
+		before := h.clock.changes
+		for _, q := range h.queues.named(r.queue) {
+			if err := h.finish(h.begin(q.ctx, name, complete, q.claim)); err != nil {
+				return ran, err
+			}
+		}
+		blocked[r.queue] = h.clock.changes == before
+		ran = ran || !blocked[r.queue]
+	}
+	return ran, nil
+}
+
+// deliverBacklog delivers the broker's messages in the order of publication.
+func (h *Harness) deliverBacklog() (ran bool, err error) {
+	for _, p := range h.broker.take() {
+		h.enqueue(p.topic, p.msg)
+	}
+	for ; ; ran = true {
+		ready := h.ready()
+		if len(ready) == 0 {
+			return ran, nil
+		}
+		steps, err := h.sendBatch(ready)
+		if err == nil {
+			err = h.finish(steps...)
+		}
+		if err != nil {
+			return ran, err
+		}
+	}
+}
+
+// ready returns the first message that can be delivered, and the later ones of its subscription.
+func (h *Harness) ready() (ready []*pending) {
+	blocked := map[*subscription]bool{}
+	for _, p := range h.backlog {
+		switch {
+		case blocked[p.sub], p.sub.ctx.Err() != nil:
+		case p.running, p.nacks >= maxNacks:
+			_, blocked[p.sub] = p.sub.handler.Describe()
+		case len(ready) == 0 || ready[0].sub == p.sub:
+			ready = append(ready, p)
+		}
+	}
+	return ready
+}
+
+// sendBatch sends the first message. It sends the next one only if a batch handler has queued the
+// previous one, so other handlers receive one message at a time.
+func (h *Harness) sendBatch(ready []*pending) (steps []*step, err error) {
+	complete := make(chan struct{})
+	defer close(complete)
+	for _, p := range ready {
+		s := h.send(p, complete)
+		steps = append(steps, s)
+		if err := h.await(s, s.batched); err != nil || s.idle {
+			return steps, err
+		}
+	}
+	return steps, nil
+}
+
+func (h *Harness) send(p *pending, complete <-chan struct{}) *step {
+	msg := clone(p.msg)
+	s := h.begin(p.sub.ctx, runID{p.sub.name(), p.sub.topic, msg.UUID}.String(), complete, func(ctx context.Context) error {
+		msg.SetContext(ctx)
+		p.sub.deliver(msg)
+		return nil
+	})
+	p.running = true
+	s.onDone = func() {
+		p.running = false
+		if isClosed(msg.Acked()) {
+			h.backlog = slices.DeleteFunc(h.backlog, func(other *pending) bool { return other == p })
+		} else if p.nacks++; p.nacks == maxNacks {
+			h.t.Logf("routertest: %s was nacked %d times; the next Advance delivers it again", s.name, maxNacks)
+		}
+	}
+	return s
+}

@@ -1,0 +1,215 @@
+package routertest
+
+import (
+	"cmp"
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"net/url"
+	"path/filepath"
+	"sync"
+	"testing"
+	"time"
+
+	_ "modernc.org/sqlite" // the default database
+
+	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testhook"
+	"github.com/watermill-inbox/watermill-inbox/internal/unwrap"
+	"github.com/watermill-inbox/watermill-inbox/migrate"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+	"github.com/watermill-inbox/watermill-inbox/router"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+// New returns a harness that logs to t and stops when the test ends. It accepts at most one
+// configuration, which can be the service's own. The harness replaces the configuration's
+// publishers with [Harness.Publisher], and never purges rows.
+//
+// By default, the harness creates and migrates a temporary SQLite database. To use another
+// database, set UnitOfWork, Inbox or Outbox. Missing stores are created on that unit of work. The
+// tables must be migrated, and no other test or process may use them at the same time.
+//
+// Rows that exist before New are kept. Their messages are not delivered, published or reported as
+// dead, but they still make messages with the same ID or idempotency key duplicates.
+func New(t testing.TB, config ...router.Config) *Harness {
+	t.Helper()
+	if len(config) > 1 {
+		t.Fatalf("routertest: New got %d configurations; pass at most 1", len(config))
+	}
+	var cfg router.Config
+	if len(config) == 1 {
+		cfg = config[0]
+	}
+	h := &Harness{t: t, broker: &broker{}, queues: &queues{}, timeout: cmp.Or(cfg.CloseTimeout, 30*time.Second)}
+	h.Subscriber, h.Publisher = subscriber{h.broker}, publisher{h.broker}
+	if err := h.setUp(cfg); err != nil {
+		t.Fatalf("routertest: %v", err)
+	}
+	return h
+}
+
+// inUse has the units of work of the running harnesses.
+var inUse sync.Map
+
+func (h *Harness) setUp(cfg router.Config) error {
+	ctx, cancel := context.WithCancel(context.Background())
+	h.ctx = ctx
+	h.t.Cleanup(cancel)
+	if err := h.openStores(&cfg); err != nil {
+		return err
+	}
+	if _, taken := inUse.LoadOrStore(h.Work, true); taken {
+		return errors.New("another harness is using this unit of work, and they would take each other's messages; give each harness its own database, schema or table names")
+	}
+	h.t.Cleanup(func() { inUse.Delete(h.Work) })
+
+	logger := newLogger(h.t, h.DB != nil)
+	cfg.Publisher = nil // the harness runs the forwarder, one claim at a time
+	cfg.Accepted.Batch = 1
+	cfg.Retention.Every = 100 * 365 * 24 * time.Hour
+	if cfg.DeadLetter.Topic != "" {
+		cfg.DeadLetter.Publisher = h.Publisher
+	}
+	var err error
+	if h.Router, err = router.New(cfg, logger); err != nil {
+		return err
+	}
+	h.Router.AddMiddleware(observe)
+	cfg.Forwarder.Logger = cmp.Or(cfg.Forwarder.Logger, logger)
+	forwarder, err := outboxstore.NewForwarder(cfg.Outbox, h.Publisher, cfg.Forwarder)
+	if err != nil {
+		return err
+	}
+	h.queues.add(ctx, outboxQueue, func(ctx context.Context) (int, error) {
+		h.Outbox.WakeUp() // search all due times
+		return forwarder.RunOnce(ctx)
+	})
+	if err := h.readTables(); err != nil {
+		return err
+	}
+	h.t.Cleanup(func() { cancel(); h.stop() })
+	return nil
+}
+
+// openStores completes the stores of cfg, and sets the harness's fields to them.
+func (h *Harness) openStores(cfg *router.Config) error {
+	switch {
+	case cfg.UnitOfWork != nil:
+	case cfg.Inbox != nil:
+		cfg.UnitOfWork = cfg.Inbox.UnitOfWork()
+	case cfg.Outbox != nil:
+		cfg.UnitOfWork = cfg.Outbox.UnitOfWork()
+	default:
+		if err := h.openSQLite(); err != nil {
+			return fmt.Errorf("create the SQLite database: %w", err)
+		}
+		cfg.UnitOfWork = uow.New(uow.SQL(h.DB), dialect.SQLite)
+	}
+	h.Work = cfg.UnitOfWork
+	if err := h.Work.Validate(); err != nil {
+		return err
+	}
+	if name := h.Work.Dialect().Name; timeSQLOf[name] == (timeSQL{}) {
+		return fmt.Errorf("the dialect %q is not supported; use PostgreSQL, MySQL or SQLite, or leave UnitOfWork, Inbox and Outbox nil for a temporary database", name)
+	}
+	if cfg.Inbox == nil {
+		cfg.Inbox = inboxstore.New(h.Work)
+	}
+	if cfg.Outbox == nil {
+		cfg.Outbox = outboxstore.New(h.Work)
+	}
+	h.Inbox, _ = unwrap.As[*inboxstore.Store](cfg.Inbox)
+	h.Outbox, _ = unwrap.As[*outboxstore.Store](cfg.Outbox)
+	if h.Inbox == nil || h.Outbox == nil {
+		return fmt.Errorf("Config.Inbox and Config.Outbox must be SQL stores, got %T and %T; leave them nil, or give a wrapper an Unwrap method", cfg.Inbox, cfg.Outbox)
+	}
+	return nil
+}
+
+func (h *Harness) openSQLite() (err error) {
+	path := url.URL{Path: filepath.ToSlash(filepath.Join(h.t.TempDir(), "routertest.db"))}
+	const options = "?_txlock=immediate&_pragma=busy_timeout(5000)&_pragma=synchronous(OFF)&_pragma=journal_mode(WAL)"
+	if h.DB, err = sql.Open("sqlite", "file:"+path.EscapedPath()+options); err != nil {
+		return err
+	}
+	h.t.Cleanup(func() { _ = h.DB.Close() })
+	return migrate.Up(h.ctx, h.DB, dialect.SQLite)
+}
+
+// readTables checks the tables, and records the rows of earlier tests.
+func (h *Harness) readTables() error {
+	if err := h.Inbox.Check(h.ctx); err != nil {
+		return err
+	}
+	seqs, err := h.newDead()
+	if err != nil {
+		return err
+	}
+	h.oldDead = map[int64]bool{}
+	for _, seq := range seqs {
+		h.oldDead[seq] = true
+	}
+	h.clock, err = newClock(h.ctx, tables{h.Work})
+	return err
+}
+
+// start runs the router if it is not running, and starts the handlers that were added since.
+func (h *Harness) start() error {
+	// Cleanup stops the router with Close, so its context is never canceled.
+	ctx := testhook.With[testhook.Driver](context.Background(), h.queues)
+	if h.stopped == nil {
+		h.stopped = make(chan struct{})
+		go func() {
+			defer close(h.stopped)
+			h.runErr = h.Router.Run(ctx)
+		}()
+	}
+	select {
+	case <-h.Router.Running():
+	case <-h.stopped:
+	case <-time.After(max(h.timeout, time.Minute)):
+		h.stuck = true
+		return errors.New("the router did not start in time; check that its plugins and the Subscribe methods of its subscribers return")
+	}
+	var err error
+	switch {
+	case !isClosed(h.stopped):
+		err = h.Router.RunHandlers(ctx) // also returns the errors of the first subscriptions
+	case h.runErr == nil, errors.Is(h.runErr, router.ErrUsed):
+		return errors.New("the router was run or closed outside the harness, or all of its handlers have stopped; do not call Run or Close, because the harness does")
+	default:
+		err = h.runErr
+	}
+	if err != nil {
+		return fmt.Errorf("the router did not start: %w", err)
+	}
+	return nil
+}
+
+func (h *Harness) stop() {
+	if h.stuck { // Close would wait for the blocked handler again
+		go func() { _ = h.Router.Close() }()
+	} else {
+		_ = h.Router.Close() // always nil
+		if h.stopped != nil {
+			<-h.stopped
+		}
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), h.timeout)
+	defer cancel()
+	if err := h.clock.restore(ctx); err != nil {
+		h.t.Logf("routertest: messages of earlier tests may be delayed by up to %s: %v", 2*margin, err)
+	}
+}
+
+func isClosed(c <-chan struct{}) bool {
+	select {
+	case <-c:
+		return true
+	default:
+		return false
+	}
+}

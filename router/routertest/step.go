@@ -1,0 +1,154 @@
+package routertest
+
+import (
+	"context"
+	"fmt"
+	"runtime"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/testhook"
+)
+
+// step is one delivery from the broker, or one claim from a queue. It runs in a separate goroutine,
+// so that the harness can continue while the router holds the message for a backoff.
+type step struct {
+	name     string
+	clock    *clock
+	complete <-chan struct{} // closed when no more messages will join this step's batch
+	batched  chan struct{}
+	holds    chan hold
+	done     chan struct{}
+	err      error // set before done is closed
+
+	// Only the test's goroutine uses these fields.
+	idle   bool // the step is done or held
+	hold   hold
+	due    int64  // the end of the hold, on the harness's clock
+	onDone func() // optional
+
+	mu   sync.Mutex
+	runs []run
+}
+
+type hold struct {
+	delay time.Duration
+	wake  chan struct{}
+}
+
+// run is a delivery that has reached the application's middlewares.
+type run struct {
+	id       runID
+	delivery *delivery.Delivery
+}
+
+type runID struct{ handler, topic, uuid string }
+
+func (id runID) String() string {
+	return fmt.Sprintf("handler %q, topic %q, message %q", id.handler, id.topic, id.uuid)
+}
+
+// begin starts fn as a step. The context of fn has the values of parent, and is canceled when fn
+// returns or the test ends.
+func (h *Harness) begin(parent context.Context, name string, complete <-chan struct{}, fn func(context.Context) error) *step {
+	s := &step{
+		name: name, clock: h.clock, complete: complete,
+		batched: make(chan struct{}, 1), holds: make(chan hold, 1), done: make(chan struct{}),
+	}
+	ctx, cancel := context.WithCancel(testhook.With[testhook.Step](parent, s))
+	go func() {
+		defer close(s.done)
+		defer cancel()
+		defer context.AfterFunc(h.ctx, cancel)()
+		s.err = fn(ctx)
+	}()
+	return s
+}
+
+// await waits until s is done or held. It returns earlier if the optional channel receives.
+func (h *Harness) await(s *step, earlier <-chan struct{}) error {
+	if s.idle {
+		return nil
+	}
+	var err error
+	select {
+	case <-earlier:
+		return nil
+	case s.hold = <-s.holds:
+		s.due, h.held = h.clock.after(s.hold.delay), append(h.held, s)
+	case <-s.done:
+		if err = s.err; s.onDone != nil {
+			s.onDone()
+		}
+	case <-time.After(h.timeout):
+		h.stuck = true
+		return fmt.Errorf("%s did not finish within %s; unblock the handler, or raise Config.CloseTimeout if it needs more time\n\n%s", s.name, h.timeout, handlerStacks())
+	}
+	s.idle = true
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, r := range s.runs {
+		h.call.record(r)
+	}
+	s.runs = nil
+	return err
+}
+
+// observe is a middleware that records each delivery in its step. The harness reads the outcome
+// later, because stages outside this middleware can change it.
+func observe(next message.HandlerFunc) message.HandlerFunc {
+	return func(msg *message.Message) ([]*message.Message, error) {
+		ctx := msg.Context()
+		if s, ok := testhook.In[testhook.Step](ctx).(*step); ok {
+			r := run{runID{message.HandlerNameFromCtx(ctx), message.SubscribeTopicFromCtx(ctx), msg.UUID}, delivery.In(ctx)}
+			s.mu.Lock()
+			if !slices.Contains(s.runs, r) { // immediate retries belong to the same delivery
+				s.runs = append(s.runs, r)
+			}
+			s.mu.Unlock()
+		}
+		return next(msg)
+	}
+}
+
+// Hold implements testhook.Step.
+func (s *step) Hold(ctx context.Context, d time.Duration, ending <-chan struct{}) bool {
+	wake := make(chan struct{})
+	for holds := s.holds; ; holds = nil {
+		select {
+		case holds <- hold{d, wake}:
+		case <-wake:
+			return true
+		case <-ctx.Done():
+			return false
+		case <-ending:
+			return false
+		}
+	}
+}
+
+// Scheduled implements testhook.Step.
+func (s *step) Scheduled(consumer, messageID string, d time.Duration) {
+	s.clock.backoffs.Store(retryID{consumer, messageID}, d)
+}
+
+// Batched implements testhook.Step.
+func (s *step) Batched() <-chan struct{} {
+	select {
+	case s.batched <- struct{}{}:
+	default:
+	}
+	return s.complete
+}
+
+// handlerStacks returns the stacks of the goroutines that are handling messages.
+func handlerStacks() string {
+	buf := make([]byte, 1<<20)
+	stacks := strings.Split(string(buf[:runtime.Stack(buf, true)]), "\n\n")
+	return strings.Join(slices.DeleteFunc(stacks, func(s string) bool { return !strings.Contains(s, "watermill-inbox/middleware.") }), "\n\n")
+}

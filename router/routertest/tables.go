@@ -1,0 +1,147 @@
+package routertest
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+// tables reads and changes the times in the library's tables. All times are microseconds since the
+// Unix epoch.
+type tables struct{ work *uow.UnitOfWork }
+
+// timeSQL has the SQL expressions that differ between databases.
+type timeSQL struct {
+	now, dueAt   string // the current time and the due_at column, in microseconds
+	time, length string // the first argument as a time and as a duration
+	seq, since   string // the second argument as a number and as a time
+}
+
+var timeSQLOf = map[string]timeSQL{
+	dialect.Postgres.Name: {
+		now: "(extract(epoch FROM now()) * 1000000)::bigint", dueAt: "(extract(epoch FROM due_at) * 1000000)::bigint",
+		time: "timestamptz 'epoch' + $1::bigint * interval '1 microsecond'", length: "$1::bigint * interval '1 microsecond'",
+		seq: "$2::bigint", since: "timestamptz 'epoch' + $2::bigint * interval '1 microsecond'",
+	},
+	dialect.MySQL.Name: {
+		now: "TIMESTAMPDIFF(MICROSECOND, '1970-01-01', UTC_TIMESTAMP(6))", dueAt: "due_at",
+		time: "?", length: "?", seq: "?", since: "?",
+	},
+	dialect.SQLite.Name: {
+		now: "CAST(unixepoch('subsec') * 1000000 AS INTEGER)",
+		// Other programs may write due_at as text.
+		dueAt: "CAST(CASE WHEN due_at >= '' THEN coalesce(unixepoch(due_at, 'subsec') * 1000000, 0) ELSE due_at END AS INTEGER)",
+		time:  "?", length: "?", seq: "?", since: "?",
+	},
+}
+
+type rowID struct {
+	queue string // the consumer column, or outboxQueue
+	seq   int64
+}
+
+func (id rowID) table() string {
+	if id.queue == outboxQueue {
+		return "outbox_messages"
+	}
+	return "inbox_stored"
+}
+
+// row is an unfinished message in the outbox or the inbox.
+type row struct {
+	rowID
+	messageID, orderingKey string
+	leased                 bool
+	claims, dueAt          int64
+}
+
+func (r row) String() string {
+	if r.queue == outboxQueue {
+		return fmt.Sprintf("the outbox message %q", r.messageID)
+	}
+	return fmt.Sprintf("the message %q of consumer %q", r.messageID, rowformat.Consumer(r.queue))
+}
+
+func (t tables) sql() timeSQL { return timeSQLOf[t.work.Dialect().Name] }
+
+// read returns the database's time and the unfinished rows.
+func (t tables) read(ctx context.Context) (now int64, all []row, err error) {
+	columns := "seq, message_id, coalesce(ordering_key, ''), state, attempt, " + t.sql().dueAt
+	err = t.do(ctx, func(ctx context.Context, conn uow.Conn) error {
+		all = nil
+		add := func(rows uow.Rows) error {
+			var r row
+			var state string
+			err := rows.Scan(&r.queue, &r.seq, &r.messageID, &r.orderingKey, &state, &r.claims, &r.dueAt)
+			r.leased = state == "leased"
+			all = append(all, r)
+			return err
+		}
+		if err := t.query(ctx, conn, "SELECT '', "+columns+" FROM outbox_messages WHERE state IN ('pending', 'leased')", add); err != nil {
+			return err
+		}
+		if err := t.query(ctx, conn, "SELECT consumer, "+columns+" FROM inbox_stored WHERE state IN ('accepted', 'leased')", add); err != nil {
+			return err
+		}
+		return t.query(ctx, conn, "SELECT "+t.sql().now, func(rows uow.Rows) error { return rows.Scan(&now) })
+	}, uow.ReadOnly())
+	return now, all, err
+}
+
+// setDue writes the due times of rows.
+func (t tables) setDue(ctx context.Context, rows []row) error {
+	if len(rows) == 0 {
+		return nil
+	}
+	return t.do(ctx, func(ctx context.Context, conn uow.Conn) error {
+		for _, r := range rows {
+			update := "UPDATE " + r.table() + " SET due_at = " + t.sql().time + " WHERE seq = " + t.sql().seq
+			if _, err := conn.Exec(ctx, t.work.Dialect().Rewrite(update), r.dueAt, r.seq); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+}
+
+// ageFailures moves back the first failure of each message that has failed since the given time.
+// The inbox uses the age of that failure to decide whether a later failure counts as an attempt.
+func (t tables) ageFailures(ctx context.Context, since, by int64) error {
+	update := "UPDATE inbox_failures SET first_failed_at = first_failed_at - " + t.sql().length + " WHERE last_failed_at >= " + t.sql().since
+	return t.do(ctx, func(ctx context.Context, conn uow.Conn) error {
+		_, err := conn.Exec(ctx, t.work.Dialect().Rewrite(update), by, since)
+		return err
+	})
+}
+
+func (t tables) do(ctx context.Context, fn func(context.Context, uow.Conn) error, opts ...uow.Option) error {
+	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
+	defer cancel()
+	err := t.work.Do(ctx, func(ctx context.Context) error {
+		conn, err := t.work.Conn(ctx)
+		if err != nil {
+			return err
+		}
+		return fn(ctx, conn)
+	}, append(opts, uow.Retry(5))...)
+	if err != nil {
+		return fmt.Errorf("cannot access the due times; check that the database is open and that the test has no open transaction: %w", err)
+	}
+	return nil
+}
+
+func (t tables) query(ctx context.Context, conn uow.Conn, query string, scan func(uow.Rows) error) error {
+	rows, err := conn.Query(ctx, t.work.Dialect().Rewrite(query))
+	if err != nil {
+		return err
+	}
+	for err == nil && rows.Next() {
+		err = scan(rows)
+	}
+	return errors.Join(err, rows.Err(), rows.Close())
+}
