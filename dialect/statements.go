@@ -113,6 +113,9 @@ var known = map[string]contents{
 		required: "append find claim_bounded|claim complete_claims|complete remove_claims|remove release renew reject purge stats list requeue discard version probe",
 		optional: append([]string{
 			"purge_numbers", // same purpose as in inbox.sql
+			// A forwarder with a topic filter needs these three. They are optional because custom
+			// dialects written for earlier releases lack them.
+			"claim_topics", "claimable_keys", "clock",
 		}, ofQueues...),
 	},
 	"stored.sql": {

@@ -53,7 +53,7 @@ func (s *Store) Append(ctx context.Context, envelopes ...Envelope) ([]Result, er
 		}
 	}
 	b.repeat()
-	if err := s.wakeAfterCommit(ctx, b.due); err != nil {
+	if err := s.wakeAfterCommit(ctx, b.envelopes, b.due); err != nil {
 		return nil, err
 	}
 	return b.results, nil
@@ -342,10 +342,17 @@ func (b *batch) repeat() {
 // wakeAfterCommit wakes this store's forwarders after the transaction commits. It also rewinds the
 // claim scan to the earliest time in due, the due times of the new rows, so that the next claim
 // does not skip a backdated row.
-func (s *Store) wakeAfterCommit(ctx context.Context, due []int64) error {
+func (s *Store) wakeAfterCommit(ctx context.Context, envelopes []Envelope, due []int64) error {
 	if len(due) == 0 {
 		return nil
 	}
 	earliest := slices.Min(due)
-	return afterCommit(ctx, s.work, func() { s.scan.appended(earliest); s.wake.signal() })
+	updates := s.scan.afterAppend(envelopes, earliest)
+	return afterCommit(ctx, s.work, func() {
+		s.scan.rewind(earliest)
+		for _, update := range updates {
+			update()
+		}
+		s.wake.signal()
+	})
 }

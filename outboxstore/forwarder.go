@@ -53,6 +53,9 @@ func NewForwarder(source Source, publisher message.Publisher, cfg ForwarderConfi
 	} else if s, ok := source.(interface{ Validate() error }); ok {
 		err = errors.Join(err, s.Validate())
 	}
+	if !cfg.Topics.filter().All() {
+		err = errors.Join(err, checkFilterSupport(source))
+	}
 	if publisher == nil {
 		err = errors.Join(err, errors.New("outboxstore: the forwarder's publisher is nil; pass your broker's publisher"))
 	}

@@ -19,6 +19,11 @@ type ForwarderConfig struct {
 	// Owner is the name stored in the rows that this forwarder leases. It is informational only.
 	// Defaults to the host name, the process ID and a random suffix.
 	Owner string
+	// Topics limits the forwarder to some topics, so that several forwarders can publish one outbox
+	// to different brokers. The rows of other topics stay pending until another forwarder publishes
+	// them. Until then, each of them blocks the later rows with its ordering key. Defaults to every
+	// topic.
+	Topics TopicFilter
 	// Batch is the claim size: the maximum number of rows that one claim leases. A running
 	// forwarder leases up to twice this many rows at a time. Batch must be between 1 and 10,000.
 	// Defaults to 200.
@@ -121,6 +126,11 @@ func (c ForwarderConfig) validate() error {
 	}
 	if text := inbox.TextFault(c.Owner, MaxText); text != "" {
 		fault("Owner %s", text)
+	}
+	if topics := c.Topics.filter(); topics.Fault() != "" {
+		fault("Topics %s", topics.Fault())
+	} else if topics.None() {
+		fault(`Topics excludes every topic; remove "*" from the excluded topics`)
 	}
 	if c.BatchBytes < 1 {
 		fault("BatchBytes must not be negative, got %d; use 0 for the default", c.BatchBytes)

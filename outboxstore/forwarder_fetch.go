@@ -51,7 +51,7 @@ func (r *run) fetch(ctx context.Context) {
 		}
 		// Wait until this process commits new rows, a row that blocked its ordering key is
 		// finished, or the next poll is due.
-		timeutil.Sleep(ctx, grow(max(cfg.Poll/16, time.Millisecond), cfg.Poll, idle), r.f.source.Wake(), r.again)
+		r.awaitRows(ctx, grow(max(cfg.Poll/16, time.Millisecond), cfg.Poll, idle))
 		idle++
 	}
 }

@@ -33,6 +33,7 @@ func (f *Forwarder) Run(ctx context.Context) error {
 	}
 	defer f.running.Store(false)
 	r := &run{session: newSession(ctx, f), queue: make(chan []*item, 2*f.cfg.Batch), quiet: newWake()}
+	defer r.joinPeers()()
 
 	fetching, stop := context.WithCancel(ctx)
 	defer stop()

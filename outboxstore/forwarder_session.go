@@ -5,22 +5,26 @@ import (
 	"errors"
 	"sync"
 	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 )
 
 // session is the state of one Run or RunOnce call: the leased rows and their outcomes. It is shared
 // between goroutines and guarded by mu.
 type session struct {
-	f *Forwarder
+	f     *Forwarder
+	peers *peers // nil in RunOnce and for an inbox queue
 
-	mu        sync.Mutex
-	held      map[int64]*item // leased rows by Seq, kept until their outcome is written
-	out       outcomes        // outcomes not yet written
-	published int64
-	verdict   verdict
-	throttle  throttle
-	ending    context.Context // canceled when the drain begins, before publish calls are canceled
-	cuts      map[int64]int   // by Seq, the number of ErrUnavailable failures of each unpublished row
-	renewed   time.Time       // when the leases were last claimed or renewed
+	mu         sync.Mutex
+	held       map[int64]*item // leased rows by Seq, kept until their outcome is written
+	out        outcomes        // outcomes not yet written
+	published  int64
+	verdict    verdict
+	throttle   throttle
+	ending     context.Context // canceled when the drain begins, before publish calls are canceled
+	cuts       map[int64]int   // by Seq, the number of ErrUnavailable failures of each unpublished row
+	renewed    time.Time       // when the leases were last claimed or renewed
+	excludedAt time.Time       // when a row of an excluded topic was last logged
 
 	writing sync.Mutex // serializes renewals and outcome writes, which lock rows in different orders
 	changed wake       // signaled when there are outcomes to write
@@ -40,7 +44,7 @@ func (s *session) claim(ctx context.Context, limit, perKey int) ([]*item, error)
 	// Read the local clock before the database reads its clock, so that the local estimate of the
 	// lease's expiry is never late.
 	start := time.Now()
-	claimed, err := s.f.source.Claim(ctx, ClaimRequest{
+	claimed, err := s.f.source.Claim(storage.WithTopicFilter(ctx, s.f.cfg.Topics.filter()), ClaimRequest{
 		Owner: s.f.cfg.Owner, Limit: limit, Lease: s.f.cfg.Lease, PerKey: min(perKey, limit), MaxBytes: s.f.cfg.BatchBytes,
 	})
 	if err != nil {
@@ -53,7 +57,7 @@ func (s *session) claim(ctx context.Context, limit, perKey int) ([]*item, error)
 		s.renewed = start
 	}
 	items := make([]*item, 0, len(claimed))
-	behind := map[string]bool{} // ordering keys whose first row is still being published
+	behind := map[string]bool{} // ordering keys with an earlier row that is not among the items
 	for _, c := range claimed {
 		key := c.Envelope.OrderingKey
 		if earlier := s.held[c.Lease.Seq]; earlier != nil && !earlier.started.IsZero() {
@@ -70,8 +74,10 @@ func (s *session) claim(ctx context.Context, limit, perKey int) ([]*item, error)
 			s.changed.signal()
 			continue
 		}
-		if behind[key] { // it must not overtake the earlier row of its key
+		if behind[key] || s.excludes(c) { // a row must not overtake the earlier row of its key
 			s.out.release = append(s.out.release, Release{Lease: c.Lease})
+			behind[key] = key != ""
+			s.changed.signal()
 			continue
 		}
 		age := c.Until.Add(-s.f.cfg.Lease).Sub(c.Envelope.DueAt) // both times come from the database clock

@@ -7,6 +7,10 @@ import (
 
 // Source is the outbox interface that a [Forwarder] uses. [Store] and [Memory] implement it. See
 // [Store] for the documentation of each method.
+//
+// A wrapper must pass on the contexts that it receives, because they carry the forwarder's
+// [TopicFilter]. If Claim returns rows that the filter excludes, the forwarder releases them
+// unpublished and logs a warning.
 type Source interface {
 	Claim(ctx context.Context, request ClaimRequest) ([]Claimed, error)
 	Complete(ctx context.Context, leases []Lease, keep bool) (int, error)

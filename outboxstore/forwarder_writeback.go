@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/ThreeDotsLabs/watermill"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 )
 
 // outcomes buffers the row updates that the forwarder has not written to the table yet: rows to
@@ -29,13 +31,14 @@ func (s *session) flush(ctx context.Context) error {
 	todo := s.out
 	s.out = outcomes{}
 	s.mu.Unlock()
+	ctx = storage.WithTopicFilter(ctx, s.f.cfg.Topics.filter())
 
 	var errs []error
-	write := func(op string, leases []Lease, fn func() (int, error), keep func()) {
+	write := func(op string, leases []Lease, fn func(context.Context) (int, error), keep func()) {
 		if len(leases) == 0 {
 			return
 		}
-		_, err := fn()
+		_, err := fn(s.withEndedKeys(ctx, leases))
 		var lost *LeaseLostError
 		if err != nil && !errors.As(err, &lost) {
 			errs = append(errs, err)
@@ -47,13 +50,15 @@ func (s *session) flush(ctx context.Context) error {
 		s.written(op, leases, lost)
 	}
 	write("complete", todo.complete,
-		func() (int, error) { return s.f.source.Complete(ctx, todo.complete, !s.f.cfg.DeleteForwarded) },
+		func(ctx context.Context) (int, error) {
+			return s.f.source.Complete(ctx, todo.complete, !s.f.cfg.DeleteForwarded)
+		},
 		func() { s.out.complete = append(todo.complete, s.out.complete...) })
 	write("reject", leasesOf(todo.reject, func(r Rejection) Lease { return r.Lease }),
-		func() (int, error) { return s.f.source.Reject(ctx, todo.reject) },
+		func(ctx context.Context) (int, error) { return s.f.source.Reject(ctx, todo.reject) },
 		func() { s.out.reject = append(todo.reject, s.out.reject...) })
 	write("release", leasesOf(todo.release, func(r Release) Lease { return r.Lease }),
-		func() (int, error) { return s.f.source.Release(ctx, todo.release) },
+		func(ctx context.Context) (int, error) { return s.f.source.Release(ctx, todo.release) },
 		func() { s.out.release = append(todo.release, s.out.release...) })
 	return errors.Join(errs...)
 }
@@ -70,13 +75,20 @@ func (s *session) written(op string, leases []Lease, lost *LeaseLostError) {
 		}
 		s.f.logError(logLeasesLost, lost, watermill.LogFields{"operation": op, "rows": len(lost.Lost)})
 	}
+	unblocked := false
 	for _, l := range leases {
 		// A released row may already have been claimed again under a new lease token.
 		if it := s.held[l.Seq]; it != nil && it.claimed.Lease == l {
 			delete(s.held, l.Seq)
 			if it.claimed.Envelope.OrderingKey != "" {
-				s.again.signal()
+				unblocked = true
 			}
+		}
+	}
+	if unblocked {
+		s.again.signal()
+		if !s.f.cfg.Topics.filter().All() { // the key's next row may belong to another forwarder
+			s.wakePeers()
 		}
 	}
 	s.room.signal()

@@ -21,7 +21,7 @@ func (m *Memory) Claim(ctx context.Context, request ClaimRequest) ([]Claimed, er
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	now, receipt := time.Now(), rand.Text()
-	due := m.due(now, request.PerKey, storage.ClaimLimits(ctx))
+	due := m.due(now, request.PerKey, storage.ClaimLimits(ctx), storage.TopicFilterOf(ctx))
 	due = due[:min(request.Limit, len(due))]
 	claimed := make([]Claimed, len(due))
 	var total int64
@@ -41,7 +41,7 @@ func (m *Memory) Claim(ctx context.Context, request ClaimRequest) ([]Claimed, er
 }
 
 // due returns the rows that can be leased, in claim order. The caller must hold m.mu.
-func (m *Memory) due(now time.Time, perKey int, limits map[string]int64) []*memoryRow {
+func (m *Memory) due(now time.Time, perKey int, limits map[string]int64, filter storage.TopicFilter) []*memoryRow {
 	var open []*memoryRow
 	for _, row := range m.rows {
 		// Include leased rows even while a handler's open transaction has locked them. They cannot
@@ -64,7 +64,7 @@ func (m *Memory) due(now time.Time, perKey int, limits map[string]int64) []*memo
 		free := row.state == Pending && !row.due.After(now) || row.state == Leased && row.until.Before(now)
 		key := row.envelope.OrderingKey
 		limit, limited := limits[key]
-		free = free && row.staged == nil && (!limited || row.seq <= limit)
+		free = free && row.staged == nil && (!limited || row.seq <= limit) && filter.Selects(row.envelope.Topic)
 		if key == "" {
 			if free {
 				due, since[row.seq] = append(due, row), row.due

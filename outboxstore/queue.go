@@ -75,7 +75,7 @@ func (s *Store) WakeUp() {
 	if s == nil {
 		return
 	}
-	s.scan.appended(0)
+	s.scan.restart()
 	s.wake.signal()
 }
 

@@ -27,7 +27,8 @@ func TestQueueHasTheStatementsOfTheOutbox(t *testing.T) {
 		require.NoError(t, err)
 		for _, name := range []string{"reserve", "before_claim", "claim_bounded", "release", "renew"} {
 			one := strings.Fields(emptyPart.ReplaceAllString(outbox[name], "$1)"))
-			other := strings.Fields(ofConsumer.ReplaceAllString(asOutbox.Replace(inOrder.ReplaceAllString(stored[name], "")), ""))
+			plain := ofConsumer.ReplaceAllString(asOutbox.Replace(inOrder.ReplaceAllString(stored[name], "")), "")
+			other := strings.Fields(emptyPart.ReplaceAllString(plain, "$1)"))
 			if name == "renew" && d.Name != dialect.SQLite.Name {
 				one, other = parts(renewal, one), parts(renewal, other)
 				require.Len(t, one, 3, d.Name)

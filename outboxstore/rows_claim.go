@@ -90,11 +90,14 @@ func (s *Store) Claim(ctx context.Context, request ClaimRequest) ([]Claimed, err
 	if err := s.Validate(); err != nil {
 		return nil, err
 	}
+	if filter := storage.TopicFilterOf(ctx); !filter.All() {
+		return s.claimTopics(ctx, request, filter)
+	}
 	view := s.scan.of(storage.ClaimTopic(ctx)).next()
 	for range claimSegments {
 		claimed, stopped, err := s.claim(ctx, request, view)
 		if err != nil {
-			s.scan.appended(0) // the scan position is unreliable, so make the next claim a full one
+			s.scan.rewind(0) // the scan position is unreliable, so make the next claim a full one
 			return nil, fmt.Errorf("outboxstore: claim: %w", err)
 		}
 		view.scan.seen(claimed, stopped)

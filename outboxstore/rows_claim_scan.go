@@ -24,8 +24,9 @@ const (
 // resumes. With a shared position, claiming the rows of one topic would skip the older rows of
 // another.
 type scans struct {
-	mu      sync.Mutex
-	byTopic map[string]*scan
+	mu       sync.Mutex
+	byTopic  map[string]*scan
+	filtered []*topicScan // one for each TopicFilter
 }
 
 func (s *scans) of(topic string) *scan {
@@ -40,8 +41,16 @@ func (s *scans) of(topic string) *scan {
 	return s.byTopic[topic]
 }
 
-// appended calls [scan.appended] for every topic.
-func (s *scans) appended(due int64) {
+// restart makes the next claim of every scan search all rows.
+func (s *scans) restart() {
+	s.rewind(0)
+	for _, scan := range s.topicScans() {
+		scan.restart()
+	}
+}
+
+// rewind calls [scan.appended] for every topic.
+func (s *scans) rewind(due int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, scan := range s.byTopic {

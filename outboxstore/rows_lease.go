@@ -99,7 +99,7 @@ func (s *Store) Release(ctx context.Context, releases []Release) (int, error) {
 		list[i] = wireLease{Seq: r.Lease.Seq, Receipt: r.Lease.Receipt, Delay: max(0, r.Delay.Microseconds())}
 	}
 	n, err := s.change(ctx, "release", "release", list, list)
-	s.scan.appended(0) // released rows may be due before the scan position
+	s.scan.released(storage.TopicFilterOf(ctx)) // released rows may be due before the scan position
 	return n, err
 }
 
@@ -168,6 +168,7 @@ func (s *Store) change(ctx context.Context, op, statement string, list []wireLea
 	if err != nil {
 		return 0, fmt.Errorf("outboxstore: %s: %w", op, err)
 	}
+	s.scan.leasesEnded(ctx)
 	return len(changed), lost(op, list, changed)
 }
 

@@ -28,14 +28,16 @@ type workers struct {
 }
 
 // startWorkers starts the background workers that the configuration requires. They ignore the
-// cancellation of ctx and run until stop is called. The outbox forwarder is stopped first, so the
-// other workers keep running while it publishes its remaining messages.
+// cancellation of ctx and run until stop is called. The outbox forwarders are stopped first, so the
+// other workers keep running while the remaining messages are published.
 func (r *Router) startWorkers(ctx context.Context) *workers {
 	w := &workers{router: r}
 	ctx = context.WithoutCancel(ctx)
-	if r.forwarder != nil {
-		w.start(ctx, "forwarder", r.forwarder.Run)
+	var forwarders []func(context.Context) error
+	for _, f := range r.forwarders {
+		forwarders = append(forwarders, f.Run)
 	}
+	w.start(ctx, "forwarder", forwarders...)
 	w.start(ctx, "retention", r.purgeLoop)
 	w.start(ctx, "backlog", r.watchBacklog)
 	w.start(ctx, "pool", r.watchPool)
@@ -48,11 +50,13 @@ func (r *Router) startWorkers(ctx context.Context) *workers {
 	return w
 }
 
-// start runs a worker in a goroutine until stop is called.
-func (w *workers) start(ctx context.Context, name string, run func(context.Context) error) {
+// start runs each function in a goroutine until stop is called. They are stopped concurrently.
+func (w *workers) start(ctx context.Context, name string, runs ...func(context.Context) error) {
 	ctx, cancel := context.WithCancel(ctx)
 	var running sync.WaitGroup
-	running.Go(func() { w.watch(ctx, name, run) })
+	for _, run := range runs {
+		running.Go(func() { w.watch(ctx, name, run) })
+	}
 	w.stops = append(w.stops, func() { cancel(); running.Wait() })
 }
 

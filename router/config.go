@@ -60,14 +60,22 @@ type Config struct {
 	// AcceptOutputLoss is set.
 	Outbox Outbox
 	// Publisher is the broker publisher to which this router's forwarder sends outbox messages. If
-	// it is nil, the router runs no forwarder, and another process must run one.
+	// Routes is set, Publisher receives only the topics that no route matches. If Publisher is nil,
+	// another process must forward those messages.
 	//
-	// The forwarder also publishes the messages that other processes have inserted, so services
-	// with different brokers need separate outbox tables.
+	// The forwarder also publishes the messages that other processes have inserted. Services
+	// that share the outbox table can limit their forwarders with Forwarder.Topics.
 	//
 	// Publish must return nil only after the broker has accepted the message. With watermill-amqp,
 	// set Publish.ConfirmDelivery. The caller is responsible for closing Publisher.
 	Publisher message.Publisher
+	// Routes sends the outbox messages of some topics to other publishers than Publisher. A topic
+	// must not match several routes.
+	//
+	// Each route has its own forwarder, so an outage of one broker does not stop the others. The
+	// exception is an ordering key that is used on several routes: its messages stay in order, so
+	// they wait for the unavailable broker.
+	Routes []Route
 
 	// Name identifies the router in metrics and logs. Set it if a process runs several routers, such
 	// as one per database shard, and use the same name in every replica. Each metric then has the
@@ -120,7 +128,7 @@ type Config struct {
 	DeadLetter DeadLetter
 	// Retention sets how long rows are retained before they are purged.
 	Retention Retention
-	// Forwarder configures the forwarder that runs with the router when Publisher is set. Its
+	// Forwarder configures the forwarders of Publisher and Routes. Its Topics limits all of them. Its
 	// Logger and MeterProvider default to the router's. For its DrainTimeout, see CloseTimeout.
 	Forwarder outboxstore.ForwarderConfig
 

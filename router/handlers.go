@@ -15,10 +15,12 @@ import (
 // AddHandler adds a handler that returns messages, like Watermill's AddHandler.
 //
 // With an outbox, the returned messages are inserted under publishTopic in the handler's
-// transaction, and the forwarder sends them to Config.Publisher. The publisher argument is then
-// unused and may be nil.
+// transaction, and a forwarder sends them to Config.Publisher or to the topic's route in
+// Config.Routes. The publisher argument is then unused and may be nil. The router logs a warning if
+// the messages go to a different publisher.
 func (r *Router) AddHandler(handlerName, subscribeTopic string, subscriber message.Subscriber, publishTopic string, publisher message.Publisher, handlerFunc message.HandlerFunc) *message.Handler {
-	subscriber = r.register(handlerSpec{name: handlerName, topic: subscribeTopic, publishTopic: publishTopic, hasPublisher: publisher != nil}, subscriber, handlerFunc != nil)
+	spec := handlerSpec{name: handlerName, topic: subscribeTopic, publishTopic: publishTopic, hasPublisher: publisher != nil, publisher: publisher}
+	subscriber = r.register(spec, subscriber, handlerFunc != nil)
 	return r.Router.AddHandler(handlerName, subscribeTopic, subscriber, publishTopic, cmp.Or[message.Publisher](publisher, noPublisher{}), withInnerStages(handlerFunc))
 }
 

@@ -124,8 +124,12 @@ func (s *subscription) startHealthChecks() {
 
 // addPublisherChecks adds the router's publishers to the readiness check.
 func (r *Router) addPublisherChecks() {
-	if r.forwarder != nil {
-		r.health.addBroker("Config.Publisher", outboxPinger(r.cfg.Publisher, r.forwarder))
+	for i, route := range r.cfg.routes() {
+		name := "Config.Publisher"
+		if len(r.cfg.Routes) > 0 {
+			name = fmt.Sprintf("the publisher of route %q", route.name)
+		}
+		r.health.addBroker(name, outboxPinger(route.publisher, r.forwarders[i]))
 	}
 	r.health.addBroker("DeadLetter.Publisher", transport.PublisherPinger(r.cfg.DeadLetter.Publisher))
 }

@@ -197,6 +197,9 @@ func TestA25_BrokerOutageFailsReadinessOnly(t *testing.T) {
 		"wrapped publisher": {func(t *testing.T, broker *pingedBroker) *bench {
 			return newBench(t, func(c *router.Config) { c.Publisher = wrappedPublisher{broker} })
 		}, "Config.Publisher"},
+		"route": {func(t *testing.T, broker *pingedBroker) *bench {
+			return newBench(t, func(c *router.Config) { c.Routes = []router.Route{{Topics: []string{"audit"}, Publisher: broker}} })
+		}, `route "audit"`},
 		"dead-letter publisher": {func(t *testing.T, broker *pingedBroker) *bench {
 			return newBench(t, func(c *router.Config) { c.DeadLetter = router.DeadLetter{Topic: "dead", Publisher: broker} })
 		}, "DeadLetter.Publisher"},

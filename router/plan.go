@@ -17,7 +17,8 @@ type handlerSpec struct {
 	name, topic  string
 	publishTopic string
 	hasPublisher bool
-	batch        *BatchConfig // set for a batch handler
+	publisher    message.Publisher // if wrapped is false, it includes the application's decorators
+	batch        *BatchConfig      // set for a batch handler
 	cfg          SubscriberConfig
 	configured   bool                 // cfg comes from Configure
 	subscribers  []message.Subscriber // the known layers of the subscriber, outermost first

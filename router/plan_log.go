@@ -95,8 +95,16 @@ func (p *plan) notices(cfg Config, store storeFeatures) (all []notice) {
 		logFewInFlight, p.inFlightAdvice())
 	add(p.inbox && !p.outbox && spec.publishTopic != "" && !spec.hasPublisher && !cfg.AcceptOutputLoss,
 		logTopicWithoutOutbox, nil)
-	add(p.outbox && cfg.Publisher == nil && (spec.hasPublisher || !spec.wrapped && spec.publishTopic != ""),
+	routes := cfg.routes()
+	add(p.outbox && len(routes) == 0 && (spec.hasPublisher || !spec.wrapped && spec.publishTopic != ""),
 		logNoForwarder, nil)
+	if p.outbox && spec.publishTopic != "" {
+		target := publisherOf(routes, spec.publishTopic)
+		add(len(routes) > 0 && target == nil,
+			logTopicNotForwarded, watermill.LogFields{"publish_topic": spec.publishTopic})
+		add(spec.expectsOtherPublisher(target),
+			logPublisherUnused, unusedPublisherFields(spec, target))
+	}
 	return all
 }
 

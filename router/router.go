@@ -40,11 +40,11 @@ var ErrUsed = errors.New("router: the router is running, has already run or was 
 type Router struct {
 	*message.Router
 
-	cfg       Config
-	logger    watermill.LoggerAdapter
-	forwarder *outboxstore.Forwarder // nil when another process forwards
-	metrics   *telemetry.Inbox
-	store     storeFeatures
+	cfg        Config
+	logger     watermill.LoggerAdapter
+	forwarders []*outboxstore.Forwarder // one for each route; empty when another process forwards
+	metrics    *telemetry.Inbox
+	store      storeFeatures
 
 	health healthState
 
@@ -62,6 +62,9 @@ type Router struct {
 	// subscribed counts the handlers that have subscribed. assembled counts the handlers to which
 	// Watermill has applied the middlewares.
 	subscribed, assembled atomic.Int64
+	// starting is the publisher of the handler that Watermill is starting. Watermill starts one
+	// handler at a time, and decorates its publisher just before it subscribes.
+	starting atomic.Pointer[message.Publisher]
 
 	mu              sync.Mutex
 	registered      []handlerSpec
@@ -93,10 +96,8 @@ func New(cfg Config, logger watermill.LoggerAdapter) (*Router, error) {
 		Router: inner, cfg: cfg, logger: logger, metrics: telemetry.NewInbox(cfg.MeterProvider), store: store,
 		closing: make(chan struct{}), ending: make(chan struct{}), releasing: make(chan struct{}), done: make(chan struct{}), handlers: map[*handler]bool{},
 	}
-	if cfg.Publisher != nil {
-		if r.forwarder, err = outboxstore.NewForwarder(cfg.Outbox, cfg.Publisher, cfg.Forwarder); err != nil {
-			return nil, err
-		}
+	if r.forwarders, err = cfg.newForwarders(); err != nil {
+		return nil, err
 	}
 	for _, warning := range transport.PublisherWarnings(cfg.DeadLetter.Publisher) {
 		warning.Log(logger, watermill.LogFields{"publisher": "dead-letter topic"})
@@ -109,7 +110,7 @@ func New(cfg Config, logger watermill.LoggerAdapter) (*Router, error) {
 // canceled, [Router.Close] is called or every subscription has ended.
 //
 // Run then shuts down gracefully, in this order: it waits for running handlers, drains the
-// forwarder, stops the background workers and closes the subscribers.
+// forwarders, stops the background workers and closes the subscribers.
 //
 // Run can be called only once. Later calls return [ErrUsed].
 func (r *Router) Run(ctx context.Context) error {

@@ -190,6 +190,7 @@ func (s *subscription) identify() {
 		return out, nil
 	}
 	spec := &s.request.spec
+	spec.publisher = *s.router.starting.Load()
 	in, err := s.subscriber.Subscribe(context.WithValue(s.ctx, subscribeKey{}, substitute{probe, s.request}), spec.topic)
 	if err != nil {
 		return
@@ -206,6 +207,7 @@ func (s *subscription) identify() {
 // deferClose prevents Watermill from closing a publisher when its handler stops, because other
 // handlers and the forwarder may still use the publisher. Run closes it at shutdown.
 func (r *Router) deferClose(publisher message.Publisher) (message.Publisher, error) {
+	r.starting.Store(&publisher)
 	if _, none := publisher.(noPublisher); none || publisher == nil {
 		return nil, nil //nolint:nilnil // the handler has no publisher
 	}

@@ -38,6 +38,8 @@ func TestEveryRefusedValueIsNamedByItsPlace(t *testing.T) {
 		"amqp-key-file":         {"key.pem", "set together"},
 		"exchange":              {long, "is 256 bytes long; the limit is 255"},
 		"routing-key":           {long + server.TopicPlaceholder, "is 256 bytes long; the limit is 255"},
+		"topics":                {"a,,b", "has an empty name"},
+		"except-topics":         {"*.eu", "allowed only at the end"},
 		"allow-unroutable":      {"maybe", "is invalid; use true or false"},
 		"listen":                {"9465", `is "9465", which is not a valid listen address; use HOST:PORT or :PORT, such as :9465`},
 		"log-level":             {"verbose", `is "verbose"; use debug, info, warn or error`},

@@ -11,7 +11,7 @@
 
 -- The SQL fragments below fill in the placeholders of the claim, release and stats statements in
 -- parts.sql, which the outbox shares with the inbox. Most are empty, because the outbox is a single
--- queue and needs no consumer or topic filter.
+-- queue and has no consumers.
 
 -- part: table
 outbox_messages
@@ -164,6 +164,44 @@ STRAIGHT_JOIN outbox_messages AS o FORCE INDEX (PRIMARY) ON o.seq = COALESCE(
 -- behind a head. See the claim part in parts.sql for the steps.
 -- name: claim_bounded
 {claim};
+
+-- Whether the topic filter in the argument {1} selects the row o.
+-- part: selected
+HEX(o.topic) REGEXP JSON_UNQUOTE(JSON_EXTRACT({1}, '$.regexp'))
+
+-- The sequence number of the oldest unfinished row of the ordering key {1}, or NULL.
+-- part: head
+(SELECT x.seq FROM outbox_messages AS x FORCE INDEX (outbox_messages_order) WHERE x.lane = {1} ORDER BY x.lane, x.seq LIMIT 1)
+
+-- Returns the ordering keys whose oldest unfinished row is selected by a topic filter and can be
+-- leased, in sorted order. It may read every unfinished row that has an ordering key.
+--
+-- Arguments:
+--   $1  topic filter as JSON (see encodeFilter in package outboxstore)
+--   $2  ordering key after which the search starts, or '' to start at the first key
+--   $3  maximum number of keys to return
+-- name: claimable_keys
+SELECT o.lane FROM outbox_messages AS o FORCE INDEX (outbox_messages_order)
+WHERE o.lane >= CONCAT($2, IF($2 = '', '', 0x00)) AND {selected $1} AND {free o} AND o.seq = {head o.lane}
+ORDER BY o.lane LIMIT $3;
+
+-- Like claim_bounded, but leases only the rows that a topic filter selects. An excluded row blocks
+-- the later rows of its ordering key. The statement examines the given ordering keys instead of
+-- scanning for keys. The library ignores the first column of the result.
+--
+-- The arguments are those of claim_bounded, except for these:
+--   $6   JSON array of distinct ordering keys, each in hexadecimal
+--   $7   a number greater than the length of that array
+--   $11  topic filter as JSON (see encodeFilter in package outboxstore)
+-- name: claim_topics
+{whole} SELECT JSON_ARRAYAGG(scan.seq), NULL INTO @inbox_heads, @inbox_stop FROM (
+    SELECT {head UNHEX(g.k)} AS seq FROM JSON_TABLE($6, '$[*]' COLUMNS (k VARCHAR(510) CHARACTER SET ascii PATH '$')) AS g LIMIT $7) AS scan
+WHERE scan.seq IS NOT NULL;
+{claim_heads AND {selected $11}};
+
+-- Returns the current time.
+-- name: clock
+SELECT {now};
 
 -- Marks leased rows as published. Only rows whose lease token is still current are affected, and
 -- their sequence numbers are returned.

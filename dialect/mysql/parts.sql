@@ -218,9 +218,14 @@ SELECT {first} + m.i * 1000 + n.i FROM m STRAIGHT_JOIN n WHERE m.i * 1000 + n.i 
 {whole} SELECT JSON_ARRAYAGG(scan.seq), IF(COUNT(*) >= $7, MAX(scan.lane), NULL) INTO @inbox_heads, @inbox_stop FROM (
     SELECT lane, MIN(seq) AS seq FROM {table} FORCE INDEX FOR GROUP BY ({table}_order)
     WHERE {of_queue 11} lane >= CONCAT($6, IF($6 = '', '', 0x00)) GROUP BY {by_queue} lane ORDER BY lane LIMIT $7) AS scan;
+{claim_heads}
+
+-- Steps 2 to 6 of a claim, for the first rows of ordering keys in @inbox_heads. {1} is an optional
+-- extra condition on the row o.
+-- part: claim_heads
 {whole} WITH RECURSIVE heads AS (
     SELECT o.lane, o.seq, LEAST($5, 999, 4 * $4 DIV LEAST($4, COUNT(*) OVER ()) + 1) AS most
-    FROM {seqs @inbox_heads} {row {table}} WHERE {free o} {and_topic o} {and_in_order o} ORDER BY o.due_at, o.seq LIMIT $4
+    FROM {seqs @inbox_heads} {row {table}} WHERE {free o} {and_topic o} {1} {and_in_order o} ORDER BY o.due_at, o.seq LIMIT $4
 ), lanes (lane, seq, place, most) AS (
     SELECT lane, seq, 1, most FROM heads
     UNION ALL
@@ -230,22 +235,22 @@ SELECT {first} + m.i * 1000 + n.i FROM m STRAIGHT_JOIN n WHERE m.i * 1000 + n.i 
 )
 SELECT (SELECT JSON_ARRAYAGG(JSON_ARRAY(l.seq, l.since, l.place)) FROM (
            SELECT r.seq, r.since, r.place FROM (
-               SELECT o.seq, lanes.place, MAX(o.due_at) OVER upto AS since, MIN({free o} {and_topic o} {and_in_order o}) OVER upto AS free
+               SELECT o.seq, lanes.place, MAX(o.due_at) OVER upto AS since, MIN({free o} {and_topic o} {1} {and_in_order o}) OVER upto AS free
                FROM lanes STRAIGHT_JOIN {table} AS o FORCE INDEX (PRIMARY) ON o.seq = lanes.seq
                WINDOW upto AS (PARTITION BY lanes.lane ORDER BY lanes.place)) AS r
            WHERE r.free
            UNION ALL
            (SELECT o.seq, o.due_at, 1 FROM {table} AS o FORCE INDEX ({table}_due)
-            WHERE $9 AND {of_queue 11} o.state = 'leased' AND o.ordering_key IS NULL AND o.lease_until < {now} {and_topic o}
+            WHERE $9 AND {of_queue 11} o.state = 'leased' AND o.ordering_key IS NULL AND o.lease_until < {now} {and_topic o} {1}
             ORDER BY o.due_at, o.seq LIMIT $4)) AS l)
 INTO @inbox_lanes;
 {whole} SELECT JSON_ARRAYAGG(due.seq) INTO @inbox_due FROM (
     (SELECT o.seq, o.due_at FROM {table} AS o FORCE INDEX ({table}_due)
-     WHERE {of_queue 11} o.state = '{waiting}' AND o.ordering_key IS NULL AND o.due_at <= {now} AND o.due_at >= IF($8 > -72057594037927936, $8, -9223372036854775807 - 1) {and_topic o}
+     WHERE {of_queue 11} o.state = '{waiting}' AND o.ordering_key IS NULL AND o.due_at <= {now} AND o.due_at >= IF($8 > -72057594037927936, $8, -9223372036854775807 - 1) {and_topic o} {1}
      ORDER BY o.due_at, o.seq LIMIT $4)
     UNION ALL
     (SELECT o.seq, o.due_at FROM {table} AS o FORCE INDEX ({table}_due)
-     WHERE {of_queue 11} o.state = '{waiting}' AND o.ordering_key IS NULL AND o.due_at <= {now} AND o.due_at >= IF($8 > -72057594037927936, $8, -9223372036854775807 - 1) {and_topic o}
+     WHERE {of_queue 11} o.state = '{waiting}' AND o.ordering_key IS NULL AND o.due_at <= {now} AND o.due_at >= IF($8 > -72057594037927936, $8, -9223372036854775807 - 1) {and_topic o} {1}
      ORDER BY o.due_at, o.seq LIMIT $4, 2000)
     ORDER BY due_at, seq) AS due;
 {whole} SELECT JSON_ARRAYAGG(JSON_ARRAY(seq, since, place, HEX(lane), bytes)) INTO @inbox_held FROM (

@@ -198,7 +198,16 @@ WITH RECURSIVE scan AS (
         ORDER BY o.ordering_key, o.seq LIMIT 1
     ) AS next
     WHERE k.passed < $7::int AND k.found_before + k.free::int < $4::int
-), heads AS MATERIALIZED (
+), {lease}
+SELECT stop.ordering_key, claimed.*
+FROM (SELECT max(ordering_key) AS ordering_key FROM scan
+      WHERE passed >= $7::int OR found_before + free::int >= $4::int) AS stop
+LEFT JOIN claimed ON true;
+
+-- The common table expressions that claim_bounded and claim_topics share. They lease rows of the
+-- keys in scan and rows without a key. {1} is an optional extra condition on the row o.
+-- part: lease
+heads AS MATERIALIZED (
     SELECT o.seq, o.ordering_key FROM outbox_messages AS o
     WHERE o.seq = ANY (ARRAY(SELECT seq FROM scan WHERE free))
       AND (CASE o.state WHEN 'pending' THEN o.due_at <= now() WHEN 'leased' THEN o.lease_until < now() ELSE false END)
@@ -208,7 +217,7 @@ WITH RECURSIVE scan AS (
     FROM heads AS head CROSS JOIN LATERAL (
         SELECT r.seq, r.bytes, max(r.due_at) OVER upto AS since, row_number() OVER upto AS rank, bool_and(r.free) OVER upto AS free
         FROM (SELECT o.seq, o.due_at, octet_length(o.payload) + octet_length(o.metadata) AS bytes,
-                     (CASE o.state WHEN 'pending' THEN o.due_at <= now() ELSE o.lease_until < now() END) AS free
+                     (CASE o.state WHEN 'pending' THEN o.due_at <= now() ELSE o.lease_until < now() END {1}) AS free
               FROM outbox_messages AS o
               WHERE o.ordering_key = head.ordering_key AND o.seq >= head.seq AND o.state IN ('pending', 'leased')
               ORDER BY o.seq LIMIT $5::int) AS r
@@ -217,12 +226,12 @@ WITH RECURSIVE scan AS (
     WHERE lane.free
 ), due AS MATERIALIZED (
     SELECT o.seq, o.due_at AS since, octet_length(o.payload) + octet_length(o.metadata) AS bytes FROM outbox_messages AS o
-    WHERE o.state = 'pending' AND o.ordering_key IS NULL AND o.due_at <= now()
+    WHERE o.state = 'pending' AND o.ordering_key IS NULL AND o.due_at <= now() {1}
       AND o.due_at >= CASE WHEN $8::bigint > -72057594037927936 THEN 'epoch'::timestamptz + $8::bigint * interval '1 microsecond' ELSE '-infinity' END
     ORDER BY o.due_at, o.seq LIMIT $4::int FOR UPDATE SKIP LOCKED
 ), expired AS MATERIALIZED (
     SELECT o.seq, o.due_at AS since, octet_length(o.payload) + octet_length(o.metadata) AS bytes FROM outbox_messages AS o
-    WHERE $9::boolean AND o.state = 'leased' AND o.ordering_key IS NULL AND o.lease_until < now()
+    WHERE $9::boolean AND o.state = 'leased' AND o.ordering_key IS NULL AND o.lease_until < now() {1}
     ORDER BY o.lease_until, o.seq LIMIT $4::int FOR UPDATE SKIP LOCKED
 ), oldest AS (
     SELECT seq, since, bytes, 1 AS rank, NULL AS ordering_key FROM due
@@ -253,10 +262,66 @@ WITH RECURSIVE scan AS (
               (date_part('epoch', least(greatest(o.due_at, '0001-01-01'), '9999-12-31')) * 1000000)::bigint AS due,
               o.attempt, o.rejections, (date_part('epoch', o.lease_until) * 1000000)::bigint AS until
 )
-SELECT stop.ordering_key, claimed.*
-FROM (SELECT max(ordering_key) AS ordering_key FROM scan
-      WHERE passed >= $7::int OR found_before + free::int >= $4::int) AS stop
-LEFT JOIN claimed ON true;
+
+-- The patterns of the topic filter in the argument {1}.
+-- part: patterns
+patterns AS MATERIALIZED (
+    SELECT * FROM json_to_recordset({1}::text::json -> 'patterns') AS p(name text, prefix boolean, selects boolean)
+)
+
+-- Whether the topic of the row o matches a pattern that meets the condition {1}.
+-- part: matches
+(o.topic = ANY (ARRAY(SELECT name FROM patterns WHERE {1} AND NOT prefix))
+ OR o.topic ^@ ANY (ARRAY(SELECT name FROM patterns WHERE {1} AND prefix)))
+
+-- Whether the topic filter selects the row o. IS TRUE keeps the planner from using the index on
+-- topic, which also contains the published rows.
+-- part: selected
+(({matches selects} AND NOT {matches NOT selects}) IS TRUE)
+
+-- Returns the ordering keys whose oldest unfinished row is selected by a topic filter and can be
+-- leased, in sorted order. It may read every unfinished row that has an ordering key.
+--
+-- Arguments:
+--   $1  topic filter as JSON (see encodeFilter in package outboxstore)
+--   $2  ordering key after which the search starts, or '' to start at the first key
+--   $3  maximum number of keys to return
+-- name: claimable_keys
+WITH {patterns $1}
+SELECT o.ordering_key FROM (
+    SELECT DISTINCT ON (ordering_key) ordering_key, topic, state, due_at, lease_until FROM outbox_messages
+    WHERE state IN ('pending', 'leased') AND ordering_key IS NOT NULL AND ordering_key >= $2::text
+      AND (ordering_key > $2::text OR $2::text = '')
+    ORDER BY ordering_key, seq
+) AS o
+WHERE {selected} AND (CASE o.state WHEN 'pending' THEN o.due_at <= now() ELSE o.lease_until < now() END)
+ORDER BY o.ordering_key LIMIT $3::int;
+
+-- Like claim_bounded, but leases only the rows that a topic filter selects. An excluded row blocks
+-- the later rows of its ordering key. The statement examines the given ordering keys instead of
+-- scanning for keys. The library ignores the first column of the result.
+--
+-- The arguments are those of claim_bounded, except for these:
+--   $6   JSON array of distinct ordering keys, each in hexadecimal
+--   $7   a number greater than the length of that array
+--   $11  topic filter as JSON (see encodeFilter in package outboxstore)
+-- name: claim_topics
+WITH {patterns $11}, scan AS MATERIALIZED (
+    SELECT o.seq, true AS free
+    FROM (SELECT convert_from(decode(k, 'hex'), 'UTF8') AS key FROM json_array_elements_text($6::text::json) AS k LIMIT $7::int) AS given
+    CROSS JOIN LATERAL (
+        SELECT h.seq, h.topic, h.state, h.due_at, h.lease_until FROM outbox_messages AS h
+        WHERE h.state IN ('pending', 'leased') AND h.ordering_key = given.key
+        ORDER BY h.seq LIMIT 1
+    ) AS o
+    WHERE {selected} AND (CASE o.state WHEN 'pending' THEN o.due_at <= now() ELSE o.lease_until < now() END)
+    ORDER BY o.due_at, o.seq LIMIT $4::int
+), {lease AND {selected}}
+SELECT NULL::text, claimed.* FROM claimed;
+
+-- Returns the current time.
+-- name: clock
+SELECT (extract(epoch FROM now()) * 1000000)::bigint;
 
 -- Marks leased rows as published. Only rows whose lease token is still current are affected, and
 -- their sequence numbers are returned.

@@ -84,18 +84,23 @@ WITH RECURSIVE clock(now) AS MATERIALIZED (
     SELECT (SELECT min(o.ordering_key) FROM outbox_messages AS o
             WHERE o.state IN ('pending', 'leased') AND o.ordering_key IS NOT NULL AND o.ordering_key > scan.ordering_key)
     FROM scan WHERE scan.ordering_key IS NOT NULL
-), heads(seq, ordering_key) AS MATERIALIZED (
+), {lease};
+
+-- The rest of the statements claim_bounded and claim_topics. It leases rows of the keys in scan and
+-- rows without a key. {1} is an optional extra condition on the row o.
+-- part: lease
+heads(seq, ordering_key) AS MATERIALIZED (
     SELECT o.seq, o.ordering_key
     FROM scan CROSS JOIN outbox_messages AS o ON o.seq = (
         SELECT h.seq FROM outbox_messages AS h
         WHERE h.state IN ('pending', 'leased') AND h.ordering_key IS NOT NULL AND h.ordering_key = scan.ordering_key
         ORDER BY h.seq LIMIT 1)
     CROSS JOIN clock
-    WHERE CASE o.state WHEN 'pending' THEN CASE WHEN o.due_at >= '' THEN coalesce(unixepoch(o.due_at, 'subsec') * 1000000, 0) ELSE o.due_at END <= clock.now ELSE o.lease_until < clock.now END AND ?7 > 0
+    WHERE CASE o.state WHEN 'pending' THEN CASE WHEN o.due_at >= '' THEN coalesce(unixepoch(o.due_at, 'subsec') * 1000000, 0) ELSE o.due_at END <= clock.now ELSE o.lease_until < clock.now END AND ?7 > 0 {1}
     LIMIT ?4
 ), lanes(seq, since, free) AS MATERIALIZED (
     SELECT o.seq, max(CASE WHEN o.due_at >= '' THEN coalesce(unixepoch(o.due_at, 'subsec') * 1000000, 0) ELSE o.due_at END) OVER upto,
-           min(CASE o.state WHEN 'pending' THEN CASE WHEN o.due_at >= '' THEN coalesce(unixepoch(o.due_at, 'subsec') * 1000000, 0) ELSE o.due_at END <= clock.now ELSE o.lease_until < clock.now END) OVER upto
+           min(CASE o.state WHEN 'pending' THEN CASE WHEN o.due_at >= '' THEN coalesce(unixepoch(o.due_at, 'subsec') * 1000000, 0) ELSE o.due_at END <= clock.now ELSE o.lease_until < clock.now END {1}) OVER upto
     FROM heads CROSS JOIN outbox_messages AS o ON o.seq IN (
         SELECT r.seq FROM outbox_messages AS r
         WHERE r.state IN ('pending', 'leased') AND r.ordering_key IS NOT NULL AND r.ordering_key = heads.ordering_key
@@ -104,16 +109,16 @@ WITH RECURSIVE clock(now) AS MATERIALIZED (
     WINDOW upto AS (PARTITION BY o.ordering_key ORDER BY o.seq)
 ), due(seq, since) AS MATERIALIZED (
     SELECT o.seq, o.due_at FROM clock CROSS JOIN outbox_messages AS o
-    WHERE o.state = 'pending' AND o.ordering_key IS NULL AND o.due_at <= clock.now AND o.due_at >= CASE WHEN ?8 > -72057594037927936 THEN ?8 ELSE -9e999 END
+    WHERE o.state = 'pending' AND o.ordering_key IS NULL AND o.due_at <= clock.now AND o.due_at >= CASE WHEN ?8 > -72057594037927936 THEN ?8 ELSE -9e999 END {1}
     ORDER BY o.due_at, o.seq LIMIT ?4
 ), dated(seq, since) AS MATERIALIZED (
     SELECT o.seq, 0 FROM clock CROSS JOIN outbox_messages AS o
     WHERE o.state = 'pending' AND o.ordering_key IS NULL AND o.due_at >= ''
-      AND coalesce(unixepoch(o.due_at, 'subsec') * 1000000, 0) <= clock.now
+      AND coalesce(unixepoch(o.due_at, 'subsec') * 1000000, 0) <= clock.now {1}
     LIMIT ?4
 ), expired(seq, since) AS MATERIALIZED (
     SELECT o.seq, o.due_at FROM clock CROSS JOIN outbox_messages AS o
-    WHERE ?9 AND o.state = 'leased' AND o.ordering_key IS NULL AND o.lease_until < clock.now
+    WHERE ?9 AND o.state = 'leased' AND o.ordering_key IS NULL AND o.lease_until < clock.now {1}
     ORDER BY o.lease_until, o.seq LIMIT ?4
 ), oldest(seq, since) AS MATERIALIZED (
     SELECT seq, since FROM (
@@ -135,7 +140,55 @@ SET state = 'leased', attempt = attempt + 1, lease_owner = ?1, receipt = ?2,
     due_at = CASE WHEN due_at >= '' THEN coalesce(CAST(unixepoch(due_at, 'subsec') * 1000000 AS INTEGER), 0) ELSE due_at END
 WHERE seq IN (SELECT seq FROM picked)
 RETURNING (SELECT max(ordering_key) FROM heads), seq, topic, message_id, tenant_id, idempotency_key, ordering_key,
-          payload, metadata, content_type, source, occurred_at, due_at, attempt, rejections, lease_until;
+          payload, metadata, content_type, source, occurred_at, due_at, attempt, rejections, lease_until
+
+-- The patterns of the topic filter in the argument {1}.
+-- part: patterns
+patterns(name, prefix, selects) AS MATERIALIZED (
+    SELECT value ->> 'name', value ->> 'prefix', value ->> 'selects' FROM json_each({1}, '$.patterns')
+)
+
+-- Whether the topic filter selects the row o: a selecting pattern matches, and no excluding pattern
+-- does. LIKE would ignore case.
+-- part: selected
+(SELECT min(p.selects) IS 1 FROM patterns AS p WHERE p.name = iif(p.prefix, substr(o.topic, 1, length(p.name)), o.topic))
+
+-- Returns the ordering keys whose oldest unfinished row is selected by a topic filter and can be
+-- leased, in sorted order. It may read every unfinished row that has an ordering key.
+--
+-- Arguments:
+--   ?1  topic filter as JSON (see encodeFilter in package outboxstore)
+--   ?2  ordering key after which the search starts, or '' to start at the first key
+--   ?3  maximum number of keys to return
+-- name: claimable_keys
+WITH {patterns ?1}
+SELECT o.ordering_key FROM outbox_messages AS o
+WHERE o.state IN ('pending', 'leased') AND o.ordering_key IS NOT NULL AND o.ordering_key >= ?2 AND (o.ordering_key > ?2 OR ?2 = '')
+  AND {selected}
+  AND CASE WHEN o.state = 'leased' THEN o.lease_until + 1 WHEN o.due_at >= '' THEN coalesce(unixepoch(o.due_at, 'subsec') * 1000000, 0) ELSE o.due_at END
+      <= CAST(unixepoch('subsec') * 1000000 AS INTEGER)
+  AND NOT EXISTS (SELECT 1 FROM outbox_messages AS h
+                  WHERE h.state IN ('pending', 'leased') AND h.ordering_key IS NOT NULL AND h.ordering_key = o.ordering_key AND h.seq < o.seq)
+ORDER BY o.ordering_key LIMIT ?3;
+
+-- Like claim_bounded, but leases only the rows that a topic filter selects. An excluded row blocks
+-- the later rows of its ordering key. The statement examines the given ordering keys instead of
+-- scanning for keys. The library ignores the first column of the result.
+--
+-- The arguments are those of claim_bounded, except for these:
+--   ?6   JSON array of distinct ordering keys, each in hexadecimal
+--   ?7   a number greater than the length of that array
+--   ?11  topic filter as JSON (see encodeFilter in package outboxstore)
+-- name: claim_topics
+WITH clock(now) AS MATERIALIZED (
+    SELECT CAST(unixepoch('subsec') * 1000000 AS INTEGER)
+), {patterns ?11}, scan(ordering_key) AS MATERIALIZED (
+    SELECT CAST(unhex(value) AS TEXT) FROM json_each(?6)
+), {lease AND {selected}};
+
+-- Returns the current time.
+-- name: clock
+SELECT CAST(unixepoch('subsec') * 1000000 AS INTEGER);
 
 -- Marks leased rows as published. Only rows whose lease token is still current are affected, and
 -- their sequence numbers are returned.

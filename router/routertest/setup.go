@@ -67,7 +67,7 @@ func (h *Harness) setUp(cfg router.Config) error {
 	h.t.Cleanup(func() { inUse.Delete(h.Work) })
 
 	logger := newLogger(h.t, h.DB != nil)
-	cfg.Publisher = nil // the harness runs the forwarder, one claim at a time
+	cfg.Publisher, cfg.Routes = nil, nil // the harness runs the forwarder, one claim at a time
 	cfg.Accepted.Batch = 1
 	cfg.Retention.Every = 100 * 365 * 24 * time.Hour
 	if cfg.DeadLetter.Topic != "" {

@@ -192,7 +192,7 @@ func (m *model) exit(t *rapid.T) {
 			require.Equal(t, len(dead), changed.Changed)
 			m.requeued(t, dead)
 		}
-		leases := m.take(t, outboxstore.New(m.work), 50, 50, true)
+		leases := m.take(t, outboxstore.New(m.work), 50, 50, true, modelFilters[0])
 		if len(leases) == 0 {
 			break
 		}

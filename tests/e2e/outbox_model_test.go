@@ -17,6 +17,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 	"github.com/watermill-inbox/watermill-inbox/migrate"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/tests/services/servicetest"
@@ -78,8 +79,23 @@ type model struct {
 	leases []outboxstore.Lease  // all that were ever handed out
 }
 
+var modelTopics = []string{"orders", "orders.eu", "Orders", "mail", "orders"}
+
+// modelFilter is a forwarder's topic filter, with the model's topics that it selects.
+type modelFilter struct {
+	filter storage.TopicFilter
+	topics []string
+}
+
+var modelFilters = []modelFilter{
+	{storage.TopicFilter{}, modelTopics},
+	{storage.OnlyTopics("orders"), []string{"orders"}},
+	{storage.OnlyTopics("orders*", "mail"), []string{"orders", "orders.eu", "mail"}},
+	{storage.ExceptTopics("orders.*", "mail"), []string{"orders", "Orders"}},
+}
+
 type modelRow struct {
-	id, key             string
+	id, key, topic      string
 	seq                 int64
 	state               outboxstore.State
 	due                 bool // of a pending row
@@ -124,7 +140,7 @@ func (m *model) envelopes(t *rapid.T) []outboxstore.Envelope {
 	batch := make([]outboxstore.Envelope, rapid.IntRange(1, 6).Draw(t, "envelopes"))
 	for i := range batch {
 		n := rapid.IntRange(0, 60).Draw(t, "id")
-		batch[i] = outboxstore.Envelope{Topic: "topic", Message: message.NewMessage(fmt.Sprintf("m%02d", n), []byte{byte(n)})}
+		batch[i] = outboxstore.Envelope{Topic: modelTopics[n%len(modelTopics)], Message: message.NewMessage(fmt.Sprintf("m%02d", n), []byte{byte(n)})}
 		if n%4 != 0 {
 			batch[i].OrderingKey = fmt.Sprint("k", n%3)
 		}
@@ -148,7 +164,7 @@ func (m *model) append(t *rapid.T) {
 		}
 		require.Equal(t, outboxstore.Enqueued, results[i].Outcome)
 		require.Greater(t, results[i].Seq, m.newest(), "a new row is the last one")
-		m.rows[id] = &modelRow{id: id, key: e.OrderingKey, seq: results[i].Seq, state: outboxstore.Pending, due: e.DueAt.IsZero()}
+		m.rows[id] = &modelRow{id: id, key: e.OrderingKey, topic: e.Topic, seq: results[i].Seq, state: outboxstore.Pending, due: e.DueAt.IsZero()}
 	}
 }
 
@@ -175,11 +191,12 @@ func (m *model) claim(t *rapid.T) {
 	if whole { // it has seen nothing yet and so looks at everything
 		store = outboxstore.New(m.work)
 	}
-	m.take(t, store, limit, perKey, whole)
+	m.take(t, store, limit, perKey, whole, modelFilters[max(0, rapid.IntRange(-2, len(modelFilters)-1).Draw(t, "filter"))])
 }
 
-func (m *model) take(t *rapid.T, store *outboxstore.Store, limit, perKey int, whole bool) []outboxstore.Lease {
-	claimed, err := store.Claim(context.Background(), outboxstore.ClaimRequest{Owner: "o", Limit: limit, PerKey: min(perKey, limit), Lease: time.Hour})
+func (m *model) take(t *rapid.T, store *outboxstore.Store, limit, perKey int, whole bool, filter modelFilter) []outboxstore.Lease {
+	ctx := storage.WithTopicFilter(context.Background(), filter.filter)
+	claimed, err := store.Claim(ctx, outboxstore.ClaimRequest{Owner: "o", Limit: limit, PerKey: min(perKey, limit), Lease: time.Hour})
 	require.NoError(t, err)
 
 	// What may be handed out: free rows without a key, and of each key the free rows before the
@@ -187,12 +204,13 @@ func (m *model) take(t *rapid.T, store *outboxstore.Store, limit, perKey int, wh
 	may, lanes := map[int64]*modelRow{}, map[string][]int64{}
 	closed := map[string]bool{}
 	for _, row := range m.ordered() {
+		free := row.free() && slices.Contains(filter.topics, row.topic)
 		switch {
 		case !row.unfinished():
-		case row.key == "" && row.free():
+		case row.key == "" && free:
 			may[row.seq] = row
 		case row.key == "":
-		case closed[row.key] || !row.free() || len(lanes[row.key]) == min(perKey, limit):
+		case closed[row.key] || !free || len(lanes[row.key]) == min(perKey, limit):
 			closed[row.key] = true
 		default:
 			may[row.seq], lanes[row.key] = row, append(lanes[row.key], row.seq)

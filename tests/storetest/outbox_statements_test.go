@@ -3,12 +3,14 @@ package storetest_test
 import (
 	"context"
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
@@ -48,6 +50,16 @@ func TestD8_OutboxStatementsInEveryMode(t *testing.T) {
 				require.Len(t, claimed, n)
 				return claimed
 			}
+			selected, err := s.Claim(storage.WithTopicFilter(ctx, storage.OnlyTopics(hostile)), outboxstore.ClaimRequest{Owner: hostile, Limit: 5, Lease: time.Minute})
+			if strings.HasSuffix(d.name, "first release") {
+				require.ErrorContains(t, err, "custom SQL dialect")
+			} else {
+				require.NoError(t, err)
+				require.Len(t, selected, 1)
+				_, err = s.Release(ctx, []outboxstore.Release{{Lease: selected[0].Lease}})
+				require.NoError(t, err)
+			}
+
 			first := claim(4)
 			require.Equal(t, rich, withoutContext(first[0].Envelope, rich))
 			ok := func(n int, err error) {

@@ -53,14 +53,18 @@ The exchanges and queues must already exist; the forwarder does not declare them
 A flag can also be set through the environment variable shown in brackets. Setting a number or a
 duration to 0 selects its default. The exceptions are --keep-forwarded and --keep-dead, where 0
 retains messages indefinitely.`,
-		RunE: func(cmd *cobra.Command, _ []string) error {
+		RunE: func(cmd *cobra.Command, _ []string) (err error) {
 			addBrokerSecrets(app, c.URL)
+			if c.Topics, err = topicFilter(app, cmd.Flags()); err != nil {
+				return err
+			}
 			return database.With(cmd.Context(), app, func(ctx context.Context, db *database.DB) error { return runForwarder(ctx, app, db, c) })
 		},
 	}
 	f := cmd.Flags()
 	f.StringVar(&c.URL, "amqp-url", "", "RabbitMQ URL, such as amqp://user:password@host:5672/; for a cluster, separate several URLs or hosts with commas")
 	c.files.addFlags(f)
+	addTopicFlags(f)
 	f.StringVar(&c.Exchange, "exchange", "", "exchange to publish to; "+TopicPlaceholder+" is replaced by the topic (default: the default exchange)")
 	f.StringVar(&c.routingKey, "routing-key", TopicPlaceholder, "routing key, which is the queue name on the default exchange; "+TopicPlaceholder+" is replaced by the topic")
 	f.BoolVar(&c.allowUnroutable, "allow-unroutable", false, "treat a message as published even if it is not routed to any queue")

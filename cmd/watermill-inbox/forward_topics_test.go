@@ -1,0 +1,64 @@
+package main
+
+import (
+	"context"
+	"io"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/database"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+)
+
+// The broker is unavailable, so the attempt counts show which rows the forwarder has claimed.
+func TestC13_ForwardClaimsOnlyItsTopics(t *testing.T) {
+	e := migrated(t)
+	settings := filepath.Join(t.TempDir(), "settings.yaml")
+	require.NoError(t, os.WriteFile(settings, []byte("topics: orders.*, mail\n"), 0o600))
+	e["WATERMILL_INBOX_EXCEPT_TOPICS"] = "orders.us"
+	want := map[string]bool{"orders.eu": true, "mail": true, "orders.us": false, "other": false}
+	e.use(t, func(db *database.DB) {
+		for topic := range want {
+			_, err := db.Outbox.AppendOwn(t.Context(), outboxstore.Envelope{Topic: topic, Message: message.NewMessage("m", nil)})
+			require.NoError(t, err)
+		}
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		var stderr safeBuffer
+		app := &cli.App{Stdin: strings.NewReader(""), Stdout: io.Discard, Stderr: &stderr, Getenv: func(name string) string { return e[name] }}
+		done := make(chan int, 1)
+		go func() {
+			done <- run(ctx, app, []string{"forward", "--config", settings, "--amqp-url", "amqp://127.0.0.1:1/"})
+		}()
+		require.Eventually(t, func() bool { return strings.Contains(stderr.String(), "The broker takes no outbox messages") }, wait, wait/3000)
+		cancel()
+		require.Equal(t, exitOK, <-done)
+
+		rows, err := db.Outbox.List(t.Context(), outboxstore.Filter{})
+		require.NoError(t, err)
+		claimed := map[string]bool{}
+		for _, row := range rows {
+			claimed[row.Envelope.Topic] = row.Attempt > 0
+		}
+		require.Equal(t, want, claimed)
+	})
+}
+
+func TestForwardRejectsInvalidTopics(t *testing.T) {
+	e := migrated(t)
+	for want, args := range map[string][]string{
+		"--topics has an empty name":          {"--topics", ""},
+		`--except-topics has the name "*.eu"`: {"--except-topics", "a,*.eu"},
+		"--except-topics leaves no topic":     {"--topics", "a", "--except-topics", "a*"},
+	} {
+		r := e.run(t, append([]string{"forward"}, args...)...)
+		require.Equal(t, exitUsage, r.code)
+		require.Contains(t, r.stderr, want)
+	}
+}

@@ -1,0 +1,42 @@
+package server
+
+import (
+	"strings"
+
+	"github.com/spf13/pflag"
+
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+)
+
+func addTopicFlags(f *pflag.FlagSet) {
+	f.String("topics", "", "publish only these topics, separated by commas; a trailing * matches a prefix (default: all topics)")
+	f.String("except-topics", "", "leave these topics to other forwarders; same format as --topics")
+}
+
+// topicFilter returns the filter that --topics and --except-topics describe.
+func topicFilter(app *cli.App, f *pflag.FlagSet) (outboxstore.TopicFilter, error) {
+	var filter storage.TopicFilter
+	for _, option := range []struct {
+		flag   string
+		create func(...string) storage.TopicFilter
+	}{{"topics", storage.OnlyTopics}, {"except-topics", storage.ExceptTopics}} {
+		flag := f.Lookup(option.flag)
+		if !flag.Changed {
+			continue
+		}
+		names := strings.Split(flag.Value.String(), ",")
+		for i := range names {
+			names[i] = strings.TrimSpace(names[i])
+		}
+		next := option.create(names...)
+		if fault := next.Fault(); fault != "" {
+			return outboxstore.TopicFilter{}, cli.Usagef("%s %s", app.Source(option.flag), fault)
+		}
+		if filter = filter.And(next); filter.None() {
+			return outboxstore.TopicFilter{}, cli.Usagef("%s leaves no topic to publish; exclude fewer topics", app.Source(option.flag))
+		}
+	}
+	return outboxstore.TopicFilter(filter), nil
+}

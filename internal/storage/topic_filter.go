@@ -1,0 +1,153 @@
+package storage
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+)
+
+// TopicFilter selects outbox topics by pattern. A pattern is a topic name, or a prefix followed by
+// "*". The zero value selects every topic.
+//
+// The patterns are stored in strings, so that the type is comparable.
+type TopicFilter struct {
+	limited bool   // if set, a topic must match a pattern in only
+	only    string // sorted patterns, separated by NUL bytes
+	except  string // in the same form; a topic must match none of them
+	fault   string // why the filter is invalid
+}
+
+const separator = "\x00"
+
+// OnlyTopics returns a filter that selects the topics that match a pattern.
+func OnlyTopics(patterns ...string) TopicFilter {
+	if len(patterns) == 0 {
+		return TopicFilter{limited: true, fault: `is empty; name at least one topic, such as "orders" or "orders.*"`}
+	}
+	return newTopicFilter(patterns, nil)
+}
+
+// ExceptTopics returns a filter that selects the topics that match no pattern.
+func ExceptTopics(patterns ...string) TopicFilter { return newTopicFilter([]string{"*"}, patterns) }
+
+func newTopicFilter(only, except []string) TopicFilter {
+	for _, pattern := range slices.Concat(only, except) {
+		if fault := patternFault(pattern); fault != "" {
+			return TopicFilter{limited: true, fault: fault}
+		}
+	}
+	only = slices.DeleteFunc(slices.Clone(only), func(pattern string) bool {
+		return slices.ContainsFunc(except, func(excluded string) bool { return covers(excluded, pattern) })
+	})
+	if slices.Contains(only, "*") {
+		return TopicFilter{except: join(except)}
+	}
+	return TopicFilter{limited: true, only: join(only), except: join(except)}
+}
+
+func patternFault(pattern string) string {
+	name := strings.TrimSuffix(pattern, "*")
+	switch problem := inbox.TextFault(name, inbox.MaxID); {
+	case pattern == "":
+		return "has an empty name; remove it"
+	case problem != "":
+		return fmt.Sprintf("has the name %q, which %s; use a valid topic name", inbox.Clean(pattern, 64), problem)
+	case strings.Contains(name, "*"):
+		return fmt.Sprintf(`has the name %q, but "*" is allowed only at the end; use a prefix, such as "orders.*"`, pattern)
+	}
+	return ""
+}
+
+func join(patterns []string) string {
+	return strings.Join(slices.Compact(slices.Sorted(slices.Values(patterns))), separator)
+}
+
+func split(patterns string) []string {
+	if patterns == "" {
+		return nil
+	}
+	return strings.Split(patterns, separator)
+}
+
+// matches reports whether pattern matches topic.
+func matches(pattern, topic string) bool {
+	if prefix, ok := strings.CutSuffix(pattern, "*"); ok {
+		return strings.HasPrefix(topic, prefix)
+	}
+	return pattern == topic
+}
+
+// covers reports whether the pattern wide matches every topic that the pattern narrow matches.
+func covers(wide, narrow string) bool {
+	return wide == narrow || strings.HasSuffix(wide, "*") && matches(wide, strings.TrimSuffix(narrow, "*"))
+}
+
+func matchesAny(patterns, topic string) bool {
+	for pattern := range strings.SplitSeq(patterns, separator) {
+		if pattern != "" && matches(pattern, topic) {
+			return true
+		}
+	}
+	return false
+}
+
+// Fault describes why f is invalid, in words that follow a field's name. It returns "" if f is
+// valid. An invalid filter selects no topic.
+func (f TopicFilter) Fault() string { return f.fault }
+
+// All reports whether f selects every topic.
+func (f TopicFilter) All() bool { return f == TopicFilter{} }
+
+// None reports whether f selects no topic.
+func (f TopicFilter) None() bool { return f.limited && f.only == "" }
+
+// Selects reports whether f selects topic.
+func (f TopicFilter) Selects(topic string) bool {
+	return (!f.limited || matchesAny(f.only, topic)) && !matchesAny(f.except, topic)
+}
+
+// Patterns returns the patterns of f. A topic is selected if it matches a pattern in only and no
+// pattern in except.
+func (f TopicFilter) Patterns() (only, except []string) {
+	if !f.limited {
+		return []string{"*"}, split(f.except)
+	}
+	return split(f.only), split(f.except)
+}
+
+// And returns a filter that selects the topics that both f and g select.
+func (f TopicFilter) And(g TopicFilter) TopicFilter {
+	onlyF, exceptF := f.Patterns()
+	onlyG, exceptG := g.Patterns()
+	var only []string
+	for _, a := range onlyF {
+		for _, b := range onlyG { // two patterns are either nested or disjoint
+			if covers(a, b) {
+				only = append(only, b)
+			} else if covers(b, a) {
+				only = append(only, a)
+			}
+		}
+	}
+	return newTopicFilter(only, slices.Concat(exceptF, exceptG))
+}
+
+type filterKey struct{}
+
+// WithTopicFilter returns a context that makes an outbox's Claim method lease only the rows that f
+// selects. The filter travels in the context so that it passes through wrappers of the store.
+func WithTopicFilter(ctx context.Context, f TopicFilter) context.Context {
+	if f.All() {
+		return ctx
+	}
+	return context.WithValue(ctx, filterKey{}, f)
+}
+
+// TopicFilterOf returns the filter set by [WithTopicFilter], or the zero value.
+func TopicFilterOf(ctx context.Context) TopicFilter {
+	f, _ := ctx.Value(filterKey{}).(TopicFilter)
+	return f
+}

@@ -1,0 +1,74 @@
+package outboxstore
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/storage"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+// TopicFilter selects the topics that a forwarder publishes; see [ForwarderConfig.Topics]. Create
+// it with [OnlyTopics] or [ExceptTopics]. The zero value selects every topic.
+//
+// A name in a filter matches a topic exactly and case-sensitively. A name that ends in "*" matches
+// every topic that starts with the text before the "*". [NewForwarder] rejects an empty name, a
+// name that is not a valid topic, and a "*" in any other position.
+type TopicFilter storage.TopicFilter
+
+// OnlyTopics returns a filter that selects only the named topics. It requires at least one name.
+func OnlyTopics(names ...string) TopicFilter { return TopicFilter(storage.OnlyTopics(names...)) }
+
+// ExceptTopics returns a filter that selects every topic except the named ones.
+func ExceptTopics(names ...string) TopicFilter { return TopicFilter(storage.ExceptTopics(names...)) }
+
+func (f TopicFilter) filter() storage.TopicFilter { return storage.TopicFilter(f) }
+
+var errDialectCannotFilter = errors.New("outboxstore: ForwarderConfig.Topics and router.Config.Routes require the statements " +
+	"claim_topics, claimable_keys and clock, but the custom SQL dialect lacks them; copy them and their parts from a built-in dialect")
+
+// checkFilterSupport returns an error if the SQL dialect of source cannot filter by topic. It
+// cannot tell whether a custom Source filters, so [session.excludes] checks every claimed row.
+func checkFilterSupport(source Source) error {
+	s, ok := source.(interface{ UnitOfWork() *uow.UnitOfWork }) // also matches a wrapped store
+	if _, memory := source.(*Memory); !ok || memory || s.UnitOfWork().Validate() != nil {
+		return nil
+	}
+	if queries, err := s.UnitOfWork().Dialect().Load("outbox.sql"); err == nil && !canFilter(queries) {
+		return errDialectCannotFilter
+	}
+	return nil
+}
+
+// withEndedKeys returns a context that tells the store the ordering keys of the given leases, so
+// that filtered claims find the next rows of those keys without a search.
+func (s *session) withEndedKeys(ctx context.Context, leases []Lease) context.Context {
+	if s.f.cfg.Topics.filter().All() {
+		return ctx
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	var keys []string
+	for _, l := range leases {
+		if it := s.held[l.Seq]; it != nil && it.claimed.Envelope.OrderingKey != "" {
+			keys = append(keys, it.claimed.Envelope.OrderingKey)
+		}
+	}
+	return context.WithValue(ctx, endedKeys{}, keys)
+}
+
+// excludes reports whether the forwarder's filter excludes a claimed row, which means that the
+// source has ignored the filter. It logs that at most once a minute. The caller must hold s.mu.
+func (s *session) excludes(c Claimed) bool {
+	if s.f.cfg.Topics.filter().Selects(c.Envelope.Topic) {
+		return false
+	}
+	if time.Since(s.excludedAt) >= time.Minute {
+		s.excludedAt = time.Now()
+		logFilterIgnored.Log(s.f.cfg.Logger, watermill.LogFields{"topic": c.Envelope.Topic})
+	}
+	return true
+}

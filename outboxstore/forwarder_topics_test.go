@@ -1,0 +1,106 @@
+package outboxstore_test
+
+import (
+	"context"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+	"github.com/watermill-inbox/watermill-inbox/tests/testlog"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+// idPublisher sends the ID of each message to the channel.
+type idPublisher chan string
+
+func (p idPublisher) Publish(_ string, messages ...*message.Message) error {
+	p <- messages[0].UUID
+	return nil
+}
+
+func (idPublisher) Close() error { return nil }
+
+func TestC13_FilterIsValidated(t *testing.T) {
+	for filter, want := range map[outboxstore.TopicFilter]string{
+		outboxstore.OnlyTopics():                           "is empty",
+		outboxstore.OnlyTopics("a", ""):                    "has an empty name",
+		outboxstore.OnlyTopics("a.*.b"):                    "allowed only at the end",
+		outboxstore.ExceptTopics("a\x00b"):                 "contains a NUL byte",
+		outboxstore.ExceptTopics(strings.Repeat("a", 256)): "at most 255",
+		outboxstore.ExceptTopics("*"):                      "excludes every topic",
+	} {
+		_, err := outboxstore.NewForwarder(outboxstore.NewMemory(uow.NewMemory()), idPublisher(nil), outboxstore.ForwarderConfig{Topics: filter})
+		require.ErrorContains(t, err, "ForwarderConfig.Topics")
+		require.ErrorContains(t, err, want)
+	}
+	require.Equal(t, outboxstore.OnlyTopics("a", "b"), outboxstore.OnlyTopics("b", "a", "b"))
+	require.Zero(t, outboxstore.ExceptTopics())
+}
+
+// filterless drops the context of Claim, and with it the filter.
+type filterless struct{ outboxstore.Source }
+
+func (s filterless) Claim(_ context.Context, request outboxstore.ClaimRequest) ([]outboxstore.Claimed, error) {
+	return s.Source.Claim(context.Background(), request)
+}
+
+func TestC13_SourceThatIgnoresTheFilter(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		store, log, published := outboxstore.NewMemory(uow.NewMemory()), testlog.New(), make(idPublisher, 10)
+		_, err := store.AppendOwn(t.Context(),
+			outboxstore.Envelope{Topic: "theirs", OrderingKey: "k", Message: message.NewMessage("excluded", nil)},
+			outboxstore.Envelope{Topic: "ours", OrderingKey: "k", Message: message.NewMessage("blocked", nil)},
+			outboxstore.Envelope{Topic: "ours", Message: message.NewMessage("free", nil)})
+		require.NoError(t, err)
+		start := time.Now()
+		f, err := outboxstore.NewForwarder(filterless{store}, published, outboxstore.ForwarderConfig{Topics: outboxstore.OnlyTopics("ours"), Logger: log})
+		require.NoError(t, err)
+		ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+		defer cancel()
+		require.NoError(t, f.Run(ctx))
+
+		require.Len(t, published, 1)
+		require.Equal(t, "free", <-published)
+		require.Equal(t, 1, log.Count("info", "outbox_filter_ignored", "theirs"))
+		rows, err := store.List(t.Context(), outboxstore.Filter{State: outboxstore.Pending})
+		require.NoError(t, err)
+		require.Len(t, rows, 2)
+		for _, row := range rows {
+			require.Zero(t, row.Rejections)
+			require.True(t, row.Envelope.DueAt.Equal(start))
+			require.Less(t, row.Attempt, 50, "the forwarder claims no more often than it polls")
+		}
+	})
+}
+
+func TestC9_CommitWakesEveryForwarderOfAWrappedStore(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		store, published := outboxstore.NewMemory(uow.NewMemory()), make(idPublisher, 10)
+		ctx, cancel := context.WithCancel(t.Context())
+		var running sync.WaitGroup
+		defer running.Wait()
+		defer cancel()
+		topics := []string{"a", "b", "c"}
+		for _, topic := range topics {
+			f, err := outboxstore.NewForwarder(&struct{ outboxstore.Source }{store}, published, outboxstore.ForwarderConfig{Topics: outboxstore.OnlyTopics(topic)})
+			require.NoError(t, err)
+			running.Go(func() { assert.NoError(t, f.Run(ctx)) })
+		}
+		for _, topic := range []string{"a", "b", "c", "c", "c", "a"} {
+			synctest.Wait()
+			_, err := store.AppendOwn(ctx, outboxstore.Envelope{Topic: topic, Message: message.NewMessage(time.Now().String(), nil)})
+			require.NoError(t, err)
+			synctest.Wait() // no time passes, so no forwarder polls
+			require.Len(t, published, 1)
+			<-published
+			time.Sleep(time.Millisecond)
+		}
+	})
+}

@@ -1,0 +1,123 @@
+package outboxstore
+
+import (
+	"context"
+	"crypto/rand"
+	"database/sql"
+	"encoding/hex"
+	"encoding/json"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+func canFilter(queries dialect.Queries) bool {
+	return queries["claim_topics"] != "" && queries["claimable_keys"] != "" && queries["clock"] != ""
+}
+
+// claimTopics is [Store.Claim] for a forwarder with a topic filter. See [topicScan] for how it
+// avoids reading the excluded rows in every claim.
+func (s *Store) claimTopics(ctx context.Context, request ClaimRequest, filter storage.TopicFilter) ([]Claimed, error) {
+	if !canFilter(s.sql) {
+		return nil, errDialectCannotFilter
+	}
+	scan := s.scan.ofFilter(filter)
+	for range claimSegments {
+		c := scan.next()
+		err := s.own(ctx, func(ctx context.Context) error { return s.runTopicClaim(ctx, request, c) }, uow.At(sql.LevelReadCommitted))
+		if err != nil {
+			scan.restart() // the claim has consumed queued keys
+			return nil, fmt.Errorf("outboxstore: claim: %w", err)
+		}
+		if more := scan.finish(c, request); len(c.claimed) > 0 || !more {
+			inOrder(c.claimed)
+			return c.claimed, nil
+		}
+	}
+	return nil, nil
+}
+
+// runTopicClaim runs the statements of c in the transaction of ctx, and stores their results in c.
+func (s *Store) runTopicClaim(ctx context.Context, request ClaimRequest, c *topicClaim) error {
+	c.found, c.claimed = nil, nil // the transaction may be retried
+	if s.sql["before_claim"] != "" {
+		if err := s.rows(ctx, "before_claim", nil, func(scanFunc) error { return nil }); err != nil {
+			return err
+		}
+	}
+	if c.full {
+		if err := s.rows(ctx, "clock", nil, func(scan scanFunc) error { return scan(&c.clock) }); err != nil {
+			return err
+		}
+	}
+	if c.search {
+		start := time.Now()
+		err := s.rows(ctx, "claimable_keys", []any{c.filter, c.cursor, maxKeys}, func(scan scanFunc) error {
+			var key string
+			err := scan(&key)
+			c.found = append(c.found, key)
+			return err
+		})
+		if err != nil {
+			return err
+		}
+		c.searchTook = time.Since(start)
+	}
+
+	// Keys are hex-encoded, because a row written by another program may contain arbitrary bytes.
+	keys := []string{}
+	for _, key := range c.keys() {
+		keys = append(keys, hex.EncodeToString([]byte(key)))
+	}
+	list, _ := json.Marshal(keys) // strings always encode
+	receipt, start := rand.Text(), time.Now()
+	var row claimedRow
+	dest := row.dest()
+	err := s.rows(ctx, "claim_topics", []any{
+		request.Owner, receipt, request.Lease.Microseconds(), request.Limit, request.PerKey,
+		string(list), len(keys) + 1, c.from, c.full, request.MaxBytes, c.filter,
+	}, func(scan scanFunc) error {
+		err := scan(dest...)
+		if err == nil && row.seq != nil {
+			c.claimed = append(c.claimed, row.claimed(receipt))
+		}
+		return err
+	})
+	c.claimTook = time.Since(start)
+	return err
+}
+
+// encodeFilter returns the JSON argument that describes a filter. It has the filter in two forms:
+//
+//   - patterns lists each name or prefix, and whether it selects or excludes topics.
+//   - regexp matches the selected topics in uppercase hexadecimal. It is for MySQL, which would
+//     parse a JSON list again for each row and cannot apply a regular expression to binary columns.
+func encodeFilter(filter storage.TopicFilter) string {
+	type pattern struct {
+		Name    string `json:"name"`
+		Prefix  bool   `json:"prefix"`
+		Selects bool   `json:"selects"`
+	}
+	var patterns []pattern
+	add := func(list []string, selects bool) (regexp string) {
+		alternatives := []string{"x"} // matches no hexadecimal text, in case list is empty
+		for _, text := range list {
+			name, prefix := strings.CutSuffix(text, "*")
+			patterns = append(patterns, pattern{name, prefix, selects})
+			alternative := fmt.Sprintf("%X", name)
+			if !prefix {
+				alternative += "$"
+			}
+			alternatives = append(alternatives, alternative)
+		}
+		return strings.Join(alternatives, "|")
+	}
+	only, except := filter.Patterns()
+	regexp := "^(?!" + add(except, false) + ")(?:" + add(only, true) + ")"
+	text, _ := json.Marshal(map[string]any{"patterns": patterns, "regexp": regexp}) // these types always encode
+	return string(text)
+}

@@ -1,0 +1,19 @@
+package router
+
+import "github.com/watermill-inbox/watermill-inbox/internal/logline"
+
+// Log lines about where a handler's messages are published. They are logged when it subscribes.
+var (
+	logPublisherUnused = logline.Info{
+		Event:   "handler_publisher_unused",
+		Message: "WARNING: the handler's own publisher is not used",
+		Detail:  "The messages that this handler returns are inserted into the outbox. This router forwards their topic to a different publisher than the one passed to AddHandler.",
+		Remedy:  "To use the handler's publisher, add it and the publish topic to Config.Routes. Otherwise pass nil to AddHandler.",
+	}
+	logTopicNotForwarded = logline.Info{
+		Event:   "publish_topic_not_forwarded",
+		Message: "WARNING: router does not forward the publish topic",
+		Detail:  "The messages that this handler returns are inserted into the outbox, but none of this router's forwarders selects their topic.",
+		Remedy:  "Check Config.Routes and Config.Forwarder.Topics, or run a forwarder for the topic in another process.",
+	}
+)

@@ -1,0 +1,97 @@
+package router
+
+import (
+	"reflect"
+	"slices"
+	"strings"
+
+	"github.com/ThreeDotsLabs/watermill"
+	"github.com/ThreeDotsLabs/watermill/message"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/pipeline"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+)
+
+// Route sends the outbox messages of some topics to a publisher. See [Config.Routes].
+type Route struct {
+	// Topics lists at least one topic. A name matches exactly and case-sensitively. A name that ends
+	// in "*" matches every topic that starts with the text before the "*".
+	Topics []string
+	// Publisher is the broker publisher for these topics. It is required, and the rules for
+	// Config.Publisher apply to it.
+	Publisher message.Publisher
+}
+
+// validateRoutes checks Config.Routes and Config.Forwarder.Topics.
+func (c Config) validateRoutes(p *pipeline.Problems) {
+	p.Check(c.Outbox == nil && len(c.Routes) > 0, "Routes is set, but Outbox is nil, so there is nothing to forward; pass outboxstore.New(work)")
+	fault := storage.TopicFilter(c.Forwarder.Topics).Fault()
+	p.Check(fault != "", "Forwarder.Topics %s", fault)
+	filters := make([]storage.TopicFilter, len(c.Routes))
+	for i, route := range c.Routes {
+		filters[i] = storage.OnlyTopics(route.Topics...)
+		p.Check(filters[i].Fault() != "", "Routes[%d].Topics %s", i, filters[i].Fault())
+		p.Check(isNil(route.Publisher), "Routes[%d].Publisher is nil; pass your broker's publisher, or exclude the topics with Forwarder.Topics", i)
+		for j := range i {
+			shared, _ := filters[j].And(filters[i]).Patterns()
+			p.Check(len(shared) > 0, "Routes[%d] and Routes[%d] both match %q, but a topic can have only one publisher; make their Topics disjoint", j, i, shared)
+		}
+	}
+}
+
+func isNil(publisher message.Publisher) bool {
+	v := reflect.ValueOf(publisher)
+	return !v.IsValid() || v.Kind() == reflect.Pointer && v.IsNil()
+}
+
+// route describes one of the router's forwarders.
+type route struct {
+	name      string // for log lines
+	topics    storage.TopicFilter
+	publisher message.Publisher
+}
+
+// routes returns Config.Routes followed by the route of Config.Publisher, each limited by
+// Config.Forwarder.Topics. It omits the routes that are left without topics.
+func (c Config) routes() []route {
+	limit := storage.TopicFilter(c.Forwarder.Topics)
+	var routes []route
+	var routed []string
+	for _, r := range c.Routes {
+		routes = append(routes, route{strings.Join(r.Topics, ","), storage.OnlyTopics(r.Topics...).And(limit), r.Publisher})
+		routed = append(routed, r.Topics...)
+	}
+	if c.Publisher != nil {
+		routes = append(routes, route{"default", storage.ExceptTopics(routed...).And(limit), c.Publisher})
+	}
+	return slices.DeleteFunc(routes, func(r route) bool { return r.topics.None() })
+}
+
+// newForwarders returns a forwarder for each route.
+func (c Config) newForwarders() ([]*outboxstore.Forwarder, error) {
+	var forwarders []*outboxstore.Forwarder
+	for _, route := range c.routes() {
+		cfg := c.Forwarder
+		cfg.Topics = outboxstore.TopicFilter(route.topics)
+		if len(c.Routes) > 0 {
+			cfg.Logger = cfg.Logger.With(watermill.LogFields{"route": route.name})
+		}
+		f, err := outboxstore.NewForwarder(c.Outbox, route.publisher, cfg)
+		if err != nil {
+			return nil, err
+		}
+		forwarders = append(forwarders, f)
+	}
+	return forwarders, nil
+}
+
+// publisherOf returns the publisher to which routes send topic, or nil.
+func publisherOf(routes []route, topic string) message.Publisher {
+	for _, r := range routes {
+		if r.topics.Selects(topic) {
+			return r.publisher
+		}
+	}
+	return nil
+}

@@ -1,0 +1,250 @@
+package router_test
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill-amqp/v2/pkg/amqp"
+	"github.com/ThreeDotsLabs/watermill/message"
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+	"github.com/watermill-inbox/watermill-inbox/router"
+)
+
+// routeBroker records the IDs of the messages that it accepts.
+type routeBroker struct {
+	fail func(*message.Message) error // optional
+
+	mu  sync.Mutex
+	ids []string
+}
+
+func (b *routeBroker) Publish(_ string, messages ...*message.Message) error {
+	if b.fail != nil {
+		if err := b.fail(messages[0]); err != nil {
+			return err
+		}
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.ids = append(b.ids, messages[0].UUID)
+	return nil
+}
+
+func (*routeBroker) Close() error { return nil }
+
+func (b *routeBroker) received() []string {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return slices.Clone(b.ids)
+}
+
+func routeTo(publisher message.Publisher, topics ...string) router.Route {
+	return router.Route{Topics: topics, Publisher: publisher}
+}
+
+func (b *bench) appendRow(t *testing.T, topic, id, key string) {
+	_, err := b.outbox.AppendOwn(t.Context(), outboxstore.Envelope{Topic: topic, OrderingKey: key, Message: message.NewMessage(id, nil)})
+	require.NoError(t, err)
+}
+
+func TestC13_RoutesSelectPublishers(t *testing.T) {
+	for name, c := range map[string]struct {
+		limit              outboxstore.TopicFilter
+		noDefault          bool
+		orders, mail, rest []string
+	}{
+		"all topics":   {orders: []string{"orders.eu", "orders.us"}, mail: []string{"mail"}, rest: []string{"mail.bulk", "other"}},
+		"no Publisher": {noDefault: true, orders: []string{"orders.eu", "orders.us"}, mail: []string{"mail"}},
+		"only":         {limit: outboxstore.OnlyTopics("orders.eu", "other"), orders: []string{"orders.eu"}, rest: []string{"other"}},
+		"except":       {limit: outboxstore.ExceptTopics("orders.eu", "mail*"), orders: []string{"orders.us"}, rest: []string{"other"}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				var orders, mail, rest routeBroker
+				b := newBench(t, func(cfg *router.Config) {
+					cfg.Routes, cfg.Publisher, cfg.Forwarder.Topics = []router.Route{routeTo(&orders, "orders.*"), routeTo(&mail, "mail")}, &rest, c.limit
+					if c.noDefault {
+						cfg.Publisher = nil
+					}
+				})
+				b.start(t, t.Context())
+				for _, topic := range []string{"orders.eu", "orders.us", "mail", "mail.bulk", "other"} {
+					b.appendRow(t, topic, topic, "")
+				}
+				time.Sleep(time.Minute)
+				require.ElementsMatch(t, c.orders, orders.received())
+				require.ElementsMatch(t, c.mail, mail.received())
+				require.ElementsMatch(t, c.rest, rest.received())
+			})
+		})
+	}
+}
+
+func TestC13_OutageOfOneBroker(t *testing.T) {
+	errDown := errors.New("connection refused")
+	for name, failure := range map[string]error{
+		"unavailable": outboxstore.Unavailable(errDown), "busy": outboxstore.Busy(errDown), "unclassified": errDown, "hanging": nil,
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				recovered := make(chan struct{})
+				var down atomic.Bool
+				down.Store(true)
+				healthy, failing := &routeBroker{}, &routeBroker{fail: func(*message.Message) error {
+					if failure == nil {
+						<-recovered
+					} else if down.Load() {
+						return failure
+					}
+					return nil
+				}}
+				b := newBench(t, func(cfg *router.Config) {
+					cfg.Publisher, cfg.Routes = healthy, []router.Route{routeTo(failing, "mail")}
+				})
+				b.start(t, t.Context())
+				b.appendRow(t, "mail", "first", "shared")
+				b.appendRow(t, "orders", "second", "shared")
+				for i := range 500 { // more than a forwarder holds at a time
+					b.appendRow(t, "mail", fmt.Sprint(i), "")
+				}
+				for i := range 5 {
+					time.Sleep(20 * time.Second)
+					b.appendRow(t, "orders", fmt.Sprint(i), fmt.Sprint(i))
+					synctest.Wait()
+					require.Len(t, healthy.received(), i+1, "the healthy broker receives a message immediately")
+				}
+				require.NotContains(t, healthy.received(), "second", "it waits for the earlier message with its key")
+				require.True(t, failure == nil || b.log.Has("error", "route=mail"), b.log.String())
+				require.False(t, b.log.Has("error", "route=default"), b.log.String())
+
+				down.Store(false)
+				close(recovered)
+				time.Sleep(10 * time.Minute)
+				require.Len(t, slices.Compact(slices.Sorted(slices.Values(failing.received()))), 501)
+				require.Contains(t, healthy.received(), "second")
+			})
+		})
+	}
+}
+
+func TestC13_RoutesDrainConcurrently(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		hanging := &routeBroker{fail: func(msg *message.Message) error {
+			<-msg.Context().Done()
+			return msg.Context().Err()
+		}}
+		b := newBench(t, func(cfg *router.Config) {
+			cfg.Publisher, cfg.Routes = hanging, []router.Route{routeTo(hanging, "a"), routeTo(hanging, "b")}
+			cfg.Forwarder.DrainTimeout = 5 * time.Second
+		})
+		stopped := b.start(t, t.Context())
+		for _, topic := range []string{"a", "b", "c"} {
+			b.appendRow(t, topic, topic, "")
+		}
+		synctest.Wait()
+		start := time.Now()
+		require.NoError(t, b.Close())
+		require.NoError(t, stopped())
+		require.Less(t, time.Since(start), 10*time.Second)
+		stats, err := b.outbox.Stats(t.Context())
+		require.NoError(t, err)
+		require.EqualValues(t, 3, stats.Pending)
+	})
+}
+
+func TestRoutesAreValidated(t *testing.T) {
+	p := &routeBroker{}
+	for want, routes := range map[string][]router.Route{
+		"Routes[0].Topics is empty":                       {routeTo(p)},
+		"Routes[1].Topics has an empty name":              {routeTo(p, "a"), routeTo(p, "")},
+		`Routes[0].Topics has the name "*.eu"`:            {routeTo(p, "*.eu")},
+		"Routes[0].Publisher is nil":                      {routeTo(nil, "a")},
+		"Routes[1].Publisher is nil":                      {routeTo(p, "a"), routeTo((*routeBroker)(nil), "b")},
+		`Routes[0] and Routes[1] both match ["b"]`:        {routeTo(p, "a", "b"), routeTo(p, "b")},
+		`Routes[0] and Routes[2] both match ["orders.*"]`: {routeTo(p, "orders.*"), routeTo(p, "a"), routeTo(p, "ord*")},
+	} {
+		_, err := router.New(prepareBench(func(cfg *router.Config) { cfg.Routes = routes }).cfg, nil)
+		require.ErrorContains(t, err, want)
+	}
+	_, err := router.New(prepareBench(func(cfg *router.Config) {
+		cfg.Outbox, cfg.Routes, cfg.Forwarder.Topics = nil, []router.Route{routeTo(p, "a")}, outboxstore.OnlyTopics()
+	}).cfg, nil)
+	require.ErrorContains(t, err, "Routes is set, but Outbox is nil")
+	require.ErrorContains(t, err, "Forwarder.Topics is empty")
+}
+
+func TestRoutePublisherWithoutConfirmsIsReported(t *testing.T) {
+	b := newBench(t, func(cfg *router.Config) {
+		cfg.Publisher, cfg.Routes = &amqp.Publisher{}, []router.Route{routeTo(&amqp.Publisher{}, "a", "b*")}
+	})
+	require.True(t, b.log.Has("info", "WARNING", "ConfirmDelivery", "route=default"), b.log.String())
+	require.True(t, b.log.Has("info", "WARNING", "ConfirmDelivery", "route=a,b*"), b.log.String())
+}
+
+// incomparablePublisher makes == panic.
+type incomparablePublisher struct {
+	message.Publisher
+	tags []string
+}
+
+func TestHandlersOwnPublisherIsReported(t *testing.T) {
+	main, routed := &routeBroker{}, &routeBroker{}
+	tagged := incomparablePublisher{&routeBroker{}, []string{"a"}}
+	outboxPublisher := prepareBench().outbox.Publisher(outboxstore.PublisherConfig{Describe: func(*outboxstore.Envelope) {}})
+	for name, c := range map[string]struct {
+		topic             string
+		publisher         message.Publisher
+		noForwarder       bool
+		unused, unhandled bool
+	}{
+		"nil":                      {topic: "other"},
+		"Config.Publisher":         {topic: "other", publisher: main},
+		"the route's publisher":    {topic: "routed", publisher: routed},
+		"the outbox's publisher":   {topic: "other", publisher: outboxPublisher},
+		"incomparable, same":       {topic: "tagged", publisher: tagged},
+		"wrapped by the route":     {topic: "tagged", publisher: tagged.Publisher},
+		"incomparable, different":  {topic: "tagged", publisher: incomparablePublisher{routed, tagged.tags}, unused: true},
+		"another route's":          {topic: "other", publisher: routed, unused: true},
+		"Config.Publisher, routed": {topic: "routed", publisher: main, unused: true},
+		"excluded topic":           {topic: "excluded", unhandled: true},
+		"excluded, with publisher": {topic: "excluded", publisher: main, unused: true, unhandled: true},
+		"no forwarder":             {topic: "other", publisher: main, noForwarder: true, unused: true},
+	} {
+		for _, how := range []string{"at startup", "late", "embedded"} {
+			t.Run(name+"/"+how, func(t *testing.T) {
+				b := newBench(t, func(cfg *router.Config) {
+					cfg.Publisher, cfg.Routes = main, []router.Route{routeTo(routed, "routed"), routeTo(tagged, "tagged")}
+					cfg.Forwarder.Topics = outboxstore.ExceptTopics("excluded")
+					if c.noForwarder {
+						cfg.Publisher, cfg.Routes = nil, nil
+					}
+				})
+				b.AddConsumerHandler("other", "other", b.subscriber(), nothing)
+				add := b.AddHandler
+				if how == "embedded" {
+					add = b.Router.Router.AddHandler
+				}
+				if how == "late" {
+					b.start(t, t.Context())
+				}
+				add("handler", "in", b.subscriber(), c.topic, c.publisher, message.PassthroughHandler)
+				if how == "late" {
+					require.NoError(t, b.RunHandlers(t.Context()))
+				} else {
+					b.start(t, t.Context())
+				}
+				require.Equal(t, c.unused, b.log.Has("info", "handler_publisher_unused"), b.log.String())
+				require.Equal(t, c.unhandled, b.log.Has("info", "publish_topic_not_forwarded"), b.log.String())
+				require.Equal(t, c.unused && (c.noForwarder || c.unhandled), b.log.Has("info", "handler_publisher_unused", "does not forward"))
+			})
+		}
+	}
+}

@@ -1,0 +1,89 @@
+package e2e
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+)
+
+// C13: a backlog of an excluded topic neither starves a filtered forwarder nor slows down each of
+// its claims. The logged times are the figures in docs/outbox.md.
+func TestC13_ClaimsBesideAnExcludedBacklog(t *testing.T) {
+	for name, key := range map[string]string{"no keys": "NULL", "one key each": "md5(i::text)"} {
+		t.Run(name, func(t *testing.T) {
+			db, _ := openPostgresDSN(t)
+			backlog := size(10_000, 200_000)
+			_, err := db.Exec(fmt.Sprintf(`INSERT INTO outbox_messages (topic, message_id, payload, metadata, ordering_key, due_at)
+				SELECT 'excluded', i, convert_to(repeat('x', 200), 'UTF8'), '{}', %s, now() - interval '1 hour' + i * interval '1 millisecond'
+				FROM generate_series(1, %d) AS i`, key, backlog))
+			require.NoError(t, err)
+			_, err = db.Exec(`VACUUM ANALYZE outbox_messages`)
+			require.NoError(t, err)
+
+			queries, err := dialect.Postgres.Queries("outbox.sql")
+			require.NoError(t, err)
+			plan := explain(t, db, queries["claim_topics"], "o", "r", 60_000_000, 200, 50, `["7a"]`, 2, time.Now().Add(-time.Minute).UnixMicro(), false, 16<<20,
+				`{"patterns": [{"name": "topic", "prefix": false, "selects": true}]}`)
+			require.Less(t, plan.rows, 100.0, "a claim between searches reads the backlog: %v", plan.by)
+
+			store, ctx := newOutbox(db), storage.WithTopicFilter(t.Context(), storage.OnlyTopics("topic"))
+			claim := func() (time.Duration, []outboxstore.Claimed) {
+				start := time.Now()
+				claimed, err := store.Claim(ctx, outboxstore.ClaimRequest{Owner: "o", Limit: 200, Lease: time.Hour})
+				require.NoError(t, err)
+				return time.Since(start), claimed
+			}
+			search, claimed := claim()
+			require.Empty(t, claimed)
+			var times []time.Duration
+			for i := range 21 {
+				_, err := store.AppendOwn(ctx, entry("", i), entry(fmt.Sprint("z", i), 0))
+				require.NoError(t, err)
+				took, claimed := claim()
+				require.Len(t, claimed, 2, "the next claim finds the rows that its own store has committed")
+				times = append(times, took)
+			}
+			slices.Sort(times)
+			t.Logf("beside %d rows, a search takes %v and the median claim %v", backlog, search, times[len(times)/2])
+			if full() {
+				var busy time.Duration
+				for range 20 {
+					time.Sleep(time.Second)
+					took, _ := claim()
+					busy += took
+				}
+				t.Logf("an idle forwarder spends %v per second in claims", busy/20)
+			}
+
+			// Another process commits more keys than one search returns, and backdated rows.
+			keys, backdated := orderingKeys(1200), make([]outboxstore.Envelope, 500)
+			for i := range backdated {
+				backdated[i] = outboxstore.Envelope{Topic: "topic", Message: message.NewMessage(fmt.Sprint("old/", i), nil), OccurredAt: time.Now().Add(-2 * time.Hour)}
+			}
+			other, broker := newOutbox(db), &receiver{}
+			appendEntries(t, other, keys, 2)
+			_, err = other.AppendOwn(context.Background(), backdated...)
+			require.NoError(t, err)
+			start := time.Now()
+			stop := forwarding(t, store, broker, outboxstore.ForwarderConfig{Topics: outboxstore.OnlyTopics("topic")})
+			require.Eventually(t, func() bool { return broker.count() >= 2*len(keys)+len(backdated) }, 4*wait, 10*time.Millisecond)
+			t.Logf("%d rows of another process took %v", broker.count(), time.Since(start))
+			stop()
+			keyed := slices.DeleteFunc(broker.sights(), func(id string) bool { return id[0] == 'o' })
+			require.Empty(t, requireOrder(t, keyed, keys, 2))
+
+			var untouched int
+			require.NoError(t, db.Get(&untouched, `SELECT count(*) FROM outbox_messages WHERE topic = 'excluded' AND state = 'pending' AND attempt = 0`))
+			require.Equal(t, backlog, untouched)
+		})
+	}
+}
