@@ -149,6 +149,9 @@ func (b *box) consumers(ctx context.Context) (all []standing, err error) {
 		if _, copied := rowformat.OriginalOwner(queue); copied && now.Waiting.N+now.Delayed.N+now.Running.N == 0 {
 			return nil // this name holds only originals of edited messages
 		}
+		if rowformat.IsDeadHookConsumer(queue) {
+			return nil // this name holds only the records of dead hooks
+		}
 		name := rowformat.Consumer(queue)
 		s := known[name]
 		if s == nil {

@@ -80,6 +80,9 @@ var known = map[string]contents{
 		required: "fail uncount uncount_last forget failures purge_failures purge_rest unstage bury consumers list_dead " +
 			"replay_failures replay_ledger replay discard_dead",
 		optional: []string{
+			// failure_count reads one failure count, for middleware.Attempt. Custom dialects written
+			// for earlier releases lack it, and use the slower find_message instead.
+			"failure_count",
 			"purge_rest_failures", // runs after purge_rest if a statement can write only one table (SQLite)
 		},
 	},

@@ -77,7 +77,7 @@ package dialect
 //	read or changed by
 //		console.sql: inbox_delayed, inbox_failed, inbox_open
 //		database.sql: notices (postgres), tables (postgres), warnings (postgres)
-//		dead.sql: fail (mysql), failures, forget, purge_failures, purge_rest (postgres, mysql), purge_rest_failures (sqlite3), replay_failures, uncount, uncount_last
+//		dead.sql: fail (mysql), failure_count, failures, forget, purge_failures, purge_rest (postgres, mysql), purge_rest_failures (sqlite3), replay_failures, uncount, uncount_last
 //		failures.sql: failing_errors
 //		find.sql: find_message
 //		inbox.sql: probe

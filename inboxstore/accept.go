@@ -104,6 +104,7 @@ type lifecycle interface {
 	Postpone(ctx context.Context, p inbox.Postponed, pause func(attempts int) time.Duration) (int, time.Duration, error)
 	Bury(ctx context.Context, d inbox.Dead) error
 	Forget(ctx context.Context, consumer, messageID string) error
+	failureCount(ctx context.Context, key inbox.Key) (int, error)
 }
 
 func (s *Store) lifecycle() lifecycle  { return s }

@@ -22,6 +22,9 @@ func (s *Store) NameConsumer(ctx context.Context, consumer, former string) (kept
 	if !s.has("name_consumer") {
 		return false, s.Validate()
 	}
+	if former != "" {
+		s.renames.Store(consumer, former)
+	}
 	err = s.own(ctx, func(ctx context.Context) error {
 		if _, err := s.exec(ctx, "name_consumer", consumer, rowformat.RenameMarker); err != nil {
 			return err

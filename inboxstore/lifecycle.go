@@ -177,14 +177,19 @@ func (s *Store) Bury(ctx context.Context, d inbox.Dead) error {
 	if held != nil && !sameRows(held.store, s) {
 		return errors.Join(held.store.lifecycle().Bury(ctx, d), s.Forget(ctx, d.Consumer, d.MessageID))
 	}
+	hook := newDeadHook(ctx, d, failed)
 	err := s.write(ctx, func(ctx context.Context, text textFunc) error {
+		hook.ran = false
 		if _, err := s.exec(ctx, "forget", d.Consumer, d.MessageID); err != nil {
 			return err
 		}
-		return s.bury(ctx, held, failed, text)
+		if err := s.bury(ctx, held, failed, text); err != nil {
+			return err
+		}
+		return hook.run(ctx, s.beginDeadHook(d.Consumer))
 	})
 	if err != nil {
-		return fmt.Errorf("inboxstore: mark message as dead: %w", err)
+		return fmt.Errorf("inboxstore: mark message as dead: %w", hook.blame(err))
 	}
 	buried(s, held, failed)
 	return nil
@@ -267,7 +272,7 @@ func (s *Store) markDead(ctx context.Context, r *record, text textFunc) (err err
 	if _, err := s.exec(ctx, "unpostpone", other, r.key.MessageID); err != nil {
 		return err
 	}
-	r.queue, r.state = r.key.Consumer, recordDead
+	r.queue, r.state, r.origin.Invalid = r.key.Consumer, recordDead, ""
 	return s.update(ctx, r, 0, text)
 }
 

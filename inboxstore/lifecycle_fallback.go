@@ -22,6 +22,7 @@ func (s *Store) insertDead(ctx context.Context, r *record, text textFunc) error 
 		return err
 	}
 	key := r.key
+	r.origin.Invalid = ""
 	_, err := s.exec(ctx, "bury", key.Consumer, key.MessageID, text(r.topic), r.payload(),
 		text(rowformat.Encode(key.Consumer, key.MessageID, r.message, r.origin)), text(r.lastError.String), r.attempts, key.Tenant, nullable(key.IdempotencyKey))
 	if err != nil {

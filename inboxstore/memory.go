@@ -3,6 +3,7 @@ package inboxstore
 import (
 	"context"
 	"errors"
+	"slices"
 	"sync"
 	"time"
 
@@ -257,10 +258,10 @@ func (m *Memory) Purge(_ context.Context, keep Retention, limit int) (int64, err
 	old := func(at time.Time, age time.Duration, purged int64) bool {
 		return age > 0 && time.Since(at) > age && purged < int64(limit)
 	}
-	needed := m.neededKeys()
+	needed, hooks := m.neededKeys(), m.neededDeadHooks()
 	var processed, stored, dead int64
 	for _, row := range m.rows {
-		if !row.processed() {
+		if !row.processed() || slices.ContainsFunc(row.ids, func(id identity) bool { return hooks[id] }) {
 			continue
 		}
 		if row.accepted != nil && old(row.at, keep.Stored, stored) {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
@@ -17,6 +18,9 @@ import (
 func (m *Memory) Find(ctx context.Context, l inbox.Lookup) (found []inbox.Finding, err error) {
 	if err := errors.Join(l.Validate(), m.made()); err != nil {
 		return nil, err
+	}
+	if delivery.FailureCountOnly(ctx) {
+		return findFailureCount(ctx, m, l)
 	}
 	named := []holder{{l.Consumer, l.MessageID}}
 	if l.MessageID == "" {

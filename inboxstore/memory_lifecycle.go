@@ -181,34 +181,62 @@ func (m *Memory) Retire(_ context.Context, key inbox.Key) error {
 }
 
 // Bury behaves like [Store.Bury].
-func (m *Memory) Bury(ctx context.Context, d inbox.Dead) (err error) {
+func (m *Memory) Bury(ctx context.Context, d inbox.Dead) error {
 	failed := newDeadRecord(ctx, d)
 	if err := errors.Join(failed.key.Validate(), m.Validate()); err != nil {
 		return err
 	}
 	held := heldBy(ctx, failed.key)
-	switch {
-	case held != nil && !sameRows(held.store, m):
+	if held != nil && !sameRows(held.store, m) {
 		return errors.Join(held.store.lifecycle().Bury(ctx, d), m.Forget(ctx, d.Consumer, d.MessageID))
-	case held != nil && !held.retry:
-		err = m.removeAccepted(ctx, held, func(e outboxstore.Envelope) {
-			delete(m.dead, identities(held.key)[0])
-			failed.key, failed.message, failed.origin = held.key, e.Message, rowformat.Origin{}
-			m.markDead(failed, e)
-		})
-	default:
-		err = m.work.Do(uow.Detach(ctx), func(ctx context.Context) error { return m.buryUnhandled(ctx, held, failed) })
 	}
-	if err == nil {
-		buried(m, held, failed)
+	// Marking a message as dead cannot be rolled back here, so the hook runs first.
+	hook, bury := newDeadHook(ctx, d, failed), m.buryUnhandled
+	if held != nil && !held.retry {
+		bury = m.buryAccepted
 	}
-	return err
+	if err := m.work.Do(uow.Detach(ctx), func(ctx context.Context) error { return bury(ctx, held, failed, hook) }); err != nil {
+		return hook.blame(err)
+	}
+	buried(m, held, failed)
+	return nil
+}
+
+// buryAccepted marks a message that Accept stored as dead, if held is still its lease.
+func (m *Memory) buryAccepted(ctx context.Context, held *claim, r *record, hook *deadHook) error {
+	if hook.fn != nil { // check the lease, and extend it beyond the hook's timeout
+		if n, err := m.queue(held.key.Consumer).Renew(ctx, []outboxstore.Lease{held.lease}, time.Minute); n == 0 {
+			return errors.Join(inbox.ErrInFlight, err)
+		}
+	}
+	if err := hook.run(ctx, m.TryBegin); err != nil {
+		return err
+	}
+	return m.removeAccepted(ctx, held, func(e outboxstore.Envelope) {
+		delete(m.dead, identities(held.key)[0])
+		r.key, r.message, r.origin = held.key, e.Message, rowformat.Origin{}
+		m.markDead(r, e)
+	})
+}
+
+// holdsRetry reports whether held is still the lease of its message in the retry queue.
+func (m *Memory) holdsRetry(held *claim) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	r := m.retries[identities(held.key)[0]]
+	return r != nil && r.receipt == held.lease.Receipt
 }
 
 // buryUnhandled marks a message as dead unless it is processed, accepted or being handled, in which
 // case it returns an error. To find out, it inserts an inbox row and removes it again.
-func (m *Memory) buryUnhandled(ctx context.Context, held *claim, r *record) error {
+func (m *Memory) buryUnhandled(ctx context.Context, held *claim, r *record, hook *deadHook) error {
 	if err := unlessFresh(m.TryBegin(ctx, r.confirmedKey())); err != nil {
+		return err
+	}
+	if held != nil && !m.holdsRetry(held) {
+		return inbox.ErrInFlight
+	}
+	if err := hook.run(ctx, m.TryBegin); err != nil {
 		return err
 	}
 	m.mu.Lock()
@@ -235,6 +263,7 @@ func (m *Memory) markDead(r *record, e outboxstore.Envelope) {
 		dead.seq = m.lastSeq
 	}
 	dead.message, dead.details.Message, dead.details.DueAt = copyMessage(r.message), nil, time.Time{}
+	dead.origin.Invalid = ""
 	m.dead[id] = dead
 	delete(m.failures, id)
 	delete(m.retries, id)

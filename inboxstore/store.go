@@ -56,6 +56,7 @@ type Store struct {
 	stored      queues
 	subscribed  listeners
 	formerNames sync.Map // consumer to former name, while rows with that name remain
+	renames     sync.Map // consumer to former name
 }
 
 // Option configures a [Store].

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 )
@@ -26,6 +27,9 @@ type Lookup = inbox.Lookup
 func (s *Store) Find(ctx context.Context, l Lookup) (found []inbox.Finding, err error) {
 	if err := errors.Join(l.Validate(), s.Validate()); err != nil {
 		return nil, err
+	}
+	if delivery.FailureCountOnly(ctx) {
+		return findFailureCount(ctx, s, l)
 	}
 	if !s.has("find_message") {
 		return nil, fmt.Errorf("inboxstore: dialect %s has no find.sql, which Find requires: %w", s.work.Dialect().Name, errors.ErrUnsupported)
@@ -91,7 +95,7 @@ func choose(l Lookup, holding, former []holder) (chosen []holder) {
 	}
 	former = slices.DeleteFunc(former, func(h holder) bool { return held[h.consumer] })
 	for _, h := range slices.Concat(holding, former) {
-		if (l.Consumer == "" || l.Consumer == h.consumer) && !slices.Contains(chosen, h) {
+		if (l.Consumer == "" && !rowformat.IsDeadHookConsumer(h.consumer) || l.Consumer == h.consumer) && !slices.Contains(chosen, h) {
 			chosen = append(chosen, h)
 		}
 	}
@@ -143,6 +147,9 @@ func (rows facts) findings(consumer string) (found []inbox.Finding) {
 	for _, table := range []string{"taken", "stored", "failed"} {
 		for _, f := range rows {
 			if f.table != table || consumer != "" && f.Consumer != consumer || accepted[f.Consumer] && rowformat.IsRetryQueue(f.queue) {
+				continue
+			}
+			if consumer == "" && rowformat.IsDeadHookConsumer(f.Consumer) { // it would read as "processed"
 				continue
 			}
 			if f.State = f.meaning(handled[f.Consumer], running[f.Consumer], told[f.Consumer]); f.State != "" {

@@ -59,6 +59,9 @@ type AttemptsConfig struct {
 	//
 	// By default there is no backoff: a failed delivery is nacked immediately.
 	Retry func(*message.Message) RetryPolicy
+	// OnDead runs in the transaction that marks a message as dead; see [DeadHook]. By default there
+	// is no hook.
+	OnDead DeadHook
 }
 
 // DefaultAttempts is the default number of failed deliveries after which a message is dead.
@@ -84,6 +87,7 @@ func Attempts(store FailureStore, cfg AttemptsConfig) message.HandlerMiddleware 
 	a := &attempts{store: store, cfg: cfg, metrics: telemetry.NewInbox(cfg.MeterProvider), rescues: make(chan struct{}, maxRescues)}
 	a.postponer, _ = unwrap.As[Postponer](store)
 	a.seer, _ = unwrap.As[Seer](store)
+	a.finder, _ = unwrap.As[finder](store)
 	return func(next message.HandlerFunc) message.HandlerFunc {
 		return func(msg *message.Message) ([]*message.Message, error) { return a.handle(msg, next) }
 	}
@@ -93,6 +97,7 @@ type attempts struct {
 	store     FailureStore
 	postponer Postponer // nil if the store is not a Postponer
 	seer      Seer      // nil if the store is not a Seer
+	finder    finder    // nil if the store is not a finder
 	cfg       AttemptsConfig
 	metrics   *telemetry.Inbox
 	pauses    pauses
@@ -103,6 +108,7 @@ type attempts struct {
 	ids      idChanges
 	// overdue has the IDs of failed messages whose ack came too late to reach the broker.
 	overdue failedBefore
+	unacked failureCounts
 	// rescues limits the concurrent calls of [turn.rescue], which stores a message that is near the
 	// broker's delivery limit. Storing all prefetched messages concurrently would exhaust the
 	// database's connections.
@@ -113,6 +119,7 @@ type attempts struct {
 type turn struct {
 	*attempts
 	ctx       context.Context
+	attempt   attemptContext // ctx points to it
 	msg       *message.Message
 	record    record            // as identified before the application's middlewares
 	entered   delivery.Snapshot // the message at that point
@@ -134,7 +141,9 @@ type turn struct {
 func (a *attempts) handle(msg *message.Message, next message.HandlerFunc) ([]*message.Message, error) {
 	defer msg.SetContext(msg.Context())
 	t := turn{attempts: a, msg: msg, record: a.enter(msg)}
-	t.ctx, t.entered = msg.Context(), delivery.Capture(msg)
+	t.attempt.Context, t.attempt.turn = msg.Context(), &t
+	t.ctx, t.entered = &t.attempt, delivery.Capture(msg)
+	msg.SetContext(t.ctx)
 	t.setPolicy()
 	t.holdUntil = time.Now().Add(cmp.Or(t.policy.Hold, defaultHold))
 	if t.rescue() {
@@ -151,6 +160,9 @@ func (a *attempts) handle(msg *message.Message, next message.HandlerFunc) ([]*me
 		produced, err := t.deliver(waits, next)
 		if !errors.Is(err, errDue) {
 			t.noteOverdue(err)
+			if err == nil {
+				t.unacked.forget(t.record.key)
+			}
 			return produced, err
 		}
 		t.entered.Restore(msg)
@@ -185,7 +197,14 @@ var errDue = errors.New("the message's retry is due")
 // this message that blocks later messages with the same ordering key. That copy is deleted if next
 // succeeds.
 func (t *turn) deliver(waits bool, next message.HandlerFunc) ([]*message.Message, error) {
-	d, begun := t.record.delivery, t.begin()
+	d := t.record.delivery
+	if d.Stored != nil && d.Stored.Invalid != "" { // only its dead hook is retried
+		cause := errors.New(d.Stored.Invalid)
+		d.Report(delivery.Failed, cause)
+		return nil, t.markInvalidDead(t.record, cause)
+	}
+	begun := t.begin()
+	t.attempt.start(begun)
 	if begun > t.policy.MaxAttempts && begun > 0 {
 		err := t.markDead(t.withOrigin(t.record), begun-1, errBegun, logDeadAfterCrashes)
 		if !errors.Is(err, inbox.ErrInFlight) {
@@ -200,9 +219,12 @@ func (t *turn) deliver(waits bool, next message.HandlerFunc) ([]*message.Message
 	t.msg.SetContext(t.ctx)
 	t.detectChangedID()
 	if err == nil {
-		if outcome, _ := d.Outcome(); outcome == delivery.Unknown && d.HasInbox {
+		switch outcome, swallowed := d.Outcome(); {
+		case outcome == delivery.Unknown && d.HasInbox:
 			d.Report(delivery.Filtered, nil)
-		} else if waits && outcome != delivery.Failed {
+		case outcome == delivery.Failed && d.Stored != nil && t.cfg.OnDead != nil:
+			return produced, t.markSwallowedDead(swallowed, begun > 0)
+		case waits && outcome != delivery.Failed:
 			t.retire()
 		}
 		if begun > 0 {

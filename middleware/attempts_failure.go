@@ -1,6 +1,7 @@
 package middleware
 
 import (
+	"context"
 	"errors"
 
 	"github.com/ThreeDotsLabs/watermill"
@@ -77,25 +78,31 @@ func (t *turn) isDuplicate(r record) bool {
 // count records a failed delivery and returns the number of failures so far. If the policy uses the
 // retry queue, count also tries to store the message there; kept reports whether it did.
 func (t *turn) count(r record, cause error, counted bool) (n int, kept bool, err error) {
-	// The broker can redeliver a message before its backoff has elapsed: an unacked message can
-	// move to another process, and an ack can arrive too late. Setting Earliest keeps the failure
-	// of such a redelivery from counting as an attempt.
-	scheduled := len(t.policy.Pauses) > 0 && !counted && RetryAfter(cause) == 0
-	if scheduled && errors.Is(cause, delivery.ErrAckDeadline) {
-		r.details.Earliest = t.policy.earliest
-	}
 	if t.policy.Aside {
-		if n, kept, err = t.postpone(r, cause, counted); err == nil || errors.Is(err, inbox.ErrInFlight) {
+		if n, kept, err = t.postpone(t.excuseEarly(r, cause, counted, false), cause, counted); err == nil || errors.Is(err, inbox.ErrInFlight) {
 			return n, kept, err
 		}
 	}
-	if scheduled && t.policy.Crowded == nil {
+	n, err = t.fail(t.excuseEarly(r, cause, counted, t.policy.Crowded == nil), cause, counted)
+	return n, false, err
+}
+
+// excuseEarly keeps a failure from counting as an attempt if the broker has redelivered the message
+// before its backoff elapsed. That can happen if the message stays unacked during the backoff,
+// because it can move to another process, or if its ack arrives too late.
+func (t *turn) excuseEarly(r record, cause error, counted, unacked bool) record {
+	scheduled := len(t.policy.Pauses) > 0 && !counted && RetryAfter(cause) == 0
+	if scheduled && (unacked || errors.Is(cause, delivery.ErrAckDeadline)) {
 		r.details.Earliest = t.policy.earliest
 	}
+	return r
+}
+
+// fail records a failed delivery without storing the message, and returns the number of failures.
+func (t *turn) fail(r record, cause error, counted bool) (int, error) {
 	ctx, cancel := r.storeContext(t.ctx)
 	defer cancel()
-	n, err = t.store.Fail(ctx, r.failure(cause, counted))
-	return n, false, err
+	return t.store.Fail(ctx, r.failure(cause, counted))
 }
 
 // backOff keeps a failed delivery unacked until its retry is due or RetryPolicy.Hold is reached. If
@@ -103,6 +110,7 @@ func (t *turn) count(r record, cause error, counted bool) (n int, kept bool, err
 // queue, so that the delivery can be acked.
 func (t *turn) backOff(r record, n int, cause error) error {
 	wait, key := t.pause(n, cause), t.record.key
+	t.unacked.set(key, n)
 	if wait <= 0 {
 		return cause
 	}
@@ -130,7 +138,7 @@ func (t *turn) backOff(r record, n int, cause error) error {
 
 // markInvalidDead stores a message as dead because it cannot be decoded, or its ID or idempotency
 // key is invalid. Retrying such a message cannot succeed.
-func (t *turn) markInvalidDead(r record, cause error) error {
+func (t *turn) markInvalidDead(r record, cause error) (err error) {
 	if r.delivery.Stored == nil && delivery.UnreadableIn(t.ctx) != nil {
 		// An undecodable message has no known ID. Clear the key, so that an ID is generated below.
 		r.key, r.details.UUID = inbox.Key{Consumer: r.key.Consumer}, ""
@@ -139,19 +147,42 @@ func (t *turn) markInvalidDead(r record, cause error) error {
 		if !unusable(cause) {
 			cause = errors.Join(cause, r.key.Validate())
 		}
+		random := r.key.MessageID == ""
 		r = r.withGeneratedID()
+		r.details.Invalid = inbox.Clean(cause.Error(), shortErrorLength)
+		if random {
+			// If the dead hook fails and the message stays in the broker, the next attempt gets
+			// another ID. Do not leave a failure count under this ID.
+			defer func() {
+				if err != nil && t.cfg.OnDead != nil {
+					t.adjust("forget", func(ctx context.Context, consumer, _ string) error {
+						return t.store.Forget(ctx, consumer, r.key.MessageID)
+					})
+				}
+			}()
+		}
 	}
-	return t.markDead(r, 1, cause, logDeadInvalid)
+	return t.bury(r, 1, false, cause, logDeadInvalid)
 }
 
-// markDead stores the message as dead. If that write fails, the delivery is nacked, and the
-// redelivery waits for a backoff before it runs the handler.
+// markDead calls bury for a message whose failed delivery is already counted.
 func (t *turn) markDead(r record, attempts int, cause error, line logline.Error) error {
-	r = r.distinct()
+	return t.bury(r, attempts, true, cause, line)
+}
+
+// bury stores the message as dead and runs the dead hook. If that write fails, the delivery is
+// nacked, and the redelivery waits for a backoff before it runs the handler. If the hook fails, see
+// [turn.retryDeadHook].
+func (t *turn) bury(failed record, attempts int, counted bool, cause error, line logline.Error) error {
+	r := failed.distinct()
+	t.attempt.start(attempts) // the hook cannot read the count, which Bury deletes
 	ctx, cancel := r.storeContext(t.ctx)
 	defer cancel()
-	err := t.store.Bury(ctx, r.dead(cause, attempts))
+	err := t.store.Bury(delivery.WithDeadHook(ctx, delivery.DeadHook(t.cfg.OnDead)), r.dead(cause, attempts))
+	var hookErr delivery.DeadHookError
 	switch {
+	case errors.As(err, &hookErr):
+		return t.retryDeadHook(failed, attempts, counted, cause, hookErr)
 	case errors.Is(err, delivery.ErrDuplicate) && r.innerID == "":
 		skip(t.msg, t.metrics, r.key, nil, t.cfg.Logger)
 		t.adjust("forget", t.store.Forget)

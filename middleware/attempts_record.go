@@ -130,7 +130,7 @@ func (r record) failure(cause error, counted bool) inbox.Failure {
 func (r record) postponed() inbox.Postponed {
 	original := r.delivery.Original
 	return inbox.Postponed{
-		Key: r.key, UUID: original.UUID, Topic: r.topic, Payload: original.Payload, Metadata: original.Metadata, OrderingKey: r.details.OrderingKey,
+		Key: r.key, UUID: r.details.UUID, Topic: r.topic, Payload: original.Payload, Metadata: original.Metadata, OrderingKey: r.details.OrderingKey,
 	}
 }
 

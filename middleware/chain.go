@@ -3,6 +3,7 @@ package middleware
 import (
 	"slices"
 
+	"github.com/ThreeDotsLabs/watermill"
 	"github.com/ThreeDotsLabs/watermill/message"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
@@ -76,6 +77,10 @@ type ChainConfig struct {
 	// Set both or neither. By default there is no dead-letter topic.
 	DeadLetterTopic     string
 	DeadLetterPublisher message.Publisher
+	// OnDead runs in the transaction that marks a message as dead; see [DeadHook]. If it fails, the
+	// message waits in the retry queue with Policy.Aside, and unacked otherwise. By default there
+	// is no hook.
+	OnDead DeadHook
 
 	// Redelivered reports whether the broker has flagged the message as a redelivery. It is only a
 	// hint for [Seen] and does not affect correctness.
@@ -123,14 +128,15 @@ func Chain(cfg ChainConfig) ([]message.HandlerMiddleware, error) {
 	if _, ok := unwrap.As[Postponer](cfg.Inbox); !ok && (cfg.Policy.Aside || cfg.Policy.OrderingKey != "") {
 		logRetryQueueUnsupported.Log(cfg.Logger, nil)
 	}
-	begin := beginDelivery(cfg.Consumer)
+	cfg.warnOfSkippedDeadHook()
+	begin := beginDelivery(cfg.Consumer, cfg.OnDead)
 	cfg.Consumer = deliveryConsumer
 	if cfg.Transaction.Consumer == nil {
 		cfg.Transaction.Consumer = deliveryConsumer
 	}
 	s := pipeline.Stages{
 		Telemetry:   Telemetry(cfg.InboxConfig),
-		Attempts:    Attempts(cfg.Inbox, AttemptsConfig{InboxConfig: cfg.InboxConfig, Retry: func(*message.Message) RetryPolicy { return cfg.Policy }}),
+		Attempts:    Attempts(cfg.Inbox, AttemptsConfig{InboxConfig: cfg.InboxConfig, Retry: func(*message.Message) RetryPolicy { return cfg.Policy }, OnDead: cfg.OnDead}),
 		Interrupted: Interrupted,
 		Retry:       Retry(cfg.Retry, cfg.InboxConfig),
 		ShortErrors: ShortErrors,
@@ -160,7 +166,7 @@ func Chain(cfg ChainConfig) ([]message.HandlerMiddleware, error) {
 // message from an inbox subscriber keeps the consumer name that it was stored under, even though
 // the receiving handler has another name. Deduplicating it under the handler's name would miss its
 // inbox row, so it could be processed twice.
-func beginDelivery(configured func(*message.Message) string) message.HandlerMiddleware {
+func beginDelivery(configured func(*message.Message) string, onDead DeadHook) message.HandlerMiddleware {
 	return func(next message.HandlerFunc) message.HandlerFunc {
 		return func(msg *message.Message) ([]*message.Message, error) {
 			ctx := msg.Context()
@@ -171,6 +177,9 @@ func beginDelivery(configured func(*message.Message) string) message.HandlerMidd
 			// handler's consumer name. Ignore such an inherited name.
 			if route.Consumer == "" || delivery.In(ctx) != nil && delivery.StoredOf(msg) == nil {
 				route.Consumer = configured(msg)
+			}
+			if onDead != nil {
+				route.Handler = delivery.DeadHook(onDead)
 			}
 			delivery.Begin(msg, delivery.Pipeline{Route: route, HasInbox: true})
 			return next(msg)
@@ -205,6 +214,21 @@ func (c *ChainConfig) setDefaults() {
 	// with a dead-letter topic: the error would reach DeadLetter first, which would dead-letter the
 	// message without waiting.
 	c.Retry.LongPausesOutside = c.Retry.LongPausesOutside || c.Policy.Longest > 0 && c.DeadLetterTopic == ""
+}
+
+// warnOfSkippedDeadHook logs a warning if failed messages can bypass OnDead.
+func (c ChainConfig) warnOfSkippedDeadHook() {
+	switch _, recognized := unwrap.As[finder](c.Inbox); {
+	case c.OnDead == nil:
+	case !recognized:
+		logDeadHookSkipped.Log(c.Logger, watermill.LogFields{
+			"reason": "the inbox store is not recognized as a store of package inboxstore", "remedy": pipeline.UnwrapRemedy + ".",
+		})
+	case c.DeadLetterTopic != "":
+		logDeadHookSkipped.Log(c.Logger, watermill.LogFields{
+			"reason": "failed messages go to the dead-letter topic", "remedy": "Remove DeadLetterTopic, or compensate in a handler of the dead-letter topic.",
+		})
+	}
 }
 
 // Validate returns all configuration errors, joined.

@@ -158,11 +158,14 @@ func (p RetryPolicy) grace() (total time.Duration) {
 }
 
 // earliest returns the minimum total backoff of a message that has failed the given number of
-// times. It sums that many entries of Pauses, each reduced by the maximum jitter of 20%. Failures
-// beyond the end of Pauses add nothing.
+// times. It sums that many delays of the schedule, each reduced by the maximum jitter of 20%.
 func (p RetryPolicy) earliest(attempts int) (total time.Duration) {
 	for _, pause := range p.Pauses[:min(attempts, len(p.Pauses))] {
 		total += pause - pause/5
+	}
+	if repeats := attempts - len(p.Pauses); repeats > 0 && len(p.Pauses) > 0 {
+		last := p.Pauses[len(p.Pauses)-1]
+		total += time.Duration(repeats) * (last - last/5)
 	}
 	return total
 }

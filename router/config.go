@@ -126,6 +126,10 @@ type Config struct {
 	// delivery. By default there is no such topic, and a message is stored as dead in the inbox
 	// after Retry.MaxAttempts failed deliveries.
 	DeadLetter DeadLetter
+	// OnDead runs in the transaction that marks an inbox message as dead, for example to publish a
+	// compensation; see [middleware.DeadHook]. [SubscriberConfig] can override it. By default there
+	// is no hook.
+	OnDead middleware.DeadHook
 	// Retention sets how long rows are retained before they are purged.
 	Retention Retention
 	// Forwarder configures the forwarders of Publisher and Routes. Its Topics limits all of them. Its

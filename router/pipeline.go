@@ -39,8 +39,9 @@ func (h *handler) buildStages() (s pipeline.Stages, err error) {
 		s.Abandoned = middleware.Abandoned
 	}
 	if p.inbox {
-		s.Attempts = middleware.Attempts(router.Inbox, middleware.AttemptsConfig{InboxConfig: identity, Retry: h.retryPolicy})
+		s.Attempts = middleware.Attempts(router.Inbox, h.attemptsConfig())
 	}
+	h.warnOfSkippedDeadHook()
 	if p.inbox && h.decode.Load() != nil {
 		s.MarkUnreadable = markUnreadable
 	}

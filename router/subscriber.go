@@ -8,6 +8,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/transport"
+	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -58,6 +59,9 @@ type SubscriberConfig struct {
 	// Retry overrides the router's retry settings field by field. Pauses and MaxAttempts are an
 	// exception: setting either overrides both.
 	Retry Retry
+	// OnDead runs in the transaction that marks a message as dead; see [middleware.DeadHook]. It
+	// replaces the router's Config.OnDead.
+	OnDead middleware.DeadHook
 	// Ordered states whether the subscriber delivers messages in order. With [On], a failed message
 	// blocks the later messages of its partition or topic during its backoff. With [Off], later
 	// messages overtake it. Either value overrides the router's Config.Retry.Aside.

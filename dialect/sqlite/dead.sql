@@ -32,6 +32,13 @@ UPDATE inbox_failures SET attempts = attempts - 1 WHERE consumer = ?1 AND messag
 -- name: uncount_last
 DELETE FROM inbox_failures WHERE consumer = ?1 AND message_id = ?2 AND attempts = 1;
 
+-- Returns a message's number of failed deliveries, or no row if it has no failure record. It can
+-- run in a handler's transaction, so it must not lock the record.
+--
+-- Arguments: ?1 consumer, ?2 message ID.
+-- name: failure_count
+SELECT attempts FROM inbox_failures WHERE consumer = ?1 AND message_id = ?2;
+
 -- Deletes a message's failure record.
 --
 -- Arguments: ?1 consumer, ?2 message ID.

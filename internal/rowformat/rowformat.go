@@ -127,6 +127,9 @@ type Origin struct {
 	// KafkaValues holds the values that watermill-kafka put in the message's context, as encoded by
 	// transport.SaveKafkaValues.
 	KafkaValues string `json:"kafka_values,omitempty"`
+	// Invalid is the error of a message without a valid ID that is in the retry queue because its
+	// dead hook failed. Its retries do not run the handler. It is cleared when the message is dead.
+	Invalid string `json:"invalid,omitempty"`
 }
 
 // AddedMetadata returns the metadata entries that subscriber decorators added to a message, encoded

@@ -35,6 +35,7 @@ func (f fault) String() string {
 type run struct {
 	topic, tenant string
 	msg           *message.Message
+	attempt       int
 	committed     bool
 }
 
@@ -51,6 +52,9 @@ type application struct {
 	mu     sync.Mutex
 	faults map[string]fault
 	runs   []run
+
+	hookFaults map[string]int
+	hooks      []hookRun
 }
 
 func (a *application) setFault(id string, f fault) {
@@ -100,9 +104,13 @@ func tenantAndKey(msg *message.Message) (tenant, key string) {
 func (a *application) handler(topic string) message.HandlerFunc {
 	return func(msg *message.Message) ([]*message.Message, error) {
 		tenant, _ := tenantAndKey(msg)
+		attempt, err := middleware.Attempt(msg.Context())
+		if err != nil {
+			return nil, err
+		}
 		a.mu.Lock()
 		n := len(a.runs)
-		a.runs = append(a.runs, run{topic: topic, tenant: tenant, msg: msg.Copy()})
+		a.runs = append(a.runs, run{topic: topic, tenant: tenant, msg: msg.Copy(), attempt: attempt})
 		a.mu.Unlock()
 
 		// A transactional handler writes before it fails, so that a missing rollback shows as an effect.
@@ -151,10 +159,15 @@ func (a *application) write(ctx context.Context, run int) error {
 	return uow.AfterCommit(ctx, func() { a.commit(run) })
 }
 
+// commit marks runs as committed. The number ^n stands for run n of the dead hook.
 func (a *application) commit(runs ...int) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	for _, n := range runs {
-		a.runs[n].committed = true
+		if n < 0 {
+			a.hooks[^n].committed = true
+		} else {
+			a.runs[n].committed = true
+		}
 	}
 }

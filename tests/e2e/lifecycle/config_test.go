@@ -32,6 +32,7 @@ type config struct {
 	Tenants         bool // a middleware puts the tenant into the context
 	Rejects         bool // a middleware can reject messages
 	DeadLetterTopic bool
+	DeadHook        bool
 	Output          bool // handlers return their message, which goes through the outbox
 	Tries           int
 	MaxAttempts     int
@@ -49,6 +50,7 @@ func drawConfig(t *rapid.T) config {
 		Tenants:         oneIn(t, 3),
 		Rejects:         oneIn(t, 2),
 		DeadLetterTopic: oneIn(t, 6),
+		DeadHook:        oneIn(t, 2),
 		Output:          oneIn(t, 3),
 		WrappedStore:    oneIn(t, 3),
 		Tries:           pick(t, 1, 1, 1, 2),

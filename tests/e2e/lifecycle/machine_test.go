@@ -27,7 +27,7 @@ func newMachine(t *rapid.T, db *database) *machine {
 	m.sys = newSystem(&m.cfg, db)
 	m.model = &model{
 		cfg: &m.cfg, now: span{1, stepLength},
-		handled: map[identity]bool{}, covered: map[identity]bool{}, applied: map[int]bool{},
+		handled: map[identity]bool{}, covered: map[identity]bool{}, compensated: map[identity]bool{}, applied: map[int]bool{},
 	}
 	m.logf("config: %s", describe(m.cfg))
 	if db != nil {
@@ -83,6 +83,7 @@ func (m *machine) eventually(check func() error) {
 
 // settle ends a step: it waits until the system is idle and checks all invariants.
 func (m *machine) settle() {
+	failures := m.last.failures
 	m.eventually(func() error {
 		snap, err := m.sys.observe(m.ctx, m.cfg, m.model.records)
 		m.must(err)
@@ -91,6 +92,8 @@ func (m *machine) settle() {
 		return m.model.checkIdle(snap)
 	})
 	m.must(m.model.checkOrder(m.last))
+	m.must(m.model.checkHooks(m.last))
+	m.must(m.model.checkAttempts(failures, m.last.runs[m.reported:]))
 	m.model.endStep(m.last)
 	m.logf("%s", m.outcome())
 	m.reported = len(m.last.runs)
@@ -101,6 +104,7 @@ func (m *machine) drain() {
 	m.logf("clear all faults")
 	for _, r := range m.model.records {
 		m.sys.app.setFault(r.id, fault{})
+		m.sys.app.setHookFault(r.id, 0)
 	}
 	for round := 0; ; round++ {
 		if len(m.last.waiting) > 0 {

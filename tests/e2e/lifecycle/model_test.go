@@ -10,9 +10,12 @@ type model struct {
 	handled map[identity]bool
 	// covered has the ids and keys that ever had an effect or are stored under the former consumer name. They may be skipped.
 	covered map[identity]bool
-	applied map[int]bool // the runs whose effects are recorded
-	checked int          // the number of runs whose message is checked
-	now     span         // the current step
+	// compensated has the ids and keys for which the dead hook must not have another effect.
+	compensated map[identity]bool
+	overlapped  bool         // the current step has concurrent operations
+	applied     map[int]bool // the runs whose effects are recorded
+	checked     int          // the number of runs whose message is checked
+	now         span         // the current step
 }
 
 type identity struct{ consumer, id, tenant, key string }
@@ -24,7 +27,8 @@ const stepLength = 100
 
 type record struct {
 	event
-	bodies []body // the payloads that the handler may see
+	bodies []body   // the payloads that the handler may see
+	keys   []string // the idempotency keys that it had at any time
 
 	open       bool // acknowledged or accepted, and not yet handled or removed
 	queued     bool // open and not dead
@@ -34,9 +38,9 @@ type record struct {
 	touched    bool // an operation of the current step refers to it
 	position   span // when it joined the queue of its ordering key
 
-	viaBroker, viaAccept, replayed bool // at any time
-	effects, deadLetters           int
-	effectRun                      int // 1 + the index of the run that took effect in the current step, or 0
+	viaBroker, viaAccept, replayed, givenUp bool // at any time
+	effects, deadLetters                    int
+	effectRun                               int // 1 + the index of the run that took effect in the current step, or 0
 }
 
 func (m *model) record(id string) *record {
@@ -67,7 +71,7 @@ func (m *model) sameQueue(a, b *record) bool {
 
 // arrive records a delivery or an Accept. With mayRequeue, a queued message may either keep its position or go last.
 func (m *model) arrive(r *record, mayRequeue bool) {
-	r.touched = true
+	r.touched, r.keys = true, append(r.keys, r.body.key())
 	if !slices.Contains(r.bodies, r.body) {
 		r.bodies = append(r.bodies, r.body)
 	}
@@ -96,7 +100,7 @@ func (m *model) edit(r *record, b body) {
 	if slices.ContainsFunc(r.bodies, func(old body) bool { return old.key() != b.key() }) {
 		r.open = r.open || r.superseded // a new key can turn a duplicate into a new message
 	}
-	r.bodies, r.keyKnown = []body{b}, false
+	r.bodies, r.keyKnown, r.keys = []body{b}, false, append(r.keys, b.key())
 	m.replay(r, 0)
 }
 
@@ -135,7 +139,7 @@ func (m *model) endStep(s snapshot) {
 		r.accepted = r.accepted && r.queued
 		r.touched, r.effectRun, r.deadLetters = false, 0, s.deadLetters[r.id]
 	}
-	m.now = span{m.now.to + 1, m.now.to + stepLength}
+	m.now, m.overlapped = span{m.now.to + 1, m.now.to + stepLength}, false
 }
 
 // owed returns the messages that still need an effect.

@@ -45,7 +45,7 @@ func (m *machine) requeueOperations() (ops []operation) {
 }
 
 func (m *machine) overlap(t *rapid.T) call {
-	m.overlapping = true
+	m.overlapping, m.model.overlapped = true, true
 	defer func() { m.overlapping = false }()
 	point := pick(t, "before", "inside", "after")
 	m.logf("overlap, pausing %s the handler {", point)
@@ -72,6 +72,14 @@ func (m *machine) send(t *rapid.T) call {
 		f := m.drawFault(t)
 		m.sys.app.setFault(r.id, f)
 		m.logf("new %s (%v)", describe(r.event), f)
+		if m.cfg.DeadHook && oneIn(t, 2) {
+			calls := pick(t, 1, 2, -1)
+			if m.sys.db == nil { // the memory store retries without RetryNow, so it would never be idle
+				calls = max(calls, 1)
+			}
+			m.sys.app.setHookFault(r.id, calls)
+			m.logf("fail the hook of %s (calls: %d)", r.id, calls)
+		}
 	}
 	if m.cfg.InboxSubscriber || oneIn(t, 3) {
 		return m.accept(r)
@@ -147,7 +155,11 @@ func (m *machine) retryRows(selected rows) call {
 }
 
 func (m *machine) giveUp(t *rapid.T) call {
-	return m.change("give up", oneOrAll(t, m.last.waiting), m.sys.sql.GiveUp)
+	selected := oneOrAll(t, m.last.waiting)
+	for _, row := range selected {
+		m.model.record(row.id).givenUp = true
+	}
+	return m.change("give up", selected, m.sys.sql.GiveUp)
 }
 
 func (m *machine) replay(t *rapid.T) call { return m.replayRows(oneOrAll(t, m.last.dead)) }
@@ -200,6 +212,10 @@ func (m *machine) purge(t *rapid.T) call {
 	}
 	m.logf("purge (dead messages: %t)", keep.Dead > 0)
 	m.model.purge()
+	// A record of the hook under the former consumer name does not wait for a message under the new name.
+	m.model.purgeHooks(func(id string) bool {
+		return m.last.stored(id) && keep.Dead == 0 && m.cfg.Service == m.sys.app.cfg.Service
+	})
 	return func() error {
 		m.awaitEmptyOutbox()
 		awaitClockTick()

@@ -39,6 +39,8 @@ type snapshot struct {
 	pending             rows // unfinished according to Find
 	busy                bool // a delivery is in progress
 	runs                []run
+	hooks               []hookRun
+	failures            map[string]int // from Failing
 	output, deadLetters map[string]int
 }
 
@@ -56,7 +58,7 @@ func (s snapshot) String() string {
 	return text.String()
 }
 
-func inBackoff(due time.Time) bool { return time.Until(due) > 10*time.Minute }
+func inBackoff(due time.Time) bool { return time.Until(due) > 2*time.Minute }
 
 // observe is not atomic. It reads the states in lifecycle order, so a message that advances in the meantime is not missed.
 func (s *system) observe(ctx context.Context, cfg config, records []*record) (snap snapshot, err error) {
@@ -82,7 +84,7 @@ func (s *system) observe(ctx context.Context, cfg config, records []*record) (sn
 	snap.output, snap.deadLetters = s.output.counts(), s.deadLetters.counts()
 	s.app.mu.Lock()
 	defer s.app.mu.Unlock()
-	snap.runs = slices.Clone(s.app.runs)
+	snap.runs, snap.hooks = slices.Clone(s.app.runs), slices.Clone(s.app.hooks)
 	return snap, nil
 }
 
@@ -96,6 +98,16 @@ func (s *system) list(ctx context.Context, consumers []string, snap *snapshot) e
 			if slices.Contains(consumers, w.Consumer) {
 				snap.waiting = append(snap.waiting, row{idOf(w.Envelope.Message), w.Seq, inBackoff(w.Envelope.DueAt)})
 			}
+		}
+	}
+	failing, err := s.inbox.Failing(ctx, inboxstore.DeadFilter{})
+	if err != nil {
+		return err
+	}
+	snap.failures = map[string]int{}
+	for _, f := range failing {
+		if slices.Contains(consumers, f.Consumer) {
+			snap.failures[f.MessageID] = f.Attempts
 		}
 	}
 	dead, err := s.inbox.ListDead(ctx, inboxstore.DeadFilter{})

@@ -29,6 +29,7 @@ type inboxStore interface {
 	inboxstore.Acceptor
 	Stored(context.Context, string) (inboxstore.Stored, error)
 	Find(context.Context, inboxstore.Lookup) ([]inbox.Finding, error)
+	Failing(context.Context, inboxstore.DeadFilter) ([]inboxstore.Failing, error)
 	ListDead(context.Context, inboxstore.DeadFilter) ([]inboxstore.DeadRow, error)
 	ReplayDead(context.Context, ...int64) (inboxstore.Changed, error)
 	DiscardDead(context.Context, ...int64) (inboxstore.Changed, error)
@@ -57,7 +58,7 @@ type system struct {
 func newSystem(cfg *config, db *database) *system {
 	s := &system{
 		cfg: cfg, db: db, brokers: map[string]*broker{}, output: newSink(), deadLetters: newSink(),
-		app:     &application{cfg: *cfg, durable: db != nil, faults: map[string]fault{}},
+		app:     &application{cfg: *cfg, durable: db != nil, faults: map[string]fault{}, hookFaults: map[string]int{}},
 		backoff: []time.Duration{time.Hour},
 	}
 	if db == nil {
@@ -136,7 +137,7 @@ func (s *system) subscriberConfig(consumer string) inboxstore.SubscriberConfig {
 
 func (s *system) startRouter(topics []string) error {
 	cfg := router.Config{
-		Inbox: s.handlerStore(), Outbox: s.outbox, Accepted: s.subscriberConfig(""),
+		Inbox: s.handlerStore(), Outbox: s.outbox, Accepted: s.subscriberConfig(""), OnDead: s.app.deadHook(),
 		Retry: router.Retry{Tries: s.cfg.Tries, Interval: time.Microsecond, Pauses: s.backoff, MaxAttempts: s.cfg.MaxAttempts, Aside: router.On},
 	}
 	if s.cfg.Unordered || s.cfg.Ordered {
@@ -211,7 +212,7 @@ func (s *system) addHandler(r *router.Router, topic string) (err error) {
 
 func (s *system) startChain() error {
 	cfg := middleware.ChainConfig{
-		InboxConfig: s.identity(), Inbox: s.handlerStore(), Outbox: s.outbox,
+		InboxConfig: s.identity(), Inbox: s.handlerStore(), Outbox: s.outbox, OnDead: s.app.deadHook(),
 		Application: []message.HandlerMiddleware{s.app.middleware},
 		Retry:       middleware.RetryConfig{Tries: s.cfg.Tries, Interval: time.Microsecond},
 		Policy:      middleware.RetryPolicy{Pauses: s.backoff, MaxAttempts: s.cfg.MaxAttempts, Aside: true},

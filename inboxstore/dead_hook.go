@@ -1,0 +1,105 @@
+package inboxstore
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"runtime/debug"
+	"slices"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
+)
+
+// deadHook runs the application's dead hook during one call of Bury. The hook is deduplicated like
+// a consumer, by an inbox row in the same transaction; see [rowformat.DeadHookConsumer].
+type deadHook struct {
+	fn   delivery.DeadHook // nil if there is no hook
+	dead inbox.Dead
+	key  inbox.Key // the hook's inbox row
+	ran  bool      // fn was called in the latest transaction
+}
+
+func newDeadHook(ctx context.Context, d inbox.Dead, failed *record) *deadHook {
+	key := failed.confirmedKey() // an estimated key could suppress the hook of another message
+	key.Consumer = rowformat.DeadHookConsumer(key.Consumer)
+	return &deadHook{fn: delivery.DeadHookIn(ctx), dead: d, key: key}
+}
+
+// run calls the hook in the transaction of ctx, unless it has already committed for the message.
+// begin inserts the hook's inbox row. run returns the hook's error unchanged, so that the unit of
+// work can retry a deadlock.
+func (h *deadHook) run(ctx context.Context, begin func(context.Context, inbox.Key) (inbox.Outcome, error)) (err error) {
+	if h.fn == nil {
+		return nil
+	}
+	switch outcome, err := begin(ctx, h.key); {
+	case err != nil, outcome == inbox.Duplicate:
+		return err
+	case outcome == inbox.InFlight: // the hook is running for a message with the same idempotency key
+		return inbox.ErrInFlight
+	}
+	defer func() {
+		if p := recover(); p != nil {
+			err = fmt.Errorf("panic: %v\n%s", p, debug.Stack())
+		}
+	}()
+	dead := h.dead
+	dead.Payload, dead.Metadata, dead.Error = slices.Clone(dead.Payload), maps.Clone(dead.Metadata), inbox.Clean(dead.Error, MaxErrorLength)
+	h.ran = true
+	if err = h.fn(delivery.WithDeadHook(ctx, nil), dead); err != nil {
+		_ = err.Error() // a typed nil pointer panics here, where the panic is recovered
+		return err
+	}
+	return ctx.Err()
+}
+
+// blame converts the error of Bury's transaction to a [delivery.DeadHookError] if the hook has run.
+// That includes a failed commit, which the hook can cause by ignoring the error of a statement.
+func (h *deadHook) blame(err error) error {
+	if err == nil || !h.ran {
+		return err
+	}
+	return delivery.DeadHookError{Text: inbox.Clean(err.Error(), MaxErrorLength)}
+}
+
+// beginDeadHook returns the function that inserts the inbox row of a consumer's dead hook. A hook
+// that committed under the consumer's former name counts as a duplicate.
+func (s *Store) beginDeadHook(consumer string) func(context.Context, inbox.Key) (inbox.Outcome, error) {
+	return func(ctx context.Context, key inbox.Key) (inbox.Outcome, error) {
+		if former, renamed := s.renames.Load(consumer); renamed {
+			own := key
+			own.Consumer = consumer
+			if state, _, err := s.findFormer(ctx, own, rowformat.DeadHookConsumer(former.(string))); err != nil || handled(state) {
+				return inbox.Duplicate, err
+			}
+		}
+		outcome, _, err := s.stage(ctx, key)
+		return outcome, err
+	}
+}
+
+// neededDeadHooks returns the IDs and idempotency keys of the dead hooks' inbox rows that Purge
+// must keep, because their message is stored and can die again. The caller holds the lock.
+func (m *Memory) neededDeadHooks() map[identity]bool {
+	needed := map[identity]bool{}
+	need := func(key inbox.Key) {
+		key.Consumer = rowformat.DeadHookConsumer(key.Consumer)
+		for _, id := range identities(key) {
+			needed[id] = true
+		}
+	}
+	for _, d := range m.dead {
+		need(d.key)
+	}
+	for _, r := range m.retries {
+		need(r.key)
+	}
+	for _, row := range m.rows {
+		if row.unhandled() {
+			need(row.key)
+		}
+	}
+	return needed
+}

@@ -1,0 +1,28 @@
+package rowformat
+
+import (
+	"crypto/sha256"
+	"encoding/hex"
+	"strings"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+)
+
+// deadHookPrefix has the form of a service prefix on purpose. The purge statements keep the inbox
+// row of "service/name" while "name" has a dead or retrying message with the same ID or idempotency
+// key. The record of a dead hook therefore outlives its dead message.
+const deadHookPrefix = "(dead hook)/"
+
+// DeadHookConsumer returns the consumer name of the inbox rows that record for which of consumer's
+// messages the dead hook has committed. If the name would be too long, it contains a hash of
+// consumer instead.
+func DeadHookConsumer(consumer string) string {
+	if len(deadHookPrefix)+len(consumer) > inbox.MaxID {
+		sum := sha256.Sum256([]byte(consumer))
+		consumer = hex.EncodeToString(sum[:])
+	}
+	return deadHookPrefix + consumer
+}
+
+// IsDeadHookConsumer reports whether name is a result of [DeadHookConsumer].
+func IsDeadHookConsumer(name string) bool { return strings.HasPrefix(name, deadHookPrefix) }

@@ -1,0 +1,142 @@
+package middleware
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/pipeline"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+// Attempt returns the attempt number of the current delivery: the message's failed deliveries plus
+// one, as MaxAttempts counts them. Pass it the message's context, also in a batch handler:
+//
+//	attempt, err := middleware.Attempt(msg.Context())
+//
+// Immediate retries share a number. Failures that do not count as attempts do not advance it. The
+// number restarts at 1 when a dead message is replayed or redelivered.
+//
+// The first call in a delivery reads the failure count with one query, in the handler's transaction
+// if there is one. With CountBeforeStart, no query is needed. Return any error from the handler.
+//
+// Outside a handler, Attempt returns 0 and no error. It returns [errors.ErrUnsupported] if the
+// handler has no inbox, or if the inbox store cannot report the count.
+func Attempt(ctx context.Context) (int, error) {
+	d := delivery.In(ctx)
+	n, _ := ctx.Value(attemptKey{}).(*attemptContext)
+	if d == nil || n == nil && d.HasInbox { // a subscriber decorator runs before Attempts
+		return 0, nil
+	}
+	// An in-process broker can pass on the context of another handler's delivery.
+	if n == nil || n.turn.record.delivery != d || message.HandlerNameFromCtx(n) != message.HandlerNameFromCtx(ctx) {
+		return 0, fmt.Errorf("attempt: the handler has no inbox, so its failures are not counted; enable the inbox for it: %w", errors.ErrUnsupported)
+	}
+	return n.number(ctx)
+}
+
+// finder reads failure counts; see [delivery.WithFailureCountOnly]. The stores of package
+// inboxstore implement it.
+type finder interface {
+	Find(context.Context, inbox.Lookup) ([]inbox.Finding, error)
+}
+
+type attemptKey struct{}
+
+// attemptContext is the context that [Attempts] passes on. It caches the attempt number.
+type attemptContext struct {
+	context.Context
+	turn *turn
+
+	mu     sync.Mutex
+	known  int  // 0 until the number is known
+	queued bool // a failure is counted under the ID that the message has in the retry queue
+}
+
+func (c *attemptContext) Value(key any) any {
+	if key == (attemptKey{}) {
+		return c
+	}
+	return c.Context.Value(key)
+}
+
+// start begins an attempt. known is its number, or 0 if that must be read from the store.
+func (c *attemptContext) start(known int) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.known, c.queued = known, c.turn.policy.Aside && len(c.turn.policy.Pauses) > 0
+}
+
+func (c *attemptContext) number(ctx context.Context) (int, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.known > 0 {
+		return c.known, nil
+	}
+	t, r := c.turn, c.turn.record
+	if r.key.Validate() != nil { // such a message is dead after its first failure
+		return 1, nil
+	}
+	if t.finder == nil {
+		return 0, fmt.Errorf("attempt: the inbox store has no Find method to read the failure count: %w. %s", errors.ErrUnsupported, pipeline.UnwrapRemedy)
+	}
+	if c.queued {
+		r = r.confirmed().distinct()
+	}
+	found, err := t.finder.Find(delivery.WithFailureCountOnly(ctx), inbox.Lookup{Consumer: r.key.Consumer, MessageID: r.key.MessageID})
+	if err != nil {
+		return 0, fmt.Errorf("attempt: %w", err)
+	}
+	failures := 0
+	for _, f := range found {
+		if f.State != inbox.StateDead && f.State != inbox.StateEdited {
+			failures = max(failures, f.Attempts)
+		}
+	}
+	if errors.Is(uow.AfterCommit(ctx, func() {}), uow.ErrJoined) {
+		// A subscriber such as watermill-sql's redelivers a message in the same transaction, whose
+		// snapshot can predate the failures.
+		failures = max(failures, t.unacked.get(r.key))
+	}
+	c.known = failures + 1
+	return c.known, nil
+}
+
+// failureCounts remembers the failure counts that this process has recorded for messages that are
+// still in their broker.
+type failureCounts struct {
+	mu     sync.Mutex
+	counts map[inbox.Key]int
+}
+
+func (f *failureCounts) get(key inbox.Key) int {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.counts[plain(key)]
+}
+
+func (f *failureCounts) set(key inbox.Key, n int) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for other := range f.counts {
+		if len(f.counts) < maxFailedBefore {
+			break
+		}
+		delete(f.counts, other)
+	}
+	if f.counts == nil {
+		f.counts = map[inbox.Key]int{}
+	}
+	f.counts[plain(key)] = n
+}
+
+func (f *failureCounts) forget(key inbox.Key) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	delete(f.counts, plain(key))
+}

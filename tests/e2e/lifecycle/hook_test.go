@@ -1,0 +1,113 @@
+package lifecycle_test
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/middleware"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+// hookRun is one call of the dead hook.
+type hookRun struct {
+	dead      inbox.Dead
+	committed bool
+}
+
+func (a *application) deadHook() middleware.DeadHook {
+	if !a.cfg.DeadHook {
+		return nil
+	}
+	return func(ctx context.Context, dead inbox.Dead) (err error) {
+		a.mu.Lock()
+		id, n := dead.Metadata["id"], len(a.hooks)
+		a.hooks = append(a.hooks, hookRun{dead: dead})
+		fails := a.hookFaults[id] != 0
+		if fails {
+			a.hookFaults[id]--
+		}
+		a.mu.Unlock()
+
+		// The hook writes before it fails, so that a missing rollback shows as an effect.
+		if a.durable {
+			err = writeEffect(ctx, ^n)
+		} else {
+			err = uow.AfterCommit(ctx, func() { a.commit(^n) })
+		}
+		if err == nil && fails {
+			return errInjected
+		}
+		return err
+	}
+}
+
+// setHookFault makes the next calls of the hook fail for a message. A negative number means every call.
+func (a *application) setHookFault(id string, calls int) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.hookFaults[id] = calls
+}
+
+// checkHooks requires that the hook commits once for a message that dies, and not for other messages.
+func (m *model) checkHooks(s snapshot) error {
+	for n, hook := range s.hooks {
+		if !hook.committed || m.applied[^n] {
+			continue
+		}
+		r := m.record(hook.dead.Metadata["id"])
+		id, key := m.id(r), m.id(r)
+		if hook.dead.IdempotencyKey != "" && !m.cfg.Rejects { // the key of a rejected message is an estimate
+			key = identity{consumer: id.consumer, tenant: hook.dead.Tenant, key: hook.dead.IdempotencyKey}
+		}
+		switch {
+		case m.compensated[id], m.compensated[key]:
+			return fmt.Errorf("doubled: the hook of %s has a second effect", r.id)
+		case !m.overlapped && !s.dead.has(r.id):
+			return fmt.Errorf("hook: it has an effect for %s, which is not dead", r.id)
+		}
+		m.applied[^n], m.compensated[id], m.compensated[key] = true, true, true
+	}
+	for _, row := range s.dead {
+		r := m.record(row.id)
+		covers := func(hook hookRun) bool {
+			other := m.record(hook.dead.Metadata["id"])
+			sameKey := m.id(other).consumer == m.id(r).consumer && other.tenant == r.tenant && hook.dead.IdempotencyKey != "" &&
+				slices.Contains(r.keys, hook.dead.IdempotencyKey)
+			return hook.committed && (other == r || sameKey)
+		}
+		if m.cfg.DeadHook && !r.givenUp && !slices.ContainsFunc(s.hooks, covers) {
+			return fmt.Errorf("hook: %s is dead, but the hook has no effect", r.id)
+		}
+	}
+	return nil
+}
+
+// purgeHooks forgets the hooks' effects, except those of messages that are still stored.
+func (m *model) purgeHooks(stored func(id string) bool) {
+	maps.DeleteFunc(m.compensated, func(id identity, _ bool) bool { return !stored(id.id) })
+}
+
+// checkAttempts requires that the attempt numbers of a step continue the failure counts from before it.
+func (m *model) checkAttempts(failures map[string]int, runs []run) error {
+	previous := map[string]int{}
+	for _, run := range runs {
+		id := idOf(run.msg)
+		least, most := failures[id]+1, failures[id]+1
+		if n, again := previous[id]; again {
+			least, most = n, n+1
+		}
+		switch {
+		case m.overlapped:
+			least, most = 1, run.attempt
+		case m.cfg.Rejects: // a rejected delivery counts without running the handler
+			most = run.attempt
+		}
+		if previous[id] = run.attempt; run.attempt < least || run.attempt > most {
+			return fmt.Errorf("attempt: %s ran as attempt %d, want %d to %d", id, run.attempt, least, most)
+		}
+	}
+	return nil
+}

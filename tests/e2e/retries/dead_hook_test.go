@@ -1,0 +1,381 @@
+package retries_test
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill"
+	"github.com/ThreeDotsLabs/watermill/message"
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/middleware"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+	"github.com/watermill-inbox/watermill-inbox/router"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+var errRefund = errors.New("the refund failed")
+
+// hook is a dead hook that records the payloads for which it has committed.
+type hook struct {
+	commits recorder
+	calls   atomic.Int32
+	down    atomic.Bool
+}
+
+func (h *hook) run(ctx context.Context, dead inbox.Dead) error {
+	h.calls.Add(1)
+	if err := uow.AfterCommit(ctx, h.commits.reserve(string(dead.Payload))); err != nil || !h.down.Load() {
+		return err
+	}
+	return errRefund
+}
+
+func (a *app) addHook() *hook {
+	h := &hook{}
+	a.cfg.OnDead = h.run
+	return h
+}
+
+func (a *app) failPermanently() {
+	a.handler = func(*message.Message) error { return middleware.Permanent(errDown) }
+}
+
+// hookFailures returns the number of retrying messages whose last error is that of the hook.
+func (a *app) hookFailures() int {
+	failing, err := a.store.Failing(a.t.Context(), inboxstore.DeadFilter{Error: "the dead hook failed"})
+	require.NoError(a.t, err)
+	return len(failing)
+}
+
+func TestB14_HookPublishesThroughTheOutbox(t *testing.T) {
+	onAllStores(t, func(t *testing.T, a *app) {
+		var outbox interface {
+			router.Outbox
+			Publisher(...outboxstore.PublisherConfig) message.Publisher
+		} = outboxstore.NewMemory(a.store.UnitOfWork())
+		if a.sql != nil {
+			outbox = outboxstore.New(a.store.UnitOfWork())
+		}
+		var published recorder
+		var calls atomic.Int32
+		a.cfg.Outbox, a.cfg.Publisher, a.sub.Mode = outbox, &published, router.Leased
+		a.cfg.Retry.Pauses = []time.Duration{time.Millisecond}
+		a.cfg.OnDead = func(context.Context, inbox.Dead) error { return errors.New("the subscriber's hook replaces this one") }
+		a.sub.OnDead = func(ctx context.Context, dead inbox.Dead) error {
+			attempt, err := middleware.Attempt(ctx)
+			assert.NoError(t, err)
+			assert.Equal(t, inbox.Dead{
+				Consumer: "billing", MessageID: "a", IdempotencyKey: "k1", Topic: "orders", Payload: []byte("a"),
+				Metadata: map[string]string{"key": "k1"}, Error: errDown.Error(), Attempts: int(calls.Add(1)),
+			}, dead)
+			assert.Equal(t, dead.Attempts, attempt)
+			assert.Equal(t, "billing", message.HandlerNameFromCtx(ctx))
+			dead.Payload[0], dead.Metadata["key"] = 'x', "changed"
+			err = outbox.Publisher().Publish("refunds", message.NewMessageWithContext(ctx, watermill.NewUUID(), []byte("refund")))
+			if attempt == 1 {
+				return errors.Join(err, errRefund)
+			}
+			return err
+		}
+		a.failPermanently()
+		a.start().send(keyed("a"))
+		a.await("the refund", func() bool { return len(published.all()) > 0 })
+		a.finish()
+		require.Equal(t, []string{"refund"}, published.all())
+		require.Equal(t, "k1", a.dead()[0].Envelope.Message.Metadata["key"])
+	})
+}
+
+func TestB14_HookCommitsOnce(t *testing.T) {
+	onAllStores(t, func(t *testing.T, a *app) {
+		h := a.addHook()
+		a.failPermanently()
+		first, second := a.start(), a.start()
+		racing := []*message.Message{first.push(keyed("a")), second.push(keyed("a"))}
+		first.acked(racing[0])
+		second.acked(racing[1])
+		first.send(keyed("a"), keyed("same key"))
+		a.accept(msg("accepted"))
+		a.drain()
+
+		// The records of the hook outlive Retention.Processed while their messages are dead.
+		a.tick()
+		_, err := a.store.Purge(t.Context(), inboxstore.Retention{Processed: time.Microsecond}, 100)
+		require.NoError(t, err)
+		require.Equal(t, 3, a.replay())
+		a.finish()
+		require.Len(t, a.dead(), 3)
+		require.Equal(t, []string{"a", "accepted"}, h.commits.all())
+
+		find := a.store.(interface {
+			Find(context.Context, inbox.Lookup) ([]inbox.Finding, error)
+		}).Find
+		states := func(l inbox.Lookup) (all []inbox.State) {
+			found, err := find(t.Context(), l)
+			require.NoError(t, err)
+			for _, f := range found {
+				all = append(all, f.State)
+			}
+			return all
+		}
+		record := inbox.Lookup{Consumer: "(dead hook)/billing", MessageID: "a"}
+		require.Equal(t, []inbox.State{inbox.StateDead}, states(inbox.Lookup{MessageID: "a"}))
+		require.Equal(t, []inbox.State{inbox.StateDead, inbox.StateDead}, states(inbox.Lookup{IdempotencyKey: "k1"}))
+		require.Equal(t, []inbox.State{inbox.StateHandled}, states(record))
+
+		a.tick()
+		for range 2 { // the first purge deletes the dead messages
+			_, err = a.store.Purge(t.Context(), inboxstore.Retention{Processed: time.Microsecond, Dead: time.Microsecond}, 100)
+			require.NoError(t, err)
+		}
+		require.Empty(t, states(record))
+	})
+}
+
+func TestB14_HookCommitsOnceForLongAndFormerNames(t *testing.T) {
+	onSQL(t, func(t *testing.T, a *app) {
+		h := a.addHook()
+		a.failPermanently()
+		a.start().send(msg("a"))
+		a.stop()
+		a.tick()
+		a.cfg.Service = "shop"
+		a.start().send(msg("a"), msg("b"))
+		for _, last := range []string{"1", "2"} {
+			a.sub.Consumer = strings.Repeat("n", inbox.MaxID-1) + last
+			a.start().send(msg(last), msg(last), msg("c"))
+		}
+		require.Equal(t, strings.Fields("a b 1 c 2 c"), h.commits.all())
+	})
+}
+
+func TestB14_HookSkipsAProcessedMessage(t *testing.T) {
+	onAllStores(t, func(t *testing.T, a *app) {
+		h := a.addHook()
+		a.disableRetries()
+		a.cfg.Retry.CountBeforeStart = true
+		b := a.start()
+		b.send(msg("a"))
+		_, err := a.store.Fail(t.Context(), inbox.Failure{Consumer: "billing", MessageID: "a"})
+		require.NoError(t, err)
+		b.send(msg("a")) // exceeds MaxAttempts, so the router tries to mark it as dead
+		require.Empty(t, a.dead())
+		require.Zero(t, h.calls.Load())
+	})
+}
+
+func swallow(next message.HandlerFunc) message.HandlerFunc {
+	return func(m *message.Message) ([]*message.Message, error) {
+		_, _ = next(m)
+		return nil, nil
+	}
+}
+
+// On each path, the hook fails at first. The message must be retrying until the hook succeeds.
+func TestB14_HookRunsOnEveryPath(t *testing.T) {
+	for name, kill := range map[string]func(*app){
+		"permanent error": func(a *app) { a.failPermanently(); a.start().send(msg("a")) },
+		"attempts":        func(a *app) { a.start().send(msg("a"), msg("a")) },
+		"accepted":        func(a *app) { a.failPermanently(); a.start(); a.accept(msg("a")) },
+		"swallowed error": func(a *app) { a.start(swallow); a.accept(msg("a")) },
+		"invalid key":     func(a *app) { a.start().send(msg("a", "key", "\x00")) },
+		"invalid ID":      func(a *app) { a.down.Store(false); a.start().send(withPayload("\x00", "a")) },
+		"no ID":           func(a *app) { a.down.Store(false); a.start().send(withPayload("", "a")) },
+		"unreadable": func(a *app) {
+			a.down.Store(false)
+			b, m := a.start(), msg("a")
+			m.SetContext(delivery.WithUnreadable(b.ctx, &delivery.Unreadable{Err: errors.New("unknown encoding")}))
+			b.out <- m
+			require.True(a.t, b.acked(m))
+		},
+		"crashes": func(a *app) {
+			for range 2 {
+				_, err := a.store.Fail(a.t.Context(), inbox.Failure{Consumer: "billing", MessageID: "a"})
+				require.NoError(a.t, err)
+			}
+			a.down.Store(false)
+			a.cfg.Retry.CountBeforeStart = true
+			a.start().send(msg("a"))
+		},
+		"chain": func(a *app) {
+			chain, err := middleware.Chain(middleware.ChainConfig{Inbox: a.store, Policy: aside, OnDead: a.cfg.OnDead})
+			require.NoError(a.t, err)
+			a.failPermanently()
+			a.startPlain("orders", "orders", chain...).send(msg("a"))
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			onAllStores(t, func(t *testing.T, a *app) {
+				h := a.addHook()
+				h.down.Store(true)
+				a.down.Store(true)
+				kill(a)
+				a.await("the failure of the hook", func() bool { return a.hookFailures() == 1 && a.stored() == inboxstore.Stored{Waiting: 1} })
+				require.Empty(t, h.commits.all())
+
+				h.down.Store(false)
+				a.retry()
+				require.Empty(t, a.finish(), "the handler must not succeed")
+				require.Len(t, a.dead(), 1)
+				require.NotContains(t, a.dead()[0].LastError, errRefund.Error())
+				require.Equal(t, []string{"a"}, h.commits.all())
+				require.Zero(t, a.hookFailures())
+			})
+		})
+	}
+}
+
+// The inbox subscriber marks the message as dead, after the chain has returned.
+func TestB14_HookRunsIfAnOuterMiddlewareSwallowsTheError(t *testing.T) {
+	onAllStores(t, func(t *testing.T, a *app) {
+		h := &hook{}
+		chain, err := middleware.Chain(middleware.ChainConfig{Inbox: a.store, Retry: middleware.RetryConfig{Tries: 1}, OnDead: h.run})
+		require.NoError(t, err)
+		a.down.Store(true)
+		a.startPlain("orders", "orders", append([]message.HandlerMiddleware{swallow}, chain...)...)
+		a.accept(msg("a"))
+		a.finish()
+		require.Len(t, a.dead(), 1)
+		require.Equal(t, []string{"a"}, h.commits.all())
+	})
+}
+
+func TestB14_HookErrorsAreRetriedWithBackoff(t *testing.T) {
+	for name, fail := range map[string]func(context.Context) error{
+		"in flight": func(context.Context) error { return inbox.ErrInFlight },
+		"permanent": func(context.Context) error { return middleware.Permanent(errRefund) },
+		"panic":     func(context.Context) error { panic(errRefund) },
+		"typed nil": func(context.Context) error { return (*uow.OpError)(nil) },
+		"timeout":   func(ctx context.Context) error { <-ctx.Done(); return nil },
+	} {
+		t.Run(name, func(t *testing.T) {
+			inMemory(t, func(t *testing.T, a *app) {
+				h := &hook{}
+				a.cfg.OnDead = func(ctx context.Context, dead inbox.Dead) error { _ = h.run(ctx, dead); return fail(ctx) }
+				a.cfg.Retry.Pauses, a.cfg.Accepted.Poll = []time.Duration{time.Millisecond}, time.Minute
+				b := a.start()
+				a.down.Store(true)
+				b.send(msg("a"))
+				advance(time.Hour)
+				require.InDelta(t, 25, h.calls.Load(), 10, "the backoff grows to 5 minutes")
+				require.Empty(t, a.dead())
+				require.True(t, a.log.Has("error", "Dead hook failed"))
+
+				a.down.Store(false)
+				b.send(msg("b"))
+				advance(10 * time.Minute)
+				require.ElementsMatch(t, []string{"a", "b"}, a.finish())
+				require.Empty(t, h.commits.all())
+			})
+		})
+	}
+}
+
+// PostgreSQL refuses to commit after a failed statement.
+func TestB14_HookThatBreaksTheCommitIsRetried(t *testing.T) {
+	onEngines(t, func(t *testing.T, a *app) {
+		a.cfg.OnDead = func(ctx context.Context, _ inbox.Dead) error {
+			conn, err := a.store.UnitOfWork().Conn(ctx)
+			if err == nil {
+				_, _ = conn.Exec(ctx, "SELECT 1/0")
+			}
+			return err
+		}
+		a.failPermanently()
+		a.start().send(msg("a"))
+		require.Equal(t, inboxstore.Stored{Waiting: 1}, a.stored())
+		require.Equal(t, 1, a.hookFailures())
+	}, "postgres")
+}
+
+func TestB14_GiveUpSkipsTheHook(t *testing.T) {
+	onSQL(t, func(t *testing.T, a *app) {
+		h := a.addHook()
+		h.down.Store(true)
+		a.start().send(withPayload("", "a"))
+		require.Equal(t, 1, a.changeAll(a.sql.GiveUpAll))
+		require.Len(t, a.dead(), 1)
+		require.EqualValues(t, 1, h.calls.Load())
+		a.replay()
+		require.Equal(t, []string{"a"}, a.finish(), "a replay runs the handler of a message without an ID")
+	})
+}
+
+func TestB14_FailedHookWithoutARetryQueueHoldsTheMessage(t *testing.T) {
+	for name, id := range map[string]string{"valid ID": "a", "no ID": ""} {
+		t.Run(name, func(t *testing.T) {
+			inMemory(t, func(t *testing.T, a *app) {
+				h := a.addHook()
+				h.down.Store(true)
+				a.disableRetries()
+				a.cfg.EnableAccepted = router.Off
+				a.failPermanently()
+				b, began := a.start(), time.Now()
+				require.False(t, b.acked(b.push(withPayload(id, "a"))), "the broker has the only copy")
+				require.LessOrEqual(t, int(h.calls.Load()), 2*int(time.Since(began).Seconds()))
+				h.down.Store(false)
+				advance(time.Minute)
+				b.send(withPayload(id, "a"))
+				require.Equal(t, []string{"a"}, h.commits.all())
+				require.Zero(t, a.hookFailures())
+			})
+		})
+	}
+}
+
+// discarding is a broker that dead-letters a nacked message.
+type discarding struct{ *broker }
+
+func (discarding) DeadLetters(int) bool { return true }
+
+func TestB14_FailedHookDoesNotNackToADiscardingBroker(t *testing.T) {
+	inMemory(t, func(t *testing.T, a *app) {
+		h := a.addHook()
+		h.down.Store(true)
+		a.cfg.Retry = router.Retry{Tries: 1}
+		a.failPermanently()
+		r, b := a.newRouter(), newBroker(t)
+		r.AddConsumerHandler("billing", "orders", discarding{b}, a.handler)
+		a.run(r.Run, r.Running())
+		require.True(t, a.log.Has("info", "OnDead may not run", "the broker dead-letters"))
+		b.send(msg("a"))
+		h.down.Store(false)
+		a.finish()
+		require.Equal(t, []string{"a"}, h.commits.all())
+	})
+}
+
+func TestB14_StartupWarnsOfASkippedHook(t *testing.T) {
+	for reason, configure := range map[string]func(*app){
+		"":                  func(a *app) { a.cfg.Inbox = struct{ router.Inbox }{a.store} },
+		"has no inbox":      func(a *app) { a.sub = router.SubscriberConfig{EnableInbox: router.Off} },
+		"not recognized":    func(a *app) { a.cfg.Inbox = opaqueStore{a.store} },
+		"dead-letter topic": func(a *app) { a.cfg.DeadLetter = router.DeadLetter{Topic: "dead", Publisher: &recorder{}} },
+	} {
+		inMemory(t, func(t *testing.T, a *app) {
+			a.addHook()
+			a.disableRetries()
+			configure(a)
+			a.start()
+			require.Equal(t, reason != "", a.log.Has("info", "OnDead may not run for this handler", reason), reason)
+			if reason == "has no inbox" {
+				return
+			}
+			_, err := middleware.Chain(middleware.ChainConfig{
+				InboxConfig: middleware.InboxConfig{Logger: a.log}, Inbox: a.cfg.Inbox, OnDead: a.cfg.OnDead,
+				DeadLetterTopic: a.cfg.DeadLetter.Topic, DeadLetterPublisher: a.cfg.DeadLetter.Publisher,
+			})
+			require.NoError(t, err)
+			require.Equal(t, reason != "", a.log.Has("info", "OnDead may not run in this chain", reason), reason)
+		})
+	}
+}
