@@ -308,7 +308,7 @@ ORDER BY o.ordering_key LIMIT $3::int;
 -- name: claim_topics
 WITH {patterns $11}, scan AS MATERIALIZED (
     SELECT o.seq, true AS free
-    FROM (SELECT convert_from(decode(k, 'hex'), 'UTF8') AS key FROM json_array_elements_text($6::text::json) AS k LIMIT $7::int) AS given
+    FROM (SELECT convert_from(decode(k, 'hex'), pg_client_encoding()) AS key FROM json_array_elements_text($6::text::json) AS k LIMIT $7::int) AS given
     CROSS JOIN LATERAL (
         SELECT h.seq, h.topic, h.state, h.due_at, h.lease_until FROM outbox_messages AS h
         WHERE h.state IN ('pending', 'leased') AND h.ordering_key = given.key

@@ -12,7 +12,10 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
+	"github.com/watermill-inbox/watermill-inbox/migrate"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+	"github.com/watermill-inbox/watermill-inbox/tests/services/servicetest"
 )
 
 // C13: a backlog of an excluded topic neither starves a filtered forwarder nor slows down each of
@@ -85,5 +88,31 @@ func TestC13_ClaimsBesideAnExcludedBacklog(t *testing.T) {
 			require.NoError(t, db.Get(&untouched, `SELECT count(*) FROM outbox_messages WHERE topic = 'excluded' AND state = 'pending' AND attempt = 0`))
 			require.Equal(t, backlog, untouched)
 		})
+	}
+}
+
+// C13: lib/pq sets the client encoding to UTF-8, whereas pgx keeps the database's encoding.
+func TestC13_KeysInALatin1Database(t *testing.T) {
+	dsn := servicetest.PostgresDSN(t)
+	admin := openPlain(t, dsn)
+	var name string
+	require.NoError(t, admin.Get(&name, `SELECT current_database() || '_latin1'`))
+	_, err := admin.Exec(`CREATE DATABASE ` + name + ` ENCODING 'LATIN1' LC_COLLATE 'C' LC_CTYPE 'C' TEMPLATE template0`)
+	require.NoError(t, err)
+	t.Cleanup(func() { require.NoError(t, testutil.DropPostgres(admin.DB, name)) })
+	dsn = withPath(t, dsn, "/"+name)
+	require.NoError(t, migrate.Up(t.Context(), openPlain(t, dsn).DB, dialect.Postgres))
+
+	for _, c := range []struct {
+		driver access
+		key    string
+	}{{pqPrepared, "Zoë"}, {pgxNative, "René"}, {pgxNative, "Łukasz"}} {
+		store := outboxstore.New(c.driver.open(t, dsn, 2).work)
+		_, err := store.AppendOwn(t.Context(), entry(c.key, 0))
+		require.NoError(t, err)
+		ctx := storage.WithTopicFilter(t.Context(), storage.OnlyTopics("topic"))
+		claimed, err := store.Claim(ctx, outboxstore.ClaimRequest{Owner: "o", Limit: 10, Lease: time.Hour})
+		require.NoError(t, err, c.key)
+		require.Len(t, claimed, 1, c.key)
 	}
 }
