@@ -39,6 +39,7 @@ type topicScan struct {
 	mark     int64     // due time at which the next claim resumes, in microseconds; 0 forces a full claim
 	rewound  int64     // the earliest due time passed to rewind since the last claim began
 	fullAt   time.Time // when the next claim searches all due times and expired leases
+	crowded  bool      // rows with ordering keys filled the last full claim, so it may have left others
 	searchAt time.Time // when the next claim searches for ordering keys
 	cursor   string    // that search resumes after this key
 	queue    []string
@@ -109,7 +110,7 @@ func (s *topicScan) next() *topicClaim {
 	return c
 }
 
-// finish records the results of c, and reports whether another claim would examine other keys.
+// finish records the results of c, and reports whether another claim would examine other rows.
 func (s *topicScan) finish(c *topicClaim, request ClaimRequest) (more bool) {
 	filled, leased, newest := request.filledBy(c.claimed), map[string]bool{}, int64(math.MinInt64)
 	for _, row := range c.claimed {
@@ -128,12 +129,14 @@ func (s *topicScan) finish(c *topicClaim, request ClaimRequest) (more bool) {
 	now := time.Now()
 	rest := func(took time.Duration) time.Duration { return min(searchRest*took, maxSearchRest) }
 	switch {
+	case !c.full && !filled && s.crowded: // there is now room for the rows that were left
+		s.mark, more = 0, true
 	case !c.full:
 		s.mark = max(s.mark, newest)
 	case filled && newest != math.MinInt64: // resume within the backlog of selected rows
-		s.mark, s.fullAt = newest, now.Add(fullEvery)
+		s.mark, s.fullAt, s.crowded = newest, now.Add(fullEvery), false
 	default:
-		s.mark, s.fullAt = c.clock, now.Add(max(fullEvery, rest(c.claimTook)))
+		s.mark, s.fullAt, s.crowded = c.clock, now.Add(max(fullEvery, rest(c.claimTook))), filled
 	}
 	s.mark = min(s.mark, s.rewound)
 	if c.search {
@@ -144,7 +147,7 @@ func (s *topicScan) finish(c *topicClaim, request ClaimRequest) (more bool) {
 			s.searchAt = now.Add(rest(c.searchTook))
 		}
 	}
-	return len(s.queue) > 0 || c.search && (c.cursor != "" || s.cursor != "")
+	return more || len(s.queue) > 0 || c.search && (c.cursor != "" || s.cursor != "")
 }
 
 // enqueue makes the next claims examine the given ordering keys.

@@ -149,9 +149,9 @@ patterns(name, prefix, selects) AS MATERIALIZED (
 )
 
 -- Whether the topic filter selects the row o: a selecting pattern matches, and no excluding pattern
--- does. LIKE would ignore case.
+-- does. LIKE would ignore case. Another program may have stored the topic as a BLOB.
 -- part: selected
-(SELECT min(p.selects) IS 1 FROM patterns AS p WHERE p.name = iif(p.prefix, substr(o.topic, 1, length(p.name)), o.topic))
+(SELECT min(p.selects) IS 1 FROM patterns AS p WHERE p.name = iif(p.prefix, substr(CAST(o.topic AS TEXT), 1, length(p.name)), CAST(o.topic AS TEXT)))
 
 -- Returns the ordering keys whose oldest unfinished row is selected by a topic filter and can be
 -- leased, in sorted order. It may read every unfinished row that has an ordering key.
@@ -173,7 +173,8 @@ ORDER BY o.ordering_key LIMIT ?3;
 
 -- Like claim_bounded, but leases only the rows that a topic filter selects. An excluded row blocks
 -- the later rows of its ordering key. The statement examines the given ordering keys instead of
--- scanning for keys. The library ignores the first column of the result.
+-- scanning for keys. It also looks up each key as a BLOB, which another program may have stored.
+-- The library ignores the first column of the result.
 --
 -- The arguments are those of claim_bounded, except for these:
 --   ?6   JSON array of distinct ordering keys, each in hexadecimal
@@ -183,7 +184,8 @@ ORDER BY o.ordering_key LIMIT ?3;
 WITH clock(now) AS MATERIALIZED (
     SELECT CAST(unixepoch('subsec') * 1000000 AS INTEGER)
 ), {patterns ?11}, scan(ordering_key) AS MATERIALIZED (
-    SELECT CAST(unhex(value) AS TEXT) FROM json_each(?6)
+    SELECT iif(form.blob, unhex(k.value), CAST(unhex(k.value) AS TEXT))
+    FROM json_each(?6) AS k CROSS JOIN (SELECT false AS blob UNION ALL SELECT true) AS form
 ), {lease AND {selected}};
 
 -- Returns the current time.
