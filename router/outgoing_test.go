@@ -148,3 +148,19 @@ func TestRepublishedMessageDoesNotKeepItsInboxKey(t *testing.T) {
 		require.Empty(t, e.IdempotencyKey)
 	})
 }
+
+func TestC12_RemovedCorrelationIDIsNotCopied(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newBench(t)
+		b.AddMiddleware(func(next message.HandlerFunc) message.HandlerFunc {
+			return func(msg *message.Message) ([]*message.Message, error) {
+				delete(msg.Metadata, wm.CorrelationIDMetadataKey)
+				return next(msg)
+			}
+		})
+		b.AddHandler("h", "in", b.subscriber(), "out", nil, func(*message.Message) ([]*message.Message, error) {
+			return message.Messages{message.NewMessage("out", nil)}, nil
+		})
+		require.Equal(t, map[string]string{"out": ""}, correlationIDs(b.outgoing(t, correlated("1", "untrusted"))))
+	})
+}
