@@ -56,6 +56,7 @@ func TestForwardRejectsInvalidTopics(t *testing.T) {
 		"--topics has an empty name":          {"--topics", ""},
 		`--except-topics has the name "*.eu"`: {"--except-topics", "a,*.eu"},
 		"--except-topics leaves no topic":     {"--topics", "a", "--except-topics", "a*"},
+		"leaves no topic to publish":          {"--topics", "a,b", "--except-topics", "a", "--except-topics", "b"},
 	} {
 		r := e.run(t, append([]string{"forward"}, args...)...)
 		require.Equal(t, exitUsage, r.code)

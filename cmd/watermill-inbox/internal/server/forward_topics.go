@@ -10,9 +10,20 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
+// topicList is the value of a flag that accepts comma-separated topics and can be repeated.
+type topicList []string
+
+func (l *topicList) String() string { return strings.Join(*l, ",") }
+func (*topicList) Type() string     { return "string" }
+
+func (l *topicList) Set(names string) error {
+	*l = append(*l, names)
+	return nil
+}
+
 func addTopicFlags(f *pflag.FlagSet) {
-	f.String("topics", "", "publish only these topics, separated by commas; a trailing * matches a prefix (default: all topics)")
-	f.String("except-topics", "", "leave these topics to other forwarders; same format as --topics")
+	f.Var(new(topicList), "topics", "publish only these topics, separated by commas; a trailing * matches a prefix (default: all topics)")
+	f.Var(new(topicList), "except-topics", "leave these topics to other forwarders; same format as --topics")
 }
 
 // topicFilter returns the filter that --topics and --except-topics describe.
