@@ -38,6 +38,9 @@ func (c Config) validateRoutes(p *pipeline.Problems) {
 			p.Check(len(shared) > 0, "Routes[%d] and Routes[%d] both match %q, but a topic can have only one publisher; make their Topics disjoint", j, i, shared)
 		}
 	}
+	limited := fault == "" && !storage.TopicFilter(c.Forwarder.Topics).All()
+	p.Check(limited && (c.Publisher != nil || len(c.Routes) > 0) && len(c.routes()) == 0,
+		"Forwarder.Topics excludes every topic of Publisher and Routes, so nothing would be published; change the filter, or remove Publisher and Routes")
 }
 
 func isNil(publisher message.Publisher) bool {

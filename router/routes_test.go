@@ -179,6 +179,11 @@ func TestRoutesAreValidated(t *testing.T) {
 	}).cfg, nil)
 	require.ErrorContains(t, err, "Routes is set, but Outbox is nil")
 	require.ErrorContains(t, err, "Forwarder.Topics is empty")
+
+	_, err = router.New(prepareBench(func(cfg *router.Config) {
+		cfg.Publisher, cfg.Routes, cfg.Forwarder.Topics = nil, []router.Route{routeTo(p, "a")}, outboxstore.OnlyTopics("b")
+	}).cfg, nil)
+	require.ErrorContains(t, err, "Forwarder.Topics excludes every topic")
 }
 
 func TestRoutePublisherWithoutConfirmsIsReported(t *testing.T) {
