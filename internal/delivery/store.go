@@ -31,9 +31,8 @@ type Details struct {
 }
 
 type (
-	batchKey     struct{}
-	detailsKey   struct{}
-	inheritedKey struct{}
+	batchKey   struct{}
+	detailsKey struct{}
 )
 
 // WithDetails returns a context that carries details, for a call to the store.
