@@ -2,6 +2,7 @@ package routertest_test
 
 import (
 	"database/sql"
+	"go/build"
 	"path/filepath"
 	"testing"
 	"time"
@@ -90,6 +91,14 @@ func TestMisuseFailsTheTest(t *testing.T) {
 	} {
 		assert.Contains(t, runFake(t, test).fatal, want)
 	}
+}
+
+// A second driver named "sqlite", such as GORM's pure Go driver, would panic at startup.
+func TestPackageRegistersNoDriver(t *testing.T) {
+	t.Parallel()
+	pkg, err := build.ImportDir(".", 0)
+	require.NoError(t, err)
+	assert.NotContains(t, pkg.Imports, "modernc.org/sqlite")
 }
 
 func TestEndlessLoopFailsTheTest(t *testing.T) {

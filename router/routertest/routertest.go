@@ -9,7 +9,9 @@
 //	err = h.Advance(3 * time.Hour)   // runs retries and scheduled messages
 //	dead := h.Dead()
 //
-// The package imports the SQLite driver modernc.org/sqlite. Import it only from tests.
+// The default database needs a driver named "sqlite", which the test must import:
+//
+//	import _ "modernc.org/sqlite"
 package routertest
 
 import (

@@ -8,11 +8,10 @@ import (
 	"fmt"
 	"net/url"
 	"path/filepath"
+	"slices"
 	"sync"
 	"testing"
 	"time"
-
-	_ "modernc.org/sqlite" // the default database
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
@@ -129,7 +128,12 @@ func (h *Harness) openStores(cfg *router.Config) error {
 	return nil
 }
 
+// openSQLite uses the test's driver. If this package imported a driver, a test binary with another
+// driver of the same name would panic at startup.
 func (h *Harness) openSQLite() (err error) {
+	if !slices.Contains(sql.Drivers(), "sqlite") {
+		return errors.New(`no driver named "sqlite" is registered; add import _ "modernc.org/sqlite" to the test, or set Config.UnitOfWork`)
+	}
 	path := url.URL{Path: filepath.ToSlash(filepath.Join(h.t.TempDir(), "routertest.db"))}
 	const options = "?_txlock=immediate&_pragma=busy_timeout(5000)&_pragma=synchronous(OFF)&_pragma=journal_mode(WAL)"
 	if h.DB, err = sql.Open("sqlite", "file:"+path.EscapedPath()+options); err != nil {
