@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"maps"
-	"math"
 	"slices"
 	"sync"
 	"time"
@@ -33,31 +32,22 @@ type retryID struct{ consumer, messageID string }
 // entry is an unfinished row.
 type entry struct {
 	row
-	due      int64 // on the harness's clock
-	original int64 // due_at before the harness changed it
+	due int64 // on the harness's clock
 }
 
-const (
-	// never is the due time of the rows that existed before New.
-	never = math.MaxInt64
-	// margin is how far the due_at of a waiting row stays ahead of the database's clock. It must
-	// exceed the time between a sync and the next claim.
-	margin = time.Minute
-)
+// margin is how far the due_at of a waiting row stays ahead of the database's clock. It must exceed
+// the time between a sync and the next claim.
+const margin = time.Minute
 
 func newClock(ctx context.Context, t tables) (*clock, error) {
 	now, rows, err := t.read(ctx)
 	if err != nil {
 		return nil, err
 	}
-	c := &clock{tables: t, began: now, synced: now, rows: map[rowID]entry{}}
-	for _, r := range rows {
-		if r.leased { // a claim would take the row when its lease expires
-			return nil, fmt.Errorf("%s is leased, so another process is using the tables or has crashed; give the test its own database, schema or table names", r)
-		}
-		c.rows[r.rowID] = entry{r, never, r.dueAt}
+	if len(rows) > 0 { // the harness would consume them
+		return nil, fmt.Errorf("%s is unfinished, and belongs to another test or process; clear the tables before New, or give the test its own database, schema or table names", rows[0])
 	}
-	return c, nil
+	return &clock{tables: t, began: now, synced: now}, nil
 }
 
 // after returns the time d from now, rounded up.
@@ -115,7 +105,7 @@ func (c *clock) sync(ctx context.Context) error {
 			c.changes++
 		}
 		if !known || e.dueAt != r.dueAt {
-			e.due, e.original = c.dueTime(r, now), r.dueAt
+			e.due = c.dueTime(r, now)
 		}
 		e.row = r
 		switch {
@@ -134,7 +124,7 @@ func (c *clock) sync(ctx context.Context) error {
 	}
 	c.rows, c.synced = current, now
 	c.backoffs.Clear()
-	return c.checkOrderingKeys()
+	return nil
 }
 
 // dueTime converts a due_at that was written since the last sync to this clock.
@@ -154,33 +144,4 @@ func (c *clock) dueTime(r row, now int64) int64 {
 		return c.now + whole
 	}
 	return c.now + least
-}
-
-// checkOrderingKeys returns an error if a row of an earlier test blocks a row of this test.
-func (c *clock) checkOrderingKeys() error {
-	type lane struct{ consumer, key string }
-	old := map[lane]row{}
-	for _, e := range c.rows {
-		if e.due == never && e.orderingKey != "" {
-			old[lane{rowformat.Consumer(e.queue), e.orderingKey}] = e.row
-		}
-	}
-	for _, e := range c.rows {
-		if first, found := old[lane{rowformat.Consumer(e.queue), e.orderingKey}]; found && e.due != never {
-			return fmt.Errorf("%s existed before this test and blocks the ordering key %q; use another key, or give the test its own database, schema or table names", first, e.orderingKey)
-		}
-	}
-	return nil
-}
-
-// restore resets the due times of the rows that existed before New.
-func (c *clock) restore(ctx context.Context) error {
-	var moved []row
-	for _, e := range c.rows {
-		if e.due == never && e.dueAt != e.original {
-			e.dueAt = e.original
-			moved = append(moved, e.row)
-		}
-	}
-	return c.tables.setDue(ctx, moved)
 }

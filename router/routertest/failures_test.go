@@ -14,7 +14,6 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
-	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/router/routertest"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -73,20 +72,15 @@ func TestMisuseFailsTheTest(t *testing.T) {
 			h.Router.AddConsumerHandler("h", "in", h.Subscriber, func(*message.Message) error { return h.Advance(0) })
 			_ = h.Deliver("in", msg("1"))
 		},
-		`the outbox message "1" is leased`: func(t testing.TB) {
+		`the outbox message "1" is unfinished`: func(t testing.TB) {
 			h := routertest.New(t)
 			commit(t, h, "out", "1", 0)
-			_, err := h.Outbox.Claim(t.Context(), outboxstore.ClaimRequest{Owner: "other", Limit: 1, Lease: time.Hour})
-			require.NoError(t, err)
 			routertest.New(t, reuse(h))
 		},
-		`the outbox message "old" existed before this test and blocks the ordering key "k"`: func(t testing.TB) {
-			add := func(h *routertest.Harness, id string) *routertest.Harness {
-				_, err := h.Outbox.AppendOwn(t.Context(), outboxstore.Envelope{Topic: "out", Message: msg(id), OrderingKey: "k"})
-				require.NoError(t, err)
-				return h
-			}
-			add(routertest.New(t, reuse(add(routertest.New(t), "old"))), "new").Published("out")
+		`the message "fails" of consumer "h" is unfinished`: func(t testing.TB) {
+			h := withHandler(t)
+			_ = h.Deliver("in", msg("fails"))
+			routertest.New(t, reuse(h))
 		},
 	} {
 		assert.Contains(t, runFake(t, test).fatal, want)

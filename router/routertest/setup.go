@@ -31,8 +31,8 @@ import (
 // database, set UnitOfWork, Inbox or Outbox. Missing stores are created on that unit of work. The
 // tables must be migrated, and no other test or process may use them at the same time.
 //
-// Rows that exist before New are kept. Their messages are not delivered, published or reported as
-// dead, but they still make messages with the same ID or idempotency key duplicates.
+// New fails the test if the tables have unfinished messages, which the harness would consume.
+// Finished and dead messages of earlier tests are kept, and [Harness.Dead] omits them.
 func New(t testing.TB, config ...router.Config) *Harness {
 	t.Helper()
 	if len(config) > 1 {
@@ -143,7 +143,7 @@ func (h *Harness) openSQLite() (err error) {
 	return migrate.Up(h.ctx, h.DB, dialect.SQLite)
 }
 
-// readTables checks the tables, and records the rows of earlier tests.
+// readTables checks the tables, and records the dead messages of earlier tests.
 func (h *Harness) readTables() error {
 	if err := h.Inbox.Check(h.ctx); err != nil {
 		return err
@@ -201,11 +201,6 @@ func (h *Harness) stop() {
 		if h.stopped != nil {
 			<-h.stopped
 		}
-	}
-	ctx, cancel := context.WithTimeout(context.Background(), h.timeout)
-	defer cancel()
-	if err := h.clock.restore(ctx); err != nil {
-		h.t.Logf("routertest: messages of earlier tests may be delayed by up to %s: %v", 2*margin, err)
 	}
 }
 

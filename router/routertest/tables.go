@@ -55,9 +55,9 @@ func (id rowID) table() string {
 // row is an unfinished message in the outbox or the inbox.
 type row struct {
 	rowID
-	messageID, orderingKey string
-	leased                 bool
-	claims, dueAt          int64
+	messageID     string
+	leased        bool
+	claims, dueAt int64
 }
 
 func (r row) String() string {
@@ -71,13 +71,13 @@ func (t tables) sql() timeSQL { return timeSQLOf[t.work.Dialect().Name] }
 
 // read returns the database's time and the unfinished rows.
 func (t tables) read(ctx context.Context) (now int64, all []row, err error) {
-	columns := "seq, message_id, coalesce(ordering_key, ''), state, attempt, " + t.sql().dueAt
+	columns := "seq, message_id, state, attempt, " + t.sql().dueAt
 	err = t.do(ctx, func(ctx context.Context, conn uow.Conn) error {
 		all = nil
 		add := func(rows uow.Rows) error {
 			var r row
 			var state string
-			err := rows.Scan(&r.queue, &r.seq, &r.messageID, &r.orderingKey, &state, &r.claims, &r.dueAt)
+			err := rows.Scan(&r.queue, &r.seq, &r.messageID, &state, &r.claims, &r.dueAt)
 			r.leased = state == "leased"
 			all = append(all, r)
 			return err

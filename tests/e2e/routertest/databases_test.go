@@ -1,7 +1,6 @@
 package routertest_test
 
 import (
-	"context"
 	"database/sql"
 	"errors"
 	"path/filepath"
@@ -67,7 +66,7 @@ func TestMySQL(t *testing.T) {
 
 var errDown = errors.New("down")
 
-// testDatabase runs two tests on the same tables. The first leaves unfinished and dead rows.
+// testDatabase runs two tests on the same tables. The first leaves finished and dead rows.
 func testDatabase(t *testing.T, db *sql.DB, beginner uow.Beginner, d dialect.Dialect) {
 	defer db.Close()
 	require.NoError(t, migrate.Up(t.Context(), db, d))
@@ -78,7 +77,7 @@ func testDatabase(t *testing.T, db *sql.DB, beginner uow.Beginner, d dialect.Dia
 		h := routertest.New(t, cfg)
 		charge := func(m *message.Message) ([]*message.Message, error) {
 			switch m.UUID {
-			case "fails", "old retry", "held":
+			case "fails", "held":
 				return nil, errDown
 			case "old dead":
 				return nil, middleware.Permanent(errDown)
@@ -91,26 +90,14 @@ func testDatabase(t *testing.T, db *sql.DB, beginner uow.Beginner, d dialect.Dia
 		h.Router.AddHandler("ledger", "ordered", router.Configure(h.Subscriber, router.SubscriberConfig{Ordered: router.On}), "booked", nil, charge)
 		return h
 	}
-	leftovers := func() (rows []any) {
-		ctx := context.Background()
-		waiting, err := inbox.ListWaiting(ctx, inboxstore.DeadFilter{})
-		require.NoError(t, err)
-		require.Len(t, waiting, 1)
-		pending, err := outbox.List(ctx, outboxstore.Filter{Topic: "old"})
-		require.NoError(t, err)
-		require.Len(t, pending, 1)
-		return []any{waiting[0].Attempts, waiting[0].Envelope.DueAt, pending[0].State, pending[0].Envelope.DueAt}
-	}
 
 	t.Run("earlier test", func(t *testing.T) {
 		h := start(t, router.Config{UnitOfWork: work})
 		assert.Nil(t, h.DB)
-		require.ErrorIs(t, h.Deliver("placed", msg("old"), msg("old retry"), msg("old dead")), errDown)
+		require.ErrorIs(t, h.Deliver("placed", msg("old"), msg("old dead")), errDown)
 		assert.Len(t, h.Dead(), 1)
-		_, err := h.Outbox.AppendOwn(t.Context(), outboxstore.Envelope{Topic: "old", Message: msg("unpublished")})
-		require.NoError(t, err)
+		require.NoError(t, h.Advance(time.Hour)) // publishes the scheduled message
 	})
-	before := leftovers()
 
 	t.Run("later test", func(t *testing.T) {
 		// The retention would delete the earlier rows if the harness purged.
@@ -136,9 +123,7 @@ func testDatabase(t *testing.T, db *sql.DB, beginner uow.Beginner, d dialect.Dia
 			assert.Equal(t, id, string(dead[i].Envelope.Message.Payload))
 			assert.Equal(t, 7, dead[i].Attempts)
 		}
-		assert.Empty(t, h.Published("old"))
 	})
-	assert.Equal(t, before, leftovers())
 	dead, err := inbox.ListDead(t.Context(), inboxstore.DeadFilter{})
 	require.NoError(t, err)
 	assert.Len(t, dead, 3)
