@@ -7,10 +7,14 @@ import (
 	"time"
 )
 
-// Driver replaces the poll loops of the inbox subscribers. It is in the context of the router.
+// OutboxQueue is the queue name of the outbox. No consumer has an empty name.
+const OutboxQueue = ""
+
+// Driver replaces the poll loops of the forwarders and the inbox subscribers. It is in the context
+// of the router.
 type Driver interface {
-	// Adopt takes over one inbox queue of the subscription with the context ctx. once claims and
-	// delivers due messages. The subscriber calls the returned function instead of its poll loop.
+	// Adopt takes over a queue until ctx is canceled. once claims due messages and publishes or
+	// delivers them. The caller runs the returned function instead of its poll loop.
 	Adopt(ctx context.Context, queue string, once func(context.Context) (int, error)) func(context.Context) error
 }
 

@@ -4,12 +4,14 @@ import (
 	"context"
 	"slices"
 	"sync"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/testhook"
 )
 
-// outboxQueue is the queue name of outbox rows. No consumer has an empty name.
-const outboxQueue = ""
+// outboxQueue is the queue name of outbox rows.
+const outboxQueue = testhook.OutboxQueue
 
-// queues has the outbox and the inbox queues that the handlers subscribe to. Nothing polls them:
+// queues has the router's forwarders and the inbox queues of its handlers. Nothing polls them:
 // the harness claims from a queue when that queue has a due row.
 type queues struct {
 	mu  sync.Mutex
@@ -23,17 +25,12 @@ type queue struct {
 	claiming sync.RWMutex // keeps the subscription open during a claim
 }
 
-func (qs *queues) add(ctx context.Context, name string, once func(context.Context) (int, error)) *queue {
+// Adopt implements testhook.Driver.
+func (qs *queues) Adopt(ctx context.Context, name string, once func(context.Context) (int, error)) func(context.Context) error {
 	qs.mu.Lock()
 	defer qs.mu.Unlock()
 	q := &queue{ctx: ctx, name: name, once: once}
 	qs.all = append(qs.all, q)
-	return q
-}
-
-// Adopt implements testhook.Driver.
-func (qs *queues) Adopt(ctx context.Context, name string, once func(context.Context) (int, error)) func(context.Context) error {
-	q := qs.add(ctx, name, once)
 	return func(ctx context.Context) error {
 		<-ctx.Done()
 		q.claiming.Lock()

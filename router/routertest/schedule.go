@@ -125,6 +125,7 @@ func (h *Harness) claimDue() (ran bool, err error) {
 		name := fmt.Sprintf("a stored message of consumer %q", rowformat.Consumer(r.queue))
 		if r.queue == outboxQueue {
 			name = "the outbox forwarder"
+			h.Outbox.WakeUp() // search all due times
 		}
 		before := h.clock.changes
 		for _, q := range h.queues.named(r.queue) {

@@ -13,6 +13,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/ThreeDotsLabs/watermill/message"
+
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/testhook"
@@ -28,8 +30,9 @@ import (
 // publishers with [Harness.Publisher], and never purges rows.
 //
 // By default, the harness creates and migrates a temporary SQLite database. To use another
-// database, set UnitOfWork, Inbox or Outbox. Missing stores are created on that unit of work. The
-// tables must be migrated, and no other test or process may use them at the same time.
+// database, set UnitOfWork, Inbox or Outbox. If only one of Inbox and Outbox is set, the router
+// does not use the other store. If neither is set, it uses both. The tables must be migrated, and
+// no other test or process may use them at the same time.
 //
 // New fails the test if the tables have unfinished messages, which the harness would consume.
 // Finished and dead messages of earlier tests are kept, and [Harness.Dead] omits them.
@@ -66,31 +69,35 @@ func (h *Harness) setUp(cfg router.Config) error {
 	h.t.Cleanup(func() { inUse.Delete(h.Work) })
 
 	logger := newLogger(h.t, h.DB != nil)
-	cfg.Publisher, cfg.Routes = nil, nil // the harness runs the forwarder, one claim at a time
+	replacePublishers(&cfg, h.Publisher)
 	cfg.Accepted.Batch = 1
 	cfg.Retention.Every = 100 * 365 * 24 * time.Hour
-	if cfg.DeadLetter.Topic != "" {
-		cfg.DeadLetter.Publisher = h.Publisher
-	}
 	var err error
 	if h.Router, err = router.New(cfg, logger); err != nil {
 		return err
 	}
 	h.Router.AddMiddleware(observe)
-	cfg.Forwarder.Logger = cmp.Or(cfg.Forwarder.Logger, logger)
-	forwarder, err := outboxstore.NewForwarder(cfg.Outbox, h.Publisher, cfg.Forwarder)
-	if err != nil {
-		return err
-	}
-	h.queues.add(ctx, outboxQueue, func(ctx context.Context) (int, error) {
-		h.Outbox.WakeUp() // search all due times
-		return forwarder.RunOnce(ctx)
-	})
 	if err := h.readTables(); err != nil {
 		return err
 	}
 	h.t.Cleanup(func() { cancel(); h.stop() })
 	return nil
+}
+
+// replacePublishers makes the router's forwarders and its dead-letter topic use publisher.
+func replacePublishers(cfg *router.Config, publisher message.Publisher) {
+	// If only the routes have publishers, the service does not forward other topics.
+	routed := slices.ContainsFunc(cfg.Routes, func(r router.Route) bool { return r.Publisher != nil })
+	if cfg.Publisher != nil || cfg.Outbox != nil && !routed {
+		cfg.Publisher = publisher
+	}
+	cfg.Routes = slices.Clone(cfg.Routes)
+	for i := range cfg.Routes {
+		cfg.Routes[i].Publisher = publisher
+	}
+	if cfg.DeadLetter.Topic != "" {
+		cfg.DeadLetter.Publisher = publisher
+	}
 }
 
 // openStores completes the stores of cfg, and sets the harness's fields to them.
@@ -114,14 +121,12 @@ func (h *Harness) openStores(cfg *router.Config) error {
 	if name := h.Work.Dialect().Name; timeSQLOf[name] == (timeSQL{}) {
 		return fmt.Errorf("the dialect %q is not supported; use PostgreSQL, MySQL or SQLite, or leave UnitOfWork, Inbox and Outbox nil for a temporary database", name)
 	}
-	if cfg.Inbox == nil {
-		cfg.Inbox = inboxstore.New(h.Work)
+	// A service that has only one store must not get the other store's guarantees.
+	if cfg.Inbox == nil && cfg.Outbox == nil {
+		cfg.Inbox, cfg.Outbox = inboxstore.New(h.Work), outboxstore.New(h.Work)
 	}
-	if cfg.Outbox == nil {
-		cfg.Outbox = outboxstore.New(h.Work)
-	}
-	h.Inbox, _ = unwrap.As[*inboxstore.Store](cfg.Inbox)
-	h.Outbox, _ = unwrap.As[*outboxstore.Store](cfg.Outbox)
+	h.Inbox, _ = unwrap.As[*inboxstore.Store](cmp.Or[router.Inbox](cfg.Inbox, inboxstore.New(h.Work)))
+	h.Outbox, _ = unwrap.As[*outboxstore.Store](cmp.Or[router.Outbox](cfg.Outbox, outboxstore.New(h.Work)))
 	if h.Inbox == nil || h.Outbox == nil {
 		return fmt.Errorf("Config.Inbox and Config.Outbox must be SQL stores, got %T and %T; leave them nil, or give a wrapper an Unwrap method", cfg.Inbox, cfg.Outbox)
 	}
