@@ -7,7 +7,9 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"time"
 
+	"github.com/ThreeDotsLabs/watermill/components/delay"
 	"github.com/ThreeDotsLabs/watermill/message"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/testhook"
@@ -149,6 +151,16 @@ func (s *subscription) deliver(msg *message.Message) {
 	case <-msg.Nacked():
 	case <-s.ctx.Done():
 	}
+}
+
+// elapsed returns a copy of msg whose Watermill delay is over, as it is in production when a handler
+// receives the message. Otherwise the outbox would delay a forwarded copy a second time.
+func elapsed(msg *message.Message) *message.Message {
+	msg = clone(msg)
+	if until, err := time.Parse(time.RFC3339, msg.Metadata[delay.DelayedUntilKey]); err == nil && time.Until(until) > -time.Second {
+		msg.Metadata[delay.DelayedUntilKey] = time.Now().Add(-time.Second).UTC().Format(time.RFC3339)
+	}
+	return msg
 }
 
 // clone copies the parts of msg that a broker transmits. Message.Copy would share the payload.

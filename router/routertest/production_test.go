@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/ThreeDotsLabs/watermill/components/delay"
 	"github.com/ThreeDotsLabs/watermill/message"
 	wmiddleware "github.com/ThreeDotsLabs/watermill/message/router/middleware"
 	"github.com/stretchr/testify/assert"
@@ -73,6 +74,22 @@ func TestOmittedStoreIsNotAdded(t *testing.T) {
 		_ = h.Deliver("in", msg("1"))
 	})
 	assert.Contains(t, f.fatal, "has a publisher and an inbox but no outbox")
+}
+
+func TestWatermillDelayAppliesOnce(t *testing.T) {
+	t.Parallel()
+	h := routertest.New(t)
+	h.Router.AddHandler("schedule", "in", h.Subscriber, "due", nil, func(m *message.Message) ([]*message.Message, error) {
+		delay.Message(m, delay.For(time.Hour))
+		return []*message.Message{m}, nil
+	})
+	h.Router.AddHandler("forward", "due", h.Subscriber, "out", nil, message.PassthroughHandler)
+	require.NoError(t, h.Deliver("in", msg("1")))
+	require.NoError(t, h.Advance(59*time.Minute))
+	assert.Empty(t, h.Published("due"))
+	require.NoError(t, h.Advance(time.Minute))
+	assert.Len(t, h.Published("due"), 1)
+	assert.Len(t, h.Published("out"), 1)
 }
 
 func TestDeadHookWithWatermillMiddlewares(t *testing.T) {

@@ -142,7 +142,7 @@ func (h *Harness) claimDue() (ran bool, err error) {
 // deliverBacklog delivers the broker's messages in the order of publication.
 func (h *Harness) deliverBacklog() (ran bool, err error) {
 	for _, p := range h.broker.take() {
-		h.enqueue(p.topic, p.msg)
+		h.enqueue(p.topic, elapsed(p.msg))
 	}
 	for ; ; ran = true {
 		ready := h.ready()
