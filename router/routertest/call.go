@@ -18,16 +18,21 @@ type call struct {
 func (c *call) record(r run) {
 	c.deliveries++
 	c.last = r.id
+	var failure error
+	if outcome, cause := r.delivery.Outcome(); outcome == delivery.Failed {
+		failure = fmt.Errorf("%s: %w", r.id, cause)
+	}
+	c.set(r.id, failure)
+}
+
+func (c *call) set(id runID, failure error) {
 	if c.failures == nil {
 		c.failures = map[runID]error{}
 	}
-	if _, known := c.failures[r.id]; !known {
-		c.order = append(c.order, r.id)
+	if _, known := c.failures[id]; !known {
+		c.order = append(c.order, id)
 	}
-	c.failures[r.id] = nil
-	if outcome, cause := r.delivery.Outcome(); outcome == delivery.Failed {
-		c.failures[r.id] = fmt.Errorf("%s: %w", r.id, cause)
-	}
+	c.failures[id] = failure
 }
 
 func (c *call) err() error {

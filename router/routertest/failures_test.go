@@ -1,6 +1,7 @@
 package routertest_test
 
 import (
+	"context"
 	"database/sql"
 	"go/build"
 	"path/filepath"
@@ -123,7 +124,29 @@ func TestBlockedHandlerFailsTheTest(t *testing.T) {
 		h.Router.AddConsumerHandler("h", "in", h.Subscriber, func(*message.Message) error { <-release; return nil })
 		_ = h.Deliver("in", msg("1"))
 	})
-	assert.Contains(t, f.fatal, `handler "h", topic "in", message "1" did not finish within 200ms`)
+	assert.Contains(t, f.fatal, `handler "h", topic "in", message "1" did not finish within 200ms; check that the handler writes through uow.Tx`)
+}
+
+func TestFatalInAHandlerEndsTheTest(t *testing.T) {
+	t.Parallel()
+	for name, cfg := range map[string]router.SubscriberConfig{"default": {}, "Leased": {Mode: router.Leased}, "Batch": {Batch: 10}} {
+		f := runFake(t, func(t testing.TB) {
+			h := routertest.New(t)
+			h.Router.AddConsumerHandler("h", "in", router.Configure(h.Subscriber, cfg), func(*message.Message) error {
+				t.Fatal("assertion; ")
+				return nil
+			})
+			_ = h.Deliver("in", msg("1"))
+		})
+		assert.Equal(t, `assertion; routertest: the test failed in handler "h", topic "in", message "1"`, f.fatal, name)
+	}
+}
+
+func TestMessageThatNeverReachesTheHandlerIsAnError(t *testing.T) {
+	t.Parallel()
+	h := withHandler(t)
+	h.Router.AddSubscriberDecorators(message.MessageTransformSubscriberDecorator(func(m *message.Message) { m.SetContext(context.Background()) }))
+	require.ErrorContains(t, h.Deliver("in", msg("1")), `message "1": nacked 25 times`)
 }
 
 func TestLogsGoToTheTestUntilCleanup(t *testing.T) {

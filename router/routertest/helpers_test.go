@@ -83,6 +83,12 @@ func (f *fakeT) Fatal(args ...any) {
 	runtime.Goexit()
 }
 
+func (f *fakeT) Failed() bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.fatal != ""
+}
+
 func (f *fakeT) Log(args ...any) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

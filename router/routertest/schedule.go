@@ -1,6 +1,7 @@
 package routertest
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -190,20 +191,25 @@ func (h *Harness) sendBatch(ready []*pending) (steps []*step, err error) {
 }
 
 func (h *Harness) send(p *pending, complete <-chan struct{}) *step {
-	msg := clone(p.msg)
-	s := h.begin(p.sub.ctx, runID{p.sub.name(), p.sub.topic, msg.UUID}.String(), complete, func(ctx context.Context) error {
+	msg, id, failed := clone(p.msg), runID{p.sub.name(), p.sub.topic, p.msg.UUID}, h.t.Failed()
+	s := h.begin(p.sub.ctx, id.String(), complete, func(ctx context.Context) error {
 		msg.SetContext(ctx)
 		p.sub.deliver(msg)
 		return nil
 	})
 	p.running = true
-	s.onDone = func() {
+	s.onDone = func() error {
 		p.running = false
 		if isClosed(msg.Acked()) {
 			h.backlog = slices.DeleteFunc(h.backlog, func(other *pending) bool { return other == p })
+		} else if !failed && h.t.Failed() { // t.Fatal ends only the handler's goroutine
+			return fmt.Errorf("the test failed in %s", id)
 		} else if p.nacks++; p.nacks == maxNacks {
-			h.t.Logf("routertest: %s was nacked %d times; the next Advance delivers it again", s.name, maxNacks)
+			h.t.Logf("routertest: %s was nacked %d times; the next Advance delivers it again", id, maxNacks)
+			// The router can reject a message before the middleware that records deliveries.
+			h.call.set(id, cmp.Or(h.call.failures[id], fmt.Errorf("%s: nacked %d times; see the log for the cause", id, maxNacks)))
 		}
+		return nil
 	}
 	return s
 }

@@ -29,8 +29,8 @@ type step struct {
 	// Only the test's goroutine uses these fields.
 	idle   bool // the step is done or held
 	hold   hold
-	due    int64  // the end of the hold, on the harness's clock
-	onDone func() // optional
+	due    int64        // the end of the hold, on the harness's clock
+	onDone func() error // optional; its result replaces err
 
 	mu   sync.Mutex
 	runs []run
@@ -75,19 +75,17 @@ func (h *Harness) await(s *step, earlier <-chan struct{}) error {
 	if s.idle {
 		return nil
 	}
-	var err error
+	done := false
 	select {
 	case <-earlier:
 		return nil
 	case s.hold = <-s.holds:
 		s.due, h.held = h.clock.after(s.hold.delay), append(h.held, s)
 	case <-s.done:
-		if err = s.err; s.onDone != nil {
-			s.onDone()
-		}
+		done = true
 	case <-time.After(h.timeout):
 		h.stuck = true
-		return fmt.Errorf("%s did not finish within %s; unblock the handler, or raise Config.CloseTimeout if it needs more time\n\n%s", s.name, h.timeout, handlerStacks())
+		return fmt.Errorf("%s did not finish within %s; check that the handler writes through uow.Tx, because a write on the pool can wait for the handler's own transaction, or raise Config.CloseTimeout if it needs more time\n\n%s", s.name, h.timeout, handlerStacks())
 	}
 	s.idle = true
 	s.mu.Lock()
@@ -96,7 +94,13 @@ func (h *Harness) await(s *step, earlier <-chan struct{}) error {
 		h.call.record(r)
 	}
 	s.runs = nil
-	return err
+	switch {
+	case !done:
+		return nil
+	case s.onDone != nil:
+		return s.onDone()
+	}
+	return s.err
 }
 
 // observe is a middleware that records each delivery in its step. The harness reads the outcome
