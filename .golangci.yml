@@ -218,7 +218,6 @@ linters:
             - "!**/uow/wmsqlv4/**"
             - "!**/uow/entuow/**"
             - "!**/router/rabbitmq/**"
-            - "!**/router/routertest/**" # only tests import it
             - "!**/cmd/**"
             - "!**/examples/**"
             - "!**/tests/**"

@@ -35,7 +35,7 @@ func (r *Router) startWorkers(ctx context.Context) *workers {
 	ctx = context.WithoutCancel(ctx)
 	var forwarders []func(context.Context) error
 	for _, f := range r.forwarders {
-		forwarders = append(forwarders, f.Run)
+		forwarders = append(forwarders, forwarderLoop(ctx, f))
 	}
 	w.start(ctx, "forwarder", forwarders...)
 	w.start(ctx, "retention", r.purgeLoop)
