@@ -2,6 +2,7 @@ package inboxstore
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"runtime/debug"
@@ -78,6 +79,26 @@ func (s *Store) beginDeadHook(consumer string) func(context.Context, inbox.Key) 
 		outcome, _, err := s.stage(ctx, key)
 		return outcome, err
 	}
+}
+
+// requireDeadHookRow returns an error if the transaction of ctx has lost the hook's inbox row.
+// After a ROLLBACK statement, PostgreSQL reports a successful commit although nothing is stored.
+func (s *Store) requireDeadHookRow(ctx context.Context, key inbox.Key) error {
+	state, err := s.inboxState(ctx, key.Consumer, key.MessageID)
+	if err == nil && state == "" {
+		return errors.New("the hook rolled back the transaction; return an error instead")
+	}
+	return err
+}
+
+// deadHookCommitted reports whether the hook's inbox row exists although its transaction returned
+// an error. The hook may have committed directly, or the response to the commit may have been lost.
+// A retry would then run the handler after the compensation.
+func (s *Store) deadHookCommitted(ctx context.Context, key inbox.Key) bool {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), settleTimeout)
+	defer cancel()
+	missing, err := s.Abandon(ctx, key)
+	return err == nil && !missing
 }
 
 // neededDeadHooks returns the IDs and idempotency keys of the dead hooks' inbox rows that Purge

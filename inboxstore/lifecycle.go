@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
@@ -178,6 +179,7 @@ func (s *Store) Bury(ctx context.Context, d inbox.Dead) error {
 		return errors.Join(held.store.lifecycle().Bury(ctx, d), s.Forget(ctx, d.Consumer, d.MessageID))
 	}
 	hook := newDeadHook(ctx, d, failed)
+	var hookErr error
 	err := s.write(ctx, func(ctx context.Context, text textFunc) error {
 		hook.ran = false
 		if _, err := s.exec(ctx, "forget", d.Consumer, d.MessageID); err != nil {
@@ -186,12 +188,18 @@ func (s *Store) Bury(ctx context.Context, d inbox.Dead) error {
 		if err := s.bury(ctx, held, failed, text); err != nil {
 			return err
 		}
-		return hook.run(ctx, s.beginDeadHook(d.Consumer))
+		if hookErr = hook.run(ctx, s.beginDeadHook(d.Consumer)); hookErr != nil || !hook.ran {
+			return hookErr
+		}
+		return s.requireDeadHookRow(ctx, hook.key)
 	})
-	if err != nil {
+	if err != nil && (!hook.ran || !s.deadHookCommitted(ctx, hook.key)) {
 		return fmt.Errorf("inboxstore: mark message as dead: %w", hook.blame(err))
 	}
 	buried(s, held, failed)
+	if hookErr != nil {
+		return delivery.DeadHookError{Text: inbox.Clean(hookErr.Error(), MaxErrorLength), Committed: true}
+	}
 	return nil
 }
 

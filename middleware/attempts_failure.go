@@ -180,6 +180,10 @@ func (t *turn) bury(failed record, attempts int, counted bool, cause error, line
 	defer cancel()
 	err := t.store.Bury(delivery.WithDeadHook(ctx, delivery.DeadHook(t.cfg.OnDead)), r.dead(cause, attempts))
 	var hookErr delivery.DeadHookError
+	if errors.As(err, &hookErr) && hookErr.Committed {
+		logDeadHookCommittedAndFailed.Log(t.cfg.Logger, err, fields(r.key).Add(watermill.LogFields{"topic": r.topic}))
+		err = nil
+	}
 	switch {
 	case errors.As(err, &hookErr):
 		return t.retryDeadHook(failed, attempts, counted, cause, hookErr)

@@ -9,6 +9,12 @@ var (
 		Detail:  "The transaction was rolled back, so the message is not dead yet. It is retried with backoff until its handler or the hook succeeds.",
 		Remedy:  "Fix the OnDead hook. To mark the message as dead without the hook, give up on it with the CLI or the console.",
 	}
+	logDeadHookCommittedAndFailed = logline.Error{
+		Event:   "dead_hook_committed_then_failed",
+		Message: "Dead hook committed and then failed",
+		Detail:  "The message is dead and the hook is recorded, so the rest of the hook will never run for this message.",
+		Remedy:  "Complete the remaining work manually, and remove the commit from the OnDead hook.",
+	}
 	logDeadSwallowed = logline.Error{
 		Event:   "message_dead_error_swallowed",
 		Message: "Failed message was acked and is dead",

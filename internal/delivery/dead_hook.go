@@ -40,6 +40,10 @@ func DeadHookIn(ctx context.Context) DeadHook {
 // DeadHookError is returned by Bury if its transaction failed in or after the dead hook. It keeps
 // only the text of the cause, so that the hook's error cannot match a sentinel such as
 // inbox.ErrInFlight or be taken for a permanent error.
-type DeadHookError struct{ Text string }
+type DeadHookError struct {
+	Text string
+	// Committed is set if the hook committed the transaction before it failed. The message is dead.
+	Committed bool
+}
 
 func (e DeadHookError) Error() string { return "the dead hook failed: " + e.Text }
