@@ -180,7 +180,7 @@ func (s *Store) Bury(ctx context.Context, d inbox.Dead) error {
 	}
 	hook := newDeadHook(ctx, d, failed)
 	var hookErr error
-	err := s.write(ctx, func(ctx context.Context, text textFunc) error {
+	err := s.write(delivery.LimitDeadHook(ctx), func(ctx context.Context, text textFunc) error {
 		hook.ran = false
 		if _, err := s.exec(ctx, "forget", d.Consumer, d.MessageID); err != nil {
 			return err

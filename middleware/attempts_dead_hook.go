@@ -33,6 +33,26 @@ import (
 // package inboxstore.
 type DeadHook func(ctx context.Context, dead inbox.Dead) error
 
+// withDeadHook returns the context in which Bury runs the hook. Like a handler, the hook may query
+// the pool directly, so its transaction must leave the spare connections free.
+func (t *turn) withDeadHook(ctx context.Context) context.Context {
+	cfg := UnitOfWorkConfig{Logger: t.cfg.Logger}
+	if handler, ok := delivery.RouteIn(ctx).Handler.(delivery.HookedHandler); ok {
+		cfg.SpareConnections = handler.SpareConnections()
+	}
+	limit := func(ctx context.Context) context.Context { return cfg.request(ctx, t.record.key.Consumer) }
+	return delivery.WithDeadHookLimit(delivery.WithDeadHook(ctx, delivery.DeadHook(t.cfg.OnDead)), limit)
+}
+
+// chainHook is the [delivery.HookedHandler] of a chain.
+type chainHook struct {
+	hook  DeadHook
+	spare int
+}
+
+func (c *chainHook) DeadHook() delivery.DeadHook { return delivery.DeadHook(c.hook) }
+func (c *chainHook) SpareConnections() int       { return c.spare }
+
 // deadHookPause returns the backoff after a failure of the dead hook. It follows the schedule, but
 // within limits: a failing hook is retried indefinitely, and the schedule's last delay can be
 // milliseconds or hours.

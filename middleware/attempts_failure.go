@@ -178,7 +178,7 @@ func (t *turn) bury(failed record, attempts int, counted bool, cause error, line
 	t.attempt.start(attempts) // the hook cannot read the count, which Bury deletes
 	ctx, cancel := r.storeContext(t.ctx)
 	defer cancel()
-	err := t.store.Bury(delivery.WithDeadHook(ctx, delivery.DeadHook(t.cfg.OnDead)), r.dead(cause, attempts))
+	err := t.store.Bury(t.withDeadHook(ctx), r.dead(cause, attempts))
 	var hookErr delivery.DeadHookError
 	if errors.As(err, &hookErr) && hookErr.Committed {
 		logDeadHookCommittedAndFailed.Log(t.cfg.Logger, err, fields(r.key).Add(watermill.LogFields{"topic": r.topic}))

@@ -129,7 +129,7 @@ func Chain(cfg ChainConfig) ([]message.HandlerMiddleware, error) {
 		logRetryQueueUnsupported.Log(cfg.Logger, nil)
 	}
 	cfg.warnOfSkippedDeadHook()
-	begin := beginDelivery(cfg.Consumer, cfg.OnDead)
+	begin := beginDelivery(cfg.Consumer, &chainHook{cfg.OnDead, cfg.Transaction.SpareConnections})
 	cfg.Consumer = deliveryConsumer
 	if cfg.Transaction.Consumer == nil {
 		cfg.Transaction.Consumer = deliveryConsumer
@@ -166,7 +166,7 @@ func Chain(cfg ChainConfig) ([]message.HandlerMiddleware, error) {
 // message from an inbox subscriber keeps the consumer name that it was stored under, even though
 // the receiving handler has another name. Deduplicating it under the handler's name would miss its
 // inbox row, so it could be processed twice.
-func beginDelivery(configured func(*message.Message) string, onDead DeadHook) message.HandlerMiddleware {
+func beginDelivery(configured func(*message.Message) string, onDead *chainHook) message.HandlerMiddleware {
 	return func(next message.HandlerFunc) message.HandlerFunc {
 		return func(msg *message.Message) ([]*message.Message, error) {
 			ctx := msg.Context()
@@ -178,8 +178,8 @@ func beginDelivery(configured func(*message.Message) string, onDead DeadHook) me
 			if route.Consumer == "" || delivery.In(ctx) != nil && delivery.StoredOf(msg) == nil {
 				route.Consumer = configured(msg)
 			}
-			if onDead != nil {
-				route.Handler = delivery.DeadHook(onDead)
+			if onDead.hook != nil {
+				route.Handler = onDead
 			}
 			delivery.Begin(msg, delivery.Pipeline{Route: route, HasInbox: true})
 			return next(msg)

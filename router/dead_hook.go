@@ -17,6 +17,9 @@ func (h *handler) DeadHook() delivery.DeadHook {
 	return delivery.DeadHook(h.router.cfg.OnDead)
 }
 
+// SpareConnections implements [delivery.HookedHandler].
+func (h *handler) SpareConnections() int { return h.router.cfg.SpareConnections }
+
 // attemptsConfig returns the settings of the handler's Attempts middleware.
 func (h *handler) attemptsConfig() middleware.AttemptsConfig {
 	cfg := middleware.AttemptsConfig{InboxConfig: h.inboxConfig(), Retry: h.retryPolicy, OnDead: middleware.DeadHook(h.DeadHook())}

@@ -9,10 +9,32 @@ import (
 // DeadHook is the application's middleware.DeadHook. The inbox store's Bury method runs it.
 type DeadHook func(context.Context, inbox.Dead) error
 
-// DeadHook returns h, so that a hook can be used as [Route.Handler].
-func (h DeadHook) DeadHook() DeadHook { return h }
+// HookedHandler is a [Route.Handler] that can have a dead hook.
+type HookedHandler interface {
+	// DeadHook returns the hook, or nil.
+	DeadHook() DeadHook
+	// SpareConnections returns the number of connections that the hook's transactions leave free.
+	SpareConnections() int
+}
 
-type deadHookKey struct{}
+type (
+	deadHookKey  struct{}
+	hookLimitKey struct{}
+)
+
+// WithDeadHookLimit returns a context in which Bury begins a hook's transaction with the context
+// that limit returns, so that the transaction counts toward the pool's limit.
+func WithDeadHookLimit(ctx context.Context, limit func(context.Context) context.Context) context.Context {
+	return context.WithValue(ctx, hookLimitKey{}, limit)
+}
+
+// LimitDeadHook returns the context with which to begin the transaction that runs the hook of ctx.
+func LimitDeadHook(ctx context.Context) context.Context {
+	if limit, ok := ctx.Value(hookLimitKey{}).(func(context.Context) context.Context); ok && DeadHookIn(ctx) != nil {
+		return limit(ctx)
+	}
+	return ctx
+}
 
 // WithDeadHook returns a context in which Bury runs hook. A nil hook hides any hook of ctx.
 func WithDeadHook(ctx context.Context, hook DeadHook) context.Context {
@@ -31,7 +53,7 @@ func DeadHookIn(ctx context.Context) DeadHook {
 	if _, internal := DetailsIn(ctx); !internal {
 		return nil
 	}
-	if handler, ok := RouteIn(ctx).Handler.(interface{ DeadHook() DeadHook }); ok {
+	if handler, ok := RouteIn(ctx).Handler.(HookedHandler); ok {
 		return handler.DeadHook()
 	}
 	return nil

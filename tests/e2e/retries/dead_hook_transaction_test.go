@@ -4,13 +4,19 @@ import (
 	"context"
 	"database/sql"
 	"errors"
+	"fmt"
+	"sync/atomic"
 	"testing"
+	"time"
 
+	"github.com/ThreeDotsLabs/watermill/message"
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -57,4 +63,75 @@ func TestB14_HookThatRollsBackDoesNotLoseTheMessage(t *testing.T) {
 			})
 		})
 	}
+}
+
+// The pool has four connections.
+func TestB14_HooksLeaveSpareConnections(t *testing.T) {
+	const messages = 12
+	for name, start := range map[string]func(*app) *broker{
+		"router": func(a *app) *broker { a.cfg.SpareConnections = 2; return a.start() },
+		"chain": func(a *app) *broker {
+			chain, err := middleware.Chain(middleware.ChainConfig{
+				Inbox: a.store, Policy: aside, OnDead: a.cfg.OnDead, Transaction: middleware.UnitOfWorkConfig{SpareConnections: 2},
+			})
+			require.NoError(a.t, err)
+			return a.startPlain("orders", "orders", chain...)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			onEngines(t, func(t *testing.T, a *app) {
+				var running atomic.Int32
+				a.cfg.OnDead = func(ctx context.Context, _ inbox.Dead) error {
+					defer running.Add(-1)
+					if !assert.LessOrEqual(t, running.Add(1), int32(2), "concurrent hooks") {
+						return nil // instead of deadlocking the pool
+					}
+					_, err := databases["postgres"].pool.ExecContext(ctx, "SELECT pg_sleep(0.03)")
+					return err
+				}
+				a.failPermanently()
+				b := start(a)
+				var pushed []*message.Message
+				for i := range messages {
+					pushed = append(pushed, b.push(msg(fmt.Sprint(i))))
+				}
+				for _, m := range pushed {
+					require.True(t, b.acked(m))
+				}
+				require.Len(t, a.dead(), messages)
+			}, "postgres")
+		})
+	}
+}
+
+func TestB14_HookMessagesKeepTheirDetails(t *testing.T) {
+	onEngines(t, func(t *testing.T, a *app) {
+		pool, outbox := databases["sqlite"].pool, outboxstore.New(a.store.UnitOfWork())
+		t.Cleanup(func() { _, _ = pool.Exec("DELETE FROM outbox_messages") })
+		due := time.Now().Add(time.Hour).Truncate(time.Second)
+		var stored outboxstore.Envelope
+		a.cfg.OnDead = func(ctx context.Context, dead inbox.Dead) error {
+			refund := message.NewMessage("refund", dead.Payload)
+			outboxstore.SetDueAt(refund, due)
+			refund.SetContext(ctx)
+			if err := outbox.Publisher().Publish("refunds", refund); err != nil {
+				return err
+			}
+			again, err := outbox.Append(ctx, outboxstore.FromMessage("refunds", refund)) // returns the stored message
+			if err == nil {
+				stored = again[0].Envelope
+			}
+			return err
+		}
+		a.failPermanently()
+		b := a.start()
+		b.send(msg("a", "correlation_id", "c1", "key", "k1", "order", "o1"))
+		require.Equal(t, "c1", stored.Message.Metadata["correlation_id"])
+		require.True(t, due.Equal(stored.DueAt))
+		require.Empty(t, stored.IdempotencyKey+stored.OrderingKey)
+
+		b.send(msg("conflicts"))
+		require.Equal(t, inboxstore.Stored{Dead: 1, Waiting: 1}, a.stored())
+		require.True(t, a.log.Has("error", "Dead hook failed", outboxstore.ErrConflict.Error()))
+	}, "sqlite")
 }
