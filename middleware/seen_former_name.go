@@ -18,6 +18,9 @@ func SeenFormerly(store Seer, cfg InboxConfig, look func(*message.Message) bool,
 	return func(next message.HandlerFunc) message.HandlerFunc {
 		return func(msg *message.Message) ([]*message.Message, error) {
 			ctx, key := msg.Context(), keyOf(msg, cfg)
+			if err := canceledRerun(msg); err != nil {
+				return nil, err
+			}
 			if key.Validate() != nil || !look(msg) {
 				return next(msg)
 			}
