@@ -65,12 +65,13 @@ func (r *run) next() (limit, perKey int, wait time.Duration) {
 	v := &r.verdict
 	if v.down {
 		if r.pauseEnd.IsZero() {
-			steps := v.downs - 1
+			steps := v.downs - 1 - v.shortPauses
 			// If the most recent failure was that row's first, the apparent outage may be just a
 			// series of bad messages. Use the shortest pause, to reach the rows behind them
 			// quickly.
 			if v.untried {
 				steps, v.untried = 0, false
+				v.shortPauses++
 			}
 			r.pauseEnd = time.Now().Add(grow(min(time.Second, cfg.MaxPause), cfg.MaxPause, steps))
 		}

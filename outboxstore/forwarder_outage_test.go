@@ -178,3 +178,36 @@ func TestC10_PublisherWithItsOwnWordsForTheEnd(t *testing.T) {
 		assert.Zero(t, rows[0].Rejections)
 	})
 }
+
+// The short pauses between untried messages are not steps of the outage backoff.
+func TestC6_BackoffDoublesAfterTheUntriedMessages(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		work, recovery := uow.NewMemory(), time.Now().Add(15*time.Second)
+		source := outboxstore.NewMemory(work)
+		var published atomic.Int32
+		publisher := publisherFunc(func(string, ...*message.Message) error {
+			if time.Now().Before(recovery) {
+				return errors.New("connection refused")
+			}
+			published.Add(1)
+			return nil
+		})
+		forwarder, err := outboxstore.NewForwarder(source, publisher, outboxstore.ForwarderConfig{Workers: 1})
+		require.NoError(t, err)
+		require.NoError(t, work.Do(t.Context(), func(ctx context.Context) error {
+			for i := range 100 { // ten are tried after each pause
+				if err := source.Stage(ctx, "orders", message.NewMessage(strconv.Itoa(i), nil)); err != nil {
+					return err
+				}
+			}
+			return nil
+		}))
+		ctx, cancel := context.WithCancel(t.Context())
+		ended := make(chan error)
+		go func() { ended <- forwarder.Run(ctx) }()
+		time.Sleep(30 * time.Second)
+		assert.EqualValues(t, 100, published.Load())
+		cancel()
+		require.NoError(t, <-ended)
+	})
+}

@@ -26,6 +26,8 @@ type verdict struct {
 	downs    int   // outages detected since the broker last responded
 	untried  bool  // whether the last unclassified failure was that row's first
 	err      error // the error that stopped publishing; nil once the broker responds
+	// shortPauses counts those of downs that did not advance the backoff, because untried was set.
+	shortPauses int
 
 	// These fields serve the router's readiness check, and are reset when the broker responds.
 	outage      outage
@@ -90,7 +92,7 @@ func (s *session) alive() {
 		s.again.signal()
 	}
 	v.fails, v.down, v.downs, v.untried, v.err = 0, false, 0, false, nil
-	v.outage, v.lastSeq, v.severalRows = outage{}, 0, false
+	v.shortPauses, v.outage, v.lastSeq, v.severalRows = 0, outage{}, 0, false
 }
 
 // goDown records a broker outage, which pauses publishing. Rows that failed earlier for an unknown
