@@ -195,6 +195,9 @@ func (t *turn) bury(failed record, attempts int, counted bool, cause error, line
 		t.forgetOuterID(r)
 		r.delivery.Report(delivery.Failed, cause)
 		t.metrics.Dead.Add(ctx, 1, r.key.Consumer)
+		if t.cfg.OnDead != nil {
+			line.Remedy += " OnDead is set, so check its compensation before a replay."
+		}
 		line.Log(t.cfg.Logger, cause, fields(r.key).Add(watermill.LogFields{"topic": r.topic, "attempts": attempts}))
 		return nil
 	case !errors.Is(err, inbox.ErrInFlight):

@@ -54,7 +54,7 @@ func (h *handler) start(ctx context.Context, spec handlerSpec) (err error) {
 	if h.hasConsumer() {
 		r.metrics.Announce(p.consumer)
 	}
-	logHandlerPlan.Log(r.logger, p.logFields())
+	logHandlerPlan.Log(r.logger, p.logFields().Add(watermill.LogFields{"on_dead": h.DeadHook() != nil}))
 	for _, n := range p.notices(r.cfg, r.store) {
 		n.line.Log(r.logger, n.fields)
 	}

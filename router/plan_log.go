@@ -99,10 +99,10 @@ func (p *plan) notices(cfg Config, store storeFeatures) (all []notice) {
 	add(p.outbox && len(routes) == 0 && (spec.hasPublisher || !spec.wrapped && spec.publishTopic != ""),
 		logNoForwarder, nil)
 	if p.outbox && spec.publishTopic != "" {
-		target := publisherOf(routes, spec.publishTopic)
-		add(len(routes) > 0 && target == nil,
+		target := routeOf(routes, spec.publishTopic)
+		add(len(routes) > 0 && target.publisher == nil,
 			logTopicNotForwarded, watermill.LogFields{"publish_topic": spec.publishTopic})
-		add(spec.expectsOtherPublisher(target),
+		add(spec.expectsOtherPublisher(target.publisher),
 			logPublisherUnused, unusedPublisherFields(spec, target))
 	}
 	return all

@@ -89,12 +89,12 @@ func (c Config) newForwarders() ([]*outboxstore.Forwarder, error) {
 	return forwarders, nil
 }
 
-// publisherOf returns the publisher to which routes send topic, or nil.
-func publisherOf(routes []route, topic string) message.Publisher {
+// routeOf returns the route that selects topic, or the zero route.
+func routeOf(routes []route, topic string) route {
 	for _, r := range routes {
 		if r.topics.Selects(topic) {
-			return r.publisher
+			return r
 		}
 	}
-	return nil
+	return route{}
 }

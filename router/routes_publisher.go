@@ -64,13 +64,13 @@ func identical(a, b reflect.Value) bool {
 }
 
 // unusedPublisherFields returns the fields of [logPublisherUnused].
-func unusedPublisherFields(spec handlerSpec, target message.Publisher) watermill.LogFields {
+func unusedPublisherFields(spec handlerSpec, target route) watermill.LogFields {
 	fields := watermill.LogFields{"publish_topic": spec.publishTopic}
-	if target == nil {
+	if target.publisher == nil {
 		fields["detail"] = "The messages that this handler returns are inserted into the outbox instead of being sent to the publisher that was passed to AddHandler. This router does not forward their topic."
 		fields["remedy"] = "To use that publisher, set it as Config.Publisher or add it to Config.Routes. If another process forwards the topic, pass nil to AddHandler."
 	} else {
-		fields["forwarded_to"] = telemetry.TypeName(target)
+		fields["route"], fields["forwarded_to"] = target.name, telemetry.TypeName(target.publisher)
 	}
 	return fields
 }

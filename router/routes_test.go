@@ -249,6 +249,7 @@ func TestHandlersOwnPublisherIsReported(t *testing.T) {
 				require.Equal(t, c.unused, b.log.Has("info", "handler_publisher_unused"), b.log.String())
 				require.Equal(t, c.unhandled, b.log.Has("info", "publish_topic_not_forwarded"), b.log.String())
 				require.Equal(t, c.unused && (c.noForwarder || c.unhandled), b.log.Has("info", "handler_publisher_unused", "does not forward"))
+				require.Equal(t, c.unused && !c.noForwarder && !c.unhandled, b.log.Has("info", "handler_publisher_unused", "route="))
 			})
 		}
 	}

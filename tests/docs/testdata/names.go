@@ -67,6 +67,7 @@ var (
 	publisher  message.Publisher
 
 	kafkaPublisher message.Publisher
+	sqlDB          *sql.DB
 
 	config router.Config
 

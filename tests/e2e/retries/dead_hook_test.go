@@ -92,6 +92,8 @@ func TestB14_HookPublishesThroughTheOutbox(t *testing.T) {
 		a.finish()
 		require.Equal(t, []string{"refund"}, published.all())
 		require.Equal(t, "k1", a.dead()[0].Envelope.Message.Metadata["key"])
+		require.True(t, a.log.Has("info", "handler_plan", "on_dead=true"), a.log)
+		require.True(t, a.log.Has("error", "message_dead_permanent_error", "check its compensation"), a.log)
 	})
 }
 
