@@ -41,7 +41,8 @@ type UnitOfWorkConfig struct {
 	SpareConnections int
 	// Closing is a channel that the caller closes at shutdown. Deliveries that are waiting, for
 	// example for an unavailable database, then stop waiting and return an error. Canceling a
-	// delivery's context has the same effect.
+	// delivery's context has the same effect. Closing does not end the wait for a connection or for
+	// the limit of SpareConnections.
 	Closing <-chan struct{}
 	// Joiner finds the transaction in which a subscriber, such as watermill-sql's, delivers a
 	// message. The handler then runs in a savepoint of this joined transaction, and the subscriber
@@ -104,6 +105,7 @@ type unitOfWork struct {
 	logged atomic.Pointer[time.Time] // when an outage was last logged
 	// runsHandler is false for the short transactions of leased mode, which need no slot.
 	runsHandler bool
+	deadlines   deadlines
 }
 
 func (u *unitOfWork) handle(msg *message.Message, next message.HandlerFunc) ([]*message.Message, error) {
@@ -162,8 +164,14 @@ func (u *unitOfWork) handle(msg *message.Message, next message.HandlerFunc) ([]*
 // can pass on the publisher's context together with the publisher's transaction.
 func (u *unitOfWork) once(ctx context.Context, msg *message.Message, asDelivered delivery.Snapshot, next message.HandlerFunc) (produced []*message.Message, ran bool, err error) {
 	defer msg.SetContext(ctx)
-	tries := 0
+	tries, queued := 0, time.Now()
 	try := func(ctx context.Context) error {
+		if deadline, bounded := ctx.Deadline(); bounded && u.runsHandler && tries == 0 {
+			if u.deadlines.tooLate(msg.UUID, queued, deadline) {
+				return errTooLate
+			}
+			defer u.deadlines.record(msg.UUID, time.Now(), deadline)
+		}
 		if tries++; tries > 1 {
 			asDelivered.Restore(msg)
 		}
@@ -181,6 +189,9 @@ func (u *unitOfWork) once(ctx context.Context, msg *message.Message, asDelivered
 	err = u.work.Do(begin, try, uow.Retry(u.cfg.Retries))
 	for waits := 0; waits < min(lockWaits, u.cfg.Retries) && u.waited(err); waits++ {
 		err = u.work.Do(begin, try, uow.Retry(u.cfg.Retries))
+	}
+	if tries == 0 && errors.Is(err, errTooLate) {
+		<-ctx.Done() // the message then fails like any other that times out in the queue
 	}
 	if err != nil {
 		return nil, tries > 0 && !errors.Is(err, inbox.ErrStore), err

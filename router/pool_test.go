@@ -7,8 +7,10 @@ import (
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/ThreeDotsLabs/watermill/message"
+	wmmiddleware "github.com/ThreeDotsLabs/watermill/message/router/middleware"
 	"github.com/stretchr/testify/require"
 	_ "modernc.org/sqlite"
 
@@ -99,4 +101,63 @@ func TestA24_ShutdownWithAWaitingMessage(t *testing.T) {
 	require.NoError(t, err)
 	require.Empty(t, failing)
 	require.False(t, b.log.Has("error", "event="), b.log)
+}
+
+// takingTime returns a handler that takes the given time, and counts its commits.
+func takingTime(takes time.Duration, done *atomic.Int64) message.NoPublishHandlerFunc {
+	return func(msg *message.Message) error {
+		select {
+		case <-time.After(takes):
+			return uow.AfterCommit(msg.Context(), func() { done.Add(1) })
+		case <-msg.Context().Done():
+			return msg.Context().Err()
+		}
+	}
+}
+
+// timedBench has a Timeout middleware of 10 s, and a handler that takes the given time.
+func timedBench(t *testing.T, size int, takes time.Duration, cfg router.SubscriberConfig) (b *bench, store *inboxstore.Memory, done *atomic.Int64) {
+	b, done = pooledBench(t, openPool(t, size), 0), &atomic.Int64{}
+	b.AddMiddleware(wmmiddleware.Timeout(10 * time.Second))
+	b.AddConsumerHandler("billing", "orders", router.Configure(b.subscriber(), cfg), takingTime(takes, done))
+	b.start(t, t.Context())
+	return b, b.cfg.Inbox.(*inboxstore.Memory), done
+}
+
+func TestA24_WaitThatUsesUpATimeoutSpendsNoAttempt(t *testing.T) {
+	for name, c := range map[string]struct {
+		takes    time.Duration
+		batch    int
+		timeouts bool
+	}{
+		"backlog exceeds the timeout": {takes: time.Second, timeouts: true},
+		"shared transactions":         {takes: time.Second, batch: 5, timeouts: true},
+		"backlog fits in the timeout": {takes: 350 * time.Millisecond},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				b, _, done := timedBench(t, 4, c.takes, router.SubscriberConfig{Batch: c.batch})
+				for i := range 100 {
+					b.publish(t, "orders", fmt.Sprint("m", i))
+					time.Sleep(47 * time.Millisecond)
+				}
+				time.Sleep(5 * time.Minute)
+				require.EqualValues(t, 100, done.Load(), "one counted failure makes a message dead")
+				require.Equal(t, c.timeouts, b.log.Has("error"))
+			})
+		})
+	}
+}
+
+func TestA24_HandlersThatAlwaysTimeOutBecomeDead(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b, store, _ := timedBench(t, 1, time.Hour, router.SubscriberConfig{Retry: router.Retry{Tries: 3}})
+		for i := range 3 {
+			b.publish(t, "orders", fmt.Sprint("m", i))
+		}
+		time.Sleep(10 * time.Minute)
+		dead, err := store.ListDead(t.Context(), inboxstore.DeadFilter{})
+		require.NoError(t, err)
+		require.Len(t, dead, 3)
+	})
 }
