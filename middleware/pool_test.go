@@ -209,9 +209,9 @@ func TestA24_StallIsLogged(t *testing.T) {
 		level                 string
 		parts                 []string
 	}{
-		"pool of one":     {size: 1, messages: 1, level: "error", parts: []string{exhausted, "pool_size=1", "pool_in_use=1", "uow.Tx", "SpareConnections"}},
+		"pool of one":     {size: 1, messages: 1, level: "info", parts: []string{stalled, "pool_size=1", "pool_in_use=1", "uow.Tx", "SpareConnections"}},
 		"limit disabled":  {size: 3, spare: -1, messages: 5, level: "error", parts: []string{exhausted, "open_transactions=3", "waiting_transactions=2"}},
-		"joined":          {size: 1, joined: true, messages: 1, level: "error", parts: []string{exhausted}},
+		"joined":          {size: 1, joined: true, messages: 1, level: "info", parts: []string{stalled, "All connections are in use"}},
 		"custom Beginner": {size: 3, custom: true, messages: 5, level: "info", parts: []string{stalled, "no known limit", "uow.Tx"}},
 		"slow":            {size: 3, slow: true, messages: 1, level: "info", parts: []string{stalled, "free connections"}},
 		"slow, full pool": {size: 1, slow: true, messages: 5, level: "info", parts: []string{stalled, "All connections are in use"}},

@@ -161,3 +161,20 @@ func TestA24_HandlersThatAlwaysTimeOutBecomeDead(t *testing.T) {
 		require.Len(t, dead, 3)
 	})
 }
+
+// On a pool of one, background work waits for any slow handler.
+func TestA24_SlowHandlerOnAPoolOfOneIsNotAnError(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b, finish := pooledBench(t, openPool(t, 1), 0), make(chan struct{})
+		defer close(finish)
+		b.AddConsumerHandler("billing", "orders", b.subscriber(), func(*message.Message) error { <-finish; return nil })
+		b.start(t, t.Context())
+		b.publish(t, "orders", "slow")
+		for range 6 {
+			time.Sleep(10 * time.Second)
+			require.NoError(t, b.Ready(t.Context()))
+		}
+		require.False(t, b.log.Has("error"), b.log)
+		require.True(t, b.log.Has("info", "event=handler_transactions_stalled", "All connections are in use"), b.log)
+	})
+}

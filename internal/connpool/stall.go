@@ -20,6 +20,7 @@ type Stall struct {
 	// Duration is the time since a handler transaction last began or ended.
 	Duration time.Duration
 	// Exhausted is set if the pool has stayed full and callers have had to wait for a connection.
+	// It is never set for a pool of one.
 	Exhausted bool
 	// Pool is the current state of the pool.
 	Pool Stats
@@ -93,9 +94,9 @@ func (g *Gate) stall(now time.Time) (s Stall, oldest *Request) {
 	if oldest == nil {
 		return s, nil
 	}
-	// pgxpool does not count a wait until it ends, so waiting messages are evidence too. They are
-	// not if handler transactions alone fill the pool, as one slow handler fills a pool of one.
-	waiters := s.Pool.Waits > oldest.waits || s.Waiting > 0 && s.Pool.InUse > s.Open
+	// pgxpool does not count a wait until it ends, so waiting messages are evidence too. Waiters on
+	// a pool of one prove nothing, because background work waits there for any slow handler.
+	waiters := s.Pool.Size > 1 && (s.Pool.Waits > oldest.waits || s.Waiting > 0)
 	s.Exhausted = waiters && !w.full.IsZero() && now.Sub(w.full) >= exhaustedAfter
 	switch {
 	case s.Exhausted && now.Sub(w.reportedExhausted) >= reportEvery:
