@@ -213,7 +213,8 @@ func TestA24_WaitingMessagesShowThatAPoolIsExhausted(t *testing.T) {
 
 func TestGateDoesNotKeepItsPoolAlive(t *testing.T) {
 	p := newPool(1)
-	require.Same(t, p.gate(), p.gate())
+	first := p.gate()
+	require.Same(t, first, p.gate())
 	require.NotSame(t, p.gate(), newPool(1).gate())
 	key := weak.Make(p)
 	require.Eventually(t, func() bool {
