@@ -53,6 +53,9 @@ func (d *deliveries) deliver(ctx context.Context, msg *message.Message, row outb
 		return outboxstore.Rejected(errOtherTopic)
 	}
 	queued := time.Now()
+	if !held.retry {
+		state.Stored.Deadline = queued.Add(d.timeout)
+	}
 	select {
 	case d.places <- struct{}{}:
 		defer func() { <-d.places }()

@@ -1,12 +1,18 @@
 package middleware
 
 import (
-	"errors"
+	"context"
+	"fmt"
 	"sync/atomic"
 	"time"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 )
 
-var errTooLate = errors.New("the wait for a connection left the handler too little time")
+var errTooLate = fmt.Errorf("%w: the wait for a connection left the handler too little time", inbox.ErrInterrupted)
 
 // deadlines keeps a handler from starting if the wait for its transaction has used up the message's
 // timeout. Transactions are granted in order, so under a backlog each goes to the message that is
@@ -18,6 +24,15 @@ type deadlines struct {
 	overran failedBefore
 }
 
+// deadlineOf returns when the delivery times out. HandleTimeout cancels ctx without a deadline.
+func deadlineOf(ctx context.Context, msg *message.Message) (deadline time.Time, bounded bool) {
+	deadline, bounded = ctx.Deadline()
+	if s := delivery.StoredOf(msg); s != nil && !s.Deadline.IsZero() && (!bounded || s.Deadline.Before(deadline)) {
+		return s.Deadline, true
+	}
+	return deadline, bounded
+}
+
 // tooLate reports whether the wait took more than half of the message's time, and the handler may
 // need more than the rest.
 func (d *deadlines) tooLate(id string, queued, deadline time.Time) bool {
@@ -27,7 +42,7 @@ func (d *deadlines) tooLate(id string, queued, deadline time.Time) bool {
 
 // record notes a run of the handler that has just ended.
 func (d *deadlines) record(id string, began, deadline time.Time) {
-	d.overran.note(id, time.Until(deadline) <= 0)
+	d.overran.note(id, time.Until(deadline) <= deadline.Sub(began)/10) // the cancellation can come early
 	took := int64(time.Since(began))
 	for old := d.longest.Load(); took > old && !d.longest.CompareAndSwap(old, took); {
 		old = d.longest.Load()

@@ -166,7 +166,7 @@ func (u *unitOfWork) once(ctx context.Context, msg *message.Message, asDelivered
 	defer msg.SetContext(ctx)
 	tries, queued := 0, time.Now()
 	try := func(ctx context.Context) error {
-		if deadline, bounded := ctx.Deadline(); bounded && u.runsHandler && tries == 0 {
+		if deadline, bounded := deadlineOf(ctx, msg); bounded && u.runsHandler && tries == 0 {
 			if u.deadlines.tooLate(msg.UUID, queued, deadline) {
 				return errTooLate
 			}
@@ -191,7 +191,10 @@ func (u *unitOfWork) once(ctx context.Context, msg *message.Message, asDelivered
 		err = u.work.Do(begin, try, uow.Retry(u.cfg.Retries))
 	}
 	if tries == 0 && errors.Is(err, errTooLate) {
-		<-ctx.Done() // the message then fails like any other that times out in the queue
+		// Let the message time out like any other in the queue. The wait has its own limit, because a
+		// middleware may have detached ctx from HandleTimeout.
+		deadline, _ := deadlineOf(ctx, msg)
+		timeutil.Sleep(ctx, time.Until(deadline)+time.Second, u.cfg.Closing)
 	}
 	if err != nil {
 		return nil, tries > 0 && !errors.Is(err, inbox.ErrStore), err

@@ -162,6 +162,41 @@ func TestA24_HandlersThatAlwaysTimeOutBecomeDead(t *testing.T) {
 	})
 }
 
+func TestA24_WaitThatUsesUpHandleTimeoutSpendsNoAttempt(t *testing.T) {
+	t.Run("plain", func(t *testing.T) { testWaitUsesUpHandleTimeout(t) })
+	t.Run("detached context", func(t *testing.T) {
+		testWaitUsesUpHandleTimeout(t, func(next message.HandlerFunc) message.HandlerFunc {
+			return func(msg *message.Message) ([]*message.Message, error) {
+				msg.SetContext(context.WithoutCancel(msg.Context()))
+				return next(msg)
+			}
+		})
+	})
+}
+
+func testWaitUsesUpHandleTimeout(t *testing.T, middlewares ...message.HandlerMiddleware) {
+	synctest.Test(t, func(t *testing.T) {
+		store := inboxstore.NewMemory(uow.New(uow.SQL(openPool(t, 2)), dialect.SQLite))
+		b := newBench(t, func(cfg *router.Config) {
+			*cfg = router.Config{Inbox: store, Retry: router.Retry{Tries: 1, MaxAttempts: 1}}
+			cfg.Accepted.HandleTimeout = 10 * time.Second
+		})
+		b.inbox = store
+		b.AddMiddleware(middlewares...)
+		var done atomic.Int64
+		b.AddConsumerHandler("billing", "orders", b.subscriber(), takingTime(3*time.Second, &done))
+		for i := range 30 {
+			b.accept(t, "billing", fmt.Sprint("m", i))
+		}
+		b.start(t, t.Context())
+		time.Sleep(20 * time.Minute)
+		dead, err := store.ListDead(t.Context(), inboxstore.DeadFilter{})
+		require.NoError(t, err)
+		require.Empty(t, dead)
+		require.EqualValues(t, 30, done.Load())
+	})
+}
+
 // On a pool of one, background work waits for any slow handler.
 func TestA24_SlowHandlerOnAPoolOfOneIsNotAnError(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -7,6 +7,7 @@ import (
 	"context"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/ThreeDotsLabs/watermill/message"
 
@@ -106,6 +107,8 @@ type Stored struct {
 	Retry bool
 	// TimedOut reports whether the delivery has exceeded the subscriber's HandleTimeout.
 	TimedOut func() bool
+	// Deadline is when HandleTimeout cancels the delivery, or zero if it does not apply.
+	Deadline time.Time
 	// Unreadable is set if the row holds a message that the broker's marshaler still cannot decode.
 	Unreadable error
 }
