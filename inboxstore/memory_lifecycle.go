@@ -195,7 +195,7 @@ func (m *Memory) Bury(ctx context.Context, d inbox.Dead) error {
 	if held != nil && !held.retry {
 		bury = m.buryAccepted
 	}
-	if err := m.work.Do(uow.Detach(ctx), func(ctx context.Context) error { return bury(ctx, held, failed, hook) }); err != nil {
+	if err := m.work.Do(uow.Detach(delivery.LimitDeadHook(ctx)), func(ctx context.Context) error { return bury(ctx, held, failed, hook) }); err != nil {
 		return hook.blame(err)
 	}
 	buried(m, held, failed)

@@ -40,7 +40,11 @@ func (t *turn) withDeadHook(ctx context.Context) context.Context {
 	if handler, ok := delivery.RouteIn(ctx).Handler.(delivery.HookedHandler); ok {
 		cfg.SpareConnections = handler.SpareConnections()
 	}
-	limit := func(ctx context.Context) context.Context { return cfg.request(ctx, t.record.key.Consumer) }
+	limit := func(ctx context.Context) context.Context {
+		r := cfg.request(ctx, t.record.key.Consumer)
+		r.Urgent = true // a backlog can outlast countTimeout, and the handler would then run again
+		return r
+	}
 	return delivery.WithDeadHookLimit(delivery.WithDeadHook(ctx, delivery.DeadHook(t.cfg.OnDead)), limit)
 }
 

@@ -9,7 +9,7 @@ import (
 )
 
 // Gate limits the handler transactions on one pool. Each transaction holds a slot, and requests
-// wait for a slot in the order of their arrival.
+// wait for a slot in the order of their arrival, unless they are [Request.Urgent].
 //
 // There is one exception to the limit. An in-process broker can deliver a message with the context
 // of the publishing handler, which may hold a slot while it waits for the ack. Such nested requests
@@ -51,6 +51,9 @@ func (g *Gate) Acquire(r *Request) error {
 	}
 	ready := make(chan struct{})
 	r.ready, r.queued = ready, g.queue.PushBack(r)
+	if r.Urgent {
+		g.queue.MoveToFront(r.queued)
+	}
 	if r.parents = g.parentsOf(r); len(r.parents) > 0 {
 		r.nested = g.nested.PushBack(r)
 	}

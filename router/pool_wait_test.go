@@ -1,0 +1,51 @@
+package router_test
+
+import (
+	"context"
+	"fmt"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/middleware"
+	"github.com/watermill-inbox/watermill-inbox/router"
+)
+
+// addBacklog adds a handler without a timeout that takes one second per message.
+func (b *bench) addBacklog(done *atomic.Int64) {
+	b.AddConsumerHandler("reports", "reports", b.subscriber(), takingTime(time.Second, done))
+}
+
+// queueReports makes the next transaction on a pool of two wait for n seconds.
+func (b *bench) queueReports(t *testing.T, prefix string, n int) {
+	for i := range n {
+		b.publish(t, "reports", fmt.Sprint(prefix, i))
+	}
+	synctest.Wait()
+}
+
+func TestB14_HookDoesNotWaitBehindABacklog(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := pooledBench(t, openPool(t, 2), 0)
+		var reports, runs, hooks atomic.Int64
+		b.addBacklog(&reports)
+		cfg := router.SubscriberConfig{OnDead: func(context.Context, inbox.Dead) error { hooks.Add(1); return nil }}
+		b.AddConsumerHandler("billing", "orders", router.Configure(b.subscriber(), cfg), func(*message.Message) error {
+			runs.Add(1)
+			time.Sleep(time.Second)
+			return middleware.Permanent(errPlanned)
+		})
+		b.start(t, t.Context())
+		b.publish(t, "orders", "m")
+		synctest.Wait()
+		b.queueReports(t, "r", 60)
+		time.Sleep(5 * time.Minute)
+		require.EqualValues(t, 1, hooks.Load())
+		require.EqualValues(t, 1, runs.Load(), "runs after a permanent error")
+	})
+}
