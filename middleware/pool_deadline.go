@@ -41,10 +41,14 @@ func (d *deadlines) tooLate(id string, queued, deadline time.Time) bool {
 }
 
 // record notes a run of the handler that has just ended.
-func (d *deadlines) record(id string, began, deadline time.Time) {
-	d.overran.note(id, time.Until(deadline) <= deadline.Sub(began)/10) // the cancellation can come early
-	took := int64(time.Since(began))
-	for old := d.longest.Load(); took > old && !d.longest.CompareAndSwap(old, took); {
+func (d *deadlines) record(id string, queued, began, deadline time.Time) {
+	took := time.Since(began)
+	overran := time.Until(deadline) <= deadline.Sub(began)/10 // the cancellation can come early
+	d.overran.note(id, overran)
+	if overran && took > began.Sub(queued) {
+		return // a run that hangs says nothing about the time that other messages need
+	}
+	for old := d.longest.Load(); int64(took) > old && !d.longest.CompareAndSwap(old, int64(took)); {
 		old = d.longest.Load()
 	}
 }

@@ -170,7 +170,7 @@ func (u *unitOfWork) once(ctx context.Context, msg *message.Message, asDelivered
 			if u.deadlines.tooLate(msg.UUID, queued, deadline) {
 				return errTooLate
 			}
-			defer u.deadlines.record(msg.UUID, time.Now(), deadline)
+			defer u.deadlines.record(msg.UUID, queued, time.Now(), deadline)
 		}
 		if tries++; tries > 1 {
 			asDelivered.Restore(msg)

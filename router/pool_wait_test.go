@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/ThreeDotsLabs/watermill/message"
+	wmmiddleware "github.com/ThreeDotsLabs/watermill/message/router/middleware"
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
@@ -47,5 +48,32 @@ func TestB14_HookDoesNotWaitBehindABacklog(t *testing.T) {
 		time.Sleep(5 * time.Minute)
 		require.EqualValues(t, 1, hooks.Load())
 		require.EqualValues(t, 1, runs.Load(), "runs after a permanent error")
+	})
+}
+
+func TestA24_OneSlowRunDoesNotPostponeLaterMessagesIndefinitely(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := pooledBench(t, openPool(t, 2), 0)
+		var reports, done atomic.Int64
+		b.addBacklog(&reports)
+		b.AddConsumerHandler("billing", "orders", b.subscriber(), func(msg *message.Message) error {
+			if msg.UUID == "hangs" {
+				return takingTime(time.Hour, &done)(msg)
+			}
+			return takingTime(time.Millisecond, &done)(msg)
+		}).AddMiddleware(wmmiddleware.Timeout(10 * time.Second))
+		b.start(t, t.Context())
+		b.publish(t, "orders", "hangs")
+		time.Sleep(time.Minute)
+
+		b.queueReports(t, "r", 7)
+		b.publish(t, "orders", "quick")
+		for i := range 200 { // keep the wait at 7 s
+			time.Sleep(time.Second)
+			b.queueReports(t, fmt.Sprint(i, "-"), 1)
+		}
+		during := done.Load()
+		time.Sleep(time.Minute)
+		require.EqualValues(t, 1, during)
 	})
 }
