@@ -136,6 +136,7 @@ func Batch(work *uow.UnitOfWork, store BatchStore, cfg BatchConfig, fn BatchFunc
 	if store != nil {
 		b.alone = Inbox(store, cfg.Inbox)(b.alone)
 	}
-	b.alone = UnitOfWork(work, cfg.UnitOfWork)(b.alone)
+	u := &unitOfWork{work: work, cfg: cfg.UnitOfWork, runsHandler: true}
+	b.alone, b.deadlines = u.wrap(b.alone), &u.deadlines
 	return reported(b.handle)
 }

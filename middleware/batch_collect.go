@@ -2,8 +2,11 @@ package middleware
 
 import (
 	"context"
+	"errors"
 	"runtime"
 	"slices"
+	"sync"
+	"time"
 
 	"github.com/ThreeDotsLabs/watermill/message"
 
@@ -25,6 +28,7 @@ type batcher struct {
 	full  chan struct{}       // signals the leader to stop waiting for more messages
 
 	failedBefore failedBefore
+	deadlines    *deadlines // those of alone
 
 	queue    // its mutex also guards the fields below
 	leading  bool
@@ -33,6 +37,7 @@ type batcher struct {
 
 func (b *batcher) handle(msg *message.Message) ([]*message.Message, error) {
 	m := &member{msg: msg, ctx: msg.Context(), key: keyOf(msg, b.cfg.Inbox), asDelivered: delivery.Capture(msg), answer: make(chan answer, 1)}
+	m.queued = time.Now().Add(b.cfg.Wait) // Wait recurs in every delivery, so it must not make a message too late
 	if unsent(msg, m.key) {
 		return nil, inbox.ErrPhantom
 	}
@@ -54,13 +59,14 @@ func (b *batcher) handle(msg *message.Message) ([]*message.Message, error) {
 	if v == nil {
 		return nil, nil
 	}
-	defer close(v)
+	m.yield = sync.OnceFunc(func() { close(v) })
+	defer m.yield()
 	failed := true
 	defer func() { b.failedBefore.note(m.key.MessageID, failed) }()
-	produced, err := b.alone(msg)
+	produced, err := m.separately(b.alone)
 	// Count a canceled context as a failure, so that the redelivery runs in a batch of one.
 	// Otherwise one slow message could make a whole batch time out again.
-	failed = err != nil && (!inbox.Transient(err) || m.ctx.Err() != nil)
+	failed = err != nil && (!inbox.Transient(err) || m.ctx.Err() != nil || errors.Is(err, errTooLate))
 	return produced, err
 }
 

@@ -116,6 +116,7 @@ func (a *attempt) begin(ctx context.Context) (err error) {
 
 // call runs the batch handler and inserts the returned messages into the outbox.
 func (a *attempt) call(ctx context.Context) error {
+	defer a.b.deadlines.recordTogether(a.members[0], time.Now())
 	handlerErr := errUnfinished
 	if a.b.store != nil {
 		_ = uow.Confirm(ctx, func(ctx context.Context) (bool, error) {

@@ -52,3 +52,22 @@ func (d *deadlines) record(id string, queued, began, deadline time.Time) {
 		old = d.longest.Load()
 	}
 }
+
+// recordTogether notes a run in the transaction of a batch or in a shared transaction.
+func (d *deadlines) recordTogether(m *member, began time.Time) {
+	if deadline, bounded := deadlineOf(m.ctx, m.msg); bounded {
+		d.record("", m.queued, began, deadline)
+	}
+}
+
+// memberKey is the context key of the member that has left its queue for a separate transaction.
+// It includes the message, because an in-process broker can pass the context on.
+type memberKey struct{ msg *message.Message }
+
+// separately calls alone, which must use [UnitOfWork]. The time in the queue counts as part of the
+// wait for the transaction.
+func (m *member) separately(alone message.HandlerFunc) ([]*message.Message, error) {
+	defer m.msg.SetContext(m.ctx)
+	m.msg.SetContext(context.WithValue(m.ctx, memberKey{m.msg}, m))
+	return alone(m.msg)
+}

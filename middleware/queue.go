@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/ThreeDotsLabs/watermill/message"
 
@@ -50,7 +51,9 @@ type member struct {
 	asDelivered  delivery.Snapshot
 	place        uint64
 	answer       chan answer
-	failedBefore bool // Batch only
+	queued       time.Time
+	yield        func() // if set, lets the queue continue; further calls have no effect
+	failedBefore bool   // Batch only
 
 	// Shared only.
 	loan     *uow.Loan          // the message's use of the shared transaction; nil after a rollback

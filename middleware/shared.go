@@ -78,12 +78,13 @@ func Shared(work *uow.UnitOfWork, store BatchStore, cfg SharedConfig) message.Ha
 		if store == nil {
 			return UnitOfWork(work, cfg.UnitOfWork)(next)
 		}
-		alone := UnitOfWork(work, cfg.UnitOfWork)(Inbox(store, cfg.Inbox)(next))
+		u := &unitOfWork{work: work, cfg: cfg.UnitOfWork, runsHandler: true}
+		alone := u.wrap(Inbox(store, cfg.Inbox)(next))
 		if _, forgets := store.(interface{ RemembersNothing() }); forgets || cfg.MaxMessages == 1 {
 			return alone
 		}
 		s := &sharer{
-			work: work, store: store, whole: whole(store), cfg: cfg, next: next, alone: alone, leaders: map[*leader]bool{},
+			work: work, store: store, whole: whole(store), cfg: cfg, next: next, alone: alone, deadlines: &u.deadlines, leaders: map[*leader]bool{},
 			inbox: &inboxMiddleware{store: store, cfg: cfg.Inbox, lines: handlerEnded, metrics: telemetry.NewInbox(cfg.Inbox.MeterProvider)},
 		}
 		return reported(s.handle)

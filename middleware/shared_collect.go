@@ -25,6 +25,7 @@ type sharer struct {
 	next         message.HandlerFunc // the handler, wrapped in Outbox if there is an outbox
 	alone        message.HandlerFunc // next in a separate transaction
 	inbox        *inboxMiddleware    // provides the metrics, logs and commit checks of Inbox
+	deadlines    *deadlines          // those of alone
 	failedBefore failedBefore
 
 	queue   // its mutex also guards the fields below
@@ -75,7 +76,7 @@ type leader struct {
 const patience = time.Second
 
 func (s *sharer) handle(msg *message.Message) ([]*message.Message, error) {
-	m := &member{msg: msg, ctx: msg.Context(), key: keyOf(msg, s.cfg.Inbox)}
+	m := &member{msg: msg, ctx: msg.Context(), key: keyOf(msg, s.cfg.Inbox), queued: time.Now()}
 	if m.key.Validate() != nil || !s.join(m) {
 		return s.single(m)
 	}
@@ -128,10 +129,10 @@ func (m *member) settle() {
 func (s *sharer) single(m *member) ([]*message.Message, error) {
 	failed := true
 	defer func() { s.failedBefore.note(m.key.MessageID, failed) }()
-	produced, err := s.alone(m.msg)
+	produced, err := m.separately(s.alone)
 	// Treat a canceled context as a failure, so that a message that timed out gets a separate
 	// transaction on redelivery and cannot make other messages time out.
-	failed = err != nil && (!inbox.Transient(err) || m.ctx.Err() != nil || errors.Is(err, errNacked))
+	failed = err != nil && (!inbox.Transient(err) || m.ctx.Err() != nil || errors.Is(err, errNacked) || errors.Is(err, errTooLate))
 	return produced, err
 }
 

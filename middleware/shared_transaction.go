@@ -272,6 +272,7 @@ func (t *sharedTx) run(ctx context.Context, m *member) error {
 	}()
 	start := time.Now()
 	produced, err := t.next(m.msg)
+	t.deadlines.recordTogether(m, start)
 	if took := time.Since(start); len(t.ran) == 1 || took < t.quickest {
 		t.quickest = took
 	}

@@ -91,12 +91,7 @@ const (
 // store's LockWait and then fails with [inbox.ErrInFlight].
 func UnitOfWork(work *uow.UnitOfWork, cfg UnitOfWorkConfig) message.HandlerMiddleware {
 	cfg.setDefaults()
-	u := &unitOfWork{work: work, cfg: cfg, runsHandler: true}
-	return func(next message.HandlerFunc) message.HandlerFunc {
-		return reported(func(msg *message.Message) ([]*message.Message, error) {
-			return u.handle(msg, next)
-		})
-	}
+	return (&unitOfWork{work: work, cfg: cfg, runsHandler: true}).wrap
 }
 
 type unitOfWork struct {
@@ -106,6 +101,12 @@ type unitOfWork struct {
 	// runsHandler is false for the short transactions of leased mode, which need no slot.
 	runsHandler bool
 	deadlines   deadlines
+}
+
+func (u *unitOfWork) wrap(next message.HandlerFunc) message.HandlerFunc {
+	return reported(func(msg *message.Message) ([]*message.Message, error) {
+		return u.handle(msg, next)
+	})
 }
 
 func (u *unitOfWork) handle(msg *message.Message, next message.HandlerFunc) ([]*message.Message, error) {
@@ -165,6 +166,10 @@ func (u *unitOfWork) handle(msg *message.Message, next message.HandlerFunc) ([]*
 func (u *unitOfWork) once(ctx context.Context, msg *message.Message, asDelivered delivery.Snapshot, next message.HandlerFunc) (produced []*message.Message, ran bool, err error) {
 	defer msg.SetContext(ctx)
 	tries, queued := 0, time.Now()
+	m, _ := ctx.Value(memberKey{msg}).(*member)
+	if m != nil {
+		queued = m.queued
+	}
 	try := func(ctx context.Context) error {
 		if deadline, bounded := deadlineOf(ctx, msg); bounded && u.runsHandler && tries == 0 {
 			if u.deadlines.tooLate(msg.UUID, queued, deadline) {
@@ -191,6 +196,9 @@ func (u *unitOfWork) once(ctx context.Context, msg *message.Message, asDelivered
 		err = u.work.Do(begin, try, uow.Retry(u.cfg.Retries))
 	}
 	if tries == 0 && errors.Is(err, errTooLate) {
+		if m != nil && m.yield != nil {
+			m.yield() // or the messages behind it would time out too
+		}
 		// Let the message time out like any other in the queue. The wait has its own limit, because a
 		// middleware may have detached ctx from HandleTimeout.
 		deadline, _ := deadlineOf(ctx, msg)

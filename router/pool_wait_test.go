@@ -15,6 +15,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/router"
+	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
 // addBacklog adds a handler without a timeout that takes one second per message.
@@ -75,5 +76,70 @@ func TestA24_OneSlowRunDoesNotPostponeLaterMessagesIndefinitely(t *testing.T) {
 		during := done.Load()
 		time.Sleep(time.Minute)
 		require.EqualValues(t, 1, during)
+	})
+}
+
+// addTimedBatch adds a batch handler that takes the given time, and counts its committed messages.
+func (b *bench) addTimedBatch(cfg router.BatchConfig, takes time.Duration, done *atomic.Int64) {
+	b.AddBatchHandler("billing", "orders", b.subscriber(), cfg, func(ctx context.Context, all []*message.Message) ([]*message.Message, error) {
+		select {
+		case <-time.After(takes):
+			return nil, uow.AfterCommit(ctx, func() { done.Add(int64(len(all))) })
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		}
+	})
+}
+
+func TestA24_WaitOfABatchSpendsNoAttempt(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := pooledBench(t, openPool(t, 2), 0)
+		var reports, done atomic.Int64
+		b.AddMiddleware(wmmiddleware.Timeout(10 * time.Second))
+		b.AddConsumerHandler("reports", "reports", b.subscriber(), takingTime(9500*time.Millisecond, &reports))
+		b.addTimedBatch(router.BatchConfig{}, time.Second, &done)
+		b.start(t, t.Context())
+		b.publish(t, "orders", "first")
+		time.Sleep(time.Minute)
+		b.queueReports(t, "r", 1)
+		for i := range 20 {
+			b.publish(t, "orders", fmt.Sprint("m", i))
+			time.Sleep(7 * time.Millisecond)
+		}
+		time.Sleep(5 * time.Minute)
+		require.EqualValues(t, 21, done.Load(), "one counted failure makes a message dead")
+	})
+}
+
+func TestA24_CollectingABatchDoesNotMakeAMessageLate(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := pooledBench(t, openPool(t, 2), 0)
+		var done atomic.Int64
+		b.AddMiddleware(wmmiddleware.Timeout(10 * time.Second))
+		b.addTimedBatch(router.BatchConfig{Wait: 6 * time.Second}, 3*time.Second, &done)
+		b.start(t, t.Context())
+		for i := range 2 {
+			b.publish(t, "orders", fmt.Sprint("m", i))
+			time.Sleep(time.Minute)
+		}
+		require.EqualValues(t, 2, done.Load())
+	})
+}
+
+func TestA24_WaitOfASharedTransactionSpendsNoAttempt(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := pooledBench(t, openPool(t, 2), 0)
+		var reports, done atomic.Int64
+		b.AddMiddleware(wmmiddleware.Timeout(10 * time.Second))
+		b.AddConsumerHandler("reports", "reports", b.subscriber(), takingTime(9350*time.Millisecond, &reports))
+		b.AddConsumerHandler("billing", "orders", router.Configure(b.subscriber(), router.SubscriberConfig{Batch: 20}), takingTime(200*time.Millisecond, &done))
+		b.start(t, t.Context())
+		for i := range 5 { // the last two share a transaction, which waits for the report
+			b.publish(t, "orders", fmt.Sprint("m", i))
+			time.Sleep(20 * time.Millisecond)
+		}
+		b.queueReports(t, "r", 1)
+		time.Sleep(time.Minute)
+		require.EqualValues(t, 5, done.Load(), "one counted failure makes a message dead")
 	})
 }
