@@ -381,3 +381,22 @@ func TestB14_StartupWarnsOfASkippedHook(t *testing.T) {
 		})
 	}
 }
+
+func TestB14_MessageIsNotDeadBeforeTheHookCommits(t *testing.T) {
+	for _, accepted := range []bool{false, true} {
+		inMemory(t, func(t *testing.T, a *app) {
+			deadAtCommit := make(chan int, 1)
+			a.cfg.OnDead = func(ctx context.Context, _ inbox.Dead) error {
+				return uow.AfterCommit(ctx, func() { deadAtCommit <- len(a.dead()) })
+			}
+			a.failPermanently()
+			if replica := a.start(); accepted {
+				a.accept(msg("a"))
+			} else {
+				replica.send(msg("a"))
+			}
+			require.Zero(t, <-deadAtCommit)
+			a.await("a dead message", func() bool { return len(a.dead()) == 1 })
+		})
+	}
+}
