@@ -91,11 +91,14 @@ func (m *model) purgeHooks(stored func(id string) bool) {
 }
 
 // checkAttempts requires that the attempt numbers of a step continue the failure counts from before it.
-func (m *model) checkAttempts(failures map[string]int, runs []run) error {
+func (m *model) checkAttempts(before snapshot, runs []run) error {
 	previous := map[string]int{}
 	for _, run := range runs {
 		id := idOf(run.msg)
-		least, most := failures[id]+1, failures[id]+1
+		least, most := before.failures[id]+1, before.failures[id]+1
+		if before.dead.has(id) { // a replay resets the count that an overlapping delivery has left
+			least = 1
+		}
 		if n, again := previous[id]; again {
 			least, most = n, n+1
 		}

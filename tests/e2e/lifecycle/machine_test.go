@@ -83,7 +83,7 @@ func (m *machine) eventually(check func() error) {
 
 // settle ends a step: it waits until the system is idle and checks all invariants.
 func (m *machine) settle() {
-	failures := m.last.failures
+	before := m.last
 	m.eventually(func() error {
 		snap, err := m.sys.observe(m.ctx, m.cfg, m.model.records)
 		m.must(err)
@@ -93,7 +93,7 @@ func (m *machine) settle() {
 	})
 	m.must(m.model.checkOrder(m.last))
 	m.must(m.model.checkHooks(m.last))
-	m.must(m.model.checkAttempts(failures, m.last.runs[m.reported:]))
+	m.must(m.model.checkAttempts(before, m.last.runs[m.reported:]))
 	m.model.endStep(m.last)
 	m.logf("%s", m.outcome())
 	m.reported = len(m.last.runs)
