@@ -2,6 +2,13 @@ package router
 
 import "github.com/watermill-inbox/watermill-inbox/internal/logline"
 
+var logSharedOutbox = logline.Info{
+	Event:   "shared_outbox_unfiltered",
+	Message: "WARNING: a shared outbox is forwarded unfiltered",
+	Detail:  "NewService declares that another service uses these tables. This router also sends that service's outbox messages to Config.Publisher, which is correct only if both use the same broker.",
+	Remedy:  "Limit the forwarder of each service to its own topics with Config.Forwarder.Topics.",
+}
+
 // Log lines about where a handler's messages are published. They are logged when it subscribes.
 var (
 	logPublisherUnused = logline.Info{

@@ -102,6 +102,9 @@ func New(cfg Config, logger watermill.LoggerAdapter) (*Router, error) {
 	for _, warning := range transport.PublisherWarnings(cfg.DeadLetter.Publisher) {
 		warning.Log(logger, watermill.LogFields{"publisher": "dead-letter topic"})
 	}
+	if cfg.forwardsForOthers() {
+		logSharedOutbox.Log(logger, nil)
+	}
 	r.attach()
 	return r, nil
 }

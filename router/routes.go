@@ -89,6 +89,12 @@ func (c Config) newForwarders() ([]*outboxstore.Forwarder, error) {
 	return forwarders, nil
 }
 
+// forwardsForOthers reports whether another service uses the tables, and this router would publish
+// that service's messages to Config.Publisher.
+func (c Config) forwardsForOthers() bool {
+	return c.NewService && c.Publisher != nil && storage.TopicFilter(c.Forwarder.Topics).All()
+}
+
 // routeOf returns the route that selects topic, or the zero route.
 func routeOf(routes []route, topic string) route {
 	for _, r := range routes {

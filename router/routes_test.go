@@ -200,6 +200,17 @@ type incomparablePublisher struct {
 	tags []string
 }
 
+func TestUnfilteredSharedOutboxIsReported(t *testing.T) {
+	warns := func(change func(*router.Config)) bool {
+		b := newBench(t, func(c *router.Config) { c.Service, c.NewService = "shipping", true }, change)
+		return b.log.Has("info", "shared_outbox_unfiltered")
+	}
+	require.True(t, warns(func(*router.Config) {}))
+	require.False(t, warns(func(c *router.Config) { c.Forwarder.Topics = outboxstore.OnlyTopics("shipping.*") }))
+	require.False(t, warns(func(c *router.Config) { c.Publisher = nil }))
+	require.False(t, warns(func(c *router.Config) { c.NewService = false }))
+}
+
 func TestHandlersOwnPublisherIsReported(t *testing.T) {
 	main, routed := &routeBroker{}, &routeBroker{}
 	tagged := incomparablePublisher{&routeBroker{}, []string{"a"}}
