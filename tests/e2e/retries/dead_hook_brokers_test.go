@@ -29,6 +29,7 @@ func (a *app) consume(topic string, subscriber message.Subscriber) {
 }
 
 func TestB14_FailingHookWithRabbitMQ(t *testing.T) {
+	testutil.Extended(t) // the matrix runs the other tests without RabbitMQ
 	for _, inFlight := range []int{1, 16} {
 		t.Run(fmt.Sprint(inFlight), func(t *testing.T) {
 			onEngines(t, func(t *testing.T, a *app) {
