@@ -26,7 +26,7 @@ type verdict struct {
 	downs    int   // outages detected since the broker last responded
 	untried  bool  // whether the last unclassified failure was that row's first
 	err      error // the error that stopped publishing; nil once the broker responds
-	// shortPauses counts those of downs that did not advance the backoff, because untried was set.
+	// shortPauses counts the outages whose pause did not advance the backoff, because untried was set.
 	shortPauses int
 
 	// These fields serve the router's readiness check, and are reset when the broker responds.

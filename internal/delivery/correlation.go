@@ -1,7 +1,6 @@
 package delivery
 
 import (
-	"cmp"
 	"context"
 
 	"github.com/ThreeDotsLabs/watermill/message"
@@ -10,20 +9,16 @@ import (
 // CorrelationKey is the metadata key of Watermill's CorrelationID middleware.
 const CorrelationKey = "correlation_id"
 
-// noCorrelationID is recorded for a message that has no ID, so that an ID that a middleware has
-// removed is not taken from [Delivery.Original]. Stored metadata cannot contain a NUL byte.
-const noCorrelationID = "\x00"
-
 // NoteCorrelationID records the current correlation ID of msg, which a middleware or the handler
 // may have changed since the delivery began. d may be nil.
 func (d *Delivery) NoteCorrelationID(msg *message.Message) {
 	if d == nil {
 		return
 	}
-	id := cmp.Or(msg.Metadata[CorrelationKey], noCorrelationID)
+	id := msg.Metadata[CorrelationKey]
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.correlationID = id
+	d.correlationID, d.correlationNoted = id, true
 }
 
 type severalKey struct{}
@@ -43,8 +38,8 @@ func CorrelationID(ctx context.Context) (id string, handling bool) {
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.correlationID == noCorrelationID {
-		return "", true
+	if d.correlationNoted {
+		return d.correlationID, true
 	}
-	return cmp.Or(d.correlationID, d.Original.Metadata[CorrelationKey]), true
+	return d.Original.Metadata[CorrelationKey], true
 }

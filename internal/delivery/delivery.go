@@ -43,7 +43,8 @@ type Delivery struct {
 	cause        error
 	failedInside bool
 
-	correlationID string // see NoteCorrelationID
+	correlationID    string // see NoteCorrelationID
+	correlationNoted bool   // correlationID is set; it is empty if a middleware has removed the ID
 }
 
 // Pipeline describes the chain of middlewares through which a delivery passes.
