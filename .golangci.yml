@@ -86,6 +86,9 @@ linters:
             - github.com/watermill-inbox/watermill-inbox/dialect
             - github.com/watermill-inbox/watermill-inbox/inbox$
             - github.com/watermill-inbox/watermill-inbox/internal/logline
+            - github.com/watermill-inbox/watermill-inbox/internal/activity
+            - github.com/watermill-inbox/watermill-inbox/internal/optional
+            - github.com/watermill-inbox/watermill-inbox/internal/pauses
             - github.com/watermill-inbox/watermill-inbox/internal/fingerprint
             - github.com/watermill-inbox/watermill-inbox/internal/storage
             - github.com/watermill-inbox/watermill-inbox/internal/rowformat
@@ -115,6 +118,9 @@ linters:
             - github.com/watermill-inbox/watermill-inbox/internal/connpool
             - github.com/watermill-inbox/watermill-inbox/inbox$
             - github.com/watermill-inbox/watermill-inbox/internal/logline
+            - github.com/watermill-inbox/watermill-inbox/internal/activity
+            - github.com/watermill-inbox/watermill-inbox/internal/optional
+            - github.com/watermill-inbox/watermill-inbox/internal/pauses
             - github.com/watermill-inbox/watermill-inbox/internal/rowformat
             - github.com/watermill-inbox/watermill-inbox/internal/delivery
             - github.com/watermill-inbox/watermill-inbox/internal/pipeline
@@ -143,6 +149,9 @@ linters:
             - github.com/watermill-inbox/watermill-inbox/inbox$
             - github.com/watermill-inbox/watermill-inbox/inboxstore
             - github.com/watermill-inbox/watermill-inbox/internal/logline
+            - github.com/watermill-inbox/watermill-inbox/internal/activity
+            - github.com/watermill-inbox/watermill-inbox/internal/optional
+            - github.com/watermill-inbox/watermill-inbox/internal/pauses
             - github.com/watermill-inbox/watermill-inbox/internal/delivery
             - github.com/watermill-inbox/watermill-inbox/internal/storage
             - github.com/watermill-inbox/watermill-inbox/internal/testhook
@@ -183,6 +192,9 @@ linters:
             - github.com/watermill-inbox/watermill-inbox/inbox$
             - github.com/watermill-inbox/watermill-inbox/inboxstore
             - github.com/watermill-inbox/watermill-inbox/internal/logline
+            - github.com/watermill-inbox/watermill-inbox/internal/activity
+            - github.com/watermill-inbox/watermill-inbox/internal/optional
+            - github.com/watermill-inbox/watermill-inbox/internal/pauses
             - github.com/watermill-inbox/watermill-inbox/internal/timeutil
             - github.com/watermill-inbox/watermill-inbox/internal/fingerprint
             - github.com/watermill-inbox/watermill-inbox/internal/storage

@@ -47,6 +47,12 @@ type Dialect struct {
 	//   - edit.sql: editing dead messages before a replay or requeue
 	//   - hasten.sql: making scheduled or retrying outbox messages due immediately
 	//   - console.sql: the queries of package console
+	//   - pause.sql: pausing consumers and outbox topics
+	//   - inbox_cancel.sql, outbox_cancel.sql: canceling and rescheduling messages
+	//   - inbox_erase.sql, outbox_erase.sql: erasing message data
+	//   - recurring.sql: the progress of recurring messages
+	//   - activity.sql: message counts per minute
+	//   - attempts.sql: the errors of a message's last attempts
 	//   - database.sql: warnings about server settings, and indexes that are built after migration
 	//   - parts.sql: SQL fragments that several statements share; see [Dialect.Queries]
 	SQL fs.FS

@@ -134,6 +134,15 @@ var known = map[string]contents{
 		// custom dialects written for earlier releases lack them.
 		optional: []string{"inbox_delayed", "outbox_delayed"},
 	},
+	// The following files need the tables of migration 3. For "available", see package optional.
+	"pause.sql":         {mayLack: true, required: "pause resume pauses", optional: []string{"available"}},
+	"inbox_cancel.sql":  {mayLack: true},
+	"inbox_erase.sql":   {mayLack: true},
+	"outbox_cancel.sql": {mayLack: true},
+	"outbox_erase.sql":  {mayLack: true},
+	"recurring.sql":     {mayLack: true},
+	"activity.sql":      {mayLack: true},
+	"attempts.sql":      {mayLack: true},
 	"database.sql": {
 		mayLack: true,
 		optional: []string{

@@ -13,6 +13,9 @@ import (
 // A name may contain lower-case letters, digits and underscores, and must not start with a digit.
 // It is limited to 40 bytes, so that index names, which add a suffix, fit PostgreSQL's limit of 63
 // bytes. The library quotes every name in its SQL.
+//
+// The library's other tables are named after these, with a suffix. For example, pauses are stored in
+// the table Version plus "_pauses".
 type Names struct {
 	// Schema is the schema that contains the tables. By default, table names are unqualified, and
 	// the connection's search path resolves them.
@@ -88,7 +91,7 @@ func isSuffix(s string) bool {
 
 // ownTables lists the suffixes that form the name of an auxiliary table when appended to a table
 // name. Such names are qualified with the schema, unlike index and constraint names.
-var ownTables = []string{"_ids", "_numbers"}
+var ownTables = []string{"_ids", "_numbers", "_pauses", "_activity", "_attempts", "_marks", "_schedules"}
 
 // Rewrite replaces the default table names in sql with the configured names, in double quotes.
 // Table names are qualified with Schema if it is set. Index and constraint names, which consist of

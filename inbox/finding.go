@@ -113,13 +113,28 @@ type Finding struct {
 	LastError string
 	// By names the person who edited the message. It is set only for [StateEdited].
 	By string
+	// Erased reports whether the message's payload, metadata and error text have been erased.
+	Erased bool
 }
 
 // String describes the finding in one sentence, with times in UTC. The sentence starts with the
-// standard state name: pending, scheduled, running, retrying, dead, processed or published. For the
-// original of an edited message, it starts with "edited". Row numbers are written as #17.
+// standard state name: pending, scheduled, running, retrying, dead, processed, published or
+// canceled. For the original of an edited message, it starts with "edited". Row numbers are written
+// as #17.
 func (f Finding) String() string {
+	if f.Erased {
+		return f.describe() + "; its data was erased"
+	}
+	return f.describe()
+}
+
+func (f Finding) describe() string {
 	switch f.State {
+	case StateCanceled:
+		if f.Consumer == "" {
+			return fmt.Sprintf("canceled in the outbox for topic %s (#%d) at %s", f.Topic, f.Seq, clock(f.At))
+		}
+		return fmt.Sprintf("canceled for consumer %s (#%d) at %s; a redelivery is skipped", f.Consumer, f.Seq, clock(f.At))
 	case StateHandled:
 		if f.Seq != 0 {
 			return fmt.Sprintf("processed by consumer %s at %s; a redelivery would be handled again, because the inbox row was deleted", f.Consumer, clock(f.At))

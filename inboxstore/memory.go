@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/pauses"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -52,6 +53,7 @@ type Memory struct {
 	retries map[identity]*memoryRetry
 
 	subscribed listeners
+	pauses     pauses.Memory
 }
 
 // identity is a message ID or an idempotency key, scoped to a consumer.

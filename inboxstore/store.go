@@ -57,6 +57,7 @@ type Store struct {
 	subscribed  listeners
 	formerNames sync.Map // consumer to former name, while rows with that name remain
 	renames     sync.Map // consumer to former name
+	optional    optionalFeatures
 }
 
 // Option configures a [Store].
@@ -86,6 +87,7 @@ func New(work *uow.UnitOfWork, opts ...Option) *Store {
 	if s.fault = work.Validate(); s.fault != nil {
 		return s
 	}
+	s.optional = newOptionalFeatures(work)
 	var err error
 	s.sql, err = load(work.Dialect())
 	s.fault = errors.Join(err, s.openQueues())

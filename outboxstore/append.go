@@ -294,7 +294,7 @@ func (s *Store) find(ctx context.Context, b *batch, collided []int) (open []int,
 		wanted := make([]wireIdentity, len(part))
 		for n, i := range part {
 			e := &b.envelopes[i]
-			wanted[n] = wireIdentity{N: i, Topic: e.Topic, ID: e.Message.UUID, Tenant: e.Tenant, Key: optional(e.IdempotencyKey)}
+			wanted[n] = wireIdentity{N: i, Topic: e.Topic, ID: e.Message.UUID, Tenant: e.Tenant, Key: nilIfEmpty(e.IdempotencyKey)}
 		}
 		list, err := encodeList(wanted)
 		if err != nil {

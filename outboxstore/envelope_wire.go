@@ -41,9 +41,9 @@ type wireIdentity struct {
 
 func encodeRow(e *Envelope, metadata string) wireRow {
 	return wireRow{
-		Topic: e.Topic, ID: e.Message.UUID, Tenant: e.Tenant, Key: optional(e.IdempotencyKey), Ordering: optional(e.OrderingKey),
+		Topic: e.Topic, ID: e.Message.UUID, Tenant: e.Tenant, Key: nilIfEmpty(e.IdempotencyKey), Ordering: nilIfEmpty(e.OrderingKey),
 		Payload: hex.EncodeToString(e.Message.Payload), Metadata: metadata,
-		Type: optional(e.ContentType), Source: optional(e.Source), Occurred: micros(e.OccurredAt), Due: micros(e.dueAt()),
+		Type: nilIfEmpty(e.ContentType), Source: nilIfEmpty(e.Source), Occurred: micros(e.OccurredAt), Due: micros(e.dueAt()),
 	}
 }
 
@@ -104,7 +104,7 @@ func (r *record) envelope() (Envelope, error) {
 	return e, nil
 }
 
-func optional(text string) *string {
+func nilIfEmpty(text string) *string {
 	if text == "" {
 		return nil
 	}

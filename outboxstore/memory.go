@@ -11,6 +11,7 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 	"go.opentelemetry.io/otel/metric"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/pauses"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -26,6 +27,7 @@ type Memory struct {
 	limits limits
 	fault  error
 	wake   wake
+	pauses pauses.Memory
 
 	mu    sync.Mutex
 	seq   int64

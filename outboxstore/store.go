@@ -51,12 +51,14 @@ type Store struct {
 	wake   wake
 	scan   scans
 	queue  *string // the name of the inbox queue within its table; nil for the outbox
+
+	optional optionalFeatures
 }
 
 // New returns an outbox in the database of work. It does not connect to the database. Invalid
 // arguments are reported by [Store.Validate], by router.New and on first use.
 func New(work *uow.UnitOfWork, opts ...Option) *Store {
-	s := &Store{work: work, limits: defaultLimits, wake: newWake()}
+	s := &Store{work: work, limits: defaultLimits, wake: newWake(), optional: newOptionalFeatures(work)}
 	return s.load(opts, "outbox.sql", "failures.sql", "find.sql", "hasten.sql", "edit.sql")
 }
 

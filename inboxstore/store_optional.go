@@ -1,0 +1,22 @@
+package inboxstore
+
+import (
+	"github.com/watermill-inbox/watermill-inbox/internal/optional"
+	"github.com/watermill-inbox/watermill-inbox/internal/pauses"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+// optionalFeatures holds the features that need the tables of migration 3.
+type optionalFeatures struct {
+	pauses *pauses.Table
+	cancel *optional.Feature
+	erase  *optional.Feature
+}
+
+func newOptionalFeatures(work *uow.UnitOfWork) optionalFeatures {
+	return optionalFeatures{
+		pauses: pauses.NewTable(work, optional.Inbox),
+		cancel: optional.New(work, "inbox_cancel.sql"),
+		erase:  optional.New(work, "inbox_erase.sql"),
+	}
+}

@@ -1,0 +1,135 @@
+// Package optional runs the SQL of features whose tables a database may lack. A service that has
+// not applied migration 3, or that has no privileges on its tables, runs without those features.
+package optional
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"sync/atomic"
+
+	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+// retries limits how often a transaction is retried after a deadlock or a busy database.
+const retries = 5
+
+// A Feature runs the statements of one SQL file. Its methods return an error that matches
+// [errors.ErrUnsupported] if the file, a table or a privilege is missing. They work again as soon as
+// the cause is fixed.
+//
+// A file may have a statement named "available" that reports whether its tables can be read. After
+// such an error, the Feature runs that statement first, which keeps errors out of the server's log.
+type Feature struct {
+	work        *uow.UnitOfWork
+	load        func() (dialect.Queries, error)
+	unavailable atomic.Bool
+}
+
+// New returns the feature whose statements are in file. It does not query the database.
+func New(work *uow.UnitOfWork, file string) *Feature {
+	return &Feature{work: work, load: sync.OnceValues(func() (dialect.Queries, error) {
+		if err := work.Validate(); err != nil {
+			return nil, err
+		}
+		queries, err := work.Dialect().Load(file)
+		if err == nil && len(queries) == 0 {
+			err = unavailableError{fmt.Errorf("dialect %s has no file %s; copy it from a built-in dialect, together with migration 3", work.Dialect().Name, file)}
+		}
+		return queries, err
+	})}
+}
+
+// Do calls fn in a savepoint of the transaction that ctx carries, so a missing table does not abort
+// that transaction. If ctx carries none, Do begins a transaction, and may call fn more than once.
+func (f *Feature) Do(ctx context.Context, fn func(ctx context.Context, tx Tx) error, opts ...uow.Option) error {
+	queries, err := f.load()
+	if err != nil {
+		return err
+	}
+	if _, err := f.work.Conn(ctx); err != nil { // options do not apply to a savepoint
+		opts = append([]uow.Option{uow.Retry(retries)}, opts...)
+	} else {
+		opts = nil
+	}
+	return f.classify(f.work.Do(ctx, func(ctx context.Context) error {
+		conn, err := f.work.StoreConn(ctx)
+		if err != nil {
+			return err
+		}
+		tx := Tx{conn, queries}
+		if f.unavailable.Load() && tx.Has("available") {
+			var available bool
+			if _, err := tx.Row(ctx, "available", nil, &available); err != nil {
+				return err
+			}
+			if !available {
+				return errNoTables
+			}
+		}
+		return fn(ctx, tx)
+	}, opts...))
+}
+
+// Query runs a read-only statement and returns its rows, converted by scan. If ctx carries no
+// transaction, it takes one round trip where the driver allows that.
+func Query[T any](ctx context.Context, f *Feature, name string, args []any, scan func(uow.Rows) (T, error)) (all []T, err error) {
+	queries, err := f.load()
+	if err != nil {
+		return nil, err
+	}
+	collect := func(rows uow.Rows) error {
+		value, err := scan(rows)
+		all = append(all, value)
+		return err
+	}
+	if _, noTx := f.work.Conn(ctx); noTx != nil && !f.unavailable.Load() {
+		rows, err := f.work.Look(ctx, queries[name], args...)
+		if err == nil {
+			err = each(rows, collect)
+		}
+		if !errors.Is(err, errors.ErrUnsupported) && f.work.Class(err) != dialect.Retryable {
+			return all, f.classify(err)
+		}
+	}
+	err = f.Do(ctx, func(ctx context.Context, tx Tx) error {
+		all = nil
+		return tx.Each(ctx, name, args, collect)
+	}, uow.ReadOnly())
+	return all, err
+}
+
+const remedy = "run `watermill-inbox migrate up`, and grant this role the privileges that `watermill-inbox check` prints"
+
+var errNoTables = unavailableError{errors.New("the tables of migration 3 are missing, or this role cannot read them; " + remedy)}
+
+// classify converts the error for a missing table or privilege, and remembers the result.
+func (f *Feature) classify(err error) error {
+	switch {
+	case err == nil:
+		f.unavailable.Store(false)
+	case errors.Is(err, errors.ErrUnsupported): // already converted
+	case f.work.Class(err) == dialect.Missing, denied(err):
+		f.unavailable.Store(true)
+		return unavailableError{fmt.Errorf("a table or privilege is missing (%s); %s", err.Error(), remedy)}
+	}
+	return err
+}
+
+// denied reports whether the server refused a statement for lack of a privilege.
+func denied(err error) bool {
+	const insufficientPrivilege, tableDenied, columnDenied = "42501", 1142, 1143
+	if number := dialect.MySQLNumber(err); number != 0 {
+		return number == tableDenied || number == columnDenied
+	}
+	var server interface{ SQLState() string }
+	return errors.As(err, &server) && server.SQLState() == insufficientPrivilege
+}
+
+// unavailableError matches [errors.ErrUnsupported]. It hides the driver's error, which callers
+// would otherwise take for a missing table that the whole service needs.
+type unavailableError struct{ error }
+
+func (unavailableError) Is(target error) bool { return target == errors.ErrUnsupported }

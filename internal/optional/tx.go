@@ -1,0 +1,51 @@
+package optional
+
+import (
+	"context"
+	"errors"
+
+	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+// Tx runs a feature's statements, by name, in one transaction.
+type Tx struct {
+	conn    uow.Conn
+	queries dialect.Queries
+}
+
+// Has reports whether the dialect has the statement.
+func (t Tx) Has(name string) bool { return t.queries[name] != "" }
+
+// Exec runs a statement and returns the number of rows affected.
+func (t Tx) Exec(ctx context.Context, name string, args ...any) (int64, error) {
+	return t.conn.Exec(ctx, t.queries[name], args...)
+}
+
+// Each runs a statement and calls fn for each row. fn must not run other statements.
+func (t Tx) Each(ctx context.Context, name string, args []any, fn func(uow.Rows) error) error {
+	rows, err := t.conn.Query(ctx, t.queries[name], args...)
+	if err != nil {
+		return err
+	}
+	return each(rows, fn)
+}
+
+// Row runs a statement that returns at most one row, and scans that row into dest.
+func (t Tx) Row(ctx context.Context, name string, args []any, dest ...any) (found bool, err error) {
+	err = t.Each(ctx, name, args, func(rows uow.Rows) error {
+		found = true
+		return rows.Scan(dest...)
+	})
+	return found, err
+}
+
+func each(rows uow.Rows, fn func(uow.Rows) error) (err error) {
+	defer func() { err = errors.Join(err, rows.Close()) }()
+	for rows.Next() {
+		if err := fn(rows); err != nil {
+			return err
+		}
+	}
+	return rows.Err()
+}

@@ -1,0 +1,85 @@
+package pauses
+
+import (
+	"context"
+	"errors"
+	"sync/atomic"
+	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+)
+
+// MaxAge is how long a [Cache] uses the list that it has read. It leaves time to stop the work in
+// progress within the 5 s in which a pause must take effect.
+const MaxAge = 2 * time.Second
+
+// changes counts the pauses and resumes in this process, which expire every cache immediately.
+var changes atomic.Uint64
+
+func expireCaches() { changes.Add(1) }
+
+// Source is a store that supports pauses.
+type Source interface {
+	Pauses(ctx context.Context) ([]inbox.Pause, error)
+}
+
+// A Cache holds the paused names of a store, so that checking a message needs no query. It starts
+// no goroutine, and is safe for concurrent use.
+type Cache struct {
+	source  Source
+	reading chan struct{} // a semaphore that allows one query at a time
+	last    atomic.Pointer[Snapshot]
+}
+
+// A Snapshot is the result of one query. It must not be modified.
+type Snapshot struct {
+	// Names lists the paused consumers or topics, in sorted order.
+	Names []string
+	// Unsupported is the reason why the store cannot read its pauses, such as a missing migration.
+	// If it is set, nothing is paused.
+	Unsupported error
+
+	at      time.Time // when the query began
+	changes uint64
+}
+
+// Fresh reports whether s is younger than [MaxAge], and this process has changed no pause since.
+func (s *Snapshot) Fresh() bool { return s.changes == changes.Load() && time.Since(s.at) < MaxAge }
+
+// NewCache returns an empty cache of the pauses in source.
+func NewCache(source Source) *Cache {
+	c := &Cache{source: source, reading: make(chan struct{}, 1)}
+	c.last.Store(&Snapshot{})
+	return c
+}
+
+// Last returns the latest snapshot without a query.
+func (c *Cache) Last() *Snapshot { return c.last.Load() }
+
+// Current returns a fresh snapshot, and queries the store if it has none. If the query fails,
+// Current returns the previous snapshot and the error.
+func (c *Cache) Current(ctx context.Context) (*Snapshot, error) {
+	if last := c.Last(); last.Fresh() {
+		return last, nil
+	}
+	select {
+	case c.reading <- struct{}{}:
+		defer func() { <-c.reading }()
+	case <-ctx.Done():
+		return c.Last(), ctx.Err()
+	}
+	if last := c.Last(); last.Fresh() {
+		return last, nil
+	}
+	next := &Snapshot{at: time.Now(), changes: changes.Load()}
+	list, err := c.source.Pauses(ctx)
+	if err != nil && !errors.Is(err, errors.ErrUnsupported) {
+		return c.Last(), err
+	}
+	next.Unsupported = err
+	for _, p := range list {
+		next.Names = append(next.Names, p.Name)
+	}
+	c.last.Store(next)
+	return next, nil
+}

@@ -1,0 +1,73 @@
+package pauses
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+// Memory is the in-memory equivalent of [Table]. The zero value is ready to use.
+type Memory struct {
+	mu   sync.Mutex
+	list []inbox.Pause // sorted by name
+}
+
+// Pause is like [Table.Pause].
+func (m *Memory) Pause(ctx context.Context, p inbox.Pause) (changed bool, err error) {
+	p = clean(p)
+	p.Since = time.Now().UTC()
+	changed = !m.has(p.Name)
+	m.change(ctx, func() {
+		if i, found := m.search(p.Name); !found {
+			m.list = slices.Insert(m.list, i, p)
+		}
+	})
+	return changed, nil
+}
+
+// Resume is like [Table.Resume].
+func (m *Memory) Resume(ctx context.Context, name string) (changed bool, err error) {
+	changed = m.has(name)
+	m.change(ctx, func() {
+		if i, found := m.search(name); found {
+			m.list = slices.Delete(m.list, i, i+1)
+		}
+	})
+	return changed, nil
+}
+
+// Pauses is like [Table.Pauses].
+func (m *Memory) Pauses(context.Context) ([]inbox.Pause, error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return slices.Clone(m.list), nil
+}
+
+// change calls apply when the transaction of ctx commits, or immediately if there is none.
+func (m *Memory) change(ctx context.Context, apply func()) {
+	locked := func() {
+		defer expireCaches()
+		m.mu.Lock()
+		defer m.mu.Unlock()
+		apply()
+	}
+	if uow.AfterCommit(ctx, locked) != nil {
+		locked()
+	}
+}
+
+func (m *Memory) has(name string) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	_, found := m.search(name)
+	return found
+}
+
+func (m *Memory) search(name string) (int, bool) {
+	return slices.BinarySearchFunc(m.list, name, func(p inbox.Pause, name string) int { return strings.Compare(p.Name, name) })
+}
