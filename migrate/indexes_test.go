@@ -252,7 +252,7 @@ func TestD3_IndexesOfAPartitionedInbox(t *testing.T) {
 	back()
 	text, err := migrate.Print(dialect.Postgres)
 	require.NoError(t, err)
-	execute(t, db, text[strings.LastIndex(text, "CREATE INDEX"):]) // by a tool of the owner's own
+	execute(t, db, text[strings.Index(text, "-- 00002_"):]) // by a tool of the owner's own
 	require.NoError(t, migrate.Up(t.Context(), db, dialect.Postgres))
 	back()
 }
@@ -346,11 +346,13 @@ func TestD3_IndexThatARoleMayNotBuild(t *testing.T) {
 	role := "service_" + strings.Trim(address.Path, "/") // roles belong to the server
 	owner := open(t, "postgres", dsn, 1)
 	require.NoError(t, migrate.Up(t.Context(), owner, first(t, dialect.Postgres)))
+	execute(t, owner, `REVOKE CREATE ON SCHEMA public FROM PUBLIC`) // the default since Postgres 15
 	execute(t, owner, `CREATE ROLE `+role+` LOGIN; GRANT ALL ON ALL TABLES IN SCHEMA public TO `+role+`; GRANT ALL ON ALL SEQUENCES IN SCHEMA public TO `+role)
 	address.User = url.User(role)
 	service := open(t, "postgres", address.String(), 1)
 	require.NoError(t, migrate.Up(t.Context(), service, dialect.Postgres))
 	require.NoError(t, check(t, service, dialect.Postgres))
+	require.Equal(t, "2", read(t, owner, version), "a skipped migration must stay pending")
 	require.ErrorContains(t, migrate.BuildIndexes(t.Context(), service, dialect.Postgres), "must be owner")
 	require.NoError(t, migrate.BuildIndexes(t.Context(), owner, dialect.Postgres))
 	require.Equal(t, withBTree, read(t, owner, byAge))

@@ -30,6 +30,9 @@ import (
 //
 // Up does not build an index on a large or busy table, because that would block running services.
 // Call [BuildIndexes] afterward.
+//
+// If the role may not create tables, Up skips migration 3, whose tables are optional. [Version] then
+// returns 2.
 func Up(ctx context.Context, db *sql.DB, d dialect.Dialect) error {
 	p, err := provider(db, d)
 	if err != nil {
@@ -40,7 +43,7 @@ func Up(ctx context.Context, db *sql.DB, d dialect.Dialect) error {
 			return err
 		}
 		return locked(ctx, db, d, func() error {
-			if _, err := p.Up(ctx); err != nil {
+			if _, err := p.Up(ctx); err != nil && !lacksPrivilegeForControl(err) {
 				return err
 			}
 			_ = buildSmall(ctx, db, d) // on failure, BuildIndexes builds the index later

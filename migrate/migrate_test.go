@@ -223,7 +223,7 @@ func TestD2_OtherSchema(t *testing.T) {
 
 func TestD3_FilesForAToolOfTheUsersOwn(t *testing.T) {
 	for _, d := range []dialect.Dialect{dialect.Postgres, dialect.SQLite} {
-		tree, err := migrate.FS(d.WithNames(dialect.Names{Inbox: "taken"}))
+		tree, err := migrate.FS(d.WithNames(dialect.Names{Inbox: "taken", Version: "version"}))
 		require.NoError(t, err)
 		files, err := fs.Glob(tree, "*.sql")
 		require.NoError(t, err)
@@ -234,8 +234,10 @@ func TestD3_FilesForAToolOfTheUsersOwn(t *testing.T) {
 			require.NoError(t, err)
 			require.Contains(t, string(text), "-- +goose Up")
 			require.Contains(t, string(text), "-- +goose Down")
-			require.Contains(t, string(text), `"taken"`)
-			require.NotContains(t, string(text), "inbox_messages")
+			if !strings.HasSuffix(name, "_no_change.sql") {
+				require.Regexp(t, `"taken"|"version_pauses"`, string(text))
+			}
+			require.NotRegexp(t, "inbox_messages|inbox_schema", string(text))
 		}
 	}
 }

@@ -111,15 +111,15 @@ func (f *Feature) classify(err error) error {
 	case err == nil:
 		f.unavailable.Store(false)
 	case errors.Is(err, errors.ErrUnsupported): // already converted
-	case f.work.Class(err) == dialect.Missing, denied(err):
+	case f.work.Class(err) == dialect.Missing, Denied(err):
 		f.unavailable.Store(true)
 		return unavailableError{fmt.Errorf("a table or privilege is missing (%s); %s", err.Error(), remedy)}
 	}
 	return err
 }
 
-// denied reports whether the server refused a statement for lack of a privilege.
-func denied(err error) bool {
+// Denied reports whether the server refused a statement for lack of a privilege.
+func Denied(err error) bool {
 	const insufficientPrivilege, tableDenied, columnDenied = "42501", 1142, 1143
 	if number := dialect.MySQLNumber(err); number != 0 {
 		return number == tableDenied || number == columnDenied

@@ -1,6 +1,5 @@
 -- +goose Up
 
--- MySQL has no migration 2, so that this migration has the same number on every database.
 -- Times are microseconds since the Unix epoch. Each statement commits separately, and is safe to
 -- run again after an interruption.
 --

@@ -7,7 +7,7 @@
 -- and a topic if box is 'outbox'.
 
 -- The paused consumers and outbox topics.
-CREATE TABLE inbox_schema_pauses (
+CREATE TABLE IF NOT EXISTS inbox_schema_pauses (
     box       text        COLLATE "C" NOT NULL,
     name      text        COLLATE "C" NOT NULL,
     paused_at timestamptz NOT NULL,
@@ -17,7 +17,7 @@ CREATE TABLE inbox_schema_pauses (
 );
 
 -- Message counts per minute. The outbox is counted as a whole, with an empty name.
-CREATE TABLE inbox_schema_activity (
+CREATE TABLE IF NOT EXISTS inbox_schema_activity (
     box       text        COLLATE "C" NOT NULL,
     name      text        COLLATE "C" NOT NULL,
     minute_at timestamptz NOT NULL,
@@ -29,7 +29,7 @@ CREATE TABLE inbox_schema_activity (
 );
 
 -- The errors of each message's last attempts.
-CREATE TABLE inbox_schema_attempts (
+CREATE TABLE IF NOT EXISTS inbox_schema_attempts (
     box        text        COLLATE "C" NOT NULL,
     name       text        COLLATE "C" NOT NULL,
     message_id text        COLLATE "C" NOT NULL,
@@ -40,25 +40,25 @@ CREATE TABLE inbox_schema_attempts (
     PRIMARY KEY (box, name, message_id, failed_at)
 );
 
-CREATE INDEX inbox_schema_attempts_age ON inbox_schema_attempts (failed_at);
+CREATE INDEX IF NOT EXISTS inbox_schema_attempts_age ON inbox_schema_attempts (failed_at);
 
 -- The rows of inbox_stored and outbox_messages that were canceled or erased. Such a row has the
 -- state 'processed' or 'forwarded', so that no release delivers it. A foreign key would lock the
 -- message tables during the migration, so the purge deletes the marks of deleted rows.
-CREATE TABLE inbox_stored_marks (
+CREATE TABLE IF NOT EXISTS inbox_stored_marks (
     seq         bigint PRIMARY KEY,
     canceled_at timestamptz,
     erased_at   timestamptz
 );
 
-CREATE TABLE outbox_messages_marks (
+CREATE TABLE IF NOT EXISTS outbox_messages_marks (
     seq         bigint PRIMARY KEY,
     canceled_at timestamptz,
     erased_at   timestamptz
 );
 
 -- The progress of each recurring message. Its ticks up to done_until have been sent or skipped.
-CREATE TABLE outbox_messages_schedules (
+CREATE TABLE IF NOT EXISTS outbox_messages_schedules (
     name       text        COLLATE "C" PRIMARY KEY,
     done_until timestamptz NOT NULL
 );

@@ -1,6 +1,5 @@
 -- +goose Up
 
--- SQLite has no migration 2, so that this migration has the same number on every database.
 -- Times are microseconds since the Unix epoch.
 --
 -- This migration only creates tables, so it does not block running services. A service that cannot
@@ -10,7 +9,7 @@
 -- and a topic if box is 'outbox'.
 
 -- The paused consumers and outbox topics.
-CREATE TABLE inbox_schema_pauses (
+CREATE TABLE IF NOT EXISTS inbox_schema_pauses (
     box       TEXT    NOT NULL,
     name      TEXT    NOT NULL,
     paused_at INTEGER NOT NULL,
@@ -20,7 +19,7 @@ CREATE TABLE inbox_schema_pauses (
 );
 
 -- Message counts per minute. The outbox is counted as a whole, with an empty name.
-CREATE TABLE inbox_schema_activity (
+CREATE TABLE IF NOT EXISTS inbox_schema_activity (
     box       TEXT    NOT NULL,
     name      TEXT    NOT NULL,
     minute_at INTEGER NOT NULL,
@@ -32,7 +31,7 @@ CREATE TABLE inbox_schema_activity (
 );
 
 -- The errors of each message's last attempts.
-CREATE TABLE inbox_schema_attempts (
+CREATE TABLE IF NOT EXISTS inbox_schema_attempts (
     box        TEXT    NOT NULL,
     name       TEXT    NOT NULL,
     message_id TEXT    NOT NULL,
@@ -43,25 +42,25 @@ CREATE TABLE inbox_schema_attempts (
     PRIMARY KEY (box, name, message_id, failed_at)
 );
 
-CREATE INDEX inbox_schema_attempts_age ON inbox_schema_attempts (failed_at);
+CREATE INDEX IF NOT EXISTS inbox_schema_attempts_age ON inbox_schema_attempts (failed_at);
 
 -- The rows of inbox_stored and outbox_messages that were canceled or erased. Such a row has the
 -- state 'processed' or 'forwarded', so that no release delivers it. A foreign key would lock the
 -- message tables during the migration, so the purge deletes the marks of deleted rows.
-CREATE TABLE inbox_stored_marks (
+CREATE TABLE IF NOT EXISTS inbox_stored_marks (
     seq         INTEGER PRIMARY KEY,
     canceled_at INTEGER,
     erased_at   INTEGER
 );
 
-CREATE TABLE outbox_messages_marks (
+CREATE TABLE IF NOT EXISTS outbox_messages_marks (
     seq         INTEGER PRIMARY KEY,
     canceled_at INTEGER,
     erased_at   INTEGER
 );
 
 -- The progress of each recurring message. Its ticks up to done_until have been sent or skipped.
-CREATE TABLE outbox_messages_schedules (
+CREATE TABLE IF NOT EXISTS outbox_messages_schedules (
     name       TEXT    PRIMARY KEY,
     done_until INTEGER NOT NULL
 );

@@ -60,7 +60,7 @@ func TestD3_UpTwiceAndDown(t *testing.T) {
 		}
 		version, err := migrate.Version(t.Context(), db, d)
 		require.NoError(t, err)
-		require.EqualValues(t, 1, version)
+		require.EqualValues(t, 3, version)
 		require.NoError(t, migrate.BackTo(t.Context(), db, d, 1))
 		for range 2 {
 			require.NoError(t, migrate.Down(t.Context(), db, d))
@@ -86,7 +86,7 @@ func TestD3_ManyAtOnce(t *testing.T) {
 	}
 	all.Wait()
 	require.NoError(t, check(t, db, dialect.MySQL))
-	require.Equal(t, 2, count(t, db, `SELECT COUNT(*) FROM inbox_schema_history`))
+	require.Equal(t, 4, count(t, db, `SELECT COUNT(*) FROM inbox_schema_history`))
 }
 
 // D3: some of many are interrupted as soon as the first table is there.
@@ -112,7 +112,7 @@ func TestD3_SomeOfManyAreInterrupted(t *testing.T) {
 	interrupt()
 	all.Wait()
 	require.NoError(t, check(t, db, dialect.MySQL))
-	require.Equal(t, 2, count(t, db, `SELECT COUNT(*) FROM inbox_schema_history`))
+	require.Equal(t, 4, count(t, db, `SELECT COUNT(*) FROM inbox_schema_history`))
 }
 
 // D3: the server commits at each change of a table, so a migration may stop half way. It is repeated.
@@ -120,7 +120,8 @@ func TestD3_InterruptedMigrationIsRepeated(t *testing.T) {
 	db := openOne(t, servicetest.MySQLDSN(t))
 	require.NoError(t, migrate.Up(t.Context(), db, dialect.MySQL))
 	for _, interruption := range [][]string{
-		{`DELETE FROM inbox_schema_history WHERE version_id = 1`, `DROP TABLE outbox_messages`},
+		{`DELETE FROM inbox_schema_history WHERE version_id = 3`, `DROP TABLE outbox_messages_marks`},
+		{`DELETE FROM inbox_schema_history WHERE version_id >= 1`, `DROP TABLE outbox_messages`},
 		{`DELETE FROM inbox_schema_history`, `DROP TABLE inbox_schema`}, // before the history's first row
 	} {
 		for _, statement := range interruption {
@@ -130,6 +131,7 @@ func TestD3_InterruptedMigrationIsRepeated(t *testing.T) {
 		require.NoError(t, migrate.Up(t.Context(), db, dialect.MySQL))
 		require.NoError(t, check(t, db, dialect.MySQL))
 		require.Equal(t, 1, count(t, db, `SELECT COUNT(*) FROM inbox_schema`))
+		require.Zero(t, count(t, db, `SELECT COUNT(*) FROM outbox_messages_marks`))
 	}
 }
 
@@ -170,6 +172,9 @@ func TestD3_RefusalsNameTheRemedy(t *testing.T) {
 	require.ErrorContains(t, migrate.Up(t.Context(), openOne(t, nameless.FormatDSN()), dialect.MySQL), "after the slash in the connection string")
 	require.ErrorContains(t, migrate.Up(t.Context(), owner, dialect.MySQL.WithNames(dialect.Names{Schema: "nowhere"})), "create the database first")
 	require.NoError(t, migrate.Up(t.Context(), owner, dialect.MySQL))
+	require.NoError(t, migrate.BackTo(t.Context(), owner, dialect.MySQL, 1))
+	require.NoError(t, migrate.Up(t.Context(), restricted, dialect.MySQL), "the tables of migration 3 are optional")
+	require.Equal(t, 2, count(t, owner, `SELECT MAX(version_id) FROM inbox_schema_history`))
 	require.NoError(t, migrate.Up(t.Context(), restricted, dialect.MySQL))
 	require.ErrorContains(t, migrate.Down(t.Context(), restricted, dialect.MySQL), "migrate as a user with the required privileges")
 }
