@@ -111,14 +111,23 @@ func (d Dialect) Rewrite(sql string) string {
 }
 
 // rewrite replaces the default table names in sql with the configured names, quoted with quote. It
-// scans word by word, because a regular expression would dominate the cost of creating a store.
+// visits only the words that contain "box_", as all default names do. A regular expression would
+// dominate the cost of creating a store.
 func (n Names) rewrite(sql string, quote func(string) string) string {
 	n = n.withDefaults()
 	tables := n.tables()
 	var out strings.Builder
 	copied := 0
-	for end := 0; end < len(sql); end++ {
-		start := end
+	for end := 0; ; {
+		at := strings.Index(sql[end:], "box_")
+		if at < 0 {
+			break
+		}
+		start := end + at
+		end = start
+		for start > 0 && isWordByte(sql[start-1]) {
+			start--
+		}
 		for end < len(sql) && isWordByte(sql[end]) {
 			end++
 		}
