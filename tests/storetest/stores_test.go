@@ -159,10 +159,13 @@ func (d database) prepare(t testing.TB) func(t testing.TB) *uow.UnitOfWork {
 		}
 	}
 	if d.pooler {
-		// A pooler knows no search_path of a client's, so there is one schema, which is made anew.
+		// A pooler does not pass on a client's search_path, so all subtests use the schema public.
 		_, through := servicetest.PgBouncerDSN(t)
+		next := tables
 		return func(t testing.TB) *uow.UnitOfWork {
-			return d.open(t, d.parameter(t, through, "connect_timeout", "60"), "DROP SCHEMA public CASCADE;\nCREATE SCHEMA public;\n"+tables)
+			script := next
+			next = d.resetScript()
+			return d.open(t, d.parameter(t, through, "connect_timeout", "60"), script)
 		}
 	}
 	if d.parts {
@@ -173,11 +176,16 @@ func (d database) prepare(t testing.TB) func(t testing.TB) *uow.UnitOfWork {
 	if d.features.Restricted {
 		service = newRole(t, dsn)
 	}
-	schemas := 0
+	var schemas testutil.Reuse[string]
+	created := 0
 	return func(t testing.TB) *uow.UnitOfWork {
-		schemas++
-		schema := fmt.Sprint("schema_", schemas)
-		address, script := d.parameter(t, dsn, "search_path", schema), "CREATE SCHEMA "+schema+";\n"+tables
+		var script string
+		schema := schemas.Take(t, func() string {
+			created++
+			script = fmt.Sprintf("CREATE SCHEMA schema_%d;\n%s", created, tables)
+			return fmt.Sprint("schema_", created)
+		}, func(string) { script = d.resetScript() })
+		address := d.parameter(t, dsn, "search_path", schema)
 		if d.features.Restricted {
 			return d.open(t, service.enter(t, address, schema, script), "")
 		}

@@ -1,6 +1,7 @@
 package mysql_test
 
 import (
+	"database/sql"
 	"os"
 	"slices"
 	"strings"
@@ -62,7 +63,11 @@ func single(f storetest.Features) storetest.Features {
 
 // open gives an empty database with the library's tables. A wait for a lock has the bound, in seconds.
 func (w way) open(t testing.TB, bound string) *uow.UnitOfWork {
-	db, err := mysqluow.Open(servicetest.MySQLDSN(t) + "?innodb_lock_wait_timeout=" + bound + w.set)
+	return w.connect(t, servicetest.MySQLDSN(t), bound, w.createTables)
+}
+
+func (w way) connect(t testing.TB, dsn, bound string, setUp func(testing.TB, *sql.DB)) *uow.UnitOfWork {
+	db, err := mysqluow.Open(dsn + "?innodb_lock_wait_timeout=" + bound + w.set)
 	require.NoError(t, err)
 	if w.features.SingleConnection {
 		db.SetMaxOpenConns(1)
@@ -71,6 +76,14 @@ func (w way) open(t testing.TB, bound string) *uow.UnitOfWork {
 		testutil.RequireIdle(t, db)
 		require.NoError(t, db.Close())
 	})
+	setUp(t, db)
+	if w.sqlx {
+		return uow.New(uow.SQLX(sqlx.NewDb(db, "mysql")), w.dialect)
+	}
+	return uow.New(uow.SQL(db), w.dialect)
+}
+
+func (w way) createTables(t testing.TB, db *sql.DB) {
 	tables, err := migrate.Print(w.dialect)
 	require.NoError(t, err)
 	for statement := range strings.SplitSeq(tables, ";\n") {
@@ -79,10 +92,6 @@ func (w way) open(t testing.TB, bound string) *uow.UnitOfWork {
 			require.NoError(t, err)
 		}
 	}
-	if w.sqlx {
-		return uow.New(uow.SQLX(sqlx.NewDb(db, "mysql")), w.dialect)
-	}
-	return uow.New(uow.SQL(db), w.dialect)
 }
 
 func comment(statement string) bool {
@@ -103,7 +112,8 @@ const (
 func TestUnitOfWork(t *testing.T) {
 	for _, w := range ways {
 		t.Run(w.name, func(t *testing.T) {
-			storetest.UnitOfWork(t, storetest.UnitOfWorkHarness{Features: w.features, New: func(t testing.TB) *uow.UnitOfWork { return w.open(t, long) }})
+			open := w.suite(t)
+			storetest.UnitOfWork(t, storetest.UnitOfWorkHarness{Features: w.features, New: func(t testing.TB) *uow.UnitOfWork { return open(t, long) }})
 		})
 	}
 }
@@ -111,9 +121,10 @@ func TestUnitOfWork(t *testing.T) {
 func TestInbox(t *testing.T) {
 	for _, w := range ways {
 		t.Run(w.name, func(t *testing.T) {
+			open := w.suite(t)
 			on := func(bound string) func(t testing.TB) (*uow.UnitOfWork, storetest.InboxStore) {
 				return func(t testing.TB) (*uow.UnitOfWork, storetest.InboxStore) {
-					work := w.open(t, bound)
+					work := open(t, bound)
 					return work, inboxstore.New(work)
 				}
 			}
@@ -129,8 +140,9 @@ func TestInbox(t *testing.T) {
 func TestLeased(t *testing.T) {
 	for _, w := range ways {
 		t.Run(w.name, func(t *testing.T) {
+			open := w.suite(t)
 			storetest.Leased(t, storetest.LeasedHarness{Features: w.features, New: func(t testing.TB) (*uow.UnitOfWork, storetest.LeasedStore) {
-				work := w.open(t, long)
+				work := open(t, long)
 				return work, inboxstore.New(work)
 			}})
 		})
@@ -143,9 +155,10 @@ func TestOutbox(t *testing.T) {
 			continue // claims, write-backs and operations have transactions of their own
 		}
 		t.Run(w.name, func(t *testing.T) {
+			open := w.suite(t)
 			on := func(bound string) func(t testing.TB) (store, second storetest.OutboxStore) {
 				return func(t testing.TB) (store, second storetest.OutboxStore) {
-					work := w.open(t, bound)
+					work := open(t, bound)
 					return outboxstore.New(work), outboxstore.New(work)
 				}
 			}
@@ -160,9 +173,10 @@ func TestStored(t *testing.T) {
 			continue
 		}
 		t.Run(w.name, func(t *testing.T) {
+			open := w.suite(t)
 			on := func(bound string) func(t testing.TB) (store, second storetest.StoredStore) {
 				return func(t testing.TB) (store, second storetest.StoredStore) {
-					work := w.open(t, bound)
+					work := open(t, bound)
 					return inboxstore.New(work), inboxstore.New(work)
 				}
 			}
@@ -177,8 +191,9 @@ func TestFind(t *testing.T) {
 			continue
 		}
 		t.Run(w.name, func(t *testing.T) {
+			open := w.suite(t)
 			storetest.Find(t, storetest.FindHarness{New: func(t testing.TB) (storetest.FindingInbox, storetest.FindingOutbox) {
-				work := w.open(t, long)
+				work := open(t, long)
 				return inboxstore.New(work), outboxstore.New(work)
 			}})
 		})
