@@ -175,6 +175,7 @@ linters:
           list-mode: strict
           files: ["**/internal/pipeline/**", "**/internal/transport/**", "**/internal/unwrap/**", "!$test"]
           allow: # neither middleware nor router, which import them
+            - github.com/ThreeDotsLabs/watermill$ # the logger
             - $gostd
             - github.com/ThreeDotsLabs/watermill/message$
             - github.com/watermill-inbox/watermill-inbox/inbox$

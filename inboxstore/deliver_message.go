@@ -12,6 +12,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/pauses"
 	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/internal/transport"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
@@ -27,6 +28,7 @@ type deliveries struct {
 	ending   context.Context // canceled when the subscription ends
 	places   chan struct{}   // limits the concurrent deliveries of both queues
 	out      chan *message.Message
+	pauses   *pauses.Cache
 	open     sync.WaitGroup
 }
 
@@ -64,6 +66,9 @@ func (d *deliveries) deliver(ctx context.Context, msg *message.Message, row outb
 	case <-ctx.Done():
 		return ctx.Err()
 	}
+	if d.pauses.Paused(ctx, d.consumer) {
+		return errPaused
+	}
 	// HandleTimeout also runs while the message waits for a free worker. If that wait took a tenth
 	// of the timeout or more, the handler does not get its full time, so a timeout counts as an
 	// interruption instead of a failure.
@@ -82,6 +87,8 @@ func (d *deliveries) deliver(ctx context.Context, msg *message.Message, row outb
 		return errFailed
 	case acked:
 		return d.acknowledged(held, state, row)
+	case state.Pause.Nacked.Load():
+		return errPaused
 	case d.ending.Err() != nil:
 		return errEnding
 	}

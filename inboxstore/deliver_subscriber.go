@@ -22,6 +22,8 @@ import (
 // delivered concurrently. Any number of subscribers, in any number of processes, can serve one
 // consumer. A Subscriber is safe for concurrent use.
 //
+// A Subscriber delivers nothing while its consumer is paused; see [Store.Pause].
+//
 // Each message is claimed under a lease. With the inbox middleware, the first statement of the
 // handler's transaction marks an accepted message as processed. That locks the row against other
 // claims until the transaction ends, and a delivery that has lost its lease cannot commit. Without
@@ -91,13 +93,14 @@ func (s *Subscriber) Subscribe(ctx context.Context, topic string) (<-chan *messa
 		context.AfterFunc(ctx, s.store.listeners().add(retries))
 	}
 	var running sync.WaitGroup
+	paused := pausesOf(ctx, s.store)
 	for name, queue := range queues {
-		d := &deliveries{consumer: consumer, queue: name, source: newSource(s.store, queue, retries), timeout: s.cfg.HandleTimeout, ending: ctx, places: places, out: out}
+		d := &deliveries{consumer: consumer, queue: name, source: newSource(s.store, queue, retries), timeout: s.cfg.HandleTimeout, ending: ctx, places: places, out: out, pauses: paused}
 		cfg := s.cfg.forwarder()
 		if name != consumer {
 			cfg = s.cfg.waiting()
 		}
-		forwarder, err := outboxstore.NewConsumer(d.source, consumer, d.deliver, cfg)
+		forwarder, err := outboxstore.NewConsumer(pausable{d.source, s.store, consumer, paused}, consumer, d.deliver, cfg)
 		if err != nil { // both queues share their settings, so this fails before any forwarder starts
 			cancel()
 			return nil, err

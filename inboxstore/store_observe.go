@@ -2,10 +2,12 @@ package inboxstore
 
 import (
 	"context"
+	"errors"
 	"slices"
 
 	"go.opentelemetry.io/otel/metric"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/pauses"
 	"github.com/watermill-inbox/watermill-inbox/internal/telemetry"
 )
 
@@ -22,6 +24,9 @@ const maxObserved = 100
 // returns. They also cover up to 100 other consumers that have stored messages, because those
 // messages may have no handler.
 //
+// The gauge watermill_inbox.paused is 1 for a paused consumer and 0 for the others. Up to 100
+// paused consumers are observed in addition to those above.
+//
 // The database is queried only when metrics are collected, and at most every 5 seconds. While the
 // database is unavailable, the gauges report no values and collection is not blocked.
 func (s *Store) Observe(provider metric.MeterProvider, consumers func() []string) (stop func()) {
@@ -33,7 +38,8 @@ func (s *Store) Observe(provider metric.MeterProvider, consumers func() []string
 	}, s)
 }
 
-// Observe is like [Store.Observe], but covers only the names that the consumers function returns.
+// Observe is like [Store.Observe], but covers only the names that the consumers function returns
+// and the paused consumers.
 func (m *Memory) Observe(provider metric.MeterProvider, consumers func() []string) (stop func()) {
 	return observe(provider, func(context.Context) ([]string, error) { return named(consumers), nil }, m)
 }
@@ -53,6 +59,16 @@ func observe(provider metric.MeterProvider, consumers func(context.Context) ([]s
 		if err != nil {
 			return nil, err
 		}
+		list, err := store.lifecycle().(pauses.Source).Pauses(ctx)
+		if err != nil && !errors.Is(err, errors.ErrUnsupported) {
+			return nil, err
+		}
+		paused, limit := map[string]bool{}, len(names)+maxObserved
+		for _, p := range list {
+			if paused[p.Name] = true; len(names) < limit && !slices.Contains(names, p.Name) {
+				names = append(slices.Clip(names), p.Name)
+			}
+		}
 		var depths []telemetry.Depth
 		for _, consumer := range names {
 			now, age, err := stored(ctx, store, consumer)
@@ -63,6 +79,7 @@ func observe(provider metric.MeterProvider, consumers func(context.Context) ([]s
 				Consumer:  consumer,
 				States:    map[string]int64{"accepted": now.Accepted, "leased": now.Leased, "dead": now.Dead, "waiting": now.Waiting},
 				OldestAge: age,
+				Paused:    paused[consumer],
 			})
 		}
 		return depths, nil

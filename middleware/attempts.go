@@ -146,6 +146,9 @@ func (a *attempts) handle(msg *message.Message, next message.HandlerFunc) ([]*me
 	msg.SetContext(t.ctx)
 	t.setPolicy()
 	t.holdUntil = time.Now().Add(cmp.Or(t.policy.Hold, defaultHold))
+	if t.record.delivery.Pause.Store.Load() {
+		return nil, t.storePaused()
+	}
 	if t.rescue() {
 		return nil, nil
 	}

@@ -21,17 +21,23 @@ func (t *turn) rescue() bool {
 	if !t.record.delivery.Rescue || !t.canQueue() {
 		return false
 	}
+	kept, _ := t.forceQueue()
+	return kept
+}
+
+// forceQueue stores the message in the retry queue without handling it. It logs a failed write.
+func (t *turn) forceQueue() (kept bool, err error) {
 	select {
 	case t.rescues <- struct{}{}:
 		defer func() { <-t.rescues }()
 	case <-t.ctx.Done():
-		return false
+		return false, t.ctx.Err()
 	}
-	kept, _, err := t.queue(delivery.Queueing{Force: true})
+	kept, _, err = t.queue(delivery.Queueing{Force: true})
 	if err != nil {
 		t.logUnstored(err, t.record)
 	}
-	return kept
+	return kept, err
 }
 
 // delayAck delays the ack of a message that was just stored in the retry queue. It waits until the

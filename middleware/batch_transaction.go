@@ -39,6 +39,9 @@ func (b *batcher) together(batch []*member) (left []*member) {
 	switch {
 	case err == nil:
 		return a.settle()
+	case isPaused(err):
+		restore(batch)
+		return batch
 	case errors.As(err, &named):
 		others, failed := a.divide(named)
 		if len(failed) == 0 {

@@ -114,6 +114,8 @@ type ChainConfig struct {
 //	watermillRouter.AddConsumerHandler("billing", "orders_placed", subscriber, charge)
 //	watermillRouter.AddConsumerHandler("billing_stored", "orders_placed", stored, charge)
 //
+// The chain obeys a pause of the consumer; see the Pause method of the inbox store.
+//
 // The chain applies to all handlers of the router. Handlers that use [Batch], [Leased] or [Shared]
 // need a separate router.
 //
@@ -135,6 +137,7 @@ func Chain(cfg ChainConfig) ([]message.HandlerMiddleware, error) {
 		cfg.Transaction.Consumer = deliveryConsumer
 	}
 	s := pipeline.Stages{
+		Pause:       cfg.pauseStages(),
 		Telemetry:   Telemetry(cfg.InboxConfig),
 		Attempts:    Attempts(cfg.Inbox, AttemptsConfig{InboxConfig: cfg.InboxConfig, Retry: func(*message.Message) RetryPolicy { return cfg.Policy }, OnDead: cfg.OnDead}),
 		Interrupted: Interrupted,

@@ -184,7 +184,7 @@ func (h *handling) run(msg *message.Message, next message.HandlerFunc) (produced
 	_ = uow.Confirm(h.ctx, func(ctx context.Context) (bool, error) { return h.ended(ctx, h.err, h.key) })
 	_ = uow.AfterCommit(h.ctx, h.committed)
 	defer func() {
-		if h.err != nil {
+		if h.err != nil && !isPaused(h.err) {
 			h.metrics.Failed.Add(h.ctx, 1, h.key.Consumer)
 		}
 	}()

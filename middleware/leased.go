@@ -161,6 +161,8 @@ func (h *hold) run(msg *message.Message, next message.HandlerFunc) (produced []*
 	stopRenewing()
 	topic := message.PublishTopicFromCtx(ctx)
 	switch {
+	case isPaused(err):
+		return nil, err
 	case errors.Is(context.Cause(working), inbox.ErrLeaseLost):
 		return nil, h.refused(errors.Join(inbox.ErrLeaseLost, err))
 	case err == nil && h.cfg.Outbox != nil && len(produced) > 0 && topic == "":

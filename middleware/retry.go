@@ -73,6 +73,9 @@ func (c RetryConfig) withBackoff(next message.HandlerFunc) message.HandlerFunc {
 			if err != nil {
 				d.Report(delivery.Failed, err)
 			}
+			if isPaused(err) { // the delivery continues after the pause, or is stored
+				original.Restore(msg)
+			}
 			if err == nil || try >= c.Tries || !ShouldRetry(middleware.RetryParams{Err: err}) {
 				return produced, err
 			}

@@ -56,6 +56,9 @@ func (s *sharer) together(members []*member) (left []*member) {
 			m.asDelivered.Restore(m.msg)
 			m.produced, m.loan = nil, nil
 		}
+		if isPaused(err) {
+			return append(left, members...)
+		}
 		if round == maxRounds || len(t.failed) == 0 {
 			if s.work.Class(err) == dialect.LockTimeout {
 				t.logRolledBack(logSharedLockTimeout, err)
@@ -266,7 +269,7 @@ func (t *sharedTx) run(ctx context.Context, m *member) error {
 	defer func() {
 		_ = m.loan.End() // in case the handler panicked
 		m.msg.SetContext(m.ctx)
-		if t.err != nil {
+		if t.err != nil && !isPaused(t.err) {
 			t.inbox.metrics.Failed.Add(m.ctx, 1, m.key.Consumer)
 		}
 	}()

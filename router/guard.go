@@ -12,6 +12,7 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/pauses"
 	"github.com/watermill-inbox/watermill-inbox/internal/transport"
 )
 
@@ -92,7 +93,7 @@ func (g *guard) newSubscription(ctx context.Context, topic string) *subscription
 		subscriber: g.inner, request: &subscribeRequest{spec: handlerSpec{topic: topic}}, out: make(chan *message.Message),
 		prepared: make(chan struct{}),
 	}
-	ctx = transport.WithHandshake(context.WithoutCancel(ctx), &transport.Handshake{OnInbox: s.serve, OnRescue: s.offerRescue, OnDecoder: func(d transport.Decoder) bool {
+	ctx = transport.WithHandshake(context.WithoutCancel(ctx), &transport.Handshake{OnInbox: s.serve, OnRescue: s.offerRescue, OnSuspension: s.offerSuspension, OnDecoder: func(d transport.Decoder) bool {
 		if s.request.done.Load() {
 			return false
 		}
@@ -165,6 +166,7 @@ func (s *subscription) subscribeStored() error {
 	if !s.plan.receivesStored {
 		return nil
 	}
+	ctx = pauses.WithCache(ctx, s.router.store.pauses)
 	cfg := s.router.cfg.Accepted
 	cfg.Consumer = s.plan.consumer
 	stored, err := inboxstore.NewSubscriber(s.router.store.acceptor, cfg)

@@ -32,6 +32,8 @@ type handler struct {
 	ending     chan struct{}                     // closed when the subscription is about to end
 	stopped    chan struct{}                     // closed when the handler receives no more messages
 
+	resolved atomic.Bool // plan is set
+
 	// The start method sets these fields before the first message is handled.
 	plan   plan
 	former *formerName // nil if the consumer has no former name
@@ -47,6 +49,7 @@ type handler struct {
 func (h *handler) start(ctx context.Context, spec handlerSpec) (err error) {
 	r := h.router
 	h.plan = resolve(r.cfg, r.store, spec, spec.inspect())
+	h.resolved.Store(true)
 	p := &h.plan
 	if err := errors.Join(append(p.validate(r.cfg), r.claim(h))...); err != nil {
 		return err

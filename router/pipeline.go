@@ -2,6 +2,7 @@ package router
 
 import (
 	"cmp"
+	"context"
 	"time"
 
 	"github.com/ThreeDotsLabs/watermill/message"
@@ -31,6 +32,7 @@ func (h *handler) buildStages() (s pipeline.Stages, err error) {
 		ShortErrors:      middleware.ShortErrors,
 		Recover:          middleware.Recover,
 		RejectUnreadable: h.rejectUnreadable,
+		Pause:            h.pauseStages(),
 	}
 	if s.Redelivered == nil {
 		s.Redelivered = p.transport.Redelivered
@@ -97,7 +99,12 @@ func (h *handler) batchHandler(fn middleware.BatchFunc) message.HandlerFunc {
 	return middleware.Batch(h.router.cfg.UnitOfWork, store, middleware.BatchConfig{
 		MaxMessages: h.plan.batchSize, Wait: h.plan.spec.batch.Wait,
 		Order: position, Inbox: h.inboxConfig(), UnitOfWork: h.unitOfWorkConfig(), Outbox: outbox,
-	}, fn)
+	}, func(ctx context.Context, messages []*message.Message) ([]*message.Message, error) {
+		if err := h.stages.Pause.Check(ctx, messages[0]); err != nil {
+			return nil, err
+		}
+		return fn(ctx, messages)
+	})
 }
 
 func position(msg *message.Message) uint64 { return delivery.RouteIn(msg.Context()).Position }

@@ -125,6 +125,7 @@ func (r *Router) Run(ctx context.Context) error {
 		return err
 	}
 	background := r.startWorkers(ctx)
+	background.start(context.WithoutCancel(ctx), "pauses", r.watchPauses)
 
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()

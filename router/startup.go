@@ -51,6 +51,9 @@ func (r *Router) check(ctx context.Context) error {
 		return err
 	}
 	r.warnOfDatabase(ctx)
+	if r.store.pauses != nil {
+		r.readPauses(ctx) // a paused consumer should not begin to consume
+	}
 	if len(couldShare) > 0 {
 		logCouldShare.Log(r.logger,
 			watermill.LogFields{"consumers": strings.Join(couldShare, ", ")})

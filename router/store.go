@@ -6,6 +6,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/pauses"
 	"github.com/watermill-inbox/watermill-inbox/internal/unwrap"
 )
 
@@ -15,6 +16,7 @@ type storeFeatures struct {
 	acceptor     inboxstore.Acceptor
 	names        nameStore
 	backlog      backlogStore
+	pauses       *pauses.Cache
 	noRetryQueue bool // a custom dialect has no retry.sql
 }
 
@@ -33,6 +35,9 @@ func inspectStore(cfg Config) (f storeFeatures) {
 	f.acceptor, _ = unwrap.As[inboxstore.Acceptor](cfg.Inbox)
 	f.names, _ = unwrap.As[nameStore](cfg.Inbox)
 	f.backlog, _ = unwrap.As[backlogStore](cfg.Inbox)
+	if source, ok := unwrap.As[pauses.Source](cfg.Inbox); ok {
+		f.pauses = pauses.NewCache(source)
+	}
 	if d := cfg.UnitOfWork.Dialect(); d.SQL != nil {
 		_, inboxErr := fs.Stat(d.SQL, "inbox.sql") // the memory store's dialect has no files
 		_, retryErr := fs.Stat(d.SQL, "retry.sql")

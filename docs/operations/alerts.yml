@@ -33,12 +33,22 @@ groups:
           runbook: docs/operations/runbook.md#watermillinboxoutboxretrying
 
       - alert: WatermillInboxAcceptedStuck
-        expr: max by (job, router, consumer) (watermill_inbox_stored_oldest_age_seconds) > 60
+        expr: >-
+          max by (job, router, consumer) (watermill_inbox_stored_oldest_age_seconds) > 60
+          unless max by (job, router, consumer) (watermill_inbox_paused) == 1
         for: 5m
         labels: {severity: page}
         annotations:
           summary: Consumer {{ $labels.consumer }}{{ with $labels.router }} (router {{ . }}){{ end }} is not handling its accepted messages or retries; the oldest has been due for {{ $value | humanizeDuration }}.
           runbook: docs/operations/runbook.md#watermillinboxacceptedstuck
+
+      - alert: WatermillInboxConsumerPaused
+        expr: max by (job, router, consumer) (watermill_inbox_paused) == 1
+        for: 1h
+        labels: {severity: ticket}
+        annotations:
+          summary: Consumer {{ $labels.consumer }}{{ with $labels.router }} (router {{ . }}){{ end }} has been paused for over an hour.
+          runbook: docs/operations/runbook.md#watermillinboxconsumerpaused
 
       - alert: WatermillInboxNoDepth
         expr: >-

@@ -28,6 +28,8 @@ type Delivery struct {
 	Original Snapshot
 	// Message points to the message with which the delivery began. It is not a copy.
 	Message *message.Message
+	// Pause is safe for concurrent use, and can change at any time.
+	Pause Pause
 
 	decorating    atomic.Bool // a broker's message is passing the subscriber decorators
 	transportRead atomic.Bool // a decorator has read a context value of the transport

@@ -71,6 +71,11 @@ func (c *Cache) Current(ctx context.Context) (*Snapshot, error) {
 	if last := c.Last(); last.Fresh() {
 		return last, nil
 	}
+	return c.read(ctx)
+}
+
+// read queries the store. If the query fails, it returns the previous snapshot and the error.
+func (c *Cache) read(ctx context.Context) (*Snapshot, error) {
 	next := &Snapshot{at: time.Now(), changes: changes.Load()}
 	list, err := c.source.Pauses(ctx)
 	if err != nil && !errors.Is(err, errors.ErrUnsupported) {

@@ -24,6 +24,7 @@ type Stages struct {
 	Requeue    func(*message.Message) // nacks a message after a transient error, without dead-lettering it
 	RequeueAll bool                   // applies Requeue after every error
 	CustomID   bool                   // the message ID is not the UUID
+	Pause      *Pause                 // adds the stages that obey a pause of the consumer
 
 	Telemetry message.HandlerMiddleware // records the span and counts nacks
 	Abandoned message.HandlerMiddleware // acks after a joined transaction is rolled back
@@ -64,8 +65,8 @@ type Stages struct {
 
 // Outer returns the stages outside the application's middlewares.
 func (s Stages) Outer() []message.HandlerMiddleware {
-	return present(s.settle, s.Telemetry, s.Abandoned, s.Attempts, s.MarkUnreadable, s.DeadLetter,
-		s.Interrupted, s.Retry, s.ShortErrors, s.Recover, s.RejectUnreadable)
+	return present(s.settle, s.Telemetry, s.Abandoned, s.Pause.stage(s.Pause.wait), s.Attempts, s.MarkUnreadable, s.DeadLetter,
+		s.Interrupted, s.Retry, s.ShortErrors, s.Recover, s.RejectUnreadable, s.Pause.stage(s.Pause.reveal))
 }
 
 // Inner returns the stages between the application's middlewares and the handler.
@@ -74,11 +75,15 @@ func (s Stages) Inner() []message.HandlerMiddleware {
 	if s.Shared != nil {
 		transaction = present(s.sharedOr(transaction))
 	}
-	stages := append(present(s.FormerName), transaction...)
+	stages := append(present(s.Pause.stage(s.Pause.conceal), s.FormerName), transaction...)
 	if s.Replies != nil {
 		stages = append(stages, s.rollBackFailedCommand)
 	}
-	return append(stages, present(s.RefuseOutput, noteCorrelationID)...)
+	stages = append(stages, present(s.RefuseOutput, noteCorrelationID)...)
+	if s.Pause != nil && s.Transaction != nil { // a batch handler calls Pause.Check in its transaction
+		stages = append(stages, s.Pause.guard)
+	}
+	return stages
 }
 
 func (s Stages) sharedOr(separate []message.HandlerMiddleware) message.HandlerMiddleware {

@@ -16,6 +16,7 @@ type Depth struct {
 	Consumer  string // empty for the outbox
 	States    map[string]int64
 	OldestAge time.Duration
+	Paused    bool // only for a consumer
 }
 
 const (
@@ -40,6 +41,13 @@ func Observe(provider metric.MeterProvider, queue string, look func(context.Cont
 		metric.WithDescription("Unfinished and dead messages, by state. Counting is capped, so a value near or above 10,000 is a lower bound."))
 	oldest, _ := m.Float64ObservableGauge(queue+"oldest_age", metric.WithUnit("s"),
 		metric.WithDescription("How long the oldest unclaimed message has been due, or 0 if no unclaimed message is due. Retries that are due are included."))
+	instruments := []metric.Observable{depth, oldest}
+	var paused metric.Int64ObservableGauge
+	if queue == Stored {
+		paused, _ = m.Int64ObservableGauge("watermill_inbox.paused", metric.WithUnit("{consumer}"),
+			metric.WithDescription("1 if the consumer is paused, and 0 otherwise."))
+		instruments = append(instruments, paused)
+	}
 	ctx, cancel := context.WithCancel(context.Background())
 	w := &watch{ctx: ctx, look: look}
 	// The error is ignored: RegisterCallback fails only for instruments that another meter created.
@@ -50,12 +58,19 @@ func Observe(provider metric.MeterProvider, queue string, look func(context.Cont
 				of = append(of, attribute.String("consumer", d.Consumer))
 			}
 			o.ObserveFloat64(oldest, d.OldestAge.Seconds(), m.attributes(of...))
+			if paused != nil {
+				var value int64
+				if d.Paused {
+					value = 1
+				}
+				o.ObserveInt64(paused, value, m.attributes(of...))
+			}
 			for state, n := range d.States {
 				o.ObserveInt64(depth, n, m.attributes(append(of[:len(of):len(of)], attribute.String("state", state))...))
 			}
 		}
 		return nil
-	}, depth, oldest)
+	}, instruments...)
 	return func() {
 		_ = registration.Unregister()
 		cancel()

@@ -50,7 +50,9 @@ func (c *catalogue) Float64Histogram(name string, options ...metric.Float64Histo
 func (c *catalogue) Int64ObservableGauge(name string, options ...metric.Int64ObservableGaugeOption) (metric.Int64ObservableGauge, error) {
 	cfg := metric.NewInt64ObservableGaugeConfig(options...)
 	attributes := c.attributes
-	c.attributes = strings.TrimPrefix(attributes+", state", ", ")
+	if strings.HasSuffix(name, ".depth") {
+		c.attributes = strings.TrimPrefix(attributes+", state", ", ")
+	}
 	c.note("gauge", name, cfg.Unit(), cfg.Description())
 	c.attributes = attributes
 	return noop.Int64ObservableGauge{}, nil

@@ -36,6 +36,8 @@ type Step interface {
 type Handler interface {
 	// Describe returns the handler's name, and whether later messages wait for an unacked message.
 	Describe() (name string, ordered bool)
+	// Paused reports whether the handler's consumer is paused.
+	Paused() bool
 }
 
 type key[T any] struct{}

@@ -22,6 +22,9 @@ type Handshake struct {
 	OnDecoder func(Decoder) bool
 	// OnRescue is called by [OfferRescue].
 	OnRescue func() *Rescue
+	// OnSuspension is called by [OfferSuspension]. Its result, which may be nil, reports without
+	// blocking whether the handler's consumer is paused.
+	OnSuspension func() (paused func() bool)
 }
 
 type handshakeKey struct{}

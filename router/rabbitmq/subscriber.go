@@ -73,7 +73,8 @@ func (s *Subscriber) subscribe(ctx context.Context, topic string, inFlight int) 
 		return nil, fmt.Errorf("%w; a router closes its subscribers at shutdown, so create a new subscriber for each router", ErrClosed)
 	}
 	q := &subscription{subscriber: s, connection: s.connection, topic: topic, places: make(chan struct{}, inFlight), out: make(chan *message.Message), keepsUnreadable: transport.OfferDecoder(ctx, s.reread)}
-	q.ctx, q.cancel = context.WithCancel(ctx)
+	q.suspension = &transport.Suspension{Safe: s.cfg.keepsBacklog(), Requeue: s.GiveBack}
+	q.ctx, q.cancel = context.WithCancel(transport.OfferSuspension(ctx, q.suspension))
 	q.rescue = transport.OfferRescue(ctx)
 	running := false
 	defer func() { // deferred, because a function in the configuration may panic
@@ -261,6 +262,8 @@ type subscription struct {
 	ctx          context.Context // parent of the message contexts; canceled when the subscription ends
 	cancel       context.CancelFunc
 
+	suspension *transport.Suspension
+
 	narrow          int  // messages still to be fetched one at a time; see isolate
 	keepsUnreadable bool // the router accepts messages that the marshaler cannot decode
 
@@ -284,6 +287,12 @@ func (q *subscription) run(c *consumer) {
 		why := c.run()
 		if why == nil {
 			return
+		}
+		if errors.Is(why, errSuspended) {
+			if c, why = q.consume(q.ctx); why == nil {
+				q.report(c, nil)
+				continue
+			}
 		}
 		q.report(nil, why)
 		if time.Since(began) > time.Minute {

@@ -13,6 +13,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/pauses"
 	"github.com/watermill-inbox/watermill-inbox/internal/transport"
 )
 
@@ -37,6 +38,9 @@ type consumer struct {
 	cancelled  chan struct{}  // closed when stop has canceled the consumer at the broker
 	gone       chan struct{}  // closed when the channel is lost or about to be closed
 
+	suspended       atomic.Bool // the consumer is canceled, or not yet started, because of a pause
+	closedToSuspend atomic.Bool // see suspendByClosing
+
 	ready       int  // the number of messages for scan to expect
 	loggedLimit bool // a message near the delivery limit has been logged
 }
@@ -54,7 +58,7 @@ func (q *subscription) consume(ctx context.Context) (*consumer, error) {
 	c := &consumer{subscription: q, channel: channel, cancelled: make(chan struct{}), gone: make(chan struct{})}
 	c.closing = channel.NotifyClose(make(chan *amqp.Error, 1))
 	if c.ready, err = c.countReady(); err == nil {
-		err = c.start()
+		err = c.startUnlessSuspended()
 	}
 	if err != nil {
 		_ = channel.Close()
@@ -113,20 +117,21 @@ func (c *consumer) run() error {
 // when the subscription ends. It returns an error if the driver closes the deliveries channel,
 // which happens when the broker cancels the consumer or the AMQP channel closes.
 func (c *consumer) handOver() error {
-	if !c.scanned {
-		early := c.scan()
-		for i, d := range early {
-			if !c.pass(d) {
-				for _, rest := range early[i+1:] {
-					c.waiting = append(c.waiting, rest.DeliveryTag)
-				}
-				return nil
-			}
-		}
+	if !c.scanned && !c.passAll(c.scan()) {
+		return nil
 	}
-	for {
+	idle := time.NewTicker(pauses.Tick)
+	defer idle.Stop()
+	for c.suspend() {
 		select {
+		case <-idle.C:
 		case d, open := <-c.deliveries:
+			if !open && c.suspended.Load() {
+				if resumed, err := c.resume(); !resumed {
+					return err
+				}
+				continue
+			}
 			if !open {
 				return c.reason()
 			}
@@ -146,6 +151,20 @@ func (c *consumer) handOver() error {
 			return nil
 		}
 	}
+	return nil
+}
+
+// passAll calls pass for each delivery. It returns false if the subscription ends first.
+func (c *consumer) passAll(deliveries []amqp.Delivery) bool {
+	for i, d := range deliveries {
+		if !c.pass(d) {
+			for _, rest := range deliveries[i+1:] {
+				c.waiting = append(c.waiting, rest.DeliveryTag)
+			}
+			return false
+		}
+	}
+	return true
 }
 
 // widen restores the normal prefetch count, which was lowered to 1 after an undecodable message. It
@@ -163,6 +182,9 @@ func (c *consumer) widen() error {
 
 // reason returns the reason why the deliveries channel was closed.
 func (c *consumer) reason() error {
+	if c.closedToSuspend.Load() {
+		return errSuspended
+	}
 	if !c.channel.IsClosed() {
 		return errCancelled
 	}
@@ -270,6 +292,14 @@ func (c *consumer) stop() {
 
 // endConsuming cancels the consumer at the broker and returns the tags of the prefetched messages.
 func (c *consumer) endConsuming() (waiting []uint64) {
+	for _, d := range c.cancelConsumer() {
+		waiting = append(waiting, d.DeliveryTag)
+	}
+	return waiting
+}
+
+// cancelConsumer cancels the consumer at the broker and returns the prefetched messages.
+func (c *consumer) cancelConsumer() (prefetched []amqp.Delivery) {
 	defer c.connection.bound()()
 	cancelled := make(chan struct{})
 	go func() { // Cancel can block until the deliveries are drained
@@ -277,10 +307,10 @@ func (c *consumer) endConsuming() (waiting []uint64) {
 		_ = c.channel.Cancel(c.tag, false)
 	}()
 	for d := range c.deliveries {
-		waiting = append(waiting, d.DeliveryTag)
+		prefetched = append(prefetched, d)
 	}
 	<-cancelled
-	return waiting
+	return prefetched
 }
 
 // window is a Subscriber with a different in-flight limit.

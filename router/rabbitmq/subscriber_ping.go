@@ -7,9 +7,9 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 )
 
-// Ping returns an error unless every subscription is consuming its queue. A subscription resumes
-// by itself after an outage, and Ping then succeeds again. If there are no subscriptions, Ping
-// connects if necessary, and returns an error if the broker is unreachable.
+// Ping returns an error unless every subscription is consuming its queue or has a paused consumer.
+// A subscription resumes by itself after an outage, and Ping then succeeds again. If there are no
+// subscriptions, Ping connects if necessary, and returns an error if the broker is unreachable.
 //
 // The router's readiness check calls Ping.
 func (s *Subscriber) Ping(ctx context.Context) error {

@@ -22,6 +22,7 @@ func (c *consumer) await(msg *message.Message, d amqp.Delivery, givenBack *atomi
 	gone, back := false, false
 	select {
 	case <-msg.Acked():
+		c.suspendBeforeAck()
 		c.acks.ack(tag)
 	case <-msg.Nacked():
 		if back = givenBack.Load(); !back {
@@ -33,7 +34,7 @@ func (c *consumer) await(msg *message.Message, d amqp.Delivery, givenBack *atomi
 	if back { // delay in a goroutine, so that the message's slot is freed
 		go func() {
 			defer c.handed.Done()
-			if c.pause(redeliveryDelay(d)); !c.returnsOnClose() {
+			if c.pause(redeliveryDelay(d)); !c.returnsOnClose() && !c.suspendByClosing() {
 				c.acks.giveBack(tag)
 			}
 		}()

@@ -166,6 +166,8 @@ func (h *Harness) ready() (ready []*pending) {
 	for _, p := range h.backlog {
 		switch {
 		case blocked[p.sub], p.sub.ctx.Err() != nil:
+		case len(ready) == 0 && p.sub.handler.Paused():
+			blocked[p.sub] = true
 		case p.running, p.nacks >= maxNacks:
 			_, blocked[p.sub] = p.sub.handler.Describe()
 		case len(ready) == 0 || ready[0].sub == p.sub:

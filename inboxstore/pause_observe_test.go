@@ -1,0 +1,35 @@
+package inboxstore_test
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+	"go.opentelemetry.io/otel/sdk/metric"
+	"go.opentelemetry.io/otel/sdk/metric/metricdata"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+func TestF1_GaugeShowsPausedConsumers(t *testing.T) {
+	store, reader := inboxstore.NewMemory(uow.NewMemory()), metric.NewManualReader()
+	for _, name := range []string{"billing", "without-inbox"} {
+		_, err := store.Pause(t.Context(), inbox.Pause{Name: name})
+		require.NoError(t, err)
+	}
+	defer store.Observe(metric.NewMeterProvider(metric.WithReader(reader)), func() []string { return []string{"billing", "shipping"} })()
+
+	var collected metricdata.ResourceMetrics
+	require.NoError(t, reader.Collect(t.Context(), &collected))
+	paused := map[string]int64{}
+	for _, m := range collected.ScopeMetrics[0].Metrics {
+		if m.Name == "watermill_inbox.paused" {
+			for _, point := range m.Data.(metricdata.Gauge[int64]).DataPoints {
+				consumer, _ := point.Attributes.Value("consumer")
+				paused[consumer.AsString()] = point.Value
+			}
+		}
+	}
+	require.Equal(t, map[string]int64{"billing": 1, "shipping": 0, "without-inbox": 1}, paused)
+}

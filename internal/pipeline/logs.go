@@ -1,0 +1,10 @@
+package pipeline
+
+import "github.com/watermill-inbox/watermill-inbox/internal/logline"
+
+var logPausedUnacked = logline.Info{
+	Event:   "paused_message_unacked",
+	Message: "WARNING: a paused message stays unacknowledged",
+	Detail:  "The message cannot be stored in the inbox. During a long pause, the broker can drop or dead-letter it, for example at its delivery limit. GoChannel loses it at shutdown.",
+	Remedy:  "Keep the pause short. See docs/pausing.md for the settings that let the inbox store paused messages.",
+}

@@ -1,0 +1,183 @@
+package pipeline
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill"
+	"github.com/ThreeDotsLabs/watermill/message"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/pauses"
+	"github.com/watermill-inbox/watermill-inbox/internal/testhook"
+	"github.com/watermill-inbox/watermill-inbox/internal/transport"
+)
+
+// Pause keeps the handlers of paused consumers from starting. It has four stages, outermost first:
+//
+//   - wait stores or holds a paused message, outside any transaction.
+//   - reveal and conceal enclose the application's middlewares. They hide [delivery.ErrPaused] from
+//     those middlewares, which would retry, count or dead-letter it.
+//   - guard runs directly before the handler. It stops a delivery that passed wait before the pause.
+type Pause struct {
+	Cache    *pauses.Cache
+	Consumer func(*message.Message) string
+	// Plan decides what happens to a paused message from a broker.
+	Plan func(*message.Message) PausePlan
+	// Ending is closed when the subscription is about to end. It may be nil.
+	Ending <-chan struct{}
+	Logger watermill.LoggerAdapter
+
+	warned sync.Map // by consumer
+}
+
+// PausePlan describes how a message from a broker waits for the end of a pause.
+type PausePlan struct {
+	// Store is set if the message should be stored in the inbox and acked. Otherwise, or if storing
+	// fails, the message is held.
+	Store bool
+	// Hold is how long the message can stay unacked before it is nacked. Zero means no limit.
+	Hold time.Duration
+	// Safe is set if holding and nacking the message cannot make the broker drop it.
+	Safe bool
+	// Requeue, if set, nacks the message in a way that cannot dead-letter it. It is for pipelines
+	// without [Stages.Requeue].
+	Requeue func()
+}
+
+func (p *Pause) wait(next message.HandlerFunc) message.HandlerFunc {
+	return func(msg *message.Message) ([]*message.Message, error) {
+		ctx, consumer, arrived := msg.Context(), p.Consumer(msg), time.Now()
+		for paused := p.Cache.Paused(ctx, consumer); ; paused = true {
+			if paused {
+				if stored, err := p.sitOut(msg, consumer, arrived, next); stored || err != nil {
+					return nil, err
+				}
+			}
+			produced, err := next(msg)
+			if err == nil || !errors.Is(err, delivery.ErrPaused) {
+				return produced, err
+			}
+			msg.SetContext(ctx)
+		}
+	}
+}
+
+// sitOut stores a paused message, or holds it until the pause ends. It returns an error if the
+// message must be nacked.
+func (p *Pause) sitOut(msg *message.Message, consumer string, arrived time.Time, next message.HandlerFunc) (stored bool, err error) {
+	ctx, d := msg.Context(), delivery.In(msg.Context())
+	d.Report(delivery.Unknown, nil)
+	// The inbox subscriber releases a nacked message. The short hold prevents a busy loop while its
+	// cache disagrees with this one.
+	plan := PausePlan{Hold: pauses.MaxAge, Safe: true}
+	if d.Stored == nil {
+		plan = p.Plan(msg)
+	}
+	store := func() bool {
+		if !plan.Store && !d.Rescue || ctx.Err() != nil {
+			return false
+		}
+		d.Pause.Store.Store(true)
+		defer d.Pause.Store.Store(false)
+		_, err := next(msg)
+		return err == nil
+	}
+	if store() {
+		return true, nil
+	}
+	if p.hold(ctx, consumer, arrived, plan) {
+		return false, nil
+	}
+	if store() { // the database may have recovered
+		return true, nil
+	}
+	d.Pause.Nacked.Store(true)
+	if plan.Requeue != nil {
+		plan.Requeue()
+	}
+	return false, errStillPaused
+}
+
+// errStillPaused nacks a held message. It wraps context.Canceled, so Watermill does not log it.
+var errStillPaused = fmt.Errorf("%w: %w", delivery.ErrPaused, context.Canceled)
+
+// hold waits for the end of the pause, and reports whether it came within the plan's limit.
+func (p *Pause) hold(ctx context.Context, consumer string, arrived time.Time, plan PausePlan) bool {
+	if testhook.In[testhook.Step](ctx) != nil {
+		return false // package routertest keeps the nacked message until the pause ends
+	}
+	if !plan.Safe {
+		if _, warned := p.warned.LoadOrStore(consumer, true); !warned {
+			logPausedUnacked.Log(p.Logger, watermill.LogFields{"consumer": consumer, "topic": message.SubscribeTopicFromCtx(ctx)})
+		}
+	}
+	if plan.Hold > 0 {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithDeadline(ctx, arrived.Add(min(plan.Hold, transport.PauseHold)))
+		defer cancel()
+	}
+	return p.Cache.Wait(ctx, consumer, p.Ending)
+}
+
+func (p *Pause) reveal(next message.HandlerFunc) message.HandlerFunc {
+	return func(msg *message.Message) ([]*message.Message, error) {
+		if p.Cache.Last().Has(p.Consumer(msg)) && p.Cache.Paused(msg.Context(), p.Consumer(msg)) {
+			return nil, delivery.ErrPaused // the pause began during a backoff
+		}
+		state := &delivery.In(msg.Context()).Pause
+		state.Watched.Store(true)
+		produced, err := next(msg)
+		if state.Stopped.Swap(false) {
+			return nil, delivery.ErrPaused
+		}
+		return produced, err
+	}
+}
+
+func (*Pause) conceal(next message.HandlerFunc) message.HandlerFunc {
+	return func(msg *message.Message) ([]*message.Message, error) {
+		ctx := msg.Context()
+		produced, err := next(msg)
+		if err != nil && errors.Is(err, delivery.ErrPaused) && delivery.ReportStopped(ctx) {
+			return nil, nil
+		}
+		return produced, err
+	}
+}
+
+func (p *Pause) guard(next message.HandlerFunc) message.HandlerFunc {
+	return func(msg *message.Message) ([]*message.Message, error) {
+		if err := p.Check(msg.Context(), msg); err != nil {
+			return nil, err
+		}
+		return next(msg)
+	}
+}
+
+// Check returns an error unless the handler of msg may start. ctx carries the handler's transaction,
+// if it has one. p may be nil.
+func (p *Pause) Check(ctx context.Context, msg *message.Message) error {
+	if p == nil {
+		return nil
+	}
+	switch paused, err := p.Cache.Verify(ctx, p.Consumer(msg)); {
+	case err != nil:
+		return fmt.Errorf("%w: %w", inbox.ErrStore, err)
+	case paused:
+		return delivery.ErrPaused
+	}
+	return nil
+}
+
+// stage returns m, or nil if p is nil.
+func (p *Pause) stage(m message.HandlerMiddleware) message.HandlerMiddleware {
+	if p == nil {
+		return nil
+	}
+	return m
+}

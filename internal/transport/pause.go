@@ -1,0 +1,67 @@
+package transport
+
+import (
+	"context"
+	"sync/atomic"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+)
+
+// PauseHold is the longest time for which a paused message stays unacked. A prefetched message can
+// wait as long again for its turn, and the sum must stay below RabbitMQ's timeout of 30 minutes.
+const PauseHold = 10 * time.Minute
+
+// Suspension tells a subscription when to stop consuming, so that the backlog of a paused consumer
+// stays in the broker.
+type Suspension struct {
+	// Safe is set if the broker keeps the backlog while nothing consumes it.
+	Safe bool
+	// Requeue is [Traits.Requeue].
+	Requeue func(*message.Message)
+
+	router   func() bool // nil without package router
+	reported atomic.Pointer[func() bool]
+}
+
+type suspensionKey struct{}
+
+// OfferSuspension connects s to the router, if ctx has a [Handshake]. The subscriber must derive its
+// message contexts from the result, so that middleware.Chain can find s.
+func OfferSuspension(ctx context.Context, s *Suspension) context.Context {
+	if h, _ := ctx.Value(handshakeKey{}).(*Handshake); h != nil && h.OnSuspension != nil {
+		s.router = h.OnSuspension()
+	}
+	return context.WithValue(ctx, suspensionKey{}, s)
+}
+
+// SuspensionIn returns the Suspension of the subscription that delivered a message, or nil.
+func SuspensionIn(ctx context.Context) *Suspension {
+	s, _ := ctx.Value(suspensionKey{}).(*Suspension)
+	return s
+}
+
+// While suspends the subscription until paused returns false.
+func (s *Suspension) While(paused func() bool) { s.reported.Store(&paused) }
+
+// Active reports whether the subscription should stop consuming.
+func (s *Suspension) Active() bool {
+	if !s.Safe {
+		return false
+	}
+	if paused := s.reported.Load(); paused != nil {
+		if (*paused)() {
+			return true
+		}
+		s.reported.CompareAndSwap(paused, nil)
+	}
+	return s.router != nil && s.router()
+}
+
+// KeepsBacklog reports whether the subscriber reads a log, which has no delivery limit and keeps
+// unacked messages in order.
+func (t *Traits) KeepsBacklog() bool { return t.Partitioned || t.Serial }
+
+// NackMayDiscard reports whether a subscriber with this name has a setting with which a nack removes
+// the message from its queue.
+func NackMayDiscard(name string) bool { return name == amqpName }

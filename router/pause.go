@@ -1,0 +1,147 @@
+package router
+
+import (
+	"cmp"
+	"context"
+
+	"github.com/ThreeDotsLabs/watermill"
+	"github.com/ThreeDotsLabs/watermill/message"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/pauses"
+	"github.com/watermill-inbox/watermill-inbox/internal/pipeline"
+	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/internal/timeutil"
+	"github.com/watermill-inbox/watermill-inbox/internal/transport"
+)
+
+// watchPauses keeps the cache of pauses fresh, so that messages need no query. It logs when a
+// consumer of this router is paused or resumed.
+func (r *Router) watchPauses(ctx context.Context) error {
+	if r.store.pauses == nil {
+		return nil
+	}
+	warned, logged := false, map[string]bool{}
+	for timeutil.Sleep(ctx, pauses.MaxAge) {
+		now := r.readPauses(ctx)
+		if now.Unsupported != nil && !warned {
+			warned = true
+			logPausesUnavailable.Log(r.logger, watermill.LogFields{"err": now.Unsupported.Error()})
+		}
+		for _, consumer := range now.Names {
+			if !logged[consumer] && r.handles(consumer) {
+				logged[consumer] = true
+				logConsumerPaused.Log(r.logger, watermill.LogFields{"consumer": consumer})
+			}
+		}
+		for consumer := range logged {
+			if !now.Has(consumer) {
+				delete(logged, consumer)
+				logConsumerUnpaused.Log(r.logger, watermill.LogFields{"consumer": consumer})
+			}
+		}
+	}
+	return nil
+}
+
+// readPauses refreshes the cache of pauses, and returns its latest snapshot. It ignores errors,
+// because a delivery repeats the query if the snapshot is outdated, and then logs its failure.
+func (r *Router) readPauses(ctx context.Context) *pauses.Snapshot {
+	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
+	defer cancel()
+	now, _ := r.store.pauses.Current(ctx)
+	return now
+}
+
+// handles reports whether a running handler has the consumer name, even if its inbox is off.
+func (r *Router) handles(consumer string) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for h := range r.handlers {
+		if h.plan.consumer == consumer {
+			return true
+		}
+		for _, a := range h.served {
+			if a.consumer == consumer {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// Paused reports whether the handler's consumer is paused, for package routertest.
+func (h *handler) Paused() bool {
+	cache := h.router.store.pauses
+	if cache == nil {
+		return false
+	}
+	paused, _ := cache.Verify(context.Background(), h.plan.consumer) // the delivery reports the error
+	return paused
+}
+
+// pauseStages returns the stages that make the handler obey pauses, or nil if the router has no
+// store with pauses.
+func (h *handler) pauseStages() *pipeline.Pause {
+	if h.router.store.pauses == nil {
+		return nil
+	}
+	return &pipeline.Pause{Cache: h.router.store.pauses, Consumer: h.consumer, Plan: h.pausePlan, Ending: h.ending, Logger: h.router.logger}
+}
+
+// pausePlan decides how a message from the broker waits for the end of a pause.
+func (h *handler) pausePlan(msg *message.Message) pipeline.PausePlan {
+	p, d := &h.plan, delivery.In(msg.Context())
+	_, partitioned := transport.Partition(d.Context)
+	plan := pipeline.PausePlan{Hold: cmp.Or(p.transport.HoldLimit, transport.ShortHold), Safe: partitioned || p.transport.KeepsBacklog()}
+	if p.spec.cfg.Joiner != nil {
+		plan.Hold = min(plan.Hold, transport.TransactionHold)
+	} else if !plan.Safe && p.receivesStored && !h.router.store.noRetryQueue {
+		// A stored message could fail without the context values of its subscriber.
+		plan.Store = h.storingKeepsOrder(msg, d.Hold) && !transport.HasOwnValues(d.Context, d.Subscription)
+	}
+	if s := transport.SuspensionIn(d.Context); s != nil && p.transport.Requeue != nil {
+		plan.Safe = s.Safe
+	}
+	if p.nackDiscards() && p.transport.Requeue == nil {
+		plan.Hold = 0 // a nack would remove the message from its queue
+	}
+	return plan
+}
+
+// storingKeepsOrder reports whether msg can wait in the retry queue, because later messages either
+// queue behind it or may overtake it.
+func (h *handler) storingKeepsOrder(msg *message.Message, hold delivery.Hold) bool {
+	switch p := &h.plan; {
+	case h.retryPolicy(msg).Aside, hold.Key != "" && !hold.Unacked:
+		return true
+	case p.onBackoff == failHold:
+		return false
+	case p.ordering == transport.Unknown:
+		return p.transport.Flat || p.transport.Concurrent // an unordered subscriber inside a wrapper
+	default:
+		return p.ordering == transport.Unordered
+	}
+}
+
+// offerSuspension implements [transport.Handshake.OnSuspension].
+func (s *subscription) offerSuspension() (paused func() bool) {
+	cache, spec := s.router.store.pauses, &s.request.spec
+	if cache == nil || s.request.done.Load() {
+		return nil
+	}
+	expected, _ := rowformat.ResolveConsumer(s.router.cfg.naming(spec.name, spec.cfg.Consumer))
+	named := spec.name != "" || spec.cfg.Consumer != ""
+	return func() bool {
+		switch now := cache.Last(); {
+		case len(now.Names) == 0:
+			return false
+		case s.resolved.Load():
+			return now.Has(s.plan.consumer)
+		case named:
+			return now.Has(expected)
+		}
+		// A handler of the embedded router has no known name until Subscribe has returned.
+		return !isClosed(s.prepared)
+	}
+}

@@ -1,0 +1,84 @@
+package rabbitmq
+
+import (
+	"errors"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/pauses"
+)
+
+// While its handler's consumer is paused, a subscription is suspended: it cancels its AMQP consumer
+// and keeps the channel open. The backlog then stays in the queue and uses no deliveries.
+
+// errSuspended ends a consumer that has closed its channel to return a paused message.
+var errSuspended = errors.New("rabbitmq: the subscription is suspended")
+
+// keepsBacklog reports whether the queue is known to keep its messages while nothing consumes it.
+func (c SubscriberConfig) keepsBacklog() bool {
+	has := func(argument string) bool { return c.Queue.Arguments[argument] != nil }
+	dropsOverflow := (has("x-max-length") || has("x-max-length-bytes")) && c.Queue.Arguments["x-overflow"] != "reject-publish"
+	return !c.Queue.AutoDelete && !c.Queue.Exclusive && !has("x-expires") && !has("x-message-ttl") && !dropsOverflow
+}
+
+// startUnlessSuspended starts consuming, unless the subscription is suspended.
+func (c *consumer) startUnlessSuspended() error {
+	if !c.suspension.Active() {
+		return c.start()
+	}
+	none := make(chan amqp.Delivery)
+	close(none)
+	c.deliveries = none
+	c.suspended.Store(true)
+	return nil
+}
+
+// suspend cancels an unordered consumer if the subscription is suspended, and passes the prefetched
+// messages on. It returns false if the subscription ends first.
+func (c *consumer) suspend() bool {
+	if c.inOrder() || c.suspended.Load() || !c.suspension.Active() {
+		return true
+	}
+	c.suspended.Store(true)
+	return c.passAll(c.cancelConsumer())
+}
+
+// suspendBeforeAck cancels an ordered consumer if the subscription is suspended. The moment before
+// an ack is the only safe one: the unacked message is finished, and it keeps the broker from sending
+// another. At any other time, a standby consumer could overtake a message that was sent to c.
+func (c *consumer) suspendBeforeAck() {
+	if c.inOrder() && c.suspension.Active() {
+		defer c.connection.bound()()
+		c.suspended.Store(true)
+		_ = c.channel.Cancel(c.tag, false) // fails only if the channel is closed
+	}
+}
+
+// suspendByClosing closes the channel of an ordered consumer if the subscription is suspended, and
+// reports whether it did. That requeues the unhandled message and cancels the consumer atomically.
+func (c *consumer) suspendByClosing() bool {
+	if !c.inOrder() || !c.suspension.Active() {
+		return false
+	}
+	defer c.connection.bound()()
+	c.closedToSuspend.Store(true)
+	c.report(nil, nil) // the closed channel is not an outage
+	_ = c.channel.Close()
+	return true
+}
+
+// resume waits for the end of the suspension, and starts consuming again. It returns false if the
+// subscription ends or the channel is lost.
+func (c *consumer) resume() (bool, error) {
+	for c.suspension.Active() && !c.channel.IsClosed() {
+		if !c.subscription.pause(pauses.Tick) {
+			return false, nil
+		}
+	}
+	if c.channel.IsClosed() {
+		return false, c.reason()
+	}
+	c.suspended.Store(false)
+	err := c.start()
+	return err == nil, err
+}

@@ -1,0 +1,179 @@
+package control_test
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strconv"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill"
+	"github.com/ThreeDotsLabs/watermill/message"
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/router"
+)
+
+// pauseBroker is a queue that redelivers a nacked message in place, and counts acks and nacks.
+type pauseBroker struct {
+	inFlight    int
+	queue       chan string
+	acks, nacks atomic.Int64
+}
+
+func newPauseBroker(inFlight int) *pauseBroker {
+	return &pauseBroker{inFlight: inFlight, queue: make(chan string, 100)}
+}
+
+func (b *pauseBroker) send(ids ...string) {
+	for _, id := range ids {
+		b.queue <- id
+	}
+}
+
+func (b *pauseBroker) InOrder() bool              { return b.inFlight == 1 }
+func (b *pauseBroker) AckDeadline() time.Duration { return 30 * time.Second }
+func (b *pauseBroker) Close() error               { return nil }
+
+func (b *pauseBroker) Subscribe(ctx context.Context, _ string) (<-chan *message.Message, error) {
+	out := make(chan *message.Message)
+	var workers sync.WaitGroup
+	for range b.inFlight {
+		workers.Go(func() {
+			for ctx.Err() == nil {
+				select {
+				case id := <-b.queue:
+					b.deliver(ctx, id, out)
+				case <-ctx.Done():
+				}
+			}
+		})
+	}
+	go func() { workers.Wait(); close(out) }()
+	return out, nil
+}
+
+func (b *pauseBroker) deliver(ctx context.Context, id string, out chan<- *message.Message) {
+	for {
+		msg := message.NewMessageWithContext(ctx, id, []byte(id))
+		select {
+		case out <- msg:
+		case <-ctx.Done():
+			return
+		}
+		select {
+		case <-msg.Acked():
+			b.acks.Add(1)
+			return
+		case <-msg.Nacked():
+			b.nacks.Add(1)
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// pauseRuns records the IDs of handler runs.
+type pauseRuns struct {
+	mu  sync.Mutex
+	ids []string
+}
+
+func (r *pauseRuns) handle(msg *message.Message) error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.ids = append(r.ids, msg.UUID)
+	return nil
+}
+
+func (r *pauseRuns) list() []string {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return slices.Clone(r.ids)
+}
+
+func (r *pauseRuns) await(t *testing.T, n int) []string {
+	t.Helper()
+	pauseAwait(t, fmt.Sprintf("%d handler runs", n), func() bool { return len(r.list()) >= n })
+	return r.list()
+}
+
+func pauseAwait(t *testing.T, what string, done func() bool) {
+	t.Helper()
+	for deadline := time.Now().Add(time.Minute); !done(); time.Sleep(20 * time.Millisecond) {
+		require.True(t, time.Now().Before(deadline), "timed out waiting for %s", what)
+	}
+}
+
+func pauseIDs(n int) (ids []string) {
+	for i := range n {
+		ids = append(ids, strconv.Itoa(i))
+	}
+	return ids
+}
+
+func pauseBilling(t *testing.T, s stores) {
+	t.Helper()
+	_, err := s.inbox.Pause(t.Context(), inbox.Pause{Name: "billing"})
+	require.NoError(t, err)
+}
+
+func pauseEnd(t *testing.T, s stores) {
+	t.Helper()
+	_, err := s.inbox.Resume(t.Context(), "billing")
+	require.NoError(t, err)
+}
+
+func pauseStored(t *testing.T, s stores) inboxstore.Stored {
+	t.Helper()
+	stored, err := s.inbox.(interface {
+		Stored(context.Context, string) (inboxstore.Stored, error)
+	}).Stored(t.Context(), "billing")
+	require.NoError(t, err)
+	return stored
+}
+
+// pauseRouter is a running router.
+type pauseRouter struct {
+	*router.Router
+	logs *watermill.CaptureLoggerAdapter
+	stop func()
+}
+
+func startPauseRouter(t *testing.T, s stores, add func(*router.Router)) pauseRouter {
+	t.Helper()
+	logs := watermill.NewCaptureLogger()
+	r, err := router.New(router.Config{Inbox: s.inbox}, logs)
+	require.NoError(t, err)
+	add(r)
+	result := make(chan error, 1)
+	go func() { result <- r.Run(context.Background()) }()
+	select {
+	case <-r.Running():
+	case err := <-result:
+		require.FailNow(t, "the router did not start", "%v", err)
+	}
+	stop := sync.OnceFunc(func() {
+		require.NoError(t, r.Close())
+		require.NoError(t, <-result)
+	})
+	t.Cleanup(stop)
+	return pauseRouter{r, logs, stop}
+}
+
+// logged returns the number of log lines with the event name.
+func (r pauseRouter) logged(event string) (n int) {
+	for _, lines := range r.logs.Captured() {
+		for _, line := range lines {
+			if line.Fields["event"] == event {
+				n++
+			}
+		}
+	}
+	return n
+}

@@ -1,0 +1,359 @@
+package control_test
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill"
+	"github.com/ThreeDotsLabs/watermill/message"
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/middleware"
+	"github.com/watermill-inbox/watermill-inbox/migrate"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+	"github.com/watermill-inbox/watermill-inbox/router"
+	"github.com/watermill-inbox/watermill-inbox/router/routertest"
+)
+
+func TestF1_PausedMessagesAreStoredAndKeepTheirOrder(t *testing.T) {
+	onAllStores(t, func(t *testing.T, s stores) {
+		var billing, shipping pauseRuns
+		orders, parcels, ids := newPauseBroker(1), newPauseBroker(1), pauseIDs(6)
+		pauseBilling(t, s)
+		orders.send(ids[:4]...)
+		r := startPauseRouter(t, s, func(r *router.Router) {
+			r.AddConsumerHandler("billing", "orders", orders, billing.handle)
+			r.AddConsumerHandler("shipping", "parcels", parcels, shipping.handle)
+		})
+		pauseAwait(t, "the acks", func() bool { return orders.acks.Load() == 4 })
+		parcels.send("parcel")
+		shipping.await(t, 1)
+		require.Empty(t, billing.list())
+		require.NoError(t, r.Ready(t.Context()))
+
+		pauseEnd(t, s)
+		orders.send(ids[4:]...)
+		require.Equal(t, ids, billing.await(t, len(ids)))
+		require.Zero(t, orders.nacks.Load())
+		require.Zero(t, pauseStored(t, s).Dead)
+	})
+}
+
+func TestF1_RedeliveryOfAProcessedMessageIsAcked(t *testing.T) {
+	inMemory(t, func(t *testing.T, s stores) {
+		var runs pauseRuns
+		broker := newPauseBroker(1)
+		startPauseRouter(t, s, func(r *router.Router) { r.AddConsumerHandler("billing", "orders", broker, runs.handle) })
+		broker.send("a")
+		runs.await(t, 1)
+		pauseBilling(t, s)
+		broker.send("a")
+		pauseAwait(t, "the acks", func() bool { return broker.acks.Load() == 2 })
+		require.Zero(t, pauseStored(t, s))
+	})
+}
+
+// The application's middleware pauses the consumer after the messages have passed the first check.
+func TestF1_DeliveryUnderWayDoesNotStartItsHandler(t *testing.T) {
+	for name, cfg := range map[string]router.SubscriberConfig{
+		"transactional":      {},
+		"count before start": {Retry: router.Retry{CountBeforeStart: true}},
+		"leased":             {Mode: router.Leased},
+		"shared":             {Batch: 4},
+		"batch handler":      {},
+		"inbox off":          {EnableInbox: router.Off},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inMemory(t, func(t *testing.T, s stores) {
+				var runs pauseRuns
+				var failures atomic.Int64
+				broker, ids, paused := newPauseBroker(4), pauseIDs(4), make(chan struct{})
+				record := func(msg *message.Message) error {
+					assert.Equal(t, msg.UUID+"!", string(msg.Payload), "the middleware's change applies once")
+					if name != "inbox off" && name != "batch handler" {
+						pauseFirstAttempt(t, msg)
+					}
+					return runs.handle(msg)
+				}
+				r := startPauseRouter(t, s, func(r *router.Router) {
+					r.AddMiddleware(func(next message.HandlerFunc) message.HandlerFunc {
+						return func(msg *message.Message) ([]*message.Message, error) {
+							<-paused
+							msg.Payload = append(msg.Payload, '!')
+							produced, err := next(msg)
+							if err != nil {
+								failures.Add(1)
+							}
+							return produced, err
+						}
+					})
+					if name != "batch handler" {
+						r.AddConsumerHandler("billing", "orders", router.Configure(broker, cfg), record)
+						return
+					}
+					r.AddBatchHandler("billing", "orders", broker, router.BatchConfig{MaxMessages: 4, Wait: time.Second},
+						func(_ context.Context, batch []*message.Message) (_ []*message.Message, err error) {
+							for _, msg := range batch {
+								err = errors.Join(err, record(msg))
+							}
+							return nil, err
+						})
+				})
+				broker.send(ids...)
+				time.Sleep(time.Second)
+				pauseBilling(t, s)
+				close(paused)
+				time.Sleep(time.Minute)
+				require.Empty(t, runs.list())
+				if name == "inbox off" {
+					require.Zero(t, broker.acks.Load())
+					require.EqualValues(t, 4*4, broker.nacks.Load(), "one nack per half ack deadline")
+					require.Equal(t, 1, r.logged("paused_message_unacked"))
+				} else {
+					require.EqualValues(t, 4, broker.acks.Load())
+					require.Zero(t, broker.nacks.Load())
+				}
+
+				pauseEnd(t, s)
+				time.Sleep(5 * time.Second)
+				require.ElementsMatch(t, ids, runs.list())
+				require.Zero(t, failures.Load(), "the application's middleware saw an error")
+				require.Zero(t, pauseStored(t, s))
+				require.Empty(t, r.logs.Captured()[watermill.ErrorLogLevel])
+				require.Equal(t, []int{1, 1}, []int{r.logged("consumer_paused"), r.logged("consumer_pause_ended")})
+			})
+		})
+	}
+}
+
+func pauseFirstAttempt(t *testing.T, msg *message.Message) {
+	attempt, err := middleware.Attempt(msg.Context())
+	assert.NoError(t, err)
+	assert.Equal(t, 1, attempt, "the pause was counted as an attempt")
+}
+
+// The pause outdates the cache after the first check, so the handler's transaction reads the pauses.
+// On SQLite, that transaction has the pool's only connection.
+func TestF1_OutdatedPausesAreReadInTheTransaction(t *testing.T) {
+	onSQL(t, func(t *testing.T, s stores) {
+		var runs pauseRuns
+		broker := newPauseBroker(1)
+		startPauseRouter(t, s, func(r *router.Router) {
+			r.AddMiddleware(func(next message.HandlerFunc) message.HandlerFunc {
+				return func(msg *message.Message) ([]*message.Message, error) {
+					_, err := s.inbox.Pause(t.Context(), inbox.Pause{Name: "billing"})
+					assert.NoError(t, err)
+					return next(msg)
+				}
+			})
+			r.AddConsumerHandler("billing", "orders", broker, runs.handle)
+		})
+		broker.send("a")
+		pauseAwait(t, "the ack", func() bool { return broker.acks.Load() == 1 })
+		require.Empty(t, runs.list())
+		require.Equal(t, inboxstore.Stored{Waiting: 1}, pauseStored(t, s))
+	})
+}
+
+func TestF1_PauseStopsImmediateRetries(t *testing.T) {
+	inMemory(t, func(t *testing.T, s stores) {
+		var runs pauseRuns
+		broker := newPauseBroker(2)
+		startPauseRouter(t, s, func(r *router.Router) {
+			r.AddConsumerHandler("billing", "orders", broker, func(msg *message.Message) error {
+				if _ = runs.handle(msg); len(runs.list()) > 1 {
+					pauseFirstAttempt(t, msg)
+					return nil
+				}
+				pauseBilling(t, s)
+				return errors.New("the payment service is down")
+			})
+		})
+		broker.send("a")
+		time.Sleep(time.Minute)
+		require.Len(t, runs.list(), 1)
+		pauseEnd(t, s)
+		runs.await(t, 2)
+		require.Zero(t, pauseStored(t, s).Dead)
+	})
+}
+
+func TestF1_ClaimedMessagesAreReleasedInOrder(t *testing.T) {
+	onAllStores(t, func(t *testing.T, s stores) {
+		ids := pauseIDs(5)
+		for _, id := range ids {
+			_, err := s.inbox.(inboxstore.Acceptor).AcceptOwn(t.Context(), inboxstore.Envelope{
+				Consumer: "billing", Envelope: outboxstore.Envelope{Message: message.NewMessage(id, nil), OrderingKey: "customer"},
+			})
+			require.NoError(t, err)
+		}
+		var runs pauseRuns
+		startPauseRouter(t, s, func(r *router.Router) {
+			r.AddConsumerHandler("billing", "orders", newPauseBroker(2), func(msg *message.Message) (err error) {
+				if pauseFirstAttempt(t, msg); msg.UUID == "1" {
+					_, err = s.inbox.Pause(msg.Context(), inbox.Pause{Name: "billing"})
+				}
+				return errors.Join(err, runs.handle(msg))
+			})
+		})
+		runs.await(t, 2)
+		pauseAwait(t, "the release", func() bool { return pauseStored(t, s) == inboxstore.Stored{Accepted: 3} })
+		require.Equal(t, ids[:2], runs.list())
+		pauseEnd(t, s)
+		require.Equal(t, ids, runs.await(t, len(ids)))
+	})
+}
+
+// pauseRemote is a store whose pauses another process changes.
+type pauseRemote struct {
+	*inboxstore.Memory
+	paused, broken atomic.Bool
+	queries        atomic.Int64
+}
+
+func (p *pauseRemote) Pauses(context.Context) (list []inbox.Pause, _ error) {
+	if p.queries.Add(1); p.broken.Load() {
+		return nil, errors.New("connection refused")
+	}
+	if p.paused.Load() {
+		list = append(list, inbox.Pause{Name: "billing"})
+	}
+	return list, nil
+}
+
+func TestF1_PauseNeedsNoQueryPerMessage(t *testing.T) {
+	inMemory(t, func(t *testing.T, s stores) {
+		remote := &pauseRemote{Memory: s.inbox.(*inboxstore.Memory)}
+		s.inbox = remote
+		var runs pauseRuns
+		broker := newPauseBroker(4)
+		startPauseRouter(t, s, func(r *router.Router) {
+			r.AddConsumerHandler("billing", "orders", broker, runs.handle)
+			r.AddConsumerHandler("shipping", "parcels", newPauseBroker(1), runs.handle)
+		})
+		for _, id := range pauseIDs(110) {
+			broker.send(id)
+			time.Sleep(100 * time.Millisecond)
+		}
+		require.Len(t, runs.list(), 110)
+		require.EqualValues(t, 6, remote.queries.Load(), "one at startup, and one per 2 s")
+	})
+}
+
+func TestF1_NoHandlerStartsWhilePausesCannotBeRead(t *testing.T) {
+	inMemory(t, func(t *testing.T, s stores) {
+		remote := &pauseRemote{Memory: s.inbox.(*inboxstore.Memory)}
+		s.inbox = remote
+		var runs pauseRuns
+		broker := newPauseBroker(2)
+		startPauseRouter(t, s, func(r *router.Router) { r.AddConsumerHandler("billing", "orders", broker, runs.handle) })
+		remote.broken.Store(true)
+		remote.paused.Store(true)
+		time.Sleep(5 * time.Second)
+		broker.send("a")
+		time.Sleep(time.Minute)
+		remote.broken.Store(false)
+		time.Sleep(time.Minute)
+		require.Empty(t, runs.list())
+		require.EqualValues(t, 1, broker.acks.Load())
+		remote.paused.Store(false)
+		time.Sleep(5 * time.Second)
+		require.Equal(t, []string{"a"}, runs.list())
+	})
+}
+
+func TestF1_ShutdownDoesNotWaitForAHeldMessage(t *testing.T) {
+	inMemory(t, func(t *testing.T, s stores) {
+		var runs pauseRuns
+		broker := newPauseBroker(1)
+		pauseBilling(t, s)
+		r := startPauseRouter(t, s, func(r *router.Router) {
+			r.AddConsumerHandler("billing", "orders", router.Configure(broker, router.SubscriberConfig{EnableInbox: router.Off}), runs.handle)
+		})
+		broker.send("a")
+		time.Sleep(time.Second)
+		began := time.Now()
+		r.stop()
+		require.Less(t, time.Since(began), time.Second, "on the fake clock")
+		require.Empty(t, runs.list())
+		require.Zero(t, broker.acks.Load())
+	})
+}
+
+// startPauseChain runs a handler of consumer "billing" on a plain Watermill router.
+func startPauseChain(t *testing.T, s stores, subscriber message.Subscriber, topic string, policy middleware.RetryPolicy, handle message.NoPublishHandlerFunc) {
+	chain, err := middleware.Chain(middleware.ChainConfig{Inbox: s.inbox, Policy: policy})
+	require.NoError(t, err)
+	r, err := message.NewRouter(message.RouterConfig{}, watermill.NopLogger{})
+	require.NoError(t, err)
+	r.AddMiddleware(chain...)
+	r.AddNoPublisherHandler("billing", topic, subscriber, handle)
+	ctx, cancel := context.WithCancel(context.Background())
+	var running sync.WaitGroup
+	running.Go(func() { assert.NoError(t, r.Run(ctx)) })
+	t.Cleanup(func() { cancel(); running.Wait() })
+	<-r.Running()
+}
+
+func TestF1_ChainObeysAPause(t *testing.T) {
+	inMemory(t, func(t *testing.T, s stores) {
+		remote := &pauseRemote{Memory: s.inbox.(*inboxstore.Memory)}
+		s.inbox = remote
+		var runs pauseRuns
+		broker := newPauseBroker(1)
+		startPauseChain(t, s, broker, "orders", middleware.RetryPolicy{MaxAttempts: 1}, runs.handle)
+		broker.send("a")
+		runs.await(t, 1)
+		remote.paused.Store(true)
+		time.Sleep(5 * time.Second)
+		broker.send("b", "c")
+		time.Sleep(time.Minute)
+		require.Equal(t, []string{"a"}, runs.list())
+		remote.paused.Store(false)
+		time.Sleep(5 * time.Second)
+		require.Equal(t, []string{"a", "b", "c"}, runs.list())
+	})
+}
+
+func TestF1_RoutertestDeliversAfterTheResume(t *testing.T) {
+	for _, enable := range []router.Switch{router.On, router.Off} {
+		var runs pauseRuns
+		h := routertest.New(t)
+		h.Router.AddConsumerHandler("billing", "orders", router.Configure(h.Subscriber, router.SubscriberConfig{EnableInbox: enable}), runs.handle)
+		_, err := h.Inbox.Pause(t.Context(), inbox.Pause{Name: "billing"})
+		require.NoError(t, err)
+		require.NoError(t, h.Deliver("orders", message.NewMessage("a", nil), message.NewMessage("b", nil)))
+		require.NoError(t, h.Advance(time.Hour))
+		require.Empty(t, runs.list())
+		_, err = h.Inbox.Resume(t.Context(), "billing")
+		require.NoError(t, err)
+		require.NoError(t, h.Advance(0))
+		require.Equal(t, []string{"a", "b"}, runs.list())
+	}
+}
+
+func TestF7_RouterObeysPausesAfterTheMigration(t *testing.T) {
+	t.Parallel()
+	d := unmigrated(t, "sqlite")
+	s, broker := d.stores(), newPauseBroker(1)
+	var runs pauseRuns
+	r := startPauseRouter(t, s, func(r *router.Router) { r.AddConsumerHandler("billing", "orders", broker, runs.handle) })
+	broker.send("a")
+	runs.await(t, 1)
+	pauseAwait(t, "the warning", func() bool { return r.logged("consumer_pauses_unavailable") > 0 })
+
+	require.NoError(t, migrate.Up(t.Context(), d.db, d.dialect))
+	pauseBilling(t, d.stores())
+	broker.send("b")
+	pauseAwait(t, "the acks", func() bool { return broker.acks.Load() == 2 })
+	require.Equal(t, []string{"a"}, runs.list())
+	require.Equal(t, 1, r.logged("consumer_pauses_unavailable"))
+	require.Empty(t, r.logs.Captured()[watermill.ErrorLogLevel])
+}

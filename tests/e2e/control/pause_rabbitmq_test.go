@@ -1,0 +1,231 @@
+package control_test
+
+import (
+	"database/sql"
+	"strconv"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill"
+	wmamqp "github.com/ThreeDotsLabs/watermill-amqp/v2/pkg/amqp"
+	"github.com/ThreeDotsLabs/watermill/message"
+	amqp "github.com/rabbitmq/amqp091-go"
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
+	"github.com/watermill-inbox/watermill-inbox/middleware"
+	"github.com/watermill-inbox/watermill-inbox/router"
+	"github.com/watermill-inbox/watermill-inbox/router/rabbitmq"
+	"github.com/watermill-inbox/watermill-inbox/tests/services/servicetest"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+// pauseQueue is a RabbitMQ queue.
+type pauseQueue struct {
+	name      string
+	cfg       wmamqp.Config
+	channel   *amqp.Channel
+	publisher *rabbitmq.Publisher
+}
+
+func newPauseQueue(t *testing.T, arguments amqp.Table) *pauseQueue {
+	url := servicetest.AMQPURL(t)
+	q := &pauseQueue{name: "pause_" + watermill.NewShortUUID(), cfg: wmamqp.NewDurableQueueConfig(url)}
+	q.cfg.Queue.Arguments = arguments
+	conn, err := amqp.Dial(url)
+	require.NoError(t, err)
+	q.channel, err = conn.Channel()
+	require.NoError(t, err)
+	_, err = q.channel.QueueDeclare(q.name, true, false, false, false, arguments)
+	require.NoError(t, err)
+	q.publisher, err = rabbitmq.NewPublisher(rabbitmq.PublisherConfig{Config: q.cfg}, nil)
+	require.NoError(t, err)
+	t.Cleanup(func() {
+		_, err := q.channel.QueueDelete(q.name, false, false, false)
+		assert.NoError(t, err)
+		assert.NoError(t, q.publisher.Close())
+		assert.NoError(t, conn.Close())
+	})
+	return q
+}
+
+func (q *pauseQueue) subscriber(t *testing.T, inFlight int) *rabbitmq.Subscriber {
+	subscriber, err := rabbitmq.NewSubscriber(rabbitmq.SubscriberConfig{Config: q.cfg, InFlight: inFlight}, nil)
+	require.NoError(t, err)
+	t.Cleanup(func() { assert.NoError(t, subscriber.Close()) })
+	return subscriber
+}
+
+func (q *pauseQueue) send(t *testing.T, ids ...string) {
+	for _, id := range ids {
+		assert.NoError(t, q.publisher.Publish(q.name, message.NewMessage(id, nil)))
+	}
+}
+
+func (q *pauseQueue) state(t *testing.T) amqp.Queue {
+	state, err := q.channel.QueueDeclarePassive(q.name, true, false, false, false, nil)
+	require.NoError(t, err)
+	return state
+}
+
+func TestF1_ThreeReplicasUnderLoad(t *testing.T) {
+	testutil.Extended(t)
+	t.Parallel()
+	d, q := migrated(t, "postgres"), newPauseQueue(t, amqp.Table{"x-queue-type": "quorum", "x-delivery-limit": int64(2)})
+	exec := func(statement string) time.Time {
+		_, err := d.db.ExecContext(t.Context(), statement)
+		require.NoError(t, err)
+		return time.Now()
+	}
+	count := func(query string) (n int64) {
+		require.NoError(t, d.db.QueryRowContext(t.Context(), query).Scan(&n))
+		return n
+	}
+	exec("CREATE TABLE charges (id text NOT NULL)")
+	var lastStart atomic.Pointer[time.Time]
+	replica := func() pauseRouter {
+		own := *d
+		own.connect(t)
+		return startPauseRouter(t, own.stores(), func(r *router.Router) {
+			r.AddConsumerHandler("billing", q.name, q.subscriber(t, 4), func(msg *message.Message) error {
+				now := time.Now()
+				lastStart.Store(&now)
+				time.Sleep(150 * time.Millisecond) // slower than the producer, so messages are prefetched
+				tx, err := uow.Tx[*sql.Tx](msg.Context())
+				if err == nil {
+					_, err = tx.ExecContext(msg.Context(), "INSERT INTO charges VALUES ($1)", msg.UUID)
+				}
+				return err
+			})
+		})
+	}
+	replicas := []pauseRouter{replica(), replica(), replica()}
+	q.send(t, pauseIDs(200)...)
+	sent := int64(200)
+	var done atomic.Bool
+	var producer sync.WaitGroup
+	stopProducer := func() { done.Store(true); producer.Wait() }
+	defer stopProducer()
+	producer.Go(func() {
+		for ; !done.Load(); sent++ {
+			q.send(t, strconv.FormatInt(sent, 10))
+			time.Sleep(50 * time.Millisecond)
+		}
+	})
+	pauseAwait(t, "the first charges", func() bool { return count("SELECT count(*) FROM charges") > 20 })
+
+	// SQL bypasses the shortcut with which a process applies its own pause immediately.
+	paused := exec("INSERT INTO inbox_schema_pauses VALUES ('inbox', 'billing', now(), '', '')")
+	time.Sleep(5 * time.Second)
+	replicas[0].stop()
+	replicas[0] = replica()
+	time.Sleep(2 * time.Second)
+	pauseAwait(t, "the consumers to be canceled", func() bool { return q.state(t).Consumers == 0 })
+	require.NotZero(t, q.state(t).Messages, "the backlog stays in the queue")
+	for _, r := range replicas {
+		require.NoError(t, r.Live())
+		require.NoError(t, r.Ready(t.Context()))
+	}
+	stopProducer()
+	require.Less(t, lastStart.Load().Sub(paused), 5*time.Second, "a handler started during the pause")
+
+	exec("DELETE FROM inbox_schema_pauses")
+	pauseAwait(t, "lost=0", func() bool { return count("SELECT count(DISTINCT id) FROM charges") == sent })
+	pauseAwait(t, "all replicas to consume", func() bool { return q.state(t).Consumers == 3 })
+	for _, r := range replicas {
+		r.stop()
+	}
+	require.Equal(t, sent, count("SELECT count(*) FROM charges"), "double=0")
+	require.Zero(t, pauseStored(t, d.stores()))
+	require.Zero(t, count("SELECT count(*) FROM inbox_failures"))
+}
+
+func TestF1_SingleActiveConsumerKeepsItsOrder(t *testing.T) {
+	testutil.Extended(t)
+	t.Parallel()
+	for name, enable := range map[string]router.Switch{"inbox on": router.On, "inbox off": router.Off} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			d, q := migrated(t, "postgres"), newPauseQueue(t, amqp.Table{"x-queue-type": "quorum", "x-single-active-consumer": true})
+			var runs pauseRuns
+			s, ids := d.stores(), pauseIDs(12)
+			for range 2 {
+				startPauseRouter(t, d.stores(), func(r *router.Router) {
+					r.AddConsumerHandler("billing", q.name, router.Configure(q.subscriber(t, 1), router.SubscriberConfig{EnableInbox: enable}), runs.handle)
+				})
+			}
+			q.send(t, ids[:3]...)
+			runs.await(t, 3)
+			pauseBilling(t, s)
+			q.send(t, ids[3:]...)
+			if enable == router.On { // each replica stores one message
+				pauseAwait(t, "the consumers to be canceled", func() bool { return q.state(t).Consumers == 0 })
+				require.GreaterOrEqual(t, q.state(t).Messages, len(ids)-3-2)
+			} else {
+				pauseAwait(t, "a held message", func() bool { return q.state(t).Messages == len(ids)-3-1 })
+			}
+			require.Equal(t, ids[:3], runs.list())
+			pauseEnd(t, s)
+			require.Equal(t, ids, runs.await(t, len(ids)))
+		})
+	}
+}
+
+func TestF1_BacklogMovesToTheInboxIfTheSubscriberCannotStop(t *testing.T) {
+	testutil.Extended(t)
+	t.Parallel()
+	for _, name := range []string{"package rabbitmq", "watermill-amqp"} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			s, q := migrated(t, "postgres").stores(), newPauseQueue(t, amqp.Table{"x-message-ttl": int64(600_000)})
+			var subscriber message.Subscriber = q.subscriber(t, 2)
+			if name == "watermill-amqp" {
+				var err error
+				subscriber, err = wmamqp.NewSubscriber(q.cfg, watermill.NopLogger{})
+				require.NoError(t, err)
+			}
+			var runs pauseRuns
+			ids := pauseIDs(10)
+			pauseBilling(t, s)
+			startPauseRouter(t, s, func(r *router.Router) { r.AddConsumerHandler("billing", q.name, subscriber, runs.handle) })
+			q.send(t, ids...)
+			pauseAwait(t, "the stored messages", func() bool { return pauseStored(t, s).Waiting == int64(len(ids)) })
+			require.Empty(t, runs.list())
+			pauseEnd(t, s)
+			require.ElementsMatch(t, ids, runs.await(t, len(ids)))
+		})
+	}
+}
+
+// With NoRequeueOnNack, a plain nack would discard the held message.
+func TestF1_ChainReturnsAHeldMessageAndStopsConsuming(t *testing.T) {
+	testutil.Extended(t)
+	t.Parallel()
+	for _, inFlight := range []int{1, 2} {
+		t.Run("in flight "+strconv.Itoa(inFlight), func(t *testing.T) {
+			t.Parallel()
+			s, q := migrated(t, "postgres").stores(), newPauseQueue(t, amqp.Table{"x-queue-type": "quorum", "x-delivery-limit": int64(2)})
+			q.cfg.Consume.NoRequeueOnNack = true
+			var runs pauseRuns
+			ids, subscriber := pauseIDs(6), q.subscriber(t, inFlight)
+			pauseBilling(t, s)
+			q.send(t, ids...)
+			startPauseChain(t, s, subscriber, q.name, middleware.RetryPolicy{Hold: 100 * time.Millisecond}, runs.handle)
+			pauseAwait(t, "the returned messages", func() bool {
+				state := q.state(t)
+				return state.Consumers == 0 && state.Messages == len(ids)
+			})
+			require.NoError(t, subscriber.Ping(t.Context()))
+			require.Empty(t, runs.list())
+			pauseEnd(t, s)
+			if got := runs.await(t, len(ids)); inFlight == 1 {
+				require.Equal(t, ids, got)
+			} else {
+				require.ElementsMatch(t, ids, got)
+			}
+		})
+	}
+}
