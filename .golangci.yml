@@ -145,6 +145,7 @@ linters:
             - github.com/ThreeDotsLabs/watermill/components
             - github.com/ThreeDotsLabs/watermill/message
             - github.com/ThreeDotsLabs/watermill/pubsub
+            - github.com/watermill-inbox/watermill-inbox/internal/recurring
             - github.com/watermill-inbox/watermill-inbox/dialect
             - github.com/watermill-inbox/watermill-inbox/inbox$
             - github.com/watermill-inbox/watermill-inbox/inboxstore

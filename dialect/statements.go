@@ -140,7 +140,7 @@ var known = map[string]contents{
 	"inbox_erase.sql":   {mayLack: true},
 	"outbox_cancel.sql": {mayLack: true},
 	"outbox_erase.sql":  {mayLack: true},
-	"recurring.sql":     {mayLack: true},
+	"recurring.sql":     {mayLack: true, required: "progress start advance", optional: []string{"available"}},
 	"activity.sql":      {mayLack: true},
 	"attempts.sql":      {mayLack: true},
 	"database.sql": {

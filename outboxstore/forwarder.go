@@ -13,6 +13,7 @@ import (
 	"go.opentelemetry.io/otel/trace"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/pauses"
 	"github.com/watermill-inbox/watermill-inbox/internal/telemetry"
 	"github.com/watermill-inbox/watermill-inbox/internal/transport"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -22,8 +23,8 @@ import (
 // once, always with the message's original ID.
 //
 // Messages with the same ordering key are published one at a time, in order. Other messages are
-// published in parallel. Any number of forwarders can share an outbox. A Forwarder is safe for
-// concurrent use.
+// published in parallel. Any number of forwarders can share an outbox. They skip the topics that
+// [Store.Pause] has paused. A Forwarder is safe for concurrent use.
 type Forwarder struct {
 	source   Source
 	deliver  Deliver
@@ -35,6 +36,7 @@ type Forwarder struct {
 	running  atomic.Bool
 	failing  atomic.Pointer[session] // the session that last reported an outage
 	breakers *breakers
+	paused   *pausedTopics
 }
 
 // ErrRunning is returned by [Forwarder.Run] if the forwarder is already running.
@@ -75,6 +77,9 @@ func NewForwarder(source Source, publisher message.Publisher, cfg ForwarderConfi
 	of.system = telemetry.System(telemetry.TypeName(publisher))
 	f := newForwarder(source, publish, cfg, of)
 	f.each, _ = publisher.(EachPublisher)
+	if store, ok := source.(pauses.Source); ok {
+		f.paused.use(store)
+	}
 	return f, nil
 }
 
@@ -90,7 +95,7 @@ func newForwarder(source Source, deliver Deliver, cfg ForwarderConfig, of subjec
 	f := &Forwarder{
 		source: source, deliver: deliver, cfg: cfg, subject: of,
 		metrics: telemetry.NewQueue(cfg.MeterProvider, of.metrics, of.label), tracer: otel.Tracer(telemetry.Scope),
-		breakers: newBreakers(cfg),
+		breakers: newBreakers(cfg), paused: newPausedTopics(cfg),
 	}
 	f.metrics.Announce(of.consumer)
 	return f
@@ -141,7 +146,7 @@ func (f *Forwarder) RunOnce(ctx context.Context) (int, error) {
 	s.giveBackAll()
 	err = s.flush(ctx)
 	returned = true
-	return int(s.published), errors.Join(s.verdict.err, failed, err, ctx.Err())
+	return int(s.published), errors.Join(s.verdict.err, s.pauseErr, failed, err, ctx.Err())
 }
 
 // followers returns the first item, followed by the later items that have its ordering key. If the
@@ -205,6 +210,8 @@ type item struct {
 	started time.Time // when publishing began; zero unless the row is being published
 	behind  []*item   // the later rows with the same ordering key
 	done    bool      // published, failed, released, lost, or blocked by a failed row
+
+	unclaimed bool // released by [session.unclaim]
 }
 
 // waits reports whether the row is still queued for publishing.

@@ -83,7 +83,7 @@ func (r *run) joins(it *item) bool {
 func (r *run) group(publishing context.Context, group []*item) {
 	r.begin()
 	defer r.end()
-	if r.mustStop() {
+	if r.mustStop() || r.paused(group[0]) {
 		r.giveBack(group)
 		return
 	}

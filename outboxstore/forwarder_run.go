@@ -49,6 +49,9 @@ func (f *Forwarder) Run(ctx context.Context) error {
 	var keepers sync.WaitGroup
 	keepers.Go(func() { r.write(keeping) })
 	keepers.Go(func() { r.keep(keeping) })
+	if f.subject.consumer == "" {
+		keepers.Go(func() { r.watchPauses(fetching) })
+	}
 
 	r.fetch(fetching)
 	end := time.Now().Add(f.cfg.DrainTimeout)
@@ -76,6 +79,7 @@ const lastWrites = 5 * time.Second
 //   - The workers publish the queued rows.
 //   - [run.write] records the results in the table.
 //   - [run.keep] renews the leases.
+//   - [run.watchPauses] applies pauses and resumes.
 type run struct {
 	*session
 	queue chan []*item // rows for the workers; claim limits keep it from filling unless leases are lost

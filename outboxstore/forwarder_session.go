@@ -5,8 +5,6 @@ import (
 	"errors"
 	"sync"
 	"time"
-
-	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 )
 
 // session is the state of one Run or RunOnce call: the leased rows and their outcomes. It is shared
@@ -25,6 +23,7 @@ type session struct {
 	cuts       map[int64]int   // by Seq, the number of ErrUnavailable failures of each unpublished row
 	renewed    time.Time       // when the leases were last claimed or renewed
 	excludedAt time.Time       // when a row of an excluded topic was last logged
+	pauseErr   error           // why the pauses could not be read before a publish; for RunOnce
 
 	writing sync.Mutex // serializes renewals and outcome writes, which lock rows in different orders
 	changed wake       // signaled when there are outcomes to write
@@ -44,7 +43,7 @@ func (s *session) claim(ctx context.Context, limit, perKey int) ([]*item, error)
 	// Read the local clock before the database reads its clock, so that the local estimate of the
 	// lease's expiry is never late.
 	start := time.Now()
-	claimed, err := s.f.source.Claim(storage.WithTopicFilter(ctx, s.f.cfg.Topics.filter()), ClaimRequest{
+	claimed, state, err := s.f.claimRows(ctx, ClaimRequest{
 		Owner: s.f.cfg.Owner, Limit: limit, Lease: s.f.cfg.Lease, PerKey: min(perKey, limit), MaxBytes: s.f.cfg.BatchBytes,
 	})
 	if err != nil {
@@ -74,8 +73,12 @@ func (s *session) claim(ctx context.Context, limit, perKey int) ([]*item, error)
 			s.changed.signal()
 			continue
 		}
-		if behind[key] || s.excludes(c) { // a row must not overtake the earlier row of its key
-			s.out.release = append(s.out.release, Release{Lease: c.Lease})
+		if behind[key] || s.excludes(state.filter, c) { // a row must not overtake the earlier row of its key
+			if len(state.names) > 0 {
+				s.out.unclaim = append(s.out.unclaim, Release{Lease: c.Lease})
+			} else {
+				s.out.release = append(s.out.release, Release{Lease: c.Lease})
+			}
 			behind[key] = key != ""
 			s.changed.signal()
 			continue
@@ -94,6 +97,10 @@ func (s *session) claim(ctx context.Context, limit, perKey int) ([]*item, error)
 func (s *session) one(ctx context.Context, lane []*item) bool {
 	it := lane[0]
 	it.behind = lane[1:]
+	if s.paused(it) {
+		s.giveBack(lane)
+		return false
+	}
 	if s.leaveWaiting(lane) || s.throttled(lane) {
 		return false
 	}
@@ -241,6 +248,9 @@ func (s *session) releaseWaiting(items []*item) {
 // The first row becomes due again after delay. The others keep their due times.
 func (s *session) release(lane []*item, delay time.Duration) {
 	for i, it := range lane {
+		if it.unclaimed {
+			continue
+		}
 		if i > 0 {
 			delay = 0
 		}

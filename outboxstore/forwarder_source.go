@@ -9,8 +9,10 @@ import (
 // [Store] for the documentation of each method.
 //
 // A wrapper must pass on the contexts that it receives, because they carry the forwarder's
-// [TopicFilter]. If Claim returns rows that the filter excludes, the forwarder releases them
-// unpublished and logs a warning.
+// [TopicFilter] and the paused topics. If Claim returns rows of an excluded or paused topic, the
+// forwarder releases them unpublished and logs a warning.
+//
+// A Source that does not wrap a store supports pauses if it has a method like [Store.Pauses].
 type Source interface {
 	Claim(ctx context.Context, request ClaimRequest) ([]Claimed, error)
 	Complete(ctx context.Context, leases []Lease, keep bool) (int, error)

@@ -43,10 +43,14 @@ func checkFilterSupport(source Source) error {
 	return nil
 }
 
+// filters reports whether the forwarder claims with a topic filter, because of its configuration or
+// a pause.
+func (f *Forwarder) filters() bool { return !f.paused.last.Load().filter.All() }
+
 // withEndedKeys returns a context that tells the store the ordering keys of the given leases, so
 // that filtered claims find the next rows of those keys without a search.
 func (s *session) withEndedKeys(ctx context.Context, leases []Lease) context.Context {
-	if s.f.cfg.Topics.filter().All() {
+	if !s.f.filters() {
 		return ctx
 	}
 	s.mu.Lock()
@@ -60,10 +64,10 @@ func (s *session) withEndedKeys(ctx context.Context, leases []Lease) context.Con
 	return context.WithValue(ctx, endedKeys{}, keys)
 }
 
-// excludes reports whether the forwarder's filter excludes a claimed row, which means that the
+// excludes reports whether the filter of a claim excludes a claimed row, which means that the
 // source has ignored the filter. It logs that at most once a minute. The caller must hold s.mu.
-func (s *session) excludes(c Claimed) bool {
-	if s.f.cfg.Topics.filter().Selects(c.Envelope.Topic) {
+func (s *session) excludes(filter storage.TopicFilter, c Claimed) bool {
+	if filter.Selects(c.Envelope.Topic) {
 		return false
 	}
 	if time.Since(s.excludedAt) >= time.Minute {

@@ -16,13 +16,14 @@ type outcomes struct {
 	complete []Lease
 	reject   []Rejection
 	release  []Release
+	unclaim  []Release // releases that also undo the attempt; see [session.unclaim]
 }
 
 // flush writes the buffered completions, rejections and lease releases to the table. Those that
 // cannot be written stay buffered for the next call. The writes continue even if ctx is canceled;
 // see [Store.Complete].
 //
-// The three kinds are written separately. This cannot reorder the messages of an ordering key,
+// The kinds are written separately. This cannot reorder the messages of an ordering key,
 // because a row that is still leased blocks the later rows of its key.
 func (s *session) flush(ctx context.Context) error {
 	s.writing.Lock()
@@ -60,6 +61,11 @@ func (s *session) flush(ctx context.Context) error {
 	write("release", leasesOf(todo.release, func(r Release) Lease { return r.Lease }),
 		func(ctx context.Context) (int, error) { return s.f.source.Release(ctx, todo.release) },
 		func() { s.out.release = append(todo.release, s.out.release...) })
+	write("release", leasesOf(todo.unclaim, func(r Release) Lease { return r.Lease }),
+		func(ctx context.Context) (int, error) {
+			return s.f.source.Release(context.WithValue(ctx, unclaiming{}, true), todo.unclaim)
+		},
+		func() { s.out.unclaim = append(todo.unclaim, s.out.unclaim...) })
 	return errors.Join(errs...)
 }
 
@@ -83,11 +89,14 @@ func (s *session) written(op string, leases []Lease, lost *LeaseLostError) {
 			if it.claimed.Envelope.OrderingKey != "" {
 				unblocked = true
 			}
+			if it.unclaimed { // its topic may have been resumed before the release was written
+				s.again.signal()
+			}
 		}
 	}
 	if unblocked {
 		s.again.signal()
-		if !s.f.cfg.Topics.filter().All() { // the key's next row may belong to another forwarder
+		if s.f.filters() { // the key's next row may belong to another forwarder
 			s.wakePeers()
 		}
 	}
@@ -98,7 +107,7 @@ func (s *session) written(op string, leases []Lease, lost *LeaseLostError) {
 func (s *session) pending() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return len(s.out.complete)+len(s.out.reject)+len(s.out.release) > 0
+	return len(s.out.complete)+len(s.out.reject)+len(s.out.release)+len(s.out.unclaim) > 0
 }
 
 // renew extends the leases of this forwarder's rows, including those whose result is not written

@@ -109,7 +109,7 @@ func (m *Memory) Collect(ctx context.Context) (collecting context.Context, stage
 
 // Observe exports the outbox's statistics as gauges until stop is called. See [Store.Observe].
 func (m *Memory) Observe(provider metric.MeterProvider) (stop func()) {
-	return observe(provider, m.Stats)
+	return observe(provider, m.Stats, m)
 }
 
 // AppendOwn inserts envelopes in a new transaction. See [Store.AppendOwn].

@@ -18,10 +18,14 @@ func (m *Memory) Claim(ctx context.Context, request ClaimRequest) ([]Claimed, er
 	if err := cmp.Or(m.Validate(), ctx.Err()); err != nil {
 		return nil, err
 	}
+	filter, err := claimFilter(ctx, m)
+	if err != nil {
+		return nil, err
+	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	now, receipt := time.Now(), rand.Text()
-	due := m.due(now, request.PerKey, storage.ClaimLimits(ctx), storage.TopicFilterOf(ctx))
+	due := m.due(now, request.PerKey, storage.ClaimLimits(ctx), filter)
 	due = due[:min(request.Limit, len(due))]
 	claimed := make([]Claimed, len(due))
 	var total int64

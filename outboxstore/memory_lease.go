@@ -17,12 +17,15 @@ func (m *Memory) Complete(_ context.Context, leases []Lease, keep bool) (int, er
 }
 
 // Release ends leases without counting a rejection. See [Store.Release].
-func (m *Memory) Release(_ context.Context, releases []Release) (int, error) {
+func (m *Memory) Release(ctx context.Context, releases []Release) (int, error) {
 	list := make([]wireLease, len(releases))
 	for i, r := range releases {
 		list[i] = wireLease{Seq: r.Lease.Seq, Receipt: r.Lease.Receipt, Delay: r.Delay.Microseconds()}
 	}
-	return m.change("release", list, func(row *memoryRow, l wireLease, now time.Time) { row.free(l, now) })
+	return m.change("release", list, func(row *memoryRow, l wireLease, now time.Time) {
+		row.attempt -= unusedClaims(ctx)
+		row.free(l, now)
+	})
 }
 
 // Renew extends leases. See [Store.Renew].

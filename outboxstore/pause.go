@@ -17,7 +17,7 @@ import (
 // Pause writes in the transaction of ctx, if there is one. It returns [errors.ErrUnsupported] if
 // the database lacks migration 3, or the role lacks privileges on its tables.
 func (s *Store) Pause(ctx context.Context, p inbox.Pause) (changed bool, err error) {
-	if err := checkPause(s.validateOutbox(), p.Name); err != nil {
+	if err := checkPause(s.validatePauses(), p.Name); err != nil {
 		return false, err
 	}
 	if changed, err = s.optional.pauses.Pause(ctx, p); err != nil {
@@ -40,7 +40,7 @@ func (s *Store) Resume(ctx context.Context, topic string) (changed bool, err err
 
 // Pauses returns the paused topics, sorted by name. See [Store.Pause].
 func (s *Store) Pauses(ctx context.Context) ([]inbox.Pause, error) {
-	if err := s.validateOutbox(); err != nil {
+	if err := s.validatePauses(); err != nil {
 		return nil, err
 	}
 	list, err := s.optional.pauses.Pauses(ctx)
@@ -72,6 +72,15 @@ func (m *Memory) Pauses(ctx context.Context) ([]inbox.Pause, error) {
 		return nil, err
 	}
 	return m.pauses.Pauses(ctx)
+}
+
+// validatePauses also fails if the dialect cannot exclude topics from a claim.
+func (s *Store) validatePauses() error {
+	if err := s.validateOutbox(); err != nil || canFilter(s.sql) {
+		return err
+	}
+	return fmt.Errorf("outboxstore: pausing topics requires the statements claim_topics, claimable_keys and clock, "+
+		"but the custom SQL dialect lacks them; copy them and their parts from a built-in dialect: %w", errors.ErrUnsupported)
 }
 
 // checkPause returns the store's error, if there is one, or else the error for an invalid name.

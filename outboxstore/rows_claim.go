@@ -90,7 +90,14 @@ func (s *Store) Claim(ctx context.Context, request ClaimRequest) ([]Claimed, err
 	if err := s.Validate(); err != nil {
 		return nil, err
 	}
-	if filter := storage.TopicFilterOf(ctx); !filter.All() {
+	filter, err := claimFilter(ctx, s)
+	if err != nil {
+		return nil, err
+	}
+	if former, changed := ctx.Value(formerFilter{}).(storage.TopicFilter); changed {
+		s.scan.forget(former, filter)
+	}
+	if !filter.All() {
 		return s.claimTopics(ctx, request, filter)
 	}
 	view := s.scan.of(storage.ClaimTopic(ctx)).next()

@@ -83,6 +83,19 @@ func (s *scans) ofFilter(filter storage.TopicFilter) *topicScan {
 	return scan
 }
 
+// formerFilter is the context key for the filter of a forwarder's previous claim. It is set only if
+// a pause or resume has changed the filter since.
+type formerFilter struct{}
+
+// forget drops the scan positions of the filters, so that their next claims search all rows. It also
+// keeps the filters of past pauses from accumulating.
+func (s *scans) forget(filters ...storage.TopicFilter) {
+	s.rewind(0)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.filtered = slices.DeleteFunc(slices.Clone(s.filtered), func(scan *topicScan) bool { return slices.Contains(filters, scan.filter) })
+}
+
 // topicScans returns the scans of all filters. The caller must not modify the result.
 func (s *scans) topicScans() []*topicScan {
 	s.mu.Lock()

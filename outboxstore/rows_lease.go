@@ -59,6 +59,7 @@ type wireLease struct {
 	Delay   int64  `json:"delay,omitempty"`
 	Error   string `json:"error,omitempty"`
 	Allowed int    `json:"allowed,omitempty"`
+	Unused  int    `json:"unused,omitempty"`
 	Held    bool   `json:"held"`
 }
 
@@ -96,7 +97,7 @@ func (s *Store) Release(ctx context.Context, releases []Release) (int, error) {
 	}
 	list := make([]wireLease, len(releases))
 	for i, r := range releases {
-		list[i] = wireLease{Seq: r.Lease.Seq, Receipt: r.Lease.Receipt, Delay: max(0, r.Delay.Microseconds())}
+		list[i] = wireLease{Seq: r.Lease.Seq, Receipt: r.Lease.Receipt, Delay: max(0, r.Delay.Microseconds()), Unused: unusedClaims(ctx)}
 	}
 	n, err := s.change(ctx, "release", "release", list, list)
 	s.scan.released(storage.TopicFilterOf(ctx)) // released rows may be due before the scan position

@@ -5,26 +5,36 @@ import (
 
 	"go.opentelemetry.io/otel/metric"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/pauses"
 	"github.com/watermill-inbox/watermill-inbox/internal/telemetry"
 )
 
 // Observe exports [Store.Stats] as the gauges watermill_inbox.outbox.depth (by state) and
-// watermill_inbox.outbox.oldest_age, until stop is called. If provider is nil, it uses
-// OpenTelemetry's global provider. The router calls Observe automatically.
+// watermill_inbox.outbox.oldest_age, and [Store.Pauses] as watermill_inbox.outbox.paused (by topic),
+// until stop is called. If provider is nil, it uses OpenTelemetry's global provider. The router
+// calls Observe automatically.
 //
 // The database is queried only when metrics are collected, and at most every 5 seconds. A
-// collection waits at most 1 second for the query. While the database is unavailable, the gauges
+// collection waits at most 1 second for each query. While the database is unavailable, the gauges
 // are omitted.
 func (s *Store) Observe(provider metric.MeterProvider) (stop func()) {
-	return observe(provider, s.Stats)
+	return observe(provider, s.Stats, s)
 }
 
-func observe(provider metric.MeterProvider, stats func(context.Context) (Stats, error)) (stop func()) {
-	return telemetry.Observe(provider, telemetry.Outbox, func(ctx context.Context) ([]telemetry.Depth, error) {
+func observe(provider metric.MeterProvider, stats func(context.Context) (Stats, error), store pauses.Source) (stop func()) {
+	stopDepth := telemetry.Observe(provider, telemetry.Outbox, func(ctx context.Context) ([]telemetry.Depth, error) {
 		now, err := stats(ctx)
 		return []telemetry.Depth{{
 			States:    map[string]int64{string(Pending): now.Pending, string(Leased): now.Leased, string(Dead): now.Dead},
 			OldestAge: now.OldestAge,
 		}}, err
 	})
+	stopPaused := telemetry.ObservePausedTopics(provider, func(ctx context.Context) (names []string, err error) {
+		list, err := store.Pauses(ctx)
+		for _, p := range list {
+			names = append(names, p.Name)
+		}
+		return names, err
+	})
+	return func() { stopDepth(); stopPaused() }
 }

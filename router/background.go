@@ -28,8 +28,8 @@ type workers struct {
 }
 
 // startWorkers starts the background workers that the configuration requires. They ignore the
-// cancellation of ctx and run until stop is called. The outbox forwarders are stopped first, so the
-// other workers keep running while the remaining messages are published.
+// cancellation of ctx and run until stop is called. The schedules and then the outbox forwarders
+// are stopped first, so the other workers keep running while the remaining messages are published.
 func (r *Router) startWorkers(ctx context.Context) *workers {
 	w := &workers{router: r}
 	ctx = context.WithoutCancel(ctx)
@@ -37,6 +37,7 @@ func (r *Router) startWorkers(ctx context.Context) *workers {
 	for _, f := range r.forwarders {
 		forwarders = append(forwarders, forwarderLoop(ctx, f))
 	}
+	w.start(ctx, "recurring", r.scheduleLoops(ctx)...)
 	w.start(ctx, "forwarder", forwarders...)
 	w.start(ctx, "retention", r.purgeLoop)
 	w.start(ctx, "backlog", r.watchBacklog)

@@ -76,6 +76,10 @@ type Config struct {
 	// exception is an ordering key that is used on several routes: its messages stay in order, so
 	// they wait for the unavailable broker.
 	Routes []Route
+	// Recurring lists the messages that the router appends to Outbox on a cron schedule. Give every
+	// replica the same list. Without the tables of migration 3, the router logs an error and starts
+	// the schedules when the tables appear.
+	Recurring []Recurring
 
 	// Name identifies the router in metrics and logs. Set it if a process runs several routers, such
 	// as one per database shard, and use the same name in every replica. Each metric then has the

@@ -25,6 +25,7 @@ import (
 	"github.com/ThreeDotsLabs/watermill"
 	"github.com/ThreeDotsLabs/watermill/message"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/recurring"
 	"github.com/watermill-inbox/watermill-inbox/internal/telemetry"
 	"github.com/watermill-inbox/watermill-inbox/internal/timeutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/transport"
@@ -43,6 +44,7 @@ type Router struct {
 	cfg        Config
 	logger     watermill.LoggerAdapter
 	forwarders []*outboxstore.Forwarder // one for each route; empty when another process forwards
+	schedules  []*recurring.Schedule
 	metrics    *telemetry.Inbox
 	store      storeFeatures
 
@@ -96,6 +98,7 @@ func New(cfg Config, logger watermill.LoggerAdapter) (*Router, error) {
 		Router: inner, cfg: cfg, logger: logger, metrics: telemetry.NewInbox(cfg.MeterProvider), store: store,
 		closing: make(chan struct{}), ending: make(chan struct{}), releasing: make(chan struct{}), done: make(chan struct{}), handlers: map[*handler]bool{},
 	}
+	r.schedules = cfg.newSchedules(logger)
 	if r.forwarders, err = cfg.newForwarders(); err != nil {
 		return nil, err
 	}

@@ -45,6 +45,7 @@ func (c Config) validate(store storeFeatures) error {
 	p.Check(c.Outbox == nil && c.EnableOutbox == On, "EnableOutbox is on, but Outbox is nil; pass outboxstore.New(work)")
 	p.Check(c.Outbox == nil && c.Publisher != nil, "Publisher is set, but Outbox is nil, so there is nothing to forward; pass outboxstore.New(work)")
 	c.validateRoutes(&p)
+	c.validateRecurring(&p)
 	problem := inbox.TextFault(c.Service, inbox.MaxID/2)
 	p.Check(problem != "", "Service %s", problem)
 	problem = inbox.TextFault(c.Name, inbox.MaxID/2)

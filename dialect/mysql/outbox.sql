@@ -231,7 +231,9 @@ WHERE o.receipt = g.receipt AND o.state = 'leased';
 -- at least that many microseconds from now. Otherwise the due time is unchanged. Only rows whose
 -- lease token is still current are affected, and their sequence numbers are returned.
 --
--- Arguments: $1 JSON array of {seq, receipt, delay}, where receipt is the lease token.
+-- Arguments: $1 JSON array of {seq, receipt, delay, unused}, where receipt is the lease token.
+-- "unused" is subtracted from the number of claims. It is 1 for a row that a pause kept from being
+-- published, and absent otherwise.
 -- name: release
 {release};
 

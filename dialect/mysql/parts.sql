@@ -36,7 +36,8 @@ JSON_TABLE({1}, '$[*]' COLUMNS (place FOR ORDINALITY, seq BIGINT PATH '$')) AS g
 -- is the lease token.
 -- part: leases
 JSON_TABLE($1, '$[*]' COLUMNS (seq BIGINT PATH '$.seq', receipt VARBINARY(64) PATH '$.receipt', delay BIGINT PATH '$.delay',
-    error TEXT CHARACTER SET utf8mb4 PATH '$.error', held TINYINT PATH '$.held', allowed BIGINT PATH '$.allowed')) AS g
+    error TEXT CHARACTER SET utf8mb4 PATH '$.error', held TINYINT PATH '$.held', allowed BIGINT PATH '$.allowed',
+    unused INT PATH '$.unused')) AS g
 
 -- Expands $1, a JSON array of {receipt, seqs}, into the table g, with one row per sequence number.
 -- part: claims
@@ -284,7 +285,7 @@ SELECT o.seq FROM {leases} {row {table}} WHERE o.receipt = g.receipt AND o.state
 -- part: release
 {held};
 UPDATE {leases} {row {table}}
-SET o.state = '{waiting}', {unleased}, o.due_at = {delayed}
+SET o.state = '{waiting}', {unleased}, o.due_at = {delayed}, o.attempt = o.attempt - COALESCE(g.unused, 0)
 WHERE o.receipt = g.receipt AND o.state = 'leased';
 
 -- The body of the stats statement. Returns the numbers of unclaimed, running and dead rows, and how

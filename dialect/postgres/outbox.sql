@@ -366,13 +366,15 @@ RETURNING seq;
 -- at least that many microseconds from now. Otherwise the due time is unchanged. Only rows whose
 -- lease token is still current are affected, and their sequence numbers are returned.
 --
--- Arguments: $1 JSON array of {seq, receipt, delay}, where receipt is the lease token.
+-- Arguments: $1 JSON array of {seq, receipt, delay, unused}, where receipt is the lease token.
+-- "unused" is subtracted from the number of claims. It is 1 for a row that a pause kept from being
+-- published, and absent otherwise.
 -- name: release
 WITH g AS MATERIALIZED (
-    SELECT * FROM json_to_recordset($1::text::json) AS l(seq bigint, receipt text, delay bigint)
+    SELECT * FROM json_to_recordset($1::text::json) AS l(seq bigint, receipt text, delay bigint, unused int)
 )
 UPDATE outbox_messages AS o
-SET state = 'pending', receipt = NULL, lease_owner = NULL, lease_until = NULL,
+SET state = 'pending', receipt = NULL, lease_owner = NULL, lease_until = NULL, attempt = o.attempt - coalesce(g.unused, 0),
     due_at = CASE WHEN g.delay > 0 THEN greatest(o.due_at, now() + g.delay * interval '1 microsecond') ELSE o.due_at END
 FROM g
 WHERE o.seq = ANY (ARRAY(SELECT seq FROM g)) AND o.seq = g.seq AND o.receipt = g.receipt AND o.state = 'leased'

@@ -275,10 +275,10 @@ LEFT JOIN claimed ON true;
 -- statements below; see complete_claims in outbox.sql.
 -- name: release
 WITH g AS MATERIALIZED (
-    SELECT * FROM json_to_recordset($1::text::json) AS l(seq bigint, receipt text, delay bigint)
+    SELECT * FROM json_to_recordset($1::text::json) AS l(seq bigint, receipt text, delay bigint, unused int)
 )
 UPDATE inbox_stored AS o
-SET state = 'accepted', receipt = NULL, lease_owner = NULL, lease_until = NULL,
+SET state = 'accepted', receipt = NULL, lease_owner = NULL, lease_until = NULL, attempt = o.attempt - coalesce(g.unused, 0),
     due_at = CASE WHEN g.delay > 0 THEN greatest(o.due_at, now() + g.delay * interval '1 microsecond') ELSE o.due_at END
 FROM g
 WHERE o.seq = ANY (ARRAY(SELECT seq FROM g)) AND o.seq = g.seq AND o.receipt = g.receipt AND o.state = 'leased'

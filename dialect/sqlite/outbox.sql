@@ -223,10 +223,13 @@ RETURNING seq;
 -- at least that many microseconds from now. Otherwise the due time is unchanged. Only rows whose
 -- lease token is still current are affected, and their sequence numbers are returned.
 --
--- Arguments: ?1 JSON array of {seq, receipt, delay}, where receipt is the lease token.
+-- Arguments: ?1 JSON array of {seq, receipt, delay, unused}, where receipt is the lease token.
+-- "unused" is subtracted from the number of claims. It is 1 for a row that a pause kept from being
+-- published, and absent otherwise.
 -- name: release
 UPDATE outbox_messages AS o
 SET state = 'pending', receipt = NULL, lease_owner = NULL, lease_until = NULL,
+    attempt = o.attempt - coalesce(g.value ->> 'unused', 0),
     due_at = CASE WHEN g.value ->> 'delay' > 0
                   THEN max(o.due_at, CAST(unixepoch('subsec') * 1000000 AS INTEGER) + (g.value ->> 'delay'))
                   ELSE o.due_at END

@@ -211,6 +211,7 @@ RETURNING (SELECT max(ordering_key) FROM heads), seq, topic, message_id, tenant_
 -- name: release
 UPDATE inbox_stored AS o
 SET state = 'accepted', receipt = NULL, lease_owner = NULL, lease_until = NULL,
+    attempt = o.attempt - coalesce(g.value ->> 'unused', 0),
     due_at = CASE WHEN g.value ->> 'delay' > 0
                   THEN max(o.due_at, CAST(unixepoch('subsec') * 1000000 AS INTEGER) + (g.value ->> 'delay'))
                   ELSE o.due_at END

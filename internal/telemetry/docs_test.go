@@ -76,6 +76,8 @@ func TestMetricsAreDocumented(t *testing.T) {
 	c.attributes = ""
 	Observe(c, Outbox, nothing)()
 	NewPurged(c)
+	c.attributes = "topic"
+	ObservePausedTopics(c, nil)()
 	slices.Sort(c.lines)
 
 	page, err := os.ReadFile("../../docs/operations/metrics.md")

@@ -16,6 +16,9 @@ type Driver interface {
 	// Adopt takes over a queue until ctx is canceled. once claims due messages and publishes or
 	// delivers them. The caller runs the returned function instead of its poll loop.
 	Adopt(ctx context.Context, queue string, once func(context.Context) (int, error)) func(context.Context) error
+	// AdoptSchedule takes over a recurring message. send appends the ticks that are due at now, and
+	// returns the next tick. Its first call starts the schedule.
+	AdoptSchedule(send func(ctx context.Context, now time.Time) (next time.Time, err error))
 }
 
 // Step replaces the timers of a delivery. It is in the context of the message. A delivery with a

@@ -16,6 +16,8 @@ const outboxQueue = testhook.OutboxQueue
 type queues struct {
 	mu  sync.Mutex
 	all []*queue
+
+	schedules []*schedule
 }
 
 type queue struct {

@@ -113,6 +113,9 @@ func (h *Harness) Deliver(topic string, messages ...*message.Message) error {
 // call. The backoff schedule has no jitter. Advance returns errors like [Harness.Deliver].
 // Advance(0) runs only the messages that are already due.
 //
+// Advance also sends every tick of [router.Config.Recurring] that it passes. For those schedules,
+// the clock starts at the time of [New].
+//
 // Advance does not change [time.Now] or the database's clock. A due time counts as a delay from the
 // moment at which it was set: a message that is due at time.Now().Add(time.Hour) needs another hour
 // of Advance, regardless of earlier calls.

@@ -52,6 +52,9 @@ func (h *Harness) advance(d time.Duration) error {
 		for _, s := range h.held {
 			next = min(next, s.due)
 		}
+		for _, s := range h.queues.allSchedules() {
+			next = min(next, s.due)
+		}
 		if err := h.clock.set(h.ctx, next); err != nil {
 			return err
 		}
@@ -66,7 +69,7 @@ func (h *Harness) settle() error {
 	}
 	for range maxRounds {
 		busy := false
-		for _, phase := range []func() (bool, error){h.resumeHeld, h.claimDue, h.deliverBacklog} {
+		for _, phase := range []func() (bool, error){h.resumeHeld, h.sendTicks, h.claimDue, h.deliverBacklog} {
 			ran, err := phase()
 			if err != nil {
 				return err

@@ -11,6 +11,8 @@ require (
 	modernc.org/sqlite v1.46.2
 )
 
+require github.com/adhocore/gronx v1.20.4 // indirect
+
 require (
 	ariga.io/atlas v0.36.2-0.20250730182955-2c6300d0a3e1 // indirect
 	github.com/Shopify/toxiproxy/v2 v2.5.0 // indirect

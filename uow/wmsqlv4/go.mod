@@ -10,6 +10,8 @@ require (
 	github.com/stretchr/testify v1.11.0
 )
 
+require github.com/adhocore/gronx v1.20.4 // indirect
+
 require (
 	github.com/Shopify/toxiproxy/v2 v2.5.0 // indirect
 	github.com/ThreeDotsLabs/watermill-sql/v3 v3.1.0 // indirect

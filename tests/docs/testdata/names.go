@@ -107,6 +107,7 @@ func charge(ctx context.Context, tx *sql.Tx, msg *message.Message) error
 func insertAll(ctx context.Context, orders []Order) error
 func accepted(orders []Order) []*message.Message
 func shipped(*message.Message) *message.Message
+func createInvoices(ctx context.Context, day time.Time) error
 func decrypt([]byte) []byte
 func checkSignature(http.Header, []byte) error
 func login(http.Handler) http.Handler

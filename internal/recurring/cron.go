@@ -1,0 +1,148 @@
+package recurring
+
+import (
+	"errors"
+	"fmt"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/adhocore/gronx"
+)
+
+// Cron is a cron expression in a time zone. It is safe for concurrent use.
+//
+// Package gronx parses the expression and matches its fields. The search for the next tick is in
+// next.go, because gronx does not implement Vixie cron's rules for daylight saving time.
+type Cron struct {
+	fields   []string
+	location *time.Location
+	values   [weekday + 1]uint64 // a bit for each matching value; unused for the two day fields
+}
+
+// The positions of the fields, as gronx numbers them.
+const (
+	second = iota
+	minute
+	hour
+	day
+	month
+	weekday
+)
+
+var fields = [...]struct {
+	name     string
+	min, max int
+	special  *regexp.Regexp // the forms that only this field has
+}{
+	second:  {name: "second", max: 59},
+	minute:  {name: "minute", max: 59},
+	hour:    {name: "hour", max: 23},
+	day:     {name: "day of month", min: 1, max: 31, special: regexp.MustCompile(`^L$`)},
+	month:   {name: "month", min: 1, max: 12},
+	weekday: {name: "day of week", max: 7, special: regexp.MustCompile(`^[0-7](L|#[1-5])$`)},
+}
+
+var (
+	// gronx ignores the rest of some malformed terms, such as "1-2-3", so their form is checked first.
+	termForm = regexp.MustCompile(`^(?:\*|(\d+)(?:-(\d+))?)(?:/(\d+))?$`)
+	// gronx converts SUN to 0, and would then reject a range such as FRI-SUN.
+	untilSunday = regexp.MustCompile(`\b([1-6])-0\b`)
+	fullName    = regexp.MustCompile(`(?i)\b(?:(sun|mon|fri)day|(tue)sday|(wed)nesday|(thu)rsday|(sat)urday|` +
+		`(jan)uary|(feb)ruary|(mar)ch|(apr)il|(jun)e|(jul)y|(aug)ust|(sep)tember|(oct)ober|(nov|dec)ember)\b`)
+	// gronx would read "MON" as January, and "JAN" as Monday or as the minute 1.
+	monthName   = regexp.MustCompile(`(?i)jan|feb|mar|apr|may|jun|jul|aug|sep|oct|nov|dec`)
+	weekdayName = regexp.MustCompile(`(?i)sun|mon|tue|wed|thu|fri|sat`)
+)
+
+var macros = []string{"@yearly", "@annually", "@monthly", "@weekly", "@daily", "@midnight", "@hourly"}
+
+// ParseCron parses an expression of 5 fields, of 6 fields with leading seconds, or a macro. A nil
+// location means UTC. The text of an error is meant to follow the expression.
+func ParseCron(expression string, location *time.Location) (*Cron, error) {
+	if location == nil {
+		location = time.UTC
+	}
+	words := strings.Fields(expression)
+	switch text := strings.ToLower(strings.Join(words, " ")); {
+	case text == "@midnight":
+		words = []string{"@daily"}
+	case slices.Contains(macros, text):
+	case strings.HasPrefix(text, "@"):
+		return nil, fmt.Errorf(`is not a known macro; use one of %s, or an expression such as "*/5 * * * *"`, strings.Join(macros, ", "))
+	case strings.HasPrefix(text, "tz="), strings.HasPrefix(text, "cron_tz="):
+		return nil, errors.New("must not contain a time zone; set Location instead")
+	case len(words) == 5:
+		words = append([]string{"0"}, words...)
+	case len(words) != 6:
+		return nil, fmt.Errorf(`has %d fields, but needs 5, or 6 with leading seconds; use an expression such as "30 2 * * *"`, len(words))
+	}
+	for i, word := range words {
+		words[i] = fullName.ReplaceAllStringFunc(word, func(name string) string { return name[:3] })
+		if len(words) > 1 && (i != month && monthName.MatchString(word) || i != weekday && weekdayName.MatchString(word)) {
+			return nil, fieldError(i, word)
+		}
+	}
+	segments, err := gronx.Segments(strings.Join(words, " "))
+	if err != nil || len(segments) != len(fields) { // gronx takes four digits in the last field for a year
+		return nil, errors.New("must not contain a year; use 5 fields, or 6 with leading seconds")
+	}
+	c := &Cron{fields: segments, location: location}
+	c.fields[weekday] = untilSunday.ReplaceAllString(c.fields[weekday], "$1-7")
+	for i := range c.fields {
+		if c.fields[i] == "?" {
+			c.fields[i] = "*"
+		}
+		for term := range strings.SplitSeq(c.fields[i], ",") {
+			if !validTerm(i, term) {
+				return nil, fieldError(i, words[i]) // macros are valid, so words has every field
+			}
+		}
+	}
+	for n := range 60 {
+		at := time.Date(2000, time.Month(n), 1, n%24, n, n, 0, time.UTC)
+		for field, value := range map[int]int{second: n, minute: n, hour: at.Hour(), month: int(at.Month())} {
+			if c.matches(field, at) {
+				c.values[field] |= 1 << value
+			}
+		}
+	}
+	if c.Next(time.Now()).IsZero() {
+		return nil, errors.New("never fires; choose a date and time that exist")
+	}
+	return c, nil
+}
+
+func fieldError(field int, text string) error {
+	f := fields[field]
+	return fmt.Errorf("has the invalid %s %q; use *, values from %d to %d, ascending ranges, lists and steps within that range", f.name, text, f.min, f.max)
+}
+
+func validTerm(field int, term string) bool {
+	f := fields[field]
+	parts := termForm.FindStringSubmatch(term)
+	if parts == nil {
+		return f.special != nil && f.special.MatchString(term)
+	}
+	number := func(text string, missing int) int {
+		if text == "" {
+			return missing
+		}
+		n, _ := strconv.Atoi(text) // an overflow returns the largest int
+		return n
+	}
+	from, to, step := number(parts[1], f.min), number(parts[2], f.max), number(parts[3], 1)
+	return f.min <= from && from <= to && to <= f.max && 1 <= step && step <= f.max-f.min+1
+}
+
+// matches reports whether the wall-clock time at matches one field.
+func (c *Cron) matches(field int, at time.Time) bool {
+	var checker gronx.SegmentChecker
+	checker.SetRef(at)
+	due, _ := checker.CheckDue(c.fields[field], field) // ParseCron has validated the field
+	return due
+}
+
+func (c *Cron) wildcard(field int) bool { return strings.HasPrefix(c.fields[field], "*") }

@@ -1,0 +1,34 @@
+package recurring
+
+import "github.com/watermill-inbox/watermill-inbox/internal/logline"
+
+var (
+	logUnavailable = logline.Error{
+		Event:   "recurring_unavailable",
+		Message: "Recurring message cannot be scheduled",
+		Detail:  "The table outbox_messages_schedules cannot be used, so no tick is sent. The schedule starts as soon as the table is available.",
+		Remedy:  "Run `watermill-inbox migrate up`, and grant the privileges that `watermill-inbox check` prints.",
+	}
+	logFailed = logline.Error{
+		Event:   "recurring_failed",
+		Message: "Recurring message could not be appended",
+		Detail:  "Checking the schedule or appending a tick failed, and is retried with backoff.",
+		Remedy:  "Check the database.",
+	}
+	logRecovered = logline.Info{
+		Event:   "recurring_recovered",
+		Message: "Recurring message is scheduled again",
+	}
+	logSkipped = logline.Info{
+		Event:   "recurring_ticks_skipped",
+		Message: "WARNING: missed ticks were skipped",
+		Detail:  "The ticks from first_skipped until before first_sent are not sent.",
+		Remedy:  "To send more missed ticks, raise Recurring.CatchUp.",
+	}
+	logAhead = logline.Info{
+		Event:   "recurring_ahead_of_clock",
+		Message: "WARNING: schedule is ahead of the database clock",
+		Detail:  "The database's clock has moved back. No tick is sent until it passes done_until.",
+		Remedy:  "Check the clock. If it is correct now, delete the schedule's row from outbox_messages_schedules.",
+	}
+)

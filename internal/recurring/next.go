@@ -1,0 +1,103 @@
+package recurring
+
+import (
+	"slices"
+	"time"
+)
+
+// horizonYears limits the search for a tick. February 29 can take 40 years to return to a weekday.
+const horizonYears = 41
+
+// Next returns the first tick after the given time, in UTC. It returns the zero time if there is
+// none.
+//
+// As in Vixie cron, an expression whose minute or hour starts with "*" fires whenever the clock
+// shows a matching time. For any other expression, the times that a clock change skips fire once at
+// the change, and repeated times fire only the first time.
+func (c *Cron) Next(after time.Time) time.Time {
+	fixed := !c.wildcard(minute) && !c.wildcard(hour)
+	limit := after.AddDate(horizonYears, 0, 0)
+	// Each iteration searches one period with a constant UTC offset. Wall-clock times are
+	// represented as UTC times.
+	for t := after.UTC().Truncate(time.Second).Add(time.Second); t.Before(limit); {
+		start, end := t.In(c.location).ZoneBounds()
+		if end.IsZero() {
+			end = limit
+		} else if !end.After(t) { // ZoneBounds can end a leap year one day early
+			end = t.Add(time.Hour)
+		}
+		offset := c.offset(t)
+		from := t.Add(offset)
+		if fixed && !start.IsZero() {
+			// If the period has just begun, or repeats earlier times, continue from the wall-clock
+			// time at which the previous period ended.
+			if reached := start.UTC().Add(c.offset(start.Add(-time.Second))); t.Equal(start) || reached.After(from) {
+				from = reached
+			}
+		}
+		if wall, found := c.nextWall(from, end.UTC().Add(offset)); found {
+			return latest(t, wall.Add(-offset))
+		}
+		t = end.UTC()
+	}
+	return time.Time{}
+}
+
+func (c *Cron) offset(t time.Time) time.Duration {
+	_, seconds := t.In(c.location).Zone()
+	return time.Duration(seconds) * time.Second
+}
+
+// nextWall returns the first matching wall-clock time in [from, until).
+func (c *Cron) nextWall(from, until time.Time) (wall time.Time, found bool) {
+	has := func(field, value int) bool { return c.values[field]&(1<<value) != 0 }
+	var dayEnd time.Time // the end of the last matching day, which is costly to check
+	for t := from; t.Before(until); {
+		switch {
+		case !has(month, int(t.Month())):
+			t = time.Date(t.Year(), t.Month()+1, 1, 0, 0, 0, 0, time.UTC)
+		case !t.Before(dayEnd):
+			if dayEnd = time.Date(t.Year(), t.Month(), t.Day()+1, 0, 0, 0, 0, time.UTC); !c.matchesDay(t) {
+				t = dayEnd
+			}
+		case !has(hour, t.Hour()):
+			t = t.Truncate(time.Hour).Add(time.Hour)
+		case !has(minute, t.Minute()):
+			t = t.Truncate(time.Minute).Add(time.Minute)
+		case !has(second, t.Second()):
+			t = t.Add(time.Second)
+		default:
+			return t, true
+		}
+	}
+	return time.Time{}, false
+}
+
+// matchesDay applies cron's rule that one of the day fields suffices if neither starts with "*".
+func (c *Cron) matchesDay(t time.Time) bool {
+	if c.wildcard(day) || c.wildcard(weekday) {
+		return c.matches(day, t) && c.matches(weekday, t)
+	}
+	return c.matches(day, t) || c.matches(weekday, t)
+}
+
+// last returns the last n ticks in (after, until], oldest first. It searches backward in growing
+// windows, so that a long outage of a frequent schedule stays cheap.
+func (c *Cron) last(n int, after, until time.Time) (ticks []time.Time) {
+	for window := time.Minute; len(ticks) < n && until.After(after); window = min(2*window, 365*24*time.Hour) {
+		from := latest(after, until.Add(-window))
+		var found []time.Time
+		for t := c.Next(from); !t.IsZero() && !t.After(until); t = c.Next(t) {
+			found = append(found, t)
+		}
+		ticks, until = slices.Concat(found, ticks), from
+	}
+	return ticks[max(0, len(ticks)-n):]
+}
+
+func latest(a, b time.Time) time.Time {
+	if a.After(b) {
+		return a
+	}
+	return b
+}

@@ -1,0 +1,24 @@
+package recurring
+
+import (
+	"context"
+	"crypto/rand"
+	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+// Simulate returns a function that sends the ticks that are due at a test's time, and returns the
+// next tick. The schedule starts at the time of the first call.
+//
+// A test's clock runs ahead of the database's, and later tests may reuse the database. Simulate
+// therefore keeps the progress in memory, and uses message IDs that no other simulation uses.
+func (s Schedule) Simulate(work *uow.UnitOfWork) func(ctx context.Context, now time.Time) (next time.Time, err error) {
+	var clock time.Time
+	s.Progress, s.idPrefix = newMemory(func() time.Time { return clock }).in(work), rand.Text()
+	return func(ctx context.Context, now time.Time) (time.Time, error) {
+		clock = now
+		_, done, err := s.step(ctx)
+		return s.Cron.Next(done), err
+	}
+}

@@ -1,0 +1,38 @@
+package telemetry
+
+import (
+	"context"
+
+	"go.opentelemetry.io/otel/attribute"
+	"go.opentelemetry.io/otel/metric"
+)
+
+// ObservePausedTopics reports the names that list returns as the outbox's "paused" gauge, until stop
+// is called. It calls list in the same way as [Observe] calls look.
+func ObservePausedTopics(provider metric.MeterProvider, list func(context.Context) ([]string, error)) (stop func()) {
+	m := newMeter(provider, "")
+	paused, _ := m.Int64ObservableGauge(Outbox+"paused", metric.WithUnit("{topic}"),
+		metric.WithDescription("1 for each paused topic or topic prefix. Other topics have no value."))
+	ctx, cancel := context.WithCancel(context.Background())
+	w := &watch{ctx: ctx, look: func(ctx context.Context) ([]Depth, error) {
+		names, err := list(ctx)
+		topics := map[string]int64{}
+		for _, name := range names {
+			topics[name] = 1
+		}
+		return []Depth{{States: topics}}, err
+	}}
+	registration, _ := m.RegisterCallback(func(ctx context.Context, o metric.Observer) error {
+		for _, d := range w.depths(ctx) {
+			for topic, value := range d.States {
+				o.ObserveInt64(paused, value, m.attributes(attribute.String("topic", topic)))
+			}
+		}
+		return nil
+	}, paused)
+	return func() {
+		_ = registration.Unregister()
+		cancel()
+		w.end()
+	}
+}

@@ -1,0 +1,148 @@
+package router
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill"
+	"github.com/ThreeDotsLabs/watermill/message"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/pipeline"
+	"github.com/watermill-inbox/watermill-inbox/internal/recurring"
+	"github.com/watermill-inbox/watermill-inbox/internal/testhook"
+	"github.com/watermill-inbox/watermill-inbox/internal/unwrap"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+// Recurring describes a message that is appended to the outbox at each tick of a cron expression.
+// Each tick is appended once, however many replicas run. See [Config.Recurring] and [Tick].
+type Recurring struct {
+	// Name identifies the schedule within the service. The message ID derives from Name and the
+	// tick. A new name starts a new schedule, without past ticks. Name is required and can be at most
+	// 127 bytes long. Surrounding spaces are ignored.
+	Name string
+	// Cron has the five fields minute, hour, day of month, month and day of week, optionally preceded
+	// by a seconds field. It can also be a macro such as "@daily". It is required.
+	Cron string
+	// Location is the time zone of Cron. A fixed time that daylight saving skips fires once, at the
+	// change. A fixed time that is repeated fires only the first time. An expression whose minute or
+	// hour starts with "*" fires whenever the clock shows a matching time. Defaults to UTC.
+	Location *time.Location
+	// Topic is the message's topic. It is required.
+	Topic string
+	// Payload is the payload of every message. It can be empty.
+	Payload []byte
+	// Metadata is copied to every message. The router adds the keys "watermill-inbox-schedule" and
+	// "watermill-inbox-tick".
+	Metadata message.Metadata
+	// CatchUp is how many of the latest ticks are sent after an outage. Earlier ticks are skipped and
+	// logged, unless they are less than a minute late. It can be at most 1,000. Defaults to 1.
+	CatchUp int
+}
+
+// Tick returns the tick, in UTC, for which a [Recurring] message was sent. It reads the message's
+// metadata, and returns false for any other message.
+func Tick(msg *message.Message) (time.Time, bool) {
+	if msg == nil {
+		return time.Time{}, false
+	}
+	tick, err := time.Parse(time.RFC3339, msg.Metadata.Get(recurring.MetadataTick))
+	return tick.UTC(), err == nil
+}
+
+const maxCatchUp = 1000
+
+// schedule copies r. It leaves Cron nil if the expression is invalid, and sets no stores.
+func (r Recurring) schedule() (*recurring.Schedule, error) {
+	cron, err := recurring.ParseCron(r.Cron, r.Location)
+	return &recurring.Schedule{
+		Name: strings.TrimSpace(r.Name), Cron: cron, CatchUp: max(1, r.CatchUp),
+		Topic: r.Topic, Payload: slices.Clone(r.Payload), Metadata: maps.Clone(r.Metadata),
+	}, err
+}
+
+// validateRecurring checks Config.Recurring.
+func (c Config) validateRecurring(p *pipeline.Problems) {
+	p.Check(c.Outbox == nil && len(c.Recurring) > 0, "Recurring is set, but Outbox is nil, and recurring messages are sent through the outbox; pass outboxstore.New(work)")
+	names := map[string]int{}
+	for i, r := range c.Recurring {
+		field := fmt.Sprintf("Recurring[%d]", i)
+		s, err := r.schedule()
+		p.Check(err != nil, "%s.Cron %q %w", field, inbox.Clean(r.Cron, 100), err)
+		problem := inbox.TextFault(s.Name, inbox.MaxID/2)
+		p.Check(problem != "", "%s.Name %s; use a short name, such as \"nightly-report\"", field, problem)
+		p.Check(s.Name == "", "%s.Name is empty; give the schedule a name that stays the same across deployments", field)
+		if first, taken := names[s.Name]; taken && s.Name != "" {
+			p.Check(true, "%s.Name %q is also the name of Recurring[%d]; give each schedule a unique name", field, inbox.Clean(s.Name, 100), first)
+		} else {
+			names[s.Name] = i
+		}
+		p.Check(r.CatchUp < 0 || r.CatchUp > maxCatchUp, "%s.CatchUp must be between 1 and %d, got %d; use 0 for the default", field, maxCatchUp, r.CatchUp)
+		p.Check(r.Topic == "", "%s.Topic is empty; set the topic to which the messages are published", field)
+		if r.Topic != "" && problem == "" && c.Outbox != nil && c.Outbox.Validate() == nil {
+			err := c.envelopeChecker().CheckEnvelopes(outboxstore.Envelope{Topic: r.Topic, Message: s.Message(context.Background(), time.Now())})
+			p.Check(err != nil, "%s has an invalid Topic, Payload or Metadata: %w", field, err)
+		}
+	}
+}
+
+type envelopeChecker interface {
+	CheckEnvelopes(envelopes ...outboxstore.Envelope) error
+}
+
+// envelopeChecker returns the outbox store. If a wrapper hides the store and its payload limit, it
+// returns a store with the highest limit.
+func (c Config) envelopeChecker() envelopeChecker {
+	if store, ok := unwrap.As[envelopeChecker](c.Outbox); ok {
+		return store
+	}
+	return outboxstore.NewMemory(uow.NewMemory(), outboxstore.MaxPayload(256<<20))
+}
+
+// newSchedules returns the schedules of a valid configuration.
+func (c Config) newSchedules(logger watermill.LoggerAdapter) (schedules []*recurring.Schedule) {
+	_, inMemory := unwrap.As[*outboxstore.Memory](c.Outbox)
+	for _, r := range c.Recurring {
+		s, _ := r.schedule()
+		s.Outbox, s.Logger = c.Outbox, logger.With(watermill.LogFields{"schedule": s.Name})
+		// Services that share the tables must not take each other's ticks.
+		name, former := s.Name, ""
+		if c.Service != "" {
+			if name = c.Service + "/" + s.Name; !c.NewService {
+				former = s.Name
+			}
+		}
+		if inMemory || c.UnitOfWork.Dialect().Name == "memory" {
+			s.Progress = recurring.InMemory(c.UnitOfWork, name)
+		} else {
+			s.Progress = recurring.InTable(c.UnitOfWork, name, former)
+		}
+		schedules = append(schedules, s)
+	}
+	return schedules
+}
+
+// scheduleLoops returns a worker for each schedule, unless package routertest runs the router.
+func (r *Router) scheduleLoops(ctx context.Context) (loops []func(context.Context) error) {
+	for _, s := range r.schedules {
+		if driver := testhook.In[testhook.Driver](ctx); driver != nil {
+			driver.AdoptSchedule(s.Simulate(r.cfg.UnitOfWork))
+			continue
+		}
+		loops = append(loops, func(ctx context.Context) error {
+			select {
+			case <-r.Running(): // an in-process broker would drop a tick before its handler subscribes
+				s.Run(uow.Detach(ctx))
+			case <-ctx.Done():
+			}
+			return nil
+		})
+	}
+	return loops
+}

@@ -1,0 +1,45 @@
+package routertest
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+)
+
+// schedule is a recurring message of the router.
+type schedule struct {
+	send func(ctx context.Context, now time.Time) (next time.Time, err error)
+	due  int64 // the next tick on the harness's clock; 0 starts the schedule
+}
+
+// AdoptSchedule implements testhook.Driver.
+func (qs *queues) AdoptSchedule(send func(context.Context, time.Time) (time.Time, error)) {
+	qs.mu.Lock()
+	defer qs.mu.Unlock()
+	qs.schedules = append(qs.schedules, &schedule{send: send})
+}
+
+func (qs *queues) allSchedules() []*schedule {
+	qs.mu.Lock()
+	defer qs.mu.Unlock()
+	return slices.Clone(qs.schedules)
+}
+
+// sendTicks appends the recurring messages that are due to the outbox.
+func (h *Harness) sendTicks() (ran bool, err error) {
+	for _, s := range h.queues.allSchedules() {
+		if s.due > h.clock.now {
+			continue
+		}
+		next, err := s.send(h.ctx, time.UnixMicro(h.clock.began+h.clock.now))
+		if err != nil {
+			return ran, fmt.Errorf("cannot append a recurring message: %w", err)
+		}
+		s.due, ran = next.UnixMicro()-h.clock.began, true
+	}
+	if !ran {
+		return false, nil
+	}
+	return true, h.sync()
+}
