@@ -17,7 +17,7 @@ import (
 // An envelope is a duplicate if the outbox has a message with the same topic and ID, or with the
 // same tenant and idempotency key. A duplicate is not an error: its result is [AlreadyEnqueued] and
 // contains the stored message. The same applies to an envelope that duplicates an earlier envelope
-// of the same call.
+// of the same call. A duplicate of a canceled message is never published; see [Result.Conflict].
 //
 // At Read Committed, a duplicate leaves the transaction usable. At stricter isolation levels, a
 // duplicate of a row that was committed after the transaction's snapshot causes a serialization
@@ -45,6 +45,7 @@ func (s *Store) Append(ctx context.Context, envelopes ...Envelope) ([]Result, er
 		if err != nil {
 			return nil, fmt.Errorf("outboxstore: append: %w", s.explainNumber(err))
 		}
+		b.collided = b.collided || len(collided) > 0
 		// Read the rows that the envelopes conflicted with. If such a row has since been purged or
 		// rolled back, the next iteration inserts the envelope again.
 		open, err = s.find(ctx, b, collided)
@@ -53,6 +54,10 @@ func (s *Store) Append(ctx context.Context, envelopes ...Envelope) ([]Result, er
 		}
 	}
 	b.repeat()
+	duplicate := func(r *Result) (int64, bool) { return r.Seq, b.collided && r.Outcome == AlreadyEnqueued }
+	if err := applyMarks(ctx, s, b.results, duplicate, (*Result).applyMark); err != nil {
+		return nil, fmt.Errorf("outboxstore: append: %w", err)
+	}
 	if err := s.wakeAfterCommit(ctx, b.envelopes, b.due); err != nil {
 		return nil, err
 	}
@@ -78,6 +83,7 @@ type batch struct {
 	earlier   map[int]int      // maps each duplicate slot to the slot that it duplicates
 	results   []Result         // indexed by slot; Outcome is zero until the result is known
 	due       []int64          // due times of the inserted rows, in microseconds
+	collided  bool             // whether an envelope conflicted with a stored row
 }
 
 // newBatch separates the envelopes to insert from those that duplicate an earlier envelope of the
@@ -336,6 +342,7 @@ func (b *batch) stored(i int, e Envelope, seq int64) {
 func (b *batch) repeat() {
 	for i, first := range b.earlier {
 		b.stored(i, b.results[first].Envelope, b.results[first].Seq)
+		b.results[i].applyMark(b.results[first].mark)
 	}
 }
 

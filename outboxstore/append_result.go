@@ -34,6 +34,14 @@ type Result struct {
 	// Seq is the row's sequence number. Rows with the same ordering key are published in Seq order.
 	Seq int64
 	// Conflict is true if the envelope is a duplicate and its payload differs from the stored
-	// payload.
+	// payload. It is also true if the stored message was canceled, because neither message is then
+	// published. An erased payload is not compared.
 	Conflict bool
+
+	mark mark
+}
+
+// applyMark adjusts the result for a duplicate of a canceled or erased message.
+func (r *Result) applyMark(m mark) {
+	r.mark, r.Conflict = m, m.canceled || r.Conflict && !m.erased
 }

@@ -20,6 +20,7 @@ var (
 	//
 	//   - a message with the same topic and ID but a different payload
 	//   - a message with the same tenant and idempotency key but a different topic
+	//   - a canceled message with the same topic and ID, or the same tenant and idempotency key
 	ErrConflict = errors.New("outboxstore: the outbox contains a different message with the same ID or idempotency key")
 )
 

@@ -209,6 +209,7 @@ type item struct {
 	before  int64     // the session's count of published rows when this row was claimed
 	started time.Time // when publishing began; zero unless the row is being published
 	behind  []*item   // the later rows with the same ordering key
+	tried   bool      // publishing has begun under this lease
 	done    bool      // published, failed, released, lost, or blocked by a failed row
 
 	unclaimed bool // released by [session.unclaim]

@@ -132,7 +132,7 @@ func (s *session) start(it *item) bool {
 	if !it.waits() || time.Now().After(it.until) {
 		return false
 	}
-	it.started = time.Now()
+	it.started, it.tried = time.Now(), true
 	return true
 }
 
@@ -255,7 +255,11 @@ func (s *session) release(lane []*item, delay time.Duration) {
 			delay = 0
 		}
 		it.done = true
-		s.out.release = append(s.out.release, Release{Lease: it.claimed.Lease, Delay: delay})
+		list := &s.out.release
+		if !it.tried && it.claimed.Attempt == 1 && s.f.subject.consumer == "" {
+			list = &s.out.unclaim // a message that was never passed to a publisher stays cancelable
+		}
+		*list = append(*list, Release{Lease: it.claimed.Lease, Delay: delay})
 	}
 }
 

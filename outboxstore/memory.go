@@ -46,6 +46,11 @@ type memoryRow struct {
 	until               time.Time
 	finished            time.Time
 
+	mark
+	original    bool        // the row is the original of an edited message
+	errorErased bool        // lastError was not empty before the row was erased
+	lock        *memoryLock // set while a Cancel or Reschedule of the row is uncommitted
+
 	staged uow.Conn      // the open transaction that inserted or locked the row, or nil
 	ended  chan struct{} // closed when that transaction ends
 }
@@ -204,6 +209,7 @@ func (m *Memory) tryPut(ctx context.Context, b *batch, i int, seq int64, fresh *
 			return row.ended
 		case taken:
 			b.stored(i, row.envelope.copy(), row.seq)
+			b.results[i].applyMark(row.markFor(fresh.conn))
 			return nil
 		}
 	}

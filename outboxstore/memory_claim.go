@@ -68,7 +68,7 @@ func (m *Memory) due(now time.Time, perKey int, limits map[string]int64, filter 
 		free := row.state == Pending && !row.due.After(now) || row.state == Leased && row.until.Before(now)
 		key := row.envelope.OrderingKey
 		limit, limited := limits[key]
-		free = free && row.staged == nil && (!limited || row.seq <= limit) && filter.Selects(row.envelope.Topic)
+		free = free && row.staged == nil && row.lock == nil && (!limited || row.seq <= limit) && filter.Selects(row.envelope.Topic)
 		if key == "" {
 			if free {
 				due, since[row.seq] = append(due, row), row.due

@@ -43,7 +43,7 @@ func (m *Memory) Edit(ctx context.Context, seq int64, change inbox.Edit) (Change
 func (m *Memory) keepAsWas(row *memoryRow, by string) {
 	copied := *row
 	copied.envelope = row.envelope.copy()
-	copied.envelope.IdempotencyKey = ""
+	copied.envelope.IdempotencyKey, copied.original = "", true
 	for n := 1; ; n++ {
 		copied.envelope.Topic = row.envelope.Topic + rowformat.OriginalSuffix(n)
 		if m.taken[copied.envelope.identities(copied.envelope.Topic)[0]] == nil {

@@ -37,6 +37,7 @@ func (m *Memory) Find(_ context.Context, l inbox.Lookup) (found []inbox.Finding,
 	slices.SortFunc(found, func(a, b inbox.Finding) int { return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Seq, b.Seq)) })
 	for i, f := range found {
 		found[i] = asEdited(f, m.rows[f.Seq].due)
+		markFinding(&found[i], m.rows[f.Seq].mark)
 	}
 	return found, nil
 }

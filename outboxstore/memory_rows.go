@@ -63,6 +63,7 @@ func (r *memoryRow) row() Row {
 	return Row{
 		Seq: r.seq, State: r.state, Envelope: r.envelope.copy(), Attempt: r.attempt, Rejections: r.rejections,
 		LastError: r.lastError, Owner: r.owner, LeaseUntil: r.until.UTC(), FinishedAt: r.finished.UTC(),
+		Canceled: r.canceled, Erased: r.erased,
 	}.asEdited()
 }
 

@@ -8,6 +8,7 @@ import (
 
 	"github.com/ThreeDotsLabs/watermill/message"
 
+	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -29,8 +30,8 @@ type PublisherConfig struct {
 // in leased mode, which run outside a transaction, get such a context.
 //
 // Publish returns [ErrConflict] if the outbox has a message with the same topic and ID but a
-// different payload, or with the same idempotency key but a different topic. It skips any other
-// duplicate without an error.
+// different payload, or with the same idempotency key but a different topic. It also returns
+// ErrConflict for a duplicate of a canceled message. It skips any other duplicate without an error.
 //
 // Concurrent calls are safe if their messages belong to different units of work. Close does
 // nothing.
@@ -49,6 +50,7 @@ type appender interface {
 	Append(ctx context.Context, envelopes ...Envelope) ([]Result, error)
 	UnitOfWork() *uow.UnitOfWork
 	CheckEnvelopes(envelopes ...Envelope) error
+	amendRow(ctx context.Context, a amendment) (inbox.ChangeResult, error)
 }
 
 type publisher struct {
@@ -140,6 +142,10 @@ func stage(ctx context.Context, store appender, all []Envelope) error {
 		return err
 	}
 	for i, r := range results {
+		if r.mark.canceled {
+			return fmt.Errorf("%w: topic %q, ID %q: the message in row %d was canceled; use a new ID and, if it has one, a new idempotency key",
+				ErrConflict, all[i].Topic, all[i].Message.UUID, r.Seq)
+		}
 		sameID := r.Envelope.Topic == all[i].Topic && r.Envelope.Message.UUID == all[i].Message.UUID
 		if r.Conflict && sameID || r.Envelope.Topic != all[i].Topic {
 			return fmt.Errorf("%w: topic %q, ID %q, existing row %d", ErrConflict, all[i].Topic, all[i].Message.UUID, r.Seq)

@@ -12,9 +12,15 @@ import (
 type collector struct {
 	work *uow.UnitOfWork
 
-	mu        sync.Mutex
-	envelopes []Envelope
-	closed    bool
+	mu     sync.Mutex
+	buffer []buffered
+	closed bool
+}
+
+// buffered is a message or, if amendment is set, a change to an earlier message in the buffer.
+type buffered struct {
+	envelope  Envelope
+	amendment *amendment
 }
 
 type collectorKey struct{}
@@ -28,6 +34,9 @@ type collectorKey struct{}
 //
 // If the handler starts a unit of work on this database, messages published in that unit of work
 // are inserted there directly and are not buffered.
+//
+// [Store.Cancel] and [Store.Reschedule] apply to the buffered messages if they are called with the
+// returned context.
 func (s *Store) Collect(ctx context.Context) (collecting context.Context, stage func(ctx context.Context) error) {
 	return collect(ctx, s)
 }
@@ -35,11 +44,7 @@ func (s *Store) Collect(ctx context.Context) (collecting context.Context, stage 
 func collect(ctx context.Context, store appender) (context.Context, func(ctx context.Context) error) {
 	c := &collector{work: store.UnitOfWork()}
 	return context.WithValue(ctx, collectorKey{}, c), func(ctx context.Context) error {
-		collected := c.end()
-		if len(collected) == 0 {
-			return nil
-		}
-		return stage(ctx, store, collected)
+		return stageBuffered(ctx, store, c.end())
 	}
 }
 
@@ -68,13 +73,13 @@ func (c *collector) add(envelopes []Envelope) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, e := range envelopes {
-		c.envelopes = append(c.envelopes, e.copy())
+		c.buffer = append(c.buffer, buffered{envelope: e.copy()})
 	}
 }
 
-func (c *collector) end() []Envelope {
+func (c *collector) end() []buffered {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.closed = true
-	return c.envelopes
+	return c.buffer
 }

@@ -25,7 +25,8 @@ const (
 	Pending State = "pending"
 	// Leased rows are running: a forwarder has claimed them for publishing.
 	Leased State = "leased"
-	// Forwarded rows are published. They are retained to detect duplicates.
+	// Forwarded rows are published, or canceled (see [Row.Canceled]). They are retained to detect
+	// duplicates.
 	Forwarded State = "forwarded"
 	// Dead rows were rejected too often or cannot be decoded. They are retained with their last
 	// error.
@@ -44,7 +45,8 @@ type Row struct {
 	// claimed.
 	Envelope Envelope
 	// Attempt is the number of times that the row was claimed. Rejections is the number of
-	// rejections, including publisher panics. Requeuing the row resets both to 0.
+	// rejections, including publisher panics. Requeuing the row resets both to 0. Attempt omits
+	// claims that a forwarder released before the row was first passed to a publisher.
 	Attempt, Rejections int
 	// LastError is the error of the last rejection. Requeuing the row does not clear it.
 	LastError string
@@ -60,6 +62,11 @@ type Row struct {
 	// Fault is the decoding error if the row's metadata is malformed, and nil otherwise. Only
 	// another program can write such a row.
 	Fault error
+	// Canceled reports whether the message was canceled, by [Store.Cancel] or [Store.Erase]. The
+	// State of such a row is [Forwarded], and FinishedAt is the time of the cancellation.
+	Canceled bool
+	// Erased reports whether [Store.Erase] has removed the message's data.
+	Erased bool
 }
 
 // asEdited converts r to an [Edited] row if it is the original version of an edited message.
@@ -91,6 +98,9 @@ type Changed struct{ Asked, Changed int }
 // of published rows.
 func (s *Store) List(ctx context.Context, filter Filter) ([]Row, error) {
 	rows, err := sift(ctx, filter, func(ctx context.Context, f Filter) ([]Row, error) { return s.list(ctx, f, false) })
+	if err == nil {
+		err = s.markRows(ctx, rows)
+	}
 	if err != nil {
 		return nil, fmt.Errorf("outboxstore: list: %w", err)
 	}
@@ -101,6 +111,9 @@ func (s *Store) List(ctx context.Context, filter Filter) ([]Row, error) {
 // there is no such row.
 func (s *Store) Read(ctx context.Context, seq int64) (Row, error) {
 	rows, err := s.list(ctx, Filter{After: seq - 1, Limit: 1}, true)
+	if err == nil {
+		err = s.markRows(ctx, rows)
+	}
 	switch {
 	case err != nil:
 		return Row{}, fmt.Errorf("outboxstore: read: %w", err)

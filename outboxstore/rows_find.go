@@ -25,6 +25,26 @@ func (s *Store) Find(ctx context.Context, l Lookup) (found []inbox.Finding, err 
 	if err := errors.Join(l.Validate(), s.Validate()); err != nil {
 		return nil, err
 	}
+	if found, err = s.findRows(ctx, l); err != nil {
+		return nil, err
+	}
+	finished := func(f *inbox.Finding) (int64, bool) {
+		return f.Seq, f.State == inbox.StatePublished || f.State == inbox.StateEdited
+	}
+	if err := applyMarks(uow.Detach(ctx), s, found, finished, markFinding); err != nil {
+		return nil, fmt.Errorf("outboxstore: find: %w", err)
+	}
+	return found, nil
+}
+
+func markFinding(f *inbox.Finding, m mark) {
+	if f.Erased = m.erased; m.canceled {
+		f.State = inbox.StateCanceled
+	}
+}
+
+// findRows is like Find, but does not read the marks.
+func (s *Store) findRows(ctx context.Context, l Lookup) (found []inbox.Finding, err error) {
 	if s.sql["find_staged"] == "" {
 		return nil, fmt.Errorf("outboxstore: Find requires the file find.sql, which dialect %s does not have: %w", s.work.Dialect().Name, errors.ErrUnsupported)
 	}

@@ -40,6 +40,8 @@ type purgeKind struct {
 // deleted. One call deletes at most policy.Chunk rows of each state, in separate transactions. To
 // delete all expired rows, call it repeatedly until it returns less than the chunk size.
 //
+// Canceled rows have the retention of published rows.
+//
 // Several processes can purge concurrently. Each skips the rows that another has locked.
 func (s *Store) Purge(ctx context.Context, policy PurgePolicy) (int64, error) {
 	if err := s.Validate(); err != nil {
@@ -66,6 +68,9 @@ func (s *Store) Purge(ctx context.Context, policy PurgePolicy) (int64, error) {
 			return total, fmt.Errorf("outboxstore: purge %s rows: %w", kind.state, err)
 		}
 		total += deleted
+	}
+	if err := s.purgeMarks(ctx, policy.chunk()); err != nil {
+		return total, fmt.Errorf("outboxstore: purge marks: %w", err)
 	}
 	return total, nil
 }

@@ -3,6 +3,7 @@ package outboxstore
 import (
 	"errors"
 	"fmt"
+	"sync/atomic"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/optional"
 	"github.com/watermill-inbox/watermill-inbox/internal/pauses"
@@ -15,6 +16,7 @@ type optionalFeatures struct {
 	pauses *pauses.Table
 	cancel *optional.Feature
 	erase  *optional.Feature
+	swept  *atomic.Int64 // the sequence number after which the next purge examines the marks
 }
 
 func newOptionalFeatures(work *uow.UnitOfWork) optionalFeatures {
@@ -22,6 +24,7 @@ func newOptionalFeatures(work *uow.UnitOfWork) optionalFeatures {
 		pauses: pauses.NewTable(work, optional.Outbox),
 		cancel: optional.New(work, "outbox_cancel.sql"),
 		erase:  optional.New(work, "outbox_erase.sql"),
+		swept:  new(atomic.Int64),
 	}
 }
 

@@ -13,6 +13,8 @@ import (
 	"weak"
 
 	"github.com/jmoiron/sqlx"
+
+	"github.com/watermill-inbox/watermill-inbox/dialect"
 )
 
 // tables resolves the PostgreSQL schemas of the library's tables.
@@ -25,6 +27,9 @@ type tables struct {
 	query    string // "" if Names.Schema is set or the dialect has no "tables" query
 	outbox   string // quoted name of the outbox table
 	forwards atomic.Bool
+	// marks maps the quoted name of each message table to that of its marks table. A mark refers to
+	// a row by its number, so both tables must be in the same schema.
+	marks map[string]string
 
 	mu    sync.Mutex
 	found map[string]*place // keyed by search path
@@ -32,6 +37,13 @@ type tables struct {
 	// joined holds the table schemas of each transaction that a transport owns. They are recorded
 	// at its first message, because a handler's change to search_path would affect later messages.
 	joined map[weak.Pointer[byte]]*place
+}
+
+func marksTables(names dialect.Names) map[string]string {
+	return map[string]string{
+		names.Rewrite("outbox_messages"): names.Rewrite("outbox_messages_marks"),
+		names.Rewrite("inbox_stored"):    names.Rewrite("inbox_stored_marks"),
+	}
 }
 
 // place holds the schemas of the tables for one search path.
@@ -44,7 +56,13 @@ type place struct {
 	statements map[string]string
 }
 
-func newPlace(schemas map[string]string) *place {
+func (t *tables) newPlace(schemas map[string]string) *place {
+	for table, marks := range t.marks {
+		delete(schemas, marks)
+		if schema, pinned := schemas[table]; pinned {
+			schemas[marks] = schema
+		}
+	}
 	var pairs []string
 	for table, schema := range schemas {
 		pairs = append(pairs, table, schema+"."+table)
@@ -103,7 +121,7 @@ func (w *UnitOfWork) KeepTables(ctx context.Context, path string) error {
 		if schema, found := at.schemas[w.tables.outbox]; found {
 			schemas[w.tables.outbox] = schema
 		}
-		at = newPlace(schemas)
+		at = w.tables.newPlace(schemas)
 	} else if t.delivered {
 		w.tables.join(t.conn.Native(), at)
 	}
@@ -123,12 +141,12 @@ func (t *tables) by(ctx context.Context, conn Conn, path string) (*place, error)
 	}
 	schemas, err := t.look(ctx, conn)
 	if err != nil || path == "" {
-		return newPlace(schemas), err
+		return t.newPlace(schemas), err
 	}
 	if !t.forwards.Load() {
 		delete(schemas, t.outbox)
 	}
-	at = newPlace(schemas)
+	at = t.newPlace(schemas)
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.found[path] = at

@@ -33,7 +33,7 @@ func New(b Beginner, d dialect.Dialect) *UnitOfWork {
 		questions, _ := d.Queries("database.sql") // a custom dialect may omit this file
 		w.warnings = questions["warnings"]
 		if d.Names().Schema == "" {
-			w.tables.query = questions["tables"]
+			w.tables.query, w.tables.marks = questions["tables"], marksTables(d.Names())
 		}
 	}
 	if std, ok := b.(stdBeginner); ok {

@@ -224,8 +224,8 @@ RETURNING seq;
 -- lease token is still current are affected, and their sequence numbers are returned.
 --
 -- Arguments: ?1 JSON array of {seq, receipt, delay, unused}, where receipt is the lease token.
--- "unused" is subtracted from the number of claims. It is 1 for a row that a pause kept from being
--- published, and absent otherwise.
+-- "unused" is subtracted from the number of claims. It is 1 if the row was not passed to a
+-- publisher and its claim must not count, and absent otherwise.
 -- name: release
 UPDATE outbox_messages AS o
 SET state = 'pending', receipt = NULL, lease_owner = NULL, lease_until = NULL,

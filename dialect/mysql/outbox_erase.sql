@@ -1,0 +1,91 @@
+-- Statements that erase the data of outbox messages, for MySQL and MariaDB. See outbox_cancel.sql
+-- for the marks.
+--
+-- Unless a comment says otherwise, the only argument is a JSON array of sequence numbers.
+
+-- The position of the first newline in the last error of the row o.
+-- part: newline
+LOCATE(_utf8mb4 0x0A, o.last_error)
+
+-- Whether the row o is the original of an edited message; see edit.sql. The first line of its last
+-- error is the editor's name.
+-- part: original
+(o.state = 'forwarded' AND o.attempt = 0 AND o.topic LIKE '% (as it was %)' AND {newline} > 0)
+
+-- Two columns: whether the mark k shows that the row o is canceled, and that it is erased.
+-- See outbox_cancel.sql.
+-- part: marked
+COALESCE(k.canceled_at >= o.finished_at, false),
+       COALESCE(k.erased_at >= o.finished_at OR o.state = 'forwarded' AND o.attempt = 0 AND k.erased_at >= o.due_at, false)
+
+-- Returns the last sequence number of a chunk of rows, or no row if the table ends before it.
+--
+-- Arguments: $1 sequence number after which the chunk starts, $2 chunk size minus 1.
+-- name: chunk_end
+SELECT seq FROM outbox_messages FORCE INDEX (PRIMARY) WHERE seq > $1 ORDER BY seq LIMIT 1 OFFSET $2;
+
+-- Returns the sequence number and message ID of a tenant's rows in a chunk.
+--
+-- Arguments: $1 sequence number after which the chunk starts, $2 its last number, $3 tenant.
+-- name: of_tenant
+SELECT seq, message_id FROM outbox_messages FORCE INDEX (PRIMARY) WHERE seq > $1 AND seq <= $2 AND tenant_id = $3 ORDER BY seq;
+
+-- Locks rows in sequence order. The result is ignored.
+--
+-- Arguments: $1 lock wait timeout (ignored), $2 JSON array of sequence numbers.
+-- name: lock
+SELECT o.seq FROM {seqs $2} {row outbox_messages} {lock o};
+
+-- Columns: sequence number, topic, message ID, tenant, state, original, canceled and erased.
+-- name: read
+SELECT o.seq, o.topic, o.message_id, o.tenant_id, o.state, COALESCE({original}, false),
+       {marked}
+FROM {seqs $1} {row outbox_messages} LEFT JOIN outbox_messages_marks AS k ON k.seq = o.seq;
+
+-- Removes the data of rows. An error text becomes empty instead of NULL, because it proves that the
+-- message was passed to a publisher.
+-- name: erase
+UPDATE {seqs $1} {row outbox_messages}
+SET o.payload = '', o.metadata = '{}', o.content_type = NULL, o.source = NULL, o.ordering_key = NULL, o.lane = NULL,
+    o.last_error = CASE WHEN {original} THEN SUBSTR(o.last_error, 1, {newline}) WHEN o.last_error IS NOT NULL THEN '' END;
+
+-- Finishes those of the erased rows that are unfinished or dead, and ends their leases.
+-- name: cancel
+UPDATE {seqs $1} {row outbox_messages}
+SET o.state = 'forwarded', o.finished_at = {now}, {unleased}
+WHERE o.state <> 'forwarded';
+
+-- Marks rows as erased.
+--
+-- Arguments: $1 JSON array of sequence numbers, $2 whether the rows are canceled.
+-- name: mark
+INSERT INTO outbox_messages_marks (seq, canceled_at, erased_at)
+SELECT o.seq, IF($2, o.finished_at, NULL), {now} FROM {seqs $1} {row outbox_messages} WHERE true
+ON DUPLICATE KEY UPDATE canceled_at = IF($2, o.finished_at, NULL), erased_at = {now};
+
+-- Returns the next topic that has recorded attempts, or no row.
+--
+-- Arguments: $1 the previous topic, or ''.
+-- name: attempts_topic
+SELECT name FROM inbox_schema_attempts WHERE box = 'outbox' AND name > $1 ORDER BY name LIMIT 1;
+
+-- Returns the first and last message ID of a chunk of a topic's attempts, or NULLs at the end.
+--
+-- Arguments: $1 topic, $2 message ID after which the chunk starts, $3 chunk size.
+-- name: attempts_chunk
+SELECT min(message_id), max(message_id) FROM (
+    SELECT message_id FROM inbox_schema_attempts WHERE box = 'outbox' AND name = $1 AND message_id > $2
+    ORDER BY message_id LIMIT $3) AS chunk;
+
+-- Selects the attempts of the topic $1, the message IDs $2 to $3, and the tenant $4. An empty tenant
+-- matches any.
+-- part: attempts
+box = 'outbox' AND name = $1 AND message_id BETWEEN $2 AND $3 AND ($4 = '' OR tenant_id = $4)
+
+-- Arguments: see the part named attempts.
+-- name: count_attempts
+SELECT count(*) FROM inbox_schema_attempts WHERE {attempts};
+
+-- Arguments: see the part named attempts.
+-- name: erase_attempts
+DELETE FROM inbox_schema_attempts WHERE {attempts};

@@ -1,0 +1,113 @@
+-- Statements that erase the data of outbox messages, for PostgreSQL. See outbox_cancel.sql
+-- for the marks.
+--
+-- Unless a comment says otherwise, the only argument is a JSON array of sequence numbers.
+
+-- The position of the first newline in the last error of the row o.
+-- part: newline
+strpos(o.last_error, chr(10))
+
+-- Whether the row o is the original of an edited message; see edit.sql. The first line of its last
+-- error is the editor's name.
+-- part: original
+(o.state = 'forwarded' AND o.attempt = 0 AND o.topic LIKE '% (as it was %)' AND {newline} > 0)
+
+-- Limits the statement's lock waits to $1, as in the append statement of outbox.sql.
+-- part: bound
+bound AS MATERIALIZED (
+    SELECT current_setting('lock_timeout') AS before,
+        set_config('lock_timeout', CASE current_setting('statement_timeout') WHEN '0' THEN $1::text
+        ELSE (least(extract(epoch FROM $1::text::interval),
+                    0.75 * extract(epoch FROM current_setting('statement_timeout')::interval)) * 1000)::int || 'ms' END, true) AS during
+)
+
+-- Whether the row o is in {1}, a JSON array of sequence numbers.
+-- part: listed
+o.seq = ANY (ARRAY(SELECT r::text::bigint FROM json_array_elements({1}::text::json) AS r))
+
+-- Two columns: whether the mark k shows that the row o is canceled, and that it is erased.
+-- See outbox_cancel.sql.
+-- part: marked
+coalesce(k.canceled_at >= o.finished_at, false),
+       coalesce(k.erased_at >= o.finished_at OR o.state = 'forwarded' AND o.attempt = 0 AND k.erased_at >= o.due_at, false)
+
+-- Reports whether the tables can be used. The marks must be in the same schema as the outbox.
+-- name: available
+SELECT {readable outbox_messages_marks} AND {readable inbox_schema_attempts} AND
+(SELECT count(*) = 2 AND count(DISTINCT relnamespace) = 1 FROM pg_catalog.pg_class
+ WHERE oid IN (to_regclass('outbox_messages'), to_regclass('outbox_messages_marks')));
+
+-- Returns the last sequence number of a chunk of rows, or no row if the table ends before it.
+--
+-- Arguments: $1 sequence number after which the chunk starts, $2 chunk size minus 1.
+-- name: chunk_end
+SELECT seq FROM outbox_messages WHERE seq > $1::bigint ORDER BY seq LIMIT 1 OFFSET $2::int;
+
+-- Returns the sequence number and message ID of a tenant's rows in a chunk.
+--
+-- Arguments: $1 sequence number after which the chunk starts, $2 its last number, $3 tenant.
+-- name: of_tenant
+SELECT seq, message_id FROM outbox_messages WHERE seq > $1::bigint AND seq <= $2::bigint AND tenant_id = $3::text ORDER BY seq;
+
+-- Locks rows in sequence order. The result is ignored.
+--
+-- Arguments: $1 lock wait timeout, such as '5000ms', $2 JSON array of sequence numbers.
+-- name: lock
+WITH {bound}
+SELECT o.seq FROM bound, outbox_messages AS o WHERE {listed $2} ORDER BY o.seq FOR UPDATE OF o;
+
+-- Columns: sequence number, topic, message ID, tenant, state, original, canceled and erased.
+-- name: read
+SELECT o.seq, o.topic, o.message_id, o.tenant_id, o.state, coalesce({original}, false),
+       {marked}
+FROM outbox_messages AS o LEFT JOIN outbox_messages_marks AS k ON k.seq = o.seq
+WHERE {listed $1};
+
+-- Removes the data of rows. An error text becomes empty instead of NULL, because it proves that the
+-- message was passed to a publisher.
+-- name: erase
+UPDATE outbox_messages AS o
+SET payload = '', metadata = '{}', content_type = NULL, source = NULL, ordering_key = NULL,
+    last_error = CASE WHEN {original} THEN substr(o.last_error, 1, {newline}) WHEN o.last_error IS NOT NULL THEN '' END
+WHERE {listed $1};
+
+-- Finishes those of the erased rows that are unfinished or dead, and ends their leases.
+-- name: cancel
+UPDATE outbox_messages AS o
+SET state = 'forwarded', finished_at = now(), receipt = NULL, lease_owner = NULL, lease_until = NULL
+WHERE {listed $1} AND o.state <> 'forwarded';
+
+-- Marks rows as erased.
+--
+-- Arguments: $1 JSON array of sequence numbers, $2 whether the rows are canceled.
+-- name: mark
+INSERT INTO outbox_messages_marks (seq, canceled_at, erased_at)
+SELECT o.seq, CASE WHEN $2::boolean THEN o.finished_at END, clock_timestamp() FROM outbox_messages AS o WHERE {listed $1}
+ON CONFLICT (seq) DO UPDATE SET canceled_at = excluded.canceled_at, erased_at = excluded.erased_at;
+
+-- Returns the next topic that has recorded attempts, or no row.
+--
+-- Arguments: $1 the previous topic, or ''.
+-- name: attempts_topic
+SELECT name FROM inbox_schema_attempts WHERE box = 'outbox' AND name > $1::text ORDER BY name LIMIT 1;
+
+-- Returns the first and last message ID of a chunk of a topic's attempts, or NULLs at the end.
+--
+-- Arguments: $1 topic, $2 message ID after which the chunk starts, $3 chunk size.
+-- name: attempts_chunk
+SELECT min(message_id), max(message_id) FROM (
+    SELECT message_id FROM inbox_schema_attempts WHERE box = 'outbox' AND name = $1::text AND message_id > $2::text
+    ORDER BY message_id LIMIT $3::int) AS chunk;
+
+-- Selects the attempts of the topic $1, the message IDs $2 to $3, and the tenant $4. An empty tenant
+-- matches any.
+-- part: attempts
+box = 'outbox' AND name = $1::text AND message_id BETWEEN $2::text AND $3::text AND ($4::text = '' OR tenant_id = $4::text)
+
+-- Arguments: see the part named attempts.
+-- name: count_attempts
+SELECT count(*) FROM inbox_schema_attempts WHERE {attempts};
+
+-- Arguments: see the part named attempts.
+-- name: erase_attempts
+DELETE FROM inbox_schema_attempts WHERE {attempts};

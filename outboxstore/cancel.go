@@ -1,0 +1,187 @@
+package outboxstore
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/optional"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+// Cancel withdraws a pending or scheduled message. If the result is InTime, the message has never
+// reached the broker and never will. Canceling a canceled message returns the same result again.
+//
+// Cancel is too late, and changes nothing, once a forwarder may have passed the message to the
+// broker's publisher. That includes retrying, dead and requeued messages, because a broker can
+// accept a message although the publisher returns an error.
+//
+// A canceled message no longer blocks its ordering key. Its row is retained like a published row.
+// Until that row is purged, publishing its ID or idempotency key again returns [ErrConflict].
+//
+// Cancel writes in the transaction of ctx, if there is one, and otherwise in its own. It waits for
+// a transaction that is changing the same message, for at most [LockWait]. It also finds messages
+// that are buffered in ctx; see [Store.Collect].
+//
+// Cancel returns [errors.ErrUnsupported] if the database lacks migration 3, or the role lacks
+// privileges on its tables.
+func (s *Store) Cancel(ctx context.Context, topic, messageID string) (inbox.ChangeResult, error) {
+	return amend(ctx, s, s.validateOutbox(), amendment{topic: topic, id: messageID, cancel: true})
+}
+
+// Reschedule sets the due time of a pending or scheduled message. A time in the past means now. The
+// message keeps its position in its ordering key. If it was delayed with Watermill's delay package,
+// that metadata is updated too.
+//
+// Reschedule is in time under the same conditions as [Store.Cancel], except for a canceled message.
+// It uses the transaction of ctx in the same way.
+func (s *Store) Reschedule(ctx context.Context, topic, messageID string, due time.Time) (inbox.ChangeResult, error) {
+	return amend(ctx, s, s.validateOutbox(), amendment{topic: topic, id: messageID, due: due})
+}
+
+// amendment is a request to cancel or reschedule a message.
+type amendment struct {
+	topic, id string
+	cancel    bool
+	due       time.Time // used unless cancel is set
+}
+
+// op returns the name of the operation and of its SQL statement.
+func (a amendment) op() string {
+	if a.cancel {
+		return "cancel"
+	}
+	return "reschedule"
+}
+
+func (a amendment) validate() error {
+	var errs []error
+	for _, text := range []struct{ field, value string }{{"topic", a.topic}, {"message ID", a.id}} {
+		if text.value == "" {
+			errs = append(errs, fmt.Errorf("the %s is empty; pass the one that the message was published with", text.field))
+		} else if fault := inbox.TextFault(text.value, MaxText); fault != "" {
+			errs = append(errs, fmt.Errorf("the %s %s", text.field, fault))
+		}
+	}
+	switch year := a.due.UTC().Year(); {
+	case a.cancel:
+	case a.due.IsZero():
+		errs = append(errs, errors.New("the due time is zero; pass time.Now() to publish the message immediately"))
+	case year < 1 || year > 9999:
+		errs = append(errs, fmt.Errorf("the due time must be in the years 1 to 9999, got year %d", year))
+	}
+	return errors.Join(errs...)
+}
+
+// applied returns the result of a successful amendment.
+func (a amendment) applied() inbox.ChangeResult {
+	if a.cancel {
+		return inbox.ChangeResult{InTime: true, State: inbox.StateCanceled}
+	}
+	return inbox.ChangeResult{InTime: true, State: inbox.StateStaged}
+}
+
+// settled returns the result for a message that can no longer be changed. It returns false if the
+// message can be changed. untried means that it was never passed to a publisher.
+func (a amendment) settled(state State, untried, canceled bool) (inbox.ChangeResult, bool) {
+	if canceled { // Erase also cancels messages that may have reached the broker
+		return inbox.ChangeResult{InTime: a.cancel && untried, State: inbox.StateCanceled}, true
+	}
+	found, _ := standing(state, time.Time{}, time.Time{})
+	return inbox.ChangeResult{State: found}, state != Pending || !untried
+}
+
+// amend applies a to the stored message, or else to the message that is buffered in ctx.
+func amend(ctx context.Context, store appender, storeErr error, a amendment) (result inbox.ChangeResult, err error) {
+	if storeErr != nil {
+		return result, storeErr
+	}
+	if err = a.validate(); err == nil {
+		result, err = store.amendRow(ctx, a)
+	}
+	if err != nil {
+		return inbox.ChangeResult{}, fmt.Errorf("outboxstore: %s: %w", a.op(), err)
+	}
+	if c := collectorOf(ctx, store.UnitOfWork()); c != nil {
+		result = c.amend(ctx, a, result)
+	}
+	return result, nil
+}
+
+func (s *Store) amendRow(ctx context.Context, a amendment) (result inbox.ChangeResult, err error) {
+	err = s.optional.cancel.Do(ctx, func(ctx context.Context, tx optional.Tx) error {
+		if err := requireMarks(ctx, tx); err != nil {
+			return err
+		}
+		if result, err = s.tryAmend(ctx, tx, a); err == nil && !result.InTime {
+			return errTooLate
+		}
+		return err
+	}, uow.At(sql.LevelReadCommitted))
+	if err == errTooLate { //nolint:errorlint // a wrapped error means that the rollback failed
+		return result, nil
+	}
+	return result, err
+}
+
+// errTooLate rolls back a change that lost the race with a claim. PostgreSQL would otherwise keep
+// the row locked, and the forwarder would wait for the caller's transaction.
+var errTooLate = errors.New("too late")
+
+// tryAmend reads the row without a lock, so that it never locks a row that a forwarder is already
+// publishing. If a claim changes the row before the update, it reads the row again.
+func (s *Store) tryAmend(ctx context.Context, tx optional.Tx, a amendment) (inbox.ChangeResult, error) {
+	const tries = 5
+	for try := range tries {
+		var (
+			seq           int64
+			state         string
+			untried       bool
+			key, metadata *string
+			mark          mark
+		)
+		statement := "find"
+		if try > 1 && tx.Has("find_latest") { // the transaction's snapshot is probably outdated
+			statement = "find_latest"
+		}
+		found, err := tx.Row(ctx, statement, []any{a.topic, a.id}, &seq, &state, &untried, &key, &metadata, &mark.canceled, &mark.erased)
+		if err != nil || !found {
+			return inbox.ChangeResult{}, err
+		}
+		if result, settled := a.settled(State(state), untried, mark.canceled); settled {
+			return result, nil
+		}
+		args := []any{lockBound(s.limits.lockWait), seq}
+		if !a.cancel {
+			args = append(args, a.due.UnixMicro(), nilIfEmpty(redelayEncoded(value(metadata), a.due)))
+		}
+		var changed *int64
+		if _, err := tx.Row(ctx, a.op(), args, &changed, new(string)); err != nil {
+			return inbox.ChangeResult{}, err
+		}
+		if changed != nil {
+			return a.applied(), s.amended(ctx, tx, a, seq, key)
+		}
+	}
+	return inbox.ChangeResult{State: inbox.StatePublishing}, nil // forwarders keep claiming the row
+}
+
+// amended marks a canceled row, and makes this store's forwarders notice the change after the
+// commit.
+func (s *Store) amended(ctx context.Context, tx optional.Tx, a amendment, seq int64, key *string) error {
+	if !a.cancel {
+		return s.wakeAfterCommit(ctx, []Envelope{{Topic: a.topic, OrderingKey: value(key)}}, []int64{a.due.UnixMicro()})
+	}
+	if _, err := tx.Exec(ctx, "mark", seq); err != nil || key == nil {
+		return err
+	}
+	return afterCommit(ctx, s.work, func() {
+		for _, scan := range s.scan.topicScans() { // the key's next row can have any topic
+			scan.enqueue([]string{*key})
+		}
+		s.wake.signal()
+	})
+}

@@ -1,0 +1,138 @@
+package outboxstore
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/optional"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+// mark records that a row in the state [Forwarded] was canceled or erased.
+type mark struct{ canceled, erased bool }
+
+// marks returns the marks of the given rows, read in the transaction of ctx if there is one. It
+// returns no marks if their table is unavailable.
+func (s *Store) marks(ctx context.Context, seqs []int64) (map[int64]mark, error) {
+	if len(seqs) == 0 || s.queue != nil {
+		return nil, nil
+	}
+	list, err := encodeList(seqs)
+	if err != nil {
+		return nil, err
+	}
+	marks := map[int64]mark{}
+	_, err = optional.Query(ctx, s.optional.cancel, "marks", []any{list}, func(rows uow.Rows) (seq int64, err error) {
+		var m mark
+		err = rows.Scan(&seq, &m.canceled, &m.erased)
+		marks[seq] = m
+		return seq, err
+	})
+	if errors.Is(err, errors.ErrUnsupported) {
+		return nil, nil
+	}
+	return marks, err
+}
+
+// applyMarks calls apply for each item that has a mark. seq returns the item's sequence number, and
+// whether it can have a mark.
+func applyMarks[T any](ctx context.Context, s *Store, items []T, seq func(*T) (int64, bool), apply func(*T, mark)) error {
+	var seqs []int64
+	for i := range items {
+		if n, ok := seq(&items[i]); ok {
+			seqs = append(seqs, n)
+		}
+	}
+	marks, err := s.marks(ctx, seqs)
+	if err != nil {
+		return fmt.Errorf("read marks: %w", err)
+	}
+	for i := range items {
+		if n, ok := seq(&items[i]); ok && marks[n] != (mark{}) {
+			apply(&items[i], marks[n])
+		}
+	}
+	return nil
+}
+
+func (s *Store) markRows(ctx context.Context, rows []Row) error {
+	return applyMarks(uow.Detach(ctx), s, rows,
+		func(r *Row) (int64, bool) { return r.Seq, r.State == Forwarded || r.State == Edited },
+		func(r *Row, m mark) { r.Canceled, r.Erased = m.canceled, m.erased })
+}
+
+// requireMarks fails if the dialect reports that the marks cannot be used. Unlike a missing table,
+// marks in another schema than the outbox would not make a statement fail.
+func requireMarks(ctx context.Context, tx optional.Tx) error {
+	if !tx.Has("available") {
+		return nil
+	}
+	var available bool
+	if _, err := tx.Row(ctx, "available", nil, &available); err != nil || available {
+		return err
+	}
+	return fmt.Errorf("%w: the outbox's schema lacks the tables of migration 3, or this role cannot read them; run `watermill-inbox migrate up`, and grant this role the privileges that `watermill-inbox check` prints", errors.ErrUnsupported)
+}
+
+// purgeMarks deletes marks whose rows are gone. Each call examines the next page of marks, because
+// rows are not deleted in sequence order, and earlier releases delete rows but not their marks. A
+// page is ten times as large as a purge chunk, so the marks cannot accumulate.
+func (s *Store) purgeMarks(ctx context.Context, chunk int) error {
+	if s.queue != nil {
+		return nil
+	}
+	ctx = uow.Detach(ctx)
+	size := 10 * min(chunk, MaxPage)
+	type entry struct {
+		seq  int64
+		gone bool
+	}
+	page, err := optional.Query(ctx, s.optional.cancel, "sweep", []any{s.optional.swept.Load(), size}, func(rows uow.Rows) (e entry, err error) {
+		err = rows.Scan(&e.seq, &e.gone)
+		return e, err
+	})
+	if err != nil {
+		return ignoreUnsupported(err)
+	}
+	var gone []int64
+	for _, e := range page {
+		if e.gone {
+			gone = append(gone, e.seq)
+		}
+	}
+	for part := range slices.Chunk(gone, MaxPage) {
+		err := s.optional.cancel.Do(ctx, func(ctx context.Context, tx optional.Tx) error {
+			return execList(ctx, tx, "purge", part)
+		}, uow.At(sql.LevelReadCommitted))
+		if err != nil {
+			return ignoreUnsupported(err)
+		}
+	}
+	if len(page) < size {
+		s.optional.swept.Store(0)
+	} else {
+		s.optional.swept.Store(page[size-1].seq)
+	}
+	return nil
+}
+
+func ignoreUnsupported(err error) error {
+	if errors.Is(err, errors.ErrUnsupported) {
+		return nil
+	}
+	return err
+}
+
+// execList runs a statement whose first argument is a list of sequence numbers, unless the list is
+// empty.
+func execList(ctx context.Context, tx optional.Tx, statement string, seqs []int64, more ...any) error {
+	list, err := encodeList(seqs)
+	if err != nil || len(seqs) == 0 {
+		return err
+	}
+	_, err = tx.Exec(ctx, statement, append([]any{list}, more...)...)
+	return err
+}

@@ -1,0 +1,131 @@
+package outboxstore
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+// Cancel withdraws a pending or scheduled message. See [Store.Cancel].
+func (m *Memory) Cancel(ctx context.Context, topic, messageID string) (inbox.ChangeResult, error) {
+	return amend(ctx, m, m.Validate(), amendment{topic: topic, id: messageID, cancel: true})
+}
+
+// Reschedule sets the due time of a pending or scheduled message. See [Store.Reschedule].
+func (m *Memory) Reschedule(ctx context.Context, topic, messageID string, due time.Time) (inbox.ChangeResult, error) {
+	return amend(ctx, m, m.Validate(), amendment{topic: topic, id: messageID, due: due})
+}
+
+// memoryLock holds a transaction's uncommitted amendments of one row. Other transactions see the
+// row unchanged, and claims skip it.
+type memoryLock struct {
+	conn       uow.Conn
+	amendments []*amendment
+	open       int // the number of amendments that are neither committed nor rolled back
+	released   chan struct{}
+}
+
+var errRowLocked = errors.New("timed out waiting for another transaction that is changing the same message")
+
+func (m *Memory) amendRow(ctx context.Context, a amendment) (result inbox.ChangeResult, err error) {
+	err = m.work.Do(ctx, func(ctx context.Context) error {
+		return m.unlocked(ctx, func() (lock *memoryLock, err error) {
+			result, lock, err = m.tryAmend(ctx, &a)
+			return lock, err
+		})
+	})
+	return result, err
+}
+
+// unlocked calls try with m.mu held. If try returns a lock, unlocked waits for its release and calls
+// try again.
+func (m *Memory) unlocked(ctx context.Context, try func() (*memoryLock, error)) error {
+	bound := time.NewTimer(m.limits.lockWait)
+	defer bound.Stop()
+	for {
+		m.mu.Lock()
+		lock, err := try()
+		m.mu.Unlock()
+		if lock == nil {
+			return err
+		}
+		select {
+		case <-lock.released:
+		case <-bound.C:
+			return errRowLocked
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+}
+
+// tryAmend records a, or returns the lock of another transaction. The caller must hold m.mu.
+func (m *Memory) tryAmend(ctx context.Context, a *amendment) (result inbox.ChangeResult, blocker *memoryLock, err error) {
+	conn, err := m.work.Conn(ctx)
+	row := m.taken[identity{"id", a.topic, a.id}]
+	switch {
+	case err != nil, row == nil, row.staged != nil && row.staged != conn:
+		return result, nil, err
+	case row.lock != nil && row.lock.conn != conn:
+		return result, row.lock, nil
+	}
+	if result, settled := a.settled(row.state, row.untried(), row.markFor(conn).canceled); settled {
+		return result, nil, nil
+	}
+	if err := m.work.AfterEnd(ctx, func(committed bool) { m.endAmendment(row, a, committed) }); err != nil {
+		return result, nil, fmt.Errorf("the memory outbox requires a transaction started by UnitOfWork.Do: %w", err)
+	}
+	if row.lock == nil {
+		row.lock = &memoryLock{conn: conn, released: make(chan struct{})}
+	}
+	row.lock.amendments = append(row.lock.amendments, a)
+	row.lock.open++
+	return a.applied(), nil, nil
+}
+
+// endAmendment records the outcome of a. Transaction hooks do not run in the order of their
+// registration, so the committed amendments are applied together, after the last hook.
+func (m *Memory) endAmendment(row *memoryRow, a *amendment, committed bool) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	lock, now := row.lock, time.Now()
+	if !committed {
+		lock.amendments = slices.DeleteFunc(lock.amendments, func(other *amendment) bool { return other == a })
+	}
+	if lock.open--; lock.open > 0 {
+		return
+	}
+	for _, a := range lock.amendments {
+		if a.cancel {
+			row.finish(Forwarded, now)
+			row.canceled = true
+			continue
+		}
+		row.due = slices.MaxFunc([]time.Time{a.due, now}, time.Time.Compare)
+		row.envelope.DueAt = row.due
+		if _, delayed := row.envelope.Message.Metadata[delayedUntil]; delayed {
+			maps.Copy(row.envelope.Message.Metadata, delayMetadata(a.due))
+		}
+	}
+	row.lock = nil
+	close(lock.released)
+	m.wake.signal()
+}
+
+// untried reports whether the row was never passed to a publisher.
+func (r *memoryRow) untried() bool { return r.attempt == 0 && r.lastError == "" && !r.errorErased }
+
+// markFor returns the row's mark as the transaction conn sees it.
+func (r *memoryRow) markFor(conn uow.Conn) mark {
+	m := r.mark
+	if r.lock != nil && r.lock.conn == conn {
+		m.canceled = slices.ContainsFunc(r.lock.amendments, func(a *amendment) bool { return a.cancel })
+	}
+	return m
+}
