@@ -50,8 +50,8 @@ type Result struct {
 	// that was passed in, with the same Message pointer. For a duplicate, it is the envelope of the
 	// earlier message that has the same ID or idempotency key.
 	//
-	// If the earlier message was processed directly from a broker or has been purged, Envelope
-	// holds only the consumer, ID, tenant and idempotency key, and Seq is 0.
+	// If the earlier message was processed directly from a broker, or was purged or erased,
+	// Envelope holds only the consumer, ID, tenant and idempotency key, and Seq is 0.
 	Envelope Envelope
 	// Seq is the row number. Messages with the same ordering key are handled in Seq order.
 	Seq int64

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
@@ -18,6 +19,8 @@ type queues struct {
 
 	mu   sync.Mutex
 	subs map[string]*outboxstore.Store // queues of the consumers that have subscribed in this process
+
+	purgedMark atomic.Int64 // the sequence number after which purgeMarks continues
 }
 
 func (s *Store) openQueues() error {
@@ -63,6 +66,9 @@ func (s *Store) appendStored(ctx context.Context, consumer string, envelopes []o
 		results, err = s.appendRenamed(ctx, consumer, former.(string), envelopes)
 	} else {
 		results, err = s.stored.queue(consumer).Append(ctx, envelopes...)
+	}
+	if err == nil {
+		err = s.hideErased(ctx, results)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("inboxstore: accept: %w", err)

@@ -17,6 +17,8 @@ import (
 // f.Counted is set, the delivery was already counted in advance, before the handler ran, and only
 // the error is recorded.
 //
+// Fail records nothing and returns [inbox.ErrInFlight] if the message has been erased.
+//
 // Fail uses a separate transaction, because the handler's transaction is rolled back. It does not
 // wait for running handlers, only for concurrent updates of the same message's failure count.
 func (s *Store) Fail(ctx context.Context, f inbox.Failure) (attempts int, err error) {
@@ -35,6 +37,11 @@ func (s *Store) Fail(ctx context.Context, f inbox.Failure) (attempts int, err er
 
 // fail implements Fail in the transaction of ctx.
 func (s *Store) fail(ctx context.Context, f inbox.Failure, text func(string) string) (attempts int, err error) {
+	defer func() {
+		if err == nil {
+			err = s.requireUnerased(ctx, f.Consumer, f.MessageID)
+		}
+	}()
 	record := func(increment int) (attempts int, err error) {
 		_, err = s.row(ctx, "fail", []any{
 			f.Consumer, f.MessageID, text(inbox.Clean(f.Topic, inbox.MaxID)), text(inbox.Clean(f.Error, MaxErrorLength)), increment,

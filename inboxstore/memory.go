@@ -43,7 +43,7 @@ type Memory struct {
 	// failures holds the failure count of each message.
 	failures map[identity]*Failing
 	lastSeq  int64 // the last row number assigned to a retry, dead message or saved original
-	edited   []EditedRow
+	edited   []memoryOriginal
 	// queues holds each consumer's accepted messages, and lastAccepted holds the highest row number
 	// in each queue.
 	queues       map[string]*outboxstore.Memory
@@ -51,6 +51,8 @@ type Memory struct {
 	// retries is the retry queue. It holds messages from brokers that have failed, were replayed,
 	// or wait for an earlier message with the same ordering key.
 	retries map[identity]*memoryRetry
+	// changes holds the calls of Cancel and Reschedule that have not taken effect yet, in order.
+	changes []*memoryChange
 
 	subscribed listeners
 	pauses     pauses.Memory
@@ -226,6 +228,7 @@ func (m *Memory) end(row *memoryRow, committed bool) {
 		m.remove(row)
 	}
 	close(row.ended)
+	m.applyChanges()
 }
 
 func identities(key inbox.Key) []identity {

@@ -89,7 +89,10 @@ func (m *Memory) stats(ctx context.Context, consumer string) (outboxstore.Stats,
 type memoryAccepted struct {
 	envelope outboxstore.Envelope
 	seq      int64
-	handled  bool
+	handled  bool // processed or canceled
+	canceled bool
+	erased   bool
+	fencedBy uow.Conn // the open transaction of the message's handler, or nil
 }
 
 // unhandled reports whether the row belongs to an accepted message that is not processed yet.
@@ -226,7 +229,7 @@ func compare(a, b inbox.Key) int {
 // already returns the Accept result for the envelope given, which is a duplicate of the message in
 // row.
 func already(row *memoryRow, given outboxstore.Envelope) outboxstore.Result {
-	if row.accepted == nil {
+	if row.accepted == nil || row.accepted.erased {
 		return identityOnly(row.key)
 	}
 	return outboxstore.Result{

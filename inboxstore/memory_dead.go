@@ -23,6 +23,9 @@ func (m *Memory) Fail(ctx context.Context, f inbox.Failure) (attempts int, err e
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	id := identities(key)[0]
+	if row := m.rows[id]; row != nil && row.accepted != nil && row.accepted.erased {
+		return 0, inbox.ErrInFlight // see Store.requireUnerased
+	}
 	known := m.failures[id]
 	if known == nil {
 		known = &Failing{Consumer: f.Consumer, MessageID: f.MessageID, FirstFailedAt: time.Now()}

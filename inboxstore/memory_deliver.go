@@ -27,6 +27,9 @@ func (m *Memory) openQueue(consumer string) outboxstore.Source {
 func (q memoryQueue) Claim(ctx context.Context, request outboxstore.ClaimRequest) ([]outboxstore.Claimed, error) {
 	q.store.mu.Lock()
 	defer q.store.mu.Unlock()
+	if q.store.isChanging(q.consumer) {
+		return nil, nil
+	}
 	limits := map[string]int64{}
 	for _, r := range slices.Backward(q.store.retriesOf(q.consumer)) {
 		if r.orderingKey != "" {
@@ -52,7 +55,7 @@ func (q memoryQueue) Complete(ctx context.Context, leases []outboxstore.Lease, _
 // handled marks the row of an accepted message as processed. The caller holds the lock.
 func (m *Memory) handled(consumer string, seq int64) {
 	for id, row := range m.rows {
-		if id.consumer == consumer && row.accepted != nil && row.accepted.seq == seq {
+		if id.consumer == consumer && row.unhandled() && row.accepted.seq == seq {
 			row.accepted.handled, row.at = true, time.Now()
 		}
 	}
@@ -61,7 +64,7 @@ func (m *Memory) handled(consumer string, seq int64) {
 // fence is like Store.fence, for one message.
 func (m *Memory) fence(ctx context.Context, key inbox.Key, c *claim) (inbox.Outcome, error) {
 	c.begin()
-	fenced, err := m.queue(key.Consumer).CompleteIn(ctx, c.lease)
+	fenced, err := m.lockAccepted(ctx, c)
 	if err != nil {
 		c.end(false)
 		return inbox.InFlight, err
@@ -85,6 +88,35 @@ func (m *Memory) fence(ctx context.Context, key inbox.Key, c *claim) (inbox.Outc
 		c.end(committed)
 	})
 	return inbox.Fresh, err
+}
+
+// lockAccepted locks an accepted message until the transaction of ctx ends, if c is its lease.
+func (m *Memory) lockAccepted(ctx context.Context, c *claim) (bool, error) {
+	conn, err := m.work.Conn(ctx)
+	if err != nil {
+		return false, err
+	}
+	var locked *memoryAccepted
+	// Callbacks run in reverse order, so this one runs after the queue has unlocked its row.
+	err = m.work.AfterEnd(ctx, func(bool) {
+		m.mu.Lock()
+		defer m.mu.Unlock()
+		if locked != nil && locked.fencedBy == conn {
+			locked.fencedBy = nil
+		}
+	})
+	if err != nil {
+		return false, err
+	}
+	queue := m.queue(c.key.Consumer)
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	fenced, err := queue.CompleteIn(ctx, c.lease)
+	if row := m.rows[identities(c.key)[0]]; fenced && row != nil && row.accepted != nil {
+		locked = row.accepted
+		locked.fencedBy = conn
+	}
+	return fenced, err
 }
 
 func (m *Memory) fenceBatch(ctx context.Context, keys []inbox.Key) ([]inbox.Outcome, error) {

@@ -8,6 +8,12 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 )
 
+// memoryOriginal is the saved original of an edited message.
+type memoryOriginal struct {
+	EditedRow
+	erased bool
+}
+
 // EditDead is like [Store.EditDead], but the saved original is never purged.
 func (m *Memory) EditDead(ctx context.Context, seq int64, change inbox.Edit) (Changed, error) {
 	if err := errors.Join(validateEdit(ctx, m.ReadDead, seq, change), m.made()); err != nil {
@@ -26,7 +32,7 @@ func (m *Memory) EditDead(ctx context.Context, seq int64, change inbox.Edit) (Ch
 	defer m.mu.Unlock()
 	m.lastSeq++
 	before.Seq, before.DiedAt = m.lastSeq, time.Now()
-	m.edited = append(m.edited, EditedRow{before, change.By})
+	m.edited = append(m.edited, memoryOriginal{EditedRow: EditedRow{before, change.By}})
 	return changed, err
 }
 
@@ -40,7 +46,7 @@ func (m *Memory) ReadEdited(_ context.Context, seq int64) (EditedRow, error) {
 	for _, row := range m.edited {
 		if row.Seq == seq {
 			row.Envelope = copyOf(row.Envelope)
-			return row, nil
+			return row.EditedRow, nil
 		}
 	}
 	return EditedRow{}, ErrNoRow

@@ -69,9 +69,15 @@ func (m *Memory) holders(l inbox.Lookup) []holder {
 
 // facts returns everything that Memory knows about one message ID, in the form of the rows that
 // Store.Find reads from the database.
-func (m *Memory) facts(ctx context.Context, messageID string) (rows facts, err error) {
-	now := time.Now()
+func (m *Memory) facts(ctx context.Context, messageID string) (facts, error) {
 	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.lockedFacts(ctx, messageID)
+}
+
+// lockedFacts is like facts, for a caller that holds the lock.
+func (m *Memory) lockedFacts(ctx context.Context, messageID string) (rows facts, err error) {
+	now := time.Now()
 	for id, row := range m.rows {
 		if id.kind != "id" || id.value != messageID || row.owner != nil {
 			continue
@@ -83,6 +89,9 @@ func (m *Memory) facts(ctx context.Context, messageID string) (rows facts, err e
 			f.state, f.Until = stateLeased, row.lease.until
 		case row.unhandled():
 			f.state = stateAccepted
+		}
+		if row.accepted != nil && (row.accepted.handled || row.accepted.fencedBy != nil) {
+			rows = append(rows, row.storedFact())
 		}
 		rows = append(rows, f)
 	}
@@ -106,6 +115,7 @@ func (m *Memory) facts(ctx context.Context, messageID string) (rows facts, err e
 		if row.Envelope.Message.UUID == messageID {
 			f := fact{table: "stored", queue: row.Consumer + rowformat.OriginalSuffix(1), state: "processed", at: row.DiedAt}
 			f.Seq, f.Topic, f.Attempts, f.LastError = row.Seq, row.Envelope.Topic, row.Attempts, rowformat.EditorLine(row.By)+row.LastError
+			f.Tenant, f.IdempotencyKey, f.Erased = row.Envelope.Tenant, row.Envelope.IdempotencyKey, row.erased
 			rows = append(rows, f)
 		}
 	}
@@ -116,9 +126,7 @@ func (m *Memory) facts(ctx context.Context, messageID string) (rows facts, err e
 			rows = append(rows, f)
 		}
 	}
-	queues := maps.Clone(m.queues)
-	m.mu.Unlock()
-	for name, queue := range queues {
+	for name, queue := range m.queues {
 		kept, err := queue.Find(ctx, inbox.Lookup{MessageID: messageID})
 		if err != nil {
 			return nil, err
@@ -131,7 +139,23 @@ func (m *Memory) facts(ctx context.Context, messageID string) (rows facts, err e
 		rows[i].MessageID, rows[i].Now = messageID, now
 	}
 	slices.SortFunc(rows, func(a, b fact) int { return cmp.Or(cmp.Compare(a.queue, b.queue), cmp.Compare(a.Seq, b.Seq)) })
+	rows.parse()
 	return rows, nil
+}
+
+// storedFact returns the inbox_stored row of an accepted message that its queue does not report,
+// because the message is finished or a handler's transaction has locked it.
+func (r *memoryRow) storedFact() fact {
+	a := r.accepted
+	f := fact{table: "stored", queue: r.key.Consumer, state: recordProcessed, at: a.envelope.DueAt, finished: r.at}
+	f.Seq, f.Topic, f.Tenant, f.IdempotencyKey, f.Erased = a.seq, a.envelope.Topic, a.envelope.Tenant, a.envelope.IdempotencyKey, a.erased
+	switch {
+	case a.canceled:
+		f.canceledAt = r.at
+	case !a.handled:
+		f.state, f.Until = recordLeased, time.Now().Add(DefaultLockWait) // the lock does not expire
+	}
+	return f
 }
 
 // queueFact converts a search result from a consumer's in-memory queue of accepted messages to the
@@ -150,7 +174,7 @@ func queueFact(queue string, finding inbox.Finding) fact {
 }
 
 func (r *record) fact(queue, state string) fact {
-	return fact{table: "stored", queue: queue, state: state, Finding: inbox.Finding{
+	return fact{table: "stored", queue: queue, state: state, origin: r.origin, Finding: inbox.Finding{
 		Seq: r.seq, Topic: r.topic, Tenant: r.key.Tenant, IdempotencyKey: r.key.IdempotencyKey, Attempts: r.attempts, LastError: r.lastError.String,
 	}}
 }

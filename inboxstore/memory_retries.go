@@ -78,6 +78,9 @@ func (q memoryRetries) WakeUp() {
 func (q memoryRetries) Claim(_ context.Context, request outboxstore.ClaimRequest) (claimed []outboxstore.Claimed, _ error) {
 	q.store.mu.Lock()
 	defer q.store.mu.Unlock()
+	if q.store.isChanging(q.consumer) {
+		return nil, nil
+	}
 	now, heads, size := time.Now(), q.store.acceptedHeads(q.consumer), int64(0)
 	for _, r := range q.store.retriesOf(q.consumer) {
 		head, found := heads[r.orderingKey]

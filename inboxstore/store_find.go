@@ -21,6 +21,9 @@ type Lookup = inbox.Lookup
 // The saved original of an edited message is an additional finding. The result is empty if there is
 // no record. Changes made by uncommitted transactions are not visible.
 //
+// A canceled message is reported as processed after its row is purged, or if the store cannot read
+// the tables of migration 3.
+//
 // A lookup by idempotency key returns, for each consumer, the processed, accepted or leased message
 // that has the key. If a consumer has none, Find searches its dead and retrying messages instead;
 // [inbox.Lookup.Latest] limits how many it scans.
@@ -44,6 +47,9 @@ func (s *Store) Find(ctx context.Context, l Lookup) (found []inbox.Finding, err 
 		}
 		for _, message := range named {
 			more, err := s.facts(ctx, message.id)
+			if err == nil {
+				err = s.readMarksIfAvailable(ctx, more)
+			}
 			if err != nil {
 				return err
 			}
@@ -111,6 +117,8 @@ type fact struct {
 	inbox.Finding
 	copied       bool // the row is the saved original of an edited message
 	at, finished time.Time
+	canceledAt   time.Time        // zero unless the row is marked as canceled
+	origin       rowformat.Origin // Store sets it only for a row that it has locked
 }
 
 // facts holds all rows about one message. The rows of a consumer can be in any order.
@@ -126,7 +134,38 @@ func (s *Store) facts(ctx context.Context, messageID string) (rows facts, err er
 		rows = append(rows, f)
 		return err
 	})
+	rows.parse()
 	return rows, err
+}
+
+// parse sets the consumer of each row, and recognizes the originals of edited messages.
+func (rows facts) parse() {
+	for i := range rows {
+		f := &rows[i]
+		f.Consumer = rowformat.Consumer(f.queue)
+		if f.table == "stored" && f.state == "processed" {
+			f.Consumer, f.By, f.LastError, f.copied = rowformat.ParseOriginal(f.Consumer, f.LastError)
+		}
+	}
+}
+
+// marked returns the findings with the marks of their messages applied. The inbox row of a canceled
+// message says that it is processed, so the finding comes from the stored row instead.
+func (rows facts) marked(found []inbox.Finding) []inbox.Finding {
+	for i, finding := range found {
+		j := slices.IndexFunc(rows, func(f fact) bool { return f.queue == finding.Consumer && f.state == "processed" })
+		if finding.State != inbox.StateHandled || j < 0 {
+			continue
+		}
+		row := rows[j]
+		found[i].Erased = row.Erased
+		// A later inbox row means that the first one was purged, and a redelivery was then processed.
+		if !row.canceledAt.IsZero() && (finding.Seq != 0 || !finding.At.After(row.canceledAt)) {
+			found[i] = row.Finding
+			found[i].State, found[i].At = inbox.StateCanceled, row.canceledAt
+		}
+	}
+	return found
 }
 
 // findings combines the rows into findings for one consumer, or for all consumers if consumer is
@@ -134,12 +173,7 @@ func (s *Store) facts(ctx context.Context, messageID string) (rows facts, err er
 func (rows facts) findings(consumer string) (found []inbox.Finding) {
 	handled, running, told := map[string]bool{}, map[string]bool{}, map[string]bool{}
 	accepted := map[string]bool{}
-	for i := range rows {
-		f := &rows[i]
-		f.Consumer = rowformat.Consumer(f.queue)
-		if f.table == "stored" && f.state == "processed" {
-			f.Consumer, f.By, f.LastError, f.copied = rowformat.ParseOriginal(f.Consumer, f.LastError)
-		}
+	for _, f := range rows {
 		handled[f.Consumer] = handled[f.Consumer] || f.table == "taken" && f.state == stateProcessed
 		accepted[f.Consumer] = accepted[f.Consumer] || f.table == "taken" && f.state == stateAccepted
 		running[f.Consumer] = running[f.Consumer] || f.state == stateLeased || f.state == "leased"
@@ -162,7 +196,7 @@ func (rows facts) findings(consumer string) (found []inbox.Finding) {
 			}
 		}
 	}
-	return found
+	return rows.marked(found)
 }
 
 // meaning returns the state that Find reports for the row f, or "" if another row describes the

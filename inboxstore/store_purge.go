@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
 // Retention specifies how long [Store.Purge] keeps rows, measured by the database's clock. A zero
@@ -18,7 +19,7 @@ type Retention struct {
 	// consumer that was offline.
 	Processed time.Duration
 	// Stored is how long an accepted message and its payload are kept after the message is
-	// processed. An accepted message that is neither processed nor dead is never purged.
+	// processed or canceled. An accepted message that is unfinished is never purged.
 	Stored time.Duration
 	// Dead is how long dead messages are kept. It also affects the failure counts of messages: a
 	// count is kept for the greater of Dead and Processed, and is never purged if Dead is zero or
@@ -40,6 +41,8 @@ func (r Retention) failures() time.Duration {
 // deletes at most limit rows of each kind (inbox rows, processed stored messages, dead messages and
 // failure counts), each kind in a separate transaction. Call it repeatedly until it returns less
 // than limit.
+//
+// Purge also deletes the marks of canceled and erased rows that are gone. It does not count them.
 //
 // Several processes can purge concurrently; each skips the rows that another has locked.
 //
@@ -87,6 +90,11 @@ func (s *Store) Purge(ctx context.Context, keep Retention, limit int) (int64, er
 			return total, fmt.Errorf("inboxstore: purge %s rows: %w", kind.name, err)
 		}
 		total += n
+	}
+	if max(keep.Processed, keep.Stored, keep.Dead) > 0 {
+		if err := s.purgeMarks(uow.Detach(ctx), limit); err != nil {
+			return total, fmt.Errorf("inboxstore: purge marks: %w", err)
+		}
 	}
 	return total, nil
 }

@@ -1,0 +1,221 @@
+package inboxstore
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/optional"
+	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+// Cancel cancels a consumer's stored message that is pending, scheduled or retrying. If the result
+// is InTime, the handler never commits for the message, and a redelivery or a second Accept is
+// skipped as a duplicate. The message no longer blocks its ordering key, and no dead hook runs.
+// Canceling a canceled message is InTime again, until its row is purged after [Retention.Stored].
+//
+// A running, dead, processed or unknown message is not changed, and the result has its state. A
+// message is running from the moment a [Subscriber] claims it. A handler's transaction sees its own
+// message as processed.
+//
+// Cancel writes in the transaction of ctx, if there is one. It waits at most [LockWait] for each
+// lock. It returns [errors.ErrUnsupported] if the database lacks migration 3, or the role lacks
+// privileges on its tables.
+func (s *Store) Cancel(ctx context.Context, consumer, messageID string) (inbox.ChangeResult, error) {
+	return s.change(ctx, changeRequest{consumer: consumer, id: messageID, cancel: true})
+}
+
+// Reschedule sets the due time of a consumer's stored message that is pending, scheduled or
+// retrying. A time in the past means now. The message keeps its failure count and its position in
+// its ordering key. A message in any other state, including a canceled one, is not changed.
+//
+// Reschedule uses the transaction of ctx and waits for locks as [Store.Cancel] does.
+func (s *Store) Reschedule(ctx context.Context, consumer, messageID string, due time.Time) (inbox.ChangeResult, error) {
+	return s.change(ctx, changeRequest{consumer: consumer, id: messageID, due: due})
+}
+
+// changeRequest holds the arguments of Cancel or Reschedule.
+type changeRequest struct {
+	consumer, id string
+	cancel       bool
+	due          time.Time
+}
+
+func (r changeRequest) validate() error {
+	var errs []error
+	if problem := rowformat.ConsumerProblem(r.consumer); problem != "" {
+		errs = append(errs, fmt.Errorf("inboxstore: the consumer name %s; use the name from the handler's plan in the log", problem))
+	}
+	if r.id == "" {
+		errs = append(errs, errors.New("inboxstore: the message ID is empty; pass the ID of a stored message"))
+	} else if fault := inbox.TextFault(r.id, inbox.MaxID); fault != "" {
+		errs = append(errs, fmt.Errorf("inboxstore: the message ID %s", fault))
+	}
+	switch year := r.due.UTC().Year(); {
+	case r.cancel:
+	case r.due.IsZero():
+		errs = append(errs, errors.New("inboxstore: the due time is zero; pass time.Now() to make the message due immediately"))
+	case year < 1 || year > 9999:
+		errs = append(errs, fmt.Errorf("inboxstore: the due time must be in the years 1 to 9999, got year %d", year))
+	}
+	return errors.Join(errs...)
+}
+
+// unchanged returns the result for a message that needs no write, or cannot be changed.
+func (r changeRequest) unchanged(state inbox.State) inbox.ChangeResult {
+	return inbox.ChangeResult{InTime: r.cancel && state == inbox.StateCanceled, State: state}
+}
+
+// changed returns the result for a message that was changed while in the given state.
+func (r changeRequest) changed(state inbox.State) inbox.ChangeResult {
+	if r.cancel {
+		state = inbox.StateCanceled
+	}
+	return inbox.ChangeResult{InTime: true, State: state}
+}
+
+func (r changeRequest) wrap(err error) error {
+	if r.cancel {
+		return fmt.Errorf("inboxstore: cancel: %w", err)
+	}
+	return fmt.Errorf("inboxstore: reschedule: %w", err)
+}
+
+// isChangeable reports whether a message in this state can be canceled or rescheduled.
+func isChangeable(state inbox.State) bool {
+	return state == inbox.StateAccepted || state == inbox.StateWaiting
+}
+
+// tooLateError rolls back a cancellation that has found another delivery of its message.
+type tooLateError inbox.State
+
+func (e tooLateError) Error() string { return "the message is " + string(e) }
+
+func (s *Store) change(ctx context.Context, r changeRequest) (result inbox.ChangeResult, err error) {
+	if err := errors.Join(r.validate(), s.Validate()); err != nil {
+		return result, err
+	}
+	var timeout error
+	try := func() error {
+		return s.optional.cancel.Do(ctx, func(ctx context.Context, tx optional.Tx) error {
+			c, err := s.readCopies(ctx, tx, r.consumer, r.id)
+			if err != nil {
+				return err
+			}
+			state := c.state()
+			if result = r.unchanged(state); !isChangeable(state) {
+				return nil
+			}
+			if timeout != nil {
+				return timeout
+			}
+			result = r.changed(state)
+			return s.withLockWait(ctx, tx, func() error { return s.applyChange(ctx, tx, r, c) })
+		}, uow.At(sql.LevelReadCommitted))
+	}
+	if err = untilStable(try); s.work.Class(err) == dialect.LockTimeout {
+		timeout = err // a handler may have claimed and locked the row, so read the state again
+		err = try()
+	}
+	if late := tooLateError(""); errors.As(err, &late) {
+		return r.unchanged(inbox.State(late)), nil
+	}
+	if err != nil {
+		return inbox.ChangeResult{}, r.wrap(err)
+	}
+	return result, nil
+}
+
+func (s *Store) applyChange(ctx context.Context, tx optional.Tx, r changeRequest, c *copies) error {
+	s.wakeAfterCommit(ctx, r.consumer)
+	if r.cancel {
+		return s.cancelPending(ctx, tx, c)
+	}
+	if err := s.lockCopies(ctx, tx, c, c.queued()); err != nil {
+		return err
+	}
+	for _, row := range c.queued() {
+		if row.state != recordPending {
+			continue
+		}
+		if _, err := tx.Exec(ctx, "reschedule", row.Seq, max(r.due.UnixMicro(), c.now.UnixMicro())); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// wakeAfterCommit wakes the consumer's subscribers when the transaction of ctx commits. The commit
+// of a joined transaction cannot be observed, so they then find the change when they poll.
+func (s *Store) wakeAfterCommit(ctx context.Context, consumer string) {
+	_ = s.work.AfterEnd(ctx, func(committed bool) {
+		if committed {
+			wakeConsumer(s, consumer)
+		}
+	})
+}
+
+// cancelPending cancels a message that was pending, scheduled or retrying when c was read.
+func (s *Store) cancelPending(ctx context.Context, tx optional.Tx, c *copies) error {
+	// Postpone and Bury lock the failure count first. The same order prevents deadlocks.
+	if _, err := s.exec(ctx, "forget", c.consumer, c.id); err != nil {
+		return err
+	}
+	if err := s.lockCopies(ctx, tx, c, c.queued()); err != nil {
+		return err
+	}
+	row := c.current()
+	if c.ledger == nil {
+		// A message in the retry queue has no inbox row, so its broker may be delivering it again.
+		for _, key := range c.keys(row) {
+			switch state, _, err := s.begin(ctx, key); {
+			case s.work.Class(err) == dialect.LockTimeout, state == stateLeased:
+				return tooLateError(inbox.StateRunning)
+			case err != nil:
+				return err
+			case state == stateProcessed:
+				return tooLateError(inbox.StateHandled)
+			case state == stateAccepted: // the other message will run instead of this duplicate
+				return tooLateError(inbox.StateAccepted)
+			case state != stateFresh:
+				return errUnstable
+			}
+		}
+	}
+	return s.markCanceled(ctx, tx, c, row.Seq)
+}
+
+// markCanceled finishes row seq as the canceled message, and deletes the message's row in the other
+// queue. The caller has locked the rows, and has inserted an inbox row if c has none.
+func (s *Store) markCanceled(ctx context.Context, tx optional.Tx, c *copies, seq int64) error {
+	from := stateProcessed
+	if c.ledger != nil {
+		from = c.ledger.state
+	}
+	switch n, err := tx.Exec(ctx, "record", c.consumer, c.id, from, c.recordTime().UnixMicro()); {
+	case err != nil:
+		return err
+	case n == 0 && c.ledger != nil:
+		return errUnstable
+	}
+	for _, other := range c.queued() {
+		if other.Seq == seq {
+			continue
+		}
+		if _, err := s.exec(ctx, "unpostpone", other.queue, c.id); err != nil {
+			return err
+		}
+	}
+	// The row moves to the main queue, because the statements of the retry queue treat each of its
+	// rows as unfinished.
+	if _, err := tx.Exec(ctx, "finish", seq, c.consumer, c.now.UnixMicro()); err != nil {
+		return err
+	}
+	_, err := tx.Exec(ctx, "mark_canceled", seq, c.now.UnixMicro())
+	return err
+}

@@ -1,0 +1,89 @@
+package inboxstore
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/optional"
+	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
+)
+
+// Cancel, Reschedule and Erase first read a message without locks, so that they wait for a running
+// handler only if they must. They then lock the rows, and start again if the rows have changed.
+// In this file, tx runs the statements of inbox_cancel.sql.
+
+var errUnstable = errors.New("other transactions keep changing the message; try again")
+
+// untilStable calls try again while it returns errUnstable.
+func untilStable(try func() error) (err error) {
+	const tries = 10
+	for range tries {
+		if err = try(); !errors.Is(err, errUnstable) {
+			break
+		}
+	}
+	return err
+}
+
+// readCopies reads a message's rows and their marks, without locks.
+func (s *Store) readCopies(ctx context.Context, tx optional.Tx, consumer, id string) (*copies, error) {
+	if !s.has("find_message") || !s.hasLifecycle() {
+		return nil, fmt.Errorf("dialect %s needs find.sql, lifecycle.sql and retry.sql: %w", s.work.Dialect().Name, errors.ErrUnsupported)
+	}
+	rows, err := s.facts(ctx, id)
+	if err == nil {
+		err = rows.readMarks(ctx, tx)
+	}
+	if err != nil {
+		return nil, err
+	}
+	markers, err := s.facts(ctx, rowformat.RenameMarker)
+	renames := renameTimes{}
+	for _, marker := range markers {
+		renames[marker.Consumer] = marker.at
+	}
+	return rows.copiesOf(consumer, id, renames), err
+}
+
+// lockCopies locks the given rows of c and loads their origins. It returns errUnstable if the
+// message has changed since c was read.
+func (s *Store) lockCopies(ctx context.Context, tx optional.Tx, c *copies, rows []*fact) error {
+	for _, row := range rows {
+		var metadata string
+		if found, err := tx.Row(ctx, "lock", []any{row.Seq, row.state}, &metadata); err != nil || !found {
+			return cmp.Or(err, errUnstable)
+		}
+		_, row.origin = rowformat.Parse(row.queue, c.id, nil, metadata)
+	}
+	again, err := s.facts(ctx, c.id)
+	if err != nil {
+		return err
+	}
+	same := func(a, b *fact) bool {
+		return a == b || a != nil && b != nil && a.Seq == b.Seq && a.queue == b.queue && a.state == b.state && a.Tenant == b.Tenant
+	}
+	if now := again.copiesOf(c.consumer, c.id, nil); !same(c.ledger, now.ledger) || !slices.EqualFunc(c.stored, now.stored, same) {
+		return errUnstable
+	}
+	return nil
+}
+
+// withLockWait calls fn with the lock timeout set to the store's LockWait. If fn fails, the
+// rollback restores the setting. A dialect without the statement uses the connection's timeout.
+func (s *Store) withLockWait(ctx context.Context, tx optional.Tx, fn func() error) error {
+	if !tx.Has("lock_wait") {
+		return fn()
+	}
+	var before string
+	if _, err := tx.Row(ctx, "lock_wait", []any{lockBound(s.lockWait)}, &before); err != nil {
+		return err
+	}
+	if err := fn(); err != nil {
+		return err
+	}
+	_, err := tx.Row(ctx, "lock_wait", []any{before}, new(string))
+	return err
+}

@@ -1,0 +1,109 @@
+package inboxstore
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/optional"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+// A canceled or erased row has the state 'processed'. Its mark, a row in inbox_stored_marks,
+// distinguishes it from a message that a handler has processed.
+const recordProcessed = "processed"
+
+// readMarks sets canceledAt and Erased in the marked rows.
+func (rows facts) readMarks(ctx context.Context, tx optional.Tx) error {
+	seqs, bySeq := []int64{}, map[int64]*fact{}
+	for i, f := range rows {
+		if f.state == recordProcessed {
+			seqs, bySeq[f.Seq] = append(seqs, f.Seq), &rows[i]
+		}
+	}
+	return tx.Each(ctx, "marks", []any{seqList(seqs...)}, func(marks uow.Rows) error {
+		var seq, erased int64
+		var canceled storage.Time
+		if err := marks.Scan(&seq, &canceled, &erased); err != nil {
+			return err
+		}
+		f := bySeq[seq]
+		f.canceledAt, f.Erased = canceled.UTC(), erased == 1 && f.LastError == ""
+		return nil
+	})
+}
+
+// readMarksIfAvailable is like readMarks, but does nothing if the store cannot read marks.
+func (s *Store) readMarksIfAvailable(ctx context.Context, rows facts) error {
+	if !slices.ContainsFunc(rows, func(f fact) bool { return f.state == recordProcessed }) {
+		return nil
+	}
+	return ignoreUnsupported(s.optional.cancel.Do(ctx, rows.readMarks))
+}
+
+func ignoreUnsupported(err error) error {
+	if errors.Is(err, errors.ErrUnsupported) {
+		return nil
+	}
+	return err
+}
+
+// hideErased corrects the Accept results for duplicates of erased messages. The empty payload of
+// such a message would otherwise be reported as a conflict.
+func (s *Store) hideErased(ctx context.Context, results []outboxstore.Result) error {
+	var rows facts
+	for _, r := range results {
+		if r.Conflict && len(r.Envelope.Message.Payload) == 0 {
+			rows = append(rows, fact{state: recordProcessed, Finding: inbox.Finding{Seq: r.Seq}})
+		}
+	}
+	if len(rows) == 0 {
+		return nil
+	}
+	err := s.readMarksIfAvailable(ctx, rows)
+	erased := map[int64]bool{}
+	for _, f := range rows {
+		erased[f.Seq] = erased[f.Seq] || f.Erased
+	}
+	for i, r := range results {
+		if e := r.Envelope; erased[r.Seq] {
+			results[i] = identityOnly(inbox.Key{MessageID: e.Message.UUID, Tenant: e.Tenant, IdempotencyKey: e.IdempotencyKey})
+		}
+	}
+	return err
+}
+
+// purgeMarks examines the next page of marks, and deletes those whose row is gone. A page is larger
+// than limit, so that the marks keep up with the rows that Purge deletes.
+func (s *Store) purgeMarks(ctx context.Context, limit int) error {
+	type mark struct{ seq, rows int64 }
+	size := 10 * min(max(limit, 100), 1000)
+	page, err := optional.Query(ctx, s.optional.cancel, "scan_marks", []any{s.stored.purgedMark.Load(), size}, func(rows uow.Rows) (m mark, err error) {
+		err = rows.Scan(&m.seq, &m.rows)
+		return m, err
+	})
+	var orphans []int64
+	for _, m := range page {
+		if m.rows == 0 {
+			orphans = append(orphans, m.seq)
+		}
+	}
+	if err == nil && len(orphans) > 0 {
+		err = s.optional.cancel.Do(ctx, func(ctx context.Context, tx optional.Tx) error {
+			_, err := tx.Exec(ctx, "purge_marks", seqList(orphans...))
+			return err
+		})
+	}
+	if err != nil {
+		return ignoreUnsupported(err)
+	}
+	var last int64 // start again after the last page
+	if len(page) == size {
+		last = page[size-1].seq
+	}
+	s.stored.purgedMark.Store(last)
+	return nil
+}

@@ -1,0 +1,187 @@
+package inboxstore
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"maps"
+	"math"
+	"slices"
+	"strings"
+
+	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/optional"
+	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+// erasePage is the number of rows that one statement of an erasure's scan reads.
+const erasePage = 600
+
+// Erase removes the payload, metadata, content type, source, ordering key and error texts of the
+// selected messages, in every state. That includes the originals of edited messages. IDs, tenants
+// and idempotency keys are kept, so duplicates are still skipped.
+//
+// An unfinished or dead message is also canceled, and no dead hook runs. A running message loses
+// its lease, so its handler cannot commit. If a handler's transaction has already locked the
+// message, Erase waits for up to [LockWait]. If that is not enough, Erase continues with the other
+// messages and then returns [inbox.ErrInFlight].
+//
+// Erase uses a short transaction for each message, and never the transaction of ctx. After an
+// error, the result counts the completed work, and it is safe to call Erase again. An erasure by
+// tenant reads all stored messages. It cannot find a message that was stored without a tenant.
+//
+// Erase returns [errors.ErrUnsupported] if the database lacks migration 3, or the role lacks
+// privileges on its tables. A dry run needs only the SELECT privilege.
+func (s *Store) Erase(ctx context.Context, e inbox.Erasure) (inbox.EraseResult, error) {
+	if err := errors.Join(e.Validate(), s.Validate()); err != nil {
+		return inbox.EraseResult{}, err
+	}
+	run := &eraser{store: s, erasure: e, seen: map[holder]bool{}}
+	ctx = uow.Detach(ctx)
+	if e.MessageID != "" {
+		return run.result(run.byID(ctx))
+	}
+	for _, statement := range []string{"scan_stored", "scan_failures", "scan_attempts"} {
+		if err := run.scan(ctx, statement); err != nil {
+			return run.result(err)
+		}
+	}
+	return run.result(nil)
+}
+
+// eraser is the state of one call of Store.Erase.
+type eraser struct {
+	eraseProgress
+	store   *Store
+	erasure inbox.Erasure
+	seen    map[holder]bool // a message can have rows in several places
+}
+
+// eraseTx runs the statements of inbox_erase.sql and inbox_cancel.sql in one transaction.
+type eraseTx struct{ erase, cancel optional.Tx }
+
+func (s *Store) inEraseTx(ctx context.Context, fn func(context.Context, eraseTx) error, opts ...uow.Option) error {
+	return s.optional.erase.Do(ctx, func(ctx context.Context, erase optional.Tx) error {
+		return s.optional.cancel.Do(ctx, func(ctx context.Context, cancel optional.Tx) error { return fn(ctx, eraseTx{erase, cancel}) })
+	}, opts...)
+}
+
+// attempts returns the number of recorded attempts of a message ID, by consumer and tenant.
+func (tx eraseTx) attempts(ctx context.Context, id string) (map[string]map[string]int, error) {
+	counts := map[string]map[string]int{}
+	return counts, tx.erase.Each(ctx, "count_attempts", []any{id}, func(rows uow.Rows) error {
+		var consumer, tenant string
+		var n int
+		err := rows.Scan(&consumer, &tenant, &n)
+		if counts[consumer] == nil {
+			counts[consumer] = map[string]int{}
+		}
+		counts[consumer][tenant] = n
+		return err
+	})
+}
+
+// byID erases the message for each consumer that has a record of it.
+func (r *eraser) byID(ctx context.Context) error {
+	var consumers []string
+	id := r.erasure.MessageID
+	err := r.store.inEraseTx(ctx, func(ctx context.Context, tx eraseTx) error {
+		c, err := r.store.readCopies(ctx, tx.cancel, "", id)
+		if err != nil {
+			return err
+		}
+		attempts, err := tx.attempts(ctx, id)
+		consumers = slices.Sorted(maps.Keys(attempts))
+		for _, f := range c.all {
+			consumers = append(consumers, f.Consumer)
+		}
+		return err
+	}, uow.ReadOnly())
+	for _, consumer := range consumers {
+		if err == nil {
+			err = r.message(ctx, holder{consumer, id})
+		}
+	}
+	return err
+}
+
+// scan reads one table in pages, and erases the tenant's messages. A replay gives a row a higher
+// sequence number, so the row cannot move behind the scan.
+func (r *eraser) scan(ctx context.Context, statement string) error {
+	type scanned struct {
+		holder
+		seq, selected int64
+	}
+	for last := (scanned{seq: math.MinInt64}); ; {
+		args := []any{r.erasure.Tenant, last.consumer, last.id, erasePage}
+		if statement == "scan_stored" {
+			args = []any{r.erasure.Tenant, last.seq, erasePage}
+		}
+		page, err := optional.Query(ctx, r.store.optional.erase, statement, args, func(rows uow.Rows) (row scanned, err error) {
+			err = rows.Scan(&row.seq, &row.consumer, &row.id, &row.selected)
+			return row, err
+		})
+		for _, row := range page {
+			if last = row; row.selected == 0 {
+				continue
+			}
+			// Only the row's content shows whether a name with the suffix of an original is one.
+			owner, _ := rowformat.OriginalOwner(row.consumer)
+			for _, consumer := range []string{owner, row.consumer} {
+				if err == nil {
+					err = r.message(ctx, holder{rowformat.Consumer(consumer), row.id})
+				}
+			}
+		}
+		if err != nil || len(page) < erasePage {
+			return err
+		}
+	}
+}
+
+// message erases one consumer's rows of one message, in one transaction.
+func (r *eraser) message(ctx context.Context, m holder) error {
+	s, e := r.store, r.erasure
+	mayBeFormer := strings.HasSuffix(e.Consumer, "/"+m.consumer) || strings.HasSuffix(m.consumer, "/"+e.Consumer)
+	if r.seen[m] || m.id == rowformat.RenameMarker || e.Consumer != "" && e.Consumer != m.consumer && !mayBeFormer {
+		return nil
+	}
+	r.seen[m] = true
+	option := uow.At(sql.LevelReadCommitted)
+	if e.DryRun {
+		option = uow.ReadOnly()
+	}
+	var plan erasePlan
+	err := untilStable(func() error {
+		return s.inEraseTx(ctx, func(ctx context.Context, tx eraseTx) error {
+			plan = erasePlan{}
+			c, err := s.readCopies(ctx, tx.cancel, m.consumer, m.id)
+			if err != nil || !c.belongsTo(e.Consumer) {
+				return err
+			}
+			attempts, err := tx.attempts(ctx, m.id)
+			if plan = planErasure(e, c, attempts[m.consumer]); err != nil || e.DryRun || plan.isEmpty() {
+				return err
+			}
+			return s.withLockWait(ctx, tx.cancel, func() error { return s.applyErasure(ctx, tx, e, c, plan) })
+		}, option)
+	})
+	switch {
+	case s.work.Class(err) == dialect.LockTimeout, errors.Is(err, errUnstable):
+		r.locked++
+	case err != nil:
+		return err
+	default:
+		r.add(plan.counts)
+	}
+	return nil
+}
+
+// belongsTo reports whether consumer wrote the rows under its current or its former name. An empty
+// consumer matches all rows.
+func (c *copies) belongsTo(consumer string) bool {
+	return consumer == "" || consumer == c.consumer ||
+		slices.ContainsFunc(c.all, func(f fact) bool { return f.Consumer == c.consumer && c.renames.isFormer(consumer, f) })
+}

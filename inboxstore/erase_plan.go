@@ -1,0 +1,87 @@
+package inboxstore
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+)
+
+// erasePlan describes how an erasure changes one consumer's rows of one message. Store and Memory
+// share it, and a dry run reports its counts.
+type erasePlan struct {
+	rows    []*fact // the selected stored rows that are not yet erased
+	cancel  bool    // the message is unfinished or dead
+	failure bool    // the failure count is deleted
+	tenant  string  // the message's tenant, if known
+	counts  inbox.EraseResult
+}
+
+// planErasure returns the plan for c. attempts holds the number of recorded attempts per tenant.
+//
+// A row may lack its tenant, for example if the message failed before a middleware computed it.
+// Such a row is selected together with the message's other rows. Rows of another tenant are never
+// selected: two tenants can use one message ID, if the first message is dead.
+func planErasure(e inbox.Erasure, c *copies, attempts map[string]int) (p erasePlan) {
+	named := slices.Concat([]*fact{c.ledger, c.current()}, c.stored) // the first tenant owns the ID
+	named = slices.DeleteFunc(named, func(f *fact) bool { return f == nil || f.Tenant == "" })
+	if e.Tenant != "" && attempts[e.Tenant] == 0 && !slices.ContainsFunc(named, func(f *fact) bool { return f.Tenant == e.Tenant }) {
+		return p
+	}
+	selects := func(tenant string) bool { return e.Tenant == "" || tenant == "" || tenant == e.Tenant }
+	if p.tenant = e.Tenant; len(named) > 0 {
+		p.tenant = named[0].Tenant
+	}
+	for _, row := range c.stored {
+		if selects(row.Tenant) && !row.Erased {
+			p.rows = append(p.rows, row)
+		}
+	}
+	for tenant, n := range attempts {
+		if selects(tenant) {
+			p.counts.Errors += n
+		}
+	}
+	current := c.current()
+	if c.ledger != nil {
+		p.cancel = c.ledger.state != stateProcessed
+	} else {
+		p.cancel = c.failure != nil || current != nil && current.state != recordProcessed
+	}
+	p.cancel = p.cancel && selects(p.tenant)
+	p.counts.Messages = len(p.rows)
+	if p.failure = c.failure != nil && selects(p.tenant); p.failure {
+		p.counts.Errors++
+	}
+	if p.cancel {
+		p.counts.Canceled = 1
+		if !slices.Contains(p.rows, current) { // only the broker has the message
+			p.counts.Messages++
+		}
+	}
+	return p
+}
+
+func (p erasePlan) isEmpty() bool { return p.counts == inbox.EraseResult{} }
+
+// eraseProgress sums the results of an erasure.
+type eraseProgress struct {
+	total  inbox.EraseResult
+	locked int // messages that another transaction locked for too long
+}
+
+func (p *eraseProgress) add(counts inbox.EraseResult) {
+	p.total.Messages += counts.Messages
+	p.total.Canceled += counts.Canceled
+	p.total.Errors += counts.Errors
+}
+
+func (p *eraseProgress) result(err error) (inbox.EraseResult, error) {
+	if err == nil && p.locked > 0 {
+		err = fmt.Errorf("running handlers or other transactions lock %d of the messages; repeat the erasure when they have finished: %w", p.locked, inbox.ErrInFlight)
+	}
+	if err != nil {
+		err = fmt.Errorf("inboxstore: erase: %w", err)
+	}
+	return p.total, err
+}

@@ -1,0 +1,238 @@
+package inboxstore
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+// Cancel is like [Store.Cancel]. The consumer's stored messages are not claimed until the
+// transaction of ctx ends.
+func (m *Memory) Cancel(ctx context.Context, consumer, messageID string) (inbox.ChangeResult, error) {
+	return m.change(ctx, changeRequest{consumer: consumer, id: messageID, cancel: true})
+}
+
+// Reschedule is like [Store.Reschedule]. The consumer's stored messages are not claimed until the
+// transaction of ctx ends.
+func (m *Memory) Reschedule(ctx context.Context, consumer, messageID string, due time.Time) (inbox.ChangeResult, error) {
+	return m.change(ctx, changeRequest{consumer: consumer, id: messageID, due: due})
+}
+
+// memoryChange is a call of Cancel or Reschedule. It locks its message, and takes effect when its
+// transaction commits.
+type memoryChange struct {
+	changeRequest
+	conn      uow.Conn
+	committed bool
+	ended     chan struct{}
+}
+
+func (r changeRequest) identity() identity {
+	return identities(inbox.Key{Consumer: r.consumer, MessageID: r.id})[0]
+}
+
+func (m *Memory) change(ctx context.Context, r changeRequest) (result inbox.ChangeResult, err error) {
+	if err := errors.Join(r.validate(), m.Validate()); err != nil {
+		return result, err
+	}
+	err = m.work.Do(ctx, func(ctx context.Context) error {
+		change, err := m.lockChange(ctx, r)
+		if err != nil {
+			return err
+		}
+		state, err := m.stateFor(ctx, change)
+		if err == nil && !isChangeable(state) {
+			return tooLateError(state)
+		}
+		if result = r.changed(state); err != nil || !r.cancel {
+			return err
+		}
+		return m.reserveRetry(ctx, change)
+	})
+	if late := tooLateError(""); errors.As(err, &late) {
+		return r.unchanged(inbox.State(late)), nil
+	}
+	if err != nil {
+		return inbox.ChangeResult{}, r.wrap(err)
+	}
+	return result, nil
+}
+
+// lockChange adds a change to m.changes, after waiting for other transactions that change the same
+// message.
+func (m *Memory) lockChange(ctx context.Context, r changeRequest) (*memoryChange, error) {
+	conn, err := m.work.Conn(ctx)
+	if err != nil {
+		return nil, err
+	}
+	change := &memoryChange{changeRequest: r, conn: conn, ended: make(chan struct{})}
+	if err := m.work.AfterEnd(ctx, func(committed bool) { m.endChange(change, committed) }); err != nil {
+		return nil, fmt.Errorf("the memory store needs a transaction that the unit of work started, not a joined transaction: %w", err)
+	}
+	bound := time.NewTimer(m.lockWait)
+	defer bound.Stop()
+	for {
+		m.mu.Lock()
+		i := slices.IndexFunc(m.changes, func(c *memoryChange) bool { return c.identity() == r.identity() && c.conn != conn })
+		if i < 0 {
+			m.changes = append(m.changes, change)
+			m.mu.Unlock()
+			return change, nil
+		}
+		ended := m.changes[i].ended
+		m.mu.Unlock()
+		select {
+		case <-ended:
+		case <-bound.C:
+			return nil, errLockWait
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		}
+	}
+}
+
+// stateFor returns the state of a locked message, as the change's transaction sees it.
+func (m *Memory) stateFor(ctx context.Context, change *memoryChange) (inbox.State, error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	id := change.identity()
+	if slices.ContainsFunc(m.changes, func(c *memoryChange) bool { return c != change && c.identity() == id && c.cancel }) {
+		return inbox.StateCanceled, nil
+	}
+	rows, err := m.lockedFacts(ctx, change.id)
+	state, row := rows.copiesOf(change.consumer, change.id, nil).state(), m.rows[id]
+	switch {
+	case row == nil:
+	case row.owner == change.conn && row.unhandled():
+		state = inbox.StateAccepted
+	case row.owner == change.conn, row.accepted != nil && row.accepted.fencedBy == change.conn:
+		state = inbox.StateHandled
+	}
+	return state, err
+}
+
+// reserveRetry inserts the inbox rows of a message in the retry queue, as Store.cancelPending does.
+func (m *Memory) reserveRetry(ctx context.Context, change *memoryChange) error {
+	keys, err := m.retryKeys(change)
+	if err != nil {
+		return err
+	}
+	for _, key := range keys {
+		switch row, outcome, err := m.take(ctx, change.conn, key); {
+		case errors.Is(err, errLockWait), err == nil && outcome == inbox.InFlight:
+			return tooLateError(inbox.StateRunning)
+		case err != nil:
+			return err
+		case outcome == inbox.Duplicate && m.first(row).Accepted:
+			return tooLateError(inbox.StateAccepted)
+		case outcome == inbox.Duplicate:
+			return tooLateError(inbox.StateHandled)
+		}
+	}
+	return nil
+}
+
+// retryKeys returns the keys that reserveRetry inserts. An accepted message needs none.
+func (m *Memory) retryKeys(change *memoryChange) ([]inbox.Key, error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	id := change.identity()
+	switch retry, row := m.retries[id], m.rows[id]; {
+	case row != nil && row.unhandled() && (row.owner == nil || row.owner == change.conn):
+		return nil, nil
+	case retry != nil:
+		f := retry.fact(retry.queue, recordPending)
+		return (&copies{consumer: change.consumer, id: change.id}).keys(&f), nil
+	case m.dead[id] != nil: // a delivery from the broker has ended since the state was read
+		return nil, tooLateError(inbox.StateDead)
+	}
+	return nil, tooLateError(inbox.StateHandled)
+}
+
+func (m *Memory) endChange(change *memoryChange, committed bool) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if change.committed = committed; !committed {
+		m.unlockChange(change)
+	}
+	m.applyChanges()
+}
+
+// unlockChange removes a change from m.changes and wakes the consumer. The caller holds the lock.
+func (m *Memory) unlockChange(change *memoryChange) {
+	m.changes = slices.DeleteFunc(m.changes, func(c *memoryChange) bool { return c == change })
+	close(change.ended)
+	m.queues[change.consumer].WakeUp()
+	wakeRetries(m, change.consumer)
+}
+
+// applyChanges applies the committed changes of each message in call order. A transaction's
+// callbacks run in reverse order, so a change may have to wait for the callback of an earlier
+// change or of Accept. The caller holds the lock.
+func (m *Memory) applyChanges() {
+	if len(m.changes) == 0 {
+		return
+	}
+	waiting := map[identity]bool{}
+	for _, c := range slices.Clone(m.changes) {
+		id := c.identity()
+		if row := m.rows[id]; waiting[id] || !c.committed || row != nil && row.owner == c.conn {
+			waiting[id] = true
+			continue
+		}
+		if c.cancel {
+			m.markCanceled(id)
+		} else {
+			m.setDue(id, slices.MaxFunc([]time.Time{c.due, time.Now()}, time.Time.Compare))
+		}
+		m.unlockChange(c)
+	}
+}
+
+// isChanging reports whether an open transaction changes a message of the consumer. The caller
+// holds the lock.
+func (m *Memory) isChanging(consumer string) bool {
+	return slices.ContainsFunc(m.changes, func(c *memoryChange) bool { return c.consumer == consumer })
+}
+
+// markCanceled cancels a message that has an inbox row. The caller holds the lock.
+func (m *Memory) markCanceled(id identity) {
+	row := m.rows[id]
+	switch retry, dead := m.retries[id], m.dead[id]; {
+	case row.accepted != nil:
+		m.queues[id.consumer].Take(func(r outboxstore.Row) bool { return r.Seq == row.accepted.seq })
+	case retry != nil:
+		row.accepted = &memoryAccepted{envelope: retry.envelope(), seq: retry.seq}
+	case dead != nil:
+		row.accepted = &memoryAccepted{envelope: dead.row().Envelope, seq: dead.seq}
+	default: // only the broker has the message
+		m.lastSeq++
+		row.accepted = &memoryAccepted{envelope: identityOnly(row.key).Envelope, seq: m.lastSeq}
+	}
+	row.accepted.handled, row.accepted.canceled, row.lease, row.at = true, true, nil, time.Now()
+	delete(m.retries, id)
+	delete(m.dead, id)
+	delete(m.failures, id)
+}
+
+// setDue sets the due time of a message in both queues. The caller holds the lock.
+func (m *Memory) setDue(id identity, due time.Time) {
+	if retry := m.retries[id]; retry != nil {
+		retry.due = due
+	}
+	row := m.rows[id]
+	if row == nil || !row.unhandled() {
+		return
+	}
+	// The queue's copy has the metadata that Append added, such as the trace context.
+	if queued, err := m.queues[id.consumer].Read(context.Background(), row.accepted.seq); err == nil {
+		queued.Envelope.DueAt, row.accepted.envelope.DueAt = due, due
+		m.queues[id.consumer].Replace(queued.Envelope)
+	}
+}

@@ -1,0 +1,321 @@
+package control_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
+	"github.com/watermill-inbox/watermill-inbox/migrate"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+func TestF3_InboxCancelInEveryState(t *testing.T) {
+	onAllStores(t, func(t *testing.T, s stores) {
+		f, ctx := newInboxFixture(t, s), t.Context()
+		messages, stop := f.subscribe()
+		f.accept("processed", "", 0)
+		f.process(messages, "processed")
+		f.accept("running", "", 0)
+		running := f.receive(messages, "running")
+		f.bury("dead")
+		f.fail("failing")
+		f.postpone("leased", "")
+		require.NoError(t, s.work.Do(ctx, func(ctx context.Context) error {
+			_, _, err := f.store.TakeLease(ctx, f.key("leased"), time.Hour)
+			return err
+		}))
+		f.postpone("redundant", "")
+		f.redeliver("redundant")
+		for id, state := range map[string]inbox.State{
+			"processed": inbox.StateHandled, "running": inbox.StateRunning, "dead": inbox.StateDead, "failing": inbox.StateFailing,
+			"leased": inbox.StateRunning, "redundant": inbox.StateHandled, "unknown": "",
+		} {
+			f.cancel(ctx, id, false, state)
+			f.reschedule(ctx, id, time.Now(), false, state)
+		}
+		outcome, err := f.handle(running, func(ctx context.Context) error {
+			f.cancel(ctx, "running", false, inbox.StateHandled)
+			return nil
+		})
+		require.NoError(t, err)
+		require.Equal(t, inbox.Fresh, outcome)
+		stop()
+
+		f.accept("pending", "", 0)
+		f.accept("scheduled", "", time.Hour)
+		f.postpone("retrying", "")
+		for _, id := range []string{"pending", "scheduled", "retrying"} {
+			f.cancel(ctx, id, true, inbox.StateCanceled)
+			f.cancel(ctx, id, true, inbox.StateCanceled)
+			f.reschedule(ctx, id, time.Now(), false, inbox.StateCanceled)
+			require.False(t, f.finding(id, inbox.StateCanceled).Erased)
+			require.Equal(t, inbox.Duplicate, f.redeliver(id))
+			again := f.accept(id, "", 0)
+			require.Equal(t, inboxstore.AlreadyAccepted, again.Outcome)
+			require.False(t, again.Conflict)
+		}
+		failing, err := f.store.Failing(ctx, inboxstore.DeadFilter{})
+		require.NoError(t, err)
+		require.Len(t, failing, 2, "only failing and leased keep their failure counts")
+	})
+}
+
+func TestF3_InboxChangeFollowsItsTransaction(t *testing.T) {
+	onAllStores(t, func(t *testing.T, s stores) {
+		f := newInboxFixture(t, s)
+		messages, _ := f.subscribe()
+		f.accept("scheduled", "", time.Hour)
+		f.postpone("retrying", "")
+		later := time.Now().Add(48 * time.Hour).Truncate(time.Second)
+		for _, outcome := range []error{errors.New("roll back"), nil} {
+			require.True(t, f.finding("scheduled", inbox.StateAccepted).At.Before(later))
+			require.Equal(t, 1, f.finding("retrying", inbox.StateWaiting).Attempts)
+			require.ErrorIs(t, s.work.Do(t.Context(), func(ctx context.Context) error {
+				_, err := f.store.Accept(ctx, f.envelope("new", "", time.Time{}), f.envelope("moved", "", time.Time{}))
+				require.NoError(t, err)
+				f.reschedule(ctx, "moved", later.Add(time.Hour), true, inbox.StateAccepted)
+				f.reschedule(ctx, "moved", later, true, inbox.StateAccepted)
+				f.reschedule(ctx, "scheduled", later, true, inbox.StateAccepted)
+				for _, id := range []string{"new", "retrying", "retrying"} {
+					f.cancel(ctx, id, true, inbox.StateCanceled)
+				}
+				f.reschedule(ctx, "new", later, false, inbox.StateCanceled)
+				return outcome
+			}), outcome)
+		}
+		f.accept("last", "", 0)
+		f.process(messages, "last")
+		f.finding("new", inbox.StateCanceled)
+		f.finding("retrying", inbox.StateCanceled)
+		require.True(t, later.Equal(f.finding("moved", inbox.StateAccepted).At))
+		require.True(t, later.Equal(f.finding("scheduled", inbox.StateAccepted).At))
+	})
+}
+
+func TestF3_InboxCancelInJoinedTransaction(t *testing.T) {
+	onSQL(t, func(t *testing.T, s stores) {
+		f := newInboxFixture(t, s)
+		f.postpone("timeout", "")
+		for _, commit := range []bool{false, true} {
+			f.finding("timeout", inbox.StateWaiting)
+			tx, err := s.db.BeginTx(t.Context(), nil)
+			require.NoError(t, err)
+			require.NoError(t, s.work.Join(t.Context(), tx, func(ctx context.Context) error {
+				f.cancel(ctx, "timeout", true, inbox.StateCanceled)
+				return nil
+			}))
+			if commit {
+				require.NoError(t, tx.Commit())
+			} else {
+				require.NoError(t, tx.Rollback())
+			}
+		}
+		f.finding("timeout", inbox.StateCanceled)
+	})
+}
+
+func TestF3_InboxChangeKeepsOrderAndWakes(t *testing.T) {
+	onAllStores(t, func(t *testing.T, s stores) {
+		f, ctx := newInboxFixture(t, s), t.Context()
+		messages, _ := f.subscribe()
+		f.postpone("first", "order-1")
+		f.accept("second", "order-1", time.Hour)
+		f.accept("third", "order-1", time.Hour)
+		f.accept("fourth", "order-1", 0)
+		f.reschedule(ctx, "third", time.Unix(1, 0), true, inbox.StateAccepted)
+		f.reschedule(ctx, "first", time.Now(), true, inbox.StateWaiting)
+		f.process(messages, "first")
+		f.cancel(ctx, "second", true, inbox.StateCanceled)
+		f.process(messages, "third")
+		f.process(messages, "fourth")
+
+		f.accept("late", "", time.Hour)
+		f.accept("recent", "", 0) // moves the scan position of claims
+		f.process(messages, "recent")
+		f.reschedule(ctx, "late", time.Unix(1, 0), true, inbox.StateAccepted)
+		f.process(messages, "late")
+	})
+}
+
+func TestF3_InboxCancelRacesTheSubscriber(t *testing.T) {
+	testutil.Extended(t)
+	run := func(t *testing.T, s stores) {
+		const rounds = 80 // on each store
+		f := newInboxFixture(t, s)
+		messages, stop := f.subscribe()
+		handled := make(chan string, rounds)
+		var handler sync.WaitGroup
+		handler.Go(func() {
+			for msg := range messages {
+				if outcome, err := f.handle(msg, nil); assert.NoError(t, err) && outcome == inbox.Fresh {
+					handled <- msg.UUID
+				}
+			}
+		})
+		canceled := 0
+		for i := range rounds {
+			id := fmt.Sprint("race-", i)
+			if i%2 == 0 {
+				f.accept(id, "", 0)
+			} else {
+				f.postpone(id, "")
+				f.reschedule(t.Context(), id, time.Unix(1, 0), true, inbox.StateWaiting)
+			}
+			time.Sleep(time.Duration(i%8/2) * 500 * time.Microsecond) // varies the winner
+			result, err := f.store.Cancel(t.Context(), f.consumer, id)
+			require.NoError(t, err)
+			if result.InTime {
+				canceled++
+				continue
+			}
+			select {
+			case got := <-handled:
+				require.Equal(t, id, got)
+			case <-time.After(30 * time.Second):
+				require.FailNow(t, "neither canceled nor handled", "%s: %+v", id, result)
+			}
+		}
+		f.accept("last", "", 0)
+		require.Equal(t, "last", <-handled)
+		stop()
+		handler.Wait()
+		require.Empty(t, handled)
+		t.Logf("canceled %d of %d", canceled, rounds)
+	}
+	t.Run("memory", func(t *testing.T) { inMemory(t, run) })
+	onEngines(t, run, "postgres", "mariadb") // SQLite has no concurrent writers
+}
+
+func TestF3_InboxCancelWaitsForOtherTransactions(t *testing.T) {
+	run := func(t *testing.T, s stores) {
+		f := newInboxFixture(t, s)
+		if s.db != nil {
+			f.store = inboxstore.New(s.work, inboxstore.LockWait(50*time.Millisecond))
+		}
+		f.postpone("retrying", "")
+		_, err := f.deliver(t.Context(), f.key("retrying"), func(ctx context.Context) error {
+			f.cancel(uow.Detach(ctx), "retrying", false, inbox.StateRunning)
+			return errors.New("the handler failed")
+		})
+		require.Error(t, err)
+		require.Equal(t, 1, f.finding("retrying", inbox.StateWaiting).Attempts)
+
+		require.NoError(t, s.work.Do(t.Context(), func(ctx context.Context) error {
+			f.cancel(ctx, "retrying", true, inbox.StateCanceled)
+			_, err := f.store.Reschedule(uow.Detach(ctx), f.consumer, "retrying", time.Now())
+			require.ErrorContains(t, err, "inboxstore: reschedule:")
+			if conn, _ := s.work.Conn(ctx); s.db != nil {
+				n, err := conn.Exec(ctx, "SELECT WHERE current_setting('lock_timeout') = '0'")
+				require.NoError(t, err)
+				require.EqualValues(t, 1, n, "the caller's lock timeout must be restored")
+			}
+			return nil
+		}))
+	}
+	t.Run("memory", func(t *testing.T) { inMemory(t, run) })
+	onEngines(t, run, "postgres") // the other databases wait for the connection's timeout
+}
+
+func TestF3_F5_InboxFormerNames(t *testing.T) {
+	onSQL(t, func(t *testing.T, s stores) {
+		old, renamed, ctx := newInboxFixture(t, s), newInboxFixture(t, s), t.Context()
+		renamed.consumer = "shop/billing"
+		old.redeliver("processed")
+		old.accept("pending", "", 0)
+		old.bury("dead")
+		time.Sleep(2 * time.Millisecond) // SQLite's clock counts milliseconds
+		store := s.inbox.(*inboxstore.Store)
+		_, err := inboxstore.New(s.work).NameConsumer(ctx, renamed.consumer, old.consumer)
+		require.NoError(t, err)
+
+		renamed.accept("processed", "", 0)
+		renamed.cancel(ctx, "processed", false, inbox.StateHandled)
+		old.cancel(ctx, "pending", true, inbox.StateCanceled)
+		seen, err := store.SeenFormerly(ctx, renamed.key("pending"), old.consumer)
+		require.NoError(t, err)
+		require.True(t, seen, "the renamed consumer must still skip a redelivery")
+
+		old.accept("other service", "", 0)
+		old.erase(inbox.Erasure{Tenant: old.tenant, Consumer: renamed.consumer}, inbox.EraseResult{Messages: 3, Canceled: 2, Errors: old.errorCount(0, "1 = 1")})
+		require.True(t, old.finding("dead", inbox.StateCanceled).Erased)
+		old.finding("other service", inbox.StateAccepted)
+	})
+}
+
+func TestF3_InboxPurgeDeletesMarks(t *testing.T) {
+	onSQL(t, func(t *testing.T, s stores) {
+		f := newInboxFixture(t, s)
+		for _, id := range []string{"old", "recent"} {
+			f.accept(id, "", 0)
+			f.cancel(t.Context(), id, true, inbox.StateCanceled)
+		}
+		f.exec("DELETE FROM inbox_stored WHERE message_id = 'old'")
+		_, err := f.store.Purge(t.Context(), inboxstore.Retention{Stored: time.Hour}, 10)
+		require.NoError(t, err)
+		require.Equal(t, 1, f.count("inbox_stored_marks"))
+		f.finding("recent", inbox.StateCanceled)
+
+		time.Sleep(2 * time.Millisecond)
+		_, err = f.store.Purge(t.Context(), inboxstore.Retention{Stored: time.Microsecond}, 10)
+		require.NoError(t, err)
+		require.Zero(t, f.count("inbox_stored_marks"))
+		require.Equal(t, inbox.Duplicate, f.redeliver("recent"))
+	})
+}
+
+func TestF3_F5_InboxInvalidArguments(t *testing.T) {
+	inMemory(t, func(t *testing.T, s stores) {
+		store, ctx := newInboxFixture(t, s).store, t.Context()
+		_, err := store.Cancel(ctx, "", strings.Repeat("x", 256))
+		require.ErrorContains(t, err, "consumer name is empty")
+		require.ErrorContains(t, err, "255")
+		_, err = store.Reschedule(ctx, "billing", "", time.Time{})
+		require.ErrorContains(t, err, "message ID is empty")
+		require.ErrorContains(t, err, "due time is zero")
+		_, err = store.Reschedule(ctx, "billing", "m", time.Now().AddDate(9000, 0, 0))
+		require.ErrorContains(t, err, "9999")
+		_, err = store.Erase(ctx, inbox.Erasure{Consumer: "billing"})
+		require.ErrorContains(t, err, "neither MessageID nor Tenant")
+	})
+}
+
+func TestF7_InboxCancelAndEraseNeedTheMigration(t *testing.T) {
+	for _, engine := range []string{"sqlite", "postgres", "mariadb"} {
+		t.Run(engine, func(t *testing.T) {
+			t.Parallel()
+			d := unmigrated(t, engine)
+			f, ctx := newInboxFixture(t, d.stores()), t.Context()
+			messages, _ := f.subscribe()
+			f.accept("processed", "", 0)
+			f.process(messages, "processed")
+			require.NoError(t, f.work.Do(ctx, func(ctx context.Context) error {
+				_, err := f.store.Cancel(ctx, f.consumer, "processed")
+				require.ErrorIs(t, err, errors.ErrUnsupported)
+				_, err = f.store.Accept(ctx, f.envelope("scheduled", "", time.Now().Add(time.Hour)))
+				return err
+			}))
+			for _, e := range []inbox.Erasure{{Tenant: f.tenant}, {Tenant: "nobody"}, {MessageID: "scheduled"}} {
+				_, err := f.store.Erase(ctx, e)
+				require.ErrorIs(t, err, errors.ErrUnsupported)
+			}
+			f.fail("processed")
+			f.finding("processed", inbox.StateHandled)
+			_, err := f.store.Purge(ctx, inboxstore.Retention{Stored: time.Hour}, 10)
+			require.NoError(t, err)
+
+			require.NoError(t, migrate.Up(ctx, d.db, d.dialect))
+			f.cancel(ctx, "scheduled", true, inbox.StateCanceled)
+			f.erase(inbox.Erasure{Tenant: f.tenant}, inbox.EraseResult{Messages: 2, Errors: 1})
+		})
+	}
+}

@@ -1,0 +1,208 @@
+package control_test
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/middleware"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+)
+
+type inboxOperations interface {
+	inboxstore.Acceptor
+	middleware.LeaseStore
+	Cancel(ctx context.Context, consumer, messageID string) (inbox.ChangeResult, error)
+	Reschedule(ctx context.Context, consumer, messageID string, due time.Time) (inbox.ChangeResult, error)
+	Erase(context.Context, inbox.Erasure) (inbox.EraseResult, error)
+	Find(context.Context, inbox.Lookup) ([]inbox.Finding, error)
+	Fail(context.Context, inbox.Failure) (int, error)
+	Failing(context.Context, inboxstore.DeadFilter) ([]inboxstore.Failing, error)
+	Postpone(context.Context, inbox.Postponed, func(int) time.Duration) (int, time.Duration, error)
+	Bury(context.Context, inbox.Dead) error
+	ListDead(context.Context, inboxstore.DeadFilter) ([]inboxstore.DeadRow, error)
+	EditDead(context.Context, int64, inbox.Edit) (inboxstore.Changed, error)
+	ReadEdited(context.Context, int64) (inboxstore.EditedRow, error)
+	Purge(context.Context, inboxstore.Retention, int) (int64, error)
+}
+
+// inboxFixture puts one consumer's messages into each state. Their data contains the text secret.
+type inboxFixture struct {
+	stores
+	t                        *testing.T
+	store                    inboxOperations
+	consumer, tenant, secret string
+}
+
+func newInboxFixture(t *testing.T, s stores) inboxFixture {
+	return inboxFixture{stores: s, t: t, store: s.inbox.(inboxOperations), consumer: "billing", tenant: "acme", secret: "MARKER-4711"}
+}
+
+func (f inboxFixture) key(id string) inbox.Key {
+	return inbox.Key{Consumer: f.consumer, MessageID: id, Tenant: f.tenant, IdempotencyKey: "key-" + id}
+}
+
+func (f inboxFixture) envelope(id, orderingKey string, due time.Time) inboxstore.Envelope {
+	msg := message.NewMessage(id, []byte(f.secret))
+	msg.Metadata.Set("email", f.secret)
+	return inboxstore.Envelope{Consumer: f.consumer, Envelope: outboxstore.Envelope{
+		Message: msg, Tenant: f.tenant, IdempotencyKey: "key-" + id, OrderingKey: orderingKey, ContentType: f.secret, Source: f.secret, DueAt: due,
+	}}
+}
+
+func (f inboxFixture) accept(id, orderingKey string, delay time.Duration) inboxstore.Result {
+	f.t.Helper()
+	var due time.Time
+	if delay != 0 {
+		due = time.Now().Add(delay)
+	}
+	results, err := f.store.AcceptOwn(f.t.Context(), f.envelope(id, orderingKey, due))
+	require.NoError(f.t, err)
+	return results[0]
+}
+
+// postpone stores a broker's message for a retry in an hour.
+func (f inboxFixture) postpone(id, orderingKey string) {
+	f.t.Helper()
+	_, _, err := f.store.Postpone(f.t.Context(), inbox.Postponed{
+		Key: f.key(id), UUID: id, Topic: "orders", Payload: []byte(f.secret), Metadata: map[string]string{"email": f.secret}, OrderingKey: orderingKey, Error: f.secret,
+	}, func(int) time.Duration { return time.Hour })
+	require.NoError(f.t, err)
+}
+
+func (f inboxFixture) fail(id string) {
+	f.t.Helper()
+	_, err := f.store.Fail(f.t.Context(), inbox.Failure{Consumer: f.consumer, MessageID: id, Topic: "orders", Error: f.secret})
+	require.NoError(f.t, err)
+}
+
+func (f inboxFixture) bury(id string) {
+	f.t.Helper()
+	require.NoError(f.t, f.store.Bury(f.t.Context(), inbox.Dead{
+		Consumer: f.consumer, MessageID: id, Tenant: f.tenant, IdempotencyKey: "key-" + id, Topic: "orders",
+		Payload: []byte(f.secret), Metadata: map[string]string{"email": f.secret}, Error: f.secret, Attempts: 3,
+	}))
+}
+
+// deliver runs a delivery with the given key in a transaction, and calls handle unless it is skipped.
+func (f inboxFixture) deliver(ctx context.Context, key inbox.Key, handle func(context.Context) error) (outcome inbox.Outcome, err error) {
+	err = f.work.Do(ctx, func(ctx context.Context) error {
+		if outcome, err = f.store.TryBegin(ctx, key); err != nil || outcome != inbox.Fresh || handle == nil {
+			return err
+		}
+		return handle(ctx)
+	})
+	return outcome, err
+}
+
+// redeliver processes a message as a broker would deliver it, without its idempotency key.
+func (f inboxFixture) redeliver(id string) inbox.Outcome {
+	f.t.Helper()
+	outcome, err := f.deliver(f.t.Context(), inbox.Key{Consumer: f.consumer, MessageID: id, Tenant: f.tenant}, nil)
+	require.NoError(f.t, err)
+	return outcome
+}
+
+// subscribe returns the consumer's stored messages. The subscriber polls too rarely to hide a
+// missing wake-up.
+func (f inboxFixture) subscribe() (messages <-chan *message.Message, stop func()) {
+	f.t.Helper()
+	subscriber, err := inboxstore.NewSubscriber(f.store, inboxstore.SubscriberConfig{Poll: time.Hour, Batch: 4, CloseTimeout: time.Millisecond})
+	require.NoError(f.t, err)
+	messages, err = subscriber.Subscribe(f.t.Context(), f.consumer)
+	require.NoError(f.t, err)
+	stop = func() { require.NoError(f.t, subscriber.Close()) }
+	f.t.Cleanup(stop)
+	return messages, stop
+}
+
+func (f inboxFixture) receive(messages <-chan *message.Message, id string) *message.Message {
+	f.t.Helper()
+	select {
+	case msg := <-messages:
+		require.Equal(f.t, id, msg.UUID)
+		return msg
+	case <-time.After(30 * time.Second):
+		require.FailNow(f.t, "no delivery of "+id)
+		return nil
+	}
+}
+
+// handle finishes the delivery of a stored message.
+func (f inboxFixture) handle(msg *message.Message, handle func(context.Context) error) (inbox.Outcome, error) {
+	defer msg.Ack()
+	key, _ := inbox.KeyFrom(msg.Context(), f.consumer, msg.UUID)
+	return f.deliver(msg.Context(), key, handle)
+}
+
+func (f inboxFixture) process(messages <-chan *message.Message, id string) {
+	f.t.Helper()
+	outcome, err := f.handle(f.receive(messages, id), nil)
+	require.NoError(f.t, err)
+	require.Equal(f.t, inbox.Fresh, outcome)
+}
+
+func (f inboxFixture) find(id string) []inbox.Finding {
+	f.t.Helper()
+	found, err := f.store.Find(f.t.Context(), inbox.Lookup{Consumer: f.consumer, MessageID: id})
+	require.NoError(f.t, err)
+	return found
+}
+
+// finding returns the only finding of a message, which must have the given state.
+func (f inboxFixture) finding(id string, state inbox.State) inbox.Finding {
+	f.t.Helper()
+	found := f.find(id)
+	require.Len(f.t, found, 1, id)
+	require.Equal(f.t, state, found[0].State, id)
+	return found[0]
+}
+
+func (f inboxFixture) cancel(ctx context.Context, id string, inTime bool, state inbox.State) {
+	f.t.Helper()
+	result, err := f.store.Cancel(ctx, f.consumer, id)
+	require.NoError(f.t, err)
+	require.Equal(f.t, inbox.ChangeResult{InTime: inTime, State: state}, result, id)
+}
+
+func (f inboxFixture) reschedule(ctx context.Context, id string, due time.Time, inTime bool, state inbox.State) {
+	f.t.Helper()
+	result, err := f.store.Reschedule(ctx, f.consumer, id, due)
+	require.NoError(f.t, err)
+	require.Equal(f.t, inbox.ChangeResult{InTime: inTime, State: state}, result, id)
+}
+
+// erase runs a dry run and then the erasure. Both must return want.
+func (f inboxFixture) erase(e inbox.Erasure, want inbox.EraseResult) {
+	f.t.Helper()
+	for _, e.DryRun = range []bool{true, false} {
+		result, err := f.store.Erase(f.t.Context(), e)
+		require.NoError(f.t, err)
+		require.Equal(f.t, want, result, "%+v", e)
+	}
+}
+
+func (f inboxFixture) exec(query string) {
+	f.t.Helper()
+	_, err := f.db.ExecContext(f.t.Context(), query)
+	require.NoError(f.t, err)
+}
+
+func (f inboxFixture) count(table string) (n int) {
+	f.t.Helper()
+	require.NoError(f.t, f.db.QueryRowContext(f.t.Context(), "SELECT count(*) FROM "+table).Scan(&n))
+	return n
+}
+
+// errorCount returns the number of error texts that are stored apart from their messages.
+func (f inboxFixture) errorCount(failures int, condition string) int {
+	if f.db == nil {
+		return failures
+	}
+	return failures + f.count("inbox_schema_attempts WHERE box = 'inbox' AND "+condition)
+}
