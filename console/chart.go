@@ -12,27 +12,25 @@ const (
 	chartHeight = 24
 )
 
-// line returns the points attribute of an SVG polyline, or "" if there are fewer than two points.
+// line returns the points attribute of an SVG polyline, or "" if there are fewer than two points or
+// all values are 0.
 func line(points []point, now time.Time, value func(point) float64) string {
 	top := 0.0
 	for _, p := range points {
 		top = max(top, value(p))
 	}
-	if len(points) < 2 {
+	if len(points) < 2 || top == 0 {
 		return ""
 	}
 	span := max(now.Sub(points[0].at), time.Minute)
 	var out strings.Builder
 	for _, p := range points {
 		x := chartWidth * (1 - float64(now.Sub(p.at))/float64(span))
-		y := float64(chartHeight - 1)
-		if top > 0 {
-			y -= (chartHeight - 2) * value(p) / top
-		}
+		y := chartHeight - 1 - (chartHeight-2)*value(p)/top
 		_, _ = fmt.Fprintf(&out, "%.1f,%.1f ", x, y)
 	}
 	return strings.TrimSpace(out.String())
 }
 
 func depthOf(p point) float64  { return float64(p.depth) }
-func oldestOf(p point) float64 { return p.oldest.Seconds() }
+func oldestOf(p point) float64 { return p.oldest.Truncate(time.Second).Seconds() }

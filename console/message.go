@@ -60,6 +60,7 @@ func (c *console) message(b *box) func(http.ResponseWriter, *http.Request, Acces
 			data["Edit"] = edit(a) && d.State == "dead"
 			data["Editable"] = c.cfg.Payload == nil && editable(string(d.Payload))
 		}
+		data["Attempts"] = c.attempts(ctx, b, d)
 		c.show(w, r, a, "message", fmt.Sprintf("Message %d in the %s", d.Seq, b.name), data)
 	}
 }

@@ -24,6 +24,7 @@ func (c *console) now(w http.ResponseWriter, r *http.Request, a Access) {
 		found, err = c.sample.grouped(ctx)
 		return err
 	})
+	show := c.beginOverview(ctx, w, r, a)
 	sample, err := c.sample.now(ctx)
 	if err != nil {
 		c.failed(ctx, w, r, a, errors.Join(err, <-grouped))
@@ -40,7 +41,7 @@ func (c *console) now(w http.ResponseWriter, r *http.Request, a Access) {
 			since = &line.Since
 		}
 	}
-	c.show(w, r, a, "now", "Overview", map[string]any{
+	show(map[string]any{
 		"Standings": withFailures(sample.standings, found, err == nil), "Charts": lines, "Since": since, "Failures": found.all(), "Filter": filter{}, "Late": err != nil,
 	})
 }

@@ -47,6 +47,8 @@ type sampler struct {
 	look  func(context.Context) ([]standing, error)
 	group func(context.Context) (failures, error)
 
+	activity *activityCache
+
 	looking, grouping chan struct{} // semaphores that allow one read of each kind at a time
 
 	mu     sync.Mutex
@@ -57,7 +59,10 @@ type sampler struct {
 }
 
 func newSampler(look func(context.Context) ([]standing, error), group func(context.Context) (failures, error)) *sampler {
-	return &sampler{look: look, group: group, looking: make(chan struct{}, 1), grouping: make(chan struct{}, 1), last: sample{history: map[string][]point{}}}
+	return &sampler{
+		look: look, group: group, activity: newActivityCache(),
+		looking: make(chan struct{}, 1), grouping: make(chan struct{}, 1), last: sample{history: map[string][]point{}},
+	}
 }
 
 // now returns the current sample. It queries the database if the cached counts are older than

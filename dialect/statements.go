@@ -141,8 +141,11 @@ var known = map[string]contents{
 	"outbox_cancel.sql": {mayLack: true, required: "find cancel mark reschedule marks sweep purge", optional: []string{"available", "find_latest"}},
 	"outbox_erase.sql":  {mayLack: true, required: "chunk_end of_tenant read erase cancel mark attempts_topic attempts_chunk count_attempts erase_attempts", optional: []string{"available", "lock"}},
 	"recurring.sql":     {mayLack: true, required: "progress start advance", optional: []string{"available"}},
-	"activity.sql":      {mayLack: true},
-	"attempts.sql":      {mayLack: true},
+	"activity.sql":      {mayLack: true, required: "add read purge", optional: []string{"available"}},
+	"attempts.sql": {
+		mayLack: true, required: "lock_leased record record_rejections trim read purge",
+		optional: []string{"available", "before_record"}, // before_record avoids waiting for a table lock (Postgres)
+	},
 	"database.sql": {
 		mayLack: true,
 		optional: []string{

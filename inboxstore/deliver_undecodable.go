@@ -50,7 +50,9 @@ func (s *Store) buryRejected(ctx context.Context, rejection outboxstore.Rejectio
 		} else if err != nil {
 			return err
 		}
-		_, err = s.exec(ctx, "forget", r.key.Consumer, r.key.MessageID)
+		if _, err = s.exec(ctx, "forget", r.key.Consumer, r.key.MessageID); err == nil {
+			err = s.recordDeath(ctx, r, text)
+		}
 		return err
 	})
 }

@@ -26,9 +26,11 @@ func (s *Store) Fail(ctx context.Context, f inbox.Failure) (attempts int, err er
 		return 0, err
 	}
 	err = s.write(ctx, func(ctx context.Context, text textFunc) (err error) {
-		attempts, err = s.fail(ctx, f, text)
-		return err
-	})
+		if attempts, err = s.fail(ctx, f, text); err != nil {
+			return err
+		}
+		return s.recordAttempt(ctx, inbox.Key{Consumer: f.Consumer, MessageID: f.MessageID}, f.Error, attempts, text)
+	}, s.failOptions()...)
 	if err != nil {
 		return 0, fmt.Errorf("inboxstore: count failure: %w", err)
 	}

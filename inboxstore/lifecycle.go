@@ -69,16 +69,21 @@ func (s *Store) Postpone(ctx context.Context, p inbox.Postponed, pause func(atte
 			return err
 		}
 		if wait = pause(attempts); wait <= 0 {
-			return nil
+			return s.recordAttempt(ctx, p.Key, p.Error, attempts, text)
 		}
 		r.fail(p.Error, attempts)
 		if held != nil {
-			return s.reschedule(ctx, held, r, wait, text)
+			err = s.reschedule(ctx, held, r, wait, text)
+		} else {
+			if state, err := s.inboxState(ctx, p.Key.Consumer, p.Key.MessageID); err != nil || handled(state) {
+				return err // a message that is now processed or accepted needs no retry
+			}
+			err = s.insert(ctx, r, wait, text)
 		}
-		if state, err := s.inboxState(ctx, p.Key.Consumer, p.Key.MessageID); err != nil || handled(state) {
-			return err // a message that is now processed or accepted needs no retry
+		if err != nil {
+			return err
 		}
-		return s.insert(ctx, r, wait, text)
+		return s.addAttempt(ctx, p.Key, text(r.lastError.String), attempts, nil)
 	})
 	if err != nil {
 		return 0, 0, fmt.Errorf("inboxstore: schedule retry: %w", err)
@@ -186,6 +191,9 @@ func (s *Store) Bury(ctx context.Context, d inbox.Dead) error {
 			return err
 		}
 		if err := s.bury(ctx, held, failed, text); err != nil {
+			return err
+		}
+		if err := s.recordDeath(ctx, failed, text); err != nil { // before the hook, which might commit
 			return err
 		}
 		if hookErr = hook.run(ctx, s.beginDeadHook(d.Consumer)); hookErr != nil || !hook.ran {

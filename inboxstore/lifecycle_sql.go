@@ -10,6 +10,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
 // textFunc adapts text to the encoding of the database.
@@ -17,9 +18,9 @@ type textFunc = func(string) string
 
 // write runs fn in a separate transaction. If the database's encoding cannot represent a character,
 // write runs fn again with a textFunc that escapes the text.
-func (s *Store) write(ctx context.Context, fn func(ctx context.Context, text textFunc) error) error {
+func (s *Store) write(ctx context.Context, fn func(ctx context.Context, text textFunc) error, opts ...uow.Option) error {
 	return storage.RetryEscaped(func(text textFunc) error {
-		return s.own(ctx, func(ctx context.Context) error { return fn(ctx, text) })
+		return s.own(ctx, func(ctx context.Context) error { return fn(ctx, text) }, opts...)
 	})
 }
 

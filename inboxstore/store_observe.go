@@ -29,7 +29,11 @@ const maxObserved = 100
 //
 // The database is queried only when metrics are collected, and at most every 5 seconds. While the
 // database is unavailable, the gauges report no values and collection is not blocked.
+//
+// Until stop is called, Observe also saves the activity counts that the console shows, for the
+// handlers of this process. It writes them every 10 seconds if there are any.
 func (s *Store) Observe(provider metric.MeterProvider, consumers func() []string) (stop func()) {
+	defer s.recordActivityUntil(&stop)
 	return observe(provider, func(ctx context.Context) ([]string, error) {
 		own := named(consumers)
 		stored, err := s.StoredConsumers(ctx)

@@ -1,6 +1,7 @@
 package inboxstore
 
 import (
+	"github.com/watermill-inbox/watermill-inbox/internal/activity"
 	"github.com/watermill-inbox/watermill-inbox/internal/optional"
 	"github.com/watermill-inbox/watermill-inbox/internal/pauses"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -8,6 +9,8 @@ import (
 
 // optionalFeatures holds the features that need the tables of migration 3.
 type optionalFeatures struct {
+	history *activity.History
+
 	pauses *pauses.Table
 	cancel *optional.Feature
 	erase  *optional.Feature
@@ -15,6 +18,8 @@ type optionalFeatures struct {
 
 func newOptionalFeatures(work *uow.UnitOfWork) optionalFeatures {
 	return optionalFeatures{
+		history: activity.NewHistory(work, optional.Inbox),
+
 		pauses: pauses.NewTable(work, optional.Inbox),
 		cancel: optional.New(work, "inbox_cancel.sql"),
 		erase:  optional.New(work, "inbox_erase.sql"),

@@ -11,7 +11,7 @@ import (
 )
 
 // Retention specifies how long [Store.Purge] keeps rows, measured by the database's clock. A zero
-// or negative duration keeps the rows indefinitely, so the zero value keeps everything.
+// or negative duration keeps the rows indefinitely, so the zero value keeps all messages.
 type Retention struct {
 	// Processed is how long the inbox row of a processed message is kept. Duplicates are detected
 	// only during this period. It must exceed the longest delay after which a message can arrive
@@ -43,6 +43,9 @@ func (r Retention) failures() time.Duration {
 // than limit.
 //
 // Purge also deletes the marks of canceled and erased rows that are gone. It does not count them.
+//
+// Purge also deletes activity counts after 7 days, and the errors of failed attempts after the
+// retention of dead messages, or after 30 days if that is indefinite. The result omits these rows.
 //
 // Several processes can purge concurrently; each skips the rows that another has locked.
 //
@@ -96,7 +99,7 @@ func (s *Store) Purge(ctx context.Context, keep Retention, limit int) (int64, er
 			return total, fmt.Errorf("inboxstore: purge marks: %w", err)
 		}
 	}
-	return total, nil
+	return total, s.purgeHistory(ctx, keep, limit, total)
 }
 
 // purgeProcessed deletes expired inbox rows together with the failure counts, dead rows and retries

@@ -259,7 +259,7 @@ func (t *turn) begin() int {
 	if !t.policy.CountBeforeStart || t.policy.MaxAttempts < 0 || t.record.key.Validate() != nil || delivery.UnreadableIn(t.ctx) != nil {
 		return 0
 	}
-	n, err := t.store.Fail(t.ctx, t.record.failure(errBegun, false))
+	n, err := t.store.Fail(delivery.WithDetails(t.ctx, delivery.Details{Provisional: true}), t.record.failure(errBegun, false))
 	if err != nil {
 		return 0
 	}

@@ -120,6 +120,7 @@ func digest(text string) string {
 // storeContext returns the context for recording a failure. It is not canceled with the delivery's
 // context.
 func (r record) storeContext(ctx context.Context) (context.Context, context.CancelFunc) {
+	r.details.Tenant = r.key.Tenant
 	return context.WithTimeout(delivery.WithDetails(context.WithoutCancel(ctx), r.details), countTimeout)
 }
 

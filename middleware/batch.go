@@ -117,7 +117,7 @@ func Batch(work *uow.UnitOfWork, store BatchStore, cfg BatchConfig, fn BatchFunc
 	cfg.UnitOfWork.setDefaults()
 	b := &batcher{
 		work: work, store: store, cfg: cfg, fn: fn,
-		inbox: &inboxMiddleware{store: store, cfg: cfg.Inbox, lines: batchEnded, metrics: telemetry.NewInbox(cfg.Inbox.MeterProvider)},
+		inbox: &inboxMiddleware{store: store, cfg: cfg.Inbox, lines: batchEnded, metrics: withActivity(store, telemetry.NewInbox(cfg.Inbox.MeterProvider))},
 		full:  make(chan struct{}, 1),
 	}
 	b.drained = b.enough

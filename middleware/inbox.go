@@ -92,7 +92,7 @@ func defaultConsumer(msg *message.Message) string {
 //   - [uow.ErrNoTransaction] if the context has no unit of work
 func Inbox(store InboxStore, cfg InboxConfig) message.HandlerMiddleware {
 	cfg.setDefaults()
-	i := &inboxMiddleware{store: store, cfg: cfg, lines: handlerEnded, metrics: telemetry.NewInbox(cfg.MeterProvider)}
+	i := &inboxMiddleware{store: store, cfg: cfg, lines: handlerEnded, metrics: withActivity(store, telemetry.NewInbox(cfg.MeterProvider))}
 	return func(next message.HandlerFunc) message.HandlerFunc {
 		return func(msg *message.Message) ([]*message.Message, error) {
 			return i.handle(msg, next)

@@ -87,7 +87,7 @@ func Leased(work *uow.UnitOfWork, store LeaseStore, cfg LeasedConfig) message.Ha
 	}
 	l := &leased{
 		unitOfWork: &unitOfWork{work: work, cfg: cfg.UnitOfWork},
-		store:      store, cfg: cfg, metrics: telemetry.NewInbox(cfg.Inbox.MeterProvider),
+		store:      store, cfg: cfg, metrics: withActivity(store, telemetry.NewInbox(cfg.Inbox.MeterProvider)),
 	}
 	return func(next message.HandlerFunc) message.HandlerFunc {
 		return reported(func(msg *message.Message) ([]*message.Message, error) {

@@ -85,7 +85,7 @@ func Shared(work *uow.UnitOfWork, store BatchStore, cfg SharedConfig) message.Ha
 		}
 		s := &sharer{
 			work: work, store: store, whole: whole(store), cfg: cfg, next: next, alone: alone, deadlines: &u.deadlines, leaders: map[*leader]bool{},
-			inbox: &inboxMiddleware{store: store, cfg: cfg.Inbox, lines: handlerEnded, metrics: telemetry.NewInbox(cfg.Inbox.MeterProvider)},
+			inbox: &inboxMiddleware{store: store, cfg: cfg.Inbox, lines: handlerEnded, metrics: withActivity(store, telemetry.NewInbox(cfg.Inbox.MeterProvider))},
 		}
 		return reported(s.handle)
 	}

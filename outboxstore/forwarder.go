@@ -77,6 +77,7 @@ func NewForwarder(source Source, publisher message.Publisher, cfg ForwarderConfi
 	of.system = telemetry.System(telemetry.TypeName(publisher))
 	f := newForwarder(source, publish, cfg, of)
 	f.each, _ = publisher.(EachPublisher)
+	f.countActivity()
 	if store, ok := source.(pauses.Source); ok {
 		f.paused.use(store)
 	}

@@ -160,11 +160,15 @@ func (s *Store) change(ctx context.Context, op, statement string, list []wireLea
 		changed = make([]int64, 0, len(list))
 		var seq int64
 		dest := []any{&seq}
-		return s.rows(ctx, statement, append([]any{text}, more...), func(scan scanFunc) error {
+		err := s.rows(ctx, statement, append([]any{text}, more...), func(scan scanFunc) error {
 			err := scan(dest...)
 			changed = append(changed, seq)
 			return err
 		})
+		if err != nil || statement != "reject" {
+			return err
+		}
+		return s.recordRejections(ctx, changed)
 	}, uow.At(sql.LevelReadCommitted))
 	if err != nil {
 		return 0, fmt.Errorf("outboxstore: %s: %w", op, err)

@@ -17,7 +17,11 @@ import (
 // The database is queried only when metrics are collected, and at most every 5 seconds. A
 // collection waits at most 1 second for each query. While the database is unavailable, the gauges
 // are omitted.
+//
+// Until stop is called, Observe also saves the activity counts that the console shows, as
+// [Forwarder.Run] does. It writes them every 10 seconds if there are any.
 func (s *Store) Observe(provider metric.MeterProvider) (stop func()) {
+	defer s.recordActivityUntil(&stop)
 	return observe(provider, s.Stats, s)
 }
 

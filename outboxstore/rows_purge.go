@@ -42,6 +42,9 @@ type purgeKind struct {
 //
 // Canceled rows have the retention of published rows.
 //
+// Purge also deletes activity counts after 7 days, and the errors of failed attempts after the
+// retention of dead messages, or after 30 days if that is indefinite. The result omits these rows.
+//
 // Several processes can purge concurrently. Each skips the rows that another has locked.
 func (s *Store) Purge(ctx context.Context, policy PurgePolicy) (int64, error) {
 	if err := s.Validate(); err != nil {
@@ -72,7 +75,7 @@ func (s *Store) Purge(ctx context.Context, policy PurgePolicy) (int64, error) {
 	if err := s.purgeMarks(ctx, policy.chunk()); err != nil {
 		return total, fmt.Errorf("outboxstore: purge marks: %w", err)
 	}
-	return total, nil
+	return total, s.purgeHistory(ctx, policy, total)
 }
 
 // purgeNumbers deletes used sequence numbers on databases that allocate them from a table (MySQL).

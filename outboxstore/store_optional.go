@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"sync/atomic"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/activity"
 	"github.com/watermill-inbox/watermill-inbox/internal/optional"
 	"github.com/watermill-inbox/watermill-inbox/internal/pauses"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -13,6 +14,8 @@ import (
 // optionalFeatures holds the features that need the tables of migration 3. Its fields are nil in an
 // inbox queue.
 type optionalFeatures struct {
+	history *activity.History
+
 	pauses *pauses.Table
 	cancel *optional.Feature
 	erase  *optional.Feature
@@ -21,6 +24,8 @@ type optionalFeatures struct {
 
 func newOptionalFeatures(work *uow.UnitOfWork) optionalFeatures {
 	return optionalFeatures{
+		history: activity.NewHistory(work, optional.Outbox),
+
 		pauses: pauses.NewTable(work, optional.Outbox),
 		cancel: optional.New(work, "outbox_cancel.sql"),
 		erase:  optional.New(work, "outbox_erase.sql"),

@@ -42,6 +42,7 @@ func (r *Router) startWorkers(ctx context.Context) *workers {
 	w.start(ctx, "retention", r.purgeLoop)
 	w.start(ctx, "backlog", r.watchBacklog)
 	w.start(ctx, "pool", r.watchPool)
+	w.stops = append(w.stops, r.recordActivity())
 	if r.cfg.Outbox != nil {
 		w.stops = append(w.stops, r.cfg.Outbox.Observe(r.cfg.MeterProvider))
 	}

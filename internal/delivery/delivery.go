@@ -28,6 +28,8 @@ type Delivery struct {
 	Original Snapshot
 	// Message points to the message with which the delivery began. It is not a copy.
 	Message *message.Message
+	// Recorded holds the last failure that the inbox store has added to the message's history.
+	Recorded atomic.Value
 	// Pause is safe for concurrent use, and can change at any time.
 	Pause Pause
 

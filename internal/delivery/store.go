@@ -28,6 +28,10 @@ type Details struct {
 	// redelivered it early, so a new failure does not increment the attempt count.
 	Earliest func(attempts int) time.Duration
 	Queueing Queueing
+	// Tenant is the message's tenant, which the argument of Fail lacks.
+	Tenant string
+	// Provisional is set if Fail counts a delivery before its handler runs, so there is no error yet.
+	Provisional bool
 }
 
 type (

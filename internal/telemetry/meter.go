@@ -63,7 +63,7 @@ func (m *meter) attributes(own ...attribute.KeyValue) metric.MeasurementOption {
 func (m *meter) counter(name, unit, description string) Counter {
 	instrument, _ := m.Int64Counter(name, metric.WithUnit(unit), metric.WithDescription(description))
 	m.counters = append(m.counters, instrument)
-	return Counter{m, instrument, enabled(instrument)}
+	return Counter{meter: m, instrument: instrument, enabled: enabled(instrument)}
 }
 
 func (m *meter) duration(name, description string) Duration {
@@ -129,10 +129,20 @@ type Counter struct {
 	meter      *meter
 	instrument metric.Int64Counter
 	enabled    func(context.Context) bool
+	listener   Listener
 }
+
+// A Listener receives the arguments of [Counter.Add], even if no meter provider records them.
+type Listener func(n int64, of string)
+
+// Listen sets the counter's listener. Call it before the counter is used.
+func (c *Counter) Listen(l Listener) { c.listener = l }
 
 // Add counts n events.
 func (c Counter) Add(ctx context.Context, n int64, of string) {
+	if c.listener != nil {
+		c.listener(n, of)
+	}
 	if c.enabled(ctx) {
 		c.instrument.Add(ctx, n, c.meter.of(of).add...)
 	}

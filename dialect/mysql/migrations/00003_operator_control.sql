@@ -19,16 +19,18 @@ CREATE TABLE IF NOT EXISTS inbox_schema_pauses (
     PRIMARY KEY (box, name)
 ) ENGINE=InnoDB DEFAULT CHARACTER SET utf8mb4 COLLATE utf8mb4_bin;
 
--- Message counts per minute. The outbox is counted as a whole, with an empty name.
+-- Message counts per minute and per hour. minutes is the length of the period that starts at
+-- minute_at: 1 or 60. The outbox is counted as a whole, with an empty name.
 CREATE TABLE IF NOT EXISTS inbox_schema_activity (
     box       VARBINARY(6)   NOT NULL,
     name      VARBINARY(255) NOT NULL,
+    minutes   INT            NOT NULL,
     minute_at BIGINT         NOT NULL,
     processed BIGINT         NOT NULL,
     failed    BIGINT         NOT NULL,
     dead      BIGINT         NOT NULL,
     active_at BIGINT         NOT NULL,
-    PRIMARY KEY (box, name, minute_at)
+    PRIMARY KEY (box, minutes, minute_at, name)
 ) ENGINE=InnoDB DEFAULT CHARACTER SET utf8mb4 COLLATE utf8mb4_bin;
 
 -- The errors of each message's last attempts.

@@ -16,16 +16,18 @@ CREATE TABLE IF NOT EXISTS inbox_schema_pauses (
     PRIMARY KEY (box, name)
 );
 
--- Message counts per minute. The outbox is counted as a whole, with an empty name.
+-- Message counts per minute and per hour. minutes is the length of the period that starts at
+-- minute_at: 1 or 60. The outbox is counted as a whole, with an empty name.
 CREATE TABLE IF NOT EXISTS inbox_schema_activity (
     box       text        COLLATE "C" NOT NULL,
     name      text        COLLATE "C" NOT NULL,
+    minutes   integer     NOT NULL,
     minute_at timestamptz NOT NULL,
     processed bigint      NOT NULL,
     failed    bigint      NOT NULL,
     dead      bigint      NOT NULL,
     active_at timestamptz NOT NULL,
-    PRIMARY KEY (box, name, minute_at)
+    PRIMARY KEY (box, minutes, minute_at, name)
 );
 
 -- The errors of each message's last attempts.

@@ -18,16 +18,18 @@ CREATE TABLE IF NOT EXISTS inbox_schema_pauses (
     PRIMARY KEY (box, name)
 );
 
--- Message counts per minute. The outbox is counted as a whole, with an empty name.
+-- Message counts per minute and per hour. minutes is the length of the period that starts at
+-- minute_at: 1 or 60. The outbox is counted as a whole, with an empty name.
 CREATE TABLE IF NOT EXISTS inbox_schema_activity (
     box       TEXT    NOT NULL,
     name      TEXT    NOT NULL,
+    minutes   INTEGER NOT NULL,
     minute_at INTEGER NOT NULL,
     processed INTEGER NOT NULL,
     failed    INTEGER NOT NULL,
     dead      INTEGER NOT NULL,
     active_at INTEGER NOT NULL,
-    PRIMARY KEY (box, name, minute_at)
+    PRIMARY KEY (box, minutes, minute_at, name)
 );
 
 -- The errors of each message's last attempts.

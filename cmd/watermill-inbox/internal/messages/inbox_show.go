@@ -39,6 +39,7 @@ number. To get that number, run "find ID".`,
 				return fmt.Errorf("read message %d: %w", seqs[0], err)
 			}
 			j := newDeadJSON(row, true, payload)
+			j.AttemptErrors = readAttempts(ctx, app, db.Inbox, j.Consumer, j.MessageID)
 			return app.Print(j, func(w io.Writer) {
 				output.Field(w, "number", j.Seq)
 				output.Field(w, "state", j.State)
@@ -46,6 +47,7 @@ number. To get that number, run "find ID".`,
 				j.write(w)
 				output.Field(w, "attempts", j.Attempts)
 				output.Field(w, "died at", output.Time(row.DiedAt))
+				j.AttemptErrors.write(w)
 				output.Multiline(w, "last error", j.LastError)
 				j.writePayload(w)
 			})
@@ -65,7 +67,9 @@ func showNotDead(ctx context.Context, app *cli.App, db *database.DB, seq int64, 
 		return notFound(app, seq)
 	}
 	if waiting, err := db.Inbox.ReadWaiting(ctx, seq); err == nil {
-		return showWaiting(app, newWaitingJSON(waiting, true, payload), waiting, status.state)
+		j := newWaitingJSON(waiting, true, payload)
+		j.AttemptErrors = readAttempts(ctx, app, db.Inbox, j.Consumer, j.MessageID)
+		return showWaiting(app, j, waiting, status.state)
 	}
 	if original, err := db.Inbox.ReadEdited(ctx, seq); err == nil {
 		return showEdited(app, newEditedJSON(original, payload))
@@ -82,6 +86,7 @@ func showWaiting(app *cli.App, j waitingJSON, row inboxstore.WaitingRow, state s
 		j.write(w)
 		output.Field(w, "attempts", j.Attempts)
 		output.Field(w, "due at", output.Time(row.Envelope.DueAt))
+		j.AttemptErrors.write(w)
 		output.Multiline(w, "last error", j.LastError)
 		j.writePayload(w)
 	})

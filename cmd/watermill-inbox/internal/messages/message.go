@@ -30,6 +30,8 @@ type messageJSON struct {
 	// Payload is base64-encoded unless it is valid UTF-8.
 	Payload         *string `json:"payload,omitempty"`
 	PayloadEncoding string  `json:"payload_encoding,omitempty"` // "text" or "base64"
+	// AttemptErrors is set only by the show commands.
+	AttemptErrors attemptsJSON `json:"attempt_errors,omitempty"`
 }
 
 // newMessageJSON converts an envelope. Metadata and payload are optional, because lists omit them.

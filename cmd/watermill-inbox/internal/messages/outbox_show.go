@@ -32,6 +32,9 @@ func outboxShowCommand(app *cli.App) *cobra.Command {
 				return fmt.Errorf("read message %d: %w", seqs[0], err)
 			}
 			j := newOutboxJSON(row, true, payload)
+			if row.State != outboxstore.Edited { // the errors belong to the edited message
+				j.AttemptErrors = readAttempts(ctx, app, db.Outbox, j.Topic, j.MessageID)
+			}
 			return app.Print(j, func(w io.Writer) {
 				output.Field(w, "number", j.Seq)
 				output.Field(w, "state", outboxState(row, outboxTime(ctx, db, row)))
@@ -47,6 +50,7 @@ func outboxShowCommand(app *cli.App) *cobra.Command {
 					output.Field(w, label, output.Time(at))
 				}
 				output.Field(w, "edited by", j.By)
+				j.AttemptErrors.write(w)
 				output.Multiline(w, "last error", j.LastError)
 				output.Multiline(w, "decoding error", j.Fault)
 				j.writePayload(w)

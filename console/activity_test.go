@@ -1,0 +1,121 @@
+package console_test
+
+import (
+	"fmt"
+	"net/http"
+	"regexp"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	_ "github.com/go-sql-driver/mysql"
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/activity"
+	"github.com/watermill-inbox/watermill-inbox/migrate"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+	"github.com/watermill-inbox/watermill-inbox/tests/services/servicetest"
+)
+
+func init() { activity.StopTimeout = 20 * time.Second }
+
+// activityText returns the text of the overview's activity table.
+func activityText(page string) string {
+	_, table, _ := strings.Cut(page, `<table class="cards activity">`)
+	table, _, _ = strings.Cut(table, "</table>")
+	return strings.Join(strings.Fields(regexp.MustCompile(`<[^>]*>`).ReplaceAllString(table, " ")), " ")
+}
+
+func TestE10_OverviewShowsActivity(t *testing.T) {
+	b := onSQLite(t)
+	work := b.inbox.UnitOfWork()
+	count := func(name string, counts activity.Counts) {
+		defer activity.Start(work, nil)()
+		for kind, n := range counts {
+			activity.Count(work, name, activity.Kind(kind), n)
+		}
+	}
+	count("<old>", activity.Counts{7, 0, 0})
+	_, err := b.db.Exec(`UPDATE inbox_schema_activity SET minute_at = minute_at - 3 * 3600000000, active_at = active_at - 3 * 3600000000`)
+	require.NoError(t, err)
+	count("billing", activity.Counts{1300, 73, 5})
+	count("", activity.Counts{40, 2, 1})
+
+	page := b.get(t, "", http.StatusOK)
+	require.Regexp(t, `Per minute &lt;old&gt; 0 0 0 3 h ago billing 1,300 73 5 (now|\d+ s ago) max 1,300 per minute Outbox 40 2 1 `, activityText(page))
+	require.Contains(t, page, `aria-label="Last hour: 1300 processed, 73 failed, 5 dead"`)
+	require.Equal(t, 2, strings.Count(page, `<svg class="bars"`), "an idle consumer has no chart")
+	require.Contains(t, activityText(b.get(t, "?range=24h", http.StatusOK)), "Per hour &lt;old&gt; 7 0 0 3 h ago max 7 per hour billing 1,300 73 5")
+	require.Contains(t, b.get(t, "?range=7d", http.StatusBadRequest), "1h or 24h")
+}
+
+func TestE10_FlatBacklogHasNoChart(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := openBench(t, dialect.SQLite, "sqlite", sqliteFile(t))
+		b.get(t, "", http.StatusOK)
+		time.Sleep(25 * time.Second)
+		require.NotContains(t, b.get(t, "", http.StatusOK), "<polyline")
+		b.stage(t, "orders", "m")
+		time.Sleep(25 * time.Second)
+		require.Contains(t, b.get(t, "", http.StatusOK), `aria-label="pending and running messages"`)
+	})
+}
+
+func TestE10_MessagePageShowsAttempts(t *testing.T) {
+	b := onSQLite(t)
+	_, err := b.inbox.Fail(t.Context(), inbox.Failure{Consumer: "billing", MessageID: "m", Error: "<b>timeout"})
+	require.NoError(t, err)
+	require.NoError(t, b.inbox.Bury(t.Context(), inbox.Dead{Consumer: "billing", MessageID: "m", Topic: "orders", Error: "no rate", Attempts: 2}))
+	require.Regexp(t, `Attempt 2, .*no rate.*Attempt 1, .*&lt;b&gt;timeout`, b.get(t, "inbox/1", http.StatusOK))
+
+	b.stage(t, "orders", "m")
+	require.NotContains(t, b.get(t, "outbox/1", http.StatusOK), "Last attempts")
+	claimed, err := b.outbox.Claim(t.Context(), outboxstore.ClaimRequest{Owner: "forwarder", Limit: 1, Lease: time.Hour})
+	require.NoError(t, err)
+	_, err = b.outbox.Reject(t.Context(), []outboxstore.Rejection{{Lease: claimed[0].Lease, Error: "no exchange"}})
+	require.NoError(t, err)
+	require.Regexp(t, `Attempt 1, .*no exchange`, b.get(t, "outbox/1", http.StatusOK))
+
+	require.NoError(t, migrate.BackTo(t.Context(), b.db, dialect.SQLite, 2))
+	for _, path := range []string{"", "inbox/1", "outbox/1"} {
+		require.Contains(t, b.get(t, path, http.StatusOK), "not available. Run <code>watermill-inbox migrate up</code>")
+	}
+}
+
+// BenchmarkActivity measures the uncached overview with 200 consumers that were active in every
+// minute of the last day and in every hour of the last week.
+func BenchmarkActivity(b *testing.B) {
+	const fill = `INSERT INTO inbox_schema_activity (box, minutes, minute_at, name, processed, failed, dead, active_at)
+		WITH RECURSIVE n(i) AS (SELECT 0 UNION ALL SELECT i + 1 FROM n WHERE i < 199)
+		SELECT 'inbox', %d, %s, %s, 1 + (t.i * 7 + c.i) %% 90, t.i %% 3, t.i %% 2, %[2]s
+		FROM (SELECT x.i * 200 + y.i AS i FROM n AS x, n AS y WHERE x.i * 200 + y.i < %[4]d) AS t, n AS c ORDER BY t.i DESC`
+	for _, db := range []struct {
+		dialect      dialect.Dialect
+		driver, time string
+		dsn          func(testing.TB) string
+	}{
+		{dialect.SQLite, "sqlite", "(%d - t.i * %d) * 1000000", sqliteFile},
+		{dialect.Postgres, "postgres", "to_timestamp(%d - t.i * %d)", func(t testing.TB) string { return servicetest.PostgresDSN(t) }},
+		{dialect.MySQL, "mysql", "(%d - t.i * %d) * 1000000", func(t testing.TB) string { return servicetest.MySQLDSN(t) }},
+	} {
+		b.Run(db.driver, func(b *testing.B) {
+			s := openBench(b, db.dialect, db.driver, db.dsn(b))
+			for minutes, periods := range map[int]int{1: 24 * 60, 60: 7 * 24} {
+				start := fmt.Sprintf(db.time, time.Now().Truncate(time.Duration(minutes)*time.Minute).Unix(), 60*minutes)
+				_, err := s.db.Exec(fmt.Sprintf(fill, minutes, start, "concat('consumer-', c.i)", periods))
+				require.NoError(b, err)
+			}
+			for _, span := range []string{"1h", "24h"} {
+				b.Run(span, func(b *testing.B) {
+					for b.Loop() {
+						s.mount(b) // a new console has empty caches
+						require.Contains(b, s.get(b, "?range="+span, http.StatusOK), "consumer-199")
+					}
+				})
+			}
+		})
+	}
+}

@@ -1,0 +1,37 @@
+package console
+
+import (
+	"context"
+	"errors"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+)
+
+// attemptsView is the section of the message page that lists the errors of the last attempts.
+type attemptsView struct {
+	List            []inbox.Attempt
+	Missing, Unread bool // the table is unavailable; the query failed or timed out
+}
+
+// attempts returns the errors of a message's last attempts, or nil if there is nothing to show. The
+// page is shown even if they cannot be read.
+func (c *console) attempts(ctx context.Context, b *box, d detail) *attemptsView {
+	if d.Copied() { // the errors belong to the edited message
+		return nil
+	}
+	var list []inbox.Attempt
+	var err error
+	if b == c.in {
+		list, err = c.cfg.Inbox.Attempts(ctx, d.Consumer(), d.MessageID)
+	} else {
+		list, err = c.cfg.Outbox.Attempts(ctx, d.Topic, d.MessageID)
+	}
+	if len(list) == 0 && (err == nil || d.Attempts == 0) {
+		return nil
+	}
+	missing := errors.Is(err, errors.ErrUnsupported)
+	if err != nil && !missing && ctx.Err() == nil {
+		logReadFailed.Log(c.cfg.Logger, err, nil)
+	}
+	return &attemptsView{List: list, Missing: missing, Unread: err != nil && !missing}
+}

@@ -1,0 +1,46 @@
+package console
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/activity"
+)
+
+// The layout of an activity chart, in SVG user units. now.html repeats the size and the axis.
+const (
+	barsWidth  = 300
+	barsAxis   = 16 // the position of the horizontal axis
+	barsLength = 14 // the length of the longest bar
+	barsMarks  = 33 // the top of the marks for dead messages
+)
+
+// bars holds the SVG paths of an activity chart. Position and shape distinguish the kinds: processed
+// messages are bars above the axis, failures are bars below it, and dead messages are crosses.
+type bars struct {
+	Processed, Failed, Dead string
+	Peak                    int64 // the count of the longest bar
+}
+
+func barsOf(periods []activity.Counts) (b bars) {
+	for _, counts := range periods {
+		b.Peak = max(b.Peak, counts[activity.Processed], counts[activity.Failed])
+	}
+	length := func(n int64) int64 { return max(2, n*barsLength/b.Peak) } // a single failure stays visible
+	var processed, failed, dead strings.Builder
+	for i, counts := range periods {
+		step := barsWidth / len(periods)
+		x := barsWidth - (len(periods)-i)*step
+		if n := counts[activity.Processed]; n > 0 {
+			_, _ = fmt.Fprintf(&processed, "M%d %dv-%dh%dV%dz", x, barsAxis-1, length(n), step-1, barsAxis-1)
+		}
+		if n := counts[activity.Failed]; n > 0 {
+			_, _ = fmt.Fprintf(&failed, "M%d %dv%dh%dV%dz", x, barsAxis+1, length(n), step-1, barsAxis+1)
+		}
+		if counts[activity.Dead] > 0 {
+			_, _ = fmt.Fprintf(&dead, "M%d %dl4 5m0-5l-4 5", x+(step-5)/2, barsMarks)
+		}
+	}
+	b.Processed, b.Failed, b.Dead = processed.String(), failed.String(), dead.String()
+	return b
+}

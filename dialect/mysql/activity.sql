@@ -1,0 +1,34 @@
+-- Statements for the message counts that the console shows, for MySQL and MariaDB. The PostgreSQL
+-- file documents their arguments and results.
+
+-- Expands @inbox_gone, a JSON array of primary keys in the box $1, and joins their rows as a.
+-- part: gone
+JSON_TABLE(@inbox_gone, '$[*]' COLUMNS (minutes INT PATH '$[0]', minute_at BIGINT PATH '$[1]', name VARBINARY(510) PATH '$[2]')) AS g
+STRAIGHT_JOIN inbox_schema_activity AS a FORCE INDEX (PRIMARY)
+ON a.box = $1 AND a.minutes = g.minutes AND a.minute_at = g.minute_at AND a.name = UNHEX(g.name)
+
+-- name: add
+INSERT INTO inbox_schema_activity (box, minutes, minute_at, name, processed, failed, dead, active_at)
+SELECT g.in_box, p.span, ({now} - g.age) DIV (60000000 * p.span) * 60000000 * p.span, g.of_name,
+       g.add_processed, g.add_failed, g.add_dead, {now} - g.age
+FROM JSON_TABLE($1, '$[*]' COLUMNS (in_box VARBINARY(6) PATH '$.box', of_name VARBINARY(255) PATH '$.name', age BIGINT PATH '$.age',
+    add_processed BIGINT PATH '$.processed', add_failed BIGINT PATH '$.failed', add_dead BIGINT PATH '$.dead')) AS g
+CROSS JOIN (SELECT 1 AS span UNION ALL SELECT 60) AS p
+ORDER BY 1, 2, 3, 4
+ON DUPLICATE KEY UPDATE processed = processed + VALUES(processed), failed = failed + VALUES(failed), dead = dead + VALUES(dead),
+    active_at = GREATEST(active_at, VALUES(active_at));
+
+-- name: read
+SELECT name, {now} DIV (60000000 * minutes) - minute_at DIV (60000000 * minutes), processed, failed, dead, NULL
+FROM inbox_schema_activity WHERE box = $1 AND minutes = $2 AND minute_at > {now} - CAST($2 * $3 AS SIGNED) * 60000000
+UNION ALL
+SELECT name, 0, 0, 0, 0, MAX(active_at) FROM inbox_schema_activity WHERE box = $1 AND minutes = 60 GROUP BY name;
+
+-- name: purge
+{whole} SELECT JSON_ARRAYAGG(JSON_ARRAY(minutes, minute_at, HEX(name))) INTO @inbox_gone FROM (
+    SELECT a.minutes, a.minute_at, a.name FROM inbox_schema_activity AS a
+    STRAIGHT_JOIN (SELECT name, MAX(minute_at) AS minute_at FROM inbox_schema_activity WHERE box = $1 AND minutes = 60 GROUP BY name) AS l
+    ON l.name = a.name AND a.minute_at < l.minute_at
+    WHERE a.box = $1 AND a.minutes IN (1, 60) AND a.minute_at < {now} - $2 LIMIT $3) AS old;
+{whole} SELECT JSON_ARRAYAGG(JSON_ARRAY(a.minutes, a.minute_at, HEX(a.name))) INTO @inbox_gone FROM {gone} {lock a} SKIP LOCKED;
+DELETE a FROM {gone};

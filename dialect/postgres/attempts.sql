@@ -1,0 +1,72 @@
+-- Statements for the errors of each message's last attempts, for PostgreSQL.
+--
+-- Entries are written in the transaction that records a failure, so the statements that write them
+-- avoid waiting for locks. The box is 'inbox' or 'outbox', and the name is a consumer or topic.
+
+-- name: available
+SELECT {readable inbox_schema_attempts};
+
+-- Fails instead of waiting if the table is locked, for example by VACUUM FULL.
+-- name: before_record
+LOCK TABLE inbox_schema_attempts IN ROW EXCLUSIVE MODE NOWAIT;
+
+-- Locks a row of inbox_stored and returns it if the lease is still held. Returns no row if another
+-- transaction has locked it.
+--
+-- Arguments: $1 sequence number, $2 lease token.
+-- name: lock_leased
+SELECT seq FROM inbox_stored WHERE seq = $1::bigint AND receipt = $2::text AND state = 'leased' FOR UPDATE SKIP LOCKED;
+
+-- Adds an inbox entry. Returns its name and message ID if the message may now have too many entries.
+--
+-- Arguments: $1 consumer, $2 message ID, $3 attempt number, $4 tenant, $5 error, $6 entries to keep.
+-- name: record
+WITH added AS (
+    INSERT INTO inbox_schema_attempts (box, name, message_id, failed_at, attempt, tenant_id, error_text)
+    VALUES ('inbox', $1::text, $2::text, clock_timestamp(), $3::int, $4::text, $5::text)
+)
+SELECT name, message_id FROM inbox_schema_attempts
+WHERE box = 'inbox' AND name = $1::text AND message_id = $2::text OFFSET $6::int - 1 LIMIT 1;
+
+-- Adds an entry for each outbox row that this transaction has rejected. Returns the name and message
+-- ID of the messages that may now have too many entries.
+--
+-- Arguments: $1 JSON array of sequence numbers, $2 entries to keep.
+-- name: record_rejections
+WITH added AS (
+    INSERT INTO inbox_schema_attempts (box, name, message_id, failed_at, attempt, tenant_id, error_text)
+    SELECT 'outbox', topic, message_id, clock_timestamp(), rejections, tenant_id, last_error FROM outbox_messages
+    WHERE seq = ANY (ARRAY(SELECT json_array_elements_text($1::text::json)::bigint))
+    ON CONFLICT DO NOTHING RETURNING name, message_id
+)
+SELECT name, message_id FROM added AS g
+WHERE (SELECT count(*) FROM inbox_schema_attempts AS a WHERE a.box = 'outbox' AND a.name = g.name AND a.message_id = g.message_id) >= $2::int;
+
+-- Deletes all but the newest entries of messages. Locked entries are skipped.
+--
+-- Arguments: $1 box, $2 JSON array of {name, id}, $3 entries to keep.
+-- name: trim
+DELETE FROM inbox_schema_attempts
+WHERE ctid = ANY (ARRAY(
+    SELECT ctid FROM inbox_schema_attempts
+    WHERE ctid = ANY (ARRAY(
+        SELECT old.ctid FROM json_to_recordset($2::text::json) AS g(name text, id text), LATERAL (
+            SELECT a.ctid FROM inbox_schema_attempts AS a WHERE a.box = $1::text AND a.name = g.name AND a.message_id = g.id
+            ORDER BY a.failed_at DESC OFFSET $3::int) AS old))
+    FOR UPDATE SKIP LOCKED));
+
+-- Returns the attempt number, time and error of a message's entries, newest first.
+--
+-- Arguments: $1 box, $2 name, $3 message ID, $4 maximum number of entries.
+-- name: read
+SELECT attempt, (extract(epoch FROM failed_at) * 1000000)::bigint, error_text FROM inbox_schema_attempts
+WHERE box = $1::text AND name = $2::text AND message_id = $3::text ORDER BY failed_at DESC LIMIT $4::int;
+
+-- Deletes old entries. Locked entries are skipped.
+--
+-- Arguments: $1 box, $2 retention in microseconds, $3 maximum number of entries to delete.
+-- name: purge
+DELETE FROM inbox_schema_attempts
+WHERE ctid = ANY (ARRAY(
+    SELECT ctid FROM inbox_schema_attempts WHERE box = $1::text AND failed_at < now() - $2::bigint * interval '1 microsecond'
+    ORDER BY failed_at LIMIT $3::int FOR UPDATE SKIP LOCKED));

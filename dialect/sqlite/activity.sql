@@ -1,0 +1,27 @@
+-- Statements for the message counts that the console shows, for SQLite. The PostgreSQL file
+-- documents their arguments and results.
+
+-- WHERE true keeps ON CONFLICT from being parsed as a join condition.
+-- name: add
+INSERT INTO inbox_schema_activity AS a (box, minutes, minute_at, name, processed, failed, dead, active_at)
+SELECT g.value ->> 'box', p.minutes, g.at - g.at % (60000000 * p.minutes), g.value ->> 'name',
+       g.value ->> 'processed', g.value ->> 'failed', g.value ->> 'dead', g.at
+FROM (SELECT value, {now} - (value ->> 'age') AS at FROM json_each(?1)) AS g, (SELECT 1 AS minutes UNION ALL SELECT 60) AS p
+WHERE true
+ON CONFLICT (box, minutes, minute_at, name) DO UPDATE
+SET processed = a.processed + excluded.processed, failed = a.failed + excluded.failed, dead = a.dead + excluded.dead,
+    active_at = max(a.active_at, excluded.active_at);
+
+-- name: read
+SELECT name, (SELECT {now}) / (60000000 * minutes) - minute_at / (60000000 * minutes), processed, failed, dead, NULL
+FROM inbox_schema_activity WHERE box = ?1 AND minutes = ?2 AND minute_at > {now} - ?2 * ?3 * 60000000
+UNION ALL
+SELECT name, 0, 0, 0, 0, max(active_at) FROM inbox_schema_activity WHERE box = ?1 AND minutes = 60 GROUP BY name;
+
+-- name: purge
+DELETE FROM inbox_schema_activity
+WHERE rowid IN (
+    SELECT a.rowid FROM inbox_schema_activity AS a
+    CROSS JOIN (SELECT name, max(minute_at) AS minute_at FROM inbox_schema_activity WHERE box = ?1 AND minutes = 60 GROUP BY name) AS l
+    WHERE a.box = ?1 AND a.minutes IN (1, 60) AND a.minute_at < {now} - ?2 AND l.name = a.name AND a.minute_at < l.minute_at
+    LIMIT ?3);

@@ -1,0 +1,41 @@
+-- Statements for the errors of each message's last attempts, for SQLite. The PostgreSQL file
+-- documents their arguments and results.
+
+-- The time of a new entry of the message {1}: its box, name and ID. The clock counts milliseconds,
+-- so the time is raised if necessary to keep the entries distinct and in order.
+-- part: next_time
+max({now}, coalesce((SELECT max(a.failed_at) + 1 FROM inbox_schema_attempts AS a WHERE (a.box, a.name, a.message_id) = ({1})), 0))
+
+-- name: lock_leased
+SELECT seq FROM inbox_stored WHERE seq = ?1 AND receipt = ?2 AND state = 'leased';
+
+-- The two statements that add entries return every message, because trim needs no round trip here.
+-- Their WHERE clause uses the last argument, which some drivers require.
+-- name: record
+INSERT INTO inbox_schema_attempts (box, name, message_id, failed_at, attempt, tenant_id, error_text)
+SELECT 'inbox', ?1, ?2, {next_time 'inbox', ?1, ?2}, ?3, ?4, ?5 WHERE ?6 > 0
+RETURNING name, message_id;
+
+-- name: record_rejections
+INSERT OR IGNORE INTO inbox_schema_attempts (box, name, message_id, failed_at, attempt, tenant_id, error_text)
+SELECT 'outbox', o.topic, o.message_id, {next_time 'outbox', o.topic, o.message_id}, o.rejections, o.tenant_id, o.last_error
+FROM outbox_messages AS o WHERE o.seq IN (SELECT value FROM json_each(?1)) AND ?2 > 0
+RETURNING name, message_id;
+
+-- name: trim
+DELETE FROM inbox_schema_attempts
+WHERE rowid IN (
+    SELECT place FROM (
+        SELECT a.rowid AS place, row_number() OVER (PARTITION BY g.key ORDER BY a.failed_at DESC) AS n
+        FROM json_each(?2) AS g CROSS JOIN inbox_schema_attempts AS a
+        WHERE a.box = ?1 AND a.name = g.value ->> 'name' AND a.message_id = g.value ->> 'id')
+    WHERE n > ?3);
+
+-- name: read
+SELECT attempt, failed_at, error_text FROM inbox_schema_attempts
+WHERE box = ?1 AND name = ?2 AND message_id = ?3 ORDER BY failed_at DESC LIMIT ?4;
+
+-- The + makes the planner use the index on failed_at instead of the primary key.
+-- name: purge
+DELETE FROM inbox_schema_attempts
+WHERE rowid IN (SELECT rowid FROM inbox_schema_attempts WHERE +box = ?1 AND failed_at < {now} - ?2 ORDER BY failed_at LIMIT ?3);

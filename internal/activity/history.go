@@ -1,0 +1,160 @@
+package activity
+
+import (
+	"context"
+	"database/sql"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"sync/atomic"
+	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/optional"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage"
+	"github.com/watermill-inbox/watermill-inbox/internal/timeutil"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+const (
+	// maxAttempts is the number of errors that are kept per message.
+	maxAttempts = 10
+	// countsRetention is how long counts are kept.
+	countsRetention = 7 * 24 * time.Hour
+	// defaultErrorRetention applies to errors if dead messages are kept indefinitely.
+	defaultErrorRetention = 30 * 24 * time.Hour
+	// recordBackoff is how long no errors are recorded after a failed write, so that a missing or
+	// locked table does not slow down every failure.
+	recordBackoff = 2 * time.Second
+)
+
+// History stores the errors of failed attempts in one box, and purges that box's errors and counts.
+type History struct {
+	box              optional.Box
+	attempts, counts *optional.Feature
+	failedAt         atomic.Pointer[time.Time]
+}
+
+// NewHistory returns the history of box. It does not query the database.
+func NewHistory(work *uow.UnitOfWork, box optional.Box) *History {
+	return &History{box: box, attempts: optional.New(work, "attempts.sql"), counts: optional.New(work, countsFile)}
+}
+
+// Failure is a failed attempt of an inbox message.
+type Failure struct {
+	Consumer, MessageID, Tenant, Error string
+	Number                             int
+}
+
+// RecordFailure adds f in the transaction of ctx, and reports whether it did. If wanted is not nil,
+// it must return true first. RecordFailure returns an error only if the transaction is lost.
+func (h *History) RecordFailure(ctx context.Context, f Failure, wanted func(context.Context, optional.Tx) (bool, error)) (added bool, err error) {
+	ok, err := h.record(ctx, func(ctx context.Context, tx optional.Tx) (err error) {
+		if added = wanted == nil; !added {
+			if added, err = wanted(ctx, tx); err != nil || !added {
+				return err
+			}
+		}
+		return h.add(ctx, tx, "record", f.Consumer, f.MessageID, f.Number, f.Tenant, f.Error)
+	})
+	return ok && added, err
+}
+
+// RecordRejections adds the last errors of outbox rows that the transaction of ctx has rejected. It
+// returns an error only if the transaction is lost.
+func (h *History) RecordRejections(ctx context.Context, seqs []int64) error {
+	list, _ := json.Marshal(seqs) // cannot fail for integers
+	_, err := h.record(ctx, func(ctx context.Context, tx optional.Tx) error {
+		return h.add(ctx, tx, "record_rejections", string(list))
+	})
+	return err
+}
+
+// record calls fn in a savepoint and reports whether it succeeded. It hides the error unless the
+// database has rolled back the whole transaction, as MySQL does after a deadlock.
+func (h *History) record(ctx context.Context, fn func(context.Context, optional.Tx) error) (bool, error) {
+	if at := h.failedAt.Load(); at != nil && time.Since(*at) < recordBackoff {
+		return false, nil
+	}
+	err := h.attempts.Do(ctx, fn)
+	if err != nil && ctx.Err() == nil {
+		now := time.Now()
+		h.failedAt.Store(&now)
+	}
+	if errors.Is(err, uow.ErrRollbackOnly) {
+		return false, err
+	}
+	return err == nil, nil
+}
+
+// add runs a statement that adds entries, and deletes the entries that exceed the limit.
+func (h *History) add(ctx context.Context, tx optional.Tx, statement string, args ...any) error {
+	if tx.Has("before_record") {
+		if _, err := tx.Exec(ctx, "before_record"); err != nil {
+			return err
+		}
+	}
+	type message struct {
+		Name string `json:"name"`
+		ID   string `json:"id"`
+	}
+	var full []message
+	err := tx.Each(ctx, statement, append(args, maxAttempts), func(rows uow.Rows) error {
+		var m message
+		err := rows.Scan(&m.Name, &m.ID)
+		full = append(full, m)
+		return err
+	})
+	if err != nil || len(full) == 0 {
+		return err
+	}
+	list, _ := json.Marshal(full) // cannot fail for strings
+	_, err = tx.Exec(ctx, "trim", string(h.box), string(list), maxAttempts)
+	return err
+}
+
+// Attempts returns the errors of a message, newest first. field describes name in errors.
+func (h *History) Attempts(ctx context.Context, field, name, messageID string) ([]inbox.Attempt, error) {
+	for _, arg := range [][2]string{{field, name}, {"message ID", messageID}} {
+		if arg[1] == "" {
+			return nil, fmt.Errorf("the %s is empty; pass the %s and the ID of the message", arg[0], field)
+		}
+		if fault := inbox.TextFault(arg[1], inbox.MaxID); fault != "" {
+			return nil, fmt.Errorf("the %s %s", arg[0], fault)
+		}
+	}
+	return optional.Query(ctx, h.attempts, "read", []any{string(h.box), name, messageID, maxAttempts}, func(rows uow.Rows) (a inbox.Attempt, err error) {
+		var at storage.Time
+		err = rows.Scan(&a.Number, &at, &a.Error)
+		a.At = at.UTC()
+		return a, err
+	})
+}
+
+// Purge deletes all expired counts and errors, in transactions of at most chunk rows. dead is the
+// retention of dead messages. A missing table is not an error.
+func (h *History) Purge(ctx context.Context, dead time.Duration, chunk int) error {
+	if dead <= 0 {
+		dead = defaultErrorRetention
+	}
+	ctx = uow.Detach(ctx)
+	return errors.Join(h.purge(ctx, h.attempts, dead, chunk), h.purge(ctx, h.counts, countsRetention, chunk))
+}
+
+func (h *History) purge(ctx context.Context, feature *optional.Feature, age time.Duration, chunk int) error {
+	for {
+		var deleted int64
+		began := time.Now()
+		err := feature.Do(ctx, func(ctx context.Context, tx optional.Tx) (err error) {
+			deleted, err = tx.Exec(ctx, "purge", string(h.box), age.Microseconds(), chunk)
+			return err
+		}, uow.At(sql.LevelReadCommitted))
+		if errors.Is(err, errors.ErrUnsupported) {
+			return nil
+		}
+		if err != nil || deleted == 0 || deleted < int64(chunk) {
+			return err
+		}
+		timeutil.Throttle(ctx, began)
+	}
+}

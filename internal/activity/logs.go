@@ -1,0 +1,10 @@
+package activity
+
+import "github.com/watermill-inbox/watermill-inbox/internal/logline"
+
+var logNotRecorded = logline.Info{
+	Event:   "activity_not_recorded",
+	Message: "WARNING: activity counts could not be saved",
+	Detail:  "Messages are not affected. The counts are kept and the write is retried. This line is logged only once.",
+	Remedy:  "Check the database if the console shows no recent activity.",
+}
