@@ -17,6 +17,7 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/jsonedit"
 	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
@@ -58,7 +59,7 @@ func (c *console) message(b *box) func(http.ResponseWriter, *http.Request, Acces
 		if a.Payloads {
 			data["Metadata"], data["Payload"] = metadata(d.Metadata), c.readable(d)
 			data["Edit"] = edit(a) && d.State == "dead"
-			data["Editable"] = c.cfg.Payload == nil && editable(string(d.Payload))
+			data["Form"] = c.editForm(d)
 		}
 		data["Attempts"] = c.attempts(ctx, b, d)
 		c.show(w, r, a, "message", fmt.Sprintf("Message %d in the %s", d.Seq, b.name), data)
@@ -195,11 +196,15 @@ func (c *console) edit(b *box) func(http.ResponseWriter, *http.Request, Access) 
 			return
 		}
 		change, err := c.edited(d, r, a)
+		var note string
+		if err == nil && change.Payload != nil && d.State == "dead" {
+			change.Payload, note, err = jsonedit.Prepare(d.Payload, change.Payload, forced(r))
+		}
 		if err == nil {
 			err = change.Validate()
 		}
 		if err != nil {
-			c.refuse(w, r, a, http.StatusBadRequest, "Nothing was changed.", err.Error())
+			c.rejectEdit(w, r, a, b, d, err)
 			return
 		}
 		store := c.cfg.Outbox.Edit
@@ -209,7 +214,7 @@ func (c *console) edit(b *box) func(http.ResponseWriter, *http.Request, Access) 
 		answerLater(w)
 		changed, err := store(r.Context(), seq, change)
 		if errors.Is(err, outboxstore.ErrInvalid) {
-			c.refuse(w, r, a, http.StatusBadRequest, "Nothing was changed.", err.Error())
+			c.rejectEdit(w, r, a, b, d, err)
 			return
 		}
 		c.sample.forget()
@@ -225,7 +230,7 @@ func (c *console) edit(b *box) func(http.ResponseWriter, *http.Request, Access) 
 		logEdited.Log(c.cfg.Logger, fields)
 		var result did
 		c.explain(r.Context(), order{action: action{Done: "edited", state: "dead"}, box: b}, &result, []int64{seq}, nil, changed)
-		c.show(w, r, a, "edited", "Edit a message", map[string]any{"Box": b.name, "Message": d, "Changed": changed.Changed > 0, "Unchanged": result.Unchanged})
+		c.show(w, r, a, "edited", "Edit a message", map[string]any{"Box": b.name, "Message": d, "Changed": changed.Changed > 0, "Unchanged": result.Unchanged, "Note": note})
 	}
 }
 

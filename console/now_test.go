@@ -123,7 +123,7 @@ func TestE1_SlowFormIsNotTheDatabase(t *testing.T) {
 		b := slowly(t, func(string) time.Duration { return 0 })
 		b.die(t, "billing", "m", "no rate")
 		request := b.form(t, "inbox/1/edit", "")
-		request.Body = io.NopCloser(&slowBody{strings.NewReader("payload=other"), 3 * time.Second})
+		request.Body = io.NopCloser(&slowBody{strings.NewReader("payload={}"), 3 * time.Second})
 		status, page := b.send(t, request)
 		require.Equal(t, http.StatusOK, status, page)
 	})

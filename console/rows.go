@@ -219,7 +219,7 @@ func (c *console) walk(ctx context.Context, b *box, t tab, f filter, each func(f
 		if err != nil {
 			return err
 		}
-		found = slices.DeleteFunc(found, func(r row) bool { return r.Copied() || f.Group != "" && fingerprint.Text(r.LastError) != f.Group })
+		found = slices.DeleteFunc(found, func(r row) bool { return r.Copied() || f.Group != "" && !fingerprint.Matches(f.Group, r.LastError) })
 		if more, err := each(found, end); err != nil || !more || end == (place{}) {
 			return err
 		}

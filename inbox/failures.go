@@ -9,7 +9,8 @@ type FailureGroup struct {
 	// empty and Topic is the topic to which they could not be published.
 	Consumer, Topic string
 	// Error is the pattern that the errors share: their first line, with # in place of each number
-	// and ID. If the first line ends with a colon, the line or list below it is included. A long
+	// and ID, and ##@## in place of each e-mail address. Status codes, as in "HTTP 503", are kept.
+	// If the first line ends with a colon, the line or list below it is included. A long
 	// pattern is shortened in the middle.
 	Error string
 	// Dead is the number of dead messages in the group, and Failing is the number of retrying

@@ -143,7 +143,7 @@ func (s *Store) Failing(ctx context.Context, filter DeadFilter) (found []Failing
 		args := []any{filter.Consumer, filter.Topic, part, filter.Age.Microseconds(), limit}
 		return s.each(ctx, "failures", args, func(scan func(...any) error) error {
 			f, err := scanFailing(scan)
-			if len(found) < filter.Limit && (filter.Group == "" || filter.Group == fingerprint.Text(f.LastError)) {
+			if len(found) < filter.Limit && (filter.Group == "" || fingerprint.Matches(filter.Group, f.LastError)) {
 				found = append(found, f)
 			}
 			return err

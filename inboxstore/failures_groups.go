@@ -47,7 +47,7 @@ func (s *Store) FailureGroups(ctx context.Context, filter DeadFilter) (found inb
 				switch {
 				case text == nil:
 					*kind.more = true
-				case filter.Group == "" || filter.Group == fingerprint.Text(f.Error):
+				case filter.Group == "" || fingerprint.Matches(filter.Group, f.Error):
 					groups.Add(f)
 				}
 				return err
@@ -107,7 +107,7 @@ func inGroup[Row any](ctx context.Context, f DeadFilter, list func(context.Conte
 		for _, row := range rows {
 			seq, text := of(row)
 			wider.After = seq
-			if fingerprint.Text(text) != f.Group {
+			if !fingerprint.Matches(f.Group, text) {
 				continue
 			}
 			if found = append(found, row); len(found) == f.Limit {

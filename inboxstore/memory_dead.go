@@ -93,7 +93,7 @@ func (m *Memory) Failing(_ context.Context, filter DeadFilter) (found []Failing,
 
 func (f *DeadFilter) fits(consumer, topic, text string, at time.Time) bool {
 	return (f.Consumer == "" || f.Consumer == consumer) && (f.Topic == "" || f.Topic == topic) &&
-		strings.Contains(text, f.Error) && (f.Group == "" || f.Group == fingerprint.Text(text)) && time.Since(at) >= f.Age
+		strings.Contains(text, f.Error) && (f.Group == "" || fingerprint.Matches(f.Group, text)) && time.Since(at) >= f.Age
 }
 
 // memoryDead is a dead message.

@@ -23,7 +23,8 @@ const (
 )
 
 // FailureGroups groups dead and retrying messages by topic and error. Errors that differ only in
-// numbers and IDs belong to the same group. Only the Topic, Error, Group and Age fields of filter
+// numbers, IDs and e-mail addresses belong to the same group, unless their status codes differ.
+// Only the Topic, Error, Group and Age fields of filter
 // are used.
 //
 // The time of a retrying message's last rejection is not stored. FailureGroups uses the message's
@@ -57,7 +58,7 @@ func (s *Store) FailureGroups(ctx context.Context, filter Filter) (found inbox.F
 				found.MoreDead = true
 			case text == nil:
 				found.MoreFailing = true
-			case filter.Group == "" || filter.Group == fingerprint.Text(*text):
+			case filter.Group == "" || fingerprint.Matches(filter.Group, *text):
 				f.Error = *text
 				groups.Add(f)
 			}

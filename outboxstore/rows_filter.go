@@ -107,5 +107,5 @@ func sift(ctx context.Context, f Filter, list func(context.Context, Filter) ([]R
 func (f Filter) means(row Row) bool {
 	return (f.State == "" || f.State == row.State) &&
 		(f.State != Edited || (f.Topic == "" || f.Topic == row.Envelope.Topic) && time.Since(row.FinishedAt) >= f.Age) &&
-		(f.Group == "" || row.failed() && f.Group == fingerprint.Text(row.LastError))
+		(f.Group == "" || row.failed() && fingerprint.Matches(f.Group, row.LastError))
 }

@@ -245,7 +245,7 @@ func TestShowIndentsAMultilineError(t *testing.T) {
 	e.deadOutbox(t, "orders", 1)
 	for box, table := range map[string]string{"inbox": "inbox_stored", "outbox": "outbox_messages"} {
 		e.exec(t, "UPDATE "+table+" SET last_error = 'panic: boom\r\nstate: fine\n\tmain.go:7\x1b\n'")
-		require.Regexp(t, `\nlast error: +panic: boom\n {12,}state: fine\n {16,}main.go:7\x{FFFD}\n$`, e.ok(t, box, "show", "1"))
+		require.Regexp(t, `\nlast error: +panic: boom\n {12,}state: fine\n {12,}\tmain.go:7\x{FFFD}\n$`, e.ok(t, box, "show", "1"))
 	}
 }
 

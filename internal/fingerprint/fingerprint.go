@@ -1,9 +1,12 @@
-// Package fingerprint groups error messages that differ only in numbers and IDs.
+// Package fingerprint groups error messages that differ only in numbers, IDs and e-mail addresses.
+// Status codes are not ignored.
 package fingerprint
 
 import (
+	"bytes"
 	"fmt"
 	"hash/fnv"
+	"strconv"
 	"strings"
 	"unicode"
 	"unicode/utf8"
@@ -19,10 +22,15 @@ const (
 	maxCut = 1024
 	// minID is the minimum length of a hexadecimal ID.
 	minID = 8
+	// usualCodes is how many three-digit numbers an error can have without an extra allocation.
+	usualCodes = 8
 	// Empty is the fingerprint of an empty message.
 	Empty = "(no text)"
 	// variable replaces a number or an ID.
 	variable = '#'
+	// otherValue replaces a number or an ID in the position of a status code, and address replaces
+	// an e-mail address. Both contain ##, which [withoutValues] never writes; see [Matches].
+	otherValue, address = "##", "##@##"
 	// blank (two spaces) replaces any white space other than a single space, such as a tab or a
 	// line break, so that users can type a fingerprint as a search filter.
 	blank = "  "
@@ -31,14 +39,37 @@ const (
 )
 
 // Text returns the fingerprint of an error message: its first line, with # in place of each number
-// and ID. See [firstLine] for the cases in which later lines are included. The result contains only
-// printable characters.
+// and ID, and ##@## in place of each e-mail address. Status codes are kept. See [firstLine] for the
+// cases in which later lines are included. The result contains only printable characters.
 func Text(message string) string {
 	message = firstLine(strings.TrimSpace(message))
+	text, codes := withoutValues(message, make([]code, 0, usualCodes))
+	return shorten(message, withoutAddresses(withStatuses(text, codes)))
+}
+
+// Matches reports whether the filter group selects an error message. group is a result of [Text],
+// or a fingerprint from an earlier release, which replaced status codes and kept e-mail addresses.
+// Such a fingerprint is the result of [withoutValues] alone.
+//
+// The two kinds of fingerprint are equal only if they select the same messages. Two rules ensure
+// that, and any change to the fingerprint must keep them:
+//
+//   - Whether Text changes the earlier fingerprint depends only on that fingerprint, and not on the
+//     values that it hides. "got 17" thus becomes "got ##", because "got #" also selects "got 503".
+//   - Every change adds digits or ##, which an earlier fingerprint cannot contain.
+func Matches(group, message string) bool {
+	message = firstLine(strings.TrimSpace(message))
+	text, codes := withoutValues(message, make([]code, 0, usualCodes))
+	current := withoutAddresses(withStatuses(text, codes))
+	return group == shorten(message, current) || !bytes.Equal(current, text) && group == shorten(message, text)
+}
+
+// shorten limits the length of pattern, the fingerprint of message.
+func shorten(message string, pattern []byte) string {
 	if message == "" {
 		return Empty
 	}
-	text := string(withoutValues(message))
+	text := string(pattern)
 	if strings.HasSuffix(message, cut) && len(message) > maxCut && len(text) > maxCut {
 		text = text[:maxCut]
 	}
@@ -88,11 +119,12 @@ func firstLine(text string) string {
 	return strings.TrimSpace(text[:end])
 }
 
-// withoutValues replaces each number and ID with #.
-func withoutValues(text string) []byte {
+// withoutValues replaces each number and ID with #. It appends the unsigned three-digit numbers
+// among them to codes. The text that it returns must not change between releases; see [Matches].
+func withoutValues(text string, codes []code) ([]byte, []code) {
 	out := make([]byte, 0, len(text))
-	for len(text) > 0 {
-		c, n := text[0], 1
+	for signed := false; len(text) > 0; {
+		c, n, before := text[0], 1, len(out)
 		switch {
 		case digit(c) || letter(c):
 			n = wordLength(text)
@@ -122,9 +154,17 @@ func withoutValues(text string) []byte {
 				out = utf8.AppendRune(out, r)
 			}
 		}
+		switch last := len(codes) - 1; {
+		case last >= 0 && codes[last].offset == len(out)-1:
+			codes = codes[:last] // the number continues, as in 503.50
+		case n == 3 && digit(c) && digit(text[1]) && digit(text[2]) && len(out) > before && !signed:
+			value, _ := strconv.Atoi(text[:n])
+			codes = append(codes, code{before, value})
+		}
+		signed = len(out) == before
 		text = text[n:]
 	}
-	return out
+	return out, codes
 }
 
 // appendVariable appends the placeholder # to out, unless out already ends in # or in # and a

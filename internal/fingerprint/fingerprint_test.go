@@ -24,7 +24,7 @@ func TestText(t *testing.T) {
 		"no customer 01K6Z8Q3W4JX9V7T2M5N8P0R1S":            "no customer #",
 		"dial tcp 127.0.0.1:5432: connect: refused":         "dial tcp #: connect: refused",
 		"x509: certificate signed by unknown authority":     "x#: certificate signed by unknown authority",
-		"HTTP 503 after 1200ms, 150µs, 1m30s, 1.5s or 2h":   "HTTP # after #, #, #, # or #",
+		"HTTP 503 after 1200ms, 150µs, 1m30s, 1.5s or 2h":   "HTTP 503 after #, #, #, # or #",
 		"cus_9x8ab, deadbeef, 0xff, 0x1f3a":                 "cus_#, #, #, #",
 		"at 2026-12-20T10:04:05Z":                           "at #Z",
 		"\n  panic: no rate \ngoroutine 17 [running]":       "panic: no rate",

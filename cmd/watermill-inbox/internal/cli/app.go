@@ -24,6 +24,7 @@ type App struct {
 	Stdin          io.Reader
 	Interactive    bool // whether Stdin is a terminal
 	Stdout, Stderr io.Writer
+	Terminal       bool // whether Stdout is a terminal
 	Getenv         func(string) string
 
 	DSN        string
@@ -66,7 +67,7 @@ func (app *App) Print(result any, text func(w io.Writer)) error {
 		encoder.SetEscapeHTML(false)
 		return encoder.Encode(result)
 	}
-	w := tabwriter.NewWriter(app.Stdout, 0, 0, 2, ' ', 0)
+	w := tabwriter.NewWriter(app.Stdout, 0, 0, 2, ' ', tabwriter.StripEscape)
 	text(w)
 	return w.Flush()
 }

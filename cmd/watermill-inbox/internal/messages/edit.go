@@ -18,6 +18,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/output"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/jsonedit"
 	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
@@ -58,15 +59,22 @@ func outboxEditCommand(app *cli.App) *cobra.Command {
 func editCommand(app *cli.App, box, short string, newEditor func(*database.DB) editor) *cobra.Command {
 	var file, by string
 	var set, without []string
+	var force bool
 	cmd := &cobra.Command{
 		Use: "edit NUMBER", Short: short, Args: exactlyOneArg,
 		Long: short + ". The message ID does not change.\n\n" +
+			"If the old payload is a JSON object or array, the new payload must be valid JSON. A byte order mark is\n" +
+			"removed, and UTF-16 and UTF-32 are converted to UTF-8. Any other payload is stored byte for byte.\n\n" +
 			"The original version is retained for at least 30 days. To see it, get its number from \"find ID\" and\n" +
 			"pass the number to \"" + box + " show\".",
-		Example: cli.Examples(box+" edit 17 --payload fixed.json --metadata currency=EUR", "Replace the payload and set a metadata key"),
+		Example: cli.Examples(
+			box+" show 17 --output fixed.json", "Save the payload to a file, to correct it there",
+			box+" edit 17 --payload fixed.json --metadata currency=EUR", "Replace the payload and set a metadata key",
+		),
 	}
 	flags := cmd.Flags()
 	flags.StringVar(&file, "payload", "", "file that contains the new payload, or - for standard input")
+	flags.BoolVar(&force, "force", false, "store the new payload byte for byte, even if it replaces JSON and is not valid JSON")
 	flags.StringArrayVar(&set, "metadata", nil, "metadata to add or change, as key=value (repeatable)")
 	flags.StringArrayVar(&without, "without", nil, "metadata key to remove (repeatable)")
 	flags.StringVar(&by, "by", "", "name to record as the editor (default: the current user)")
@@ -124,6 +132,11 @@ func editCommand(app *cli.App, box, short string, newEditor func(*database.DB) e
 				}
 				return showEditResult(app, store, 0)
 			}
+			if edit.Payload != nil {
+				if edit.Payload, err = preparePayload(app, msg.Payload, edit.Payload, force); err != nil {
+					return err
+				}
+			}
 			if err := app.Confirm(ctx, "%s message %d (ID %s) with %s, and record %s as the editor",
 				store.verb, seqs[0], output.Clean(msg.UUID, inbox.MaxID), describeEdit(edit, set, without), edit.By); err != nil {
 				return err
@@ -142,6 +155,18 @@ func editCommand(app *cli.App, box, short string, newEditor func(*database.DB) e
 		})
 	}
 	return app.WithYesFlag(cmd)
+}
+
+// preparePayload returns the bytes that replace the payload old, and reports any conversion.
+func preparePayload(app *cli.App, old, edited []byte, force bool) ([]byte, error) {
+	payload, note, err := jsonedit.Prepare(old, edited, force)
+	if err != nil {
+		return nil, cli.Usagef("%w (nothing was changed; to store the payload as it is, add --force)", err)
+	}
+	if note != "" {
+		app.Notef("%s", note)
+	}
+	return payload, nil
 }
 
 // showEditResult prints the result of an edit. It fails the command if nothing was changed.

@@ -37,8 +37,9 @@ func FailuresCommand(app *cli.App) *cobra.Command {
 		Use: "failures", Short: "Count dead and retrying messages by error", Args: cli.NoArgs,
 		Long: `Count dead and retrying messages by error, for each inbox consumer and outbox topic.
 
-Errors that differ only in numbers and IDs form one group, with # in place of those values. To
-select a group in another command, pass its ERROR text to --group.
+Errors that differ only in numbers, IDs and e-mail addresses form one group, with # signs in place of
+those values. Errors with different status codes, such as HTTP 402 and 503, form different groups.
+To select a group in another command, pass its ERROR text to --group.
 
 FIRST SEEN and LAST SEEN are the times of a group's earliest and latest failure. For a dead message,
 only the time when it died counts. Both columns show "-" for an outbox group with retrying

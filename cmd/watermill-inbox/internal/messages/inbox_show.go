@@ -53,7 +53,7 @@ number. To get that number, run "find ID".`,
 			})
 		})
 	}
-	return cmd
+	return withRawFlags(app, cmd, "inbox", readInboxPayload)
 }
 
 // showNotDead shows an inbox message that is not dead. If the store cannot read its details, it
@@ -74,7 +74,12 @@ func showNotDead(ctx context.Context, app *cli.App, db *database.DB, seq int64, 
 	if original, err := db.Inbox.ReadEdited(ctx, seq); err == nil {
 		return showEdited(app, newEditedJSON(original, payload))
 	}
-	app.Notef(`Message %d is %s, so this command cannot show its details. Use "watermill-inbox console" instead.`, seq, status.state)
+	return cannotShow(app, status)
+}
+
+// cannotShow reports that the store cannot read a message in its state, and fails the command.
+func cannotShow(app *cli.App, status rowStatus) error {
+	app.Notef(`Message %d is %s, so this command cannot show its details. Use "watermill-inbox console" instead.`, status.seq, status.state)
 	return cli.ErrReported
 }
 

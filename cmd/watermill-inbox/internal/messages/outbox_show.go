@@ -57,7 +57,7 @@ func outboxShowCommand(app *cli.App) *cobra.Command {
 			})
 		})
 	}
-	return cmd
+	return withRawFlags(app, cmd, "outbox", readOutboxPayload)
 }
 
 // notFound reports that no row has the number seq, and fails the command.

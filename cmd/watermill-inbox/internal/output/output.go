@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"strings"
+	"text/tabwriter"
 	"time"
 	"unicode"
 
@@ -28,14 +29,22 @@ func Field(w io.Writer, name string, value any) {
 }
 
 // Multiline is like Field for text that may span several lines, such as a stack trace. It indents
-// each further line to the value column, so that the text cannot imitate another field.
+// each further line to the value column, so that the text cannot imitate another field. It keeps
+// tabs, so w must be a [tabwriter.Writer] that strips escapes.
 func Multiline(w io.Writer, name, text string) {
 	label := name + ":"
 	for line := range strings.Lines(text) {
-		Row(w, label, Line(line))
+		parts := strings.Split(strings.TrimRight(line, "\r\n"), "\t")
+		for i, part := range parts {
+			parts[i] = printable(part)
+		}
+		_, _ = fmt.Fprintf(w, "%s\t%s\n", printable(label), strings.Join(parts, literalTab))
 		label = ""
 	}
 }
+
+// literalTab is a tab that does not end a cell of a [tabwriter.Writer].
+var literalTab = string([]byte{tabwriter.Escape, '\t', tabwriter.Escape})
 
 // Line removes the line ending from line and expands its tabs.
 func Line(line string) string {

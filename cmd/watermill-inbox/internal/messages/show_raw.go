@@ -1,0 +1,119 @@
+package messages
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"strings"
+	"unicode"
+	"unicode/utf8"
+
+	"github.com/spf13/cobra"
+
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/database"
+	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+)
+
+// payloadReader returns the payload of message number seq.
+type payloadReader func(ctx context.Context, app *cli.App, db *database.DB, seq int64) ([]byte, error)
+
+// withRawFlags adds --raw and --output to a show command, and returns cmd. With either flag, the
+// command writes only the payload.
+func withRawFlags(app *cli.App, cmd *cobra.Command, box string, read payloadReader) *cobra.Command {
+	var raw bool
+	var file string
+	cmd.Flags().BoolVar(&raw, "raw", false, "write only the payload, byte for byte, to standard output")
+	cmd.Flags().StringVar(&file, "output", "", "write only the payload, byte for byte, to this file; use it in PowerShell, where > can re-encode --raw")
+	cmd.Example = cli.Examples(
+		box+" show 17 --payload", "Show a message with its payload",
+		box+" show 17 --output fixed.json", "Save the payload, to correct it and pass it to \""+box+" edit\"",
+	)
+	showDetails := cmd.RunE
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		switch {
+		case file == "" && cmd.Flags().Changed("output"):
+			return cli.Usagef("--output is empty; specify a file")
+		case file == "" && !raw:
+			return showDetails(cmd, args)
+		case app.JSON:
+			return cli.Usagef("--json cannot be combined with --raw or --output; to include the payload in the JSON, use --payload")
+		}
+		seqs, err := parseSeqs(args)
+		if err != nil {
+			return err
+		}
+		return database.With(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
+			payload, err := read(ctx, app, db, seqs[0])
+			if err != nil {
+				return err
+			}
+			return writeRaw(app, payload, file)
+		})
+	}
+	return cmd
+}
+
+// writeRaw writes payload to file, or to standard output if file is "" or "-".
+func writeRaw(app *cli.App, payload []byte, file string) error {
+	if file != "" && file != "-" {
+		if err := os.WriteFile(file, payload, 0o600); err != nil { // payloads may hold secrets
+			return fmt.Errorf("cannot write --output: %w", err)
+		}
+		app.Notef("Wrote %s to %s.", pluralize(len(payload), "bytes"), file)
+		return nil
+	}
+	if app.Terminal && !safeForTerminal(string(payload)) {
+		return cli.Usagef("the payload contains binary data or control characters, and standard output is a terminal; use --output FILE")
+	}
+	_, err := app.Stdout.Write(payload)
+	return err
+}
+
+// safeForTerminal reports whether text is UTF-8 without controls other than tabs and line endings.
+func safeForTerminal(text string) bool {
+	return utf8.ValidString(text) && !strings.ContainsFunc(strings.ReplaceAll(text, "\r\n", "\n"), func(r rune) bool {
+		return r != '\n' && r != '\t' && (unicode.IsControl(r) || unicode.Is(unicode.Bidi_Control, r))
+	})
+}
+
+func readInboxPayload(ctx context.Context, app *cli.App, db *database.DB, seq int64) ([]byte, error) {
+	dead, err := db.Inbox.ReadDead(ctx, seq)
+	envelope := dead.Envelope
+	if errors.Is(err, inboxstore.ErrNoRow) {
+		var waiting inboxstore.WaitingRow
+		waiting, err = db.Inbox.ReadWaiting(ctx, seq)
+		envelope = waiting.Envelope
+	}
+	if errors.Is(err, inboxstore.ErrNoRow) {
+		var original inboxstore.EditedRow
+		original, err = db.Inbox.ReadEdited(ctx, seq)
+		envelope = original.Envelope
+	}
+	if errors.Is(err, inboxstore.ErrNoRow) {
+		var status rowStatus
+		if status, err = readInboxStatus(ctx, db, seq); err == nil {
+			if status.state == "" {
+				return nil, notFound(app, seq)
+			}
+			return nil, cannotShow(app, status)
+		}
+	}
+	if err != nil {
+		return nil, fmt.Errorf("read message %d: %w", seq, err)
+	}
+	return envelope.Message.Payload, nil
+}
+
+func readOutboxPayload(ctx context.Context, app *cli.App, db *database.DB, seq int64) ([]byte, error) {
+	row, err := db.Outbox.Read(ctx, seq)
+	if errors.Is(err, outboxstore.ErrNoRow) {
+		return nil, notFound(app, seq)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("read message %d: %w", seq, err)
+	}
+	return row.Envelope.Message.Payload, nil
+}

@@ -1,0 +1,46 @@
+package console
+
+import (
+	"net/http"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/jsonedit"
+)
+
+// editForm holds the fields of the form that edits a dead message.
+type editForm struct {
+	Payload, Metadata string
+	Editable          bool // whether the form has a payload field
+	JSON              bool // whether the new payload must be valid JSON
+	Force             bool
+}
+
+// editForm returns the form with the stored content of d.
+func (c *console) editForm(d detail) editForm {
+	form := editForm{Metadata: asJSON(metadata(d.Metadata))}
+	if payload := string(d.Payload); c.cfg.Payload == nil && editable(payload) {
+		form.Payload, form.Editable, form.JSON = payload, true, jsonedit.Applies(d.Payload)
+	}
+	return form
+}
+
+// forced reports whether the user chose to skip the JSON check.
+func forced(r *http.Request) bool { return r.PostForm.Get("force") == "1" }
+
+// rejectEdit responds to an invalid edit. It shows the form again with the submitted text, so that
+// the user's changes are not lost.
+func (c *console) rejectEdit(w http.ResponseWriter, r *http.Request, a Access, b *box, d detail, problem error) {
+	const title = "Nothing was changed."
+	if d.State != "dead" {
+		c.refuse(w, r, a, http.StatusBadRequest, title, problem.Error())
+		return
+	}
+	form := c.editForm(d)
+	form.Force = forced(r)
+	if r.PostForm.Has("payload") {
+		form.Payload = r.PostForm.Get("payload")
+	}
+	if r.PostForm.Has("metadata") {
+		form.Metadata = r.PostForm.Get("metadata")
+	}
+	c.write(w, r, a, http.StatusBadRequest, "message", title, map[string]any{"Box": b.name, "Message": d, "Form": form, "Problem": problem.Error()})
+}

@@ -1,0 +1,99 @@
+package fingerprint
+
+import (
+	"bytes"
+	"strings"
+	"unicode"
+	"unicode/utf8"
+)
+
+// withoutAddresses replaces each e-mail address in text, a result of [withoutValues], together with
+// any quotes or angle brackets around it.
+func withoutAddresses(text []byte) []byte {
+	var out []byte
+	done := 0
+	for from := 0; ; {
+		at := bytes.IndexByte(text[from:], '@')
+		if at < 0 {
+			break
+		}
+		at += from
+		from = at + 1
+		start, end := at-localLength(text[done:at]), from+domainLength(text[from:])
+		if start == at || end == from || inURLAuthority(text[:at]) {
+			continue
+		}
+		for start > done && end < len(text) && encloses(text[start-1], text[end]) {
+			start, end = start-1, end+1
+		}
+		out = append(append(out, text[done:start]...), address...)
+		done, from = end, end
+	}
+	if out == nil {
+		return text
+	}
+	return append(out, text[done:]...)
+}
+
+// localLength returns the length of the local part of an address at the end of text. It excludes
+// the valid but rare characters that also delimit values, as in "to=ann" and "/users/ann".
+func localLength(text []byte) int {
+	for _, quote := range []string{`\"`, `"`} {
+		if inner, quoted := bytes.CutSuffix(text, []byte(quote)); quoted {
+			if start := bytes.LastIndex(inner, []byte(quote)); start >= 0 {
+				return len(text) - start
+			}
+			return 0
+		}
+	}
+	start := len(text)
+	for previous := '@'; start > 0; {
+		r, size := utf8.DecodeLastRune(text[:start])
+		if !continues(previous, r, "._-+%'’!$*^~") {
+			break
+		}
+		previous, start = r, start-size
+	}
+	return len(bytes.TrimLeft(text[start:], "'")) // an opening quote, unlike in o'brien
+}
+
+// domainLength returns the length of the domain at the start of text, or 0 if there is none. A
+// domain needs a dot, which excludes names such as rabbit@node and module@v#.
+func domainLength(text []byte) int {
+	if literal := "[#]"; bytes.HasPrefix(text, []byte(literal)) {
+		return len(literal)
+	}
+	end := 0
+	for previous := '@'; end < len(text); {
+		r, size := utf8.DecodeRune(text[end:])
+		if !continues(previous, r, ".-_") {
+			break
+		}
+		previous, end = r, end+size
+	}
+	domain := bytes.TrimRight(text[:end], ".-_")
+	if bytes.IndexByte(domain, '.') <= 0 {
+		return 0
+	}
+	return len(domain)
+}
+
+// continues reports whether r belongs to an address, when scanning away from its @.
+func continues(previous, r rune, punctuation string) bool {
+	const firstCJK = 0x2e80
+	if r >= firstCJK && previous < utf8.RuneSelf && letter(byte(previous)) {
+		return false // Chinese and Japanese put no space around an address
+	}
+	return r == variable || unicode.IsLetter(r) || unicode.IsDigit(r) || unicode.IsMark(r) || strings.ContainsRune(punctuation, r)
+}
+
+// inURLAuthority reports whether text ends in the user of a URL. The host that follows tells errors
+// apart.
+func inURLAuthority(text []byte) bool {
+	i := bytes.LastIndexAny(text, "/? ")
+	return i >= 0 && bytes.HasSuffix(text[:i+1], []byte("://"))
+}
+
+func encloses(left, right byte) bool {
+	return left == '<' && right == '>' || left == right && (left == '"' || left == '\'' || left == '`')
+}

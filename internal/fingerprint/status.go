@@ -1,0 +1,226 @@
+package fingerprint
+
+import (
+	"bytes"
+	"net/http"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// code is a three-digit number that a placeholder replaced.
+type code struct {
+	offset int // of the placeholder
+	value  int
+}
+
+// slot describes which numbers are status codes at a position in an error.
+type slot int
+
+const (
+	noStatus  slot = iota
+	anyStatus      // 100 to 599
+	httpError      // only HTTP error codes, because counts and amounts are also common there
+)
+
+func (s slot) accepts(value int) bool {
+	if s == httpError {
+		// Proxies and CDNs use 499 and 520 to 530.
+		return value >= 400 && http.StatusText(value) != "" || value == 499 || 520 <= value && value <= 530
+	}
+	return 100 <= value && value <= 599
+}
+
+// withStatuses puts the status codes back into text, a result of [withoutValues]. Any other value
+// in the position of a status code becomes ##; see [Matches].
+func withStatuses(text []byte, codes []code) []byte {
+	var out []byte
+	done := 0
+	for i, c := range text {
+		if c != variable {
+			continue
+		}
+		s := slotAt(text, i)
+		if s == noStatus {
+			continue
+		}
+		out, done = append(slices.Grow(out, len(text)-done+2), text[done:i]...), i+1
+		if j := slices.IndexFunc(codes, func(c code) bool { return c.offset == i }); j >= 0 && s.accepts(codes[j].value) {
+			out = strconv.AppendInt(out, int64(codes[j].value), 10)
+		} else {
+			out = append(out, otherValue...)
+		}
+	}
+	if out == nil {
+		return text
+	}
+	return append(out, text[done:]...)
+}
+
+// slotAt classifies the placeholder text[i] by the words around it.
+func slotAt(text []byte, i int) slot {
+	before, after := text[:i], text[i+1:]
+	if i > 0 && !separator(before[i-1]) || len(after) > 0 && letter(after[0]) {
+		return noStatus // part of a name, such as cus_# or #rd
+	}
+	if s := slotAfterKeyword(text, before, after); s != noStatus {
+		return s
+	}
+	if bytes.HasSuffix(before, []byte("HTTP/# ")) {
+		return anyStatus
+	}
+	// In "Order 404 Not Found", the number is an ID, so a status line must start a clause.
+	if len(after) > 1 && after[0] == ' ' && 'A' <= after[1] && after[1] <= 'Z' && startsClause(before) && startsWithReason(after[1:]) {
+		return httpError
+	}
+	return noStatus
+}
+
+// slotAfterKeyword classifies a placeholder by the word that introduces it.
+func slotAfterKeyword(text, before, after []byte) slot {
+	var buf wordBuffer
+	word, rest := buf.lastWord(before)
+	direct, with := true, false
+	for range 2 { // as in "responded with a 503"
+		switch string(word) {
+		case "with", "a", "an", "is", "was", "of", "back":
+			direct, with = false, with || string(word) == "with"
+			word, rest = buf.lastWord(rest)
+		}
+	}
+	s := noStatus
+	switch string(word) {
+	case "code":
+		if qualifier, _ := buf.lastWord(bytes.TrimRight(rest, "_-")); identifies(qualifier) {
+			return noStatus
+		}
+		s = anyStatus
+	case "status", "statuscode", "httpstatus", "httpstatuscode", "httpcode", "responsestatus", "responsecode", "errorcode":
+		s = anyStatus
+	case "http":
+		s, direct = anyStatus, direct && !bytes.HasSuffix(before, []byte(": ")) // net/http prefixes its errors with "http: "
+	case "answered", "responded", "replied":
+		s, direct = anyStatus, false
+	case "returned", "returns", "response", "error":
+		s, direct = httpError, false
+	case "failed", "rejected", "refused":
+		if with {
+			s = httpError
+		}
+	case "got", "received":
+		if !comparesValues(text) {
+			s, direct = httpError, false
+		}
+	}
+	if s == noStatus || !direct && counts(after) {
+		return noStatus
+	}
+	return s
+}
+
+// identifies reports whether a qualifier makes "code" an identifier, as in "area code 415".
+func identifies(qualifier []byte) bool {
+	switch string(qualifier) {
+	case "zip", "postal", "post", "area", "country", "dialing", "currency", "bank", "branch", "sort", "tax", "product", "item", "article",
+		"sku", "promo", "coupon", "discount", "voucher", "customer", "account", "order", "store", "verification", "security", "confirmation":
+		return true
+	}
+	return false
+}
+
+// comparesValues reports whether text compares numbers other than status codes, as in "expected
+// 3 rows, got 404".
+func comparesValues(text []byte) bool {
+	compares := false
+	var buf wordBuffer
+	for field := range bytes.FieldsSeq(text) {
+		switch string(buf.lower(bytes.Trim(field, ":,;()"))) {
+		case "status", "http", "code":
+			return false
+		case "expected", "want", "wanted", "must", "should", "need", "needs", "max", "maximum", "min", "minimum", "most", "least":
+			compares = true
+		}
+	}
+	return compares
+}
+
+// counts reports whether the text after a number makes it a quantity, as in "got 429 rows".
+func counts(after []byte) bool {
+	rest := bytes.TrimLeft(after, " ")
+	if len(rest) == 0 || strings.IndexByte(`.,;:!()[]{}<"'\`, rest[0]) >= 0 || bytes.HasPrefix(after, []byte(" - ")) {
+		return false
+	}
+	n := 0
+	for n < len(rest) && (letter(rest[n]) || rest[n] == '_') {
+		n++
+	}
+	var buf wordBuffer
+	switch string(buf.lower(rest[:n])) {
+	case "from", "for", "after", "on", "at", "in", "while", "when", "with", "and", "but", "because", "instead", "again", "response", "status", "error":
+		return false
+	}
+	isField := n < len(rest) && rest[n] == '='
+	return !isField && !startsWithReason(rest)
+}
+
+func startsClause(before []byte) bool {
+	n := len(before)
+	return n == 0 || strings.IndexByte(`(["`, before[n-1]) >= 0 || n > 1 && before[n-1] == ' ' && strings.IndexByte(":,;", before[n-2]) >= 0
+}
+
+// reasons holds the reason phrases of the HTTP error codes, such as "Service Unavailable".
+var reasons = func() (all [][]byte) {
+	for status := 400; status < 600; status++ {
+		if reason := http.StatusText(status); reason != "" {
+			all = append(all, []byte(reason))
+		}
+	}
+	return all
+}()
+
+func startsWithReason(text []byte) bool {
+	return slices.ContainsFunc(reasons, func(reason []byte) bool {
+		n := len(reason)
+		return len(text) >= n && bytes.EqualFold(text[:n], reason) && (len(text) == n || !letter(text[n]))
+	})
+}
+
+// separator reports whether c can stand between a keyword and its value.
+func separator(c byte) bool {
+	switch c {
+	case ' ', ':', '=', '"', '\'', '\\', '(', '[':
+		return true
+	}
+	return false
+}
+
+// wordBuffer holds a lowercase word without allocating. It is longer than every keyword.
+type wordBuffer [16]byte
+
+// lower returns word in lowercase, or nil if it is too long to be a keyword.
+func (b *wordBuffer) lower(word []byte) []byte {
+	if len(word) > len(b) {
+		return nil
+	}
+	for i, c := range word {
+		if letter(c) {
+			c |= 0x20
+		}
+		b[i] = c
+	}
+	return b[:len(word)]
+}
+
+// lastWord skips the separators at the end of text. It returns the preceding word in lowercase, and
+// the text before that word.
+func (b *wordBuffer) lastWord(text []byte) (word, rest []byte) {
+	end := len(text)
+	for end > 0 && separator(text[end-1]) {
+		end--
+	}
+	start := end
+	for start > 0 && letter(text[start-1]) {
+		start--
+	}
+	return b.lower(text[start:end]), text[:start]
+}

@@ -1,0 +1,65 @@
+// Package jsonedit checks the payload with which an operator replaces a JSON payload. The CLI and
+// the console use it. The stores do not, so programs can store any bytes.
+package jsonedit
+
+import (
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"unicode/utf8"
+)
+
+// space holds the white space characters of JSON.
+const space = " \t\r\n"
+
+// Applies reports whether edits of a payload are checked. That is the case if the payload is a JSON
+// object or array in UTF-8. Scalars are excluded, because text or binary data such as the byte "1"
+// can be valid JSON by accident.
+func Applies(payload []byte) bool {
+	start := bytes.TrimLeft(payload, space)
+	return len(start) > 0 && (start[0] == '{' || start[0] == '[') && valid(payload)
+}
+
+// Prepare returns the bytes to store when an operator replaces the payload old with edited.
+//
+// If [Applies] is true for old, Prepare converts edited to UTF-8 without a byte order mark, and
+// returns an error if the result is not valid JSON. Otherwise, or if force is set, it returns edited
+// unchanged.
+//
+// note is a sentence for the operator. It is empty unless edited was converted, or replaces valid
+// JSON with something else.
+func Prepare(old, edited []byte, force bool) (payload []byte, note string, err error) {
+	switch {
+	case valid(edited) || !valid(old):
+		return edited, "", nil
+	case force:
+		return edited, "The new payload is not valid JSON in UTF-8. The edit is forced, so its bytes are used unchanged.", nil
+	case !Applies(old):
+		return edited, "The new payload is not valid JSON in UTF-8. Its bytes are used unchanged, because the old payload is not a JSON object or array.", nil
+	}
+	text, note, p := decode(edited)
+	if p == nil {
+		p = checkSyntax(text)
+	}
+	if p != nil {
+		line, column := position(text[:p.offset])
+		return nil, "", fmt.Errorf("the new payload is not valid JSON: line %d, column %d: %s; %s", line, column, p.cause, p.fix)
+	}
+	return text, note, nil
+}
+
+// valid also checks the encoding, because package json silently replaces invalid UTF-8.
+func valid(payload []byte) bool { return utf8.Valid(payload) && json.Valid(payload) }
+
+// problem is a reason to reject a payload.
+type problem struct {
+	offset     int // in bytes of the decoded text
+	cause, fix string
+}
+
+// position returns the line and column that follow text. Both start at 1, and columns count
+// characters, as in an editor.
+func position(text []byte) (line, column int) {
+	breaks := bytes.Count(text, []byte("\n")) + bytes.Count(text, []byte("\r")) - bytes.Count(text, []byte("\r\n"))
+	return breaks + 1, utf8.RuneCount(text[bytes.LastIndexAny(text, "\r\n")+1:]) + 1
+}

@@ -1,0 +1,78 @@
+package control_test
+
+import (
+	"context"
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+)
+
+type groupingInbox interface {
+	Bury(context.Context, inbox.Dead) error
+	Postpone(context.Context, inbox.Postponed, func(int) time.Duration) (int, time.Duration, error)
+	FailureGroups(context.Context, inboxstore.DeadFilter) (inbox.Failures, error)
+	ListDead(context.Context, inboxstore.DeadFilter) ([]inboxstore.DeadRow, error)
+	Failing(context.Context, inboxstore.DeadFilter) ([]inboxstore.Failing, error)
+}
+
+type groupingOutbox interface {
+	AppendOwn(context.Context, ...outboxstore.Envelope) ([]outboxstore.Result, error)
+	Claim(context.Context, outboxstore.ClaimRequest) ([]outboxstore.Claimed, error)
+	Reject(context.Context, []outboxstore.Rejection) (int, error)
+	FailureGroups(context.Context, outboxstore.Filter) (inbox.Failures, error)
+	List(context.Context, outboxstore.Filter) ([]outboxstore.Row, error)
+}
+
+func TestB9_CurrentAndEarlierGroupTextsSelectTheirMessages(t *testing.T) {
+	onAllStores(t, func(t *testing.T, s stores) {
+		ctx, in, out := t.Context(), s.inbox.(groupingInbox), s.outbox.(groupingOutbox)
+		for i, text := range []string{
+			"provider answered 402", "provider answered 503", "provider answered 17", "no mailbox ann1@example.com", "no mailbox <Bob@example.org>",
+		} {
+			id := fmt.Sprint("m", i)
+			require.NoError(t, in.Bury(ctx, inbox.Dead{Consumer: "billing", MessageID: id, Topic: "orders", Error: text}))
+			_, _, err := in.Postpone(ctx, inbox.Postponed{Key: inbox.Key{Consumer: "billing", MessageID: "r" + id}, UUID: "r" + id, Topic: "orders", Error: text},
+				func(int) time.Duration { return time.Hour })
+			require.NoError(t, err)
+			_, err = out.AppendOwn(ctx, outboxstore.Envelope{Topic: "orders", Message: message.NewMessage(id, nil)})
+			require.NoError(t, err)
+			claimed, err := out.Claim(ctx, outboxstore.ClaimRequest{Owner: "forwarder", Limit: 1, Lease: time.Minute})
+			require.NoError(t, err)
+			_, err = out.Reject(ctx, []outboxstore.Rejection{{Lease: claimed[0].Lease, Error: text, Allowed: 1}})
+			require.NoError(t, err)
+		}
+		for group, want := range map[string]struct{ groups, messages int }{
+			"":                      {4, 5},
+			"provider answered 402": {1, 1},
+			"provider answered ##":  {1, 1},
+			"no mailbox ##@##":      {1, 2},
+			// As printed by earlier releases.
+			"provider answered #":         {3, 3},
+			"no mailbox ann#@example.com": {1, 1},
+		} {
+			found, err := in.FailureGroups(ctx, inboxstore.DeadFilter{Group: group})
+			require.NoError(t, err)
+			require.Len(t, found.Groups, want.groups, group)
+			dead, err := in.ListDead(ctx, inboxstore.DeadFilter{Group: group})
+			require.NoError(t, err)
+			require.Len(t, dead, want.messages, group)
+			failing, err := in.Failing(ctx, inboxstore.DeadFilter{Group: group})
+			require.NoError(t, err)
+			require.Len(t, failing, want.messages, group)
+
+			found, err = out.FailureGroups(ctx, outboxstore.Filter{Group: group})
+			require.NoError(t, err)
+			require.Len(t, found.Groups, want.groups, group)
+			rows, err := out.List(ctx, outboxstore.Filter{Group: group})
+			require.NoError(t, err)
+			require.Len(t, rows, want.messages, group)
+		}
+	})
+}
