@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/internal/optional"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -16,6 +17,8 @@ type box struct {
 	name string // inbox or outbox
 	work *uow.UnitOfWork
 	sql  dialect.Queries
+
+	marks *optional.Feature
 }
 
 func newBox(name string, work *uow.UnitOfWork) (*box, error) {
@@ -26,7 +29,7 @@ func newBox(name string, work *uow.UnitOfWork) (*box, error) {
 	if len(queries) == 0 {
 		return nil, fmt.Errorf("console: dialect %s has no console.sql; add that file to use the console: %w", work.Dialect().Name, errors.ErrUnsupported)
 	}
-	return &box{name: name, work: work, sql: queries}, nil
+	return &box{name: name, work: work, sql: queries, marks: optional.New(work, "console_marks.sql")}, nil
 }
 
 // read runs the named query and calls the function each for every row. It takes one round trip if
@@ -78,6 +81,8 @@ type row struct {
 	LastError                      string
 	At                             time.Time // when the message finished, is due, or last failed
 	Until                          time.Time // the lease expiry; for a failure record, the due time of the retry
+
+	mark // set by readMarks
 
 	part     int  // which scan of a chain found the row
 	recorded bool // the stored message also has a failure record
@@ -146,6 +151,11 @@ func (b *box) one(ctx context.Context, seq int64, payload bool) (d detail, err e
 	}
 	if err == nil && d.Queue != "" {
 		d.Metadata = withoutHeader(d)
+	}
+	if err == nil {
+		rows := []row{d.row}
+		err = b.readMarks(ctx, rows)
+		d.row = rows[0]
 	}
 	return d, err
 }

@@ -22,7 +22,7 @@ const (
 	changeTime = 15 * time.Second
 	// countTime is how long the confirmation page counts messages. It counts for longer if it has
 	// not yet found a match.
-	countTime = 250 * time.Millisecond
+	countTime = 150 * time.Millisecond
 	// typedAbove is the most messages that a user can discard without typing their count.
 	typedAbove = 100
 	// shown is the number of sample messages on the confirmation page.
@@ -149,7 +149,7 @@ func (c *console) change(w http.ResponseWriter, r *http.Request, a Access) {
 	if len(o.Seqs) > 0 {
 		fields["numbers"] = fmt.Sprint(o.Seqs)
 	} else {
-		fields["filter"] = string(o.filter.Query())
+		fields["filter"] = string(o.filter.absolute().Query())
 	}
 	if len(did.ids) > 0 {
 		fields["message_uuids"] = strings.Join(did.ids, " ")

@@ -43,7 +43,8 @@ type Config struct {
 	// Access is required, because the console has no authentication.
 	Access func(*http.Request) Access
 	// Payload returns the text to display for a message's payload. Use it to decode payloads or to
-	// redact secrets. If it is set, payloads cannot be downloaded or edited in the console.
+	// redact secrets. If it is set, payloads cannot be downloaded or edited in the console. Lists
+	// also call it, for the preview of each message of up to 32 KiB.
 	//
 	// By default, the console displays the stored payload.
 	Payload func(topic string, msg *message.Message) string

@@ -17,11 +17,12 @@ import (
 // filter selects the messages of a list or of an action on all matching messages. It is encoded in
 // the URL's query.
 type filter struct {
-	State, Consumer, Topic, Error, Group, Older string
+	State, Consumer, Topic, Error, Group, Older, From, To string
 
-	older time.Duration
-	later bool // the retrying list may skip the scan of due messages
-	after place
+	older  time.Duration
+	period timeRange
+	later  bool // the retrying list may skip the scan of due messages
+	after  place
 }
 
 // place is a pagination cursor. Rows are ordered by time and message number or, in lists without
@@ -35,10 +36,12 @@ type place struct {
 
 var errForm = errors.New("the URL or form has an invalid parameter; start again from the list")
 
-func parseFilter(v url.Values) (f filter, err error) {
+// parseFilter parses the query parameters of a filter. Ages in From and To are relative to now.
+func parseFilter(v url.Values, now time.Time) (f filter, err error) {
 	f = filter{
 		State: v.Get("state"), Consumer: v.Get("consumer"), Topic: v.Get("topic"), Error: v.Get("error"),
 		Group: v.Get("group"), Older: strings.TrimSpace(v.Get("older")),
+		From: strings.TrimSpace(v.Get("from")), To: strings.TrimSpace(v.Get("to")),
 	}
 	for _, text := range []struct{ name, value string }{{"consumer", f.Consumer}, {"topic", f.Topic}, {"error", f.Error}, {"group", f.Group}} {
 		if fault := inbox.TextFault(text.value, outboxstore.MaxErrorLength); fault != "" {
@@ -49,6 +52,12 @@ func parseFilter(v url.Values) (f filter, err error) {
 		if f.older, err = timeutil.ParseAge(f.Older); err != nil {
 			return f, fmt.Errorf("invalid \"Older than\" value %q: %w; use a duration such as 90m, 36h or 7d", inbox.Clean(f.Older, 32), err)
 		}
+	}
+	if f.period, err = parseTimeRange(f.From, f.To, now); err != nil {
+		return f, err
+	}
+	if limit := now.Add(-f.older); f.older > 0 && f.period.tooEarly(limit) {
+		return f, fmt.Errorf(`"From" (%s) is later than "Older than" allows (%s); clear one of them`, utc(f.period.from), utc(limit))
 	}
 	if after := v.Get("after"); after != "" {
 		if f.after, err = parsePlace(after); err != nil {
@@ -63,6 +72,7 @@ func (f filter) values() url.Values {
 	v := url.Values{}
 	for name, value := range map[string]string{
 		"state": f.State, "consumer": f.Consumer, "topic": f.Topic, "error": f.Error, "group": f.Group, "older": f.Older,
+		"from": f.From, "to": f.To,
 	} {
 		if value != "" {
 			v.Set(name, value)
@@ -78,8 +88,12 @@ func (f filter) Form() url.Values {
 	return v
 }
 
-// For returns the query string of tab t, with the filters that t supports.
+// For returns the query string of tab t, with the filters that t supports. It drops the time
+// range between a list of past times and a list of future times.
 func (f filter) For(t tab) template.URL {
+	if inFuture(f.State) != inFuture(t.State) {
+		f.From, f.To = "", ""
+	}
 	v := f.values()
 	for name := range v {
 		if !t.Has(name) {
@@ -109,7 +123,53 @@ func (f filter) trimmed() filter {
 }
 
 // Narrow reports whether any filter other than the state is set.
-func (f filter) Narrow() bool { return f.Consumer+f.Topic+f.Error+f.Group+f.Older != "" }
+func (f filter) Narrow() bool { return f.Consumer+f.Topic+f.Error+f.Group+f.Older+f.From+f.To != "" }
+
+// Period describes the time range in UTC. It is empty if there is none.
+func (f filter) Period() string { return f.period.String() }
+
+// All returns the name of the parameter that applies an action to all matching messages. With a
+// time range it is not "all", so that a replica of an earlier release rejects the request instead
+// of ignoring the range.
+func (f filter) All() string {
+	if f.period.set() {
+		return "all-in-range"
+	}
+	return "all"
+}
+
+// absolute returns the filter with From and To as RFC 3339 times.
+func (f filter) absolute() filter {
+	if f.From != "" {
+		f.From = f.period.from.Format(time.RFC3339Nano)
+	}
+	if f.To != "" {
+		f.To = f.period.to.Format(time.RFC3339Nano)
+	}
+	return f
+}
+
+// shortcut is a link that sets the time range.
+type shortcut struct {
+	Label   string
+	Query   template.URL
+	Current bool
+}
+
+// Shortcuts returns the predefined time ranges. They replace "Older than" too.
+func (f filter) Shortcuts() []shortcut {
+	choice := func(label, from, to string) shortcut {
+		return shortcut{label, f.Query("from", from, "to", to, "older", ""), f.From == from && f.To == to && f.Older == ""}
+	}
+	all := []shortcut{choice("Last hour", "1h", ""), choice("Last day", "1d", "")}
+	if inFuture(f.State) {
+		all = []shortcut{choice("Next hour", "", "in 1h"), choice("Next day", "", "in 1d")}
+	}
+	if unlimited := choice("Any time", "", ""); !unlimited.Current {
+		all = append(all, unlimited)
+	}
+	return all
+}
 
 // Query returns the filter's query string with changes applied. The changes are pairs of name and
 // value. An empty value removes the parameter.

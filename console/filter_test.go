@@ -74,7 +74,7 @@ func TestE1_LinksKeepWhatTheyAreAbout(t *testing.T) {
 	t.Run("another state", func(t *testing.T) {
 		b := onSQLite(t)
 		page := b.get(t, "inbox?state=dead&consumer=billing&group="+url.QueryEscape("no rate"), http.StatusOK)
-		tab := regexp.MustCompile(`href="([^"]*)"[^>]*>Retrying</a>`).FindStringSubmatch(page)
+		tab := regexp.MustCompile(`href="([^"]*)"[^>]*>Retrying[ <]`).FindStringSubmatch(page)
 		require.NotNil(t, tab)
 		require.Contains(t, tab[1], "group=")
 	})

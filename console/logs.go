@@ -39,6 +39,12 @@ var (
 		Detail:  "A database query of the console failed.",
 		Remedy:  "Check the database.",
 	}
+	logPreviewFailed = logline.Error{
+		Event:   "console_preview_failed",
+		Message: "Console could not preview payloads",
+		Detail:  "The console showed a list without some payload previews, because their query failed or Config.Payload panicked.",
+		Remedy:  "Check the database, or make Config.Payload accept any payload.",
+	}
 	logRenderFailed = logline.Error{
 		Event:   "console_render_failed",
 		Message: "The operator's page could not be written",

@@ -32,7 +32,17 @@ func (c *console) parseOrder(v url.Values) (o order, err error) {
 	if o.box = c.in; v.Get("box") == "outbox" {
 		o.box = c.out
 	}
-	if o.filter, err = parseFilter(v); err != nil {
+	o.At = time.Now()
+	if at := v.Get("at"); at != "" {
+		us, err := strconv.ParseInt(at, 10, 64)
+		if err != nil {
+			return o, errForm
+		}
+		o.At = time.UnixMicro(us)
+		o.Last, _ = strconv.ParseInt(v.Get("last"), 10, 64)
+	}
+	// Ages are relative to the confirmation, so the time range does not move while the user decides.
+	if o.filter, err = parseFilter(v, o.At); err != nil {
 		return o, err
 	}
 	o.filter.State = o.state
@@ -44,7 +54,7 @@ func (c *console) parseOrder(v url.Values) (o order, err error) {
 		o.Seqs = append(o.Seqs, seq)
 	}
 	if t, _ := tabOf(o.box, o.state); len(o.Seqs) == 0 {
-		if v.Get("all") == "" {
+		if v.Get("all") == "" && v.Get(o.filter.All()) == "" {
 			return o, errors.New("no message is selected")
 		}
 		if err := o.filter.fits(t); err != nil {
@@ -53,15 +63,6 @@ func (c *console) parseOrder(v url.Values) (o order, err error) {
 	}
 	o.Asked, _ = strconv.Atoi(v.Get("asked")) // only displayed, so an invalid value can be 0
 	o.Ended, _ = strconv.Atoi(v.Get("changed"))
-	o.At = time.Now()
-	if at := v.Get("at"); at != "" {
-		us, err := strconv.ParseInt(at, 10, 64)
-		if err != nil {
-			return o, errForm
-		}
-		o.At = time.UnixMicro(us)
-		o.Last, _ = strconv.ParseInt(v.Get("last"), 10, 64)
-	}
 	return o, nil
 }
 
@@ -77,7 +78,7 @@ func (o order) Form() url.Values {
 		v.Set("after", o.filter.after.String())
 	}
 	if len(o.Seqs) == 0 {
-		v.Set("all", "1")
+		v.Set(o.filter.All(), "1")
 	}
 	for _, seq := range o.Seqs {
 		v.Add("seq", strconv.FormatInt(seq, 10))
@@ -105,6 +106,9 @@ func (o order) Describe() string {
 			text += fmt.Sprintf(", %s “%s”", part.name, part.value)
 		}
 	}
+	if t, _ := tabOf(o.box, o.state); o.filter.period.set() {
+		text += ", " + t.Timed() + " " + o.filter.Period()
+	}
 	return text
 }
 
@@ -124,11 +128,15 @@ func (o order) taken(rows []row) []row {
 
 // settled returns the filter for an action on all matching messages. For dead messages, it adds the
 // time since the confirmation page was loaded to the minimum age. The action therefore skips
-// messages that died, or became old enough, after the user saw the count.
+// messages that died, or became old enough, after the user saw the count. With a time range, it
+// also skips retrying messages that entered the range by failing again.
 func (o order) settled() filter {
 	f := o.filter
 	if o.Dead() {
 		f.older += time.Since(o.At)
+	}
+	if o.state == "retrying" && f.period.set() && !f.period.tooLate(f.period.now) {
+		f.period.to = f.period.now
 	}
 	f.later = o.Name == "retry"
 	return f

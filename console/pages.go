@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"slices"
 	"strings"
 	"time"
 
@@ -93,6 +92,9 @@ func (f failures) all() inbox.Failures { return fingerprint.Join(f.in, f.out) }
 // group reads the failure groups of the inbox and the outbox concurrently. Sequential reads are too
 // slow when each has a million failures.
 func (c *console) group(ctx context.Context, f filter) (found failures, err error) {
+	if f.period.set() {
+		return c.groupRange(ctx, f)
+	}
 	outbox := aside(func() (err error) {
 		if c.out != nil && f.Consumer == "" {
 			found.out, err = c.cfg.Outbox.FailureGroups(ctx, outboxstore.Filter{Topic: f.Topic})
@@ -109,9 +111,9 @@ func (c *console) group(ctx context.Context, f filter) (found failures, err erro
 }
 
 func (c *console) failures(w http.ResponseWriter, r *http.Request, a Access) {
-	f, err := parseFilter(r.URL.Query())
+	f, err := parseFilter(r.URL.Query(), time.Now())
 	if err == nil {
-		err = f.fits(tab{Label: "Failures", filters: "consumer topic"})
+		err = f.fits(tab{Label: "Failures", filters: "consumer topic from to"})
 	}
 	if err != nil {
 		c.refuse(w, r, a, http.StatusBadRequest, "Invalid filter", err.Error())
@@ -129,58 +131,6 @@ func (c *console) failures(w http.ResponseWriter, r *http.Request, a Access) {
 		return
 	}
 	c.show(w, r, a, "failures", "Failures", map[string]any{"Filter": f, "Failures": found.all(), "Late": false})
-}
-
-// list returns the handler that lists the messages of b in one state.
-func (c *console) list(b *box) func(http.ResponseWriter, *http.Request, Access) {
-	return func(w http.ResponseWriter, r *http.Request, a Access) {
-		f, err := parseFilter(r.URL.Query())
-		t, known := tabOf(b, f.State)
-		if err == nil && !known {
-			err = fmt.Errorf("the %s has no state %q", b.name, inbox.Clean(f.State, 32))
-		}
-		if err == nil {
-			err = f.fits(t)
-		}
-		if err != nil {
-			c.refuse(w, r, a, http.StatusBadRequest, "Invalid filter", err.Error())
-			return
-		}
-		f.State = t.State
-		ctx, cancel := context.WithTimeout(r.Context(), c.cfg.Timeout)
-		defer cancel()
-		p, err := c.page(ctx, b, t, f)
-		if err == nil && len(p.Rows) == 0 && f != f.trimmed() {
-			f = f.trimmed()
-			p, err = c.page(ctx, b, t, f)
-		}
-		late := timedOut(ctx, err)
-		if err != nil && !late {
-			c.failed(ctx, w, r, a, err)
-			return
-		}
-		cut, err := c.cut(ctx, b, t, f)
-		if err != nil && !timedOut(ctx, err) {
-			c.failed(ctx, w, r, a, err)
-			return
-		}
-		late = late || err != nil
-		c.show(w, r, a, "list", strings.ToUpper(b.name[:1])+b.name[1:], map[string]any{
-			"Box": b.name, "Tabs": tabsWith(b, t), "Tab": t, "Filter": f, "Page": p, "Late": late, "Cut": cut, "Actions": c.offered(b, t, a),
-		})
-	}
-}
-
-// cut reports whether a list of unfinished messages may be incomplete. Among the messages that have
-// an ordering key, such a list scans only the first 10,000.
-func (c *console) cut(ctx context.Context, b *box, t tab, f filter) (bool, error) {
-	if t.most != mostOpen {
-		return false, nil
-	}
-	known, err := c.sample.now(ctx)
-	return slices.ContainsFunc(known.standings, func(s standing) bool {
-		return s.Cut && (s.Consumer == "") == (b == c.out) && (f.Consumer == "" || f.Consumer == s.Consumer)
-	}), err
 }
 
 // searched limits a search by idempotency key. If no deduplication record has the key, the search

@@ -17,7 +17,7 @@ const (
 	pageSize = 50
 	// lookTime limits how long a page scans for matching rows. The page then reports how far it
 	// got.
-	lookTime = 200 * time.Millisecond
+	lookTime = 150 * time.Millisecond
 	// briefSteps limits the scans for the first page of an unfiltered retrying or scheduled list.
 	// After this many, the page is shown even if it is not full.
 	briefSteps = 3
@@ -51,23 +51,39 @@ func (t tab) Time(r row) time.Time {
 	return r.At
 }
 
+// Timed names the time that the tab's time range applies to, as in "messages that became dead from ...".
+func (t tab) Timed() string {
+	switch t.State {
+	case "dead":
+		return "that became dead"
+	case "retrying", "failing":
+		return "that last failed"
+	case "processed", "published":
+		return "that finished"
+	}
+	return "with a due time"
+}
+
+// inFuture reports whether the list of a state has only messages that are not yet due.
+func inFuture(state string) bool { return state == "scheduled" || state == "delayed" }
+
 // tabs holds the tabs of the inbox and the outbox. The first tab is the default.
 var tabs = map[string][]tab{
 	"inbox": {
-		{"dead", "Dead", "Dead since", finished("dead"), mostFinished, "consumer topic error group older", []string{"replay", "discard"}},
-		{"retrying", "Retrying", "Retry due", retrying("accepted", (*console).failing), mostOpen, "consumer topic error group", []string{"retry", "give-up"}},
-		{"pending", "Pending", "Due since", open("accepted", false), mostOpen, "consumer topic error group", nil},
-		{"scheduled", "Scheduled", "Due", (*console).scheduled, mostOpen, "consumer topic error group", nil},
-		{"running", "Running", "Due since", open("leased", false), mostOpen, "consumer topic error group", nil},
-		{"processed", "Processed (24 h)", "Processed", (*console).handled, mostFinished, "consumer", nil},
+		{"dead", "Dead", "Dead since", finished("dead"), mostFinished, "consumer topic error group older from to", []string{"replay", "discard"}},
+		{"retrying", "Retrying", "Retry due", retrying("accepted", (*console).failing), mostOpen, "consumer topic error group from to", []string{"retry", "give-up"}},
+		{"pending", "Pending", "Due since", open("accepted", false), mostOpen, "consumer topic error group from to", nil},
+		{"scheduled", "Scheduled", "Due", (*console).scheduled, mostOpen, "consumer topic error group from to", nil},
+		{"running", "Running", "Due since", open("leased", false), mostOpen, "consumer topic error group from to", nil},
+		{"processed", "Processed (24 h)", "Finished", (*console).handled, mostFinished, "consumer from to", nil},
 	},
 	"outbox": {
-		{"dead", "Dead", "Dead since", finished("dead"), mostFinished, "topic error group older", []string{"replay", "discard"}},
-		{"retrying", "Retrying", "Retry due", retrying("pending"), mostOpen, "topic error group", []string{"retry"}},
-		{"pending", "Pending", "Due since", open("pending", false), mostOpen, "topic error group", nil},
-		{"scheduled", "Scheduled", "Due", (*console).scheduled, mostOpen, "topic error group", []string{"retry"}},
-		{"running", "Running", "Due since", open("leased", false), mostOpen, "topic error group", nil},
-		{"published", "Published", "Published", finished("forwarded"), mostFinished, "topic error group older", nil},
+		{"dead", "Dead", "Dead since", finished("dead"), mostFinished, "topic error group older from to", []string{"replay", "discard"}},
+		{"retrying", "Retrying", "Retry due", retrying("pending"), mostOpen, "topic error group from to", []string{"retry"}},
+		{"pending", "Pending", "Due since", open("pending", false), mostOpen, "topic error group from to", nil},
+		{"scheduled", "Scheduled", "Due", (*console).scheduled, mostOpen, "topic error group from to", []string{"retry"}},
+		{"running", "Running", "Due since", open("leased", false), mostOpen, "topic error group from to", nil},
+		{"published", "Published", "Finished", finished("forwarded"), mostFinished, "topic error group older from to", nil},
 	},
 }
 
@@ -75,11 +91,11 @@ var tabs = map[string][]tab{
 // Such a list appears in the tab bar only while the user is viewing it.
 var formerTabs = map[string][]tab{
 	"inbox": {
-		{"failing", "Retrying, by last failure", "Last failure", (*console).failing, mostFinished, "consumer topic error group older", nil},
-		{"delayed", "Scheduled and retrying", "Due", open("accepted", true), mostOpen, "consumer topic error group", []string{"retry", "give-up"}},
+		{"failing", "Retrying, by last failure", "Last failure", (*console).failing, mostFinished, "consumer topic error group older from to", nil},
+		{"delayed", "Scheduled and retrying", "Due", open("accepted", true), mostOpen, "consumer topic error group from to", []string{"retry", "give-up"}},
 	},
 	"outbox": {
-		{"delayed", "Scheduled and retrying", "Due", open("pending", true), mostOpen, "topic error group", []string{"retry"}},
+		{"delayed", "Scheduled and retrying", "Due", open("pending", true), mostOpen, "topic error group from to", []string{"retry"}},
 	},
 }
 
@@ -107,11 +123,8 @@ func tabsWith(b *box, t tab) []tab {
 	return all
 }
 
-// The initial cursor times of ascending and descending lists.
-var (
-	earliest = time.Date(1, 1, 1, 0, 0, 0, 0, time.UTC)
-	latest   = time.Date(9999, 12, 31, 0, 0, 0, 0, time.UTC)
-)
+// latest is the initial cursor time of a descending list. An ascending list starts at the zero time.
+var latest = time.Date(9999, 12, 31, 0, 0, 0, 0, time.UTC)
 
 // from returns the filter's pagination cursor. If there is none, it returns a cursor positioned at
 // first, the start time of the list.
@@ -129,15 +142,15 @@ func (f filter) part() string { return cmp.Or(f.Error, fingerprint.Literal(f.Gro
 
 func finished(state string) look {
 	return func(_ *console, ctx context.Context, b *box, f filter, rows int) ([]row, place, error) {
-		from := f.from(latest)
-		return b.list(ctx, b.name+"_finished", state, f.Consumer, f.Topic, f.part(), f.older.Microseconds(), from.at.UnixMicro(), from.seq, rows)
+		from := f.from(f.period.top())
+		return f.period.descending(b.list(ctx, b.name+"_finished", state, f.Consumer, f.Topic, f.part(), f.older.Microseconds(), from.at.UnixMicro(), from.seq, rows))
 	}
 }
 
 func open(state string, later bool) look {
 	return func(_ *console, ctx context.Context, b *box, f filter, rows int) ([]row, place, error) {
-		from := f.from(earliest)
-		return b.list(ctx, b.name+"_open", state, f.Consumer, f.Topic, f.part(), later, from.at.UnixMicro(), from.seq, rows, rowformat.RetrySuffix)
+		from := f.from(f.period.from)
+		return f.period.ascending(b.list(ctx, b.name+"_open", state, f.Consumer, f.Topic, f.part(), later, from.at.UnixMicro(), from.seq, rows, rowformat.RetrySuffix))
 	}
 }
 
@@ -154,8 +167,8 @@ func (b *box) delayed(ctx context.Context, f filter, rows int) ([]row, place, er
 	if b.name == "outbox" {
 		state, suffix = "pending", rowformat.RetrySuffix // outbox_open requires a suffix
 	}
-	from := f.from(earliest)
-	return b.list(ctx, b.name+"_open", state, f.Consumer, f.Topic, f.part(), true, from.at.UnixMicro(), from.seq, rows, suffix)
+	from := f.from(f.period.from)
+	return f.period.ascending(b.list(ctx, b.name+"_open", state, f.Consumer, f.Topic, f.part(), true, from.at.UnixMicro(), from.seq, rows, suffix))
 }
 
 // retrying returns the scan that lists retrying messages. No index covers all of them, so it reads
@@ -167,16 +180,20 @@ func (b *box) delayed(ctx context.Context, f filter, rows int) ([]row, place, er
 //  3. Those that are already due. They come last, because finding them may mean skipping a large
 //     backlog of pending messages.
 func retrying(state string, first ...look) look {
-	stored := func(later bool) look {
-		return func(c *console, ctx context.Context, b *box, f filter, rows int) ([]row, place, error) {
-			if f.later && !later {
-				return nil, place{}, nil
-			}
-			found, end, err := open(state, later)(c, ctx, b, f, rows)
-			return slices.DeleteFunc(found, func(r row) bool { return r.recorded || !r.failed(later) }), end, err
+	return chain(append(first, storedRetries(state, true), storedRetries(state, false))...)
+}
+
+// storedRetries returns the scan of the failed messages that have no failure record. later selects
+// those that are not yet due, instead of those that are.
+func storedRetries(state string, later bool) look {
+	return func(c *console, ctx context.Context, b *box, f filter, rows int) ([]row, place, error) {
+		var possible bool
+		if f.period, possible = f.period.dueTimes(); !possible || f.later && !later {
+			return nil, place{}, nil
 		}
+		found, end, err := open(state, later)(c, ctx, b, f, rows)
+		return slices.DeleteFunc(found, func(r row) bool { return r.recorded || !r.failed(later) }), end, err
 	}
-	return chain(append(first, stored(true), stored(false))...)
 }
 
 // chain returns a scan that runs parts one after another. The cursor records the current part.
@@ -202,13 +219,13 @@ func chain(parts ...look) look {
 }
 
 func (c *console) failing(ctx context.Context, b *box, f filter, rows int) ([]row, place, error) {
-	from := f.from(latest)
-	return b.list(ctx, "inbox_failed", f.Consumer, f.Topic, f.part(), f.older.Microseconds(), from.at.UnixMicro(), from.consumer, from.id, rows)
+	from := f.from(f.period.top())
+	return f.period.descending(b.list(ctx, "inbox_failed", f.Consumer, f.Topic, f.part(), f.older.Microseconds(), from.at.UnixMicro(), from.consumer, from.id, rows))
 }
 
 func (c *console) handled(ctx context.Context, b *box, f filter, rows int) ([]row, place, error) {
-	from := f.from(latest)
-	return b.list(ctx, "inbox_handled", f.Consumer, from.at.UnixMicro(), from.consumer, from.id, rows)
+	from := f.from(f.period.top())
+	return f.period.descending(b.list(ctx, "inbox_handled", f.Consumer, from.at.UnixMicro(), from.consumer, from.id, rows))
 }
 
 // walk scans a list in steps of growing size. It passes the matching rows and the cursor of every

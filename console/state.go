@@ -11,6 +11,12 @@ import (
 // Standing returns the state name of a stored message. A failed message that is due is reported as
 // retrying, although the pending list shows it too.
 func (d detail) Standing() string {
+	switch {
+	case d.Canceled:
+		return "canceled"
+	case d.Erased:
+		return "erased"
+	}
 	switch d.State {
 	case "accepted", "pending":
 		now := time.Now()

@@ -47,6 +47,7 @@ type Dialect struct {
 	//   - edit.sql: editing dead messages before a replay or requeue
 	//   - hasten.sql: making scheduled or retrying outbox messages due immediately
 	//   - console.sql: the queries of package console
+	//   - console_marks.sql: the console's lookup of canceled and erased messages
 	//   - pause.sql: pausing consumers and outbox topics
 	//   - inbox_cancel.sql, outbox_cancel.sql: canceling and rescheduling messages
 	//   - inbox_erase.sql, outbox_erase.sql: erasing message data

@@ -132,7 +132,10 @@ var known = map[string]contents{
 			"outbox_overview outbox_finished outbox_open outbox_row outbox_last",
 		// These statements count the messages that are not yet due. They are optional because
 		// custom dialects written for earlier releases lack them.
-		optional: []string{"inbox_delayed", "outbox_delayed"},
+		optional: []string{
+			"inbox_delayed", "outbox_delayed",
+			"inbox_previews", "outbox_previews", // without these, lists have no payload previews
+		},
 	},
 	// The following files need the tables of migration 3. For "available", see package optional.
 	"pause.sql":         {mayLack: true, required: "pause resume pauses", optional: []string{"available"}},
@@ -146,6 +149,7 @@ var known = map[string]contents{
 		mayLack: true, required: "lock_leased record record_rejections trim read purge",
 		optional: []string{"available", "before_record"}, // before_record avoids waiting for a table lock (Postgres)
 	},
+	"console_marks.sql": {mayLack: true, required: "inbox_marks outbox_marks handled_marks", optional: []string{"available"}},
 	"database.sql": {
 		mayLack: true,
 		optional: []string{

@@ -44,7 +44,7 @@ NULLIF(LEAST(COALESCE(free.since, {1} + 1), COALESCE(keyed.since, {1} + 1), {1} 
 -- name: inbox_overview
 SELECT k.consumer,
        {at_most {free 'accepted'} AND o.due_at <= k.now} + COALESCE(keyed.due, 0),
-       {at_most {free 'accepted'} AND o.due_at > k.now} + COALESCE(keyed.later, 0),
+       IF({is_retry_queue k.consumer}, 0, {at_most {free 'accepted'} AND o.due_at > k.now}) + COALESCE(keyed.later, 0),
        {at_most {free 'leased'}} + {at_most {keyed 'leased'}},
        {since k.now}, COALESCE(keyed.due + keyed.later, 0) >= $1
 FROM (SELECT k.consumer, k.now FROM {queues} UNION SELECT k.consumer, k.now FROM {each_consumer inbox_messages FORCE INDEX FOR GROUP BY (PRIMARY)}) AS k
@@ -238,3 +238,18 @@ SELECT COALESCE(MAX(seq), 0) FROM inbox_stored;
 
 -- name: outbox_last
 SELECT COALESCE(MAX(seq), 0) FROM outbox_messages;
+
+-- part: preview_fits
+(LENGTH(o.payload) <= $3 AND (NOT $4 OR LENGTH(o.metadata) <= $3))
+
+-- part: preview
+o.topic, o.message_id, LENGTH(o.payload), {preview_fits},
+       CASE WHEN {preview_fits} THEN LEFT(o.payload, $2) END, CASE WHEN $4 AND {preview_fits} THEN o.metadata ELSE '' END
+
+-- name: inbox_previews
+SELECT o.seq, o.consumer, {preview}
+FROM {seqs $1} {row inbox_stored};
+
+-- name: outbox_previews
+SELECT o.seq, '', {preview}
+FROM {seqs $1} {row outbox_messages};

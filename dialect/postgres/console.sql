@@ -7,13 +7,22 @@
 --
 -- Times are passed as microseconds since 1970.
 
+-- The consumer names that the query {1} returns, as the table k. The planner estimates an array at
+-- 10 rows and an unknown LIMIT at a tenth of that, so it counts the cost of one consumer. A higher
+-- estimate would trigger JIT compilation, which takes longer than the statement.
+-- part: names
+(SELECT * FROM unnest(ARRAY({1})) AS n(consumer) WHERE consumer IS NOT NULL LIMIT (SELECT NULL::int)) AS k
+
 -- Counts the messages in each queue of inbox_stored for the console. One statement covers all
 -- queues, because the console polls it. Each count examines at most $1 rows.
 --
 -- Returns the queue; the numbers of due, not yet due, and leased messages; the due time of the
 -- oldest due message; and whether the scan of messages with an ordering key reached the limit. A
--- consumer that appears only in inbox_messages gets a row with zero counts. Reading the queue names
--- from an unnested array lowers the planner's row estimate, which avoids slow JIT compilation.
+-- consumer that appears only in inbox_messages gets a row with zero counts. The console ignores the
+-- second count of a retry queue, so that count skips messages without an ordering key.
+--
+-- Each count has an ORDER BY, which makes the planner use the index. With only a LIMIT, it expects
+-- to find enough rows early in a sequential scan, and may then read the whole table for each queue.
 -- name: inbox_overview
 WITH RECURSIVE storing(consumer) AS (
     SELECT min(consumer) FROM inbox_stored
@@ -26,21 +35,21 @@ WITH RECURSIVE storing(consumer) AS (
 )
 SELECT k.consumer, free.due + keyed.due, free.later + keyed.later, free.leased + keyed.leased,
        (extract(epoch FROM greatest(least(free.since, keyed.since), '0001-01-01')) * 1000000)::bigint, keyed.looked >= $1::int
-FROM unnest(ARRAY(SELECT consumer FROM storing UNION SELECT consumer FROM taking)) AS k(consumer)
+FROM {names SELECT consumer FROM storing UNION SELECT consumer FROM taking}
 CROSS JOIN LATERAL (
     SELECT (SELECT count(*) FROM (SELECT FROM inbox_stored AS o WHERE o.consumer = k.consumer AND o.state = 'accepted' AND o.ordering_key IS NULL
-                                    AND o.due_at <= now() LIMIT $1::int) AS c) AS due,
+                                    AND o.due_at <= now() ORDER BY o.due_at, o.seq LIMIT $1::int) AS c) AS due,
            (SELECT count(*) FROM (SELECT FROM inbox_stored AS o WHERE o.consumer = k.consumer AND o.state = 'accepted' AND o.ordering_key IS NULL
-                                    AND o.due_at > now() LIMIT $1::int) AS c) AS later,
-           (SELECT count(*) FROM (SELECT FROM inbox_stored AS o WHERE o.consumer = k.consumer AND o.state = 'leased' AND o.ordering_key IS NULL LIMIT $1::int) AS c) AS leased,
+                                    AND o.due_at > now() AND NOT ({is_retry_queue k.consumer}) ORDER BY o.due_at, o.seq LIMIT $1::int) AS c) AS later,
+           (SELECT count(*) FROM (SELECT FROM inbox_stored AS o WHERE o.consumer = k.consumer AND o.state = 'leased' AND o.ordering_key IS NULL
+                                  ORDER BY o.lease_until, o.seq LIMIT $1::int) AS c) AS leased,
            (SELECT o.due_at FROM inbox_stored AS o WHERE o.consumer = k.consumer AND o.state = 'accepted' AND o.ordering_key IS NULL
               AND o.due_at <= now() ORDER BY o.due_at, o.seq LIMIT 1) AS since) AS free
 CROSS JOIN LATERAL (
     SELECT count(*) FILTER (WHERE c.state = 'accepted' AND c.due_at <= now()) AS due, count(*) FILTER (WHERE c.state = 'accepted' AND c.due_at > now()) AS later,
            count(*) FILTER (WHERE c.state = 'leased') AS leased, count(*) AS looked, min(c.due_at) FILTER (WHERE c.state = 'accepted' AND c.due_at <= now()) AS since
     FROM (SELECT o.state, o.due_at FROM inbox_stored AS o WHERE o.consumer = k.consumer AND o.state IN ('accepted', 'leased') AND o.ordering_key IS NOT NULL
-          ORDER BY o.ordering_key, o.seq LIMIT $1::int) AS c) AS keyed
-WHERE k.consumer IS NOT NULL;
+          ORDER BY o.ordering_key, o.seq LIMIT $1::int) AS c) AS keyed;
 
 -- Counts the due, not yet due and leased outbox messages for the console. It returns one row with
 -- the columns of inbox_overview, except for the queue name.
@@ -49,11 +58,11 @@ WITH keyed AS MATERIALIZED (
     SELECT state, due_at FROM outbox_messages
     WHERE state IN ('pending', 'leased') AND ordering_key IS NOT NULL ORDER BY ordering_key, seq LIMIT $1::int
 )
-SELECT (SELECT count(*) FROM (SELECT FROM outbox_messages WHERE state = 'pending' AND ordering_key IS NULL AND due_at <= now() LIMIT $1::int) AS c)
+SELECT (SELECT count(*) FROM (SELECT FROM outbox_messages WHERE state = 'pending' AND ordering_key IS NULL AND due_at <= now() ORDER BY due_at, seq LIMIT $1::int) AS c)
            + (SELECT count(*) FROM keyed WHERE state = 'pending' AND due_at <= now()),
-       (SELECT count(*) FROM (SELECT FROM outbox_messages WHERE state = 'pending' AND ordering_key IS NULL AND due_at > now() LIMIT $1::int) AS c)
+       (SELECT count(*) FROM (SELECT FROM outbox_messages WHERE state = 'pending' AND ordering_key IS NULL AND due_at > now() ORDER BY due_at, seq LIMIT $1::int) AS c)
            + (SELECT count(*) FROM keyed WHERE state = 'pending' AND due_at > now()),
-       (SELECT count(*) FROM (SELECT FROM outbox_messages WHERE state = 'leased' AND ordering_key IS NULL LIMIT $1::int) AS c)
+       (SELECT count(*) FROM (SELECT FROM outbox_messages WHERE state = 'leased' AND ordering_key IS NULL ORDER BY lease_until, seq LIMIT $1::int) AS c)
            + (SELECT count(*) FROM keyed WHERE state = 'leased'),
        (extract(epoch FROM greatest(least(
            (SELECT due_at FROM outbox_messages WHERE state = 'pending' AND ordering_key IS NULL AND due_at <= now() ORDER BY due_at, seq LIMIT 1),
@@ -65,17 +74,13 @@ SELECT (SELECT count(*) FROM (SELECT FROM outbox_messages WHERE state = 'pending
 -- failed), the number of retrying messages, and how many of the retrying messages have no row in
 -- inbox_failures. Per consumer, it examines up to $1 messages with an ordering key and up to $1
 -- without.
---
--- The consumer list is converted to an array and unnested, because the planner estimates an array
--- at 10 rows. Its higher estimate for the recursive CTE would trigger JIT compilation, which takes
--- longer than the query.
 -- name: inbox_delayed
 WITH RECURSIVE storing(consumer) AS (
     SELECT min(consumer) FROM inbox_stored
     UNION ALL
     SELECT (SELECT min(o.consumer) FROM inbox_stored AS o WHERE o.consumer > k.consumer) FROM storing AS k WHERE k.consumer IS NOT NULL
 )
-SELECT k.consumer, n.* FROM unnest(ARRAY(SELECT consumer FROM storing)) AS k(consumer) CROSS JOIN LATERAL (
+SELECT k.consumer, n.* FROM {names SELECT consumer FROM storing} CROSS JOIN LATERAL (
     SELECT count(*) FILTER (WHERE rejections = 0), count(*) FILTER (WHERE rejections > 0),
            count(*) FILTER (WHERE rejections > 0 AND NOT EXISTS (
                SELECT FROM inbox_failures AS f WHERE f.consumer = k.consumer AND f.message_id = c.message_id OFFSET 0)) FROM (
@@ -141,7 +146,7 @@ WITH RECURSIVE storing(consumer) AS (
     UNION ALL
     SELECT (SELECT min(o.consumer) FROM inbox_stored AS o WHERE o.consumer > k.consumer) FROM storing AS k WHERE k.consumer IS NOT NULL
 ), looked AS MATERIALIZED (
-    SELECT o.* FROM storing AS k CROSS JOIN LATERAL (
+    SELECT o.* FROM {names SELECT consumer FROM storing} CROSS JOIN LATERAL (
         (SELECT s.seq, s.consumer, s.topic, s.message_id, s.state, s.rejections, s.last_error, s.due_at, s.lease_until FROM inbox_stored AS s
          WHERE s.consumer = k.consumer AND $1::text = 'accepted' AND s.state = 'accepted' AND s.ordering_key IS NULL
            AND (s.due_at, s.seq) > (greatest('epoch'::timestamptz + $6::bigint * interval '1 microsecond', CASE WHEN $5::boolean THEN now() END), $7::bigint)
@@ -286,3 +291,25 @@ SELECT coalesce(max(seq), 0) FROM inbox_stored;
 
 -- name: outbox_last
 SELECT coalesce(max(seq), 0) FROM outbox_messages;
+
+-- part: preview_fits
+(octet_length(o.payload) <= $3::int AND (NOT $4::boolean OR octet_length(o.metadata) <= $3::int))
+
+-- part: preview
+o.topic, o.message_id, octet_length(o.payload), {preview_fits},
+       CASE WHEN {preview_fits} THEN substring(o.payload FOR $2::int) END, CASE WHEN $4::boolean AND {preview_fits} THEN o.metadata ELSE '' END
+
+-- Returns the beginning of the payloads of some stored messages, for the previews in a list.
+--
+-- Columns: sequence number, consumer, topic, message ID, payload size, whether the message is within
+-- the size limit, payload and metadata. The last two are empty if it is not within the limit.
+--
+-- $1 JSON array of sequence numbers, $2 number of payload bytes to return, $3 size limit in bytes,
+-- $4 whether to return the metadata, which must then be within the size limit too.
+-- name: inbox_previews
+SELECT o.seq, o.consumer, {preview}
+FROM inbox_stored AS o WHERE o.seq = ANY (ARRAY(SELECT json_array_elements_text($1::text::json)::bigint));
+
+-- name: outbox_previews
+SELECT o.seq, '', {preview}
+FROM outbox_messages AS o WHERE o.seq = ANY (ARRAY(SELECT json_array_elements_text($1::text::json)::bigint));

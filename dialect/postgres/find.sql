@@ -56,6 +56,9 @@ SELECT m.consumer, m.message_id
 FROM taking AS k JOIN inbox_messages AS m ON m.consumer = k.consumer AND m.tenant_id = $1::text AND m.idempotency_key = $2::text
 ORDER BY 1;
 
+-- part: keys_in_queue
+SELECT seq, consumer, message_id, tenant_id, idempotency_key FROM inbox_stored WHERE consumer = k.consumer
+
 -- Finds messages with the given tenant and idempotency key that are dead or in a retry queue.
 -- Returns the queue name and message ID of up to 100 of them.
 --
@@ -67,6 +70,9 @@ ORDER BY 1;
 --
 -- inbox_stored has no index on the idempotency key. The search is limited to the $3 most recent
 -- dead messages and $3 rows of the retry queues.
+--
+-- A retry queue is read in the order of its three partial indexes. A single condition would match
+-- none of them, and the planner would scan the table.
 -- name: find_former_holder
 WITH RECURSIVE storing(consumer) AS (
     SELECT min(consumer) FROM inbox_stored
@@ -75,10 +81,13 @@ WITH RECURSIVE storing(consumer) AS (
 ), dead AS MATERIALIZED (
     SELECT seq, consumer, message_id, tenant_id, idempotency_key FROM inbox_stored WHERE state = 'dead' ORDER BY finished_at DESC, seq DESC LIMIT $3::int
 ), waiting AS MATERIALIZED (
-    SELECT o.* FROM storing AS k CROSS JOIN LATERAL (
-        SELECT seq, consumer, message_id, tenant_id, idempotency_key FROM inbox_stored
-        WHERE consumer = k.consumer AND state IN ('accepted', 'leased') LIMIT $3::int) AS o
-    WHERE right(k.consumer, length($4::text)) = $4::text LIMIT $3::int
+    SELECT o.* FROM (SELECT * FROM storing WHERE right(consumer, length($4::text)) = $4::text OFFSET 0) AS k CROSS JOIN LATERAL (
+        ({keys_in_queue} AND state = 'leased' AND ordering_key IS NULL ORDER BY lease_until, seq LIMIT $3::int)
+        UNION ALL
+        ({keys_in_queue} AND state = 'accepted' AND ordering_key IS NULL ORDER BY due_at, seq LIMIT $3::int)
+        UNION ALL
+        ({keys_in_queue} AND state IN ('accepted', 'leased') AND ordering_key IS NOT NULL ORDER BY ordering_key, seq LIMIT $3::int)) AS o
+    LIMIT $3::int
 )
 SELECT consumer, message_id FROM (SELECT * FROM dead UNION ALL SELECT * FROM waiting) AS o
 WHERE tenant_id = $1::text AND idempotency_key = $2::text

@@ -13,6 +13,9 @@
 -- Returns the queue; the numbers of due, not yet due, and leased messages; the due time of the
 -- oldest due message; and whether the scan of messages with an ordering key reached the limit. A
 -- consumer that appears only in inbox_messages gets a row with zero counts.
+--
+-- The console ignores the second count of a retry queue, so that count skips messages without an
+-- ordering key.
 -- name: inbox_overview
 WITH RECURSIVE storing(consumer) AS (
     SELECT min(consumer) FROM inbox_stored
@@ -25,7 +28,7 @@ WITH RECURSIVE storing(consumer) AS (
 ), queue AS MATERIALIZED (
     SELECT k.consumer,
            (SELECT count(*) FROM (SELECT 1 FROM inbox_stored AS o WHERE o.consumer = k.consumer AND o.state = 'accepted' AND o.ordering_key IS NULL AND o.due_at <= CAST(unixepoch('subsec') * 1000000 AS INTEGER) LIMIT ?1)) AS due,
-           (SELECT count(*) FROM (SELECT 1 FROM inbox_stored AS o WHERE o.consumer = k.consumer AND o.state = 'accepted' AND o.ordering_key IS NULL AND o.due_at > CAST(unixepoch('subsec') * 1000000 AS INTEGER) LIMIT ?1)) AS later,
+           CASE WHEN {is_retry_queue k.consumer} THEN 0 ELSE (SELECT count(*) FROM (SELECT 1 FROM inbox_stored AS o WHERE o.consumer = k.consumer AND o.state = 'accepted' AND o.ordering_key IS NULL AND o.due_at > CAST(unixepoch('subsec') * 1000000 AS INTEGER) LIMIT ?1)) END AS later,
            (SELECT count(*) FROM (SELECT 1 FROM inbox_stored AS o WHERE o.consumer = k.consumer AND o.state = 'leased' AND o.ordering_key IS NULL LIMIT ?1)) AS leased,
            (SELECT o.due_at FROM inbox_stored AS o WHERE o.consumer = k.consumer AND o.state = 'accepted' AND o.ordering_key IS NULL AND o.due_at <= CAST(unixepoch('subsec') * 1000000 AS INTEGER) ORDER BY o.due_at, o.seq LIMIT 1) AS since,
            (SELECT json_array(count(*) FILTER (WHERE c.state = 'accepted' AND c.due_at <= CAST(unixepoch('subsec') * 1000000 AS INTEGER)), count(*) FILTER (WHERE c.state = 'accepted' AND c.due_at > CAST(unixepoch('subsec') * 1000000 AS INTEGER)),
@@ -274,3 +277,30 @@ SELECT coalesce(max(seq), 0) FROM inbox_stored;
 
 -- name: outbox_last
 SELECT coalesce(max(seq), 0) FROM outbox_messages;
+
+-- The size of the payload in bytes. SQLite does not load a blob to return its length, unless the
+-- blob is cast.
+-- part: payload_size
+CASE WHEN typeof(o.payload) = 'blob' THEN length(o.payload) ELSE length(CAST(o.payload AS BLOB)) END
+
+-- part: preview_fits
+({payload_size} <= ?3 AND (NOT ?4 OR length(CAST(o.metadata AS BLOB)) <= ?3))
+
+-- part: preview
+o.topic, o.message_id, {payload_size}, {preview_fits},
+       CASE WHEN {preview_fits} THEN substr(CAST(o.payload AS BLOB), 1, ?2) END, CASE WHEN ?4 AND {preview_fits} THEN o.metadata ELSE '' END
+
+-- Returns the beginning of the payloads of some stored messages, for the previews in a list.
+--
+-- Columns: sequence number, consumer, topic, message ID, payload size, whether the message is within
+-- the size limit, payload and metadata. The last two are empty if it is not within the limit.
+--
+-- ?1 JSON array of sequence numbers, ?2 number of payload bytes to return, ?3 size limit in bytes,
+-- ?4 whether to return the metadata, which must then be within the size limit too.
+-- name: inbox_previews
+SELECT o.seq, o.consumer, {preview}
+FROM json_each(?1) AS g CROSS JOIN inbox_stored AS o ON o.seq = g.value;
+
+-- name: outbox_previews
+SELECT o.seq, '', {preview}
+FROM json_each(?1) AS g CROSS JOIN outbox_messages AS o ON o.seq = g.value;

@@ -66,6 +66,10 @@ func newSite(t *testing.T) *site {
 		_, err := s.inbox.TryBegin(ctx, inbox.Key{Consumer: "mailing", MessageID: "handled"})
 		return err
 	}))
+	_, err = db.Exec(`INSERT INTO inbox_messages (consumer, message_id) VALUES ('billing', 'timeout');
+		INSERT INTO inbox_stored (seq, consumer, topic, message_id, payload, metadata, state, finished_at) VALUES (9000, 'billing', 'orders', 'timeout', x'', '{}', 'processed', 1);
+		INSERT INTO inbox_stored_marks (seq, canceled_at, erased_at) VALUES (9000, 1, 1)`)
+	require.NoError(t, err)
 	page, err := console.New(console.Config{Inbox: s.inbox, Outbox: outbox, Timeout: patience, Access: func(*http.Request) console.Access {
 		access := console.Operator
 		if s.readOnly.Load() {
@@ -113,6 +117,17 @@ func TestE2_E3_OperatorAtNight(t *testing.T) {
 	require.Contains(t, other.text(), "1 of 2 messages replayed.")
 	require.Contains(t, other.text(), "Message "+seq+" was not found.")
 
+	// A time range, which the confirmation repeats.
+	p.open("inbox?error=rate")
+	require.Contains(t, p.text(), `{"order":1,`, "a preview")
+	p.click("Last day")
+	require.Contains(t, p.text(), "Messages that became dead from ")
+	p.leave(chromedp.SendKeys(chromedp.CSS("input[name=to]"), "23h"+kb.Enter))
+	p.click("Replay: all matching")
+	require.Regexp(t, `Replay (60|\d+\+) messages in the inbox.* that became dead from .* to `, p.text())
+	p.open("inbox?state=processed")
+	require.Contains(t, p.text(), "timeout canceled erased")
+
 	// A group.
 	p.openUntil("failures", "no customer")
 	p.clickAt(`//tr[contains(., "no customer")]//a[contains(., "Replay")]`)
@@ -144,6 +159,7 @@ func TestE3_ReadersChangeNothing(t *testing.T) {
 	for _, path := range []string{"", "failures", "inbox", "inbox/1"} {
 		p.open(path)
 		require.Empty(t, ask[[]string](p, `[...document.querySelectorAll("main button, main a.button")].map(b => b.textContent).filter(t => /Replay|Discard|Requeue|Download/.test(t))`), path)
+		require.NotContains(t, p.text(), `{"order"`, path)
 	}
 	rows, err := s.inbox.ListDead(t.Context(), inboxstore.DeadFilter{Limit: 1, After: 4999})
 	require.NoError(t, err)
@@ -192,6 +208,7 @@ func TestE8_EveryPageFits(t *testing.T) {
 			for name, path := range map[string]string{
 				"now": "", "failures": "failures", "inbox": "inbox", "message": "inbox/17", "script": "inbox/5000", "outbox": "outbox", "find": "find?id=handled",
 				"confirm": "confirm?box=inbox&action=discard&all=1&consumer=billing", "refused": "nowhere",
+				"range": "inbox?from=1h&to=5m", "failures-range": "failures?from=1h", "processed": "inbox?state=processed",
 			} {
 				p.open(path)
 				require.LessOrEqual(t, ask[int64](p, `document.documentElement.scrollWidth`), width, "%s at %d", name, width)

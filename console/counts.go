@@ -1,0 +1,76 @@
+package console
+
+import (
+	"context"
+	"slices"
+	"time"
+)
+
+const (
+	// countsWait is how long after the start of its request a list still waits for the tab counts.
+	countsWait = 100 * time.Millisecond
+	// countsRegrouped is the age at which a list rereads the dead and retrying counts. It is longer
+	// than groupedFor, to keep a list with auto-refresh under one query per second.
+	countsRegrouped = time.Minute
+	// countsExpire is the age at which a count is no longer shown.
+	countsExpire = 2 * countsRegrouped
+)
+
+// tabCounts returns the counts for the tabs of b, by state. It omits the counts that are not cached
+// by the deadline. It returns none if f has a filter other than the consumer, because the sampler
+// counts only by consumer.
+func (c *console) tabCounts(ctx context.Context, b *box, f filter, deadline time.Time) map[string]number {
+	consumer := f.Consumer
+	if f.Consumer = ""; f.Narrow() {
+		return nil
+	}
+	select {
+	case err := <-aside(func() error { return c.refreshCounts(ctx) }):
+		if err != nil { // the overview reports it
+			return nil
+		}
+	case <-time.After(time.Until(deadline)):
+	}
+	known, _ := c.sample.known()
+	if time.Since(known.at) > countsExpire {
+		return nil
+	}
+	// The extra entry carries the limits of the failure groups if the consumer is unknown.
+	all := known.standings
+	if !slices.ContainsFunc(all, func(s standing) bool { return s.Consumer == consumer }) {
+		all = append(slices.Clip(all), standing{Consumer: consumer})
+	}
+	var sum standing
+	for _, s := range withFailures(all, known.failures, true) {
+		if (s.Consumer == "") == (b == c.out) && (consumer == "" || consumer == s.Consumer) {
+			sum.Waiting, sum.Scheduled, sum.Running = sum.Waiting.plus(s.Waiting), sum.Scheduled.plus(s.Scheduled), sum.Running.plus(s.Running)
+			sum.Dead, sum.Failing = sum.Dead.plus(s.Dead), sum.Failing.plus(s.Failing)
+		}
+	}
+	counts := map[string]number{"pending": sum.Waiting, "scheduled": sum.Scheduled, "running": sum.Running}
+	if time.Since(known.grouped) <= countsExpire {
+		counts["dead"], counts["retrying"] = sum.Dead, sum.Failing
+	}
+	return counts
+}
+
+// refreshCounts updates the sampler's cache. It outlives the request, so that a count that is too
+// slow for this page is ready for the next.
+func (c *console) refreshCounts(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), c.cfg.Timeout)
+	defer cancel()
+	known, err := c.sample.now(ctx)
+	if err == nil && time.Since(known.grouped) >= countsRegrouped {
+		_, err = c.sample.grouped(ctx)
+	}
+	return err
+}
+
+// reconciled corrects a cached count with the first page of its list, so that the two never
+// contradict each other. whole reports that the page has every message of the list.
+func (n number) reconciled(rows int, whole bool) number {
+	if whole || n.N < int64(rows) {
+		return number{N: int64(rows), More: !whole}
+	}
+	return n
+}

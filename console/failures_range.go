@@ -1,0 +1,55 @@
+package console
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/fingerprint"
+)
+
+// groupedInRange is the most rows that each scan of groupRange reads. It is lower than the limit of
+// FailureGroups, because the list statements cost more per row.
+const groupedInRange = 2_000
+
+// groupRange is like group, for a filter with a time range, which the stores' FailureGroups do not
+// support. It uses the scans of the lists, so a group, its list and its actions agree on the range.
+func (c *console) groupRange(ctx context.Context, f filter) (found failures, err error) {
+	outbox := aside(func() (err error) {
+		if c.out != nil && f.Consumer == "" {
+			found.out, err = c.groupScans(ctx, c.out, f, storedRetries("pending", true), storedRetries("pending", false))
+		}
+		return err
+	})
+	if c.in != nil {
+		found.in, err = c.groupScans(ctx, c.in, f, (*console).failing)
+	}
+	if err = errors.Join(err, <-outbox); err != nil {
+		return failures{}, err
+	}
+	return found, nil
+}
+
+// groupScans groups the dead messages of b and the messages that the scans in retrying find.
+func (c *console) groupScans(ctx context.Context, b *box, f filter, retrying ...look) (found inbox.Failures, err error) {
+	f.after = place{}
+	var groups fingerprint.Groups
+	for i, scan := range slices.Concat([]look{finished("dead")}, retrying) {
+		rows, end, err := scan(c, ctx, b, f, groupedInRange)
+		if err != nil {
+			return found, err
+		}
+		dead, more := i == 0, end != (place{})
+		found.MoreDead, found.MoreFailing = found.MoreDead || dead && more, found.MoreFailing || !dead && more
+		for _, r := range rows {
+			at := slices.MinFunc([]time.Time{r.At, f.period.now}, time.Time.Compare)
+			groups.Add(fingerprint.Failure{
+				Consumer: r.Consumer(), Topic: r.Topic, MessageID: r.MessageID, Error: r.LastError, Seq: r.Seq, Dead: dead, First: at, Last: at,
+			})
+		}
+	}
+	found.Groups = groups.All()
+	return found, nil
+}

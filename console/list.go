@@ -1,0 +1,81 @@
+package console
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+)
+
+// list returns the handler that lists the messages of b in one state.
+func (c *console) list(b *box) func(http.ResponseWriter, *http.Request, Access) {
+	return func(w http.ResponseWriter, r *http.Request, a Access) {
+		began := time.Now()
+		f, err := parseFilter(r.URL.Query(), began)
+		t, known := tabOf(b, f.State)
+		if err == nil && !known {
+			err = fmt.Errorf("the %s has no state %q", b.name, inbox.Clean(f.State, 32))
+		}
+		if err == nil {
+			err = f.fits(t)
+		}
+		if err != nil {
+			c.refuse(w, r, a, http.StatusBadRequest, "Invalid filter", err.Error())
+			return
+		}
+		f.State = t.State
+		ctx, cancel := context.WithTimeout(r.Context(), c.cfg.Timeout)
+		defer cancel()
+		p, err := c.page(ctx, b, t, f)
+		if err == nil && len(p.Rows) == 0 && f != f.trimmed() {
+			f = f.trimmed()
+			p, err = c.page(ctx, b, t, f)
+		}
+		if unmarked := b.readMarks(ctx, p.Rows); unmarked != nil { // canceled messages would look published
+			p, err = page{}, errors.Join(err, unmarked)
+		}
+		late := timedOut(ctx, err)
+		if err != nil && !late {
+			c.failed(ctx, w, r, a, err)
+			return
+		}
+		previews, err := c.previews(ctx, b, p.Rows, a)
+		if err != nil && ctx.Err() == nil { // the list is still useful without previews
+			logPreviewFailed.Log(c.cfg.Logger, err, nil)
+		}
+		cut, err := c.cut(ctx, b, t, f)
+		if err != nil && !timedOut(ctx, err) {
+			c.failed(ctx, w, r, a, err)
+			return
+		}
+		late = late || err != nil
+		counts := map[string]string{}
+		for state, n := range c.tabCounts(ctx, b, f, began.Add(countsWait)) {
+			if state == t.State && f.after == (place{}) {
+				n = n.reconciled(len(p.Rows), p.Next == "" && !late && !cut)
+			}
+			counts[state] = n.String()
+		}
+		c.show(w, r, a, "list", strings.ToUpper(b.name[:1])+b.name[1:], map[string]any{
+			"Box": b.name, "Tabs": tabsWith(b, t), "Tab": t, "Filter": f, "Page": p, "Late": late, "Cut": cut, "Actions": c.offered(b, t, a),
+			"Counts": counts, "Previews": previews,
+		})
+	}
+}
+
+// cut reports whether a list of unfinished messages may be incomplete. Among the messages that have
+// an ordering key, such a list scans only the first 10,000.
+func (c *console) cut(ctx context.Context, b *box, t tab, f filter) (bool, error) {
+	if t.most != mostOpen {
+		return false, nil
+	}
+	known, err := c.sample.now(ctx)
+	return slices.ContainsFunc(known.standings, func(s standing) bool {
+		return s.Cut && (s.Consumer == "") == (b == c.out) && (f.Consumer == "" || f.Consumer == s.Consumer)
+	}), err
+}

@@ -1,0 +1,63 @@
+package console
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/optional"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+// mark records that a message was canceled or erased. The stored state of such a message is
+// processed or forwarded.
+type mark struct{ Canceled, Erased bool }
+
+// readMarks sets the marks of rows, which come from one list, with at most one query. It sets none
+// if the database lacks the tables of migration 3.
+func (b *box) readMarks(ctx context.Context, rows []row) error {
+	type name struct {
+		Consumer string `json:"consumer"`
+		ID       string `json:"id"`
+	}
+	var seqs []int64
+	var names []name
+	for _, r := range rows {
+		switch r.State {
+		case "processed", "forwarded":
+			seqs = append(seqs, r.Seq)
+		case "handled": // a row of inbox_messages has no number
+			names = append(names, name{r.Queue, r.MessageID})
+		}
+	}
+	var statement, list string
+	switch {
+	case len(seqs) > 0:
+		statement, list = b.name+"_marks", jsonList(seqs)
+	case len(names) > 0:
+		statement, list = "handled_marks", jsonList(names)
+	default:
+		return nil
+	}
+	marked, err := optional.Query(uow.Detach(ctx), b.marks, statement, []any{list}, func(rows uow.Rows) (r row, err error) {
+		err = rows.Scan(&r.Seq, &r.Queue, &r.MessageID, &r.Canceled, &r.Erased)
+		return r, err
+	})
+	if errors.Is(err, errors.ErrUnsupported) {
+		return nil
+	}
+	for _, m := range marked {
+		for i, r := range rows {
+			if r.Seq == m.Seq && (r.Seq != 0 || r.Queue == m.Queue && r.MessageID == m.MessageID) {
+				rows[i].mark = mark{r.Canceled || m.Canceled, r.Erased || m.Erased}
+			}
+		}
+	}
+	return err
+}
+
+// jsonList encodes a list argument of a statement.
+func jsonList[T any](values []T) string {
+	list, _ := json.Marshal(values) // cannot fail: the callers pass numbers and strings
+	return string(list)
+}

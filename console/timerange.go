@@ -1,0 +1,157 @@
+package console
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/timeutil"
+)
+
+// timeRange is the resolved From and To of a filter. Both bounds are inclusive, and a zero bound is
+// open.
+type timeRange struct {
+	from, to time.Time
+	now      time.Time // the time that ages such as "90m" are relative to
+}
+
+func parseTimeRange(from, to string, now time.Time) (s timeRange, err error) {
+	s.now = now.UTC().Truncate(time.Microsecond)
+	if s.from, _, err = parseTime(from, s.now); err != nil {
+		return s, fmt.Errorf(`invalid "From" value %q: %w`, inbox.Clean(from, 48), err)
+	}
+	var day bool
+	if s.to, day, err = parseTime(to, s.now); err != nil {
+		return s, fmt.Errorf(`invalid "To" value %q: %w`, inbox.Clean(to, 48), err)
+	}
+	if day {
+		s.to = s.to.Add(24*time.Hour - time.Microsecond)
+	}
+	if !s.to.IsZero() && s.from.After(s.to) {
+		return s, fmt.Errorf(`"From" (%s) is later than "To" (%s); swap the values, or enter an earlier "From"`, utc(s.from), utc(s.to))
+	}
+	return s, nil
+}
+
+var (
+	// The groups are the date, hours and minutes, seconds, and the offset's sign, hours and minutes.
+	// A space counts as a sign, because an unescaped "+" in a URL is decoded as a space.
+	absoluteTime = regexp.MustCompile(`^([1-9]\d{3}-\d\d-\d\d)(?:[t ](\d\d?:\d\d)(:\d\d(?:[.,]\d+)?)?(?: ?([+-]| )([01]\d|2[0-3])(?::?([0-5]\d))?)?)? ?(z|utc)?$`)
+	// The groups are the duration before "ago", the direction, and the duration after the direction.
+	relativeTime = regexp.MustCompile(`^(?:(\d[\d.a-z]*)ago|(in|\+|-|now\+|now-)?(\d[\d.a-z]*))$`)
+	months       = regexp.MustCompile(`\d ?M\b`)
+	unitNames    = strings.NewReplacer(
+		"days", "d", "day", "d", "hours", "h", "hour", "h", "minutes", "m", "minute", "m", "mins", "m", "min", "m", "seconds", "s", "second", "s")
+)
+
+var errTimeFormat = errors.New("use a date such as 2026-01-31, a UTC time such as 2026-01-31 14:30, " +
+	"a time with an offset such as 2026-01-31T14:30:00+02:00, an age such as 90m or 7d, or a future time such as \"in 2h\"")
+
+// parseTime parses one bound. It returns zero for empty text. day reports that the text is a date
+// without a time. Formats whose meaning depends on the locale, such as 01/02/2026, are rejected.
+func parseTime(text string, now time.Time) (at time.Time, day bool, err error) {
+	if months.MatchString(text) {
+		return at, false, errors.New(`"M" could mean minutes or months; use "m" for minutes, or a number of days such as 30d`)
+	}
+	words := strings.Fields(strings.ToLower(text))
+	if m := absoluteTime.FindStringSubmatch(strings.Join(words, " ")); m != nil {
+		return parseAbsolute(m[1], m[2], m[3], m[4], m[5], m[6], m[7])
+	}
+	switch text = strings.Join(words, ""); text {
+	case "":
+		return at, false, nil
+	case "now":
+		return now, false, nil
+	}
+	m := relativeTime.FindStringSubmatch(text)
+	if m == nil {
+		return at, false, errTimeFormat
+	}
+	age, err := timeutil.ParseAge(unitNames.Replace(m[1] + m[3]))
+	if err != nil {
+		return at, false, errTimeFormat
+	}
+	if m[2] == "in" || strings.HasSuffix(m[2], "+") {
+		age = -age
+	}
+	return now.Add(-age).Truncate(time.Microsecond), false, nil
+}
+
+func parseAbsolute(date, clock, seconds, sign, hours, minutes, zone string) (at time.Time, day bool, err error) {
+	offset := "Z"
+	if sign != "" {
+		offset = strings.Replace(sign, " ", "+", 1) + hours + ":" + cmp.Or(minutes, "00")
+	}
+	// Without minutes, a number after a space may be a mistyped time instead of an offset.
+	if sign == " " && minutes == "" || zone != "" && offset != "Z" && offset != "+00:00" {
+		return at, false, errTimeFormat
+	}
+	at, err = time.Parse(time.RFC3339, date+"T"+cmp.Or(clock, "00:00")+cmp.Or(seconds, ":00")+offset)
+	if err != nil {
+		return at, false, errors.New("there is no such date or time; use the order year-month-day and a 24-hour clock")
+	}
+	return at.UTC().Truncate(time.Microsecond), clock == "", nil
+}
+
+func (s timeRange) set() bool { return !s.from.IsZero() || !s.to.IsZero() }
+
+// String describes the range, as in "from 2026-01-31 14:30:00.000 UTC". It is empty if both bounds
+// are open.
+func (s timeRange) String() string {
+	switch {
+	case !s.set():
+		return ""
+	case s.to.IsZero():
+		return "from " + utc(s.from) + " onward"
+	case s.from.IsZero():
+		return "up to " + utc(s.to)
+	}
+	return "from " + utc(s.from) + " to " + utc(s.to)
+}
+
+func (s timeRange) tooEarly(at time.Time) bool { return !s.from.IsZero() && at.Before(s.from) }
+func (s timeRange) tooLate(at time.Time) bool  { return !s.to.IsZero() && at.After(s.to) }
+
+// top returns the initial cursor time of a descending list, whose statement excludes the cursor.
+func (s timeRange) top() time.Time {
+	if s.to.IsZero() || s.to.After(latest) {
+		return latest
+	}
+	return s.to.Add(time.Microsecond)
+}
+
+// ascending restricts the result of one scan to the range. It ends the list once the scan has
+// passed the range, so the statements need no argument for that bound.
+func (s timeRange) ascending(found []row, end place, err error) ([]row, place, error) {
+	if s.tooLate(end.at) {
+		end = place{}
+	}
+	return s.within(found), end, err
+}
+
+// descending is like ascending, for a list that starts with the latest time.
+func (s timeRange) descending(found []row, end place, err error) ([]row, place, error) {
+	if s.tooEarly(end.at) {
+		end = place{}
+	}
+	return s.within(found), end, err
+}
+
+func (s timeRange) within(rows []row) []row {
+	return slices.DeleteFunc(rows, func(r row) bool { return s.tooEarly(r.At) || s.tooLate(r.At) })
+}
+
+// dueTimes converts a range of failure times to a range of due times, for retrying messages that
+// have no failure record. As in the stores' FailureGroups, such a message counts as having failed
+// at its due time, or now if that is earlier. ok is false if no message can match.
+func (s timeRange) dueTimes() (due timeRange, ok bool) {
+	if !s.tooLate(s.now) {
+		s.to = time.Time{}
+	}
+	return s, !s.tooEarly(s.now)
+}
