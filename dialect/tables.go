@@ -45,6 +45,8 @@ package dialect
 //		fence.sql: fence (postgres, mysql), fence_bury (postgres, mysql), fence_bury_ledger (sqlite3), fence_ledger (sqlite3)
 //		find.sql: find_holder, find_message
 //		inbox.sql: before_purge (postgres), begin (postgres), exists, faults (postgres), find, find_first, probe, purge
+//		inbox_cancel.sql: record
+//		inbox_erase.sql: scan_attempts, scan_failures, scan_stored
 //		leased.sql: complete_lease, expire, lease, lease_left (sqlite3), release_lease, renew_lease
 //		lifecycle.sql: count_by_topic, requeue_record (mysql), retry_exists (postgres)
 //		retry.sql: behind (mysql), list_postponed, postpone (mysql)
@@ -58,7 +60,9 @@ package dialect
 //		retry.sql: behind, postpone
 //		stored.sql: append
 //	read or changed by
-//		console.sql: inbox_delayed, inbox_failed, inbox_finished, inbox_last, inbox_open, inbox_overview, inbox_row
+//		attempts.sql: lock_leased
+//		console.sql: inbox_delayed, inbox_failed, inbox_finished, inbox_last, inbox_open, inbox_overview, inbox_previews, inbox_row
+//		console_marks.sql: available (postgres), handled_marks, inbox_marks
 //		database.sql: notices (postgres), tables (postgres), warnings (postgres, mysql)
 //		dead.sql: bury (mysql), consumers, discard_dead, list_dead, purge_rest, replay, replay_failures, replay_ledger
 //		edit.sql: edit, hold_dead, keep_as_was, read_as_was
@@ -66,6 +70,8 @@ package dialect
 //		fence.sql: fence, fence_bury, fence_bury_ledger (sqlite3), fence_ledger (sqlite3)
 //		find.sql: find_former_holder, find_message
 //		inbox.sql: probe, purge, purge_stored
+//		inbox_cancel.sql: finish, lock, marks, purge_marks, reschedule, scan_marks
+//		inbox_erase.sql: erase, scan_stored
 //		lifecycle.sql: count_by_topic, count_retrying, find_record, lock_record, replace_message, requeue_record, retry_exists, update_record
 //		retry.sql: behind (mysql), list_postponed, postpone (mysql), postpone_again, postponed, purge_waiting, retried, retry_now, unpostpone
 //		stored.sql: append, behind (postgres), claim_bounded, find, ledger (sqlite3), reject, release, renew, reserve (postgres), stats
@@ -81,5 +87,6 @@ package dialect
 //		failures.sql: failing_errors
 //		find.sql: find_message
 //		inbox.sql: probe
+//		inbox_erase.sql: scan_failures
 //		lifecycle.sql: failing_for
 //		retry.sql: list_postponed

@@ -131,7 +131,7 @@ func TestF3_OutboxIgnoresTheMarkOfAnEarlierRow(t *testing.T) {
 		_, err = o.Complete(ctx, []outboxstore.Lease{o.claim("requeued")[0].Lease}, true)
 		require.NoError(t, err)
 		require.Equal(t, inbox.ChangeResult{State: inbox.StatePublished}, o.cancel(ctx, "requeued"))
-		require.Equal(t, inbox.EraseResult{Messages: 1}, o.erase(inbox.Erasure{MessageID: "requeued"}))
+		require.Equal(t, inbox.EraseResult{Messages: 1, Errors: 1}, o.erase(inbox.Erasure{MessageID: "requeued"}))
 		row := o.read(reused)
 		require.Equal(t, []bool{false, true}, []bool{row.Canceled, row.Erased})
 	}, "sqlite")
