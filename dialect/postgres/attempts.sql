@@ -19,6 +19,9 @@ SELECT seq FROM inbox_stored WHERE seq = $1::bigint AND receipt = $2::text AND s
 
 -- Adds an inbox entry. Returns its name and message ID if the message may now have too many entries.
 --
+-- At Serializable, the entries are not counted, because reading them would make the transactions of
+-- different messages abort each other. The purge then deletes the excess entries when they expire.
+--
 -- Arguments: $1 consumer, $2 message ID, $3 attempt number, $4 tenant, $5 error, $6 entries to keep.
 -- name: record
 WITH added AS (
@@ -26,7 +29,8 @@ WITH added AS (
     VALUES ('inbox', $1::text, $2::text, clock_timestamp(), $3::int, $4::text, $5::text)
 )
 SELECT name, message_id FROM inbox_schema_attempts
-WHERE box = 'inbox' AND name = $1::text AND message_id = $2::text OFFSET $6::int - 1 LIMIT 1;
+WHERE box = 'inbox' AND name = $1::text AND message_id = $2::text AND current_setting('transaction_isolation') <> 'serializable'
+OFFSET $6::int - 1 LIMIT 1;
 
 -- Adds an entry for each outbox row that this transaction has rejected. Returns the name and message
 -- ID of the messages that may now have too many entries.

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/optional"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage"
@@ -77,7 +78,8 @@ func (h *History) record(ctx context.Context, fn func(context.Context, optional.
 		return false, nil
 	}
 	err := h.attempts.Do(ctx, fn)
-	if err != nil && ctx.Err() == nil {
+	// A serialization failure on PostgreSQL affects only this transaction, so it needs no backoff.
+	if err != nil && ctx.Err() == nil && dialect.Postgres.Classify(err) != dialect.Retryable {
 		now := time.Now()
 		h.failedAt.Store(&now)
 	}

@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"sync"
 	"sync/atomic"
 
@@ -17,8 +18,8 @@ import (
 const retries = 5
 
 // A Feature runs the statements of one SQL file. Its methods return an error that matches
-// [errors.ErrUnsupported] if the file, a table or a privilege is missing. They work again as soon as
-// the cause is fixed.
+// [errors.ErrUnsupported] if the file cannot be loaded, or if a table or privilege is missing. They
+// work again as soon as the database is fixed.
 //
 // A file may have a statement named "available" that reports whether its tables can be read. After
 // such an error, the Feature runs that statement first, which keeps errors out of the server's log.
@@ -35,10 +36,13 @@ func New(work *uow.UnitOfWork, file string) *Feature {
 			return nil, err
 		}
 		queries, err := work.Dialect().Load(file)
-		if err == nil && len(queries) == 0 {
-			err = unavailableError{fmt.Errorf("dialect %s has no file %s; copy it from a built-in dialect, together with migration 3", work.Dialect().Name, file)}
+		switch {
+		case err != nil: // a custom dialect can inherit the file, but override parts.sql
+			return nil, unavailableError{fmt.Errorf("%w; copy %s and its parts from a built-in dialect", err, file)}
+		case len(queries) == 0:
+			return nil, unavailableError{fmt.Errorf("dialect %s has no file %s; copy it from a built-in dialect, together with migration 3", work.Dialect().Name, file)}
 		}
-		return queries, err
+		return queries, nil
 	})}
 }
 
@@ -111,11 +115,22 @@ func (f *Feature) classify(err error) error {
 	case err == nil:
 		f.unavailable.Store(false)
 	case errors.Is(err, errors.ErrUnsupported): // already converted
-	case f.work.Class(err) == dialect.Missing, Denied(err):
+	case f.missing(err), Denied(err):
 		f.unavailable.Store(true)
 		return unavailableError{fmt.Errorf("a table or privilege is missing (%s); %s", err.Error(), remedy)}
 	}
 	return err
+}
+
+// missing reports whether err is about a missing table. The dialect's Classify function may not know
+// the driver's errors, and an unrecognized error would stop all handlers and forwarders.
+func (f *Feature) missing(err error) bool {
+	for _, classify := range []func(error) dialect.Class{f.work.Class, dialect.Postgres.Classify, dialect.MySQL.Classify} {
+		if classify(err) == dialect.Missing {
+			return true
+		}
+	}
+	return strings.Contains(err.Error(), "no such table") // SQLite's drivers have no common error type
 }
 
 // Denied reports whether the server refused a statement for lack of a privilege.

@@ -25,6 +25,12 @@ var (
 		Detail:  "The ticks from first_skipped until before first_sent are not sent.",
 		Remedy:  "To send more missed ticks, raise Recurring.CatchUp.",
 	}
+	logConflict = logline.Info{
+		Event:   "recurring_tick_conflict",
+		Message: "WARNING: tick conflicts with an outbox message",
+		Detail:  "The outbox already has this tick with another payload, or the tick was canceled. This schedule's message is not sent.",
+		Remedy:  "If another service has a schedule with this name and topic, rename one of them.",
+	}
 	logAhead = logline.Info{
 		Event:   "recurring_ahead_of_clock",
 		Message: "WARNING: schedule is ahead of the database clock",

@@ -137,11 +137,13 @@ func (s *Schedule) step(ctx context.Context) (now, done time.Time, err error) {
 		for i, tick := range ticks {
 			messages[i] = s.Message(ctx, tick)
 		}
-		// A conflict means that the outbox has the tick with another payload, so it was sent.
-		if err := s.Outbox.Stage(ctx, s.Topic, messages...); !errors.Is(err, outboxstore.ErrConflict) {
-			return err
+		// Retrying a conflict would block the schedule. Stage has appended the other ticks.
+		err := s.Outbox.Stage(ctx, s.Topic, messages...)
+		if errors.Is(err, outboxstore.ErrConflict) {
+			logConflict.Log(s.Logger, watermill.LogFields{"cause": err.Error()})
+			return nil
 		}
-		return nil
+		return err
 	})
 	if !advanced { // another replica was first, but it may not have sent the later ticks
 		return now.Add(time.Since(read)), first, err

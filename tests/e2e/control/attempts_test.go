@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
@@ -192,6 +193,30 @@ func TestE10_ConcurrentFailuresAreAllRecorded(t *testing.T) {
 	}, "postgres", "mariadb")
 }
 
+func TestE10_SerializableRetriesAreAllRecorded(t *testing.T) {
+	testutil.Extended(t)
+	onEngines(t, func(t *testing.T, s stores) {
+		in := inboxstore.New(s.work.WithIsolation(sql.LevelSerializable))
+		var running sync.WaitGroup
+		for i := range 6 {
+			running.Go(func() {
+				for j := range 15 {
+					p := inbox.Postponed{Key: inbox.Key{Consumer: "billing", MessageID: fmt.Sprint(i, "-", j)}, Topic: "orders", Error: "error"}
+					_, _, err := in.Postpone(t.Context(), p, func(int) time.Duration { return time.Hour })
+					if s.work.Class(err) != dialect.Retryable { // the inbox's own tables can cause serialization failures
+						assert.NoError(t, err)
+					}
+				}
+			})
+		}
+		running.Wait()
+		var stored, recorded int
+		require.NoError(t, s.db.QueryRow(`SELECT count(*), (SELECT count(*) FROM inbox_schema_attempts) FROM inbox_stored`).Scan(&stored, &recorded))
+		require.Positive(t, stored)
+		require.Equal(t, stored, recorded)
+	}, "postgres")
+}
+
 func TestE10_LockedHistoryDoesNotBlockAFailure(t *testing.T) {
 	onEngines(t, func(t *testing.T, s stores) {
 		tx, err := s.db.BeginTx(t.Context(), nil)
@@ -205,29 +230,25 @@ func TestE10_LockedHistoryDoesNotBlockAFailure(t *testing.T) {
 }
 
 func TestF7_FailuresAreStoredWithoutTheHistory(t *testing.T) {
-	for _, engine := range []string{"sqlite", "postgres", "mariadb"} {
-		t.Run(engine, func(t *testing.T) {
-			t.Parallel()
-			d := unmigrated(t, engine)
-			s := d.stores()
-			attemptsFail(t, s, "m", "error")
-			require.NoError(t, d.stores().inbox.Bury(t.Context(), inbox.Dead{Consumer: "billing", MessageID: "dead", Error: "error", Attempts: 1}))
-			attemptsAppend(t, s, "m")
-			attemptsReject(t, s, "error")
-			historyAwait(t, s, 3, `SELECT (SELECT attempts FROM inbox_failures) + (SELECT count(*) FROM inbox_stored) + (SELECT rejections FROM outbox_messages)`)
-			_, inErr := s.inbox.Purge(t.Context(), inboxstore.Retention{}, 10)
-			_, outErr := s.outbox.Purge(t.Context(), outboxstore.PurgePolicy{})
-			require.NoError(t, errors.Join(inErr, outErr))
-			for _, store := range []any{s.inbox, s.outbox} {
-				_, err := store.(attemptsReader).Attempts(t.Context(), "billing", "m")
-				require.ErrorIs(t, err, errors.ErrUnsupported)
-			}
+	t.Parallel()
+	d := unmigrated(t, "sqlite")
+	s := d.stores()
+	attemptsFail(t, s, "m", "error")
+	require.NoError(t, d.stores().inbox.Bury(t.Context(), inbox.Dead{Consumer: "billing", MessageID: "dead", Error: "error", Attempts: 1}))
+	attemptsAppend(t, s, "m")
+	attemptsReject(t, s, "error")
+	historyAwait(t, s, 3, `SELECT (SELECT attempts FROM inbox_failures) + (SELECT count(*) FROM inbox_stored) + (SELECT rejections FROM outbox_messages)`)
+	_, inErr := s.inbox.Purge(t.Context(), inboxstore.Retention{}, 10)
+	_, outErr := s.outbox.Purge(t.Context(), outboxstore.PurgePolicy{})
+	require.NoError(t, errors.Join(inErr, outErr))
+	for _, store := range []any{s.inbox, s.outbox} {
+		_, err := store.(attemptsReader).Attempts(t.Context(), "billing", "m")
+		require.ErrorIs(t, err, errors.ErrUnsupported)
+	}
 
-			require.NoError(t, migrate.Up(t.Context(), d.db, d.dialect))
-			for deadline := time.Now().Add(time.Minute); len(attemptTexts(t, s.inbox, "billing", "m")) == 0; time.Sleep(250 * time.Millisecond) {
-				require.True(t, time.Now().Before(deadline), "the history must start without a restart")
-				attemptsFail(t, s, "m", "error")
-			}
-		})
+	require.NoError(t, migrate.Up(t.Context(), d.db, d.dialect))
+	for deadline := time.Now().Add(time.Minute); len(attemptTexts(t, s.inbox, "billing", "m")) == 0; time.Sleep(250 * time.Millisecond) {
+		require.True(t, time.Now().Before(deadline), "the history must start without a restart")
+		attemptsFail(t, s, "m", "error")
 	}
 }

@@ -176,6 +176,22 @@ func TestF4_ServicesHaveSeparateProgress(t *testing.T) {
 	})
 }
 
+func TestF4_ConflictIsLoggedAndDoesNotBlockTheSchedule(t *testing.T) {
+	inMemory(t, func(t *testing.T, s stores) {
+		r, schedule := newRecurringReplicas(t, s), router.Recurring{Name: "job", Cron: "* * * * *", Topic: "jobs", CatchUp: 3}
+		topicPause(t, s, "jobs") // keeps the rows in the outbox
+		r.runFor(time.Second, schedule)
+		stop := r.start("shipping", router.Recurring{Name: "job", Cron: "2 * * * *", Topic: "jobs", Payload: []byte("other")})
+		time.Sleep(210 * time.Second)
+		stop()
+		r.runFor(time.Second, schedule)
+		topicResume(t, s, "jobs")
+		r.runFor(time.Minute, schedule)
+		require.Equal(t, "00:01 00:02 00:03 00:04", r.times("15:04"))
+		require.Equal(t, 1, r.log.Count("info", "recurring_tick_conflict"), r.log)
+	})
+}
+
 func TestF4_InvalidSchedulesAreRejected(t *testing.T) {
 	inMemory(t, func(t *testing.T, s stores) {
 		for want, change := range map[string]func(*router.Recurring){

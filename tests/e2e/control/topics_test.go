@@ -306,29 +306,25 @@ func TestF2_RoutesObeyPausesAndTheGaugeShowsThem(t *testing.T) {
 }
 
 func TestF7_ForwarderAndSchedulesWithoutTheMigration(t *testing.T) {
-	for _, engine := range []string{"sqlite", "postgres", "mariadb"} {
-		t.Run(engine, func(t *testing.T) {
-			t.Parallel()
-			d := unmigrated(t, engine)
-			s, broker, log := d.stores(), &topicBroker{}, testlog.New()
-			r, err := router.New(router.Config{
-				Outbox: s.outbox, Publisher: broker, Recurring: []router.Recurring{{Name: "beat", Cron: "* * * * * *", Topic: "beats"}},
-			}, log)
-			require.NoError(t, err)
-			topicRun(t, r.Run)
-			topicAppend(t, s, "orders", "", "before")
-			broker.await(t, 1)
-			topicEventually(t, func() bool { return log.Has("error", "recurring_unavailable", "migrate up") })
+	t.Parallel()
+	d := unmigrated(t, "sqlite")
+	s, broker, log := d.stores(), &topicBroker{}, testlog.New()
+	r, err := router.New(router.Config{
+		Outbox: s.outbox, Publisher: broker, Recurring: []router.Recurring{{Name: "beat", Cron: "* * * * * *", Topic: "beats"}},
+	}, log)
+	require.NoError(t, err)
+	topicRun(t, r.Run)
+	topicAppend(t, s, "orders", "", "before")
+	broker.await(t, 1)
+	topicEventually(t, func() bool { return log.Has("error", "recurring_unavailable", "migrate up") })
 
-			require.NoError(t, migrate.Up(t.Context(), d.db, d.dialect))
-			topicPause(t, s, "orders")
-			topicAppend(t, s, "orders", "", "after")
-			broker.await(t, 2)
-			_, isTick := router.Tick(broker.all()[1])
-			require.True(t, isTick)
-			require.NotContains(t, broker.ids(), "after")
-			require.Equal(t, 1, log.Count("info", "outbox_pauses_unreadable"), log)
-			require.Equal(t, 1, log.Count("error", "recurring_unavailable"), log)
-		})
-	}
+	require.NoError(t, migrate.Up(t.Context(), d.db, d.dialect))
+	topicPause(t, s, "orders")
+	topicAppend(t, s, "orders", "", "after")
+	broker.await(t, 2)
+	_, isTick := router.Tick(broker.all()[1])
+	require.True(t, isTick)
+	require.NotContains(t, broker.ids(), "after")
+	require.Equal(t, 1, log.Count("info", "outbox_pauses_unreadable"), log)
+	require.Equal(t, 1, log.Count("error", "recurring_unavailable"), log)
 }

@@ -1,0 +1,292 @@
+package control_test
+
+import (
+	"context"
+	"crypto/rand"
+	"database/sql"
+	"errors"
+	"fmt"
+	"io/fs"
+	"net/url"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"testing/fstest"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+	"github.com/go-sql-driver/mysql"
+	"github.com/jackc/pgx/v5/pgxpool"
+	"github.com/stretchr/testify/require"
+	sdkmetric "go.opentelemetry.io/otel/sdk/metric"
+	"go.opentelemetry.io/otel/sdk/metric/metricdata"
+
+	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
+	"github.com/watermill-inbox/watermill-inbox/migrate"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+	"github.com/watermill-inbox/watermill-inbox/router"
+	"github.com/watermill-inbox/watermill-inbox/tests/services/servicetest"
+	"github.com/watermill-inbox/watermill-inbox/tests/testlog"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+	"github.com/watermill-inbox/watermill-inbox/uow/pgxuow"
+)
+
+// optionalService is a running router that uses every background worker.
+type optionalService struct {
+	stores
+	t       *testing.T
+	owner   *database
+	input   message.Publisher
+	output  *topicBroker
+	metrics *sdkmetric.ManualReader
+	log     *testlog.Logger
+	stop    func()
+	rounds  int
+}
+
+func startOptionalService(t *testing.T, owner *database, work *uow.UnitOfWork) *optionalService {
+	broker := historyBroker(t)
+	s := &optionalService{
+		stores: stores{work: work, inbox: inboxstore.New(work), outbox: outboxstore.New(work)},
+		t:      t, owner: owner, input: broker, metrics: sdkmetric.NewManualReader(), log: testlog.New(),
+		output: &topicBroker{before: func(msg *message.Message) error {
+			if strings.HasPrefix(msg.UUID, "bad") {
+				return outboxstore.Rejected(errors.New("bad order"))
+			}
+			return nil
+		}},
+	}
+	r, err := router.New(router.Config{
+		Inbox: s.inbox, Outbox: s.outbox, Publisher: s.output, EnableInbox: router.On,
+		Retry:         router.Retry{Tries: 1, Pauses: []time.Duration{time.Millisecond}, Aside: router.On},
+		Forwarder:     outboxstore.ForwarderConfig{MaxRejections: 1},
+		Retention:     router.Retention{Every: time.Second},
+		Recurring:     []router.Recurring{{Name: "beat", Cron: "* * * * * *", Topic: "beats"}},
+		MeterProvider: sdkmetric.NewMeterProvider(sdkmetric.WithReader(s.metrics)),
+	}, s.log)
+	require.NoError(t, err)
+	r.AddConsumerHandler("billing", "orders", broker, func(msg *message.Message) error {
+		if strings.HasPrefix(msg.UUID, "bad") {
+			return errors.New("bad order")
+		}
+		invoice := message.NewMessage(msg.UUID, nil)
+		return errors.Join(s.outbox.Stage(msg.Context(), "invoices", invoice), s.outbox.Stage(msg.Context(), "invoices", invoice))
+	})
+	s.stop = historyRun(t, r)
+	return s
+}
+
+func (s *optionalService) count(query string) (n int) {
+	require.NoError(s.t, s.owner.db.QueryRow(s.owner.dialect.Rewrite(query)).Scan(&n))
+	return n
+}
+
+func (s *optionalService) await(condition func() bool) {
+	s.t.Helper()
+	for deadline := time.Now().Add(time.Minute); !condition(); time.Sleep(50 * time.Millisecond) {
+		require.True(s.t, time.Now().Before(deadline), s.log)
+	}
+}
+
+// requireWorking checks the features that need no table of migration 3.
+func (s *optionalService) requireWorking() {
+	t, ctx := s.t, s.t.Context()
+	s.rounds++
+	good, bad := fmt.Sprint("good", s.rounds), fmt.Sprint("bad", s.rounds)
+	require.NoError(t, s.input.Publish("orders", message.NewMessage(good, nil), message.NewMessage(bad, nil)))
+	topicAppend(t, s.stores, "invoices", "", bad)
+	s.await(func() bool {
+		return slices.Contains(s.output.ids(), good) && s.count(`SELECT count(*) FROM inbox_stored WHERE state = 'dead'`) == s.rounds &&
+			s.count(`SELECT count(*) FROM outbox_messages WHERE state = 'dead'`) == s.rounds
+	})
+	_, findErr := s.inbox.(*inboxstore.Store).Find(ctx, inbox.Lookup{MessageID: good})
+	_, listErr := s.outbox.(*outboxstore.Store).List(ctx, outboxstore.Filter{State: outboxstore.Forwarded})
+	_, inErr := s.inbox.Purge(ctx, inboxstore.Retention{Processed: time.Hour, Stored: time.Hour}, 10)
+	_, outErr := s.outbox.Purge(ctx, outboxstore.PurgePolicy{Forwarded: time.Hour})
+	require.NoError(t, errors.Join(findErr, listErr, inErr, outErr))
+	s.await(func() bool {
+		var data metricdata.ResourceMetrics
+		require.NoError(t, s.metrics.Collect(ctx, &data))
+		text := fmt.Sprint(data)
+		return strings.Contains(text, "outbox.depth") && strings.Contains(text, "stored.depth")
+	})
+}
+
+// requireControls checks that the service has gained the features of migration 3, and stops it.
+func (s *optionalService) requireControls() {
+	s.await(func() bool {
+		s.requireWorking()
+		time.Sleep(500 * time.Millisecond) // the history backs off after a failed write
+		return s.count(`SELECT count(DISTINCT box) FROM inbox_schema_attempts`) == 2
+	})
+	topicPause(s.t, s.stores, "invoices")
+	s.await(func() bool {
+		return s.log.Has("info", "outbox_topic_paused") && s.count(`SELECT count(*) FROM outbox_messages WHERE topic = 'beats'`) > 0
+	})
+	s.requireQuiet()
+	require.Equal(s.t, 2, s.count(`SELECT count(DISTINCT box) FROM inbox_schema_activity`))
+}
+
+// requireQuiet stops the service, and checks that it has logged few problems.
+func (s *optionalService) requireQuiet() {
+	s.stop()
+	require.Equal(s.t, s.log.Count("error"), s.log.Count("error", "bad order")+s.log.Count("error", "recurring_unavailable"), s.log)
+	require.LessOrEqual(s.t, s.log.Count("error", "recurring_unavailable"), 2, s.log)
+	require.LessOrEqual(s.t, s.log.Count("info", "WARNING"), 4, s.log)
+}
+
+// optionalRole creates a role with the privileges that a service needed before migration 3. It
+// returns the role's connection string, and a function that grants privileges on the new tables.
+func optionalRole(t *testing.T, d *database) (dsn string, grantNew func(privileges string)) {
+	role := "service_" + strings.ToLower(rand.Text()[:16])
+	exec := func(statement string) {
+		_, err := d.db.Exec(statement)
+		require.NoError(t, err)
+	}
+	grant := func(privileges string, tables ...string) {
+		for _, table := range tables {
+			exec(d.dialect.Rewrite("GRANT " + privileges + " ON " + table + " TO " + role))
+		}
+	}
+	exec("CREATE USER " + role)
+	t.Cleanup(func() { exec("DROP USER " + role) })
+	grant(optionalAll, tables[:4]...)
+	grant("SELECT", "inbox_schema")
+	if d.engine == "mariadb" {
+		grant(optionalAll, "outbox_messages_ids", "outbox_messages_numbers", "inbox_stored_numbers")
+		cfg, err := mysql.ParseDSN(d.dsn)
+		require.NoError(t, err)
+		cfg.User, cfg.Passwd = role, ""
+		dsn = cfg.FormatDSN()
+	} else {
+		t.Cleanup(func() { exec("DROP OWNED BY " + role) })
+		schema := "public"
+		if named := d.dialect.Names().Schema; named != "" {
+			schema = named
+		}
+		grant("USAGE", "SCHEMA "+schema, "ALL SEQUENCES IN SCHEMA "+schema)
+		address, err := url.Parse(d.dsn)
+		require.NoError(t, err)
+		address.User = url.User(role)
+		dsn = address.String()
+	}
+	return dsn, func(privileges string) { grant(privileges, tables[4:]...) }
+}
+
+const optionalAll = "SELECT, INSERT, UPDATE, DELETE"
+
+func optionalWork(t *testing.T, d database, dsn string) *uow.UnitOfWork {
+	d.dsn = dsn
+	d.connect(t)
+	return d.stores().work
+}
+
+func optionalGainsPrivileges(s *optionalService, grantNew func(string)) {
+	s.requireWorking()
+	grantNew("SELECT")
+	s.requireWorking()
+	grantNew(optionalAll)
+	s.requireControls()
+}
+
+func TestF7_ServiceWithoutPrivileges(t *testing.T) {
+	t.Parallel()
+	for _, engine := range []string{"postgres", "mariadb"} {
+		t.Run(engine, func(t *testing.T) {
+			if engine != "postgres" {
+				testutil.Extended(t)
+			}
+			t.Parallel()
+			d := migrated(t, engine)
+			dsn, grantNew := optionalRole(t, d)
+			optionalGainsPrivileges(startOptionalService(t, d, optionalWork(t, *d, dsn)), grantNew)
+		})
+	}
+}
+
+func TestF7_ServiceWithPgxAndCustomNames(t *testing.T) {
+	testutil.Extended(t)
+	t.Parallel()
+	d := &database{engine: "postgres", dsn: servicetest.PostgresDSN(t), dialect: dialect.Postgres.WithNames(dialect.Names{
+		Schema: "shop", Inbox: "seen", Outbox: "sent", Version: "version",
+	})}
+	d.connect(t)
+	_, err := d.db.Exec("CREATE SCHEMA shop")
+	require.NoError(t, err)
+	require.NoError(t, migrate.Up(t.Context(), d.db, d.dialect))
+	dsn, grantNew := optionalRole(t, d)
+	pool, err := pgxpool.New(context.Background(), dsn)
+	require.NoError(t, err)
+	t.Cleanup(pool.Close)
+	optionalGainsPrivileges(startOptionalService(t, d, uow.New(pgxuow.Pool(pool), d.dialect)), grantNew)
+}
+
+func TestF7_MigrationIsRevertedWhileTheServiceRuns(t *testing.T) {
+	testutil.Extended(t)
+	t.Parallel()
+	for _, engine := range []string{"sqlite", "postgres", "mariadb", "pgbouncer"} {
+		t.Run(engine, func(t *testing.T) {
+			t.Parallel()
+			var d *database
+			var work *uow.UnitOfWork
+			if engine == "pgbouncer" {
+				direct, through := servicetest.PgBouncerDSN(t)
+				d = &database{engine: "postgres", dsn: direct, dialect: dialect.Postgres}
+				d.connect(t)
+				require.NoError(t, migrate.Up(t.Context(), d.db, d.dialect))
+				db, err := sql.Open("postgres", through+"&binary_parameters=yes")
+				require.NoError(t, err)
+				t.Cleanup(func() { require.NoError(t, db.Close()) })
+				work = uow.New(uow.SQL(db, uow.Unprepared()), d.dialect)
+			} else {
+				d = migrated(t, engine)
+				work = optionalWork(t, *d, d.dsn)
+			}
+			s := startOptionalService(t, d, work)
+			s.requireWorking()
+			require.NoError(t, migrate.BackTo(t.Context(), d.db, d.dialect, 2))
+			s.requireWorking()
+			s.await(func() bool { return s.log.Has("error", "recurring_unavailable") })
+			require.NoError(t, migrate.Up(t.Context(), d.db, d.dialect))
+			s.requireControls()
+		})
+	}
+}
+
+// A custom dialect that overrides only some files inherits the new files from a built-in dialect.
+func TestF7_ServiceWithACustomDialect(t *testing.T) {
+	t.Parallel()
+	t.Run("parts.sql of an earlier release", func(t *testing.T) {
+		testutil.Extended(t)
+		t.Parallel()
+		d, files := unmigrated(t, "postgres"), fstest.MapFS{}
+		names, err := fs.Glob(d.dialect.SQL, "*.sql")
+		require.NoError(t, err)
+		for _, name := range names {
+			text, err := fs.ReadFile(d.dialect.SQL, name)
+			require.NoError(t, err)
+			files[name] = &fstest.MapFile{Data: regexp.MustCompile(`-- part: readable\n.*`).ReplaceAll(text, nil)}
+		}
+		d.dialect.SQL = files
+		s := startOptionalService(t, d, d.stores().work)
+		s.requireWorking()
+		s.requireQuiet()
+	})
+	for _, engine := range []string{"sqlite", "postgres"} {
+		t.Run("Classify without Missing on "+engine, func(t *testing.T) {
+			if engine != "sqlite" {
+				testutil.Extended(t)
+			}
+			t.Parallel()
+			d := unmigrated(t, engine)
+			d.dialect.Classify = func(error) dialect.Class { return dialect.Other }
+			s := startOptionalService(t, d, d.stores().work)
+			s.requireWorking()
+			s.requireQuiet()
+		})
+	}
+}
