@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
@@ -20,7 +19,6 @@ type queues struct {
 	mu   sync.Mutex
 	subs map[string]*outboxstore.Store // queues of the consumers that have subscribed in this process
 
-	purgedMark atomic.Int64 // the sequence number after which purgeMarks continues
 }
 
 func (s *Store) openQueues() error {

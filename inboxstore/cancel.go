@@ -21,7 +21,8 @@ import (
 //
 // A running, dead, processed or unknown message is not changed, and the result has its state. A
 // message is running from the moment a [Subscriber] claims it. A handler's transaction sees its own
-// message as processed.
+// message as processed. A broker's message that was stored before its consumer was renamed is not
+// changed either.
 //
 // Cancel writes in the transaction of ctx, if there is one. It waits at most [LockWait] for each
 // lock. It returns [errors.ErrUnsupported] if the database lacks migration 3, or the role lacks
@@ -108,7 +109,9 @@ func (s *Store) change(ctx context.Context, r changeRequest) (result inbox.Chang
 				return err
 			}
 			state := c.state()
-			if result = r.unchanged(state); !isChangeable(state) {
+			// A message without an inbox row is not deduplicated under its consumer's new name,
+			// so a handler may be processing a redelivery.
+			if result = r.unchanged(state); !isChangeable(state) || c.ledger == nil && !c.renamedAt().IsZero() {
 				return nil
 			}
 			if timeout != nil {

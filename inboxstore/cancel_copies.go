@@ -88,16 +88,25 @@ func (c *copies) keys(row *fact) []inbox.Key {
 	return []inbox.Key{key, inner}
 }
 
-// recordTime returns the time for the inbox row of a canceled message. A renamed consumer honors
-// only those rows of its former name that precede the rename, so such a row must still precede it.
-func (c *copies) recordTime() time.Time {
-	at := c.now
+// renamedAt returns the time at which the consumer was renamed, if one of the message's rows
+// precedes that time. Otherwise it returns the zero time.
+func (c *copies) renamedAt() (at time.Time) {
 	for successor, renamed := range c.renames {
-		if c.ledger != nil && c.renames.isFormer(successor, *c.ledger) && renamed.Before(at) {
-			at = renamed.Add(-time.Microsecond)
+		former := func(f fact) bool { return f.Consumer == c.consumer && c.renames.isFormer(successor, f) }
+		if slices.ContainsFunc(c.all, former) && (at.IsZero() || renamed.Before(at)) {
+			at = renamed
 		}
 	}
 	return at
+}
+
+// recordTime returns the time for the inbox row of a canceled message. A renamed consumer honors
+// only those rows of its former name that precede the rename, so the new row must precede it too.
+func (c *copies) recordTime() time.Time {
+	if renamed := c.renamedAt(); !renamed.IsZero() {
+		return renamed.Add(-time.Microsecond)
+	}
+	return c.now
 }
 
 // renameTimes holds the time at which each renamed consumer first used its name.

@@ -2,7 +2,6 @@ package inboxstore
 
 import (
 	"context"
-	"errors"
 	"slices"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
@@ -41,14 +40,7 @@ func (s *Store) readMarksIfAvailable(ctx context.Context, rows facts) error {
 	if !slices.ContainsFunc(rows, func(f fact) bool { return f.state == recordProcessed }) {
 		return nil
 	}
-	return ignoreUnsupported(s.optional.cancel.Do(ctx, rows.readMarks))
-}
-
-func ignoreUnsupported(err error) error {
-	if errors.Is(err, errors.ErrUnsupported) {
-		return nil
-	}
-	return err
+	return optional.IgnoreUnsupported(s.optional.cancel.Do(ctx, rows.readMarks))
 }
 
 // hideErased corrects the Accept results for duplicates of erased messages. The empty payload of
@@ -74,36 +66,4 @@ func (s *Store) hideErased(ctx context.Context, results []outboxstore.Result) er
 		}
 	}
 	return err
-}
-
-// purgeMarks examines the next page of marks, and deletes those whose row is gone. A page is larger
-// than limit, so that the marks keep up with the rows that Purge deletes.
-func (s *Store) purgeMarks(ctx context.Context, limit int) error {
-	type mark struct{ seq, rows int64 }
-	size := 10 * min(max(limit, 100), 1000)
-	page, err := optional.Query(ctx, s.optional.cancel, "scan_marks", []any{s.stored.purgedMark.Load(), size}, func(rows uow.Rows) (m mark, err error) {
-		err = rows.Scan(&m.seq, &m.rows)
-		return m, err
-	})
-	var orphans []int64
-	for _, m := range page {
-		if m.rows == 0 {
-			orphans = append(orphans, m.seq)
-		}
-	}
-	if err == nil && len(orphans) > 0 {
-		err = s.optional.cancel.Do(ctx, func(ctx context.Context, tx optional.Tx) error {
-			_, err := tx.Exec(ctx, "purge_marks", seqList(orphans...))
-			return err
-		})
-	}
-	if err != nil {
-		return ignoreUnsupported(err)
-	}
-	var last int64 // start again after the last page
-	if len(page) == size {
-		last = page[size-1].seq
-	}
-	s.stored.purgedMark.Store(last)
-	return nil
 }

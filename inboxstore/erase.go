@@ -7,7 +7,6 @@ import (
 	"maps"
 	"math"
 	"slices"
-	"strings"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
@@ -85,6 +84,9 @@ func (tx eraseTx) attempts(ctx context.Context, id string) (map[string]map[strin
 
 // byID erases the message for each consumer that has a record of it.
 func (r *eraser) byID(ctx context.Context) error {
+	if err := r.deliveredAttempts(ctx); err != nil { // first, because it needs the message's own attempts
+		return err
+	}
 	var consumers []string
 	id := r.erasure.MessageID
 	err := r.store.inEraseTx(ctx, func(ctx context.Context, tx eraseTx) error {
@@ -144,21 +146,16 @@ func (r *eraser) scan(ctx context.Context, statement string) error {
 // message erases one consumer's rows of one message, in one transaction.
 func (r *eraser) message(ctx context.Context, m holder) error {
 	s, e := r.store, r.erasure
-	mayBeFormer := strings.HasSuffix(e.Consumer, "/"+m.consumer) || strings.HasSuffix(m.consumer, "/"+e.Consumer)
-	if r.seen[m] || m.id == rowformat.RenameMarker || e.Consumer != "" && e.Consumer != m.consumer && !mayBeFormer {
+	if r.seen[m] || m.id == rowformat.RenameMarker || e.Consumer != "" && e.Consumer != m.consumer {
 		return nil
 	}
 	r.seen[m] = true
-	option := uow.At(sql.LevelReadCommitted)
-	if e.DryRun {
-		option = uow.ReadOnly()
-	}
 	var plan erasePlan
 	err := untilStable(func() error {
 		return s.inEraseTx(ctx, func(ctx context.Context, tx eraseTx) error {
 			plan = erasePlan{}
 			c, err := s.readCopies(ctx, tx.cancel, m.consumer, m.id)
-			if err != nil || !c.belongsTo(e.Consumer) {
+			if err != nil {
 				return err
 			}
 			attempts, err := tx.attempts(ctx, m.id)
@@ -166,7 +163,7 @@ func (r *eraser) message(ctx context.Context, m holder) error {
 				return err
 			}
 			return s.withLockWait(ctx, tx.cancel, func() error { return s.applyErasure(ctx, tx, e, c, plan) })
-		}, option)
+		}, r.txOption())
 	})
 	switch {
 	case s.work.Class(err) == dialect.LockTimeout, errors.Is(err, errUnstable):
@@ -179,9 +176,10 @@ func (r *eraser) message(ctx context.Context, m holder) error {
 	return nil
 }
 
-// belongsTo reports whether consumer wrote the rows under its current or its former name. An empty
-// consumer matches all rows.
-func (c *copies) belongsTo(consumer string) bool {
-	return consumer == "" || consumer == c.consumer ||
-		slices.ContainsFunc(c.all, func(f fact) bool { return f.Consumer == c.consumer && c.renames.isFormer(consumer, f) })
+// txOption returns the option of a transaction that erases data, or only counts it in a dry run.
+func (r *eraser) txOption() uow.Option {
+	if r.erasure.DryRun {
+		return uow.ReadOnly()
+	}
+	return uow.At(sql.LevelReadCommitted)
 }

@@ -37,18 +37,21 @@ func planErasure(e inbox.Erasure, c *copies, attempts map[string]int) (p erasePl
 			p.rows = append(p.rows, row)
 		}
 	}
+	current := c.current()
+	foreign := current != nil && !selects(current.Tenant) // canceling could hit another tenant's message
 	for tenant, n := range attempts {
 		if selects(tenant) {
 			p.counts.Errors += n
+		} else if len(named) == 0 {
+			foreign = true
 		}
 	}
-	current := c.current()
 	if c.ledger != nil {
 		p.cancel = c.ledger.state != stateProcessed
 	} else {
 		p.cancel = c.failure != nil || current != nil && current.state != recordProcessed
 	}
-	p.cancel = p.cancel && selects(p.tenant)
+	p.cancel = p.cancel && selects(p.tenant) && !foreign
 	p.counts.Messages = len(p.rows)
 	if p.failure = c.failure != nil && selects(p.tenant); p.failure {
 		p.counts.Errors++

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/optional"
 	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
 )
@@ -78,6 +79,11 @@ func (s *Store) cancelErased(ctx context.Context, tx eraseTx, c *copies, tenant 
 			if err != nil || state != stateFresh && key.MessageID == c.id {
 				return 0, cmp.Or(err, errUnstable)
 			}
+			if state == stateFresh && key.MessageID != c.id { // markCanceled sets the time of the other row
+				if _, err := tx.cancel.Exec(ctx, "record", c.consumer, key.MessageID, stateProcessed, c.recordTime().UnixMicro()); err != nil {
+					return 0, err
+				}
+			}
 		}
 	}
 	if seq = row.Seq; seq == 0 {
@@ -101,14 +107,26 @@ func (s *Store) insertEmpty(ctx context.Context, c *copies, tenant string) (seq 
 // That rolls back the error text, which may contain the erased data, and ends the delivery's
 // retries. Call it after writing the failure count, which waits for a concurrent erasure.
 func (s *Store) requireUnerased(ctx context.Context, consumer, id string) error {
+	if !mayBeErased(ctx, consumer, id) {
+		return nil
+	}
 	if state, err := s.inboxState(ctx, consumer, id); err != nil || state != stateProcessed {
 		return err
 	}
-	return ignoreUnsupported(s.optional.cancel.Do(ctx, func(ctx context.Context, tx optional.Tx) error {
+	return optional.IgnoreUnsupported(s.optional.cancel.Do(ctx, func(ctx context.Context, tx optional.Tx) error {
 		c, err := s.readCopies(ctx, tx, consumer, id)
 		if err != nil || c.current() == nil || !c.current().Erased {
 			return err
 		}
 		return inbox.ErrInFlight
 	}))
+}
+
+// mayBeErased reports whether an erasure of the given ID applies to the failure that ctx describes.
+// A provisional count has no error text to reject. An ID that a middleware changes can be shared
+// by other messages, whose failures must still be counted.
+func mayBeErased(ctx context.Context, consumer, id string) bool {
+	d, _ := delivery.DetailsIn(ctx)
+	shared := d.Broker && !d.KeyConfirmed && !d.GeneratedID && heldBy(ctx, inbox.Key{Consumer: consumer, MessageID: id}) == nil
+	return !d.Provisional && !shared
 }

@@ -23,7 +23,7 @@ func (m *Memory) Fail(ctx context.Context, f inbox.Failure) (attempts int, err e
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	id := identities(key)[0]
-	if row := m.rows[id]; row != nil && row.accepted != nil && row.accepted.erased {
+	if row := m.rows[id]; row != nil && row.accepted != nil && row.accepted.erased && mayBeErased(ctx, f.Consumer, f.MessageID) {
 		return 0, inbox.ErrInFlight // see Store.requireUnerased
 	}
 	known := m.failures[id]

@@ -11,17 +11,19 @@ import (
 type optionalFeatures struct {
 	history *activity.History
 
-	pauses *pauses.Table
-	cancel *optional.Feature
-	erase  *optional.Feature
+	pauses  *pauses.Table
+	cancel  *optional.Feature
+	erase   *optional.Feature
+	sweeper *optional.Sweeper
 }
 
 func newOptionalFeatures(work *uow.UnitOfWork) optionalFeatures {
 	return optionalFeatures{
 		history: activity.NewHistory(work, optional.Inbox),
 
-		pauses: pauses.NewTable(work, optional.Inbox),
-		cancel: optional.New(work, "inbox_cancel.sql"),
-		erase:  optional.New(work, "inbox_erase.sql"),
+		pauses:  pauses.NewTable(work, optional.Inbox),
+		cancel:  optional.New(work, "inbox_cancel.sql"),
+		erase:   optional.New(work, "inbox_erase.sql"),
+		sweeper: new(optional.Sweeper),
 	}
 }

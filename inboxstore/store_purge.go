@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
-	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
 // Retention specifies how long [Store.Purge] keeps rows, measured by the database's clock. A zero
@@ -95,7 +94,7 @@ func (s *Store) Purge(ctx context.Context, keep Retention, limit int) (int64, er
 		total += n
 	}
 	if max(keep.Processed, keep.Stored, keep.Dead) > 0 {
-		if err := s.purgeMarks(uow.Detach(ctx), limit); err != nil {
+		if err := s.optional.sweeper.Sweep(ctx, s.optional.cancel, limit); err != nil {
 			return total, fmt.Errorf("inboxstore: purge marks: %w", err)
 		}
 	}

@@ -27,6 +27,9 @@ func (t *turn) failed(cause error, begun bool) error {
 	if r.innerID == "" && !r.delivery.FailedInside() && t.isDuplicate(r) {
 		return nil
 	}
+	if stored := r.distinct(); stored.key.MessageID != r.key.MessageID && t.isDuplicate(stored) {
+		return nil // the message was canceled or erased under its generated ID
+	}
 	if RetryAfter(cause) > 0 {
 		r.details.Grace = t.grace
 	}

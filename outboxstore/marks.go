@@ -2,10 +2,8 @@ package outboxstore
 
 import (
 	"context"
-	"database/sql"
 	"errors"
 	"fmt"
-	"slices"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/optional"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -77,53 +75,12 @@ func requireMarks(ctx context.Context, tx optional.Tx) error {
 	return fmt.Errorf("%w: the outbox's schema lacks the tables of migration 3, or this role cannot read them; run `watermill-inbox migrate up`, and grant this role the privileges that `watermill-inbox check` prints", errors.ErrUnsupported)
 }
 
-// purgeMarks deletes marks whose rows are gone. Each call examines the next page of marks, because
-// rows are not deleted in sequence order, and earlier releases delete rows but not their marks. A
-// page is ten times as large as a purge chunk, so the marks cannot accumulate.
+// purgeMarks deletes the next page of marks whose rows are gone.
 func (s *Store) purgeMarks(ctx context.Context, chunk int) error {
 	if s.queue != nil {
 		return nil
 	}
-	ctx = uow.Detach(ctx)
-	size := 10 * min(chunk, MaxPage)
-	type entry struct {
-		seq  int64
-		gone bool
-	}
-	page, err := optional.Query(ctx, s.optional.cancel, "sweep", []any{s.optional.swept.Load(), size}, func(rows uow.Rows) (e entry, err error) {
-		err = rows.Scan(&e.seq, &e.gone)
-		return e, err
-	})
-	if err != nil {
-		return ignoreUnsupported(err)
-	}
-	var gone []int64
-	for _, e := range page {
-		if e.gone {
-			gone = append(gone, e.seq)
-		}
-	}
-	for part := range slices.Chunk(gone, MaxPage) {
-		err := s.optional.cancel.Do(ctx, func(ctx context.Context, tx optional.Tx) error {
-			return execList(ctx, tx, "purge", part)
-		}, uow.At(sql.LevelReadCommitted))
-		if err != nil {
-			return ignoreUnsupported(err)
-		}
-	}
-	if len(page) < size {
-		s.optional.swept.Store(0)
-	} else {
-		s.optional.swept.Store(page[size-1].seq)
-	}
-	return nil
-}
-
-func ignoreUnsupported(err error) error {
-	if errors.Is(err, errors.ErrUnsupported) {
-		return nil
-	}
-	return err
+	return s.optional.sweeper.Sweep(ctx, s.optional.cancel, chunk)
 }
 
 // execList runs a statement whose first argument is a list of sequence numbers, unless the list is

@@ -3,7 +3,6 @@ package outboxstore
 import (
 	"errors"
 	"fmt"
-	"sync/atomic"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/activity"
 	"github.com/watermill-inbox/watermill-inbox/internal/optional"
@@ -16,20 +15,20 @@ import (
 type optionalFeatures struct {
 	history *activity.History
 
-	pauses *pauses.Table
-	cancel *optional.Feature
-	erase  *optional.Feature
-	swept  *atomic.Int64 // the sequence number after which the next purge examines the marks
+	pauses  *pauses.Table
+	cancel  *optional.Feature
+	erase   *optional.Feature
+	sweeper *optional.Sweeper
 }
 
 func newOptionalFeatures(work *uow.UnitOfWork) optionalFeatures {
 	return optionalFeatures{
 		history: activity.NewHistory(work, optional.Outbox),
 
-		pauses: pauses.NewTable(work, optional.Outbox),
-		cancel: optional.New(work, "outbox_cancel.sql"),
-		erase:  optional.New(work, "outbox_erase.sql"),
-		swept:  new(atomic.Int64),
+		pauses:  pauses.NewTable(work, optional.Outbox),
+		cancel:  optional.New(work, "outbox_cancel.sql"),
+		erase:   optional.New(work, "outbox_erase.sql"),
+		sweeper: new(optional.Sweeper),
 	}
 }
 

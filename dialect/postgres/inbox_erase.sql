@@ -51,6 +51,10 @@ SELECT k.name, a.tenant_id, a.n FROM names AS k CROSS JOIN LATERAL (
 DELETE FROM inbox_schema_attempts
 WHERE box = 'inbox' AND name = $1::text AND message_id = $2::text AND (length($3::text) = 0 OR tenant_id IN ('', $3::text));
 
+-- Like delete_attempts, but deletes only the attempts whose tenant is exactly $3.
+-- name: delete_tenant_attempts
+DELETE FROM inbox_schema_attempts WHERE box = 'inbox' AND name = $1::text AND message_id = $2::text AND tenant_id = $3::text;
+
 -- Removes the data of a locked, processed row.
 --
 -- Arguments: $1 sequence number, $2 the editor's line for the original of an edited message, or NULL.

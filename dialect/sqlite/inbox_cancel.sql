@@ -49,16 +49,16 @@ ON CONFLICT (seq) DO UPDATE SET canceled_at = excluded.canceled_at, erased_at = 
 UPDATE inbox_messages SET state = 'p', receipt = NULL, lease_until = NULL, recorded_at = ?4
 WHERE consumer = ?1 AND message_id = ?2 AND state = ?3;
 
--- Returns one page of marks: the sequence number, and 1 if the marked row still exists.
+-- Returns one page of marks: the sequence number, and whether the marked row is gone.
 --
 -- Arguments: ?1 sequence number after which the page starts, ?2 page size.
--- name: scan_marks
-SELECT k.seq, (SELECT count(*) FROM inbox_stored AS o WHERE o.seq = k.seq)
+-- name: sweep
+SELECT k.seq, (SELECT count(*) FROM inbox_stored AS o WHERE o.seq = k.seq) = 0
 FROM inbox_stored_marks AS k WHERE k.seq > ?1 ORDER BY k.seq LIMIT ?2;
 
 -- Deletes marks whose row no longer exists.
 --
 -- Arguments: ?1 JSON array of sequence numbers.
--- name: purge_marks
+-- name: purge
 DELETE FROM inbox_stored_marks AS k
 WHERE k.seq IN (SELECT value FROM json_each(?1)) AND NOT EXISTS (SELECT 1 FROM inbox_stored AS o WHERE o.seq = k.seq);

@@ -49,6 +49,10 @@ GROUP BY a.name, a.tenant_id;
 DELETE FROM inbox_schema_attempts
 WHERE box = 'inbox' AND name = ?1 AND message_id = ?2 AND (length(?3) = 0 OR tenant_id IN ('', ?3));
 
+-- Like delete_attempts, but deletes only the attempts whose tenant is exactly ?3.
+-- name: delete_tenant_attempts
+DELETE FROM inbox_schema_attempts WHERE box = 'inbox' AND name = ?1 AND message_id = ?2 AND tenant_id = ?3;
+
 -- Removes the data of a locked, processed row.
 --
 -- Arguments: ?1 sequence number, ?2 the editor's line for the original of an edited message, or NULL.

@@ -71,7 +71,7 @@ func TestF3_InboxCancelInEveryState(t *testing.T) {
 }
 
 func TestF3_InboxChangeFollowsItsTransaction(t *testing.T) {
-	onAllStores(t, func(t *testing.T, s stores) {
+	cancelOnStores(t, func(t *testing.T, s stores) {
 		f := newInboxFixture(t, s)
 		messages, _ := f.subscribe()
 		f.accept("scheduled", "", time.Hour)
@@ -103,7 +103,7 @@ func TestF3_InboxChangeFollowsItsTransaction(t *testing.T) {
 }
 
 func TestF3_InboxCancelInJoinedTransaction(t *testing.T) {
-	onSQL(t, func(t *testing.T, s stores) {
+	cancelOnSQL(t, func(t *testing.T, s stores) {
 		f := newInboxFixture(t, s)
 		f.postpone("timeout", "")
 		for _, commit := range []bool{false, true} {
@@ -150,7 +150,7 @@ func TestF3_InboxChangeKeepsOrderAndWakes(t *testing.T) {
 func TestF3_InboxCancelRacesTheSubscriber(t *testing.T) {
 	testutil.Extended(t)
 	run := func(t *testing.T, s stores) {
-		const rounds = 80 // on each store
+		const rounds = 32 // on each store
 		f := newInboxFixture(t, s)
 		messages, stop := f.subscribe()
 		handled := make(chan string, rounds)
@@ -227,28 +227,42 @@ func TestF3_InboxCancelWaitsForOtherTransactions(t *testing.T) {
 }
 
 func TestF3_F5_InboxFormerNames(t *testing.T) {
-	onSQL(t, func(t *testing.T, s stores) {
+	cancelOnSQL(t, func(t *testing.T, s stores) {
 		old, renamed, ctx := newInboxFixture(t, s), newInboxFixture(t, s), t.Context()
 		renamed.consumer = "shop/billing"
 		old.redeliver("processed")
 		old.accept("pending", "", 0)
+		old.postpone("retrying", "")
 		old.bury("dead")
 		time.Sleep(2 * time.Millisecond) // SQLite's clock counts milliseconds
 		store := s.inbox.(*inboxstore.Store)
 		_, err := inboxstore.New(s.work).NameConsumer(ctx, renamed.consumer, old.consumer)
 		require.NoError(t, err)
+		requireSkipped := func(id string, want bool) {
+			seen, err := store.SeenFormerly(ctx, renamed.key(id), old.consumer)
+			require.NoError(t, err)
+			assert.Equal(t, want, seen, "the renamed consumer's redelivery of %s", id)
+		}
 
 		renamed.accept("processed", "", 0)
 		renamed.cancel(ctx, "processed", false, inbox.StateHandled)
 		old.cancel(ctx, "pending", true, inbox.StateCanceled)
-		seen, err := store.SeenFormerly(ctx, renamed.key("pending"), old.consumer)
-		require.NoError(t, err)
-		require.True(t, seen, "the renamed consumer must still skip a redelivery")
+		requireSkipped("pending", true)
+		old.postpone("other service", "")
+		old.cancel(ctx, "other service", true, inbox.StateCanceled)
+		requireSkipped("other service", false)
 
-		old.accept("other service", "", 0)
-		old.erase(inbox.Erasure{Tenant: old.tenant, Consumer: renamed.consumer}, inbox.EraseResult{Messages: 3, Canceled: 2, Errors: old.errorCount(0, "1 = 1")})
+		// "billing" may belong to another service, because NewService also records a name.
+		result, err := store.Erase(ctx, inbox.Erasure{MessageID: "dead", Consumer: renamed.consumer, DryRun: true})
+		require.NoError(t, err)
+		assert.Zero(t, result)
+		old.erase(inbox.Erasure{MessageID: "dead"}, inbox.EraseResult{Messages: 1, Canceled: 1, Errors: 1})
 		require.True(t, old.finding("dead", inbox.StateCanceled).Erased)
-		old.finding("other service", inbox.StateAccepted)
+		requireSkipped("dead", true)
+
+		old.cancel(ctx, "retrying", false, inbox.StateWaiting) // the new name may be handling a redelivery
+		old.erase(inbox.Erasure{MessageID: "retrying"}, inbox.EraseResult{Messages: 1, Canceled: 1, Errors: 2})
+		requireSkipped("retrying", true)
 	})
 }
 

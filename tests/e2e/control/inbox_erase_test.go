@@ -95,7 +95,7 @@ func TestF5_InboxEraseByTenant(t *testing.T) {
 }
 
 func TestF5_InboxEraseByID(t *testing.T) {
-	onAllStores(t, func(t *testing.T, s stores) { inboxEraseEveryState(t, s, true) })
+	cancelOnStores(t, func(t *testing.T, s stores) { inboxEraseEveryState(t, s, true) })
 }
 
 func inboxEraseEveryState(t *testing.T, s stores, byID bool) {
@@ -163,7 +163,7 @@ func inboxEraseEveryState(t *testing.T, s stores, byID bool) {
 }
 
 func TestF5_InboxEraseSelectsNarrowly(t *testing.T) {
-	onAllStores(t, func(t *testing.T, s stores) {
+	cancelOnStores(t, func(t *testing.T, s stores) {
 		f, stock, globex := newInboxFixture(t, s), newInboxFixture(t, s), newInboxFixture(t, s)
 		stock.consumer, globex.tenant = "stock", "globex"
 		f.accept("shared", "", 0)
@@ -176,6 +176,13 @@ func TestF5_InboxEraseSelectsNarrowly(t *testing.T) {
 		f.redeliver("reused")
 		f.erase(inbox.Erasure{Tenant: "globex"}, inbox.EraseResult{Messages: 1, Errors: f.errorCount(0, "tenant_id = 'globex'")})
 		require.False(t, f.finding("reused", inbox.StateHandled).Erased)
+
+		globex.bury("leased")
+		require.NoError(t, s.work.Do(t.Context(), func(ctx context.Context) error {
+			_, _, err := f.store.TakeLease(ctx, f.key("leased"), time.Hour)
+			return err
+		}))
+		f.erase(inbox.Erasure{MessageID: "leased", Tenant: f.tenant}, inbox.EraseResult{})
 
 		f.fail("at the broker")
 		f.erase(inbox.Erasure{MessageID: "at the broker"}, inbox.EraseResult{Messages: 1, Canceled: 1, Errors: f.errorCount(1, "message_id = 'at the broker'")})
@@ -251,7 +258,7 @@ func TestF5_InboxEraseDuringTheHandler(t *testing.T) {
 		work := uow.NewMemory()
 		run(t, stores{work: work, inbox: inboxstore.NewMemory(work)})
 	})
-	onSQL(t, run)
+	cancelOnSQL(t, run)
 }
 
 func TestF5_InboxEraseReportsLockedMessages(t *testing.T) {
@@ -276,4 +283,19 @@ func TestF5_InboxEraseReportsLockedMessages(t *testing.T) {
 	}
 	t.Run("memory", func(t *testing.T) { inMemory(t, run) })
 	onEngines(t, run, "postgres") // the other databases wait for the connection's timeout
+}
+
+// The ID's history has two tenants, so the message that its broker retries may belong to either.
+func TestF5_InboxEraseKeepsAMessageOfUnknownTenant(t *testing.T) {
+	onEngines(t, func(t *testing.T, s stores) {
+		f, globex := newInboxFixture(t, s), newInboxFixture(t, s)
+		globex.tenant, globex.secret = "globex", "KEEP-0815"
+		f.bury("reused")
+		f.exec("DELETE FROM inbox_stored") // as a discard would
+		_, _, err := f.store.Postpone(t.Context(), inbox.Postponed{Key: globex.key("reused"), Error: globex.secret}, func(int) time.Duration { return 0 })
+		require.NoError(t, err)
+		f.erase(inbox.Erasure{Tenant: f.tenant}, inbox.EraseResult{Errors: 2})
+		require.Empty(t, f.dump(f.secret))
+		require.Equal(t, inbox.Fresh, globex.redeliver("reused"))
+	}, "postgres")
 }

@@ -18,10 +18,10 @@ import (
 )
 
 func TestF3_OutboxCancelRacesTheForwarders(t *testing.T) {
-	onAllStores(t, func(t *testing.T, s stores) {
+	cancelOnStores(t, func(t *testing.T, s stores) {
 		races := 1000
-		slow := s.work.Dialect().Name == dialect.SQLite.Name // the race detector also instruments the database
-		if (slow || testing.Short() && s.db != nil) && os.Getenv("WATERMILL_INBOX_FULL") == "" {
+		cheap := s.db == nil || s.work.Dialect().Name == dialect.Postgres.Name && !testing.Short()
+		if !cheap && os.Getenv("WATERMILL_INBOX_FULL") == "" {
 			races = 100
 		}
 		o := newOutboxRig(t, s)

@@ -50,7 +50,7 @@ func TestF3_OutboxCancel(t *testing.T) {
 }
 
 func TestF3_OutboxTooLateOnceTried(t *testing.T) {
-	onAllStores(t, func(t *testing.T, s stores) {
+	cancelOnStores(t, func(t *testing.T, s stores) {
 		o, ctx := newOutboxRig(t, s), t.Context()
 		o.published(outboxEnvelope("published"))
 		o.running(outboxEnvelope("running"))
@@ -90,7 +90,7 @@ func TestF3_OutboxReleasedWithoutPublishStaysCancelable(t *testing.T) {
 }
 
 func TestF3_OutboxChangesFollowTheTransaction(t *testing.T) {
-	onAllStores(t, func(t *testing.T, s stores) {
+	cancelOnStores(t, func(t *testing.T, s stores) {
 		o, later := newOutboxRig(t, s), time.Now().Add(time.Hour)
 		o.add(outboxEnvelope("a"), outboxEnvelope("b"))
 		require.ErrorIs(t, s.work.Do(t.Context(), func(ctx context.Context) error {
@@ -118,7 +118,7 @@ func TestF3_OutboxChangesFollowTheTransaction(t *testing.T) {
 }
 
 func TestF3_OutboxBufferedMessages(t *testing.T) {
-	onAllStores(t, func(t *testing.T, s stores) {
+	cancelOnStores(t, func(t *testing.T, s stores) {
 		o, later := newOutboxRig(t, s), time.Now().Add(time.Hour).Truncate(time.Second)
 		o.published(outboxEnvelope("published"))
 		o.add(outboxEnvelope("stored"))

@@ -1,0 +1,165 @@
+package control_test
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/middleware"
+	"github.com/watermill-inbox/watermill-inbox/router"
+)
+
+// cancelBroker is a subscriber for one subscription, whose messages a test sends.
+type cancelBroker chan *message.Message
+
+func (b cancelBroker) Subscribe(ctx context.Context, _ string) (<-chan *message.Message, error) {
+	context.AfterFunc(ctx, func() { close(b) })
+	return b, nil
+}
+
+func (cancelBroker) Close() error { return nil }
+
+// deliver sends the messages, and requires that all are acked.
+func (b cancelBroker) deliver(t *testing.T, messages ...*message.Message) {
+	t.Helper()
+	for _, msg := range messages {
+		b <- msg
+	}
+	for _, msg := range messages {
+		select {
+		case <-msg.Acked():
+		case <-msg.Nacked():
+			require.FailNow(t, "nacked", "%s %v", msg.UUID, msg.Metadata)
+		case <-time.After(time.Minute):
+			require.FailNow(t, "not settled", msg.UUID)
+		}
+	}
+}
+
+func cancelRunRouter(t *testing.T, r *router.Router) {
+	ended := make(chan error, 1)
+	go func() { ended <- r.Run(context.WithoutCancel(t.Context())) }()
+	select {
+	case <-r.Running():
+	case err := <-ended:
+		require.FailNow(t, "the router did not start", "%v", err)
+	}
+	t.Cleanup(func() { require.NoError(t, errors.Join(r.Close(), <-ended)) })
+}
+
+// eraseRouter starts a consumer whose handler always fails, with the payload in its error. The
+// message's steps, a metadata value, select these behaviors:
+//   - "early": a middleware fails before the message is deduplicated.
+//   - "id=X": that middleware changes the message ID to X.
+//   - "retry": the error is not permanent.
+func eraseRouter(f inboxFixture) (send func(tenant, id, steps string), calls *atomic.Int64) {
+	r, err := router.New(router.Config{Inbox: f.inbox, EnableInbox: router.On, EnableOutbox: router.Off}, nil)
+	require.NoError(f.t, err)
+	failure := func(msg *message.Message) error {
+		err := errors.New(string(msg.Payload))
+		if strings.Contains(msg.Metadata["steps"], "retry") {
+			return err
+		}
+		return middleware.Permanent(err)
+	}
+	r.AddMiddleware(func(next message.HandlerFunc) message.HandlerFunc {
+		return func(msg *message.Message) ([]*message.Message, error) {
+			if strings.Contains(msg.Metadata["steps"], "early") {
+				return nil, failure(msg)
+			}
+			if _, id, ok := strings.Cut(msg.Metadata["steps"], "id="); ok {
+				msg.UUID = id
+			}
+			return next(msg)
+		}
+	})
+	broker, calls := make(cancelBroker), new(atomic.Int64)
+	r.AddConsumerHandler(f.consumer, "orders", router.Configure(broker, router.SubscriberConfig{
+		IdempotencyKey: func(msg *message.Message) (string, string) { return msg.Metadata["tenant"], "" },
+		Retry:          router.Retry{Tries: 1, Aside: router.On, Pauses: []time.Duration{time.Hour}},
+		OnDead:         func(context.Context, inbox.Dead) error { return nil },
+	}), func(msg *message.Message) error {
+		calls.Add(1)
+		return failure(msg)
+	})
+	cancelRunRouter(f.t, r)
+	return func(tenant, id, steps string) {
+		f.t.Helper()
+		msg := message.NewMessage(id, []byte("secret of "+tenant))
+		msg.Metadata = message.Metadata{"tenant": tenant, "steps": steps, "email": string(msg.Payload)}
+		broker.deliver(f.t, msg)
+	}, calls
+}
+
+func TestF5_InboxEraseBehindARouter(t *testing.T) {
+	onEngines(t, func(t *testing.T, s stores) {
+		f, ctx := newInboxFixture(t, s), t.Context()
+		send, calls := eraseRouter(f)
+		messages := [][2]string{{"dead", ""}, {"retrying", "retry"}, {"early", "early"}, {strings.Repeat("x", 300), ""}}
+		for _, m := range messages {
+			send("acme", m[0], m[1])
+		}
+		send("ACME", "other case", "")
+		send("acme ", "other length", "")
+		for range 2 {
+			var seq int64
+			require.NoError(t, s.db.QueryRowContext(ctx, "SELECT seq FROM inbox_stored WHERE message_id = 'dead' AND state = 'dead'").Scan(&seq))
+			_, err := f.store.EditDead(ctx, seq, inbox.Edit{Payload: []byte("secret of acme"), By: "operator"})
+			require.NoError(t, err)
+			require.Eventually(t, func() bool {
+				return f.count("inbox_stored WHERE message_id = 'dead' AND state = 'dead'") == 1
+			}, time.Minute, 10*time.Millisecond)
+		}
+		others := append(f.dump("secret of ACME"), f.dump("other length")...)
+
+		result, err := f.store.Erase(ctx, inbox.Erasure{Tenant: "acme"})
+		require.NoError(t, err)
+		require.Equal(t, []int{6, 4}, []int{result.Messages, result.Canceled})
+		before := calls.Load()
+		for _, m := range messages {
+			send("acme", m[0], m[1])
+		}
+		require.Equal(t, before, calls.Load())
+		require.Equal(t, f.dump("secret of acme "), f.dump("secret of acme"))
+		require.Equal(t, others, append(f.dump("secret of ACME"), f.dump("other length")...))
+	}, "postgres", "mariadb")
+}
+
+// All messages arrive with one ID, under which the inbox counts their failures.
+func TestF5_InboxEraseWithChangedIDs(t *testing.T) {
+	onSQL(t, func(t *testing.T, s stores) {
+		f, ctx := newInboxFixture(t, s), t.Context()
+		send, calls := eraseRouter(f)
+		send("acme", "shared", "id=1")
+		send("acme", "shared", "early")
+		dead, err := f.store.ListDead(ctx, inboxstore.DeadFilter{})
+		require.NoError(t, err)
+		require.Len(t, dead, 2)
+		send("globex", "shared", "id=2")
+		others := f.dump("globex")
+
+		for _, row := range dead {
+			_, err := f.store.Erase(ctx, inbox.Erasure{MessageID: row.Envelope.Message.UUID})
+			require.NoError(t, err)
+		}
+		require.Empty(t, f.dump("secret of acme"))
+		send("acme", "shared", "id=1")
+		send("acme", "shared", "early")
+		require.EqualValues(t, 2, calls.Load())
+		require.Empty(t, f.dump("secret of acme"))
+		require.Equal(t, others, f.dump("globex"))
+
+		f.fail("shared")
+		_, err = f.store.Erase(ctx, inbox.Erasure{MessageID: "shared"})
+		require.NoError(t, err)
+		send("globex", "shared", "id=3") // it must still be able to die
+	})
+}
