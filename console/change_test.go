@@ -108,14 +108,19 @@ func TestE2_GoingOn(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			var changed atomic.Int32
 			b := slowly(t, func(query string) time.Duration {
-				if strings.Contains(query, "DELETE FROM") && strings.Contains(query, "RETURNING consumer") && changed.Add(1) == 7 { // 51, 408, 3264 messages take six
+				if strings.Contains(query, "DELETE FROM") && strings.Contains(query, "RETURNING consumer") && changed.Add(1) == 3 { // the chunks have 51, 408 and 1,000 messages
 					return 16 * time.Second
 				}
 				return 0
 			})
-			b.many(t, 13_000)
-			page := b.post(t, "change", http.StatusOK, "box", "inbox", "action", "discard", "all", "1", "count", "13000", "typed", "13000")
+			b.many(t, 1470)
+			var from int64
+			require.NoError(t, b.db.QueryRow(`SELECT finished_at FROM inbox_stored WHERE message_id = 'm-1468'`).Scan(&from))
+			page := b.post(t, "change", http.StatusOK, "box", "inbox", "action", "discard", "all", "1", "count", "1468", "typed", "1468",
+				"from", time.UnixMicro(from).Format(time.RFC3339Nano))
 			require.Contains(t, page, "Continue", "it has gone on for %d transactions", changed.Load())
+			b.post(t, "change", http.StatusOK, fields(page)...)
+			require.ElementsMatch(t, []string{"m-1469", "m-1470"}, b.dead(t), "the continued action must keep the time range")
 		})
 	})
 	t.Run("counts each message once", func(t *testing.T) {

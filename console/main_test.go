@@ -2,15 +2,18 @@ package console_test
 
 import (
 	"database/sql"
+	"errors"
 	"fmt"
 	"html"
 	"io"
 	"net/http"
 	"net/http/httptest"
 	"net/url"
+	"os"
 	"path/filepath"
 	"regexp"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -68,11 +71,37 @@ func sqliteFile(t testing.TB) string {
 
 func onSQLite(t testing.TB) *bench { return newBench(t, dialect.SQLite, "sqlite", sqliteFile(t)) }
 
-func openBench(t testing.TB, d dialect.Dialect, driver, dsn string) *bench {
+// sqliteTemplate holds an empty, migrated database file. Copying it is faster than migrating.
+var sqliteTemplate struct {
+	sync.Once
+	data []byte
+}
+
+// openMigrated opens an empty database with all migrations applied.
+func openMigrated(t testing.TB, d dialect.Dialect, driver, dsn string) *sql.DB {
+	path, isFile := strings.CutPrefix(strings.Split(dsn, "?")[0], "file:")
+	if isFile {
+		sqliteTemplate.Do(func() {
+			file := filepath.Join(t.TempDir(), "template.db")
+			db, err := sql.Open("sqlite", file)
+			require.NoError(t, err)
+			require.NoError(t, errors.Join(migrate.Up(t.Context(), db, dialect.SQLite), db.Close()))
+			sqliteTemplate.data, err = os.ReadFile(file)
+			require.NoError(t, err)
+		})
+		require.NoError(t, os.WriteFile(path, sqliteTemplate.data, 0o600))
+	}
 	db, err := sql.Open(driver, dsn)
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, db.Close()) })
-	require.NoError(t, migrate.Up(t.Context(), db, d))
+	if !isFile {
+		require.NoError(t, migrate.Up(t.Context(), db, d))
+	}
+	return db
+}
+
+func openBench(t testing.TB, d dialect.Dialect, driver, dsn string) *bench {
+	db := openMigrated(t, d, driver, dsn)
 	work := uow.New(uow.SQL(db), d)
 	b := &bench{db: db, inbox: inboxstore.New(work), outbox: outboxstore.New(work), log: testlog.New(), access: console.Operator}
 	b.access.User = "ann"

@@ -18,6 +18,9 @@ COALESCE((SELECT $1 FROM {1} LIMIT $1, 1), (SELECT COUNT(*) FROM {1}))
            STRAIGHT_JOIN inbox_stored AS o FORCE INDEX (inbox_stored_due)
            ON o.consumer >= k.consumer AND o.consumer <= k.consumer AND o.state = a.state AND o.ordering_key <=> a.no_key
 
+-- part: later
+{free 'accepted'} AND o.due_at > k.now
+
 -- A FROM clause for the inbox_stored rows o of the consumer k.consumer that are in state {1} and
 -- have an ordering key. The index returns them sorted by ordering key.
 -- part: keyed
@@ -44,7 +47,7 @@ NULLIF(LEAST(COALESCE(free.since, {1} + 1), COALESCE(keyed.since, {1} + 1), {1} 
 -- name: inbox_overview
 SELECT k.consumer,
        {at_most {free 'accepted'} AND o.due_at <= k.now} + COALESCE(keyed.due, 0),
-       IF({is_retry_queue k.consumer}, 0, {at_most {free 'accepted'} AND o.due_at > k.now}) + COALESCE(keyed.later, 0),
+       IF({is_retry_queue k.consumer}, 0, COALESCE((SELECT 1001 FROM {later} LIMIT 1000, 1), (SELECT COUNT(*) FROM {later}))) + COALESCE(keyed.later, 0),
        {at_most {free 'leased'}} + {at_most {keyed 'leased'}},
        {since k.now}, COALESCE(keyed.due + keyed.later, 0) >= $1
 FROM (SELECT k.consumer, k.now FROM {queues} UNION SELECT k.consumer, k.now FROM {each_consumer inbox_messages FORCE INDEX FOR GROUP BY (PRIMARY)}) AS k

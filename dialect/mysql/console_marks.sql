@@ -7,7 +7,8 @@
 -- if the row agrees with it, because the number of a deleted row can be reused before the purge
 -- deletes its mark.
 -- part: marked
-COALESCE(m.canceled_at >= o.finished_at, false), m.erased_at IS NOT NULL AND LENGTH(o.payload) = 0 AND LENGTH(o.metadata) <= 2
+COALESCE(m.canceled_at >= o.finished_at, false), m.erased_at IS NOT NULL AND LENGTH(o.payload) = 0 AND o.metadata = '{}'
+       AND COALESCE(o.ordering_key, o.content_type, o.source) IS NULL
 
 -- $1 is a JSON array of sequence numbers.
 -- name: inbox_marks

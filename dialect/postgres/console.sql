@@ -18,8 +18,11 @@
 --
 -- Returns the queue; the numbers of due, not yet due, and leased messages; the due time of the
 -- oldest due message; and whether the scan of messages with an ordering key reached the limit. A
--- consumer that appears only in inbox_messages gets a row with zero counts. The console ignores the
--- second count of a retry queue, so that count skips messages without an ordering key.
+-- consumer that appears only in inbox_messages gets a row with zero counts.
+--
+-- The console uses the second count only to learn whether inbox_delayed, which reads 1,000 rows, has
+-- missed any. That count therefore stops at 1,001 messages without an ordering key, and skips them
+-- in a retry queue.
 --
 -- Each count has an ORDER BY, which makes the planner use the index. With only a LIMIT, it expects
 -- to find enough rows early in a sequential scan, and may then read the whole table for each queue.
@@ -40,7 +43,7 @@ CROSS JOIN LATERAL (
     SELECT (SELECT count(*) FROM (SELECT FROM inbox_stored AS o WHERE o.consumer = k.consumer AND o.state = 'accepted' AND o.ordering_key IS NULL
                                     AND o.due_at <= now() ORDER BY o.due_at, o.seq LIMIT $1::int) AS c) AS due,
            (SELECT count(*) FROM (SELECT FROM inbox_stored AS o WHERE o.consumer = k.consumer AND o.state = 'accepted' AND o.ordering_key IS NULL
-                                    AND o.due_at > now() AND NOT ({is_retry_queue k.consumer}) ORDER BY o.due_at, o.seq LIMIT $1::int) AS c) AS later,
+                                    AND o.due_at > now() AND NOT ({is_retry_queue k.consumer}) ORDER BY o.due_at, o.seq LIMIT 1001) AS c) AS later,
            (SELECT count(*) FROM (SELECT FROM inbox_stored AS o WHERE o.consumer = k.consumer AND o.state = 'leased' AND o.ordering_key IS NULL
                                   ORDER BY o.lease_until, o.seq LIMIT $1::int) AS c) AS leased,
            (SELECT o.due_at FROM inbox_stored AS o WHERE o.consumer = k.consumer AND o.state = 'accepted' AND o.ordering_key IS NULL

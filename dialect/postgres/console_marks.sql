@@ -7,7 +7,13 @@
 -- if the row agrees with it, because the number of a deleted row can be reused before the purge
 -- deletes its mark.
 -- part: marked
-coalesce(m.canceled_at >= o.finished_at, false), m.erased_at IS NOT NULL AND octet_length(o.payload) = 0 AND octet_length(o.metadata) <= 2
+coalesce(m.canceled_at >= o.finished_at, false), m.erased_at IS NOT NULL AND octet_length(o.payload) = 0 AND o.metadata = '{}'
+       AND coalesce(o.ordering_key, o.content_type, o.source) IS NULL
+
+-- Whether the table {1} and its marks are in one schema. Marks that search_path finds in another
+-- schema belong to other messages.
+-- part: own_marks
+(SELECT count(DISTINCT relnamespace) = 1 FROM pg_catalog.pg_class WHERE oid IN (to_regclass('{1}'), to_regclass('{1}_marks')))
 
 -- A role that uses only the inbox or only the outbox needs only the marks of that table.
 -- name: available
@@ -18,12 +24,12 @@ SELECT ({readable inbox_stored_marks} OR NOT {readable inbox_stored})
 -- name: inbox_marks
 SELECT m.seq, '', '', {marked}
 FROM inbox_stored_marks AS m JOIN inbox_stored AS o ON o.seq = m.seq
-WHERE m.seq = ANY (ARRAY(SELECT json_array_elements_text($1::text::json)::bigint));
+WHERE {own_marks inbox_stored} AND m.seq = ANY (ARRAY(SELECT json_array_elements_text($1::text::json)::bigint));
 
 -- name: outbox_marks
 SELECT m.seq, '', '', {marked}
 FROM outbox_messages_marks AS m JOIN outbox_messages AS o ON o.seq = m.seq
-WHERE m.seq = ANY (ARRAY(SELECT json_array_elements_text($1::text::json)::bigint));
+WHERE {own_marks outbox_messages} AND m.seq = ANY (ARRAY(SELECT json_array_elements_text($1::text::json)::bigint));
 
 -- Looks up rows of inbox_messages. $1 is a JSON array of objects with the fields consumer and id.
 -- The stored message can be in the consumer's main queue or in its retry queue.
@@ -31,4 +37,5 @@ WHERE m.seq = ANY (ARRAY(SELECT json_array_elements_text($1::text::json)::bigint
 SELECT 0::bigint, g.consumer, g.id, found.*
 FROM json_to_recordset($1::text::json) AS g(consumer text, id text) CROSS JOIN LATERAL (
     SELECT {marked} FROM inbox_stored AS o JOIN inbox_stored_marks AS m ON m.seq = o.seq
-    WHERE o.consumer IN (g.consumer, {retry_queue g.consumer}) AND o.message_id = g.id OFFSET 0) AS found;
+    WHERE o.consumer IN (g.consumer, {retry_queue g.consumer}) AND o.message_id = g.id OFFSET 0) AS found
+WHERE {own_marks inbox_stored};

@@ -14,8 +14,9 @@
 -- oldest due message; and whether the scan of messages with an ordering key reached the limit. A
 -- consumer that appears only in inbox_messages gets a row with zero counts.
 --
--- The console ignores the second count of a retry queue, so that count skips messages without an
--- ordering key.
+-- The console uses the second count only to learn whether inbox_delayed, which reads 1,000 rows, has
+-- missed any. That count therefore stops at 1,001 messages without an ordering key, and skips them
+-- in a retry queue.
 -- name: inbox_overview
 WITH RECURSIVE storing(consumer) AS (
     SELECT min(consumer) FROM inbox_stored
@@ -28,7 +29,7 @@ WITH RECURSIVE storing(consumer) AS (
 ), queue AS MATERIALIZED (
     SELECT k.consumer,
            (SELECT count(*) FROM (SELECT 1 FROM inbox_stored AS o WHERE o.consumer = k.consumer AND o.state = 'accepted' AND o.ordering_key IS NULL AND o.due_at <= CAST(unixepoch('subsec') * 1000000 AS INTEGER) LIMIT ?1)) AS due,
-           CASE WHEN {is_retry_queue k.consumer} THEN 0 ELSE (SELECT count(*) FROM (SELECT 1 FROM inbox_stored AS o WHERE o.consumer = k.consumer AND o.state = 'accepted' AND o.ordering_key IS NULL AND o.due_at > CAST(unixepoch('subsec') * 1000000 AS INTEGER) LIMIT ?1)) END AS later,
+           CASE WHEN {is_retry_queue k.consumer} THEN 0 ELSE (SELECT count(*) FROM (SELECT 1 FROM inbox_stored AS o WHERE o.consumer = k.consumer AND o.state = 'accepted' AND o.ordering_key IS NULL AND o.due_at > CAST(unixepoch('subsec') * 1000000 AS INTEGER) LIMIT 1001)) END AS later,
            (SELECT count(*) FROM (SELECT 1 FROM inbox_stored AS o WHERE o.consumer = k.consumer AND o.state = 'leased' AND o.ordering_key IS NULL LIMIT ?1)) AS leased,
            (SELECT o.due_at FROM inbox_stored AS o WHERE o.consumer = k.consumer AND o.state = 'accepted' AND o.ordering_key IS NULL AND o.due_at <= CAST(unixepoch('subsec') * 1000000 AS INTEGER) ORDER BY o.due_at, o.seq LIMIT 1) AS since,
            (SELECT json_array(count(*) FILTER (WHERE c.state = 'accepted' AND c.due_at <= CAST(unixepoch('subsec') * 1000000 AS INTEGER)), count(*) FILTER (WHERE c.state = 'accepted' AND c.due_at > CAST(unixepoch('subsec') * 1000000 AS INTEGER)),
@@ -94,6 +95,11 @@ SELECT '', count(*) FILTER (WHERE rejections = 0), count(*) FILTER (WHERE reject
                             ORDER BY o.ordering_key, o.seq LIMIT ?1) AS keyed
     WHERE state = 'pending' AND due_at > CAST(unixepoch('subsec') * 1000000 AS INTEGER)) AS c;
 
+-- Selects the rows before the cursor ?6 and ?7 that have the minimum age ?5. It is one condition,
+-- because SQLite seeks to only one upper bound and scans from there to the other.
+-- part: finished_before
+(finished_at, seq) < (min(?6, {now} - ?5 + 1), CASE WHEN ?6 <= {now} - ?5 THEN ?7 ELSE 0 END)
+
 -- Lists processed or dead stored messages, newest first. It omits a dead message that has an inbox
 -- row, because that message was processed or accepted later.
 --
@@ -106,8 +112,7 @@ SELECT '', count(*) FILTER (WHERE rejections = 0), count(*) FILTER (WHERE reject
 WITH looked AS MATERIALIZED (
     SELECT seq, consumer, topic, message_id, state, rejections, last_error, finished_at FROM inbox_stored
     WHERE state = ?1 AND state IN ('processed', 'dead')
-      AND (finished_at, seq) < (?6, ?7)
-      AND finished_at <= CAST(unixepoch('subsec') * 1000000 AS INTEGER) - ?5
+      AND {finished_before}
     ORDER BY finished_at DESC, seq DESC LIMIT ?8
 )
 SELECT o.seq, o.consumer, o.topic, o.message_id, o.state, o.rejections, coalesce(o.last_error, ''), o.finished_at AS at, NULL
@@ -173,12 +178,13 @@ ORDER BY at, seq;
 --
 -- ?1 consumer or '', ?2 topic or '', ?3 error substring or '', ?4 minimum age in microseconds, ?5
 -- to ?7 cursor (time, consumer and message ID), ?8 scan limit.
+--
+-- The unary plus leaves the index only one upper bound; see finished_before.
 -- name: inbox_failed
 WITH looked AS MATERIALIZED (
     SELECT consumer, topic, message_id, attempts, last_error, last_failed_at FROM inbox_failures
-    WHERE last_failed_at <= ?5
-      AND (last_failed_at, consumer, message_id) < (?5, ?6, ?7)
-      AND last_failed_at <= CAST(unixepoch('subsec') * 1000000 AS INTEGER) - ?4
+    WHERE last_failed_at <= min(?5, {now} - ?4)
+      AND (+last_failed_at, consumer, message_id) < (?5, ?6, ?7)
     ORDER BY last_failed_at DESC, consumer DESC, message_id DESC LIMIT ?8
 )
 SELECT coalesce(o.seq, 0), f.consumer AS consumer, f.topic, f.message_id AS message_id, 'failing', f.attempts, f.last_error, f.last_failed_at AS at, o.due_at
@@ -226,8 +232,7 @@ FROM inbox_stored AS o WHERE o.seq = ?1;
 WITH looked AS MATERIALIZED (
     SELECT seq, topic, message_id, state, rejections, last_error, finished_at FROM outbox_messages
     WHERE state = ?1 AND state IN ('forwarded', 'dead')
-      AND (finished_at, seq) < (?6, ?7)
-      AND finished_at <= CAST(unixepoch('subsec') * 1000000 AS INTEGER) - ?5
+      AND {finished_before}
     ORDER BY finished_at DESC, seq DESC LIMIT ?8
 )
 SELECT o.seq, '', o.topic, o.message_id, o.state, o.rejections, coalesce(o.last_error, ''), o.finished_at AS at, NULL

@@ -1,24 +1,28 @@
 package control_test
 
 import (
+	"cmp"
 	"fmt"
 	"net/http"
 	"net/url"
 	"os"
+	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
 	"github.com/ThreeDotsLabs/watermill/message"
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/console"
 )
 
-// BenchmarkPages measures the console's pages with WATERMILL_INBOX_ROWS rows of each kind, 10,000
-// by default. The console's cache is cleared before each request. The metric late/op is the share
-// of pages that failed or were incomplete because of a timeout.
+// BenchmarkPages measures the console's pages with WATERMILL_INBOX_ROWS rows, 10,000 by default, in
+// each of inbox_stored and outbox_messages. The console's cache is empty for each request. The
+// metric late/op is the share of pages that failed or were incomplete because of a timeout.
 func BenchmarkPages(b *testing.B) {
 	rows := 10_000
 	if text := os.Getenv("WATERMILL_INBOX_ROWS"); text != "" {
@@ -28,93 +32,159 @@ func BenchmarkPages(b *testing.B) {
 	}
 	for _, engine := range []string{"sqlite", "postgres", "mariadb"} {
 		b.Run(engine, func(b *testing.B) {
-			d := migrated(b, engine)
-			listsFill(b, d, rows)
-			listsMeasure(b, d)
+			d, now := migrated(b, engine), time.Now()
+			listsFill(b, d, rows, now)
+			fmt.Printf("%s: loaded in %s\n", engine, time.Since(now).Round(time.Second))
+			listsMeasure(b, d, now)
 		})
 	}
 }
 
-// listsFill writes the given number of rows for each state of each table, one per millisecond, and
-// spreads them over ten consumers. Every tenth finished message is marked as canceled.
-func listsFill(b *testing.B, d *database, rows int) {
-	now := strconv.FormatInt(time.Now().UnixMicro(), 10)
-	at, later, analyze := now+" - i * 1000", now+" + 86400000000 - i * 1000", "ANALYZE"
-	payload := `concat('{"order":', i, ',"text":"` + strings.Repeat("0", 200) + `"}')`
-	var numbers string
-	switch d.engine {
-	case "sqlite":
-		numbers = fmt.Sprintf("(WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < %d) SELECT i FROM n) AS n", rows)
-		payload = "CAST(" + payload + " AS BLOB)"
-	case "postgres":
-		numbers = fmt.Sprintf("generate_series(1, %d) AS n(i)", rows)
-		at, later = "now() - i * interval '1 millisecond'", "now() + interval '1 day' - i * interval '1 millisecond'"
-		payload = "convert_to(" + payload + ", 'UTF8')"
-	case "mariadb":
-		numbers = fmt.Sprintf("(SELECT CAST(seq AS SIGNED) AS i FROM seq_1_to_%d) AS n", rows)
-		analyze = "ANALYZE TABLE " + strings.Join(tables, ", ") + ", outbox_messages_ids"
-	}
-	const consumer = "concat('consumer-', i % 10)"
-	statements := []string{
-		`INSERT INTO inbox_messages (consumer, message_id, recorded_at) SELECT ` + consumer + `, concat('processed-', i), ` + at + ` FROM ` + numbers,
-		`INSERT INTO inbox_failures (consumer, message_id, topic, attempts, last_error, first_failed_at, last_failed_at)
-		 SELECT ` + consumer + `, concat('failing-', i), 'orders', 2, concat('service ', i, ' is unavailable'), ` + at + `, ` + at + ` FROM ` + numbers,
-	}
-	const rate, exchange = "concat('order ', i, ': rate is missing')", "concat('no exchange ', i)"
-	for k, kind := range []struct {
-		queue, id, state, due, finished, failure string
-		rejections                               int
-	}{
-		{consumer, "accepted", "accepted", at, "NULL", "NULL", 0},
-		{consumer, "dead", "dead", at, at, rate, 3},
-		{consumer, "processed", "processed", at, at, "NULL", 0},
-		{consumer, "scheduled", "accepted", later, "NULL", "NULL", 0},
-		{"concat(" + consumer + ", ' (waits for its next try)')", "failing", "accepted", later, "NULL", "'no server'", 2},
-		{"", "scheduled", "pending", later, "NULL", "NULL", 0},
-		{"", "pending", "pending", at, "NULL", "NULL", 0},
-		{"", "forwarded", "forwarded", at, at, "NULL", 0},
-		{"", "refused", "dead", at, at, exchange, 5},
-	} {
-		table, column, value := "outbox_messages", "", ""
-		if kind.queue != "" {
-			table, column, value = "inbox_stored", ", consumer", ", "+kind.queue
-		}
-		statements = append(statements, fmt.Sprintf(`INSERT INTO %s (seq, topic, message_id, payload, metadata, state, due_at, finished_at, last_error, rejections%s)
-			SELECT %d + i, 'orders', concat('%s-', i), %s, '{}', '%s', %s, %s, %s, %d%s FROM %s`,
-			table, column, k*rows, kind.id, payload, kind.state, kind.due, kind.finished, kind.failure, kind.rejections, value, numbers))
-		if kind.state == "processed" || kind.state == "forwarded" {
-			statements = append(statements, fmt.Sprintf(`INSERT INTO %s_marks (seq, canceled_at) SELECT %d + i, %s FROM %s WHERE i %% 10 = 0`, table, k*rows, at, numbers))
-		}
-	}
-	if d.engine == "mariadb" {
-		statements = append(statements, `INSERT INTO outbox_messages_ids SELECT CONCAT('i', topic, 0x00, message_id), seq FROM outbox_messages`)
-	}
-	for _, statement := range append(statements, analyze) {
-		_, err := d.db.ExecContext(b.Context(), statement)
-		require.NoError(b, err, statement)
-	}
+// listsLoader builds statements that insert one row for each number i of a series.
+type listsLoader struct {
+	engine    string
+	now       time.Time
+	consumers int
 }
 
-func listsMeasure(b *testing.B, d *database) {
+// series returns a table with the numbers i from 1 to n.
+func (l listsLoader) series(n int) string {
+	return fmt.Sprintf(map[string]string{
+		"sqlite":   "(WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < %d) SELECT i FROM n) AS n",
+		"postgres": "generate_series(1, %d) AS n(i)",
+		"mariadb":  "(SELECT seq AS i FROM seq_1_to_%d) AS n",
+	}[l.engine], n)
+}
+
+// time returns an expression for the time that is i steps after start.
+func (l listsLoader) time(start time.Time, step time.Duration) string {
+	if l.engine == "postgres" {
+		return fmt.Sprintf("timestamptz '%s' + i * %d::bigint * interval '1 microsecond'", start.Format(time.RFC3339Nano), step.Microseconds())
+	}
+	return fmt.Sprintf("%d + i * %d", start.UnixMicro(), step.Microseconds())
+}
+
+// listsKind describes the messages in one state. The fields queue and failure are SQL expressions.
+type listsKind struct {
+	id, queue, state, failure string
+	rejections                int
+	later                     bool
+}
+
+// messages returns the statements that divide rows among kinds. The times of each kind span an
+// hour. IDs and times ascend, so that the inserts follow the order of every index. Every tenth
+// processed or published message is marked as canceled.
+func (l listsLoader) messages(table string, rows int, kinds ...listsKind) (statements []string) {
+	add := func(format string, args ...any) { statements = append(statements, fmt.Sprintf(format, args...)) }
+	n := rows / len(kinds)
+	series, payload := l.series(n), `'{"text":"`+strings.Repeat("0", 200)+`"}'`
+	if l.engine == "sqlite" {
+		payload = "CAST(" + payload + " AS BLOB)"
+	}
+	past, future := l.time(l.now.Add(-time.Hour), time.Hour/time.Duration(n)), l.time(l.now.Add(24*time.Hour), time.Hour/time.Duration(n))
+	for k, kind := range kinds {
+		id := fmt.Sprintf("concat('%s-', 100000000 + i)", kind.id)
+		due, finished, column, queue := past, "NULL", "", ""
+		if kind.later {
+			due = future
+		}
+		if kind.state != "accepted" && kind.state != "pending" {
+			finished = past
+		}
+		if kind.queue != "" {
+			column, queue = ", consumer", ", "+kind.queue
+		}
+		add(`INSERT INTO %s (seq, topic, message_id, payload, metadata, state, due_at, finished_at, last_error, rejections%s)
+			SELECT %d + i, 'orders', %s, %s, '{}', '%s', %s, %s, %s, %d%s FROM %s`,
+			table, column, k*n, id, payload, kind.state, due, finished, cmp.Or(kind.failure, "NULL"), kind.rejections, queue, series)
+		if table == "outbox_messages" && l.engine == "mariadb" {
+			add(`INSERT INTO outbox_messages_ids SELECT CONCAT('iorders', 0x00, %s), %d + i FROM %s`, id, k*n, series)
+		}
+		if kind.state == "processed" || kind.state == "forwarded" {
+			add(`INSERT INTO %s_marks (seq, canceled_at) SELECT %d + i, %s FROM %s WHERE i %% 10 = 0`, table, k*n, past, series)
+		}
+		switch kind.id {
+		case "processed":
+			add(`INSERT INTO inbox_messages (consumer, message_id, recorded_at) SELECT %s, %s, %s FROM %s`, l.consumer(), id, past, series)
+		case "failing":
+			add(`INSERT INTO inbox_failures (consumer, message_id, topic, attempts, last_error, first_failed_at, last_failed_at)
+				SELECT %s, %s, 'orders', 2, concat('service ', i, ' is unavailable'), %[3]s, %[3]s FROM %s`, l.consumer(), id, past, series)
+		}
+	}
+	return statements
+}
+
+func (l listsLoader) consumer() string {
+	return fmt.Sprintf("concat('consumer-', i %% %d)", l.consumers)
+}
+
+// activity returns the statements that record a week of uninterrupted activity for each name.
+func (l listsLoader) activity(box string, names ...string) (statements []string) {
+	const week = 7 * 24 * time.Hour
+	for _, period := range []time.Duration{time.Minute, time.Hour} {
+		statements = append(statements, fmt.Sprintf(`INSERT INTO inbox_schema_activity (box, minutes, minute_at, name, processed, failed, dead, active_at)
+			SELECT '%s', %d, %[3]s, k.name, 1 + i %% 90, i %% 3, i %% 2, %[3]s FROM %s CROSS JOIN (SELECT '%s' AS name) AS k ORDER BY i, k.name`,
+			box, period/time.Minute, l.time(l.now.Truncate(period).Add(-week), period), l.series(int(week/period)), strings.Join(names, "' AS name UNION ALL SELECT '")))
+	}
+	return statements
+}
+
+// listsFill loads the inbox and the outbox concurrently. The inbox has ten consumers, or fewer if
+// their backlogs would otherwise stay below the limit of the console's counts.
+func listsFill(t testing.TB, d *database, rows int, now time.Time) {
+	l := listsLoader{engine: d.engine, now: now, consumers: min(max(rows/5/12_500, 1), 10)}
+	var names []string
+	for i := range l.consumers {
+		names = append(names, fmt.Sprint("consumer-", i))
+	}
+	in := l.messages("inbox_stored", rows,
+		listsKind{id: "accepted", queue: l.consumer(), state: "accepted"},
+		listsKind{id: "dead", queue: l.consumer(), state: "dead", failure: "concat('order ', i, ': rate is missing')", rejections: 3},
+		listsKind{id: "failing", queue: "concat(" + l.consumer() + ", ' (waits for its next try)')", state: "accepted", failure: "'no server'", rejections: 2, later: true},
+		listsKind{id: "processed", queue: l.consumer(), state: "processed"},
+		listsKind{id: "scheduled", queue: l.consumer(), state: "accepted", later: true})
+	out := l.messages("outbox_messages", rows,
+		listsKind{id: "forwarded", state: "forwarded"},
+		listsKind{id: "pending", state: "pending"},
+		listsKind{id: "refused", state: "dead", failure: "concat('no exchange ', i)", rejections: 5},
+		listsKind{id: "scheduled", state: "pending", later: true})
+
+	prefix, analyze := "", "ANALYZE"
+	if d.engine == "mariadb" {
+		prefix, analyze = "SET STATEMENT check_constraint_checks = 0 FOR ", "ANALYZE TABLE outbox_messages_ids, "+strings.Join(tables, ", ")
+	}
+	var loading sync.WaitGroup
+	for _, statements := range [][]string{in, slices.Concat(out, l.activity("inbox", names...), l.activity("outbox", ""))} {
+		loading.Go(func() {
+			for _, statement := range statements {
+				_, err := d.db.ExecContext(t.Context(), prefix+statement)
+				assert.NoError(t, err, statement)
+			}
+		})
+	}
+	loading.Wait()
+	_, err := d.db.ExecContext(t.Context(), analyze)
+	require.NoError(t, err)
+}
+
+func listsMeasure(b *testing.B, d *database, now time.Time) {
 	d.db.SetMaxOpenConns(8) // SQLite can read concurrently
 	d.db.SetMaxIdleConns(8)
-	plain := newListsSite(b, d.stores(), nil)
-	redacting := newListsSite(b, d.stores(), func(cfg *console.Config) {
+	s := d.stores()
+	plain := newListsSite(b, s, nil)
+	redacting := newListsSite(b, s, func(cfg *console.Config) {
 		cfg.Payload = func(_ string, msg *message.Message) string { return strings.ReplaceAll(string(msg.Payload), "0", "*") }
 	})
-	// The range lies in the middle of a million rows, so reaching it requires a seek.
-	var first listsTime
-	require.NoError(b, d.db.QueryRowContext(b.Context(), `SELECT max(last_failed_at) FROM inbox_failures`).Scan(&first))
-	middle := url.Values{"from": {first.Add(-10 * time.Minute).Format(time.RFC3339)}, "to": {first.Add(-5 * time.Minute).Format(time.RFC3339)}}.Encode()
+	// The range lies in the middle of each state's rows, so reaching it requires a seek.
+	middle := url.Values{"from": {now.Add(-45 * time.Minute).Format(time.RFC3339)}, "to": {now.Add(-30 * time.Minute).Format(time.RFC3339)}}.Encode()
 	for _, page := range [][2]string{
-		{"overview", ""},
 		{"failures", "failures"},
-		{"failures of one", "failures?consumer=consumer-3"},
+		{"failures of one", "failures?consumer=consumer-0"},
 		{"failures in range", "failures?" + middle},
-		{"failures of one in range", "failures?consumer=consumer-3&" + middle},
+		{"failures of one in range", "failures?consumer=consumer-0&" + middle},
 		{"dead", "inbox"},
 		{"dead redacted", "inbox"},
-		{"dead of one", "inbox?consumer=consumer-3"},
+		{"dead of one", "inbox?consumer=consumer-0"},
 		{"dead by error", "inbox?error=order+17"},
 		{"dead without match", "inbox?error=nothing"},
 		{"dead in range", "inbox?" + middle},
@@ -130,7 +200,7 @@ func listsMeasure(b *testing.B, d *database) {
 		{"processed", "inbox?state=processed"},
 		{"processed in range", "inbox?state=processed&" + middle},
 		{"message", "inbox/17"},
-		{"find", "find?id=dead-17"},
+		{"find", "find?id=dead-100000017"},
 		{"find unknown", "find?id=x"},
 		{"find key", "find?key=x"},
 		{"outbox dead", "outbox"},
@@ -141,6 +211,9 @@ func listsMeasure(b *testing.B, d *database) {
 		{"outbox published in range", "outbox?state=published&" + middle},
 		{"confirm group", "confirm?box=inbox&action=replay&all=1&group=order+%23%3A+rate+is+missing"},
 		{"confirm range", "confirm?box=inbox&action=replay&all=1&" + middle},
+		// These come last, because each leaves consoles that keep sampling in the background.
+		{"overview", ""},
+		{"overview of a day", "?range=24h"},
 	} {
 		site := plain
 		if strings.HasSuffix(page[0], "redacted") {
@@ -152,6 +225,9 @@ func listsMeasure(b *testing.B, d *database) {
 				b.StopTimer()
 				// Any action clears the cache, even if its message does not exist.
 				site.send(b, "change", url.Values{"box": {"inbox"}, "action": {"replay"}, "seq": {"999999999999"}})
+				if strings.HasPrefix(page[0], "overview") { // actions do not clear the cached activity
+					site = newListsSite(b, s, nil)
+				}
 				b.StartTimer()
 				if status, text := site.send(b, page[1], nil); status != http.StatusOK || strings.Contains(text, "did not respond") {
 					late++
@@ -163,19 +239,4 @@ func listsMeasure(b *testing.B, d *database) {
 			b.ReportMetric(float64(late)/float64(b.N), "late/op")
 		})
 	}
-}
-
-// listsTime scans a time column of any engine.
-type listsTime struct{ time.Time }
-
-func (t *listsTime) Scan(value any) error {
-	switch v := value.(type) {
-	case time.Time:
-		t.Time = v
-	case int64:
-		t.Time = time.UnixMicro(v)
-	default:
-		return fmt.Errorf("unexpected time %T", value)
-	}
-	return nil
 }

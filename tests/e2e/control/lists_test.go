@@ -1,6 +1,8 @@
 package control_test
 
 import (
+	"context"
+	"errors"
 	"fmt"
 	"html"
 	"net/http"
@@ -92,26 +94,55 @@ const listsLabels = `find\?id=([^"]+)">[^<]*</a>(?: <span class="state s-cancele
 
 func TestF3_F5_ConsoleLabelsCanceledAndErasedMessages(t *testing.T) {
 	onSQL(t, func(t *testing.T, s stores) {
-		for _, id := range []string{"a", "b", "c", "d"} {
-			listsStore(t, s, id, "{}", time.Time{})
+		ctx, in, out := t.Context(), inboxstore.New(s.work), outboxstore.New(s.work)
+		for _, id := range []string{"done", "erased"} {
+			listsStore(t, s, id, "secret", time.Now().Add(-time.Minute))
 		}
 		listsFinishAll(t, s)
-		listsStore(t, s, "older", "{}", time.Now().Add(-time.Hour))
-		listsExec(t, s, `UPDATE inbox_stored SET consumer = 'billing (waits for its next try)' WHERE message_id = 'd'`)
+		listsStore(t, s, "dead", "secret", time.Now().Add(-time.Minute))
+		listsExec(t, s, `UPDATE outbox_messages SET state = 'dead', finished_at = due_at, last_error = 'secret' WHERE message_id = 'dead'`,
+			`UPDATE inbox_stored SET state = 'dead', finished_at = due_at, last_error = 'secret' WHERE message_id = 'dead'`,
+			`DELETE FROM inbox_messages WHERE message_id = 'dead'`)
+		for _, id := range []string{"canceled", "both", "unfinished"} {
+			listsStore(t, s, id, "secret", time.Now().Add(time.Hour))
+		}
+		for _, id := range []string{"canceled", "both"} {
+			require.NoError(t, s.work.Do(ctx, func(ctx context.Context) error {
+				_, err1 := in.Cancel(ctx, "billing", id)
+				_, err2 := out.Cancel(ctx, "orders", id)
+				return errors.Join(err1, err2)
+			}))
+		}
+		for _, id := range []string{"erased", "dead", "both", "unfinished"} {
+			_, err1 := in.Erase(ctx, inbox.Erasure{MessageID: id})
+			_, err2 := out.Erase(ctx, inbox.Erasure{MessageID: id})
+			require.NoError(t, errors.Join(err1, err2))
+		}
 		site := newListsSite(t, s, nil)
 		for _, box := range []struct{ name, table, state string }{{"inbox", "inbox_stored", "processed"}, {"outbox", "outbox_messages", "published"}} {
-			listsExec(t, s, fmt.Sprintf(`INSERT INTO %[1]s_marks (seq, canceled_at, erased_at)
-				SELECT seq, CASE WHEN message_id <> 'c' THEN due_at END, CASE WHEN message_id <> 'b' THEN due_at END FROM %[1]s WHERE message_id IN ('b', 'c', 'd')`, box.table),
-				fmt.Sprintf(`UPDATE %s SET payload = '', metadata = '{}' WHERE message_id IN ('c', 'd')`, box.table),
-				// This mark belongs to a deleted row that had the same number.
-				fmt.Sprintf(`INSERT INTO %[1]s_marks (seq, canceled_at, erased_at) SELECT seq, %[2]s, %[2]s FROM %[1]s WHERE message_id = 'a'`, box.table,
-					`(SELECT due_at FROM `+box.table+` WHERE message_id = 'older')`))
-			require.ElementsMatch(t, []string{"a", "b canceled", "c  erased", "d canceled erased"}, site.find(t, box.name+"?state="+box.state, listsLabels))
-			for id, want := range map[string]string{"a": box.state, "b": "canceled", "c": "erased"} {
+			require.ElementsMatch(t, []string{"done", "erased  erased", "canceled canceled", "both canceled erased", "unfinished canceled erased", "dead canceled erased"},
+				site.find(t, box.name+"?state="+box.state, listsLabels), box.name)
+			for id, want := range map[string]string{"done": box.state, "canceled": "canceled", "erased": "erased", "dead": "canceled erased"} {
 				var seq string
-				require.NoError(t, s.db.QueryRowContext(t.Context(), `SELECT seq FROM `+box.table+` WHERE message_id = '`+id+`'`).Scan(&seq))
-				require.Equal(t, []string{want}, site.find(t, box.name+"/"+seq, `class="id">\w+ <span[^>]*>(\w+)<`))
+				require.NoError(t, s.db.QueryRowContext(ctx, `SELECT seq FROM `+box.table+` WHERE message_id = '`+id+`'`).Scan(&seq))
+				require.Equal(t, []string{want}, site.find(t, box.name+"/"+seq, `class="id">\w+ <span[^>]*>(\w+)</span>(?: <span[^>]*>(\w+)<)?`))
+				require.Equal(t, strings.Contains(want, "erased"), site.find(t, box.name+"/"+seq, "secret") == nil)
 			}
+		}
+	})
+}
+
+// The number of a deleted row can be reused before the purge deletes its mark.
+func TestF3_F5_ConsoleIgnoresTheMarksOfDeletedRows(t *testing.T) {
+	onSQL(t, func(t *testing.T, s stores) {
+		listsStore(t, s, "older", "{}", time.Now().Add(-time.Hour))
+		listsStore(t, s, "empty", "", time.Time{})
+		listsFinishAll(t, s)
+		site := newListsSite(t, s, nil)
+		for table, path := range map[string]string{"inbox_stored": "inbox?state=processed", "outbox_messages": "outbox?state=published"} {
+			listsExec(t, s, `UPDATE `+table+` SET metadata = '{}', source = 'shop'`, fmt.Sprintf(`INSERT INTO %[1]s_marks (seq, canceled_at, erased_at)
+				SELECT o.seq, older.due_at, older.due_at FROM %[1]s AS o, %[1]s AS older WHERE o.message_id = 'empty' AND older.message_id = 'older'`, table))
+			require.ElementsMatch(t, []string{"older", "empty"}, site.find(t, path, listsLabels), path)
 		}
 	})
 }
@@ -135,6 +166,19 @@ func TestF7_ConsoleListsWorkWithoutMarks(t *testing.T) {
 			require.Equal(t, []string{"a canceled"}, site.find(t, "outbox?state=published", listsLabels))
 		})
 	}
+}
+
+func TestF7_ConsoleIgnoresTheMarksOfAnotherSchema(t *testing.T) {
+	t.Parallel()
+	d := migrated(t, "postgres")
+	d.db.SetMaxOpenConns(1)
+	s := d.stores()
+	listsStore(t, s, "a", "{}", time.Time{})
+	listsFinishAll(t, s)
+	// Temporary tables come first in the search path.
+	listsExec(t, s, `INSERT INTO outbox_messages_marks (seq, canceled_at) SELECT seq, due_at FROM outbox_messages`,
+		`CREATE TEMPORARY TABLE outbox_messages AS TABLE outbox_messages`)
+	require.Equal(t, []string{"a"}, newListsSite(t, s, nil).find(t, "outbox?state=published", listsLabels))
 }
 
 func TestE4_ListsPreviewPayloads(t *testing.T) {
