@@ -28,6 +28,7 @@ Message states:
   dead        has failed permanently or exhausted its attempts
   processed   the handler's transaction has committed (inbox)
   published   the broker has accepted the message (outbox)
+  canceled    withdrawn by cancel or erase, and not delivered again
 
 To get started, set the connection string of the service's database, or the path of its SQLite file:
 
@@ -42,6 +43,7 @@ var rootExamples = cli.Examples(
 	"inbox list", "List dead inbox messages",
 	"inbox show 17", "Show inbox message number 17 and its last error",
 	"inbox replay 17", "Handle dead message number 17 again after fixing the cause",
+	"inbox pause billing", "Stop a consumer on every replica",
 	"check", "Check the database setup",
 )
 

@@ -99,7 +99,7 @@ func newRootCommand(app *cli.App, started *bool) *cobra.Command {
 	flags.StringVar(&app.ConfigFile, "config", "", "YAML or JSON file whose keys are flag names: dsn, schema, table-... and the flags of forward [$"+cli.EnvName("config")+"]")
 	flags.BoolVar(&app.JSON, "json", false, "print the result as JSON")
 	addCommands(root,
-		[]*cobra.Command{messages.FindCommand(app), messages.FailuresCommand(app), messages.StatsCommand(app), messages.InboxCommand(app), messages.OutboxCommand(app), server.ConsoleCommand(app)},
+		[]*cobra.Command{messages.FindCommand(app), messages.FailuresCommand(app), messages.StatsCommand(app), messages.InboxCommand(app), messages.OutboxCommand(app), messages.EraseCommand(app), server.ConsoleCommand(app)},
 		[]*cobra.Command{migration.Command(app), check.Command(app), server.ForwardCommand(app, currentVersion().Version), version})
 	return root
 }

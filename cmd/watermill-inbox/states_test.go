@@ -92,7 +92,7 @@ func TestOutboxListAcceptsStandardStateNames(t *testing.T) {
 	require.JSONEq(t, `{"messages": []}`, e.ok(t, "outbox", "list", "--state", "retrying", "--topic", "other", "--json"))
 	r := e.run(t, "outbox", "list", "--state", "processed")
 	require.Equal(t, exitUsage, r.code)
-	require.Contains(t, r.stderr, "pending, scheduled, running, retrying, dead, published or edited")
+	require.Contains(t, r.stderr, "pending, scheduled, running, retrying, dead, published, canceled or edited")
 	require.Contains(t, r.stderr, "use --state published")
 }
 
@@ -178,7 +178,7 @@ func TestUnchangedRowsAreReportedWithTheirState(t *testing.T) {
 func TestConfirmationNamesOnlyTheRowsThatWillChange(t *testing.T) {
 	e := outboxInEveryState(t)
 	require.Equal(t, result{exitOK, "1 of 3 messages deleted\n", "Message 2 is scheduled, not dead; it will not be deleted.\n" +
-		"Message 9999 was not found.\n" + renumbered + "This will permanently delete 1 dead message (number 5).\n"},
+		"Message 9999 was not found.\nTo withdraw a pending or scheduled message, run: watermill-inbox outbox cancel NUMBER\n" + renumbered + "This will permanently delete 1 dead message (number 5).\n"},
 		e.run(t, "outbox", "discard", "2", "5", "9999", "--yes"))
 	require.Contains(t, e.run(t, "outbox", "retry", "--all").stderr, "publish 2 scheduled and 1 retrying messages (numbers 2, 4, 8) ahead of schedule")
 	require.Contains(t, inboxInEveryState(t).run(t, "inbox", "give-up", "--all").stderr, "mark 1 retrying and 1 pending messages (numbers 5, 6) as dead")

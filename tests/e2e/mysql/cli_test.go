@@ -8,12 +8,14 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/go-sql-driver/mysql"
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/tests/services/servicetest"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -104,7 +106,18 @@ func TestA14_CommandLine(t *testing.T) {
 		exec(strings.ReplaceAll(grant, "<user>", user))
 	}
 	url := fmt.Sprintf("mysql://%s:hunter2@%s/%s", restricted.User, cfg.Addr, cfg.DBName)
-	ok(url, "check")
+	require.Regexp(t, `ok +operator controls`, ok(url, "check"))
+	_, err = outboxstore.New(uow.New(uow.SQL(owner), dialect.MySQL)).AppendOwn(t.Context(),
+		outboxstore.Envelope{Topic: "invoices", Message: message.NewMessage("four", nil)},
+		outboxstore.Envelope{Topic: "orders", IdempotencyKey: "key", Message: message.NewMessage("five", nil)})
+	require.NoError(t, err)
+	require.NotContains(t, ok(url, "inbox", "pause", "billing", "--yes"), "no such")
+	require.NotContains(t, ok(url, "outbox", "pause", "orders", "--yes"), "no such")
+	require.Regexp(t, `"suggestions": \[\s+"orders"\s+]`, ok(url, "outbox", "pause", "Orders", "--yes", "--json"))
+	ok(url, "outbox", "cancel", "--id", "four", "--yes")
+	require.Contains(t, ok(url, "erase", "--id", "two", "--yes"), "inbox: erased 1 message")
+	exec("REVOKE INSERT ON inbox_schema_pauses FROM " + user)
+	require.Regexp(t, "(?s)lacks INSERT on inbox_schema_pauses;.*GRANT SELECT, INSERT, UPDATE, DELETE ON `inbox_schema_pauses`", ok(url, "check"))
 	ok(url+"?loc=Europe/Berlin&time_zone='%2B02:00'", "stats")
 	bury(restricted.FormatDSN(), "three")
 	ok(url, "inbox", "purge", "--dead", "1h", "--yes")
@@ -114,5 +127,7 @@ func TestA14_CommandLine(t *testing.T) {
 	require.NotContains(t, cause, "hunter3")
 	cause, _ = failed(dsn+"_no", "connection")
 	require.Contains(t, cause, "the database does not exist")
+	ok(dsn, "migrate", "down", "--to", "2", "--yes")
+	require.Contains(t, ok(dsn, "check"), "migration 3 is not applied")
 	ok(dsn, "migrate", "down", "--yes")
 }

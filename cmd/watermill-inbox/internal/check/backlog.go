@@ -27,7 +27,9 @@ func Backlog(handlers []string) func(context.Context, *database.DB) []Finding {
 		if err != nil {
 			return []Finding{warn(check, err.Error(), "check the database log")}
 		}
+		pauses, _ := db.Inbox.Pauses(ctx) // checkControls reports why they are unreadable
 		for _, b := range backlog {
+			paused := slices.ContainsFunc(pauses, func(p inbox.Pause) bool { return p.Name == b.Consumer })
 			cause := fmt.Sprintf("consumer %q has %d unfinished and %d dead messages", b.Consumer, b.Pending, b.Dead)
 			remedy := "run a handler with this consumer name"
 			if b.Topic != "" {
@@ -40,6 +42,8 @@ func Backlog(handlers []string) func(context.Context, *database.DB) []Finding {
 			case slices.ContainsFunc(handlers, func(handler string) bool { return serves(handler, b) }):
 			case len(handlers) > 0:
 				found = append(found, warn(check, cause+", and no --handler matches them", remedy))
+			case b.Pending > 0 && paused:
+				found = append(found, warn(check, cause+", and is paused", "see watermill-inbox stats for the reason, and end the pause with watermill-inbox inbox resume"))
 			case b.Pending > 0 && b.Stalled > overdueAfter:
 				found = append(found, warn(check, fmt.Sprintf("%s; among all of the consumer's messages, the most overdue has been due for %s", cause, b.Stalled.Round(time.Second)),
 					remedy+", or look for a failed message that blocks an ordering key"))

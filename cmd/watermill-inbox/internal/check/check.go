@@ -95,7 +95,7 @@ func runChecks(ctx context.Context, app *cli.App, flags retentionFlags, handlers
 	}
 	defer func() { _ = db.Close() }()
 	for _, step := range []func(context.Context, *database.DB) []Finding{
-		checkConnection, checkTransactions, checkVersion, checkPrivileges, checkStores, checkWarnings, checkCluster, checkNotices, checkIndexes, checkPooler,
+		checkConnection, checkTransactions, checkVersion, checkPrivileges, checkStores, checkControls, checkWarnings, checkCluster, checkNotices, checkIndexes, checkPooler,
 		Backlog(handlers),
 	} {
 		results := step(ctx, db)
@@ -142,7 +142,7 @@ func checkVersion(ctx context.Context, db *database.DB) []Finding {
 	switch {
 	case database.SQLState(err) == "42501":
 		return []Finding{fail("privileges", fmt.Sprintf("this role lacks SELECT on table %s or USAGE on its schema (%v)", db.Dialect.Names().Version, err),
-			"run as the table owner: "+grantStatements(db.Dialect.Names()))}
+			"run as the table owner: "+grantStatements(ctx, db))}
 	case err != nil:
 		return []Finding{fail(check, fmt.Sprintf("cannot read the schema version (%v)", err), "check that this is the right database, and check its log")}
 	case v == nil:

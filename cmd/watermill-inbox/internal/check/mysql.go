@@ -48,15 +48,38 @@ func checkCluster(ctx context.Context, db *database.DB) []Finding {
 	return []Finding{pass("cluster")}
 }
 
-// checkMySQLPrivileges runs no-op statements in transactions that it rolls back. It does not query
-// the grants, because MySQL and MariaDB report role privileges differently.
+// probedTable is a table, with a column that a statement can name to test a privilege.
+type probedTable struct{ name, column string }
+
 func checkMySQLPrivileges(ctx context.Context, db *database.DB) []Finding {
 	names := db.Dialect.Names()
-	tables := []struct{ name, column string }{
+	tables := []probedTable{
 		{names.Inbox, "consumer"}, {names.Stored, "seq"}, {names.Failures, "consumer"},
 		{names.Outbox, "seq"}, {names.Outbox + "_ids", "seq"}, {names.Outbox + "_numbers", "id"}, {names.Stored + "_numbers", "id"},
 	}
-	var missing, grants []string
+	missing, err := missingMySQLPrivileges(ctx, db, tables)
+	switch p := mysqlserver.StatementLogging; {
+	case dialect.MySQLNumber(err) == mysqlStatementLogging:
+		return []Finding{fail(p.Check, p.Cause, p.Remedy)}
+	case err != nil:
+		return []Finding{fail("privileges", err.Error(), "check that the table exists, and check the database log")}
+	case len(missing) > 0:
+		grants := append(mysqlGrants(names, tables), "GRANT SELECT ON "+qualifiedMySQLName(names, names.Version)+" TO <user>")
+		return []Finding{fail("privileges", "this user lacks "+strings.Join(missing, ", "), "run as a user with GRANT OPTION: "+withControlGrants(ctx, db, grants))}
+	}
+	return []Finding{pass("privileges")}
+}
+
+func mysqlGrants(names dialect.Names, tables []probedTable) (grants []string) {
+	for _, table := range tables {
+		grants = append(grants, "GRANT SELECT, INSERT, UPDATE, DELETE ON "+qualifiedMySQLName(names, table.name)+" TO <user>")
+	}
+	return grants
+}
+
+// missingMySQLPrivileges runs no-op statements in transactions that it rolls back. It does not query
+// the grants, because MySQL and MariaDB report role privileges differently.
+func missingMySQLPrivileges(ctx context.Context, db *database.DB, tables []probedTable) (missing []string, err error) {
 	try := func(privilege, table, statement string) error {
 		tx, err := db.BeginTx(ctx, nil)
 		if err != nil {
@@ -71,28 +94,19 @@ func checkMySQLPrivileges(ctx context.Context, db *database.DB) []Finding {
 		return err
 	}
 	for _, table := range tables {
-		quoted := qualifiedMySQLName(names, table.name)
-		grants = append(grants, "GRANT SELECT, INSERT, UPDATE, DELETE ON "+quoted+" TO <user>")
+		quoted := qualifiedMySQLName(db.Dialect.Names(), table.name)
 		for _, s := range []struct{ privilege, text string }{
 			{"SELECT", "SELECT 1 FROM %[1]s WHERE false"},
 			{"INSERT", "INSERT IGNORE INTO %[1]s (%[2]s) SELECT 1 FROM DUAL WHERE false"},
 			{"UPDATE", withoutSafeUpdates + "UPDATE %[1]s SET %[2]s = 1 WHERE false LIMIT 1"},
 			{"DELETE", withoutSafeUpdates + "DELETE FROM %[1]s WHERE false LIMIT 1"},
 		} {
-			err := try(s.privilege, table.name, fmt.Sprintf(s.text, quoted, table.column))
-			if p := mysqlserver.StatementLogging; dialect.MySQLNumber(err) == mysqlStatementLogging {
-				return []Finding{fail(p.Check, p.Cause, p.Remedy)}
-			}
-			if err != nil {
-				return []Finding{fail("privileges", fmt.Sprintf("cannot test the privileges on %s (%v)", table.name, err), "check that the table exists, and check the database log")}
+			if err := try(s.privilege, table.name, fmt.Sprintf(s.text, quoted, table.column)); err != nil {
+				return nil, fmt.Errorf("cannot test the privileges on %s (%w)", table.name, err)
 			}
 		}
 	}
-	if len(missing) > 0 {
-		grants = append(grants, "GRANT SELECT ON "+qualifiedMySQLName(names, names.Version)+" TO <user>")
-		return []Finding{fail("privileges", "this user lacks "+strings.Join(missing, ", "), "run as a user with GRANT OPTION: "+strings.Join(grants, "; ")+";")}
-	}
-	return []Finding{pass("privileges")}
+	return missing, nil
 }
 
 func qualifiedMySQLName(names dialect.Names, table string) string {

@@ -18,8 +18,10 @@ type privileges struct {
 	sequence bool
 }
 
+var readWrite = []string{"SELECT", "INSERT", "UPDATE", "DELETE"}
+
 func requiredPrivileges(names dialect.Names) []privileges {
-	all := []string{"SELECT", "INSERT", "UPDATE", "DELETE"}
+	all := readWrite
 	return []privileges{
 		{names.Inbox, all, false}, {names.Stored, all, true}, {names.Failures, all, false}, {names.Outbox, all, true},
 		{names.Version, []string{"SELECT"}, false},
@@ -35,15 +37,25 @@ func checkPrivileges(ctx context.Context, db *database.DB) []Finding {
 	case dialect.SQLite.Name:
 		return nil // SQLite has only file permissions
 	}
+	missing, err := missingPostgresPrivileges(ctx, db, requiredPrivileges(db.Dialect.Names()))
+	switch {
+	case err != nil:
+		return []Finding{fail("privileges", err.Error(),
+			"if the table is missing, check the --table-… flags; if a newer release removed the table, upgrade this program; if the table exists, run as the table owner: "+grantStatements(ctx, db))}
+	case len(missing) > 0:
+		return []Finding{fail("privileges", "this role lacks "+strings.Join(missing, ", "), "run as the table owner: "+grantStatements(ctx, db))}
+	}
+	return []Finding{pass("privileges")}
+}
+
+func missingPostgresPrivileges(ctx context.Context, db *database.DB, required []privileges) (missing []string, err error) {
 	names := db.Dialect.Names()
-	var missing []string
-	for _, p := range requiredPrivileges(names) {
+	for _, p := range required {
 		table := qualifiedName(names, p.table)
 		for _, privilege := range p.needed {
 			var has bool
 			if err := db.QueryRowContext(ctx, "SELECT has_table_privilege($1, $2)", table, privilege).Scan(&has); err != nil {
-				return []Finding{fail("privileges", fmt.Sprintf("cannot read the privileges on %s (%v)", p.table, err),
-					"if the table is missing, check the --table-… flags; if a newer release removed the table, upgrade this program; if the table exists, run as the table owner: "+grantStatements(names))}
+				return nil, fmt.Errorf("cannot read the privileges on %s (%w)", p.table, err)
 			}
 			if !has {
 				missing = append(missing, privilege+" on "+p.table)
@@ -57,14 +69,12 @@ func checkPrivileges(ctx context.Context, db *database.DB) []Finding {
 			}
 		}
 	}
-	if len(missing) > 0 {
-		return []Finding{fail("privileges", "this role lacks "+strings.Join(missing, ", "), "run as the table owner: "+grantStatements(names))}
-	}
-	return []Finding{pass("privileges")}
+	return missing, nil
 }
 
 // grantStatements returns the SQL that grants a role all required privileges.
-func grantStatements(names dialect.Names) string {
+func grantStatements(ctx context.Context, db *database.DB) string {
+	names := db.Dialect.Names()
 	var tables, statements []string
 	for _, p := range requiredPrivileges(names) {
 		if slices.Contains(p.needed, "INSERT") {
@@ -81,7 +91,7 @@ func grantStatements(names dialect.Names) string {
 	if names.Schema != "" {
 		statements = append([]string{"GRANT USAGE ON SCHEMA " + quoteIdentifier(names.Schema) + " TO <role>"}, statements...)
 	}
-	return strings.Join(statements, "; ") + ";"
+	return withControlGrants(ctx, db, statements)
 }
 
 // qualifiedName returns the quoted table name with its schema. Validated names contain no quotes,

@@ -28,6 +28,7 @@ type findingJSON struct {
 	Attempts       int        `json:"attempts,omitempty"`
 	LastError      string     `json:"last_error,omitempty"`
 	By             string     `json:"by,omitempty"`
+	Erased         bool       `json:"erased,omitempty"`
 }
 
 func FindCommand(app *cli.App) *cobra.Command {
@@ -40,10 +41,12 @@ The output has a line for each consumer that has a record of the message and for
 that it is stored for. What to do depends on the state:
 
   processed   nothing; a redelivery is skipped while the deduplication record is retained
-  pending     if the message stays pending, check that the service or forwarder is running
+  pending     if the message stays pending, check that the service or forwarder is running,
+              and that "stats" shows no pause
   retrying    wait for the retry or, if a number is shown, run
               "inbox retry NUMBER" or "outbox retry NUMBER"
   dead        fix the cause, then run "inbox replay NUMBER" or "outbox requeue NUMBER"
+  canceled    nothing; to send the message after all, give it a new ID
 
 A consumer also skips a message if it has a deduplication record of an earlier message with the same
 tenant and idempotency key. The skipped message leaves no record. Use --key and --tenant to find the
@@ -98,7 +101,7 @@ func showFindings(app *cli.App, found []inbox.Finding, showIDs bool) error {
 		list[i] = findingJSON{
 			Sentence: f.String(), State: string(f.State), Consumer: f.Consumer, Topic: f.Topic, MessageID: f.MessageID, Tenant: f.Tenant,
 			IdempotencyKey: f.IdempotencyKey, Seq: f.Seq, At: output.JSONTime(f.At), LeaseUntil: output.JSONTime(f.Until), Attempts: f.Attempts, LastError: f.LastError,
-			By: f.By,
+			By: f.By, Erased: f.Erased,
 		}
 	}
 	err := app.Print(map[string]any{"findings": list}, func(w io.Writer) {

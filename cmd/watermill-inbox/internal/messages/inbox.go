@@ -12,8 +12,9 @@ import (
 )
 
 func InboxCommand(app *cli.App) *cobra.Command {
-	cmd := cli.Group("inbox", "Manage dead and retrying inbox messages")
-	cmd.Long = `Manage received messages that a handler failed to process.
+	cmd := cli.Group("inbox", "Manage inbox messages and pause consumers")
+	cmd.Long = `Manage received messages that a handler failed to process, cancel or reschedule stored messages,
+and pause consumers.
 
   retrying   has failed and will be delivered again
   dead       has failed permanently or exhausted its attempts, and is not retried unless you
@@ -27,8 +28,10 @@ that the broker will redeliver is not stored in the database, so it has no numbe
 		"inbox replay 17", "Handle dead message number 17 again",
 		"inbox replay --consumer billing --error 503", "Replay the dead messages whose last error contains 503",
 		"inbox retry --consumer billing", "Retry a consumer's retrying messages now",
+		"inbox pause billing", "Stop a consumer on every replica",
 	)
 	cmd.AddCommand(inboxListCommand(app), inboxShowCommand(app), inboxReplayCommand(app), inboxEditCommand(app), inboxDiscardCommand(app), inboxRetryCommand(app), inboxGiveUpCommand(app), inboxPurgeCommand(app))
+	cmd.AddCommand(pauseCommand(app, inboxBox), resumeCommand(app, inboxBox), cancelCommand(app, inboxBox), rescheduleCommand(app, inboxBox))
 	return cmd
 }
 

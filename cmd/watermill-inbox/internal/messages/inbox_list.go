@@ -60,7 +60,7 @@ A blocked message that the service stored with Accept and that has never failed 
 				return cli.Usagef("--after cannot be used with --state failing, which lists no message numbers; use --state retrying, or --limit and filters")
 			}
 			list = listFailing
-		case statePending, stateScheduled, stateRunning, stateProcessed:
+		case statePending, stateScheduled, stateRunning, stateProcessed, stateCanceled:
 			return cli.Usagef(`inbox list cannot list %s messages; --state must be dead, retrying, waiting or failing. `+
 				`Use "watermill-inbox console" to browse the other states, or "watermill-inbox find ID" to look up one message`, strings.ToLower(state))
 		case statePublished:

@@ -32,7 +32,7 @@ func inboxDiscardCommand(app *cli.App) *cobra.Command {
 			return operation{
 				action: "permanently delete %s", participle: "deleted", wanted: stateDead, accepts: hasDeadRow, removes: true,
 				apply: db.Inbox.DiscardDead, page: deadPager(db),
-				refusedHint: lockedHint,
+				refusedHint: lockedHint, cancelHint: cancelHint("inbox"),
 			}
 		})
 }

@@ -72,13 +72,23 @@ func showNotDead(ctx context.Context, app *cli.App, db *database.DB, seq int64, 
 		return showWaiting(app, j, waiting, status.state)
 	}
 	if original, err := db.Inbox.ReadEdited(ctx, seq); err == nil {
-		return showEdited(app, newEditedJSON(original, payload))
+		j := newEditedJSON(original, payload)
+		j.Erased = status.erased
+		return showEdited(app, j)
 	}
 	return cannotShow(app, status)
 }
 
 // cannotShow reports that the store cannot read a message in its state, and fails the command.
 func cannotShow(app *cli.App, status rowStatus) error {
+	if status.erased {
+		state := status.state
+		if state == stateEdited {
+			state = "the original version of an edited message"
+		}
+		app.Notef("Message %d is %s, and its data was erased.", status.seq, state)
+		return cli.ErrReported
+	}
 	app.Notef(`Message %d is %s, so this command cannot show its details. Use "watermill-inbox console" instead.`, status.seq, status.state)
 	return cli.ErrReported
 }

@@ -30,6 +30,7 @@ type messageJSON struct {
 	// Payload is base64-encoded unless it is valid UTF-8.
 	Payload         *string `json:"payload,omitempty"`
 	PayloadEncoding string  `json:"payload_encoding,omitempty"` // "text" or "base64"
+	Erased          bool    `json:"erased,omitempty"`
 	// AttemptErrors is set only by the show commands.
 	AttemptErrors attemptsJSON `json:"attempt_errors,omitempty"`
 }
@@ -60,6 +61,9 @@ func newMessageJSON(e outboxstore.Envelope, metadata, payload bool) messageJSON 
 
 // write prints one field per line, without the payload.
 func (m messageJSON) write(w io.Writer) {
+	if m.Erased {
+		output.Field(w, "data", "erased")
+	}
 	output.Field(w, "topic", m.Topic)
 	output.Field(w, "message ID", m.MessageID)
 	output.Field(w, "tenant", m.Tenant)
@@ -77,7 +81,7 @@ func (m messageJSON) write(w io.Writer) {
 
 // writePayload prints the payload. Call it last, because the payload may be long.
 func (m messageJSON) writePayload(w io.Writer) {
-	if m.Payload == nil {
+	if m.Payload == nil || m.Erased {
 		return
 	}
 	output.Row(w, fmt.Sprintf("payload (%s):", m.PayloadEncoding))

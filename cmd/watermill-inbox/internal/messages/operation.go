@@ -35,6 +35,7 @@ type operation struct {
 	state       outboxstore.State                                                            // outbox only; defaults to dead
 	refusedHint string                                                                       // why the store may leave an accepted row unchanged
 	dueHint     string                                                                       // printed if a skipped row is already due
+	cancelHint  string                                                                       // printed if a skipped row is pending or scheduled
 	changedHint string                                                                       // printed if any row was changed
 	// warn returns a note to print before the prompt, or "". It may be nil.
 	warn func(accepted []rowStatus) string
@@ -201,6 +202,9 @@ func (o operation) reportSkipped(app *cli.App, rows []rowStatus, limit int, outc
 	}
 	if slices.ContainsFunc(rows, o.alreadyDue) {
 		app.Notef("%s", o.dueHint)
+	}
+	if o.cancelHint != "" && slices.ContainsFunc(rows, func(s rowStatus) bool { return s.state == statePending || s.state == stateScheduled }) {
+		app.Notef("%s", o.cancelHint)
 	}
 	o.noteRenumbering(app, rows)
 }

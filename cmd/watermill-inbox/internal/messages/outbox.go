@@ -12,7 +12,7 @@ import (
 )
 
 func OutboxCommand(app *cli.App) *cobra.Command {
-	cmd := cli.Group("outbox", "Manage outbox messages")
+	cmd := cli.Group("outbox", "Manage outbox messages and pause topics")
 	cmd.Long = `Manage the messages that the service has stored in the outbox for a forwarder to publish.
 
   pending     due, but not yet claimed by a forwarder
@@ -20,6 +20,7 @@ func OutboxCommand(app *cli.App) *cobra.Command {
   running     claimed by a forwarder and being published
   retrying    rejected by the broker and will be retried
   published   accepted by the broker
+  canceled    withdrawn by "outbox cancel" or "erase"
   dead        rejected too many times or impossible to decode, and is not published unless you
               requeue or edit it
 
@@ -28,8 +29,10 @@ Commands identify a message by its number, which "outbox list" and "find" show.`
 		"outbox list --state dead", "List dead messages and their errors",
 		"outbox show 17", "Show message number 17",
 		"outbox requeue --topic invoices", "Requeue the dead messages of a topic after fixing the cause",
+		"outbox cancel --id timeout-4711", "Cancel a scheduled message by its ID",
 	)
 	cmd.AddCommand(outboxListCommand(app), outboxShowCommand(app), outboxRequeueCommand(app), outboxEditCommand(app), outboxDiscardCommand(app), outboxRetryCommand(app), outboxPurgeCommand(app))
+	cmd.AddCommand(pauseCommand(app, outboxBox), resumeCommand(app, outboxBox), cancelCommand(app, outboxBox), rescheduleCommand(app, outboxBox))
 	return cmd
 }
 
@@ -73,6 +76,10 @@ func newOutboxJSON(row outboxstore.Row, metadata, payload bool) outboxJSON {
 		Seq: row.Seq, State: string(row.State), messageJSON: newMessageJSON(row.Envelope, metadata, payload),
 		DueAt: output.JSONTime(row.Envelope.DueAt), Attempt: row.Attempt, Rejections: row.Rejections, LastError: row.LastError,
 		Owner: row.Owner, LeaseUntil: output.JSONTime(row.LeaseUntil), FinishedAt: output.JSONTime(row.FinishedAt), By: row.By,
+	}
+	j.Erased = row.Erased
+	if row.Canceled && row.State == outboxstore.Forwarded {
+		j.State = stateCanceled
 	}
 	if row.Fault != nil {
 		j.Fault = row.Fault.Error()

@@ -35,13 +35,16 @@ var outboxSelections = map[string]outboxSelection{
 	}},
 	stateRunning:   {states: []outboxstore.State{outboxstore.Leased}},
 	"leased":       {states: []outboxstore.State{outboxstore.Leased}},
-	statePublished: {states: []outboxstore.State{outboxstore.Forwarded}},
-	"forwarded":    {states: []outboxstore.State{outboxstore.Forwarded}},
+	statePublished: {[]outboxstore.State{outboxstore.Forwarded}, isPublished},
+	"forwarded":    {[]outboxstore.State{outboxstore.Forwarded}, isPublished},
+	stateCanceled:  {[]outboxstore.State{outboxstore.Forwarded}, func(row outboxstore.Row, _ time.Time) bool { return row.Canceled }},
 	stateDead:      {states: []outboxstore.State{outboxstore.Dead}},
 	stateEdited:    {states: []outboxstore.State{outboxstore.Edited}},
 }
 
-const outboxStates = "pending, scheduled, running, retrying, dead, published or edited"
+func isPublished(row outboxstore.Row, _ time.Time) bool { return !row.Canceled }
+
+const outboxStates = "pending, scheduled, running, retrying, dead, published, canceled or edited"
 
 func outboxListCommand(app *cli.App) *cobra.Command {
 	cmd := &cobra.Command{
@@ -56,6 +59,7 @@ func outboxListCommand(app *cli.App) *cobra.Command {
   retrying    messages that the broker has rejected and that will be or are being retried
   dead        messages that were rejected too often or cannot be decoded
   published   messages that the broker has accepted (alias: forwarded)
+  canceled    messages that were canceled, or erased before they were published
   edited      the original versions of edited messages`,
 	}
 	filter := addOutboxFilterFlags(cmd)
@@ -167,8 +171,12 @@ func writeOutbox(w io.Writer, rows []outboxstore.Row, now time.Time) {
 		if row.State == outboxstore.Edited {
 			failure = fmt.Sprintf("edited by %s; original error: %s", row.By, failure)
 		}
+		state := outboxState(row, now)
+		if row.Erased {
+			state += ", erased"
+		}
 		label, at := outboxEvent(row)
-		output.Row(w, row.Seq, outboxState(row, now), m.Topic, m.MessageID, row.Rejections, label+" "+output.Time(at), output.Truncate(failure))
+		output.Row(w, row.Seq, state, m.Topic, m.MessageID, row.Rejections, label+" "+output.Time(at), output.Truncate(failure))
 	}
 }
 
@@ -178,6 +186,9 @@ func outboxEvent(row outboxstore.Row) (label string, at time.Time) {
 	case outboxstore.Leased:
 		return "leased until", row.LeaseUntil
 	case outboxstore.Forwarded:
+		if row.Canceled {
+			return "canceled at", row.FinishedAt
+		}
 		return "published at", row.FinishedAt
 	case outboxstore.Dead:
 		return "died at", row.FinishedAt

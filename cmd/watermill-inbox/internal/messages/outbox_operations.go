@@ -42,7 +42,10 @@ func outboxDiscardCommand(app *cli.App) *cobra.Command {
 	return outboxOperationCommand(app, "discard [NUMBER...]", "Permanently delete dead messages",
 		"Permanently delete dead messages. A deleted message cannot be requeued.",
 		func(db *database.DB) operation {
-			return operation{action: "permanently delete %s", participle: "deleted", wanted: stateDead, accepts: isDead, removes: true, apply: db.Outbox.Discard}
+			return operation{
+				action: "permanently delete %s", participle: "deleted", wanted: stateDead, accepts: isDead, removes: true, apply: db.Outbox.Discard,
+				cancelHint: cancelHint("outbox"),
+			}
 		})
 }
 

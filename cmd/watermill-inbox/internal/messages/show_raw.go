@@ -88,17 +88,17 @@ func readInboxPayload(ctx context.Context, app *cli.App, db *database.DB, seq in
 		envelope = waiting.Envelope
 	}
 	if errors.Is(err, inboxstore.ErrNoRow) {
-		var original inboxstore.EditedRow
-		original, err = db.Inbox.ReadEdited(ctx, seq)
-		envelope = original.Envelope
-	}
-	if errors.Is(err, inboxstore.ErrNoRow) {
 		var status rowStatus
-		if status, err = readInboxStatus(ctx, db, seq); err == nil {
-			if status.state == "" {
-				return nil, notFound(app, seq)
-			}
+		switch status, err = readInboxStatus(ctx, db, seq); {
+		case err != nil:
+		case status.state == "":
+			return nil, notFound(app, seq)
+		case status.state != stateEdited || status.erased:
 			return nil, cannotShow(app, status)
+		default:
+			var original inboxstore.EditedRow
+			original, err = db.Inbox.ReadEdited(ctx, seq)
+			envelope = original.Envelope
 		}
 	}
 	if err != nil {
@@ -114,6 +114,9 @@ func readOutboxPayload(ctx context.Context, app *cli.App, db *database.DB, seq i
 	}
 	if err != nil {
 		return nil, fmt.Errorf("read message %d: %w", seq, err)
+	}
+	if row.Erased {
+		return nil, cannotShow(app, outboxStatus(row, row.FinishedAt))
 	}
 	return row.Envelope.Message.Payload, nil
 }

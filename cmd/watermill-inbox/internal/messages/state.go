@@ -24,6 +24,7 @@ const (
 	stateDead      = "dead"
 	stateProcessed = "processed"
 	statePublished = "published"
+	stateCanceled  = "canceled"
 	stateEdited    = "edited" // the original version of an edited message
 )
 
@@ -43,6 +44,7 @@ type rowStatus struct {
 	// blocked reports whether the row has never failed, and is stored only because of an earlier
 	// message with the same ordering key.
 	blocked bool
+	erased  bool
 }
 
 // blockedError is the last error that the store reports for a blocked message.
@@ -68,6 +70,9 @@ func outboxState(row outboxstore.Row, now time.Time) string {
 	case outboxstore.Leased:
 		return stateRunning
 	case outboxstore.Forwarded:
+		if row.Canceled {
+			return stateCanceled
+		}
 		return statePublished
 	}
 	return string(row.State)
@@ -75,7 +80,7 @@ func outboxState(row outboxstore.Row, now time.Time) string {
 
 func outboxStatus(row outboxstore.Row, now time.Time) rowStatus {
 	return rowStatus{
-		seq: row.Seq, state: outboxState(row, now), dead: row.State == outboxstore.Dead,
+		seq: row.Seq, state: outboxState(row, now), dead: row.State == outboxstore.Dead, erased: row.Erased,
 		delayed: row.State == outboxstore.Pending && row.Envelope.DueAt.After(now),
 	}
 }
@@ -137,7 +142,7 @@ func readInboxStatus(ctx context.Context, db *database.DB, seq int64) (rowStatus
 		if _, original := rowformat.OriginalOwner(row.queue); original {
 			s.state = stateEdited
 		}
-		return s, nil
+		return withMarks(ctx, db, s, row)
 	}
 	var found []inbox.Finding
 	if l := (inbox.Lookup{MessageID: row.messageID, Consumer: rowformat.Consumer(row.queue)}); l.Validate() == nil {
@@ -170,6 +175,23 @@ func readInboxStatus(ctx context.Context, db *database.DB, seq int64) (rowStatus
 		}
 	}
 	return s, nil
+}
+
+// withMarks updates the status of a finished inbox row if it was canceled or erased.
+func withMarks(ctx context.Context, db *database.DB, s rowStatus, row storedRow) (rowStatus, error) {
+	l := inbox.Lookup{MessageID: row.messageID}
+	if l.Validate() != nil {
+		return s, nil //nolint:nilerr // a row with an invalid ID cannot be looked up
+	}
+	found, err := db.Inbox.Find(ctx, l)
+	for _, f := range found {
+		if f.Seq == s.seq || f.State == inbox.StateHandled && f.Consumer == rowformat.Consumer(row.queue) {
+			if s.erased = f.Erased; f.State == inbox.StateCanceled {
+				s.state = stateCanceled
+			}
+		}
+	}
+	return s, err
 }
 
 // storedRow holds the columns of inbox_stored that determine a row's state.

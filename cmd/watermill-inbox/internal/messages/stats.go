@@ -2,8 +2,10 @@ package messages
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -11,6 +13,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/database"
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/output"
+	"github.com/watermill-inbox/watermill-inbox/internal/optional"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
@@ -19,6 +22,7 @@ type statsJSON struct {
 	Outbox      outboxStatsJSON  `json:"outbox"`
 	Inbox       []inboxStatsJSON `json:"inbox"` // the requested consumers, or all with stored messages
 	CountedUpTo int              `json:"counted_up_to"`
+	Pauses      []pauseJSON      `json:"pauses,omitempty"`
 }
 
 type outboxStatsJSON struct {
@@ -39,7 +43,7 @@ type inboxStatsJSON struct {
 func StatsCommand(app *cli.App) *cobra.Command {
 	var consumers []string
 	cmd := &cobra.Command{
-		Use: "stats", Short: "Count unfinished and dead messages", Args: cli.NoArgs,
+		Use: "stats", Short: "Count unfinished and dead messages, and list pauses", Args: cli.NoArgs,
 		Long: `Count the unfinished and dead messages in the outbox and for each inbox consumer. Counting stops
 early to keep the command fast, so a count of 10,000 or more is a lower bound.
 
@@ -59,7 +63,9 @@ and while a retry is running.
 
 A message that the service stored with Accept counts as PENDING while it is blocked.
 
-Messages that are still in the broker are not counted, even if they have failed.`,
+Messages that are still in the broker are not counted, even if they have failed.
+
+A last table lists the paused consumers and outbox topics, if there are any.`,
 	}
 	cmd.Flags().StringArrayVar(&consumers, "consumer", nil, "inbox consumer to count; repeatable (default: all with stored messages)")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
@@ -70,6 +76,9 @@ Messages that are still in the broker are not counted, even if they have failed.
 			}
 			result := statsJSON{CountedUpTo: outboxstore.StatsLimit, Inbox: []inboxStatsJSON{}}
 			result.Outbox = outboxStatsJSON{Pending: s.Pending, Leased: s.Leased, Dead: s.Dead, OldestAgeSeconds: s.OldestAge.Seconds()}
+			if result.Pauses, err = statsPauses(ctx, app, db, consumers); err != nil {
+				return err
+			}
 			if len(consumers) == 0 {
 				if consumers, err = db.Inbox.StoredConsumers(ctx); err != nil {
 					return err
@@ -94,10 +103,29 @@ Messages that are still in the broker are not counted, even if they have failed.
 				for _, c := range result.Inbox {
 					output.Row(w, c.Consumer, formatCount(c.Accepted), formatCount(c.Leased), formatCount(c.Dead), formatCount(c.Waiting))
 				}
+				writePauses(w, result.Pauses)
 			})
 		})
 	}
 	return cmd
+}
+
+// statsPauses returns the pauses of the outbox and of the given consumers, or of all consumers.
+func statsPauses(ctx context.Context, app *cli.App, db *database.DB, consumers []string) ([]pauseJSON, error) {
+	var topics []pauseJSON
+	pauses, err := inboxBox.readPauses(ctx, db)
+	if err == nil {
+		topics, err = outboxBox.readPauses(ctx, db)
+	}
+	if errors.Is(err, errors.ErrUnsupported) {
+		// Without the table there are no pauses. Without the privilege there may be some.
+		if _, err := db.ExecContext(ctx, db.Dialect.Rewrite("SELECT 1 FROM inbox_schema_pauses WHERE false")); optional.Denied(err) {
+			app.Notef("Pauses are not shown, because this role cannot read them. Run: watermill-inbox check")
+		}
+		return nil, nil
+	}
+	pauses = slices.DeleteFunc(pauses, func(p pauseJSON) bool { return len(consumers) > 0 && !slices.Contains(consumers, p.Name) })
+	return append(pauses, topics...), err
 }
 
 // formatCount marks a count that reached the limit as a lower bound.

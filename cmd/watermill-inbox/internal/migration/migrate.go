@@ -12,6 +12,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/migrate"
 )
 
+// controlMigration is the number of the migration that creates the tables for operator controls.
+const controlMigration = 3
+
 func Command(app *cli.App) *cobra.Command {
 	cmd := cli.Group("migrate", "Manage the database schema")
 	cmd.AddCommand(upCommand(app), statusCommand(app), printCommand(app), downCommand(app))
@@ -24,7 +27,10 @@ func upCommand(app *cli.App) *cobra.Command {
 		Long: `Create the tables or apply missing migrations, then build any missing indexes.
 
 It is safe to run this command repeatedly or concurrently. A missing SQLite file is created. A
-schema named by --schema must already exist.`,
+schema named by --schema must already exist.
+
+If the role may not create tables, the command skips migration 3 with a warning, because services
+can run without its tables.`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			db, err := database.Open(app, true)
 			if err != nil {
@@ -33,6 +39,11 @@ schema named by --schema must already exist.`,
 			return db.Run(cmd.Context(), func(ctx context.Context, db *database.DB) error {
 				if err := migrate.Up(ctx, db.DB, db.Dialect); err != nil {
 					return err
+				}
+				// showStatus reports an unreadable history.
+				if version, err := migrate.Version(ctx, db.DB, db.Dialect); err == nil && version == controlMigration-1 {
+					app.Notef("WARNING: migration 3 was skipped, because this role may not create tables. Services run without it, but pause, cancel, " +
+						"reschedule, erase and recurring messages are unavailable. The owner of the tables must run: watermill-inbox migrate up")
 				}
 				if err := buildIndexes(ctx, app, db); err != nil {
 					return err
@@ -69,6 +80,7 @@ func downCommand(app *cli.App) *cobra.Command {
 		Long: `Drop the tables, including all messages and deduplication records.
 
 With --to, the command instead rolls back the migrations after the given number and keeps all
+messages. Rolling back migration 3 ends all pauses, and deletes the marks of canceled and erased
 messages.`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if cmd.Flags().Changed("to") && to < 1 {
@@ -109,6 +121,10 @@ func rollBackTo(ctx context.Context, app *cli.App, db *database.DB, version int6
 	if current > 0 && current <= version {
 		app.Notef("Nothing to roll back: the latest applied migration is %d.", current)
 		return nil
+	}
+	if version < controlMigration && current >= controlMigration {
+		app.Notef("WARNING: rolling back migration 3 ends all pauses. The marks of canceled and erased messages are lost, so these messages " +
+			"will appear as processed or published. The activity counts, attempt errors and progress of recurring messages are also deleted.")
 	}
 	if err := app.Confirm(ctx, "roll back the migrations after number %d. No messages will be deleted", version); err != nil {
 		return err

@@ -1,0 +1,105 @@
+package check
+
+import (
+	"context"
+	"fmt"
+	"strings"
+
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/database"
+	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/internal/optional"
+)
+
+// controlTables returns the tables of migration 3, which a service can run without.
+func controlTables(names dialect.Names) []probedTable {
+	return []probedTable{
+		{names.Version + "_pauses", "box"}, {names.Version + "_activity", "box"}, {names.Version + "_attempts", "box"},
+		{names.Stored + "_marks", "seq"}, {names.Outbox + "_marks", "seq"}, {names.Outbox + "_schedules", "name"},
+	}
+}
+
+// checkControls warns if the tables of migration 3 or the privileges on them are missing.
+func checkControls(ctx context.Context, db *database.DB) []Finding {
+	const (
+		check  = "operator controls"
+		effect = "; a service ignores pauses without access to these tables, and cannot cancel, reschedule or erase messages, send recurring messages or record activity"
+	)
+	grants := strings.Join(controlGrants(db), "; ") + ";"
+	absent, err := absentControlTables(ctx, db)
+	if len(absent) > 0 {
+		remedy := "run watermill-inbox migrate up"
+		if db.Dialect.Name != dialect.SQLite.Name {
+			remedy += " as the table owner; if the service uses another role, then run: " + grants
+		}
+		return []Finding{warn(check, "migration 3 is not applied; these tables do not exist: "+strings.Join(absent, ", ")+effect, remedy)}
+	}
+	var missing []string
+	var remedy string
+	tables := controlTables(db.Dialect.Names())
+	switch {
+	case err != nil:
+	case db.Dialect.Name == dialect.MySQL.Name:
+		missing, err = missingMySQLPrivileges(ctx, db, tables)
+		// MySQL does not tell a user without privileges whether a table exists.
+		remedy = "if the tables do not exist, run watermill-inbox migrate up as their owner; then run as a user with GRANT OPTION: "
+	case db.Dialect.Name == dialect.Postgres.Name:
+		needed := make([]privileges, len(tables))
+		for i, table := range tables {
+			needed[i] = privileges{table: table.name, needed: readWrite}
+		}
+		missing, err = missingPostgresPrivileges(ctx, db, needed)
+		remedy = "run as the table owner: "
+	}
+	switch {
+	case err != nil:
+		return []Finding{warn(check, fmt.Sprintf("cannot check the tables of migration 3 (%v)", err), "check the database log")}
+	case len(missing) > 0:
+		return []Finding{warn(check, "this role lacks "+strings.Join(missing, ", ")+effect, remedy+grants)}
+	}
+	return []Finding{pass(check)}
+}
+
+// absentControlTables returns the tables of migration 3 that are known not to exist.
+func absentControlTables(ctx context.Context, db *database.DB) (absent []string, err error) {
+	names := db.Dialect.Names()
+	for _, table := range controlTables(names) {
+		exists := true
+		if db.Dialect.Name == dialect.Postgres.Name { // the catalog is readable without USAGE on the schema
+			err = db.QueryRowContext(ctx, `SELECT EXISTS (SELECT FROM pg_class AS c JOIN pg_namespace AS n ON n.oid = c.relnamespace
+				WHERE c.relname = $1 AND (n.nspname = $2 OR $2 = '' AND pg_table_is_visible(c.oid)))`, table.name, names.Schema).Scan(&exists)
+		} else { // SQLite also accepts MySQL's quotes
+			err = db.QueryRowContext(ctx, "SELECT count(*) FROM "+qualifiedMySQLName(names, table.name)+" WHERE false").Scan(new(int))
+		}
+		switch {
+		case !exists, db.Dialect.Classify(err) == dialect.Missing:
+			absent = append(absent, table.name)
+		case err != nil && !optional.Denied(err):
+			return nil, err
+		}
+	}
+	return absent, nil
+}
+
+// controlGrants returns the statements that grant the privileges on the tables of migration 3.
+func controlGrants(db *database.DB) []string {
+	names := db.Dialect.Names()
+	tables := controlTables(names)
+	if db.Dialect.Name == dialect.MySQL.Name {
+		return mysqlGrants(names, tables)
+	}
+	quoted := make([]string, len(tables))
+	for i, table := range tables {
+		quoted[i] = qualifiedName(names, table.name)
+	}
+	return []string{"GRANT SELECT, INSERT, UPDATE, DELETE ON " + strings.Join(quoted, ", ") + " TO <role>"}
+}
+
+// withControlGrants joins statements into a script. It appends the grants on the tables of
+// migration 3, unless a table is known to be absent. They come last, so that the other statements
+// still take effect if they fail.
+func withControlGrants(ctx context.Context, db *database.DB, statements []string) string {
+	if absent, _ := absentControlTables(ctx, db); len(absent) == 0 {
+		statements = append(statements, controlGrants(db)...)
+	}
+	return strings.Join(statements, "; ") + ";"
+}

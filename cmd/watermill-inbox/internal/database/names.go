@@ -1,0 +1,82 @@
+package database
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"strings"
+
+	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
+)
+
+// maxNames limits the queries that list the names in one table.
+const maxNames = 500
+
+// nameIndex is an index whose first column starts with a consumer or topic.
+type nameIndex struct {
+	table, column string
+	prefix        string // precedes the name in the column
+}
+
+// Consumers returns consumers that have rows in the inbox. The list has duplicates. It is limited,
+// but includes a name that starts with wanted if one exists.
+func (db *DB) Consumers(ctx context.Context, wanted string) ([]string, error) {
+	return db.names(ctx, wanted,
+		nameIndex{"inbox_messages", "consumer", ""}, nameIndex{"inbox_stored", "consumer", ""}, nameIndex{"inbox_failures", "consumer", ""})
+}
+
+// Topics is like [DB.Consumers] for the topics of the outbox.
+func (db *DB) Topics(ctx context.Context, wanted string) ([]string, error) {
+	if db.Dialect.Name == dialect.MySQL.Name { // its message table has no index on the topic
+		return db.names(ctx, wanted, nameIndex{"outbox_messages_ids", "identity", "i"})
+	}
+	return db.names(ctx, wanted, nameIndex{"outbox_messages", "topic", ""})
+}
+
+// names skips from one name to the next in each index, so its cost does not depend on the number
+// of messages.
+func (db *DB) names(ctx context.Context, wanted string, indexes ...nameIndex) (names []string, err error) {
+	for _, index := range indexes {
+		add := func(from string) (name string, err error) {
+			if name, err = db.firstName(ctx, index, from); name != "" && !rowformat.IsDeadHookConsumer(name) {
+				owner, _ := rowformat.OriginalOwner(rowformat.Consumer(name))
+				names = append(names, owner)
+			}
+			return name, err
+		}
+		if _, err := add(wanted); err != nil {
+			return nil, err
+		}
+		name := ""
+		for range maxNames {
+			if name, err = add(name + "\x01"); err != nil {
+				return nil, err
+			}
+			if name == "" {
+				break
+			}
+		}
+	}
+	return names, nil
+}
+
+// firstName returns the first name in index that does not sort before from, or "".
+func (db *DB) firstName(ctx context.Context, index nameIndex, from string) (string, error) {
+	placeholder := "$1"
+	if db.Dialect.Name == dialect.MySQL.Name {
+		placeholder = "?"
+	}
+	query := "SELECT " + index.column + " FROM " + index.table + " WHERE " + index.column + " >= " + placeholder + " ORDER BY 1 LIMIT 1"
+	var value string
+	err := db.QueryRowContext(ctx, db.Dialect.Rewrite(query), index.prefix+from).Scan(&value)
+	if err != nil && !errors.Is(err, sql.ErrNoRows) {
+		return "", err
+	}
+	value, ok := strings.CutPrefix(value, index.prefix)
+	if !ok {
+		return "", nil
+	}
+	name, _, _ := strings.Cut(value, "\x00") // on MySQL, the message ID follows the topic
+	return name, nil
+}

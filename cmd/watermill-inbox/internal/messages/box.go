@@ -1,0 +1,62 @@
+package messages
+
+import (
+	"context"
+	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/database"
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+)
+
+// controls lists the operator controls that the inbox and the outbox share.
+type controls interface {
+	Find(ctx context.Context, l inbox.Lookup) ([]inbox.Finding, error)
+	Pause(ctx context.Context, p inbox.Pause) (changed bool, err error)
+	Resume(ctx context.Context, name string) (changed bool, err error)
+	Pauses(ctx context.Context) ([]inbox.Pause, error)
+	Cancel(ctx context.Context, name, messageID string) (inbox.ChangeResult, error)
+	Reschedule(ctx context.Context, name, messageID string, due time.Time) (inbox.ChangeResult, error)
+	Erase(ctx context.Context, e inbox.Erasure) (inbox.EraseResult, error)
+}
+
+// messageBox describes the inbox or the outbox to the commands that work on both.
+type messageBox struct {
+	name     string // "inbox" or "outbox"
+	noun     string // "consumer" or "topic"
+	example  string // a consumer or topic for the help
+	prefixes bool   // whether a pause that ends in * matches a prefix
+	store    func(*database.DB) controls
+	names    func(db *database.DB, ctx context.Context, wanted string) ([]string, error)
+	// problem describes what is wrong with the name of a pause, or returns "".
+	problem func(name string) string
+	// identify returns the target for a message number. Its ID is empty if there is no such row.
+	identify func(ctx context.Context, db *database.DB, seq int64) (target, error)
+}
+
+var inboxBox = messageBox{
+	name: "inbox", noun: "consumer", example: "billing",
+	store: func(db *database.DB) controls { return db.Inbox }, names: (*database.DB).Consumers,
+	problem: rowformat.ConsumerProblem,
+	identify: func(ctx context.Context, db *database.DB, seq int64) (target, error) {
+		row, err := readStoredRow(ctx, db, seq)
+		consumer, original := rowformat.OriginalOwner(rowformat.Consumer(row.queue))
+		return target{seq: seq, name: consumer, id: row.messageID, original: original && row.state == "processed"}, err
+	},
+}
+
+var outboxBox = messageBox{
+	name: "outbox", noun: "topic", example: "orders", prefixes: true,
+	store: func(db *database.DB) controls { return db.Outbox }, names: (*database.DB).Topics,
+	problem: func(name string) string { return storage.ExceptTopics(name).Fault() },
+	identify: func(ctx context.Context, db *database.DB, seq int64) (target, error) {
+		rows, err := db.Outbox.List(ctx, outboxstore.Filter{After: seq - 1, Limit: 1})
+		if err != nil || len(rows) == 0 || rows[0].Seq != seq {
+			return target{seq: seq}, err
+		}
+		m := newMessageJSON(rows[0].Envelope, false, false)
+		return target{seq: seq, name: m.Topic, id: m.MessageID, original: rows[0].State == outboxstore.Edited}, nil
+	},
+}

@@ -1,0 +1,202 @@
+package messages
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/database"
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/output"
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+)
+
+// amendmentsJSON is the output of cancel and reschedule.
+type amendmentsJSON struct {
+	changedJSON
+	DueAt    *time.Time      `json:"due_at,omitempty"`
+	Messages []amendmentJSON `json:"messages"`
+}
+
+// amendmentJSON is the result for one message.
+type amendmentJSON struct {
+	Seq       int64  `json:"seq,omitempty"`
+	Consumer  string `json:"consumer,omitempty"`
+	Topic     string `json:"topic,omitempty"`
+	MessageID string `json:"message_id,omitempty"`
+	InTime    bool   `json:"in_time"`
+	State     string `json:"state"` // as in the output of find; empty if the message was not found
+	Sentence  string `json:"sentence"`
+}
+
+// amendHelp ends the help of cancel and reschedule.
+func (b messageBox) amendHelp() string {
+	applies := `The command applies to stored messages that are pending, scheduled or retrying. It is too late for a
+running message, and for a message that the broker will redeliver.`
+	if b.name == "outbox" {
+		applies = `The command applies to pending and scheduled messages. It is too late once a forwarder may have
+passed the message to the broker, which includes retrying and requeued messages.`
+	}
+	return "\n\n" + applies + "\n\nSelect the messages by number or with --id. The exit code is 1 if the command was too late for any\nmessage, or did not find it."
+}
+
+// cancelHint tells a user of discard how to remove a message that is not dead.
+func cancelHint(box string) string {
+	return "To withdraw a pending or scheduled message, run: watermill-inbox " + box + " cancel NUMBER"
+}
+
+func cancelCommand(app *cli.App, b messageBox) *cobra.Command {
+	var s selection
+	cmd := &cobra.Command{
+		Use: "cancel [NUMBER...]", Short: "Cancel pending or scheduled messages",
+		Long: "Cancel messages, so that they are never delivered. This cannot be undone. The ID of a canceled\nmessage stays in use until its row is purged." + b.amendHelp(),
+		Example: cli.Examples(
+			b.name+" cancel 17", "Cancel message number 17",
+			b.name+" cancel --"+b.noun+" "+b.example+" --id timeout-4711", "Cancel a message by its ID",
+		),
+	}
+	s.addFlags(cmd, b)
+	cmd.RunE = func(cmd *cobra.Command, args []string) error { return runAmendment(cmd, args, app, b, s, nil) }
+	return app.WithYesFlag(cmd)
+}
+
+// amendment is one run of cancel or reschedule.
+type amendment struct {
+	box              messageBox
+	store            controls
+	verb, participle string
+	due              time.Time // used by reschedule
+}
+
+// runAmendment reschedules the selected messages to the time that due returns, or cancels them if
+// due is nil.
+func runAmendment(cmd *cobra.Command, args []string, app *cli.App, b messageBox, s selection, due func(now time.Time) time.Time) error {
+	if err := s.parse(cmd, b, args); err != nil {
+		return err
+	}
+	return database.With(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
+		targets, err := s.targets(ctx, app, db, b)
+		if err != nil {
+			return err
+		}
+		a := amendment{box: b, store: b.store(db), verb: "cancel", participle: "canceled"}
+		if due != nil {
+			a.verb, a.participle = "reschedule", "rescheduled"
+		}
+		if err := a.confirm(ctx, app, targets, due); err != nil {
+			return err
+		}
+		return a.run(ctx, app, targets)
+	})
+}
+
+// isCandidate reports whether the store must decide about t. Passing it the ID of an edited
+// message's original would change the edited message instead.
+func (t target) isCandidate() bool { return t.finding.State != "" && !t.original }
+
+// confirm sets a.due, lists the messages with their states, and asks for confirmation.
+func (a *amendment) confirm(ctx context.Context, app *cli.App, targets []target, due func(now time.Time) time.Time) error {
+	candidates := slices.DeleteFunc(slices.Clone(targets), func(t target) bool { return !t.isCandidate() })
+	if len(candidates) == 0 {
+		return app.CanConfirm() // a script that lacks --yes fails in the same way in every state
+	}
+	for _, t := range candidates {
+		app.Notef("%s: %s", t.label(), output.Clean(strings.ReplaceAll(t.finding.String(), "\n", " "), 1000))
+	}
+	count := pluralize(len(candidates), "messages")
+	if due == nil {
+		return app.Confirm(ctx, "cancel %s, unless it is too late. This cannot be undone", count)
+	}
+	now := candidates[0].finding.Now // forwarders and subscribers use the database's clock
+	if a.due = due(now); !a.due.After(now) {
+		return app.Confirm(ctx, "make %s due immediately, because %s is not in the future", count, output.Time(a.due))
+	}
+	return app.Confirm(ctx, "reschedule %s to %s, unless it is too late", count, output.Time(a.due))
+}
+
+// run changes each message in its own transaction. After an error, it prints the results so far.
+func (a *amendment) run(ctx context.Context, app *cli.App, targets []target) error {
+	result := amendmentsJSON{changedJSON: changedJSON{Asked: len(targets)}, DueAt: output.JSONTime(a.due), Messages: []amendmentJSON{}}
+	var failure error
+	for _, t := range targets {
+		j, changed, err := a.apply(ctx, app, t)
+		if err != nil {
+			failure = fmt.Errorf("stopped at %s: %w", t.label(), err)
+			break
+		}
+		if changed {
+			result.Changed++
+		}
+		if !j.InTime {
+			failure = cli.ErrReported
+		}
+		result.Messages = append(result.Messages, j)
+	}
+	err := app.Print(result, func(w io.Writer) {
+		for i, j := range result.Messages {
+			output.Row(w, targets[i].label()+": "+j.Sentence)
+		}
+		output.Row(w, fmt.Sprintf("%d of %s %s", result.Changed, pluralize(result.Asked, "messages"), a.participle))
+	})
+	if result.Changed > 0 && !a.due.IsZero() && a.box.name == "inbox" {
+		app.Notef("%s", pollingHint)
+	}
+	return cmp.Or(err, failure)
+}
+
+// apply changes one message and describes its state afterward.
+func (a *amendment) apply(ctx context.Context, app *cli.App, t target) (j amendmentJSON, changed bool, err error) {
+	before := t.finding.State
+	result := inbox.ChangeResult{State: before}
+	if t.isCandidate() {
+		if a.verb == "cancel" {
+			result, err = a.store.Cancel(ctx, t.name, t.id)
+		} else {
+			result, err = a.store.Reschedule(ctx, t.name, t.id, a.due)
+		}
+		if err != nil {
+			return j, false, err
+		}
+		if changed = result.InTime && before != inbox.StateCanceled; changed {
+			app.Audit(a.box.name+" "+a.verb, t.name+" "+t.id, 1)
+		}
+		if _, err := t.lookUp(ctx, a.store, result.State); err != nil { // the result is still valid
+			app.Notef("%v", err)
+			t.finding = inbox.Finding{}
+		}
+	}
+	j = amendmentJSON{Seq: cmp.Or(t.seq, t.finding.Seq), MessageID: t.id, InTime: result.InTime, State: string(result.State)}
+	if j.Consumer = t.name; a.box.name == "outbox" {
+		j.Consumer, j.Topic = "", t.name
+	}
+	j.Sentence = a.describe(t, result, changed)
+	return j, changed, nil
+}
+
+func (a *amendment) describe(t target, result inbox.ChangeResult, changed bool) string {
+	state := t.finding.String()
+	if t.finding.State == "" {
+		state = "its state is " + string(result.State)
+	}
+	switch {
+	case result.State == "":
+		return "not found"
+	case t.original:
+		return "not " + a.participle + ", because this is the original version of an edited message"
+	case changed && a.verb == "cancel":
+		return state
+	case changed:
+		return "rescheduled; " + state
+	case result.InTime:
+		return "already " + state
+	case a.box.name == "outbox" && (result.State == inbox.StateStaged || result.State == inbox.StateCanceled && a.verb == "cancel"):
+		return "too late, because the broker may already have received it; " + state
+	}
+	return "too late; " + state
+}

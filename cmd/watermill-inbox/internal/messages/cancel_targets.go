@@ -1,0 +1,156 @@
+package messages
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/database"
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+)
+
+// target is a message that cancel or reschedule selected.
+type target struct {
+	seq      int64  // 0 if the message was selected by ID
+	name, id string // name is the consumer or topic
+	original bool   // the row is the original version of an edited message
+	// finding is the state of the message. Its State is empty if the message was not found.
+	finding inbox.Finding
+}
+
+// label identifies the message in the way that the user selected it.
+func (t target) label() string {
+	switch {
+	case t.seq == 0:
+		return fmt.Sprintf("ID %q", t.id)
+	case t.id == "":
+		return fmt.Sprintf("number %d", t.seq)
+	}
+	return fmt.Sprintf("number %d (ID %q)", t.seq, t.id)
+}
+
+// selection holds the message numbers, or the values of --id and of --consumer or --topic. An
+// argument is never an ID, because an ID can look like a number.
+type selection struct {
+	seqs []int64
+	ids  []string
+	name string
+}
+
+func (s *selection) addFlags(cmd *cobra.Command, b messageBox) {
+	cmd.Flags().StringArrayVar(&s.ids, "id", nil, "select a message by its ID instead of its number (repeatable)")
+	cmd.Flags().StringVar(&s.name, b.noun, "", b.noun+" of the messages that --id selects; required if an ID has several")
+}
+
+func (s *selection) parse(cmd *cobra.Command, b messageBox, args []string) (err error) {
+	named := cmd.Flags().Changed(b.noun)
+	switch {
+	case len(args) == 0 && len(s.ids) == 0:
+		return cli.Usagef("no messages selected; specify message numbers or --id; see %s --help", cmd.CommandPath())
+	case len(args) > 0 && (len(s.ids) > 0 || named):
+		return cli.Usagef("arguments are message numbers, which cannot be combined with --id or --%s; to select by ID, put --id before each ID", b.noun)
+	case named && s.name == "":
+		return cli.Usagef("--%s is empty; set a value, or omit the flag", b.noun)
+	}
+	for _, id := range s.ids {
+		if problem := textProblem(id); problem != "" {
+			return cli.Usagef("--id %s", problem)
+		}
+	}
+	if s.seqs, err = parseSeqs(args); err != nil {
+		return cli.Usagef("arguments must be message numbers; to select by ID, put --id before each ID")
+	}
+	return nil
+}
+
+// textProblem describes why value cannot be an ID, tenant, consumer or topic, or returns "".
+func textProblem(value string) string {
+	if value == "" {
+		return "is empty; set a value, or omit the flag"
+	}
+	return inbox.TextFault(value, inbox.MaxID)
+}
+
+// targets looks up the selected messages.
+func (s *selection) targets(ctx context.Context, app *cli.App, db *database.DB, b messageBox) (targets []target, err error) {
+	for _, seq := range slices.Compact(slices.Sorted(slices.Values(s.seqs))) {
+		t, err := b.identify(ctx, db, seq)
+		if err != nil {
+			return nil, fmt.Errorf("read message %d: %w", seq, err)
+		}
+		if err := t.rejectIfAlsoID(ctx, b.store(db)); err != nil {
+			return nil, err
+		}
+		targets = append(targets, t)
+	}
+	for i, id := range s.ids {
+		if slices.Index(s.ids, id) == i {
+			targets = append(targets, target{name: s.name, id: id})
+		}
+	}
+	for i := range targets {
+		t := &targets[i]
+		others, err := t.lookUp(ctx, b.store(db), "")
+		if err != nil {
+			return nil, err
+		}
+		list := strings.Join(convert(others, strconv.Quote), ", ")
+		switch {
+		case t.name == "" && len(others) > 1:
+			return nil, cli.Usagef("%s has several %ss: %s; choose one with --%s; nothing was changed", t.label(), b.noun, list, b.noun)
+		case t.finding.State == "" && len(others) > 0:
+			app.Notef("%s was not found for %s %q, but exists for %s.", t.label(), b.noun, t.name, list)
+		}
+	}
+	return targets, nil
+}
+
+// rejectIfAlsoID returns a usage error if t's number is the ID of another message, because the user
+// may have meant that message.
+func (t target) rejectIfAlsoID(ctx context.Context, store controls) error {
+	number := strconv.FormatInt(t.seq, 10)
+	found, err := store.Find(ctx, inbox.Lookup{MessageID: number})
+	switch {
+	case err != nil || len(found) == 0 || t.id == number:
+		return err
+	case t.id == "":
+		return cli.Usagef("%s is a message ID, not a message number; use --id %[1]s; nothing was changed", number)
+	}
+	return cli.Usagef("%s is both a message ID and the number of the message with ID %q; use --id with one of these IDs; nothing was changed", number, t.id)
+}
+
+// lookUp sets t.finding, and prefers one with the given state. It returns the consumers or topics
+// that have the ID. If there is exactly one, it is the default of t.name.
+func (t *target) lookUp(ctx context.Context, store controls, prefer inbox.State) (names []string, err error) {
+	if t.id == "" {
+		return nil, nil
+	}
+	found, err := store.Find(ctx, inbox.Lookup{MessageID: t.id})
+	if err != nil {
+		return nil, fmt.Errorf("look up %s: %w", t.label(), err)
+	}
+	nameOf := func(f inbox.Finding) string { return cmp.Or(f.Consumer, f.Topic) }
+	found = slices.DeleteFunc(found, func(f inbox.Finding) bool {
+		if t.original {
+			return f.Seq != t.seq
+		}
+		return f.State == inbox.StateEdited
+	})
+	names = slices.Compact(slices.Sorted(slices.Values(convert(found, nameOf))))
+	if t.name == "" && len(names) == 1 {
+		t.name = names[0]
+	}
+	t.finding = inbox.Finding{}
+	for _, f := range found {
+		if nameOf(f) == t.name && (t.finding.State == "" || f.State == prefer) {
+			t.finding = f
+		}
+	}
+	return names, nil
+}

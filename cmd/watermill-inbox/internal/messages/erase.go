@@ -1,0 +1,222 @@
+package messages
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/database"
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/output"
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+)
+
+// erasureJSON is the output of erase. A box is omitted if it was not selected, or not reached.
+type erasureJSON struct {
+	DryRun   bool        `json:"dry_run"`
+	Complete bool        `json:"complete"`
+	Inbox    *erasedJSON `json:"inbox,omitempty"`
+	Outbox   *erasedJSON `json:"outbox,omitempty"`
+}
+
+type erasedJSON struct {
+	Messages int `json:"messages"`
+	Canceled int `json:"canceled"`
+	Errors   int `json:"errors"`
+}
+
+func EraseCommand(app *cli.App) *cobra.Command {
+	var e inbox.Erasure
+	cmd := &cobra.Command{
+		Use: "erase", Short: "Erase the data of a message or a tenant",
+		Long: `Erase the payloads, metadata and error texts of messages in the inbox and the outbox, in every state.
+IDs, tenants and idempotency keys are kept, so duplicates are still skipped.
+
+Erasing cancels every selected message that is unfinished or dead. Such a message is never delivered
+and cannot be replayed. The command counts these messages before it asks for confirmation.
+
+Select the messages with --id, --tenant or both. With only --consumer, the outbox is not changed.
+With only --topic, the inbox is not changed.
+
+Stop the producers of the messages first. It is safe to repeat the command. It does not reach the
+broker, logs or backups, and --tenant does not find messages that were stored without a tenant.`,
+		Example: cli.Examples(
+			"erase --tenant acme --dry-run", "Count the data of a tenant",
+			"erase --tenant acme", "Erase it",
+			"erase --id order-4711 --consumer billing", "Erase one consumer's copy of a message",
+		),
+		Args: func(_ *cobra.Command, args []string) error {
+			if len(args) > 0 {
+				return cli.Usagef("erase takes no arguments; select the messages with --id or --tenant")
+			}
+			return nil
+		},
+	}
+	flags := cmd.Flags()
+	flags.Var(&onceValue{value: &e.MessageID}, "id", "erase the messages with this ID (not a message number)")
+	flags.Var(&onceValue{value: &e.Tenant}, "tenant", "erase the messages of this tenant")
+	flags.Var(&onceValue{value: &e.Consumer}, "consumer", "erase only in this inbox consumer, and in --topic if that is set")
+	flags.Var(&onceValue{value: &e.Topic}, "topic", "erase only in this outbox topic, and in --consumer if that is set")
+	flags.BoolVar(&e.DryRun, "dry-run", false, "count the data, and change nothing")
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		var selectors []string
+		for _, name := range []string{"id", "tenant", "consumer", "topic"} {
+			value := flags.Lookup(name).Value.(*onceValue)
+			switch problem := textProblem(value.String()); {
+			case value.times == 0:
+				continue
+			case value.times > 1:
+				return cli.Usagef("--%s is repeated; run erase once for each value", name)
+			case problem != "": // an unset variable in a script would widen the selection
+				return cli.Usagef("--%s %s", name, problem)
+			}
+			selectors = append(selectors, name+"="+value.String())
+		}
+		if e.MessageID == "" && e.Tenant == "" {
+			return cli.Usagef("no messages selected; specify --id or --tenant; see watermill-inbox erase --help")
+		}
+		return database.With(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
+			return runErasure(ctx, app, db, e, strings.Join(selectors, " "))
+		})
+	}
+	return app.WithYesFlag(cmd)
+}
+
+// onceValue is a string flag that counts its uses. An ordinary flag keeps only its last value, so
+// "--id a --id b" would appear to erase both messages.
+type onceValue struct {
+	value *string
+	times int
+}
+
+func (v *onceValue) Type() string   { return "string" }
+func (v *onceValue) String() string { return *v.value }
+
+func (v *onceValue) Set(value string) error {
+	*v.value = value
+	v.times++
+	return nil
+}
+
+func runErasure(ctx context.Context, app *cli.App, db *database.DB, e inbox.Erasure, selectors string) error {
+	// The inbox is first, because its handlers add messages to the outbox.
+	boxes := []messageBox{inboxBox, outboxBox}
+	switch {
+	case e.Consumer != "" && e.Topic == "":
+		boxes = boxes[:1]
+		app.Notef("The outbox is not included, because --consumer is set without --topic.")
+	case e.Topic != "" && e.Consumer == "":
+		boxes = boxes[1:]
+		app.Notef("The inbox is not included, because --topic is set without --consumer.")
+	}
+	dryRun := e
+	dryRun.DryRun = true
+	counted, err := eraseBoxes(ctx, db, boxes, dryRun)
+	if err != nil {
+		return fmt.Errorf("nothing was erased: %w", err)
+	}
+	total := counted.total()
+	if total == (erasedJSON{}) {
+		if err := app.CanConfirm(); err != nil && !e.DryRun { // a script that lacks --yes fails with any data
+			return err
+		}
+		counted.DryRun = e.DryRun
+		return cmp.Or(counted.show(app), explainNoData(ctx, app, db, boxes, e))
+	}
+	if total.Canceled > 0 {
+		app.Notef("WARNING: erasing cancels %s. A canceled message is never delivered and cannot be replayed.", pluralize(total.Canceled, "unfinished or dead messages"))
+	}
+	if e.DryRun {
+		return counted.show(app)
+	}
+	app.Notef("%s", strings.Join(counted.lines(), "\n"))
+	if err := app.Confirm(ctx, "permanently erase the data that matches %q, including that of messages added since this count", selectors); err != nil {
+		return err
+	}
+	erased, err := eraseBoxes(ctx, db, boxes, e)
+	app.Audit("erase", selectors, erased.total().Messages)
+	if err != nil {
+		err = fmt.Errorf("the erasure is incomplete; run the command again: %w", err)
+	}
+	return cmp.Or(erased.show(app), err)
+}
+
+// eraseBoxes stops at the first error. The result then counts the work that was done.
+func eraseBoxes(ctx context.Context, db *database.DB, boxes []messageBox, e inbox.Erasure) (erasureJSON, error) {
+	result := erasureJSON{DryRun: e.DryRun}
+	for _, b := range boxes {
+		counts, err := b.store(db).Erase(ctx, e)
+		if j := erasedJSON(counts); b.name == "inbox" {
+			result.Inbox = &j
+		} else {
+			result.Outbox = &j
+		}
+		if err != nil {
+			return result, err
+		}
+	}
+	result.Complete = true
+	return result, nil
+}
+
+// explainNoData reports that nothing matches e. It fails the command if e has an unknown ID.
+func explainNoData(ctx context.Context, app *cli.App, db *database.DB, boxes []messageBox, e inbox.Erasure) error {
+	if e.MessageID == "" {
+		app.Notef("No data matches. It may be erased or purged already. Otherwise check the spelling, and erase messages that were stored without a tenant with --id.")
+		return nil
+	}
+	for _, b := range boxes {
+		found, err := b.store(db).Find(ctx, inbox.Lookup{MessageID: e.MessageID})
+		if err != nil {
+			return err
+		}
+		for _, f := range found {
+			if name := cmp.Or(f.Consumer, f.Topic); (e.Consumer == "" && e.Topic == "" || name == e.Consumer || name == e.Topic) &&
+				(e.Tenant == "" || e.Tenant == f.Tenant) {
+				app.Notef("The message has no data to erase: %s", output.Clean(f.String(), 1000))
+				return nil
+			}
+		}
+	}
+	app.Notef("No message matches. --id takes a message ID, not a number. To look up an ID, run: watermill-inbox find ID")
+	return cli.ErrReported
+}
+
+func (r erasureJSON) total() (total erasedJSON) {
+	for _, j := range []*erasedJSON{r.Inbox, r.Outbox} {
+		if j != nil {
+			total = erasedJSON{total.Messages + j.Messages, total.Canceled + j.Canceled, total.Errors + j.Errors}
+		}
+	}
+	return total
+}
+
+// lines describes the result of each box.
+func (r erasureJSON) lines() (lines []string) {
+	format := "%s: erased %s and %s, and canceled %d of the messages"
+	if r.DryRun {
+		format = "%s: would erase %s and %s, and cancel %d of the messages"
+	}
+	add := func(box string, j *erasedJSON) {
+		if j == nil {
+			lines = append(lines, box+": not changed")
+			return
+		}
+		lines = append(lines, fmt.Sprintf(format, box, pluralize(j.Messages, "messages"), pluralize(j.Errors, "error texts"), j.Canceled))
+	}
+	add("inbox", r.Inbox)
+	add("outbox", r.Outbox)
+	return lines
+}
+
+func (r erasureJSON) show(app *cli.App) error {
+	return app.Print(r, func(w io.Writer) {
+		for _, line := range r.lines() {
+			output.Row(w, line)
+		}
+	})
+}

@@ -1,0 +1,213 @@
+package messages
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/database"
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/output"
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+)
+
+// pauseJSON is the JSON form of a pause.
+type pauseJSON struct {
+	Box    string     `json:"box"`
+	Name   string     `json:"name"`
+	By     string     `json:"by,omitempty"`
+	Reason string     `json:"reason,omitempty"`
+	Since  *time.Time `json:"since"`
+}
+
+// pauseResultJSON is the output of pause and resume.
+type pauseResultJSON struct {
+	Name    string `json:"name"`
+	Changed int    `json:"changed"`
+	// Unknown reports that the database has no message for the paused name.
+	Unknown     bool        `json:"unknown,omitempty"`
+	Suggestions []string    `json:"suggestions,omitempty"`
+	Pauses      []pauseJSON `json:"pauses"` // all pauses of the box, after the command
+}
+
+const pauseScopeNote = `Replicas of earlier releases, and replicas without privileges on the tables of migration 3, ignore
+pauses. To check a role, run "watermill-inbox check" with it.`
+
+func pauseCommand(app *cli.App, b messageBox) *cobra.Command {
+	long := `Stop a consumer's handlers on every replica within 5 seconds, until "inbox resume". Running handlers
+finish. Messages wait, and use no attempts. The consumer's name includes its service prefix, as in
+shop/billing.`
+	examples := []string{b.name + " pause " + b.example + ` --reason "incident 42"`, "Pause a " + b.noun}
+	if b.prefixes {
+		long = `Stop every forwarder from publishing a topic within 5 seconds, until "outbox resume". Producers can
+still add messages. A name that ends in * is a prefix, and * alone pauses all topics.`
+		examples = append(examples, `outbox pause "orders.*"`, "Pause all topics with a prefix")
+	}
+	cmd := &cobra.Command{
+		Use: "pause " + strings.ToUpper(b.noun), Short: "Pause a " + b.noun + " on every replica", Args: b.oneName, Example: cli.Examples(examples...),
+		Long: long + "\n\nThe pause survives restarts. \"stats\" lists all pauses.\n\n" + pauseScopeNote,
+	}
+	reason := cmd.Flags().String("reason", "", "reason to store with the pause")
+	by := cmd.Flags().String("by", "", "name to store with the pause (default: the current user)")
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		p := inbox.Pause{Name: args[0], By: *by, Reason: *reason}
+		if p.By == "" {
+			p.By = app.User()
+		}
+		return database.With(cmd.Context(), app, func(ctx context.Context, db *database.DB) error { return b.pause(ctx, app, db, p) })
+	}
+	return app.WithYesFlag(cmd)
+}
+
+func (b messageBox) pause(ctx context.Context, app *cli.App, db *database.DB, p inbox.Pause) error {
+	if _, err := b.readPauses(ctx, db); err != nil { // report a missing migration before the prompt
+		return err
+	}
+	result := pauseResultJSON{Name: p.Name}
+	result.Unknown, result.Suggestions = b.warnIfUnknown(ctx, app, db, p.Name)
+	if err := app.Confirm(ctx, "pause %s %q on every replica", b.noun, p.Name); err != nil {
+		return err
+	}
+	changed, err := b.store(db).Pause(ctx, p)
+	if err != nil {
+		return err
+	}
+	summary := fmt.Sprintf("%s %q was already paused; the pause is unchanged", b.noun, p.Name)
+	if changed {
+		result.Changed, summary = 1, fmt.Sprintf("%s %q paused", b.noun, p.Name)
+	}
+	if result.Unknown {
+		summary += ", but the database knows no such " + b.noun
+	}
+	app.Audit(b.name+" pause", p.Name, result.Changed)
+	if _, err := b.showPauseResult(ctx, app, db, result, summary); err != nil {
+		return err
+	}
+	app.Notef("A pause takes effect within 5 seconds. %s", strings.ReplaceAll(pauseScopeNote, "\n", " "))
+	return nil
+}
+
+func resumeCommand(app *cli.App, b messageBox) *cobra.Command {
+	return app.WithYesFlag(&cobra.Command{
+		Use: "resume " + strings.ToUpper(b.noun), Short: "End the pause of a " + b.noun, Args: b.oneName,
+		Long: "End a pause on every replica within 5 seconds. Use the exact name of the pause, which \"stats\" shows.\n\n" +
+			"If there is no pause with that name, the command lists the pauses and exits with code 1.",
+		Example: cli.Examples(b.name+" resume "+b.example, "Resume a "+b.noun),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return database.With(cmd.Context(), app, func(ctx context.Context, db *database.DB) error { return b.resume(ctx, app, db, args[0]) })
+		},
+	})
+}
+
+func (b messageBox) resume(ctx context.Context, app *cli.App, db *database.DB, name string) error {
+	pauses, err := b.readPauses(ctx, db)
+	if err != nil {
+		return err
+	}
+	if err := app.CanConfirm(); err != nil {
+		return err
+	}
+	result, summary := pauseResultJSON{Name: name}, fmt.Sprintf("there is no pause named %q", name)
+	if i := slices.IndexFunc(pauses, func(p pauseJSON) bool { return p.Name == name }); i >= 0 {
+		if err := app.Confirm(ctx, "resume %s %q, which was %s", b.noun, name, pauses[i].describe()); err != nil {
+			return err
+		}
+		changed, err := b.store(db).Resume(ctx, name)
+		if err != nil {
+			return err
+		}
+		if changed {
+			result.Changed, summary = 1, fmt.Sprintf("pause %q ended; every replica notices within 5 seconds", name)
+		}
+		app.Audit(b.name+" resume", name, result.Changed)
+	}
+	if pauses, err = b.showPauseResult(ctx, app, db, result, summary); err != nil {
+		return err
+	}
+	for _, p := range pauses {
+		if b.matches(p.Name, name) {
+			app.Notef("WARNING: %s %q stays paused, because the pause %q matches it.", b.noun, name, p.Name)
+		}
+	}
+	if result.Changed == 0 {
+		return cli.ErrReported
+	}
+	return nil
+}
+
+// showPauseResult prints summary and the box's current pauses, and returns those pauses.
+func (b messageBox) showPauseResult(ctx context.Context, app *cli.App, db *database.DB, result pauseResultJSON, summary string) (pauses []pauseJSON, err error) {
+	if result.Pauses, err = b.readPauses(ctx, db); err != nil {
+		return nil, fmt.Errorf("%s, but the pauses could not be listed: %w", summary, err)
+	}
+	return result.Pauses, app.Print(result, func(w io.Writer) {
+		output.Row(w, summary)
+		if len(result.Pauses) == 0 {
+			output.Row(w, "no "+b.noun+" is paused")
+		}
+		writePauses(w, result.Pauses)
+	})
+}
+
+// oneName requires one valid name of a pause.
+func (b messageBox) oneName(cmd *cobra.Command, args []string) error {
+	if len(args) != 1 {
+		hint := ""
+		if b.prefixes && len(args) > 1 {
+			hint = "; quote a name that contains *, so that the shell does not expand it"
+		}
+		return cli.Usagef("%s requires exactly one %s%s", cmd.CommandPath(), b.noun, hint)
+	}
+	if problem := b.problem(args[0]); problem != "" {
+		return cli.Usagef("the %s argument %s", b.noun, problem)
+	}
+	return nil
+}
+
+// matches reports whether the pause named pause applies to name.
+func (b messageBox) matches(pause, name string) bool {
+	prefix, isPrefix := strings.CutSuffix(pause, "*")
+	return pause == name || b.prefixes && isPrefix && strings.HasPrefix(name, prefix)
+}
+
+func (b messageBox) readPauses(ctx context.Context, db *database.DB) ([]pauseJSON, error) {
+	pauses, err := b.store(db).Pauses(ctx)
+	return convert(pauses, func(p inbox.Pause) pauseJSON {
+		return pauseJSON{Box: b.name, Name: p.Name, By: p.By, Reason: p.Reason, Since: output.JSONTime(p.Since)}
+	}), err
+}
+
+func (p pauseJSON) since() string {
+	if p.Since == nil {
+		return ""
+	}
+	return output.Time(*p.Since)
+}
+
+// describe returns text such as `paused at 2026-03-02T10:04:05Z by "alice" for "incident 42"`.
+func (p pauseJSON) describe() string {
+	text := "paused at " + p.since()
+	if p.By != "" {
+		text += fmt.Sprintf(" by %q", p.By)
+	}
+	if p.Reason != "" {
+		text += fmt.Sprintf(" for %q", p.Reason)
+	}
+	return text
+}
+
+// writePauses prints an empty line and a table, unless there are no pauses.
+func writePauses(w io.Writer, pauses []pauseJSON) {
+	if len(pauses) > 0 {
+		output.Row(w)
+		output.Row(w, "PAUSED", "NAME", "SINCE", "BY", "REASON")
+	}
+	for _, p := range pauses {
+		output.Row(w, p.Box, p.Name, p.since(), p.By, p.Reason)
+	}
+}

@@ -1,0 +1,67 @@
+package messages
+
+import (
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/config"
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/output"
+)
+
+func rescheduleCommand(app *cli.App, b messageBox) *cobra.Command {
+	var s selection
+	cmd := &cobra.Command{
+		Use: "reschedule [NUMBER...]", Short: "Change the due time of pending or scheduled messages",
+		Long: `Change the due time of messages with --at or --in. A time in the past means now. A message keeps its
+position in its ordering key, so later messages with that key wait for it.` + b.amendHelp(),
+		Example: cli.Examples(
+			b.name+" reschedule 17 --in 2h", "Make message number 17 due two hours from now",
+			b.name+" reschedule --id timeout-4711 --at 2030-03-02T10:00:00+01:00", "Set the due time of a message by its ID",
+		),
+	}
+	s.addFlags(cmd, b)
+	at := cmd.Flags().String("at", "", "new due time in RFC 3339 format, with a time zone, such as 2030-03-02T10:00:00Z")
+	in := config.AgeFlag(cmd.Flags(), "in", 0, "new due time as a delay from now, such as 90m or 7d; 0 means now")
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if cmd.Flags().Changed("at") == cmd.Flags().Changed("in") {
+			return cli.Usagef("specify either --at or --in; see %s --help", cmd.CommandPath())
+		}
+		due := func(now time.Time) time.Time { return now.Add(time.Duration(*in)) }
+		if cmd.Flags().Changed("at") {
+			t, err := parseDueTime(*at)
+			if err != nil {
+				return err
+			}
+			due = func(time.Time) time.Time { return t }
+		}
+		return runAmendment(cmd, args, app, b, s, due)
+	}
+	return app.WithYesFlag(cmd)
+}
+
+// parseDueTime parses --at. Besides RFC 3339, it accepts a space instead of the T, a time without
+// seconds, and the shorter offsets that PostgreSQL and date(1) print.
+func parseDueTime(text string) (time.Time, error) {
+	normal := strings.Replace(strings.ToUpper(strings.TrimSpace(text)), " ", "T", 1)
+	problem := "is not a valid time"
+	for _, layout := range []string{"2006-01-02T15:04:05", "2006-01-02T15:04"} {
+		for _, zone := range []string{"Z07:00", "Z0700", "Z07"} {
+			t, err := time.Parse(layout+zone, normal)
+			if err != nil {
+				continue
+			}
+			if year := t.UTC().Year(); year < 1970 || year > 9999 {
+				return t, cli.Usagef("--at must be in the years 1970 to 9999, got year %d", year)
+			}
+			return t, nil
+		}
+		if _, err := time.Parse(layout, normal); err == nil {
+			problem = "has no time zone"
+		}
+	}
+	return time.Time{}, cli.Usagef("--at %q %s; use RFC 3339 with Z for UTC or with an offset, as in 2030-03-02T10:00:00Z or 2030-03-02T10:00:00+01:00",
+		output.Clean(text, 64), problem)
+}
