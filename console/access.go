@@ -19,11 +19,11 @@ type Access struct {
 	See bool
 	// Payloads allows viewing payloads and metadata, and downloading payloads.
 	Payloads bool
-	// Replay allows the actions Replay, Requeue, Retry now and Publish now. Together with Payloads,
-	// it also allows editing a dead message.
+	// Replay allows the actions Replay, Requeue, Retry now, Publish now, Reschedule, Pause and
+	// Resume. Together with Payloads, it also allows editing a dead message.
 	Replay bool
-	// Discard allows deleting dead messages (Discard) and marking retrying messages as dead (Give
-	// up).
+	// Discard allows deleting dead messages (Discard), marking retrying messages as dead (Give up)
+	// and canceling messages. Together with Payloads, it also allows erasing message data.
 	Discard bool
 }
 
@@ -44,6 +44,7 @@ func payloads(a Access) bool { return a.See && a.Payloads }
 func replay(a Access) bool   { return a.See && a.Replay }
 func discard(a Access) bool  { return a.See && a.Discard }
 func edit(a Access) bool     { return payloads(a) && replay(a) }
+func erase(a Access) bool    { return payloads(a) && discard(a) }
 
 // asked wraps a handler with a permission check. It calls Config.Access for every request and
 // passes the result to next.

@@ -2,6 +2,7 @@ package console
 
 import (
 	"context"
+	"slices"
 	"strings"
 	"time"
 
@@ -12,8 +13,8 @@ import (
 type action struct {
 	Name, Label string // the form value and the button text
 	Done        string // completes "3 messages ..." and "Message 9 was not ..."
-	Loses       bool   // the action deletes messages
-	Warning     string // shown on the confirmation page if the action has another irreversible effect
+	Loses       bool   // the action deletes or cancels messages
+	Warning     string // shown on the confirmation page if the action is irreversible
 	state       string // the list whose messages the action applies to
 	right       may
 	do          func(ctx context.Context, seqs ...int64) (outboxstore.Changed, error)
@@ -33,6 +34,9 @@ func (a action) takes(r row) bool {
 
 // applies reports whether the action is valid for message d in its current state.
 func (a action) applies(d detail) bool {
+	if a.Name == "cancel" { // a selected message may have become due since its list was loaded
+		return d.Cancelable()
+	}
 	state := d.Standing()
 	if a.state == "delayed" && (state == "scheduled" || state == "retrying") && d.At.After(time.Now()) {
 		state = "delayed"
@@ -65,17 +69,24 @@ func (a action) Verb() string {
 	return a.Label
 }
 
-const early = "Scheduled messages will be published before their due time. This cannot be undone."
+const (
+	early   = "Scheduled messages will be published before their due time. This cannot be undone."
+	deletes = "Discarding deletes the messages and their payloads. This cannot be undone."
+)
 
 // action returns the action that a form names, and reports whether it exists.
 //
 // state names the list that the form came from, and sets the scope of "retry" and "give-up":
 //
-//   - "retrying" or "scheduled": the messages in that state. The inbox has no actions for scheduled
+//   - "retrying" or "scheduled": the messages in that state. Neither applies to scheduled inbox
 //     messages.
 //   - Any other value: retrying messages that are not yet due, and scheduled outbox messages.
 func (c *console) action(box, name, state string) (a action, known bool) {
 	state = strings.ToLower(state)
+	if name == "cancel" {
+		a, known = cancelAction(box, state)
+		return a, known && (c.in != nil && box == "inbox" || c.out != nil && box == "outbox")
+	}
 	if state != "retrying" && state != "scheduled" {
 		state = "delayed"
 	}
@@ -84,7 +95,7 @@ func (c *console) action(box, name, state string) (a action, known bool) {
 		store := c.cfg.Inbox
 		a, known = map[string]action{
 			"replay":  {"replay", "Replay", "replayed", false, "", "dead", replay, store.ReplayDead},
-			"discard": {"discard", "Discard", "discarded", true, "", "dead", discard, store.DiscardDead},
+			"discard": {"discard", "Discard", "discarded", true, deletes, "dead", discard, store.DiscardDead},
 			"retry":   {"retry", "Retry now", "queued for retry", false, "", state, replay, store.RetryNow},
 			"give-up": {"give-up", "Give up", "marked as dead", false, "", state, discard, store.GiveUp},
 		}[name]
@@ -97,7 +108,7 @@ func (c *console) action(box, name, state string) (a action, known bool) {
 		}
 		a, known = map[string]action{
 			"replay":  {"replay", "Requeue", "requeued", false, "", "dead", replay, store.Requeue},
-			"discard": {"discard", "Discard", "discarded", true, "", "dead", discard, store.Discard},
+			"discard": {"discard", "Discard", "discarded", true, deletes, "dead", discard, store.Discard},
 			"retry":   retry,
 		}[name]
 	}
@@ -106,7 +117,7 @@ func (c *console) action(box, name, state string) (a action, known bool) {
 
 // offered returns the actions of a tab that the user has permission for.
 func (c *console) offered(b *box, t tab, a Access) (actions []action) {
-	for _, name := range t.actions {
+	for _, name := range slices.Concat(t.actions, []string{"cancel"}) {
 		if does, ok := c.action(b.name, name, t.State); ok && does.right(a) {
 			actions = append(actions, does)
 		}

@@ -46,7 +46,7 @@ func (c *console) write(w http.ResponseWriter, r *http.Request, a Access, status
 	var page bytes.Buffer // buffered, so that a template error cannot send a partial page
 	err := templates[name].ExecuteTemplate(&page, "layout", map[string]any{
 		"Title": title, "Access": a, "Timeout": c.cfg.Timeout, "Posted": r.Method == http.MethodPost, "Root": root(r), "Link": c.cfg.Link, "Page": name, "Data": data, "Now": time.Now().UTC(),
-		"HasInbox": c.in != nil, "HasOutbox": c.out != nil, "Path": strings.TrimPrefix(r.URL.Path, "/"), "Search": r.URL.Query().Get("id"),
+		"MayErase": erase(a), "HasInbox": c.in != nil, "HasOutbox": c.out != nil, "Path": strings.TrimPrefix(r.URL.Path, "/"), "Search": r.URL.Query().Get("id"),
 	})
 	if err != nil {
 		logRenderFailed.Log(c.cfg.Logger, err, nil)

@@ -23,7 +23,7 @@ const (
 	// countTime is how long the confirmation page counts messages. It counts for longer if it has
 	// not yet found a match.
 	countTime = 150 * time.Millisecond
-	// typedAbove is the most messages that a user can discard without typing their count.
+	// typedAbove is the most messages that a user can discard or cancel without typing their count.
 	typedAbove = 100
 	// shown is the number of sample messages on the confirmation page.
 	shown = 5
@@ -144,8 +144,7 @@ func (c *console) change(w http.ResponseWriter, r *http.Request, a Access) {
 	}
 	answerLater(w)
 	did, err := c.carryOut(r.Context(), o)
-	c.sample.forget()
-	fields := watermill.LogFields{"user": a.User, "action": o.Name, "box": o.box.name, "asked": did.Asked, "changed": did.Changed.Changed}
+	fields := watermill.LogFields{"asked": did.Asked, "changed": did.Changed.Changed}
 	if len(o.Seqs) > 0 {
 		fields["numbers"] = fmt.Sprint(o.Seqs)
 	} else {
@@ -154,16 +153,14 @@ func (c *console) change(w http.ResponseWriter, r *http.Request, a Access) {
 	if len(did.ids) > 0 {
 		fields["message_uuids"] = strings.Join(did.ids, " ")
 	}
-	status := http.StatusOK
+	c.audit(a, o.Name, o.box, fields, err)
+	status, why := http.StatusOK, ""
 	if err != nil {
-		logChangeFailed.Log(c.cfg.Logger, err, fields)
-		status = http.StatusServiceUnavailable
-	} else {
-		logChanged.Log(c.cfg.Logger, fields)
+		status, why = problem(err)
 	}
 	o.Asked, o.Ended, o.filter.after = o.Asked+did.Asked, o.Ended+did.Changed.Changed, did.next
 	c.write(w, r, a, status, "changed", o.Phrase("messages"), map[string]any{
-		"Order": o, "More": did.next != (place{}), "IDs": did.ids, "Failed": err != nil,
+		"Order": o, "More": did.next != (place{}), "IDs": did.ids, "Failed": why,
 		"Unchanged": did.Unchanged, "Others": did.Asked - did.Changed.Changed - len(did.Unchanged),
 	})
 }
@@ -175,16 +172,16 @@ func answerLater(w http.ResponseWriter) {
 	_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(changeTime + time.Minute))
 }
 
-// sure returns an error unless the form confirms a discard. The user must have typed the message
-// count if it exceeds typedAbove or if counting was incomplete.
+// sure returns an error unless the form confirms a discard or a cancellation. The user must have
+// typed the message count if it exceeds typedAbove or if counting was incomplete.
 func sure(form url.Values) error {
 	n, err := strconv.Atoi(form.Get("count"))
 	if err != nil {
-		return errors.New("discarding requires confirmation; use the button below")
+		return errors.New("this action requires confirmation; use the button below")
 	}
 	many := n > typedAbove || form.Get("more") != ""
 	if typed := strings.NewReplacer(",", "", ".", "", " ", "", "+", "").Replace(form.Get("typed")); many && typed != strconv.Itoa(n) {
-		return fmt.Errorf("type the number of messages, %d, to discard them", n)
+		return fmt.Errorf("type the number of messages, %d, to confirm", n)
 	}
 	return nil
 }
@@ -210,32 +207,33 @@ func (c *console) carryOut(ctx context.Context, o order) (all did, err error) {
 			return all, err
 		}
 		all.name(o.applicable(before))
-		if all.Changed, err = o.do(ctx, o.Seqs...); err == nil {
+		if o.Name == "cancel" {
+			err = c.cancelEach(ctx, o.box, &all, o.Seqs)
+		} else if all.Changed, err = o.do(ctx, o.Seqs...); err == nil {
 			c.explain(ctx, o, &all, seqs, before, all.Changed)
 		}
 		return all, err
 	}
-	until := time.Now().Add(changeTime)
+	until, chunk := time.Now().Add(changeTime), outboxstore.MaxPage
+	if o.Name == "cancel" {
+		chunk = 1 // each message takes a transaction, so check the time after each
+	}
 	t, _ := tabOf(o.box, o.state)
 	// A retried message that fails again gets a later due time, so the scan can reach it twice.
 	seen := map[int64]bool{}
 	err = c.walk(ctx, o.box, t, o.settled(), func(found []row, end place) (bool, error) {
 		rest := slices.DeleteFunc(o.taken(found), func(r row) bool { return seen[r.Seq] })
 		for len(rest) > 0 {
-			rows := rest[:min(len(rest), outboxstore.MaxPage)]
+			rows := rest[:min(len(rest), chunk)]
 			rest = rest[len(rows):]
 			all.name(rows)
 			seqs := make([]int64, len(rows))
 			for i, r := range rows {
 				seqs[i], seen[r.Seq] = r.Seq, !o.Dead()
 			}
-			changed, err := o.do(ctx, seqs...)
-			all.Asked += changed.Asked
-			all.Changed.Changed += changed.Changed
-			if err != nil {
+			if err := c.applyChunk(ctx, o, &all, seqs, rows); err != nil {
 				return false, err
 			}
-			c.explain(ctx, o, &all, seqs, rows, changed)
 			if len(rest) > 0 && time.Now().After(until) {
 				all.next = rows[len(rows)-1].place()
 				return false, nil
@@ -248,6 +246,21 @@ func (c *console) carryOut(ctx context.Context, o order) (all did, err error) {
 		return true, nil
 	})
 	return all, err
+}
+
+// applyChunk applies the action to the messages seqs, whose rows are before, and adds the result to
+// all.
+func (c *console) applyChunk(ctx context.Context, o order, all *did, seqs []int64, before []row) error {
+	if o.Name == "cancel" {
+		return c.cancelEach(ctx, o.box, all, seqs)
+	}
+	changed, err := o.do(ctx, seqs...)
+	all.Asked += changed.Asked
+	all.Changed.Changed += changed.Changed
+	if err == nil {
+		c.explain(ctx, o, all, seqs, before, changed)
+	}
+	return err
 }
 
 func (d *did) name(rows []row) {

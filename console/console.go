@@ -1,5 +1,6 @@
 // Package console provides a web console (admin UI) for the inbox and the outbox. It lists messages
-// by state, groups failures by error, and lets operators replay, retry, edit and discard messages.
+// by state, groups failures by error, and lets operators replay, retry, edit, discard, cancel and
+// erase messages, and pause consumers and outbox topics.
 //
 // The console is an [http.Handler]. It has no authentication, so mount it behind your own login:
 //
@@ -95,6 +96,7 @@ type console struct {
 	in     *box // nil without an inbox
 	out    *box
 	sample *sampler
+	pauses *pausesCache
 }
 
 //go:embed assets
@@ -103,7 +105,7 @@ var embedded embed.FS
 // New returns the console's HTTP handler. It does not query the database before the first request.
 func New(cfg Config) (http.Handler, error) {
 	err := cfg.prepare()
-	c := &console{cfg: cfg}
+	c := &console{cfg: cfg, pauses: newPausesCache()}
 	if err == nil && cfg.Inbox != nil {
 		c.in, err = newBox("inbox", cfg.Inbox.UnitOfWork())
 	}
@@ -124,6 +126,12 @@ func (c *console) handler() http.Handler {
 	mux.Handle("GET /find", c.asked(see, c.find))
 	mux.Handle("GET /confirm", c.asked(see, c.confirm))
 	mux.Handle("POST /change", c.asked(see, c.change)) // change checks the action's permission
+	mux.Handle("GET /erase", c.asked(erase, c.eraseForm))
+	mux.Handle("POST /erase/dry-run", c.asked(erase, c.eraseDryRun))
+	mux.Handle("POST /erase", c.asked(erase, c.erase))
+	if c.in != nil {
+		mux.Handle("GET /inbox/pause", c.asked(replay, c.pauseForm))
+	}
 	for _, b := range []*box{c.in, c.out} {
 		if b == nil {
 			continue
@@ -132,6 +140,9 @@ func (c *console) handler() http.Handler {
 		mux.Handle("GET /"+b.name+"/{seq}", c.asked(see, c.message(b)))
 		mux.Handle("GET /"+b.name+"/{seq}/payload", c.asked(payloads, c.payload(b)))
 		mux.Handle("POST /"+b.name+"/{seq}/edit", c.asked(edit, c.edit(b)))
+		mux.Handle("POST /"+b.name+"/{seq}/reschedule", c.asked(replay, c.reschedule(b)))
+		mux.Handle("POST /"+b.name+"/pause", c.asked(replay, c.pause(b)))
+		mux.Handle("POST /"+b.name+"/resume", c.asked(replay, c.resume(b)))
 	}
 	assets, _ := fs.Sub(embedded, "assets") // cannot fail: the directory is embedded above
 	for _, name := range []string{"style.css", "script.js", "robots.txt"} {

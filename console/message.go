@@ -56,7 +56,13 @@ func (c *console) message(b *box) func(http.ResponseWriter, *http.Request, Acces
 		t, _ := tabOf(b, d.Standing())
 		actions := slices.DeleteFunc(c.offered(b, t, a), func(does action) bool { return !does.applies(d) })
 		data := map[string]any{"Self": fmt.Sprintf("%s/%d", b.name, d.Seq), "Box": b.name, "Message": d, "Findings": found, "Actions": actions, "Raw": c.cfg.Payload == nil}
-		if a.Payloads {
+		if erase(a) && !d.Erased {
+			data["Erasure"] = erasureOf(d)
+		}
+		if d.FinishedAt.IsZero() || d.State == "dead" {
+			data["Pauses"] = c.pausesAffecting(ctx, b, d.Consumer(), d.Topic)
+		}
+		if a.Payloads && !d.Erased {
 			data["Metadata"], data["Payload"] = metadata(d.Metadata), c.readable(d)
 			data["Edit"] = edit(a) && d.State == "dead"
 			data["Form"] = c.editForm(d)
@@ -169,6 +175,10 @@ func (c *console) payload(b *box) func(http.ResponseWriter, *http.Request, Acces
 		}
 		if err != nil {
 			c.failed(ctx, w, r, a, err)
+			return
+		}
+		if d.Erased {
+			c.refuse(w, r, a, http.StatusGone, "The payload was erased", "")
 			return
 		}
 		w.Header().Set("Content-Type", "application/octet-stream")

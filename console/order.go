@@ -98,6 +98,9 @@ func (o order) Describe() string {
 		return "selected in the " + o.box.name
 	}
 	text := "in the " + o.box.name
+	if o.Name == "cancel" { // several lists offer it
+		text += ", in the state " + o.state
+	}
 	for _, part := range []struct{ name, value string }{
 		{"with consumer", o.filter.Consumer}, {"with topic", o.filter.Topic}, {"in the error group", o.filter.Group}, {"whose error contains", o.filter.Error},
 		{"dead for longer than", o.filter.Older},
@@ -129,13 +132,14 @@ func (o order) taken(rows []row) []row {
 // settled returns the filter for an action on all matching messages. For dead messages, it adds the
 // time since the confirmation page was loaded to the minimum age. The action therefore skips
 // messages that died, or became old enough, after the user saw the count. With a time range, it
-// also skips retrying messages that entered the range by failing again.
+// also skips retrying messages that entered the range by failing again. For pending messages, it
+// skips those that became due after the user saw the count.
 func (o order) settled() filter {
 	f := o.filter
 	if o.Dead() {
 		f.older += time.Since(o.At)
 	}
-	if o.state == "retrying" && f.period.set() && !f.period.tooLate(f.period.now) {
+	if (o.state == "pending" || o.state == "retrying" && f.period.set()) && !f.period.tooLate(f.period.now) {
 		f.period.to = f.period.now
 	}
 	f.later = o.Name == "retry"

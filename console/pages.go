@@ -23,9 +23,14 @@ func (c *console) now(w http.ResponseWriter, r *http.Request, a Access) {
 		found, err = c.sample.grouped(ctx)
 		return err
 	})
+	var consumers, topics pausesView
+	paused := aside(func() error {
+		consumers, topics = c.pausesOf(ctx, c.in), c.pausesOf(ctx, c.out)
+		return nil
+	})
 	show := c.beginOverview(ctx, w, r, a)
 	sample, err := c.sample.now(ctx)
-	if err != nil {
+	if err = errors.Join(err, <-paused); err != nil {
 		c.failed(ctx, w, r, a, errors.Join(err, <-grouped))
 		return
 	}
@@ -41,7 +46,8 @@ func (c *console) now(w http.ResponseWriter, r *http.Request, a Access) {
 		}
 	}
 	show(map[string]any{
-		"Standings": withFailures(sample.standings, found, err == nil), "Charts": lines, "Since": since, "Failures": found.all(), "Filter": filter{}, "Late": err != nil,
+		"Standings": withFailures(withPaused(sample.standings, consumers), found, err == nil), "PausedConsumers": consumers, "PausedTopics": topics,
+		"Charts": lines, "Since": since, "Failures": found.all(), "Filter": filter{}, "Late": err != nil,
 	})
 }
 

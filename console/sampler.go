@@ -79,6 +79,7 @@ func (s *sampler) forget() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.last.at, s.last.grouped = time.Time{}, time.Time{}
+	s.last.failures = failures{} // their error texts may have been erased
 	s.spoilt++
 }
 

@@ -167,12 +167,12 @@ func TestE1_StateNames(t *testing.T) {
 			box, id, state string
 			actions        []string
 		}{
-			{"inbox", "pending", "pending", nil},
-			{"inbox", "scheduled", "scheduled", nil},
-			{"inbox", "nacked", "retrying", []string{"Retry now", "Give up"}},
-			{"inbox", "retried", "retrying", []string{"Retry now", "Give up"}},
-			{"outbox", "staged", "pending", nil},
-			{"outbox", "tomorrow", "scheduled", []string{"Publish now …"}},
+			{"inbox", "pending", "pending", []string{"Cancel …"}},
+			{"inbox", "scheduled", "scheduled", []string{"Cancel …"}},
+			{"inbox", "nacked", "retrying", []string{"Retry now", "Give up", "Cancel …"}},
+			{"inbox", "retried", "retrying", []string{"Retry now", "Give up", "Cancel …"}},
+			{"outbox", "staged", "pending", []string{"Cancel …"}},
+			{"outbox", "tomorrow", "scheduled", []string{"Publish now …", "Cancel …"}},
 			{"outbox", "rejected", "retrying", []string{"Retry now"}},
 			{"outbox", "overdue", "retrying", nil},
 		} {
@@ -183,9 +183,9 @@ func TestE1_StateNames(t *testing.T) {
 		require.Equal(t, []string{"retrying"}, matches(badges, b.get(t, "find?id=redelivered", http.StatusOK)))
 
 		page := b.get(t, "inbox?state=retrying", http.StatusOK)
-		require.Equal(t, []string{"Retry now: selected", "Give up: selected"}, matches(buttons, page))
+		require.Equal(t, []string{"Retry now: selected", "Give up: selected", "Cancel: selected …"}, matches(buttons, page))
 		require.ElementsMatch(t, []string{b.number(t, "nacked"), b.number(t, "retried")}, matches(`type="checkbox" name="seq" value="(\d+)"`, page))
-		require.Empty(t, matches(buttons, b.get(t, "inbox?state=scheduled", http.StatusOK)))
+		require.Equal(t, []string{"Cancel: selected …"}, matches(buttons, b.get(t, "inbox?state=scheduled", http.StatusOK)))
 	})
 }
 

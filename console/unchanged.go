@@ -63,6 +63,8 @@ func (c *console) unchanged(ctx context.Context, b *box, a action, seq int64, d 
 		state = "the original of an edited message"
 	case state == "dead" && a.Name != "discard" && a.state == "dead" && b == c.in:
 		state = "still dead. A message cannot be replayed while another message or a delivery in progress holds its ID or idempotency key"
+	case state == "canceled" && a.Name == "cancel":
+		state = "already canceled"
 	case state == "retrying" && a.Name == "retry" && !d.At.After(time.Now()):
 		state = "retrying and already due"
 	}

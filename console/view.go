@@ -16,8 +16,8 @@ import (
 // context.
 var templates = func() map[string]*template.Template {
 	pages := map[string]*template.Template{}
-	for _, name := range []string{"now", "failures", "list", "confirm", "changed", "message", "edited", "find", "refused"} {
-		pages[name] = template.Must(template.New(name).Funcs(functions).ParseFS(embedded, "assets/layout.html", "assets/parts.html", "assets/"+name+".html"))
+	for _, name := range []string{"now", "failures", "list", "confirm", "changed", "message", "edited", "find", "refused", "pause", "reschedule", "erase", "outcome"} {
+		pages[name] = template.Must(template.New(name).Funcs(functions).ParseFS(embedded, "assets/layout.html", "assets/parts.html", "assets/controls.html", "assets/"+name+".html"))
 	}
 	return pages
 }()

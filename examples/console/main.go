@@ -1,6 +1,6 @@
 // Command console serves the web console for a demo shop on SQLite. Many of the shop's messages
-// fail on purpose, so that the console has messages in each state. Ctrl-C stops the command and
-// deletes its database.
+// fail on purpose, so that the console has messages in each state. One consumer and one topic start
+// paused. Ctrl-C stops the command and deletes its database.
 package main
 
 import (
@@ -34,6 +34,7 @@ func main() {
 	flag.Parse()
 	err := run(ctx, *listen, *every, func(address, file string) {
 		fmt.Println("The console is at", address, "(press Ctrl-C to stop)")
+		fmt.Println("Try resuming the consumer loyalty, canceling a scheduled message, or erasing the tenant customer-5.")
 		fmt.Printf("To use the CLI on the same database, run in another terminal:\n  export WATERMILL_INBOX_DSN=%s\n  go run ./cmd/watermill-inbox --help\n", file)
 	})
 	if err != nil {
@@ -61,6 +62,9 @@ func run(ctx context.Context, listen string, every time.Duration, served func(ad
 	logger := watermill.NewSlogLogger(slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelError + 1})))
 	s, err := newShop(db, logger)
 	if err != nil {
+		return err
+	}
+	if err := s.pause(ctx); err != nil {
 		return err
 	}
 	page, err := console.New(console.Config{Inbox: s.inbox, Outbox: s.outbox, Access: everything})

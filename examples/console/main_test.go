@@ -31,6 +31,7 @@ func TestEveryStateIsThere(t *testing.T) {
 	for _, list := range []string{
 		"inbox?state=dead", "inbox?state=retrying", "inbox?state=scheduled", "inbox?state=running", "inbox?state=processed",
 		"outbox?state=dead", "outbox?state=scheduled", "outbox?state=published",
+		"inbox?state=pending&consumer=loyalty", // the consumer is paused
 	} {
 		require.Eventually(t, func() bool {
 			response, err := http.Get(address + list)

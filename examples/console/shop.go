@@ -20,7 +20,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// shop places orders and runs three consumers: billing, mailing and shipping.
+// shop places orders and runs four consumers: billing, mailing, shipping and loyalty.
 type shop struct {
 	inbox  *inboxstore.Store
 	outbox *outboxstore.Store
@@ -29,7 +29,8 @@ type shop struct {
 
 const (
 	orders   = "orders_placed"
-	invoices = "invoices" // the broker rejects this topic
+	invoices = "invoices"      // the broker rejects this topic
+	reports  = "reports.sales" // this topic starts paused
 )
 
 func newShop(db *sql.DB, logger watermill.LoggerAdapter) (*shop, error) {
@@ -43,6 +44,7 @@ func newShop(db *sql.DB, logger watermill.LoggerAdapter) (*shop, error) {
 		Retry:        router.Retry{Tries: 1, Pauses: []time.Duration{20 * time.Second, time.Minute, 5 * time.Minute}},
 		Forwarder:    outboxstore.ForwarderConfig{MaxRejections: 2, MinRetry: time.Second},
 		CloseTimeout: time.Second,
+		Recurring:    []router.Recurring{{Name: "sales-report", Cron: "* * * * *", Location: time.UTC, Topic: reports}},
 	}, logger)
 	if err != nil {
 		return nil, err
@@ -62,6 +64,8 @@ func newShop(db *sql.DB, logger watermill.LoggerAdapter) (*shop, error) {
 		}
 		return nil
 	})
+	// This consumer starts paused, so its messages wait in the inbox.
+	s.router.AddConsumerHandler("loyalty", orders, broker, func(*message.Message) error { return nil })
 	// Parcels are accepted into the durable inbox. The handler is slow, so it runs under a lease
 	// instead of in a transaction.
 	slow := router.Configure(broker, router.SubscriberConfig{Mode: router.Leased})
@@ -74,6 +78,13 @@ func newShop(db *sql.DB, logger watermill.LoggerAdapter) (*shop, error) {
 		}
 	})
 	return s, nil
+}
+
+// pause pauses a consumer and a topic prefix, which the user can resume in the console.
+func (s *shop) pause(ctx context.Context) error {
+	_, errInbox := s.inbox.Pause(ctx, inboxstore.Pause{Name: "loyalty", By: "demo", Reason: "the points service is down"})
+	_, errOutbox := s.outbox.Pause(ctx, outboxstore.Pause{Name: "reports.*", By: "demo", Reason: "warehouse maintenance"})
+	return errors.Join(errInbox, errOutbox)
 }
 
 // open runs the shop until ctx is canceled.
@@ -95,12 +106,13 @@ func (s *shop) open(ctx context.Context, every time.Duration) error {
 }
 
 // place adds an order's event to the outbox. Some orders also get an invoice, a scheduled reminder
-// or two parcels.
+// or two parcels. The reminders and half of the parcels can be canceled or rescheduled. Each message
+// has a tenant, from customer-0 to customer-9, whose data can be erased.
 func (s *shop) place(ctx context.Context, order int) error {
 	event := func(topic string) outboxstore.Envelope {
 		msg := message.NewMessage(watermill.NewULID(), fmt.Appendf(nil, `{"order":%d,"total":%d.50,"currency":"EUR"}`, order, 10+order%90))
 		msg.Metadata.Set("order", fmt.Sprint(order))
-		return outboxstore.Envelope{Topic: topic, Message: msg, Source: "shop", ContentType: "application/json"}
+		return outboxstore.Envelope{Topic: topic, Message: msg, Tenant: fmt.Sprint("customer-", order%10), Source: "shop", ContentType: "application/json"}
 	}
 	staged := []outboxstore.Envelope{event(orders)}
 	if order%25 == 3 {

@@ -3,6 +3,7 @@ package browser
 
 import (
 	"context"
+	"fmt"
 	"os"
 	"os/exec"
 	"slices"
@@ -44,19 +45,40 @@ type person struct {
 	dialogs *atomic.Int32
 }
 
-// start opens a browser with one tab.
-func start(t *testing.T, url string) *person {
-	testutil.Extended(t)
+// closeBrowser ends the shared browser, if a test has started it.
+var closeBrowser = func() {}
+
+// browser starts Chromium once for all tests, because startup costs more than most of them.
+var browser = sync.OnceValues(func() (context.Context, error) {
 	path, err := chromium()
-	require.NoError(t, err, "install chromium: apt-get install chromium")
+	if err != nil {
+		return nil, fmt.Errorf("install chromium: apt-get install chromium: %w", err)
+	}
 	options := append(chromedp.DefaultExecAllocatorOptions[:], chromedp.ExecPath(path), chromedp.WSURLReadTimeout(patience),
 		chromedp.Flag("disable-component-update", true), chromedp.Flag("disable-quic", true)) // it is to talk to the test only
 	if os.Geteuid() == 0 {
 		options = append(options, chromedp.NoSandbox) // with which it does not start as root
 	}
 	allocator, closeAll := chromedp.NewExecAllocator(context.Background(), options...)
-	t.Cleanup(closeAll)
-	return tab(t, allocator, url)
+	ctx, closeTab := chromedp.NewContext(allocator)
+	closeBrowser = func() {
+		closeTab()
+		closeAll()
+	}
+	return ctx, chromedp.Do(ctx)
+})
+
+func TestMain(m *testing.M) {
+	defer func() { closeBrowser() }()
+	m.Run()
+}
+
+// start opens a tab in the shared browser.
+func start(t *testing.T, url string) *person {
+	testutil.Extended(t)
+	ctx, err := browser()
+	require.NoError(t, err)
+	return tab(t, ctx, url)
 }
 
 // another opens one more tab in the same browser.

@@ -1,0 +1,91 @@
+package console
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+)
+
+// cancelAction returns the action that cancels the messages of a list, and reports whether the list
+// has that action. It has no do function, because the stores cancel by ID; see cancelEach.
+func cancelAction(box, state string) (action, bool) {
+	return action{
+		Name: "cancel", Label: "Cancel", Done: "canceled", Loses: true, state: state, right: discard,
+		Warning: "A canceled message is never delivered, and cannot be replayed. This cannot be undone.",
+	}, cancelable(box == "inbox", state)
+}
+
+// cancelable reports whether a message in this state may be in time for Cancel and Reschedule.
+func cancelable(inInbox bool, state string) bool {
+	return state == "pending" || state == "scheduled" || inInbox && state == "retrying"
+}
+
+// Cancelable reports whether the message may be in time for Cancel and Reschedule.
+func (d detail) Cancelable() bool { return cancelable(d.Queue != "", d.Standing()) }
+
+// cancelEach cancels each message in its own transaction, and adds the results to all.
+func (c *console) cancelEach(ctx context.Context, b *box, all *did, seqs []int64) error {
+	for _, seq := range slices.Compact(slices.Sorted(slices.Values(seqs))) {
+		all.Asked++
+		_, unchanged, err := b.amend(ctx, seq, "canceled", c.controls(b).Cancel)
+		switch {
+		case err != nil:
+			return err
+		case unchanged == "":
+			all.Changed.Changed++
+		case len(all.Unchanged) < inspected:
+			all.Unchanged = append(all.Unchanged, unchanged)
+		}
+	}
+	return nil
+}
+
+// amend cancels or reschedules message seq, by calling change with its consumer or topic and its ID.
+// If the message was not changed, unchanged is a sentence with the reason. done completes "Message 9
+// was not ...".
+func (b *box) amend(ctx context.Context, seq int64, done string,
+	change func(ctx context.Context, name, id string) (inbox.ChangeResult, error),
+) (d detail, unchanged string, err error) {
+	d, err = b.one(ctx, seq, false)
+	switch {
+	case errors.Is(err, errNoRow):
+		return d, fmt.Sprintf("Message %d was not found.", seq), nil
+	case err != nil:
+		return d, "", err
+	}
+	// Check the row first. A finished row, such as the original of an edited message, can have the
+	// same ID as a pending message that the user did not select.
+	why := tooLate(d.Standing())
+	if d.Copied() {
+		why = "it is the original of an edited message"
+	} else if d.Cancelable() {
+		result, err := change(ctx, cmp.Or(d.Consumer(), d.Topic), d.MessageID)
+		if err != nil || result.InTime {
+			return d, "", err
+		}
+		why = tooLate(stateOf(inbox.Finding{State: result.State}))
+	}
+	if why == "" {
+		why = "a forwarder has claimed it before, so it may have reached the broker"
+		if b.name == "inbox" {
+			why = "its broker or another message with the same idempotency key will deliver it"
+		}
+	}
+	return d, fmt.Sprintf("Message %d was not %s: %s.", seq, done, why), nil
+}
+
+// tooLate explains why a message in this state was not changed. It returns "" if the state alone is
+// not the reason.
+func tooLate(state string) string {
+	switch state {
+	case "pending", "scheduled", "retrying":
+		return ""
+	case "":
+		return "it no longer exists"
+	}
+	return "it is already " + state
+}

@@ -1,0 +1,78 @@
+package console
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+)
+
+// controls is the set of operator controls that both stores have. name is a consumer in the inbox,
+// and a topic in the outbox.
+type controls interface {
+	Pause(ctx context.Context, p inbox.Pause) (bool, error)
+	Resume(ctx context.Context, name string) (bool, error)
+	Pauses(ctx context.Context) ([]inbox.Pause, error)
+	Cancel(ctx context.Context, name, messageID string) (inbox.ChangeResult, error)
+	Reschedule(ctx context.Context, name, messageID string, due time.Time) (inbox.ChangeResult, error)
+	Erase(ctx context.Context, e inbox.Erasure) (inbox.EraseResult, error)
+}
+
+func (c *console) controls(b *box) controls {
+	if b == c.in {
+		return c.cfg.Inbox
+	}
+	return c.cfg.Outbox
+}
+
+// audit logs a change, which may have failed with err, and invalidates the caches.
+func (c *console) audit(a Access, action string, b *box, fields watermill.LogFields, err error) {
+	c.sample.forget()
+	fields = fields.Add(watermill.LogFields{"user": a.User, "action": action, "box": b.name})
+	if err != nil {
+		logChangeFailed.Log(c.cfg.Logger, err, fields)
+	} else {
+		logChanged.Log(c.cfg.Logger, fields)
+	}
+}
+
+// auditOne is like audit, for a change of one message or one pause.
+func (c *console) auditOne(a Access, action string, b *box, fields watermill.LogFields, changed bool, err error) {
+	fields["asked"], fields["changed"] = 1, 0
+	if changed {
+		fields["changed"] = 1
+	}
+	c.audit(a, action, b, fields, err)
+}
+
+// problem returns the HTTP status and the explanation for a change that failed with err. The page
+// shows only errors that contain a remedy and no message data.
+func problem(err error) (status int, why string) {
+	switch {
+	case errors.Is(err, errors.ErrUnsupported):
+		return http.StatusNotImplemented, "This action is not available: " + err.Error() + "."
+	case errors.Is(err, inbox.ErrInFlight):
+		return http.StatusConflict, "Running handlers or other transactions lock some of the messages. Repeat the action when they have finished."
+	}
+	return http.StatusServiceUnavailable, "A database error stopped the action. Changes made before the error remain in effect. See the log for the error."
+}
+
+// outcome is the result page of a change of one message or one pause.
+type outcome struct {
+	Result, Note string
+	Back, Label  string // the relative URL and the text of the link
+}
+
+// report responds with the result of a change, or with its error.
+func (c *console) report(w http.ResponseWriter, r *http.Request, a Access, title string, result outcome, err error) {
+	if err != nil {
+		status, why := problem(err)
+		c.refuse(w, r, a, status, title, why)
+		return
+	}
+	c.show(w, r, a, "outcome", title, map[string]any{"Outcome": result})
+}

@@ -1,0 +1,169 @@
+package console
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+)
+
+// eraseWord is the text that a user types to confirm an erasure.
+const eraseWord = "erase"
+
+// erasure is the selection of an erase form. A consumer restricts it to the inbox, and a topic to
+// the outbox.
+type erasure struct{ inbox.Erasure }
+
+// erasureOf returns the selection of message d, which includes its originals.
+func erasureOf(d detail) erasure {
+	e := inbox.Erasure{MessageID: d.MessageID, Consumer: d.Consumer()}
+	if e.Consumer == "" {
+		e.Topic, _, _, _ = d.asWas()
+	}
+	return erasure{e}
+}
+
+func parseErasure(v url.Values) erasure {
+	return erasure{inbox.Erasure{MessageID: v.Get("id"), Tenant: v.Get("tenant"), Consumer: v.Get("consumer"), Topic: v.Get("topic")}}
+}
+
+// Fields returns the selection as form fields.
+func (e erasure) Fields() map[string]string {
+	return map[string]string{"id": e.MessageID, "tenant": e.Tenant, "consumer": e.Consumer, "topic": e.Topic}
+}
+
+func (e erasure) validate() error {
+	switch {
+	case e.MessageID == "" && e.Tenant == "":
+		return errors.New("enter a message ID or a tenant")
+	case e.Consumer != "" && e.Topic != "":
+		return errForm
+	}
+	for _, field := range [][2]string{{"message ID", e.MessageID}, {"tenant", e.Tenant}, {"consumer", e.Consumer}, {"topic", e.Topic}} {
+		if fault := inbox.TextFault(field[1], inbox.MaxID); fault != "" {
+			return fmt.Errorf("the %s %s", field[0], fault)
+		}
+	}
+	return nil
+}
+
+// erased is the result of an erasure or a dry run in one box.
+type erased struct {
+	inbox.EraseResult
+	Box, Problem string
+}
+
+// erasures holds the results of all selected boxes.
+type erasures struct {
+	Boxes  []erased
+	status int // the HTTP status of the first error, or 0
+}
+
+// Failed reports whether the counts are incomplete.
+func (all erasures) Failed() bool { return all.status != 0 }
+
+// Empty reports whether nothing was found.
+func (all erasures) Empty() bool {
+	return !slices.ContainsFunc(all.Boxes, func(e erased) bool { return e.EraseResult != inbox.EraseResult{} })
+}
+
+// eraseForm serves the page that asks for a message ID or a tenant. It runs no query.
+func (c *console) eraseForm(w http.ResponseWriter, r *http.Request, a Access) {
+	c.showErasure(w, r, a, http.StatusOK, map[string]any{"Step": "form", "Erasure": parseErasure(r.URL.Query())})
+}
+
+// eraseDryRun counts the data that an erasure would remove, and asks for confirmation. It is a POST,
+// so that neither a link nor auto-refresh starts a scan.
+func (c *console) eraseDryRun(w http.ResponseWriter, r *http.Request, a Access) {
+	e, ok := c.readErasure(w, r, a)
+	if !ok {
+		return
+	}
+	e.DryRun = true
+	all := c.eraseAll(r.Context(), a, e)
+	// A pasted value may have surrounding spaces, but so may a real one.
+	trimmed := e
+	trimmed.MessageID, trimmed.Tenant = strings.TrimSpace(e.MessageID), strings.TrimSpace(e.Tenant)
+	if all.Empty() && !all.Failed() && trimmed != e && trimmed.validate() == nil {
+		e, all = trimmed, c.eraseAll(r.Context(), a, trimmed)
+	}
+	step := "confirm"
+	if all.Empty() || all.Failed() {
+		step = "form"
+	}
+	c.showErasure(w, r, a, cmp.Or(all.status, http.StatusOK), map[string]any{"Step": step, "Erasure": e, "Result": all})
+}
+
+// erase runs a confirmed erasure.
+func (c *console) erase(w http.ResponseWriter, r *http.Request, a Access) {
+	e, ok := c.readErasure(w, r, a)
+	if !ok {
+		return
+	}
+	if !strings.EqualFold(strings.TrimSpace(r.PostForm.Get("typed")), eraseWord) {
+		c.showErasure(w, r, a, http.StatusBadRequest, map[string]any{"Step": "confirm", "Erasure": e, "Fault": fmt.Sprintf("type %q to confirm", eraseWord)})
+		return
+	}
+	all := c.eraseAll(r.Context(), a, e)
+	c.showErasure(w, r, a, cmp.Or(all.status, http.StatusOK), map[string]any{"Step": "done", "Erasure": e, "Result": all})
+}
+
+// readErasure parses the form and reports whether it is valid. If not, it responds with the error.
+// It also removes the write deadline, because the duration of a scan depends on the table's size.
+func (c *console) readErasure(w http.ResponseWriter, r *http.Request, a Access) (e erasure, ok bool) {
+	if !c.readForm(w, r, a) {
+		return e, false
+	}
+	e = parseErasure(r.PostForm)
+	if err := e.validate(); err != nil {
+		c.showErasure(w, r, a, http.StatusBadRequest, map[string]any{"Step": "form", "Erasure": e, "Fault": err.Error()})
+		return e, false
+	}
+	_ = http.NewResponseController(w).SetWriteDeadline(time.Time{}) // some ResponseWriters have no deadlines
+	return e, true
+}
+
+// eraseAll erases the inbox first, because its handlers add messages to the outbox. An error in one
+// box does not skip the other.
+func (c *console) eraseAll(ctx context.Context, a Access, e erasure) (all erasures) {
+	for _, b := range []*box{c.in, c.out} {
+		if b == nil || b == c.in && e.Topic != "" || b == c.out && e.Consumer != "" {
+			continue
+		}
+		result, err := c.controls(b).Erase(ctx, e.Erasure)
+		if !e.DryRun {
+			c.audit(a, "erase", b, watermill.LogFields{
+				"message_uuids": e.MessageID, "tenant": e.Tenant, "name": cmp.Or(e.Consumer, e.Topic),
+				"changed": result.Messages, "canceled": result.Canceled, "errors": result.Errors,
+			}, err)
+		}
+		one := erased{EraseResult: result, Box: b.name}
+		if err != nil {
+			status, why := problem(err)
+			if e.DryRun && status == http.StatusServiceUnavailable {
+				why = "A query failed. See the log for the error."
+				if ctx.Err() == nil {
+					logReadFailed.Log(c.cfg.Logger, err, nil)
+				}
+			}
+			all.status, one.Problem = cmp.Or(all.status, status), why
+		}
+		all.Boxes = append(all.Boxes, one)
+	}
+	return all
+}
+
+func (c *console) showErasure(w http.ResponseWriter, r *http.Request, a Access, status int, data map[string]any) {
+	answerLater(w)
+	data["Word"] = eraseWord
+	c.write(w, r, a, status, "erase", "Erase message data", data)
+}

@@ -1,0 +1,93 @@
+package console
+
+import (
+	"fmt"
+	"net/http"
+	"strings"
+
+	"github.com/ThreeDotsLabs/watermill"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage"
+)
+
+// pauseForm serves the page that asks for the reason to pause a consumer.
+func (c *console) pauseForm(w http.ResponseWriter, r *http.Request, a Access) {
+	if name := r.URL.Query().Get("name"); c.validPause(w, r, a, c.in, name) {
+		c.show(w, r, a, "pause", "Pause a consumer", map[string]any{"Name": name})
+	}
+}
+
+// pause returns the handler that pauses a consumer or an outbox topic.
+func (c *console) pause(b *box) func(http.ResponseWriter, *http.Request, Access) {
+	return func(w http.ResponseWriter, r *http.Request, a Access) {
+		if !c.readForm(w, r, a) {
+			return
+		}
+		p := inbox.Pause{Name: r.PostForm.Get("name"), By: a.User, Reason: inbox.Clean(strings.TrimSpace(r.PostForm.Get("reason")), inbox.MaxID)}
+		note := "Its handlers stop starting within 5 s. Running handlers finish."
+		if b == c.out {
+			p.Name = strings.TrimSpace(p.Name) // the user types a topic, but selects a consumer
+			note = "Forwarders stop publishing it within 5 s. Its messages wait in the outbox."
+		}
+		if !c.validPause(w, r, a, b, p.Name) {
+			return
+		}
+		answerLater(w)
+		changed, err := c.controls(b).Pause(r.Context(), p)
+		c.auditOne(a, "pause", b, watermill.LogFields{"name": p.Name, "reason": p.Reason}, changed, err)
+		result := "is paused"
+		if !changed {
+			result, note = "was already paused", "The existing pause and its reason were not changed."
+		}
+		c.report(w, r, a, "Pause", c.pauseOutcome(b, p.Name, result, note), err)
+	}
+}
+
+// resume returns the handler that ends the pause of a consumer or an outbox topic.
+func (c *console) resume(b *box) func(http.ResponseWriter, *http.Request, Access) {
+	return func(w http.ResponseWriter, r *http.Request, a Access) {
+		if !c.readForm(w, r, a) {
+			return
+		}
+		name := r.PostForm.Get("name")
+		if !c.validPause(w, r, a, b, name) {
+			return
+		}
+		answerLater(w)
+		changed, err := c.controls(b).Resume(r.Context(), name)
+		c.auditOne(a, "resume", b, watermill.LogFields{"name": name}, changed, err)
+		result, note := "was resumed", "Its handlers start again within a few seconds."
+		switch {
+		case !changed:
+			result, note = "has no pause to end", ""
+		case b == c.out:
+			note = "Publishing continues within 5 s, unless another pause matches the topic."
+		}
+		c.report(w, r, a, "Resume", c.pauseOutcome(b, name, result, note), err)
+	}
+}
+
+// validPause reports whether name can be paused. If not, it responds with an error page.
+func (c *console) validPause(w http.ResponseWriter, r *http.Request, a Access, b *box, name string) bool {
+	subject, fault := "The consumer name ", rowformat.ConsumerProblem(name)
+	if b == c.out {
+		subject, fault = "The pause ", storage.OnlyTopics(name).Fault()
+		if name == "" {
+			fault = `has no topic; enter a topic, or a prefix such as "orders.*"`
+		}
+	}
+	if fault != "" {
+		c.refuse(w, r, a, http.StatusBadRequest, "Nothing was changed.", subject+fault+".")
+	}
+	return fault == ""
+}
+
+func (c *console) pauseOutcome(b *box, name, result, note string) outcome {
+	kind := "Consumer"
+	if b == c.out {
+		kind = "Topic"
+	}
+	return outcome{Result: fmt.Sprintf("%s “%s” %s.", kind, name, result), Note: note, Label: "Back to the overview"}
+}

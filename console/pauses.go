@@ -1,0 +1,98 @@
+package console
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage"
+)
+
+// These durations keep a page with auto-refresh under one query per second. A change made in the
+// console invalidates the cache.
+const (
+	// pausesFor is how long the pauses are cached.
+	pausesFor = 30 * time.Second
+	// missingFor is how long a missing table is remembered. Checking for it takes a transaction.
+	missingFor = 2 * time.Minute
+)
+
+// pausesView holds the pauses of the inbox or the outbox.
+type pausesView struct {
+	List            []inbox.Pause
+	Missing, Unread bool // the table is unavailable; the query failed or timed out
+
+	expires time.Time
+	changes int // the sampler's count of changes before the query
+}
+
+// Of returns the pause with exactly this name, or nil.
+func (v pausesView) Of(name string) *inbox.Pause {
+	if i := slices.IndexFunc(v.List, func(p inbox.Pause) bool { return p.Name == name }); i >= 0 {
+		return &v.List[i]
+	}
+	return nil
+}
+
+// pausesCache holds the last result for each box.
+type pausesCache struct {
+	reading chan struct{} // a semaphore that guards views
+	views   map[*box]pausesView
+}
+
+func newPausesCache() *pausesCache {
+	return &pausesCache{reading: make(chan struct{}, 1), views: map[*box]pausesView{}}
+}
+
+// pausesOf returns the pauses of b, which may be nil. A page is shown even if they cannot be read.
+func (c *console) pausesOf(ctx context.Context, b *box) pausesView {
+	if b == nil {
+		return pausesView{}
+	}
+	select {
+	case c.pauses.reading <- struct{}{}:
+		defer func() { <-c.pauses.reading }()
+	case <-ctx.Done():
+		return pausesView{Unread: true}
+	}
+	_, changes := c.sample.known()
+	if known := c.pauses.views[b]; known.changes == changes && time.Now().Before(known.expires) {
+		return known
+	}
+	list, err := c.controls(b).Pauses(ctx)
+	v := pausesView{List: list, Missing: errors.Is(err, errors.ErrUnsupported), expires: time.Now().Add(pausesFor), changes: changes}
+	if v.Missing {
+		v.expires = time.Now().Add(missingFor)
+	} else if err != nil {
+		if ctx.Err() == nil {
+			logReadFailed.Log(c.cfg.Logger, err, nil)
+		}
+		return pausesView{Unread: true}
+	}
+	c.pauses.views[b] = v
+	return v
+}
+
+// pausesAffecting returns the pauses of b that can apply to messages with this consumer and topic.
+// An empty name matches every pause.
+func (c *console) pausesAffecting(ctx context.Context, b *box, consumer, topic string) []inbox.Pause {
+	return slices.DeleteFunc(slices.Clone(c.pausesOf(ctx, b).List), func(p inbox.Pause) bool {
+		if b == c.in {
+			return consumer != "" && consumer != p.Name
+		}
+		return topic != "" && !storage.OnlyTopics(p.Name).Selects(topic)
+	})
+}
+
+// withPaused returns all, plus an entry for each paused consumer that has no messages.
+func withPaused(all []standing, paused pausesView) []standing {
+	all = slices.Clip(all) // the sampler shares the array
+	for _, p := range paused.List {
+		if !slices.ContainsFunc(all, func(s standing) bool { return s.Consumer == p.Name }) {
+			all = append(all, standing{Consumer: p.Name})
+		}
+	}
+	return all
+}

@@ -1,0 +1,70 @@
+package console
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"regexp"
+	"strings"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+)
+
+// reschedule returns the handler that changes the due time of a message.
+func (c *console) reschedule(b *box) func(http.ResponseWriter, *http.Request, Access) {
+	return func(w http.ResponseWriter, r *http.Request, a Access) {
+		if !c.readForm(w, r, a) {
+			return
+		}
+		seq, err := numbered(r)
+		if err != nil {
+			c.failed(r.Context(), w, r, a, err)
+			return
+		}
+		input := r.PostForm.Get("due")
+		due, err := parseDue(input, time.Now())
+		if err != nil {
+			c.write(w, r, a, http.StatusBadRequest, "reschedule", "Nothing was changed.", map[string]any{
+				"Self": fmt.Sprintf("%s/%d", b.name, seq), "Due": input, "Problem": err.Error(),
+			})
+			return
+		}
+		answerLater(w)
+		d, unchanged, err := b.amend(r.Context(), seq, "rescheduled", func(ctx context.Context, name, id string) (inbox.ChangeResult, error) {
+			return c.controls(b).Reschedule(ctx, name, id, due)
+		})
+		fields := watermill.LogFields{"numbers": fmt.Sprint([]int64{seq}), "message_uuids": d.MessageID, "due": due.Format(time.RFC3339)}
+		c.auditOne(a, "reschedule", b, fields, err == nil && unchanged == "", err)
+		result := outcome{Result: unchanged, Back: fmt.Sprintf("%s/%d", b.name, seq), Label: "Back to the message"}
+		if unchanged == "" {
+			result.Result = fmt.Sprintf("Message %d was rescheduled to %s.", seq, utc(due))
+		}
+		if d.Seq == 0 {
+			result.Back, result.Label = b.name, "Back to the list"
+		}
+		c.report(w, r, a, "Reschedule a message", result, err)
+	}
+}
+
+// explicitDue matches the inputs of parseTime that mean the same to every user. It excludes a time
+// without a zone, and a bare duration, which parseTime reads as an age.
+var explicitDue = regexp.MustCompile(`(?i)^(now|in\s*\d.*|.*\d:\d\d.*(z|utc|[+-]\d\d(:?\d\d)?))$`)
+
+// parseDue parses a new due time. It rejects a time in the past, because a mistyped date would
+// otherwise deliver the message immediately.
+func parseDue(input string, now time.Time) (time.Time, error) {
+	input = strings.TrimSpace(input)
+	due, _, err := parseTime(input, now.UTC())
+	switch {
+	case err != nil || !explicitDue.MatchString(input) || due.Year() > 9999:
+		return due, errors.New(`the due time must be a valid date and time with a time zone, such as "2026-01-31 14:30 UTC" or ` +
+			`"2026-01-31 16:30 +02:00"; you can also enter "in 2h" or "now"`)
+	case due.Before(now.Add(-time.Minute)):
+		return due, fmt.Errorf(`the due time %s is in the past; enter a later time, or "now"`, utc(due))
+	}
+	return due, nil
+}
