@@ -1,0 +1,113 @@
+package main
+
+import (
+	"context"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/router"
+)
+
+// addHandlers adds the steps of the saga to r. Remote calls run in leased mode and return their
+// result as a message. State changes run in transactions.
+//
+// A charge request is dead after the last delay in backoff. Keep the sum of the delays below
+// paymentTimeout, so that a provider outage releases the stock early.
+func (s *shop) addHandlers(r *router.Router, subscriber message.Subscriber, backoff []time.Duration) {
+	charges := router.Configure(subscriber, router.SubscriberConfig{
+		Mode:   router.Leased,
+		Retry:  router.Retry{Pauses: backoff},
+		OnDead: s.onChargeDead,
+		IdempotencyKey: func(msg *message.Message) (tenant, key string) {
+			return msg.Metadata.Get(customerKey), "" // lets erase find stored requests
+		},
+	})
+	// No step compensates for the remaining steps, so their retries are unlimited.
+	unlimited := router.Retry{Pauses: backoff, MaxAttempts: -1}
+	reversals := router.Configure(subscriber, router.SubscriberConfig{Mode: router.Leased, Retry: unlimited})
+	events := router.Configure(subscriber, router.SubscriberConfig{Retry: unlimited})
+
+	r.AddHandler("charge", topicCharge, charges, topicChargeResult, nil, s.charge)
+	r.AddConsumerHandler("charge_result", topicChargeResult, events, s.onChargeResult)
+	r.AddConsumerHandler("timeout", topicTimeout, events, s.onTimeout)
+	r.AddHandler("reverse", topicReverse, reversals, topicReversalResult, nil, s.reverse)
+	r.AddConsumerHandler("reversal_result", topicReversalResult, events, onReversalResult)
+}
+
+// charge runs at least once. The order's ID is the provider's idempotency key.
+func (s *shop) charge(msg *message.Message) ([]*message.Message, error) {
+	p, err := decode(msg.Payload)
+	if err != nil {
+		return nil, err
+	}
+	// A paused or replayed request can arrive after the order has ended. The order can also time out
+	// right after this check. Its reversal then refunds or blocks the charge.
+	current, _, err := s.status(msg.Context(), p.Order)
+	if err != nil || current != pending {
+		return nil, err
+	}
+	status, err := s.payments.charge(msg.Context(), p.Order, p.Card, p.Cents)
+	if err != nil {
+		return nil, err
+	}
+	return message.Messages{encode(topicChargeResult, payload{Order: p.Order, Status: status})}, nil
+}
+
+func (s *shop) onChargeResult(msg *message.Message) error {
+	p, err := decode(msg.Payload)
+	if err != nil {
+		return err
+	}
+	switch p.Status {
+	case statusCharged:
+		return s.decide(msg.Context(), p.Order, confirmed, "paid")
+	case statusDeclined:
+		return s.decide(msg.Context(), p.Order, declined, "card declined")
+	default:
+		return nil // the order's reversal reached the provider first
+	}
+}
+
+func (s *shop) onTimeout(msg *message.Message) error {
+	p, err := decode(msg.Payload)
+	if err != nil {
+		return err
+	}
+	return s.decide(msg.Context(), p.Order, reversing, "payment timed out")
+}
+
+// onChargeDead runs when every attempt to charge has failed. That is not a decline: the provider may
+// have charged the card and then failed to answer.
+func (s *shop) onChargeDead(ctx context.Context, dead inbox.Dead) error {
+	p, err := decode(dead.Payload)
+	if err != nil {
+		return nil // a malformed request names no order, and an error would retry it forever
+	}
+	return s.decide(ctx, p.Order, reversing, "provider unavailable")
+}
+
+// reverse runs at least once, with the idempotency key of the charge.
+func (s *shop) reverse(msg *message.Message) ([]*message.Message, error) {
+	p, err := decode(msg.Payload)
+	if err != nil {
+		return nil, err
+	}
+	status, err := s.payments.reverse(msg.Context(), p.Order)
+	if err != nil {
+		return nil, err
+	}
+	return message.Messages{encode(topicReversalResult, payload{Order: p.Order, Status: status})}, nil
+}
+
+func onReversalResult(msg *message.Message) error {
+	p, err := decode(msg.Payload)
+	if err != nil {
+		return err
+	}
+	if p.Status == statusRefunded {
+		return finishReversal(msg.Context(), p.Order, refunded)
+	}
+	return finishReversal(msg.Context(), p.Order, canceled)
+}

@@ -1,0 +1,73 @@
+package main
+
+import (
+	"fmt"
+	"net/http"
+	"strconv"
+	"sync"
+)
+
+// The card selects the behavior of the fake provider.
+const (
+	cardGood     = "card-good"
+	cardDeclined = "card-declined"
+	cardSlow     = "card-slow"     // is charged, but the response waits for fakeProvider.answer
+	cardNoAnswer = "card-noanswer" // is charged, but every response is a 504
+)
+
+// A payment records the money that has moved for one idempotency key, in cents.
+type payment struct {
+	status            paymentStatus
+	charged, refunded int
+}
+
+// fakeProvider is the payment provider of the demo and the tests.
+type fakeProvider struct {
+	answer chan struct{} // closing it releases the responses for cardSlow
+
+	mu       sync.Mutex
+	payments map[string]payment
+}
+
+func newFakeProvider() *fakeProvider {
+	return &fakeProvider{answer: make(chan struct{}), payments: map[string]payment{}}
+}
+
+func (f *fakeProvider) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	key, card := r.Header.Get("Idempotency-Key"), r.FormValue("card")
+	cents, _ := strconv.Atoi(r.FormValue("cents")) // a reversal has no amount
+
+	f.mu.Lock()
+	p := f.payments[key]
+	switch reversal := r.URL.Path == "/reversals"; {
+	case reversal && p.status == statusCharged:
+		p.status, p.refunded = statusRefunded, p.charged
+	case reversal && p.status != statusRefunded:
+		p.status = statusVoided
+	case p.status != "": // a known key returns its current status
+	case card == cardDeclined:
+		p.status = statusDeclined
+	default:
+		p.status, p.charged = statusCharged, cents
+	}
+	f.payments[key] = p
+	f.mu.Unlock()
+
+	switch card {
+	case cardNoAnswer:
+		w.WriteHeader(http.StatusGatewayTimeout)
+		return
+	case cardSlow:
+		select {
+		case <-f.answer:
+		case <-r.Context().Done():
+		}
+	}
+	_, _ = fmt.Fprintf(w, `{"status":%q}`, p.status)
+}
+
+func (f *fakeProvider) payment(key string) payment {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.payments[key]
+}
