@@ -39,7 +39,7 @@ func asReceived(next message.HandlerFunc) message.HandlerFunc {
 	return func(msg *message.Message) ([]*message.Message, error) {
 		d := delivery.Of(msg)
 		produced, err := next(msg)
-		if err != nil && d != nil {
+		if err != nil && d != nil && !isPaused(err) { // a paused delivery continues with this message
 			d.Report(delivery.Failed, err)
 			if !bytes.Equal(msg.Payload, d.Original.Payload) {
 				// Keep Watermill's own metadata entries, such as those of DelayOnError.

@@ -15,6 +15,9 @@ import (
 
 var errInjected = errors.New("injected failure")
 
+// failure returns an error whose text has data of the message.
+func failure(id string) error { return fmt.Errorf("%w of %s", errInjected, marker(id)) }
+
 // fault makes the next tries of a message fail.
 type fault struct {
 	kind  string // error, permanent, panic or reject
@@ -82,7 +85,7 @@ func (a *application) middleware(next message.HandlerFunc) message.HandlerFunc {
 		a.gate.Load().pass("before")
 		defer a.gate.Load().pass("after")
 		if a.fails(msg, "reject") {
-			return nil, errInjected
+			return nil, failure(idOf(msg))
 		}
 		if a.cfg.Tenants {
 			msg.SetContext(context.WithValue(msg.Context(), tenantKey{}, msg.Metadata.Get("tenant")))
@@ -120,11 +123,11 @@ func (a *application) handler(topic string) message.HandlerFunc {
 		a.gate.Load().pass("inside")
 		switch {
 		case a.fails(msg, "error"):
-			return nil, errInjected
+			return nil, failure(idOf(msg))
 		case a.fails(msg, "permanent"):
-			return nil, middleware.Permanent(errInjected)
+			return nil, middleware.Permanent(failure(idOf(msg)))
 		case a.fails(msg, "panic"):
-			panic(errInjected)
+			panic(failure(idOf(msg)))
 		}
 		if a.cfg.Mode == "leased" {
 			a.commit(n)

@@ -93,6 +93,9 @@ func (c config) consumers() (names []string) {
 	return slices.Compact(names)
 }
 
+// storesPaused reports whether a paused consumer's broker messages must be stored and acknowledged. Otherwise they may be held.
+func (c config) storesPaused() bool { return c.Unordered || c.Ordered || c.Chain }
+
 // index draws a nearly uniform number below n. Rapid's integer generators favor small values, which would skew the weights.
 func index(t *rapid.T, n int) int {
 	const bits = 8
@@ -107,6 +110,16 @@ func index(t *rapid.T, n int) int {
 }
 
 func pick[T any](t *rapid.T, values ...T) T { return values[index(t, len(values))] }
+
+// drawDistinct draws n different values.
+func drawDistinct[T any](t *rapid.T, values []T, n int) (drawn []T) {
+	for values = slices.Clone(values); len(drawn) < n; {
+		i := index(t, len(values))
+		drawn = append(drawn, values[i])
+		values = slices.Delete(values, i, i+1)
+	}
+	return drawn
+}
 
 // oneIn is true with probability 1/n, and shrinks to false.
 func oneIn(t *rapid.T, n int) bool { return index(t, n) == n-1 }

@@ -68,7 +68,7 @@ func openDatabase(t *testing.T, engine string) *database {
 	var tables []string
 	require.NoError(t, db.Select(&tables, listTables))
 	for _, table := range tables {
-		if strings.Contains(table, "box_") && !strings.Contains(table, "schema") && !strings.Contains(table, "version") {
+		if strings.Contains(table, "box_") && !strings.HasSuffix(table, "schema") && !strings.Contains(table, "version") {
 			db.tables = append(db.tables, table)
 		}
 	}

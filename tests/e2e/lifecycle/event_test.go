@@ -25,7 +25,7 @@ func drawEvent(t *rapid.T, c config, id string) event {
 	// The outbox refuses binary headers, so a handler cannot return such a message.
 	e := event{id: id, topic: pick(t, c.Topics...), binary: oneIn(t, 6) && !c.Output}
 	if !oneIn(t, 8) {
-		e.body = body(id + "/" + drawKey(t, c))
+		e.body = body(marker(id) + "/" + drawKey(t, c))
 	}
 	if c.Tenants {
 		e.tenant = pick(t, "t1", "t2")
@@ -81,7 +81,7 @@ func decode(msg *message.Message) {
 
 func (e event) forAccept(encoded bool) *message.Message {
 	msg := message.NewMessage(e.id, e.body.payload(encoded))
-	msg.Metadata = message.Metadata{"id": e.id, "tenant": e.tenant, "order": e.order}
+	msg.Metadata = message.Metadata{"id": e.id, "tenant": e.tenant, "order": e.order, "note": marker(e.id)}
 	return msg
 }
 

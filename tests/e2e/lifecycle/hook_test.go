@@ -38,7 +38,7 @@ func (a *application) deadHook() middleware.DeadHook {
 			err = uow.AfterCommit(ctx, func() { a.commit(^n) })
 		}
 		if err == nil && fails {
-			return errInjected
+			return failure(id)
 		}
 		return err
 	}

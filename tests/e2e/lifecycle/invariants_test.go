@@ -23,6 +23,8 @@ func (m *model) applyRuns(runs []run) error {
 		r := m.record(idOf(run.msg))
 		id, key := m.id(r), m.key(r, body(run.msg.Payload))
 		switch {
+		case r.canceled:
+			return fmt.Errorf("canceled: %s has an effect", r.id)
 		case m.handled[id]:
 			return fmt.Errorf("doubled: %s has a second effect", r.id)
 		case m.handled[key]:
@@ -68,11 +70,17 @@ func (m *model) checkMessage(got run) error {
 
 // checkIdle must hold eventually: all due messages have run, no message is lost, and committed output is published.
 func (m *model) checkIdle(s snapshot) error {
-	for _, due := range slices.Concat(s.waiting, s.pending) {
+	queued := slices.Concat(s.waiting, s.pending)
+	for _, due := range queued {
 		blocks := func(head row) bool {
-			return head.backoff && head.seq < due.seq && m.sameQueue(m.record(head.id), m.record(due.id))
+			first, second := m.record(head.id), m.record(due.id)
+			ahead := head.seq < due.seq
+			if m.inMemory { // accepted messages and retries are numbered separately
+				ahead = !first.open || !second.open || first.position.from <= second.position.to
+			}
+			return head.backoff && ahead && m.sameQueue(first, second)
 		}
-		if !due.backoff && !slices.ContainsFunc(s.waiting, blocks) {
+		if !due.backoff && !m.isPaused(m.record(due.id)) && !slices.ContainsFunc(queued, blocks) {
 			return fmt.Errorf("stuck: %s is due, but is not delivered", due.id)
 		}
 	}
@@ -83,7 +91,7 @@ func (m *model) checkIdle(s snapshot) error {
 		if r.open && !r.visible(s) && !m.duplicate(r) && !m.keyReserved(r, s) {
 			return fmt.Errorf("lost: %s is not handled, pending, waiting or dead", r.id)
 		}
-		if published := s.output[r.id]; m.cfg.Output && (published < r.effects || published > 0 && r.effects == 0) {
+		if published := s.output[r.id]; m.cfg.Output && m.pausedOutput == nil && (published < r.effects || published > 0 && r.effects == 0) {
 			return fmt.Errorf("output: %s has %d effects and %d published messages", r.id, r.effects, published)
 		}
 	}

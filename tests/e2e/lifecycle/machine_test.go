@@ -20,14 +20,18 @@ type machine struct {
 	reported    int // the number of runs in the history
 	overlapping bool
 	history     []string
+	planned     []control // the controls that the sequence has yet to run
+	counts      coverage
 }
 
-func newMachine(t *rapid.T, db *database) *machine {
-	m := &machine{t: t, ctx: context.Background(), cfg: drawConfig(t)}
+func newMachine(t *rapid.T, db *database, counts coverage) *machine {
+	m := &machine{t: t, ctx: context.Background(), cfg: drawConfig(t), counts: counts}
+	m.planControls(t)
 	m.sys = newSystem(&m.cfg, db)
 	m.model = &model{
-		cfg: &m.cfg, now: span{1, stepLength},
+		cfg: &m.cfg, inMemory: db == nil, now: span{1, stepLength},
 		handled: map[identity]bool{}, covered: map[identity]bool{}, compensated: map[identity]bool{}, applied: map[int]bool{},
+		paused: map[string]bool{},
 	}
 	m.logf("config: %s", describe(m.cfg))
 	if db != nil {
@@ -88,12 +92,15 @@ func (m *machine) settle() {
 		snap, err := m.sys.observe(m.ctx, m.cfg, m.model.records)
 		m.must(err)
 		m.last = snap
+		m.must(m.model.checkPauses(before, snap))
+		m.must(m.model.checkDueTimes(snap.runs[m.reported:]))
 		m.must(m.model.applyRuns(snap.runs))
 		return m.model.checkIdle(snap)
 	})
 	m.must(m.model.checkOrder(m.last))
 	m.must(m.model.checkHooks(m.last))
 	m.must(m.model.checkAttempts(before, m.last.runs[m.reported:]))
+	m.must(m.checkErased())
 	m.model.endStep(m.last)
 	m.logf("%s", m.outcome())
 	m.reported = len(m.last.runs)
@@ -106,7 +113,10 @@ func (m *machine) drain() {
 		m.sys.app.setFault(r.id, fault{})
 		m.sys.app.setHookFault(r.id, 0)
 	}
+	m.resumeAll()
+	m.resendCanceled()
 	for round := 0; ; round++ {
+		m.advanceScheduled()
 		if len(m.last.waiting) > 0 {
 			m.must(m.retryRows(m.last.waiting)())
 			m.settle()
@@ -119,7 +129,7 @@ func (m *machine) drain() {
 		if len(owed) == 0 {
 			return
 		}
-		if round == maxEvents {
+		if round == max(maxEvents, len(m.model.records)) {
 			m.must(fmt.Errorf("stuck: retries and replays do not run %s", owed[0].id))
 		}
 	}

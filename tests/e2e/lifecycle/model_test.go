@@ -4,8 +4,9 @@ import "slices"
 
 // model tracks what the inbox owes for each message. It does not predict states: invariants_test.go checks the observed ones.
 type model struct {
-	cfg     *config
-	records []*record
+	cfg      *config
+	inMemory bool
+	records  []*record
 	// handled has the ids and idempotency keys that had an effect since the last purge. They must not have another effect.
 	handled map[identity]bool
 	// covered has the ids and keys that ever had an effect or are stored under the former consumer name. They may be skipped.
@@ -16,6 +17,9 @@ type model struct {
 	applied     map[int]bool // the runs whose effects are recorded
 	checked     int          // the number of runs whose message is checked
 	now         span         // the current step
+
+	paused       map[string]bool // by consumer
+	pausedOutput map[string]int  // the published messages when the output topic was paused, or nil if it is not paused
 }
 
 type identity struct{ consumer, id, tenant, key string }
@@ -36,6 +40,10 @@ type record struct {
 	keyKnown   bool // the inbox has seen the idempotency key
 	superseded bool // closed because another message had the effect of its key
 	touched    bool // an operation of the current step refers to it
+	listed     bool // the last snapshot has an unfinished copy, which may be a duplicate
+	scheduled  bool // it must not run before an operation makes it due
+	canceled   bool // by Cancel or Erase, since the last purge
+	erased     bool // canceled by Erase, so a redelivery must not store its data again
 	position   span // when it joined the queue of its ordering key
 
 	viaBroker, viaAccept, replayed, givenUp bool // at any time
@@ -71,7 +79,7 @@ func (m *model) sameQueue(a, b *record) bool {
 
 // arrive records a delivery or an Accept. With mayRequeue, a queued message may either keep its position or go last.
 func (m *model) arrive(r *record, mayRequeue bool) {
-	r.touched, r.keys = true, append(r.keys, r.body.key())
+	r.touched, r.scheduled, r.keys = true, false, append(r.keys, r.body.key())
 	if !slices.Contains(r.bodies, r.body) {
 		r.bodies = append(r.bodies, r.body)
 	}
@@ -90,7 +98,7 @@ func (m *model) arrive(r *record, mayRequeue bool) {
 
 // replay puts a dead message last in its queue. Rank orders the messages of one call.
 func (m *model) replay(r *record, rank int) {
-	r.touched, r.replayed = true, true
+	r.touched, r.replayed, r.scheduled = true, true, false
 	if r.open && !r.queued {
 		r.queued, r.position = true, span{m.now.from + rank, m.now.from + rank}
 	}
@@ -116,11 +124,21 @@ func (m *model) purge() {
 			r.close()
 			r.superseded = true
 		}
+		r.canceled, r.erased = false, false
 	}
 	clear(m.handled)
 }
 
-// strand leaves a message under the former consumer name.
+// cancel withdraws a message. Its id stays in use, and so does its idempotency key if the inbox has seen it.
+func (m *model) cancel(r *record) {
+	if r.keyKnown && len(r.bodies) == 1 {
+		m.handled[m.key(r, r.bodies[0])] = true
+	}
+	m.handled[m.id(r)], r.canceled, r.touched = true, true, true
+	m.strand(r)
+}
+
+// strand ends the inbox's obligation for a message and its duplicates, as when it is left under the former consumer name.
 func (m *model) strand(r *record) {
 	m.covered[m.id(r)] = true
 	for _, b := range r.bodies {
@@ -135,7 +153,8 @@ func (m *model) endStep(s snapshot) {
 		if !s.stored(r.id) {
 			r.close()
 		}
-		r.queued = r.open && s.queued(r.id)
+		r.listed = s.queued(r.id)
+		r.queued = r.open && r.listed
 		r.accepted = r.accepted && r.queued
 		r.touched, r.effectRun, r.deadLetters = false, 0, s.deadLetters[r.id]
 	}

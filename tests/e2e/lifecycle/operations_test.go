@@ -25,12 +25,26 @@ type (
 func (m *machine) step(t *rapid.T) {
 	ops := append(m.requeueOperations(), m.send, m.send, m.send, m.send, m.send, m.send, m.overlap, m.overlap)
 	if len(m.model.records) > 0 {
-		ops = append(ops, m.changeFault, m.purge, m.restart)
+		ops = append(ops, m.changeFault, m.restart)
+	}
+	// The outbox would skip the output of a second effect while it holds the output of the first.
+	if len(m.model.records) > 0 && m.model.pausedOutput == nil {
+		ops = append(ops, m.purge)
 	}
 	if len(m.last.dead) > 0 {
 		ops = append(ops, m.edit, m.discard)
 	}
-	m.must(pick(t, ops...)(t)())
+	if len(m.planned) > 0 {
+		ops = append(ops, m.control, m.control, m.control, m.control)
+	}
+	if len(m.model.paused) > 0 || m.model.pausedOutput != nil {
+		ops = append(ops, m.resume, m.resume)
+	}
+	m.apply(t, pick(t, ops...))
+}
+
+func (m *machine) apply(t *rapid.T, op operation) {
+	m.must(op(t)())
 	m.settle()
 }
 
@@ -63,35 +77,51 @@ func (m *machine) overlap(t *rapid.T) call {
 
 // send delivers or accepts a new event, or repeats an earlier event.
 func (m *machine) send(t *rapid.T) call {
-	var r *record
-	if n := len(m.model.records); n == maxEvents || n > 0 && oneIn(t, 2) {
-		r = pick(t, m.model.records...)
-	} else {
-		r = &record{event: drawEvent(t, m.cfg, fmt.Sprint("m", n+1))}
-		m.model.records = append(m.model.records, r)
-		f := m.drawFault(t)
-		m.sys.app.setFault(r.id, f)
-		m.logf("new %s (%v)", describe(r.event), f)
-		if m.cfg.DeadHook && oneIn(t, 2) {
-			calls := pick(t, 1, 2, -1)
-			if m.sys.db == nil { // the memory store retries without RetryNow, so it would never be idle
-				calls = max(calls, 1)
-			}
-			m.sys.app.setHookFault(r.id, calls)
-			m.logf("fail the hook of %s (calls: %d)", r.id, calls)
-		}
+	if n := len(m.model.records); n >= maxEvents || n > 0 && oneIn(t, 2) {
+		return m.sendRecord(t, pick(t, m.model.records...))
 	}
-	if m.cfg.InboxSubscriber || oneIn(t, 3) {
-		return m.accept(r)
+	return m.sendRecord(t, m.newRecord(t, m.drawEvent(t)))
+}
+
+func (m *machine) drawEvent(t *rapid.T) event {
+	return drawEvent(t, m.cfg, fmt.Sprint("m", len(m.model.records)+1))
+}
+
+func (m *machine) newRecord(t *rapid.T, e event) *record {
+	r := &record{event: e}
+	m.model.records = append(m.model.records, r)
+	f := m.drawFault(t)
+	m.sys.app.setFault(r.id, f)
+	m.logf("new %s (%v)", describe(r.event), f)
+	if m.cfg.DeadHook && oneIn(t, 2) {
+		calls := pick(t, 1, 2, -1)
+		if m.sys.db == nil { // the memory store retries without RetryNow, so it would never be idle
+			calls = max(calls, 1)
+		}
+		m.sys.app.setHookFault(r.id, calls)
+		m.logf("fail the hook of %s (calls: %d)", r.id, calls)
+	}
+	return r
+}
+
+func (m *machine) sendRecord(t *rapid.T, r *record) call {
+	// A held delivery does not end before the resume, which an overlap cannot wait for.
+	held := m.model.isPaused(r) && !m.cfg.storesPaused()
+	if m.cfg.InboxSubscriber || oneIn(t, 3) || held && m.overlapping {
+		return m.accept(r, time.Time{})
 	}
 	rescue := m.cfg.Rescues && oneIn(t, 2)
 	m.logf("deliver %s (rescue: %t)", r.id, rescue)
 	r.viaBroker = true
-	m.model.arrive(r, m.overlapping)
-	return func() error { return m.sys.brokers[r.topic].deliver(r.forBroker(m.cfg), rescue) }
+	m.model.arrive(r, m.overlapping || held)
+	deliver := func() error { return m.sys.brokers[r.topic].deliver(r.forBroker(m.cfg), rescue) }
+	if held {
+		return m.resumeDuring(r, deliver)
+	}
+	return deliver
 }
 
-func (m *machine) accept(r *record) call {
+func (m *machine) accept(r *record, due time.Time) call {
 	m.logf("accept %s", r.id)
 	// During an overlap, an accepted message can die first, which frees its id.
 	known := m.model.handled[m.model.id(r)] || r.accepted && !m.overlapping
@@ -102,6 +132,7 @@ func (m *machine) accept(r *record) call {
 	m.model.arrive(r, m.overlapping || !r.accepted)
 	envelope := inboxstore.Envelope{Consumer: m.cfg.consumer(r.topic), Envelope: outboxstore.Envelope{
 		Topic: r.topic, Message: r.forAccept(m.sys.storesEncoded()), Tenant: r.tenant, IdempotencyKey: r.body.key(), OrderingKey: r.order,
+		DueAt: due,
 	}}
 	return func() error {
 		results, err := m.sys.inbox.AcceptOwn(m.ctx, envelope)
@@ -151,6 +182,9 @@ func (m *machine) change(name string, selected rows, method func(context.Context
 func (m *machine) retry(t *rapid.T) call { return m.retryRows(oneOrAll(t, m.last.waiting)) }
 
 func (m *machine) retryRows(selected rows) call {
+	for _, row := range selected {
+		m.model.record(row.id).scheduled = false
+	}
 	return m.change("retry", selected, m.sys.sql.RetryNow)
 }
 
@@ -192,7 +226,7 @@ func (m *machine) edit(t *rapid.T) call {
 	if r.viaAccept { // an accepted message keeps the key of its envelope
 		key = r.body.key()
 	}
-	edited := body(fmt.Sprintf("v%d/%s", len(m.history), key))
+	edited := body(fmt.Sprintf("%sv%d/%s", marker(r.id), len(m.history), key))
 	m.logf("edit %s to %s", r.id, edited)
 	return func() error {
 		changed, err := m.sys.inbox.EditDead(m.ctx, row.seq, inboxstore.Edit{Payload: edited.payload(m.sys.storesEncoded()), By: "operator"})
@@ -239,8 +273,8 @@ func (m *machine) awaitEmptyOutbox() {
 func awaitClockTick() { time.Sleep(1100 * time.Microsecond) }
 
 func (m *machine) restart(t *rapid.T) call {
-	// The memory store does not support former consumer names.
-	setService := !m.cfg.Service && !m.cfg.Chain && m.sys.db != nil && oneIn(t, 2)
+	// The memory store does not support former consumer names. A pause applies to one name.
+	setService := !m.cfg.Service && !m.cfg.Chain && m.sys.db != nil && len(m.model.paused) == 0 && oneIn(t, 2)
 	m.logf("restart (set Service: %t)", setService)
 	return func() error {
 		m.must(m.sys.stop())

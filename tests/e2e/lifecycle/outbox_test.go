@@ -3,6 +3,7 @@ package lifecycle_test
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"strconv"
 	"testing"
@@ -53,9 +54,15 @@ func TestC6_C7_OutboxMatchesModel(t *testing.T) {
 
 type outboxRow struct {
 	id, key    string
+	topic      string
+	tenant     string
 	fault      error // the publisher's result
 	state      outboxstore.State
 	rejections int
+
+	scheduled, canceled, erased bool
+	attempts                    int // the predicted calls of the publisher
+	calls                       int // the actual calls
 }
 
 func (r *outboxRow) pending() bool { return r.state == outboxstore.Pending }
@@ -64,6 +71,10 @@ type modeledOutbox interface {
 	outboxstore.Source
 	AppendOwn(context.Context, ...outboxstore.Envelope) ([]outboxstore.Result, error)
 	List(context.Context, outboxstore.Filter) ([]outboxstore.Row, error)
+	Read(context.Context, int64) (outboxstore.Row, error)
+	Requeue(context.Context, ...int64) (outboxstore.Changed, error)
+	Purge(context.Context, outboxstore.PurgePolicy) (int64, error)
+	controlledStore
 }
 
 // outboxMachine holds an outbox and its model. It is also the forwarder's publisher.
@@ -71,17 +82,36 @@ type outboxMachine struct {
 	store         modeledOutbox
 	maxRejections int
 	rows          []*outboxRow
+	pauses        []string
+	listed        []outboxstore.Row // from the last comparison
 }
 
 func (m *outboxMachine) add(t *rapid.T, key string, fault error) {
-	r := &outboxRow{id: strconv.Itoa(len(m.rows)), key: key, fault: fault, state: outboxstore.Pending}
+	m.append(t, &outboxRow{topic: outputTopic, key: key, fault: fault})
+}
+
+func (m *outboxMachine) append(t *rapid.T, r *outboxRow) {
+	r.id, r.state = strconv.Itoa(len(m.rows)), outboxstore.Pending
 	m.rows = append(m.rows, r)
-	_, err := m.store.AppendOwn(t.Context(), outboxstore.Envelope{Topic: outputTopic, OrderingKey: key, Message: message.NewMessage(r.id, nil)})
+	_, err := m.store.AppendOwn(t.Context(), r.envelope())
 	require.NoError(t, err)
 }
 
+func (r *outboxRow) envelope() outboxstore.Envelope {
+	e := outboxstore.Envelope{Topic: r.topic, Tenant: r.tenant, OrderingKey: r.key, Message: message.NewMessage(r.id, []byte(marker(r.id)))}
+	e.Message.Metadata.Set("note", marker(r.id))
+	if r.scheduled {
+		e.DueAt = later()
+	}
+	return e
+}
+
 func (m *outboxMachine) Publish(_ string, messages ...*message.Message) error {
-	return m.rows[slices.IndexFunc(m.rows, func(r *outboxRow) bool { return r.id == messages[0].UUID })].fault
+	r := m.rows[slices.IndexFunc(m.rows, func(r *outboxRow) bool { return r.id == messages[0].UUID })]
+	if r.calls++; r.fault != nil {
+		return fmt.Errorf("%w: %s", r.fault, marker(r.id))
+	}
+	return nil
 }
 
 func (m *outboxMachine) Close() error { return nil }
@@ -105,15 +135,27 @@ func (m *outboxMachine) forward(t *rapid.T, withHealthyMessage bool) {
 		require.ErrorIs(t, err, errUnknown)
 	}
 	m.predict()
+	m.compare(t)
+}
 
+func (m *outboxMachine) compare(t *rapid.T) {
 	rows, err := m.store.List(t.Context(), outboxstore.Filter{Limit: outboxstore.MaxPage})
 	require.NoError(t, err)
 	require.Len(t, rows, len(m.rows))
 	for i, want := range m.rows {
 		got := *want
 		got.state, got.rejections = rows[i].State, rows[i].Rejections
+		got.id, got.canceled, got.erased, got.attempts = rows[i].Envelope.Message.UUID, rows[i].Canceled, rows[i].Erased, want.calls
 		require.Equal(t, *want, got)
+		if want.pending() {
+			require.Equal(t, want.scheduled, inBackoff(rows[i].Envelope.DueAt), "the due time of %s", want.id)
+		}
+		if want.attempts == 0 && want.pending() {
+			require.Zero(t, rows[i].Attempt, "%s has spent an attempt without a publish", want.id)
+		}
+		require.Equal(t, !want.erased, hasMarker(textOf(rows[i]), want.id), "whether %s has its data", want.id)
 	}
+	m.listed = rows
 }
 
 // predict applies one RunOnce call to the model.
@@ -123,9 +165,13 @@ func (m *outboxMachine) predict() {
 	for _, r := range m.rows {
 		switch {
 		case !r.pending() || blocked[r.key]:
+		case r.scheduled || m.paused(r.topic):
+			blocked[r.key] = r.key != ""
 		case r.fault == nil:
+			r.attempts++
 			r.state, anyPublished = outboxstore.Forwarded, true
 		default:
+			r.attempts++
 			failed, blocked[r.key] = append(failed, r), r.key != ""
 		}
 	}

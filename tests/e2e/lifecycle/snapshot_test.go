@@ -15,7 +15,7 @@ import (
 type row struct {
 	id      string
 	seq     int64
-	backoff bool // it is not due until RetryNow is called
+	backoff bool // it is not due until RetryNow or Reschedule is called
 }
 
 type rows []row
@@ -64,7 +64,7 @@ func inBackoff(due time.Time) bool { return time.Until(due) > 2*time.Minute }
 func (s *system) observe(ctx context.Context, cfg config, records []*record) (snap snapshot, err error) {
 	snap.busy = s.app.active.Load() > 0
 	for _, r := range records {
-		if r.touched || r.queued {
+		if r.touched || r.listed {
 			if err := s.find(ctx, cfg.consumer(r.topic), r.id, &snap); err != nil {
 				return snap, err
 			}

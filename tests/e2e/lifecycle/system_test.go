@@ -34,11 +34,25 @@ type inboxStore interface {
 	ReplayDead(context.Context, ...int64) (inboxstore.Changed, error)
 	DiscardDead(context.Context, ...int64) (inboxstore.Changed, error)
 	EditDead(context.Context, int64, inboxstore.Edit) (inboxstore.Changed, error)
+	ReadEdited(context.Context, int64) (inboxstore.EditedRow, error)
+	controlledStore
 }
 
 type outboxStore interface {
 	router.Outbox
 	Stats(context.Context) (outboxstore.Stats, error)
+	WakeUp()
+	controlledStore
+}
+
+// controlledStore has the operator controls, which the inbox and the outbox share.
+type controlledStore interface {
+	UnitOfWork() *uow.UnitOfWork
+	Pause(context.Context, inbox.Pause) (bool, error)
+	Resume(context.Context, string) (bool, error)
+	Cancel(ctx context.Context, name, id string) (inbox.ChangeResult, error)
+	Reschedule(ctx context.Context, name, id string, due time.Time) (inbox.ChangeResult, error)
+	Erase(context.Context, inbox.Erasure) (inbox.EraseResult, error)
 }
 
 // system runs the application on the library.

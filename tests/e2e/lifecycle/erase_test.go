@@ -1,0 +1,194 @@
+package lifecycle_test
+
+import (
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"pgregory.net/rapid"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+)
+
+// marker is the personal data in a message's payload, metadata and error texts.
+func marker(id string) string { return "secret-" + id + "-" }
+
+func hasMarker(text, id string) bool {
+	return strings.Contains(text, marker(id)) || strings.Contains(text, hex.EncodeToString([]byte(marker(id))))
+}
+
+func textOf(row outboxstore.Row) string { return textOfEnvelope(row.Envelope) + row.LastError }
+
+func textOfEnvelope(e outboxstore.Envelope) string {
+	return fmt.Sprintf("%s %v ", e.Message.Payload, e.Message.Metadata)
+}
+
+// dump returns the text of all tables whose name starts with prefix, by table.
+func (db *database) dump(prefix string) (map[string]string, error) {
+	texts := map[string]string{}
+	for _, table := range db.tables {
+		if !strings.HasPrefix(table, prefix) && table != "inbox_schema_attempts" {
+			continue
+		}
+		text, err := db.dumpTable(table)
+		if err != nil {
+			return nil, err
+		}
+		texts[table] = text
+	}
+	return texts, nil
+}
+
+func (db *database) dumpTable(table string) (string, error) {
+	rows, err := db.Queryx("SELECT * FROM " + table)
+	if err != nil {
+		return "", err
+	}
+	defer rows.Close()
+	var text strings.Builder
+	for rows.Next() {
+		values, err := rows.SliceScan()
+		if err != nil {
+			return "", err
+		}
+		fmt.Fprintf(&text, "%s\n", values)
+	}
+	return text.String(), rows.Err()
+}
+
+// inboxData returns the inbox's data by place. For the memory store, that is the data that its methods return.
+func (m *machine) inboxData() map[string]string {
+	if m.sys.db != nil {
+		texts, err := m.sys.db.dump("inbox_")
+		m.must(err)
+		return texts
+	}
+	texts := map[string]string{}
+	dead, err := m.sys.inbox.ListDead(m.ctx, inboxstore.DeadFilter{})
+	m.must(err)
+	for _, row := range dead {
+		texts["ListDead"] += textOfEnvelope(row.Envelope)
+	}
+	for _, r := range m.model.records {
+		found, err := m.sys.inbox.Find(m.ctx, inboxstore.Lookup{MessageID: r.id})
+		m.must(err)
+		for _, f := range found {
+			if texts["Find"] += f.LastError; f.State == inbox.StateEdited {
+				original, err := m.sys.inbox.ReadEdited(m.ctx, f.Seq)
+				m.must(err)
+				texts["ReadEdited"] += textOfEnvelope(original.Envelope)
+			}
+		}
+	}
+	return texts
+}
+
+func (m *machine) checkNoData(records []*record) error {
+	if len(records) == 0 {
+		return nil
+	}
+	for place, text := range m.inboxData() {
+		for _, r := range records {
+			if hasMarker(text, r.id) {
+				return fmt.Errorf("erased: %s has data of %s:\n%s", place, r.id, text)
+			}
+		}
+	}
+	return nil
+}
+
+// checkErased requires that a redelivery does not bring erased data back. A middleware that rejects the redelivery runs before the
+// inbox can recognize it.
+func (m *machine) checkErased() error {
+	return m.checkNoData(slices.DeleteFunc(slices.Clone(m.model.records), func(r *record) bool {
+		return !r.erased || !r.touched || m.cfg.Rejects
+	}))
+}
+
+// erase runs an erasure after its dry run, and requires that no data of the selected messages remains.
+func (m *machine) erase(e inbox.Erasure, selected ...*record) error {
+	m.logf("erase %s", describe(e))
+	dry := e
+	dry.DryRun = true
+	predicted, dryErr := m.sys.inbox.Erase(m.ctx, dry)
+	result, err := m.sys.inbox.Erase(m.ctx, e)
+	if err := errors.Join(dryErr, err); err != nil {
+		return err
+	}
+	m.logf("    %+v", result)
+	m.counts["erased messages"] += result.Messages
+	owed := 0
+	for _, r := range selected {
+		if r.open && !m.model.duplicate(r) && m.last.stored(r.id) {
+			owed++
+		}
+	}
+	if result != predicted || result.Canceled < owed || result.Messages < result.Canceled {
+		return fmt.Errorf("erased: the result is %+v after a dry run with %+v, for %d unfinished messages", result, predicted, owed)
+	}
+	for _, r := range selected {
+		if m.last.stored(r.id) && !r.canceled {
+			m.model.cancel(r)
+			r.erased = true
+		}
+	}
+	return m.checkNoData(selected)
+}
+
+func (m *machine) eraseByID(t *rapid.T) call {
+	r := m.target(t)
+	e := inbox.Erasure{MessageID: r.id, Consumer: pick(t, "", m.cfg.consumer(r.topic))}
+	return func() error { return m.erase(e, r) }
+}
+
+// eraseByTenant follows the manual: it erases by id the messages whose tenant the inbox may not know. It pauses the consumers,
+// because an erased message unblocks its ordering key, and the next message could otherwise run during the erasure.
+func (m *machine) eraseByTenant(t *rapid.T) call {
+	tenant := m.target(t).tenant
+	var known, unknown []*record
+	for _, r := range m.model.records {
+		switch {
+		case r.tenant != tenant:
+		case !r.viaBroker || m.cfg.IdempotencyKeys && r.keyKnown:
+			known = append(known, r)
+		default:
+			unknown = append(unknown, r)
+		}
+	}
+	return func() error {
+		for _, name := range m.cfg.consumers() {
+			m.must(m.setPause(m.sys.inbox, name, m.model.paused[name], true))
+		}
+		m.must(m.erase(inbox.Erasure{Tenant: tenant}, known...))
+		for _, r := range unknown {
+			r.close() // the first erasure may have canceled it
+			m.must(m.erase(inbox.Erasure{MessageID: r.id}, r))
+		}
+		for _, name := range m.cfg.consumers() {
+			m.must(m.setPause(m.sys.inbox, name, true, m.model.paused[name]))
+		}
+		return nil
+	}
+}
+
+// dryRun must count an unfinished message and leave it unchanged.
+func (m *machine) dryRun(t *rapid.T) call {
+	r := m.target(t)
+	e := inbox.Erasure{MessageID: r.id, DryRun: true}
+	if r.tenant != "" && !r.viaBroker && oneIn(t, 2) {
+		e.MessageID, e.Tenant = "", r.tenant
+	}
+	m.logf("erase %s", describe(e))
+	return func() error {
+		before := m.findings(r)
+		result, err := m.sys.inbox.Erase(m.ctx, e)
+		if err == nil && r.queued && !m.model.duplicate(r) && result.Canceled == 0 {
+			return fmt.Errorf("erased: the dry run counts %+v, but %s is unfinished", result, r.id)
+		}
+		return errors.Join(err, m.checkUnchanged(r, before))
+	}
+}

@@ -1,0 +1,221 @@
+package lifecycle_test
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"pgregory.net/rapid"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+var outboxControls = map[string]func(*controlledOutbox, *rapid.T){
+	"pause":                    (*controlledOutbox).pause,
+	"resume":                   (*controlledOutbox).resume,
+	"cancel":                   func(m *controlledOutbox, t *rapid.T) { m.cancel(t, true) },
+	"cancel and roll back":     func(m *controlledOutbox, t *rapid.T) { m.cancel(t, false) },
+	"reschedule":               func(m *controlledOutbox, t *rapid.T) { m.reschedule(t, pick(t, m.rows...), oneIn(t, 2), true) },
+	"reschedule and roll back": func(m *controlledOutbox, t *rapid.T) { m.reschedule(t, pick(t, m.rows...), oneIn(t, 2), false) },
+	"erase by id":              func(m *controlledOutbox, t *rapid.T) { m.erase(t, inbox.Erasure{MessageID: pick(t, m.rows...).id}) },
+	"erase by tenant":          func(m *controlledOutbox, t *rapid.T) { m.erase(t, inbox.Erasure{Tenant: pick(t, "t1", "t2")}) },
+	"dry run":                  func(m *controlledOutbox, t *rapid.T) { m.erase(t, inbox.Erasure{Tenant: "t1", DryRun: true}) },
+	"requeue":                  (*controlledOutbox).requeue,
+	"append again":             (*controlledOutbox).appendAgain,
+}
+
+// TestF2_F3_F5_OutboxControlsMatchModel predicts every result, row and call of the publisher. The forwarder runs only between
+// the controls, so the seed fixes the whole sequence.
+func TestF2_F3_F5_OutboxControlsMatchModel(t *testing.T) {
+	names := slices.Sorted(maps.Keys(outboxControls))
+	for _, engine := range engines {
+		t.Run(engine, func(t *testing.T) {
+			db, counts := openDatabase(t, engine), coverage{}
+			rapid.Check(withoutDrawLog{t}, func(t *rapid.T) {
+				m := &controlledOutbox{outboxMachine{store: outboxstore.NewMemory(uow.NewMemory()), maxRejections: pick(t, 1, 2)}, db, counts}
+				if db != nil {
+					require.NoError(t, db.clear())
+					m.store = db.outbox
+				}
+				for range 2 + index(t, 3) {
+					m.appendDrawn(t)
+				}
+				for _, name := range drawDistinct(t, slices.Concat(names, []string{"pause", "cancel", "reschedule"}), 2+index(t, 7)) {
+					t.Log(name)
+					counts[name]++
+					outboxControls[name](m, t)
+					if oneIn(t, 3) {
+						m.forward(t, false)
+						m.appendDrawn(t)
+					}
+				}
+				m.drain(t)
+			})
+			counts.require(t, append(names, "in time", "too late")...)
+		})
+	}
+}
+
+type controlledOutbox struct {
+	outboxMachine
+	db     *database // nil for the memory store
+	counts coverage
+}
+
+func (m *outboxMachine) paused(topic string) bool {
+	return slices.ContainsFunc(m.pauses, func(name string) bool {
+		prefix, isPrefix := strings.CutSuffix(name, "*")
+		return name == topic || isPrefix && strings.HasPrefix(topic, prefix)
+	})
+}
+
+func (m *controlledOutbox) appendDrawn(t *rapid.T) {
+	m.append(t, &outboxRow{
+		topic: pick(t, "orders", "orders.eu", "mail"), tenant: pick(t, "t1", "t2", ""), key: pick(t, "a", "a", "b", ""),
+		fault: pick(t, nil, nil, errUnknown, errTooLarge), scheduled: oneIn(t, 5),
+	})
+}
+
+func drawPause(t *rapid.T) string { return pick(t, "orders", "orders*", "mail", "*") }
+
+func (m *controlledOutbox) pause(t *rapid.T) {
+	name := drawPause(t)
+	changed, err := m.store.Pause(t.Context(), inbox.Pause{Name: name})
+	require.NoError(t, err)
+	require.Equal(t, !slices.Contains(m.pauses, name), changed)
+	if changed {
+		m.pauses = append(m.pauses, name)
+	}
+	m.forward(t, false)
+}
+
+func (m *controlledOutbox) resume(t *rapid.T) {
+	name := pick(t, slices.Concat(m.pauses, []string{drawPause(t)})...)
+	changed, err := m.store.Resume(t.Context(), name)
+	require.NoError(t, err)
+	require.Equal(t, slices.Contains(m.pauses, name), changed)
+	m.pauses = slices.DeleteFunc(m.pauses, func(paused string) bool { return paused == name })
+}
+
+// request makes a change and checks its result. It reports whether the change took effect.
+func (m *controlledOutbox) request(t *rapid.T, r *outboxRow, inTime, commit bool, apply change) bool {
+	result, err := transact(t, m.store, commit, apply)(t.Context())
+	require.NoError(t, err)
+	require.Equal(t, inTime, result.InTime, "%+v for %+v", result, *r)
+	m.counts[map[bool]string{true: "in time", false: "too late"}[inTime]]++
+	return inTime && commit
+}
+
+func (m *controlledOutbox) cancel(t *rapid.T, commit bool) {
+	r := pick(t, m.rows...)
+	cancel := func(ctx context.Context) (inbox.ChangeResult, error) { return m.store.Cancel(ctx, r.topic, r.id) }
+	if m.request(t, r, r.attempts == 0, commit, cancel) {
+		r.state, r.canceled = outboxstore.Forwarded, true
+	}
+}
+
+func (m *controlledOutbox) reschedule(t *rapid.T, r *outboxRow, postpone, commit bool) {
+	due := time.Now().Add(-time.Hour)
+	if postpone {
+		due = later()
+	}
+	reschedule := func(ctx context.Context) (inbox.ChangeResult, error) {
+		return m.store.Reschedule(ctx, r.topic, r.id, due)
+	}
+	if m.request(t, r, r.attempts == 0 && !r.canceled, commit, reschedule) {
+		r.scheduled = postpone
+	}
+}
+
+func (m *controlledOutbox) erase(t *rapid.T, e inbox.Erasure) {
+	result, err := m.store.Erase(t.Context(), e)
+	require.NoError(t, err)
+	want := inbox.EraseResult{Errors: result.Errors}
+	for _, r := range m.rows {
+		if r.erased || r.id != e.MessageID && (e.Tenant == "" || r.tenant != e.Tenant) {
+			continue
+		}
+		unfinished := r.state != outboxstore.Forwarded
+		if want.Messages++; unfinished {
+			want.Canceled++
+		}
+		if !e.DryRun {
+			r.state, r.canceled, r.erased = outboxstore.Forwarded, r.canceled || unfinished, true
+		}
+	}
+	require.Equal(t, want, result)
+}
+
+// requeue asks to requeue every row. Only dead rows change, and they go last.
+func (m *controlledOutbox) requeue(t *rapid.T) {
+	m.compare(t)
+	var seqs []int64
+	var kept, dead []*outboxRow
+	for i, r := range m.rows {
+		if seqs = append(seqs, m.listed[i].Seq); r.state == outboxstore.Dead {
+			r.state, r.rejections, dead = outboxstore.Pending, 0, append(dead, r)
+		} else {
+			kept = append(kept, r)
+		}
+	}
+	changed, err := m.store.Requeue(t.Context(), seqs...)
+	require.NoError(t, err)
+	require.Equal(t, len(dead), changed.Changed)
+	m.rows = slices.Concat(kept, dead)
+}
+
+// appendAgain repeats a message after a purge that is within the retention. It must not add or revive a row.
+func (m *controlledOutbox) appendAgain(t *rapid.T) {
+	_, err := m.store.Purge(t.Context(), outboxstore.PurgePolicy{Forwarded: time.Hour, Dead: time.Hour})
+	require.NoError(t, err)
+	r := pick(t, m.rows...)
+	if i := slices.IndexFunc(m.rows, func(r *outboxRow) bool { return r.canceled }); i >= 0 {
+		r = m.rows[i]
+	}
+	results, err := m.store.AppendOwn(t.Context(), r.envelope())
+	require.NoError(t, err)
+	require.Equal(t, outboxstore.AlreadyEnqueued, results[0].Outcome)
+	if r.canceled {
+		require.True(t, results[0].Conflict, "appending the canceled message %s", r.id)
+	}
+}
+
+// drain requires that all messages are published, except the canceled messages, and that no table has erased data.
+func (m *controlledOutbox) drain(t *rapid.T) {
+	for len(m.pauses) > 0 {
+		_, err := m.store.Resume(t.Context(), m.pauses[0])
+		require.NoError(t, err)
+		m.pauses = m.pauses[1:]
+	}
+	m.requeue(t)
+	for _, r := range m.rows {
+		if r.fault = nil; r.scheduled && r.pending() {
+			m.reschedule(t, r, false, true)
+		}
+	}
+	m.forward(t, false)
+	require.False(t, slices.ContainsFunc(m.rows, (*outboxRow).pending))
+	for i, r := range m.rows {
+		if r.erased { // List omits the payload
+			row, err := m.store.Read(t.Context(), m.listed[i].Seq)
+			require.NoError(t, err)
+			require.False(t, hasMarker(textOf(row), r.id), "the erased message %s has its data", r.id)
+		}
+	}
+	if m.db == nil || !slices.ContainsFunc(m.rows, func(r *outboxRow) bool { return r.erased }) {
+		return
+	}
+	texts, err := m.db.dump("outbox_")
+	require.NoError(t, err)
+	for table, text := range texts {
+		for _, r := range m.rows {
+			require.False(t, r.erased && hasMarker(text, r.id), "%s has data of the erased message %s:\n%s", table, r.id, text)
+		}
+	}
+}

@@ -1,0 +1,48 @@
+package lifecycle_test
+
+import (
+	"context"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/router"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+// The dead-letter stage restores the undecoded payload after a failure. It must not do that for a delivery that continues after a pause.
+func TestF1_HeldMessageKeepsItsDecodedPayload(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		store, source := inboxstore.NewMemory(uow.NewMemory()), newBroker()
+		r, err := router.New(router.Config{
+			Inbox: store, Retry: router.Retry{Tries: 2}, DeadLetter: router.DeadLetter{Topic: "dead", Publisher: newSink()},
+		}, nil)
+		require.NoError(t, err)
+		r.AddSubscriberDecorators(message.MessageTransformSubscriberDecorator(decode))
+		var payloads []string
+		r.AddConsumerHandler("billing", "orders", source, func(msg *message.Message) error {
+			if payloads = append(payloads, string(msg.Payload)); len(payloads) > 1 {
+				return nil
+			}
+			if _, err := store.Pause(context.Background(), inbox.Pause{Name: "billing"}); err != nil {
+				t.Error(err)
+			}
+			return errInjected
+		})
+		var sys system
+		require.NoError(t, sys.launch(r.Run, r.Running()))
+		defer func() { require.NoError(t, sys.stop()) }()
+
+		wait := background(func() error { return source.deliver(event{id: "m1", body: "text"}.forAccept(true), false) })
+		time.Sleep(time.Second)
+		_, err = store.Resume(t.Context(), "billing")
+		require.NoError(t, err)
+		require.NoError(t, wait())
+		require.Equal(t, []string{"text", "text"}, payloads)
+	})
+}
