@@ -49,16 +49,18 @@ func (c countedConn) Query(ctx context.Context, query string, args ...any) (uow.
 
 // E9: a page that is left open with the shortest refresh asks the database less than once a second, and nothing once it is closed for an hour.
 func TestE9_OpenPageCostsLittle(t *testing.T) {
-	scanned := map[string]string{ // these lists scan past scheduled messages
-		"/inbox?state=retrying":  "inbox_stored (consumer, topic, message_id, payload, metadata, due_at) SELECT 'billing',",
-		"/outbox?state=retrying": "outbox_messages (topic, message_id, payload, metadata, due_at) SELECT",
-	}
-	for _, path := range []string{"/", "/failures", "/inbox", "/outbox?state=waiting", "/inbox?state=retrying", "/outbox?state=retrying"} {
+	const (
+		inbox  = "inbox_stored (consumer, topic, message_id, payload, metadata, due_at) SELECT 'billing',"
+		outbox = "outbox_messages (topic, message_id, payload, metadata, due_at) SELECT"
+	)
+	// These pages count scheduled messages or scan past them.
+	scanned := map[string][]string{"/?range=1h": {inbox, outbox}, "/inbox?state=retrying": {inbox}, "/outbox?state=retrying": {outbox}}
+	for _, path := range []string{"/", "/?range=1h", "/failures", "/inbox", "/outbox?state=waiting", "/inbox?state=retrying", "/outbox?state=retrying"} {
 		t.Run(path, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				db := openMigrated(t, dialect.SQLite, "sqlite", sqliteFile(t))
 				refresh, open := 10*time.Second, 3*time.Minute // longer than any result is cached
-				if into := scanned[path]; into != "" {
+				for _, into := range scanned[path] {
 					open = time.Minute // the scan is slow, and costs the same on every refresh
 					_, err := db.Exec(`WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 6000)
 						INSERT INTO ` + into + ` 'orders', i, x'', '{}', (unixepoch() + 86400) * 1000000 FROM n`)

@@ -14,7 +14,7 @@ import (
 // console invalidates the cache.
 const (
 	// pausesFor is how long the pauses are cached.
-	pausesFor = 30 * time.Second
+	pausesFor = 15 * time.Second
 	// missingFor is how long a missing table is remembered. Checking for it takes a transaction.
 	missingFor = 2 * time.Minute
 )

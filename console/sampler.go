@@ -71,7 +71,7 @@ func (s *sampler) now(ctx context.Context) (sample, error) {
 	s.mu.Lock()
 	s.asked = time.Now()
 	s.mu.Unlock()
-	return s.refresh(ctx, freshFor)
+	return s.refresh(ctx)
 }
 
 // forget invalidates the cache, so that the next request sees a change.
@@ -108,7 +108,7 @@ func (s *sampler) grouped(ctx context.Context) (failures, error) {
 	return found, nil
 }
 
-func (s *sampler) refresh(ctx context.Context, freshFor time.Duration) (sample, error) {
+func (s *sampler) refresh(ctx context.Context) (sample, error) {
 	select {
 	case s.looking <- struct{}{}:
 		defer func() { <-s.looking }()
@@ -181,6 +181,6 @@ func (s *sampler) schedule(pause time.Duration) {
 	s.timer = time.AfterFunc(pause, func() {
 		ctx, cancel := context.WithTimeout(context.Background(), sampleEvery)
 		defer cancel()
-		_, _ = s.refresh(ctx, 0) // a failed sample only omits a point; requests report errors
+		_, _ = s.refresh(ctx) // a failed sample only omits a point; requests report errors
 	})
 }

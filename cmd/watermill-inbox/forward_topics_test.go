@@ -3,12 +3,14 @@ package main
 import (
 	"context"
 	"io"
+	"maps"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 
 	"github.com/ThreeDotsLabs/watermill/message"
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
@@ -36,17 +38,22 @@ func TestC13_ForwardClaimsOnlyItsTopics(t *testing.T) {
 		go func() {
 			done <- run(ctx, app, []string{"forward", "--config", settings, "--amqp-url", "amqp://127.0.0.1:1/"})
 		}()
-		require.Eventually(t, func() bool { return strings.Contains(stderr.String(), "The broker takes no outbox messages") }, wait, wait/3000)
+		// A claim that is released without a publish is not counted, so wait for every selected row.
+		claimed := func() map[string]bool {
+			rows, err := db.Outbox.List(t.Context(), outboxstore.Filter{})
+			assert.NoError(t, err)
+			byTopic := map[string]bool{}
+			for _, row := range rows {
+				byTopic[row.Envelope.Topic] = row.Attempt > 0
+			}
+			return byTopic
+		}
+		require.Eventually(t, func() bool { return maps.Equal(want, claimed()) }, wait, wait/3000)
 		cancel()
 		require.Equal(t, exitOK, <-done)
-
-		rows, err := db.Outbox.List(t.Context(), outboxstore.Filter{})
-		require.NoError(t, err)
-		claimed := map[string]bool{}
-		for _, row := range rows {
-			claimed[row.Envelope.Topic] = row.Attempt > 0
+		for topic, wasClaimed := range claimed() {
+			require.False(t, wasClaimed && !want[topic], topic)
 		}
-		require.Equal(t, want, claimed)
 	})
 }
 

@@ -16,6 +16,7 @@ func TestB9_StatusCodesSplitGroups(t *testing.T) {
 		"http.status_code=%d", "status was %d", "%d Service Unavailable", `Post "/pay": %d Payment Required`, "responded with %d", "replied with a %d.",
 		"got %d", "got %d from the provider", "rate limit: got %d too many requests", "expected status OK, got %d", "received a %d response",
 		"server returned %d (oops)", "code %d", "failed with code %d", "request failed with %d", "googleapi: Error %d: oops", "error code %d", "[status %d]",
+		"payment service: %d after 12 ms", "charge failed: %d",
 	} {
 		texts := map[string]bool{}
 		for _, status := range []int{402, 429, 503} {

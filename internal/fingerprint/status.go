@@ -103,9 +103,9 @@ func slotAfterKeyword(text, before, after []byte) slot {
 		s, direct = anyStatus, false
 	case "returned", "returns", "response", "error":
 		s, direct = httpError, false
-	case "failed", "rejected", "refused":
-		if with {
-			s = httpError
+	case "failed", "rejected", "refused", "declined", "service", "provider", "gateway", "upstream", "api":
+		if with || bytes.HasSuffix(before, []byte(": ")) { // as in "payment service: 503"
+			s, direct = httpError, false
 		}
 	case "got", "received":
 		if !comparesValues(text) {
