@@ -60,6 +60,8 @@ func (c ChainConfig) pausePlan(msg *message.Message, cache *pausecache.Cache) pi
 		plan.Hold = 0
 	case traits.Serial, c.Transaction.Joiner != nil:
 		plan.Hold = min(plan.Hold, transport.TransactionHold)
+	case traits.Ordering == transport.Unknown && c.Policy.Hold == 0 && ctx.Done() != nil:
+		plan.Hold = 0 // each nack could count toward a delivery limit
 	}
 	return plan
 }

@@ -94,17 +94,23 @@ func (h *handler) pausePlan(msg *message.Message) pipeline.PausePlan {
 	p, d := &h.plan, delivery.In(msg.Context())
 	_, partitioned := transport.Partition(d.Context)
 	plan := pipeline.PausePlan{Hold: cmp.Or(p.transport.HoldLimit, transport.ShortHold), Safe: partitioned || p.transport.KeepsBacklog()}
+	hasQueue := p.inbox && !h.router.store.noRetryQueue
 	if p.spec.cfg.Joiner != nil {
 		plan.Hold = min(plan.Hold, transport.TransactionHold)
-	} else if !plan.Safe && p.receivesStored && !h.router.store.noRetryQueue {
+	} else if !plan.Safe && p.receivesStored && hasQueue {
 		// A stored message could fail without the context values of its subscriber.
 		plan.Store = h.storingKeepsOrder(msg, d.Hold) && !transport.HasOwnValues(d.Context, d.Subscription)
 	}
-	if s := transport.SuspensionIn(d.Context); s != nil && p.transport.Requeue != nil {
-		plan.Safe = s.Safe
-	}
-	if p.nackDiscards() && p.transport.Requeue == nil {
-		plan.Hold = 0 // a nack would remove the message from its queue
+	switch s := transport.SuspensionIn(d.Context); {
+	case p.transport.Requeue != nil:
+		plan.Safe = plan.Safe || s != nil && s.Safe
+	case p.nackDiscards():
+		// watermill-amqp nacks an unsettled message when it closes, so only storing keeps the message.
+		plan.Hold, plan.StoreBeforeNack = 0, hasQueue
+	case !plan.Safe && p.inbox && p.spec.cfg.Joiner == nil && p.transport.AckDeadline == 0:
+		// Each nack could count toward a delivery limit. If the broker redelivers the unsettled
+		// message, the inbox skips the duplicate.
+		plan.Hold = 0
 	}
 	return plan
 }

@@ -3,7 +3,10 @@ package delivery
 import (
 	"context"
 	"fmt"
+	"slices"
 	"sync/atomic"
+
+	"github.com/ThreeDotsLabs/watermill/message"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 )
@@ -16,22 +19,45 @@ type Pause struct {
 	// Store makes middleware.Attempts store the message in the inbox instead of handling it. If it
 	// cannot, it returns [ErrPaused].
 	Store atomic.Bool
-	// Watched is set if a stage outside the application's middlewares reads Stopped.
+	// Watched is set if a stage outside the application's middlewares calls [Delivery.TakeStopped].
 	Watched atomic.Bool
-	// Stopped is set if a pause has stopped the delivery inside the application's middlewares.
-	Stopped atomic.Bool
 	// Nacked is set if the delivery ends because of a pause, so the nack is not a failure.
 	Nacked atomic.Bool
+
+	stopped []part // guarded by Delivery.mu
 }
 
-// ReportStopped sets [Pause.Stopped] in the innermost watched delivery of ctx, and reports whether
-// there is one. A middleware that changes the message can have added an unwatched delivery.
-func ReportStopped(ctx context.Context) bool {
-	for d := In(ctx); d != nil; d = In(d.Context) {
-		if d.Pause.Watched.Load() {
-			d.Pause.Stopped.Store(true)
-			return true
-		}
+// part identifies a message that the application's middlewares have passed on. A middleware can
+// split a delivery into several parts, or retry one.
+type part struct {
+	msg  *message.Message
+	uuid string
+}
+
+// ReportRun records in the innermost watched delivery of ctx whether a pause has stopped the latest
+// run of msg. A middleware that changes the message can have added an unwatched delivery.
+func ReportRun(ctx context.Context, msg *message.Message, stopped bool) {
+	d := In(ctx)
+	for d != nil && !d.Pause.Watched.Load() {
+		d = In(d.Context)
 	}
-	return false
+	if d == nil {
+		return
+	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	run := part{msg, msg.UUID}
+	d.Pause.stopped = slices.DeleteFunc(d.Pause.stopped, func(p part) bool { return p == run })
+	if stopped {
+		d.Pause.stopped = append(d.Pause.stopped, run)
+	}
+}
+
+// TakeStopped reports whether a pause has left a part of the delivery unhandled, and resets that state.
+func (d *Delivery) TakeStopped() bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	stopped := len(d.Pause.stopped) > 0
+	d.Pause.stopped = nil
+	return stopped
 }

@@ -29,6 +29,7 @@ type Cache struct {
 	source  Source
 	reading chan struct{} // a semaphore that allows one query at a time
 	last    atomic.Pointer[Snapshot]
+	stalled atomic.Pointer[Snapshot] // the latest snapshot that [Cache.Paused] failed to replace
 }
 
 // A Snapshot is the result of one query. It must not be modified.
@@ -41,6 +42,7 @@ type Snapshot struct {
 
 	at      time.Time // when the query began
 	changes uint64
+	running map[string]time.Time // by paused name; see runningAt
 }
 
 // Fresh reports whether s is younger than [MaxAge], and this process has changed no pause since.
@@ -85,6 +87,30 @@ func (c *Cache) read(ctx context.Context) (*Snapshot, error) {
 	for _, p := range list {
 		next.Names = append(next.Names, p.Name)
 	}
-	c.last.Store(next)
-	return next, nil
+	return c.publish(next), nil
+}
+
+// publish stores next and returns it, unless a query that began later has already finished.
+func (c *Cache) publish(next *Snapshot) *Snapshot {
+	next.running = make(map[string]time.Time, len(next.Names))
+	for {
+		last := c.Last()
+		if last.at.After(next.at) {
+			return last
+		}
+		for _, name := range next.Names {
+			next.running[name] = last.runningAt(name)
+		}
+		if c.last.CompareAndSwap(last, next) {
+			return next
+		}
+	}
+}
+
+// runningAt returns the latest time at which name is known not to have been paused.
+func (s *Snapshot) runningAt(name string) time.Time {
+	if at, paused := s.running[name]; paused {
+		return at
+	}
+	return s.at
 }

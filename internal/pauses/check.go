@@ -10,13 +10,17 @@ import (
 )
 
 const (
-	// trustedAge is the age up to which a snapshot can allow a handler to start. It is below the 5 s
-	// in which a pause must take effect, and above [MaxAge], so that no message waits for the query
-	// of a cache that is being polled.
-	trustedAge = 4 * time.Second
+	// trustedAge is the age up to which a snapshot can admit a delivery. It is above [MaxAge], so that
+	// no message waits for the query of a cache that is being polled.
+	trustedAge = 3 * time.Second
+	// startAge is how long an admitted delivery can start its handler after the consumer was last seen
+	// running. It is below the 5 s in which a pause must take effect.
+	startAge = 4500 * time.Millisecond
 	// patience limits the wait for a query in [Cache.Paused]. The caller's subscriber may hold the
 	// pool's only connection.
 	patience = 250 * time.Millisecond
+	// pausedPatience replaces patience during a pause, when no handler's transaction reads the resume.
+	pausedPatience = 2 * time.Second
 	// Tick is how often a waiting goroutine checks a cache.
 	Tick = 250 * time.Millisecond
 )
@@ -28,16 +32,34 @@ func (s *Snapshot) trusted() bool {
 	return s.changes == changes.Load() && time.Since(s.at) < trustedAge
 }
 
-// Paused reports whether name is known to be paused. It returns false if the snapshot is outdated
-// and the store does not answer promptly, so only [Cache.Verify] can allow a handler to start.
+// Paused reports whether name is known to be paused. If the snapshot is outdated and the store does
+// not answer promptly, it returns the last known state, so only [Cache.MayStart] can allow a handler
+// to start.
 func (c *Cache) Paused(ctx context.Context, name string) bool {
-	if last := c.Last(); last.trusted() {
-		return last.Has(name)
+	last, limit := c.Last(), patience
+	switch paused := last.Has(name); {
+	case last.trusted():
+		return paused
+	case paused:
+		limit = pausedPatience
+	case c.stalled.Load() == last:
+		return false
 	}
-	ctx, cancel := context.WithTimeout(uow.Detach(ctx), patience)
+	ctx, cancel := context.WithTimeout(uow.Detach(ctx), limit)
 	defer cancel()
 	current, err := c.Current(ctx)
-	return err == nil && current.Has(name)
+	if err != nil {
+		c.stalled.Store(last)
+	}
+	return current.Has(name)
+}
+
+// MayStart reports whether a delivery that [Cache.Paused] has admitted may start its handler. It may
+// do so shortly after a pause, because stopping it would return an error to the application's
+// middlewares. MayStart queries the store like [Cache.Verify].
+func (c *Cache) MayStart(ctx context.Context, name string) (bool, error) {
+	paused, err := c.Verify(ctx, name)
+	return err == nil && (!paused || time.Since(c.Last().runningAt(name)) < startAge), err
 }
 
 // Verify reports whether name is paused. If the snapshot is outdated, Verify queries the store in

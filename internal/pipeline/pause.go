@@ -20,9 +20,9 @@ import (
 // Pause keeps the handlers of paused consumers from starting. It has four stages, outermost first:
 //
 //   - wait stores or holds a paused message, outside any transaction.
-//   - reveal and conceal enclose the application's middlewares. They hide [delivery.ErrPaused] from
-//     those middlewares, which would retry, count or dead-letter it.
-//   - guard runs directly before the handler. It stops a delivery that passed wait before the pause.
+//   - admit and report enclose the application's middlewares. If a pause stops a delivery inside
+//     them, admit returns [delivery.ErrPaused], whatever the middlewares have done with that error.
+//   - guard runs directly before the handler. It stops a delivery that was admitted too long ago.
 type Pause struct {
 	Cache    *pauses.Cache
 	Consumer func(*message.Message) string
@@ -40,6 +40,9 @@ type PausePlan struct {
 	// Store is set if the message should be stored in the inbox and acked. Otherwise, or if storing
 	// fails, the message is held.
 	Store bool
+	// StoreBeforeNack is set if a nack would discard the message. A held message is then stored instead
+	// of being nacked, even if that breaks the order.
+	StoreBeforeNack bool
 	// Hold is how long the message can stay unacked before it is nacked. Zero means no limit.
 	Hold time.Duration
 	// Safe is set if holding and nacking the message cannot make the broker drop it.
@@ -72,14 +75,9 @@ func (p *Pause) wait(next message.HandlerFunc) message.HandlerFunc {
 func (p *Pause) sitOut(msg *message.Message, consumer string, arrived time.Time, next message.HandlerFunc) (stored bool, err error) {
 	ctx, d := msg.Context(), delivery.In(msg.Context())
 	d.Report(delivery.Unknown, nil)
-	// The inbox subscriber releases a nacked message. The short hold prevents a busy loop while its
-	// cache disagrees with this one.
-	plan := PausePlan{Hold: pauses.MaxAge, Safe: true}
-	if d.Stored == nil {
-		plan = p.Plan(msg)
-	}
-	store := func() bool {
-		if !plan.Store && !d.Rescue || ctx.Err() != nil {
+	plan := p.plan(msg)
+	store := func(allowed bool) bool {
+		if !allowed || ctx.Err() != nil {
 			return false
 		}
 		d.Pause.Store.Store(true)
@@ -87,13 +85,18 @@ func (p *Pause) sitOut(msg *message.Message, consumer string, arrived time.Time,
 		_, err := next(msg)
 		return err == nil
 	}
-	if store() {
+	if store(plan.Store || d.Rescue) {
 		return true, nil
 	}
 	if p.hold(ctx, consumer, arrived, plan) {
 		return false, nil
 	}
-	if store() { // the database may have recovered
+	// The database may have recovered, or the subscriber may have turned out to be concurrent.
+	if store(p.plan(msg).Store || d.Rescue) {
+		return true, nil
+	}
+	if store(plan.StoreBeforeNack) {
+		logPausedStored.Log(p.Logger, watermill.LogFields{"consumer": consumer, "message_uuid": inbox.Clean(msg.UUID, inbox.MaxID)})
 		return true, nil
 	}
 	d.Pause.Nacked.Store(true)
@@ -101,6 +104,15 @@ func (p *Pause) sitOut(msg *message.Message, consumer string, arrived time.Time,
 		plan.Requeue()
 	}
 	return false, errStillPaused
+}
+
+func (p *Pause) plan(msg *message.Message) PausePlan {
+	if delivery.In(msg.Context()).Stored == nil {
+		return p.Plan(msg)
+	}
+	// The inbox subscriber releases a nacked message. The short hold prevents a busy loop while its
+	// cache disagrees with this one.
+	return PausePlan{Hold: pauses.MaxAge, Safe: true}
 }
 
 // errStillPaused nacks a held message. It wraps context.Canceled, so Watermill does not log it.
@@ -124,28 +136,26 @@ func (p *Pause) hold(ctx context.Context, consumer string, arrived time.Time, pl
 	return p.Cache.Wait(ctx, consumer, p.Ending)
 }
 
-func (p *Pause) reveal(next message.HandlerFunc) message.HandlerFunc {
+func (p *Pause) admit(next message.HandlerFunc) message.HandlerFunc {
 	return func(msg *message.Message) ([]*message.Message, error) {
-		if p.Cache.Last().Has(p.Consumer(msg)) && p.Cache.Paused(msg.Context(), p.Consumer(msg)) {
+		if p.Cache.Paused(msg.Context(), p.Consumer(msg)) {
 			return nil, delivery.ErrPaused // the pause began during a backoff
 		}
-		state := &delivery.In(msg.Context()).Pause
-		state.Watched.Store(true)
+		d := delivery.In(msg.Context())
+		d.Pause.Watched.Store(true)
 		produced, err := next(msg)
-		if state.Stopped.Swap(false) {
+		if d.TakeStopped() {
 			return nil, delivery.ErrPaused
 		}
 		return produced, err
 	}
 }
 
-func (*Pause) conceal(next message.HandlerFunc) message.HandlerFunc {
+func (*Pause) report(next message.HandlerFunc) message.HandlerFunc {
 	return func(msg *message.Message) ([]*message.Message, error) {
 		ctx := msg.Context()
 		produced, err := next(msg)
-		if err != nil && errors.Is(err, delivery.ErrPaused) && delivery.ReportStopped(ctx) {
-			return nil, nil
-		}
+		delivery.ReportRun(ctx, msg, errors.Is(err, delivery.ErrPaused))
 		return produced, err
 	}
 }
@@ -165,10 +175,10 @@ func (p *Pause) Check(ctx context.Context, msg *message.Message) error {
 	if p == nil {
 		return nil
 	}
-	switch paused, err := p.Cache.Verify(ctx, p.Consumer(msg)); {
+	switch allowed, err := p.Cache.MayStart(ctx, p.Consumer(msg)); {
 	case err != nil:
 		return fmt.Errorf("%w: %w", inbox.ErrStore, err)
-	case paused:
+	case !allowed:
 		return delivery.ErrPaused
 	}
 	return nil

@@ -9,7 +9,8 @@ import (
 )
 
 // While its handler's consumer is paused, a subscription is suspended: it cancels its AMQP consumer
-// and keeps the channel open. The backlog then stays in the queue and uses no deliveries.
+// and keeps the channel open. The backlog then stays in the queue. A quorum queue counts one delivery
+// for each message that it had assigned to the consumer but not yet sent.
 
 // errSuspended ends a consumer that has closed its channel to return a paused message.
 var errSuspended = errors.New("rabbitmq: the subscription is suspended")

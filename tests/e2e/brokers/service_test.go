@@ -138,7 +138,7 @@ func (s *service) handle(replica int, msg *message.Message) error {
 	if err := s.before(msg); err != nil {
 		return err
 	}
-	tx, err := uow.Tx[*sqlx.Tx](msg.Context())
+	tx, err := uow.Tx[sqlx.ExecerContext](msg.Context()) // a Joiner provides a *sql.Tx
 	if err != nil {
 		return err
 	}

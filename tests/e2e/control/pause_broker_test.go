@@ -147,8 +147,13 @@ type pauseRouter struct {
 
 func startPauseRouter(t *testing.T, s stores, add func(*router.Router)) pauseRouter {
 	t.Helper()
+	return startPauseRouterWith(t, router.Config{Inbox: s.inbox}, add)
+}
+
+func startPauseRouterWith(t *testing.T, cfg router.Config, add func(*router.Router)) pauseRouter {
+	t.Helper()
 	logs := watermill.NewCaptureLogger()
-	r, err := router.New(router.Config{Inbox: s.inbox}, logs)
+	r, err := router.New(cfg, logs)
 	require.NoError(t, err)
 	add(r)
 	result := make(chan error, 1)

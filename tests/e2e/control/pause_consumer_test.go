@@ -60,7 +60,7 @@ func TestF1_RedeliveryOfAProcessedMessageIsAcked(t *testing.T) {
 	})
 }
 
-// The application's middleware pauses the consumer after the messages have passed the first check.
+// The messages stay in the application's middleware until the pause is 5 s old.
 func TestF1_DeliveryUnderWayDoesNotStartItsHandler(t *testing.T) {
 	for name, cfg := range map[string]router.SubscriberConfig{
 		"transactional":      {},
@@ -88,7 +88,9 @@ func TestF1_DeliveryUnderWayDoesNotStartItsHandler(t *testing.T) {
 							<-paused
 							msg.Payload = append(msg.Payload, '!')
 							produced, err := next(msg)
-							if err != nil {
+							if err == nil {
+								assert.Contains(t, runs.list(), msg.UUID, "the middleware saw a false success")
+							} else if assert.ErrorIs(t, err, inbox.ErrInterrupted) {
 								failures.Add(1)
 							}
 							return produced, err
@@ -109,6 +111,7 @@ func TestF1_DeliveryUnderWayDoesNotStartItsHandler(t *testing.T) {
 				broker.send(ids...)
 				time.Sleep(time.Second)
 				pauseBilling(t, s)
+				time.Sleep(5 * time.Second)
 				close(paused)
 				time.Sleep(time.Minute)
 				require.Empty(t, runs.list())
@@ -124,7 +127,7 @@ func TestF1_DeliveryUnderWayDoesNotStartItsHandler(t *testing.T) {
 				pauseEnd(t, s)
 				time.Sleep(5 * time.Second)
 				require.ElementsMatch(t, ids, runs.list())
-				require.Zero(t, failures.Load(), "the application's middleware saw an error")
+				require.EqualValues(t, len(ids), failures.Load())
 				require.Zero(t, pauseStored(t, s))
 				require.Empty(t, r.logs.Captured()[watermill.ErrorLogLevel])
 				require.Equal(t, []int{1, 1}, []int{r.logged("consumer_paused"), r.logged("consumer_pause_ended")})
@@ -155,10 +158,10 @@ func TestF1_OutdatedPausesAreReadInTheTransaction(t *testing.T) {
 			})
 			r.AddConsumerHandler("billing", "orders", broker, runs.handle)
 		})
-		broker.send("a")
-		pauseAwait(t, "the ack", func() bool { return broker.acks.Load() == 1 })
-		require.Empty(t, runs.list())
-		require.Equal(t, inboxstore.Stored{Waiting: 1}, pauseStored(t, s))
+		broker.send("a", "b")
+		pauseAwait(t, "the acks", func() bool { return broker.acks.Load() == 2 })
+		require.NotContains(t, runs.list(), "b")
+		require.EqualValues(t, 2-len(runs.list()), pauseStored(t, s).Waiting) // a is handled unless the machine stalls
 	})
 }
 

@@ -2,6 +2,7 @@ package control_test
 
 import (
 	"database/sql"
+	"net"
 	"strconv"
 	"sync"
 	"sync/atomic"
@@ -74,7 +75,8 @@ func (q *pauseQueue) state(t *testing.T) amqp.Queue {
 func TestF1_ThreeReplicasUnderLoad(t *testing.T) {
 	testutil.Extended(t)
 	t.Parallel()
-	d, q := migrated(t, "postgres"), newPauseQueue(t, amqp.Table{"x-queue-type": "quorum", "x-delivery-limit": int64(2)})
+	// Canceling a consumer can count one delivery, so the limit is just above the number of replicas.
+	d, q := migrated(t, "postgres"), newPauseQueue(t, amqp.Table{"x-queue-type": "quorum", "x-delivery-limit": int64(4)})
 	exec := func(statement string) time.Time {
 		_, err := d.db.ExecContext(t.Context(), statement)
 		require.NoError(t, err)
@@ -133,6 +135,14 @@ func TestF1_ThreeReplicasUnderLoad(t *testing.T) {
 	require.Less(t, lastStart.Load().Sub(paused), 5*time.Second, "a handler started during the pause")
 
 	exec("DELETE FROM inbox_schema_pauses")
+	defer func() {
+		if t.Failed() {
+			t.Logf("sent %d, charged %d, queue %+v, inbox %+v", sent, count("SELECT count(DISTINCT id) FROM charges"), q.state(t), pauseStored(t, d.stores()))
+			for _, r := range replicas {
+				t.Log(r.logs.Captured()[watermill.ErrorLogLevel])
+			}
+		}
+	}()
 	pauseAwait(t, "lost=0", func() bool { return count("SELECT count(DISTINCT id) FROM charges") == sent })
 	pauseAwait(t, "all replicas to consume", func() bool { return q.state(t).Consumers == 3 })
 	for _, r := range replicas {
@@ -226,6 +236,52 @@ func TestF1_ChainReturnsAHeldMessageAndStopsConsuming(t *testing.T) {
 			} else {
 				require.ElementsMatch(t, ids, got)
 			}
+		})
+	}
+}
+
+func TestF1_SubscriberSurvivesReconnectsAndShortPauses(t *testing.T) {
+	testutil.Extended(t)
+	t.Parallel()
+	for _, inFlight := range []int{1, 3} {
+		t.Run("in flight "+strconv.Itoa(inFlight), func(t *testing.T) {
+			t.Parallel()
+			s, q := migrated(t, "postgres").stores(), newPauseQueue(t, amqp.Table{"x-queue-type": "quorum", "x-delivery-limit": int64(2)})
+			var conn atomic.Pointer[net.Conn]
+			q.cfg.Connection.AmqpConfig = &amqp.Config{Dial: func(network, address string) (net.Conn, error) {
+				c, err := new(net.Dialer).DialContext(t.Context(), network, address)
+				conn.Store(&c)
+				return c, err
+			}}
+			var runs pauseRuns
+			ids := pauseIDs(60)
+			pauseBilling(t, s)
+			q.send(t, ids...)
+			r := startPauseRouter(t, s, func(r *router.Router) {
+				r.AddConsumerHandler("billing", q.name, q.subscriber(t, inFlight), func(msg *message.Message) error {
+					time.Sleep(50 * time.Millisecond) // keeps a backlog during the short pauses
+					return runs.handle(msg)
+				})
+			})
+			for range 3 { // more than the delivery limit
+				lost := conn.Load()
+				require.NoError(t, (*lost).Close())
+				pauseAwait(t, "the reconnect", func() bool { return conn.Load() != lost && r.Ready(t.Context()) == nil })
+				require.Equal(t, amqp.Queue{Name: q.name, Messages: len(ids)}, q.state(t))
+			}
+			for i := range 10 {
+				pauseEnd(t, s)
+				runs.await(t, min(len(runs.list())+1, len(ids)))
+				pauseBilling(t, s)
+				time.Sleep(time.Duration(i) * 40 * time.Millisecond)
+			}
+			pauseEnd(t, s)
+			if got := runs.await(t, len(ids)); inFlight == 1 {
+				require.Equal(t, ids, got)
+			} else {
+				require.ElementsMatch(t, ids, got)
+			}
+			require.NoError(t, r.Ready(t.Context()))
 		})
 	}
 }

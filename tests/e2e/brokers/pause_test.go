@@ -1,0 +1,60 @@
+package brokers
+
+import (
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
+	"github.com/watermill-inbox/watermill-inbox/router"
+	"github.com/watermill-inbox/watermill-inbox/uow/wmsqlv4"
+)
+
+func TestF1_TransportsOutlastAPause(t *testing.T) {
+	testutil.Extended(t)
+	t.Parallel()
+	const ackTimeout = 2 * time.Second
+	var running sync.WaitGroup
+	defer running.Wait()
+	running.Go(func() {
+		t.Run("sql with a Joiner", func(t *testing.T) {
+			s := newService(t, "sql", transports["sql"].start(t), ackTimeout, 2)
+			s.address, s.config.Joiner = s.dsn, wmsqlv4.Joiner // the topic must be in the service's database
+			s.prepare(t, s.subscription)
+			outlastPause(t, s)
+		})
+	})
+	onTransports(t, func(t *testing.T, name string) {
+		outlastPause(t, newService(t, name, transports[name].start(t), ackTimeout, 2))
+	})
+}
+
+// outlastPause pauses the consumer for longer than the ack timeout, and replaces its replica meanwhile.
+// It changes the pause with SQL, because the store's methods take a shortcut within one process.
+func outlastPause(t *testing.T, s *service) {
+	s.config.Retry = router.Retry{Tries: 1, MaxAttempts: 1} // one counted failure makes a message dead
+	s.db.MustExec(`INSERT INTO inbox_schema_pauses VALUES ('inbox', $1, now(), '', '')`, billing)
+	ids := numbered("order", 10)
+	s.stage("order", ids...)
+	stop := s.start()
+	s.await("an empty outbox", func() bool { return unforwarded(t, s.db) == 0 })
+	time.Sleep(2 * s.ackTimeout)
+	stop()
+	s.start()
+	time.Sleep(s.ackTimeout)
+	for _, id := range ids {
+		require.Zero(t, s.runsOf(id), "a handler started during the pause")
+	}
+	s.db.MustExec(`DELETE FROM inbox_schema_pauses`)
+	s.await("the effects", func() bool {
+		require.Zero(t, s.stored(`state = 'dead'`), "dead messages")
+		return len(s.handled("")) >= len(ids)
+	})
+	s.finish()
+	if s.ordered {
+		assert.Equal(t, ids, s.handled(""))
+	}
+}
