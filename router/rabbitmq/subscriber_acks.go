@@ -33,6 +33,8 @@ type acks struct {
 	wake    chan struct{}
 	over    chan struct{}
 
+	sending sync.Mutex // held during a flush, and while acks are withheld
+
 	mu    sync.Mutex
 	open  map[uint64]struct{} // tags of messages that are being handled
 	ready []uint64            // tags waiting to be acked
@@ -111,6 +113,8 @@ func (a *acks) run() {
 // unless late is true or their number reaches half of the in-flight limit. They are then acked
 // individually.
 func (a *acks) flush(late bool) (left bool) {
+	a.sending.Lock()
+	defer a.sending.Unlock()
 	upTo, single, left := a.collect(late)
 	if upTo > 0 {
 		_ = a.channel.Ack(upTo, true)
@@ -142,6 +146,15 @@ func (a *acks) collect(late bool) (upTo uint64, single []uint64, left bool) {
 	}
 	a.ready = behind
 	return upTo, nil, len(behind) > 0
+}
+
+// withhold stops sending acks until release is called. It returns the number of messages that the
+// broker has delivered and that are not yet acked.
+func (a *acks) withhold() (unacked int, release func()) {
+	a.sending.Lock()
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return len(a.open) + len(a.ready), a.sending.Unlock
 }
 
 // close sends the remaining acks and stops run.

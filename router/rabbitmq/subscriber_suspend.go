@@ -2,6 +2,7 @@ package rabbitmq
 
 import (
 	"errors"
+	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
@@ -9,8 +10,10 @@ import (
 )
 
 // While its handler's consumer is paused, a subscription is suspended: it cancels its AMQP consumer
-// and keeps the channel open. The backlog then stays in the queue. A quorum queue counts one delivery
-// for each message that it had assigned to the consumer but not yet sent.
+// and keeps the channel open. The backlog then stays in the queue.
+
+// fillTimeout limits the wait for a full prefetch window, which a short queue never fills.
+const fillTimeout = time.Second
 
 // errSuspended ends a consumer that has closed its channel to return a paused message.
 var errSuspended = errors.New("rabbitmq: the subscription is suspended")
@@ -41,7 +44,29 @@ func (c *consumer) suspend() bool {
 		return true
 	}
 	c.suspended.Store(true)
-	return c.passAll(c.cancelConsumer())
+	// At a cancel, a quorum queue takes back the messages that are on their way to the consumer, and
+	// counts a delivery for each. No message is on its way while the prefetch window is full.
+	unacked, release := c.acks.withhold()
+	prefetched := c.receive(c.prefetch() - unacked)
+	prefetched = append(prefetched, c.cancelConsumer()...)
+	release()
+	return c.passAll(prefetched)
+}
+
+// receive returns the next n deliveries, or those that arrive within fillTimeout.
+func (c *consumer) receive(n int) (received []amqp.Delivery) {
+	for timeout := time.After(fillTimeout); len(received) < n; {
+		select {
+		case d, open := <-c.deliveries:
+			if !open {
+				return received
+			}
+			received = append(received, d)
+		case <-timeout:
+			return received
+		}
+	}
+	return received
 }
 
 // suspendBeforeAck cancels an ordered consumer if the subscription is suspended. The moment before

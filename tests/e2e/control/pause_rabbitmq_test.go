@@ -75,8 +75,7 @@ func (q *pauseQueue) state(t *testing.T) amqp.Queue {
 func TestF1_ThreeReplicasUnderLoad(t *testing.T) {
 	testutil.Extended(t)
 	t.Parallel()
-	// Canceling a consumer can count one delivery, so the limit is just above the number of replicas.
-	d, q := migrated(t, "postgres"), newPauseQueue(t, amqp.Table{"x-queue-type": "quorum", "x-delivery-limit": int64(4)})
+	d, q := migrated(t, "postgres"), newPauseQueue(t, amqp.Table{"x-queue-type": "quorum", "x-delivery-limit": int64(2)})
 	exec := func(statement string) time.Time {
 		_, err := d.db.ExecContext(t.Context(), statement)
 		require.NoError(t, err)
@@ -284,4 +283,36 @@ func TestF1_SubscriberSurvivesReconnectsAndShortPauses(t *testing.T) {
 			require.NoError(t, r.Ready(t.Context()))
 		})
 	}
+}
+
+// A quorum queue counts a delivery for each message that is on its way to a consumer when that
+// consumer is canceled. Such a message would arrive with the redelivered flag after the resume.
+func TestF1_SuspendingUnderLoadReturnsNoMessage(t *testing.T) {
+	testutil.Extended(t)
+	t.Parallel()
+	s, q := migrated(t, "postgres").stores(), newPauseQueue(t, amqp.Table{"x-queue-type": "quorum"})
+	var batch []*message.Message
+	for _, id := range pauseIDs(600) {
+		batch = append(batch, message.NewMessage(id, nil))
+	}
+	require.NoError(t, q.publisher.Publish(q.name, batch...))
+	var runs, redelivered atomic.Int64
+	subscriber := q.subscriber(t, 8)
+	startPauseRouter(t, s, func(r *router.Router) {
+		r.AddConsumerHandler("billing", q.name, subscriber, func(msg *message.Message) error {
+			if subscriber.Redelivered(msg) {
+				redelivered.Add(1)
+			}
+			runs.Add(1)
+			return nil
+		})
+	})
+	for i := range int64(3) {
+		pauseAwait(t, "some runs", func() bool { return runs.Load() > 100*i+50 })
+		pauseBilling(t, s)
+		pauseAwait(t, "the consumer to be canceled", func() bool { return q.state(t).Consumers == 0 })
+		pauseEnd(t, s)
+	}
+	pauseAwait(t, "lost=0", func() bool { return runs.Load() >= int64(len(batch)) })
+	require.Zero(t, redelivered.Load())
 }
