@@ -9,7 +9,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	_ "github.com/go-sql-driver/mysql"
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
@@ -99,7 +98,6 @@ func BenchmarkActivity(b *testing.B) {
 	}{
 		{dialect.SQLite, "sqlite", "(%d - t.i * %d) * 1000000", sqliteFile},
 		{dialect.Postgres, "postgres", "to_timestamp(%d - t.i * %d)", func(t testing.TB) string { return servicetest.PostgresDSN(t) }},
-		{dialect.MySQL, "mysql", "(%d - t.i * %d) * 1000000", func(t testing.TB) string { return servicetest.MySQLDSN(t) }},
 	} {
 		b.Run(db.driver, func(b *testing.B) {
 			s := openBench(b, db.dialect, db.driver, db.dsn(b))
