@@ -18,7 +18,6 @@ type queues struct {
 
 	mu   sync.Mutex
 	subs map[string]*outboxstore.Store // queues of the consumers that have subscribed in this process
-
 }
 
 func (s *Store) openQueues() error {

@@ -147,7 +147,7 @@ func (a *attempts) handle(msg *message.Message, next message.HandlerFunc) ([]*me
 	t.setPolicy()
 	t.holdUntil = time.Now().Add(cmp.Or(t.policy.Hold, defaultHold))
 	if t.record.delivery.Pause.Store.Load() {
-		return nil, t.storePaused()
+		return nil, t.storePaused(next)
 	}
 	if t.rescue() {
 		return nil, nil

@@ -51,9 +51,15 @@ type idChanges struct{ changed, unchanged sync.Map }
 // always reports whether a middleware has changed the message ID in every delivery observed for the
 // consumer so far. It returns false if none has been observed.
 func (c *idChanges) always(consumer string) bool {
-	_, changed := c.changed.Load(consumer)
 	_, unchanged := c.unchanged.Load(consumer)
-	return changed && !unchanged
+	return c.ever(consumer) && !unchanged
+}
+
+// ever reports whether a middleware has changed the message ID in any delivery observed for the
+// consumer so far.
+func (c *idChanges) ever(consumer string) bool {
+	_, changed := c.changed.Load(consumer)
+	return changed
 }
 
 // observe records whether a middleware changed the message ID in a delivery. It returns true the

@@ -13,12 +13,12 @@ var (
 	logRunFailed = logline.Info{
 		Event:   "handler_run_failed",
 		Message: "A try of the handler failed; its work is rolled back",
-		Detail:  "One run of the handler failed. If the error and Retry.Tries allow, the handler runs again in the same delivery after a short delay.",
+		Detail:  "One run of the handler failed. If the error and Retry.Tries allow, the handler runs again in the same delivery after a short delay. Remote calls and other writes outside the message's transaction, as in leased mode, are not rolled back.",
 	}
 	logHandlerFailed = logline.Error{
 		Event:   "handler_failed",
 		Message: "Handler failed; its work is rolled back",
-		Detail:  "The handler will not run again in this delivery. The message is retried later or dead-lettered. Writes outside the message's transaction are not rolled back.",
+		Detail:  "The handler will not run again in this delivery. The message is retried later or dead-lettered. Remote calls and other writes outside the message's transaction, as in leased mode, are not rolled back.",
 	}
 	logRetryScheduled = logline.Info{
 		Event:   "retry_scheduled",

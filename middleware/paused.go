@@ -17,19 +17,6 @@ import (
 // isPaused reports whether the handler was not started because its consumer is paused.
 func isPaused(err error) bool { return err != nil && errors.Is(err, delivery.ErrPaused) }
 
-// storePaused stores the message of a paused consumer in the retry queue. It returns nil if the
-// delivery can be acked.
-func (t *turn) storePaused() error {
-	if !t.canQueue() {
-		return delivery.ErrPaused
-	}
-	// The store does not keep a message that is already processed.
-	if kept, err := t.forceQueue(); kept || err == nil && t.isDuplicate(t.record) {
-		return nil
-	}
-	return delivery.ErrPaused
-}
-
 // pauseStages returns the stages that make a chain obey pauses, or nil if the store has none.
 func (c ChainConfig) pauseStages() *pipeline.Pause {
 	source, ok := unwrap.As[pausecache.Source](c.Inbox)

@@ -83,6 +83,7 @@ func TestF3_CancelAndReschedule(t *testing.T) {
 			e.expect(t, box+" cancel --id 3 --id shared -y", exitUsage, `"billing", "mailing"`)
 			e.expect(t, box+" cancel 3 -y", exitUsage, `both a message ID and the number of the message with ID "shared"`)
 			e.expect(t, box+" cancel --id 3 -y"+flag+" mailing", exitFailed, `exists for "billing"`, "not found")
+			e.expect(t, box+" cancel -y"+flag+" mailing --id 3"+flag+" billing --id a", exitUsage, "is repeated")
 			require.NotContains(t, e.ok(t, "find", "3"), "canceled")
 
 			e.expect(t, box+" cancel 1 99 -y", exitFailed, `number 1 (ID "a"): canceled`, "number 99: not found", "1 of 2 messages canceled", `target="billing a" count=1`)

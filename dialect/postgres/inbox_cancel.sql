@@ -4,7 +4,12 @@
 -- inbox_stored_marks. Times are microseconds since the Unix epoch.
 
 -- name: available
-SELECT {readable inbox_stored_marks};
+SELECT {readable inbox_stored_marks} AND {marks_beside_inbox};
+
+-- Whether search_path finds the marks in the inbox's schema. Otherwise they belong to another inbox.
+-- part: marks_beside_inbox
+(SELECT count(*) = 2 AND count(DISTINCT relnamespace) = 1 FROM pg_catalog.pg_class
+ WHERE oid IN (to_regclass('inbox_stored'), to_regclass('inbox_stored_marks')))
 
 -- Sets the transaction's lock timeout and returns the previous value.
 --
@@ -23,7 +28,7 @@ SELECT o.seq, CASE WHEN k.canceled_at >= o.finished_at THEN (extract(epoch FROM 
        CASE WHEN k.erased_at IS NOT NULL AND length(o.payload) = 0 AND o.metadata = '{}'
                  AND coalesce(o.ordering_key, o.content_type, o.source) IS NULL THEN 1 ELSE 0 END
 FROM inbox_stored_marks AS k JOIN inbox_stored AS o ON o.seq = k.seq
-WHERE k.seq = ANY (ARRAY(SELECT r::text::bigint FROM json_array_elements($1::text::json) AS r));
+WHERE {marks_beside_inbox} AND k.seq = ANY (ARRAY(SELECT r::text::bigint FROM json_array_elements($1::text::json) AS r));
 
 -- Locks a row and returns its metadata. It returns no row if the state has changed.
 --
@@ -64,7 +69,7 @@ WHERE consumer = $1::text AND message_id = $2::text AND state::text = $3::text;
 -- Arguments: $1 sequence number after which the page starts, $2 page size.
 -- name: sweep
 SELECT k.seq, (SELECT count(*) FROM inbox_stored AS o WHERE o.seq = k.seq) = 0
-FROM inbox_stored_marks AS k WHERE k.seq > $1::bigint ORDER BY k.seq LIMIT $2::int;
+FROM inbox_stored_marks AS k WHERE k.seq > $1::bigint AND {marks_beside_inbox} ORDER BY k.seq LIMIT $2::int;
 
 -- Deletes marks whose row no longer exists.
 --

@@ -5,6 +5,7 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
+	"regexp"
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
@@ -20,6 +21,10 @@ CREATE TABLE orders (id text PRIMARY KEY, item text NOT NULL, state text NOT NUL
 const paymentTimeout = 15 * time.Minute
 
 var errSoldOut = errors.New("the item is sold out")
+
+// validOrderID keeps an ID usable as the provider's idempotency key and in every message ID. HTTP
+// trims a header, so the orders "1" and "1 " would otherwise share one payment.
+var validOrderID = regexp.MustCompile(`^[\w-]{1,64}$`)
 
 type state string
 
@@ -51,8 +56,11 @@ type shop struct {
 // place starts the saga. The order, its reservation, its charge request and its timeout commit
 // together. place ignores an order whose ID already exists.
 func (s *shop) place(ctx context.Context, o order) error {
-	if o.ID == "" || o.Customer == "" || o.Cents <= 0 {
-		return errors.New("an order needs an ID, a customer and a positive amount")
+	if !validOrderID.MatchString(o.ID) {
+		return errors.New("an order ID must be 1 to 64 ASCII letters, digits, hyphens or underscores")
+	}
+	if o.Customer == "" || o.Cents <= 0 {
+		return errors.New("an order needs a customer and a positive amount")
 	}
 	return s.work.Do(ctx, func(ctx context.Context) error {
 		inserted, err := exec(ctx, `INSERT INTO orders VALUES ($1, $2, $3, 'placed') ON CONFLICT DO NOTHING`, o.ID, o.Item, pending)

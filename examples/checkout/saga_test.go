@@ -1,12 +1,16 @@
 package main
 
 import (
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/ThreeDotsLabs/watermill"
 	"github.com/ThreeDotsLabs/watermill/message"
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
 )
 
 func TestPaymentConfirmsOrderAndCancelsTimeout(t *testing.T) {
@@ -25,6 +29,19 @@ func TestDeclineReleasesStock(t *testing.T) {
 	require.NoError(t, f.Advance(2*paymentTimeout))
 	f.expect("1", declined, payment{status: statusDeclined}, 0)
 	require.Empty(t, f.Published(topicTimeout))
+}
+
+func TestUnsafeOrderIDIsRejected(t *testing.T) {
+	f := newFixture(t)
+	for _, id := range []string{
+		"1 ",  // HTTP trims the header, so this order would share the payment of order "1"
+		"1\n", // not a valid header, so the order could be neither charged nor reversed
+		strings.Repeat("1", inbox.MaxID-len(topicTimeout+"/")), // too long only for the reversal's ID
+	} {
+		o := order{ID: id, Customer: "customer-1", Item: "lamp", Card: cardGood, Cents: price}
+		assert.ErrorContains(t, f.shop.place(t.Context(), o), "order ID", "%q", id)
+	}
+	require.Zero(t, f.reserved())
 }
 
 func TestRejectedOrderLeavesNothingBehind(t *testing.T) {

@@ -19,6 +19,8 @@ type Pause struct {
 	// Store makes middleware.Attempts store the message in the inbox instead of handling it. If it
 	// cannot, it returns [ErrPaused].
 	Store atomic.Bool
+	// Probe, if set, runs instead of the stages inside the application's middlewares.
+	Probe atomic.Pointer[message.HandlerFunc]
 	// Watched is set if a stage outside the application's middlewares calls [Delivery.TakeStopped].
 	Watched atomic.Bool
 	// Nacked is set if the delivery ends because of a pause, so the nack is not a failure.
@@ -34,16 +36,18 @@ type part struct {
 	uuid string
 }
 
-// ReportRun records in the innermost watched delivery of ctx whether a pause has stopped the latest
-// run of msg. A middleware that changes the message can have added an unwatched delivery.
-func ReportRun(ctx context.Context, msg *message.Message, stopped bool) {
+// Watched returns the innermost watched delivery of ctx, or nil. A middleware that changes the
+// message can have added an unwatched delivery.
+func Watched(ctx context.Context) *Delivery {
 	d := In(ctx)
 	for d != nil && !d.Pause.Watched.Load() {
 		d = In(d.Context)
 	}
-	if d == nil {
-		return
-	}
+	return d
+}
+
+// ReportRun records whether a pause has stopped the latest run of msg.
+func (d *Delivery) ReportRun(msg *message.Message, stopped bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	run := part{msg, msg.UUID}

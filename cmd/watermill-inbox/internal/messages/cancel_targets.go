@@ -45,16 +45,19 @@ type selection struct {
 
 func (s *selection) addFlags(cmd *cobra.Command, b messageBox) {
 	cmd.Flags().StringArrayVar(&s.ids, "id", nil, "select a message by its ID instead of its number (repeatable)")
-	cmd.Flags().StringVar(&s.name, b.noun, "", b.noun+" of the messages that --id selects; required if an ID has several")
+	cmd.Flags().Var(&onceValue{value: &s.name}, b.noun, b.noun+" of the messages that --id selects; required if an ID has several")
 }
 
 func (s *selection) parse(cmd *cobra.Command, b messageBox, args []string) (err error) {
-	named := cmd.Flags().Changed(b.noun)
+	names := cmd.Flags().Lookup(b.noun).Value.(*onceValue).times
+	named := names > 0
 	switch {
 	case len(args) == 0 && len(s.ids) == 0:
 		return cli.Usagef("no messages selected; specify message numbers or --id; see %s --help", cmd.CommandPath())
 	case len(args) > 0 && (len(s.ids) > 0 || named):
 		return cli.Usagef("arguments are message numbers, which cannot be combined with --id or --%s; to select by ID, put --id before each ID", b.noun)
+	case names > 1: // the last value would apply to every ID
+		return cli.Usagef("--%s is repeated; run the command once for each %[1]s", b.noun)
 	case named && s.name == "":
 		return cli.Usagef("--%s is empty; set a value, or omit the flag", b.noun)
 	}
