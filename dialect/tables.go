@@ -70,7 +70,7 @@ package dialect
 //		fence.sql: fence, fence_bury, fence_bury_ledger (sqlite3), fence_ledger (sqlite3)
 //		find.sql: find_former_holder, find_message
 //		inbox.sql: probe, purge, purge_stored
-//		inbox_cancel.sql: finish, lock, marks, purge, reschedule, sweep
+//		inbox_cancel.sql: available (postgres), finish, lock, marks, purge, reschedule, sweep
 //		inbox_erase.sql: erase, scan_stored
 //		lifecycle.sql: count_by_topic, count_retrying, find_record, lock_record, replace_message, requeue_record, retry_exists, update_record
 //		retry.sql: behind (mysql), list_postponed, postpone (mysql), postpone_again, postponed, purge_waiting, retried, retry_now, unpostpone
