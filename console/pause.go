@@ -1,6 +1,7 @@
 package console
 
 import (
+	"context"
 	"fmt"
 	"net/http"
 	"strings"
@@ -41,8 +42,24 @@ func (c *console) pause(b *box) func(http.ResponseWriter, *http.Request, Access)
 		if !changed {
 			result, note = "was already paused", "The existing pause and its reason were not changed."
 		}
+		if b == c.out && err == nil && c.lacksTopic(r.Context(), p.Name) {
+			note = "The outbox has no messages that match this name. If it is wrong, the pause stops nothing. Letter case matters."
+		}
 		c.report(w, r, a, "Pause", c.pauseOutcome(b, p.Name, result, note), err)
 	}
+}
+
+// lacksTopic reports whether the outbox is known to have no message that the pattern matches.
+func (c *console) lacksTopic(ctx context.Context, pattern string) bool {
+	const statement = "outbox_next_topic"
+	if pattern == "*" || c.out.sql[statement] == "" {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(ctx, c.cfg.Timeout)
+	defer cancel()
+	var next string
+	err := c.out.read(ctx, statement, []any{strings.TrimSuffix(pattern, "*")}, func(scan func(...any) error) error { return scan(&next) })
+	return err == nil && !storage.OnlyTopics(pattern).Selects(next)
 }
 
 // resume returns the handler that ends the pause of a consumer or an outbox topic.

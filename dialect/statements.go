@@ -134,6 +134,7 @@ var known = map[string]contents{
 		// custom dialects written for earlier releases lack them.
 		optional: []string{
 			"inbox_delayed", "outbox_delayed",
+			"outbox_next_topic",                 // without it, the console does not warn of a mistyped topic in a pause
 			"inbox_previews", "outbox_previews", // without these, lists have no payload previews
 		},
 	},

@@ -149,7 +149,7 @@ func (f Finding) describe() string {
 		return fmt.Sprintf("running in consumer %s, leased until %s", f.Consumer, clock(f.Until))
 	case StateWaiting:
 		if f.Attempts == 0 {
-			return fmt.Sprintf("pending for consumer %s (#%d), blocked by an earlier message with the same ordering key", f.Consumer, f.Seq)
+			return fmt.Sprintf("pending for consumer %s (#%d), blocked by an earlier message with the same ordering key, or by a pause", f.Consumer, f.Seq)
 		}
 		return fmt.Sprintf("retrying in consumer %s (#%d), next attempt %s; failed %s: %s", f.Consumer, f.Seq, f.due(), times(f.Attempts), f.reason())
 	case StateFailing:

@@ -104,7 +104,7 @@ func (s *Store) change(ctx context.Context, r changeRequest) (result inbox.Chang
 	var timeout error
 	try := func() error {
 		return s.optional.cancel.Do(ctx, func(ctx context.Context, tx optional.Tx) error {
-			if err := requireMarks(ctx, tx); err != nil {
+			if err := tx.Require(ctx); err != nil {
 				return err
 			}
 			c, err := s.readCopies(ctx, tx, r.consumer, r.id)

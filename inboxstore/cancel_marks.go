@@ -2,8 +2,6 @@ package inboxstore
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"slices"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
@@ -43,19 +41,6 @@ func (s *Store) readMarksIfAvailable(ctx context.Context, rows facts) error {
 		return nil
 	}
 	return optional.IgnoreUnsupported(s.optional.cancel.Do(ctx, rows.readMarks))
-}
-
-// requireMarks fails if the dialect reports that the marks cannot be used. Marks in another schema
-// belong to another inbox, but would not make a statement fail.
-func requireMarks(ctx context.Context, tx optional.Tx) error {
-	if !tx.Has("available") {
-		return nil
-	}
-	var available bool
-	if _, err := tx.Row(ctx, "available", nil, &available); err != nil || available {
-		return err
-	}
-	return fmt.Errorf("%w: the inbox's schema lacks the tables of migration 3, or this role cannot read them; run `watermill-inbox migrate up`, and grant this role the privileges that `watermill-inbox check` prints", errors.ErrUnsupported)
 }
 
 // hideErased corrects the Accept results for duplicates of erased messages. The empty payload of

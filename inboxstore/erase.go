@@ -39,7 +39,7 @@ func (s *Store) Erase(ctx context.Context, e inbox.Erasure) (inbox.EraseResult, 
 	}
 	run := &eraser{store: s, erasure: e, seen: map[holder]bool{}}
 	ctx = uow.Detach(ctx)
-	if err := s.optional.cancel.Do(ctx, requireMarks, uow.ReadOnly()); err != nil {
+	if err := s.optional.cancel.Require(ctx); err != nil {
 		return run.result(err)
 	}
 	if e.MessageID != "" {

@@ -113,7 +113,7 @@ func amend(ctx context.Context, store appender, storeErr error, a amendment) (re
 
 func (s *Store) amendRow(ctx context.Context, a amendment) (result inbox.ChangeResult, err error) {
 	err = s.optional.cancel.Do(ctx, func(ctx context.Context, tx optional.Tx) error {
-		if err := requireMarks(ctx, tx); err != nil {
+		if err := tx.Require(ctx); err != nil {
 			return err
 		}
 		if result, err = s.tryAmend(ctx, tx, a); err == nil && !result.InTime {

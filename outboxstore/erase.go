@@ -87,7 +87,7 @@ func countErased(result *inbox.EraseResult, rows ...erasable) {
 }
 
 func (x *eraser) run(ctx context.Context) error {
-	err := x.feature.Do(ctx, requireMarks, uow.ReadOnly())
+	err := x.feature.Require(ctx)
 	switch {
 	case err != nil:
 	case x.MessageID != "":

@@ -62,19 +62,6 @@ func (s *Store) markRows(ctx context.Context, rows []Row) error {
 		func(r *Row, m mark) { r.Canceled, r.Erased = m.canceled, m.erased })
 }
 
-// requireMarks fails if the dialect reports that the marks cannot be used. Unlike a missing table,
-// marks in another schema than the outbox would not make a statement fail.
-func requireMarks(ctx context.Context, tx optional.Tx) error {
-	if !tx.Has("available") {
-		return nil
-	}
-	var available bool
-	if _, err := tx.Row(ctx, "available", nil, &available); err != nil || available {
-		return err
-	}
-	return fmt.Errorf("%w: the outbox's schema lacks the tables of migration 3, or this role cannot read them; run `watermill-inbox migrate up`, and grant this role the privileges that `watermill-inbox check` prints", errors.ErrUnsupported)
-}
-
 // purgeMarks deletes the next page of marks whose rows are gone.
 func (s *Store) purgeMarks(ctx context.Context, chunk int) error {
 	if s.queue != nil {

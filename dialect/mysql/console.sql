@@ -256,3 +256,8 @@ FROM {seqs $1} {row inbox_stored};
 -- name: outbox_previews
 SELECT o.seq, '', {preview}
 FROM {seqs $1} {row outbox_messages};
+
+-- Returns the first topic of the outbox that does not sort before $1.
+-- name: outbox_next_topic
+SELECT SUBSTRING_INDEX(SUBSTRING(identity, 2), x'00', 1) FROM outbox_messages_ids
+WHERE identity >= CAST(CONCAT('i', $1) AS BINARY) AND identity < 'j' ORDER BY identity LIMIT 1;

@@ -316,3 +316,7 @@ FROM inbox_stored AS o WHERE o.seq = ANY (ARRAY(SELECT json_array_elements_text(
 -- name: outbox_previews
 SELECT o.seq, '', {preview}
 FROM outbox_messages AS o WHERE o.seq = ANY (ARRAY(SELECT json_array_elements_text($1::text::json)::bigint));
+
+-- Returns the first topic of the outbox that does not sort before $1.
+-- name: outbox_next_topic
+SELECT topic FROM outbox_messages WHERE topic >= $1::text ORDER BY topic LIMIT 1;

@@ -309,3 +309,7 @@ FROM json_each(?1) AS g CROSS JOIN inbox_stored AS o ON o.seq = g.value;
 -- name: outbox_previews
 SELECT o.seq, '', {preview}
 FROM json_each(?1) AS g CROSS JOIN outbox_messages AS o ON o.seq = g.value;
+
+-- Returns the first topic of the outbox that does not sort before ?1.
+-- name: outbox_next_topic
+SELECT topic FROM outbox_messages WHERE topic >= ?1 ORDER BY topic LIMIT 1;

@@ -64,17 +64,18 @@ func (f *Feature) Do(ctx context.Context, fn func(ctx context.Context, tx Tx) er
 			return err
 		}
 		tx := Tx{conn, queries}
-		if f.unavailable.Load() && tx.Has("available") {
-			var available bool
-			if _, err := tx.Row(ctx, "available", nil, &available); err != nil {
+		if f.unavailable.Load() {
+			if err := tx.Require(ctx); err != nil {
 				return err
-			}
-			if !available {
-				return errNoTables
 			}
 		}
 		return fn(ctx, tx)
 	}, opts...))
+}
+
+// Require is like [Tx.Require], in a read-only transaction if ctx carries none.
+func (f *Feature) Require(ctx context.Context) error {
+	return f.Do(ctx, func(ctx context.Context, tx Tx) error { return tx.Require(ctx) }, uow.ReadOnly())
 }
 
 // Query runs a read-only statement and returns its rows, converted by scan. If ctx carries no

@@ -17,6 +17,19 @@ type Tx struct {
 // Has reports whether the dialect has the statement.
 func (t Tx) Has(name string) bool { return t.queries[name] != "" }
 
+// Require runs the statement "available", if the dialect has it, and fails if that reports false.
+// Call it where a table in the wrong schema would not make the other statements fail.
+func (t Tx) Require(ctx context.Context) error {
+	if !t.Has("available") {
+		return nil
+	}
+	var available bool
+	if _, err := t.Row(ctx, "available", nil, &available); err != nil || available {
+		return err
+	}
+	return errNoTables
+}
+
 // Exec runs a statement and returns the number of rows affected.
 func (t Tx) Exec(ctx context.Context, name string, args ...any) (int64, error) {
 	return t.conn.Exec(ctx, t.queries[name], args...)

@@ -251,3 +251,16 @@ func TestB8_FindByKeySearchesTheWholeRetryQueue(t *testing.T) {
 		}
 	}, "postgres")
 }
+
+func TestF2_ConsoleWarnsOfAnUnknownTopic(t *testing.T) {
+	onSQL(t, func(t *testing.T, s stores) {
+		_, err := outboxstore.New(s.work).AppendOwn(t.Context(), outboxstore.Envelope{Topic: "orders.é", Message: message.NewMessage("1", nil)})
+		require.NoError(t, err)
+		site := newListsSite(t, s, nil)
+		for name, unknown := range map[string]bool{"orders.é": false, "orders.*": false, "*": false, "Orders.é": true, "orders": true, "payments*": true} {
+			status, page := site.send(t, "outbox/pause", url.Values{"name": {name}})
+			require.Equal(t, http.StatusOK, status, page)
+			require.Equal(t, unknown, strings.Contains(page, "the pause stops nothing"), name)
+		}
+	})
+}

@@ -102,8 +102,8 @@ func warnOfBlocked(rows []rowStatus) string {
 	if len(blocked) == 0 {
 		return ""
 	}
-	return "The selection includes " + describeRows(blocked) + " that never failed. Such messages are only blocked behind an earlier message " +
-		"with the same ordering key. To let them run, give up only the failed message, by its number."
+	return "The selection includes " + describeRows(blocked) + " that never failed. Such messages wait for a paused consumer, or behind an earlier " +
+		"message with the same ordering key. To let them run, resume the consumer, or give up only the failed message, by its number."
 }
 
 func inboxOperationCommand(app *cli.App, use, short, long string, newOperation func(*database.DB) operation) *cobra.Command {
