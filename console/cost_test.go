@@ -72,14 +72,16 @@ func TestE9_OpenPageCostsLittle(t *testing.T) {
 					Inbox: inboxstore.New(work), Outbox: outboxstore.New(work), Access: func(*http.Request) console.Access { return console.ReadOnly },
 				})
 				require.NoError(t, err)
+				var queries int64 // until the last request; the next sample is due exactly when the loop ends
 				for range open / refresh {
 					w := httptest.NewRecorder()
 					page.ServeHTTP(w, httptest.NewRequestWithContext(t.Context(), http.MethodGet, path, nil))
 					require.Equal(t, http.StatusOK, w.Code, w.Body)
+					queries = n.Load()
 					time.Sleep(refresh)
 				}
-				require.Positive(t, n.Load())
-				require.Less(t, n.Load(), int64(open/time.Second))
+				require.Positive(t, queries)
+				require.Less(t, queries, int64(open/time.Second))
 
 				// Slow queries make the console sample less often, and empty tables make each sample cheap.
 				delay.Store(int64(4 * time.Second))
