@@ -128,9 +128,6 @@ require go.opentelemetry.io/otel/sdk v1.28.0 // indirect
 require (
 	github.com/adhocore/gronx v1.20.4 // indirect
 	github.com/go-json-experiment/json v0.0.0-20260213210345-44df1a37e875 // indirect
-	github.com/watermill-inbox/watermill-inbox/uow/wmsqlv4 v0.0.0
 )
 
 replace github.com/watermill-inbox/watermill-inbox => ../..
-
-replace github.com/watermill-inbox/watermill-inbox/uow/wmsqlv4 => ../../uow/wmsqlv4

@@ -1,16 +1,18 @@
 package brokers
 
 import (
+	"context"
 	"sync"
 	"testing"
 	"time"
 
+	wmsql "github.com/ThreeDotsLabs/watermill-sql/v4/pkg/sql"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/router"
-	"github.com/watermill-inbox/watermill-inbox/uow/wmsqlv4"
+	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
 func TestF1_TransportsOutlastAPause(t *testing.T) {
@@ -22,7 +24,7 @@ func TestF1_TransportsOutlastAPause(t *testing.T) {
 	running.Go(func() {
 		t.Run("sql with a Joiner", func(t *testing.T) {
 			s := newService(t, "sql", transports["sql"].start(t), ackTimeout, 2)
-			s.address, s.config.Joiner = s.dsn, wmsqlv4.Joiner // the topic must be in the service's database
+			s.address, s.config.Joiner = s.dsn, joinSQL // the topic must be in the service's database
 			s.prepare(t, s.subscription)
 			outlastPause(t, s)
 		})
@@ -30,6 +32,18 @@ func TestF1_TransportsOutlastAPause(t *testing.T) {
 	onTransports(t, func(t *testing.T, name string) {
 		outlastPause(t, newService(t, name, transports[name].start(t), ackTimeout, 2))
 	})
+}
+
+// joinSQL replaces wmsqlv4.Joiner. This module cannot require that one, because its required version
+// of the library changes in a release commit.
+func joinSQL(ctx context.Context) (uow.Joined, bool) {
+	switch tx, _ := wmsql.TxFromContext(ctx); tx := tx.(type) {
+	case *wmsql.StdSQLTx:
+		return uow.Joined{Tx: tx.Tx, Abandon: tx.Rollback}, true
+	case wmsql.StdSQLTx:
+		return uow.Joined{Tx: tx.Tx, Abandon: tx.Rollback}, true
+	}
+	return uow.Joined{}, false
 }
 
 // outlastPause pauses the consumer for longer than the ack timeout, and replaces its replica meanwhile.

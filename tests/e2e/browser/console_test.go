@@ -94,7 +94,7 @@ func TestE2_E3_OperatorAtNight(t *testing.T) {
 	s := newSite(t)
 	p := start(t, s.url)
 	text := p.openUntil("", "rate is missing")
-	for _, part := range []string{"billing", "499", "order #: rate is missing", "300", "no customer cus_#", "payment service: # after # ms"} {
+	for _, part := range []string{"billing", "499", "order #: rate is missing", "300", "no customer cus_#", "payment service: 503 after # ms"} {
 		require.Contains(t, text, part)
 	}
 

@@ -185,10 +185,11 @@ func TestE1_PageCountsEveryState(t *testing.T) {
 	})
 }
 
-// counts returns the rows of the overview as text.
+// counts returns the rows of the overview's backlog table as text.
 func (p page) counts(t *testing.T) (counts []string) {
 	t.Helper()
-	_, rows, _ := strings.Cut(p.get(t, ""), "<tbody>")
+	_, backlog, _ := strings.Cut(strings.ReplaceAll(p.get(t, ""), "Pause …", ""), `id="backlog"`)
+	_, rows, _ := strings.Cut(backlog, "<tbody>")
 	rows, _, _ = strings.Cut(rows, "</tbody>")
 	for row := range strings.SplitSeq(rows, "</tr>") {
 		if row = strings.Join(strings.Fields(tag.ReplaceAllString(row, " ")), " "); row != "" {

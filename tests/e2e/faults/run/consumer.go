@@ -117,8 +117,13 @@ func (s *stack) runByHand(ctx context.Context, others *router.Router, subscriber
 		}
 		return s.outbox.Publisher().Publish(queues(s.Topics)[mailing], answers...)
 	}))
+	// If a fault makes the other router fail at startup, the process must end so that it is restarted.
+	ctx, cancel := context.WithCancel(ctx)
 	ended := make(chan error, 1)
-	go func() { ended <- others.Run(ctx) }()
+	go func() {
+		defer cancel()
+		ended <- others.Run(ctx)
+	}()
 	return errors.Join(r.Run(ctx), <-ended)
 }
 
