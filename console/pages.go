@@ -141,7 +141,7 @@ func (c *console) failures(w http.ResponseWriter, r *http.Request, a Access) {
 
 // searched limits a search by idempotency key. If no deduplication record has the key, the search
 // scans at most this many dead messages and this many retrying messages, so it can miss a match.
-const searched = 20_000
+const searched = 10_000
 
 // find serves the search by message ID or idempotency key.
 func (c *console) find(w http.ResponseWriter, r *http.Request, a Access) {

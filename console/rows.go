@@ -23,8 +23,8 @@ const (
 	briefSteps = 3
 	// mostFinished is the most rows that one query scans in a list of finished messages, such as
 	// dead or processed ones. mostOpen is the limit for unfinished messages. It is lower, because
-	// it applies to each consumer separately.
-	mostFinished, mostOpen = 10_000, 1_000
+	// it applies to each consumer separately. At 10,000 rows, PostgreSQL would compile the query with JIT.
+	mostFinished, mostOpen = 5_000, 1_000
 )
 
 // look is one step in reading a list. It scans the given number of rows after the cursor of f and
