@@ -125,6 +125,8 @@ var known = map[string]contents{
 		required: "append find claim_bounded|claim release renew reject stats",
 		optional: ofQueues,
 	},
+	// Without poll.sql, each queue polls with its own claim. before_poll is like before_claim.
+	"poll.sql":   {mayLack: true, required: "poll", optional: []string{"before_poll"}},
 	"hasten.sql": {mayLack: true, required: "hasten"},
 	"console.sql": {
 		mayLack: true,

@@ -38,8 +38,8 @@ func (s *Store) Accept(ctx context.Context, envelopes ...Envelope) ([]Result, er
 // AcceptTx is like [Store.Accept], but uses a transaction that the caller owns, such as a *sql.Tx.
 // It never commits the transaction. If AcceptTx fails, only the rows that it wrote are rolled back.
 //
-// The caller's commit does not wake subscribers in this process. They find the messages when they
-// next poll.
+// The library cannot observe the caller's commit. On PostgreSQL, notifications wake the subscribers
+// if it follows promptly. Otherwise they find the messages when they next poll.
 func (s *Store) AcceptTx(ctx context.Context, tx any, envelopes ...Envelope) (results []Result, err error) {
 	if err := s.Validate(); err != nil {
 		return nil, err

@@ -9,6 +9,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/notify"
 	"github.com/watermill-inbox/watermill-inbox/internal/optional"
 	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -157,13 +158,16 @@ func (s *Store) applyChange(ctx context.Context, tx optional.Tx, r changeRequest
 }
 
 // wakeAfterCommit wakes the consumer's subscribers when the transaction of ctx commits. The commit
-// of a joined transaction cannot be observed, so they then find the change when they poll.
+// of a joined transaction cannot be observed, so they then rely on repeated notifications or a poll.
 func (s *Store) wakeAfterCommit(ctx context.Context, consumer string) {
-	_ = s.work.AfterEnd(ctx, func(committed bool) {
+	err := s.work.AfterEnd(ctx, func(committed bool) {
 		if committed {
-			wakeConsumer(s, consumer)
+			s.wakeEverywhere(consumer)
 		}
 	})
+	if errors.Is(err, uow.ErrJoined) {
+		notify.Of(s.work).AnnounceUncommitted(consumer, rowformat.RetryQueue(consumer))
+	}
 }
 
 // cancelPending cancels a message that was pending, scheduled or retrying when c was read.

@@ -100,7 +100,7 @@ func (s *Subscriber) Subscribe(ctx context.Context, topic string) (<-chan *messa
 		if name != consumer {
 			cfg = s.cfg.waiting()
 		}
-		forwarder, err := outboxstore.NewConsumer(pausable{d.source, s.store, consumer, paused}, consumer, d.deliver, cfg)
+		forwarder, err := outboxstore.NewConsumer(s.watch(name, pausable{d.source, s.store, consumer, paused}), consumer, d.deliver, cfg)
 		if err != nil { // both queues share their settings, so this fails before any forwarder starts
 			cancel()
 			return nil, err

@@ -35,9 +35,9 @@ type SubscriberConfig struct {
 	//
 	// Defaults to 16 MiB.
 	BatchBytes int64
-	// Poll is the maximum interval between polls for messages that other processes have accepted.
-	// The interval is shorter while messages are arriving. The retry queue uses three times this
-	// interval.
+	// Poll is the maximum interval between polls for due messages, such as those that other
+	// processes have stored without a notification. The interval is shorter while messages are
+	// arriving. Subscriptions with the same store and interval share one poll.
 	//
 	// Defaults to 1 second.
 	Poll time.Duration
@@ -125,8 +125,8 @@ func (c SubscriberConfig) validate() error {
 }
 
 // waiting returns the settings for delivering from the retry queue, with no handler timeout and a
-// longer poll interval. Polls can be rare because a timer wakes the subscriber for each retry that
-// this process schedules.
+// longer interval for its own polls. They can be rare because a timer wakes the subscriber for each
+// retry that this process schedules.
 func (c SubscriberConfig) waiting() outboxstore.ForwarderConfig {
 	cfg := c.forwarder()
 	cfg.Poll = 3 * c.Poll

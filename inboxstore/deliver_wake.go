@@ -23,7 +23,7 @@ type listener struct {
 }
 
 // listeners holds a store's subscriptions in this process, so that they can be woken. Other
-// processes find due messages by polling.
+// processes rely on notifications and polling; see [watched].
 type listeners struct {
 	mu  sync.Mutex
 	all []*listener

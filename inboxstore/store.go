@@ -55,6 +55,7 @@ type Store struct {
 	fault       error
 	stored      queues
 	subscribed  listeners
+	pollers     pollers
 	formerNames sync.Map // consumer to former name, while rows with that name remain
 	renames     sync.Map // consumer to former name
 	optional    optionalFeatures

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -109,9 +110,11 @@ func (s *Store) RetryNow(ctx context.Context, seqs ...int64) (Changed, error) {
 		}
 		return s.consumers(ctx, "retry_now", seqList(page...))
 	})
-	for _, queue := range queues {
-		wakeConsumer(s, rowformat.Consumer(queue))
+	consumers := make([]string, len(queues))
+	for i, queue := range queues {
+		consumers[i] = rowformat.Consumer(queue)
 	}
+	s.wakeEverywhere(consumers...)
 	return changed, err
 }
 
@@ -131,9 +134,7 @@ func (s *Store) GiveUp(ctx context.Context, seqs ...int64) (Changed, error) {
 	total := Changed{Asked: len(seqs)}
 	consumers := map[string]bool{}
 	defer func() { // wake last, or blocked messages could be delivered before they are marked dead
-		for consumer := range consumers {
-			wakeConsumer(s, consumer)
-		}
+		s.wakeEverywhere(slices.Collect(maps.Keys(consumers))...)
 	}()
 	for _, seq := range seqs { // one transaction each, so that a locked message does not affect the others
 		var consumer string

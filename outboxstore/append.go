@@ -355,11 +355,10 @@ func (s *Store) wakeAfterCommit(ctx context.Context, envelopes []Envelope, due [
 	}
 	earliest := slices.Min(due)
 	updates := s.scan.afterAppend(envelopes, earliest)
-	return afterCommit(ctx, s.work, func() {
+	return s.afterCommit(ctx, func() {
 		s.scan.rewind(earliest)
 		for _, update := range updates {
 			update()
 		}
-		s.wake.signal()
 	})
 }

@@ -5,7 +5,8 @@ import "context"
 // AppendTx is like [Store.Append], but uses the caller's transaction tx, such as a *sql.Tx or
 // *sqlx.Tx. AppendTx never commits tx. On an error, it rolls back only its own inserts.
 //
-// The caller's commit does not wake this process's forwarders. They find the rows by polling.
+// The library cannot observe the caller's commit. On PostgreSQL, notifications wake the forwarders
+// if it follows promptly. Otherwise they find the rows by polling.
 func (s *Store) AppendTx(ctx context.Context, tx any, envelopes ...Envelope) (results []Result, err error) {
 	if err := s.Validate(); err != nil {
 		return nil, err

@@ -178,10 +178,9 @@ func (s *Store) amended(ctx context.Context, tx optional.Tx, a amendment, seq in
 	if _, err := tx.Exec(ctx, "mark", seq); err != nil || key == nil {
 		return err
 	}
-	return afterCommit(ctx, s.work, func() {
+	return s.afterCommit(ctx, func() {
 		for _, scan := range s.scan.topicScans() { // the key's next row can have any topic
 			scan.enqueue([]string{*key})
 		}
-		s.wake.signal()
 	})
 }

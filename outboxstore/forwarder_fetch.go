@@ -17,6 +17,9 @@ import (
 func (r *run) fetch(ctx context.Context) {
 	cfg := r.f.cfg
 	idle, maxRows := 0, cfg.Batch
+	if r.polled {
+		idle = quickPolls // the shared poll covers the startup
+	}
 	var trouble trouble
 	for ctx.Err() == nil {
 		limit, perKey, wait := r.next()
@@ -49,9 +52,9 @@ func (r *run) fetch(ctx context.Context) {
 		if full {
 			continue
 		}
-		// Wait until this process commits new rows, a row that blocked its ordering key is
-		// finished, or the next poll is due.
-		r.awaitRows(ctx, grow(max(cfg.Poll/16, time.Millisecond), cfg.Poll, idle))
+		// Wait until new rows are committed, a row that blocked its ordering key is finished, or the
+		// next poll is due.
+		r.awaitRows(ctx, r.pollAfter(idle))
 		idle++
 	}
 }

@@ -54,7 +54,9 @@ func (f *Forwarder) Run(ctx context.Context) error {
 		keepers.Go(func() { r.watchPauses(fetching) })
 	}
 
+	stopWatching := r.watch(ctx)
 	r.fetch(fetching)
+	keepers.Go(stopWatching) // concurrently, so that it does not delay the drain
 	end := time.Now().Add(f.cfg.DrainTimeout)
 	defer time.AfterFunc(f.cfg.DrainTimeout+lastWrites, giveUp).Stop()
 	r.stopQueue()
@@ -89,6 +91,7 @@ type run struct {
 	workers     sync.WaitGroup
 	started     int // number of workers started
 	startWorker func()
+	polled      bool // the source polls on behalf of this run; see [watchedQueue]
 
 	// Guarded by the session's lock.
 	queued, active int // number of entries in the queue, and being published

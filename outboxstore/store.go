@@ -37,8 +37,9 @@ import (
 // Store is an outbox in a database. It is safe for concurrent use and holds no connection between
 // calls.
 //
-// Use one Store per process and database, because a commit wakes only the forwarders of the Store
-// that appended the messages.
+// Use one Store per process and database, because a commit directly wakes only the forwarders of
+// the Store that appended the messages. Other forwarders rely on notifications or polling; see
+// [uow.UnitOfWork.WithNotifications].
 //
 // Producers use Publisher, Append, AppendTx or AppendOwn. Operators use List, Read, Find,
 // FailureGroups, Stats, Requeue, RetryNow, Edit and Discard. A [Forwarder] calls Claim, Complete,

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/notify"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -19,17 +20,35 @@ func (w wake) signal() {
 	}
 }
 
-// afterCommit calls fn after the transaction of ctx commits. If the application manages that
-// transaction itself (a joined transaction), there is no commit hook, and fn is never called.
-// Forwarders then find the rows by polling.
-func afterCommit(ctx context.Context, work *uow.UnitOfWork, fn func()) error {
-	err := work.AfterEnd(ctx, func(committed bool) {
+// afterCommit calls rewind and wakes the forwarders after the transaction of ctx commits.
+//
+// A joined transaction has no commit hook, so rewind is never called. Forwarders then find the rows
+// through repeated notifications, or by polling.
+func (s *Store) afterCommit(ctx context.Context, rewind func()) error {
+	err := s.work.AfterEnd(ctx, func(committed bool) {
 		if committed {
-			fn()
+			rewind()
+			s.wake.signal()
+			notify.Of(s.work).AnnounceUnlessLocal(s.queueName(), s.wake)
 		}
 	})
 	if errors.Is(err, uow.ErrJoined) {
+		notify.Of(s.work).AnnounceUncommitted(s.queueName())
 		return nil
 	}
 	return err
+}
+
+// wakeEverywhere wakes the forwarders in this process and in others. Call it after an operator's
+// change has committed.
+func (s *Store) wakeEverywhere() {
+	s.WakeUp()
+	notify.Of(s.work).AnnounceUnlessLocal(s.queueName(), s.wake)
+}
+
+func (s *Store) queueName() string {
+	if s.queue == nil {
+		return notify.Outbox
+	}
+	return *s.queue
 }

@@ -22,12 +22,15 @@ type UnitOfWork struct {
 	gate      *connpool.Gate
 	warnings  string // the dialect's "warnings" query, or ""
 	steps     *steps // nil unless the dialect is stepwise
+
+	notifierHolder
+	notifyFault error // an invalid argument of WithNotifications
 }
 
 // New returns a unit of work for an open database. It does not connect. Invalid arguments are
 // reported together by [UnitOfWork.Validate], by router.New and on first use.
 func New(b Beginner, d dialect.Dialect) *UnitOfWork {
-	w := &UnitOfWork{beginner: b, dialect: d, gate: gateOf(b)}
+	w := &UnitOfWork{beginner: b, dialect: d, gate: gateOf(b), notifierHolder: holdNotifier(b, d, false)}
 	w.tables = &tables{outbox: d.Names().Rewrite("outbox_messages"), found: map[string]*place{}, joined: map[weak.Pointer[byte]]*place{}}
 	if d.Validate() == nil {
 		questions, _ := d.Queries("database.sql") // a custom dialect may omit this file
@@ -96,7 +99,7 @@ func (w *UnitOfWork) validate() error {
 	if w.beginner == nil {
 		return errNoDatabase
 	}
-	err := errors.Join(w.beginner.Validate(), w.dialect.Validate())
+	err := errors.Join(w.beginner.Validate(), w.dialect.Validate(), w.notifyFault)
 	if w.isolation < sql.LevelDefault || w.isolation > sql.LevelLinearizable {
 		err = errors.Join(err, fmt.Errorf("uow: unknown isolation level %d; use a sql.IsolationLevel constant", int(w.isolation)))
 	}

@@ -77,7 +77,7 @@ func (s *service) run(ctx context.Context, shop shop) (r result, err error) {
 	service, err := router.New(router.Config{
 		UnitOfWork: s.work, Inbox: inboxstore.New(s.work), Outbox: s.outbox, Publisher: broker,
 		EnableInbox: router.On, EnableOutbox: router.On, // both default to off for GoChannel
-		// Poll frequently, because the commit of a joined transaction does not wake the forwarder.
+		// Poll frequently, because on SQLite the commit of a joined transaction does not wake the forwarder.
 		Forwarder: outboxstore.ForwarderConfig{Poll: 50 * time.Millisecond},
 	}, nil)
 	if err != nil {

@@ -15,16 +15,20 @@ func ping(ctx context.Context, pool *pgxpool.Pool) error {
 	if !health.BypassesPool(ctx) {
 		return pool.Ping(ctx)
 	}
-	cfg := pool.Config() // a copy
-	if cfg.BeforeConnect != nil {
-		if err := cfg.BeforeConnect(ctx, cfg.ConnConfig); err != nil { // it may supply the credentials
-			return err
-		}
-	}
-	conn, err := pgx.ConnectConfig(ctx, cfg.ConnConfig)
+	conn, err := connect(ctx, pool.Config())
 	if err != nil {
 		return err
 	}
 	defer func() { _ = conn.Close(ctx) }()
 	return conn.Ping(ctx)
+}
+
+// connect opens a connection outside the pool. cfg is a copy of the pool's configuration.
+func connect(ctx context.Context, cfg *pgxpool.Config) (*pgx.Conn, error) {
+	if cfg.BeforeConnect != nil {
+		if err := cfg.BeforeConnect(ctx, cfg.ConnConfig); err != nil { // it may supply the credentials
+			return nil, err
+		}
+	}
+	return pgx.ConnectConfig(ctx, cfg.ConnConfig)
 }

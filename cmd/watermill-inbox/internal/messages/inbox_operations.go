@@ -39,7 +39,7 @@ func inboxDiscardCommand(app *cli.App) *cobra.Command {
 
 const lockedHint = "A delivery in progress may have locked the message. Run the command again."
 
-const pollingHint = "A running service notices the change by polling, within about 15 seconds by default."
+const pollingHint = "A running service notices the change within about 5 seconds by default."
 
 func deadPager(db *database.DB) func(context.Context, inboxstore.DeadFilter) ([]rowStatus, error) {
 	return func(ctx context.Context, f inboxstore.DeadFilter) ([]rowStatus, error) {

@@ -1,0 +1,18 @@
+-- The poll that the inbox subscribers of a process share, for SQLite.
+
+-- Returns the positions, counted from 1, of the queues in which a claim may find rows; see
+-- postgres/poll.sql. A due time that another program has written as text counts as due.
+--
+-- Arguments: ?1 JSON array of queue names.
+-- name: poll
+SELECT g.key + 1 FROM json_each(?1) AS g
+WHERE EXISTS (SELECT 1 FROM inbox_stored AS o
+              WHERE o.consumer = g.value AND o.state = 'accepted' AND o.ordering_key IS NULL AND o.due_at <= {now})
+   OR EXISTS (SELECT 1 FROM inbox_stored AS o
+              WHERE o.consumer = g.value AND o.state = 'accepted' AND o.ordering_key IS NULL AND o.due_at >= '')
+   OR EXISTS (SELECT 1 FROM inbox_stored AS o
+              WHERE o.consumer = g.value AND o.state = 'leased' AND o.ordering_key IS NULL AND o.lease_until < {now})
+   OR (SELECT count(*) = 100 OR max(CASE k.state WHEN 'accepted' THEN k.due_at <= {now} OR k.due_at >= '' OR {is_retry_queue g.value} ELSE k.lease_until < {now} END)
+       FROM (SELECT o.state, o.due_at, o.lease_until FROM inbox_stored AS o
+             WHERE o.consumer = g.value AND o.state IN ('accepted', 'leased') AND o.ordering_key IS NOT NULL
+             ORDER BY o.ordering_key, o.seq LIMIT 100) AS k);

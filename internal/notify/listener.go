@@ -1,0 +1,177 @@
+package notify
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/timeutil"
+)
+
+// The reconnect backoff doubles between these limits.
+const (
+	minBackoff = 100 * time.Millisecond
+	maxBackoff = 10 * time.Second
+)
+
+var errPooler = fmt.Errorf("%w through a connection pooler", errors.ErrUnsupported)
+
+// A listener keeps one connection listening, and passes its notifications to the watchers.
+type listener struct {
+	cfg      Config
+	incoming coalescer // keeps many producers from causing a claim each
+	cancel   context.CancelFunc
+	done     chan struct{}
+
+	mu       sync.Mutex
+	watchers map[string][]*Watcher // by token
+}
+
+func newListener(cfg Config) *listener {
+	l := &listener{cfg: cfg, done: make(chan struct{}), watchers: map[string][]*Watcher{}}
+	l.incoming.flush = l.wake
+	return l
+}
+
+func (l *listener) add(token string, w *Watcher) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.watchers[token] = append(l.watchers[token], w)
+}
+
+// remove reports whether w was the last watcher.
+func (l *listener) remove(token string, w *Watcher) (last bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.watchers[token] = slices.DeleteFunc(l.watchers[token], func(other *Watcher) bool { return other == w })
+	if len(l.watchers[token]) == 0 {
+		delete(l.watchers, token)
+	}
+	return len(l.watchers) == 0
+}
+
+// start listens until l.cancel is called. It keeps the values of ctx for the driver's hooks.
+func (l *listener) start(ctx context.Context) {
+	ctx, l.cancel = context.WithCancel(context.WithoutCancel(ctx))
+	go func() {
+		defer close(l.done)
+		l.run(ctx)
+		l.incoming.running.Wait()
+	}()
+}
+
+// run reconnects with backoff until ctx is canceled, or until listening proves to be unsupported.
+func (l *listener) run(ctx context.Context) {
+	interrupted := false
+	for backoff := minBackoff; ; backoff = min(2*backoff, maxBackoff) {
+		err := l.cfg.Driver.Dedicated(ctx, func(conn Conn) error {
+			if err := l.listen(ctx, conn); err != nil {
+				return err
+			}
+			if interrupted {
+				logResumed.Log(l.logger(), nil)
+			}
+			interrupted, backoff = false, minBackoff
+			l.wake(nil) // for the rows that were committed while no connection was listening
+			return l.receive(ctx, conn)
+		})
+		switch {
+		case ctx.Err() != nil:
+			return
+		case errors.Is(err, errors.ErrUnsupported):
+			logUnavailable.Log(l.logger(), watermill.LogFields{"cause": err.Error()})
+			return
+		case !interrupted:
+			interrupted = true
+			logInterrupted.Log(l.logger(), watermill.LogFields{"cause": err.Error()})
+		}
+		if !timeutil.Sleep(ctx, backoff/2+rand.N(backoff/2)) {
+			return
+		}
+	}
+}
+
+// listen subscribes conn to the channel, unless conn leads to a connection pooler. A pooler in
+// transaction mode would pass the notifications to its other clients, and pgx buffers those without
+// limit. Poolers are recognized by the process ID, which they make up.
+func (l *listener) listen(ctx context.Context, conn Conn) error {
+	direct, err := int64(1), error(nil)
+	if !l.cfg.Direct {
+		direct, err = conn.Exec(ctx, fmt.Sprintf("SELECT 1 WHERE pg_backend_pid() = %d", conn.PID))
+	}
+	if err == nil && direct == 0 {
+		return errPooler
+	}
+	if err == nil {
+		_, err = conn.Exec(ctx, "LISTEN "+channel)
+	}
+	if refused(err) {
+		return fmt.Errorf("%w on this server: %w", errors.ErrUnsupported, err)
+	}
+	return err
+}
+
+// receive passes on notifications until the connection fails or ctx is canceled.
+func (l *listener) receive(ctx context.Context, conn Conn) error {
+	for {
+		payload, err := conn.Wait(ctx)
+		if err != nil {
+			return err
+		}
+		if tokens := strings.Fields(payload); len(tokens) == 0 {
+			l.incoming.add(ctx, 1, anyQueue)
+		} else if tokens = l.watched(tokens); len(tokens) > 0 {
+			l.incoming.add(ctx, 1, tokens...)
+		}
+	}
+}
+
+// anyQueue is the token for an empty payload.
+const anyQueue = ""
+
+// watched removes the tokens of other services' queues, whose traffic would delay ours.
+func (l *listener) watched(tokens []string) []string {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return slices.DeleteFunc(tokens, func(token string) bool { return l.watchers[token] == nil })
+}
+
+// wake wakes the watchers of the tokens. Without tokens, it makes all watchers poll.
+func (l *listener) wake(tokens []string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, token := range tokens {
+		for _, w := range l.watchers[token] {
+			w.Wake()
+		}
+	}
+	if len(tokens) > 0 && !slices.Contains(tokens, anyQueue) {
+		return
+	}
+	for _, watchers := range l.watchers {
+		for _, w := range watchers {
+			w.Poll()
+		}
+	}
+}
+
+// logger returns the logger of any watcher that has one.
+func (l *listener) logger() watermill.LoggerAdapter {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, watchers := range l.watchers {
+		for _, w := range watchers {
+			if _, silent := w.Logger.(watermill.NopLogger); !silent {
+				return w.Logger
+			}
+		}
+	}
+	return watermill.NopLogger{}
+}

@@ -1,0 +1,167 @@
+// Package notify wakes the forwarders and inbox subscribers of other processes with PostgreSQL's
+// LISTEN and NOTIFY.
+//
+// A notification is only a hint that a queue may have due rows. It can be lost or repeated, so
+// receivers also poll.
+package notify
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"hash/fnv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/timeutil"
+)
+
+const (
+	// Outbox is the queue name of the outbox. No inbox queue has an empty name.
+	Outbox = ""
+
+	// channel and the payload format are shared with other releases, so they must not change. A
+	// payload is a space-separated list of queue tokens. An empty payload means all queues.
+	channel = "watermill_inbox"
+
+	sendTimeout = 5 * time.Second
+	// firstWait limits how long the caller waits for a Notifier's first notification.
+	firstWait = 250 * time.Millisecond
+	// repeats is how often a change in a joined transaction is announced. The growing pauses
+	// between notifications spread them over at least 75 ms.
+	repeats = 5
+)
+
+// Driver is implemented by the driver adapters that support notifications.
+type Driver interface {
+	// Pool returns a comparable value that identifies the connection pool.
+	Pool() any
+	// ExecOnPool runs a statement without arguments on the pool, outside any transaction.
+	ExecOnPool(ctx context.Context, statement string) error
+	// Dedicated opens a connection outside the pool and passes it to use. It returns an error that
+	// matches [errors.ErrUnsupported] if the driver cannot receive notifications.
+	Dedicated(ctx context.Context, use func(Conn) error) error
+}
+
+// Conn is a connection that is used only for listening.
+type Conn struct {
+	// PID is the server process ID that was reported when the connection was opened.
+	PID uint32
+	// Exec runs a statement without arguments, and returns its row count.
+	Exec func(ctx context.Context, statement string) (int64, error)
+	// Wait returns the payload of the next notification.
+	Wait func(ctx context.Context) (string, error)
+}
+
+// Config configures a [Notifier].
+type Config struct {
+	Driver Driver
+	// Direct is the application's assurance that the driver's connections keep their server session.
+	Direct bool
+	// OutboxTable and InboxTable are the table names without a schema. Processes can reach one table
+	// with or without naming its schema.
+	OutboxTable, InboxTable string
+}
+
+// A Notifier sends and receives the notifications of one unit of work. A nil Notifier does nothing.
+type Notifier struct {
+	cfg         Config
+	outgoing    coalescer
+	sent        atomic.Bool // a caller has waited for the first notification
+	unsupported atomic.Bool // the server has no NOTIFY, or this role may not use it
+
+	mu    sync.RWMutex
+	local map[<-chan struct{}]int // the number of watchers by Watcher.Local
+}
+
+// New returns a notifier. It does not connect to the database.
+func New(cfg Config) *Notifier {
+	n := &Notifier{cfg: cfg, local: map[<-chan struct{}]int{}}
+	n.outgoing.flush = n.send
+	return n
+}
+
+// Holder lets a unit of work carry a Notifier without exporting it; see [Of].
+type Holder struct{ n *Notifier }
+
+// Hold returns a Holder of n.
+func Hold(n *Notifier) Holder { return Holder{n} }
+
+func (h Holder) notifier() *Notifier { return h.n }
+
+// Of returns the notifier of a unit of work, which must not be nil. It returns nil if notifications
+// are off.
+func Of(work interface{ notifier() *Notifier }) *Notifier { return work.notifier() }
+
+// Announce notifies the watchers of the queues in the background. Call it after the commit: NOTIFY
+// inside a transaction takes a server-wide lock until that transaction has committed.
+//
+// The first call waits briefly for its notification, so that a program that exits right after its
+// commit still wakes the receivers.
+func (n *Notifier) Announce(queues ...string) {
+	if n == nil || len(queues) == 0 || n.unsupported.Load() {
+		return
+	}
+	tokens := make([]string, len(queues))
+	for i, queue := range queues {
+		tokens[i] = n.token(queue)
+	}
+	if flushed := n.outgoing.add(context.Background(), 1, tokens...); !n.sent.Swap(true) {
+		timeutil.Sleep(context.Background(), firstWait, flushed)
+	}
+}
+
+// AnnounceUnlessLocal is like Announce, but does nothing if the caller has signaled the channel
+// local and a watcher in this process receives from it.
+func (n *Notifier) AnnounceUnlessLocal(queue string, local <-chan struct{}) {
+	if n == nil {
+		return
+	}
+	n.mu.RLock()
+	served := n.local[local] > 0
+	n.mu.RUnlock()
+	if !served {
+		n.Announce(queue)
+	}
+}
+
+// AnnounceUncommitted is like Announce for a transaction whose commit cannot be observed. It
+// repeats the notification for a short time, in which most transactions commit.
+func (n *Notifier) AnnounceUncommitted(queues ...string) {
+	if n == nil || n.unsupported.Load() {
+		return
+	}
+	for _, queue := range queues {
+		n.outgoing.add(context.Background(), repeats, n.token(queue))
+	}
+}
+
+// token identifies a queue in a payload. A hash has a fixed size and needs no quoting. A collision
+// causes only a needless claim.
+func (n *Notifier) token(queue string) string {
+	table := n.cfg.InboxTable
+	if queue == Outbox {
+		table = n.cfg.OutboxTable
+	}
+	h := fnv.New64a()
+	_, _ = h.Write([]byte(table + " " + queue)) // never fails
+	return fmt.Sprintf("%016x", h.Sum64())
+}
+
+// send sends one notification. It is not retried, because the receivers also poll.
+func (n *Notifier) send(tokens []string) {
+	ctx, cancel := context.WithTimeout(context.Background(), sendTimeout)
+	defer cancel()
+	if err := n.cfg.Driver.ExecOnPool(ctx, "NOTIFY "+channel+", '"+strings.Join(tokens, " ")+"'"); refused(err) {
+		n.unsupported.Store(true)
+	}
+}
+
+// refused reports whether err has SQLSTATE class 0A (unsupported feature) or 42 (syntax or access
+// error), which a retry cannot fix.
+func refused(err error) bool {
+	var server interface{ SQLState() string }
+	return errors.As(err, &server) && (strings.HasPrefix(server.SQLState(), "0A") || strings.HasPrefix(server.SQLState(), "42"))
+}

@@ -1,0 +1,46 @@
+package outboxstore
+
+import (
+	"context"
+	"math"
+	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/notify"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+// watchedQueue is an inbox queue whose store watches the database on the forwarder's behalf.
+type watchedQueue interface {
+	// Watch calls wake when the queue may have due rows, until stop is called. If polled is true,
+	// the store also polls for the queue, so an idle forwarder does not have to.
+	Watch(ctx context.Context, wake func()) (stop func(), polled bool)
+}
+
+// watch makes the commits of other processes wake the forwarder, until stop is called.
+func (r *run) watch(ctx context.Context) (stop func()) {
+	if queue, ok := r.f.source.(watchedQueue); ok && r.f.subject.consumer != "" {
+		stop, r.polled = queue.Watch(ctx, r.again.signal)
+		return stop
+	}
+	store, ok := r.f.source.(interface{ UnitOfWork() *uow.UnitOfWork }) // also matches a wrapped store
+	if !ok || store.UnitOfWork() == nil {
+		return func() {}
+	}
+	w := notify.Watcher{Queue: notify.Outbox, Wake: r.again.signal, Poll: r.again.signal, Logger: r.f.cfg.Logger}
+	if r.f.cfg.Topics.filter().All() { // otherwise another process may forward the store's rows
+		w.Local = r.f.source.Wake()
+	}
+	return notify.Of(store.UnitOfWork()).Watch(uow.Detach(ctx), w)
+}
+
+// quickPolls is the number of polls that follow a claim that found rows. Their interval doubles
+// from Poll/16.
+const quickPolls = 4
+
+// pollAfter returns the time until the next poll, after the given number of claims without rows.
+func (r *run) pollAfter(empty int) time.Duration {
+	if r.polled && empty >= quickPolls {
+		return math.MaxInt64
+	}
+	return grow(max(r.f.cfg.Poll>>quickPolls, time.Millisecond), r.f.cfg.Poll, empty)
+}

@@ -1,0 +1,214 @@
+package wakeup_test
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/stdlib"
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
+	"github.com/watermill-inbox/watermill-inbox/tests/services/servicetest"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+	"github.com/watermill-inbox/watermill-inbox/uow/pgxuow"
+)
+
+func TestC14_CommitsWakeOtherProcessesAcrossAReconnect(t *testing.T) {
+	t.Parallel()
+	dsn := servicetest.PostgresDSN(t)
+	db := migrated(t, dsn)
+	for name, connect := range drivers {
+		t.Run(name, func(t *testing.T) {
+			s := startService(t, uow.New(connect(t, dsn), dialect.Postgres), never)
+			p := newProducer(t, uow.New(connect(t, dsn), dialect.Postgres))
+			awaitListeners(t, db, 1)
+			p.exchange(s, "before-")
+
+			// No notification is sent for these, so only the reconnect can make the service find them.
+			silent := newProducer(t, uow.New(uow.SQL(db), dialect.Postgres).WithoutNotifications())
+			silent.accept(envelope("missed-in-"+name, ""))
+			silent.append(envelope("missed-out-"+name, ""))
+			_, err := db.ExecContext(t.Context(), `SELECT pg_terminate_backend(pid) `+listening)
+			require.NoError(t, err)
+			s.await("missed-in-"+name, "missed-out-"+name)
+			s.awaitEvent("notifications_interrupted")
+			s.awaitEvent("notifications_resumed")
+			p.exchange(s, "after-")
+
+			s.stop()
+			awaitListeners(t, db, 0)
+		})
+	}
+}
+
+func TestC14_OperatorsAndOtherProgramsWakeTheService(t *testing.T) {
+	t.Parallel()
+	dsn, ctx := servicetest.PostgresDSN(t), t.Context()
+	db := migrated(t, dsn)
+	s := startService(t, uow.New(drivers["pq"](t, dsn), dialect.Postgres), never)
+	p := newProducer(t, uow.New(uow.SQL(db), dialect.Postgres))
+	awaitListeners(t, db, 1)
+	p.exchange(s, "")
+	changed := func(n int, err error) {
+		t.Helper()
+		require.NoError(t, err)
+		require.Equal(t, 1, n)
+	}
+
+	require.NoError(t, p.inbox.Bury(ctx, inbox.Dead{Consumer: "billing", MessageID: "dead", Error: "declined", Topic: "orders", Payload: []byte("{}")}))
+	replayed, err := p.inbox.ReplayAllDead(ctx, inboxstore.DeadFilter{})
+	changed(replayed.Changed, err)
+	s.await("dead")
+
+	later := envelope("later", "")
+	later.DueAt = time.Now().Add(never)
+	p.accept(later)
+	_, err = p.inbox.Reschedule(ctx, "billing", "later", time.Now().Add(-time.Second))
+	require.NoError(t, err)
+	s.await("later")
+
+	appended, err := p.outbox.AppendOwn(ctx, later)
+	require.NoError(t, err)
+	hastened, err := p.outbox.RetryNow(ctx, appended[0].Seq)
+	changed(hastened.Changed, err)
+	s.await("later")
+
+	silent := newProducer(t, uow.New(uow.SQL(db), dialect.Postgres).WithoutNotifications())
+	silent.accept(envelope("in", ""))
+	silent.append(envelope("out", ""))
+	_, err = db.ExecContext(ctx, `NOTIFY watermill_inbox`)
+	require.NoError(t, err)
+	s.await("in", "out")
+}
+
+// The repeated notifications can all precede a slow commit, so the test tries until one follows it.
+func TestC14_JoinedTransactionWakesTheService(t *testing.T) {
+	t.Parallel()
+	dsn, ctx := servicetest.PostgresDSN(t), t.Context()
+	db := migrated(t, dsn)
+	s := startService(t, uow.New(drivers["pgx"](t, dsn), dialect.Postgres), never)
+	p := newProducer(t, uow.New(uow.SQL(db), dialect.Postgres))
+	awaitListeners(t, db, 1)
+	p.exchange(s, "")
+	for _, write := range []func(tx any, id string) error{
+		func(tx any, id string) error {
+			_, err := p.outbox.AppendTx(ctx, tx, envelope(id, ""))
+			return err
+		},
+		func(tx any, id string) error {
+			_, err := p.inbox.AcceptTx(ctx, tx, inboxstore.Envelope{Consumer: "billing", Envelope: envelope(id, "")})
+			return err
+		},
+	} {
+		var ids []string
+		for deadline := time.Now().Add(patience); len(s.seen) == 0; time.Sleep(100 * time.Millisecond) {
+			require.True(t, time.Now().Before(deadline), "the service was not woken")
+			ids = append(ids, time.Now().Format(time.RFC3339Nano))
+			tx, err := db.BeginTx(ctx, nil)
+			require.NoError(t, err)
+			require.NoError(t, errors.Join(write(tx, ids[len(ids)-1]), tx.Commit()))
+		}
+		_, err := db.ExecContext(ctx, `NOTIFY watermill_inbox`)
+		require.NoError(t, err)
+		s.await(ids...)
+	}
+}
+
+// notifyTracer reports the transaction status of the connection of each NOTIFY.
+type notifyTracer chan byte
+
+func (n notifyTracer) TraceQueryStart(ctx context.Context, conn *pgx.Conn, data pgx.TraceQueryStartData) context.Context {
+	if strings.Contains(strings.ToLower(data.SQL), "notify") {
+		n <- conn.PgConn().TxStatus()
+	}
+	return ctx
+}
+
+func (notifyTracer) TraceQueryEnd(context.Context, *pgx.Conn, pgx.TraceQueryEndData) {}
+
+func TestC14_NotificationFollowsOnlyACommit(t *testing.T) {
+	t.Parallel()
+	dsn, sent := servicetest.PostgresDSN(t), make(notifyTracer, 10)
+	migrated(t, dsn)
+	cfg, err := pgx.ParseConfig(dsn)
+	require.NoError(t, err)
+	cfg.Tracer = sent
+	work := uow.New(uow.SQL(single(t, stdlib.OpenDB(*cfg))), dialect.Postgres)
+	p := newProducer(t, work)
+	for _, result := range []error{errors.New("roll back"), nil} {
+		require.Equal(t, result, work.Do(t.Context(), func(ctx context.Context) error {
+			_, err := p.outbox.Append(ctx, envelope("1", ""))
+			require.NoError(t, err)
+			require.Empty(t, sent)
+			return result
+		}))
+	}
+	require.Eventually(t, func() bool { return len(sent) > 0 }, patience, time.Millisecond)
+	require.Equal(t, byte('I'), <-sent, "no transaction is open")
+	require.Empty(t, sent)
+}
+
+func TestC14_PoolerIsNotListenedOnWithoutTheSetting(t *testing.T) {
+	testutil.Extended(t)
+	t.Parallel()
+	direct, pooled := servicetest.PgBouncerDSN(t)
+	db := migrated(t, direct)
+	for name, dsn := range map[string]string{"postgres": pooled + "&binary_parameters=yes", "pgx": pooled + "&default_query_exec_mode=exec"} {
+		t.Run(name, func(t *testing.T) {
+			through := func() *uow.UnitOfWork {
+				return uow.New(uow.SQL(open(t, name, dsn), uow.Unprepared()), dialect.Postgres)
+			}
+			p := newProducer(t, through())
+
+			polling := startService(t, through(), 20*time.Millisecond)
+			require.Contains(t, polling.awaitEvent("notifications_unavailable")["cause"], "pooler")
+			p.exchange(polling, "polled-")
+			require.Zero(t, countListeners(t, db))
+			polling.stop()
+
+			notified := startService(t, through().WithNotifications(drivers["pq"](t, direct)), never)
+			awaitListeners(t, db, 1)
+			p.exchange(notified, "notified-")
+			notified.stop()
+			awaitListeners(t, db, 0)
+		})
+	}
+}
+
+func TestC14_BorrowedPgxPoolIsNotStarved(t *testing.T) {
+	t.Parallel()
+	dsn := servicetest.PostgresDSN(t)
+	db, pool := migrated(t, dsn), openPgx(t, dsn)
+	work := uow.New(uow.SQL(single(t, stdlib.OpenDBFromPool(pool))), dialect.Postgres)
+	p := newProducer(t, uow.New(uow.SQL(db), dialect.Postgres))
+
+	polling := startService(t, work, 20*time.Millisecond)
+	require.Contains(t, polling.awaitEvent("notifications_unavailable")["cause"], "pgx pool")
+	p.exchange(polling, "polled-")
+	polling.stop()
+
+	off := startService(t, work.WithNotifications(pgxuow.Pool(pool)).WithoutNotifications(), 20*time.Millisecond)
+	p.exchange(off, "off-")
+	require.Zero(t, countListeners(t, db))
+	off.stop()
+
+	notified := startService(t, work.WithNotifications(pgxuow.Pool(pool)), never)
+	awaitListeners(t, db, 1)
+	p.exchange(notified, "notified-")
+}
+
+func TestC14_InvalidSettingIsReported(t *testing.T) {
+	db := open(t, "postgres", "") // never connects
+	work := uow.New(uow.SQL(db), dialect.Postgres)
+	require.ErrorContains(t, work.WithNotifications(nil).Validate(), "pass uow.SQL(db)")
+	require.ErrorContains(t, work.WithNotifications(uow.SQL(nil)).WithIsolation(0).Validate(), "WithNotifications: uow: the database is nil")
+	require.ErrorContains(t, uow.New(uow.SQL(db), dialect.SQLite).WithNotifications(uow.SQL(db)).Validate(), "needs PostgreSQL")
+	require.NoError(t, uow.New(uow.SQL(db), dialect.SQLite).WithoutNotifications().Validate())
+}

@@ -1,0 +1,101 @@
+package uow
+
+import (
+	"context"
+	"database/sql"
+	"database/sql/driver"
+	"errors"
+	"fmt"
+
+	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/internal/notify"
+)
+
+// notifierHolder is embedded in UnitOfWork under this unexported name; see [notify.Of].
+type notifierHolder = notify.Holder
+
+// WithNotifications returns a unit of work on the same database that sends and receives
+// notifications through direct. Notifications wake the forwarders and inbox subscribers of other
+// processes after a commit. They need PostgreSQL.
+//
+// Notifications are on by default, on one connection outside the pool. WithNotifications is needed
+// only if the log has the event notifications_unavailable, for example behind PgBouncer. direct is
+// [SQL], [SQLX] or pgxuow.Pool for a pool that bypasses any pooler in transaction mode.
+//
+// The result is a separate unit of work, as with [UnitOfWork.WithIsolation].
+func (w *UnitOfWork) WithNotifications(direct Beginner) *UnitOfWork {
+	if w == nil {
+		return nil // Validate on nil reports the missing database
+	}
+	c := w.WithoutNotifications()
+	_, supported := direct.(notify.Driver)
+	switch {
+	case w.dialect.Name != dialect.Postgres.Name:
+		c.notifyFault = fmt.Errorf("uow: WithNotifications needs PostgreSQL, but the dialect is %q; remove the call", w.dialect.Name)
+	case !supported:
+		c.notifyFault = fmt.Errorf("uow: WithNotifications cannot use %T; pass uow.SQL(db), uow.SQLX(db) or pgxuow.Pool(pool)", direct)
+	default:
+		if c.notifyFault = direct.Validate(); c.notifyFault != nil {
+			c.notifyFault = fmt.Errorf("uow: WithNotifications: %w", c.notifyFault)
+		}
+		c.notifierHolder = holdNotifier(direct, w.dialect, true)
+	}
+	c.fault = c.validate()
+	return c
+}
+
+// WithoutNotifications returns a unit of work on the same database that neither sends nor receives
+// notifications, and opens no connection for them. Messages that other processes commit are then
+// found by polling.
+//
+// The result is a separate unit of work, as with [UnitOfWork.WithIsolation].
+func (w *UnitOfWork) WithoutNotifications() *UnitOfWork {
+	if w == nil {
+		return nil // Validate on nil reports the missing database
+	}
+	c := *w
+	c.notifierHolder, c.notifyFault = notify.Hold(nil), nil
+	c.fault = c.validate()
+	return &c
+}
+
+// holdNotifier returns the notifier for b, or none if b or the dialect has no notifications.
+func holdNotifier(b Beginner, d dialect.Dialect, direct bool) notify.Holder {
+	adapter, ok := b.(notify.Driver)
+	if !ok || d.Name != dialect.Postgres.Name || b.Validate() != nil {
+		return notify.Hold(nil)
+	}
+	names := d.Names()
+	return notify.Hold(notify.New(notify.Config{Driver: adapter, Direct: direct, OutboxTable: names.Outbox, InboxTable: names.Stored}))
+}
+
+// Pool implements [notify.Driver].
+func (b stdBeginner) Pool() any { return b.db }
+
+// ExecOnPool implements [notify.Driver].
+func (b stdBeginner) ExecOnPool(ctx context.Context, statement string) error {
+	_, err := b.db.ExecContext(ctx, statement)
+	return err
+}
+
+// Dedicated implements [notify.Driver].
+func (b stdBeginner) Dedicated(ctx context.Context, use func(notify.Conn) error) error {
+	connector, ok := connectorOf(b.db)
+	if !ok {
+		return fmt.Errorf("%w with this version of database/sql", errors.ErrUnsupported)
+	}
+	db := sql.OpenDB(struct{ driver.Connector }{connector}) // the struct hides Close, as in pingSQL
+	defer func() { _ = db.Close() }()
+	conn, err := db.Conn(ctx)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = conn.Close() }()
+	return conn.Raw(func(native any) error {
+		listening, err := notify.FromDriver(native)
+		if err != nil {
+			return err
+		}
+		return use(listening)
+	})
+}
