@@ -32,16 +32,18 @@ type handler struct {
 	ending     chan struct{}                     // closed when the subscription is about to end
 	stopped    chan struct{}                     // closed when the handler receives no more messages
 
-	resolved atomic.Bool // plan is set
+	resolved  atomic.Bool  // plan is set
+	keyOrders atomic.Int32 // the number of subscriptions that order by key
 
 	// The start method sets these fields before the first message is handled.
 	plan   plan
 	former *formerName // nil if the consumer has no former name
 	stages pipeline.Stages
 
-	composed     sync.Map // see perHandler
-	logUnjoined  sync.Once
-	logOwnValues sync.Once
+	composed      sync.Map // see perHandler
+	logUnjoined   sync.Once
+	logOwnValues  sync.Once
+	logChangedKey sync.Once
 }
 
 // start prepares the handler for its first message. It resolves, validates and logs the settings,
@@ -49,6 +51,7 @@ type handler struct {
 func (h *handler) start(ctx context.Context, spec handlerSpec) (err error) {
 	r := h.router
 	h.plan = resolve(r.cfg, r.store, spec, spec.inspect())
+	h.plan.byKey = h.keyOrders.Load() == 1 // several subscriptions compete for the messages
 	h.resolved.Store(true)
 	p := &h.plan
 	if err := errors.Join(append(p.validate(r.cfg), r.claim(h))...); err != nil {
@@ -82,7 +85,8 @@ func (h *handler) retryPolicy(msg *message.Message) middleware.RetryPolicy {
 			policy.Pauses = p.acceptedBackoff
 		}
 	} else if p.spec.cfg.OrderingKey != nil && p.receivesStored {
-		policy.OrderingKey = h.orderingKey(msg)
+		policy.OrderingKey = keyOf(msg, p.spec.cfg.OrderingKey)
+		h.warnOfChangedKey(msg, policy.OrderingKey)
 		policy.Aside = policy.Aside || p.storesKeyed && policy.OrderingKey != ""
 	}
 	if p.onBackoff == failHoldUntilConcurrent {
@@ -101,13 +105,12 @@ func (h *handler) storedKey(msg *message.Message) (key inbox.Key, ok bool) {
 	return inbox.KeyFrom(msg.Context(), h.plan.consumer, msg.UUID)
 }
 
-// orderingKey returns the ordering key of msg, or the key's hash if the database cannot store the
-// key.
-func (h *handler) orderingKey(msg *message.Message) (key string) {
+// keyOf returns the ordering key of msg, or the key's hash if the database cannot store the key.
+func keyOf(msg *message.Message, orderingKey transport.KeyFunc) (key string) {
 	// If the application's OrderingKey function panics, treat the message as having no key. An
 	// unrecovered panic here would not count as a failed attempt, so it would repeat indefinitely.
 	defer func() { _ = recover() }()
-	return storableKey(h.plan.spec.cfg.OrderingKey(msg))
+	return storableKey(orderingKey(msg))
 }
 
 // storableKey returns key, or its hash if the database cannot store the key.

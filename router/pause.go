@@ -119,7 +119,7 @@ func (h *handler) pausePlan(msg *message.Message) pipeline.PausePlan {
 // queue behind it or may overtake it.
 func (h *handler) storingKeepsOrder(msg *message.Message, hold delivery.Hold) bool {
 	switch p := &h.plan; {
-	case h.retryPolicy(msg).Aside, hold.Key != "" && !hold.Unacked:
+	case p.byKey, h.retryPolicy(msg).Aside, hold.Key != "" && !hold.Unacked:
 		return true
 	case p.onBackoff == failHold:
 		return false

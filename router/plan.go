@@ -50,7 +50,8 @@ const (
 )
 
 // plan holds a handler's effective settings, derived from the router's configuration, the
-// subscriber's configuration and the subscriber's type. It is not modified after resolve.
+// subscriber's configuration and the subscriber's type. It is not modified once the handler has
+// started.
 type plan struct {
 	spec      handlerSpec
 	transport transport.Traits
@@ -61,6 +62,7 @@ type plan struct {
 	inbox, outbox        bool
 	receivesStored       bool // a second subscription delivers accepted messages, retries and replays
 	ordering             transport.Ordering
+	byKey                bool // the subscriber delivers keys concurrently, and each key in order
 
 	onFailure strategy
 	// onBackoff is how a failed message waits for a delayed retry. It differs from onFailure in two

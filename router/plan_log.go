@@ -36,6 +36,9 @@ func (p *plan) logFields() watermill.LogFields {
 		"on_failure": string(p.onFailure), "on_failure_reason": p.reasons.onFailure,
 		"tries": cmp.Or(p.retry.Tries, pipeline.DefaultTries), "max_attempts": attempts, "backoff": "none",
 	}
+	if p.byKey {
+		fields["ordering"], fields["ordering_reason"] = "by_key", "SubscriberConfig.OrderingKey, if the queue has only one active consumer"
+	}
 	if len(policy.Pauses) > 0 {
 		fields["backoff"], fields["backoff_reason"] = fmt.Sprint(policy.Pauses), p.reasons.backoff
 	}
@@ -82,7 +85,7 @@ func (p *plan) notices(cfg Config, store storeFeatures) (all []notice) {
 	add(p.onFailure == failStore && p.doubtsOrdering(), logOrderingUnknown, nil)
 	add(p.onFailure == failHoldUntilConcurrent && p.transport.InFlight == 1 && spec.cfg.OrderingKey == nil,
 		logQueueBlocks, nil)
-	add(spec.cfg.Ordered == On && p.transport.Concurrent && p.transport.Ordering != transport.Ordered,
+	add(spec.cfg.Ordered == On && p.transport.Concurrent && p.transport.Ordering != transport.Ordered && !p.byKey,
 		logOrderedButConcurrent, nil)
 	add(p.transport.WrapsDeadLetters && p.backsOff() && !p.overridesBroker(),
 		logDeadLettersHidden, nil)

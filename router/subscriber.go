@@ -69,8 +69,12 @@ type SubscriberConfig struct {
 	// Defaults to [Auto], which infers the ordering from the subscriber. The router logs the result
 	// at startup.
 	Ordered Switch
-	// OrderingKey returns the ordering key of a message, or "" if it has none. The subscriber must
-	// deliver messages with the same key one at a time.
+	// OrderingKey returns the ordering key of a message, or "" if it has none.
+	//
+	// A subscriber of package rabbitmq delivers different keys concurrently and each key in queue
+	// order, if the queue has only one active consumer. It reads the key before subscriber wrappers,
+	// decorators and middlewares run. Any other subscriber must itself deliver messages with the
+	// same key one at a time.
 	//
 	// A failed message with a key is stored in the retry queue, and later messages with that key
 	// are queued behind it. Messages with other keys continue. This costs one lookup per message.
@@ -125,7 +129,8 @@ func Configure(subscriber message.Subscriber, cfg SubscriberConfig) message.Subs
 }
 
 // Parallel lets a handler process n messages concurrently under one consumer name. Message order is
-// not preserved. n must be at least 1. Parallel can be used inside or outside [Configure].
+// not preserved, except by [SubscriberConfig.OrderingKey] with package rabbitmq. n must be at least
+// 1. Parallel can be used inside or outside [Configure].
 //
 // A subscriber of package rabbitmq subscribes once, with n messages in flight. Other subscribers
 // subscribe n times, and those subscriptions must compete for the topic's messages:

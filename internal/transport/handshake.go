@@ -25,6 +25,8 @@ type Handshake struct {
 	// OnSuspension is called by [OfferSuspension]. Its result, which may be nil, reports without
 	// blocking whether the handler's consumer is paused.
 	OnSuspension func() (paused func() bool)
+	// OnKeyOrder is called by [OfferKeyOrder].
+	OnKeyOrder func() KeyFunc
 }
 
 type handshakeKey struct{}

@@ -25,7 +25,8 @@ import (
 // channel or queue is lost, it declares the topology again and resumes consuming.
 //
 // Each subscription delivers up to InFlight messages at a time, which can be acked or nacked in any
-// order. Subscriber is safe for concurrent use.
+// order. If a router's handler has an OrderingKey, messages with the same key are delivered one at a
+// time, in queue order. Subscriber is safe for concurrent use.
 type Subscriber struct {
 	cfg        SubscriberConfig
 	sized      bool // the in-flight limit was set explicitly
@@ -76,6 +77,9 @@ func (s *Subscriber) subscribe(ctx context.Context, topic string, inFlight int) 
 	q.suspension = &transport.Suspension{Safe: s.cfg.keepsBacklog(), Requeue: s.GiveBack}
 	q.ctx, q.cancel = context.WithCancel(transport.OfferSuspension(ctx, q.suspension))
 	q.rescue = transport.OfferRescue(ctx)
+	if !q.inOrder() {
+		q.keyOf = transport.OfferKeyOrder(ctx)
+	}
 	running := false
 	defer func() { // deferred, because a function in the configuration may panic
 		if !running {
@@ -263,6 +267,10 @@ type subscription struct {
 	cancel       context.CancelFunc
 
 	suspension *transport.Suspension
+
+	keyOf transport.KeyFunc // nil unless the subscription orders by key
+	lanes transport.Lanes   // outlives a consumer, as its running handlers do
+	sole  soleConsumer
 
 	narrow          int  // messages still to be fetched one at a time; see isolate
 	keepsUnreadable bool // the router accepts messages that the marshaler cannot decode

@@ -28,7 +28,8 @@ type SubscriberConfig struct {
 	//
 	// If InFlight is above 1, the prefetch count is twice InFlight, so up to InFlight more messages
 	// wait in the process. If it is 1, the prefetch count is 1, which preserves the order after a
-	// nack.
+	// nack. If the handler has a router.SubscriberConfig.OrderingKey and InFlight is above 1, it is
+	// four times InFlight, because messages also wait for earlier messages with their key.
 	//
 	// Defaults to Consume.Qos.PrefetchCount if that is above 1; the preset configurations of
 	// watermill-amqp set it to 1. Otherwise it defaults to 16. Package router replaces the 16 with

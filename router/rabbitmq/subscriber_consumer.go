@@ -38,11 +38,16 @@ type consumer struct {
 	cancelled  chan struct{}  // closed when stop has canceled the consumer at the broker
 	gone       chan struct{}  // closed when the channel is lost or about to be closed
 
+	halted context.Context // canceled when messages that wait in a lane must no longer start
+	halt   context.CancelFunc
+
 	suspended       atomic.Bool // the consumer is canceled, or not yet started, because of a pause
 	closedToSuspend atomic.Bool // see suspendByClosing
 
 	ready       int  // the number of messages for scan to expect
 	loggedLimit bool // a message near the delivery limit has been logged
+
+	rescueBelow uint64 // deliveries with a lower tag are rescued too; see scan
 }
 
 // consume declares the topology and starts a consumer.
@@ -65,6 +70,7 @@ func (q *subscription) consume(ctx context.Context) (*consumer, error) {
 		return nil, err
 	}
 	c.acks = newAcks(channel, cap(q.places))
+	c.halted, c.halt = context.WithCancel(q.ctx)
 	return c, nil
 }
 
@@ -75,10 +81,16 @@ func (q *subscription) prefetch() int {
 	if q.inOrder() {
 		return 1
 	}
+	if q.byKey() {
+		return min(keyedPrefetch*cap(q.places), maxPrefetch)
+	}
 	return min(2*cap(q.places), maxPrefetch)
 }
 
 func (c *consumer) start() (err error) {
+	if err := c.checkFormerConsumer(); err != nil {
+		return err
+	}
 	defer c.connection.bound()()
 	cfg := c.subscriber.cfg
 	prefetch := c.prefetch()
@@ -100,8 +112,14 @@ func (c *consumer) start() (err error) {
 // ends, run returns nil.
 func (c *consumer) run() error {
 	why := c.handOver()
+	if why != nil && c.byKey() {
+		c.awaitRescued() // halting first would drop the rescues that wait in a lane
+	}
+	c.halt()
 	if why == nil {
 		c.stop()
+	} else if c.byKey() && errors.Is(why, errSuspended) {
+		c.finishRunning()
 	}
 	close(c.gone)
 	c.handed.Wait()
@@ -123,6 +141,10 @@ func (c *consumer) handOver() error {
 	idle := time.NewTicker(pauses.Tick)
 	defer idle.Stop()
 	for c.suspend() {
+		if c.byKey() && !c.suspended.Load() && c.suspension.Active() {
+			c.sole = soleConsumer{} // any replica can be the first to resume
+			return errSuspended
+		}
 		select {
 		case <-idle.C:
 		case d, open := <-c.deliveries:
@@ -170,6 +192,9 @@ func (c *consumer) passAll(deliveries []amqp.Delivery) bool {
 // widen restores the normal prefetch count, which was lowered to 1 after an undecodable message. It
 // restarts the consumer, because the broker applies a new prefetch count only to new consumers.
 func (c *consumer) widen() error {
+	if c.byKey() {
+		return errSuspended // only a new channel keeps the order
+	}
 	for _, tag := range c.endConsuming() {
 		c.acks.giveBack(tag)
 	}
@@ -200,11 +225,17 @@ func (c *consumer) pass(d amqp.Delivery) bool {
 		c.refuse(d, err)
 		return true
 	}
-	ctx, cancel := context.WithCancel(c.ctx)
 	var unread *delivery.Unreadable
 	if err != nil {
 		msg, _ = Marshaler{}.Unmarshal(d) // never fails
 		unread = &delivery.Unreadable{Err: err, Original: original(d)}
+	}
+	if c.byKey() {
+		c.enqueue(d, msg, unread)
+		return true
+	}
+	ctx, cancel := context.WithCancel(c.ctx)
+	if unread != nil {
 		ctx = delivery.WithUnreadable(ctx, unread)
 	}
 	rescue := c.needsRescue(d)
@@ -267,7 +298,7 @@ func (c *consumer) stop() {
 	// An ordered subscription skips both steps, because closing the channel later does both
 	// atomically. On a queue with a single active consumer, canceling first would let the standby
 	// consumer receive the next message before the current one is requeued.
-	if !c.inOrder() {
+	if !c.inOrder() && !c.byKey() {
 		for _, tag := range append(c.waiting, c.endConsuming()...) {
 			c.acks.giveBack(tag)
 		}

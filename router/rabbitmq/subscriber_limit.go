@@ -123,7 +123,14 @@ func (c *consumer) scan() (others []amqp.Delivery) {
 				if others = append(others, d); deliveryCount(d) == 0 {
 					return others
 				}
-			} else if !c.pass(d) {
+				continue
+			}
+			if c.byKey() { // store the earlier messages too, because d must not overtake them
+				c.rescueBelow = d.DeliveryTag
+				c.passAll(others)
+				others = nil
+			}
+			if !c.pass(d) {
 				return others
 			}
 		case <-time.After(scanTimeout):

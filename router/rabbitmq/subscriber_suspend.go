@@ -15,7 +15,8 @@ import (
 // fillTimeout limits the wait for a full prefetch window, which a short queue never fills.
 const fillTimeout = time.Second
 
-// errSuspended ends a consumer that has closed its channel to return a paused message.
+// errSuspended ends a consumer that closes its channel to return its messages in order, usually
+// because of a pause. A new consumer replaces it immediately.
 var errSuspended = errors.New("rabbitmq: the subscription is suspended")
 
 // keepsBacklog reports whether the queue is known to keep its messages while nothing consumes it.
@@ -40,7 +41,7 @@ func (c *consumer) startUnlessSuspended() error {
 // suspend cancels an unordered consumer if the subscription is suspended, and passes the prefetched
 // messages on. It returns false if the subscription ends first.
 func (c *consumer) suspend() bool {
-	if c.inOrder() || c.suspended.Load() || !c.suspension.Active() {
+	if c.inOrder() || c.byKey() || c.suspended.Load() || !c.suspension.Active() {
 		return true
 	}
 	c.suspended.Store(true)

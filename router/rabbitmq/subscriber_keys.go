@@ -1,0 +1,168 @@
+package rabbitmq
+
+import (
+	"bytes"
+	"context"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/timeutil"
+	"github.com/watermill-inbox/watermill-inbox/internal/transport"
+)
+
+// If the handler has ordering keys and the in-flight limit is above 1, a subscription delivers
+// different keys concurrently and each key in queue order. Three rules keep that order:
+//
+//   - A message waits in its key's lane until the previous message is acked.
+//   - A nacked message is delivered again from the process. If it were requeued, the prefetched
+//     messages with its key would overtake it.
+//   - Messages return to the broker only when the channel closes. That requeues them in order,
+//     before a standby consumer becomes active.
+
+const (
+	// keyedPrefetch is the prefetch count per in-flight slot. Messages that wait for their key use up
+	// the prefetch count, so it is higher than without keys.
+	keyedPrefetch = 4
+	// nackDelay keeps a message that fails repeatedly from causing a busy loop.
+	nackDelay = 100 * time.Millisecond
+	// maxLaneWait is the age from which a message is stored in the inbox instead of being handled. The
+	// router can hold a delivery for another 15 minutes, and the sum must stay below RabbitMQ's consumer
+	// timeout of 30 minutes.
+	maxLaneWait = 10 * time.Minute
+)
+
+// byKey reports whether the subscription delivers concurrently and keeps the order of each key.
+func (q *subscription) byKey() bool { return q.keyOf != nil }
+
+// keyed is a message of a subscription that orders by key, from its arrival to its ack.
+type keyed struct {
+	// template is copied for each delivery. It is nacked when the first delivery has ended, for
+	// [subscription.awaitRescued].
+	template *message.Message
+	tag      uint64
+	key      string
+	arrived  time.Time
+	unread   *delivery.Unreadable
+	rescue   bool
+	nacked   bool
+	detach   func() // tells the consumer that the message no longer needs the channel
+}
+
+// enqueue adds a message to its lane without blocking. The prefetch count limits the number of
+// waiting messages.
+func (c *consumer) enqueue(d amqp.Delivery, msg *message.Message, unread *delivery.Unreadable) {
+	transport.MarkRedelivered(msg, d.Redelivered)
+	k := &keyed{
+		template: msg, tag: d.DeliveryTag, arrived: time.Now(), unread: unread,
+		rescue: c.needsRescue(d) || d.DeliveryTag < c.rescueBelow, detach: sync.OnceFunc(c.handed.Done),
+	}
+	if unread == nil {
+		k.key = c.keyOf(msg)
+	}
+	if k.rescue {
+		c.trackRescue(msg)
+	}
+	c.acks.handed(k.tag)
+	c.handed.Add(1)
+	turn, leave := c.lanes.Join(k.key)
+	go func() {
+		// A message leaves its lane unsettled only if the consumer is halted, so that its successors
+		// cannot start.
+		defer k.detach()
+		defer leave()
+		defer msg.Nack()
+		select {
+		case <-turn:
+			c.deliverUntilSettled(k)
+		case <-c.halted.Done():
+		}
+	}()
+}
+
+// deliverUntilSettled delivers a message until it is acked or rejected, or the consumer is halted.
+func (c *consumer) deliverUntilSettled(k *keyed) {
+	for {
+		delay, again := c.deliverOnce(k)
+		k.template.Nack()
+		if !again || !timeutil.Sleep(c.halted, delay) {
+			return
+		}
+		k.nacked = true
+	}
+}
+
+// deliverOnce sends a copy of the message to the handler once the in-flight limit allows, and waits
+// for the result. It reports whether the message must be delivered again, and after which delay.
+func (c *consumer) deliverOnce(k *keyed) (delay time.Duration, again bool) {
+	select {
+	case c.places <- struct{}{}:
+		defer func() { <-c.places }()
+	case <-c.halted.Done():
+		return 0, false
+	}
+	ctx, cancel := context.WithCancel(c.ctx)
+	defer cancel()
+	givenBack := new(atomic.Bool)
+	msg := c.copyOf(context.WithValue(ctx, givenBackKey{}, givenBack), k)
+	if c.halted.Err() != nil || c.ending() { // select does not prefer this case
+		return 0, false
+	}
+	select {
+	case c.out <- msg:
+	case <-c.halted.Done():
+		return 0, false
+	}
+	select {
+	case <-msg.Acked():
+		c.acks.ack(k.tag)
+	case <-msg.Nacked():
+		if givenBack.Load() {
+			return minRedeliveryDelay, true
+		}
+		if !c.subscriber.cfg.Consume.NoRequeueOnNack && !k.unread.Rejected() {
+			return nackDelay, true
+		}
+		c.acks.reject(k.tag, false)
+	case <-c.gone:
+		// The broker redelivers the message. The redelivery waits in the lane until this handler ends.
+		k.detach()
+		select {
+		case <-msg.Acked():
+		case <-msg.Nacked():
+		case <-c.ctx.Done():
+		}
+	}
+	return 0, false
+}
+
+// copyOf returns the message for one delivery. A handler can modify it without affecting the next.
+func (c *consumer) copyOf(ctx context.Context, k *keyed) *message.Message {
+	if k.unread != nil {
+		ctx = delivery.WithUnreadable(ctx, k.unread)
+	}
+	if k.rescue || time.Since(k.arrived) > maxLaneWait && c.rescue != nil && c.rescue.Possible(ctx) {
+		ctx = transport.WithRescue(ctx)
+	}
+	msg := k.template.Copy()
+	msg.Payload = bytes.Clone(msg.Payload)
+	if k.nacked { // the router then keeps the message out of shared transactions
+		transport.MarkRedelivered(msg, true)
+		msg.Metadata[MetadataRedelivered] = "true"
+	}
+	msg.SetContext(transport.WithLane(ctx, k.key))
+	return msg
+}
+
+// finishRunning gives the running handlers of a halted consumer up to CloseTimeout, so that their
+// acks are sent before the channel closes. A slower handler continues, and its message is redelivered.
+func (c *consumer) finishRunning() {
+	c.report(nil, nil) // the closed channel is not an outage
+	settled := make(chan struct{})
+	go func() { c.handed.Wait(); close(settled) }()
+	timeutil.Sleep(context.Background(), c.subscriber.cfg.CloseTimeout, settled)
+}

@@ -1,0 +1,22 @@
+package rabbitmq
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/transport"
+)
+
+func TestB15_MessageIsStoredBeforeTheConsumerTimeout(t *testing.T) {
+	for _, stores := range []bool{true, false} {
+		c := &consumer{subscription: &subscription{rescue: &transport.Rescue{Possible: func(context.Context) bool { return stores }}}}
+		k := &keyed{template: message.NewMessage("m", nil), arrived: time.Now()}
+		require.False(t, transport.NeedsRescue(c.copyOf(t.Context(), k).Context()))
+		k.arrived = k.arrived.Add(-maxLaneWait - time.Second)
+		require.Equal(t, stores, transport.NeedsRescue(c.copyOf(t.Context(), k).Context()))
+	}
+}
