@@ -128,7 +128,7 @@ faults: ## Inject random faults into producers, consumers and servers: SEED=n MI
 
 # BENCH="-run '^F' -rounds 3 -json bench.json -chart bench.svg" selects cases and saves the results.
 .PHONY: bench
-bench: ## Benchmark the library against Watermill and hand-written code; takes about 30 minutes
+bench: ## Benchmark the library against Watermill, River and hand-written code; takes about 35 minutes
 	go run ./tests/bench $(BENCH)
 
 .PHONY: api

@@ -28,6 +28,7 @@ func TestEveryCaseRuns(t *testing.T) {
 	}
 	for _, b := range cases(false) {
 		t.Run(b.name, func(t *testing.T) {
+			t.Parallel() // the cases share no tables or queues, and spend most of their time waiting
 			if strings.HasPrefix(b.name, "F1 ") || strings.HasPrefix(b.name, "F4 ") {
 				testutil.NeedsPostgres(t, 13, "watermill-sql")
 			}
@@ -112,7 +113,7 @@ func TestFlags(t *testing.T) {
 	require.NoError(t, err)
 	assert.Equal(t, 3, o.rounds)
 	assert.True(t, o.match.MatchString("F1"))
-	for _, wrong := range [][]string{{"-rounds", "0"}, {"-scale", "0"}, {"-run", "("}} {
+	for _, wrong := range [][]string{{"-rounds", "0"}, {"-scale", "0"}, {"-run", "("}, {"-turn", "0"}, {"-from", "x.json"}} {
 		_, err := parse(wrong, &log)
 		require.Error(t, err)
 	}

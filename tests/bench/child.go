@@ -22,17 +22,15 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 	"github.com/stretchr/testify/require"
 
-	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/router/rabbitmq"
 	"github.com/watermill-inbox/watermill-inbox/uow"
-	"github.com/watermill-inbox/watermill-inbox/uow/pgxuow"
 )
 
-// childVariable carries the job of a process of its own: memory can be told only for one, and a forwarder in another
-// process is not woken by our commits.
+// childVariable carries the job of a process of its own: memory can be told only for one, and a consumer in another
+// process can learn of our commits only through the database.
 const childVariable = "WATERMILL_INBOX_BENCH_CHILD"
 
 // childJob is what a child does until its standard input is closed.
@@ -41,7 +39,10 @@ type childJob struct {
 	Consume string // DSN of the database in which messages of Queue are handled
 	Queue   string
 	AMQP    string
-	After   int // messages after which it prints its memory; 0: never
+	Keyed   bool   // the messages of Queue have ordering keys
+	Stored  string // name of the remoteQueues entry to consume instead of Queue
+	Times   bool   // print the time of each message, in Unix nanoseconds
+	After   int    // messages after which it prints its memory; 0: never
 }
 
 // runChild does the job that the environment names, and ends the process; without one it returns.
@@ -68,38 +69,39 @@ func runChild() {
 }
 
 func (j childJob) do(ctx context.Context) error {
-	work, closePool, err := openWork(ctx, j.Forward+j.Consume)
+	config, err := pgxpool.ParseConfig(j.Forward + j.Consume)
 	if err != nil {
 		return err
 	}
-	defer closePool()
-	if j.Forward != "" {
-		return runForwarder(ctx, j.AMQP, outboxstore.New(work), j.count())
+	config.MaxConns = workers
+	if j.Stored != "" {
+		config.MaxConns = connections
 	}
-	return runConsumer(ctx, j.AMQP, j.Queue, work, j.count())
+	pool, err := pgxpool.NewWithConfig(ctx, config)
+	if err != nil {
+		return err
+	}
+	defer pool.Close()
+	switch {
+	case j.Forward != "":
+		return runForwarder(ctx, j.AMQP, outboxstore.New(newWork(pool)), j.count())
+	case j.Stored != "":
+		return remoteQueues[j.Stored].consume(ctx, pool, j.count())
+	}
+	return j.runConsumer(ctx, newWork(pool))
 }
 
 // count returns what is called for each message done. At the given number it prints what the process holds in memory.
 func (j childJob) count() func() {
 	var done atomic.Int64
 	return func() {
+		if j.Times {
+			fmt.Println(time.Now().UnixNano())
+		}
 		if done.Add(1) == int64(j.After) {
 			fmt.Println(residentPeak())
 		}
 	}
-}
-
-func openWork(ctx context.Context, dsn string) (*uow.UnitOfWork, func(), error) {
-	config, err := pgxpool.ParseConfig(dsn)
-	if err != nil {
-		return nil, nil, err
-	}
-	config.MaxConns = workers
-	pool, err := pgxpool.NewWithConfig(ctx, config)
-	if err != nil {
-		return nil, nil, err
-	}
-	return uow.New(pgxuow.Pool(pool), dialect.Postgres), pool.Close, nil
 }
 
 // runForwarder is a forwarder with the library's defaults. It calls count for each message published.
@@ -132,8 +134,8 @@ func (c counting) Publish(topic string, messages ...*message.Message) error {
 }
 
 // runConsumer handles the messages of a queue with an inbox.
-func runConsumer(ctx context.Context, url, queue string, work *uow.UnitOfWork, count func()) error {
-	subscriber, err := rabbitmq.NewSubscriber(rabbitmq.SubscriberConfig{Config: wmamqp.NewDurableQueueConfig(url), InFlight: workers}, watermill.NopLogger{})
+func (j childJob) runConsumer(ctx context.Context, work *uow.UnitOfWork) error {
+	subscriber, err := rabbitmq.NewSubscriber(rabbitmq.SubscriberConfig{Config: wmamqp.NewDurableQueueConfig(j.AMQP), InFlight: workers}, watermill.NopLogger{})
 	if err != nil {
 		return err
 	}
@@ -141,7 +143,12 @@ func runConsumer(ctx context.Context, url, queue string, work *uow.UnitOfWork, c
 	if err != nil {
 		return err
 	}
-	r.AddConsumerHandler(consumer, queue, subscriber, func(msg *message.Message) error {
+	var source message.Subscriber = subscriber
+	if j.Keyed {
+		source = router.Configure(subscriber, router.SubscriberConfig{OrderingKey: keyOf})
+	}
+	count := j.count()
+	r.AddConsumerHandler(consumer, j.Queue, source, func(msg *message.Message) error {
 		count()
 		return pgxEffect(msg.Context(), msg.UUID)
 	})

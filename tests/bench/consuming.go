@@ -69,9 +69,15 @@ type runnable interface {
 // measure lets a router handle n messages and returns how many it did a second, from the first delivery to the last
 // commit, or to the last event that is published: setting up subscriptions is no part of it.
 func (c *consuming) measure(t *T, n int, inbox bool, open func(t *T) runnable) float64 {
+	return c.measureIDs(t, newIDs(n), inbox, open)
+}
+
+// measureIDs is like measure, for messages with the given IDs.
+func (c *consuming) measureIDs(t *T, ids []string, inbox bool, open func(t *T) runnable) float64 {
+	n := len(ids)
 	c.db.empty(t)
 	c.queue.empty(t)
-	c.queue.fill(t, newIDs(n))
+	c.queue.fill(t, ids)
 	r := open(t)
 	var first sync.Once
 	var began, ended time.Time

@@ -87,10 +87,15 @@ func (d database) empty(t *T) {
 	}
 }
 
-// requireHandled checks that each of n messages has exactly one effect, and with an inbox one row there.
-func (d database) requireHandled(t *T, n int, inbox bool) {
+// requireEffects checks that each of n messages has exactly one effect.
+func (d database) requireEffects(t *T, n int) {
 	require.Equal(t, n, d.count(t, `SELECT count(*) FROM effects`), "effects")
 	require.Equal(t, n, d.count(t, `SELECT count(DISTINCT message_id) FROM effects`), "messages with an effect")
+}
+
+// requireHandled checks that each of n messages has exactly one effect, and with an inbox one row there.
+func (d database) requireHandled(t *T, n int, inbox bool) {
+	d.requireEffects(t, n)
 	rows := 0
 	if inbox {
 		rows = n

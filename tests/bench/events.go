@@ -16,7 +16,7 @@ func eventCases() []benchmark {
 		name: "H7 events",
 		lines: []line{
 			{"H7", "lib/pq, RabbitMQ, 16 concurrent, a handler that returns an event, until all are published / one that returns none", "msg/s", "event", "none", target{}},
-			{"H7", "lib/pq, …, with SubscriberConfig.Batch at 100 / without Batch", "msg/s", "event, shared", "event", target{}},
+			{"H7", "lib/pq, …, with SubscriberConfig.Batch at 100 / without Batch", "msg/s", "event, shared", "event", atLeast(3)},
 		},
 		open: eventSides,
 	}}

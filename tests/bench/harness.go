@@ -69,6 +69,7 @@ type servers struct{ postgres, rabbitmq, mariadb string }
 type T struct {
 	settings
 	ctx      context.Context
+	cancel   context.CancelFunc
 	cleanups []func()
 	mu       sync.Mutex
 	errs     []error
@@ -126,7 +127,7 @@ const patience = 30 * time.Minute
 func measureCase(ctx context.Context, b benchmark, s settings) result {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
-	t := &T{settings: s, ctx: ctx}
+	t := &T{settings: s, ctx: ctx, cancel: cancel}
 	rounds, warmUp := s.rounds, 1
 	if s.short {
 		rounds, warmUp = 1, 0

@@ -18,7 +18,7 @@ func latencyCases() []benchmark {
 		lines: []line{
 			{"F5", "commit to receiver, idle, forwarder in the same process: p50", "ms", "same p50", "", target{"<", 5}},
 			{"F5", "…: p99", "ms", "same p99", "", target{"<", 20}},
-			{"F5", "commit to receiver, idle, forwarder in another process (Poll 1 s): p50", "ms", "other p50", "", target{"<", 1000}},
+			{"F5", "commit to receiver, idle, forwarder in another process (Poll 1 s): p50", "ms", "other p50", "", target{"<", 20}},
 			{"F5", "…: p99", "ms", "other p99", "", target{"<", 1000}},
 		},
 		open: latencySides,

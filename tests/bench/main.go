@@ -1,9 +1,10 @@
 // Command bench measures what the library costs, and what it wins, against what people run today: Watermill alone, a
-// naive inbox, Watermill's Deduplicator and forwarder, and hand-written loops on the bare drivers. It uses a real
+// naive inbox, Watermill's Deduplicator and forwarder, River, and hand-written loops on the bare drivers. It uses a real
 // Postgres, MariaDB and RabbitMQ, which it starts unless the environment names them (see tests/services).
 //
 //	go run ./tests/bench [-run REGEXP] [-rounds 7] [-scale 1] [-json FILE] [-chart FILE.svg]
-//	go run ./tests/bench -table FILE.md -chart FILE.svg
+//	go run ./tests/bench -against PROGRAM [-turn 2] [-run REGEXP] [-rounds 7] [-scale 1] [-json FILE]
+//	go run ./tests/bench -table FILE.md [-from FILE.json] [-chart FILE.svg]
 //
 // The sides of a case take turns within each round, in random order, and ratios are taken within rounds: what else
 // happens on the machine hits all of them. Every side checks its rows and messages at the end, so that a wrong result
@@ -48,6 +49,9 @@ type options struct {
 	json, chart string
 	table       string
 	list        bool
+	from        []string
+	against     []string
+	turn        int
 }
 
 func parse(arguments []string, errors io.Writer) (options, error) {
@@ -62,7 +66,16 @@ func parse(arguments []string, errors io.Writer) (options, error) {
 	flags.Uint64Var(&o.seed, "seed", uint64(time.Now().UnixNano()), "seed of the order in which sides take turns")
 	flags.StringVar(&o.json, "json", "", "write every measurement to this file")
 	flags.StringVar(&o.chart, "chart", "", "draw the ratios to this file (.svg or .png)")
-	flags.StringVar(&o.table, "table", "", "measure nothing, and draw the chart of the table in this file")
+	flags.StringVar(&o.table, "table", "", "measure nothing; update the table in this file (-from) or draw its chart (-chart)")
+	flags.Func("from", "replace the rows of -table with those in this `file` of -json; repeat it to pool runs", func(path string) error {
+		o.from = append(o.from, path)
+		return nil
+	})
+	flags.Func("against", "take turns with this benchmark `program` of another commit, and compare; can be repeated", func(path string) error {
+		o.against = append(o.against, path)
+		return nil
+	})
+	flags.IntVar(&o.turn, "turn", 2, "rounds per turn with -against; each turn has its own warm-up round")
 	flags.BoolVar(&o.list, "list", false, "print the names of the cases and measure nothing")
 	if err := flags.Parse(arguments); err != nil {
 		return o, err
@@ -73,6 +86,12 @@ func parse(arguments []string, errors io.Writer) (options, error) {
 	}
 	if o.rounds < 1 || o.scale <= 0 {
 		return o, fmt.Errorf("-rounds is %d and -scale %g; use at least 1 round and a positive scale", o.rounds, o.scale)
+	}
+	if o.turn < 1 {
+		return o, fmt.Errorf("-turn is %d; use at least 1 round", o.turn)
+	}
+	if len(o.from) > 0 && o.table == "" {
+		return o, fmt.Errorf("-from %s needs -table, the file to update", o.from[0])
 	}
 	return o, nil
 }
@@ -86,11 +105,7 @@ func run(ctx context.Context, arguments []string, out, log io.Writer) (err error
 		return err
 	}
 	if o.table != "" {
-		results, err := readTable(o.table)
-		if err != nil {
-			return err
-		}
-		return drawChart(o.chart, results)
+		return publishResults(o)
 	}
 	var chosen []benchmark
 	for _, b := range cases(o.full) {
@@ -116,8 +131,30 @@ func run(ctx context.Context, arguments []string, out, log io.Writer) (err error
 	return measureAll(ctx, o, servers, chosen, out, log)
 }
 
+// publishResults updates the table and draws its chart.
+func publishResults(o options) error {
+	if len(o.from) > 0 {
+		results, err := poolResults(o.from, cases(true))
+		if err != nil {
+			return err
+		}
+		if err := updateTable(o.table, results); err != nil || o.chart == "" {
+			return err
+		}
+	}
+	results, err := readTable(o.table)
+	if err != nil {
+		return err
+	}
+	return drawChart(o.chart, results)
+}
+
 func measureAll(ctx context.Context, o options, s servers, chosen []benchmark, out, log io.Writer) error {
 	facts, err := gatherFacts(ctx, s, o)
+	if err != nil {
+		return err
+	}
+	rivals, err := findRivals(ctx, o)
 	if err != nil {
 		return err
 	}
@@ -128,7 +165,7 @@ func measureAll(ctx context.Context, o options, s servers, chosen []benchmark, o
 			return ctx.Err()
 		}
 		began := time.Now()
-		r := measureCase(ctx, b, settings{options: o, servers: s, order: order})
+		r := measureAgainst(ctx, b, settings{options: o, servers: s, order: order}, rivals)
 		if r.Error != "" {
 			failed++
 		}
@@ -136,6 +173,7 @@ func measureAll(ctx context.Context, o options, s servers, chosen []benchmark, o
 		results = append(results, r)
 	}
 	writeReport(out, facts, results, o)
+	writeComparisons(out, results)
 	if o.json != "" {
 		err = errors.Join(err, writeJSON(o.json, facts, results))
 	}
@@ -153,7 +191,7 @@ func cases(full bool) []benchmark {
 	var all []benchmark
 	for _, family := range [][]benchmark{
 		handlingCases(), consumingCases(), eventCases(), batchCases(), forwardingCases(), publisherCases(), latencyCases(), growthCases(full), memoryCases(),
-		mariaDBCases(),
+		mariaDBCases(), durableCases(), wakeUpCases(), idleCases(), producerCases(), keyCases(), distantCases(), backlogCases(),
 	} {
 		all = append(all, family...)
 	}

@@ -13,6 +13,7 @@ type result struct {
 	Lines   []lineResult         `json:"lines,omitempty"`
 	Samples map[string][]float64 `json:"samples,omitempty"` // by figure, one a round
 	Error   string               `json:"error,omitempty"`
+	Against []comparison         `json:"against,omitempty"`
 }
 
 // lineResult is one row of the table.
@@ -36,6 +37,10 @@ type quartiles struct {
 	High   float64 `json:"high"`
 }
 
+func (q quartiles) String() string {
+	return fmt.Sprintf("**%s** (%s–%s)", digits(q.Median), digits(q.Low), digits(q.High))
+}
+
 func judge(b benchmark, samples map[string][]float64, err error) result {
 	r := result{Case: b.name, Samples: samples}
 	if err != nil {
@@ -52,10 +57,7 @@ func judge(b benchmark, samples map[string][]float64, err error) result {
 		values := ours
 		if l.baseline != "" {
 			lr.Baseline = spread(base).Median
-			values = make([]float64, len(ours))
-			for i := range ours {
-				values[i] = ours[i] / base[i]
-			}
+			values = divide(ours, base)
 		}
 		lr.Value = spread(values)
 		if l.target.op != "" {
@@ -65,6 +67,26 @@ func judge(b benchmark, samples map[string][]float64, err error) result {
 		r.Lines = append(r.Lines, lr)
 	}
 	return r
+}
+
+// divide returns the ratio of each round.
+func divide(a, b []float64) []float64 {
+	ratios := make([]float64, len(a))
+	for i := range a {
+		ratios[i] = a[i] / b[i]
+	}
+	return ratios
+}
+
+// appendSamples adds more rounds to samples, which may be nil.
+func appendSamples(samples, more map[string][]float64) map[string][]float64 {
+	if samples == nil {
+		samples = map[string][]float64{}
+	}
+	for name, values := range more {
+		samples[name] = append(samples[name], values...)
+	}
+	return samples
 }
 
 func spread(values []float64) quartiles {
@@ -80,6 +102,20 @@ func quantile(sorted []float64, q float64) float64 {
 		return sorted[len(sorted)-1]
 	}
 	return sorted[low] + (at-float64(low))*(sorted[low+1]-sorted[low])
+}
+
+func readJSON(path string) ([]result, error) {
+	text, err := os.ReadFile(path)
+	if err != nil {
+		return nil, err
+	}
+	var run struct {
+		Results []result `json:"results"`
+	}
+	if err := json.Unmarshal(text, &run); err != nil {
+		return nil, fmt.Errorf("%s: %w", path, err)
+	}
+	return run.Results, nil
 }
 
 func writeJSON(path string, f facts, results []result) error {

@@ -61,7 +61,7 @@ func (l lineResult) ratio() string {
 	if l.Baseline == 0 {
 		return fmt.Sprintf("– (%s–%s %s)", number(l.Value.Low), number(l.Value.High), l.Unit)
 	}
-	return fmt.Sprintf("**%s** (%s–%s)", digits(l.Value.Median), digits(l.Value.Low), digits(l.Value.High))
+	return l.Value.String()
 }
 
 func (l lineResult) bound() string {
