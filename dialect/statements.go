@@ -41,6 +41,8 @@ var known = map[string]contents{
 			// find_first looks up the inbox row that makes a message a duplicate. Unlike the find
 			// statement, it also returns that row's message ID, for logging.
 			"find_first",
+			// These are cheaper variants for messages without an idempotency key (MySQL).
+			"begin_keyless", "find_first_keyless",
 			"before_purge", // planner settings that keep purge from scanning the whole table (Postgres)
 			"patience",     // returns the busy timeout, which must not be 0 (SQLite)
 			// faults detects table changes that lose messages, such as partitioning by time
@@ -119,6 +121,7 @@ var known = map[string]contents{
 			// A forwarder with a topic filter needs these three. They are optional because custom
 			// dialects written for earlier releases lack them.
 			"claim_topics", "claimable_keys", "clock",
+			"claimable_keys_marked", // is to claimable_keys what claim_marked is to claim_bounded
 		}, ofQueues...),
 	},
 	"stored.sql": {
@@ -178,6 +181,9 @@ var ofQueues = []string{
 	// behind reports whether the table's sequence would issue numbers that are already in use, as
 	// happens after the data is moved by logical replication (Postgres).
 	"behind",
+	// claim_marked is a variant of claim_bounded that skips the finished rows that an old snapshot
+	// retains (Postgres).
+	"claim_marked",
 	"append_one",   // faster variant of append for a single row
 	"ledger",       // runs before append if a statement can write only one table (SQLite)
 	"before_find",  // frees messages with expired leases if find cannot do so itself

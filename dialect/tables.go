@@ -31,7 +31,7 @@ package dialect
 //		batch.sql: begin_batch
 //		consumer.sql: name_consumer
 //		dead.sql: replay_ledger
-//		inbox.sql: begin
+//		inbox.sql: begin, begin_keyless (mysql)
 //		lifecycle.sql: requeue_record (mysql)
 //		retry.sql: behind (mysql), postpone (mysql)
 //		stored.sql: append (postgres, mysql), ledger (sqlite3)
@@ -44,13 +44,13 @@ package dialect
 //		failures.sql: dead_errors, failing_errors
 //		fence.sql: fence (postgres, mysql), fence_bury (postgres, mysql), fence_bury_ledger (sqlite3), fence_ledger (sqlite3)
 //		find.sql: find_holder, find_message
-//		inbox.sql: before_purge (postgres), begin (postgres), exists, faults (postgres), find, find_first, probe, purge
+//		inbox.sql: before_purge (postgres), begin (postgres), exists, faults (postgres), find, find_first, find_first_keyless (mysql), probe, purge
 //		inbox_cancel.sql: record
 //		inbox_erase.sql: scan_attempts, scan_failures, scan_stored
 //		leased.sql: complete_lease, expire, lease, lease_left (sqlite3), release_lease, renew_lease
 //		lifecycle.sql: count_by_topic, requeue_record (mysql), retry_exists (postgres)
 //		retry.sql: behind (mysql), list_postponed, postpone (mysql)
-//		stored.sql: append, before_find (postgres, sqlite3), claim_bounded, find, stats
+//		stored.sql: append, before_find (postgres, sqlite3), claim_bounded, claim_marked (postgres), find, stats
 //
 // inbox_stored: accepted, retrying and dead messages.
 //
@@ -75,7 +75,7 @@ package dialect
 //		lifecycle.sql: count_by_topic, count_retrying, find_record, lock_record, replace_message, requeue_record, retry_exists, update_record
 //		poll.sql: poll
 //		retry.sql: behind (mysql), list_postponed, postpone (mysql), postpone_again, postponed, purge_waiting, retried, retry_now, unpostpone
-//		stored.sql: append, behind (postgres), claim_bounded, find, ledger (sqlite3), reject, release, renew, reserve (postgres), stats
+//		stored.sql: append, behind (postgres), claim_bounded, claim_marked (postgres), find, ledger (sqlite3), reject, release, renew, reserve (postgres), stats
 //
 // inbox_failures: the number of failed deliveries of each message.
 //

@@ -87,13 +87,22 @@ func handled(state string) bool { return state == stateProcessed || state == sta
 // that query sees rows that were committed while the insert was waiting.
 func (s *Store) begin(ctx context.Context, key inbox.Key) (state, first string, err error) {
 	var found, path *string
-	if _, err = s.row(ctx, "begin", s.staging(key), &found, &path); err == nil {
+	if _, err = s.row(ctx, s.variant(key, "begin", "begin_keyless"), s.staging(key), &found, &path); err == nil {
 		err = s.keepTables(ctx, deref(path))
 	}
 	if err != nil || found != nil {
 		return deref(found), key.MessageID, err
 	}
 	return s.find(ctx, key)
+}
+
+// variant returns the name of the statement to run for key. A dialect can have a cheaper statement,
+// with the same arguments and result, for messages without an idempotency key.
+func (s *Store) variant(key inbox.Key, general, keyless string) string {
+	if key.IdempotencyKey == "" && s.has(keyless) {
+		return keyless
+	}
+	return general
 }
 
 // keepTables ensures that later statements in the transaction find the library's tables, even if
@@ -116,7 +125,7 @@ func (s *Store) find(ctx context.Context, key inbox.Key) (state, first string, e
 		_, err = s.row(ctx, "find", lookup(key), &state)
 		return state, "", err
 	}
-	_, err = s.row(ctx, "find_first", lookup(key), &state, &first)
+	_, err = s.row(ctx, s.variant(key, "find_first", "find_first_keyless"), lookup(key), &state, &first)
 	return state, first, err
 }
 

@@ -40,7 +40,7 @@ func (s *Store) Seen(ctx context.Context, key inbox.Key) (bool, error) {
 }
 
 func (s *Store) look(ctx context.Context, key inbox.Key) (state, id string, err error) {
-	statement, dest := "find_first", []any{&state, &id}
+	statement, dest := s.variant(key, "find_first", "find_first_keyless"), []any{&state, &id}
 	if !s.has(statement) {
 		statement, dest = "find", dest[:1]
 	}

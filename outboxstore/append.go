@@ -58,7 +58,7 @@ func (s *Store) Append(ctx context.Context, envelopes ...Envelope) ([]Result, er
 	if err := applyMarks(ctx, s, b.results, duplicate, (*Result).applyMark); err != nil {
 		return nil, fmt.Errorf("outboxstore: append: %w", err)
 	}
-	if err := s.wakeAfterCommit(ctx, b.envelopes, b.due); err != nil {
+	if err := s.wakeAfterCommit(ctx, b.envelopes, b.due, s.scan.includeAppended(b.results)); err != nil {
 		return nil, err
 	}
 	return b.results, nil
@@ -348,13 +348,13 @@ func (b *batch) repeat() {
 
 // wakeAfterCommit wakes this store's forwarders after the transaction commits. It also rewinds the
 // claim scan to the earliest time in due, the due times of the new rows, so that the next claim
-// does not skip a backdated row.
-func (s *Store) wakeAfterCommit(ctx context.Context, envelopes []Envelope, due []int64) error {
+// does not skip a backdated row. updates run before the wake-up.
+func (s *Store) wakeAfterCommit(ctx context.Context, envelopes []Envelope, due []int64, updates ...func()) error {
 	if len(due) == 0 {
 		return nil
 	}
 	earliest := slices.Min(due)
-	updates := s.scan.afterAppend(envelopes, earliest)
+	updates = append(s.scan.afterAppend(envelopes, earliest), updates...)
 	return s.afterCommit(ctx, func() {
 		s.scan.rewind(earliest)
 		for _, update := range updates {

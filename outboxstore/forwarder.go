@@ -37,6 +37,8 @@ type Forwarder struct {
 	failing  atomic.Pointer[session] // the session that last reported an outage
 	breakers *breakers
 	paused   *pausedTopics
+
+	optionalWorkers int // see [ForwarderConfig.chooseWorkers]
 }
 
 // ErrRunning is returned by [Forwarder.Run] if the forwarder is already running.
@@ -48,6 +50,7 @@ var ErrRunning = errors.New("outboxstore: the forwarder is already running")
 // The publisher must be safe for concurrent use. The caller closes it after Run has returned. For
 // how the publisher's errors are handled, see [ErrRejected], [ErrBusy] and [ErrUnavailable].
 func NewForwarder(source Source, publisher message.Publisher, cfg ForwarderConfig) (*Forwarder, error) {
+	optionalWorkers := cfg.chooseWorkers(publisher)
 	cfg.setDefaults()
 	err := cfg.validate()
 	if source == nil {
@@ -77,6 +80,7 @@ func NewForwarder(source Source, publisher message.Publisher, cfg ForwarderConfi
 	of.system = telemetry.System(telemetry.TypeName(publisher))
 	f := newForwarder(source, publish, cfg, of)
 	f.each, _ = publisher.(EachPublisher)
+	f.optionalWorkers = optionalWorkers
 	f.countActivity()
 	if store, ok := source.(pauses.Source); ok {
 		f.paused.use(store)

@@ -33,7 +33,11 @@ type ForwarderConfig struct {
 	// Defaults to 16 MiB.
 	BatchBytes int64
 	// Workers is the maximum number of concurrent publish calls. A publisher that pipelines its
-	// requests benefits from a few hundred. It must be between 1 and 10,000. Defaults to 8.
+	// requests benefits from a few hundred. It must be between 1 and 10,000.
+	//
+	// By default, the limit starts at 8 and rises to 64 while calls succeed within a thirtieth of
+	// PublishTimeout. Failed and slower calls lower it again. It stays at 8 for a publisher that
+	// is known to use a database, such as that of watermill-sql or package inboxstore.
 	Workers int
 	// PerKey limits how many rows of one ordering key a claim leases. If Batch divided by the
 	// number of keys in the last claim is larger, the forwarder uses that as the limit. PerKey must
@@ -104,7 +108,7 @@ func (c *ForwarderConfig) setDefaults() {
 		c.PerKey = min(50, max(c.Batch, 1))
 	}
 	if c.Workers == 0 {
-		c.Workers = 8
+		c.Workers = maxDefaultWorkers
 	}
 	for field, value := range map[*time.Duration]time.Duration{
 		&c.Poll: time.Second, &c.Lease: time.Minute, &c.PublishTimeout: 30 * time.Second, &c.DrainTimeout: 10 * time.Second,

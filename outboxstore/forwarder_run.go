@@ -89,11 +89,11 @@ type run struct {
 	quiet wake         // signaled when no worker is publishing
 
 	workers     sync.WaitGroup
-	started     int // number of workers started
 	startWorker func()
 	polled      bool // the source polls on behalf of this run; see [watchedQueue]
 
 	// Guarded by the session's lock.
+	started        int // number of running workers
 	queued, active int // number of entries in the queue, and being published
 	keys           int // number of ordering keys in the last nonempty claim
 	stopping       bool
@@ -127,6 +127,9 @@ func (r *run) worker(publishing context.Context, stop context.CancelFunc) {
 			r.group(publishing, rows)
 		} else {
 			r.lane(publishing, rows)
+		}
+		if !r.keepWorker() {
+			break
 		}
 	}
 	returned = true
@@ -181,11 +184,8 @@ func (r *run) enqueue(ctx context.Context, items []*item) {
 	entries := r.entries(items)
 	r.mu.Lock()
 	r.queued += len(entries)
-	needed := min(r.queued+r.active, r.f.cfg.Workers)
+	r.startWorkers()
 	r.mu.Unlock()
-	for ; r.started < needed; r.started++ {
-		r.startWorker()
-	}
 	for _, rows := range entries {
 		select {
 		case r.queue <- rows:

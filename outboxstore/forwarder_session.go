@@ -25,6 +25,8 @@ type session struct {
 	excludedAt time.Time       // when a row of an excluded topic was last logged
 	pauseErr   error           // why the pauses could not be read before a publish; for RunOnce
 
+	addedWorkers int // see [session.adjustWorkers]
+
 	writing sync.Mutex // serializes renewals and outcome writes, which lock rows in different orders
 	changed wake       // signaled when there are outcomes to write
 	room    wake       // signaled when outcomes were written, so fewer rows are held
@@ -144,6 +146,7 @@ func (s *session) finish(ctx context.Context, lane []*item, err error) (goOn boo
 	defer s.mu.Unlock()
 	defer s.changed.signal()
 	s.f.measure(it, err)
+	s.adjustWorkers(time.Since(it.started), err)
 	started := it.started
 	it.started = time.Time{}
 	switch {

@@ -183,7 +183,7 @@ func (s *session) throttled(lane []*item) bool {
 		// half of the workers. The schedule reaches at most MaxPause ahead, so that publishing
 		// resumes soon after the outage. A row that does not fit is delayed by MaxPause, and may
 		// then be delayed again.
-		delay = max(time.Until(t.turn), 0) + 2*t.cost/time.Duration(cfg.Workers)
+		delay = max(time.Until(t.turn), 0) + 2*t.cost/time.Duration(s.workerLimit())
 		th.untried[c.Lease.Seq] = delay < cfg.MaxPause
 		if delay < cfg.MaxPause {
 			t.turn = time.Now().Add(delay)

@@ -143,10 +143,14 @@ const claimSegments = 5
 func (s *Store) claim(ctx context.Context, request ClaimRequest, view view) (claimed []Claimed, stopped string, err error) {
 	receipt := rand.Text()
 	statement, args := s.claimStatement(request, view, receipt)
+	var oldest sql.NullInt64
 	err = s.own(ctx, func(ctx context.Context) error {
 		claimed, stopped = nil, ""
 		var row claimedRow
 		dest := row.dest()
+		if statement == "claim_marked" {
+			dest = append(dest, &oldest)
+		}
 		if _, needed := s.sql["before_claim"]; needed {
 			if err := s.rows(ctx, "before_claim", nil, func(scanFunc) error { return nil }); err != nil {
 				return err
@@ -172,6 +176,9 @@ func (s *Store) claim(ctx context.Context, request ClaimRequest, view view) (cla
 	if s.work.Dialect().Name == dialect.SQLite.Name && !request.filledBy(claimed) {
 		stopped = "" // on SQLite, such a claim has scanned every key
 	}
+	if view.keysFrom == noKeyMark && view.cursor == "" && stopped == "" {
+		view.scan.scannedAllKeys(claimed, oldest.Int64)
+	}
 	if view.full && totalBytes(claimed) >= request.MaxBytes {
 		view.scan.repeatFull()
 	}
@@ -188,6 +195,9 @@ func (s *Store) claimStatement(request ClaimRequest, view view, receipt string) 
 	args = append(args, request.MaxBytes)
 	if s.queue != nil {
 		args = append(args, *s.queue, view.scan.topic)
+	}
+	if s.sql["claim_marked"] != "" {
+		return "claim_marked", append(args, view.keysFrom)
 	}
 	return "claim_bounded", args
 }

@@ -70,6 +70,7 @@ type scan struct {
 	mark   int64     // due time of the newest row seen, in microseconds
 	full   time.Time // time of the last full claim
 	found  int       // number of rows in the last claim, used to preallocate the next result
+	keys   keyMark
 }
 
 type view struct {
@@ -78,12 +79,15 @@ type view struct {
 	from   int64 // microseconds
 	full   bool
 	likely int // expected number of rows
+
+	keysFrom int64 // see [keyMark]
 }
 
 func (s *scan) next() view {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	v := view{scan: s, cursor: s.cursor, from: s.mark - markLag.Microseconds(), full: s.mark == 0 || time.Since(s.full) >= fullEvery, likely: s.found}
+	v.keysFrom = s.keys.next()
 	if v.full {
 		v.from = beforeAnyDue
 		s.full = time.Now()
@@ -95,11 +99,21 @@ func (s *scan) seen(rows []Claimed, stopped string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.cursor, s.found = stopped, len(rows)
+	s.keys.seen(rows)
 	for _, c := range rows {
 		if c.Envelope.OrderingKey == "" {
 			s.mark = max(s.mark, c.Envelope.DueAt.UnixMicro())
 		}
 	}
+}
+
+// scannedAllKeys records the result of a statement that scanned every ordering key without a mark.
+// See [keyMark.set] for oldest.
+func (s *scan) scannedAllKeys(rows []Claimed, oldest int64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.keys.seen(rows)
+	s.keys.set(oldest, fullEvery)
 }
 
 // repeatFull makes the next claim search all due rows and expired leases instead of resuming where
@@ -118,4 +132,8 @@ func (s *scan) appended(due int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.mark = min(s.mark, due)
+	if due == 0 {
+		s.full = time.Time{} // a running claim may still advance the mark
+		s.keys.rewind(0)
+	}
 }

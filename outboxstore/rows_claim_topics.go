@@ -55,11 +55,17 @@ func (s *Store) runTopicClaim(ctx context.Context, request ClaimRequest, c *topi
 		}
 	}
 	if c.search {
+		var key *string
+		statement, args, dest := "claimable_keys", []any{c.filter, c.cursor, maxKeys}, []any{&key}
+		if c.canMark = s.sql["claimable_keys_marked"] != ""; c.canMark {
+			statement, args, dest = "claimable_keys_marked", append(args, c.keysFrom), append(dest, &c.oldest)
+		}
 		start := time.Now()
-		err := s.rows(ctx, "claimable_keys", []any{c.filter, c.cursor, maxKeys}, func(scan scanFunc) error {
-			var key string
-			err := scan(&key)
-			c.found = append(c.found, key)
+		err := s.rows(ctx, statement, args, func(scan scanFunc) error {
+			err := scan(dest...)
+			if key != nil {
+				c.found = append(c.found, *key)
+			}
 			return err
 		})
 		if err != nil {

@@ -2,6 +2,7 @@ package outboxstore
 
 import (
 	"context"
+	"database/sql"
 	"math"
 	"slices"
 	"sync"
@@ -44,6 +45,8 @@ type topicScan struct {
 	cursor   string    // that search resumes after this key
 	queue    []string
 	queued   map[string]bool
+	keys     keyMark
+	slow     bool // searches for ordering keys are slow, even with a mark
 }
 
 // topicClaim holds the parameters and results of one claim with a topic filter.
@@ -52,11 +55,14 @@ type topicClaim struct {
 	from         int64 // earliest due time of rows without an ordering key
 	full, search bool
 	cursor       string
+	keysFrom     int64 // see [keyMark]
 	queued       []string
 
 	clock                 int64    // the database's time before a full claim
 	found                 []string // the keys that the search returned
 	claimed               []Claimed
+	canMark               bool          // the dialect's search supports a mark
+	oldest                sql.NullInt64 // see [keyMark.set]
 	searchTook, claimTook time.Duration
 }
 
@@ -115,6 +121,9 @@ func (s *topicScan) next() *topicClaim {
 	s.rewound = math.MaxInt64
 	// While the queue has enough work, search only often enough that no key is starved.
 	c.search = !now.Before(s.searchAt) && (len(s.queue) < maxKeys/2 || now.Sub(s.searchAt) >= fullEvery)
+	if c.search {
+		c.keysFrom = s.keys.next()
+	}
 	n := min(len(s.queue), maxKeys)
 	c.queued, s.queue = s.queue[:n:n], s.queue[n:]
 	for _, key := range c.queued {
@@ -152,12 +161,20 @@ func (s *topicScan) finish(c *topicClaim, request ClaimRequest) (more bool) {
 		s.mark, s.fullAt, s.crowded = c.clock, now.Add(max(fullEvery, rest(c.claimTook))), filled
 	}
 	s.mark = min(s.mark, s.rewound)
+	s.keys.seen(c.claimed)
 	if c.search {
 		s.cursor, s.searchAt = "", now
 		if len(c.found) == maxKeys {
 			s.cursor = c.found[maxKeys-1]
-		} else if c.cursor == "" && c.searchTook >= cheapSearch {
-			s.searchAt = now.Add(rest(c.searchTook))
+		} else if c.cursor == "" {
+			slow, marks := c.searchTook >= cheapSearch, c.canMark && c.keysFrom == noKeyMark
+			if marks {
+				s.keys.set(c.oldest.Int64, max(fullEvery, rest(c.searchTook)))
+			}
+			// A new mark may make the next search cheap, so pause only if that has failed before.
+			if s.slow = slow && (s.slow || !marks || s.keys.seq <= 0); s.slow {
+				s.searchAt = now.Add(rest(c.searchTook))
+			}
 		}
 	}
 	return more || len(s.queue) > 0 || c.search && (c.cursor != "" || s.cursor != "")
@@ -180,6 +197,9 @@ func (s *topicScan) rewind(due int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.mark, s.rewound = min(s.mark, due), min(s.rewound, due)
+	if due == 0 {
+		s.keys.rewind(0)
+	}
 }
 
 // restart makes the next claim search all rows.
@@ -187,6 +207,7 @@ func (s *topicScan) restart() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.mark, s.rewound, s.searchAt = 0, 0, time.Time{}
+	s.keys.rewind(0)
 }
 
 // afterAppend returns the functions that make filtered claims find the appended envelopes. Call

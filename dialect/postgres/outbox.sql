@@ -204,7 +204,43 @@ FROM (SELECT max(ordering_key) AS ordering_key FROM scan
       WHERE passed >= $7::int OR found_before + free::int >= $4::int) AS stop
 LEFT JOIN claimed ON true;
 
--- The common table expressions that claim_bounded and claim_topics share. They lease rows of the
+-- Like claim_bounded, but the key scan ignores rows below a sequence number, the mark. The index
+-- applies that condition, so the scan does not fetch the finished rows that an old snapshot retains.
+--
+-- The result has an additional last column: the lowest sequence number among the scanned heads that
+-- are leased or due within a second, or NULL. The library derives the next mark from it.
+--
+-- Arguments: those of claim_bounded, and $11 the mark, or -2^63 for none.
+-- name: claim_marked
+WITH RECURSIVE scan AS (
+    SELECT first.*, 1 AS passed, 0 AS found_before
+    FROM ({next_key o.ordering_key >= $6::text AND (o.ordering_key > $6::text OR $6::text = '')}) AS first
+    UNION ALL
+    SELECT next.*, k.passed + 1, k.found_before + k.free::int
+    FROM scan AS k CROSS JOIN LATERAL ({next_key o.ordering_key > k.ordering_key}) AS next
+    WHERE k.passed < $7::int AND k.found_before + k.free::int < $4::int
+), {lease}
+SELECT stop.ordering_key, claimed.*, (SELECT min(seq) FROM scan WHERE free OR soon)
+FROM (SELECT max(ordering_key) AS ordering_key FROM scan
+      WHERE passed >= $7::int OR found_before + free::int >= $4::int) AS stop
+LEFT JOIN claimed ON true;
+
+-- The first unfinished row, at or above the mark, of the first ordering key that meets the
+-- condition {1}. The row is free only if its key has no unfinished row below the mark, such as a row
+-- that committed late. Comparing the key with >= and <= keeps the planner on the ordering key index.
+-- part: next_key
+SELECT o.ordering_key, o.seq, {soon} AS soon,
+       (CASE o.state WHEN 'pending' THEN o.due_at <= now() ELSE o.lease_until < now() END
+        AND ($11::bigint < 0 OR (
+            SELECT b.seq FROM outbox_messages AS b
+            WHERE b.state IN ('pending', 'leased') AND b.seq < $11::bigint
+              AND b.ordering_key >= o.ordering_key AND b.ordering_key <= o.ordering_key
+            ORDER BY b.ordering_key, b.seq LIMIT 1) IS NULL)) AS free
+FROM outbox_messages AS o
+WHERE o.state IN ('pending', 'leased') AND o.ordering_key IS NOT NULL AND o.seq >= $11::bigint AND {1}
+ORDER BY o.ordering_key, o.seq LIMIT 1
+
+-- The common table expressions that the claim statements share. They lease rows of the
 -- keys in scan and rows without a key. {1} is an optional extra condition on the row o.
 -- part: lease
 heads AS MATERIALIZED (
@@ -296,6 +332,29 @@ SELECT o.ordering_key FROM (
 ) AS o
 WHERE {selected} AND (CASE o.state WHEN 'pending' THEN o.due_at <= now() ELSE o.lease_until < now() END)
 ORDER BY o.ordering_key LIMIT $3::int;
+
+-- Like claimable_keys, but ignores the rows below the mark $4; see claim_marked. It can therefore
+-- return a key that an ignored row blocks, which claim_topics detects.
+--
+-- The second column is the lowest sequence number among the heads so far that are leased or due
+-- within a second. The last key always has a result row, with a NULL key if it cannot be claimed.
+-- name: claimable_keys_marked
+WITH {patterns $1}
+SELECT CASE WHEN claimable THEN ordering_key END, oldest FROM (
+    SELECT o.ordering_key, lead(false, 1, true) OVER upto AS last, min(o.seq) FILTER (WHERE {soon}) OVER upto AS oldest,
+           {selected} AND (CASE o.state WHEN 'pending' THEN o.due_at <= now() ELSE o.lease_until < now() END) AS claimable
+    FROM (SELECT DISTINCT ON (ordering_key) ordering_key, seq, topic, state, due_at, lease_until FROM outbox_messages
+          WHERE state IN ('pending', 'leased') AND ordering_key IS NOT NULL AND ordering_key >= $2::text
+            AND (ordering_key > $2::text OR $2::text = '') AND seq >= $4::bigint
+          ORDER BY ordering_key, seq) AS o
+    WINDOW upto AS (ORDER BY o.ordering_key ROWS UNBOUNDED PRECEDING)
+) AS heads
+WHERE claimable OR last
+ORDER BY heads.ordering_key LIMIT $3::int;
+
+-- Whether the unfinished row o is leased or due within a second, which is the lifetime of a mark.
+-- part: soon
+(o.state = 'leased' OR o.due_at <= now() + interval '1 second')
 
 -- Like claim_bounded, but leases only the rows that a topic filter selects. An excluded row blocks
 -- the later rows of its ordering key. The statement examines the given ordering keys instead of

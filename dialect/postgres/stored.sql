@@ -205,7 +205,47 @@ WITH RECURSIVE scan AS (
         ORDER BY o.ordering_key, o.seq LIMIT 1
     ) AS next
     WHERE k.passed < $7::int AND k.found_before + k.free::int < $4::int
-), heads AS MATERIALIZED (
+), {lease}
+SELECT stop.ordering_key, claimed.*
+FROM (SELECT max(ordering_key) AS ordering_key FROM scan
+      WHERE passed >= $7::int OR found_before + free::int >= $4::int) AS stop
+LEFT JOIN claimed ON true;
+
+-- Like claim_bounded, but the key scan ignores rows below a sequence number, the mark. See
+-- claim_marked in outbox.sql for the reason and the additional result column.
+--
+-- Arguments: those of claim_bounded, and $13 the mark, or -2^63 for none.
+-- name: claim_marked
+WITH RECURSIVE scan AS (
+    SELECT first.*, 1 AS passed, 0 AS found_before
+    FROM ({next_key o.ordering_key >= $6::text AND (o.ordering_key > $6::text OR $6::text = '')}) AS first
+    UNION ALL
+    SELECT next.*, k.passed + 1, k.found_before + k.free::int
+    FROM scan AS k CROSS JOIN LATERAL ({next_key o.ordering_key > k.ordering_key}) AS next
+    WHERE k.passed < $7::int AND k.found_before + k.free::int < $4::int
+), {lease}
+SELECT stop.ordering_key, claimed.*, (SELECT min(seq) FROM scan WHERE free OR soon)
+FROM (SELECT max(ordering_key) AS ordering_key FROM scan
+      WHERE passed >= $7::int OR found_before + free::int >= $4::int) AS stop
+LEFT JOIN claimed ON true;
+
+-- See next_key in outbox.sql.
+-- part: next_key
+SELECT o.ordering_key, o.seq, (o.state = 'leased' OR o.due_at <= now() + interval '1 second') AS soon,
+       (CASE o.state WHEN 'accepted' THEN o.due_at <= now() {or_duplicate o} ELSE o.lease_until < now() END {and_topic o} {and_in_order o}
+        AND ($13::bigint < 0 OR (
+            SELECT b.seq FROM inbox_stored AS b
+            WHERE b.consumer = $11::text AND b.state IN ('accepted', 'leased') AND b.seq < $13::bigint
+              AND b.ordering_key >= o.ordering_key AND b.ordering_key <= o.ordering_key
+            ORDER BY b.ordering_key, b.seq LIMIT 1) IS NULL)) AS free
+FROM inbox_stored AS o
+WHERE o.consumer = $11::text AND o.state IN ('accepted', 'leased') AND o.ordering_key IS NOT NULL AND o.seq >= $13::bigint AND {1}
+ORDER BY o.ordering_key, o.seq LIMIT 1
+
+-- The common table expressions that the claim statements share. They lease rows of the keys in scan
+-- and rows without a key.
+-- part: lease
+heads AS MATERIALIZED (
     SELECT o.seq, o.ordering_key FROM inbox_stored AS o
     WHERE o.seq = ANY (ARRAY(SELECT seq FROM scan WHERE free))
       AND (CASE o.state WHEN 'accepted' THEN o.due_at <= now() {or_duplicate o} WHEN 'leased' THEN o.lease_until < now() ELSE false END {and_topic o})
@@ -260,10 +300,6 @@ WITH RECURSIVE scan AS (
               (date_part('epoch', least(greatest(o.due_at, '0001-01-01'), '9999-12-31')) * 1000000)::bigint AS due,
               o.attempt, o.rejections, (date_part('epoch', o.lease_until) * 1000000)::bigint AS until
 )
-SELECT stop.ordering_key, claimed.*
-FROM (SELECT max(ordering_key) AS ordering_key FROM scan
-      WHERE passed >= $7::int OR found_before + free::int >= $4::int) AS stop
-LEFT JOIN claimed ON true;
 
 -- Ends leases, so that the rows can be claimed again. A positive "delay" moves a row's due time to
 -- at least that many microseconds from now. Otherwise the due time is unchanged. Only rows whose

@@ -1,0 +1,70 @@
+package outboxstore
+
+import (
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/transport"
+)
+
+// If [ForwarderConfig.Workers] is not set, the number of workers varies between these limits.
+const (
+	minDefaultWorkers = 8
+	maxDefaultWorkers = 64
+)
+
+// slowCallDivisor defines a slow publish call as one that takes more than PublishTimeout divided by
+// this number. A publisher that serializes its calls gets slower with each added worker, and must
+// stay far from the timeout.
+const slowCallDivisor = 30
+
+// chooseWorkers adapts an unset Workers to the publisher. It returns how many of the workers may
+// run only while publish calls succeed quickly. Call it before setDefaults.
+func (c *ForwarderConfig) chooseWorkers(publisher message.Publisher) (optional int) {
+	if c.Workers != 0 {
+		return 0
+	}
+	if transport.UsesDatabase(publisher) { // each call takes a connection that the application may need
+		c.Workers = minDefaultWorkers
+		return 0
+	}
+	return maxDefaultWorkers - minDefaultWorkers
+}
+
+// workerLimit returns the current maximum number of workers. The caller must hold s.mu.
+func (s *session) workerLimit() int {
+	return s.f.cfg.Workers - s.f.optionalWorkers + s.addedWorkers
+}
+
+// adjustWorkers updates the worker limit with the result of a publish call. A quick success adds a
+// worker, so the limit doubles with each round trip. Any other result halves the number of added
+// workers. The caller must hold s.mu.
+func (s *session) adjustWorkers(took time.Duration, err error) {
+	if err == nil && took <= s.f.cfg.PublishTimeout/slowCallDivisor {
+		s.addedWorkers = min(s.addedWorkers+1, s.f.optionalWorkers)
+	} else {
+		s.addedWorkers /= 2
+	}
+}
+
+// startWorkers starts as many workers as the queued entries need, up to the limit. The caller must
+// hold r.mu.
+func (r *run) startWorkers() {
+	for ; !r.stopping && r.started < min(r.queued+r.active, r.workerLimit()); r.started++ {
+		r.startWorker()
+	}
+}
+
+// keepWorker applies a changed worker limit after a worker has finished an entry. It returns false
+// if that worker must exit.
+func (r *run) keepWorker() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.started > r.workerLimit() {
+		r.started--
+		return false
+	}
+	r.startWorkers()
+	return true
+}
