@@ -21,20 +21,25 @@ func newPublisher(url string, logger watermill.LoggerAdapter) (message.Publisher
 	return rabbitmq.NewPublisher(rabbitmq.PublisherConfig{Config: queueConfig(url, "")}, logger)
 }
 
-func newSubscriber(url, consumer string, inFlight int, logger watermill.LoggerAdapter) (*rabbitmq.Subscriber, error) {
-	return rabbitmq.NewSubscriber(rabbitmq.SubscriberConfig{Config: queueConfig(url, consumer), InFlight: inFlight}, logger)
+func newSubscriber(url, consumer string, inFlight int, quorum bool, logger watermill.LoggerAdapter) (*rabbitmq.Subscriber, error) {
+	cfg := queueConfig(url, consumer)
+	if consumer == tracking {
+		cfg.Queue.Arguments = trackingArguments(quorum)
+	}
+	return rabbitmq.NewSubscriber(rabbitmq.SubscriberConfig{Config: cfg, InFlight: inFlight}, logger)
 }
 
 // queues are the consumers of the broker and their topics.
 func queues(topics string) map[string]string {
-	return map[string]string{billing: topics + ".placed", ledger: topics + ".placed", observer: topics + ".placed", mailing: topics + ".charged"}
+	placed := topics + ".placed"
+	return map[string]string{billing: placed, ledger: placed, tracking: placed, observer: placed, mailing: topics + ".charged"}
 }
 
 // declareQueues makes the queues before the first message is published: an exchange drops what no queue
 // is bound for.
-func declareQueues(url, topics string) error {
+func declareQueues(url, topics string, quorum bool) error {
 	for consumer, topic := range queues(topics) {
-		s, err := newSubscriber(url, consumer, 1, nil)
+		s, err := newSubscriber(url, consumer, 1, quorum, nil)
 		if err != nil {
 			return err
 		}
@@ -68,7 +73,7 @@ func waiting(url, topics string) (n int, err error) {
 
 // observe calls see for every order that the broker gets, in its order.
 func observe(ctx context.Context, url, topics string, see func(id string)) (done func() error, err error) {
-	s, err := newSubscriber(url, observer, 1, nil)
+	s, err := newSubscriber(url, observer, 1, false, nil)
 	if err != nil {
 		return nil, err
 	}

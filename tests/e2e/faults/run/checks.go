@@ -9,11 +9,12 @@ import (
 
 // consumers are those that must have one effect of every order. What the broker got is checked in the
 // same way: the first publication of an order is the observer's effect.
-var consumers = []string{billing, ledger, mailing, shipping, observer}
+var consumers = []string{billing, ledger, mailing, shipping, tracking, observer}
 
 const (
-	effectDoubled = "effect doubled"
-	effectLost    = "effect lost"
+	effectDoubled   = "effect doubled"
+	effectLost      = "effect lost"
+	effectsInverted = "effects out of order"
 )
 
 // check is one promise: a query that yields consumer, order and details where it is broken.
@@ -31,11 +32,10 @@ func checks(e engine) []check {
 			SELECT consumer, id, concat(count(*), ' times') FROM effects WHERE consumer IN ` + consumers + ` GROUP BY consumer, id HAVING count(*) > 1`},
 		{"effect without a commit", true, `
 			SELECT consumer, id, '' FROM effects AS e WHERE consumer IN ` + consumers + ` AND NOT EXISTS (SELECT 1 FROM orders AS o WHERE o.id = e.id)`},
-		{"effects out of order", true, `
-			SELECT consumer, id, concat('after number ', earlier) FROM (
-				SELECT consumer, id, n, max(n) OVER (PARTITION BY consumer, "key" ORDER BY begun ROWS BETWEEN UNBOUNDED PRECEDING AND 1 PRECEDING) AS earlier
-				FROM (SELECT consumer, id, min(seq) AS begun FROM effects WHERE consumer IN ` + consumers + ` GROUP BY consumer, id) AS e JOIN orders USING (id)
-			) AS o WHERE n < earlier AND consumer IN ('` + shipping + `', '` + observer + `')`},
+		{effectsInverted, true, inversions(`"key"`, shipping, observer)},
+		// The observer shows that the first copies of a key's orders reach the queues in the order
+		// of their numbers. Later copies are duplicates, which have no effect.
+		{effectsInverted, true, inversions(fmt.Sprintf(`"key", floor(n / %d)`, ordersPerParcel), tracking)},
 		{effectLost, false, `
 			SELECT c.name, o.id, '' FROM orders AS o CROSS JOIN (SELECT '` + names + `' AS name) AS c
 			WHERE NOT EXISTS (SELECT 1 FROM effects AS e WHERE e.id = o.id AND e.consumer = c.name)`},
@@ -46,6 +46,16 @@ func checks(e engine) []check {
 		{"inbox row in a state without exit", false, `
 			SELECT consumer, message_id, concat('state ', state) FROM inbox_messages WHERE state IN ('a', 'l')`},
 	}
+}
+
+// inversions returns a query for the effects that follow the effect of a later order with the same
+// ordering key. The argument key lists the SQL expressions that form the ordering key.
+func inversions(key string, consumers ...string) string {
+	return `
+		SELECT consumer, id, concat('after number ', earlier) FROM (
+			SELECT consumer, id, n, max(n) OVER (PARTITION BY consumer, ` + key + ` ORDER BY begun ROWS BETWEEN UNBOUNDED PRECEDING AND 1 PRECEDING) AS earlier
+			FROM (SELECT consumer, id, min(seq) AS begun FROM effects WHERE consumer IN ` + list(consumers) + ` GROUP BY consumer, id) AS e JOIN orders USING (id)
+		) AS o WHERE n < earlier`
 }
 
 // violation is a promise that is broken for one order.

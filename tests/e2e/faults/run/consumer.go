@@ -24,6 +24,7 @@ const (
 	ledger   = "ledger"   // handles orders in batches
 	mailing  = "mailing"  // handles the answers of billing
 	shipping = "shipping" // handles what its inbox has accepted, in the order of the keys
+	tracking = "tracking" // handles ordering keys in parallel, as the single active consumer of its queue
 	observer = "observer" // only looks at what is published: see observe
 )
 
@@ -64,7 +65,7 @@ func consume(ctx context.Context, s *stack, ready func()) error {
 	}
 	r.AddMiddleware(s.observed)
 	subscribers := map[string]message.Subscriber{}
-	brokers := []string{billing, ledger, mailing}
+	brokers := []string{billing, ledger, mailing, tracking}
 	share := 1 // messages in a transaction; the first process shares them, the second does not
 	if s.Name == consumer+"-1" {
 		share = inFlight
@@ -75,7 +76,10 @@ func consume(ctx context.Context, s *stack, ready func()) error {
 		if consumer == ledger || share > 1 {
 			window *= 8 // the more there is the larger the batches are
 		}
-		subscriber, err := newSubscriber(s.AMQPURL, consumer, window, s.logger)
+		if consumer == tracking && s.Quorum {
+			window = 2 * inFlight // a quorum queue keeps the order only if all replicas have the same prefetch count
+		}
+		subscriber, err := newSubscriber(s.AMQPURL, consumer, window, s.Quorum, s.logger)
 		if err != nil {
 			return err
 		}
@@ -95,6 +99,7 @@ func consume(ctx context.Context, s *stack, ready func()) error {
 	r.AddBatchHandler(ledger, topics[ledger], subscribers[ledger], router.BatchConfig{}, s.enter)
 	r.AddConsumerHandler(mailing, topics[mailing], subscribers[mailing], s.handler(mailing))
 	r.AddConsumerHandler(shipping, shipping, subscribers[shipping], s.handler(shipping))
+	r.AddConsumerHandler(tracking, topics[tracking], router.Configure(subscribers[tracking], s.trackingConfig(share)), s.handler(tracking))
 	if s.byHand != nil {
 		return s.runByHand(ctx, r, subscribers[billing])
 	}

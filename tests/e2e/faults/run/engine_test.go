@@ -34,9 +34,17 @@ func TestChecksOnEveryDatabase(t *testing.T) {
 					require.Equal(t, inserted, rows)
 				}
 			}
+			_, err = db.Exec(e.sql(e.insertOrder), "k", ordersPerParcel, "next parcel", "p")
+			require.NoError(t, err)
 			for _, consumer := range consumers {
+				if consumer == tracking {
+					effect(consumer, "next parcel") // another ordering key may overtake
+				}
 				effect(consumer, "two")
 				effect(consumer, "one")
+				if consumer != tracking {
+					effect(consumer, "next parcel")
+				}
 			}
 			effect(billing, "one")
 			effect(mailing, "never")
@@ -53,6 +61,7 @@ func TestChecksOnEveryDatabase(t *testing.T) {
 			}
 			require.ElementsMatch(t, []string{
 				"effect doubled billing one", "effect without a commit mailing never", "effects out of order shipping one", "effects out of order observer one",
+				"effects out of order tracking one",
 			}, kinds)
 
 			_, err = db.Exec(`UPDATE disk SET is_full = true`)

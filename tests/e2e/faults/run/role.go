@@ -28,6 +28,7 @@ type assignment struct {
 	Pool                                        int           // connections to the database
 	Clock                                       time.Duration // by which the process's clock is wrong
 	Database                                    string        // of engines; "" is Postgres
+	Quorum                                      bool          // the queue of the consumer tracking is a quorum queue
 }
 
 // roles are what a process may be. Each works until ctx ends, and calls ready when it has begun.

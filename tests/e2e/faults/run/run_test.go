@@ -19,7 +19,7 @@ func TestMain(m *testing.M) {
 	servicetest.VerifyTestMain(m)
 }
 
-// A3, A8, A19, B4, C5, C7: whatever breaks, every committed order has one effect of each consumer, in order
+// A3, A8, A19, B4, B15, C5, C7: whatever breaks, every committed order has one effect of each consumer, in order
 // where that is promised, and nothing is left behind. `make faults` does the same for longer, and has more
 // programs that are wrong: checks that find nothing in those would prove nothing.
 func TestA3_A8_A19_B4_C5_C7_FaultsBySeed(t *testing.T) {

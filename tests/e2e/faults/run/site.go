@@ -61,7 +61,7 @@ func newSite(ctx context.Context, t trial, common assignment) (s *site, err erro
 	if err != nil {
 		return s, err
 	}
-	if err := declareQueues(t.rabbitmq.URL, s.topics); err != nil {
+	if err := declareQueues(t.rabbitmq.URL, s.topics, common.Quorum); err != nil {
 		return s, err
 	}
 	// RabbitMQ answers a moment before new queues are in its log on disk, and it will crash.

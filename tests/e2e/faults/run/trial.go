@@ -33,7 +33,7 @@ func (t trial) run(ctx context.Context) int {
 	clock := time.Duration(random.Int64N(int64(48*time.Hour))) - 24*time.Hour
 	_, _ = fmt.Fprintf(t.out, "faults: seed %d, %s, the clock of %s-2 is wrong by %s\n", t.seed, t.lasts, producer, clock.Round(time.Minute))
 	count := newCounter()
-	found, err := t.try(ctx, assignment{Broken: t.broken, Clock: clock}, count)
+	found, err := t.try(ctx, assignment{Broken: t.broken, Clock: clock, Quorum: t.seed%2 == 0}, count)
 	_, _ = fmt.Fprintf(t.out, "%s\n", count)
 	if err != nil {
 		_, _ = fmt.Fprintf(t.out, "faults: seed %d: %v\n", t.seed, err)

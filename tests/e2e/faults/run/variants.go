@@ -23,6 +23,8 @@ type variant struct {
 	publishes bool
 	// noReceipt lets a process mark an accepted message as handled that has lost it to another one.
 	noReceipt bool
+	// noOrderingKey lets the consumer tracking handle the messages of a key in parallel.
+	noOrderingKey bool
 }
 
 const (
@@ -31,6 +33,7 @@ const (
 	recordedAfter    = "recorded-after"
 	publishedBefore  = "published-before-commit"
 	completedWithout = "completed-without-receipt"
+	unordered        = "no-ordering-key"
 )
 
 // variants are the negative controls, by the name that -broken takes.
@@ -41,6 +44,7 @@ var variants = map[string]variant{
 	recordedAfter:    {byHand: mistakes.RecordedAfter},
 	publishedBefore:  {publishes: true},
 	completedWithout: {noReceipt: true},
+	unordered:        {noOrderingKey: true},
 }
 
 func variantNames() []string { return slices.Sorted(maps.Keys(variants))[1:] }

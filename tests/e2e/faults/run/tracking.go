@@ -1,0 +1,48 @@
+package main
+
+import (
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+	amqp091 "github.com/rabbitmq/amqp091-go"
+
+	"github.com/watermill-inbox/watermill-inbox/router"
+)
+
+// ordersPerParcel is the number of consecutive orders of a producer's key that share an ordering
+// key in the consumer tracking. A run therefore has hundreds of keys, and a backlog has several
+// messages of each key in the prefetch window.
+const ordersPerParcel = 10
+
+// parcelOf returns the ordering key of the consumer tracking. It reads only the order's ID, which
+// the producers of earlier releases also send.
+func parcelOf(msg *message.Message) string {
+	key, rest, _ := strings.Cut(orderOf(msg).ID, "#")
+	var n int
+	_, _ = fmt.Sscanf(rest, "%d", &n) // the checks report an order that no producer committed
+	return fmt.Sprintf("%s/%d", key, n/ordersPerParcel)
+}
+
+// trackingArguments returns the queue arguments of the consumer tracking.
+func trackingArguments(quorum bool) amqp091.Table {
+	arguments := amqp091.Table{"x-single-active-consumer": true}
+	if quorum {
+		arguments["x-queue-type"] = "quorum"
+	}
+	return arguments
+}
+
+// trackingConfig sends every handler failure to the retry queue, so that later messages of the key
+// must wait behind it. The attempt limit is high, because the checks count a dead message as lost.
+func (s *stack) trackingConfig(batch int) router.SubscriberConfig {
+	cfg := router.SubscriberConfig{
+		Batch: batch,
+		Retry: router.Retry{Tries: 1, Pauses: []time.Duration{50 * time.Millisecond}, MaxAttempts: 1000},
+	}
+	if !s.noOrderingKey {
+		cfg.OrderingKey = parcelOf
+	}
+	return cfg
+}
