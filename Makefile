@@ -9,7 +9,10 @@ APIDIFF      := golang.org/x/exp/cmd/apidiff@v0.0.0-20261211212107-2c960c75c82f
 # SQLite's translated C code is excluded: its data is outside the Go heap, where the detector cannot see it, and
 # instrumenting it makes the tests several times slower.
 TRANSLATED := modernc.org/sqlite/lib modernc.org/libc/... modernc.org/memory
-RACE    ?= -race $(foreach package,$(TRANSLATED),'-gcflags=$(package)=-race=false -d=checkptr=0')
+# The project's own packages are compiled again in every new checkout. They compile faster without debug information,
+# which go test discards anyway, and the packages under tests/ also without inlining. The last matching flag wins.
+QUICK    = '-gcflags=$(LIBRARY)/...=-dwarf=false' '-gcflags=$(LIBRARY)/tests/...=-dwarf=false -l'
+RACE    ?= -race $(QUICK) $(foreach package,$(TRANSLATED),'-gcflags=$(package)=-race=false -d=checkptr=0')
 # A race-enabled process sleeps for a second at exit, and the tests start hundreds of processes.
 export GORACE ?= atexit_sleep_ms=0
 TIMEOUT ?= 40m

@@ -78,8 +78,11 @@ func effect(msg *message.Message, consumer string) error {
 func requireOnce(t *testing.T, db *sqlx.DB, consumer string, messages int) {
 	t.Helper()
 	effects := requireEffects(t, db, consumer, messages)
+	slices.Sort(effects) // the database may use another collation
 	for i := range messages {
-		require.Contains(t, effects, id(i), "lost=1")
+		if _, found := slices.BinarySearch(effects, id(i)); !found {
+			require.FailNow(t, "a message has no effect", "%s, %s: lost=1", consumer, id(i))
+		}
 	}
 	var rows int
 	require.NoError(t, db.Get(&rows, `SELECT count(*) FROM inbox_messages WHERE consumer = $1 AND state = 'p'`, consumer))

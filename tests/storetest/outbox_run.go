@@ -241,12 +241,12 @@ func renewedWhilePublishing(t *testing.T, b *outboxBench, lease time.Duration) b
 		return false
 	}
 	var taken []outboxstore.Claimed
-	within(t, patience, func() bool {
+	require.Eventually(t, func() bool {
 		claimed, err := b.second.Claim(context.Background(), request(10))
 		require.NoError(t, err)
 		taken = append(taken, claimed...)
 		return len(taken) > 0
-	}, "the lease ends at last")
+	}, patience, lease/10, "the lease ends at last")
 	assert.Equal(t, slow, taken[0].Lease.Seq)
 	return true
 }

@@ -1,6 +1,64 @@
 package storetest_test
 
-import "fmt"
+import (
+	"fmt"
+	"path/filepath"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/tests/services/servicetest"
+)
+
+// reusable is a database with the library's tables. Its pool stays open until the suite ends.
+type reusable struct {
+	pool  pool
+	reset func(testing.TB) // restores the state after the migration
+}
+
+// sqliteFiles returns a function that creates a SQLite database.
+func (d database) sqliteFiles(suite testing.TB, tables string) func(testing.TB) reusable {
+	return func(t testing.TB) reusable {
+		// No test crashes the machine, so commits need not wait for the disk.
+		p := d.connect(suite, "file:"+filepath.Join(suite.TempDir(), "test.db")+
+			"?_txlock=immediate&_pragma=busy_timeout(60000)&_pragma=journal_mode(WAL)&_pragma=foreign_keys(1)&_pragma=synchronous(OFF)")
+		p.run(t, tables)
+		return reusable{p, func(t testing.TB) {
+			// Newer tables come first, because they may reference older ones.
+			var script string
+			require.NoError(t, p.db.QueryRow(`SELECT group_concat(iif(name LIKE 'storetest%', 'DROP TABLE ', 'DELETE FROM ') || name, ';' ORDER BY rowid DESC)
+				FROM sqlite_schema WHERE type = 'table' AND name <> ?`, d.dialect.Names().Version).Scan(&script))
+			p.run(t, script)
+		}}
+	}
+}
+
+// postgresSchemas creates a Postgres database, and returns a function that creates a schema in it.
+func (d database) postgresSchemas(suite testing.TB, tables string) func(testing.TB) reusable {
+	if d.parts {
+		tables += partitioning
+	}
+	dsn := servicetest.PostgresDSN(suite)
+	var service role
+	if d.features.Restricted {
+		service = newRole(suite, dsn)
+	}
+	created := 0
+	return func(t testing.TB) reusable {
+		created++
+		schema := fmt.Sprint("schema_", created)
+		address := d.parameter(t, dsn, "search_path", schema)
+		script := "CREATE SCHEMA " + schema + ";\n" + tables
+		owner := d.connect(suite, address)
+		db := reusable{owner, func(t testing.TB) { owner.run(t, d.resetScript()) }}
+		if d.features.Restricted {
+			db.pool = d.connect(suite, service.enter(t, address, schema, script))
+		} else {
+			owner.run(t, script)
+		}
+		return db
+	}
+}
 
 // resetScript returns SQL that restores the current Postgres schema to its state after the
 // migration. TRUNCATE creates new files, so small tables are emptied with DELETE.

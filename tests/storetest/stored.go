@@ -155,7 +155,7 @@ func (b *storedBench) requireStored(t testing.TB, want inboxstore.Stored) {
 		got, err = b.Stored(context.Background(), consumer)
 		require.NoError(t, err)
 		return got == want
-	}, patience, time.Millisecond, "want %+v", want)
+	}, patience, 5*time.Millisecond, "want %+v", want)
 }
 
 // quick returns a subscriber configuration with short poll and retry intervals.

@@ -84,13 +84,16 @@ func holds(t *testing.T, b *storedBench, lease time.Duration) (held bool) {
 	b.take(t, parcel("first "+lease.String()), parcel("second "+lease.String()))
 	cfg := quick()
 	cfg.Lease = lease
+	cfg.Poll = lease / 10 // on SQLite, constant claims would keep the write lock from the renewals
 	messages, closeIt := subscribe(t, b.StoredStore, cfg)
 	first := receive(t, messages) // the second message waits for the only worker
 	_, err := b.handle(b.StoredStore, keyOf(t, first), func(context.Context) error { return errUndo })
 	if err != nil {
 		require.ErrorIs(t, err, errUndo)
 	}
-	others, stop := subscribe(t, b.second, quick())
+	rival := quick()
+	rival.Poll = cfg.Poll
+	others, stop := subscribe(t, b.second, rival)
 	select {
 	case other := <-others:
 		other.Nack()

@@ -1,20 +1,15 @@
 package storetest_test
 
 import (
-	"context"
 	"database/sql"
 	"fmt"
 	"net/url"
 	"os"
-	"path/filepath"
 	"slices"
 	"testing"
-	"time"
 
 	"github.com/jackc/pgx/v5"
-	"github.com/jackc/pgx/v5/pgxpool"
 	_ "github.com/jackc/pgx/v5/stdlib"
-	"github.com/jmoiron/sqlx"
 	_ "github.com/lib/pq"
 	"github.com/stretchr/testify/require"
 	_ "modernc.org/sqlite"
@@ -26,7 +21,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/tests/services/servicetest"
 	"github.com/watermill-inbox/watermill-inbox/tests/storetest"
 	"github.com/watermill-inbox/watermill-inbox/uow"
-	"github.com/watermill-inbox/watermill-inbox/uow/pgxuow"
 )
 
 func TestMain(m *testing.M) { servicetest.VerifyTestMain(m) }
@@ -146,21 +140,15 @@ func (d database) prepareSuite(t testing.TB) func(t testing.TB) *uow.UnitOfWork 
 	return d.prepare(t)
 }
 
-// prepare gives a function that makes an empty database with the library's tables. On Postgres that
-// is a schema, which costs far less than a database of its own and is as good: nothing in the suites
-// names one.
-func (d database) prepare(t testing.TB) func(t testing.TB) *uow.UnitOfWork {
+// prepare returns a function that provides an empty database with the library's tables. On Postgres,
+// that is a schema. The subtests of parent reuse databases together with their pools, because
+// starting a backend and filling its caches costs more than most subtests.
+func (d database) prepare(parent testing.TB) func(t testing.TB) *uow.UnitOfWork {
 	tables, err := migrate.Print(d.dialect)
-	require.NoError(t, err)
-	if d.driver == "sqlite" {
-		return func(t testing.TB) *uow.UnitOfWork {
-			return d.open(t, "file:"+filepath.Join(t.TempDir(), "test.db")+
-				"?_txlock=immediate&_pragma=busy_timeout(60000)&_pragma=journal_mode(WAL)&_pragma=foreign_keys(1)&_pragma=synchronous(OFF)", tables) // it waits for no disk: no machine ends here
-		}
-	}
+	require.NoError(parent, err)
 	if d.pooler {
 		// A pooler does not pass on a client's search_path, so all subtests use the schema public.
-		_, through := servicetest.PgBouncerDSN(t)
+		_, through := servicetest.PgBouncerDSN(parent)
 		next := tables
 		return func(t testing.TB) *uow.UnitOfWork {
 			script := next
@@ -168,28 +156,15 @@ func (d database) prepare(t testing.TB) func(t testing.TB) *uow.UnitOfWork {
 			return d.open(t, d.parameter(t, through, "connect_timeout", "60"), script)
 		}
 	}
-	if d.parts {
-		tables += partitioning
+	create := d.sqliteFiles
+	if d.driver != "sqlite" {
+		create = d.postgresSchemas
 	}
-	dsn := servicetest.PostgresDSN(t)
-	var service role
-	if d.features.Restricted {
-		service = newRole(t, dsn)
-	}
-	var schemas testutil.Reuse[string]
-	created := 0
+	newDatabase := create(parent, tables)
+	var reuse testutil.Reuse[reusable]
 	return func(t testing.TB) *uow.UnitOfWork {
-		var script string
-		schema := schemas.Take(t, func() string {
-			created++
-			script = fmt.Sprintf("CREATE SCHEMA schema_%d;\n%s", created, tables)
-			return fmt.Sprint("schema_", created)
-		}, func(string) { script = d.resetScript() })
-		address := d.parameter(t, dsn, "search_path", schema)
-		if d.features.Restricted {
-			return d.open(t, service.enter(t, address, schema, script), "")
-		}
-		return d.open(t, address, script)
+		db := reuse.Take(t, func() reusable { return newDatabase(t) }, func(db reusable) { db.reset(t) })
+		return d.unitOfWork(t, db.pool)
 	}
 }
 
@@ -206,47 +181,17 @@ func (d database) parameter(t testing.TB, dsn, name, value string) string {
 	return address.String()
 }
 
+// open runs the script tables on a new pool, which is closed when t ends.
 func (d database) open(t testing.TB, dsn, tables string) *uow.UnitOfWork {
-	if d.mode != 0 {
-		return d.openPool(t, dsn, tables)
-	}
-	db, err := sqlx.Open(d.driver, dsn)
-	require.NoError(t, err)
-	db.SetMaxIdleConns(20) // else Go closes most connections after each transaction
-	if d.features.SingleConnection {
-		db.SetMaxOpenConns(1)
-	}
-	t.Cleanup(func() {
-		testutil.RequireIdle(t, db)
-		require.NoError(t, db.Close())
-	})
-	_, err = db.Exec(tables)
-	require.NoError(t, err)
-	beginner := uow.SQL(db.DB, d.options...)
-	if d.sqlx {
-		beginner = uow.SQLX(db, d.options...)
-	}
-	return uow.New(beginner, d.dialect).WithIsolation(d.level)
+	p := d.connect(t, dsn)
+	p.run(t, tables)
+	return d.unitOfWork(t, p)
 }
 
-// openPool is open without database/sql.
-func (d database) openPool(t testing.TB, dsn, tables string) *uow.UnitOfWork {
-	config, err := pgxpool.ParseConfig(dsn)
-	require.NoError(t, err)
-	config.ConnConfig.DefaultQueryExecMode = d.mode
-	if d.features.SingleConnection {
-		config.MaxConns = 1
-	}
-	pool, err := pgxpool.NewWithConfig(context.Background(), config)
-	require.NoError(t, err)
-	t.Cleanup(func() {
-		// A connection that broke is closed a moment after it was given back; pgx tries for up to 15 s.
-		require.Eventually(t, func() bool { return pool.Stat().AcquiredConns() == 0 }, time.Minute, time.Millisecond, "a connection leaked")
-		pool.Close()
-	})
-	_, err = pool.Exec(context.Background(), tables)
-	require.NoError(t, err)
-	return uow.New(pgxuow.Pool(pool), d.dialect).WithIsolation(d.level)
+// unitOfWork returns a new unit of work on p, and fails t if it leaks a connection.
+func (d database) unitOfWork(t testing.TB, p pool) *uow.UnitOfWork {
+	t.Cleanup(func() { p.requireIdle(t) })
+	return uow.New(p.beginner, d.dialect).WithIsolation(d.level)
 }
 
 func TestUnitOfWork(t *testing.T) {

@@ -72,7 +72,9 @@ func environ(t *testing.T, remote string) []string {
 	repository.Run(t, remote, "git", "config", "--file", config, "url.file://"+remote+".insteadOf", "https://"+library)
 	private := path.Dir(library)
 	return slices.Concat(repository.Environ(), moduleCache(t), []string{
-		"GIT_CONFIG_GLOBAL=" + config, "GOWORK=off", "GOFLAGS=-buildvcs=false '-ldflags=-s -w'",
+		"GIT_CONFIG_GLOBAL=" + config, "GOWORK=off",
+		// Each version of the library is compiled again, which takes half as long without inlining and debug information.
+		"GOFLAGS=-buildvcs=false '-ldflags=-s -w' '-gcflags=" + library + "/...=-dwarf=false -l'",
 		"GONOPROXY=" + private, "GONOSUMDB=" + private, "GOVCS=" + private + ":git",
 	})
 }
