@@ -101,6 +101,7 @@ linters:
             - github.com/watermill-inbox/watermill-inbox/internal/health
             - github.com/watermill-inbox/watermill-inbox/internal/notify
             - github.com/watermill-inbox/watermill-inbox/outboxstore # accepted messages are a queue on its machinery
+            - github.com/watermill-inbox/watermill-inbox/internal/output
             - github.com/watermill-inbox/watermill-inbox/uow$
             - go.opentelemetry.io/otel$
             - go.opentelemetry.io/otel/attribute
@@ -117,6 +118,7 @@ linters:
             - github.com/ThreeDotsLabs/watermill/message
             - github.com/cenkalti/backoff/v5
             - github.com/watermill-inbox/watermill-inbox/dialect$ # the classes of errors in which uow answers
+            - github.com/watermill-inbox/watermill-inbox/internal/output
             - github.com/watermill-inbox/watermill-inbox/internal/connpool
             - github.com/watermill-inbox/watermill-inbox/inbox$
             - github.com/watermill-inbox/watermill-inbox/internal/logline

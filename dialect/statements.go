@@ -76,6 +76,7 @@ var known = map[string]contents{
 			// inbox_messages. After fence_bury marks it as dead, fence_bury_ledger deletes that
 			// row.
 			"fence_ledger", "fence_bury_ledger",
+			"fence_one", // faster variant of fence for a single row
 		},
 	},
 	"dead.sql": {
@@ -184,6 +185,9 @@ var ofQueues = []string{
 	// claim_marked is a variant of claim_bounded that skips the finished rows that an old snapshot
 	// retains (Postgres).
 	"claim_marked",
+	// last_number returns the sequence number that the session drew last. Without it, the messages
+	// that the handlers of a shared transaction return are inserted with one statement per handler.
+	"last_number",
 	"append_one",   // faster variant of append for a single row
 	"ledger",       // runs before append if a statement can write only one table (SQLite)
 	"before_find",  // frees messages with expired leases if find cannot do so itself

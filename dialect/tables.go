@@ -42,7 +42,7 @@ package dialect
 //		database.sql: drop_indexes (postgres), missing_indexes (postgres), notices (postgres), tables (postgres), warnings (postgres)
 //		dead.sql: failures, list_dead, replay, replay_failures, replay_ledger (mysql), unstage
 //		failures.sql: dead_errors, failing_errors
-//		fence.sql: fence (postgres, mysql), fence_bury (postgres, mysql), fence_bury_ledger (sqlite3), fence_ledger (sqlite3)
+//		fence.sql: fence (postgres, mysql), fence_bury (postgres, mysql), fence_bury_ledger (sqlite3), fence_ledger (sqlite3), fence_one (postgres)
 //		find.sql: find_holder, find_message
 //		inbox.sql: before_purge (postgres), begin (postgres), exists, faults (postgres), find, find_first, find_first_keyless (mysql), probe, purge
 //		inbox_cancel.sql: record
@@ -67,7 +67,7 @@ package dialect
 //		dead.sql: bury (mysql), consumers, discard_dead, list_dead, purge_rest, replay, replay_failures, replay_ledger
 //		edit.sql: edit, hold_dead, keep_as_was, read_as_was
 //		failures.sql: dead_errors
-//		fence.sql: fence, fence_bury, fence_bury_ledger (sqlite3), fence_ledger (sqlite3)
+//		fence.sql: fence, fence_bury, fence_bury_ledger (sqlite3), fence_ledger (sqlite3), fence_one (postgres)
 //		find.sql: find_former_holder, find_message
 //		inbox.sql: probe, purge, purge_stored
 //		inbox_cancel.sql: available (postgres), finish, lock, marks, purge, reschedule, sweep

@@ -60,13 +60,13 @@ func (s *Store) fence(ctx context.Context, keys []inbox.Key) ([]inbox.Outcome, e
 // complete marks messages as processed in the transaction of ctx, if their leases are still
 // current. It returns the row numbers of the messages that it marked.
 func (s *Store) complete(ctx context.Context, leases []outboxstore.Lease) (seqs map[int64]bool, err error) {
-	text, err := wireLeases(leases)
+	statement, args, err := s.fencing(leases)
 	if err != nil {
 		return nil, err
 	}
 	seqs = map[int64]bool{}
 	var path string
-	err = s.each(ctx, "fence", []any{text}, func(scan func(...any) error) error {
+	err = s.each(ctx, statement, args, func(scan func(...any) error) error {
 		var handled any // the row number, or text with the row number and the search path
 		if err := scan(&handled); err != nil {
 			return err
@@ -80,9 +80,19 @@ func (s *Store) complete(ctx context.Context, leases []outboxstore.Lease) (seqs 
 		return err
 	})
 	if err == nil && len(seqs) > 0 {
-		err = errors.Join(s.keepTables(ctx, path), s.second(ctx, "fence_ledger", text))
+		err = errors.Join(s.keepTables(ctx, path), s.second(ctx, "fence_ledger", args...))
 	}
 	return seqs, err
+}
+
+// fencing returns the name and arguments of the statement that marks the leased messages as
+// processed. fence_ledger takes the arguments of fence, so it rules out fence_one.
+func (s *Store) fencing(leases []outboxstore.Lease) (statement string, args []any, err error) {
+	if len(leases) == 1 && s.has("fence_one") && !s.has("fence_ledger") {
+		return "fence_one", []any{leases[0].Seq, leases[0].Receipt}, nil
+	}
+	text, err := wireLeases(leases)
+	return "fence", []any{text}, err
 }
 
 // wireLeases encodes leases as JSON, for use as a single statement parameter.

@@ -43,7 +43,7 @@ func (c SharedConfig) Validate() (err error) {
 // Shared returns a middleware that runs an ordinary handler for several messages in one shared
 // transaction. Messages that arrive while others are being handled are collected, and then handled
 // one after another with a single commit. With a [SharedStore], their inbox rows are also inserted
-// together.
+// together, and so are the messages that the handler returns.
 //
 // Shared replaces [UnitOfWork], [Inbox] and [Outbox], and provides the same guarantees for every
 // message. If store is nil or inboxstore.Disabled, every message gets a separate transaction.
@@ -72,14 +72,15 @@ func Shared(work *uow.UnitOfWork, store BatchStore, cfg SharedConfig) message.Ha
 	cfg.Inbox.setDefaults()
 	cfg.UnitOfWork.setDefaults()
 	return func(next message.HandlerFunc) message.HandlerFunc {
+		staging := next
 		if cfg.Outbox != nil {
-			next = Outbox(cfg.Outbox)(next)
+			staging = Outbox(cfg.Outbox)(next)
 		}
 		if store == nil {
-			return UnitOfWork(work, cfg.UnitOfWork)(next)
+			return UnitOfWork(work, cfg.UnitOfWork)(staging)
 		}
 		u := &unitOfWork{work: work, cfg: cfg.UnitOfWork, runsHandler: true}
-		alone := u.wrap(Inbox(store, cfg.Inbox)(next))
+		alone := u.wrap(Inbox(store, cfg.Inbox)(staging))
 		if _, forgets := store.(interface{ RemembersNothing() }); forgets || cfg.MaxMessages == 1 {
 			return alone
 		}

@@ -22,16 +22,20 @@ type sharer struct {
 	store        BatchStore
 	whole        SharedStore // store, if it can insert all inbox rows together; otherwise nil
 	cfg          SharedConfig
-	next         message.HandlerFunc // the handler, wrapped in Outbox if there is an outbox
+	next         message.HandlerFunc // the handler
 	alone        message.HandlerFunc // next in a separate transaction
 	inbox        *inboxMiddleware    // provides the metrics, logs and commit checks of Inbox
 	deadlines    *deadlines          // those of alone
 	failedBefore failedBefore
 
-	queue   // its mutex also guards the fields below
-	leaders map[*leader]bool
-	pace    time.Duration // moving average of the fastest handler run per transaction
-	rest    time.Time     // sharing is suspended until this time
+	queue    // its mutex also guards the fields below
+	leaders  map[*leader]bool
+	pace     time.Duration // moving average of the fastest handler run per transaction
+	rest     time.Time     // sharing is suspended until this time
+	measured bool          // pace has had its first sample
+	slots    int           // the pool's limit on handler transactions; 0 if it is unlimited or not yet known
+
+	outputRest time.Time // returned messages are inserted per message until this time
 
 	driver driverFit
 }
@@ -183,6 +187,14 @@ const (
 	// manyLeaders is the maximum number of concurrent shared transactions for I/O-bound handlers,
 	// such as those that use a remote database.
 	manyLeaders = 16
+	// mostLeaders replaces manyLeaders if the pool has a size limit that allows as many. A pool
+	// without a limit gives no indication of how many connections the server can spare.
+	mostLeaders = 32
+	// sampleSize limits the transactions of a backlog until the handler's duration is known. With a
+	// slow handler, a few full transactions would hold most messages while the pool is idle.
+	sampleSize = 8
+	// waitPerLeader is the handler time above waits for which one more transaction may run.
+	waitPerLeader = 40 * time.Microsecond
 	// waits is a threshold: a handler that takes at least this long counts as I/O-bound. A few
 	// statements on a local database take less time.
 	waits = 300 * time.Microsecond
@@ -191,14 +203,18 @@ const (
 // split returns how many transactions may run concurrently, and how many messages each should take.
 // more is the number of messages that are about to be queued.
 func (s *sharer) split(more int) (transactions, messages int) {
-	if s.pace < waits {
-		return fewLeaders, s.cfg.MaxMessages
-	}
-	transactions = int(min(s.pace/(waits/fewLeaders), manyLeaders))
 	all := len(s.waiting) + more
 	for l := range s.leaders {
 		all += l.taken
 	}
+	switch {
+	case !s.measured && all > s.cfg.MaxMessages:
+		return fewLeaders, min(s.cfg.MaxMessages, sampleSize)
+	case s.pace < waits:
+		return fewLeaders, s.cfg.MaxMessages
+	}
+	limit := min(max(s.slots, manyLeaders), mostLeaders)
+	transactions = int(min(fewLeaders+(s.pace-waits)/waitPerLeader, time.Duration(limit)))
 	return transactions, min(s.cfg.MaxMessages, (all+transactions-1)/transactions)
 }
 
@@ -268,8 +284,12 @@ func (s *sharer) pause(lost time.Duration) {
 
 // learn updates s.pace, the moving average of the handler's duration, with the fastest handler run
 // of a transaction. Slower runs are ignored, because they may include time spent waiting for a CPU.
-func (s *sharer) learn(quickest time.Duration) {
+// It also records the pool's current limit.
+func (s *sharer) learn(quickest time.Duration, slots int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.pace = (3*s.pace + quickest) / 4
+	if !s.measured {
+		s.pace, s.measured = quickest, true
+	}
+	s.pace, s.slots = (3*s.pace+quickest)/4, slots
 }

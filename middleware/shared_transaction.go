@@ -15,6 +15,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/connpool"
 	"github.com/watermill-inbox/watermill-inbox/internal/logline"
+	"github.com/watermill-inbox/watermill-inbox/internal/output"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -59,6 +60,12 @@ func (s *sharer) together(members []*member) (left []*member) {
 		if isPaused(err) {
 			return append(left, members...)
 		}
+		if errors.Is(err, errOutputTogether) && len(t.failed) == 0 {
+			t.logRolledBack(logSharedOutputSeparate, err)
+			s.separateOutput()
+			round-- // no message has failed, and the next round does not buffer
+			continue
+		}
 		if round == maxRounds || len(t.failed) == 0 {
 			if s.work.Class(err) == dialect.LockTimeout {
 				t.logRolledBack(logSharedLockTimeout, err)
@@ -91,6 +98,7 @@ type sharedTx struct {
 	slot      *connpool.Request
 	outcomes  []inbox.Outcome // one per member
 	apart     bool            // inbox rows are inserted one at a time
+	output    *output.Shared  // nil if returned messages are inserted per message
 	ran       []*member       // members whose handler has started
 	failed    []*member       // members whose handler has failed or has not returned yet
 	err       error           // the result of the last handler
@@ -125,6 +133,7 @@ func (t *sharedTx) transact() error {
 			return err
 		}
 		t.began = t.inbox.metrics.Stage.Since(ctx, t.began, first.key.Consumer)
+		t.bufferOutput(ctx)
 		for i, m := range t.members {
 			if t.apart {
 				err = t.begin(ctx, i)
@@ -142,6 +151,12 @@ func (t *sharedTx) transact() error {
 			if err = t.run(ctx, m); err != nil {
 				return err
 			}
+			if err = t.flush(false); err != nil {
+				return err
+			}
+		}
+		if err = t.flush(true); err != nil {
+			return err
 		}
 		for _, m := range t.ran {
 			if err := m.ctx.Err(); err != nil { // canceled while later messages were being handled
@@ -150,12 +165,13 @@ func (t *sharedTx) transact() error {
 			}
 		}
 		if len(t.ran) > 0 {
-			t.learn(t.quickest)
+			t.learn(t.quickest, t.slot.Limit())
 		}
 		return end(ctx)
 	})
 	switch {
 	case err == nil, t.committed:
+	case errors.Is(err, errOutputTogether) && first.ctx.Err() == nil: // the next round identifies the message
 	case dialect.Aborted(err):
 		// The database aborted the transaction, probably because a handler ignored a failed
 		// statement. The abort may not show until the next handler runs, so treat the last two
@@ -274,7 +290,7 @@ func (t *sharedTx) run(ctx context.Context, m *member) error {
 		}
 	}()
 	start := time.Now()
-	produced, err := t.next(m.msg)
+	produced, err := t.call(own, m.msg)
 	t.deadlines.recordTogether(m, start)
 	if took := time.Since(start); len(t.ran) == 1 || took < t.quickest {
 		t.quickest = took

@@ -100,6 +100,7 @@ func amend(ctx context.Context, store appender, storeErr error, a amendment) (re
 		return result, storeErr
 	}
 	if err = a.validate(); err == nil {
+		noteAmendment(a)
 		result, err = store.amendRow(ctx, a)
 	}
 	if err != nil {

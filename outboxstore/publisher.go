@@ -42,7 +42,11 @@ func (s *Store) Publisher(cfg ...PublisherConfig) message.Publisher {
 // Stage inserts messages into the outbox in the unit of work of ctx, ignoring any unit of work in
 // the messages' contexts. It treats duplicates as [Store.Publisher] does.
 func (s *Store) Stage(ctx context.Context, topic string, messages ...*message.Message) error {
-	return stage(ctx, s, envelopes(topic, messages, nil))
+	all := envelopes(topic, messages, nil)
+	if o := s.outputOf(ctx); o != nil {
+		return o.add(ctx, all)
+	}
+	return stage(ctx, s, all)
 }
 
 // appender is the subset of store methods that a publisher uses.

@@ -251,6 +251,9 @@ type located struct {
 	tables *tables
 }
 
+// OutboxSchema implements output.Pinned.
+func (l located) OutboxSchema() string { return l.at.schemas[l.tables.outbox] }
+
 func (l located) Exec(ctx context.Context, query string, args ...any) (int64, error) {
 	n, err := l.Conn.Exec(ctx, l.at.statement(query), args...)
 	l.tables.missed(err)

@@ -29,6 +29,24 @@ WITH g AS MATERIALIZED (
 )
 SELECT concat_ws(' ', seq, current_schemas(false)::text) FROM handled;
 
+-- Marks a single message as processed, with the same behavior and result as fence. It takes less
+-- server time, because it parses no JSON and needs no join for the lease token.
+--
+-- Arguments: $1 sequence number, $2 lease token.
+-- name: fence_one
+WITH handled AS (
+    UPDATE inbox_stored
+    SET state = 'processed', finished_at = now(), receipt = NULL, lease_owner = NULL, lease_until = NULL
+    WHERE seq = $1::bigint AND receipt = $2::text AND state = 'leased'
+    RETURNING seq, consumer, message_id
+), settled AS (
+    UPDATE inbox_messages AS m
+    SET state = 'p', recorded_at = now()
+    FROM handled AS h
+    WHERE m.consumer = h.consumer AND m.message_id = h.message_id AND m.state = 'a'
+)
+SELECT concat_ws(' ', seq, current_schemas(false)::text) FROM handled;
+
 -- Marks an accepted message as dead and returns its sequence number. It returns no row if the lease
 -- token is no longer current. It also deletes the message's inbox row, so that a replay or a new
 -- Accept of the message is not treated as a duplicate.

@@ -18,6 +18,11 @@
 SELECT nextval((SELECT pg_get_serial_sequence('outbox_messages', 'seq'))::regclass)
 FROM generate_series(1, $1::bigint);
 
+-- Returns the sequence number that this session drew last. It runs after reserve, in the same
+-- transaction, to find out whether the transaction has inserted a message since then.
+-- name: last_number
+SELECT currval(pg_get_serial_sequence('outbox_messages', 'seq')::regclass);
+
 -- Reports whether the sequence of outbox_messages is behind the highest sequence number in the
 -- table. This happens after the data is moved by logical replication.
 -- name: behind

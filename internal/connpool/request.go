@@ -57,6 +57,15 @@ func requestIn(ctx context.Context) *Request {
 	return r
 }
 
+// Limit returns how many transactions like r can be open on the pool. It returns 0 if there is no
+// limit, or if r has not been used yet.
+func (r *Request) Limit() int {
+	if r.gate == nil {
+		return 0
+	}
+	return r.limit(r.gate.stats().Size)
+}
+
 // limit returns the number of slots in a pool of the given size, or 0 if there is no limit.
 func (r *Request) limit(size int) int {
 	switch {

@@ -1,0 +1,126 @@
+package middleware_test
+
+import (
+	"context"
+	"database/sql"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/internal/connpool"
+	"github.com/watermill-inbox/watermill-inbox/middleware"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+// countingPool is a pool without a database that counts its open transactions.
+type countingPool struct {
+	uow.Beginner
+	uow.Conn
+	size int
+
+	mu         sync.Mutex
+	open, peak int
+}
+
+func (p *countingPool) Validate() error { return nil }
+
+func (p *countingPool) Gate() *connpool.Gate {
+	return connpool.For(p, func(p *countingPool) connpool.Stats { return connpool.Stats{Size: p.size} })
+}
+
+func (p *countingPool) Begin(context.Context, sql.TxOptions) (uow.Conn, error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.open++
+	p.peak = max(p.peak, p.open)
+	return p, nil
+}
+
+func (p *countingPool) Commit(context.Context) error {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.open--
+	return nil
+}
+
+// A21: a handler that waits for a remote database gets as many shared transactions as its pool
+// allows, and a fast handler gets few.
+func TestA21_SharedTransactionsFollowThePoolSize(t *testing.T) {
+	for _, test := range []struct {
+		size    int
+		handler time.Duration
+		want    int
+	}{
+		{24, 100 * time.Microsecond, 3},
+		{24, 1200 * time.Microsecond, 22},
+		{4, 1200 * time.Microsecond, 3},
+		{0, 1200 * time.Microsecond, 16},
+		{100, 3 * time.Millisecond, 32},
+	} {
+		t.Run(fmt.Sprint(test.size, " connections, ", test.handler), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				pool := &countingPool{size: test.size}
+				handle := middleware.Shared(uow.New(pool, dialect.SQLite), freshStore{}, middleware.SharedConfig{
+					Inbox: middleware.InboxConfig{Consumer: func(*message.Message) string { return "c" }},
+				})(func(*message.Message) ([]*message.Message, error) {
+					time.Sleep(test.handler)
+					return nil, nil
+				})
+				var all sync.WaitGroup
+				for worker := range 400 {
+					all.Go(func() {
+						for i := range 8 {
+							_, err := handle(message.NewMessageWithContext(t.Context(), fmt.Sprint(worker, "-", i), nil))
+							assert.NoError(t, err)
+						}
+					})
+				}
+				all.Wait()
+				require.Equal(t, test.want, pool.peak)
+			})
+		})
+	}
+}
+
+// A21: a backlog at startup does not wait in a few full transactions while the pool is idle.
+func TestA21_BacklogUsesThePoolFromTheStart(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		pool := &countingPool{size: 24}
+		var runs atomic.Int64
+		open := make(chan struct{})
+		handle := middleware.Shared(uow.New(pool, dialect.SQLite), freshStore{}, middleware.SharedConfig{
+			Inbox: middleware.InboxConfig{Consumer: func(*message.Message) string { return "c" }},
+		})(func(*message.Message) ([]*message.Message, error) {
+			<-open
+			time.Sleep(2 * time.Millisecond)
+			runs.Add(1)
+			return nil, nil
+		})
+		var all sync.WaitGroup
+		for worker := range 400 {
+			all.Go(func() {
+				for i := range 2 {
+					_, err := handle(message.NewMessageWithContext(t.Context(), fmt.Sprint(worker, "-", i), nil))
+					assert.NoError(t, err)
+				}
+			})
+			synctest.Wait()
+		}
+		close(open)
+		for runs.Load() < 100 {
+			time.Sleep(time.Millisecond)
+		}
+		pool.mu.Lock()
+		assert.Greater(t, pool.peak, 10)
+		pool.mu.Unlock()
+		all.Wait()
+	})
+}

@@ -1,0 +1,163 @@
+package outboxstore
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/output"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+// sharedOutput buffers the messages that the handlers of a shared transaction return. It implements
+// [output.Buffer].
+//
+// The buffer is never flushed while a handler runs, because the handler could roll the rows back to
+// a savepoint. Instead, Flush detects the operations that should have come after a buffered
+// message, and fails.
+type sharedOutput struct {
+	store *Store
+	tx    context.Context
+
+	rows, bytes int
+	marker      int64 // a sequence number reserved before the first keyed message; 0 if there is none
+
+	mu    sync.Mutex // other transactions call noteAmendment
+	calls [][]Envelope
+	err   error // if set, Flush fails
+}
+
+var (
+	errOutputOvertaken = errors.New("outboxstore: a handler wrote to the outbox after another had returned a message with an ordering key or idempotency key")
+	errOutputAmended   = errors.New("outboxstore: a returned message was canceled or rescheduled before it was inserted")
+)
+
+// sharedOutputs holds the *sharedOutput of every open transaction. It is global because a handler
+// can cancel a message through any Store and any context.
+var sharedOutputs sync.Map
+
+// noteAmendment makes Flush fail for each buffer that holds the message of a.
+func noteAmendment(a amendment) {
+	for key := range sharedOutputs.Range {
+		o := key.(*sharedOutput)
+		o.mu.Lock()
+		for _, call := range o.calls {
+			if slices.ContainsFunc(call, func(e Envelope) bool { return e.Topic == a.topic && e.Message.UUID == a.id }) {
+				o.err = errOutputAmended
+			}
+		}
+		o.mu.Unlock()
+	}
+}
+
+// outputOf returns the buffer for the messages that are staged with ctx. It returns nil if they must
+// be inserted immediately.
+func (s *Store) outputOf(ctx context.Context) *sharedOutput {
+	c, ok := ctx.(*output.Context)
+	if !ok || s.Validate() != nil || s.queue != nil || s.sql["last_number"] == "" || s.sql["reserve"] == "" {
+		return nil
+	}
+	tx := c.Shared.Transaction
+	// A later handler may change search_path, which must not affect the choice of the table.
+	if schema := s.outboxSchema(ctx); schema == "" || schema != s.outboxSchema(tx) {
+		return nil
+	}
+	if c.Shared.Buffer == nil {
+		o := &sharedOutput{store: s, tx: uow.Attach(withoutValues{tx}, tx)}
+		if s.work.AfterEnd(tx, func(bool) { sharedOutputs.Delete(o) }) != nil {
+			return nil
+		}
+		sharedOutputs.Store(o, nil)
+		c.Shared.Buffer = o
+	}
+	if o, ok := c.Shared.Buffer.(*sharedOutput); ok && o.store == s {
+		return o
+	}
+	return nil
+}
+
+// outboxSchema returns the schema that qualifies the outbox table in the transaction of ctx. It
+// returns "" if the name is unqualified, or if there is no transaction.
+func (s *Store) outboxSchema(ctx context.Context) string {
+	conn, err := s.work.StoreConn(ctx)
+	if err != nil {
+		return ""
+	}
+	if pinned, ok := conn.(output.Pinned); ok {
+		return pinned.OutboxSchema()
+	}
+	return s.work.Dialect().Names().Schema
+}
+
+// withoutValues hides the values of a shared transaction's context. The trace and the correlation ID
+// in it belong to the first message only.
+type withoutValues struct{ context.Context }
+
+func (withoutValues) Value(any) any { return nil }
+
+// add validates the envelopes of one handler, and buffers copies of them with their final metadata.
+func (o *sharedOutput) add(ctx context.Context, envelopes []Envelope) error {
+	if err := o.store.limits.check(envelopes); err != nil {
+		return err
+	}
+	var err error
+	if o.marker == 0 && slices.ContainsFunc(envelopes, func(e Envelope) bool { return e.OrderingKey != "" || e.IdempotencyKey != "" }) {
+		err = o.store.rows(ctx, "reserve", []any{1}, func(scan scanFunc) error { return scan(&o.marker) })
+	}
+	for i, e := range envelopes {
+		e = e.copy()
+		e.DueAt = e.dueAt()
+		e.Message.Metadata = storedMetadata(ctx, e.Message)
+		e.Message.SetContext(context.Background())
+		envelopes[i] = e
+		o.bytes += len(e.Message.Payload)
+	}
+	o.rows += len(envelopes)
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	// Flush reports a failed reservation, because an insert without the buffer would not need one.
+	o.calls, o.err = append(o.calls, envelopes), cmp.Or(o.err, err)
+	return nil
+}
+
+// Full implements [output.Buffer].
+func (o *sharedOutput) Full() bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.err != nil || o.rows >= chunkRows || o.bytes >= chunkBytes
+}
+
+// Flush implements [output.Buffer].
+func (o *sharedOutput) Flush() error {
+	o.mu.Lock()
+	calls, marker, err := o.calls, o.marker, o.err
+	o.calls, o.rows, o.bytes, o.marker = nil, 0, 0, 0
+	o.mu.Unlock()
+	if err != nil {
+		return err
+	}
+	// Every insert draws a sequence number, so this also detects inserts by triggers and plain SQL.
+	if marker != 0 {
+		var last int64
+		if err := o.store.rows(o.tx, "last_number", nil, func(scan scanFunc) error { return scan(&last) }); err != nil {
+			return fmt.Errorf("outboxstore: append: %w", err)
+		}
+		if last != marker {
+			return errOutputOvertaken
+		}
+	}
+	// Append compares an envelope with the earlier ones of its call even if they are not inserted,
+	// so calls that have a message ID or an idempotency key in common stay separate.
+	if all := slices.Concat(calls...); len(all) > 0 && len(newBatch(all, true).earlier) == 0 {
+		calls = [][]Envelope{all}
+	}
+	for _, call := range calls {
+		if err := stage(o.tx, o.store, call); err != nil {
+			return err
+		}
+	}
+	return nil
+}

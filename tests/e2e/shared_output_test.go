@@ -1,0 +1,254 @@
+package e2e
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+
+	"github.com/ThreeDotsLabs/watermill"
+	"github.com/ThreeDotsLabs/watermill/message"
+	"github.com/jmoiron/sqlx"
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	deliveries "github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/middleware"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+// outputFixture delivers groups of messages that each share one transaction. It runs in a synctest
+// bubble, so that the grouping does not depend on the machine's speed.
+type outputFixture struct {
+	t      *testing.T
+	admin  *sqlx.DB
+	routed context.Context // has the publish topic "out"
+	db     connected
+	outbox *outboxstore.Store
+	runs   int
+}
+
+// routedContext returns the context of a handler whose publish topic is "out".
+func routedContext(t *testing.T) context.Context {
+	r, err := message.NewRouter(message.RouterConfig{}, watermill.NopLogger{})
+	require.NoError(t, err)
+	in, seen := make(atHand, 1), make(chan context.Context, 1)
+	in <- message.NewMessage("a", nil)
+	close(in)
+	r.AddHandler("racer", "in", in, "out", nowhere{}, func(msg *message.Message) ([]*message.Message, error) {
+		seen <- context.WithoutCancel(msg.Context())
+		return nil, nil
+	})
+	require.NoError(t, r.Run(t.Context()))
+	return <-seen
+}
+
+// handler returns a function that delivers the space-separated IDs together, and returns the errors
+// by ID. A message whose ID starts with "c" has its ID as its correlation ID.
+func (f *outputFixture) handler(fn message.HandlerFunc) func(ids string) map[string]error {
+	var open chan struct{}
+	handle := middleware.Shared(f.db.work, inboxstore.New(f.db.work), middleware.SharedConfig{Inbox: racer, Outbox: f.outbox})(
+		func(msg *message.Message) ([]*message.Message, error) {
+			if msg.UUID == "gate" {
+				<-open
+				return nil, errPlanned
+			}
+			f.runs++
+			return fn(msg)
+		})
+	return func(ids string) map[string]error {
+		f.runs, open = 0, make(chan struct{})
+		var all sync.WaitGroup
+		var mu sync.Mutex
+		failed := map[string]error{}
+		for _, id := range strings.Fields("gate " + ids) {
+			msg := message.NewMessage(id, nil)
+			if id[0] == 'c' {
+				msg.Metadata.Set(deliveries.CorrelationKey, id)
+			}
+			msg.SetContext(&deliveries.Delivery{Context: f.routed, Message: msg, Original: deliveries.Capture(msg)})
+			all.Go(func() {
+				if _, err := handle(msg); err != nil && id != "gate" {
+					mu.Lock()
+					defer mu.Unlock()
+					failed[id] = err
+				}
+			})
+			synctest.Wait()
+		}
+		close(open)
+		all.Wait()
+		return failed
+	}
+}
+
+// column returns the rows of query, separated by spaces.
+func (f *outputFixture) column(query string) string {
+	var all []string
+	require.NoError(f.t, f.admin.Select(&all, query))
+	return strings.Join(all, " ")
+}
+
+func (f *outputFixture) stored() string {
+	return f.column(`SELECT message_id FROM outbox_messages ORDER BY seq`)
+}
+
+// inserts returns the number of rows of each committed insert into the outbox.
+func (f *outputFixture) inserts() string { return f.column(`SELECT n FROM inserts ORDER BY seq`) }
+
+func keyedEvent(ctx context.Context, id string) *message.Message {
+	event := message.NewMessageWithContext(ctx, id, []byte(`{}`))
+	outboxstore.SetOrderingKey(event, "key")
+	return event
+}
+
+func returnsEvent(msg *message.Message) ([]*message.Message, error) {
+	return message.Messages{message.NewMessage(msg.UUID, []byte(`{}`))}, nil
+}
+
+func returnsKeyedEvent(msg *message.Message) ([]*message.Message, error) {
+	return message.Messages{keyedEvent(msg.Context(), msg.UUID)}, nil
+}
+
+// A21, C1: a shared transaction inserts the returned messages with one statement, and the result is
+// the same as with one statement per handler.
+func TestA21_C1_OutputIsInsertedTogether(t *testing.T) {
+	cases := map[string]func(*testing.T, *outputFixture){
+		"one statement": func(t *testing.T, f *outputFixture) {
+			require.Empty(t, f.handler(returnsEvent)("c1 b c2"))
+			require.Equal(t, "3", f.inserts())
+			require.Equal(t, 3, f.runs)
+			require.Equal(t, "c1 none c2", f.column(`SELECT coalesce(metadata::json->>'correlation_id', 'none') FROM outbox_messages ORDER BY seq`))
+		},
+		"one statement with an ordering key": func(t *testing.T, f *outputFixture) {
+			require.Empty(t, f.handler(returnsKeyedEvent)("z a m"))
+			require.Equal(t, "3", f.inserts())
+			require.Equal(t, "z a m", f.stored())
+		},
+		"reused message": func(t *testing.T, f *outputFixture) {
+			event := message.NewMessage("", []byte{0})
+			require.Empty(t, f.handler(func(msg *message.Message) ([]*message.Message, error) {
+				event.UUID, event.Payload[0] = msg.UUID, msg.UUID[0]
+				return message.Messages{event}, nil
+			})("a b"))
+			require.Equal(t, "aa bb", f.column(`SELECT message_id || encode(payload, 'escape') FROM outbox_messages ORDER BY seq`))
+		},
+		"large output": func(t *testing.T, f *outputFixture) {
+			require.Empty(t, f.handler(func(msg *message.Message) (events []*message.Message, _ error) {
+				for i := range 500 {
+					events = append(events, keyedEvent(msg.Context(), fmt.Sprint(msg.UUID, i)))
+				}
+				return events, nil
+			})("a b d"))
+			require.Equal(t, "1000 500", f.inserts())
+			require.Equal(t, 3, f.runs)
+		},
+		"duplicates": func(t *testing.T, f *outputFixture) {
+			deliver := f.handler(func(msg *message.Message) ([]*message.Message, error) {
+				return message.Messages{message.NewMessage(msg.UUID[:1], nil)}, nil
+			})
+			require.Empty(t, deliver("a1 b1 a2"))
+			require.Empty(t, deliver("b2 d1"))
+			require.Equal(t, 2, f.runs)
+			require.Equal(t, "a b d", f.stored())
+		},
+		"invalid":  badOutput(message.NewMessage("large", make([]byte, outboxstore.DefaultMaxPayload+1)), outboxstore.ErrInvalid),
+		"conflict": badOutput(message.NewMessage("a", []byte(`other`)), outboxstore.ErrConflict),
+		"handler publishes": ownOutput(func(ctx context.Context, f *outputFixture) error {
+			return f.outbox.Publisher().Publish("out", keyedEvent(ctx, "own"))
+		}, "a own b d"),
+		"handler inserts with SQL": ownOutput(func(ctx context.Context, f *outputFixture) error {
+			conn, err := f.db.work.Conn(ctx)
+			if err == nil {
+				_, err = conn.Exec(ctx, `INSERT INTO outbox_messages (topic, message_id, ordering_key, payload, metadata, due_at) VALUES ('out', 'own', 'key', '', '{}', now())`)
+			}
+			return err
+		}, "a own b d"),
+		"handler publishes in a failed savepoint": ownOutput(func(ctx context.Context, f *outputFixture) error {
+			_ = f.db.work.Do(ctx, func(ctx context.Context) error {
+				return errors.Join(f.outbox.Publisher().Publish("out", keyedEvent(ctx, "own")), errPlanned)
+			})
+			return nil
+		}, "a b d"),
+		"handler cancels": func(t *testing.T, f *outputFixture) {
+			require.Empty(t, f.handler(func(msg *message.Message) ([]*message.Message, error) {
+				if msg.UUID == "b" {
+					_, err := outboxstore.New(f.db.work).Cancel(uow.Attach(context.Background(), msg.Context()), "out", "a")
+					return nil, err
+				}
+				return returnsEvent(msg)
+			})("a b d"))
+			require.Equal(t, "d", f.column(`SELECT message_id FROM outbox_messages WHERE state = 'pending'`))
+		},
+		"handler ignores a failed statement": func(t *testing.T, f *outputFixture) {
+			failed := f.handler(func(msg *message.Message) ([]*message.Message, error) {
+				if tx, err := uow.Tx[*sql.Tx](msg.Context()); assert.NoError(t, err) && msg.UUID == "a" {
+					_, _ = tx.Exec(`SELECT 1/0`)
+				}
+				return returnsEvent(msg)
+			})("a b d e")
+			require.Len(t, failed, 1)
+			require.Equal(t, "b d e", f.stored())
+		},
+	}
+	admin, dsn := openPostgresDSN(t)
+	_, err := admin.Exec(`CREATE TABLE inserts (seq serial, n bigint);
+		CREATE FUNCTION count_insert() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN INSERT INTO inserts (n) SELECT count(*) FROM added; RETURN NULL; END $$;
+		CREATE TRIGGER count_insert AFTER INSERT ON outbox_messages REFERENCING NEW TABLE AS added EXECUTE FUNCTION count_insert()`)
+	require.NoError(t, err)
+	routed := routedContext(t)
+	for name, run := range cases {
+		t.Run(name, func(t *testing.T) {
+			_, err := admin.Exec(`DELETE FROM inserts; DELETE FROM outbox_messages; DELETE FROM inbox_messages`)
+			require.NoError(t, err)
+			synctest.Test(t, func(t *testing.T) {
+				db := pqPrepared.open(t, dsn, 1)
+				db.work.Forwards()
+				run(t, &outputFixture{t: t, admin: admin, routed: routed, db: db, outbox: outboxstore.New(db.work)})
+			})
+		})
+	}
+}
+
+// badOutput checks that only the message that returns event fails.
+func badOutput(event *message.Message, want error) func(*testing.T, *outputFixture) {
+	return func(t *testing.T, f *outputFixture) {
+		failed := f.handler(func(msg *message.Message) ([]*message.Message, error) {
+			if msg.UUID == "bad" {
+				return message.Messages{message.NewMessage("valid", nil), event}, nil
+			}
+			return returnsEvent(msg)
+		})("a bad b")
+		require.Len(t, failed, 1)
+		require.ErrorIs(t, failed["bad"], want)
+		require.Equal(t, "a b", f.stored())
+		require.Equal(t, "a b", f.column(`SELECT message_id FROM inbox_messages ORDER BY 1`))
+	}
+}
+
+// ownOutput checks the order of an ordering key if the handler of "b" also calls write.
+func ownOutput(write func(context.Context, *outputFixture) error, want string) func(*testing.T, *outputFixture) {
+	return func(t *testing.T, f *outputFixture) {
+		deliver := f.handler(func(msg *message.Message) ([]*message.Message, error) {
+			if msg.UUID[0] == 'b' {
+				if err := write(msg.Context(), f); err != nil {
+					return nil, err
+				}
+			}
+			return returnsKeyedEvent(msg)
+		})
+		require.Empty(t, deliver("a b d"))
+		require.Equal(t, want, f.stored())
+
+		_, err := f.admin.Exec(`DELETE FROM outbox_messages`)
+		require.NoError(t, err)
+		require.Empty(t, deliver("a2 b2 d2"))
+		require.Equal(t, 3, f.runs, "the next transaction is not repeated")
+	}
+}
