@@ -128,6 +128,6 @@ func TestB7_GiveUpNamesMessagesThatNeverFailed(t *testing.T) {
 func TestB7_InboxChangesMentionPolling(t *testing.T) {
 	e := inboxInEveryState(t)
 	for _, command := range []string{"retry", "give-up", "replay"} {
-		require.Contains(t, e.run(t, "inbox", command, "5", "--yes").stderr, "notices the change by polling", command)
+		require.Contains(t, e.run(t, "inbox", command, "5", "--yes").stderr, "notices the change within about 5 seconds", command)
 	}
 }

@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 	"io"
@@ -74,7 +75,9 @@ func (w *wire) count(client, server net.Conn) {
 			return
 		}
 		const query, sync, flush = 'Q', 'S', 'H'
-		if started && (frame[0] == query || frame[0] == sync || frame[0] == flush) {
+		// No message waits for a notification, which is sent in the background after the commit.
+		background := bytes.Contains(frame, []byte("NOTIFY watermill_inbox"))
+		if started && !background && (frame[0] == query || frame[0] == sync || frame[0] == flush) {
 			w.asked.Add(1)
 		}
 		if _, err := server.Write(frame); err != nil {
