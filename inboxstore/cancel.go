@@ -162,11 +162,11 @@ func (s *Store) applyChange(ctx context.Context, tx optional.Tx, r changeRequest
 func (s *Store) wakeAfterCommit(ctx context.Context, consumer string) {
 	err := s.work.AfterEnd(ctx, func(committed bool) {
 		if committed {
-			s.wakeEverywhere(consumer)
+			s.wakeEverywhere(ctx, consumer)
 		}
 	})
 	if errors.Is(err, uow.ErrJoined) {
-		notify.Of(s.work).AnnounceUncommitted(consumer, rowformat.RetryQueue(consumer))
+		notify.Of(s.work).AnnounceUncommitted(ctx, consumer, rowformat.RetryQueue(consumer))
 	}
 }
 

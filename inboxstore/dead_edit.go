@@ -47,7 +47,7 @@ func (s *Store) EditDead(ctx context.Context, seq int64, m Edit) (Changed, error
 		return changed, fmt.Errorf("inboxstore: edit: %w", err)
 	}
 	changed.Changed = 1
-	s.wakeEverywhere(consumers[0])
+	s.wakeEverywhere(ctx, consumers[0])
 	return changed, nil
 }
 

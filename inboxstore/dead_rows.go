@@ -148,7 +148,7 @@ func scanDead(scan func(...any) error) (row DeadRow, err error) {
 // ordering key. A message that is no longer dead, or is a known duplicate, is not changed.
 func (s *Store) ReplayDead(ctx context.Context, seqs ...int64) (Changed, error) {
 	changed, consumers, err := s.operateDead(ctx, seqs, s.replay)
-	s.wakeEverywhere(consumers...)
+	s.wakeEverywhere(ctx, consumers...)
 	return changed, err
 }
 

@@ -134,7 +134,11 @@ func (p *poller) pollOnce(ctx context.Context, queues []*polledQueue) {
 	for timeutil.Sleep(ctx, max(p.interval, time.Second), done) {
 		wakeAll(p.snapshot())
 	}
-	if <-done; err != nil {
+	if ctx.Err() != nil { // lib/pq cannot interrupt a query on a dead connection
+		timeutil.Sleep(context.Background(), time.Second, done)
+		return
+	}
+	if err != nil {
 		due = queues
 	}
 	wakeAll(due)

@@ -26,10 +26,11 @@ func (s *Subscriber) watch(name string, queue outboxstore.Source) outboxstore.So
 	return queue
 }
 
-// Watch is called by the queue's forwarder. It calls wake when the queue may have due rows, until
-// stop is called. polled is false if the dialect has no shared poll.
-func (q watched) Watch(ctx context.Context, wake func()) (stop func(), polled bool) {
-	w := notify.Watcher{Queue: q.name, Wake: wake, Poll: wake, Local: q.Wake(), Logger: q.cfg.Logger}
+// Watch is called by the queue's forwarder. Until stop is called, it calls notified for a
+// notification, and wake when a poll finds that the queue may have due rows. polled is false if the
+// dialect has no shared poll.
+func (q watched) Watch(ctx context.Context, notified, wake func()) (stop func(), polled bool) {
+	w := notify.Watcher{Queue: q.name, Wake: notified, Poll: wake, Local: q.Wake(), Logger: q.cfg.Logger}
 	stopPolling := func() {}
 	if polled = q.store.has("poll"); polled {
 		w.Poll, stopPolling = q.store.poll(ctx, q.cfg.Poll, &polledQueue{q.name, wake})
@@ -40,13 +41,13 @@ func (q watched) Watch(ctx context.Context, wake func()) (stop func(), polled bo
 
 // wakeEverywhere wakes the subscribers of the consumers in this process and in others. Call it after
 // an operator's change has committed.
-func (s *Store) wakeEverywhere(consumers ...string) {
+func (s *Store) wakeEverywhere(ctx context.Context, consumers ...string) {
 	var queues []string
 	for _, consumer := range consumers {
 		wakeConsumer(s, consumer)
 		queues = append(queues, consumer, rowformat.RetryQueue(consumer))
 	}
 	if len(queues) > 0 {
-		notify.Of(s.work).Announce(queues...)
+		notify.Of(s.work).Announce(ctx, queues...)
 	}
 }

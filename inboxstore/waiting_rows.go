@@ -114,7 +114,7 @@ func (s *Store) RetryNow(ctx context.Context, seqs ...int64) (Changed, error) {
 	for i, queue := range queues {
 		consumers[i] = rowformat.Consumer(queue)
 	}
-	s.wakeEverywhere(consumers...)
+	s.wakeEverywhere(ctx, consumers...)
 	return changed, err
 }
 
@@ -134,7 +134,7 @@ func (s *Store) GiveUp(ctx context.Context, seqs ...int64) (Changed, error) {
 	total := Changed{Asked: len(seqs)}
 	consumers := map[string]bool{}
 	defer func() { // wake last, or blocked messages could be delivered before they are marked dead
-		s.wakeEverywhere(slices.Collect(maps.Keys(consumers))...)
+		s.wakeEverywhere(ctx, slices.Collect(maps.Keys(consumers))...)
 	}()
 	for _, seq := range seqs { // one transaction each, so that a locked message does not affect the others
 		var consumer string

@@ -35,7 +35,7 @@ func (s *Store) Erase(ctx context.Context, e inbox.Erasure) (inbox.EraseResult, 
 	x := &eraser{store: s, feature: s.optional.erase, Erasure: e}
 	err := x.run(uow.Detach(ctx))
 	if x.result.Canceled > 0 && !e.DryRun {
-		s.wakeEverywhere() // ordering keys may be unblocked
+		s.wakeEverywhere(ctx) // ordering keys may be unblocked
 	}
 	if err != nil {
 		return x.result, fmt.Errorf("outboxstore: erase: %w", err)

@@ -161,7 +161,7 @@ func (s *Store) list(ctx context.Context, f Filter, payload bool) (found []Row, 
 func (s *Store) Requeue(ctx context.Context, seqs ...int64) (Changed, error) {
 	changed, err := s.operate(ctx, "requeue", seqs)
 	if changed.Changed > 0 {
-		s.wakeEverywhere()
+		s.wakeEverywhere(ctx)
 	}
 	return changed, err
 }

@@ -54,7 +54,7 @@ func (s *Store) Edit(ctx context.Context, seq int64, m Edit) (Changed, error) {
 		return Changed{Asked: 1}, fmt.Errorf("outboxstore: edit: %w", s.explainNumber(err))
 	}
 	if changed.Changed > 0 {
-		s.wakeEverywhere()
+		s.wakeEverywhere(ctx)
 	}
 	return changed, nil
 }

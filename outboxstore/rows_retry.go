@@ -18,7 +18,7 @@ func (s *Store) RetryNow(ctx context.Context, seqs ...int64) (Changed, error) {
 	}
 	changed, err := s.operate(ctx, "hasten", seqs)
 	if changed.Changed > 0 {
-		s.wakeEverywhere()
+		s.wakeEverywhere(ctx)
 	}
 	return changed, err
 }

@@ -29,11 +29,11 @@ func (s *Store) afterCommit(ctx context.Context, rewind func()) error {
 		if committed {
 			rewind()
 			s.wake.signal()
-			notify.Of(s.work).AnnounceUnlessLocal(s.queueName(), s.wake)
+			notify.Of(s.work).AnnounceUnlessLocal(ctx, s.queueName(), s.wake)
 		}
 	})
 	if errors.Is(err, uow.ErrJoined) {
-		notify.Of(s.work).AnnounceUncommitted(s.queueName())
+		notify.Of(s.work).AnnounceUncommitted(ctx, s.queueName())
 		return nil
 	}
 	return err
@@ -41,9 +41,9 @@ func (s *Store) afterCommit(ctx context.Context, rewind func()) error {
 
 // wakeEverywhere wakes the forwarders in this process and in others. Call it after an operator's
 // change has committed.
-func (s *Store) wakeEverywhere() {
+func (s *Store) wakeEverywhere(ctx context.Context) {
 	s.WakeUp()
-	notify.Of(s.work).AnnounceUnlessLocal(s.queueName(), s.wake)
+	notify.Of(s.work).AnnounceUnlessLocal(ctx, s.queueName(), s.wake)
 }
 
 func (s *Store) queueName() string {

@@ -22,11 +22,13 @@ const (
 // A coalescer collects tokens and passes them to flush in the background. It runs a goroutine only
 // while tokens are arriving.
 type coalescer struct {
-	// flush receives the distinct tokens, or none if there were more than maxTokens.
-	flush   func(tokens []string)
+	// flush receives the context of the latest add, and the distinct tokens. It receives no tokens if
+	// there were more than maxTokens.
+	flush   func(ctx context.Context, tokens []string)
 	running sync.WaitGroup
 
 	mu      sync.Mutex
+	ctx     context.Context
 	pending map[string]int // how many more flushes include each token
 	flushed chan struct{}  // closed after the next flush; nil while no goroutine runs
 }
@@ -38,8 +40,9 @@ func (c *coalescer) add(ctx context.Context, times int, tokens ...string) <-chan
 	defer c.mu.Unlock()
 	if c.flushed == nil {
 		c.pending, c.flushed = map[string]int{}, make(chan struct{})
-		c.running.Go(func() { c.run(ctx) })
+		c.running.Go(c.run)
 	}
+	c.ctx = ctx
 	for _, token := range tokens {
 		if left, known := c.pending[token]; known || len(c.pending) <= maxTokens {
 			c.pending[token] = max(left, times)
@@ -48,29 +51,29 @@ func (c *coalescer) add(ctx context.Context, times int, tokens ...string) <-chan
 	return c.flushed
 }
 
-func (c *coalescer) run(ctx context.Context) {
+func (c *coalescer) run() {
 	for pause := minPause; ; pause = min(2*pause, maxPause) {
-		tokens, flushed := c.take()
+		ctx, tokens, flushed := c.take()
 		if flushed == nil {
 			return
 		}
 		if len(tokens) > maxTokens {
 			tokens = nil
 		}
-		c.flush(tokens)
+		c.flush(ctx, tokens)
 		close(flushed)
 		timeutil.Sleep(ctx, pause)
 	}
 }
 
-// take returns the tokens of the next flush, and the channel to close after it. If there are no
+// take returns the arguments of the next flush, and the channel to close after it. If there are no
 // tokens, the channel is nil and the caller must exit.
-func (c *coalescer) take() (tokens []string, flushed chan struct{}) {
+func (c *coalescer) take() (ctx context.Context, tokens []string, flushed chan struct{}) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if len(c.pending) == 0 {
-		c.flushed = nil
-		return nil, nil
+		c.ctx, c.flushed = nil, nil
+		return nil, nil, nil
 	}
 	for token := range c.pending {
 		tokens = append(tokens, token)
@@ -79,5 +82,5 @@ func (c *coalescer) take() (tokens []string, flushed chan struct{}) {
 		}
 	}
 	flushed, c.flushed = c.flushed, make(chan struct{})
-	return tokens, flushed
+	return c.ctx, tokens, flushed
 }

@@ -1,6 +1,7 @@
 package notify
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -21,7 +22,14 @@ const (
 	maxBackoff = 10 * time.Second
 )
 
-var errPooler = fmt.Errorf("%w through a connection pooler", errors.ErrUnsupported)
+// maxSilence is how long a connection is kept without a notification. A proxy can keep a connection
+// open after it has lost the server, and a listener cannot tell that from an idle database.
+const maxSilence = 2 * time.Minute
+
+var (
+	errPooler = fmt.Errorf("%w through a connection pooler", errors.ErrUnsupported)
+	errSilent = errors.New("no notification arrived")
+)
 
 // A listener keeps one connection listening, and passes its notifications to the watchers.
 type listener struct {
@@ -36,7 +44,7 @@ type listener struct {
 
 func newListener(cfg Config) *listener {
 	l := &listener{cfg: cfg, done: make(chan struct{}), watchers: map[string][]*Watcher{}}
-	l.incoming.flush = l.wake
+	l.incoming.flush = func(_ context.Context, tokens []string) { l.wake(tokens) }
 	return l
 }
 
@@ -71,7 +79,8 @@ func (l *listener) start(ctx context.Context) {
 func (l *listener) run(ctx context.Context) {
 	interrupted := false
 	for backoff := minBackoff; ; backoff = min(2*backoff, maxBackoff) {
-		err := l.cfg.Driver.Dedicated(ctx, func(conn Conn) error {
+		connecting, cancel := context.WithTimeout(ctx, maxSilence)
+		err := l.cfg.Driver.Dedicated(connecting, func(conn Conn) error {
 			if err := l.listen(ctx, conn); err != nil {
 				return err
 			}
@@ -82,9 +91,12 @@ func (l *listener) run(ctx context.Context) {
 			l.wake(nil) // for the rows that were committed while no connection was listening
 			return l.receive(ctx, conn)
 		})
+		cancel()
 		switch {
 		case ctx.Err() != nil:
 			return
+		case errors.Is(err, errSilent):
+			continue
 		case errors.Is(err, errors.ErrUnsupported):
 			logUnavailable.Log(l.logger(), watermill.LogFields{"cause": err.Error()})
 			return
@@ -102,6 +114,8 @@ func (l *listener) run(ctx context.Context) {
 // transaction mode would pass the notifications to its other clients, and pgx buffers those without
 // limit. Poolers are recognized by the process ID, which they make up.
 func (l *listener) listen(ctx context.Context, conn Conn) error {
+	ctx, cancel := context.WithTimeout(ctx, statementTimeout)
+	defer cancel()
 	direct, err := int64(1), error(nil)
 	if !l.cfg.Direct {
 		direct, err = conn.Exec(ctx, fmt.Sprintf("SELECT 1 WHERE pg_backend_pid() = %d", conn.PID))
@@ -118,13 +132,18 @@ func (l *listener) listen(ctx context.Context, conn Conn) error {
 	return err
 }
 
-// receive passes on notifications until the connection fails or ctx is canceled.
+// receive passes on notifications until the connection fails or stays silent, or ctx is canceled.
 func (l *listener) receive(ctx context.Context, conn Conn) error {
+	waiting, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	silence := time.AfterFunc(maxSilence, func() { cancel(errSilent) })
+	defer silence.Stop()
 	for {
-		payload, err := conn.Wait(ctx)
+		payload, err := conn.Wait(waiting)
 		if err != nil {
-			return err
+			return cmp.Or(context.Cause(waiting), err)
 		}
+		silence.Reset(maxSilence)
 		if tokens := strings.Fields(payload); len(tokens) == 0 {
 			l.incoming.add(ctx, 1, anyQueue)
 		} else if tokens = l.watched(tokens); len(tokens) > 0 {

@@ -26,8 +26,8 @@ const (
 	// payload is a space-separated list of queue tokens. An empty payload means all queues.
 	channel = "watermill_inbox"
 
-	sendTimeout = 5 * time.Second
-	// firstWait limits how long the caller waits for a Notifier's first notification.
+	statementTimeout = 5 * time.Second
+	// firstWait is the time from a Notifier's first announcement during which callers may wait.
 	firstWait = 250 * time.Millisecond
 	// repeats is how often a change in a joined transaction is announced. The growing pauses
 	// between notifications spread them over at least 75 ms.
@@ -40,8 +40,9 @@ type Driver interface {
 	Pool() any
 	// ExecOnPool runs a statement without arguments on the pool, outside any transaction.
 	ExecOnPool(ctx context.Context, statement string) error
-	// Dedicated opens a connection outside the pool and passes it to use. It returns an error that
-	// matches [errors.ErrUnsupported] if the driver cannot receive notifications.
+	// Dedicated opens a connection outside the pool and passes it to use. ctx limits only the
+	// connection attempt. The error matches [errors.ErrUnsupported] if the driver cannot receive
+	// notifications.
 	Dedicated(ctx context.Context, use func(Conn) error) error
 }
 
@@ -69,11 +70,12 @@ type Config struct {
 type Notifier struct {
 	cfg         Config
 	outgoing    coalescer
-	sent        atomic.Bool // a caller has waited for the first notification
 	unsupported atomic.Bool // the server has no NOTIFY, or this role may not use it
 
-	mu    sync.RWMutex
-	local map[<-chan struct{}]int // the number of watchers by Watcher.Local
+	mu        sync.RWMutex
+	local     map[<-chan struct{}]int // the number of watchers by Watcher.Local
+	waitUntil time.Time               // the end of firstWait
+	awaited   map[string]bool         // the tokens for which a caller has waited
 }
 
 // New returns a notifier. It does not connect to the database.
@@ -98,9 +100,12 @@ func Of(work interface{ notifier() *Notifier }) *Notifier { return work.notifier
 // Announce notifies the watchers of the queues in the background. Call it after the commit: NOTIFY
 // inside a transaction takes a server-wide lock until that transaction has committed.
 //
-// The first call waits briefly for its notification, so that a program that exits right after its
-// commit still wakes the receivers.
-func (n *Notifier) Announce(queues ...string) {
+// During [firstWait], the first call for each queue waits for its notification, so that a program
+// that exits right after its commit still wakes the receivers.
+//
+// The notification keeps the values of ctx, because the pool's hooks may require them. Canceling ctx
+// has no effect.
+func (n *Notifier) Announce(ctx context.Context, queues ...string) {
 	if n == nil || len(queues) == 0 || n.unsupported.Load() {
 		return
 	}
@@ -108,14 +113,32 @@ func (n *Notifier) Announce(queues ...string) {
 	for i, queue := range queues {
 		tokens[i] = n.token(queue)
 	}
-	if flushed := n.outgoing.add(context.Background(), 1, tokens...); !n.sent.Swap(true) {
-		timeutil.Sleep(context.Background(), firstWait, flushed)
+	ctx = context.WithoutCancel(ctx)
+	flushed := n.outgoing.add(ctx, 1, tokens...)
+	if limit := n.waitLimit(tokens); limit > 0 {
+		timeutil.Sleep(ctx, limit, flushed)
 	}
+}
+
+// waitLimit returns how long Announce may wait for the notification of the tokens.
+func (n *Notifier) waitLimit(tokens []string) (limit time.Duration) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if n.awaited == nil {
+		n.waitUntil, n.awaited = time.Now().Add(firstWait), map[string]bool{}
+	}
+	left := time.Until(n.waitUntil)
+	for _, token := range tokens {
+		if left > 0 && !n.awaited[token] {
+			n.awaited[token], limit = true, left
+		}
+	}
+	return limit
 }
 
 // AnnounceUnlessLocal is like Announce, but does nothing if the caller has signaled the channel
 // local and a watcher in this process receives from it.
-func (n *Notifier) AnnounceUnlessLocal(queue string, local <-chan struct{}) {
+func (n *Notifier) AnnounceUnlessLocal(ctx context.Context, queue string, local <-chan struct{}) {
 	if n == nil {
 		return
 	}
@@ -123,18 +146,18 @@ func (n *Notifier) AnnounceUnlessLocal(queue string, local <-chan struct{}) {
 	served := n.local[local] > 0
 	n.mu.RUnlock()
 	if !served {
-		n.Announce(queue)
+		n.Announce(ctx, queue)
 	}
 }
 
 // AnnounceUncommitted is like Announce for a transaction whose commit cannot be observed. It
 // repeats the notification for a short time, in which most transactions commit.
-func (n *Notifier) AnnounceUncommitted(queues ...string) {
+func (n *Notifier) AnnounceUncommitted(ctx context.Context, queues ...string) {
 	if n == nil || n.unsupported.Load() {
 		return
 	}
 	for _, queue := range queues {
-		n.outgoing.add(context.Background(), repeats, n.token(queue))
+		n.outgoing.add(context.WithoutCancel(ctx), repeats, n.token(queue))
 	}
 }
 
@@ -151,8 +174,8 @@ func (n *Notifier) token(queue string) string {
 }
 
 // send sends one notification. It is not retried, because the receivers also poll.
-func (n *Notifier) send(tokens []string) {
-	ctx, cancel := context.WithTimeout(context.Background(), sendTimeout)
+func (n *Notifier) send(ctx context.Context, tokens []string) {
+	ctx, cancel := context.WithTimeout(ctx, statementTimeout)
 	defer cancel()
 	if err := n.cfg.Driver.ExecOnPool(ctx, "NOTIFY "+channel+", '"+strings.Join(tokens, " ")+"'"); refused(err) {
 		n.unsupported.Store(true)

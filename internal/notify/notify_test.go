@@ -21,6 +21,8 @@ import (
 type server struct {
 	payloads chan string
 	err      error
+	opened   atomic.Int64 // the number of connections
+	stalled  atomic.Bool  // the next statement on a connection gets no answer
 
 	mu   sync.Mutex
 	sent []string
@@ -42,8 +44,14 @@ func (s *server) ExecOnPool(_ context.Context, statement string) error {
 }
 
 func (s *server) Dedicated(_ context.Context, use func(Conn) error) error {
+	s.opened.Add(1)
 	return use(Conn{
-		Exec: func(context.Context, string) (int64, error) { return 1, nil },
+		Exec: func(ctx context.Context, _ string) (int64, error) {
+			if s.stalled.Swap(false) {
+				<-ctx.Done()
+			}
+			return 1, ctx.Err()
+		},
 		Wait: func(ctx context.Context) (string, error) {
 			select {
 			case payload := <-s.payloads:
@@ -67,29 +75,35 @@ func (s *server) drain() (sent []string) {
 func TestC14_NotificationsAreCoalesced(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, n := newServer()
-		n.Announce(Outbox)
+		n.Announce(t.Context(), Outbox)
 		require.Len(t, s.payloads, 1, "the first call waits for its notification")
+		n.Announce(t.Context(), "shipping")
+		require.Len(t, s.payloads, 2, "so does the first call for another queue")
+		n.Announce(t.Context(), "shipping")
+		require.Len(t, s.payloads, 2)
 		s.drain()
 
 		for range 2000 {
-			n.Announce("billing")
+			n.Announce(t.Context(), "billing")
 			time.Sleep(time.Millisecond)
 		}
-		n.Announce("last")
+		start := time.Now()
+		n.Announce(t.Context(), "last")
+		require.Zero(t, time.Since(start), "no call waits after startup")
 		sent := s.drain()
 		require.InDelta(t, 44, len(sent), 2, "20 per second, after the shorter first pauses")
 		require.Contains(t, sent[len(sent)-1], n.token("last"))
 
-		n.AnnounceUncommitted("billing")
+		n.AnnounceUncommitted(t.Context(), "billing")
 		require.Len(t, s.drain(), repeats)
 
 		var queues []string
 		for i := range 2 * maxTokens {
 			queues = append(queues, strconv.Itoa(i))
 		}
-		n.Announce(queues[:maxTokens]...)
+		n.Announce(t.Context(), queues[:maxTokens]...)
 		require.Less(t, len(s.drain()[0]), 8000)
-		n.Announce(queues...)
+		n.Announce(t.Context(), queues...)
 		require.Equal(t, []string{""}, s.drain())
 	})
 }
@@ -110,9 +124,9 @@ func TestC14_OnlyTheAnnouncedQueueIsWoken(t *testing.T) {
 		}
 		stopBilling, stopShipping := watch("billing", &billing), watch("shipping", &shipping)
 
-		n.AnnounceUnlessLocal("billing", local)
+		n.AnnounceUnlessLocal(t.Context(), "billing", local)
 		require.Empty(t, s.drain())
-		n.AnnounceUnlessLocal("billing", make(chan struct{}))
+		n.AnnounceUnlessLocal(t.Context(), "billing", make(chan struct{}))
 		require.Len(t, s.drain(), 1)
 		require.Equal(t, []int64{1, 0}, []int64{billing.Load(), shipping.Load()})
 
@@ -125,8 +139,33 @@ func TestC14_OnlyTheAnnouncedQueueIsWoken(t *testing.T) {
 
 		stopBilling()
 		stopShipping()
-		n.AnnounceUnlessLocal("billing", local)
+		n.AnnounceUnlessLocal(t.Context(), "billing", local)
 		require.Len(t, s.drain(), 1)
+	})
+}
+
+func TestC14_SilentConnectionIsReplaced(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, n := newServer()
+		s.stalled.Store(true)
+		log := watermill.NewCaptureLogger()
+		var polls atomic.Int64
+		defer n.Watch(t.Context(), Watcher{Queue: "billing", Wake: func() {}, Poll: func() { polls.Add(1) }, Logger: log})()
+		counts := func() []int64 { return []int64{s.opened.Load(), polls.Load()} }
+
+		for range 4 {
+			time.Sleep(maxSilence / 2)
+			s.payloads <- n.token("shipping")
+		}
+		require.Equal(t, []int64{2, 1}, counts(), "only the stalled connection was replaced")
+
+		time.Sleep(maxSilence + time.Second)
+		require.Equal(t, []int64{3, 2}, counts())
+		require.Len(t, log.Captured()[watermill.InfoLogLevel], 2, "only the stall and its end are logged")
+
+		s.payloads <- ""
+		synctest.Wait()
+		require.Equal(t, []int64{3, 3}, counts(), "the new connection receives a notification for all queues")
 	})
 }
 
@@ -140,8 +179,8 @@ func TestC14_SendingStopsOnlyIfTheServerRefusesIt(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			s, n := newServer()
 			s.err = err
-			n.Announce(Outbox)
-			n.Announce(Outbox)
+			n.Announce(t.Context(), Outbox)
+			n.Announce(t.Context(), Outbox)
 			require.Len(t, s.drain(), want, err)
 		})
 	}

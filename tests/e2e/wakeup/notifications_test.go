@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgxpool"
 	"github.com/jackc/pgx/v5/stdlib"
 	"github.com/stretchr/testify/require"
 
@@ -31,7 +32,7 @@ func TestC14_CommitsWakeOtherProcessesAcrossAReconnect(t *testing.T) {
 			awaitListeners(t, db, 1)
 			p.exchange(s, "before-")
 
-			// No notification is sent for these, so only the reconnect can make the service find them.
+			// No notification is sent for these, as if it were lost with the connection.
 			silent := newProducer(t, uow.New(uow.SQL(db), dialect.Postgres).WithoutNotifications())
 			silent.accept(envelope("missed-in-"+name, ""))
 			silent.append(envelope("missed-out-"+name, ""))
@@ -88,6 +89,58 @@ func TestC14_OperatorsAndOtherProgramsWakeTheService(t *testing.T) {
 	s.await("in", "out")
 }
 
+// The claim that follows a notification resumes where the last claim stopped, so it skips this row.
+func TestC14_BackdatedMessageNeedsNoPoll(t *testing.T) {
+	t.Parallel()
+	dsn := servicetest.PostgresDSN(t)
+	db := migrated(t, dsn)
+	s := startService(t, uow.New(drivers["pq"](t, dsn), dialect.Postgres), never)
+	p := newProducer(t, uow.New(uow.SQL(db), dialect.Postgres))
+	awaitListeners(t, db, 1)
+	p.exchange(s, "")
+
+	old := envelope("old", "")
+	old.OccurredAt = time.Now().Add(-time.Hour)
+	p.accept(old)
+	p.append(old)
+	s.await("old", "old")
+}
+
+type tenantKey struct{}
+
+// A pool's hooks may require a context value, for example to select a tenant.
+func TestC14_NotificationKeepsTheContextValues(t *testing.T) {
+	t.Parallel()
+	dsn, tenants := servicetest.PostgresDSN(t), make(chan any, 100)
+	migrated(t, dsn)
+	cfg, err := pgxpool.ParseConfig(dsn)
+	require.NoError(t, err)
+	cfg.ConnConfig.Tracer = notifyTracer(func(ctx context.Context, _ *pgx.Conn) { tenants <- ctx.Value(tenantKey{}) })
+	pool, err := pgxpool.NewWithConfig(t.Context(), cfg)
+	require.NoError(t, err)
+	defer pool.Close()
+	p := newProducer(t, uow.New(pgxuow.Pool(pool), dialect.Postgres))
+	announces := func(tenant string, write func(ctx context.Context) (any, error)) {
+		t.Helper()
+		ctx, cancel := context.WithCancel(context.WithValue(t.Context(), tenantKey{}, tenant))
+		_, err := write(ctx)
+		cancel()
+		require.NoError(t, err)
+		require.Eventually(t, func() bool { return len(tenants) > 0 }, patience, time.Millisecond)
+		require.Equal(t, tenant, <-tenants)
+	}
+	later := envelope("later", "")
+	later.DueAt = time.Now().Add(never)
+	announces("append", func(ctx context.Context) (any, error) { return p.outbox.AppendOwn(ctx, later) })
+	announces("retry", func(ctx context.Context) (any, error) { return p.outbox.RetryNow(ctx, 1) })
+	announces("accept", func(ctx context.Context) (any, error) {
+		return p.inbox.AcceptOwn(ctx, inboxstore.Envelope{Consumer: "billing", Envelope: later})
+	})
+	require.NoError(t, p.inbox.Bury(t.Context(), inbox.Dead{Consumer: "billing", MessageID: "dead", Error: "declined", Topic: "orders", Payload: []byte("{}")}))
+	announces("replay", func(ctx context.Context) (any, error) { return p.inbox.ReplayAllDead(ctx, inboxstore.DeadFilter{}) })
+	announces("reschedule", func(ctx context.Context) (any, error) { return p.inbox.Reschedule(ctx, "billing", "later", time.Now()) })
+}
+
 // The repeated notifications can all precede a slow commit, so the test tries until one follows it.
 func TestC14_JoinedTransactionWakesTheService(t *testing.T) {
 	t.Parallel()
@@ -121,12 +174,12 @@ func TestC14_JoinedTransactionWakesTheService(t *testing.T) {
 	}
 }
 
-// notifyTracer reports the transaction status of the connection of each NOTIFY.
-type notifyTracer chan byte
+// notifyTracer is called before each NOTIFY.
+type notifyTracer func(context.Context, *pgx.Conn)
 
 func (n notifyTracer) TraceQueryStart(ctx context.Context, conn *pgx.Conn, data pgx.TraceQueryStartData) context.Context {
 	if strings.Contains(strings.ToLower(data.SQL), "notify") {
-		n <- conn.PgConn().TxStatus()
+		n(ctx, conn)
 	}
 	return ctx
 }
@@ -135,11 +188,11 @@ func (notifyTracer) TraceQueryEnd(context.Context, *pgx.Conn, pgx.TraceQueryEndD
 
 func TestC14_NotificationFollowsOnlyACommit(t *testing.T) {
 	t.Parallel()
-	dsn, sent := servicetest.PostgresDSN(t), make(notifyTracer, 10)
+	dsn, sent := servicetest.PostgresDSN(t), make(chan byte, 10)
 	migrated(t, dsn)
 	cfg, err := pgx.ParseConfig(dsn)
 	require.NoError(t, err)
-	cfg.Tracer = sent
+	cfg.Tracer = notifyTracer(func(_ context.Context, conn *pgx.Conn) { sent <- conn.PgConn().TxStatus() })
 	work := uow.New(uow.SQL(single(t, stdlib.OpenDB(*cfg))), dialect.Postgres)
 	p := newProducer(t, work)
 	for _, result := range []error{errors.New("roll back"), nil} {

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"path/filepath"
 	"strconv"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -85,6 +86,54 @@ func TestC14_IdleHandlersShareOnePoll(t *testing.T) {
 	})
 }
 
+// stalling blocks the shared poll until end is closed, as lib/pq does on a dead connection.
+type stalling struct {
+	uow.Beginner
+	end chan struct{}
+}
+
+func (s stalling) Begin(ctx context.Context, opts sql.TxOptions) (uow.Conn, error) {
+	conn, err := s.Beginner.Begin(ctx, opts)
+	if err != nil {
+		return nil, err
+	}
+	return stallingConn{conn, s.end}, nil
+}
+
+type stallingConn struct {
+	uow.Conn
+	end chan struct{}
+}
+
+func (c stallingConn) Query(ctx context.Context, query string, args ...any) (uow.Rows, error) {
+	if strings.HasPrefix(query, "SELECT g.key + 1") {
+		<-c.end
+	}
+	return c.Conn.Query(ctx, query, args...)
+}
+
+func TestC14_StalledPollBlocksNeitherDeliveryNorClose(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		db, end := openSQLite(t), make(chan struct{})
+		db.SetMaxOpenConns(2)
+		defer close(end)
+		store := inboxstore.New(uow.New(stalling{uow.SQL(db), end}, dialect.SQLite))
+		subscriber, err := inboxstore.NewSubscriber(store, inboxstore.SubscriberConfig{})
+		require.NoError(t, err)
+		messages, err := subscriber.Subscribe(t.Context(), "billing")
+		require.NoError(t, err)
+		time.Sleep(1500 * time.Millisecond)
+
+		newProducer(t, uow.New(uow.SQL(db), dialect.SQLite)).accept(envelope("1", ""))
+		(<-messages).Ack()
+
+		closed := make(chan error, 1)
+		go func() { closed <- subscriber.Close() }()
+		time.Sleep(5 * time.Second)
+		require.Len(t, closed, 1)
+	})
+}
+
 func TestC14_PollReturnsEveryQueueWithAClaimableRow(t *testing.T) {
 	t.Parallel()
 	t.Run("sqlite", func(t *testing.T) { checkPoll(t, openSQLite(t), dialect.SQLite) })
@@ -123,7 +172,7 @@ func checkPoll(t *testing.T, db *sql.DB, d dialect.Dialect) {
 		add("expired"+key, true, time.Millisecond, envelope("1", key))
 		add("running"+key, false, never, envelope("1", key))
 		add("scheduled"+key, false, 0, scheduled("1", key))
-		add(`Bestellung/"für" Köln`+key, true, 0, envelope("1", key))
+		add(`Bestellung/"für" Köln <📦>`+key, true, 0, envelope("1", key))
 		behind := []outboxstore.Envelope{envelope("due", key)}
 		for i := range 120 {
 			behind = append(behind, scheduled(strconv.Itoa(i), fmt.Sprint("a", i)))
