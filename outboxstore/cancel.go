@@ -174,13 +174,12 @@ func (s *Store) tryAmend(ctx context.Context, tx optional.Tx, a amendment) (inbo
 // commit.
 func (s *Store) amended(ctx context.Context, tx optional.Tx, a amendment, seq int64, key *string) error {
 	if !a.cancel {
-		return s.wakeAfterCommit(ctx, []Envelope{{Topic: a.topic, OrderingKey: value(key)}}, []int64{a.due.UnixMicro()}, s.scan.include(seq))
+		return s.wakeAfterCommit(ctx, []Envelope{{Topic: a.topic, OrderingKey: value(key)}}, []int64{a.due.UnixMicro()})
 	}
 	if _, err := tx.Exec(ctx, "mark", seq); err != nil || key == nil {
 		return err
 	}
 	return s.afterCommit(ctx, func() {
-		s.scan.include(seq)()
 		for _, scan := range s.scan.topicScans() { // the key's next row can have any topic
 			scan.enqueue([]string{*key})
 		}

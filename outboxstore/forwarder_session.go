@@ -25,7 +25,9 @@ type session struct {
 	excludedAt time.Time       // when a row of an excluded topic was last logged
 	pauseErr   error           // why the pauses could not be read before a publish; for RunOnce
 
-	addedWorkers int // see [session.adjustWorkers]
+	// See [session.adjustWorkers].
+	addedWorkers, successes int
+	backedOff               bool
 
 	writing sync.Mutex // serializes renewals and outcome writes, which lock rows in different orders
 	changed wake       // signaled when there are outcomes to write

@@ -19,6 +19,11 @@ const (
 // stay far from the timeout.
 const slowCallDivisor = 30
 
+// successesPerWorker is the number of quick successes that add one worker after the first failed or
+// slow call. A destination that limits concurrent requests refuses a call whenever the forwarder
+// exceeds that limit, and each refusal can count as a rejection of the message.
+const successesPerWorker = 64
+
 // chooseWorkers adapts an unset Workers to the publisher. It returns how many of the workers may
 // run only while publish calls succeed quickly. Call it before setDefaults.
 func (c *ForwarderConfig) chooseWorkers(publisher message.Publisher) (optional int) {
@@ -37,14 +42,14 @@ func (s *session) workerLimit() int {
 	return s.f.cfg.Workers - s.f.optionalWorkers + s.addedWorkers
 }
 
-// adjustWorkers updates the worker limit with the result of a publish call. A quick success adds a
-// worker, so the limit doubles with each round trip. Any other result halves the number of added
-// workers. The caller must hold s.mu.
+// adjustWorkers updates the worker limit with the result of a publish call. At first, each quick
+// success adds a worker, so the limit doubles with each round trip. Any other result halves the
+// number of added workers, and slows all later growth. The caller must hold s.mu.
 func (s *session) adjustWorkers(took time.Duration, err error) {
-	if err == nil && took <= s.f.cfg.PublishTimeout/slowCallDivisor {
-		s.addedWorkers = min(s.addedWorkers+1, s.f.optionalWorkers)
-	} else {
-		s.addedWorkers /= 2
+	if err != nil || took > s.f.cfg.PublishTimeout/slowCallDivisor {
+		s.addedWorkers, s.backedOff, s.successes = s.addedWorkers/2, true, 0
+	} else if s.successes++; !s.backedOff || s.successes == successesPerWorker {
+		s.addedWorkers, s.successes = min(s.addedWorkers+1, s.f.optionalWorkers), 0
 	}
 }
 

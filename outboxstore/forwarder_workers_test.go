@@ -154,7 +154,27 @@ func TestC6_DefaultWorkersShrinkDuringAnOutage(t *testing.T) {
 
 		time.Sleep(time.Minute)
 		peak, after, _ := g.take()
-		require.Equal(t, 64, peak)
+		require.Greater(t, peak, 8)
 		require.Equal(t, 600, before+after)
+	})
+}
+
+func TestC6_DefaultWorkersRarelyExceedTheLimitOfADestination(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		slots := make(chan struct{}, 10)
+		g := &gauged{call: func(msg *message.Message) error {
+			select {
+			case slots <- struct{}{}:
+				defer func() { <-slots }()
+				return distantBroker(msg)
+			default:
+				return outboxstore.Rejected(errors.New("too many concurrent requests"))
+			}
+		}}
+		forwardBacklog(t, g, 0, 600, 0)
+		time.Sleep(time.Minute)
+		_, published, failed := g.take()
+		require.Less(t, failed, 20)
+		require.Equal(t, 600, published)
 	})
 }

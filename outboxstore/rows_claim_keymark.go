@@ -62,19 +62,15 @@ func (m *keyMark) rewind(seq int64) {
 }
 
 // includeAppended makes the next claims find the new rows that have an ordering key, even if their
-// transaction took long. Call the returned function after the commit.
+// transaction took long. Call the returned function after the commit. Scans with a topic filter do
+// not need it, because they queue the affected keys.
 func (s *scans) includeAppended(results []Result) func() {
 	isNew := func(r Result) bool { return r.Outcome == Enqueued && r.Envelope.OrderingKey != "" }
 	first := slices.IndexFunc(results, isNew) // sequence numbers follow the order of the envelopes
 	if first < 0 {
 		return func() {}
 	}
-	return s.include(results[first].Seq)
-}
-
-// include returns a function that makes the next claims search for ordering keys from seq. Scans
-// with a topic filter do not need it, because they queue the affected keys.
-func (s *scans) include(seq int64) func() {
+	seq := results[first].Seq
 	return func() {
 		s.mu.Lock()
 		defer s.mu.Unlock()

@@ -34,7 +34,7 @@ UNION ALL
 SELECT CAST($2 AS BINARY), {key CAST($4 AS BINARY), 0x00, CAST($5 AS BINARY)}, '', NULL, 'k', CAST($3 AS BINARY) FROM DUAL WHERE $5 IS NOT NULL
 RETURNING 'fresh', '';
 
--- Like begin, for a message without an idempotency key. It avoids the cost of the UNION.
+-- Runs instead of begin for a message without an idempotency key. It avoids the cost of the UNION.
 -- name: begin_keyless
 INSERT INTO inbox_messages (consumer, message_id, tenant_id, state)
 VALUES (CAST($2 AS BINARY), CAST($3 AS BINARY), CAST($4 AS BINARY), 'p')
@@ -75,7 +75,7 @@ SELECT state, message_id FROM (
 ORDER BY state = 'l'
 LIMIT 1;
 
--- Like find_first, for a message without an idempotency key. It needs no temporary table.
+-- Runs instead of find_first for a message without an idempotency key. It needs no temporary table.
 -- name: find_first_keyless
 SELECT state, message_id FROM inbox_messages WHERE consumer = $1 AND message_id = $2;
 

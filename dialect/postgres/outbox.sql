@@ -185,6 +185,7 @@ SELECT set_config('jit', 'off', true), set_config('plan_cache_mode', 'force_gene
 -- microsecond from 1834 to 2106.
 --
 -- Dialects written for earlier releases have a statement named claim instead, which takes $1 to $9.
+-- If the file defines claim_marked, the library runs that statement instead of this one.
 -- name: claim_bounded
 WITH RECURSIVE scan AS (
     (SELECT o.ordering_key, o.seq, 1 AS passed, 0 AS found_before,
@@ -212,35 +213,40 @@ LEFT JOIN claimed ON true;
 -- Like claim_bounded, but the key scan ignores rows below a sequence number, the mark. The index
 -- applies that condition, so the scan does not fetch the finished rows that an old snapshot retains.
 --
--- The result has an additional last column: the lowest sequence number among the scanned heads that
--- are leased or due within a second, or NULL. The library derives the next mark from it.
+-- A row that committed late can be below the mark, so scan checks that each row is the head of its
+-- key. Comparing the key with >= keeps the planner on the ordering key index, and a condition on
+-- b.seq would make the check read all index entries of the key. The sort delays the checks until the
+-- key scan has flagged the dead index entries that it passed, so that they are not fetched twice.
+--
+-- The result has an additional last column: the lowest sequence number among the scanned heads, or
+-- NULL. The library derives the next mark from it. Heads that are not due count too, because the
+-- scan would otherwise read the index entry of every row that is queued behind them.
 --
 -- Arguments: those of claim_bounded, and $11 the mark, or -2^63 for none.
 -- name: claim_marked
-WITH RECURSIVE scan AS (
+WITH RECURSIVE keys AS (
     SELECT first.*, 1 AS passed, 0 AS found_before
     FROM ({next_key o.ordering_key >= $6::text AND (o.ordering_key > $6::text OR $6::text = '')}) AS first
     UNION ALL
     SELECT next.*, k.passed + 1, k.found_before + k.free::int
-    FROM scan AS k CROSS JOIN LATERAL ({next_key o.ordering_key > k.ordering_key}) AS next
+    FROM keys AS k CROSS JOIN LATERAL ({next_key o.ordering_key > k.ordering_key}) AS next
     WHERE k.passed < $7::int AND k.found_before + k.free::int < $4::int
+), scan AS (
+    SELECT k.seq, ($11::bigint < 0 OR k.seq = (
+        SELECT b.seq FROM outbox_messages AS b
+        WHERE b.state IN ('pending', 'leased') AND b.ordering_key >= k.ordering_key
+        ORDER BY b.ordering_key, b.seq LIMIT 1)) AS free
+    FROM (SELECT * FROM keys WHERE free ORDER BY seq OFFSET 0) AS k
 ), {lease}
-SELECT stop.ordering_key, claimed.*, (SELECT min(seq) FROM scan WHERE free OR soon)
-FROM (SELECT max(ordering_key) AS ordering_key FROM scan
+SELECT stop.ordering_key, claimed.*, (SELECT min(seq) FROM keys)
+FROM (SELECT max(ordering_key) AS ordering_key FROM keys
       WHERE passed >= $7::int OR found_before + free::int >= $4::int) AS stop
 LEFT JOIN claimed ON true;
 
 -- The first unfinished row, at or above the mark, of the first ordering key that meets the
--- condition {1}. The row is free only if its key has no unfinished row below the mark, such as a row
--- that committed late. Comparing the key with >= and <= keeps the planner on the ordering key index.
+-- condition {1}.
 -- part: next_key
-SELECT o.ordering_key, o.seq, {soon} AS soon,
-       (CASE o.state WHEN 'pending' THEN o.due_at <= now() ELSE o.lease_until < now() END
-        AND ($11::bigint < 0 OR (
-            SELECT b.seq FROM outbox_messages AS b
-            WHERE b.state IN ('pending', 'leased') AND b.seq < $11::bigint
-              AND b.ordering_key >= o.ordering_key AND b.ordering_key <= o.ordering_key
-            ORDER BY b.ordering_key, b.seq LIMIT 1) IS NULL)) AS free
+SELECT o.ordering_key, o.seq, (CASE o.state WHEN 'pending' THEN o.due_at <= now() ELSE o.lease_until < now() END) AS free
 FROM outbox_messages AS o
 WHERE o.state IN ('pending', 'leased') AND o.ordering_key IS NOT NULL AND o.seq >= $11::bigint AND {1}
 ORDER BY o.ordering_key, o.seq LIMIT 1
@@ -327,6 +333,8 @@ patterns AS MATERIALIZED (
 --   $1  topic filter as JSON (see encodeFilter in package outboxstore)
 --   $2  ordering key after which the search starts, or '' to start at the first key
 --   $3  maximum number of keys to return
+--
+-- If the file defines claimable_keys_marked, the library runs that statement instead of this one.
 -- name: claimable_keys
 WITH {patterns $1}
 SELECT o.ordering_key FROM (
@@ -341,12 +349,12 @@ ORDER BY o.ordering_key LIMIT $3::int;
 -- Like claimable_keys, but ignores the rows below the mark $4; see claim_marked. It can therefore
 -- return a key that an ignored row blocks, which claim_topics detects.
 --
--- The second column is the lowest sequence number among the heads so far that are leased or due
--- within a second. The last key always has a result row, with a NULL key if it cannot be claimed.
+-- The second column is the lowest sequence number among the heads so far. The last key always has a
+-- result row, with a NULL key if it cannot be claimed.
 -- name: claimable_keys_marked
 WITH {patterns $1}
 SELECT CASE WHEN claimable THEN ordering_key END, oldest FROM (
-    SELECT o.ordering_key, lead(false, 1, true) OVER upto AS last, min(o.seq) FILTER (WHERE {soon}) OVER upto AS oldest,
+    SELECT o.ordering_key, lead(false, 1, true) OVER upto AS last, min(o.seq) OVER upto AS oldest,
            {selected} AND (CASE o.state WHEN 'pending' THEN o.due_at <= now() ELSE o.lease_until < now() END) AS claimable
     FROM (SELECT DISTINCT ON (ordering_key) ordering_key, seq, topic, state, due_at, lease_until FROM outbox_messages
           WHERE state IN ('pending', 'leased') AND ordering_key IS NOT NULL AND ordering_key >= $2::text
@@ -356,10 +364,6 @@ SELECT CASE WHEN claimable THEN ordering_key END, oldest FROM (
 ) AS heads
 WHERE claimable OR last
 ORDER BY heads.ordering_key LIMIT $3::int;
-
--- Whether the unfinished row o is leased or due within a second, which is the lifetime of a mark.
--- part: soon
-(o.state = 'leased' OR o.due_at <= now() + interval '1 second')
 
 -- Like claim_bounded, but leases only the rows that a topic filter selects. An excluded row blocks
 -- the later rows of its ordering key. The statement examines the given ordering keys instead of

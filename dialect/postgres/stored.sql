@@ -186,7 +186,8 @@ AND (($12::text = '' OR {1}.topic = $12::text OR {any_topic {1}}) IS TRUE)
 --   $12  topic, or '' for any
 --
 -- Dialects written for earlier releases have a statement named claim instead, which takes $1 to $9
--- and the queue name.
+-- and the queue name. If the file defines claim_marked, the library runs that statement instead of
+-- this one.
 -- name: claim_bounded
 WITH RECURSIVE scan AS (
     (SELECT o.ordering_key, o.seq, 1 AS passed, 0 AS found_before,
@@ -216,28 +217,29 @@ LEFT JOIN claimed ON true;
 --
 -- Arguments: those of claim_bounded, and $13 the mark, or -2^63 for none.
 -- name: claim_marked
-WITH RECURSIVE scan AS (
+WITH RECURSIVE keys AS (
     SELECT first.*, 1 AS passed, 0 AS found_before
     FROM ({next_key o.ordering_key >= $6::text AND (o.ordering_key > $6::text OR $6::text = '')}) AS first
     UNION ALL
     SELECT next.*, k.passed + 1, k.found_before + k.free::int
-    FROM scan AS k CROSS JOIN LATERAL ({next_key o.ordering_key > k.ordering_key}) AS next
+    FROM keys AS k CROSS JOIN LATERAL ({next_key o.ordering_key > k.ordering_key}) AS next
     WHERE k.passed < $7::int AND k.found_before + k.free::int < $4::int
+), scan AS (
+    SELECT k.seq, ($13::bigint < 0 OR k.seq = (
+        SELECT b.seq FROM inbox_stored AS b
+        WHERE b.consumer = $11::text AND b.state IN ('accepted', 'leased') AND b.ordering_key >= k.ordering_key
+        ORDER BY b.ordering_key, b.seq LIMIT 1)) AS free
+    FROM (SELECT * FROM keys WHERE free ORDER BY seq OFFSET 0) AS k
 ), {lease}
-SELECT stop.ordering_key, claimed.*, (SELECT min(seq) FROM scan WHERE free OR soon)
-FROM (SELECT max(ordering_key) AS ordering_key FROM scan
+SELECT stop.ordering_key, claimed.*, (SELECT min(seq) FROM keys)
+FROM (SELECT max(ordering_key) AS ordering_key FROM keys
       WHERE passed >= $7::int OR found_before + free::int >= $4::int) AS stop
 LEFT JOIN claimed ON true;
 
 -- See next_key in outbox.sql.
 -- part: next_key
-SELECT o.ordering_key, o.seq, (o.state = 'leased' OR o.due_at <= now() + interval '1 second') AS soon,
-       (CASE o.state WHEN 'accepted' THEN o.due_at <= now() {or_duplicate o} ELSE o.lease_until < now() END {and_topic o} {and_in_order o}
-        AND ($13::bigint < 0 OR (
-            SELECT b.seq FROM inbox_stored AS b
-            WHERE b.consumer = $11::text AND b.state IN ('accepted', 'leased') AND b.seq < $13::bigint
-              AND b.ordering_key >= o.ordering_key AND b.ordering_key <= o.ordering_key
-            ORDER BY b.ordering_key, b.seq LIMIT 1) IS NULL)) AS free
+SELECT o.ordering_key, o.seq,
+       (CASE o.state WHEN 'accepted' THEN o.due_at <= now() {or_duplicate o} ELSE o.lease_until < now() END {and_topic o} {and_in_order o}) AS free
 FROM inbox_stored AS o
 WHERE o.consumer = $11::text AND o.state IN ('accepted', 'leased') AND o.ordering_key IS NOT NULL AND o.seq >= $13::bigint AND {1}
 ORDER BY o.ordering_key, o.seq LIMIT 1

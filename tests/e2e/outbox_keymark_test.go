@@ -131,9 +131,6 @@ func TestC8_KeyedClaimsSkipRowsThatASnapshotRetains(t *testing.T) {
 		defer func() { _ = report.Rollback() }()
 		_, err = report.Exec(`SELECT 1`)
 		require.NoError(t, err)
-		q.insert(q.db, "scheduled", "'scheduled'", 1) // must not hold the mark back
-		_, err = q.db.Exec(`UPDATE ` + q.table + ` SET due_at = now() + interval '1 day'`)
-		require.NoError(t, err)
 		q.advance("old", "'key-' || i % 100", 6000)
 
 		cost := func(id string) int {
@@ -204,4 +201,41 @@ func TestC3_KeyMarkIncludesTheBacklogOfABusyKey(t *testing.T) {
 		q.finish("message_id = 'busy1'")
 		require.Equal(t, []string{"busy2", "busy3"}, q.pass())
 	})
+}
+
+func TestC8_KeyedClaimsDoNotReadTheBacklogOfAKey(t *testing.T) {
+	for name, due := range map[string]string{"due": "now()", "blocked": "now() + interval '1 day'"} {
+		t.Run(name, func(t *testing.T) {
+			eachKeyedQueue(t, func(t *testing.T, q *keyedQueue) {
+				if !q.filter.All() {
+					t.Skip("a search with a topic filter reads every unfinished row")
+				}
+				q.insert(q.db, "old", "NULL", 300)
+				q.finish("true")
+				q.insert(q.db, "backlog", "repeat('k', 200)", 3000) // a long key fills more index pages
+				q.insert(q.db, "newer", "NULL", 300)
+				q.finish("ordering_key IS NULL AND finished_at IS NULL")
+				q.insert(q.db, "other", "'other'", 50)
+				_, err := q.db.Exec(`UPDATE ` + q.table + ` SET due_at = ` + due + ` WHERE message_id = 'backlog1'`)
+				require.NoError(t, err)
+
+				cost := func() int {
+					q.buffers = 0
+					claimed, err := q.Claim(t.Context(), outboxstore.ClaimRequest{Owner: "test", Limit: 3, PerKey: 1, Lease: time.Minute})
+					require.NoError(t, err)
+					require.NotEmpty(t, claimed)
+					for _, c := range claimed {
+						q.finish(fmt.Sprint("seq = ", c.Lease.Seq))
+					}
+					return q.buffers
+				}
+				cost()
+				cost() // flags the dead index entries that the setup left
+				marked := cost()
+				q.WakeUp()
+				unmarked := cost()
+				require.Less(t, marked, unmarked+40, "buffers of a claim")
+			})
+		})
+	}
 }
