@@ -188,6 +188,9 @@ var ofQueues = []string{
 	// last_number returns the sequence number that the session drew last. Without it, the messages
 	// that the handlers of a shared transaction return are inserted with one statement per handler.
 	"last_number",
+	// unmodified reports whether the outbox table is as the migrations created it. Inserting returned
+	// messages together also requires this statement.
+	"unmodified",
 	"append_one",   // faster variant of append for a single row
 	"ledger",       // runs before append if a statement can write only one table (SQLite)
 	"before_find",  // frees messages with expired leases if find cannot do so itself

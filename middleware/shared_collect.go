@@ -32,7 +32,7 @@ type sharer struct {
 	leaders  map[*leader]bool
 	pace     time.Duration // moving average of the fastest handler run per transaction
 	rest     time.Time     // sharing is suspended until this time
-	measured bool          // pace has had its first sample
+	measured bool          // a shared transaction has succeeded
 	slots    int           // the pool's limit on handler transactions; 0 if it is unlimited or not yet known
 
 	outputRest time.Time // returned messages are inserted per message until this time
@@ -284,12 +284,16 @@ func (s *sharer) pause(lost time.Duration) {
 
 // learn updates s.pace, the moving average of the handler's duration, with the fastest handler run
 // of a transaction. Slower runs are ignored, because they may include time spent waiting for a CPU.
-// It also records the pool's current limit.
-func (s *sharer) learn(quickest time.Duration, slots int) {
+// It also records the pool's current limit. ran is false if all messages were duplicates, which still
+// ends the sampling.
+func (s *sharer) learn(ran bool, quickest time.Duration, slots int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if !s.measured {
 		s.pace, s.measured = quickest, true
 	}
-	s.pace, s.slots = (3*s.pace+quickest)/4, slots
+	if ran {
+		s.pace = (3*s.pace + quickest) / 4
+	}
+	s.slots = slots
 }

@@ -31,7 +31,7 @@ func (t *sharedTx) bufferOutput(ctx context.Context) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.cfg.Outbox != nil && !t.apart && !time.Now().Before(t.outputRest) {
-		t.output = &output.Shared{Transaction: ctx}
+		t.output = &output.Shared{Transaction: ctx, Outbox: t.cfg.Outbox}
 	}
 }
 
@@ -49,11 +49,18 @@ func (t *sharedTx) call(ctx context.Context, msg *message.Message) ([]*message.M
 
 // flush inserts the buffered output. Before the last handler has run, it does so only if the buffer
 // is full.
-func (t *sharedTx) flush(last bool) error {
-	if t.output == nil || t.output.Buffer == nil || !last && !t.output.Buffer.Full() {
-		return nil
+//
+// If a handler has run ROLLBACK, the insert would commit by itself. The last flush therefore follows
+// the store's end function, and an earlier flush uses a savepoint. Both fail outside a transaction.
+func (t *sharedTx) flush(last bool) (err error) {
+	switch {
+	case t.output == nil || t.output.Buffer == nil:
+	case last:
+		err = t.output.Buffer.Flush()
+	case t.output.Buffer.Full():
+		err = t.work.Do(t.output.Transaction, func(context.Context) error { return t.output.Buffer.Flush() })
 	}
-	if err := t.output.Buffer.Flush(); err != nil {
+	if err != nil {
 		return fmt.Errorf("%w: %w", errOutputTogether, err)
 	}
 	return nil

@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/connpool"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -28,6 +29,7 @@ type countingPool struct {
 
 	mu         sync.Mutex
 	open, peak int
+	begun      int
 }
 
 func (p *countingPool) Validate() error { return nil }
@@ -40,6 +42,7 @@ func (p *countingPool) Begin(context.Context, sql.TxOptions) (uow.Conn, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.open++
+	p.begun++
 	p.peak = max(p.peak, p.open)
 	return p, nil
 }
@@ -122,5 +125,34 @@ func TestA21_BacklogUsesThePoolFromTheStart(t *testing.T) {
 		assert.Greater(t, pool.peak, 10)
 		pool.mu.Unlock()
 		all.Wait()
+	})
+}
+
+// duplicateStore reports every message as a duplicate, after a delay.
+type duplicateStore struct{ freshStore }
+
+func (duplicateStore) TryBegin(context.Context, inbox.Key) (inbox.Outcome, error) {
+	time.Sleep(10 * time.Microsecond)
+	return inbox.Duplicate, nil
+}
+
+// A21: duplicates fill their transactions, although no handler runs whose duration could be measured.
+func TestA21_BacklogOfDuplicatesFillsTransactions(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		pool := &countingPool{size: 24}
+		handle := middleware.Shared(uow.New(pool, dialect.SQLite), duplicateStore{}, middleware.SharedConfig{
+			Inbox: middleware.InboxConfig{Consumer: func(*message.Message) string { return "c" }},
+		})(func(*message.Message) ([]*message.Message, error) { return nil, assert.AnError })
+		var all sync.WaitGroup
+		for worker := range 400 {
+			all.Go(func() {
+				for i := range 4 {
+					_, err := handle(message.NewMessageWithContext(t.Context(), fmt.Sprint(worker, "-", i), nil))
+					assert.NoError(t, err)
+				}
+			})
+		}
+		all.Wait()
+		require.Less(t, pool.begun, 60)
 	})
 }

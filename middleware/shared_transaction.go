@@ -155,6 +155,9 @@ func (t *sharedTx) transact() error {
 				return err
 			}
 		}
+		if err = end(ctx); err != nil {
+			return err
+		}
 		if err = t.flush(true); err != nil {
 			return err
 		}
@@ -164,10 +167,8 @@ func (t *sharedTx) transact() error {
 				return err
 			}
 		}
-		if len(t.ran) > 0 {
-			t.learn(t.quickest, t.slot.Limit())
-		}
-		return end(ctx)
+		t.learn(len(t.ran) > 0, t.quickest, t.slot.Limit())
+		return nil
 	})
 	switch {
 	case err == nil, t.committed:

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/output"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -22,16 +23,17 @@ type sharedOutput struct {
 	store *Store
 	tx    context.Context
 
-	rows, bytes int
-	marker      int64 // a sequence number reserved before the first keyed message; 0 if there is none
+	bytes  int
+	marker int64 // a sequence number reserved before the first message with an ordering key, or 0
 
-	mu    sync.Mutex // other transactions call noteAmendment
-	calls [][]Envelope
-	err   error // if set, Flush fails
+	mu        sync.Mutex // other transactions call noteAmendment
+	envelopes []Envelope
+	err       error // if set, Flush fails
 }
 
 var (
-	errOutputOvertaken = errors.New("outboxstore: a handler wrote to the outbox after another had returned a message with an ordering key or idempotency key")
+	errOutputOvertaken = errors.New("outboxstore: a handler wrote to the outbox after another had returned a message with an ordering key")
+	errOutputDuplicate = errors.New("outboxstore: a returned message is a duplicate")
 	errOutputAmended   = errors.New("outboxstore: a returned message was canceled or rescheduled before it was inserted")
 )
 
@@ -44,10 +46,8 @@ func noteAmendment(a amendment) {
 	for key := range sharedOutputs.Range {
 		o := key.(*sharedOutput)
 		o.mu.Lock()
-		for _, call := range o.calls {
-			if slices.ContainsFunc(call, func(e Envelope) bool { return e.Topic == a.topic && e.Message.UUID == a.id }) {
-				o.err = errOutputAmended
-			}
+		if slices.ContainsFunc(o.envelopes, func(e Envelope) bool { return e.Topic == a.topic && e.Message.UUID == a.id }) {
+			o.err = errOutputAmended
 		}
 		o.mu.Unlock()
 	}
@@ -57,26 +57,55 @@ func noteAmendment(a amendment) {
 // be inserted immediately.
 func (s *Store) outputOf(ctx context.Context) *sharedOutput {
 	c, ok := ctx.(*output.Context)
-	if !ok || s.Validate() != nil || s.queue != nil || s.sql["last_number"] == "" || s.sql["reserve"] == "" {
+	if !ok || c.Shared.Outbox != any(s) || s.Validate() != nil || s.queue != nil ||
+		s.sql["last_number"] == "" || s.sql["reserve"] == "" || s.sql["unmodified"] == "" {
 		return nil
 	}
 	tx := c.Shared.Transaction
 	// A later handler may change search_path, which must not affect the choice of the table.
-	if schema := s.outboxSchema(ctx); schema == "" || schema != s.outboxSchema(tx) {
+	schema := s.outboxSchema(ctx)
+	if schema == "" || schema != s.outboxSchema(tx) {
 		return nil
 	}
-	if c.Shared.Buffer == nil {
-		o := &sharedOutput{store: s, tx: uow.Attach(withoutValues{tx}, tx)}
-		if s.work.AfterEnd(tx, func(bool) { sharedOutputs.Delete(o) }) != nil {
-			return nil
-		}
-		sharedOutputs.Store(o, nil)
-		c.Shared.Buffer = o
-	}
-	if o, ok := c.Shared.Buffer.(*sharedOutput); ok && o.store == s {
+	if o, ok := c.Shared.Buffer.(*sharedOutput); ok {
 		return o
 	}
-	return nil
+	unmodified, err := s.unmodified(ctx, schema)
+	if err == nil && !unmodified {
+		return nil
+	}
+	// Flush reports a failed check, because an insert without the buffer would not need one.
+	o := &sharedOutput{store: s, tx: uow.Attach(withoutValues{tx}, tx), err: err}
+	if s.work.AfterEnd(tx, func(bool) { sharedOutputs.Delete(o) }) != nil {
+		return nil
+	}
+	sharedOutputs.Store(o, nil)
+	c.Shared.Buffer = o
+	return o
+}
+
+// tableCheck is a cached result of [Store.unmodified].
+type tableCheck struct {
+	unmodified bool
+	until      time.Time
+}
+
+// tableCheckValid is short, because a migration can modify the table while handlers run.
+const tableCheckValid = time.Second
+
+// unmodified reports whether the outbox table in schema is as the migrations created it. Otherwise an
+// insert may depend on transaction settings, such as SET LOCAL, which a later handler can change.
+func (s *Store) unmodified(ctx context.Context, schema string) (bool, error) {
+	cached, _ := s.tableChecks.Load(schema)
+	if check, ok := cached.(tableCheck); ok && time.Now().Before(check.until) {
+		return check.unmodified, nil
+	}
+	check := tableCheck{until: time.Now().Add(tableCheckValid)}
+	if err := s.rows(ctx, "unmodified", nil, func(scan scanFunc) error { return scan(&check.unmodified) }); err != nil {
+		return false, err
+	}
+	s.tableChecks.Store(schema, check)
+	return check.unmodified, nil
 }
 
 // outboxSchema returns the schema that qualifies the outbox table in the transaction of ctx. It
@@ -104,7 +133,7 @@ func (o *sharedOutput) add(ctx context.Context, envelopes []Envelope) error {
 		return err
 	}
 	var err error
-	if o.marker == 0 && slices.ContainsFunc(envelopes, func(e Envelope) bool { return e.OrderingKey != "" || e.IdempotencyKey != "" }) {
+	if o.marker == 0 && slices.ContainsFunc(envelopes, func(e Envelope) bool { return e.OrderingKey != "" }) {
 		err = o.store.rows(ctx, "reserve", []any{1}, func(scan scanFunc) error { return scan(&o.marker) })
 	}
 	for i, e := range envelopes {
@@ -115,11 +144,10 @@ func (o *sharedOutput) add(ctx context.Context, envelopes []Envelope) error {
 		envelopes[i] = e
 		o.bytes += len(e.Message.Payload)
 	}
-	o.rows += len(envelopes)
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	// Flush reports a failed reservation, because an insert without the buffer would not need one.
-	o.calls, o.err = append(o.calls, envelopes), cmp.Or(o.err, err)
+	o.envelopes, o.err = append(o.envelopes, envelopes...), cmp.Or(o.err, err)
 	return nil
 }
 
@@ -127,14 +155,14 @@ func (o *sharedOutput) add(ctx context.Context, envelopes []Envelope) error {
 func (o *sharedOutput) Full() bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	return o.err != nil || o.rows >= chunkRows || o.bytes >= chunkBytes
+	return o.err != nil || len(o.envelopes) >= chunkRows || o.bytes >= chunkBytes
 }
 
 // Flush implements [output.Buffer].
 func (o *sharedOutput) Flush() error {
 	o.mu.Lock()
-	calls, marker, err := o.calls, o.marker, o.err
-	o.calls, o.rows, o.bytes, o.marker = nil, 0, 0, 0
+	envelopes, marker, err := o.envelopes, o.marker, o.err
+	o.envelopes, o.bytes, o.marker = nil, 0, 0
 	o.mu.Unlock()
 	if err != nil {
 		return err
@@ -149,15 +177,10 @@ func (o *sharedOutput) Flush() error {
 			return errOutputOvertaken
 		}
 	}
-	// Append compares an envelope with the earlier ones of its call even if they are not inserted,
-	// so calls that have a message ID or an idempotency key in common stay separate.
-	if all := slices.Concat(calls...); len(all) > 0 && len(newBatch(all, true).earlier) == 0 {
-		calls = [][]Envelope{all}
+	// The original of a duplicate may come from a later handler, which should have had the duplicate.
+	results, err := o.store.Append(o.tx, envelopes...)
+	if slices.ContainsFunc(results, func(r Result) bool { return r.Outcome != Enqueued }) {
+		return errOutputDuplicate
 	}
-	for _, call := range calls {
-		if err := stage(o.tx, o.store, call); err != nil {
-			return err
-		}
-	}
-	return nil
+	return err
 }

@@ -28,6 +28,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"sync"
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
@@ -54,6 +55,8 @@ type Store struct {
 	queue  *string // the name of the inbox queue within its table; nil for the outbox
 
 	optional optionalFeatures
+
+	tableChecks sync.Map // schema name to tableCheck
 }
 
 // New returns an outbox in the database of work. It does not connect to the database. Invalid

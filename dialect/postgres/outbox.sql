@@ -18,6 +18,19 @@
 SELECT nextval((SELECT pg_get_serial_sequence('outbox_messages', 'seq'))::regclass)
 FROM generate_series(1, $1::bigint);
 
+-- Reports whether outbox_messages has nothing that could make an insert depend on the transaction's
+-- settings, and whether the role can use its sequence. The migrations create 20 columns and 4 check
+-- constraints, and only constant defaults.
+-- name: unmodified
+SELECT c.relkind = 'r' AND NOT c.relrowsecurity AND c.relchecks = 4
+   AND (SELECT count(*) FROM pg_catalog.pg_attribute WHERE attrelid = c.oid AND attnum > 0 AND NOT attisdropped) = 20
+   AND NOT EXISTS (SELECT FROM pg_catalog.pg_trigger WHERE tgrelid = c.oid)
+   AND NOT EXISTS (SELECT FROM pg_catalog.pg_rewrite WHERE ev_class = c.oid)
+   AND NOT EXISTS (SELECT FROM pg_catalog.pg_attrdef WHERE adrelid = c.oid AND adbin::text NOT LIKE '{CONST %')
+   AND coalesce(has_sequence_privilege(pg_get_serial_sequence('outbox_messages', 'seq'), 'USAGE'), false)
+FROM pg_catalog.pg_class AS c
+WHERE c.oid = to_regclass('outbox_messages');
+
 -- Returns the sequence number that this session drew last. It runs after reserve, in the same
 -- transaction, to find out whether the transaction has inserted a message since then.
 -- name: last_number

@@ -9,7 +9,7 @@ import "context"
 type Buffer interface {
 	// Full reports whether the buffer must be flushed before the next handler runs.
 	Full() bool
-	// Flush inserts the messages and empties the buffer. It must be called outside any savepoint.
+	// Flush inserts the messages and empties the buffer. It must not be called while a handler runs.
 	//
 	// Flush fails if the result could differ from that of inserting each message as it was
 	// returned. After any error, the caller must roll back and run the handlers without a buffer.
@@ -20,12 +20,15 @@ type Buffer interface {
 type Shared struct {
 	// Transaction is a context that carries the whole transaction.
 	Transaction context.Context
+	// Outbox is the middleware's outbox. A store buffers only if it is that value, because a wrapper
+	// may depend on the inserted rows or on the insert's error.
+	Outbox any
 	// Buffer is nil until a store buffers a message.
 	Buffer Buffer
 }
 
 // Context permits a store's Stage method to buffer the messages in Shared. Contexts derived from it
-// do not, because a wrapper around the store may have opened a savepoint.
+// do not.
 type Context struct {
 	context.Context
 	Shared *Shared

@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 	"errors"
@@ -9,6 +10,7 @@ import (
 	"sync"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/ThreeDotsLabs/watermill"
 	"github.com/ThreeDotsLabs/watermill/message"
@@ -31,6 +33,7 @@ type outputFixture struct {
 	routed context.Context // has the publish topic "out"
 	db     connected
 	outbox *outboxstore.Store
+	stager middleware.Stager // replaces outbox in the middleware, if set
 	runs   int
 }
 
@@ -53,7 +56,7 @@ func routedContext(t *testing.T) context.Context {
 // by ID. A message whose ID starts with "c" has its ID as its correlation ID.
 func (f *outputFixture) handler(fn message.HandlerFunc) func(ids string) map[string]error {
 	var open chan struct{}
-	handle := middleware.Shared(f.db.work, inboxstore.New(f.db.work), middleware.SharedConfig{Inbox: racer, Outbox: f.outbox})(
+	handle := middleware.Shared(f.db.work, inboxstore.New(f.db.work), middleware.SharedConfig{Inbox: racer, Outbox: cmp.Or[middleware.Stager](f.stager, f.outbox)})(
 		func(msg *message.Message) ([]*message.Message, error) {
 			if msg.UUID == "gate" {
 				<-open
@@ -100,7 +103,38 @@ func (f *outputFixture) stored() string {
 }
 
 // inserts returns the number of rows of each committed insert into the outbox.
-func (f *outputFixture) inserts() string { return f.column(`SELECT n FROM inserts ORDER BY seq`) }
+func (f *outputFixture) inserts() string {
+	return f.column(`SELECT count(*) FROM outbox_messages GROUP BY xmin::text, cmin::text ORDER BY min(seq)`)
+}
+
+// alter runs the statement change, and runs undo when the test ends.
+func (f *outputFixture) alter(change, undo string) {
+	_, err := f.admin.Exec(change)
+	require.NoError(f.t, err)
+	f.t.Cleanup(func() {
+		_, err := f.admin.Exec(undo)
+		assert.NoError(f.t, err)
+	})
+}
+
+// exec runs query in the transaction of ctx.
+func (f *outputFixture) exec(ctx context.Context, query string) error {
+	conn, err := f.db.work.Conn(ctx)
+	if err == nil {
+		_, err = conn.Exec(ctx, query)
+	}
+	return err
+}
+
+// labelingOutbox is a wrapper that updates the rows that it has just inserted.
+type labelingOutbox struct{ f *outputFixture }
+
+func (o labelingOutbox) Stage(ctx context.Context, topic string, messages ...*message.Message) error {
+	if err := o.f.outbox.Stage(ctx, topic, messages...); err != nil {
+		return err
+	}
+	return o.f.exec(ctx, `UPDATE outbox_messages SET source = 'labeled'`)
+}
 
 func keyedEvent(ctx context.Context, id string) *message.Message {
 	event := message.NewMessageWithContext(ctx, id, []byte(`{}`))
@@ -164,11 +198,7 @@ func TestA21_C1_OutputIsInsertedTogether(t *testing.T) {
 			return f.outbox.Publisher().Publish("out", keyedEvent(ctx, "own"))
 		}, "a own b d"),
 		"handler inserts with SQL": ownOutput(func(ctx context.Context, f *outputFixture) error {
-			conn, err := f.db.work.Conn(ctx)
-			if err == nil {
-				_, err = conn.Exec(ctx, `INSERT INTO outbox_messages (topic, message_id, ordering_key, payload, metadata, due_at) VALUES ('out', 'own', 'key', '', '{}', now())`)
-			}
-			return err
+			return f.exec(ctx, `INSERT INTO outbox_messages (topic, message_id, ordering_key, payload, metadata, due_at) VALUES ('out', 'own', 'key', '', '{}', now())`)
 		}, "a own b d"),
 		"handler publishes in a failed savepoint": ownOutput(func(ctx context.Context, f *outputFixture) error {
 			_ = f.db.work.Do(ctx, func(ctx context.Context) error {
@@ -186,6 +216,49 @@ func TestA21_C1_OutputIsInsertedTogether(t *testing.T) {
 			})("a b d"))
 			require.Equal(t, "d", f.column(`SELECT message_id FROM outbox_messages WHERE state = 'pending'`))
 		},
+		"handler appends a returned message": func(t *testing.T, f *outputFixture) {
+			var outcome outboxstore.Outcome
+			require.Empty(t, f.handler(func(msg *message.Message) ([]*message.Message, error) {
+				if msg.UUID == "c1" {
+					return returnsEvent(msg)
+				}
+				results, err := f.outbox.Append(msg.Context(), outboxstore.FromMessage("out", message.NewMessage("c1", []byte(`{}`))))
+				if err == nil {
+					outcome = results[0].Outcome
+				}
+				return nil, err
+			})("c1 c2"))
+			require.Equal(t, outboxstore.AlreadyEnqueued, outcome)
+			require.Equal(t, "c1", f.column(`SELECT metadata::json->>'correlation_id' FROM outbox_messages`))
+		},
+		"handler rolls back":                  rolledBackOutput(1),
+		"handler rolls back and fills buffer": rolledBackOutput(1000),
+		"handler panics": func(t *testing.T, f *outputFixture) {
+			var panicked bool
+			require.Empty(t, f.handler(func(msg *message.Message) ([]*message.Message, error) {
+				if msg.UUID == "b" && !panicked {
+					panicked = true
+					panic(errPlanned)
+				}
+				return message.Messages{message.NewMessage(fmt.Sprint(msg.UUID, f.runs), nil)}, nil
+			})("a b d"))
+			require.Equal(t, "a3 d4 b5", f.stored())
+		},
+		"wrapped outbox": func(t *testing.T, f *outputFixture) {
+			f.stager = labelingOutbox{f}
+			require.Empty(t, f.handler(returnsEvent)("a b"))
+			require.Equal(t, "a b", f.column(`SELECT message_id FROM outbox_messages WHERE source = 'labeled' ORDER BY seq`))
+		},
+		"trigger": tenantOutput(`CREATE FUNCTION label() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN NEW.source = current_setting('app.tenant'); RETURN NEW; END $$;
+			CREATE TRIGGER label BEFORE INSERT ON outbox_messages FOR EACH ROW EXECUTE FUNCTION label()`, `DROP FUNCTION label CASCADE`, "source"),
+		"added column": tenantOutput(`ALTER TABLE outbox_messages ADD label text DEFAULT current_setting('app.tenant', true)`,
+			`ALTER TABLE outbox_messages DROP label`, "label"),
+		"changed default": tenantOutput(`ALTER TABLE outbox_messages ALTER last_error SET DEFAULT current_setting('app.tenant')`,
+			`ALTER TABLE outbox_messages ALTER last_error DROP DEFAULT`, "last_error"),
+		"added constraint": tenantOutput(`ALTER TABLE outbox_messages ADD CONSTRAINT own CHECK (message_id = current_setting('app.tenant')) NOT VALID`,
+			`ALTER TABLE outbox_messages DROP CONSTRAINT own`, "message_id"),
+		"row-level security": tenantOutput(`ALTER TABLE outbox_messages ENABLE ROW LEVEL SECURITY`,
+			`ALTER TABLE outbox_messages DISABLE ROW LEVEL SECURITY`, "message_id"),
 		"handler ignores a failed statement": func(t *testing.T, f *outputFixture) {
 			failed := f.handler(func(msg *message.Message) ([]*message.Message, error) {
 				if tx, err := uow.Tx[*sql.Tx](msg.Context()); assert.NoError(t, err) && msg.UUID == "a" {
@@ -198,21 +271,57 @@ func TestA21_C1_OutputIsInsertedTogether(t *testing.T) {
 		},
 	}
 	admin, dsn := openPostgresDSN(t)
-	_, err := admin.Exec(`CREATE TABLE inserts (seq serial, n bigint);
-		CREATE FUNCTION count_insert() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN INSERT INTO inserts (n) SELECT count(*) FROM added; RETURN NULL; END $$;
-		CREATE TRIGGER count_insert AFTER INSERT ON outbox_messages REFERENCING NEW TABLE AS added EXECUTE FUNCTION count_insert()`)
-	require.NoError(t, err)
 	routed := routedContext(t)
 	for name, run := range cases {
 		t.Run(name, func(t *testing.T) {
-			_, err := admin.Exec(`DELETE FROM inserts; DELETE FROM outbox_messages; DELETE FROM inbox_messages`)
+			_, err := admin.Exec(`DELETE FROM outbox_messages; DELETE FROM inbox_messages`)
 			require.NoError(t, err)
 			synctest.Test(t, func(t *testing.T) {
 				db := pqPrepared.open(t, dsn, 1)
 				db.work.Forwards()
 				run(t, &outputFixture{t: t, admin: admin, routed: routed, db: db, outbox: outboxstore.New(db.work)})
+				time.Sleep(time.Minute) // lets the notification goroutine exit
 			})
 		})
+	}
+}
+
+// tenantOutput checks that after a schema change, each row is inserted with the transaction settings
+// of its own handler. column must then equal the tenant.
+func tenantOutput(change, undo, column string) func(*testing.T, *outputFixture) {
+	return func(t *testing.T, f *outputFixture) {
+		deliver := f.handler(func(msg *message.Message) ([]*message.Message, error) {
+			if err := f.exec(msg.Context(), `SET LOCAL app.tenant = `+msg.UUID); err != nil {
+				return nil, err
+			}
+			return returnsEvent(msg)
+		})
+		require.Empty(t, deliver("x y"))
+		require.Equal(t, "2", f.inserts())
+
+		f.alter(`DELETE FROM outbox_messages; `+change, undo)
+		time.Sleep(time.Second) // the cached check of the table expires
+		require.Empty(t, deliver("a b"))
+		require.Equal(t, "a b", f.column(`SELECT `+column+` FROM outbox_messages ORDER BY seq`))
+		require.Equal(t, "1 1", f.inserts())
+		require.Equal(t, 2, f.runs)
+	}
+}
+
+// rolledBackOutput checks that buffered output is not stored after a handler has run ROLLBACK and
+// returned n messages. Outside a transaction, the insert would commit by itself.
+func rolledBackOutput(n int) func(*testing.T, *outputFixture) {
+	return func(t *testing.T, f *outputFixture) {
+		require.Empty(t, f.handler(func(msg *message.Message) (events []*message.Message, _ error) {
+			if f.runs != 2 {
+				return message.Messages{message.NewMessage(fmt.Sprint(msg.UUID, f.runs), nil)}, nil
+			}
+			for i := range n {
+				events = append(events, message.NewMessage(fmt.Sprint("rolled back ", i), nil))
+			}
+			return events, f.exec(msg.Context(), `ROLLBACK`)
+		})("a b"))
+		require.Equal(t, "a b", f.column(`SELECT left(message_id, 1) FROM outbox_messages ORDER BY 1 LIMIT 5`))
 	}
 }
 
