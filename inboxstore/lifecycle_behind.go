@@ -37,7 +37,7 @@ func (s *Store) Behind(ctx context.Context, p inbox.Postponed) (kept, waits bool
 		}
 	}
 	head, known := s.peekHead(ctx, p)
-	if known && head == "" && !how.Force && !how.KeepStored {
+	if known && head == "" && !how.Force && !how.KeepStored && !how.KeepIdentical {
 		return false, false, nil // the usual case takes one round trip
 	}
 	r := newRecord(ctx, p)
@@ -64,6 +64,11 @@ func (s *Store) block(ctx context.Context, r *record, how delivery.Queueing, tex
 	if how.KeepStored {
 		if seq, _, err := s.findRetryingOrDead(ctx, r); err != nil || seq != 0 {
 			return err == nil, false, err
+		}
+	}
+	if how.KeepIdentical {
+		if kept, err := s.storesIdentical(ctx, r); err != nil || kept {
+			return kept, false, err
 		}
 	}
 	head, err := s.head(ctx, r)
@@ -116,6 +121,20 @@ func (s *Store) findRetryingOrDead(ctx context.Context, r *record) (seq int64, d
 		return 0, false, err
 	}
 	return seq, true, nil
+}
+
+// storesIdentical reports whether r is retrying or dead; see [delivery.Queueing.KeepIdentical].
+func (s *Store) storesIdentical(ctx context.Context, r *record) (bool, error) {
+	for range 2 { // a retrying row can become dead between the two statements
+		seq, dead, err := s.findRetryingOrDead(ctx, r)
+		if err != nil || seq == 0 {
+			return false, err
+		}
+		if known, err := s.readContent(ctx, r, seq, dead); err != nil || known != nil {
+			return err == nil && known.isIdentical(r), err
+		}
+	}
+	return false, nil
 }
 
 // requireOwnID returns [delivery.ErrIDTaken] if a retrying or dead row has the message ID of r but
@@ -174,8 +193,14 @@ func (s *Store) readContent(ctx context.Context, r *record, seq int64, dead bool
 // message. Its content may differ if the stored ID is known to be final, or if an operator has
 // edited the stored message.
 func (r *record) isSameMessage(delivered *record) bool {
+	return r.origin.KeyConfirmed || !r.origin.Broker || r.isIdentical(delivered)
+}
+
+// isIdentical reports whether the stored record r has the content of a delivered message. It assumes
+// so if an operator has edited r.
+func (r *record) isIdentical(delivered *record) bool {
 	a, b := r.message, delivered.message
-	return r.origin.KeyConfirmed || r.origin.Edited || !r.origin.Broker ||
+	return r.origin.Edited ||
 		bytes.Equal(a.Payload, b.Payload) && maps.Equal(transport.StableMetadata(a.Metadata), transport.StableMetadata(b.Metadata))
 }
 

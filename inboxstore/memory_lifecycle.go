@@ -110,7 +110,7 @@ func (m *Memory) Behind(ctx context.Context, p inbox.Postponed) (kept, waits boo
 	defer m.mu.Unlock()
 	known := m.retryingOrDead(id)
 	switch head, row := m.head(p), m.rows[id]; {
-	case how.KeepStored && known != nil:
+	case known != nil && (how.KeepStored || how.KeepIdentical && known.isIdentical(newRecord(ctx, p))):
 		return true, false, nil
 	case head == "" && !how.Force, row != nil && row.processed():
 		return false, false, nil

@@ -36,7 +36,7 @@ type Postponer interface {
 // with the same ordering key. See [Postponer.Behind] for the results.
 func (t *turn) behind() (kept, waits bool, err error) {
 	overdue := t.record.delivery.Stored == nil && t.overdue.has(t.record.key.MessageID)
-	if t.policy.OrderingKey == "" && !overdue || !t.canQueue() {
+	if t.policy.OrderingKey == "" && !overdue && !t.record.delivery.KeepIdentical || !t.canQueue() {
 		return false, false, nil
 	}
 	how, line := delivery.Queueing{KeepFirst: t.ordered, KeepStored: overdue}, logOrderingLookupFailed
@@ -101,7 +101,7 @@ func (t *turn) queue(how delivery.Queueing) (kept, waits bool, err error) {
 		t.queuedID, r.details.Queueing = r.key.MessageID, how
 		kept, waits, err = t.postponer.Behind(delivery.WithDetails(t.ctx, r.details), r.postponed())
 	}
-	how.SharedID = !r.details.GeneratedID
+	how.SharedID, how.KeepIdentical = !r.details.GeneratedID, r.delivery.KeepIdentical
 	if behind(); errors.Is(err, delivery.ErrIDTaken) {
 		r.innerID, how.SharedID = r.contentDigest(), false
 		r = r.distinct()

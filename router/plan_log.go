@@ -115,7 +115,7 @@ func (p *plan) notices(cfg Config, store storeFeatures) (all []notice) {
 // neither Ordered nor Retry.Aside. Moving a failed message to the retry queue could then reorder
 // messages unexpectedly, so the router logs a warning.
 func (p *plan) doubtsOrdering() bool {
-	return p.transport.MayOrder && !p.transport.Inbox && p.retry.Aside == Auto && p.spec.cfg.Ordered == Auto
+	return !p.byKey && p.transport.MayOrder && !p.transport.Inbox && p.retry.Aside == Auto && p.spec.cfg.Ordered == Auto
 }
 
 func (p *plan) inFlightAdvice() watermill.LogFields {

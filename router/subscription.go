@@ -180,6 +180,7 @@ func (s *subscription) pass(ctx context.Context, msg *message.Message) bool {
 	}
 	if !p.FromInbox {
 		p.Hold, p.Rescue, p.CancelsAtDeadline = s.hold(msg), s.needsRescue(msg), s.plan.transport.CancelsAtDeadline
+		p.KeepIdentical = s.plan.byKey && transport.IsMarkedRedelivered(msg)
 		s.limitToAckDeadline(msg)
 	}
 	if msg.Context().Value(subscribeKey{}) != s.request {

@@ -71,6 +71,9 @@ type Pipeline struct {
 	// Rescue is set if the message must be stored in the inbox before it is handled, because it is
 	// close to the broker's delivery limit.
 	Rescue bool
+	// KeepIdentical is set for a redelivery from a subscriber that orders by key. If the inbox already
+	// stores the message, later messages may have run, so the handler must not run now.
+	KeepIdentical bool
 	// CancelsAtDeadline is set if the subscriber signals an overdue ack by canceling the message's
 	// context, instead of giving that context a deadline.
 	CancelsAtDeadline bool

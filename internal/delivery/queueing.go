@@ -36,6 +36,9 @@ type Queueing struct {
 	// KeepStored makes Behind return kept = true if the message is already in the retry queue or
 	// dead. The delivery is then acked without running the handler.
 	KeepStored bool
+	// KeepIdentical is like KeepStored, but applies only if the stored message has the same content,
+	// or an operator has edited it. A different message with the same ID is not dropped.
+	KeepIdentical bool
 	// SharedID is set if different messages may arrive with the same ID, which a middleware may
 	// later make unique. If a stored message has this ID but different content, Behind then returns
 	// [ErrIDTaken] instead of replacing it. The exception is a stored message whose ID is known to

@@ -41,13 +41,15 @@ type consumer struct {
 	halted context.Context // canceled when messages that wait in a lane must no longer start
 	halt   context.CancelFunc
 
-	suspended       atomic.Bool // the consumer is canceled, or not yet started, because of a pause
+	suspended       atomic.Bool // the consumer is canceled, or not yet started, because it must wait
 	closedToSuspend atomic.Bool // see suspendByClosing
 
 	ready       int  // the number of messages for scan to expect
 	loggedLimit bool // a message near the delivery limit has been logged
 
-	rescueBelow uint64 // deliveries with a lower tag are rescued too; see scan
+	// rescueUpTo is the highest tag that needs a rescue, if the subscription orders by key. Earlier
+	// messages are rescued too, because that message may wait for them.
+	rescueUpTo atomic.Uint64
 }
 
 // consume declares the topology and starts a consumer.
@@ -88,9 +90,6 @@ func (q *subscription) prefetch() int {
 }
 
 func (c *consumer) start() (err error) {
-	if err := c.checkFormerConsumer(); err != nil {
-		return err
-	}
 	defer c.connection.bound()()
 	cfg := c.subscriber.cfg
 	prefetch := c.prefetch()

@@ -1,9 +1,6 @@
 package rabbitmq
 
-import (
-	"errors"
-	"time"
-)
+import "time"
 
 // The broker can notice a lost connection later than the subscriber does. Until then, the former
 // consumer keeps its unacked messages, and a new consumer would receive their successors first.
@@ -13,33 +10,32 @@ import (
 // in which the broker detects missing heartbeats at the default interval of 10 seconds.
 const formerConsumerTimeout = time.Minute
 
-var errFormerConsumer = errors.New("rabbitmq: the queue may still have the consumer of the lost connection; waiting up to a minute for the broker to remove it, to keep the order of each key")
-
-// soleConsumer is the state of [consumer.checkFormerConsumer].
+// soleConsumer is the state of [consumer.mayHaveFormerConsumer].
 type soleConsumer struct {
 	was       bool      // the queue had no other consumer when the previous consumer started
 	waitUntil time.Time // zero unless the subscription is waiting
 }
 
-// checkFormerConsumer returns an error if a subscription that orders by key must not consume yet. A
-// queue with a single active consumer needs no check, because it makes the new consumer wait.
-func (c *consumer) checkFormerConsumer() error {
+// mayHaveFormerConsumer reports whether a subscription that orders by key must not consume yet. A
+// queue with a single active consumer needs no check, because it makes the new consumer wait. A
+// queue with several consumers has no order to keep.
+func (c *consumer) mayHaveFormerConsumer() (bool, error) {
 	if !c.byKey() || c.subscriber.cfg.Queue.Arguments["x-single-active-consumer"] == true {
-		return nil
+		return false, nil
 	}
 	defer c.connection.bound()()
 	queue, err := c.channel.QueueDeclarePassive(c.queue, false, false, false, false, nil)
 	if err != nil {
-		return err
+		return false, err
 	}
-	if c.sole.was && queue.Consumers > 0 {
+	if c.sole.was && queue.Consumers == 1 {
 		if c.sole.waitUntil.IsZero() {
 			c.sole.waitUntil = time.Now().Add(formerConsumerTimeout)
 		}
 		if time.Now().Before(c.sole.waitUntil) {
-			return errFormerConsumer
+			return true, nil
 		}
 	}
 	c.sole = soleConsumer{was: queue.Consumers == 0}
-	return nil
+	return false, nil
 }

@@ -20,9 +20,9 @@ import (
 //
 //   - A message waits in its key's lane until the previous message is acked.
 //   - A nacked message is delivered again from the process. If it were requeued, the prefetched
-//     messages with its key would overtake it.
-//   - Messages return to the broker only when the channel closes. That requeues them in order,
-//     before a standby consumer becomes active.
+//     messages with its key would overtake it. See [consumer.failed] for the exceptions.
+//   - Waiting messages return to the broker only when the channel closes. That requeues them in
+//     order, before a standby consumer becomes active.
 
 const (
 	// keyedPrefetch is the prefetch count per in-flight slot. Messages that wait for their key use up
@@ -48,24 +48,31 @@ type keyed struct {
 	key      string
 	arrived  time.Time
 	unread   *delivery.Unreadable
-	rescue   bool
+	counted  int64 // the delivery count that the broker has reported
+	failures int64 // failed deliveries from the process, which the broker has not counted
 	nacked   bool
 	detach   func() // tells the consumer that the message no longer needs the channel
 }
 
-// enqueue adds a message to its lane without blocking. The prefetch count limits the number of
-// waiting messages.
+// enqueue adds a message to its lane. The prefetch count limits the number of waiting messages.
 func (c *consumer) enqueue(d amqp.Delivery, msg *message.Message, unread *delivery.Unreadable) {
 	transport.MarkRedelivered(msg, d.Redelivered)
 	k := &keyed{
 		template: msg, tag: d.DeliveryTag, arrived: time.Now(), unread: unread,
-		rescue: c.needsRescue(d) || d.DeliveryTag < c.rescueBelow, detach: sync.OnceFunc(c.handed.Done),
+		counted: deliveryCount(d), detach: sync.OnceFunc(c.handed.Done),
 	}
 	if unread == nil {
 		k.key = c.keyOf(msg)
 	}
-	if k.rescue {
+	if c.needsRescue(d) {
+		c.rescueUpTo.Store(max(c.rescueUpTo.Load(), k.tag))
+	}
+	// Rescues go first. A later message could take their slots, or crash the process, while they
+	// wait in their lanes.
+	if k.tag <= c.rescueUpTo.Load() {
 		c.trackRescue(msg)
+	} else if c.awaitRescued(); c.channel.IsClosed() {
+		c.halt()
 	}
 	c.acks.handed(k.tag)
 	c.handed.Add(1)
@@ -124,10 +131,7 @@ func (c *consumer) deliverOnce(k *keyed) (delay time.Duration, again bool) {
 		if givenBack.Load() {
 			return minRedeliveryDelay, true
 		}
-		if !c.subscriber.cfg.Consume.NoRequeueOnNack && !k.unread.Rejected() {
-			return nackDelay, true
-		}
-		c.acks.reject(k.tag, false)
+		return nackDelay, c.failed(k)
 	case <-c.gone:
 		// The broker redelivers the message. The redelivery waits in the lane until this handler ends.
 		k.detach()
@@ -140,12 +144,47 @@ func (c *consumer) deliverOnce(k *keyed) (delay time.Duration, again bool) {
 	return 0, false
 }
 
+// failed reports whether a failed message must be delivered again from the process. If not, it
+// rejects the message. The broker cannot count deliveries from the process, so failed applies the
+// queue's delivery limit.
+func (c *consumer) failed(k *keyed) (again bool) {
+	cfg := c.subscriber.cfg
+	k.failures++
+	limit, limited := cfg.failureLimit(k.counted > 0)
+	exhausted := limited && k.counted+k.failures > limit
+	switch {
+	case cfg.Consume.NoRequeueOnNack, k.unread.Rejected(), exhausted && cfg.hasDeadLetterExchange():
+		c.acks.reject(k.tag, false)
+	case c.ending():
+		return true // the channel's close requeues the message
+	case k.key == "", exhausted && !c.mustStore(k):
+		// A policy may name a dead-letter exchange, so let the broker decide. Otherwise the message
+		// would block its key until consumer timeouts exhaust the limit of all prefetched messages.
+		c.acks.reject(k.tag, true)
+	default:
+		return true
+	}
+	return false
+}
+
+// mustStore reports whether the router must store the message in the inbox instead of handling it.
+func (c *consumer) mustStore(k *keyed) bool {
+	if k.tag <= c.rescueUpTo.Load() {
+		return true
+	}
+	cfg := c.subscriber.cfg
+	_, limited := cfg.failureLimit(k.counted > 0)
+	from := cfg.rescueCount()
+	nearLimit := limited && from > 0 && k.counted+k.failures >= from
+	return (nearLimit || time.Since(k.arrived) > maxLaneWait) && c.rescue != nil && c.rescue.Possible(c.ctx)
+}
+
 // copyOf returns the message for one delivery. A handler can modify it without affecting the next.
 func (c *consumer) copyOf(ctx context.Context, k *keyed) *message.Message {
 	if k.unread != nil {
 		ctx = delivery.WithUnreadable(ctx, k.unread)
 	}
-	if k.rescue || time.Since(k.arrived) > maxLaneWait && c.rescue != nil && c.rescue.Possible(ctx) {
+	if c.mustStore(k) {
 		ctx = transport.WithRescue(ctx)
 	}
 	msg := k.template.Copy()

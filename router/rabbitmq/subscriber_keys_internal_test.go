@@ -13,8 +13,8 @@ import (
 
 func TestB15_MessageIsStoredBeforeTheConsumerTimeout(t *testing.T) {
 	for _, stores := range []bool{true, false} {
-		c := &consumer{subscription: &subscription{rescue: &transport.Rescue{Possible: func(context.Context) bool { return stores }}}}
-		k := &keyed{template: message.NewMessage("m", nil), arrived: time.Now()}
+		c := &consumer{subscription: &subscription{subscriber: &Subscriber{}, rescue: &transport.Rescue{Possible: func(context.Context) bool { return stores }}}}
+		k := &keyed{tag: 1, template: message.NewMessage("m", nil), arrived: time.Now()}
 		require.False(t, transport.NeedsRescue(c.copyOf(t.Context(), k).Context()))
 		k.arrived = k.arrived.Add(-maxLaneWait - time.Second)
 		require.Equal(t, stores, transport.NeedsRescue(c.copyOf(t.Context(), k).Context()))

@@ -30,6 +30,7 @@ type keyedQueue struct {
 	channel *amqp.Channel
 	name    string
 	paused  atomic.Bool
+	noInbox bool
 }
 
 func newKeyedQueue(t *testing.T, arguments amqp.Table) *keyedQueue {
@@ -42,6 +43,13 @@ func newKeyedQueue(t *testing.T, arguments amqp.Table) *keyedQueue {
 	t.Cleanup(func() { _, _ = q.channel.QueueDelete(q.name, false, false, false) })
 	require.NoError(t, q.channel.Confirm(false))
 	return q
+}
+
+// useProxy makes later subscriptions connect through a proxy, and reconnect quickly.
+func (q *keyedQueue) useProxy() (proxy *servicetest.Proxy) {
+	proxy, q.cfg.Connection.AmqpURI = servicetest.NewURLProxy(q, q.cfg.Connection.AmqpURI)
+	q.cfg.Connection.Reconnect = &wmamqp.ReconnectConfig{BackoffInitialInterval: 20 * time.Millisecond, BackoffMaxInterval: 20 * time.Millisecond, BackoffMultiplier: 1}
+	return proxy
 }
 
 func (q *keyedQueue) publish(ids ...string) {
@@ -63,7 +71,7 @@ func (q *keyedQueue) subscribe() (*rabbitmq.Subscriber, <-chan *message.Message)
 		OnKeyOrder:   func() transport.KeyFunc { return keyOfID },
 		OnSuspension: func() func() bool { return q.paused.Load },
 		OnRescue: func() *transport.Rescue {
-			return &transport.Rescue{Possible: func(context.Context) bool { return true }, Done: func() {}}
+			return &transport.Rescue{Possible: func(context.Context) bool { return !q.noInbox }, Done: func() {}}
 		},
 	}), q.name)
 	require.NoError(q, err)
@@ -169,8 +177,7 @@ func TestB15_HandoverKeepsTheOrder(t *testing.T) {
 
 func TestB15_RedeliveryWaitsForTheRunningHandler(t *testing.T) {
 	q := newKeyedQueue(t, nil)
-	proxy, through := servicetest.NewURLProxy(t, q.cfg.Connection.AmqpURI)
-	q.cfg.Connection.AmqpURI = through
+	proxy := q.useProxy()
 	q.publish("a0", "a1")
 	_, in := q.subscribe()
 	slow := q.expect(in, "a0")
@@ -192,8 +199,10 @@ func (c halfOpen) Close() error { return c.SetDeadline(time.Now()) }
 func TestB15_ReconnectWaitsForTheFormerConsumer(t *testing.T) {
 	q := newKeyedQueue(t, nil)
 	var first atomic.Pointer[halfOpen]
+	var dials atomic.Int32
 	q.cfg.Connection.AmqpConfig = &amqp.Config{Dial: func(network, address string) (net.Conn, error) {
 		conn, err := (&net.Dialer{}).DialContext(t.Context(), network, address)
+		dials.Add(1)
 		if err == nil && first.CompareAndSwap(nil, &halfOpen{conn}) {
 			return first.Load(), nil
 		}
@@ -205,10 +214,11 @@ func TestB15_ReconnectWaitsForTheFormerConsumer(t *testing.T) {
 	s, in := q.subscribe()
 	running := q.expect(in, "a0")
 	require.Eventually(t, func() bool {
-		_ = first.Load().Close() // repeated, because the driver extends the deadline
-		return strings.Contains(fmt.Sprint(s.Ping(t.Context())), "consumer of the lost connection")
+		_ = first.Load().Close()                              // repeated, because the driver extends the deadline
+		return dials.Load() > 1 && s.Ping(t.Context()) == nil // the subscription is ready while it waits
 	}, wait, 5*time.Millisecond)
 	running.Nack()
+	require.Equal(t, len(ids)-4*q.cfg.InFlight, ready(t, q.channel, q.name))
 	require.NoError(t, first.Load().Conn.Close())
 	for _, id := range ids {
 		q.expect(in, id).Ack()
@@ -218,8 +228,7 @@ func TestB15_ReconnectWaitsForTheFormerConsumer(t *testing.T) {
 // Another lost channel could exhaust the delivery limit, so the waiting messages are still stored.
 func TestB15_RescueContinuesAfterALostChannel(t *testing.T) {
 	q := newKeyedQueue(t, amqp.Table{"x-queue-type": "quorum", "x-delivery-limit": int64(2)})
-	proxy, through := servicetest.NewURLProxy(t, q.cfg.Connection.AmqpURI)
-	q.cfg.Connection.AmqpURI = through
+	proxy := q.useProxy()
 	s, in := q.subscribe()
 	q.publish("a0", "a1", "b0")
 	first := []*message.Message{receive(t, in), receive(t, in)}

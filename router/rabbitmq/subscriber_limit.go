@@ -35,6 +35,19 @@ func (c SubscriberConfig) hasDeadLetterExchange() bool {
 	return named
 }
 
+// failureLimit returns how often the broker redelivers a failed message. limited is false unless the
+// queue is known to have a limit. counts is set if the broker has reported a delivery count, as only
+// a quorum queue does.
+func (c SubscriberConfig) failureLimit(counts bool) (limit int64, limited bool) {
+	if c.DeliveryLimit > 0 {
+		return int64(c.DeliveryLimit), true
+	}
+	if limit, configured := integer(c.Queue.Arguments["x-delivery-limit"]); configured {
+		return limit, limit >= 0
+	}
+	return defaultDeliveryLimit, counts || c.Queue.Arguments["x-queue-type"] == "quorum"
+}
+
 // rescueCount returns the delivery count at which a message is moved into the inbox: half of the
 // delivery limit. It returns 0 if the queue is classic, is unlimited or has a dead-letter exchange.
 // A queue without a type is treated as a quorum queue, because that may be the virtual host's
@@ -126,7 +139,7 @@ func (c *consumer) scan() (others []amqp.Delivery) {
 				continue
 			}
 			if c.byKey() { // store the earlier messages too, because d must not overtake them
-				c.rescueBelow = d.DeliveryTag
+				c.rescueUpTo.Store(d.DeliveryTag)
 				c.passAll(others)
 				others = nil
 			}

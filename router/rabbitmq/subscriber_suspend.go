@@ -26,9 +26,19 @@ func (c SubscriberConfig) keepsBacklog() bool {
 	return !c.Queue.AutoDelete && !c.Queue.Exclusive && !has("x-expires") && !has("x-message-ttl") && !dropsOverflow
 }
 
-// startUnlessSuspended starts consuming, unless the subscription is suspended.
+// mustWait reports whether c must not start consuming yet.
+func (c *consumer) mustWait() (bool, error) {
+	if c.suspension.Active() {
+		return true, nil
+	}
+	return c.mayHaveFormerConsumer()
+}
+
+// startUnlessSuspended starts consuming, unless c must wait. [consumer.resume] then starts it.
 func (c *consumer) startUnlessSuspended() error {
-	if !c.suspension.Active() {
+	if wait, err := c.mustWait(); err != nil {
+		return err
+	} else if !wait {
 		return c.start()
 	}
 	none := make(chan amqp.Delivery)
@@ -94,10 +104,15 @@ func (c *consumer) suspendByClosing() bool {
 	return true
 }
 
-// resume waits for the end of the suspension, and starts consuming again. It returns false if the
+// resume waits until c may consume, and starts consuming again. It returns false if the
 // subscription ends or the channel is lost.
 func (c *consumer) resume() (bool, error) {
-	for c.suspension.Active() && !c.channel.IsClosed() {
+	for !c.channel.IsClosed() {
+		if wait, err := c.mustWait(); err != nil {
+			return false, err
+		} else if !wait {
+			break
+		}
 		if !c.subscription.pause(pauses.Tick) {
 			return false, nil
 		}

@@ -62,6 +62,6 @@ func distantSides(t *T) []side {
 	}
 	return []side{
 		plain("plain", 0, t.size(4000)), plain("plain, 8", 8, t.size(600)),
-		broker("rabbitmq", 0, t.size(4000)), broker("rabbitmq, 8", 8, t.size(1000)),
+		broker("rabbitmq", 0, t.size(4000)), broker("rabbitmq, 8", 8, t.size(4000)),
 	}
 }

@@ -29,6 +29,7 @@ type database struct {
 	inbox  *inboxstore.Store
 	outbox *outboxstore.Store
 	tables []string
+	proxy  *servicetest.Proxy // set for the engine "proxied postgres"
 }
 
 // openDatabase returns nil for the memory store.
@@ -39,6 +40,7 @@ func openDatabase(t *testing.T, engine string) *database {
 		d           dialect.Dialect
 		listTables  = "SELECT table_name FROM information_schema.tables WHERE table_schema = "
 		connections = 20
+		proxy       *servicetest.Proxy
 	)
 	switch engine {
 	case "memory":
@@ -48,9 +50,13 @@ func openDatabase(t *testing.T, engine string) *database {
 		d, listTables, connections = dialect.SQLite, "SELECT name FROM sqlite_schema WHERE type = 'table'", 1
 		pool, err = sql.Open("sqlite", "file:"+filepath.Join(t.TempDir(), "app.db")+
 			"?_txlock=immediate&_pragma=busy_timeout(30000)&_pragma=journal_mode(WAL)&_pragma=synchronous(off)&_pragma=temp_store(memory)")
-	case "postgres":
+	case "postgres", "proxied postgres":
 		d, listTables = dialect.Postgres, listTables+"current_schema()"
-		pool, err = sql.Open("pgx", servicetest.PostgresDSN(t))
+		dsn := servicetest.PostgresDSN(t)
+		if engine != "postgres" {
+			proxy, dsn = servicetest.NewURLProxy(t, dsn)
+		}
+		pool, err = sql.Open("pgx", dsn)
 	case "mariadb":
 		d, listTables = dialect.MySQL, listTables+"database()"
 		pool, err = mysqluow.Open(servicetest.MySQLDSN(t))
@@ -64,7 +70,7 @@ func openDatabase(t *testing.T, engine string) *database {
 	require.NoError(t, err)
 
 	work := uow.New(uow.SQL(pool), d)
-	db := &database{DB: sqlx.NewDb(pool, engine), inbox: inboxstore.New(work), outbox: outboxstore.New(work), tables: []string{"effects"}}
+	db := &database{DB: sqlx.NewDb(pool, engine), inbox: inboxstore.New(work), outbox: outboxstore.New(work), tables: []string{"effects"}, proxy: proxy}
 	var tables []string
 	require.NoError(t, db.Select(&tables, listTables))
 	for _, table := range tables {
