@@ -61,7 +61,7 @@ func (v variant) breaks(d dialect.Dialect) (dialect.Dialect, error) {
 		}
 		text, err := fs.ReadFile(d.SQL, path)
 		text = bytes.ReplaceAll(text, []byte("o.receipt = g.receipt AND o.state = 'leased'"), []byte("true"))
-		text = bytes.ReplaceAll(text, []byte("AND receipt = $2::text AND state = 'leased'"), []byte("AND $2::text IS NOT NULL")) // fence_one
+		text = bytes.ReplaceAll(text, []byte("-- name: fence_one\n"), []byte("-- name: unused\n")) // so that fence always runs
 		files[path] = &fstest.MapFile{Data: text}
 		return err
 	})
