@@ -63,7 +63,11 @@ func (tx meteredTx) count(ctx context.Context, sign int) error {
 }
 
 func eachKeyedQueue(t *testing.T, test func(*testing.T, *keyedQueue)) {
-	for _, name := range []string{"outbox", "topic filter", "inbox"} {
+	onKeyedQueues(t, []string{"outbox", "topic filter", "inbox"}, test)
+}
+
+func onKeyedQueues(t *testing.T, names []string, test func(*testing.T, *keyedQueue)) {
+	for _, name := range names {
 		t.Run(name, func(t *testing.T) {
 			db, _ := openPostgresDSN(t)
 			q := &keyedQueue{t: t, db: db, table: "outbox_messages", finished: "forwarded"}
@@ -206,10 +210,8 @@ func TestC3_KeyMarkIncludesTheBacklogOfABusyKey(t *testing.T) {
 func TestC8_KeyedClaimsDoNotReadTheBacklogOfAKey(t *testing.T) {
 	for name, due := range map[string]string{"due": "now()", "blocked": "now() + interval '1 day'"} {
 		t.Run(name, func(t *testing.T) {
-			eachKeyedQueue(t, func(t *testing.T, q *keyedQueue) {
-				if !q.filter.All() {
-					t.Skip("a search with a topic filter reads every unfinished row")
-				}
+			// A search with a topic filter always reads every unfinished row.
+			onKeyedQueues(t, []string{"outbox", "inbox"}, func(t *testing.T, q *keyedQueue) {
 				q.insert(q.db, "old", "NULL", 300)
 				q.finish("true")
 				q.insert(q.db, "backlog", "repeat('k', 200)", 3000) // a long key fills more index pages

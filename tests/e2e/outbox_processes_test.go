@@ -145,7 +145,7 @@ func (p *process) stop(t *testing.T) {
 func forwarderProcess(t *testing.T) {
 	owner := os.Getenv(processOwner)
 	db := openPlain(t, withParameter(t, os.Getenv(processDSN), "application_name", owner))
-	publisher := &tcpPublisher{owner: owner, address: os.Getenv(processBroker), idle: make(chan *tcpConn, 16)}
+	publisher := &tcpPublisher{owner: owner, address: os.Getenv(processBroker), idle: make(chan *tcpConn, 100)} // above the worker limit
 	f, err := outboxstore.NewForwarder(newOutbox(db), publisher, outboxstore.ForwarderConfig{
 		Owner: owner, Batch: 100, PerKey: 10, Poll: 50 * time.Millisecond, DrainTimeout: time.Minute,
 	})
