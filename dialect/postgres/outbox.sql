@@ -157,9 +157,12 @@ CROSS JOIN LATERAL (
 --     the same, and planning costs as much as claiming a few hundred rows.
 --   - Sequential and bitmap scans are disabled, because the plan may be created while the table is
 --     empty.
+--   - Sorts are avoided where an index provides the order. If few rows have an ordering key, the
+--     planner would otherwise search for keys by reading the whole backlog through the primary key.
 -- name: before_claim
 SELECT set_config('jit', 'off', true), set_config('plan_cache_mode', 'force_generic_plan', true),
-       set_config('enable_seqscan', 'off', true), set_config('enable_bitmapscan', 'off', true);
+       set_config('enable_seqscan', 'off', true), set_config('enable_bitmapscan', 'off', true),
+       set_config('enable_sort', 'off', true);
 
 -- Leases due rows, preferring the oldest, and returns them in no particular order. Rows are added
 -- until their payloads and metadata reach the byte limit, so the last row may exceed that limit.

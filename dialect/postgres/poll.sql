@@ -3,7 +3,8 @@
 -- Keeps the poll statement that follows on its indexes. See before_claim in outbox.sql.
 -- name: before_poll
 SELECT set_config('jit', 'off', true), set_config('plan_cache_mode', 'force_generic_plan', true),
-       set_config('enable_seqscan', 'off', true), set_config('enable_bitmapscan', 'off', true);
+       set_config('enable_seqscan', 'off', true), set_config('enable_bitmapscan', 'off', true),
+       set_config('enable_sort', 'off', true);
 
 -- Returns the positions, counted from 1, of the queues in which a claim may find rows. It must
 -- include every queue in which claim_bounded of stored.sql would find one. Including other queues

@@ -134,11 +134,12 @@ CROSS JOIN LATERAL (
 ) AS m
 LEFT JOIN inbox_stored AS o ON o.consumer = m.consumer AND o.message_id = m.message_id AND o.state <> 'dead';
 
--- Disables JIT, sequential scans and bitmap scans, and forces a generic plan, for the claim_bounded
--- statement that follows in the same transaction. See before_claim in outbox.sql for the reasons.
+-- Sets planner options for the claim that follows in the same transaction. See before_claim in
+-- outbox.sql for the reasons.
 -- name: before_claim
 SELECT set_config('jit', 'off', true), set_config('plan_cache_mode', 'force_generic_plan', true),
-       set_config('enable_seqscan', 'off', true), set_config('enable_bitmapscan', 'off', true);
+       set_config('enable_seqscan', 'off', true), set_config('enable_bitmapscan', 'off', true),
+       set_config('enable_sort', 'off', true);
 
 -- Preserves message order across a consumer's two queues, the main queue and the retry queue. The
 -- row {1} cannot be claimed while the other queue has an earlier unfinished row with the same
