@@ -116,17 +116,17 @@ var known = map[string]contents{
 		required: "hold_dead keep_as_was edit read_as_was hold_dead_staged keep_as_was_staged edit_staged",
 	},
 	"outbox.sql": {
-		required: "append find claim_bounded|claim complete_claims|complete remove_claims|remove release renew reject purge stats list requeue discard version probe",
+		required: "append find claim_bounded|claim_marked|claim complete_claims|complete remove_claims|remove release renew reject purge stats list requeue discard version probe",
 		optional: append([]string{
 			"purge_numbers", // same purpose as in inbox.sql
 			// A forwarder with a topic filter needs these three. They are optional because custom
 			// dialects written for earlier releases lack them.
 			"claim_topics", "claimable_keys", "clock",
-			"claimable_keys_marked", // is to claimable_keys what claim_marked is to claim_bounded
+			"claimable_keys_marked", // an alternative to claimable_keys that takes a key mark
 		}, ofQueues...),
 	},
 	"stored.sql": {
-		required: "append find claim_bounded|claim release renew reject stats",
+		required: "append find claim_bounded|claim_marked|claim release renew reject stats",
 		optional: ofQueues,
 	},
 	// Without poll.sql, each queue polls with its own claim. before_poll is like before_claim.
@@ -182,9 +182,6 @@ var ofQueues = []string{
 	// behind reports whether the table's sequence would issue numbers that are already in use, as
 	// happens after the data is moved by logical replication (Postgres).
 	"behind",
-	// claim_marked is a variant of claim_bounded that skips the finished rows that an old snapshot
-	// retains (Postgres).
-	"claim_marked",
 	// last_number returns the sequence number that the session drew last. Without it, the messages
 	// that the handlers of a shared transaction return are inserted with one statement per handler.
 	"last_number",

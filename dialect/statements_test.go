@@ -35,9 +35,10 @@ func TestD4_BuiltInDialectsAreComplete(t *testing.T) {
 // warned of. What one of the dialects here does without, every dialect may lack.
 func TestD4_EveryMistypedStatementIsNoticed(t *testing.T) {
 	lacking := map[string]int{}
+	alternatives := strings.NewReplacer("claim_marked", "claim_bounded") // a dialect needs one of them
 	for _, d := range builtIn {
 		for place := range statements(t, d) {
-			lacking[place]++
+			lacking[alternatives.Replace(place)]++
 		}
 	}
 	for _, d := range builtIn {
@@ -54,9 +55,9 @@ func TestD4_EveryMistypedStatementIsNoticed(t *testing.T) {
 			require.Equal(t, []string{file + ": mistyped"}, changed.Unknown(), "%s: %s", d.Name, place)
 			_, err := changed.Load(file)
 			if err != nil {
-				require.ErrorContains(t, err, file+": statements missing: "+name)
+				require.ErrorContains(t, err, file+": statements missing: "+alternatives.Replace(name))
 			}
-			if lacking[place] < len(builtIn) {
+			if lacking[alternatives.Replace(place)] < len(builtIn) {
 				require.NoError(t, err, "%s: %s is optional", d.Name, place)
 			}
 		}

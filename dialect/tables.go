@@ -50,7 +50,7 @@ package dialect
 //		leased.sql: complete_lease, expire, lease, lease_left (sqlite3), release_lease, renew_lease
 //		lifecycle.sql: count_by_topic, requeue_record (mysql), retry_exists (postgres)
 //		retry.sql: behind (mysql), list_postponed, postpone (mysql)
-//		stored.sql: append, before_find (postgres, sqlite3), claim_bounded, claim_marked (postgres), find, stats
+//		stored.sql: append, before_find (postgres, sqlite3), claim_bounded (sqlite3, mysql), claim_marked (postgres), find, stats
 //
 // inbox_stored: accepted, retrying and dead messages.
 //
@@ -75,7 +75,7 @@ package dialect
 //		lifecycle.sql: count_by_topic, count_retrying, find_record, lock_record, replace_message, requeue_record, retry_exists, update_record
 //		poll.sql: poll
 //		retry.sql: behind (mysql), list_postponed, postpone (mysql), postpone_again, postponed, purge_waiting, retried, retry_now, unpostpone
-//		stored.sql: append, behind (postgres), claim_bounded, claim_marked (postgres), find, ledger (sqlite3), reject, release, renew, reserve (postgres), stats
+//		stored.sql: append, behind (postgres), claim_bounded (sqlite3, mysql), claim_marked (postgres), find, ledger (sqlite3), reject, release, renew, reserve (postgres), stats
 //
 // inbox_failures: the number of failed deliveries of each message.
 //

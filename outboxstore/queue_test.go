@@ -25,9 +25,10 @@ func TestQueueHasTheStatementsOfTheOutbox(t *testing.T) {
 		require.NoError(t, err)
 		stored, err := d.Load("stored.sql")
 		require.NoError(t, err)
-		for _, name := range []string{"reserve", "before_claim", "claim_bounded", "release", "renew"} {
+		for _, name := range []string{"reserve", "before_claim", "claim_bounded", "claim_marked", "release", "renew"} {
 			one := strings.Fields(emptyPart.ReplaceAllString(outbox[name], "$1)"))
 			plain := ofConsumer.ReplaceAllString(asOutbox.Replace(inOrder.ReplaceAllString(stored[name], "")), "")
+			plain = strings.ReplaceAll(plain, "$13", "$11") // the mark
 			other := strings.Fields(emptyPart.ReplaceAllString(plain, "$1)"))
 			if name == "renew" && d.Name != dialect.SQLite.Name {
 				one, other = parts(renewal, one), parts(renewal, other)

@@ -30,7 +30,8 @@ type ClaimRequest struct {
 	PerKey int
 	// MaxBytes limits the total size of payloads and metadata. The row that reaches the limit is
 	// the last one leased, so a message larger than the limit can still be claimed. A dialect
-	// without the claim_bounded statement ignores MaxBytes. Defaults to no limit.
+	// without the claim_bounded or claim_marked statement ignores MaxBytes.
+	// Defaults to no limit.
 	MaxBytes int64
 }
 
@@ -189,7 +190,7 @@ func (s *Store) claim(ctx context.Context, request ClaimRequest, view view) (cla
 // claimStatement returns the name and arguments of the dialect's claim statement.
 func (s *Store) claimStatement(request ClaimRequest, view view, receipt string) (name string, args []any) {
 	args = []any{request.Owner, receipt, request.Lease.Microseconds(), request.Limit, request.PerKey, view.cursor, maxKeys, view.from, view.full}
-	if s.sql["claim_bounded"] == "" { // a dialect copied from an earlier release
+	if s.sql["claim_marked"] == "" && s.sql["claim_bounded"] == "" { // a dialect copied from an earlier release
 		return "claim", s.scoped(args...)
 	}
 	args = append(args, request.MaxBytes)

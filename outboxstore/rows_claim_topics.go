@@ -16,7 +16,8 @@ import (
 )
 
 func canFilter(queries dialect.Queries) bool {
-	return queries["claim_topics"] != "" && queries["claimable_keys"] != "" && queries["clock"] != ""
+	return queries["claim_topics"] != "" && queries["clock"] != "" &&
+		(queries["claimable_keys"] != "" || queries["claimable_keys_marked"] != "")
 }
 
 // claimTopics is [Store.Claim] for a forwarder with a topic filter. See [topicScan] for how it

@@ -150,7 +150,7 @@ CROSS JOIN LATERAL (
     ORDER BY rank LIMIT 1
 ) AS o;
 
--- Sets planner options for claim_bounded, which follows in the same transaction:
+-- Sets planner options for the claim that follows in the same transaction:
 --   - JIT is disabled. When no row has an ordering key, the planner estimates a million rows for
 --     the empty index, and the resulting compilation takes 100 times as long as the claim.
 --   - A generic plan is forced, so each connection plans the claim once. The best plan is always
@@ -171,7 +171,7 @@ SELECT set_config('jit', 'off', true), set_config('plan_cache_mode', 'force_gene
 -- reached the last key. If nothing was leased, the result is one row in which all other columns are
 -- NULL. The other columns are sequence number, topic, message ID, tenant, idempotency key, ordering
 -- key, payload, metadata, content type, source, occurrence time, due time, number of claims, number
--- of rejections and lease expiry.
+-- of rejections, lease expiry, and the lowest sequence number among the scanned heads.
 --
 -- Arguments:
 --   $1   lease owner
@@ -184,6 +184,7 @@ SELECT set_config('jit', 'off', true), set_config('plan_cache_mode', 'force_gene
 --   $8   earliest due time of rows without an ordering key, or -2^56 for no limit
 --   $9   whether to reclaim expired leases on rows without an ordering key
 --   $10  byte limit
+--   $11  the mark: a sequence number below which the key scan ignores rows, or -2^63 for none
 --
 -- Rows with the same ordering key are leased in sequence order, starting at the key's oldest
 -- unfinished row (its head). The claim stops at the first row of the key that it cannot lease. The
@@ -200,45 +201,17 @@ SELECT set_config('jit', 'off', true), set_config('plan_cache_mode', 'force_gene
 -- and lease times are converted with date_part, which is faster than extract and exact to the
 -- microsecond from 1834 to 2106.
 --
--- Dialects written for earlier releases have a statement named claim instead, which takes $1 to $9.
--- If the file defines claim_marked, the library runs that statement instead of this one.
--- name: claim_bounded
-WITH RECURSIVE scan AS (
-    (SELECT o.ordering_key, o.seq, 1 AS passed, 0 AS found_before,
-            (CASE o.state WHEN 'pending' THEN o.due_at <= now() ELSE o.lease_until < now() END) AS free
-     FROM outbox_messages AS o
-     WHERE o.state IN ('pending', 'leased') AND o.ordering_key IS NOT NULL AND o.ordering_key >= $6::text
-       AND (o.ordering_key > $6::text OR $6::text = '')
-     ORDER BY o.ordering_key, o.seq LIMIT 1)
-    UNION ALL
-    SELECT next.ordering_key, next.seq, k.passed + 1, k.found_before + k.free::int, next.free
-    FROM scan AS k CROSS JOIN LATERAL (
-        SELECT o.ordering_key, o.seq,
-               (CASE o.state WHEN 'pending' THEN o.due_at <= now() ELSE o.lease_until < now() END) AS free
-        FROM outbox_messages AS o
-        WHERE o.state IN ('pending', 'leased') AND o.ordering_key IS NOT NULL AND o.ordering_key > k.ordering_key
-        ORDER BY o.ordering_key, o.seq LIMIT 1
-    ) AS next
-    WHERE k.passed < $7::int AND k.found_before + k.free::int < $4::int
-), {lease}
-SELECT stop.ordering_key, claimed.*
-FROM (SELECT max(ordering_key) AS ordering_key FROM scan
-      WHERE passed >= $7::int OR found_before + free::int >= $4::int) AS stop
-LEFT JOIN claimed ON true;
-
--- Like claim_bounded, but the key scan ignores rows below a sequence number, the mark. The index
--- applies that condition, so the scan does not fetch the finished rows that an old snapshot retains.
+-- The index applies the mark, so the scan does not fetch the finished rows that an old snapshot
+-- retains. The library derives the next mark from the last column. Heads that are not due count too,
+-- because the scan would otherwise read the index entry of every row that is queued behind them.
 --
 -- A row that committed late can be below the mark, so scan checks that each row is the head of its
 -- key. Comparing the key with >= keeps the planner on the ordering key index, and a condition on
 -- b.seq would make the check read all index entries of the key. The sort delays the checks until the
 -- key scan has flagged the dead index entries that it passed, so that they are not fetched twice.
 --
--- The result has an additional last column: the lowest sequence number among the scanned heads, or
--- NULL. The library derives the next mark from it. Heads that are not due count too, because the
--- scan would otherwise read the index entry of every row that is queued behind them.
---
--- Arguments: those of claim_bounded, and $11 the mark, or -2^63 for none.
+-- A dialect can define claim_bounded instead, which has neither $11 nor the last column. Dialects
+-- written for earlier releases may define claim, which also lacks $10.
 -- name: claim_marked
 WITH RECURSIVE keys AS (
     SELECT first.*, 1 AS passed, 0 AS found_before
@@ -349,24 +322,13 @@ patterns AS MATERIALIZED (
 --   $1  topic filter as JSON (see encodeFilter in package outboxstore)
 --   $2  ordering key after which the search starts, or '' to start at the first key
 --   $3  maximum number of keys to return
+--   $4  the mark; see claim_marked
 --
--- If the file defines claimable_keys_marked, the library runs that statement instead of this one.
--- name: claimable_keys
-WITH {patterns $1}
-SELECT o.ordering_key FROM (
-    SELECT DISTINCT ON (ordering_key) ordering_key, topic, state, due_at, lease_until FROM outbox_messages
-    WHERE state IN ('pending', 'leased') AND ordering_key IS NOT NULL AND ordering_key >= $2::text
-      AND (ordering_key > $2::text OR $2::text = '')
-    ORDER BY ordering_key, seq
-) AS o
-WHERE {selected} AND (CASE o.state WHEN 'pending' THEN o.due_at <= now() ELSE o.lease_until < now() END)
-ORDER BY o.ordering_key LIMIT $3::int;
-
--- Like claimable_keys, but ignores the rows below the mark $4; see claim_marked. It can therefore
--- return a key that an ignored row blocks, which claim_topics detects.
+-- A returned key can be blocked by a row below the mark, which claim_topics detects. The second
+-- column is the lowest sequence number among the heads so far. The last key always has a result row,
+-- with a NULL key if it cannot be claimed.
 --
--- The second column is the lowest sequence number among the heads so far. The last key always has a
--- result row, with a NULL key if it cannot be claimed.
+-- A dialect can define claimable_keys instead, which has neither $4 nor the second column.
 -- name: claimable_keys_marked
 WITH {patterns $1}
 SELECT CASE WHEN claimable THEN ordering_key END, oldest FROM (
@@ -381,11 +343,12 @@ SELECT CASE WHEN claimable THEN ordering_key END, oldest FROM (
 WHERE claimable OR last
 ORDER BY heads.ordering_key LIMIT $3::int;
 
--- Like claim_bounded, but leases only the rows that a topic filter selects. An excluded row blocks
+-- Like claim_marked, but leases only the rows that a topic filter selects. An excluded row blocks
 -- the later rows of its ordering key. The statement examines the given ordering keys instead of
--- scanning for keys. The library ignores the first column of the result.
+-- scanning for keys. The library ignores the first column of the result. The last column of
+-- claim_marked is omitted.
 --
--- The arguments are those of claim_bounded, except for these:
+-- The arguments are those of claim_marked, except for these:
 --   $6   JSON array of distinct ordering keys, each in hexadecimal
 --   $7   a number greater than the length of that array
 --   $11  topic filter as JSON (see encodeFilter in package outboxstore)
@@ -608,7 +571,7 @@ ORDER BY o.seq;
 --
 -- Arguments: $1 JSON array of sequence numbers.
 --
--- Renumbering is required because claim_bounded assumes that no unfinished row ever appears before
+-- Renumbering is required because claim_marked assumes that no unfinished row ever appears before
 -- the oldest unfinished row of an ordering key. Rows are locked in sequence order, so that
 -- concurrent requeues cannot deadlock. The UPDATE finds rows by physical location. A join on seq
 -- would scan the whole table for each row if many rows have become dead since the last ANALYZE.

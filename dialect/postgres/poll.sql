@@ -7,7 +7,7 @@ SELECT set_config('jit', 'off', true), set_config('plan_cache_mode', 'force_gene
        set_config('enable_sort', 'off', true);
 
 -- Returns the positions, counted from 1, of the queues in which a claim may find rows. It must
--- include every queue in which claim_bounded of stored.sql would find one. Including other queues
+-- include every queue in which claim_marked of stored.sql would find one. Including other queues
 -- costs only a needless claim.
 --
 -- Arguments: $1 JSON array of queue names.

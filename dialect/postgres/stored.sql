@@ -170,7 +170,7 @@ AND (($12::text = '' OR {1}.topic = $12::text OR {any_topic {1}}) IS TRUE)
 -- Leases due rows of a queue, preferring the oldest, and returns them in no particular order. A row
 -- that fails the topic filter is not leased and blocks the later rows of its ordering key. The
 -- result columns, the byte limit and the handling of ordering keys are the same as for
--- claim_bounded in outbox.sql.
+-- claim_marked in outbox.sql.
 --
 -- Arguments:
 --   $1   lease owner
@@ -185,38 +185,10 @@ AND (($12::text = '' OR {1}.topic = $12::text OR {any_topic {1}}) IS TRUE)
 --   $10  byte limit
 --   $11  queue name
 --   $12  topic, or '' for any
+--   $13  the mark, or -2^63 for none
 --
--- Dialects written for earlier releases have a statement named claim instead, which takes $1 to $9
--- and the queue name. If the file defines claim_marked, the library runs that statement instead of
--- this one.
--- name: claim_bounded
-WITH RECURSIVE scan AS (
-    (SELECT o.ordering_key, o.seq, 1 AS passed, 0 AS found_before,
-            (CASE o.state WHEN 'accepted' THEN o.due_at <= now() {or_duplicate o} ELSE o.lease_until < now() END {and_topic o} {and_in_order o}) AS free
-     FROM inbox_stored AS o
-     WHERE o.consumer = $11::text AND o.state IN ('accepted', 'leased') AND o.ordering_key IS NOT NULL AND o.ordering_key >= $6::text
-       AND (o.ordering_key > $6::text OR $6::text = '')
-     ORDER BY o.ordering_key, o.seq LIMIT 1)
-    UNION ALL
-    SELECT next.ordering_key, next.seq, k.passed + 1, k.found_before + k.free::int, next.free
-    FROM scan AS k CROSS JOIN LATERAL (
-        SELECT o.ordering_key, o.seq,
-               (CASE o.state WHEN 'accepted' THEN o.due_at <= now() {or_duplicate o} ELSE o.lease_until < now() END {and_topic o} {and_in_order o}) AS free
-        FROM inbox_stored AS o
-        WHERE o.consumer = $11::text AND o.state IN ('accepted', 'leased') AND o.ordering_key IS NOT NULL AND o.ordering_key > k.ordering_key
-        ORDER BY o.ordering_key, o.seq LIMIT 1
-    ) AS next
-    WHERE k.passed < $7::int AND k.found_before + k.free::int < $4::int
-), {lease}
-SELECT stop.ordering_key, claimed.*
-FROM (SELECT max(ordering_key) AS ordering_key FROM scan
-      WHERE passed >= $7::int OR found_before + free::int >= $4::int) AS stop
-LEFT JOIN claimed ON true;
-
--- Like claim_bounded, but the key scan ignores rows below a sequence number, the mark. See
--- claim_marked in outbox.sql for the reason and the additional result column.
---
--- Arguments: those of claim_bounded, and $13 the mark, or -2^63 for none.
+-- A dialect can define claim_bounded instead, which has neither $13 nor the last column. Dialects
+-- written for earlier releases may define claim, which takes $1 to $9 and the queue name.
 -- name: claim_marked
 WITH RECURSIVE keys AS (
     SELECT first.*, 1 AS passed, 0 AS found_before

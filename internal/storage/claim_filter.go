@@ -12,7 +12,7 @@ type (
 
 // WithClaimTopic returns a context that makes a SQL queue's Claim method lease only rows of the
 // given topic, and rows that any handler of the consumer can receive. An empty topic removes the
-// filter. A dialect that lacks the claim_bounded statement ignores the filter and leases rows of
+// filter. A dialect with only the older claim statement ignores the filter and leases rows of
 // all topics.
 func WithClaimTopic(ctx context.Context, topic string) context.Context {
 	return context.WithValue(ctx, topicKey{}, topic)

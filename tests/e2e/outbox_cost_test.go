@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"math"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -51,8 +52,8 @@ func TestC3_C7_C11_CostDoesNotGrowWithTheTable(t *testing.T) {
 		args            []any
 		rows            float64 // that may be read, whatever the table holds
 	}{
-		{"claim", "claim_bounded", []any{"o", "r", 60_000_000, limit, 50, "", 1000, all, true, 16 << 20}, 20 * limit},
-		{"claim of one", "claim_bounded", []any{"o", "r", 60_000_000, 1, 1, "", 1000, all, true, 16 << 20}, 200},
+		{"claim", "claim_marked", []any{"o", "r", 60_000_000, limit, 50, "", 1000, all, true, 16 << 20, math.MinInt64}, 20 * limit},
+		{"claim of one", "claim_marked", []any{"o", "r", 60_000_000, 1, 1, "", 1000, all, true, 16 << 20, math.MinInt64}, 200},
 		{"stats", "stats", []any{outboxstore.StatsLimit}, 8 * outboxstore.StatsLimit},
 		{"purge", "purge", []any{"forwarded", 0, 1000}, 4 * 1000},
 		{"list of dead", "list", []any{"dead", 0, "", "", "", "", 0, 100, false}, 2.5 * float64(dead)},
@@ -293,8 +294,8 @@ func TestC8_OpenTransactionDelaysNothing(t *testing.T) {
 	require.NoError(t, err)
 	// What the running forwarder asks for, most of the time, and what it asks for once a second.
 	mark := source.newest.Load() - time.Second.Microseconds()
-	near := explain(t, db, queries["claim_bounded"], "o", "r", 60_000_000, 200, 50, "", 1000, mark, false, 16<<20).buffers
-	full := explain(t, db, queries["claim_bounded"], "o", "r", 60_000_000, 200, 50, "", 1000, int64(-1)<<56, true, 16<<20).buffers
+	near := explain(t, db, queries["claim_marked"], "o", "r", 60_000_000, 200, 50, "", 1000, mark, false, 16<<20, math.MinInt64).buffers
+	full := explain(t, db, queries["claim_marked"], "o", "r", 60_000_000, 200, 50, "", 1000, int64(-1)<<56, true, 16<<20, math.MinInt64).buffers
 	stop()
 	t.Logf("a claim by the mark reads %.0f buffers, one from the beginning %.0f", near, full)
 	require.Less(t, 2*near, full, "a claim steps over what was forwarded")
