@@ -64,6 +64,9 @@ func (r *run) startWorkers() {
 // keepWorker applies a changed worker limit after a worker has finished an entry. It returns false
 // if that worker must exit.
 func (r *run) keepWorker() bool {
+	if r.f.optionalWorkers == 0 {
+		return true // the limit is fixed, and hundreds of workers may compete for the lock
+	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.started > r.workerLimit() {
