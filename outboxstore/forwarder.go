@@ -38,6 +38,7 @@ type Forwarder struct {
 	breakers *breakers
 	paused   *pausedTopics
 
+	refill          refill
 	optionalWorkers int // see [ForwarderConfig.chooseWorkers]
 }
 
@@ -100,7 +101,7 @@ func newForwarder(source Source, deliver Deliver, cfg ForwarderConfig, of subjec
 	f := &Forwarder{
 		source: source, deliver: deliver, cfg: cfg, subject: of,
 		metrics: telemetry.NewQueue(cfg.MeterProvider, of.metrics, of.label), tracer: otel.Tracer(telemetry.Scope),
-		breakers: newBreakers(cfg), paused: newPausedTopics(cfg),
+		breakers: newBreakers(cfg), paused: newPausedTopics(cfg), refill: refillOf(of, cfg.Batch),
 	}
 	f.metrics.Announce(of.consumer)
 	return f

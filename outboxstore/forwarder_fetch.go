@@ -59,6 +59,22 @@ func (r *run) fetch(ctx context.Context) {
 	}
 }
 
+// refill holds the thresholds that keep the workers supplied with rows.
+type refill struct {
+	minClaim int // a claim waits until it can lease this many rows
+	minWrite int // this many published rows are written without waiting for more
+}
+
+// refillOf returns the thresholds for a claim size. A forwarder uses large steps, which save
+// statements. An inbox subscriber uses smaller ones, because its shared transactions shrink when
+// messages run short. Its handlers usually store the results, so most writes need no statement.
+func refillOf(of subject, batch int) refill {
+	if of.consumer == "" {
+		return refill{minClaim: batch, minWrite: (batch + 1) / 2}
+	}
+	return refill{minClaim: (batch + 1) / 2, minWrite: (batch + 7) / 8}
+}
+
 // next returns the row limits for the next claim. A limit of 0 means that the caller must not claim
 // yet, and should ask again after wait or when leased rows have been finished.
 func (r *run) next() (limit, perKey int, wait time.Duration) {
@@ -84,17 +100,18 @@ func (r *run) next() (limit, perKey int, wait time.Duration) {
 		v.down, v.fails = false, 0
 	}
 	r.pauseEnd = time.Time{}
+	room := min(cfg.Batch, 2*cfg.Batch-len(r.held))
 	switch {
 	case v.downs > 0 && r.queued > 0: // a probe of the broker is in progress
 		return 0, 0, cfg.Poll
 	case v.downs > 0:
 		return min(probes, cfg.Batch), 1, 0
-	case len(r.held) > cfg.Batch || r.atByteLimit():
+	case room < r.f.refill.minClaim || r.atByteLimit():
 		return 0, 0, cfg.Poll
 	}
 	// With few ordering keys, give each key a larger share of the claim. Otherwise a key would
 	// spend more time waiting for claims than publishing.
-	return cfg.Batch, max(cfg.PerKey, cfg.Batch/max(1, r.keys)), 0
+	return room, max(cfg.PerKey, cfg.Batch/max(1, r.keys)), 0
 }
 
 // atByteLimit reports whether the rows that this forwarder has leased add up to BatchBytes, in
@@ -160,12 +177,12 @@ func (r *run) write(ctx context.Context) {
 }
 
 // gathers reports whether to wait for more publish results before writing them to the table. That
-// is the case while workers are publishing, fewer than Batch/2 published rows are buffered, and the
+// is the case while workers are publishing, few published rows are buffered (see [refill]), and the
 // forwarder is not stopping.
 func (r *run) gathers() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.active > 0 && 2*len(r.out.complete) < r.f.cfg.Batch && !r.stopping
+	return r.active > 0 && len(r.out.complete) < r.f.refill.minWrite && !r.stopping
 }
 
 // keep renews the forwarder's leases every Lease/4 until ctx is canceled. After a failed renewal,

@@ -1,0 +1,53 @@
+package inboxstore_test
+
+import (
+	"strconv"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+// A subscriber replaces finished messages before it runs short, but never leases more than 2×Batch.
+func TestSubscriberRefillsWithinItsLimit(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const batch = 16
+		store := inboxstore.NewMemory(uow.NewMemory())
+		for i := range 10 * batch {
+			envelope := outboxstore.Envelope{Message: message.NewMessage(strconv.Itoa(i), nil)}
+			_, err := store.AcceptOwn(t.Context(), inboxstore.Envelope{Consumer: "billing", Envelope: envelope})
+			require.NoError(t, err)
+		}
+		subscriber, err := inboxstore.NewSubscriber(store, inboxstore.SubscriberConfig{Batch: batch, Workers: 10 * batch, CloseTimeout: time.Second})
+		require.NoError(t, err)
+		defer func() { require.NoError(t, subscriber.Close()) }()
+		messages, err := subscriber.Subscribe(t.Context(), "billing")
+		require.NoError(t, err)
+
+		var open []*message.Message
+		for range 3 * batch {
+			for more := true; more; {
+				synctest.Wait() // the clock stands still, so no timer helps
+				select {
+				case msg := <-messages:
+					open = append(open, msg)
+				default:
+					more = false
+				}
+			}
+			require.Greater(t, len(open), 3*batch/2-batch/8)
+			require.LessOrEqual(t, len(open), 2*batch)
+			open[0].Ack()
+			open = open[1:]
+		}
+		for _, msg := range open {
+			msg.Ack()
+		}
+	})
+}
