@@ -47,6 +47,8 @@ type consumer struct {
 	ready       int  // the number of messages for scan to expect
 	loggedLimit bool // a message near the delivery limit has been logged
 
+	rescuesWaiting sync.WaitGroup // rescues that wait for an in-flight slot; later messages go after them
+
 	// rescueUpTo is the highest tag that needs a rescue, if the subscription orders by key. Earlier
 	// messages are rescued too, because that message may wait for them.
 	rescueUpTo atomic.Uint64
@@ -245,20 +247,41 @@ func (c *consumer) pass(d amqp.Delivery) bool {
 	givenBack := new(atomic.Bool)
 	msg.SetContext(context.WithValue(ctx, givenBackKey{}, givenBack))
 	c.acks.handed(d.DeliveryTag)
-	if !c.hand(msg) {
+	await := func() {
+		defer cancel()
+		c.await(msg, d, givenBack, unread)
+	}
+	if rescue {
+		c.handRescue(msg, d.DeliveryTag, await)
+		return true
+	}
+	if c.rescuesWaiting.Wait(); !c.hand(msg) {
 		cancel()
 		c.waiting = append(c.waiting, d.DeliveryTag)
 		return false
 	}
-	if rescue {
-		c.trackRescue(msg)
-	}
 	c.handed.Add(1)
-	go func() {
-		defer cancel()
-		c.await(msg, d, givenBack, unread)
-	}()
+	go await()
 	return true
+}
+
+// handRescue calls hand and then await in the background. Blocking would leave later rescues in the
+// driver's buffer, which is discarded if the channel is lost.
+func (c *consumer) handRescue(msg *message.Message, tag uint64, await func()) {
+	c.trackRescue(msg)
+	c.handed.Add(1)
+	c.rescuesWaiting.Add(1)
+	go func() {
+		sent := c.hand(msg)
+		if c.rescuesWaiting.Done(); sent {
+			await()
+			return
+		}
+		defer c.handed.Done()
+		if c.pause(0); !c.returnsOnClose() {
+			c.acks.giveBack(tag)
+		}
+	}()
 }
 
 // hand waits until the in-flight limit allows another message, and then sends msg to the handler.
