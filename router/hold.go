@@ -17,7 +17,7 @@ import (
 // queue, and later messages are stored behind it. It returns the zero value if the subscription
 // does not preserve the order in this way.
 func (s *subscription) hold(msg *message.Message) delivery.Hold {
-	p, rescues := &s.plan, s.rescues.Load()
+	p, rescues := &s.plan, s.rescued.Load() != nil
 	// A non-zero Hold makes every message check the retry queue on a second database connection. A
 	// handler that joins its subscriber's transaction (Joiner) may have only one connection.
 	if p.onBackoff != failHold && p.onBackoff != failHoldUntilConcurrent || p.spec.cfg.Joiner != nil {

@@ -14,7 +14,7 @@ import (
 // When a process crashes, each of its prefetched messages moves closer to the broker's delivery
 // limit. At startup, a subscriber therefore moves the messages that are near that limit into the
 // inbox, which is called a rescue; see [transport.Rescue]. This file delays the handlers until all
-// subscribers have done so.
+// subscribers have done so, and completes the rescue at shutdown.
 
 // rescueTimeout limits how long startup waits for subscribers to move messages near the delivery
 // limit into the inbox, for example if the database is unavailable.
@@ -26,7 +26,7 @@ func (s *subscription) offerRescue() *transport.Rescue {
 		return nil
 	}
 	r, done := s.router, make(chan struct{})
-	s.rescues.Store(true)
+	s.rescued.Store(&done)
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.rescues = append(slices.DeleteFunc(r.rescues, isClosed), done)
@@ -42,7 +42,30 @@ func (s *subscription) offerRescue() *transport.Rescue {
 }
 
 func (s *subscription) needsRescue(msg *message.Message) bool {
-	return s.rescues.Load() && transport.NeedsRescue(msg.Context())
+	return s.rescued.Load() != nil && transport.NeedsRescue(msg.Context())
+}
+
+// finishRescue continues the startup rescue of a subscription that is ending, for up to half of the
+// close timeout. Otherwise a series of quick restarts would exhaust the delivery limit.
+func (s *subscription) finishRescue() {
+	ctx, cancel := context.WithTimeout(s.ctx, s.router.cfg.CloseTimeout/2)
+	defer cancel()
+	for done := s.rescued.Load(); done != nil && !isClosed(*done) && ctx.Err() == nil; {
+		select {
+		case <-*done:
+		case <-ctx.Done():
+		case msg, open := <-s.in:
+			if !open {
+				return
+			}
+			if !s.needsRescue(msg) {
+				s.requeue(msg)
+				return
+			}
+			s.beginDelivery(msg)
+			s.send(ctx, nil, msg)
+		}
+	}
 }
 
 // awaitStart blocks until every handler has subscribed and every subscriber has moved its messages

@@ -29,7 +29,8 @@ type subscription struct {
 	in, stored           <-chan *message.Message // stored is nil unless plan.receivesStored
 	out                  chan *message.Message
 
-	rescues  atomic.Bool   // the subscriber has offered a [transport.Rescue]
+	// rescued is set if the subscriber has offered a [transport.Rescue], and is closed by its Done.
+	rescued  atomic.Pointer[chan struct{}]
 	stores   bool          // the inbox can store and deliver the broker's messages
 	prepared chan struct{} // closed once stores is set
 
@@ -46,6 +47,8 @@ type subscription struct {
 func (s *subscription) run(ctx context.Context) {
 	r := s.router
 	s.pump(ctx)
+	timeout := time.After(r.cfg.CloseTimeout)
+	s.finishRescue()
 	r.health.removeBroker(s.broker)
 	close(s.ending)
 	s.cancelStored()
@@ -55,7 +58,7 @@ func (s *subscription) run(ctx context.Context) {
 	// With a Joiner, the handler runs in the subscriber's transaction, which the subscriber commits
 	// after the ack. Canceling the subscriber's context would abort that commit, so a graceful
 	// shutdown stops such a subscriber with Close instead.
-	commits := s.awaitSettled() && s.plan.spec.cfg.Joiner != nil && r.isClosing()
+	commits := s.awaitSettled(timeout) && s.plan.spec.cfg.Joiner != nil && r.isClosing()
 	if !commits {
 		s.cancel() // also interrupts handlers that have exceeded the close timeout
 	}
@@ -87,7 +90,7 @@ func (s *subscription) pump(ctx context.Context) {
 	starting := make(chan struct{})
 	s.router.drains.Go(func() { defer close(starting); s.awaitStart() })
 	started, stored := starting, (<-chan *message.Message)(nil)
-	for {
+	for ctx.Err() == nil && !s.router.isClosing() {
 		select {
 		case <-ctx.Done():
 			return
@@ -173,6 +176,17 @@ func (s *subscription) pass(ctx context.Context, msg *message.Message) bool {
 		s.requeue(msg)
 		return true
 	}
+	s.beginDelivery(msg)
+	if ctx.Err() != nil || s.router.isClosing() { // select does not prefer these cases
+		s.requeue(msg)
+		return false
+	}
+	s.send(ctx, s.router.closing, msg)
+	return true
+}
+
+// beginDelivery attaches the state of a new delivery to the message.
+func (s *subscription) beginDelivery(msg *message.Message) {
 	s.position++
 	p := delivery.Pipeline{
 		Route:       delivery.Route{Handler: s.handler, Position: s.position, Sent: true, FromInbox: delivery.StoredOf(msg) != nil},
@@ -192,20 +206,20 @@ func (s *subscription) pass(ctx context.Context, msg *message.Message) bool {
 	// Begin takes the snapshot of the message that is stored for a retry if the handler fails. Take
 	// it before the application's subscriber decorators run, because they run again on the retry.
 	s.decodeAgain(msg, delivery.Begin(msg, p).Stored)
-	if ctx.Err() != nil || s.router.isClosing() { // select does not prefer these cases
-		s.requeue(msg)
-		return false
-	}
+}
+
+// send sends a message to the handler. It requeues the message if ctx is canceled or abort is closed
+// first.
+func (s *subscription) send(ctx context.Context, abort <-chan struct{}, msg *message.Message) {
 	sent := passed{msg, inbox.Clean(msg.UUID, inbox.MaxID)} // the handler can change the UUID
 	select {
 	case s.out <- msg:
 		s.track(sent)
 	case <-ctx.Done():
 		s.requeue(msg)
-	case <-s.router.closing:
+	case <-abort:
 		s.requeue(msg)
 	}
-	return true
 }
 
 // adopt prepares a message context for the handler. It is needed if the subscriber did not derive
@@ -260,10 +274,9 @@ func (s *subscription) dropSettled() {
 	s.unsettled = len(s.inFlight)
 }
 
-// awaitSettled waits up to Config.CloseTimeout for the in-flight messages, and reports whether all
-// of them were acked or nacked.
-func (s *subscription) awaitSettled() bool {
-	timeout := time.After(s.router.cfg.CloseTimeout)
+// awaitSettled waits for the in-flight messages until the timeout, and reports whether all of them
+// were acked or nacked.
+func (s *subscription) awaitSettled(timeout <-chan time.Time) bool {
 	for _, m := range s.inFlight {
 		select {
 		case <-m.Acked():

@@ -1,0 +1,70 @@
+package router_test
+
+import (
+	"context"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/transport"
+)
+
+// rescuingSubscriber offers a rescue. The test sends its messages.
+type rescuingSubscriber struct {
+	out    chan *message.Message
+	ctx    context.Context
+	rescue *transport.Rescue
+}
+
+func (s *rescuingSubscriber) Subscribe(ctx context.Context, _ string) (<-chan *message.Message, error) {
+	s.ctx, s.rescue = ctx, transport.OfferRescue(ctx)
+	context.AfterFunc(ctx, func() { close(s.out) })
+	return s.out, nil
+}
+
+func (*rescuingSubscriber) Close() error { return nil }
+
+// Each restart counts toward the delivery limit, so restarts that interrupt the rescue lose messages.
+func TestA23_ShutdownFinishesTheRescue(t *testing.T) {
+	for name, c := range map[string]struct {
+		byClose, finishes bool
+	}{
+		"cancel":  {finishes: true},
+		"close":   {byClose: true, finishes: true},
+		"timeout": {},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				b, s := newBench(t), &rescuingSubscriber{out: make(chan *message.Message)}
+				b.AddConsumerHandler("billing", "orders", s, func(*message.Message) error {
+					t.Error("the handler ran during the shutdown")
+					return nil
+				})
+				ctx, cancel := context.WithCancel(t.Context())
+				defer cancel()
+				stopped, began := b.start(t, ctx), time.Now()
+				if c.byClose {
+					go func() { _ = b.Close() }()
+				} else {
+					cancel()
+				}
+				synctest.Wait()
+				require.NoError(t, s.ctx.Err(), "the subscription has ended")
+				for _, id := range []string{"a", "b"} {
+					msg := message.NewMessageWithContext(transport.WithRescue(s.ctx), id, nil)
+					s.out <- msg
+					receive(t, msg.Acked())
+				}
+				if c.finishes {
+					s.rescue.Done()
+				}
+				require.NoError(t, stopped())
+				require.Equal(t, c.finishes, time.Since(began) < time.Second) // by the fake clock
+				require.Less(t, time.Since(began), b.cfg.CloseTimeout)
+			})
+		})
+	}
+}
