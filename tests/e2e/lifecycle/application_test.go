@@ -2,6 +2,7 @@ package lifecycle_test
 
 import (
 	"context"
+	"database/sql"
 	"errors"
 	"fmt"
 	"sync"
@@ -39,6 +40,7 @@ type run struct {
 	topic, tenant string
 	msg           *message.Message
 	attempt       int
+	tx            *sql.Tx // set if the run sends a receipt
 	committed     bool
 }
 
@@ -51,6 +53,7 @@ type application struct {
 	active  atomic.Int32 // tries in progress
 	gate    atomic.Pointer[gate]
 	lease   sync.Mutex
+	outbox  message.Publisher // for receipts
 
 	mu     sync.Mutex
 	faults map[string]fault
@@ -120,6 +123,10 @@ func (a *application) handler(topic string) message.HandlerFunc {
 		if err := a.write(msg.Context(), n); err != nil {
 			return nil, err
 		}
+		receipts, err := a.sendReceipt(msg, n)
+		if err != nil {
+			return nil, err
+		}
 		a.gate.Load().pass("inside")
 		switch {
 		case a.fails(msg, "error"):
@@ -133,7 +140,7 @@ func (a *application) handler(topic string) message.HandlerFunc {
 			a.commit(n)
 		}
 		if a.cfg.Output {
-			return []*message.Message{msg}, nil
+			return append(receipts, msg), nil
 		}
 		return nil, nil
 	}

@@ -4,6 +4,8 @@ import (
 	"context"
 	"fmt"
 	"maps"
+	"slices"
+	"strconv"
 	"sync"
 	"time"
 
@@ -86,8 +88,9 @@ func (b *broker) deliver(original *message.Message, rescue bool) error {
 
 // sink is a publisher that counts messages by id.
 type sink struct {
-	mu   sync.Mutex
-	byID map[string]int
+	mu       sync.Mutex
+	byID     map[string]int
+	receipts []int // in the order of publication
 }
 
 func newSink() *sink { return &sink{byID: map[string]int{}} }
@@ -97,6 +100,9 @@ func (s *sink) Publish(_ string, messages ...*message.Message) error {
 	defer s.mu.Unlock()
 	for _, msg := range messages {
 		s.byID[idOf(msg)]++
+		if run, err := strconv.Atoi(msg.Metadata.Get("run")); err == nil {
+			s.receipts = append(s.receipts, run)
+		}
 	}
 	return nil
 }
@@ -107,4 +113,10 @@ func (s *sink) counts() map[string]int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return maps.Clone(s.byID)
+}
+
+func (s *sink) publishedReceipts() []int {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.Clone(s.receipts)
 }

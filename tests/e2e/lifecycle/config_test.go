@@ -34,6 +34,7 @@ type config struct {
 	DeadLetterTopic bool
 	DeadHook        bool
 	Output          bool // handlers return their message, which goes through the outbox
+	Receipts        bool // handlers also send a message that identifies their run; see shared_output_test.go
 	Tries           int
 	MaxAttempts     int
 }

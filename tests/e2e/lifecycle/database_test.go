@@ -28,6 +28,7 @@ type database struct {
 	*sqlx.DB
 	inbox  *inboxstore.Store
 	outbox *outboxstore.Store
+	other  *uow.UnitOfWork // for the stores of another process
 	tables []string
 	proxy  *servicetest.Proxy // set for the engine "proxied postgres"
 }
@@ -71,6 +72,7 @@ func openDatabase(t *testing.T, engine string) *database {
 
 	work := uow.New(uow.SQL(pool), d)
 	db := &database{DB: sqlx.NewDb(pool, engine), inbox: inboxstore.New(work), outbox: outboxstore.New(work), tables: []string{"effects"}, proxy: proxy}
+	db.other = uow.New(uow.SQL(pool), d)
 	var tables []string
 	require.NoError(t, db.Select(&tables, listTables))
 	for _, table := range tables {

@@ -16,6 +16,7 @@ type event struct {
 	id, topic, tenant, order string
 	body                     body
 	binary                   bool // broker deliveries have a binary header, which Accept does not allow
+	publishes                bool // the handler publishes its receipt instead of returning it
 }
 
 // body is a decoded payload of the form "text/idempotency key". The empty body stands for a nil payload.
@@ -24,6 +25,7 @@ type body string
 func drawEvent(t *rapid.T, c config, id string) event {
 	// The outbox refuses binary headers, so a handler cannot return such a message.
 	e := event{id: id, topic: pick(t, c.Topics...), binary: oneIn(t, 6) && !c.Output}
+	e.publishes = c.Receipts && oneIn(t, 6)
 	if !oneIn(t, 8) {
 		e.body = body(marker(id) + "/" + drawKey(t, c))
 	}
@@ -82,6 +84,9 @@ func decode(msg *message.Message) {
 func (e event) forAccept(encoded bool) *message.Message {
 	msg := message.NewMessage(e.id, e.body.payload(encoded))
 	msg.Metadata = message.Metadata{"id": e.id, "tenant": e.tenant, "order": e.order, "note": marker(e.id)}
+	if e.publishes {
+		msg.Metadata.Set("receipt", "publish")
+	}
 	return msg
 }
 

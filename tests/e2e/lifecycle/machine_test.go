@@ -1,6 +1,7 @@
 package lifecycle_test
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"strings"
@@ -24,8 +25,8 @@ type machine struct {
 	counts      coverage
 }
 
-func newMachine(t *rapid.T, db *database, counts coverage) *machine {
-	m := &machine{t: t, ctx: context.Background(), cfg: drawConfig(t), counts: counts}
+func newMachine(t *rapid.T, cfg config, db *database, counts coverage) *machine {
+	m := &machine{t: t, ctx: context.Background(), cfg: cfg, counts: counts}
 	m.planControls(t)
 	m.sys = newSystem(&m.cfg, db)
 	m.model = &model{
@@ -95,7 +96,7 @@ func (m *machine) settle() {
 		m.must(m.model.checkPauses(before, snap))
 		m.must(m.model.checkDueTimes(snap.runs[m.reported:]))
 		m.must(m.model.applyRuns(snap.runs))
-		return m.model.checkIdle(snap)
+		return cmp.Or(m.model.checkIdle(snap), m.model.checkReceipts(snap))
 	})
 	m.must(m.model.checkOrder(m.last))
 	m.must(m.model.checkHooks(m.last))

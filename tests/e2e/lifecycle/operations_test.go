@@ -104,6 +104,15 @@ func (m *machine) newRecord(t *rapid.T, e event) *record {
 	return r
 }
 
+// healthyRecord returns a new message that has neither a fault nor an idempotency key.
+func (m *machine) healthyRecord(t *rapid.T, order string) *record {
+	r := &record{event: m.drawEvent(t)}
+	r.body, r.order = body(marker(r.id)), order
+	m.model.records = append(m.model.records, r)
+	m.logf("new %s", describe(r.event))
+	return r
+}
+
 func (m *machine) sendRecord(t *rapid.T, r *record) call {
 	// A held delivery does not end before the resume, which an overlap cannot wait for.
 	held := m.model.isPaused(r) && !m.cfg.storesPaused()
@@ -130,10 +139,7 @@ func (m *machine) accept(r *record, due time.Time) call {
 	sequential := !m.overlapping
 	r.viaAccept = true
 	m.model.arrive(r, m.overlapping || !r.accepted)
-	envelope := inboxstore.Envelope{Consumer: m.cfg.consumer(r.topic), Envelope: outboxstore.Envelope{
-		Topic: r.topic, Message: r.forAccept(m.sys.storesEncoded()), Tenant: r.tenant, IdempotencyKey: r.body.key(), OrderingKey: r.order,
-		DueAt: due,
-	}}
+	envelope := m.envelope(r, due)
 	return func() error {
 		results, err := m.sys.inbox.AcceptOwn(m.ctx, envelope)
 		if err != nil || results[0].Outcome != inboxstore.Accepted {
@@ -147,6 +153,13 @@ func (m *machine) accept(r *record, due time.Time) call {
 		}
 		return nil
 	}
+}
+
+func (m *machine) envelope(r *record, due time.Time) inboxstore.Envelope {
+	return inboxstore.Envelope{Consumer: m.cfg.consumer(r.topic), Envelope: outboxstore.Envelope{
+		Topic: r.topic, Message: r.forAccept(m.sys.storesEncoded()), Tenant: r.tenant, IdempotencyKey: r.body.key(), OrderingKey: r.order,
+		DueAt: due,
+	}}
 }
 
 func (m *machine) drawFault(t *rapid.T) fault {

@@ -43,6 +43,9 @@ func TestF2_F3_F5_OutboxControlsMatchModel(t *testing.T) {
 					require.NoError(t, db.clear())
 					m.store = db.outbox
 				}
+				if engine == "postgres" && oneIn(t, 2) {
+					m.commitLate(t)
+				}
 				for range 2 + index(t, 3) {
 					m.appendDrawn(t)
 				}
@@ -54,10 +57,17 @@ func TestF2_F3_F5_OutboxControlsMatchModel(t *testing.T) {
 						m.forward(t, false)
 						m.appendDrawn(t)
 					}
+					if engine == "postgres" && oneIn(t, 8) {
+						m.commitLate(t)
+					}
 				}
 				m.drain(t)
 			})
-			counts.require(t, append(names, "in time", "too late")...)
+			required := slices.Concat(names, []string{"in time", "too late"})
+			if engine == "postgres" {
+				required = append(required, "below the key mark", "wait for the key mark")
+			}
+			counts.require(t, required...)
 		})
 	}
 }
@@ -192,6 +202,9 @@ func (m *controlledOutbox) drain(t *rapid.T) {
 		_, err := m.store.Resume(t.Context(), m.pauses[0])
 		require.NoError(t, err)
 		m.pauses = m.pauses[1:]
+	}
+	if slices.ContainsFunc(m.rows, func(r *outboxRow) bool { return r.late }) {
+		m.wakeUp()
 	}
 	m.requeue(t)
 	for _, r := range m.rows {

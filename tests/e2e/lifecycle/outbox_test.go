@@ -61,8 +61,9 @@ type outboxRow struct {
 	rejections int
 
 	scheduled, canceled, erased bool
-	attempts                    int // the predicted calls of the publisher
-	calls                       int // the actual calls
+	late                        bool // it may be below the key mark, so claims may miss it for a while
+	attempts                    int  // the predicted calls of the publisher
+	calls                       int  // the actual calls
 }
 
 func (r *outboxRow) pending() bool { return r.state == outboxstore.Pending }
@@ -74,6 +75,7 @@ type modeledOutbox interface {
 	Read(context.Context, int64) (outboxstore.Row, error)
 	Requeue(context.Context, ...int64) (outboxstore.Changed, error)
 	Purge(context.Context, outboxstore.PurgePolicy) (int64, error)
+	WakeUp()
 	controlledStore
 }
 
@@ -84,6 +86,7 @@ type outboxMachine struct {
 	rows          []*outboxRow
 	pauses        []string
 	listed        []outboxstore.Row // from the last comparison
+	missed        bool              // the last RunOnce call missed a late row
 }
 
 func (m *outboxMachine) add(t *rapid.T, key string, fault error) {
@@ -162,11 +165,14 @@ func (m *outboxMachine) compare(t *rapid.T) {
 func (m *outboxMachine) predict() {
 	var failed []*outboxRow
 	blocked, anyPublished := map[string]bool{}, false
+	m.missed = false
 	for _, r := range m.rows {
 		switch {
 		case !r.pending() || blocked[r.key]:
 		case r.scheduled || m.paused(r.topic):
 			blocked[r.key] = r.key != ""
+		case r.late && r.calls == r.attempts:
+			blocked[r.key], m.missed = true, true
 		case r.fault == nil:
 			r.attempts++
 			r.state, anyPublished = outboxstore.Forwarded, true

@@ -21,10 +21,16 @@ func (g *gate) pass(point string) {
 	}
 }
 
-// overlap starts the first call, pauses the delivery that it causes, and runs the other calls concurrently in the meantime.
-func (a *application) overlap(point string, calls []call) error {
+// closeGate replaces the gate. A delivery that waits at the former gate keeps waiting.
+func (a *application) closeGate(point string) *gate {
 	g := &gate{point: point, reached: make(chan struct{}), open: make(chan struct{})}
 	a.gate.Store(g)
+	return g
+}
+
+// overlap starts the first call, pauses the delivery that it causes, and runs the other calls concurrently in the meantime.
+func (a *application) overlap(point string, calls []call) error {
+	g := a.closeGate(point)
 	errs := make([]error, len(calls))
 	var first, others sync.WaitGroup
 	first.Go(func() { errs[0] = calls[0]() })

@@ -42,6 +42,7 @@ type snapshot struct {
 	hooks               []hookRun
 	failures            map[string]int // from Failing
 	output, deadLetters map[string]int
+	receipts            []int
 }
 
 func (s snapshot) queued(id string) bool { return s.waiting.has(id) || s.pending.has(id) }
@@ -81,7 +82,7 @@ func (s *system) observe(ctx context.Context, cfg config, records []*record) (sn
 		}
 		s.app.commit(committed...)
 	}
-	snap.output, snap.deadLetters = s.output.counts(), s.deadLetters.counts()
+	snap.output, snap.deadLetters, snap.receipts = s.output.counts(), s.deadLetters.counts(), s.output.publishedReceipts()
 	s.app.mu.Lock()
 	defer s.app.mu.Unlock()
 	snap.runs, snap.hooks = slices.Clone(s.app.runs), slices.Clone(s.app.hooks)

@@ -81,6 +81,7 @@ func newSystem(cfg *config, db *database) *system {
 		s.backoff[0] = time.Millisecond // the memory store has no RetryNow
 	} else {
 		s.sql, s.inbox, s.outbox = db.inbox, db.inbox, db.outbox
+		s.app.outbox = db.outbox.Publisher()
 	}
 	return s
 }

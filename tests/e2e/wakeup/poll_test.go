@@ -86,6 +86,9 @@ func TestC14_IdleHandlersShareOnePoll(t *testing.T) {
 	})
 }
 
+// isPoll recognizes SQLite's poll statement.
+func isPoll(query string) bool { return strings.HasPrefix(query, "SELECT g.key + 1") }
+
 // stalling blocks the shared poll until end is closed, as lib/pq does on a dead connection.
 type stalling struct {
 	uow.Beginner
@@ -106,7 +109,7 @@ type stallingConn struct {
 }
 
 func (c stallingConn) Query(ctx context.Context, query string, args ...any) (uow.Rows, error) {
-	if strings.HasPrefix(query, "SELECT g.key + 1") {
+	if isPoll(query) {
 		<-c.end
 	}
 	return c.Conn.Query(ctx, query, args...)
@@ -131,6 +134,53 @@ func TestC14_StalledPollBlocksNeitherDeliveryNorClose(t *testing.T) {
 		go func() { closed <- subscriber.Close() }()
 		time.Sleep(5 * time.Second)
 		require.Len(t, closed, 1)
+	})
+}
+
+// blind makes the shared poll return no queue.
+type blind struct{ uow.Beginner }
+
+func (b blind) Begin(ctx context.Context, opts sql.TxOptions) (uow.Conn, error) {
+	conn, err := b.Beginner.Begin(ctx, opts)
+	if err != nil {
+		return nil, err
+	}
+	return blindConn{conn}, nil
+}
+
+type blindConn struct{ uow.Conn }
+
+func (c blindConn) Query(ctx context.Context, query string, args ...any) (uow.Rows, error) {
+	if isPoll(query) {
+		args = []any{"[]"}
+	}
+	return c.Conn.Query(ctx, query, args...)
+}
+
+func TestC14_QueueThatThePollMissesIsDelivered(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		db := openSQLite(t)
+		subscriber, err := inboxstore.NewSubscriber(inboxstore.New(uow.New(blind{uow.SQL(db)}, dialect.SQLite)), inboxstore.SubscriberConfig{})
+		require.NoError(t, err)
+		defer func() { require.NoError(t, subscriber.Close()) }()
+		subscriptions := map[string]<-chan *message.Message{}
+		for _, consumer := range []string{"billing", "ledger"} {
+			subscriptions[consumer], err = subscriber.Subscribe(t.Context(), consumer)
+			require.NoError(t, err)
+		}
+		synctest.Wait() // the claims at startup have finished
+
+		other := inboxstore.New(uow.New(uow.SQL(db), dialect.SQLite))
+		for consumer, messages := range subscriptions {
+			_, err := other.AcceptOwn(t.Context(), inboxstore.Envelope{Consumer: consumer, Envelope: envelope("1", "")})
+			require.NoError(t, err)
+			select {
+			case msg := <-messages:
+				msg.Ack()
+			case <-time.After(patience):
+				require.FailNow(t, "the message was not delivered", consumer)
+			}
+		}
 	})
 }
 
