@@ -45,11 +45,11 @@ func (m *controlledOutbox) commitLate(t *rapid.T) {
 	}, func() {
 		m.append(t, &outboxRow{topic: "orders", key: "mark"})
 		m.wakeUp()
-		m.forward(t, false)
+		m.forward(t)
 	}))
 	m.rows = slices.Insert(m.rows, position, late)
 	m.append(t, &outboxRow{topic: "orders", key: late.key})
-	if m.forward(t, false); m.missed {
+	if m.forward(t); m.missed {
 		m.counts["below the key mark"]++
 	}
 	if oneIn(t, 3) {
@@ -59,7 +59,7 @@ func (m *controlledOutbox) commitLate(t *rapid.T) {
 
 // awaitLateRows requires that claims find the late rows without being woken.
 func (m *controlledOutbox) awaitLateRows(t *rapid.T) {
-	for deadline := time.Now().Add(*timeout); m.missed; m.forward(t, false) {
+	for deadline := time.Now().Add(*timeout); m.missed; m.forward(t) {
 		require.True(t, time.Now().Before(deadline), "stuck: a row that committed late is never claimed")
 		m.counts["wait for the key mark"]++
 		time.Sleep(350 * time.Millisecond)

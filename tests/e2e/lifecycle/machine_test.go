@@ -90,6 +90,7 @@ func (m *machine) eventually(check func() error) {
 func (m *machine) settle() {
 	before := m.last
 	m.eventually(func() error {
+		waitAtMost(func() bool { return m.sys.app.active.Load() == 0 }) // a snapshot is expensive
 		snap, err := m.sys.observe(m.ctx, m.cfg, m.model.records)
 		m.must(err)
 		m.last = snap

@@ -54,7 +54,7 @@ func TestF2_F3_F5_OutboxControlsMatchModel(t *testing.T) {
 					counts[name]++
 					outboxControls[name](m, t)
 					if oneIn(t, 3) {
-						m.forward(t, false)
+						m.forward(t)
 						m.appendDrawn(t)
 					}
 					if engine == "postgres" && oneIn(t, 8) {
@@ -102,7 +102,7 @@ func (m *controlledOutbox) pause(t *rapid.T) {
 	if changed {
 		m.pauses = append(m.pauses, name)
 	}
-	m.forward(t, false)
+	m.forward(t)
 }
 
 func (m *controlledOutbox) resume(t *rapid.T) {
@@ -212,7 +212,7 @@ func (m *controlledOutbox) drain(t *rapid.T) {
 			m.reschedule(t, r, false, true)
 		}
 	}
-	m.forward(t, false)
+	m.forward(t)
 	require.False(t, slices.ContainsFunc(m.rows, (*outboxRow).pending))
 	for i, r := range m.rows {
 		if r.erased { // List omits the payload

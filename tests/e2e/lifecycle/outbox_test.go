@@ -45,8 +45,12 @@ func TestC6_C7_OutboxMatchesModel(t *testing.T) {
 					if oneIn(t, 12) {
 						pick(t, m.rows...).fault = pick(t, nil, errUnknown, errTooLarge)
 					}
-					m.forward(t, !oneIn(t, 8))
+					if !oneIn(t, 8) {
+						m.add(t, "", nil) // a healthy message shows that the broker is up
+					}
+					m.runOnce(t)
 				}
+				m.compare(t) // once is enough, because rows keep their final state and their count of rejections
 			})
 		})
 	}
@@ -119,11 +123,13 @@ func (m *outboxMachine) Publish(_ string, messages ...*message.Message) error {
 
 func (m *outboxMachine) Close() error { return nil }
 
-// forward tries all pending messages with a new forwarder, and compares the outbox with the model.
-func (m *outboxMachine) forward(t *rapid.T, withHealthyMessage bool) {
-	if withHealthyMessage {
-		m.add(t, "", nil)
-	}
+func (m *outboxMachine) forward(t *rapid.T) {
+	m.runOnce(t)
+	m.compare(t)
+}
+
+// runOnce tries all pending messages with a new forwarder, and compares the publisher's calls with the model.
+func (m *outboxMachine) runOnce(t *rapid.T) {
 	forwarder, err := outboxstore.NewForwarder(withoutDelays{m.store}, m, outboxstore.ForwarderConfig{
 		MaxRejections: m.maxRejections, MinRetry: outboxBackoff, MaxRetry: outboxBackoff,
 		Classifier: outboxstore.ClassifierFunc(func(err error) error {
@@ -138,7 +144,9 @@ func (m *outboxMachine) forward(t *rapid.T, withHealthyMessage bool) {
 		require.ErrorIs(t, err, errUnknown)
 	}
 	m.predict()
-	m.compare(t)
+	for _, r := range m.rows {
+		require.Equal(t, r.attempts, r.calls, "calls of the publisher for %+v", *r)
+	}
 }
 
 func (m *outboxMachine) compare(t *rapid.T) {
@@ -148,7 +156,7 @@ func (m *outboxMachine) compare(t *rapid.T) {
 	for i, want := range m.rows {
 		got := *want
 		got.state, got.rejections = rows[i].State, rows[i].Rejections
-		got.id, got.canceled, got.erased, got.attempts = rows[i].Envelope.Message.UUID, rows[i].Canceled, rows[i].Erased, want.calls
+		got.id, got.canceled, got.erased = rows[i].Envelope.Message.UUID, rows[i].Canceled, rows[i].Erased
 		require.Equal(t, *want, got)
 		if want.pending() {
 			require.Equal(t, want.scheduled, inBackoff(rows[i].Envelope.DueAt), "the due time of %s", want.id)

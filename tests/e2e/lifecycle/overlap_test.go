@@ -55,3 +55,10 @@ func waitBriefly(signal <-chan struct{}) {
 	case <-time.After(3 * time.Millisecond):
 	}
 }
+
+// waitAtMost is like waitBriefly, for a condition that takes several round trips.
+func waitAtMost(condition func() bool) {
+	for i := 0; i < 30 && !condition(); i++ {
+		time.Sleep(time.Millisecond)
+	}
+}

@@ -46,26 +46,24 @@ func (m *machine) downtime(t *rapid.T) call {
 
 // claimAndCrash leaves the due messages with expired leases.
 func (m *machine) claimAndCrash() error {
-	_, err := m.claimAll(m.sys.db.other)
+	_, err := m.claim(m.sys.db.other, m.queues())
 	awaitClockTick()
 	awaitClockTick()
 	return err
 }
 
-// checkPoll requires that the poll reports each queue in which a claim finds a row. The claims come first, because a row can
-// become due in the meantime.
+// checkPoll requires that a claim finds no row in the queues that the poll leaves out.
 func (m *machine) checkPoll() error {
 	work := m.sys.db.other
-	claimable, err := m.claimAll(uow.New(dryRun{uow.SQL(m.sys.db.DB.DB)}, work.Dialect()))
-	if err != nil || len(claimable) == 0 {
-		return err
+	omitted, err := omittedByPoll(m.ctx, work, m.queues())
+	m.must(err)
+	m.counts["poll"] += len(m.queues()) - len(omitted)
+	missed, err := m.claim(uow.New(dryRun{uow.SQL(m.sys.db.DB.DB)}, work.Dialect()), omitted)
+	if err == nil && len(missed) > 0 { // a row may have become due since the poll
+		missed, err = omittedByPoll(m.ctx, work, missed)
 	}
-	m.counts["poll"] += len(claimable)
-	reported, err := pollQueues(m.ctx, work, m.queues())
-	for _, queue := range claimable {
-		if err == nil && !slices.Contains(reported, queue) {
-			return fmt.Errorf("poll: it reports %q, but a claim finds rows in %q", reported, claimable)
-		}
+	if err == nil && len(missed) > 0 {
+		return fmt.Errorf("poll: it leaves out %q, where a claim finds rows", missed)
 	}
 	return err
 }
@@ -77,23 +75,23 @@ func (m *machine) queues() (names []string) {
 	return names
 }
 
-// claimAll leases the due rows for a millisecond, and returns their queues.
-func (m *machine) claimAll(work *uow.UnitOfWork) (queues []string, _ error) {
+// claim leases the due rows for a millisecond, and returns the queues that had any.
+func (m *machine) claim(work *uow.UnitOfWork, queues []string) (found []string, _ error) {
 	stored := outboxstore.NewQueue(work, outboxstore.QueueConfig{Package: "test", Statements: "stored.sql"})
-	for _, queue := range m.queues() {
+	for _, queue := range queues {
 		claimed, err := stored.Scope(queue).Claim(m.ctx, outboxstore.ClaimRequest{Owner: "test", Limit: 100, Lease: time.Millisecond})
 		if err != nil {
 			return nil, err
 		}
 		if len(claimed) > 0 {
-			queues = append(queues, queue)
+			found = append(found, queue)
 		}
 	}
-	return queues, nil
+	return found, nil
 }
 
-// pollQueues returns the queues that the dialect's poll statement reports.
-func pollQueues(ctx context.Context, work *uow.UnitOfWork, queues []string) (reported []string, _ error) {
+// omittedByPoll returns the queues that the dialect's poll statement does not report.
+func omittedByPoll(ctx context.Context, work *uow.UnitOfWork, queues []string) ([]string, error) {
 	statements, err := work.Dialect().Load("poll.sql")
 	if err != nil {
 		return nil, err
@@ -102,6 +100,7 @@ func pollQueues(ctx context.Context, work *uow.UnitOfWork, queues []string) (rep
 	if err != nil {
 		return nil, err
 	}
+	var reported []string
 	err = work.Do(ctx, func(ctx context.Context) error {
 		conn, err := work.StoreConn(ctx)
 		if err != nil {
@@ -118,7 +117,7 @@ func pollQueues(ctx context.Context, work *uow.UnitOfWork, queues []string) (rep
 		}
 		return errors.Join(err, rows.Err(), rows.Close())
 	}, uow.ReadOnly())
-	return reported, err
+	return slices.DeleteFunc(slices.Clone(queues), func(queue string) bool { return slices.Contains(reported, queue) }), err
 }
 
 // dryRun rolls back every transaction.

@@ -7,7 +7,6 @@ import (
 	"slices"
 	"strconv"
 	"testing"
-	"time"
 
 	"github.com/ThreeDotsLabs/watermill/message"
 	"pgregory.net/rapid"
@@ -94,13 +93,6 @@ func (m *machine) drawBurstRecord(t *rapid.T) *record {
 		return m.newRecord(t, m.drawEvent(t))
 	}
 	return m.healthyRecord(t, "")
-}
-
-// waitAtMost is like waitBriefly, for a condition that takes several round trips.
-func waitAtMost(condition func() bool) {
-	for i := 0; i < 30 && !condition(); i++ {
-		time.Sleep(time.Millisecond)
-	}
 }
 
 // sendReceipt publishes or returns a message that identifies run n. The outbox would hide the output of a rolled-back run if the
