@@ -25,7 +25,7 @@ type body string
 func drawEvent(t *rapid.T, c config, id string) event {
 	// The outbox refuses binary headers, so a handler cannot return such a message.
 	e := event{id: id, topic: pick(t, c.Topics...), binary: oneIn(t, 6) && !c.Output}
-	e.publishes = c.Receipts && oneIn(t, 6)
+	e.publishes = c.Receipts && oneIn(t, 4)
 	if !oneIn(t, 8) {
 		e.body = body(marker(id) + "/" + drawKey(t, c))
 	}

@@ -23,11 +23,11 @@ func (m *machine) downtime(t *rapid.T) call {
 	m.logf("stop {")
 	m.overlapping, m.model.overlapped = true, true // the messages start together
 	defer func() { m.overlapping = false }()
-	calls := []call{m.accept(m.healthyRecord(t, m.drawEvent(t).order), time.Time{})}
+	calls := []call{m.accept(m.healthyRecord(t, pick(t, "", "o1", "o3")), time.Time{})}
 	if ops := m.requeueOperations(); len(ops) > 0 {
 		calls = append(calls, pick(t, ops...)(t))
 	}
-	if oneIn(t, 2) {
+	if !oneIn(t, 3) {
 		m.logf("claim and crash")
 		calls = append(calls, m.claimAndCrash)
 	}
