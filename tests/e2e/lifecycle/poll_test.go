@@ -6,12 +6,12 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
 	"pgregory.net/rapid"
 
-	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -27,29 +27,32 @@ func (m *machine) downtime(t *rapid.T) call {
 	if ops := m.requeueOperations(); len(ops) > 0 {
 		calls = append(calls, pick(t, ops...)(t))
 	}
-	if !oneIn(t, 3) && len(m.model.paused) == 0 { // Find reports an expired lease as running until the next claim
-		m.logf("claim and crash")
-		calls = append(calls, m.claimAndCrash)
-	}
 	m.logf("}")
+	expire := !oneIn(t, 3)
 	return func() error {
 		m.must(m.sys.stop())
 		for _, change := range calls {
 			m.must(change())
 			m.must(m.checkPoll())
 		}
-		m.sys.sql = inboxstore.New(m.sys.inbox.UnitOfWork()) // as in a new process, the first claim searches for expired leases
-		m.sys.inbox = m.sys.sql
+		if expire {
+			m.checkPollWithExpiredLeases()
+		}
 		return m.sys.start()
 	}
 }
 
-// claimAndCrash leaves the due messages with expired leases.
-func (m *machine) claimAndCrash() error {
-	_, err := m.claim(m.sys.db.other, m.queues())
+// checkPollWithExpiredLeases releases the rows afterward, because Find reports an expired lease as running until the next claim.
+func (m *machine) checkPollWithExpiredLeases() {
+	m.logf("let leases expire")
+	leases := m.claim(m.sys.db.other, m.queues())
 	awaitClockTick()
 	awaitClockTick()
-	return err
+	m.must(m.checkPoll())
+	for queue, releases := range leases {
+		_, err := openQueue(m.sys.db.other, queue).Release(m.ctx, releases)
+		m.must(err)
+	}
 }
 
 // checkPoll requires that a claim finds no row in the queues that the poll leaves out.
@@ -58,8 +61,8 @@ func (m *machine) checkPoll() error {
 	omitted, err := omittedByPoll(m.ctx, work, m.queues())
 	m.must(err)
 	m.counts["poll"] += len(m.queues()) - len(omitted)
-	missed, err := m.claim(uow.New(dryRun{uow.SQL(m.sys.db.DB.DB)}, work.Dialect()), omitted)
-	if err == nil && len(missed) > 0 { // a row may have become due since the poll
+	missed := slices.Sorted(maps.Keys(m.claim(uow.New(dryRun{uow.SQL(m.sys.db.DB.DB)}, work.Dialect()), omitted)))
+	if len(missed) > 0 { // a row may have become due since the poll
 		missed, err = omittedByPoll(m.ctx, work, missed)
 	}
 	if err == nil && len(missed) > 0 {
@@ -75,19 +78,21 @@ func (m *machine) queues() (names []string) {
 	return names
 }
 
-// claim leases the due rows for a millisecond, and returns the queues that had any.
-func (m *machine) claim(work *uow.UnitOfWork, queues []string) (found []string, _ error) {
-	stored := outboxstore.NewQueue(work, outboxstore.QueueConfig{Package: "test", Statements: "stored.sql"})
+func openQueue(work *uow.UnitOfWork, name string) *outboxstore.Store {
+	return outboxstore.NewQueue(work, outboxstore.QueueConfig{Package: "test", Statements: "stored.sql", Scope: name})
+}
+
+// claim leases the due rows for a millisecond, and returns their leases by queue.
+func (m *machine) claim(work *uow.UnitOfWork, queues []string) map[string][]outboxstore.Release {
+	leases := map[string][]outboxstore.Release{}
 	for _, queue := range queues {
-		claimed, err := stored.Scope(queue).Claim(m.ctx, outboxstore.ClaimRequest{Owner: "test", Limit: 100, Lease: time.Millisecond})
-		if err != nil {
-			return nil, err
-		}
-		if len(claimed) > 0 {
-			found = append(found, queue)
+		claimed, err := openQueue(work, queue).Claim(m.ctx, outboxstore.ClaimRequest{Owner: "test", Limit: 100, Lease: time.Millisecond})
+		m.must(err)
+		for _, row := range claimed {
+			leases[queue] = append(leases[queue], outboxstore.Release{Lease: row.Lease})
 		}
 	}
-	return found, nil
+	return leases
 }
 
 // omittedByPoll returns the queues that the dialect's poll statement does not report.
