@@ -81,6 +81,12 @@ func (a *application) fails(msg *message.Message, kind string) bool {
 	return true
 }
 
+func (a *application) rejects(id string) bool {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.faults[id].kind == "reject" && a.faults[id].tries != 0
+}
+
 func (a *application) middleware(next message.HandlerFunc) message.HandlerFunc {
 	return func(msg *message.Message) ([]*message.Message, error) {
 		a.active.Add(1)

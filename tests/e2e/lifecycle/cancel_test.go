@@ -129,7 +129,7 @@ func (m *machine) reschedule(t *rapid.T, commit bool) call {
 		if !m.request(t, r, name, commit, m.rescheduleOf(r, due)) {
 			return nil
 		}
-		r.scheduled = postpone
+		r.scheduled, r.postponed = postpone, postpone
 		found := m.findings(r)
 		if slices.ContainsFunc(found, func(f inbox.Finding) bool { return time.Until(f.At) > 24*time.Hour }) != postpone {
 			return fmt.Errorf("due time: %s was rescheduled to %v, but its state is %v", r.id, due, found)
@@ -173,8 +173,8 @@ func (m *machine) advance(r *record) call {
 // advanceScheduled makes the messages due that RetryNow does not reach.
 func (m *machine) advanceScheduled() {
 	for _, row := range m.last.pending {
-		if row.backoff && !m.last.waiting.has(row.id) {
-			m.must(m.advance(m.model.record(row.id))())
+		if r := m.model.record(row.id); row.backoff && (r.postponed || !m.last.waiting.has(row.id)) {
+			m.must(m.advance(r)())
 			m.settle()
 		}
 	}
