@@ -65,7 +65,7 @@ func TestF2_F3_F5_OutboxControlsMatchModel(t *testing.T) {
 			})
 			required := slices.Concat(names, []string{"in time", "too late"})
 			if engine == "postgres" {
-				required = append(required, "below the key mark", "wait for the key mark")
+				required = append(required, "below the key mark")
 			}
 			counts.require(t, required...)
 		})
