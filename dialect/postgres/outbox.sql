@@ -205,10 +205,8 @@ SELECT set_config('jit', 'off', true), set_config('plan_cache_mode', 'force_gene
 -- retains. The library derives the next mark from the last column. Heads that are not due count too,
 -- because the scan would otherwise read the index entry of every row that is queued behind them.
 --
--- A row that committed late can be below the mark, so scan checks that each row is the head of its
--- key. Comparing the key with >= keeps the planner on the ordering key index, and a condition on
--- b.seq would make the check read all index entries of the key. The sort delays the checks until the
--- key scan has flagged the dead index entries that it passed, so that they are not fetched twice.
+-- A row that committed late can be below the mark, so the scan may miss the head of a key. The lane
+-- still starts at the head; see the lease part.
 --
 -- A dialect can define claim_bounded instead, which has neither $11 nor the last column. Dialects
 -- written for earlier releases may define claim, which also lacks $10.
@@ -221,11 +219,7 @@ WITH RECURSIVE keys AS (
     FROM keys AS k CROSS JOIN LATERAL ({next_key o.ordering_key > k.ordering_key}) AS next
     WHERE k.passed < $7::int AND k.found_before + k.free::int < $4::int
 ), scan AS (
-    SELECT k.seq, ($11::bigint < 0 OR k.seq = (
-        SELECT b.seq FROM outbox_messages AS b
-        WHERE b.state IN ('pending', 'leased') AND b.ordering_key >= k.ordering_key
-        ORDER BY b.ordering_key, b.seq LIMIT 1)) AS free
-    FROM (SELECT * FROM keys WHERE free ORDER BY seq OFFSET 0) AS k
+    SELECT seq, free, $11::bigint >= 0 AS marked FROM keys
 ), {lease}
 SELECT stop.ordering_key, claimed.*, (SELECT min(seq) FROM keys)
 FROM (SELECT max(ordering_key) AS ordering_key FROM keys
@@ -242,6 +236,9 @@ ORDER BY o.ordering_key, o.seq LIMIT 1
 
 -- The common table expressions that the claim statements share. They lease rows of the
 -- keys in scan and rows without a key. {1} is an optional extra condition on the row o.
+--
+-- If the scan used a mark, a lane is read from the key's first index entry, so that no row below the
+-- mark is overtaken. Comparing the key with >= and <= keeps the planner on the ordering key index.
 -- part: lease
 heads AS MATERIALIZED (
     SELECT o.seq, o.ordering_key FROM outbox_messages AS o
@@ -252,12 +249,14 @@ heads AS MATERIALIZED (
     SELECT lane.seq, lane.since, lane.bytes, lane.rank, head.ordering_key
     FROM heads AS head CROSS JOIN LATERAL (
         SELECT r.seq, r.bytes, max(r.due_at) OVER upto AS since, row_number() OVER upto AS rank, bool_and(r.free) OVER upto AS free
-        FROM (SELECT o.seq, o.due_at, octet_length(o.payload) + octet_length(o.metadata) AS bytes,
+        FROM (SELECT o.ordering_key, o.seq, o.due_at, octet_length(o.payload) + octet_length(o.metadata) AS bytes,
                      (CASE o.state WHEN 'pending' THEN o.due_at <= now() ELSE o.lease_until < now() END {1}) AS free
               FROM outbox_messages AS o
-              WHERE o.ordering_key = head.ordering_key AND o.seq >= head.seq AND o.state IN ('pending', 'leased')
-              ORDER BY o.seq LIMIT $5::int) AS r
-        WINDOW upto AS (ORDER BY r.seq)
+              WHERE o.ordering_key >= head.ordering_key AND o.ordering_key <= head.ordering_key
+                AND o.seq >= CASE WHEN (SELECT bool_or(marked) FROM scan) THEN -9223372036854775808 ELSE head.seq END
+                AND o.state IN ('pending', 'leased')
+              ORDER BY o.ordering_key, o.seq LIMIT $5::int) AS r
+        WINDOW upto AS (ORDER BY r.ordering_key, r.seq)
     ) AS lane
     WHERE lane.free
 ), due AS MATERIALIZED (
@@ -354,7 +353,7 @@ ORDER BY heads.ordering_key LIMIT $3::int;
 --   $11  topic filter as JSON (see encodeFilter in package outboxstore)
 -- name: claim_topics
 WITH {patterns $11}, scan AS MATERIALIZED (
-    SELECT o.seq, true AS free
+    SELECT o.seq, true AS free, false AS marked
     FROM (SELECT convert_from(decode(k, 'hex'), pg_client_encoding()) AS key FROM json_array_elements_text($6::text::json) AS k LIMIT $7::int) AS given
     CROSS JOIN LATERAL (
         SELECT h.seq, h.topic, h.state, h.due_at, h.lease_until FROM outbox_messages AS h

@@ -198,11 +198,7 @@ WITH RECURSIVE keys AS (
     FROM keys AS k CROSS JOIN LATERAL ({next_key o.ordering_key > k.ordering_key}) AS next
     WHERE k.passed < $7::int AND k.found_before + k.free::int < $4::int
 ), scan AS (
-    SELECT k.seq, ($13::bigint < 0 OR k.seq = (
-        SELECT b.seq FROM inbox_stored AS b
-        WHERE b.consumer = $11::text AND b.state IN ('accepted', 'leased') AND b.ordering_key >= k.ordering_key
-        ORDER BY b.ordering_key, b.seq LIMIT 1)) AS free
-    FROM (SELECT * FROM keys WHERE free ORDER BY seq OFFSET 0) AS k
+    SELECT seq, free, $13::bigint >= 0 AS marked FROM keys
 ), {lease}
 SELECT stop.ordering_key, claimed.*, (SELECT min(seq) FROM keys)
 FROM (SELECT max(ordering_key) AS ordering_key FROM keys
@@ -229,12 +225,14 @@ heads AS MATERIALIZED (
     SELECT lane.seq, lane.since, lane.bytes, lane.rank, head.ordering_key
     FROM heads AS head CROSS JOIN LATERAL (
         SELECT r.seq, r.bytes, max(r.due_at) OVER upto AS since, row_number() OVER upto AS rank, bool_and(r.free) OVER upto AS free
-        FROM (SELECT o.seq, o.due_at, octet_length(o.payload) + octet_length(o.metadata) AS bytes,
+        FROM (SELECT o.ordering_key, o.seq, o.due_at, octet_length(o.payload) + octet_length(o.metadata) AS bytes,
                      (CASE o.state WHEN 'accepted' THEN o.due_at <= now() {or_duplicate o} ELSE o.lease_until < now() END {and_topic o} {and_in_order o}) AS free
               FROM inbox_stored AS o
-              WHERE o.consumer = $11::text AND o.ordering_key = head.ordering_key AND o.seq >= head.seq AND o.state IN ('accepted', 'leased')
-              ORDER BY o.seq LIMIT $5::int) AS r
-        WINDOW upto AS (ORDER BY r.seq)
+              WHERE o.consumer = $11::text AND o.ordering_key >= head.ordering_key AND o.ordering_key <= head.ordering_key
+                AND o.seq >= CASE WHEN (SELECT bool_or(marked) FROM scan) THEN -9223372036854775808 ELSE head.seq END
+                AND o.state IN ('accepted', 'leased')
+              ORDER BY o.ordering_key, o.seq LIMIT $5::int) AS r
+        WINDOW upto AS (ORDER BY r.ordering_key, r.seq)
     ) AS lane
     WHERE lane.free
 ), due AS MATERIALIZED (
