@@ -18,8 +18,8 @@ const (
 // transaction on PostgreSQL keeps the index entries of finished rows, and without a mark, a search
 // fetches the table row of each entry.
 //
-// The mark is only a hint. A claim still checks that a row is the oldest unfinished row of its key,
-// so a row below the mark blocks its key until the mark expires, but is never overtaken.
+// The mark is only a hint. A claim still starts at the oldest unfinished row of a key, so a row below
+// the mark may wait until the mark expires, but is never overtaken.
 //
 // The lock of the owning scan guards a keyMark.
 type keyMark struct {
