@@ -48,13 +48,14 @@ func (m *controlledOutbox) commitLate(t *rapid.T) {
 		m.forward(t)
 	}))
 	m.rows = slices.Insert(m.rows, position, late)
-	m.append(t, &outboxRow{topic: "orders", key: late.key})
 	if m.forward(t); m.missed {
 		m.counts["below the key mark"]++
 	}
 	if oneIn(t, 3) {
 		m.awaitLateRows(t)
 	}
+	m.append(t, &outboxRow{topic: "orders", key: late.key})
+	m.forward(t)
 }
 
 // awaitLateRows requires that claims find the late rows without being woken.
