@@ -94,6 +94,7 @@ linters:
             - github.com/watermill-inbox/watermill-inbox/internal/storage
             - github.com/watermill-inbox/watermill-inbox/internal/rowformat
             - github.com/watermill-inbox/watermill-inbox/internal/delivery
+            - github.com/watermill-inbox/watermill-inbox/internal/identity
             - github.com/watermill-inbox/watermill-inbox/internal/testhook
             - github.com/watermill-inbox/watermill-inbox/internal/timeutil
             - github.com/watermill-inbox/watermill-inbox/internal/transport
@@ -127,6 +128,7 @@ linters:
             - github.com/watermill-inbox/watermill-inbox/internal/pauses
             - github.com/watermill-inbox/watermill-inbox/internal/rowformat
             - github.com/watermill-inbox/watermill-inbox/internal/delivery
+            - github.com/watermill-inbox/watermill-inbox/internal/identity
             - github.com/watermill-inbox/watermill-inbox/internal/pipeline
             - github.com/watermill-inbox/watermill-inbox/internal/testhook
             - github.com/watermill-inbox/watermill-inbox/internal/timeutil
@@ -158,6 +160,7 @@ linters:
             - github.com/watermill-inbox/watermill-inbox/internal/optional
             - github.com/watermill-inbox/watermill-inbox/internal/pauses
             - github.com/watermill-inbox/watermill-inbox/internal/delivery
+            - github.com/watermill-inbox/watermill-inbox/internal/identity
             - github.com/watermill-inbox/watermill-inbox/internal/storage
             - github.com/watermill-inbox/watermill-inbox/internal/testhook
             - github.com/watermill-inbox/watermill-inbox/internal/rowformat
@@ -224,6 +227,7 @@ linters:
             - github.com/watermill-inbox/watermill-inbox/internal/notify
             - github.com/watermill-inbox/watermill-inbox/uow$
             - github.com/watermill-inbox/watermill-inbox/internal/delivery
+            - github.com/watermill-inbox/watermill-inbox/internal/identity
             - github.com/watermill-inbox/watermill-inbox/internal/txmark
             - github.com/jackc/pgx/v5
             - github.com/ThreeDotsLabs/watermill-sql/v3/pkg/sql

@@ -102,7 +102,7 @@ var known = map[string]contents{
 		// retry_exists checks that a message claimed from the retry queue is still stored, because
 		// a purge may have deleted it since the claim. It is optional because custom dialects
 		// written for earlier releases lack it.
-		optional: []string{"retry_exists"},
+		optional: []string{"retry_exists", "find_copies", "list_copies"},
 	},
 	"parts.sql":    {mayLack: true}, // has no statements
 	"consumer.sql": {mayLack: true, required: "name_consumer has_former find_former"},

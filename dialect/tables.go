@@ -72,7 +72,7 @@ package dialect
 //		inbox.sql: probe, purge, purge_stored
 //		inbox_cancel.sql: available (postgres), finish, lock, marks, purge, reschedule, sweep
 //		inbox_erase.sql: erase, scan_stored
-//		lifecycle.sql: count_by_topic, count_retrying, find_record, lock_record, replace_message, requeue_record, retry_exists, update_record
+//		lifecycle.sql: count_by_topic, count_retrying, find_copies, find_record, list_copies, lock_record, replace_message, requeue_record, retry_exists, update_record
 //		poll.sql: poll
 //		retry.sql: behind (mysql), list_postponed, postpone (mysql), postpone_again, postponed, purge_waiting, retried, retry_now, unpostpone
 //		stored.sql: append, behind (postgres), claim_bounded (sqlite3, mysql), claim_marked (postgres), find, ledger (sqlite3), reject, release, renew, reserve (postgres), stats

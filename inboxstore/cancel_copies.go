@@ -76,16 +76,15 @@ func (c *copies) state() inbox.State {
 // keys returns the keys under which a redelivery of the message in the locked row is deduplicated.
 func (c *copies) keys(row *fact) []inbox.Key {
 	key := inbox.Key{Consumer: c.consumer, MessageID: c.id, Tenant: row.Tenant, IdempotencyKey: row.IdempotencyKey}
-	if !row.origin.Broker || row.origin.KeyConfirmed {
-		return []inbox.Key{key}
-	}
 	inner := key
-	inner.MessageID = cmp.Or(row.origin.InnerID, c.id)
-	key.IdempotencyKey = "" // an estimate could make another message a duplicate
-	if inner.MessageID == c.id {
-		return []inbox.Key{key}
+	if inner.MessageID = cmp.Or(row.origin.InnerID, c.id); inner.MessageID != c.id {
+		key.IdempotencyKey = ""
+		return []inbox.Key{key, inner}
 	}
-	return []inbox.Key{key, inner}
+	if row.origin.Broker && !row.origin.KeyConfirmed && !row.origin.KeyFromMessage {
+		key.IdempotencyKey = "" // an estimate could make another message a duplicate
+	}
+	return []inbox.Key{key}
 }
 
 // renamedAt returns the time at which the consumer was renamed, if one of the message's rows

@@ -1,6 +1,7 @@
 package inboxstore
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -16,16 +17,22 @@ import (
 // deadHook runs the application's dead hook during one call of Bury. The hook is deduplicated like
 // a consumer, by an inbox row in the same transaction; see [rowformat.DeadHookConsumer].
 type deadHook struct {
-	fn   delivery.DeadHook // nil if there is no hook
-	dead inbox.Dead
-	key  inbox.Key // the hook's inbox row
-	ran  bool      // fn was called in the latest transaction
+	fn        delivery.DeadHook // nil if there is no hook
+	dead      inbox.Dead
+	key       inbox.Key // the hook's inbox row
+	formerIDs []string  // the hook may have committed under these IDs
+	ran       bool      // fn was called in the latest transaction
 }
 
 func newDeadHook(ctx context.Context, d inbox.Dead, failed *record) *deadHook {
 	key := failed.confirmedKey() // an estimated key could suppress the hook of another message
-	key.Consumer = rowformat.DeadHookConsumer(key.Consumer)
-	return &deadHook{fn: delivery.DeadHookIn(ctx), dead: d, key: key}
+	details, _ := delivery.DetailsIn(ctx)
+	key.Consumer, key.MessageID = rowformat.DeadHookConsumer(key.Consumer), cmp.Or(details.MessageID, key.MessageID)
+	h := &deadHook{fn: delivery.DeadHookIn(ctx), dead: d, key: key}
+	if details.FormerID != "" {
+		h.formerIDs = []string{details.FormerID}
+	}
+	return h
 }
 
 // run calls the hook in the transaction of ctx, unless it has already committed for the message.
@@ -35,11 +42,19 @@ func (h *deadHook) run(ctx context.Context, begin func(context.Context, inbox.Ke
 	if h.fn == nil {
 		return nil
 	}
-	switch outcome, err := begin(ctx, h.key); {
-	case err != nil, outcome == inbox.Duplicate:
-		return err
-	case outcome == inbox.InFlight: // the hook is running for a message with the same idempotency key
-		return inbox.ErrInFlight
+	keys, committed := []inbox.Key{h.key}, false
+	for _, id := range slices.Compact(slices.Sorted(slices.Values(h.formerIDs))) {
+		keys = append(keys, inbox.Key{Consumer: h.key.Consumer, MessageID: id})
+	}
+	for _, key := range keys {
+		outcome, err := begin(ctx, key)
+		if err != nil || outcome == inbox.InFlight { // the hook is running for another copy of the message
+			return cmp.Or(err, inbox.ErrInFlight)
+		}
+		committed = committed || outcome == inbox.Duplicate
+	}
+	if committed {
+		return nil
 	}
 	defer func() {
 		if p := recover(); p != nil {
@@ -102,7 +117,8 @@ func (s *Store) deadHookCommitted(ctx context.Context, key inbox.Key) bool {
 }
 
 // neededDeadHooks returns the IDs and idempotency keys of the dead hooks' inbox rows that Purge
-// must keep, because their message is stored and can die again. The caller holds the lock.
+// must keep, because their message is stored and can die again. It adds the results of
+// [record.protectedKeys]. The caller holds the lock.
 func (m *Memory) neededDeadHooks() map[identity]bool {
 	needed := map[identity]bool{}
 	need := func(key inbox.Key) {
@@ -111,11 +127,17 @@ func (m *Memory) neededDeadHooks() map[identity]bool {
 			needed[id] = true
 		}
 	}
+	stored := func(r *record) {
+		need(r.key)
+		for _, key := range r.protectedKeys() {
+			needed[identities(key)[0]] = true
+		}
+	}
 	for _, d := range m.dead {
-		need(d.key)
+		stored(&d.record)
 	}
 	for _, r := range m.retries {
-		need(r.key)
+		stored(&r.record)
 	}
 	for _, row := range m.rows {
 		if row.unhandled() {

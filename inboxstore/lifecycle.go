@@ -68,10 +68,16 @@ func (s *Store) Postpone(ctx context.Context, p inbox.Postponed, pause func(atte
 		if attempts, err = s.fail(ctx, failureOf(p), text); err != nil {
 			return err
 		}
+		r.fail(p.Error, attempts)
 		if wait = pause(attempts); wait <= 0 {
+			if held == nil && r.mayNeedOwnRow() { // the count may belong to another message
+				known, err := s.readKnown(ctx, r)
+				if _, taken := r.compare(known); err != nil || taken != nil {
+					return cmp.Or(err, taken)
+				}
+			}
 			return s.recordAttempt(ctx, p.Key, p.Error, attempts, text)
 		}
-		r.fail(p.Error, attempts)
 		if held != nil {
 			err = s.reschedule(ctx, held, r, wait, text)
 		} else {
@@ -96,8 +102,15 @@ func (s *Store) Postpone(ctx context.Context, p inbox.Postponed, pause func(atte
 
 // insert puts a broker's message in the retry queue, or reschedules it if it is already there.
 func (s *Store) insert(ctx context.Context, r *record, wait time.Duration, text textFunc) error {
-	return s.enqueue(ctx, r, text, "postpone", text(r.lastError.String), r.attempts,
-		r.key.Tenant, nullable(r.key.IdempotencyKey), nullable(r.orderingKey), wait.Microseconds(), nil, nil, nil)
+	args := func() []any {
+		return []any{text(r.lastError.String), r.attempts, r.key.Tenant, nullable(r.key.IdempotencyKey), nullable(r.orderingKey), wait.Microseconds(), nil, nil, nil}
+	}
+	if r.mayNeedOwnRow() {
+		if _, err := s.compare(ctx, r, text); err != nil {
+			return err
+		}
+	}
+	return s.enqueue(ctx, r, text, "postpone", args)
 }
 
 // enqueue runs a statement that adds a message from a broker to the retry queue. The message
@@ -105,10 +118,17 @@ func (s *Store) insert(ctx context.Context, r *record, wait time.Duration, text 
 //   - A copy in the retry queue keeps its position but gets the new content, unless an operator has
 //     edited it.
 //   - A dead copy is deleted.
-func (s *Store) enqueue(ctx context.Context, r *record, text textFunc, statement string, args ...any) error {
+func (s *Store) enqueue(ctx context.Context, r *record, text textFunc, statement string, args func() []any) error {
+	if r.lacksKey() {
+		known, err := s.readKnown(ctx, r)
+		if err != nil {
+			return err
+		}
+		r.inheritKey(known)
+	}
 	content := r.content(text)
 	if !s.hasLifecycle() {
-		_, err := s.exec(ctx, statement, slices.Concat(content, args)...)
+		_, err := s.exec(ctx, statement, slices.Concat(content, args())...)
 		return err
 	}
 	replace := func(confirmed bool) error {
@@ -120,7 +140,7 @@ func (s *Store) enqueue(ctx context.Context, r *record, text textFunc, statement
 		err = replace(r.origin.KeyConfirmed)
 	}
 	if err == nil {
-		_, err = s.exec(ctx, statement, slices.Concat(content, args)...)
+		_, err = s.exec(ctx, statement, slices.Concat(content, args())...)
 	}
 	if err == nil && state == "" { // a replay may have added the row since the lookup
 		err = replace(false)
@@ -136,6 +156,11 @@ func (s *Store) enqueue(ctx context.Context, r *record, text textFunc, statement
 // content returns the first arguments of the statements that store a message in the retry queue.
 func (r *record) content(text textFunc) []any {
 	return []any{r.queue, r.key.MessageID, text(r.topic), r.payload(), text(r.metadata())}
+}
+
+// keyColumns returns the last arguments of the statement behind.
+func (r *record) keyColumns() []any {
+	return []any{r.key.Tenant, nullable(r.key.IdempotencyKey), nullable(r.orderingKey)}
 }
 
 // deleteSuperseded deletes the dead row of a message that also has a row in the retry queue.
@@ -192,6 +217,17 @@ func (s *Store) Bury(ctx context.Context, d inbox.Dead) error {
 		}
 		if err := s.bury(ctx, held, failed, text); err != nil {
 			return err
+		}
+		if id := hook.key.MessageID; id != d.MessageID { // the row is a second copy of that message
+			if err := s.requireUnhandled(ctx, &record{key: inbox.Key{Consumer: d.Consumer, MessageID: id}}); err != nil {
+				return err
+			}
+		}
+		if hook.fn != nil && failed.ids != delivery.IDsChanged { // release f43aed7 ran the hook for each copy
+			copies, err := s.copyIDs(ctx, d.Consumer, hook.key.MessageID)
+			if hook.formerIDs = append(hook.formerIDs, copies...); err != nil {
+				return err
+			}
 		}
 		if err := s.recordDeath(ctx, failed, text); err != nil { // before the hook, which might commit
 			return err

@@ -33,6 +33,8 @@ type record struct {
 	topic, orderingKey string
 	message            *message.Message
 	origin             rowformat.Origin
+	ids                delivery.IDs // set only for a delivery
+	direct             bool         // the application has called the store, and cannot choose another ID
 	attempts           int
 	lastError          sql.NullString
 	undecodable        string // the metadata column, if it cannot be decoded
@@ -49,7 +51,7 @@ func newRecord(ctx context.Context, p inbox.Postponed) *record {
 	p.Key.Claim = nil
 	return &record{
 		queue: rowformat.RetryQueue(p.Key.Consumer), state: recordPending, key: p.Key,
-		topic: storedTopic(p.Topic), orderingKey: p.OrderingKey, message: msg, origin: details.Origin,
+		topic: storedTopic(p.Topic), orderingKey: p.OrderingKey, message: msg, origin: details.Origin, ids: details.IDs, direct: !ok,
 	}
 }
 
@@ -124,7 +126,7 @@ func (r *record) edit(e Edit) {
 	if e.Metadata != nil {
 		r.message.Metadata = rowformat.WithBytes(e.Metadata, r.message.Metadata)
 	}
-	r.origin.Edited, r.origin.KeyConfirmed = r.origin.Broker, false
+	r.origin.Edited, r.origin.KeyConfirmed, r.origin.KeyFromMessage = r.origin.Broker, false, false
 }
 
 // displayed returns the message of a row for display to operators. Its UUID is set to the row's

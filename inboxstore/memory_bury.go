@@ -1,6 +1,7 @@
 package inboxstore
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -30,6 +31,14 @@ func (m *Memory) Bury(ctx context.Context, d inbox.Dead) error {
 	err := m.work.Do(uow.Detach(delivery.LimitDeadHook(ctx)), func(ctx context.Context) error {
 		if err := reserve(ctx, held, failed); err != nil {
 			return err
+		}
+		if err := m.requireOwnRow(held, failed); err != nil {
+			return err
+		}
+		if id := hook.key.MessageID; id != d.MessageID { // the row is a second copy of that message
+			if seen, err := m.Seen(ctx, inbox.Key{Consumer: d.Consumer, MessageID: id}); err != nil || seen {
+				return cmp.Or(err, delivery.ErrDuplicate)
+			}
 		}
 		// Marking a message as dead cannot be rolled back here, so it follows the commit. Callbacks
 		// run in reverse order: this one runs after those of the hook, and before the reservation ends.
@@ -83,7 +92,7 @@ func (m *Memory) reserveUnhandled(ctx context.Context, held *claim, r *record) e
 func (m *Memory) buryUnhandled(ctx context.Context, held *claim, r *record) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.remove(m.rowOf(r.key))
+	m.remove(m.rowOf(r.confirmedKey()))
 	if held != nil || r.origin.Broker {
 		retry, err := m.failRetry(ctx, held, r)
 		if err != nil {

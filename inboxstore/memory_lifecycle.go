@@ -10,6 +10,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	ident "github.com/watermill-inbox/watermill-inbox/internal/identity"
 	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -22,6 +23,9 @@ func (m *Memory) Postpone(ctx context.Context, p inbox.Postponed, pause func(att
 	held := heldBy(ctx, p.Key)
 	if held != nil && !sameRows(held.store, m) {
 		return held.store.lifecycle().Postpone(ctx, p, pause)
+	}
+	if err := m.requireOwnRow(held, newRecord(ctx, p)); err != nil { // Fail is not rolled back
+		return 0, 0, err
 	}
 	if attempts, err = m.Fail(ctx, failureOf(p)); err != nil {
 		return 0, 0, err
@@ -64,6 +68,11 @@ func (m *Memory) failRetry(ctx context.Context, held *claim, failed *record) (*m
 	r := m.retries[identities(failed.key)[0]]
 	switch {
 	case held == nil:
+		known := m.retryingOrDead(identities(failed.key)[0])
+		if _, err := failed.compare(known); err != nil {
+			return nil, err
+		}
+		failed.inheritKey(known)
 		r = m.enqueue(failed)
 	case r == nil || r.receipt != held.lease.Receipt:
 		return nil, inbox.ErrInFlight
@@ -108,23 +117,40 @@ func (m *Memory) Behind(ctx context.Context, p inbox.Postponed) (kept, waits boo
 	defer wakeConsumer(m, p.Key.Consumer)
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	known := m.retryingOrDead(id)
+	known, r := m.retryingOrDead(id), newRecord(ctx, p)
+	verdict, taken := r.compare(known)
 	switch head, row := m.head(p), m.rows[id]; {
-	case known != nil && (how.KeepStored || how.KeepIdentical && known.isIdentical(newRecord(ctx, p))):
+	case known != nil && (how.KeepStored || how.KeepIdentical && r.isUnchanged(known)):
 		return true, false, nil
+	case head != "" && how.Check && !r.isUnchanged(known):
+		return false, false, delivery.ErrBlocked
 	case head == "" && !how.Force, row != nil && row.processed():
 		return false, false, nil
 	case row.taken():
 		return true, false, nil
 	case how.Refuse:
 		return false, false, delivery.ErrBlocked
-	case how.SharedID && known != nil && !known.isSameMessage(newRecord(ctx, p)):
-		return false, false, delivery.ErrIDTaken
+	case taken != nil:
+		return false, false, taken
 	case head == p.Key.MessageID && !how.KeepFirst && !how.Force:
 		return false, true, nil
+	case verdict != ident.Keep:
+		r.inheritKey(known)
+		m.enqueue(r)
 	}
-	m.enqueue(newRecord(ctx, p))
 	return true, false, nil
+}
+
+// requireOwnRow returns [delivery.ErrIDTaken] if a failed delivery from a broker needs a separate row.
+func (m *Memory) requireOwnRow(held *claim, failed *record) error {
+	if err := m.made(); err != nil || held != nil || failed.direct {
+		return err
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	failed.attempts = max(failed.attempts, 1)
+	_, err := failed.compare(m.retryingOrDead(identities(failed.key)[0]))
+	return err
 }
 
 // retryingOrDead returns the message with the given identity that is in the retry queue or dead, or

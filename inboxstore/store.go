@@ -59,6 +59,7 @@ type Store struct {
 	formerNames sync.Map // consumer to former name, while rows with that name remain
 	renames     sync.Map // consumer to former name
 	optional    optionalFeatures
+	protection  protection
 }
 
 // Option configures a [Store].

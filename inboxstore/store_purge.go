@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
 )
 
@@ -115,12 +116,16 @@ func (s *Store) purgeProcessed(ctx context.Context, age int64, limit int) (int64
 		}
 	}
 	var gone []wireMessage
+	var keys []inbox.Key
 	err := s.each(ctx, "purge", []any{age, limit}, func(scan func(...any) error) error {
 		var m wireMessage
 		err := scan(&m.Consumer, &m.ID)
-		gone = append(gone, m)
+		gone, keys = append(gone, m), append(keys, inbox.Key{Consumer: m.Consumer, MessageID: m.ID})
 		return err
 	})
+	if err == nil {
+		err = s.restoreProtected(ctx, keys, len(gone) < limit)
+	}
 	if err != nil || len(gone) == 0 {
 		return 0, err
 	}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/identity"
 	"github.com/watermill-inbox/watermill-inbox/internal/telemetry"
 	"github.com/watermill-inbox/watermill-inbox/internal/transport"
 	"github.com/watermill-inbox/watermill-inbox/internal/unwrap"
@@ -85,6 +86,7 @@ func Attempts(store FailureStore, cfg AttemptsConfig) message.HandlerMiddleware 
 	cfg.setDefaults()
 	cfg.Max = cmp.Or(cfg.Max, DefaultAttempts)
 	a := &attempts{store: store, cfg: cfg, metrics: telemetry.NewInbox(cfg.MeterProvider), rescues: make(chan struct{}, maxRescues)}
+	a.ids.Functions = cfg.functions()
 	a.postponer, _ = unwrap.As[Postponer](store)
 	a.seer, _ = unwrap.As[Seer](store)
 	a.finder, _ = unwrap.As[finder](store)
@@ -105,7 +107,7 @@ type attempts struct {
 	// few spurious ones, so only a high count shows that a producer really sent an empty message.
 	// Package router makes this distinction before the messages reach Attempts.
 	phantoms transport.EmptyCounter
-	ids      idChanges
+	ids      identity.Resolver
 	// overdue has the IDs of failed messages whose ack came too late to reach the broker.
 	overdue failedBefore
 	unacked failureCounts
@@ -121,9 +123,13 @@ type turn struct {
 	ctx       context.Context
 	attempt   attemptContext // ctx points to it
 	msg       *message.Message
-	record    record            // as identified before the application's middlewares
+	next      message.HandlerFunc
+	record    identity.Record   // as identified before the application's middlewares
 	entered   delivery.Snapshot // the message at that point
 	queuedID  string            // the ID under which behind looked the message up
+	canProbe  bool              // next keeps a probe from the handler
+	probed    bool              // the application's middlewares have passed the message in a probe
+	lastProbe *delivery.Probe   // nil if no probe has run
 	policy    RetryPolicy
 	grace     time.Duration // see RetryPolicy.grace
 	holdUntil time.Time
@@ -140,14 +146,15 @@ type turn struct {
 // again after a failure whose backoff ends during this delivery.
 func (a *attempts) handle(msg *message.Message, next message.HandlerFunc) ([]*message.Message, error) {
 	defer msg.SetContext(msg.Context())
-	t := turn{attempts: a, msg: msg, record: a.enter(msg)}
+	t := turn{attempts: a, msg: msg, next: next, record: a.ids.Enter(msg)}
+	t.canProbe, t.probed = t.record.Delivery.ProbeOffered.Swap(false), t.record.Details.Probed
 	t.attempt.Context, t.attempt.turn = msg.Context(), &t
 	t.ctx, t.entered = &t.attempt, delivery.Capture(msg)
 	msg.SetContext(t.ctx)
 	t.setPolicy()
 	t.holdUntil = time.Now().Add(cmp.Or(t.policy.Hold, defaultHold))
-	if t.record.delivery.Pause.Store.Load() {
-		return nil, t.storePaused(next)
+	if t.record.Delivery.Pause.Store.Load() {
+		return nil, t.storePaused()
 	}
 	if t.rescue() {
 		return nil, nil
@@ -164,7 +171,7 @@ func (a *attempts) handle(msg *message.Message, next message.HandlerFunc) ([]*me
 		if !errors.Is(err, errDue) {
 			t.noteOverdue(err)
 			if err == nil {
-				t.unacked.forget(t.record.key)
+				t.unacked.forget(t.record.Key)
 			}
 			return produced, err
 		}
@@ -185,11 +192,11 @@ func (t *turn) setPolicy() {
 	default:
 		p.MaxAttempts = t.cfg.Max
 	}
-	if hold := t.record.delivery.Hold; hold.Key != "" && !p.Aside && t.postponer != nil {
+	if hold := t.record.Delivery.Hold; hold.Key != "" && !p.Aside && t.postponer != nil {
 		t.ordered, t.began = true, time.Now()
 		p.Aside, p.OrderingKey = !hold.Unacked, cmp.Or(p.OrderingKey, hold.Key)
 	}
-	t.policy, t.record.details.OrderingKey = p, p.OrderingKey
+	t.policy, t.record.Details.OrderingKey = p, p.OrderingKey
 }
 
 // errDue tells handle that a failed delivery has waited out its backoff in the process, so the
@@ -200,7 +207,7 @@ var errDue = errors.New("the message's retry is due")
 // this message that blocks later messages with the same ordering key. That copy is deleted if next
 // succeeds.
 func (t *turn) deliver(waits bool, next message.HandlerFunc) ([]*message.Message, error) {
-	d := t.record.delivery
+	d := t.record.Delivery
 	if d.Stored != nil && d.Stored.Invalid != "" { // only its dead hook is retried
 		cause := errors.New(d.Stored.Invalid)
 		d.Report(delivery.Failed, cause)
@@ -209,7 +216,7 @@ func (t *turn) deliver(waits bool, next message.HandlerFunc) ([]*message.Message
 	begun := t.begin()
 	t.attempt.start(begun)
 	if begun > t.policy.MaxAttempts && begun > 0 {
-		err := t.markDead(t.withOrigin(t.record), begun-1, errBegun, logDeadAfterCrashes)
+		err := t.markDead(t.record.WithOrigin(t.ctx, t.entered), begun-1, errBegun, logDeadAfterCrashes)
 		if !errors.Is(err, inbox.ErrInFlight) {
 			return nil, err
 		}
@@ -220,7 +227,10 @@ func (t *turn) deliver(waits bool, next message.HandlerFunc) ([]*message.Message
 	d.Report(delivery.Unknown, nil)
 	produced, err := next(t.msg)
 	t.msg.SetContext(t.ctx)
-	t.detectChangedID()
+	t.observe(d)
+	if outcome, _ := d.Outcome(); err == nil && outcome == delivery.Unknown && t.probed {
+		err = errDropped
+	}
 	if err == nil {
 		switch outcome, swallowed := d.Outcome(); {
 		case outcome == delivery.Unknown && d.HasInbox:
@@ -237,7 +247,7 @@ func (t *turn) deliver(waits bool, next message.HandlerFunc) ([]*message.Message
 	}
 	d.Report(delivery.Failed, err)
 	switch {
-	case errors.Is(err, inbox.ErrPhantom) && unsent(t.msg, t.record.key) && t.phantoms.Sent(message.SubscriberNameFromCtx(t.ctx)):
+	case errors.Is(err, inbox.ErrPhantom) && unsent(t.msg, t.record.Key) && t.phantoms.Sent(message.SubscriberNameFromCtx(t.ctx)):
 		return nil, t.markInvalidDead(t.record, unusableKey{inbox.ErrNoMessageID})
 	case inbox.Transient(err) && !unusable(err):
 		if begun > 0 {
@@ -256,10 +266,10 @@ var errHeld = fmt.Errorf("%w: the message failed earlier and its retry is not du
 // failure count, or 0 if it did not count. Store errors are ignored: if the database is
 // unavailable, [UnitOfWork] waits for it later in this delivery.
 func (t *turn) begin() int {
-	if !t.policy.CountBeforeStart || t.policy.MaxAttempts < 0 || t.record.key.Validate() != nil || delivery.UnreadableIn(t.ctx) != nil {
+	if !t.policy.CountBeforeStart || t.policy.MaxAttempts < 0 || t.record.Key.Validate() != nil || delivery.UnreadableIn(t.ctx) != nil {
 		return 0
 	}
-	n, err := t.store.Fail(delivery.WithDetails(t.ctx, delivery.Details{Provisional: true}), t.record.failure(errBegun, false))
+	n, err := t.store.Fail(delivery.WithDetails(t.ctx, delivery.Details{Provisional: true}), t.record.Failure(errBegun, false))
 	if err != nil {
 		return 0
 	}
@@ -271,9 +281,9 @@ var errBegun = errors.New("the delivery started but did not finish; the process 
 // adjust calls write to update the message's failure record, even if the delivery's context is
 // canceled. Errors are only logged.
 func (t *turn) adjust(operation string, write func(ctx context.Context, consumer, messageID string) error) {
-	ctx, cancel := t.record.storeContext(t.ctx)
+	ctx, cancel := t.storeContext(t.record)
 	defer cancel()
-	key := t.record.key
+	key := t.record.Key
 	t.logUncounted(write(ctx, key.Consumer, key.MessageID), operation, key)
 }
 

@@ -10,6 +10,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/identity"
 )
 
 // DeadHook is a function that runs in the transaction that marks an inbox message as dead. Use it
@@ -41,7 +42,7 @@ func (t *turn) withDeadHook(ctx context.Context) context.Context {
 		cfg.SpareConnections = handler.SpareConnections()
 	}
 	limit := func(ctx context.Context) context.Context {
-		r := cfg.request(ctx, t.record.key.Consumer)
+		r := cfg.request(ctx, t.record.Key.Consumer)
 		r.Urgent = true // a backlog can outlast countTimeout, and the handler would then run again
 		return r
 	}
@@ -68,29 +69,29 @@ func (p RetryPolicy) deadHookPause(attempts int) time.Duration {
 // retryDeadHook treats a failure of the dead hook like a failed delivery without an attempt limit.
 // counted reports whether the delivery is already counted. It returns nil if the message is in the
 // retry queue, so that the delivery can be acked.
-func (t *turn) retryDeadHook(r record, attempts int, counted bool, cause, hookErr error) error {
-	logDeadHookFailed.Log(t.cfg.Logger, hookErr, fields(r.key).Add(watermill.LogFields{"topic": r.topic}))
+func (t *turn) retryDeadHook(r identity.Record, attempts int, counted bool, cause, hookErr error) error {
+	logDeadHookFailed.Log(t.cfg.Logger, hookErr, fields(r.Key).Add(watermill.LogFields{"topic": r.Topic}))
 	// The cause is not wrapped, because a permanent error or a requested delay must not affect the
 	// backoff.
 	failure := fmt.Errorf("%w; the message failed with: %s", hookErr, cause.Error())
-	r.details.Grace = 0
+	r.Details.Grace = 0
 	if !counted {
 		var err error
 		if attempts, err = t.fail(r, failure, false); err != nil {
-			t.logUncounted(err, "count", r.key)
+			t.logUncounted(err, "count", r.Key)
 		}
 	}
 	policy := t.policy
 	defer func() { t.policy = policy }()
 	t.policy.MaxAttempts, t.policy.Pauses = -1, []time.Duration{policy.deadHookPause(attempts)}
-	t.policy.Aside = policy.Aside || r.delivery.Stored != nil
+	t.policy.Aside = policy.Aside || r.Delivery.Stored != nil
 	n, kept, err := t.count(r, failure, true)
 	switch {
 	case kept:
 		t.delayAck()
 		return nil
 	case !errors.Is(err, inbox.ErrInFlight):
-		t.logUncounted(err, "count", r.key)
+		t.logUncounted(err, "count", r.Key)
 		if err = t.backOff(r, max(n, 1), failure); err == nil || errors.Is(err, errDue) {
 			return err
 		}
@@ -107,10 +108,10 @@ func (t *turn) markSwallowedDead(swallowed error, counted bool) error {
 	if swallowed != nil {
 		cause = fmt.Errorf("%w: %s", cause, swallowed.Error())
 	}
-	r := t.record.confirmed()
+	r := t.confirmed()
 	n, err := t.fail(r, cause, counted)
 	if err != nil {
-		t.logUncounted(err, "count", r.key)
+		t.logUncounted(err, "count", r.Key)
 		return errors.Join(cause, err)
 	}
 	if err = t.markDead(r, n, cause, logDeadSwallowed); errors.Is(err, delivery.ErrDuplicate) {

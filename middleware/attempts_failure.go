@@ -8,38 +8,42 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/identity"
 	"github.com/watermill-inbox/watermill-inbox/internal/logline"
 )
 
 // failed counts a failure, and then schedules a retry or marks the message as dead. It returns nil
 // if the delivery can be acked.
 func (t *turn) failed(cause error, begun bool) error {
-	r := t.withOrigin(t.record.confirmed())
-	if r.delivery.Stored == nil && r.key.IdempotencyKey != "" {
-		r.details.RecomputeKey = t.reproducible(r)
-	}
-	if unusable(cause) || !validID(r.key.MessageID) {
+	r := t.confirmed()
+	return t.failedAs(r, cause, begun && r.Key.MessageID == t.record.Key.MessageID) // begin counts under the delivered ID
+}
+
+func (t *turn) failedAs(r identity.Record, cause error, begun bool) error {
+	if unusable(cause) || !identity.ValidID(r.Key.MessageID) {
 		return t.markInvalidDead(r, cause)
 	}
-	if r.key.Validate() != nil {
+	if r.Key.Validate() != nil {
 		return cause
 	}
-	if r.innerID == "" && !r.delivery.FailedInside() && t.isDuplicate(r) {
+	if !r.Ambiguous() && !r.Delivery.FailedInside() && t.isDuplicate(r) {
 		return nil
 	}
-	if stored := r.distinct(); stored.key.MessageID != r.key.MessageID && t.isDuplicate(stored) {
+	if stored := r.Distinct(); stored.Key.MessageID != r.Key.MessageID && t.isDuplicate(stored) {
 		return nil // the message was canceled or erased under its generated ID
 	}
 	if RetryAfter(cause) > 0 {
-		r.details.Grace = t.grace
+		r.Details.Grace = t.grace
 	}
 	n, kept, err := t.count(r, cause, begun)
 	switch {
+	case errors.Is(err, delivery.ErrIDTaken):
+		return t.failedAs(r.Apart(), cause, false)
 	case errors.Is(err, inbox.ErrInFlight):
 		// Another delivery has taken over the message's lease, and will record its own outcome.
 		return errors.Join(cause, err)
 	case err != nil:
-		t.logUncounted(err, "count", r.key)
+		t.logUncounted(err, "count", r.Key)
 		return errors.Join(cause, err)
 	case kept:
 		t.delayAck()
@@ -55,23 +59,12 @@ func (t *turn) failed(cause error, begun bool) error {
 // isDuplicate reports whether the message is already processed or was stored by Accept, and if so
 // records the delivery as skipped. Without this check, a duplicate that fails in an application's
 // middleware, before deduplication, would be counted as a failure.
-func (t *turn) isDuplicate(r record) bool {
-	key := r.key
-	if key.Claim == nil && !r.details.KeyConfirmed {
-		key.Tenant, key.IdempotencyKey = "", ""
-	}
-	ctx, cancel := r.storeContext(t.ctx)
+func (t *turn) isDuplicate(r identity.Record) bool {
+	key := r.Message()
+	ctx, cancel := t.storeContext(r)
 	defer cancel()
 	ctx, firsts := inbox.WithFirsts(ctx)
-	seen := false
-	if t.seer != nil {
-		found, err := t.seer.Seen(ctx, key)
-		seen = found && err == nil
-	}
-	if !seen && r.delivery.SeenFormerly != nil {
-		found, err := r.delivery.SeenFormerly(ctx, key)
-		seen = found && err == nil
-	}
+	seen := t.lookUp(ctx, key)
 	if seen {
 		skip(t.msg, t.metrics, key, firsts, t.cfg.Logger)
 	}
@@ -80,9 +73,9 @@ func (t *turn) isDuplicate(r record) bool {
 
 // count records a failed delivery and returns the number of failures so far. If the policy uses the
 // retry queue, count also tries to store the message there; kept reports whether it did.
-func (t *turn) count(r record, cause error, counted bool) (n int, kept bool, err error) {
+func (t *turn) count(r identity.Record, cause error, counted bool) (n int, kept bool, err error) {
 	if t.policy.Aside {
-		if n, kept, err = t.postpone(t.excuseEarly(r, cause, counted, false), cause, counted); err == nil || errors.Is(err, inbox.ErrInFlight) {
+		if n, kept, err = t.postpone(t.excuseEarly(r, cause, counted, false), cause, counted); err == nil || errors.Is(err, inbox.ErrInFlight) || errors.Is(err, delivery.ErrIDTaken) {
 			return n, kept, err
 		}
 	}
@@ -93,36 +86,40 @@ func (t *turn) count(r record, cause error, counted bool) (n int, kept bool, err
 // excuseEarly keeps a failure from counting as an attempt if the broker has redelivered the message
 // before its backoff elapsed. That can happen if the message stays unacked during the backoff,
 // because it can move to another process, or if its ack arrives too late.
-func (t *turn) excuseEarly(r record, cause error, counted, unacked bool) record {
+func (t *turn) excuseEarly(r identity.Record, cause error, counted, unacked bool) identity.Record {
 	scheduled := len(t.policy.Pauses) > 0 && !counted && RetryAfter(cause) == 0
 	if scheduled && (unacked || errors.Is(cause, delivery.ErrAckDeadline)) {
-		r.details.Earliest = t.policy.earliest
+		r.Details.Earliest = t.policy.earliest
 	}
 	return r
 }
 
 // fail records a failed delivery without storing the message, and returns the number of failures.
-func (t *turn) fail(r record, cause error, counted bool) (int, error) {
-	ctx, cancel := r.storeContext(t.ctx)
+func (t *turn) fail(r identity.Record, cause error, counted bool) (int, error) {
+	ctx, cancel := t.storeContext(r)
 	defer cancel()
-	return t.store.Fail(ctx, r.failure(cause, counted))
+	return t.store.Fail(ctx, r.Failure(cause, counted))
 }
 
 // backOff keeps a failed delivery unacked until its retry is due or RetryPolicy.Hold is reached. If
 // the wait delays other messages (see RetryPolicy.Crowded), backOff moves the message to the retry
 // queue, so that the delivery can be acked.
-func (t *turn) backOff(r record, n int, cause error) error {
-	wait, key := t.pause(n, cause), t.record.key
+func (t *turn) backOff(r identity.Record, n int, cause error) error {
+	wait, key := t.pause(n, cause), t.record.Key
 	t.unacked.set(key, n)
 	if wait <= 0 {
 		return cause
 	}
-	t.logNextTry(r.key, r.topic, n, wait, cause)
+	t.logNextTry(r.Key, r.Topic, n, wait, cause)
 	t.pauses.begin(key, wait, t.policy.Crowded == nil)
 	result := t.hold(wait)
 	if result == heldCrowded {
-		r.details.Grace = 0 // count has already applied the grace period
-		if _, kept, _ := t.postpone(r, cause, true); kept {
+		r.Details.Grace = 0 // count has already applied the grace period
+		_, kept, err := t.postpone(r, cause, true)
+		if errors.Is(err, delivery.ErrIDTaken) {
+			_, kept, _ = t.postpone(r.Apart(), cause, false)
+		}
+		if kept {
 			t.pauses.over(key)
 			return nil
 		}
@@ -141,25 +138,25 @@ func (t *turn) backOff(r record, n int, cause error) error {
 
 // markInvalidDead stores a message as dead because it cannot be decoded, or its ID or idempotency
 // key is invalid. Retrying such a message cannot succeed.
-func (t *turn) markInvalidDead(r record, cause error) (err error) {
-	if r.delivery.Stored == nil && delivery.UnreadableIn(t.ctx) != nil {
+func (t *turn) markInvalidDead(r identity.Record, cause error) (err error) {
+	if r.Delivery.Stored == nil && delivery.UnreadableIn(t.ctx) != nil {
 		// An undecodable message has no known ID. Clear the key, so that an ID is generated below.
-		r.key, r.details.UUID = inbox.Key{Consumer: r.key.Consumer}, ""
+		r.Key, r.Details.UUID = inbox.Key{Consumer: r.Key.Consumer}, ""
 	}
-	if !validID(r.key.MessageID) {
+	if !identity.ValidID(r.Key.MessageID) {
 		if !unusable(cause) {
-			cause = errors.Join(cause, r.key.Validate())
+			cause = errors.Join(cause, r.Key.Validate())
 		}
-		random := r.key.MessageID == ""
-		r = r.withGeneratedID()
-		r.details.Invalid = inbox.Clean(cause.Error(), shortErrorLength)
+		random := r.Key.MessageID == ""
+		r = r.WithGeneratedID()
+		r.Details.Invalid = inbox.Clean(cause.Error(), shortErrorLength)
 		if random {
 			// If the dead hook fails and the message stays in the broker, the next attempt gets
 			// another ID. Do not leave a failure count under this ID.
 			defer func() {
 				if err != nil && t.cfg.OnDead != nil {
 					t.adjust("forget", func(ctx context.Context, consumer, _ string) error {
-						return t.store.Forget(ctx, consumer, r.key.MessageID)
+						return t.store.Forget(ctx, consumer, r.Key.MessageID)
 					})
 				}
 			}()
@@ -169,43 +166,45 @@ func (t *turn) markInvalidDead(r record, cause error) (err error) {
 }
 
 // markDead calls bury for a message whose failed delivery is already counted.
-func (t *turn) markDead(r record, attempts int, cause error, line logline.Error) error {
+func (t *turn) markDead(r identity.Record, attempts int, cause error, line logline.Error) error {
 	return t.bury(r, attempts, true, cause, line)
 }
 
 // bury stores the message as dead and runs the dead hook. If that write fails, the delivery is
 // nacked, and the redelivery waits for a backoff before it runs the handler. If the hook fails, see
 // [turn.retryDeadHook].
-func (t *turn) bury(failed record, attempts int, counted bool, cause error, line logline.Error) error {
-	r := failed.distinct()
+func (t *turn) bury(failed identity.Record, attempts int, counted bool, cause error, line logline.Error) error {
+	r := failed.ForDeadHook()
 	t.attempt.start(attempts) // the hook cannot read the count, which Bury deletes
-	ctx, cancel := r.storeContext(t.ctx)
+	ctx, cancel := t.storeContext(r)
 	defer cancel()
-	err := t.store.Bury(t.withDeadHook(ctx), r.dead(cause, attempts))
+	err := t.store.Bury(t.withDeadHook(ctx), r.Dead(cause, attempts))
 	var hookErr delivery.DeadHookError
 	if errors.As(err, &hookErr) && hookErr.Committed {
-		logDeadHookCommittedAndFailed.Log(t.cfg.Logger, err, fields(r.key).Add(watermill.LogFields{"topic": r.topic}))
+		logDeadHookCommittedAndFailed.Log(t.cfg.Logger, err, fields(r.Key).Add(watermill.LogFields{"topic": r.Topic}))
 		err = nil
 	}
 	switch {
+	case errors.Is(err, delivery.ErrIDTaken):
+		return t.bury(failed.Apart(), attempts, false, cause, line)
 	case errors.As(err, &hookErr):
 		return t.retryDeadHook(failed, attempts, counted, cause, hookErr)
-	case errors.Is(err, delivery.ErrDuplicate) && r.innerID == "":
-		skip(t.msg, t.metrics, r.key, nil, t.cfg.Logger)
+	case errors.Is(err, delivery.ErrDuplicate) && !r.Ambiguous():
+		skip(t.msg, t.metrics, r.Key, nil, t.cfg.Logger)
 		t.adjust("forget", t.store.Forget)
 		return nil
 	case err == nil:
 		t.forgetOuterID(r)
-		r.delivery.Report(delivery.Failed, cause)
-		t.metrics.Dead.Add(ctx, 1, r.key.Consumer)
+		r.Delivery.Report(delivery.Failed, cause)
+		t.metrics.Dead.Add(ctx, 1, r.Key.Consumer)
 		if t.cfg.OnDead != nil {
 			line.Remedy += " OnDead is set, so check its compensation before a replay."
 		}
-		line.Log(t.cfg.Logger, cause, fields(r.key).Add(watermill.LogFields{"topic": r.topic, "attempts": attempts}))
+		line.Log(t.cfg.Logger, cause, fields(r.Key).Add(watermill.LogFields{"topic": r.Topic, "attempts": attempts}))
 		return nil
 	case !errors.Is(err, inbox.ErrInFlight):
 		t.logUnstored(err, r)
-		t.pauses.begin(t.record.key, t.policy.unstoredPause(attempts), true)
+		t.pauses.begin(t.record.Key, t.policy.unstoredPause(attempts), true)
 	}
 	return errors.Join(cause, err)
 }
@@ -213,13 +212,13 @@ func (t *turn) bury(failed record, attempts int, counted bool, cause error, line
 // forgetOuterID resets the failure count that was recorded under the ID with which the message was
 // delivered. It does so only if the message has been stored under a different ID, for example
 // because a middleware changed the ID.
-func (t *turn) forgetOuterID(stored record) {
-	if id := t.record.key.MessageID; id != stored.key.MessageID && validID(id) {
+func (t *turn) forgetOuterID(stored identity.Record) {
+	if id := t.record.Key.MessageID; id != stored.Key.MessageID && identity.ValidID(id) {
 		t.adjust("forget", t.store.Forget)
 	}
 }
 
-func (t *turn) logUnstored(err error, r record) {
+func (t *turn) logUnstored(err error, r identity.Record) {
 	logFailedMessageNotStored.Log(t.cfg.Logger, err,
-		fields(r.key).Add(watermill.LogFields{"topic": r.topic, "bytes": len(r.delivery.Original.Payload)}))
+		fields(r.Key).Add(watermill.LogFields{"topic": r.Topic, "bytes": len(r.Delivery.Original.Payload)}))
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/identity"
 	"github.com/watermill-inbox/watermill-inbox/internal/timeutil"
 )
 
@@ -16,24 +17,24 @@ const maxRescues = 4
 
 // rescue stores a message that is close to the broker's delivery limit in the retry queue, and
 // reports whether the delivery can be acked. If the message cannot be stored, it is handled as
-// usual.
+// usual. The application's middlewares do not run first, because they may be crashing the process.
 func (t *turn) rescue() bool {
-	if !t.record.delivery.Rescue || !t.canQueue() {
+	if !t.record.Delivery.Rescue || !t.canQueue() {
 		return false
 	}
-	kept, _ := t.forceQueue()
+	kept, _ := t.forceQueue(t.record)
 	return kept
 }
 
 // forceQueue stores the message in the retry queue without handling it. It logs a failed write.
-func (t *turn) forceQueue() (kept bool, err error) {
+func (t *turn) forceQueue(r identity.Record) (kept bool, err error) {
 	select {
 	case t.rescues <- struct{}{}:
 		defer func() { <-t.rescues }()
 	case <-t.ctx.Done():
 		return false, t.ctx.Err()
 	}
-	kept, _, err = t.queue(delivery.Queueing{Force: true})
+	kept, _, err = t.queue(r, delivery.Queueing{Force: true})
 	if err != nil {
 		t.logUnstored(err, t.record)
 	}
@@ -46,7 +47,7 @@ func (t *turn) forceQueue() (kept bool, err error) {
 // safe, because the message is already stored.
 func (t *turn) delayAck() {
 	const minPoll, maxPoll = 5 * time.Millisecond, 250 * time.Millisecond
-	end := t.began.Add(t.record.delivery.Hold.AckDelay)
+	end := t.began.Add(t.record.Delivery.Hold.AckDelay)
 	for poll := minPoll; t.blocked != nil && time.Now().Before(end); poll = min(2*poll, maxPoll) {
 		if !timeutil.Sleep(t.ctx, min(poll, time.Until(end)), t.policy.Ending, t.policy.Crowded) || !t.isBlocked(end) {
 			return
@@ -64,9 +65,9 @@ func (t *turn) isBlocked(deadline time.Time) bool {
 // deadline has passed. The broker redelivers such a message. [turn.behind] then recognizes the ID
 // and acks the redelivery without running the handler, which would exceed the deadline again.
 func (t *turn) noteOverdue(result error) {
-	d := t.record.delivery
+	d := t.record.Delivery
 	outcome, cause := d.Outcome()
 	if result == nil && outcome == delivery.Failed && (d.MissedAckDeadline() || errors.Is(cause, delivery.ErrAckDeadline)) {
-		t.overdue.note(t.record.key.MessageID, true)
+		t.overdue.note(t.record.Key.MessageID, true)
 	}
 }

@@ -33,8 +33,11 @@ func Attempt(ctx context.Context) (int, error) {
 	if d == nil || n == nil && d.HasInbox { // a subscriber decorator runs before Attempts
 		return 0, nil
 	}
+	if d.Probe != nil {
+		d = d.Probe.Of
+	}
 	// An in-process broker can pass on the context of another handler's delivery.
-	if n == nil || n.turn.record.delivery != d || message.HandlerNameFromCtx(n) != message.HandlerNameFromCtx(ctx) {
+	if n == nil || n.turn.record.Delivery != d || message.HandlerNameFromCtx(n) != message.HandlerNameFromCtx(ctx) {
 		return 0, fmt.Errorf("attempt: the handler has no inbox, so its failures are not counted; enable the inbox for it: %w", errors.ErrUnsupported)
 	}
 	return n.number(ctx)
@@ -79,29 +82,28 @@ func (c *attemptContext) number(ctx context.Context) (int, error) {
 		return c.known, nil
 	}
 	t, r := c.turn, c.turn.record
-	if r.key.Validate() != nil { // such a message is dead after its first failure
+	if r.Key.Validate() != nil { // such a message is dead after its first failure
 		return 1, nil
 	}
 	if t.finder == nil {
 		return 0, fmt.Errorf("attempt: the inbox store has no Find method to read the failure count: %w. %s", errors.ErrUnsupported, pipeline.UnwrapRemedy)
 	}
-	if c.queued {
-		r = r.confirmed().distinct()
-	}
-	found, err := t.finder.Find(delivery.WithFailureCountOnly(ctx), inbox.Lookup{Consumer: r.key.Consumer, MessageID: r.key.MessageID})
-	if err != nil {
-		return 0, fmt.Errorf("attempt: %w", err)
-	}
 	failures := 0
-	for _, f := range found {
-		if f.State != inbox.StateDead && f.State != inbox.StateEdited {
-			failures = max(failures, f.Attempts)
+	for _, id := range r.CountedIDs(c.queued) {
+		found, err := t.finder.Find(delivery.WithFailureCountOnly(ctx), inbox.Lookup{Consumer: r.Key.Consumer, MessageID: id})
+		if err != nil {
+			return 0, fmt.Errorf("attempt: %w", err)
+		}
+		for _, f := range found {
+			if f.State != inbox.StateDead && f.State != inbox.StateEdited {
+				failures = max(failures, f.Attempts)
+			}
 		}
 	}
 	if errors.Is(uow.AfterCommit(ctx, func() {}), uow.ErrJoined) {
 		// A subscriber such as watermill-sql's redelivers a message in the same transaction, whose
 		// snapshot can predate the failures.
-		failures = max(failures, t.unacked.get(r.key))
+		failures = max(failures, t.unacked.get(r.Key))
 	}
 	c.known = failures + 1
 	return c.known, nil

@@ -77,7 +77,7 @@ const (
 // resume waits out the backoff that an earlier delivery started, and reports whether the handler
 // may run.
 func (t *turn) resume() bool {
-	left, inPlace := t.pauses.left(t.record.key)
+	left, inPlace := t.pauses.left(t.record.Key)
 	if inPlace {
 		t.policy.Crowded = nil
 	}

@@ -4,10 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/identity"
 )
 
 // Postponer is a retry queue: it stores failed messages until their delayed retry is due. It is an
@@ -35,24 +37,25 @@ type Postponer interface {
 // behind stores the message for later delivery if the inbox holds an earlier, unprocessed message
 // with the same ordering key. See [Postponer.Behind] for the results.
 func (t *turn) behind() (kept, waits bool, err error) {
-	overdue := t.record.delivery.Stored == nil && t.overdue.has(t.record.key.MessageID)
-	if t.policy.OrderingKey == "" && !overdue && !t.record.delivery.KeepIdentical || !t.canQueue() {
+	overdue := t.record.Delivery.Stored == nil && t.overdue.has(t.record.Key.MessageID)
+	if t.policy.OrderingKey == "" && !overdue && !t.record.Delivery.KeepIdentical || !t.canQueue() {
 		return false, false, nil
 	}
 	how, line := delivery.Queueing{KeepFirst: t.ordered, KeepStored: overdue}, logOrderingLookupFailed
 	if t.ordered {
 		how.Blocked = &t.blocked
 	}
-	implicit := t.ordered && t.policy.OrderingKey == t.record.delivery.Hold.Key
+	implicit := t.ordered && t.policy.OrderingKey == t.record.Delivery.Hold.Key
 	if implicit || t.policy.OrderingKey == "" { // the application has set no ordering key
 		line = logDatabaseUnavailable
 	}
-	how.Refuse = implicit && t.record.delivery.Hold.Unacked
+	how.Refuse = implicit && t.record.Delivery.Hold.Unacked
+	queue := t.queueBehind(overdue)
 	for refused := true; refused && err == nil; {
 		err = retryLookup(t.ctx, t.policy.Ending, func(err error) {
-			line.Log(t.cfg.Logger, err, fields(t.record.key))
+			line.Log(t.cfg.Logger, err, fields(t.record.Key))
 		}, func() (err error) {
-			kept, waits, err = t.queue(how)
+			kept, waits, err = queue(how)
 			if refused = errors.Is(err, delivery.ErrBlocked); refused {
 				return nil
 			}
@@ -69,7 +72,7 @@ func (t *turn) behind() (kept, waits bool, err error) {
 		}
 	}
 	if overdue {
-		t.overdue.note(t.record.key.MessageID, false)
+		t.overdue.note(t.record.Key.MessageID, false)
 	} else if kept && implicit {
 		t.delayAck()
 	}
@@ -87,32 +90,55 @@ var errBlocked = fmt.Errorf("%w: %w", inbox.ErrInterrupted, delivery.ErrBlocked)
 
 // canQueue reports whether the message can be stored in the retry queue before its handler runs.
 func (t *turn) canQueue() bool {
-	return t.postponer != nil && t.record.key.Validate() == nil && delivery.UnreadableIn(t.ctx) == nil
+	return t.postponer != nil && t.record.Key.Validate() == nil && delivery.UnreadableIn(t.ctx) == nil
+}
+
+// queueBehind returns the function with which behind calls queue. That function identifies the
+// message only if it is blocked, or may already be stored under a changed ID.
+func (t *turn) queueBehind(overdue bool) func(delivery.Queueing) (kept, waits bool, err error) {
+	identified := sync.OnceValue(t.identified)
+	mayBeStored := (overdue || t.record.Delivery.KeepIdentical) && t.ids.ChangesIDs(t.record.Key.Consumer)
+	return func(how delivery.Queueing) (kept, waits bool, err error) {
+		if how.Refuse {
+			return t.queue(t.record, how)
+		}
+		if !mayBeStored {
+			check := how
+			check.Check = true
+			if kept, waits, err = t.queue(t.record, check); !errors.Is(err, delivery.ErrBlocked) {
+				return kept, waits, err
+			}
+		}
+		return t.queue(identified(), how)
+	}
 }
 
 // queue calls [Postponer.Behind] to store the message in the retry queue.
-//
-// Different messages can arrive with the same ID and get unique IDs from the application's
-// middlewares, which have not run yet. So if the inbox already stores different content under this
-// ID, queue adds a digest of the content to the ID and tries again.
-func (t *turn) queue(how delivery.Queueing) (kept, waits bool, err error) {
-	r := t.withOrigin(t.record).distinct()
-	behind := func() {
-		t.queuedID, r.details.Queueing = r.key.MessageID, how
-		kept, waits, err = t.postponer.Behind(delivery.WithDetails(t.ctx, r.details), r.postponed())
+func (t *turn) queue(r identity.Record, how delivery.Queueing) (kept, waits bool, err error) {
+	how.KeepIdentical = r.Delivery.KeepIdentical
+	behind := func(with identity.Record) bool {
+		r = with
+		t.queuedID, r.Details.Queueing = r.Key.MessageID, how
+		kept, waits, err = t.postponer.Behind(delivery.WithDetails(t.ctx, r.Details), r.Postponed())
+		return errors.Is(err, delivery.ErrIDTaken)
 	}
-	how.SharedID, how.KeepIdentical = !r.details.GeneratedID, r.delivery.KeepIdentical
-	if behind(); errors.Is(err, delivery.ErrIDTaken) {
-		r.innerID, how.SharedID = r.contentDigest(), false
-		r = r.distinct()
-		behind()
+	first, mayProbe := r.WithOrigin(t.ctx, t.entered).Distinct(), t.canProbe && t.lastProbe == nil
+	if mayProbe && first.Details.IDs == delivery.IDsStable && !first.Details.GeneratedID {
+		first.Details.IDs = delivery.IDsUnknown // only a probe can show that a differing copy is the same message
+	}
+	taken := behind(first)
+	if taken && mayProbe {
+		taken = behind(t.probedRecord().WithOrigin(t.ctx, t.entered).Distinct())
+	}
+	if taken {
+		behind(r.Apart())
 	}
 	if kept {
-		r.delivery.Report(delivery.Blocked, nil)
+		r.Delivery.Report(delivery.Blocked, nil)
 		// The Behind method looks for duplicates only under the consumer's current name. If the
 		// message was processed under the consumer's former name, delete the copy that was just
 		// stored.
-		if r.delivery.SeenFormerly != nil && t.isDuplicate(r) {
+		if r.Delivery.SeenFormerly != nil && t.isDuplicate(r) {
 			t.retire()
 		}
 	}
@@ -122,7 +148,7 @@ func (t *turn) queue(how delivery.Queueing) (kept, waits bool, err error) {
 // retire deletes the copy of a processed message from the retry queue, so that it no longer blocks
 // later messages with the same ordering key.
 func (t *turn) retire() {
-	key := t.record.key
+	key := t.record.Key
 	key.MessageID = t.queuedID
 	t.adjust("retire", func(ctx context.Context, _, _ string) error { return t.postponer.Retire(ctx, key) })
 }
@@ -130,19 +156,19 @@ func (t *turn) retire() {
 // postpone counts a failed delivery and stores the message in the retry queue. kept reports whether
 // the message was stored; it is not if the policy has no backoff for this failure. If the write
 // fails, the delivery waits out its backoff unacked, even if that delays other messages.
-func (t *turn) postpone(r record, cause error, counted bool) (attempts int, kept bool, err error) {
+func (t *turn) postpone(r identity.Record, cause error, counted bool) (attempts int, kept bool, err error) {
 	if t.postponer == nil {
 		return 0, false, errors.ErrUnsupported
 	}
 	if t.policy.pause(1, cause) > 0 { // otherwise the failure is only counted
-		r = r.distinct()
+		r = r.Distinct()
 	}
-	ctx, cancel := r.storeContext(t.ctx)
+	ctx, cancel := t.storeContext(r)
 	defer cancel()
-	p := r.postponed()
+	p := r.Postponed()
 	p.Error, p.Counted = cause.Error(), counted
 	attempts, wait, err := t.postponer.Postpone(ctx, p, func(attempts int) time.Duration { return t.pause(attempts, cause) })
-	if err != nil && !errors.Is(err, errors.ErrUnsupported) && !errors.Is(err, inbox.ErrInFlight) {
+	if err != nil && !errors.Is(err, errors.ErrUnsupported) && !errors.Is(err, inbox.ErrInFlight) && !errors.Is(err, delivery.ErrIDTaken) {
 		t.logUnstored(err, r)
 		t.policy.Crowded = nil
 	}
@@ -150,7 +176,7 @@ func (t *turn) postpone(r record, cause error, counted bool) (attempts int, kept
 		return attempts, false, err
 	}
 	t.forgetOuterID(r)
-	t.reportScheduled(r.key, wait)
-	t.logNextTry(r.key, r.topic, attempts, wait, cause)
+	t.reportScheduled(r.Key, wait)
+	t.logNextTry(r.Key, r.Topic, attempts, wait, cause)
 	return attempts, true, nil
 }

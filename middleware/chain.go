@@ -175,7 +175,7 @@ func beginDelivery(configured func(*message.Message) string, onDead *chainHook) 
 			ctx := msg.Context()
 			defer msg.SetContext(ctx)
 			route := delivery.RouteIn(ctx)
-			route.Consumer = inbox.ConsumerFrom(ctx)
+			route.Consumer, route.Probe = inbox.ConsumerFrom(ctx), nil
 			// An in-process broker can pass on the publishing handler's context, including that
 			// handler's consumer name. Ignore such an inherited name.
 			if route.Consumer == "" || delivery.In(ctx) != nil && delivery.StoredOf(msg) == nil {

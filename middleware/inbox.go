@@ -13,6 +13,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/identity"
 	"github.com/watermill-inbox/watermill-inbox/internal/logline"
 	"github.com/watermill-inbox/watermill-inbox/internal/telemetry"
 	"github.com/watermill-inbox/watermill-inbox/internal/unwrap"
@@ -74,6 +75,13 @@ func (c *InboxConfig) setDefaults() {
 	}
 	c.Logger = cmp.Or[watermill.LoggerAdapter](c.Logger, watermill.NopLogger{})
 }
+
+func (c InboxConfig) functions() identity.Functions {
+	return identity.Functions{Consumer: c.Consumer, MessageID: c.MessageID, IdempotencyKey: c.IdempotencyKey}
+}
+
+// keyOf returns the deduplication key of msg, after the application's middlewares.
+func keyOf(msg *message.Message, cfg InboxConfig) inbox.Key { return cfg.functions().Key(msg) }
 
 func defaultConsumer(msg *message.Message) string {
 	return delivery.Consumer(msg, message.HandlerNameFromCtx(msg.Context()))

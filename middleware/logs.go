@@ -111,7 +111,7 @@ var (
 	logMessageIDChanged = logline.Info{
 		Event:   "middleware_changes_message_id",
 		Message: "WARNING: a middleware changes the message id",
-		Detail:  "The inbox deduplicates by the changed ID, but stores a failed message under <id>#<hash>, where <id> is the original ID. Failed messages can therefore overwrite each other or be processed twice.",
+		Detail:  "The inbox uses the changed ID, but cannot know it for a message that fails in an earlier middleware. Such a message can be processed twice if it is replayed after the retention period.",
 		Remedy:  "Compute the ID from the delivered message in the MessageID function.",
 	}
 )

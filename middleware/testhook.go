@@ -36,7 +36,7 @@ func (t *turn) reportScheduled(key inbox.Key, wait time.Duration) {
 // holdInTest is [turn.hold] on the clock of routertest.
 func (t *turn) holdInTest(step testhook.Step, pause time.Duration) held {
 	if step.Hold(t.ctx, pause, t.policy.Ending) {
-		t.pauses.over(t.record.key) // the backoff has not ended in real time
+		t.pauses.over(t.record.Key) // the backoff has not ended in real time
 		return heldDue
 	}
 	return heldLong

@@ -125,3 +125,22 @@ UPDATE inbox_stored AS o FORCE INDEX (inbox_stored_id)
 SET topic = $3, payload = @inbox_payload, metadata = $5, tenant_id = $6, idempotency_key = $7
 WHERE o.consumer = $1 AND o.message_id = $2 AND ($8 OR o.payload <> @inbox_payload) AND NOT ({edited o});
 SET @inbox_payload = NULL;
+
+-- Returns the ID and metadata of a queue's rows in a range of IDs. The range covers the IDs of the
+-- form "ID#DIGEST" for one message.
+--
+-- Arguments: $1 queue name, $2 lowest ID, $3 ID after the range.
+-- name: find_copies
+SELECT message_id, metadata FROM inbox_stored FORCE INDEX (inbox_stored_id) WHERE consumer = $1 AND message_id >= $2 AND message_id < $3;
+
+-- Returns the queue name, ID and metadata of the dead rows and the rows of retry queues that may
+-- hold a message with another ID.
+-- name: list_copies
+SELECT o.consumer, o.message_id, o.metadata FROM inbox_stored AS o FORCE INDEX (inbox_stored_finished) WHERE o.state = 'dead' AND {other_id o}
+UNION ALL
+SELECT o.consumer, o.message_id, o.metadata FROM {each_consumer inbox_stored FORCE INDEX FOR GROUP BY (inbox_stored_id)}
+STRAIGHT_JOIN inbox_stored AS o FORCE INDEX (inbox_stored_id) ON o.consumer = k.consumer WHERE {is_retry_queue k.consumer} AND {other_id o};
+
+-- Whether the metadata of the row {1} marks its ID as generated, or names another ID.
+-- part: other_id
+({1}.metadata LIKE '%"watermill-inbox-delivered":"%"generated_id_":true%' OR {1}.metadata LIKE '%"watermill-inbox-delivered":"%"inner_id_":%')

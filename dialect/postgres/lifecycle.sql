@@ -134,3 +134,27 @@ SELECT topic, count(*) - sum(dead), sum(dead) FROM (
 UPDATE inbox_stored AS o
 SET topic = $3::text, payload = $4::bytea, metadata = $5::text, tenant_id = $6::text, idempotency_key = $7::text
 WHERE o.consumer = $1::text AND o.message_id = $2::text AND ($8::boolean OR o.payload <> $4::bytea) AND NOT ({edited o});
+
+-- Returns the ID and metadata of a queue's rows in a range of IDs. The range covers the IDs of the
+-- form "ID#DIGEST" for one message.
+--
+-- Arguments: $1 queue name, $2 lowest ID, $3 ID after the range.
+-- name: find_copies
+SELECT message_id, metadata FROM inbox_stored WHERE consumer = $1::text AND message_id >= $2::text AND message_id < $3::text;
+
+-- Returns the queue name, ID and metadata of the dead rows and the rows of retry queues that may
+-- hold a message with another ID.
+-- name: list_copies
+WITH RECURSIVE queues(name) AS (
+    SELECT min(consumer) FROM inbox_stored
+    UNION ALL
+    SELECT (SELECT min(o.consumer) FROM inbox_stored AS o WHERE o.consumer > q.name) FROM queues AS q WHERE q.name IS NOT NULL
+)
+SELECT consumer, message_id, metadata FROM inbox_stored AS o WHERE state = 'dead' AND {other_id o}
+UNION ALL
+SELECT consumer, message_id, metadata FROM inbox_stored AS o
+WHERE consumer = ANY (ARRAY(SELECT name FROM queues WHERE {is_retry_queue name})) AND {other_id o};
+
+-- Whether the metadata of the row {1} marks its ID as generated, or names another ID.
+-- part: other_id
+({1}.metadata LIKE '%"watermill-inbox-delivered":"%"generated_id_":true%' OR {1}.metadata LIKE '%"watermill-inbox-delivered":"%"inner_id_":%')

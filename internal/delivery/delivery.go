@@ -32,6 +32,8 @@ type Delivery struct {
 	Recorded atomic.Value
 	// Pause is safe for concurrent use, and can change at any time.
 	Pause Pause
+	// ProbeOffered tells the next middleware.Attempts that it can run a [Probe].
+	ProbeOffered atomic.Bool
 
 	decorating    atomic.Bool // a broker's message is passing the subscriber decorators
 	transportRead atomic.Bool // a decorator has read a context value of the transport
@@ -42,6 +44,7 @@ type Delivery struct {
 	begun        bool // a pipeline has adopted the delivery
 	entry        Entry
 	key          inbox.Key // as confirmed after the application's middlewares
+	split        bool      // see IsSplit
 	firstID      *string   // see IsFirst
 	outcome      Outcome
 	cause        error
@@ -95,6 +98,8 @@ type Route struct {
 	Sent bool
 	// FromInbox is set if the message comes from the inbox table rather than from a broker.
 	FromInbox bool
+	// Probe is set if the message must not reach the handler.
+	Probe *Probe
 }
 
 // RouteIn returns the Route of the Delivery most recently added to ctx, or the zero Route.
@@ -277,7 +282,7 @@ func (d *Delivery) Enter(entry Entry) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	entry.Set = true
-	d.entry, d.key = entry, inbox.Key{}
+	d.entry, d.key, d.split = entry, inbox.Key{}, false
 }
 
 // Entry returns the identity recorded by Enter.
@@ -293,9 +298,20 @@ func (d *Delivery) Entry() Entry {
 func (d *Delivery) Confirm(key inbox.Key) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if key.Consumer == d.entry.Key.Consumer && (d.key.Consumer == "" || d.key.MessageID == d.entry.ID) {
+	if key.Consumer != d.entry.Key.Consumer {
+		return
+	}
+	d.split = d.split || d.key.Consumer != "" && d.key.MessageID != key.MessageID
+	if d.key.Consumer == "" || d.key.MessageID == d.entry.ID {
 		d.key = key
 	}
+}
+
+// IsSplit reports whether Confirm has received more than one message ID.
+func (d *Delivery) IsSplit() bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.split
 }
 
 // Confirmed returns the key recorded by Confirm, and whether there is one.

@@ -19,8 +19,6 @@ type Pause struct {
 	// Store makes middleware.Attempts store the message in the inbox instead of handling it. If it
 	// cannot, it returns [ErrPaused].
 	Store atomic.Bool
-	// Probe, if set, runs instead of the stages inside the application's middlewares.
-	Probe atomic.Pointer[message.HandlerFunc]
 	// Watched is set if a stage outside the application's middlewares calls [Delivery.TakeStopped].
 	Watched atomic.Bool
 	// Nacked is set if the delivery ends because of a pause, so the nack is not a failure.

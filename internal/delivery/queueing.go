@@ -36,14 +36,12 @@ type Queueing struct {
 	// KeepStored makes Behind return kept = true if the message is already in the retry queue or
 	// dead. The delivery is then acked without running the handler.
 	KeepStored bool
-	// KeepIdentical is like KeepStored, but applies only if the stored message has the same content,
-	// or an operator has edited it. A different message with the same ID is not dropped.
+	// KeepIdentical is like KeepStored, but applies only if the stored message has the same payload,
+	// or an operator has edited it.
 	KeepIdentical bool
-	// SharedID is set if different messages may arrive with the same ID, which a middleware may
-	// later make unique. If a stored message has this ID but different content, Behind then returns
-	// [ErrIDTaken] instead of replacing it. The exception is a stored message whose ID is known to
-	// be final.
-	SharedID bool
+	// Check makes Behind return [ErrBlocked] instead of storing a blocked message, so that the caller
+	// can identify it first. Behind may ignore Check if it already stores the message unchanged.
+	Check bool
 	// Refuse makes Behind return [ErrBlocked] instead of storing the message, if an earlier message
 	// with the same ordering key is unprocessed.
 	Refuse bool
@@ -52,7 +50,7 @@ type Queueing struct {
 	Blocked *func(context.Context) bool
 }
 
-// ErrIDTaken reports that the inbox stores a different message with the same ID; see [Queueing.SharedID].
+// ErrIDTaken reports that the row with a message's ID must not be replaced; see identity.Compare.
 var ErrIDTaken = errors.New("a message with this ID is already stored")
 
 // ErrBlocked reports that a message cannot be handled yet, because an earlier message with the same

@@ -32,7 +32,24 @@ type Details struct {
 	Tenant string
 	// Provisional is set if Fail counts a delivery before its handler runs, so there is no error yet.
 	Provisional bool
+	// IDs decides whether a message with a provisional identity may replace a row with its ID.
+	IDs IDs
+	// MessageID, if set, is the ID under which Bury deduplicates the dead hook. It can differ from
+	// the ID of the row. A hook that has committed under FormerID does not run again either.
+	MessageID, FormerID string
 }
+
+// IDs describes what a consumer's middlewares have done to message IDs in this process.
+type IDs int
+
+const (
+	// IDsStable means that no ID was changed.
+	IDsStable IDs = iota
+	// IDsUnknown means that no message has reached the inbox stage yet.
+	IDsUnknown
+	// IDsChanged means that an ID was changed, so different messages can arrive with the same ID.
+	IDsChanged
+)
 
 type (
 	batchKey   struct{}

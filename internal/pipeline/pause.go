@@ -22,7 +22,6 @@ import (
 //   - wait stores or holds a paused message, outside any transaction.
 //   - admit and report enclose the application's middlewares. If a pause stops a delivery inside
 //     them, admit returns [delivery.ErrPaused], whatever the middlewares have done with that error.
-//     If the delivery has a [delivery.Pause.Probe], report calls it instead of the inner stages.
 //   - guard runs directly before the handler. It stops a delivery that was admitted too long ago.
 type Pause struct {
 	Cache    *pauses.Cache
@@ -140,13 +139,15 @@ func (p *Pause) hold(ctx context.Context, consumer string, arrived time.Time, pl
 func (p *Pause) admit(next message.HandlerFunc) message.HandlerFunc {
 	return func(msg *message.Message) ([]*message.Message, error) {
 		d := delivery.In(msg.Context())
-		probing := d.Pause.Probe.Load() != nil
-		if !probing && p.Cache.Paused(msg.Context(), p.Consumer(msg)) {
+		if d.Probe != nil {
+			return next(msg)
+		}
+		if p.Cache.Paused(msg.Context(), p.Consumer(msg)) {
 			return nil, delivery.ErrPaused // the pause began during a backoff
 		}
 		d.Pause.Watched.Store(true)
 		produced, err := next(msg)
-		if d.TakeStopped() || probing && err != nil { // a paused message is not retried or dead-lettered
+		if d.TakeStopped() { // a paused message is not retried or dead-lettered
 			return nil, delivery.ErrPaused
 		}
 		return produced, err
@@ -159,11 +160,7 @@ func (*Pause) report(next message.HandlerFunc) message.HandlerFunc {
 		if d == nil {
 			return next(msg)
 		}
-		run := next
-		if probe := d.Pause.Probe.Load(); probe != nil {
-			run = *probe
-		}
-		produced, err := run(msg)
+		produced, err := next(msg)
 		d.ReportRun(msg, errors.Is(err, delivery.ErrPaused))
 		return produced, err
 	}

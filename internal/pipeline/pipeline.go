@@ -65,8 +65,8 @@ type Stages struct {
 
 // Outer returns the stages outside the application's middlewares.
 func (s Stages) Outer() []message.HandlerMiddleware {
-	return present(s.settle, s.Telemetry, s.Abandoned, s.Pause.stage(s.Pause.wait), s.Attempts, s.MarkUnreadable, s.DeadLetter,
-		s.Interrupted, s.Retry, s.ShortErrors, s.Recover, s.RejectUnreadable, s.Pause.stage(s.Pause.admit))
+	return present(s.settle, s.Telemetry, s.Abandoned, s.Pause.stage(s.Pause.wait), offerProbe(s.Attempts), s.MarkUnreadable, s.DeadLetter,
+		s.Interrupted, s.Retry, s.ShortErrors, s.Recover, s.RejectUnreadable, s.Pause.stage(s.Pause.admit), containProbe)
 }
 
 // Inner returns the stages between the application's middlewares and the handler.
@@ -75,7 +75,7 @@ func (s Stages) Inner() []message.HandlerMiddleware {
 	if s.Shared != nil {
 		transaction = present(s.sharedOr(transaction))
 	}
-	stages := append(present(s.Pause.stage(s.Pause.report), s.FormerName), transaction...)
+	stages := append(present(endProbe, s.Pause.stage(s.Pause.report), s.FormerName), transaction...)
 	if s.Replies != nil {
 		stages = append(stages, s.rollBackFailedCommand)
 	}

@@ -92,8 +92,8 @@ type Origin struct {
 	// retry.
 	Undecorated bool `json:"undecorated,omitempty"`
 	// KeyConfirmed is set if the row's idempotency key was computed for deduplication, after the
-	// application's middlewares, and those middlewares did not change the message ID. An
-	// unconfirmed key may be wrong, so it is not proof that the message is a duplicate.
+	// application's middlewares, and belongs to the whole message. An unconfirmed key may be wrong,
+	// so it is not proof that the message is a duplicate.
 	KeyConfirmed bool `json:"key_confirmed,omitempty"`
 	// Edited is set if an operator has edited the message.
 	Edited bool `json:"operator_edited,omitempty"`
@@ -130,6 +130,15 @@ type Origin struct {
 	// Invalid is the error of a message without a valid ID that is in the retry queue because its
 	// dead hook failed. Its retries do not run the handler. It is cleared when the message is dead.
 	Invalid string `json:"invalid,omitempty"`
+	// DeliveredID is set if the row is stored under an ID that a middleware has set. It holds the ID
+	// with which the broker delivered the message.
+	DeliveredID string `json:"delivered_id,omitempty"`
+	// Probed is set if the application's middlewares have passed the message on without a run of the
+	// handler, and the handler has not run since.
+	Probed bool `json:"probed,omitempty"`
+	// KeyFromMessage is set if the idempotency key is unconfirmed, but was computed from the message
+	// alone and no middleware is known to change keys. A cancellation then covers the key.
+	KeyFromMessage bool `json:"key_from_message,omitempty"`
 }
 
 // AddedMetadata returns the metadata entries that subscriber decorators added to a message, encoded

@@ -37,7 +37,7 @@ type record struct {
 	open       bool // acknowledged or accepted, and not yet handled or removed
 	queued     bool // open and not dead
 	accepted   bool // queued by Accept
-	keyKnown   bool // the inbox has seen the idempotency key
+	keyKnown   bool // it was accepted, or has passed the middlewares that compute its idempotency key
 	superseded bool // closed because another message had the effect of its key
 	touched    bool // an operation of the current step refers to it
 	listed     bool // the last snapshot has an unfinished copy, which may be a duplicate
@@ -130,7 +130,7 @@ func (m *model) purge() {
 	clear(m.handled)
 }
 
-// cancel withdraws a message. Its id stays in use, and so does its idempotency key if the inbox has seen it.
+// cancel withdraws a message. Its id stays in use, and so does its idempotency key, unless a middleware has yet to compute it.
 func (m *model) cancel(r *record) {
 	if r.keyKnown && len(r.bodies) == 1 {
 		m.handled[m.key(r, r.bodies[0])] = true

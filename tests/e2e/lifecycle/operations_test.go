@@ -123,7 +123,12 @@ func (m *machine) sendRecord(t *rapid.T, r *record) call {
 	rescue := m.cfg.Rescues && oneIn(t, 2)
 	m.logf("deliver %s (rescue: %t)", r.id, rescue)
 	r.viaBroker = true
+	// Only the middlewares can compute the key, also for a message that is paused or blocked.
+	passes := !rescue && !m.sys.app.rejects(r.id) && !r.queued && !m.overlapping
 	m.model.arrive(r, m.overlapping || held)
+	if passes && len(r.bodies) == 1 && !m.model.duplicate(r) {
+		r.keyKnown = r.open
+	}
 	deliver := func() error { return m.sys.brokers[r.topic].deliver(r.forBroker(m.cfg), rescue) }
 	if held {
 		return m.resumeDuring(r, deliver)

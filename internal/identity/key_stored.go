@@ -1,4 +1,4 @@
-package middleware
+package identity
 
 import (
 	"cmp"
@@ -15,9 +15,6 @@ import (
 // duplicates. A retry therefore prefers the key in the message's row. It recomputes the key if, for
 // example, the stored key is missing, was computed before the application's middlewares ran, or is
 // known not to depend on those context values.
-
-// maxPrefix limits the prefix of a "<prefix>#<hash>" ID, so that the ID fits in inbox.MaxID bytes.
-const maxPrefix = 200
 
 // keyPart holds the candidate values for one part of a deduplication key (the message ID, tenant or
 // idempotency key), when a message that came from a broker is retried from the inbox.
@@ -71,11 +68,11 @@ func retryKey(s *delivery.Stored, entry, current inbox.Key, complete, first bool
 	// s.TransportID marks an ID that depends on context values that a retry lacks. Under Chain, the
 	// flag can be a false alarm, because a subscriber decorator may add those values again. Ignore
 	// the flag if this retry has reproduced the stored ID.
-	transportID := s.TransportID && key.MessageID != qualify(entry.MessageID, s.InnerID)
+	transportID := s.TransportID && key.MessageID != qualify(entry.MessageID, s.InnerID) && (s.DeliveredID == "" || s.DeliveredID != entry.MessageID)
 	switch {
 	case transportID && s.InnerID != "" && first:
 		key.MessageID = s.InnerID
-	case validID(current.MessageID):
+	case ValidID(current.MessageID):
 		key.MessageID = keyPart{key.MessageID, entry.MessageID, current.MessageID, transportID}.refine(!s.GeneratedID)
 	}
 	if key.MessageID != s.Key.MessageID {
@@ -88,13 +85,4 @@ func retryKey(s *delivery.Stored, entry, current inbox.Key, complete, first bool
 	key.Tenant = cmp.Or(keyPart{key.Tenant, entry.Tenant, current.Tenant, s.TransportTenant}.resolve(s, confirmed), key.Tenant)
 	key.IdempotencyKey = keyPart{key.IdempotencyKey, entry.IdempotencyKey, current.IdempotencyKey, s.TransportKey}.resolve(s, confirmed)
 	return key
-}
-
-// qualify returns an ID of the form "<prefix>#<hash of detail>". A long prefix is truncated and
-// included in the hash, so that different prefixes still give different IDs.
-func qualify(prefix, detail string) string {
-	if len(prefix) > maxPrefix {
-		detail = prefix + detail
-	}
-	return inbox.Clean(prefix, maxPrefix) + "#" + digest(detail)
 }

@@ -1,4 +1,4 @@
-package middleware
+package identity
 
 import (
 	"github.com/ThreeDotsLabs/watermill/message"
@@ -7,12 +7,18 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 )
 
-// keyOf returns the deduplication key of msg. It runs after the application's middlewares. It also
-// records the key in the delivery, so that [Attempts] can store it if the delivery fails.
-func keyOf(msg *message.Message, cfg InboxConfig) (key inbox.Key) {
+// Functions are the application's key functions; see middleware.InboxConfig. None is nil.
+type Functions struct {
+	Consumer, MessageID func(*message.Message) string
+	IdempotencyKey      func(*message.Message) (tenant, key string)
+}
+
+// Key returns the deduplication key of msg. It runs after the application's middlewares. It also
+// records the key in the delivery, so that the message can be stored under it.
+func (f Functions) Key(msg *message.Message) (key inbox.Key) {
 	d := delivery.Of(msg)
-	if d == nil || d.Stored != nil && d.Stored.Key.Consumer != cfg.Consumer(msg) {
-		return computeKey(msg, cfg)
+	if d == nil || d.Stored != nil && d.Stored.Key.Consumer != f.Consumer(msg) {
+		return f.compute(msg)
 	}
 	entry := d.Entry()
 	if !entry.Set {
@@ -20,22 +26,22 @@ func keyOf(msg *message.Message, cfg InboxConfig) (key inbox.Key) {
 	}
 	switch {
 	case d.Stored == nil:
-		key = computeKey(msg, cfg)
+		key = f.compute(msg)
 	case entry.Set && !hasFixedKey(d.Stored):
 		if given, ok := inbox.KeyFrom(msg.Context(), d.Stored.Key.Consumer, msg.UUID); ok && msg.UUID != entry.UUID && msg.UUID != d.Original.UUID {
 			key = derivedKey(d.Stored, given)
 			break
 		}
-		current, complete := estimateKey(d.Stored.Key.Consumer, msg, cfg)
+		current, complete := f.estimate(d.Stored.Key.Consumer, msg)
 		first := d.IsFirst(current.MessageID)
 		if !complete && (lacksKey(d.Stored) || !first) {
-			// IdempotencyKey panicked inside estimateKey, and the message's row has no key to use
+			// IdempotencyKey panicked inside estimate, and the message's row has no key to use
 			// instead. Call it again without recovering, so that the panic fails this delivery.
-			current.Tenant, current.IdempotencyKey = cfg.IdempotencyKey(msg)
+			current.Tenant, current.IdempotencyKey = f.IdempotencyKey(msg)
 		}
 		key = retryKey(d.Stored, entry.Key, current, complete, first)
 	case msg.UUID != entry.UUID: // a middleware derived a new message from the delivered message
-		key = derivedKey(d.Stored, computeKey(msg, cfg))
+		key = derivedKey(d.Stored, f.compute(msg))
 	default:
 		key = d.Stored.Key
 	}
@@ -43,29 +49,29 @@ func keyOf(msg *message.Message, cfg InboxConfig) (key inbox.Key) {
 	return key
 }
 
-// computeKey applies the application's key functions to msg, unless its context has a key from
+// compute applies the application's key functions to msg, unless its context has a key from
 // inbox.WithKey.
-func computeKey(msg *message.Message, cfg InboxConfig) inbox.Key {
-	key := inbox.Key{Consumer: cfg.Consumer(msg)}
+func (f Functions) compute(msg *message.Message) inbox.Key {
+	key := inbox.Key{Consumer: f.Consumer(msg)}
 	if given, ok := inbox.KeyFrom(msg.Context(), key.Consumer, msg.UUID); ok {
 		return given
 	}
-	key.MessageID = cfg.MessageID(msg)
-	key.Tenant, key.IdempotencyKey = cfg.IdempotencyKey(msg)
+	key.MessageID = f.MessageID(msg)
+	key.Tenant, key.IdempotencyKey = f.IdempotencyKey(msg)
 	return key
 }
 
-// estimateKey applies the application's key functions to a message that may lack the context values
+// estimate applies the application's key functions to a message that may lack the context values
 // or the decoding that they expect. If a function panics, its part of the key stays empty. complete
 // reports whether IdempotencyKey returned without a panic.
-func estimateKey(consumer string, msg *message.Message, cfg InboxConfig) (key inbox.Key, complete bool) {
+func (f Functions) estimate(consumer string, msg *message.Message) (key inbox.Key, complete bool) {
 	key.Consumer = consumer
 	func() {
 		defer func() { _ = recover() }()
-		key.MessageID = cfg.MessageID(msg)
+		key.MessageID = f.MessageID(msg)
 	}()
 	defer func() { _ = recover() }()
-	key.Tenant, key.IdempotencyKey = cfg.IdempotencyKey(msg)
+	key.Tenant, key.IdempotencyKey = f.IdempotencyKey(msg)
 	return key, true
 }
 
@@ -92,4 +98,5 @@ func derivedKey(s *delivery.Stored, key inbox.Key) inbox.Key {
 	return key
 }
 
-func validID(id string) bool { return id != "" && inbox.TextFault(id, inbox.MaxID) == "" }
+// ValidID reports whether the inbox can store a message ID.
+func ValidID(id string) bool { return id != "" && inbox.TextFault(id, inbox.MaxID) == "" }

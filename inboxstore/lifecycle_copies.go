@@ -1,0 +1,106 @@
+package inboxstore
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	ident "github.com/watermill-inbox/watermill-inbox/internal/identity"
+	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
+)
+
+// This file handles the rows of inbox_stored whose ID is not that of their message, such as rows
+// with an ID of the form "ID#DIGEST"; see package identity.
+
+// copyIDs returns the IDs of the "ID#DIGEST" rows that hold the consumer's message id.
+func (s *Store) copyIDs(ctx context.Context, consumer, id string) (ids []string, err error) {
+	if !s.has("find_copies") {
+		return nil, nil
+	}
+	for _, queue := range []string{consumer, rowformat.RetryQueue(consumer)} {
+		err := s.each(ctx, "find_copies", []any{queue, id + "#0", id + "#W"}, func(scan func(...any) error) error {
+			var rowID, metadata string
+			if err := scan(&rowID, &metadata); err != nil {
+				return err
+			}
+			if _, origin := rowformat.Parse(queue, rowID, nil, metadata); ident.OfRow(rowID, origin) == id {
+				ids = append(ids, rowID)
+			}
+			return nil
+		})
+		if err != nil {
+			return nil, err
+		}
+	}
+	return ids, nil
+}
+
+// protectedKeys returns the inbox rows that must outlive r, because a purge would not delete r
+// together with them. A replay of r could otherwise repeat the handler or the dead hook.
+func (r *record) protectedKeys() []inbox.Key {
+	id := ident.OfRow(r.key.MessageID, r.origin)
+	if id == r.key.MessageID {
+		return nil
+	}
+	return []inbox.Key{{Consumer: r.key.Consumer, MessageID: id}, {Consumer: rowformat.DeadHookConsumer(r.key.Consumer), MessageID: id}}
+}
+
+// protection caches the protected keys during a series of purges, because finding them reads all
+// dead and retrying rows.
+type protection struct {
+	mu    sync.Mutex
+	keys  map[inbox.Key]bool
+	until time.Time
+}
+
+// restoreProtected inserts those of the purged inbox rows again that are protected. last is true
+// for the last purge of a series.
+func (s *Store) restoreProtected(ctx context.Context, purged []inbox.Key, last bool) error {
+	p := &s.protection
+	p.mu.Lock()
+	keys, until := p.keys, p.until
+	p.keys = nil
+	p.mu.Unlock()
+	if len(purged) == 0 || !s.has("list_copies") {
+		return nil
+	}
+	if keys == nil || time.Now().After(until) {
+		var err error
+		if keys, err = s.readProtected(ctx); err != nil {
+			return err
+		}
+		until = time.Now().Add(time.Minute)
+	}
+	if !last {
+		p.mu.Lock()
+		p.keys, p.until = keys, until
+		p.mu.Unlock()
+	}
+	for _, key := range purged {
+		if !keys[key] {
+			continue
+		}
+		if _, _, err := s.begin(ctx, key); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (s *Store) readProtected(ctx context.Context) (map[inbox.Key]bool, error) {
+	keys := map[inbox.Key]bool{}
+	return keys, s.each(ctx, "list_copies", nil, func(scan func(...any) error) error {
+		var r record
+		var metadata string
+		if err := scan(&r.queue, &r.key.MessageID, &metadata); err != nil {
+			return err
+		}
+		r.key.Consumer = rowformat.Consumer(r.queue)
+		_, r.origin = rowformat.Parse(r.queue, r.key.MessageID, nil, metadata)
+		for _, key := range r.protectedKeys() {
+			keys[key] = true
+		}
+		return nil
+	})
+}

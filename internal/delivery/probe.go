@@ -1,0 +1,38 @@
+package delivery
+
+import (
+	"context"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+)
+
+// Probe marks a run of the application's middlewares that ends before the inbox stage. It finds the
+// identity of a message that must be stored. The middlewares see a success, as for a duplicate,
+// because an error would make them retry the message or send it to a poison queue.
+type Probe struct {
+	// Of is the delivery of the message.
+	Of *Delivery
+	// Identify runs instead of the stages inside the application's middlewares.
+	Identify func(*message.Message)
+	// Passed is set if the application's middlewares have returned without an error.
+	Passed bool
+}
+
+// NewProbe returns a separate delivery for a probe, with a copy of the entered message. The probe
+// therefore cannot change d, and a middleware that calls the handler late still does not start it.
+func (d *Delivery) NewProbe(ctx context.Context, entered Snapshot, identify func(*message.Message)) *Delivery {
+	d.mu.Lock()
+	probe := &Delivery{Context: ctx, Pipeline: d.Pipeline, Stored: d.Stored, Original: d.Original, handler: d.handler, bound: d.bound, begun: true, entry: d.entry}
+	d.mu.Unlock()
+	probe.Probe = &Probe{Of: d, Identify: identify}
+	probe.Message = entered.Message(probe)
+	return probe
+}
+
+// ProbeIn returns the probe to which ctx belongs, or nil.
+func ProbeIn(ctx context.Context) *Probe {
+	if d := In(ctx); d != nil {
+		return d.Probe
+	}
+	return nil
+}

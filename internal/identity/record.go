@@ -1,0 +1,243 @@
+package identity
+
+import (
+	"cmp"
+
+	"github.com/ThreeDotsLabs/watermill"
+	"github.com/ThreeDotsLabs/watermill/message"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+)
+
+// Resolver identifies the deliveries that pass one middleware.Attempts.
+type Resolver struct {
+	Functions
+	changes changes
+}
+
+// Record describes a delivery in the form in which the store receives it.
+type Record struct {
+	Delivery *delivery.Delivery
+	// Key has the ID of the message's row, unless [Record.Distinct] must still add a digest.
+	Key     inbox.Key
+	Topic   string
+	Details delivery.Details
+
+	resolver *Resolver
+	// distinction is set if different messages can have the ID of Key. It is an ID that a middleware
+	// has derived from the message, or a digest of the message's content.
+	distinction string
+}
+
+// Enter returns the record of a delivery before the application's middlewares run.
+func (v *Resolver) Enter(msg *message.Message) Record {
+	d, consumer := delivery.Ensure(msg), v.Consumer(msg)
+	if d.Stored != nil && d.Stored.Key.Consumer != consumer {
+		// The inbox stored this message for a different consumer. Its row does not apply to this
+		// consumer, so treat the message as if a broker had delivered it.
+		d = delivery.New(msg, d.Pipeline)
+	}
+	r := Record{resolver: v, Delivery: d, Topic: message.SubscribeTopicFromCtx(msg.Context())}
+	r.Details.UUID, r.Details.Broker, r.Details.Undecorated = d.Original.UUID, true, d.Undecorated
+	stored := d.Stored
+	entry := inbox.Key{Consumer: consumer}
+	switch {
+	case stored == nil:
+		var given bool
+		if entry, given = inbox.KeyFrom(d, consumer, msg.UUID); !given {
+			entry, _ = v.estimate(consumer, msg)
+		}
+		r.Key = entry
+	case hasFixedKey(stored):
+		r.Key, r.Details.Origin = stored.Key, stored.Origin
+	default:
+		stored.RestoreAdded(msg, d.Original.Metadata)
+		var complete bool
+		entry, complete = v.estimate(consumer, msg)
+		r.Key, r.Details.Origin = stored.Key, stored.Origin
+		// A key computed here, before the application's middlewares, is only an estimate. Do not
+		// let it replace a stored key that an earlier delivery computed after them.
+		if !stored.KeyConfirmed && stored.InnerID == "" {
+			estimate := retryKey(stored, entry, entry, complete, true)
+			r.Key.Tenant, r.Key.IdempotencyKey = estimate.Tenant, estimate.IdempotencyKey
+		}
+	}
+	d.Enter(delivery.Entry{UUID: msg.UUID, Key: entry, ID: r.Key.MessageID})
+	return r.storable()
+}
+
+// A Probe runs the application's middlewares without the handler. It returns the delivery that
+// they passed to the inbox stage, or nil if they failed or cannot be run in this way.
+type Probe func() *delivery.Delivery
+
+// Probed returns the record with the identity that probe finds. It returns r if the message does
+// not reach the inbox stage.
+func (r Record) Probed(probe Probe) Record {
+	d := probe()
+	if d == nil {
+		return r
+	}
+	key, ok := d.Confirmed()
+	if !ok {
+		return r
+	}
+	r.Details.Probed = true
+	return r.with(key, !d.IsSplit())
+}
+
+// Confirmed returns the record with the identity that the inbox stage computed in the latest run.
+// If that run failed earlier, the record is unchanged.
+//
+// A run ends at its first failure, so it does not show whether a changed ID belongs to the whole
+// message or to its first part. Confirmed calls probe to find out.
+func (r Record) Confirmed(probe Probe) Record {
+	key, ok := r.Delivery.Confirmed()
+	if !ok {
+		return r
+	}
+	r.Details.Probed = false
+	switch {
+	case r.Delivery.IsSplit():
+		return r.with(key, false)
+	case key.MessageID == r.Key.MessageID, key.MessageID == r.Delivery.Entry().Key.MessageID,
+		key.MessageID == r.Details.InnerID && r.Details.KeyConfirmed:
+		return r.with(key, true)
+	}
+	d := probe()
+	if d == nil {
+		return r.with(key, false)
+	}
+	r.Details.Probed = true
+	probed, _ := d.Confirmed()
+	return r.with(key, !d.IsSplit() && probed.MessageID == key.MessageID)
+}
+
+// with applies a key of the inbox stage. whole is false if key may belong to a part of the message.
+func (r Record) with(key inbox.Key, whole bool) Record {
+	id, details := key.MessageID, &r.Details
+	r.Key.Tenant, r.Key.IdempotencyKey, r.distinction = key.Tenant, key.IdempotencyKey, ""
+	details.KeyConfirmed, details.KeyFromMessage, details.InnerID = true, false, ""
+	if ValidID(id) && (id != r.Key.MessageID || details.DeliveredID != "") {
+		details.InnerID = id
+	}
+	switch {
+	case id == r.Key.MessageID:
+	case !whole || !ValidID(id):
+		details.KeyConfirmed, r.distinction = false, id
+	case r.Delivery.Stored == nil: // a stored message keeps its row
+		details.DeliveredID, details.GeneratedID, r.Key.MessageID = r.Key.MessageID, true, id
+	}
+	return r.storable()
+}
+
+// storable clears the tenant and idempotency key if the database cannot store either of them, for
+// example because it is too long. The next delivery computes them again.
+func (r Record) storable() Record {
+	if inbox.TextFault(r.Key.Tenant, inbox.MaxID) != "" || inbox.TextFault(r.Key.IdempotencyKey, inbox.MaxID) != "" {
+		r.Key.Tenant, r.Key.IdempotencyKey, r.Details.KeyConfirmed = "", "", false
+	}
+	return r
+}
+
+// WithGeneratedID replaces a missing or invalid ID. Deliveries with the same invalid ID get the
+// same replacement.
+func (r Record) WithGeneratedID() Record {
+	suffix := watermill.NewULID()
+	if r.Key.MessageID != "" {
+		suffix = digest(r.Key.MessageID)
+	}
+	r.Key.MessageID = "invalid-" + suffix
+	r.Details.UUID, r.Details.GeneratedID, r.Details.KeyConfirmed = cmp.Or(r.Details.UUID, r.Key.MessageID), true, false
+	return r
+}
+
+// Ambiguous reports whether different messages can have the ID of r.Key.
+func (r Record) Ambiguous() bool { return r.distinction != "" }
+
+// Distinct returns r with the ID of the message's row. An ambiguous ID gets a digest.
+func (r Record) Distinct() Record {
+	if r.Ambiguous() && r.Delivery.Stored == nil && !r.Details.GeneratedID {
+		r.Key.MessageID, r.Details.GeneratedID = qualify(r.Key.MessageID, r.distinction), true
+		r.Details.IDs = delivery.IDsStable // no other message has this ID
+	}
+	return r
+}
+
+// Apart returns the record with which to store the message after the store has returned
+// [delivery.ErrIDTaken] for r.
+func (r Record) Apart() Record {
+	if distinct := r.Distinct(); distinct.Key.MessageID != r.Key.MessageID {
+		return distinct
+	}
+	content := r.contentDigest()
+	if r.Details.KeyConfirmed {
+		r.Details.InnerID, content = r.Key.MessageID, string(r.Delivery.Original.Payload)
+	}
+	r.Key.MessageID, r.Details.GeneratedID, r.Details.IDs = qualify(r.Key.MessageID, content), true, delivery.IDsStable
+	return r
+}
+
+// Message returns the key of the message in the row of r, as far as it is known. It has no
+// idempotency key unless that key is confirmed.
+func (r Record) Message() inbox.Key {
+	key := r.Distinct().Key
+	switch _, copied := cutDigest(key.MessageID); {
+	case r.Details.KeyConfirmed:
+		key.MessageID = cmp.Or(r.Details.InnerID, key.MessageID)
+		return key
+	case copied && r.Details.GeneratedID && r.Details.InnerID == "" && r.resolver.changes.ids(key.Consumer) != delivery.IDsChanged:
+		key.MessageID = OfRow(key.MessageID, r.Details.Origin)
+	}
+	if key.Claim == nil {
+		key.Tenant, key.IdempotencyKey = "", ""
+	}
+	return key
+}
+
+// ForDeadHook returns r with the details by which the store deduplicates the dead hook.
+func (r Record) ForDeadHook() Record {
+	r = r.Distinct()
+	r.Details.MessageID = r.Message().MessageID
+	switch delivered := r.Delivery.Entry().Key.MessageID; {
+	case r.Details.MessageID != r.Key.MessageID:
+		r.Details.FormerID = r.Key.MessageID
+	case r.Details.DeliveredID != "": // release f43aed7 stored every changed ID with a digest
+		r.Details.FormerID = qualify(delivered, r.Key.MessageID)
+	}
+	return r
+}
+
+// CountedIDs returns the IDs under which earlier failures of a running message can be counted.
+// queued is true if a failure moves the message to the retry queue.
+func (r Record) CountedIDs(queued bool) []string {
+	key, ok := r.Delivery.Confirmed()
+	if !ok || r.Delivery.Stored != nil || key.MessageID == r.Key.MessageID {
+		return []string{r.Key.MessageID}
+	}
+	if queued {
+		r = r.with(key, false).Distinct()
+	}
+	return []string{key.MessageID, r.Key.MessageID}
+}
+
+// Failure returns the argument of the store's Fail method.
+func (r Record) Failure(cause error, counted bool) inbox.Failure {
+	return inbox.Failure{Consumer: r.Key.Consumer, MessageID: r.Key.MessageID, Topic: r.Topic, Error: cause.Error(), Counted: counted}
+}
+
+// Postponed returns the argument of the store's Postpone and Behind methods.
+func (r Record) Postponed() inbox.Postponed {
+	original := r.Delivery.Original
+	return inbox.Postponed{
+		Key: r.Key, UUID: r.Details.UUID, Topic: r.Topic, Payload: original.Payload, Metadata: original.Metadata, OrderingKey: r.Details.OrderingKey,
+	}
+}
+
+// Dead returns the argument of the store's Bury method.
+func (r Record) Dead(cause error, attempts int) inbox.Dead {
+	return inbox.Dead{
+		Consumer: r.Key.Consumer, MessageID: r.Key.MessageID, Tenant: r.Key.Tenant, IdempotencyKey: r.Key.IdempotencyKey, Topic: r.Topic,
+		Payload: r.Delivery.Original.Payload, Metadata: r.Delivery.Original.Metadata, Error: cause.Error(), Attempts: attempts,
+	}
+}

@@ -1,0 +1,124 @@
+package middleware
+
+import (
+	"context"
+	"errors"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/identity"
+)
+
+// This file finds the identity under which [Attempts] stores a message; see package identity.
+
+// errDropped fails a message that a middleware acks after it has passed the message in a probe. The
+// middleware may have mistaken the probe for the delivery, so the ack could lose the message.
+var errDropped = errors.New("a middleware acked the message without calling the handler, although it passed the message on when the inbox stored it; " +
+	"remove middlewares that deduplicate, such as Watermill's Deduplicator, or cancel the message")
+
+// probe implements [identity.Probe].
+func (t *turn) probe() *delivery.Delivery {
+	if !t.canProbe {
+		return nil
+	}
+	cfg := t.cfg.InboxConfig
+	d := t.record.Delivery.NewProbe(t.ctx, t.entered, func(msg *message.Message) { keyOf(msg, cfg) })
+	_, _ = t.next(d.Message) // the probe has the result
+	t.lastProbe = d.Probe
+	t.observe(d)
+	if _, reached := d.Confirmed(); reached {
+		t.probed = true
+	}
+	if !d.Probe.Passed {
+		return nil
+	}
+	return d
+}
+
+// observe warns once per consumer if a middleware changes message IDs.
+func (t *turn) observe(d *delivery.Delivery) {
+	if t.ids.Observe(d) {
+		key, _ := d.Confirmed()
+		logMessageIDChanged.Log(t.cfg.Logger, fields(key))
+	}
+}
+
+// identified returns the record with which to store the message before its handler runs.
+func (t *turn) identified() identity.Record {
+	if !t.record.NeedsProbe(t.ctx, t.entered) {
+		return t.record
+	}
+	return t.probedRecord()
+}
+
+func (t *turn) probedRecord() identity.Record {
+	return t.record.Probed(t.probe)
+}
+
+// confirmed returns the record with which to store the message after a failed run.
+func (t *turn) confirmed() identity.Record {
+	return t.record.Confirmed(t.probe).WithOrigin(t.ctx, t.entered)
+}
+
+// storeContext returns the context for recording a failure. It is not canceled with the delivery's
+// context.
+func (t *turn) storeContext(r identity.Record) (context.Context, context.CancelFunc) {
+	r.Details.Tenant = r.Key.Tenant
+	return context.WithTimeout(delivery.WithDetails(context.WithoutCancel(t.ctx), r.Details), countTimeout)
+}
+
+// storePaused stores the message of a paused consumer in the retry queue. It returns nil if the
+// delivery can be acked.
+func (t *turn) storePaused() error {
+	if !t.canQueue() {
+		return delivery.ErrPaused
+	}
+	if t.rescue() {
+		return nil
+	}
+	r := t.identified()
+	ctx, firsts := inbox.WithFirsts(t.ctx)
+	seen := t.seen(ctx, r.Message())
+	if seen && t.lastProbe == nil { // a wrong identity would lose the message
+		r = t.probedRecord()
+		seen = t.seen(ctx, r.Message())
+	}
+	switch {
+	case seen && (t.lastProbe == nil || !t.lastProbe.Passed): // a middleware may still change the ID
+		return delivery.ErrPaused
+	case seen:
+		skip(t.msg, t.metrics, r.Message(), firsts, t.cfg.Logger)
+		return nil
+	}
+	if kept, _ := t.forceQueue(r); !kept {
+		return delivery.ErrPaused
+	}
+	return nil
+}
+
+// seen reports whether key is known to be processed or accepted, under the consumer's current or
+// former name.
+func (t *turn) seen(ctx context.Context, key inbox.Key) bool {
+	select {
+	case t.rescues <- struct{}{}: // all prefetched messages get here at the same time
+		defer func() { <-t.rescues }()
+	case <-ctx.Done():
+		return false
+	}
+	return t.lookUp(ctx, key)
+}
+
+func (t *turn) lookUp(ctx context.Context, key inbox.Key) bool {
+	if t.seer != nil {
+		if found, err := t.seer.Seen(ctx, key); found && err == nil {
+			return true
+		}
+	}
+	if formerly := t.record.Delivery.SeenFormerly; formerly != nil {
+		found, err := formerly(ctx, key)
+		return found && err == nil
+	}
+	return false
+}
