@@ -13,6 +13,8 @@ func TestB11_CopiesAreFoundWithoutReadingOtherMessages(t *testing.T) {
 	db, _ := openPostgresDSN(t)
 	queries, err := dialect.Postgres.Queries("lifecycle.sql")
 	require.NoError(t, err)
+	purge, err := dialect.Postgres.Queries("inbox.sql")
+	require.NoError(t, err)
 	const failed = 20
 	db.MustExec(`ALTER TABLE inbox_stored SET (autovacuum_enabled = false)`)
 	db.MustExec(`INSERT INTO inbox_stored (consumer, topic, message_id, payload, metadata, state, finished_at, last_error)
@@ -23,7 +25,7 @@ func TestB11_CopiesAreFoundWithoutReadingOtherMessages(t *testing.T) {
 	for _, statistics := range []string{`SELECT 1`, `ANALYZE inbox_stored`} {
 		db.MustExec(statistics)
 		found := explain(t, db, queries["find_copies"], "billing (waits for its next try)", "7#0", "7#W")
-		listed := explain(t, db, queries["list_copies"])
+		listed := explainAfter(t, db, purge["before_purge"], queries["list_copies"])
 		require.Empty(t, append(found.sequential, listed.sequential...), statistics)
 		require.LessOrEqual(t, found.rows, 2., statistics)
 		require.LessOrEqual(t, listed.rows, 5.*failed, statistics)
