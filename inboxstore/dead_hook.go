@@ -42,19 +42,17 @@ func (h *deadHook) run(ctx context.Context, begin func(context.Context, inbox.Ke
 	if h.fn == nil {
 		return nil
 	}
-	keys, committed := []inbox.Key{h.key}, false
-	for _, id := range slices.Compact(slices.Sorted(slices.Values(h.formerIDs))) {
-		keys = append(keys, inbox.Key{Consumer: h.key.Consumer, MessageID: id})
-	}
-	for _, key := range keys {
-		outcome, err := begin(ctx, key)
-		if err != nil || outcome == inbox.InFlight { // the hook is running for another copy of the message
-			return cmp.Or(err, inbox.ErrInFlight)
+	for _, id := range append([]string{h.key.MessageID}, slices.Compact(slices.Sorted(slices.Values(h.formerIDs)))...) {
+		key := h.key
+		if id != key.MessageID {
+			key = inbox.Key{Consumer: key.Consumer, MessageID: id}
 		}
-		committed = committed || outcome == inbox.Duplicate
-	}
-	if committed {
-		return nil
+		switch outcome, err := begin(ctx, key); {
+		case err != nil, outcome == inbox.Duplicate:
+			return err
+		case outcome == inbox.InFlight: // the hook is running for a duplicate
+			return inbox.ErrInFlight
+		}
 	}
 	defer func() {
 		if p := recover(); p != nil {

@@ -70,7 +70,7 @@ func (s *Store) Postpone(ctx context.Context, p inbox.Postponed, pause func(atte
 		}
 		r.fail(p.Error, attempts)
 		if wait = pause(attempts); wait <= 0 {
-			if held == nil && r.mayNeedOwnRow() { // the count may belong to another message
+			if held == nil { // the count may belong to another message
 				known, err := s.readKnown(ctx, r)
 				if _, taken := r.compare(known); err != nil || taken != nil {
 					return cmp.Or(err, taken)
@@ -102,15 +102,11 @@ func (s *Store) Postpone(ctx context.Context, p inbox.Postponed, pause func(atte
 
 // insert puts a broker's message in the retry queue, or reschedules it if it is already there.
 func (s *Store) insert(ctx context.Context, r *record, wait time.Duration, text textFunc) error {
-	args := func() []any {
-		return []any{text(r.lastError.String), r.attempts, r.key.Tenant, nullable(r.key.IdempotencyKey), nullable(r.orderingKey), wait.Microseconds(), nil, nil, nil}
+	if _, err := s.compare(ctx, r, text); err != nil {
+		return err
 	}
-	if r.mayNeedOwnRow() {
-		if _, err := s.compare(ctx, r, text); err != nil {
-			return err
-		}
-	}
-	return s.enqueue(ctx, r, text, "postpone", args)
+	return s.enqueue(ctx, r, text, "postpone", text(r.lastError.String), r.attempts,
+		r.key.Tenant, nullable(r.key.IdempotencyKey), nullable(r.orderingKey), wait.Microseconds(), nil, nil, nil)
 }
 
 // enqueue runs a statement that adds a message from a broker to the retry queue. The message
@@ -118,17 +114,10 @@ func (s *Store) insert(ctx context.Context, r *record, wait time.Duration, text 
 //   - A copy in the retry queue keeps its position but gets the new content, unless an operator has
 //     edited it.
 //   - A dead copy is deleted.
-func (s *Store) enqueue(ctx context.Context, r *record, text textFunc, statement string, args func() []any) error {
-	if r.lacksKey() {
-		known, err := s.readKnown(ctx, r)
-		if err != nil {
-			return err
-		}
-		r.inheritKey(known)
-	}
+func (s *Store) enqueue(ctx context.Context, r *record, text textFunc, statement string, args ...any) error {
 	content := r.content(text)
 	if !s.hasLifecycle() {
-		_, err := s.exec(ctx, statement, slices.Concat(content, args())...)
+		_, err := s.exec(ctx, statement, slices.Concat(content, args)...)
 		return err
 	}
 	replace := func(confirmed bool) error {
@@ -140,7 +129,7 @@ func (s *Store) enqueue(ctx context.Context, r *record, text textFunc, statement
 		err = replace(r.origin.KeyConfirmed)
 	}
 	if err == nil {
-		_, err = s.exec(ctx, statement, slices.Concat(content, args())...)
+		_, err = s.exec(ctx, statement, slices.Concat(content, args)...)
 	}
 	if err == nil && state == "" { // a replay may have added the row since the lookup
 		err = replace(false)
@@ -223,8 +212,8 @@ func (s *Store) Bury(ctx context.Context, d inbox.Dead) error {
 				return err
 			}
 		}
-		if hook.fn != nil && failed.ids != delivery.IDsChanged { // release f43aed7 ran the hook for each copy
-			copies, err := s.copyIDs(ctx, d.Consumer, hook.key.MessageID)
+		if hook.fn != nil && failed.ids != delivery.IDsChanged {
+			copies, err := s.hookedCopies(ctx, d.Consumer, hook.key.MessageID)
 			if hook.formerIDs = append(hook.formerIDs, copies...); err != nil {
 				return err
 			}

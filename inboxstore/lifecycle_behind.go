@@ -96,7 +96,7 @@ func (s *Store) block(ctx context.Context, r *record, how delivery.Queueing, tex
 	case verdict == ident.Keep:
 		return true, false, s.deleteSuperseded(ctx, r)
 	}
-	return true, false, s.enqueue(ctx, r, text, "behind", r.keyColumns)
+	return true, false, s.enqueue(ctx, r, text, "behind", r.keyColumns()...)
 }
 
 // head returns the ID of the first unprocessed message with the ordering key of r, or "". It

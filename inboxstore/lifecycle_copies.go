@@ -18,8 +18,9 @@ func (s *Store) copyIDs(ctx context.Context, consumer, id string) (ids []string,
 	if !s.has("find_copies") {
 		return nil, nil
 	}
+	from, to := ident.CopyRange(id)
 	for _, queue := range []string{consumer, rowformat.RetryQueue(consumer)} {
-		err := s.each(ctx, "find_copies", []any{queue, id + "#0", id + "#W"}, func(scan func(...any) error) error {
+		err := s.each(ctx, "find_copies", []any{queue, from, to}, func(scan func(...any) error) error {
 			var rowID, metadata string
 			if err := scan(&rowID, &metadata); err != nil {
 				return err
@@ -36,14 +37,27 @@ func (s *Store) copyIDs(ctx context.Context, consumer, id string) (ids []string,
 	return ids, nil
 }
 
+// hookedCopies returns the IDs of a message's copies for which the dead hook has committed. Release
+// f43aed7 ran the hook for each copy.
+func (s *Store) hookedCopies(ctx context.Context, consumer, id string) (hooked []string, err error) {
+	copies, err := s.copyIDs(ctx, consumer, id)
+	for _, id := range copies {
+		if state, err := s.inboxState(ctx, rowformat.DeadHookConsumer(consumer), id); err != nil {
+			return nil, err
+		} else if state != "" {
+			hooked = append(hooked, id)
+		}
+	}
+	return hooked, err
+}
+
 // protectedKeys returns the inbox rows that must outlive r, because a purge would not delete r
 // together with them. A replay of r could otherwise repeat the handler or the dead hook.
-func (r *record) protectedKeys() []inbox.Key {
-	id := ident.OfRow(r.key.MessageID, r.origin)
-	if id == r.key.MessageID {
-		return nil
+func (r *record) protectedKeys() (keys []inbox.Key) {
+	for _, id := range ident.Others(r.key.MessageID, r.origin) {
+		keys = append(keys, inbox.Key{Consumer: r.key.Consumer, MessageID: id}, inbox.Key{Consumer: rowformat.DeadHookConsumer(r.key.Consumer), MessageID: id})
 	}
-	return []inbox.Key{{Consumer: r.key.Consumer, MessageID: id}, {Consumer: rowformat.DeadHookConsumer(r.key.Consumer), MessageID: id}}
+	return keys
 }
 
 // protection caches the protected keys during a series of purges, because finding them reads all

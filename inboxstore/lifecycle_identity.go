@@ -28,37 +28,34 @@ func (r *record) compare(known *record) (ident.Verdict, error) {
 	return verdict, nil
 }
 
-// mayNeedOwnRow reports whether compare can reject the failed delivery r, whatever the stored row.
-func (r *record) mayNeedOwnRow() bool {
-	return r.ids == delivery.IDsChanged || r.ids == delivery.IDsUnknown && !r.origin.KeyConfirmed
-}
-
 // isUnchanged implements [delivery.Queueing.KeepIdentical]. known may be nil.
 func (r *record) isUnchanged(known *record) bool {
 	return known != nil && ident.Unchanged(known.copy(), r.copy(), r.ids)
 }
 
-// lacksKey reports whether r has no confirmed idempotency key.
-func (r *record) lacksKey() bool { return r.confirmedKey().IdempotencyKey == "" }
-
 // inheritKey gives r the idempotency key of the row that it replaces, if r has none. Otherwise a
 // replay would not recognize that another message with the key was processed. known may be nil.
 func (r *record) inheritKey(known *record) {
-	if known == nil || !r.lacksKey() || known.lacksKey() || !bytes.Equal(known.message.Payload, r.message.Payload) {
+	if known == nil || known.confirmedKey().IdempotencyKey == "" || !bytes.Equal(known.message.Payload, r.message.Payload) {
+		return
+	}
+	if r.key.IdempotencyKey != "" { // the producer may have corrected it
 		return
 	}
 	r.key.Tenant, r.key.IdempotencyKey = known.key.Tenant, known.key.IdempotencyKey
 	r.origin.KeyConfirmed, r.origin.RecomputeKey, r.origin.KeyFromMessage = true, false, false
 }
 
-// compare is like [record.compare]. If no row has the ID of r, it inserts one and then compares the
-// row that exists, because a concurrent transaction may have inserted the ID first.
+// compare is like [record.compare], and also calls [record.inheritKey]. If no row has the ID of r,
+// it inserts one and then compares the row that exists, because a concurrent transaction may have
+// inserted the ID first.
 func (s *Store) compare(ctx context.Context, r *record, text textFunc) (ident.Verdict, error) {
 	if !s.hasLifecycle() || r.direct {
 		return ident.Replace, nil
 	}
 	known, err := s.readKnown(ctx, r)
-	if err == nil && known == nil {
+	// An identified message that has failed needs no lock, because it replaces a concurrent copy.
+	if err == nil && known == nil && (!r.lastError.Valid || !r.origin.KeyConfirmed || r.ids == delivery.IDsChanged) {
 		if _, err = s.exec(ctx, "behind", append(r.content(text), r.keyColumns()...)...); err == nil {
 			known, err = s.readKnown(ctx, r) // nil if the message has been processed in the meantime
 		}
@@ -66,7 +63,11 @@ func (s *Store) compare(ctx context.Context, r *record, text textFunc) (ident.Ve
 	if err != nil {
 		return ident.Replace, err
 	}
-	return r.compare(known)
+	verdict, err := r.compare(known)
+	if err == nil {
+		r.inheritKey(known)
+	}
+	return verdict, err
 }
 
 // readKnown returns the retrying or dead message with the ID of r, or nil.

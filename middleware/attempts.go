@@ -130,6 +130,7 @@ type turn struct {
 	canProbe  bool              // next keeps a probe from the handler
 	probed    bool              // the application's middlewares have passed the message in a probe
 	lastProbe *delivery.Probe   // nil if no probe has run
+	skipHook  bool              // see errDropped
 	policy    RetryPolicy
 	grace     time.Duration // see RetryPolicy.grace
 	holdUntil time.Time
@@ -229,7 +230,7 @@ func (t *turn) deliver(waits bool, next message.HandlerFunc) ([]*message.Message
 	t.msg.SetContext(t.ctx)
 	t.observe(d)
 	if outcome, _ := d.Outcome(); err == nil && outcome == delivery.Unknown && t.probed {
-		err = errDropped
+		return nil, t.markDroppedDead()
 	}
 	if err == nil {
 		switch outcome, swallowed := d.Outcome(); {

@@ -37,6 +37,9 @@ type DeadHook func(ctx context.Context, dead inbox.Dead) error
 // withDeadHook returns the context in which Bury runs the hook. Like a handler, the hook may query
 // the pool directly, so its transaction must leave the spare connections free.
 func (t *turn) withDeadHook(ctx context.Context) context.Context {
+	if t.skipHook {
+		return delivery.WithDeadHook(ctx, nil)
+	}
 	cfg := UnitOfWorkConfig{Logger: t.cfg.Logger}
 	if handler, ok := delivery.RouteIn(ctx).Handler.(delivery.HookedHandler); ok {
 		cfg.SpareConnections = handler.SpareConnections()

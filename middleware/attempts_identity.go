@@ -13,10 +13,11 @@ import (
 
 // This file finds the identity under which [Attempts] stores a message; see package identity.
 
-// errDropped fails a message that a middleware acks after it has passed the message in a probe. The
-// middleware may have mistaken the probe for the delivery, so the ack could lose the message.
+// errDropped is the error of a message that a middleware acks after it has passed the message in a
+// probe. The middleware may have mistaken the probe for the delivery, so the ack could lose the
+// message. It may also be a filter, so the message is dead without a retry or the dead hook.
 var errDropped = errors.New("a middleware acked the message without calling the handler, although it passed the message on when the inbox stored it; " +
-	"remove middlewares that deduplicate, such as Watermill's Deduplicator, or cancel the message")
+	"if the middleware deduplicates, remove it and replay the message; if it is a filter, discard the message")
 
 // probe implements [identity.Probe].
 func (t *turn) probe() *delivery.Delivery {
@@ -45,15 +46,28 @@ func (t *turn) observe(d *delivery.Delivery) {
 	}
 }
 
+// markDroppedDead marks a message as dead with errDropped.
+func (t *turn) markDroppedDead() error {
+	t.skipHook = true
+	return t.bury(t.confirmed(), 1, false, errDropped, logDeadSwallowed)
+}
+
 // identified returns the record with which to store the message before its handler runs.
 func (t *turn) identified() identity.Record {
-	if !t.record.NeedsProbe(t.ctx, t.entered) {
+	if !t.record.NeedsProbe() {
 		return t.record
 	}
 	return t.probedRecord()
 }
 
 func (t *turn) probedRecord() identity.Record {
+	begun := t.begin() // a middleware can crash the process too
+	if begun > 0 {
+		defer t.adjust("take back", t.store.Uncount)
+	}
+	if begun > 1 {
+		return t.record
+	}
 	return t.record.Probed(t.probe)
 }
 

@@ -70,9 +70,6 @@ func (c *InboxConfig) setDefaults() {
 	if c.MessageID == nil {
 		c.MessageID = func(msg *message.Message) string { return msg.UUID }
 	}
-	if c.IdempotencyKey == nil {
-		c.IdempotencyKey = func(*message.Message) (string, string) { return "", "" }
-	}
 	c.Logger = cmp.Or[watermill.LoggerAdapter](c.Logger, watermill.NopLogger{})
 }
 

@@ -5,6 +5,7 @@ package delivery
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -44,7 +45,7 @@ type Delivery struct {
 	begun        bool // a pipeline has adopted the delivery
 	entry        Entry
 	key          inbox.Key // as confirmed after the application's middlewares
-	split        bool      // see IsSplit
+	parts        []string  // see Parts
 	firstID      *string   // see IsFirst
 	outcome      Outcome
 	cause        error
@@ -282,7 +283,7 @@ func (d *Delivery) Enter(entry Entry) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	entry.Set = true
-	d.entry, d.key, d.split = entry, inbox.Key{}, false
+	d.entry, d.key, d.parts = entry, inbox.Key{}, nil
 }
 
 // Entry returns the identity recorded by Enter.
@@ -301,17 +302,22 @@ func (d *Delivery) Confirm(key inbox.Key) {
 	if key.Consumer != d.entry.Key.Consumer {
 		return
 	}
-	d.split = d.split || d.key.Consumer != "" && d.key.MessageID != key.MessageID
+	if d.parts == nil && d.key.Consumer != "" && d.key.MessageID != key.MessageID {
+		d.parts = []string{d.key.MessageID}
+	}
+	if d.parts != nil && d.parts[len(d.parts)-1] != key.MessageID {
+		d.parts = append(d.parts, key.MessageID)
+	}
 	if d.key.Consumer == "" || d.key.MessageID == d.entry.ID {
 		d.key = key
 	}
 }
 
-// IsSplit reports whether Confirm has received more than one message ID.
-func (d *Delivery) IsSplit() bool {
+// Parts returns the message IDs that Confirm has received, or nil unless they differ.
+func (d *Delivery) Parts() []string {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return d.split
+	return slices.Clone(d.parts)
 }
 
 // Confirmed returns the key recorded by Confirm, and whether there is one.

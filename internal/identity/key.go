@@ -7,10 +7,17 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 )
 
-// Functions are the application's key functions; see middleware.InboxConfig. None is nil.
+// Functions are the application's key functions; see middleware.InboxConfig. IdempotencyKey may be nil.
 type Functions struct {
 	Consumer, MessageID func(*message.Message) string
 	IdempotencyKey      func(*message.Message) (tenant, key string)
+}
+
+func (f Functions) idempotencyKey(msg *message.Message) (tenant, key string) {
+	if f.IdempotencyKey == nil {
+		return "", ""
+	}
+	return f.IdempotencyKey(msg)
 }
 
 // Key returns the deduplication key of msg. It runs after the application's middlewares. It also
@@ -37,7 +44,7 @@ func (f Functions) Key(msg *message.Message) (key inbox.Key) {
 		if !complete && (lacksKey(d.Stored) || !first) {
 			// IdempotencyKey panicked inside estimate, and the message's row has no key to use
 			// instead. Call it again without recovering, so that the panic fails this delivery.
-			current.Tenant, current.IdempotencyKey = f.IdempotencyKey(msg)
+			current.Tenant, current.IdempotencyKey = f.idempotencyKey(msg)
 		}
 		key = retryKey(d.Stored, entry.Key, current, complete, first)
 	case msg.UUID != entry.UUID: // a middleware derived a new message from the delivered message
@@ -57,7 +64,7 @@ func (f Functions) compute(msg *message.Message) inbox.Key {
 		return given
 	}
 	key.MessageID = f.MessageID(msg)
-	key.Tenant, key.IdempotencyKey = f.IdempotencyKey(msg)
+	key.Tenant, key.IdempotencyKey = f.idempotencyKey(msg)
 	return key
 }
 
@@ -71,7 +78,7 @@ func (f Functions) estimate(consumer string, msg *message.Message) (key inbox.Ke
 		key.MessageID = f.MessageID(msg)
 	}()
 	defer func() { _ = recover() }()
-	key.Tenant, key.IdempotencyKey = f.IdempotencyKey(msg)
+	key.Tenant, key.IdempotencyKey = f.idempotencyKey(msg)
 	return key, true
 }
 

@@ -69,6 +69,9 @@ func retryKey(s *delivery.Stored, entry, current inbox.Key, complete, first bool
 	// flag can be a false alarm, because a subscriber decorator may add those values again. Ignore
 	// the flag if this retry has reproduced the stored ID.
 	transportID := s.TransportID && key.MessageID != qualify(entry.MessageID, s.InnerID) && (s.DeliveredID == "" || s.DeliveredID != entry.MessageID)
+	if s.InnerID == "" {
+		key.MessageID = OfRow(key.MessageID, s.Origin)
+	}
 	switch {
 	case transportID && s.InnerID != "" && first:
 		key.MessageID = s.InnerID

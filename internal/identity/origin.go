@@ -43,12 +43,12 @@ func (r Record) WithOrigin(ctx context.Context, entered delivery.Snapshot) Recor
 	return r
 }
 
-// NeedsProbe reports whether the application's middlewares may change the identity with which the
-// message entered. A probe is visible to them, so it is omitted for middlewares that have passed
-// messages and have changed no identity, unless the key depends on the context.
-func (r Record) NeedsProbe(ctx context.Context, entered delivery.Snapshot) bool {
+// NeedsProbe reports whether the message must pass the application's middlewares before it is
+// stored. A probe is visible to them, so it is omitted if there is no key function and they have
+// passed messages without changing an identity.
+func (r Record) NeedsProbe() bool {
 	o := r.resolver.changes.of(r.Key.Consumer)
-	return !o.sameID.Load() || o.id.Load() || o.key.Load() || r.resolver.keyReadsContext(ctx, entered)
+	return r.resolver.IdempotencyKey != nil || !o.sameID.Load() || o.id.Load() || o.key.Load()
 }
 
 func (r Record) contentDigest() string {
@@ -62,7 +62,7 @@ func (f Functions) keyReadsContext(ctx context.Context, entered delivery.Snapsho
 	msg := entered.Message(watched)
 	watched.read.Store(false)
 	defer func() { reads = recover() != nil || watched.read.Load() }()
-	f.IdempotencyKey(msg)
+	f.idempotencyKey(msg)
 	return false
 }
 

@@ -2,6 +2,7 @@ package identity
 
 import (
 	"cmp"
+	"net/url"
 
 	"github.com/ThreeDotsLabs/watermill"
 	"github.com/ThreeDotsLabs/watermill/message"
@@ -28,6 +29,7 @@ type Record struct {
 	// distinction is set if different messages can have the ID of Key. It is an ID that a middleware
 	// has derived from the message, or a digest of the message's content.
 	distinction string
+	whole       bool // Details.InnerID was computed in this delivery, and the message is not known to be split
 }
 
 // Enter returns the record of a delivery before the application's middlewares run.
@@ -83,7 +85,7 @@ func (r Record) Probed(probe Probe) Record {
 		return r
 	}
 	r.Details.Probed = true
-	return r.with(key, !d.IsSplit())
+	return r.withParts(key, d.Parts())
 }
 
 // Confirmed returns the record with the identity that the inbox stage computed in the latest run.
@@ -97,27 +99,33 @@ func (r Record) Confirmed(probe Probe) Record {
 		return r
 	}
 	r.Details.Probed = false
-	switch {
-	case r.Delivery.IsSplit():
-		return r.with(key, false)
-	case key.MessageID == r.Key.MessageID, key.MessageID == r.Delivery.Entry().Key.MessageID,
-		key.MessageID == r.Details.InnerID && r.Details.KeyConfirmed:
+	id, seen := key.MessageID, r.Delivery.Parts()
+	if seen == nil && (id == r.Key.MessageID || id == r.Delivery.Entry().Key.MessageID || id == r.Details.InnerID && r.Details.KeyConfirmed) {
 		return r.with(key, true)
 	}
 	d := probe()
 	if d == nil {
-		return r.with(key, false)
+		r = r.with(key, false)
+		r.whole = seen == nil
+		return r
 	}
 	r.Details.Probed = true
-	probed, _ := d.Confirmed()
-	return r.with(key, !d.IsSplit() && probed.MessageID == key.MessageID)
+	if probed, _ := d.Confirmed(); d.Parts() == nil && (seen != nil || probed.MessageID != id) {
+		return r.with(key, false) // the middlewares do not repeat their result
+	}
+	return r.withParts(key, d.Parts())
+}
+
+func (r Record) withParts(key inbox.Key, parts []string) Record {
+	r.Details.Parts = url.Values{"id": parts}.Encode()
+	return r.with(key, parts == nil)
 }
 
 // with applies a key of the inbox stage. whole is false if key may belong to a part of the message.
 func (r Record) with(key inbox.Key, whole bool) Record {
 	id, details := key.MessageID, &r.Details
 	r.Key.Tenant, r.Key.IdempotencyKey, r.distinction = key.Tenant, key.IdempotencyKey, ""
-	details.KeyConfirmed, details.KeyFromMessage, details.InnerID = true, false, ""
+	details.KeyConfirmed, details.KeyFromMessage, details.InnerID, r.whole = true, false, "", whole
 	if ValidID(id) && (id != r.Key.MessageID || details.DeliveredID != "") {
 		details.InnerID = id
 	}
@@ -158,8 +166,7 @@ func (r Record) Ambiguous() bool { return r.distinction != "" }
 // Distinct returns r with the ID of the message's row. An ambiguous ID gets a digest.
 func (r Record) Distinct() Record {
 	if r.Ambiguous() && r.Delivery.Stored == nil && !r.Details.GeneratedID {
-		r.Key.MessageID, r.Details.GeneratedID = qualify(r.Key.MessageID, r.distinction), true
-		r.Details.IDs = delivery.IDsStable // no other message has this ID
+		return r.qualified(r.distinction)
 	}
 	return r
 }
@@ -170,26 +177,28 @@ func (r Record) Apart() Record {
 	if distinct := r.Distinct(); distinct.Key.MessageID != r.Key.MessageID {
 		return distinct
 	}
-	content := r.contentDigest()
-	if r.Details.KeyConfirmed {
-		r.Details.InnerID, content = r.Key.MessageID, string(r.Delivery.Original.Payload)
+	if !r.Details.KeyConfirmed {
+		return r.qualified(r.contentDigest())
 	}
-	r.Key.MessageID, r.Details.GeneratedID, r.Details.IDs = qualify(r.Key.MessageID, content), true, delivery.IDsStable
+	r.Details.InnerID = r.Key.MessageID
+	return r.qualified(string(r.Delivery.Original.Payload))
+}
+
+func (r Record) qualified(detail string) Record {
+	r.Details.DeliveredID, r.Details.GeneratedID = cmp.Or(r.Details.DeliveredID, r.Key.MessageID), true
+	r.Key.MessageID, r.Details.IDs = qualify(r.Key.MessageID, detail), delivery.IDsStable // no other message has this ID
 	return r
 }
 
 // Message returns the key of the message in the row of r, as far as it is known. It has no
 // idempotency key unless that key is confirmed.
 func (r Record) Message() inbox.Key {
-	key := r.Distinct().Key
-	switch _, copied := cutDigest(key.MessageID); {
-	case r.Details.KeyConfirmed:
-		key.MessageID = cmp.Or(r.Details.InnerID, key.MessageID)
-		return key
-	case copied && r.Details.GeneratedID && r.Details.InnerID == "" && r.resolver.changes.ids(key.Consumer) != delivery.IDsChanged:
-		key.MessageID = OfRow(key.MessageID, r.Details.Origin)
+	r = r.Distinct()
+	key, details := r.Key, r.Details
+	if details.KeyConfirmed || r.whole || details.InnerID == "" && !r.resolver.changes.always(key.Consumer) {
+		key.MessageID = OfRow(key.MessageID, details.Origin)
 	}
-	if key.Claim == nil {
+	if !details.KeyConfirmed && key.Claim == nil {
 		key.Tenant, key.IdempotencyKey = "", ""
 	}
 	return key
@@ -202,7 +211,7 @@ func (r Record) ForDeadHook() Record {
 	switch delivered := r.Delivery.Entry().Key.MessageID; {
 	case r.Details.MessageID != r.Key.MessageID:
 		r.Details.FormerID = r.Key.MessageID
-	case r.Details.DeliveredID != "": // release f43aed7 stored every changed ID with a digest
+	case r.Details.InnerID == r.Key.MessageID: // release f43aed7 stored every changed ID with a digest
 		r.Details.FormerID = qualify(delivered, r.Key.MessageID)
 	}
 	return r

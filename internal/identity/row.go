@@ -2,10 +2,13 @@ package identity
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/sha256"
 	"encoding/base32"
 	"maps"
+	"net/url"
 	"regexp"
+	"slices"
 
 	"github.com/ThreeDotsLabs/watermill/message"
 
@@ -56,15 +59,20 @@ func Compare(stored, delivered Copy, ids delivery.IDs) Verdict {
 
 // mayDiffer reports whether the middlewares could give the two copies different IDs.
 func mayDiffer(a, b Copy, ids delivery.IDs) bool {
-	switch ids {
-	case delivery.IDsChanged:
-		return !a.KeyConfirmed || !b.KeyConfirmed
-	case delivery.IDsUnknown:
-		return !a.KeyConfirmed && !b.KeyConfirmed
-	default:
+	_, digested := cutDigest(a.Key.MessageID)
+	switch aKnown, bKnown := a.identified(), b.identified(); {
+	case digested && a.GeneratedID:
 		return false
+	case aKnown && bKnown:
+		return OfRow(a.Key.MessageID, a.Origin) != OfRow(b.Key.MessageID, b.Origin)
+	case aKnown || bKnown:
+		return ids == delivery.IDsChanged || a.InnerID != "" || b.InnerID != ""
 	}
+	return ids != delivery.IDsStable
 }
+
+// identified reports whether the copy's ID was computed after the application's middlewares.
+func (c Copy) identified() bool { return c.KeyConfirmed || c.InnerID != "" }
 
 // Unchanged reports whether delivered is the stored message with the same payload. It assumes so if
 // an operator has edited the stored message.
@@ -81,13 +89,22 @@ func sameContent(a, b Copy) bool {
 // OfRow returns the ID of the message in the row with the given ID. For a message that a middleware
 // splits, it returns the ID of the first part.
 func OfRow(id string, origin rowformat.Origin) string {
-	if origin.InnerID != "" {
-		return origin.InnerID
-	}
 	if prefix, ok := cutDigest(id); ok && origin.GeneratedID {
-		return prefix
+		id = cmp.Or(origin.DeliveredID, prefix) // release f43aed7 stored only the prefix
 	}
-	return id
+	return cmp.Or(origin.InnerID, id)
+}
+
+// Others returns the IDs under which the message in a row is deduplicated, except that of the row.
+func Others(id string, origin rowformat.Origin) []string {
+	parts, _ := url.ParseQuery(origin.Parts) // malformed entries are left out
+	return slices.DeleteFunc(append(parts["id"], OfRow(id, origin)), func(other string) bool { return other == id })
+}
+
+// CopyRange returns the bounds of the "ID#DIGEST" IDs of a message. The upper bound is exclusive.
+func CopyRange(id string) (from, to string) {
+	prefix := inbox.Clean(id, maxPrefix)
+	return prefix + "#0", prefix + "#W"
 }
 
 // maxPrefix limits the prefix of an "ID#DIGEST" ID, so that the ID fits in inbox.MaxID bytes.

@@ -130,9 +130,11 @@ type Origin struct {
 	// Invalid is the error of a message without a valid ID that is in the retry queue because its
 	// dead hook failed. Its retries do not run the handler. It is cleared when the message is dead.
 	Invalid string `json:"invalid,omitempty"`
-	// DeliveredID is set if the row is stored under an ID that a middleware has set. It holds the ID
-	// with which the broker delivered the message.
+	// DeliveredID is the ID with which the broker delivered the message. It is set if the row's ID
+	// comes from a middleware or has a digest.
 	DeliveredID string `json:"delivered_id,omitempty"`
+	// Parts holds the IDs of the messages into which a middleware splits the message, as a URL query.
+	Parts string `json:"parts,omitempty"`
 	// Probed is set if the application's middlewares have passed the message on without a run of the
 	// handler, and the handler has not run since.
 	Probed bool `json:"probed,omitempty"`

@@ -161,17 +161,18 @@ func TestF1_ProbeIsNoFailureForMiddlewares(t *testing.T) {
 func TestF1_MiddlewareThatChangesNoIdentityIsNotProbed(t *testing.T) {
 	onAllStores(t, func(t *testing.T, a *app) {
 		var seen recorder
+		a.sub.IdempotencyKey = nil
 		b, release := blocking(a, before(func(m *message.Message) error { seen.add(m.UUID); return nil }))
-		b.send(msg("a", "order", "o1", "key", "k1"), msg("b", "order", "o1", "key", "k1"))
+		b.send(ordered("a"))
 		require.Equal(t, []string{"head"}, seen.all())
-		a.mustCancel("a")
 		release()
-		require.Empty(t, a.finish())
+		require.Equal(t, []string{"a"}, a.finish())
 	})
 }
 
 func TestF1_MiddlewareThatRemembersTheProbeLosesNoMessage(t *testing.T) {
 	inMemory(t, func(t *testing.T, a *app) {
+		h := a.addHook()
 		var seenAt time.Time
 		b, release := pausing(a, func(next message.HandlerFunc) message.HandlerFunc {
 			return func(m *message.Message) ([]*message.Message, error) {
@@ -184,9 +185,9 @@ func TestF1_MiddlewareThatRemembersTheProbeLosesNoMessage(t *testing.T) {
 		})
 		b.send(msg("a"))
 		release()
-		advance(10 * time.Second)
-		require.Equal(t, 1, a.attempts("a"))
-		a.retry()
+		advance(time.Minute)
+		require.Empty(t, h.commits.all())
+		require.Equal(t, 1, a.replay())
 		require.Equal(t, []string{"a"}, a.finish())
 	})
 }
