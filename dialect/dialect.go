@@ -53,6 +53,7 @@ type Dialect struct {
 	//   - inbox_cancel.sql, outbox_cancel.sql: canceling and rescheduling messages
 	//   - inbox_erase.sql, outbox_erase.sql: erasing message data
 	//   - recurring.sql: the progress of recurring messages
+	//   - recurring_definitions.sql: detecting changes to recurring messages
 	//   - activity.sql: message counts per minute
 	//   - attempts.sql: the errors of a message's last attempts
 	//   - database.sql: warnings about server settings, and indexes that are built after migration

@@ -104,8 +104,9 @@ var known = map[string]contents{
 		// written for earlier releases lack it.
 		optional: []string{"retry_exists", "find_copies", "list_copies"},
 	},
-	"parts.sql":    {mayLack: true}, // has no statements
-	"consumer.sql": {mayLack: true, required: "name_consumer has_former find_former"},
+	"parts.sql": {mayLack: true}, // has no statements
+	// before_has_former has the planner settings that make has_former use its index (Postgres).
+	"consumer.sql": {mayLack: true, required: "name_consumer has_former find_former", optional: []string{"before_has_former"}},
 	"find.sql": {
 		mayLack:  true,
 		required: "find_message find_holder find_former_holder find_staged find_staged_key",
@@ -157,6 +158,8 @@ var known = map[string]contents{
 		optional: []string{"available", "before_record"}, // before_record avoids waiting for a table lock (Postgres)
 	},
 	"console_marks.sql": {mayLack: true, required: "inbox_marks outbox_marks handled_marks", optional: []string{"available"}},
+	// This file needs the table of migration 4.
+	"recurring_definitions.sql": {mayLack: true, required: "definitions define", optional: []string{"available"}},
 	"database.sql": {
 		mayLack: true,
 		optional: []string{

@@ -16,7 +16,10 @@ import (
 // the time of the rename, and later calls do not change it. The router calls NameConsumer for
 // consumer names that include a service name.
 //
-// It reports whether any inbox rows remain that were written under the former name before the
+// If the former name is paused, the first call also pauses the new name. The pause of the former
+// name stays, because an earlier release or another service may still use that name.
+//
+// It reports whether inbox rows may remain that were written under the former name before the
 // rename. Use [Store.SeenFormerly] to check a message against those rows.
 func (s *Store) NameConsumer(ctx context.Context, consumer, former string) (kept bool, err error) {
 	if !s.has("name_consumer") {
@@ -26,7 +29,12 @@ func (s *Store) NameConsumer(ctx context.Context, consumer, former string) (kept
 		s.renames.Store(consumer, former)
 	}
 	err = s.own(ctx, func(ctx context.Context) error {
-		if _, err := s.exec(ctx, "name_consumer", consumer, rowformat.RenameMarker); err != nil {
+		if s.has("before_has_former") {
+			if _, err := s.exec(ctx, "before_has_former"); err != nil {
+				return err
+			}
+		}
+		if err := s.markRename(ctx, consumer, former); err != nil || former == "" {
 			return err
 		}
 		_, err := s.row(ctx, "has_former", []any{consumer, rowformat.RenameMarker, former}, &kept)
@@ -41,6 +49,20 @@ func (s *Store) NameConsumer(ctx context.Context, consumer, former string) (kept
 		s.formerNames.Delete(consumer)
 	}
 	return kept, nil
+}
+
+// markRename inserts the rename marker and copies the former name's pause, unless the marker exists.
+func (s *Store) markRename(ctx context.Context, consumer, former string) error {
+	if state, err := s.inboxState(ctx, consumer, rowformat.RenameMarker); err != nil || state != "" {
+		return err
+	}
+	if _, err := s.exec(ctx, "name_consumer", consumer, rowformat.RenameMarker); err != nil || former == "" {
+		return err
+	}
+	if err := s.optional.pauses.Copy(ctx, former, consumer); !errors.Is(err, errors.ErrUnsupported) {
+		return err
+	}
+	return nil
 }
 
 // SeenFormerly reports whether the key's consumer had the message under its former name, before the
@@ -117,10 +139,15 @@ func (s *Store) appendRenamed(ctx context.Context, consumer, former string, enve
 	return results, err
 }
 
-// NameConsumer does nothing and returns false. Memory does not track renames, because its rows do
-// not outlive the process. See [Store.NameConsumer].
-func (m *Memory) NameConsumer(context.Context, string, string) (bool, error) { return false, nil }
+// NameConsumer copies a pause like [Store.NameConsumer]. It always returns false, because Memory does
+// not track the rows of former names, which do not outlive the process.
+func (m *Memory) NameConsumer(_ context.Context, consumer, former string) (bool, error) {
+	if m != nil {
+		m.pauses.Rename(former, consumer)
+	}
+	return false, nil
+}
 
-// SeenFormerly always returns false, because Memory does not track renames. See
+// SeenFormerly always returns false, because Memory does not track the rows of former names. See
 // [Store.SeenFormerly].
 func (m *Memory) SeenFormerly(context.Context, inbox.Key, string) (bool, error) { return false, nil }

@@ -31,8 +31,8 @@ import (
 // Up does not build an index on a large or busy table, because that would block running services.
 // Call [BuildIndexes] afterward.
 //
-// If the role may not create tables, Up skips migration 3, whose tables are optional. [Version] then
-// returns 2.
+// If the role may not create tables, Up skips migrations 3 and 4, whose tables are optional.
+// [Version] then returns the last applied migration.
 func Up(ctx context.Context, db *sql.DB, d dialect.Dialect) error {
 	p, err := provider(db, d)
 	if err != nil {

@@ -3,20 +3,21 @@ package migrate
 import (
 	"errors"
 	"path"
+	"slices"
 
 	"github.com/pressly/goose/v3"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/optional"
 )
 
-// controlFile is the migration that creates the tables for operator controls. Services run without
+// controlFiles are the migrations that create the tables for operator controls. Services run without
 // those tables.
-const controlFile = "00003_operator_control.sql"
+var controlFiles = []string{"00003_operator_control.sql", "00004_recurring_definitions.sql"}
 
-// lacksPrivilegeForControl reports whether err means that the role may not apply [controlFile]. A
-// service that calls [Up] at startup with such a role had nothing to migrate in earlier releases,
+// lacksPrivilegeForControl reports whether err means that the role may not apply [controlFiles].
+// A service that calls [Up] at startup with such a role had nothing to migrate in earlier releases,
 // and must still start.
 func lacksPrivilegeForControl(err error) bool {
 	var partial *goose.PartialError
-	return errors.As(err, &partial) && path.Base(partial.Failed.Source.Path) == controlFile && optional.Denied(partial.Err)
+	return errors.As(err, &partial) && slices.Contains(controlFiles, path.Base(partial.Failed.Source.Path)) && optional.Denied(partial.Err)
 }

@@ -35,7 +35,7 @@ func (r *Router) startWorkers(ctx context.Context) *workers {
 	ctx = context.WithoutCancel(ctx)
 	var forwarders []func(context.Context) error
 	for _, f := range r.forwarders {
-		forwarders = append(forwarders, forwarderLoop(ctx, f))
+		forwarders = append(forwarders, r.afterStartup(forwarderLoop(ctx, f)))
 	}
 	w.start(ctx, "recurring", r.scheduleLoops(ctx)...)
 	w.start(ctx, "forwarder", forwarders...)
@@ -50,6 +50,19 @@ func (r *Router) startWorkers(ctx context.Context) *workers {
 		w.stops = append(w.stops, r.cfg.Inbox.Observe(r.cfg.MeterProvider, r.consumerNames))
 	}
 	return w
+}
+
+// afterStartup returns a worker that calls run once all handlers have subscribed, because an
+// in-process broker drops the messages of a topic without a subscriber. Watermill's router also
+// reports that it is running after a failed or canceled startup, but the router is then closing.
+func (r *Router) afterStartup(run func(context.Context) error) func(context.Context) error {
+	return func(ctx context.Context) error {
+		awaitAll(ctx, r.closing, r.Running())
+		if ctx.Err() != nil || r.isClosing() {
+			return nil
+		}
+		return run(ctx)
+	}
 }
 
 // start runs each function in a goroutine until stop is called. They are stopped concurrently.

@@ -34,6 +34,20 @@ func (h *handler) serve(consumer, topic string) {
 	}
 }
 
+// servedConsumer returns the consumer whose stored messages the handler's subscriber delivers. It
+// returns "" if there is none, or if a wrapper merges several.
+func (h *handler) servedConsumer() (consumer string) {
+	h.router.mu.Lock()
+	defer h.router.mu.Unlock()
+	for _, a := range h.served {
+		if consumer != "" && a.consumer != consumer {
+			return ""
+		}
+		consumer = a.consumer
+	}
+	return consumer
+}
+
 func (r *Router) serves(b inboxstore.Backlog) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"reflect"
+	"slices"
 	"sync"
 	"sync/atomic"
 
@@ -36,9 +37,10 @@ type handler struct {
 	keyOrders atomic.Int32 // the number of subscriptions that order by key
 
 	// The start method sets these fields before the first message is handled.
-	plan   plan
-	former *formerName // nil if the consumer has no former name
-	stages pipeline.Stages
+	plan    plan
+	former  *formerName // nil if the consumer has no former name
+	unnamed bool        // the consumer's new name is recorded at the end of startup; see recordNames
+	stages  pipeline.Stages
 
 	composed      sync.Map // see perHandler
 	logUnjoined   sync.Once
@@ -50,28 +52,28 @@ type handler struct {
 // reserves the consumer name and builds the middlewares.
 func (h *handler) start(ctx context.Context, spec handlerSpec) (err error) {
 	r := h.router
+	spec.delivers = h.servedConsumer()
 	h.plan = resolve(r.cfg, r.store, spec, spec.inspect())
 	h.plan.byKey = h.keyOrders.Load() == 1 // several subscriptions compete for the messages
 	h.resolved.Store(true)
 	p := &h.plan
+	if p.inbox && p.formerName != "" && r.store.names != nil {
+		h.former = &formerName{router: r, consumer: p.consumer, former: p.formerName}
+	}
 	if err := errors.Join(append(p.validate(r.cfg), r.claim(h))...); err != nil {
 		return err
 	}
 	if h.hasConsumer() {
-		r.metrics.Announce(p.consumer)
+		r.metrics.Announce(p.name)
 	}
 	logHandlerPlan.Log(r.logger, p.logFields().Add(watermill.LogFields{"on_dead": h.DeadHook() != nil}))
 	for _, n := range p.notices(r.cfg, r.store) {
 		n.line.Log(r.logger, n.fields)
 	}
-	if p.inbox && p.formerName != "" && r.store.names != nil {
-		h.former = &formerName{router: r, consumer: p.consumer, former: p.formerName}
-		ctx, cancel := context.WithTimeout(ctx, checkTimeout)
-		defer cancel()
-		h.former.mayHaveRows(ctx) // if the database is unavailable, the first delivery records the name
+	if h.stages, err = h.buildStages(); err != nil {
+		return err
 	}
-	h.stages, err = h.buildStages()
-	return err
+	return r.recordNames(ctx, h)
 }
 
 // retryPolicy returns the retry policy for msg. The policy depends on whether msg comes from the
@@ -152,7 +154,7 @@ func (h *handler) requeue(msg *message.Message) {
 }
 
 func (h *handler) fields() watermill.LogFields {
-	return watermill.LogFields{"consumer": h.plan.consumer, "topic": h.plan.spec.topic}
+	return watermill.LogFields{"consumer": h.plan.name, "topic": h.plan.spec.topic}
 }
 
 func isClosed(c <-chan struct{}) bool {
@@ -195,8 +197,9 @@ func (r *Router) consumerNames() (names []string) {
 	defer r.mu.Unlock()
 	for h := range r.handlers {
 		if h.hasConsumer() {
-			names = append(names, h.plan.consumer)
+			names = append(names, h.plan.name)
 		}
 	}
-	return names
+	slices.Sort(names)
+	return slices.Compact(names) // inbox subscribers can share a consumer
 }

@@ -13,6 +13,12 @@ var (
 		Event:   "consumer_pause_ended",
 		Message: "Consumer is no longer paused",
 	}
+	logFormerNamePaused = logline.Info{
+		Event:   "former_consumer_paused",
+		Message: "WARNING: the consumer's former name is paused",
+		Detail:  "A consumer takes over that pause only at its first startup under the new name. From then on, each name is paused and resumed separately.",
+		Remedy:  "Resume the former name when no process uses it any more.",
+	}
 	logPausesUnavailable = logline.Info{
 		Event:   "consumer_pauses_unavailable",
 		Message: "WARNING: consumers cannot be paused",

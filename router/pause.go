@@ -53,12 +53,22 @@ func (r *Router) readPauses(ctx context.Context) *pauses.Snapshot {
 	return now
 }
 
+// noticeFormerPause must be called after a consumer's name is recorded. If the former name is paused,
+// this or another replica may just have copied that pause, and no handler may start before the router
+// has read it.
+func (r *Router) noticeFormerPause(consumer, former string) {
+	if cache := r.store.pauses; cache != nil && cache.Last().Has(former) {
+		cache.Expire()
+		logFormerNamePaused.Log(r.logger, watermill.LogFields{"consumer": consumer, "former": former})
+	}
+}
+
 // handles reports whether a running handler has the consumer name, even if its inbox is off.
 func (r *Router) handles(consumer string) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for h := range r.handlers {
-		if h.plan.consumer == consumer {
+		if h.plan.name == consumer {
 			return true
 		}
 		for _, a := range h.served {
@@ -76,7 +86,7 @@ func (h *handler) Paused() bool {
 	if cache == nil {
 		return false
 	}
-	paused, _ := cache.Verify(context.Background(), h.plan.consumer) // the delivery reports the error
+	paused, _ := cache.Verify(context.Background(), h.plan.name) // the delivery reports the error
 	return paused
 }
 
@@ -86,7 +96,16 @@ func (h *handler) pauseStages() *pipeline.Pause {
 	if h.router.store.pauses == nil {
 		return nil
 	}
-	return &pipeline.Pause{Cache: h.router.store.pauses, Consumer: h.consumer, Plan: h.pausePlan, Ending: h.ending, Logger: h.router.logger}
+	return &pipeline.Pause{Cache: h.router.store.pauses, Consumer: h.pausedAs, Plan: h.pausePlan, Ending: h.ending, Logger: h.router.logger}
+}
+
+// pausedAs returns the consumer whose pause applies to msg. A pause of the plan's consumer stops
+// the whole handler, even if its subscriber delivers the stored messages of other consumers.
+func (h *handler) pausedAs(msg *message.Message) string {
+	if h.router.store.pauses.Last().Has(h.plan.name) {
+		return h.plan.name
+	}
+	return h.consumer(msg)
 }
 
 // pausePlan decides how a message from the broker waits for the end of a pause.
@@ -143,7 +162,7 @@ func (s *subscription) offerSuspension() (paused func() bool) {
 		case len(now.Names) == 0:
 			return false
 		case s.resolved.Load():
-			return now.Has(s.plan.consumer)
+			return now.Has(s.plan.name)
 		case named:
 			return now.Has(expected)
 		}

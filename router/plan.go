@@ -25,6 +25,7 @@ type handlerSpec struct {
 	wrapped      bool                 // the inner stages already wrap the handler's function
 	missing      string               // "subscriber" or "function" if that argument is nil
 	parallelErr  error
+	delivers     string // the consumer of an inbox subscriber, known after Subscribe
 }
 
 // execution is the mode in which a handler runs.
@@ -56,7 +57,11 @@ type plan struct {
 	spec      handlerSpec
 	transport transport.Traits
 
-	consumer, formerName string
+	// name is the consumer that the plan, the log and the metrics show, and by which an operator
+	// pauses the handler. It differs from consumer only if the subscriber is an inbox subscriber,
+	// whose messages keep the consumer of their rows.
+	name                 string
+	consumer, formerName string // for messages from a broker
 	mode                 execution
 	batchSize            int
 	inbox, outbox        bool
@@ -83,6 +88,7 @@ type plan struct {
 func resolve(cfg Config, store storeFeatures, spec handlerSpec, traits transport.Traits) plan {
 	p := plan{spec: spec, transport: traits, mode: execTransactional, batchSize: 1, retry: spec.cfg.retry(cfg.Retry)}
 	p.consumer, p.formerName = rowformat.ResolveConsumer(cfg.naming(spec.name, spec.cfg.Consumer))
+	p.name = cmp.Or(spec.delivers, p.consumer)
 	p.inbox, p.reasons.inbox = enabled("Inbox", cfg.Inbox != nil, spec.cfg.EnableInbox, cfg.EnableInbox, traits)
 	p.outbox, p.reasons.outbox = enabled("Outbox", cfg.Outbox != nil, spec.cfg.EnableOutbox, cfg.EnableOutbox, traits)
 	switch {

@@ -29,7 +29,7 @@ func (p *plan) logFields() watermill.LogFields {
 		concurrency = fmt.Sprint(p.transport.InFlight)
 	}
 	fields := watermill.LogFields{
-		"handler": p.spec.name, "consumer": p.consumer, "topic": p.spec.topic, "subscriber": p.transport.Name,
+		"handler": p.spec.name, "consumer": p.name, "topic": p.spec.topic, "subscriber": p.transport.Name,
 		"mode": string(p.mode), "concurrency": concurrency, "stored_messages": p.receivesStored || p.transport.Inbox,
 		"inbox": p.inbox, "inbox_reason": p.reasons.inbox, "outbox": p.outbox, "outbox_reason": p.reasons.outbox,
 		"ordering": string(p.ordering), "ordering_reason": p.reasons.ordering, "ordering_key": p.spec.cfg.OrderingKey != nil,
@@ -60,7 +60,7 @@ type notice struct {
 func (p *plan) notices(cfg Config, store storeFeatures) (all []notice) {
 	add := func(applies bool, line logline.Info, fields watermill.LogFields) {
 		if applies {
-			all = append(all, notice{line, fields.Add(watermill.LogFields{"consumer": p.consumer, "topic": p.spec.topic})})
+			all = append(all, notice{line, fields.Add(watermill.LogFields{"consumer": p.name, "topic": p.spec.topic})})
 		}
 	}
 	spec, inboxOff := p.spec, cfg.Inbox != nil && !p.inbox

@@ -111,17 +111,11 @@ func (c Config) newSchedules(logger watermill.LoggerAdapter) (schedules []*recur
 	for _, r := range c.Recurring {
 		s, _ := r.schedule()
 		s.Outbox, s.Logger = c.Outbox, logger.With(watermill.LogFields{"schedule": s.Name})
-		// Services that share the tables must not take each other's ticks.
-		name, former := s.Name, ""
-		if c.Service != "" {
-			if name = c.Service + "/" + s.Name; !c.NewService {
-				former = s.Name
-			}
-		}
+		s.Service, s.NewService = c.Service, c.NewService
 		if inMemory || c.UnitOfWork.Dialect().Name == "memory" {
-			s.Progress = recurring.InMemory(c.UnitOfWork, name)
+			s.Store = recurring.InMemory(c.UnitOfWork, s.Name)
 		} else {
-			s.Progress = recurring.InTable(c.UnitOfWork, name, former)
+			s.Store = recurring.InTables(c.UnitOfWork)
 		}
 		schedules = append(schedules, s)
 	}
@@ -135,14 +129,10 @@ func (r *Router) scheduleLoops(ctx context.Context) (loops []func(context.Contex
 			driver.AdoptSchedule(s.Simulate(r.cfg.UnitOfWork))
 			continue
 		}
-		loops = append(loops, func(ctx context.Context) error {
-			select {
-			case <-r.Running(): // an in-process broker would drop a tick before its handler subscribes
-				s.Run(uow.Detach(ctx))
-			case <-ctx.Done():
-			}
+		loops = append(loops, r.afterStartup(func(ctx context.Context) error {
+			s.Run(uow.Detach(ctx))
 			return nil
-		})
+		}))
 	}
 	return loops
 }

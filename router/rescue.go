@@ -70,11 +70,12 @@ func (s *subscription) finishRescue() {
 
 // awaitStart blocks until every handler has subscribed and every subscriber has moved its messages
 // near the delivery limit into the inbox. It returns earlier after rescueTimeout or when the
-// subscription ends. It does not wait at all on a GoChannel, or if no subscriber can move messages.
+// subscription ends. It does not wait at all on a GoChannel. If no subscriber can move messages,
+// only a consumer with a new name waits; see recordNames.
 func (s *subscription) awaitStart() {
 	// Do not delay an in-process subscriber. A GoChannel can block a later Subscribe call until
 	// this handler has acked its message, so the two would wait for each other.
-	if s.plan.transport.InProcess || !s.router.mayRescue() {
+	if s.plan.transport.InProcess || !s.router.mayRescue() && !s.unnamed {
 		return
 	}
 	ctx, cancel := context.WithTimeout(s.ctx, rescueTimeout)

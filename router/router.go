@@ -64,6 +64,7 @@ type Router struct {
 	// subscribed counts the handlers that have subscribed. assembled counts the handlers to which
 	// Watermill has applied the middlewares.
 	subscribed, assembled atomic.Int64
+	startupHandlers       int64 // the number of handlers that were added before Run
 	// starting is the publisher of the handler that Watermill is starting. Watermill starts one
 	// handler at a time, and decorates its publisher just before it subscribes.
 	starting atomic.Pointer[message.Publisher]
@@ -71,6 +72,7 @@ type Router struct {
 	mu              sync.Mutex
 	registered      []handlerSpec
 	handlers        map[*handler]bool    // those with an open subscription
+	unnamed         []*handler           // see recordNames
 	subscribers     []message.Subscriber // closed at shutdown
 	closePublishers []func() error
 	rescues         []<-chan struct{} // each is closed when a subscriber has finished its rescue
@@ -127,16 +129,16 @@ func (r *Router) Run(ctx context.Context) error {
 	if err := r.check(ctx); err != nil {
 		return err
 	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	r.asked = ctx.Done()
 	background := r.startWorkers(ctx)
 	background.start(context.WithoutCancel(ctx), "pauses", r.watchPauses)
 
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
 	returned := make(chan struct{})
 	var closer sync.WaitGroup
 	closer.Go(func() { r.closeWhenAsked(ctx, returned) })
-	r.AddPlugin(wrapEmbedded)
-	r.asked = ctx.Done()
+	r.AddPlugin(r.countHandlers, wrapEmbedded)
 	err := r.Router.Run(ctx)
 	close(returned)
 	closer.Wait()

@@ -3,9 +3,11 @@ package router
 import (
 	"context"
 	"errors"
-	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
+
+	"github.com/ThreeDotsLabs/watermill/message"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
@@ -16,22 +18,70 @@ func (c Config) naming(handler, explicit string) rowformat.Naming {
 	return rowformat.Naming{Explicit: explicit, Handler: handler, Service: c.Service, NewService: c.NewService}
 }
 
-// recordNames stores the time at which each consumer first used the name "service/handler" instead
-// of "handler". Inbox rows written under "handler" before that time still count for deduplication.
+// countHandlers is a Watermill plugin that counts the handlers that subscribe at startup.
+func (r *Router) countHandlers(embedded *message.Router) error {
+	r.startupHandlers = int64(len(embedded.Handlers()))
+	return nil
+}
+
+// recordNames stores the time at which consumers first used the name "service/handler" instead of
+// "handler". Inbox rows written under "handler" before that time still count for deduplication.
 // Later rows under "handler" are assumed to belong to another service.
-func (r *Router) recordNames(ctx context.Context, specs []handlerSpec) error {
+//
+// After a failed startup, the previous release keeps writing rows under "handler". A new name is
+// therefore recorded only when the last handler has subscribed, and its handler waits until then.
+func (r *Router) recordNames(ctx context.Context, started *handler) error {
 	if r.store.names == nil || r.cfg.Service == "" {
 		return nil
 	}
+	ctx, cancel := r.checkContext(ctx)
+	defer cancel()
 	var errs []error
-	for name := range r.Handlers() {
-		if !slices.ContainsFunc(specs, func(s handlerSpec) bool { return s.name == name && s.cfg.Consumer != "" }) {
-			consumer, former := rowformat.ResolveConsumer(r.cfg.naming(name, ""))
-			_, err := r.store.names.NameConsumer(ctx, consumer, former)
-			errs = append(errs, err)
-		}
+	if started.unnamed = !r.IsRunning() && started.hasNewName(ctx); !started.unnamed {
+		errs = append(errs, started.recordName(ctx))
+	}
+	var waiting []*handler
+	r.mu.Lock()
+	if started.unnamed {
+		r.unnamed = append(r.unnamed, started)
+	}
+	if r.subscribed.Load()+1 >= r.startupHandlers {
+		waiting, r.unnamed = r.unnamed, nil
+	}
+	r.mu.Unlock()
+	for _, h := range waiting {
+		errs = append(errs, h.recordName(ctx))
+	}
+	if r.isClosing() { // a canceled startup is not a failure
+		return nil
 	}
 	return errors.Join(errs...)
+}
+
+// hasNewName reports whether the handler's consumer has a former name, and may not have run under
+// its current name before.
+func (h *handler) hasNewName(ctx context.Context) bool {
+	p := &h.plan
+	// An in-process subscriber cannot wait for startup. Without an inbox, nothing else would record
+	// its name before the first message.
+	if p.formerName == "" || p.name != p.consumer || p.transport.InProcess && !p.inbox {
+		return false
+	}
+	recorded, _ := h.router.cfg.Inbox.Seen(ctx, inbox.Key{Consumer: p.consumer, MessageID: rowformat.RenameMarker})
+	return !recorded
+}
+
+func (h *handler) recordName(ctx context.Context) (err error) {
+	switch p := &h.plan; {
+	case h.router.isClosing(), p.name != p.consumer:
+	case h.former != nil:
+		_, _ = h.former.mayHaveRows(ctx) // after an error, the first delivery records the name
+	case p.spec.cfg.Consumer == "":
+		if _, err = h.router.store.names.NameConsumer(ctx, p.consumer, p.formerName); err == nil {
+			h.router.noticeFormerPause(p.consumer, p.formerName)
+		}
+	}
+	return err
 }
 
 // formerName finds the messages that a consumer processed before Config.Service added a prefix to
@@ -40,8 +90,10 @@ type formerName struct {
 	router           *Router
 	consumer, former string
 
+	recorded atomic.Bool // the store has the time of the rename
+
 	mu      sync.Mutex
-	checked time.Time // the time of the last check for rows, or zero
+	checked time.Time // the time of the last check for rows
 	hasRows bool
 }
 
@@ -55,26 +107,36 @@ func (f *formerName) Seen(ctx context.Context, key inbox.Key) (bool, error) {
 		}
 		return r.cfg.Inbox.Seen(ctx, key)
 	}
-	if !f.mayHaveRows(ctx) {
-		return false, nil
+	if hasRows, err := f.mayHaveRows(ctx); !hasRows {
+		return false, err
 	}
 	return r.store.names.SeenFormerly(ctx, key, f.former)
 }
 
 // mayHaveRows reports whether the inbox may still have rows under the consumer's former name. Once
 // it finds that none are left, it stops querying. The first successful call also stores the time of
-// the rename, unless it is already stored.
-func (f *formerName) mayHaveRows(ctx context.Context) bool {
-	if !f.mu.TryLock() { // another delivery is checking
-		return true
+// the rename, unless it is already stored. Until then it returns errors, because a lookup without
+// that time would miss every duplicate.
+func (f *formerName) mayHaveRows(ctx context.Context) (bool, error) {
+	if !f.recorded.Load() {
+		f.mu.Lock()
+	} else if !f.mu.TryLock() { // another delivery is checking
+		return true, nil
 	}
 	defer f.mu.Unlock()
-	if f.checked.IsZero() || f.hasRows && time.Since(f.checked) >= f.router.cfg.Retention.Every {
+	first := !f.recorded.Load()
+	if first || f.hasRows && time.Since(f.checked) >= f.router.cfg.Retention.Every {
 		hasRows, err := f.router.store.names.NameConsumer(ctx, f.consumer, f.former)
-		if err != nil {
-			return true // the following lookup fails too, and the delivery is held
+		if err != nil && first {
+			return false, err
+		} else if err != nil {
+			return true, nil
+		}
+		if first {
+			f.router.noticeFormerPause(f.consumer, f.former)
 		}
 		f.hasRows, f.checked = hasRows, time.Now()
+		f.recorded.Store(true)
 	}
-	return f.hasRows
+	return f.hasRows, nil
 }

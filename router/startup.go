@@ -2,7 +2,6 @@ package router
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -21,15 +20,8 @@ const checkTimeout = 30 * time.Second
 // fail startup instead of the first message. Handlers that were added directly to the embedded
 // Watermill router are validated later, when they subscribe.
 func (r *Router) check(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
+	ctx, cancel := r.checkContext(ctx)
 	defer cancel()
-	go func() { // Close must not wait for an unresponsive database
-		select {
-		case <-r.closing:
-			cancel()
-		case <-ctx.Done():
-		}
-	}()
 	r.mu.Lock()
 	specs := slices.Clone(r.registered)
 	r.mu.Unlock()
@@ -38,11 +30,7 @@ func (r *Router) check(ctx context.Context) error {
 		return pipeline.JoinDistinct(append(errs, fmt.Errorf("router: the database is unavailable: %w", err))...)
 	}
 	if r.cfg.Inbox != nil {
-		if err := r.cfg.Inbox.Check(ctx); err != nil {
-			errs = append(errs, err)
-		} else if errors.Join(errs...) == nil {
-			errs = append(errs, r.recordNames(ctx, specs))
-		}
+		errs = append(errs, r.cfg.Inbox.Check(ctx))
 	}
 	if r.cfg.Outbox != nil {
 		errs = append(errs, r.cfg.Outbox.Check(ctx))
@@ -59,6 +47,22 @@ func (r *Router) check(ctx context.Context) error {
 			watermill.LogFields{"consumers": strings.Join(couldShare, ", ")})
 	}
 	return nil
+}
+
+// checkContext returns the context for queries at startup. It is canceled when the router closes,
+// because a shutdown must not wait for an unresponsive database.
+func (r *Router) checkContext(parent context.Context) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithTimeout(parent, checkTimeout)
+	asked := r.asked
+	go func() {
+		defer cancel()
+		select {
+		case <-r.closing:
+		case <-asked:
+		case <-ctx.Done():
+		}
+	}()
+	return ctx, cancel
 }
 
 // warnOfDatabase logs a warning for each database setting that can lose messages or disrupt delivery.
@@ -91,7 +95,7 @@ func (r *Router) checkHandlers(specs []handlerSpec) (couldShare []string, errs [
 			errs = append(errs, fmt.Errorf("router: handlers %q and %q share the consumer name %q, so they would skip each other's messages; give each handler a unique SubscriberConfig.Consumer", first, spec.name, p.consumer))
 		}
 		handlers[p.consumer] = spec.name
-		if p.couldShare() {
+		if p.couldShare() && !p.transport.Inbox { // that subscriber's consumer is not known yet
 			couldShare = append(couldShare, p.consumer)
 		}
 	}

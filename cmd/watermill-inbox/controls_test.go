@@ -171,6 +171,8 @@ func TestF7_CommandsWithoutMigration3(t *testing.T) {
 	e.schedule(t, "billing", "a", "b")
 	e.expect(t, "inbox cancel --id b -y", exitOK)
 	require.Regexp(t, `ok +operator controls`, e.ok(t, "check"))
+	e.expect(t, "migrate down --to 3 -y", exitOK)
+	e.expect(t, "check", exitOK, "WARN", "migration 4 is not applied", "migrate up")
 	e.expect(t, "migrate down --to 2 -y", exitOK, "ends all pauses", "marks of canceled and erased messages are lost")
 
 	for _, line := range []string{"inbox pause billing", "outbox resume billing", "inbox cancel 1", "outbox reschedule 1 --in 1h", "erase --id a"} {

@@ -28,7 +28,7 @@ func TestVersionOfEveryBuild(t *testing.T) {
 		"no module":            {&debug.BuildInfo{}, versionJSON{Version: "unknown"}},
 	} {
 		got := versionFromBuildInfo(c.info)
-		c.want.Go, c.want.Platform, c.want.Tables, c.want.Migrations = got.Go, got.Platform, 1, map[string]int{"mysql": 3, "postgres": 3, "sqlite3": 3}
+		c.want.Go, c.want.Platform, c.want.Tables, c.want.Migrations = got.Go, got.Platform, 1, map[string]int{"mysql": 4, "postgres": 4, "sqlite3": 4}
 		require.Equal(t, c.want, got, name)
 	}
 }

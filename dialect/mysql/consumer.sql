@@ -13,13 +13,16 @@ INSERT INTO inbox_messages (state, consumer, message_id) VALUES ('a', $1, $2) ON
 -- part: since
 (SELECT n.recorded_at FROM inbox_messages AS n WHERE n.consumer = $1 AND n.message_id = $2)
 
--- Reports whether a renamed consumer has any processed or accepted inbox rows under its former
--- name. Only rows that are older than the rename marker count. That marker is the inbox row that
--- name_consumer inserts when the new name is first used.
+-- Reports whether a renamed consumer may have processed or accepted inbox rows under its former
+-- name. Only rows that are older than the rename marker count.
+--
+-- Another service can have millions of later rows under that name, and no index orders them by age.
+-- The statement therefore reads at most 10 rows, and returns true if there may be more.
 --
 -- Arguments: $1 consumer, $2 message ID of the rename marker, $3 former name.
 -- name: has_former
-SELECT EXISTS (SELECT 1 FROM inbox_messages AS m WHERE m.consumer = $3 AND m.message_id <> $2 AND m.state IN ('p', 'a') AND m.recorded_at < {since});
+SELECT COUNT(*) = 10 OR COUNT(CASE WHEN m.message_id <> $2 AND m.state IN ('p', 'a') AND COALESCE(m.recorded_at < {since}, TRUE) THEN 1 END) > 0
+FROM (SELECT message_id, state, recorded_at FROM inbox_messages FORCE INDEX (PRIMARY) WHERE consumer = $3 ORDER BY message_id LIMIT 10) AS m;
 
 -- Returns a row if a message was processed or accepted under the consumer's former name, matched by
 -- message ID or idempotency key. Only inbox rows from before the rename count, because another

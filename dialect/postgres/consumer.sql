@@ -9,15 +9,23 @@
 -- name: name_consumer
 INSERT INTO inbox_messages (state, consumer, message_id) VALUES ('a', $1, $2) ON CONFLICT DO NOTHING;
 
--- Reports whether a renamed consumer has any processed or accepted inbox rows under its former
--- name. Only rows that are older than the rename marker count. That marker is the inbox row that
--- name_consumer inserts when the new name is first used.
+-- Sets planner options for has_former, which follows in the same transaction. Without them, a plan
+-- that expects an early match scans the table, and a plan that expects few rows sorts them all.
+-- name: before_has_former
+SELECT set_config('enable_seqscan', 'off', true), set_config('enable_bitmapscan', 'off', true),
+       set_config('enable_sort', 'off', true), set_config('jit', 'off', true);
+
+-- Reports whether a renamed consumer may have processed or accepted inbox rows under its former
+-- name. Only rows that are older than the rename marker count.
+--
+-- Another service can have millions of later rows under that name, and no index orders them by age.
+-- The statement therefore reads at most 10 rows, and returns true if there may be more.
 --
 -- Arguments: $1 consumer, $2 message ID of the rename marker, $3 former name.
 -- name: has_former
-SELECT EXISTS (
-    SELECT FROM inbox_messages AS m WHERE m.consumer = $3 AND m.message_id <> $2 AND m.state IN ('p', 'a')
-    AND m.recorded_at < (SELECT n.recorded_at FROM inbox_messages AS n WHERE n.consumer = $1 AND n.message_id = $2));
+SELECT count(*) = 10 OR count(*) FILTER (WHERE m.message_id <> $2::text AND m.state IN ('p', 'a') AND coalesce(
+    m.recorded_at < (SELECT n.recorded_at FROM inbox_messages AS n WHERE n.consumer = $1::text AND n.message_id = $2::text), true)) > 0
+FROM (SELECT message_id, state, recorded_at FROM inbox_messages WHERE consumer = $3::text ORDER BY message_id LIMIT 10) AS m;
 
 -- Returns a row if a message was processed or accepted under the consumer's former name, matched by
 -- message ID or idempotency key. Only inbox rows from before the rename count, because another

@@ -29,7 +29,8 @@ type Cache struct {
 	source  Source
 	reading chan struct{} // a semaphore that allows one query at a time
 	last    atomic.Pointer[Snapshot]
-	stalled atomic.Pointer[Snapshot] // the latest snapshot that [Cache.Paused] failed to replace
+	stalled atomic.Pointer[Snapshot]  // the latest snapshot that [Cache.Paused] failed to replace
+	expired atomic.Pointer[time.Time] // the time of the last [Cache.Expire]
 }
 
 // A Snapshot is the result of one query. It must not be modified.
@@ -57,6 +58,14 @@ func NewCache(source Source) *Cache {
 
 // Last returns the latest snapshot without a query.
 func (c *Cache) Last() *Snapshot { return c.last.Load() }
+
+// Expire makes the next check query the store. If that query finds a pause, it applies immediately,
+// even to deliveries that were already admitted.
+func (c *Cache) Expire() {
+	now := time.Now()
+	c.expired.Store(&now)
+	expireCaches()
+}
 
 // Current returns a fresh snapshot, and queries the store if it has none. If the query fails,
 // Current returns the previous snapshot and the error.

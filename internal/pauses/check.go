@@ -59,7 +59,11 @@ func (c *Cache) Paused(ctx context.Context, name string) bool {
 // middlewares. MayStart queries the store like [Cache.Verify].
 func (c *Cache) MayStart(ctx context.Context, name string) (bool, error) {
 	paused, err := c.Verify(ctx, name)
-	return err == nil && (!paused || time.Since(c.Last().runningAt(name)) < startAge), err
+	if err != nil || !paused {
+		return err == nil, err
+	}
+	running, expired := c.Last().runningAt(name), c.expired.Load()
+	return time.Since(running) < startAge && (expired == nil || running.After(*expired)), nil
 }
 
 // Verify reports whether name is paused. If the snapshot is outdated, Verify queries the store in

@@ -13,8 +13,9 @@ import (
 
 // Memory is the in-memory equivalent of [Table]. The zero value is ready to use.
 type Memory struct {
-	mu   sync.Mutex
-	list []inbox.Pause // sorted by name
+	mu    sync.Mutex
+	list  []inbox.Pause   // sorted by name
+	named map[string]bool // the names that were passed to Rename
 }
 
 // Pause is like [Table.Pause].
@@ -46,6 +47,26 @@ func (m *Memory) Pauses(context.Context) ([]inbox.Pause, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return slices.Clone(m.list), nil
+}
+
+// Rename is like [Table.Copy], but only the first call with a name has an effect.
+func (m *Memory) Rename(former, name string) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.named[name] {
+		return
+	}
+	if m.named == nil {
+		m.named = map[string]bool{}
+	}
+	m.named[name] = true
+	from, paused := m.search(former)
+	if to, exists := m.search(name); paused && !exists {
+		p := m.list[from]
+		p.Name, p.Since = name, time.Now().UTC()
+		m.list = slices.Insert(m.list, to, p)
+		expireCaches()
+	}
 }
 
 // change calls apply when the transaction of ctx commits, or immediately if there is none.

@@ -3,6 +3,7 @@ package pauses
 
 import (
 	"context"
+	"slices"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/optional"
@@ -47,6 +48,15 @@ func (t *Table) Resume(ctx context.Context, name string) (changed bool, err erro
 		return nil
 	})
 	return changed && err == nil, err
+}
+
+// Copy pauses name if former is paused, with the same operator and reason.
+func (t *Table) Copy(ctx context.Context, former, name string) error {
+	list, err := t.Pauses(ctx)
+	if i := slices.IndexFunc(list, func(p inbox.Pause) bool { return p.Name == former }); err == nil && i >= 0 {
+		_, err = t.Pause(ctx, inbox.Pause{Name: name, By: list[i].By, Reason: list[i].Reason})
+	}
+	return err
 }
 
 // Pauses returns the pauses, sorted by name.

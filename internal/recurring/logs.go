@@ -29,12 +29,23 @@ var (
 		Event:   "recurring_tick_conflict",
 		Message: "WARNING: tick conflicts with an outbox message",
 		Detail:  "The outbox already has this tick with another payload, or the tick was canceled. This schedule's message is not sent.",
-		Remedy:  "If another service has a schedule with this name and topic, rename one of them.",
+		Remedy:  "If another service has a schedule with this name and topic, rename one of them. If the cause names a former service name, delete that row from outbox_messages_schedules.",
+	}
+	logChanged = logline.Info{
+		Event:   "recurring_expression_changed",
+		Message: "Recurring message has a new expression",
+		Detail:  "It applies from the time in since, and does not catch up.",
+	}
+	logNoDefinitions = logline.Info{
+		Event:   "recurring_definitions_unavailable",
+		Message: "WARNING: changes to schedules cannot be detected",
+		Detail:  "The table outbox_messages_recurring of migration 4 cannot be used. Ticks are sent, but a changed expression or Config.Service can send past ticks.",
+		Remedy:  "Run `watermill-inbox migrate up`, and grant the privileges that `watermill-inbox check` prints.",
 	}
 	logAhead = logline.Info{
 		Event:   "recurring_ahead_of_clock",
 		Message: "WARNING: schedule is ahead of the database clock",
 		Detail:  "The database's clock has moved back. No tick is sent until it passes done_until.",
-		Remedy:  "Check the clock. If it is correct now, delete the schedule's row from outbox_messages_schedules.",
+		Remedy:  "Check the clock. If it is correct now, delete the schedule's rows from outbox_messages_schedules.",
 	}
 )

@@ -4,6 +4,7 @@ import (
 	"context"
 	"database/sql"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/optional"
@@ -11,54 +12,34 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// Progress stores the time up to which the ticks of one schedule have been sent or skipped.
-type Progress interface {
-	// Read returns the store's clock and the progress. The progress of a new schedule starts now.
-	Read(ctx context.Context) (now, done time.Time, err error)
-	// Advance sets the progress to last and calls fn, in one transaction, if the progress is before
-	// first. It reports whether it did so.
-	Advance(ctx context.Context, first, last time.Time, fn func(context.Context) error) (bool, error)
+// Store holds the progress of schedules: the time up to which their ticks have been sent or skipped.
+// Each service has a separate progress, whose name is "service/schedule", or "schedule" without a
+// service name.
+type Store interface {
+	// progress returns the store's clock and a progress, which is zero if it has not been started.
+	progress(ctx context.Context, name string) (now, done time.Time, err error)
+	// start sets a progress, unless it has been started.
+	start(ctx context.Context, name string, done time.Time) error
+	// advance sets the progress of all names to last and calls fn, in one transaction, if all are
+	// before first. It reports whether it did so.
+	advance(ctx context.Context, names []string, first, last time.Time, fn func(context.Context) error) (bool, error)
+	// definitions returns how each service defines a schedule. It returns [errors.ErrUnsupported] if
+	// the store cannot hold definitions.
+	definitions(ctx context.Context, schedule string) ([]definition, error)
+	// define stores or replaces a definition.
+	define(ctx context.Context, schedule string, d definition) error
 }
 
-// InTable returns the progress that is stored under name in the table outbox_messages_schedules. If
-// there is no such row, the progress continues from the row named former, if that exists.
-func InTable(work *uow.UnitOfWork, name, former string) Progress {
-	return &table{optional.New(work, "recurring.sql"), name, former}
+// InTables returns the store in the tables outbox_messages_schedules and outbox_messages_recurring.
+func InTables(work *uow.UnitOfWork) Store {
+	return tables{optional.New(work, "recurring.sql"), optional.New(work, "recurring_definitions.sql")}
 }
 
-type table struct {
-	feature      *optional.Feature
-	name, former string
-}
+// tables has two features, because the second table belongs to a later migration.
+type tables struct{ schedules, recurring *optional.Feature }
 
-func (t *table) Read(ctx context.Context) (now, done time.Time, err error) {
-	if now, done, err = t.read(ctx, t.name); err != nil || !done.IsZero() {
-		return now, done, err
-	}
-	start := now.Truncate(time.Second)
-	if t.former != "" {
-		if _, done, err = t.read(ctx, t.former); err != nil {
-			return now, done, err
-		} else if !done.IsZero() {
-			start = done
-		}
-	}
-	err = t.feature.Do(ctx, func(ctx context.Context, tx optional.Tx) error {
-		_, err := tx.Row(ctx, "start", []any{t.name, start.UnixMicro()}, new(string))
-		return err
-	}, uow.At(sql.LevelReadCommitted))
-	if err != nil {
-		return now, done, err
-	}
-	if now, done, err = t.read(ctx, t.name); err == nil && done.IsZero() { // another replica may have been first
-		err = errors.New("the schedule's row in outbox_messages_schedules has no valid done_until; delete the row")
-	}
-	return now, done, err
-}
-
-// read returns a zero done if the schedule has no row.
-func (t *table) read(ctx context.Context, name string) (now, done time.Time, err error) {
-	_, err = optional.Query(ctx, t.feature, "progress", []any{name}, func(rows uow.Rows) (struct{}, error) {
+func (t tables) progress(ctx context.Context, name string) (now, done time.Time, err error) {
+	_, err = optional.Query(ctx, t.schedules, "progress", []any{name}, func(rows uow.Rows) (struct{}, error) {
 		var clock, until storage.Time
 		err := rows.Scan(&clock, &until)
 		now, done = clock.UTC(), until.UTC()
@@ -67,13 +48,48 @@ func (t *table) read(ctx context.Context, name string) (now, done time.Time, err
 	return now, done, err
 }
 
-func (t *table) Advance(ctx context.Context, first, last time.Time, fn func(context.Context) error) (advanced bool, err error) {
-	err = t.feature.Do(ctx, func(ctx context.Context, tx optional.Tx) error {
-		changed, err := tx.Exec(ctx, "advance", t.name, first.UnixMicro(), last.UnixMicro())
-		if advanced = changed > 0; err != nil || !advanced {
-			return err
+func (t tables) start(ctx context.Context, name string, done time.Time) error {
+	return t.schedules.Do(ctx, func(ctx context.Context, tx optional.Tx) error {
+		_, err := tx.Row(ctx, "start", []any{name, done.UnixMicro()}, new(string))
+		return err
+	}, uow.At(sql.LevelReadCommitted))
+}
+
+var errOvertaken = errors.New("another replica has advanced the schedule")
+
+func (t tables) advance(ctx context.Context, names []string, first, last time.Time, fn func(context.Context) error) (bool, error) {
+	err := t.schedules.Do(ctx, func(ctx context.Context, tx optional.Tx) error {
+		for _, name := range slices.Sorted(slices.Values(names)) { // the order prevents deadlocks
+			if changed, err := tx.Exec(ctx, "advance", name, first.UnixMicro(), last.UnixMicro()); err != nil {
+				return err
+			} else if changed == 0 {
+				return errOvertaken
+			}
 		}
 		return fn(ctx)
 	}, uow.At(sql.LevelReadCommitted))
-	return advanced && err == nil, err
+	if errors.Is(err, errOvertaken) {
+		return false, nil
+	}
+	return err == nil, err
+}
+
+func (t tables) definitions(ctx context.Context, schedule string) ([]definition, error) {
+	return optional.Query(ctx, t.recurring, "definitions", []any{schedule}, func(rows uow.Rows) (d definition, err error) {
+		var since storage.Time
+		err = rows.Scan(&d.name, &d.cron, &d.zone, &d.topic, &d.payload, &since)
+		d.since = since.UTC()
+		return d, err
+	})
+}
+
+func (t tables) define(ctx context.Context, schedule string, d definition) error {
+	var since any
+	if !d.since.IsZero() {
+		since = d.since.UnixMicro()
+	}
+	return t.recurring.Do(ctx, func(ctx context.Context, tx optional.Tx) error {
+		_, err := tx.Exec(ctx, "define", schedule, d.name, d.cron, d.zone, d.topic, d.payload, since)
+		return err
+	}, uow.At(sql.LevelReadCommitted))
 }

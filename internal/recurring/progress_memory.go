@@ -3,6 +3,7 @@ package recurring
 import (
 	"context"
 	"runtime"
+	"slices"
 	"sync"
 	"time"
 	"weak"
@@ -10,74 +11,92 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// memories holds the progress of the schedules of in-memory outboxes, by memoryKey. An entry lives
-// as long as its unit of work, so that routers on the same outbox behave like replicas.
+// memories holds the schedules of in-memory outboxes, by memoryKey. An entry lives as long as its
+// unit of work, so that routers on the same outbox behave like replicas.
 var memories sync.Map
 
 type memoryKey struct {
-	work weak.Pointer[uow.UnitOfWork]
-	name string
+	work     weak.Pointer[uow.UnitOfWork]
+	schedule string
 }
 
-// InMemory returns the progress of a schedule whose outbox is in memory.
-func InMemory(work *uow.UnitOfWork, name string) Progress {
-	key := memoryKey{weak.Make(work), name}
+// InMemory returns the store of one schedule whose outbox is in memory.
+func InMemory(work *uow.UnitOfWork, schedule string) Store {
+	key := memoryKey{weak.Make(work), schedule}
 	m, loaded := memories.LoadOrStore(key, newMemory(time.Now))
 	if !loaded {
 		runtime.AddCleanup(work, func(key memoryKey) { memories.Delete(key) }, key)
 	}
-	return m.(*memory).in(work)
+	return memoryStore{m.(*memory), work}
 }
 
 // memory must not refer to its unit of work, which would then never be collected.
 type memory struct {
 	clock func() time.Time
-	lock  chan struct{} // guards done; held during a transaction, like a row lock
-	done  time.Time
+
+	lock    chan struct{} // held during a transaction, like a row lock
+	done    map[string]time.Time
+	defined []definition
 }
 
 func newMemory(clock func() time.Time) *memory {
-	return &memory{clock: clock, lock: make(chan struct{}, 1)}
+	return &memory{clock: clock, lock: make(chan struct{}, 1), done: map[string]time.Time{}}
 }
 
-func (m *memory) in(work *uow.UnitOfWork) Progress { return memoryProgress{m, work} }
-
-func (m *memory) locked(ctx context.Context, fn func() error) error {
+func (m *memory) locked(ctx context.Context, fn func()) error {
 	select {
 	case m.lock <- struct{}{}:
 		defer func() { <-m.lock }()
-		return fn()
+		fn()
+		return nil
 	case <-ctx.Done():
 		return ctx.Err()
 	}
 }
 
-type memoryProgress struct {
+type memoryStore struct {
 	*memory
 	work *uow.UnitOfWork
 }
 
-func (m memoryProgress) Read(ctx context.Context) (now, done time.Time, err error) {
-	err = m.locked(ctx, func() error {
-		if now = m.clock().UTC(); m.done.IsZero() {
-			m.done = now.Truncate(time.Second)
-		}
-		done = m.done
-		return nil
-	})
+func (m memoryStore) progress(ctx context.Context, name string) (now, done time.Time, err error) {
+	err = m.locked(ctx, func() { now, done = m.clock().UTC(), m.done[name] })
 	return now, done, err
 }
 
-func (m memoryProgress) Advance(ctx context.Context, first, last time.Time, fn func(context.Context) error) (advanced bool, err error) {
-	err = m.locked(ctx, func() error {
-		if !m.done.Before(first) {
-			return nil
+func (m memoryStore) start(ctx context.Context, name string, done time.Time) error {
+	return m.locked(ctx, func() {
+		if m.done[name].IsZero() {
+			m.done[name] = done
 		}
-		if err := m.work.Do(ctx, fn); err != nil {
-			return err
-		}
-		m.done, advanced = last, true
-		return nil
 	})
+}
+
+func (m memoryStore) advance(ctx context.Context, names []string, first, last time.Time, fn func(context.Context) error) (advanced bool, err error) {
+	if lockErr := m.locked(ctx, func() {
+		if slices.ContainsFunc(names, func(name string) bool { return !m.done[name].Before(first) }) {
+			return
+		}
+		if err = m.work.Do(ctx, fn); err != nil {
+			return
+		}
+		for _, name := range names {
+			m.done[name] = last
+		}
+		advanced = true
+	}); lockErr != nil {
+		return false, lockErr
+	}
 	return advanced, err
+}
+
+func (m memoryStore) definitions(ctx context.Context, _ string) (all []definition, err error) {
+	err = m.locked(ctx, func() { all = slices.Clone(m.defined) })
+	return all, err
+}
+
+func (m memoryStore) define(ctx context.Context, _ string, d definition) error {
+	return m.locked(ctx, func() {
+		m.defined = append(slices.DeleteFunc(m.defined, func(old definition) bool { return old.name == d.name }), d)
+	})
 }

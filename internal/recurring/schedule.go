@@ -51,15 +51,23 @@ type Schedule struct {
 	Metadata message.Metadata
 	CatchUp  int // at least 1
 
-	Outbox   Outbox
-	Progress Progress
-	Logger   watermill.LoggerAdapter
+	Service    string
+	NewService bool // the service has not run the schedule under another name
+
+	Outbox Outbox
+	Store  Store
+	Logger watermill.LoggerAdapter
+
+	own     definition
+	carried []time.Time // unsent ticks of both the previous and the current expression; see follow
+	running bool        // the check for a changed expression is done
+	warned  bool        // see warnOfPayload
 
 	idPrefix string // set only by Simulate
 }
 
 // Message returns the message for a tick. Its ID is a version 8 UUID, because some transports limit
-// IDs to 36 characters. Replicas of different releases must derive the same ID.
+// IDs to 36 characters. Replicas of different releases and service names must derive the same ID.
 func (s *Schedule) Message(ctx context.Context, tick time.Time) *message.Message {
 	instant := tick.UTC().Format(time.RFC3339)
 	id := sha256.Sum256([]byte(s.idPrefix + s.Name + "\x00" + instant))
@@ -117,22 +125,23 @@ func (s *Schedule) wait(now, done time.Time) time.Duration {
 func (s *Schedule) step(ctx context.Context) (now, done time.Time, err error) {
 	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
 	defer cancel()
-	if now, done, err = s.Progress.Read(ctx); err != nil {
+	p, err := s.read(ctx)
+	if now, done = p.now, p.done; err != nil {
 		return now, done, err
 	}
 	read := time.Now()
-	ticks := s.due(now, done)
+	ticks := slices.Concat(s.carried, s.due(now, done))
 	if len(ticks) == 0 {
-		// Record that the time has passed. Otherwise a changed expression would find missed ticks in
-		// all the time since the last tick. The margin leaves recent ticks to the replicas that
-		// already have the changed expression.
+		// Record that the time has passed. Without a stored definition, a changed expression would
+		// otherwise find missed ticks in all the time since the last tick. The margin leaves recent
+		// ticks to the replicas that already have the changed expression.
 		if until := now.Add(-grace).Truncate(time.Second); until.After(done) {
-			_, err = s.Progress.Advance(ctx, until, until, func(context.Context) error { return nil })
+			_, err = s.Store.advance(ctx, p.names, until, until, func(context.Context) error { return nil })
 		}
 		return now.Add(time.Since(read)), done, err
 	}
 	first, last := ticks[0], ticks[len(ticks)-1]
-	advanced, err := s.Progress.Advance(ctx, first, last, func(ctx context.Context) error {
+	advanced, err := s.Store.advance(ctx, p.names, first, last, func(ctx context.Context) error {
 		messages := make([]*message.Message, len(ticks))
 		for i, tick := range ticks {
 			messages[i] = s.Message(ctx, tick)

@@ -292,8 +292,8 @@ func (m *machine) awaitEmptyOutbox() {
 func awaitClockTick() { time.Sleep(1100 * time.Microsecond) }
 
 func (m *machine) restart(t *rapid.T) call {
-	// The memory store does not support former consumer names. A pause applies to one name.
-	setService := !m.cfg.Service && !m.cfg.Chain && m.sys.db != nil && len(m.model.paused) == 0 && oneIn(t, 2)
+	// The memory store does not support former consumer names.
+	setService := !m.cfg.Service && !m.cfg.Chain && m.sys.db != nil && oneIn(t, 2)
 	m.logf("restart (set Service: %t)", setService)
 	return func() error {
 		m.must(m.sys.stop())
@@ -310,6 +310,9 @@ func (m *machine) startWithService() error {
 	m.cfg.Service = true
 	awaitClockTick()
 	if err := m.sys.start(); err != nil || m.cfg.InboxSubscriber { // a subscriber's consumer keeps its name
+		return err
+	}
+	if err := m.renamePauses(former); err != nil {
 		return err
 	}
 	snap, err := m.sys.observe(m.ctx, former, m.model.records)

@@ -22,62 +22,89 @@ import (
 // exceeds the 5 s that a resume may take.
 const tickUnit, tickOffset = 20 * time.Second, 7 * time.Second
 
+var tickExpressions = map[time.Duration][2]string{
+	tickUnit:        {"*/20 * * * * *", "0,20,40 * * * * *"},
+	time.Minute:     {"* * * * *", "0 0-59 * * 1-12 *"},
+	5 * time.Minute: {"*/5 * * * *", "0-55/5 * * * sun-sat"},
+}
+
 // phase is a period with a constant number of replicas.
 type phase struct {
-	Replicas int
+	Replicas []string // their service names
+	Period   time.Duration
+	Spelling int  // selects one of the period's expressions
 	Paused   bool // the schedule's topic
 	Length   time.Duration
 }
 
 type tickPlan struct {
-	Period  time.Duration
 	CatchUp int
 	Phases  []phase
 }
 
-// TestF4_RecurringMatchesModel starts and stops replicas on the fake clock. It uses the memory store, because the ticks of an SQL
-// store follow the database's clock.
+// TestF4_RecurringMatchesModel starts and stops replicas on the fake clock, and changes their service name and expression. It uses
+// the memory store, because the ticks of an SQL store follow the database's clock.
 func TestF4_RecurringMatchesModel(t *testing.T) {
 	counts := coverage{}
 	rapid.Check(withoutDrawLog{t}, func(rt *rapid.T) {
-		p := tickPlan{Period: pick(rt, tickUnit, time.Minute), CatchUp: pick(rt, 0, 2, 5)}
-		for range 1 + index(rt, 3) {
-			p.Phases = append(p.Phases, phase{pick(rt, 1, 1, 2), oneIn(rt, 4), tickUnit * pick[time.Duration](rt, 1, 2, 4)})
-			if !oneIn(rt, 4) {
+		p, period, service := tickPlan{CatchUp: pick(rt, 0, 2, 5)}, time.Duration(0), ""
+		for i := range 2 + index(rt, 3) {
+			if i > 0 && !oneIn(rt, 4) {
 				p.Phases = append(p.Phases, phase{Length: tickUnit * pick[time.Duration](rt, 1, 4, 7, 100)})
 			}
+			if i == 0 || oneIn(rt, 3) {
+				period = pick(rt, tickUnit, time.Minute, 5*time.Minute)
+			}
+			replicas := []string{pick(rt, service, "", "shop", "store")}
+			if oneIn(rt, 3) { // a rolling deployment
+				replicas = append(replicas, service)
+			}
+			service = replicas[0]
+			p.Phases = append(p.Phases, phase{replicas, period, index(rt, 2), oneIn(rt, 4), tickUnit * pick[time.Duration](rt, 1, 2, 4)})
 		}
-		p.Phases = append(p.Phases, phase{Replicas: 1, Length: tickUnit})
+		p.Phases[len(p.Phases)-1].Paused = false
 		var got [][]time.Duration
 		synctest.Test(t, func(t *testing.T) { got = p.run(t) })
 		require.Equal(rt, p.predict(counts), got, "%+v", p)
 	})
-	counts.require(t, "tick", "caught up", "skipped", "paused", "several replicas")
+	counts.require(t, "tick", "caught up", "skipped", "paused", "several replicas", "other service name", "other expression")
 }
 
 // predict returns the ticks that each phase publishes, as offsets from midnight.
 func (p tickPlan) predict(counts coverage) (published [][]time.Duration) {
-	var missed, outbox []time.Duration
-	now := tickOffset
-	for _, ph := range p.Phases {
-		var ticks []time.Duration
-		for tick := now.Truncate(p.Period) + p.Period; tick < now+ph.Length; tick += p.Period {
+	var outbox []time.Duration
+	between := func(period, from, until time.Duration) (ticks []time.Duration) {
+		for tick := from.Truncate(period) + period; tick < until; tick += period {
 			ticks = append(ticks, tick)
 		}
-		if ph.Replicas == 0 {
-			missed, published, now = append(missed, ticks...), append(published, nil), now+ph.Length
+		return ticks
+	}
+	now, stopped, last := tickOffset, tickOffset, p.Phases[0]
+	for _, ph := range p.Phases {
+		if len(ph.Replicas) == 0 {
+			published, now = append(published, nil), now+ph.Length
 			continue
 		}
+		if !slices.Contains(last.Replicas, ph.Replicas[0]) {
+			counts["other service name"]++
+		}
+		missed, ticks := between(ph.Period, stopped, now), between(ph.Period, now, now+ph.Length)
 		for i, tick := range missed {
-			if now-tick < time.Minute || len(missed)-i <= max(p.CatchUp, 1) {
+			switch recent := now-tick < time.Minute; {
+			case ph.Period != last.Period:
+				if counts["other expression"]++; recent && tick%last.Period == 0 {
+					outbox = append(outbox, tick)
+				}
+			case recent || len(missed)-i <= max(p.CatchUp, 1):
 				outbox = append(outbox, tick)
 				counts["caught up"]++
-			} else {
+			default:
 				counts["skipped"]++
 			}
 		}
-		missed, outbox, now = nil, append(outbox, ticks...), now+ph.Length
-		if counts["tick"] += len(ticks); ph.Replicas > 1 {
+		outbox, now, last = append(outbox, ticks...), now+ph.Length, ph
+		stopped = now
+		if counts["tick"] += len(ticks); len(ph.Replicas) > 1 {
 			counts["several replicas"] += len(ticks)
 		}
 		if ph.Paused {
@@ -93,7 +120,6 @@ func (p tickPlan) predict(counts coverage) (published [][]time.Duration) {
 // run is the system's counterpart of predict. Published rows are deleted, so the outbox cannot hide a tick that is appended twice.
 func (p tickPlan) run(t *testing.T) (published [][]time.Duration) {
 	outbox, sink := outboxstore.NewMemory(uow.NewMemory()), &tickSink{midnight: time.Now()}
-	cron := map[time.Duration]string{tickUnit: "*/20 * * * * *", time.Minute: "* * * * *"}[p.Period]
 	time.Sleep(tickOffset)
 	for _, ph := range p.Phases {
 		_, err := outbox.Resume(t.Context(), outputTopic)
@@ -104,10 +130,10 @@ func (p tickPlan) run(t *testing.T) (published [][]time.Duration) {
 		}
 		ctx, stop := context.WithCancel(t.Context())
 		var replicas sync.WaitGroup
-		for range ph.Replicas {
+		for _, service := range ph.Replicas {
 			r, err := router.New(router.Config{
-				Outbox: outbox, Publisher: sink, Forwarder: outboxstore.ForwarderConfig{DeleteForwarded: true},
-				Recurring: []router.Recurring{{Name: "report", Cron: cron, Topic: outputTopic, CatchUp: p.CatchUp}},
+				Service: service, Outbox: outbox, Publisher: sink, Forwarder: outboxstore.ForwarderConfig{DeleteForwarded: true},
+				Recurring: []router.Recurring{{Name: "report", Cron: tickExpressions[ph.Period][ph.Spelling], Topic: outputTopic, CatchUp: p.CatchUp}},
 			}, nil)
 			require.NoError(t, err)
 			replicas.Go(func() {

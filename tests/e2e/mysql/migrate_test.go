@@ -60,7 +60,7 @@ func TestD3_UpTwiceAndDown(t *testing.T) {
 		}
 		version, err := migrate.Version(t.Context(), db, d)
 		require.NoError(t, err)
-		require.EqualValues(t, 3, version)
+		require.EqualValues(t, 4, version)
 		require.NoError(t, migrate.BackTo(t.Context(), db, d, 1))
 		for range 2 {
 			require.NoError(t, migrate.Down(t.Context(), db, d))
@@ -86,7 +86,7 @@ func TestD3_ManyAtOnce(t *testing.T) {
 	}
 	all.Wait()
 	require.NoError(t, check(t, db, dialect.MySQL))
-	require.Equal(t, 4, count(t, db, `SELECT COUNT(*) FROM inbox_schema_history`))
+	require.Equal(t, 5, count(t, db, `SELECT COUNT(*) FROM inbox_schema_history`))
 }
 
 // D3: some of many are interrupted as soon as the first table is there.
@@ -112,7 +112,7 @@ func TestD3_SomeOfManyAreInterrupted(t *testing.T) {
 	interrupt()
 	all.Wait()
 	require.NoError(t, check(t, db, dialect.MySQL))
-	require.Equal(t, 4, count(t, db, `SELECT COUNT(*) FROM inbox_schema_history`))
+	require.Equal(t, 5, count(t, db, `SELECT COUNT(*) FROM inbox_schema_history`))
 }
 
 // D3: the server commits at each change of a table, so a migration may stop half way. It is repeated.
@@ -120,7 +120,7 @@ func TestD3_InterruptedMigrationIsRepeated(t *testing.T) {
 	db := openOne(t, servicetest.MySQLDSN(t))
 	require.NoError(t, migrate.Up(t.Context(), db, dialect.MySQL))
 	for _, interruption := range [][]string{
-		{`DELETE FROM inbox_schema_history WHERE version_id = 3`, `DROP TABLE outbox_messages_marks`},
+		{`DELETE FROM inbox_schema_history WHERE version_id >= 3`, `DROP TABLE outbox_messages_marks`},
 		{`DELETE FROM inbox_schema_history WHERE version_id >= 1`, `DROP TABLE outbox_messages`},
 		{`DELETE FROM inbox_schema_history`, `DROP TABLE inbox_schema`}, // before the history's first row
 	} {

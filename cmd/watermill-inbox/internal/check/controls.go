@@ -10,11 +10,12 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/optional"
 )
 
-// controlTables returns the tables of migration 3, which a service can run without.
+// controlTables returns the tables of migrations 3 and 4, which a service can run without.
 func controlTables(names dialect.Names) []probedTable {
 	return []probedTable{
 		{names.Version + "_pauses", "box"}, {names.Version + "_activity", "box"}, {names.Version + "_attempts", "box"},
 		{names.Stored + "_marks", "seq"}, {names.Outbox + "_marks", "seq"}, {names.Outbox + "_schedules", "name"},
+		{names.Outbox + "_recurring", "name"},
 	}
 }
 
@@ -30,6 +31,9 @@ func checkControls(ctx context.Context, db *database.DB) []Finding {
 		remedy := "run watermill-inbox migrate up"
 		if db.Dialect.Name != dialect.SQLite.Name {
 			remedy += " as the table owner; if the service uses another role, then run: " + grants
+		}
+		if absent[0] == db.Dialect.Names().Outbox+"_recurring" {
+			return []Finding{warn(check, "migration 4 is not applied, so a recurring message can send past ticks after a change of its expression or service name", remedy)}
 		}
 		return []Finding{warn(check, "migration 3 is not applied; these tables do not exist: "+strings.Join(absent, ", ")+effect, remedy)}
 	}

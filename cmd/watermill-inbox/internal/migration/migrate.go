@@ -29,8 +29,8 @@ func upCommand(app *cli.App) *cobra.Command {
 It is safe to run this command repeatedly or concurrently. A missing SQLite file is created. A
 schema named by --schema must already exist.
 
-If the role may not create tables, the command skips migration 3 with a warning, because services
-can run without its tables.`,
+If the role may not create tables, the command skips migrations 3 and 4 with a warning, because
+services can run without their tables.`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			db, err := database.Open(app, true)
 			if err != nil {
@@ -44,6 +44,9 @@ can run without its tables.`,
 				if version, err := migrate.Version(ctx, db.DB, db.Dialect); err == nil && version == controlMigration-1 {
 					app.Notef("WARNING: migration 3 was skipped, because this role may not create tables. Services run without it, but pause, cancel, " +
 						"reschedule, erase and recurring messages are unavailable. The owner of the tables must run: watermill-inbox migrate up")
+				} else if err == nil && version == controlMigration {
+					app.Notef("WARNING: migration 4 was skipped, because this role may not create tables. Services run without it, but cannot detect " +
+						"changes to recurring messages. The owner of the tables must run: watermill-inbox migrate up")
 				}
 				if err := buildIndexes(ctx, app, db); err != nil {
 					return err

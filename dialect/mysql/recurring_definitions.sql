@@ -1,0 +1,17 @@
+-- Statements that store the definitions of recurring messages, for MySQL and MariaDB.
+--
+-- In each statement, $1 is the schedule's name without a service. Times are microseconds since the
+-- Unix epoch.
+
+-- Returns the schedule's definition in each service.
+-- name: definitions
+SELECT name, cron, zone_hash, topic_hash, payload_hash, since
+FROM outbox_messages_recurring WHERE schedule = $1 ORDER BY name;
+
+-- Stores or replaces the schedule's definition in one service.
+--
+-- Further arguments: the columns that definitions returns.
+-- name: define
+INSERT INTO outbox_messages_recurring (schedule, name, cron, zone_hash, topic_hash, payload_hash, since)
+VALUES ($1, $2, $3, $4, $5, $6, $7)
+ON DUPLICATE KEY UPDATE cron = $3, zone_hash = $4, topic_hash = $5, payload_hash = $6, since = $7;

@@ -1,0 +1,18 @@
+-- Statements that store the definitions of recurring messages, for SQLite.
+--
+-- In each statement, ?1 is the schedule's name without a service. Times are microseconds since the
+-- Unix epoch.
+
+-- Returns the schedule's definition in each service.
+-- name: definitions
+SELECT name, cron, zone_hash, topic_hash, payload_hash, since
+FROM outbox_messages_recurring WHERE schedule = ?1 ORDER BY name;
+
+-- Stores or replaces the schedule's definition in one service.
+--
+-- Further arguments: the columns that definitions returns.
+-- name: define
+INSERT INTO outbox_messages_recurring (schedule, name, cron, zone_hash, topic_hash, payload_hash, since)
+VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7)
+ON CONFLICT (schedule, name) DO UPDATE SET cron = excluded.cron, zone_hash = excluded.zone_hash,
+    topic_hash = excluded.topic_hash, payload_hash = excluded.payload_hash, since = excluded.since;

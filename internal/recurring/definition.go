@@ -1,0 +1,95 @@
+package recurring
+
+import (
+	"crypto/sha256"
+	"encoding/hex"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill"
+)
+
+// definition is the stored description of a schedule, as one service last ran it. Its format must
+// not change, because a different value means that the schedule has changed.
+type definition struct {
+	name                 string // the name of the service's progress
+	cron                 string // six fields
+	zone, topic, payload string // digests
+	// since is the time at which the expression replaced another, or zero. Only later ticks are sent.
+	since time.Time
+}
+
+// Expressions and time zones are compared by their effect from probeFrom until probeUntil, so that
+// another spelling is not a change. The period is in the past, where a zone's rules are final, and
+// includes a leap day.
+var probeFrom, probeUntil = time.Date(2023, 1, 1, 0, 0, 0, 0, time.UTC), time.Date(2025, 1, 1, 0, 0, 0, 0, time.UTC)
+
+func (s *Schedule) definition() definition {
+	var offsets []byte
+	for t := probeFrom; t.Before(probeUntil); t = t.AddDate(0, 0, 1) {
+		offsets = fmt.Appendln(offsets, int(s.Cron.offset(t).Seconds()))
+	}
+	d := definition{
+		name: s.Name, cron: strings.Join(s.Cron.fields, " "),
+		zone: digest(offsets), topic: digest([]byte(s.Topic)), payload: digest(s.Payload),
+	}
+	if s.Service != "" {
+		d.name = s.Service + "/" + s.Name
+	}
+	return d
+}
+
+func digest(data []byte) string {
+	sum := sha256.Sum256(data)
+	return hex.EncodeToString(sum[:16])
+}
+
+// cronOf returns the expression of d. It returns nil if that is invalid or has another time zone.
+func (s *Schedule) cronOf(d definition) *Cron {
+	if d.zone != s.own.zone {
+		return nil
+	}
+	if d.cron == s.own.cron {
+		return s.Cron
+	}
+	cron, _ := ParseCron(d.cron, s.Cron.location)
+	return cron
+}
+
+// hasTicksOf reports whether the schedule fires at the same times as d.
+func (s *Schedule) hasTicksOf(d definition) bool {
+	other := s.cronOf(d)
+	if other == nil || other.values != s.Cron.values {
+		return false
+	}
+	for t := probeFrom; other != s.Cron && t.Before(probeUntil); t = t.AddDate(0, 0, 1) {
+		if other.matchesDay(t) != s.Cron.matchesDay(t) {
+			return false
+		}
+	}
+	return true
+}
+
+// isAlias reports whether d is this schedule under another service name. A tick's ID does not depend
+// on the service, so the outbox treats the ticks on one topic as the same messages. If both the times
+// and the payload differ, d is the schedule of another service.
+func (s *Schedule) isAlias(d definition) bool {
+	return d.name != s.own.name && d.topic == s.own.topic && (d.payload == s.own.payload || s.hasTicksOf(d))
+}
+
+// follow starts the schedule as the successor of previous, at the time now. A changed expression
+// applies from then on, but a restart must not drop a recent tick that both expressions have.
+func (s *Schedule) follow(previous definition, now time.Time) {
+	if s.own.since = previous.since; s.hasTicksOf(previous) {
+		return
+	}
+	s.own.since, s.carried = now, nil
+	logChanged.Log(s.Logger, watermill.LogFields{"previous": previous.cron, "since": now.Format(time.RFC3339)})
+	old := s.cronOf(previous)
+	for _, tick := range s.Cron.last(int(grace/time.Second), latest(previous.since, now.Add(-grace)), now) {
+		if old != nil && old.Next(tick.Add(-time.Second)).Equal(tick) {
+			s.carried = append(s.carried, tick)
+		}
+	}
+}

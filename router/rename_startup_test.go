@@ -1,0 +1,81 @@
+package router_test
+
+import (
+	"context"
+	"errors"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/router"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+// unnamedOnce is a store that fails to record the first name.
+type unnamedOnce struct {
+	*inboxstore.Store
+	failed *atomic.Bool
+}
+
+func (s unnamedOnce) NameConsumer(ctx context.Context, consumer, former string) (bool, error) {
+	if !s.failed.Swap(true) {
+		return false, errors.New("connection reset")
+	}
+	return s.Store.NameConsumer(ctx, consumer, former)
+}
+
+func TestA1_FailedStartupDoesNotRenameConsumers(t *testing.T) {
+	t.Parallel()
+	work := uow.New(uow.SQLX(openSQLite(t)), dialect.SQLite)
+	var runs atomic.Int64
+	handle := func(*message.Message) error { runs.Add(1); return nil }
+	release := func(service string, store router.Inbox) *bench {
+		return newBench(t, func(c *router.Config) { *c = router.Config{Inbox: store, Service: service} })
+	}
+
+	// Watermill starts the handlers in random order. The first gets a message, and the second fails.
+	failing, in := release("shop", inboxstore.New(work)), make(chan *message.Message)
+	var subscriptions atomic.Int64
+	for _, name := range []string{"billing", "shipping"} {
+		failing.AddConsumerHandler(name, name, closureSubscriber(func(ctx context.Context, topic string) (<-chan *message.Message, error) {
+			if subscriptions.Add(1) == 1 {
+				return channelSubscriber(in).Subscribe(ctx, topic)
+			}
+			msg := message.NewMessage("a", nil)
+			in <- msg
+			select {
+			case <-msg.Acked():
+			case <-time.After(50 * time.Millisecond): // a slow broker
+			}
+			return nil, errors.New("access refused")
+		}), handle)
+	}
+	require.ErrorContains(t, failing.Run(t.Context()), "access refused")
+	require.Zero(t, runs.Load(), "the previous release would handle the message again")
+
+	deliver := func(service string, store router.Inbox) {
+		b := release(service, store)
+		var messages []*message.Message
+		for _, name := range []string{"billing", "shipping"} {
+			in, msg := make(chan *message.Message, 1), message.NewMessage("a", nil)
+			in <- msg
+			messages = append(messages, msg)
+			b.AddConsumerHandler(name, name, channelSubscriber(in), handle)
+		}
+		stopped := b.start(t, t.Context())
+		for _, msg := range messages {
+			receive(t, msg.Acked())
+		}
+		require.NoError(t, b.Close())
+		require.NoError(t, stopped())
+		time.Sleep(2 * time.Millisecond) // SQLite's clock has millisecond resolution
+	}
+	deliver("", inboxstore.New(work))
+	deliver("shop", unnamedOnce{inboxstore.New(work), &atomic.Bool{}})
+	require.EqualValues(t, 2, runs.Load())
+}

@@ -1,0 +1,186 @@
+package control_test
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/migrate"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+	"github.com/watermill-inbox/watermill-inbox/router"
+)
+
+// recurringDeployments runs one release at a time on an SQL store. It simulates outages by moving the
+// stored progress into the past.
+type recurringDeployments struct {
+	*recurringReplicas
+	stores
+}
+
+// run runs a release until its schedule has caught up, and returns the number of ticks that it sent.
+func (d recurringDeployments) run(service string, schedule router.Recurring, caughtUp func() bool) int {
+	before := len(d.broker.all())
+	stop := d.start(service, schedule)
+	topicEventually(d.t, caughtUp)
+	stop()
+	_, err := topicForwarder(d.t, d.stores.outbox, &d.broker, outboxstore.ForwarderConfig{DeleteForwarded: true}).RunOnce(d.t.Context())
+	require.NoError(d.t, err)
+	return len(d.broker.all()) - before
+}
+
+func (d recurringDeployments) year(year int) string {
+	at := time.Date(year, 1, 1, 0, 0, 0, 0, time.UTC)
+	if d.work.Dialect().Name == "postgres" {
+		return at.Format("'2006-01-02T15:04:05Z'")
+	}
+	return fmt.Sprint(at.UnixMicro())
+}
+
+func (d recurringDeployments) outage() {
+	_, err := d.db.Exec("UPDATE outbox_messages_schedules SET done_until = " + d.year(2001))
+	require.NoError(d.t, err)
+}
+
+func (d recurringDeployments) has(table, condition string) func() bool {
+	return func() bool {
+		var n int
+		require.NoError(d.t, d.db.QueryRow("SELECT count(*) FROM "+table+" WHERE "+condition).Scan(&n))
+		return n > 0
+	}
+}
+
+func (d recurringDeployments) current(name string) func() bool {
+	return d.has("outbox_messages_schedules", "name = '"+name+"' AND done_until > "+d.year(2002))
+}
+
+func TestF4_ChangingServiceRepeatsNoTick(t *testing.T) {
+	onSQL(t, func(t *testing.T, s stores) {
+		d := recurringDeployments{newRecurringReplicas(t, s), s}
+		job := router.Recurring{Name: "job", Cron: "@yearly", Topic: "jobs", CatchUp: 3}
+		other := router.Recurring{Name: "job", Cron: "@yearly", Topic: "other"}
+		require.Zero(t, d.run("", job, d.current("job")))
+		require.Zero(t, d.run("other", other, d.current("other/job")))
+		d.outage()
+		require.Equal(t, 3, d.run("shop", job, d.current("shop/job")))
+		require.True(t, d.current("job")(), "an earlier release reads only this row after a rollback")
+		require.Zero(t, d.run("store", job, d.current("store/job")))
+		require.Equal(t, 1, d.run("other", other, d.current("other/job")), "a schedule with another topic has its own ticks")
+
+		d.outage()
+		require.Equal(t, 3, d.run("", job, d.current("job")))
+		require.True(t, d.current("shop/job")() && d.current("store/job")())
+	})
+}
+
+func TestF4_ChangedExpressionIsDetectedAfterAnOutage(t *testing.T) {
+	onSQL(t, func(t *testing.T, s stores) {
+		d := recurringDeployments{newRecurringReplicas(t, s), s}
+		job := router.Recurring{Name: "job", Cron: "@yearly", Topic: "jobs"}
+		d.run("", job, d.current("job"))
+		d.outage()
+		job.Cron = "0 0 1 jan *"
+		require.Equal(t, 1, d.run("", job, d.current("job")), "another spelling is not a change")
+
+		d.outage()
+		job.Cron = "0 2 1 1 *"
+		require.Zero(t, d.run("", job, d.has("outbox_messages_recurring", "since IS NOT NULL")))
+		require.Zero(t, d.run("shop", job, d.has("outbox_messages_recurring", "name = 'shop/job' AND since IS NOT NULL")))
+		require.Equal(t, 1, d.log.Count("info", "recurring_expression_changed"), d.log)
+	})
+}
+
+// The fake clock starts at midnight. Each release runs until 01:30, and the next starts at 15:00.
+func TestF4_ChangedScheduleDoesNotCatchUp(t *testing.T) {
+	daily := router.Recurring{Name: "job", Cron: "0 1 * * *", Topic: "jobs", CatchUp: 7}
+	later, elsewhere := daily, daily
+	later.Cron, elsewhere.Location = "0 2 * * *", time.FixedZone("", -3600)
+	for name, c := range map[string]struct {
+		service  string
+		schedule router.Recurring
+	}{"expression": {"", later}, "time zone": {"", elsewhere}, "expression and service": {"shop", later}} {
+		t.Run(name, func(t *testing.T) {
+			inMemory(t, func(t *testing.T, s stores) {
+				r := newRecurringReplicas(t, s)
+				r.runFor(90*time.Minute, daily)
+				time.Sleep(810 * time.Minute)
+				for _, d := range []time.Duration{time.Second, 12 * time.Hour} { // a second start must not catch up either
+					stop := r.start(c.service, c.schedule)
+					time.Sleep(d)
+					stop()
+				}
+				time.Sleep(24 * time.Hour)
+				r.runFor(time.Second, daily) // a rollback
+				require.Equal(t, "1 01:00 2 02:00", r.times("2 15:04"))
+			})
+		})
+	}
+}
+
+func TestF4_ReplicasWithTwoExpressionsSendEachTickOnce(t *testing.T) {
+	inMemory(t, func(t *testing.T, s stores) {
+		r := newRecurringReplicas(t, s)
+		old := router.Recurring{Name: "job", Cron: "0,20,40 * * * *", Topic: "jobs", CatchUp: 7}
+		changed := old
+		changed.Cron = "0,30 * * * *"
+		stopOld := r.start("", old)
+		time.Sleep(35 * time.Minute)
+		stopCanary := r.start("", changed)
+		time.Sleep(time.Hour)
+		stopCanary()
+		time.Sleep(10 * time.Minute)
+		stopOld()
+		time.Sleep(40 * time.Minute)
+		r.runFor(time.Second, old) // the canary has not cost the old expression its missed ticks
+		require.Equal(t, "00:20 00:40 01:00 01:20 01:30 01:40 02:00 02:20", r.times("15:04"))
+		require.Equal(t, 1, r.log.Count("info", "recurring_expression_changed"), r.log)
+	})
+}
+
+func TestF4_ServicesWithTheSameTicksAreWarned(t *testing.T) {
+	inMemory(t, func(t *testing.T, s stores) {
+		r := newRecurringReplicas(t, s)
+		for _, service := range []string{"billing", "shipping"} {
+			r.start(service, router.Recurring{Name: "job", Cron: "@hourly", Topic: "jobs", Payload: []byte(service)})
+		}
+		time.Sleep(150 * time.Minute)
+		require.Equal(t, "01:00 02:00", r.times("15:04"))
+		require.Equal(t, 2, r.log.Count("info", "recurring_tick_conflict"), r.log)
+	})
+}
+
+func TestF4_F7_TicksAreSentWithoutMigration4(t *testing.T) {
+	t.Parallel()
+	for _, engine := range []string{"sqlite", "postgres", "mariadb"} {
+		t.Run(engine, func(t *testing.T) {
+			t.Parallel()
+			db := migrated(t, engine)
+			require.NoError(t, migrate.BackTo(t.Context(), db.db, db.dialect, 3))
+			s := db.stores()
+			d := recurringDeployments{newRecurringReplicas(t, s), s}
+			d.start("", router.Recurring{Name: "job", Cron: "* * * * * *", Topic: "jobs"})
+			d.broker.await(t, 1)
+			require.NoError(t, migrate.Up(t.Context(), db.db, db.dialect))
+			topicEventually(t, d.has("outbox_messages_recurring", "since IS NULL"))
+			require.Equal(t, 1, d.log.Count("info", "recurring_definitions_unavailable"), d.log)
+		})
+	}
+}
+
+func TestF4_DefinitionsAreFoundByIndex(t *testing.T) {
+	renameCostDatabases(t, func(t *testing.T, d *database) {
+		const table = "outbox_messages_recurring"
+		renameCostExec(t, d, `INSERT INTO `+table+` (schedule, name, cron, zone_hash, topic_hash, payload_hash)
+			SELECT i, i, '', '', '', '' FROM `+renameCostNumbers())
+		if d.engine == "sqlite" {
+			renameCostRequireSearch(t, d, "recurring_definitions.sql", "definitions", "job")
+			return
+		}
+		before := renameCostRead(t, d, table)
+		s := d.stores()
+		r := recurringDeployments{newRecurringReplicas(t, s), s}
+		r.run("", router.Recurring{Name: "job", Cron: "@yearly", Topic: "jobs"}, r.current("job"))
+		require.Less(t, renameCostRead(t, d, table)-before, renameCostRows/2)
+	})
+}
