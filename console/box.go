@@ -143,6 +143,9 @@ func (b *box) one(ctx context.Context, seq int64, payload bool) (d detail, err e
 		err := scan(append(d.dest(&at, &until), &d.Tenant, &d.IdempotencyKey, &d.OrderingKey, &d.ContentType, &d.Source, &d.Owner,
 			&d.Metadata, &occurred, &finished, &d.Size, &d.Payload)...)
 		d.At, d.Until, d.OccurredAt, d.FinishedAt = at.UTC(), until.UTC(), occurred.UTC(), finished.UTC()
+		if d.FinishedAt.Unix() == 0 { // the purge has stripped the row
+			d.FinishedAt = time.Time{}
+		}
 		found = true
 		return err
 	})

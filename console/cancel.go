@@ -6,8 +6,10 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
 )
 
 // cancelAction returns the action that cancels the messages of a list, and reports whether the list
@@ -25,7 +27,10 @@ func cancelable(inInbox bool, state string) bool {
 }
 
 // Cancelable reports whether the message may be in time for Cancel and Reschedule.
-func (d detail) Cancelable() bool { return cancelable(d.Queue != "", d.Standing()) }
+// That includes an inbox message that is claimed, but not known to have started.
+func (d detail) Cancelable() bool {
+	return cancelable(d.Queue != "", d.Standing()) || d.Queue != "" && strings.HasSuffix(d.Owner, rowformat.ClaimedSuffix)
+}
 
 // cancelEach cancels each message in its own transaction, and adds the results to all.
 func (c *console) cancelEach(ctx context.Context, b *box, all *did, seqs []int64) error {

@@ -77,6 +77,9 @@ var known = map[string]contents{
 			// row.
 			"fence_ledger", "fence_bury_ledger",
 			"fence_one", // faster variant of fence for a single row
+			// start records the start of a delivery. Custom dialects written for earlier releases lack
+			// it, so their claimed messages cannot be canceled.
+			"start",
 		},
 	},
 	"dead.sql": {
@@ -147,7 +150,7 @@ var known = map[string]contents{
 	},
 	// The following files need the tables of migration 3. For "available", see package optional.
 	"pause.sql":         {mayLack: true, required: "pause resume pauses", optional: []string{"available"}},
-	"inbox_cancel.sql":  {mayLack: true, required: "marks lock reschedule finish mark_canceled record sweep purge", optional: []string{"available", "lock_wait"}},
+	"inbox_cancel.sql":  {mayLack: true, required: "marks lock reschedule finish mark_canceled record sweep purge", optional: ofInboxCancel},
 	"inbox_erase.sql":   {mayLack: true, required: "scan_stored scan_failures scan_attempts count_attempts delete_attempts delete_tenant_attempts erase mark_erased", optional: []string{"available"}},
 	"outbox_cancel.sql": {mayLack: true, required: "find cancel mark reschedule marks sweep purge", optional: []string{"available", "find_latest"}},
 	"outbox_erase.sql":  {mayLack: true, required: "chunk_end of_tenant read erase cancel mark attempts_topic attempts_chunk count_attempts erase_attempts", optional: []string{"available", "lock"}},
@@ -173,6 +176,14 @@ var known = map[string]contents{
 			"missing_indexes", "drop_indexes",
 		},
 	},
+}
+
+// ofInboxCancel lists the optional statements for inbox_cancel.sql.
+var ofInboxCancel = []string{
+	"available", "lock_wait",
+	// Custom dialects written for earlier releases lack the following statements. Without unclaim, a
+	// claimed message counts as running. Without the others, a mark ends after Retention.Stored.
+	"unclaim", "expired", "strip", "delete_expired", "purge_stripped",
 }
 
 // ofQueues lists the optional statements for outbox.sql and stored.sql. Both files implement a

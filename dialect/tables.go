@@ -45,7 +45,7 @@ package dialect
 //		fence.sql: fence (postgres, mysql), fence_bury (postgres, mysql), fence_bury_ledger (sqlite3), fence_ledger (sqlite3), fence_one (postgres)
 //		find.sql: find_holder, find_message
 //		inbox.sql: before_purge (postgres), begin (postgres), exists, faults (postgres), find, find_first, find_first_keyless (mysql), probe, purge
-//		inbox_cancel.sql: record
+//		inbox_cancel.sql: expired, purge_stripped, record, sweep
 //		inbox_erase.sql: scan_attempts, scan_failures, scan_stored
 //		leased.sql: complete_lease, expire, lease, lease_left (sqlite3), release_lease, renew_lease
 //		lifecycle.sql: count_by_topic, requeue_record (mysql), retry_exists (postgres)
@@ -67,10 +67,10 @@ package dialect
 //		dead.sql: bury (mysql), consumers, discard_dead, list_dead, purge_rest, replay, replay_failures, replay_ledger
 //		edit.sql: edit, hold_dead, keep_as_was, read_as_was
 //		failures.sql: dead_errors
-//		fence.sql: fence, fence_bury, fence_bury_ledger (sqlite3), fence_ledger (sqlite3), fence_one (postgres)
+//		fence.sql: fence, fence_bury, fence_bury_ledger (sqlite3), fence_ledger (sqlite3), fence_one (postgres), start
 //		find.sql: find_former_holder, find_message
 //		inbox.sql: probe, purge, purge_stored
-//		inbox_cancel.sql: available (postgres), finish, lock, marks, purge, reschedule, sweep
+//		inbox_cancel.sql: available (postgres), delete_expired, expired, finish, lock, marks, purge, purge_stripped, reschedule, strip, sweep, unclaim
 //		inbox_erase.sql: erase, scan_stored
 //		lifecycle.sql: count_by_topic, count_retrying, find_copies, find_record, list_copies, lock_record, replace_message, requeue_record, retry_exists, update_record
 //		poll.sql: poll

@@ -134,6 +134,9 @@ func (f Finding) describe() string {
 		if f.Consumer == "" {
 			return fmt.Sprintf("canceled in the outbox for topic %s (#%d) at %s", f.Topic, f.Seq, clock(f.At))
 		}
+		if f.Seq == 0 { // the content is purged
+			return fmt.Sprintf("canceled for consumer %s at %s; a redelivery is skipped", f.Consumer, clock(f.At))
+		}
 		return fmt.Sprintf("canceled for consumer %s (#%d) at %s; a redelivery is skipped", f.Consumer, f.Seq, clock(f.At))
 	case StateHandled:
 		if f.Seq != 0 {

@@ -18,12 +18,12 @@ import (
 // Cancel cancels a consumer's stored message that is pending, scheduled or retrying. If the result
 // is InTime, the handler never commits for the message, and a redelivery or a second Accept is
 // skipped as a duplicate. The message no longer blocks its ordering key, and no dead hook runs.
-// Canceling a canceled message is InTime again, until its row is purged after [Retention.Stored].
+// Canceling a canceled message is InTime again, until it is purged after [Retention.Processed].
 //
 // A running, dead, processed or unknown message is not changed, and the result has its state. A
-// message is running from the moment a [Subscriber] claims it. A handler's transaction sees its own
-// message as processed. A broker's message that was stored before its consumer was renamed is not
-// changed either.
+// message that a [Subscriber] has claimed is not running until its delivery starts. A handler's
+// transaction sees its own message as processed. A broker's message that was stored before its
+// consumer was renamed is not changed either.
 //
 // Cancel writes in the transaction of ctx, if there is one. It waits at most [LockWait] for each
 // lock. It returns [errors.ErrUnsupported] if the database lacks migration 3, or the role lacks
@@ -113,9 +113,13 @@ func (s *Store) change(ctx context.Context, r changeRequest) (result inbox.Chang
 				return err
 			}
 			state := c.state()
+			result = r.unchanged(state)
+			if state == inbox.StateRunning && timeout == nil && tx.Has("unclaim") {
+				state = c.stateIfUnclaimed(func(fact) bool { return true }) // unclaim decides
+			}
 			// A message without an inbox row is not deduplicated under its consumer's new name,
 			// so a handler may be processing a redelivery.
-			if result = r.unchanged(state); !isChangeable(state) || c.ledger == nil && !c.renamedAt().IsZero() {
+			if !isChangeable(state) || c.ledger == nil && !c.renamedAt().IsZero() {
 				return nil
 			}
 			if timeout != nil {
@@ -143,7 +147,7 @@ func (s *Store) applyChange(ctx context.Context, tx optional.Tx, r changeRequest
 	if r.cancel {
 		return s.cancelPending(ctx, tx, c)
 	}
-	if err := s.lockCopies(ctx, tx, c, c.queued()); err != nil {
+	if err := s.lockQueued(ctx, tx, c); err != nil {
 		return err
 	}
 	for _, row := range c.queued() {
@@ -176,7 +180,7 @@ func (s *Store) cancelPending(ctx context.Context, tx optional.Tx, c *copies) er
 	if _, err := s.exec(ctx, "forget", c.consumer, c.id); err != nil {
 		return err
 	}
-	if err := s.lockCopies(ctx, tx, c, c.queued()); err != nil {
+	if err := s.lockQueued(ctx, tx, c); err != nil {
 		return err
 	}
 	row := c.current()

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/optional"
 	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
 )
@@ -46,6 +47,36 @@ func (s *Store) readCopies(ctx context.Context, tx optional.Tx, consumer, id str
 		renames[marker.Consumer] = marker.at
 	}
 	return rows.copiesOf(consumer, id, renames), err
+}
+
+// stateIfUnclaimed returns the state that the message has without the leases of the selected rows.
+func (c *copies) stateIfUnclaimed(selected func(fact) bool) inbox.State {
+	rows := slices.Clone(c.all)
+	for i, f := range rows {
+		if f.state == recordLeased && selected(f) {
+			rows[i].state = recordPending
+		}
+	}
+	return rows.copiesOf(c.consumer, c.id, c.renames).state()
+}
+
+// lockQueued locks the rows of both queues, and ends their leases. It returns a tooLateError if a
+// delivery has started.
+func (s *Store) lockQueued(ctx context.Context, tx optional.Tx, c *copies) error {
+	for _, row := range c.queued() {
+		if row.state != recordLeased || !tx.Has("unclaim") {
+			continue
+		}
+		switch n, err := tx.Exec(ctx, "unclaim", row.Seq, rowformat.ClaimedSuffix); {
+		case err != nil:
+			return err
+		case n > 0:
+			row.state = recordPending
+		case c.state() == inbox.StateRunning: // otherwise the row is a redundant retry
+			return tooLateError(inbox.StateRunning)
+		}
+	}
+	return s.lockCopies(ctx, tx, c, c.queued())
 }
 
 // lockCopies locks the given rows of c and loads their origins. It returns errUnstable if the

@@ -43,8 +43,8 @@ func (s *Store) readMarksIfAvailable(ctx context.Context, rows facts) error {
 	return optional.IgnoreUnsupported(s.optional.cancel.Do(ctx, rows.readMarks))
 }
 
-// hideErased corrects the Accept results for duplicates of erased messages. The empty payload of
-// such a message would otherwise be reported as a conflict.
+// hideErased corrects the Accept results for duplicates of erased messages, and of canceled
+// messages whose content is purged. The empty payload would otherwise be reported as a conflict.
 func (s *Store) hideErased(ctx context.Context, results []outboxstore.Result) error {
 	var rows facts
 	for _, r := range results {
@@ -58,7 +58,7 @@ func (s *Store) hideErased(ctx context.Context, results []outboxstore.Result) er
 	err := s.readMarksIfAvailable(ctx, rows)
 	erased := map[int64]bool{}
 	for _, f := range rows {
-		erased[f.Seq] = erased[f.Seq] || f.Erased
+		erased[f.Seq] = erased[f.Seq] || f.Erased || !f.canceledAt.IsZero()
 	}
 	for i, r := range results {
 		if e := r.Envelope; erased[r.Seq] {

@@ -22,6 +22,8 @@ type deadHook struct {
 	key       inbox.Key // the hook's inbox row
 	formerIDs []string  // the hook may have committed under these IDs
 	ran       bool      // fn was called in the latest transaction
+
+	handling *delivery.Handling // the context of that call
 }
 
 func newDeadHook(ctx context.Context, d inbox.Dead, failed *record) *deadHook {
@@ -62,7 +64,10 @@ func (h *deadHook) run(ctx context.Context, begin func(context.Context, inbox.Ke
 	dead := h.dead
 	dead.Payload, dead.Metadata, dead.Error = slices.Clone(dead.Payload), maps.Clone(dead.Metadata), inbox.Clean(dead.Error, MaxErrorLength)
 	h.ran = true
-	if err = h.fn(delivery.WithDeadHook(ctx, nil), dead); err != nil {
+	h.handling = &delivery.Handling{Context: delivery.WithDeadHook(ctx, nil), Mode: delivery.InDeadHook, Keys: func() []inbox.Key {
+		return []inbox.Key{{Consumer: dead.Consumer, MessageID: dead.MessageID}}
+	}}
+	if err = h.fn(h.handling, dead); err != nil {
 		_ = err.Error() // a typed nil pointer panics here, where the panic is recovered
 		return err
 	}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/ThreeDotsLabs/watermill/message"
@@ -30,6 +31,7 @@ type deliveries struct {
 	out      chan *message.Message
 	pauses   *pauses.Cache
 	open     sync.WaitGroup
+	fenced   atomic.Bool // the handler's middlewares record the start; see deliver_start.go
 }
 
 var (
@@ -69,6 +71,9 @@ func (d *deliveries) deliver(ctx context.Context, msg *message.Message, row outb
 	if d.pauses.Paused(ctx, d.consumer) {
 		return errPaused
 	}
+	if err := d.start(ctx, held); err != nil {
+		return err
+	}
 	// HandleTimeout also runs while the message waits for a free worker. If that wait took a tenth
 	// of the timeout or more, the handler does not get its full time, so a timeout counts as an
 	// interruption instead of a failure.
@@ -86,6 +91,7 @@ func (d *deliveries) deliver(ctx context.Context, msg *message.Message, row outb
 	case held.hasTransitioned():
 		return errFailed
 	case acked:
+		d.noteFence(held, state)
 		return d.acknowledged(held, state, row)
 	case state.Pause.Nacked.Load():
 		return errPaused

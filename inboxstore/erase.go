@@ -20,16 +20,21 @@ const erasePage = 600
 
 // Erase removes the payload, metadata, content type, source, ordering key and error texts of the
 // selected messages, in every state. That includes the originals of edited messages. IDs, tenants
-// and idempotency keys are kept, so duplicates are still skipped.
+// and idempotency keys are kept, so duplicates are still skipped. The idempotency key of a dead
+// message stays free for its correction.
 //
 // An unfinished or dead message is also canceled, and no dead hook runs. A running message loses
 // its lease, so its handler cannot commit. If a handler's transaction has already locked the
 // message, Erase waits for up to [LockWait]. If that is not enough, Erase continues with the other
 // messages and then returns [inbox.ErrInFlight].
 //
-// Erase uses a short transaction for each message, and never the transaction of ctx. After an
-// error, the result counts the completed work, and it is safe to call Erase again. An erasure by
-// tenant reads all stored messages. It cannot find a message that was stored without a tenant.
+// Erase uses a short transaction for each message. After an error, the result counts the completed
+// work, and it is safe to call Erase again. An erasure by tenant reads all stored messages. It
+// cannot find a message that was stored without a tenant.
+//
+// A handler or dead hook can call Erase with its context. The transaction that finishes its message
+// then erases that message. Erase uses the transaction of ctx for other messages only if that
+// transaction locks them, as it always does on SQLite.
 //
 // Erase returns [errors.ErrUnsupported] if the database lacks migration 3, or the role lacks
 // privileges on its tables. A dry run needs only the SELECT privilege.
@@ -37,20 +42,8 @@ func (s *Store) Erase(ctx context.Context, e inbox.Erasure) (inbox.EraseResult, 
 	if err := errors.Join(e.Validate(), s.Validate()); err != nil {
 		return inbox.EraseResult{}, err
 	}
-	run := &eraser{store: s, erasure: e, seen: map[holder]bool{}}
-	ctx = uow.Detach(ctx)
-	if err := s.optional.cancel.Require(ctx); err != nil {
-		return run.result(err)
-	}
-	if e.MessageID != "" {
-		return run.result(run.byID(ctx))
-	}
-	for _, statement := range []string{"scan_stored", "scan_failures", "scan_attempts"} {
-		if err := run.scan(ctx, statement); err != nil {
-			return run.result(err)
-		}
-	}
-	return run.result(nil)
+	run := &eraser{store: s, erasure: e, caller: callerOf(ctx, s.work, e), seen: map[holder]bool{}}
+	return run.result(run.all(ctx))
 }
 
 // eraser is the state of one call of Store.Erase.
@@ -58,7 +51,49 @@ type eraser struct {
 	eraseProgress
 	store   *Store
 	erasure inbox.Erasure
+	caller  caller
 	seen    map[holder]bool // a message can have rows in several places
+	blocked []holder        // the messages that were locked for too long
+}
+
+// all erases the selected messages. The work in the transaction of ctx comes last, because its locks
+// could block the separate transactions.
+func (r *eraser) all(ctx context.Context) error {
+	s := r.store
+	apart := optional.Apart(ctx, s.work)
+	if err := r.others(apart); err != nil {
+		return err
+	}
+	if optional.InTransaction(ctx, s.work) && !optional.InTransaction(apart, s.work) {
+		r.locked = 0 // the lock may be the caller's, for example after a Cancel
+		for _, m := range r.blocked {
+			if err := r.count(s.eraseMessage(ctx, r.erasure, m)); err != nil {
+				return err
+			}
+		}
+	}
+	for _, m := range r.caller.own {
+		if err := r.ownMessage(ctx, m); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// others erases the selected messages, except those of the calling handler.
+func (r *eraser) others(ctx context.Context) error {
+	if err := r.store.optional.cancel.Require(ctx); err != nil {
+		return err
+	}
+	if r.erasure.MessageID != "" {
+		return r.byID(ctx)
+	}
+	for _, statement := range []string{"scan_stored", "scan_failures", "scan_attempts"} {
+		if err := r.scan(ctx, statement); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // eraseTx runs the statements of inbox_erase.sql and inbox_cancel.sql in one transaction.
@@ -146,15 +181,40 @@ func (r *eraser) scan(ctx context.Context, statement string) error {
 	}
 }
 
-// message erases one consumer's rows of one message, in one transaction.
+// message erases a message that a scan has found, unless it belongs to the calling handler.
 func (r *eraser) message(ctx context.Context, m holder) error {
-	s, e := r.store, r.erasure
-	if r.seen[m] || m.id == rowformat.RenameMarker || e.Consumer != "" && e.Consumer != m.consumer {
+	e := r.erasure
+	if r.seen[m] || m.id == rowformat.RenameMarker || e.Consumer != "" && e.Consumer != m.consumer || slices.Contains(r.caller.own, m) {
 		return nil
 	}
 	r.seen[m] = true
-	var plan erasePlan
-	err := untilStable(func() error {
+	plan, err := r.store.eraseMessage(ctx, e, m)
+	if r.isLocked(err) {
+		r.blocked = append(r.blocked, m)
+	}
+	return r.count(plan, err)
+}
+
+func (r *eraser) isLocked(err error) bool {
+	return r.store.work.Class(err) == dialect.LockTimeout || errors.Is(err, errUnstable)
+}
+
+// count records the result of erasing one message. It returns err, unless the message was locked.
+func (r *eraser) count(plan erasePlan, err error) error {
+	switch {
+	case r.isLocked(err):
+		r.locked++
+	case err != nil:
+		return err
+	default:
+		r.add(plan.counts)
+	}
+	return nil
+}
+
+// eraseMessage erases one consumer's rows of one message, in the transaction of ctx or in a new one.
+func (s *Store) eraseMessage(ctx context.Context, e inbox.Erasure, m holder) (plan erasePlan, err error) {
+	err = untilStable(func() error {
 		return s.inEraseTx(ctx, func(ctx context.Context, tx eraseTx) error {
 			plan = erasePlan{}
 			c, err := s.readCopies(ctx, tx.cancel, m.consumer, m.id)
@@ -166,22 +226,14 @@ func (r *eraser) message(ctx context.Context, m holder) error {
 				return err
 			}
 			return s.withLockWait(ctx, tx.cancel, func() error { return s.applyErasure(ctx, tx, e, c, plan) })
-		}, r.txOption())
+		}, eraseOption(e))
 	})
-	switch {
-	case s.work.Class(err) == dialect.LockTimeout, errors.Is(err, errUnstable):
-		r.locked++
-	case err != nil:
-		return err
-	default:
-		r.add(plan.counts)
-	}
-	return nil
+	return plan, err
 }
 
-// txOption returns the option of a transaction that erases data, or only counts it in a dry run.
-func (r *eraser) txOption() uow.Option {
-	if r.erasure.DryRun {
+// eraseOption returns the option of a transaction that erases data, or only counts it in a dry run.
+func eraseOption(e inbox.Erasure) uow.Option {
+	if e.DryRun {
 		return uow.ReadOnly()
 	}
 	return uow.At(sql.LevelReadCommitted)

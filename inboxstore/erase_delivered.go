@@ -37,7 +37,7 @@ func (r *eraser) deliveredAttempts(ctx context.Context) error {
 			}
 		}
 		return err
-	}, r.txOption())
+	}, eraseOption(e))
 	if err == nil {
 		r.total.Errors += deleted
 	}

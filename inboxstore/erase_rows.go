@@ -68,7 +68,8 @@ func (s *Store) cancelErased(ctx context.Context, tx eraseTx, c *copies, tenant 
 	if c.ledger == nil {
 		for _, key := range c.keys(row) {
 			key.Tenant = cmp.Or(key.Tenant, tenant)
-			if row.Tenant != key.Tenant { // the idempotency key was computed for another scope
+			// A dead message has freed its idempotency key. Another tenant's key has another scope.
+			if row.state == recordDead || row.Tenant != key.Tenant {
 				key.IdempotencyKey = ""
 			}
 			state, _, err := s.begin(ctx, key)

@@ -269,8 +269,8 @@ func (m *Memory) Purge(_ context.Context, keep Retention, limit int) (int64, err
 		if !row.processed() || slices.ContainsFunc(row.ids, func(id identity) bool { return hooks[id] }) {
 			continue
 		}
-		if row.accepted != nil && old(row.at, keep.Stored, stored) {
-			row.accepted = nil
+		if row.accepted != nil && !row.accepted.stripped && old(row.at, keep.Stored, stored) {
+			row.expire()
 			stored++
 		}
 		if old(row.at, keep.Processed, processed) && !needed[inbox.Key{Consumer: row.key.Consumer, IdempotencyKey: row.key.IdempotencyKey}] {

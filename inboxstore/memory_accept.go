@@ -92,7 +92,10 @@ type memoryAccepted struct {
 	handled  bool // processed or canceled
 	canceled bool
 	erased   bool
-	fencedBy uow.Conn // the open transaction of the message's handler, or nil
+	stripped bool              // the content is purged
+	fencedBy uow.Conn          // the open transaction of the message's handler, or nil
+	lease    outboxstore.Lease // the latest claim
+	started  string            // the token of the latest lease whose delivery has started
 }
 
 // unhandled reports whether the row belongs to an accepted message that is not processed yet.
@@ -229,7 +232,7 @@ func compare(a, b inbox.Key) int {
 // already returns the Accept result for the envelope given, which is a duplicate of the message in
 // row.
 func already(row *memoryRow, given outboxstore.Envelope) outboxstore.Result {
-	if row.accepted == nil || row.accepted.erased {
+	if row.accepted == nil || row.accepted.erased || row.accepted.stripped {
 		return identityOnly(row.key)
 	}
 	return outboxstore.Result{

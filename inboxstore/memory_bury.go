@@ -52,6 +52,7 @@ func (m *Memory) Bury(ctx context.Context, d inbox.Dead) error {
 	}
 	if buryErr == nil {
 		buried(m, held, failed)
+		return hook.handling.Finish(ctx)
 	}
 	return buryErr
 }

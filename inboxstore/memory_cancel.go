@@ -106,7 +106,8 @@ func (m *Memory) stateFor(ctx context.Context, change *memoryChange) (inbox.Stat
 		return inbox.StateCanceled, nil
 	}
 	rows, err := m.lockedFacts(ctx, change.id)
-	state, row := rows.copiesOf(change.consumer, change.id, nil).state(), m.rows[id]
+	claimed := func(f fact) bool { return !m.hasStarted(id, f.queue) }
+	state, row := rows.copiesOf(change.consumer, change.id, nil).stateIfUnclaimed(claimed), m.rows[id]
 	switch {
 	case row == nil:
 	case row.owner == change.conn && row.unhandled():
@@ -221,15 +222,16 @@ func (m *Memory) markCanceled(id identity) {
 	delete(m.failures, id)
 }
 
-// setDue sets the due time of a message in both queues. The caller holds the lock.
+// setDue ends a message's leases and sets its due time, in both queues. The caller holds the lock.
 func (m *Memory) setDue(id identity, due time.Time) {
 	if retry := m.retries[id]; retry != nil {
-		retry.due = due
+		retry.due, retry.receipt = due, ""
 	}
 	row := m.rows[id]
 	if row == nil || !row.unhandled() {
 		return
 	}
+	_, _ = m.queues[id.consumer].Release(context.Background(), []outboxstore.Release{{Lease: row.accepted.lease}}) // fails if unclaimed
 	// The queue's copy has the metadata that Append added, such as the trace context.
 	if queued, err := m.queues[id.consumer].Read(context.Background(), row.accepted.seq); err == nil {
 		queued.Envelope.DueAt, row.accepted.envelope.DueAt = due, due

@@ -36,7 +36,9 @@ func (q memoryQueue) Claim(ctx context.Context, request outboxstore.ClaimRequest
 			limits[r.orderingKey] = r.after
 		}
 	}
-	return q.Memory.Claim(storage.WithClaimLimits(ctx, limits), request)
+	claimed, err := q.Memory.Claim(storage.WithClaimLimits(ctx, limits), request)
+	q.store.noteClaims(q.consumer, claimed)
+	return claimed, err
 }
 
 // Complete marks messages as processed.

@@ -9,6 +9,7 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/timeutil"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
@@ -21,7 +22,16 @@ func (m *Memory) Erase(ctx context.Context, e inbox.Erasure) (inbox.EraseResult,
 	}
 	const poll = 10 * time.Millisecond
 	var progress eraseProgress
-	for id := range m.erasable(e) {
+	caller, others := callerOf(ctx, m.work, e), m.erasable(e)
+	for _, own := range caller.own {
+		id := identities(inbox.Key{Consumer: own.consumer, MessageID: own.id})[0]
+		delete(others, id)
+		counts, err := m.eraseOwn(ctx, caller, e, id)
+		if progress.add(counts); err != nil {
+			return progress.result(err)
+		}
+	}
+	for id := range others {
 		for deadline := time.Now().Add(m.lockWait); ; timeutil.Sleep(ctx, poll) {
 			counts, err := m.eraseMessage(ctx, e, id)
 			if !errors.Is(err, errLockWait) {
@@ -67,25 +77,60 @@ func (m *Memory) erasable(e inbox.Erasure) map[identity]bool {
 	return found
 }
 
+// eraseOwn arranges that a message of the calling handler is erased when it is finished.
+func (m *Memory) eraseOwn(ctx context.Context, caller caller, e inbox.Erasure, id identity) (inbox.EraseResult, error) {
+	m.mu.Lock()
+	_, plan, err := m.planErasure(ctx, e, id)
+	m.mu.Unlock()
+	if caller.Mode != delivery.InDeadHook {
+		plan = plan.afterSuccess()
+	}
+	afterCommit := func(ctx context.Context) error {
+		return m.work.AfterEnd(ctx, func(committed bool) {
+			m.mu.Lock()
+			defer m.mu.Unlock()
+			if _, plan, err := m.planErasure(context.WithoutCancel(ctx), e, id); committed && err == nil {
+				m.eraseRows(id, plan)
+			}
+		})
+	}
+	switch {
+	case err != nil || e.DryRun:
+	case caller.Mode == delivery.InDeadHook: // Bury marks the message as dead after the commit
+		caller.Defer(func(ctx context.Context) error {
+			_, err := m.eraseMessage(context.WithoutCancel(ctx), e, id)
+			return err
+		})
+	case caller.Mode != delivery.InLease:
+		err = afterCommit(ctx)
+	case !caller.Defer(afterCommit): // the handler has returned in the meantime
+		return m.eraseMessage(ctx, e, id)
+	}
+	return plan.counts, err
+}
+
+// planErasure returns a message's rows and the plan for them. The caller holds the lock.
+func (m *Memory) planErasure(ctx context.Context, e inbox.Erasure, id identity) (*copies, erasePlan, error) {
+	rows, err := m.lockedFacts(ctx, id.value)
+	if err = errors.Join(err, ctx.Err()); err != nil {
+		return nil, erasePlan{}, err
+	}
+	c := rows.copiesOf(id.consumer, id.value, nil)
+	return c, planErasure(e, c, nil), nil
+}
+
 // eraseMessage erases one message. It returns errLockWait if a transaction locks the message.
 func (m *Memory) eraseMessage(ctx context.Context, e inbox.Erasure, id identity) (inbox.EraseResult, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	rows, err := m.lockedFacts(ctx, id.value)
-	if err = errors.Join(err, ctx.Err()); err != nil {
-		return inbox.EraseResult{}, err
+	c, plan, err := m.planErasure(ctx, e, id)
+	if err != nil || e.DryRun || plan.isEmpty() {
+		return plan.counts, err
 	}
-	c, row := rows.copiesOf(id.consumer, id.value, nil), m.rows[id]
-	plan := planErasure(e, c, nil)
-	if e.DryRun || plan.isEmpty() {
-		return plan.counts, nil
-	}
+	row := m.rows[id]
 	if row != nil && (row.owner != nil || row.accepted != nil && row.accepted.fencedBy != nil) ||
 		slices.ContainsFunc(m.changes, func(c *memoryChange) bool { return c.identity() == id }) {
 		return inbox.EraseResult{}, errLockWait
-	}
-	if plan.failure {
-		delete(m.failures, id)
 	}
 	if plan.cancel {
 		if row == nil {
@@ -96,6 +141,16 @@ func (m *Memory) eraseMessage(ctx context.Context, e inbox.Erasure, id identity)
 		m.queues[id.consumer].WakeUp()
 		wakeRetries(m, id.consumer)
 	}
+	m.eraseRows(id, plan)
+	return plan.counts, nil
+}
+
+// eraseRows removes the data of a message that is processed or canceled. The caller holds the lock.
+func (m *Memory) eraseRows(id identity, plan erasePlan) {
+	if plan.failure {
+		delete(m.failures, id)
+	}
+	row := m.rows[id]
 	for _, f := range plan.rows {
 		switch {
 		case f.copied:
@@ -103,24 +158,24 @@ func (m *Memory) eraseMessage(ctx context.Context, e inbox.Erasure, id identity)
 			original.Envelope, original.LastError, original.erased = erasedEnvelope(original.Envelope), "", true
 		case f.state == recordDead:
 			delete(m.dead, id)
-		case f.state == recordProcessed:
-			row.accepted.erase()
 		case f.queue != id.consumer:
 			delete(m.retries, id)
+		case row != nil && row.accepted != nil:
+			row.accepted.erase()
 		}
 	}
-	return plan.counts, nil
 }
 
 // recordErased inserts the inbox rows of a message that has none, as Store.cancelErased does, and
 // returns the row with its ID. The caller holds the lock.
 func (m *Memory) recordErased(c *copies, tenant string) *memoryRow {
 	keys := []inbox.Key{{Consumer: c.consumer, MessageID: c.id, Tenant: tenant}}
-	if current := c.current(); current != nil {
+	current := c.current()
+	if current != nil {
 		keys = c.keys(current)
 	}
 	for _, key := range keys {
-		if m.rowOf(key) != nil {
+		if m.rowOf(key) != nil || current != nil && current.state == recordDead {
 			key.IdempotencyKey = ""
 		}
 		if m.rowOf(key) != nil {

@@ -149,6 +149,9 @@ func (r *memoryRow) storedFact() fact {
 	a := r.accepted
 	f := fact{table: "stored", queue: r.key.Consumer, state: recordProcessed, at: a.envelope.DueAt, finished: r.at}
 	f.Seq, f.Topic, f.Tenant, f.IdempotencyKey, f.Erased = a.seq, a.envelope.Topic, a.envelope.Tenant, a.envelope.IdempotencyKey, a.erased
+	if a.stripped {
+		f.finished = time.Unix(0, 0)
+	}
 	switch {
 	case a.canceled:
 		f.canceledAt = r.at

@@ -17,6 +17,7 @@ type memoryRetry struct {
 	after      int64 // row number of the last message that was accepted before this one
 	claims     int
 	receipt    string // empty unless leased
+	started    string // the token of the latest lease whose delivery has started
 	due, until time.Time
 }
 

@@ -21,8 +21,7 @@ type Lookup = inbox.Lookup
 // The saved original of an edited message is an additional finding. The result is empty if there is
 // no record. Changes made by uncommitted transactions are not visible.
 //
-// A canceled message is reported as processed after its row is purged, or if the store cannot read
-// the tables of migration 3.
+// A canceled message is reported as processed if the store cannot read the tables of migration 3.
 //
 // A lookup by idempotency key returns, for each consumer, the processed, accepted or leased message
 // that has the key. If a consumer has none, Find searches its dead and retrying messages instead;
@@ -163,6 +162,9 @@ func (rows facts) marked(found []inbox.Finding) []inbox.Finding {
 		if !row.canceledAt.IsZero() && (finding.Seq != 0 || !finding.At.After(row.canceledAt)) {
 			found[i] = row.Finding
 			found[i].State, found[i].At = inbox.StateCanceled, row.canceledAt
+			if row.isStripped() { // there is no message to read
+				found[i].Seq = 0
+			}
 		}
 	}
 	return found

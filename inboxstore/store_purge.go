@@ -42,7 +42,8 @@ func (r Retention) failures() time.Duration {
 // failure counts), each kind in a separate transaction. Call it repeatedly until it returns less
 // than limit.
 //
-// Purge also deletes the marks of canceled and erased rows that are gone. It does not count them.
+// A canceled or erased message loses its content after [Retention.Stored], which counts as a
+// deleted row. It is reported as canceled or erased until its inbox row is deleted.
 //
 // Purge also deletes activity counts after 7 days, and the errors of failed attempts after the
 // retention of dead messages, or after 30 days if that is indefinite. The result omits these rows.
@@ -73,9 +74,7 @@ func (s *Store) Purge(ctx context.Context, keep Retention, limit int) (int64, er
 		purge func(ctx context.Context, age int64) (int64, error)
 	}{
 		{"processed", keep.Processed, func(ctx context.Context, age int64) (int64, error) { return s.purgeProcessed(ctx, age, limit) }},
-		{"stored", keep.Stored, func(ctx context.Context, age int64) (int64, error) {
-			return s.exec(ctx, "purge_stored", "processed", age, limit)
-		}},
+		{"stored", keep.Stored, func(ctx context.Context, age int64) (int64, error) { return s.purgeStored(ctx, age, limit) }},
 		{"dead", keep.Dead, func(ctx context.Context, age int64) (int64, error) {
 			return s.exec(ctx, "purge_stored", "dead", age, limit)
 		}},

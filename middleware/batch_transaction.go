@@ -127,13 +127,14 @@ func (a *attempt) call(ctx context.Context) error {
 		})
 	}
 	messages := make([]*message.Message, len(a.fresh))
+	keys := func() []inbox.Key { return keysOf(a.fresh) }
 	for i, m := range a.fresh {
 		// Each message keeps its own context values, such as a tenant set by a middleware.
-		m.msg.SetContext(delivery.WithValuesOf(ctx, uow.Attach(a.slot.Carry(m.ctx), ctx)))
+		m.msg.SetContext(&delivery.Handling{Context: delivery.WithValuesOf(ctx, uow.Attach(a.slot.Carry(m.ctx), ctx)), Keys: keys})
 		messages[i] = m.msg
 	}
 	var produced []*message.Message
-	if produced, handlerErr = a.b.call(ctx, messages); handlerErr == nil {
+	if produced, handlerErr = a.b.call(&delivery.Handling{Context: ctx, Keys: keys}, messages); handlerErr == nil {
 		handlerErr = stage(ctx, a.b.cfg.Outbox, produced)
 	}
 	return handlerErr

@@ -146,6 +146,9 @@ func (i *inboxMiddleware) handle(msg *message.Message, next message.HandlerFunc)
 		return nil, nil
 	case outcome == inbox.InFlight:
 		i.metrics.InFlight.Add(ctx, 1, key.Consumer)
+		if key.Claim != nil { // the lease is lost, so a nack causes no redelivery and needs no delay
+			return nil, inFlightError{inbox.ErrInFlight, 0}
+		}
 		return nil, inFlightError{inbox.ErrInFlight, i.patience()}
 	}
 	h := &handling{inboxMiddleware: i, ctx: ctx, key: key, began: began, err: errUnfinished}

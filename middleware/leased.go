@@ -152,7 +152,9 @@ func (h *hold) run(msg *message.Message, next message.HandlerFunc) (produced []*
 		collecting, stage = h.cfg.Outbox.Collect(working)
 		collecting, failures = delivery.WithErrorReplies(collecting)
 	}
-	msg.SetContext(collecting)
+	handling := &delivery.Handling{Context: collecting, Mode: delivery.InLease, Work: h.work, Keys: func() []inbox.Key { return []inbox.Key{h.key} }}
+	defer handling.End()
+	msg.SetContext(handling)
 	began := h.metrics.Now(ctx)
 	err = errUnfinished
 	produced, err = next(msg)
@@ -176,6 +178,9 @@ func (h *hold) run(msg *message.Message, next message.HandlerFunc) (produced []*
 	}
 	msg.SetContext(ctx)
 	err = h.complete(msg, func(ctx context.Context) error {
+		if err := handling.Finish(ctx); err != nil {
+			return err
+		}
 		if failures.Any() {
 			// The handler replied with an error (see Watermill's package requestreply). Mark the
 			// command as processed and publish that reply, but discard the handler's other outgoing

@@ -10,6 +10,7 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -34,7 +35,7 @@ const releaseTimeout = 5 * time.Second
 // lost, take recognizes that lease by its token and uses it.
 func (h *hold) take(msg *message.Message) (outcome inbox.Outcome, err error) {
 	if h.key.Claim != nil {
-		return inbox.Fresh, nil
+		return h.start(msg.Context())
 	}
 	_, err = h.unitOfWork.handle(msg, func(msg *message.Message) ([]*message.Message, error) {
 		ctx, mine := msg.Context(), h.lease
@@ -58,6 +59,20 @@ func (h *hold) take(msg *message.Message) (outcome inbox.Outcome, err error) {
 		return inbox.InFlight, nil
 	case err != nil && !inbox.Transient(err):
 		// The handler has not run, so the failure must not count against the message.
+		err = fmt.Errorf("%w: %w", inbox.ErrStore, err)
+	}
+	return outcome, err
+}
+
+// start checks the inbox subscriber's lease. The message may have been canceled or erased since it
+// was claimed, or since the handler's last run.
+func (h *hold) start(ctx context.Context) (inbox.Outcome, error) {
+	claim, ok := h.key.Claim.(delivery.Starter)
+	if !ok {
+		return inbox.Fresh, nil
+	}
+	outcome, err := claim.Start(ctx)
+	if err != nil {
 		err = fmt.Errorf("%w: %w", inbox.ErrStore, err)
 	}
 	return outcome, err

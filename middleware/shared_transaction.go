@@ -14,6 +14,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/connpool"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/logline"
 	"github.com/watermill-inbox/watermill-inbox/internal/output"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -269,6 +270,8 @@ const slow = 5 * time.Second
 
 var errSlow = fmt.Errorf("the handler exceeded the %s limit for a shared transaction", slow)
 
+var errSeparate = errors.New("the handler called Erase, which needs a separate transaction")
+
 // run runs the handler for one message, which stays in t.failed unless the handler succeeds.
 func (t *sharedTx) run(ctx context.Context, m *member) error {
 	t.failed, t.err = []*member{m}, m.ctx.Err()
@@ -282,11 +285,12 @@ func (t *sharedTx) run(ctx context.Context, m *member) error {
 	defer timer.Stop()
 	own, m.loan = uow.Lend(own, ctx)
 	t.ran = append(t.ran, m)
-	m.msg.SetContext(own)
+	handling := &delivery.Handling{Context: own, Mode: delivery.InShared, Keys: func() []inbox.Key { return keysOf(t.members) }}
+	m.msg.SetContext(handling)
 	defer func() {
 		_ = m.loan.End() // in case the handler panicked
 		m.msg.SetContext(m.ctx)
-		if t.err != nil && !isPaused(t.err) {
+		if t.err != nil && !isPaused(t.err) && !errors.Is(t.err, errSeparate) {
 			t.inbox.metrics.Failed.Add(m.ctx, 1, m.key.Consumer)
 		}
 	}()
@@ -301,6 +305,9 @@ func (t *sharedTx) run(ctx context.Context, m *member) error {
 	}
 	if t.err = unlessNacked(m.msg, err); t.err == nil {
 		t.err = own.Err()
+	}
+	if handling.End() && t.err == nil {
+		t.err = errSeparate
 	}
 	if t.err == nil {
 		t.err = t.store.Complete(own, m.key)

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/optional"
 	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
@@ -22,9 +23,10 @@ import (
 // Erase cancels the messages that are not yet published, including dead messages. A forwarder that
 // has already claimed such a message loses its lease, but may still publish the copy in its memory.
 //
-// Erase uses several short transactions, and ignores any transaction in ctx. Without a MessageID,
-// it scans the whole table. Messages that are committed during the call may be missed. After an
-// error, the result counts the data that was erased so far, and it is safe to call Erase again.
+// Erase uses several short transactions. It uses the transaction of ctx only for messages that this
+// transaction locks, as it always does on SQLite. Without a MessageID, it scans the whole table.
+// Messages that are committed during the call may be missed. After an error, the result counts the
+// data that was erased so far, and it is safe to call Erase again.
 //
 // Erase returns [errors.ErrUnsupported] if the database lacks migration 3, or the role lacks
 // privileges on its tables. A dry run needs only SELECT privileges.
@@ -32,8 +34,8 @@ func (s *Store) Erase(ctx context.Context, e inbox.Erasure) (inbox.EraseResult, 
 	if err := errors.Join(e.Validate(), s.validateOutbox()); err != nil {
 		return inbox.EraseResult{}, err
 	}
-	x := &eraser{store: s, feature: s.optional.erase, Erasure: e}
-	err := x.run(uow.Detach(ctx))
+	x := &eraser{store: s, feature: s.optional.erase, Erasure: e, caller: ctx}
+	err := x.run(optional.Apart(ctx, s.work))
 	if x.result.Canceled > 0 && !e.DryRun {
 		s.wakeEverywhere(ctx) // ordering keys may be unblocked
 	}
@@ -56,6 +58,7 @@ type eraser struct {
 	store   *Store
 	feature *optional.Feature
 	result  inbox.EraseResult
+	caller  context.Context // may carry a transaction
 }
 
 // erasable holds the fields by which an erasure selects a row.
@@ -166,10 +169,15 @@ func (x *eraser) erase(ctx context.Context, candidates []erasable) (moved []eras
 			continue
 		}
 		var erased []erasable
-		err = x.feature.Do(ctx, func(ctx context.Context, tx optional.Tx) (err error) {
+		write := func(ctx context.Context, tx optional.Tx) (err error) {
 			erased, gone, err = x.write(ctx, tx, rows)
 			return err
-		}, uow.At(sql.LevelReadCommitted))
+		}
+		err = x.feature.Do(ctx, write, uow.At(sql.LevelReadCommitted))
+		if work := x.store.work; work.Class(err) == dialect.LockTimeout && optional.InTransaction(x.caller, work) {
+			err = x.feature.Do(x.caller, write) // the lock may be the caller's, for example after a Cancel
+			gone = nil                          // outside that transaction, the rows would be found again
+		}
 		if err != nil {
 			return nil, err
 		}

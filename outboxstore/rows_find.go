@@ -25,7 +25,7 @@ func (s *Store) Find(ctx context.Context, l Lookup) (found []inbox.Finding, err 
 	if err := errors.Join(l.Validate(), s.Validate()); err != nil {
 		return nil, err
 	}
-	if found, err = s.findRows(ctx, l); err != nil {
+	if found, err = s.findRows(uow.Detach(ctx), l); err != nil {
 		return nil, err
 	}
 	finished := func(f *inbox.Finding) (int64, bool) {
@@ -43,7 +43,7 @@ func markFinding(f *inbox.Finding, m mark) {
 	}
 }
 
-// findRows is like Find, but does not read the marks.
+// findRows is like Find, but does not read the marks, and uses a transaction in ctx.
 func (s *Store) findRows(ctx context.Context, l Lookup) (found []inbox.Finding, err error) {
 	if s.sql["find_staged"] == "" {
 		return nil, fmt.Errorf("outboxstore: Find requires the file find.sql, which dialect %s does not have: %w", s.work.Dialect().Name, errors.ErrUnsupported)
@@ -52,14 +52,14 @@ func (s *Store) findRows(ctx context.Context, l Lookup) (found []inbox.Finding, 
 	if l.MessageID == "" {
 		statement, args = "find_staged_key", []any{l.Tenant, l.IdempotencyKey}
 	}
-	err = s.own(ctx, func(ctx context.Context) error {
+	err = s.work.Do(ctx, func(ctx context.Context) error {
 		found = nil
 		return s.rows(ctx, statement, args, func(scan scanFunc) error {
 			f, err := scanFinding(scan)
 			found = append(found, f)
 			return err
 		})
-	}, uow.ReadOnly())
+	}, uow.ReadOnly(), uow.Retry(ownRetries))
 	if err != nil {
 		return nil, fmt.Errorf("outboxstore: find: %w", err)
 	}

@@ -74,6 +74,7 @@ ORDER BY f.last_failed_at DESC, f.attempts DESC LIMIT $5;
 -- Deletes the failure records and dead copies of messages whose inbox rows were just purged. These
 -- messages were processed after they had failed. Without the inbox row, a dead copy would be listed
 -- as dead again, and a replay would handle the message twice.
+-- It also deletes their stripped rows; see strip in inbox_cancel.sql.
 --
 -- Arguments: $1 JSON array of {consumer, id}.
 -- name: purge_rest
@@ -81,7 +82,7 @@ DELETE f FROM {messages $1}
 STRAIGHT_JOIN inbox_failures AS f FORCE INDEX (PRIMARY) ON f.consumer = g.consumer AND f.message_id = g.id;
 DELETE o FROM {messages $1}
 STRAIGHT_JOIN inbox_stored AS o FORCE INDEX (inbox_stored_id) ON o.consumer = g.consumer AND o.message_id = g.id
-WHERE o.state = 'dead';
+WHERE o.state = 'dead' OR o.finished_at = 0;
 
 -- Deletes failure records whose last failure is older than the retention, oldest first. Rows that
 -- another transaction has locked are skipped.

@@ -34,6 +34,14 @@ UPDATE inbox_stored AS o
 SET o.state = 'dead', o.finished_at = {now}, o.lane = NULL, o.last_error = $3, o.rejections = $4, {unleased}
 WHERE o.seq = $1 AND o.receipt = $2 AND o.state = 'leased';
 
+-- Records that the delivery of a claimed message has started, by removing a suffix from its lease
+-- owner. Returns the sequence number, or no row if the lease token is no longer current.
+--
+-- Arguments: $1 sequence number, $2 lease token, $3 suffix.
+-- name: start
+SELECT seq FROM inbox_stored FORCE INDEX (PRIMARY) WHERE seq = $1 AND receipt = $2 AND state = 'leased' FOR UPDATE;
+UPDATE inbox_stored FORCE INDEX (PRIMARY) SET lease_owner = REPLACE(lease_owner, $3, '') WHERE seq = $1 AND receipt = $2 AND state = 'leased';
+
 -- The table that this file's statements work on. Shared SQL fragments in parts.sql refer to it as
 -- {table}.
 -- part: table

@@ -20,6 +20,16 @@ FROM {seqs $1} STRAIGHT_JOIN inbox_stored_marks AS k FORCE INDEX (PRIMARY) ON k.
 -- name: lock
 SELECT metadata FROM inbox_stored FORCE INDEX (PRIMARY) WHERE seq = $1 AND state = $2 FOR UPDATE;
 
+-- Ends the lease of a message that is claimed but has not started, and takes back the claim's count.
+-- It affects no row if the lease owner lacks the suffix (see start in fence.sql), or if the row is
+-- locked, as it is by the transaction of its handler.
+--
+-- Arguments: $1 sequence number, $2 suffix.
+-- name: unclaim
+SELECT JSON_ARRAYAGG(seq) INTO @inbox_held
+FROM (SELECT seq FROM inbox_stored FORCE INDEX (PRIMARY) WHERE seq = $1 AND INSTR(lease_owner, $2) > 0 FOR UPDATE SKIP LOCKED) AS held;
+UPDATE {seqs @inbox_held} {row inbox_stored} SET o.state = 'accepted', o.attempt = o.attempt - 1, {unleased};
+
 -- Sets the due time of a locked row.
 --
 -- Arguments: $1 sequence number, $2 due time.
@@ -48,12 +58,47 @@ ON DUPLICATE KEY UPDATE canceled_at = $2, erased_at = NULL;
 UPDATE inbox_messages SET state = 'p', receipt = NULL, lease_until = NULL, recorded_at = $4
 WHERE consumer = $1 AND message_id = $2 AND state = $3;
 
--- Returns one page of marks: the sequence number, and whether the marked row is gone.
+-- The number of inbox rows of the row o.
+-- part: inbox_rows
+(SELECT COUNT(*) FROM inbox_messages AS m FORCE INDEX (PRIMARY) WHERE m.consumer = o.consumer AND m.message_id = o.message_id)
+
+-- Returns the oldest processed rows that have exceeded the retention and are not stripped, and
+-- locks them. Rows that another transaction has locked are skipped.
+-- The second column is 1 if the row has a mark that counts and its message has an inbox row.
+--
+-- Arguments: $1 retention in microseconds, $2 maximum number of rows.
+-- name: expired
+{whole} SELECT JSON_ARRAYAGG(seq) INTO @inbox_gone
+FROM (SELECT seq FROM inbox_stored FORCE INDEX (inbox_stored_finished)
+      WHERE state = 'processed' AND finished_at > 0 AND finished_at < {now} - $1 ORDER BY finished_at LIMIT $2 FOR UPDATE SKIP LOCKED) AS old;
+SELECT o.seq, COALESCE((
+    SELECT {inbox_rows} FROM inbox_stored_marks AS k FORCE INDEX (PRIMARY)
+    WHERE k.seq = o.seq AND (k.canceled_at >= o.finished_at OR k.erased_at IS NOT NULL AND LENGTH(o.payload) = 0 AND o.metadata = '{}')), 0)
+FROM {seqs @inbox_gone} {row inbox_stored};
+
+-- Removes the content of expired rows that remain for their marks. The finish time becomes the Unix
+-- epoch, which excludes them from the statement expired. purge_rest in dead.sql deletes them.
+--
+-- Arguments: $1 JSON array of sequence numbers.
+-- name: strip
+UPDATE {seqs $1} {row inbox_stored}
+SET o.payload = '', o.metadata = '{}', o.content_type = NULL, o.source = NULL, o.ordering_key = NULL, o.last_error = NULL, o.finished_at = 0;
+
+-- Arguments: $1 JSON array of sequence numbers.
+-- name: delete_expired
+DELETE o FROM {seqs $1} {row inbox_stored};
+
+-- Returns one page of marks: the sequence number, and whether the marked row is gone, or is stripped
+-- and has no inbox row.
 --
 -- Arguments: $1 sequence number after which the page starts, $2 page size.
 -- name: sweep
-SELECT k.seq, (SELECT COUNT(*) FROM inbox_stored AS o WHERE o.seq = k.seq) = 0
+SELECT k.seq, (SELECT COUNT(*) FROM inbox_stored AS o WHERE o.seq = k.seq AND (NOT (o.finished_at <=> 0) OR {inbox_rows} > 0)) = 0
 FROM inbox_stored_marks AS k WHERE k.seq > $1 ORDER BY k.seq LIMIT $2;
+
+-- Deletes stripped rows whose inbox row no longer exists. It runs before purge, with its argument.
+-- name: purge_stripped
+DELETE o FROM {seqs $1} {row inbox_stored} WHERE o.state = 'processed' AND o.finished_at = 0 AND {inbox_rows} = 0;
 
 -- Deletes marks whose row no longer exists.
 --

@@ -72,6 +72,7 @@ ORDER BY f.last_failed_at DESC, f.attempts DESC LIMIT $5::int;
 -- Deletes the failure records and dead copies of messages whose inbox rows were just purged. These
 -- messages were processed after they had failed. Without the inbox row, a dead copy would be listed
 -- as dead again, and a replay would handle the message twice.
+-- It also deletes their stripped rows; see strip in inbox_cancel.sql.
 --
 -- Arguments: $1 JSON array of {consumer, id}.
 -- name: purge_rest
@@ -80,7 +81,7 @@ WITH gone AS MATERIALIZED (
 ), failed AS (
     DELETE FROM inbox_failures AS f USING gone AS g WHERE f.consumer = g.consumer AND f.message_id = g.id
 )
-DELETE FROM inbox_stored AS o USING gone AS g WHERE o.consumer = g.consumer AND o.message_id = g.id AND o.state = 'dead';
+DELETE FROM inbox_stored AS o USING gone AS g WHERE o.consumer = g.consumer AND o.message_id = g.id AND (o.state = 'dead' OR o.finished_at = 'epoch');
 
 -- Deletes failure records whose last failure is older than the retention, oldest first. Rows that
 -- another transaction has locked are skipped.

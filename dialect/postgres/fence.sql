@@ -63,3 +63,12 @@ WITH buried AS (
     WHERE m.consumer = b.consumer AND m.message_id = b.message_id AND m.state = 'a'
 )
 SELECT seq FROM buried;
+
+-- Records that the delivery of a claimed message has started, by removing a suffix from its lease
+-- owner. Returns the sequence number, or no row if the lease token is no longer current.
+--
+-- Arguments: $1 sequence number, $2 lease token, $3 suffix.
+-- name: start
+UPDATE inbox_stored SET lease_owner = replace(lease_owner, $3::text, '')
+WHERE seq = $1::bigint AND receipt = $2::text AND state = 'leased'
+RETURNING seq;

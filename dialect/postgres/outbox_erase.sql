@@ -49,12 +49,13 @@ SELECT seq FROM outbox_messages WHERE seq > $1::bigint ORDER BY seq LIMIT 1 OFFS
 -- name: of_tenant
 SELECT seq, message_id FROM outbox_messages WHERE seq > $1::bigint AND seq <= $2::bigint AND tenant_id = $3::text ORDER BY seq;
 
--- Locks rows in sequence order. The result is ignored.
+-- Locks rows in sequence order, and restores lock_timeout. The result is ignored.
 --
 -- Arguments: $1 lock wait timeout, such as '5000ms', $2 JSON array of sequence numbers.
 -- name: lock
 WITH {bound}
-SELECT o.seq FROM bound, outbox_messages AS o WHERE {listed $2} ORDER BY o.seq FOR UPDATE OF o;
+SELECT n, set_config('lock_timeout', (SELECT before FROM bound), true)
+FROM (SELECT count(*) AS n FROM (SELECT o.seq FROM bound, outbox_messages AS o WHERE {listed $2} ORDER BY o.seq FOR UPDATE OF o) AS locked) AS counted;
 
 -- Columns: sequence number, topic, message ID, tenant, state, original, canceled and erased.
 -- name: read

@@ -67,11 +67,12 @@ ORDER BY f.last_failed_at DESC, f.attempts DESC LIMIT ?5;
 -- Deletes the dead copies of messages whose inbox rows were just purged. These messages were
 -- processed after they had failed. Without the inbox row, a dead copy would be listed as dead
 -- again, and a replay would handle the message twice.
+-- It also deletes their stripped rows; see strip in inbox_cancel.sql.
 --
 -- Arguments: ?1 JSON array of {consumer, id}.
 -- name: purge_rest
 DELETE FROM inbox_stored
-WHERE state = 'dead'
+WHERE (state = 'dead' OR finished_at = 0)
   AND (consumer, message_id) IN (SELECT g.value ->> 'consumer', g.value ->> 'id' FROM json_each(?1) AS g);
 
 -- Deletes the failure records of messages whose inbox rows were just purged. It is separate from

@@ -55,3 +55,12 @@ DELETE FROM inbox_messages
 WHERE (consumer, message_id) = (SELECT consumer, message_id FROM inbox_stored WHERE seq = ?1 AND ?2 IS NOT NULL AND ?3 IS NOT NULL AND ?4 IS NOT NULL AND state = 'dead')
   AND state = 'a'
 RETURNING message_id;
+
+-- Records that the delivery of a claimed message has started, by removing a suffix from its lease
+-- owner. Returns the sequence number, or no row if the lease token is no longer current.
+--
+-- Arguments: ?1 sequence number, ?2 lease token, ?3 suffix.
+-- name: start
+UPDATE inbox_stored SET lease_owner = replace(lease_owner, ?3, '')
+WHERE seq = ?1 AND receipt = ?2 AND state = 'leased'
+RETURNING seq;

@@ -21,6 +21,14 @@ WHERE k.seq IN (SELECT value FROM json_each(?1));
 -- name: lock
 SELECT metadata FROM inbox_stored WHERE seq = ?1 AND state = ?2;
 
+-- Ends the lease of a message that is claimed but has not started, and takes back the claim's count.
+-- It affects no row if the lease owner lacks the suffix (see start in fence.sql).
+--
+-- Arguments: ?1 sequence number, ?2 suffix.
+-- name: unclaim
+UPDATE inbox_stored SET state = 'accepted', attempt = attempt - 1, receipt = NULL, lease_owner = NULL, lease_until = NULL
+WHERE seq = ?1 AND instr(lease_owner, ?2) > 0;
+
 -- Sets the due time of a locked row.
 --
 -- Arguments: ?1 sequence number, ?2 due time.
@@ -49,12 +57,47 @@ ON CONFLICT (seq) DO UPDATE SET canceled_at = excluded.canceled_at, erased_at = 
 UPDATE inbox_messages SET state = 'p', receipt = NULL, lease_until = NULL, recorded_at = ?4
 WHERE consumer = ?1 AND message_id = ?2 AND state = ?3;
 
--- Returns one page of marks: the sequence number, and whether the marked row is gone.
+-- The number of inbox rows of the row o.
+-- part: inbox_rows
+(SELECT count(*) FROM inbox_messages AS m WHERE m.consumer = o.consumer AND m.message_id = o.message_id)
+
+-- Returns the oldest processed rows that have exceeded the retention and are not stripped.
+-- The second column is 1 if the row has a mark that counts and its message has an inbox row.
+--
+-- Arguments: ?1 retention in microseconds, ?2 maximum number of rows.
+-- name: expired
+SELECT o.seq, coalesce((
+    SELECT {inbox_rows} FROM inbox_stored_marks AS k
+    WHERE k.seq = o.seq AND (k.canceled_at >= o.finished_at OR k.erased_at IS NOT NULL AND length(o.payload) = 0 AND o.metadata = '{}')), 0)
+FROM inbox_stored AS o
+WHERE o.state = 'processed' AND o.state IN ('processed', 'dead') AND o.finished_at > 0 AND o.finished_at < {now} - ?1
+ORDER BY o.finished_at LIMIT ?2;
+
+-- Removes the content of expired rows that remain for their marks. The finish time becomes the Unix
+-- epoch, which excludes them from the statement expired. purge_rest in dead.sql deletes them.
+--
+-- Arguments: ?1 JSON array of sequence numbers.
+-- name: strip
+UPDATE inbox_stored
+SET payload = x'', metadata = '{}', content_type = NULL, source = NULL, ordering_key = NULL, last_error = NULL, finished_at = 0
+WHERE seq IN (SELECT value FROM json_each(?1));
+
+-- Arguments: ?1 JSON array of sequence numbers.
+-- name: delete_expired
+DELETE FROM inbox_stored WHERE seq IN (SELECT value FROM json_each(?1));
+
+-- Returns one page of marks: the sequence number, and whether the marked row is gone, or is stripped
+-- and has no inbox row.
 --
 -- Arguments: ?1 sequence number after which the page starts, ?2 page size.
 -- name: sweep
-SELECT k.seq, (SELECT count(*) FROM inbox_stored AS o WHERE o.seq = k.seq) = 0
+SELECT k.seq, (SELECT count(*) FROM inbox_stored AS o WHERE o.seq = k.seq AND (o.finished_at IS NOT 0 OR {inbox_rows} > 0)) = 0
 FROM inbox_stored_marks AS k WHERE k.seq > ?1 ORDER BY k.seq LIMIT ?2;
+
+-- Deletes stripped rows whose inbox row no longer exists. It runs before purge, with its argument.
+-- name: purge_stripped
+DELETE FROM inbox_stored AS o
+WHERE o.seq IN (SELECT value FROM json_each(?1)) AND o.state = 'processed' AND o.finished_at = 0 AND {inbox_rows} = 0;
 
 -- Deletes marks whose row no longer exists.
 --

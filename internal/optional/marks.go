@@ -53,6 +53,11 @@ func (s *Sweeper) Sweep(ctx context.Context, f *Feature, chunk int) error {
 	for seqs := range slices.Chunk(gone, maxChunk) {
 		list, _ := json.Marshal(seqs) // cannot fail for integers
 		err := f.Do(ctx, func(ctx context.Context, tx Tx) error {
+			if tx.Has("purge_stripped") { // rows that remain only for their marks
+				if _, err := tx.Exec(ctx, "purge_stripped", string(list)); err != nil {
+					return err
+				}
+			}
 			_, err := tx.Exec(ctx, "purge", string(list))
 			return err
 		}, uow.At(sql.LevelReadCommitted))

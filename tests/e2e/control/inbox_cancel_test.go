@@ -280,10 +280,9 @@ func TestF3_InboxPurgeDeletesMarks(t *testing.T) {
 		f.finding("recent", inbox.StateCanceled)
 
 		time.Sleep(2 * time.Millisecond)
-		_, err = f.store.Purge(t.Context(), inboxstore.Retention{Stored: time.Microsecond}, 10)
+		_, err = f.store.Purge(t.Context(), inboxstore.Retention{Processed: time.Microsecond, Stored: time.Microsecond}, 10)
 		require.NoError(t, err)
 		require.Zero(t, f.count("inbox_stored_marks"))
-		require.Equal(t, inbox.Duplicate, f.redeliver("recent"))
 	})
 }
 

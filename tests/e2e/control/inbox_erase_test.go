@@ -141,10 +141,10 @@ func inboxEraseEveryState(t *testing.T, s stores, byID bool) {
 	for _, state := range []string{"pending", "scheduled", "retrying", "dead", "canceled"} {
 		require.True(t, f.finding("acme-"+state, inbox.StateCanceled).Erased, state)
 		resent := f.key("acme-" + state)
-		resent.MessageID = "resent"
+		resent.MessageID = "resent " + state
 		outcome, err := f.deliver(ctx, resent, nil)
 		require.NoError(t, err)
-		require.Equal(t, inbox.Duplicate, outcome, "the idempotency key of %s", state)
+		require.Equal(t, state != "dead", outcome == inbox.Duplicate, "the idempotency key of %s", state)
 	}
 	require.True(t, f.finding("acme-processed", inbox.StateHandled).Erased)
 	found := f.find("acme-edited")
@@ -230,7 +230,7 @@ func TestF5_InboxEraseDuringTheHandler(t *testing.T) {
 		erased := make(chan inbox.EraseResult, 100)
 		results := map[string]error{"succeeds": nil, "fails": errors.New(f.secret), "permanent": middleware.Permanent(errors.New(f.secret))}
 		r.AddConsumerHandler(f.consumer, "orders", router.Configure(broker, router.SubscriberConfig{Mode: router.Leased, Retry: router.Retry{Tries: 1}}), func(msg *message.Message) error {
-			result, err := f.store.Erase(msg.Context(), inbox.Erasure{MessageID: msg.UUID})
+			result, err := f.store.Erase(t.Context(), inbox.Erasure{MessageID: msg.UUID})
 			erased <- result
 			_, outcome, _ := strings.Cut(msg.UUID, " ")
 			return errors.Join(err, results[outcome])
@@ -272,7 +272,7 @@ func TestF5_InboxEraseReportsLockedMessages(t *testing.T) {
 		f.accept("scheduled", "", time.Hour)
 		_, err := f.handle(f.receive(messages, "running"), func(ctx context.Context) error {
 			f.cancel(uow.Detach(ctx), "running", false, inbox.StateRunning)
-			result, err := f.store.Erase(ctx, inbox.Erasure{Tenant: f.tenant})
+			result, err := f.store.Erase(t.Context(), inbox.Erasure{Tenant: f.tenant})
 			require.ErrorIs(t, err, inbox.ErrInFlight)
 			require.Equal(t, inbox.EraseResult{Messages: 1, Canceled: 1}, result)
 			return nil

@@ -52,6 +52,7 @@ type application struct {
 	durable bool
 	active  atomic.Int32 // tries in progress
 	gate    atomic.Pointer[gate]
+	inside  atomic.Pointer[message.NoPublishHandlerFunc] // an extra step of the handler
 	lease   sync.Mutex
 	outbox  message.Publisher // for receipts
 
@@ -134,6 +135,11 @@ func (a *application) handler(topic string) message.HandlerFunc {
 			return nil, err
 		}
 		a.gate.Load().pass("inside")
+		if step := a.inside.Load(); step != nil {
+			if err := (*step)(msg); err != nil {
+				return nil, err
+			}
+		}
 		switch {
 		case a.fails(msg, "error"):
 			return nil, failure(idOf(msg))

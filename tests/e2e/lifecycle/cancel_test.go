@@ -189,7 +189,7 @@ func (m *machine) resendCanceled() {
 		m.logf("purge within the retention")
 		_, inboxErr := m.sys.inbox.Purge(m.ctx, inboxstore.Retention{Processed: time.Hour, Stored: time.Hour, Dead: time.Hour}, 1000)
 		_, outboxErr := m.sys.outbox.Purge(m.ctx, outboxstore.PurgePolicy{Forwarded: time.Hour})
-		m.must(errors.Join(inboxErr, outboxErr))
+		m.must(errors.Join(inboxErr, outboxErr, m.purgePayloads(r)))
 		m.must(m.sendRecord(m.t, r)())
 		m.settle()
 	}

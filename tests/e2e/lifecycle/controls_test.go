@@ -18,12 +18,21 @@ var controls = []control{
 	{"pause the output", (*machine).pauseOutput},
 	{"cancel", func(m *machine, t *rapid.T) call { return m.cancel(t, true) }},
 	{"cancel and roll back", func(m *machine, t *rapid.T) call { return m.cancel(t, false) }},
-	{"cancel during a delivery", (*machine).cancelDuringDelivery},
+	{"cancel during a delivery", inTurn((*machine).withdrawClaimed, (*machine).cancelDuringDelivery)},
 	{"reschedule", func(m *machine, t *rapid.T) call { return m.reschedule(t, true) }},
 	{"reschedule and roll back", func(m *machine, t *rapid.T) call { return m.reschedule(t, false) }},
-	{"erase by id", (*machine).eraseByID},
-	{"erase by tenant", (*machine).eraseByTenant},
+	{"erase by id", inTurn((*machine).eraseAndCorrect, (*machine).eraseByID)},
+	{"erase by tenant", inTurn((*machine).eraseInHandler, (*machine).eraseByTenant)},
 	{"dry run", (*machine).dryRun},
+}
+
+// inTurn returns a control that runs two operations as consecutive steps.
+func inTurn(first, second func(*machine, *rapid.T) call) func(*machine, *rapid.T) call {
+	return func(m *machine, t *rapid.T) call {
+		m.must(first(m, t)())
+		m.settle()
+		return second(m, t)
+	}
 }
 
 func requiredControls() []string {

@@ -131,10 +131,15 @@ func (m *machine) erase(e inbox.Erasure, selected ...*record) error {
 		return fmt.Errorf("erased: the result is %+v after a dry run with %+v, for %d unfinished messages", result, predicted, owed)
 	}
 	for _, r := range selected {
-		if m.last.stored(r.id) && !r.canceled {
+		switch {
+		case r.canceled || !m.last.stored(r.id):
+			continue
+		case m.last.queued(r.id):
 			m.model.cancel(r)
-			r.erased = true
+		default:
+			m.model.eraseDead(r)
 		}
+		r.erased = true
 	}
 	return m.checkNoData(selected)
 }

@@ -1,0 +1,65 @@
+package inboxstore
+
+import (
+	"context"
+	"slices"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/optional"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+// A handler can erase its own tenant. Erase cannot wait for that handler, and must not cancel its
+// message. The handler's own messages are therefore erased by the transaction that finishes them.
+
+// caller is the handler or dead hook that has called Erase.
+type caller struct {
+	*delivery.Handling
+	own []holder // its messages that the erasure may select; empty if no handler is the caller
+}
+
+// callerOf returns the handler to which ctx belongs, if it uses work.
+func callerOf(ctx context.Context, work *uow.UnitOfWork, e inbox.Erasure) caller {
+	c := caller{Handling: delivery.HandlingIn(ctx)}
+	if c.Work != work && (c.Mode == delivery.InLease || !optional.InTransaction(ctx, work)) {
+		return c
+	}
+	// The later handlers of a shared transaction must not start with an erased message, and the
+	// outbox's Erase could not see the output of the earlier ones.
+	if c.Mode == delivery.InShared && !e.DryRun {
+		c.RequireSeparate()
+	}
+	for _, key := range c.Keys() {
+		m := holder{key.Consumer, key.MessageID}
+		if (e.Consumer == "" || e.Consumer == m.consumer) && (e.MessageID == "" || e.MessageID == m.id) && !slices.Contains(c.own, m) {
+			c.own = append(c.own, m)
+		}
+	}
+	return c
+}
+
+// afterSuccess returns the plan for a running message, as it will be when the message is processed.
+func (p erasePlan) afterSuccess() erasePlan {
+	p.cancel, p.counts.Canceled, p.counts.Messages = false, 0, len(p.rows)
+	return p
+}
+
+// ownMessage erases a message of the calling handler. ctx is the handler's context.
+func (r *eraser) ownMessage(ctx context.Context, m holder) error {
+	s, e := r.store, r.erasure
+	if r.caller.Mode != delivery.InLease {
+		return r.count(s.eraseMessage(ctx, e, m))
+	}
+	erase := func(ctx context.Context) error {
+		_, err := s.eraseMessage(ctx, e, m)
+		return err
+	}
+	if !e.DryRun && !r.caller.Defer(erase) { // the handler has returned in the meantime
+		return r.count(s.eraseMessage(optional.Apart(ctx, s.work), e, m))
+	}
+	dry := e
+	dry.DryRun = true
+	plan, err := s.eraseMessage(optional.Apart(ctx, s.work), dry, m)
+	return r.count(plan.afterSuccess(), err)
+}

@@ -1,0 +1,117 @@
+package delivery
+
+import (
+	"context"
+	"sync"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+)
+
+// Mode is the way in which a handler runs.
+type Mode int
+
+// The modes of a [Handling].
+const (
+	InTransaction Mode = iota // the transaction belongs to the handler, which may be a batch handler
+	InShared                  // other handlers run in the same transaction
+	InLease                   // there is no transaction until the handler has succeeded
+	InDeadHook                // the transaction marks the message as dead
+)
+
+// Handling is the context of one run of a handler or dead hook. It tells a store that the handler
+// calls which messages wait for that run, so that the store does not wait for them in turn.
+type Handling struct {
+	context.Context
+	Mode Mode
+	// Keys returns the messages that the run's transaction or lease holds.
+	Keys func() []inbox.Key
+	// Work is the unit of work of a leased handler.
+	Work any
+
+	mu       sync.Mutex
+	ended    bool
+	separate bool
+	deferred []func(context.Context) error
+}
+
+type handlingKey struct{}
+
+// Value implements context.Context.
+func (h *Handling) Value(key any) any {
+	if key == (handlingKey{}) {
+		return h
+	}
+	return h.Context.Value(key)
+}
+
+// HandlingIn returns the run to which ctx belongs. A handler with a transaction per message needs no
+// Handling in its context, because its [Delivery] identifies the message. The result has no keys if
+// ctx belongs to no run.
+func HandlingIn(ctx context.Context) *Handling {
+	d := In(ctx)
+	// An in-process broker can pass the context of another handler on with a message.
+	if h, ok := ctx.Value(handlingKey{}).(*Handling); ok && In(h) == d && !h.hasEnded() {
+		return h
+	}
+	return &Handling{Context: ctx, Keys: d.keys}
+}
+
+func (d *Delivery) keys() (keys []inbox.Key) {
+	if d == nil {
+		return nil
+	}
+	if d.Stored != nil {
+		keys = append(keys, d.Stored.Key)
+	}
+	if key, ok := d.Confirmed(); ok {
+		keys = append(keys, key)
+	}
+	return keys
+}
+
+func (h *Handling) hasEnded() bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.ended
+}
+
+// RequireSeparate asks for a shared transaction to be rolled back, and for the handler to run again
+// in a separate transaction.
+func (h *Handling) RequireSeparate() {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.separate = true
+}
+
+// Defer adds fn to the functions that [Handling.Finish] calls. It returns false if the run has ended.
+func (h *Handling) Defer(fn func(context.Context) error) bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if !h.ended {
+		h.deferred = append(h.deferred, fn)
+	}
+	return !h.ended
+}
+
+// End is called when the handler has returned. It reports whether RequireSeparate was called.
+func (h *Handling) End() (separate bool) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.ended = true
+	return h.separate
+}
+
+// Finish calls the deferred functions, after the message has been marked as processed or dead. It
+// can be called again if that transaction is retried. h may be nil.
+func (h *Handling) Finish(ctx context.Context) error {
+	if h == nil {
+		return nil
+	}
+	h.End()
+	for _, fn := range h.deferred {
+		if err := fn(ctx); err != nil {
+			return err
+		}
+	}
+	return nil
+}

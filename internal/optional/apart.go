@@ -1,0 +1,23 @@
+package optional
+
+import (
+	"context"
+
+	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+// Apart returns the context for work that should use separate transactions. On SQLite it keeps the
+// transaction of ctx, because a second writer would wait for that transaction.
+func Apart(ctx context.Context, work *uow.UnitOfWork) context.Context {
+	if InTransaction(ctx, work) && work.Dialect().Name == dialect.SQLite.Name {
+		return ctx
+	}
+	return uow.Detach(ctx)
+}
+
+// InTransaction reports whether ctx carries an open transaction of work.
+func InTransaction(ctx context.Context, work *uow.UnitOfWork) bool {
+	_, err := work.Conn(ctx)
+	return err == nil
+}

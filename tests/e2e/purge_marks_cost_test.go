@@ -1,0 +1,58 @@
+package e2e
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/dialect"
+)
+
+// F3: the statements read neither the rows that remain for their marks, nor other messages.
+func TestF3_StartAndPurgeCostDoesNotGrowWithTheTable(t *testing.T) {
+	t.Parallel()
+	db, _ := openPostgresDSN(t)
+	const rows, chunk = 20_000, 20
+	_, err := db.Exec(`
+		ALTER TABLE inbox_stored SET (autovacuum_enabled = false);
+		INSERT INTO inbox_stored (consumer, topic, message_id, payload, metadata, state, finished_at)
+		SELECT 'billing', '', i, '', '{}', 'processed', CASE WHEN i % 2 = 0 THEN 'epoch' ELSE now() - interval '2 days' END FROM generate_series(1, 20000) AS i;
+		INSERT INTO inbox_stored_marks (seq, canceled_at) SELECT seq, now() FROM inbox_stored;
+		INSERT INTO inbox_messages (consumer, message_id) SELECT consumer, message_id FROM inbox_stored;
+		INSERT INTO inbox_stored (consumer, topic, message_id, payload, metadata, state, lease_owner, receipt, lease_until)
+		SELECT 'billing', '', 'claimed ' || i, '', '{}', 'leased', 'host (claimed)', 'r', now() FROM generate_series(1, 2000) AS i`)
+	require.NoError(t, err)
+	settings, err := dialect.Postgres.Queries("inbox.sql")
+	require.NoError(t, err)
+	for _, statistics := range []string{"SELECT 1", "ANALYZE inbox_stored, inbox_stored_marks, inbox_messages"} {
+		_, err = db.Exec(statistics)
+		require.NoError(t, err)
+		for _, c := range []struct {
+			file, name string
+			args       []any
+		}{
+			{"fence.sql", "start", []any{rows + 1, "r", " (claimed)"}},
+			{"inbox_cancel.sql", "unclaim", []any{rows + 1, " (claimed)"}},
+			{"inbox_cancel.sql", "expired", []any{time.Hour.Microseconds(), chunk}},
+			{"inbox_cancel.sql", "strip", []any{"[1, 3]"}},
+			{"inbox_cancel.sql", "delete_expired", []any{"[1, 3]"}},
+			{"inbox_cancel.sql", "sweep", []any{0, chunk}},
+			{"inbox_cancel.sql", "purge_stripped", []any{"[2, 4]"}},
+			{"dead.sql", "purge_rest", []any{`[{"consumer": "billing", "id": "2"}]`}},
+			{"outbox_erase.sql", "lock", []any{"5000ms", "[1, 3]"}},
+		} {
+			queries, err := dialect.Postgres.Queries(c.file)
+			require.NoError(t, err)
+			before := "SELECT 1"
+			if c.name == "purge_rest" {
+				before = settings["before_purge"]
+			}
+			p := explainAfter(t, db, before, queries[c.name], c.args...)
+			require.LessOrEqual(t, p.rows, 4.*chunk, "%s after %s: %v", c.name, statistics, p.by)
+			for _, table := range []string{"inbox_stored", "inbox_stored_marks", "inbox_messages"} {
+				require.NotContains(t, p.sequential, table, "%s after %s", c.name, statistics)
+			}
+		}
+	}
+}
