@@ -97,6 +97,10 @@ var known = map[string]contents{
 		required: "postpone postpone_again postponed behind retried unpostpone list_postponed retry_now purge_waiting",
 		optional: []string{
 			"give_up", "describe_dead", // used only by dialects without lifecycle.sql
+			// Custom dialects written for earlier releases lack these three. Without the first two, a
+			// change of the ordering settings can reorder stored messages. Without leave_backlog, a
+			// failed message blocks the rest of a paused backlog.
+			"topic_head", "merge_keys", "leave_backlog",
 		},
 	},
 	"lifecycle.sql": {
@@ -114,7 +118,8 @@ var known = map[string]contents{
 		mayLack:  true,
 		required: "find_message find_holder find_former_holder find_staged find_staged_key",
 	},
-	"failures.sql": {mayLack: true, required: "dead_errors failing_errors refused"},
+	// Custom dialects written for earlier releases lack extend_grace.
+	"failures.sql": {mayLack: true, required: "dead_errors failing_errors refused", optional: []string{"extend_grace"}},
 	"edit.sql": {
 		mayLack:  true,
 		required: "hold_dead keep_as_was edit read_as_was hold_dead_staged keep_as_was_staged edit_staged",

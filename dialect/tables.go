@@ -74,7 +74,7 @@ package dialect
 //		inbox_erase.sql: erase, scan_stored
 //		lifecycle.sql: count_by_topic, count_retrying, find_copies, find_record, list_copies, lock_record, replace_message, requeue_record, retry_exists, update_record
 //		poll.sql: poll
-//		retry.sql: behind (mysql), list_postponed, postpone (mysql), postpone_again, postponed, purge_waiting, retried, retry_now, unpostpone
+//		retry.sql: behind (mysql), leave_backlog, list_postponed, merge_keys, postpone (mysql), postpone_again, postponed, purge_waiting, retried, retry_now, topic_head, unpostpone
 //		stored.sql: append, behind (postgres), claim_bounded (sqlite3, mysql), claim_marked (postgres), find, ledger (sqlite3), reject, release, renew, reserve (postgres), stats
 //
 // inbox_failures: the number of failed deliveries of each message.
@@ -85,7 +85,7 @@ package dialect
 //		console.sql: inbox_delayed, inbox_failed, inbox_open
 //		database.sql: notices (postgres), tables (postgres), warnings (postgres)
 //		dead.sql: fail (mysql), failure_count, failures, forget, purge_failures, purge_rest (postgres, mysql), purge_rest_failures (sqlite3), replay_failures, uncount, uncount_last
-//		failures.sql: failing_errors
+//		failures.sql: extend_grace, failing_errors
 //		find.sql: find_message
 //		inbox.sql: probe
 //		inbox_erase.sql: scan_failures

@@ -158,6 +158,9 @@ func (s *Store) applyChange(ctx context.Context, tx optional.Tx, r changeRequest
 			return err
 		}
 	}
+	if r.due.After(c.now) {
+		return s.leaveBacklog(ctx, r.consumer, r.id)
+	}
 	return nil
 }
 

@@ -57,10 +57,14 @@ func (s *Store) fail(ctx context.Context, f inbox.Failure, text func(string) str
 	if err != nil {
 		return 0, err
 	}
+	increment := 1
 	if f.Counted || excused {
-		return record(0)
+		increment = 0
 	}
-	return record(1)
+	if attempts, err = record(increment); err == nil && mayLeaveBacklog(ctx, f) {
+		err = s.leaveBacklog(ctx, f.Consumer, f.MessageID)
+	}
+	return attempts, err
 }
 
 // isExcused reports whether the current failure came too soon after the message's first failure to
@@ -123,7 +127,8 @@ type Failing struct {
 	// LastError is the error of the last failed delivery.
 	LastError string
 	// FirstFailedAt and LastFailedAt are the times of the first and last failure, by the database's
-	// clock.
+	// clock. The end of a pause moves FirstFailedAt forward by the length of the pause, at most to
+	// LastFailedAt.
 	FirstFailedAt, LastFailedAt time.Time
 }
 
@@ -158,6 +163,6 @@ func (s *Store) Failing(ctx context.Context, filter DeadFilter) (found []Failing
 func scanFailing(scan func(...any) error) (f Failing, err error) {
 	var first, last int64
 	err = scan(&f.Consumer, &f.MessageID, &f.Topic, &f.Attempts, &f.LastError, &first, &last)
-	f.FirstFailedAt, f.LastFailedAt = time.UnixMicro(first).UTC(), time.UnixMicro(last).UTC()
+	f.FirstFailedAt, f.LastFailedAt = time.UnixMicro(min(first, last)).UTC(), time.UnixMicro(last).UTC()
 	return f, err
 }

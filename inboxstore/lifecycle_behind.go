@@ -32,8 +32,11 @@ func (s *Store) Behind(ctx context.Context, p inbox.Postponed) (kept, waits bool
 			return head != ""
 		}
 	}
-	head, known := s.peekHead(ctx, p)
-	if known && head == "" && !how.Force && !how.KeepStored && !how.KeepIdentical {
+	head, err := s.findLane(ctx, &p, details)
+	if err != nil {
+		return false, false, fmt.Errorf("inboxstore: check the ordering key: %w", err)
+	}
+	if head == "" && !how.Force && !how.KeepStored && !how.KeepIdentical {
 		return false, false, nil // the usual case takes one round trip
 	}
 	if how.Check && head != "" && head != p.Key.MessageID && details.IDs != delivery.IDsChanged { // saves a transaction

@@ -225,7 +225,9 @@ func (m *Memory) markCanceled(id identity) {
 // setDue ends a message's leases and sets its due time, in both queues. The caller holds the lock.
 func (m *Memory) setDue(id identity, due time.Time) {
 	if retry := m.retries[id]; retry != nil {
-		retry.due, retry.receipt = due, ""
+		if retry.due, retry.receipt = due, ""; due.After(time.Now()) {
+			m.leaveBacklog(id)
+		}
 	}
 	row := m.rows[id]
 	if row == nil || !row.unhandled() {

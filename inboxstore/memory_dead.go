@@ -44,6 +44,9 @@ func (m *Memory) Fail(ctx context.Context, f inbox.Failure) (attempts int, err e
 	}
 	known.Attempts = max(1, known.Attempts)
 	known.Topic, known.LastError, known.LastFailedAt = f.Topic, inbox.Clean(f.Error, MaxErrorLength), time.Now()
+	if mayLeaveBacklog(ctx, f) {
+		m.leaveBacklog(id)
+	}
 	return known.Attempts, nil
 }
 
@@ -85,7 +88,11 @@ func (m *Memory) Failing(_ context.Context, filter DeadFilter) (found []Failing,
 		if row := m.rows[id]; row != nil && row.processed() || !filter.fits(f.Consumer, f.Topic, f.LastError, f.LastFailedAt) {
 			continue
 		}
-		found = append(found, *f)
+		shown := *f
+		if f.FirstFailedAt.After(f.LastFailedAt) { // see Memory.extendGrace
+			shown.FirstFailedAt = f.LastFailedAt
+		}
+		found = append(found, shown)
 	}
 	slices.SortFunc(found, func(x, y Failing) int { return y.LastFailedAt.Compare(x.LastFailedAt) })
 	return found[:min(len(found), filter.Limit)], nil

@@ -30,10 +30,14 @@ func (q memoryQueue) Claim(ctx context.Context, request outboxstore.ClaimRequest
 	if q.store.isChanging(q.consumer) {
 		return nil, nil
 	}
-	limits := map[string]int64{}
+	limits := map[string]storage.ClaimLimit{} // see and_in_order in stored.sql
 	for _, r := range slices.Backward(q.store.retriesOf(q.consumer)) {
-		if r.orderingKey != "" {
-			limits[r.orderingKey] = r.after
+		switch {
+		case r.orderingKey == "":
+		case r.receipt != "":
+			limits[r.orderingKey] = storage.ClaimLimit{}
+		default:
+			limits[r.orderingKey] = storage.ClaimLimit{Seq: r.after, Due: r.due}
 		}
 	}
 	claimed, err := q.Memory.Claim(storage.WithClaimLimits(ctx, limits), request)

@@ -117,6 +117,7 @@ func (m *Memory) Behind(ctx context.Context, p inbox.Postponed) (kept, waits boo
 	defer wakeConsumer(m, p.Key.Consumer)
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	m.findLane(&p, details)
 	known, r := m.retryingOrDead(id), newRecord(ctx, p)
 	verdict, taken := r.compare(known)
 	switch head, row := m.head(p), m.rows[id]; {
@@ -176,6 +177,7 @@ func (m *Memory) head(p inbox.Postponed) string {
 		return ""
 	}
 	accepted, hasAccepted := m.acceptedHeads(p.Key.Consumer)[p.OrderingKey]
+	hasAccepted = hasAccepted && !m.isScheduledAfter(p.Key.Consumer, accepted, time.Now())
 	for _, r := range m.retriesOf(p.Key.Consumer) {
 		id := identities(r.key)[0]
 		switch row := m.rows[id]; {

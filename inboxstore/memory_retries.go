@@ -55,6 +55,13 @@ func (m *Memory) acceptedHeads(consumer string) map[string]int64 {
 	return heads
 }
 
+// isScheduledAfter reports whether the accepted message in row seq has never been claimed and is due
+// after t. The caller holds the lock.
+func (m *Memory) isScheduledAfter(consumer string, seq int64, t time.Time) bool {
+	row, err := m.queues[consumer].Read(context.Background(), seq)
+	return err == nil && row.Attempt == 0 && row.Envelope.DueAt.After(t)
+}
+
 // memoryRetries is the retryQueue of a Memory.
 type memoryRetries struct {
 	store           *Memory
@@ -84,12 +91,15 @@ func (q memoryRetries) Claim(_ context.Context, request outboxstore.ClaimRequest
 	}
 	now, heads, size := time.Now(), q.store.acceptedHeads(q.consumer), int64(0)
 	for _, r := range q.store.retriesOf(q.consumer) {
-		head, found := heads[r.orderingKey]
+		head, blocked := heads[r.orderingKey]
+		if blocked && head > 0 { // see and_in_order in stored.sql
+			blocked = head <= r.after && r.receipt == "" && !q.store.isScheduledAfter(q.consumer, head, r.due)
+		}
 		if r.orderingKey != "" {
 			heads[r.orderingKey] = 0 // blocks later messages with this ordering key
 		}
 		due := !r.due.After(now) || r.orderingKey != "" && r.claims <= r.attempts && q.store.rows[identities(r.key)[0]].taken()
-		if found && head <= r.after || !due || r.receipt != "" && r.until.After(now) || !matchesTopic(q.topic, r.topic) {
+		if blocked || !due || r.receipt != "" && r.until.After(now) || !matchesTopic(q.topic, r.topic) {
 			continue
 		}
 		r.receipt, r.until = rand.Text(), now.Add(request.Lease)

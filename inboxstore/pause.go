@@ -29,7 +29,7 @@ func (s *Store) Resume(ctx context.Context, consumer string) (changed bool, err 
 	if err := checkPause(s.Validate(), consumer); err != nil {
 		return false, err
 	}
-	if changed, err = s.optional.pauses.Resume(ctx, consumer); err != nil {
+	if changed, err = s.resume(ctx, consumer); err != nil {
 		return false, fmt.Errorf("inboxstore: resume consumer: %w", err)
 	}
 	return changed, nil
@@ -60,7 +60,7 @@ func (m *Memory) Resume(ctx context.Context, consumer string) (changed bool, err
 	if err := checkPause(m.Validate(), consumer); err != nil {
 		return false, err
 	}
-	return m.pauses.Resume(ctx, consumer)
+	return m.resume(ctx, consumer)
 }
 
 // Pauses is like [Store.Pauses].

@@ -14,6 +14,7 @@ type optionalFeatures struct {
 	pauses  *pauses.Table
 	cancel  *optional.Feature
 	erase   *optional.Feature
+	grace   *optional.Feature
 	sweeper *optional.Sweeper
 }
 
@@ -24,6 +25,7 @@ func newOptionalFeatures(work *uow.UnitOfWork) optionalFeatures {
 		pauses:  pauses.NewTable(work, optional.Inbox),
 		cancel:  optional.New(work, "inbox_cancel.sql"),
 		erase:   optional.New(work, "inbox_erase.sql"),
+		grace:   optional.New(work, "failures.sql"),
 		sweeper: new(optional.Sweeper),
 	}
 }

@@ -138,7 +138,7 @@ type turn struct {
 	// [delivery.Hold]. The blocked field then reports whether the inbox still has an unprocessed
 	// message with this message's ordering key.
 	ordered bool
-	began   time.Time // set only if ordered is set
+	began   time.Time // set only if the message has an ordering key
 	blocked func(context.Context) bool
 }
 
@@ -194,10 +194,11 @@ func (t *turn) setPolicy() {
 		p.MaxAttempts = t.cfg.Max
 	}
 	if hold := t.record.Delivery.Hold; hold.Key != "" && !p.Aside && t.postponer != nil {
-		t.ordered, t.began = true, time.Now()
+		t.ordered = true
 		p.Aside, p.OrderingKey = !hold.Unacked, cmp.Or(p.OrderingKey, hold.Key)
 	}
-	t.policy, t.record.Details.OrderingKey = p, p.OrderingKey
+	t.policy = p
+	t.setLane()
 }
 
 // errDue tells handle that a failed delivery has waited out its backoff in the process, so the

@@ -37,14 +37,15 @@ type Postponer interface {
 // behind stores the message for later delivery if the inbox holds an earlier, unprocessed message
 // with the same ordering key. See [Postponer.Behind] for the results.
 func (t *turn) behind() (kept, waits bool, err error) {
+	backlog := t.record.Details.OrderingKey != t.policy.OrderingKey
+	defer func() { t.record.Details.OrderingKey = t.policy.OrderingKey }() // a failed message leaves the backlog
 	overdue := t.record.Delivery.Stored == nil && t.overdue.has(t.record.Key.MessageID)
-	if t.policy.OrderingKey == "" && !overdue && !t.record.Delivery.KeepIdentical || !t.canQueue() {
+	if t.record.Details.OrderingKey == "" && !overdue && !t.record.Delivery.KeepIdentical || !t.canQueue() {
 		return false, false, nil
 	}
-	how, line := delivery.Queueing{KeepFirst: t.ordered, KeepStored: overdue}, logOrderingLookupFailed
-	if t.ordered {
-		how.Blocked = &t.blocked
-	}
+	var lane delivery.Lane
+	how := delivery.Queueing{KeepFirst: t.ordered || backlog, KeepStored: overdue, Blocked: &t.blocked, Lane: &lane}
+	line := logOrderingLookupFailed
 	implicit := t.ordered && t.policy.OrderingKey == t.record.Delivery.Hold.Key
 	if implicit || t.policy.OrderingKey == "" { // the application has set no ordering key
 		line = logDatabaseUnavailable
@@ -73,8 +74,14 @@ func (t *turn) behind() (kept, waits bool, err error) {
 	}
 	if overdue {
 		t.overdue.note(t.record.Key.MessageID, false)
-	} else if kept && implicit {
+	} else if kept && (implicit || backlog || lane.Merged) {
 		t.delayAck()
+	}
+	if backlog && lane.Empty {
+		t.record.Delivery.Hold.Backlog.SetPending(false)
+	}
+	if !t.ordered {
+		t.blocked = nil // a failure does not delay the ack
 	}
 	return kept, waits, err
 }

@@ -131,7 +131,7 @@ func Chain(cfg ChainConfig) ([]message.HandlerMiddleware, error) {
 		logRetryQueueUnsupported.Log(cfg.Logger, nil)
 	}
 	cfg.warnOfSkippedDeadHook()
-	begin := beginDelivery(cfg.Consumer, &chainHook{cfg.OnDead, cfg.Transaction.SpareConnections})
+	begin := beginDelivery(cfg.Consumer, &chainHook{cfg.OnDead, cfg.Transaction.SpareConnections}, cfg.backlogs())
 	cfg.Consumer = deliveryConsumer
 	if cfg.Transaction.Consumer == nil {
 		cfg.Transaction.Consumer = deliveryConsumer
@@ -169,7 +169,7 @@ func Chain(cfg ChainConfig) ([]message.HandlerMiddleware, error) {
 // message from an inbox subscriber keeps the consumer name that it was stored under, even though
 // the receiving handler has another name. Deduplicating it under the handler's name would miss its
 // inbox row, so it could be processed twice.
-func beginDelivery(configured func(*message.Message) string, onDead *chainHook) message.HandlerMiddleware {
+func beginDelivery(configured func(*message.Message) string, onDead *chainHook, backlogs *chainBacklogs) message.HandlerMiddleware {
 	return func(next message.HandlerFunc) message.HandlerFunc {
 		return func(msg *message.Message) ([]*message.Message, error) {
 			ctx := msg.Context()
@@ -184,7 +184,7 @@ func beginDelivery(configured func(*message.Message) string, onDead *chainHook) 
 			if onDead.hook != nil {
 				route.Handler = onDead
 			}
-			delivery.Begin(msg, delivery.Pipeline{Route: route, HasInbox: true})
+			delivery.Begin(msg, delivery.Pipeline{Route: route, HasInbox: true, Hold: backlogs.hold(msg)})
 			return next(msg)
 		}
 	}

@@ -45,7 +45,7 @@ func (m *Memory) Claim(ctx context.Context, request ClaimRequest) ([]Claimed, er
 }
 
 // due returns the rows that can be leased, in claim order. The caller must hold m.mu.
-func (m *Memory) due(now time.Time, perKey int, limits map[string]int64, filter storage.TopicFilter) []*memoryRow {
+func (m *Memory) due(now time.Time, perKey int, limits map[string]storage.ClaimLimit, filter storage.TopicFilter) []*memoryRow {
 	var open []*memoryRow
 	for _, row := range m.rows {
 		// Include leased rows even while a handler's open transaction has locked them. They cannot
@@ -68,7 +68,8 @@ func (m *Memory) due(now time.Time, perKey int, limits map[string]int64, filter 
 		free := row.state == Pending && !row.due.After(now) || row.state == Leased && row.until.Before(now)
 		key := row.envelope.OrderingKey
 		limit, limited := limits[key]
-		free = free && row.staged == nil && row.lock == nil && (!limited || row.seq <= limit) && filter.Selects(row.envelope.Topic)
+		withinLimit := !limited || row.seq <= limit.Seq && (row.attempt > 0 || !row.due.After(limit.Due))
+		free = free && row.staged == nil && row.lock == nil && withinLimit && filter.Selects(row.envelope.Topic)
 		if key == "" {
 			if free {
 				due, since[row.seq] = append(due, row), row.due

@@ -13,10 +13,46 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/transport"
 )
 
-// hold returns the settings with which a failed message from the broker is stored in the retry
+// hold returns the settings with which the retry queue keeps the order of messages from the broker.
+func (s *subscription) hold(msg *message.Message) delivery.Hold {
+	p, hold := &s.plan, s.orderedHold(msg)
+	if _, partitioned := transport.Partition(msg.Context()); partitioned {
+		return hold
+	}
+	// An ordered subscription with OrderingKey uses both kinds of keys, so it must not merge them.
+	if ordered, keyed := hold.Key != "", p.spec.cfg.OrderingKey != nil; ordered != keyed {
+		hold.TopicKey = cmp.Or(hold.Key, storableKey(rowformat.ImplicitOrderingKey("topic "+p.spec.topic)))
+	}
+	if hold.Key == "" && p.spec.cfg.Joiner == nil {
+		hold.AckDelay, hold.Backlog = p.ackDelay(), s.pausedBacklog(msg)
+	}
+	return hold
+}
+
+// pausedBacklog returns the backlog that a pause creates in the inbox, or nil if the subscription
+// stores no paused messages or has no order to keep.
+func (s *subscription) pausedBacklog(msg *message.Message) *delivery.Backlog {
+	p, b := &s.plan, &s.backlog
+	if !p.receivesStored || s.router.store.pauses == nil || p.onBackoff == failHold || p.transport.Concurrent || p.transport.KeepsBacklog() {
+		return nil
+	}
+	if p.transport.InFlight != 1 {
+		b.Observe(msg)
+	}
+	if b.Pending() && transport.HasOwnValues(msg.Context(), s.ctx) { // such messages are never stored
+		b.SetPending(false)
+	}
+	return b
+}
+
+func (p *plan) ackDelay() time.Duration {
+	return min(cmp.Or(p.transport.HoldLimit, transport.ShortHold), transport.ShortHold)
+}
+
+// orderedHold returns the settings with which a failed message from the broker is stored in the retry
 // queue, and later messages are stored behind it. It returns the zero value if the subscription
 // does not preserve the order in this way.
-func (s *subscription) hold(msg *message.Message) delivery.Hold {
+func (s *subscription) orderedHold(msg *message.Message) delivery.Hold {
 	p, rescues := &s.plan, s.rescued.Load() != nil
 	// A non-zero Hold makes every message check the retry queue on a second database connection. A
 	// handler that joins its subscriber's transaction (Joiner) may have only one connection.
@@ -44,7 +80,7 @@ func (s *subscription) hold(msg *message.Message) delivery.Hold {
 	}
 	return delivery.Hold{
 		Key:      storableKey(rowformat.ImplicitOrderingKey(scope)),
-		AckDelay: min(cmp.Or(p.transport.HoldLimit, transport.ShortHold), transport.ShortHold),
+		AckDelay: p.ackDelay(),
 		Unacked:  unacked,
 	}
 }

@@ -37,6 +37,8 @@ type subscription struct {
 	label  string       // names the handler in health errors
 	broker *brokerCheck // nil if the subscriber cannot be checked
 
+	backlog delivery.Backlog // see pausedBacklog
+
 	previous  *message.Message // see detectConcurrency
 	inFlight  []passed         // can include settled messages
 	unsettled int              // the length of inFlight after its last compaction

@@ -52,7 +52,7 @@ WITH looked AS (
     SELECT consumer, message_id FROM inbox_failures FORCE INDEX (inbox_failures_age)
     WHERE last_failed_at <= {now} - $4 ORDER BY last_failed_at DESC LIMIT $5
 )
-SELECT 0, o.consumer, o.topic, o.message_id, o.last_error, o.first_failed_at, o.last_failed_at AS at
+SELECT 0, o.consumer, o.topic, o.message_id, o.last_error, LEAST(o.first_failed_at, o.last_failed_at), o.last_failed_at AS at
 FROM looked AS g STRAIGHT_JOIN inbox_failures AS o FORCE INDEX (PRIMARY) ON o.consumer = g.consumer AND o.message_id = g.message_id
 WHERE {asked} AND NOT ({taken o.consumer, o.message_id} <=> 'p')
 UNION ALL {more}
@@ -91,3 +91,10 @@ UNION ALL SELECT 0, '', '', NULL, 1, NULL FROM dead HAVING COUNT(*) = $4
 UNION ALL SELECT 0, '', '', NULL, 0, NULL FROM free HAVING COUNT(*) = $4
 UNION ALL SELECT 0, '', '', NULL, 0, NULL FROM keyed HAVING COUNT(*) = $4
 ORDER BY at DESC, seq;
+
+-- Moves the first failure of each of a consumer's messages forward by the length of a pause that ends
+-- now, so that the pause does not count toward the message's grace period.
+--
+-- Arguments: $1 consumer, $2 start of the pause, in microseconds since the Unix epoch.
+-- name: extend_grace
+UPDATE inbox_failures SET first_failed_at = LEAST({now}, first_failed_at + {now} - $2) WHERE consumer = $1;

@@ -62,11 +62,47 @@ WHERE o.seq = $1 AND o.receipt = $2 AND o.state = 'leased';
 --
 -- Arguments: $1 retry queue name, $2 ordering key.
 -- name: postponed
+{head};
+
+-- The body of postponed. If the first row in the main queue is scheduled and has never been claimed,
+-- that queue blocks no message from a broker.
+-- part: head
 SELECT message_id FROM (
     (SELECT seq, message_id FROM inbox_stored FORCE INDEX (inbox_stored_order) WHERE consumer = $1 AND lane = $2 ORDER BY seq LIMIT 1)
     UNION ALL
-    (SELECT seq, message_id FROM inbox_stored FORCE INDEX (inbox_stored_order) WHERE consumer = {owner $1} AND lane = $2 ORDER BY seq LIMIT 1)
-) AS heads ORDER BY seq LIMIT 1;
+    (SELECT seq, message_id FROM (
+         SELECT seq, message_id, attempt, due_at FROM inbox_stored FORCE INDEX (inbox_stored_order)
+         WHERE consumer = {owner $1} AND lane = $2 ORDER BY seq LIMIT 1) AS head
+     WHERE attempt > 0 OR due_at <= {now})
+) AS heads ORDER BY seq LIMIT 1
+
+-- The rows of the topic $3 in the retry queue $1 whose ordering key meets the condition {1}.
+-- part: keyed
+SELECT seq FROM inbox_stored FORCE INDEX (inbox_stored_order) WHERE consumer = $1 AND {1} AND topic = $3
+
+-- Like postponed, but returns '' instead of no row. The second column reports whether the retry queue
+-- has rows of the topic that were stored with other ordering settings. If $2 is the topic's key, these
+-- are the rows with any other key. Otherwise they are the rows with the topic's key.
+--
+-- Arguments: $1 retry queue name, $2 ordering key, $3 topic, $4 the topic's ordering key.
+-- name: topic_head
+SELECT COALESCE(({head}), ''),
+       CASE WHEN CAST($2 AS BINARY) = CAST($4 AS BINARY) THEN COALESCE(({keyed lane < $4} LIMIT 1), ({keyed lane > $4} LIMIT 1))
+            ELSE ({keyed lane = $4} LIMIT 1) END IS NOT NULL;
+
+-- Gives the topic's ordering key to all rows of the topic in a retry queue that have another key.
+--
+-- Arguments: $1 retry queue name, $2 the topic's ordering key, $3 topic.
+-- name: merge_keys
+{whole} SELECT JSON_ARRAYAGG(seq) INTO @inbox_held FROM (({keyed lane < $2}) UNION ALL ({keyed lane > $2})) AS keyed;
+UPDATE {seqs @inbox_held} {row inbox_stored} SET o.ordering_key = $2, o.lane = $2 WHERE o.lane IS NOT NULL;
+
+-- Removes a message's ordering key if it is the key of a paused backlog.
+--
+-- Arguments: $1 retry queue name, $2 message ID, $3 prefix of such keys.
+-- name: leave_backlog
+SELECT MAX(seq) INTO @inbox_held FROM inbox_stored FORCE INDEX (inbox_stored_id) WHERE consumer = $1 AND message_id = $2;
+UPDATE inbox_stored SET ordering_key = NULL, lane = NULL WHERE seq = @inbox_held AND LEFT(lane, LENGTH($3)) = $3;
 
 -- Stores a message in a retry queue, behind the unfinished messages of its ordering key. It changes
 -- nothing if the queue already has the message ID.

@@ -26,13 +26,19 @@ consumer,
 -- part: dead
 AND {taken o.consumer, o.message_id} IS NULL
 
--- Preserves message order across a consumer's two queues, the main queue and the retry queue. The
--- row {1} cannot be claimed while the other queue has an earlier unfinished row with the same
--- ordering key.
+-- Preserves message order across a consumer's two queues, the main queue and the retry queue. It
+-- compares the row {1} with the first unfinished row e of its ordering key in the other queue:
+--   - The row that was stored first goes first.
+--   - The exception is a row of the main queue that has never been claimed and is due after the other
+--     row. It was scheduled, so it goes second.
+--   - A leased row of the retry queue stays first, even if the due times have changed since its claim.
 -- part: and_in_order
-AND ((IF(NOT EXISTS (SELECT 1 FROM inbox_stored AS a FORCE INDEX (inbox_stored_order) WHERE a.consumer = {other_queue $11} AND a.lane >= ''), NULL,
-      (SELECT e.seq FROM inbox_stored AS e FORCE INDEX (inbox_stored_order) WHERE e.consumer = {other_queue $11} AND e.lane = {1}.lane
-       ORDER BY e.consumer, e.lane, e.seq LIMIT 1)) < {1}.seq) IS NOT TRUE)
+AND (IF(NOT EXISTS (SELECT 1 FROM inbox_stored AS a FORCE INDEX (inbox_stored_order) WHERE a.consumer = {other_queue $11} AND a.lane >= ''), NULL,
+      (SELECT IF({is_retry_queue $11},
+                 e.seq < {1}.seq AND {1}.state <> 'leased' AND (e.attempt > 0 OR e.due_at <= {1}.due_at),
+                 e.seq < {1}.seq OR e.state = 'leased' OR {1}.attempt = 0 AND {1}.due_at > e.due_at)
+       FROM inbox_stored AS e FORCE INDEX (inbox_stored_order) WHERE e.consumer = {other_queue $11} AND e.lane = {1}.lane
+       ORDER BY e.seq LIMIT 1)) IS NOT TRUE)
 
 -- Lets the row {1} of a retry queue be claimed before its backoff ends, if another delivery of the
 -- same message ID has since been processed or accepted. The claimed row is then skipped as a

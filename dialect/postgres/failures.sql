@@ -46,7 +46,7 @@ WITH looked AS MATERIALIZED (
     SELECT consumer, topic, message_id, last_error, first_failed_at, last_failed_at FROM inbox_failures
     WHERE last_failed_at <= now() - $4::bigint * interval '1 microsecond' ORDER BY last_failed_at DESC LIMIT $5::int
 )
-SELECT 0::bigint, o.consumer, o.topic, o.message_id, o.last_error, (extract(epoch FROM o.first_failed_at) * 1000000)::bigint, (extract(epoch FROM o.last_failed_at) * 1000000)::bigint AS at
+SELECT 0::bigint, o.consumer, o.topic, o.message_id, o.last_error, (extract(epoch FROM least(o.first_failed_at, o.last_failed_at)) * 1000000)::bigint, (extract(epoch FROM o.last_failed_at) * 1000000)::bigint AS at
 FROM looked AS o
 WHERE ($1::text = '' OR o.consumer = $1::text) AND ($2::text = '' OR o.topic = $2::text) AND ($3::text = '' OR strpos(o.last_error, $3::text) > 0)
   AND NOT EXISTS (SELECT FROM inbox_messages AS m WHERE m.consumer = o.consumer AND m.message_id = o.message_id AND m.state = 'p' OFFSET 0)
@@ -91,3 +91,12 @@ SELECT 0, '', '', NULL, true, NULL WHERE (SELECT count(*) FROM dead) >= $4::int
 UNION ALL
 SELECT 0, '', '', NULL, false, NULL WHERE greatest((SELECT count(*) FROM free), (SELECT count(*) FROM keyed)) >= $4::int
 ORDER BY at DESC, 1;
+
+-- Moves the first failure of each of a consumer's messages forward by the length of a pause that ends
+-- now, so that the pause does not count toward the message's grace period.
+--
+-- Arguments: $1 consumer, $2 start of the pause, in microseconds since the Unix epoch.
+-- name: extend_grace
+UPDATE inbox_failures
+SET first_failed_at = least(now(), first_failed_at + (now() - (timestamptz 'epoch' + $2::bigint * interval '1 microsecond')))
+WHERE consumer = $1::text;

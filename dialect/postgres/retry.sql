@@ -61,15 +61,54 @@ RETURNING seq;
 -- The key is compared with >= and <= instead of =, which keeps the planner on the ordering key
 -- index.
 -- name: postponed
+{head};
+
+-- The body of postponed. If the first row in the main queue is scheduled and has never been claimed,
+-- that queue blocks no message from a broker.
+-- part: head
 SELECT message_id FROM (
     SELECT * FROM (SELECT seq, message_id FROM inbox_stored
                    WHERE consumer = $1::text AND ordering_key >= $2::text AND ordering_key <= $2::text AND state IN ('accepted', 'leased')
                    ORDER BY ordering_key, seq LIMIT 1) AS head
     UNION ALL
-    SELECT * FROM (SELECT seq, message_id FROM inbox_stored
-                   WHERE consumer = {owner $1::text} AND ordering_key >= $2::text AND ordering_key <= $2::text AND state IN ('accepted', 'leased')
-                   ORDER BY ordering_key, seq LIMIT 1) AS head
-) AS heads ORDER BY seq LIMIT 1;
+    SELECT seq, message_id FROM (
+        SELECT seq, message_id, attempt, due_at FROM inbox_stored
+        WHERE consumer = {owner $1::text} AND ordering_key >= $2::text AND ordering_key <= $2::text AND state IN ('accepted', 'leased')
+        ORDER BY ordering_key, seq LIMIT 1) AS head
+    WHERE attempt > 0 OR due_at <= now()
+) AS heads ORDER BY seq LIMIT 1
+
+-- The rows of the topic $3 in the retry queue $1 whose ordering key meets the condition {1}.
+-- part: keyed
+SELECT seq FROM inbox_stored
+WHERE consumer = $1::text AND {1} AND topic = $3::text AND state IN ('accepted', 'leased')
+ORDER BY ordering_key, seq
+
+-- Like postponed, but returns '' instead of no row. The second column reports whether the retry queue
+-- has rows of the topic that were stored with other ordering settings. If $2 is the topic's key, these
+-- are the rows with any other key. Otherwise they are the rows with the topic's key.
+--
+-- Arguments: $1 retry queue name, $2 ordering key, $3 topic, $4 the topic's ordering key.
+-- name: topic_head
+SELECT coalesce(({head}), ''),
+       CASE WHEN $2::text = $4::text
+            THEN coalesce(({keyed ordering_key < $4::text} LIMIT 1), ({keyed ordering_key > $4::text} LIMIT 1))
+            ELSE ({keyed ordering_key >= $4::text AND ordering_key <= $4::text} LIMIT 1) END IS NOT NULL;
+
+-- Gives the topic's ordering key to all rows of the topic in a retry queue that have another key.
+--
+-- Arguments: $1 retry queue name, $2 the topic's ordering key, $3 topic.
+-- name: merge_keys
+UPDATE inbox_stored SET ordering_key = $2::text
+WHERE seq = ANY (ARRAY({keyed ordering_key < $2::text}) || ARRAY({keyed ordering_key > $2::text}))
+  AND finished_at IS NULL AND ordering_key IS NOT NULL;
+
+-- Removes a message's ordering key if it is the key of a paused backlog.
+--
+-- Arguments: $1 retry queue name, $2 message ID, $3 prefix of such keys.
+-- name: leave_backlog
+UPDATE inbox_stored SET ordering_key = NULL
+WHERE consumer = $1::text AND message_id = $2::text AND left(ordering_key, length($3::text)) = $3::text;
 
 -- Stores a message in a retry queue, behind the unfinished messages of its ordering key. It changes
 -- nothing if the queue already has the message ID.

@@ -141,15 +141,22 @@ SELECT set_config('jit', 'off', true), set_config('plan_cache_mode', 'force_gene
        set_config('enable_seqscan', 'off', true), set_config('enable_bitmapscan', 'off', true),
        set_config('enable_sort', 'off', true);
 
--- Preserves message order across a consumer's two queues, the main queue and the retry queue. The
--- row {1} cannot be claimed while the other queue has an earlier unfinished row with the same
--- ordering key. The key is compared with >= and <= instead of =, which keeps the planner on the
--- ordering key index.
+-- Preserves message order across a consumer's two queues, the main queue and the retry queue. It
+-- compares the row {1} with the first unfinished row e of its ordering key in the other queue:
+--   - The row that was stored first goes first.
+--   - The exception is a row of the main queue that has never been claimed and is due after the other
+--     row. It was scheduled, so it goes second.
+--   - A leased row of the retry queue stays first, even if the due times have changed since its claim.
+--
+-- The key is compared with >= and <= instead of =, which keeps the planner on the ordering key index.
 -- part: and_in_order
-AND ((SELECT e.seq FROM inbox_stored AS e
+AND ((SELECT CASE WHEN {is_retry_queue $11::text}
+                  THEN e.seq < {1}.seq AND {1}.state <> 'leased' AND (e.attempt > 0 OR e.due_at <= {1}.due_at)
+                  ELSE e.seq < {1}.seq OR e.state = 'leased' OR {1}.attempt = 0 AND {1}.due_at > e.due_at END
+      FROM inbox_stored AS e
       WHERE e.consumer = {other_queue $11::text} AND e.state IN ('accepted', 'leased')
         AND e.ordering_key >= {1}.ordering_key AND e.ordering_key <= {1}.ordering_key
-      ORDER BY e.ordering_key, e.seq LIMIT 1) < {1}.seq) IS NOT TRUE
+      ORDER BY e.ordering_key, e.seq LIMIT 1) IS NOT TRUE)
 
 -- Lets the row {1} of a retry queue be claimed before its backoff ends, if another delivery of the
 -- same message ID has since been processed or accepted. The claimed row is then skipped as a

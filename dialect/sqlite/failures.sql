@@ -46,7 +46,7 @@ WITH looked AS MATERIALIZED (
     SELECT consumer, topic, message_id, last_error, first_failed_at, last_failed_at FROM inbox_failures
     WHERE last_failed_at <= CAST(unixepoch('subsec') * 1000000 AS INTEGER) - ?4 ORDER BY last_failed_at DESC LIMIT ?5
 )
-SELECT 0, o.consumer, o.topic, o.message_id, o.last_error, o.first_failed_at, o.last_failed_at AS at
+SELECT 0, o.consumer, o.topic, o.message_id, o.last_error, min(o.first_failed_at, o.last_failed_at), o.last_failed_at AS at
 FROM looked AS o
 WHERE (?1 = '' OR o.consumer = ?1) AND (?2 = '' OR o.topic = ?2) AND (?3 = '' OR instr(o.last_error, ?3) > 0)
   AND NOT EXISTS (SELECT 1 FROM inbox_messages AS m WHERE m.consumer = o.consumer AND m.message_id = o.message_id AND m.state = 'p')
@@ -91,3 +91,10 @@ SELECT 0, '', '', NULL, true, NULL WHERE (SELECT count(*) FROM dead) >= ?4
 UNION ALL
 SELECT 0, '', '', NULL, false, NULL WHERE max((SELECT count(*) FROM free), (SELECT count(*) FROM keyed)) >= ?4
 ORDER BY at DESC, 1;
+
+-- Moves the first failure of each of a consumer's messages forward by the length of a pause that ends
+-- now, so that the pause does not count toward the message's grace period.
+--
+-- Arguments: ?1 consumer, ?2 start of the pause, in microseconds since the Unix epoch.
+-- name: extend_grace
+UPDATE inbox_failures SET first_failed_at = min({now}, first_failed_at + {now} - ?2) WHERE consumer = ?1;

@@ -56,15 +56,52 @@ RETURNING seq;
 --
 -- Arguments: ?1 retry queue name, ?2 ordering key.
 -- name: postponed
+{head};
+
+-- The body of postponed. If the first row in the main queue is scheduled and has never been claimed,
+-- that queue blocks no message from a broker.
+-- part: head
 SELECT message_id FROM (
     SELECT * FROM (SELECT seq, message_id FROM inbox_stored
                    WHERE consumer = ?1 AND ordering_key = ?2 AND state IN ('accepted', 'leased') AND ordering_key IS NOT NULL
                    ORDER BY ordering_key, seq LIMIT 1) AS head
     UNION ALL
-    SELECT * FROM (SELECT seq, message_id FROM inbox_stored
-                   WHERE consumer = {owner ?1} AND ordering_key = ?2 AND state IN ('accepted', 'leased') AND ordering_key IS NOT NULL
-                   ORDER BY ordering_key, seq LIMIT 1) AS head
-) AS heads ORDER BY seq LIMIT 1;
+    SELECT seq, message_id FROM (
+        SELECT seq, message_id, attempt, due_at FROM inbox_stored
+        WHERE consumer = {owner ?1} AND ordering_key = ?2 AND state IN ('accepted', 'leased') AND ordering_key IS NOT NULL
+        ORDER BY ordering_key, seq LIMIT 1) AS head
+    WHERE attempt > 0 OR due_at <= {now} OR due_at >= ''
+) AS heads ORDER BY seq LIMIT 1
+
+-- The rows of the topic ?3 in the retry queue ?1 whose ordering key meets the condition {1}.
+-- part: keyed
+SELECT seq FROM inbox_stored
+WHERE consumer = ?1 AND {1} AND topic = ?3 AND state IN ('accepted', 'leased') AND ordering_key IS NOT NULL
+ORDER BY ordering_key, seq
+
+-- Like postponed, but returns '' instead of no row. The second column reports whether the retry queue
+-- has rows of the topic that were stored with other ordering settings. If ?2 is the topic's key, these
+-- are the rows with any other key. Otherwise they are the rows with the topic's key.
+--
+-- Arguments: ?1 retry queue name, ?2 ordering key, ?3 topic, ?4 the topic's ordering key.
+-- name: topic_head
+SELECT coalesce(({head}), ''),
+       CASE WHEN ?2 = ?4 THEN coalesce(({keyed ordering_key < ?4} LIMIT 1), ({keyed ordering_key > ?4} LIMIT 1))
+            ELSE ({keyed ordering_key = ?4} LIMIT 1) END IS NOT NULL;
+
+-- Gives the topic's ordering key to all rows of the topic in a retry queue that have another key.
+--
+-- Arguments: ?1 retry queue name, ?2 the topic's ordering key, ?3 topic.
+-- name: merge_keys
+UPDATE inbox_stored SET ordering_key = ?2
+WHERE seq IN (SELECT * FROM ({keyed ordering_key < ?2}) UNION ALL SELECT * FROM ({keyed ordering_key > ?2}));
+
+-- Removes a message's ordering key if it is the key of a paused backlog.
+--
+-- Arguments: ?1 retry queue name, ?2 message ID, ?3 prefix of such keys.
+-- name: leave_backlog
+UPDATE inbox_stored SET ordering_key = NULL
+WHERE consumer = ?1 AND message_id = ?2 AND substr(ordering_key, 1, length(?3)) = ?3;
 
 -- Stores a message in a retry queue, behind the unfinished messages of its ordering key. It changes
 -- nothing if the queue already has the message ID.

@@ -98,13 +98,20 @@ WHERE NOT EXISTS (SELECT 1 FROM inbox_messages AS i WHERE i.consumer = ?2 AND i.
   AND NOT EXISTS (SELECT 1 FROM inbox_messages AS i
                   WHERE i.consumer = ?2 AND i.tenant_id = g.value ->> 'tenant' AND i.idempotency_key = g.value ->> 'key');
 
--- Preserves message order across a consumer's two queues, the main queue and the retry queue. The
--- row {1} cannot be claimed while the other queue has an earlier unfinished row with the same
--- ordering key.
+-- Preserves message order across a consumer's two queues, the main queue and the retry queue. It
+-- compares the row {1} with the first unfinished row e of its ordering key in the other queue:
+--   - The row that was stored first goes first.
+--   - The exception is a row of the main queue that has never been claimed and is due after the other
+--     row. It was scheduled, so it goes second.
+--   - A leased row of the retry queue stays first, even if the due times have changed since its claim.
 -- part: and_in_order
-AND NOT EXISTS (SELECT 1 FROM inbox_stored AS e
-                WHERE e.consumer = {other_queue ?11} AND e.state IN ('accepted', 'leased') AND e.ordering_key IS NOT NULL
-                  AND e.ordering_key = {1}.ordering_key AND e.seq < {1}.seq)
+AND ((SELECT CASE WHEN {is_retry_queue ?11}
+                  THEN e.seq < {1}.seq AND {1}.state <> 'leased' AND (e.attempt > 0 OR e.due_at <= {1}.due_at OR e.due_at >= '')
+                  ELSE e.seq < {1}.seq OR e.state = 'leased' OR {1}.attempt = 0 AND {1}.due_at > e.due_at AND {1}.due_at < '' END
+      FROM inbox_stored AS e
+      WHERE e.consumer = {other_queue ?11} AND e.state IN ('accepted', 'leased') AND e.ordering_key IS NOT NULL
+        AND e.ordering_key = {1}.ordering_key
+      ORDER BY e.seq LIMIT 1) IS NOT TRUE)
 
 -- Lets the row {1} of a retry queue be claimed before its backoff ends, if another delivery of the
 -- same message ID has since been processed or accepted. The claimed row is then skipped as a

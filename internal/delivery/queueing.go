@@ -20,6 +20,11 @@ type Hold struct {
 	// Unacked keeps a failed message, or one that must wait for an earlier message, unacked in the
 	// broker instead of storing it. A message near the broker's delivery limit is still stored.
 	Unacked bool
+	// TopicKey is the Key that the subscription has, or would have, if it delivers one message at a time
+	// without the application's ordering keys. See [Details.TopicKey].
+	TopicKey string
+	// Backlog is set instead of Key if messages arrive one at a time but may overtake a failed message.
+	Backlog *Backlog
 }
 
 // Queueing holds options for the inbox store's Behind method, which stores a message behind an
@@ -48,6 +53,8 @@ type Queueing struct {
 	// Blocked is an optional output. Behind sets *Blocked to a function that reports whether the
 	// inbox still has an unprocessed message with this message's ordering key.
 	Blocked *func(context.Context) bool
+	// Lane is an optional output.
+	Lane *Lane
 }
 
 // ErrIDTaken reports that the row with a message's ID must not be replaced; see identity.Compare.

@@ -20,6 +20,9 @@ var ErrDuplicate = fmt.Errorf("%w, or the message is already processed or was st
 type Details struct {
 	rowformat.Origin
 	UUID, OrderingKey string
+	// TopicKey, if set, makes Behind keep the order of messages that were stored with other ordering
+	// settings. If TopicKey is in use besides the application's keys, all these messages get TopicKey.
+	TopicKey string
 	// Grace is a period that starts at the message's first failure. If the failure being recorded
 	// falls within it, the message's attempt count is not incremented.
 	Grace time.Duration

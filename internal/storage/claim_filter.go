@@ -1,6 +1,9 @@
 package storage
 
-import "context"
+import (
+	"context"
+	"time"
+)
 
 type (
 	topicKey  struct{}
@@ -24,14 +27,22 @@ func ClaimTopic(ctx context.Context) string {
 	return topic
 }
 
+// ClaimLimit restricts the rows of an ordering key that may be leased.
+type ClaimLimit struct {
+	// Seq is the highest row number.
+	Seq int64
+	// Due is the latest due time of a row that has never been claimed.
+	Due time.Time
+}
+
 // WithClaimLimits returns a context that restricts which rows an in-memory queue's Claim method
-// leases. limits maps an ordering key to the highest row number that may be leased for that key.
-func WithClaimLimits(ctx context.Context, limits map[string]int64) context.Context {
+// leases. limits is indexed by ordering key.
+func WithClaimLimits(ctx context.Context, limits map[string]ClaimLimit) context.Context {
 	return context.WithValue(ctx, limitsKey{}, limits)
 }
 
 // ClaimLimits returns the limits set by [WithClaimLimits], or nil.
-func ClaimLimits(ctx context.Context) map[string]int64 {
-	limits, _ := ctx.Value(limitsKey{}).(map[string]int64)
+func ClaimLimits(ctx context.Context) map[string]ClaimLimit {
+	limits, _ := ctx.Value(limitsKey{}).(map[string]ClaimLimit)
 	return limits
 }

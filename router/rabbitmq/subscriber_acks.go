@@ -148,6 +148,13 @@ func (a *acks) collect(late bool) (upTo uint64, single []uint64, left bool) {
 	return upTo, nil, len(behind) > 0
 }
 
+// idle reports whether every handed message has been acked or nacked.
+func (a *acks) idle() bool {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return len(a.open) == 0
+}
+
 // withhold stops sending acks until release is called. It returns the number of messages that the
 // broker has delivered and that are not yet acked.
 func (a *acks) withhold() (unacked int, release func()) {

@@ -119,7 +119,7 @@ func (c *consumer) run() error {
 	c.halt()
 	if why == nil {
 		c.stop()
-	} else if c.byKey() && errors.Is(why, errSuspended) {
+	} else if errors.Is(why, errSuspended) {
 		c.finishRunning()
 	}
 	close(c.gone)
@@ -142,13 +142,17 @@ func (c *consumer) handOver() error {
 	idle := time.NewTicker(pauses.Tick)
 	defer idle.Stop()
 	for c.suspend() {
-		if c.byKey() && !c.suspended.Load() && c.suspension.Active() {
-			c.sole = soleConsumer{} // any replica can be the first to resume
-			return errSuspended
+		deliveries := c.deliveries
+		if c.mustClose() && !c.channel.IsClosed() {
+			if c.byKey() || c.acks.idle() {
+				c.sole = soleConsumer{} // any replica can be the first to resume
+				return errSuspended
+			}
+			deliveries = nil // closing now would make the broker repeat the messages in flight
 		}
 		select {
 		case <-idle.C:
-		case d, open := <-c.deliveries:
+		case d, open := <-deliveries:
 			if !open && c.suspended.Load() {
 				if resumed, err := c.resume(); !resumed {
 					return err
@@ -193,8 +197,8 @@ func (c *consumer) passAll(deliveries []amqp.Delivery) bool {
 // widen restores the normal prefetch count, which was lowered to 1 after an undecodable message. It
 // restarts the consumer, because the broker applies a new prefetch count only to new consumers.
 func (c *consumer) widen() error {
-	if c.byKey() {
-		return errSuspended // only a new channel keeps the order
+	if !c.mayCancel() {
+		return errSuspended
 	}
 	for _, tag := range c.endConsuming() {
 		c.acks.giveBack(tag)
@@ -317,10 +321,10 @@ func (c *consumer) stop() {
 	// immediately redeliver them to this consumer, which can count toward the queue's delivery
 	// limit.
 	//
-	// An ordered subscription skips both steps, because closing the channel later does both
-	// atomically. On a queue with a single active consumer, canceling first would let the standby
-	// consumer receive the next message before the current one is requeued.
-	if !c.inOrder() && !c.byKey() {
+	// Other subscriptions skip both steps, because closing the channel later does both atomically.
+	// On a queue with a single active consumer, canceling first would let the standby consumer
+	// receive the next message before the current one is requeued.
+	if c.cancelsAtStop() {
 		for _, tag := range append(c.waiting, c.endConsuming()...) {
 			c.acks.giveBack(tag)
 		}
@@ -342,6 +346,9 @@ func (c *consumer) stop() {
 		// when run closes c.gone.
 	}
 }
+
+// cancelsAtStop reports whether [consumer.stop] cancels the consumer before the channel closes.
+func (c *consumer) cancelsAtStop() bool { return !c.inOrder() && c.mayCancel() }
 
 // endConsuming cancels the consumer at the broker and returns the tags of the prefetched messages.
 func (c *consumer) endConsuming() (waiting []uint64) {

@@ -110,9 +110,9 @@ func (c *consumer) fail(tag uint64, requeue bool) {
 	c.acks.reject(tag, requeue)
 }
 
-// returnsOnClose reports whether a message must be left for the channel's close to requeue. An
-// ordered consumer is not canceled when it stops, so it would receive a nacked message again.
-func (c *consumer) returnsOnClose() bool { return c.inOrder() && c.ending() }
+// returnsOnClose reports whether a message must be left for the channel's close to requeue. A
+// consumer that is not canceled when it stops would receive a nacked message again.
+func (c *consumer) returnsOnClose() bool { return !c.cancelsAtStop() && c.ending() }
 
 // refuse rejects a message that a custom marshaler cannot decode, when there is no router to store
 // it. The message is not requeued, because it would be redelivered in an endless loop.

@@ -9,8 +9,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/pauses"
 )
 
-// While its handler's consumer is paused, a subscription is suspended: it cancels its AMQP consumer
-// and keeps the channel open. The backlog then stays in the queue.
+// While its handler's consumer is paused, a subscription is suspended: it has a channel but no AMQP
+// consumer. The backlog then stays in the queue.
 
 // fillTimeout limits the wait for a full prefetch window, which a short queue never fills.
 const fillTimeout = time.Second
@@ -24,6 +24,23 @@ func (c SubscriberConfig) keepsBacklog() bool {
 	has := func(argument string) bool { return c.Queue.Arguments[argument] != nil }
 	dropsOverflow := (has("x-max-length") || has("x-max-length-bytes")) && c.Queue.Arguments["x-overflow"] != "reject-publish"
 	return !c.Queue.AutoDelete && !c.Queue.Exclusive && !has("x-expires") && !has("x-message-ttl") && !dropsOverflow
+}
+
+// mayCancel reports whether the subscription may cancel its AMQP consumer. Otherwise it must close
+// the channel, which counts as a delivery of each prefetched message.
+//
+// After a cancel, a classic queue of RabbitMQ 3.10 activates the standby of a single active consumer
+// without sending it the backlog, and crashes at the next publish. An ordered subscription is likely
+// to have a standby, even if a custom topology builder hides the queue's arguments.
+func (q *subscription) mayCancel() bool {
+	arguments := q.subscriber.cfg.Queue.Arguments
+	mayHaveStandby := q.inOrder() || arguments["x-single-active-consumer"] == true
+	return !q.byKey() && (!mayHaveStandby || arguments["x-queue-type"] == "quorum")
+}
+
+// mustClose reports whether c must close its channel, because the subscription is suspended.
+func (c *consumer) mustClose() bool {
+	return !c.mayCancel() && !c.suspended.Load() && c.suspension.Active()
 }
 
 // mustWait reports whether c must not start consuming yet.
@@ -51,7 +68,7 @@ func (c *consumer) startUnlessSuspended() error {
 // suspend cancels an unordered consumer if the subscription is suspended, and passes the prefetched
 // messages on. It returns false if the subscription ends first.
 func (c *consumer) suspend() bool {
-	if c.inOrder() || c.byKey() || c.suspended.Load() || !c.suspension.Active() {
+	if c.inOrder() || !c.mayCancel() || c.suspended.Load() || !c.suspension.Active() {
 		return true
 	}
 	c.suspended.Store(true)
@@ -84,7 +101,7 @@ func (c *consumer) receive(n int) (received []amqp.Delivery) {
 // an ack is the only safe one: the unacked message is finished, and it keeps the broker from sending
 // another. At any other time, a standby consumer could overtake a message that was sent to c.
 func (c *consumer) suspendBeforeAck() {
-	if c.inOrder() && c.suspension.Active() {
+	if c.inOrder() && c.mayCancel() && c.suspension.Active() {
 		defer c.connection.bound()()
 		c.suspended.Store(true)
 		_ = c.channel.Cancel(c.tag, false) // fails only if the channel is closed

@@ -129,7 +129,7 @@ func (m *machine) reschedule(t *rapid.T, commit bool) call {
 		if !m.request(t, r, name, commit, m.rescheduleOf(r, due)) {
 			return nil
 		}
-		r.scheduled, r.postponed = postpone, postpone
+		r.scheduled, r.postponed, r.timed = postpone, postpone, true
 		found := m.findings(r)
 		if slices.ContainsFunc(found, func(f inbox.Finding) bool { return time.Until(f.At) > 24*time.Hour }) != postpone {
 			return fmt.Errorf("due time: %s was rescheduled to %v, but its state is %v", r.id, due, found)
@@ -163,7 +163,7 @@ func (m *machine) cancelDuringDelivery(t *rapid.T) call {
 // advance makes a message due.
 func (m *machine) advance(r *record) call {
 	m.logf("advance %s", r.id)
-	r.scheduled = false
+	r.scheduled, r.timed = false, true
 	return func() error {
 		_, err := m.rescheduleOf(r, time.Now().Add(-time.Hour))(m.ctx)
 		return err

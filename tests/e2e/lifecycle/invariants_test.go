@@ -78,7 +78,7 @@ func (m *model) checkIdle(s snapshot) error {
 			if m.inMemory { // accepted messages and retries are numbered separately
 				ahead = !first.open || !second.open || first.position.from <= second.position.to
 			}
-			return head.backoff && ahead && m.sameQueue(first, second)
+			return head.backoff && ahead && m.sameQueue(first, second) && !m.mustYield(head, due, s)
 		}
 		if !due.backoff && !m.isPaused(m.record(due.id)) && !slices.ContainsFunc(queued, blocks) {
 			return fmt.Errorf("stuck: %s is due, but is not delivered", due.id)
@@ -123,7 +123,7 @@ func (m *model) keyReserved(r *record, s snapshot) bool {
 func (m *model) checkOrder(s snapshot) error {
 	for _, r := range m.records {
 		for _, earlier := range m.records {
-			if r.effectRun == 0 || !m.sameQueue(earlier, r) || earlier.position.to >= r.position.from {
+			if r.effectRun == 0 || !m.sameQueue(earlier, r) || earlier.position.to >= r.position.from || m.mayYield(earlier, r) {
 				continue
 			}
 			if earlier.effectRun > r.effectRun || earlier.queued && s.queued(earlier.id) && !m.duplicate(earlier) {

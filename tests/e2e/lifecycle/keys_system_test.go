@@ -60,6 +60,7 @@ type keyedSystem struct {
 	app      *keyedApplication
 	queue    string
 	replicas []system // only launch and stop are used
+	serial   [2]bool  // by replica: it has InFlight 1 and no OrderingKey
 }
 
 func newKeyedSystem(cfg keyedConfig, db *database, broker *keyedBroker) *keyedSystem {
@@ -113,6 +114,9 @@ func (s *keyedSystem) subscriber(replica int) (*rabbitmq.Subscriber, error) {
 		cfg.Queue.Arguments["x-queue-type"], cfg.Queue.Arguments["x-delivery-limit"] = "quorum", 1000
 	}
 	subscriber := rabbitmq.SubscriberConfig{Config: cfg, InFlight: s.cfg.InFlight}
+	if s.serial[replica] {
+		subscriber.InFlight = 1
+	}
 	if s.cfg.Rescues {
 		subscriber.DeliveryLimit = 4 // the queue's real limit stays high, so that the broker drops nothing
 	}
@@ -137,6 +141,9 @@ func (s *keyedSystem) startReplica(replica int) error {
 	cfg := router.SubscriberConfig{
 		OrderingKey: func(msg *message.Message) string { return strconv.Itoa(payloadOf(msg).Key) },
 		Retry:       router.Retry{Tries: 1, Pauses: []time.Duration{10 * time.Millisecond}, MaxAttempts: 1000},
+	}
+	if s.serial[replica] {
+		cfg.OrderingKey = nil
 	}
 	if s.cfg.Nacks {
 		cfg.Retry.Aside = router.Off

@@ -46,6 +46,7 @@ type keyedConfig struct {
 	Quorum   bool
 	Rescues  bool // a quorum queue's message is stored in the inbox after two deliveries
 	Nacks    bool // a failed message is nacked instead of stored in the retry queue
+	Switches bool // a restart switches the replica between parallel keys and one message at a time
 }
 
 // keyedMachine applies operations to the system, and checks its progress against the published messages.
@@ -58,6 +59,7 @@ type keyedMachine struct {
 	keys       []int // the ordering key of each message, in queue order
 	duplicates int
 	paused     bool
+	switched   bool // a replica has run without ordering keys
 	history    []string
 }
 
@@ -70,6 +72,7 @@ func newKeyedMachine(t *rapid.T, db *database, broker *keyedBroker, counts cover
 		Nacks:    oneIn(t, 2),
 	}}
 	m.cfg.Rescues = m.cfg.Quorum && oneIn(t, 2)
+	m.cfg.Switches = m.cfg.Replicas > 1 && oneIn(t, 2)
 	m.logf("config: %s", describe(m.cfg))
 	m.must(db.clear())
 	m.sys = newKeyedSystem(m.cfg, db, broker)
@@ -140,6 +143,10 @@ func (m *keyedMachine) restart(t *rapid.T) {
 	r, v := m.drawReplica(t), pick(t, succeed, fail)
 	m.record("restart", "replica", r, "whose handlers", v)
 	m.must(m.sys.stopReplica(r, v, func() { m.publish(t) }))
+	if m.cfg.Switches {
+		m.sys.serial[r], m.switched = !m.sys.serial[r], true
+		m.record("switch", "one at a time:", m.sys.serial[r])
+	}
 	m.must(m.sys.startReplica(r))
 }
 
@@ -214,10 +221,10 @@ func (m *keyedMachine) settle() {
 }
 
 // expectsAllKeys reports whether every key with an unfinished message must have a running handler.
-// A key may wait for a transaction that it shares, for the in-flight limit, or for the handlers of
-// a lost connection.
+// A key may wait for a transaction that it shares, for the in-flight limit, for the handlers of a
+// lost connection, or for messages that were stored without ordering keys.
 func (m *keyedMachine) expectsAllKeys(open []int, running []*keyedRun) bool {
-	return m.cfg.Mode != "shared" && m.cfg.Mode != "batch" && len(open)+m.duplicates <= m.cfg.InFlight &&
+	return !m.switched && m.cfg.Mode != "shared" && m.cfg.Mode != "batch" && len(open)+m.duplicates <= m.cfg.InFlight &&
 		!slices.ContainsFunc(running, func(r *keyedRun) bool { return r.disconnected })
 }
 

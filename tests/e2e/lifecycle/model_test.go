@@ -43,6 +43,7 @@ type record struct {
 	listed     bool // the last snapshot has an unfinished copy, which may be a duplicate
 	scheduled  bool // it must not run before an operation makes it due
 	postponed  bool // by the last Reschedule; RetryNow skips such a message unless it has failed
+	timed      bool // Accept or Reschedule has set its due time, which then decides its order among a broker's messages
 	canceled   bool // by Cancel or Erase, since the last purge
 	erased     bool // canceled by Erase, so a redelivery must not store its data again
 	position   span // when it joined the queue of its ordering key

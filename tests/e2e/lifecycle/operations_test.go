@@ -31,6 +31,9 @@ func (m *machine) step(t *rapid.T) {
 	if len(m.model.records) > 0 && m.model.pausedOutput == nil {
 		ops = append(ops, m.purge)
 	}
+	if m.cfg.OrderingKeys && !m.cfg.Chain && len(m.model.records) < maxEvents {
+		ops = append(ops, m.scheduleWithKey)
+	}
 	if len(m.last.dead) > 0 {
 		ops = append(ops, m.edit, m.discard)
 	}
@@ -143,7 +146,7 @@ func (m *machine) accept(r *record, due time.Time) call {
 	// After Service is set, a message handled under the bare name may be accepted and then skipped.
 	mustRefuse := known && m.cfg.Service == m.sys.app.cfg.Service
 	sequential := !m.overlapping
-	r.viaAccept = true
+	r.viaAccept, r.timed = true, r.timed || !due.IsZero()
 	m.model.arrive(r, m.overlapping || !r.accepted)
 	envelope := m.envelope(r, due)
 	return func() error {

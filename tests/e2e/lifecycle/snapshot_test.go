@@ -15,7 +15,8 @@ import (
 type row struct {
 	id      string
 	seq     int64
-	backoff bool // it is not due until RetryNow or Reschedule is called
+	backoff bool          // it is not due until RetryNow or Reschedule is called
+	found   inbox.Finding // set only in snapshot.pending
 }
 
 type rows []row
@@ -97,7 +98,7 @@ func (s *system) list(ctx context.Context, consumers []string, snap *snapshot) e
 		}
 		for _, w := range waiting {
 			if slices.Contains(consumers, w.Consumer) {
-				snap.waiting = append(snap.waiting, row{idOf(w.Envelope.Message), w.Seq, inBackoff(w.Envelope.DueAt)})
+				snap.waiting = append(snap.waiting, row{id: idOf(w.Envelope.Message), seq: w.Seq, backoff: inBackoff(w.Envelope.DueAt)})
 			}
 		}
 	}
@@ -127,7 +128,7 @@ func (s *system) find(ctx context.Context, consumer, id string, snap *snapshot) 
 		case inbox.StateRunning:
 			snap.busy = true
 		case inbox.StateAccepted, inbox.StateWaiting:
-			snap.pending = append(snap.pending, row{id, f.Seq, inBackoff(f.At)})
+			snap.pending = append(snap.pending, row{id, f.Seq, inBackoff(f.At), f})
 		}
 	}
 	return err

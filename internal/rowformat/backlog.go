@@ -1,0 +1,15 @@
+package rowformat
+
+import "strconv"
+
+// BacklogKeyPrefix starts every result of [BacklogKey].
+const BacklogKeyPrefix = "(paused backlog of "
+
+// BacklogKey returns the ordering key under which a pause stores the messages of a subscriber that
+// delivers one message at a time, but lets later messages overtake a failed one. A message loses
+// this key when it fails or is rescheduled.
+func BacklogKey(topic string) string {
+	const limit = 200 // every database can store the result
+	quoted := strconv.QuoteToASCII(topic)
+	return BacklogKeyPrefix + quoted[:min(len(quoted), limit)] + ")"
+}
