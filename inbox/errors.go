@@ -1,9 +1,13 @@
 package inbox
 
-import "errors"
+import (
+	"errors"
+	"slices"
+)
 
-// Transient errors, which are not caused by the message. They do not count as failed attempts and
-// do not make the message dead. The message is redelivered. See [Transient].
+// Transient errors, which are not caused by the message. If the library reports one for a delivery,
+// it does not count as a failed attempt, and the message is redelivered. If a handler returns one, it
+// counts like any other error. See [Transient].
 var (
 	// ErrInFlight is returned while another delivery of the message is being handled.
 	ErrInFlight = errors.New("inbox: another delivery of this message is being handled")
@@ -33,6 +37,27 @@ var (
 
 // Transient reports whether err is a temporary condition that the message did not cause:
 // [ErrInFlight], [ErrLeaseLost], [ErrInterrupted], [ErrStore] or [ErrPhantom].
+//
+// It returns false for such an error once a handler or an application's middleware has returned it to
+// the library, although [errors.Is] still matches. The error then describes a call that the application
+// has made, such as Erase, and not the delivery.
 func Transient(err error) bool {
-	return errors.Is(err, ErrInFlight) || errors.Is(err, ErrLeaseLost) || errors.Is(err, ErrInterrupted) || errors.Is(err, ErrStore) || errors.Is(err, ErrPhantom)
+	if !errors.Is(err, ErrInFlight) && !errors.Is(err, ErrLeaseLost) && !errors.Is(err, ErrInterrupted) && !errors.Is(err, ErrStore) && !errors.Is(err, ErrPhantom) {
+		return false
+	}
+	if !errors.As(err, new(counted)) {
+		return true
+	}
+	switch e := err.(type) { //nolint:errorlint // searches the tree outside counted errors
+	case counted:
+	case interface{ Unwrap() error }:
+		return Transient(e.Unwrap())
+	case interface{ Unwrap() []error }:
+		return slices.ContainsFunc(e.Unwrap(), Transient)
+	}
+	return false
 }
+
+// counted is an error that the application has returned to the library. Package internal/pipeline
+// implements it.
+type counted interface{ CountsAsAttempt() }

@@ -65,7 +65,7 @@ func (s *Store) Postpone(ctx context.Context, p inbox.Postponed, pause func(atte
 	}
 	r := newRecord(ctx, p)
 	err = s.write(ctx, func(ctx context.Context, text textFunc) (err error) {
-		if attempts, err = s.fail(ctx, failureOf(p), text); err != nil {
+		if attempts, err = s.countPostponed(ctx, p, text); err != nil {
 			return err
 		}
 		r.fail(p.Error, attempts)
@@ -86,7 +86,7 @@ func (s *Store) Postpone(ctx context.Context, p inbox.Postponed, pause func(atte
 			}
 			err = s.insert(ctx, r, wait, text)
 		}
-		if err != nil {
+		if err != nil || isUncounted(ctx) {
 			return err
 		}
 		return s.addAttempt(ctx, p.Key, text(r.lastError.String), attempts, nil)

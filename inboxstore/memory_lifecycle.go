@@ -27,7 +27,7 @@ func (m *Memory) Postpone(ctx context.Context, p inbox.Postponed, pause func(att
 	if err := m.requireOwnRow(held, newRecord(ctx, p)); err != nil { // Fail is not rolled back
 		return 0, 0, err
 	}
-	if attempts, err = m.Fail(ctx, failureOf(p)); err != nil {
+	if attempts, err = m.countPostponed(ctx, p); err != nil {
 		return 0, 0, err
 	}
 	if wait = pause(attempts); wait <= 0 {

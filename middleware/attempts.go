@@ -76,8 +76,9 @@ const countTimeout = 30 * time.Second
 // count survives restarts. After [AttemptsConfig.Max] failed deliveries, or after a [Permanent]
 // error, it stores the message as dead and acks the delivery. Place it outside [Retry].
 //
-// Errors for which [inbox.Transient] returns true are not counted. If the count cannot be written,
-// the delivery is nacked, so the message is not lost.
+// Errors for which [inbox.Transient] returns true are not counted. A message that its handler has
+// nacked backs off nevertheless. If the count cannot be written, the delivery is nacked, so the
+// message is not lost.
 //
 // A message whose ID or idempotency key cannot be stored is dead immediately. An invalid ID is
 // replaced with a generated ID that begins with "invalid-". If a delivery fails but the message is
@@ -111,6 +112,7 @@ type attempts struct {
 	// overdue has the IDs of failed messages whose ack came too late to reach the broker.
 	overdue failedBefore
 	unacked failureCounts
+	nacks   failureCounts // the uncounted failures that handlers have caused
 	// rescues limits the concurrent calls of [turn.rescue], which stores a message that is near the
 	// broker's delivery limit. Storing all prefetched messages concurrently would exhaust the
 	// database's connections.
@@ -145,7 +147,7 @@ type turn struct {
 // handle runs one delivery. If an earlier message with the same ordering key is unprocessed, it
 // stores the message for later. Otherwise it waits out any backoff and calls next, and calls next
 // again after a failure whose backoff ends during this delivery.
-func (a *attempts) handle(msg *message.Message, next message.HandlerFunc) ([]*message.Message, error) {
+func (a *attempts) handle(msg *message.Message, next message.HandlerFunc) (_ []*message.Message, err error) {
 	defer msg.SetContext(msg.Context())
 	t := turn{attempts: a, msg: msg, next: next, record: a.ids.Enter(msg)}
 	t.canProbe, t.probed = t.record.Delivery.ProbeOffered.Swap(false), t.record.Details.Probed
@@ -153,10 +155,11 @@ func (a *attempts) handle(msg *message.Message, next message.HandlerFunc) ([]*me
 	t.ctx, t.entered = &t.attempt, delivery.Capture(msg)
 	msg.SetContext(t.ctx)
 	t.setPolicy()
-	t.holdUntil = time.Now().Add(cmp.Or(t.policy.Hold, defaultHold))
+	t.holdUntil = t.holdLimit(cmp.Or(t.policy.Hold, defaultHold))
 	if t.record.Delivery.Pause.Store.Load() {
 		return nil, t.storePaused()
 	}
+	defer func() { err = t.finish(err) }()
 	if t.rescue() {
 		return nil, nil
 	}
@@ -255,7 +258,7 @@ func (t *turn) deliver(waits bool, next message.HandlerFunc) ([]*message.Message
 		if begun > 0 {
 			t.adjust("take back", t.store.Uncount)
 		}
-		return nil, err
+		return nil, t.uncounted(err)
 	}
 	return nil, t.failed(err, begun > 0)
 }

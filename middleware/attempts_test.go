@@ -102,7 +102,8 @@ func TestA19_OnlyTheMessagesFaultCounts(t *testing.T) {
 	for _, before := range []bool{false, true} {
 		b := newBench(t)
 		cause := inbox.ErrInFlight
-		h := b.counted(middleware.AttemptsConfig{Max: 1, CountBeforeStart: before}, func(*message.Message) error { return cause })
+		stage := nothing(func(*message.Message) error { return cause })
+		h := middleware.Attempts(b.store, middleware.AttemptsConfig{InboxConfig: fixedConsumer, Max: 1, CountBeforeStart: before})(stage)
 		for _, cause = range []error{inbox.ErrInFlight, inbox.ErrInterrupted} {
 			require.ErrorIs(t, call(t, h, "m"), cause)
 		}

@@ -12,6 +12,7 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/pipeline"
 	"github.com/watermill-inbox/watermill-inbox/internal/telemetry"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -128,7 +129,7 @@ func Batch(work *uow.UnitOfWork, store BatchStore, cfg BatchConfig, fn BatchFunc
 		if named, bare := err.(BatchError); bare && named[0] != nil { //nolint:errorlint // see above
 			err = named[0] // the log and the dead row describe this message, not a batch
 		}
-		return produced, err
+		return produced, pipeline.BlameUnexcused(err)
 	}
 	if cfg.Outbox != nil {
 		b.alone = Outbox(cfg.Outbox)(b.alone)

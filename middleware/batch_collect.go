@@ -2,7 +2,6 @@ package middleware
 
 import (
 	"context"
-	"errors"
 	"runtime"
 	"slices"
 	"sync"
@@ -64,9 +63,7 @@ func (b *batcher) handle(msg *message.Message) ([]*message.Message, error) {
 	failed := true
 	defer func() { b.failedBefore.note(m.key.MessageID, failed) }()
 	produced, err := m.separately(b.alone)
-	// Count a canceled context as a failure, so that the redelivery runs in a batch of one.
-	// Otherwise one slow message could make a whole batch time out again.
-	failed = err != nil && (!inbox.Transient(err) || m.ctx.Err() != nil || errors.Is(err, errTooLate))
+	failed = m.staysSeparate(err)
 	return produced, err
 }
 

@@ -12,6 +12,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/connpool"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/pipeline"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -161,7 +162,7 @@ func (b *batcher) call(ctx context.Context, messages []*message.Message) ([]*mes
 	}
 	for i, msg := range messages {
 		if err := unlessNacked(msg, nil); err != nil {
-			return nil, BatchError{i: err}
+			return nil, BatchError{i: pipeline.Excuse(err)}
 		}
 	}
 	return produced, nil

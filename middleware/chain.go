@@ -1,6 +1,8 @@
 package middleware
 
 import (
+	"cmp"
+	"context"
 	"slices"
 
 	"github.com/ThreeDotsLabs/watermill"
@@ -137,6 +139,7 @@ func Chain(cfg ChainConfig) ([]message.HandlerMiddleware, error) {
 		cfg.Transaction.Consumer = deliveryConsumer
 	}
 	s := pipeline.Stages{
+		Redelivery:  cfg.redelivery(),
 		Pause:       cfg.pauseStages(),
 		Telemetry:   Telemetry(cfg.InboxConfig),
 		Attempts:    Attempts(cfg.Inbox, AttemptsConfig{InboxConfig: cfg.InboxConfig, Retry: func(*message.Message) RetryPolicy { return cfg.Policy }, OnDead: cfg.OnDead}),
@@ -163,6 +166,15 @@ func Chain(cfg ChainConfig) ([]message.HandlerMiddleware, error) {
 		s.RefuseOutput = RefuseOutput
 	}
 	return slices.Concat([]message.HandlerMiddleware{begin}, s.Outer(), cfg.Application, []message.HandlerMiddleware{requireDelivery}, s.Inner()), nil
+}
+
+// redelivery holds the messages of a subscriber whose nack may discard them. A chain sees only the
+// subscriber's name, so it must nack them before the broker's ack timeout.
+func (c ChainConfig) redelivery() pipeline.Redelivery {
+	return pipeline.Redelivery{
+		Discards:    func(ctx context.Context) bool { return transport.NackMayDiscard(message.SubscriberNameFromCtx(ctx)) },
+		DiscardHold: cmp.Or(c.Policy.Hold, transport.PauseHold), Ending: c.Transaction.Closing,
+	}
 }
 
 // beginDelivery returns a middleware that starts the delivery and determines its consumer name. A

@@ -224,7 +224,7 @@ func TestA19_ChainGivesBackWhatIsNotTheMessagesFault(t *testing.T) {
 		msg.Nack()
 		return nil
 	})
-	for _, m := range slices.Backward(b.fullChain(t, func(c *middleware.ChainConfig) { c.Policy.MaxAttempts = 1 })) {
+	for _, m := range slices.Backward(b.fullChain(t, func(c *middleware.ChainConfig) { c.Policy.MaxAttempts, c.Policy.Hold = 1, time.Millisecond })) {
 		handler = m(handler)
 	}
 	require.ErrorIs(t, call(t, handler, "m"), inbox.ErrInterrupted)

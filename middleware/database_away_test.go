@@ -264,6 +264,6 @@ func TestA19_ErrorsThatAreNotInfrastructure(t *testing.T) {
 	f.ping.Store(-1)
 	for _, fault := range []error{inbox.ErrInFlight, inbox.ErrPhantom, inbox.ErrInterrupted} {
 		wrapped := fmt.Errorf("somewhere: %w", fault)
-		require.Equal(t, wrapped, call(t, b.once(nothing(func(*message.Message) error { return wrapped })), "m"))
+		require.Equal(t, wrapped, call(t, middleware.UnitOfWork(b.work, b.uowCfg)(nothing(func(*message.Message) error { return wrapped })), "m"))
 	}
 }

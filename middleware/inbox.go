@@ -99,6 +99,7 @@ func Inbox(store InboxStore, cfg InboxConfig) message.HandlerMiddleware {
 	cfg.setDefaults()
 	i := &inboxMiddleware{store: store, cfg: cfg, lines: handlerEnded, metrics: withActivity(store, telemetry.NewInbox(cfg.MeterProvider))}
 	return func(next message.HandlerFunc) message.HandlerFunc {
+		next = blameHandler(next)
 		return func(msg *message.Message) ([]*message.Message, error) {
 			return i.handle(msg, next)
 		}

@@ -10,11 +10,13 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/pipeline"
 )
 
-// errNacked is the error for a handler that nacked its message and returned nil. The transaction
-// must be rolled back, or the inbox would skip the redelivery that the handler asked for.
-var errNacked = fmt.Errorf("%w: the handler called Nack (or a middleware did), so any open transaction is rolled back; return an error instead", inbox.ErrInterrupted)
+var errNacked = pipeline.ErrNacked
+
+// blameHandler makes every error of the handler count as an attempt; see [pipeline.Blame].
+var blameHandler = pipeline.MapError(pipeline.BlameUnexcused)
 
 func unlessNacked(msg *message.Message, err error) error {
 	if err != nil {

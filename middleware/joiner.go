@@ -13,12 +13,19 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/pipeline"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
 // errRolledBack marks a delivery whose joined transaction (the subscriber's transaction, in which
 // the handler ran) was rolled back completely, not just to a savepoint.
 var errRolledBack = errors.New("the joined transaction was rolled back; the subscriber will begin a new transaction")
+
+// spoiledError marks a delivery whose handler has made the joined transaction unusable, for example by
+// rolling it back. The redelivery waits for a backoff.
+type spoiledError struct{ error }
+
+func (e spoiledError) Unwrap() error { return e.error }
 
 // Abandoned is a middleware that acks a delivery after the subscriber's transaction, which the
 // handler had joined, was rolled back. See [UnitOfWorkConfig.Joiner].
@@ -71,8 +78,13 @@ func (u *unitOfWork) joined(msg *message.Message, with uow.Joined, next message.
 	case errors.Is(err, uow.ErrWrongType) && !ran:
 		return nil, fmt.Errorf("%w: cannot join the subscriber's transaction: consumer %q and its subscriber %s use different database drivers; open both with database/sql (uow.SQL or uow.SQLX) or both with pgx (pgxuow.Pool): %w",
 			inbox.ErrStore, u.cfg.Consumer(msg), message.SubscriberNameFromCtx(ctx), err)
-	case u.useless(err):
+	case u.work.Class(err) == dialect.Retryable:
 		return nil, u.rollBack(msg, with, ran, err)
+	case u.unjoinable(err):
+		if err = u.rollBack(msg, with, ran, err); ran {
+			err = spoiledError{err}
+		}
+		return nil, err
 	case work.Err() != nil && ctx.Err() == nil:
 		u.hold(ctx, begun && with.Interrupt != nil)
 		return nil, fmt.Errorf("%w: the context is canceled shortly before the delivery's deadline, because the subscriber may commit the joined transaction at that deadline; raise the subscriber's ack deadline: %w", deadlineError(ctx, ran, err), err)
@@ -114,11 +126,14 @@ func (u *unitOfWork) hold(ctx context.Context, handBack bool) {
 	}
 }
 
-// useless reports whether err leaves the subscriber's transaction unusable, so that redelivering
+// unjoinable reports whether err leaves the subscriber's transaction unusable, so that redelivering
 // the message in the same transaction cannot succeed.
-func (u *unitOfWork) useless(err error) bool {
+func (u *unitOfWork) unjoinable(err error) bool {
 	var op *uow.OpError
-	return errors.As(err, &op) && op.Work == u.work && op.Op == "join" || u.work.Class(err) == dialect.Retryable
+	if !errors.As(err, &op) || op.Work != u.work || op.Op != "join" {
+		return false
+	}
+	return !pipeline.Blamed(err) || pipeline.Blamed(op.Err) // otherwise the handler's own call of Join has failed
 }
 
 // rollBack rolls back the whole joined transaction, including the subscriber's own writes in it. If

@@ -90,6 +90,7 @@ func Leased(work *uow.UnitOfWork, store LeaseStore, cfg LeasedConfig) message.Ha
 		store:      store, cfg: cfg, metrics: withActivity(store, telemetry.NewInbox(cfg.Inbox.MeterProvider)),
 	}
 	return func(next message.HandlerFunc) message.HandlerFunc {
+		next = blameHandler(next)
 		return reported(func(msg *message.Message) ([]*message.Message, error) {
 			return l.handle(msg, next)
 		})

@@ -139,8 +139,13 @@ func (p RetryPolicy) pause(attempts int, cause error) time.Duration {
 	if len(p.Pauses) == 0 {
 		return 0
 	}
-	pause := p.Pauses[min(attempts, len(p.Pauses))-1]
+	pause := p.scheduled(attempts)
 	return pause - pause/5 + rand.N(pause/5*2+1)
+}
+
+// scheduled returns the entry of Pauses for the given number of failed deliveries, which can be 0.
+func (p RetryPolicy) scheduled(attempts int) time.Duration {
+	return p.Pauses[min(max(attempts, 1), len(p.Pauses))-1]
 }
 
 // grace returns a period that starts at a message's first failure. During it, errors that request a
@@ -173,7 +178,7 @@ func (p RetryPolicy) earliest(attempts int) (total time.Duration) {
 // unstoredPause returns the backoff to use after a failure to store a message as dead.
 func (p RetryPolicy) unstoredPause(attempts int) time.Duration {
 	if len(p.Pauses) > 0 {
-		return p.Pauses[min(max(attempts, 1), len(p.Pauses))-1]
+		return p.scheduled(attempts)
 	}
 	const maxDoublings = 8
 	return time.Second << min(max(0, attempts-max(1, p.MaxAttempts)), maxDoublings)

@@ -2,6 +2,7 @@ package middleware
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"sync/atomic"
 	"time"
@@ -70,4 +71,10 @@ func (m *member) separately(alone message.HandlerFunc) ([]*message.Message, erro
 	defer m.msg.SetContext(m.ctx)
 	m.msg.SetContext(context.WithValue(m.ctx, memberKey{m.msg}, m))
 	return alone(m.msg)
+}
+
+// staysSeparate reports whether the redelivery of a message needs a separate transaction after err. A
+// message that has failed, was nacked or has timed out would probably roll back other messages again.
+func (m *member) staysSeparate(err error) bool {
+	return err != nil && (!inbox.Transient(err) || m.ctx.Err() != nil || errors.Is(err, errNacked) || errors.Is(err, errTooLate))
 }

@@ -72,6 +72,7 @@ func Shared(work *uow.UnitOfWork, store BatchStore, cfg SharedConfig) message.Ha
 	cfg.Inbox.setDefaults()
 	cfg.UnitOfWork.setDefaults()
 	return func(next message.HandlerFunc) message.HandlerFunc {
+		next = blameHandler(next)
 		staging := next
 		if cfg.Outbox != nil {
 			staging = Outbox(cfg.Outbox)(next)

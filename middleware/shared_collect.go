@@ -1,7 +1,6 @@
 package middleware
 
 import (
-	"errors"
 	"runtime"
 	"slices"
 	"sync/atomic"
@@ -10,7 +9,6 @@ import (
 	"github.com/ThreeDotsLabs/watermill"
 	"github.com/ThreeDotsLabs/watermill/message"
 
-	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -134,9 +132,7 @@ func (s *sharer) single(m *member) ([]*message.Message, error) {
 	failed := true
 	defer func() { s.failedBefore.note(m.key.MessageID, failed) }()
 	produced, err := m.separately(s.alone)
-	// Treat a canceled context as a failure, so that a message that timed out gets a separate
-	// transaction on redelivery and cannot make other messages time out.
-	failed = err != nil && (!inbox.Transient(err) || m.ctx.Err() != nil || errors.Is(err, errNacked) || errors.Is(err, errTooLate))
+	failed = m.staysSeparate(err)
 	return produced, err
 }
 

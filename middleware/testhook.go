@@ -23,7 +23,7 @@ func (t *turn) pause(attempts int, cause error) time.Duration {
 	if after := min(RetryAfter(cause), p.Longest); after > 0 {
 		return after
 	}
-	return p.Pauses[min(attempts, len(p.Pauses))-1]
+	return p.scheduled(attempts)
 }
 
 // reportScheduled tells routertest the exact backoff of a stored retry.

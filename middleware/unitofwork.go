@@ -15,6 +15,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/pipeline"
 	"github.com/watermill-inbox/watermill-inbox/internal/timeutil"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -133,7 +134,7 @@ func (u *unitOfWork) handle(msg *message.Message, next message.HandlerFunc) ([]*
 			return produced, nil
 		case ended && !ran:
 			return nil, u.cfg.expired(msg, "before the transaction began", err)
-		case errors.As(err, &taken):
+		case inbox.Transient(err) && errors.As(err, &taken):
 			// Delay the nack, or the broker would redeliver the message in a tight loop.
 			timeutil.Sleep(ctx, taken.hold-time.Since(began), u.cfg.Closing)
 			return nil, err
@@ -205,10 +206,13 @@ func (u *unitOfWork) once(ctx context.Context, msg *message.Message, asDelivered
 		timeutil.Sleep(ctx, time.Until(deadline)+time.Second, u.cfg.Closing)
 	}
 	if err != nil {
-		return nil, tries > 0 && !errors.Is(err, inbox.ErrStore), err
+		return nil, tries > 0 && !storeFailed(err), err
 	}
 	return produced, true, nil
 }
+
+// storeFailed reports whether the library could not read or write the inbox for this delivery.
+func storeFailed(err error) bool { return errors.Is(err, inbox.ErrStore) && inbox.Transient(err) }
 
 // lockWaits limits the retries after a lock wait timeout. It is low because each wait is long.
 const lockWaits = 2
@@ -224,8 +228,8 @@ func (u *unitOfWork) waited(err error) bool {
 // reports whether the database nevertheless appears to be reachable.
 func (u *unitOfWork) away(ctx context.Context, err error) (away, answers bool) {
 	var op *uow.OpError
-	failed := errors.As(err, &op) && op.Work == u.work
-	if errors.Is(err, inbox.ErrStore) || failed && op.Op == "begin" {
+	failed := errors.As(err, &op) && op.Work == u.work && !pipeline.Blamed(err)
+	if storeFailed(err) || failed && op.Op == "begin" {
 		return true, false // the handler has not run
 	}
 	lost := failed && dialect.Connection(op.Err) || u.work.Dialect().Classify(err) == dialect.Infrastructure

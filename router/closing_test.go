@@ -224,6 +224,12 @@ func (c channelSubscriber) Subscribe(ctx context.Context, _ string) (<-chan *mes
 
 func (channelSubscriber) Close() error { return nil }
 
+type unwritableInbox struct{ router.Inbox }
+
+func (unwritableInbox) TryBegin(context.Context, inbox.Key) (inbox.Outcome, error) {
+	return inbox.Fresh, errPlanned
+}
+
 // A19, A20: a delivery that is held because the database is away does not hold the router as well, whichever way it is
 // closed. The log names its consumer, by which one looks for it, and not Watermill's handler.
 func TestA19_A20_CloseWhileTheDatabaseIsAway(t *testing.T) {
@@ -232,9 +238,9 @@ func TestA19_A20_CloseWhileTheDatabaseIsAway(t *testing.T) {
 		"context ends": func(_ *bench, cancel context.CancelFunc) { cancel() },
 	} {
 		t.Run(name, func(t *testing.T) {
-			b := newBench(t, func(c *router.Config) { c.CloseTimeout = wait })
+			b := newBench(t, func(c *router.Config) { c.CloseTimeout, c.Inbox = wait, unwritableInbox{c.Inbox} })
 			sub := router.Configure(b.subscriber(), router.SubscriberConfig{Consumer: "billing"})
-			b.AddConsumerHandler("handler", "in", sub, func(*message.Message) error { return inbox.ErrStore })
+			b.AddConsumerHandler("handler", "in", sub, nothing)
 			ctx, cancel := context.WithCancel(t.Context())
 			defer cancel()
 			stopped := b.start(t, ctx)

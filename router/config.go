@@ -115,6 +115,9 @@ type Config struct {
 	// EnableAccepted. Its Consumer must be empty. Its Poll defaults to 5 seconds. Its CloseTimeout,
 	// Logger and MeterProvider default to the router's.
 	//
+	// If Accepted.Workers is unset, these messages count toward an explicit in-flight limit of the
+	// handler's subscriber, such as [Parallel]. Otherwise they run in addition to the broker's messages.
+	//
 	// If Retry.Pauses and Retry.MaxAttempts are both unset, setting Accepted.MinRetry or
 	// Accepted.MaxRetry selects an exponential backoff for messages stored with
 	// [inboxstore.Store.Accept]. Such a message is then dead after 5 failed deliveries.

@@ -2,7 +2,6 @@ package router_test
 
 import (
 	"context"
-	"fmt"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -10,7 +9,6 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/stretchr/testify/require"
 
-	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -35,13 +33,11 @@ func TestA19_A20_BlamelessMessagesAreGivenBack(t *testing.T) {
 func blamelessMessagesAreGivenBack(t *testing.T) {
 	b := newBench(t)
 	in, back := make(chan *message.Message), make(chan string, 10)
+	b.occupy(t, "h", "kept from it")
 	started, finish := make(chan bool), make(chan bool)
 	b.AddConsumerHandler("h", "in", parting{in, back}, func(msg *message.Message) error {
-		switch msg.UUID {
-		case "failed":
+		if msg.UUID == "failed" {
 			return errPlanned
-		case "kept from it":
-			return fmt.Errorf("planned: %w", inbox.ErrInFlight)
 		}
 		started <- true
 		<-finish
@@ -81,12 +77,15 @@ func (p partingAround) GiveBack(msg *message.Message) { parting{back: p.back}.Gi
 // A19: a wrapper that can give back is asked to, also where the subscriber inside of it has settings of its own and
 // cannot.
 func TestA19_WrapperOfAConfiguredSubscriberGivesBack(t *testing.T) {
+	synctest.Test(t, wrapperOfAConfiguredSubscriberGivesBack)
+}
+
+func wrapperOfAConfiguredSubscriberGivesBack(t *testing.T) {
 	b := newBench(t)
+	b.occupy(t, "c", "kept from it")
 	in, back := make(chan *message.Message), make(chan string, 1)
 	configured := router.Configure(channelSubscriber(in), router.SubscriberConfig{Consumer: "c"})
-	b.AddConsumerHandler("h", "in", partingAround{configured, back}, func(*message.Message) error {
-		return fmt.Errorf("planned: %w", inbox.ErrInFlight)
-	})
+	b.AddConsumerHandler("h", "in", partingAround{configured, back}, nothing)
 	stopped := b.start(t, t.Context())
 	msg := message.NewMessage("kept from it", []byte("{}"))
 	in <- msg

@@ -93,7 +93,7 @@ func (g *guard) newSubscription(ctx context.Context, topic string) *subscription
 		subscriber: g.inner, request: &subscribeRequest{spec: handlerSpec{topic: topic}}, out: make(chan *message.Message),
 		prepared: make(chan struct{}),
 	}
-	ctx = transport.WithHandshake(context.WithoutCancel(ctx), &transport.Handshake{OnInbox: s.serve, OnRescue: s.offerRescue, OnSuspension: s.offerSuspension, OnKeyOrder: s.offerKeyOrder, OnDecoder: func(d transport.Decoder) bool {
+	ctx = transport.WithHandshake(context.WithoutCancel(ctx), &transport.Handshake{OnInbox: s.serve, OnRescue: s.offerRescue, OnSuspension: s.offerSuspension, OnKeyOrder: s.offerKeyOrder, OnDefaultInFlight: s.noteDefaultInFlight, OnDecoder: func(d transport.Decoder) bool {
 		if s.request.done.Load() {
 			return false
 		}
@@ -169,6 +169,9 @@ func (s *subscription) subscribeStored() error {
 	ctx = pauses.WithCache(ctx, s.router.store.pauses)
 	cfg := s.router.cfg.Accepted
 	cfg.Consumer = s.plan.consumer
+	if limit := s.concurrencyLimit(); limit > 0 { // further workers would only wait
+		cfg.Workers = min(limit, defaultWorkers)
+	}
 	stored, err := inboxstore.NewSubscriber(s.router.store.acceptor, cfg)
 	if err == nil {
 		s.stored, err = s.subscriber.Subscribe(context.WithValue(ctx, subscribeKey{}, substitute{stored.Subscribe, s.request}), s.plan.spec.topic)

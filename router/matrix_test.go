@@ -140,14 +140,15 @@ func TestA5_A22_EarlyAckIsDeferred(t *testing.T) {
 }
 
 // A5, A22: a message is redelivered if a middleware nacks it and returns no error.
-func TestA5_A22_NackOfAMiddlewareReachesTheBroker(t *testing.T) {
+func TestA5_A22_NackOfAMiddlewareRepeatsTheDelivery(t *testing.T) {
 	forEachWiring(t, func(t *testing.T, w wiring) {
 		synctest.Test(t, func(t *testing.T) {
 			app := newApplication(w, scenario{transport: "nats.Subscriber"})
 			app.broker.partitions = [][]string{{"m"}}
+			nacked := make(chan bool, 2)
 			app.middlewares = append(app.middlewares, func(next message.HandlerFunc) message.HandlerFunc {
 				return func(msg *message.Message) ([]*message.Message, error) {
-					if app.broker.nacks.Load() == 0 {
+					if nacked <- true; len(nacked) == 1 {
 						msg.Nack()
 						return nil, nil
 					}
@@ -157,7 +158,7 @@ func TestA5_A22_NackOfAMiddlewareReachesTheBroker(t *testing.T) {
 			defer app.start(t, app.write)()
 			time.Sleep(time.Minute)
 			assert.Equal(t, []string{"m"}, app.writes(t))
-			assert.Equal(t, "1 acks, 1 nacks", app.broker.answers())
+			assert.Equal(t, "1 acks, 0 nacks", app.broker.answers())
 		})
 	})
 }

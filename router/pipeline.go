@@ -33,6 +33,10 @@ func (h *handler) buildStages() (s pipeline.Stages, err error) {
 		Recover:          middleware.Recover,
 		RejectUnreadable: h.rejectUnreadable,
 		Pause:            h.pauseStages(),
+		Redelivery:       h.redelivery(),
+	}
+	if limit := h.concurrencyLimit(); limit > 0 {
+		s.Limit = (&limiter{limit: limit}).stage
 	}
 	if s.Redelivered == nil {
 		s.Redelivered = p.transport.Redelivered
@@ -101,7 +105,7 @@ func (h *handler) batchHandler(fn middleware.BatchFunc) message.HandlerFunc {
 		Order: position, Inbox: h.inboxConfig(), UnitOfWork: h.unitOfWorkConfig(), Outbox: outbox,
 	}, func(ctx context.Context, messages []*message.Message) ([]*message.Message, error) {
 		if err := h.stages.Pause.Check(ctx, messages[0]); err != nil {
-			return nil, err
+			return nil, pipeline.Excuse(err)
 		}
 		return fn(ctx, messages)
 	})

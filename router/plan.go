@@ -26,6 +26,7 @@ type handlerSpec struct {
 	missing      string               // "subscriber" or "function" if that argument is nil
 	parallelErr  error
 	delivers     string // the consumer of an inbox subscriber, known after Subscribe
+	inFlight     inFlightSetting
 }
 
 // execution is the mode in which a handler runs.
@@ -200,7 +201,7 @@ var alwaysCrowded = func() chan struct{} { c := make(chan struct{}); close(c); r
 
 func (p *plan) resolvePolicies(cfg Config) {
 	const year = 365 * 24 * time.Hour
-	p.brokerPolicy = middleware.RetryPolicy{MaxAttempts: p.retry.MaxAttempts, CountBeforeStart: p.retry.CountBeforeStart}
+	p.brokerPolicy = middleware.RetryPolicy{MaxAttempts: p.retry.MaxAttempts, CountBeforeStart: p.retry.CountBeforeStart, Hold: p.holdLimit()}
 	policy := p.brokerPolicy
 	policy.Pauses, policy.Longest, policy.Hold = p.retry.backoff(cfg.Retention), year, p.transport.HoldLimit
 	if cfg.Retention.Processed > 0 { // a later retry could no longer be deduplicated

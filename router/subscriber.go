@@ -1,6 +1,7 @@
 package router
 
 import (
+	"cmp"
 	"fmt"
 	"time"
 
@@ -130,7 +131,8 @@ func Configure(subscriber message.Subscriber, cfg SubscriberConfig) message.Subs
 
 // Parallel lets a handler process n messages concurrently under one consumer name. Message order is
 // not preserved, except by [SubscriberConfig.OrderingKey] with package rabbitmq. n must be at least
-// 1. Parallel can be used inside or outside [Configure].
+// 1. Parallel can be used inside or outside [Configure]. Messages from the inbox tables, such as
+// delayed retries, count toward n unless Config.Accepted.Workers is set.
 //
 // A subscriber of package rabbitmq subscribes once, with n messages in flight. Other subscribers
 // subscribe n times, and those subscriptions must compete for the topic's messages:
@@ -149,7 +151,9 @@ func Parallel(subscriber message.Subscriber, n int) message.Subscriber {
 		return configure(Parallel(s.Subscriber, n), s.describe)
 	}
 	merged, err := transport.Parallel(subscriber, n)
-	return configure(merged, func(spec *handlerSpec) { spec.parallelErr = err })
+	return configure(merged, func(spec *handlerSpec) {
+		spec.parallelErr, spec.inFlight.parallel = err, cmp.Or(spec.inFlight.parallel, n)
+	})
 }
 
 // forBatches raises a subscriber's in-flight limit so that batches of the given size can fill, if

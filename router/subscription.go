@@ -39,9 +39,10 @@ type subscription struct {
 
 	backlog delivery.Backlog // see pausedBacklog
 
-	previous  *message.Message // see detectConcurrency
-	inFlight  []passed         // can include settled messages
-	unsettled int              // the length of inFlight after its last compaction
+	previous  *message.Message   // see detectConcurrency
+	inFlight  []passed           // can include settled messages
+	unsettled int                // the length of inFlight after its last compaction
+	unsent    []*message.Message // see giveBack
 	position  uint64
 	empty     transport.EmptyCounter
 }
@@ -64,6 +65,7 @@ func (s *subscription) run(ctx context.Context) {
 	if !commits {
 		s.cancel() // also interrupts handlers that have exceeded the close timeout
 	}
+	s.saveRemaining()
 	r.unclaim(s.handler)
 	if r.isClosing() { // Watermill logs an error if all handlers stop before its router closes
 		select {
@@ -180,7 +182,7 @@ func (s *subscription) pass(ctx context.Context, msg *message.Message) bool {
 	}
 	s.beginDelivery(msg)
 	if ctx.Err() != nil || s.router.isClosing() { // select does not prefer these cases
-		s.requeue(msg)
+		s.giveBack(msg)
 		return false
 	}
 	s.send(ctx, s.router.closing, msg)
@@ -197,6 +199,9 @@ func (s *subscription) beginDelivery(msg *message.Message) {
 	if !p.FromInbox {
 		p.Hold, p.Rescue, p.CancelsAtDeadline = s.hold(msg), s.needsRescue(msg), s.plan.transport.CancelsAtDeadline
 		p.KeepIdentical = s.plan.byKey && transport.IsMarkedRedelivered(msg)
+		if s.plan.transport.CannotRequeue() {
+			p.Discards = s.expectsRedelivery
+		}
 		s.limitToAckDeadline(msg)
 	}
 	if msg.Context().Value(subscribeKey{}) != s.request {
@@ -218,9 +223,9 @@ func (s *subscription) send(ctx context.Context, abort <-chan struct{}, msg *mes
 	case s.out <- msg:
 		s.track(sent)
 	case <-ctx.Done():
-		s.requeue(msg)
+		s.giveBack(msg)
 	case <-abort:
-		s.requeue(msg)
+		s.giveBack(msg)
 	}
 }
 

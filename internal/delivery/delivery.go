@@ -35,6 +35,8 @@ type Delivery struct {
 	Pause Pause
 	// ProbeOffered tells the next middleware.Attempts that it can run a [Probe].
 	ProbeOffered atomic.Bool
+	// HoldUntil passes the hold limit from one run of middleware.Attempts to the next.
+	HoldUntil time.Time
 
 	decorating    atomic.Bool // a broker's message is passing the subscriber decorators
 	transportRead atomic.Bool // a decorator has read a context value of the transport
@@ -81,6 +83,9 @@ type Pipeline struct {
 	// CancelsAtDeadline is set if the subscriber signals an overdue ack by canceling the message's
 	// context, instead of giving that context a deadline.
 	CancelsAtDeadline bool
+	// Discards, if set, reports whether a nack after the given error would discard a message that the
+	// broker should redeliver.
+	Discards func(error) bool
 }
 
 // Route describes where a message came from and which handler it is for. It is set when the message

@@ -40,6 +40,8 @@ type Details struct {
 	// MessageID, if set, is the ID under which Bury deduplicates the dead hook. It can differ from
 	// the ID of the row. A hook that has committed under FormerID does not run again either.
 	MessageID, FormerID string
+	// Uncounted makes Postpone leave the failure count and the history unchanged.
+	Uncounted bool
 }
 
 // IDs describes what a consumer's middlewares have done to message IDs in this process.

@@ -24,6 +24,7 @@ type Stages struct {
 	Requeue    func(*message.Message) // nacks a message after a transient error, without dead-lettering it
 	RequeueAll bool                   // applies Requeue after every error
 	CustomID   bool                   // the message ID is not the UUID
+	Redelivery Redelivery             // reruns the stages where a nack would discard the message or loop
 	Pause      *Pause                 // adds the stages that obey a pause of the consumer
 
 	Telemetry message.HandlerMiddleware // records the span and counts nacks
@@ -41,6 +42,7 @@ type Stages struct {
 	ShortErrors      message.HandlerMiddleware // truncates error texts
 	Recover          message.HandlerMiddleware // converts panics to errors
 	RejectUnreadable message.HandlerMiddleware // fails a message that the marshaler could not decode
+	Limit            message.HandlerMiddleware // limits the concurrent runs of the inner stages
 
 	FormerName  message.HandlerMiddleware // skips a message that was handled under the consumer's former name
 	Seen        message.HandlerMiddleware // skips a redelivered duplicate without a transaction
@@ -66,7 +68,7 @@ type Stages struct {
 // Outer returns the stages outside the application's middlewares.
 func (s Stages) Outer() []message.HandlerMiddleware {
 	return present(s.settle, s.Telemetry, s.Abandoned, s.Pause.stage(s.Pause.wait), offerProbe(s.Attempts), s.MarkUnreadable, s.DeadLetter,
-		s.Interrupted, s.Retry, s.ShortErrors, s.Recover, s.RejectUnreadable, s.Pause.stage(s.Pause.admit), containProbe)
+		s.Interrupted, s.Retry, s.ShortErrors, s.Recover, s.RejectUnreadable, s.Limit, s.Pause.stage(s.Pause.admit), containProbe, blameMiddlewares)
 }
 
 // Inner returns the stages between the application's middlewares and the handler.
@@ -75,13 +77,16 @@ func (s Stages) Inner() []message.HandlerMiddleware {
 	if s.Shared != nil {
 		transaction = present(s.sharedOr(transaction))
 	}
-	stages := append(present(endProbe, s.Pause.stage(s.Pause.report), s.FormerName), transaction...)
+	stages := append(present(endProbe, MapError(Excuse), s.Pause.stage(s.Pause.report), s.FormerName), transaction...)
 	if s.Replies != nil {
 		stages = append(stages, s.rollBackFailedCommand)
 	}
 	stages = append(stages, present(s.RefuseOutput, noteCorrelationID)...)
 	if s.Pause != nil && s.Transaction != nil { // a batch handler calls Pause.Check in its transaction
-		stages = append(stages, s.Pause.guard)
+		stages = append(stages, MapError(Excuse), s.Pause.guard)
+	}
+	if s.Transaction != nil { // otherwise the handler is middleware.Batch, which contains the transaction
+		stages = append(stages, MapError(Blame))
 	}
 	return stages
 }

@@ -2,10 +2,10 @@ package pipeline
 
 import (
 	"slices"
+	"time"
 
 	"github.com/ThreeDotsLabs/watermill/message"
 
-	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 )
 
@@ -16,33 +16,47 @@ func (s Stages) settle(next message.HandlerFunc) message.HandlerFunc {
 	return func(msg *message.Message) ([]*message.Message, error) {
 		growStack()
 		delivery.AfterDecorators(msg, !s.CustomID)
-		own := message.NewMessageWithContext(msg.Context(), msg.UUID, msg.Payload)
-		own.Metadata = msg.Metadata
-		delivery.CopyOptions(own, msg)
-		returned := false
-		defer func() {
-			if !returned { // after runtime.Goexit, Watermill does not nack
-				own.Nack()
-				msg.Nack()
+		ctx, delivered, state := msg.Context(), delivery.Capture(msg), redelivery{began: time.Now()}
+		for {
+			produced, err := runCopy(msg, next)
+			if err == nil {
+				return produced, nil
 			}
-		}()
-		produced, err := next(own)
-		returned = true
-		if err != nil {
-			own.Nack()
-			if s.Requeue != nil && (s.RequeueAll || inbox.Transient(err)) {
-				s.Requeue(msg)
+			if !s.awaitRedelivery(ctx, &state, err) {
+				if s.Requeue != nil && s.requeues(err) {
+					s.Requeue(msg)
+				}
+				return nil, err
 			}
-			return nil, err
+			delivered.Restore(msg) // the copy has shared its payload and metadata
 		}
-		own.Ack()
-		if i := slices.Index(produced, own); i >= 0 { // the handler returned its input
-			msg.UUID, msg.Payload, msg.Metadata = own.UUID, own.Payload, own.Metadata
-			produced = slices.Clone(produced)
-			produced[i] = msg
-		}
-		return produced, nil
 	}
+}
+
+func runCopy(msg *message.Message, next message.HandlerFunc) ([]*message.Message, error) {
+	own := message.NewMessageWithContext(msg.Context(), msg.UUID, msg.Payload)
+	own.Metadata = msg.Metadata
+	delivery.CopyOptions(own, msg)
+	returned := false
+	defer func() {
+		if !returned { // after runtime.Goexit, Watermill does not nack
+			own.Nack()
+			msg.Nack()
+		}
+	}()
+	produced, err := next(own)
+	returned = true
+	if err != nil {
+		own.Nack()
+		return nil, err
+	}
+	own.Ack()
+	if i := slices.Index(produced, own); i >= 0 { // the handler returned its input
+		msg.UUID, msg.Payload, msg.Metadata = own.UUID, own.Payload, own.Metadata
+		produced = slices.Clone(produced)
+		produced[i] = msg
+	}
+	return produced, nil
 }
 
 // stackRoom is the goroutine stack space that handling a message needs, including the calls into

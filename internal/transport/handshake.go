@@ -27,6 +27,8 @@ type Handshake struct {
 	OnSuspension func() (paused func() bool)
 	// OnKeyOrder is called by [OfferKeyOrder].
 	OnKeyOrder func() KeyFunc
+	// OnDefaultInFlight is called by [ReportDefaultInFlight].
+	OnDefaultInFlight func()
 }
 
 type handshakeKey struct{}
@@ -51,4 +53,12 @@ func ReportInbox(ctx context.Context, consumer, topic string) context.Context {
 func OfferDecoder(ctx context.Context, d Decoder) bool {
 	h, _ := ctx.Value(handshakeKey{}).(*Handshake)
 	return h != nil && h.OnDecoder(d)
+}
+
+// ReportDefaultInFlight tells the router that the application has not set the subscriber's in-flight
+// limit, so messages from the inbox need not count toward it.
+func ReportDefaultInFlight(ctx context.Context) {
+	if h, _ := ctx.Value(handshakeKey{}).(*Handshake); h != nil && h.OnDefaultInFlight != nil {
+		h.OnDefaultInFlight()
+	}
 }

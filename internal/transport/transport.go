@@ -47,6 +47,8 @@ type Traits struct {
 	Flat bool
 	// InFlight is the number of concurrent deliveries, or 0 if that is unknown.
 	InFlight int
+	// DeclaresInFlight is set if the InFlight value comes from the subscriber's method of that name.
+	DeclaresInFlight bool
 	// WrapsInFlight is set if the InFlight value comes from a subscriber inside an application's
 	// wrapper. [Parallel] cannot change that subscriber's setting.
 	WrapsInFlight bool
@@ -74,6 +76,11 @@ type Traits struct {
 	Requeue func(*message.Message)
 	// Warnings are the log lines about the subscriber's settings.
 	Warnings []logline.Info
+}
+
+// CannotRequeue reports whether every nack can remove a message from its queue.
+func (t *Traits) CannotRequeue() bool {
+	return (t.DeadLetters || t.WrapsDeadLetters) && t.Requeue == nil
 }
 
 // These are the names that Watermill gives to subscribers, in every major version.
@@ -164,7 +171,7 @@ func (t *Traits) readMethods(layers []message.Subscriber, attempts int) {
 		t.Requeue = s.GiveBack
 	}
 	if s, i := find[interface{ InFlight() int }](layers); i >= 0 {
-		t.InFlight, t.WrapsInFlight = s.InFlight(), i > 0
+		t.InFlight, t.DeclaresInFlight, t.WrapsInFlight = s.InFlight(), true, i > 0
 	}
 	for i, layer := range layers {
 		deadLetters := t.readPrivate(layer)

@@ -95,18 +95,26 @@ func (p *parallel) Subscribe(ctx context.Context, topic string) (<-chan *message
 	ctx, cancel := context.WithCancel(ctx)
 	out := make(chan *message.Message)
 	var open sync.WaitGroup
+	// A subscriber that cannot requeue needs a receiver for its last messages, unless Subscribe fails.
+	receiving := ctx
+	if traits := Inspect(topic, 0, p.Subscriber); traits.CannotRequeue() {
+		receiving = context.WithoutCancel(ctx)
+	}
+	abandoned, abandon := context.WithCancel(receiving)
 	for range p.n {
 		in, err := p.Subscriber.Subscribe(ctx, topic)
 		if err != nil {
 			cancel()
+			abandon()
 			open.Wait()
 			return nil, err
 		}
-		open.Go(func() { pump(ctx, in, out) })
+		open.Go(func() { pump(abandoned, in, out) })
 	}
 	go func() {
 		open.Wait()
 		cancel()
+		abandon()
 		close(out)
 	}()
 	return out, nil

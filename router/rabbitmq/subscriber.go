@@ -77,6 +77,9 @@ func (s *Subscriber) subscribe(ctx context.Context, topic string, inFlight int) 
 	q.suspension = &transport.Suspension{Safe: s.cfg.keepsBacklog(), Requeue: s.GiveBack}
 	q.ctx, q.cancel = context.WithCancel(transport.OfferSuspension(ctx, q.suspension))
 	q.rescue = transport.OfferRescue(ctx)
+	if !s.sized {
+		transport.ReportDefaultInFlight(ctx)
+	}
 	if !q.inOrder() {
 		q.keyOf = transport.OfferKeyOrder(ctx)
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/ThreeDotsLabs/watermill/message"
 
+	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -19,9 +20,12 @@ var errInjected = errors.New("injected failure")
 // failure returns an error whose text has data of the message.
 func failure(id string) error { return fmt.Errorf("%w of %s", errInjected, marker(id)) }
 
+// transientErrors are errors that a handler can get from its own calls of the library.
+var transientErrors = []error{inbox.ErrInFlight, inbox.ErrLeaseLost, inbox.ErrStore, inbox.ErrInterrupted}
+
 // fault makes the next tries of a message fail.
 type fault struct {
-	kind  string // error, permanent, panic or reject
+	kind  string // error, permanent, panic, transient, nack or reject
 	tries int    // negative means every try
 }
 
@@ -42,6 +46,7 @@ type run struct {
 	attempt       int
 	tx            *sql.Tx // set if the run sends a receipt
 	committed     bool
+	nacked        bool
 }
 
 type tenantKey struct{}
@@ -147,6 +152,13 @@ func (a *application) handler(topic string) message.HandlerFunc {
 			return nil, middleware.Permanent(failure(idOf(msg)))
 		case a.fails(msg, "panic"):
 			panic(failure(idOf(msg)))
+		case a.fails(msg, "transient"):
+			return nil, fmt.Errorf("%w: %w", failure(idOf(msg)), transientErrors[n%len(transientErrors)])
+		case a.fails(msg, "nack"):
+			a.mu.Lock()
+			defer a.mu.Unlock()
+			a.runs[n].nacked = msg.Nack()
+			return nil, nil
 		}
 		if a.cfg.Mode == "leased" {
 			a.commit(n)

@@ -92,7 +92,7 @@ func (m *model) purgeHooks(stored func(id string) bool) {
 
 // checkAttempts requires that the attempt numbers of a step continue the failure counts from before it.
 func (m *model) checkAttempts(before snapshot, runs []run) error {
-	previous := map[string]int{}
+	previous, nacked := map[string]int{}, map[string]bool{}
 	for _, run := range runs {
 		id := idOf(run.msg)
 		least, most := before.failures[id]+1, before.failures[id]+1
@@ -100,7 +100,9 @@ func (m *model) checkAttempts(before snapshot, runs []run) error {
 			least = 1
 		}
 		if n, again := previous[id]; again {
-			least, most = n, n+1
+			if least, most = n, n+1; nacked[id] { // a nack spends no attempt
+				most = n
+			}
 		}
 		switch {
 		case m.overlapped:
@@ -108,7 +110,7 @@ func (m *model) checkAttempts(before snapshot, runs []run) error {
 		case m.cfg.Rejects: // a rejected delivery counts without running the handler
 			most = run.attempt
 		}
-		if previous[id] = run.attempt; run.attempt < least || run.attempt > most {
+		if previous[id], nacked[id] = run.attempt, run.nacked; run.attempt < least || run.attempt > most {
 			return fmt.Errorf("attempt: %s ran as attempt %d, want %d to %d", id, run.attempt, least, most)
 		}
 	}

@@ -172,11 +172,15 @@ func (m *machine) envelope(r *record, due time.Time) inboxstore.Envelope {
 }
 
 func (m *machine) drawFault(t *rapid.T) fault {
-	kinds := []string{"", "", "", "error", "error", "error", "permanent", "panic"}
+	kinds := []string{"", "", "", "error", "error", "error", "permanent", "panic", "transient", "nack"}
 	if m.cfg.Rejects {
 		kinds = append(kinds, "reject", "reject")
 	}
-	return fault{pick(t, kinds...), pick(t, 1, 2, -1)}
+	f := fault{pick(t, kinds...), pick(t, 1, 2, -1)}
+	if f.kind == "nack" && f.tries < 0 { // nacks spend no attempts, so the system would never be idle
+		f.tries = 3
+	}
+	return f
 }
 
 func (m *machine) changeFault(t *rapid.T) call {

@@ -1,0 +1,124 @@
+package middleware_test
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/middleware"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+var fixedConsumer = middleware.InboxConfig{Consumer: func(*message.Message) string { return "consumer" }}
+
+// B6: the errors of a handler's own calls count in middlewares that the application has assembled.
+func TestB6_ErrorOfAHandlersCallCounts(t *testing.T) {
+	for _, mode := range []string{"transactional", "shared", "leased", "batch", "joined"} {
+		t.Run(mode, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				work := uow.NewMemory()
+				store := inboxstore.NewMemory(work)
+				var cause error
+				handler := nothing(func(*message.Message) error { return cause })
+				switch mode {
+				case "shared":
+					handler = middleware.Shared(work, store, middleware.SharedConfig{Inbox: fixedConsumer})(handler)
+				case "leased":
+					handler = middleware.Leased(work, store, middleware.LeasedConfig{Inbox: fixedConsumer})(handler)
+				case "batch":
+					handler = middleware.Batch(work, store, middleware.BatchConfig{Inbox: fixedConsumer}, func(context.Context, []*message.Message) ([]*message.Message, error) {
+						return nil, middleware.BatchError{0: cause}
+					})
+				case "joined":
+					b := newBench(t)
+					joined, err := b.db.Begin()
+					require.NoError(t, err)
+					defer func() { require.NoError(t, joined.Rollback()) }()
+					b.join(joined, new(int))
+					work, handler = b.work, b.once(handler)
+				default:
+					handler = middleware.UnitOfWork(work, middleware.UnitOfWorkConfig{})(middleware.Inbox(store, fixedConsumer)(handler))
+				}
+				handler = middleware.Attempts(store, middleware.AttemptsConfig{InboxConfig: fixedConsumer, Max: 2})(handler)
+				for i, err := range []error{
+					inbox.ErrInFlight, inbox.ErrLeaseLost, inbox.ErrStore, inbox.ErrInterrupted,
+					&uow.OpError{Op: "begin", Err: errPlanned, Work: work}, &uow.OpError{Op: "join", Err: errPlanned, Work: work},
+				} {
+					ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+					cause = err
+					_, first := handler(message.NewMessageWithContext(ctx, fmt.Sprint(i), nil))
+					require.ErrorIs(t, first, cause)
+					require.False(t, inbox.Transient(first), cause)
+					require.False(t, inbox.Transient(middleware.Permanent(first)), cause)
+					require.True(t, inbox.Transient(errors.Join(first, inbox.ErrInterrupted)), cause)
+					_, second := handler(message.NewMessageWithContext(ctx, fmt.Sprint(i), nil))
+					require.NoError(t, second, "the message is dead")
+					cancel()
+				}
+			})
+		})
+	}
+}
+
+// A21: a message that its batch handler nacks rolls back one batch, not one per delivery.
+func TestA21_NackedMessageLeavesItsBatch(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		work, rolledBack := uow.NewMemory(), 0
+		cfg := middleware.BatchConfig{MaxMessages: 3, Wait: time.Second, Inbox: fixedConsumer}
+		handler := middleware.Batch(work, inboxstore.NewMemory(work), cfg, func(_ context.Context, batch []*message.Message) ([]*message.Message, error) {
+			if i := slices.IndexFunc(batch, func(msg *message.Message) bool { return msg.UUID == "nacked" }); i >= 0 {
+				if batch[i].Nack(); len(batch) > 1 {
+					rolledBack++
+				}
+			}
+			return nil, nil
+		})
+		for round := range 4 {
+			var deliveries sync.WaitGroup
+			for _, id := range []string{fmt.Sprint("a", round), "nacked", fmt.Sprint("b", round)} {
+				deliveries.Go(func() {
+					if _, err := handler(message.NewMessage(id, nil)); inbox.Transient(err) != (id == "nacked") {
+						t.Errorf("%s: %v", id, err)
+					}
+				})
+			}
+			deliveries.Wait()
+		}
+		require.Equal(t, 1, rolledBack)
+	})
+}
+
+// A16, B6: after a handler has rolled back a joined transaction, the subscriber gets it back immediately. The redelivery backs off.
+func TestA16_B6_RollbackOfAJoinedTransactionBacksOff(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newBench(t)
+		var tx *sql.Tx
+		b.uowCfg.Joiner = func(context.Context) (uow.Joined, bool) { return uow.Joined{Tx: tx, Abandon: tx.Rollback}, true }
+		var runs []time.Time
+		handler := middleware.Abandoned(b.counted(middleware.AttemptsConfig{Max: 1}, func(*message.Message) error {
+			runs = append(runs, time.Now())
+			return tx.Rollback()
+		}))
+		for i := range 3 {
+			var err error
+			tx, err = b.db.Begin()
+			require.NoError(t, err)
+			require.NoError(t, call(t, handler, "m"))
+			require.Equal(t, runs[i], time.Now())
+			require.GreaterOrEqual(t, runs[i].Sub(runs[0]), time.Duration(i)*time.Second)
+		}
+		require.Empty(t, b.failing(t))
+		require.Empty(t, b.dead(t))
+	})
+}

@@ -1,0 +1,133 @@
+package router
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+)
+
+// inFlightSetting records how the application has chosen a subscriber's concurrency.
+type inFlightSetting struct {
+	parallel  int  // the argument of Parallel, or 0
+	isDefault bool // the subscriber has reported that its InFlight is a default
+}
+
+// noteDefaultInFlight implements [transport.Handshake.OnDefaultInFlight].
+func (s *subscription) noteDefaultInFlight() {
+	if !s.request.done.Load() {
+		s.request.spec.inFlight.isDefault = true
+	}
+}
+
+// defaultWorkers is the default of Config.Accepted.Workers.
+const defaultWorkers = 8
+
+// concurrencyLimit returns how many messages from the broker and from the inbox may run together, or 0
+// if only their own limits apply.
+func (h *handler) concurrencyLimit() int {
+	p := &h.plan
+	switch setting := p.spec.inFlight; {
+	case !p.receivesStored, h.router.cfg.Accepted.Workers != 0:
+		return 0
+	case p.spec.cfg.Joiner != nil:
+		// A message from the broker would wait in its subscriber's transaction, whose connection and
+		// locks the running retry may need.
+		return 0
+	case setting.parallel > 0:
+		return max(setting.parallel, p.transport.InFlight)
+	case p.transport.DeclaresInFlight && !setting.isDefault:
+		return p.transport.InFlight
+	}
+	return 0
+}
+
+// limiter makes messages from the inbox share a concurrency limit with those from the broker. Messages
+// start in the order of their arrival, so neither source can starve the other.
+//
+// A message has a slot only during a run of its handler. A delivery that waits for a backoff or for its
+// ordering key therefore cannot block the retry that it waits for.
+type limiter struct {
+	limit int
+
+	mu              sync.Mutex
+	running, stored int // stored counts the running messages from the inbox
+	waiting         []*slotRequest
+}
+
+type slotRequest struct {
+	stored  bool
+	granted chan struct{}
+}
+
+func (l *limiter) stage(next message.HandlerFunc) message.HandlerFunc {
+	return func(msg *message.Message) ([]*message.Message, error) {
+		stored := delivery.RouteIn(msg.Context()).FromInbox
+		if err := l.acquire(msg.Context(), stored); err != nil {
+			return nil, fmt.Errorf("%w while the message waited for the handler's in-flight limit: %w", inbox.ErrInterrupted, err)
+		}
+		defer l.release(stored)
+		return next(msg)
+	}
+}
+
+func (l *limiter) acquire(ctx context.Context, stored bool) error {
+	l.mu.Lock()
+	if len(l.waiting) == 0 && l.take(stored) {
+		l.mu.Unlock()
+		return nil
+	}
+	r := &slotRequest{stored, make(chan struct{})}
+	l.waiting = append(l.waiting, r)
+	l.mu.Unlock()
+	select {
+	case <-r.granted:
+		return nil
+	case <-ctx.Done():
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if i := slices.Index(l.waiting, r); i >= 0 {
+		l.waiting = slices.Delete(l.waiting, i, i+1)
+	} else {
+		l.count(stored, -1)
+	}
+	l.grant()
+	return ctx.Err()
+}
+
+func (l *limiter) release(stored bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.count(stored, -1)
+	l.grant()
+}
+
+// take occupies a slot if one is free. Messages from the broker do not limit each other, because each
+// subscription of Parallel can deliver several partitions. The caller holds l.mu.
+func (l *limiter) take(stored bool) bool {
+	if l.running >= l.limit && (stored || l.stored > 0) {
+		return false
+	}
+	l.count(stored, 1)
+	return true
+}
+
+func (l *limiter) count(stored bool, n int) {
+	if l.running += n; stored {
+		l.stored += n
+	}
+}
+
+// grant starts the waiting messages for which there are slots. The caller holds l.mu.
+func (l *limiter) grant() {
+	for len(l.waiting) > 0 && l.take(l.waiting[0].stored) {
+		close(l.waiting[0].granted)
+		l.waiting = slices.Delete(l.waiting, 0, 1)
+	}
+}
