@@ -39,7 +39,7 @@ var slowFirst = []string{
 }
 
 // neverRerun lists the packages that check for lost and duplicated messages with ordinary assertions, which grave cannot recognize.
-var neverRerun = []string{"tests/e2e/lifecycle", "tests/e2e/retries"}
+var neverRerun = []string{"tests/e2e/invisible", "tests/e2e/lifecycle", "tests/e2e/retries"}
 
 // timing compares the time taken with the budget. Exceeding it is not a failure, because the machine may be busy.
 func (p plan) timing(took time.Duration) string {

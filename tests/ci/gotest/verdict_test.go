@@ -101,7 +101,7 @@ func TestWhatIsNeverExcused(t *testing.T) {
 }
 
 func TestLifecycleFailuresAreNotRerun(t *testing.T) {
-	for dir, said := range map[string]string{"tests/e2e/lifecycle": "doubled: m1 has a second effect", "tests/e2e/retries": "Not equal"} {
+	for dir, said := range map[string]string{"tests/e2e/lifecycle": "doubled: m1 has a second effect", "tests/e2e/retries": "Not equal", "tests/e2e/invisible": "effects of p0"} {
 		assert.DirExists(t, "../../../"+dir)
 		failed := strings.ReplaceAll(fails(t, said, "TestX"), `"Package":"p"`, `"Package":"`+library+"/"+dir+`"`)
 		out, ok, calls := judge(t, false, passing+failed, passes("TestX"))
