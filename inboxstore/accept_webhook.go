@@ -115,7 +115,7 @@ func (c *WebhookConfig) prepare() error {
 //   - 409 if [WebhookConfig.RefuseChanged] is set and the ID was accepted with a different body
 //     (the event is still accepted for consumers that did not have the ID);
 //   - 413 if the body exceeds [WebhookConfig.MaxBody];
-//   - 415 if the content encoding is neither gzip nor deflate;
+//   - 415 if a content encoding is neither gzip nor deflate, or there are more than three;
 //   - 503, with a Retry-After header, if the event could not be committed.
 func Webhook(store Acceptor, cfg WebhookConfig) (http.Handler, error) {
 	if err := errors.Join(cfg.prepare(), checkStore(store, "webhook")); err != nil {
@@ -142,7 +142,7 @@ func (h *webhook) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case errors.As(err, &tooLong):
 		answer(w, http.StatusRequestEntityTooLarge, fmt.Sprintf("the body has more than %d bytes", h.cfg.MaxBody))
 		return
-	case errors.Is(err, errEncoding):
+	case errors.Is(err, errEncoding), errors.Is(err, errTooManyEncodings):
 		w.Header().Set("Accept-Encoding", "gzip, deflate")
 		answer(w, http.StatusUnsupportedMediaType, err.Error())
 		return

@@ -9,38 +9,59 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"slices"
 	"strings"
 )
 
-// errEncoding reports an unsupported Content-Encoding.
-var errEncoding = errors.New("unsupported Content-Encoding; send the event uncompressed, or use gzip or deflate")
+// maxEncodings limits the work for a request that is not yet authenticated. Each encoding can expand
+// to MaxBody bytes.
+const maxEncodings = 3
+
+var (
+	errEncoding         = errors.New("unsupported Content-Encoding; send the event uncompressed, or use gzip or deflate")
+	errTooManyEncodings = fmt.Errorf("too many encodings in Content-Encoding; use at most %d", maxEncodings)
+)
 
 // readBody returns the decompressed body. It replaces r.Body with a rewindable copy of the bytes
 // that were sent, so that the configured callbacks can read them. If either form exceeds bound
 // bytes, the error is an *http.MaxBytesError.
 func readBody(w http.ResponseWriter, r *http.Request, bound int64) ([]byte, error) {
+	encodings, err := contentEncodings(r.Header)
+	if err != nil {
+		return nil, err
+	}
 	sent, err := io.ReadAll(http.MaxBytesReader(w, r.Body, bound))
 	if err != nil {
 		return nil, err
 	}
 	r.Body = &replayed{sent: sent}
 	body := sent
-	encodings := strings.Split(strings.Join(r.Header.Values("Content-Encoding"), ","), ",")
-	for i := len(encodings) - 1; i >= 0; i-- { // undo the encodings in reverse order
-		if body, err = decode(body, strings.ToLower(strings.TrimSpace(encodings[i])), bound); err != nil {
+	for _, encoding := range slices.Backward(encodings) {
+		if body, err = decode(body, encoding, bound); err != nil {
 			return nil, err
 		}
 	}
 	return body, nil
 }
 
+// contentEncodings returns the encodings in the order in which the sender applied them, in lower
+// case and without "identity".
+func contentEncodings(header http.Header) (encodings []string, err error) {
+	for encoding := range strings.SplitSeq(strings.Join(header.Values("Content-Encoding"), ","), ",") {
+		if encoding = strings.ToLower(strings.TrimSpace(encoding)); encoding == "" || encoding == "identity" {
+			continue
+		}
+		if len(encodings) == maxEncodings {
+			return nil, errTooManyEncodings
+		}
+		encodings = append(encodings, encoding)
+	}
+	return encodings, nil
+}
+
 func decode(body []byte, encoding string, bound int64) ([]byte, error) {
 	var decoded io.Reader
 	var err error
-	switch encoding {
-	case "", "identity":
-		return body, nil
-	}
 	if len(body) == 0 {
 		return body, nil // some senders declare an encoding for an empty body
 	}

@@ -75,6 +75,44 @@ func TestB1_WebhookDecodesItsBody(t *testing.T) {
 	}
 }
 
+// B1: the number of stacked encodings is limited, however the header lists them.
+func TestB1_WebhookLimitsStackedEncodings(t *testing.T) {
+	const event = `{"order":1}`
+	for _, test := range []struct {
+		name           string
+		lines          []string
+		layers, status int
+	}{
+		{"at the limit", []string{"gzip, gzip, gzip"}, 3, 200},
+		{"at the limit, in several lines", []string{"gzip", "GZIP,x-gzip"}, 3, 200},
+		{"identity is not counted", []string{"Identity, gzip,,", strings.Repeat("identity,", 500)}, 1, 200},
+		{"above the limit", []string{"gzip, gzip, gzip, gzip"}, 4, 415},
+		{"above the limit, in several lines", []string{"gzip", "GZip", "identity", "X-GZIP, gzip"}, 4, 415},
+		{"rejected before decoding", []string{strings.Repeat("gzip,", 500)}, 0, 415},
+	} {
+		t.Run(test.name, func(t *testing.T) {
+			memory := &recording{Memory: inboxstore.NewMemory(uow.NewMemory())}
+			handler, err := inboxstore.Webhook(memory, inboxstore.WebhookConfig{Consumers: []string{"billing"}, IDHeader: "Webhook-Id"})
+			require.NoError(t, err)
+			body := event
+			for range test.layers {
+				body = compressed(t, body, gzipped)
+			}
+			request := httptest.NewRequest(http.MethodPost, "/", strings.NewReader(body))
+			request.Header = http.Header{"Webhook-Id": {"a"}, "Content-Encoding": test.lines}
+			response := httptest.NewRecorder()
+			handler.ServeHTTP(response, request)
+			require.Equal(t, test.status, response.Code, response.Body)
+			if test.status == 200 {
+				require.Equal(t, event, string(memory.last[0].Message.Payload))
+				return
+			}
+			require.Contains(t, response.Body.String(), "at most 3")
+			require.Empty(t, memory.last)
+		})
+	}
+}
+
 // B1: a decoder, which stops at the end of its value, leaves the whole body to the next function.
 func TestB1_WebhookFunctionsDecodeTheRequest(t *testing.T) {
 	read := 0
