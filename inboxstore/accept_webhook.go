@@ -116,6 +116,7 @@ func (c *WebhookConfig) prepare() error {
 //     (the event is still accepted for consumers that did not have the ID);
 //   - 413 if the body exceeds [WebhookConfig.MaxBody];
 //   - 415 if a content encoding is neither gzip nor deflate, or there are more than three;
+//   - 500 if other code, such as a middleware that parses forms, has consumed the body;
 //   - 503, with a Retry-After header, if the event could not be committed.
 func Webhook(store Acceptor, cfg WebhookConfig) (http.Handler, error) {
 	if err := errors.Join(cfg.prepare(), checkStore(store, "webhook")); err != nil {
@@ -145,6 +146,10 @@ func (h *webhook) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case errors.Is(err, errEncoding), errors.Is(err, errTooManyEncodings):
 		w.Header().Set("Accept-Encoding", "gzip, deflate")
 		answer(w, http.StatusUnsupportedMediaType, err.Error())
+		return
+	case errors.Is(err, errConsumed):
+		logWebhookBodyConsumed.Log(h.cfg.Logger, err, nil)
+		answer(w, http.StatusInternalServerError, err.Error())
 		return
 	case err != nil:
 		answer(w, http.StatusBadRequest, "the body could not be read")

@@ -30,7 +30,7 @@ func readBody(w http.ResponseWriter, r *http.Request, bound int64) ([]byte, erro
 	if err != nil {
 		return nil, err
 	}
-	sent, err := io.ReadAll(http.MaxBytesReader(w, r.Body, bound))
+	sent, err := readSent(w, r, bound)
 	if err != nil {
 		return nil, err
 	}
