@@ -1,6 +1,7 @@
 package backlog
 
 import (
+	"bytes"
 	"database/sql"
 	"fmt"
 	"os"
@@ -28,10 +29,17 @@ func Restore(t *testing.T, db *sql.DB, d dialect.Dialect, file string) {
 	require.NoError(t, db.QueryRow("SELECT "+newest+" FROM inbox_messages").Scan(&filledAt))
 	shift := fmt.Sprintf("(%d) * %s", time.Now().Add(-time.Minute).UnixMicro()-filledAt, unit)
 	for table, columns := range map[string][]string{
-		"inbox_messages": {"recorded_at"},
-		"inbox_stored":   {"due_at", "finished_at"},
-		"inbox_failures": {"first_failed_at", "last_failed_at"},
+		"inbox_messages":  {"recorded_at"},
+		"inbox_stored":    {"due_at", "finished_at"},
+		"inbox_failures":  {"first_failed_at", "last_failed_at"},
+		"outbox_messages": {"due_at", "finished_at"},
+		// On MySQL, a mark applies only if it is not older than the row's finished_at.
+		"inbox_stored_marks":    {"canceled_at", "erased_at"},
+		"outbox_messages_marks": {"canceled_at", "erased_at"},
 	} {
+		if !bytes.Contains(dump, []byte(table)) {
+			continue // the release had no such table
+		}
 		for _, column := range columns {
 			_, err := db.Exec(fmt.Sprintf("UPDATE %s SET %s = %[2]s + %s", table, column, shift))
 			require.NoError(t, err)

@@ -5,11 +5,13 @@
 //	go run ./tests/compat/fill postgres://… > schema-1.postgres.sql   # needs pg_dump
 //
 // With -backlog it stores the messages of package backlog instead. To regenerate ../testdata/20a0752, copy tests/compat into a
-// checkout of that release and run:
+// checkout of that release, delete fill/controls.go, and run:
 //
 //	go run ./tests/compat/fill -backlog sqlite > sqlite.sql
 //	go run ./tests/compat/fill -backlog postgres://… > postgres.sql
 //	go run ./tests/compat/fill/*.go -backlog 'USER@tcp(HOST:PORT)/DATABASE' > mariadb.sql   # needs mariadb-dump
+//
+// With -controls it stores the messages of package controls. Regenerate ../testdata/f43aed7 in the same way.
 package main
 
 import (
@@ -29,6 +31,7 @@ import (
 
 	"github.com/ThreeDotsLabs/watermill/message"
 	_ "github.com/lib/pq"
+	"github.com/stretchr/testify/require"
 	_ "modernc.org/sqlite"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
@@ -44,6 +47,9 @@ import (
 // dumpMariaDB is set by mariadb.go.
 var dumpMariaDB func(dsn string) error
 
+// fillControls is set by controls.go.
+var fillControls func(t require.TestingT, db *sql.DB, d dialect.Dialect)
+
 // fatal exits when an assertion fails.
 type fatal struct{}
 
@@ -52,16 +58,17 @@ func (fatal) FailNow()                          { os.Exit(1) }
 
 func main() {
 	withBacklog := flag.Bool("backlog", false, "store retrying, blocked, dead and edited messages through a router")
+	withControls := flag.Bool("controls", false, "store paused, canceled, erased, recurring and compensated messages through a router")
 	flag.Parse()
 	if flag.NArg() != 1 {
-		log.Fatal("usage: fill [-backlog] sqlite|postgres://…|USER@tcp(HOST:PORT)/DATABASE")
+		log.Fatal("usage: fill [-backlog|-controls] sqlite|postgres://…|USER@tcp(HOST:PORT)/DATABASE")
 	}
-	if err := run(flag.Arg(0), *withBacklog); err != nil {
+	if err := run(flag.Arg(0), *withBacklog, *withControls); err != nil {
 		log.Fatal(err)
 	}
 }
 
-func run(where string, withBacklog bool) error {
+func run(where string, withBacklog, withControls bool) error {
 	driver, dsn, d := "postgres", where, dialect.Postgres
 	if where == "sqlite" {
 		dir, err := os.MkdirTemp("", "fill")
@@ -89,10 +96,15 @@ func run(where string, withBacklog bool) error {
 	}
 	work := uow.New(uow.SQL(db), d)
 	f := filling{ctx: ctx, work: work, in: inboxstore.New(work), out: outboxstore.New(work)}
-	if withBacklog {
+	switch {
+	case withBacklog:
 		backlog.Fill(fatal{}, work)
-	} else if err := errors.Join(f.inbox(), f.stored(), f.outbox()); err != nil {
-		return err
+	case withControls:
+		fillControls(fatal{}, db, d)
+	default:
+		if err := errors.Join(f.inbox(), f.stored(), f.outbox()); err != nil {
+			return err
+		}
 	}
 	if where == "sqlite" {
 		return dumpSQLite(db)

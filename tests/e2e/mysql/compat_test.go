@@ -9,6 +9,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/migrate"
 	"github.com/watermill-inbox/watermill-inbox/tests/compat/backlog"
+	"github.com/watermill-inbox/watermill-inbox/tests/compat/controls"
 	"github.com/watermill-inbox/watermill-inbox/tests/services/servicetest"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 	"github.com/watermill-inbox/watermill-inbox/uow/mysqluow"
@@ -16,15 +17,27 @@ import (
 
 // D3: messages that release 20a0752 left retrying, blocked, dead or edited are listed and delivered.
 func TestD3_BacklogOfRelease20a0752(t *testing.T) {
+	db := restoreDump(t, "20a0752")
+	backlog.Verify(t, uow.New(uow.SQL(db), dialect.MySQL), backlog.Release20a0752)
+}
+
+// D3: the pauses, cancellations, erasures, ticks and dead hooks of release f43aed7 remain in effect.
+// A message that it stored twice takes effect once.
+func TestD3_ControlsOfReleaseF43aed7(t *testing.T) {
+	controls.Verify(t, dialect.MySQL, func(t *testing.T) *sql.DB { return restoreDump(t, "f43aed7") })
+}
+
+// restoreDump returns a migrated copy of the database that a release has filled.
+func restoreDump(t *testing.T, release string) *sql.DB {
 	dsn := servicetest.MySQLDSN(t)
 	loader, err := sql.Open("mysql", dsn+"?multiStatements=true")
 	require.NoError(t, err)
 	defer loader.Close()
-	backlog.Restore(t, loader, dialect.MySQL, "../../compat/testdata/20a0752/mariadb.sql")
+	backlog.Restore(t, loader, dialect.MySQL, "../../compat/testdata/"+release+"/mariadb.sql")
 
 	db, err := mysqluow.Open(dsn)
 	require.NoError(t, err)
-	defer db.Close()
+	t.Cleanup(func() { require.NoError(t, db.Close()) })
 	require.NoError(t, migrate.Up(t.Context(), db, dialect.MySQL))
-	backlog.Verify(t, uow.New(uow.SQL(db), dialect.MySQL), backlog.Release20a0752)
+	return db
 }

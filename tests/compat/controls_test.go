@@ -1,0 +1,28 @@
+package compat
+
+import (
+	"database/sql"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/migrate"
+	"github.com/watermill-inbox/watermill-inbox/tests/compat/backlog"
+	"github.com/watermill-inbox/watermill-inbox/tests/compat/controls"
+)
+
+// D3: the pauses, cancellations, erasures, ticks and dead hooks of release f43aed7 remain in effect.
+// A message that it stored twice takes effect once. tests/e2e/mysql covers MariaDB.
+func TestD3_ControlsOfReleaseF43aed7(t *testing.T) {
+	for driver, d := range map[string]dialect.Dialect{"sqlite": dialect.SQLite, "postgres": dialect.Postgres} {
+		t.Run(driver, func(t *testing.T) {
+			controls.Verify(t, d, func(t *testing.T) *sql.DB {
+				db := openEmpty(t, driver)
+				backlog.Restore(t, db, d, "testdata/f43aed7/"+driver+".sql")
+				require.NoError(t, migrate.Up(t.Context(), db, d))
+				return db
+			})
+		})
+	}
+}
