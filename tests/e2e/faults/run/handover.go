@@ -24,20 +24,34 @@ CREATE TRIGGER rejected BEFORE INSERT ON effects FOR EACH ROW EXECUTE FUNCTION r
 // handOver deploys a program while every consumer has retrying messages and shipping has blocked ones.
 // It returns when the deployed processes have handled all of them.
 func (t trial) handOver(ctx context.Context, place *site, program string, which ...int) error {
-	// Each consumer fails on its own key, because mailing gets only the orders that billing has handled.
-	var rows []string
-	for i, name := range []string{billing, ledger, mailing, shipping} {
-		rows = append(rows, fmt.Sprintf("('%s', '%s-1/%d')", name, producer, i))
+	if err := place.catchUp(ctx); err != nil {
+		return err
 	}
-	if _, err := place.db.ExecContext(ctx, `DELETE FROM handed_over; INSERT INTO rejected VALUES `+strings.Join(rows, ", ")); err != nil {
+	if _, err := place.db.ExecContext(ctx, `DELETE FROM handed_over`); err != nil {
 		return err
 	}
 	// The name of a consumer's retry queue starts with the consumer's name.
 	backlog := `SELECT r.consumer, s.id, s.failed FROM rejected AS r JOIN (
 		SELECT consumer, ` + place.orderID + ` AS id, last_error IS NOT NULL AS failed FROM inbox_stored WHERE state IN ('accepted', 'leased')
 	) AS s ON starts_with(s.consumer, r.consumer) AND starts_with(s.id, r.key || '#')`
-	err := place.awaitTrue(ctx, "retrying and blocked messages", `SELECT count(*) FILTER (WHERE NOT failed) > 0
-		AND count(DISTINCT consumer) FILTER (WHERE failed) = (SELECT count(*) FROM rejected) FROM (`+backlog+`) AS b`)
+	// Each consumer fails on its own key, because mailing gets only the orders that billing has handled.
+	keyOf := map[string]int{billing: 0, ledger: 1, mailing: 2, shipping: 3}
+	// Shipping fails last: its backoff is so short that a message would die while the others catch up.
+	for _, names := range [][]string{{billing, ledger, mailing}, {shipping}} {
+		var rows []string
+		for _, name := range names {
+			rows = append(rows, fmt.Sprintf("('%s', '%s-1/%d')", name, producer, keyOf[name]))
+		}
+		if _, err := place.db.ExecContext(ctx, `INSERT INTO rejected VALUES `+strings.Join(rows, ", ")); err != nil {
+			return err
+		}
+		err := place.awaitTrue(ctx, "retrying messages",
+			`SELECT count(DISTINCT consumer) FILTER (WHERE failed) = (SELECT count(*) FROM rejected) FROM (`+backlog+`) AS b`)
+		if err != nil {
+			return err
+		}
+	}
+	err := place.awaitTrue(ctx, "blocked messages", `SELECT count(*) > 0 FROM (`+backlog+`) AS b WHERE NOT failed`)
 	if err != nil {
 		return err
 	}
@@ -56,6 +70,18 @@ func (t trial) handOver(ctx context.Context, place *site, program string, which 
 	_, _ = fmt.Fprintf(t.out, "faults:   handed over: retrying=%d blocked=%d\n", retrying, blocked)
 	return place.awaitTrue(ctx, "the effects of the messages that were handed over",
 		`SELECT NOT EXISTS (SELECT consumer, id FROM handed_over EXCEPT SELECT consumer, id FROM effects)`)
+}
+
+// catchUp stops the producers until the consumers of a handover have handled every order. A consumer
+// that lags would reach its rejected key late, and the others would meanwhile back off for minutes.
+func (s *site) catchUp(ctx context.Context) error {
+	if err := s.finish(ctx, producer); err != nil {
+		return err
+	}
+	defer s.start(producer)
+	names := []string{billing, ledger, mailing, shipping}
+	return s.awaitTrue(ctx, "the consumers to catch up", fmt.Sprintf(
+		`SELECT count(*) >= %d * (SELECT count(*) FROM orders) FROM effects WHERE consumer IN %s`, len(names), list(names)))
 }
 
 // awaitTrue polls a query until it returns true.
