@@ -38,7 +38,21 @@ func (s *Store) Cancel(ctx context.Context, consumer, messageID string) (inbox.C
 //
 // Reschedule uses the transaction of ctx and waits for locks as [Store.Cancel] does.
 func (s *Store) Reschedule(ctx context.Context, consumer, messageID string, due time.Time) (inbox.ChangeResult, error) {
-	return s.change(ctx, changeRequest{consumer: consumer, id: messageID, due: due})
+	result, err := s.change(ctx, changeRequest{consumer: consumer, id: messageID, due: due})
+	if err != nil || !result.InTime {
+		return result, err
+	}
+	var ids []string
+	err = s.optional.cancel.Do(ctx, func(ctx context.Context, _ optional.Tx) (err error) {
+		ids, err = s.copyIDs(ctx, consumer, messageID)
+		return err
+	})
+	for _, id := range ids { // a copy would otherwise run early
+		if err == nil {
+			_, err = s.change(ctx, changeRequest{consumer: consumer, id: id, due: due})
+		}
+	}
+	return result, err
 }
 
 // changeRequest holds the arguments of Cancel or Reschedule.

@@ -144,6 +144,42 @@ func (r *eraser) byID(ctx context.Context) error {
 			err = r.message(ctx, holder{consumer, id})
 		}
 	}
+	if err != nil {
+		return err
+	}
+	return r.copies(ctx)
+}
+
+// copies erases the rows that hold the message under an ID with a digest.
+func (r *eraser) copies(ctx context.Context) error {
+	s := r.store
+	if !s.has("find_copies") {
+		return nil
+	}
+	var found []holder
+	err := s.inEraseTx(ctx, func(ctx context.Context, _ eraseTx) error {
+		found = nil
+		queues, err := s.consumers(ctx, "consumers")
+		for i, queue := range queues {
+			queues[i], _ = rowformat.OriginalOwner(rowformat.Consumer(queue))
+		}
+		slices.Sort(queues)
+		for _, consumer := range slices.Compact(queues) {
+			ids, err := s.copyIDs(ctx, consumer, r.erasure.MessageID)
+			if err != nil {
+				return err
+			}
+			for _, id := range ids {
+				found = append(found, holder{consumer, id})
+			}
+		}
+		return err
+	}, uow.ReadOnly())
+	for _, m := range found {
+		if err == nil {
+			err = r.message(ctx, m)
+		}
+	}
 	return err
 }
 

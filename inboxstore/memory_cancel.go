@@ -21,7 +21,19 @@ func (m *Memory) Cancel(ctx context.Context, consumer, messageID string) (inbox.
 // Reschedule is like [Store.Reschedule]. The consumer's stored messages are not claimed until the
 // transaction of ctx ends.
 func (m *Memory) Reschedule(ctx context.Context, consumer, messageID string, due time.Time) (inbox.ChangeResult, error) {
-	return m.change(ctx, changeRequest{consumer: consumer, id: messageID, due: due})
+	result, err := m.change(ctx, changeRequest{consumer: consumer, id: messageID, due: due})
+	if err != nil || !result.InTime {
+		return result, err
+	}
+	m.mu.Lock()
+	ids := m.copiesOfID(consumer, messageID)
+	m.mu.Unlock()
+	for _, id := range ids {
+		if err == nil {
+			_, err = m.change(ctx, changeRequest{consumer: consumer, id: id.value, due: due})
+		}
+	}
+	return result, err
 }
 
 // memoryChange is a call of Cancel or Reschedule. It locks its message, and takes effect when its

@@ -74,6 +74,9 @@ func (m *Memory) erasable(e inbox.Erasure) map[identity]bool {
 	for _, row := range m.edited {
 		add(row.Consumer, row.Envelope.Message.UUID)
 	}
+	for _, id := range m.copiesOfID(e.Consumer, e.MessageID) {
+		found[id] = true
+	}
 	return found
 }
 

@@ -5,7 +5,9 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"maps"
 	"math"
+	"slices"
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
@@ -152,6 +154,17 @@ func (m *Memory) requireOwnRow(held *claim, failed *record) error {
 	failed.attempts = max(failed.attempts, 1)
 	_, err := failed.compare(m.retryingOrDead(identities(failed.key)[0]))
 	return err
+}
+
+// copiesOfID behaves like [Store.copyIDs]. An empty consumer matches all. The caller holds the lock.
+func (m *Memory) copiesOfID(consumer, messageID string) (found []identity) {
+	from, to := ident.CopyRange(messageID)
+	for _, id := range slices.AppendSeq(slices.Collect(maps.Keys(m.retries)), maps.Keys(m.dead)) {
+		if (consumer == "" || id.consumer == consumer) && from <= id.value && id.value < to && ident.OfRow(id.value, m.retryingOrDead(id).origin) == messageID {
+			found = append(found, id)
+		}
+	}
+	return found
 }
 
 // retryingOrDead returns the message with the given identity that is in the retry queue or dead, or

@@ -20,6 +20,8 @@ type operator interface {
 	Pause(context.Context, inbox.Pause) (bool, error)
 	Resume(context.Context, string) (bool, error)
 	Cancel(ctx context.Context, consumer, id string) (inbox.ChangeResult, error)
+	Reschedule(ctx context.Context, consumer, id string, due time.Time) (inbox.ChangeResult, error)
+	Erase(context.Context, inbox.Erasure) (inbox.EraseResult, error)
 	Purge(context.Context, inboxstore.Retention, int) (int64, error)
 }
 
@@ -213,6 +215,25 @@ func TestB7_B14_CopiesThatDieUnidentifiedHaveOneHookAndOneEffect(t *testing.T) {
 		a.forgetProcessed()
 		require.Equal(t, 1, a.replay())
 		require.Equal(t, []string{"charge"}, a.finish())
+	})
+}
+
+func TestF3_F5_RescheduleAndEraseReachEveryCopy(t *testing.T) {
+	onAllStores(t, func(t *testing.T, a *app) {
+		a.sub.OrderingKey = nil
+		a.fail(a.start(before(a.failIfDown)), charge("a", "1"), charge("a", "2"))
+		require.EqualValues(t, 2, a.stored().Waiting)
+		a.stop()
+		_, err := a.store.(operator).Reschedule(t.Context(), a.consumer, "a", time.Now())
+		require.NoError(t, err)
+		a.start()
+		require.Equal(t, []string{"charge"}, a.finish())
+
+		a.fail(a.start(before(a.failIfDown)), charge("b", "1"), charge("b", "2"))
+		erased, err := a.store.(operator).Erase(t.Context(), inbox.Erasure{MessageID: "b"})
+		require.NoError(t, err)
+		require.Equal(t, 2, erased.Canceled)
+		require.Zero(t, a.stored().Waiting)
 	})
 }
 
