@@ -77,8 +77,11 @@ func (d *deliveries) deliver(ctx context.Context, msg *message.Message, row outb
 	// HandleTimeout also runs while the message waits for a free worker. If that wait took a tenth
 	// of the timeout or more, the handler does not get its full time, so a timeout counts as an
 	// interruption instead of a failure.
-	prompt := time.Since(queued) < d.timeout/10
-	state.Stored.TimedOut = func() bool { return prompt && ctx.Err() != nil && d.ending.Err() == nil }
+	waited := time.Since(queued)
+	state.Stored.TimedOut = func() bool {
+		prompt := waited+time.Duration(state.Stored.Waited.Load()) < d.timeout/10
+		return prompt && ctx.Err() != nil && d.ending.Err() == nil
+	}
 	select {
 	case d.out <- msg:
 	case <-d.ending.Done():

@@ -22,6 +22,11 @@ func (s *Store) countPostponed(ctx context.Context, p inbox.Postponed, text text
 	if attempts, err = s.failureCount(ctx, p.Key); err != nil && !errors.Is(err, errors.ErrUnsupported) {
 		return 0, err
 	}
+	if mayLeaveBacklog(ctx, failureOf(p)) {
+		if err := s.leaveBacklog(ctx, p.Key.Consumer, p.Key.MessageID); err != nil {
+			return 0, err
+		}
+	}
 	return attempts, s.requireUnerased(ctx, p.Key.Consumer, p.Key.MessageID)
 }
 
@@ -32,6 +37,11 @@ func (m *Memory) countPostponed(ctx context.Context, p inbox.Postponed) (attempt
 	}
 	if err := errors.Join(p.Key.Validate(), m.made()); err != nil {
 		return 0, err
+	}
+	if mayLeaveBacklog(ctx, failureOf(p)) {
+		m.mu.Lock()
+		m.leaveBacklog(identities(p.Key)[0])
+		m.mu.Unlock()
 	}
 	return m.failureCount(ctx, p.Key)
 }

@@ -130,7 +130,6 @@ type turn struct {
 	entered   delivery.Snapshot // the message at that point
 	queuedID  string            // the ID under which behind looked the message up
 	canProbe  bool              // next keeps a probe from the handler
-	probed    bool              // the application's middlewares have passed the message in a probe
 	lastProbe *delivery.Probe   // nil if no probe has run
 	skipHook  bool              // see errDropped
 	policy    RetryPolicy
@@ -150,7 +149,7 @@ type turn struct {
 func (a *attempts) handle(msg *message.Message, next message.HandlerFunc) (_ []*message.Message, err error) {
 	defer msg.SetContext(msg.Context())
 	t := turn{attempts: a, msg: msg, next: next, record: a.ids.Enter(msg)}
-	t.canProbe, t.probed = t.record.Delivery.ProbeOffered.Swap(false), t.record.Details.Probed
+	t.canProbe = t.record.Delivery.ProbeOffered.Swap(false)
 	t.attempt.Context, t.attempt.turn = msg.Context(), &t
 	t.ctx, t.entered = &t.attempt, delivery.Capture(msg)
 	msg.SetContext(t.ctx)
@@ -233,7 +232,7 @@ func (t *turn) deliver(waits bool, next message.HandlerFunc) ([]*message.Message
 	produced, err := next(t.msg)
 	t.msg.SetContext(t.ctx)
 	t.observe(d)
-	if outcome, _ := d.Outcome(); err == nil && outcome == delivery.Unknown && t.probed {
+	if outcome, _ := d.Outcome(); err == nil && outcome == delivery.Unknown && (t.record.Details.Probed || d.Probed.Load()) {
 		return nil, t.markDroppedDead()
 	}
 	if err == nil {

@@ -30,7 +30,7 @@ func (t *turn) probe() *delivery.Delivery {
 	t.lastProbe = d.Probe
 	t.observe(d)
 	if _, reached := d.Confirmed(); reached {
-		t.probed = true
+		t.record.Delivery.Probed.Store(true)
 	}
 	if !d.Probe.Passed {
 		return nil
@@ -94,10 +94,10 @@ func (t *turn) storePaused() error {
 	}
 	r := t.identified()
 	ctx, firsts := inbox.WithFirsts(t.ctx)
-	seen := t.seen(ctx, r.Message())
-	if seen && t.lastProbe == nil { // a wrong identity would lose the message
+	seen := t.seen(ctx, plain(r.Message())) // another message can still die and free the idempotency key
+	if seen && t.lastProbe == nil {         // a wrong identity would lose the message
 		r = t.probedRecord()
-		seen = t.seen(ctx, r.Message())
+		seen = t.seen(ctx, plain(r.Message()))
 	}
 	switch {
 	case seen && (t.lastProbe == nil || !t.lastProbe.Passed): // a middleware may still change the ID

@@ -125,6 +125,7 @@ func (t *turn) queue(r identity.Record, how delivery.Queueing) (kept, waits bool
 	how.KeepIdentical = r.Delivery.KeepIdentical
 	behind := func(with identity.Record) bool {
 		r = with
+		r.Details.Probed = r.Details.Probed || r.Delivery.Probed.Load()
 		t.queuedID, r.Details.Queueing = r.Key.MessageID, how
 		kept, waits, err = t.postponer.Behind(delivery.WithDetails(t.ctx, r.Details), r.Postponed())
 		return errors.Is(err, delivery.ErrIDTaken)
@@ -145,7 +146,8 @@ func (t *turn) queue(r identity.Record, how delivery.Queueing) (kept, waits bool
 		// The Behind method looks for duplicates only under the consumer's current name. If the
 		// message was processed under the consumer's former name, delete the copy that was just
 		// stored.
-		if r.Delivery.SeenFormerly != nil && t.isDuplicate(r) {
+		if r.Delivery.SeenFormerly != nil && t.seen(t.ctx, plain(r.Message())) {
+			skip(t.msg, t.metrics, r.Key, nil, t.cfg.Logger)
 			t.retire()
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/ThreeDotsLabs/watermill/message"
 
@@ -67,11 +68,16 @@ type slotRequest struct {
 
 func (l *limiter) stage(next message.HandlerFunc) message.HandlerFunc {
 	return func(msg *message.Message) ([]*message.Message, error) {
-		stored := delivery.RouteIn(msg.Context()).FromInbox
+		stored, began := delivery.RouteIn(msg.Context()).FromInbox, time.Now()
 		if err := l.acquire(msg.Context(), stored); err != nil {
 			return nil, fmt.Errorf("%w while the message waited for the handler's in-flight limit: %w", inbox.ErrInterrupted, err)
 		}
 		defer l.release(stored)
+		if stored {
+			if s := delivery.StoredOf(msg); s != nil {
+				s.Waited.Add(int64(time.Since(began)))
+			}
+		}
 		return next(msg)
 	}
 }

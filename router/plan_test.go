@@ -202,7 +202,7 @@ func TestB6_ResolveHoldLimit(t *testing.T) {
 	}
 }
 
-// A22: a pipeline has only the stages that its plan needs, and those that mark errors at the application's code.
+// A22: a pipeline has only the stages that its plan needs, and those that enclose the application's code.
 func TestA22_PipelineOmitsUnneededStages(t *testing.T) {
 	count := func(s setup) []int {
 		h := &handler{router: &Router{cfg: Config{Inbox: inboxstore.NewMemory(uow.NewMemory())}}}
@@ -211,8 +211,8 @@ func TestA22_PipelineOmitsUnneededStages(t *testing.T) {
 		require.NoError(t, err)
 		return []int{len(stages.Outer()), len(stages.Inner())}
 	}
-	assert.Equal(t, []int{9, 7}, count(setup{}), "inner: Seen, UnitOfWork, Inbox, RefuseOutput, correlation")
+	assert.Equal(t, []int{10, 8}, count(setup{}), "inner: Seen, UnitOfWork, Inbox, RefuseOutput, correlation")
 	assert.Equal(t, []int{8, 4}, count(setup{noInbox: true}), "no Attempts; inner: UnitOfWork, correlation")
-	assert.Equal(t, []int{9, 6}, count(setup{own: SubscriberConfig{Mode: Leased}}), "inner: Seen, Leased, RefuseOutput, correlation")
-	assert.Equal(t, []int{9, 2}, count(setup{batch: &BatchConfig{}}), "inner: correlation")
+	assert.Equal(t, []int{10, 7}, count(setup{own: SubscriberConfig{Mode: Leased}}), "inner: Seen, Leased, RefuseOutput, correlation")
+	assert.Equal(t, []int{10, 3}, count(setup{batch: &BatchConfig{}}), "inner: correlation")
 }

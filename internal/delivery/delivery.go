@@ -35,6 +35,8 @@ type Delivery struct {
 	Pause Pause
 	// ProbeOffered tells the next middleware.Attempts that it can run a [Probe].
 	ProbeOffered atomic.Bool
+	// Probed is set once the application's middlewares have passed the message in a probe.
+	Probed atomic.Bool
 	// HoldUntil passes the hold limit from one run of middleware.Attempts to the next.
 	HoldUntil time.Time
 
@@ -126,6 +128,8 @@ type Stored struct {
 	Retry bool
 	// TimedOut reports whether the delivery has exceeded the subscriber's HandleTimeout.
 	TimedOut func() bool
+	// Waited is how long the delivery has waited for the handler's in-flight limit, as a time.Duration.
+	Waited atomic.Int64
 	// Deadline is when HandleTimeout cancels the delivery, or zero if it does not apply.
 	Deadline time.Time
 	// Unreadable is set if the row holds a message that the broker's marshaler still cannot decode.

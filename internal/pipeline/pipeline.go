@@ -68,7 +68,7 @@ type Stages struct {
 // Outer returns the stages outside the application's middlewares.
 func (s Stages) Outer() []message.HandlerMiddleware {
 	return present(s.settle, s.Telemetry, s.Abandoned, s.Pause.stage(s.Pause.wait), offerProbe(s.Attempts), s.MarkUnreadable, s.DeadLetter,
-		s.Interrupted, s.Retry, s.ShortErrors, s.Recover, s.RejectUnreadable, s.Limit, s.Pause.stage(s.Pause.admit), containProbe, blameMiddlewares)
+		s.Interrupted, s.Retry, s.ShortErrors, s.Recover, s.RejectUnreadable, s.Limit, s.Pause.stage(s.Pause.admit), s.probeStage(containProbe), blameMiddlewares)
 }
 
 // Inner returns the stages between the application's middlewares and the handler.
@@ -77,7 +77,7 @@ func (s Stages) Inner() []message.HandlerMiddleware {
 	if s.Shared != nil {
 		transaction = present(s.sharedOr(transaction))
 	}
-	stages := append(present(endProbe, MapError(Excuse), s.Pause.stage(s.Pause.report), s.FormerName), transaction...)
+	stages := append(present(s.probeStage(endProbe), MapError(Excuse), s.Pause.stage(s.Pause.report), s.FormerName), transaction...)
 	if s.Replies != nil {
 		stages = append(stages, s.rollBackFailedCommand)
 	}

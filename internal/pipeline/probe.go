@@ -22,6 +22,14 @@ func offerProbe(attempts message.HandlerMiddleware) message.HandlerMiddleware {
 	}
 }
 
+// probeStage returns m, or nil if the pipeline has no stage that probes.
+func (s Stages) probeStage(m message.HandlerMiddleware) message.HandlerMiddleware {
+	if s.Attempts == nil {
+		return nil
+	}
+	return m
+}
+
 // containProbe runs directly outside the application's middlewares. It hides the failure of a probe
 // from the outer stages, which would retry or dead-letter the message.
 func containProbe(next message.HandlerFunc) message.HandlerFunc {

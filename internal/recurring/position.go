@@ -28,9 +28,14 @@ func (s *Schedule) read(ctx context.Context) (p position, err error) {
 		return p, defineErr
 	}
 	p.names = []string{s.own.name}
+	if p.now, p.done, err = s.Store.progress(ctx, s.own.name); err != nil {
+		return p, err
+	}
 	var aliased time.Time
+	var predecessors []string // these may be other services, so they only give a new name its start
 	for _, d := range stored {
-		if !s.isAlias(d) {
+		sameTicks := s.isAlias(d) && s.hasTicksOf(d)
+		if !sameTicks && (!s.isAlias(d) || !p.done.IsZero()) {
 			continue
 		}
 		if _, done, err := s.Store.progress(ctx, d.name); err != nil {
@@ -38,10 +43,10 @@ func (s *Schedule) read(ctx context.Context) (p position, err error) {
 		} else if !done.IsZero() {
 			p.names, aliased = append(p.names, d.name), latest(aliased, done)
 			s.warnOfPayload(d)
+			if !sameTicks {
+				predecessors = append(predecessors, d.name)
+			}
 		}
-	}
-	if p.now, p.done, err = s.Store.progress(ctx, s.own.name); err != nil {
-		return p, err
 	}
 	// The definition comes first, so that no replica finds a new progress without it.
 	if defineErr == nil {
@@ -53,6 +58,7 @@ func (s *Schedule) read(ctx context.Context) (p position, err error) {
 		logNoDefinitions.Log(s.Logger, watermill.LogFields{"err": defineErr.Error()})
 	}
 	s.running = true
+	p.names = slices.DeleteFunc(p.names, func(name string) bool { return slices.Contains(predecessors, name) })
 	if p.done.IsZero() {
 		p.now, p.done, err = s.start(ctx, p.now, aliased)
 	}

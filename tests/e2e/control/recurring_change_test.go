@@ -91,6 +91,24 @@ func TestF4_ChangedExpressionIsDetectedAfterAnOutage(t *testing.T) {
 	})
 }
 
+func TestF4_ServiceDoesNotAdvanceAScheduleWithOtherTimes(t *testing.T) {
+	inMemory(t, func(t *testing.T, s stores) {
+		r := newRecurringReplicas(t, s)
+		early := router.Recurring{Name: "job", Cron: "0 2 * * *", Topic: "jobs", CatchUp: 7}
+		late := early
+		late.Cron = "0 3 * * *"
+		stopEarly := r.start("shop", early)
+		time.Sleep(time.Minute)
+		defer r.start("store", late)()
+		time.Sleep(time.Hour)
+		stopEarly()
+		time.Sleep(3 * time.Hour)
+		defer r.start("shop", early)()
+		time.Sleep(time.Minute)
+		require.Contains(t, r.times("15:04"), "02:00")
+	})
+}
+
 // The fake clock starts at midnight. Each release runs until 01:30, and the next starts at 15:00.
 func TestF4_ChangedScheduleDoesNotCatchUp(t *testing.T) {
 	daily := router.Recurring{Name: "job", Cron: "0 1 * * *", Topic: "jobs", CatchUp: 7}
@@ -110,8 +128,10 @@ func TestF4_ChangedScheduleDoesNotCatchUp(t *testing.T) {
 					time.Sleep(d)
 					stop()
 				}
-				time.Sleep(24 * time.Hour)
-				r.runFor(time.Second, daily) // a rollback
+				if c.service == "" { // with other times and another name, the schedule could be another service's
+					time.Sleep(24 * time.Hour)
+					r.runFor(time.Second, daily) // a rollback
+				}
 				require.Equal(t, "1 01:00 2 02:00", r.times("2 15:04"))
 			})
 		})

@@ -273,3 +273,19 @@ func TestB7_RedeliveryKeepsTheKeyOfADeadMessage(t *testing.T) {
 		require.Equal(t, []string{"b"}, a.finish())
 	})
 }
+
+func TestF1_PausedCorrectionOutlivesTheMessageWithItsKey(t *testing.T) {
+	inMemory(t, func(t *testing.T, a *app) {
+		a.handler = func(m *message.Message) error {
+			if m.UUID == "wrong" {
+				return middleware.Permanent(errDown)
+			}
+			return a.commit(m, m.UUID)
+		}
+		b, release := pausing(a)
+		a.accept(msg("wrong", "key", "k1", "order", "o1"))
+		b.send(msg("right", "key", "k1", "order", "o1"))
+		release()
+		require.Equal(t, []string{"right"}, a.finish())
+	})
+}
