@@ -2,6 +2,7 @@ package inboxstore
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"time"
 
@@ -80,7 +81,10 @@ func (s *Store) restoreProtected(ctx context.Context, purged []inbox.Key, last b
 		return nil
 	}
 	if keys == nil || time.Now().After(until) {
-		var err error
+		stores, err := s.storesFor(ctx, purged)
+		if err != nil || !stores {
+			return err
+		}
 		if keys, err = s.readProtected(ctx); err != nil {
 			return err
 		}
@@ -100,6 +104,17 @@ func (s *Store) restoreProtected(ctx context.Context, purged []inbox.Key, last b
 		}
 	}
 	return nil
+}
+
+// storesFor reports whether the consumer of one of the keys has a stored message.
+func (s *Store) storesFor(ctx context.Context, keys []inbox.Key) (bool, error) {
+	queues, err := s.consumers(ctx, "consumers")
+	stores := map[string]bool{}
+	for _, queue := range queues {
+		consumer := rowformat.Consumer(queue)
+		stores[consumer], stores[rowformat.DeadHookConsumer(consumer)] = true, true
+	}
+	return slices.ContainsFunc(keys, func(key inbox.Key) bool { return stores[key.Consumer] }), err
 }
 
 func (s *Store) readProtected(ctx context.Context) (map[inbox.Key]bool, error) {

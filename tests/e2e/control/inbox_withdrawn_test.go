@@ -401,7 +401,8 @@ func TestF5_SharedTransactionStartsNoHandlerAfterAnErasure(t *testing.T) {
 		r.AddConsumerHandler(f.consumer, "orders", router.Configure(make(cancelBroker), router.SubscriberConfig{Batch: 8}), func(msg *message.Message) error {
 			conn, err := s.work.Conn(msg.Context())
 			if err != nil || msg.UUID != "2" {
-				assert.False(t, closing.Load() == conn, "%s started after the erasure", msg.UUID)
+				shared := closing.Load() == conn // the same transaction, not merely an equal one
+				assert.False(t, shared, "%s started after the erasure", msg.UUID)
 				return err
 			}
 			closing.Store(conn)
