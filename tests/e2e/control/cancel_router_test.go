@@ -109,7 +109,7 @@ func TestF3_F5_PgxAndCustomTableNames(t *testing.T) {
 			f.postpone("retrying", "")
 			f.erase(inbox.Erasure{Tenant: f.tenant}, inbox.EraseResult{Messages: 6, Canceled: 3, Errors: 2})
 			require.Equal(t, inbox.EraseResult{Messages: 5, Canceled: 2}, o.erase(inbox.Erasure{Tenant: f.tenant}))
-			_, err = f.store.Purge(t.Context(), inboxstore.Retention{Stored: time.Microsecond}, 10)
+			_, err = f.store.Purge(t.Context(), inboxstore.Retention{Stored: time.Microsecond, Processed: time.Microsecond}, 100)
 			require.NoError(t, err)
 			_, err = o.Purge(t.Context(), outboxstore.PurgePolicy{Forwarded: time.Microsecond})
 			require.NoError(t, err)
