@@ -100,9 +100,9 @@ func openMigrated(t testing.TB, d dialect.Dialect, driver, dsn string) *sql.DB {
 	return db
 }
 
-func openBench(t testing.TB, d dialect.Dialect, driver, dsn string) *bench {
+func openBench(t testing.TB, d dialect.Dialect, driver, dsn string, opts ...uow.SQLOption) *bench {
 	db := openMigrated(t, d, driver, dsn)
-	work := uow.New(uow.SQL(db), d)
+	work := uow.New(uow.SQL(db, opts...), d)
 	b := &bench{db: db, inbox: inboxstore.New(work), outbox: outboxstore.New(work), log: testlog.New(), access: console.Operator}
 	b.access.User = "ann"
 	b.cfg = console.Config{Inbox: b.inbox, Outbox: b.outbox, Access: func(*http.Request) console.Access { return b.access }, Logger: b.log, Timeout: time.Minute}

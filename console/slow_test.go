@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
 // slowly is SQLite whose statements wait first, as pause says, which gets their text. It is for tests whose time is not real.
@@ -18,7 +19,8 @@ func slowly(t *testing.T, pause func(query string) time.Duration) *bench {
 	registerSlow()
 	slowPause.Store(&pause)
 	t.Cleanup(func() { slowPause.Store(nil) })
-	b := openBench(t, dialect.SQLite, "slow-sqlite", sqliteFile(t))
+	// Closing a prepared statement can wait for a slow query's connection, which stops the fake clock.
+	b := openBench(t, dialect.SQLite, "slow-sqlite", sqliteFile(t), uow.Unprepared())
 	b.cfg.Timeout = 0
 	b.mount(t)
 	return b
