@@ -10,6 +10,7 @@ import (
 	"io"
 	"mime"
 	"net/http"
+	"strings"
 )
 
 // errConsumed reports that other code has read the request body before the webhook.
@@ -43,6 +44,8 @@ func checkComplete(r *http.Request, sent []byte) error {
 		return fmt.Errorf("%w: nothing is left, and an empty event needs Content-Length: 0", errConsumed)
 	case r.MultipartForm != nil && !startsWithBoundary(r, content):
 		return fmt.Errorf("%w: it was parsed as a multipart form", errConsumed)
+	case isEndOfJSON(r, content):
+		return fmt.Errorf("%w: the rest is not a complete JSON document", errConsumed)
 	}
 	return nil
 }
@@ -60,6 +63,27 @@ func bodyLength(r *http.Request) int64 {
 // end of such a document is itself an object or array.
 func isJSONDocument(content []byte) bool {
 	return json.Valid(content) && (content[0] == '{' || content[0] == '[')
+}
+
+// isEndOfJSON reports whether the request declares JSON, and content closes an object or array
+// without being a sequence of JSON values.
+func isEndOfJSON(r *http.Request, content []byte) bool {
+	mediaType, _, _ := mime.ParseMediaType(r.Header.Get("Content-Type"))
+	encodings, _ := contentEncodings(r.Header)
+	last := content[len(content)-1]
+	if mediaType != "application/json" && !strings.HasSuffix(mediaType, "+json") || len(encodings) > 0 || last != '}' && last != ']' {
+		return false
+	}
+	// UTF-16 and UTF-32 have zero bytes, which JSON in UTF-8 cannot contain.
+	if bytes.IndexByte(content, 0) >= 0 {
+		return false
+	}
+	values := json.NewDecoder(bytes.NewReader(bytes.TrimPrefix(content, []byte("\ufeff"))))
+	for {
+		if err := values.Decode(new(json.RawMessage)); err != nil {
+			return !errors.Is(err, io.EOF)
+		}
+	}
 }
 
 func startsWithBoundary(r *http.Request, content []byte) bool {

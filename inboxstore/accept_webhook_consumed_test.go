@@ -106,6 +106,7 @@ func TestB1_WebhookRejectsAConsumedBody(t *testing.T) {
 			_, _ = parts.NextPart()
 		}, both},
 		{"first byte read", formEvent, readFirst(1), withLength},
+		{"first byte of JSON read", jsonEvent, readFirst(1), both},
 		{"JSON read up to a value", webhookEvent{body: `12345`}, readFirst(2), withLength},
 		{"partly restored", jsonEvent, func(r *http.Request) { r.Body = io.NopCloser(io.LimitReader(r.Body, 5)) }, withLength},
 	} {
@@ -132,6 +133,8 @@ func TestB1_WebhookAcceptsARestoredBody(t *testing.T) {
 	}{
 		{"untouched", formEvent, nothing, formEvent.body},
 		{"empty", webhookEvent{}, parseForm, ""},
+		{"JSON lines", webhookEvent{contentType: "application/json", body: "{}\n[]"}, nothing, "{}\n[]"},
+		{"JSON with a byte order mark", webhookEvent{contentType: "application/json", body: "\ufeff{}"}, nothing, "\ufeff{}"},
 		{"empty and compressed", webhookEvent{}.gzipped(t), nothing, ""},
 		{"JSON ignored by the form parser", jsonEvent, parseForm, jsonEvent.body},
 		{"form restored", formEvent, restoring(parseForm), formEvent.body},
