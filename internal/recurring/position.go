@@ -16,6 +16,21 @@ type position struct {
 	// names lists the progress of this service and of the schedule's aliases. They advance together,
 	// so that a return to an earlier service name repeats no tick.
 	names []string
+	// others lists the aliases with other times. They keep their own progress, because they may be
+	// other services.
+	others []otherProgress
+}
+
+type otherProgress struct {
+	cron        *Cron
+	since, done time.Time
+}
+
+// isSent reports whether an alias with other times has passed the same tick. Both ticks have one ID.
+func (p position) isSent(tick time.Time) bool {
+	return slices.ContainsFunc(p.others, func(o otherProgress) bool {
+		return !tick.Before(o.since) && !tick.After(o.done) && o.cron.Next(tick.Add(-time.Second)).Equal(tick)
+	})
 }
 
 // read returns the schedule's position, and stores its progress and definition if they are missing.
@@ -34,17 +49,23 @@ func (s *Schedule) read(ctx context.Context) (p position, err error) {
 	var aliased time.Time
 	var predecessors []string // these may be other services, so they only give a new name its start
 	for _, d := range stored {
-		sameTicks := s.isAlias(d) && s.hasTicksOf(d)
-		if !sameTicks && (!s.isAlias(d) || !p.done.IsZero()) {
+		if !s.isAlias(d) {
 			continue
 		}
-		if _, done, err := s.Store.progress(ctx, d.name); err != nil {
+		_, done, err := s.Store.progress(ctx, d.name)
+		switch sameTicks := s.hasTicksOf(d); {
+		case err != nil:
 			return p, err
-		} else if !done.IsZero() {
+		case done.IsZero():
+		case sameTicks || p.done.IsZero():
 			p.names, aliased = append(p.names, d.name), latest(aliased, done)
 			s.warnOfPayload(d)
 			if !sameTicks {
 				predecessors = append(predecessors, d.name)
+			}
+		default:
+			if cron := s.cronOf(d); cron != nil {
+				p.others = append(p.others, otherProgress{cron, d.since, done})
 			}
 		}
 	}

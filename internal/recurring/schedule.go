@@ -142,9 +142,11 @@ func (s *Schedule) step(ctx context.Context) (now, done time.Time, err error) {
 	}
 	first, last := ticks[0], ticks[len(ticks)-1]
 	advanced, err := s.Store.advance(ctx, p.names, first, last, func(ctx context.Context) error {
-		messages := make([]*message.Message, len(ticks))
-		for i, tick := range ticks {
-			messages[i] = s.Message(ctx, tick)
+		var messages []*message.Message
+		for _, tick := range ticks {
+			if !p.isSent(tick) {
+				messages = append(messages, s.Message(ctx, tick))
+			}
 		}
 		// Retrying a conflict would block the schedule. Stage has appended the other ticks.
 		err := s.Outbox.Stage(ctx, s.Topic, messages...)

@@ -91,6 +91,23 @@ func TestF4_ChangedExpressionIsDetectedAfterAnOutage(t *testing.T) {
 	})
 }
 
+func TestF4_RollbackOfServiceAndExpressionRepeatsNoTick(t *testing.T) {
+	inMemory(t, func(t *testing.T, s stores) {
+		r := newRecurringReplicas(t, s)
+		old := router.Recurring{Name: "job", Cron: "0 1,2 * * *", Topic: "jobs", CatchUp: 7}
+		changed := old
+		changed.Cron = "0 1,3 * * *"
+		r.runFor(30*time.Minute, old)
+		stop := r.start("shop", changed)
+		time.Sleep(3 * time.Hour)
+		stop()
+		_, err := s.outbox.Purge(t.Context(), outboxstore.PurgePolicy{Forwarded: time.Second, Dead: time.Hour})
+		require.NoError(t, err)
+		r.runFor(time.Minute, old)
+		require.Equal(t, "01:00 02:00 03:00", r.times("15:04"))
+	})
+}
+
 func TestF4_ServiceDoesNotAdvanceAScheduleWithOtherTimes(t *testing.T) {
 	inMemory(t, func(t *testing.T, s stores) {
 		r := newRecurringReplicas(t, s)
