@@ -1,8 +1,8 @@
 package middleware
 
 import (
-	"cmp"
 	"context"
+	"errors"
 	"slices"
 
 	"github.com/ThreeDotsLabs/watermill"
@@ -168,12 +168,15 @@ func Chain(cfg ChainConfig) ([]message.HandlerMiddleware, error) {
 	return slices.Concat([]message.HandlerMiddleware{begin}, s.Outer(), cfg.Application, []message.HandlerMiddleware{requireDelivery}, s.Inner()), nil
 }
 
-// redelivery holds the messages of a subscriber whose nack may discard them. A chain sees only the
-// subscriber's name, so it must nack them before the broker's ack timeout.
+// redelivery holds the messages of a subscriber whose nack may discard them. If the broker's ack
+// timeout expires meanwhile, the broker requeues the message.
 func (c ChainConfig) redelivery() pipeline.Redelivery {
 	return pipeline.Redelivery{
-		Discards:    func(ctx context.Context) bool { return transport.NackMayDiscard(message.SubscriberNameFromCtx(ctx)) },
-		DiscardHold: cmp.Or(c.Policy.Hold, transport.PauseHold), Ending: c.Transaction.Closing,
+		Discards: func(ctx context.Context, first error) bool {
+			// If an earlier delivery began the backoff, the broker has requeued this message before.
+			return transport.NackMayDiscard(message.SubscriberNameFromCtx(ctx)) && !errors.Is(first, errHeld)
+		},
+		Ending: c.Transaction.Closing,
 	}
 }
 

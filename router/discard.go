@@ -16,7 +16,8 @@ import (
 
 // This file protects the messages of a subscriber that cannot requeue, such as watermill-amqp with
 // NoRequeueOnNack. While the subscription lasts, a message stays unacked instead of being nacked. When it
-// ends, the message is stored in the retry queue, because closing the subscriber would nack it too.
+// ends, the message is stored in the retry queue, because closing the subscriber would nack it too. If
+// that is impossible, the router closes the subscriber's connection, so that the broker requeues the message.
 
 // expectsRedelivery reports whether the router relies on the broker to deliver a message again after err.
 func (h *handler) expectsRedelivery(err error) bool {
@@ -27,7 +28,7 @@ func (h *handler) redelivery() pipeline.Redelivery {
 	p := &h.plan
 	r := pipeline.Redelivery{NackHold: p.holdLimit(), Ending: h.ending, Stores: p.inbox}
 	if p.transport.CannotRequeue() {
-		r.Discards = func(context.Context) bool { return true }
+		r.Discards = func(context.Context, error) bool { return true }
 	}
 	return r
 }
@@ -39,6 +40,15 @@ func (p *plan) holdLimit() time.Duration {
 		return min(limit, transport.TransactionHold)
 	}
 	return limit
+}
+
+// disconnect requeues a broker's message that is about to be nacked, if the nack would discard it.
+// This is the last resort, because it affects all users of the connection.
+func (h *handler) disconnect(msg *message.Message) {
+	t := &h.plan.transport
+	if t.Disconnect != nil && t.Requeue == nil && !middleware.IsPhantom(msg) && delivery.StoredOf(msg) == nil {
+		t.Disconnect()
+	}
 }
 
 // giveBack requeues a message that the handler has not received, or keeps it for saveRemaining.
@@ -62,6 +72,14 @@ func (s *subscription) saveRemaining() {
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(s.ctx), saveTimeout)
 	defer cancel()
+	defer func() { // closing the subscriber nacks the messages of handlers that are still running
+		for _, m := range s.inFlight {
+			if m.fromBroker && !settled(m.Message) && s.plan.transport.Disconnect != nil {
+				s.plan.transport.Disconnect()
+				return
+			}
+		}
+	}()
 	save := func(msg *message.Message) {
 		if middleware.IsPhantom(msg) {
 			s.requeue(msg)
@@ -70,9 +88,10 @@ func (s *subscription) saveRemaining() {
 		msg.SetContext(delivery.WithValuesOf(ctx, context.WithoutCancel(msg.Context())))
 		s.beginDelivery(msg)
 		delivery.In(msg.Context()).Rescue = s.stores
+		sent := newPassed(msg)
 		select {
 		case s.out <- msg:
-			s.track(passed{msg, inbox.Clean(msg.UUID, inbox.MaxID)})
+			s.track(sent)
 		case <-ctx.Done():
 			s.requeue(msg)
 		}

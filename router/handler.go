@@ -150,6 +150,7 @@ func (h *handler) requeue(msg *message.Message) {
 	if requeue := h.plan.transport.Requeue; requeue != nil {
 		requeue(msg)
 	}
+	h.disconnect(msg)
 	msg.Nack()
 }
 

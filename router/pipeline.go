@@ -35,6 +35,9 @@ func (h *handler) buildStages() (s pipeline.Stages, err error) {
 		Pause:            h.pauseStages(),
 		Redelivery:       h.redelivery(),
 	}
+	if s.Requeue == nil && p.transport.Disconnect != nil {
+		s.Requeue = h.disconnect
+	}
 	if limit := h.concurrencyLimit(); limit > 0 {
 		s.Limit = (&limiter{limit: limit}).stage
 	}

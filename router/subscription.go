@@ -218,7 +218,7 @@ func (s *subscription) beginDelivery(msg *message.Message) {
 // send sends a message to the handler. It requeues the message if ctx is canceled or abort is closed
 // first.
 func (s *subscription) send(ctx context.Context, abort <-chan struct{}, msg *message.Message) {
-	sent := passed{msg, inbox.Clean(msg.UUID, inbox.MaxID)} // the handler can change the UUID
+	sent := newPassed(msg)
 	select {
 	case s.out <- msg:
 		s.track(sent)
@@ -264,7 +264,13 @@ func (s *subscription) hasCustomID(msg *message.Message) bool {
 // passed is a message that was sent to the handler, with its original ID.
 type passed struct {
 	*message.Message
-	id string
+	id         string
+	fromBroker bool
+}
+
+// newPassed must be called before the handler receives msg, because the handler can change it.
+func newPassed(msg *message.Message) passed {
+	return passed{msg, inbox.Clean(msg.UUID, inbox.MaxID), !delivery.RouteIn(msg.Context()).FromInbox}
 }
 
 // track records an in-flight message. It drops acked and nacked messages whenever the list has

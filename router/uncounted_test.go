@@ -15,9 +15,11 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/router"
+	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
 // forEachMode runs test on a fake clock, in every mode of the router and with middleware.Chain.
@@ -203,6 +205,32 @@ func (d *discarding) Subscribe(ctx context.Context, _ string) (<-chan *message.M
 		}
 	}()
 	return out, nil
+}
+
+// A19: a chain knows only the subscriber's name, so it treats every watermill-amqp subscriber as discarding.
+func TestA19_ChainDiscardsNoHealthyMessage(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		store, broker, handled := inboxstore.NewMemory(uow.NewMemory()), newDiscarding("a"), make(chan struct{})
+		chain, err := middleware.Chain(middleware.ChainConfig{Inbox: store})
+		require.NoError(t, err)
+		r, err := message.NewRouter(message.RouterConfig{}, nil)
+		require.NoError(t, err)
+		r.AddMiddleware(chain...)
+		ready := time.Now().Add(time.Hour)
+		r.AddConsumerHandler("h", "in", called{broker, "amqp.Subscriber"}, func(msg *message.Message) error {
+			if time.Now().Before(ready) {
+				msg.Nack()
+			} else {
+				close(handled)
+			}
+			return nil
+		})
+		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Hour)
+		defer cancel()
+		require.NoError(t, r.Run(ctx))
+		require.Zero(t, broker.discarded.Load())
+		<-handled
+	})
 }
 
 // A19: a healthy message is not nacked to a subscriber that discards it. A failed message still is.

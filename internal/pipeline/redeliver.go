@@ -25,9 +25,8 @@ var (
 // redelivery by the broker, that cannot discard the message or use up its delivery limit.
 type Redelivery struct {
 	// Discards reports whether a nack can remove the message from its queue. It may be nil.
-	Discards func(context.Context) bool
-	// DiscardHold limits how long such a message is held. Zero means no limit.
-	DiscardHold time.Duration
+	// first is the error of the delivery's first run.
+	Discards func(ctx context.Context, first error) bool
 	// NackHold limits how long a message is held after its handler has nacked it. It applies only
 	// without [Stages.Attempts].
 	NackHold time.Duration
@@ -41,6 +40,7 @@ type Redelivery struct {
 type redelivery struct {
 	began time.Time
 	runs  int
+	first error
 	last  bool // the latest run began after the delivery was canceled
 }
 
@@ -63,11 +63,14 @@ func (s *Stages) awaitRedelivery(ctx context.Context, r *redelivery, err error) 
 	if r.runs++; d == nil || d.Stored != nil || errors.Is(err, delivery.ErrPaused) {
 		return false // the inbox subscriber and the pause stages have their own rules
 	}
+	if r.runs == 1 {
+		r.first = err
+	}
 	nacked := inbox.Transient(err) && errors.Is(err, ErrNacked)
 	switch {
 	case nacked && errors.Is(err, ErrNackDue):
 		return true
-	case s.Redelivery.Discards != nil && s.requeues(err) && !errors.Is(err, inbox.ErrPhantom) && s.Redelivery.Discards(ctx):
+	case s.Redelivery.Discards != nil && s.requeues(err) && !errors.Is(err, inbox.ErrPhantom) && s.Redelivery.Discards(ctx, r.first):
 		return s.Redelivery.avoidDiscard(ctx, r)
 	case nacked && s.Attempts == nil && testhook.In[testhook.Step](ctx) == nil:
 		return s.Redelivery.hold(ctx, r.delay(maxNackDelay), r.began.Add(s.Redelivery.NackHold))
@@ -83,9 +86,6 @@ func (c *Redelivery) hold(ctx context.Context, delay time.Duration, end time.Tim
 
 // avoidDiscard keeps a message for as long as its delivery lasts.
 func (c *Redelivery) avoidDiscard(ctx context.Context, r *redelivery) bool {
-	if c.DiscardHold > 0 {
-		return c.hold(ctx, r.delay(maxDiscardDelay), r.began.Add(c.DiscardHold))
-	}
 	if r.last {
 		return false
 	}

@@ -15,7 +15,7 @@ var (
 	logNoRequeue = logline.Info{
 		Event:   "watermill_amqp_discards_nacks",
 		Message: "WARNING: Consume.NoRequeueOnNack is set",
-		Detail:  "watermill-amqp does not requeue a nacked message, even at shutdown. The message is lost unless the queue has a dead-letter exchange.",
+		Detail:  "watermill-amqp does not requeue a nacked message. The message is lost unless the queue has a dead-letter exchange.",
 		Remedy:  "Give the queue a dead-letter exchange, or remove the setting.",
 	}
 	logUnknownAMQPVersion = logline.Info{

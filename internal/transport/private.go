@@ -4,6 +4,7 @@ import (
 	"reflect"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/ThreeDotsLabs/watermill/message"
 
@@ -24,7 +25,7 @@ func (t *Traits) readPrivate(subscriber message.Subscriber) (deadLetters bool) {
 		if noRequeue := field(v, "config", "Consume", "NoRequeueOnNack"); noRequeue.Kind() != reflect.Bool {
 			warning = logUnknownAMQPVersion
 		} else if deadLetters = noRequeue.Bool(); deadLetters {
-			warning = logNoRequeue
+			warning, t.Disconnect = logNoRequeue, func() { disconnect(subscriber) }
 		}
 	case strings.Contains(path, "/watermill-sql/v4/"):
 		// A watermill-sql queue schema deletes all rows of a fetch once one of them is acked, so a
@@ -43,6 +44,16 @@ func (t *Traits) readPrivate(subscriber message.Subscriber) (deadLetters bool) {
 		}
 	}
 	return deadLetters
+}
+
+// disconnect closes the current connection of a watermill-amqp subscriber. It uses reflection, because
+// an interface would add the AMQP client to every program.
+func disconnect(subscriber message.Subscriber) {
+	if method := reflect.ValueOf(subscriber).MethodByName("Connection"); method.IsValid() {
+		if conn, ok := method.Call(nil)[0].Interface().(interface{ CloseDeadline(time.Time) error }); ok {
+			_ = conn.CloseDeadline(time.Now().Add(time.Second)) // the socket is closed even after an error
+		}
+	}
 }
 
 // field follows a path of field names through pointers and interfaces. It returns the zero Value if

@@ -74,6 +74,9 @@ type Traits struct {
 	// Requeue nacks a message so that the broker redelivers it instead of dead-lettering it. It is
 	// nil if the subscriber has no special method for that.
 	Requeue func(*message.Message)
+	// Disconnect closes the connection of a watermill-amqp subscriber that cannot requeue. The broker
+	// then requeues all unacked messages, and a later nack has no effect. It is nil for other subscribers.
+	Disconnect func()
 	// Warnings are the log lines about the subscriber's settings.
 	Warnings []logline.Info
 }

@@ -96,8 +96,8 @@ func (p *parallel) Subscribe(ctx context.Context, topic string) (<-chan *message
 	out := make(chan *message.Message)
 	var open sync.WaitGroup
 	// A subscriber that cannot requeue needs a receiver for its last messages, unless Subscribe fails.
-	receiving := ctx
-	if traits := Inspect(topic, 0, p.Subscriber); traits.CannotRequeue() {
+	receiving, traits := ctx, Inspect(topic, 0, p.Subscriber)
+	if traits.CannotRequeue() {
 		receiving = context.WithoutCancel(ctx)
 	}
 	abandoned, abandon := context.WithCancel(receiving)
@@ -109,7 +109,7 @@ func (p *parallel) Subscribe(ctx context.Context, topic string) (<-chan *message
 			open.Wait()
 			return nil, err
 		}
-		open.Go(func() { pump(abandoned, in, out) })
+		open.Go(func() { pump(abandoned, in, out, traits.Disconnect) })
 	}
 	go func() {
 		open.Wait()
@@ -121,12 +121,15 @@ func (p *parallel) Subscribe(ctx context.Context, topic string) (<-chan *message
 }
 
 // pump forwards messages until in is closed. After ctx is canceled, it nacks a message instead of
-// waiting for out, which may have no receiver.
-func pump(ctx context.Context, in <-chan *message.Message, out chan<- *message.Message) {
+// waiting for out, which may have no receiver. disconnect may be nil; see [Traits.Disconnect].
+func pump(ctx context.Context, in <-chan *message.Message, out chan<- *message.Message, disconnect func()) {
 	for msg := range in {
 		select {
 		case out <- msg:
 		case <-ctx.Done():
+			if disconnect != nil {
+				disconnect()
+			}
 			msg.Nack()
 		}
 	}
