@@ -19,6 +19,12 @@ import (
 var errDropped = errors.New("a middleware acked the message without calling the handler, although it passed the message on when the inbox stored it; " +
 	"if the middleware deduplicates, remove it and replay the message; if it is a filter, discard the message")
 
+// isProbe reports whether msg belongs to a probe. A library middleware among the application's
+// middlewares must not record it as processed.
+func isProbe(msg *message.Message) bool {
+	return delivery.ProbeIn(msg.Context()) != nil && delivery.Of(msg) != nil
+}
+
 // probe implements [identity.Probe].
 func (t *turn) probe() *delivery.Delivery {
 	if !t.canProbe {
@@ -29,7 +35,7 @@ func (t *turn) probe() *delivery.Delivery {
 	_, _ = t.next(d.Message) // the probe has the result
 	t.lastProbe = d.Probe
 	t.observe(d)
-	if _, reached := d.Confirmed(); reached {
+	if _, reached := d.Confirmed(); reached || !d.Probe.Passed { // otherwise a filter has dropped the message
 		t.record.Delivery.Probed.Store(true)
 	}
 	if !d.Probe.Passed {
@@ -54,7 +60,7 @@ func (t *turn) markDroppedDead() error {
 
 // identified returns the record with which to store the message before its handler runs.
 func (t *turn) identified() identity.Record {
-	if !t.record.NeedsProbe() {
+	if !t.record.NeedsProbe(t.ctx, t.entered) {
 		return t.record
 	}
 	return t.probedRecord()

@@ -44,7 +44,7 @@ func (t *turn) behind() (kept, waits bool, err error) {
 		return false, false, nil
 	}
 	var lane delivery.Lane
-	how := delivery.Queueing{KeepFirst: t.ordered || backlog, KeepStored: overdue, Blocked: &t.blocked, Lane: &lane}
+	how := delivery.Queueing{KeepFirst: t.ordered || backlog || t.record.Delivery.KeepFirst, KeepStored: overdue, Blocked: &t.blocked, Lane: &lane}
 	line := logOrderingLookupFailed
 	implicit := t.ordered && t.policy.OrderingKey == t.record.Delivery.Hold.Key
 	if implicit || t.policy.OrderingKey == "" { // the application has set no ordering key
@@ -145,8 +145,8 @@ func (t *turn) queue(r identity.Record, how delivery.Queueing) (kept, waits bool
 		r.Delivery.Report(delivery.Blocked, nil)
 		// The Behind method looks for duplicates only under the consumer's current name. If the
 		// message was processed under the consumer's former name, delete the copy that was just
-		// stored.
-		if r.Delivery.SeenFormerly != nil && t.seen(t.ctx, plain(r.Message())) {
+		// stored. The caller may hold a slot of t.rescues, so the lookup must not take another.
+		if r.Delivery.SeenFormerly != nil && t.lookUp(t.ctx, plain(r.Message())) {
 			skip(t.msg, t.metrics, r.Key, nil, t.cfg.Logger)
 			t.retire()
 		}

@@ -101,6 +101,9 @@ func Inbox(store InboxStore, cfg InboxConfig) message.HandlerMiddleware {
 	return func(next message.HandlerFunc) message.HandlerFunc {
 		next = blameHandler(next)
 		return func(msg *message.Message) ([]*message.Message, error) {
+			if isProbe(msg) {
+				return next(msg)
+			}
 			return i.handle(msg, next)
 		}
 	}

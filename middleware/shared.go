@@ -89,6 +89,11 @@ func Shared(work *uow.UnitOfWork, store BatchStore, cfg SharedConfig) message.Ha
 			work: work, store: store, whole: whole(store), cfg: cfg, next: next, alone: alone, deadlines: &u.deadlines, leaders: map[*leader]bool{},
 			inbox: &inboxMiddleware{store: store, cfg: cfg.Inbox, lines: handlerEnded, metrics: withActivity(store, telemetry.NewInbox(cfg.Inbox.MeterProvider))},
 		}
-		return reported(s.handle)
+		return reported(func(msg *message.Message) ([]*message.Message, error) {
+			if isProbe(msg) {
+				return next(msg)
+			}
+			return s.handle(msg)
+		})
 	}
 }

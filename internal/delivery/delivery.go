@@ -35,7 +35,7 @@ type Delivery struct {
 	Pause Pause
 	// ProbeOffered tells the next middleware.Attempts that it can run a [Probe].
 	ProbeOffered atomic.Bool
-	// Probed is set once the application's middlewares have passed the message in a probe.
+	// Probed is set once one of the application's middlewares may have passed the message on in a probe.
 	Probed atomic.Bool
 	// HoldUntil passes the hold limit from one run of middleware.Attempts to the next.
 	HoldUntil time.Time
@@ -82,6 +82,9 @@ type Pipeline struct {
 	// KeepIdentical is set for a redelivery from a subscriber that orders by key. If the inbox already
 	// stores the message, later messages may have run, so the handler must not run now.
 	KeepIdentical bool
+	// KeepFirst is set if the subscriber delivers in order, or orders by key; see [Queueing.KeepFirst].
+	KeepFirst bool
+
 	// CancelsAtDeadline is set if the subscriber signals an overdue ack by canceling the message's
 	// context, instead of giving that context a deadline.
 	CancelsAtDeadline bool

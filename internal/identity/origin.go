@@ -44,11 +44,12 @@ func (r Record) WithOrigin(ctx context.Context, entered delivery.Snapshot) Recor
 }
 
 // NeedsProbe reports whether the message must pass the application's middlewares before it is
-// stored. A probe is visible to them, so it is omitted if there is no key function and they have
-// passed messages without changing an identity.
-func (r Record) NeedsProbe() bool {
-	o := r.resolver.changes.of(r.Key.Consumer)
-	return r.resolver.IdempotencyKey != nil || !o.sameID.Load() || o.id.Load() || o.key.Load()
+// stored. They take a probe for a success, so it runs only if they have changed an identity, or if an
+// idempotency key may depend on them. The arguments are those of [Record.WithOrigin].
+func (r Record) NeedsProbe(ctx context.Context, entered delivery.Snapshot) bool {
+	v := r.resolver
+	o := v.changes.of(r.Key.Consumer)
+	return o.id.Load() || o.key.Load() || v.IdempotencyKey != nil && (!o.sameID.Load() || v.keyReadsContext(ctx, entered))
 }
 
 func (r Record) contentDigest() string {

@@ -2,6 +2,7 @@ package retries_test
 
 import (
 	"context"
+	"strconv"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -163,13 +164,65 @@ func TestF1_ProbeIsNoFailureForMiddlewares(t *testing.T) {
 func TestF1_MiddlewareThatChangesNoIdentityIsNotProbed(t *testing.T) {
 	onAllStores(t, func(t *testing.T, a *app) {
 		var seen recorder
-		a.sub.IdempotencyKey = nil
 		b, release := blocking(a, before(func(m *message.Message) error { seen.add(m.UUID); return nil }))
 		b.send(ordered("a"))
 		require.Equal(t, []string{"head"}, seen.all())
 		release()
 		require.Equal(t, []string{"a"}, a.finish())
 	})
+}
+
+func TestF1_NewProcessWithoutAKeyFunctionIsNotProbed(t *testing.T) {
+	inMemory(t, func(t *testing.T, a *app) {
+		var seen recorder
+		a.sub.IdempotencyKey = nil
+		b, release := pausing(a, before(func(m *message.Message) error { seen.add(m.UUID); return nil }))
+		b.send(msg("a"))
+		require.Empty(t, seen.all())
+		release()
+		require.Equal(t, []string{"a"}, a.finish())
+	})
+}
+
+func TestF1_ProbeWritesNoRowOfASecondInbox(t *testing.T) {
+	inMemory(t, func(t *testing.T, a *app) {
+		cfg := middleware.InboxConfig{Consumer: func(*message.Message) string { return "all handlers" }}
+		b, release := pausing(a, middleware.UnitOfWork(a.store.UnitOfWork(), middleware.UnitOfWorkConfig{}), middleware.Inbox(a.store, cfg))
+		b.send(msg("a"))
+		release()
+		require.Equal(t, []string{"a"}, a.finish())
+	})
+}
+
+func TestF1_FailedProbeIsRemembered(t *testing.T) {
+	inMemory(t, func(t *testing.T, a *app) {
+		var seen atomic.Bool
+		b, release := pausing(a, func(next message.HandlerFunc) message.HandlerFunc {
+			return func(m *message.Message) ([]*message.Message, error) {
+				if seen.Swap(true) {
+					return nil, nil
+				}
+				return next(m)
+			}
+		}, before(a.failIfDown))
+		a.fail(b, msg("a"))
+		release()
+		require.Empty(t, a.finish())
+		require.Len(t, a.dead(), 1)
+	})
+}
+
+func TestF1_RenamedConsumerStoresConcurrentPausedMessages(t *testing.T) {
+	onEngines(t, func(t *testing.T, a *app) {
+		a.cfg.Service, a.consumer, a.cfg.CloseTimeout = "shop", "shop/billing", time.Second
+		b, release := pausing(a)
+		defer release()
+		const n = 32
+		for i := range n {
+			b.push(msg(strconv.Itoa(i)))
+		}
+		a.await("the stored messages", func() bool { return a.stored().Waiting == n })
+	}, "sqlite")
 }
 
 func TestF1_MiddlewareThatRemembersTheProbeLosesNoMessage(t *testing.T) {

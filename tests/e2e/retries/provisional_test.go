@@ -146,11 +146,11 @@ var keyPerTenant = before(func(m *message.Message) error {
 func TestF3_CancelCoversAKeyThatOnlySomeMessagesChange(t *testing.T) {
 	inMemory(t, func(t *testing.T, a *app) {
 		b, release := blocking(a, keyPerTenant)
-		b.send(msg("a", "order", "o1", "tenant", "north", "key", "k"))
+		b.send(msg("first", "tenant", "south", "key", "k"), msg("a", "order", "o1", "tenant", "north", "key", "k"))
 		a.mustCancel("a")
 		release()
 		b.send(msg("duplicate", "tenant", "north", "key", "k"), msg("other", "key", "k"))
-		require.Equal(t, []string{"other"}, a.finish())
+		require.Equal(t, []string{"first", "other"}, a.finish())
 	})
 }
 
