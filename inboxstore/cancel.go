@@ -140,7 +140,7 @@ func (s *Store) change(ctx context.Context, r changeRequest) (result inbox.Chang
 				return timeout
 			}
 			result = r.changed(state)
-			return s.withLockWait(ctx, tx, func() error { return s.applyChange(ctx, tx, r, c) })
+			return s.withLockWait(ctx, tx, s.lockWait, func() error { return s.applyChange(ctx, tx, r, c) })
 		}, uow.At(sql.LevelReadCommitted))
 	}
 	if err = untilStable(try); s.work.Class(err) == dialect.LockTimeout {

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/optional"
@@ -102,14 +103,14 @@ func (s *Store) lockCopies(ctx context.Context, tx optional.Tx, c *copies, rows 
 	return nil
 }
 
-// withLockWait calls fn with the lock timeout set to the store's LockWait. If fn fails, the
+// withLockWait calls fn with the lock timeout set to wait. If fn fails, the
 // rollback restores the setting. A dialect without the statement uses the connection's timeout.
-func (s *Store) withLockWait(ctx context.Context, tx optional.Tx, fn func() error) error {
+func (s *Store) withLockWait(ctx context.Context, tx optional.Tx, wait time.Duration, fn func() error) error {
 	if !tx.Has("lock_wait") {
 		return fn()
 	}
 	var before string
-	if _, err := tx.Row(ctx, "lock_wait", []any{lockBound(s.lockWait)}, &before); err != nil {
+	if _, err := tx.Row(ctx, "lock_wait", []any{lockBound(wait)}, &before); err != nil {
 		return err
 	}
 	if err := fn(); err != nil {

@@ -7,6 +7,7 @@ import (
 	"maps"
 	"math"
 	"slices"
+	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
@@ -67,7 +68,7 @@ func (r *eraser) all(ctx context.Context) error {
 	if optional.InTransaction(ctx, s.work) && !optional.InTransaction(apart, s.work) {
 		r.locked = 0 // the lock may be the caller's, for example after a Cancel
 		for _, m := range r.blocked {
-			if err := r.count(s.eraseMessage(ctx, r.erasure, m)); err != nil {
+			if err := r.count(s.eraseMessage(ctx, r.erasure, m, s.lockWait)); err != nil {
 				return err
 			}
 		}
@@ -224,7 +225,14 @@ func (r *eraser) message(ctx context.Context, m holder) error {
 		return nil
 	}
 	r.seen[m] = true
-	plan, err := r.store.eraseMessage(ctx, e, m)
+	wait, yields := r.store.lockWait, r.caller.yieldsTo(m)
+	if yields {
+		wait /= 2
+	}
+	plan, err := r.store.eraseMessage(ctx, e, m, wait)
+	if r.isLocked(err) && yields {
+		return errYield
+	}
 	if r.isLocked(err) {
 		r.blocked = append(r.blocked, m)
 	}
@@ -249,7 +257,7 @@ func (r *eraser) count(plan erasePlan, err error) error {
 }
 
 // eraseMessage erases one consumer's rows of one message, in the transaction of ctx or in a new one.
-func (s *Store) eraseMessage(ctx context.Context, e inbox.Erasure, m holder) (plan erasePlan, err error) {
+func (s *Store) eraseMessage(ctx context.Context, e inbox.Erasure, m holder, wait time.Duration) (plan erasePlan, err error) {
 	err = untilStable(func() error {
 		return s.inEraseTx(ctx, func(ctx context.Context, tx eraseTx) error {
 			plan = erasePlan{}
@@ -261,7 +269,7 @@ func (s *Store) eraseMessage(ctx context.Context, e inbox.Erasure, m holder) (pl
 			if plan = planErasure(e, c, attempts[m.consumer]); err != nil || e.DryRun || plan.isEmpty() {
 				return err
 			}
-			return s.withLockWait(ctx, tx.cancel, func() error { return s.applyErasure(ctx, tx, e, c, plan) })
+			return s.withLockWait(ctx, tx.cancel, wait, func() error { return s.applyErasure(ctx, tx, e, c, plan) })
 		}, eraseOption(e))
 	})
 	return plan, err

@@ -1,7 +1,9 @@
 package inboxstore
 
 import (
+	"cmp"
 	"context"
+	"fmt"
 	"slices"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
@@ -39,6 +41,17 @@ func callerOf(ctx context.Context, work *uow.UnitOfWork, e inbox.Erasure) caller
 	return c
 }
 
+// errYield ends a handler's erasure, so that its rollback releases its own message.
+var errYield = fmt.Errorf("another handler locks one of the messages; return this error, so that the erasure is retried: %w", inbox.ErrInFlight)
+
+// yieldsTo reports whether the caller stops if m stays locked. Handlers that erase the same tenant lock
+// each other's messages. All but the handler with the lowest ID stop, and they wait less than it does.
+func (c caller) yieldsTo(m holder) bool {
+	return c.Mode != delivery.InLease && len(c.own) > 0 && !slices.ContainsFunc(c.own, func(own holder) bool {
+		return cmp.Or(cmp.Compare(own.id, m.id), cmp.Compare(own.consumer, m.consumer)) < 0
+	})
+}
+
 // afterSuccess returns the plan for a running message, as it will be when the message is processed.
 func (p erasePlan) afterSuccess() erasePlan {
 	p.cancel, p.counts.Canceled, p.counts.Messages = false, 0, len(p.rows)
@@ -49,17 +62,17 @@ func (p erasePlan) afterSuccess() erasePlan {
 func (r *eraser) ownMessage(ctx context.Context, m holder) error {
 	s, e := r.store, r.erasure
 	if r.caller.Mode != delivery.InLease {
-		return r.count(s.eraseMessage(ctx, e, m))
+		return r.count(s.eraseMessage(ctx, e, m, s.lockWait))
 	}
 	erase := func(ctx context.Context) error {
-		_, err := s.eraseMessage(ctx, e, m)
+		_, err := s.eraseMessage(ctx, e, m, s.lockWait)
 		return err
 	}
 	if !e.DryRun && !r.caller.Defer(erase) { // the handler has returned in the meantime
-		return r.count(s.eraseMessage(optional.Apart(ctx, s.work), e, m))
+		return r.count(s.eraseMessage(optional.Apart(ctx, s.work), e, m, s.lockWait))
 	}
 	dry := e
 	dry.DryRun = true
-	plan, err := s.eraseMessage(optional.Apart(ctx, s.work), dry, m)
+	plan, err := s.eraseMessage(optional.Apart(ctx, s.work), dry, m, s.lockWait)
 	return r.count(plan.afterSuccess(), err)
 }

@@ -57,6 +57,12 @@ func requestIn(ctx context.Context) *Request {
 	return r
 }
 
+// HoldsOnlyConnection reports whether ctx belongs to a request on a pool of one connection.
+func HoldsOnlyConnection(ctx context.Context) bool {
+	r := requestIn(ctx)
+	return r != nil && r.gate != nil && r.gate.stats().Size == 1
+}
+
 // Limit returns how many transactions like r can be open on the pool. It returns 0 if there is no
 // limit, or if r has not been used yet.
 func (r *Request) Limit() int {

@@ -4,13 +4,14 @@ import (
 	"context"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/internal/connpool"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// Apart returns the context for work that should use separate transactions. On SQLite it keeps the
-// transaction of ctx, because a second writer would wait for that transaction.
+// Apart returns the context for work that should use separate transactions. It keeps the
+// transaction of ctx if a second one would wait for it: on SQLite, and on a pool of one connection.
 func Apart(ctx context.Context, work *uow.UnitOfWork) context.Context {
-	if InTransaction(ctx, work) && work.Dialect().Name == dialect.SQLite.Name {
+	if InTransaction(ctx, work) && (work.Dialect().Name == dialect.SQLite.Name || connpool.HoldsOnlyConnection(ctx)) {
 		return ctx
 	}
 	return uow.Detach(ctx)

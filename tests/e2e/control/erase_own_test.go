@@ -1,0 +1,72 @@
+package control_test
+
+import (
+	"errors"
+	"strconv"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/router"
+)
+
+// startEraser starts a handler that calls before, and then erases the fixture's tenant.
+func startEraser(f inboxFixture, before func()) {
+	r, err := router.New(router.Config{Inbox: f.inbox, EnableInbox: router.On, EnableOutbox: router.Off}, nil)
+	require.NoError(f.t, err)
+	outbox := newOutboxRig(f.t, f.stores)
+	r.AddConsumerHandler(f.consumer, "orders", make(cancelBroker), func(msg *message.Message) error {
+		before()
+		_, inboxErr := f.store.Erase(msg.Context(), inbox.Erasure{Tenant: f.tenant})
+		_, outboxErr := outbox.Erase(msg.Context(), inbox.Erasure{Tenant: f.tenant})
+		return errors.Join(inboxErr, outboxErr)
+	})
+	cancelRunRouter(f.t, r)
+}
+
+func TestF5_D4_HandlerErasesItsTenantOnOneConnection(t *testing.T) {
+	onEngines(t, func(t *testing.T, s stores) {
+		defer s.db.SetMaxOpenConns(s.db.Stats().MaxOpenConnections)
+		s.db.SetMaxOpenConns(1)
+		f := newInboxFixture(t, s)
+		f.accept("reminder", "", time.Hour)
+		f.accept("closed", "", 0)
+		startEraser(f, func() {})
+		f.awaitState("closed", inbox.StateHandled)
+		require.Empty(t, f.dump(f.secret))
+	}, "postgres", "mariadb")
+}
+
+func TestF5_ConcurrentHandlersEraseOneTenant(t *testing.T) {
+	onEngines(t, func(t *testing.T, s stores) {
+		const handlers = 6
+		s.inbox = inboxstore.New(s.work, inboxstore.LockWait(time.Second))
+		f := newInboxFixture(t, s)
+		for i := range handlers {
+			f.accept(strconv.Itoa(i), "", 0)
+		}
+		var runs atomic.Int32
+		var locked sync.WaitGroup
+		locked.Add(handlers)
+		startEraser(f, func() {
+			if runs.Add(1) <= handlers {
+				locked.Done()
+			}
+			locked.Wait()
+		})
+		pauseAwait(t, "one processed message, and the others canceled", func() bool {
+			states := map[inbox.State]int{}
+			for i := range handlers {
+				states[f.find(strconv.Itoa(i))[0].State]++
+			}
+			return states[inbox.StateHandled] == 1 && states[inbox.StateCanceled] == handlers-1
+		})
+		require.Empty(t, f.dump(f.secret))
+	}, "postgres")
+}
