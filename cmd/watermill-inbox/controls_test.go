@@ -60,6 +60,10 @@ func TestF1_F2_PauseAndResume(t *testing.T) {
 	e.expect(t, "inbox resume shop/billing -y", exitOK, `action="inbox resume"`)
 	e.expect(t, "inbox resume Biling -y", exitOK, "no consumer is paused")
 
+	e.schedule(t, "billing", "b")
+	e.expect(t, "inbox pause billing -y", exitOK, `does not stop "shop/billing"`)
+	e.expect(t, "inbox resume billing -y", exitOK)
+
 	require.NotContains(t, e.json(t, "outbox", "pause", "orders.*", "-y"), "unknown")
 	require.Equal(t, []any{"orders.eu"}, e.json(t, "outbox", "pause", "orders", "-y")["suggestions"])
 	e.expect(t, "outbox pause orders.eu -y", exitOK)

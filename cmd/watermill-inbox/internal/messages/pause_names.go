@@ -32,7 +32,12 @@ func (b messageBox) warnIfUnknown(ctx context.Context, app *cli.App, db *databas
 		return false, nil
 	}
 	if slices.ContainsFunc(names, func(name string) bool { return b.matches(pause, name) }) {
-		return false, nil
+		// Rows of the former name remain after Config.Service has renamed a consumer.
+		suggestions = slices.DeleteFunc(similarNames(pause, names), func(name string) bool { return b.prefixes || !strings.HasSuffix(name, "/"+pause) })
+		if len(suggestions) > 0 {
+			app.Notef("WARNING: this pause does not stop %s. If Config.Service is set, pause that name.", strings.Join(convert(suggestions, strconv.Quote), " or "))
+		}
+		return false, suggestions
 	}
 	app.Notef("WARNING: the database has no messages of %s %q. If the name is wrong, this pause stops nothing.", b.noun, pause)
 	if !b.prefixes && wanted != pause {
