@@ -26,7 +26,8 @@ type application struct {
 	mu              sync.Mutex
 	position, round int
 	paused          bool           // a pause is at least 5 s old
-	active          time.Time      // when a delivery or a publish last began or ended
+	running         int            // deliveries inside the middleware, for example waiting for a lease
+	active          time.Time      // when a delivery or a publish last ended
 	faultBegan      map[*fault]int // the round of the first run; shared by both runs
 	calls           []call
 	published       []*message.Message
@@ -65,8 +66,8 @@ func (a *application) eventOf(payload []byte) *event {
 
 func (a *application) middleware(next message.HandlerFunc) message.HandlerFunc {
 	return func(msg *message.Message) ([]*message.Message, error) {
-		a.touch()
-		defer a.touch()
+		a.locked(func() { a.running++ })
+		defer a.locked(func() { a.running, a.active = a.running-1, time.Now() })
 		e := a.eventOf(msg.Payload)
 		time.Sleep(e.latency) // lets concurrent deliveries overtake each other
 		switch a.Middleware {

@@ -38,17 +38,34 @@ func (r *run) needsHandlers(s step) bool {
 	case s.op == correct && !s.accept:
 		// Without an order, the correction can win, and the declined message is then a duplicate.
 		return r.orderOf(e.payment) == "" && delayed(samePayment)
+	case (s.op == reissue || s.op == duplicate) && !s.accept && *e.fault == declined && r.wasAccepted(e.payment):
+		// An accepted message holds its ID and key until it is dead, so a duplicate is skipped until then.
+		return delayed(samePayment)
 	case s.op == reissue && !s.accept:
 		return false
 	case s.op == duplicate && !s.accept && *e.fault == declined:
 		// In the plain run, the duplicate revives the dead message, and waits behind a failed message until a later round.
-		return delayed(samePayment) && delayed(func(c call) bool { return sameOrder(c) && c.failed && *c.fault != declined })
+		return delayed(samePayment) && !slices.ContainsFunc(r.plain.app.calls, func(c call) bool {
+			return c.position == r.position && c.kind == handlerRun
+		})
 	case s.op == duplicate && !s.accept:
 		// The duplicate spends an attempt if it reaches the handler, but not if it joins the waiting message.
 		return *e.fault != healthy && !r.survives(e)
 	}
 	// The other steps read the state of the message or change its position among the messages of its key.
 	return delayed(func(c call) bool { return samePayment(c) || sameOrder(c) })
+}
+
+// wasAccepted reports whether an earlier step has passed a message of the payment to Accept.
+func (r *run) wasAccepted(p *payment) bool {
+	return slices.ContainsFunc(r.steps[:r.position], func(s step) bool {
+		return s.accept && slices.ContainsFunc(s.events, func(e *event) bool { return e.payment == p })
+	})
+}
+
+// canBeDelayed reports whether a pause can begin while the step's messages are being delivered.
+func (s *sequence) canBeDelayed(st step) bool {
+	return st.op != duplicate || st.accept || *st.events[0].fault == healthy || s.survives(st.events[0])
 }
 
 // roundCanBePaused reports whether a wait step can pass during a pause. The grace period of RetryAfter then lasts a

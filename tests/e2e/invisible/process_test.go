@@ -101,7 +101,8 @@ func newSubscriber(c config, q *queue, d deployment) message.Subscriber {
 }
 
 func subscriberConfig(app *application, d deployment) (cfg router.SubscriberConfig) {
-	if app.IdempotencyKey || app.Middleware == "tenant" {
+	// Without a key function, a new process does not look for an ID that a middleware sets; see the manual.
+	if app.IdempotencyKey || app.Middleware != "nothing" {
 		cfg.IdempotencyKey = app.tenantAndKey
 	}
 	switch app.Mode {

@@ -100,6 +100,12 @@ func (r *run) states(p *payment) (states []string) {
 	return slices.Compact(states)
 }
 
+// isSettled reports whether the message is processed or canceled.
+func (r *run) isSettled(e *event) bool {
+	found := r.find(e)
+	return len(found) > 0 && !slices.ContainsFunc(found, func(f inbox.Finding) bool { return !isFinished(string(f.State)) })
+}
+
 func isFinished(state string) bool {
 	return state == string(inbox.StateHandled) || strings.HasPrefix(state, string(inbox.StateCanceled))
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/ThreeDotsLabs/watermill/message"
@@ -30,6 +29,7 @@ type run struct {
 	quiet       time.Duration // how long the system must be inactive to be idle; 0 if it is known to be idle
 	paused      bool
 	delayedFrom int  // the first step whose handlers the pause may have delayed
+	catchingUp  bool // the system has not been idle since the last resume
 	jumped      bool // the schedule may not have noticed a jump of the clock
 	began       time.Time
 
@@ -104,11 +104,12 @@ func (r *run) settle() {
 			r.app.touch()
 		}
 		r.app.locked(func() {
-			if time.Since(r.app.active) >= r.quiet {
+			if r.app.running == 0 && time.Since(r.app.active) >= r.quiet {
 				r.quiet = 0
 			}
 		})
 	}
+	r.catchingUp = false
 }
 
 // apply executes a visible step.
@@ -139,7 +140,7 @@ func (r *run) nextRound() {
 }
 
 func (r *run) dueTime(due string) time.Time {
-	return r.db.now().Add(map[string]time.Duration{"next round": retryDelay, "never": 10_000 * round}[due])
+	return r.db.now().Add(map[string]time.Duration{"before the retries": retryDelay / 2, "after the retries": round - time.Minute, "never": 10_000 * round}[due])
 }
 
 func (r *run) deliver(s step) {
@@ -230,7 +231,7 @@ func (r *run) operate(s step) {
 
 // disturb executes an invisible step.
 func (r *run) disturb(s step) {
-	if s.early {
+	if s.early && (s.op != pause || r.canBeDelayed(r.steps[r.lastVisible])) {
 		time.Sleep(1500 * time.Microsecond) // some deliveries are then inside the middleware
 	} else {
 		r.settle()
@@ -248,7 +249,7 @@ func (r *run) disturb(s step) {
 		_, err = r.outbox.Purge(r.ctx, outboxstore.PurgePolicy{Forwarded: time.Microsecond, Dead: long})
 		r.check(err)
 	case resend: // a duplicate of an unfinished or dead message is visible, because it can run the handler
-		if slices.ContainsFunc(r.states(s.events[0].payment), isFinished) {
+		if r.isSettled(s.events[0]) {
 			r.deliver(s)
 		}
 	case setService:
@@ -270,6 +271,7 @@ func (r *run) disturb(s step) {
 func (r *run) restart() {
 	if r.process != nil {
 		r.check(r.stop())
+		time.Sleep(10 * time.Millisecond) // the new process writes later timestamps
 		r.expect(byPolling)
 	}
 	p, err := startProcess(r.app, r.queue, r.deployment)
@@ -282,9 +284,12 @@ func (r *run) pause() {
 	if r.paused {
 		return
 	}
-	r.paused, r.delayedFrom = true, r.position
-	if r.quiet > 0 {
+	switch r.paused = true; {
+	case r.catchingUp: // the handlers that the previous pause delayed may still be waiting
+	case r.quiet > 0:
 		r.delayedFrom = r.lastVisible
+	default:
+		r.delayedFrom = r.position
 	}
 	_, err := r.inbox.Pause(r.ctx, inbox.Pause{Name: r.consumer})
 	r.check(err)
@@ -296,7 +301,7 @@ func (r *run) resume() {
 	if !r.paused {
 		return
 	}
-	r.paused = false
+	r.paused, r.catchingUp = false, true
 	r.app.locked(func() { r.app.paused = false })
 	pauses, err := r.inbox.Pauses(r.ctx)
 	r.check(err)

@@ -86,7 +86,7 @@ type step struct {
 	op      string
 	events  []*event
 	accept  bool   // the messages are stored with Accept instead of being sent through the broker
-	due     string // now, next round or never
+	due     string // see run.dueTime
 	service string
 	early   bool // an invisible step does not wait until the previous step has been handled
 }
@@ -207,7 +207,7 @@ func (s *sequence) drawStep(t *rapid.T, op string) step {
 	}
 	next.accept = next.delivers() && (s.Subscriber == "inbox" || pick(t, false, false, false, true))
 	if op == reschedule || op == send && next.accept {
-		next.due = pick(t, "now", "now", "next round", "next round", "never")
+		next.due = pick(t, "now", "now", "before the retries", "after the retries", "never")
 	}
 	return next
 }
