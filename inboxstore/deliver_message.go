@@ -30,6 +30,7 @@ type deliveries struct {
 	places   chan struct{}   // limits the concurrent deliveries of both queues
 	out      chan *message.Message
 	pauses   *pauses.Cache
+	plan     func() transport.InboxPlan
 	open     sync.WaitGroup
 	fenced   atomic.Bool // the handler's middlewares record the start; see deliver_start.go
 }
@@ -71,7 +72,13 @@ func (d *deliveries) deliver(ctx context.Context, msg *message.Message, row outb
 	if d.pauses.Paused(ctx, d.consumer) {
 		return errPaused
 	}
-	if err := d.start(ctx, held); err != nil {
+	plan := d.plan()
+	if err := requireFirst(ctx, held, row.Envelope, plan); err != nil {
+		return err
+	}
+	if plan.StartsLate {
+		state.Stored.Start = sync.OnceValue(func() error { return d.start(ctx, held) })
+	} else if err := d.start(ctx, held); err != nil {
 		return err
 	}
 	// HandleTimeout also runs while the message waits for a free worker. If that wait took a tenth

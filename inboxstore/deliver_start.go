@@ -19,7 +19,8 @@ import (
 
 // A subscriber claims more messages than it has workers. Cancel and Reschedule can end the lease of
 // a claimed message until it starts, so every start checks the lease and excludes them:
-//   - The subscriber records the start before it delivers the message.
+//   - The subscriber records the start before it delivers the message, or after the message has
+//     waited for the handler's in-flight limit.
 //   - If the handler has the inbox middlewares, they do so instead for an accepted message. A
 //     handler's transaction locks the row with its fence, which needs no further statement. Leased
 //     mode calls [claim.Start].

@@ -82,6 +82,7 @@ func (s *Subscriber) Subscribe(ctx context.Context, topic string) (<-chan *messa
 	if s.closing.Err() != nil {
 		return nil, ErrClosed
 	}
+	plan := transport.InboxPlanIn(ctx)
 	ctx, cancel := context.WithCancel(transport.ReportInbox(ctx, consumer, topic))
 	out := make(chan *message.Message)
 	places := make(chan struct{}, s.cfg.Workers)
@@ -95,7 +96,7 @@ func (s *Subscriber) Subscribe(ctx context.Context, topic string) (<-chan *messa
 	var running sync.WaitGroup
 	paused := pausesOf(ctx, s.store)
 	for name, queue := range queues {
-		d := &deliveries{consumer: consumer, queue: name, source: newSource(s.store, queue, retries), timeout: s.cfg.HandleTimeout, ending: ctx, places: places, out: out, pauses: paused}
+		d := &deliveries{consumer: consumer, queue: name, source: newSource(s.store, queue, retries), timeout: s.cfg.HandleTimeout, ending: ctx, places: places, out: out, pauses: paused, plan: plan}
 		cfg := s.cfg.forwarder()
 		if name != consumer {
 			cfg = s.cfg.waiting()

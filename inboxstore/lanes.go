@@ -2,11 +2,14 @@ package inboxstore
 
 import (
 	"context"
+	"fmt"
 	"strings"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/internal/transport"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
 // This file changes the ordering keys of messages in a retry queue, in two cases.
@@ -43,6 +46,32 @@ func (s *Store) findLane(ctx context.Context, p *inbox.Postponed, details delive
 	return head, err
 }
 
+// errBehind releases a claimed message that must wait for an earlier message; see errEnding.
+var errBehind = fmt.Errorf("the ordering key has an earlier message: %w", context.Canceled)
+
+// laneFinder is the part of a *Store or a *Memory that merges ordering keys.
+type laneFinder interface {
+	findLane(context.Context, *inbox.Postponed, delivery.Details) (head string, err error)
+}
+
+// requireFirst merges the topic's keys before the delivery of a message that was stored with other
+// ordering settings, because a replay adds such a message without merging them.
+func requireFirst(ctx context.Context, held *claim, e outboxstore.Envelope, plan transport.InboxPlan) error {
+	if !held.retry || e.OrderingKey == "" || plan.TopicKey == "" || (e.OrderingKey == plan.TopicKey) == plan.ByTopic {
+		return nil
+	}
+	var lane delivery.Lane
+	p := inbox.Postponed{Key: held.key, Topic: e.Topic, OrderingKey: e.OrderingKey}
+	details := delivery.Details{TopicKey: plan.TopicKey, Queueing: delivery.Queueing{Lane: &lane}}
+	switch head, err := held.store.lifecycle().(laneFinder).findLane(ctx, &p, details); {
+	case err != nil:
+		return outboxstore.Rejected(err)
+	case lane.Merged && head != held.key.MessageID:
+		return errBehind
+	}
+	return nil
+}
+
 // peekRow scans the first row of a query, if there is one. It begins a transaction only if the query
 // fails without one, which some drivers do not support.
 func (s *Store) peekRow(ctx context.Context, name string, args []any, dest ...any) error {
@@ -57,8 +86,16 @@ func (s *Store) peekRow(ctx context.Context, name string, args []any, dest ...an
 	})
 }
 
-// findLane is like [Store.findLane]. The caller holds the lock.
-func (m *Memory) findLane(p *inbox.Postponed, details delivery.Details) {
+// findLane is like [Store.findLane].
+func (m *Memory) findLane(_ context.Context, p *inbox.Postponed, details delivery.Details) (head string, err error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.mergeKeys(p, details)
+	return m.head(*p), nil
+}
+
+// mergeKeys implements findLane. The caller holds the lock.
+func (m *Memory) mergeKeys(p *inbox.Postponed, details delivery.Details) {
 	var keyed []*memoryRetry
 	merge := false
 	if details.TopicKey != "" {

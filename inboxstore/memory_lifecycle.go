@@ -119,7 +119,7 @@ func (m *Memory) Behind(ctx context.Context, p inbox.Postponed) (kept, waits boo
 	defer wakeConsumer(m, p.Key.Consumer)
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.findLane(&p, details)
+	m.mergeKeys(&p, details)
 	known, r := m.retryingOrDead(id), newRecord(ctx, p)
 	verdict, taken := r.compare(known)
 	switch head, row := m.head(p), m.rows[id]; {

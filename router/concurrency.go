@@ -73,9 +73,14 @@ func (l *limiter) stage(next message.HandlerFunc) message.HandlerFunc {
 			return nil, fmt.Errorf("%w while the message waited for the handler's in-flight limit: %w", inbox.ErrInterrupted, err)
 		}
 		defer l.release(stored)
-		if stored {
-			if s := delivery.StoredOf(msg); s != nil {
-				s.Waited.Add(int64(time.Since(began)))
+		if !stored {
+			return next(msg)
+		}
+		if s := delivery.StoredOf(msg); s != nil {
+			if s.Waited.Add(int64(time.Since(began))); s.Start != nil {
+				if err := s.Start(); err != nil {
+					return nil, fmt.Errorf("%w before the handler started: %w", inbox.ErrInterrupted, err)
+				}
 			}
 		}
 		return next(msg)

@@ -19,14 +19,33 @@ func (s *subscription) hold(msg *message.Message) delivery.Hold {
 	if _, partitioned := transport.Partition(msg.Context()); partitioned {
 		return hold
 	}
-	// An ordered subscription with OrderingKey uses both kinds of keys, so it must not merge them.
-	if ordered, keyed := hold.Key != "", p.spec.cfg.OrderingKey != nil; ordered != keyed {
-		hold.TopicKey = cmp.Or(hold.Key, storableKey(rowformat.ImplicitOrderingKey("topic "+p.spec.topic)))
-	}
+	hold.TopicKey = p.topicKey(hold)
 	if hold.Key == "" && p.spec.cfg.Joiner == nil {
 		hold.AckDelay, hold.Backlog = p.ackDelay(), s.pausedBacklog(msg)
 	}
 	return hold
+}
+
+// topicKey returns [delivery.Hold.TopicKey]. An ordered subscription with OrderingKey has none, because
+// it uses both kinds of keys and must not merge them.
+func (p *plan) topicKey(ordered delivery.Hold) string {
+	if (ordered.Key != "") == (p.spec.cfg.OrderingKey != nil) {
+		return ""
+	}
+	return cmp.Or(ordered.Key, storableKey(rowformat.ImplicitOrderingKey("topic "+p.spec.topic)))
+}
+
+// inboxPlan implements [transport.Handshake.InboxPlan].
+func (s *subscription) inboxPlan() (plan transport.InboxPlan) {
+	if !s.resolved.Load() || !s.plan.receivesStored {
+		return plan
+	}
+	if !s.plan.transport.Partitioned {
+		hold := s.orderedHold(message.NewMessageWithContext(s.ctx, "", nil))
+		plan.TopicKey, plan.ByTopic = s.plan.topicKey(hold), hold.Key != ""
+	}
+	plan.StartsLate = s.concurrencyLimit() > 0
+	return plan
 }
 
 // pausedBacklog returns the backlog that a pause creates in the inbox, or nil if the subscription

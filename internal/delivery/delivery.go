@@ -131,6 +131,9 @@ type Stored struct {
 	Retry bool
 	// TimedOut reports whether the delivery has exceeded the subscriber's HandleTimeout.
 	TimedOut func() bool
+	// Start, if set, must be called before the handler runs. Until then, the message can be canceled.
+	// After an error, the delivery must be nacked.
+	Start func() error
 	// Waited is how long the delivery has waited for the handler's in-flight limit, as a time.Duration.
 	Waited atomic.Int64
 	// Deadline is when HandleTimeout cancels the delivery, or zero if it does not apply.

@@ -15,7 +15,7 @@ import (
 var (
 	// ErrNacked is the error for a handler that nacked its message and returned nil. The transaction
 	// must be rolled back, or the inbox would skip the redelivery that the handler asked for.
-	ErrNacked = fmt.Errorf("%w: the handler called Nack (or a middleware did), so any open transaction is rolled back; return an error instead", inbox.ErrInterrupted)
+	ErrNacked = fmt.Errorf("%w: the handler called Nack (or a middleware did), so any open transaction is rolled back and no attempt is counted", inbox.ErrInterrupted)
 	// ErrNackDue reports that the backoff after [ErrNacked] has elapsed. A nack cannot be undone, so the
 	// stages must run again with a new copy of the message.
 	ErrNackDue = fmt.Errorf("%w", ErrNacked)

@@ -16,6 +16,8 @@ type Handshake struct {
 	// OnInbox is called when an inboxstore.Subscriber subscribes. It tells the router which
 	// consumer's stored messages the subscription delivers, and for which topic ("" for all).
 	OnInbox func(consumer, topic string)
+	// InboxPlan is called by an inboxstore.Subscriber for each delivery; see [InboxPlanIn].
+	InboxPlan func() InboxPlan
 	// OnDecoder is called by a subscriber that can pass on messages that its marshaler fails to
 	// decode. The router keeps the Decoder for replaying them. OnDecoder reports whether the router
 	// wants to receive those messages.
@@ -45,6 +47,24 @@ func ReportInbox(ctx context.Context, consumer, topic string) context.Context {
 		h.OnInbox(consumer, topic)
 	}
 	return WithHandshake(ctx, nil)
+}
+
+// InboxPlan has the handler's settings that an inboxstore.Subscriber must obey.
+type InboxPlan struct {
+	// StartsLate is set if a delivered message waits for the handler's in-flight limit. The handler's
+	// stages then call delivery.Stored.Start.
+	StartsLate bool
+	// TopicKey is delivery.Hold.TopicKey. ByTopic is set if new messages are stored with that key.
+	TopicKey string
+	ByTopic  bool
+}
+
+// InboxPlanIn returns the function that reports the router's plan. Without a router, the plan is zero.
+func InboxPlanIn(ctx context.Context) func() InboxPlan {
+	if h, _ := ctx.Value(handshakeKey{}).(*Handshake); h != nil && h.InboxPlan != nil {
+		return h.InboxPlan
+	}
+	return func() InboxPlan { return InboxPlan{} }
 }
 
 // OfferDecoder gives the router a function that decodes a message again on replay. If OfferDecoder

@@ -30,6 +30,7 @@ type orderStore interface {
 	AcceptOwn(context.Context, ...inboxstore.Envelope) ([]inboxstore.Result, error)
 	Reschedule(ctx context.Context, consumer, id string, due time.Time) (inbox.ChangeResult, error)
 	Failing(context.Context, inboxstore.DeadFilter) ([]inboxstore.Failing, error)
+	ReplayAllDead(context.Context, inboxstore.DeadFilter) (inboxstore.Changed, error)
 }
 
 // orderApp is the consumer "billing". The ordering key of a message is the first letter of its ID.
@@ -250,6 +251,30 @@ func TestB13_B15_SwitchingOrderingSettingsKeepsEachKeysOrder(t *testing.T) {
 				}
 				require.Equal(t, []string{"a1", "a2", "a3", "a4"}, ofKey("a"))
 				require.Equal(t, []string{"b0", "b1", "b2"}, ofKey("b"))
+			})
+		})
+	}
+}
+
+func TestB13_B15_ReplayAfterASwitchWaitsForItsKey(t *testing.T) {
+	for _, modes := range [][2]string{{"one at a time", "parallel keys"}, {"parallel keys", "one at a time"}} {
+		t.Run("from "+modes[0], func(t *testing.T) {
+			onAllStores(t, func(t *testing.T, s stores) {
+				a := newOrderApp(t, s)
+				a.failing.Store("a1")
+				stop := a.start(modes[0])
+				a.awaitStored(1, "a1")
+				a.reschedule("a1", 0)
+				pauseAwait(t, "the dead message", func() bool { return pauseStored(t, s).Dead == 1 })
+				stop()
+				a.failing.Store("a2")
+				a.start(modes[1])
+				a.awaitStored(1, "a2")
+				_, err := a.store.ReplayAllDead(t.Context(), inboxstore.DeadFilter{})
+				require.NoError(t, err)
+				time.Sleep(100 * time.Millisecond) // lets the replay overtake
+				a.heal("a2")
+				require.Equal(t, []string{"a2", "a1"}, a.await(t, 2))
 			})
 		})
 	}

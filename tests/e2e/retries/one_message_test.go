@@ -4,6 +4,7 @@ import (
 	"context"
 	"strconv"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -15,6 +16,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
+	"github.com/watermill-inbox/watermill-inbox/router"
 )
 
 type operator interface {
@@ -23,6 +25,7 @@ type operator interface {
 	Cancel(ctx context.Context, consumer, id string) (inbox.ChangeResult, error)
 	Reschedule(ctx context.Context, consumer, id string, due time.Time) (inbox.ChangeResult, error)
 	Erase(context.Context, inbox.Erasure) (inbox.EraseResult, error)
+	Find(context.Context, inbox.Lookup) ([]inbox.Finding, error)
 	Purge(context.Context, inboxstore.Retention, int) (int64, error)
 }
 
@@ -299,6 +302,38 @@ func TestB7_RedeliverySupersedesADeadMessageWithAChangedID(t *testing.T) {
 		a.forgetProcessed()
 		require.Zero(t, a.replay())
 		require.Equal(t, []string{"charge"}, a.finish())
+	})
+}
+
+func TestF3_RetryThatWaitsForTheInFlightLimitCanBeCanceled(t *testing.T) {
+	onAllStores(t, func(t *testing.T, a *app) {
+		holding, released := make(chan struct{}), make(chan struct{})
+		r, b := a.newRouter(), newBroker(t)
+		r.AddMiddleware(before(func(m *message.Message) error {
+			if m.UUID == "slow" {
+				close(holding)
+				<-released
+			}
+			return nil
+		}))
+		r.AddConsumerHandler("billing", "orders", router.Parallel(router.Configure(b, a.sub), 1), a.handler)
+		a.run(r.Run, r.Running())
+		a.fail(b, msg("a"))
+		b.push(msg("slow"))
+		<-holding
+		release := sync.OnceFunc(func() { close(released) })
+		defer release()
+		_, err := a.store.(operator).Reschedule(t.Context(), a.consumer, "a", time.Now())
+		require.NoError(t, err)
+		a.await("the claim", func() bool {
+			found, _ := a.store.(operator).Find(t.Context(), inbox.Lookup{MessageID: "a"})
+			return len(found) == 1 && found[0].State == inbox.StateRunning
+		})
+		a.tick()
+		a.mustCancel("a")
+		release()
+		b.send(msg("last"))
+		require.ElementsMatch(t, []string{"slow", "last"}, a.finish())
 	})
 }
 
