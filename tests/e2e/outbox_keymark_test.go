@@ -5,6 +5,7 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
@@ -23,21 +24,27 @@ type keyedQueue struct {
 	t       *testing.T
 	db      *sqlx.DB
 	filter  storage.TopicFilter
-	buffers int // accessed by the store's transactions
+	meter
 
 	table, finished string
 	column, value   string // the consumer of an inbox queue, as SQL
 }
 
-// metered counts the buffers of tables and indexes that its transactions access.
+// meter measures the work of a store's transactions.
+type meter struct {
+	buffers int      // accessed buffers of tables and indexes
+	queries []string // the statements that return rows
+}
+
+// metered records the work of its transactions in a meter.
 type metered struct {
 	uow.Beginner
-	buffers *int
+	*meter
 }
 
 type meteredTx struct {
 	uow.Conn
-	buffers *int
+	*meter
 }
 
 func (m metered) Begin(ctx context.Context, options sql.TxOptions) (uow.Conn, error) {
@@ -45,8 +52,13 @@ func (m metered) Begin(ctx context.Context, options sql.TxOptions) (uow.Conn, er
 	if err != nil {
 		return nil, err
 	}
-	tx := meteredTx{conn, m.buffers}
+	tx := meteredTx{conn, m.meter}
 	return tx, tx.count(ctx, -1)
+}
+
+func (tx meteredTx) Query(ctx context.Context, query string, args ...any) (uow.Rows, error) {
+	tx.queries = append(tx.queries, query)
+	return tx.Conn.Query(ctx, query, args...)
 }
 
 func (tx meteredTx) Commit(ctx context.Context) error {
@@ -58,7 +70,7 @@ func (tx meteredTx) count(ctx context.Context, sign int) error {
 	var n int
 	err := tx.Native().(*sqlx.Tx).GetContext(ctx, &n,
 		`SELECT sum(pg_stat_get_xact_blocks_fetched(oid)) FROM pg_class WHERE relname ~ '^(outbox_messages|inbox_stored)'`)
-	*tx.buffers += sign * n
+	tx.buffers += sign * n
 	return err
 }
 
@@ -71,7 +83,7 @@ func onKeyedQueues(t *testing.T, names []string, test func(*testing.T, *keyedQue
 		t.Run(name, func(t *testing.T) {
 			db, _ := openPostgresDSN(t)
 			q := &keyedQueue{t: t, db: db, table: "outbox_messages", finished: "forwarded"}
-			q.Store = outboxstore.New(uow.New(metered{uow.SQLX(db), &q.buffers}, dialect.Postgres))
+			q.Store = outboxstore.New(uow.New(metered{uow.SQLX(db), &q.meter}, dialect.Postgres))
 			switch name {
 			case "topic filter":
 				q.filter = storage.OnlyTopics("topic")
@@ -107,6 +119,21 @@ func (q *keyedQueue) pass() (ids []string) {
 		q.finish(fmt.Sprint("seq = ", c.Lease.Seq))
 	}
 	return ids
+}
+
+// search returns the result of the next pass that searches for ordering keys. With a topic filter,
+// claims skip that search for a while after a slow one. Unlike await, search cannot succeed merely
+// because the mark has expired after a search has missed the rows.
+func (q *keyedQueue) search() []string {
+	statements, err := dialect.Postgres.Load("outbox.sql")
+	require.NoError(q.t, err)
+	for end := time.Now().Add(time.Minute); ; time.Sleep(20 * time.Millisecond) {
+		q.queries = nil
+		if ids := q.pass(); q.filter.All() || slices.Contains(q.queries, statements["claimable_keys_marked"]) {
+			return ids
+		}
+		require.True(q.t, time.Now().Before(end), "no claim searches for ordering keys")
+	}
 }
 
 // await claims until it has n rows.
@@ -203,7 +230,7 @@ func TestC3_KeyMarkIncludesTheBacklogOfABusyKey(t *testing.T) {
 		require.NoError(t, err)
 		q.advance("old", "'key'", 300)
 		q.finish("message_id = 'busy1'")
-		require.Equal(t, []string{"busy2", "busy3"}, q.pass())
+		require.Equal(t, []string{"busy2", "busy3"}, q.search())
 	})
 }
 
