@@ -1,0 +1,80 @@
+package retries_test
+
+import (
+	"context"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/router"
+)
+
+// fullQueue cannot store messages in the retry queue while full is set.
+type fullQueue struct {
+	*inboxstore.Memory
+	full *atomic.Bool
+}
+
+func (q fullQueue) Behind(ctx context.Context, p inbox.Postponed) (kept, waits bool, err error) {
+	if q.full.Load() {
+		return false, false, errDown
+	}
+	return q.Memory.Behind(ctx, p)
+}
+
+// deadlineBroker limits how long a paused message is held.
+type deadlineBroker struct{ *broker }
+
+func (deadlineBroker) AckDeadline() time.Duration { return 20 * time.Second }
+
+// The first attempt to store a paused message probes the middlewares and fails, so the message is held. The hold ends
+// either with the pause, or with a second attempt to store the message.
+func TestF1_MiddlewareThatRemembersTheProbeLosesNoHeldMessage(t *testing.T) {
+	for _, end := range []string{"resumed", "stored"} {
+		t.Run(end, func(t *testing.T) {
+			inMemory(t, func(t *testing.T, a *app) {
+				var full, seen atomic.Bool
+				store := a.store.(*inboxstore.Memory)
+				a.cfg.Inbox, a.sub.OrderingKey = fullQueue{store, &full}, nil
+				_, err := store.Pause(t.Context(), inbox.Pause{Name: "billing"})
+				require.NoError(t, err)
+				r, b := a.newRouter(), newBroker(t)
+				r.AddMiddleware(func(next message.HandlerFunc) message.HandlerFunc {
+					return func(m *message.Message) ([]*message.Message, error) {
+						if seen.Swap(true) {
+							return nil, nil
+						}
+						return next(m)
+					}
+				})
+				r.AddConsumerHandler("billing", "orders", router.Configure(deadlineBroker{b}, a.sub), a.handler)
+				a.run(r.Run, r.Running())
+
+				full.Store(true)
+				held := b.push(msg("a"))
+				advance(time.Second)
+				require.True(t, seen.Load(), "the message was not probed")
+				require.Zero(t, a.stored().Waiting)
+				full.Store(false)
+				if end == "stored" {
+					require.True(t, b.acked(held))
+					require.EqualValues(t, 1, a.stored().Waiting)
+				}
+				_, err = store.Resume(t.Context(), "billing")
+				require.NoError(t, err)
+				require.True(t, b.acked(held))
+				a.drain()
+				require.Len(t, a.dead(), 1)
+
+				seen.Store(false)
+				require.Equal(t, 1, a.replay())
+				require.Equal(t, []string{"a"}, a.finish())
+			})
+		})
+	}
+}

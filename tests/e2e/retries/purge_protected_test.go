@@ -1,0 +1,78 @@
+package retries_test
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/middleware"
+)
+
+// expireSingly makes all inbox rows two hours older, and purges them one at a time.
+func (a *app) expireSingly() {
+	a.t.Helper()
+	work, age := a.sql.UnitOfWork(), "7200000000"
+	if work.Dialect().Name == dialect.Postgres.Name {
+		age = "interval '2 hours'"
+	}
+	require.NoError(a.t, work.Do(a.t.Context(), func(ctx context.Context) error {
+		conn, err := work.Conn(ctx)
+		if err == nil {
+			_, err = conn.Exec(ctx, "UPDATE inbox_messages SET recorded_at = recorded_at - "+age)
+		}
+		return err
+	}))
+	a.await("the end of the purge", func() bool {
+		n, err := a.sql.Purge(a.t.Context(), inboxstore.Retention{Processed: time.Hour}, 1)
+		require.NoError(a.t, err)
+		return n == 0
+	})
+}
+
+// The second copy of a message that a middleware rejects is stored under another ID than that of its inbox row. The purge
+// must keep that row, whichever batch contains it, and whatever an earlier series of purges has found.
+func TestB7_B14_PurgeInBatchesKeepsTheInboxRowsOfStoredCopies(t *testing.T) {
+	onSQL(t, func(t *testing.T, a *app) {
+		h := a.addHook()
+		a.commitIDs()
+		a.sub.OrderingKey = nil
+		require.NoError(t, a.sql.UnitOfWork().Do(t.Context(), func(ctx context.Context) error {
+			_, err := a.sql.TryBegin(ctx, inbox.Key{Consumer: "audit", MessageID: "of a consumer without stored messages"})
+			return err
+		}))
+		reject := before(func(m *message.Message) error {
+			if m.UUID == "dead" {
+				return middleware.Permanent(errDown)
+			}
+			return a.failIfDown(m)
+		})
+
+		b := a.start(reject)
+		a.fail(b, charge("retrying", "1"), charge("retrying", "2"))
+		b.send(msg("expired"), charge("retrying", "3"))
+		a.expireSingly()
+		require.EqualValues(t, 1, a.stored().Waiting, "the second copy outlives the purge")
+		a.retry()
+		a.drain()
+		b.send(msg("expired"))
+		require.Equal(t, []string{"expired", "retrying", "expired"}, a.effects.all())
+
+		a.expireSingly() // the next series contains only the row of the dead hook
+		a.stop()
+		b = a.start(reject) // a new router does not know yet that the middleware keeps IDs
+		b.send(charge("dead", "1"), charge("dead", "2"))
+		dead := a.dead()
+		require.Len(t, dead, 2)
+		_, err := a.sql.DiscardDead(t.Context(), dead[0].Seq)
+		require.NoError(t, err)
+		a.expireSingly()
+		b.send(charge("dead", "3"))
+		require.Len(t, h.commits.all(), 1)
+	})
+}
