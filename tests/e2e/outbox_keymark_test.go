@@ -21,9 +21,9 @@ import (
 // keyedQueue is an outbox or an inbox queue whose claims search for ordering keys.
 type keyedQueue struct {
 	*outboxstore.Store
-	t       *testing.T
-	db      *sqlx.DB
-	filter  storage.TopicFilter
+	t      *testing.T
+	db     *sqlx.DB
+	filter storage.TopicFilter
 	meter
 
 	table, finished string
