@@ -109,14 +109,46 @@ func (m *machine) rescheduleOf(r *record, due time.Time) change {
 	}
 }
 
-func (m *machine) cancel(t *rapid.T, commit bool) call {
-	r := m.target(t)
+func (m *machine) cancel(t *rapid.T, commit bool) call { return m.cancelRecord(t, m.target(t), commit) }
+
+func (m *machine) cancelRecord(t *rapid.T, r *record, commit bool) call {
 	return func() error {
 		if m.request(t, r, "cancel", commit, m.cancelOf(r)) && !r.canceled {
-			m.model.cancel(r)
+			m.noteCanceled(r)
 		}
 		return nil
 	}
+}
+
+// noteCanceled records the cancellation of r, and that of the accepted duplicate that had its idempotency key.
+func (m *machine) noteCanceled(r *record) {
+	m.model.cancel(r)
+	for _, other := range m.model.records {
+		if other.canceled || !other.listed || !m.model.duplicate(other) {
+			continue
+		}
+		if slices.ContainsFunc(m.findings(other), func(f inbox.Finding) bool { return f.State == inbox.StateCanceled }) {
+			m.counts["cancel an accepted duplicate"]++
+			m.model.cancel(other)
+		}
+	}
+}
+
+// cancelWithDuplicate cancels a failed message after another message with its idempotency key was scheduled. Neither may have an effect.
+func (m *machine) cancelWithDuplicate(t *rapid.T) call {
+	r := m.drawHealthy(t)
+	if m.cfg.IdempotencyKeys {
+		r.body += body("/key-" + r.id)
+	}
+	m.sys.app.setFault(r.id, fault{"error", -1})
+	m.must(m.sendRecord(t, r)())
+	m.settle()
+	other := m.healthyRecord(t, r.order)
+	other.topic, other.tenant, other.body = r.topic, r.tenant, other.body+body("/"+r.body.key())
+	m.must(m.accept(other, later())())
+	other.scheduled = true
+	m.settle()
+	return m.cancelRecord(t, r, true)
 }
 
 func (m *machine) reschedule(t *rapid.T, commit bool) call {
@@ -154,7 +186,7 @@ func (m *machine) cancelDuringDelivery(t *rapid.T) call {
 		err := m.sys.app.overlap(point, []call{deliver, func() (err error) { result, err = cancel(m.ctx); return err }})
 		m.logf("    %+v", result)
 		if result.InTime && !r.canceled {
-			m.model.cancel(r)
+			m.noteCanceled(r)
 		}
 		return err
 	}

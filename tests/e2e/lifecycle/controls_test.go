@@ -16,7 +16,7 @@ var controls = []control{
 	{"pause", (*machine).pauseConsumer},
 	{"pause during a delivery", (*machine).interrupt},
 	{"pause the output", (*machine).pauseOutput},
-	{"cancel", func(m *machine, t *rapid.T) call { return m.cancel(t, true) }},
+	{"cancel", inTurn((*machine).cancelWithDuplicate, func(m *machine, t *rapid.T) call { return m.cancel(t, true) })},
 	{"cancel and roll back", func(m *machine, t *rapid.T) call { return m.cancel(t, false) }},
 	{"cancel during a delivery", inTurn((*machine).withdrawClaimed, (*machine).cancelDuringDelivery)},
 	{"reschedule", func(m *machine, t *rapid.T) call { return m.reschedule(t, true) }},

@@ -37,6 +37,7 @@ type record struct {
 	open       bool // acknowledged or accepted, and not yet handled or removed
 	queued     bool // open and not dead
 	accepted   bool // queued by Accept
+	mainQueue  bool // Accept was called since it last had no stored row, so a replay may use the main queue
 	keyKnown   bool // it was accepted, or has passed the middlewares that compute its idempotency key
 	superseded bool // closed because another message had the effect of its key
 	touched    bool // an operation of the current step refers to it
@@ -154,6 +155,7 @@ func (m *model) endStep(s snapshot) {
 	for _, r := range m.records {
 		if !s.stored(r.id) {
 			r.close()
+			r.mainQueue = false
 		}
 		r.listed = s.queued(r.id)
 		r.queued = r.open && r.listed

@@ -146,7 +146,7 @@ func (m *machine) accept(r *record, due time.Time) call {
 	// After Service is set, a message handled under the bare name may be accepted and then skipped.
 	mustRefuse := known && m.cfg.Service == m.sys.app.cfg.Service
 	sequential := !m.overlapping
-	r.viaAccept, r.timed = true, r.timed || !due.IsZero()
+	r.viaAccept, r.mainQueue, r.timed = true, true, r.timed || !due.IsZero()
 	m.model.arrive(r, m.overlapping || !r.accepted)
 	envelope := m.envelope(r, due)
 	return func() error {

@@ -21,7 +21,7 @@ func (m *machine) scheduleWithKey(t *rapid.T) call {
 // Find reports a replayed message as accepted in either queue, but with an error.
 func (m *model) mustYield(head, due row, s snapshot) bool {
 	inRetryQueue := func(r row) bool {
-		return r.id == due.id && (r.found.State == inbox.StateWaiting || r.found.LastError != "" && !m.record(r.id).viaAccept)
+		return r.id == due.id && (r.found.State == inbox.StateWaiting || r.found.LastError != "" && !m.record(r.id).mainQueue)
 	}
 	accepted := head.found.State == inbox.StateAccepted && (head.found.LastError == "" || !m.record(head.id).viaBroker)
 	return accepted && slices.ContainsFunc(s.pending, inRetryQueue)

@@ -40,7 +40,7 @@ func (m *machine) withdrawClaimed(t *rapid.T) call {
 	name := pick(t, "cancel", "postpone", "erase")
 	m.logf("accept %s and %s, and %s the second while the first is held", head.id, r.id, name)
 	for _, each := range []*record{head, r} {
-		each.viaAccept = true
+		each.viaAccept, each.mainQueue = true, true
 		m.model.arrive(each, true)
 		each.accepted, each.keyKnown = true, true
 	}
@@ -71,7 +71,7 @@ func (m *machine) withdrawClaimed(t *rapid.T) call {
 			err = fmt.Errorf("in time: it was too late to %s %s, which had not started", name, r.id)
 		}
 		if name == "postpone" {
-			r.scheduled, r.postponed = true, true
+			r.scheduled, r.postponed, r.timed = true, true, true
 		} else {
 			m.model.cancel(r)
 			r.erased = name == "erase"

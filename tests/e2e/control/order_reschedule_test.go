@@ -1,0 +1,43 @@
+package control_test
+
+import (
+	"testing"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+	"github.com/watermill-inbox/watermill-inbox/router"
+)
+
+func TestB5_F3_MessageRescheduledAfterItsClaimDoesNotBlockABrokersMessages(t *testing.T) {
+	onAllStores(t, func(t *testing.T, s stores) {
+		a, started, proceed := newOrderApp(t, s), make(chan struct{}), make(chan struct{})
+		var envelopes []inboxstore.Envelope
+		for _, id := range []string{"running", "claimed"} {
+			envelopes = append(envelopes, inboxstore.Envelope{Consumer: "billing", Envelope: outboxstore.Envelope{Message: message.NewMessage(id, nil), OrderingKey: "a"}})
+		}
+		_, err := a.store.AcceptOwn(t.Context(), envelopes...)
+		require.NoError(t, err)
+		startPauseRouter(t, s, func(r *router.Router) {
+			cfg := router.SubscriberConfig{Mode: router.Leased, OrderingKey: func(*message.Message) string { return "a" }}
+			r.AddConsumerHandler("billing", "orders", router.Configure(shortHold{a.broker}, cfg), func(msg *message.Message) error {
+				if msg.UUID == "running" {
+					close(started)
+					select {
+					case <-proceed:
+					case <-t.Context().Done():
+					}
+				}
+				return a.handle(msg)
+			})
+		})
+		<-started
+		a.reschedule("claimed", time.Hour)
+		close(proceed)
+		a.broker.send("from the broker")
+		require.Equal(t, []string{"running", "from the broker"}, a.await(t, 2))
+	})
+}
