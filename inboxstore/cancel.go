@@ -19,6 +19,7 @@ import (
 // is InTime, the handler never commits for the message, and a redelivery or a second Accept is
 // skipped as a duplicate. The message no longer blocks its ordering key, and no dead hook runs.
 // Canceling a canceled message is InTime again, until it is purged after [Retention.Processed].
+// An accepted message with the same idempotency key is canceled too.
 //
 // A running, dead, processed or unknown message is not changed, and the result has its state. A
 // message that a [Subscriber] has claimed is not running until its delivery starts. A handler's
@@ -204,21 +205,42 @@ func (s *Store) cancelPending(ctx context.Context, tx optional.Tx, c *copies) er
 	if c.ledger == nil {
 		// A message in the retry queue has no inbox row, so its broker may be delivering it again.
 		for _, key := range c.keys(row) {
-			switch state, _, err := s.begin(ctx, key); {
-			case s.work.Class(err) == dialect.LockTimeout, state == stateLeased:
-				return tooLateError(inbox.StateRunning)
-			case err != nil:
+			if err := s.reserveKey(ctx, c.id, key); err != nil {
 				return err
-			case state == stateProcessed:
-				return tooLateError(inbox.StateHandled)
-			case state == stateAccepted: // the other message will run instead of this duplicate
-				return tooLateError(inbox.StateAccepted)
-			case state != stateFresh:
-				return errUnstable
 			}
 		}
 	}
 	return s.markCanceled(ctx, tx, c, row.Seq)
+}
+
+// reserveKey inserts an inbox row for the message id, which is being canceled. It also cancels an
+// accepted duplicate, which would otherwise run instead of the message.
+func (s *Store) reserveKey(ctx context.Context, id string, key inbox.Key) error {
+	switch state, first, err := s.begin(ctx, key); {
+	case s.work.Class(err) == dialect.LockTimeout, state == stateLeased:
+		return tooLateError(inbox.StateRunning)
+	case err != nil, state == stateFresh:
+		return err
+	case first != "" && first != id:
+		if err := requireInTime(s.Cancel(ctx, key.Consumer, first)); err != nil || first == key.MessageID {
+			return err
+		}
+		key.IdempotencyKey = "" // the duplicate's inbox row has the key
+		return s.reserveKey(ctx, id, key)
+	case state == stateProcessed:
+		return tooLateError(inbox.StateHandled)
+	case state == stateAccepted:
+		return tooLateError(inbox.StateAccepted)
+	}
+	return errUnstable
+}
+
+// requireInTime converts a result that is too late to a tooLateError.
+func requireInTime(result inbox.ChangeResult, err error) error {
+	if err == nil && !result.InTime {
+		return tooLateError(result.State)
+	}
+	return err
 }
 
 // markCanceled finishes row seq as the canceled message, and deletes the message's row in the other

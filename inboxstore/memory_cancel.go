@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -137,18 +138,33 @@ func (m *Memory) reserveRetry(ctx context.Context, change *memoryChange) error {
 		return err
 	}
 	for _, key := range keys {
-		switch row, outcome, err := m.take(ctx, change.conn, key); {
-		case errors.Is(err, errLockWait), err == nil && outcome == inbox.InFlight:
-			return tooLateError(inbox.StateRunning)
-		case err != nil:
+		if err := m.reserveKey(ctx, change, key); err != nil {
 			return err
-		case outcome == inbox.Duplicate && m.first(row).Accepted:
-			return tooLateError(inbox.StateAccepted)
-		case outcome == inbox.Duplicate:
-			return tooLateError(inbox.StateHandled)
 		}
 	}
 	return nil
+}
+
+// reserveKey is like [Store.reserveKey].
+func (m *Memory) reserveKey(ctx context.Context, change *memoryChange, key inbox.Key) error {
+	row, outcome, err := m.take(ctx, change.conn, key)
+	switch {
+	case errors.Is(err, errLockWait), err == nil && outcome == inbox.InFlight:
+		return tooLateError(inbox.StateRunning)
+	case err != nil, outcome != inbox.Duplicate:
+		return err
+	}
+	switch first := m.first(row); {
+	case first.MessageID != change.id:
+		if err := requireInTime(m.Cancel(ctx, key.Consumer, first.MessageID)); err != nil || first.MessageID == key.MessageID {
+			return err
+		}
+		key.IdempotencyKey = ""
+		return m.reserveKey(ctx, change, key)
+	case first.Accepted:
+		return tooLateError(inbox.StateAccepted)
+	}
+	return tooLateError(inbox.StateHandled)
 }
 
 // retryKeys returns the keys that reserveRetry inserts. An accepted message needs none.
@@ -245,7 +261,8 @@ func (m *Memory) setDue(id identity, due time.Time) {
 	if row == nil || !row.unhandled() {
 		return
 	}
-	_, _ = m.queues[id.consumer].Release(context.Background(), []outboxstore.Release{{Lease: row.accepted.lease}}) // fails if unclaimed
+	unused := context.WithValue(context.Background(), storage.Unclaiming{}, true)
+	_, _ = m.queues[id.consumer].Release(unused, []outboxstore.Release{{Lease: row.accepted.lease}}) // fails if unclaimed
 	// The queue's copy has the metadata that Append added, such as the trace context.
 	if queued, err := m.queues[id.consumer].Read(context.Background(), row.accepted.seq); err == nil {
 		queued.Envelope.DueAt, row.accepted.envelope.DueAt = due, due

@@ -239,7 +239,7 @@ func (t *turn) deliver(waits bool, next message.HandlerFunc) ([]*message.Message
 		switch outcome, swallowed := d.Outcome(); {
 		case outcome == delivery.Unknown && d.HasInbox:
 			d.Report(delivery.Filtered, nil)
-		case outcome == delivery.Failed && d.Stored != nil && t.cfg.OnDead != nil:
+		case outcome == delivery.Failed && d.Stored != nil:
 			return produced, t.markSwallowedDead(swallowed, begun > 0)
 		case waits && outcome != delivery.Failed:
 			t.retire()

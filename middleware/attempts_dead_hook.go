@@ -104,8 +104,8 @@ func (t *turn) retryDeadHook(r identity.Record, attempts int, counted bool, caus
 }
 
 // markSwallowedDead marks a message from the inbox as dead after a middleware has swallowed its
-// handler's error. Without a dead hook, the inbox subscriber does that when it receives the ack.
-// Doing it here gives the hook the delivery's trace and the usual retries.
+// handler's error. The inbox subscriber would do that when it receives the ack. Doing it here stores
+// the message's confirmed key, and gives the hook the delivery's trace and the usual retries.
 func (t *turn) markSwallowedDead(swallowed error, counted bool) error {
 	cause := errSwallowed
 	if swallowed != nil {

@@ -211,13 +211,9 @@ func (s *session) unclaim(match func(*item) bool) {
 	}
 }
 
-// unclaiming is the context key that makes Release undo the attempts that the claims have counted.
-// It travels in the context so that it passes through wrappers of the store.
-type unclaiming struct{}
-
 // unusedClaims returns the number that a release with ctx subtracts from a row's attempts.
 func unusedClaims(ctx context.Context) int {
-	if ctx.Value(unclaiming{}) != nil {
+	if ctx.Value(storage.Unclaiming{}) != nil {
 		return 1
 	}
 	return 0

@@ -63,7 +63,7 @@ func (s *session) flush(ctx context.Context) error {
 		func() { s.out.release = append(todo.release, s.out.release...) })
 	write("release", leasesOf(todo.unclaim, func(r Release) Lease { return r.Lease }),
 		func(ctx context.Context) (int, error) {
-			return s.f.source.Release(context.WithValue(ctx, unclaiming{}, true), todo.unclaim)
+			return s.f.source.Release(context.WithValue(ctx, storage.Unclaiming{}, true), todo.unclaim)
 		},
 		func() { s.out.unclaim = append(todo.unclaim, s.out.unclaim...) })
 	return errors.Join(errs...)
