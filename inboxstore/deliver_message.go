@@ -73,7 +73,7 @@ func (d *deliveries) deliver(ctx context.Context, msg *message.Message, row outb
 		return errPaused
 	}
 	plan := d.plan()
-	if err := requireFirst(ctx, held, row.Envelope, plan); err != nil {
+	if err := requireFirst(ctx, held, row.Envelope, plan.TopicKey); err != nil {
 		return err
 	}
 	if plan.StartsLate {

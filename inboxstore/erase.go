@@ -200,8 +200,9 @@ func (r *eraser) scan(ctx context.Context, statement string) error {
 			err = rows.Scan(&row.seq, &row.consumer, &row.id, &row.selected)
 			return row, err
 		})
-		for _, row := range page {
-			if last = row; row.selected == 0 {
+		// Canceling a message unblocks the later messages of its ordering key, so those come first.
+		for _, row := range slices.Backward(page) {
+			if row.selected == 0 {
 				continue
 			}
 			// Only the row's content shows whether a name with the suffix of an original is one.
@@ -215,6 +216,7 @@ func (r *eraser) scan(ctx context.Context, statement string) error {
 		if err != nil || len(page) < erasePage {
 			return err
 		}
+		last = page[len(page)-1]
 	}
 }
 

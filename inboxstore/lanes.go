@@ -8,7 +8,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
-	"github.com/watermill-inbox/watermill-inbox/internal/transport"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
@@ -54,15 +53,15 @@ type laneFinder interface {
 	findLane(context.Context, *inbox.Postponed, delivery.Details) (head string, err error)
 }
 
-// requireFirst merges the topic's keys before the delivery of a message that was stored with other
-// ordering settings, because a replay adds such a message without merging them.
-func requireFirst(ctx context.Context, held *claim, e outboxstore.Envelope, plan transport.InboxPlan) error {
-	if !held.retry || e.OrderingKey == "" || plan.TopicKey == "" || (e.OrderingKey == plan.TopicKey) == plan.ByTopic {
+// requireFirst merges the topic's keys before a message's first delivery from the retry queue. The
+// message may be a replay, which has entered the queue without merging them.
+func requireFirst(ctx context.Context, held *claim, e outboxstore.Envelope, topicKey string) error {
+	if !held.retry || held.failedBefore || e.OrderingKey == "" || topicKey == "" {
 		return nil
 	}
 	var lane delivery.Lane
 	p := inbox.Postponed{Key: held.key, Topic: e.Topic, OrderingKey: e.OrderingKey}
-	details := delivery.Details{TopicKey: plan.TopicKey, Queueing: delivery.Queueing{Lane: &lane}}
+	details := delivery.Details{TopicKey: topicKey, Queueing: delivery.Queueing{Lane: &lane}}
 	switch head, err := held.store.lifecycle().(laneFinder).findLane(ctx, &p, details); {
 	case err != nil:
 		return outboxstore.Rejected(err)

@@ -41,8 +41,7 @@ func (s *subscription) inboxPlan() (plan transport.InboxPlan) {
 		return plan
 	}
 	if !s.plan.transport.Partitioned {
-		hold := s.orderedHold(message.NewMessageWithContext(s.ctx, "", nil))
-		plan.TopicKey, plan.ByTopic = s.plan.topicKey(hold), hold.Key != ""
+		plan.TopicKey = s.plan.topicKey(s.orderedHold(message.NewMessageWithContext(s.ctx, "", nil)))
 	}
 	plan.StartsLate = s.concurrencyLimit() > 0
 	return plan

@@ -54,9 +54,8 @@ type InboxPlan struct {
 	// StartsLate is set if a delivered message waits for the handler's in-flight limit. The handler's
 	// stages then call delivery.Stored.Start.
 	StartsLate bool
-	// TopicKey is delivery.Hold.TopicKey. ByTopic is set if new messages are stored with that key.
+	// TopicKey is delivery.Hold.TopicKey.
 	TopicKey string
-	ByTopic  bool
 }
 
 // InboxPlanIn returns the function that reports the router's plan. Without a router, the plan is zero.

@@ -13,6 +13,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/router"
 )
 
@@ -44,9 +45,12 @@ func TestF5_D4_HandlerErasesItsTenantOnOneConnection(t *testing.T) {
 }
 
 func TestF5_ConcurrentHandlersEraseOneTenant(t *testing.T) {
+	testutil.Extended(t)
 	onEngines(t, func(t *testing.T, s stores) {
-		const handlers = 6
-		s.inbox = inboxstore.New(s.work, inboxstore.LockWait(time.Second))
+		const handlers = 8
+		defer s.db.SetMaxOpenConns(s.db.Stats().MaxOpenConnections)
+		s.db.SetMaxOpenConns(2 * handlers)
+		s.inbox = inboxstore.New(s.work, inboxstore.LockWait(2*time.Second))
 		f := newInboxFixture(t, s)
 		for i := range handlers {
 			f.accept(strconv.Itoa(i), "", 0)
@@ -59,6 +63,7 @@ func TestF5_ConcurrentHandlersEraseOneTenant(t *testing.T) {
 				locked.Done()
 			}
 			locked.Wait()
+			time.Sleep(300 * time.Millisecond) // a retry locks its message again
 		})
 		pauseAwait(t, "one processed message, and the others canceled", func() bool {
 			states := map[inbox.State]int{}

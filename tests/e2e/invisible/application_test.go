@@ -28,6 +28,7 @@ type application struct {
 	paused          bool           // a pause is at least 5 s old
 	running         int            // deliveries inside the middleware, for example waiting for a lease
 	active          time.Time      // when a delivery or a publish last ended
+	busyUntil       time.Time      // a delivery that found a lease is retried after a short backoff
 	faultBegan      map[*fault]int // the round of the first run; shared by both runs
 	calls           []call
 	published       []*message.Message
@@ -79,6 +80,8 @@ func (a *application) middleware(next message.HandlerFunc) message.HandlerFunc {
 		output, err := next(msg)
 		if err == nil {
 			a.record(call{event: e, kind: deliveryEnd})
+		} else if errors.Is(err, inbox.ErrInFlight) {
+			a.locked(func() { a.busyUntil = time.Now().Add(10 * time.Second) })
 		}
 		return output, err
 	}

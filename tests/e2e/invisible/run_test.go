@@ -104,7 +104,7 @@ func (r *run) settle() {
 			r.app.touch()
 		}
 		r.app.locked(func() {
-			if r.app.running == 0 && time.Since(r.app.active) >= r.quiet {
+			if r.app.running == 0 && time.Now().After(r.app.busyUntil) && time.Since(r.app.active) >= r.quiet {
 				r.quiet = 0
 			}
 		})
