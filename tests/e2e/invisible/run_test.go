@@ -253,7 +253,7 @@ func (r *run) disturb(s step) {
 			r.deliver(s)
 		}
 	case setService:
-		// Stored messages stay under their consumer's name, so the manual requires keeping that name if there are any.
+		// The router cannot move stored messages, which may belong to another service. Its warning asks to keep the name.
 		if r.check(r.stop()); r.deployment.service == "" {
 			pending, dead := r.backlog()
 			r.deployment.fixedConsumer = r.deployment.fixedConsumer || pending+dead > 0

@@ -26,6 +26,21 @@ func TestB4_B12_ServiceNameKeepsTheSubscriberBacklog(t *testing.T) {
 	}, "postgres")
 }
 
+// The tables and settings do not show whether "shop" is the first service with a new name, or a second service.
+func TestB12_ServiceLeavesTheStoredMessagesOfTheBareName(t *testing.T) {
+	onEngines(t, func(t *testing.T, a *app) {
+		a.accept(msg("a"))
+		a.cfg.Service = "shop"
+		a.start()
+		a.await("the warning", func() bool { return a.log.Count("info", "backlog_under_former_name") == 1 })
+		a.stop()
+		require.Empty(t, a.effects.all())
+		a.cfg.Service = ""
+		a.start()
+		require.Equal(t, []string{"a"}, a.finish())
+	}, "sqlite")
+}
+
 func TestB7_B12_ReplayReachesTheInboxSubscriber(t *testing.T) {
 	for handler, service := range map[string]string{"renamed": "", "billing": "shop"} {
 		t.Run(handler, func(t *testing.T) {
