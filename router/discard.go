@@ -51,6 +51,15 @@ func (h *handler) disconnect(msg *message.Message) {
 	}
 }
 
+// abandon cancels a subscription that has not started. If Run is about to close the subscriber, the
+// subscriber could nack a prefetched message before the router receives it.
+func (s *subscription) abandon() {
+	s.cancel()
+	if t, r := &s.plan.transport, s.router; t.Disconnect != nil && t.Requeue == nil && (!r.IsRunning() || r.isClosing()) {
+		t.Disconnect()
+	}
+}
+
 // giveBack requeues a message that the handler has not received, or keeps it for saveRemaining.
 func (s *subscription) giveBack(msg *message.Message) {
 	if s.plan.transport.CannotRequeue() && delivery.StoredOf(msg) == nil {

@@ -71,7 +71,7 @@ func (g *guard) subscribe(ctx context.Context, topic string) (_ <-chan *message.
 		err = errClosedMeanwhile
 	}
 	if err != nil {
-		s.cancel()
+		s.abandon()
 		r.unclaim(s.handler)
 		close(s.stopped)
 		r.drains.Go(func() { s.drain(s.in) })
@@ -113,7 +113,6 @@ func (s *subscription) open(topic string) error {
 	}
 	r, results := s.router, make(chan result, 1)
 	r.drains.Go(func() {
-		defer r.subscribing.Done()
 		res := result{err: errors.New("the subscriber called runtime.Goexit in Subscribe")}
 		defer func() {
 			res.panicked = recover()
@@ -124,6 +123,7 @@ func (s *subscription) open(topic string) error {
 	})
 	select {
 	case res := <-results:
+		r.subscribing.Done()
 		if res.panicked != nil {
 			panic(res.panicked)
 		}
@@ -132,10 +132,14 @@ func (s *subscription) open(topic string) error {
 	case <-r.asked:
 	}
 	r.drains.Go(func() {
-		if res := <-results; res.err == nil && res.panicked == nil {
-			s.plan.transport = s.request.spec.inspect() // for Requeue
-			s.drain(s.in)
+		if res := <-results; res.err != nil || res.panicked != nil {
+			r.subscribing.Done()
+			return
 		}
+		s.plan.transport = s.request.spec.inspect() // for Requeue
+		s.abandon()
+		r.subscribing.Done() // Run may now close the subscriber
+		s.drain(s.in)
 	})
 	return errClosedMeanwhile
 }

@@ -217,13 +217,13 @@ func TestA19_ChainDiscardsNoHealthyMessage(t *testing.T) {
 		require.NoError(t, err)
 		r.AddMiddleware(chain...)
 		ready := time.Now().Add(time.Hour)
-		r.AddConsumerHandler("h", "in", called{broker, "amqp.Subscriber"}, func(msg *message.Message) error {
+		r.AddHandler("h", "in", called{broker, "amqp.Subscriber"}, "", nil, func(msg *message.Message) ([]*message.Message, error) {
 			if time.Now().Before(ready) {
 				msg.Nack()
 			} else {
 				close(handled)
 			}
-			return nil
+			return nil, nil
 		})
 		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Hour)
 		defer cancel()
