@@ -131,10 +131,11 @@ func laterMessagesOfItsKeyWaitBehindAFailedOne(t *testing.T, b *storedBench) {
 	cfg.Workers = 2
 	messages, _ := subscribe(t, b.StoredStore, cfg)
 	var order []string
-	failures := 0
+	failures, deadline := 0, time.Now().Add(patience)
 	for len(order) < len(all) {
 		msg := receive(t, messages)
-		if msg.UUID == "x0" && failures < 2 {
+		// x0 keeps failing until y0 has run, because y0 can start later than two backoffs.
+		if msg.UUID == "x0" && (failures < 2 || len(order) == 0 && time.Now().Before(deadline)) {
 			failures++
 			require.Equal(t, failures, b.postpone(t, msg.Context(), redelivered(t, msg), 2*moment))
 			msg.Ack()
