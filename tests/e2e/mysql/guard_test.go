@@ -142,8 +142,8 @@ func TestA5_DeadlockWhereRowsAreClosed(t *testing.T) {
 			defer func() { _ = rows.Close() }()
 			require.True(t, rows.Next())
 			require.NoError(t, rows.Err())
-			go func() {
-				_, err := theirs.Exec(`UPDATE locked SET pad = 'theirs' WHERE id = 1`)
+			go func() { // only the row that was read is certain to be locked already
+				_, err := theirs.Exec(`UPDATE locked SET pad = 'theirs' WHERE id = 0`)
 				done <- err
 			}()
 		}()
