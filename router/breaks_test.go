@@ -161,6 +161,39 @@ func TestD5_StoppedHandlerIsForgotten(t *testing.T) {
 	require.Len(t, closed, 1)
 }
 
+// retaining retains the context of its last subscription.
+type retaining struct {
+	message.Subscriber
+	ctx context.Context
+}
+
+func (r *retaining) Subscribe(ctx context.Context, topic string) (<-chan *message.Message, error) {
+	r.ctx = ctx
+	return r.Subscriber.Subscribe(ctx, topic)
+}
+
+// The context of a subscription can outlive it, for example in a stopped timer of the Go runtime.
+func TestD5_ContextDoesNotRetainAStoppedHandler(t *testing.T) {
+	b := newBench(t)
+	b.AddConsumerHandler("first", "other", b.subscriber(), nothing)
+	stopped := b.start(t, t.Context())
+	subscriber, handled := &retaining{Subscriber: b.subscriber()}, make(chan bool, 1)
+	held := func() weak.Pointer[[1000]byte] {
+		var tenant [1000]byte
+		h := b.AddConsumerHandler("tenant", "in", subscriber, func(*message.Message) error { tenant[0]++; handled <- true; return nil })
+		require.NoError(t, b.RunHandlers(t.Context()))
+		b.publish(t, "in", "1")
+		receive(t, handled)
+		h.Stop()
+		receive(t, h.Stopped())
+		return weak.Make(&tenant)
+	}()
+	require.Eventually(t, func() bool { runtime.GC(); return held.Value() == nil }, wait, time.Millisecond)
+	require.Error(t, subscriber.ctx.Err())
+	require.NoError(t, b.Close())
+	require.NoError(t, stopped())
+}
+
 // endless never ends its subscription.
 type endless struct{ in chan *message.Message }
 

@@ -85,6 +85,16 @@ func (s *subscription) run(ctx context.Context) {
 	s.drain(s.in)
 	s.cancel()
 	r.forget(s.subscriber, s.request.spec.subscriber())
+	s.dropFunction()
+}
+
+// dropFunction removes the references to the function of a stopped handler. The subscription itself
+// stays reachable from its context, which a subscriber or a stopped timer can retain.
+func (s *subscription) dropFunction() {
+	s.subscriber = nil
+	if s.dropSettled(); s.unsettled == 0 { // a handler that is still running needs its middlewares
+		s.composed.Clear()
+	}
 }
 
 // pump passes messages to the handler until the router closes, the handler is stopped or the
