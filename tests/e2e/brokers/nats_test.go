@@ -3,8 +3,6 @@ package brokers
 import (
 	"testing"
 
-	"github.com/ThreeDotsLabs/watermill"
-	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
 	"github.com/stretchr/testify/require"
@@ -14,10 +12,7 @@ import (
 
 func init() {
 	transports["nats"] = transport{
-		start: startNATS, startPrivate: startNATS, publisher: newNATSPublisher,
-		subscriber: func(s subscription, logger watermill.LoggerAdapter) (message.Subscriber, error) {
-			return newNATSSubscriber(s.address, s.group, s.ackTimeout, logger)
-		},
+		start: startNATS, startPrivate: startNATS, publisher: newNATSPublisher, subscriber: newGuardedNATSSubscriber,
 		classify: classifyNATS, prepare: prepareNATS, left: leftInNATS,
 	}
 }
