@@ -65,8 +65,8 @@ func isJSONDocument(content []byte) bool {
 	return json.Valid(content) && (content[0] == '{' || content[0] == '[')
 }
 
-// isEndOfJSON reports whether the request declares JSON, and content closes an object or array
-// without being a sequence of JSON values.
+// isEndOfJSON reports whether the request declares JSON, and content is the end of an object or array.
+// Other syntax errors are the sender's, and do not show that anything is missing.
 func isEndOfJSON(r *http.Request, content []byte) bool {
 	mediaType, _, _ := mime.ParseMediaType(r.Header.Get("Content-Type"))
 	encodings, _ := contentEncodings(r.Header)
@@ -78,12 +78,21 @@ func isEndOfJSON(r *http.Request, content []byte) bool {
 	if bytes.IndexByte(content, 0) >= 0 {
 		return false
 	}
-	values := json.NewDecoder(bytes.NewReader(bytes.TrimPrefix(content, []byte("\ufeff"))))
-	for {
-		if err := values.Decode(new(json.RawMessage)); err != nil {
-			return !errors.Is(err, io.EOF)
+	depth, inString := 0, false
+	for i := 0; i < len(content) && depth >= 0; i++ {
+		switch c := content[i]; {
+		case c == '\\':
+			i++
+		case c == '"':
+			inString = !inString
+		case inString:
+		case c == '{', c == '[':
+			depth++
+		case c == '}', c == ']':
+			depth--
 		}
 	}
+	return depth < 0 || inString // if content begins inside a string, it seems to end inside one
 }
 
 func startsWithBoundary(r *http.Request, content []byte) bool {
