@@ -76,8 +76,13 @@ func (d *deliveries) deliver(ctx context.Context, msg *message.Message, row outb
 	if err := requireFirst(ctx, held, row.Envelope, plan.TopicKey); err != nil {
 		return err
 	}
+	var withdrawn atomic.Bool
 	if plan.StartsLate {
-		state.Stored.Start = sync.OnceValue(func() error { return d.start(ctx, held) })
+		state.Stored.Start = sync.OnceValue(func() error {
+			err := d.start(ctx, held)
+			withdrawn.Store(errors.Is(err, errWithdrawn))
+			return err
+		})
 	} else if err := d.start(ctx, held); err != nil {
 		return err
 	}
@@ -100,6 +105,8 @@ func (d *deliveries) deliver(ctx context.Context, msg *message.Message, row outb
 	switch {
 	case held.hasTransitioned():
 		return errFailed
+	case withdrawn.Load():
+		return errWithdrawn
 	case acked:
 		d.noteFence(held, state)
 		return d.acknowledged(held, state, row)
