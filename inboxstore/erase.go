@@ -27,7 +27,8 @@ const erasePage = 600
 // An unfinished or dead message is also canceled, and no dead hook runs. A running message loses
 // its lease, so its handler cannot commit. If a handler's transaction has already locked the
 // message, Erase waits for up to [LockWait]. If that is not enough, Erase continues with the other
-// messages and then returns [inbox.ErrInFlight].
+// messages and then returns [inbox.ErrInFlight]. If the caller is itself a handler, Erase can return
+// that error earlier, so that concurrent erasures do not wait for each other.
 //
 // Erase uses a short transaction for each message. After an error, the result counts the completed
 // work, and it is safe to call Erase again. An erasure by tenant reads all stored messages. It
@@ -90,7 +91,7 @@ func (r *eraser) others(ctx context.Context) error {
 		return r.byID(ctx)
 	}
 	for _, statement := range []string{"scan_stored", "scan_failures", "scan_attempts"} {
-		if err := r.scan(ctx, statement); err != nil {
+		if err := r.eraseScanned(ctx, statement); err != nil {
 			return err
 		}
 	}
@@ -184,9 +185,25 @@ func (r *eraser) copies(ctx context.Context) error {
 	return err
 }
 
-// scan reads one table in pages, and erases the tenant's messages. A replay gives a row a higher
+// eraseScanned erases the tenant's messages in one table. Canceling a message unblocks the later
+// messages of its ordering key, so those come first.
+func (r *eraser) eraseScanned(ctx context.Context, statement string) error {
+	rows, err := r.scan(ctx, statement)
+	for _, row := range slices.Backward(rows) {
+		// Only the row's content shows whether a name with the suffix of an original is one.
+		owner, _ := rowformat.OriginalOwner(row.consumer)
+		for _, consumer := range []string{owner, row.consumer} {
+			if err == nil {
+				err = r.message(ctx, holder{rowformat.Consumer(consumer), row.id})
+			}
+		}
+	}
+	return err
+}
+
+// scan reads one table in pages, and returns the tenant's rows. A replay gives a row a higher
 // sequence number, so the row cannot move behind the scan.
-func (r *eraser) scan(ctx context.Context, statement string) error {
+func (r *eraser) scan(ctx context.Context, statement string) (selected []holder, _ error) {
 	type scanned struct {
 		holder
 		seq, selected int64
@@ -200,23 +217,14 @@ func (r *eraser) scan(ctx context.Context, statement string) error {
 			err = rows.Scan(&row.seq, &row.consumer, &row.id, &row.selected)
 			return row, err
 		})
-		// Canceling a message unblocks the later messages of its ordering key, so those come first.
-		for _, row := range slices.Backward(page) {
-			if row.selected == 0 {
-				continue
-			}
-			// Only the row's content shows whether a name with the suffix of an original is one.
-			owner, _ := rowformat.OriginalOwner(row.consumer)
-			for _, consumer := range []string{owner, row.consumer} {
-				if err == nil {
-					err = r.message(ctx, holder{rowformat.Consumer(consumer), row.id})
-				}
+		for _, row := range page {
+			if last = row; row.selected != 0 {
+				selected = append(selected, row.holder)
 			}
 		}
 		if err != nil || len(page) < erasePage {
-			return err
+			return selected, err
 		}
-		last = page[len(page)-1]
 	}
 }
 
@@ -227,14 +235,10 @@ func (r *eraser) message(ctx context.Context, m holder) error {
 		return nil
 	}
 	r.seen[m] = true
-	wait, yields := r.store.lockWait, r.caller.yieldsTo(m)
-	if yields {
-		wait /= 2
+	if r.caller.yieldsTo(m) {
+		return r.eraseOrYield(ctx, m)
 	}
-	plan, err := r.store.eraseMessage(ctx, e, m, wait)
-	if r.isLocked(err) && yields {
-		return errYield
-	}
+	plan, err := r.store.eraseMessage(ctx, e, m, r.store.lockWait)
 	if r.isLocked(err) {
 		r.blocked = append(r.blocked, m)
 	}

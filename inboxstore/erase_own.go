@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
@@ -18,12 +19,13 @@ import (
 // caller is the handler or dead hook that has called Erase.
 type caller struct {
 	*delivery.Handling
-	own []holder // its messages that the erasure may select; empty if no handler is the caller
+	ctx context.Context // may carry a transaction
+	own []holder        // its messages that the erasure may select; empty if no handler is the caller
 }
 
 // callerOf returns the handler to which ctx belongs, if it uses work.
 func callerOf(ctx context.Context, work *uow.UnitOfWork, e inbox.Erasure) caller {
-	c := caller{Handling: delivery.HandlingIn(ctx)}
+	c := caller{Handling: delivery.HandlingIn(ctx), ctx: ctx}
 	if c.Work != work && (c.Mode == delivery.InLease || !optional.InTransaction(ctx, work)) {
 		return c
 	}
@@ -50,6 +52,20 @@ func (c caller) yieldsTo(m holder) bool {
 	return c.Mode != delivery.InLease && len(c.own) > 0 && !slices.ContainsFunc(c.own, func(own holder) bool {
 		return cmp.Or(cmp.Compare(own.id, m.id), cmp.Compare(own.consumer, m.consumer)) < 0
 	})
+}
+
+// eraseOrYield erases a message to which the caller yields. It returns errYield if another transaction locks it.
+func (r *eraser) eraseOrYield(ctx context.Context, m holder) error {
+	const minWait = time.Millisecond // a lock timeout of zero means no limit
+	s := r.store
+	plan, err := s.eraseMessage(ctx, r.erasure, m, max(s.lockWait/2, minWait))
+	if r.isLocked(err) { // the lock may be the caller's, for example after a Cancel
+		plan, err = s.eraseMessage(r.caller.ctx, r.erasure, m, minWait)
+	}
+	if r.isLocked(err) {
+		return errYield
+	}
+	return r.count(plan, err)
 }
 
 // afterSuccess returns the plan for a running message, as it will be when the message is processed.

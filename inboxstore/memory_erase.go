@@ -31,22 +31,38 @@ func (m *Memory) Erase(ctx context.Context, e inbox.Erasure) (inbox.EraseResult,
 			return progress.result(err)
 		}
 	}
-	for id := range others {
-		for deadline := time.Now().Add(m.lockWait); ; timeutil.Sleep(ctx, poll) {
-			counts, err := m.eraseMessage(ctx, e, id)
-			if !errors.Is(err, errLockWait) {
-				if progress.add(counts); err != nil {
-					return progress.result(err)
-				}
-				break
-			}
-			if time.Now().After(deadline) {
-				progress.locked++
-				break
+	for began := time.Now(); ; timeutil.Sleep(ctx, poll) {
+		if err := m.eraseUnlocked(ctx, e, others, &progress); err != nil || len(others) == 0 {
+			return progress.result(err)
+		}
+		waited := time.Since(began)
+		for id := range others {
+			if waited > m.lockWait/2 && caller.yieldsTo(holder{id.consumer, id.value}) {
+				return progress.result(errYield)
 			}
 		}
+		if waited > m.lockWait {
+			progress.locked = len(others)
+			return progress.result(nil)
+		}
 	}
-	return progress.result(nil)
+}
+
+// eraseUnlocked erases the messages that no transaction locks, and deletes them from ids. It holds the
+// lock throughout, because canceling a message unblocks the later messages of its ordering key.
+func (m *Memory) eraseUnlocked(ctx context.Context, e inbox.Erasure, ids map[identity]bool, progress *eraseProgress) error {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for id := range ids {
+		switch counts, err := m.applyErasure(ctx, e, id); {
+		case err == nil:
+			progress.add(counts)
+			delete(ids, id)
+		case !errors.Is(err, errLockWait):
+			return err
+		}
+	}
+	return nil
 }
 
 // erasable returns the messages that have the erasure's consumer and message ID.
@@ -126,6 +142,11 @@ func (m *Memory) planErasure(ctx context.Context, e inbox.Erasure, id identity) 
 func (m *Memory) eraseMessage(ctx context.Context, e inbox.Erasure, id identity) (inbox.EraseResult, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	return m.applyErasure(ctx, e, id)
+}
+
+// applyErasure implements eraseMessage. The caller holds the lock.
+func (m *Memory) applyErasure(ctx context.Context, e inbox.Erasure, id identity) (inbox.EraseResult, error) {
 	c, plan, err := m.planErasure(ctx, e, id)
 	if err != nil || e.DryRun || plan.isEmpty() {
 		return plan.counts, err

@@ -122,9 +122,10 @@ func (x *eraser) byID(ctx context.Context, id string) error {
 }
 
 // byTenant scans the table in sequence order. A requeue only raises a row's number, so the scan
-// sees every row under its old or its new number. If the row moves after the scan has seen it, the
-// new number can be within the same chunk, so the row is then looked up by its ID.
+// sees every row under its old or its new number. If the row moves after the scan has seen it, it is
+// looked up by its ID.
 func (x *eraser) byTenant(ctx context.Context) error {
+	var candidates []erasable
 	for after := int64(math.MinInt64); after < math.MaxInt64; {
 		end := int64(math.MaxInt64)
 		if err := x.scan(ctx, "chunk_end", []any{after, eraseChunk - 1}, &end); err != nil {
@@ -137,16 +138,15 @@ func (x *eraser) byTenant(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		moved, err := x.erase(ctx, rows)
-		for i := 0; err == nil && i < len(moved); i++ {
-			err = x.byID(ctx, moved[i].id)
-		}
-		if err != nil {
-			return err
-		}
-		after = end
+		candidates, after = append(candidates, rows...), end
 	}
-	return nil
+	// Canceling a message unblocks the later messages of its ordering key, so those come first.
+	slices.Reverse(candidates)
+	moved, err := x.erase(ctx, candidates)
+	for i := 0; err == nil && i < len(moved); i++ {
+		err = x.byID(ctx, moved[i].id)
+	}
+	return err
 }
 
 // erase erases the selected rows among the candidates, of which it needs only seq and id. It

@@ -3,6 +3,7 @@ package control_test
 import (
 	"errors"
 	"strconv"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -17,18 +18,24 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/router"
 )
 
-// startEraser starts a handler that calls before, and then erases the fixture's tenant.
-func startEraser(f inboxFixture, before func()) {
+// startEraser starts a handler that calls before, and then erases the fixture's tenant. yielded reports
+// whether an erasure has stopped for another handler.
+func startEraser(f inboxFixture, before func()) (yielded func() bool) {
+	var stopped atomic.Bool
 	r, err := router.New(router.Config{Inbox: f.inbox, EnableInbox: router.On, EnableOutbox: router.Off}, nil)
 	require.NoError(f.t, err)
 	outbox := newOutboxRig(f.t, f.stores)
 	r.AddConsumerHandler(f.consumer, "orders", make(cancelBroker), func(msg *message.Message) error {
 		before()
 		_, inboxErr := f.store.Erase(msg.Context(), inbox.Erasure{Tenant: f.tenant})
+		if errors.Is(inboxErr, inbox.ErrInFlight) && strings.Contains(inboxErr.Error(), "another handler locks") {
+			stopped.Store(true)
+		}
 		_, outboxErr := outbox.Erase(msg.Context(), inbox.Erasure{Tenant: f.tenant})
 		return errors.Join(inboxErr, outboxErr)
 	})
 	cancelRunRouter(f.t, r)
+	return stopped.Load
 }
 
 func TestF5_D4_HandlerErasesItsTenantOnOneConnection(t *testing.T) {
@@ -58,13 +65,13 @@ func TestF5_ConcurrentHandlersEraseOneTenant(t *testing.T) {
 		var runs atomic.Int32
 		var locked sync.WaitGroup
 		locked.Add(handlers)
-		startEraser(f, func() {
+		yielded := startEraser(f, func() {
 			if runs.Add(1) <= handlers {
 				locked.Done()
 			}
 			locked.Wait()
-			time.Sleep(300 * time.Millisecond) // a retry locks its message again
 		})
+		pauseAwait(t, "an erasure that yields", yielded)
 		pauseAwait(t, "one processed message, and the others canceled", func() bool {
 			states := map[inbox.State]int{}
 			for i := range handlers {
