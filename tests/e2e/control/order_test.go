@@ -256,6 +256,21 @@ func TestB13_B15_SwitchingOrderingSettingsKeepsEachKeysOrder(t *testing.T) {
 	}
 }
 
+// awaitReplayBlocked waits until the subscriber has merged the keys of a replayed and a retrying message,
+// and has released the replay.
+func (a *orderApp) awaitReplayBlocked() {
+	if a.s.db == nil {
+		time.Sleep(time.Minute) // on the fake clock
+		return
+	}
+	pauseAwait(a.t, "the merged keys", func() bool {
+		var rows, keys int
+		const unclaimed = "SELECT count(*), count(DISTINCT ordering_key) FROM inbox_stored WHERE state = 'accepted'"
+		require.NoError(a.t, a.s.db.QueryRowContext(a.t.Context(), unclaimed).Scan(&rows, &keys))
+		return rows == 2 && keys == 1 || len(a.list()) > 0
+	})
+}
+
 func TestB13_B15_ReplayAfterASwitchWaitsForItsKey(t *testing.T) {
 	for _, modes := range [][2]string{{"one at a time", "parallel keys"}, {"parallel keys", "one at a time"}} {
 		t.Run("from "+modes[0], func(t *testing.T) {
@@ -272,7 +287,7 @@ func TestB13_B15_ReplayAfterASwitchWaitsForItsKey(t *testing.T) {
 				a.awaitStored(1, "a2")
 				_, err := a.store.ReplayAllDead(t.Context(), inboxstore.DeadFilter{})
 				require.NoError(t, err)
-				time.Sleep(100 * time.Millisecond) // lets the replay overtake
+				a.awaitReplayBlocked()
 				a.heal("a2")
 				require.Equal(t, []string{"a2", "a1"}, a.await(t, 2))
 			})
