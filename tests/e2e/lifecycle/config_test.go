@@ -23,6 +23,7 @@ type config struct {
 	Unordered       bool // SubscriberConfig.Ordered selects the inbox for retries, instead of Retry.Aside
 	Ordered         bool // the broker delivers in order, so a failed message blocks its topic in the inbox
 	Rescues         bool // the broker asks the router to store some messages instead of handling them
+	Limited         bool // the broker declares an in-flight limit of one message, which the stored messages share
 	WrappedStore    bool // a wrapper hides the optional methods of the inbox store
 	Service         bool
 	MessageID       bool // the id is in the metadata

@@ -18,7 +18,7 @@ var controls = []control{
 	{"pause the output", (*machine).pauseOutput},
 	{"cancel", inTurn((*machine).cancelWithDuplicate, func(m *machine, t *rapid.T) call { return m.cancel(t, true) })},
 	{"cancel and roll back", func(m *machine, t *rapid.T) call { return m.cancel(t, false) }},
-	{"cancel during a delivery", inTurn((*machine).withdrawClaimed, (*machine).cancelDuringDelivery)},
+	{"cancel during a delivery", inTurn((*machine).withdrawWaiting, inTurn((*machine).withdrawClaimed, (*machine).cancelDuringDelivery))},
 	{"reschedule", func(m *machine, t *rapid.T) call { return m.reschedule(t, true) }},
 	{"reschedule and roll back", func(m *machine, t *rapid.T) call { return m.reschedule(t, false) }},
 	{"erase by id", inTurn((*machine).eraseAndCorrect, (*machine).eraseByID)},
@@ -36,7 +36,7 @@ func inTurn(first, second func(*machine, *rapid.T) call) func(*machine, *rapid.T
 }
 
 func requiredControls() []string {
-	names := []string{"resume", "resume the output"}
+	names := []string{"resume", "resume the output", "withdraw at the in-flight limit"}
 	for _, c := range controls {
 		names = append(names, c.name)
 	}
@@ -52,6 +52,8 @@ func (m *machine) planControls(t *rapid.T) {
 	}
 	m.cfg.Tenants = m.cfg.Tenants || has("erase by tenant")
 	m.cfg.Output = m.cfg.Output || has("pause the output")
+	// With OneConsumer, the other router would handle the waiting message.
+	m.cfg.Limited = has("cancel during a delivery") && !m.cfg.Chain && !m.cfg.InboxSubscriber && !m.cfg.OneConsumer && !oneIn(t, 3)
 }
 
 // control runs the next planned control.

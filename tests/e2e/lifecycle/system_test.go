@@ -190,6 +190,9 @@ func (s *system) addHandler(r *router.Router, topic string) (err error) {
 	if s.cfg.Ordered {
 		source = orderedBroker{s.brokers[topic]}
 	}
+	if s.cfg.Limited {
+		source = withLimit(source)
+	}
 	if s.cfg.InboxSubscriber {
 		if source, err = inboxstore.NewSubscriber(s.inbox, s.subscriberConfig(name)); err != nil {
 			return err

@@ -1,0 +1,95 @@
+package lifecycle_test
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+	"pgregory.net/rapid"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+)
+
+// oneInFlight declares an in-flight limit of one message.
+type oneInFlight struct{}
+
+func (oneInFlight) InFlight() int { return 1 }
+
+// withLimit adds the method InFlight to a broker, and keeps its other methods.
+func withLimit(source message.Subscriber) message.Subscriber {
+	if ordered, ok := source.(orderedBroker); ok {
+		return struct {
+			orderedBroker
+			oneInFlight
+		}{orderedBroker: ordered}
+	}
+	return struct {
+		*broker
+		oneInFlight
+	}{broker: source.(*broker)}
+}
+
+// withdrawWaiting cancels or reschedules an accepted message while a broker's message occupies the in-flight limit. The change must
+// be in time, and the handler must not start.
+func (m *machine) withdrawWaiting(t *rapid.T) call {
+	if !m.cfg.Limited {
+		return func() error { return nil }
+	}
+	m.resumeAll()
+	busy := m.drawHealthy(t)
+	r, name := m.healthyRecord(t, busy.order), pick(t, "cancel", "cancel", "postpone")
+	r.topic = busy.topic
+	if slices.ContainsFunc(m.model.records, func(other *record) bool { return other.listed && m.model.sameQueue(other, busy) }) {
+		return m.accept(r, time.Time{}) // both messages would be blocked
+	}
+	m.logf("deliver %s, and %s %s while it waits for the in-flight limit", busy.id, name, r.id)
+	busy.viaBroker = true
+	m.model.arrive(busy, false)
+	accept, apply := m.accept(r, time.Time{}), m.cancelOf(r)
+	if name == "postpone" {
+		apply = m.rescheduleOf(r, later())
+	}
+	return func() error {
+		g, delivered := m.sys.app.closeGate("before"), make(chan error, 1)
+		go func() { delivered <- m.sys.brokers[busy.topic].deliver(busy.forBroker(m.cfg), false) }()
+		result, err := func() (result inbox.ChangeResult, _ error) {
+			defer close(g.open)
+			select {
+			case <-g.reached:
+			case err := <-delivered:
+				m.must(errors.Join(fmt.Errorf("stuck: %s has not reached the middleware", busy.id), err))
+			}
+			m.must(accept())
+			m.awaitClaim(r)
+			return apply(m.ctx)
+		}()
+		m.must(errors.Join(err, <-delivered))
+		if m.counts["withdraw at the in-flight limit"]++; !result.InTime {
+			return fmt.Errorf("in time: it was too late to %s %s, which waited for the in-flight limit", name, r.id)
+		}
+		if name == "postpone" {
+			r.scheduled, r.postponed, r.timed = true, true, true
+		} else {
+			m.model.cancel(r)
+		}
+		m.settle()
+		if slices.ContainsFunc(m.last.runs, func(run run) bool { return idOf(run.msg) == r.id }) {
+			return fmt.Errorf("canceled: the handler has started for %s", r.id)
+		}
+		return nil
+	}
+}
+
+// awaitClaim waits until the subscriber has claimed a message, and then lets the delivery reach the in-flight limit.
+func (m *machine) awaitClaim(r *record) {
+	m.eventually(func() error {
+		found, err := m.sys.inbox.Find(m.ctx, inbox.Lookup{Consumer: m.cfg.consumer(r.topic), MessageID: r.id})
+		if err == nil && !slices.ContainsFunc(found, func(f inbox.Finding) bool { return f.State == inbox.StateRunning }) {
+			return fmt.Errorf("stuck: %s is not claimed", r.id)
+		}
+		return err
+	})
+	waitBriefly(nil)
+}
