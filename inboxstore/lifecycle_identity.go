@@ -2,6 +2,7 @@ package inboxstore
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
@@ -33,13 +34,18 @@ func (r *record) isUnchanged(known *record) bool {
 	return known != nil && ident.Unchanged(known.copy(), r.copy(), r.ids)
 }
 
-// inheritKey gives r the idempotency key of the row that it replaces, if r has none. Otherwise a
-// replay would not recognize that another message with the key was processed. known may be nil.
+// inheritKey gives r the tenant and idempotency key of the row that it replaces, if r has none. Otherwise
+// a replay would not recognize that another message with the key was processed, and an erasure by
+// tenant would miss the row. known may be nil.
 func (r *record) inheritKey(known *record) {
-	if known == nil || known.confirmedKey().IdempotencyKey == "" || !bytes.Equal(known.message.Payload, r.message.Payload) {
+	if known == nil || !bytes.Equal(known.message.Payload, r.message.Payload) {
 		return
 	}
 	if r.key.IdempotencyKey != "" { // the producer may have corrected it
+		return
+	}
+	if known.confirmedKey().IdempotencyKey == "" {
+		r.key.Tenant = cmp.Or(r.key.Tenant, known.key.Tenant)
 		return
 	}
 	r.key.Tenant, r.key.IdempotencyKey = known.key.Tenant, known.key.IdempotencyKey
