@@ -170,11 +170,14 @@ func Chain(cfg ChainConfig) ([]message.HandlerMiddleware, error) {
 
 // redelivery holds the messages of a subscriber whose nack may discard them. If the broker's ack
 // timeout expires meanwhile, the broker requeues the message.
+//
+// A handler's own nack reaches the broker after Policy.Hold. The handler may be waiting for a later
+// message, and a chain cannot tell whether the subscriber requeues.
 func (c ChainConfig) redelivery() pipeline.Redelivery {
 	return pipeline.Redelivery{
-		Discards: func(ctx context.Context, first error) bool {
-			// If an earlier delivery began the backoff, the broker has requeued this message before.
-			return transport.NackMayDiscard(message.SubscriberNameFromCtx(ctx)) && !errors.Is(first, errHeld)
+		Discards: func(ctx context.Context, first, latest error) bool {
+			requeuedBefore := errors.Is(first, errHeld) // an earlier delivery began the backoff
+			return transport.NackMayDiscard(message.SubscriberNameFromCtx(ctx)) && !requeuedBefore && !errors.Is(latest, errNacked)
 		},
 		Ending: c.Transaction.Closing,
 	}

@@ -28,7 +28,7 @@ func (h *handler) redelivery() pipeline.Redelivery {
 	p := &h.plan
 	r := pipeline.Redelivery{NackHold: p.holdLimit(), Ending: h.ending, Stores: p.inbox}
 	if p.transport.CannotRequeue() {
-		r.Discards = func(context.Context, error) bool { return true }
+		r.Discards = func(context.Context, error, error) bool { return true }
 	}
 	return r
 }

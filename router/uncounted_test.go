@@ -15,11 +15,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
-	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/router"
-	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
 // forEachMode runs test on a fake clock, in every mode of the router and with middleware.Chain.
@@ -173,6 +171,7 @@ func TestB13_NackRespectsTheHoldLimit(t *testing.T) {
 type discarding struct {
 	queue     chan string
 	discarded atomic.Int64
+	requeues  bool // a nacked message returns after the others, as it does without NoRequeueOnNack
 }
 
 func newDiscarding(ids ...string) *discarding {
@@ -199,7 +198,11 @@ func (d *discarding) Subscribe(ctx context.Context, _ string) (<-chan *message.M
 				select {
 				case <-msg.Acked():
 				case <-msg.Nacked():
-					d.discarded.Add(1)
+					if d.requeues {
+						d.queue <- id
+					} else {
+						d.discarded.Add(1)
+					}
 				}
 			}
 		}
@@ -207,29 +210,47 @@ func (d *discarding) Subscribe(ctx context.Context, _ string) (<-chan *message.M
 	return out, nil
 }
 
+// runChain runs a handler with middleware.Chain for two hours, on a subscriber with the name of watermill-amqp's.
+func runChain(t *testing.T, store middleware.ChainInbox, broker message.Subscriber, handle func(*message.Message)) {
+	chain, err := middleware.Chain(middleware.ChainConfig{Inbox: store})
+	require.NoError(t, err)
+	r, err := message.NewRouter(message.RouterConfig{}, nil)
+	require.NoError(t, err)
+	r.AddMiddleware(chain...)
+	r.AddHandler("h", "in", called{broker, "amqp.Subscriber"}, "", nil, func(msg *message.Message) ([]*message.Message, error) {
+		handle(msg)
+		return nil, nil
+	})
+	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Hour)
+	defer cancel()
+	require.NoError(t, r.Run(ctx))
+}
+
 // A19: a chain knows only the subscriber's name, so it treats every watermill-amqp subscriber as discarding.
 func TestA19_ChainDiscardsNoHealthyMessage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		store, broker, handled := inboxstore.NewMemory(uow.NewMemory()), newDiscarding("a"), make(chan struct{})
-		chain, err := middleware.Chain(middleware.ChainConfig{Inbox: store})
-		require.NoError(t, err)
-		r, err := message.NewRouter(message.RouterConfig{}, nil)
-		require.NoError(t, err)
-		r.AddMiddleware(chain...)
-		ready := time.Now().Add(time.Hour)
-		r.AddHandler("h", "in", called{broker, "amqp.Subscriber"}, "", nil, func(msg *message.Message) ([]*message.Message, error) {
-			if time.Now().Before(ready) {
-				msg.Nack()
-			} else {
-				close(handled)
-			}
-			return nil, nil
-		})
-		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Hour)
-		defer cancel()
-		require.NoError(t, r.Run(ctx))
+		b, broker := newBench(t), newDiscarding("running elsewhere")
+		time.AfterFunc(time.Hour, b.occupy(t, "h", "running elsewhere"))
+		runChain(t, b.inbox, broker, func(*message.Message) {})
 		require.Zero(t, broker.discarded.Load())
-		<-handled
+		require.True(t, b.handled(t, "h", "running elsewhere"))
+	})
+}
+
+// B6: a chain passes a handler's nack on, so that a subscriber that requeues can deliver its next message.
+func TestB6_ChainPassesAHandlersNackOn(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b, broker := newBench(t), newDiscarding("payment", "order")
+		broker.requeues = true
+		var ordered atomic.Bool
+		runChain(t, b.inbox, broker, func(msg *message.Message) {
+			if msg.UUID == "order" {
+				ordered.Store(true)
+			} else if !ordered.Load() {
+				msg.Nack()
+			}
+		})
+		require.True(t, b.handled(t, "h", "payment"))
 	})
 }
 

@@ -25,8 +25,8 @@ var (
 // redelivery by the broker, that cannot discard the message or use up its delivery limit.
 type Redelivery struct {
 	// Discards reports whether a nack can remove the message from its queue. It may be nil.
-	// first is the error of the delivery's first run.
-	Discards func(ctx context.Context, first error) bool
+	// first and latest are the errors of the delivery's first and latest run.
+	Discards func(ctx context.Context, first, latest error) bool
 	// NackHold limits how long a message is held after its handler has nacked it. It applies only
 	// without [Stages.Attempts].
 	NackHold time.Duration
@@ -70,7 +70,7 @@ func (s *Stages) awaitRedelivery(ctx context.Context, r *redelivery, err error) 
 	switch {
 	case nacked && errors.Is(err, ErrNackDue):
 		return true
-	case s.Redelivery.Discards != nil && s.requeues(err) && !errors.Is(err, inbox.ErrPhantom) && s.Redelivery.Discards(ctx, r.first):
+	case s.Redelivery.Discards != nil && s.requeues(err) && !errors.Is(err, inbox.ErrPhantom) && s.Redelivery.Discards(ctx, r.first, err):
 		return s.Redelivery.avoidDiscard(ctx, r)
 	case nacked && s.Attempts == nil && testhook.In[testhook.Step](ctx) == nil:
 		return s.Redelivery.hold(ctx, r.delay(maxNackDelay), r.began.Add(s.Redelivery.NackHold))
