@@ -91,16 +91,23 @@ func (s *Store) block(ctx context.Context, r *record, how delivery.Queueing, tex
 		return false, false, delivery.ErrBlocked
 	}
 	verdict, err := s.compare(ctx, r, text)
-	switch {
-	case err != nil:
+	if err != nil {
 		return false, false, err
-	case head == r.key.MessageID && !how.KeepFirst && !how.Force:
-		return false, true, nil
-	case verdict == ident.Keep:
+	}
+	if head == r.key.MessageID && !how.KeepFirst && !how.Force {
+		if known, err := s.readKnown(ctx, r); err != nil || yieldsToRedelivery(known) {
+			return false, err == nil, err
+		}
+	}
+	if verdict == ident.Keep {
 		return true, false, s.deleteSuperseded(ctx, r)
 	}
 	return true, false, s.enqueue(ctx, r, text, "behind", r.keyColumns()...)
 }
+
+// yieldsToRedelivery reports whether a redelivery may run instead of the stored message, which may be
+// nil. A message that has never failed is waiting for its due time, not for a retry.
+func yieldsToRedelivery(known *record) bool { return known == nil || known.attempts > 0 }
 
 // head returns the ID of the first unprocessed message with the ordering key of r, or "". It
 // deletes any earlier retries whose messages are already processed.

@@ -135,7 +135,7 @@ func (m *Memory) Behind(ctx context.Context, p inbox.Postponed) (kept, waits boo
 		return false, false, delivery.ErrBlocked
 	case taken != nil:
 		return false, false, taken
-	case head == p.Key.MessageID && !how.KeepFirst && !how.Force:
+	case head == p.Key.MessageID && !how.KeepFirst && !how.Force && yieldsToRedelivery(known):
 		return false, true, nil
 	case verdict != ident.Keep:
 		r.inheritKey(known)

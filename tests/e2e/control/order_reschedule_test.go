@@ -41,3 +41,19 @@ func TestB5_F3_MessageRescheduledAfterItsClaimDoesNotBlockABrokersMessages(t *te
 		require.Equal(t, []string{"running", "from the broker"}, a.await(t, 2))
 	})
 }
+
+func TestF1_F3_DuplicateDoesNotStartARescheduledMessage(t *testing.T) {
+	onAllStores(t, func(t *testing.T, s stores) {
+		a := newOrderApp(t, s)
+		a.start("parallel keys")
+		a.failing.Store("a1")
+		a.awaitStored(2, "a1", "a2")
+		a.reschedule("a2", time.Hour)
+		a.heal("a1")
+		a.await(t, 1)
+		a.broker.send("a2", "b1")
+		require.Equal(t, []string{"a1", "b1"}, a.await(t, 2))
+		a.reschedule("a2", 0)
+		require.Equal(t, []string{"a1", "b1", "a2"}, a.await(t, 3))
+	})
+}
