@@ -44,6 +44,7 @@ type memoryChange struct {
 	conn      uow.Conn
 	committed bool
 	ended     chan struct{}
+	then      func() // runs under the lock after the change has taken effect; may be nil
 }
 
 func (r changeRequest) identity() identity {
@@ -220,7 +221,9 @@ func (m *Memory) applyChanges() {
 		} else {
 			m.setDue(id, slices.MaxFunc([]time.Time{c.due, time.Now()}, time.Time.Compare))
 		}
-		m.unlockChange(c)
+		if m.unlockChange(c); c.then != nil {
+			defer c.then() // the transaction's later changes still lock the message
+		}
 	}
 }
 

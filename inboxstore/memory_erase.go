@@ -151,9 +151,11 @@ func (m *Memory) applyErasure(ctx context.Context, e inbox.Erasure, id identity)
 	if err != nil || e.DryRun || plan.isEmpty() {
 		return plan.counts, err
 	}
+	if i := slices.IndexFunc(m.changes, func(c *memoryChange) bool { return c.identity() == id }); i >= 0 {
+		return m.eraseAfter(ctx, m.changes[i], e, plan)
+	}
 	row := m.rows[id]
-	if row != nil && (row.owner != nil || row.accepted != nil && row.accepted.fencedBy != nil) ||
-		slices.ContainsFunc(m.changes, func(c *memoryChange) bool { return c.identity() == id }) {
+	if row != nil && (row.owner != nil || row.accepted != nil && row.accepted.fencedBy != nil) {
 		return inbox.EraseResult{}, errLockWait
 	}
 	if plan.cancel {
@@ -166,6 +168,19 @@ func (m *Memory) applyErasure(ctx context.Context, e inbox.Erasure, id identity)
 		wakeRetries(m, id.consumer)
 	}
 	m.eraseRows(id, plan)
+	return plan.counts, nil
+}
+
+// eraseAfter erases a message when a change of the caller's transaction commits. It returns
+// errLockWait if the change belongs to another transaction. The caller holds the lock.
+func (m *Memory) eraseAfter(ctx context.Context, change *memoryChange, e inbox.Erasure, plan erasePlan) (inbox.EraseResult, error) {
+	if conn, err := m.work.Conn(ctx); err != nil || conn != change.conn {
+		return inbox.EraseResult{}, errLockWait
+	}
+	change.then = func() { _, _ = m.applyErasure(context.WithoutCancel(ctx), e, change.identity()) }
+	if slices.ContainsFunc(m.changes, func(c *memoryChange) bool { return c.cancel && c.identity() == change.identity() }) {
+		plan = plan.afterSuccess()
+	}
 	return plan.counts, nil
 }
 

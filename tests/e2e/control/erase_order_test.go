@@ -93,3 +93,23 @@ func TestF5_OutboxErasureCancelsLaterMessagesFirst(t *testing.T) {
 		require.True(t, o.find("0")[0].Erased)
 	}, "postgres", "mariadb")
 }
+
+func TestF3_F5_ErasureFollowsAChangeInItsTransaction(t *testing.T) {
+	run := func(t *testing.T, s stores) {
+		f := newInboxFixture(t, s)
+		f.accept("canceled", "", time.Hour)
+		f.accept("rescheduled", "", time.Hour)
+		require.NoError(t, s.work.Do(t.Context(), func(ctx context.Context) error {
+			f.reschedule(ctx, "canceled", time.Now(), true, inbox.StateAccepted)
+			f.cancel(ctx, "canceled", true, inbox.StateCanceled)
+			f.reschedule(ctx, "rescheduled", time.Now(), true, inbox.StateAccepted)
+			result, err := f.store.Erase(ctx, inbox.Erasure{Tenant: f.tenant})
+			assert.Equal(t, inbox.EraseResult{Messages: 2, Canceled: 1}, result)
+			return err
+		}))
+		assert.True(t, f.finding("canceled", inbox.StateCanceled).Erased)
+		assert.True(t, f.finding("rescheduled", inbox.StateCanceled).Erased)
+	}
+	t.Run("memory", func(t *testing.T) { inMemory(t, run) })
+	onEngines(t, run, "sqlite")
+}
