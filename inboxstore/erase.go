@@ -55,7 +55,13 @@ type eraser struct {
 	erasure inbox.Erasure
 	caller  caller
 	seen    map[holder]bool // a message can have rows in several places
-	blocked []holder        // the messages that were locked for too long
+	blocked []lockedMessage
+}
+
+// lockedMessage is a message that was locked for too long, with the plan that could not be applied.
+type lockedMessage struct {
+	holder
+	plan erasePlan
 }
 
 // all erases the selected messages. The work in the transaction of ctx comes last, because its locks
@@ -67,9 +73,9 @@ func (r *eraser) all(ctx context.Context) error {
 		return err
 	}
 	if optional.InTransaction(ctx, s.work) && !optional.InTransaction(apart, s.work) {
-		r.locked = 0 // the lock may be the caller's, for example after a Cancel
+		r.locked = 0
 		for _, m := range r.blocked {
-			if err := r.count(s.eraseMessage(ctx, r.erasure, m, s.lockWait)); err != nil {
+			if err := r.count(r.eraseAsCaller(m, s.lockWait)); err != nil {
 				return err
 			}
 		}
@@ -240,9 +246,19 @@ func (r *eraser) message(ctx context.Context, m holder) error {
 	}
 	plan, err := r.store.eraseMessage(ctx, e, m, r.store.lockWait)
 	if r.isLocked(err) {
-		r.blocked = append(r.blocked, m)
+		r.blocked = append(r.blocked, lockedMessage{m, plan})
 	}
 	return r.count(plan, err)
+}
+
+// eraseAsCaller erases a locked message in the caller's transaction. The lock may be the caller's, for
+// example after a Cancel.
+func (r *eraser) eraseAsCaller(m lockedMessage, wait time.Duration) (erasePlan, error) {
+	plan, err := r.store.eraseMessage(r.caller.ctx, r.erasure, m.holder, wait)
+	if err == nil && plan.isEmpty() && !plan.stored && m.plan.counts.Messages > 0 {
+		return plan, errUnstable // the message is newer than the caller's snapshot, so the lock is not the caller's
+	}
+	return plan, err
 }
 
 func (r *eraser) isLocked(err error) bool {

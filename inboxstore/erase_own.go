@@ -59,8 +59,8 @@ func (r *eraser) eraseOrYield(ctx context.Context, m holder) error {
 	const minWait = time.Millisecond // a lock timeout of zero means no limit
 	s := r.store
 	plan, err := s.eraseMessage(ctx, r.erasure, m, max(s.lockWait/2, minWait))
-	if r.isLocked(err) { // the lock may be the caller's, for example after a Cancel
-		plan, err = s.eraseMessage(r.caller.ctx, r.erasure, m, minWait)
+	if r.isLocked(err) {
+		plan, err = r.eraseAsCaller(lockedMessage{m, plan}, minWait)
 	}
 	if r.isLocked(err) {
 		return errYield

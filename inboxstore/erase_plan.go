@@ -13,6 +13,7 @@ type erasePlan struct {
 	rows    []*fact // the selected stored rows that are not yet erased
 	cancel  bool    // the message is unfinished or dead
 	failure bool    // the failure count is deleted
+	stored  bool    // the message has an inbox row or a stored row, selected or not
 	tenant  string  // the message's tenant, if known
 	counts  inbox.EraseResult
 }
@@ -23,6 +24,7 @@ type erasePlan struct {
 // Such a row is selected together with the message's other rows. Rows of another tenant are never
 // selected: two tenants can use one message ID, if the first message is dead.
 func planErasure(e inbox.Erasure, c *copies, attempts map[string]int) (p erasePlan) {
+	p.stored = c.ledger != nil || len(c.stored) > 0
 	named := slices.Concat([]*fact{c.ledger, c.current()}, c.stored) // the first tenant owns the ID
 	named = slices.DeleteFunc(named, func(f *fact) bool { return f == nil || f.Tenant == "" })
 	if e.Tenant != "" && attempts[e.Tenant] == 0 && !slices.ContainsFunc(named, func(f *fact) bool { return f.Tenant == e.Tenant }) {

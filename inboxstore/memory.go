@@ -182,6 +182,11 @@ func (m *Memory) stage(ctx context.Context, conn uow.Conn, key inbox.Key) (row *
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	ids := identities(key)
+	for _, c := range m.changes {
+		if c.then != nil && c.conn != conn && c.identity() == ids[0] { // an uncommitted erasure locks the message
+			return nil, inbox.InFlight, c.ended, nil
+		}
+	}
 	var tells *memoryRow // the row that determines the outcome
 	for _, id := range ids {
 		there, taken := m.rows[id]

@@ -172,9 +172,12 @@ func (m *Memory) applyErasure(ctx context.Context, e inbox.Erasure, id identity)
 }
 
 // eraseAfter erases a message when a change of the caller's transaction commits. It returns
-// errLockWait if the change belongs to another transaction. The caller holds the lock.
+// errLockWait if another transaction locks the message. The caller holds the lock.
 func (m *Memory) eraseAfter(ctx context.Context, change *memoryChange, e inbox.Erasure, plan erasePlan) (inbox.EraseResult, error) {
 	if conn, err := m.work.Conn(ctx); err != nil || conn != change.conn {
+		return inbox.EraseResult{}, errLockWait
+	}
+	if row := m.rows[change.identity()]; row != nil && row.owner != nil && row.owner != change.conn {
 		return inbox.EraseResult{}, errLockWait
 	}
 	change.then = func() { _, _ = m.applyErasure(context.WithoutCancel(ctx), e, change.identity()) }

@@ -1,0 +1,83 @@
+package control_test
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+)
+
+// Another transaction locks a message that is newer than the handler's snapshot. Its ID is lower or
+// higher than that of the handler's message.
+func TestF5_ErasureReportsALockedMessageOutsideItsSnapshot(t *testing.T) {
+	for _, id := range []string{"a reminder", "timeout"} {
+		t.Run(id, func(t *testing.T) {
+			onEngines(t, func(t *testing.T, s stores) {
+				s.work = s.work.WithIsolation(sql.LevelRepeatableRead)
+				s.inbox = inboxstore.New(s.work, inboxstore.LockWait(50*time.Millisecond))
+				f, running, locked := newInboxFixture(t, s), make(chan struct{}), make(chan struct{})
+				f.accept("closed", "", 0)
+				results := eraseAfter(f, func(context.Context) {
+					close(running)
+					<-locked
+				})
+				<-running
+				f.accept(id, "", time.Hour)
+				require.NoError(t, s.work.Do(t.Context(), func(ctx context.Context) error {
+					_, err := f.store.Reschedule(ctx, f.consumer, id, time.Now().Add(time.Hour))
+					close(locked)
+					assert.ErrorIs(t, <-results, inbox.ErrInFlight)
+					return err
+				}))
+			}, "postgres")
+		})
+	}
+}
+
+// A reschedule does not lock the inbox row of a retry, so a redelivery can arrive before the commit.
+func TestF5_ErasureAfterARescheduleExcludesARedelivery(t *testing.T) {
+	for name, first := range map[string]bool{"redelivery first": true, "erasure first": false} {
+		t.Run(name, func(t *testing.T) {
+			inMemory(t, func(t *testing.T, s stores) {
+				f, release, outcome := newInboxFixture(t, s), make(chan struct{}), make(chan inbox.Outcome, 1)
+				f.postpone("order", "")
+				redeliver := func() {
+					go func() {
+						result, _ := f.deliver(t.Context(), f.key("order"), func(context.Context) error {
+							<-release
+							return errors.New("planned failure")
+						})
+						outcome <- result
+					}()
+					synctest.Wait()
+				}
+				err := s.work.Do(t.Context(), func(ctx context.Context) error {
+					f.reschedule(ctx, "order", time.Now().Add(time.Hour), true, inbox.StateWaiting)
+					if first {
+						redeliver()
+					} else {
+						defer redeliver()
+					}
+					_, err := f.store.Erase(ctx, inbox.Erasure{Tenant: f.tenant})
+					return err
+				})
+				close(release)
+				if first {
+					require.ErrorIs(t, err, inbox.ErrInFlight)
+					return
+				}
+				require.NoError(t, err)
+				require.Equal(t, inbox.Duplicate, <-outcome)
+				require.True(t, f.finding("order", inbox.StateCanceled).Erased)
+			})
+		})
+	}
+}
