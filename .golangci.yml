@@ -89,6 +89,7 @@ linters:
             - github.com/watermill-inbox/watermill-inbox/internal/logline
             - github.com/watermill-inbox/watermill-inbox/internal/activity
             - github.com/watermill-inbox/watermill-inbox/internal/optional
+            - github.com/watermill-inbox/watermill-inbox/internal/queryplan
             - github.com/watermill-inbox/watermill-inbox/internal/pauses
             - github.com/watermill-inbox/watermill-inbox/internal/fingerprint
             - github.com/watermill-inbox/watermill-inbox/internal/storage
@@ -125,6 +126,7 @@ linters:
             - github.com/watermill-inbox/watermill-inbox/internal/logline
             - github.com/watermill-inbox/watermill-inbox/internal/activity
             - github.com/watermill-inbox/watermill-inbox/internal/optional
+            - github.com/watermill-inbox/watermill-inbox/internal/queryplan
             - github.com/watermill-inbox/watermill-inbox/internal/pauses
             - github.com/watermill-inbox/watermill-inbox/internal/rowformat
             - github.com/watermill-inbox/watermill-inbox/internal/delivery
@@ -158,6 +160,7 @@ linters:
             - github.com/watermill-inbox/watermill-inbox/internal/logline
             - github.com/watermill-inbox/watermill-inbox/internal/activity
             - github.com/watermill-inbox/watermill-inbox/internal/optional
+            - github.com/watermill-inbox/watermill-inbox/internal/queryplan
             - github.com/watermill-inbox/watermill-inbox/internal/pauses
             - github.com/watermill-inbox/watermill-inbox/internal/delivery
             - github.com/watermill-inbox/watermill-inbox/internal/identity
@@ -203,6 +206,7 @@ linters:
             - github.com/watermill-inbox/watermill-inbox/internal/logline
             - github.com/watermill-inbox/watermill-inbox/internal/activity
             - github.com/watermill-inbox/watermill-inbox/internal/optional
+            - github.com/watermill-inbox/watermill-inbox/internal/queryplan
             - github.com/watermill-inbox/watermill-inbox/internal/pauses
             - github.com/watermill-inbox/watermill-inbox/internal/timeutil
             - github.com/watermill-inbox/watermill-inbox/internal/fingerprint

@@ -8,6 +8,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/internal/optional"
+	"github.com/watermill-inbox/watermill-inbox/internal/queryplan"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -18,7 +19,8 @@ type box struct {
 	work *uow.UnitOfWork
 	sql  dialect.Queries
 
-	marks *optional.Feature
+	marks   *optional.Feature
+	planner *queryplan.Planner
 }
 
 func newBox(name string, work *uow.UnitOfWork) (*box, error) {
@@ -29,32 +31,39 @@ func newBox(name string, work *uow.UnitOfWork) (*box, error) {
 	if len(queries) == 0 {
 		return nil, fmt.Errorf("console: dialect %s has no console.sql; add that file to use the console: %w", work.Dialect().Name, errors.ErrUnsupported)
 	}
-	return &box{name: name, work: work, sql: queries, marks: optional.New(work, "console_marks.sql")}, nil
+	return &box{name: name, work: work, sql: queries, marks: optional.New(work, "console_marks.sql"), planner: queryplan.New(work)}, nil
 }
 
 // read runs the named query and calls the function each for every row. It takes one round trip if
-// the driver supports that, and uses a read-only transaction otherwise.
+// the driver supports that and the dialect needs no planner settings. Otherwise it uses a read-only
+// transaction.
 func (b *box) read(ctx context.Context, name string, args []any, each func(scan func(...any) error) error) error {
-	rows, err := b.work.Look(ctx, b.sql[name], args...)
-	if err == nil {
-		return scanAll(rows, each)
+	if !b.planner.HasSettings() && b.sql[name+queryplan.IndexedSuffix] == "" {
+		rows, err := b.work.Look(ctx, b.sql[name], args...)
+		if err == nil {
+			return scanAll(rows, each)
+		}
+		// Fall back to a transaction if Look is unsupported or the error is retryable, as after a
+		// migration.
+		if !errors.Is(err, errors.ErrUnsupported) && b.work.Class(err) != dialect.Retryable {
+			return err
+		}
 	}
-	// Fall back to a transaction if Look is unsupported or the error is retryable, as after a
-	// migration.
-	if !errors.Is(err, errors.ErrUnsupported) && b.work.Class(err) != dialect.Retryable {
-		return err
-	}
-	return b.work.Do(uow.Detach(ctx), func(ctx context.Context) error {
+	return b.work.Do(uow.Detach(ctx), b.planner.Own(func(ctx context.Context) error {
 		conn, err := b.work.StoreConn(ctx)
 		if err != nil {
 			return err
 		}
-		rows, err := conn.Query(ctx, b.sql[name], args...)
+		query, err := b.planner.Statement(ctx, b.sql, name)
+		if err != nil {
+			return err
+		}
+		rows, err := conn.Query(ctx, query, args...)
 		if err != nil {
 			return err
 		}
 		return scanAll(rows, each)
-	}, uow.ReadOnly())
+	}), uow.ReadOnly(), uow.Retry(1))
 }
 
 func scanAll(rows uow.Rows, each func(scan func(...any) error) error) (err error) {

@@ -34,6 +34,9 @@ type contents struct {
 // To change a statement's arguments or results, add a statement with a new name and make the stores
 // prefer it. Then require either name, as in complete_claims|complete. Adding a field to a JSON
 // argument does not need a new name.
+//
+// Any listed statement NAME may have a variant NAME_indexed with the same arguments and results. The
+// stores prefer it once the indexes of migration 5 exist.
 var known = map[string]contents{
 	"inbox.sql": {
 		required: "begin find exists purge purge_stored version isolation probe",
@@ -111,9 +114,11 @@ var known = map[string]contents{
 		// written for earlier releases lack it.
 		optional: []string{"retry_exists", "find_copies", "list_copies"},
 	},
-	"parts.sql": {mayLack: true}, // has no statements
-	// before_has_former has the planner settings that make has_former use its index (Postgres).
-	"consumer.sql": {mayLack: true, required: "name_consumer has_former find_former", optional: []string{"before_has_former"}},
+	"parts.sql":    {mayLack: true}, // has no statements
+	"consumer.sql": {mayLack: true, required: "name_consumer has_former find_former"},
+	// The first two statements change planner settings (Postgres). has_indexes enables the statements
+	// that need the indexes of migration 5.
+	"planner.sql": {mayLack: true, optional: []string{"use_indexes", "restore_settings", "has_indexes"}},
 	"find.sql": {
 		mayLack:  true,
 		required: "find_message find_holder find_former_holder find_staged find_staged_key",
@@ -211,6 +216,9 @@ var ofQueues = []string{
 	"ledger",       // runs before append if a statement can write only one table (SQLite)
 	"before_find",  // frees messages with expired leases if find cannot do so itself
 	"before_claim", // planner settings that make claim use its indexes (Postgres)
+	// claim_due_keys finds ordering keys by due time, where a scan from key to key would pass many
+	// keys that are not due. It needs the indexes of migration 5.
+	"claim_due_keys",
 }
 
 // Load is like [Dialect.Queries], but returns an error that lists any required statements missing
@@ -261,7 +269,7 @@ func (d Dialect) Unknown() (unknown []string) {
 		}
 		required := strings.FieldsFunc(expected.required, func(r rune) bool { return r == ' ' || r == '|' })
 		for _, name := range slices.Sorted(maps.Keys(queries)) {
-			if !slices.Contains(required, name) && !slices.Contains(expected.optional, name) {
+			if base := strings.TrimSuffix(name, "_indexed"); !slices.Contains(required, base) && !slices.Contains(expected.optional, base) {
 				unknown = append(unknown, file+": "+name)
 			}
 		}

@@ -55,7 +55,7 @@ func (s *Store) AcceptTx(ctx context.Context, tx any, envelopes ...Envelope) (re
 // The messages are committed if the error is nil. The transaction is retried after a serialization
 // failure or a deadlock.
 func (s *Store) AcceptOwn(ctx context.Context, envelopes ...Envelope) (results []Result, err error) {
-	err = s.own(ctx, func(ctx context.Context) error {
+	err = s.ownPlain(ctx, func(ctx context.Context) error {
 		results, err = s.Accept(ctx, envelopes...)
 		return err
 	})

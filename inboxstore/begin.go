@@ -147,7 +147,7 @@ func (s *Store) Complete(context.Context, inbox.Key) error { return nil }
 func (s *Store) Abandon(ctx context.Context, key inbox.Key) (bool, error) {
 	var state string
 	var found bool
-	err := s.own(ctx, func(ctx context.Context) (err error) {
+	err := s.ownPlain(ctx, func(ctx context.Context) (err error) {
 		found, err = s.row(ctx, "exists", []any{key.Consumer, key.MessageID}, &state)
 		return err
 	})

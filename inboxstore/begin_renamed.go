@@ -29,11 +29,6 @@ func (s *Store) NameConsumer(ctx context.Context, consumer, former string) (kept
 		s.renames.Store(consumer, former)
 	}
 	err = s.own(ctx, func(ctx context.Context) error {
-		if s.has("before_has_former") {
-			if _, err := s.exec(ctx, "before_has_former"); err != nil {
-				return err
-			}
-		}
 		if err := s.markRename(ctx, consumer, former); err != nil || former == "" {
 			return err
 		}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"database/sql"
 	"encoding/json"
-	"errors"
 	"math/rand/v2"
 	"slices"
 	"sync"
@@ -160,28 +159,19 @@ func (s *Store) dueQueues(ctx context.Context, queues []*polledQueue) (due []*po
 	if err != nil {
 		return nil, err
 	}
-	err = s.own(ctx, func(ctx context.Context) (err error) {
+	err = s.ownPlain(ctx, func(ctx context.Context) error {
 		due = nil
-		conn, err := s.conn(ctx)
-		if err == nil && s.has("before_poll") {
-			_, err = s.exec(ctx, "before_poll")
-		}
-		if err != nil {
+		if err := s.second(ctx, "before_poll"); err != nil {
 			return err
 		}
-		rows, err := conn.Query(ctx, s.sql["poll"], string(list))
-		if err != nil {
-			return err
-		}
-		defer func() { err = errors.Join(err, rows.Close()) }()
-		for rows.Next() {
+		return s.each(ctx, "poll", []any{string(list)}, func(scan func(...any) error) error {
 			var position int
-			if err := rows.Scan(&position); err != nil {
+			if err := scan(&position); err != nil {
 				return err
 			}
 			due = append(due, queues[position-1])
-		}
-		return rows.Err()
+			return nil
+		})
 	}, uow.ReadOnly(), uow.At(sql.LevelReadCommitted))
 	return due, err
 }

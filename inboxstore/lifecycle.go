@@ -199,7 +199,7 @@ func (s *Store) Bury(ctx context.Context, d inbox.Dead) error {
 	}
 	hook := newDeadHook(ctx, d, failed)
 	var hookErr error
-	err := s.write(delivery.LimitDeadHook(ctx), func(ctx context.Context, text textFunc) error {
+	err := s.writeShared(delivery.LimitDeadHook(ctx), func(ctx context.Context, text textFunc, restore func() error) error {
 		hook.ran = false
 		if _, err := s.exec(ctx, "forget", d.Consumer, d.MessageID); err != nil {
 			return err
@@ -218,7 +218,10 @@ func (s *Store) Bury(ctx context.Context, d inbox.Dead) error {
 				return err
 			}
 		}
-		if err := s.recordDeath(ctx, failed, text); err != nil { // before the hook, which might commit
+		if err := s.recordDeath(ctx, failed, text); err != nil || hook.fn == nil { // before the hook, which might commit
+			return err
+		}
+		if err := restore(); err != nil {
 			return err
 		}
 		if hookErr = hook.run(ctx, s.beginDeadHook(d.Consumer)); hookErr != nil || !hook.ran {

@@ -19,8 +19,20 @@ type textFunc = func(string) string
 // write runs fn in a separate transaction. If the database's encoding cannot represent a character,
 // write runs fn again with a textFunc that escapes the text.
 func (s *Store) write(ctx context.Context, fn func(ctx context.Context, text textFunc) error, opts ...uow.Option) error {
+	return s.writeShared(ctx, func(ctx context.Context, text textFunc, _ func() error) error { return fn(ctx, text) }, opts...)
+}
+
+// writeShared is like write, for a transaction in which the application's code runs too. fn must call
+// restore before that code, to restore the planner settings.
+func (s *Store) writeShared(ctx context.Context, fn func(ctx context.Context, text textFunc, restore func() error) error, opts ...uow.Option) error {
 	return storage.RetryEscaped(func(text textFunc) error {
-		return s.own(ctx, func(ctx context.Context) error { return fn(ctx, text) }, opts...)
+		return s.ownPlain(ctx, func(ctx context.Context) error {
+			restore, err := s.planner.UseIndexes(ctx)
+			if err != nil {
+				return err
+			}
+			return fn(ctx, text, restore)
+		}, opts...)
 	})
 }
 

@@ -38,6 +38,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/queryplan"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -50,6 +51,7 @@ const DefaultLockWait = 5 * time.Second
 type Store struct {
 	work        *uow.UnitOfWork
 	sql         dialect.Queries
+	planner     *queryplan.Planner
 	lockWait    time.Duration
 	maxPayload  int
 	fault       error
@@ -89,7 +91,7 @@ func New(work *uow.UnitOfWork, opts ...Option) *Store {
 	if s.fault = work.Validate(); s.fault != nil {
 		return s
 	}
-	s.optional = newOptionalFeatures(work)
+	s.optional, s.planner = newOptionalFeatures(work), queryplan.New(work)
 	var err error
 	s.sql, err = load(work.Dialect())
 	s.fault = errors.Join(err, s.openQueues())
@@ -172,13 +174,21 @@ func (s *Store) conn(ctx context.Context) (uow.Conn, error) {
 	return s.work.StoreConn(ctx)
 }
 
+// statement returns the transaction in ctx, and the SQL of the named statement.
+func (s *Store) statement(ctx context.Context, name string) (conn uow.Conn, query string, err error) {
+	if conn, err = s.conn(ctx); err == nil {
+		query, err = s.planner.Statement(ctx, s.sql, name)
+	}
+	return conn, query, err
+}
+
 // row runs a statement that returns at most one row and scans it.
 func (s *Store) row(ctx context.Context, name string, args []any, dest ...any) (found bool, err error) {
-	conn, err := s.conn(ctx)
+	conn, query, err := s.statement(ctx, name)
 	if err != nil {
 		return false, err
 	}
-	rows, err := conn.Query(ctx, s.sql[name], args...)
+	rows, err := conn.Query(ctx, query, args...)
 	if err != nil {
 		return false, err
 	}
@@ -202,15 +212,25 @@ func first(rows uow.Rows, dest ...any) (found bool, err error) {
 
 // exec runs a statement that returns no rows.
 func (s *Store) exec(ctx context.Context, name string, args ...any) (int64, error) {
-	conn, err := s.conn(ctx)
+	conn, query, err := s.statement(ctx, name)
 	if err != nil {
 		return 0, err
 	}
-	return conn.Exec(ctx, s.sql[name], args...)
+	return conn.Exec(ctx, query, args...)
 }
 
-// own runs fn in a new transaction, even if ctx already carries a transaction.
+// own runs fn in a new transaction, even if ctx already carries a transaction. Table scans are
+// disabled in it; see package queryplan.
 func (s *Store) own(ctx context.Context, fn func(ctx context.Context) error, opts ...uow.Option) error {
+	if err := s.Validate(); err != nil {
+		return err
+	}
+	return s.ownPlain(ctx, s.planner.Own(fn), opts...)
+}
+
+// ownPlain is like own, but saves the round trip for the planner settings. The statements of fn must
+// not depend on them.
+func (s *Store) ownPlain(ctx context.Context, fn func(ctx context.Context) error, opts ...uow.Option) error {
 	if err := s.Validate(); err != nil {
 		return err
 	}

@@ -22,7 +22,7 @@ func (s *Store) AppendTx(ctx context.Context, tx any, envelopes ...Envelope) (re
 // If it returns a nil error, the rows are committed. It retries after a serialization failure or a
 // deadlock.
 func (s *Store) AppendOwn(ctx context.Context, envelopes ...Envelope) (results []Result, err error) {
-	err = s.own(ctx, func(ctx context.Context) error {
+	err = s.ownPlain(ctx, func(ctx context.Context) error {
 		results, err = s.Append(ctx, envelopes...)
 		return err
 	})

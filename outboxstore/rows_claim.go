@@ -145,7 +145,7 @@ func (s *Store) claim(ctx context.Context, request ClaimRequest, view view) (cla
 	receipt := rand.Text()
 	statement, args := s.claimStatement(request, view, receipt)
 	var oldest sql.NullInt64
-	err = s.own(ctx, func(ctx context.Context) error {
+	err = s.ownPlain(ctx, func(ctx context.Context) error {
 		claimed, stopped = nil, ""
 		var row claimedRow
 		dest := row.dest()

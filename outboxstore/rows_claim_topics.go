@@ -29,7 +29,7 @@ func (s *Store) claimTopics(ctx context.Context, request ClaimRequest, filter st
 	scan := s.scan.ofFilter(filter)
 	for range claimSegments {
 		c := scan.next()
-		err := s.own(ctx, func(ctx context.Context) error { return s.runTopicClaim(ctx, request, c) }, uow.At(sql.LevelReadCommitted))
+		err := s.ownPlain(ctx, func(ctx context.Context) error { return s.runTopicClaim(ctx, request, c) }, uow.At(sql.LevelReadCommitted))
 		if err != nil {
 			scan.restart() // the claim has consumed queued keys
 			return nil, fmt.Errorf("outboxstore: claim: %w", err)

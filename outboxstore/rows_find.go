@@ -52,14 +52,14 @@ func (s *Store) findRows(ctx context.Context, l Lookup) (found []inbox.Finding, 
 	if l.MessageID == "" {
 		statement, args = "find_staged_key", []any{l.Tenant, l.IdempotencyKey}
 	}
-	err = s.work.Do(ctx, func(ctx context.Context) error {
+	err = s.work.Do(ctx, s.planner.Borrowed(func(ctx context.Context) error {
 		found = nil
 		return s.rows(ctx, statement, args, func(scan scanFunc) error {
 			f, err := scanFinding(scan)
 			found = append(found, f)
 			return err
 		})
-	}, uow.ReadOnly(), uow.Retry(ownRetries))
+	}), uow.ReadOnly(), uow.Retry(ownRetries))
 	if err != nil {
 		return nil, fmt.Errorf("outboxstore: find: %w", err)
 	}

@@ -32,6 +32,7 @@ import (
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/internal/queryplan"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -46,13 +47,14 @@ import (
 // FailureGroups, Stats, Requeue, RetryNow, Edit and Discard. A [Forwarder] calls Claim, Complete,
 // Release, Renew and Reject.
 type Store struct {
-	work   *uow.UnitOfWork
-	sql    dialect.Queries
-	limits limits
-	fault  error
-	wake   wake
-	scan   scans
-	queue  *string // the name of the inbox queue within its table; nil for the outbox
+	work    *uow.UnitOfWork
+	sql     dialect.Queries
+	planner *queryplan.Planner
+	limits  limits
+	fault   error
+	wake    wake
+	scan    scans
+	queue   *string // the name of the inbox queue within its table; nil for the outbox
 
 	optional optionalFeatures
 
@@ -74,7 +76,7 @@ func (s *Store) load(opts []Option, files ...string) *Store {
 	if s.fault = s.work.Validate(); s.fault != nil {
 		return s
 	}
-	s.fault, s.sql = s.limits.validate(), dialect.Queries{}
+	s.fault, s.sql, s.planner = s.limits.validate(), dialect.Queries{}, queryplan.New(s.work)
 	for _, file := range files {
 		queries, err := s.work.Dialect().Load(file)
 		if err != nil && s.queue == nil && s.work.Dialect().Name == "memory" {
@@ -141,7 +143,11 @@ func (s *Store) rows(ctx context.Context, name string, args []any, each func(sca
 	if err != nil {
 		return err
 	}
-	rows, err := conn.Query(ctx, s.sql[name], args...)
+	query, err := s.planner.Statement(ctx, s.sql, name)
+	if err != nil {
+		return err
+	}
+	rows, err := conn.Query(ctx, query, args...)
 	if err != nil {
 		return err
 	}
@@ -155,8 +161,18 @@ func (s *Store) rows(ctx context.Context, name string, args []any, each func(sca
 	return errors.Join(first, rows.Err())
 }
 
-// own runs fn in a new, short transaction, ignoring any transaction in ctx.
+// own runs fn in a new, short transaction, ignoring any transaction in ctx. Table scans are disabled
+// in it; see package queryplan.
 func (s *Store) own(ctx context.Context, fn func(ctx context.Context) error, opts ...uow.Option) error {
+	if err := s.Validate(); err != nil {
+		return err
+	}
+	return s.ownPlain(ctx, s.planner.Own(fn), opts...)
+}
+
+// ownPlain is like own, but saves the round trip for the planner settings. The statements of fn must
+// not depend on them.
+func (s *Store) ownPlain(ctx context.Context, fn func(ctx context.Context) error, opts ...uow.Option) error {
 	if err := s.Validate(); err != nil {
 		return err
 	}

@@ -9,12 +9,6 @@
 -- name: name_consumer
 INSERT INTO inbox_messages (state, consumer, message_id) VALUES ('a', $1, $2) ON CONFLICT DO NOTHING;
 
--- Sets planner options for has_former, which follows in the same transaction. Without them, a plan
--- that expects an early match scans the table, and a plan that expects few rows sorts them all.
--- name: before_has_former
-SELECT set_config('enable_seqscan', 'off', true), set_config('enable_bitmapscan', 'off', true),
-       set_config('enable_sort', 'off', true), set_config('jit', 'off', true);
-
 -- Reports whether a renamed consumer may have processed or accepted inbox rows under its former
 -- name. Only rows that are older than the rename marker count.
 --

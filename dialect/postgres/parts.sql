@@ -64,3 +64,32 @@ substr({1}.consumer, strpos({1}.consumer, '/') + 1)
 -- because a query on a missing table would write an error to the server's log at every poll.
 -- part: readable
 coalesce(has_table_privilege(to_regclass('{1}'), 'SELECT'), false)
+
+-- Changes the planner settings for the rest of the transaction:
+--   - JIT is disabled, because compiling a statement takes longer than running it.
+--   - A generic plan is forced, so each connection plans a statement once. The best plan is always
+--     the same, and planning a claim costs as much as claiming a few hundred rows.
+--   - Sequential and bitmap scans are disabled, because the plan may be made while the table is
+--     empty.
+--   - Sorts are avoided where an index provides the order.
+-- part: use_indexes
+set_config('jit', 'off', true), set_config('plan_cache_mode', 'force_generic_plan', true), set_config('enable_seqscan', 'off', true),
+       set_config('enable_bitmapscan', 'off', true), set_config('enable_sort', 'off', true)
+
+-- A table of one row, which the planner estimates at 1,000. A query that joins it and ends in
+-- ORDER BY … LIMIT 1 seems to need a large sort, unless an index provides the order. That index is
+-- therefore used with any statistics and settings, even on an empty table.
+--
+-- The ordered column must be compared with BETWEEN, because = would make its order irrelevant.
+-- part: by_index
+generate_subscripts(ARRAY[0], 1)
+
+-- The inbox row m that meets the condition {1} on its consumer and message ID.
+-- part: inbox_row
+SELECT m.consumer, m.message_id, m.state, m.tenant_id, m.idempotency_key, m.recorded_at, m.lease_until, m.tableoid AS part, m.ctid AS place
+FROM inbox_messages AS m, {by_index} WHERE {1} ORDER BY m.message_id LIMIT 1
+
+-- Whether the row {1} of inbox_stored is in the indexes inbox_stored_failed and
+-- inbox_stored_failed_key.
+-- part: failed
+({1}.last_error IS NOT NULL OR {is_retry_queue {1}.consumer})

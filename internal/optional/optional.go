@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/internal/queryplan"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -25,13 +26,14 @@ const retries = 5
 // such an error, the Feature runs that statement first, which keeps errors out of the server's log.
 type Feature struct {
 	work        *uow.UnitOfWork
+	planner     *queryplan.Planner
 	load        func() (dialect.Queries, error)
 	unavailable atomic.Bool
 }
 
 // New returns the feature whose statements are in file. It does not query the database.
 func New(work *uow.UnitOfWork, file string) *Feature {
-	return &Feature{work: work, load: sync.OnceValues(func() (dialect.Queries, error) {
+	return &Feature{work: work, planner: queryplan.New(work), load: sync.OnceValues(func() (dialect.Queries, error) {
 		if err := work.Validate(); err != nil {
 			return nil, err
 		}
@@ -48,29 +50,31 @@ func New(work *uow.UnitOfWork, file string) *Feature {
 
 // Do calls fn in a savepoint of the transaction that ctx carries, so a missing table does not abort
 // that transaction. If ctx carries none, Do begins a transaction, and may call fn more than once.
+// Table scans are disabled while fn runs; see package queryplan.
 func (f *Feature) Do(ctx context.Context, fn func(ctx context.Context, tx Tx) error, opts ...uow.Option) error {
 	queries, err := f.load()
 	if err != nil {
 		return err
 	}
-	if _, err := f.work.Conn(ctx); err != nil { // options do not apply to a savepoint
-		opts = append([]uow.Option{uow.Retry(retries)}, opts...)
+	planned := f.planner.Own
+	if InTransaction(ctx, f.work) {
+		planned, opts = f.planner.Borrowed, nil // options do not apply to a savepoint
 	} else {
-		opts = nil
+		opts = append([]uow.Option{uow.Retry(retries)}, opts...)
 	}
-	return f.classify(f.work.Do(ctx, func(ctx context.Context) error {
+	return f.classify(f.work.Do(ctx, planned(func(ctx context.Context) error {
 		conn, err := f.work.StoreConn(ctx)
 		if err != nil {
 			return err
 		}
-		tx := Tx{conn, queries}
+		tx := Tx{conn, queries, f.planner}
 		if f.unavailable.Load() {
 			if err := tx.Require(ctx); err != nil {
 				return err
 			}
 		}
 		return fn(ctx, tx)
-	}, opts...))
+	}), opts...))
 }
 
 // Require is like [Tx.Require], in a read-only transaction if ctx carries none.
@@ -78,9 +82,18 @@ func (f *Feature) Require(ctx context.Context) error {
 	return f.Do(ctx, func(ctx context.Context, tx Tx) error { return tx.Require(ctx) }, uow.ReadOnly())
 }
 
-// Query runs a read-only statement and returns its rows, converted by scan. If ctx carries no
-// transaction, it takes one round trip where the driver allows that.
-func Query[T any](ctx context.Context, f *Feature, name string, args []any, scan func(uow.Rows) (T, error)) (all []T, err error) {
+// Query runs a read-only statement and returns its rows, converted by scan.
+func Query[T any](ctx context.Context, f *Feature, name string, args []any, scan func(uow.Rows) (T, error)) ([]T, error) {
+	return query(ctx, f, !f.planner.HasSettings(), name, args, scan)
+}
+
+// Peek is like [Query], for a table that is always small. If ctx carries no transaction, it takes one
+// round trip where the driver allows that.
+func Peek[T any](ctx context.Context, f *Feature, name string, args []any, scan func(uow.Rows) (T, error)) ([]T, error) {
+	return query(ctx, f, true, name, args, scan)
+}
+
+func query[T any](ctx context.Context, f *Feature, look bool, name string, args []any, scan func(uow.Rows) (T, error)) (all []T, err error) {
 	queries, err := f.load()
 	if err != nil {
 		return nil, err
@@ -90,7 +103,7 @@ func Query[T any](ctx context.Context, f *Feature, name string, args []any, scan
 		all = append(all, value)
 		return err
 	}
-	if _, noTx := f.work.Conn(ctx); noTx != nil && !f.unavailable.Load() {
+	if look && !InTransaction(ctx, f.work) && !f.unavailable.Load() {
 		rows, err := f.work.Look(ctx, queries[name], args...)
 		if err == nil {
 			err = each(rows, collect)

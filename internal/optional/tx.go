@@ -5,6 +5,7 @@ import (
 	"errors"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/internal/queryplan"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -12,6 +13,7 @@ import (
 type Tx struct {
 	conn    uow.Conn
 	queries dialect.Queries
+	planner *queryplan.Planner
 }
 
 // Has reports whether the dialect has the statement.
@@ -32,12 +34,20 @@ func (t Tx) Require(ctx context.Context) error {
 
 // Exec runs a statement and returns the number of rows affected.
 func (t Tx) Exec(ctx context.Context, name string, args ...any) (int64, error) {
-	return t.conn.Exec(ctx, t.queries[name], args...)
+	query, err := t.planner.Statement(ctx, t.queries, name)
+	if err != nil {
+		return 0, err
+	}
+	return t.conn.Exec(ctx, query, args...)
 }
 
 // Each runs a statement and calls fn for each row. fn must not run other statements.
 func (t Tx) Each(ctx context.Context, name string, args []any, fn func(uow.Rows) error) error {
-	rows, err := t.conn.Query(ctx, t.queries[name], args...)
+	query, err := t.planner.Statement(ctx, t.queries, name)
+	if err != nil {
+		return err
+	}
+	rows, err := t.conn.Query(ctx, query, args...)
 	if err != nil {
 		return err
 	}

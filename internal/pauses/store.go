@@ -61,7 +61,7 @@ func (t *Table) Copy(ctx context.Context, former, name string) error {
 
 // Pauses returns the pauses, sorted by name.
 func (t *Table) Pauses(ctx context.Context) ([]inbox.Pause, error) {
-	return optional.Query(ctx, t.feature, "pauses", []any{t.box}, func(rows uow.Rows) (p inbox.Pause, err error) {
+	return optional.Peek(ctx, t.feature, "pauses", []any{t.box}, func(rows uow.Rows) (p inbox.Pause, err error) {
 		var since storage.Time
 		err = rows.Scan(&p.Name, &p.By, &p.Reason, &since)
 		p.Since = since.UTC()

@@ -39,7 +39,7 @@ func InTables(work *uow.UnitOfWork) Store {
 type tables struct{ schedules, recurring *optional.Feature }
 
 func (t tables) progress(ctx context.Context, name string) (now, done time.Time, err error) {
-	_, err = optional.Query(ctx, t.schedules, "progress", []any{name}, func(rows uow.Rows) (struct{}, error) {
+	_, err = optional.Peek(ctx, t.schedules, "progress", []any{name}, func(rows uow.Rows) (struct{}, error) {
 		var clock, until storage.Time
 		err := rows.Scan(&clock, &until)
 		now, done = clock.UTC(), until.UTC()
@@ -75,7 +75,7 @@ func (t tables) advance(ctx context.Context, names []string, first, last time.Ti
 }
 
 func (t tables) definitions(ctx context.Context, schedule string) ([]definition, error) {
-	return optional.Query(ctx, t.recurring, "definitions", []any{schedule}, func(rows uow.Rows) (d definition, err error) {
+	return optional.Peek(ctx, t.recurring, "definitions", []any{schedule}, func(rows uow.Rows) (d definition, err error) {
 		var since storage.Time
 		err = rows.Scan(&d.name, &d.cron, &d.zone, &d.topic, &d.payload, &since)
 		d.since = since.UTC()

@@ -1,0 +1,137 @@
+// Package queryplan keeps the cost of statements independent of the database's statistics.
+//
+// A planner that believes a table to be small reads all of it, and PostgreSQL keeps that plan while
+// the table grows. The library therefore disables such plans for its own statements. Statements that
+// run for every message in a handler's transaction cannot afford that round trip; see
+// dialect/postgres/planner.sql.
+package queryplan
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+// IndexedSuffix ends the name of a statement that replaces another once the indexes of migration 5
+// exist. Both statements have the same arguments and results.
+const IndexedSuffix = "_indexed"
+
+// recheck is how long the result of has_indexes is cached.
+const recheck = 10 * time.Second
+
+// Planner runs the statements of planner.sql. A nil Planner, or that of a dialect without the file,
+// changes nothing and reports no indexes.
+type Planner struct {
+	work *uow.UnitOfWork
+	sql  dialect.Queries
+
+	mu      sync.Mutex
+	indexed bool
+	until   time.Time
+}
+
+// New returns the planner for a unit of work. It does not query the database.
+func New(work *uow.UnitOfWork) *Planner {
+	p := &Planner{work: work}
+	if work.Validate() == nil {
+		p.sql, _ = work.Dialect().Load("planner.sql") // statements work without the file, only slower
+	}
+	return p
+}
+
+// HasSettings reports whether the dialect changes planner settings, which requires a transaction.
+func (p *Planner) HasSettings() bool { return p != nil && p.sql["use_indexes"] != "" }
+
+// UseIndexes disables table scans in the transaction of ctx. Call restore before the application's
+// statements run in that transaction.
+func (p *Planner) UseIndexes(ctx context.Context) (restore func() error, err error) {
+	var before, now string
+	if p.HasSettings() {
+		err = p.row(ctx, "use_indexes", nil, &before, &now)
+	}
+	return func() error {
+		if before == now {
+			return nil
+		}
+		return p.row(ctx, "restore_settings", []any{before}, new(string))
+	}, err
+}
+
+// Own returns fn with table scans disabled. Use it in a transaction that ends after fn.
+func (p *Planner) Own(fn func(context.Context) error) func(context.Context) error {
+	return func(ctx context.Context) error {
+		if _, err := p.UseIndexes(ctx); err != nil {
+			return err
+		}
+		return fn(ctx)
+	}
+}
+
+// Borrowed is like [Planner.Own] for a savepoint in the application's transaction. It restores the
+// settings if fn succeeds. Otherwise the rollback to the savepoint restores them.
+func (p *Planner) Borrowed(fn func(context.Context) error) func(context.Context) error {
+	return func(ctx context.Context) error {
+		restore, err := p.UseIndexes(ctx)
+		if err == nil {
+			err = fn(ctx)
+		}
+		if err != nil {
+			return err
+		}
+		return restore()
+	}
+}
+
+// Indexed reports whether the indexes of migration 5 exist. It may run a query in the transaction of
+// ctx.
+func (p *Planner) Indexed(ctx context.Context) (indexed bool, err error) {
+	if p == nil || p.sql["has_indexes"] == "" {
+		return false, nil
+	}
+	p.mu.Lock()
+	indexed, until := p.indexed, p.until
+	p.mu.Unlock()
+	if time.Now().Before(until) {
+		return indexed, nil
+	}
+	if err := p.row(ctx, "has_indexes", nil, &indexed); err != nil {
+		return false, err
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.indexed, p.until = indexed, time.Now().Add(recheck)
+	return indexed, nil
+}
+
+// Statement returns the SQL of the named statement, or of its replacement; see [IndexedSuffix]. It
+// may run a query in the transaction of ctx.
+func (p *Planner) Statement(ctx context.Context, queries dialect.Queries, name string) (string, error) {
+	if replacement := queries[name+IndexedSuffix]; replacement != "" {
+		if indexed, err := p.Indexed(ctx); indexed || err != nil {
+			return replacement, err
+		}
+	}
+	return queries[name], nil
+}
+
+func (p *Planner) row(ctx context.Context, name string, args []any, dest ...any) (err error) {
+	conn, err := p.work.StoreConn(ctx)
+	if err != nil {
+		return err
+	}
+	rows, err := conn.Query(ctx, p.sql[name], args...)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, rows.Close()) }()
+	for rows.Next() {
+		if err := rows.Scan(dest...); err != nil {
+			return err
+		}
+	}
+	return rows.Err()
+}
