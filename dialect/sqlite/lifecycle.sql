@@ -138,7 +138,3 @@ SELECT consumer, message_id, metadata FROM inbox_stored AS o WHERE state = 'dead
 UNION ALL
 SELECT consumer, message_id, metadata FROM inbox_stored AS o
 WHERE consumer IN (SELECT name FROM queues WHERE {is_retry_queue name}) AND {other_id o};
-
--- Whether the metadata of the row {1} marks its ID as generated, or names another ID.
--- part: other_id
-({1}.metadata LIKE '%"watermill-inbox-delivered":"%"generated_id_":true%' OR {1}.metadata LIKE '%"watermill-inbox-delivered":"%"inner_id_":%')

@@ -63,3 +63,14 @@ substr({1}.consumer, instr({1}.consumer, '/') + 1)
  OR {not_in_queue {last_segment h.consumer}} AND {not_in_queue {retry_queue {last_segment h.consumer}}}
     AND ({after_service h} = {last_segment h.consumer}
          OR {not_in_queue {after_service h}} AND {not_in_queue {retry_queue {after_service h}}}))
+
+-- Whether the row {1} of inbox_stored is in the indexes inbox_stored_failed and
+-- inbox_stored_failed_key. SQLite uses a partial index only if a statement repeats its condition.
+-- part: failed
+{1}.state <> 'processed' AND ({1}.last_error IS NOT NULL OR {is_retry_queue {1}.consumer})
+
+-- Whether the metadata of the row {1} marks its ID as generated, or names another ID. This is the
+-- first column of inbox_stored_failed_key, so compare it with 1, or with IN (0, 1).
+-- part: other_id
+(CAST({1}.metadata AS TEXT) GLOB '*"watermill-inbox-delivered":"*"generated_id?":true*'
+ OR CAST({1}.metadata AS TEXT) GLOB '*"watermill-inbox-delivered":"*"inner_id?":*')

@@ -1,0 +1,9 @@
+-- The statement that selects the NAME_indexed variants of other statements, for SQLite.
+
+-- Reports whether the indexes of migration 5 exist. The library replaces each name with the
+-- configured one in double quotes, which trim removes.
+-- name: has_indexes
+SELECT count(*) = 6 FROM sqlite_master
+WHERE type = 'index' AND name IN (
+    trim('inbox_stored_keyed', '"'), trim('inbox_stored_failed', '"'), trim('inbox_stored_failed_key', '"'),
+    trim('outbox_messages_keyed', '"'), trim('outbox_messages_topic', '"'), trim('outbox_messages_listed', '"'));
