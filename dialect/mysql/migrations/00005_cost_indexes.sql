@@ -18,7 +18,7 @@ CREATE INDEX inbox_stored_failed ON inbox_stored (consumer, state, last_error(1)
 CREATE INDEX inbox_stored_failed_key ON inbox_stored (idempotency_key, state) ALGORITHM=INPLACE LOCK=NONE;
 
 -- Unclaimed messages by topic, for forwarders that skip some topics.
-CREATE INDEX outbox_messages_topic ON outbox_messages (state, topic, ordering_key, due_at) ALGORITHM=INPLACE LOCK=NONE;
+CREATE INDEX outbox_messages_topic ON outbox_messages (topic, state, ordering_key, due_at) ALGORITHM=INPLACE LOCK=NONE;
 
 -- +goose Down
 DROP INDEX outbox_messages_topic ON outbox_messages;
