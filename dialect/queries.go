@@ -15,8 +15,8 @@ type Queries map[string]string
 // that no required statement is missing.
 //
 // Statements can share SQL fragments, called parts. A part follows a line "-- part: NAME", in the
-// same file or in parts.sql. A statement includes it with {NAME}. The form {NAME TEXT} also
-// replaces {1} in the part with TEXT.
+// same file, in parts.sql or in planner.sql. A statement includes it with {NAME}. The form
+// {NAME TEXT} also replaces {1} in the part with TEXT.
 func (d Dialect) Queries(file string) (Queries, error) {
 	parsed, err := d.parseCached(file)
 	if err != nil {
@@ -33,8 +33,10 @@ func (d Dialect) Queries(file string) (Queries, error) {
 // The statements still use the default table names.
 func (d Dialect) parse(file string) (Queries, error) {
 	parts := map[string]string{}
-	if _, err := d.read("parts.sql", parts); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return nil, err
+	for _, shared := range []string{"planner.sql", "parts.sql"} {
+		if _, err := d.read(shared, parts); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return nil, err
+		}
 	}
 	queries, err := d.read(file, parts)
 	if err != nil {

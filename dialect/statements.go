@@ -68,7 +68,8 @@ var known = map[string]contents{
 	"leased.sql": {
 		required: "expire lease renew_lease complete_lease release_lease",
 		optional: []string{
-			"lease_left", // runs before expire if one statement cannot both delete and read a row
+			"lease_left",   // runs before expire if one statement cannot both delete and read a row
+			"before_lease", // planner settings for a small table (Postgres)
 		},
 	},
 	"fence.sql": {
@@ -79,6 +80,7 @@ var known = map[string]contents{
 			// inbox_messages. After fence_bury marks it as dead, fence_bury_ledger deletes that
 			// row.
 			"fence_ledger", "fence_bury_ledger",
+			"before_fence", "before_fence_one", // planner settings for small tables (Postgres)
 			"fence_one", // faster variant of fence for a single row
 			// start records the start of a delivery. Custom dialects written for earlier releases lack
 			// it, so their claimed messages cannot be canceled.

@@ -58,7 +58,14 @@ func (s *Store) ReleaseLease(ctx context.Context, key inbox.Key, lease inbox.Lea
 // changeLease runs a statement that changes the message's inbox row only if the lease token
 // matches.
 func (s *Store) changeLease(ctx context.Context, statement string, key inbox.Key, lease inbox.Lease, more ...any) error {
-	n, err := s.exec(ctx, statement, append([]any{key.Consumer, key.MessageID, lease.Receipt}, more...)...)
+	if err := s.Validate(); err != nil {
+		return err
+	}
+	var n int64
+	err := s.planner.WhileSmall(ctx, s.sql["before_lease"], func() (err error) {
+		n, err = s.exec(ctx, statement, append([]any{key.Consumer, key.MessageID, lease.Receipt}, more...)...)
+		return err
+	})
 	switch {
 	case err != nil:
 		return fmt.Errorf("inboxstore: %s: %w", statement, err)
@@ -80,8 +87,11 @@ func (s *Store) expire(ctx context.Context, key inbox.Key) (freed bool, left tim
 	}
 	var restored *string
 	var current int64
-	found, err := s.row(ctx, "expire", args, &n, &current, &restored)
-	return found && n > 0, microseconds(max(micros, current)), err
+	err = s.planner.WhileSmall(ctx, s.sql["before_lease"], func() error {
+		_, err := s.row(ctx, "expire", args, &n, &current, &restored)
+		return err
+	})
+	return n > 0, microseconds(max(micros, current)), err
 }
 
 func microseconds(n int64) time.Duration { return time.Duration(max(0, n)) * time.Microsecond }

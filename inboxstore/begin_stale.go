@@ -52,7 +52,10 @@ func (s *Store) unstageStale(ctx context.Context, key inbox.Key) (stale bool, er
 	if err != nil || found || held.isAcked() {
 		return false, err
 	}
-	_, err = s.exec(ctx, "unstage", key.Consumer, key.MessageID)
+	err = s.planner.Borrowed(func(ctx context.Context) error {
+		_, err := s.exec(ctx, "unstage", key.Consumer, key.MessageID)
+		return err
+	})(ctx)
 	return true, err
 }
 

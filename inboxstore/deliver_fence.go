@@ -66,7 +66,7 @@ func (s *Store) complete(ctx context.Context, leases []outboxstore.Lease) (seqs 
 	}
 	seqs = map[int64]bool{}
 	var path string
-	err = s.each(ctx, statement, args, func(scan func(...any) error) error {
+	read := func(scan func(...any) error) error {
 		var handled any // the row number, or text with the row number and the search path
 		if err := scan(&handled); err != nil {
 			return err
@@ -78,7 +78,8 @@ func (s *Store) complete(ctx context.Context, leases []outboxstore.Lease) (seqs 
 		seq, err := strconv.ParseInt(number, 10, 64)
 		seqs[seq], path = true, schemas
 		return err
-	})
+	}
+	err = s.planner.WhileSmall(ctx, s.sql["before_"+statement], func() error { return s.each(ctx, statement, args, read) })
 	if err == nil && len(seqs) > 0 {
 		err = errors.Join(s.keepTables(ctx, path), s.second(ctx, "fence_ledger", args...))
 	}
@@ -123,7 +124,7 @@ func (s *Store) second(ctx context.Context, name string, args ...any) error {
 func (s *Store) completeOwn(ctx context.Context, leases []outboxstore.Lease) (seqs map[int64]bool, err error) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), settleTimeout)
 	defer cancel()
-	err = s.own(ctx, func(ctx context.Context) error {
+	err = s.ownPlain(ctx, func(ctx context.Context) error {
 		seqs, err = s.complete(ctx, leases)
 		return err
 	})

@@ -247,7 +247,7 @@ func (s *Store) insertChunk(ctx context.Context, b *batch, rows []wireRow) error
 func (s *Store) inserting(rows []wireRow) (statement string, args []any, err error) {
 	bound, r := lockBound(s.limits.lockWait), rows[0]
 	if _, has := s.sql["append_one"]; has && len(rows) == 1 && r.Seq == nil {
-		return "append_one", []any{bound, r.Topic, r.ID, r.Tenant, r.Key, r.Ordering, r.Payload, r.Metadata, r.Type, r.Source, r.Occurred, r.Due}, nil
+		return "append_one", s.scoped(bound, r.Topic, r.ID, r.Tenant, r.Key, r.Ordering, r.Payload, r.Metadata, r.Type, r.Source, r.Occurred, r.Due), nil
 	}
 	list, err := encodeList(rows)
 	return "append", s.scoped(bound, list), err

@@ -25,8 +25,8 @@ type QueueConfig struct {
 	// ledger, which inserts the inbox rows. Required.
 	Statements string
 	// Scope is the name of the queue within its table; see [Store.Scope]. It is passed as the last
-	// argument of the SQL statements append, ledger, find, claim and stats, and as the second to
-	// last argument of claim_bounded.
+	// argument of the SQL statements append, append_one, ledger, find, claim and stats, and as the
+	// second to last argument of claim_bounded.
 	Scope string
 }
 

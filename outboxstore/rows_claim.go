@@ -3,17 +3,13 @@ package outboxstore
 import (
 	"cmp"
 	"context"
-	"crypto/rand"
-	"database/sql"
 	"errors"
 	"fmt"
 	"math"
 	"slices"
 	"time"
 
-	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage"
-	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
 // ClaimRequest holds the parameters of [Store.Claim].
@@ -101,106 +97,16 @@ func (s *Store) Claim(ctx context.Context, request ClaimRequest) ([]Claimed, err
 	if !filter.All() {
 		return s.claimTopics(ctx, request, filter)
 	}
-	view := s.scan.of(storage.ClaimTopic(ctx)).next()
-	for range claimSegments {
-		claimed, stopped, err := s.claim(ctx, request, view)
-		if err != nil {
-			s.scan.rewind(0) // the scan position is unreliable, so make the next claim a full one
+	c := &claim{store: s, room: request, view: s.scan.of(storage.ClaimTopic(ctx)).next()}
+	if err := c.run(ctx); err != nil {
+		s.scan.rewind(0) // the scan position is unreliable, so make the next claim a full one
+		if len(c.rows) == 0 {
 			return nil, fmt.Errorf("outboxstore: claim: %w", err)
 		}
-		view.scan.seen(claimed, stopped)
-		if len(claimed) > 0 && !request.filledBy(claimed) && view.cursor != "" && stopped == "" {
-			return s.fill(ctx, request, view, claimed), nil
-		}
-		if len(claimed) > 0 || view.cursor == stopped {
-			return claimed, nil // found rows, or scanned all keys without finding any
-		}
-		view.cursor = stopped // continue with the next keys, or wrap around to the first key
+		// The rows are leased. If the error persists, the next claim reports it.
 	}
-	return nil, nil
-}
-
-// fill adds rows to a claim that still has room. Claims scan the ordering keys in sorted order, and
-// this claim started partway through and reached the last key, so fill continues from the first
-// key.
-func (s *Store) fill(ctx context.Context, request ClaimRequest, view view, claimed []Claimed) []Claimed {
-	request.Limit -= len(claimed)
-	request.MaxBytes -= totalBytes(claimed)
-	view.cursor = ""
-	more, stopped, err := s.claim(ctx, request, view)
-	if err != nil {
-		return claimed // if the error persists, the next claim reports it
-	}
-	view.scan.seen(more, stopped)
-	claimed = append(claimed, more...)
-	inOrder(claimed)
-	return claimed
-}
-
-// claimSegments is the maximum number of statements that one Claim call runs while it finds no
-// rows. Each statement scans the next range of up to [maxKeys] ordering keys.
-const claimSegments = 5
-
-func (s *Store) claim(ctx context.Context, request ClaimRequest, view view) (claimed []Claimed, stopped string, err error) {
-	receipt := rand.Text()
-	statement, args := s.claimStatement(request, view, receipt)
-	var oldest sql.NullInt64
-	err = s.ownPlain(ctx, func(ctx context.Context) error {
-		claimed, stopped = nil, ""
-		var row claimedRow
-		dest := row.dest()
-		if statement == "claim_marked" {
-			dest = append(dest, &oldest)
-		}
-		if _, needed := s.sql["before_claim"]; needed {
-			if err := s.rows(ctx, "before_claim", nil, func(scanFunc) error { return nil }); err != nil {
-				return err
-			}
-		}
-		return s.rows(ctx, statement, args, func(scan scanFunc) error {
-			if err := scan(dest...); err != nil {
-				return err
-			}
-			stopped = max(stopped, value(row.stopped))
-			if row.seq != nil {
-				if claimed == nil {
-					claimed = make([]Claimed, 0, min(max(1, view.likely), request.Limit))
-				}
-				claimed = append(claimed, row.claimed(receipt))
-			}
-			return nil
-		})
-	}, uow.At(sql.LevelReadCommitted))
-	if err != nil {
-		return nil, "", err
-	}
-	if s.work.Dialect().Name == dialect.SQLite.Name && !request.filledBy(claimed) {
-		stopped = "" // on SQLite, such a claim has scanned every key
-	}
-	if view.keysFrom == noKeyMark && view.cursor == "" && stopped == "" {
-		view.scan.scannedAllKeys(claimed, oldest.Int64)
-	}
-	if view.full && totalBytes(claimed) >= request.MaxBytes {
-		view.scan.repeatFull()
-	}
-	inOrder(claimed)
-	return claimed, stopped, nil
-}
-
-// claimStatement returns the name and arguments of the dialect's claim statement.
-func (s *Store) claimStatement(request ClaimRequest, view view, receipt string) (name string, args []any) {
-	args = []any{request.Owner, receipt, request.Lease.Microseconds(), request.Limit, request.PerKey, view.cursor, maxKeys, view.from, view.full}
-	if s.sql["claim_marked"] == "" && s.sql["claim_bounded"] == "" { // a dialect copied from an earlier release
-		return "claim", s.scoped(args...)
-	}
-	args = append(args, request.MaxBytes)
-	if s.queue != nil {
-		args = append(args, *s.queue, view.scan.topic)
-	}
-	if s.sql["claim_marked"] != "" {
-		return "claim_marked", append(args, view.keysFrom)
-	}
-	return "claim_bounded", args
+	inOrder(c.rows)
+	return c.rows, nil
 }
 
 // claimedRow is a result row of the claim statement. Its fields are nullable because the statement

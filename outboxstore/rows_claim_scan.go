@@ -15,6 +15,9 @@ const (
 	// accumulate while a long transaction prevents their removal.
 	fullEvery = time.Second
 	markLag   = time.Second
+	// sparseFor is how long claims find ordering keys by due time, after a scan of the keys has found
+	// that most are not due.
+	sparseFor = 10 * time.Second
 	// beforeAnyDue is a time, in microseconds, that is earlier than any valid due time and that
 	// every dialect accepts.
 	beforeAnyDue = -1 << 56
@@ -71,6 +74,8 @@ type scan struct {
 	full   time.Time // time of the last full claim
 	found  int       // number of rows in the last claim, used to preallocate the next result
 	keys   keyMark
+
+	sparseUntil time.Time // see sparseFor
 }
 
 type view struct {
@@ -78,7 +83,8 @@ type view struct {
 	cursor string
 	from   int64 // microseconds
 	full   bool
-	likely int // expected number of rows
+	likely int  // expected number of rows
+	sparse bool // find ordering keys by due time first
 
 	keysFrom int64 // see [keyMark]
 }
@@ -87,7 +93,7 @@ func (s *scan) next() view {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	v := view{scan: s, cursor: s.cursor, from: s.mark - markLag.Microseconds(), full: s.mark == 0 || time.Since(s.full) >= fullEvery, likely: s.found}
-	v.keysFrom = s.keys.next()
+	v.keysFrom, v.sparse = s.keys.next(), time.Now().Before(s.sparseUntil)
 	if v.full {
 		v.from = beforeAnyDue
 		s.full = time.Now()
@@ -98,7 +104,25 @@ func (s *scan) next() view {
 func (s *scan) seen(rows []Claimed, stopped string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.cursor, s.found = stopped, len(rows)
+	s.cursor = stopped
+	s.advance(rows)
+}
+
+// seenByDueTime records the result of claim_due_keys. If that statement has not seen all due rows,
+// the next claim starts with the scan of the keys, so that no key is starved.
+func (s *scan) seenByDueTime(rows []Claimed, complete bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if now := time.Now(); !complete {
+		s.sparseUntil = time.Time{}
+	} else if now.After(s.sparseUntil) {
+		s.sparseUntil = now.Add(sparseFor)
+	}
+	s.advance(rows)
+}
+
+func (s *scan) advance(rows []Claimed) {
+	s.found = len(rows)
 	s.keys.seen(rows)
 	for _, c := range rows {
 		if c.Envelope.OrderingKey == "" {

@@ -18,8 +18,8 @@ type Stats struct {
 	// Pending is the number of pending, scheduled and retrying rows. Leased is the number of
 	// running rows. Dead is the number of dead rows.
 	Pending, Leased, Dead int64
-	// OldestAge is how long the oldest unclaimed row has been due, or 0 if no such row is due. Of
-	// the rows with an ordering key, only the first [StatsLimit] are considered.
+	// OldestAge is how long the oldest unclaimed row has been due, or 0 if no such row is due.
+	// Without the indexes of migration 5, only [StatsLimit] rows with an ordering key are considered.
 	OldestAge time.Duration
 }
 

@@ -55,8 +55,8 @@ WHERE ctid = ANY (ARRAY(
     SELECT ctid FROM inbox_schema_attempts
     WHERE ctid = ANY (ARRAY(
         SELECT old.ctid FROM json_to_recordset($2::text::json) AS g(name text, id text), LATERAL (
-            SELECT a.ctid FROM inbox_schema_attempts AS a WHERE a.box = $1::text AND a.name = g.name AND a.message_id = g.id
-            ORDER BY a.failed_at DESC OFFSET $3::int) AS old))
+            SELECT a.ctid FROM inbox_schema_attempts AS a WHERE a.box = $1::text AND a.name = g.name AND a.message_id BETWEEN g.id AND g.id
+            ORDER BY a.message_id DESC, a.failed_at DESC OFFSET $3::int) AS old))
     FOR UPDATE SKIP LOCKED));
 
 -- Returns the attempt number, time and error of a message's entries, newest first.
@@ -64,7 +64,7 @@ WHERE ctid = ANY (ARRAY(
 -- Arguments: $1 box, $2 name, $3 message ID, $4 maximum number of entries.
 -- name: read
 SELECT attempt, (extract(epoch FROM failed_at) * 1000000)::bigint, error_text FROM inbox_schema_attempts
-WHERE box = $1::text AND name = $2::text AND message_id = $3::text ORDER BY failed_at DESC LIMIT $4::int;
+WHERE box = $1::text AND name = $2::text AND message_id BETWEEN $3::text AND $3::text ORDER BY message_id DESC, failed_at DESC LIMIT $4::int;
 
 -- Deletes old entries. Locked entries are skipped.
 --

@@ -37,9 +37,9 @@ SELECT (SELECT json_agg(message_id)::text FROM staged),
 -- name: find_batch
 SELECT g.n, (
     SELECT found.state::text FROM (
-        SELECT state FROM inbox_messages WHERE consumer = $1 AND message_id = g.id
+        SELECT state FROM {row_by_id m.consumer = $1 AND m.message_id BETWEEN g.id AND g.id}
         UNION ALL
-        SELECT state FROM inbox_messages WHERE consumer = $1 AND tenant_id = g.tenant AND idempotency_key = g.key
+        SELECT state FROM {row_by_key m.consumer = $1 AND m.tenant_id = g.tenant AND m.idempotency_key BETWEEN g.key AND g.key}
     ) AS found
     ORDER BY found.state = 'l'
     LIMIT 1)
@@ -54,9 +54,9 @@ FROM json_to_recordset($2::text::json) AS g(n bigint, id text, tenant text, key 
 SELECT g.n, found.state::text, found.message_id
 FROM json_to_recordset($2::text::json) AS g(n bigint, id text, tenant text, key text) CROSS JOIN LATERAL (
     SELECT f.state, f.message_id FROM (
-        SELECT state, message_id FROM inbox_messages WHERE consumer = $1 AND message_id = g.id
+        SELECT state, message_id FROM {row_by_id m.consumer = $1 AND m.message_id BETWEEN g.id AND g.id}
         UNION ALL
-        SELECT state, message_id FROM inbox_messages WHERE consumer = $1 AND tenant_id = g.tenant AND idempotency_key = g.key
+        SELECT state, message_id FROM {row_by_key m.consumer = $1 AND m.tenant_id = g.tenant AND m.idempotency_key BETWEEN g.key AND g.key}
     ) AS f
     ORDER BY f.state = 'l'
     LIMIT 1) AS found;

@@ -7,12 +7,6 @@
 --
 -- Times are passed as microseconds since 1970.
 
--- The consumer names that the query {1} returns, as the table k. The planner estimates an array at
--- 10 rows and an unknown LIMIT at a tenth of that, so it counts the cost of one consumer. A higher
--- estimate would trigger JIT compilation, which takes longer than the statement.
--- part: names
-(SELECT * FROM unnest(ARRAY({1})) AS n(consumer) WHERE consumer IS NOT NULL LIMIT (SELECT NULL::int)) AS k
-
 -- Counts the messages in each queue of inbox_stored for the console. One statement covers all
 -- queues, because the console polls it. Each count examines at most $1 rows.
 --
@@ -27,18 +21,9 @@
 -- Each count has an ORDER BY, which makes the planner use the index. With only a LIMIT, it expects
 -- to find enough rows early in a sequential scan, and may then read the whole table for each queue.
 -- name: inbox_overview
-WITH RECURSIVE storing(consumer) AS (
-    SELECT min(consumer) FROM inbox_stored
-    UNION ALL
-    SELECT (SELECT min(o.consumer) FROM inbox_stored AS o WHERE o.consumer > k.consumer) FROM storing AS k WHERE k.consumer IS NOT NULL
-), taking(consumer) AS (
-    SELECT min(consumer) FROM inbox_messages
-    UNION ALL
-    SELECT (SELECT min(m.consumer) FROM inbox_messages AS m WHERE m.consumer > k.consumer) FROM taking AS k WHERE k.consumer IS NOT NULL
-)
 SELECT k.consumer, free.due + keyed.due, free.later + keyed.later, free.leased + keyed.leased,
        (extract(epoch FROM greatest(least(free.since, keyed.since), '0001-01-01')) * 1000000)::bigint, keyed.looked >= $1::int
-FROM {names SELECT consumer FROM storing UNION SELECT consumer FROM taking}
+FROM ({consumers_of inbox_stored} UNION {consumers_of inbox_messages}) AS k
 CROSS JOIN LATERAL (
     SELECT (SELECT count(*) FROM (SELECT FROM inbox_stored AS o WHERE o.consumer = k.consumer AND o.state = 'accepted' AND o.ordering_key IS NULL
                                     AND o.due_at <= now() ORDER BY o.due_at, o.seq LIMIT $1::int) AS c) AS due,
@@ -78,12 +63,7 @@ SELECT (SELECT count(*) FROM (SELECT FROM outbox_messages WHERE state = 'pending
 -- inbox_failures. Per consumer, it examines up to $1 messages with an ordering key and up to $1
 -- without.
 -- name: inbox_delayed
-WITH RECURSIVE storing(consumer) AS (
-    SELECT min(consumer) FROM inbox_stored
-    UNION ALL
-    SELECT (SELECT min(o.consumer) FROM inbox_stored AS o WHERE o.consumer > k.consumer) FROM storing AS k WHERE k.consumer IS NOT NULL
-)
-SELECT k.consumer, n.* FROM {names SELECT consumer FROM storing} CROSS JOIN LATERAL (
+SELECT k.consumer, n.* FROM {consumers_of inbox_stored} AS k CROSS JOIN LATERAL (
     SELECT count(*) FILTER (WHERE rejections = 0), count(*) FILTER (WHERE rejections > 0),
            count(*) FILTER (WHERE rejections > 0 AND NOT EXISTS (
                SELECT FROM inbox_failures AS f WHERE f.consumer = k.consumer AND f.message_id = c.message_id OFFSET 0)) FROM (
@@ -144,12 +124,8 @@ ORDER BY at DESC, seq DESC;
 -- are not yet due and false for due messages, $6 and $7 cursor (time and sequence number), $8 scan
 -- limit, $9 name suffix of retry queues, or '' to skip them.
 -- name: inbox_open
-WITH RECURSIVE storing(consumer) AS (
-    SELECT min(consumer) FROM inbox_stored
-    UNION ALL
-    SELECT (SELECT min(o.consumer) FROM inbox_stored AS o WHERE o.consumer > k.consumer) FROM storing AS k WHERE k.consumer IS NOT NULL
-), looked AS MATERIALIZED (
-    SELECT o.* FROM {names SELECT consumer FROM storing} CROSS JOIN LATERAL (
+WITH looked AS MATERIALIZED (
+    SELECT o.* FROM {consumers_of inbox_stored} AS k CROSS JOIN LATERAL (
         (SELECT s.seq, s.consumer, s.topic, s.message_id, s.state, s.rejections, s.last_error, s.due_at, s.lease_until FROM inbox_stored AS s
          WHERE s.consumer = k.consumer AND $1::text = 'accepted' AND s.state = 'accepted' AND s.ordering_key IS NULL
            AND (s.due_at, s.seq) > (greatest('epoch'::timestamptz + $6::bigint * interval '1 microsecond', CASE WHEN $5::boolean THEN now() END), $7::bigint)
@@ -201,7 +177,7 @@ FROM looked AS f LEFT JOIN LATERAL (
     SELECT s.seq, (extract(epoch FROM least(greatest(s.due_at, '0001-01-01'), '9999-12-31 23:59:59.999999')) * 1000000)::bigint AS due FROM inbox_stored AS s
     WHERE s.consumer IN (f.consumer, {retry_queue f.consumer}) AND s.message_id = f.message_id AND s.state = 'accepted' ORDER BY s.consumer LIMIT 1) AS o ON true
 WHERE ($1::text = '' OR f.consumer = $1::text) AND ($2::text = '' OR f.topic = $2::text) AND ($3::text = '' OR strpos(f.last_error, $3::text) > 0)
-  AND NOT EXISTS (SELECT FROM inbox_messages AS m WHERE m.consumer = f.consumer AND m.message_id = f.message_id AND m.state = 'p' OFFSET 0)
+  AND NOT EXISTS (SELECT FROM inbox_messages AS m WHERE m.consumer = f.consumer AND m.message_id = f.message_id AND (m.state = 'p') IS TRUE OFFSET 0)
 UNION ALL
 (SELECT 0, consumer, '', message_id, '', 0, '', (extract(epoch FROM last_failed_at) * 1000000)::bigint, NULL
  FROM looked ORDER BY last_failed_at DESC, consumer DESC, message_id DESC LIMIT 1 OFFSET $8::int - 1)
@@ -290,10 +266,10 @@ FROM outbox_messages AS o WHERE o.seq = $1::bigint;
 
 -- Returns the highest sequence number in inbox_stored, or 0 if the table is empty.
 -- name: inbox_last
-SELECT coalesce(max(seq), 0) FROM inbox_stored;
+SELECT coalesce((SELECT seq FROM inbox_stored ORDER BY seq DESC LIMIT 1), 0);
 
 -- name: outbox_last
-SELECT coalesce(max(seq), 0) FROM outbox_messages;
+SELECT coalesce((SELECT seq FROM outbox_messages ORDER BY seq DESC LIMIT 1), 0);
 
 -- part: preview_fits
 (octet_length(o.payload) <= $3::int AND (NOT $4::boolean OR octet_length(o.metadata) <= $3::int))

@@ -23,19 +23,19 @@ SELECT ({readable inbox_stored_marks} OR NOT {readable inbox_stored})
 -- $1 is a JSON array of sequence numbers.
 -- name: inbox_marks
 SELECT m.seq, '', '', {marked}
-FROM inbox_stored_marks AS m JOIN inbox_stored AS o ON o.seq = m.seq
-WHERE {own_marks inbox_stored} AND m.seq = ANY (ARRAY(SELECT json_array_elements_text($1::text::json)::bigint));
+FROM inbox_stored AS o, LATERAL (SELECT * FROM inbox_stored_marks WHERE seq = o.seq OFFSET 0) AS m
+WHERE {own_marks inbox_stored} AND o.seq = ANY (ARRAY(SELECT json_array_elements_text($1::text::json)::bigint));
 
 -- name: outbox_marks
 SELECT m.seq, '', '', {marked}
-FROM outbox_messages_marks AS m JOIN outbox_messages AS o ON o.seq = m.seq
-WHERE {own_marks outbox_messages} AND m.seq = ANY (ARRAY(SELECT json_array_elements_text($1::text::json)::bigint));
+FROM outbox_messages AS o, LATERAL (SELECT * FROM outbox_messages_marks WHERE seq = o.seq OFFSET 0) AS m
+WHERE {own_marks outbox_messages} AND o.seq = ANY (ARRAY(SELECT json_array_elements_text($1::text::json)::bigint));
 
 -- Looks up rows of inbox_messages. $1 is a JSON array of objects with the fields consumer and id.
 -- The stored message can be in the consumer's main queue or in its retry queue.
 -- name: handled_marks
 SELECT 0::bigint, g.consumer, g.id, found.*
 FROM json_to_recordset($1::text::json) AS g(consumer text, id text) CROSS JOIN LATERAL (
-    SELECT {marked} FROM inbox_stored AS o JOIN inbox_stored_marks AS m ON m.seq = o.seq
+    SELECT {marked} FROM inbox_stored AS o, LATERAL (SELECT * FROM inbox_stored_marks WHERE seq = o.seq OFFSET 0) AS m
     WHERE o.consumer IN (g.consumer, {retry_queue g.consumer}) AND o.message_id = g.id OFFSET 0) AS found
 WHERE {own_marks inbox_stored};

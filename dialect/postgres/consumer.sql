@@ -35,10 +35,10 @@ FROM (SELECT message_id, state, recorded_at FROM inbox_messages WHERE consumer =
 --   $6  idempotency key or NULL
 -- name: find_former
 SELECT 1 FROM (
-    SELECT state, recorded_at FROM inbox_messages WHERE consumer = $3::text AND message_id = $4::text
+    SELECT state, recorded_at FROM {row_by_id m.consumer = $3::text AND m.message_id BETWEEN $4::text AND $4::text}
     UNION ALL
-    SELECT state, recorded_at FROM inbox_messages WHERE consumer = $3::text AND tenant_id = $5::text AND idempotency_key = $6::text
+    SELECT state, recorded_at FROM {row_by_key m.consumer = $3::text AND m.tenant_id = $5::text AND m.idempotency_key BETWEEN $6::text AND $6::text}
 ) AS m
 WHERE m.state IN ('p', 'a')
-  AND m.recorded_at < (SELECT n.recorded_at FROM inbox_messages AS n WHERE n.consumer = $1::text AND n.message_id = $2::text)
+  AND m.recorded_at < (SELECT recorded_at FROM {row_by_id m.consumer = $1::text AND m.message_id BETWEEN $2::text AND $2::text})
 LIMIT 1;

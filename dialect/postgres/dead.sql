@@ -40,7 +40,7 @@ DELETE FROM inbox_failures WHERE consumer = $1 AND message_id = $2 AND attempts 
 --
 -- Arguments: $1 consumer, $2 message ID.
 -- name: failure_count
-SELECT attempts FROM inbox_failures WHERE consumer = $1 AND message_id = $2;
+SELECT attempts FROM inbox_failures, {by_index} WHERE consumer = $1 AND message_id BETWEEN $2 AND $2 ORDER BY message_id LIMIT 1;
 
 -- Deletes a message's failure record.
 --
@@ -59,15 +59,25 @@ DELETE FROM inbox_failures WHERE consumer = $1 AND message_id = $2;
 --   $3  substring of the last error, or '' for any
 --   $4  minimum time since the last failure, in microseconds
 --   $5  maximum number of rows to return
+--
+-- The records are read by age, unless the consumer has few.
 -- name: failures
+WITH few AS MATERIALIZED (
+    SELECT * FROM inbox_failures WHERE $1::text <> '' AND consumer = $1::text ORDER BY message_id LIMIT 1000
+)
 SELECT f.consumer, f.message_id, f.topic, f.attempts, f.last_error,
        (extract(epoch FROM f.first_failed_at) * 1000000)::bigint, (extract(epoch FROM f.last_failed_at) * 1000000)::bigint
-FROM inbox_failures AS f
-WHERE ($1::text = '' OR f.consumer = $1::text) AND ($2::text = '' OR f.topic = $2::text)
+FROM (SELECT * FROM few AS f WHERE (SELECT count(*) FROM few) < 1000 AND {failing}
+      UNION ALL
+      (SELECT * FROM inbox_failures AS f WHERE ($1::text = '' OR (SELECT count(*) FROM few) = 1000) AND {failing}
+       ORDER BY f.last_failed_at DESC, f.attempts DESC LIMIT $5::int)) AS f
+ORDER BY f.last_failed_at DESC, f.attempts DESC LIMIT $5::int;
+
+-- part: failing
+($1::text = '' OR f.consumer = $1::text) AND ($2::text = '' OR f.topic = $2::text)
   AND ($3::text = '' OR strpos(f.last_error, $3::text) > 0)
   AND f.last_failed_at <= now() - $4::bigint * interval '1 microsecond'
-  AND NOT EXISTS (SELECT FROM inbox_messages AS m WHERE m.consumer = f.consumer AND m.message_id = f.message_id AND m.state = 'p' OFFSET 0)
-ORDER BY f.last_failed_at DESC, f.attempts DESC LIMIT $5::int;
+  AND NOT EXISTS (SELECT FROM inbox_messages AS m WHERE m.consumer = f.consumer AND m.message_id = f.message_id AND (m.state = 'p') IS TRUE OFFSET 0)
 
 -- Deletes the failure records and dead copies of messages whose inbox rows were just purged. These
 -- messages were processed after they had failed. Without the inbox row, a dead copy would be listed
@@ -134,17 +144,8 @@ SET state = 'dead', topic = excluded.topic, payload = excluded.payload, metadata
 
 -- Returns the distinct values of the consumer column of inbox_stored in ascending order, including
 -- the names of retry queues.
---
--- The query skips from one consumer to the next in the index, so its cost does not depend on the
--- number of messages.
 -- name: consumers
-WITH RECURSIVE known(consumer) AS (
-    SELECT min(consumer) FROM inbox_stored
-    UNION ALL
-    SELECT (SELECT min(o.consumer) FROM inbox_stored AS o WHERE o.consumer > known.consumer)
-    FROM known WHERE known.consumer IS NOT NULL
-)
-SELECT consumer FROM known WHERE consumer IS NOT NULL;
+SELECT consumer FROM {consumers_of inbox_stored} AS k;
 
 -- Returns one page of dead messages in sequence order. A dead message is omitted if it has a row in
 -- inbox_messages, which means that a later delivery of it was processed, was accepted or is being
@@ -162,18 +163,34 @@ SELECT consumer FROM known WHERE consumer IS NOT NULL;
 --   $5  sequence number after which the page starts
 --   $6  maximum number of rows to return
 --   $7  whether to return payloads
+-- name: list_dead_indexed
+{dead_page SELECT d.seq FROM (SELECT $1::text AS consumer WHERE $1::text <> ''
+                              UNION ALL
+                              SELECT consumer FROM {consumers_of inbox_stored AS o WHERE {failed o}} AS k WHERE $1::text = '') AS k
+    CROSS JOIN LATERAL (
+        SELECT o.seq FROM inbox_stored AS o
+        WHERE o.consumer = k.consumer AND {failed o} AND (o.state, o.seq) > ('dead', $5::bigint) AND o.state <= 'dead' AND {dead_fits}
+        ORDER BY o.state, o.seq LIMIT $6::int) AS d};
+
 -- name: list_dead
+{dead_page SELECT seq FROM inbox_stored AS o WHERE o.state = 'dead' AND {dead_fits} ORDER BY o.finished_at, o.seq};
+
+-- The first rows of those that the query {1} selects.
+-- part: dead_page
 SELECT o.seq, o.consumer, o.topic, o.message_id, o.tenant_id, o.idempotency_key, o.ordering_key,
        CASE WHEN $7::boolean THEN o.payload END, o.metadata, o.content_type, o.source,
        (extract(epoch FROM CASE WHEN isfinite(o.occurred_at) THEN least(o.occurred_at, '9999-12-31') END) * 1000000)::bigint,
        o.rejections, o.last_error, (extract(epoch FROM o.finished_at) * 1000000)::bigint
 FROM inbox_stored AS o
-WHERE o.state = 'dead' AND o.seq > $5::bigint
+WHERE o.seq = ANY (ARRAY(SELECT seq FROM ({1} OFFSET 0) AS found ORDER BY seq LIMIT $6::int))
+ORDER BY o.seq
+
+-- part: dead_fits
+(o.seq > $5::bigint
   AND ($1::text = '' OR o.consumer = $1::text) AND ($2::text = '' OR o.topic = $2::text)
   AND ($3::text = '' OR strpos(o.last_error, $3::text) > 0)
   AND o.finished_at <= now() - $4::bigint * interval '1 microsecond'
-  AND NOT EXISTS (SELECT FROM inbox_messages AS m WHERE m.consumer = o.consumer AND m.message_id = o.message_id)
-ORDER BY o.seq LIMIT $6::int;
+  AND NOT EXISTS (SELECT FROM inbox_messages AS m WHERE m.consumer = o.consumer AND m.message_id = o.message_id OFFSET 0)) IS TRUE
 
 -- Inserts inbox rows in state 'a' (accepted) for dead messages, as the first step of a replay.
 -- Other deliveries of these messages then count as duplicates. A message whose ID or idempotency
@@ -189,7 +206,7 @@ WITH bound AS MATERIALIZED (
                     0.75 * extract(epoch FROM current_setting('statement_timeout')::interval)) * 1000)::int || 'ms' END, true)
 ), dead AS MATERIALIZED (
     SELECT o.consumer, o.message_id, o.tenant_id, o.idempotency_key FROM inbox_stored AS o, bound
-    WHERE o.seq = ANY (ARRAY(SELECT r::text::bigint FROM json_array_elements($1::text::json) AS r)) AND o.state = 'dead'
+    WHERE o.seq = ANY (ARRAY(SELECT r::text::bigint FROM json_array_elements($1::text::json) AS r)) AND (o.state = 'dead') IS TRUE
     ORDER BY o.seq FOR UPDATE OF o
 )
 INSERT INTO inbox_messages (state, consumer, message_id, tenant_id, idempotency_key)
@@ -203,10 +220,16 @@ ON CONFLICT DO NOTHING;
 --
 -- Arguments: $1 JSON array of sequence numbers.
 -- name: replay_failures
-DELETE FROM inbox_failures AS f USING inbox_stored AS o, inbox_messages AS m
-WHERE o.seq = ANY (ARRAY(SELECT r::text::bigint FROM json_array_elements($1::text::json) AS r)) AND o.state = 'dead'
-  AND m.consumer = o.consumer AND m.message_id = o.message_id AND m.state = 'a'
-  AND f.consumer = o.consumer AND f.message_id = o.message_id;
+WITH g AS MATERIALIZED (SELECT o.consumer, o.message_id FROM {replayed})
+DELETE FROM inbox_failures AS f
+WHERE f.consumer = ANY (ARRAY(SELECT DISTINCT consumer FROM g)) AND f.message_id = ANY (ARRAY(SELECT message_id FROM g))
+  AND ((f.consumer, f.message_id) IN (SELECT * FROM g)) IS TRUE;
+
+-- The given dead rows o that have an inbox row in state 'a'.
+-- part: replayed
+inbox_stored AS o
+WHERE o.seq = ANY (ARRAY(SELECT r::text::bigint FROM json_array_elements($1::text::json) AS r)) AND (o.state = 'dead') IS TRUE
+  AND EXISTS (SELECT FROM inbox_messages AS m WHERE m.consumer = o.consumer AND m.message_id = o.message_id AND m.state = 'a' OFFSET 0)
 
 -- Makes dead messages pending again and returns the consumer of each. It runs after replay_ledger,
 -- which inserts an inbox row in state 'a' (accepted) for each message that is not a duplicate. A
@@ -221,10 +244,7 @@ WHERE o.seq = ANY (ARRAY(SELECT r::text::bigint FROM json_array_elements($1::tex
 -- name: replay
 WITH numbered AS MATERIALIZED (
     SELECT d.part, d.place, nextval((SELECT pg_get_serial_sequence('inbox_stored', 'seq'))::regclass) AS number
-    FROM (SELECT o.tableoid AS part, o.ctid AS place FROM inbox_stored AS o
-          JOIN inbox_messages AS m ON m.consumer = o.consumer AND m.message_id = o.message_id AND m.state = 'a'
-          WHERE o.seq = ANY (ARRAY(SELECT r::text::bigint FROM json_array_elements($1::text::json) AS r)) AND o.state = 'dead'
-          ORDER BY o.seq) AS d
+    FROM (SELECT o.tableoid AS part, o.ctid AS place FROM {replayed} ORDER BY o.seq) AS d
 )
 UPDATE inbox_stored AS o
 SET seq = n.number, state = 'accepted', due_at = now(), attempt = 0, rejections = 0, finished_at = NULL
@@ -237,5 +257,5 @@ RETURNING o.consumer;
 -- Arguments: $1 JSON array of sequence numbers.
 -- name: discard_dead
 DELETE FROM inbox_stored AS o
-WHERE o.seq = ANY (ARRAY(SELECT r::text::bigint FROM json_array_elements($1::text::json) AS r)) AND o.state = 'dead'
+WHERE o.seq = ANY (ARRAY(SELECT r::text::bigint FROM json_array_elements($1::text::json) AS r)) AND (o.state = 'dead') IS TRUE
 RETURNING o.consumer;

@@ -10,7 +10,7 @@
 --
 -- Arguments: $1 sequence number.
 -- name: hold_dead
-UPDATE inbox_stored SET attempt = attempt WHERE seq = $1::bigint AND state = 'dead';
+UPDATE inbox_stored SET attempt = attempt WHERE seq = $1::bigint AND (state = 'dead') IS TRUE;
 
 -- Saves a copy of an inbox message before it is edited, under its consumer name plus a numbered
 -- suffix such as " (as it was 1)". It inserts nothing if an earlier edit has used that suffix, and
@@ -26,7 +26,7 @@ INSERT INTO inbox_stored (consumer, topic, message_id, tenant_id, idempotency_ke
 SELECT o.consumer || $2::text, o.topic, o.message_id, o.tenant_id, o.idempotency_key, o.ordering_key, o.payload, o.metadata, o.content_type, o.source, o.occurred_at,
        o.rejections, $3::text || o.last_error, 'processed', now(), now() + interval '30 days'
 FROM inbox_stored AS o
-WHERE o.seq = $1::bigint AND NOT EXISTS (SELECT FROM inbox_stored AS k WHERE k.consumer = o.consumer || $2::text AND k.message_id = o.message_id);
+WHERE o.seq = $1::bigint AND NOT EXISTS (SELECT FROM inbox_stored AS k WHERE k.consumer = o.consumer || $2::text AND k.message_id = o.message_id OFFSET 0);
 
 -- Replaces the payload, the metadata or both of a dead inbox message.
 --
@@ -35,7 +35,7 @@ WHERE o.seq = $1::bigint AND NOT EXISTS (SELECT FROM inbox_stored AS k WHERE k.c
 --   $2  new payload, or NULL to keep it
 --   $3  new metadata, or NULL to keep it
 -- name: edit
-UPDATE inbox_stored SET payload = coalesce($2::bytea, payload), metadata = coalesce($3::text, metadata) WHERE seq = $1::bigint AND state = 'dead';
+UPDATE inbox_stored SET payload = coalesce($2::bytea, payload), metadata = coalesce($3::text, metadata) WHERE seq = $1::bigint AND (state = 'dead') IS TRUE;
 
 -- Returns the copy of a dead inbox message that the keep_as_was statement saved before an edit. The
 -- columns are those of list_dead in dead.sql, except that the last is the time of the edit, which
@@ -48,13 +48,13 @@ UPDATE inbox_stored SET payload = coalesce($2::bytea, payload), metadata = coale
 SELECT o.seq, o.consumer, o.topic, o.message_id, o.tenant_id, o.idempotency_key, o.ordering_key, o.payload, o.metadata, o.content_type, o.source,
        (extract(epoch FROM CASE WHEN isfinite(o.occurred_at) THEN least(o.occurred_at, '9999-12-31') END) * 1000000)::bigint,
        o.rejections, o.last_error, (extract(epoch FROM o.due_at) * 1000000)::bigint
-FROM inbox_stored AS o WHERE o.seq = $1::bigint AND o.state = 'processed' AND strpos(o.consumer, $2::text) > 0;
+FROM inbox_stored AS o WHERE o.seq = $1::bigint AND (o.state = 'processed') IS TRUE AND strpos(o.consumer, $2::text) > 0;
 
 -- Locks a dead outbox message for editing. It affects no row if the message is not dead.
 --
 -- Arguments: $1 sequence number.
 -- name: hold_dead_staged
-UPDATE outbox_messages SET attempt = attempt WHERE seq = $1::bigint AND state = 'dead';
+UPDATE outbox_messages SET attempt = attempt WHERE seq = $1::bigint AND (state = 'dead') IS TRUE;
 
 -- Saves a copy of an outbox message before it is edited, under its topic plus a numbered suffix
 -- such as " (as it was 1)". It inserts nothing if an earlier edit has used that suffix, and the
@@ -71,7 +71,7 @@ INSERT INTO outbox_messages (topic, message_id, tenant_id, ordering_key, payload
 SELECT o.topic || $2::text, o.message_id, o.tenant_id, o.ordering_key, o.payload, o.metadata, o.content_type, o.source, o.occurred_at,
        o.rejections, $3::text || o.last_error, 'forwarded', now(), now() + interval '30 days'
 FROM outbox_messages AS o
-WHERE o.seq = $1::bigint AND NOT EXISTS (SELECT FROM outbox_messages AS k WHERE k.topic = o.topic || $2::text AND k.message_id = o.message_id);
+WHERE o.seq = $1::bigint AND NOT EXISTS (SELECT FROM outbox_messages AS k WHERE k.topic = o.topic || $2::text AND k.message_id = o.message_id OFFSET 0);
 
 -- Replaces the payload, the metadata or both of a dead outbox message.
 --
@@ -80,4 +80,4 @@ WHERE o.seq = $1::bigint AND NOT EXISTS (SELECT FROM outbox_messages AS k WHERE 
 --   $2  new payload, or NULL to keep it
 --   $3  new metadata, or NULL to keep it
 -- name: edit_staged
-UPDATE outbox_messages SET payload = coalesce($2::bytea, payload), metadata = coalesce($3::text, metadata) WHERE seq = $1::bigint AND state = 'dead';
+UPDATE outbox_messages SET payload = coalesce($2::bytea, payload), metadata = coalesce($3::text, metadata) WHERE seq = $1::bigint AND (state = 'dead') IS TRUE;

@@ -2,6 +2,12 @@
 -- subscriber) as processed or dead, for PostgreSQL. The lease token (the receipt column) acts as a
 -- fencing token: a process that has lost its lease cannot change the message.
 
+-- name: before_fence
+{while_small 48, ARRAY['inbox_messages', 'inbox_stored']};
+
+-- name: before_fence_one
+{while_small 10, ARRAY['inbox_messages', 'inbox_stored']};
+
 -- Marks accepted messages as processed, if their lease tokens are still current. It updates both
 -- inbox_stored and inbox_messages. Returns one text value per marked message: its sequence number,
 -- a space, and the schemas in search_path (see begin in inbox.sql).
@@ -40,10 +46,9 @@ WITH handled AS (
     WHERE seq = $1::bigint AND receipt = $2::text AND state = 'leased'
     RETURNING seq, consumer, message_id
 ), settled AS (
-    UPDATE inbox_messages AS m
+    UPDATE inbox_messages
     SET state = 'p', recorded_at = now()
-    FROM handled AS h
-    WHERE m.consumer = h.consumer AND m.message_id = h.message_id AND m.state = 'a'
+    WHERE consumer = (SELECT consumer FROM handled) AND message_id = (SELECT message_id FROM handled) AND state = 'a'
 )
 SELECT concat_ws(' ', seq, current_schemas(false)::text) FROM handled;
 
@@ -59,8 +64,8 @@ WITH buried AS (
     WHERE seq = $1::bigint AND receipt = $2::text AND state = 'leased'
     RETURNING seq, consumer, message_id
 ), forgotten AS (
-    DELETE FROM inbox_messages AS m USING buried AS b
-    WHERE m.consumer = b.consumer AND m.message_id = b.message_id AND m.state = 'a'
+    DELETE FROM inbox_messages
+    WHERE consumer = (SELECT consumer FROM buried) AND message_id = (SELECT message_id FROM buried) AND state = 'a'
 )
 SELECT seq FROM buried;
 

@@ -13,33 +13,23 @@
 --
 -- Arguments: $1 message ID.
 -- name: find_message
-WITH RECURSIVE taking(consumer) AS (
-    SELECT min(consumer) FROM inbox_messages
-    UNION ALL
-    SELECT (SELECT min(m.consumer) FROM inbox_messages AS m WHERE m.consumer > k.consumer) FROM taking AS k WHERE k.consumer IS NOT NULL
-), storing(consumer) AS (
-    SELECT min(consumer) FROM inbox_stored
-    UNION ALL
-    SELECT (SELECT min(o.consumer) FROM inbox_stored AS o WHERE o.consumer > k.consumer) FROM storing AS k WHERE k.consumer IS NOT NULL
-), failing(consumer) AS (
-    SELECT min(consumer) FROM inbox_failures
-    UNION ALL
-    SELECT (SELECT min(f.consumer) FROM inbox_failures AS f WHERE f.consumer > k.consumer) FROM failing AS k WHERE k.consumer IS NOT NULL
-)
 SELECT 'taken', m.consumer, m.state::text, 0::bigint, '', m.tenant_id, coalesce(m.idempotency_key, ''), 0, '',
        (extract(epoch FROM m.recorded_at) * 1000000)::bigint, NULL::bigint, (extract(epoch FROM m.lease_until) * 1000000)::bigint,
        (extract(epoch FROM now()) * 1000000)::bigint
-FROM taking AS k JOIN inbox_messages AS m ON m.consumer = k.consumer AND m.message_id = $1::text
+FROM {consumers_of inbox_messages} AS k CROSS JOIN LATERAL (
+    SELECT * FROM inbox_messages WHERE consumer = k.consumer AND message_id = $1::text OFFSET 0) AS m
 UNION ALL
 SELECT 'stored', o.consumer, o.state, o.seq, o.topic, o.tenant_id, coalesce(o.idempotency_key, ''), o.rejections, coalesce(o.last_error, ''),
        (extract(epoch FROM least(greatest(o.due_at, '0001-01-01'), '9999-12-31')) * 1000000)::bigint,
        (extract(epoch FROM o.finished_at) * 1000000)::bigint, (extract(epoch FROM o.lease_until) * 1000000)::bigint,
        (extract(epoch FROM now()) * 1000000)::bigint
-FROM storing AS k JOIN inbox_stored AS o ON o.consumer = k.consumer AND o.message_id = $1::text
+FROM {consumers_of inbox_stored} AS k CROSS JOIN LATERAL (
+    SELECT * FROM inbox_stored WHERE consumer = k.consumer AND message_id = $1::text OFFSET 0) AS o
 UNION ALL
 SELECT 'failed', f.consumer, '', 0::bigint, f.topic, '', '', f.attempts, f.last_error,
        (extract(epoch FROM f.last_failed_at) * 1000000)::bigint, NULL::bigint, NULL::bigint, (extract(epoch FROM now()) * 1000000)::bigint
-FROM failing AS k JOIN inbox_failures AS f ON f.consumer = k.consumer AND f.message_id = $1::text
+FROM {consumers_of inbox_failures} AS k CROSS JOIN LATERAL (
+    SELECT * FROM inbox_failures WHERE consumer = k.consumer AND message_id = $1::text OFFSET 0) AS f
 ORDER BY 2, 4;
 
 -- Returns the consumer and message ID of each inbox row that has the given tenant and idempotency
@@ -47,13 +37,8 @@ ORDER BY 2, 4;
 --
 -- Arguments: $1 tenant, $2 idempotency key.
 -- name: find_holder
-WITH RECURSIVE taking(consumer) AS (
-    SELECT min(consumer) FROM inbox_messages
-    UNION ALL
-    SELECT (SELECT min(m.consumer) FROM inbox_messages AS m WHERE m.consumer > k.consumer) FROM taking AS k WHERE k.consumer IS NOT NULL
-)
-SELECT m.consumer, m.message_id
-FROM taking AS k JOIN inbox_messages AS m ON m.consumer = k.consumer AND m.tenant_id = $1::text AND m.idempotency_key = $2::text
+SELECT k.consumer, found.message_id
+FROM {consumers_of inbox_messages} AS k CROSS JOIN LATERAL (SELECT * FROM {row_by_key m.consumer = k.consumer AND m.tenant_id = $1::text AND m.idempotency_key BETWEEN $2::text AND $2::text}) AS found
 ORDER BY 1;
 
 -- part: keys_in_queue
@@ -68,20 +53,22 @@ SELECT seq, consumer, message_id, tenant_id, idempotency_key FROM inbox_stored W
 --   $3  number of rows to examine
 --   $4  suffix of retry queue names
 --
--- inbox_stored has no index on the idempotency key. The search is limited to the $3 most recent
--- dead messages and $3 rows of the retry queues.
---
--- A retry queue is read in the order of its three partial indexes. A single condition would match
--- none of them, and the planner would scan the table.
+-- The search is limited to $3 rows with the key.
+-- name: find_former_holder_indexed
+SELECT consumer, message_id FROM (
+    SELECT o.* FROM unnest(ARRAY[false, true]) AS c(copy) CROSS JOIN LATERAL (
+        SELECT * FROM inbox_stored AS o
+        WHERE {failed o} AND {other_id o} = c.copy AND o.idempotency_key BETWEEN $2::text AND $2::text ORDER BY o.idempotency_key LIMIT $3::int) AS o) AS o
+WHERE tenant_id = $1::text AND (state = 'dead' OR right(consumer, length($4::text)) = $4::text AND finished_at IS NULL)
+ORDER BY seq LIMIT 100;
+
+-- Without an index on the idempotency key, the search is limited to the $3 most recent dead messages
+-- and $3 rows of the retry queues. A retry queue is read in the order of its three partial indexes.
 -- name: find_former_holder
-WITH RECURSIVE storing(consumer) AS (
-    SELECT min(consumer) FROM inbox_stored
-    UNION ALL
-    SELECT (SELECT min(o.consumer) FROM inbox_stored AS o WHERE o.consumer > k.consumer) FROM storing AS k WHERE k.consumer IS NOT NULL
-), dead AS MATERIALIZED (
+WITH dead AS MATERIALIZED (
     SELECT seq, consumer, message_id, tenant_id, idempotency_key FROM inbox_stored WHERE state = 'dead' ORDER BY finished_at DESC, seq DESC LIMIT $3::int
 ), waiting AS MATERIALIZED (
-    SELECT o.* FROM (SELECT * FROM storing WHERE right(consumer, length($4::text)) = $4::text OFFSET 0) AS k CROSS JOIN LATERAL (
+    SELECT o.* FROM (SELECT * FROM {consumers_of inbox_stored} AS k WHERE right(consumer, length($4::text)) = $4::text OFFSET 0) AS k CROSS JOIN LATERAL (
         ({keys_in_queue} AND state = 'leased' AND ordering_key IS NULL ORDER BY lease_until, seq LIMIT $3::int)
         UNION ALL
         ({keys_in_queue} AND state = 'accepted' AND ordering_key IS NULL ORDER BY due_at, seq LIMIT $3::int)
@@ -100,16 +87,12 @@ ORDER BY seq LIMIT 100;
 --
 -- Arguments: $1 message ID.
 -- name: find_staged
-WITH RECURSIVE sending(topic) AS (
-    SELECT min(topic) FROM outbox_messages
-    UNION ALL
-    SELECT (SELECT min(o.topic) FROM outbox_messages AS o WHERE o.topic > k.topic) FROM sending AS k WHERE k.topic IS NOT NULL
-)
 SELECT o.topic, o.message_id, o.state, o.seq, o.tenant_id, coalesce(o.idempotency_key, ''), o.rejections, coalesce(o.last_error, ''),
        (extract(epoch FROM least(greatest(o.due_at, '0001-01-01'), '9999-12-31')) * 1000000)::bigint,
        (extract(epoch FROM o.finished_at) * 1000000)::bigint, (extract(epoch FROM o.lease_until) * 1000000)::bigint,
        (extract(epoch FROM now()) * 1000000)::bigint
-FROM sending AS k JOIN outbox_messages AS o ON o.topic = k.topic AND o.message_id = $1::text
+FROM {topics_of outbox_messages} AS k CROSS JOIN LATERAL (
+    SELECT * FROM outbox_messages WHERE topic = k.topic AND message_id = $1::text OFFSET 0) AS o
 ORDER BY 1, 4;
 
 -- Returns the outbox row that has the given idempotency key, with the same columns as find_staged.

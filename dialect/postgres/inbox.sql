@@ -39,7 +39,7 @@ WITH bound AS MATERIALIZED (
     RETURNING 1
 )
 SELECT CASE WHEN EXISTS (SELECT FROM staged) THEN 'fresh'
-            ELSE (SELECT state::text FROM inbox_messages WHERE consumer = $2 AND message_id = $3) END,
+            ELSE (SELECT state::text FROM {row_by_id m.consumer = $2 AND m.message_id BETWEEN $3 AND $3}) END,
        concat(left(set_config('lock_timeout', before, true), 0), current_schemas(false)::text)
 FROM bound;
 
@@ -54,9 +54,9 @@ FROM bound;
 -- or if it has the same idempotency key but a different message ID.
 -- name: find
 SELECT state::text FROM (
-    SELECT state FROM inbox_messages WHERE consumer = $1 AND message_id = $2
+    SELECT state FROM {row_by_id m.consumer = $1 AND m.message_id BETWEEN $2 AND $2}
     UNION ALL
-    SELECT state FROM inbox_messages WHERE consumer = $1 AND tenant_id = $3 AND idempotency_key = $4
+    SELECT state FROM {row_by_key m.consumer = $1 AND m.tenant_id = $3 AND m.idempotency_key BETWEEN $4 AND $4}
 ) AS found
 ORDER BY state = 'l'
 LIMIT 1;
@@ -68,9 +68,9 @@ LIMIT 1;
 -- Arguments: $1 consumer, $2 message ID, $3 tenant, $4 idempotency key or NULL.
 -- name: find_first
 SELECT state::text, message_id FROM (
-    SELECT state, message_id FROM inbox_messages WHERE consumer = $1 AND message_id = $2
+    SELECT state, message_id FROM {row_by_id m.consumer = $1 AND m.message_id BETWEEN $2 AND $2}
     UNION ALL
-    SELECT state, message_id FROM inbox_messages WHERE consumer = $1 AND tenant_id = $3 AND idempotency_key = $4
+    SELECT state, message_id FROM {row_by_key m.consumer = $1 AND m.tenant_id = $3 AND m.idempotency_key BETWEEN $4 AND $4}
 ) AS found
 ORDER BY state = 'l'
 LIMIT 1;
@@ -79,7 +79,7 @@ LIMIT 1;
 --
 -- Arguments: $1 consumer, $2 message ID.
 -- name: exists
-SELECT state::text FROM inbox_messages WHERE consumer = $1 AND message_id = $2;
+SELECT state::text FROM {row_by_id m.consumer = $1 AND m.message_id BETWEEN $2 AND $2};
 
 -- Sets planner options for purge, which follows in the same transaction.
 --
@@ -181,10 +181,10 @@ SELECT m.recorded_at, m.state, m.consumer, m.message_id, m.tenant_id, m.idempote
        f.consumer, f.message_id, f.topic, f.attempts, f.last_error, f.first_failed_at, f.last_failed_at
 FROM inbox_messages AS m, inbox_stored AS s, inbox_failures AS f WHERE false;
 
--- Checks inbox_messages for two harmful schema changes: a missing unique index on the message ID,
--- and a trigger that redirects new rows to child tables. Returns one row per problem, with its
--- description and remedy. Users typically make these changes when they partition the table in order
--- to drop old rows.
+-- Checks inbox_messages for harmful schema changes: a missing unique index on the message ID,
+-- idempotency keys that are unique only within a partition, and a trigger that redirects new rows to
+-- child tables. Returns one row per problem, with its description and remedy. Users typically make
+-- these changes when they partition the table.
 --
 -- tgtype & 7 = 7 matches a BEFORE INSERT … FOR EACH ROW trigger; see pg_trigger.h.
 -- name: faults
@@ -196,6 +196,15 @@ WHERE c.oid = to_regclass('inbox_messages') AND c.relkind IN ('r', 'p') AND NOT 
       AND NOT EXISTS (SELECT FROM generate_series(0, i.indnkeyatts - 1) AS k
                       JOIN pg_catalog.pg_attribute AS a ON a.attrelid = c.oid AND a.attnum = i.indkey[k]
                       WHERE a.attname NOT IN ('consumer', 'message_id', 'tenant_id')))
+UNION ALL
+SELECT format('%s is partitioned by %s, so its indexes cannot make idempotency keys unique, and a message with a known key would be handled again; partition it by consumer, or, if no handler uses idempotency keys, drop the index %s and those like it',
+              p.partrelid::regclass, pg_get_partkeydef(p.partrelid), min(i.indexrelid::regclass::text))
+FROM pg_partition_tree(to_regclass('inbox_messages')) AS t JOIN pg_catalog.pg_partitioned_table AS p ON p.partrelid = t.relid,
+     pg_partition_tree(p.partrelid) AS leaf JOIN pg_catalog.pg_index AS i ON i.indrelid = leaf.relid AND i.indisunique
+     JOIN pg_catalog.pg_attribute AS k ON k.attrelid = i.indrelid AND k.attnum = ANY (i.indkey) AND k.attname = 'idempotency_key'
+WHERE EXISTS (SELECT FROM pg_catalog.pg_attribute AS a
+              WHERE a.attrelid = p.partrelid AND a.attnum = ANY (p.partattrs) AND a.attname NOT IN ('consumer', 'tenant_id', 'idempotency_key'))
+GROUP BY p.partrelid
 UNION ALL
 SELECT format('%s has a trigger, %I, that redirects new rows to child tables, so every message would be treated as a duplicate; use PARTITION BY instead of inheritance', c.oid::regclass, t.tgname)
 FROM pg_catalog.pg_class AS c JOIN pg_catalog.pg_trigger AS t ON t.tgrelid = c.oid

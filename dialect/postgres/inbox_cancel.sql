@@ -27,8 +27,8 @@ SELECT concat(value, left(set_config('lock_timeout', $1::text, true), 0)) FROM o
 SELECT o.seq, CASE WHEN k.canceled_at >= o.finished_at THEN (extract(epoch FROM k.canceled_at) * 1000000)::bigint END,
        CASE WHEN k.erased_at IS NOT NULL AND length(o.payload) = 0 AND o.metadata = '{}'
                  AND coalesce(o.ordering_key, o.content_type, o.source) IS NULL THEN 1 ELSE 0 END
-FROM inbox_stored_marks AS k JOIN inbox_stored AS o ON o.seq = k.seq
-WHERE {marks_beside_inbox} AND k.seq = ANY (ARRAY(SELECT r::text::bigint FROM json_array_elements($1::text::json) AS r));
+FROM inbox_stored AS o, LATERAL (SELECT * FROM inbox_stored_marks WHERE seq = o.seq OFFSET 0) AS k
+WHERE {marks_beside_inbox} AND o.seq = ANY (ARRAY(SELECT r::text::bigint FROM json_array_elements($1::text::json) AS r));
 
 -- Locks a row and returns its metadata. It returns no row if the state has changed.
 --

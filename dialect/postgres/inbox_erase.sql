@@ -37,9 +37,9 @@ GROUP BY a.box, a.name, a.message_id ORDER BY a.box, a.name, a.message_id LIMIT 
 -- Arguments: $1 message ID.
 -- name: count_attempts
 WITH RECURSIVE names(name) AS (
-    SELECT min(name) FROM inbox_schema_attempts WHERE box = 'inbox'
+    (SELECT name FROM inbox_schema_attempts WHERE box = 'inbox' ORDER BY name LIMIT 1)
     UNION ALL
-    SELECT (SELECT min(a.name) FROM inbox_schema_attempts AS a WHERE a.box = 'inbox' AND a.name > k.name) FROM names AS k WHERE k.name IS NOT NULL
+    SELECT (SELECT a.name FROM inbox_schema_attempts AS a WHERE a.box = 'inbox' AND a.name > k.name ORDER BY a.name LIMIT 1) FROM names AS k WHERE k.name IS NOT NULL
 )
 SELECT k.name, a.tenant_id, a.n FROM names AS k CROSS JOIN LATERAL (
     SELECT tenant_id, count(*) AS n FROM inbox_schema_attempts WHERE box = 'inbox' AND name = k.name AND message_id = $1::text GROUP BY tenant_id) AS a;

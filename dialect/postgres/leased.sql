@@ -2,6 +2,10 @@
 -- transaction, and the message's inbox row holds a lease. The receipt column stores the lease
 -- token. Leases expire by the database's clock.
 
+-- Runs before the statements that change a lease.
+-- name: before_lease
+{while_small 10, ARRAY['inbox_messages']};
+
 -- Deletes inbox rows whose lease has expired and that have the given message ID or idempotency key,
 -- so that the message can be handled again. Returns the number of deleted rows, the microseconds
 -- that remain of an unexpired lease (0 if there is none), and the restored lock_timeout.
@@ -24,16 +28,20 @@ WITH bound AS MATERIALIZED (
                     0.75 * extract(epoch FROM current_setting('statement_timeout')::interval)) * 1000)::int || 'ms' END, true) AS during
 ), expired AS (
     DELETE FROM inbox_messages AS i USING bound
-    WHERE i.consumer = $2::text AND (i.message_id = $3::text OR i.tenant_id = $4::text AND i.idempotency_key = $5::text)
+    WHERE {same_message}
       AND i.state = 'l' AND (i.lease_until >= clock_timestamp()) IS NOT TRUE
     RETURNING 1
 )
 SELECT (SELECT count(*) FROM expired),
        (SELECT coalesce(max(greatest(0, (extract(epoch FROM i.lease_until - clock_timestamp()) * 1000000)::bigint)), 0)
         FROM inbox_messages AS i
-        WHERE i.consumer = $2::text AND (i.message_id = $3::text OR i.tenant_id = $4::text AND i.idempotency_key = $5::text)
-          AND i.state = 'l'),
+        WHERE {same_message} AND i.state = 'l'),
        set_config('lock_timeout', (SELECT before FROM bound), true);
+
+-- Whether the row i has the given message ID or idempotency key. A plain OR would need a bitmap scan.
+-- part: same_message
+i.consumer = $2::text AND i.message_id = ANY (ARRAY[$3::text, (
+    SELECT message_id FROM {row_by_key m.consumer = $2::text AND m.tenant_id = $4::text AND m.idempotency_key BETWEEN $5::text AND $5::text})])
 
 -- Puts a lease on the inbox row that the begin statement has inserted in this transaction.
 --

@@ -26,10 +26,11 @@ SELECT seq, state FROM inbox_stored WHERE consumer = $1::text AND message_id = $
 -- deleted, which means that xmax is 0 or equals xmin. A claim or renewal locks the row before
 -- updating it, which leaves xmax = xmin on the new version.
 -- name: retry_exists
-SELECT 1 FROM inbox_stored
-WHERE seq = $3::bigint AND message_id = $2::text
-  AND CASE WHEN xmax = '0'::xid OR xmax = xmin THEN true
-           ELSE (SELECT count(*) FROM inbox_messages WHERE consumer = $1::text AND message_id = $2::text) = 1 END;
+SELECT 1 FROM (SELECT o.message_id, o.xmax = '0'::xid OR o.xmax = o.xmin AS unchanged FROM inbox_stored AS o, {by_index}
+               WHERE o.seq BETWEEN $3::bigint AND $3::bigint ORDER BY o.seq LIMIT 1) AS retry
+WHERE message_id = $2::text AND CASE WHEN unchanged THEN true ELSE (
+    SELECT count(*) FROM (SELECT FROM inbox_messages, {by_index}
+                          WHERE consumer = $1::text AND message_id BETWEEN $2::text AND $2::text ORDER BY message_id LIMIT 2) AS m) = 1 END;
 
 -- Locks and returns a stored message. It returns a row only if $2 is the message's lease token, or
 -- if $2 is empty and the message has no unexpired lease.
@@ -89,6 +90,12 @@ SELECT (extract(epoch FROM now() - first_failed_at) * 1000000)::bigint FROM inbo
 --   $1  consumer
 --   $2  maximum number of rows to examine, applied separately to rows with and without an ordering
 --       key
+-- name: count_retrying_indexed
+SELECT count(*) FROM (
+    SELECT rejections FROM inbox_stored AS o WHERE consumer = $1::text AND state BETWEEN 'accepted' AND 'accepted' AND {failed o}
+    ORDER BY state, seq LIMIT $2::int) AS o
+WHERE rejections > 0;
+
 -- name: count_retrying
 SELECT count(*) FROM (
     (SELECT state, rejections FROM inbox_stored
@@ -105,14 +112,22 @@ SELECT count(*) FROM (
 -- Arguments:
 --   $1  consumer
 --   $2  maximum number of rows to count, applied separately to the retry queue and to dead messages
+-- name: count_by_topic_indexed
+{by_topic o.state BETWEEN 'dead' AND 'dead' AND {failed o} ORDER BY o.state, o.seq};
+
 -- name: count_by_topic
+{by_topic o.state = 'dead' ORDER BY o.finished_at, o.seq};
+
+-- {1} selects and orders the dead rows.
+-- part: by_topic
 SELECT topic, count(*) - sum(dead), sum(dead) FROM (
     (SELECT o.topic, 0 AS dead FROM inbox_stored AS o WHERE o.consumer = {retry_queue $1::text} AND NOT {any_topic o} LIMIT $2::int)
     UNION ALL
     (SELECT o.topic, 1 FROM inbox_stored AS o
-     WHERE o.consumer = $1::text AND o.state = 'dead' AND o.topic <> '' AND {from_broker o}
-       AND NOT EXISTS (SELECT FROM inbox_messages AS m WHERE m.consumer = o.consumer AND m.message_id = o.message_id OFFSET 0) LIMIT $2::int)
-) AS found GROUP BY topic ORDER BY topic;
+     WHERE o.consumer = $1::text AND o.topic <> '' AND {from_broker o}
+       AND NOT EXISTS (SELECT FROM inbox_messages AS m WHERE m.consumer = o.consumer AND m.message_id = o.message_id OFFSET 0)
+       AND {1} LIMIT $2::int)
+) AS found GROUP BY topic ORDER BY topic
 
 -- Overwrites a message in a retry queue with a later delivery of the same message ID, because the
 -- producer may have corrected the message. The row is left unchanged in two cases:
@@ -154,7 +169,3 @@ SELECT consumer, message_id, metadata FROM inbox_stored AS o WHERE state = 'dead
 UNION ALL
 SELECT consumer, message_id, metadata FROM inbox_stored AS o
 WHERE consumer = ANY (ARRAY(SELECT name FROM queues WHERE {is_retry_queue name})) AND {other_id o};
-
--- Whether the metadata of the row {1} marks its ID as generated, or names another ID.
--- part: other_id
-({1}.metadata LIKE '%"watermill-inbox-delivered":"%"generated_id_":true%' OR {1}.metadata LIKE '%"watermill-inbox-delivered":"%"inner_id_":%')

@@ -143,26 +143,18 @@ SELECT g.n, o.seq, o.topic, o.message_id, o.tenant_id, o.idempotency_key, o.orde
 FROM json_to_recordset($1::text::json) AS g(n bigint, topic text, id text, tenant text, key text)
 CROSS JOIN LATERAL (
     SELECT * FROM (
-        SELECT 1 AS rank, m.* FROM outbox_messages AS m WHERE m.topic = g.topic AND m.message_id = g.id
+        (SELECT 1 AS rank, m.* FROM outbox_messages AS m, {by_index}
+         WHERE m.topic = g.topic AND m.message_id BETWEEN g.id AND g.id ORDER BY m.message_id LIMIT 1)
         UNION ALL
-        SELECT 2 AS rank, m.* FROM outbox_messages AS m WHERE m.tenant_id = g.tenant AND m.idempotency_key = g.key
+        (SELECT 2 AS rank, m.* FROM outbox_messages AS m, {by_index}
+         WHERE m.tenant_id = g.tenant AND m.idempotency_key BETWEEN g.key AND g.key ORDER BY m.idempotency_key LIMIT 1)
     ) AS either
     ORDER BY rank LIMIT 1
 ) AS o;
 
--- Sets planner options for the claim that follows in the same transaction:
---   - JIT is disabled. When no row has an ordering key, the planner estimates a million rows for
---     the empty index, and the resulting compilation takes 100 times as long as the claim.
---   - A generic plan is forced, so each connection plans the claim once. The best plan is always
---     the same, and planning costs as much as claiming a few hundred rows.
---   - Sequential and bitmap scans are disabled, because the plan may be created while the table is
---     empty.
---   - Sorts are avoided where an index provides the order. If few rows have an ordering key, the
---     planner would otherwise search for keys by reading the whole backlog through the primary key.
+-- Sets the planner options for the claim that follows in the same transaction.
 -- name: before_claim
-SELECT set_config('jit', 'off', true), set_config('plan_cache_mode', 'force_generic_plan', true),
-       set_config('enable_seqscan', 'off', true), set_config('enable_bitmapscan', 'off', true),
-       set_config('enable_sort', 'off', true);
+SELECT {use_indexes};
 
 -- Leases due rows, preferring the oldest, and returns them in no particular order. Rows are added
 -- until their payloads and metadata reach the byte limit, so the last row may exceed that limit.
@@ -226,6 +218,27 @@ FROM (SELECT max(ordering_key) AS ordering_key FROM keys
       WHERE passed >= $7::int OR found_before + free::int >= $4::int) AS stop
 LEFT JOIN claimed ON true;
 
+-- Like claim_marked, but ignores $6. It examines the ordering keys of the $7 rows that became due
+-- last, and those of expired leases if $9 is true, so keys that are not due cost nothing. The first
+-- column is '+' if more rows may be due, and NULL otherwise. The last column is NULL.
+--
+-- The most recent rows are used because the oldest may all be blocked by one message.
+-- name: claim_due_keys
+WITH recent AS MATERIALIZED (
+    SELECT o.ordering_key FROM outbox_messages AS o
+    WHERE o.state = 'pending' AND {open_keyed o} AND o.due_at <= now() ORDER BY o.due_at DESC LIMIT $7::int
+), lapsed AS MATERIALIZED (
+    SELECT o.ordering_key FROM outbox_messages AS o
+    WHERE $9::boolean AND o.state = 'leased' AND {open_keyed o} AND o.lease_until < now() ORDER BY o.due_at LIMIT $7::int
+), scan AS MATERIALIZED (
+    SELECT head.seq, head.free, true AS marked
+    FROM (SELECT * FROM recent UNION SELECT * FROM lapsed) AS k
+    CROSS JOIN LATERAL ({next_key o.ordering_key >= k.ordering_key AND o.ordering_key <= k.ordering_key}) AS head
+    WHERE head.free AND $6::text IS NOT NULL ORDER BY head.seq LIMIT $4::int
+), {lease}
+SELECT CASE WHEN greatest((SELECT count(*) FROM recent), (SELECT count(*) FROM lapsed)) >= $7::int THEN '+' END, claimed.*, NULL::bigint
+FROM (SELECT) AS always LEFT JOIN claimed ON true;
+
 -- The first unfinished row, at or above the mark, of the first ordering key that meets the
 -- condition {1}.
 -- part: next_key
@@ -240,6 +253,16 @@ ORDER BY o.ordering_key, o.seq LIMIT 1
 -- If the scan used a mark, a lane is read from the key's first index entry, so that no row below the
 -- mark is overtaken. Comparing the key with >= and <= keeps the planner on the ordering key index.
 -- part: lease
+due AS MATERIALIZED ({due {1}}), {lease_due {1}}
+
+-- Locks the due rows without an ordering key.
+-- part: due
+SELECT o.seq, o.due_at AS since, octet_length(o.payload) + octet_length(o.metadata) AS bytes FROM outbox_messages AS o
+    WHERE o.state = 'pending' AND o.ordering_key IS NULL AND o.due_at <= now() {1}
+      AND o.due_at >= CASE WHEN $8::bigint > -72057594037927936 THEN 'epoch'::timestamptz + $8::bigint * interval '1 microsecond' ELSE '-infinity' END
+    ORDER BY o.due_at, o.seq LIMIT $4::int FOR UPDATE SKIP LOCKED
+
+-- part: lease_due
 heads AS MATERIALIZED (
     SELECT o.seq, o.ordering_key FROM outbox_messages AS o
     WHERE o.seq = ANY (ARRAY(SELECT seq FROM scan WHERE free))
@@ -259,11 +282,6 @@ heads AS MATERIALIZED (
         WINDOW upto AS (ORDER BY r.ordering_key, r.seq)
     ) AS lane
     WHERE lane.free
-), due AS MATERIALIZED (
-    SELECT o.seq, o.due_at AS since, octet_length(o.payload) + octet_length(o.metadata) AS bytes FROM outbox_messages AS o
-    WHERE o.state = 'pending' AND o.ordering_key IS NULL AND o.due_at <= now() {1}
-      AND o.due_at >= CASE WHEN $8::bigint > -72057594037927936 THEN 'epoch'::timestamptz + $8::bigint * interval '1 microsecond' ELSE '-infinity' END
-    ORDER BY o.due_at, o.seq LIMIT $4::int FOR UPDATE SKIP LOCKED
 ), expired AS MATERIALIZED (
     SELECT o.seq, o.due_at AS since, octet_length(o.payload) + octet_length(o.metadata) AS bytes FROM outbox_messages AS o
     WHERE $9::boolean AND o.state = 'leased' AND o.ordering_key IS NULL AND o.lease_until < now() {1}
@@ -314,6 +332,14 @@ patterns AS MATERIALIZED (
 -- part: selected
 (({matches selects} AND NOT {matches NOT selects}) IS TRUE)
 
+-- Whether the row o is in the index outbox_messages_topic.
+-- part: unclaimed
+o.finished_at IS NULL AND o.receipt IS NULL
+
+-- The selected topics that have an unclaimed row which meets the condition {1}.
+-- part: topics
+topics AS MATERIALIZED (SELECT topic FROM {topics_of outbox_messages AS o WHERE {unclaimed} {1}} AS o WHERE {selected})
+
 -- Returns the ordering keys whose oldest unfinished row is selected by a topic filter and can be
 -- leased, in sorted order. It may read every unfinished row that has an ordering key.
 --
@@ -329,7 +355,31 @@ patterns AS MATERIALIZED (
 --
 -- A dialect can define claimable_keys instead, which has neither $4 nor the second column.
 -- name: claimable_keys_marked
-WITH {patterns $1}
+WITH {patterns $1} {all_keys};
+
+-- Reads only the selected topics, unless they have $3 due rows with an ordering key. It may then also
+-- return blocked keys. The second column is the lowest sequence number of any unfinished row.
+-- name: claimable_keys_marked_indexed
+WITH {patterns $1}, {topics AND o.seq >= $4::bigint}, few AS MATERIALIZED (
+    SELECT d.* FROM topics AS t CROSS JOIN LATERAL (
+        SELECT o.ordering_key FROM outbox_messages AS o
+        WHERE o.topic = t.topic AND num_nulls(o.ordering_key) = 0 AND {unclaimed} AND o.due_at <= now() AND o.seq >= $4::bigint
+        ORDER BY o.due_at, o.seq LIMIT $3::int) AS d
+    UNION ALL
+    (SELECT o.ordering_key FROM outbox_messages AS o
+     WHERE $4::bigint < 0 AND o.state = 'leased' AND {open_keyed o} AND o.lease_until < now() AND {selected} ORDER BY o.due_at LIMIT $3::int)
+    LIMIT $3::int
+)
+SELECT key, (SELECT min(seq) FROM (
+            SELECT first.seq FROM topics AS t CROSS JOIN LATERAL (
+                SELECT o.seq FROM outbox_messages AS o WHERE o.topic = t.topic AND {listed_after 'pending', $4::bigint} AND o.state <= 'pending'
+                ORDER BY o.state, o.seq LIMIT 1) AS first) AS firsts WHERE $4::bigint < 0)
+FROM (SELECT ordering_key FROM few WHERE ordering_key > $2::text OR $2::text = '' UNION SELECT NULL) AS keys(key)
+WHERE (SELECT count(*) FROM few) < $3::int
+UNION ALL
+SELECT * FROM ({all_keys}) AS many WHERE (SELECT count(*) FROM few) >= $3::int;
+
+-- part: all_keys
 SELECT CASE WHEN claimable THEN ordering_key END, oldest FROM (
     SELECT o.ordering_key, lead(false, 1, true) OVER upto AS last, min(o.seq) OVER upto AS oldest,
            {selected} AND (CASE o.state WHEN 'pending' THEN o.due_at <= now() ELSE o.lease_until < now() END) AS claimable
@@ -340,7 +390,7 @@ SELECT CASE WHEN claimable THEN ordering_key END, oldest FROM (
     WINDOW upto AS (ORDER BY o.ordering_key ROWS UNBOUNDED PRECEDING)
 ) AS heads
 WHERE claimable OR last
-ORDER BY heads.ordering_key LIMIT $3::int;
+ORDER BY heads.ordering_key LIMIT $3::int
 
 -- Like claim_marked, but leases only the rows that a topic filter selects. An excluded row blocks
 -- the later rows of its ordering key. The statement examines the given ordering keys instead of
@@ -352,7 +402,30 @@ ORDER BY heads.ordering_key LIMIT $3::int;
 --   $7   a number greater than the length of that array
 --   $11  topic filter as JSON (see encodeFilter in package outboxstore)
 -- name: claim_topics
-WITH {patterns $11}, scan AS MATERIALIZED (
+WITH {patterns $11}, {given_keys}, {lease AND {selected}}
+SELECT NULL::text, claimed.* FROM claimed;
+
+-- A claim that searches all due times reads each selected topic separately, so that it passes no
+-- excluded rows. It counts each topic's share of the oldest rows first, and locks only that many.
+-- name: claim_topics_indexed
+WITH {patterns $11}, {given_keys}, {topics}, shares AS MATERIALIZED (
+    SELECT topic, count(*) AS n FROM (
+        SELECT t.topic FROM topics AS t CROSS JOIN LATERAL ({due_in_topic} LIMIT $4::int) AS d
+        WHERE $9::boolean ORDER BY d.since, d.seq LIMIT $4::int) AS oldest
+    GROUP BY topic
+), due AS MATERIALIZED (
+    SELECT d.* FROM shares AS t CROSS JOIN LATERAL ({due_in_topic} LIMIT t.n FOR UPDATE SKIP LOCKED) AS d
+    UNION ALL
+    SELECT * FROM ({due AND NOT $9::boolean AND {selected}}) AS recent
+), {lease_due AND {selected}}
+SELECT NULL::text, claimed.* FROM claimed;
+
+-- part: due_in_topic
+SELECT o.seq, o.due_at AS since, octet_length(o.payload) + octet_length(o.metadata) AS bytes FROM outbox_messages AS o
+    WHERE o.topic = t.topic AND num_nulls(o.ordering_key) = 1 AND {unclaimed} AND o.due_at <= now() ORDER BY o.due_at, o.seq
+
+-- part: given_keys
+scan AS MATERIALIZED (
     SELECT o.seq, true AS free, false AS marked
     FROM (SELECT convert_from(decode(k, 'hex'), pg_client_encoding()) AS key FROM json_array_elements_text($6::text::json) AS k LIMIT $7::int) AS given
     CROSS JOIN LATERAL (
@@ -362,8 +435,7 @@ WITH {patterns $11}, scan AS MATERIALIZED (
     ) AS o
     WHERE {selected} AND (CASE o.state WHEN 'pending' THEN o.due_at <= now() ELSE o.lease_until < now() END)
     ORDER BY o.due_at, o.seq LIMIT $4::int
-), {lease AND {selected}}
-SELECT NULL::text, claimed.* FROM claimed;
+)
 
 -- Returns the current time.
 -- name: clock
@@ -499,7 +571,14 @@ WHERE m.ctid = o.place AND m.tableoid = o.part;
 -- has been due, in microseconds. The last value is 0 or NULL if no row is due.
 --
 -- Arguments: $1 row limit of each subquery, so large counts are lower bounds.
+-- name: stats_indexed
+{stats SELECT due_at FROM outbox_messages AS o WHERE state = 'pending' AND {open_keyed o} ORDER BY due_at LIMIT 1};
+
 -- name: stats
+{stats SELECT min(due_at) FROM keyed WHERE state = 'pending'};
+
+-- The body of stats. {1} selects the earliest due time of the rows with an ordering key.
+-- part: stats
 WITH free AS MATERIALIZED (
     SELECT due_at FROM outbox_messages
     WHERE state = 'pending' AND ordering_key IS NULL ORDER BY due_at, seq LIMIT $1::int
@@ -508,11 +587,10 @@ WITH free AS MATERIALIZED (
     WHERE state IN ('pending', 'leased') AND ordering_key IS NOT NULL ORDER BY ordering_key, seq LIMIT $1::int
 )
 SELECT (SELECT count(*) FROM free) + (SELECT count(*) FROM keyed WHERE state = 'pending'),
-       (SELECT count(*) FROM (SELECT 1 FROM outbox_messages WHERE state = 'leased' AND ordering_key IS NULL LIMIT $1::int) AS l)
+       (SELECT count(*) FROM (SELECT FROM outbox_messages WHERE state = 'leased' AND ordering_key IS NULL ORDER BY lease_until, seq LIMIT $1::int) AS l)
            + (SELECT count(*) FROM keyed WHERE state = 'leased'),
-       (SELECT count(*) FROM (SELECT 1 FROM outbox_messages WHERE state = 'dead' LIMIT $1::int) AS d),
-       greatest(0, (extract(epoch FROM now() - least((SELECT min(least(greatest(due_at, '0001-01-01'), '9999-12-31')) FROM free),
-                   (SELECT min(least(greatest(due_at, '0001-01-01'), '9999-12-31')) FROM keyed WHERE state = 'pending'))) * 1000000)::bigint);
+       (SELECT count(*) FROM (SELECT FROM outbox_messages WHERE state = 'dead' ORDER BY finished_at, seq LIMIT $1::int) AS d),
+       (extract(epoch FROM now() - greatest(least((SELECT min(due_at) FROM free), ({1}), now()), '0001-01-01')) * 1000000)::bigint
 
 -- Returns one page of outbox rows in sequence order.
 --
@@ -531,38 +609,78 @@ SELECT (SELECT count(*) FROM free) + (SELECT count(*) FROM keyed WHERE state = '
 --   $8  maximum number of rows to return
 --   $9  whether to return payloads
 --
--- Only the UNION branches for the requested state run. Unclaimed, running and dead rows are read
--- from partial indexes. Requests for published rows or for any state read the table in sequence
--- order.
+-- Only the UNION branches for the requested state run. Requests for published rows or for any state
+-- read the table in sequence order, unless the topic has few rows.
+-- name: list_indexed
+WITH {fit}, open AS (
+    SELECT d.seq FROM (SELECT $3::text AS topic WHERE $3::text <> ''
+                       UNION ALL
+                       SELECT topic FROM {topics_of outbox_messages AS o WHERE {is_listed}} AS k WHERE $3::text = '') AS t
+    CROSS JOIN LATERAL (
+        SELECT o.seq FROM outbox_messages AS o
+        WHERE o.topic = t.topic AND {listed_after $1::text, $2::bigint} AND o.state <= $1::text AND {fits}
+        ORDER BY o.state, o.seq LIMIT $8::int) AS d
+    WHERE $1::text = 'dead' OR $1::text = 'pending' AND $5::text = ''
+    UNION ALL
+    (SELECT seq FROM fit AS o WHERE $1::text = 'leased' AND $5::text = '' AND state = 'leased' AND {open_keyed o} ORDER BY due_at)
+), {page};
+
 -- name: list
-WITH fit AS NOT MATERIALIZED (
-    SELECT o.seq, o.state, o.ordering_key FROM outbox_messages AS o
-    WHERE o.seq > $2::bigint
+WITH {fit}, open AS (
+    (SELECT seq FROM fit WHERE $1::text = 'dead' AND state = 'dead' ORDER BY finished_at, seq)
+    UNION ALL
+    (SELECT seq FROM fit WHERE $1::text = 'pending' AND state = 'pending' AND ordering_key IS NULL ORDER BY due_at, seq)
+    UNION ALL
+    (SELECT seq FROM fit WHERE $1::text IN ('pending', 'leased') AND $5::text = '' AND (state = $1::text) IS TRUE
+       AND state IN ('pending', 'leased') AND ordering_key IS NOT NULL ORDER BY ordering_key, seq)
+), {page};
+
+-- Whether the row o is in the index outbox_messages_listed.
+-- part: is_listed
+o.receipt IS NULL AND o.state <> 'forwarded'
+
+-- Whether the row o is in that index, after the state and sequence number {1}.
+-- part: listed_after
+{is_listed} AND (o.state, o.seq) > ({1})
+
+-- Whether the row o passes the filters of list, other than the state.
+-- part: fits
+(o.seq > $2::bigint
       AND ($3::text = '' OR o.topic = $3::text)
       AND ($4::text = '' OR o.tenant_id = $4::text)
       AND ($5::text = '' OR o.ordering_key = $5::text)
       AND ($6::text = '' OR strpos(o.last_error, $6::text) > 0)
-      AND ($7::bigint = 0 OR coalesce(o.finished_at, o.due_at) <= now() - $7::bigint * interval '1 microsecond')
+      AND ($7::bigint = 0 OR coalesce(o.finished_at, o.due_at) <= now() - $7::bigint * interval '1 microsecond')) IS TRUE
+
+-- part: fit
+fit AS NOT MATERIALIZED (SELECT * FROM outbox_messages AS o WHERE {fits})
+
+-- The rest of list. The table open has the dead rows, and the unfinished rows that are not read here.
+-- part: page
+few AS MATERIALIZED (
+    SELECT seq FROM outbox_messages WHERE $3::text <> '' AND topic = $3::text ORDER BY message_id LIMIT 1000
 ), found AS MATERIALIZED (
-    SELECT seq FROM fit WHERE $1::text = 'dead' AND state = 'dead'
+    SELECT seq FROM open
     UNION ALL
-    SELECT seq FROM fit WHERE $1::text = 'pending' AND state = 'pending' AND ordering_key IS NULL
+    (SELECT seq FROM fit WHERE $1::text = 'leased' AND state = 'leased' AND ordering_key IS NULL ORDER BY lease_until, seq)
     UNION ALL
-    SELECT seq FROM fit WHERE $1::text = 'leased' AND state = 'leased' AND ordering_key IS NULL
+    (SELECT seq FROM fit WHERE $1::text IN ('pending', 'leased') AND $5::text <> '' AND (state = $1::text) IS TRUE
+       AND state IN ('pending', 'leased') AND ordering_key BETWEEN $5::text AND $5::text AND seq > $2::bigint
+     ORDER BY ordering_key, seq LIMIT $8::int)
     UNION ALL
-    SELECT seq FROM fit
-    WHERE $1::text IN ('pending', 'leased') AND state = $1::text AND state IN ('pending', 'leased') AND ordering_key IS NOT NULL
+    (SELECT seq FROM fit WHERE CASE WHEN $1::text IN ('', 'forwarded') THEN (SELECT count(*) FROM few) BETWEEN 1 AND 999 END
+       AND $1::text IN ('', state) AND seq = ANY (ARRAY(SELECT seq FROM few)))
     UNION ALL
-    (SELECT seq FROM fit
-     WHERE $1::text IN ('', 'forwarded') AND ($1::text = '' OR state = $1::text) ORDER BY seq LIMIT $8::int)
+    (SELECT seq FROM fit WHERE CASE WHEN $1::text IN ('', 'forwarded') THEN $3::text = '' OR (SELECT count(*) FROM few) = 1000 END
+       AND $1::text IN ('', state) AND seq > $2::bigint ORDER BY seq LIMIT $8::int)
 )
 SELECT o.seq, o.topic, o.message_id, o.tenant_id, o.idempotency_key, o.ordering_key,
        CASE WHEN $9::boolean THEN o.payload END, o.metadata, o.content_type, o.source,
        (extract(epoch FROM CASE WHEN isfinite(o.occurred_at) THEN least(o.occurred_at, '9999-12-31') END) * 1000000)::bigint, (extract(epoch FROM least(greatest(o.due_at, '0001-01-01'), '9999-12-31')) * 1000000)::bigint,
        o.state, o.attempt, o.rejections, o.lease_owner, (extract(epoch FROM o.lease_until) * 1000000)::bigint,
        o.last_error, (extract(epoch FROM o.finished_at) * 1000000)::bigint
-FROM (SELECT seq FROM found ORDER BY seq LIMIT $8::int) AS page JOIN outbox_messages AS o USING (seq)
-ORDER BY o.seq;
+FROM outbox_messages AS o WHERE o.seq = ANY (ARRAY(SELECT seq FROM found ORDER BY seq LIMIT $8::int))
+ORDER BY o.seq
 
 -- Makes dead rows pending again, with their attempt and rejection counts reset, and returns their
 -- new sequence numbers. The rows keep their relative order, and each is published after the
@@ -577,7 +695,7 @@ ORDER BY o.seq;
 -- name: requeue
 WITH dead AS MATERIALIZED (
     SELECT o.seq, o.tableoid AS part, o.ctid AS place FROM outbox_messages AS o
-    WHERE o.seq = ANY (ARRAY(SELECT r::text::bigint FROM json_array_elements($1::text::json) AS r)) AND o.state = 'dead'
+    WHERE o.seq = ANY (ARRAY(SELECT r::text::bigint FROM json_array_elements($1::text::json) AS r)) AND (o.state = 'dead') IS TRUE
     ORDER BY o.seq FOR UPDATE
 ), numbered AS MATERIALIZED (
     SELECT d.part, d.place, nextval((SELECT pg_get_serial_sequence('outbox_messages', 'seq'))::regclass) AS number
@@ -595,7 +713,7 @@ RETURNING o.seq;
 -- name: discard
 WITH dead AS MATERIALIZED (
     SELECT o.tableoid AS part, o.ctid AS place FROM outbox_messages AS o
-    WHERE o.seq = ANY (ARRAY(SELECT r::text::bigint FROM json_array_elements($1::text::json) AS r)) AND o.state = 'dead'
+    WHERE o.seq = ANY (ARRAY(SELECT r::text::bigint FROM json_array_elements($1::text::json) AS r)) AND (o.state = 'dead') IS TRUE
     ORDER BY o.seq FOR UPDATE
 )
 DELETE FROM outbox_messages AS o USING dead AS d

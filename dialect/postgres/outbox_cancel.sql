@@ -40,7 +40,7 @@ SELECT {readable outbox_messages_marks} AND {marks_beside_outbox};
 SELECT o.seq, o.state, {untried}, o.ordering_key,
        CASE WHEN o.metadata LIKE '%_watermill_delayed_until%' THEN o.metadata END,
        {marked}
-FROM outbox_messages AS o LEFT JOIN outbox_messages_marks AS k ON k.seq = o.seq
+FROM outbox_messages AS o LEFT JOIN LATERAL (SELECT * FROM outbox_messages_marks WHERE seq = o.seq OFFSET 0) AS k ON true
 WHERE o.topic = $1::text AND o.message_id = $2::text;
 
 -- Finishes a row that can still be canceled. The first column is its sequence number, and the second
@@ -81,7 +81,7 @@ SELECT (SELECT seq FROM changed), set_config('lock_timeout', before, true) FROM 
 -- Arguments: $1 JSON array of sequence numbers.
 -- name: marks
 SELECT o.seq, {marked}
-FROM outbox_messages AS o JOIN outbox_messages_marks AS k ON k.seq = o.seq
+FROM outbox_messages AS o, LATERAL (SELECT * FROM outbox_messages_marks WHERE seq = o.seq OFFSET 0) AS k
 WHERE {listed $1} AND {marks_beside_outbox};
 
 -- Returns one page of marks in sequence order.

@@ -61,7 +61,7 @@ FROM (SELECT count(*) AS n FROM (SELECT o.seq FROM bound, outbox_messages AS o W
 -- name: read
 SELECT o.seq, o.topic, o.message_id, o.tenant_id, o.state, coalesce({original}, false),
        {marked}
-FROM outbox_messages AS o LEFT JOIN outbox_messages_marks AS k ON k.seq = o.seq
+FROM outbox_messages AS o LEFT JOIN LATERAL (SELECT * FROM outbox_messages_marks WHERE seq = o.seq OFFSET 0) AS k ON true
 WHERE {listed $1};
 
 -- Removes the data of rows. An error text becomes empty instead of NULL, because it proves that the

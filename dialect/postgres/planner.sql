@@ -1,24 +1,106 @@
--- Statements that keep the other statements on their indexes, for PostgreSQL.
+-- Statements and parts that keep the other statements on their indexes, for PostgreSQL.
 --
 -- A connection keeps a statement's plan until the table is next analyzed. A plan that was made for
 -- an almost empty table, or for a consumer that the statistics do not know, can read every row. Each
 -- statement is protected from that in one of three ways:
 --   - Most statements run after use_indexes.
 --   - A lookup in a handler's transaction, or outside a transaction, has only one cheap plan; see
---     by_index in parts.sql.
---   - The fence is planned again when its tables grow; see before_claim_sized in stored.sql.
+--     by_index.
+--   - A frequent UPDATE in a handler's transaction runs after use_indexes only while its tables are
+--     small; see while_small.
 --
 -- Settings cannot choose between two indexes. A statement therefore either orders its rows as only
 -- the intended index does, or hides its other conditions from the planner with IS TRUE.
 
--- Changes the planner settings for the rest of the transaction; see use_indexes in parts.sql. Returns
--- the previous and the new settings.
+-- Changes the planner settings for the rest of the transaction. Returns the previous and the new
+-- settings.
 -- name: use_indexes
-WITH old AS MATERIALIZED (
+WITH {old_settings}
+SELECT settings, concat_ws(' ', {use_indexes}) FROM old;
+
+-- The settings of use_indexes:
+--   - JIT is disabled, because compiling a statement takes longer than running it.
+--   - A generic plan is forced, so each connection plans a statement once. The best plan is always
+--     the same, and planning a claim costs as much as claiming a few hundred rows.
+--   - Sequential and bitmap scans are disabled, because the plan may be made while the table is
+--     empty.
+--   - Sorts are avoided where an index provides the order.
+-- part: use_indexes
+set_config('jit', 'off', true), set_config('plan_cache_mode', 'force_generic_plan', true), set_config('enable_seqscan', 'off', true),
+       set_config('enable_bitmapscan', 'off', true), set_config('enable_sort', 'off', true)
+
+-- part: old_settings
+old AS MATERIALIZED (
     SELECT concat_ws(' ', current_setting('jit'), current_setting('plan_cache_mode'), current_setting('enable_seqscan'),
                      current_setting('enable_bitmapscan'), current_setting('enable_sort')) AS settings
 )
-SELECT settings, concat_ws(' ', {use_indexes}) FROM old;
+
+-- Like use_indexes, but does nothing and returns no row if the tables are large enough. {1} is a number
+-- of pages and an array of tables. The planner reads the current size of a table, so it prefers an
+-- index with any statistics once a scan costs more: above 10 pages for one row, and 48 for a list.
+-- part: while_small
+WITH {old_settings}
+SELECT settings, concat_ws(' ', {use_indexes}) FROM old
+WHERE EXISTS (
+    SELECT FROM (SELECT {1}) AS given(pages, tables), unnest(tables) AS t(name), LATERAL (
+        SELECT to_regclass(name) UNION SELECT relid FROM pg_partition_tree(to_regclass(name))) AS p(relid)
+    GROUP BY name, pages HAVING sum(pg_relation_size(relid)) < pages * current_setting('block_size')::int)
+
+-- A table of one row, which the planner estimates at 1,000. A query that joins it and ends in
+-- ORDER BY … LIMIT 1 seems to need a large sort, unless an index provides the order. That index is
+-- therefore used with any statistics and settings, even on an empty table.
+--
+-- The ordered column must be compared with BETWEEN, because = would make its order irrelevant.
+-- part: by_index
+generate_subscripts(ARRAY[0], 1)
+
+-- The inbox row m that meets the condition {1} on its consumer and message ID, as a subquery.
+-- part: row_by_id
+(SELECT m.consumer, m.message_id, m.state, m.tenant_id, m.idempotency_key, m.recorded_at FROM inbox_messages AS m, {by_index}
+ WHERE {1} ORDER BY m.message_id LIMIT 1) AS by_id
+
+-- The same for a condition on its consumer, tenant and idempotency key.
+-- part: row_by_key
+(SELECT m.consumer, m.message_id, m.state, m.tenant_id, m.idempotency_key, m.recorded_at FROM inbox_messages AS m, {by_index}
+ WHERE {1} ORDER BY m.idempotency_key LIMIT 1) AS by_key
+
+-- The row s of inbox_stored that meets the condition {1} on its queue and message ID, as a subquery.
+-- part: stored_by_id
+(SELECT s.* FROM inbox_stored AS s, {by_index} WHERE {1} ORDER BY s.message_id LIMIT 1) AS stored
+
+-- The names in the column consumer of {1}, which is a table, optionally followed by AS o WHERE and a
+-- condition. The query skips from one name to the next in an index, so its cost does not depend on
+-- the number of messages.
+-- part: consumers_of
+(WITH RECURSIVE known(consumer) AS (
+    (SELECT consumer FROM (SELECT consumer FROM {1}) AS n ORDER BY consumer LIMIT 1)
+    UNION ALL
+    SELECT (SELECT consumer FROM (SELECT consumer FROM {1}) AS n WHERE n.consumer > known.consumer ORDER BY consumer LIMIT 1)
+    FROM known WHERE known.consumer IS NOT NULL)
+ SELECT consumer FROM known WHERE consumer IS NOT NULL)
+
+-- The same for the column topic.
+-- part: topics_of
+(WITH RECURSIVE known(topic) AS (
+    (SELECT topic FROM (SELECT topic FROM {1}) AS n ORDER BY topic LIMIT 1)
+    UNION ALL
+    SELECT (SELECT topic FROM (SELECT topic FROM {1}) AS n WHERE n.topic > known.topic ORDER BY topic LIMIT 1)
+    FROM known WHERE known.topic IS NOT NULL)
+ SELECT topic FROM known WHERE topic IS NOT NULL)
+
+-- Whether the row {1} of inbox_stored is in the indexes inbox_stored_failed and
+-- inbox_stored_failed_key.
+-- part: failed
+({1}.last_error IS NOT NULL OR {is_retry_queue {1}.consumer})
+
+-- Whether the row {1} is in the index inbox_stored_keyed or outbox_messages_keyed.
+-- part: open_keyed
+{1}.finished_at IS NULL AND {1}.ordering_key IS NOT NULL
+
+-- Whether the metadata of the row {1} marks its ID as generated, or names another ID. This is the
+-- first column of inbox_stored_failed_key.
+-- part: other_id
+({1}.metadata LIKE '%"watermill-inbox-delivered":"%"generated_id_":true%' OR {1}.metadata LIKE '%"watermill-inbox-delivered":"%"inner_id_":%')
 
 -- Arguments: $1 the previous settings, as use_indexes returned them. The result is ignored.
 -- name: restore_settings

@@ -1,10 +1,8 @@
 -- The poll that the inbox subscribers of a process share, for PostgreSQL.
 
--- Keeps the poll statement that follows on its indexes. See before_claim in outbox.sql.
+-- Sets the planner options for the poll that follows in the same transaction.
 -- name: before_poll
-SELECT set_config('jit', 'off', true), set_config('plan_cache_mode', 'force_generic_plan', true),
-       set_config('enable_seqscan', 'off', true), set_config('enable_bitmapscan', 'off', true),
-       set_config('enable_sort', 'off', true);
+SELECT {use_indexes};
 
 -- Returns the positions, counted from 1, of the queues in which a claim may find rows. It must
 -- include every queue in which claim_marked of stored.sql would find one. Including other queues
@@ -12,9 +10,16 @@ SELECT set_config('jit', 'off', true), set_config('plan_cache_mode', 'force_gene
 --
 -- Arguments: $1 JSON array of queue names.
 --
--- No index orders the rows with an ordering key by due time. To bound the cost, a queue with 100
--- such rows is always returned. So is a retry queue with any; see or_duplicate in stored.sql.
--- name: poll
+-- A retry queue with any row that has an ordering key is always returned; see or_duplicate in
+-- stored.sql.
+-- name: poll_indexed
+{without_key}
+   OR (SELECT o.due_at <= now() OR {is_retry_queue g.queue} FROM inbox_stored AS o
+       WHERE o.consumer = g.queue AND o.state = 'accepted' AND {open_keyed o} ORDER BY o.due_at LIMIT 1)
+   OR (SELECT true FROM inbox_stored AS o
+       WHERE o.consumer = g.queue AND o.state = 'leased' AND {open_keyed o} AND o.lease_until < now() ORDER BY o.due_at LIMIT 1);
+
+-- part: without_key
 SELECT g.n FROM json_array_elements_text($1::text::json) WITH ORDINALITY AS g(queue, n)
 WHERE (SELECT o.due_at FROM inbox_stored AS o
        WHERE o.consumer = g.queue AND o.state = 'accepted' AND o.ordering_key IS NULL
@@ -22,6 +27,11 @@ WHERE (SELECT o.due_at FROM inbox_stored AS o
    OR (SELECT o.lease_until FROM inbox_stored AS o
        WHERE o.consumer = g.queue AND o.state = 'leased' AND o.ordering_key IS NULL
        ORDER BY o.lease_until, o.seq LIMIT 1) < now()
+
+-- Without an index on their due time, a queue with 100 rows that have an ordering key is always
+-- returned.
+-- name: poll
+{without_key}
    OR (SELECT count(*) = 100 OR bool_or(CASE k.state WHEN 'accepted' THEN k.due_at <= now() OR {is_retry_queue g.queue} ELSE k.lease_until < now() END)
        FROM (SELECT o.state, o.due_at, o.lease_until FROM inbox_stored AS o
              WHERE o.consumer = g.queue AND o.state IN ('accepted', 'leased') AND o.ordering_key IS NOT NULL

@@ -67,12 +67,12 @@ RETURNING seq;
 -- that queue blocks no message from a broker.
 -- part: head
 SELECT message_id FROM (
-    SELECT * FROM (SELECT seq, message_id FROM inbox_stored
+    SELECT * FROM (SELECT seq, message_id FROM inbox_stored, {by_index}
                    WHERE consumer = $1::text AND ordering_key >= $2::text AND ordering_key <= $2::text AND state IN ('accepted', 'leased')
                    ORDER BY ordering_key, seq LIMIT 1) AS head
     UNION ALL
     SELECT seq, message_id FROM (
-        SELECT seq, message_id, attempt, due_at FROM inbox_stored
+        SELECT seq, message_id, attempt, due_at FROM inbox_stored, {by_index}
         WHERE consumer = {owner $1::text} AND ordering_key >= $2::text AND ordering_key <= $2::text AND state IN ('accepted', 'leased')
         ORDER BY ordering_key, seq LIMIT 1) AS head
     WHERE attempt > 0 OR due_at <= now()
@@ -80,7 +80,7 @@ SELECT message_id FROM (
 
 -- The rows of the topic $3 in the retry queue $1 whose ordering key meets the condition {1}.
 -- part: keyed
-SELECT seq FROM inbox_stored
+SELECT seq FROM inbox_stored, {by_index}
 WHERE consumer = $1::text AND {1} AND topic = $3::text AND state IN ('accepted', 'leased')
 ORDER BY ordering_key, seq
 
@@ -101,7 +101,7 @@ SELECT coalesce(({head}), ''),
 -- name: merge_keys
 UPDATE inbox_stored SET ordering_key = $2::text
 WHERE seq = ANY (ARRAY({keyed ordering_key < $2::text}) || ARRAY({keyed ordering_key > $2::text}))
-  AND finished_at IS NULL AND ordering_key IS NOT NULL;
+  AND (finished_at IS NULL AND ordering_key IS NOT NULL) IS TRUE;
 
 -- Removes a message's ordering key if it is the key of a paused backlog.
 --
@@ -172,21 +172,38 @@ DELETE FROM inbox_stored AS o USING gone AS g WHERE o.consumer = g.consumer || $
 --   $6  sequence number after which the page starts
 --   $7  maximum number of rows to return
 --   $8  whether to return payloads
+-- name: list_postponed_indexed
+{waiting_page SELECT d.seq FROM (SELECT unnest(ARRAY[$2::text, $2::text || $1::text]) AS consumer WHERE $2::text <> ''
+                                 UNION ALL
+                                 SELECT consumer FROM {consumers_of inbox_stored AS o WHERE {failed o}} AS k WHERE $2::text = '') AS k
+    CROSS JOIN unnest(ARRAY['accepted', 'leased']) AS wanted(state) CROSS JOIN LATERAL (
+        SELECT o.seq FROM inbox_stored AS o
+        WHERE o.consumer = k.consumer AND {failed o} AND (o.state, o.seq) > (wanted.state, $6::bigint) AND o.state <= wanted.state AND {waiting_fits}
+        ORDER BY o.state, o.seq LIMIT $7::int) AS d};
+
 -- name: list_postponed
-SELECT o.seq, o.own, o.topic, o.message_id, o.tenant_id, o.idempotency_key, o.ordering_key,
+{waiting_page SELECT seq FROM inbox_stored AS o
+    WHERE o.seq > $6::bigint AND (o.state IN ('accepted', 'leased') AND {failed o} AND $1::text <> '') IS TRUE AND {waiting_fits}
+    ORDER BY o.seq LIMIT $7::int};
+
+-- The first rows of those that the query {1} selects.
+-- part: waiting_page
+SELECT o.seq, {owner o.consumer}, o.topic, o.message_id, o.tenant_id, o.idempotency_key, o.ordering_key,
        CASE WHEN $8::boolean THEN o.payload END, o.metadata, o.content_type, o.source,
        (extract(epoch FROM least(greatest(o.due_at, '0001-01-01'), '9999-12-31')) * 1000000)::bigint, o.rejections, coalesce(o.last_error, ''),
-       (extract(epoch FROM f.last_failed_at) * 1000000)::bigint
-FROM (SELECT *, CASE WHEN right(consumer, length($1::text)) = $1::text THEN left(consumer, -length($1::text)) ELSE consumer END AS own
-      FROM inbox_stored
-      WHERE state IN ('accepted', 'leased') AND (last_error IS NOT NULL OR right(consumer, length($1::text)) = $1::text)) AS o
-LEFT JOIN inbox_failures AS f ON f.consumer = o.own AND f.message_id = o.message_id
-WHERE o.seq > $6::bigint AND ($2::text = '' OR o.own = $2::text)
+       (extract(epoch FROM {last_failed}) * 1000000)::bigint
+FROM inbox_stored AS o WHERE o.seq = ANY (ARRAY(SELECT seq FROM ({1}) AS found ORDER BY seq LIMIT $7::int))
+ORDER BY o.seq
+
+-- part: last_failed
+(SELECT f.last_failed_at FROM inbox_failures AS f WHERE f.consumer = {owner o.consumer} AND f.message_id = o.message_id)
+
+-- part: waiting_fits
+(($2::text = '' OR {owner o.consumer} = $2::text)
   AND ($3::text = '' OR o.topic = $3::text) AND ($4::text = '' OR strpos(o.last_error, $4::text) > 0)
-  AND ($5::bigint = 0 OR f.last_failed_at <= now() - $5::bigint * interval '1 microsecond')
-  AND NOT EXISTS (SELECT FROM inbox_messages AS m WHERE m.consumer = o.own AND m.message_id = o.message_id
-                    AND (m.state = 'p' OR m.state = 'a' AND o.own <> o.consumer))
-ORDER BY o.seq LIMIT $7::int;
+  AND ($5::bigint = 0 OR {last_failed} <= now() - $5::bigint * interval '1 microsecond')
+  AND NOT EXISTS (SELECT FROM inbox_messages AS m WHERE m.consumer = {owner o.consumer} AND m.message_id = o.message_id
+                    AND (m.state = 'p' OR m.state = 'a' AND {is_retry_queue o.consumer}) OFFSET 0)) IS TRUE
 
 -- Makes retrying messages due immediately and returns the queue name of each. Messages that are
 -- running or already due are not changed.
@@ -195,5 +212,5 @@ ORDER BY o.seq LIMIT $7::int;
 -- name: retry_now
 UPDATE inbox_stored SET due_at = now()
 WHERE seq = ANY (ARRAY(SELECT r::text::bigint FROM json_array_elements($1::text::json) AS r))
-  AND state = 'accepted' AND last_error IS NOT NULL AND due_at > now()
+  AND (state = 'accepted' AND last_error IS NOT NULL AND due_at > now()) IS TRUE
 RETURNING consumer;

@@ -35,12 +35,7 @@ SELECT coalesce(pg_sequence_last_value(pg_get_serial_sequence('inbox_stored', 's
 -- The NOT EXISTS conditions avoid waiting for an existing inbox row, which stays locked while its
 -- handler runs.
 -- name: append
-WITH bound AS MATERIALIZED (
-    SELECT current_setting('lock_timeout') AS before,
-        set_config('lock_timeout', CASE current_setting('statement_timeout') WHEN '0' THEN $1::text
-        ELSE (least(extract(epoch FROM $1::text::interval),
-                    0.75 * extract(epoch FROM current_setting('statement_timeout')::interval)) * 1000)::int || 'ms' END, true) AS during
-), numbered AS MATERIALIZED (
+WITH {bound}, numbered AS MATERIALIZED (
     SELECT coalesce(g.seq, nextval((SELECT pg_get_serial_sequence('inbox_stored', 'seq'))::regclass)) AS number,
            g.place, g.topic, g.id, g.tenant, g.key, g.ordering, g.payload, g.metadata, g.type, g.source,
            'epoch'::timestamptz + g.occurred * interval '1 microsecond' AS occurred,
@@ -53,10 +48,7 @@ WITH bound AS MATERIALIZED (
     INSERT INTO inbox_messages (state, consumer, message_id, tenant_id, idempotency_key)
     SELECT 'a', $3::text, g.id, g.tenant, g.key
     FROM bound, numbered AS g
-    WHERE NOT EXISTS (SELECT FROM inbox_messages AS i WHERE i.consumer = $3::text AND i.message_id = g.id)
-      AND NOT EXISTS (SELECT FROM inbox_messages AS i
-                      WHERE i.consumer = $3::text AND i.tenant_id = g.tenant AND i.idempotency_key = g.key)
-      AND NOT EXISTS (SELECT FROM inbox_stored AS r WHERE r.consumer = {retry_queue $3::text} AND r.message_id = g.id OFFSET 0)
+    WHERE {is_new $3::text}
     ORDER BY g.place
     ON CONFLICT DO NOTHING
     RETURNING message_id
@@ -66,20 +58,62 @@ WITH bound AS MATERIALIZED (
     SELECT g.number, $3::text, g.topic, g.id, g.tenant, g.key, g.ordering,
            decode(g.payload, 'hex'), g.metadata, g.type, g.source, g.occurred,
            coalesce(g.due, least(g.occurred, now()))
-    FROM numbered AS g JOIN fresh ON fresh.message_id = g.id
+    FROM numbered AS g WHERE (g.id IN (SELECT message_id FROM fresh)) IS TRUE
     ORDER BY g.place
-    ON CONFLICT (consumer, message_id) DO UPDATE
+    {or_replace}
+)
+SELECT rows.fresh, set_config('lock_timeout', (SELECT before FROM bound), true)
+FROM (SELECT json_agg(json_build_array(seq, '', message_id,
+                                       (extract(epoch FROM due_at) * 1000000)::bigint))::text AS fresh
+      FROM staged) AS rows;
+
+-- Stores a single message, with the same behavior and result as append. The arguments are those of
+-- append_one in outbox.sql, followed by the consumer.
+-- name: append_one
+WITH {bound}, fresh AS (
+    INSERT INTO inbox_messages (state, consumer, message_id, tenant_id, idempotency_key)
+    SELECT 'a', $13::text, g.id, g.tenant, g.key
+    FROM bound, (SELECT $3::text AS id, $4::text AS tenant, $5::text AS key) AS g
+    WHERE {is_new $13::text}
+    ON CONFLICT DO NOTHING
+    RETURNING 1
+), staged AS (
+    INSERT INTO inbox_stored AS o (consumer, topic, message_id, tenant_id, idempotency_key, ordering_key,
+                                   payload, metadata, content_type, source, occurred_at, due_at)
+    SELECT $13::text, $2::text, $3::text, $4::text, $5::text, $6::text, decode($7::text, 'hex'), $8::text, $9::text, $10::text,
+           'epoch'::timestamptz + $11::bigint * interval '1 microsecond',
+           coalesce('epoch'::timestamptz + $12::bigint * interval '1 microsecond',
+                    least('epoch'::timestamptz + $11::bigint * interval '1 microsecond', now()))
+    FROM fresh
+    {or_replace}
+)
+SELECT (SELECT json_build_array(json_build_array(seq, '', message_id, (extract(epoch FROM due_at) * 1000000)::bigint))::text FROM staged),
+       set_config('lock_timeout', before, true)
+FROM bound;
+
+-- Limits the statement's lock waits to $1, as in the begin statement of inbox.sql.
+-- part: bound
+bound AS MATERIALIZED (
+    SELECT current_setting('lock_timeout') AS before,
+        set_config('lock_timeout', CASE current_setting('statement_timeout') WHEN '0' THEN $1::text
+        ELSE (least(extract(epoch FROM $1::text::interval),
+                    0.75 * extract(epoch FROM current_setting('statement_timeout')::interval)) * 1000)::int || 'ms' END, true) AS during
+)
+
+-- Whether the consumer {1} has no row with the ID or idempotency key of the message g.
+-- part: is_new
+NOT EXISTS (SELECT FROM {row_by_id m.consumer = {1} AND m.message_id BETWEEN g.id AND g.id})
+      AND (g.key IS NULL OR NOT EXISTS (SELECT FROM {row_by_key m.consumer = {1} AND m.tenant_id = g.tenant AND m.idempotency_key BETWEEN g.key AND g.key}))
+      AND NOT EXISTS (SELECT FROM {stored_by_id s.consumer = {retry_queue {1}} AND s.message_id BETWEEN g.id AND g.id})
+
+-- part: or_replace
+ON CONFLICT (consumer, message_id) DO UPDATE
     SET seq = excluded.seq, topic = excluded.topic, tenant_id = excluded.tenant_id, idempotency_key = excluded.idempotency_key,
         ordering_key = excluded.ordering_key, payload = excluded.payload, metadata = excluded.metadata,
         content_type = excluded.content_type, source = excluded.source, occurred_at = excluded.occurred_at,
         due_at = excluded.due_at, state = 'accepted', attempt = 0, rejections = 0, last_error = NULL, finished_at = NULL
     WHERE o.state IN ('dead', 'processed')
     RETURNING o.seq, o.message_id, o.due_at
-)
-SELECT rows.fresh, set_config('lock_timeout', (SELECT before FROM bound), true)
-FROM (SELECT json_agg(json_build_array(seq, '', message_id,
-                                       (extract(epoch FROM due_at) * 1000000)::bigint))::text AS fresh
-      FROM staged) AS rows;
 
 -- Deletes inbox rows whose lease has expired and that have the ID or idempotency key of one of the
 -- given messages. Such a row was left by an unfinished delivery in leased mode. The next append can
@@ -91,16 +125,20 @@ FROM (SELECT json_agg(json_build_array(seq, '', message_id,
 --   $2  consumer
 -- name: before_find
 WITH old AS MATERIALIZED (
-    SELECT i.tableoid AS part, i.ctid AS place
-    FROM json_to_recordset($1::text::json) AS g(n bigint, topic text, id text, tenant text, key text)
-    JOIN inbox_messages AS i
-      ON i.consumer = $2::text AND (i.message_id = g.id OR i.tenant_id = g.tenant AND i.idempotency_key = g.key)
-    WHERE i.state = 'l' AND (i.lease_until >= clock_timestamp()) IS NOT TRUE
-    FOR UPDATE OF i SKIP LOCKED
+    SELECT i.* FROM json_to_recordset($1::text::json) AS g(n bigint, topic text, id text, tenant text, key text)
+    CROSS JOIN LATERAL (
+        SELECT g.id
+        UNION ALL
+        SELECT message_id FROM {row_by_key m.consumer = $2::text AND m.tenant_id = g.tenant AND m.idempotency_key BETWEEN g.key AND g.key}) AS same(id)
+    CROSS JOIN LATERAL (
+        SELECT m.tableoid AS part, m.ctid AS place FROM inbox_messages AS m, {by_index}
+        WHERE m.consumer = $2::text AND m.message_id BETWEEN same.id AND same.id
+          AND (m.state = 'l' AND (m.lease_until >= clock_timestamp()) IS NOT TRUE) IS TRUE
+        ORDER BY m.message_id LIMIT 1 FOR UPDATE OF m SKIP LOCKED) AS i
 )
 DELETE FROM inbox_messages AS m
 USING unnest(ARRAY(SELECT part FROM old), ARRAY(SELECT place FROM old)) AS o(part, place)
-WHERE m.ctid = o.place AND m.tableoid = o.part;
+WHERE EXISTS (SELECT FROM old) AND m.ctid = o.place AND m.tableoid = o.part;
 
 -- For each message that the append statement skipped as a duplicate, returns the existing message.
 -- It looks for an inbox row with the same message ID, then for one with the same idempotency key,
@@ -114,32 +152,29 @@ WHERE m.ctid = o.place AND m.tableoid = o.part;
 --   $1  JSON array of {n, topic, id, tenant, key}, where n is the message's position
 --   $2  consumer
 -- name: find
-SELECT g.n, coalesce(o.seq, 0), coalesce(o.topic, ''), m.message_id, m.tenant_id, m.idempotency_key, o.ordering_key,
+SELECT g.n, coalesce(o.seq, 0), coalesce(o.topic, ''), found.message_id, found.tenant_id, found.idempotency_key, o.ordering_key,
        o.payload, coalesce(o.metadata, '{}'), o.content_type, o.source,
        (extract(epoch FROM CASE WHEN isfinite(o.occurred_at) THEN least(o.occurred_at, '9999-12-31') END) * 1000000)::bigint,
-       (extract(epoch FROM least(greatest(coalesce(o.due_at, m.recorded_at), '0001-01-01'), '9999-12-31')) * 1000000)::bigint
+       (extract(epoch FROM least(greatest(coalesce(o.due_at, found.recorded_at), '0001-01-01'), '9999-12-31')) * 1000000)::bigint
 FROM json_to_recordset($1::text::json) AS g(n bigint, topic text, id text, tenant text, key text)
 CROSS JOIN LATERAL (
     SELECT * FROM (
-        SELECT 1 AS rank, i.consumer, i.message_id, i.tenant_id, i.idempotency_key, i.recorded_at FROM inbox_messages AS i
-        WHERE i.consumer = $2::text AND i.message_id = g.id
+        SELECT 1 AS rank, consumer, message_id, tenant_id, idempotency_key, recorded_at
+        FROM {row_by_id m.consumer = $2::text AND m.message_id BETWEEN g.id AND g.id}
         UNION ALL
-        SELECT 2, i.consumer, i.message_id, i.tenant_id, i.idempotency_key, i.recorded_at FROM inbox_messages AS i
-        WHERE i.consumer = $2::text AND i.tenant_id = g.tenant AND i.idempotency_key = g.key
+        SELECT 2, consumer, message_id, tenant_id, idempotency_key, recorded_at
+        FROM {row_by_key m.consumer = $2::text AND m.tenant_id = g.tenant AND m.idempotency_key BETWEEN g.key AND g.key}
         UNION ALL
-        SELECT 3, r.consumer, r.message_id, r.tenant_id, r.idempotency_key, r.due_at FROM inbox_stored AS r
-        WHERE r.consumer = {retry_queue $2::text} AND r.message_id = g.id
+        SELECT 3, consumer, message_id, tenant_id, idempotency_key, due_at
+        FROM {stored_by_id s.consumer = {retry_queue $2::text} AND s.message_id BETWEEN g.id AND g.id}
     ) AS either
     ORDER BY rank LIMIT 1
-) AS m
-LEFT JOIN inbox_stored AS o ON o.consumer = m.consumer AND o.message_id = m.message_id AND o.state <> 'dead';
+) AS found
+LEFT JOIN LATERAL (SELECT * FROM {stored_by_id s.consumer = found.consumer AND s.message_id BETWEEN found.message_id AND found.message_id}) AS o ON o.state <> 'dead';
 
--- Sets planner options for the claim that follows in the same transaction. See before_claim in
--- outbox.sql for the reasons.
+-- Sets the planner options for the claim that follows in the same transaction.
 -- name: before_claim
-SELECT set_config('jit', 'off', true), set_config('plan_cache_mode', 'force_generic_plan', true),
-       set_config('enable_seqscan', 'off', true), set_config('enable_bitmapscan', 'off', true),
-       set_config('enable_sort', 'off', true);
+SELECT {use_indexes};
 
 -- Preserves message order across a consumer's two queues, the main queue and the retry queue. It
 -- compares the row {1} with the first unfinished row e of its ordering key in the other queue:
@@ -211,6 +246,23 @@ SELECT stop.ordering_key, claimed.*, (SELECT min(seq) FROM keys)
 FROM (SELECT max(ordering_key) AS ordering_key FROM keys
       WHERE passed >= $7::int OR found_before + free::int >= $4::int) AS stop
 LEFT JOIN claimed ON true;
+
+-- See claim_due_keys in outbox.sql.
+-- name: claim_due_keys
+WITH recent AS MATERIALIZED (
+    SELECT o.ordering_key FROM inbox_stored AS o
+    WHERE o.consumer = $11::text AND o.state = 'accepted' AND {open_keyed o} AND o.due_at <= now() ORDER BY o.due_at DESC LIMIT $7::int
+), lapsed AS MATERIALIZED (
+    SELECT o.ordering_key FROM inbox_stored AS o
+    WHERE $9::boolean AND o.consumer = $11::text AND o.state = 'leased' AND {open_keyed o} AND o.lease_until < now() ORDER BY o.due_at LIMIT $7::int
+), scan AS MATERIALIZED (
+    SELECT head.seq, head.free, true AS marked
+    FROM (SELECT * FROM recent UNION SELECT * FROM lapsed) AS k
+    CROSS JOIN LATERAL ({next_key o.ordering_key >= k.ordering_key AND o.ordering_key <= k.ordering_key}) AS head
+    WHERE head.free AND $6::text IS NOT NULL ORDER BY head.seq LIMIT $4::int
+), {lease}
+SELECT CASE WHEN greatest((SELECT count(*) FROM recent), (SELECT count(*) FROM lapsed)) >= $7::int THEN '+' END, claimed.*, NULL::bigint
+FROM (SELECT) AS always LEFT JOIN claimed ON true;
 
 -- See next_key in outbox.sql.
 -- part: next_key
@@ -346,8 +398,20 @@ RETURNING o.seq;
 -- message is not counted if a later delivery of it was processed or accepted.
 --
 -- Arguments: $1 row limit of each subquery, so large counts are lower bounds; $2 queue name.
+-- name: stats_indexed
+WITH dead AS NOT MATERIALIZED (
+    SELECT consumer, message_id FROM inbox_stored AS o
+    WHERE o.consumer = $2::text AND o.state BETWEEN 'dead' AND 'dead' AND {failed o} ORDER BY o.state, o.seq
+), {stats SELECT due_at FROM inbox_stored AS o WHERE consumer = $2::text AND state = 'accepted' AND {open_keyed o} ORDER BY due_at LIMIT 1};
+
 -- name: stats
-WITH free AS MATERIALIZED (
+WITH dead AS NOT MATERIALIZED (
+    SELECT consumer, message_id FROM inbox_stored WHERE consumer = $2::text AND state = 'dead' ORDER BY finished_at, seq
+), {stats SELECT min(due_at) FROM keyed WHERE state = 'accepted'};
+
+-- The body of stats. {1} selects the earliest due time of the rows with an ordering key.
+-- part: stats
+free AS MATERIALIZED (
     SELECT due_at FROM inbox_stored
     WHERE consumer = $2::text AND state = 'accepted' AND ordering_key IS NULL ORDER BY due_at, seq LIMIT $1::int
 ), keyed AS MATERIALIZED (
@@ -355,9 +419,9 @@ WITH free AS MATERIALIZED (
     WHERE consumer = $2::text AND state IN ('accepted', 'leased') AND ordering_key IS NOT NULL ORDER BY ordering_key, seq LIMIT $1::int
 )
 SELECT (SELECT count(*) FROM free) + (SELECT count(*) FROM keyed WHERE state = 'accepted'),
-       (SELECT count(*) FROM (SELECT 1 FROM inbox_stored WHERE consumer = $2::text AND state = 'leased' AND ordering_key IS NULL LIMIT $1::int) AS l)
+       (SELECT count(*) FROM (SELECT FROM inbox_stored WHERE consumer = $2::text AND state = 'leased' AND ordering_key IS NULL
+                              ORDER BY lease_until, seq LIMIT $1::int) AS l)
            + (SELECT count(*) FROM keyed WHERE state = 'leased'),
-       (SELECT count(*) FROM (SELECT 1 FROM inbox_stored AS o WHERE o.consumer = $2::text AND o.state = 'dead'
-           AND NOT EXISTS (SELECT FROM inbox_messages AS m WHERE m.consumer = o.consumer AND m.message_id = o.message_id) LIMIT $1::int) AS d),
-       greatest(0, (extract(epoch FROM now() - least((SELECT min(least(greatest(due_at, '0001-01-01'), '9999-12-31')) FROM free),
-                   (SELECT min(least(greatest(due_at, '0001-01-01'), '9999-12-31')) FROM keyed WHERE state = 'accepted'))) * 1000000)::bigint);
+       (SELECT count(*) FROM (SELECT FROM (SELECT * FROM dead OFFSET 0) AS o WHERE NOT EXISTS (
+           SELECT FROM inbox_messages AS m WHERE m.consumer = o.consumer AND m.message_id = o.message_id OFFSET 0) LIMIT $1::int) AS d),
+       (extract(epoch FROM now() - greatest(least((SELECT min(due_at) FROM free), ({1}), now()), '0001-01-01')) * 1000000)::bigint

@@ -20,7 +20,7 @@ import (
 // exist. Both statements have the same arguments and results.
 const IndexedSuffix = "_indexed"
 
-// recheck is how long the result of has_indexes is cached.
+// recheck is how long the presence of the indexes, and the finding that tables are large, are cached.
 const recheck = 10 * time.Second
 
 // Planner runs the statements of planner.sql. A nil Planner, or that of a dialect without the file,
@@ -32,6 +32,8 @@ type Planner struct {
 	mu      sync.Mutex
 	indexed bool
 	until   time.Time
+
+	largeUntil sync.Map // statement of WhileSmall to time.Time
 }
 
 // New returns the planner for a unit of work. It does not query the database.
@@ -49,16 +51,46 @@ func (p *Planner) HasSettings() bool { return p != nil && p.sql["use_indexes"] !
 // UseIndexes disables table scans in the transaction of ctx. Call restore before the application's
 // statements run in that transaction.
 func (p *Planner) UseIndexes(ctx context.Context) (restore func() error, err error) {
-	var before, now string
-	if p.HasSettings() {
-		err = p.row(ctx, "use_indexes", nil, &before, &now)
+	if !p.HasSettings() {
+		return func() error { return nil }, nil
 	}
+	restore, _, err = p.change(ctx, p.sql["use_indexes"])
+	return restore, err
+}
+
+// change runs a statement with the results of use_indexes, and reports whether it returned a row.
+func (p *Planner) change(ctx context.Context, statement string) (restore func() error, found bool, err error) {
+	var before, now string
+	err = p.row(ctx, statement, nil, &before, &now)
 	return func() error {
 		if before == now {
 			return nil
 		}
-		return p.row(ctx, "restore_settings", []any{before}, new(string))
-	}, err
+		return p.row(ctx, p.sql["restore_settings"], []any{before}, new(string))
+	}, now != "", err
+}
+
+// WhileSmall calls fn in the transaction of ctx, with table scans disabled if statement finds a small
+// table. On large tables it saves both round trips. statement is the SQL of a statement such as
+// before_fence, or "".
+func (p *Planner) WhileSmall(ctx context.Context, statement string, fn func() error) error {
+	if !p.HasSettings() || statement == "" {
+		return fn()
+	}
+	if until, large := p.largeUntil.Load(statement); large && time.Now().Before(until.(time.Time)) {
+		return fn()
+	}
+	restore, small, err := p.change(ctx, statement)
+	if err != nil {
+		return err
+	}
+	if !small {
+		p.largeUntil.Store(statement, time.Now().Add(recheck))
+	}
+	if err := fn(); err != nil {
+		return err // a failed statement has aborted the transaction
+	}
+	return restore()
 }
 
 // Own returns fn with table scans disabled. Use it in a transaction that ends after fn.
@@ -98,7 +130,7 @@ func (p *Planner) Indexed(ctx context.Context) (indexed bool, err error) {
 	if time.Now().Before(until) {
 		return indexed, nil
 	}
-	if err := p.row(ctx, "has_indexes", nil, &indexed); err != nil {
+	if err := p.row(ctx, p.sql["has_indexes"], nil, &indexed); err != nil {
 		return false, err
 	}
 	p.mu.Lock()
@@ -118,12 +150,12 @@ func (p *Planner) Statement(ctx context.Context, queries dialect.Queries, name s
 	return queries[name], nil
 }
 
-func (p *Planner) row(ctx context.Context, name string, args []any, dest ...any) (err error) {
+func (p *Planner) row(ctx context.Context, statement string, args []any, dest ...any) (err error) {
 	conn, err := p.work.StoreConn(ctx)
 	if err != nil {
 		return err
 	}
-	rows, err := conn.Query(ctx, p.sql[name], args...)
+	rows, err := conn.Query(ctx, statement, args...)
 	if err != nil {
 		return err
 	}

@@ -21,11 +21,11 @@ CREATE INDEX IF NOT EXISTS inbox_stored_failed_key ON inbox_stored (
     WHERE last_error IS NOT NULL OR right(consumer, 25) = ' (waits for its next try)';
 
 -- Unclaimed messages by topic, for forwarders that skip some topics.
-CREATE INDEX IF NOT EXISTS outbox_messages_topic ON outbox_messages (topic, (ordering_key IS NULL), due_at, seq)
+CREATE INDEX IF NOT EXISTS outbox_messages_topic ON outbox_messages (topic, num_nulls(ordering_key), due_at, seq)
     WHERE finished_at IS NULL AND receipt IS NULL;
 
 -- Unclaimed and dead messages in sequence order, for lists.
-CREATE INDEX IF NOT EXISTS outbox_messages_listed ON outbox_messages (state, seq)
+CREATE INDEX IF NOT EXISTS outbox_messages_listed ON outbox_messages (topic, state, seq)
     WHERE receipt IS NULL AND state <> 'forwarded';
 
 -- +goose Down

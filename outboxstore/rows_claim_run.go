@@ -1,0 +1,171 @@
+package outboxstore
+
+import (
+	"context"
+	"crypto/rand"
+	"database/sql"
+
+	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+// claim is one call of [Store.Claim] without a topic filter. It may run several statements.
+//
+// It finds ordering keys by scanning them in sorted order, which passes any number of blocked rows
+// cheaply. If most keys are not due, it finds them by due time instead.
+type claim struct {
+	store *Store
+	room  ClaimRequest // the limits that remain
+	view  view
+	rows  []Claimed
+
+	byDueTime bool // the database can find ordering keys by due time
+}
+
+func (c *claim) filled() bool { return c.room.Limit <= 0 || c.room.MaxBytes <= 0 }
+
+func (c *claim) run(ctx context.Context) error {
+	if c.view.sparse {
+		if complete, err := c.claimDueKeys(ctx); err != nil || complete || c.filled() {
+			return err
+		}
+	}
+	tryDue := !c.view.sparse
+	for range claimSegments {
+		stopped, err := c.claimNextKeys(ctx)
+		if err != nil || c.filled() {
+			return err
+		}
+		if stopped != "" && c.byDueTime && tryDue {
+			if complete, err := c.claimDueKeys(ctx); err != nil || complete || c.filled() {
+				return err
+			}
+			tryDue = false
+		}
+		switch found := len(c.rows) > 0; {
+		case found && c.view.cursor != "" && stopped == "": // fill up from the first key
+			c.view.cursor = ""
+			_, err = c.claimNextKeys(ctx)
+			return err
+		case found, c.view.cursor == stopped: // or scanned all keys without finding any
+			return nil
+		}
+		c.view.cursor = stopped // continue with the next keys, or wrap around to the first key
+	}
+	return nil
+}
+
+// claimNextKeys leases rows without an ordering key, and those of the keys after the cursor. It
+// returns the key at which the scan stopped, or "" if the scan reached the last key.
+func (c *claim) claimNextKeys(ctx context.Context) (stopped string, err error) {
+	claimed, stopped, oldest, err := c.lease(ctx, c.store.claimStatement(), c.view)
+	if err != nil {
+		return "", err
+	}
+	if c.store.work.Dialect().Name == dialect.SQLite.Name && !c.byDueTime && !c.filled() {
+		stopped = "" // on SQLite, such a claim has scanned every key
+	}
+	if c.view.keysFrom == noKeyMark && c.view.cursor == "" && stopped == "" {
+		c.view.scan.scannedAllKeys(claimed, oldest)
+	}
+	c.view.scan.seen(claimed, stopped)
+	return stopped, nil
+}
+
+// claimDueKeys leases rows without an ordering key, and those of the keys that have a due row. It
+// reports whether it has seen all such keys.
+func (c *claim) claimDueKeys(ctx context.Context) (complete bool, err error) {
+	view := c.view
+	view.keysFrom = noKeyMark
+	claimed, more, _, err := c.lease(ctx, "claim_due_keys", view)
+	if err != nil {
+		return false, err
+	}
+	view.scan.seenByDueTime(claimed, more == "")
+	return more == "", nil
+}
+
+// claimSegments is the maximum number of statements that one Claim call runs while it finds no
+// rows. Each statement scans the next range of up to [maxKeys] ordering keys.
+const claimSegments = 5
+
+// lease runs a claim statement in a transaction of its own, and adds its rows to c. It also returns
+// the statement's first and last columns.
+func (c *claim) lease(ctx context.Context, statement string, view view) (claimed []Claimed, stopped string, oldest int64, err error) {
+	s, receipt := c.store, rand.Text()
+	var last sql.NullInt64
+	err = s.ownPlain(ctx, func(ctx context.Context) (err error) {
+		claimed, stopped = nil, ""
+		var row claimedRow
+		dest := row.dest()
+		if s.claimStatement() == "claim_marked" {
+			dest = append(dest, &last)
+		}
+		if _, needed := s.sql["before_claim"]; needed {
+			if err := s.rows(ctx, "before_claim", nil, func(scanFunc) error { return nil }); err != nil {
+				return err
+			}
+		}
+		if s.sql["claim_due_keys"] != "" {
+			if c.byDueTime, err = s.planner.Indexed(ctx); err != nil {
+				return err
+			}
+		}
+		if statement == "claim_due_keys" && !c.byDueTime { // the indexes were dropped
+			stopped = "+"
+			return nil
+		}
+		return s.rows(ctx, statement, s.claimArgs(c.room, view, receipt), func(scan scanFunc) error {
+			if err := scan(dest...); err != nil {
+				return err
+			}
+			stopped = max(stopped, value(row.stopped))
+			if row.seq != nil {
+				if claimed == nil {
+					claimed = make([]Claimed, 0, min(max(1, view.likely), c.room.Limit))
+				}
+				claimed = append(claimed, row.claimed(receipt))
+			}
+			return nil
+		})
+	}, uow.At(sql.LevelReadCommitted))
+	if err != nil {
+		return nil, "", 0, err
+	}
+	c.room.Limit -= len(claimed)
+	if c.room.MaxBytes -= totalBytes(claimed); c.room.MaxBytes <= 0 && view.full {
+		view.scan.repeatFull()
+	}
+	if c.rows == nil {
+		c.rows = claimed
+	} else {
+		c.rows = append(c.rows, claimed...)
+	}
+	return claimed, stopped, last.Int64, nil
+}
+
+// claimStatement returns the name of the dialect's claim statement.
+func (s *Store) claimStatement() string {
+	for _, name := range []string{"claim_marked", "claim_bounded"} {
+		if s.sql[name] != "" {
+			return name
+		}
+	}
+	return "claim" // a dialect copied from an earlier release
+}
+
+// claimArgs returns the arguments of that statement, which claim_due_keys shares.
+func (s *Store) claimArgs(request ClaimRequest, view view, receipt string) []any {
+	args := []any{request.Owner, receipt, request.Lease.Microseconds(), request.Limit, request.PerKey, view.cursor, maxKeys, view.from, view.full}
+	if s.claimStatement() == "claim" {
+		return s.scoped(args...)
+	}
+	args = append(args, request.MaxBytes)
+	if s.queue != nil {
+		args = append(args, *s.queue, view.scan.topic)
+	}
+	if s.claimStatement() == "claim_marked" {
+		args = append(args, view.keysFrom)
+	}
+	return args
+}
