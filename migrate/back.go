@@ -35,8 +35,8 @@ func BackTo(ctx context.Context, db *sql.DB, d dialect.Dialect, version int64) e
 	if now > newest(d) {
 		return wrap("back", newer(goose.ErrVersionNotFound))
 	}
-	if version < indexVersion {
-		if err := dropIndexes(ctx, db, d); err != nil {
+	if version < costVersion {
+		if err := dropIndexes(ctx, db, d, version); err != nil {
 			return wrap("back", err)
 		}
 	}

@@ -4,7 +4,10 @@ import (
 	"context"
 	"database/sql"
 	"errors"
+	"fmt"
 	"io/fs"
+	"math"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -14,15 +17,18 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 )
 
-// The second PostgreSQL migration adds an index that speeds up the purge. Services work without it,
-// and building it must not delay their startup. [Up] therefore always records the migration as
-// applied, but builds the index only if the table is small and not being written to. Only the
-// system catalog shows whether the index exists.
-const (
-	indexVersion = 2
-	indexFile    = "00002_handled_messages_by_age.sql"
+// indexFiles are the migrations that only add indexes, by version. Services work without these
+// indexes, and building them must not delay their startup. [Up] therefore always records the
+// migrations as applied, but builds an index only if its table is small and not being written to.
+// Only the system catalog shows whether an index exists.
+var indexFiles = map[int64]string{ageVersion: "00002_handled_messages_by_age.sql", costVersion: "00005_cost_indexes.sql"}
 
-	smallTable = 8 << 20 // bytes; about 80,000 rows, which take about 50 ms to index
+const (
+	ageVersion  = 2 // PostgreSQL only
+	costVersion = 5
+
+	smallTable = 8 << 20 // bytes, on PostgreSQL; about 80,000 rows, which take about 50 ms to index
+	fewRows    = 10_000  // the limit on MySQL and SQLite, which do not know a table's current size
 )
 
 // index describes one step toward building a missing index: a statement that creates the index, or
@@ -57,8 +63,9 @@ func MissingIndexes(ctx context.Context, db *sql.DB, d dialect.Dialect) (stateme
 // BuildIndexes builds the indexes that [Up] skipped because the table was large or in use. Run it
 // as a deployment step after Up. It is safe to run again at any time.
 //
-// It does not block reads or writes. It waits for open transactions and for other index builds on
-// the table.
+// It waits for open transactions and for other index builds on the table. On PostgreSQL, it does
+// not block reads or writes. On MySQL and MariaDB, it blocks them for up to a second when a build
+// starts and ends. On SQLite and Galera, each build blocks writes until it is complete.
 func BuildIndexes(ctx context.Context, db *sql.DB, d dialect.Dialect) error {
 	if db == nil {
 		return errNoDatabase
@@ -67,32 +74,37 @@ func BuildIndexes(ctx context.Context, db *sql.DB, d dialect.Dialect) error {
 		return nil
 	}
 	var failed error
-	for tries := 0; tries < 5; {
+	fewest, backoff := math.MaxInt, time.Second
+	for tries := 0; tries < 10; {
 		missing, err := missingIndexes(ctx, db, d)
 		if err != nil || len(missing) == 0 {
 			return wrap("build indexes", err)
 		}
+		if len(missing) < fewest {
+			fewest, tries, backoff = len(missing), 0, time.Second
+		}
+		delay := time.Second
 		if !slices.ContainsFunc(missing, func(m index) bool { return m.held }) {
-			failed = errors.New("an index is still missing; this statement had no effect: " + missing[0].statement)
-			for i := 0; i < len(missing) && err == nil; i++ {
-				_, err = db.ExecContext(ctx, missing[i].statement)
-			}
-			tries++
-			if err == nil {
-				// Loop to verify that the index now exists. If an interrupted build left an invalid
-				// index, CREATE INDEX IF NOT EXISTS succeeds without building anything.
+			// Run one statement and check again. Another session may have started the next one, and
+			// CREATE INDEX IF NOT EXISTS builds nothing if an interrupted build left an invalid index.
+			switch failed = alter(ctx, db, d, missing[0].statement); {
+			case failed == nil:
+				failed = errors.New("an index is still missing; this statement had no effect: " + missing[0].statement)
+				tries++
 				continue
-			}
-			// Retry only transient errors and conflicts with another session's build. Two builds
-			// that start together can deadlock, and the server then aborts one of them.
-			if failed = err; d.Classify(err) != dialect.Retryable && !besides(err) {
-				break
+			case dialect.MySQLNumber(failed) == lockWaitTimeout:
+				// Writers queue behind every attempt, so back off while a long transaction is open.
+				delay, backoff = backoff, min(2*backoff, 30*time.Second)
+			case d.Classify(failed) == dialect.Retryable || besides(failed):
+				tries++ // two builds that start together can deadlock, and the server aborts one
+			default:
+				return wrap("build indexes", failed)
 			}
 		}
 		select {
 		case <-ctx.Done():
 			return wrap("build indexes", ctx.Err())
-		case <-time.After(time.Second):
+		case <-time.After(delay):
 		}
 	}
 	return wrap("build indexes", failed)
@@ -102,14 +114,103 @@ func BuildIndexes(ctx context.Context, db *sql.DB, d dialect.Dialect) error {
 // concurrently. PostgreSQL reports this as an internal error.
 func besides(err error) bool {
 	var server interface{ SQLState() string }
-	return errors.As(err, &server) && server.SQLState() == "XX000" && strings.Contains(err.Error(), "concurrently")
+	return dialect.MySQLNumber(err) == duplicateIndex ||
+		errors.As(err, &server) && server.SQLState() == "XX000" && strings.Contains(err.Error(), "concurrently")
 }
 
-// buildSmall builds the PostgreSQL index on the age of processed inbox rows, if the table is at
-// most 8 MiB and no transaction is writing to it. Writes that arrive during the build wait for it.
+// buildSmall builds the missing indexes of the tables that are small and idle. Writes that arrive
+// during a build may wait for it.
 func buildSmall(ctx context.Context, db *sql.DB, d dialect.Dialect) error {
-	if !hasIndex(d) || replaced(ctx, db, d) {
+	if len(indexMigrations(d)) == 0 || replaced(ctx, db, d) {
 		return nil
+	}
+	var missing []index
+	err := withLockTimeout(ctx, db, d, func(s session) (err error) {
+		missing, err = missingIndexes(ctx, s, d)
+		return err
+	})
+	byTable := map[string][]string{}
+	for _, m := range missing {
+		byTable[m.table] = append(byTable[m.table], strings.Replace(m.statement, " CONCURRENTLY", "", 1))
+	}
+	// Each table and partition has a separate transaction. Otherwise writes to one would be blocked
+	// while the build waits for another.
+	for table, statements := range byTable {
+		if strings.HasPrefix(statements[0], "CREATE") { // leave an interrupted build to BuildIndexes
+			err = errors.Join(err, withLockTimeout(ctx, db, d, func(s session) error { return buildIfSmall(ctx, s, d, table, statements) }))
+		}
+	}
+	return err
+}
+
+func buildIfSmall(ctx context.Context, s session, d dialect.Dialect, table string, statements []string) error {
+	query := fmt.Sprintf(`SELECT count(*) <= %d FROM (SELECT 1 FROM %s LIMIT %d) AS t`, fewRows, table, fewRows+1)
+	var args []any
+	if isPostgres(d) {
+		query, args = `SELECT coalesce(sum(pg_table_size(relid)), pg_table_size($1::text::regclass)) <= $2::bigint
+			FROM pg_partition_tree(pg_partition_root($1::text::regclass))`, []any{table, smallTable}
+		statements = append([]string{`LOCK TABLE ` + table + ` IN SHARE MODE NOWAIT`}, statements...)
+	}
+	var small bool
+	if err := s.QueryRowContext(ctx, query, args...).Scan(&small); err != nil || !small {
+		return err
+	}
+	for _, statement := range statements {
+		if _, err := s.ExecContext(ctx, statement); err != nil && !besides(err) {
+			return err
+		}
+	}
+	return nil
+}
+
+// dropIndexes drops the indexes of the migrations after version. Services can keep running.
+func dropIndexes(ctx context.Context, db *sql.DB, d dialect.Dialect, version int64) error {
+	var statements []string
+	err := rows(ctx, db, d, "drop_indexes", func(scan func(...any) error) error {
+		var s string
+		migration := int64(ageVersion)
+		err := scan(&s, &migration)
+		if err != nil { // a custom dialect that predates migration 5 returns one column
+			err = scan(&s)
+		}
+		if migration > version {
+			statements = append(statements, s)
+		}
+		return err
+	})
+	for _, s := range statements {
+		err = errors.Join(err, alter(ctx, db, d, s))
+	}
+	return err
+}
+
+// session is a pool, a connection or a transaction.
+type session interface {
+	ExecContext(ctx context.Context, query string, args ...any) (sql.Result, error)
+	QueryContext(ctx context.Context, query string, args ...any) (*sql.Rows, error)
+	QueryRowContext(ctx context.Context, query string, args ...any) *sql.Row
+}
+
+// alter runs a statement that builds or drops an index while services are running.
+func alter(ctx context.Context, db *sql.DB, d dialect.Dialect, statement string) error {
+	run := func(s session) error {
+		_, err := s.ExecContext(ctx, statement)
+		return err
+	}
+	if isPostgres(d) {
+		return run(db) // writers do not queue behind a concurrent build
+	}
+	return withLockTimeout(ctx, db, d, run)
+}
+
+// withLockTimeout limits each of fn's waits for a table lock to a second, because other statements
+// queue behind it. On PostgreSQL, fn runs in a transaction. On SQLite, the busy timeout applies.
+func withLockTimeout(ctx context.Context, db *sql.DB, d dialect.Dialect, fn func(session) error) error {
+	switch d.Name {
+	case dialect.SQLite.Name:
+		return fn(db)
+	case dialect.MySQL.Name:
+		return withMetadataLockTimeout(ctx, db, fn)
 	}
 	tx, err := db.BeginTx(ctx, nil)
 	if err != nil {
@@ -119,46 +220,18 @@ func buildSmall(ctx context.Context, db *sql.DB, d dialect.Dialect) error {
 	if _, err := tx.ExecContext(ctx, `SET LOCAL lock_timeout = '1s'`); err != nil {
 		return err
 	}
-	missing, err := missingIndexes(ctx, tx, d)
-	// Build only if exactly one index is missing. With several, as on a partitioned table, this
-	// transaction would block writes to one partition while it waits to lock another.
-	if err != nil || len(missing) != 1 || !strings.HasPrefix(missing[0].statement, "CREATE") {
-		return err
-	}
-	if _, err := tx.ExecContext(ctx, `LOCK TABLE `+missing[0].table+` IN SHARE MODE NOWAIT`); err != nil {
-		return err
-	}
-	var size int64
-	if err := tx.QueryRowContext(ctx, `SELECT pg_relation_size($1::text::regclass)`, missing[0].table).Scan(&size); err != nil || size > smallTable {
-		return err
-	}
-	if _, err := tx.ExecContext(ctx, strings.Replace(missing[0].statement, " CONCURRENTLY", "", 1)); err != nil {
+	if err := fn(tx); err != nil {
 		return err
 	}
 	return tx.Commit()
 }
 
-// dropIndexes drops the indexes that [Up] and [BuildIndexes] built. Services can keep running.
-func dropIndexes(ctx context.Context, db *sql.DB, d dialect.Dialect) error {
-	var statements []string
-	err := rows(ctx, db, d, "drop_indexes", func(scan func(...any) error) error {
-		var s string
-		err := scan(&s)
-		statements = append(statements, s)
-		return err
-	})
-	for _, s := range statements {
-		_, failed := db.ExecContext(ctx, s)
-		err = errors.Join(err, failed)
-	}
-	return err
+// isPostgres is also true for a custom dialect with another name, such as that of a compatible server.
+func isPostgres(d dialect.Dialect) bool {
+	return d.Name != dialect.SQLite.Name && d.Name != dialect.MySQL.Name
 }
 
-type querier interface {
-	QueryContext(ctx context.Context, query string, args ...any) (*sql.Rows, error)
-}
-
-func missingIndexes(ctx context.Context, db querier, d dialect.Dialect) (missing []index, err error) {
+func missingIndexes(ctx context.Context, db session, d dialect.Dialect) (missing []index, err error) {
 	err = rows(ctx, db, d, "missing_indexes", func(scan func(...any) error) error {
 		var m index
 		err := scan(&m.building, &m.held, &m.table, &m.statement)
@@ -171,7 +244,7 @@ func missingIndexes(ctx context.Context, db querier, d dialect.Dialect) (missing
 // rows runs a named statement from the dialect's file database.sql and calls each for every row. It
 // does nothing if the dialect lacks the file or the statement, because such a dialect has no
 // indexes for [BuildIndexes] to build.
-func rows(ctx context.Context, db querier, d dialect.Dialect, statement string, each func(scan func(...any) error) error) error {
+func rows(ctx context.Context, db session, d dialect.Dialect, statement string, each func(scan func(...any) error) error) error {
 	if err := d.Validate(); err != nil {
 		return err
 	}
@@ -182,7 +255,7 @@ func rows(ctx context.Context, db querier, d dialect.Dialect, statement string, 
 	if err != nil {
 		return err
 	}
-	found, err := db.QueryContext(ctx, queries[statement])
+	found, err := db.QueryContext(ctx, strings.Replace(queries[statement], "/* migration 5 */", costIndexes(d), 1))
 	if err != nil {
 		return err
 	}
@@ -204,20 +277,30 @@ func replaced(ctx context.Context, db *sql.DB, d dialect.Dialect) bool {
 	return err == nil && version > newest(d)
 }
 
-// hasIndex reports whether the dialect has the PostgreSQL migration that indexes processed inbox
-// rows by age. Dialects for other databases lack it, as do custom dialects that predate it.
-func hasIndex(d dialect.Dialect) bool {
-	_, err := fs.Stat(d.Migrations, indexFile)
-	return err == nil
+var (
+	createIndex = regexp.MustCompile(`(?m)^CREATE INDEX (?:IF NOT EXISTS )?(\S+)\s+ON\s+([^\s(]+)\s*([^;]+);`)
+	lineBreak   = regexp.MustCompile(`(\s*\n\s*(--.*)?)+`)
+)
+
+// costIndexes returns the indexes that migration 5 defines, as SQL that appends a row for each to a
+// query. The columns are the quoted table, the unquoted index name and the rest of the definition.
+func costIndexes(d dialect.Dialect) string {
+	text, _ := fs.ReadFile(d.Migrations, indexFiles[costVersion]) // a custom dialect may lack the file
+	var list strings.Builder
+	for _, m := range createIndex.FindAllStringSubmatch(d.Rewrite(string(text)), -1) {
+		definition := strings.ReplaceAll(lineBreak.ReplaceAllString(m[3], " "), "'", "''")
+		fmt.Fprintf(&list, " UNION ALL SELECT '%s', '%s', '%s'", m[2], strings.Trim(m[1], "\"`"), definition)
+	}
+	return list.String()
 }
 
-// indexOptions returns options that make goose record the PostgreSQL index migration without
-// running its SQL. [Up] and [BackTo] build and drop that index themselves.
-func indexOptions(d dialect.Dialect) []goose.ProviderOption {
-	if !hasIndex(d) {
-		return nil
+// indexMigrations returns options that make goose record the dialect's [indexFiles] without running
+// their SQL. [Up] and [BackTo] build and drop those indexes themselves.
+func indexMigrations(d dialect.Dialect) (opts []goose.ProviderOption) {
+	for version, file := range indexFiles {
+		if _, err := fs.Stat(d.Migrations, file); err == nil {
+			opts = append(opts, goose.WithExcludeNames([]string{file}), goose.WithGoMigrations(goose.NewGoMigration(version, nil, nil)))
+		}
 	}
-	return []goose.ProviderOption{
-		goose.WithExcludeNames([]string{indexFile}), goose.WithGoMigrations(goose.NewGoMigration(indexVersion, nil, nil)),
-	}
+	return opts
 }

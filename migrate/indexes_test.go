@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"io/fs"
 	"net/url"
+	"regexp"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -57,10 +59,14 @@ func execute(t *testing.T, db interface {
 	require.NoError(t, err)
 }
 
+var ofAge = regexp.MustCompile(`recorded_at|_handled`)
+
+// requireMissing counts the statements for the index of migration 2.
 func requireMissing(t *testing.T, db *sql.DB, d dialect.Dialect, n int) {
 	t.Helper()
 	missing, err := migrate.MissingIndexes(t.Context(), db, d)
 	require.NoError(t, err)
+	missing = slices.DeleteFunc(missing, func(s string) bool { return !ofAge.MatchString(s) })
 	require.Len(t, missing, n, missing)
 }
 
@@ -356,4 +362,13 @@ func TestD3_IndexThatARoleMayNotBuild(t *testing.T) {
 	require.ErrorContains(t, migrate.BuildIndexes(t.Context(), service, dialect.Postgres), "must be owner")
 	require.NoError(t, migrate.BuildIndexes(t.Context(), owner, dialect.Postgres))
 	require.Equal(t, withBTree, read(t, owner, byAge))
+
+	require.NoError(t, migrate.Up(t.Context(), owner, dialect.Postgres))
+	require.NoError(t, migrate.BackTo(t.Context(), owner, dialect.Postgres, 4))
+	require.NoError(t, migrate.Up(t.Context(), service, dialect.Postgres))
+	require.Equal(t, "5", read(t, owner, version))
+	requireIndexed(t, service, dialect.Postgres, false)
+	require.NoError(t, migrate.BuildIndexes(t.Context(), owner, dialect.Postgres))
+	execute(t, owner, `REVOKE ALL ON inbox_stored, outbox_messages FROM `+role)
+	requireIndexed(t, service, dialect.Postgres, true)
 }

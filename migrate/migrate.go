@@ -31,7 +31,7 @@ import (
 // Up does not build an index on a large or busy table, because that would block running services.
 // Call [BuildIndexes] afterward.
 //
-// If the role may not create tables, Up skips migrations 3 and 4, whose tables are optional.
+// If the role may not create tables, Up stops before migration 3 or 4, whose tables are optional.
 // [Version] then returns the last applied migration.
 func Up(ctx context.Context, db *sql.DB, d dialect.Dialect) error {
 	p, err := provider(db, d)
@@ -46,7 +46,7 @@ func Up(ctx context.Context, db *sql.DB, d dialect.Dialect) error {
 			if _, err := p.Up(ctx); err != nil && !lacksPrivilegeForControl(err) {
 				return err
 			}
-			_ = buildSmall(ctx, db, d) // on failure, BuildIndexes builds the index later
+			_ = buildSmall(ctx, db, d) // on failure, BuildIndexes builds the indexes later
 			return nil
 		})
 	}
@@ -144,7 +144,7 @@ func provider(db *sql.DB, d dialect.Dialect) (*goose.Provider, error) {
 	if err != nil {
 		return nil, err
 	}
-	opts := append(indexOptions(d), goose.WithDisableGlobalRegistry(true))
+	opts := append(indexMigrations(d), goose.WithDisableGlobalRegistry(true))
 	if d.Stepwise() {
 		p, err := mysqlProvider(db, d, tree, opts)
 		return p, wrap("prepare", err)

@@ -117,9 +117,28 @@ const (
 	databaseDenied  = 1044
 	noDatabaseNamed = 1046
 	noSuchDatabase  = 1049
+	duplicateIndex  = 1061
 	tableDenied     = 1142
 	noSuchTable     = 1146
+	lockWaitTimeout = 1205
 )
+
+// withMetadataLockTimeout implements withLockTimeout for MySQL and MariaDB.
+func withMetadataLockTimeout(ctx context.Context, db *sql.DB, fn func(session) error) error {
+	conn, err := db.Conn(ctx)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = conn.Close() }()
+	if _, err := conn.ExecContext(ctx, `SET @watermill_inbox_lock_wait = @@lock_wait_timeout, SESSION lock_wait_timeout = 1`); err != nil {
+		return err
+	}
+	err = fn(conn)
+	ctx = context.WithoutCancel(ctx)
+	_, ended := conn.ExecContext(ctx, `COMMIT`) // if autocommit is off, a query has left a metadata lock
+	_, restored := conn.ExecContext(ctx, `SET SESSION lock_wait_timeout = @watermill_inbox_lock_wait`)
+	return cmp.Or(err, ended, restored)
+}
 
 // ensureHistory creates goose's history table and its first row, if either is missing, while
 // holding the MySQL migration lock. goose rejects an empty history table. It would create the table

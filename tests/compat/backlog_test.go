@@ -21,7 +21,7 @@ func TestD3_BacklogOfRelease20a0752(t *testing.T) {
 		t.Run(driver, func(t *testing.T) {
 			db := openEmpty(t, driver)
 			backlog.Restore(t, db, d, "testdata/20a0752/"+driver+".sql")
-			require.NoError(t, migrate.Up(t.Context(), db, d))
+			upgrade(t, db, d)
 			backlog.Verify(t, uow.New(uow.SQL(db), d), backlog.Release20a0752)
 		})
 	}

@@ -4,6 +4,7 @@ package compat
 
 import (
 	"context"
+	"database/sql"
 	"os"
 	"path/filepath"
 	"slices"
@@ -87,10 +88,18 @@ func TestD3_DatabasesOfEarlierReleases(t *testing.T) {
 			defer func() { require.NoError(t, db.Close()) }()
 			_, err = db.Exec(string(text))
 			require.NoError(t, err)
-			require.NoError(t, migrate.Up(t.Context(), db.DB, d))
+			upgrade(t, db.DB, d)
 			requireOpens(t, uow.New(uow.SQLX(db), d))
 		})
 	}
+}
+
+// upgrade migrates a database, whose tables are small enough for Up to build every index.
+func upgrade(t *testing.T, db *sql.DB, d dialect.Dialect) {
+	require.NoError(t, migrate.Up(t.Context(), db, d))
+	missing, err := migrate.MissingIndexes(t.Context(), db, d)
+	require.NoError(t, err)
+	require.Empty(t, missing)
 }
 
 func requireOpens(t *testing.T, work *uow.UnitOfWork) {

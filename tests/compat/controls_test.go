@@ -4,10 +4,7 @@ import (
 	"database/sql"
 	"testing"
 
-	"github.com/stretchr/testify/require"
-
 	"github.com/watermill-inbox/watermill-inbox/dialect"
-	"github.com/watermill-inbox/watermill-inbox/migrate"
 	"github.com/watermill-inbox/watermill-inbox/tests/compat/backlog"
 	"github.com/watermill-inbox/watermill-inbox/tests/compat/controls"
 )
@@ -20,7 +17,7 @@ func TestD3_ControlsOfReleaseF43aed7(t *testing.T) {
 			controls.Verify(t, d, func(t *testing.T) *sql.DB {
 				db := openEmpty(t, driver)
 				backlog.Restore(t, db, d, "testdata/f43aed7/"+driver+".sql")
-				require.NoError(t, migrate.Up(t.Context(), db, d))
+				upgrade(t, db, d)
 				return db
 			})
 		})

@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/jmoiron/sqlx"
@@ -64,14 +65,15 @@ func TestD3_CLITakesBackOneMigration(t *testing.T) {
 	code, stdout, stderr = tool.on(roleDSN).run(t, "migrate", "up")
 	require.Zero(t, code, "%s%s: a role that may not build it can migrate", stdout, stderr)
 	require.Contains(t, stderr, "must be owner")
-	require.Equal(t, []string{statement}, missing())
+	require.Contains(t, missing(), statement)
+	require.Contains(t, strings.Join(missing(), "\n"), "ON outbox_messages", "the indexes of migration 5")
 	for range 2 {
 		code, stdout, stderr := tool.run(t, "migrate", "up")
 		require.Zero(t, code, stderr)
-		require.Equal(t, "The schema is up to date. All migrations are applied (latest: 4).\n", stdout)
+		require.Equal(t, "The schema is up to date. All migrations are applied (latest: 5).\n", stdout)
 		require.Empty(t, missing())
 	}
-	_, _, stderr = tool.run(t, "migrate", "down", "--to", "4", "--yes")
+	_, _, stderr = tool.run(t, "migrate", "down", "--to", "5", "--yes")
 	require.Contains(t, stderr, "Nothing to roll back")
 }
 

@@ -2,6 +2,9 @@
 
 -- Services work without these indexes, but some statements then read rows that they do not need. No
 -- statement of an earlier release implies the conditions below, so its plans do not change.
+--
+-- These statements block writes while they run. On large tables, first run the statements that
+-- `watermill-inbox check` prints.
 
 -- Unfinished messages with an ordering key, by due time.
 CREATE INDEX IF NOT EXISTS inbox_stored_keyed ON inbox_stored (consumer, state, due_at)
@@ -29,9 +32,19 @@ CREATE INDEX IF NOT EXISTS outbox_messages_listed ON outbox_messages (topic, sta
     WHERE receipt IS NULL AND state <> 'forwarded';
 
 -- +goose Down
-DROP INDEX IF EXISTS outbox_messages_listed;
-DROP INDEX IF EXISTS outbox_messages_topic;
-DROP INDEX IF EXISTS inbox_stored_failed_key;
-DROP INDEX IF EXISTS inbox_stored_failed;
-DROP INDEX IF EXISTS outbox_messages_keyed;
-DROP INDEX IF EXISTS inbox_stored_keyed;
+-- A bare index name could resolve to another schema, so the indexes are found through their tables.
+-- +goose StatementBegin
+DO $$ DECLARE own regclass;
+BEGIN
+    FOR own IN
+        SELECT i.indexrelid FROM unnest(ARRAY[to_regclass('inbox_stored'), to_regclass('outbox_messages')]) AS t
+        JOIN pg_catalog.pg_index AS i ON i.indrelid = t OR i.indrelid IN (SELECT relid FROM pg_partition_tree(t))
+        JOIN pg_catalog.pg_class AS c ON c.oid = i.indexrelid
+        WHERE NOT c.relispartition AND regexp_replace(c.relname, '_[0-9]+$', '') IN (SELECT replace(name, '"', '') FROM unnest(ARRAY[
+            'inbox_stored_keyed', 'inbox_stored_failed', 'inbox_stored_failed_key',
+            'outbox_messages_keyed', 'outbox_messages_topic', 'outbox_messages_listed']) AS name)
+    LOOP
+        EXECUTE 'DROP INDEX ' || own;
+    END LOOP;
+END $$;
+-- +goose StatementEnd

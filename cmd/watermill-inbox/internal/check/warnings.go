@@ -62,8 +62,8 @@ func checkNotices(ctx context.Context, db *database.DB) (found []Finding) {
 	return found
 }
 
-// checkIndexes reports missing optional indexes. Services start without them, but purges slow down
-// as the table grows.
+// checkIndexes reports missing optional indexes. Services start without them, but some
+// statements slow down as the tables grow.
 func checkIndexes(ctx context.Context, db *database.DB) []Finding {
 	missing, err := migrate.MissingIndexes(ctx, db.DB, db.Dialect)
 	switch {
@@ -72,7 +72,7 @@ func checkIndexes(ctx context.Context, db *database.DB) []Finding {
 	case len(missing) == 0:
 		return nil
 	}
-	return []Finding{warn("index", "the index on the age of processed messages is missing or incomplete, so purges will eventually scan the whole table",
+	return []Finding{warn("index", "indexes are missing or incomplete, so purges, claims and lists slow down as the tables grow",
 		"run watermill-inbox migrate up as the table owner; if another tool created the tables, run each of these statements separately: "+strings.Join(missing, "; "))}
 }
 

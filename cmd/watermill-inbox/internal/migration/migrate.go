@@ -9,6 +9,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/database"
+	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/migrate"
 )
 
@@ -29,8 +30,8 @@ func upCommand(app *cli.App) *cobra.Command {
 It is safe to run this command repeatedly or concurrently. A missing SQLite file is created. A
 schema named by --schema must already exist.
 
-If the role may not create tables, the command skips migrations 3 and 4 with a warning, because
-services can run without their tables.`,
+If the role may not create tables, the command stops before migration 3 or 4 with a warning, because
+services can run without the later migrations.`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			db, err := database.Open(app, true)
 			if err != nil {
@@ -65,7 +66,11 @@ func buildIndexes(ctx context.Context, app *cli.App, db *database.DB) error {
 		return err
 	}
 	if len(missing) > 0 {
-		app.Notef("Building indexes. Services can start and run during the build, which waits for open transactions to finish.\n%s", strings.Join(missing, "\n"))
+		effect := "Services can start and run during the build, which waits for open transactions to finish."
+		if db.Dialect.Name == dialect.SQLite.Name {
+			effect = "SQLite blocks writes during the build."
+		}
+		app.Notef("Building indexes. %s\n%s", effect, strings.Join(missing, "\n"))
 	}
 	err = migrate.BuildIndexes(ctx, db.DB, db.Dialect)
 	if err != nil && ctx.Err() == nil {

@@ -62,7 +62,7 @@ func showVersion(ctx context.Context, app *cli.App, db *database.DB) (current bo
 	return s.Current, app.Print(s, func(w io.Writer) {
 		output.Row(w, s.summary(Latest(db.Dialect)))
 		if len(s.MissingIndexes) > 0 {
-			output.Row(w, "The index on the age of processed messages is missing or incomplete, so purges will eventually scan the whole table.")
+			output.Row(w, "Indexes are missing or incomplete, so purges, claims and lists slow down as the tables grow.")
 			output.Row(w, "Run watermill-inbox migrate up as the table owner. If another tool created the tables, run each of these statements separately:")
 			for _, statement := range s.MissingIndexes {
 				output.Row(w, statement)
