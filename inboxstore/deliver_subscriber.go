@@ -122,10 +122,12 @@ func (s *Subscriber) Subscribe(ctx context.Context, topic string) (<-chan *messa
 			d.open.Wait()
 		})
 	}
+	stopAlarms := alarmsOf(s.store, consumer).subscribe()
 	s.sessions.Go(func() {
 		defer cancel()
 		defer context.AfterFunc(s.closing, cancel)()
 		running.Wait()
+		stopAlarms()
 		close(out)
 	})
 	return out, nil

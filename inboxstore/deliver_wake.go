@@ -25,8 +25,42 @@ type listener struct {
 // listeners holds a store's subscriptions in this process, so that they can be woken. Other
 // processes rely on notifications and polling; see [watched].
 type listeners struct {
-	mu  sync.Mutex
-	all []*listener
+	mu     sync.Mutex
+	all    []*listener
+	alarms map[string]queueAlarms // by consumer
+}
+
+// queueAlarms holds the alarms of a consumer's two queues.
+type queueAlarms struct{ accepted, retries *alarm }
+
+// alarmsOf returns the alarms of a consumer. They do not belong to a subscription, because a broker
+// message can fail before the consumer's retry queue is subscribed.
+func alarmsOf(store acceptor, consumer string) queueAlarms {
+	ls := store.listeners()
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	alarms, found := ls.alarms[consumer]
+	if !found {
+		alarms = queueAlarms{
+			accepted: &alarm{wake: func() { store.wakeAccepted(consumer) }},
+			retries:  &alarm{wake: func() { wakeRetries(store, consumer) }},
+		}
+		if ls.alarms == nil {
+			ls.alarms = map[string]queueAlarms{}
+		}
+		ls.alarms[consumer] = alarms
+	}
+	return alarms
+}
+
+// subscribe lets the alarms run until stop is called.
+func (q queueAlarms) subscribe() (stop func()) {
+	q.accepted.update(1)
+	q.retries.update(1)
+	return func() {
+		q.accepted.update(-1)
+		q.retries.update(-1)
+	}
 }
 
 func (ls *listeners) add(l *listener) (remove func()) {
@@ -75,19 +109,18 @@ func (l *listener) wakeBlocked(ctx context.Context, store acceptor) {
 	}
 }
 
-// scheduled is called after Postpone has committed a delayed retry. It sets a timer that wakes this
+// scheduled is called after Postpone has committed a delayed retry. It makes an alarm wake this
 // process's subscribers when the retry is due.
 func scheduled(store acceptor, held *claim, r *record, wait time.Duration) {
-	consumer := r.key.Consumer // the timer must not retain the payload
 	if held != nil {
 		held.transitioned()
 	} else {
 		warnOfTopic(store, r)
 	}
-	if held != nil && !held.retry {
-		time.AfterFunc(wait, func() { store.wakeAccepted(consumer) })
+	if alarms := alarmsOf(store, r.key.Consumer); held != nil && !held.retry {
+		alarms.accepted.add(wait)
 	} else {
-		time.AfterFunc(wait, func() { wakeRetries(store, consumer) })
+		alarms.retries.add(wait)
 	}
 }
 

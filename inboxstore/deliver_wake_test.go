@@ -1,0 +1,60 @@
+package inboxstore_test
+
+import (
+	"runtime"
+	"testing"
+	"testing/synctest"
+	"time"
+	"weak"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+func postpone(t *testing.T, store *inboxstore.Memory, id string, wait time.Duration) {
+	p := inbox.Postponed{Key: inbox.Key{Consumer: "billing", MessageID: id}, UUID: id, Topic: "orders", Error: "failed"}
+	_, _, err := store.Postpone(t.Context(), p, func(int) time.Duration { return wait })
+	require.NoError(t, err)
+}
+
+// B6: every retry starts when it is due, without a poll. That includes a retry from before the subscription.
+func TestB6_RetriesStartWhenDue(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		store, start := inboxstore.NewMemory(uow.NewMemory()), time.Now()
+		postpone(t, store, "early", 1234*time.Second)
+		subscriber, err := inboxstore.NewSubscriber(store, inboxstore.SubscriberConfig{Poll: time.Hour})
+		require.NoError(t, err)
+		defer func() { require.NoError(t, subscriber.Close()) }()
+		messages, err := subscriber.Subscribe(t.Context(), "billing")
+		require.NoError(t, err)
+		waits := map[string]time.Duration{"a": 700 * time.Second, "b": 1500 * time.Second, "c": 701 * time.Second, "d": time.Second}
+		for id, wait := range waits {
+			postpone(t, store, id, wait)
+		}
+		waits["early"] = 1234 * time.Second
+		for range waits {
+			msg := <-messages
+			require.WithinDuration(t, start.Add(waits[msg.UUID]), time.Now(), 50*time.Millisecond, msg.UUID)
+			msg.Ack()
+		}
+	})
+}
+
+// B6: a waiting retry leaves no timer after the subscriptions have ended. A timer would retain the store.
+func TestB6_NoTimerOutlivesTheSubscriptions(t *testing.T) {
+	retained := func() weak.Pointer[inboxstore.Memory] {
+		store := inboxstore.NewMemory(uow.NewMemory())
+		subscriber, err := inboxstore.NewSubscriber(store, inboxstore.SubscriberConfig{})
+		require.NoError(t, err)
+		_, err = subscriber.Subscribe(t.Context(), "billing")
+		require.NoError(t, err)
+		postpone(t, store, "before", 2*time.Hour)
+		require.NoError(t, subscriber.Close())
+		postpone(t, store, "after", time.Hour)
+		return weak.Make(store)
+	}()
+	require.Eventually(t, func() bool { runtime.GC(); return retained.Value() == nil }, 20*time.Second, 10*time.Millisecond)
+}
