@@ -8,12 +8,18 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"time"
 )
 
-// maxStatements limits the number of prepared statements cached for transactions. The PostgreSQL
-// dialect has about 120 statements in total. Beyond the limit, statements silently run unprepared,
-// which is slower.
-const maxStatements = 128
+const (
+	// maxStatements limits the number of prepared statements cached for transactions. The PostgreSQL
+	// dialect has over 200 statements, and those in a handler's transaction have another text for each
+	// search path. Beyond the limit, statements run unprepared, which is slower.
+	maxStatements = 512
+	// minIdle is how long a statement must be unused before another replaces it in a full cache.
+	// Without it, more frequent statements than the cache holds would keep evicting each other.
+	minIdle = time.Minute
+)
 
 // SQLOption configures [SQL] and [SQLX].
 type SQLOption func(*stdBeginner)
@@ -43,13 +49,19 @@ type statements struct {
 	db      *sql.DB
 	sharing sharing
 
-	mu     sync.Mutex
-	ready  map[string]*sql.Stmt
-	wanted map[string]bool
+	mu      sync.Mutex
+	ready   map[string]*cached
+	wanted  map[string]bool
+	evicted []*sql.Stmt // closed between transactions, because closing takes round trips
+}
+
+type cached struct {
+	stmt *sql.Stmt
+	used time.Time
 }
 
 func newStatements(db *sql.DB) *statements {
-	return &statements{db: db, sharing: sharing{looking: make(chan struct{}, 1)}, ready: map[string]*sql.Stmt{}, wanted: map[string]bool{}}
+	return &statements{db: db, sharing: sharing{looking: make(chan struct{}, 1)}, ready: map[string]*cached{}, wanted: map[string]bool{}}
 }
 
 // keepsStatements reports whether the driver is pgx, which manages prepared statements itself.
@@ -62,7 +74,7 @@ func keepsStatements(db *sql.DB) bool {
 }
 
 // get returns the prepared statement for query. If there is none, it returns nil and, if the cache
-// has room, queues query to be prepared later.
+// can make room, queues query to be prepared later.
 //
 // It ignores statements without arguments. They take one round trip anyway, and may contain a
 // savepoint name that is used only once.
@@ -72,11 +84,27 @@ func (s *statements) get(query string, args []any) *sql.Stmt {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	stmt := s.ready[query]
-	if stmt == nil && len(s.ready)+len(s.wanted) < maxStatements {
+	if c := s.ready[query]; c != nil {
+		c.used = time.Now()
+		return c.stmt
+	}
+	if !s.wanted[query] && (len(s.ready)+len(s.wanted) < maxStatements || s.evict()) {
 		s.wanted[query] = true
 	}
-	return stmt
+	return nil
+}
+
+// evict removes a statement that has been unused for minIdle, and reports whether there was any.
+func (s *statements) evict() bool {
+	cutoff := time.Now().Add(-minIdle)
+	for query, c := range s.ready {
+		if c.used.Before(cutoff) {
+			delete(s.ready, query)
+			s.evicted = append(s.evicted, c.stmt)
+			return true
+		}
+	}
+	return false
 }
 
 // prepare prepares the queued statements. It ignores failures: such a statement runs unprepared,
@@ -85,7 +113,11 @@ func (s *statements) prepare(ctx context.Context) {
 	if s == nil || !s.wants() || !s.safe(ctx) {
 		return
 	}
-	for _, query := range s.take() {
+	wanted, evicted := s.take()
+	for _, stmt := range evicted {
+		_ = stmt.Close()
+	}
+	for _, query := range wanted {
 		stmt, err := s.db.PrepareContext(ctx, query)
 		if err == nil {
 			s.keep(query, stmt)
@@ -98,19 +130,17 @@ func (s *statements) prepare(ctx context.Context) {
 func (s *statements) wants() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return len(s.wanted) > 0
+	return len(s.wanted)+len(s.evicted) > 0
 }
 
-// take returns the queued statements and clears the queue, so that only one caller prepares them.
-func (s *statements) take() []string {
+// take returns and clears the queued and the evicted statements, so that only one caller handles them.
+func (s *statements) take() (wanted []string, evicted []*sql.Stmt) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if len(s.wanted) == 0 {
-		return nil
-	}
-	wanted := slices.Collect(maps.Keys(s.wanted))
+	wanted = slices.Collect(maps.Keys(s.wanted))
 	clear(s.wanted)
-	return wanted
+	evicted, s.evicted = s.evicted, nil
+	return wanted, evicted
 }
 
 // keep caches stmt and returns it. If another goroutine prepared the same query first, keep closes
@@ -120,14 +150,16 @@ func (s *statements) keep(query string, stmt *sql.Stmt) *sql.Stmt {
 	delete(s.wanted, query)
 	first := s.ready[query]
 	if first == nil {
-		s.ready[query] = stmt
+		s.ready[query] = &cached{stmt, time.Now()}
+	} else {
+		first.used = time.Now()
 	}
 	s.mu.Unlock()
 	if first == nil {
 		return stmt
 	}
 	_ = stmt.Close()
-	return first
+	return first.stmt
 }
 
 // failed evicts stmt if err shows that the server can no longer run it. This happens when a
@@ -142,7 +174,7 @@ func (s *statements) failed(query string, stmt *sql.Stmt, err error) {
 		return
 	}
 	s.mu.Lock()
-	if s.ready[query] == stmt {
+	if c := s.ready[query]; c != nil && c.stmt == stmt {
 		delete(s.ready, query)
 	}
 	s.mu.Unlock()

@@ -9,6 +9,8 @@ import (
 	"path/filepath"
 	"sync"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/jmoiron/sqlx"
 	"github.com/stretchr/testify/assert"
@@ -135,22 +137,32 @@ func TestD4_StatementIsPreparedOnceAndBetweenTransactions(t *testing.T) {
 	}
 }
 
+// D4: the cache has a limit. When it is full, a new statement replaces an unused one, never a frequent one.
 func TestD4_NumberOfStatementsIsBounded(t *testing.T) {
-	c, db := openCounted(t)
-	work := uow.New(uow.SQL(db), dialect.SQLite)
-	text := func(i int) string { return fmt.Sprintf(`INSERT INTO effects VALUES (? || %d)`, i) }
-	kept := 0
-	for range 4 {
-		kept = 0
-		for i := range 200 {
-			before := c.count(text(i))
-			require.NoError(t, execute(t, work, text(i), "x"))
-			if c.count(text(i)) == before {
-				kept++
+	synctest.Test(t, func(t *testing.T) {
+		c, db := openCounted(t)
+		work := uow.New(uow.SQL(db), dialect.SQLite)
+		cached := func(from, to int) (n int) {
+			for i := from; i < to; i++ {
+				text := fmt.Sprintf(`DELETE FROM effects WHERE name = ? || %d`, i)
+				before := c.count(text)
+				require.NoError(t, execute(t, work, text, "x"))
+				if c.count(text) == before {
+					n++
+				}
 			}
+			return n
 		}
-	}
-	require.Equal(t, 128, kept)
+		require.Zero(t, cached(0, 600))
+		require.Equal(t, 512, cached(0, 600))
+
+		time.Sleep(time.Hour)
+		require.Equal(t, 100, cached(0, 100))
+		require.Zero(t, cached(1000, 1500))
+		require.Equal(t, 412, cached(1000, 1500), "new statements have replaced the unused ones")
+		require.Equal(t, 100, cached(0, 100))
+		require.Zero(t, cached(100, 600))
+	})
 }
 
 func TestD3_StatementThatTheServerDoesNotKnowIsPreparedAnew(t *testing.T) {
