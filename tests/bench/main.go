@@ -191,7 +191,7 @@ func cases(full bool) []benchmark {
 	var all []benchmark
 	for _, family := range [][]benchmark{
 		handlingCases(), consumingCases(), eventCases(), batchCases(), forwardingCases(), publisherCases(), latencyCases(), growthCases(full), memoryCases(),
-		mariaDBCases(), durableCases(), wakeUpCases(), idleCases(), producerCases(), keyCases(), distantCases(), backlogCases(),
+		mariaDBCases(), durableCases(), wakeUpCases(), idleCases(), producerCases(), keyCases(), distantCases(), backlogCases(), acceptCases(),
 	} {
 		all = append(all, family...)
 	}
