@@ -18,15 +18,7 @@
 -- missed any. That count therefore stops at 1,001 messages without an ordering key, and skips them
 -- in a retry queue.
 -- name: inbox_overview
-WITH RECURSIVE storing(consumer) AS (
-    SELECT min(consumer) FROM inbox_stored
-    UNION ALL
-    SELECT (SELECT min(o.consumer) FROM inbox_stored AS o WHERE o.consumer > k.consumer) FROM storing AS k WHERE k.consumer IS NOT NULL
-), taking(consumer) AS (
-    SELECT min(consumer) FROM inbox_messages
-    UNION ALL
-    SELECT (SELECT min(m.consumer) FROM inbox_messages AS m WHERE m.consumer > k.consumer) FROM taking AS k WHERE k.consumer IS NOT NULL
-), queue AS MATERIALIZED (
+WITH RECURSIVE {consumers}, queue AS MATERIALIZED (
     SELECT k.consumer,
            (SELECT count(*) FROM (SELECT 1 FROM inbox_stored AS o WHERE o.consumer = k.consumer AND o.state = 'accepted' AND o.ordering_key IS NULL AND o.due_at <= CAST(unixepoch('subsec') * 1000000 AS INTEGER) LIMIT ?1)) AS due,
            CASE WHEN {is_retry_queue k.consumer} THEN 0 ELSE (SELECT count(*) FROM (SELECT 1 FROM inbox_stored AS o WHERE o.consumer = k.consumer AND o.state = 'accepted' AND o.ordering_key IS NULL AND o.due_at > CAST(unixepoch('subsec') * 1000000 AS INTEGER) LIMIT 1001)) END AS later,
@@ -36,9 +28,24 @@ WITH RECURSIVE storing(consumer) AS (
                               count(*) FILTER (WHERE c.state = 'leased'), min(c.due_at) FILTER (WHERE c.state = 'accepted' AND c.due_at <= CAST(unixepoch('subsec') * 1000000 AS INTEGER)), count(*))
             FROM (SELECT o.state, o.due_at FROM inbox_stored AS o WHERE o.consumer = k.consumer AND o.state IN ('accepted', 'leased') AND o.ordering_key IS NOT NULL
                   ORDER BY o.ordering_key, o.seq LIMIT ?1) AS c) AS keyed
-    FROM (SELECT consumer FROM storing UNION SELECT consumer FROM taking) AS k WHERE k.consumer IS NOT NULL
+    FROM (SELECT name AS consumer FROM queues UNION SELECT consumer FROM taking) AS k WHERE k.consumer IS NOT NULL
 )
 SELECT consumer, due + (keyed ->> 0), later + (keyed ->> 1), leased + (keyed ->> 2), min(coalesce(since, keyed ->> 3), coalesce(keyed ->> 3, since)), (keyed ->> 4) >= ?1 FROM queue;
+
+-- name: inbox_overview_indexed
+WITH RECURSIVE {consumers}
+SELECT k.consumer, {count_inbox o.consumer = k.consumer AND o.state = 'accepted' AND o.due_at <= {now} LIMIT ?1},
+       iif({is_retry_queue k.consumer}, 0, {count_inbox o.consumer = k.consumer AND o.state = 'accepted' AND o.due_at > {now} LIMIT 1001}),
+       {count_inbox o.consumer = k.consumer AND o.state = 'leased' LIMIT ?1}, {oldest_inbox k.consumer}, false
+FROM (SELECT name AS consumer FROM queues UNION SELECT consumer FROM taking) AS k WHERE k.consumer IS NOT NULL;
+
+-- The names in inbox_stored and in inbox_messages.
+-- part: consumers
+{queues}, taking(consumer) AS (
+    SELECT min(consumer) FROM inbox_messages
+    UNION ALL
+    SELECT (SELECT min(m.consumer) FROM inbox_messages AS m WHERE m.consumer > k.consumer) FROM taking AS k WHERE k.consumer IS NOT NULL
+)
 
 -- Counts the due, not yet due and leased outbox messages for the console. It returns one row with
 -- the columns of inbox_overview, except for the queue name.
@@ -59,41 +66,52 @@ SELECT (SELECT count(*) FROM (SELECT 1 FROM outbox_messages WHERE state = 'pendi
            SELECT due_at FROM keyed WHERE state = 'pending' AND due_at <= CAST(unixepoch('subsec') * 1000000 AS INTEGER))),
        (SELECT count(*) FROM keyed) >= ?1;
 
+-- name: outbox_overview_indexed
+SELECT {count_outbox o.state = 'pending' AND o.due_at <= {now} LIMIT ?1}, {count_outbox o.state = 'pending' AND o.due_at > {now} LIMIT ?1},
+       {count_outbox o.state = 'leased' LIMIT ?1}, {oldest_outbox}, false;
+
 -- For each consumer, counts the messages that were stored by Accept and are not yet due. Retry
 -- queues are not counted. Returns the consumer, the number of scheduled messages (which have never
 -- failed), the number of retrying messages, and how many of the retrying messages have no row in
 -- inbox_failures. Per consumer, it examines up to ?1 messages with an ordering key and up to ?1
 -- without.
 -- name: inbox_delayed
-WITH RECURSIVE storing(consumer) AS (
-    SELECT min(consumer) FROM inbox_stored
-    UNION ALL
-    SELECT (SELECT min(o.consumer) FROM inbox_stored AS o WHERE o.consumer > k.consumer) FROM storing AS k WHERE k.consumer IS NOT NULL
-), counted AS MATERIALIZED (
-    SELECT k.consumer, (SELECT json_array(count(*) FILTER (WHERE rejections = 0), count(*) FILTER (WHERE rejections > 0),
+{inbox_delayed o.state IN ('accepted', 'leased') AND o.ordering_key IS NOT NULL ORDER BY o.ordering_key, o.seq};
+
+-- name: inbox_delayed_indexed
+{inbox_delayed o.state = 'accepted' AND {has_key o} AND o.due_at > {now} ORDER BY o.due_at, o.seq};
+
+-- The body of inbox_delayed. {1} selects and orders the rows with an ordering key.
+-- part: inbox_delayed
+WITH RECURSIVE {queues}, counted AS MATERIALIZED (
+    SELECT k.name, (SELECT json_array(count(*) FILTER (WHERE rejections = 0), count(*) FILTER (WHERE rejections > 0),
         count(*) FILTER (WHERE rejections > 0 AND NOT EXISTS (
-            SELECT 1 FROM inbox_failures AS f WHERE f.consumer = k.consumer AND f.message_id = c.message_id))) FROM (
-        SELECT * FROM (SELECT o.message_id, o.rejections FROM inbox_stored AS o WHERE o.consumer = k.consumer AND o.state = 'accepted' AND o.ordering_key IS NULL AND o.due_at > CAST(unixepoch('subsec') * 1000000 AS INTEGER)
+            SELECT 1 FROM inbox_failures AS f WHERE f.consumer = k.name AND f.message_id = c.message_id))) FROM (
+        SELECT * FROM (SELECT o.message_id, o.rejections FROM inbox_stored AS o WHERE o.consumer = k.name AND o.state = 'accepted' AND o.ordering_key IS NULL AND o.due_at > {now}
                        ORDER BY o.due_at, o.seq LIMIT ?1) AS free
         UNION ALL
-        SELECT message_id, rejections FROM (SELECT o.message_id, o.state, o.due_at, o.rejections FROM inbox_stored AS o WHERE o.consumer = k.consumer AND o.state IN ('accepted', 'leased') AND o.ordering_key IS NOT NULL
-                                ORDER BY o.ordering_key, o.seq LIMIT ?1) AS keyed
-        WHERE state = 'accepted' AND due_at > CAST(unixepoch('subsec') * 1000000 AS INTEGER)) AS c) AS n
-    FROM storing AS k WHERE NOT ({is_retry_queue k.consumer})
+        SELECT message_id, rejections FROM (SELECT o.message_id, o.state, o.due_at, o.rejections FROM inbox_stored AS o WHERE o.consumer = k.name AND {1} LIMIT ?1) AS keyed
+        WHERE state = 'accepted' AND due_at > {now}) AS c) AS n
+    FROM queues AS k WHERE NOT ({is_retry_queue k.name})
 )
-SELECT consumer, n ->> 0, n ->> 1, n ->> 2 FROM counted;
+SELECT name, n ->> 0, n ->> 1, n ->> 2 FROM counted
 
 -- Counts the outbox messages that are not yet due. It returns one row with the columns of
 -- inbox_delayed: an empty consumer, the number of scheduled messages, the number of retrying
 -- messages, and 0. The last column applies only to the inbox.
 -- name: outbox_delayed
+{outbox_delayed o.state IN ('pending', 'leased') AND o.ordering_key IS NOT NULL ORDER BY o.ordering_key, o.seq};
+
+-- name: outbox_delayed_indexed
+{outbox_delayed o.state = 'pending' AND {has_key o} AND o.due_at > {now} ORDER BY o.due_at, o.seq};
+
+-- part: outbox_delayed
 SELECT '', count(*) FILTER (WHERE rejections = 0), count(*) FILTER (WHERE rejections > 0), 0 FROM (
     SELECT * FROM (SELECT o.rejections FROM outbox_messages AS o WHERE o.state = 'pending' AND o.ordering_key IS NULL AND o.due_at > CAST(unixepoch('subsec') * 1000000 AS INTEGER)
                    ORDER BY o.due_at, o.seq LIMIT ?1) AS free
     UNION ALL
-    SELECT rejections FROM (SELECT o.state, o.due_at, o.rejections FROM outbox_messages AS o WHERE o.state IN ('pending', 'leased') AND o.ordering_key IS NOT NULL
-                            ORDER BY o.ordering_key, o.seq LIMIT ?1) AS keyed
-    WHERE state = 'pending' AND due_at > CAST(unixepoch('subsec') * 1000000 AS INTEGER)) AS c;
+    SELECT rejections FROM (SELECT o.state, o.due_at, o.rejections FROM outbox_messages AS o WHERE {1} LIMIT ?1) AS keyed
+    WHERE state = 'pending' AND due_at > {now}) AS c
 
 -- Selects the rows before the cursor ?6 and ?7 that have the minimum age ?5. It is one condition,
 -- because SQLite seeks to only one upper bound and scans from there to the other.
@@ -124,8 +142,8 @@ SELECT * FROM (SELECT seq, '', '', '', '', 0, '', finished_at, NULL FROM looked 
 ORDER BY at DESC, seq DESC;
 
 -- Lists unfinished stored messages, earliest due time first. It scans each queue separately, to use
--- the index on the due time. In each queue, it examines at most 10,000 messages with an ordering
--- key and 10,000 running messages without one.
+-- the index on the due time. In each queue, it examines at most 10,000 running messages without an
+-- ordering key. Without migration 5, it also examines at most 10,000 messages with one.
 --
 -- Returns the columns of inbox_finished, with the due time instead of the finish time. A retrying
 -- message that has a row in inbox_failures is returned with the state 'recorded' instead of its
@@ -135,26 +153,34 @@ ORDER BY at DESC, seq DESC;
 -- are not yet due and false for due messages, ?6 and ?7 cursor (time and sequence number), ?8 scan
 -- limit, ?9 name suffix of retry queues, or '' to skip them.
 -- name: inbox_open
-WITH RECURSIVE storing(consumer) AS (
-    SELECT min(consumer) FROM inbox_stored
-    UNION ALL
-    SELECT (SELECT min(o.consumer) FROM inbox_stored AS o WHERE o.consumer > k.consumer) FROM storing AS k WHERE k.consumer IS NOT NULL
-), looked AS MATERIALIZED (
+{inbox_open s.state IN ('accepted', 'leased') AND s.ordering_key IS NOT NULL ORDER BY s.ordering_key, s.seq LIMIT 10000};
+
+-- name: inbox_open_indexed
+{inbox_open {keyed_page}};
+
+-- One page of the rows s that have an ordering key. COLLATE lets SQLite seek to the sequence number
+-- among rows with the same due time.
+-- part: keyed_page
+s.state = ?1 AND {has_key s} AND (s.due_at, s.seq) > (iif(?5 AND ?1 <> 'leased', max(?6, {now} + 1), ?6), iif(?5 AND ?1 <> 'leased' AND ?6 <= {now}, 0, ?7) COLLATE BINARY)
+           AND s.due_at <= iif(?5 OR ?1 = 'leased', x'ff', {now}) ORDER BY s.due_at, s.seq LIMIT ?8
+
+-- The body of inbox_open. {1} selects the rows with an ordering key.
+-- part: inbox_open
+WITH RECURSIVE {queues}, looked AS MATERIALIZED (
     SELECT o.seq, o.consumer, o.topic, o.message_id, o.state, o.rejections, o.last_error, o.due_at, o.lease_until
-    FROM storing AS k, json_each((SELECT json_group_array(seq) FROM (
+    FROM queues AS k, json_each((SELECT json_group_array(seq) FROM (
         SELECT * FROM (SELECT s.seq FROM inbox_stored AS s
-         WHERE s.consumer = k.consumer AND ?1 = 'accepted' AND s.state = 'accepted' AND s.ordering_key IS NULL
+         WHERE s.consumer = k.name AND ?1 = 'accepted' AND s.state = 'accepted' AND s.ordering_key IS NULL
            AND (s.due_at, s.seq) > (max(?6, CASE WHEN ?5 THEN CAST(unixepoch('subsec') * 1000000 AS INTEGER) ELSE ?6 END), ?7)
            AND s.due_at <= CASE WHEN ?5 THEN 9223372036854775807 ELSE CAST(unixepoch('subsec') * 1000000 AS INTEGER) END
          ORDER BY s.due_at, s.seq LIMIT ?8)
         UNION ALL
         SELECT * FROM (SELECT s.seq FROM inbox_stored AS s
-         WHERE s.consumer = k.consumer AND ?1 = 'leased' AND s.state = 'leased' AND s.ordering_key IS NULL ORDER BY s.lease_until, s.seq LIMIT 10000)
+         WHERE s.consumer = k.name AND ?1 = 'leased' AND s.state = 'leased' AND s.ordering_key IS NULL ORDER BY s.lease_until, s.seq LIMIT 10000)
         UNION ALL
-        SELECT * FROM (SELECT s.seq FROM inbox_stored AS s
-         WHERE s.consumer = k.consumer AND s.state IN ('accepted', 'leased') AND s.ordering_key IS NOT NULL ORDER BY s.ordering_key, s.seq LIMIT 10000)
+        SELECT * FROM (SELECT s.seq FROM inbox_stored AS s WHERE s.consumer = k.name AND {1})
     ))) AS found CROSS JOIN inbox_stored AS o ON o.seq = found.value
-    WHERE (?2 = '' OR k.consumer IN (?2, ?2 || ?9)) AND (?9 <> '' OR NOT ({is_retry_queue k.consumer}))
+    WHERE (?2 = '' OR k.name IN (?2, ?2 || ?9)) AND (?9 <> '' OR NOT ({is_retry_queue k.name}))
       AND o.state = ?1 AND (o.state = 'leased' OR (o.due_at > CAST(unixepoch('subsec') * 1000000 AS INTEGER)) = ?5)
       AND (o.due_at, o.seq) > (?6, ?7)
     ORDER BY o.due_at, o.seq LIMIT ?8
@@ -168,7 +194,7 @@ FROM looked AS o
 WHERE (?3 = '' OR o.topic = ?3) AND (?4 = '' OR instr(o.last_error, ?4) > 0)
 UNION ALL
 SELECT * FROM (SELECT seq, '', '', '', '', 0, '', due_at, NULL FROM looked ORDER BY due_at, seq LIMIT 1 OFFSET ?8 - 1)
-ORDER BY at, seq;
+ORDER BY at, seq
 
 -- Lists the failure records of messages that are not processed, latest failure first.
 --
@@ -243,6 +269,12 @@ SELECT * FROM (SELECT seq, '', '', '', '', 0, '', finished_at, NULL FROM looked 
 ORDER BY at DESC, seq DESC;
 
 -- name: outbox_open
+{outbox_open s.state IN ('pending', 'leased') AND s.ordering_key IS NOT NULL ORDER BY s.ordering_key, s.seq LIMIT 10000};
+
+-- name: outbox_open_indexed
+{outbox_open {keyed_page}};
+
+-- part: outbox_open
 WITH looked AS MATERIALIZED (
     SELECT * FROM (
         SELECT * FROM (SELECT seq, topic, message_id, state, rejections, last_error, due_at, lease_until FROM outbox_messages
@@ -254,8 +286,7 @@ WITH looked AS MATERIALIZED (
         SELECT * FROM (SELECT seq, topic, message_id, state, rejections, last_error, due_at, lease_until FROM outbox_messages
          WHERE ?1 = 'leased' AND state = 'leased' AND ordering_key IS NULL ORDER BY lease_until, seq LIMIT 10000)
         UNION ALL
-        SELECT * FROM (SELECT seq, topic, message_id, state, rejections, last_error, due_at, lease_until FROM outbox_messages
-         WHERE state IN ('pending', 'leased') AND ordering_key IS NOT NULL ORDER BY ordering_key, seq LIMIT 10000)
+        SELECT * FROM (SELECT seq, topic, message_id, state, rejections, last_error, due_at, lease_until FROM outbox_messages AS s WHERE {1})
     ) AS o
     WHERE o.state = ?1 AND (o.state = 'leased' OR (o.due_at > CAST(unixepoch('subsec') * 1000000 AS INTEGER)) = ?5)
       AND (o.due_at, o.seq) > (?6, ?7)
@@ -266,7 +297,7 @@ FROM looked AS o
 WHERE ?2 = '' AND (?3 = '' OR o.topic = ?3) AND (?4 = '' OR instr(o.last_error, ?4) > 0)
 UNION ALL
 SELECT * FROM (SELECT seq, '', '', '', '', 0, '', due_at, NULL FROM looked ORDER BY due_at, seq LIMIT 1 OFFSET ?8 - 1)
-ORDER BY at, seq;
+ORDER BY at, seq
 
 -- name: outbox_row
 SELECT o.seq, '', o.topic, o.message_id, o.state, o.rejections, coalesce(o.last_error, ''),

@@ -130,17 +130,9 @@ SET state = 'dead', topic = excluded.topic, payload = excluded.payload, metadata
 
 -- Returns the distinct values of the consumer column of inbox_stored in ascending order, including
 -- the names of retry queues.
---
--- The query skips from one consumer to the next in the index, so its cost does not depend on the
--- number of messages.
 -- name: consumers
-WITH RECURSIVE known(consumer) AS (
-    SELECT min(consumer) FROM inbox_stored
-    UNION ALL
-    SELECT (SELECT min(o.consumer) FROM inbox_stored AS o WHERE o.consumer > known.consumer)
-    FROM known WHERE known.consumer IS NOT NULL
-)
-SELECT consumer FROM known WHERE consumer IS NOT NULL;
+WITH RECURSIVE {queues}
+SELECT name FROM queues WHERE name IS NOT NULL;
 
 -- Returns one page of dead messages in sequence order. A dead message is omitted if it has a row in
 -- inbox_messages, which means that a later delivery of it was processed, was accepted or is being
@@ -159,15 +151,29 @@ SELECT consumer FROM known WHERE consumer IS NOT NULL;
 --   ?6  maximum number of rows to return
 --   ?7  whether to return payloads
 -- name: list_dead
-SELECT o.seq, o.consumer, o.topic, o.message_id, o.tenant_id, o.idempotency_key, o.ordering_key,
+SELECT {dead_columns}
+FROM inbox_stored AS o
+WHERE o.state IN ('processed', 'dead') AND (?1 = '' OR o.consumer = ?1) AND {dead_page};
+
+-- It merges one page of each consumer.
+-- name: list_dead_indexed
+WITH RECURSIVE {queues}, page(seq) AS MATERIALIZED (
+    SELECT p.value FROM queues AS q CROSS JOIN json_each((SELECT json_group_array(seq) FROM (
+        SELECT o.seq FROM inbox_stored AS o WHERE o.consumer = q.name AND {failed o} AND {dead_page}))) AS p
+    WHERE ?1 IN ('', q.name) ORDER BY 1 LIMIT ?6
+)
+SELECT {dead_columns}
+FROM page CROSS JOIN inbox_stored AS o USING (seq) ORDER BY o.seq;
+
+-- part: dead_columns
+o.seq, o.consumer, o.topic, o.message_id, o.tenant_id, o.idempotency_key, o.ordering_key,
        CASE WHEN ?7 THEN o.payload END, o.metadata, o.content_type, o.source, o.occurred_at,
        o.rejections, o.last_error, o.finished_at
-FROM inbox_stored AS o
-WHERE o.state = 'dead' AND o.state IN ('processed', 'dead') AND o.seq > ?5
-  AND (?1 = '' OR o.consumer = ?1) AND (?2 = '' OR o.topic = ?2) AND (?3 = '' OR instr(o.last_error, ?3) > 0)
-  AND o.finished_at <= CAST(unixepoch('subsec') * 1000000 AS INTEGER) - ?4
+
+-- part: dead_page
+o.state = 'dead' AND o.seq > ?5 AND (?2 = '' OR o.topic = ?2) AND (?3 = '' OR instr(o.last_error, ?3) > 0) AND o.finished_at <= {now} - ?4
   AND NOT EXISTS (SELECT 1 FROM inbox_messages AS m WHERE m.consumer = o.consumer AND m.message_id = o.message_id)
-ORDER BY o.seq LIMIT ?6;
+ORDER BY o.seq LIMIT ?6
 
 -- Inserts inbox rows in state 'a' (accepted) for dead messages, as the first step of a replay.
 -- Other deliveries of these messages then count as duplicates. A message whose ID or idempotency

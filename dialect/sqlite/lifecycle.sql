@@ -82,6 +82,12 @@ SELECT count(*) FROM (
                    WHERE consumer = ?1 AND state IN ('accepted', 'leased') AND ordering_key IS NOT NULL ORDER BY ordering_key, seq LIMIT ?2)
 ) WHERE state = 'accepted' AND rejections > 0;
 
+-- It examines only rows that have failed. Those that were replayed since then are not counted.
+-- name: count_retrying_indexed
+SELECT count(*) FROM (
+    SELECT o.rejections FROM inbox_stored AS o WHERE o.consumer = ?1 AND o.state = 'accepted' AND {failed o} LIMIT 2 * ?2
+) WHERE rejections > 0;
+
 -- Counts, by topic, the messages that a consumer received from a broker and stored after they
 -- failed or were blocked by their ordering key. Returns the topic, the number of messages in the
 -- retry queue and the number of dead messages.
@@ -90,13 +96,20 @@ SELECT count(*) FROM (
 --   ?1  consumer
 --   ?2  maximum number of rows to count, applied separately to the retry queue and to dead messages
 -- name: count_by_topic
+{by_topic +o.consumer = ?1 AND o.state IN ('processed', 'dead')};
+
+-- name: count_by_topic_indexed
+{by_topic o.consumer = ?1 AND {failed o}};
+
+-- The body of count_by_topic. {1} selects the consumer's rows, and decides which index finds the dead ones.
+-- part: by_topic
 SELECT topic, count(*) - sum(dead), sum(dead) FROM (
     SELECT * FROM (SELECT o.topic, 0 AS dead FROM inbox_stored AS o WHERE o.consumer = {retry_queue ?1} AND NOT {any_topic o} LIMIT ?2)
     UNION ALL
     SELECT * FROM (SELECT o.topic, 1 FROM inbox_stored AS o
-                   WHERE +o.consumer = ?1 AND o.state = 'dead' AND o.state IN ('processed', 'dead') AND o.topic <> '' AND {from_broker o}
+                   WHERE {1} AND o.state = 'dead' AND o.topic <> '' AND {from_broker o}
                      AND NOT EXISTS (SELECT 1 FROM inbox_messages AS m WHERE m.consumer = o.consumer AND m.message_id = o.message_id) LIMIT ?2)
-) GROUP BY topic ORDER BY topic;
+) GROUP BY topic ORDER BY topic
 
 -- Overwrites a message in a retry queue with a later delivery of the same message ID, because the
 -- producer may have corrected the message. The row is left unchanged in two cases:
@@ -129,11 +142,7 @@ SELECT message_id, metadata FROM inbox_stored WHERE consumer = ?1 AND message_id
 -- Returns the queue name, ID and metadata of the dead rows and the rows of retry queues that may
 -- hold a message with another ID.
 -- name: list_copies
-WITH RECURSIVE queues(name) AS (
-    SELECT min(consumer) FROM inbox_stored
-    UNION ALL
-    SELECT (SELECT min(o.consumer) FROM inbox_stored AS o WHERE o.consumer > q.name) FROM queues AS q WHERE q.name IS NOT NULL
-)
+WITH RECURSIVE {queues}
 SELECT consumer, message_id, metadata FROM inbox_stored AS o WHERE state = 'dead' AND state IN ('processed', 'dead') AND {other_id o}
 UNION ALL
 SELECT consumer, message_id, metadata FROM inbox_stored AS o

@@ -75,28 +75,36 @@ JOIN outbox_messages AS o ON o.seq = coalesce(
 -- Other programs may write due_at as text, as SQLite's date functions do. Text sorts after all
 -- numbers, so due_at >= '' detects it. Leasing a row converts its due time to a number.
 -- name: claim_bounded
-WITH RECURSIVE clock(now) AS MATERIALIZED (
-    SELECT CAST(unixepoch('subsec') * 1000000 AS INTEGER)
-), scan(ordering_key) AS (
-    SELECT min(ordering_key) FROM outbox_messages
-    WHERE state IN ('pending', 'leased') AND ordering_key IS NOT NULL AND ordering_key >= ?6 AND (ordering_key > ?6 OR ?6 = '')
-    UNION ALL
-    SELECT (SELECT min(o.ordering_key) FROM outbox_messages AS o
-            WHERE o.state IN ('pending', 'leased') AND o.ordering_key IS NOT NULL AND o.ordering_key > scan.ordering_key)
-    FROM scan WHERE scan.ordering_key IS NOT NULL
-), {lease};
+WITH RECURSIVE {clock}, {scan_all ?6}, {lanes}, {due}, {lease};
 
--- The rest of the statements claim_bounded and claim_topics. It leases rows of the keys in scan and
--- rows without a key. {1} is an optional extra condition on the row o.
--- part: lease
+-- name: claim_bounded_indexed
+WITH RECURSIVE {clock}, {ranges 'pending'}, ready AS NOT MATERIALIZED (
+    SELECT o.ordering_key FROM ranges AS r CROSS JOIN outbox_messages AS o WHERE {has_key o} AND {in_range}
+), {scan_ready ?6}, {lanes}, {due}, {lease};
+
+-- The first ordering key after {1}, or the first of all if {1} is empty.
+-- part: first_key
+SELECT min(ordering_key) FROM outbox_messages
+WHERE state IN ('pending', 'leased') AND ordering_key IS NOT NULL AND ordering_key >= {1} AND (ordering_key > {1} OR {1} = '')
+
+-- part: next_key
+SELECT min(o.ordering_key) FROM outbox_messages AS o
+WHERE o.state IN ('pending', 'leased') AND o.ordering_key IS NOT NULL AND o.ordering_key > scan.ordering_key
+
+-- The head o of each key in scan, if it can be leased.
+-- part: free_heads
+scan CROSS JOIN outbox_messages AS o ON o.seq = (
+    SELECT h.seq FROM outbox_messages AS h
+    WHERE h.state IN ('pending', 'leased') AND h.ordering_key IS NOT NULL AND h.ordering_key = scan.ordering_key
+    ORDER BY h.seq LIMIT 1)
+CROSS JOIN clock
+WHERE CASE o.state WHEN 'pending' THEN CASE WHEN o.due_at >= '' THEN coalesce(unixepoch(o.due_at, 'subsec') * 1000000, 0) ELSE o.due_at END <= clock.now ELSE o.lease_until < clock.now END
+
+-- The lanes of the keys in scan. In the parts lanes, due and lease, {1} is an optional extra condition
+-- on the row o.
+-- part: lanes
 heads(seq, ordering_key) AS MATERIALIZED (
-    SELECT o.seq, o.ordering_key
-    FROM scan CROSS JOIN outbox_messages AS o ON o.seq = (
-        SELECT h.seq FROM outbox_messages AS h
-        WHERE h.state IN ('pending', 'leased') AND h.ordering_key IS NOT NULL AND h.ordering_key = scan.ordering_key
-        ORDER BY h.seq LIMIT 1)
-    CROSS JOIN clock
-    WHERE CASE o.state WHEN 'pending' THEN CASE WHEN o.due_at >= '' THEN coalesce(unixepoch(o.due_at, 'subsec') * 1000000, 0) ELSE o.due_at END <= clock.now ELSE o.lease_until < clock.now END AND ?7 > 0 {1}
+    SELECT o.seq, o.ordering_key FROM {free_heads} AND ?7 > 0 {1}
     LIMIT ?4
 ), lanes(seq, since, free) AS MATERIALIZED (
     SELECT o.seq, max(CASE WHEN o.due_at >= '' THEN coalesce(unixepoch(o.due_at, 'subsec') * 1000000, 0) ELSE o.due_at END) OVER upto,
@@ -107,11 +115,22 @@ heads(seq, ordering_key) AS MATERIALIZED (
         ORDER BY r.seq LIMIT ?5)
     CROSS JOIN clock
     WINDOW upto AS (PARTITION BY o.ordering_key ORDER BY o.seq)
-), due(seq, since) AS MATERIALIZED (
+)
+
+-- part: is_due
+o.due_at <= clock.now AND o.due_at >= CASE WHEN ?8 > -72057594037927936 THEN ?8 ELSE -9e999 END
+
+-- The oldest due rows without an ordering key.
+-- part: due
+due(seq, since) AS MATERIALIZED (
     SELECT o.seq, o.due_at FROM clock CROSS JOIN outbox_messages AS o
-    WHERE o.state = 'pending' AND o.ordering_key IS NULL AND o.due_at <= clock.now AND o.due_at >= CASE WHEN ?8 > -72057594037927936 THEN ?8 ELSE -9e999 END {1}
+    WHERE o.state = 'pending' AND o.ordering_key IS NULL AND {is_due} {1}
     ORDER BY o.due_at, o.seq LIMIT ?4
-), dated(seq, since) AS MATERIALIZED (
+)
+
+-- The rest of a claim. It leases rows of lanes and due, and the other rows without an ordering key.
+-- part: lease
+dated(seq, since) AS MATERIALIZED (
     SELECT o.seq, 0 FROM clock CROSS JOIN outbox_messages AS o
     WHERE o.state = 'pending' AND o.ordering_key IS NULL AND o.due_at >= ''
       AND coalesce(unixepoch(o.due_at, 'subsec') * 1000000, 0) <= clock.now {1}
@@ -171,6 +190,30 @@ WHERE o.state IN ('pending', 'leased') AND o.ordering_key IS NOT NULL AND o.orde
                   WHERE h.state IN ('pending', 'leased') AND h.ordering_key IS NOT NULL AND h.ordering_key = o.ordering_key AND h.seq < o.seq)
 ORDER BY o.ordering_key LIMIT ?3;
 
+-- The order is that of scan. ORDER BY would make SQLite finish the scan before it applies the limit.
+-- name: claimable_keys_indexed
+WITH RECURSIVE {clock}, {patterns ?1}, {topics}, {ranges 'pending'}, ready AS NOT MATERIALIZED (
+    SELECT o.ordering_key FROM topics AS t CROSS JOIN ranges AS r CROSS JOIN outbox_messages AS o
+    WHERE r.state = 'pending' AND {unclaimed o} AND o.topic = t.topic AND (o.ordering_key IS NULL) = 0 AND o.due_at BETWEEN r.low AND r.high
+    UNION ALL
+    SELECT o.ordering_key FROM outbox_messages AS o WHERE {has_key o} AND o.state = 'leased'
+), {scan_ready ?2}
+SELECT o.ordering_key FROM {free_heads} AND {selected} LIMIT ?3;
+
+-- Whether the row {1} is in the index outbox_messages_topic.
+-- part: unclaimed
+{1}.finished_at IS NULL AND {1}.receipt IS NULL
+
+-- The selected topics that have unclaimed rows. It skips from topic to topic in the index.
+-- part: topics
+known(topic) AS (
+    SELECT min(o.topic) FROM outbox_messages AS o WHERE {unclaimed o}
+    UNION ALL
+    SELECT (SELECT min(o.topic) FROM outbox_messages AS o WHERE {unclaimed o} AND o.topic > known.topic) FROM known WHERE known.topic IS NOT NULL
+), topics(topic) AS MATERIALIZED (
+    SELECT o.topic FROM known AS o WHERE {selected}
+)
+
 -- Like claim_bounded, but leases only the rows that a topic filter selects. An excluded row blocks
 -- the later rows of its ordering key. The statement examines the given ordering keys instead of
 -- scanning for keys. It also looks up each key as a BLOB, which another program may have stored.
@@ -181,12 +224,21 @@ ORDER BY o.ordering_key LIMIT ?3;
 --   ?7   a number greater than the length of that array
 --   ?11  topic filter as JSON (see encodeFilter in package outboxstore)
 -- name: claim_topics
-WITH clock(now) AS MATERIALIZED (
-    SELECT CAST(unixepoch('subsec') * 1000000 AS INTEGER)
-), {patterns ?11}, scan(ordering_key) AS MATERIALIZED (
+WITH {clock}, {patterns ?11}, {scan_given}, {lanes AND {selected}}, {due AND {selected}}, {lease AND {selected}};
+
+-- name: claim_topics_indexed
+WITH RECURSIVE {clock}, {patterns ?11}, {topics}, {scan_given}, {lanes AND {selected}}, due(seq, since) AS MATERIALIZED (
+    SELECT d.seq, d.due_at FROM clock CROSS JOIN topics AS t CROSS JOIN outbox_messages AS d ON d.seq IN (
+        SELECT o.seq FROM outbox_messages AS o
+        WHERE {unclaimed o} AND o.topic = t.topic AND (o.ordering_key IS NULL) = 1 AND {is_due}
+        ORDER BY o.due_at, o.seq LIMIT ?4)
+), {lease AND {selected}};
+
+-- part: scan_given
+scan(ordering_key) AS MATERIALIZED (
     SELECT iif(form.blob, unhex(k.value), CAST(unhex(k.value) AS TEXT))
     FROM json_each(?6) AS k CROSS JOIN (SELECT false AS blob UNION ALL SELECT true) AS form
-), {lease AND {selected}};
+)
 
 -- Returns the current time.
 -- name: clock
@@ -311,6 +363,11 @@ SELECT (SELECT count(*) FROM free) + (SELECT count(*) FROM keyed WHERE state = '
            SELECT min(due_at) AS due_at FROM free WHERE due_at < ''
            UNION ALL SELECT min(due_at) FROM keyed WHERE state = 'pending' AND due_at < ''));
 
+-- name: stats_indexed
+SELECT {count_outbox o.state = 'pending' LIMIT ?1}, {count_outbox o.state = 'leased' LIMIT ?1},
+       (SELECT count(*) FROM (SELECT 1 FROM outbox_messages WHERE state = 'dead' AND state IN ('forwarded', 'dead') LIMIT ?1)),
+       CAST({now} - {oldest_outbox} AS INTEGER);
+
 -- Returns one page of outbox rows in sequence order.
 --
 -- Columns: sequence number, topic, message ID, tenant, idempotency key, ordering key, payload,
@@ -332,31 +389,41 @@ SELECT (SELECT count(*) FROM free) + (SELECT count(*) FROM keyed WHERE state = '
 -- from partial indexes. Requests for published rows or for any state read the table in sequence
 -- order.
 -- name: list
+{page SELECT seq FROM fit WHERE ?1 = 'dead' AND state = 'dead' AND state IN ('forwarded', 'dead') AND +seq > ?2
+    UNION ALL
+    SELECT seq FROM fit WHERE ?1 = 'pending' AND state = 'pending' AND ordering_key IS NULL AND +seq > ?2
+    UNION ALL
+    SELECT seq FROM fit
+    WHERE ?1 IN ('pending', 'leased') AND state = ?1 AND state IN ('pending', 'leased') AND ordering_key IS NOT NULL AND +seq > ?2};
+
+-- name: list_indexed
+{page SELECT seq FROM (
+        SELECT seq FROM fit WHERE ?1 IN ('pending', 'dead') AND state = ?1 AND receipt IS NULL AND state <> 'forwarded' AND seq > ?2
+        ORDER BY seq LIMIT ?8)
+    UNION ALL
+    SELECT seq FROM fit WHERE ?1 = 'leased' AND state = 'leased' AND {has_key fit} AND +seq > ?2};
+
+-- The body of list. {1} selects the unclaimed and dead rows, and the running rows with an ordering key.
+-- part: page
 WITH fit AS NOT MATERIALIZED (
-    SELECT o.seq, o.state, o.ordering_key FROM outbox_messages AS o
-    WHERE o.seq > ?2
-      AND (?3 = '' OR o.topic = ?3)
+    SELECT o.seq, o.state, o.ordering_key, o.receipt, o.finished_at FROM outbox_messages AS o
+    WHERE (?3 = '' OR o.topic = ?3)
       AND (?4 = '' OR o.tenant_id = ?4)
       AND (?5 = '' OR o.ordering_key = ?5)
       AND (?6 = '' OR instr(o.last_error, ?6) > 0)
-      AND (?7 = 0 OR coalesce(o.finished_at, o.due_at) <= CAST(unixepoch('subsec') * 1000000 AS INTEGER) - ?7)
+      AND (?7 = 0 OR coalesce(o.finished_at, o.due_at) <= {now} - ?7)
 ), found(seq) AS MATERIALIZED (
-    SELECT seq FROM fit WHERE ?1 = 'dead' AND state = 'dead' AND state IN ('forwarded', 'dead')
+    {1}
     UNION ALL
-    SELECT seq FROM fit WHERE ?1 = 'pending' AND state = 'pending' AND ordering_key IS NULL
+    SELECT seq FROM fit WHERE ?1 = 'leased' AND state = 'leased' AND ordering_key IS NULL AND +seq > ?2
     UNION ALL
-    SELECT seq FROM fit WHERE ?1 = 'leased' AND state = 'leased' AND ordering_key IS NULL
-    UNION ALL
-    SELECT seq FROM fit
-    WHERE ?1 IN ('pending', 'leased') AND state = ?1 AND state IN ('pending', 'leased') AND ordering_key IS NOT NULL
-    UNION ALL
-    SELECT seq FROM (SELECT seq FROM fit WHERE ?1 IN ('', 'forwarded') AND (?1 = '' OR state = ?1) ORDER BY seq LIMIT ?8)
+    SELECT seq FROM (SELECT seq FROM fit WHERE ?1 IN ('', 'forwarded') AND (?1 = '' OR state = ?1) AND seq > ?2 ORDER BY seq LIMIT ?8)
 )
 SELECT o.seq, o.topic, o.message_id, o.tenant_id, o.idempotency_key, o.ordering_key,
        CASE WHEN ?9 THEN o.payload END, o.metadata, o.content_type, o.source, o.occurred_at, o.due_at,
        o.state, o.attempt, o.rejections, o.lease_owner, o.lease_until, o.last_error, o.finished_at
-FROM (SELECT seq FROM found ORDER BY seq LIMIT ?8) AS page JOIN outbox_messages AS o USING (seq)
-ORDER BY o.seq;
+FROM (SELECT seq FROM found ORDER BY seq LIMIT ?8) AS page CROSS JOIN outbox_messages AS o USING (seq)
+ORDER BY o.seq
 
 -- Makes dead rows pending again, with their attempt and rejection counts reset, and returns their
 -- new sequence numbers. The rows keep their relative order, and each is published after the

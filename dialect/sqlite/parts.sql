@@ -74,3 +74,82 @@ substr({1}.consumer, instr({1}.consumer, '/') + 1)
 -- part: other_id
 (CAST({1}.metadata AS TEXT) GLOB '*"watermill-inbox-delivered":"*"generated_id?":true*'
  OR CAST({1}.metadata AS TEXT) GLOB '*"watermill-inbox-delivered":"*"inner_id?":*')
+
+-- Whether the row {1} is in the index inbox_stored_keyed or outbox_messages_keyed.
+-- part: has_key
+{1}.finished_at IS NULL AND {1}.ordering_key IS NOT NULL
+
+-- The distinct queue names in inbox_stored, followed by NULL. It skips from name to name in the index.
+-- part: queues
+queues(name) AS (
+    SELECT min(consumer) FROM inbox_stored
+    UNION ALL
+    SELECT (SELECT min(o.consumer) FROM inbox_stored AS o WHERE o.consumer > q.name) FROM queues AS q WHERE q.name IS NOT NULL
+)
+
+-- The ranges of state and due time that contain every claimable row. {1} is the state of unclaimed
+-- rows. The second range contains due times that another program has written as text.
+-- part: ranges
+ranges(state, low, high) AS (VALUES ({1}, -9e999, {now}), ({1}, '', x'ff'), ('leased', -9e999, x'ff'))
+
+-- Whether the row o is in the range r.
+-- part: in_range
+o.state = r.state AND o.due_at BETWEEN r.low AND r.high
+
+-- Lists ordering keys in sorted order, including every key that has a row in ready. The file that uses
+-- this part defines ready, first_key and next_key. {1} is the key after which the scan starts.
+--
+-- The scan skips from key to key, which is slow beside many scheduled keys. Reading ready is slow
+-- behind a blocked key with many rows. After 64, 128, 256 or more keys, the scan therefore checks
+-- whether ready has at most twice as many rows. If so, it takes the remaining keys from there.
+-- SQLite 3.42 would drop the ORDER BY without a LIMIT.
+-- part: scan_ready
+scan(ordering_key, n) AS (
+    SELECT ({first_key {1}}), 1
+    UNION ALL
+    SELECT ({next_key}), CASE WHEN n < 64 OR n & (n - 1) OR EXISTS (
+        SELECT 1 FROM (SELECT row_number() OVER () AS i FROM ready) WHERE i > 2 * n) THEN n + 1 ELSE 0 END
+    FROM scan WHERE n > 0 AND scan.ordering_key IS NOT NULL
+    UNION ALL
+    SELECT k.value, NULL FROM scan CROSS JOIN (SELECT DISTINCT ordering_key AS value FROM ready) AS k
+    WHERE n = 0 AND k.value > scan.ordering_key
+    ORDER BY 1 LIMIT -1
+)
+
+-- Like scan_ready, but lists every key.
+-- part: scan_all
+scan(ordering_key) AS (
+    SELECT ({first_key {1}})
+    UNION ALL
+    SELECT ({next_key}) FROM scan WHERE scan.ordering_key IS NOT NULL
+)
+
+-- part: clock
+clock(now) AS MATERIALIZED (SELECT {now})
+
+-- The next four parts read the unfinished rows with and without an ordering key from separate indexes.
+-- They need the indexes of migration 5.
+
+-- The number of rows o that meet the condition {1}, which names a state and ends with a LIMIT.
+-- part: count_inbox
+((SELECT count(*) FROM (SELECT 1 FROM inbox_stored AS o WHERE o.ordering_key IS NULL AND {1}))
+ + (SELECT count(*) FROM (SELECT 1 FROM inbox_stored AS o WHERE {has_key o} AND {1})))
+
+-- part: count_outbox
+((SELECT count(*) FROM (SELECT 1 FROM outbox_messages AS o WHERE o.ordering_key IS NULL AND {1}))
+ + (SELECT count(*) FROM (SELECT 1 FROM outbox_messages AS o WHERE {has_key o} AND {1})))
+
+-- The due time of the oldest unclaimed row of the queue {1}, or NULL if no row is due.
+-- part: oldest_inbox
+(SELECT min(due_at) FROM (
+    SELECT min(o.due_at) AS due_at FROM inbox_stored AS o WHERE o.consumer = {1} AND o.state = 'accepted' AND o.ordering_key IS NULL
+    UNION ALL
+    SELECT min(o.due_at) FROM inbox_stored AS o WHERE o.consumer = {1} AND o.state = 'accepted' AND {has_key o}
+) WHERE due_at <= {now})
+
+-- part: oldest_outbox
+(SELECT min(due_at) FROM (
+    SELECT min(o.due_at) AS due_at FROM outbox_messages AS o WHERE o.state = 'pending' AND o.ordering_key IS NULL
+    UNION ALL
+    SELECT min(o.due_at) FROM outbox_messages AS o WHERE o.state = 'pending' AND {has_key o}
+) WHERE due_at <= {now})

@@ -6,13 +6,25 @@
 -- Arguments: ?1 JSON array of queue names.
 -- name: poll
 SELECT g.key + 1 FROM json_each(?1) AS g
-WHERE EXISTS (SELECT 1 FROM inbox_stored AS o
-              WHERE o.consumer = g.value AND o.state = 'accepted' AND o.ordering_key IS NULL AND o.due_at <= {now})
-   OR EXISTS (SELECT 1 FROM inbox_stored AS o
-              WHERE o.consumer = g.value AND o.state = 'accepted' AND o.ordering_key IS NULL AND o.due_at >= '')
-   OR EXISTS (SELECT 1 FROM inbox_stored AS o
-              WHERE o.consumer = g.value AND o.state = 'leased' AND o.ordering_key IS NULL AND o.lease_until < {now})
+WHERE {unkeyed_due}
    OR (SELECT count(*) = 100 OR max(CASE k.state WHEN 'accepted' THEN k.due_at <= {now} OR k.due_at >= '' OR {is_retry_queue g.value} ELSE k.lease_until < {now} END)
        FROM (SELECT o.state, o.due_at, o.lease_until FROM inbox_stored AS o
              WHERE o.consumer = g.value AND o.state IN ('accepted', 'leased') AND o.ordering_key IS NOT NULL
              ORDER BY o.ordering_key, o.seq LIMIT 100) AS k);
+
+-- name: poll_indexed
+WITH {ranges 'accepted'}
+SELECT g.key + 1 FROM json_each(?1) AS g
+WHERE {unkeyed_due}
+   OR EXISTS (SELECT 1 FROM ranges AS r CROSS JOIN inbox_stored AS o
+              WHERE o.consumer = g.value AND {has_key o} AND {in_range} AND (o.lease_until IS NULL OR o.lease_until < {now}))
+   OR {is_retry_queue g.value} AND EXISTS (SELECT 1 FROM inbox_stored AS o WHERE o.consumer = g.value AND o.state = 'accepted' AND {has_key o});
+
+-- Whether the queue g has a claimable row without an ordering key.
+-- part: unkeyed_due
+EXISTS (SELECT 1 FROM inbox_stored AS o
+           WHERE o.consumer = g.value AND o.state = 'accepted' AND o.ordering_key IS NULL AND o.due_at <= {now})
+OR EXISTS (SELECT 1 FROM inbox_stored AS o
+           WHERE o.consumer = g.value AND o.state = 'accepted' AND o.ordering_key IS NULL AND o.due_at >= '')
+OR EXISTS (SELECT 1 FROM inbox_stored AS o
+           WHERE o.consumer = g.value AND o.state = 'leased' AND o.ordering_key IS NULL AND o.lease_until < {now})

@@ -161,17 +161,36 @@ WHERE (consumer, message_id) IN (SELECT (g.value ->> 'consumer') || ?2, g.value 
 --   ?7  maximum number of rows to return
 --   ?8  whether to return payloads
 -- name: list_postponed
-SELECT o.seq, o.own, o.topic, o.message_id, o.tenant_id, o.idempotency_key, o.ordering_key,
-       CASE WHEN ?8 THEN o.payload END, o.metadata, o.content_type, o.source, o.due_at, o.rejections, coalesce(o.last_error, ''), f.last_failed_at
-FROM (SELECT *, CASE WHEN substr(consumer, -length(?1)) = ?1 THEN substr(consumer, 1, length(consumer) - length(?1)) ELSE consumer END AS own
-      FROM inbox_stored
-      WHERE state IN ('accepted', 'leased') AND (last_error IS NOT NULL OR substr(consumer, -length(?1)) = ?1) AND seq > ?6) AS o
+SELECT {waiting_columns}
+FROM {owned} AS o {failure}
+WHERE o.state IN ('accepted', 'leased') AND (o.last_error IS NOT NULL OR o.own <> o.consumer) AND (?2 = '' OR o.own = ?2) AND {waiting_page};
+
+-- It merges one page of each queue and state.
+-- name: list_postponed_indexed
+WITH RECURSIVE {queues}, states(state) AS (VALUES ('accepted'), ('leased')), page(seq) AS MATERIALIZED (
+    SELECT p.value FROM queues AS q CROSS JOIN states AS s CROSS JOIN json_each((SELECT json_group_array(seq) FROM (
+        SELECT o.seq FROM {owned} AS o {failure} WHERE o.consumer = q.name AND o.state = s.state AND {failed o} AND {waiting_page}))) AS p
+    WHERE ?2 IN ('', {owner q.name}) ORDER BY 1 LIMIT ?7
+)
+SELECT {waiting_columns}
+FROM page CROSS JOIN {owned} AS o USING (seq) {failure} ORDER BY o.seq;
+
+-- The rows of inbox_stored, with the consumer that owns each.
+-- part: owned
+(SELECT *, CASE WHEN substr(consumer, -length(?1)) = ?1 THEN substr(consumer, 1, length(consumer) - length(?1)) ELSE consumer END AS own FROM inbox_stored)
+
+-- part: failure
 LEFT JOIN inbox_failures AS f ON f.consumer = o.own AND f.message_id = o.message_id
-WHERE (?2 = '' OR o.own = ?2) AND (?3 = '' OR o.topic = ?3) AND (?4 = '' OR instr(o.last_error, ?4) > 0)
-  AND (?5 = 0 OR f.last_failed_at <= CAST(unixepoch('subsec') * 1000000 AS INTEGER) - ?5)
+
+-- part: waiting_columns
+o.seq, o.own, o.topic, o.message_id, o.tenant_id, o.idempotency_key, o.ordering_key,
+       CASE WHEN ?8 THEN o.payload END, o.metadata, o.content_type, o.source, o.due_at, o.rejections, coalesce(o.last_error, ''), f.last_failed_at
+
+-- part: waiting_page
+o.seq > ?6 AND (?3 = '' OR o.topic = ?3) AND (?4 = '' OR instr(o.last_error, ?4) > 0) AND (?5 = 0 OR f.last_failed_at <= {now} - ?5)
   AND NOT EXISTS (SELECT 1 FROM inbox_messages AS m WHERE m.consumer = o.own AND m.message_id = o.message_id
                     AND (m.state = 'p' OR m.state = 'a' AND o.own <> o.consumer))
-ORDER BY o.seq LIMIT ?7;
+ORDER BY o.seq LIMIT ?7
 
 -- Makes retrying messages due immediately and returns the queue name of each. Messages that are
 -- running or already due are not changed.

@@ -148,16 +148,27 @@ AND ((?12 = '' OR {1}.topic = ?12 OR {any_topic {1}}) IS TRUE)
 --   ?11  queue name
 --   ?12  topic, or '' for any
 -- name: claim_bounded
-WITH RECURSIVE clock(now) AS MATERIALIZED (
-    SELECT CAST(unixepoch('subsec') * 1000000 AS INTEGER)
-), scan(ordering_key) AS (
-    SELECT min(ordering_key) FROM inbox_stored
-    WHERE consumer = ?11 AND state IN ('accepted', 'leased') AND ordering_key IS NOT NULL AND ordering_key >= ?6 AND (ordering_key > ?6 OR ?6 = '')
-    UNION ALL
-    SELECT (SELECT min(o.ordering_key) FROM inbox_stored AS o
-            WHERE o.consumer = ?11 AND o.state IN ('accepted', 'leased') AND o.ordering_key IS NOT NULL AND o.ordering_key > scan.ordering_key)
-    FROM scan WHERE scan.ordering_key IS NOT NULL
-), heads(seq, ordering_key) AS MATERIALIZED (
+WITH RECURSIVE {clock}, {scan_all ?6}, {lease};
+
+-- For a retry queue, ready includes the rows of the main queue, because a duplicate may block them;
+-- see or_duplicate.
+-- name: claim_bounded_indexed
+WITH RECURSIVE {clock}, {ranges 'accepted'}, ready AS NOT MATERIALIZED (
+    SELECT o.ordering_key FROM ranges AS r CROSS JOIN inbox_stored AS o WHERE o.consumer IN (?11, {owner ?11}) AND {has_key o} AND {in_range}
+), {scan_ready ?6}, {lease};
+
+-- The first ordering key after {1}, or the first of all if {1} is empty.
+-- part: first_key
+SELECT min(ordering_key) FROM inbox_stored
+WHERE consumer = ?11 AND state IN ('accepted', 'leased') AND ordering_key IS NOT NULL AND ordering_key >= {1} AND (ordering_key > {1} OR {1} = '')
+
+-- part: next_key
+SELECT min(o.ordering_key) FROM inbox_stored AS o
+WHERE o.consumer = ?11 AND o.state IN ('accepted', 'leased') AND o.ordering_key IS NOT NULL AND o.ordering_key > scan.ordering_key
+
+-- The rest of a claim. It leases rows of the keys in scan and rows without a key.
+-- part: lease
+heads(seq, ordering_key) AS MATERIALIZED (
     SELECT o.seq, o.ordering_key
     FROM scan CROSS JOIN inbox_stored AS o ON o.seq = (
         SELECT h.seq FROM inbox_stored AS h
@@ -208,7 +219,7 @@ SET state = 'leased', attempt = attempt + 1, lease_owner = ?1, receipt = ?2,
     due_at = CASE WHEN due_at >= '' THEN coalesce(CAST(unixepoch(due_at, 'subsec') * 1000000 AS INTEGER), 0) ELSE due_at END
 WHERE seq IN (SELECT seq FROM picked)
 RETURNING (SELECT max(ordering_key) FROM heads), seq, topic, message_id, tenant_id, idempotency_key, ordering_key,
-          payload, metadata, content_type, source, occurred_at, due_at, attempt, rejections, lease_until;
+          payload, metadata, content_type, source, occurred_at, due_at, attempt, rejections, lease_until
 
 -- Ends leases, so that the rows can be claimed again. A positive "delay" moves a row's due time to
 -- at least that many microseconds from now. Otherwise the due time is unchanged. Only rows whose
@@ -279,3 +290,9 @@ SELECT (SELECT count(*) FROM free) + (SELECT count(*) FROM keyed WHERE state = '
        (SELECT max(0, CAST(unixepoch('subsec') * 1000000 - min(due_at) AS INTEGER)) FROM (
            SELECT min(due_at) AS due_at FROM free WHERE due_at < ''
            UNION ALL SELECT min(due_at) FROM keyed WHERE state = 'accepted' AND due_at < ''));
+
+-- name: stats_indexed
+SELECT {count_inbox o.consumer = ?2 AND o.state = 'accepted' LIMIT ?1}, {count_inbox o.consumer = ?2 AND o.state = 'leased' LIMIT ?1},
+       (SELECT count(*) FROM (SELECT 1 FROM inbox_stored AS o WHERE o.consumer = ?2 AND o.state = 'dead' AND {failed o}
+           AND NOT EXISTS (SELECT 1 FROM inbox_messages AS m WHERE m.consumer = o.consumer AND m.message_id = o.message_id) LIMIT ?1)),
+       CAST({now} - {oldest_inbox ?2} AS INTEGER);
