@@ -1,0 +1,188 @@
+package cost_test
+
+import (
+	"cmp"
+	"fmt"
+	"strings"
+)
+
+// owner is a consumer and an outbox topic that get rows of every kind.
+type owner struct{ consumer, topic string }
+
+// The operations use the consumer and the topic of subject. idle has no rows.
+var (
+	subject  = owner{"shop/billing", "orders"}
+	neighbor = owner{"audit", "events"}
+	idle     = owner{"mail", "letters"}
+)
+
+// kind describes similar messages. Its strings are SQL expressions of the message's number i.
+type kind struct {
+	name        string
+	state       string // "open", "leased", "done" or "dead"
+	due         string // seconds from now; also the finish time
+	orderingKey string // KEY stands for a text that no other kind or owner uses
+	failed      bool   // has an error, a failure record and a recorded attempt
+	retryQueue  bool   // came from a broker, and has no inbox row
+	marked      bool   // is canceled
+}
+
+const (
+	past    = "i - 72000"
+	future  = "i + 72000"
+	expired = "i - 40 * 86400"
+)
+
+var (
+	// history has no message that a claim can take.
+	history = []kind{
+		{name: "processed", state: "done", due: past},
+		{name: "canceled", state: "done", due: past, marked: true},
+		{name: "dead", state: "dead", due: past, failed: true},
+		{name: "running", state: "leased", due: past, orderingKey: "CASE WHEN i % 2 = 0 THEN CONCAT(KEY, i) END"},
+		{name: "scheduled", state: "open", due: future},
+		{name: "scheduled-keyed", state: "open", due: future, orderingKey: "CONCAT(KEY, i)"},
+		{name: "retrying", state: "open", due: future, failed: true},
+		{name: "retrying-broker", state: "open", due: future, failed: true, retryQueue: true, orderingKey: "CASE WHEN i % 2 = 0 THEN CONCAT(KEY, i) END"},
+		{name: "blocked", state: "open", due: "CASE WHEN i = 1 THEN " + future + " ELSE " + past + " END", orderingKey: "KEY"},
+	}
+	// backlog has only messages that are due.
+	backlog = []kind{
+		{name: "due", state: "open", due: past},
+		{name: "due-keyed", state: "open", due: past, orderingKey: "CONCAT(KEY, i)"},
+		{name: "due-one-key", state: "open", due: past, orderingKey: "KEY"},
+	}
+	// garbage has only messages whose retention has expired.
+	garbage = []kind{
+		{name: "expired", state: "done", due: expired},
+		{name: "expired-canceled", state: "done", due: expired, marked: true},
+		{name: "expired-dead", state: "dead", due: expired, failed: true},
+	}
+)
+
+// grow adds messages until each owner has n of each kind in the inbox and in the outbox.
+func (f *fixture) grow(kinds []kind, n int, owners ...owner) {
+	for _, o := range owners {
+		for _, k := range kinds {
+			prefix := o.topic + "-" + k.name + "-"
+			if from := f.filled[prefix]; from < n {
+				f.insert(k, o, prefix, fmt.Sprintf("FROM numbers WHERE i > %d AND i <= %d", from, n))
+				f.filled[prefix] = n
+			}
+		}
+	}
+}
+
+// insert adds one message for each row of source.
+func (f *fixture) insert(k kind, o owner, prefix, source string) {
+	// IDs are as long as UUIDs, so that a scan of an index reads a realistic number of buffers.
+	id, key := "CONCAT('"+prefix+"', padded)", "CONCAT('key-"+prefix+"', i)"
+	consumer, topic, due := quote(o.consumer), quote(o.topic), f.time(k.due)
+	finished := k.state == "done" || k.state == "dead"
+	add := func(table string, columns map[string]string) {
+		var names, values []string
+		for name, value := range columns {
+			names, values = append(names, name), append(values, value)
+		}
+		f.exec(fmt.Sprintf("INSERT INTO %s (%s) SELECT %s %s ORDER BY i", table, strings.Join(names, ", "), strings.Join(values, ", "), source))
+	}
+
+	for _, box := range []struct{ name, table, owner, open, done string }{
+		{"inbox", "inbox_stored", consumer, "accepted", "processed"},
+		{"outbox", "outbox_messages", topic, "pending", "forwarded"},
+	} {
+		row := map[string]string{
+			"topic": topic, "message_id": id, "idempotency_key": key, "payload": "payload", "metadata": "'{}'", "due_at": due,
+			"ordering_key": cmp.Or(strings.ReplaceAll(k.orderingKey, "KEY", quote(prefix)), "NULL"), "state": quote(cmp.Or(map[string]string{"open": box.open, "done": box.done}[k.state], k.state)),
+		}
+		switch {
+		case box.name == "inbox" && k.retryQueue:
+			row["consumer"] = quote(retryQueue(o.consumer))
+		case box.name == "inbox":
+			row["consumer"] = consumer
+		}
+		if finished {
+			row["finished_at"] = due
+		}
+		if k.state == "leased" {
+			row["lease_owner"], row["receipt"], row["lease_until"] = "'other'", "'token'", f.time(future)
+		}
+		if k.failed {
+			row["last_error"], row["attempt"], row["rejections"] = "'status 503'", "1", "1"
+		}
+		last := f.lastSeq(box.table)
+		if f.name == mysql.name {
+			block := must(must(f.db.Exec("INSERT INTO " + box.table + "_numbers () VALUES ()")).LastInsertId())
+			row["seq"], row["lane"] = fmt.Sprintf("%d + i", block<<20), row["ordering_key"]
+		}
+		add(box.table, row)
+		added := fmt.Sprintf("FROM %s WHERE seq > %d", box.table, last)
+		if f.name == mysql.name && box.name == "outbox" {
+			f.exec("INSERT INTO outbox_messages_ids SELECT CONCAT('i', topic, 0x00, message_id), seq " + added +
+				" UNION ALL SELECT CONCAT('k', 0x00, idempotency_key), seq " + added)
+		}
+		if k.marked {
+			f.exec("INSERT INTO " + box.table + "_marks (seq, canceled_at) SELECT seq, finished_at " + added)
+		}
+		if k.failed {
+			add("inbox_schema_attempts", map[string]string{
+				"box": quote(box.name), "name": box.owner, "message_id": id, "failed_at": f.failedAt(k), "attempt": "1", "tenant_id": "''", "error_text": "'status 503'",
+			})
+		}
+	}
+
+	if k.failed {
+		add("inbox_failures", map[string]string{
+			"consumer": consumer, "message_id": id, "topic": topic, "attempts": "1", "last_error": "'status 503'", "first_failed_at": f.failedAt(k), "last_failed_at": f.failedAt(k),
+		})
+	}
+	if k.state != "dead" && !k.retryQueue {
+		row := map[string]string{"consumer": consumer, "message_id": id, "idempotency_key": key, "state": "'a'", "recorded_at": f.time(past)}
+		if finished {
+			row["state"], row["recorded_at"] = "'p'", due
+		}
+		add("inbox_messages", row)
+		if f.name == mysql.name {
+			add("inbox_messages", map[string]string{"consumer": consumer, "message_id": "CONCAT(0x00, 0x00, " + key + ")", "state": "'k'", "owner": id})
+		}
+	}
+	if k.name == "processed" { // the tables that hold no messages grow too
+		for _, box := range []string{"'inbox'", "'outbox'"} {
+			add("inbox_schema_activity", map[string]string{
+				"box": box, "name": consumer, "minutes": "1", "minute_at": f.time("-7200 - i * 60"), "active_at": f.time("-7200 - i * 60"), "processed": "1", "failed": "0", "dead": "0",
+			})
+		}
+		add("outbox_messages_schedules", map[string]string{"name": id, "done_until": due})
+		add("outbox_messages_recurring", map[string]string{"schedule": id, "name": id, "cron": "'@daily'", "zone_hash": "''", "topic_hash": "''", "payload_hash": "''"})
+	}
+}
+
+func (f *fixture) failedAt(k kind) string {
+	if k.state == "dead" {
+		return f.time(k.due)
+	}
+	return f.time(past)
+}
+
+// createNumbers creates the table from which insert selects. Its column i runs from 1 to n.
+func (f *fixture) createNumbers(n int) {
+	binary := "BLOB"
+	if f.name == postgres.name {
+		binary = "bytea"
+	}
+	rows := make([]string, n)
+	for i := range rows {
+		rows[i] = fmt.Sprintf("(%d, '%020[1]d', '{}')", i+1)
+	}
+	f.exec("CREATE TABLE numbers (i integer PRIMARY KEY, padded varchar(20), payload " + binary + ")")
+	f.exec("INSERT INTO numbers VALUES " + strings.Join(rows, ", "))
+}
+
+func (f *fixture) lastSeq(table string) (seq int64) {
+	check(f.db.QueryRow("SELECT coalesce(max(seq), 0) FROM " + table).Scan(&seq))
+	return seq
+}
+
+func (f *fixture) time(seconds string) string { return fmt.Sprintf(f.at, seconds) }
+
+func quote(text string) string { return "'" + text + "'" }

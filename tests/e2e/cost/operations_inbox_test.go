@@ -1,0 +1,226 @@
+package cost_test
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+)
+
+var inboxOperations = []operation{
+	{"inbox: deduplicate", func(ctx context.Context, f *fixture) {
+		keyed, plain := f.key(), inbox.Key{Consumer: subject.consumer, MessageID: f.id()}
+		sameKey := keyed
+		sameKey.MessageID = f.id()
+		f.transaction(ctx, func(ctx context.Context) {
+			for _, key := range []inbox.Key{keyed, plain} {
+				equal(inbox.Fresh, must(f.in.TryBegin(ctx, key)))
+				equal(inbox.Duplicate, must(f.in.TryBegin(ctx, key)))
+			}
+			equal(inbox.Duplicate, must(f.in.TryBegin(ctx, sameKey)))
+			equal(inbox.Duplicate, must(f.in.TryBeginBatch(ctx, []inbox.Key{sameKey, plain, f.key()}))[0])
+			withFirsts, _ := inbox.WithFirsts(ctx)
+			equal(inbox.Duplicate, must(f.in.TryBeginBatch(withFirsts, []inbox.Key{sameKey, plain, f.key()}))[0])
+			if _, end, err := f.in.TryBeginShared(ctx, []inbox.Key{f.key(), f.key()}); !errors.Is(err, errors.ErrUnsupported) {
+				check(err)
+				check(end(ctx))
+			}
+		})
+		equal(true, must(f.in.Seen(ctx, keyed)))
+		equal(false, must(f.in.Abandon(ctx, plain)))
+	}},
+	{"inbox: renamed consumer", func(ctx context.Context, f *fixture) {
+		must(f.in.NameConsumer(ctx, "new/"+subject.consumer, subject.consumer))
+		equal(false, must(f.in.NameConsumer(ctx, subject.consumer, "billing")))
+		key := f.key()
+		key.Consumer = "new/" + subject.consumer
+		equal(false, must(f.in.SeenFormerly(ctx, key, subject.consumer)))
+	}},
+	{"inbox: lease", func(ctx context.Context, f *fixture) {
+		key := f.key()
+		take := func(want inbox.Outcome) (lease inbox.Lease) {
+			f.transaction(ctx, func(ctx context.Context) {
+				outcome, taken, err := f.in.TakeLease(ctx, key, time.Hour)
+				check(err)
+				equal(want, outcome)
+				lease = taken
+			})
+			return lease
+		}
+		check(f.in.ReleaseLease(ctx, key, take(inbox.Fresh)))
+		lease := take(inbox.Fresh)
+		take(inbox.InFlight)
+		check(f.in.RenewLease(ctx, key, lease, time.Hour))
+		check(f.in.CompleteLease(ctx, key, lease))
+	}},
+	{"inbox: count failures", func(ctx context.Context, f *fixture) {
+		failure := inbox.Failure{Consumer: subject.consumer, MessageID: f.id(), Topic: subject.topic, Error: "failed"}
+		for range 2 {
+			must(f.in.Fail(ctx, failure))
+		}
+		must(f.in.Fail(delivery.WithDetails(ctx, delivery.Details{Grace: time.Hour}), failure))
+		f.transaction(delivery.WithFailureCountOnly(ctx), func(ctx context.Context) {
+			equal(2, must(f.in.Find(ctx, inbox.Lookup{Consumer: failure.Consumer, MessageID: failure.MessageID}))[0].Attempts)
+		})
+		check(f.in.Uncount(ctx, failure.Consumer, failure.MessageID))
+		check(f.in.Forget(ctx, failure.Consumer, failure.MessageID))
+	}},
+	{"inbox: accept and handle", func(ctx context.Context, f *fixture) {
+		a, b, c := f.accepted(), f.accepted(), f.accepted()
+		f.transaction(ctx, func(ctx context.Context) {
+			equal(inboxstore.Accepted, must(f.in.Accept(ctx, a))[0].Outcome)
+			equal(inboxstore.AlreadyAccepted, must(f.in.Accept(ctx, a))[0].Outcome)
+			equal(inboxstore.AlreadyAccepted, must(f.in.Accept(ctx, a, b, c))[0].Outcome)
+		})
+		f.deliver(ctx, 3, func(ctx context.Context, keys []inbox.Key) {
+			f.transaction(ctx, func(ctx context.Context) {
+				equal(inbox.Fresh, must(f.in.TryBegin(ctx, keys[0])))
+				equal(inbox.Fresh, must(f.in.TryBeginBatch(ctx, keys[1:]))[0])
+			})
+		})
+	}},
+	{"inbox: claim an ordering key", func(ctx context.Context, f *fixture) {
+		e := f.accepted()
+		e.OrderingKey = f.id()
+		must(f.in.AcceptOwn(ctx, e))
+		leases := claim(ctx, f.queues, 1)
+		equal(1, must(f.queues.Renew(ctx, leases, time.Hour)))
+		equal(1, must(f.queues.Release(ctx, []outboxstore.Release{{Lease: leases[0]}})))
+		equal(1, must(f.queues.Reject(ctx, []outboxstore.Rejection{{Lease: claim(ctx, f.queues, 1)[0], Error: "failed", Delay: time.Hour, Allowed: 5}})))
+	}},
+	{"inbox: retry and replay an accepted message", func(ctx context.Context, f *fixture) {
+		e := f.accepted()
+		seq := must(f.in.AcceptOwn(ctx, e))[0].Seq
+		f.deliver(ctx, 1, func(ctx context.Context, keys []inbox.Key) { f.postpone(ctx, keys[0], "") })
+		equal(1, len(must(f.in.Attempts(ctx, e.Consumer, e.Message.UUID))))
+		equal(1, must(f.in.RetryNow(ctx, seq)).Changed)
+		f.deliver(ctx, 1, func(ctx context.Context, keys []inbox.Key) { check(f.in.Bury(ctx, dead(keys[0]))) })
+		equal(e.Message.UUID, must(f.in.ReadDead(ctx, seq)).Envelope.Message.UUID)
+		equal(1, must(f.in.EditDead(ctx, seq, inbox.Edit{Payload: []byte("[]"), By: "test"})).Changed)
+		f.deliver(ctx, 1, func(ctx context.Context, keys []inbox.Key) { check(f.in.Bury(ctx, dead(keys[0]))) })
+		equal(1, must(f.in.DiscardDead(ctx, f.seq(ctx, e.Message.UUID, inbox.StateDead))).Changed)
+		equal("test", must(f.in.ReadEdited(ctx, f.seq(ctx, e.Message.UUID, inbox.StateEdited))).By)
+	}},
+	{"inbox: retry and replay a broker's message", func(ctx context.Context, f *fixture) {
+		key := f.key()
+		f.postpone(fromBroker(ctx), key, "")
+		seq := f.seq(ctx, key.MessageID, inbox.StateWaiting)
+		equal(key.MessageID, must(f.in.ReadWaiting(ctx, seq)).Envelope.Message.UUID)
+		equal(1, must(f.in.GiveUp(ctx, seq)).Changed)
+		equal(1, must(f.in.ReplayDead(ctx, seq)).Changed)
+		f.deliver(ctx, 1, func(ctx context.Context, keys []inbox.Key) {
+			f.transaction(ctx, func(ctx context.Context) { equal(inbox.Fresh, must(f.in.TryBegin(ctx, keys[0]))) })
+		})
+	}},
+	{"inbox: bury", func(ctx context.Context, f *fixture) {
+		check(f.in.Bury(ctx, dead(f.key())))
+		check(f.in.Bury(fromBroker(ctx), dead(f.key())))
+	}},
+	{"inbox: wait behind a retry", func(ctx context.Context, f *fixture) {
+		first, second, orderingKey := f.key(), f.key(), f.id()
+		f.postpone(fromBroker(ctx), first, orderingKey)
+		kept, _, err := f.in.Behind(fromBroker(ctx), postponed(second, orderingKey))
+		check(err)
+		equal(true, kept)
+		check(f.in.Retire(ctx, second))
+		check(f.in.Retire(ctx, first))
+	}},
+	{"inbox: check an ordering key", func(ctx context.Context, f *fixture) {
+		ctx = delivery.WithDetails(ctx, delivery.Details{TopicKey: "topic"})
+		kept, _, err := f.in.Behind(ctx, postponed(f.key(), f.id()))
+		check(err)
+		equal(false, kept)
+	}},
+	{"inbox: check an ordered topic", func(ctx context.Context, f *fixture) {
+		p := postponed(f.key(), "topic")
+		p.Topic = idle.topic
+		kept, _, err := f.in.Behind(delivery.WithDetails(ctx, delivery.Details{TopicKey: "topic"}), p)
+		check(err)
+		equal(false, kept)
+	}},
+	{"inbox: reschedule, cancel, find and erase", func(ctx context.Context, f *fixture) {
+		e := f.accepted()
+		must(f.in.AcceptOwn(ctx, e))
+		f.transaction(ctx, func(ctx context.Context) {
+			equal(true, must(f.in.Reschedule(ctx, e.Consumer, e.Message.UUID, time.Now().Add(time.Hour))).InTime)
+			equal(true, must(f.in.Cancel(ctx, e.Consumer, e.Message.UUID)).InTime)
+		})
+		equal(1, len(must(f.in.Find(ctx, inbox.Lookup{IdempotencyKey: e.IdempotencyKey, Latest: page}))))
+		key := f.key()
+		f.postpone(fromBroker(ctx), key, "")
+		equal(1, must(f.in.Erase(ctx, inbox.Erasure{MessageID: key.MessageID, DryRun: true})).Messages)
+		equal(1, must(f.in.Erase(ctx, inbox.Erasure{MessageID: key.MessageID})).Canceled)
+	}},
+	{"inbox: find a key without a limit", func(ctx context.Context, f *fixture) {
+		equal(0, len(must(f.in.Find(ctx, inbox.Lookup{IdempotencyKey: f.id()}))))
+	}},
+	{"inbox: erase a tenant", func(ctx context.Context, f *fixture) {
+		key := f.key()
+		key.Tenant = f.id()
+		f.postpone(fromBroker(ctx), key, "")
+		equal(1, must(f.in.Erase(ctx, inbox.Erasure{Tenant: key.Tenant})).Canceled)
+	}},
+	{"inbox: pause", func(ctx context.Context, f *fixture) {
+		equal(true, must(f.in.Pause(ctx, inbox.Pause{Name: idle.consumer})))
+		equal(true, must(f.in.Resume(ctx, idle.consumer)))
+	}},
+}
+
+func (f *fixture) key() inbox.Key {
+	id := f.id()
+	return inbox.Key{Consumer: subject.consumer, MessageID: id, IdempotencyKey: "key-" + id}
+}
+
+func (f *fixture) accepted() inboxstore.Envelope {
+	return inboxstore.Envelope{Consumer: subject.consumer, Envelope: f.envelope()}
+}
+
+// seq returns the sequence number of the message's row that is in the given state.
+func (f *fixture) seq(ctx context.Context, id string, state inbox.State) (seq int64) {
+	for _, found := range must(f.in.Find(ctx, inbox.Lookup{MessageID: id})) {
+		if found.State == state {
+			seq = found.Seq
+		}
+	}
+	return seq
+}
+
+// deliver receives n messages from a subscriber, calls handle with the context of the first, and
+// acks them.
+func (f *fixture) deliver(ctx context.Context, n int, handle func(context.Context, []inbox.Key)) {
+	subscriber := must(inboxstore.NewSubscriber(f.in, inboxstore.SubscriberConfig{Consumer: subject.consumer, Workers: n, Batch: page, Poll: time.Hour}))
+	defer subscriber.Close()
+	deliveries := must(subscriber.Subscribe(ctx, subject.topic))
+	messages, keys := make([]*message.Message, n), make([]inbox.Key, n)
+	for i := range n {
+		messages[i] = <-deliveries
+		equal(true, messages[i] != nil)
+		defer messages[i].Ack()
+		keys[i], _ = inbox.KeyFrom(messages[i].Context(), subject.consumer, messages[i].UUID)
+	}
+	handle(messages[0].Context(), keys)
+}
+
+func (f *fixture) postpone(ctx context.Context, key inbox.Key, orderingKey string) {
+	_, _, err := f.in.Postpone(ctx, postponed(key, orderingKey), func(int) time.Duration { return time.Hour })
+	check(err)
+}
+
+func postponed(key inbox.Key, orderingKey string) inbox.Postponed {
+	return inbox.Postponed{Key: key, UUID: key.MessageID, Topic: subject.topic, Payload: []byte("{}"), OrderingKey: orderingKey, Error: "failed"}
+}
+
+func dead(key inbox.Key) inbox.Dead {
+	return inbox.Dead{Consumer: key.Consumer, MessageID: key.MessageID, IdempotencyKey: key.IdempotencyKey, Topic: subject.topic, Payload: []byte("{}"), Error: "failed", Attempts: 1}
+}
+
+func fromBroker(ctx context.Context) context.Context {
+	return delivery.WithDetails(ctx, delivery.Details{Origin: rowformat.Origin{Broker: true}})
+}

@@ -1,0 +1,67 @@
+package cost_test
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/activity"
+	"github.com/watermill-inbox/watermill-inbox/internal/optional"
+	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
+)
+
+var otherOperations = []operation{
+	{"startup checks", func(ctx context.Context, f *fixture) {
+		check(f.in.Check(ctx))
+		check(f.out.Check(ctx))
+	}},
+	{"console: messages", func(ctx context.Context, f *fixture) {
+		for box, table := range map[string]string{"inbox": "inbox_stored", "outbox": "outbox_messages"} {
+			seq := f.lastSeq(table)
+			list := fmt.Sprintf("[%d, %d]", seq-1, seq)
+			f.statement(ctx, "console.sql "+box+"_last")
+			f.statement(ctx, "console.sql "+box+"_row", seq, true)
+			f.statement(ctx, "console.sql "+box+"_previews", list, 100, 1000, true)
+			f.statement(ctx, "console_marks.sql "+box+"_marks", list)
+		}
+		f.statement(ctx, "console_marks.sql handled_marks", fmt.Sprintf(`[{"consumer": %q, "id": %q}]`, subject.consumer, f.id()))
+		f.statement(ctx, "console.sql outbox_next_topic", idle.topic)
+	}},
+	{"activity", func(ctx context.Context, f *fixture) {
+		f.statement(ctx, "activity.sql add", fmt.Sprintf(`[{"box": "inbox", "name": %q, "processed": 1, "failed": 0, "dead": 0, "age": 0}]`, subject.consumer))
+		must(activity.NewTable(f.work).Read(ctx, optional.Inbox, activity.Hour))
+		must(activity.NewTable(f.work).Read(ctx, optional.Inbox, activity.Day))
+	}},
+	{"recurring message", func(ctx context.Context, f *fixture) {
+		name, now := f.id(), time.Now().UnixMicro()
+		f.statement(ctx, "recurring.sql start", name, now)
+		f.statement(ctx, "recurring.sql progress", name)
+		f.statement(ctx, "recurring.sql advance", name, now+1, now+1)
+		f.statement(ctx, "recurring_definitions.sql define", name, name, "@daily", "", "", "", nil)
+		f.statement(ctx, "recurring_definitions.sql definitions", name)
+	}},
+	{"rare statements", func(ctx context.Context, f *fixture) {
+		id, queue := f.id(), retryQueue(subject.consumer)
+		f.statement(ctx, "retry.sql merge_keys", queue, "topic", idle.topic)
+		f.statement(ctx, "retry.sql leave_backlog", queue, id, rowformat.BacklogKeyPrefix)
+		f.statement(ctx, "attempts.sql lock_leased", 1, "none")
+		f.statement(ctx, "attempts.sql trim", "inbox", fmt.Sprintf(`[{"name": %q, "id": %q}]`, subject.consumer, id), page)
+		f.statement(ctx, "inbox.sql find", subject.consumer, id, "", id)
+		f.statement(ctx, "inbox_cancel.sql unclaim", 1, rowformat.ClaimedSuffix)
+		for _, file := range []string{"outbox.sql", "stored.sql"} {
+			f.statement(ctx, file+" reserve", page)
+			f.statement(ctx, file+" behind")
+		}
+		f.statement(ctx, "outbox.sql last_number")
+		f.statement(ctx, "outbox.sql unmodified")
+		f.statement(ctx, "poll.sql before_poll")
+	}},
+	{"check optional tables", func(ctx context.Context, f *fixture) {
+		for _, statement := range f.statements {
+			if strings.HasSuffix(statement, " available") {
+				f.statement(ctx, statement)
+			}
+		}
+	}},
+}

@@ -1,0 +1,74 @@
+package cost_test
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+)
+
+// readOperations are the lists, gauges and polls.
+var readOperations = []operation{
+	{"inbox: gauges", func(ctx context.Context, f *fixture) {
+		must(f.in.Backlog(ctx))
+		must(f.in.Stored(ctx, subject.consumer))
+	}},
+	{"inbox: gauges of an idle consumer", func(ctx context.Context, f *fixture) {
+		equal(inboxstore.Stored{}, must(f.in.Stored(ctx, idle.consumer)))
+	}},
+	{"inbox: poll", func(ctx context.Context, f *fixture) {
+		f.statement(ctx, "poll.sql poll", fmt.Sprintf("[%q, %q, %q]", subject.consumer, retryQueue(subject.consumer), idle.consumer))
+	}},
+	{"inbox: list", func(ctx context.Context, f *fixture) { listInbox(ctx, f, "") }},
+	{"inbox: list a consumer", func(ctx context.Context, f *fixture) { listInbox(ctx, f, subject.consumer) }},
+	{"inbox: list an idle consumer", func(ctx context.Context, f *fixture) { equal(0, listInbox(ctx, f, idle.consumer)) }},
+	{"outbox: gauges", func(ctx context.Context, f *fixture) { must(f.out.Stats(ctx)) }},
+	{"outbox: list failures", func(ctx context.Context, f *fixture) { must(f.out.FailureGroups(ctx, outboxstore.Filter{})) }},
+	{"outbox: list", listOutbox("")},
+	{"outbox: list pending", listOutbox(outboxstore.Pending)},
+	{"outbox: list running", listOutbox(outboxstore.Leased)},
+	{"outbox: list published", listOutbox(outboxstore.Forwarded)},
+	{"outbox: list dead", listOutbox(outboxstore.Dead)},
+	{"console: overview", func(ctx context.Context, f *fixture) {
+		for _, name := range []string{"inbox_overview", "inbox_delayed", "outbox_overview", "outbox_delayed"} {
+			f.statement(ctx, "console.sql "+name, loweredLimit)
+		}
+	}},
+	{"console: lists", func(ctx context.Context, f *fixture) { listInConsole(ctx, f, owner{}) }},
+	{"console: lists of an idle consumer", func(ctx context.Context, f *fixture) { listInConsole(ctx, f, idle) }},
+}
+
+// listInbox reads the first page of each list, and returns the number of messages.
+func listInbox(ctx context.Context, f *fixture, consumer string) int {
+	filter := inboxstore.DeadFilter{Consumer: consumer, Limit: page}
+	return len(must(f.in.ListDead(ctx, filter))) + len(must(f.in.ListWaiting(ctx, filter))) +
+		len(must(f.in.Failing(ctx, filter))) + len(must(f.in.FailureGroups(ctx, filter)).Groups)
+}
+
+// listOutbox reads two pages.
+func listOutbox(state outboxstore.State) func(context.Context, *fixture) {
+	return func(ctx context.Context, f *fixture) {
+		if rows := must(f.out.List(ctx, outboxstore.Filter{State: state, Limit: page})); len(rows) > 0 {
+			must(f.out.List(ctx, outboxstore.Filter{State: state, Limit: page, After: rows[len(rows)-1].Seq}))
+		}
+	}
+}
+
+// listInConsole runs one step of each list. The console itself continues for a fixed time, so its
+// statements would depend on the machine's speed.
+func listInConsole(ctx context.Context, f *fixture, o owner) {
+	first, last := time.Time{}.UnixMicro(), time.Now().AddDate(1, 0, 0).UnixMicro()
+	for _, box := range []struct{ name, consumer, open, done string }{{"inbox", o.consumer, "accepted", "processed"}, {"outbox", "", "pending", "forwarded"}} {
+		open, finished := "console.sql "+box.name+"_open", "console.sql "+box.name+"_finished"
+		f.statement(ctx, open, box.open, box.consumer, o.topic, "", false, first, 0, page, rowformat.RetrySuffix)
+		f.statement(ctx, open, box.open, box.consumer, o.topic, "", true, first, 0, page, rowformat.RetrySuffix)
+		f.statement(ctx, open, "leased", box.consumer, o.topic, "", false, first, 0, page, rowformat.RetrySuffix)
+		f.statement(ctx, finished, box.done, box.consumer, o.topic, "", 0, last, 0, page)
+		f.statement(ctx, finished, "dead", box.consumer, o.topic, "", 0, last, 0, page)
+	}
+	f.statement(ctx, "console.sql inbox_failed", o.consumer, o.topic, "", 0, last, "", "", page)
+	f.statement(ctx, "console.sql inbox_handled", o.consumer, last, "", "", page)
+}

@@ -1,0 +1,73 @@
+package cost_test
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+)
+
+// page is the number of messages that the operations list, claim or purge at a time.
+const page = 5
+
+// operations run while no filled message is due. They leave no due message behind.
+var operations = slices.Concat(inboxOperations, outboxOperations, readOperations, otherOperations)
+
+// besideBacklog holds the operations that run beside due messages.
+var besideBacklog = slices.Concat(named("backlog, ", readOperations), []operation{
+	{"backlog, inbox: claim", func(ctx context.Context, f *fixture) { claimPage(ctx, f.queues) }},
+	{"backlog, inbox: claim for an idle consumer", func(ctx context.Context, f *fixture) {
+		equal(0, len(must(f.queues.Scope(idle.consumer).Claim(ctx, claimRequest))))
+	}},
+	{"backlog, outbox: claim", func(ctx context.Context, f *fixture) { claimPage(ctx, f.out) }},
+	{"backlog, outbox: claim beside paused topics", func(ctx context.Context, f *fixture) {
+		forwardFiltered(ctx, f, storage.ExceptTopics(subject.topic, neighbor.topic))
+	}},
+	{"backlog, outbox: claim one topic", func(ctx context.Context, f *fixture) {
+		forwardFiltered(ctx, f, storage.OnlyTopics(idle.topic))
+	}},
+})
+
+func named(prefix string, operations []operation) []operation {
+	operations = slices.Clone(operations)
+	for i := range operations {
+		operations[i].name = prefix + operations[i].name
+	}
+	return operations
+}
+
+const day = 24 * time.Hour
+
+var purges = []operation{
+	{"inbox: purge", func(ctx context.Context, f *fixture) {
+		equal(true, must(f.in.Purge(ctx, inboxstore.Retention{Processed: 7 * day, Stored: day, Dead: 30 * day}, page)) > 0)
+	}},
+	{"outbox: purge", func(ctx context.Context, f *fixture) {
+		equal(true, must(f.out.Purge(ctx, outboxstore.PurgePolicy{Forwarded: day, Dead: 30 * day, Chunk: page})) > 0)
+	}},
+}
+
+var claimRequest = outboxstore.ClaimRequest{Owner: "test", Limit: page, Lease: time.Hour}
+
+// claimPage claims twice, because a claim starts where the previous one stopped.
+func claimPage(ctx context.Context, queue *outboxstore.Store) {
+	for range 2 {
+		equal(page, len(must(queue.Claim(ctx, claimRequest))))
+	}
+}
+
+// claim returns the leases of the next n messages. A claim may stop before it has found them.
+func claim(ctx context.Context, queue *outboxstore.Store, n int) (leases []outboxstore.Lease) {
+	for len(leases) < n {
+		check(ctx.Err())
+		queue.WakeUp()
+		for _, c := range must(queue.Claim(ctx, claimRequest)) {
+			leases = append(leases, c.Lease)
+		}
+	}
+	equal(n, len(leases))
+	return leases
+}

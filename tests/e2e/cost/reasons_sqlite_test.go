@@ -1,0 +1,4 @@
+package cost_test
+
+// sqliteReasons adds to commonReasons for SQLite.
+var sqliteReasons = map[string]string{}

@@ -1,0 +1,47 @@
+package cost_test
+
+import "github.com/watermill-inbox/watermill-inbox/outboxstore"
+
+// commonReasons explains, for all dialects, why a statement may read more rows in larger tables, or
+// why no operation runs it. Each dialect has further reasons. A key has one of these forms:
+//
+//	FILE NAME [OPERATION]  the statement in one operation
+//	FILE NAME              the statement in all operations
+//	[OPERATION]            all statements of the operation
+var commonReasons = map[string]string{
+	"[inbox: erase a tenant]":  "no index starts with the tenant, so the erasure reads each table in pages",
+	"[outbox: erase a tenant]": "no index starts with the tenant, so the erasure reads each table in pages",
+}
+
+// loweredLimit replaces the values in limits.
+const loweredLimit = 20
+
+const (
+	keysPerClaim = 1000   // maxKeys in package outboxstore
+	consoleLimit = 10_000 // the rows that the console counts or sorts in each queue
+)
+
+// limits lists the constants that limit the rows that a statement examines, as arguments or in its
+// SQL. The test's tables are too small to reach them, so the meter lowers them. The statement then
+// fails like any other if the limit does not stop its scan. An entry also applies to NAME_indexed.
+var limits = map[string][]int{
+	"outbox.sql claim_marked":          {keysPerClaim},
+	"outbox.sql claim_bounded":         {keysPerClaim},
+	"outbox.sql claim_due_keys":        {keysPerClaim},
+	"outbox.sql claimable_keys":        {keysPerClaim},
+	"outbox.sql claimable_keys_marked": {keysPerClaim},
+	"stored.sql claim_marked":          {keysPerClaim},
+	"stored.sql claim_bounded":         {keysPerClaim},
+	"stored.sql claim_due_keys":        {keysPerClaim},
+	"outbox.sql stats":                 {outboxstore.StatsLimit},
+	"stored.sql stats":                 {outboxstore.StatsLimit},
+	"lifecycle.sql count_retrying":     {outboxstore.StatsLimit},
+	"lifecycle.sql count_by_topic":     {outboxstore.StatsLimit},
+	"failures.sql dead_errors":         {outboxstore.FailuresRead, outboxstore.FailuresSearched},
+	"failures.sql failing_errors":      {outboxstore.FailuresRead, outboxstore.FailuresSearched},
+	"failures.sql refused":             {outboxstore.FailuresRead, outboxstore.FailuresSearched},
+	"console.sql inbox_overview":       {1001},
+	"console.sql outbox_overview":      {1001},
+	"console.sql inbox_open":           {consoleLimit},
+	"console.sql outbox_open":          {consoleLimit},
+}
