@@ -137,17 +137,14 @@ func openSQLite(t *testing.T) (*sql.DB, func(*sql.Tx) (cost, error)) {
 	dsn := fmt.Sprintf("file:%s?_txlock=immediate&_pragma=busy_timeout(5000)&_pragma=journal_mode(WAL)&_pragma=synchronous(OFF)&_pragma=cache_size(-65536)",
 		filepath.Join(t.TempDir(), "cost.db"))
 	db := migrated(t, must(sql.Open("sqlite", dsn)), dialect.SQLite)
-	conn, counter := must(db.Conn(t.Context())), new(sqliteCounter)
-	defer conn.Close()
-	check(conn.Raw(func(driverConn any) error {
-		handle := uintptr(reflect.ValueOf(driverConn).Elem().FieldByName("db").Uint())
+	counter, tls := new(sqliteCounter), libc.NewTLS()
+	t.Cleanup(tls.Close)
+	return db, func(tx *sql.Tx) (cost, error) {
+		conn := reflect.ValueOf(tx).Elem().FieldByName("dc").Elem().FieldByName("ci").Elem()
+		handle, callback := uintptr(conn.Elem().FieldByName("db").Uint()), countSQLiteRow
 		sqliteCounters.Store(handle, counter)
-		tls, callback := libc.NewTLS(), countSQLiteRow
-		defer tls.Close()
+		// The driver removes the handler whenever it begins a transaction.
 		sqlite3.Xsqlite3_progress_handler(tls, handle, stepsPerRow, *(*uintptr)(unsafe.Pointer(&callback)), handle)
-		return nil
-	}))
-	return db, func(*sql.Tx) (cost, error) {
 		counter.read.Store(counter.rows.Load())
 		return cost{rows: counter.read.Load()}, nil
 	}

@@ -45,20 +45,19 @@ var inboxOperations = []operation{
 	}},
 	{"inbox: lease", func(ctx context.Context, f *fixture) {
 		key := f.key()
-		take := func(want inbox.Outcome) (lease inbox.Lease) {
-			f.transaction(ctx, func(ctx context.Context) {
-				outcome, taken, err := f.in.TakeLease(ctx, key, time.Hour)
+		f.transaction(ctx, func(ctx context.Context) {
+			take := func(want inbox.Outcome) inbox.Lease {
+				outcome, lease, err := f.in.TakeLease(ctx, key, time.Hour)
 				check(err)
 				equal(want, outcome)
-				lease = taken
-			})
-			return lease
-		}
-		check(f.in.ReleaseLease(ctx, key, take(inbox.Fresh)))
-		lease := take(inbox.Fresh)
-		take(inbox.InFlight)
-		check(f.in.RenewLease(ctx, key, lease, time.Hour))
-		check(f.in.CompleteLease(ctx, key, lease))
+				return lease
+			}
+			check(f.in.ReleaseLease(ctx, key, take(inbox.Fresh)))
+			lease := take(inbox.Fresh)
+			take(inbox.InFlight)
+			check(f.in.RenewLease(ctx, key, lease, time.Hour))
+			check(f.in.CompleteLease(ctx, key, lease))
+		})
 	}},
 	{"inbox: count failures", func(ctx context.Context, f *fixture) {
 		failure := inbox.Failure{Consumer: subject.consumer, MessageID: f.id(), Topic: subject.topic, Error: "failed"}
