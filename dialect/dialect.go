@@ -56,6 +56,7 @@ type Dialect struct {
 	//   - recurring_definitions.sql: detecting changes to recurring messages
 	//   - activity.sql: message counts per minute
 	//   - attempts.sql: the errors of a message's last attempts
+	//   - purge.sql: purging from a cursor, and measuring the purge's lag
 	//   - planner.sql: planner settings, and the check for the indexes of migration 5
 	//   - database.sql: warnings about server settings, and indexes that are built after migration
 	//   - parts.sql: SQL fragments that several statements share; see [Dialect.Queries]

@@ -121,6 +121,13 @@ var known = map[string]contents{
 	// The first two statements change planner settings (Postgres). has_indexes enables the statements
 	// that need the indexes of migration 5.
 	"planner.sql": {mayLack: true, optional: []string{"use_indexes", "restore_settings", "has_indexes"}},
+	// Without these statements, the stores use those that they replace; see replacements. All of them
+	// need clock.
+	"purge.sql": {mayLack: true, required: "clock", optional: []string{
+		"delete_inbox", "delete_related", "delete_retries", "copies", "lock_stored", "delete_stored", "delete_failures",
+		"delete_outbox", "delete_attempts", "delete_counts", "oldest_inbox", "oldest_stored", "oldest_failure", "oldest_outbox",
+		"has_age_index", // reports whether delete_inbox has the index that it needs (Postgres)
+	}},
 	"find.sql": {
 		mayLack:  true,
 		required: "find_message find_holder find_former_holder find_staged find_staged_key",
@@ -237,9 +244,12 @@ func (d Dialect) Load(file string) (Queries, error) {
 	if err != nil {
 		return nil, err
 	}
+	if file == purgeFile {
+		d.keepCustomPurges(queries)
+	}
 	var missing []string
 	for _, names := range strings.Fields(expected.required) {
-		if !slices.ContainsFunc(strings.Split(names, "|"), func(name string) bool { return queries[name] != "" }) {
+		if !slices.ContainsFunc(strings.Split(names, "|"), func(name string) bool { return queries[name] != "" || d.replaces(file, name) }) {
 			missing = append(missing, strings.ReplaceAll(names, "|", " or "))
 		}
 	}

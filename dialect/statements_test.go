@@ -57,7 +57,8 @@ func TestD4_EveryMistypedStatementIsNoticed(t *testing.T) {
 			if err != nil {
 				require.ErrorContains(t, err, file+": statements missing: "+alternatives.Replace(name))
 			}
-			if lacking[alternatives.Replace(place)] < len(builtIn) {
+			replaced := strings.HasPrefix(name, "purge") && file != "purge.sql" // optional only beside purge.sql
+			if lacking[alternatives.Replace(place)] < len(builtIn) && !replaced {
 				require.NoError(t, err, "%s: %s is optional", d.Name, place)
 			}
 		}

@@ -62,7 +62,7 @@ func (r *record) protectedKeys() (keys []inbox.Key) {
 }
 
 // protection caches the protected keys during a series of purges, because finding them reads all
-// dead and retrying rows.
+// copies, or all dead and retrying rows if the database has no index of the copies.
 type protection struct {
 	mu    sync.Mutex
 	keys  map[inbox.Key]bool
@@ -119,7 +119,13 @@ func (s *Store) storesFor(ctx context.Context, keys []inbox.Key) (bool, error) {
 
 func (s *Store) readProtected(ctx context.Context) (map[inbox.Key]bool, error) {
 	keys := map[inbox.Key]bool{}
-	return keys, s.each(ctx, "list_copies", nil, func(scan func(...any) error) error {
+	each, statement := s.each, "list_copies"
+	if indexed, err := s.planner.Indexed(ctx); err != nil {
+		return nil, err
+	} else if indexed && s.purgeSQL.Has("copies") {
+		each, statement = s.purgeSQL.Each, "copies"
+	}
+	return keys, each(ctx, statement, nil, func(scan func(...any) error) error {
 		var r record
 		var metadata string
 		if err := scan(&r.queue, &r.key.MessageID, &metadata); err != nil {

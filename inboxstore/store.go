@@ -38,6 +38,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/purge"
 	"github.com/watermill-inbox/watermill-inbox/internal/queryplan"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -62,6 +63,9 @@ type Store struct {
 	renames     sync.Map // consumer to former name
 	optional    optionalFeatures
 	protection  protection
+	purgeSQL    *purge.SQL
+	purges      purge.Series
+	lagProbe
 }
 
 // Option configures a [Store].
@@ -92,6 +96,7 @@ func New(work *uow.UnitOfWork, opts ...Option) *Store {
 		return s
 	}
 	s.optional, s.planner = newOptionalFeatures(work), queryplan.New(work)
+	s.purgeSQL, s.lagProbe = purge.NewSQL(work), s.purgeLag
 	var err error
 	s.sql, err = load(work.Dialect())
 	s.fault = errors.Join(err, s.openQueues())

@@ -7,7 +7,9 @@ import (
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/purge"
 	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
 // Retention specifies how long [Store.Purge] keeps rows, measured by the database's clock. A zero
@@ -42,6 +44,9 @@ func (r Retention) failures() time.Duration {
 // failure counts), each kind in a separate transaction. Call it repeatedly until it returns less
 // than limit.
 //
+// Each of these calls continues where the previous one ended, so use the same Store for all of them.
+// The last call also deletes the rows that earlier calls had to skip.
+//
 // A canceled or erased message loses its content after [Retention.Stored], which counts as a
 // deleted row. It is reported as canceled or erased until its inbox row is deleted.
 //
@@ -67,78 +72,138 @@ func (s *Store) Purge(ctx context.Context, keep Retention, limit int) (int64, er
 			return 0, fmt.Errorf("inboxstore: purge sequence numbers: %w", err)
 		}
 	}
-	var total int64
-	for _, kind := range []struct {
-		name  string
-		age   time.Duration
-		purge func(ctx context.Context, age int64) (int64, error)
-	}{
-		{"processed", keep.Processed, func(ctx context.Context, age int64) (int64, error) { return s.purgeProcessed(ctx, age, limit) }},
-		{"stored", keep.Stored, func(ctx context.Context, age int64) (int64, error) { return s.purgeStored(ctx, age, limit) }},
-		{"dead", keep.Dead, func(ctx context.Context, age int64) (int64, error) {
-			return s.exec(ctx, "purge_stored", "dead", age, limit)
-		}},
-		{"failure", keep.failures(), func(ctx context.Context, age int64) (int64, error) { return s.exec(ctx, "purge_failures", age, limit) }},
-	} {
-		if kind.age <= 0 {
-			continue
-		}
-		var n int64
-		err := s.own(ctx, func(ctx context.Context) (err error) {
-			n, err = kind.purge(ctx, kind.age.Microseconds())
-			return err
-		})
-		if err != nil {
-			return total, fmt.Errorf("inboxstore: purge %s rows: %w", kind.name, err)
-		}
-		total += n
+	total, err := s.purges.Purge(ctx, s.purgeKinds(keep), limit)
+	if err != nil {
+		return total, fmt.Errorf("inboxstore: %w", err)
 	}
 	if max(keep.Processed, keep.Stored, keep.Dead) > 0 {
-		if err := s.optional.sweeper.Sweep(ctx, s.optional.cancel, limit); err != nil {
+		if err := s.optional.sweeper.Sweep(ctx, s.optional.cancel, limit, total < int64(limit)); err != nil {
 			return total, fmt.Errorf("inboxstore: purge marks: %w", err)
 		}
 	}
 	return total, s.purgeHistory(ctx, keep, limit, total)
 }
 
+func (s *Store) purgeKinds(keep Retention) []purge.Kind {
+	type deleteFunc = func(context.Context, *purge.Chunk) (int64, error)
+	in := func(transaction func(context.Context, func(context.Context) error, ...uow.Option) error, fn deleteFunc) deleteFunc {
+		return func(ctx context.Context, c *purge.Chunk) (n int64, err error) {
+			err = transaction(ctx, func(ctx context.Context) (err error) {
+				n, err = fn(ctx, c)
+				return err
+			})
+			return n, err
+		}
+	}
+	dead := func(ctx context.Context, c *purge.Chunk) (int64, error) { return s.purgeFinished(ctx, c, recordDead) }
+	return []purge.Kind{
+		{Name: "processed", Age: keep.Processed, Delete: in(s.ownPlain, s.purgeProcessed), Oldest: "oldest_inbox"},
+		{Name: "stored", Age: keep.Stored, Delete: in(s.own, s.purgeStored), Oldest: "oldest_stored", Args: []any{recordProcessed}},
+		{Name: "dead", Age: keep.Dead, Delete: in(s.own, dead), Oldest: "oldest_stored", Args: []any{recordDead}},
+		{Name: "failure", Age: keep.failures(), Delete: in(s.own, s.purgeFailures), Oldest: "oldest_failure"},
+	}
+}
+
+type lagProbe = purge.Probe
+
+// purgeLag returns how far the oldest deletable row is past its retention.
+func (s *Store) purgeLag(ctx context.Context, keep purge.Retention) (lag time.Duration, err error) {
+	err = s.read(ctx, func(ctx context.Context) (err error) {
+		lag, err = s.purges.Lag(ctx, s.purgeSQL, s.purgeKinds(Retention{Processed: keep.Processed, Stored: keep.Stored, Dead: keep.Dead}))
+		return err
+	})
+	return lag, err
+}
+
+// purgeFinished deletes expired stored messages in the given state.
+func (s *Store) purgeFinished(ctx context.Context, c *purge.Chunk, state string) (int64, error) {
+	if s.purgeSQL.Has("delete_stored") {
+		return s.purgeSQL.Delete(ctx, c, "delete_stored", c.From.Seq, state)
+	}
+	return s.exec(ctx, "purge_stored", state, c.Age.Microseconds(), c.Limit)
+}
+
+func (s *Store) purgeFailures(ctx context.Context, c *purge.Chunk) (int64, error) {
+	if s.purgeSQL.Has("delete_failures") {
+		return s.purgeSQL.Delete(ctx, c, "delete_failures")
+	}
+	return s.exec(ctx, "purge_failures", c.Age.Microseconds(), c.Limit)
+}
+
 // purgeProcessed deletes expired inbox rows together with the failure counts, dead rows and retries
 // of the same messages. A dead message that was later redelivered and processed still has a dead
 // row. Without the inbox row, that dead row could be replayed and processed a second time.
-func (s *Store) purgeProcessed(ctx context.Context, age int64, limit int) (int64, error) {
+func (s *Store) purgeProcessed(ctx context.Context, c *purge.Chunk) (int64, error) {
+	keys, err := s.deleteInboxRows(ctx, c)
+	if err == nil {
+		err = s.restoreProtected(ctx, keys, len(keys) < c.Limit)
+	}
+	if err != nil || len(keys) == 0 {
+		return 0, err
+	}
 	type wireMessage struct {
 		Consumer string `json:"consumer"`
 		ID       string `json:"id"`
 	}
-	if s.has("before_purge") {
-		if err := s.each(ctx, "before_purge", nil, func(func(...any) error) error { return nil }); err != nil {
-			return 0, err
-		}
-	}
-	var gone []wireMessage
-	var keys []inbox.Key
-	err := s.each(ctx, "purge", []any{age, limit}, func(scan func(...any) error) error {
-		var m wireMessage
-		err := scan(&m.Consumer, &m.ID)
-		gone, keys = append(gone, m), append(keys, inbox.Key{Consumer: m.Consumer, MessageID: m.ID})
-		return err
-	})
-	if err == nil {
-		err = s.restoreProtected(ctx, keys, len(gone) < limit)
-	}
-	if err != nil || len(gone) == 0 {
-		return 0, err
+	gone := make([]wireMessage, len(keys))
+	for i, key := range keys {
+		gone[i] = wireMessage{key.Consumer, key.MessageID}
 	}
 	list, err := json.Marshal(gone)
 	if err != nil {
 		return 0, err
 	}
-	if _, err := s.exec(ctx, "purge_rest", string(list)); err != nil {
-		return 0, err
-	}
-	if s.has("purge_waiting") {
-		if _, err := s.exec(ctx, "purge_waiting", string(list), rowformat.RetrySuffix); err != nil {
-			return 0, err
+	return int64(len(keys)), s.deleteRelated(ctx, string(list))
+}
+
+// deleteInboxRows deletes a chunk of inbox rows and returns their keys. It also disables table scans
+// for the rest of the transaction.
+func (s *Store) deleteInboxRows(ctx context.Context, c *purge.Chunk) (keys []inbox.Key, err error) {
+	var key inbox.Key
+	ordered := s.purgeSQL.Has("delete_inbox")
+	if ordered && s.purgeSQL.Has("has_age_index") {
+		if err := s.purgeSQL.Row(ctx, "has_age_index", nil, &ordered); err != nil {
+			return nil, err
 		}
 	}
-	return int64(len(gone)), s.second(ctx, "purge_rest_failures", string(list))
+	if ordered {
+		if _, err := s.planner.UseIndexes(ctx); err != nil {
+			return nil, err
+		}
+		_, err = s.purgeSQL.Scan(ctx, c, "delete_inbox", nil, []any{&key.Consumer, &key.MessageID}, func(purge.Cursor) { keys = append(keys, key) })
+		return keys, err
+	}
+	// Without the index of migration 2, the planner must be free to choose the BRIN index or a scan.
+	if err := s.second(ctx, "before_purge"); err != nil {
+		return nil, err
+	}
+	err = s.each(ctx, "purge", []any{c.Age.Microseconds(), c.Limit}, func(scan func(...any) error) error {
+		err := scan(&key.Consumer, &key.MessageID)
+		keys = append(keys, key)
+		return err
+	})
+	if err == nil {
+		_, err = s.planner.UseIndexes(ctx)
+	}
+	return keys, err
+}
+
+// deleteRelated deletes the other rows of the listed messages, whose inbox rows are deleted.
+func (s *Store) deleteRelated(ctx context.Context, list string) (err error) {
+	if s.purgeSQL.Has("delete_related") {
+		err = s.purgeSQL.Row(ctx, "delete_related", []any{list})
+	} else {
+		_, err = s.exec(ctx, "purge_rest", list)
+	}
+	switch {
+	case err != nil:
+	case s.purgeSQL.Has("delete_retries"):
+		err = s.purgeSQL.Row(ctx, "delete_retries", []any{list})
+	case s.has("purge_waiting"):
+		_, err = s.exec(ctx, "purge_waiting", list, rowformat.RetrySuffix)
+	}
+	if err != nil {
+		return err
+	}
+	return s.second(ctx, "purge_rest_failures", list)
 }

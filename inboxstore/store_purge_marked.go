@@ -5,6 +5,7 @@ import (
 	"errors"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/optional"
+	"github.com/watermill-inbox/watermill-inbox/internal/purge"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -16,24 +17,33 @@ import (
 // isStripped reports whether the row remains only for its mark.
 func (f fact) isStripped() bool { return f.state == recordProcessed && f.finished.Unix() <= 0 }
 
-// purgeStored deletes or strips up to limit expired rows of processed messages, and returns their
+// purgeStored deletes or strips a chunk of expired rows of processed messages, and returns their
 // number. Without access to the marks, it deletes all of them.
-func (s *Store) purgeStored(ctx context.Context, age int64, limit int) (n int64, err error) {
-	err = s.optional.cancel.Do(ctx, func(ctx context.Context, tx optional.Tx) error {
-		if !tx.Has("expired") || !tx.Has("strip") || !tx.Has("delete_expired") {
+func (s *Store) purgeStored(ctx context.Context, c *purge.Chunk) (n int64, err error) {
+	err = s.optional.cancel.Do(ctx, func(ctx context.Context, tx optional.Tx) (err error) {
+		resumes := s.purgeSQL.Has("lock_stored")
+		if !resumes && !tx.Has("expired") || !tx.Has("strip") || !tx.Has("delete_expired") {
 			return errors.ErrUnsupported
 		}
+		var marked int64
 		seqs := map[string][]int64{}
-		err := tx.Each(ctx, "expired", []any{age, limit}, func(rows uow.Rows) error {
-			var seq, marked int64
-			err := rows.Scan(&seq, &marked)
+		add := func(row purge.Cursor) {
 			statement := "delete_expired"
 			if marked > 0 {
 				statement = "strip"
 			}
-			seqs[statement] = append(seqs[statement], seq)
-			return err
-		})
+			seqs[statement] = append(seqs[statement], row.Seq)
+		}
+		if resumes {
+			_, err = s.purgeSQL.Scan(ctx, c, "lock_stored", []any{c.From.Seq}, []any{&marked}, add)
+		} else {
+			err = tx.Each(ctx, "expired", []any{c.Age.Microseconds(), c.Limit}, func(rows uow.Rows) error {
+				var row purge.Cursor
+				err := rows.Scan(&row.Seq, &marked)
+				add(row)
+				return err
+			})
+		}
 		for statement, list := range seqs {
 			if n += int64(len(list)); err == nil {
 				_, err = tx.Exec(ctx, statement, seqList(list...))
@@ -42,7 +52,7 @@ func (s *Store) purgeStored(ctx context.Context, age int64, limit int) (n int64,
 		return err
 	})
 	if errors.Is(err, errors.ErrUnsupported) {
-		return s.exec(ctx, "purge_stored", recordProcessed, age, limit)
+		return s.purgeFinished(ctx, c, recordProcessed)
 	}
 	return n, err
 }

@@ -62,12 +62,13 @@ func (s *Store) markRows(ctx context.Context, rows []Row) error {
 		func(r *Row, m mark) { r.Canceled, r.Erased = m.canceled, m.erased })
 }
 
-// purgeMarks deletes the next page of marks whose rows are gone.
-func (s *Store) purgeMarks(ctx context.Context, chunk int) error {
+// purgeMarks deletes the next page of marks whose rows are gone. last is true for the last call
+// of a series of purges.
+func (s *Store) purgeMarks(ctx context.Context, chunk int, last bool) error {
 	if s.queue != nil {
 		return nil
 	}
-	return s.optional.sweeper.Sweep(ctx, s.optional.cancel, chunk)
+	return s.optional.sweeper.Sweep(ctx, s.optional.cancel, chunk, last)
 }
 
 // execList runs a statement whose first argument is a list of sequence numbers, unless the list is

@@ -4,6 +4,9 @@ import (
 	"context"
 	"fmt"
 	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/purge"
+	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
 // PurgePolicy sets the retention of published and dead rows for [Store.Purge]. Ages are measured on
@@ -40,6 +43,9 @@ type purgeKind struct {
 // deleted. One call deletes at most policy.Chunk rows of each state, in separate transactions. To
 // delete all expired rows, call it repeatedly until it returns less than the chunk size.
 //
+// Each of these calls continues where the previous one ended, so use the same Store for all of them.
+// The last call also deletes the rows that earlier calls had to skip.
+//
 // Canceled rows have the retention of published rows.
 //
 // Purge also deletes activity counts after 7 days, and the errors of failed attempts after the
@@ -53,29 +59,53 @@ func (s *Store) Purge(ctx context.Context, policy PurgePolicy) (int64, error) {
 	if err := s.purgeNumbers(ctx, policy.chunk()); err != nil {
 		return 0, fmt.Errorf("outboxstore: purge sequence numbers: %w", err)
 	}
-	var total int64
-	for _, kind := range policy.kinds() {
-		if kind.age <= 0 {
-			continue
-		}
-		var deleted int64
-		err := s.own(ctx, func(ctx context.Context) error {
-			conn, err := s.work.StoreConn(ctx)
-			if err != nil {
-				return err
-			}
-			deleted, err = conn.Exec(ctx, s.sql["purge"], string(kind.state), kind.age.Microseconds(), policy.chunk())
-			return err
-		})
-		if err != nil {
-			return total, fmt.Errorf("outboxstore: purge %s rows: %w", kind.state, err)
-		}
-		total += deleted
+	total, err := s.purges.Purge(ctx, s.purgeKinds(policy), policy.chunk())
+	if err != nil {
+		return total, fmt.Errorf("outboxstore: %w", err)
 	}
-	if err := s.purgeMarks(ctx, policy.chunk()); err != nil {
+	if err := s.purgeMarks(ctx, policy.chunk(), total < int64(policy.chunk())); err != nil {
 		return total, fmt.Errorf("outboxstore: purge marks: %w", err)
 	}
 	return total, s.purgeHistory(ctx, policy, total)
+}
+
+func (s *Store) purgeKinds(policy PurgePolicy) (kinds []purge.Kind) {
+	for _, kind := range policy.kinds() {
+		state := string(kind.state)
+		kinds = append(kinds, purge.Kind{
+			Name: state, Age: kind.age, Oldest: "oldest_outbox", Args: []any{state},
+			Delete: func(ctx context.Context, c *purge.Chunk) (int64, error) { return s.purgeChunk(ctx, c, state) },
+		})
+	}
+	return kinds
+}
+
+// purgeChunk deletes expired rows in the given state, in a separate transaction.
+func (s *Store) purgeChunk(ctx context.Context, c *purge.Chunk, state string) (deleted int64, err error) {
+	err = s.own(ctx, func(ctx context.Context) (err error) {
+		if s.purgeSQL != nil && s.purgeSQL.Has("delete_outbox") {
+			deleted, err = s.purgeSQL.Delete(ctx, c, "delete_outbox", c.From.Seq, state)
+			return err
+		}
+		conn, err := s.work.StoreConn(ctx)
+		if err != nil {
+			return err
+		}
+		deleted, err = conn.Exec(ctx, s.sql["purge"], state, c.Age.Microseconds(), c.Limit)
+		return err
+	})
+	return deleted, err
+}
+
+type lagProbe = purge.Probe
+
+// purgeLag returns how far the oldest deletable row is past its retention.
+func (s *Store) purgeLag(ctx context.Context, keep purge.Retention) (lag time.Duration, err error) {
+	err = s.own(ctx, func(ctx context.Context) (err error) {
+		lag, err = s.purges.Lag(ctx, s.purgeSQL, s.purgeKinds(PurgePolicy{Forwarded: keep.Forwarded, Dead: keep.Dead}))
+		return err
+	}, uow.ReadOnly())
+	return lag, err
 }
 
 // purgeNumbers deletes used sequence numbers on databases that allocate them from a table (MySQL).

@@ -32,6 +32,7 @@ import (
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/internal/purge"
 	"github.com/watermill-inbox/watermill-inbox/internal/queryplan"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -57,6 +58,9 @@ type Store struct {
 	queue   *string // the name of the inbox queue within its table; nil for the outbox
 
 	optional optionalFeatures
+	purgeSQL *purge.SQL // nil in an inbox queue
+	purges   purge.Series
+	lagProbe
 
 	tableChecks sync.Map // schema name to tableCheck
 }
@@ -65,6 +69,7 @@ type Store struct {
 // arguments are reported by [Store.Validate], by router.New and on first use.
 func New(work *uow.UnitOfWork, opts ...Option) *Store {
 	s := &Store{work: work, limits: defaultLimits, wake: newWake(), optional: newOptionalFeatures(work)}
+	s.purgeSQL, s.lagProbe = purge.NewSQL(work), s.purgeLag
 	return s.load(opts, "outbox.sql", "failures.sql", "find.sql", "hasten.sql", "edit.sql")
 }
 

@@ -4,17 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"runtime/debug"
 	"sync"
 	"time"
 
 	"github.com/ThreeDotsLabs/watermill"
 
-	"github.com/watermill-inbox/watermill-inbox/inboxstore"
-	"github.com/watermill-inbox/watermill-inbox/internal/telemetry"
 	"github.com/watermill-inbox/watermill-inbox/internal/timeutil"
-	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
 // workers are the background workers of a running router.
@@ -39,7 +35,7 @@ func (r *Router) startWorkers(ctx context.Context) *workers {
 	}
 	w.start(ctx, "recurring", r.scheduleLoops(ctx)...)
 	w.start(ctx, "forwarder", forwarders...)
-	w.start(ctx, "retention", r.purgeLoop)
+	w.start(ctx, "retention", r.purgeLoops()...)
 	w.start(ctx, "backlog", r.watchBacklog)
 	w.start(ctx, "pool", r.watchPool)
 	w.stops = append(w.stops, r.recordActivity())
@@ -108,50 +104,6 @@ func (w *workers) panicOn() {
 	if w.panicked != nil {
 		panic(w.panicked)
 	}
-}
-
-// purgeLoop periodically deletes rows that are past their retention, until ctx is canceled. It
-// waits one period before the first purge, so that a process in a crash loop does not purge at
-// every restart.
-func (r *Router) purgeLoop(ctx context.Context) error {
-	for period := r.cfg.Retention.Every; timeutil.Sleep(ctx, period-period/10+rand.N(period/5)); {
-		if err := r.purge(ctx); err != nil && ctx.Err() == nil {
-			logPurgeFailed.Log(r.logger, err, watermill.LogFields{"every": period.String()})
-		}
-	}
-	return nil
-}
-
-func (r *Router) purge(ctx context.Context) error {
-	keep, chunk := r.cfg.Retention, r.cfg.Retention.Chunk
-	purged := telemetry.NewPurged(r.cfg.MeterProvider)
-	var errs []error
-	// A subscriber can enable the inbox even if the router's setting is off.
-	if r.cfg.Inbox != nil && (r.cfg.EnableInbox != Off || len(r.consumerNames()) > 0) {
-		errs = append(errs, chunks(ctx, chunk, purged.Inbox, func() (int64, error) {
-			return r.cfg.Inbox.Purge(ctx, inboxstore.Retention{Processed: keep.Processed, Stored: keep.Stored, Dead: keep.Dead}, chunk)
-		}))
-	}
-	if r.cfg.Outbox != nil {
-		errs = append(errs, chunks(ctx, chunk, purged.Outbox, func() (int64, error) {
-			return r.cfg.Outbox.Purge(ctx, outboxstore.PurgePolicy{Forwarded: keep.Forwarded, Dead: keep.Dead, Chunk: chunk})
-		}))
-	}
-	return errors.Join(errs...)
-}
-
-// chunks calls purge repeatedly until a call deletes fewer than size rows.
-func chunks(ctx context.Context, size int, count telemetry.Counter, purge func() (int64, error)) error {
-	for ctx.Err() == nil {
-		began := time.Now()
-		n, err := purge()
-		count.Add(ctx, n, "")
-		if err != nil || n < int64(size) {
-			return err
-		}
-		timeutil.Throttle(ctx, began)
-	}
-	return nil
 }
 
 const poolPeriod = 5 * time.Second

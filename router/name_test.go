@@ -68,7 +68,7 @@ func TestNameLabelsEveryMetricAndLogLine(t *testing.T) {
 			require.EventuallyWithT(t, func(t *assert.CollectT) {
 				all = collect(t, reader)
 				for _, name := range []string{
-					"handled", "commit.duration", "purged", "stored.published", "stored.depth", "stored.oldest_age",
+					"handled", "commit.duration", "purged", "purge_lag", "outbox.purge_lag", "stored.published", "stored.depth", "stored.oldest_age",
 					"outbox.unclassified", "outbox.claim.duration", "outbox.purged", "outbox.depth", "outbox.oldest_age",
 				} {
 					assert.NotEmpty(t, all["watermill_inbox."+name], name)

@@ -44,10 +44,31 @@ func TestA18_InboxIsPurgedIfOnlyASubscriberEnablesIt(t *testing.T) {
 			b.AddConsumerHandler("billing", "in", router.Configure(b.subscriber(), router.SubscriberConfig{EnableInbox: subscriber}), nothing)
 			b.start(t, t.Context())
 
-			// Every purge includes the outbox. The second one from now starts after the subscription.
+			if subscriber == router.On {
+				require.Eventually(t, func() bool { return inbox.purges.Load() > 0 }, wait, time.Millisecond)
+			}
+			// The outbox is purged at the same interval.
 			target := outbox.purges.Load() + 2
 			require.Eventually(t, func() bool { return outbox.purges.Load() >= target }, wait, time.Millisecond)
 			require.Equal(t, subscriber == router.On, inbox.purges.Load() > 0)
 		})
 	}
+}
+
+// endlessInbox always has another full chunk.
+type endlessInbox struct{ *inboxstore.Memory }
+
+func (endlessInbox) Purge(_ context.Context, _ inboxstore.Retention, limit int) (int64, error) {
+	time.Sleep(time.Millisecond)
+	return int64(limit), nil
+}
+
+func TestC11_LongInboxPurgeDoesNotDelayTheOutbox(t *testing.T) {
+	outbox := &purgedOutbox{}
+	b := newBench(t, func(c *router.Config) {
+		outbox.Memory = c.Outbox.(*outboxstore.Memory)
+		c.Inbox, c.Outbox, c.Retention.Every = endlessInbox{c.Inbox.(*inboxstore.Memory)}, outbox, time.Millisecond
+	})
+	b.start(t, t.Context())
+	require.Eventually(t, func() bool { return outbox.purges.Load() >= 3 }, wait, time.Millisecond)
 }

@@ -100,3 +100,14 @@ groups:
         annotations:
           summary: A lease for {{ $labels.topic }}{{ $labels.consumer }}{{ with $labels.router }} (router {{ . }}){{ end }} expired; a message may have been published or handled twice.
           runbook: docs/operations/runbook.md#watermillinboxleaselost
+
+      # The threshold must exceed Retention.Every, which is 5 minutes by default.
+      - alert: WatermillInboxPurgeBehind
+        expr: >-
+          max by (job, router) (watermill_inbox_purge_lag_seconds) > 3600
+          or max by (job, router) (watermill_inbox_outbox_purge_lag_seconds) > 3600
+        for: 30m
+        labels: {severity: ticket}
+        annotations:
+          summary: The purge of {{ $labels.job }}{{ with $labels.router }} (router {{ . }}){{ end }} is {{ $value | humanizeDuration }} behind; its tables are growing.
+          runbook: docs/operations/runbook.md#watermillinboxpurgebehind

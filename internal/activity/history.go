@@ -12,8 +12,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/optional"
+	"github.com/watermill-inbox/watermill-inbox/internal/purge"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage"
-	"github.com/watermill-inbox/watermill-inbox/internal/timeutil"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -33,12 +33,17 @@ const (
 type History struct {
 	box              optional.Box
 	attempts, counts *optional.Feature
+	purgeSQL         *purge.SQL
+	pace             *purge.Pace
 	failedAt         atomic.Pointer[time.Time]
 }
 
 // NewHistory returns the history of box. It does not query the database.
 func NewHistory(work *uow.UnitOfWork, box optional.Box) *History {
-	return &History{box: box, attempts: optional.New(work, "attempts.sql"), counts: optional.New(work, countsFile)}
+	return &History{
+		box: box, attempts: optional.New(work, "attempts.sql"), counts: optional.New(work, countsFile),
+		purgeSQL: purge.NewSQL(work), pace: purge.NewPace(work),
+	}
 }
 
 // Failure is a failed attempt of an inbox message.
@@ -140,23 +145,34 @@ func (h *History) Purge(ctx context.Context, dead time.Duration, chunk int) erro
 		dead = defaultErrorRetention
 	}
 	ctx = uow.Detach(ctx)
-	return errors.Join(h.purge(ctx, h.attempts, dead, chunk), h.purge(ctx, h.counts, countsRetention, chunk))
+	errs := []error{
+		h.purge(ctx, h.attempts, dead, chunk, "delete_attempts"),
+		h.purge(ctx, h.counts, countsRetention, chunk, "delete_counts", 1),
+	}
+	if h.purgeSQL.Has("delete_counts") { // it deletes the counts per minute and per hour separately
+		errs = append(errs, h.purge(ctx, h.counts, countsRetention, chunk, "delete_counts", 60))
+	}
+	return errors.Join(errs...)
 }
 
-func (h *History) purge(ctx context.Context, feature *optional.Feature, age time.Duration, chunk int) error {
-	for {
+// purge runs a statement of purge.sql, or else the feature's statement "purge", until a chunk is
+// short.
+func (h *History) purge(ctx context.Context, feature *optional.Feature, age time.Duration, limit int, statement string, args ...any) (err error) {
+	c := &purge.Chunk{Age: age, Limit: limit}
+	chunk := func() bool {
 		var deleted int64
-		began := time.Now()
-		err := feature.Do(ctx, func(ctx context.Context, tx optional.Tx) (err error) {
-			deleted, err = tx.Exec(ctx, "purge", string(h.box), age.Microseconds(), chunk)
+		err = feature.Do(ctx, func(ctx context.Context, tx optional.Tx) (err error) {
+			if h.purgeSQL.Has(statement) {
+				deleted, err = h.purgeSQL.Delete(ctx, c, statement, append([]any{string(h.box)}, args...)...)
+			} else {
+				deleted, err = tx.Exec(ctx, "purge", string(h.box), age.Microseconds(), limit)
+			}
 			return err
 		}, uow.At(sql.LevelReadCommitted))
-		if errors.Is(err, errors.ErrUnsupported) {
-			return nil
-		}
-		if err != nil || deleted == 0 || deleted < int64(chunk) {
-			return err
-		}
-		timeutil.Throttle(ctx, began)
+		return err == nil && deleted > 0 && deleted >= int64(limit)
 	}
+	for h.pace.Do(ctx, chunk) {
+		c.From = c.Next
+	}
+	return optional.IgnoreUnsupported(err)
 }

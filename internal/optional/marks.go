@@ -24,12 +24,19 @@ func IgnoreUnsupported(err error) error {
 // but not their marks. The zero value is ready to use.
 type Sweeper struct {
 	after atomic.Int64 // the sequence number after which the next page starts
+	done  atomic.Bool  // whether the current series of purges has reached the last page
 }
 
 // Sweep examines the next page of marks, with the statements "sweep" and "purge" of f. A page is ten
 // times as large as chunk, the number of rows that a purge deletes, so the marks cannot accumulate.
 // A missing table is not an error.
-func (s *Sweeper) Sweep(ctx context.Context, f *Feature, chunk int) error {
+//
+// last is true for the last call of a series of purges. Only that call starts again after the last
+// page, so that the other calls do not reread the marks.
+func (s *Sweeper) Sweep(ctx context.Context, f *Feature, chunk int, last bool) error {
+	if s.done.Load() && !last {
+		return nil
+	}
 	const maxChunk = 1000
 	ctx = uow.Detach(ctx)
 	size := 10 * max(1, min(chunk, maxChunk))
@@ -65,10 +72,11 @@ func (s *Sweeper) Sweep(ctx context.Context, f *Feature, chunk int) error {
 			return IgnoreUnsupported(err)
 		}
 	}
-	var last int64 // start again after the last page
+	var after int64
 	if len(page) == size {
-		last = page[size-1].seq
+		after = page[size-1].seq
 	}
-	s.after.Store(last)
+	s.after.Store(after)
+	s.done.Store(len(page) < size && !last)
 	return nil
 }

@@ -76,6 +76,8 @@ func TestMetricsAreDocumented(t *testing.T) {
 	c.attributes = ""
 	Observe(c, Outbox, nothing)()
 	NewPurged(c)
+	ObservePurgeLag(c, InboxPurgeLag, nil, nil, nil)()
+	ObservePurgeLag(c, OutboxPurgeLag, nil, nil, nil)()
 	c.attributes = "topic"
 	ObservePausedTopics(c, nil)()
 	slices.Sort(c.lines)

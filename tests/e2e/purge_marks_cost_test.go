@@ -23,8 +23,6 @@ func TestF3_StartAndPurgeCostDoesNotGrowWithTheTable(t *testing.T) {
 		INSERT INTO inbox_stored (consumer, topic, message_id, payload, metadata, state, lease_owner, receipt, lease_until)
 		SELECT 'billing', '', 'claimed ' || i, '', '{}', 'leased', 'host (claimed)', 'r', now() FROM generate_series(1, 2000) AS i`)
 	require.NoError(t, err)
-	settings, err := dialect.Postgres.Queries("inbox.sql")
-	require.NoError(t, err)
 	for _, statistics := range []string{"SELECT 1", "ANALYZE inbox_stored, inbox_stored_marks, inbox_messages"} {
 		_, err = db.Exec(statistics)
 		require.NoError(t, err)
@@ -34,19 +32,19 @@ func TestF3_StartAndPurgeCostDoesNotGrowWithTheTable(t *testing.T) {
 		}{
 			{"fence.sql", "start", []any{rows + 1, "r", " (claimed)"}},
 			{"inbox_cancel.sql", "unclaim", []any{rows + 1, " (claimed)"}},
-			{"inbox_cancel.sql", "expired", []any{time.Hour.Microseconds(), chunk}},
+			{"purge.sql", "lock_stored", []any{time.Now().Add(-time.Hour).UnixMicro(), chunk, 0, 0}},
 			{"inbox_cancel.sql", "strip", []any{"[1, 3]"}},
 			{"inbox_cancel.sql", "delete_expired", []any{"[1, 3]"}},
 			{"inbox_cancel.sql", "sweep", []any{0, chunk}},
 			{"inbox_cancel.sql", "purge_stripped", []any{"[2, 4]"}},
-			{"dead.sql", "purge_rest", []any{`[{"consumer": "billing", "id": "2"}]`}},
+			{"purge.sql", "delete_related", []any{`[{"consumer": "billing", "id": "2"}]`}},
 			{"outbox_erase.sql", "lock", []any{"5000ms", "[1, 3]"}},
 		} {
 			queries, err := dialect.Postgres.Queries(c.file)
 			require.NoError(t, err)
 			before := "SELECT 1"
-			if c.name == "purge_rest" {
-				before = settings["before_purge"]
+			if c.file == "purge.sql" {
+				before = useIndexes(t)
 			}
 			p := explainAfter(t, db, before, queries[c.name], c.args...)
 			require.LessOrEqual(t, p.rows, 4.*chunk, "%s after %s: %v", c.name, statistics, p.by)

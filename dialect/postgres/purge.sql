@@ -1,0 +1,224 @@
+-- Statements that purge from a cursor and measure the purge's lag, for PostgreSQL. They run after
+-- use_indexes. Times are microseconds since the Unix epoch.
+--
+-- A statement that deletes a chunk takes the oldest rows at or after the cursor, and skips rows that
+-- another transaction has locked. It returns the time and sequence number of each row, or 0 if the
+-- table has no sequence numbers. Its first arguments are:
+--   $1  cutoff: rows before this time have expired
+--   $2  maximum number of rows
+--   $3  time of the cursor; 0 or less selects the start
+--
+-- A statement named oldest_… returns the time of the oldest deletable row, if there is one. Its first
+-- arguments are $1 the cutoff and $2 the time of the cursor.
+--
+-- Rows are deleted by physical location. The location is the pair (tableoid, ctid), because users may
+-- partition a table. The locations are passed as arrays, so that the planner expects few rows and
+-- fetches them individually.
+
+-- part: time
+('epoch'::timestamptz + {1}::bigint * interval '1 microsecond')
+
+-- part: cursor
+CASE WHEN {1}::bigint > 0 THEN {time {1}} ELSE '-infinity' END
+
+-- part: micros
+(extract(epoch FROM greatest({1}, 'epoch')) * 1000000)::bigint
+
+-- Deletes the rows m of the table {1} that the query old has located.
+-- part: delete_old
+DELETE FROM {1} AS m
+USING unnest(ARRAY(SELECT part FROM old), ARRAY(SELECT place FROM old)) AS o(part, place)
+WHERE m.ctid = o.place AND m.tableoid = o.part
+
+-- Whether every partition of inbox_messages has the index of migration 2.
+-- part: age_index
+NOT EXISTS (
+    SELECT FROM unnest(ARRAY[to_regclass('inbox_messages')] || ARRAY(SELECT relid FROM pg_partition_tree(to_regclass('inbox_messages')))) AS t(id)
+    WHERE (SELECT relkind FROM pg_catalog.pg_class WHERE oid = t.id) = 'r' AND NOT EXISTS (
+        SELECT FROM pg_catalog.pg_index AS i
+        WHERE i.indrelid = t.id AND i.indisvalid
+          AND (SELECT m.amname FROM pg_catalog.pg_class AS c JOIN pg_catalog.pg_am AS m ON m.oid = c.relam WHERE c.oid = i.indexrelid) = 'btree'
+          AND (SELECT a.attname FROM pg_catalog.pg_attribute AS a WHERE a.attrelid = i.indrelid AND a.attnum = i.indkey[0]) = 'recorded_at'
+          AND coalesce(replace(pg_get_expr(i.indpred, i.indrelid), '"', ''), '') IN ('', '(state = ''p''::char)') OFFSET 0))
+
+-- Whether the stored row u is dead or in a retry queue.
+-- part: unhandled
+(u.state = 'dead' OR {is_retry_queue u.consumer})
+
+-- True if no dead or retrying message needs the idempotency key of the inbox row h. It requires
+-- inbox_stored_failed_key.
+-- part: key_unneeded
+(h.idempotency_key IS NULL OR (
+    SELECT 1 FROM inbox_stored AS u
+    WHERE {failed u} AND {other_id u} = ANY (ARRAY[false, true]) AND u.idempotency_key = h.idempotency_key
+      AND ({unhandled} AND {last_segment {owner u.consumer}} = {last_segment h.consumer}
+           AND NOT EXISTS (SELECT FROM inbox_messages AS m WHERE m.consumer = {owner u.consumer} AND m.message_id = u.message_id OFFSET 0)) IS TRUE
+    ORDER BY {other_id u} LIMIT 1) IS NULL)
+
+-- Ends a WITH clause, and deletes the expired inbox rows h that meet the condition {1}.
+-- part: delete_inbox
+old AS MATERIALIZED (
+    SELECT tableoid AS part, ctid AS place FROM inbox_messages AS h
+    WHERE state = 'p' AND recorded_at >= {cursor $3} AND recorded_at < {time $1} AND {1} AND {not_stored_formerly}
+    ORDER BY recorded_at LIMIT $2::bigint FOR UPDATE SKIP LOCKED
+)
+{delete_old inbox_messages}
+RETURNING {micros m.recorded_at}, 0, m.consumer, m.message_id
+
+-- Finds the first row h that meets the condition {1}, among 1,000 expired inbox rows.
+-- part: oldest_inbox
+SELECT {micros h.recorded_at} FROM (
+    SELECT recorded_at, consumer, message_id, idempotency_key FROM inbox_messages
+    WHERE {age_index} AND state = 'p' AND recorded_at >= {cursor $2} AND recorded_at < {time $1} ORDER BY recorded_at LIMIT 1000) AS h
+WHERE {1} AND {not_stored_formerly} ORDER BY h.recorded_at LIMIT 1
+
+-- Joins the rows o of the queue {1} to the messages g in $1. The conditions avoid =, so that the only
+-- possible join is one index lookup per message.
+-- part: of_gone
+USING json_to_recordset($1::text::json) AS g(consumer text, id text) WHERE o.consumer = ANY (ARRAY[{1}]) AND o.message_id BETWEEN g.id AND g.id
+
+-- name: clock
+SELECT {micros now()};
+
+-- If the result is false, the store runs purge in inbox.sql instead of delete_inbox.
+-- name: has_age_index
+SELECT {age_index};
+
+-- Deletes a chunk of processed inbox rows. Additional columns: consumer, message ID.
+--
+-- A row is retained if a dead message or a message in a retry queue still needs it to be recognized
+-- as a duplicate. There are two cases:
+--   - That message has the row's idempotency key and no inbox row of its own. Consumer names are
+--     compared without their service prefix. Tenants are not compared, because the message may have
+--     been stored before a middleware set its tenant.
+--   - That message has the row's message ID and is stored under the consumer's former name (see
+--     not_stored_formerly in parts.sql).
+--
+-- Without the indexes of migration 5, the needed keys are collected in a jsonb object, whose lookups
+-- are fast with any plan.
+-- name: delete_inbox
+WITH RECURSIVE queues(name) AS (
+    SELECT min(consumer) FROM inbox_stored
+    UNION ALL
+    SELECT (SELECT min(o.consumer) FROM inbox_stored AS o WHERE o.consumer > q.name) FROM queues AS q WHERE q.name IS NOT NULL
+), unhandled AS (
+    SELECT consumer, message_id, idempotency_key FROM inbox_stored WHERE state = 'dead'
+    UNION ALL
+    SELECT {owner consumer}, message_id, idempotency_key FROM inbox_stored
+    WHERE consumer = ANY (ARRAY(SELECT name FROM queues WHERE {is_retry_queue name}))
+), needed AS MATERIALIZED (
+    SELECT jsonb_object_agg({last_segment u.consumer} || ' ' || u.idempotency_key, true) AS keys FROM unhandled AS u
+    WHERE u.idempotency_key IS NOT NULL
+      AND NOT EXISTS (SELECT FROM inbox_messages AS m WHERE m.consumer = u.consumer AND m.message_id = u.message_id OFFSET 0)
+), {delete_inbox (idempotency_key IS NULL OR (SELECT keys FROM needed) -> ({last_segment consumer} || ' ' || idempotency_key) IS DISTINCT FROM 'true')};
+
+-- name: delete_inbox_indexed
+WITH {delete_inbox {key_unneeded}};
+
+-- Deletes the failure records, dead rows and stripped rows of messages whose inbox rows were just
+-- deleted. Without the inbox row, a replay would handle such a message again.
+--
+-- Arguments: $1 JSON array of {consumer, id}.
+-- name: delete_related
+WITH failed AS (DELETE FROM inbox_failures AS o {of_gone g.consumer})
+DELETE FROM inbox_stored AS o {of_gone g.consumer} AND (o.state = 'dead' OR o.finished_at = 'epoch') IS TRUE;
+
+-- Like delete_related, for the rows in retry queues.
+-- name: delete_retries
+DELETE FROM inbox_stored AS o {of_gone {retry_queue g.consumer}};
+
+-- Like list_copies in lifecycle.sql, but reads only copies. It requires inbox_stored_failed_key.
+-- name: copies
+SELECT consumer, message_id, metadata FROM inbox_stored AS u
+WHERE {failed u} AND {other_id u} = ANY (ARRAY[true]) AND {unhandled} IS TRUE ORDER BY {other_id u}, idempotency_key;
+
+-- Locks a chunk of processed stored messages that are not stripped, for strip and delete_expired in
+-- inbox_cancel.sql. The additional column is 1 if the row has a mark that counts and its message has
+-- an inbox row. Marks count only if their table is in the schema of inbox_stored.
+--
+-- Arguments: $4 sequence number of the cursor.
+-- name: lock_stored
+SELECT {micros o.finished_at}, o.seq, coalesce((
+    SELECT (SELECT count(*) FROM inbox_messages AS m WHERE m.consumer = o.consumer AND m.message_id = o.message_id)
+    FROM inbox_stored_marks AS k
+    WHERE k.seq = o.seq AND (k.canceled_at >= o.finished_at OR k.erased_at IS NOT NULL AND length(o.payload) = 0 AND o.metadata = '{}')
+      AND (SELECT count(*) = 2 AND count(DISTINCT relnamespace) = 1 FROM pg_catalog.pg_class
+           WHERE oid IN (to_regclass('inbox_stored'), to_regclass('inbox_stored_marks')))), 0)
+FROM inbox_stored AS o
+WHERE o.state = 'processed' AND (o.finished_at, o.seq) >= ({time greatest($3::bigint, 1)}, $4::bigint) AND o.finished_at < {time $1}
+ORDER BY o.finished_at, o.seq LIMIT $2::bigint FOR UPDATE OF o SKIP LOCKED;
+
+-- Arguments: $4 sequence number of the cursor, $5 state ('processed' or 'dead').
+-- name: delete_stored
+WITH old AS MATERIALIZED (
+    SELECT tableoid AS part, ctid AS place FROM inbox_stored
+    WHERE state = $5::text AND state IN ('processed', 'dead') AND (finished_at, seq) >= ({cursor $3}, $4::bigint) AND finished_at < {time $1}
+    ORDER BY finished_at, seq LIMIT $2::bigint FOR UPDATE SKIP LOCKED
+)
+{delete_old inbox_stored} RETURNING {micros m.finished_at}, m.seq;
+
+-- name: delete_failures
+WITH old AS MATERIALIZED (
+    SELECT tableoid AS part, ctid AS place FROM inbox_failures WHERE last_failed_at >= {cursor $3} AND last_failed_at < {time $1}
+    ORDER BY last_failed_at LIMIT $2::bigint FOR UPDATE SKIP LOCKED
+)
+{delete_old inbox_failures} RETURNING {micros m.last_failed_at}, 0;
+
+-- Arguments: $4 sequence number of the cursor, $5 state ('forwarded' or 'dead').
+-- name: delete_outbox
+WITH old AS MATERIALIZED (
+    SELECT tableoid AS part, ctid AS place FROM outbox_messages
+    WHERE state = $5::text AND state IN ('forwarded', 'dead') AND (finished_at, seq) >= ({cursor $3}, $4::bigint) AND finished_at < {time $1}
+    ORDER BY finished_at, seq LIMIT $2::bigint FOR UPDATE SKIP LOCKED
+)
+{delete_old outbox_messages} RETURNING {micros m.finished_at}, m.seq;
+
+-- Arguments: $4 box.
+-- name: delete_attempts
+WITH old AS MATERIALIZED (
+    SELECT tableoid AS part, ctid AS place FROM inbox_schema_attempts
+    WHERE failed_at >= {cursor $3} AND failed_at < {time $1} AND (box = $4::text) IS TRUE
+    ORDER BY failed_at LIMIT $2::bigint FOR UPDATE SKIP LOCKED
+)
+{delete_old inbox_schema_attempts} RETURNING {micros m.failed_at}, 0;
+
+-- Deletes a chunk of activity counts, except those of each name's last active hour.
+--
+-- Arguments: $4 box, $5 length of the counts' period in minutes (1 or 60).
+-- name: delete_counts
+WITH latest AS MATERIALIZED (
+    SELECT jsonb_object_agg(name, hour) AS hours FROM (
+        SELECT name, {micros max(minute_at)} AS hour FROM inbox_schema_activity
+        WHERE box = $4::text AND minutes = 60 AND minute_at >= {cursor $3} GROUP BY name) AS l
+), old AS MATERIALIZED (
+    SELECT tableoid AS part, ctid AS place FROM inbox_schema_activity
+    WHERE box = $4::text AND minutes = $5::int AND minute_at >= {cursor $3} AND minute_at < {time $1}
+      AND {micros minute_at} < ((SELECT hours FROM latest) ->> name)::bigint
+    ORDER BY minute_at LIMIT $2::bigint FOR UPDATE SKIP LOCKED
+)
+{delete_old inbox_schema_activity} RETURNING {micros m.minute_at}, 0;
+
+-- Without the indexes of migration 5, rows with an idempotency key are ignored.
+-- name: oldest_inbox
+{oldest_inbox h.idempotency_key IS NULL};
+
+-- name: oldest_inbox_indexed
+{oldest_inbox {key_unneeded}};
+
+-- Stripped rows are ignored.
+--
+-- Arguments: $3 state.
+-- name: oldest_stored
+SELECT {micros finished_at} FROM inbox_stored
+WHERE state = $3::text AND state IN ('processed', 'dead') AND finished_at >= {time greatest($2::bigint, 1)} AND finished_at < {time $1}
+ORDER BY finished_at LIMIT 1;
+
+-- name: oldest_failure
+SELECT {micros last_failed_at} FROM inbox_failures WHERE last_failed_at >= {cursor $2} AND last_failed_at < {time $1}
+ORDER BY last_failed_at LIMIT 1;
+
+-- Arguments: $3 state.
+-- name: oldest_outbox
+SELECT {micros finished_at} FROM outbox_messages
+WHERE state = $3::text AND state IN ('forwarded', 'dead') AND finished_at >= {cursor $2} AND finished_at < {time $1}
+ORDER BY finished_at LIMIT 1;

@@ -1,0 +1,85 @@
+-- Statements that purge from a cursor and measure the purge's lag, for SQLite. The PostgreSQL file
+-- documents their arguments and results.
+--
+-- SQLite removes index entries immediately, so only the purges that pass over retained rows need a
+-- cursor.
+
+-- part: cursor
+iif({1} > 0, {1}, -9223372036854775807)
+
+-- Whether the stored row u is dead or in a retry queue.
+-- part: unhandled
+(u.state = 'dead' OR {is_retry_queue u.consumer})
+
+-- True if no dead or retrying message needs the idempotency key of the inbox row h.
+-- part: key_unneeded
+(h.idempotency_key IS NULL OR NOT EXISTS (
+    SELECT 1 FROM inbox_stored AS u INDEXED BY inbox_stored_failed_key
+    WHERE {failed u} AND {other_id u} IN (0, 1) AND u.idempotency_key = h.idempotency_key
+      AND {unhandled} AND {last_segment {owner u.consumer}} = {last_segment h.consumer}
+      AND NOT EXISTS (SELECT 1 FROM inbox_messages AS m WHERE m.consumer = {owner u.consumer} AND m.message_id = u.message_id)))
+
+-- Deletes the expired inbox rows h that meet the condition {1}.
+-- part: delete_inbox
+DELETE FROM inbox_messages WHERE rowid IN (
+    SELECT rowid FROM inbox_messages AS h
+    WHERE state = 'p' AND recorded_at >= {cursor ?3} AND recorded_at < ?1 AND {not_stored_formerly} AND {1}
+    ORDER BY recorded_at LIMIT ?2)
+RETURNING CAST(recorded_at AS INTEGER), 0, consumer, message_id
+
+-- Finds the first row h that meets the condition {1}, among 1,000 expired inbox rows.
+-- part: oldest_inbox
+SELECT CAST(h.recorded_at AS INTEGER) FROM (
+    SELECT recorded_at, state, consumer, message_id, idempotency_key FROM inbox_messages
+    WHERE recorded_at >= {cursor ?2} AND recorded_at < ?1 ORDER BY recorded_at LIMIT 1000) AS h
+WHERE h.state = 'p' AND {1} AND {not_stored_formerly} ORDER BY h.recorded_at LIMIT 1
+
+-- name: clock
+SELECT {now};
+
+-- name: delete_inbox
+WITH RECURSIVE queues(name) AS (
+    SELECT min(consumer) FROM inbox_stored
+    UNION ALL
+    SELECT (SELECT min(o.consumer) FROM inbox_stored AS o WHERE o.consumer > q.name) FROM queues AS q WHERE q.name IS NOT NULL
+), unhandled AS (
+    SELECT consumer, message_id, idempotency_key FROM inbox_stored WHERE state = 'dead' AND state IN ('processed', 'dead')
+    UNION ALL
+    SELECT {owner consumer}, message_id, idempotency_key FROM inbox_stored
+    WHERE consumer IN (SELECT name FROM queues WHERE {is_retry_queue name})
+)
+{delete_inbox (idempotency_key IS NULL OR {last_segment consumer} || ' ' || idempotency_key NOT IN (
+    SELECT {last_segment u.consumer} || ' ' || u.idempotency_key FROM unhandled AS u
+    WHERE u.idempotency_key IS NOT NULL
+      AND NOT EXISTS (SELECT 1 FROM inbox_messages AS m WHERE m.consumer = u.consumer AND m.message_id = u.message_id)))};
+
+-- name: delete_inbox_indexed
+{delete_inbox {key_unneeded}};
+
+-- name: copies
+SELECT consumer, message_id, metadata FROM inbox_stored AS u INDEXED BY inbox_stored_failed_key
+WHERE {failed u} AND {other_id u} = 1 AND {unhandled};
+
+-- The + makes the planner use the index on failed_at instead of the primary key.
+-- name: delete_attempts
+DELETE FROM inbox_schema_attempts WHERE rowid IN (
+    SELECT rowid FROM inbox_schema_attempts WHERE +box = ?4 AND failed_at >= {cursor ?3} AND failed_at < ?1 ORDER BY failed_at LIMIT ?2)
+RETURNING CAST(failed_at AS INTEGER), 0;
+
+-- name: oldest_inbox
+{oldest_inbox h.idempotency_key IS NULL};
+
+-- name: oldest_inbox_indexed
+{oldest_inbox {key_unneeded}};
+
+-- name: oldest_stored
+SELECT CAST(finished_at AS INTEGER) FROM inbox_stored
+WHERE state = ?3 AND state IN ('processed', 'dead') AND finished_at >= max(?2, 1) AND finished_at < ?1 ORDER BY finished_at LIMIT 1;
+
+-- name: oldest_failure
+SELECT CAST(last_failed_at AS INTEGER) FROM inbox_failures WHERE last_failed_at >= {cursor ?2} AND last_failed_at < ?1
+ORDER BY last_failed_at LIMIT 1;
+
+-- name: oldest_outbox
+SELECT CAST(finished_at AS INTEGER) FROM outbox_messages
+WHERE state = ?3 AND state IN ('forwarded', 'dead') AND finished_at >= {cursor ?2} AND finished_at < ?1 ORDER BY finished_at LIMIT 1;
