@@ -2,7 +2,6 @@ package cost_test
 
 import (
 	"database/sql"
-	"fmt"
 	"path/filepath"
 	"reflect"
 	"strings"
@@ -28,9 +27,11 @@ type database struct {
 	name    string
 	dialect dialect.Dialect
 	reasons map[string]string
+	// create creates an empty database and returns its connection string.
+	create func(testing.TB) string
 	// open returns a pool of one connection to new tables, and a function that reads the counters
 	// of that connection. The server does not update the tables' statistics automatically.
-	open    func(t *testing.T) (*sql.DB, func(*sql.Tx) (cost, error))
+	open    func(t *testing.T, dsn string) (*sql.DB, func(*sql.Tx) (cost, error))
 	analyze string
 	// at is the format of an expression for the time that is some seconds from now.
 	at string
@@ -38,17 +39,17 @@ type database struct {
 
 var (
 	postgres = database{
-		name: "postgres", dialect: dialect.Postgres, reasons: postgresReasons, open: openPostgres,
+		name: "postgres", dialect: dialect.Postgres, reasons: postgresReasons, create: servicetest.PostgresDSN, open: openPostgres,
 		analyze: "VACUUM ANALYZE " + strings.Join(tables, ", "),
 		at:      "now() + (%s) * interval '1 second'",
 	}
 	sqlite = database{
-		name: "sqlite", dialect: dialect.SQLite, reasons: sqliteReasons, open: openSQLite,
+		name: "sqlite", dialect: dialect.SQLite, reasons: sqliteReasons, create: sqliteDSN, open: openSQLite,
 		analyze: "ANALYZE",
 		at:      "(unixepoch() + %s) * 1000000",
 	}
 	mysql = database{
-		name: "mysql", dialect: dialect.MySQL, reasons: mysqlReasons, open: openMySQL,
+		name: "mysql", dialect: dialect.MySQL, reasons: mysqlReasons, create: servicetest.MySQLDSN, open: openMySQL,
 		analyze: "ANALYZE TABLE outbox_messages_ids, " + strings.Join(tables, ", "),
 		at:      "(UNIX_TIMESTAMP() + %s) * 1000000",
 	}
@@ -68,10 +69,10 @@ func migrated(t *testing.T, db *sql.DB, d dialect.Dialect) *sql.DB {
 
 // openPostgres counts the table rows and index entries that scans return, and the buffers of tables
 // and indexes. Only the buffers show entries that an index scan skips. The driver is pgx, because
-// it keeps every statement prepared.
-func openPostgres(t *testing.T) (*sql.DB, func(*sql.Tx) (cost, error)) {
-	db := migrated(t, must(sql.Open("pgx", servicetest.PostgresDSN(t))), dialect.Postgres)
-	must(db.Exec("SET synchronous_commit = off"))
+// it keeps every statement prepared. Plans are generic from the first execution.
+func openPostgres(t *testing.T, dsn string) (*sql.DB, func(*sql.Tx) (cost, error)) {
+	db := migrated(t, must(sql.Open("pgx", dsn)), dialect.Postgres)
+	must(db.Exec("SET synchronous_commit = off; SET plan_cache_mode = force_generic_plan"))
 	for _, table := range tables {
 		must(db.Exec("ALTER TABLE " + table + " SET (autovacuum_enabled = false)"))
 	}
@@ -86,8 +87,8 @@ func openPostgres(t *testing.T) (*sql.DB, func(*sql.Tx) (cost, error)) {
 
 // openMySQL counts the rows read from tables, including temporary tables, and the entries that
 // MariaDB skips in an index.
-func openMySQL(t *testing.T) (*sql.DB, func(*sql.Tx) (cost, error)) {
-	db := migrated(t, must(mysqluow.Open(servicetest.MySQLDSN(t))), dialect.MySQL)
+func openMySQL(t *testing.T, dsn string) (*sql.DB, func(*sql.Tx) (cost, error)) {
+	db := migrated(t, must(mysqluow.Open(dsn)), dialect.MySQL)
 	for _, table := range append([]string{"outbox_messages_ids"}, tables...) {
 		must(db.Exec("ALTER TABLE " + table + " STATS_AUTO_RECALC = 0"))
 	}
@@ -109,6 +110,11 @@ func openMySQL(t *testing.T) (*sql.DB, func(*sql.Tx) (cost, error)) {
 		}
 		return c, rows.Err()
 	}
+}
+
+func sqliteDSN(t testing.TB) string {
+	return "file:" + filepath.Join(t.TempDir(), "cost.db") +
+		"?_txlock=immediate&_pragma=busy_timeout(5000)&_pragma=journal_mode(WAL)&_pragma=synchronous(OFF)&_pragma=cache_size(-65536)"
 }
 
 // stepsPerRow is about the number of instructions with which SQLite reads and rejects a row.
@@ -133,9 +139,7 @@ func countSQLiteRow(tls *libc.TLS, handle uintptr) (interrupt int32) {
 
 // openSQLite counts the instructions of SQLite's virtual machine with a progress handler. The driver
 // has no API for that, so the test calls the translated C function.
-func openSQLite(t *testing.T) (*sql.DB, func(*sql.Tx) (cost, error)) {
-	dsn := fmt.Sprintf("file:%s?_txlock=immediate&_pragma=busy_timeout(5000)&_pragma=journal_mode(WAL)&_pragma=synchronous(OFF)&_pragma=cache_size(-65536)",
-		filepath.Join(t.TempDir(), "cost.db"))
+func openSQLite(t *testing.T, dsn string) (*sql.DB, func(*sql.Tx) (cost, error)) {
 	db := migrated(t, must(sql.Open("sqlite", dsn)), dialect.SQLite)
 	counter, tls := new(sqliteCounter), libc.NewTLS()
 	t.Cleanup(tls.Close)

@@ -6,7 +6,7 @@ import (
 	"strings"
 )
 
-// owner is a consumer and an outbox topic that get rows of every kind.
+// owner is a consumer and an outbox topic.
 type owner struct{ consumer, topic string }
 
 // The operations use the consumer and the topic of subject. idle has no rows.
@@ -21,10 +21,12 @@ type kind struct {
 	name        string
 	state       string // "open", "leased", "done" or "dead"
 	due         string // seconds from now; also the finish time
+	leaseEnd    string // seconds from now
 	orderingKey string // KEY stands for a text that no other kind or owner uses
 	failed      bool   // has an error, a failure record and a recorded attempt
 	retryQueue  bool   // came from a broker, and has no inbox row
 	marked      bool   // is canceled
+	common      bool   // the neighbor has such messages too
 }
 
 const (
@@ -36,21 +38,23 @@ const (
 var (
 	// history has no message that a claim can take.
 	history = []kind{
-		{name: "processed", state: "done", due: past},
+		{name: "processed", common: true, state: "done", due: past},
 		{name: "canceled", state: "done", due: past, marked: true},
-		{name: "dead", state: "dead", due: past, failed: true},
-		{name: "running", state: "leased", due: past, orderingKey: "CASE WHEN i % 2 = 0 THEN CONCAT(KEY, i) END"},
+		{name: "dead", common: true, state: "dead", due: past, failed: true},
+		{name: "running", state: "leased", due: past, leaseEnd: future, orderingKey: "CASE WHEN i % 2 = 0 THEN CONCAT(KEY, i) END"},
 		{name: "scheduled", state: "open", due: future},
-		{name: "scheduled-keyed", state: "open", due: future, orderingKey: "CONCAT(KEY, i)"},
-		{name: "retrying", state: "open", due: future, failed: true},
-		{name: "retrying-broker", state: "open", due: future, failed: true, retryQueue: true, orderingKey: "CASE WHEN i % 2 = 0 THEN CONCAT(KEY, i) END"},
+		{name: "scheduled-keyed", common: true, state: "open", due: future, orderingKey: "CONCAT(KEY, i)"},
+		{name: "retrying", common: true, state: "open", due: future, failed: true},
+		{name: "retrying-broker", common: true, state: "open", due: future, failed: true, retryQueue: true, orderingKey: "CASE WHEN i % 2 = 0 THEN CONCAT(KEY, i) END"},
 		{name: "blocked", state: "open", due: "CASE WHEN i = 1 THEN " + future + " ELSE " + past + " END", orderingKey: "KEY"},
+		{name: "blocked-pairs", state: "open", due: "CASE WHEN i % 2 = 1 THEN " + future + " ELSE " + past + " END", orderingKey: "CONCAT(KEY, i + i % 2)"},
 	}
 	// backlog has only messages that are due.
 	backlog = []kind{
-		{name: "due", state: "open", due: past},
+		{name: "due", common: true, state: "open", due: past},
 		{name: "due-keyed", state: "open", due: past, orderingKey: "CONCAT(KEY, i)"},
 		{name: "due-one-key", state: "open", due: past, orderingKey: "KEY"},
+		{name: "abandoned", state: "leased", due: past, leaseEnd: past, orderingKey: "CASE WHEN i % 2 = 0 THEN CONCAT(KEY, i) END"},
 	}
 	// garbage has only messages whose retention has expired.
 	garbage = []kind{
@@ -64,14 +68,16 @@ var (
 func (f *fixture) grow(kinds []kind, n int, owners ...owner) {
 	for _, o := range owners {
 		for _, k := range kinds {
-			prefix := o.topic + "-" + k.name + "-"
-			if from := f.filled[prefix]; from < n {
+			prefix := idPrefix(k, o)
+			if from := f.filled[prefix]; from < n && (o == subject || k.common) {
 				f.insert(k, o, prefix, fmt.Sprintf("FROM numbers WHERE i > %d AND i <= %d", from, n))
 				f.filled[prefix] = n
 			}
 		}
 	}
 }
+
+func idPrefix(k kind, o owner) string { return o.topic + "-" + k.name + "-" }
 
 // insert adds one message for each row of source.
 func (f *fixture) insert(k kind, o owner, prefix, source string) {
@@ -105,7 +111,7 @@ func (f *fixture) insert(k kind, o owner, prefix, source string) {
 			row["finished_at"] = due
 		}
 		if k.state == "leased" {
-			row["lease_owner"], row["receipt"], row["lease_until"] = "'other'", "'token'", f.time(future)
+			row["lease_owner"], row["receipt"], row["lease_until"] = "'other'", "'token'", f.time(k.leaseEnd)
 		}
 		if k.failed {
 			row["last_error"], row["attempt"], row["rejections"] = "'status 503'", "1", "1"

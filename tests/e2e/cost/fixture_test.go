@@ -22,6 +22,7 @@ import (
 type fixture struct {
 	database
 	t      *testing.T
+	dsn    string
 	db     *sql.DB
 	meter  *meter
 	work   *uow.UnitOfWork
@@ -36,28 +37,28 @@ type fixture struct {
 }
 
 func newFixture(t *testing.T, d database) *fixture {
-	db, count := d.open(t)
-	f := &fixture{
-		database: d, t: t, db: db, meter: &meter{Beginner: uow.SQL(db), count: count, limits: limits, costs: costs{}},
-		features: map[string]*optional.Feature{}, filled: map[string]int{},
-	}
+	f := &fixture{database: d, t: t, dsn: d.create(t), features: map[string]*optional.Feature{}, filled: map[string]int{}}
+	db, count := d.open(t, f.dsn)
 	withLabels, statements := labeled(d.dialect)
-	f.statements = statements
+	f.db, f.statements = db, statements
+	f.meter = &meter{Beginner: uow.SQL(db), count: count, limits: limits, costs: costs{}}
 	f.work = uow.New(f.meter, withLabels)
-	f.in, f.out = inboxstore.New(f.work), outboxstore.New(f.work)
-	f.queues = outboxstore.NewQueue(f.work, outboxstore.QueueConfig{Package: "inboxstore", Statements: "stored.sql", Scope: subject.consumer})
 	f.createNumbers(large)
 	return f
 }
 
-// operation is a use of the library. It panics if a call fails or has a wrong result.
+// operation is a use of the library. It panics if a call fails or has a wrong result. An operation
+// without a name is not measured.
 type operation struct {
 	name string
 	run  func(ctx context.Context, f *fixture)
 }
 
-// run runs the operations and returns the costs of their statements.
+// run runs the operations and returns the costs of their statements. It uses new stores, because a
+// store skips some statements for a while after it has run them.
 func (f *fixture) run(operations []operation) costs {
+	f.in, f.out = inboxstore.New(f.work), outboxstore.New(f.work)
+	f.queues = outboxstore.NewQueue(f.work, outboxstore.QueueConfig{Package: "inboxstore", Statements: "stored.sql", Scope: subject.consumer})
 	for _, o := range operations {
 		func() {
 			ctx, cancel := context.WithTimeout(f.t.Context(), time.Minute)
@@ -72,6 +73,16 @@ func (f *fixture) run(operations []operation) costs {
 		}()
 	}
 	return f.meter.take()
+}
+
+// runWithCustomPlans is like run, but Postgres plans each execution. It does nothing on other databases.
+func (f *fixture) runWithCustomPlans(operations []operation) costs {
+	if f.name != postgres.name {
+		return nil
+	}
+	f.exec("SET plan_cache_mode = force_custom_plan")
+	defer f.exec("SET plan_cache_mode = force_generic_plan")
+	return f.run(operations)
 }
 
 func (f *fixture) exec(query string) {

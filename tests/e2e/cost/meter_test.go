@@ -88,8 +88,9 @@ func (m *meter) record(statement string, c cost) {
 	if c.rows >= runaway {
 		m.abort()
 	}
-	u := use{statement, m.operation}
-	m.costs[u] = cost{max(m.costs[u].rows, c.rows), max(m.costs[u].buffers, c.buffers)}
+	if u := (use{statement, m.operation}); u.operation != "" {
+		m.costs[u] = cost{max(m.costs[u].rows, c.rows), max(m.costs[u].buffers, c.buffers)}
+	}
 }
 
 func (m *meter) Begin(ctx context.Context, opts sql.TxOptions) (uow.Conn, error) {

@@ -26,8 +26,6 @@ var inboxOperations = []operation{
 			}
 			equal(inbox.Duplicate, must(f.in.TryBegin(ctx, sameKey)))
 			equal(inbox.Duplicate, must(f.in.TryBeginBatch(ctx, []inbox.Key{sameKey, plain, f.key()}))[0])
-			withFirsts, _ := inbox.WithFirsts(ctx)
-			equal(inbox.Duplicate, must(f.in.TryBeginBatch(withFirsts, []inbox.Key{sameKey, plain, f.key()}))[0])
 			if _, end, err := f.in.TryBeginShared(ctx, []inbox.Key{f.key(), f.key()}); !errors.Is(err, errors.ErrUnsupported) {
 				check(err)
 				check(end(ctx))
@@ -37,10 +35,10 @@ var inboxOperations = []operation{
 		equal(false, must(f.in.Abandon(ctx, plain)))
 	}},
 	{"inbox: renamed consumer", func(ctx context.Context, f *fixture) {
-		must(f.in.NameConsumer(ctx, "new/"+subject.consumer, subject.consumer))
-		equal(false, must(f.in.NameConsumer(ctx, subject.consumer, "billing")))
 		key := f.key()
-		key.Consumer = "new/" + subject.consumer
+		key.Consumer = key.MessageID + "/" + subject.consumer
+		equal(true, must(f.in.NameConsumer(ctx, key.Consumer, subject.consumer)))
+		equal(false, must(f.in.NameConsumer(ctx, subject.consumer, "billing")))
 		equal(false, must(f.in.SeenFormerly(ctx, key, subject.consumer)))
 	}},
 	{"inbox: lease", func(ctx context.Context, f *fixture) {
@@ -68,7 +66,9 @@ var inboxOperations = []operation{
 		f.transaction(delivery.WithFailureCountOnly(ctx), func(ctx context.Context) {
 			equal(2, must(f.in.Find(ctx, inbox.Lookup{Consumer: failure.Consumer, MessageID: failure.MessageID}))[0].Attempts)
 		})
-		check(f.in.Uncount(ctx, failure.Consumer, failure.MessageID))
+		for range 2 {
+			check(f.in.Uncount(ctx, failure.Consumer, failure.MessageID))
+		}
 		check(f.in.Forget(ctx, failure.Consumer, failure.MessageID))
 	}},
 	{"inbox: accept and handle", func(ctx context.Context, f *fixture) {

@@ -47,7 +47,10 @@ var otherOperations = []operation{
 		f.statement(ctx, "retry.sql leave_backlog", queue, id, rowformat.BacklogKeyPrefix)
 		f.statement(ctx, "attempts.sql lock_leased", 1, "none")
 		f.statement(ctx, "attempts.sql trim", "inbox", fmt.Sprintf(`[{"name": %q, "id": %q}]`, subject.consumer, id), page)
-		f.statement(ctx, "inbox.sql find", subject.consumer, id, "", id)
+		f.statement(ctx, "inbox_erase.sql delete_tenant_attempts", subject.consumer, id, "")
+		for _, statement := range []string{"inbox_cancel.sql strip", "inbox_cancel.sql purge_stripped", "inbox_cancel.sql purge", "outbox_cancel.sql purge"} {
+			f.statement(ctx, statement, "[-1, -2]")
+		}
 		f.statement(ctx, "inbox_cancel.sql unclaim", 1, rowformat.ClaimedSuffix)
 		for _, file := range []string{"outbox.sql", "stored.sql"} {
 			f.statement(ctx, file+" reserve", page)
@@ -57,9 +60,9 @@ var otherOperations = []operation{
 		f.statement(ctx, "outbox.sql unmodified")
 		f.statement(ctx, "poll.sql before_poll")
 	}},
-	{"check optional tables", func(ctx context.Context, f *fixture) {
+	{"read the catalog", func(ctx context.Context, f *fixture) {
 		for _, statement := range f.statements {
-			if strings.HasSuffix(statement, " available") {
+			if strings.HasSuffix(statement, " available") || strings.HasPrefix(statement, "database.sql ") {
 				f.statement(ctx, statement)
 			}
 		}

@@ -39,6 +39,7 @@ var outboxOperations = []operation{
 		equal(1, len(must(f.out.Attempts(ctx, e.Topic, e.Message.UUID))))
 		equal(1, must(f.out.RetryNow(ctx, seq)).Changed)
 		equal(1, must(f.out.Complete(ctx, claim(ctx, f.out, 1), true)))
+		equal(1, must(f.out.Erase(ctx, inbox.Erasure{MessageID: e.Message.UUID})).Messages)
 	}},
 	{"outbox: edit, requeue and discard", func(ctx context.Context, f *fixture) {
 		bury := func() int64 {

@@ -25,6 +25,11 @@ var readOperations = []operation{
 	{"inbox: list", func(ctx context.Context, f *fixture) { listInbox(ctx, f, "") }},
 	{"inbox: list a consumer", func(ctx context.Context, f *fixture) { listInbox(ctx, f, subject.consumer) }},
 	{"inbox: list an idle consumer", func(ctx context.Context, f *fixture) { equal(0, listInbox(ctx, f, idle.consumer)) }},
+	{"inbox: list the last page", func(ctx context.Context, f *fixture) {
+		filter := inboxstore.DeadFilter{After: f.lastSeq("inbox_stored") - page, Limit: page}
+		must(f.in.ListDead(ctx, filter))
+		must(f.in.ListWaiting(ctx, filter))
+	}},
 	{"outbox: gauges", func(ctx context.Context, f *fixture) { must(f.out.Stats(ctx)) }},
 	{"outbox: list failures", func(ctx context.Context, f *fixture) { must(f.out.FailureGroups(ctx, outboxstore.Filter{})) }},
 	{"outbox: list", listOutbox("")},
@@ -48,12 +53,11 @@ func listInbox(ctx context.Context, f *fixture, consumer string) int {
 		len(must(f.in.Failing(ctx, filter))) + len(must(f.in.FailureGroups(ctx, filter)).Groups)
 }
 
-// listOutbox reads two pages.
+// listOutbox reads the first and the last page.
 func listOutbox(state outboxstore.State) func(context.Context, *fixture) {
 	return func(ctx context.Context, f *fixture) {
-		if rows := must(f.out.List(ctx, outboxstore.Filter{State: state, Limit: page})); len(rows) > 0 {
-			must(f.out.List(ctx, outboxstore.Filter{State: state, Limit: page, After: rows[len(rows)-1].Seq}))
-		}
+		must(f.out.List(ctx, outboxstore.Filter{State: state, Limit: page}))
+		must(f.out.List(ctx, outboxstore.Filter{State: state, Limit: page, After: f.lastSeq("outbox_messages") - page}))
 	}
 }
 

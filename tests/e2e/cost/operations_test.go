@@ -5,7 +5,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
@@ -14,7 +13,17 @@ import (
 const page = 5
 
 // operations run while no filled message is due. They leave no due message behind.
-var operations = slices.Concat(inboxOperations, outboxOperations, readOperations, otherOperations)
+var operations = slices.Concat(inboxOperations, outboxOperations, readOperations, purgeOperations, otherOperations)
+
+// inHandlers holds the operations that run statements without the library's planner settings. Only
+// those statements can get custom plans.
+var inHandlers = slices.DeleteFunc(slices.Clone(operations), func(o operation) bool {
+	return !slices.Contains([]string{
+		"inbox: deduplicate", "inbox: renamed consumer", "inbox: lease", "inbox: count failures", "inbox: accept and handle",
+		"inbox: retry and replay a broker's message", "inbox: wait behind a retry", "inbox: check an ordering key",
+		"inbox: reschedule, cancel, find and erase", "outbox: append and forward", "outbox: reschedule, cancel, find and erase",
+	}, o.name)
+})
 
 // besideBacklog holds the operations that run beside due messages.
 var besideBacklog = slices.Concat(named("backlog, ", readOperations), []operation{
@@ -37,17 +46,6 @@ func named(prefix string, operations []operation) []operation {
 		operations[i].name = prefix + operations[i].name
 	}
 	return operations
-}
-
-const day = 24 * time.Hour
-
-var purges = []operation{
-	{"inbox: purge", func(ctx context.Context, f *fixture) {
-		equal(true, must(f.in.Purge(ctx, inboxstore.Retention{Processed: 7 * day, Stored: day, Dead: 30 * day}, page)) > 0)
-	}},
-	{"outbox: purge", func(ctx context.Context, f *fixture) {
-		equal(true, must(f.out.Purge(ctx, outboxstore.PurgePolicy{Forwarded: day, Dead: 30 * day, Chunk: page})) > 0)
-	}},
 }
 
 var claimRequest = outboxstore.ClaimRequest{Owner: "test", Limit: page, Lease: time.Hour}

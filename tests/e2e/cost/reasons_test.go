@@ -13,6 +13,25 @@ var commonReasons = map[string]string{
 	"[outbox: erase a tenant]": "no index starts with the tenant, so the erasure reads each table in pages",
 }
 
+// replacements maps a statement to the one that the stores run instead, if the dialect has it. The
+// replaced statement remains for custom dialects or for tables without a migration, and is not
+// measured. That also applies to each statement NAME that has a variant NAME_indexed.
+var replacements = map[string]string{
+	"inbox.sql find":            "inbox.sql find_first",
+	"batch.sql find_batch":      "batch.sql find_batch_first",
+	"inbox.sql before_purge":    "purge.sql delete_inbox",
+	"inbox.sql purge":           "purge.sql delete_inbox",
+	"inbox.sql purge_stored":    "purge.sql delete_stored",
+	"inbox_cancel.sql expired":  "purge.sql lock_stored",
+	"dead.sql purge_failures":   "purge.sql delete_failures",
+	"dead.sql purge_rest":       "purge.sql delete_related",
+	"retry.sql purge_waiting":   "purge.sql delete_retries",
+	"lifecycle.sql list_copies": "purge.sql copies",
+	"outbox.sql purge":          "purge.sql delete_outbox",
+	"attempts.sql purge":        "purge.sql delete_attempts",
+	"activity.sql purge":        "purge.sql delete_counts",
+}
+
 // loweredLimit replaces the values in limits.
 const loweredLimit = 20
 
@@ -40,6 +59,7 @@ var limits = map[string][]int{
 	"failures.sql dead_errors":         {outboxstore.FailuresRead, outboxstore.FailuresSearched},
 	"failures.sql failing_errors":      {outboxstore.FailuresRead, outboxstore.FailuresSearched},
 	"failures.sql refused":             {outboxstore.FailuresRead, outboxstore.FailuresSearched},
+	"purge.sql oldest_inbox":           {1000},
 	"console.sql inbox_overview":       {1001},
 	"console.sql outbox_overview":      {1001},
 	"console.sql inbox_open":           {consoleLimit},
