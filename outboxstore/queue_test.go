@@ -25,7 +25,7 @@ func TestQueueHasTheStatementsOfTheOutbox(t *testing.T) {
 		require.NoError(t, err)
 		stored, err := d.Load("stored.sql")
 		require.NoError(t, err)
-		for _, name := range []string{"reserve", "before_claim", "claim_bounded", "claim_marked", "release", "renew"} {
+		for _, name := range []string{"reserve", "before_claim", "claim_bounded", "claim_marked", "claim_due_keys", "release", "renew"} {
 			one := strings.Fields(emptyPart.ReplaceAllString(outbox[name], "$1)"))
 			plain := ofConsumer.ReplaceAllString(asOutbox.Replace(inOrder.ReplaceAllString(stored[name], "")), "")
 			plain = strings.ReplaceAll(plain, "$13", "$11") // the mark

@@ -253,7 +253,9 @@ ORDER BY o.ordering_key, o.seq LIMIT 1
 -- If the scan used a mark, a lane is read from the key's first index entry, so that no row below the
 -- mark is overtaken. Comparing the key with >= and <= keeps the planner on the ordering key index.
 -- part: lease
-due AS MATERIALIZED ({due {1}}), {lease_due {1}}
+{lanes {1}}, due AS MATERIALIZED (
+    {due {1}}
+), {pick {1}}
 
 -- Locks the due rows without an ordering key.
 -- part: due
@@ -262,7 +264,7 @@ SELECT o.seq, o.due_at AS since, octet_length(o.payload) + octet_length(o.metada
       AND o.due_at >= CASE WHEN $8::bigint > -72057594037927936 THEN 'epoch'::timestamptz + $8::bigint * interval '1 microsecond' ELSE '-infinity' END
     ORDER BY o.due_at, o.seq LIMIT $4::int FOR UPDATE SKIP LOCKED
 
--- part: lease_due
+-- part: lanes
 heads AS MATERIALIZED (
     SELECT o.seq, o.ordering_key FROM outbox_messages AS o
     WHERE o.seq = ANY (ARRAY(SELECT seq FROM scan WHERE free))
@@ -282,7 +284,11 @@ heads AS MATERIALIZED (
         WINDOW upto AS (ORDER BY r.ordering_key, r.seq)
     ) AS lane
     WHERE lane.free
-), expired AS MATERIALIZED (
+)
+
+-- Leases the oldest of the rows in lanes and due, and of those whose lease has expired.
+-- part: pick
+expired AS MATERIALIZED (
     SELECT o.seq, o.due_at AS since, octet_length(o.payload) + octet_length(o.metadata) AS bytes FROM outbox_messages AS o
     WHERE $9::boolean AND o.state = 'leased' AND o.ordering_key IS NULL AND o.lease_until < now() {1}
     ORDER BY o.lease_until, o.seq LIMIT $4::int FOR UPDATE SKIP LOCKED
@@ -417,7 +423,7 @@ WITH {patterns $11}, {given_keys}, {topics}, shares AS MATERIALIZED (
     SELECT d.* FROM shares AS t CROSS JOIN LATERAL ({due_in_topic} LIMIT t.n FOR UPDATE SKIP LOCKED) AS d
     UNION ALL
     SELECT * FROM ({due AND NOT $9::boolean AND {selected}}) AS recent
-), {lease_due AND {selected}}
+), {lanes AND {selected}}, {pick AND {selected}}
 SELECT NULL::text, claimed.* FROM claimed;
 
 -- part: due_in_topic
