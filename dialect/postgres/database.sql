@@ -57,6 +57,14 @@ SELECT 'privileges', format('this role lacks the USAGE privilege on the sequence
 FROM (VALUES (pg_get_serial_sequence('outbox_messages', 'seq')), (pg_get_serial_sequence('inbox_stored', 'seq'))) AS q(name)
 WHERE NOT has_sequence_privilege(q.name, 'USAGE')
 UNION ALL
+SELECT 'keys', format('the table %s has no unique index on idempotency keys, so a message with a known key and a new ID is handled again', min(name)),
+       'if a handler uses idempotency keys, create a unique index on (consumer, tenant_id, idempotency_key); a table that is partitioned by message ID cannot have it, so partition by consumer'
+FROM own
+WHERE relkind = 'r' AND coalesce(pg_partition_root(oid), oid) = to_regclass('inbox_messages') AND NOT EXISTS (
+    SELECT FROM pg_catalog.pg_index AS i JOIN pg_catalog.pg_attribute AS a ON a.attrelid = i.indrelid AND a.attnum = ANY (i.indkey)
+    WHERE i.indrelid = own.oid AND i.indisunique AND i.indisvalid AND a.attname = 'idempotency_key')
+HAVING count(*) > 0
+UNION ALL
 SELECT 'encoding', format('the database encoding is %s: a message whose ID or metadata has characters outside this encoding cannot be stored', setting),
        'move to a database created with ENCODING ''UTF8'''
 FROM pg_catalog.pg_settings WHERE name = 'server_encoding' AND setting NOT IN ('UTF8', 'SQL_ASCII')

@@ -113,7 +113,7 @@ func (m *model) expire(t *rapid.T) {
 
 // pass lets time go by until everything is due.
 func (m *model) pass(t *rapid.T) {
-	m.sql(t, "UPDATE %s SET due_at = %p WHERE state = 'pending'")
+	m.sql(t, "UPDATE %s SET due_at = %p WHERE state = 'pending' AND seq > 0")
 	for _, row := range m.rows {
 		row.due = row.due || row.state == outboxstore.Pending
 	}

@@ -48,6 +48,9 @@ func checkModel(t *testing.T, db *sqlx.DB, d dialect.Dialect, past string, check
 		work := uow.New(uow.SQLX(db), d)
 		m := &model{work: work, store: outboxstore.New(work), db: db, table: d.Names().Rewrite("outbox_messages"), past: past, rows: map[string]*modelRow{}}
 		m.sql(t, "DELETE FROM %s")
+		if rapid.IntRange(0, 2).Draw(t, "scheduled keys") == 0 {
+			m.crowd(t)
+		}
 		t.Repeat(map[string]func(*rapid.T){
 			"":           m.compare,
 			"append":     m.append,
@@ -115,6 +118,17 @@ func (r *modelRow) free() bool {
 func (m *model) sql(t *rapid.T, statement string, args ...any) {
 	_, err := m.db.Exec(strings.ReplaceAll(strings.ReplaceAll(statement, "%s", m.table), "%p", m.past), args...)
 	require.NoError(t, err)
+}
+
+// crowd adds more scheduled ordering keys than a claim statement scans. They must change no result.
+// Their negative sequence numbers keep them out of the model's lists.
+func (m *model) crowd(t *rapid.T) {
+	never := "'2200-01-01'::timestamptz"
+	if m.work.Dialect().Name == dialect.SQLite.Name {
+		never = "7e15"
+	}
+	m.sql(t, `WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 1001)
+		INSERT INTO %s (seq, topic, message_id, ordering_key, payload, metadata, due_at) SELECT -i, 'orders', 'c' || i, 'c' || i, '', '{}', `+never+` FROM n`)
 }
 
 // ordered gives the rows by number.

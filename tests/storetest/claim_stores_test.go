@@ -22,6 +22,17 @@ func TestC3_ClaimIsLimitedByBytes(t *testing.T) {
 	t.Run("memory", func(t *testing.T) { claimtest.Bytes(t, outboxstore.NewMemory(uow.NewMemory())) })
 }
 
+func TestC3_DueMessageIsClaimedBesideScheduledKeys(t *testing.T) {
+	for _, d := range claimDatabases {
+		t.Run(d.driver, func(t *testing.T) {
+			t.Parallel()
+			work := d.prepare(t)(t)
+			claimtest.ScheduledKeys(t, outboxstore.New(work))
+			claimtest.ScheduledKeys(t, claimtest.Inbox(work, "billing"))
+		})
+	}
+}
+
 func TestClaimIsFilteredByTopic(t *testing.T) {
 	for _, d := range claimDatabases {
 		t.Run(d.driver, func(t *testing.T) { claimtest.Topic(t, claimtest.Inbox(d.prepare(t)(t), "billing")) })

@@ -138,6 +138,9 @@ func TestA18_B7_C11_PartitionedTables(t *testing.T) {
 
 // A4, A14: tables that were changed so that the inbox cannot tell a duplicate any more are refused at the start.
 func TestA4_A14_ChangesThatTheInboxCannotBear(t *testing.T) {
+	const byID = `ALTER TABLE inbox_messages RENAME TO old;
+		CREATE TABLE inbox_messages (LIKE old INCLUDING DEFAULTS, PRIMARY KEY (consumer, message_id)) PARTITION BY HASH (message_id);
+		CREATE TABLE part PARTITION OF inbox_messages FOR VALUES WITH (MODULUS 2, REMAINDER 0)`
 	for name, c := range map[string]struct{ change, fault string }{
 		"none":                    {"", ""},
 		"partitioned by consumer": {partitioning, ""},
@@ -151,6 +154,9 @@ func TestA4_A14_ChangesThatTheInboxCannotBear(t *testing.T) {
 			CREATE TRIGGER pass BEFORE INSERT ON inbox_messages FOR EACH ROW EXECUTE FUNCTION pass()`, ""},
 		"partitioned by time": {`ALTER TABLE inbox_messages RENAME TO old;
 			CREATE TABLE inbox_messages (LIKE old INCLUDING DEFAULTS, PRIMARY KEY (consumer, message_id, recorded_at)) PARTITION BY RANGE (recorded_at)`, "partition it by consumer"},
+		"partitioned by ID": {byID, ""},
+		"partitioned by ID, with keys that are unique in each partition": {
+			byID + `; CREATE UNIQUE INDEX ON part (consumer, tenant_id, idempotency_key) WHERE idempotency_key IS NOT NULL`, "cannot make idempotency keys unique"},
 		"no unique index": {`ALTER TABLE inbox_messages DROP CONSTRAINT inbox_messages_pkey`, "no unique index"},
 		"partitioned by inheritance": {`CREATE TABLE part () INHERITS (inbox_messages);
 			CREATE FUNCTION divert() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN INSERT INTO part VALUES (NEW.*); RETURN NULL; END';

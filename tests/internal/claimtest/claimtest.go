@@ -20,6 +20,7 @@ import (
 type Queue interface {
 	outboxstore.Source
 	WakeUp()
+	Stats(ctx context.Context) (outboxstore.Stats, error)
 	AppendOwn(ctx context.Context, envelopes ...outboxstore.Envelope) ([]outboxstore.Result, error)
 }
 
