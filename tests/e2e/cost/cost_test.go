@@ -19,12 +19,12 @@ import (
 )
 
 // small and large are the numbers of messages of each kind and owner.
-const small, large = 100, 1000
+const small, large = 50, 500
 
 // grew reports whether a cost depends on the size of the tables. The margins allow for deeper
 // indexes, and for dead rows that the operations leave behind.
 func grew(before, after cost) bool {
-	return after.rows >= runaway || after.rows > before.rows*3/2+200 || after.buffers > before.buffers*2+30
+	return after.rows >= runaway || after.rows > before.rows*3/2+120 || after.buffers > before.buffers*2+30
 }
 
 // condition determines what the planner knows about the tables.
@@ -65,7 +65,10 @@ func TestC3_EveryStatementCostsOnlyItsJob(t *testing.T) {
 			t.Parallel()
 			r := newReport(t, d)
 			for _, c := range conditions {
-				r.run(t, c.name, func(f *fixture) { measure(f, c, r) })
+				// MySQL takes statistics when it creates a table.
+				if c.name != "no_statistics" || d.name != mysql.name {
+					r.run(t, c.name, func(f *fixture) { measure(f, c, r) })
+				}
 			}
 			r.run(t, "without_indexes", withoutIndexes)
 		})

@@ -56,6 +56,7 @@ var otherOperations = []operation{
 			f.statement(ctx, file+" reserve", page)
 			f.statement(ctx, file+" behind")
 		}
+		f.statement(ctx, "outbox_cancel.sql find_latest", subject.topic, id)
 		f.statement(ctx, "outbox.sql last_number")
 		f.statement(ctx, "outbox.sql unmodified")
 		f.statement(ctx, "poll.sql before_poll")
