@@ -166,7 +166,7 @@ SELECT consumer FROM {consumers_of inbox_stored} AS k;
 -- name: list_dead_indexed
 {dead_page SELECT d.seq FROM (SELECT $1::text AS consumer WHERE $1::text <> ''
                               UNION ALL
-                              SELECT consumer FROM {consumers_of inbox_stored AS o WHERE {failed o}} AS k WHERE $1::text = '') AS k
+                              SELECT consumer FROM {consumers_by state FROM inbox_stored AS o WHERE {failed o}} AS k WHERE $1::text = '') AS k
     CROSS JOIN LATERAL (
         SELECT o.seq FROM inbox_stored AS o
         WHERE o.consumer = k.consumer AND {failed o} AND (o.state, o.seq) > ('dead', $5::bigint) AND o.state <= 'dead' AND {dead_fits}
@@ -221,9 +221,7 @@ ON CONFLICT DO NOTHING;
 -- Arguments: $1 JSON array of sequence numbers.
 -- name: replay_failures
 WITH g AS MATERIALIZED (SELECT o.consumer, o.message_id FROM {replayed})
-DELETE FROM inbox_failures AS f
-WHERE f.consumer = ANY (ARRAY(SELECT DISTINCT consumer FROM g)) AND f.message_id = ANY (ARRAY(SELECT message_id FROM g))
-  AND ((f.consumer, f.message_id) IN (SELECT * FROM g)) IS TRUE;
+DELETE FROM inbox_failures AS f USING g WHERE f.consumer = ANY (ARRAY[g.consumer]) AND f.message_id = g.message_id;
 
 -- The given dead rows o that have an inbox row in state 'a'.
 -- part: replayed

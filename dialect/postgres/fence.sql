@@ -31,7 +31,7 @@ WITH g AS MATERIALIZED (
     UPDATE inbox_messages AS m
     SET state = 'p', recorded_at = now()
     FROM handled AS h
-    WHERE m.consumer = h.consumer AND m.message_id = h.message_id AND m.state = 'a'
+    WHERE m.consumer = ANY (ARRAY[h.consumer]) AND m.message_id = h.message_id AND m.state = 'a'
 )
 SELECT concat_ws(' ', seq, current_schemas(false)::text) FROM handled;
 

@@ -91,7 +91,7 @@ SELECT o.topic, o.message_id, o.state, o.seq, o.tenant_id, coalesce(o.idempotenc
        (extract(epoch FROM least(greatest(o.due_at, '0001-01-01'), '9999-12-31')) * 1000000)::bigint,
        (extract(epoch FROM o.finished_at) * 1000000)::bigint, (extract(epoch FROM o.lease_until) * 1000000)::bigint,
        (extract(epoch FROM now()) * 1000000)::bigint
-FROM {topics_of outbox_messages} AS k CROSS JOIN LATERAL (
+FROM {topics_by message_id FROM outbox_messages} AS k CROSS JOIN LATERAL (
     SELECT * FROM outbox_messages WHERE topic = k.topic AND message_id = $1::text OFFSET 0) AS o
 ORDER BY 1, 4;
 

@@ -26,22 +26,20 @@ WITH bound AS MATERIALIZED (
         set_config('lock_timeout', CASE current_setting('statement_timeout') WHEN '0' THEN $1::text
         ELSE (least(extract(epoch FROM $1::text::interval),
                     0.75 * extract(epoch FROM current_setting('statement_timeout')::interval)) * 1000)::int || 'ms' END, true) AS during
+), same AS MATERIALIZED (
+    SELECT consumer, message_id, state, lease_until FROM {row_by_id m.consumer = $2::text AND m.message_id BETWEEN $3::text AND $3::text}
+    UNION ALL
+    SELECT consumer, message_id, state, lease_until
+    FROM {row_by_key m.consumer = $2::text AND m.tenant_id = $4::text AND m.idempotency_key BETWEEN $5::text AND $5::text}
 ), expired AS (
-    DELETE FROM inbox_messages AS i USING bound
-    WHERE {same_message}
+    DELETE FROM inbox_messages AS i USING bound, same
+    WHERE i.consumer = ANY (ARRAY[same.consumer]) AND i.message_id = same.message_id
       AND i.state = 'l' AND (i.lease_until >= clock_timestamp()) IS NOT TRUE
     RETURNING 1
 )
 SELECT (SELECT count(*) FROM expired),
-       (SELECT coalesce(max(greatest(0, (extract(epoch FROM i.lease_until - clock_timestamp()) * 1000000)::bigint)), 0)
-        FROM inbox_messages AS i
-        WHERE {same_message} AND i.state = 'l'),
+       (SELECT coalesce(max(greatest(0, (extract(epoch FROM lease_until - clock_timestamp()) * 1000000)::bigint)), 0) FROM same WHERE state = 'l'),
        set_config('lock_timeout', (SELECT before FROM bound), true);
-
--- Whether the row i has the given message ID or idempotency key. A plain OR would need a bitmap scan.
--- part: same_message
-i.consumer = $2::text AND i.message_id = ANY (ARRAY[$3::text, (
-    SELECT message_id FROM {row_by_key m.consumer = $2::text AND m.tenant_id = $4::text AND m.idempotency_key BETWEEN $5::text AND $5::text})])
 
 -- Puts a lease on the inbox row that the begin statement has inserted in this transaction.
 --

@@ -111,7 +111,7 @@ SELECT count(*) FROM (
 --
 -- Arguments:
 --   $1  consumer
---   $2  maximum number of rows to count, applied separately to the retry queue and to dead messages
+--   $2  maximum number of rows to examine, applied separately to the retry queue and to dead messages
 -- name: count_by_topic_indexed
 {by_topic o.state BETWEEN 'dead' AND 'dead' AND {failed o} ORDER BY o.state, o.seq};
 
@@ -121,12 +121,12 @@ SELECT count(*) FROM (
 -- {1} selects and orders the dead rows.
 -- part: by_topic
 SELECT topic, count(*) - sum(dead), sum(dead) FROM (
-    (SELECT o.topic, 0 AS dead FROM inbox_stored AS o WHERE o.consumer = {retry_queue $1::text} AND NOT {any_topic o} LIMIT $2::int)
+    SELECT o.topic, 0 AS dead FROM (SELECT topic, metadata FROM inbox_stored WHERE consumer = {retry_queue $1::text} LIMIT $2::int) AS o
+    WHERE NOT {any_topic o}
     UNION ALL
-    (SELECT o.topic, 1 FROM inbox_stored AS o
-     WHERE o.consumer = $1::text AND o.topic <> '' AND {from_broker o}
-       AND NOT EXISTS (SELECT FROM inbox_messages AS m WHERE m.consumer = o.consumer AND m.message_id = o.message_id OFFSET 0)
-       AND {1} LIMIT $2::int)
+    SELECT o.topic, 1 FROM (SELECT consumer, message_id, topic, metadata FROM inbox_stored AS o WHERE o.consumer = $1::text AND {1} LIMIT $2::int) AS o
+    WHERE o.topic <> '' AND {from_broker o}
+      AND NOT EXISTS (SELECT FROM inbox_messages AS m WHERE m.consumer = o.consumer AND m.message_id = o.message_id OFFSET 0)
 ) AS found GROUP BY topic ORDER BY topic
 
 -- Overwrites a message in a retry queue with a later delivery of the same message ID, because the

@@ -226,10 +226,10 @@ LEFT JOIN claimed ON true;
 -- name: claim_due_keys
 WITH recent AS MATERIALIZED (
     SELECT o.ordering_key FROM outbox_messages AS o
-    WHERE o.state = 'pending' AND {open_keyed o} AND o.due_at <= now() ORDER BY o.due_at DESC LIMIT $7::int
+    WHERE o.state = 'pending' AND {open_keyed o} AND {free_at o} <= now() ORDER BY {free_at o} DESC LIMIT $7::int
 ), lapsed AS MATERIALIZED (
     SELECT o.ordering_key FROM outbox_messages AS o
-    WHERE $9::boolean AND o.state = 'leased' AND {open_keyed o} AND o.lease_until < now() ORDER BY o.due_at LIMIT $7::int
+    WHERE $9::boolean AND o.state = 'leased' AND {open_keyed o} AND {free_at o} < now() ORDER BY {free_at o} LIMIT $7::int
 ), scan AS MATERIALIZED (
     SELECT head.seq, head.free, true AS marked
     FROM (SELECT * FROM recent UNION SELECT * FROM lapsed) AS k
@@ -344,7 +344,7 @@ o.finished_at IS NULL AND o.receipt IS NULL
 
 -- The selected topics that have an unclaimed row which meets the condition {1}.
 -- part: topics
-topics AS MATERIALIZED (SELECT topic FROM {topics_of outbox_messages AS o WHERE {unclaimed} {1}} AS o WHERE {selected})
+topics AS MATERIALIZED (SELECT topic FROM {topics_by num_nulls(ordering_key) FROM outbox_messages AS o WHERE {unclaimed} {1}} AS o WHERE {selected})
 
 -- Returns the ordering keys whose oldest unfinished row is selected by a topic filter and can be
 -- leased, in sorted order. It may read every unfinished row that has an ordering key.
@@ -373,7 +373,7 @@ WITH {patterns $1}, {topics AND o.seq >= $4::bigint}, few AS MATERIALIZED (
         ORDER BY o.due_at, o.seq LIMIT $3::int) AS d
     UNION ALL
     (SELECT o.ordering_key FROM outbox_messages AS o
-     WHERE $4::bigint < 0 AND o.state = 'leased' AND {open_keyed o} AND o.lease_until < now() AND {selected} ORDER BY o.due_at LIMIT $3::int)
+     WHERE $4::bigint < 0 AND o.state = 'leased' AND {open_keyed o} AND {free_at o} < now() AND {selected} ORDER BY {free_at o} LIMIT $3::int)
     LIMIT $3::int
 )
 SELECT key, (SELECT min(seq) FROM (
@@ -578,7 +578,7 @@ WHERE m.ctid = o.place AND m.tableoid = o.part;
 --
 -- Arguments: $1 row limit of each subquery, so large counts are lower bounds.
 -- name: stats_indexed
-{stats SELECT due_at FROM outbox_messages AS o WHERE state = 'pending' AND {open_keyed o} ORDER BY due_at LIMIT 1};
+{stats SELECT due_at FROM outbox_messages AS o WHERE state = 'pending' AND {open_keyed o} ORDER BY {free_at o} LIMIT 1};
 
 -- name: stats
 {stats SELECT min(due_at) FROM keyed WHERE state = 'pending'};
@@ -621,14 +621,14 @@ SELECT (SELECT count(*) FROM free) + (SELECT count(*) FROM keyed WHERE state = '
 WITH {fit}, open AS (
     SELECT d.seq FROM (SELECT $3::text AS topic WHERE $3::text <> ''
                        UNION ALL
-                       SELECT topic FROM {topics_of outbox_messages AS o WHERE {is_listed}} AS k WHERE $3::text = '') AS t
+                       SELECT topic FROM {topics_by state FROM outbox_messages AS o WHERE {is_listed}} AS k WHERE $3::text = '') AS t
     CROSS JOIN LATERAL (
         SELECT o.seq FROM outbox_messages AS o
         WHERE o.topic = t.topic AND {listed_after $1::text, $2::bigint} AND o.state <= $1::text AND {fits}
         ORDER BY o.state, o.seq LIMIT $8::int) AS d
     WHERE $1::text = 'dead' OR $1::text = 'pending' AND $5::text = ''
     UNION ALL
-    (SELECT seq FROM fit AS o WHERE $1::text = 'leased' AND $5::text = '' AND state = 'leased' AND {open_keyed o} ORDER BY due_at)
+    (SELECT seq FROM fit AS o WHERE $1::text = 'leased' AND $5::text = '' AND state = 'leased' AND {open_keyed o} ORDER BY {free_at o})
 ), {page};
 
 -- name: list

@@ -10,7 +10,9 @@
 --     small; see while_small.
 --
 -- Settings cannot choose between two indexes. A statement therefore either orders its rows as only
--- the intended index does, or hides its other conditions from the planner with IS TRUE.
+-- the intended index does, or hides its other conditions from the planner with IS TRUE. A join
+-- compares the first column of an index with = ANY (ARRAY[…]), which rules out a merge or hash join
+-- over the whole index.
 
 -- Changes the planner settings for the rest of the transaction. Returns the previous and the new
 -- settings.
@@ -56,35 +58,39 @@ generate_subscripts(ARRAY[0], 1)
 
 -- The inbox row m that meets the condition {1} on its consumer and message ID, as a subquery.
 -- part: row_by_id
-(SELECT m.consumer, m.message_id, m.state, m.tenant_id, m.idempotency_key, m.recorded_at FROM inbox_messages AS m, {by_index}
+(SELECT m.consumer, m.message_id, m.state, m.tenant_id, m.idempotency_key, m.recorded_at, m.lease_until FROM inbox_messages AS m, {by_index}
  WHERE {1} ORDER BY m.message_id LIMIT 1) AS by_id
 
 -- The same for a condition on its consumer, tenant and idempotency key.
 -- part: row_by_key
-(SELECT m.consumer, m.message_id, m.state, m.tenant_id, m.idempotency_key, m.recorded_at FROM inbox_messages AS m, {by_index}
+(SELECT m.consumer, m.message_id, m.state, m.tenant_id, m.idempotency_key, m.recorded_at, m.lease_until FROM inbox_messages AS m, {by_index}
  WHERE {1} ORDER BY m.idempotency_key LIMIT 1) AS by_key
 
 -- The row s of inbox_stored that meets the condition {1} on its queue and message ID, as a subquery.
 -- part: stored_by_id
 (SELECT s.* FROM inbox_stored AS s, {by_index} WHERE {1} ORDER BY s.message_id LIMIT 1) AS stored
 
--- The names in the column consumer of {1}, which is a table, optionally followed by AS o WHERE and a
--- condition. The query skips from one name to the next in an index, so its cost does not depend on
--- the number of messages.
--- part: consumers_of
+-- The distinct consumers in an index that starts with that column. {1} has the form "X FROM …", where X
+-- is the index's second column. The query skips from one consumer to the next, so its cost does not
+-- depend on the number of messages.
+-- part: consumers_by
 (WITH RECURSIVE known(consumer) AS (
-    (SELECT consumer FROM (SELECT consumer FROM {1}) AS n ORDER BY consumer LIMIT 1)
+    (SELECT consumer FROM (SELECT consumer, {1}) AS n(consumer, x) ORDER BY consumer, x LIMIT 1)
     UNION ALL
-    SELECT (SELECT consumer FROM (SELECT consumer FROM {1}) AS n WHERE n.consumer > known.consumer ORDER BY consumer LIMIT 1)
+    SELECT (SELECT consumer FROM (SELECT consumer, {1}) AS n(consumer, x) WHERE n.consumer > known.consumer ORDER BY consumer, x LIMIT 1)
     FROM known WHERE known.consumer IS NOT NULL)
  SELECT consumer FROM known WHERE consumer IS NOT NULL)
 
--- The same for the column topic.
--- part: topics_of
+-- The distinct consumers in the table {1}.
+-- part: consumers_of
+{consumers_by message_id FROM {1}}
+
+-- Like consumers_by, for the column topic.
+-- part: topics_by
 (WITH RECURSIVE known(topic) AS (
-    (SELECT topic FROM (SELECT topic FROM {1}) AS n ORDER BY topic LIMIT 1)
+    (SELECT topic FROM (SELECT topic, {1}) AS n(topic, x) ORDER BY topic, x LIMIT 1)
     UNION ALL
-    SELECT (SELECT topic FROM (SELECT topic FROM {1}) AS n WHERE n.topic > known.topic ORDER BY topic LIMIT 1)
+    SELECT (SELECT topic FROM (SELECT topic, {1}) AS n(topic, x) WHERE n.topic > known.topic ORDER BY topic, x LIMIT 1)
     FROM known WHERE known.topic IS NOT NULL)
  SELECT topic FROM known WHERE topic IS NOT NULL)
 
@@ -96,6 +102,10 @@ generate_subscripts(ARRAY[0], 1)
 -- Whether the row {1} is in the index inbox_stored_keyed or outbox_messages_keyed.
 -- part: open_keyed
 {1}.finished_at IS NULL AND {1}.ordering_key IS NOT NULL
+
+-- When the row {1} can next be claimed. This is the last column of those indexes.
+-- part: free_at
+coalesce({1}.lease_until, {1}.due_at)
 
 -- Whether the metadata of the row {1} marks its ID as generated, or names another ID. This is the
 -- first column of inbox_stored_failed_key.

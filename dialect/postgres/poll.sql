@@ -15,9 +15,9 @@ SELECT {use_indexes};
 -- name: poll_indexed
 {without_key}
    OR (SELECT o.due_at <= now() OR {is_retry_queue g.queue} FROM inbox_stored AS o
-       WHERE o.consumer = g.queue AND o.state = 'accepted' AND {open_keyed o} ORDER BY o.due_at LIMIT 1)
+       WHERE o.consumer = g.queue AND o.state = 'accepted' AND {open_keyed o} ORDER BY {free_at o} LIMIT 1)
    OR (SELECT true FROM inbox_stored AS o
-       WHERE o.consumer = g.queue AND o.state = 'leased' AND {open_keyed o} AND o.lease_until < now() ORDER BY o.due_at LIMIT 1);
+       WHERE o.consumer = g.queue AND o.state = 'leased' AND {open_keyed o} AND {free_at o} < now() ORDER BY {free_at o} LIMIT 1);
 
 -- part: without_key
 SELECT g.n FROM json_array_elements_text($1::text::json) WITH ORDINALITY AS g(queue, n)

@@ -175,7 +175,7 @@ DELETE FROM inbox_stored AS o USING gone AS g WHERE o.consumer = g.consumer || $
 -- name: list_postponed_indexed
 {waiting_page SELECT d.seq FROM (SELECT unnest(ARRAY[$2::text, $2::text || $1::text]) AS consumer WHERE $2::text <> ''
                                  UNION ALL
-                                 SELECT consumer FROM {consumers_of inbox_stored AS o WHERE {failed o}} AS k WHERE $2::text = '') AS k
+                                 SELECT consumer FROM {consumers_by state FROM inbox_stored AS o WHERE {failed o}} AS k WHERE $2::text = '') AS k
     CROSS JOIN unnest(ARRAY['accepted', 'leased']) AS wanted(state) CROSS JOIN LATERAL (
         SELECT o.seq FROM inbox_stored AS o
         WHERE o.consumer = k.consumer AND {failed o} AND (o.state, o.seq) > (wanted.state, $6::bigint) AND o.state <= wanted.state AND {waiting_fits}

@@ -251,10 +251,10 @@ LEFT JOIN claimed ON true;
 -- name: claim_due_keys
 WITH recent AS MATERIALIZED (
     SELECT o.ordering_key FROM inbox_stored AS o
-    WHERE o.consumer = $11::text AND o.state = 'accepted' AND {open_keyed o} AND o.due_at <= now() ORDER BY o.due_at DESC LIMIT $7::int
+    WHERE o.consumer = $11::text AND o.state = 'accepted' AND {open_keyed o} AND {free_at o} <= now() ORDER BY {free_at o} DESC LIMIT $7::int
 ), lapsed AS MATERIALIZED (
     SELECT o.ordering_key FROM inbox_stored AS o
-    WHERE $9::boolean AND o.consumer = $11::text AND o.state = 'leased' AND {open_keyed o} AND o.lease_until < now() ORDER BY o.due_at LIMIT $7::int
+    WHERE $9::boolean AND o.consumer = $11::text AND o.state = 'leased' AND {open_keyed o} AND {free_at o} < now() ORDER BY {free_at o} LIMIT $7::int
 ), scan AS MATERIALIZED (
     SELECT head.seq, head.free, true AS marked
     FROM (SELECT * FROM recent UNION SELECT * FROM lapsed) AS k
@@ -402,7 +402,7 @@ RETURNING o.seq;
 WITH dead AS NOT MATERIALIZED (
     SELECT consumer, message_id FROM inbox_stored AS o
     WHERE o.consumer = $2::text AND o.state BETWEEN 'dead' AND 'dead' AND {failed o} ORDER BY o.state, o.seq
-), {stats SELECT due_at FROM inbox_stored AS o WHERE consumer = $2::text AND state = 'accepted' AND {open_keyed o} ORDER BY due_at LIMIT 1};
+), {stats SELECT due_at FROM inbox_stored AS o WHERE consumer = $2::text AND state = 'accepted' AND {open_keyed o} ORDER BY {free_at o} LIMIT 1};
 
 -- name: stats
 WITH dead AS NOT MATERIALIZED (

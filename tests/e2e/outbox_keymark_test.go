@@ -129,7 +129,7 @@ func (q *keyedQueue) search() []string {
 	require.NoError(q.t, err)
 	for end := time.Now().Add(time.Minute); ; time.Sleep(20 * time.Millisecond) {
 		q.queries = nil
-		if ids := q.pass(); q.filter.All() || slices.Contains(q.queries, statements["claimable_keys_marked"]) {
+		if ids := q.pass(); q.filter.All() || slices.Contains(q.queries, statements["claimable_keys_marked_indexed"]) {
 			return ids
 		}
 		require.True(q.t, time.Now().Before(end), "no claim searches for ordering keys")
@@ -162,7 +162,8 @@ func TestC8_KeyedClaimsSkipRowsThatASnapshotRetains(t *testing.T) {
 		defer func() { _ = report.Rollback() }()
 		_, err = report.Exec(`SELECT 1`)
 		require.NoError(t, err)
-		q.advance("old", "'key-' || i % 100", 6000)
+		const retained = 6000
+		q.advance("old", "'key-' || i % 100", retained)
 
 		cost := func(id string) int {
 			q.insert(q.db, id, "'key-7'", 1)
@@ -171,13 +172,13 @@ func TestC8_KeyedClaimsSkipRowsThatASnapshotRetains(t *testing.T) {
 			return q.buffers
 		}
 		q.WakeUp()
-		full := cost("full")
+		limit := min(cost("full")/2, retained/10)
 		requireCheap := func(id string) {
-			least := full
-			for try := 0; try < 20 && 5*least >= full; try++ { // the mark expires once per second
+			least := limit
+			for try := 0; try < 20 && least >= limit; try++ { // the mark expires once per second
 				least = min(least, cost(fmt.Sprint(id, try, "-")))
 			}
-			require.Less(t, 5*least, full, "buffers of a claim")
+			require.Less(t, least, limit, "buffers of a claim")
 		}
 		requireCheap("marked")
 

@@ -6,11 +6,11 @@
 -- These statements block writes while they run. On large tables, first run the statements that
 -- `watermill-inbox check` prints.
 
--- Unfinished messages with an ordering key, by due time.
-CREATE INDEX IF NOT EXISTS inbox_stored_keyed ON inbox_stored (consumer, state, due_at)
+-- Unfinished messages with an ordering key, by due time or lease expiry.
+CREATE INDEX IF NOT EXISTS inbox_stored_keyed ON inbox_stored (consumer, state, coalesce(lease_until, due_at))
     WHERE finished_at IS NULL AND ordering_key IS NOT NULL;
 
-CREATE INDEX IF NOT EXISTS outbox_messages_keyed ON outbox_messages (state, due_at)
+CREATE INDEX IF NOT EXISTS outbox_messages_keyed ON outbox_messages (state, coalesce(lease_until, due_at))
     WHERE finished_at IS NULL AND ordering_key IS NOT NULL;
 
 -- Messages that have failed or are in a retry queue. These include all dead messages.

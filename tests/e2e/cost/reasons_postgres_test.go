@@ -1,4 +1,20 @@
 package cost_test
 
 // postgresReasons adds to commonReasons for Postgres.
-var postgresReasons = map[string]string{}
+var postgresReasons = map[string]string{
+	"outbox.sql claim_topics_indexed [backlog, outbox: claim one topic]":                     passesExpired,
+	"outbox.sql claim_topics_indexed [backlog, outbox: claim beside paused topics]":          passesExpired,
+	"outbox.sql claimable_keys_marked_indexed [backlog, outbox: claim one topic]":            passesExpired,
+	"outbox.sql claimable_keys_marked_indexed [backlog, outbox: claim beside paused topics]": passesExpired,
+	"outbox.sql list_indexed [outbox: list running]":                                         sortsRunning,
+	"outbox.sql list_indexed [backlog, outbox: list running]":                                sortsRunning,
+
+	"retry.sql topic_head [inbox: check an ordered topic]": passesOtherTopics,
+	"retry.sql merge_keys":                                 passesOtherTopics,
+}
+
+const (
+	passesExpired     = "it passes the expired leases of other topics, of which a stopped forwarder leaves only its claimed rows"
+	sortsRunning      = "it sorts the running rows, whose number the forwarders limit"
+	passesOtherTopics = "it passes the keyed retries of the consumer's other topics, if the consumer has several"
+)

@@ -59,6 +59,7 @@ var limits = map[string][]int{
 	"failures.sql dead_errors":         {outboxstore.FailuresRead, outboxstore.FailuresSearched},
 	"failures.sql failing_errors":      {outboxstore.FailuresRead, outboxstore.FailuresSearched},
 	"failures.sql refused":             {outboxstore.FailuresRead, outboxstore.FailuresSearched},
+	"dead.sql failures":                {1000},
 	"purge.sql oldest_inbox":           {1000},
 	"console.sql inbox_overview":       {1001},
 	"console.sql outbox_overview":      {1001},
