@@ -1,9 +1,6 @@
 -- Console statements for MySQL and MariaDB. postgres/console.sql documents their arguments and
 -- results. parts.sql has the parts that they share with other files.
 
--- part: queues
-{each_consumer inbox_stored FORCE INDEX FOR GROUP BY (inbox_stored_id)}
-
 -- Counts the rows of the FROM clause {1}, up to a maximum of $1. If there are more than $1 rows, it
 -- returns $1 without counting the rest. Counting a derived table with a LIMIT is not possible here,
 -- because a derived table cannot refer to the outer query.
@@ -36,29 +33,37 @@ LEFT JOIN inbox_stored AS s FORCE INDEX (PRIMARY) ON s.seq = k.stop
     STRAIGHT_JOIN {keyed {1}} AND (o.ordering_key < COALESCE(s.ordering_key, REPEAT(0xFF, 256))
         OR o.ordering_key = s.ordering_key AND (o.due_at < s.due_at OR o.due_at = s.due_at AND o.seq < s.seq))
 
--- The due time of the oldest due message, or NULL if no message is due at the current time {1}. It
--- is the earlier of free.since (messages without an ordering key) and keyed.since (messages with
--- one).
--- part: since
-NULLIF(LEAST(COALESCE(free.since, {1} + 1), COALESCE(keyed.since, {1} + 1), {1} + 1), {1} + 1)
+-- A FROM clause for the inbox_stored rows o of the consumer k.consumer that are in state {1}, earliest
+-- due time first. It needs the indexes of migration 5.
+-- part: by_time
+{anew {1} AS state}
+           STRAIGHT_JOIN inbox_stored AS o FORCE INDEX (inbox_stored_time)
+           ON o.consumer >= k.consumer AND o.consumer <= k.consumer AND o.state = a.state {in_index_order o}
 
--- The UNION ALL branch with WHERE false returns no rows, and is a workaround. Without it, MySQL
--- 8.0.21 scans the whole index for the derived table c, instead of one index range per consumer.
+-- The due time of the oldest due message, or NULL if no message is due. It is the earlier of {1} and
+-- keyed.since, which covers the messages with an ordering key that were counted.
+-- part: since
+NULLIF(LEAST(COALESCE({1}, {now} + 1), COALESCE(keyed.since, {now} + 1), {now} + 1), {now} + 1)
+
 -- name: inbox_overview
-SELECT k.consumer,
+{inbox_overview (SELECT o.due_at FROM {free 'accepted'} {in_index_order o} LIMIT 1)};
+
+-- name: inbox_overview_indexed
+{inbox_overview (SELECT o.due_at FROM {by_time 'accepted'} LIMIT 1)};
+
+-- The body of inbox_overview. {1} is the earliest due time in the queue k.
+-- part: inbox_overview
+{whole} {select_deep} k.consumer,
        {at_most {free 'accepted'} AND o.due_at <= k.now} + COALESCE(keyed.due, 0),
        IF({is_retry_queue k.consumer}, 0, COALESCE((SELECT 1001 FROM {later} LIMIT 1000, 1), (SELECT COUNT(*) FROM {later}))) + COALESCE(keyed.later, 0),
        {at_most {free 'leased'}} + {at_most {keyed 'leased'}},
-       {since k.now}, COALESCE(keyed.due + keyed.later, 0) >= $1
-FROM (SELECT k.consumer, k.now FROM {queues} UNION SELECT k.consumer, k.now FROM {each_consumer inbox_messages FORCE INDEX FOR GROUP BY (PRIMARY)}) AS k
-LEFT JOIN (
-    SELECT consumer, MIN(due_at) AS since FROM inbox_stored FORCE INDEX FOR GROUP BY (inbox_stored_due)
-    WHERE state = 'accepted' AND ordering_key IS NULL GROUP BY consumer) AS free ON free.consumer = k.consumer
+       {since {1}}, COALESCE(keyed.due + keyed.later, 0) >= $1
+FROM (SELECT k.consumer, k.now FROM {queues} UNION SELECT k.consumer, k.now FROM {consumers_in inbox_messages FORCE INDEX (PRIMARY)}) AS k
 LEFT JOIN (
     SELECT consumer, SUM(due_at <= now) AS due, SUM(due_at > now) AS later, MIN(due_at) AS since FROM (
         SELECT k.consumer, k.now, o.due_at
         FROM (SELECT k.*, (SELECT o.seq FROM {keyed 'accepted'} LIMIT $1, 1) AS stop FROM {queues}) AS k {first_keyed 'accepted'}
-        UNION ALL SELECT NULL, NULL, NULL FROM DUAL WHERE false) AS c
+        {ranged NULL, NULL, NULL}) AS c
     GROUP BY consumer) AS keyed ON keyed.consumer = k.consumer;
 
 -- The outbox rows that are in state {1} and have an ordering key.
@@ -66,7 +71,14 @@ LEFT JOIN (
 (SELECT state, seq, due_at FROM outbox_messages FORCE INDEX (outbox_messages_due) WHERE ordering_key >= '' AND state = {1})
 
 -- name: outbox_overview
-SELECT free.n + COALESCE(keyed.due, 0), later.n + COALESCE(keyed.later, 0), leased.n + COALESCE(keyed.leased, 0), {since {now}}, COALESCE(keyed.due + keyed.later, 0) >= $1
+{outbox_overview free.since};
+
+-- name: outbox_overview_indexed
+{outbox_overview (SELECT due_at FROM outbox_messages FORCE INDEX (outbox_messages_time) WHERE state = 'pending' ORDER BY due_at LIMIT 1)};
+
+-- The body of outbox_overview. {1} is the earliest due time.
+-- part: outbox_overview
+SELECT free.n + COALESCE(keyed.due, 0), later.n + COALESCE(keyed.later, 0), leased.n + COALESCE(keyed.leased, 0), {since {1}}, COALESCE(keyed.due + keyed.later, 0) >= $1
 FROM (SELECT COUNT(*) AS n, MIN(due_at) AS since FROM (
           SELECT due_at FROM outbox_messages FORCE INDEX (outbox_messages_due)
           WHERE state = 'pending' AND ordering_key IS NULL AND due_at <= {now} ORDER BY due_at, seq LIMIT $1) AS c) AS free
@@ -84,11 +96,11 @@ JOIN (SELECT SUM(state = 'pending' AND due_at <= {now}) AS due, SUM(state = 'pen
 (SELECT * FROM {queues} WHERE NOT ({is_retry_queue k.consumer})) AS k
 
 -- name: inbox_delayed
-SELECT consumer, COUNT(IF(rejections = 0, 1, NULL)), COUNT(IF(rejections > 0, 1, NULL)),
+{whole} {select_deep} consumer, COUNT(IF(rejections = 0, 1, NULL)), COUNT(IF(rejections > 0, 1, NULL)),
        COUNT(IF(rejections > 0 AND (SELECT 1 FROM inbox_failures AS f FORCE INDEX (PRIMARY)
                                     WHERE f.consumer = c.consumer AND f.message_id = c.message_id) IS NULL, 1, NULL)) FROM (
     SELECT k.consumer, o.message_id, o.rejections
-    FROM (SELECT k.*, (SELECT o.seq FROM {free 'accepted'} AND o.due_at > k.now LIMIT $1, 1) AS stop FROM {own_queues}) AS k
+    FROM (SELECT k.*, (SELECT o.seq FROM {free 'accepted'} AND o.due_at > k.now {in_index_order o} LIMIT $1, 1) AS stop FROM {own_queues}) AS k
     LEFT JOIN inbox_stored AS s FORCE INDEX (PRIMARY) ON s.seq = k.stop
     STRAIGHT_JOIN {free 'accepted'} AND o.due_at > k.now AND (o.due_at < COALESCE(s.due_at, 9223372036854775807) OR o.due_at = s.due_at AND o.seq < s.seq)
     UNION ALL
@@ -162,15 +174,30 @@ FROM (SELECT seq, at, ROW_NUMBER() OVER (ORDER BY at, seq) AS place FROM (SELECT
 -- arguments and columns. To limit each queue to $8 rows without an ordering key, it looks up the
 -- row at offset $8 and selects the rows that sort before it.
 -- name: inbox_open
-WITH found AS (
+{whole} WITH found AS (
     SELECT o.seq, o.due_at
-    FROM (SELECT k.*, (SELECT o.seq FROM {free $1} AND {wanted} LIMIT $8, 1) AS stop FROM {wanted_queues}) AS k
+    FROM (SELECT k.*, (SELECT o.seq FROM {free $1} AND {wanted} {in_index_order o} LIMIT $8, 1) AS stop FROM {wanted_queues}) AS k
     LEFT JOIN inbox_stored AS s FORCE INDEX (PRIMARY) ON s.seq = k.stop
     STRAIGHT_JOIN {free $1} AND {wanted} AND (o.due_at < COALESCE(s.due_at, 9223372036854775807) OR o.due_at = s.due_at AND o.seq < s.seq)
     UNION ALL
     SELECT o.seq, o.due_at FROM (SELECT k.*, (SELECT o.seq FROM {keyed $1} LIMIT 10000, 1) AS stop FROM {wanted_queues}) AS k {first_keyed $1} AND {wanted}
 )
-SELECT g.seq, COALESCE(o.consumer, ''), COALESCE(o.topic, ''), COALESCE(o.message_id, ''),
+{inbox_page};
+
+-- It treats rows with and without an ordering key alike.
+-- name: inbox_open_indexed
+{whole} WITH found AS (
+    SELECT o.seq, o.due_at
+    FROM (SELECT k.*, (SELECT o.seq FROM {by_time $1} AND {wanted} LIMIT $8, 1) AS stop FROM {wanted_queues}) AS k
+    LEFT JOIN inbox_stored AS s FORCE INDEX (PRIMARY) ON s.seq = k.stop
+    STRAIGHT_JOIN {by_time $1} AND {wanted} AND (o.due_at < COALESCE(s.due_at, 9223372036854775807) OR o.due_at = s.due_at AND o.seq < s.seq)
+    {ranged NULL, NULL}
+)
+{inbox_page};
+
+-- The result of inbox_open for the rows in the CTE named found.
+-- part: inbox_page
+{select_deep} g.seq, COALESCE(o.consumer, ''), COALESCE(o.topic, ''), COALESCE(o.message_id, ''),
        IF(o.state = 'accepted' AND o.rejections > 0
               AND (SELECT 1 FROM inbox_failures AS f FORCE INDEX (PRIMARY) WHERE f.consumer = {owner o.consumer} AND f.message_id = o.message_id) IS NOT NULL,
           'recorded', COALESCE(o.state, '')),
@@ -189,6 +216,17 @@ WITH found AS (
     UNION ALL
     (SELECT o.seq, o.due_at FROM {keyed_of_outbox $1 ORDER BY ordering_key, due_at, seq LIMIT 10000} AS o WHERE {wanted_of_outbox})
 )
+{outbox_page};
+
+-- name: outbox_open_indexed
+WITH found AS (
+    SELECT o.seq, o.due_at FROM outbox_messages AS o FORCE INDEX (outbox_messages_time)
+    WHERE o.state = $1 AND {wanted_of_outbox} ORDER BY o.due_at, o.seq LIMIT $8
+)
+{outbox_page};
+
+-- The result of outbox_open for the rows in the CTE named found.
+-- part: outbox_page
 SELECT g.seq, '', {shown}, g.at, o.lease_until
 {first_due outbox_messages} AND (e.ended OR $2 = '')
 ORDER BY g.at, g.seq;

@@ -63,13 +63,22 @@ DELETE FROM inbox_failures WHERE consumer = $1 AND message_id = $2;
 --   $3  substring of the last error, or '' for any
 --   $4  minimum time since the last failure, in microseconds
 --   $5  maximum number of rows to return
+--
+-- A consumer with few records is read by its name, and everything else by time.
 -- name: failures
+SELECT $1 <> '' AND (SELECT 1 FROM inbox_failures FORCE INDEX (PRIMARY) WHERE consumer = $1 LIMIT 1000, 1) IS NULL INTO @inbox_few;
+({failing PRIMARY} AND @inbox_few ORDER BY f.last_failed_at DESC, f.attempts DESC LIMIT $5)
+UNION ALL
+({failing inbox_failures_age} AND NOT @inbox_few ORDER BY f.last_failed_at DESC LIMIT $5)
+ORDER BY last_failed_at DESC, attempts DESC;
+
+-- The rows that match the filters of the failures statement, read from the index {1}.
+-- part: failing
 SELECT f.consumer, f.message_id, f.topic, f.attempts, f.last_error, f.first_failed_at, f.last_failed_at
-FROM inbox_failures AS f
+FROM inbox_failures AS f FORCE INDEX ({1})
 WHERE ($1 = '' OR f.consumer = $1) AND ($2 = '' OR f.topic = $2) AND ($3 = '' OR LOCATE($3, f.last_error) > 0)
   AND f.last_failed_at <= {now} - $4
   AND NOT ({taken f.consumer, f.message_id} <=> 'p')
-ORDER BY f.last_failed_at DESC, f.attempts DESC LIMIT $5;
 
 -- Deletes the failure records and dead copies of messages whose inbox rows were just purged. These
 -- messages were processed after they had failed. Without the inbox row, a dead copy would be listed
@@ -136,7 +145,7 @@ SELECT {first}, $1, $2, 'dead', $3, $4, $5, $6, $7, $8, $9, {now} {unless_kept};
 -- The query skips from one consumer to the next in the index, so its cost does not depend on the
 -- number of messages.
 -- name: consumers
-SELECT consumer FROM inbox_stored FORCE INDEX FOR GROUP BY (inbox_stored_id) GROUP BY consumer;
+{whole} {select_deep} consumer FROM {queues} ORDER BY consumer;
 
 -- Returns one page of dead messages in sequence order. A dead message is omitted if it has a row in
 -- inbox_messages, which means that a later delivery of it was processed, was accepted or is being
@@ -155,13 +164,30 @@ SELECT consumer FROM inbox_stored FORCE INDEX FOR GROUP BY (inbox_stored_id) GRO
 --   $6  maximum number of rows to return
 --   $7  whether to return payloads
 -- name: list_dead
-SELECT o.seq, o.consumer, o.topic, o.message_id, o.tenant_id, o.idempotency_key, o.ordering_key,
-       CASE WHEN $7 THEN o.payload END, o.metadata, o.content_type, o.source, o.occurred_at, o.rejections, o.last_error, o.finished_at
-FROM inbox_stored AS o
-WHERE o.state = 'dead' AND o.seq > $5 AND ($1 = '' OR o.consumer = $1) AND ($2 = '' OR o.topic = $2)
-  AND ($3 = '' OR LOCATE($3, o.last_error) > 0) AND o.finished_at <= {now} - $4
-  AND {taken o.consumer, o.message_id} IS NULL
+SELECT {dead_columns}
+FROM inbox_stored AS o WHERE o.state = 'dead' AND o.seq > $5 AND ($1 = '' OR o.consumer = $1) AND {dead_fits}
 ORDER BY o.seq LIMIT $6;
+
+-- It merges one page of each consumer. k.stop is the first row after that page, or NULL.
+-- name: list_dead_indexed
+{whole} {select_deep} {dead_columns}
+FROM (SELECT o.seq
+      FROM (SELECT DISTINCT k.*, (SELECT o.seq FROM {after_cursor} AND {dead_fits} LIMIT $6, 1) AS stop
+            FROM (SELECT consumer, 'dead' AS state, $5 AS after_seq FROM {queues} WHERE $1 = ''
+                  UNION ALL SELECT CAST($1 AS BINARY), 'dead', $5 FROM DUAL WHERE $1 <> '') AS k) AS k
+      STRAIGHT_JOIN {after_cursor} AND o.seq < COALESCE(k.stop, 9223372036854775807) AND {dead_fits}
+      {ranged NULL} ORDER BY seq LIMIT $6) AS g
+{row inbox_stored}
+ORDER BY o.seq;
+
+-- part: dead_columns
+o.seq, o.consumer, o.topic, o.message_id, o.tenant_id, o.idempotency_key, o.ordering_key,
+       CASE WHEN $7 THEN o.payload END, o.metadata, o.content_type, o.source, o.occurred_at, o.rejections, o.last_error, o.finished_at
+
+-- Whether the dead row o matches the arguments $2 to $4 of list_dead, and has no inbox row.
+-- part: dead_fits
+($2 = '' OR o.topic = $2) AND ($3 = '' OR LOCATE($3, o.last_error) > 0) AND o.finished_at <= {now} - $4
+  AND {taken o.consumer, o.message_id} IS NULL
 
 -- Inserts inbox rows in state 'a' (accepted) for dead messages, as the first step of a replay.
 -- Other deliveries of these messages then count as duplicates. A message whose ID or idempotency

@@ -13,17 +13,17 @@
 --
 -- Arguments: $1 message ID.
 -- name: find_message
-SELECT 'taken', m.consumer, m.state, 0, '', m.tenant_id, COALESCE(m.idempotency_key, ''), 0, '', m.recorded_at, NULL, m.lease_until, k.now
-FROM {each_consumer inbox_messages FORCE INDEX FOR GROUP BY (PRIMARY)}
+{whole} {select_deep} 'taken', m.consumer, m.state, 0, '', m.tenant_id, COALESCE(m.idempotency_key, ''), 0, '', m.recorded_at, NULL, m.lease_until, k.now
+FROM {consumers_in inbox_messages FORCE INDEX (PRIMARY)}
 STRAIGHT_JOIN inbox_messages AS m FORCE INDEX (PRIMARY) ON m.consumer = k.consumer AND m.message_id = $1
 UNION ALL
 SELECT 'stored', o.consumer, o.state, o.seq, o.topic, o.tenant_id, COALESCE(o.idempotency_key, ''), o.rejections, COALESCE(o.last_error, ''),
        o.due_at, o.finished_at, o.lease_until, k.now
-FROM {each_consumer inbox_stored FORCE INDEX FOR GROUP BY (inbox_stored_id)}
+FROM {queues}
 STRAIGHT_JOIN inbox_stored AS o FORCE INDEX (inbox_stored_id) ON o.consumer = k.consumer AND o.message_id = $1
 UNION ALL
 SELECT 'failed', f.consumer, '', 0, f.topic, '', '', f.attempts, f.last_error, f.last_failed_at, NULL, NULL, k.now
-FROM {each_consumer inbox_failures FORCE INDEX FOR GROUP BY (PRIMARY)}
+FROM {consumers_in inbox_failures FORCE INDEX (PRIMARY)}
 STRAIGHT_JOIN inbox_failures AS f FORCE INDEX (PRIMARY) ON f.consumer = k.consumer AND f.message_id = $1
 ORDER BY 2, 4;
 
@@ -32,14 +32,14 @@ ORDER BY 2, 4;
 --
 -- Arguments: $1 tenant, $2 idempotency key.
 -- name: find_holder
-SELECT m.consumer, m.owner
-FROM {each_consumer inbox_messages FORCE INDEX FOR GROUP BY (PRIMARY)}
+{whole} {select_deep} m.consumer, m.owner
+FROM {consumers_in inbox_messages FORCE INDEX (PRIMARY)}
 STRAIGHT_JOIN inbox_messages AS m FORCE INDEX (PRIMARY) ON m.consumer = k.consumer AND m.message_id = {key $1, 0x00, $2}
 ORDER BY 1;
 
 -- The sequence numbers of up to $3 rows in the state {1}, from all retry queues together.
 -- part: failed
-(SELECT o.seq FROM {each_consumer inbox_stored FORCE INDEX FOR GROUP BY (inbox_stored_id)}
+(SELECT o.seq FROM {queues}
  STRAIGHT_JOIN inbox_stored AS o FORCE INDEX (inbox_stored_due) ON o.consumer = k.consumer AND o.state = {1}
  WHERE RIGHT(k.consumer, LENGTH($4)) = $4 LIMIT $3)
 
@@ -52,14 +52,20 @@ ORDER BY 1;
 --   $3  number of rows to examine
 --   $4  suffix of retry queue names
 --
--- inbox_stored has no index on the idempotency key. The search is limited to the $3 most recent
--- dead messages and $3 unclaimed and $3 running rows of the retry queues.
+-- Without the indexes of migration 5, the search is limited to the $3 most recent dead messages and
+-- $3 unclaimed and $3 running rows of the retry queues.
 -- name: find_former_holder
-SELECT o.consumer, o.message_id
+{whole} {select_deep} o.consumer, o.message_id
 FROM ((SELECT seq FROM inbox_stored FORCE INDEX (inbox_stored_finished) WHERE state = 'dead' ORDER BY finished_at DESC, seq DESC LIMIT $3)
       UNION ALL {failed 'accepted'} UNION ALL {failed 'leased'}) AS g
 {row inbox_stored}
 WHERE o.tenant_id = $1 AND o.idempotency_key = $2
+ORDER BY o.seq LIMIT 100;
+
+-- name: find_former_holder_indexed
+SELECT o.consumer, o.message_id FROM inbox_stored AS o FORCE INDEX (inbox_stored_failed_key)
+WHERE o.idempotency_key = $2 AND o.state IN ('accepted', 'leased', 'dead') AND o.tenant_id = $1
+  AND (o.state = 'dead' OR RIGHT(o.consumer, LENGTH($4)) = $4)
 ORDER BY o.seq LIMIT 100;
 
 -- The result columns of find_staged and find_staged_key.
@@ -83,15 +89,14 @@ SUBSTRING_INDEX({1}, 0x00, 1)
 -- The topics are read from outbox_messages_ids, whose primary key sorts by topic. That table has no
 -- other index, so LIMIT 1 without ORDER BY returns the first identity of the next topic.
 -- name: find_staged
-/*M! SET STATEMENT max_recursive_iterations = 1000000 FOR */
-WITH RECURSIVE sending (topic) AS (
+{whole} WITH RECURSIVE sending (topic) AS (
     SELECT {beginning MIN(identity)} FROM outbox_messages_ids WHERE identity >= 'i' AND identity < 'j'
     UNION ALL
     SELECT (SELECT {beginning i.identity} FROM {anew '' AS nothing}
             STRAIGHT_JOIN outbox_messages_ids AS i FORCE INDEX (PRIMARY) ON i.identity >= CONCAT(k.topic, 0x01, a.nothing) LIMIT 1)
     FROM sending AS k WHERE k.topic < 'j'
 )
-SELECT /*+ SET_VAR(cte_max_recursion_depth = 1000000) */ {staged}
+{select_deep} {staged}
 FROM sending AS k
 STRAIGHT_JOIN outbox_messages_ids AS i FORCE INDEX (PRIMARY) ON i.identity = CONCAT(k.topic, 0x00, $1)
 STRAIGHT_JOIN outbox_messages AS o FORCE INDEX (PRIMARY) ON o.seq = i.seq

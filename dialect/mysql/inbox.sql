@@ -165,3 +165,14 @@ SELECT m.recorded_at, m.state, m.consumer, m.message_id, m.tenant_id, m.idempote
        s.lease_until, s.last_error, s.finished_at, s.lane,
        f.consumer, f.message_id, f.topic, f.attempts, f.last_error, f.first_failed_at, f.last_failed_at, n.id
 FROM inbox_messages AS m, inbox_stored AS s, inbox_failures AS f, inbox_stored_numbers AS n WHERE false;
+
+-- Returns a description and a remedy if inbox_messages has no unique index on the message ID.
+-- Partitioning by time causes this, because every unique index must include the partitioning columns.
+-- Idempotency keys are rows of the same index, so they need no check. MariaDB adds row_end to the
+-- primary key of a system-versioned table.
+-- name: faults
+SELECT CONCAT({name_of inbox_messages}, ' has no unique index on (consumer, message_id), so redelivered messages would be handled again; ',
+              'restore the primary key, and do not partition the table by time')
+FROM (SELECT MIN(non_unique = 0 AND COALESCE(column_name, '') IN ('consumer', 'message_id', 'tenant_id', 'row_end')) AS deduplicates
+      {index_columns inbox_messages} GROUP BY index_name) AS i
+HAVING MAX(deduplicates) = 0;

@@ -33,10 +33,21 @@ GROUP BY a.box, a.name, a.message_id ORDER BY a.box, a.name, a.message_id LIMIT 
 --
 -- Arguments: $1 message ID.
 -- name: count_attempts
-SELECT a.name, a.tenant_id, COUNT(*)
-FROM (SELECT box, name FROM inbox_schema_attempts FORCE INDEX FOR GROUP BY (PRIMARY) GROUP BY box, name) AS k
+{whole} WITH RECURSIVE walk (previous, name) AS (
+    SELECT MIN(name), MIN(name) FROM inbox_schema_attempts FORCE INDEX (PRIMARY) WHERE box = 'inbox'
+    UNION ALL
+    SELECT name, (SELECT x.name FROM {names_after walk.name} LIMIT 1) FROM walk WHERE name IS NOT NULL
+)
+{select_deep} a.name, a.tenant_id, COUNT(*)
+FROM (SELECT CAST('inbox' AS BINARY) AS box, name FROM walk WHERE name IS NOT NULL
+      UNION SELECT x.box, x.name FROM walk STRAIGHT_JOIN {names_after walk.previous} AND x.name < walk.name) AS k
 STRAIGHT_JOIN inbox_schema_attempts AS a FORCE INDEX (PRIMARY) ON a.box = k.box AND a.name = k.name AND a.message_id = $1
-WHERE k.box = 'inbox' GROUP BY a.name, a.tenant_id;
+GROUP BY a.name, a.tenant_id;
+
+-- A FROM clause for the inbox's attempts x whose consumer sorts after {1}.
+-- part: names_after
+{anew 'inbox' AS box}
+     STRAIGHT_JOIN inbox_schema_attempts AS x FORCE INDEX (PRIMARY) ON x.box >= a.box AND x.box <= a.box AND x.name > {1}
 
 -- Deletes the recorded attempts of a message, except those of other tenants.
 --

@@ -83,9 +83,15 @@ SELECT {now} - first_failed_at FROM inbox_failures WHERE consumer = $1 AND messa
 -- name: count_retrying
 SELECT COUNT(*) FROM (
     (SELECT rejections FROM inbox_stored FORCE INDEX (inbox_stored_due)
-     WHERE consumer = $1 AND state = 'accepted' AND ordering_key IS NULL ORDER BY ordering_key DESC, due_at DESC LIMIT $2)
+     WHERE consumer = $1 AND state = 'accepted' AND ordering_key IS NULL ORDER BY due_at DESC LIMIT $2)
     UNION ALL
     (SELECT rejections FROM inbox_stored FORCE INDEX (inbox_stored_due) WHERE consumer = $1 AND state = 'accepted' AND ordering_key >= '' LIMIT $2)
+) AS o WHERE rejections > 0;
+
+-- It examines only rows that have failed, at most $2 in total.
+-- name: count_retrying_indexed
+SELECT COUNT(*) FROM (
+    SELECT rejections FROM inbox_stored FORCE INDEX (inbox_stored_failed) WHERE consumer = $1 AND state = 'accepted' AND last_error IS NOT NULL LIMIT $2
 ) AS o WHERE rejections > 0;
 
 -- Counts, by topic, the messages that a consumer received from a broker and stored after they
@@ -97,7 +103,7 @@ SELECT COUNT(*) FROM (
 --   $2  maximum number of rows to count, applied separately to the retry queue and to dead messages
 -- name: count_by_topic
 SELECT topic, COUNT(*) - COUNT(dead), COUNT(dead) FROM (
-    (SELECT o.topic, NULL AS dead FROM inbox_stored AS o WHERE o.consumer = {retry_queue $1} AND NOT {any_topic o} LIMIT $2)
+    (SELECT o.topic, NULL AS dead FROM inbox_stored AS o FORCE INDEX (inbox_stored_due) WHERE o.consumer = {retry_queue $1} AND NOT {any_topic o} LIMIT $2)
     UNION ALL
     (SELECT o.topic, 1 FROM inbox_stored AS o FORCE INDEX (inbox_stored_due)
      WHERE o.consumer = $1 AND o.state = 'dead' AND o.topic <> '' AND {from_broker o} AND {taken o.consumer, o.message_id} IS NULL LIMIT $2)
@@ -136,9 +142,9 @@ SELECT message_id, metadata FROM inbox_stored FORCE INDEX (inbox_stored_id) WHER
 -- Returns the queue name, ID and metadata of the dead rows and the rows of retry queues that may
 -- hold a message with another ID.
 -- name: list_copies
-SELECT o.consumer, o.message_id, o.metadata FROM inbox_stored AS o FORCE INDEX (inbox_stored_finished) WHERE o.state = 'dead' AND {other_id o}
+{whole} {select_deep} o.consumer, o.message_id, o.metadata FROM inbox_stored AS o FORCE INDEX (inbox_stored_finished) WHERE o.state = 'dead' AND {other_id o}
 UNION ALL
-SELECT o.consumer, o.message_id, o.metadata FROM {each_consumer inbox_stored FORCE INDEX FOR GROUP BY (inbox_stored_id)}
+SELECT o.consumer, o.message_id, o.metadata FROM {queues}
 STRAIGHT_JOIN inbox_stored AS o FORCE INDEX (inbox_stored_id) ON o.consumer = k.consumer WHERE {is_retry_queue k.consumer} AND {other_id o};
 
 -- Whether the metadata of the row {1} marks its ID as generated, or names another ID.

@@ -31,6 +31,9 @@ pending
 
 -- part: and_topic
 
+-- part: keys_after
+{anew '' AS nothing} STRAIGHT_JOIN outbox_messages AS y FORCE INDEX (outbox_messages_order) ON y.lane > CONCAT({1}, a.nothing)
+
 -- Joins the outbox row o to its rows in outbox_messages_ids, the table that enforces uniqueness.
 -- The alias a is the row for its topic and message ID, and b is the row for its idempotency key.
 -- part: with_ids
@@ -165,13 +168,49 @@ STRAIGHT_JOIN outbox_messages AS o FORCE INDEX (PRIMARY) ON o.seq = COALESCE(
 -- name: claim_bounded
 {claim};
 
+-- Like claim_bounded, but ignores $6 and takes the ordering keys from the due rows and the expired
+-- leases. The first column is '+' if it reached the limit $7, and NULL otherwise.
+-- name: claim_due_keys
+{claim_due_keys};
+
 -- Whether the topic filter in the argument {1} selects the row o.
 -- part: selected
 HEX(o.topic) REGEXP JSON_UNQUOTE(JSON_EXTRACT({1}, '$.regexp'))
 
--- The sequence number of the oldest unfinished row of the ordering key {1}, or NULL.
--- part: head
-(SELECT x.seq FROM outbox_messages AS x FORCE INDEX (outbox_messages_order) WHERE x.lane = {1} ORDER BY x.lane, x.seq LIMIT 1)
+-- A WITH clause whose table topics lists the topics of the outbox, if @inbox_more is true. It works
+-- like consumers_in in parts.sql.
+-- part: with_topics
+{whole} WITH RECURSIVE walk (previous, name) AS (
+    SELECT MIN(topic), MIN(topic) FROM outbox_messages FORCE INDEX (outbox_messages_topic) HAVING @inbox_more
+    UNION ALL
+    SELECT name, (SELECT topic FROM {topics_after walk.name} LIMIT 1) FROM walk WHERE name IS NOT NULL
+), topics AS (
+    SELECT name AS topic FROM walk WHERE name IS NOT NULL
+    UNION SELECT topic FROM walk STRAIGHT_JOIN {topics_after walk.previous} AND topic < walk.name
+)
+
+-- part: topics_after
+{anew '' AS nothing} STRAIGHT_JOIN outbox_messages FORCE INDEX (outbox_messages_topic) ON topic > CONCAT({1}, a.nothing)
+
+-- A FROM clause for the due, unclaimed rows o of the topic k.topic, by ordering key and due time. {1}
+-- adds columns to the table a.
+-- part: of_topic
+{anew 'pending' AS state, '' AS nothing, {now} AS now, {1}}
+        STRAIGHT_JOIN outbox_messages AS o FORCE INDEX (outbox_messages_topic)
+        ON o.topic >= CONCAT(k.topic, a.nothing) AND o.topic <= CONCAT(k.topic, a.nothing) AND o.state = a.state AND o.due_at <= a.now
+
+-- Like of_topic, for the rows without an ordering key that are not due before $8 of a claim.
+-- part: unkeyed_of_topic
+{of_topic CAST(NULL AS BINARY) AS no_key, {due_from} AS since} AND o.ordering_key <=> a.no_key AND o.due_at >= a.since
+
+-- The smallest ordering key after $2, or '' if $2 is empty.
+-- part: first_key
+CONCAT($2, IF($2 = '', '', 0x00))
+
+-- Whether the row o is the head of an ordering key after $2, is selected by the filter $1, and can be
+-- leased.
+-- part: claimable
+o.lane >= {first_key} AND {selected $1} AND {free o} AND o.seq = {key_head o.lane}
 
 -- Returns the ordering keys whose oldest unfinished row is selected by a topic filter and can be
 -- leased, in sorted order. It may read every unfinished row that has an ordering key.
@@ -182,8 +221,33 @@ HEX(o.topic) REGEXP JSON_UNQUOTE(JSON_EXTRACT({1}, '$.regexp'))
 --   $3  maximum number of keys to return
 -- name: claimable_keys
 SELECT o.lane FROM outbox_messages AS o FORCE INDEX (outbox_messages_order)
-WHERE o.lane >= CONCAT($2, IF($2 = '', '', 0x00)) AND {selected $1} AND {free o} AND o.seq = {head o.lane}
-ORDER BY o.lane LIMIT $3;
+WHERE {claimable} ORDER BY o.lane LIMIT $3;
+
+-- It uses the first of three searches that does not reach the limit $3, or else the last:
+--   1. The due rows of all topics. This search skips scheduled rows.
+--   2. The rows of the selected topics that have an ordering key. This search skips other topics.
+--   3. All ordering keys in sorted order, until $3 of them qualify.
+-- name: claimable_keys_indexed
+{whole} SELECT JSON_ARRAYAGG(seq), COUNT(*) >= $3 INTO @inbox_due, @inbox_more FROM (
+    SELECT seq FROM outbox_messages FORCE INDEX (outbox_messages_time) WHERE state = 'pending' AND due_at <= {now} LIMIT $3) AS due;
+{with_topics}
+{select_deep} IF(@inbox_more, JSON_ARRAYAGG(seq), @inbox_due), COUNT(*) >= $3 INTO @inbox_due, @inbox_more FROM (
+    (SELECT o.seq FROM (SELECT o.topic FROM topics AS o WHERE {selected $1}) AS k
+     STRAIGHT_JOIN {of_topic CAST({first_key} AS BINARY) AS first_key} AND o.ordering_key >= a.first_key
+     WHERE o.seq + 0 = {key_head o.ordering_key} LIMIT $3) {ranged NULL}) AS due;
+SELECT o.lane FROM {seqs @inbox_due} {row outbox_messages} WHERE NOT @inbox_more AND {claimable}
+UNION
+SELECT o.lane FROM outbox_messages AS o FORCE INDEX (outbox_messages_due)
+WHERE NOT @inbox_more AND o.state = 'leased' AND o.ordering_key >= '' AND {claimable}
+UNION
+(SELECT o.lane FROM outbox_messages AS o FORCE INDEX (outbox_messages_order) WHERE @inbox_more AND {claimable} ORDER BY o.lane LIMIT $3)
+ORDER BY lane LIMIT $3;
+
+-- Step 1 of claim_topics.
+-- part: given_heads
+{whole} SELECT JSON_ARRAYAGG(scan.seq), NULL INTO @inbox_heads, @inbox_stop FROM (
+    SELECT {key_head UNHEX(g.k)} AS seq FROM JSON_TABLE($6, '$[*]' COLUMNS (k VARCHAR(510) CHARACTER SET ascii PATH '$')) AS g LIMIT $7) AS scan
+WHERE scan.seq IS NOT NULL
 
 -- Like claim_bounded, but leases only the rows that a topic filter selects. An excluded row blocks
 -- the later rows of its ordering key. The statement examines the given ordering keys instead of
@@ -194,10 +258,32 @@ ORDER BY o.lane LIMIT $3;
 --   $7   a number greater than the length of that array
 --   $11  topic filter as JSON (see encodeFilter in package outboxstore)
 -- name: claim_topics
-{whole} SELECT JSON_ARRAYAGG(scan.seq), NULL INTO @inbox_heads, @inbox_stop FROM (
-    SELECT {head UNHEX(g.k)} AS seq FROM JSON_TABLE($6, '$[*]' COLUMNS (k VARCHAR(510) CHARACTER SET ascii PATH '$')) AS g LIMIT $7) AS scan
-WHERE scan.seq IS NOT NULL;
+{given_heads};
 {claim_heads AND {selected $11}};
+
+-- Step 3 reads as many rows as it does without a filter. If it reaches that limit and the selected
+-- rows among them cannot fill two claims, the next step replaces them with the oldest rows of each
+-- selected topic. It reads the additional rows for concurrent claims from only one topic.
+-- name: claim_topics_indexed
+{given_heads};
+{claim_lanes AND {selected $11}};
+{whole} SELECT JSON_ARRAYAGG(IF(due.selected, due.seq, NULL)), COUNT(*) >= $4 + 2000 AND SUM(due.selected) < LEAST(2 * $4, COUNT(*))
+INTO @inbox_due, @inbox_more FROM (
+    (SELECT o.seq, o.due_at, {selected $11} AS selected {unkeyed} LIMIT $4) UNION ALL (SELECT o.seq, o.due_at, {selected $11} {unkeyed} LIMIT $4, 2000)
+    ORDER BY due_at, seq) AS due;
+{with_topics}, stops AS (
+    SELECT DISTINCT k.topic, (SELECT o.seq FROM {unkeyed_of_topic} {in_index_order o} LIMIT $4, 1) AS stop
+    FROM (SELECT o.topic FROM topics AS o WHERE {selected $11}) AS k
+)
+{select_deep} IF(@inbox_more, JSON_ARRAYAGG(due.seq), @inbox_due) INTO @inbox_due FROM (
+    SELECT o.seq, o.due_at FROM stops AS k LEFT JOIN outbox_messages AS s FORCE INDEX (PRIMARY) ON s.seq = k.stop
+    STRAIGHT_JOIN {unkeyed_of_topic}
+        AND (o.due_at < COALESCE(s.due_at, 9223372036854775807) OR o.due_at = s.due_at AND o.seq < s.seq)
+    UNION ALL
+    (SELECT o.seq, o.due_at FROM (SELECT topic FROM stops WHERE stop IS NOT NULL ORDER BY stop LIMIT 1) AS k
+     STRAIGHT_JOIN {unkeyed_of_topic} LIMIT $4, 2000)
+    ORDER BY due_at, seq LIMIT 100000000) AS due;
+{claim_lease};
 
 -- Returns the current time.
 -- name: clock
@@ -300,7 +386,10 @@ DELETE o FROM {seqs @inbox_gone} {row outbox_messages};
 --
 -- Arguments: $1 row limit of each subquery, so large counts are lower bounds.
 -- name: stats
-{stats};
+{stats {earliest}};
+
+-- name: stats_indexed
+{stats {earliest_indexed}};
 
 -- Whether the row o matches the filters $2 to $7 of the list statement.
 -- part: fits
@@ -324,21 +413,36 @@ o.seq > $2 AND ($3 = '' OR o.topic = $3) AND ($4 = '' OR o.tenant_id = $4) AND (
 --   $8  maximum number of rows to return
 --   $9  whether to return payloads
 --
--- Unclaimed, running and dead rows are read from the index on state. Requests for published rows or
--- for any state read the table in sequence order.
+-- Without the indexes of migration 5, each page of dead rows reads all of them, and a page of
+-- published rows passes over the rows in other states.
 -- name: list
-SELECT o.seq, o.topic, o.message_id, o.tenant_id, o.idempotency_key, o.ordering_key,
-       CASE WHEN $9 THEN o.payload END, o.metadata, o.content_type, o.source, o.occurred_at, o.due_at,
-       o.state, o.attempt, o.rejections, o.lease_owner, o.lease_until, o.last_error, o.finished_at
-FROM (SELECT seq FROM (
-        (SELECT o.seq FROM outbox_messages AS o FORCE INDEX (outbox_messages_finished)
+{page (SELECT o.seq FROM outbox_messages AS o FORCE INDEX (outbox_messages_finished)
          WHERE $1 IN ('pending', 'leased', 'dead') AND o.state = $1 AND {fits} ORDER BY o.seq LIMIT $8)
         UNION ALL
         (SELECT o.seq FROM outbox_messages AS o FORCE INDEX (PRIMARY)
-         WHERE $1 IN ('', 'forwarded') AND ($1 = '' OR o.state = $1) AND {fits} ORDER BY o.seq LIMIT $8)) AS found
-      ORDER BY seq LIMIT $8) AS g
+         WHERE $1 IN ('', 'forwarded') AND ($1 = '' OR o.state = $1) AND {fits} ORDER BY o.seq LIMIT $8)};
+
+-- The unfinished rows of one ordering key have their own index.
+-- name: list_indexed
+{page (SELECT o.seq FROM outbox_messages AS o FORCE INDEX (outbox_messages_listed)
+         WHERE $1 <> '' AND NOT {of_key} AND o.state = $1 AND {fits} ORDER BY o.seq LIMIT $8)
+        UNION ALL
+        (SELECT o.seq FROM outbox_messages AS o FORCE INDEX (outbox_messages_order)
+         WHERE {of_key} AND o.lane = $5 AND o.state = $1 AND {fits} ORDER BY o.seq LIMIT $8)
+        UNION ALL
+        (SELECT o.seq FROM outbox_messages AS o FORCE INDEX (PRIMARY) WHERE $1 = '' AND {fits} ORDER BY o.seq LIMIT $8)};
+
+-- part: of_key
+($1 IN ('pending', 'leased') AND $5 <> '')
+
+-- The result of the list statement for the sequence numbers that the query {1} returns.
+-- part: page
+SELECT o.seq, o.topic, o.message_id, o.tenant_id, o.idempotency_key, o.ordering_key,
+       CASE WHEN $9 THEN o.payload END, o.metadata, o.content_type, o.source, o.occurred_at, o.due_at,
+       o.state, o.attempt, o.rejections, o.lease_owner, o.lease_until, o.last_error, o.finished_at
+FROM (SELECT seq FROM ({1}) AS found ORDER BY seq LIMIT $8) AS g
 {row outbox_messages}
-ORDER BY o.seq;
+ORDER BY o.seq
 
 -- Makes dead rows pending again, with their attempt and rejection counts reset, and returns their
 -- new sequence numbers. The rows keep their relative order, and each is published after the

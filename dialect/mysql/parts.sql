@@ -18,10 +18,15 @@
 -- part: now
 TIMESTAMPDIFF(MICROSECOND, '1970-01-01', UTC_TIMESTAMP(6))
 
--- A prefix for a SELECT that uses JSON_ARRAYAGG. On MariaDB it raises group_concat_max_len to 64
--- MiB for that SELECT, because the default would truncate a long array. MySQL ignores it.
+-- A prefix for a SELECT that uses JSON_ARRAYAGG or a long recursion. It raises the limits at which
+-- MariaDB would silently truncate the result. MySQL ignores it.
 -- part: whole
-/*M! SET STATEMENT group_concat_max_len = 67108864 FOR */
+/*M! SET STATEMENT group_concat_max_len = 67108864, max_recursive_iterations = 100000000 FOR */
+
+-- Replaces the keyword of the outermost SELECT in a step that has a long recursion. MySQL would
+-- otherwise return an error after 1,000 iterations.
+-- part: select_deep
+SELECT /*+ SET_VAR(cte_max_recursion_depth = 100000000) */
 
 -- Locks only the rows of the table alias {1}. Without the OF clause, MySQL would also try to lock
 -- the JSON_TABLE in the same query and return an error.
@@ -43,20 +48,56 @@ JSON_TABLE($1, '$[*]' COLUMNS (seq BIGINT PATH '$.seq', receipt VARBINARY(64) PA
 -- part: claims
 JSON_TABLE($1, '$[*]' COLUMNS (receipt VARBINARY(64) PATH '$.receipt', NESTED PATH '$.seqs[*]' COLUMNS (seq BIGINT PATH '$'))) AS g
 
--- A derived table k with one row per distinct consumer, and the current time in k.now. {1} is a
--- table name followed by a FORCE INDEX hint. The index must start with consumer, so that the server
--- can use a loose index scan.
+-- Like consumers_in, for a step without {select_deep}. The hint in {1} is FORCE INDEX FOR GROUP BY.
 -- part: each_consumer
 (SELECT consumer, {now} AS now FROM {1} GROUP BY consumer) AS k
+
+-- A derived table k with one row per distinct consumer, and the current time in k.now. {1} is a
+-- table name followed by a FORCE INDEX hint for an index that starts with consumer. The step needs
+-- {whole} and {select_deep}.
+--
+-- The recursion skips from one consumer to the next. GROUP BY would do that only if the statistics
+-- predict few consumers, and would otherwise read the whole index. The subquery has no ORDER BY,
+-- which would sort all rows. The final join finds nothing if the server reads in index order, and
+-- keeps the result complete if it does not.
+-- part: consumers_in
+(WITH RECURSIVE walk (previous, name) AS (
+    SELECT MIN(consumer), MIN(consumer) FROM {1}
+    UNION ALL
+    SELECT name, (SELECT consumer FROM {anew '' AS nothing} STRAIGHT_JOIN {1} ON consumer > CONCAT(walk.name, a.nothing) LIMIT 1)
+    FROM walk WHERE name IS NOT NULL
+)
+SELECT name AS consumer, {now} AS now FROM walk WHERE name IS NOT NULL
+UNION SELECT consumer, {now} FROM walk STRAIGHT_JOIN {1} ON consumer > walk.previous AND consumer < walk.name) AS k
 
 -- An optimizer workaround: a one-row derived table, aliased a, with the select list {1}. The UNION
 -- stops the optimizer from treating its values as constants.
 --
 -- Put this table first in a correlated subquery, and compare indexed columns with its columns
 -- instead of literals. The server then computes a narrow index range for each outer row. With
--- literals, it would scan the whole index for each outer row.
+-- literals, it would scan the whole index for each outer row. On MariaDB, one literal for any column
+-- of the index is enough to cause that, so some conditions hide a column in an expression.
 -- part: anew
 (SELECT {1} UNION ALL SELECT {1} LIMIT 1) AS a
+
+-- A condition that is true for the unfinished row {1}, and that no forced index covers. If an index
+-- covers a query, MariaDB may replace a large range with a table scan, which has another order.
+-- part: in_index_order
+AND {1}.finished_at IS NULL
+
+-- An optimizer workaround that ends a derived table with a UNION of no rows. {1} is one NULL per
+-- column. Without it, MySQL 8.0.21 scans the whole index for a join that relies on the part anew.
+-- part: ranged
+UNION ALL SELECT {1} FROM DUAL WHERE false
+
+-- The name {1} as a string. Dialect.Rewrite may have added quotes and a schema to it.
+-- part: name_of
+REPLACE(SUBSTRING_INDEX('{1}', '.', -1), '`', '')
+
+-- Ends a query for the indexes of the table {1}, with one row per indexed column.
+-- part: index_columns
+FROM information_schema.statistics
+     WHERE table_schema = IF(LOCATE('.', '{1}') > 0, REPLACE(SUBSTRING_INDEX('{1}', '.', 1), '`', ''), DATABASE()) AND table_name = {name_of {1}}
 
 -- Expands {1}, a JSON array of messages, into the table g. Its columns are the position n, sequence
 -- number, topic, message ID, tenant and idempotency key.
@@ -183,13 +224,14 @@ o.receipt = NULL, o.lease_owner = NULL, o.lease_until = NULL
 -- part: delayed
 IF(g.delay > 0, GREATEST(o.due_at, {now} + g.delay), o.due_at)
 
--- The next five SQL fragments (parts) implement the queue operations that outbox.sql and stored.sql
+-- The next SQL fragments (parts) implement the queue operations that outbox.sql and stored.sql
 -- share. Each of those files defines these parts:
 --   - {table}: the table of the queue.
 --   - {waiting}: the stored state of unclaimed rows.
 --   - {of_queue N}: the condition that selects the queue named in argument N.
 --   - {by_queue}: the columns that {of_queue} compares.
 --   - {and_topic ROW}, {and_in_order ROW} and {or_duplicate ROW}: extra conditions of a claim.
+--   - {keys_after KEY}: a FROM clause for the queue's unfinished rows y with an ordering key after KEY.
 --   - {dead}: an extra condition for counting dead rows.
 
 -- The body of the reserve statement. Reserves and returns $1 sequence numbers. It generates them by
@@ -201,8 +243,9 @@ SELECT {first} + m.i * 1000 + n.i FROM m STRAIGHT_JOIN n WHERE m.i * 1000 + n.i 
 
 -- The body of the claim_bounded statement, which leases the oldest due rows. outbox.sql and
 -- stored.sql document its arguments and result. It has six steps:
---   1. Find the first unfinished row of each ordering key. The server skips from key to key in the
---      index only if the GROUP BY has exactly this form.
+--   1. Find the first unfinished row of each ordering key. The first $7 index entries are read in
+--      order, which is fastest if keys have few rows. A recursion then skips from key to key, like
+--      that of consumers_in.
 --   2. Follow each key for as long as its rows can be claimed. Fewer rows per key are read if many
 --      keys have rows, and at most 999 (MySQL limits recursion). This step also finds expired
 --      leases on rows without a key.
@@ -216,14 +259,56 @@ SELECT {first} + m.i * 1000 + n.i FROM m STRAIGHT_JOIN n WHERE m.i * 1000 + n.i 
 -- Programs in other languages may write an empty ordering key, so the scan includes it when $6 is
 -- empty. Otherwise the scan starts at $6 followed by 0x00, the smallest value greater than $6.
 -- part: claim
-{whole} SELECT JSON_ARRAYAGG(scan.seq), IF(COUNT(*) >= $7, MAX(scan.lane), NULL) INTO @inbox_heads, @inbox_stop FROM (
-    SELECT lane, MIN(seq) AS seq FROM {table} FORCE INDEX FOR GROUP BY ({table}_order)
-    WHERE {of_queue 11} lane >= CONCAT($6, IF($6 = '', '', 0x00)) GROUP BY {by_queue} lane ORDER BY lane LIMIT $7) AS scan;
+{whole} WITH RECURSIVE near AS (
+    SELECT lane, seq FROM {table} FORCE INDEX ({table}_order)
+    WHERE {of_queue 11} lane >= CONCAT($6, IF($6 = '', '', 0x00)) ORDER BY lane, seq LIMIT $7
+), walk (previous, lane, n) AS (
+    SELECT MAX(lane), MAX(lane), COUNT(DISTINCT lane) FROM near HAVING COUNT(*) >= $7
+    UNION ALL
+    SELECT lane, (SELECT y.lane FROM {keys_after walk.lane} {in_index_order y} LIMIT 1), n + 1 FROM walk WHERE lane IS NOT NULL AND n < $7
+)
+{select_deep} JSON_ARRAYAGG(scan.seq), IF(COUNT(*) >= $7, MAX(scan.lane), NULL) INTO @inbox_heads, @inbox_stop FROM (
+    SELECT lane, MIN(seq) AS seq FROM near GROUP BY lane
+    UNION ALL
+    SELECT lane, {key_head walk.lane} FROM walk WHERE lane > previous
+    UNION ALL
+    SELECT y.lane, y.seq FROM walk STRAIGHT_JOIN {keys_after walk.previous} AND y.lane < walk.lane WHERE y.seq + 0 = {key_head y.lane}) AS scan;
+{claim_heads}
+
+-- The sequence number of the oldest unfinished row of the ordering key {1}, or NULL.
+-- part: key_head
+(SELECT x.seq FROM {table} AS x FORCE INDEX ({table}_order) WHERE {of_queue 11} x.lane = {1} ORDER BY {by_queue} x.lane, x.seq LIMIT 1)
+
+-- The ordering keys of the first $7 due, unclaimed rows, by due time in the direction {1}.
+-- part: due_keys
+(SELECT ordering_key FROM {table} FORCE INDEX ({table}_time)
+     WHERE {of_queue 11} state = '{waiting}' AND due_at <= {now} ORDER BY due_at {1}, seq {1} LIMIT $7)
+
+-- The body of the claim_due_keys statement. It differs from claim_bounded in the first step.
+--
+-- Rows without an ordering key count toward the limit $7, because no index excludes them. The oldest
+-- due rows are therefore examined too, so that a backlog of such rows does not hide an older key.
+-- part: claim_due_keys
+{whole} SELECT JSON_ARRAYAGG({key_head k.lane}), IF(SUM(k.n) >= $7, '+', NULL) INTO @inbox_heads, @inbox_stop FROM (
+    SELECT ordering_key AS lane, SUM(n) AS n FROM (
+        SELECT ordering_key, 1 AS n FROM {due_keys DESC} AS newest
+        UNION ALL
+        SELECT ordering_key, 0 FROM {due_keys ASC} AS oldest
+        UNION ALL
+        (SELECT ordering_key, 1 FROM {table} FORCE INDEX ({table}_due)
+         WHERE {of_queue 11} state = 'leased' AND ordering_key >= '' AND lease_until < {now} LIMIT $7)) AS due
+    GROUP BY ordering_key) AS k;
 {claim_heads}
 
 -- Steps 2 to 6 of a claim, for the first rows of ordering keys in @inbox_heads. {1} is an optional
 -- extra condition on the row o.
 -- part: claim_heads
+{claim_lanes {1}};
+{claim_due {1}};
+{claim_lease}
+
+-- Step 2 of a claim. It sets @inbox_lanes.
+-- part: claim_lanes
 {whole} WITH RECURSIVE heads AS (
     SELECT o.lane, o.seq, LEAST($5, 999, 4 * $4 DIV LEAST($4, COUNT(*) OVER ()) + 1) AS most
     FROM {seqs @inbox_heads} {row {table}} WHERE {free o} {and_topic o} {1} {and_in_order o} ORDER BY o.due_at, o.seq LIMIT $4
@@ -244,16 +329,26 @@ SELECT (SELECT JSON_ARRAYAGG(JSON_ARRAY(l.seq, l.since, l.place)) FROM (
            (SELECT o.seq, o.due_at, 1 FROM {table} AS o FORCE INDEX ({table}_due)
             WHERE $9 AND {of_queue 11} o.state = 'leased' AND o.ordering_key IS NULL AND o.lease_until < {now} {and_topic o} {1}
             ORDER BY o.due_at, o.seq LIMIT $4)) AS l)
-INTO @inbox_lanes;
+INTO @inbox_lanes
+
+-- Step 3 of a claim. It sets @inbox_due.
+-- part: claim_due
 {whole} SELECT JSON_ARRAYAGG(due.seq) INTO @inbox_due FROM (
-    (SELECT o.seq, o.due_at FROM {table} AS o FORCE INDEX ({table}_due)
-     WHERE {of_queue 11} o.state = '{waiting}' AND o.ordering_key IS NULL AND o.due_at <= {now} AND o.due_at >= IF($8 > -72057594037927936, $8, -9223372036854775807 - 1) {and_topic o} {1}
-     ORDER BY o.due_at, o.seq LIMIT $4)
-    UNION ALL
-    (SELECT o.seq, o.due_at FROM {table} AS o FORCE INDEX ({table}_due)
-     WHERE {of_queue 11} o.state = '{waiting}' AND o.ordering_key IS NULL AND o.due_at <= {now} AND o.due_at >= IF($8 > -72057594037927936, $8, -9223372036854775807 - 1) {and_topic o} {1}
-     ORDER BY o.due_at, o.seq LIMIT $4, 2000)
-    ORDER BY due_at, seq) AS due;
+    (SELECT o.seq, o.due_at {unkeyed {1}} LIMIT $4) UNION ALL (SELECT o.seq, o.due_at {unkeyed {1}} LIMIT $4, 2000)
+    ORDER BY due_at, seq) AS due
+
+-- The earliest due time of the rows without an ordering key that a claim examines.
+-- part: due_from
+IF($8 > -72057594037927936, $8, -9223372036854775807 - 1)
+
+-- Ends a query for the due, unclaimed rows without an ordering key that meet the extra condition {1}.
+-- part: unkeyed
+FROM {table} AS o FORCE INDEX ({table}_due)
+     WHERE {of_queue 11} o.state = '{waiting}' AND o.ordering_key IS NULL AND o.due_at <= {now} AND o.due_at >= {due_from} {and_topic o} {1}
+     ORDER BY o.due_at, o.seq
+
+-- Steps 4 to 6 of a claim.
+-- part: claim_lease
 {whole} SELECT JSON_ARRAYAGG(JSON_ARRAY(seq, since, place, HEX(lane), bytes)) INTO @inbox_held FROM (
     (SELECT o.seq, o.due_at AS since, 1 AS place, NULL AS lane, {bytes o} AS bytes FROM {seqs @inbox_due} {row {table}}
      WHERE o.state = '{waiting}' AND o.due_at <= {now} {and_topic o} ORDER BY g.place LIMIT $4 {lock o} SKIP LOCKED)
@@ -289,21 +384,45 @@ SET o.state = '{waiting}', {unleased}, o.due_at = {delayed}, o.attempt = o.attem
 WHERE o.receipt = g.receipt AND o.state = 'leased';
 
 -- The body of the stats statement. Returns the numbers of unclaimed, running and dead rows, and how
--- long the oldest unclaimed row has been due. $1 limits the rows that each subquery counts.
+-- long the oldest unclaimed row has been due. $1 limits the rows that each subquery counts. {1} is
+-- the earliest due time.
 -- part: stats
 SELECT (SELECT COUNT(*) FROM (SELECT 1 FROM {table} FORCE INDEX ({table}_due) WHERE {of_queue 2} state = '{waiting}' AND ordering_key IS NULL LIMIT $1) AS a)
          + (SELECT COUNT(*) FROM (SELECT 1 FROM {table} FORCE INDEX ({table}_due) WHERE {of_queue 2} state = '{waiting}' AND ordering_key >= '' LIMIT $1) AS b),
        (SELECT COUNT(*) FROM (SELECT 1 FROM {table} FORCE INDEX ({table}_due) WHERE {of_queue 2} state = 'leased' AND ordering_key IS NULL LIMIT $1) AS c)
          + (SELECT COUNT(*) FROM (SELECT 1 FROM {table} FORCE INDEX ({table}_due) WHERE {of_queue 2} state = 'leased' AND ordering_key >= '' LIMIT $1) AS d),
-       (SELECT COUNT(*) FROM (SELECT 1 FROM {table} AS o WHERE {of_queue 2} o.state = 'dead' {dead} LIMIT $1) AS e),
-       GREATEST(0, {now} - (SELECT GREATEST(MIN(due_at), 0) FROM (
-           (SELECT due_at FROM {table} FORCE INDEX ({table}_due) WHERE {of_queue 2} state = '{waiting}' AND ordering_key IS NULL ORDER BY due_at LIMIT 1)
-           UNION ALL
-           (SELECT MIN(due_at) FROM (SELECT due_at FROM {table} FORCE INDEX ({table}_due) WHERE {of_queue 2} state = '{waiting}' AND ordering_key >= '' LIMIT $1) AS f)) AS oldest));
+       (SELECT COUNT(*) FROM (SELECT 1 FROM {table} AS o FORCE INDEX ({table}_due) WHERE {of_queue 2} o.state = 'dead' {dead} LIMIT $1) AS e),
+       GREATEST(0, {now} - GREATEST({1}, 0));
+
+-- The earliest due time of the unclaimed rows. Only the first $1 rows with an ordering key count.
+-- part: earliest
+(SELECT MIN(due_at) FROM (
+    (SELECT due_at FROM {table} FORCE INDEX ({table}_due) WHERE {of_queue 2} state = '{waiting}' AND ordering_key IS NULL ORDER BY due_at LIMIT 1)
+    UNION ALL
+    (SELECT MIN(due_at) FROM (SELECT due_at FROM {table} FORCE INDEX ({table}_due) WHERE {of_queue 2} state = '{waiting}' AND ordering_key >= '' LIMIT $1) AS f)) AS oldest)
+
+-- The earliest due time of all unclaimed rows.
+-- part: earliest_indexed
+(SELECT due_at FROM {table} FORCE INDEX ({table}_time) WHERE {of_queue 2} state = '{waiting}' ORDER BY due_at LIMIT 1)
 
 -- The SQL fragments below depend on the queue names and metadata that package internal/rowformat
 -- defines. In inbox_stored, the consumer column holds a queue name: the consumer's name for its
 -- main queue, or that name plus a fixed suffix for its retry queue.
+
+-- A derived table k with one row per queue; see consumers_in.
+-- part: queues
+{consumers_in inbox_stored FORCE INDEX (inbox_stored_id)}
+
+-- A FROM clause for the rows o of the queue k.consumer that are in the state k.state, read from the
+-- index {1}. The caller adds a range on the index's next column; see anew. An equality on the
+-- consumer would make the server ignore that range.
+-- part: in_state
+{anew '' AS nothing} STRAIGHT_JOIN inbox_stored AS o FORCE INDEX ({1})
+        ON o.consumer >= CONCAT(k.consumer, a.nothing) AND o.consumer <= CONCAT(k.consumer, a.nothing) AND o.state = k.state
+
+-- Like in_state, for the rows after the sequence number k.after_seq, in sequence order.
+-- part: after_cursor
+{in_state inbox_stored_listed} AND o.seq > k.after_seq
 
 -- The name of the retry queue of the consumer {1}.
 -- part: retry_queue

@@ -3,15 +3,9 @@
 -- A hint that names a missing index is an error. Only claim_due_keys and the statements named
 -- NAME_indexed may therefore name these indexes.
 
--- The name {1} as a string. Dialect.Rewrite may have added quotes and a schema to it.
--- part: name_of
-REPLACE(SUBSTRING_INDEX('{1}', '.', -1), '`', '')
-
 -- Ends a query for the usable indexes of the table {1}, with one row per index.
 -- part: indexes_of
-FROM information_schema.statistics
-     WHERE table_schema = IF(LOCATE('.', '{1}') > 0, REPLACE(SUBSTRING_INDEX('{1}', '.', 1), '`', ''), DATABASE())
-       AND table_name = {name_of {1}} AND seq_in_index = 1 /*!80000 AND is_visible = 'YES' *//*M! AND ignored = 'NO' */
+{index_columns {1}} AND seq_in_index = 1 /*!80000 AND is_visible = 'YES' *//*M! AND ignored = 'NO' */
 
 -- Reports whether the indexes of migration 5 exist. A table is ignored if the user has no privileges
 -- on it, because a service may use only the inbox or only the outbox.

@@ -173,6 +173,47 @@ WHERE o.seq > $6 AND ($2 = '' OR o.own = $2) AND ($3 = '' OR o.topic = $3) AND (
   AND COALESCE({taken o.own, o.message_id}, '') NOT IN ('p', IF(o.own = o.consumer, 'p', 'a'))
 ORDER BY o.seq LIMIT $7;
 
+-- It merges one page of each queue and state. k.stop is the first row after that page, or NULL.
+--   - If the $7 rows after $6 all match, they are the result, and no queue is searched.
+--   - A main queue with at most 1,000 failed rows (k.few) is read from the index of those rows, which
+--     is not in sequence order. In any other main queue, a page passes over the rows that have not
+--     failed.
+-- name: list_postponed_indexed
+{whole} WITH near AS (
+    SELECT o.seq FROM (SELECT seq FROM inbox_stored FORCE INDEX (PRIMARY) WHERE seq > $6 ORDER BY seq LIMIT $7) AS g {row inbox_stored}
+    WHERE o.state IN ('accepted', 'leased') AND ($2 = '' OR {owner o.consumer} = $2) AND {retrying}
+), wanted AS (
+    SELECT DISTINCT k.*, $6 AS after_seq, IF({is_retry_queue k.consumer}, false, (SELECT 1 FROM {failed} LIMIT 1000, 1) IS NULL) AS few
+    FROM (SELECT k.consumer, s.state FROM {queues} JOIN (SELECT 'accepted' AS state UNION ALL SELECT 'leased') AS s
+          WHERE ($2 = '' OR {owner k.consumer} = $2) AND (SELECT COUNT(*) FROM near) < $7) AS k
+)
+{select_deep} o.seq, {owner o.consumer}, o.topic, o.message_id, o.tenant_id, o.idempotency_key, o.ordering_key,
+       CASE WHEN $8 THEN o.payload END, o.metadata, o.content_type, o.source, o.due_at, o.rejections, COALESCE(o.last_error, ''), {last_failure}
+FROM (SELECT seq FROM near
+      UNION
+      SELECT o.seq FROM wanted AS k STRAIGHT_JOIN {failed} AND o.seq > k.after_seq AND {retrying} WHERE k.few
+      UNION
+      SELECT o.seq FROM (SELECT DISTINCT k.*, (SELECT o.seq FROM {after_cursor} AND {retrying} LIMIT $7, 1) AS stop
+                         FROM wanted AS k WHERE NOT k.few) AS k
+      STRAIGHT_JOIN {after_cursor} AND o.seq < COALESCE(k.stop, 9223372036854775807) AND {retrying}
+      ORDER BY seq LIMIT $7) AS g
+{row inbox_stored}
+ORDER BY o.seq;
+
+-- A FROM clause for the failed rows o of the queue k.consumer that are in the state k.state.
+-- part: failed
+{in_state inbox_stored_failed} AND o.last_error >= a.nothing
+
+-- The time of the last failure of the row o, or NULL.
+-- part: last_failure
+(SELECT f.last_failed_at FROM inbox_failures AS f FORCE INDEX (PRIMARY) WHERE f.consumer = {owner o.consumer} AND f.message_id = o.message_id)
+
+-- Whether list_postponed returns the unfinished row o, if it selects the row's consumer.
+-- part: retrying
+(LENGTH(o.last_error) >= 0 OR {is_retry_queue o.consumer})
+    AND ($3 = '' OR o.topic = $3) AND ($4 = '' OR LOCATE($4, o.last_error) > 0) AND ($5 = 0 OR {last_failure} <= {now} - $5)
+    AND COALESCE({taken {owner o.consumer}, o.message_id}, '') NOT IN ('p', IF({is_retry_queue o.consumer}, 'a', 'p'))
+
 -- Whether the row o is a retrying message that is not yet due.
 -- part: early
 o.state = 'accepted' AND o.last_error IS NOT NULL AND o.due_at > {now}

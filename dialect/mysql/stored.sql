@@ -21,6 +21,10 @@ consumer = ${1} AND
 -- part: by_queue
 consumer,
 
+-- part: keys_after
+{anew CAST($11 AS BINARY) AS queue}
+     STRAIGHT_JOIN inbox_stored AS y FORCE INDEX (inbox_stored_order) ON y.consumer >= a.queue AND y.consumer <= a.queue AND y.lane > {1}
+
 -- Excludes the row o from the count of dead messages if the same message was later processed or
 -- accepted, for example after a redelivery. Such a message has a row in inbox_messages.
 -- part: dead
@@ -179,6 +183,11 @@ WHERE {taken $2, g.id} IS NULL AND {taken $2, {key g.tenant, 0x00, g.k}} IS NULL
 -- name: claim_bounded
 {claim};
 
+-- Like claim_bounded, but ignores $6 and takes the ordering keys from the due rows and the expired
+-- leases. The first column is '+' if it reached the limit $7, and NULL otherwise.
+-- name: claim_due_keys
+{claim_due_keys};
+
 -- Ends leases, so that the rows can be claimed again. A positive "delay" moves a row's due time to
 -- at least that many microseconds from now. Otherwise the due time is unchanged. Only rows whose
 -- lease token is still current are affected, and their sequence numbers are returned.
@@ -222,4 +231,7 @@ WHERE o.receipt = g.receipt AND o.state = 'leased';
 --
 -- Arguments: $1 row limit of each subquery, so large counts are lower bounds; $2 queue name.
 -- name: stats
-{stats};
+{stats {earliest}};
+
+-- name: stats_indexed
+{stats {earliest_indexed}};
