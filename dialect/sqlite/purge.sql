@@ -19,12 +19,19 @@ iif({1} > 0, {1}, -9223372036854775807)
       AND {unhandled} AND {last_segment {owner u.consumer}} = {last_segment h.consumer}
       AND NOT EXISTS (SELECT 1 FROM inbox_messages AS m WHERE m.consumer = {owner u.consumer} AND m.message_id = u.message_id)))
 
--- Deletes the expired inbox rows h that meet the condition {1}.
+-- Whether a row is in the query old. {1} is its time. Without the range, statistics of an almost
+-- empty table would make a scan seem cheapest.
+-- part: in_old
+rowid IN (SELECT id FROM old) AND {1} BETWEEN (SELECT min(at) FROM old) AND (SELECT max(at) FROM old)
+
+-- Ends a WITH clause, and deletes the expired inbox rows h that meet the condition {1}.
 -- part: delete_inbox
-DELETE FROM inbox_messages WHERE rowid IN (
-    SELECT rowid FROM inbox_messages AS h
+old AS MATERIALIZED (
+    SELECT rowid AS id, recorded_at AS at FROM inbox_messages AS h
     WHERE state = 'p' AND recorded_at >= {cursor ?3} AND recorded_at < ?1 AND {not_stored_formerly} AND {1}
-    ORDER BY recorded_at LIMIT ?2)
+    ORDER BY recorded_at LIMIT ?2
+)
+DELETE FROM inbox_messages WHERE {in_old recorded_at}
 RETURNING CAST(recorded_at AS INTEGER), 0, consumer, message_id
 
 -- Finds the first row h that meets the condition {1}, among 1,000 expired inbox rows.
@@ -33,6 +40,11 @@ SELECT CAST(h.recorded_at AS INTEGER) FROM (
     SELECT recorded_at, state, consumer, message_id, idempotency_key FROM inbox_messages
     WHERE recorded_at >= {cursor ?2} AND recorded_at < ?1 ORDER BY recorded_at LIMIT 1000) AS h
 WHERE h.state = 'p' AND {1} AND {not_stored_formerly} ORDER BY h.recorded_at LIMIT 1
+
+-- Selects the rows in the state ?3 from a partial index on the states {1}. The estimates make the
+-- planner search the index for ?3, instead of searching it for both states and sorting.
+-- part: in_state
+likelihood(state = ?3, 0.0) AND likelihood(state IN ({1}), 1.0)
 
 -- name: clock
 SELECT {now};
@@ -47,14 +59,13 @@ WITH RECURSIVE queues(name) AS (
     UNION ALL
     SELECT {owner consumer}, message_id, idempotency_key FROM inbox_stored
     WHERE consumer IN (SELECT name FROM queues WHERE {is_retry_queue name})
-)
-{delete_inbox (idempotency_key IS NULL OR {last_segment consumer} || ' ' || idempotency_key NOT IN (
+), {delete_inbox (idempotency_key IS NULL OR {last_segment consumer} || ' ' || idempotency_key NOT IN (
     SELECT {last_segment u.consumer} || ' ' || u.idempotency_key FROM unhandled AS u
     WHERE u.idempotency_key IS NOT NULL
       AND NOT EXISTS (SELECT 1 FROM inbox_messages AS m WHERE m.consumer = u.consumer AND m.message_id = u.message_id)))};
 
 -- name: delete_inbox_indexed
-{delete_inbox {key_unneeded}};
+WITH {delete_inbox {key_unneeded}};
 
 -- name: copies
 SELECT consumer, message_id, metadata FROM inbox_stored AS u INDEXED BY inbox_stored_failed_key
@@ -62,8 +73,11 @@ WHERE {failed u} AND {other_id u} = 1 AND {unhandled};
 
 -- The + makes the planner use the index on failed_at instead of the primary key.
 -- name: delete_attempts
-DELETE FROM inbox_schema_attempts WHERE rowid IN (
-    SELECT rowid FROM inbox_schema_attempts WHERE +box = ?4 AND failed_at >= {cursor ?3} AND failed_at < ?1 ORDER BY failed_at LIMIT ?2)
+WITH old AS MATERIALIZED (
+    SELECT rowid AS id, failed_at AS at FROM inbox_schema_attempts
+    WHERE +box = ?4 AND failed_at >= {cursor ?3} AND failed_at < ?1 ORDER BY failed_at LIMIT ?2
+)
+DELETE FROM inbox_schema_attempts WHERE {in_old failed_at}
 RETURNING CAST(failed_at AS INTEGER), 0;
 
 -- name: oldest_inbox
@@ -74,7 +88,7 @@ RETURNING CAST(failed_at AS INTEGER), 0;
 
 -- name: oldest_stored
 SELECT CAST(finished_at AS INTEGER) FROM inbox_stored
-WHERE state = ?3 AND state IN ('processed', 'dead') AND finished_at >= max(?2, 1) AND finished_at < ?1 ORDER BY finished_at LIMIT 1;
+WHERE {in_state 'processed', 'dead'} AND finished_at >= max(?2, 1) AND finished_at < ?1 ORDER BY finished_at LIMIT 1;
 
 -- name: oldest_failure
 SELECT CAST(last_failed_at AS INTEGER) FROM inbox_failures WHERE last_failed_at >= {cursor ?2} AND last_failed_at < ?1
@@ -82,4 +96,4 @@ ORDER BY last_failed_at LIMIT 1;
 
 -- name: oldest_outbox
 SELECT CAST(finished_at AS INTEGER) FROM outbox_messages
-WHERE state = ?3 AND state IN ('forwarded', 'dead') AND finished_at >= {cursor ?2} AND finished_at < ?1 ORDER BY finished_at LIMIT 1;
+WHERE {in_state 'forwarded', 'dead'} AND finished_at >= {cursor ?2} AND finished_at < ?1 ORDER BY finished_at LIMIT 1;
