@@ -66,7 +66,7 @@ func (f *fixture) run(operations []operation) costs {
 			f.meter.start(o.name, cancel)
 			defer func() {
 				if failure := recover(); failure != nil {
-					f.t.Errorf("%s: %v", o.name, failure)
+					f.t.Errorf("%s: %s", o.name, strings.ReplaceAll(fmt.Sprint(failure), "\n", "; "))
 				}
 			}()
 			o.run(ctx, f)

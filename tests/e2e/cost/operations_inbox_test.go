@@ -43,6 +43,8 @@ var inboxOperations = []operation{
 	}},
 	{"inbox: lease", func(ctx context.Context, f *fixture) {
 		key := f.key()
+		f.exec("INSERT INTO inbox_messages (consumer, message_id, state, receipt, lease_until) VALUES (" +
+			quote(key.Consumer) + ", " + quote(key.MessageID) + ", 'l', 'expired', " + f.time("-60") + ")")
 		f.transaction(ctx, func(ctx context.Context) {
 			take := func(want inbox.Outcome) inbox.Lease {
 				outcome, lease, err := f.in.TakeLease(ctx, key, time.Hour)
