@@ -15,7 +15,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/database"
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/output"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
-	"github.com/watermill-inbox/watermill-inbox/internal/timeutil"
+	"github.com/watermill-inbox/watermill-inbox/internal/purge"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
@@ -79,28 +79,30 @@ func purgeCommand(app *cli.App, cmd *cobra.Command, kinds []purgeKind, chunk fun
 			if err := app.Confirm(ctx, "delete %s%s", strings.Join(descriptions, ", and "), warnings); err != nil {
 				return err
 			}
-			return purgeAll(ctx, app, func() (int64, error) { return chunk(ctx, db) })
+			return purgeAll(ctx, app, purge.NewPace(db.Inbox.UnitOfWork()), func() (int64, error) { return chunk(ctx, db) })
 		})
 	}
 	return app.WithYesFlag(cmd)
 }
 
 // purgeAll calls chunk until it deletes no more rows.
-func purgeAll(ctx context.Context, app *cli.App, chunk func() (int64, error)) error {
+func purgeAll(ctx context.Context, app *cli.App, pace *purge.Pace, chunk func() (int64, error)) error {
 	var total int64
 	p := app.NewProgress("deleted")
-	for {
-		start := time.Now()
-		n, err := chunk()
-		total += n
+	for more := true; more; {
+		var err error
+		more = pace.Do(ctx, func() bool {
+			var n int64
+			n, err = chunk()
+			if total += n; err != nil || n == 0 {
+				return false
+			}
+			p.Report(total, 0)
+			return true
+		})
 		if err = errors.Join(err, ctx.Err()); err != nil {
 			return fmt.Errorf("purge stopped after deleting %s: %w", pluralize(int(total), "rows"), err)
 		}
-		if n == 0 {
-			break
-		}
-		p.Report(total, 0)
-		timeutil.Throttle(ctx, start)
 	}
 	return app.Print(map[string]int64{"deleted": total}, func(w io.Writer) { output.Row(w, pluralize(int(total), "rows")+" deleted") })
 }

@@ -14,7 +14,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/config"
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/database"
-	"github.com/watermill-inbox/watermill-inbox/internal/telemetry"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router/rabbitmq"
 )
@@ -138,7 +137,7 @@ func runForwarder(ctx context.Context, app *cli.App, db *database.DB, c ForwardC
 		}
 	})
 	policy := outboxstore.PurgePolicy{Forwarded: time.Duration(*c.keepForwarded), Dead: time.Duration(*c.keepDead), Chunk: database.PurgeChunk}
-	wg.Go(func() { purgeLoop(background, db.Outbox, policy, telemetry.NewPurged(metrics.provider).Outbox, logger) })
+	wg.Go(func() { purgeLoop(background, db.Outbox, policy, metrics.provider, logger) })
 	logForwarderStarted.Log(logger, watermill.LogFields{"version": c.version})
 	err = forwarder.Run(ctx)
 	logForwarderStopped.Log(logger, nil)

@@ -2,13 +2,13 @@ package server
 
 import (
 	"context"
-	"math/rand/v2"
 	"time"
 
 	"github.com/ThreeDotsLabs/watermill"
+	"go.opentelemetry.io/otel/metric"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/purge"
 	"github.com/watermill-inbox/watermill-inbox/internal/telemetry"
-	"github.com/watermill-inbox/watermill-inbox/internal/timeutil"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
@@ -16,26 +16,12 @@ import (
 const purgeInterval = 5 * time.Minute
 
 // purgeLoop periodically deletes outbox messages past their retention, until ctx is canceled.
-func purgeLoop(ctx context.Context, outbox *outboxstore.Store, policy outboxstore.PurgePolicy, purged telemetry.Counter, logger watermill.LoggerAdapter) {
-	for {
-		timer := time.NewTimer(purgeInterval - purgeInterval/10 + rand.N(purgeInterval/5)) // ±10% jitter
-		select {
-		case <-ctx.Done():
-			timer.Stop()
-			return
-		case <-timer.C:
-		}
-		for ctx.Err() == nil {
-			start := time.Now()
-			n, err := outbox.Purge(ctx, policy)
-			purged.Add(ctx, n, "")
-			if err != nil && ctx.Err() == nil {
-				logPurgeFailed.Log(logger, err, nil)
-			}
-			if err != nil || n == 0 {
-				break
-			}
-			timeutil.Throttle(ctx, start)
-		}
-	}
+func purgeLoop(ctx context.Context, outbox *outboxstore.Store, policy outboxstore.PurgePolicy, provider metric.MeterProvider, logger watermill.LoggerAdapter) {
+	_ = purge.Loop{ // Run passes its errors to Failed
+		Every: purgeInterval, Chunk: policy.Chunk, Pace: purge.NewPace(outbox.UnitOfWork()),
+		Purge:    func(ctx context.Context) (int64, error) { return outbox.Purge(ctx, policy) },
+		Lag:      purge.Lag(outbox, purge.Retention{Forwarded: policy.Forwarded, Dead: policy.Dead}),
+		Failed:   func(err error) { logPurgeFailed.Log(logger, err, nil) },
+		Provider: provider, Gauge: telemetry.OutboxPurgeLag, Purged: telemetry.NewPurged(provider).Outbox,
+	}.Run(ctx)
 }
