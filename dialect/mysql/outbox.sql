@@ -21,8 +21,6 @@ pending
 
 -- part: of_queue
 
--- part: by_queue
-
 -- part: dead
 
 -- part: and_in_order

@@ -229,7 +229,6 @@ IF(g.delay > 0, GREATEST(o.due_at, {now} + g.delay), o.due_at)
 --   - {table}: the table of the queue.
 --   - {waiting}: the stored state of unclaimed rows.
 --   - {of_queue N}: the condition that selects the queue named in argument N.
---   - {by_queue}: the columns that {of_queue} compares.
 --   - {and_topic ROW}, {and_in_order ROW} and {or_duplicate ROW}: extra conditions of a claim.
 --   - {keys_after KEY}: a FROM clause for the queue's unfinished rows y with an ordering key after KEY.
 --   - {dead}: an extra condition for counting dead rows.
@@ -275,9 +274,10 @@ SELECT {first} + m.i * 1000 + n.i FROM m STRAIGHT_JOIN n WHERE m.i * 1000 + n.i 
     SELECT y.lane, y.seq FROM walk STRAIGHT_JOIN {keys_after walk.previous} AND y.lane < walk.lane WHERE y.seq + 0 = {key_head y.lane}) AS scan;
 {claim_heads}
 
--- The sequence number of the oldest unfinished row of the ordering key {1}, or NULL.
+-- The sequence number of the oldest unfinished row of the ordering key {1}, or NULL. With any other
+-- ORDER BY, some servers sort all rows of the key.
 -- part: key_head
-(SELECT x.seq FROM {table} AS x FORCE INDEX ({table}_order) WHERE {of_queue 11} x.lane = {1} ORDER BY {by_queue} x.lane, x.seq LIMIT 1)
+(SELECT x.seq FROM {table} AS x FORCE INDEX ({table}_order) WHERE {of_queue 11} x.lane = {1} ORDER BY x.lane, x.seq LIMIT 1)
 
 -- The ordering keys of the first $7 due, unclaimed rows, by due time in the direction {1}.
 -- part: due_keys
@@ -316,7 +316,7 @@ SELECT {first} + m.i * 1000 + n.i FROM m STRAIGHT_JOIN n WHERE m.i * 1000 + n.i 
     SELECT lane, seq, 1, most FROM heads
     UNION ALL
     SELECT lanes.lane, (SELECT x.seq FROM {table} AS x FORCE INDEX ({table}_order) WHERE {of_queue 11} x.lane = lanes.lane AND x.seq > lanes.seq
-                        ORDER BY {by_queue} x.lane, x.seq LIMIT 1), place + 1, most
+                        ORDER BY x.lane, x.seq LIMIT 1), place + 1, most
     FROM lanes WHERE lanes.seq IS NOT NULL AND place < most
 )
 SELECT (SELECT JSON_ARRAYAGG(JSON_ARRAY(l.seq, l.since, l.place)) FROM (

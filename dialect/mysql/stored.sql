@@ -18,9 +18,6 @@ accepted
 -- part: of_queue
 consumer = ${1} AND
 
--- part: by_queue
-consumer,
-
 -- part: keys_after
 {anew CAST($11 AS BINARY) AS queue}
      STRAIGHT_JOIN inbox_stored AS y FORCE INDEX (inbox_stored_order) ON y.consumer >= a.queue AND y.consumer <= a.queue AND y.lane > {1}
@@ -42,7 +39,7 @@ AND (IF(NOT EXISTS (SELECT 1 FROM inbox_stored AS a FORCE INDEX (inbox_stored_or
                  e.seq < {1}.seq AND {1}.state <> 'leased' AND (e.attempt > 0 OR e.due_at <= {1}.due_at),
                  e.seq < {1}.seq OR e.state = 'leased' OR {1}.attempt = 0 AND {1}.due_at > e.due_at)
        FROM inbox_stored AS e FORCE INDEX (inbox_stored_order) WHERE e.consumer = {other_queue $11} AND e.lane = {1}.lane
-       ORDER BY e.seq LIMIT 1)) IS NOT TRUE)
+       ORDER BY e.lane, e.seq LIMIT 1)) IS NOT TRUE)
 
 -- Lets the row {1} of a retry queue be claimed before its backoff ends, if another delivery of the
 -- same message ID has since been processed or accepted. The claimed row is then skipped as a
