@@ -2,6 +2,7 @@ package dialect_test
 
 import (
 	"io/fs"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -38,4 +39,27 @@ func TestMySQLChangesAreExemptFromSafeUpdates(t *testing.T) {
 			}
 		}
 	}
+}
+
+// Without these settings, MariaDB would omit consumers after the first 1,000, and MySQL would fail.
+func TestB8_MySQLLiftsTheRecursionLimit(t *testing.T) {
+	files, err := fs.Glob(dialect.MySQL.SQL, "*.sql")
+	require.NoError(t, err)
+	walks := 0
+	for _, file := range files {
+		queries, err := dialect.MySQL.Queries(file)
+		require.NoError(t, err)
+		for name, query := range queries {
+			steps, err := dialect.MySQL.Steps(query)
+			require.NoError(t, err)
+			for _, step := range steps {
+				if strings.Contains(step.Text, " walk (") {
+					walks++
+					require.Contains(t, step.Text, "max_recursive_iterations", "%s in %s", name, file)
+					require.Contains(t, step.Text, "cte_max_recursion_depth", "%s in %s", name, file)
+				}
+			}
+		}
+	}
+	require.Positive(t, walks)
 }

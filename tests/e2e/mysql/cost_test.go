@@ -3,19 +3,20 @@ package mysql_test
 import (
 	"context"
 	"database/sql"
+	"errors"
 	"fmt"
 	"os"
+	"strings"
 	"testing"
 	"time"
 
-	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/migrate"
-	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/tests/services/servicetest"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -76,224 +77,101 @@ func (r reader) atMost(t *testing.T, rows int, name string, operation func() err
 	require.LessOrEqual(t, read, rows, name)
 }
 
-// C3, C7, C11, A11: what each operation reads does not depend on how many rows are handled, forwarded, delayed, dead, or behind a
-// head that waits.
-func TestC3_C7_C11_CostDoesNotGrowWithTheTables(t *testing.T) {
-	db := openOne(t, servicetest.MySQLDSN(t))
-	require.NoError(t, migrate.Up(t.Context(), db, dialect.MySQL))
-	finished, waiting := size(50_000, 1_000_000), size(10_000, 100_000)
-	fill := func(statement string, args ...any) {
-		t.Helper()
-		_, err := db.Exec(fmt.Sprintf(statement, args...))
-		require.NoError(t, err, statement)
-	}
-	seq := 0
-	for _, rows := range []struct {
-		n                            int
-		state, key, due, finished, e string
-	}{
-		{finished, "forwarded", "IF(i % 2 = 0, CONCAT('key-', i % 500), NULL)", micros + " - 3600000000", micros + " - 1800000000 + i", "NULL"},
-		{waiting, "pending", "NULL", micros + " + 86400000000", "NULL", "NULL"},
-		{waiting, "dead", "NULL", micros + " - 3600000000", micros + " - 1200000000", "'broker says no'"},
-		{waiting, "pending", "'parked'", micros + " + IF(i = 1, 86400000000, -3600000000)", "NULL", "NULL"},
-		{300, "pending", "IF(i % 3 = 0, CONCAT('live-', i % 20), NULL)", micros + " - 60000000", "NULL", "NULL"},
-	} {
-		lane := rows.key
-		if rows.finished != "NULL" {
-			lane = "NULL"
-		}
-		fill(`INSERT INTO outbox_messages (seq, topic, message_id, payload, metadata, state, ordering_key, lane, due_at, finished_at, last_error)
-			SELECT %d + i, 'topic', CONCAT(%d + i, ''), 'x', '{}', '%s', %s, %s, %s, %s, %s FROM %s`, seq, seq, rows.state, rows.key, lane, rows.due, rows.finished, rows.e, numbers(rows.n))
-		state := map[string]string{"pending": "accepted", "forwarded": "processed"}[rows.state]
-		if state == "" {
-			state = rows.state
-		}
-		fill(`INSERT INTO inbox_stored (seq, consumer, topic, message_id, payload, metadata, state, ordering_key, lane, due_at, finished_at, last_error)
-			SELECT %d + i, 'billing', 'topic', CONCAT(%d + i, ''), 'x', '{}', '%s', %s, %s, %s, %s, %s FROM %s`, seq, seq, state, rows.key, lane, rows.due, rows.finished, rows.e, numbers(rows.n))
-		seq += rows.n
-	}
-	fill(`INSERT INTO outbox_messages_ids SELECT CONCAT('i', topic, 0x00, message_id), seq FROM outbox_messages`)
-	fill(`INSERT INTO inbox_messages (consumer, message_id, state) SELECT consumer, message_id, IF(state = 'processed', 'p', 'a') FROM inbox_stored WHERE state <> 'dead'`)
-	fill(`INSERT INTO inbox_messages (consumer, message_id, recorded_at) SELECT 'shipping', i, %s - 86400000000 + i FROM %s`, micros, numbers(finished))
-	for _, table := range []string{"outbox_messages", "inbox_stored"} {
-		fill(`INSERT INTO %s_numbers (id) VALUES (%d)`, table, seq>>20+1)
-	}
-	fill(`ANALYZE TABLE outbox_messages, outbox_messages_ids, inbox_messages, inbox_stored`)
-
-	r := reader{db}
-	work := uow.New(uow.SQL(db), dialect.MySQL)
-	out, in := outboxstore.New(work), inboxstore.New(work)
-	begin := func(id string, want inbox.Outcome) func() error {
-		return func() error {
-			return work.Do(t.Context(), func(ctx context.Context) error {
-				outcome, err := in.TryBegin(ctx, inbox.Key{Consumer: "shipping", MessageID: id, IdempotencyKey: id})
-				require.Equal(t, want, outcome)
-				return err
-			})
-		}
-	}
-	r.atMost(t, 20, "stage an inbox row", begin("fresh", inbox.Fresh))
-	r.atMost(t, 20, "skip a duplicate", begin("17", inbox.Duplicate))
-	r.atMost(t, 20_000, "purge 1,000 handled", func() error {
-		n, err := in.Purge(t.Context(), inboxstore.Retention{Processed: time.Hour}, 1000)
-		require.EqualValues(t, 1000, n)
-		return err
-	})
-	envelope := func(id string) outboxstore.Envelope {
-		return outboxstore.Envelope{Topic: "topic", Message: message.NewMessage(id, []byte("x")), IdempotencyKey: "key " + id}
-	}
-	r.atMost(t, 50, "stage an outbox row", func() error { _, err := out.AppendOwn(t.Context(), envelope("fresh")); return err })
-	r.atMost(t, 50, "stage it again", func() error { _, err := out.AppendOwn(t.Context(), envelope("fresh")); return err })
-	claims := func(name string, source interface {
-		Claim(ctx context.Context, r outboxstore.ClaimRequest) ([]outboxstore.Claimed, error)
-		Release(ctx context.Context, releases []outboxstore.Release) (int, error)
-		Stats(ctx context.Context) (outboxstore.Stats, error)
-	}) []outboxstore.Lease {
-		var leases []outboxstore.Lease
-		for _, limit := range []int{1, 200} {
-			var claimed []outboxstore.Claimed
-			r.atMost(t, 3000+40*limit, fmt.Sprintf("%s: claim %d", name, limit), func() (err error) {
-				claimed, err = source.Claim(t.Context(), outboxstore.ClaimRequest{Owner: "o", Limit: limit, Lease: time.Hour})
-				return err
-			})
-			require.Len(t, claimed, limit)
-			for _, c := range claimed {
-				leases = append(leases, c.Lease)
+// statement runs a statement, which may read so many rows, and returns the given column of its result.
+func (r reader) statement(t *testing.T, rows int, statement string, column int, args ...any) (values []string) {
+	t.Helper()
+	file, name, _ := strings.Cut(statement, " ")
+	queries, err := dialect.MySQL.Load(file)
+	require.NoError(t, err)
+	work, undo := uow.New(uow.SQL(r.db), dialect.MySQL), errors.New("undo")
+	r.atMost(t, rows, statement, func() error {
+		err := work.Do(t.Context(), func(ctx context.Context) error {
+			conn, err := work.StoreConn(ctx)
+			require.NoError(t, err)
+			result, err := conn.Query(ctx, queries[name], args...)
+			require.NoError(t, err, statement)
+			for result.Next() {
+				var value sql.NullString
+				dest := make([]any, resultColumns[name])
+				for i := range dest {
+					dest[i] = new(any)
+				}
+				dest[column] = &value
+				require.NoError(t, result.Scan(dest...))
+				values = append(values, value.String)
 			}
-		}
-		r.atMost(t, 20, name+": release one", func() error {
-			_, err := source.Release(t.Context(), []outboxstore.Release{{Lease: leases[0]}})
-			return err
+			require.NoError(t, errors.Join(result.Err(), result.Close()))
+			return undo
 		})
-		r.atMost(t, 12*outboxstore.StatsLimit, name+": stats", func() error { _, err := source.Stats(t.Context()); return err })
-		return leases[1:]
-	}
-	leases := claims("outbox", out)
-	r.atMost(t, 20*len(leases), "outbox: complete 200", func() error { _, err := out.Complete(t.Context(), leases, true); return err })
-	r.atMost(t, 20_000, "outbox: purge 1,000", func() error {
-		n, err := out.Purge(t.Context(), outboxstore.PurgePolicy{Forwarded: time.Minute})
-		require.EqualValues(t, 1000, n)
+		if errors.Is(err, undo) {
+			return nil
+		}
 		return err
 	})
-	queue := outboxstore.NewQueue(work, outboxstore.QueueConfig{Package: "test", Statements: "stored.sql", Scope: "billing"})
-	claims("stored", queue)
-	r.atMost(t, 50, "accept a message", func() error {
-		_, err := in.AcceptOwn(t.Context(), inboxstore.Envelope{Consumer: "billing", Envelope: envelope("fresh")})
-		return err
-	})
-	r.atMost(t, 20, "consumers", func() error {
-		names, err := in.StoredConsumers(t.Context())
-		require.Equal(t, []string{"billing"}, names)
-		return err
-	})
-	r.atMost(t, 2000, "list of all", func() error { _, err := out.List(t.Context(), outboxstore.Filter{}); return err })
+	return values
 }
 
-// B8, E1: what an operator asks reads a bounded number of rows, however many are handled, published, dead, due, delayed, leased, or behind an ordering key, and
-// whichever consumer has them.
-func TestB8_E1_CostOfLookingDoesNotGrowWithTheTables(t *testing.T) {
+var resultColumns = map[string]int{
+	"claim_bounded": 16, "claim_due_keys": 16, "claim_topics_indexed": 16, "claimable_keys_indexed": 1,
+	"inbox_open_indexed": 9, "outbox_open_indexed": 9, "inbox_failed": 9, "inbox_handled": 9,
+}
+
+// backlogs returns a database whose statistics were taken on empty tables. Each queue has 3,000
+// scheduled messages with distinct ordering keys, and 3,000 due messages of the topic "paused" with
+// the keys a0 to a2. Both groups have one due time. Message 6001 has the key z, and is due.
+func backlogs(t *testing.T) reader {
 	db := openOne(t, servicetest.MySQLDSN(t))
 	require.NoError(t, migrate.Up(t.Context(), db, dialect.MySQL))
-	n, seq := size(20_000, 200_000), 0
-	for _, rows := range []struct{ consumer, inbox, outbox, key, due, finished, lease string }{
-		{"auditing", "processed", "forwarded", "NULL", micros + " - 3600000000", micros + " - 1800000000 + i", "NULL"},
-		{"auditing", "dead", "dead", "NULL", micros + " - 3600000000", micros + " - 1800000000", "NULL"},
-		{"billing", "accepted", "pending", "NULL", micros + " - 3600000000 + i", "NULL", "NULL"},
-		{"mailing", "accepted", "pending", "NULL", micros + " + 86400000000", "NULL", "NULL"},
-		{"mailing", "leased", "leased", "NULL", micros + " - 3600000000", "NULL", "1"},
-		{"shipping", "accepted", "pending", "'parked'", micros + " + IF(i = 1, 86400000000, -3600000000)", "NULL", "NULL"},
-		{"shipping", "accepted", "pending", "CONCAT('key-', i)", micros + " + 86400000000", "NULL", "NULL"},
-	} {
-		key := rows.key
-		if rows.finished != "NULL" {
-			key = "NULL"
-		}
-		const columns = "topic, message_id, payload, metadata, state, ordering_key, lane, due_at, finished_at, last_error, lease_owner, receipt, lease_until, seq"
-		values := fmt.Sprintf(`'%s', CONCAT(%d + i, ''), 'x', '{}', ?, %s, %s, %s, %s, 'no rate', %s, %s, %s, %d + i FROM %s`,
-			rows.consumer, seq, rows.key, key, rows.due, rows.finished, rows.lease, rows.lease, rows.lease, seq, numbers(n))
-		_, err := db.Exec(`INSERT INTO outbox_messages (`+columns+`) SELECT `+values, rows.outbox)
-		require.NoError(t, err)
-		_, err = db.Exec(`INSERT INTO inbox_stored (consumer, `+columns+`) SELECT '`+rows.consumer+`', `+values, rows.inbox)
-		require.NoError(t, err)
-		seq += n
-	}
-	execute(t, db, `INSERT INTO outbox_messages_ids SELECT CONCAT('i', topic, 0x00, message_id), seq FROM outbox_messages`,
-		`INSERT INTO inbox_messages (consumer, message_id, state) SELECT consumer, message_id, IF(state = 'processed', 'p', 'a') FROM inbox_stored WHERE state <> 'dead'`,
-		`INSERT INTO inbox_failures (consumer, message_id, topic, attempts, last_error) SELECT 'reporting', i, 'x', 1, 'no rate' FROM `+numbers(n),
-		`ANALYZE TABLE outbox_messages, outbox_messages_ids, inbox_messages, inbox_stored, inbox_failures`)
-
-	r, work := reader{db}, uow.New(uow.SQL(db), dialect.MySQL)
-	in, out := inboxstore.New(work), outboxstore.New(work)
-	for _, find := range []struct {
-		name  string
-		store interface {
-			Find(ctx context.Context, l inbox.Lookup) ([]inbox.Finding, error)
-		}
-	}{{"inbox", in}, {"outbox", out}} {
-		r.atMost(t, 300, find.name+": find by id", func() error {
-			found, err := find.store.Find(t.Context(), inbox.Lookup{MessageID: fmt.Sprint(seq)})
-			require.Len(t, found, 1)
-			return err
-		})
-	}
-	look := func(file, name string, most, want int, args ...any) {
-		t.Helper()
-		statements, err := dialect.MySQL.Load(file + ".sql")
-		require.NoError(t, err)
-		r.atMost(t, most, fmt.Sprint(name, " ", args[0]), func() error {
-			return work.Do(t.Context(), func(ctx context.Context) error {
-				conn, err := work.StoreConn(ctx)
-				require.NoError(t, err)
-				rows, err := conn.Query(ctx, statements[name], args...)
-				require.NoError(t, err)
-				defer func() { require.NoError(t, rows.Close()) }()
-				found := 0
-				for rows.Next() {
-					found++
-				}
-				require.Equal(t, want, found, name)
-				return rows.Err()
-			})
-		})
-	}
 	const (
-		counted, looked = 1000, 51
-		first, last     = -62135596800000000, 253402214400000000
-		keyed           = 10_000 // of each queue
-		waits           = "ing"  // what the names of all queues end with
+		columns = "seq, message_id, topic, ordering_key, lane, due_at, payload, metadata"
+		key     = "CASE WHEN i <= 3000 THEN CONCAT('s', i) WHEN i <= 6000 THEN CONCAT('a', i % 3) ELSE 'z' END"
 	)
-	look("console", "inbox_overview", 20*counted, 4, counted)
-	look("console", "outbox_overview", 20*counted, 1, counted)
-	look("console", "inbox_delayed", 20*counted, 2, counted)
-	look("console", "outbox_delayed", 20*counted, 1, counted)
-	for _, topic := range []string{"", "none"} { // which costs the same, and ends at the same row
-		found := looked + 1
-		if topic != "" {
-			found = 1
-		}
-		for _, box := range []struct{ name, waiting, done string }{{"inbox", "accepted", "processed"}, {"outbox", "pending", "forwarded"}} {
-			for _, later := range []bool{false, true} {
-				look("console", box.name+"_open", 7*keyed, found, box.waiting, "", topic, "", later, first, 0, looked, waits)
-			}
-			look("console", box.name+"_open", 7*keyed, found, "leased", "", topic, "", false, first, 0, looked, waits)
-			look("console", box.name+"_finished", 20*looked, found, box.done, "", topic, "", 0, last, 0, looked)
-			look("console", box.name+"_finished", 20*looked, found, "dead", "", topic, "", 0, last, 0, looked)
-		}
-		look("console", "inbox_failed", 20*looked, found, "", topic, "", 0, last, "", "", looked)
-		look("console", "inbox_handled", 20*looked, found, topic, last, "", "", looked)
-		look("failures", "dead_errors", 20*looked, found, "", topic, "", 0, looked)
-		look("failures", "failing_errors", 20*looked, found, "", topic, "", 0, looked)
+	values := "i, i, IF(i BETWEEN 3001 AND 6000, 'paused', 'orders'), " + key + ", " + key +
+		", CASE WHEN i <= 3000 THEN 4e15 WHEN i <= 6000 THEN 1 ELSE 2 END, '', '{}' FROM " + numbers(6001)
+	execute(t, db, `ALTER TABLE inbox_stored STATS_AUTO_RECALC = 0`, `ALTER TABLE outbox_messages STATS_AUTO_RECALC = 0`,
+		`ANALYZE TABLE inbox_stored, outbox_messages`,
+		`INSERT INTO outbox_messages (`+columns+`) SELECT `+values,
+		`INSERT INTO inbox_stored (consumer, `+columns+`) SELECT 'billing', `+values)
+	return reader{db}
+}
+
+// The general test in ../cost exempts the claims, because they read all running rows.
+func TestC3_C7_ClaimsReadFewRowsBesideBacklogs(t *testing.T) {
+	t.Parallel()
+	r := backlogs(t)
+	claim := func(keys string, more ...any) []any {
+		return append([]any{"owner", "token", 1_000_000, 10, 2, keys, 20, int64(-1) << 56, true, 1_000_000}, more...)
 	}
-	latest := func(column, of string) (at int) { // a time that all of them have
-		require.NoError(t, db.QueryRow(`SELECT MAX(`+column+`) FROM `+of).Scan(&at))
-		return at
+	heads := []string{"3001", "3002", "3003", "3004", "3005", "3006"}
+	for file, queue := range map[string][]any{"outbox.sql": nil, "stored.sql": {"billing", ""}} {
+		require.ElementsMatch(t, heads, r.statement(t, 1500, file+" claim_bounded", 1, claim("", queue...)...), "deep keys")
+		require.Equal(t, []string{"s1015"}, r.statement(t, 1500, file+" claim_bounded", 0, claim("b", queue...)...), "the 20th scheduled key")
+		require.ElementsMatch(t, append(heads, "6001"), r.statement(t, 1500, file+" claim_due_keys", 1, claim("", queue...)...))
 	}
-	look("console", "inbox_failed", 20*looked, looked+1, "", "", "", 0, latest("last_failed_at", "inbox_failures"), "reporting", "5", looked)
-	look("console", "inbox_handled", 20*looked, looked+1, "", latest("recorded_at", "inbox_messages WHERE state = 'p'"), "auditing", "5", looked)
-	look("console", "inbox_open", 7*keyed, looked+1, "accepted", "", "", "", true, latest("due_at", "inbox_stored WHERE ordering_key IS NULL"), 3*n+n/2, looked, waits)
-	look("console", "outbox_open", 7*keyed, looked+1, "pending", "", "", "", true, latest("due_at", "outbox_messages WHERE ordering_key IS NULL"), 3*n+n/2, looked, waits)
-	look("failures", "refused", 30*looked, looked+3, "", "", 0, looked)
-	look("find", "find_former_holder", 20*looked, 0, "", "none", looked, waits)
+
+	// A claim from a retry queue compares its row with only the first row of the key in the main queue.
+	execute(t, r.db, `UPDATE inbox_stored SET consumer = '`+rowformat.RetryQueue("billing")+`' WHERE seq = 3003`)
+	require.Equal(t, []string{"3003"}, r.statement(t, 500, "stored.sql claim_bounded", 1, claim("", rowformat.RetryQueue("billing"), "")...))
+
+	execute(t, r.db, `UPDATE outbox_messages SET topic = 'paused' WHERE seq <= 3000`)
+	filter := fmt.Sprintf(`{"regexp": "^%X$"}`, "orders")
+	require.Equal(t, []string{"z"}, r.statement(t, 500, "outbox.sql claimable_keys_indexed", 0, filter, "", 20))
+	require.Equal(t, []string{"6001"}, r.statement(t, 500, "outbox.sql claim_topics_indexed", 1, claim(`["7A"]`, filter)...))
+}
+
+// A cursor must limit the index range even if many rows have its time.
+func TestE1_ListsResumeAmongEqualTimes(t *testing.T) {
+	t.Parallel()
+	r := backlogs(t)
+	now := time.Now().UnixMicro() - time.Minute.Microseconds()
+	execute(t, r.db, fmt.Sprintf(`INSERT INTO inbox_messages (consumer, message_id, recorded_at) SELECT 'audit', i, %d FROM %s`, now, numbers(3000)),
+		fmt.Sprintf(`INSERT INTO inbox_failures (consumer, message_id, topic, attempts, last_error, last_failed_at) SELECT 'mail', i, '', 1, '', %d FROM %s`, now, numbers(3000)))
+
+	// The last row of a page is repeated as the next cursor.
+	require.Equal(t, []string{"5001", "5002", "5002"}, r.statement(t, 300, "console.sql inbox_open_indexed", 0, "accepted", "", "", "", false, 1, 5000, 2, ""))
+	require.Equal(t, []string{"5001", "5002", "5002"}, r.statement(t, 300, "console.sql outbox_open_indexed", 0, "pending", "", "", "", false, 1, 5000, 2, ""))
+	require.Equal(t, []string{"1999", "1998", "1998"}, r.statement(t, 300, "console.sql inbox_failed", 3, "", "", "", 0, now, "mail", "2", 2))
+	require.Equal(t, []string{"1999", "1998", "1998"}, r.statement(t, 300, "console.sql inbox_handled", 3, "", now, "audit", "2", 2))
 }
 
 // B8: that a batch names the messages which came first costs it no row more: 500 that are all handled already take 2,707 on MariaDB.
