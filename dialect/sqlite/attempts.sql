@@ -19,16 +19,16 @@ RETURNING name, message_id;
 -- name: record_rejections
 INSERT OR IGNORE INTO inbox_schema_attempts (box, name, message_id, failed_at, attempt, tenant_id, error_text)
 SELECT 'outbox', o.topic, o.message_id, {next_time 'outbox', o.topic, o.message_id}, o.rejections, o.tenant_id, o.last_error
-FROM outbox_messages AS o WHERE o.seq IN (SELECT value FROM json_each(?1)) AND ?2 > 0
+FROM outbox_messages AS o WHERE {listed ?1} AND ?2 > 0
 RETURNING name, message_id;
 
 -- name: trim
 DELETE FROM inbox_schema_attempts
-WHERE rowid IN (
-    SELECT place FROM (
-        SELECT a.rowid AS place, row_number() OVER (PARTITION BY g.key ORDER BY a.failed_at DESC) AS n
+WHERE {selective box = ?1} AND (name, message_id, failed_at) IN (
+    SELECT name, message_id, failed_at FROM (
+        SELECT a.name, a.message_id, a.failed_at, row_number() OVER (PARTITION BY g.key ORDER BY a.failed_at DESC) AS n
         FROM json_each(?2) AS g CROSS JOIN inbox_schema_attempts AS a
-        WHERE a.box = ?1 AND a.name = g.value ->> 'name' AND a.message_id = g.value ->> 'id')
+        WHERE a.box = ?1 AND a.name = g.value ->> 'name' AND {selective a.message_id = g.value ->> 'id'})
     WHERE n > ?3);
 
 -- name: read

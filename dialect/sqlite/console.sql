@@ -7,6 +7,11 @@
 --
 -- Times are passed as microseconds since 1970.
 
+-- Whether the index {1} of migration 5 exists. These statements check that themselves, because a
+-- NAME_indexed variant would need a transaction.
+-- part: has
+EXISTS (SELECT 1 FROM sqlite_master WHERE name = trim('{1}', '"'))
+
 -- Counts the messages in each queue of inbox_stored for the console. One statement covers all
 -- queues, because the console polls it. Each count examines at most ?1 rows.
 --
@@ -18,7 +23,13 @@
 -- missed any. That count therefore stops at 1,001 messages without an ordering key, and skips them
 -- in a retry queue.
 -- name: inbox_overview
-WITH RECURSIVE {consumers}, queue AS MATERIALIZED (
+WITH RECURSIVE {queues}, taking(consumer) AS (
+    SELECT min(consumer) FROM inbox_messages
+    UNION ALL
+    SELECT (SELECT min(m.consumer) FROM inbox_messages AS m WHERE m.consumer > k.consumer) FROM taking AS k WHERE k.consumer IS NOT NULL
+), named(consumer) AS MATERIALIZED (
+    SELECT name FROM queues WHERE name IS NOT NULL UNION SELECT consumer FROM taking WHERE consumer IS NOT NULL
+), queue AS MATERIALIZED (
     SELECT k.consumer,
            (SELECT count(*) FROM (SELECT 1 FROM inbox_stored AS o WHERE o.consumer = k.consumer AND o.state = 'accepted' AND o.ordering_key IS NULL AND o.due_at <= CAST(unixepoch('subsec') * 1000000 AS INTEGER) LIMIT ?1)) AS due,
            CASE WHEN {is_retry_queue k.consumer} THEN 0 ELSE (SELECT count(*) FROM (SELECT 1 FROM inbox_stored AS o WHERE o.consumer = k.consumer AND o.state = 'accepted' AND o.ordering_key IS NULL AND o.due_at > CAST(unixepoch('subsec') * 1000000 AS INTEGER) LIMIT 1001)) END AS later,
@@ -28,24 +39,14 @@ WITH RECURSIVE {consumers}, queue AS MATERIALIZED (
                               count(*) FILTER (WHERE c.state = 'leased'), min(c.due_at) FILTER (WHERE c.state = 'accepted' AND c.due_at <= CAST(unixepoch('subsec') * 1000000 AS INTEGER)), count(*))
             FROM (SELECT o.state, o.due_at FROM inbox_stored AS o WHERE o.consumer = k.consumer AND o.state IN ('accepted', 'leased') AND o.ordering_key IS NOT NULL
                   ORDER BY o.ordering_key, o.seq LIMIT ?1) AS c) AS keyed
-    FROM (SELECT name AS consumer FROM queues UNION SELECT consumer FROM taking) AS k WHERE k.consumer IS NOT NULL
+    FROM named AS k WHERE NOT {has inbox_stored_keyed}
 )
-SELECT consumer, due + (keyed ->> 0), later + (keyed ->> 1), leased + (keyed ->> 2), min(coalesce(since, keyed ->> 3), coalesce(keyed ->> 3, since)), (keyed ->> 4) >= ?1 FROM queue;
-
--- name: inbox_overview_indexed
-WITH RECURSIVE {consumers}
+SELECT consumer, due + (keyed ->> 0), later + (keyed ->> 1), leased + (keyed ->> 2), min(coalesce(since, keyed ->> 3), coalesce(keyed ->> 3, since)), (keyed ->> 4) >= ?1 FROM queue
+UNION ALL
 SELECT k.consumer, {count_inbox o.consumer = k.consumer AND o.state = 'accepted' AND o.due_at <= {now} LIMIT ?1},
        iif({is_retry_queue k.consumer}, 0, {count_inbox o.consumer = k.consumer AND o.state = 'accepted' AND o.due_at > {now} LIMIT 1001}),
        {count_inbox o.consumer = k.consumer AND o.state = 'leased' LIMIT ?1}, {oldest_inbox k.consumer}, false
-FROM (SELECT name AS consumer FROM queues UNION SELECT consumer FROM taking) AS k WHERE k.consumer IS NOT NULL;
-
--- The names in inbox_stored and in inbox_messages.
--- part: consumers
-{queues}, taking(consumer) AS (
-    SELECT min(consumer) FROM inbox_messages
-    UNION ALL
-    SELECT (SELECT min(m.consumer) FROM inbox_messages AS m WHERE m.consumer > k.consumer) FROM taking AS k WHERE k.consumer IS NOT NULL
-)
+FROM named AS k WHERE {has inbox_stored_keyed};
 
 -- Counts the due, not yet due and leased outbox messages for the console. It returns one row with
 -- the columns of inbox_overview, except for the queue name.
@@ -64,11 +65,12 @@ SELECT (SELECT count(*) FROM (SELECT 1 FROM outbox_messages WHERE state = 'pendi
            SELECT * FROM (SELECT due_at FROM outbox_messages WHERE state = 'pending' AND ordering_key IS NULL AND due_at <= CAST(unixepoch('subsec') * 1000000 AS INTEGER) ORDER BY due_at, seq LIMIT 1)
            UNION ALL
            SELECT due_at FROM keyed WHERE state = 'pending' AND due_at <= CAST(unixepoch('subsec') * 1000000 AS INTEGER))),
-       (SELECT count(*) FROM keyed) >= ?1;
-
--- name: outbox_overview_indexed
+       (SELECT count(*) FROM keyed) >= ?1
+WHERE NOT {has outbox_messages_keyed}
+UNION ALL
 SELECT {count_outbox o.state = 'pending' AND o.due_at <= {now} LIMIT ?1}, {count_outbox o.state = 'pending' AND o.due_at > {now} LIMIT ?1},
-       {count_outbox o.state = 'leased' LIMIT ?1}, {oldest_outbox}, false;
+       {count_outbox o.state = 'leased' LIMIT ?1}, {oldest_outbox}, false
+WHERE {has outbox_messages_keyed};
 
 -- For each consumer, counts the messages that were stored by Accept and are not yet due. Retry
 -- queues are not counted. Returns the consumer, the number of scheduled messages (which have never
@@ -76,13 +78,6 @@ SELECT {count_outbox o.state = 'pending' AND o.due_at <= {now} LIMIT ?1}, {count
 -- inbox_failures. Per consumer, it examines up to ?1 messages with an ordering key and up to ?1
 -- without.
 -- name: inbox_delayed
-{inbox_delayed o.state IN ('accepted', 'leased') AND o.ordering_key IS NOT NULL ORDER BY o.ordering_key, o.seq};
-
--- name: inbox_delayed_indexed
-{inbox_delayed o.state = 'accepted' AND {has_key o} AND o.due_at > {now} ORDER BY o.due_at, o.seq};
-
--- The body of inbox_delayed. {1} selects and orders the rows with an ordering key.
--- part: inbox_delayed
 WITH RECURSIVE {queues}, counted AS MATERIALIZED (
     SELECT k.name, (SELECT json_array(count(*) FILTER (WHERE rejections = 0), count(*) FILTER (WHERE rejections > 0),
         count(*) FILTER (WHERE rejections > 0 AND NOT EXISTS (
@@ -90,28 +85,30 @@ WITH RECURSIVE {queues}, counted AS MATERIALIZED (
         SELECT * FROM (SELECT o.message_id, o.rejections FROM inbox_stored AS o WHERE o.consumer = k.name AND o.state = 'accepted' AND o.ordering_key IS NULL AND o.due_at > {now}
                        ORDER BY o.due_at, o.seq LIMIT ?1) AS free
         UNION ALL
-        SELECT message_id, rejections FROM (SELECT o.message_id, o.state, o.due_at, o.rejections FROM inbox_stored AS o WHERE o.consumer = k.name AND {1} LIMIT ?1) AS keyed
+        SELECT * FROM (SELECT o.message_id, o.rejections FROM inbox_stored AS o WHERE o.consumer = k.name AND o.state = 'accepted' AND {has_key o} AND o.due_at > {now}
+                       ORDER BY o.due_at, o.seq LIMIT iif({has inbox_stored_keyed}, ?1, 0))
+        UNION ALL
+        SELECT message_id, rejections FROM (SELECT o.message_id, o.state, o.due_at, o.rejections FROM inbox_stored AS o WHERE o.consumer = k.name AND o.state IN ('accepted', 'leased') AND o.ordering_key IS NOT NULL
+                                ORDER BY o.ordering_key, o.seq LIMIT iif({has inbox_stored_keyed}, 0, ?1)) AS keyed
         WHERE state = 'accepted' AND due_at > {now}) AS c) AS n
     FROM queues AS k WHERE NOT ({is_retry_queue k.name})
 )
-SELECT name, n ->> 0, n ->> 1, n ->> 2 FROM counted
+SELECT name, n ->> 0, n ->> 1, n ->> 2 FROM counted;
 
 -- Counts the outbox messages that are not yet due. It returns one row with the columns of
 -- inbox_delayed: an empty consumer, the number of scheduled messages, the number of retrying
 -- messages, and 0. The last column applies only to the inbox.
 -- name: outbox_delayed
-{outbox_delayed o.state IN ('pending', 'leased') AND o.ordering_key IS NOT NULL ORDER BY o.ordering_key, o.seq};
-
--- name: outbox_delayed_indexed
-{outbox_delayed o.state = 'pending' AND {has_key o} AND o.due_at > {now} ORDER BY o.due_at, o.seq};
-
--- part: outbox_delayed
 SELECT '', count(*) FILTER (WHERE rejections = 0), count(*) FILTER (WHERE rejections > 0), 0 FROM (
     SELECT * FROM (SELECT o.rejections FROM outbox_messages AS o WHERE o.state = 'pending' AND o.ordering_key IS NULL AND o.due_at > CAST(unixepoch('subsec') * 1000000 AS INTEGER)
                    ORDER BY o.due_at, o.seq LIMIT ?1) AS free
     UNION ALL
-    SELECT rejections FROM (SELECT o.state, o.due_at, o.rejections FROM outbox_messages AS o WHERE {1} LIMIT ?1) AS keyed
-    WHERE state = 'pending' AND due_at > {now}) AS c
+    SELECT * FROM (SELECT o.rejections FROM outbox_messages AS o WHERE o.state = 'pending' AND {has_key o} AND o.due_at > {now}
+                   ORDER BY o.due_at, o.seq LIMIT iif({has outbox_messages_keyed}, ?1, 0))
+    UNION ALL
+    SELECT rejections FROM (SELECT o.state, o.due_at, o.rejections FROM outbox_messages AS o WHERE o.state IN ('pending', 'leased') AND o.ordering_key IS NOT NULL
+                            ORDER BY o.ordering_key, o.seq LIMIT iif({has outbox_messages_keyed}, 0, ?1)) AS keyed
+    WHERE state = 'pending' AND due_at > {now}) AS c;
 
 -- Selects the rows before the cursor ?6 and ?7 that have the minimum age ?5. It is one condition,
 -- because SQLite seeks to only one upper bound and scans from there to the other.
@@ -153,19 +150,6 @@ ORDER BY at DESC, seq DESC;
 -- are not yet due and false for due messages, ?6 and ?7 cursor (time and sequence number), ?8 scan
 -- limit, ?9 name suffix of retry queues, or '' to skip them.
 -- name: inbox_open
-{inbox_open s.state IN ('accepted', 'leased') AND s.ordering_key IS NOT NULL ORDER BY s.ordering_key, s.seq LIMIT 10000};
-
--- name: inbox_open_indexed
-{inbox_open {keyed_page}};
-
--- One page of the rows s that have an ordering key. COLLATE lets SQLite seek to the sequence number
--- among rows with the same due time.
--- part: keyed_page
-s.state = ?1 AND {has_key s} AND (s.due_at, s.seq) > (iif(?5 AND ?1 <> 'leased', max(?6, {now} + 1), ?6), iif(?5 AND ?1 <> 'leased' AND ?6 <= {now}, 0, ?7) COLLATE BINARY)
-           AND s.due_at <= iif(?5 OR ?1 = 'leased', x'ff', {now}) ORDER BY s.due_at, s.seq LIMIT ?8
-
--- The body of inbox_open. {1} selects the rows with an ordering key.
--- part: inbox_open
 WITH RECURSIVE {queues}, looked AS MATERIALIZED (
     SELECT o.seq, o.consumer, o.topic, o.message_id, o.state, o.rejections, o.last_error, o.due_at, o.lease_until
     FROM queues AS k, json_each((SELECT json_group_array(seq) FROM (
@@ -178,9 +162,13 @@ WITH RECURSIVE {queues}, looked AS MATERIALIZED (
         SELECT * FROM (SELECT s.seq FROM inbox_stored AS s
          WHERE s.consumer = k.name AND ?1 = 'leased' AND s.state = 'leased' AND s.ordering_key IS NULL ORDER BY s.lease_until, s.seq LIMIT 10000)
         UNION ALL
-        SELECT * FROM (SELECT s.seq FROM inbox_stored AS s WHERE s.consumer = k.name AND {1})
-    ))) AS found CROSS JOIN inbox_stored AS o ON o.seq = found.value
-    WHERE (?2 = '' OR k.name IN (?2, ?2 || ?9)) AND (?9 <> '' OR NOT ({is_retry_queue k.name}))
+        SELECT * FROM (SELECT s.seq FROM inbox_stored AS s WHERE s.consumer = k.name AND {keyed_page} LIMIT iif({has inbox_stored_keyed}, ?8, 0))
+        UNION ALL
+        SELECT * FROM (SELECT s.seq FROM inbox_stored AS s
+         WHERE s.consumer = k.name AND s.state IN ('accepted', 'leased') AND s.ordering_key IS NOT NULL
+         ORDER BY s.ordering_key, s.seq LIMIT iif({has inbox_stored_keyed}, 0, 10000))
+    ))) AS found CROSS JOIN inbox_stored AS o
+    WHERE {seq o} = found.value AND (?2 = '' OR k.name IN (?2, ?2 || ?9)) AND (?9 <> '' OR NOT ({is_retry_queue k.name}))
       AND o.state = ?1 AND (o.state = 'leased' OR (o.due_at > CAST(unixepoch('subsec') * 1000000 AS INTEGER)) = ?5)
       AND (o.due_at, o.seq) > (?6, ?7)
     ORDER BY o.due_at, o.seq LIMIT ?8
@@ -194,7 +182,12 @@ FROM looked AS o
 WHERE (?3 = '' OR o.topic = ?3) AND (?4 = '' OR instr(o.last_error, ?4) > 0)
 UNION ALL
 SELECT * FROM (SELECT seq, '', '', '', '', 0, '', due_at, NULL FROM looked ORDER BY due_at, seq LIMIT 1 OFFSET ?8 - 1)
-ORDER BY at, seq
+ORDER BY at, seq;
+
+-- The rows s after the cursor that have an ordering key, in the order of inbox_open and outbox_open.
+-- part: keyed_page
+s.state = ?1 AND {has_key s} AND s.due_at >= iif(?5 AND ?1 <> 'leased', max(?6, {now} + 1), ?6) AND (+s.due_at, s.seq) > (?6, ?7)
+           AND s.due_at <= iif(?5 OR ?1 = 'leased', x'ff', {now}) ORDER BY s.due_at, s.seq
 
 -- Lists the failure records of messages that are not processed, latest failure first.
 --
@@ -208,13 +201,13 @@ ORDER BY at, seq
 -- The unary plus leaves the index only one upper bound; see finished_before.
 -- name: inbox_failed
 WITH looked AS MATERIALIZED (
-    SELECT consumer, topic, message_id, attempts, last_error, last_failed_at FROM inbox_failures
+    SELECT consumer, topic, message_id, attempts, last_error, last_failed_at FROM inbox_failures {sorted}
     WHERE last_failed_at <= min(?5, {now} - ?4)
       AND (+last_failed_at, consumer, message_id) < (?5, ?6, ?7)
     ORDER BY last_failed_at DESC, consumer DESC, message_id DESC LIMIT ?8
 )
 SELECT coalesce(o.seq, 0), f.consumer AS consumer, f.topic, f.message_id AS message_id, 'failing', f.attempts, f.last_error, f.last_failed_at AS at, o.due_at
-FROM looked AS f LEFT JOIN inbox_stored AS o ON o.seq = (
+FROM looked AS f LEFT JOIN inbox_stored AS o ON {seq o} = (
     SELECT s.seq FROM inbox_stored AS s
     WHERE s.consumer IN (f.consumer, {retry_queue f.consumer}) AND s.message_id = f.message_id AND s.state = 'accepted' ORDER BY s.consumer LIMIT 1)
 WHERE (?1 = '' OR f.consumer = ?1) AND (?2 = '' OR f.topic = ?2) AND (?3 = '' OR instr(f.last_error, ?3) > 0)
@@ -229,7 +222,7 @@ ORDER BY at DESC, consumer DESC, message_id DESC;
 -- Arguments: ?1 consumer or '', ?2 to ?4 cursor (time, consumer and message ID), ?5 scan limit.
 -- name: inbox_handled
 WITH looked AS MATERIALIZED (
-    SELECT consumer, message_id, recorded_at FROM inbox_messages
+    SELECT consumer, message_id, recorded_at FROM inbox_messages {sorted}
     WHERE state = 'p' AND recorded_at > CAST(unixepoch('subsec') * 1000000 AS INTEGER) - 86400000000 AND recorded_at <= ?2
       AND (recorded_at, consumer, message_id) < (?2, ?3, ?4)
     ORDER BY recorded_at DESC, consumer DESC, message_id DESC LIMIT ?5
@@ -269,12 +262,6 @@ SELECT * FROM (SELECT seq, '', '', '', '', 0, '', finished_at, NULL FROM looked 
 ORDER BY at DESC, seq DESC;
 
 -- name: outbox_open
-{outbox_open s.state IN ('pending', 'leased') AND s.ordering_key IS NOT NULL ORDER BY s.ordering_key, s.seq LIMIT 10000};
-
--- name: outbox_open_indexed
-{outbox_open {keyed_page}};
-
--- part: outbox_open
 WITH looked AS MATERIALIZED (
     SELECT * FROM (
         SELECT * FROM (SELECT seq, topic, message_id, state, rejections, last_error, due_at, lease_until FROM outbox_messages
@@ -283,10 +270,14 @@ WITH looked AS MATERIALIZED (
            AND due_at <= CASE WHEN ?5 THEN 9223372036854775807 ELSE CAST(unixepoch('subsec') * 1000000 AS INTEGER) END
          ORDER BY due_at, seq LIMIT ?8)
         UNION ALL
-        SELECT * FROM (SELECT seq, topic, message_id, state, rejections, last_error, due_at, lease_until FROM outbox_messages
-         WHERE ?1 = 'leased' AND state = 'leased' AND ordering_key IS NULL ORDER BY lease_until, seq LIMIT 10000)
+        SELECT * FROM (SELECT seq, topic, message_id, state, rejections, last_error, due_at, lease_until FROM outbox_messages AS s
+         WHERE {by_index s} AND ?1 = 'leased' AND state = 'leased' AND ordering_key IS NULL ORDER BY lease_until, seq LIMIT 10000)
         UNION ALL
-        SELECT * FROM (SELECT seq, topic, message_id, state, rejections, last_error, due_at, lease_until FROM outbox_messages AS s WHERE {1})
+        SELECT * FROM (SELECT seq, topic, message_id, state, rejections, last_error, due_at, lease_until FROM outbox_messages AS s
+         WHERE {keyed_page} LIMIT iif({has outbox_messages_keyed}, ?8, 0))
+        UNION ALL
+        SELECT * FROM (SELECT seq, topic, message_id, state, rejections, last_error, due_at, lease_until FROM outbox_messages
+         WHERE state IN ('pending', 'leased') AND ordering_key IS NOT NULL ORDER BY ordering_key, seq LIMIT iif({has outbox_messages_keyed}, 0, 10000))
     ) AS o
     WHERE o.state = ?1 AND (o.state = 'leased' OR (o.due_at > CAST(unixepoch('subsec') * 1000000 AS INTEGER)) = ?5)
       AND (o.due_at, o.seq) > (?6, ?7)
@@ -297,7 +288,7 @@ FROM looked AS o
 WHERE ?2 = '' AND (?3 = '' OR o.topic = ?3) AND (?4 = '' OR instr(o.last_error, ?4) > 0)
 UNION ALL
 SELECT * FROM (SELECT seq, '', '', '', '', 0, '', due_at, NULL FROM looked ORDER BY due_at, seq LIMIT 1 OFFSET ?8 - 1)
-ORDER BY at, seq
+ORDER BY at, seq;
 
 -- name: outbox_row
 SELECT o.seq, '', o.topic, o.message_id, o.state, o.rejections, coalesce(o.last_error, ''),
@@ -335,11 +326,11 @@ o.topic, o.message_id, {payload_size}, {preview_fits},
 -- ?4 whether to return the metadata, which must then be within the size limit too.
 -- name: inbox_previews
 SELECT o.seq, o.consumer, {preview}
-FROM json_each(?1) AS g CROSS JOIN inbox_stored AS o ON o.seq = g.value;
+FROM json_each(?1) AS g CROSS JOIN inbox_stored AS o WHERE {seq o} = g.value;
 
 -- name: outbox_previews
 SELECT o.seq, '', {preview}
-FROM json_each(?1) AS g CROSS JOIN outbox_messages AS o ON o.seq = g.value;
+FROM json_each(?1) AS g CROSS JOIN outbox_messages AS o WHERE {seq o} = g.value;
 
 -- Returns the first topic of the outbox that does not sort before ?1.
 -- name: outbox_next_topic

@@ -13,16 +13,18 @@ coalesce(m.canceled_at >= o.finished_at, false), m.erased_at IS NOT NULL AND len
 -- ?1 is a JSON array of sequence numbers.
 -- name: inbox_marks
 SELECT m.seq, '', '', {marked}
-FROM json_each(?1) AS g CROSS JOIN inbox_stored_marks AS m ON m.seq = g.value CROSS JOIN inbox_stored AS o ON o.seq = m.seq;
+FROM json_each(?1) AS g CROSS JOIN inbox_stored_marks AS m ON m.seq = g.value CROSS JOIN inbox_stored AS o ON {seq o} = m.seq;
 
 -- name: outbox_marks
 SELECT m.seq, '', '', {marked}
-FROM json_each(?1) AS g CROSS JOIN outbox_messages_marks AS m ON m.seq = g.value CROSS JOIN outbox_messages AS o ON o.seq = m.seq;
+FROM json_each(?1) AS g CROSS JOIN outbox_messages_marks AS m ON m.seq = g.value CROSS JOIN outbox_messages AS o ON {seq o} = m.seq;
 
 -- Looks up rows of inbox_messages. ?1 is a JSON array of objects with the fields consumer and id.
 -- The stored message can be in the consumer's main queue or in its retry queue.
 -- name: handled_marks
 SELECT 0, g.consumer, g.id, {marked}
 FROM (SELECT value ->> 'consumer' AS consumer, value ->> 'id' AS id FROM json_each(?1)) AS g
-CROSS JOIN inbox_stored AS o ON o.consumer IN (g.consumer, {retry_queue g.consumer}) AND o.message_id = g.id
+CROSS JOIN inbox_stored AS o ON {seq o} IN (
+    (SELECT s.seq FROM inbox_stored AS s WHERE s.consumer = g.consumer AND s.message_id = g.id),
+    (SELECT s.seq FROM inbox_stored AS s WHERE s.consumer = {retry_queue g.consumer} AND s.message_id = g.id))
 CROSS JOIN inbox_stored_marks AS m ON m.seq = o.seq;

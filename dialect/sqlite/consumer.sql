@@ -35,9 +35,9 @@ FROM (SELECT message_id, state, recorded_at FROM inbox_messages WHERE consumer =
 --   ?6  idempotency key or NULL
 -- name: find_former
 SELECT 1 FROM (
-    SELECT state, recorded_at FROM inbox_messages WHERE consumer = ?3 AND message_id = ?4
+    SELECT state, recorded_at FROM inbox_messages WHERE consumer = ?3 AND {selective message_id = ?4}
     UNION ALL
-    SELECT state, recorded_at FROM inbox_messages WHERE consumer = ?3 AND tenant_id = ?5 AND idempotency_key = ?6
+    SELECT state, recorded_at FROM inbox_messages WHERE consumer = ?3 AND tenant_id = ?5 AND {selective idempotency_key = ?6}
 ) AS m
 WHERE m.state IN ('p', 'a')
   AND m.recorded_at < (SELECT n.recorded_at FROM inbox_messages AS n WHERE n.consumer = ?1 AND n.message_id = ?2)

@@ -56,13 +56,20 @@ DELETE FROM inbox_failures WHERE consumer = ?1 AND message_id = ?2;
 --   ?3  substring of the last error, or '' for any
 --   ?4  minimum time since the last failure, in microseconds
 --   ?5  maximum number of rows to return
+--
+-- The records of a consumer with fewer than 1,000 are read by primary key, and others in time order.
 -- name: failures
-SELECT f.consumer, f.message_id, f.topic, f.attempts, f.last_error, f.first_failed_at, f.last_failed_at
-FROM inbox_failures AS f
-WHERE (?1 = '' OR f.consumer = ?1) AND (?2 = '' OR f.topic = ?2) AND (?3 = '' OR instr(f.last_error, ?3) > 0)
-  AND f.last_failed_at <= CAST(unixepoch('subsec') * 1000000 AS INTEGER) - ?4
+WITH few AS MATERIALIZED (SELECT rowid AS place, * FROM inbox_failures WHERE ?1 <> '' AND {selective consumer = ?1} LIMIT 1000)
+SELECT consumer, message_id, topic, attempts, last_error, first_failed_at, last_failed_at FROM (
+    SELECT * FROM few AS f WHERE (SELECT count(*) FROM few) < 1000 AND {failing}
+    UNION ALL
+    SELECT * FROM (SELECT f.rowid, f.* FROM inbox_failures AS f {sorted} WHERE {failing}
+                   ORDER BY f.last_failed_at DESC, f.attempts DESC LIMIT iif(?1 = '' OR (SELECT count(*) FROM few) = 1000, ?5, 0)))
+ORDER BY last_failed_at DESC, attempts DESC, place DESC LIMIT ?5;
+
+-- part: failing
+(?1 = '' OR +f.consumer = ?1) AND (?2 = '' OR f.topic = ?2) AND (?3 = '' OR instr(f.last_error, ?3) > 0) AND f.last_failed_at <= {now} - ?4
   AND NOT EXISTS (SELECT 1 FROM inbox_messages AS m WHERE m.consumer = f.consumer AND m.message_id = f.message_id AND m.state = 'p')
-ORDER BY f.last_failed_at DESC, f.attempts DESC LIMIT ?5;
 
 -- Deletes the dead copies of messages whose inbox rows were just purged. These messages were
 -- processed after they had failed. Without the inbox row, a dead copy would be listed as dead
@@ -71,9 +78,10 @@ ORDER BY f.last_failed_at DESC, f.attempts DESC LIMIT ?5;
 --
 -- Arguments: ?1 JSON array of {consumer, id}.
 -- name: purge_rest
-DELETE FROM inbox_stored
-WHERE (state = 'dead' OR finished_at = 0)
-  AND (consumer, message_id) IN (SELECT g.value ->> 'consumer', g.value ->> 'id' FROM json_each(?1) AS g);
+DELETE FROM inbox_stored AS o
+WHERE {seq o} IN (SELECT (SELECT s.seq FROM inbox_stored AS s WHERE s.consumer = g.value ->> 'consumer' AND s.message_id = g.value ->> 'id')
+                  FROM json_each(?1) AS g)
+  AND (state = 'dead' OR finished_at = 0);
 
 -- Deletes the failure records of messages whose inbox rows were just purged. It is separate from
 -- purge_rest because a SQLite statement writes only one table.
@@ -81,7 +89,8 @@ WHERE (state = 'dead' OR finished_at = 0)
 -- Arguments: ?1 JSON array of {consumer, id}.
 -- name: purge_rest_failures
 DELETE FROM inbox_failures
-WHERE (consumer, message_id) IN (SELECT g.value ->> 'consumer', g.value ->> 'id' FROM json_each(?1) AS g);
+WHERE rowid IN (SELECT (SELECT f.rowid FROM inbox_failures AS f WHERE f.consumer = g.value ->> 'consumer' AND f.message_id = g.value ->> 'id')
+                FROM json_each(?1) AS g);
 
 -- Deletes failure records whose last failure is older than the retention, oldest first.
 --
@@ -159,11 +168,11 @@ WHERE o.state IN ('processed', 'dead') AND (?1 = '' OR o.consumer = ?1) AND {dea
 -- name: list_dead_indexed
 WITH RECURSIVE {queues}, page(seq) AS MATERIALIZED (
     SELECT p.value FROM queues AS q CROSS JOIN json_each((SELECT json_group_array(seq) FROM (
-        SELECT o.seq FROM inbox_stored AS o WHERE o.consumer = q.name AND {failed o} AND {dead_page}))) AS p
+        SELECT o.seq FROM inbox_stored AS o WHERE {selective o.consumer = q.name} AND {failed o} AND {dead_page}))) AS p
     WHERE ?1 IN ('', q.name) ORDER BY 1 LIMIT ?6
 )
 SELECT {dead_columns}
-FROM page CROSS JOIN inbox_stored AS o USING (seq) ORDER BY o.seq;
+FROM page CROSS JOIN inbox_stored AS o WHERE {seq o} = page.seq ORDER BY o.seq;
 
 -- part: dead_columns
 o.seq, o.consumer, o.topic, o.message_id, o.tenant_id, o.idempotency_key, o.ordering_key,
@@ -185,8 +194,8 @@ ORDER BY o.seq LIMIT ?6
 -- name: replay_ledger
 INSERT INTO inbox_messages (state, consumer, message_id, tenant_id, idempotency_key)
 SELECT 'a', o.consumer, o.message_id, o.tenant_id, o.idempotency_key FROM inbox_stored AS o
-WHERE ?2 IS NOT NULL AND o.seq IN (SELECT value FROM json_each(?1)) AND o.state = 'dead'
-ORDER BY o.consumer, o.message_id
+WHERE {listed ?1} AND ?2 IS NOT NULL AND o.state = 'dead'
+ORDER BY +o.consumer, +o.message_id
 ON CONFLICT DO NOTHING;
 
 -- Deletes the failure records of dead messages that are being replayed, so that they start with a
@@ -196,10 +205,10 @@ ON CONFLICT DO NOTHING;
 -- Arguments: ?1 JSON array of sequence numbers.
 -- name: replay_failures
 DELETE FROM inbox_failures
-WHERE (consumer, message_id) IN (
-    SELECT o.consumer, o.message_id FROM inbox_stored AS o
-    JOIN inbox_messages AS m ON m.consumer = o.consumer AND m.message_id = o.message_id AND m.state = 'a'
-    WHERE o.seq IN (SELECT value FROM json_each(?1)) AND o.state = 'dead');
+WHERE rowid IN (
+    SELECT (SELECT f.rowid FROM inbox_failures AS f WHERE f.consumer = o.consumer AND f.message_id = o.message_id) FROM inbox_stored AS o
+    CROSS JOIN inbox_messages AS m ON m.consumer = o.consumer AND {selective m.message_id = o.message_id} AND m.state = 'a'
+    WHERE {listed ?1} AND o.state = 'dead');
 
 -- Makes dead messages pending again and returns the consumer of each. It runs after replay_ledger,
 -- which inserts an inbox row in state 'a' (accepted) for each message that is not a duplicate. A
@@ -214,13 +223,13 @@ SET seq = d.number, state = 'accepted', due_at = CAST(unixepoch('subsec') * 1000
     finished_at = NULL
 FROM (SELECT s.seq AS old, (SELECT max(seq) FROM inbox_stored) + row_number() OVER (ORDER BY s.seq) AS number
       FROM inbox_stored AS s
-      JOIN inbox_messages AS m ON m.consumer = s.consumer AND m.message_id = s.message_id AND m.state = 'a'
-      WHERE s.seq IN (SELECT value FROM json_each(?1)) AND s.state = 'dead') AS d
-WHERE o.seq = d.old
+      CROSS JOIN inbox_messages AS m ON m.consumer = s.consumer AND {selective m.message_id = s.message_id} AND m.state = 'a'
+      WHERE {seq s} IN (SELECT value FROM json_each(?1)) AND s.state = 'dead') AS d
+WHERE {seq o} = d.old
 RETURNING consumer;
 
 -- Deletes dead messages and returns the consumer of each.
 --
 -- Arguments: ?1 JSON array of sequence numbers.
 -- name: discard_dead
-DELETE FROM inbox_stored WHERE seq IN (SELECT value FROM json_each(?1)) AND state = 'dead' RETURNING consumer;
+DELETE FROM inbox_stored AS o WHERE {listed ?1} AND state = 'dead' RETURNING consumer;

@@ -20,7 +20,7 @@
 -- name: dead_errors
 WITH looked AS MATERIALIZED (
     SELECT seq, consumer, topic, message_id, last_error, finished_at FROM inbox_stored
-    WHERE state = 'dead' AND state IN ('processed', 'dead') AND finished_at <= CAST(unixepoch('subsec') * 1000000 AS INTEGER) - ?4
+    WHERE {selective state = 'dead'} AND state IN ('processed', 'dead') AND finished_at <= CAST(unixepoch('subsec') * 1000000 AS INTEGER) - ?4
     ORDER BY finished_at DESC, seq DESC LIMIT ?5
 )
 SELECT o.seq, o.consumer, o.topic, o.message_id, o.last_error, o.finished_at, o.finished_at AS at
@@ -76,8 +76,8 @@ WITH dead AS MATERIALIZED (
     SELECT seq, topic, message_id, last_error, true AS dead, finished_at AS since FROM outbox_messages
     WHERE state = 'dead' AND state IN ('forwarded', 'dead') ORDER BY finished_at DESC, seq DESC LIMIT ?4
 ), free AS MATERIALIZED (
-    SELECT seq, topic, message_id, CASE WHEN rejections > 0 THEN last_error END AS last_error, false AS dead, due_at AS since FROM outbox_messages
-    WHERE state = 'pending' AND ordering_key IS NULL ORDER BY due_at, seq LIMIT ?4
+    SELECT seq, topic, message_id, CASE WHEN rejections > 0 THEN last_error END AS last_error, false AS dead, due_at AS since FROM outbox_messages AS o
+    WHERE {by_index o} AND state = 'pending' AND ordering_key IS NULL ORDER BY due_at, seq LIMIT ?4
 ), keyed AS MATERIALIZED (
     SELECT seq, topic, message_id, CASE WHEN rejections > 0 THEN last_error END AS last_error, false AS dead, due_at AS since FROM outbox_messages
     WHERE state IN ('pending', 'leased') AND ordering_key IS NOT NULL ORDER BY ordering_key, seq LIMIT ?4
@@ -97,4 +97,4 @@ ORDER BY at DESC, 1;
 --
 -- Arguments: ?1 consumer, ?2 start of the pause, in microseconds since the Unix epoch.
 -- name: extend_grace
-UPDATE inbox_failures SET first_failed_at = min({now}, first_failed_at + {now} - ?2) WHERE consumer = ?1;
+UPDATE inbox_failures SET first_failed_at = min({now}, first_failed_at + {now} - ?2) WHERE {selective consumer = ?1};

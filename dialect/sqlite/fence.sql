@@ -14,8 +14,7 @@
 UPDATE inbox_stored AS o
 SET state = 'processed', finished_at = CAST(unixepoch('subsec') * 1000000 AS INTEGER),
     receipt = NULL, lease_owner = NULL, lease_until = NULL
-FROM json_each(?1) AS g
-WHERE o.seq = g.value ->> 'seq' AND o.receipt = g.value ->> 'receipt' AND o.state = 'leased'
+{from_leases}
 RETURNING seq;
 
 -- Marks rows of inbox_messages as processed, and returns their message IDs. It runs with the same
@@ -26,8 +25,9 @@ RETURNING seq;
 -- name: fence_ledger
 UPDATE inbox_messages AS m
 SET state = 'p', recorded_at = CAST(unixepoch('subsec') * 1000000 AS INTEGER)
-FROM json_each(?1) AS g JOIN inbox_stored AS o ON o.seq = g.value ->> 'seq'
-WHERE o.state = 'processed' AND m.consumer = o.consumer AND m.message_id = o.message_id AND m.state = 'a'
+FROM (SELECT o.consumer, o.message_id FROM {elements ?1} AS g CROSS JOIN inbox_stored AS o
+      WHERE {seq o} = g.value ->> 'seq' AND o.state = 'processed' LIMIT -1) AS o
+WHERE m.consumer = o.consumer AND {selective m.message_id = o.message_id} AND m.state = 'a'
 RETURNING message_id;
 
 -- Marks an accepted message as dead and returns its sequence number. It returns no row if the lease

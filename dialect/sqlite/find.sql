@@ -29,17 +29,17 @@ WITH RECURSIVE taking(consumer) AS (
 SELECT 'taken', m.consumer, m.state, 0, '', m.tenant_id, coalesce(m.idempotency_key, ''), 0, '',
        m.recorded_at, NULL, m.lease_until,
        CAST(unixepoch('subsec') * 1000000 AS INTEGER)
-FROM taking AS k CROSS JOIN inbox_messages AS m ON m.consumer = k.consumer AND m.message_id = ?1
+FROM taking AS k CROSS JOIN inbox_messages AS m ON m.consumer = k.consumer AND {selective m.message_id = ?1}
 UNION ALL
 SELECT 'stored', o.consumer, o.state, o.seq, o.topic, o.tenant_id, coalesce(o.idempotency_key, ''), o.rejections, coalesce(o.last_error, ''),
        o.due_at,
        o.finished_at, o.lease_until,
        CAST(unixepoch('subsec') * 1000000 AS INTEGER)
-FROM storing AS k CROSS JOIN inbox_stored AS o ON o.consumer = k.consumer AND o.message_id = ?1
+FROM storing AS k CROSS JOIN inbox_stored AS o ON o.consumer = k.consumer AND {selective o.message_id = ?1}
 UNION ALL
 SELECT 'failed', f.consumer, '', 0, f.topic, '', '', f.attempts, f.last_error,
        f.last_failed_at, NULL, NULL, CAST(unixepoch('subsec') * 1000000 AS INTEGER)
-FROM failing AS k CROSS JOIN inbox_failures AS f ON f.consumer = k.consumer AND f.message_id = ?1
+FROM failing AS k CROSS JOIN inbox_failures AS f ON f.consumer = k.consumer AND {selective f.message_id = ?1}
 ORDER BY 2, 4;
 
 -- Returns the consumer and message ID of each inbox row that has the given tenant and idempotency
@@ -53,7 +53,7 @@ WITH RECURSIVE taking(consumer) AS (
     SELECT (SELECT min(m.consumer) FROM inbox_messages AS m WHERE m.consumer > k.consumer) FROM taking AS k WHERE k.consumer IS NOT NULL
 )
 SELECT m.consumer, m.message_id
-FROM taking AS k CROSS JOIN inbox_messages AS m ON m.consumer = k.consumer AND m.tenant_id = ?1 AND m.idempotency_key = ?2
+FROM taking AS k CROSS JOIN inbox_messages AS m ON m.consumer = k.consumer AND m.tenant_id = ?1 AND {selective m.idempotency_key = ?2}
 ORDER BY 1;
 
 -- Finds messages with the given tenant and idempotency key that are dead or in a retry queue.
@@ -76,7 +76,7 @@ WITH RECURSIVE storing(consumer) AS (
     SELECT seq, consumer, message_id, tenant_id, idempotency_key FROM inbox_stored WHERE state = 'dead' AND state IN ('processed', 'dead') ORDER BY finished_at DESC, seq DESC LIMIT ?3
 ), waiting AS MATERIALIZED (
     SELECT o.seq, o.consumer, o.message_id, o.tenant_id, o.idempotency_key
-    FROM storing AS k CROSS JOIN inbox_stored AS o ON o.consumer = k.consumer AND o.state IN ('accepted', 'leased')
+    FROM storing AS k CROSS JOIN inbox_stored AS o ON {selective o.consumer = k.consumer} AND o.state IN ('accepted', 'leased')
     WHERE substr(k.consumer, -length(?4)) = ?4 LIMIT ?3
 )
 SELECT consumer, message_id FROM (SELECT * FROM dead UNION ALL SELECT * FROM waiting) AS o
@@ -85,7 +85,7 @@ ORDER BY seq LIMIT 100;
 
 -- name: find_former_holder_indexed
 SELECT o.consumer, o.message_id FROM inbox_stored AS o
-WHERE {failed o} AND {other_id o} IN (0, 1) AND o.idempotency_key = ?2 AND o.tenant_id = ?1 AND ?3 > 0
+WHERE {by_index o} AND {failed o} AND {other_id o} IN (0, 1) AND o.idempotency_key = ?2 AND o.tenant_id = ?1 AND ?3 > 0
   AND (o.state = 'dead' OR substr(o.consumer, -length(?4)) = ?4)
 ORDER BY +o.seq LIMIT 100;
 
@@ -105,7 +105,7 @@ SELECT o.topic, o.message_id, o.state, o.seq, o.tenant_id, coalesce(o.idempotenc
        o.due_at,
        o.finished_at, o.lease_until,
        CAST(unixepoch('subsec') * 1000000 AS INTEGER)
-FROM sending AS k CROSS JOIN outbox_messages AS o ON o.topic = k.topic AND o.message_id = ?1
+FROM sending AS k CROSS JOIN outbox_messages AS o ON o.topic = k.topic AND {selective o.message_id = ?1}
 ORDER BY 1, 4;
 
 -- Returns the outbox row that has the given idempotency key, with the same columns as find_staged.

@@ -5,6 +5,6 @@
 --
 -- Arguments: ?1 JSON array of sequence numbers.
 -- name: hasten
-UPDATE outbox_messages SET due_at = CAST(unixepoch('subsec') * 1000000 AS INTEGER)
-WHERE seq IN (SELECT value FROM json_each(?1)) AND state = 'pending' AND due_at > CAST(unixepoch('subsec') * 1000000 AS INTEGER)
+UPDATE outbox_messages AS o SET due_at = CAST(unixepoch('subsec') * 1000000 AS INTEGER)
+WHERE {listed ?1} AND state = 'pending' AND due_at > CAST(unixepoch('subsec') * 1000000 AS INTEGER)
 RETURNING seq;

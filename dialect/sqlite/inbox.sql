@@ -103,8 +103,8 @@ RETURNING consumer, message_id;
 --   ?2  retention in microseconds
 --   ?3  maximum number of rows to delete
 -- name: purge_stored
-DELETE FROM inbox_stored
-WHERE seq IN (
+DELETE FROM inbox_stored AS o
+WHERE {seq o} IN (
     SELECT seq FROM inbox_stored
     WHERE state = ?1 AND state IN ('processed', 'dead') AND finished_at < CAST(unixepoch('subsec') * 1000000 AS INTEGER) - ?2
     ORDER BY finished_at

@@ -12,8 +12,8 @@
 SELECT o.seq, CASE WHEN k.canceled_at >= o.finished_at THEN k.canceled_at END,
        CASE WHEN k.erased_at IS NOT NULL AND length(o.payload) = 0 AND o.metadata = '{}'
                  AND coalesce(o.ordering_key, o.content_type, o.source) IS NULL THEN 1 ELSE 0 END
-FROM inbox_stored_marks AS k CROSS JOIN inbox_stored AS o ON o.seq = k.seq
-WHERE k.seq IN (SELECT value FROM json_each(?1));
+FROM inbox_stored AS o CROSS JOIN inbox_stored_marks AS k ON k.seq = o.seq
+WHERE {listed ?1};
 
 -- Locks a row and returns its metadata. It returns no row if the state has changed.
 --
@@ -78,13 +78,13 @@ ORDER BY o.finished_at LIMIT ?2;
 --
 -- Arguments: ?1 JSON array of sequence numbers.
 -- name: strip
-UPDATE inbox_stored
+UPDATE inbox_stored AS o
 SET payload = x'', metadata = '{}', content_type = NULL, source = NULL, ordering_key = NULL, last_error = NULL, finished_at = 0
-WHERE seq IN (SELECT value FROM json_each(?1));
+WHERE {listed ?1};
 
 -- Arguments: ?1 JSON array of sequence numbers.
 -- name: delete_expired
-DELETE FROM inbox_stored WHERE seq IN (SELECT value FROM json_each(?1));
+DELETE FROM inbox_stored AS o WHERE {listed ?1};
 
 -- Returns one page of marks: the sequence number, and whether the marked row is gone, or is stripped
 -- and has no inbox row.
@@ -97,7 +97,7 @@ FROM inbox_stored_marks AS k WHERE k.seq > ?1 ORDER BY k.seq LIMIT ?2;
 -- Deletes stripped rows whose inbox row no longer exists. It runs before purge, with its argument.
 -- name: purge_stripped
 DELETE FROM inbox_stored AS o
-WHERE o.seq IN (SELECT value FROM json_each(?1)) AND o.state = 'processed' AND o.finished_at = 0 AND {inbox_rows} = 0;
+WHERE {listed ?1} AND o.state = 'processed' AND o.finished_at = 0 AND {inbox_rows} = 0;
 
 -- Deletes marks whose row no longer exists.
 --

@@ -11,7 +11,7 @@ SELECT o.seq, o.consumer, o.message_id,
        CASE WHEN coalesce(nullif(o.tenant_id, ''), (
            SELECT m.tenant_id FROM inbox_messages AS m
            WHERE m.consumer = substr({owner o.consumer}, 1, instr(o.consumer || ' (as it was ', ' (as it was ') - 1) AND m.message_id = o.message_id)) = ?1 THEN 1 ELSE 0 END
-FROM inbox_stored AS o WHERE o.seq > ?2 ORDER BY o.seq LIMIT ?3;
+FROM inbox_stored AS o WHERE {seq o} > ?2 ORDER BY o.seq LIMIT ?3;
 
 -- Further arguments: ?2 consumer and ?3 message ID after which the page starts, ?4 page size.
 -- name: scan_failures
@@ -47,11 +47,11 @@ GROUP BY a.name, a.tenant_id;
 -- Arguments: ?1 consumer, ?2 message ID, ?3 tenant, or '' for any.
 -- name: delete_attempts
 DELETE FROM inbox_schema_attempts
-WHERE box = 'inbox' AND name = ?1 AND message_id = ?2 AND (length(?3) = 0 OR tenant_id IN ('', ?3));
+WHERE box = 'inbox' AND name = ?1 AND {selective message_id = ?2} AND (length(?3) = 0 OR tenant_id IN ('', ?3));
 
 -- Like delete_attempts, but deletes only the attempts whose tenant is exactly ?3.
 -- name: delete_tenant_attempts
-DELETE FROM inbox_schema_attempts WHERE box = 'inbox' AND name = ?1 AND message_id = ?2 AND tenant_id = ?3;
+DELETE FROM inbox_schema_attempts WHERE box = 'inbox' AND name = ?1 AND {selective message_id = ?2} AND tenant_id = ?3;
 
 -- Removes the data of a locked, processed row.
 --

@@ -17,9 +17,12 @@
 -- name: lease_left
 SELECT coalesce(max(i.lease_until - CAST(unixepoch('subsec') * 1000000 AS INTEGER)), 0)
 FROM inbox_messages AS i
-WHERE ?1 IS NOT NULL AND i.state = 'l'
-  AND i.rowid IN (SELECT rowid FROM inbox_messages WHERE consumer = ?2 AND message_id = ?3
-                  UNION ALL SELECT rowid FROM inbox_messages WHERE consumer = ?2 AND tenant_id = ?4 AND idempotency_key = ?5);
+WHERE ?1 IS NOT NULL AND i.state = 'l' AND {same_message};
+
+-- Selects the inbox rows of the consumer ?2 that have the message ID ?3, or the tenant ?4 and the key ?5.
+-- part: same_message
+{selective consumer = ?2}
+  AND message_id IN (?3, (SELECT k.message_id FROM inbox_messages AS k WHERE k.consumer = ?2 AND k.tenant_id = ?4 AND k.idempotency_key = ?5))
 
 -- Deletes inbox rows whose lease has expired and that have the given message ID or idempotency key,
 -- so that the message can be handled again. Returns the constant row (1, 0, '') for each deleted
@@ -38,8 +41,7 @@ WHERE ?1 IS NOT NULL AND i.state = 'l'
 -- name: expire
 DELETE FROM inbox_messages
 WHERE ?1 IS NOT NULL AND state = 'l' AND lease_until < CAST(unixepoch('subsec') * 1000000 AS INTEGER)
-  AND rowid IN (SELECT rowid FROM inbox_messages WHERE consumer = ?2 AND message_id = ?3
-                UNION ALL SELECT rowid FROM inbox_messages WHERE consumer = ?2 AND tenant_id = ?4 AND idempotency_key = ?5)
+  AND {same_message}
 RETURNING 1, 0, '';
 
 -- Puts a lease on the inbox row that the begin statement has inserted in this transaction.

@@ -85,7 +85,7 @@ SELECT count(*) FROM (
 -- It examines only rows that have failed. Those that were replayed since then are not counted.
 -- name: count_retrying_indexed
 SELECT count(*) FROM (
-    SELECT o.rejections FROM inbox_stored AS o WHERE o.consumer = ?1 AND o.state = 'accepted' AND {failed o} LIMIT 2 * ?2
+    SELECT o.rejections FROM inbox_stored AS o WHERE {selective o.consumer = ?1} AND o.state = 'accepted' AND {failed o} LIMIT 2 * ?2
 ) WHERE rejections > 0;
 
 -- Counts, by topic, the messages that a consumer received from a broker and stored after they
@@ -99,12 +99,12 @@ SELECT count(*) FROM (
 {by_topic +o.consumer = ?1 AND o.state IN ('processed', 'dead')};
 
 -- name: count_by_topic_indexed
-{by_topic o.consumer = ?1 AND {failed o}};
+{by_topic {selective o.consumer = ?1} AND {failed o}};
 
 -- The body of count_by_topic. {1} selects the consumer's rows, and decides which index finds the dead ones.
 -- part: by_topic
 SELECT topic, count(*) - sum(dead), sum(dead) FROM (
-    SELECT * FROM (SELECT o.topic, 0 AS dead FROM inbox_stored AS o WHERE o.consumer = {retry_queue ?1} AND NOT {any_topic o} LIMIT ?2)
+    SELECT * FROM (SELECT o.topic, 0 AS dead FROM inbox_stored AS o WHERE {selective o.consumer = {retry_queue ?1}} AND NOT {any_topic o} LIMIT ?2)
     UNION ALL
     SELECT * FROM (SELECT o.topic, 1 FROM inbox_stored AS o
                    WHERE {1} AND o.state = 'dead' AND o.topic <> '' AND {from_broker o}
@@ -137,13 +137,13 @@ WHERE o.consumer = ?1 AND o.message_id = ?2 AND (?8 OR o.payload <> ?4) AND NOT 
 --
 -- Arguments: ?1 queue name, ?2 lowest ID, ?3 ID after the range.
 -- name: find_copies
-SELECT message_id, metadata FROM inbox_stored WHERE consumer = ?1 AND message_id >= ?2 AND message_id < ?3;
+SELECT message_id, metadata FROM inbox_stored WHERE {selective consumer = ?1} AND message_id >= ?2 AND message_id < ?3;
 
 -- Returns the queue name, ID and metadata of the dead rows and the rows of retry queues that may
 -- hold a message with another ID.
 -- name: list_copies
 WITH RECURSIVE {queues}
-SELECT consumer, message_id, metadata FROM inbox_stored AS o WHERE state = 'dead' AND state IN ('processed', 'dead') AND {other_id o}
+SELECT consumer, message_id, metadata FROM inbox_stored AS o WHERE {selective state = 'dead'} AND state IN ('processed', 'dead') AND {other_id o}
 UNION ALL
-SELECT consumer, message_id, metadata FROM inbox_stored AS o
-WHERE consumer IN (SELECT name FROM queues WHERE {is_retry_queue name}) AND {other_id o};
+SELECT consumer, message_id, metadata FROM queues AS q CROSS JOIN inbox_stored AS o
+WHERE {is_retry_queue q.name} AND {selective o.consumer = q.name} AND {other_id o};

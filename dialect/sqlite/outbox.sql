@@ -41,7 +41,7 @@ RETURNING json_array(json_array(seq, topic, message_id, due_at)), '';
 SELECT g.value ->> 'n', o.seq, o.topic, o.message_id, o.tenant_id, o.idempotency_key, o.ordering_key,
        o.payload, o.metadata, o.content_type, o.source, o.occurred_at, o.due_at
 FROM json_each(?1) AS g
-JOIN outbox_messages AS o ON o.seq = coalesce(
+CROSS JOIN outbox_messages AS o ON {seq o} = coalesce(
     (SELECT m.seq FROM outbox_messages AS m WHERE m.topic = g.value ->> 'topic' AND m.message_id = g.value ->> 'id'),
     (SELECT m.seq FROM outbox_messages AS m WHERE m.tenant_id = g.value ->> 'tenant' AND m.idempotency_key = g.value ->> 'key'));
 
@@ -74,11 +74,13 @@ JOIN outbox_messages AS o ON o.seq = coalesce(
 --
 -- Other programs may write due_at as text, as SQLite's date functions do. Text sorts after all
 -- numbers, so due_at >= '' detects it. Leasing a row converts its due time to a number.
+--
+-- Without the + after each LIMIT, SQLite would compile the statement again for every execution.
 -- name: claim_bounded
-WITH RECURSIVE {clock}, {scan_all ?6}, {lanes}, {due}, {lease};
+WITH RECURSIVE {scan_all ?6}, {lanes}, {due}, {lease};
 
 -- name: claim_bounded_indexed
-WITH RECURSIVE {clock}, {ranges 'pending'}, ready AS NOT MATERIALIZED (
+WITH RECURSIVE {ranges 'pending'}, ready AS NOT MATERIALIZED (
     SELECT o.ordering_key FROM ranges AS r CROSS JOIN outbox_messages AS o WHERE {has_key o} AND {in_range}
 ), {scan_ready ?6}, {lanes}, {due}, {lease};
 
@@ -93,71 +95,70 @@ WHERE o.state IN ('pending', 'leased') AND o.ordering_key IS NOT NULL AND o.orde
 
 -- The head o of each key in scan, if it can be leased.
 -- part: free_heads
-scan CROSS JOIN outbox_messages AS o ON o.seq = (
+scan CROSS JOIN outbox_messages AS o
+WHERE {seq o} = (
     SELECT h.seq FROM outbox_messages AS h
-    WHERE h.state IN ('pending', 'leased') AND h.ordering_key IS NOT NULL AND h.ordering_key = scan.ordering_key
+    WHERE h.state IN ('pending', 'leased') AND h.ordering_key IS NOT NULL AND {selective h.ordering_key = scan.ordering_key}
     ORDER BY h.seq LIMIT 1)
-CROSS JOIN clock
-WHERE CASE o.state WHEN 'pending' THEN CASE WHEN o.due_at >= '' THEN coalesce(unixepoch(o.due_at, 'subsec') * 1000000, 0) ELSE o.due_at END <= clock.now ELSE o.lease_until < clock.now END
+  AND CASE o.state WHEN 'pending' THEN CASE WHEN o.due_at >= '' THEN coalesce(unixepoch(o.due_at, 'subsec') * 1000000, 0) ELSE o.due_at END <= {now} ELSE o.lease_until < {now} END
 
 -- The lanes of the keys in scan. In the parts lanes, due and lease, {1} is an optional extra condition
 -- on the row o.
 -- part: lanes
 heads(seq, ordering_key) AS MATERIALIZED (
     SELECT o.seq, o.ordering_key FROM {free_heads} AND ?7 > 0 {1}
-    LIMIT ?4
+    LIMIT +?4
 ), lanes(seq, since, free) AS MATERIALIZED (
     SELECT o.seq, max(CASE WHEN o.due_at >= '' THEN coalesce(unixepoch(o.due_at, 'subsec') * 1000000, 0) ELSE o.due_at END) OVER upto,
-           min(CASE o.state WHEN 'pending' THEN CASE WHEN o.due_at >= '' THEN coalesce(unixepoch(o.due_at, 'subsec') * 1000000, 0) ELSE o.due_at END <= clock.now ELSE o.lease_until < clock.now END {1}) OVER upto
-    FROM heads CROSS JOIN outbox_messages AS o ON o.seq IN (
+           min(CASE o.state WHEN 'pending' THEN CASE WHEN o.due_at >= '' THEN coalesce(unixepoch(o.due_at, 'subsec') * 1000000, 0) ELSE o.due_at END <= {now} ELSE o.lease_until < {now} END {1}) OVER upto
+    FROM heads CROSS JOIN outbox_messages AS o ON {seq o} IN (
         SELECT r.seq FROM outbox_messages AS r
-        WHERE r.state IN ('pending', 'leased') AND r.ordering_key IS NOT NULL AND r.ordering_key = heads.ordering_key
-        ORDER BY r.seq LIMIT ?5)
-    CROSS JOIN clock
-    WINDOW upto AS (PARTITION BY o.ordering_key ORDER BY o.seq)
+        WHERE r.state IN ('pending', 'leased') AND r.ordering_key IS NOT NULL AND {selective r.ordering_key = heads.ordering_key}
+        ORDER BY r.seq LIMIT +?5)
+    WINDOW upto AS (PARTITION BY +o.ordering_key ORDER BY +o.seq)
 )
 
 -- part: is_due
-o.due_at <= clock.now AND o.due_at >= CASE WHEN ?8 > -72057594037927936 THEN ?8 ELSE -9e999 END
+o.due_at <= {now} AND o.due_at >= CASE WHEN ?8 > -72057594037927936 THEN ?8 ELSE -9e999 END
 
 -- The oldest due rows without an ordering key.
 -- part: due
 due(seq, since) AS MATERIALIZED (
-    SELECT o.seq, o.due_at FROM clock CROSS JOIN outbox_messages AS o
-    WHERE o.state = 'pending' AND o.ordering_key IS NULL AND {is_due} {1}
-    ORDER BY o.due_at, o.seq LIMIT ?4
+    SELECT o.seq, o.due_at FROM outbox_messages AS o
+    WHERE {by_index o} AND o.state = 'pending' AND o.ordering_key IS NULL AND {is_due} {1}
+    ORDER BY o.due_at, o.seq LIMIT +?4
 )
 
 -- The rest of a claim. It leases rows of lanes and due, and the other rows without an ordering key.
 -- part: lease
 dated(seq, since) AS MATERIALIZED (
-    SELECT o.seq, 0 FROM clock CROSS JOIN outbox_messages AS o
-    WHERE o.state = 'pending' AND o.ordering_key IS NULL AND o.due_at >= ''
-      AND coalesce(unixepoch(o.due_at, 'subsec') * 1000000, 0) <= clock.now {1}
-    LIMIT ?4
+    SELECT o.seq, 0 FROM outbox_messages AS o
+    WHERE {by_index o} AND o.state = 'pending' AND o.ordering_key IS NULL AND o.due_at >= ''
+      AND coalesce(unixepoch(o.due_at, 'subsec') * 1000000, 0) <= {now} {1}
+    LIMIT +?4
 ), expired(seq, since) AS MATERIALIZED (
-    SELECT o.seq, o.due_at FROM clock CROSS JOIN outbox_messages AS o
-    WHERE ?9 AND o.state = 'leased' AND o.ordering_key IS NULL AND o.lease_until < clock.now {1}
-    ORDER BY o.lease_until, o.seq LIMIT ?4
+    SELECT o.seq, o.due_at FROM outbox_messages AS o
+    WHERE {by_index o} AND ?9 AND o.state = 'leased' AND o.ordering_key IS NULL AND o.lease_until < {now} {1}
+    ORDER BY o.lease_until, o.seq LIMIT +?4
 ), oldest(seq, since) AS MATERIALIZED (
     SELECT seq, since FROM (
         SELECT seq, since FROM due
         UNION ALL SELECT seq, since FROM dated
         UNION ALL SELECT seq, since FROM expired
         UNION ALL SELECT seq, since FROM lanes WHERE free
-    ) ORDER BY since, seq LIMIT ?4
+    ) ORDER BY since, seq LIMIT +?4
 ), sized(seq, since, bytes) AS MATERIALIZED (
     SELECT o.seq, oldest.since, length(o.payload) + length(CAST(o.metadata AS BLOB))
-    FROM oldest CROSS JOIN outbox_messages AS o ON o.seq = oldest.seq
+    FROM oldest CROSS JOIN outbox_messages AS o ON {seq o} = oldest.seq
 ), picked(seq) AS MATERIALIZED (
     SELECT seq FROM (SELECT seq, sum(bytes) OVER (ORDER BY since, seq ROWS UNBOUNDED PRECEDING) - bytes AS bytes_before FROM sized)
     WHERE bytes_before < ?10
 )
-UPDATE outbox_messages
+UPDATE outbox_messages AS o
 SET state = 'leased', attempt = attempt + 1, lease_owner = ?1, receipt = ?2,
     lease_until = CAST(unixepoch('subsec') * 1000000 AS INTEGER) + ?3,
     due_at = CASE WHEN due_at >= '' THEN coalesce(CAST(unixepoch(due_at, 'subsec') * 1000000 AS INTEGER), 0) ELSE due_at END
-WHERE seq IN (SELECT seq FROM picked)
+WHERE {seq o} IN (SELECT seq FROM picked)
 RETURNING (SELECT max(ordering_key) FROM heads), seq, topic, message_id, tenant_id, idempotency_key, ordering_key,
           payload, metadata, content_type, source, occurred_at, due_at, attempt, rejections, lease_until
 
@@ -187,29 +188,32 @@ WHERE o.state IN ('pending', 'leased') AND o.ordering_key IS NOT NULL AND o.orde
   AND CASE WHEN o.state = 'leased' THEN o.lease_until + 1 WHEN o.due_at >= '' THEN coalesce(unixepoch(o.due_at, 'subsec') * 1000000, 0) ELSE o.due_at END
       <= CAST(unixepoch('subsec') * 1000000 AS INTEGER)
   AND NOT EXISTS (SELECT 1 FROM outbox_messages AS h
-                  WHERE h.state IN ('pending', 'leased') AND h.ordering_key IS NOT NULL AND h.ordering_key = o.ordering_key AND h.seq < o.seq)
+                  WHERE h.state IN ('pending', 'leased') AND h.ordering_key IS NOT NULL AND {selective h.ordering_key = o.ordering_key} AND h.seq < o.seq)
 ORDER BY o.ordering_key LIMIT ?3;
 
 -- The order is that of scan. ORDER BY would make SQLite finish the scan before it applies the limit.
 -- name: claimable_keys_indexed
-WITH RECURSIVE {clock}, {patterns ?1}, {topics}, {ranges 'pending'}, ready AS NOT MATERIALIZED (
+WITH RECURSIVE {patterns ?1}, {topics}, {ranges 'pending'}, ready AS NOT MATERIALIZED (
     SELECT o.ordering_key FROM topics AS t CROSS JOIN ranges AS r CROSS JOIN outbox_messages AS o
-    WHERE r.state = 'pending' AND {unclaimed o} AND o.topic = t.topic AND (o.ordering_key IS NULL) = 0 AND o.due_at BETWEEN r.low AND r.high
+    WHERE r.state <> 'leased' AND {unclaimed o} AND {selective o.topic = t.topic} AND (o.ordering_key IS NULL) = 0 AND o.due_at BETWEEN r.low AND r.high
     UNION ALL
-    SELECT o.ordering_key FROM outbox_messages AS o WHERE {has_key o} AND o.state = 'leased'
+    SELECT o.ordering_key FROM outbox_messages AS o WHERE {has_key o} AND {selective o.state = 'leased'} AND o.lease_until < {now}
 ), {scan_ready ?2}
-SELECT o.ordering_key FROM {free_heads} AND {selected} LIMIT ?3;
+SELECT o.ordering_key FROM {free_heads} AND {selected} LIMIT +?3;
 
 -- Whether the row {1} is in the index outbox_messages_topic.
 -- part: unclaimed
 {1}.finished_at IS NULL AND {1}.receipt IS NULL
 
+-- part: first_topic
+SELECT o.topic FROM outbox_messages AS o {sorted} WHERE {unclaimed o} {1} ORDER BY o.topic, o.ordering_key IS NULL LIMIT 1
+
 -- The selected topics that have unclaimed rows. It skips from topic to topic in the index.
 -- part: topics
 known(topic) AS (
-    SELECT min(o.topic) FROM outbox_messages AS o WHERE {unclaimed o}
+    SELECT ({first_topic})
     UNION ALL
-    SELECT (SELECT min(o.topic) FROM outbox_messages AS o WHERE {unclaimed o} AND o.topic > known.topic) FROM known WHERE known.topic IS NOT NULL
+    SELECT ({first_topic AND o.topic > known.topic}) FROM known WHERE known.topic IS NOT NULL
 ), topics(topic) AS MATERIALIZED (
     SELECT o.topic FROM known AS o WHERE {selected}
 )
@@ -224,14 +228,14 @@ known(topic) AS (
 --   ?7   a number greater than the length of that array
 --   ?11  topic filter as JSON (see encodeFilter in package outboxstore)
 -- name: claim_topics
-WITH {clock}, {patterns ?11}, {scan_given}, {lanes AND {selected}}, {due AND {selected}}, {lease AND {selected}};
+WITH {patterns ?11}, {scan_given}, {lanes AND {selected}}, {due AND {selected}}, {lease AND {selected}};
 
 -- name: claim_topics_indexed
-WITH RECURSIVE {clock}, {patterns ?11}, {topics}, {scan_given}, {lanes AND {selected}}, due(seq, since) AS MATERIALIZED (
-    SELECT d.seq, d.due_at FROM clock CROSS JOIN topics AS t CROSS JOIN outbox_messages AS d ON d.seq IN (
+WITH RECURSIVE {patterns ?11}, {topics}, {scan_given}, {lanes AND {selected}}, due(seq, since) AS MATERIALIZED (
+    SELECT d.seq, d.due_at FROM topics AS t CROSS JOIN outbox_messages AS d ON {seq d} IN (
         SELECT o.seq FROM outbox_messages AS o
-        WHERE {unclaimed o} AND o.topic = t.topic AND (o.ordering_key IS NULL) = 1 AND {is_due}
-        ORDER BY o.due_at, o.seq LIMIT ?4)
+        WHERE {unclaimed o} AND {selective o.topic = t.topic} AND (o.ordering_key IS NULL) = 1 AND {is_due}
+        ORDER BY o.due_at, o.seq LIMIT +?4)
 ), {lease AND {selected}};
 
 -- part: scan_given
@@ -255,9 +259,13 @@ SELECT CAST(unixepoch('subsec') * 1000000 AS INTEGER);
 UPDATE outbox_messages AS o
 SET state = 'forwarded', finished_at = CAST(unixepoch('subsec') * 1000000 AS INTEGER),
     receipt = NULL, lease_owner = NULL, lease_until = NULL
-FROM json_each(?1) AS g, json_each(g.value, '$.seqs') AS s
-WHERE o.seq = s.value AND o.receipt = g.value ->> 'receipt' AND o.state = 'leased'
+WHERE {claimed}
 RETURNING seq;
+
+-- Selects the rows o in the argument of complete_claims whose lease token is still current.
+-- part: claimed
+{seq o} IN (SELECT s.value FROM json_each(?1) AS g, json_each(g.value, '$.seqs') AS s) AND o.state = 'leased'
+  AND (+o.seq, o.receipt) IN (SELECT s.value, g.value ->> 'receipt' FROM json_each(?1) AS g, json_each(g.value, '$.seqs') AS s)
 
 -- Deletes leased rows whose messages have been published. The library runs it instead of
 -- complete_claims if it is configured not to keep published rows. Only rows whose lease token is
@@ -266,9 +274,8 @@ RETURNING seq;
 -- Arguments:
 --   ?1  JSON array of {receipt, seqs}: each lease token with the sequence numbers of its rows
 -- name: remove_claims
-DELETE FROM outbox_messages
-WHERE seq IN (SELECT s.value FROM json_each(?1) AS g, json_each(g.value, '$.seqs') AS s) AND state = 'leased'
-  AND (seq, receipt) IN (SELECT s.value, g.value ->> 'receipt' FROM json_each(?1) AS g, json_each(g.value, '$.seqs') AS s)
+DELETE FROM outbox_messages AS o
+WHERE {claimed}
 RETURNING seq;
 
 -- Ends leases, so that the rows can be claimed again. A positive "delay" moves a row's due time to
@@ -285,8 +292,7 @@ SET state = 'pending', receipt = NULL, lease_owner = NULL, lease_until = NULL,
     due_at = CASE WHEN g.value ->> 'delay' > 0
                   THEN max(o.due_at, CAST(unixepoch('subsec') * 1000000 AS INTEGER) + (g.value ->> 'delay'))
                   ELSE o.due_at END
-FROM json_each(?1) AS g
-WHERE o.seq = g.value ->> 'seq' AND o.receipt = g.value ->> 'receipt' AND o.state = 'leased'
+{from_leases}
 RETURNING seq;
 
 -- Sets leases to expire the given duration from now. Only rows whose lease token is still current
@@ -298,8 +304,7 @@ RETURNING seq;
 -- name: renew
 UPDATE outbox_messages AS o
 SET lease_until = CAST(unixepoch('subsec') * 1000000 AS INTEGER) + ?2
-FROM json_each(?1) AS g
-WHERE o.seq = g.value ->> 'seq' AND o.receipt = g.value ->> 'receipt' AND o.state = 'leased'
+{from_leases}
 RETURNING seq;
 
 -- Records a failed publish of each given row and increments its rejection count. Only rows whose
@@ -324,8 +329,8 @@ SET rejections = o.rejections + 1,
                   THEN max(o.due_at, CAST(unixepoch('subsec') * 1000000 AS INTEGER) + g.delay)
                   ELSE o.due_at END
 FROM (SELECT value ->> 'seq' AS seq, value ->> 'receipt' AS receipt, value ->> 'delay' AS delay, value ->> 'error' AS error,
-             value ->> 'held' AS held, value ->> 'allowed' AS allowed FROM json_each(?1)) AS g
-WHERE o.seq = g.seq AND o.receipt = g.receipt AND o.state = 'leased'
+             value ->> 'held' AS held, value ->> 'allowed' AS allowed FROM {elements ?1} LIMIT -1) AS g
+WHERE {seq o} = g.seq AND o.receipt = g.receipt AND o.state = 'leased'
 RETURNING seq;
 
 -- Deletes published or dead rows that finished longer ago than the retention, oldest first.
@@ -335,8 +340,8 @@ RETURNING seq;
 --   ?2  retention in microseconds
 --   ?3  maximum number of rows to delete
 -- name: purge
-DELETE FROM outbox_messages
-WHERE seq IN (
+DELETE FROM outbox_messages AS o
+WHERE {seq o} IN (
     SELECT seq FROM outbox_messages
     WHERE state = ?1 AND state IN ('forwarded', 'dead')
       AND finished_at < CAST(unixepoch('subsec') * 1000000 AS INTEGER) - ?2
@@ -358,14 +363,14 @@ WITH free AS MATERIALIZED (
 SELECT (SELECT count(*) FROM free) + (SELECT count(*) FROM keyed WHERE state = 'pending'),
        (SELECT count(*) FROM (SELECT 1 FROM outbox_messages WHERE state = 'leased' AND ordering_key IS NULL LIMIT ?1))
            + (SELECT count(*) FROM keyed WHERE state = 'leased'),
-       (SELECT count(*) FROM (SELECT 1 FROM outbox_messages WHERE state = 'dead' AND state IN ('forwarded', 'dead') LIMIT ?1)),
+       (SELECT count(*) FROM (SELECT 1 FROM outbox_messages WHERE {selective state = 'dead'} AND state IN ('forwarded', 'dead') LIMIT ?1)),
        (SELECT max(0, CAST(unixepoch('subsec') * 1000000 - min(due_at) AS INTEGER)) FROM (
            SELECT min(due_at) AS due_at FROM free WHERE due_at < ''
            UNION ALL SELECT min(due_at) FROM keyed WHERE state = 'pending' AND due_at < ''));
 
 -- name: stats_indexed
 SELECT {count_outbox o.state = 'pending' LIMIT ?1}, {count_outbox o.state = 'leased' LIMIT ?1},
-       (SELECT count(*) FROM (SELECT 1 FROM outbox_messages WHERE state = 'dead' AND state IN ('forwarded', 'dead') LIMIT ?1)),
+       (SELECT count(*) FROM (SELECT 1 FROM outbox_messages WHERE {selective state = 'dead'} AND state IN ('forwarded', 'dead') LIMIT ?1)),
        CAST({now} - {oldest_outbox} AS INTEGER);
 
 -- Returns one page of outbox rows in sequence order.
@@ -398,16 +403,16 @@ SELECT {count_outbox o.state = 'pending' LIMIT ?1}, {count_outbox o.state = 'lea
 
 -- name: list_indexed
 {page SELECT seq FROM (
-        SELECT seq FROM fit WHERE ?1 IN ('pending', 'dead') AND state = ?1 AND receipt IS NULL AND state <> 'forwarded' AND seq > ?2
+        SELECT seq FROM fit WHERE ?1 IN ('pending', 'dead') AND {selective state = ?1} AND receipt IS NULL AND state <> 'forwarded' AND seq > ?2
         ORDER BY seq LIMIT ?8)
     UNION ALL
-    SELECT seq FROM fit WHERE ?1 = 'leased' AND state = 'leased' AND {has_key fit} AND +seq > ?2};
+    SELECT seq FROM fit WHERE ?1 = 'leased' AND {selective state = 'leased'} AND {has_key fit} AND +seq > ?2};
 
 -- The body of list. {1} selects the unclaimed and dead rows, and the running rows with an ordering key.
 -- part: page
 WITH fit AS NOT MATERIALIZED (
     SELECT o.seq, o.state, o.ordering_key, o.receipt, o.finished_at FROM outbox_messages AS o
-    WHERE (?3 = '' OR o.topic = ?3)
+    WHERE {by_index o} AND (?3 = '' OR o.topic = ?3)
       AND (?4 = '' OR o.tenant_id = ?4)
       AND (?5 = '' OR o.ordering_key = ?5)
       AND (?6 = '' OR instr(o.last_error, ?6) > 0)
@@ -417,13 +422,13 @@ WITH fit AS NOT MATERIALIZED (
     UNION ALL
     SELECT seq FROM fit WHERE ?1 = 'leased' AND state = 'leased' AND ordering_key IS NULL AND +seq > ?2
     UNION ALL
-    SELECT seq FROM (SELECT seq FROM fit WHERE ?1 IN ('', 'forwarded') AND (?1 = '' OR state = ?1) AND seq > ?2 ORDER BY seq LIMIT ?8)
+    SELECT seq FROM (SELECT seq FROM fit WHERE {seq fit} > ?2 AND ?1 IN ('', 'forwarded') AND (?1 = '' OR state = ?1) ORDER BY seq LIMIT ?8)
 )
 SELECT o.seq, o.topic, o.message_id, o.tenant_id, o.idempotency_key, o.ordering_key,
        CASE WHEN ?9 THEN o.payload END, o.metadata, o.content_type, o.source, o.occurred_at, o.due_at,
        o.state, o.attempt, o.rejections, o.lease_owner, o.lease_until, o.last_error, o.finished_at
-FROM (SELECT seq FROM found ORDER BY seq LIMIT ?8) AS page CROSS JOIN outbox_messages AS o USING (seq)
-ORDER BY o.seq
+FROM (SELECT seq FROM found ORDER BY seq LIMIT ?8) AS page CROSS JOIN outbox_messages AS o
+WHERE {seq o} = page.seq ORDER BY o.seq
 
 -- Makes dead rows pending again, with their attempt and rejection counts reset, and returns their
 -- new sequence numbers. The rows keep their relative order, and each is published after the
@@ -436,16 +441,16 @@ SET seq = d.number, state = 'pending', due_at = CAST(unixepoch('subsec') * 10000
     attempt = 0, rejections = 0, finished_at = NULL
 FROM (SELECT m.seq AS old, (SELECT max(seq) FROM outbox_messages) + row_number() OVER (ORDER BY m.seq) AS number
       FROM outbox_messages AS m
-      WHERE m.seq IN (SELECT value FROM json_each(?1)) AND m.state = 'dead') AS d
-WHERE o.seq = d.old
+      WHERE {seq m} IN (SELECT value FROM json_each(?1)) AND m.state = 'dead') AS d
+WHERE {seq o} = d.old
 RETURNING seq;
 
 -- Deletes dead rows and returns their sequence numbers.
 --
 -- Arguments: ?1 JSON array of sequence numbers.
 -- name: discard
-DELETE FROM outbox_messages
-WHERE seq IN (SELECT value FROM json_each(?1)) AND state = 'dead'
+DELETE FROM outbox_messages AS o
+WHERE {listed ?1} AND state = 'dead'
 RETURNING seq;
 
 -- Returns the schema version.

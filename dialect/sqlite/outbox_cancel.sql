@@ -13,10 +13,6 @@
 -- part: changeable
 o.seq = ?2 AND o.state = 'pending' AND {untried}
 
--- Whether the row o is in {1}, a JSON array of sequence numbers.
--- part: listed
-o.seq IN (SELECT value FROM json_each({1}))
-
 -- Returns a message without locking it.
 --
 -- Columns: sequence number, state, untried, ordering key, the metadata if it may contain a delay,
@@ -28,7 +24,7 @@ SELECT o.seq, o.state, {untried}, o.ordering_key,
        CASE WHEN o.metadata LIKE '%_watermill_delayed_until%' THEN o.metadata END,
        {marked}
 FROM outbox_messages AS o LEFT JOIN outbox_messages_marks AS k ON k.seq = o.seq
-WHERE o.topic = ?1 AND o.message_id = ?2;
+WHERE o.topic = ?1 AND {selective o.message_id = ?2};
 
 -- Finishes a row that can still be canceled. The first column is its sequence number, and the second
 -- is ignored. If the row was not changed, the first column is NULL or there is no result.

@@ -12,10 +12,6 @@ instr(o.last_error, char(10))
 -- part: original
 (o.state = 'forwarded' AND o.attempt = 0 AND o.topic LIKE '% (as it was %)' AND {newline} > 0)
 
--- Whether the row o is in {1}, a JSON array of sequence numbers.
--- part: listed
-o.seq IN (SELECT value FROM json_each({1}))
-
 -- Two columns: whether the mark k shows that the row o is canceled, and that it is erased.
 -- See outbox_cancel.sql.
 -- part: marked
@@ -26,13 +22,13 @@ coalesce(k.canceled_at >= o.finished_at, false),
 --
 -- Arguments: ?1 sequence number after which the chunk starts, ?2 chunk size minus 1.
 -- name: chunk_end
-SELECT seq FROM outbox_messages WHERE seq > ?1 ORDER BY seq LIMIT 1 OFFSET ?2;
+SELECT seq FROM outbox_messages AS o WHERE {seq o} > ?1 ORDER BY seq LIMIT 1 OFFSET ?2;
 
 -- Returns the sequence number and message ID of a tenant's rows in a chunk.
 --
 -- Arguments: ?1 sequence number after which the chunk starts, ?2 its last number, ?3 tenant.
 -- name: of_tenant
-SELECT seq, message_id FROM outbox_messages WHERE seq > ?1 AND seq <= ?2 AND CAST(tenant_id AS TEXT) = ?3 ORDER BY seq;
+SELECT seq, message_id FROM outbox_messages AS o WHERE {seq o} > ?1 AND seq <= ?2 AND CAST(tenant_id AS TEXT) = ?3 ORDER BY seq;
 
 -- Columns: sequence number, topic, message ID, tenant, state, original, canceled and erased.
 -- name: read
@@ -80,7 +76,7 @@ SELECT min(message_id), max(message_id) FROM (
 -- Selects the attempts of the topic ?1, the message IDs ?2 to ?3, and the tenant ?4. An empty tenant
 -- matches any.
 -- part: attempts
-box = 'outbox' AND name = ?1 AND message_id BETWEEN ?2 AND ?3 AND (?4 = '' OR tenant_id = ?4)
+box = 'outbox' AND {selective name = ?1} AND message_id BETWEEN ?2 AND ?3 AND (?4 = '' OR tenant_id = ?4)
 
 -- Arguments: see the part named attempts.
 -- name: count_attempts

@@ -93,8 +93,8 @@ SELECT coalesce(({head}), ''),
 --
 -- Arguments: ?1 retry queue name, ?2 the topic's ordering key, ?3 topic.
 -- name: merge_keys
-UPDATE inbox_stored SET ordering_key = ?2
-WHERE seq IN (SELECT * FROM ({keyed ordering_key < ?2}) UNION ALL SELECT * FROM ({keyed ordering_key > ?2}));
+UPDATE inbox_stored AS o SET ordering_key = ?2
+WHERE {seq o} IN (SELECT * FROM ({keyed ordering_key < ?2}) UNION ALL SELECT * FROM ({keyed ordering_key > ?2}));
 
 -- Removes a message's ordering key if it is the key of a paused backlog.
 --
@@ -125,8 +125,9 @@ ON CONFLICT (consumer, message_id) DO NOTHING;
 --
 -- Arguments: ?1 JSON array of {seq, receipt}, where receipt is the lease token.
 -- name: retried
-DELETE FROM inbox_stored
-WHERE state = 'leased' AND (seq, receipt) IN (SELECT g.value ->> 'seq', g.value ->> 'receipt' FROM json_each(?1) AS g);
+DELETE FROM inbox_stored AS o
+WHERE {seq o} IN (SELECT g.value ->> 'seq' FROM json_each(?1) AS g) AND state = 'leased'
+  AND (+seq, receipt) IN (SELECT g.value ->> 'seq', g.value ->> 'receipt' FROM json_each(?1) AS g);
 
 -- Deletes a message's row from one queue of inbox_stored, regardless of the row's state.
 --
@@ -139,8 +140,9 @@ DELETE FROM inbox_stored WHERE consumer = ?1 AND message_id = ?2;
 --
 -- Arguments: ?1 JSON array of {consumer, id}, ?2 suffix of retry queue names.
 -- name: purge_waiting
-DELETE FROM inbox_stored
-WHERE (consumer, message_id) IN (SELECT (g.value ->> 'consumer') || ?2, g.value ->> 'id' FROM json_each(?1) AS g);
+DELETE FROM inbox_stored AS o
+WHERE {seq o} IN (SELECT (SELECT s.seq FROM inbox_stored AS s WHERE s.consumer = (g.value ->> 'consumer') || ?2 AND s.message_id = g.value ->> 'id')
+                  FROM json_each(?1) AS g);
 
 -- Returns one page of unfinished messages in sequence order: the messages in retry queues, and the
 -- messages stored by Accept that have failed. A message in a retry queue may not have failed
@@ -162,32 +164,32 @@ WHERE (consumer, message_id) IN (SELECT (g.value ->> 'consumer') || ?2, g.value 
 --   ?8  whether to return payloads
 -- name: list_postponed
 SELECT {waiting_columns}
-FROM {owned} AS o {failure}
+FROM {owned} AS o
 WHERE o.state IN ('accepted', 'leased') AND (o.last_error IS NOT NULL OR o.own <> o.consumer) AND (?2 = '' OR o.own = ?2) AND {waiting_page};
 
 -- It merges one page of each queue and state.
 -- name: list_postponed_indexed
 WITH RECURSIVE {queues}, states(state) AS (VALUES ('accepted'), ('leased')), page(seq) AS MATERIALIZED (
     SELECT p.value FROM queues AS q CROSS JOIN states AS s CROSS JOIN json_each((SELECT json_group_array(seq) FROM (
-        SELECT o.seq FROM {owned} AS o {failure} WHERE o.consumer = q.name AND o.state = s.state AND {failed o} AND {waiting_page}))) AS p
+        SELECT o.seq FROM {owned} AS o WHERE {selective o.consumer = q.name} AND o.state = s.state AND {failed o} AND {waiting_page}))) AS p
     WHERE ?2 IN ('', {owner q.name}) ORDER BY 1 LIMIT ?7
 )
 SELECT {waiting_columns}
-FROM page CROSS JOIN {owned} AS o USING (seq) {failure} ORDER BY o.seq;
+FROM page CROSS JOIN {owned} AS o WHERE {seq o} = page.seq ORDER BY o.seq;
 
 -- The rows of inbox_stored, with the consumer that owns each.
 -- part: owned
 (SELECT *, CASE WHEN substr(consumer, -length(?1)) = ?1 THEN substr(consumer, 1, length(consumer) - length(?1)) ELSE consumer END AS own FROM inbox_stored)
 
--- part: failure
-LEFT JOIN inbox_failures AS f ON f.consumer = o.own AND f.message_id = o.message_id
+-- part: last_failed
+(SELECT f.last_failed_at FROM inbox_failures AS f WHERE f.consumer = o.own AND f.message_id = o.message_id)
 
 -- part: waiting_columns
 o.seq, o.own, o.topic, o.message_id, o.tenant_id, o.idempotency_key, o.ordering_key,
-       CASE WHEN ?8 THEN o.payload END, o.metadata, o.content_type, o.source, o.due_at, o.rejections, coalesce(o.last_error, ''), f.last_failed_at
+       CASE WHEN ?8 THEN o.payload END, o.metadata, o.content_type, o.source, o.due_at, o.rejections, coalesce(o.last_error, ''), {last_failed}
 
 -- part: waiting_page
-o.seq > ?6 AND (?3 = '' OR o.topic = ?3) AND (?4 = '' OR instr(o.last_error, ?4) > 0) AND (?5 = 0 OR f.last_failed_at <= {now} - ?5)
+o.seq > ?6 AND (?3 = '' OR o.topic = ?3) AND (?4 = '' OR instr(o.last_error, ?4) > 0) AND (?5 = 0 OR {last_failed} <= {now} - ?5)
   AND NOT EXISTS (SELECT 1 FROM inbox_messages AS m WHERE m.consumer = o.own AND m.message_id = o.message_id
                     AND (m.state = 'p' OR m.state = 'a' AND o.own <> o.consumer))
 ORDER BY o.seq LIMIT ?7
@@ -197,6 +199,6 @@ ORDER BY o.seq LIMIT ?7
 --
 -- Arguments: ?1 JSON array of sequence numbers.
 -- name: retry_now
-UPDATE inbox_stored SET due_at = CAST(unixepoch('subsec') * 1000000 AS INTEGER)
-WHERE seq IN (SELECT g.value FROM json_each(?1) AS g) AND state = 'accepted' AND last_error IS NOT NULL AND due_at > CAST(unixepoch('subsec') * 1000000 AS INTEGER)
+UPDATE inbox_stored AS o SET due_at = CAST(unixepoch('subsec') * 1000000 AS INTEGER)
+WHERE {listed ?1} AND state = 'accepted' AND last_error IS NOT NULL AND due_at > CAST(unixepoch('subsec') * 1000000 AS INTEGER)
 RETURNING consumer;

@@ -42,7 +42,7 @@ SELECT ?3, g.value ->> 'topic', g.value ->> 'id', g.value ->> 'tenant', g.value 
        unhex(g.value ->> 'payload'), g.value ->> 'metadata', g.value ->> 'type', g.value ->> 'source', g.value ->> 'occurred',
        coalesce(g.value ->> 'due', min(coalesce(g.value ->> 'occurred', 9223372036854775807), CAST(unixepoch('subsec') * 1000000 AS INTEGER)))
 FROM json_each(?2) AS g
-CROSS JOIN inbox_messages AS m ON m.consumer = ?3 AND m.message_id = g.value ->> 'id' AND m.state = 'a'
+CROSS JOIN inbox_messages AS m ON m.consumer = ?3 AND {selective m.message_id = g.value ->> 'id'} AND m.state = 'a'
 WHERE ?1 IS NOT NULL
   AND NOT EXISTS (SELECT 1 FROM inbox_stored AS o
                   WHERE o.consumer = ?3 AND o.message_id = g.value ->> 'id' AND o.state IN ('accepted', 'leased'))
@@ -64,11 +64,11 @@ RETURNING json_array(json_array(seq, '', message_id, due_at)), '';
 -- name: before_find
 DELETE FROM inbox_messages
 WHERE state = 'l' AND lease_until < CAST(unixepoch('subsec') * 1000000 AS INTEGER)
-  AND rowid IN (SELECT i.rowid FROM json_each(?1) AS g CROSS JOIN inbox_messages AS i
-                ON i.consumer = ?2 AND i.message_id = g.value ->> 'id'
-                UNION ALL
-                SELECT i.rowid FROM json_each(?1) AS g CROSS JOIN inbox_messages AS i
-                ON i.consumer = ?2 AND i.tenant_id = g.value ->> 'tenant' AND i.idempotency_key = g.value ->> 'key');
+  AND {selective consumer = ?2} AND message_id IN (
+    SELECT g.value ->> 'id' FROM json_each(?1) AS g
+    UNION ALL
+    SELECT (SELECT i.message_id FROM inbox_messages AS i
+            WHERE i.consumer = ?2 AND i.tenant_id = g.value ->> 'tenant' AND i.idempotency_key = g.value ->> 'key') FROM json_each(?1) AS g);
 
 -- For each message that the append statement skipped as a duplicate, returns the existing message.
 -- It looks for an inbox row with the same message ID, then for one with the same idempotency key,
@@ -85,15 +85,16 @@ WHERE state = 'l' AND lease_until < CAST(unixepoch('subsec') * 1000000 AS INTEGE
 SELECT g.value ->> 'n', coalesce(o.seq, 0), coalesce(o.topic, ''), m.message_id, m.tenant_id, m.idempotency_key, o.ordering_key,
        o.payload, coalesce(o.metadata, '{}'), o.content_type, o.source, o.occurred_at, coalesce(o.due_at, m.recorded_at)
 FROM json_each(?1) AS g
-CROSS JOIN inbox_messages AS m ON m.rowid = coalesce(
-    (SELECT i.rowid FROM inbox_messages AS i WHERE i.consumer = ?2 AND i.message_id = g.value ->> 'id'),
-    (SELECT i.rowid FROM inbox_messages AS i
+CROSS JOIN inbox_messages AS m ON {selective m.consumer = ?2} AND m.message_id = coalesce(
+    (SELECT i.message_id FROM inbox_messages AS i WHERE i.consumer = ?2 AND i.message_id = g.value ->> 'id'),
+    (SELECT i.message_id FROM inbox_messages AS i
      WHERE i.consumer = ?2 AND i.tenant_id = g.value ->> 'tenant' AND i.idempotency_key = g.value ->> 'key'))
-LEFT JOIN inbox_stored AS o ON o.consumer = m.consumer AND o.message_id = m.message_id AND o.state <> 'dead'
+LEFT JOIN inbox_stored AS o ON {seq o} = (
+    SELECT s.seq FROM inbox_stored AS s WHERE s.consumer = ?2 AND s.message_id = m.message_id AND s.state <> 'dead')
 UNION ALL
 SELECT g.value ->> 'n', o.seq, o.topic, o.message_id, o.tenant_id, o.idempotency_key, o.ordering_key,
        o.payload, o.metadata, o.content_type, o.source, o.occurred_at, o.due_at
-FROM json_each(?1) AS g CROSS JOIN inbox_stored AS o ON o.consumer = {retry_queue ?2} AND o.message_id = g.value ->> 'id'
+FROM json_each(?1) AS g CROSS JOIN inbox_stored AS o ON o.consumer = {retry_queue ?2} AND {selective o.message_id = g.value ->> 'id'}
 WHERE NOT EXISTS (SELECT 1 FROM inbox_messages AS i WHERE i.consumer = ?2 AND i.message_id = o.message_id)
   AND NOT EXISTS (SELECT 1 FROM inbox_messages AS i
                   WHERE i.consumer = ?2 AND i.tenant_id = g.value ->> 'tenant' AND i.idempotency_key = g.value ->> 'key');
@@ -110,7 +111,7 @@ AND ((SELECT CASE WHEN {is_retry_queue ?11}
                   ELSE e.seq < {1}.seq OR e.state = 'leased' OR {1}.attempt = 0 AND {1}.due_at > e.due_at AND {1}.due_at < '' END
       FROM inbox_stored AS e
       WHERE e.consumer = {other_queue ?11} AND e.state IN ('accepted', 'leased') AND e.ordering_key IS NOT NULL
-        AND e.ordering_key = {1}.ordering_key
+        AND {selective e.ordering_key = {1}.ordering_key}
       ORDER BY e.seq LIMIT 1) IS NOT TRUE)
 
 -- Lets the row {1} of a retry queue be claimed before its backoff ends, if another delivery of the
@@ -148,12 +149,12 @@ AND ((?12 = '' OR {1}.topic = ?12 OR {any_topic {1}}) IS TRUE)
 --   ?11  queue name
 --   ?12  topic, or '' for any
 -- name: claim_bounded
-WITH RECURSIVE {clock}, {scan_all ?6}, {lease};
+WITH RECURSIVE {scan_all ?6}, {lease};
 
 -- For a retry queue, ready includes the rows of the main queue, because a duplicate may block them;
 -- see or_duplicate.
 -- name: claim_bounded_indexed
-WITH RECURSIVE {clock}, {ranges 'accepted'}, ready AS NOT MATERIALIZED (
+WITH RECURSIVE {ranges 'accepted'}, ready AS NOT MATERIALIZED (
     SELECT o.ordering_key FROM ranges AS r CROSS JOIN inbox_stored AS o WHERE o.consumer IN (?11, {owner ?11}) AND {has_key o} AND {in_range}
 ), {scan_ready ?6}, {lease};
 
@@ -170,54 +171,53 @@ WHERE o.consumer = ?11 AND o.state IN ('accepted', 'leased') AND o.ordering_key 
 -- part: lease
 heads(seq, ordering_key) AS MATERIALIZED (
     SELECT o.seq, o.ordering_key
-    FROM scan CROSS JOIN inbox_stored AS o ON o.seq = (
+    FROM scan CROSS JOIN inbox_stored AS o
+    WHERE {seq o} = (
         SELECT h.seq FROM inbox_stored AS h
-        WHERE h.consumer = ?11 AND h.state IN ('accepted', 'leased') AND h.ordering_key IS NOT NULL AND h.ordering_key = scan.ordering_key
+        WHERE h.consumer = ?11 AND h.state IN ('accepted', 'leased') AND h.ordering_key IS NOT NULL AND {selective h.ordering_key = scan.ordering_key}
         ORDER BY h.seq LIMIT 1)
-    CROSS JOIN clock
-    WHERE CASE o.state WHEN 'accepted' THEN CASE WHEN o.due_at >= '' THEN coalesce(unixepoch(o.due_at, 'subsec') * 1000000, 0) ELSE o.due_at END <= clock.now {or_duplicate o} ELSE o.lease_until < clock.now END {and_topic o} {and_in_order o} AND ?7 > 0
-    LIMIT ?4
+      AND CASE o.state WHEN 'accepted' THEN CASE WHEN o.due_at >= '' THEN coalesce(unixepoch(o.due_at, 'subsec') * 1000000, 0) ELSE o.due_at END <= {now} {or_duplicate o} ELSE o.lease_until < {now} END {and_topic o} {and_in_order o} AND ?7 > 0
+    LIMIT +?4
 ), lanes(seq, since, free) AS MATERIALIZED (
     SELECT o.seq, max(CASE WHEN o.due_at >= '' THEN coalesce(unixepoch(o.due_at, 'subsec') * 1000000, 0) ELSE o.due_at END) OVER upto,
-           min(CASE o.state WHEN 'accepted' THEN CASE WHEN o.due_at >= '' THEN coalesce(unixepoch(o.due_at, 'subsec') * 1000000, 0) ELSE o.due_at END <= clock.now {or_duplicate o} ELSE o.lease_until < clock.now END {and_topic o} {and_in_order o}) OVER upto
-    FROM heads CROSS JOIN inbox_stored AS o ON o.seq IN (
+           min(CASE o.state WHEN 'accepted' THEN CASE WHEN o.due_at >= '' THEN coalesce(unixepoch(o.due_at, 'subsec') * 1000000, 0) ELSE o.due_at END <= {now} {or_duplicate o} ELSE o.lease_until < {now} END {and_topic o} {and_in_order o}) OVER upto
+    FROM heads CROSS JOIN inbox_stored AS o ON {seq o} IN (
         SELECT r.seq FROM inbox_stored AS r
-        WHERE r.consumer = ?11 AND r.state IN ('accepted', 'leased') AND r.ordering_key IS NOT NULL AND r.ordering_key = heads.ordering_key
-        ORDER BY r.seq LIMIT ?5)
-    CROSS JOIN clock
-    WINDOW upto AS (PARTITION BY o.ordering_key ORDER BY o.seq)
+        WHERE r.consumer = ?11 AND r.state IN ('accepted', 'leased') AND r.ordering_key IS NOT NULL AND {selective r.ordering_key = heads.ordering_key}
+        ORDER BY r.seq LIMIT +?5)
+    WINDOW upto AS (PARTITION BY +o.ordering_key ORDER BY +o.seq)
 ), due(seq, since) AS MATERIALIZED (
-    SELECT o.seq, o.due_at FROM clock CROSS JOIN inbox_stored AS o
-    WHERE o.consumer = ?11 AND o.state = 'accepted' AND o.ordering_key IS NULL AND o.due_at <= clock.now AND o.due_at >= CASE WHEN ?8 > -72057594037927936 THEN ?8 ELSE -9e999 END {and_topic o}
-    ORDER BY o.due_at, o.seq LIMIT ?4
+    SELECT o.seq, o.due_at FROM inbox_stored AS o
+    WHERE {by_index o} AND o.consumer = ?11 AND o.state = 'accepted' AND o.ordering_key IS NULL AND o.due_at <= {now} AND o.due_at >= CASE WHEN ?8 > -72057594037927936 THEN ?8 ELSE -9e999 END {and_topic o}
+    ORDER BY o.due_at, o.seq LIMIT +?4
 ), dated(seq, since) AS MATERIALIZED (
-    SELECT o.seq, 0 FROM clock CROSS JOIN inbox_stored AS o
-    WHERE o.consumer = ?11 AND o.state = 'accepted' AND o.ordering_key IS NULL AND o.due_at >= ''
-      AND coalesce(unixepoch(o.due_at, 'subsec') * 1000000, 0) <= clock.now {and_topic o}
-    LIMIT ?4
+    SELECT o.seq, 0 FROM inbox_stored AS o
+    WHERE {by_index o} AND o.consumer = ?11 AND o.state = 'accepted' AND o.ordering_key IS NULL AND o.due_at >= ''
+      AND coalesce(unixepoch(o.due_at, 'subsec') * 1000000, 0) <= {now} {and_topic o}
+    LIMIT +?4
 ), expired(seq, since) AS MATERIALIZED (
-    SELECT o.seq, o.due_at FROM clock CROSS JOIN inbox_stored AS o
-    WHERE ?9 AND o.consumer = ?11 AND o.state = 'leased' AND o.ordering_key IS NULL AND o.lease_until < clock.now {and_topic o}
-    ORDER BY o.lease_until, o.seq LIMIT ?4
+    SELECT o.seq, o.due_at FROM inbox_stored AS o
+    WHERE {by_index o} AND ?9 AND o.consumer = ?11 AND o.state = 'leased' AND o.ordering_key IS NULL AND o.lease_until < {now} {and_topic o}
+    ORDER BY o.lease_until, o.seq LIMIT +?4
 ), oldest(seq, since) AS MATERIALIZED (
     SELECT seq, since FROM (
         SELECT seq, since FROM due
         UNION ALL SELECT seq, since FROM dated
         UNION ALL SELECT seq, since FROM expired
         UNION ALL SELECT seq, since FROM lanes WHERE free
-    ) ORDER BY since, seq LIMIT ?4
+    ) ORDER BY since, seq LIMIT +?4
 ), sized(seq, since, bytes) AS MATERIALIZED (
     SELECT o.seq, oldest.since, length(o.payload) + length(CAST(o.metadata AS BLOB))
-    FROM oldest CROSS JOIN inbox_stored AS o ON o.seq = oldest.seq
+    FROM oldest CROSS JOIN inbox_stored AS o ON {seq o} = oldest.seq
 ), picked(seq) AS MATERIALIZED (
     SELECT seq FROM (SELECT seq, sum(bytes) OVER (ORDER BY since, seq ROWS UNBOUNDED PRECEDING) - bytes AS bytes_before FROM sized)
     WHERE bytes_before < ?10
 )
-UPDATE inbox_stored
+UPDATE inbox_stored AS o
 SET state = 'leased', attempt = attempt + 1, lease_owner = ?1, receipt = ?2,
     lease_until = CAST(unixepoch('subsec') * 1000000 AS INTEGER) + ?3,
     due_at = CASE WHEN due_at >= '' THEN coalesce(CAST(unixepoch(due_at, 'subsec') * 1000000 AS INTEGER), 0) ELSE due_at END
-WHERE seq IN (SELECT seq FROM picked)
+WHERE {seq o} IN (SELECT seq FROM picked)
 RETURNING (SELECT max(ordering_key) FROM heads), seq, topic, message_id, tenant_id, idempotency_key, ordering_key,
           payload, metadata, content_type, source, occurred_at, due_at, attempt, rejections, lease_until
 
@@ -233,8 +233,7 @@ SET state = 'accepted', receipt = NULL, lease_owner = NULL, lease_until = NULL,
     due_at = CASE WHEN g.value ->> 'delay' > 0
                   THEN max(o.due_at, CAST(unixepoch('subsec') * 1000000 AS INTEGER) + (g.value ->> 'delay'))
                   ELSE o.due_at END
-FROM json_each(?1) AS g
-WHERE o.seq = g.value ->> 'seq' AND o.receipt = g.value ->> 'receipt' AND o.state = 'leased'
+{from_leases}
 RETURNING seq;
 
 -- Sets leases to expire the given duration from now. Only rows whose lease token is still current
@@ -246,8 +245,7 @@ RETURNING seq;
 -- name: renew
 UPDATE inbox_stored AS o
 SET lease_until = CAST(unixepoch('subsec') * 1000000 AS INTEGER) + ?2
-FROM json_each(?1) AS g
-WHERE o.seq = g.value ->> 'seq' AND o.receipt = g.value ->> 'receipt' AND o.state = 'leased'
+{from_leases}
 RETURNING seq;
 
 -- Records a nacked delivery of each given row: increments its failure count, stores the error and
@@ -265,8 +263,7 @@ SET rejections = o.rejections + 1, last_error = g.value ->> 'error',
     due_at = CASE WHEN g.value ->> 'delay' > 0
                   THEN max(o.due_at, CAST(unixepoch('subsec') * 1000000 AS INTEGER) + (g.value ->> 'delay'))
                   ELSE o.due_at END
-FROM json_each(?1) AS g
-WHERE o.seq = g.value ->> 'seq' AND o.receipt = g.value ->> 'receipt' AND o.state = 'leased'
+{from_leases}
 RETURNING seq;
 
 -- Returns the numbers of unclaimed, running and dead rows in a queue, and how long the oldest
@@ -293,6 +290,6 @@ SELECT (SELECT count(*) FROM free) + (SELECT count(*) FROM keyed WHERE state = '
 
 -- name: stats_indexed
 SELECT {count_inbox o.consumer = ?2 AND o.state = 'accepted' LIMIT ?1}, {count_inbox o.consumer = ?2 AND o.state = 'leased' LIMIT ?1},
-       (SELECT count(*) FROM (SELECT 1 FROM inbox_stored AS o WHERE o.consumer = ?2 AND o.state = 'dead' AND {failed o}
+       (SELECT count(*) FROM (SELECT 1 FROM inbox_stored AS o WHERE o.consumer = ?2 AND {selective o.state = 'dead'} AND {failed o}
            AND NOT EXISTS (SELECT 1 FROM inbox_messages AS m WHERE m.consumer = o.consumer AND m.message_id = o.message_id) LIMIT ?1)),
        CAST({now} - {oldest_inbox ?2} AS INTEGER);

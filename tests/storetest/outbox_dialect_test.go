@@ -37,8 +37,10 @@ func TestD8_DialectOfTheFirstRelease(t *testing.T) {
 	require.NoError(t, err)
 	newer := regexp.MustCompile(`(?s)-- name: \w+_claims\n.*?;\n`)
 	require.Len(t, newer.FindAll(builtIn, -1), 2)
+	parts, err := fs.ReadFile(dialect.SQLite.SQL, "parts.sql")
+	require.NoError(t, err)
 	own := dialect.SQLite
-	own.SQL = fstest.MapFS{"outbox.sql": {Data: append(newer.ReplaceAll(builtIn, nil), endingByRow...)}}
+	own.SQL = fstest.MapFS{"parts.sql": {Data: parts}, "outbox.sql": {Data: append(newer.ReplaceAll(builtIn, nil), endingByRow...)}}
 	s := outboxstore.New(database{driver: "sqlite", dialect: own}.prepare(t)(t))
 	require.NoError(t, s.Check(t.Context()))
 
@@ -61,6 +63,6 @@ func TestD8_DialectOfTheFirstRelease(t *testing.T) {
 	require.Equal(t, outboxstore.AlreadyEnqueued, again[0].Outcome, "it was kept")
 	require.Equal(t, outboxstore.Enqueued, again[1].Outcome, "it was deleted")
 
-	own.SQL = fstest.MapFS{"outbox.sql": {Data: newer.ReplaceAll(builtIn, nil)}}
+	own.SQL = fstest.MapFS{"parts.sql": {Data: parts}, "outbox.sql": {Data: newer.ReplaceAll(builtIn, nil)}}
 	require.ErrorContains(t, outboxstore.New(database{driver: "sqlite", dialect: own}.prepare(t)(t)).Validate(), "complete, remove")
 }
