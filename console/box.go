@@ -38,8 +38,13 @@ func newBox(name string, work *uow.UnitOfWork) (*box, error) {
 // the driver supports that and the dialect needs no planner settings. Otherwise it uses a read-only
 // transaction.
 func (b *box) read(ctx context.Context, name string, args []any, each func(scan func(...any) error) error) error {
-	if !b.planner.HasSettings() && b.sql[name+queryplan.IndexedSuffix] == "" {
-		rows, err := b.work.Look(ctx, b.sql[name], args...)
+	ctx = uow.Detach(ctx)
+	if !b.planner.HasSettings() {
+		var rows uow.Rows
+		query, err := b.planner.Statement(ctx, b.sql, name)
+		if err == nil {
+			rows, err = b.work.Look(ctx, query, args...)
+		}
 		if err == nil {
 			return scanAll(rows, each)
 		}
@@ -49,7 +54,7 @@ func (b *box) read(ctx context.Context, name string, args []any, each func(scan 
 			return err
 		}
 	}
-	return b.work.Do(uow.Detach(ctx), b.planner.Own(func(ctx context.Context) error {
+	return b.work.Do(ctx, b.planner.Own(func(ctx context.Context) error {
 		conn, err := b.work.StoreConn(ctx)
 		if err != nil {
 			return err

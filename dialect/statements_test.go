@@ -42,7 +42,12 @@ func TestD4_EveryMistypedStatementIsNoticed(t *testing.T) {
 		}
 	}
 	for _, d := range builtIn {
-		all := statements(t, d)
+		all, purges := statements(t, d), ""
+		for place := range all {
+			if name, found := strings.CutPrefix(place, "purge.sql: "); found {
+				purges += "-- name: " + name + "\nSELECT 1;\n"
+			}
+		}
 		for place, file := range all {
 			name, text := strings.TrimPrefix(place, file+": "), "-- name: mistyped\nSELECT 1"
 			for other, in := range all {
@@ -51,11 +56,14 @@ func TestD4_EveryMistypedStatementIsNoticed(t *testing.T) {
 				}
 			}
 			changed := d
-			changed.SQL = fstest.MapFS{file: {Data: []byte(text)}}
+			files := fstest.MapFS{"purge.sql": {Data: []byte(purges)}}
+			files[file] = &fstest.MapFile{Data: []byte(text)}
+			changed.SQL = files
 			require.Equal(t, []string{file + ": mistyped"}, changed.Unknown(), "%s: %s", d.Name, place)
 			_, err := changed.Load(file)
 			if err != nil {
-				require.ErrorContains(t, err, file+": statements missing: "+alternatives.Replace(name))
+				require.ErrorContains(t, err, file+": statements missing: ")
+				require.ErrorContains(t, err, alternatives.Replace(name))
 			}
 			replaced := strings.HasPrefix(name, "purge") && file != "purge.sql" // optional only beside purge.sql
 			if lacking[alternatives.Replace(place)] < len(builtIn) && !replaced {

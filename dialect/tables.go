@@ -34,23 +34,24 @@ package dialect
 //		inbox.sql: begin, begin_keyless (mysql)
 //		lifecycle.sql: requeue_record (mysql)
 //		retry.sql: behind (mysql), postpone (mysql)
-//		stored.sql: append (postgres, mysql), ledger (sqlite3)
+//		stored.sql: append (postgres, mysql), append_one (postgres), ledger (sqlite3)
 //	read or changed by
 //		batch.sql: begin_batch (mysql), find_batch, find_batch_first
-//		console.sql: inbox_failed, inbox_finished, inbox_handled, inbox_overview
+//		console.sql: inbox_failed, inbox_finished, inbox_handled, inbox_overview, inbox_overview_indexed (sqlite3, mysql)
 //		consumer.sql: find_former, has_former
-//		database.sql: drop_indexes (postgres), missing_indexes (postgres), notices (postgres), tables (postgres), warnings (postgres)
-//		dead.sql: failures, list_dead, replay, replay_failures, replay_ledger (mysql), unstage
+//		database.sql: drop_indexes (postgres, mysql), missing_indexes (postgres, mysql), notices (postgres), tables (postgres), warnings (postgres)
+//		dead.sql: failures, list_dead, list_dead_indexed, replay, replay_failures, replay_ledger (mysql), unstage
 //		failures.sql: dead_errors, failing_errors
-//		fence.sql: fence (postgres, mysql), fence_bury (postgres, mysql), fence_bury_ledger (sqlite3), fence_ledger (sqlite3), fence_one (postgres)
+//		fence.sql: before_fence (postgres), before_fence_one (postgres), fence (postgres, mysql), fence_bury (postgres, mysql), fence_bury_ledger (sqlite3), fence_ledger (sqlite3), fence_one (postgres)
 //		find.sql: find_holder, find_message
-//		inbox.sql: before_purge (postgres), begin (postgres), exists, faults (postgres), find, find_first, find_first_keyless (mysql), probe, purge
-//		inbox_cancel.sql: expired, purge_stripped, record, sweep
+//		inbox.sql: before_purge (postgres), begin (postgres), exists, faults (postgres, mysql), find, find_first, find_first_keyless (mysql), probe, purge
+//		inbox_cancel.sql: expired (sqlite3, mysql), purge_stripped, record, sweep
 //		inbox_erase.sql: scan_attempts, scan_failures, scan_stored
-//		leased.sql: complete_lease, expire, lease, lease_left (sqlite3), release_lease, renew_lease
-//		lifecycle.sql: count_by_topic, requeue_record (mysql), retry_exists (postgres)
-//		retry.sql: behind (mysql), list_postponed, postpone (mysql)
-//		stored.sql: append, before_find (postgres, sqlite3), claim_bounded (sqlite3, mysql), claim_marked (postgres), find, stats
+//		leased.sql: before_lease (postgres), complete_lease, expire, lease, lease_left (sqlite3), release_lease, renew_lease
+//		lifecycle.sql: count_by_topic, count_by_topic_indexed (postgres, sqlite3), requeue_record (mysql), retry_exists (postgres)
+//		purge.sql: delete_inbox, delete_inbox_indexed, has_age_index (postgres), lock_stored (postgres, mysql), oldest_inbox, oldest_inbox_indexed
+//		retry.sql: behind (mysql), list_postponed, list_postponed_indexed, postpone (mysql)
+//		stored.sql: append, append_one (postgres), before_find (postgres, sqlite3), claim_bounded (sqlite3, mysql), claim_bounded_indexed (sqlite3), claim_due_keys (postgres, mysql), claim_marked (postgres), find, stats, stats_indexed
 //
 // inbox_stored: accepted, retrying and dead messages.
 //
@@ -58,36 +59,39 @@ package dialect
 //		dead.sql: bury
 //		edit.sql: keep_as_was
 //		retry.sql: behind, postpone
-//		stored.sql: append
+//		stored.sql: append, append_one (postgres)
 //	read or changed by
 //		attempts.sql: lock_leased
-//		console.sql: inbox_delayed, inbox_failed, inbox_finished, inbox_last, inbox_open, inbox_overview, inbox_previews, inbox_row
+//		console.sql: inbox_delayed, inbox_delayed_indexed (sqlite3), inbox_failed, inbox_finished, inbox_last, inbox_open, inbox_open_indexed (sqlite3, mysql), inbox_overview, inbox_overview_indexed (sqlite3, mysql), inbox_previews, inbox_row
 //		console_marks.sql: available (postgres), handled_marks, inbox_marks
-//		database.sql: notices (postgres), tables (postgres), warnings (postgres, mysql)
-//		dead.sql: bury (mysql), consumers, discard_dead, list_dead, purge_rest, replay, replay_failures, replay_ledger
+//		database.sql: drop_indexes (mysql), missing_indexes (mysql), notices (postgres), tables (postgres), warnings (postgres, mysql)
+//		dead.sql: bury (mysql), consumers, discard_dead, list_dead, list_dead_indexed, purge_rest (sqlite3, mysql), replay, replay_failures, replay_ledger
 //		edit.sql: edit, hold_dead, keep_as_was, read_as_was
 //		failures.sql: dead_errors
-//		fence.sql: fence, fence_bury, fence_bury_ledger (sqlite3), fence_ledger (sqlite3), fence_one (postgres), start
-//		find.sql: find_former_holder, find_message
-//		inbox.sql: probe, purge, purge_stored
-//		inbox_cancel.sql: available (postgres), delete_expired, expired, finish, lock, marks, purge, purge_stripped, reschedule, strip, sweep, unclaim
+//		fence.sql: before_fence (postgres), before_fence_one (postgres), fence, fence_bury, fence_bury_ledger (sqlite3), fence_ledger (sqlite3), fence_one (postgres), start
+//		find.sql: find_former_holder, find_former_holder_indexed, find_message
+//		inbox.sql: probe, purge, purge_stored (sqlite3, mysql)
+//		inbox_cancel.sql: available (postgres), delete_expired, expired (sqlite3, mysql), finish, lock, marks, purge, purge_stripped, reschedule, strip, sweep, unclaim
 //		inbox_erase.sql: erase, scan_stored
-//		lifecycle.sql: count_by_topic, count_retrying, find_copies, find_record, list_copies, lock_record, replace_message, requeue_record, retry_exists, update_record
-//		poll.sql: poll
-//		retry.sql: behind (mysql), leave_backlog, list_postponed, merge_keys, postpone (mysql), postpone_again, postponed, purge_waiting, retried, retry_now, topic_head, unpostpone
-//		stored.sql: append, behind (postgres), claim_bounded (sqlite3, mysql), claim_marked (postgres), find, ledger (sqlite3), reject, release, renew, reserve (postgres), stats
+//		lifecycle.sql: count_by_topic, count_by_topic_indexed (postgres, sqlite3), count_retrying, count_retrying_indexed, find_copies, find_record, list_copies, lock_record, replace_message, requeue_record, retry_exists, update_record
+//		planner.sql: has_indexes (postgres, mysql)
+//		poll.sql: poll, poll_indexed (postgres, sqlite3)
+//		purge.sql: copies (postgres, sqlite3), delete_inbox, delete_inbox_indexed, delete_related (postgres), delete_retries (postgres), delete_stored (postgres, mysql), lock_stored (postgres, mysql), oldest_inbox, oldest_inbox_indexed, oldest_stored
+//		retry.sql: behind (mysql), leave_backlog, list_postponed, list_postponed_indexed, merge_keys, postpone (mysql), postpone_again, postponed, purge_waiting (sqlite3, mysql), retried, retry_now, topic_head, unpostpone
+//		stored.sql: append, append_one (postgres), behind (postgres), claim_bounded (sqlite3, mysql), claim_bounded_indexed (sqlite3), claim_due_keys (postgres, mysql), claim_marked (postgres), find, ledger (sqlite3), reject, release, renew, reserve (postgres), stats, stats_indexed
 //
 // inbox_failures: the number of failed deliveries of each message.
 //
 //	inserted by
 //		dead.sql: fail
 //	read or changed by
-//		console.sql: inbox_delayed, inbox_failed, inbox_open
-//		database.sql: notices (postgres), tables (postgres), warnings (postgres)
-//		dead.sql: fail (mysql), failure_count, failures, forget, purge_failures, purge_rest (postgres, mysql), purge_rest_failures (sqlite3), replay_failures, uncount, uncount_last
+//		console.sql: inbox_delayed, inbox_delayed_indexed (sqlite3), inbox_failed, inbox_open, inbox_open_indexed (sqlite3, mysql)
+//		database.sql: drop_indexes (mysql), missing_indexes (mysql), notices (postgres), tables (postgres), warnings (postgres)
+//		dead.sql: fail (mysql), failure_count, failures, forget, purge_failures (sqlite3, mysql), purge_rest (mysql), purge_rest_failures (sqlite3), replay_failures, uncount, uncount_last
 //		failures.sql: extend_grace, failing_errors
 //		find.sql: find_message
 //		inbox.sql: probe
 //		inbox_erase.sql: scan_failures
 //		lifecycle.sql: failing_for
-//		retry.sql: list_postponed
+//		purge.sql: delete_failures (postgres, mysql), delete_related (postgres), oldest_failure
+//		retry.sql: list_postponed, list_postponed_indexed

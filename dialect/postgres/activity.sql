@@ -34,16 +34,3 @@ WHERE box = $1::text AND minutes = $2::int AND minute_at > now() - $2::int * $3:
 UNION ALL
 SELECT name, 0, 0, 0, 0, (extract(epoch FROM max(active_at)) * 1000000)::bigint
 FROM inbox_schema_activity WHERE box = $1::text AND minutes = 60 GROUP BY name;
-
--- Deletes old rows, except those of each name's last active hour. Locked rows are skipped.
---
--- Arguments: $1 box, $2 retention in microseconds, $3 maximum number of rows to delete.
--- name: purge
-WITH latest AS MATERIALIZED (
-    SELECT name, max(minute_at) AS minute_at FROM inbox_schema_activity WHERE box = $1::text AND minutes = 60 GROUP BY name
-)
-DELETE FROM inbox_schema_activity
-WHERE ctid = ANY (ARRAY(
-    SELECT a.ctid FROM inbox_schema_activity AS a JOIN latest AS l ON l.name = a.name AND a.minute_at < l.minute_at
-    WHERE a.box = $1::text AND a.minutes IN (1, 60) AND a.minute_at < now() - $2::bigint * interval '1 microsecond'
-    LIMIT $3::int FOR UPDATE OF a SKIP LOCKED));

@@ -65,12 +65,3 @@ WHERE ctid = ANY (ARRAY(
 -- name: read
 SELECT attempt, (extract(epoch FROM failed_at) * 1000000)::bigint, error_text FROM inbox_schema_attempts
 WHERE box = $1::text AND name = $2::text AND message_id BETWEEN $3::text AND $3::text ORDER BY message_id DESC, failed_at DESC LIMIT $4::int;
-
--- Deletes old entries. Locked entries are skipped.
---
--- Arguments: $1 box, $2 retention in microseconds, $3 maximum number of entries to delete.
--- name: purge
-DELETE FROM inbox_schema_attempts
-WHERE ctid = ANY (ARRAY(
-    SELECT ctid FROM inbox_schema_attempts WHERE box = $1::text AND failed_at < now() - $2::bigint * interval '1 microsecond'
-    ORDER BY failed_at LIMIT $3::int FOR UPDATE SKIP LOCKED));

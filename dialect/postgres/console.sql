@@ -156,6 +156,14 @@ UNION ALL
  FROM looked ORDER BY due_at, seq LIMIT 1 OFFSET $8::int - 1)
 ORDER BY at, seq;
 
+-- Sorts those rows of rest whose time {1} is among the newest. PostgreSQL 12 would otherwise sort all
+-- rows to break the ties.
+-- part: looked
+looked AS MATERIALIZED (
+    SELECT * FROM (SELECT * FROM rest WHERE {1} >= (SELECT min({1}) FROM newest) ORDER BY {1} DESC OFFSET 0) AS tied
+    ORDER BY {1} DESC, consumer DESC, message_id DESC LIMIT (SELECT count(*) FROM newest)
+)
+
 -- Lists the failure records of messages that are not processed, latest failure first.
 --
 -- Returns the columns of inbox_finished, with the time of the last failure instead of the finish
@@ -165,13 +173,12 @@ ORDER BY at, seq;
 -- $1 consumer or '', $2 topic or '', $3 error substring or '', $4 minimum age in microseconds, $5
 -- to $7 cursor (time, consumer and message ID), $8 scan limit.
 -- name: inbox_failed
-WITH looked AS MATERIALIZED (
+WITH rest AS NOT MATERIALIZED (
     SELECT consumer, topic, message_id, attempts, last_error, last_failed_at FROM inbox_failures
     WHERE last_failed_at <= 'epoch'::timestamptz + $5::bigint * interval '1 microsecond'
       AND (last_failed_at, consumer, message_id) < ('epoch'::timestamptz + $5::bigint * interval '1 microsecond', $6::text, $7::text)
       AND last_failed_at <= now() - $4::bigint * interval '1 microsecond'
-    ORDER BY last_failed_at DESC, consumer DESC, message_id DESC LIMIT $8::int
-)
+), newest AS (SELECT last_failed_at FROM rest ORDER BY 1 DESC LIMIT $8::int), {looked last_failed_at}
 SELECT coalesce(o.seq, 0), f.consumer, f.topic, f.message_id, 'failing', f.attempts, f.last_error, (extract(epoch FROM f.last_failed_at) * 1000000)::bigint AS at, o.due
 FROM looked AS f LEFT JOIN LATERAL (
     SELECT s.seq, (extract(epoch FROM least(greatest(s.due_at, '0001-01-01'), '9999-12-31 23:59:59.999999')) * 1000000)::bigint AS due FROM inbox_stored AS s
@@ -187,12 +194,11 @@ ORDER BY at DESC, consumer DESC, message_id DESC;
 -- those of inbox_finished, but only the consumer, message ID, state and time are filled in.
 -- Arguments: $1 consumer or '', $2 to $4 cursor (time, consumer and message ID), $5 scan limit.
 -- name: inbox_handled
-WITH looked AS MATERIALIZED (
+WITH rest AS NOT MATERIALIZED (
     SELECT consumer, message_id, recorded_at FROM inbox_messages
     WHERE state = 'p' AND recorded_at > now() - interval '24 hours' AND recorded_at <= 'epoch'::timestamptz + $2::bigint * interval '1 microsecond'
       AND (recorded_at, consumer, message_id) < ('epoch'::timestamptz + $2::bigint * interval '1 microsecond', $3::text, $4::text)
-    ORDER BY recorded_at DESC, consumer DESC, message_id DESC LIMIT $5::int
-)
+), newest AS (SELECT recorded_at FROM rest ORDER BY 1 DESC LIMIT $5::int), {looked recorded_at}
 SELECT 0::bigint, consumer, '', message_id, 'handled', 0, '', (extract(epoch FROM recorded_at) * 1000000)::bigint AS at, NULL::bigint
 FROM looked WHERE $1::text = '' OR consumer = $1::text
 UNION ALL

@@ -70,7 +70,7 @@ SELECT f.consumer, f.message_id, f.topic, f.attempts, f.last_error,
 FROM (SELECT * FROM few AS f WHERE (SELECT count(*) FROM few) < 1000 AND {failing}
       UNION ALL
       (SELECT * FROM inbox_failures AS f WHERE ($1::text = '' OR (SELECT count(*) FROM few) = 1000) AND {failing}
-       ORDER BY f.last_failed_at DESC, f.attempts DESC LIMIT $5::int)) AS f
+       ORDER BY f.last_failed_at DESC LIMIT $5::int)) AS f
 ORDER BY f.last_failed_at DESC, f.attempts DESC LIMIT $5::int;
 
 -- part: failing
@@ -78,35 +78,6 @@ ORDER BY f.last_failed_at DESC, f.attempts DESC LIMIT $5::int;
   AND ($3::text = '' OR strpos(f.last_error, $3::text) > 0)
   AND f.last_failed_at <= now() - $4::bigint * interval '1 microsecond'
   AND NOT EXISTS (SELECT FROM inbox_messages AS m WHERE m.consumer = f.consumer AND m.message_id = f.message_id AND (m.state = 'p') IS TRUE OFFSET 0)
-
--- Deletes the failure records and dead copies of messages whose inbox rows were just purged. These
--- messages were processed after they had failed. Without the inbox row, a dead copy would be listed
--- as dead again, and a replay would handle the message twice.
--- It also deletes their stripped rows; see strip in inbox_cancel.sql.
---
--- Arguments: $1 JSON array of {consumer, id}.
--- name: purge_rest
-WITH gone AS MATERIALIZED (
-    SELECT * FROM json_to_recordset($1::text::json) AS g(consumer text, id text)
-), failed AS (
-    DELETE FROM inbox_failures AS f USING gone AS g WHERE f.consumer = g.consumer AND f.message_id = g.id
-)
-DELETE FROM inbox_stored AS o USING gone AS g WHERE o.consumer = g.consumer AND o.message_id = g.id AND (o.state = 'dead' OR o.finished_at = 'epoch');
-
--- Deletes failure records whose last failure is older than the retention, oldest first. Rows that
--- another transaction has locked are skipped.
---
--- Arguments: $1 retention in microseconds, $2 maximum number of rows to delete.
--- name: purge_failures
-WITH old AS MATERIALIZED (
-    SELECT tableoid AS part, ctid AS place FROM inbox_failures
-    WHERE last_failed_at < now() - $1::bigint * interval '1 microsecond'
-    ORDER BY last_failed_at
-    LIMIT $2::int FOR UPDATE SKIP LOCKED
-)
-DELETE FROM inbox_failures AS m
-USING unnest(ARRAY(SELECT part FROM old), ARRAY(SELECT place FROM old)) AS o(part, place)
-WHERE m.ctid = o.place AND m.tableoid = o.part;
 
 -- Deletes a message's inbox row, so that later deliveries are not treated as duplicates. Usually
 -- the begin statement inserted that row earlier in the same transaction.

@@ -100,26 +100,10 @@ WHERE NOT EXISTS (
         WHERE i.indrelid = t.oid AND i.indisvalid AND m.amname = 'btree' AND a.attname = 'recorded_at'
           AND coalesce(replace(pg_get_expr(i.indpred, i.indrelid), '"', ''), '') IN ('', '(state = ''p''::char)')));
 
--- Deletes processed inbox rows that are older than the retention, and returns the consumer and
--- message ID of each. Rows that another transaction has locked are skipped.
+-- Like delete_inbox in purge.sql, for a table without the index of migration 2. It has no cursor, and
+-- returns the consumer and message ID of each row.
 --
 -- Arguments: $1 retention in microseconds, $2 maximum number of rows to delete.
---
--- A row is kept beyond the retention if a dead message or a message in a retry queue still needs it
--- to be recognized as a duplicate. There are two cases:
---   - That message has the row's idempotency key and no inbox row of its own. Consumer names are
---     compared without their service prefix. Tenants are not compared, because the message may have
---     been stored before a middleware set its tenant.
---   - That message has the row's message ID and is stored under the consumer's former name (see
---     not_stored_formerly in parts.sql).
---
--- The idempotency keys to keep are collected in a jsonb object, whose lookups are fast with any
--- plan.
---
--- The DELETE finds rows by physical location, as do the purges in the other files. The location is
--- the pair (tableoid, ctid), because users may partition the table and a ctid is unique only within
--- a partition. The locations are passed as arrays, so that the planner expects few rows and fetches
--- them individually.
 -- name: purge
 WITH RECURSIVE queues(name) AS (
     SELECT min(consumer) FROM inbox_stored
@@ -145,24 +129,6 @@ DELETE FROM inbox_messages AS m
 USING unnest(ARRAY(SELECT part FROM old), ARRAY(SELECT place FROM old)) AS o(part, place)
 WHERE m.ctid = o.place AND m.tableoid = o.part
 RETURNING m.consumer, m.message_id;
-
--- Deletes processed or dead stored messages that finished longer ago than the retention, oldest
--- first. Rows that another transaction has locked are skipped.
---
--- Arguments:
---   $1  state ('processed' or 'dead')
---   $2  retention in microseconds
---   $3  maximum number of rows to delete
--- name: purge_stored
-WITH old AS MATERIALIZED (
-    SELECT tableoid AS part, ctid AS place FROM inbox_stored
-    WHERE state = $1 AND state IN ('processed', 'dead') AND finished_at < now() - $2 * interval '1 microsecond'
-    ORDER BY finished_at
-    LIMIT $3 FOR UPDATE SKIP LOCKED
-)
-DELETE FROM inbox_stored AS m
-USING unnest(ARRAY(SELECT part FROM old), ARRAY(SELECT place FROM old)) AS o(part, place)
-WHERE m.ctid = o.place AND m.tableoid = o.part;
 
 -- Returns the schema version.
 -- name: version

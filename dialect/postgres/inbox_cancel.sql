@@ -77,22 +77,8 @@ WHERE consumer = $1::text AND message_id = $2::text AND state::text = $3::text;
 -- part: inbox_rows
 (SELECT count(*) FROM inbox_messages AS m WHERE m.consumer = o.consumer AND m.message_id = o.message_id)
 
--- Returns the oldest processed rows that have exceeded the retention and are not stripped, and
--- locks them. Rows that another transaction has locked are skipped.
--- The second column is 1 if the row has a mark that counts and its message has an inbox row.
---
--- Arguments: $1 retention in microseconds, $2 maximum number of rows.
--- name: expired
-SELECT o.seq, coalesce((
-    SELECT {inbox_rows} FROM inbox_stored_marks AS k
-    WHERE k.seq = o.seq AND {marks_beside_inbox}
-      AND (k.canceled_at >= o.finished_at OR k.erased_at IS NOT NULL AND length(o.payload) = 0 AND o.metadata = '{}')), 0)
-FROM inbox_stored AS o
-WHERE o.state = 'processed' AND o.finished_at > 'epoch' AND o.finished_at < now() - $1::bigint * interval '1 microsecond'
-ORDER BY o.finished_at LIMIT $2::bigint FOR UPDATE OF o SKIP LOCKED;
-
 -- Removes the content of expired rows that remain for their marks. The finish time becomes the Unix
--- epoch, which excludes them from the statement expired. purge_rest in dead.sql deletes them.
+-- epoch, which excludes them from lock_stored in purge.sql. delete_related there deletes them.
 --
 -- Arguments: $1 JSON array of sequence numbers.
 -- name: strip

@@ -552,27 +552,6 @@ FROM g
 WHERE o.seq = ANY (ARRAY(SELECT seq FROM g)) AND o.seq = g.seq AND o.receipt = g.receipt AND o.state = 'leased'
 RETURNING o.seq;
 
--- Deletes published or dead rows that finished longer ago than the retention, oldest first. Rows
--- that another transaction has locked are skipped.
---
--- Arguments:
---   $1  state ('forwarded' or 'dead')
---   $2  retention in microseconds
---   $3  maximum number of rows to delete
---
--- The DELETE finds rows by physical location; see purge in inbox.sql.
--- name: purge
-WITH old AS MATERIALIZED (
-    SELECT tableoid AS part, ctid AS place FROM outbox_messages
-    WHERE state = $1::text AND state IN ('forwarded', 'dead')
-      AND finished_at < now() - $2::bigint * interval '1 microsecond'
-    ORDER BY finished_at
-    LIMIT $3::int FOR UPDATE SKIP LOCKED
-)
-DELETE FROM outbox_messages AS m
-USING unnest(ARRAY(SELECT part FROM old), ARRAY(SELECT place FROM old)) AS o(part, place)
-WHERE m.ctid = o.place AND m.tableoid = o.part;
-
 -- Returns the numbers of unclaimed, running and dead rows, and how long the oldest unclaimed row
 -- has been due, in microseconds. The last value is 0 or NULL if no row is due.
 --

@@ -144,16 +144,6 @@ WHERE o.seq = ANY (ARRAY(SELECT seq FROM g)) AND o.seq = g.seq AND o.receipt = g
 -- name: unpostpone
 DELETE FROM inbox_stored WHERE consumer = $1 AND message_id = $2;
 
--- Deletes the retry queue copies of processed messages whose inbox rows were just purged. Without
--- the inbox row, such a copy would be handled again.
---
--- Arguments: $1 JSON array of {consumer, id}, $2 suffix of retry queue names.
--- name: purge_waiting
-WITH gone AS MATERIALIZED (
-    SELECT * FROM json_to_recordset($1::text::json) AS g(consumer text, id text)
-)
-DELETE FROM inbox_stored AS o USING gone AS g WHERE o.consumer = g.consumer || $2::text AND o.message_id = g.id;
-
 -- Returns one page of unfinished messages in sequence order: the messages in retry queues, and the
 -- messages stored by Accept that have failed. A message in a retry queue may not have failed
 -- itself, but be blocked by an earlier message with its ordering key. A row is omitted if another

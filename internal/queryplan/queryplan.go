@@ -77,6 +77,9 @@ func (p *Planner) WhileSmall(ctx context.Context, statement string, fn func() er
 	if !p.HasSettings() || statement == "" {
 		return fn()
 	}
+	if _, err := p.work.Conn(ctx); err != nil {
+		return err
+	}
 	if until, large := p.largeUntil.Load(statement); large && time.Now().Before(until.(time.Time)) {
 		return fn()
 	}
@@ -118,8 +121,8 @@ func (p *Planner) Borrowed(fn func(context.Context) error) func(context.Context)
 	}
 }
 
-// Indexed reports whether the indexes of migration 5 exist. It may run a query in the transaction of
-// ctx.
+// Indexed reports whether the indexes of migration 5 exist. It may run a query, in the transaction
+// of ctx if there is one.
 func (p *Planner) Indexed(ctx context.Context) (indexed bool, err error) {
 	if p == nil || p.sql["has_indexes"] == "" {
 		return false, nil
@@ -140,7 +143,7 @@ func (p *Planner) Indexed(ctx context.Context) (indexed bool, err error) {
 }
 
 // Statement returns the SQL of the named statement, or of its replacement; see [IndexedSuffix]. It
-// may run a query in the transaction of ctx.
+// may run a query, as [Planner.Indexed] does.
 func (p *Planner) Statement(ctx context.Context, queries dialect.Queries, name string) (string, error) {
 	if replacement := queries[name+IndexedSuffix]; replacement != "" {
 		if indexed, err := p.Indexed(ctx); indexed || err != nil {
@@ -151,11 +154,14 @@ func (p *Planner) Statement(ctx context.Context, queries dialect.Queries, name s
 }
 
 func (p *Planner) row(ctx context.Context, statement string, args []any, dest ...any) (err error) {
-	conn, err := p.work.StoreConn(ctx)
-	if err != nil {
+	query := p.work.Look
+	switch conn, err := p.work.StoreConn(ctx); {
+	case err == nil:
+		query = conn.Query
+	case !errors.Is(err, uow.ErrNoTransaction):
 		return err
 	}
-	rows, err := conn.Query(ctx, statement, args...)
+	rows, err := query(ctx, statement, args...)
 	if err != nil {
 		return err
 	}

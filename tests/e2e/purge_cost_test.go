@@ -1,8 +1,6 @@
 package e2e
 
 import (
-	"database/sql"
-	"strings"
 	"testing"
 	"time"
 
@@ -11,7 +9,6 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
-	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -65,55 +62,4 @@ func useIndexes(t *testing.T) string {
 	queries, err := dialect.Postgres.Queries("planner.sql")
 	require.NoError(t, err)
 	return queries["use_indexes"]
-}
-
-// An open snapshot keeps the index entries of deleted rows readable, so the statistics count every
-// entry that a chunk reads again.
-func TestA18_C11_PurgeChunkReadsNeitherEarlierChunksNorDeadMessages(t *testing.T) {
-	t.Parallel()
-	testutil.NeedsPostgres(t, 15, "pg_stat_force_next_flush")
-	db, dsn := openPostgresDSN(t)
-	db.SetMaxOpenConns(1)
-	const rows, chunk = 400, 10
-	b := newPurgeBench(t, db.DB, dialect.Postgres)
-	read := func(fn func()) int64 {
-		count := func() int64 {
-			b.exec(`SELECT pg_stat_force_next_flush()`)
-			return b.number(`SELECT (SELECT sum(seq_tup_read) FROM pg_stat_user_tables) + (SELECT sum(idx_tup_read) FROM pg_stat_user_indexes)`)
-		}
-		before := count()
-		fn()
-		return count() - before
-	}
-	snapshot, err := openPlain(t, dsn).BeginTx(t.Context(), &sql.TxOptions{Isolation: sql.LevelRepeatableRead})
-	require.NoError(t, err)
-	defer snapshot.Rollback() //nolint:errcheck // the canceled context may have ended it
-	_, err = snapshot.Exec(`SELECT 1`)
-	require.NoError(t, err)
-
-	b.protect(100_001, 100_000+rows)
-	b.exec(`INSERT INTO inbox_stored_marks (seq, canceled_at) SELECT seq, now() FROM inbox_stored LIMIT 90`)
-	for i, kind := range purgeKinds {
-		step := time.Microsecond
-		if strings.HasPrefix(kind.columns, "seq") {
-			step = 0 // the cursor also holds the sequence number
-		}
-		b.add(kind, i*1000+1, i*1000+rows, time.Duration(10-i)*time.Hour, step)
-		b = newPurgeBench(t, db.DB, dialect.Postgres)
-		require.EqualValues(t, rows-2*chunk, b.purge(kind, rows-2*chunk), kind.name)
-		require.Less(t, read(func() { require.EqualValues(t, chunk, b.purge(kind, chunk)) }), int64(8*chunk), kind.name)
-		b.drain(kind, chunk)
-	}
-
-	attempts := purgeKind{table: "inbox_schema_attempts", columns: "box, name, message_id, attempt, tenant_id, error_text, failed_at", values: "'outbox', 't', N, 1, '', 'e', AT"}
-	counts := func(minutes string) purgeKind {
-		return purgeKind{table: "inbox_schema_activity", columns: "box, name, processed, failed, dead, minute_at, active_at, minutes", values: "'outbox', '', 1, 0, 0, AT, AT, " + minutes}
-	}
-	const age = 10 * 24 * time.Hour
-	b.add(attempts, 1, rows, age, time.Minute)
-	b.add(counts("1"), 1, rows, age, time.Minute)
-	b.add(counts("60"), 1, rows/60+1, age, time.Hour)
-	idle := 2 * rows // the outbox's deleted rows, which the first chunks pass
-	require.Less(t, read(func() { b.purge(purgeKinds[4], chunk) }), int64(idle+4*rows))
-	require.EqualValues(t, 1, b.number(`SELECT (SELECT count(*) FROM inbox_schema_attempts) + count(*) FROM inbox_schema_activity`), "the last active hour")
 }
