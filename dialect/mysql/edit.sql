@@ -10,12 +10,12 @@
 -- that the row counts as affected: with most driver settings, an unchanged row does not. The replay
 -- or requeue that follows the edit resets attempt to 0.
 -- part: hold
-SET attempt = attempt + 1 WHERE seq = $1 AND state = 'dead'
+FORCE INDEX (PRIMARY) SET attempt = attempt + 1 WHERE seq = $1 AND state = 'dead'
 
 -- Sets the payload $2 and the metadata $3 of the dead row $1. A NULL argument keeps the current
 -- value.
 -- part: change
-SET payload = COALESCE($2, payload), metadata = COALESCE($3, metadata) WHERE seq = $1 AND state = 'dead'
+FORCE INDEX (PRIMARY) SET payload = COALESCE($2, payload), metadata = COALESCE($3, metadata) WHERE seq = $1 AND state = 'dead'
 
 -- The finished_at value for the saved original of an edited message. It is 30 days from now, so
 -- that the purge keeps the original for at least that long.

@@ -30,7 +30,7 @@ SELECT seq FROM inbox_stored WHERE seq = $1 AND receipt = $2 AND state = 'leased
 DELETE m, k FROM inbox_stored AS o STRAIGHT_JOIN inbox_messages AS m FORCE INDEX (PRIMARY) ON m.consumer = o.consumer AND m.message_id = o.message_id
 {with_key}
 WHERE o.seq = $1 AND o.receipt = $2 AND o.state = 'leased' AND m.state = 'a';
-UPDATE inbox_stored AS o
+UPDATE inbox_stored AS o FORCE INDEX (PRIMARY)
 SET o.state = 'dead', o.finished_at = {now}, o.lane = NULL, o.last_error = $3, o.rejections = $4, {unleased}
 WHERE o.seq = $1 AND o.receipt = $2 AND o.state = 'leased';
 

@@ -53,7 +53,7 @@ SELECT {first}, $1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $10, {now} + $11, $12, 
 --   $5  backoff in microseconds
 -- name: postpone_again
 SELECT seq FROM inbox_stored WHERE seq = $1 AND receipt = $2 AND state = 'leased' FOR UPDATE;
-UPDATE inbox_stored AS o
+UPDATE inbox_stored AS o FORCE INDEX (PRIMARY)
 SET o.state = 'accepted', {unleased}, o.last_error = $3, o.rejections = $4, o.due_at = {now} + $5
 WHERE o.seq = $1 AND o.receipt = $2 AND o.state = 'leased';
 
