@@ -12,6 +12,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/migrate"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/tests/services/servicetest"
 )
@@ -51,9 +52,9 @@ func TestB8_LongestNames(t *testing.T) {
 	require.Empty(t, found)
 }
 
-// B8: for a key that no message holds, as many dead ones are looked through as the lookup says, the latest first, and as many that wait for their next try.
+// Lookup.Latest limits the search among dead and retrying messages only if their keys have no index.
 func TestB8_KeyThatNoMessageHolds(t *testing.T) {
-	_, _, in := openInbox(t, "")
+	db, work, in := openInbox(t, "")
 	for _, id := range []string{"first", "second", "third"} {
 		require.NoError(t, in.Bury(t.Context(), died(id, "key of "+id)))
 	}
@@ -61,8 +62,7 @@ func TestB8_KeyThatNoMessageHolds(t *testing.T) {
 	waits.Key.IdempotencyKey = "key of waits"
 	_, _, err := in.Postpone(t.Context(), waits, hour)
 	require.NoError(t, err)
-	for latest, known := range map[int][]string{0: {"first", "second", "third", "waits"}, 2: {"second", "third", "waits"}, 1: {"third", "waits"}} {
-		var ids []string
+	find := func(latest int) (ids []string) {
 		for _, id := range []string{"first", "second", "third", "waits"} {
 			found, err := in.Find(t.Context(), inbox.Lookup{IdempotencyKey: "key of " + id, Latest: latest})
 			require.NoError(t, err)
@@ -70,7 +70,14 @@ func TestB8_KeyThatNoMessageHolds(t *testing.T) {
 				ids = append(ids, f.MessageID)
 			}
 		}
-		require.Equal(t, known, ids, "the latest %d", latest)
+		return ids
+	}
+	require.Equal(t, []string{"first", "second", "third", "waits"}, find(1))
+
+	require.NoError(t, migrate.BackTo(t.Context(), db, dialect.MySQL, 4))
+	in = inboxstore.New(work)
+	for latest, known := range map[int][]string{0: {"first", "second", "third", "waits"}, 2: {"second", "third", "waits"}, 1: {"third", "waits"}} {
+		require.Equal(t, known, find(latest), "the latest %d", latest)
 	}
 }
 
