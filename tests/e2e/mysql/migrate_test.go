@@ -14,6 +14,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/queryplan"
 	"github.com/watermill-inbox/watermill-inbox/migrate"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/tests/services/servicetest"
@@ -47,6 +48,16 @@ func count(t *testing.T, db *sql.DB, query string) (n int) {
 	return n
 }
 
+// indexed reports whether the library finds the indexes of migration 5.
+func indexed(t *testing.T, db *sql.DB, d dialect.Dialect) (found bool) {
+	work := uow.New(uow.SQL(db), d)
+	require.NoError(t, work.Do(t.Context(), func(ctx context.Context) (err error) {
+		found, err = queryplan.New(work).Indexed(ctx)
+		return err
+	}))
+	return found
+}
+
 // D3: a pool of one is enough.
 func TestD3_UpTwiceAndDown(t *testing.T) {
 	dsn := servicetest.MySQLDSN(t)
@@ -60,8 +71,10 @@ func TestD3_UpTwiceAndDown(t *testing.T) {
 		}
 		version, err := migrate.Version(t.Context(), db, d)
 		require.NoError(t, err)
-		require.EqualValues(t, 4, version)
+		require.EqualValues(t, 5, version)
+		require.True(t, indexed(t, db, d))
 		require.NoError(t, migrate.BackTo(t.Context(), db, d, 1))
+		require.False(t, indexed(t, db, d))
 		for range 2 {
 			require.NoError(t, migrate.Down(t.Context(), db, d))
 		}
@@ -86,7 +99,7 @@ func TestD3_ManyAtOnce(t *testing.T) {
 	}
 	all.Wait()
 	require.NoError(t, check(t, db, dialect.MySQL))
-	require.Equal(t, 5, count(t, db, `SELECT COUNT(*) FROM inbox_schema_history`))
+	require.Equal(t, 6, count(t, db, `SELECT COUNT(*) FROM inbox_schema_history`))
 }
 
 // D3: some of many are interrupted as soon as the first table is there.
@@ -112,7 +125,7 @@ func TestD3_SomeOfManyAreInterrupted(t *testing.T) {
 	interrupt()
 	all.Wait()
 	require.NoError(t, check(t, db, dialect.MySQL))
-	require.Equal(t, 5, count(t, db, `SELECT COUNT(*) FROM inbox_schema_history`))
+	require.Equal(t, 6, count(t, db, `SELECT COUNT(*) FROM inbox_schema_history`))
 }
 
 // D3: the server commits at each change of a table, so a migration may stop half way. It is repeated.
@@ -196,6 +209,7 @@ func TestD3_OtherDatabase(t *testing.T) {
 	elsewhere := openOne(t, servicetest.MySQLDSN(t))
 	d := dialect.MySQL.WithNames(dialect.Names{Schema: schema})
 	require.NoError(t, migrate.Up(t.Context(), elsewhere, d))
+	require.True(t, indexed(t, elsewhere, d))
 	require.NoError(t, check(t, elsewhere, d))
 	require.NoError(t, check(t, db, dialect.MySQL))
 	require.Zero(t, count(t, elsewhere, `SELECT COUNT(*) FROM information_schema.tables WHERE table_schema = DATABASE()`))
