@@ -62,7 +62,7 @@ func (c *claim) claimNextKeys(ctx context.Context) (stopped string, err error) {
 	if err != nil {
 		return "", err
 	}
-	if c.store.work.Dialect().Name == dialect.SQLite.Name && !c.byDueTime && !c.filled() {
+	if c.store.work.Dialect().Name == dialect.SQLite.Name && !c.filled() {
 		stopped = "" // on SQLite, such a claim has scanned every key
 	}
 	if c.view.keysFrom == noKeyMark && c.view.cursor == "" && stopped == "" {

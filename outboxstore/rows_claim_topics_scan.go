@@ -25,9 +25,10 @@ const (
 
 // topicScan is the scan position of the claims that use one topic filter.
 //
-// No index covers the topics of unfinished rows, so a search for selected rows reads all excluded
-// rows, and an outage of another forwarder's broker can leave many of those. Such searches
-// therefore run less often the longer they take. Between them, a claim reads only these rows:
+// A search for selected rows may read all excluded rows, in particular without the indexes of
+// migration 5, and an outage of another forwarder's broker can leave many of those. Such searches
+// therefore run less often the longer they take.
+// Between them, a claim reads only these rows:
 //
 //   - Rows without an ordering key that became due since the last search.
 //   - The rows of queued ordering keys. A key is queued when a search finds it, and when this

@@ -144,7 +144,9 @@ SELECT consumer FROM {consumers_of inbox_stored} AS k;
         ORDER BY o.state, o.seq LIMIT $6::int) AS d};
 
 -- name: list_dead
-{dead_page SELECT seq FROM inbox_stored AS o WHERE o.state = 'dead' AND {dead_fits} ORDER BY o.finished_at, o.seq};
+{dead_page SELECT seq FROM inbox_stored AS o
+    WHERE o.seq = ANY (ARRAY(SELECT seq FROM inbox_stored WHERE state = 'dead' AND (seq > $5::bigint) IS TRUE ORDER BY finished_at, seq))
+      AND {dead_fits} ORDER BY o.seq LIMIT $6::int};
 
 -- The first rows of those that the query {1} selects.
 -- part: dead_page

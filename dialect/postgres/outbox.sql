@@ -222,7 +222,8 @@ LEFT JOIN claimed ON true;
 -- last, and those of expired leases if $9 is true, so keys that are not due cost nothing. The first
 -- column is '+' if more rows may be due, and NULL otherwise. The last column is NULL.
 --
--- The most recent rows are used because the oldest may all be blocked by one message.
+-- The most recent rows are used because the oldest may all be blocked by one message. Heads are locked
+-- before the limit applies, or locked heads would starve all other keys.
 -- name: claim_due_keys
 WITH recent AS MATERIALIZED (
     SELECT o.ordering_key FROM outbox_messages AS o
@@ -231,10 +232,13 @@ WITH recent AS MATERIALIZED (
     SELECT o.ordering_key FROM outbox_messages AS o
     WHERE $9::boolean AND o.state = 'leased' AND {open_keyed o} AND {free_at o} < now() ORDER BY {free_at o} LIMIT $7::int
 ), scan AS MATERIALIZED (
-    SELECT head.seq, head.free, true AS marked
-    FROM (SELECT * FROM recent UNION SELECT * FROM lapsed) AS k
-    CROSS JOIN LATERAL ({next_key o.ordering_key >= k.ordering_key AND o.ordering_key <= k.ordering_key}) AS head
-    WHERE head.free AND $6::text IS NOT NULL ORDER BY head.seq LIMIT $4::int
+    SELECT o.seq, true AS free, true AS marked FROM outbox_messages AS o
+    WHERE o.seq = ANY (ARRAY(
+        SELECT head.seq FROM (SELECT * FROM recent UNION SELECT * FROM lapsed) AS k
+        CROSS JOIN LATERAL ({next_key o.ordering_key >= k.ordering_key AND o.ordering_key <= k.ordering_key}) AS head
+        WHERE head.free AND $6::text IS NOT NULL))
+      AND (CASE o.state WHEN 'pending' THEN o.due_at <= now() WHEN 'leased' THEN o.lease_until < now() ELSE false END)
+    ORDER BY o.seq LIMIT $4::int FOR UPDATE SKIP LOCKED
 ), {lease}
 SELECT CASE WHEN greatest((SELECT count(*) FROM recent), (SELECT count(*) FROM lapsed)) >= $7::int THEN '+' END, claimed.*, NULL::bigint
 FROM (SELECT) AS always LEFT JOIN claimed ON true;
@@ -342,9 +346,9 @@ patterns AS MATERIALIZED (
 -- part: unclaimed
 o.finished_at IS NULL AND o.receipt IS NULL
 
--- The selected topics that have an unclaimed row which meets the condition {1}.
+-- The selected topics that have an unclaimed row.
 -- part: topics
-topics AS MATERIALIZED (SELECT topic FROM {topics_by num_nulls(ordering_key) FROM outbox_messages AS o WHERE {unclaimed} {1}} AS o WHERE {selected})
+topics AS MATERIALIZED (SELECT topic FROM {topics_by num_nulls(ordering_key) FROM outbox_messages AS o WHERE {unclaimed}} AS o WHERE {selected})
 
 -- Returns the ordering keys whose oldest unfinished row is selected by a topic filter and can be
 -- leased, in sorted order. It may read every unfinished row that has an ordering key.
@@ -366,7 +370,7 @@ WITH {patterns $1} {all_keys};
 -- Reads only the selected topics, unless they have $3 due rows with an ordering key. It may then also
 -- return blocked keys. The second column is the lowest sequence number of any unfinished row.
 -- name: claimable_keys_marked_indexed
-WITH {patterns $1}, {topics AND o.seq >= $4::bigint}, few AS MATERIALIZED (
+WITH {patterns $1}, {topics}, few AS MATERIALIZED (
     SELECT d.* FROM topics AS t CROSS JOIN LATERAL (
         SELECT o.ordering_key FROM outbox_messages AS o
         WHERE o.topic = t.topic AND num_nulls(o.ordering_key) = 0 AND {unclaimed} AND o.due_at <= now() AND o.seq >= $4::bigint
@@ -412,17 +416,20 @@ WITH {patterns $11}, {given_keys}, {lease AND {selected}}
 SELECT NULL::text, claimed.* FROM claimed;
 
 -- A claim that searches all due times reads each selected topic separately, so that it passes no
--- excluded rows. It counts each topic's share of the oldest rows first, and locks only that many.
+-- excluded rows. It counts each topic's share of the oldest rows first, and locks only that many. If
+-- locked rows leave a gap, the search across all topics fills it.
 -- name: claim_topics_indexed
 WITH {patterns $11}, {given_keys}, {topics}, shares AS MATERIALIZED (
     SELECT topic, count(*) AS n FROM (
         SELECT t.topic FROM topics AS t CROSS JOIN LATERAL ({due_in_topic} LIMIT $4::int) AS d
         WHERE $9::boolean ORDER BY d.since, d.seq LIMIT $4::int) AS oldest
     GROUP BY topic
-), due AS MATERIALIZED (
+), locked AS MATERIALIZED (
     SELECT d.* FROM shares AS t CROSS JOIN LATERAL ({due_in_topic} LIMIT t.n FOR UPDATE SKIP LOCKED) AS d
-    UNION ALL
-    SELECT * FROM ({due AND NOT $9::boolean AND {selected}}) AS recent
+), due AS MATERIALIZED (
+    SELECT * FROM locked
+    UNION
+    SELECT * FROM ({due AND (NOT $9::boolean OR (SELECT sum(n) = $4::int AND sum(n) > (SELECT count(*) FROM locked) FROM shares)) AND {selected}}) AS recent
 ), {lanes AND {selected}}, {pick AND {selected}}
 SELECT NULL::text, claimed.* FROM claimed;
 

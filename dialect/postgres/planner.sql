@@ -21,7 +21,7 @@ WITH {old_settings}
 SELECT settings, concat_ws(' ', {use_indexes}) FROM old;
 
 -- The settings of use_indexes:
---   - JIT is disabled, because compiling a statement takes longer than running it.
+--   - JIT and parallel workers are disabled, because starting them takes longer than the statement.
 --   - A generic plan is forced, so each connection plans a statement once. The best plan is always
 --     the same, and planning a claim costs as much as claiming a few hundred rows.
 --   - Sequential and bitmap scans are disabled, because the plan may be made while the table is
@@ -29,12 +29,12 @@ SELECT settings, concat_ws(' ', {use_indexes}) FROM old;
 --   - Sorts are avoided where an index provides the order.
 -- part: use_indexes
 set_config('jit', 'off', true), set_config('plan_cache_mode', 'force_generic_plan', true), set_config('enable_seqscan', 'off', true),
-       set_config('enable_bitmapscan', 'off', true), set_config('enable_sort', 'off', true)
+       set_config('enable_bitmapscan', 'off', true), set_config('enable_sort', 'off', true), set_config('max_parallel_workers_per_gather', '0', true)
 
 -- part: old_settings
 old AS MATERIALIZED (
     SELECT concat_ws(' ', current_setting('jit'), current_setting('plan_cache_mode'), current_setting('enable_seqscan'),
-                     current_setting('enable_bitmapscan'), current_setting('enable_sort')) AS settings
+                     current_setting('enable_bitmapscan'), current_setting('enable_sort'), current_setting('max_parallel_workers_per_gather')) AS settings
 )
 
 -- Like use_indexes, but does nothing and returns no row if the tables are large enough. {1} is a number
@@ -115,7 +115,8 @@ coalesce({1}.lease_until, {1}.due_at)
 -- Arguments: $1 the previous settings, as use_indexes returned them. The result is ignored.
 -- name: restore_settings
 SELECT concat(set_config('jit', s[1], true), set_config('plan_cache_mode', s[2], true), set_config('enable_seqscan', s[3], true),
-              set_config('enable_bitmapscan', s[4], true), set_config('enable_sort', s[5], true))
+              set_config('enable_bitmapscan', s[4], true), set_config('enable_sort', s[5], true),
+              set_config('max_parallel_workers_per_gather', s[6], true))
 FROM string_to_array($1::text, ' ') AS s;
 
 -- Reports whether the indexes of migration 5 are valid, on every partition. It ignores a table that

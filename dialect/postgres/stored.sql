@@ -256,10 +256,13 @@ WITH recent AS MATERIALIZED (
     SELECT o.ordering_key FROM inbox_stored AS o
     WHERE $9::boolean AND o.consumer = $11::text AND o.state = 'leased' AND {open_keyed o} AND {free_at o} < now() ORDER BY {free_at o} LIMIT $7::int
 ), scan AS MATERIALIZED (
-    SELECT head.seq, head.free, true AS marked
-    FROM (SELECT * FROM recent UNION SELECT * FROM lapsed) AS k
-    CROSS JOIN LATERAL ({next_key o.ordering_key >= k.ordering_key AND o.ordering_key <= k.ordering_key}) AS head
-    WHERE head.free AND $6::text IS NOT NULL ORDER BY head.seq LIMIT $4::int
+    SELECT o.seq, true AS free, true AS marked FROM inbox_stored AS o
+    WHERE o.seq = ANY (ARRAY(
+        SELECT head.seq FROM (SELECT * FROM recent UNION SELECT * FROM lapsed) AS k
+        CROSS JOIN LATERAL ({next_key o.ordering_key >= k.ordering_key AND o.ordering_key <= k.ordering_key}) AS head
+        WHERE head.free AND $6::text IS NOT NULL))
+      AND (CASE o.state WHEN 'accepted' THEN o.due_at <= now() {or_duplicate o} WHEN 'leased' THEN o.lease_until < now() ELSE false END {and_topic o})
+    ORDER BY o.seq LIMIT $4::int FOR UPDATE SKIP LOCKED
 ), {lease}
 SELECT CASE WHEN greatest((SELECT count(*) FROM recent), (SELECT count(*) FROM lapsed)) >= $7::int THEN '+' END, claimed.*, NULL::bigint
 FROM (SELECT) AS always LEFT JOIN claimed ON true;

@@ -22,7 +22,7 @@ import (
 func TestC3_PlannerSettingsDoNotReachTheApplication(t *testing.T) {
 	t.Parallel()
 	_, dsn := openPostgresDSN(t)
-	db := openPlain(t, withParameter(t, dsn, "options", "-c jit=on -c plan_cache_mode=force_custom_plan -c enable_bitmapscan=off"))
+	db := openPlain(t, withParameter(t, dsn, "options", "-c jit=on -c max_parallel_workers_per_gather=3 -c plan_cache_mode=force_custom_plan -c enable_bitmapscan=off"))
 	work := uow.New(uow.SQLX(db), dialect.Postgres)
 	in, out := inboxstore.New(work), outboxstore.New(work)
 	check := func(ctx context.Context, after string) {
@@ -31,8 +31,8 @@ func TestC3_PlannerSettingsDoNotReachTheApplication(t *testing.T) {
 		require.NoError(t, err)
 		var settings string
 		require.NoError(t, tx.Get(&settings, `SELECT string_agg(setting, ' ' ORDER BY name) FROM pg_settings
-			WHERE name IN ('enable_bitmapscan', 'enable_seqscan', 'enable_sort', 'jit', 'plan_cache_mode')`))
-		require.Equal(t, "off on on on force_custom_plan", settings, "after %s", after)
+			WHERE name IN ('enable_bitmapscan', 'enable_seqscan', 'enable_sort', 'jit', 'max_parallel_workers_per_gather', 'plan_cache_mode')`))
+		require.Equal(t, "off on on on 3 force_custom_plan", settings, "after %s", after)
 	}
 	envelope := func(id string, due time.Duration) outboxstore.Envelope {
 		return outboxstore.Envelope{Topic: "orders", Message: message.NewMessage(id, nil), DueAt: time.Now().Add(due)}
