@@ -178,7 +178,9 @@ func TestD4_MistypedFileIsNoticed(t *testing.T) {
 	}
 	d := dialect.SQLite
 	d.SQL = fstest.MapFS{"retries.sql": read("retry.sql"), "Find.sql": read("find.sql"), "jobs.sql": read("stored.sql"), "schema.sql": {Data: []byte("CREATE TABLE t (a int);")}}
-	d.SQL.(fstest.MapFS)["parts.sql"] = read("parts.sql") // the copy of stored.sql needs it
+	for _, shared := range []string{"parts.sql", "planner.sql"} { // the copy of stored.sql needs their parts
+		d.SQL.(fstest.MapFS)[shared] = read(shared)
+	}
 	require.Equal(t, []string{"Find.sql", "retries.sql"}, d.Unknown())
 }
 
@@ -189,4 +191,13 @@ func TestD4_ZeroDialect(t *testing.T) {
 	}
 	_, err := dialect.Dialect{}.Load("inbox.sql")
 	require.ErrorContains(t, err, "use dialect.Postgres, dialect.SQLite or dialect.MySQL")
+}
+
+// A custom dialect may override parts.sql with the copy of an earlier release, and inherit other files.
+func TestD4_PartsFileGainsNoParts(t *testing.T) {
+	for i, want := range []int{12, 12, 48} {
+		text, err := fs.ReadFile(builtIn[i].SQL, "parts.sql")
+		require.NoError(t, err)
+		require.Equal(t, want, strings.Count(string(text), "\n-- part: "), "%s: put new shared parts in planner.sql", builtIn[i].Name)
+	}
 }

@@ -37,14 +37,14 @@ package dialect
 //		stored.sql: append (postgres, mysql), append_one (postgres), ledger (sqlite3)
 //	read or changed by
 //		batch.sql: begin_batch (mysql), find_batch, find_batch_first
-//		console.sql: inbox_failed, inbox_finished, inbox_handled, inbox_overview, inbox_overview_indexed (sqlite3, mysql)
+//		console.sql: inbox_failed, inbox_finished, inbox_handled, inbox_overview, inbox_overview_indexed (mysql)
 //		consumer.sql: find_former, has_former
 //		database.sql: drop_indexes (postgres, mysql), missing_indexes (postgres, mysql), notices (postgres), tables (postgres), warnings (postgres)
 //		dead.sql: failures, list_dead, list_dead_indexed, replay, replay_failures, replay_ledger (mysql), unstage
 //		failures.sql: dead_errors, failing_errors
 //		fence.sql: before_fence (postgres), before_fence_one (postgres), fence (postgres, mysql), fence_bury (postgres, mysql), fence_bury_ledger (sqlite3), fence_ledger (sqlite3), fence_one (postgres)
 //		find.sql: find_holder, find_message
-//		inbox.sql: before_purge (postgres), begin (postgres), exists, faults (postgres, mysql), find, find_first, find_first_keyless (mysql), probe, purge
+//		inbox.sql: before_purge (postgres), begin (postgres), exists, faults (postgres, mysql), find, find_first, find_first_keyless (mysql), probe, purge (postgres)
 //		inbox_cancel.sql: expired (sqlite3, mysql), purge_stripped, record, sweep
 //		inbox_erase.sql: scan_attempts, scan_failures, scan_stored
 //		leased.sql: before_lease (postgres), complete_lease, expire, lease, lease_left (sqlite3), release_lease, renew_lease
@@ -62,7 +62,7 @@ package dialect
 //		stored.sql: append, append_one (postgres)
 //	read or changed by
 //		attempts.sql: lock_leased
-//		console.sql: inbox_delayed, inbox_delayed_indexed (sqlite3), inbox_failed, inbox_finished, inbox_last, inbox_open, inbox_open_indexed (sqlite3, mysql), inbox_overview, inbox_overview_indexed (sqlite3, mysql), inbox_previews, inbox_row
+//		console.sql: inbox_delayed, inbox_failed, inbox_finished, inbox_last, inbox_open, inbox_open_indexed (mysql), inbox_overview, inbox_overview_indexed (mysql), inbox_previews, inbox_row
 //		console_marks.sql: available (postgres), handled_marks, inbox_marks
 //		database.sql: drop_indexes (mysql), missing_indexes (mysql), notices (postgres), tables (postgres), warnings (postgres, mysql)
 //		dead.sql: bury (mysql), consumers, discard_dead, list_dead, list_dead_indexed, purge_rest (sqlite3, mysql), replay, replay_failures, replay_ledger
@@ -70,7 +70,7 @@ package dialect
 //		failures.sql: dead_errors
 //		fence.sql: before_fence (postgres), before_fence_one (postgres), fence, fence_bury, fence_bury_ledger (sqlite3), fence_ledger (sqlite3), fence_one (postgres), start
 //		find.sql: find_former_holder, find_former_holder_indexed, find_message
-//		inbox.sql: probe, purge, purge_stored (sqlite3, mysql)
+//		inbox.sql: probe, purge (postgres), purge_stored (sqlite3)
 //		inbox_cancel.sql: available (postgres), delete_expired, expired (sqlite3, mysql), finish, lock, marks, purge, purge_stripped, reschedule, strip, sweep, unclaim
 //		inbox_erase.sql: erase, scan_stored
 //		lifecycle.sql: count_by_topic, count_by_topic_indexed (postgres, sqlite3), count_retrying, count_retrying_indexed, find_copies, find_record, list_copies, lock_record, replace_message, requeue_record, retry_exists, update_record
@@ -85,9 +85,9 @@ package dialect
 //	inserted by
 //		dead.sql: fail
 //	read or changed by
-//		console.sql: inbox_delayed, inbox_delayed_indexed (sqlite3), inbox_failed, inbox_open, inbox_open_indexed (sqlite3, mysql)
+//		console.sql: inbox_delayed, inbox_failed, inbox_open, inbox_open_indexed (mysql)
 //		database.sql: drop_indexes (mysql), missing_indexes (mysql), notices (postgres), tables (postgres), warnings (postgres)
-//		dead.sql: fail (mysql), failure_count, failures, forget, purge_failures (sqlite3, mysql), purge_rest (mysql), purge_rest_failures (sqlite3), replay_failures, uncount, uncount_last
+//		dead.sql: fail (mysql), failure_count, failures, forget, purge_failures (sqlite3), purge_rest (mysql), purge_rest_failures (sqlite3), replay_failures, uncount, uncount_last
 //		failures.sql: extend_grace, failing_errors
 //		find.sql: find_message
 //		inbox.sql: probe

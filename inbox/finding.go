@@ -19,8 +19,8 @@ type Lookup struct {
 	Consumer string
 	// Latest limits the inbox's search for an IdempotencyKey among dead and retrying messages. The
 	// search reads at most the Latest most recent dead messages and at most Latest retrying
-	// messages, so it can miss a match. Zero means no limit. In-memory stores and the outbox ignore
-	// this field.
+	// messages, so it can miss a match. With the indexes of migration 5, only messages with the key
+	// count. Zero means no limit. In-memory stores and the outbox ignore this field.
 	Latest int
 }
 

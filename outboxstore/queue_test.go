@@ -18,6 +18,7 @@ func TestQueueHasTheStatementsOfTheOutbox(t *testing.T) {
 	ofConsumer := regexp.MustCompile(`([a-z]\.)?consumer = [$?]11(::text)? AND |consumer, | AND \(\((LENGTH\()?[$?]12(?s:.*?)\) IS TRUE\)`)
 	inOrder := regexp.MustCompile(`(?s) OR \(o\.attempt.*?false\)\)| AND (\(IF\(NOT EXISTS|\(\(SELECT CASE WHEN).*?IS NOT TRUE\)`)
 	emptyPart := regexp.MustCompile(`(\S) +\)`) // the spaces before the filters of a claim, which are empty in the outbox
+	keysAfter := regexp.MustCompile(`(?s)\(SELECT (''|CAST\(\$11 AS BINARY\)) AS (nothing|queue) UNION.*?y\.lane > (CONCAT\()?(walk\.\w+)(, a\.nothing\))?`) // MySQL
 	// Where rows are locked, that of stored.sql passes over those whose handler is at work: what it sets and asks for is the same.
 	renewal := regexp.MustCompile(`(lease_until = .+?)(?: FROM| WHERE|;|$)|(receipt = g\.receipt)|(state = 'leased')`)
 	for _, d := range []dialect.Dialect{dialect.Postgres, dialect.SQLite, dialect.MySQL} {
@@ -26,6 +27,7 @@ func TestQueueHasTheStatementsOfTheOutbox(t *testing.T) {
 		stored, err := d.Load("stored.sql")
 		require.NoError(t, err)
 		for _, name := range []string{"reserve", "before_claim", "claim_bounded", "claim_marked", "claim_due_keys", "release", "renew"} {
+			outbox[name], stored[name] = keysAfter.ReplaceAllString(outbox[name], "$4"), keysAfter.ReplaceAllString(stored[name], "$4")
 			one := strings.Fields(emptyPart.ReplaceAllString(outbox[name], "$1)"))
 			plain := ofConsumer.ReplaceAllString(asOutbox.Replace(inOrder.ReplaceAllString(stored[name], "")), "")
 			plain = strings.ReplaceAll(plain, "$13", "$11") // the mark

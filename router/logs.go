@@ -148,6 +148,11 @@ var (
 		Message: "WARNING: a database setting can disrupt delivery",
 		Detail:  "A MySQL setting can reject writes, reorder messages or repeat leased handlers. No messages are lost. The cause field describes the setting, and the remedy field the fix.",
 	}
+	logIndexesMissing = logline.Info{
+		Event:   "indexes_missing",
+		Message: "WARNING: indexes are missing",
+		Detail:  "Some statements slow down as the tables grow. Run watermill-inbox migrate up, or call migrate.BuildIndexes.",
+	}
 	logPoolChurn = logline.Info{
 		Event:   "connection_pool_churn",
 		Message: "WARNING: the database's pool closes connections that the next transactions need",

@@ -10,6 +10,7 @@ import (
 	"github.com/ThreeDotsLabs/watermill"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/pipeline"
+	"github.com/watermill-inbox/watermill-inbox/internal/queryplan"
 	"github.com/watermill-inbox/watermill-inbox/internal/transport"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 )
@@ -77,6 +78,9 @@ func (r *Router) warnOfDatabase(ctx context.Context) {
 			line = logDatabaseDisruptive
 		}
 		line.Log(r.logger, watermill.LogFields{"check": w.Check, "cause": w.Cause, "remedy": w.Remedy})
+	}
+	if queryplan.New(r.cfg.UnitOfWork).LacksIndexes(ctx) {
+		logIndexesMissing.Log(r.logger, nil)
 	}
 }
 

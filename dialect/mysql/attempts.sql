@@ -47,9 +47,3 @@ WHERE a.n > $3;
 -- name: read
 SELECT attempt, failed_at, error_text FROM inbox_schema_attempts FORCE INDEX (PRIMARY)
 WHERE box = $1 AND name = $2 AND message_id = $3 ORDER BY failed_at DESC LIMIT $4;
-
--- name: purge
-{whole} SELECT {collect} FROM (
-    SELECT name, message_id, failed_at FROM inbox_schema_attempts FORCE INDEX (inbox_schema_attempts_age)
-    WHERE box = $1 AND failed_at < {now} - $2 ORDER BY failed_at LIMIT $3) AS a;
-{delete_gone};

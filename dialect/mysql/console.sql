@@ -1,5 +1,5 @@
 -- Console statements for MySQL and MariaDB. postgres/console.sql documents their arguments and
--- results. parts.sql has the parts that they share with other files.
+-- results. parts.sql and planner.sql have the parts that they share with other files.
 
 -- Counts the rows of the FROM clause {1}, up to a maximum of $1. If there are more than $1 rows, it
 -- returns $1 without counting the rest. Counting a derived table with a LIMIT is not possible here,

@@ -93,16 +93,6 @@ DELETE o FROM {messages $1}
 STRAIGHT_JOIN inbox_stored AS o FORCE INDEX (inbox_stored_id) ON o.consumer = g.consumer AND o.message_id = g.id
 WHERE o.state = 'dead' OR o.finished_at = 0;
 
--- Deletes failure records whose last failure is older than the retention, oldest first. Rows that
--- another transaction has locked are skipped.
---
--- Arguments: $1 retention in microseconds, $2 maximum number of rows to delete.
--- name: purge_failures
-{whole} SELECT {as_messages} INTO @inbox_gone
-FROM (SELECT consumer, message_id FROM inbox_failures FORCE INDEX (inbox_failures_age)
-      WHERE last_failed_at < {now} - $1 ORDER BY last_failed_at LIMIT $2 FOR UPDATE SKIP LOCKED) AS old;
-DELETE f FROM {found @inbox_gone} STRAIGHT_JOIN inbox_failures AS f {of_found f};
-
 -- Deletes a message's inbox row and the extra row that reserves its idempotency key, so that later
 -- deliveries are not treated as duplicates. The library mainly uses it to remove the rows that the
 -- begin statement inserted earlier in the same transaction.

@@ -29,6 +29,9 @@ pending
 
 -- part: and_topic
 
+-- Only the parts.sql of earlier releases uses this part.
+-- part: by_queue
+
 -- part: keys_after
 {anew '' AS nothing} STRAIGHT_JOIN outbox_messages AS y FORCE INDEX (outbox_messages_order) ON y.lane > CONCAT({1}, a.nothing)
 
@@ -176,7 +179,7 @@ STRAIGHT_JOIN outbox_messages AS o FORCE INDEX (PRIMARY) ON o.seq = COALESCE(
 HEX(o.topic) REGEXP JSON_UNQUOTE(JSON_EXTRACT({1}, '$.regexp'))
 
 -- A WITH clause whose table topics lists the topics of the outbox, if @inbox_more is true. It works
--- like consumers_in in parts.sql.
+-- like consumers_in in planner.sql.
 -- part: with_topics
 {whole} WITH RECURSIVE walk (previous, name) AS (
     SELECT MIN(topic), MIN(topic) FROM outbox_messages FORCE INDEX (outbox_messages_topic) HAVING @inbox_more
@@ -364,20 +367,6 @@ SET o.rejections = g.rejections, o.last_error = g.error,
 -- Arguments: $1 maximum number of rows to delete.
 -- name: purge_numbers
 {purge_numbers};
-
--- Deletes published or dead rows that finished longer ago than the retention, oldest first. Rows
--- that another transaction has locked are skipped.
---
--- Arguments:
---   $1  state ('forwarded' or 'dead')
---   $2  retention in microseconds
---   $3  maximum number of rows to delete
--- name: purge
-{whole} SELECT JSON_ARRAYAGG(seq) INTO @inbox_gone
-FROM (SELECT seq FROM outbox_messages FORCE INDEX (outbox_messages_finished)
-      WHERE state = $1 AND finished_at < {now} - $2 ORDER BY finished_at LIMIT $3 FOR UPDATE SKIP LOCKED) AS old;
-DELETE a, b FROM {seqs @inbox_gone} {row outbox_messages} {with_ids};
-DELETE o FROM {seqs @inbox_gone} {row outbox_messages};
 
 -- Returns the numbers of unclaimed, running and dead rows, and how long the oldest unclaimed row
 -- has been due, in microseconds. The last value is 0 or NULL if no row is due.

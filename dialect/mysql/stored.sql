@@ -18,6 +18,10 @@ accepted
 -- part: of_queue
 consumer = ${1} AND
 
+-- Only the parts.sql of earlier releases uses this part.
+-- part: by_queue
+consumer,
+
 -- part: keys_after
 {anew CAST($11 AS BINARY) AS queue}
      STRAIGHT_JOIN inbox_stored AS y FORCE INDEX (inbox_stored_order) ON y.consumer >= a.queue AND y.consumer <= a.queue AND y.lane > {1}

@@ -34,8 +34,3 @@ WHERE {selective box = ?1} AND (name, message_id, failed_at) IN (
 -- name: read
 SELECT attempt, failed_at, error_text FROM inbox_schema_attempts
 WHERE box = ?1 AND name = ?2 AND message_id = ?3 ORDER BY failed_at DESC LIMIT ?4;
-
--- The + makes the planner use the index on failed_at instead of the primary key.
--- name: purge
-DELETE FROM inbox_schema_attempts
-WHERE rowid IN (SELECT rowid FROM inbox_schema_attempts WHERE +box = ?1 AND failed_at < {now} - ?2 ORDER BY failed_at LIMIT ?3);

@@ -7,8 +7,8 @@
 --
 -- Times are passed as microseconds since 1970.
 
--- Whether the index {1} of migration 5 exists. These statements check that themselves, because a
--- NAME_indexed variant would need a transaction.
+-- Whether the index {1} of migration 5 exists. These statements check that themselves, which
+-- saves the console a query.
 -- part: has
 EXISTS (SELECT 1 FROM sqlite_master WHERE name = trim('{1}', '"'))
 

@@ -142,6 +142,20 @@ func (p *Planner) Indexed(ctx context.Context) (indexed bool, err error) {
 	return indexed, nil
 }
 
+// LacksIndexes reports whether the dialect can use the indexes of migration 5, and they are known to
+// be missing.
+func (p *Planner) LacksIndexes(ctx context.Context) bool {
+	if p == nil || p.sql["has_indexes"] == "" {
+		return false
+	}
+	var indexed bool
+	err := p.work.Do(uow.Detach(ctx), func(ctx context.Context) (err error) {
+		indexed, err = p.Indexed(ctx)
+		return err
+	}, uow.ReadOnly())
+	return err == nil && !indexed
+}
+
 // Statement returns the SQL of the named statement, or of its replacement; see [IndexedSuffix]. It
 // may run a query, as [Planner.Indexed] does.
 func (p *Planner) Statement(ctx context.Context, queries dialect.Queries, name string) (string, error) {

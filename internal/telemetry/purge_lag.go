@@ -14,14 +14,14 @@ const (
 )
 
 // ObservePurgeLag reports the result of look as the named gauge while enabled returns true, until
-// stop is called. It calls look in the same way as [Observe]. If look fails or returns 0, the gauge
-// reports overdue instead, so that a failing purge is visible in either case.
+// stop is called. It calls look in the same way as [Observe]. The gauge is at least overdue, so that
+// a failing purge is visible even if look fails or misses rows.
 func ObservePurgeLag(
 	provider metric.MeterProvider, name string, enabled func() bool, look func(context.Context) (time.Duration, error), overdue func() time.Duration,
 ) (stop func()) {
 	m := newMeter(provider, "")
 	gauge, _ := m.Float64ObservableGauge(name, metric.WithUnit("s"),
-		metric.WithDescription("How far the oldest deletable row is past its retention period. If no such row is found, how long the purge has been overdue."))
+		metric.WithDescription("How far the oldest deletable row is past its retention period, or how long the purge has been overdue, whichever is longer."))
 	ctx, cancel := context.WithCancel(context.Background())
 	w := &watch{ctx: ctx, look: func(ctx context.Context) ([]Depth, error) {
 		lag, err := look(ctx)
@@ -32,8 +32,8 @@ func ObservePurgeLag(
 			return nil
 		}
 		lag := overdue()
-		if found := w.depths(ctx); len(found) > 0 && found[0].OldestAge > 0 {
-			lag = found[0].OldestAge
+		if found := w.depths(ctx); len(found) > 0 {
+			lag = max(lag, found[0].OldestAge)
 		}
 		o.ObserveFloat64(gauge, lag.Seconds(), m.attributes())
 		return nil

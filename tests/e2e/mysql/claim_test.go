@@ -13,6 +13,12 @@ func TestC3_ClaimIsLimitedByBytes(t *testing.T) {
 	claimtest.Bytes(t, claimtest.Inbox(work, "billing"))
 }
 
+func TestC3_DueMessageIsClaimedBesideScheduledKeys(t *testing.T) {
+	work := ways[0].open(t, long)
+	claimtest.ScheduledKeys(t, outboxstore.New(work))
+	claimtest.ScheduledKeys(t, claimtest.Inbox(work, "billing"))
+}
+
 func TestClaimIsFilteredByTopic(t *testing.T) {
 	claimtest.Topic(t, claimtest.Inbox(ways[0].open(t, long), "billing"))
 }

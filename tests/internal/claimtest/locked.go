@@ -12,7 +12,7 @@ import (
 )
 
 // LockedRows tests that a row which an open transaction has locked does not hold back other rows. The
-// outbox must be empty, and its database must allow concurrent writers.
+// outbox must be empty, and on PostgreSQL.
 func LockedRows(t *testing.T, out *outboxstore.Store) {
 	besideLocked := func(ctx context.Context, locked row, others ...row) {
 		t.Helper()
