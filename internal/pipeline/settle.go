@@ -60,8 +60,8 @@ func runCopy(msg *message.Message, next message.HandlerFunc) ([]*message.Message
 }
 
 // stackRoom is the goroutine stack space that handling a message needs, including the calls into
-// the database driver. The runtime rounds the stack up to 16 KiB.
-const stackRoom = 9 << 10
+// the database driver. The runtime rounds the stack up to 32 KiB.
+const stackRoom = 17 << 10
 
 // growStack grows the stack in one step while it is shallow. Watermill starts a goroutine for each
 // message, and copying its stack at every doubling costs a tenth of the CPU time per message.
