@@ -40,7 +40,9 @@ func TestD8_DialectOfTheFirstRelease(t *testing.T) {
 	parts, err := fs.ReadFile(dialect.SQLite.SQL, "parts.sql")
 	require.NoError(t, err)
 	own := dialect.SQLite
-	own.SQL = fstest.MapFS{"parts.sql": {Data: parts}, "outbox.sql": {Data: append(newer.ReplaceAll(builtIn, nil), endingByRow...)}}
+	planner, err := fs.ReadFile(dialect.SQLite.SQL, "planner.sql")
+	require.NoError(t, err)
+	own.SQL = fstest.MapFS{"parts.sql": {Data: parts}, "planner.sql": {Data: planner}, "outbox.sql": {Data: append(newer.ReplaceAll(builtIn, nil), endingByRow...)}}
 	s := outboxstore.New(database{driver: "sqlite", dialect: own}.prepare(t)(t))
 	require.NoError(t, s.Check(t.Context()))
 
@@ -63,6 +65,6 @@ func TestD8_DialectOfTheFirstRelease(t *testing.T) {
 	require.Equal(t, outboxstore.AlreadyEnqueued, again[0].Outcome, "it was kept")
 	require.Equal(t, outboxstore.Enqueued, again[1].Outcome, "it was deleted")
 
-	own.SQL = fstest.MapFS{"parts.sql": {Data: parts}, "outbox.sql": {Data: newer.ReplaceAll(builtIn, nil)}}
+	own.SQL = fstest.MapFS{"parts.sql": {Data: parts}, "planner.sql": {Data: planner}, "outbox.sql": {Data: newer.ReplaceAll(builtIn, nil)}}
 	require.ErrorContains(t, outboxstore.New(database{driver: "sqlite", dialect: own}.prepare(t)(t)).Validate(), "complete, remove")
 }
