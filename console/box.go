@@ -40,11 +40,7 @@ func newBox(name string, work *uow.UnitOfWork) (*box, error) {
 func (b *box) read(ctx context.Context, name string, args []any, each func(scan func(...any) error) error) error {
 	ctx = uow.Detach(ctx)
 	if !b.planner.HasSettings() {
-		var rows uow.Rows
-		query, err := b.planner.Statement(ctx, b.sql, name)
-		if err == nil {
-			rows, err = b.work.Look(ctx, query, args...)
-		}
+		rows, err := queryplan.Run(ctx, b.planner, b.sql, name, func(query string) (uow.Rows, error) { return b.work.Look(ctx, query, args...) })
 		if err == nil {
 			return scanAll(rows, each)
 		}
@@ -59,11 +55,7 @@ func (b *box) read(ctx context.Context, name string, args []any, each func(scan 
 		if err != nil {
 			return err
 		}
-		query, err := b.planner.Statement(ctx, b.sql, name)
-		if err != nil {
-			return err
-		}
-		rows, err := conn.Query(ctx, query, args...)
+		rows, err := queryplan.Run(ctx, b.planner, b.sql, name, func(query string) (uow.Rows, error) { return conn.Query(ctx, query, args...) })
 		if err != nil {
 			return err
 		}

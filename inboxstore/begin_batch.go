@@ -217,11 +217,7 @@ func (b *keyBatch) outcomes(ctx context.Context) []inbox.Outcome {
 
 // each runs a statement and calls fn for every row.
 func (s *Store) each(ctx context.Context, name string, args []any, fn func(scan func(...any) error) error) (err error) {
-	conn, query, err := s.statement(ctx, name)
-	if err != nil {
-		return err
-	}
-	rows, err := conn.Query(ctx, query, args...)
+	rows, err := s.query(ctx, name, args)
 	if err != nil {
 		return err
 	}

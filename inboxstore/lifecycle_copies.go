@@ -119,13 +119,7 @@ func (s *Store) storesFor(ctx context.Context, keys []inbox.Key) (bool, error) {
 
 func (s *Store) readProtected(ctx context.Context) (map[inbox.Key]bool, error) {
 	keys := map[inbox.Key]bool{}
-	each, statement := s.each, "list_copies"
-	if indexed, err := s.planner.Indexed(ctx); err != nil {
-		return nil, err
-	} else if indexed && s.purgeSQL.Has("copies") {
-		each, statement = s.purgeSQL.Each, "copies"
-	}
-	return keys, each(ctx, statement, nil, func(scan func(...any) error) error {
+	read := func(scan func(...any) error) error {
 		var r record
 		var metadata string
 		if err := scan(&r.queue, &r.key.MessageID, &metadata); err != nil {
@@ -137,5 +131,15 @@ func (s *Store) readProtected(ctx context.Context) (map[inbox.Key]bool, error) {
 			keys[key] = true
 		}
 		return nil
-	})
+	}
+	indexed, err := s.planner.Indexed(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if indexed && s.purgeSQL.Has("copies") {
+		if err := s.purgeSQL.Each(ctx, "copies", nil, read); !s.planner.Dropped(err) {
+			return keys, err
+		}
+	}
+	return keys, s.each(ctx, "list_copies", nil, read)
 }

@@ -179,21 +179,18 @@ func (s *Store) conn(ctx context.Context) (uow.Conn, error) {
 	return s.work.StoreConn(ctx)
 }
 
-// statement returns the transaction in ctx, and the SQL of the named statement.
-func (s *Store) statement(ctx context.Context, name string) (conn uow.Conn, query string, err error) {
-	if conn, err = s.conn(ctx); err == nil {
-		query, err = s.planner.Statement(ctx, s.sql, name)
+// query runs the named statement in the transaction of ctx.
+func (s *Store) query(ctx context.Context, name string, args []any) (uow.Rows, error) {
+	conn, err := s.conn(ctx)
+	if err != nil {
+		return nil, err
 	}
-	return conn, query, err
+	return queryplan.Run(ctx, s.planner, s.sql, name, func(query string) (uow.Rows, error) { return conn.Query(ctx, query, args...) })
 }
 
 // row runs a statement that returns at most one row and scans it.
 func (s *Store) row(ctx context.Context, name string, args []any, dest ...any) (found bool, err error) {
-	conn, query, err := s.statement(ctx, name)
-	if err != nil {
-		return false, err
-	}
-	rows, err := conn.Query(ctx, query, args...)
+	rows, err := s.query(ctx, name, args)
 	if err != nil {
 		return false, err
 	}
@@ -217,11 +214,11 @@ func first(rows uow.Rows, dest ...any) (found bool, err error) {
 
 // exec runs a statement that returns no rows.
 func (s *Store) exec(ctx context.Context, name string, args ...any) (int64, error) {
-	conn, query, err := s.statement(ctx, name)
+	conn, err := s.conn(ctx)
 	if err != nil {
 		return 0, err
 	}
-	return conn.Exec(ctx, query, args...)
+	return queryplan.Run(ctx, s.planner, s.sql, name, func(query string) (int64, error) { return conn.Exec(ctx, query, args...) })
 }
 
 // own runs fn in a new transaction, even if ctx already carries a transaction. Table scans are

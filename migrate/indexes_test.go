@@ -367,8 +367,24 @@ func TestD3_IndexThatARoleMayNotBuild(t *testing.T) {
 	require.NoError(t, migrate.BackTo(t.Context(), owner, dialect.Postgres, 4))
 	require.NoError(t, migrate.Up(t.Context(), service, dialect.Postgres))
 	require.Equal(t, "5", read(t, owner, version))
-	requireIndexed(t, service, dialect.Postgres, false)
+	queries, err := dialect.Postgres.Queries("planner.sql")
+	require.NoError(t, err)
+	require.Equal(t, "false", read(t, service, queries["has_indexes"]))
 	require.NoError(t, migrate.BuildIndexes(t.Context(), owner, dialect.Postgres))
 	execute(t, owner, `REVOKE ALL ON inbox_stored, outbox_messages FROM `+role)
-	requireIndexed(t, service, dialect.Postgres, true)
+	require.Equal(t, "true", read(t, service, queries["has_indexes"]))
+}
+
+// D4: a custom dialect whose statements predate migration 5 can still migrate and revert.
+func TestD4_DialectThatPredatesMigration5(t *testing.T) {
+	t.Parallel()
+	db := open(t, "postgres", servicetest.PostgresDSN(t), 1)
+	d := dialect.Postgres
+	d.SQL = fstest.MapFS{"database.sql": {Data: []byte("-- name: drop_indexes\nSELECT 'DROP INDEX inbox_messages_handled';")}}
+	require.NoError(t, migrate.Up(t.Context(), db, d))
+	require.NoError(t, migrate.BuildIndexes(t.Context(), db, dialect.Postgres))
+	require.NoError(t, migrate.BackTo(t.Context(), db, d, 4))
+	require.Equal(t, withBTree, read(t, db, byAge))
+	require.NoError(t, migrate.BackTo(t.Context(), db, d, 1))
+	require.Equal(t, withoutBTree, read(t, db, byAge))
 }

@@ -17,7 +17,7 @@ func TestQueueHasTheStatementsOfTheOutbox(t *testing.T) {
 	asOutbox := strings.NewReplacer("inbox_stored", "outbox_messages", "'accepted'", "'pending'")
 	ofConsumer := regexp.MustCompile(`([a-z]\.)?consumer = [$?]11(::text)? AND |consumer, | AND \(\((LENGTH\()?[$?]12(?s:.*?)\) IS TRUE\)`)
 	inOrder := regexp.MustCompile(`(?s) OR \(o\.attempt.*?false\)\)| AND (\(IF\(NOT EXISTS|\(\(SELECT CASE WHEN).*?IS NOT TRUE\)`)
-	emptyPart := regexp.MustCompile(`(\S) +\)`) // the spaces before the filters of a claim, which are empty in the outbox
+	emptyPart := regexp.MustCompile(`(\S) +\)`)                                                                                                              // the spaces before the filters of a claim, which are empty in the outbox
 	keysAfter := regexp.MustCompile(`(?s)\(SELECT (''|CAST\(\$11 AS BINARY\)) AS (nothing|queue) UNION.*?y\.lane > (CONCAT\()?(walk\.\w+)(, a\.nothing\))?`) // MySQL
 	// Where rows are locked, that of stored.sql passes over those whose handler is at work: what it sets and asks for is the same.
 	renewal := regexp.MustCompile(`(lease_until = .+?)(?: FROM| WHERE|;|$)|(receipt = g\.receipt)|(state = 'leased')`)

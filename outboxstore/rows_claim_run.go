@@ -78,7 +78,9 @@ func (c *claim) claimDueKeys(ctx context.Context) (complete bool, err error) {
 	view := c.view
 	view.keysFrom = noKeyMark
 	claimed, more, _, err := c.lease(ctx, "claim_due_keys", view)
-	if err != nil {
+	if c.store.planner.Dropped(err) {
+		more = "+"
+	} else if err != nil {
 		return false, err
 	}
 	view.scan.seenByDueTime(claimed, more == "")

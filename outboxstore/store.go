@@ -148,11 +148,7 @@ func (s *Store) rows(ctx context.Context, name string, args []any, each func(sca
 	if err != nil {
 		return err
 	}
-	query, err := s.planner.Statement(ctx, s.sql, name)
-	if err != nil {
-		return err
-	}
-	rows, err := conn.Query(ctx, query, args...)
+	rows, err := queryplan.Run(ctx, s.planner, s.sql, name, func(query string) (uow.Rows, error) { return conn.Query(ctx, query, args...) })
 	if err != nil {
 		return err
 	}

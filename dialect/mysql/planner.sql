@@ -2,7 +2,7 @@
 -- indexes, for MySQL and MariaDB.
 --
 -- A hint that names a missing index is an error. Only claim_due_keys and the statements named
--- NAME_indexed may therefore name these indexes.
+-- NAME_indexed may therefore name these indexes. The stores fall back after that error.
 
 -- Ends a query for the usable indexes of the table {1}, with one row per index.
 -- part: indexes_of

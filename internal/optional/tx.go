@@ -34,20 +34,12 @@ func (t Tx) Require(ctx context.Context) error {
 
 // Exec runs a statement and returns the number of rows affected.
 func (t Tx) Exec(ctx context.Context, name string, args ...any) (int64, error) {
-	query, err := t.planner.Statement(ctx, t.queries, name)
-	if err != nil {
-		return 0, err
-	}
-	return t.conn.Exec(ctx, query, args...)
+	return queryplan.Run(ctx, t.planner, t.queries, name, func(query string) (int64, error) { return t.conn.Exec(ctx, query, args...) })
 }
 
 // Each runs a statement and calls fn for each row. fn must not run other statements.
 func (t Tx) Each(ctx context.Context, name string, args []any, fn func(uow.Rows) error) error {
-	query, err := t.planner.Statement(ctx, t.queries, name)
-	if err != nil {
-		return err
-	}
-	rows, err := t.conn.Query(ctx, query, args...)
+	rows, err := queryplan.Run(ctx, t.planner, t.queries, name, func(query string) (uow.Rows, error) { return t.conn.Query(ctx, query, args...) })
 	if err != nil {
 		return err
 	}

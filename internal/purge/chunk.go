@@ -45,11 +45,7 @@ func (s *SQL) Each(ctx context.Context, name string, args []any, fn func(scan fu
 	if err != nil {
 		return err
 	}
-	query, err := s.planner.Statement(ctx, queries, name)
-	if err != nil {
-		return err
-	}
-	rows, err := conn.Query(ctx, query, args...)
+	rows, err := queryplan.Run(ctx, s.planner, queries, name, func(query string) (uow.Rows, error) { return conn.Query(ctx, query, args...) })
 	if err != nil {
 		return err
 	}

@@ -9,6 +9,7 @@ package queryplan
 import (
 	"context"
 	"errors"
+	"strings"
 	"sync"
 	"time"
 
@@ -156,15 +157,35 @@ func (p *Planner) LacksIndexes(ctx context.Context) bool {
 	return err == nil && !indexed
 }
 
-// Statement returns the SQL of the named statement, or of its replacement; see [IndexedSuffix]. It
-// may run a query, as [Planner.Indexed] does.
-func (p *Planner) Statement(ctx context.Context, queries dialect.Queries, name string) (string, error) {
+// Run calls run with the SQL of the named statement, or of its replacement; see [IndexedSuffix]. It may
+// run a query first, as [Planner.Indexed] does.
+func Run[T any](ctx context.Context, p *Planner, queries dialect.Queries, name string, run func(query string) (T, error)) (result T, err error) {
 	if replacement := queries[name+IndexedSuffix]; replacement != "" {
-		if indexed, err := p.Indexed(ctx); indexed || err != nil {
-			return replacement, err
+		indexed, err := p.Indexed(ctx)
+		if err != nil {
+			return result, err
+		}
+		if indexed {
+			if result, err := run(replacement); !p.Dropped(err) {
+				return result, err
+			}
 		}
 	}
-	return queries[name], nil
+	return run(queries[name])
+}
+
+// Dropped reports whether err means that a statement names an index which no longer exists, as after
+// a down migration. [Planner.Indexed] then reports false. The error leaves the transaction usable,
+// because only statements for MySQL and SQLite name indexes.
+func (p *Planner) Dropped(err error) bool {
+	const keyDoesNotExist = 1176
+	if err == nil || dialect.MySQLNumber(err) != keyDoesNotExist && !strings.Contains(err.Error(), "no such index") {
+		return false
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.indexed, p.until = false, time.Now().Add(recheck)
+	return true
 }
 
 func (p *Planner) row(ctx context.Context, statement string, args []any, dest ...any) (err error) {

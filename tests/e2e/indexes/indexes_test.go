@@ -1,4 +1,4 @@
-package migrate_test
+package indexes_test
 
 import (
 	"context"
@@ -9,10 +9,8 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/fstest"
 	"time"
 
-	_ "github.com/go-sql-driver/mysql"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
@@ -21,13 +19,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/tests/services/servicetest"
 )
 
-// This file tests the indexes of migration 5.
-
 const costFile = "00005_cost_indexes.sql"
-
-var mariaDB = database{name: "mysql", dialect: dialect.MySQL, locate: func(t *testing.T) (string, string) { return "mysql", servicetest.MySQLDSN(t) }}
-
-var everyDialect = []database{databases[0], databases[1], mariaDB}
 
 func eachOf(t *testing.T, list []database, run func(t *testing.T, d database)) {
 	t.Parallel()
@@ -230,18 +222,4 @@ func TestD3_IndexesOfAServiceWithoutAnOutbox(t *testing.T) {
 	execute(t, tx, `LOCK TABLE inbox_stored`)
 	require.True(t, hasIndexes(t, db, dialect.Postgres))
 	require.NoError(t, tx.Rollback())
-}
-
-// D4: a custom dialect whose statements predate migration 5 can still migrate and revert.
-func TestD4_DialectThatPredatesMigration5(t *testing.T) {
-	t.Parallel()
-	db := open(t, "postgres", servicetest.PostgresDSN(t), 1)
-	d := dialect.Postgres
-	d.SQL = fstest.MapFS{"database.sql": {Data: []byte("-- name: drop_indexes\nSELECT 'DROP INDEX inbox_messages_handled';")}}
-	require.NoError(t, migrate.Up(t.Context(), db, d))
-	require.NoError(t, migrate.BuildIndexes(t.Context(), db, dialect.Postgres))
-	require.NoError(t, migrate.BackTo(t.Context(), db, d, 4))
-	require.Equal(t, withBTree, read(t, db, byAge))
-	require.NoError(t, migrate.BackTo(t.Context(), db, d, 1))
-	require.Equal(t, withoutBTree, read(t, db, byAge))
 }
