@@ -89,6 +89,7 @@ linters:
             - github.com/watermill-inbox/watermill-inbox/internal/logline
             - github.com/watermill-inbox/watermill-inbox/internal/activity
             - github.com/watermill-inbox/watermill-inbox/internal/optional
+            - github.com/watermill-inbox/watermill-inbox/internal/purge
             - github.com/watermill-inbox/watermill-inbox/internal/queryplan
             - github.com/watermill-inbox/watermill-inbox/internal/pauses
             - github.com/watermill-inbox/watermill-inbox/internal/fingerprint
@@ -160,6 +161,7 @@ linters:
             - github.com/watermill-inbox/watermill-inbox/internal/logline
             - github.com/watermill-inbox/watermill-inbox/internal/activity
             - github.com/watermill-inbox/watermill-inbox/internal/optional
+            - github.com/watermill-inbox/watermill-inbox/internal/purge
             - github.com/watermill-inbox/watermill-inbox/internal/queryplan
             - github.com/watermill-inbox/watermill-inbox/internal/pauses
             - github.com/watermill-inbox/watermill-inbox/internal/delivery
