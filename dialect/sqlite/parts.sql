@@ -5,9 +5,9 @@
 -- part: now
 CAST(unixepoch('subsec') * 1000000 AS INTEGER)
 
--- SQLite keeps the statistics of the last ANALYZE, however much a table has changed since. If they
--- show few rows, or only one consumer or key, a table scan seems cheapest. The statements prevent that
--- with CROSS JOIN, which fixes the join order, and with the next five parts. None changes a result.
+-- The SQL fragments below depend on the queue names and metadata that package internal/rowformat
+-- defines. In inbox_stored, the consumer column holds a queue name: the consumer's name for its
+-- main queue, or that name plus a fixed suffix for its retry queue.
 
 -- The name of the retry queue of the consumer {1}.
 -- part: retry_queue

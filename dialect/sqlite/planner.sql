@@ -9,6 +9,10 @@ WHERE type = 'index' AND name IN (
     trim('inbox_stored_keyed', '"'), trim('inbox_stored_failed', '"'), trim('inbox_stored_failed_key', '"'), trim('inbox_stored_seq', '"'),
     trim('outbox_messages_keyed', '"'), trim('outbox_messages_topic', '"'), trim('outbox_messages_listed', '"'), trim('outbox_messages_seq', '"'));
 
+-- SQLite keeps the statistics of the last ANALYZE, however much a table has changed since. If they
+-- show few rows, or only one consumer or key, a table scan seems cheapest. The statements prevent that
+-- with CROSS JOIN, which fixes the join order, and with the next five parts. None changes a result.
+
 -- The condition {1}, with an estimate that makes the planner use it to search an index.
 -- part: selective
 likelihood({1}, 0.0)

@@ -175,8 +175,9 @@ func Run[T any](ctx context.Context, p *Planner, queries dialect.Queries, name s
 }
 
 // Dropped reports whether err means that a statement names an index which no longer exists, as after
-// a down migration. [Planner.Indexed] then reports false. The error leaves the transaction usable,
-// because only statements for MySQL and SQLite name indexes.
+// a down migration. [Planner.Indexed] then reports false. Only statements for MySQL and SQLite name
+// indexes, and there the error leaves the transaction usable. If it occurs after the first step of a
+// MySQL statement, the commit fails, and the next call succeeds.
 func (p *Planner) Dropped(err error) bool {
 	const keyDoesNotExist = 1176
 	if err == nil || dialect.MySQLNumber(err) != keyDoesNotExist && !strings.Contains(err.Error(), "no such index") {

@@ -85,7 +85,8 @@ func purgeCommand(app *cli.App, cmd *cobra.Command, kinds []purgeKind, chunk fun
 	return app.WithYesFlag(cmd)
 }
 
-// purgeAll calls chunk until it deletes no more rows.
+// purgeAll calls chunk until it deletes less than a full chunk. On a busy database, some rows expire
+// during every call.
 func purgeAll(ctx context.Context, app *cli.App, pace *purge.Pace, chunk func() (int64, error)) error {
 	var total int64
 	p := app.NewProgress("deleted")
@@ -94,7 +95,7 @@ func purgeAll(ctx context.Context, app *cli.App, pace *purge.Pace, chunk func() 
 		more = pace.Do(ctx, func() bool {
 			var n int64
 			n, err = chunk()
-			if total += n; err != nil || n == 0 {
+			if total += n; err != nil || n < database.PurgeChunk {
 				return false
 			}
 			p.Report(total, 0)
