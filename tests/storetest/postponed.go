@@ -225,10 +225,7 @@ func countedAndNotKept(t *testing.T, b *storedBench) {
 	require.ErrorIs(t, err, inbox.ErrNoMessageID)
 
 	b.take(t, parcel("held"))
-	cfg := quick()
-	cfg.Lease, cfg.HandleTimeout = 100*time.Millisecond, time.Millisecond // the lease is not renewed
-	messages, closeIt := subscribe(t, b.StoredStore, cfg)
-	stale := receive(t, messages)
+	stale, _, closeIt := receiveExpiring(t, b.StoredStore, minLease)
 	others, _ := subscribe(t, b.second, quick())
 	msg := receive(t, others)
 	_, _, err = b.postponer().Postpone(context.WithoutCancel(stale.Context()), redelivered(t, stale), func(int) time.Duration { return never })

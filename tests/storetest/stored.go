@@ -179,6 +179,28 @@ func subscribe(t testing.TB, store StoredStore, cfg inboxstore.SubscriberConfig)
 	return messages, closeIt
 }
 
+// receiveExpiring returns a delivery whose lease expires within twice the returned duration, because
+// renewals end at HandleTimeout. The claim and the start must also fit into that duration, so it grows
+// on a slow machine.
+func receiveExpiring(t *testing.T, store StoredStore, lease time.Duration) (msg *message.Message, used time.Duration, closeIt func()) {
+	t.Helper()
+	for ; ; lease *= 2 {
+		require.Less(t, lease, patience, "the message is not delivered")
+		cfg := quick()
+		cfg.Lease, cfg.HandleTimeout = lease, lease
+		messages, closeIt := subscribe(t, store, cfg)
+		select {
+		case msg := <-messages:
+			return msg, lease, closeIt
+		case <-time.After(5 * lease):
+			closeIt()
+		}
+	}
+}
+
+// minLease is the shortest valid [inboxstore.SubscriberConfig.Lease].
+const minLease = 100 * time.Millisecond
+
 // keyOf returns the inbox key of a message that the durable inbox delivered.
 func keyOf(t testing.TB, msg *message.Message) inbox.Key {
 	t.Helper()

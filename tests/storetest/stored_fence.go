@@ -242,13 +242,9 @@ func duplicateOfAMessageThatIsBeingHandledDoesNotWait(t *testing.T, b *storedBen
 // that transaction is open, no other subscriber gets the message, even if the lease has expired.
 func fenceHidesTheRow(t *testing.T, b *storedBench) {
 	b.take(t, parcel("a"))
-	cfg := quick()
-	cfg.Lease = 100 * time.Millisecond
-	cfg.HandleTimeout = time.Millisecond // the lease is not renewed
-	handle := func() inbox.Outcome {
-		messages, closeIt := subscribe(t, b.StoredStore, cfg)
+	handle := func(lease time.Duration) inbox.Outcome {
+		msg, lease, closeIt := receiveExpiring(t, b.StoredStore, lease)
 		defer closeIt()
-		msg := receive(t, messages)
 		defer msg.Ack()
 		outcome, err := b.handle(b.StoredStore, keyOf(t, msg), func(context.Context) error {
 			if b.SingleWriter {
@@ -260,16 +256,15 @@ func fenceHidesTheRow(t *testing.T, b *storedBench) {
 			case other := <-others:
 				assert.Fail(t, "the message was delivered twice", "%s: double=1", other.UUID)
 				other.Nack()
-			case <-time.After(5 * cfg.Lease):
+			case <-time.After(5 * lease):
 			}
 			return nil
 		})
 		require.NoError(t, err)
 		return outcome
 	}
-	for handle() != inbox.Fresh { // on a slow machine, the lease may expire before the handler starts
-		cfg.Lease *= 4
-		require.Less(t, cfg.Lease, patience, "the message cannot be handled")
+	for lease := minLease; handle(lease) != inbox.Fresh; { // on a slow machine, the lease may expire before the handler starts
+		lease *= 4
 	}
 	b.requireStored(t, inboxstore.Stored{})
 	b.requireEffects(t, "a")
@@ -299,11 +294,8 @@ func fenceInABatch(t *testing.T, b *storedBench) {
 // one. Only the delivery with the current lease is handled.
 func oldAndNewLeaseInABatch(t *testing.T, b *storedBench) {
 	b.take(t, parcel("a"))
-	stale := quick()
-	stale.Lease, stale.HandleTimeout = 100*time.Millisecond, time.Millisecond
-	messages, _ := subscribe(t, b.StoredStore, stale)
-	old := receive(t, messages)
-	messages, _ = subscribe(t, b.StoredStore, quick())
+	old, _, _ := receiveExpiring(t, b.StoredStore, minLease)
+	messages, _ := subscribe(t, b.StoredStore, quick())
 	msg := receive(t, messages) // arrives after the first lease has expired
 	for _, end := range []error{errUndo, nil} {
 		require.ErrorIs(t, b.work.Do(t.Context(), func(ctx context.Context) error {
@@ -324,10 +316,7 @@ func oldAndNewLeaseInABatch(t *testing.T, b *storedBench) {
 // committed, and Duplicate afterward.
 func staleHolderCannotCommit(t *testing.T, b *storedBench) {
 	b.take(t, parcel("a"))
-	stale := quick()
-	stale.Lease, stale.HandleTimeout = 100*time.Millisecond, time.Millisecond
-	first, _ := subscribe(t, b.StoredStore, stale)
-	old := receive(t, first)
+	old, _, _ := receiveExpiring(t, b.StoredStore, minLease)
 	second, _ := subscribe(t, b.second, quick())
 	msg := receive(t, second) // arrives after the first lease has expired
 

@@ -21,7 +21,7 @@ const wait = 2 * time.Minute
 func open(t *testing.T, driver, dsn string) *sql.DB {
 	db, err := sql.Open(driver, dsn)
 	require.NoError(t, err)
-	t.Cleanup(func() { require.NoError(t, db.Close()) })
+	t.Cleanup(func() { _ = db.Close() }) // closing fails for an idle connection to a server that was restarted
 	return db
 }
 
