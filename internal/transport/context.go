@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 )
 
@@ -26,19 +27,35 @@ func contextEntries(ctx, ancestor context.Context) iter.Seq2[reflect.Type, refle
 			if v.CanAddr() && end.CanAddr() && v.Addr().Equal(end.Addr()) {
 				return
 			}
-			var key reflect.Value
-			parent := "Context"
-			if t := v.Type(); t.PkgPath() == "context" && t.Name() == "valueCtx" {
-				key = field(v, "key")
-			} else if t.PkgPath() == "context" && t.Name() == "withoutCancelCtx" {
-				parent = "c"
-			}
-			if !yield(v.Type(), key) {
+			layout := layoutOf(v.Type())
+			if !yield(v.Type(), fieldAt(v, layout.key)) {
 				return
 			}
-			v = field(v, parent)
+			v = fieldAt(v, layout.parent)
 		}
 	}
+}
+
+// contextLayout holds the indexes of a context type's fields. An index is nil if the type has no such
+// field.
+type contextLayout struct{ parent, key []int }
+
+// contextLayouts caches the results of layoutOf, because the contexts of every message are read.
+var contextLayouts sync.Map
+
+func layoutOf(t reflect.Type) *contextLayout {
+	if cached, ok := contextLayouts.Load(t); ok {
+		return cached.(*contextLayout)
+	}
+	layout := &contextLayout{parent: fieldIndex(t, "Context")}
+	switch t.PkgPath() + "." + t.Name() {
+	case "context.valueCtx":
+		layout.key = fieldIndex(t, "key")
+	case "context.withoutCancelCtx":
+		layout.parent = fieldIndex(t, "c")
+	}
+	contextLayouts.Store(t, layout)
+	return layout
 }
 
 const kafkaModule = "/watermill-kafka"

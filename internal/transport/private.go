@@ -60,12 +60,31 @@ func disconnect(subscriber message.Subscriber) {
 // a field is missing.
 func field(v reflect.Value, path ...string) reflect.Value {
 	for _, name := range path {
-		if v.Kind() != reflect.Struct {
-			return reflect.Value{}
+		if !v.IsValid() {
+			break
 		}
-		for v = v.FieldByName(name); v.Kind() == reflect.Interface || v.Kind() == reflect.Pointer; {
-			v = v.Elem()
-		}
+		v = fieldAt(v, fieldIndex(v.Type(), name))
+	}
+	return v
+}
+
+// fieldIndex returns the index of a struct's field, or nil if t has no such field.
+func fieldIndex(t reflect.Type, name string) []int {
+	if t.Kind() != reflect.Struct {
+		return nil
+	}
+	f, _ := t.FieldByName(name)
+	return f.Index
+}
+
+// fieldAt is like field, for a result of fieldIndex.
+func fieldAt(v reflect.Value, index []int) reflect.Value {
+	if index == nil {
+		return reflect.Value{}
+	}
+	v, _ = v.FieldByIndexErr(index) // a nil embedded pointer yields the zero Value
+	for v.Kind() == reflect.Interface || v.Kind() == reflect.Pointer {
+		v = v.Elem()
 	}
 	return v
 }
