@@ -105,23 +105,10 @@ WHERE NOT EXISTS (
 --
 -- Arguments: $1 retention in microseconds, $2 maximum number of rows to delete.
 -- name: purge
-WITH RECURSIVE queues(name) AS (
-    SELECT min(consumer) FROM inbox_stored
-    UNION ALL
-    SELECT (SELECT min(o.consumer) FROM inbox_stored AS o WHERE o.consumer > q.name) FROM queues AS q WHERE q.name IS NOT NULL
-), unhandled AS (
-    SELECT consumer, message_id, idempotency_key FROM inbox_stored WHERE state = 'dead'
-    UNION ALL
-    SELECT {owner consumer}, message_id, idempotency_key FROM inbox_stored
-    WHERE consumer = ANY (ARRAY(SELECT name FROM queues WHERE {is_retry_queue name}))
-), needed AS MATERIALIZED (
-    SELECT jsonb_object_agg({last_segment u.consumer} || ' ' || u.idempotency_key, true) AS keys FROM unhandled AS u
-    WHERE u.idempotency_key IS NOT NULL
-      AND NOT EXISTS (SELECT FROM inbox_messages AS m WHERE m.consumer = u.consumer AND m.message_id = u.message_id OFFSET 0)
-), old AS MATERIALIZED (
+WITH RECURSIVE {needed_keys}, old AS MATERIALIZED (
     SELECT tableoid AS part, ctid AS place FROM inbox_messages AS h
     WHERE state = 'p' AND recorded_at < now() - $1 * interval '1 microsecond'
-      AND (idempotency_key IS NULL OR (SELECT keys FROM needed) -> ({last_segment consumer} || ' ' || idempotency_key) IS DISTINCT FROM 'true')
+      AND {not_needed}
       AND {not_stored_formerly}
     LIMIT $2 FOR UPDATE SKIP LOCKED
 )

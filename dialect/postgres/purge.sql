@@ -93,24 +93,8 @@ SELECT {age_index};
 --     been stored before a middleware set its tenant.
 --   - That message has the row's message ID and is stored under the consumer's former name (see
 --     not_stored_formerly in parts.sql).
---
--- Without the indexes of migration 5, the needed keys are collected in a jsonb object, whose lookups
--- are fast with any plan.
 -- name: delete_inbox
-WITH RECURSIVE queues(name) AS (
-    SELECT min(consumer) FROM inbox_stored
-    UNION ALL
-    SELECT (SELECT min(o.consumer) FROM inbox_stored AS o WHERE o.consumer > q.name) FROM queues AS q WHERE q.name IS NOT NULL
-), unhandled AS (
-    SELECT consumer, message_id, idempotency_key FROM inbox_stored WHERE state = 'dead'
-    UNION ALL
-    SELECT {owner consumer}, message_id, idempotency_key FROM inbox_stored
-    WHERE consumer = ANY (ARRAY(SELECT name FROM queues WHERE {is_retry_queue name}))
-), needed AS MATERIALIZED (
-    SELECT jsonb_object_agg({last_segment u.consumer} || ' ' || u.idempotency_key, true) AS keys FROM unhandled AS u
-    WHERE u.idempotency_key IS NOT NULL
-      AND NOT EXISTS (SELECT FROM inbox_messages AS m WHERE m.consumer = u.consumer AND m.message_id = u.message_id OFFSET 0)
-), {delete_inbox (idempotency_key IS NULL OR (SELECT keys FROM needed) -> ({last_segment consumer} || ' ' || idempotency_key) IS DISTINCT FROM 'true')};
+WITH RECURSIVE {needed_keys}, {delete_inbox {not_needed}};
 
 -- name: delete_inbox_indexed
 WITH {delete_inbox {key_unneeded}};
