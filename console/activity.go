@@ -12,9 +12,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/optional"
 )
 
-// activeFor is how long the activity counts are cached.
-const activeFor = 15 * time.Second
-
 // activityRange is a time range that the overview offers.
 type activityRange struct {
 	Param, Label, Period string
@@ -66,33 +63,37 @@ func newActivityCache() *activityCache {
 	return &activityCache{reading: make(chan struct{}, 1), tables: map[*box]*activity.Table{}, views: map[activityRange]activityView{}}
 }
 
-// view returns the activity in boxes, which may be nil. It queries the database if the cached view
-// is older than activeFor.
-func (c *activityCache) view(ctx context.Context, r activityRange, boxes ...*box) (activityView, error) {
+// view returns the activity in the boxes of page. It queries the database if the cached view has
+// expired.
+func (c *activityCache) view(ctx context.Context, r activityRange, page *console) (activityView, error) {
 	select {
 	case c.reading <- struct{}{}:
 		defer func() { <-c.reading }()
 	case <-ctx.Done():
 		return activityView{}, ctx.Err()
 	}
-	if known := c.views[r]; time.Since(known.at) < activeFor {
+	if known := c.views[r]; time.Since(known.at) < page.pace.details {
 		return known, nil
 	}
 	v := activityView{byName: map[string]activityRow{}, at: time.Now()}
-	for _, b := range boxes {
-		if b == nil || v.Missing {
-			continue
+	err := page.eachBox(ctx, func(ctx context.Context, b *box) error {
+		if v.Missing {
+			return nil
 		}
 		if c.tables[b] == nil {
 			c.tables[b] = activity.NewTable(b.work)
 		}
 		all, err := c.tables[b].Read(ctx, optional.Box(b.name), r.span)
 		if v.Missing = errors.Is(err, errors.ErrUnsupported); err != nil && !v.Missing {
-			return activityView{}, err
+			return err
 		}
 		for name, series := range all {
 			v.byName[name] = newActivityRow(name, series)
 		}
+		return nil
+	})
+	if err != nil {
+		return activityView{}, err
 	}
 	c.views[r] = v
 	return v, nil
@@ -110,7 +111,7 @@ func (c *console) beginOverview(ctx context.Context, w http.ResponseWriter, r *h
 	}
 	var v activityView
 	read := aside(func() (err error) {
-		v, err = c.sample.activity.view(ctx, activityRanges[i], c.in, c.out)
+		v, err = c.sample.activity.view(ctx, activityRanges[i], c)
 		return err
 	})
 	return func(data map[string]any) {

@@ -13,19 +13,20 @@ type attemptsView struct {
 	Missing, Unread bool // the table is unavailable; the query failed or timed out
 }
 
-// attempts returns the errors of a message's last attempts, or nil if there is nothing to show. The
-// page is shown even if they cannot be read.
-func (c *console) attempts(ctx context.Context, b *box, d detail) *attemptsView {
-	if d.Copied() { // the errors belong to the edited message
-		return nil
+// attempts returns the errors of a message's last attempts.
+func (c *console) attempts(ctx context.Context, b *box, d detail) ([]inbox.Attempt, error) {
+	switch {
+	case d.Copied(): // the errors belong to the edited message
+		return nil, nil
+	case b == c.in:
+		return c.cfg.Inbox.Attempts(ctx, d.Consumer(), d.MessageID)
 	}
-	var list []inbox.Attempt
-	var err error
-	if b == c.in {
-		list, err = c.cfg.Inbox.Attempts(ctx, d.Consumer(), d.MessageID)
-	} else {
-		list, err = c.cfg.Outbox.Attempts(ctx, d.Topic, d.MessageID)
-	}
+	return c.cfg.Outbox.Attempts(ctx, d.Topic, d.MessageID)
+}
+
+// attemptsView returns the section for the results of attempts, or nil if there is nothing to show.
+// The page is shown even if they could not be read.
+func (c *console) attemptsView(ctx context.Context, d detail, list []inbox.Attempt, err error) *attemptsView {
 	if len(list) == 0 && (err == nil || d.Attempts == 0) {
 		return nil
 	}

@@ -1,6 +1,7 @@
 package console
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -34,10 +35,24 @@ func newBox(name string, work *uow.UnitOfWork) (*box, error) {
 	return &box{name: name, work: work, sql: queries, marks: optional.New(work, "console_marks.sql"), planner: queryplan.New(work)}, nil
 }
 
-// read runs the named query and calls the function each for every row. It takes one round trip if
-// the driver supports that and the dialect needs no planner settings. Otherwise it uses a read-only
-// transaction.
+// read runs the named query and calls the function each for every row. It takes one round trip in a
+// shared transaction, or if the driver supports that and the dialect needs no planner settings.
+// Otherwise it begins a read-only transaction.
 func (b *box) read(ctx context.Context, name string, args []any, each func(scan func(...any) error) error) error {
+	inTransaction := func(ctx context.Context) error {
+		conn, err := b.work.StoreConn(ctx)
+		if err != nil {
+			return err
+		}
+		rows, err := queryplan.Run(ctx, b.planner, b.sql, name, func(query string) (uow.Rows, error) { return conn.Query(ctx, query, args...) })
+		if err != nil {
+			return err
+		}
+		return scanAll(rows, each)
+	}
+	if b.planner.Sharing(ctx) {
+		return inTransaction(ctx)
+	}
 	ctx = uow.Detach(ctx)
 	if !b.planner.HasSettings() {
 		rows, err := queryplan.Run(ctx, b.planner, b.sql, name, func(query string) (uow.Rows, error) { return b.work.Look(ctx, query, args...) })
@@ -50,17 +65,28 @@ func (b *box) read(ctx context.Context, name string, args []any, each func(scan 
 			return err
 		}
 	}
-	return b.work.Do(ctx, b.planner.Own(func(ctx context.Context) error {
-		conn, err := b.work.StoreConn(ctx)
-		if err != nil {
-			return err
+	return b.work.Do(ctx, b.planner.Own(inTransaction), uow.ReadOnly(), uow.Retry(1))
+}
+
+// share is [queryplan.Planner.Share] for a function that reads both boxes. It begins no transaction if
+// they have separate units of work, because these may use the same pool of one connection.
+func (c *console) share(ctx context.Context, fn func(context.Context) error) error {
+	if c.in != nil && c.out != nil && c.in.work != c.out.work {
+		return fn(ctx)
+	}
+	return cmp.Or(c.in, c.out).planner.Share(ctx, fn)
+}
+
+// eachBox calls fn for the inbox and then the outbox, in as few shared transactions as possible.
+func (c *console) eachBox(ctx context.Context, fn func(context.Context, *box) error) error {
+	return c.share(ctx, func(ctx context.Context) (err error) {
+		for _, b := range []*box{c.in, c.out} {
+			if b != nil && err == nil {
+				err = b.planner.Share(ctx, func(ctx context.Context) error { return fn(ctx, b) })
+			}
 		}
-		rows, err := queryplan.Run(ctx, b.planner, b.sql, name, func(query string) (uow.Rows, error) { return conn.Query(ctx, query, args...) })
-		if err != nil {
-			return err
-		}
-		return scanAll(rows, each)
-	}), uow.ReadOnly(), uow.Retry(1))
+		return err
+	})
 }
 
 func scanAll(rows uow.Rows, each func(scan func(...any) error) error) (err error) {

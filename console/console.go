@@ -95,6 +95,7 @@ type console struct {
 	cfg    Config
 	in     *box // nil without an inbox
 	out    *box
+	pace   pace
 	sample *sampler
 	pauses *pausesCache
 }
@@ -115,7 +116,8 @@ func New(cfg Config) (http.Handler, error) {
 	if err != nil {
 		return nil, err
 	}
-	c.sample = newSampler(c.overview, func(ctx context.Context) (failures, error) { return c.group(ctx, filter{}) })
+	c.pace = paceOf(c.in, c.out)
+	c.sample = newSampler(c.pace, c.overview, func(ctx context.Context) (failures, error) { return c.group(ctx, filter{}) })
 	return c.handler(), nil
 }
 

@@ -3,6 +3,7 @@ package console_test
 import (
 	"context"
 	"database/sql"
+	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"sync/atomic"
@@ -16,6 +17,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+	"github.com/watermill-inbox/watermill-inbox/tests/services/servicetest"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -47,51 +49,117 @@ func (c countedConn) Query(ctx context.Context, query string, args ...any) (uow.
 	return c.Conn.Query(ctx, query, args...)
 }
 
-// E9: a page that is left open with the shortest refresh asks the database less than once a second, and nothing once it is closed for an hour.
-func TestE9_OpenPageCostsLittle(t *testing.T) {
-	const (
-		inbox  = "inbox_stored (consumer, topic, message_id, payload, metadata, due_at) SELECT 'billing',"
-		outbox = "outbox_messages (topic, message_id, payload, metadata, due_at) SELECT"
-	)
-	// These pages count scheduled messages or scan past them.
-	scanned := map[string][]string{"/?range=1h": {inbox, outbox}, "/inbox?state=retrying": {inbox}, "/outbox?state=retrying": {outbox}}
-	for _, path := range []string{"/", "/?range=1h", "/failures", "/inbox", "/outbox?state=waiting", "/inbox?state=retrying", "/outbox?state=retrying"} {
-		t.Run(path, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				db := openMigrated(t, dialect.SQLite, "sqlite", sqliteFile(t))
-				refresh, open := 10*time.Second, 3*time.Minute // longer than any result is cached
-				for _, into := range scanned[path] {
-					open = time.Minute // the scan is slow, and costs the same on every refresh
-					_, err := db.Exec(`WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 6000)
-						INSERT INTO ` + into + ` 'orders', i, x'', '{}', (unixepoch() + 86400) * 1000000 FROM n`)
-					require.NoError(t, err)
-				}
-				var n, delay atomic.Int64
-				work := uow.New(counted{uow.SQL(db), &n, &delay}, dialect.SQLite)
-				page, err := console.New(console.Config{
-					Inbox: inboxstore.New(work), Outbox: outboxstore.New(work), Access: func(*http.Request) console.Access { return console.ReadOnly },
-				})
-				require.NoError(t, err)
-				var queries int64 // until the last request; the next sample is due exactly when the loop ends
-				for range open / refresh {
-					w := httptest.NewRecorder()
-					page.ServeHTTP(w, httptest.NewRequestWithContext(t.Context(), http.MethodGet, path, nil))
-					require.Equal(t, http.StatusOK, w.Code, w.Body)
-					queries = n.Load()
-					time.Sleep(refresh)
-				}
-				require.Positive(t, queries)
-				require.Less(t, queries, int64(open/time.Second))
+func (c countedConn) Exec(ctx context.Context, query string, args ...any) (int64, error) {
+	c.n.Add(1)
+	return c.Conn.Exec(ctx, query, args...)
+}
 
-				// Slow queries make the console sample less often, and empty tables make each sample cheap.
-				delay.Store(int64(4 * time.Second))
-				_, err = db.Exec(`DELETE FROM inbox_stored; DELETE FROM outbox_messages`)
+// countedPage returns a console on db, and the number of its round trips. Each query outside a transaction takes the time in delay.
+func countedPage(t *testing.T, db *sql.DB, d dialect.Dialect) (get func(path string), n, delay *atomic.Int64) {
+	n, delay = new(atomic.Int64), new(atomic.Int64)
+	work := uow.New(counted{uow.SQL(db), n, delay}, d)
+	page, err := console.New(console.Config{
+		Inbox: inboxstore.New(work), Outbox: outboxstore.New(work), Access: func(*http.Request) console.Access { return console.Operator },
+	})
+	require.NoError(t, err)
+	return func(path string) {
+		w := httptest.NewRecorder()
+		page.ServeHTTP(w, httptest.NewRequestWithContext(t.Context(), http.MethodGet, path, nil))
+		require.Equal(t, http.StatusOK, w.Code, w.Body)
+	}, n, delay
+}
+
+// E9: a page that is left open with the shortest refresh takes less than one round trip per second.
+func TestE9_OpenPageCostsLittle(t *testing.T) {
+	const refresh, open = 10 * time.Second, 2 * time.Minute // a multiple of the time that each result is cached
+	for _, on := range []struct {
+		dialect          dialect.Dialect
+		driver           string
+		dsn              func(testing.TB) string
+		now, later, none string
+	}{
+		{dialect.SQLite, "sqlite", sqliteFile, "unixepoch() * 1000000", "(unixepoch() + 86400) * 1000000", "x''"},
+		{dialect.Postgres, "postgres", servicetest.PostgresDSN, "now()", "now() + interval '1 day'", "''"},
+	} {
+		t.Run(on.driver, func(t *testing.T) {
+			dsn := on.dsn(t)
+			db := openMigrated(t, on.dialect, on.driver, dsn)
+			insert := func(box string, n int, state, due, finished string) {
+				into := map[string]string{"inbox": "inbox_stored (consumer, %s) SELECT 'billing',", "outbox": "outbox_messages (%s) SELECT"}[box]
+				into = fmt.Sprintf(into, "topic, message_id, state, last_error, payload, metadata, due_at, finished_at")
+				_, err := db.Exec(fmt.Sprintf(`WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < %d)
+					INSERT INTO %s 'orders', '%s' || i, '%[3]s', CASE '%[3]s' WHEN 'dead' THEN 'no rate' END, %s, '{}', %s, %s FROM n`, n, into, state, on.none, due, finished))
 				require.NoError(t, err)
-				time.Sleep(70 * time.Minute)
-				n.Store(0)
-				time.Sleep(time.Hour)
-				require.Zero(t, n.Load())
-			})
+			}
+			leaveOpen := func(paths ...string) {
+				for _, path := range paths {
+					t.Run(path, func(t *testing.T) {
+						synctest.Test(t, func(t *testing.T) {
+							db, err := sql.Open(on.driver, dsn)
+							require.NoError(t, err)
+							defer func() { require.NoError(t, db.Close()) }()
+							db.SetMaxOpenConns(1) // a shared transaction must not wait for a second connection
+							get, n, _ := countedPage(t, db, on.dialect)
+							var trips int64 // until the last request; the next sample is due exactly when the loop ends
+							for range open / refresh {
+								get(path)
+								synctest.Wait()
+								trips = n.Load()
+								time.Sleep(refresh)
+							}
+							t.Log(trips, "round trips")
+							require.Positive(t, trips)
+							require.Less(t, trips, int64(open/time.Second))
+						})
+					})
+				}
+			}
+			// These lists also read previews and marks.
+			insert("inbox", 2, "dead", on.now, on.now)
+			insert("outbox", 2, "forwarded", on.now, on.now)
+			leaveOpen("/", "/failures", "/failures?from=1h", "/inbox", "/outbox?state=published", "/outbox?state=waiting", "/inbox/1", "/find?id=dead1")
+			// These pages count scheduled messages or scan past them, for as many steps as a first page can take.
+			insert("outbox", 1500, "pending", on.later, "NULL")
+			leaveOpen("/outbox?state=retrying", "/outbox/3")
+			insert("inbox", 1500, "accepted", on.later, "NULL")
+			leaveOpen("/?range=1h", "/inbox?state=scheduled")
+			_, err := db.Exec("DELETE FROM outbox_messages")
+			require.NoError(t, err)
+			leaveOpen("/inbox?state=retrying")
 		})
 	}
+}
+
+// E9: the console stops querying an hour after the last request.
+func TestE9_ClosedPageCostsNothing(t *testing.T) {
+	for _, path := range []string{"/", "/inbox?state=retrying"} {
+		synctest.Test(t, func(t *testing.T) {
+			get, n, delay := countedPage(t, openMigrated(t, dialect.SQLite, "sqlite", sqliteFile(t)), dialect.SQLite)
+			get(path)
+			delay.Store(int64(4 * time.Second)) // slow queries make the console sample less often
+			time.Sleep(50 * time.Minute)
+			n.Store(0)
+			time.Sleep(20 * time.Minute)
+			require.Positive(t, n.Swap(0))
+			time.Sleep(time.Hour)
+			require.Zero(t, n.Load())
+		})
+	}
+}
+
+// E9: a failed query aborts a transaction that a page's queries share. The page still shows the other results.
+func TestE9_SharedTransactionSurvivesAFailedQuery(t *testing.T) {
+	b := openBench(t, dialect.Postgres, "postgres", servicetest.PostgresDSN(t))
+	b.db.SetMaxOpenConns(1)
+	b.stage(t, "orders", "sent")
+	_, err := b.db.Exec(`UPDATE outbox_messages SET state = 'forwarded', finished_at = now();
+		DROP TABLE outbox_messages_marks, inbox_schema_attempts, inbox_schema_activity`)
+	require.NoError(t, err)
+	for path, want := range map[string]string{"outbox?state=published": `preview[^<]*>payload<`, "outbox/1": ">payload<", "find?id=sent": "orders", "": "Activity is not available"} {
+		b.mount(t) // a new console has not yet noticed the missing tables
+		for range 2 {
+			require.Regexp(t, want, b.get(t, path, http.StatusOK), path)
+		}
+	}
+	require.NotContains(t, b.log.String(), "aborted")
 }

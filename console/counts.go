@@ -6,15 +6,8 @@ import (
 	"time"
 )
 
-const (
-	// countsWait is how long after the start of its request a list still waits for the tab counts.
-	countsWait = 100 * time.Millisecond
-	// countsRegrouped is the age at which a list rereads the dead and retrying counts. It is longer
-	// than groupedFor, to keep a list with auto-refresh under one query per second.
-	countsRegrouped = time.Minute
-	// countsExpire is the age at which a count is no longer shown.
-	countsExpire = 2 * countsRegrouped
-)
+// countsWait is how long after the start of its request a list still waits for the tab counts.
+const countsWait = 100 * time.Millisecond
 
 // tabCounts returns the counts for the tabs of b, by state. It omits the counts that are not cached
 // by the deadline. It returns none if f has a filter other than the consumer, because the sampler
@@ -32,7 +25,8 @@ func (c *console) tabCounts(ctx context.Context, b *box, f filter, deadline time
 	case <-time.After(time.Until(deadline)):
 	}
 	known, _ := c.sample.known()
-	if time.Since(known.at) > countsExpire {
+	expiry := 2 * c.pace.tabFailures // older counts are not shown
+	if time.Since(known.at) > expiry {
 		return nil
 	}
 	// The extra entry carries the limits of the failure groups if the consumer is unknown.
@@ -48,7 +42,7 @@ func (c *console) tabCounts(ctx context.Context, b *box, f filter, deadline time
 		}
 	}
 	counts := map[string]number{"pending": sum.Waiting, "scheduled": sum.Scheduled, "running": sum.Running}
-	if time.Since(known.grouped) <= countsExpire {
+	if time.Since(known.grouped) <= expiry {
 		counts["dead"], counts["retrying"] = sum.Dead, sum.Failing
 	}
 	return counts
@@ -59,8 +53,8 @@ func (c *console) tabCounts(ctx context.Context, b *box, f filter, deadline time
 func (c *console) refreshCounts(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), c.cfg.Timeout)
 	defer cancel()
-	known, err := c.sample.now(ctx)
-	if err == nil && time.Since(known.grouped) >= countsRegrouped {
+	known, err := c.sample.now(ctx, c.pace.tabCounts)
+	if err == nil && time.Since(known.grouped) >= c.pace.tabFailures {
 		_, err = c.sample.grouped(ctx)
 	}
 	return err

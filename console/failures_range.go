@@ -2,7 +2,6 @@ package console
 
 import (
 	"context"
-	"errors"
 	"slices"
 	"time"
 
@@ -17,16 +16,15 @@ const groupedInRange = 2_000
 // groupRange is like group, for a filter with a time range, which the stores' FailureGroups do not
 // support. It uses the scans of the lists, so a group, its list and its actions agree on the range.
 func (c *console) groupRange(ctx context.Context, f filter) (found failures, err error) {
-	outbox := aside(func() (err error) {
-		if c.out != nil && f.Consumer == "" {
-			found.out, err = c.groupScans(ctx, c.out, f, storedRetries("pending", true), storedRetries("pending", false))
+	err = c.eachBox(ctx, func(ctx context.Context, b *box) (err error) {
+		if b == c.in {
+			found.in, err = c.groupScans(ctx, b, f, (*console).failing)
+		} else if f.Consumer == "" {
+			found.out, err = c.groupScans(ctx, b, f, storedRetries("pending", true), storedRetries("pending", false))
 		}
 		return err
 	})
-	if c.in != nil {
-		found.in, err = c.groupScans(ctx, c.in, f, (*console).failing)
-	}
-	if err = errors.Join(err, <-outbox); err != nil {
+	if err != nil {
 		return failures{}, err
 	}
 	return found, nil

@@ -31,21 +31,32 @@ func (c *console) list(b *box) func(http.ResponseWriter, *http.Request, Access) 
 		f.State = t.State
 		ctx, cancel := context.WithTimeout(r.Context(), c.cfg.Timeout)
 		defer cancel()
-		p, err := c.page(ctx, b, t, f)
-		if err == nil && len(p.Rows) == 0 && f != f.trimmed() {
-			f = f.trimmed()
+		var p page
+		var heads []head
+		var unread error // the error of the previews
+		asked := f
+		err = b.planner.Share(ctx, func(ctx context.Context) (err error) {
+			f = asked
 			p, err = c.page(ctx, b, t, f)
-		}
-		if unmarked := b.readMarks(ctx, p.Rows); unmarked != nil { // canceled messages would look published
-			p, err = page{}, errors.Join(err, unmarked)
-		}
+			if err == nil && len(p.Rows) == 0 && f != f.trimmed() {
+				f = f.trimmed()
+				p, err = c.page(ctx, b, t, f)
+			}
+			if unmarked := b.readMarks(ctx, p.Rows); unmarked != nil { // canceled messages would look published
+				p, err = page{}, errors.Join(err, unmarked)
+			}
+			if err == nil {
+				heads, unread = c.heads(ctx, b, p.Rows, a)
+			}
+			return err
+		})
 		late := timedOut(ctx, err)
 		if err != nil && !late {
 			c.failed(ctx, w, r, a, err)
 			return
 		}
-		previews, err := c.previews(ctx, b, p.Rows, a)
-		if err != nil && ctx.Err() == nil { // the list is still useful without previews
+		previews, err := c.previews(ctx, heads)
+		if err = errors.Join(unread, err); err != nil && ctx.Err() == nil { // the list is still useful without previews
 			logPreviewFailed.Log(c.cfg.Logger, err, nil)
 		}
 		cut, err := c.cut(ctx, b, t, f)
@@ -74,7 +85,7 @@ func (c *console) cut(ctx context.Context, b *box, t tab, f filter) (bool, error
 	if t.most != mostOpen {
 		return false, nil
 	}
-	known, err := c.sample.now(ctx)
+	known, err := c.sample.now(ctx, c.pace.tabCounts)
 	return slices.ContainsFunc(known.standings, func(s standing) bool {
 		return s.Cut && (s.Consumer == "") == (b == c.out) && (f.Consumer == "" || f.Consumer == s.Consumer)
 	}), err

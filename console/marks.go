@@ -39,7 +39,7 @@ func (b *box) readMarks(ctx context.Context, rows []row) error {
 	default:
 		return nil
 	}
-	marked, err := optional.Query(uow.Detach(ctx), b.marks, statement, []any{list}, func(rows uow.Rows) (r row, err error) {
+	marked, err := optional.Query(b.planner.Detach(ctx), b.marks, statement, []any{list}, func(rows uow.Rows) (r row, err error) {
 		err = rows.Scan(&r.Seq, &r.Queue, &r.MessageID, &r.Canceled, &r.Erased)
 		return r, err
 	})

@@ -41,13 +41,20 @@ func (c *console) message(b *box) func(http.ResponseWriter, *http.Request, Acces
 		ctx, cancel := context.WithTimeout(r.Context(), c.cfg.Timeout)
 		defer cancel()
 		var d detail
+		var found []inbox.Finding
+		var attempts []inbox.Attempt
+		var unread error // the error of the attempts
 		seq, err := numbered(r)
 		if err == nil {
-			d, err = b.one(ctx, seq, a.Payloads)
-		}
-		var found []inbox.Finding
-		if err == nil {
-			found, err = c.findings(ctx, inbox.Lookup{MessageID: d.MessageID})
+			err = c.share(ctx, func(ctx context.Context) (err error) {
+				if d, err = b.one(ctx, seq, a.Payloads); err == nil {
+					found, err = c.findings(ctx, inbox.Lookup{MessageID: d.MessageID})
+				}
+				if err == nil {
+					attempts, unread = c.attempts(ctx, b, d)
+				}
+				return err
+			})
 		}
 		if err != nil {
 			c.failed(ctx, w, r, a, err)
@@ -67,7 +74,7 @@ func (c *console) message(b *box) func(http.ResponseWriter, *http.Request, Acces
 			data["Edit"] = edit(a) && d.State == "dead"
 			data["Form"] = c.editForm(d)
 		}
-		data["Attempts"] = c.attempts(ctx, b, d)
+		data["Attempts"] = c.attemptsView(ctx, d, attempts, unread)
 		c.show(w, r, a, "message", fmt.Sprintf("Message %d in the %s", d.Seq, b.name), data)
 	}
 }

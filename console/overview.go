@@ -69,25 +69,21 @@ func (s standing) State() string {
 }
 
 // overview returns the counts of every consumer and of the outbox.
-func (c *console) overview(ctx context.Context) (all []standing, err error) {
-	if c.in != nil {
-		if all, err = c.in.consumers(ctx); err == nil {
-			err = c.in.splitDelayed(ctx, all)
+func (c *console) overview(ctx context.Context) ([]standing, error) {
+	found := map[*box][]standing{}
+	err := c.eachBox(ctx, func(ctx context.Context, b *box) (err error) {
+		if b == c.in {
+			found[b], err = b.consumers(ctx)
+		} else {
+			found[b] = make([]standing, 1)
+			err = b.read(ctx, "outbox_overview", []any{counted}, func(scan func(...any) error) error { return found[b][0].scan(scan) })
 		}
 		if err != nil {
-			return nil, err
+			return err
 		}
-	}
-	if c.out != nil {
-		var outbox standing
-		err = c.out.read(ctx, "outbox_overview", []any{counted}, func(scan func(...any) error) error {
-			return outbox.scan(scan)
-		})
-		if all = append(all, outbox); err == nil {
-			err = c.out.splitDelayed(ctx, all[len(all)-1:])
-		}
-	}
-	return all, err
+		return b.splitDelayed(ctx, found[b])
+	})
+	return append(found[c.in], found[c.out]...), err
 }
 
 // splitDelayed counts how many of the messages with a future due time are scheduled, and how many

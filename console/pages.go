@@ -29,7 +29,7 @@ func (c *console) now(w http.ResponseWriter, r *http.Request, a Access) {
 		return nil
 	})
 	show := c.beginOverview(ctx, w, r, a)
-	sample, err := c.sample.now(ctx)
+	sample, err := c.sample.now(ctx, freshFor)
 	if err = errors.Join(err, <-paused); err != nil {
 		c.failed(ctx, w, r, a, errors.Join(err, <-grouped))
 		return
@@ -171,14 +171,15 @@ func (c *console) find(w http.ResponseWriter, r *http.Request, a Access) {
 	c.show(w, r, a, "find", "Find a message", data)
 }
 
-func (c *console) findings(ctx context.Context, l inbox.Lookup) (found []inbox.Finding, err error) {
-	if c.in != nil {
-		found, err = c.cfg.Inbox.Find(ctx, l)
-	}
-	if c.out != nil && err == nil && l.Consumer == "" {
-		var staged []inbox.Finding
-		staged, err = c.cfg.Outbox.Find(ctx, l)
-		found = append(found, staged...)
-	}
-	return found, err
+func (c *console) findings(ctx context.Context, l inbox.Lookup) ([]inbox.Finding, error) {
+	var in, out []inbox.Finding
+	err := c.eachBox(ctx, func(ctx context.Context, b *box) (err error) {
+		if b == c.in {
+			in, err = c.cfg.Inbox.Find(ctx, l)
+		} else if l.Consumer == "" {
+			out, err = c.cfg.Outbox.Find(ctx, l)
+		}
+		return err
+	})
+	return append(in, out...), err
 }

@@ -10,14 +10,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 )
 
-// These durations keep a page with auto-refresh under one query per second. A change made in the
-// console invalidates the cache.
-const (
-	// pausesFor is how long the pauses are cached.
-	pausesFor = 15 * time.Second
-	// missingFor is how long a missing table is remembered. Checking for it takes a transaction.
-	missingFor = 2 * time.Minute
-)
+// missingFor is how long a missing table is remembered. Checking for it takes a transaction.
+const missingFor = 2 * time.Minute
 
 // pausesView holds the pauses of the inbox or the outbox.
 type pausesView struct {
@@ -62,7 +56,7 @@ func (c *console) pausesOf(ctx context.Context, b *box) pausesView {
 		return known
 	}
 	list, err := c.controls(b).Pauses(ctx)
-	v := pausesView{List: list, Missing: errors.Is(err, errors.ErrUnsupported), expires: time.Now().Add(pausesFor), changes: changes}
+	v := pausesView{List: list, Missing: errors.Is(err, errors.ErrUnsupported), expires: time.Now().Add(c.pace.details), changes: changes}
 	if v.Missing {
 		v.expires = time.Now().Add(missingFor)
 	} else if err != nil {

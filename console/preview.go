@@ -25,9 +25,15 @@ const (
 // preview is one line about a payload. It has either the payload's beginning or a note.
 type preview struct{ Text, Note string }
 
-// previews returns the previews of the stored messages among rows, by message number. It returns
-// none if the user may not see payloads, or if a custom dialect lacks the statement.
-func (c *console) previews(ctx context.Context, b *box, rows []row, a Access) (map[int64]preview, error) {
+// head is the part of a message that its preview needs.
+type head struct {
+	detail
+	fits bool // the message is small enough for a preview
+}
+
+// heads reads the heads of the stored messages among rows. It returns none if the user may not see
+// payloads, or if a custom dialect lacks the statement.
+func (c *console) heads(ctx context.Context, b *box, rows []row, a Access) (all []head, err error) {
 	var seqs []int64
 	for _, r := range rows {
 		if r.Seq != 0 && !r.Erased {
@@ -42,32 +48,34 @@ func (c *console) previews(ctx context.Context, b *box, rows []row, a Access) (m
 	if c.cfg.Payload != nil {
 		args = []any{args[0], previewWhole, previewWhole, true}
 	}
-	all, read := map[int64]preview{}, map[int64]detail{}
-	err := b.read(ctx, name, args, func(scan func(...any) error) error {
-		var d detail
-		var fits bool
-		err := scan(&d.Seq, &d.Queue, &d.Topic, &d.MessageID, &d.Size, &fits, &d.Payload, &d.Metadata)
-		if fits {
-			read[d.Seq] = d
-		} else {
-			all[d.Seq] = preview{Note: "Too large for a preview"}
-		}
+	err = b.read(ctx, name, args, func(scan func(...any) error) error {
+		var h head
+		err := scan(&h.Seq, &h.Queue, &h.Topic, &h.MessageID, &h.Size, &h.fits, &h.Payload, &h.Metadata)
+		all = append(all, h)
 		return err
 	})
 	if err != nil {
 		return nil, err
 	}
-	// Config.Payload runs after the query, so that it does not hold a connection.
-	for seq, d := range read {
+	return all, nil
+}
+
+// previews returns the previews by message number. Call it outside a transaction, so that
+// Config.Payload does not hold a connection.
+func (c *console) previews(ctx context.Context, heads []head) (all map[int64]preview, err error) {
+	all = map[int64]preview{}
+	for _, h := range heads {
 		if ctx.Err() != nil {
 			break
 		}
-		if c.cfg.Payload == nil {
-			all[seq] = rawPreview(d)
-		} else if p, failure := c.redactedPreview(d); failure == nil {
-			all[seq] = p
+		if !h.fits {
+			all[h.Seq] = preview{Note: "Too large for a preview"}
+		} else if c.cfg.Payload == nil {
+			all[h.Seq] = rawPreview(h.detail)
+		} else if p, failure := c.redactedPreview(h.detail); failure == nil {
+			all[h.Seq] = p
 		} else {
-			all[seq], err = preview{Note: "No preview; see the log"}, failure
+			all[h.Seq], err = preview{Note: "No preview; see the log"}, failure
 		}
 	}
 	return all, err

@@ -8,13 +8,10 @@ import (
 )
 
 const (
-	// freshFor is how long the counts are cached. A change made in the console invalidates the
-	// cache.
+	// freshFor is how long the overview caches the counts. A change made in the console invalidates
+	// the cache.
 	freshFor = 4 * time.Second
-	// groupedFor is how long the failure counts by error are cached. They cost more to read than
-	// the other counts, so they are cached longer.
-	groupedFor = 15 * time.Second
-	// sampleEvery is the usual interval between the background queries that add chart points. To
+	// sampleEvery is the shortest interval between the background queries that add chart points. To
 	// limit database load, the interval is at least sampleShare times the duration of the last
 	// query.
 	sampleEvery = 10 * time.Second
@@ -44,6 +41,7 @@ type sample struct {
 // sampler caches the overview and records the chart history. It samples from the first request
 // until an hour after the last.
 type sampler struct {
+	pace  pace
 	look  func(context.Context) ([]standing, error)
 	group func(context.Context) (failures, error)
 
@@ -58,20 +56,19 @@ type sampler struct {
 	timer  *time.Timer
 }
 
-func newSampler(look func(context.Context) ([]standing, error), group func(context.Context) (failures, error)) *sampler {
+func newSampler(p pace, look func(context.Context) ([]standing, error), group func(context.Context) (failures, error)) *sampler {
 	return &sampler{
-		look: look, group: group, activity: newActivityCache(),
+		pace: p, look: look, group: group, activity: newActivityCache(),
 		looking: make(chan struct{}, 1), grouping: make(chan struct{}, 1), last: sample{history: map[string][]point{}},
 	}
 }
 
-// now returns the current sample. It queries the database if the cached counts are older than
-// freshFor.
-func (s *sampler) now(ctx context.Context) (sample, error) {
+// now returns the current sample. It queries the database if the cached counts have reached maxAge.
+func (s *sampler) now(ctx context.Context, maxAge time.Duration) (sample, error) {
 	s.mu.Lock()
 	s.asked = time.Now()
 	s.mu.Unlock()
-	return s.refresh(ctx)
+	return s.refresh(ctx, maxAge)
 }
 
 // forget invalidates the cache, so that the next request sees a change.
@@ -84,7 +81,7 @@ func (s *sampler) forget() {
 }
 
 // grouped returns the counts of dead and retrying messages by error, for all consumers and topics.
-// It caches the result for the duration groupedFor.
+// It caches the result.
 func (s *sampler) grouped(ctx context.Context) (failures, error) {
 	select {
 	case s.grouping <- struct{}{}:
@@ -93,7 +90,7 @@ func (s *sampler) grouped(ctx context.Context) (failures, error) {
 		return failures{}, ctx.Err()
 	}
 	known, changes := s.known()
-	if time.Since(known.grouped) < groupedFor {
+	if time.Since(known.grouped) < s.pace.details {
 		return known.failures, nil
 	}
 	found, err := s.group(ctx)
@@ -108,7 +105,7 @@ func (s *sampler) grouped(ctx context.Context) (failures, error) {
 	return found, nil
 }
 
-func (s *sampler) refresh(ctx context.Context) (sample, error) {
+func (s *sampler) refresh(ctx context.Context, maxAge time.Duration) (sample, error) {
 	select {
 	case s.looking <- struct{}{}:
 		defer func() { <-s.looking }()
@@ -116,7 +113,7 @@ func (s *sampler) refresh(ctx context.Context) (sample, error) {
 		return sample{}, ctx.Err()
 	}
 	known, changes := s.known()
-	if time.Since(known.at) < freshFor {
+	if time.Since(known.at) < maxAge {
 		return known, nil
 	}
 	began := time.Now()
@@ -131,7 +128,7 @@ func (s *sampler) refresh(ctx context.Context) (sample, error) {
 	if s.spoilt != changes {
 		s.last.at = time.Time{}
 	}
-	s.schedule(max(sampleEvery, sampleShare*time.Since(began)))
+	s.schedule(max(s.pace.charts, sampleShare*time.Since(began)))
 	return now, err
 }
 
@@ -181,6 +178,6 @@ func (s *sampler) schedule(pause time.Duration) {
 	s.timer = time.AfterFunc(pause, func() {
 		ctx, cancel := context.WithTimeout(context.Background(), sampleEvery)
 		defer cancel()
-		_, _ = s.refresh(ctx) // a failed sample only omits a point; requests report errors
+		_, _ = s.refresh(ctx, freshFor) // a failed sample only omits a point; requests report errors
 	})
 }

@@ -36,7 +36,7 @@ func (s *Store) Find(ctx context.Context, l Lookup) (found []inbox.Finding, err 
 	if !s.has("find_message") {
 		return nil, fmt.Errorf("inboxstore: dialect %s has no find.sql, which Find requires: %w", s.work.Dialect().Name, errors.ErrUnsupported)
 	}
-	err = s.read(ctx, func(ctx context.Context) error {
+	find := func(ctx context.Context) error {
 		found = nil
 		named := []holder{{l.Consumer, l.MessageID}}
 		if l.MessageID == "" {
@@ -55,7 +55,12 @@ func (s *Store) Find(ctx context.Context, l Lookup) (found []inbox.Finding, err 
 			found = append(found, more.findings(message.consumer)...)
 		}
 		return nil
-	})
+	}
+	if s.planner.Sharing(ctx) {
+		err = find(ctx)
+	} else {
+		err = s.read(ctx, find)
+	}
 	if err != nil {
 		return nil, fmt.Errorf("inboxstore: find: %w", err)
 	}

@@ -25,13 +25,14 @@ func (s *Store) Find(ctx context.Context, l Lookup) (found []inbox.Finding, err 
 	if err := errors.Join(l.Validate(), s.Validate()); err != nil {
 		return nil, err
 	}
-	if found, err = s.findRows(uow.Detach(ctx), l); err != nil {
+	ctx = s.planner.Detach(ctx)
+	if found, err = s.findRows(ctx, l); err != nil {
 		return nil, err
 	}
 	finished := func(f *inbox.Finding) (int64, bool) {
 		return f.Seq, f.State == inbox.StatePublished || f.State == inbox.StateEdited
 	}
-	if err := applyMarks(uow.Detach(ctx), s, found, finished, markFinding); err != nil {
+	if err := applyMarks(ctx, s, found, finished, markFinding); err != nil {
 		return nil, fmt.Errorf("outboxstore: find: %w", err)
 	}
 	return found, nil
@@ -52,14 +53,19 @@ func (s *Store) findRows(ctx context.Context, l Lookup) (found []inbox.Finding, 
 	if l.MessageID == "" {
 		statement, args = "find_staged_key", []any{l.Tenant, l.IdempotencyKey}
 	}
-	err = s.work.Do(ctx, s.planner.Borrowed(func(ctx context.Context) error {
+	find := func(ctx context.Context) error {
 		found = nil
 		return s.rows(ctx, statement, args, func(scan scanFunc) error {
 			f, err := scanFinding(scan)
 			found = append(found, f)
 			return err
 		})
-	}), uow.ReadOnly(), uow.Retry(ownRetries))
+	}
+	if s.planner.Sharing(ctx) {
+		err = find(ctx)
+	} else {
+		err = s.work.Do(ctx, s.planner.Borrowed(find), uow.ReadOnly(), uow.Retry(ownRetries))
+	}
 	if err != nil {
 		return nil, fmt.Errorf("outboxstore: find: %w", err)
 	}

@@ -50,19 +50,14 @@ func New(work *uow.UnitOfWork, file string) *Feature {
 
 // Do calls fn in a savepoint of the transaction that ctx carries, so a missing table does not abort
 // that transaction. If ctx carries none, Do begins a transaction, and may call fn more than once.
-// Table scans are disabled while fn runs; see package queryplan.
+// Table scans are disabled while fn runs; see package queryplan. A transaction of
+// [queryplan.Planner.Share] needs no savepoint.
 func (f *Feature) Do(ctx context.Context, fn func(ctx context.Context, tx Tx) error, opts ...uow.Option) error {
 	queries, err := f.load()
 	if err != nil {
 		return err
 	}
-	planned := f.planner.Own
-	if InTransaction(ctx, f.work) {
-		planned, opts = f.planner.Borrowed, nil // options do not apply to a savepoint
-	} else {
-		opts = append([]uow.Option{uow.Retry(retries)}, opts...)
-	}
-	return f.classify(f.work.Do(ctx, planned(func(ctx context.Context) error {
+	run := func(ctx context.Context) error {
 		conn, err := f.work.StoreConn(ctx)
 		if err != nil {
 			return err
@@ -74,7 +69,14 @@ func (f *Feature) Do(ctx context.Context, fn func(ctx context.Context, tx Tx) er
 			}
 		}
 		return fn(ctx, tx)
-	}), opts...))
+	}
+	switch {
+	case f.planner.Sharing(ctx):
+		return f.classify(run(ctx))
+	case InTransaction(ctx, f.work):
+		return f.classify(f.work.Do(ctx, f.planner.Borrowed(run))) // options do not apply to a savepoint
+	}
+	return f.classify(f.work.Do(ctx, f.planner.Own(run), append([]uow.Option{uow.Retry(retries)}, opts...)...))
 }
 
 // Require is like [Tx.Require], in a read-only transaction if ctx carries none.

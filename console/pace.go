@@ -1,0 +1,23 @@
+package console
+
+import "time"
+
+// pace holds the intervals that keep a page with auto-refresh under one round trip per second. A
+// change made in the console invalidates the cached counts, failure groups and pauses.
+type pace struct {
+	charts      time.Duration // between background samples
+	details     time.Duration // how long failure groups, activity and pauses are cached
+	tabCounts   time.Duration // how long a list caches the pending, scheduled and running counts
+	tabFailures time.Duration // how long a list caches the dead and retrying counts
+}
+
+// paceOf returns the pace for boxes, which may be nil. Planner settings add three round trips to each
+// transaction. A page's main query then leaves less room for the others, so they run less often.
+func paceOf(boxes ...*box) pace {
+	for _, b := range boxes {
+		if b != nil && b.planner.HasSettings() {
+			return pace{charts: time.Minute, details: time.Minute, tabCounts: time.Minute, tabFailures: 2 * time.Minute}
+		}
+	}
+	return pace{charts: sampleEvery, details: 15 * time.Second, tabCounts: freshFor, tabFailures: time.Minute}
+}

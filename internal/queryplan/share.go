@@ -1,0 +1,56 @@
+package queryplan
+
+import (
+	"context"
+
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+type sharedKey struct{}
+
+// Share calls fn with a read-only transaction in which table scans are disabled, so that its queries
+// share the round trips for the transaction and the settings. If the dialect has no settings, fn gets
+// no transaction. Share ignores a transaction in ctx, unless it comes from an enclosing Share.
+//
+// A failed query aborts the transaction, although fn may be able to continue without its result. If
+// fn or the commit fails, Share therefore calls fn again, without a transaction.
+//
+// fn must not query concurrently, or wait for anything that needs another connection.
+func (p *Planner) Share(ctx context.Context, fn func(context.Context) error) error {
+	if p.Sharing(ctx) {
+		return fn(ctx)
+	}
+	if ctx = uow.Detach(ctx); !p.HasSettings() {
+		return fn(ctx)
+	}
+	finished := false
+	err := p.work.Do(ctx, p.Own(func(ctx context.Context) error {
+		err := fn(context.WithValue(ctx, sharedKey{}, p.work))
+		finished = err == nil
+		return err
+	}), uow.ReadOnly())
+	switch {
+	case err == nil, finished && ctx.Err() != nil: // the results are valid without a commit
+		return nil
+	case ctx.Err() != nil:
+		return err
+	}
+	return fn(ctx)
+}
+
+// Sharing reports whether ctx carries a transaction that [Planner.Share] began.
+func (p *Planner) Sharing(ctx context.Context) bool {
+	if p == nil || ctx.Value(sharedKey{}) != p.work {
+		return false
+	}
+	_, err := p.work.Conn(ctx)
+	return err == nil
+}
+
+// Detach is like [uow.Detach], but keeps a transaction that [Planner.Share] began.
+func (p *Planner) Detach(ctx context.Context) context.Context {
+	if p.Sharing(ctx) {
+		return ctx
+	}
+	return uow.Detach(ctx)
+}
