@@ -189,6 +189,15 @@ WHERE {taken $2, g.id} IS NULL AND {taken $2, {key g.tenant, 0x00, g.k}} IS NULL
 -- name: claim_due_keys
 {claim_due_keys};
 
+-- Overrides the part in planner.sql. For a retry queue, it includes the rows of the main queue, because
+-- a duplicate may block them; see or_duplicate.
+-- part: due_keys
+((SELECT ordering_key FROM inbox_stored FORCE INDEX (inbox_stored_time)
+      WHERE consumer = $11 AND state = 'accepted' AND due_at <= {now} ORDER BY due_at {1}, seq {1} LIMIT $7)
+     UNION ALL
+     (SELECT ordering_key FROM inbox_stored FORCE INDEX (inbox_stored_time)
+      WHERE {is_retry_queue $11} AND consumer = {owner $11} AND state = 'accepted' AND due_at <= {now} ORDER BY due_at {1}, seq {1} LIMIT $7))
+
 -- Ends leases, so that the rows can be claimed again. A positive "delay" moves a row's due time to
 -- at least that many microseconds from now. Otherwise the due time is unchanged. Only rows whose
 -- lease token is still current are affected, and their sequence numbers are returned.

@@ -247,11 +247,14 @@ FROM (SELECT max(ordering_key) AS ordering_key FROM keys
       WHERE passed >= $7::int OR found_before + free::int >= $4::int) AS stop
 LEFT JOIN claimed ON true;
 
--- See claim_due_keys in outbox.sql.
+-- See claim_due_keys in outbox.sql. For a retry queue, recent includes the rows of the main queue,
+-- because a duplicate may block them; see or_duplicate.
 -- name: claim_due_keys
 WITH recent AS MATERIALIZED (
-    SELECT o.ordering_key FROM inbox_stored AS o
-    WHERE o.consumer = $11::text AND o.state = 'accepted' AND {open_keyed o} AND {free_at o} <= now() ORDER BY {free_at o} DESC LIMIT $7::int
+    SELECT k.ordering_key FROM (SELECT $11::text UNION ALL SELECT {owner $11::text} WHERE {is_retry_queue $11::text}) AS q(name)
+    CROSS JOIN LATERAL (
+        SELECT o.ordering_key FROM inbox_stored AS o
+        WHERE o.consumer = q.name AND o.state = 'accepted' AND {open_keyed o} AND {free_at o} <= now() ORDER BY {free_at o} DESC LIMIT $7::int) AS k
 ), lapsed AS MATERIALIZED (
     SELECT o.ordering_key FROM inbox_stored AS o
     WHERE $9::boolean AND o.consumer = $11::text AND o.state = 'leased' AND {open_keyed o} AND {free_at o} < now() ORDER BY {free_at o} LIMIT $7::int

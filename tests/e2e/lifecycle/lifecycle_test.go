@@ -53,15 +53,7 @@ func TestLifecycleMatchesModel(t *testing.T) {
 		t.Run(engine, func(t *testing.T) {
 			db, counts := openDatabase(t, engine), coverage{}
 			rapid.Check(withoutDrawLog{t}, func(t *rapid.T) {
-				m := newMachine(t, drawConfig(t), db, counts)
-				t.Repeat(map[string]func(*rapid.T){"step": m.step})
-				for len(m.planned) > 0 {
-					m.apply(t, m.control)
-				}
-				if db != nil { // the memory store has no poll
-					m.apply(t, m.downtime)
-				}
-				m.drain()
+				newMachine(t, drawConfig(t), db, counts).run(t)
 			})
 			required := requiredControls()
 			if db != nil {

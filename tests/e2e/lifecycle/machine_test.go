@@ -43,6 +43,18 @@ func newMachine(t *rapid.T, cfg config, db *database, counts coverage) *machine 
 	return m
 }
 
+// run applies a sequence of operations.
+func (m *machine) run(t *rapid.T) {
+	t.Repeat(map[string]func(*rapid.T){"step": m.step})
+	for len(m.planned) > 0 {
+		m.apply(t, m.control)
+	}
+	if m.sys.db != nil { // the memory store has no poll
+		m.apply(t, m.downtime)
+	}
+	m.drain()
+}
+
 // describe prints a struct without its empty fields.
 func describe(value any) string {
 	var fields []string
