@@ -125,6 +125,18 @@ func TestA18_Purge(t *testing.T) {
 	require.Equal(t, map[string]any{"deleted": 0.0}, e.json(t, "inbox", "purge", "--processed", "7d", "--stored", "1h", "--dead", "30d", "--yes"))
 }
 
+// A18: on a busy database, rows expire during every chunk. They must not keep the command running.
+func TestA18_PurgeEndsAfterAPartialChunk(t *testing.T) {
+	e := migrated(t)
+	e.deadOutbox(t, "orders", 3)
+	e.exec(t, `UPDATE outbox_messages SET finished_at = finished_at - 8 * 86400000000 WHERE seq = 1`)
+	e.exec(t, `CREATE TRIGGER expire_next AFTER DELETE ON outbox_messages
+		BEGIN UPDATE outbox_messages SET finished_at = old.finished_at + 1 WHERE seq = old.seq + 1; END`)
+	for range 2 { // the second run shows that another row has expired
+		require.Equal(t, map[string]any{"deleted": 1.0}, e.json(t, "outbox", "purge", "--dead", "7d", "--yes"))
+	}
+}
+
 // C5: what waits for a later time is published now, and nothing else is touched.
 func TestC5_OutboxRetry(t *testing.T) {
 	e := migrated(t)

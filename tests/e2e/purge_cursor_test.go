@@ -229,6 +229,26 @@ func TestA18_C11_PurgeLagIsThatOfTheOldestDeletableRow(t *testing.T) {
 	})
 }
 
+// Without the indexes of migration 5, the lag may ignore inbox rows that have an idempotency key.
+func TestA18_C11_PurgeLagIsALowerBoundWithoutIndexes(t *testing.T) {
+	onEveryDatabase(t, func(t *testing.T, fresh func() *purgeBench) {
+		b, keyed, keyless := fresh(), purgeKinds[0], purgeKinds[0]
+		keyless.values = "'billing', N, NULL, AT"
+		require.NoError(t, migrate.BackTo(t.Context(), b.db, b.dialect, 4))
+		b.add(keyed, 1, 1, 50*time.Hour, 0)
+		b.protect(1, 1)
+		b.add(keyed, 2, 2, 10*time.Hour, 0)
+		b.add(keyless, 3, 3, 4*time.Hour, 0)
+		require.Contains(t, []time.Duration{3 * time.Hour, 9 * time.Hour}, b.lag(keyed))
+
+		for _, kind := range purgeKinds[1:] {
+			b = fresh()
+			b.add(kind, 1, 1, 4*time.Hour, 0)
+			require.Equal(t, 3*time.Hour, b.lag(kind), kind.name)
+		}
+	})
+}
+
 func TestA18_C11_RouterReportsPurgeLag(t *testing.T) {
 	t.Parallel()
 	b := newPurgeBench(t, openSQLite(t).DB, dialect.SQLite)

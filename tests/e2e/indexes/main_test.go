@@ -1,5 +1,5 @@
-// Package indexes_test tests how package migrate builds the indexes of migration 5. It is not part of
-// that package, because the library's module does not require the MySQL driver.
+// Package indexes_test tests how the indexes of migration 5 are built and checked. It is not part of
+// package migrate, because the library's module does not require the MySQL driver.
 package indexes_test
 
 import (

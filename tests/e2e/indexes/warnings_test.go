@@ -1,0 +1,75 @@
+package indexes_test
+
+import (
+	"context"
+	"database/sql"
+	"testing"
+
+	"github.com/ThreeDotsLabs/watermill"
+	"github.com/ThreeDotsLabs/watermill/message"
+	"github.com/ThreeDotsLabs/watermill/pubsub/gochannel"
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/migrate"
+	"github.com/watermill-inbox/watermill-inbox/router"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+// indexWarnings starts and stops a router, and returns the fields of its warnings about indexes.
+func indexWarnings(t *testing.T, db *sql.DB, d dialect.Dialect) (warnings []watermill.LogFields) {
+	t.Helper()
+	logger := watermill.NewCaptureLogger()
+	work := uow.New(uow.SQL(db), d)
+	if d.Name == dialect.MySQL.Name {
+		work = work.WithIsolation(sql.LevelReadCommitted)
+	}
+	r, err := router.New(router.Config{Inbox: inboxstore.New(work)}, logger)
+	require.NoError(t, err)
+	r.AddConsumerHandler("billing", "orders", gochannel.NewGoChannel(gochannel.Config{}, nil), func(*message.Message) error { return nil })
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	ended := make(chan error, 1)
+	go func() { ended <- r.Run(ctx) }()
+	select {
+	case <-r.Running():
+	case err := <-ended:
+		t.Fatalf("the router did not start: %v", err)
+	}
+	cancel()
+	require.NoError(t, <-ended)
+	for _, line := range logger.Captured()[watermill.InfoLogLevel] {
+		if line.Fields["event"] == "indexes_missing" || line.Fields["check"] == "keys" {
+			warnings = append(warnings, line.Fields)
+		}
+	}
+	return warnings
+}
+
+// D3: a router starts without an index of migration 5, or without the index on idempotency keys, and
+// warns once.
+func TestD3_RouterWarnsOfMissingIndexes(t *testing.T) {
+	eachOf(t, everyDialect, func(t *testing.T, d database) {
+		driver, dsn := d.locate(t)
+		db := open(t, driver, dsn, 8)
+		require.NoError(t, migrate.Up(t.Context(), db, d.dialect))
+		require.Empty(t, indexWarnings(t, db, d.dialect))
+
+		execute(t, db, `DROP INDEX inbox_stored_failed`+map[string]string{"mysql": " ON inbox_stored"}[d.name])
+		warnings := indexWarnings(t, db, d.dialect)
+		require.Len(t, warnings, 1)
+		require.Equal(t, "indexes_missing", warnings[0]["event"])
+		require.Contains(t, warnings[0]["detail"], "migrate.BuildIndexes")
+
+		if d.name != "pq" { // only PostgreSQL checks the index on idempotency keys
+			return
+		}
+		require.NoError(t, migrate.BuildIndexes(t.Context(), db, d.dialect))
+		execute(t, db, `DROP INDEX inbox_messages_key`)
+		warnings = indexWarnings(t, db, d.dialect)
+		require.Len(t, warnings, 1)
+		require.Contains(t, warnings[0]["cause"], "inbox_messages has no unique index on idempotency keys")
+		require.Contains(t, warnings[0]["remedy"], "(consumer, tenant_id, idempotency_key)")
+	})
+}
