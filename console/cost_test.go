@@ -2,6 +2,7 @@ package console_test
 
 import (
 	"context"
+	"crypto/rand"
 	"database/sql"
 	"fmt"
 	"net/http"
@@ -162,4 +163,37 @@ func TestE9_SharedTransactionSurvivesAFailedQuery(t *testing.T) {
 		}
 	}
 	require.NotContains(t, b.log.String(), "aborted")
+}
+
+// interleaved calls a function after each query of a transaction.
+type interleaved struct {
+	uow.Beginner
+	after func()
+}
+
+func (i interleaved) Begin(ctx context.Context, opts sql.TxOptions) (uow.Conn, error) {
+	conn, err := i.Beginner.Begin(ctx, opts)
+	return interleavedConn{conn, i.after}, err
+}
+
+type interleavedConn struct {
+	uow.Conn
+	after func()
+}
+
+func (c interleavedConn) Query(ctx context.Context, query string, args ...any) (uow.Rows, error) {
+	defer c.after()
+	return c.Conn.Query(ctx, query, args...)
+}
+
+// E9: now() is the start of a transaction. A message that is added during a shared transaction must not look scheduled.
+func TestE9_SharedTransactionShowsNoNewMessageAsScheduled(t *testing.T) {
+	t.Parallel()
+	b := openBench(t, dialect.Postgres, "postgres", servicetest.PostgresDSN(t))
+	work := uow.New(interleaved{uow.SQL(b.db), func() { b.stage(t, "orders", "new-"+rand.Text()) }}, dialect.Postgres)
+	b.cfg.Inbox, b.cfg.Outbox = inboxstore.New(work), outboxstore.New(work)
+	b.mount(t)
+	b.get(t, "", http.StatusOK) // fills the cache, so the list starts no background query
+	require.NotContains(t, b.get(t, "outbox?state=scheduled", http.StatusOK), "new-")
+	require.Contains(t, b.get(t, "outbox?state=pending", http.StatusOK), "new-")
 }

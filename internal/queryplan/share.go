@@ -2,6 +2,7 @@ package queryplan
 
 import (
 	"context"
+	"database/sql"
 
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -11,6 +12,9 @@ type sharedKey struct{}
 // Share calls fn with a read-only transaction in which table scans are disabled, so that its queries
 // share the round trips for the transaction and the settings. If the dialect has no settings, fn gets
 // no transaction. Share ignores a transaction in ctx, unless it comes from an enclosing Share.
+//
+// The queries also share one snapshot. On PostgreSQL, now() is the start of the transaction, so
+// messages that were added later would seem to be due in the future.
 //
 // A failed query aborts the transaction, although fn may be able to continue without its result. If
 // fn or the commit fails, Share therefore calls fn again, without a transaction.
@@ -28,7 +32,7 @@ func (p *Planner) Share(ctx context.Context, fn func(context.Context) error) err
 		err := fn(context.WithValue(ctx, sharedKey{}, p.work))
 		finished = err == nil
 		return err
-	}), uow.ReadOnly())
+	}), uow.ReadOnly(), uow.At(sql.LevelRepeatableRead))
 	switch {
 	case err == nil, finished && ctx.Err() != nil: // the results are valid without a commit
 		return nil
