@@ -165,10 +165,10 @@ func TestE9_SharedTransactionSurvivesAFailedQuery(t *testing.T) {
 	require.NotContains(t, b.log.String(), "aborted")
 }
 
-// interleaved calls a function after each query of a transaction.
+// interleaved calls a function with the error of each query in a transaction.
 type interleaved struct {
 	uow.Beginner
-	after func()
+	after func(error)
 }
 
 func (i interleaved) Begin(ctx context.Context, opts sql.TxOptions) (uow.Conn, error) {
@@ -178,22 +178,46 @@ func (i interleaved) Begin(ctx context.Context, opts sql.TxOptions) (uow.Conn, e
 
 type interleavedConn struct {
 	uow.Conn
-	after func()
+	after func(error)
 }
 
 func (c interleavedConn) Query(ctx context.Context, query string, args ...any) (uow.Rows, error) {
-	defer c.after()
-	return c.Conn.Query(ctx, query, args...)
+	rows, err := c.Conn.Query(ctx, query, args...)
+	c.after(err)
+	return rows, err
 }
 
 // E9: now() is the start of a transaction. A message that is added during a shared transaction must not look scheduled.
 func TestE9_SharedTransactionShowsNoNewMessageAsScheduled(t *testing.T) {
 	t.Parallel()
 	b := openBench(t, dialect.Postgres, "postgres", servicetest.PostgresDSN(t))
-	work := uow.New(interleaved{uow.SQL(b.db), func() { b.stage(t, "orders", "new-"+rand.Text()) }}, dialect.Postgres)
+	work := uow.New(interleaved{uow.SQL(b.db), func(error) { b.stage(t, "orders", "new-"+rand.Text()) }}, dialect.Postgres)
 	b.cfg.Inbox, b.cfg.Outbox = inboxstore.New(work), outboxstore.New(work)
 	b.mount(t)
 	b.get(t, "", http.StatusOK) // fills the cache, so the list starts no background query
 	require.NotContains(t, b.get(t, "outbox?state=scheduled", http.StatusOK), "new-")
 	require.Contains(t, b.get(t, "outbox?state=pending", http.StatusOK), "new-")
+}
+
+// E9: a query that fails the page is not repeated. It may have run until the server's statement_timeout.
+func TestE9_SharedTransactionRunsAFailingQueryOnce(t *testing.T) {
+	t.Parallel()
+	b := openBench(t, dialect.Postgres, "postgres", servicetest.PostgresDSN(t))
+	b.die(t, "billing", "dead", "no rate")
+	_, err := b.db.Exec(`CREATE FUNCTION time_out() RETURNS bool LANGUAGE plpgsql STABLE AS 'BEGIN RAISE query_canceled; END';
+		ALTER TABLE outbox_messages RENAME TO renamed;
+		CREATE VIEW outbox_messages AS SELECT * FROM renamed WHERE time_out()`)
+	require.NoError(t, err)
+	for _, path := range []string{"inbox/1", "outbox", "find?id=dead"} {
+		failed := 0
+		work := uow.New(interleaved{uow.SQL(b.db), func(err error) {
+			if err != nil {
+				failed++
+			}
+		}}, dialect.Postgres)
+		b.cfg.Inbox, b.cfg.Outbox = inboxstore.New(work), outboxstore.New(work)
+		b.mount(t)
+		b.get(t, path, http.StatusServiceUnavailable)
+		require.Equal(t, 1, failed, path)
+	}
 }

@@ -3,7 +3,9 @@ package queryplan
 import (
 	"context"
 	"database/sql"
+	"errors"
 
+	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -17,7 +19,8 @@ type sharedKey struct{}
 // messages that were added later would seem to be due in the future.
 //
 // A failed query aborts the transaction, although fn may be able to continue without its result. If
-// fn or the commit fails, Share therefore calls fn again, without a transaction.
+// fn or the commit fails, Share therefore calls fn again, without a transaction. It does not if fn
+// returns the error of the failed query itself, such as a statement timeout.
 //
 // fn must not query concurrently, or wait for anything that needs another connection.
 func (p *Planner) Share(ctx context.Context, fn func(context.Context) error) error {
@@ -27,19 +30,26 @@ func (p *Planner) Share(ctx context.Context, fn func(context.Context) error) err
 	if ctx = uow.Detach(ctx); !p.HasSettings() {
 		return fn(ctx)
 	}
-	finished := false
+	var finished, final bool
 	err := p.work.Do(ctx, p.Own(func(ctx context.Context) error {
 		err := fn(context.WithValue(ctx, sharedKey{}, p.work))
-		finished = err == nil
+		finished, final = err == nil, p.final(err)
 		return err
 	}), uow.ReadOnly(), uow.At(sql.LevelRepeatableRead))
 	switch {
 	case err == nil, finished && ctx.Err() != nil: // the results are valid without a commit
 		return nil
-	case ctx.Err() != nil:
+	case final, ctx.Err() != nil:
 		return err
 	}
 	return fn(ctx)
+}
+
+// final reports whether err is a server error that would also occur outside the shared transaction.
+func (p *Planner) final(err error) bool {
+	const inFailedTransaction = "25P02"
+	var server interface{ SQLState() string }
+	return errors.As(err, &server) && server.SQLState() != inFailedTransaction && p.work.Class(err) != dialect.Retryable
 }
 
 // Sharing reports whether ctx carries a transaction that [Planner.Share] began.
