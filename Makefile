@@ -9,10 +9,12 @@ APIDIFF      := golang.org/x/exp/cmd/apidiff@v0.0.0-20261211212107-2c960c75c82f
 # SQLite's translated C code is excluded: its data is outside the Go heap, where the detector cannot see it, and
 # instrumenting it makes the tests several times slower.
 TRANSLATED := modernc.org/sqlite/lib modernc.org/libc/... modernc.org/memory
-# The project's own packages are compiled again in every new checkout. They compile faster without debug information,
-# which go test discards anyway, and the packages under tests/ also without inlining. The last matching flag wins.
-QUICK    = '-gcflags=$(LIBRARY)/...=-dwarf=false' '-gcflags=$(LIBRARY)/tests/...=-dwarf=false -l'
-RACE    ?= -race $(QUICK) $(foreach package,$(TRANSLATED),'-gcflags=$(package)=-race=false -d=checkptr=0')
+# Code compiles faster without debug information, which go test discards anyway, and the packages under tests/ also
+# without inlining. Only the project's own packages get the checks of unsafe.Pointer that -race turns on.
+# The last matching flag wins.
+DEPENDENCY := -dwarf=false -d=checkptr=0
+QUICK    = '-gcflags=all=$(DEPENDENCY)' '-gcflags=$(LIBRARY)/...=-dwarf=false' '-gcflags=$(LIBRARY)/tests/...=-dwarf=false -l'
+RACE    ?= -race $(QUICK) $(foreach package,$(TRANSLATED),'-gcflags=$(package)=$(DEPENDENCY) -race=false')
 # A race-enabled process sleeps for a second at exit, and the tests start hundreds of processes.
 export GORACE ?= atexit_sleep_ms=0
 TIMEOUT ?= 40m
@@ -65,7 +67,7 @@ test-unit: ## Run the tests that need no server
 	@echo "make test-unit: skipped the tests that need a server; make test and make test-extended run them."
 
 # tests/ci/gotest/plan.go defines the two tiers. Many tests wait for leases and locks, so more of them run at once than there are cores.
-# The stress tag lengthens the timeouts of Watermill's Pub/Sub suite. make verify runs go vet.
+# The stress tag lengthens the timeouts of Watermill's Pub/Sub suite. make lint runs the analyzers of go vet.
 # Results are never cached, because they depend on the servers.
 GOTEST     = go run ./tests/ci/gotest -started $$(date +%s)
 TEST_FLAGS = -count=1 -vet=off -tags stress -shuffle=on -timeout $(TIMEOUT)
@@ -100,8 +102,9 @@ test-matrix: ## Test on other server versions and on clusters; needs micromamba:
 lint: $(LINT) ## Run the linters, including the import rules
 	$(LINT) run --allow-parallel-runners $(PACKAGES)
 
+# The flags override those of .ci/run, so that the linter is compiled only once.
 $(LINT):
-	GOBIN="$(CURDIR)/.bin/install" go install github.com/golangci/golangci-lint/v2/cmd/golangci-lint@$(LINT_VERSION)
+	GOBIN="$(CURDIR)/.bin/install" go install -trimpath=false -gcflags=all= '-ldflags=-s -w' github.com/golangci/golangci-lint/v2/cmd/golangci-lint@$(LINT_VERSION)
 	mv .bin/install/golangci-lint $@
 
 .PHONY: fmt
@@ -113,7 +116,6 @@ verify: api ## Check modules, formatting, generated code and API compatibility
 	.ci/tidy -diff
 	@unformatted=$$(gofmt -l .); \
 	if [ -n "$$unformatted" ]; then echo "not formatted, run make fmt:" $$unformatted >&2; exit 1; fi
-	go vet -tags matrix work
 	@if grep -rqs --include='*.go' '^//go:generate' .; then \
 	  before=$$(git status --porcelain; git diff); go generate work || exit 1; \
 	  if [ "$$before" != "$$(git status --porcelain; git diff)" ]; then \
