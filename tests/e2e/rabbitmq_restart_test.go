@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"context"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -38,6 +39,8 @@ func TestA19_C6_RabbitMQRestartsUnderLoad(t *testing.T) {
 	if full() {
 		pause = 2 * time.Millisecond
 	}
+	// It slows down when a step has had enough messages, because a restart takes long on a busy machine.
+	var inStep atomic.Int64
 	appended := make(chan int)
 	loading, stop := context.WithCancel(t.Context())
 	defer stop()
@@ -48,11 +51,16 @@ func TestA19_C6_RabbitMQRestartsUnderLoad(t *testing.T) {
 				break
 			}
 			time.Sleep(pause)
+			if inStep.Add(1) > int64(size(150, 5000)) {
+				time.Sleep(10 * pause)
+			}
 		}
 		appended <- n
 	}()
 	progress := func() {
 		t.Helper()
+		inStep.Store(0)
+		defer inStep.Store(0)
 		before := effects(t, db, "billing")
 		require.Eventually(t, func() bool { return effects(t, db, "billing") > before+50 }, 12*wait, 10*time.Millisecond, "nothing is handled any more")
 	}
@@ -67,6 +75,7 @@ func TestA19_C6_RabbitMQRestartsUnderLoad(t *testing.T) {
 		progress()
 	}
 	alarm(t, server, "0")
+	inStep.Store(0)
 	require.Eventually(t, func() bool { // until the forwarder has nothing it could publish
 		var waiting int
 		require.NoError(t, db.Get(&waiting, `SELECT count(*) FROM outbox_messages WHERE state <> 'forwarded'`))

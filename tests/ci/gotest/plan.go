@@ -35,7 +35,8 @@ var (
 // slowFirst lists the packages that start first, so that no core is idle at the end.
 var slowFirst = []string{
 	"tests/e2e", "tests/storetest", "router/rabbitmq", "tests/e2e/faults/run", "tests/e2e/mysql", "tests/e2e/install", "console",
-	"outboxstore", "router", "tests/e2e/control", "tests/e2e/retries", "uow/wmsqlv4", "tests/e2e/lifecycle",
+	"tests/compat", "outboxstore", "router", "tests/e2e/control", "tests/e2e/retries", "tests/e2e/lifecycle", "uow/wmsqlv4", "tests/e2e/invisible",
+	"tests/e2e/faults", "tests/docs", "migrate", "middleware",
 }
 
 // neverRerun lists the packages that check for lost and duplicated messages with ordinary assertions, which grave cannot recognize.
