@@ -165,7 +165,7 @@ func TestE9_SharedTransactionSurvivesAFailedQuery(t *testing.T) {
 	require.NotContains(t, b.log.String(), "aborted")
 }
 
-// interleaved calls a function with the error of each query in a transaction.
+// interleaved calls a function with the error of each begin, and of each query in a transaction.
 type interleaved struct {
 	uow.Beginner
 	after func(error)
@@ -173,6 +173,7 @@ type interleaved struct {
 
 func (i interleaved) Begin(ctx context.Context, opts sql.TxOptions) (uow.Conn, error) {
 	conn, err := i.Beginner.Begin(ctx, opts)
+	i.after(err)
 	return interleavedConn{conn, i.after}, err
 }
 

@@ -5,7 +5,8 @@
 -- the limit, the statement returns an extra row with an empty state, which holds the cursor of the
 -- last scanned row.
 --
--- Times are passed as microseconds since 1970.
+-- Times are passed as microseconds since 1970. The statements do not use now(), because messages that
+-- were added after the start of the transaction would seem to be due in the future.
 
 -- Counts the messages in each queue of inbox_stored for the console. One statement covers all
 -- queues, because the console polls it. Each count examines at most $1 rows.
@@ -26,16 +27,16 @@ SELECT k.consumer, free.due + keyed.due, free.later + keyed.later, free.leased +
 FROM ({consumers_of inbox_stored} UNION {consumers_of inbox_messages}) AS k
 CROSS JOIN LATERAL (
     SELECT (SELECT count(*) FROM (SELECT FROM inbox_stored AS o WHERE o.consumer = k.consumer AND o.state = 'accepted' AND o.ordering_key IS NULL
-                                    AND o.due_at <= now() ORDER BY o.due_at, o.seq LIMIT $1::int) AS c) AS due,
+                                    AND o.due_at <= statement_timestamp() ORDER BY o.due_at, o.seq LIMIT $1::int) AS c) AS due,
            (SELECT count(*) FROM (SELECT FROM inbox_stored AS o WHERE o.consumer = k.consumer AND o.state = 'accepted' AND o.ordering_key IS NULL
-                                    AND o.due_at > now() AND NOT ({is_retry_queue k.consumer}) ORDER BY o.due_at, o.seq LIMIT 1001) AS c) AS later,
+                                    AND o.due_at > statement_timestamp() AND NOT ({is_retry_queue k.consumer}) ORDER BY o.due_at, o.seq LIMIT 1001) AS c) AS later,
            (SELECT count(*) FROM (SELECT FROM inbox_stored AS o WHERE o.consumer = k.consumer AND o.state = 'leased' AND o.ordering_key IS NULL
                                   ORDER BY o.lease_until, o.seq LIMIT $1::int) AS c) AS leased,
            (SELECT o.due_at FROM inbox_stored AS o WHERE o.consumer = k.consumer AND o.state = 'accepted' AND o.ordering_key IS NULL
-              AND o.due_at <= now() ORDER BY o.due_at, o.seq LIMIT 1) AS since) AS free
+              AND o.due_at <= statement_timestamp() ORDER BY o.due_at, o.seq LIMIT 1) AS since) AS free
 CROSS JOIN LATERAL (
-    SELECT count(*) FILTER (WHERE c.state = 'accepted' AND c.due_at <= now()) AS due, count(*) FILTER (WHERE c.state = 'accepted' AND c.due_at > now()) AS later,
-           count(*) FILTER (WHERE c.state = 'leased') AS leased, count(*) AS looked, min(c.due_at) FILTER (WHERE c.state = 'accepted' AND c.due_at <= now()) AS since
+    SELECT count(*) FILTER (WHERE c.state = 'accepted' AND c.due_at <= statement_timestamp()) AS due, count(*) FILTER (WHERE c.state = 'accepted' AND c.due_at > statement_timestamp()) AS later,
+           count(*) FILTER (WHERE c.state = 'leased') AS leased, count(*) AS looked, min(c.due_at) FILTER (WHERE c.state = 'accepted' AND c.due_at <= statement_timestamp()) AS since
     FROM (SELECT o.state, o.due_at FROM inbox_stored AS o WHERE o.consumer = k.consumer AND o.state IN ('accepted', 'leased') AND o.ordering_key IS NOT NULL
           ORDER BY o.ordering_key, o.seq LIMIT $1::int) AS c) AS keyed;
 
@@ -46,15 +47,15 @@ WITH keyed AS MATERIALIZED (
     SELECT state, due_at FROM outbox_messages
     WHERE state IN ('pending', 'leased') AND ordering_key IS NOT NULL ORDER BY ordering_key, seq LIMIT $1::int
 )
-SELECT (SELECT count(*) FROM (SELECT FROM outbox_messages WHERE state = 'pending' AND ordering_key IS NULL AND due_at <= now() ORDER BY due_at, seq LIMIT $1::int) AS c)
-           + (SELECT count(*) FROM keyed WHERE state = 'pending' AND due_at <= now()),
-       (SELECT count(*) FROM (SELECT FROM outbox_messages WHERE state = 'pending' AND ordering_key IS NULL AND due_at > now() ORDER BY due_at, seq LIMIT $1::int) AS c)
-           + (SELECT count(*) FROM keyed WHERE state = 'pending' AND due_at > now()),
+SELECT (SELECT count(*) FROM (SELECT FROM outbox_messages WHERE state = 'pending' AND ordering_key IS NULL AND due_at <= statement_timestamp() ORDER BY due_at, seq LIMIT $1::int) AS c)
+           + (SELECT count(*) FROM keyed WHERE state = 'pending' AND due_at <= statement_timestamp()),
+       (SELECT count(*) FROM (SELECT FROM outbox_messages WHERE state = 'pending' AND ordering_key IS NULL AND due_at > statement_timestamp() ORDER BY due_at, seq LIMIT $1::int) AS c)
+           + (SELECT count(*) FROM keyed WHERE state = 'pending' AND due_at > statement_timestamp()),
        (SELECT count(*) FROM (SELECT FROM outbox_messages WHERE state = 'leased' AND ordering_key IS NULL ORDER BY lease_until, seq LIMIT $1::int) AS c)
            + (SELECT count(*) FROM keyed WHERE state = 'leased'),
        (extract(epoch FROM greatest(least(
-           (SELECT due_at FROM outbox_messages WHERE state = 'pending' AND ordering_key IS NULL AND due_at <= now() ORDER BY due_at, seq LIMIT 1),
-           (SELECT min(due_at) FROM keyed WHERE state = 'pending' AND due_at <= now())), '0001-01-01')) * 1000000)::bigint,
+           (SELECT due_at FROM outbox_messages WHERE state = 'pending' AND ordering_key IS NULL AND due_at <= statement_timestamp() ORDER BY due_at, seq LIMIT 1),
+           (SELECT min(due_at) FROM keyed WHERE state = 'pending' AND due_at <= statement_timestamp())), '0001-01-01')) * 1000000)::bigint,
        (SELECT count(*) FROM keyed) >= $1::int;
 
 -- For each consumer, counts the messages that were stored by Accept and are not yet due. Retry
@@ -67,12 +68,12 @@ SELECT k.consumer, n.* FROM {consumers_of inbox_stored} AS k CROSS JOIN LATERAL 
     SELECT count(*) FILTER (WHERE rejections = 0), count(*) FILTER (WHERE rejections > 0),
            count(*) FILTER (WHERE rejections > 0 AND NOT EXISTS (
                SELECT FROM inbox_failures AS f WHERE f.consumer = k.consumer AND f.message_id = c.message_id OFFSET 0)) FROM (
-        SELECT * FROM (SELECT o.message_id, o.rejections FROM inbox_stored AS o WHERE o.consumer = k.consumer AND o.state = 'accepted' AND o.ordering_key IS NULL AND o.due_at > now()
+        SELECT * FROM (SELECT o.message_id, o.rejections FROM inbox_stored AS o WHERE o.consumer = k.consumer AND o.state = 'accepted' AND o.ordering_key IS NULL AND o.due_at > statement_timestamp()
                        ORDER BY o.due_at, o.seq LIMIT $1::int) AS free
         UNION ALL
         SELECT message_id, rejections FROM (SELECT o.message_id, o.state, o.due_at, o.rejections FROM inbox_stored AS o WHERE o.consumer = k.consumer AND o.state IN ('accepted', 'leased') AND o.ordering_key IS NOT NULL
                                 ORDER BY o.ordering_key, o.seq LIMIT $1::int) AS keyed
-        WHERE state = 'accepted' AND due_at > now()) AS c) AS n
+        WHERE state = 'accepted' AND due_at > statement_timestamp()) AS c) AS n
 WHERE NOT ({is_retry_queue k.consumer});
 
 -- Counts the outbox messages that are not yet due. It returns one row with the columns of
@@ -80,12 +81,12 @@ WHERE NOT ({is_retry_queue k.consumer});
 -- messages, and 0. The last column applies only to the inbox.
 -- name: outbox_delayed
 SELECT '', count(*) FILTER (WHERE rejections = 0), count(*) FILTER (WHERE rejections > 0), 0 FROM (
-    SELECT * FROM (SELECT o.rejections FROM outbox_messages AS o WHERE o.state = 'pending' AND o.ordering_key IS NULL AND o.due_at > now()
+    SELECT * FROM (SELECT o.rejections FROM outbox_messages AS o WHERE o.state = 'pending' AND o.ordering_key IS NULL AND o.due_at > statement_timestamp()
                    ORDER BY o.due_at, o.seq LIMIT $1::int) AS free
     UNION ALL
     SELECT rejections FROM (SELECT o.state, o.due_at, o.rejections FROM outbox_messages AS o WHERE o.state IN ('pending', 'leased') AND o.ordering_key IS NOT NULL
                             ORDER BY o.ordering_key, o.seq LIMIT $1::int) AS keyed
-    WHERE state = 'pending' AND due_at > now()) AS c;
+    WHERE state = 'pending' AND due_at > statement_timestamp()) AS c;
 
 -- Lists processed or dead stored messages, newest first. It omits a dead message that has an inbox
 -- row, because that message was processed or accepted later.
@@ -100,7 +101,7 @@ WITH looked AS MATERIALIZED (
     SELECT seq, consumer, topic, message_id, state, rejections, last_error, finished_at FROM inbox_stored
     WHERE state = $1::text AND state IN ('processed', 'dead')
       AND (finished_at, seq) < ('epoch'::timestamptz + $6::bigint * interval '1 microsecond', $7::bigint)
-      AND finished_at <= now() - $5::bigint * interval '1 microsecond'
+      AND finished_at <= statement_timestamp() - $5::bigint * interval '1 microsecond'
     ORDER BY finished_at DESC, seq DESC LIMIT $8::int
 )
 SELECT o.seq, o.consumer, o.topic, o.message_id, o.state, o.rejections, coalesce(o.last_error, ''),
@@ -128,8 +129,8 @@ WITH looked AS MATERIALIZED (
     SELECT o.* FROM {consumers_of inbox_stored} AS k CROSS JOIN LATERAL (
         (SELECT s.seq, s.consumer, s.topic, s.message_id, s.state, s.rejections, s.last_error, s.due_at, s.lease_until FROM inbox_stored AS s
          WHERE s.consumer = k.consumer AND $1::text = 'accepted' AND s.state = 'accepted' AND s.ordering_key IS NULL
-           AND (s.due_at, s.seq) > (greatest('epoch'::timestamptz + $6::bigint * interval '1 microsecond', CASE WHEN $5::boolean THEN now() END), $7::bigint)
-           AND s.due_at <= CASE WHEN $5::boolean THEN 'infinity' ELSE now() END
+           AND (s.due_at, s.seq) > (greatest('epoch'::timestamptz + $6::bigint * interval '1 microsecond', CASE WHEN $5::boolean THEN statement_timestamp() END), $7::bigint)
+           AND s.due_at <= CASE WHEN $5::boolean THEN 'infinity' ELSE statement_timestamp() END
          ORDER BY s.due_at, s.seq LIMIT $8::int)
         UNION ALL
         (SELECT s.seq, s.consumer, s.topic, s.message_id, s.state, s.rejections, s.last_error, s.due_at, s.lease_until FROM inbox_stored AS s
@@ -139,7 +140,7 @@ WITH looked AS MATERIALIZED (
          WHERE s.consumer = k.consumer AND s.state IN ('accepted', 'leased') AND s.ordering_key IS NOT NULL ORDER BY s.ordering_key, s.seq LIMIT 10000)
     ) AS o
     WHERE ($2::text = '' OR k.consumer IN ($2::text, $2::text || $9::text)) AND ($9::text <> '' OR NOT ({is_retry_queue k.consumer}))
-      AND o.state = $1::text AND (o.state = 'leased' OR (o.due_at > now()) = $5::boolean)
+      AND o.state = $1::text AND (o.state = 'leased' OR (o.due_at > statement_timestamp()) = $5::boolean)
       AND (least(o.due_at, '9999-12-31 23:59:59.999999'), o.seq) > ('epoch'::timestamptz + $6::bigint * interval '1 microsecond', $7::bigint)
     ORDER BY o.due_at, o.seq LIMIT $8::int
 )
@@ -177,7 +178,7 @@ WITH rest AS NOT MATERIALIZED (
     SELECT consumer, topic, message_id, attempts, last_error, last_failed_at FROM inbox_failures
     WHERE last_failed_at <= 'epoch'::timestamptz + $5::bigint * interval '1 microsecond'
       AND (last_failed_at, consumer, message_id) < ('epoch'::timestamptz + $5::bigint * interval '1 microsecond', $6::text, $7::text)
-      AND last_failed_at <= now() - $4::bigint * interval '1 microsecond'
+      AND last_failed_at <= statement_timestamp() - $4::bigint * interval '1 microsecond'
 ), newest AS (SELECT last_failed_at FROM rest ORDER BY 1 DESC LIMIT $8::int), {looked last_failed_at}
 SELECT coalesce(o.seq, 0), f.consumer, f.topic, f.message_id, 'failing', f.attempts, f.last_error, (extract(epoch FROM f.last_failed_at) * 1000000)::bigint AS at, o.due
 FROM looked AS f LEFT JOIN LATERAL (
@@ -196,7 +197,7 @@ ORDER BY at DESC, consumer DESC, message_id DESC;
 -- name: inbox_handled
 WITH rest AS NOT MATERIALIZED (
     SELECT consumer, message_id, recorded_at FROM inbox_messages
-    WHERE state = 'p' AND recorded_at > now() - interval '24 hours' AND recorded_at <= 'epoch'::timestamptz + $2::bigint * interval '1 microsecond'
+    WHERE state = 'p' AND recorded_at > statement_timestamp() - interval '24 hours' AND recorded_at <= 'epoch'::timestamptz + $2::bigint * interval '1 microsecond'
       AND (recorded_at, consumer, message_id) < ('epoch'::timestamptz + $2::bigint * interval '1 microsecond', $3::text, $4::text)
 ), newest AS (SELECT recorded_at FROM rest ORDER BY 1 DESC LIMIT $5::int), {looked recorded_at}
 SELECT 0::bigint, consumer, '', message_id, 'handled', 0, '', (extract(epoch FROM recorded_at) * 1000000)::bigint AS at, NULL::bigint
@@ -224,7 +225,7 @@ WITH looked AS MATERIALIZED (
     SELECT seq, topic, message_id, state, rejections, last_error, finished_at FROM outbox_messages
     WHERE state = $1::text AND state IN ('forwarded', 'dead')
       AND (finished_at, seq) < ('epoch'::timestamptz + $6::bigint * interval '1 microsecond', $7::bigint)
-      AND finished_at <= now() - $5::bigint * interval '1 microsecond'
+      AND finished_at <= statement_timestamp() - $5::bigint * interval '1 microsecond'
     ORDER BY finished_at DESC, seq DESC LIMIT $8::int
 )
 SELECT o.seq, '', o.topic, o.message_id, o.state, o.rejections, coalesce(o.last_error, ''), (extract(epoch FROM o.finished_at) * 1000000)::bigint AS at, NULL::bigint
@@ -239,8 +240,8 @@ WITH looked AS MATERIALIZED (
     SELECT * FROM (
         (SELECT seq, topic, message_id, state, rejections, last_error, due_at, lease_until FROM outbox_messages
          WHERE $9::text <> '' AND $1::text = 'pending' AND state = 'pending' AND ordering_key IS NULL
-           AND (due_at, seq) > (greatest('epoch'::timestamptz + $6::bigint * interval '1 microsecond', CASE WHEN $5::boolean THEN now() END), $7::bigint)
-           AND due_at <= CASE WHEN $5::boolean THEN 'infinity' ELSE now() END
+           AND (due_at, seq) > (greatest('epoch'::timestamptz + $6::bigint * interval '1 microsecond', CASE WHEN $5::boolean THEN statement_timestamp() END), $7::bigint)
+           AND due_at <= CASE WHEN $5::boolean THEN 'infinity' ELSE statement_timestamp() END
          ORDER BY due_at, seq LIMIT $8::int)
         UNION ALL
         (SELECT seq, topic, message_id, state, rejections, last_error, due_at, lease_until FROM outbox_messages
@@ -249,7 +250,7 @@ WITH looked AS MATERIALIZED (
         (SELECT seq, topic, message_id, state, rejections, last_error, due_at, lease_until FROM outbox_messages
          WHERE state IN ('pending', 'leased') AND ordering_key IS NOT NULL ORDER BY ordering_key, seq LIMIT 10000)
     ) AS o
-    WHERE o.state = $1::text AND (o.state = 'leased' OR (o.due_at > now()) = $5::boolean)
+    WHERE o.state = $1::text AND (o.state = 'leased' OR (o.due_at > statement_timestamp()) = $5::boolean)
       AND (least(o.due_at, '9999-12-31 23:59:59.999999'), o.seq) > ('epoch'::timestamptz + $6::bigint * interval '1 microsecond', $7::bigint)
     ORDER BY o.due_at, o.seq LIMIT $8::int
 )

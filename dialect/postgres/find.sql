@@ -15,19 +15,19 @@
 -- name: find_message
 SELECT 'taken', m.consumer, m.state::text, 0::bigint, '', m.tenant_id, coalesce(m.idempotency_key, ''), 0, '',
        (extract(epoch FROM m.recorded_at) * 1000000)::bigint, NULL::bigint, (extract(epoch FROM m.lease_until) * 1000000)::bigint,
-       (extract(epoch FROM now()) * 1000000)::bigint
+       (extract(epoch FROM statement_timestamp()) * 1000000)::bigint
 FROM {consumers_of inbox_messages} AS k CROSS JOIN LATERAL (
     SELECT * FROM inbox_messages WHERE consumer = k.consumer AND message_id = $1::text OFFSET 0) AS m
 UNION ALL
 SELECT 'stored', o.consumer, o.state, o.seq, o.topic, o.tenant_id, coalesce(o.idempotency_key, ''), o.rejections, coalesce(o.last_error, ''),
        (extract(epoch FROM least(greatest(o.due_at, '0001-01-01'), '9999-12-31')) * 1000000)::bigint,
        (extract(epoch FROM o.finished_at) * 1000000)::bigint, (extract(epoch FROM o.lease_until) * 1000000)::bigint,
-       (extract(epoch FROM now()) * 1000000)::bigint
+       (extract(epoch FROM statement_timestamp()) * 1000000)::bigint
 FROM {consumers_of inbox_stored} AS k CROSS JOIN LATERAL (
     SELECT * FROM inbox_stored WHERE consumer = k.consumer AND message_id = $1::text OFFSET 0) AS o
 UNION ALL
 SELECT 'failed', f.consumer, '', 0::bigint, f.topic, '', '', f.attempts, f.last_error,
-       (extract(epoch FROM f.last_failed_at) * 1000000)::bigint, NULL::bigint, NULL::bigint, (extract(epoch FROM now()) * 1000000)::bigint
+       (extract(epoch FROM f.last_failed_at) * 1000000)::bigint, NULL::bigint, NULL::bigint, (extract(epoch FROM statement_timestamp()) * 1000000)::bigint
 FROM {consumers_of inbox_failures} AS k CROSS JOIN LATERAL (
     SELECT * FROM inbox_failures WHERE consumer = k.consumer AND message_id = $1::text OFFSET 0) AS f
 ORDER BY 2, 4;
@@ -90,7 +90,7 @@ ORDER BY seq LIMIT 100;
 SELECT o.topic, o.message_id, o.state, o.seq, o.tenant_id, coalesce(o.idempotency_key, ''), o.rejections, coalesce(o.last_error, ''),
        (extract(epoch FROM least(greatest(o.due_at, '0001-01-01'), '9999-12-31')) * 1000000)::bigint,
        (extract(epoch FROM o.finished_at) * 1000000)::bigint, (extract(epoch FROM o.lease_until) * 1000000)::bigint,
-       (extract(epoch FROM now()) * 1000000)::bigint
+       (extract(epoch FROM statement_timestamp()) * 1000000)::bigint
 FROM {topics_by message_id FROM outbox_messages} AS k CROSS JOIN LATERAL (
     SELECT * FROM outbox_messages WHERE topic = k.topic AND message_id = $1::text OFFSET 0) AS o
 ORDER BY 1, 4;
@@ -102,5 +102,5 @@ ORDER BY 1, 4;
 SELECT o.topic, o.message_id, o.state, o.seq, o.tenant_id, coalesce(o.idempotency_key, ''), o.rejections, coalesce(o.last_error, ''),
        (extract(epoch FROM least(greatest(o.due_at, '0001-01-01'), '9999-12-31')) * 1000000)::bigint,
        (extract(epoch FROM o.finished_at) * 1000000)::bigint, (extract(epoch FROM o.lease_until) * 1000000)::bigint,
-       (extract(epoch FROM now()) * 1000000)::bigint
+       (extract(epoch FROM statement_timestamp()) * 1000000)::bigint
 FROM outbox_messages AS o WHERE o.tenant_id = $1::text AND o.idempotency_key = $2::text;

@@ -15,8 +15,7 @@ type sharedKey struct{}
 // share the round trips for the transaction and the settings. If the dialect has no settings, fn gets
 // no transaction. Share ignores a transaction in ctx, unless it comes from an enclosing Share.
 //
-// The queries also share one snapshot. On PostgreSQL, now() is the start of the transaction, so
-// messages that were added later would seem to be due in the future.
+// The queries also share one snapshot, so their results agree.
 //
 // A failed query aborts the transaction, although fn may be able to continue without its result. If
 // fn or the commit fails, Share therefore calls fn again, without a transaction. It does not if fn
