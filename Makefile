@@ -11,9 +11,9 @@ APIDIFF      := golang.org/x/exp/cmd/apidiff@v0.0.0-20261211212107-2c960c75c82f
 TRANSLATED := modernc.org/sqlite/lib modernc.org/libc/... modernc.org/memory
 # Code compiles faster without debug information, which go test discards anyway, and the packages under tests/ also
 # without inlining. Only the project's own packages get the checks of unsafe.Pointer that -race turns on.
-# The last matching flag wins.
+# The last matching flag wins. With -trimpath, all checkouts and .ci/run share these builds.
 DEPENDENCY := -dwarf=false -d=checkptr=0
-QUICK    = '-gcflags=all=$(DEPENDENCY)' '-gcflags=$(LIBRARY)/...=-dwarf=false' '-gcflags=$(LIBRARY)/tests/...=-dwarf=false -l'
+QUICK    = -trimpath '-gcflags=all=$(DEPENDENCY)' '-gcflags=$(LIBRARY)/...=-dwarf=false' '-gcflags=$(LIBRARY)/tests/...=-dwarf=false -l'
 RACE    ?= -race $(QUICK) $(foreach package,$(TRANSLATED),'-gcflags=$(package)=$(DEPENDENCY) -race=false')
 # A race-enabled process sleeps for a second at exit, and the tests start hundreds of processes.
 export GORACE ?= atexit_sleep_ms=0

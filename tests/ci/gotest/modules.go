@@ -107,8 +107,10 @@ func (p packages) commands(flags, paths []string) map[build]*exec.Cmd {
 		b := p.builds[importPath]
 		if commands[b] == nil {
 			cmd := exec.Command("go", append([]string{"test", "-json"}, flags...)...)
-			if b.noRace { // without the Makefile's -gcflags, the build shares its cache with make test
-				cmd.Args = slices.DeleteFunc(cmd.Args, func(arg string) bool { return arg == "-race" || strings.HasPrefix(arg, "-gcflags=") })
+			if b.noRace { // without the flags in the Makefile's RACE, the build shares its cache with make test
+				cmd.Args = slices.DeleteFunc(cmd.Args, func(arg string) bool {
+					return arg == "-race" || arg == "-trimpath" || strings.HasPrefix(arg, "-gcflags=")
+				})
 			}
 			cmd.Dir = p.root
 			workspace := "GOWORK="

@@ -58,9 +58,9 @@ func TestEveryPackageIsInATier(t *testing.T) {
 func TestRaceDetectorIsDroppedOnlyForListedPackages(t *testing.T) {
 	found, err := extended.list("../../..")
 	require.NoError(t, err)
-	commands := found.commands([]string{"-race", "-gcflags=x", "-v"}, []string{library + "/tests/bench", library + "/tests/e2e"})
+	commands := found.commands([]string{"-race", "-trimpath", "-gcflags=x", "-v"}, []string{library + "/tests/bench", library + "/tests/e2e"})
 	assert.Equal(t, []string{"-v", library + "/tests/bench"}, commands[build{noRace: true}].Args[3:])
-	assert.Equal(t, []string{"-race", "-gcflags=x", "-v", library + "/tests/e2e"}, commands[build{}].Args[3:])
+	assert.Equal(t, []string{"-race", "-trimpath", "-gcflags=x", "-v", library + "/tests/e2e"}, commands[build{}].Args[3:])
 }
 
 func TestOnlyTheExtendedTierUsesTheOldestVersions(t *testing.T) {
