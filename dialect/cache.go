@@ -13,6 +13,9 @@ var embeddedSQL = []fs.FS{Postgres.SQL, SQLite.SQL, MySQL.SQL}
 // The cached SQL has the default table names, so one entry serves every choice of names.
 var parsedFiles sync.Map
 
+// unknownNames caches the result of [Dialect.Unknown] for the built-in files, because every router asks for it at startup.
+var unknownNames sync.Map
+
 type parsedFile struct {
 	sql      fs.FS
 	name     string

@@ -69,7 +69,7 @@ var heading = regexp.MustCompile(`(?i)^[ \t]*--[ \t]*(name|part)(?:[ \t]*:[ \t]*
 func plain(text string) string {
 	lines := strings.Split(strings.ReplaceAll(text, "\r\n", "\n"), "\n")
 	for i, line := range lines {
-		if !strings.Contains(line, "--") {
+		if !mayBeMisspelledHeading(line) {
 			continue
 		}
 		if m := heading.FindStringSubmatch(line); m != nil {
@@ -77,6 +77,16 @@ func plain(text string) string {
 		}
 	}
 	return strings.Join(lines, "\n")
+}
+
+// mayBeMisspelledHeading spares most lines the regular expression, which would dominate the cost of reading a file.
+func mayBeMisspelledHeading(line string) bool {
+	if (strings.HasPrefix(line, "-- name: ") || strings.HasPrefix(line, "-- part: ")) && !strings.ContainsAny(line[len("-- name: "):], " \t") {
+		return false
+	}
+	_, text, _ := strings.Cut(line, "--")
+	text = strings.TrimLeft(text, " \t")
+	return len(text) > 4 && (strings.EqualFold(text[:4], "name") || strings.EqualFold(text[:4], "part"))
 }
 
 // read returns the statements of a file without expanding their references to shared SQL fragments.
@@ -117,6 +127,9 @@ func assemble(body string, parts map[string]string) (string, error) {
 	const depth = 10
 	var err error
 	for range depth {
+		if !strings.Contains(body, "{") {
+			return body, nil
+		}
 		before := body
 		body = place.ReplaceAllStringFunc(body, func(found string) string {
 			m := place.FindStringSubmatch(found)

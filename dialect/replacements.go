@@ -3,6 +3,7 @@ package dialect
 import (
 	"regexp"
 	"slices"
+	"strings"
 )
 
 const purgeFile = "purge.sql"
@@ -37,8 +38,8 @@ func (d Dialect) replaces(file, name string) bool {
 	if i < 0 {
 		return false
 	}
-	queries, _ := d.Load(purgeFile) // a file that does not load replaces nothing
-	return queries[replacements[i].name] != ""
+	queries, _ := d.parseCached(purgeFile) // a file that does not load replaces nothing
+	return queries.Require(append(strings.Fields(known[purgeFile].required), replacements[i].name)...) == nil
 }
 
 // comment matches a comment that labels a statement, which does not make it a custom statement.
@@ -46,6 +47,9 @@ var comment = regexp.MustCompile(`^/\* [^*]*\*/\s*`)
 
 // keepCustomPurges removes those statements of purge.sql that would replace a custom statement.
 func (d Dialect) keepCustomPurges(queries Queries) {
+	if slices.Contains(embeddedSQL, d.SQL) {
+		return
+	}
 	for _, r := range replacements {
 		own, _ := d.parseCached(r.file) // Load reports the errors of that file
 		builtIn := func(other Dialect) bool {

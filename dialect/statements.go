@@ -263,6 +263,18 @@ func (d Dialect) Load(file string) (Queries, error) {
 // does not recognize. Such names are usually misspelled or belong to a later release. A file with
 // all required statements of stored.sql counts as a custom queue and is not reported.
 func (d Dialect) Unknown() (unknown []string) {
+	if !slices.Contains(embeddedSQL, d.SQL) {
+		return d.findUnknown()
+	}
+	key := parsedFile{sql: d.SQL, stepwise: d.Stepwise()}
+	cached, ok := unknownNames.Load(key)
+	if !ok {
+		cached, _ = unknownNames.LoadOrStore(key, d.findUnknown())
+	}
+	return slices.Clone(cached.([]string))
+}
+
+func (d Dialect) findUnknown() (unknown []string) {
 	if d.SQL == nil {
 		return nil
 	}

@@ -5,6 +5,7 @@ import (
 	"regexp"
 	"strconv"
 	"strings"
+	"unicode"
 )
 
 // Step is one SQL statement within a multi-step named statement. See [Dialect.Steps].
@@ -45,6 +46,16 @@ var (
 	intoList    = regexp.MustCompile(`\bINTO\s+@`)
 )
 
+// ending matches a clause that starts with keyword, at the end of text. It skips the text before the
+// clause, because a search with the regular expression is slow in long statements.
+func ending(text, keyword string, clause *regexp.Regexp) []string {
+	at := strings.LastIndex(text, keyword)
+	if at < 0 {
+		return nil
+	}
+	return clause.FindStringSubmatch(text[len(strings.TrimRightFunc(text[:at], unicode.IsSpace)):])
+}
+
 var changesRows = regexp.MustCompile(`(^|;\n)(UPDATE|DELETE)\b`)
 
 // withoutSafeUpdates exempts each UPDATE and DELETE step from sql_safe_updates on MariaDB. There,
@@ -75,17 +86,17 @@ func (d Dialect) Steps(query string) ([]Step, error) {
 			}
 			s.Args = append(s.Args, n-1)
 		}
-		if m := returning.FindStringSubmatch(text); m != nil {
+		if m := ending(text, "RETURNING ", returning); m != nil {
 			text = strings.TrimSuffix(text, m[0])
 			for _, constant := range strings.Split(m[1], ", ") {
 				s.Row = append(s.Row, strings.Trim(constant, "'"))
 			}
 		}
-		if m := onDuplicate.FindStringSubmatch(text); m != nil {
+		if m := ending(text, "ON DUPLICATE ", onDuplicate); m != nil {
 			text = strings.TrimSuffix(text, m[0])
 			s.Stops, s.Repeats = m[1] == "STOP", m[1] == "REPEAT"
 		}
-		s.Returns = s.Row != nil || reads.MatchString(text) && !intoList.MatchString(text)
+		s.Returns = s.Row != nil || reads.MatchString(text) && (!strings.Contains(text, "INTO") || !intoList.MatchString(text))
 		if s.Returns {
 			returns++
 		}
