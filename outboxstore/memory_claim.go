@@ -46,15 +46,35 @@ func (m *Memory) Claim(ctx context.Context, request ClaimRequest) ([]Claimed, er
 
 // due returns the rows that can be leased, in claim order. The caller must hold m.mu.
 func (m *Memory) due(now time.Time, perKey int, limits map[string]storage.ClaimLimit, filter storage.TopicFilter) []*memoryRow {
-	var open []*memoryRow
+	claimable := func(row *memoryRow) bool {
+		free := row.state == Pending && !row.due.After(now) || row.state == Leased && row.until.Before(now)
+		if !free || row.staged != nil || row.lock != nil {
+			return false
+		}
+		limit, limited := limits[row.envelope.OrderingKey]
+		withinLimit := !limited || row.seq <= limit.Seq && (row.attempt > 0 || !row.due.After(limit.Due))
+		return withinLimit && filter.Selects(row.envelope.Topic)
+	}
+	type candidate struct {
+		row   *memoryRow
+		since time.Time
+	}
+	var candidates []candidate
+	var keyed []*memoryRow
 	for _, row := range m.rows {
+		if row.envelope.OrderingKey == "" {
+			if claimable(row) {
+				candidates = append(candidates, candidate{row, row.due})
+			}
+			continue
+		}
 		// Include leased rows even while a handler's open transaction has locked them. They cannot
 		// be claimed, but they still block the later rows of their ordering key.
 		if row.staged == nil && row.state == Pending || row.state == Leased {
-			open = append(open, row)
+			keyed = append(keyed, row)
 		}
 	}
-	slices.SortFunc(open, func(a, b *memoryRow) int { return cmp.Compare(a.seq, b.seq) })
+	slices.SortFunc(keyed, func(a, b *memoryRow) int { return cmp.Compare(a.seq, b.seq) })
 
 	type lane struct {
 		rows   int
@@ -62,26 +82,14 @@ func (m *Memory) due(now time.Time, perKey int, limits map[string]storage.ClaimL
 		since  time.Time // the latest due time so far
 	}
 	lanes := map[string]*lane{}
-	since := map[int64]time.Time{}
-	var due []*memoryRow
-	for _, row := range open {
-		free := row.state == Pending && !row.due.After(now) || row.state == Leased && row.until.Before(now)
+	for _, row := range keyed {
 		key := row.envelope.OrderingKey
-		limit, limited := limits[key]
-		withinLimit := !limited || row.seq <= limit.Seq && (row.attempt > 0 || !row.due.After(limit.Due))
-		free = free && row.staged == nil && row.lock == nil && withinLimit && filter.Selects(row.envelope.Topic)
-		if key == "" {
-			if free {
-				due, since[row.seq] = append(due, row), row.due
-			}
-			continue
-		}
 		l := lanes[key]
 		if l == nil {
 			l = &lane{}
 			lanes[key] = l
 		}
-		l.closed = l.closed || !free || l.rows == perKey
+		l.closed = l.closed || l.rows == perKey || !claimable(row)
 		if l.closed {
 			continue
 		}
@@ -89,8 +97,14 @@ func (m *Memory) due(now time.Time, perKey int, limits map[string]storage.ClaimL
 		if row.due.After(l.since) {
 			l.since = row.due
 		}
-		due, since[row.seq] = append(due, row), l.since
+		candidates = append(candidates, candidate{row, l.since})
 	}
-	slices.SortStableFunc(due, func(a, b *memoryRow) int { return since[a.seq].Compare(since[b.seq]) })
+	slices.SortFunc(candidates, func(a, b candidate) int {
+		return cmp.Or(a.since.Compare(b.since), cmp.Compare(a.row.seq, b.row.seq))
+	})
+	due := make([]*memoryRow, len(candidates))
+	for i, c := range candidates {
+		due[i] = c.row
+	}
 	return due
 }
