@@ -21,11 +21,15 @@ func TestQueueHasTheStatementsOfTheOutbox(t *testing.T) {
 	keysAfter := regexp.MustCompile(`(?s)\(SELECT (''|CAST\(\$11 AS BINARY\)) AS (nothing|queue) UNION.*?y\.lane > (CONCAT\()?(walk\.\w+)(, a\.nothing\))?`) // MySQL
 	// Where rows are locked, that of stored.sql passes over those whose handler is at work: what it sets and asks for is the same.
 	renewal := regexp.MustCompile(`(lease_until = .+?)(?: FROM| WHERE|;|$)|(receipt = g\.receipt)|(state = 'leased')`)
+	// A retry queue also reads the due keys of its main queue. The groups match the query for a queue's own keys.
+	mainQueue := regexp.MustCompile(`(?s)SELECT k\.ordering_key FROM \(SELECT \$11.*?LATERAL \((.*?)\) AS k` +
+		`|\((\(SELECT ordering_key FROM [^$]*\$11[^$]*\$7\))\s+UNION ALL.*?LIMIT \$7\)\)`)
 	for _, d := range []dialect.Dialect{dialect.Postgres, dialect.SQLite, dialect.MySQL} {
 		outbox, err := d.Load("outbox.sql")
 		require.NoError(t, err)
 		stored, err := d.Load("stored.sql")
 		require.NoError(t, err)
+		stored["claim_due_keys"] = strings.ReplaceAll(mainQueue.ReplaceAllString(stored["claim_due_keys"], "$1$2"), "q.name", "$11")
 		for _, name := range []string{"reserve", "before_claim", "claim_bounded", "claim_marked", "claim_due_keys", "release", "renew"} {
 			outbox[name], stored[name] = keysAfter.ReplaceAllString(outbox[name], "$4"), keysAfter.ReplaceAllString(stored[name], "$4")
 			one := strings.Fields(emptyPart.ReplaceAllString(outbox[name], "$1)"))

@@ -149,6 +149,9 @@ func TestC3_C7_ClaimsReadFewRowsBesideBacklogs(t *testing.T) {
 		require.ElementsMatch(t, append(heads, "6001"), r.statement(t, 1500, file+" claim_due_keys", 1, claim("", queue...)...))
 	}
 
+	// A claim from a retry queue also examines the main queue's due rows, up to its limit.
+	require.Equal(t, []string{"+"}, r.statement(t, 500, "stored.sql claim_due_keys", 0, claim("", rowformat.RetryQueue("billing"), "")...))
+
 	// A claim from a retry queue compares its row with only the first row of the key in the main queue.
 	execute(t, r.db, `UPDATE inbox_stored SET consumer = '`+rowformat.RetryQueue("billing")+`' WHERE seq = 3003`)
 	require.Equal(t, []string{"3003"}, r.statement(t, 500, "stored.sql claim_bounded", 1, claim("", rowformat.RetryQueue("billing"), "")...))
