@@ -11,7 +11,7 @@ linters:
     - dupword
     - errcheck
     - errorlint # errors cross transactions and middlewares wrapped: == and type assertions would miss them
-    - govet # the analyzers of go vet, which no other target runs
+    - govet
     - ineffassign
     - misspell
     - nolintlint # a silenced finding names its linter and says why

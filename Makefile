@@ -67,7 +67,7 @@ test-unit: ## Run the tests that need no server
 	@echo "make test-unit: skipped the tests that need a server; make test and make test-extended run them."
 
 # tests/ci/gotest/plan.go defines the two tiers. Many tests wait for leases and locks, so more of them run at once than there are cores.
-# The stress tag lengthens the timeouts of Watermill's Pub/Sub suite. make lint runs the analyzers of go vet.
+# The stress tag lengthens the timeouts of Watermill's Pub/Sub suite. make verify runs go vet.
 # Results are never cached, because they depend on the servers.
 GOTEST     = go run ./tests/ci/gotest -started $$(date +%s)
 TEST_FLAGS = -count=1 -vet=off -tags stress -shuffle=on -timeout $(TIMEOUT)
@@ -116,6 +116,7 @@ verify: api ## Check modules, formatting, generated code and API compatibility
 	.ci/tidy -diff
 	@unformatted=$$(gofmt -l .); \
 	if [ -n "$$unformatted" ]; then echo "not formatted, run make fmt:" $$unformatted >&2; exit 1; fi
+	go vet -tags matrix work
 	@if grep -rqs --include='*.go' '^//go:generate' .; then \
 	  before=$$(git status --porcelain; git diff); go generate work || exit 1; \
 	  if [ "$$before" != "$$(git status --porcelain; git diff)" ]; then \
