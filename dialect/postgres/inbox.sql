@@ -25,7 +25,7 @@
 -- of statement_timeout, because reaching statement_timeout would count as a failed delivery.
 --
 -- ON CONFLICT has no target, so it covers both unique indexes and a conflict never aborts the
--- transaction.
+-- transaction. The lookup omits row_by_id, whose extra subquery would be set up for every new message.
 -- name: begin
 WITH bound AS MATERIALIZED (
     SELECT current_setting('lock_timeout') AS before,
@@ -39,8 +39,9 @@ WITH bound AS MATERIALIZED (
     RETURNING 1
 )
 SELECT CASE WHEN EXISTS (SELECT FROM staged) THEN 'fresh'
-            ELSE (SELECT state::text FROM {row_by_id m.consumer = $2 AND m.message_id BETWEEN $3 AND $3}) END,
-       concat(left(set_config('lock_timeout', before, true), 0), current_schemas(false)::text)
+            ELSE (SELECT m.state::text FROM inbox_messages AS m, {by_index}
+                  WHERE m.consumer = $2 AND m.message_id BETWEEN $3 AND $3 ORDER BY m.message_id LIMIT 1) END,
+       CASE WHEN set_config('lock_timeout', before, true) IS NOT NULL THEN current_schemas(false)::text END
 FROM bound;
 
 -- Returns the state of the inbox row that has the given message ID or idempotency key, or no row if
