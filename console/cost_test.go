@@ -12,6 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/console"
@@ -188,7 +189,7 @@ func (c interleavedConn) Query(ctx context.Context, query string, args ...any) (
 	return rows, err
 }
 
-// E9: now() is the start of a transaction. A message that is added during a shared transaction must not look scheduled.
+// E9: a message that is added during a shared transaction must not look scheduled.
 func TestE9_SharedTransactionShowsNoNewMessageAsScheduled(t *testing.T) {
 	t.Parallel()
 	b := openBench(t, dialect.Postgres, "postgres", servicetest.PostgresDSN(t))
@@ -221,4 +222,30 @@ func TestE9_SharedTransactionRunsAFailingQueryOnce(t *testing.T) {
 		b.get(t, path, http.StatusServiceUnavailable)
 		require.Equal(t, 1, failed, path)
 	}
+}
+
+// E9: a page is read again without the shared transaction if the server ends that transaction.
+func TestE9_SharedTransactionSurvivesItsTimeout(t *testing.T) {
+	t.Parallel()
+	b := openBench(t, dialect.Postgres, "postgres", servicetest.PostgresDSN(t))
+	b.stage(t, "orders", "pending")
+	// Queries on the outbox fail until the table ending is emptied.
+	_, err := b.db.Exec(`CREATE FUNCTION end_shared() RETURNS bool LANGUAGE plpgsql STABLE AS 'BEGIN
+			IF (SELECT count(*) FROM ending) > 0 THEN RAISE SQLSTATE ''25P03''; END IF; RETURN true; END';
+		CREATE TABLE ending AS SELECT 1;
+		ALTER TABLE outbox_messages RENAME TO renamed;
+		CREATE VIEW outbox_messages AS SELECT * FROM renamed WHERE end_shared()`)
+	require.NoError(t, err)
+	var ended atomic.Bool
+	work := uow.New(interleaved{uow.SQL(b.db), func(err error) {
+		if err != nil {
+			ended.Store(true)
+			_, err = b.db.Exec(`DELETE FROM ending`)
+			assert.NoError(t, err)
+		}
+	}}, dialect.Postgres)
+	b.cfg.Inbox, b.cfg.Outbox = inboxstore.New(work), outboxstore.New(work)
+	b.mount(t)
+	require.Contains(t, b.get(t, "outbox?state=pending", http.StatusOK), "orders")
+	require.True(t, ended.Load())
 }

@@ -2,8 +2,8 @@ package queryplan
 
 import (
 	"context"
-	"database/sql"
 	"errors"
+	"strings"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -14,8 +14,6 @@ type sharedKey struct{}
 // Share calls fn with a read-only transaction in which table scans are disabled, so that its queries
 // share the round trips for the transaction and the settings. If the dialect has no settings, fn gets
 // no transaction. Share ignores a transaction in ctx, unless it comes from an enclosing Share.
-//
-// The queries also share one snapshot, so their results agree.
 //
 // A failed query aborts the transaction, although fn may be able to continue without its result. If
 // fn or the commit fails, Share therefore calls fn again, without a transaction. It does not if fn
@@ -34,7 +32,7 @@ func (p *Planner) Share(ctx context.Context, fn func(context.Context) error) err
 		err := fn(context.WithValue(ctx, sharedKey{}, p.work))
 		finished, final = err == nil, p.final(err)
 		return err
-	}), uow.ReadOnly(), uow.At(sql.LevelRepeatableRead))
+	}), uow.ReadOnly())
 	switch {
 	case err == nil, finished && ctx.Err() != nil: // the results are valid without a commit
 		return nil
@@ -46,9 +44,12 @@ func (p *Planner) Share(ctx context.Context, fn func(context.Context) error) err
 
 // final reports whether err is a server error that would also occur outside the shared transaction.
 func (p *Planner) final(err error) bool {
-	const inFailedTransaction = "25P02"
+	const transactionState, sessionEnded = "25", "57P0" // SQLSTATE prefixes
 	var server interface{ SQLState() string }
-	return errors.As(err, &server) && server.SQLState() != inFailedTransaction && p.work.Class(err) != dialect.Retryable
+	if !errors.As(err, &server) || p.work.Class(err) == dialect.Retryable {
+		return false
+	}
+	return !strings.HasPrefix(server.SQLState(), transactionState) && !strings.HasPrefix(server.SQLState(), sessionEnded)
 }
 
 // Sharing reports whether ctx carries a transaction that [Planner.Share] began.
