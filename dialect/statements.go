@@ -150,7 +150,8 @@ var known = map[string]contents{
 	},
 	"stored.sql": {
 		required: "append find claim_bounded|claim_marked|claim release renew reject stats",
-		optional: ofQueues,
+		// claim_keyless is a cheaper claim_marked for a queue without ordering keys.
+		optional: append([]string{"claim_keyless"}, ofQueues...),
 	},
 	// Without poll.sql, each queue polls with its own claim. before_poll is like before_claim.
 	"poll.sql":   {mayLack: true, required: "poll", optional: []string{"before_poll"}},

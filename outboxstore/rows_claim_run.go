@@ -25,6 +25,11 @@ type claim struct {
 func (c *claim) filled() bool { return c.room.Limit <= 0 || c.room.MaxBytes <= 0 }
 
 func (c *claim) run(ctx context.Context) error {
+	if !c.view.keyed && c.store.sql["claim_keyless"] != "" {
+		if complete, err := c.claimKeyless(ctx); err != nil || complete {
+			return err
+		}
+	}
 	if c.view.sparse {
 		if complete, err := c.claimDueKeys(ctx); err != nil || complete || c.filled() {
 			return err
@@ -53,6 +58,21 @@ func (c *claim) run(ctx context.Context) error {
 		c.view.cursor = stopped // continue with the next keys, or wrap around to the first key
 	}
 	return nil
+}
+
+// claimKeyless leases rows with a statement that is cheaper because it does not handle ordering keys.
+// If an unfinished row has a key, it leases nothing and reports false. The scan then stops using
+// that statement.
+func (c *claim) claimKeyless(ctx context.Context) (complete bool, err error) {
+	claimed, keyed, _, err := c.lease(ctx, "claim_keyless", c.view)
+	if err != nil {
+		return false, err
+	}
+	if c.view.keysFrom == noKeyMark && keyed == "" {
+		c.view.scan.scannedAllKeys(claimed, 0)
+	}
+	c.view.scan.seenKeyless(claimed, keyed != "")
+	return keyed == "", nil
 }
 
 // claimNextKeys leases rows without an ordering key, and those of the keys after the cursor. It
@@ -156,7 +176,7 @@ func (s *Store) claimStatement() string {
 	return "claim" // a dialect copied from an earlier release
 }
 
-// claimArgs returns the arguments of that statement, which claim_due_keys shares.
+// claimArgs returns the arguments of that statement, which claim_due_keys and claim_keyless share.
 func (s *Store) claimArgs(request ClaimRequest, view view, receipt string) []any {
 	args := []any{request.Owner, receipt, request.Lease.Microseconds(), request.Limit, request.PerKey, view.cursor, maxKeys, view.from, view.full}
 	if s.claimStatement() == "claim" {

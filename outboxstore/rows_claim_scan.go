@@ -74,6 +74,7 @@ type scan struct {
 	full   time.Time // time of the last full claim
 	found  int       // number of rows in the last claim, used to preallocate the next result
 	keys   keyMark
+	keyed  bool // claim_keyless has found a row with an ordering key
 
 	sparseUntil time.Time // see sparseFor
 }
@@ -84,6 +85,7 @@ type view struct {
 	from   int64 // microseconds
 	full   bool
 	likely int  // expected number of rows
+	keyed  bool // see [scan]
 	sparse bool // find ordering keys by due time first
 
 	keysFrom int64 // see [keyMark]
@@ -92,7 +94,7 @@ type view struct {
 func (s *scan) next() view {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	v := view{scan: s, cursor: s.cursor, from: s.mark - markLag.Microseconds(), full: s.mark == 0 || time.Since(s.full) >= fullEvery, likely: s.found}
+	v := view{scan: s, cursor: s.cursor, from: s.mark - markLag.Microseconds(), full: s.mark == 0 || time.Since(s.full) >= fullEvery, likely: s.found, keyed: s.keyed}
 	v.keysFrom, v.sparse = s.keys.next(), time.Now().Before(s.sparseUntil)
 	if v.full {
 		v.from = beforeAnyDue
@@ -105,6 +107,14 @@ func (s *scan) seen(rows []Claimed, stopped string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.cursor = stopped
+	s.advance(rows)
+}
+
+// seenKeyless records the result of claim_keyless.
+func (s *scan) seenKeyless(rows []Claimed, keyed bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.keyed = s.keyed || keyed
 	s.advance(rows)
 }
 

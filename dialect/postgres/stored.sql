@@ -247,6 +247,20 @@ FROM (SELECT max(ordering_key) AS ordering_key FROM keys
       WHERE passed >= $7::int OR found_before + free::int >= $4::int) AS stop
 LEFT JOIN claimed ON true;
 
+-- Like claim_marked, for a queue that has no unfinished row with an ordering key. It is cheaper
+-- to plan and to start. If the queue has such a row, it leases nothing and its first column is '+'.
+-- It ignores $5 to $7.
+-- name: claim_keyless
+WITH keyed AS MATERIALIZED (
+    SELECT '+' AS found, $5::int, $6::text, $7::int FROM inbox_stored AS o
+    WHERE o.consumer = $11::text AND o.state IN ('accepted', 'leased') AND o.ordering_key IS NOT NULL AND o.seq >= $13::bigint
+    ORDER BY o.ordering_key, o.seq LIMIT 1
+), {keyless}, oldest AS (
+    SELECT * FROM due UNION ALL SELECT * FROM expired ORDER BY since, seq LIMIT $4::int
+), {claimed SELECT seq FROM (SELECT seq, sum(bytes) OVER (ORDER BY since, seq ROWS UNBOUNDED PRECEDING) - bytes AS bytes_before FROM oldest) AS sized
+            WHERE bytes_before < $10::bigint AND NOT EXISTS (SELECT FROM keyed)}
+SELECT (SELECT found FROM keyed), claimed.*, NULL::bigint FROM (SELECT) AS always LEFT JOIN claimed ON true;
+
 -- See claim_due_keys in outbox.sql. For a retry queue, recent includes the rows of the main queue,
 -- because a duplicate may block them; see or_duplicate.
 -- name: claim_due_keys
@@ -300,16 +314,7 @@ heads AS MATERIALIZED (
         WINDOW upto AS (ORDER BY r.ordering_key, r.seq)
     ) AS lane
     WHERE lane.free
-), due AS MATERIALIZED (
-    SELECT o.seq, o.due_at AS since, octet_length(o.payload) + octet_length(o.metadata) AS bytes FROM inbox_stored AS o
-    WHERE o.consumer = $11::text AND o.state = 'accepted' AND o.ordering_key IS NULL AND o.due_at <= now() {and_topic o}
-      AND o.due_at >= CASE WHEN $8::bigint > -72057594037927936 THEN 'epoch'::timestamptz + $8::bigint * interval '1 microsecond' ELSE '-infinity' END
-    ORDER BY o.due_at, o.seq LIMIT $4::int FOR UPDATE SKIP LOCKED
-), expired AS MATERIALIZED (
-    SELECT o.seq, o.due_at AS since, octet_length(o.payload) + octet_length(o.metadata) AS bytes FROM inbox_stored AS o
-    WHERE $9::boolean AND o.consumer = $11::text AND o.state = 'leased' AND o.ordering_key IS NULL AND o.lease_until < now() {and_topic o}
-    ORDER BY o.lease_until, o.seq LIMIT $4::int FOR UPDATE SKIP LOCKED
-), oldest AS (
+), {keyless}, oldest AS (
     SELECT seq, since, bytes, 1 AS rank, NULL AS ordering_key FROM due
     UNION ALL SELECT seq, since, bytes, 1, NULL FROM expired
     UNION ALL SELECT seq, since, bytes, rank, ordering_key FROM lanes
@@ -326,12 +331,28 @@ heads AS MATERIALIZED (
 ), whole AS (
     SELECT p.seq, p.rank, row_number() OVER (PARTITION BY p.ordering_key ORDER BY p.seq) AS place
     FROM picked AS p JOIN held USING (seq)
-), claimed AS (
+), {claimed SELECT seq FROM picked WHERE ordering_key IS NULL UNION ALL SELECT seq FROM whole WHERE rank = place}
+
+-- Locks the rows without an ordering key that are due or whose lease has expired.
+-- part: keyless
+due AS MATERIALIZED (
+    SELECT o.seq, o.due_at AS since, octet_length(o.payload) + octet_length(o.metadata) AS bytes FROM inbox_stored AS o
+    WHERE o.consumer = $11::text AND o.state = 'accepted' AND o.ordering_key IS NULL AND o.due_at <= now() {and_topic o}
+      AND o.due_at >= CASE WHEN $8::bigint > -72057594037927936 THEN 'epoch'::timestamptz + $8::bigint * interval '1 microsecond' ELSE '-infinity' END
+    ORDER BY o.due_at, o.seq LIMIT $4::int FOR UPDATE SKIP LOCKED
+), expired AS MATERIALIZED (
+    SELECT o.seq, o.due_at AS since, octet_length(o.payload) + octet_length(o.metadata) AS bytes FROM inbox_stored AS o
+    WHERE $9::boolean AND o.consumer = $11::text AND o.state = 'leased' AND o.ordering_key IS NULL AND o.lease_until < now() {and_topic o}
+    ORDER BY o.lease_until, o.seq LIMIT $4::int FOR UPDATE SKIP LOCKED
+)
+
+-- Leases the rows whose sequence numbers the query {1} selects.
+-- part: claimed
+claimed AS (
     UPDATE inbox_stored AS o
     SET state = 'leased', attempt = o.attempt + 1, lease_owner = $1::text, receipt = $2::text,
         lease_until = clock_timestamp() + $3::bigint * interval '1 microsecond'
-    WHERE o.seq = ANY (ARRAY(SELECT seq FROM picked WHERE ordering_key IS NULL
-                             UNION ALL SELECT seq FROM whole WHERE rank = place))
+    WHERE o.seq = ANY (ARRAY({1}))
     RETURNING o.seq, o.topic, o.message_id, o.tenant_id, o.idempotency_key, o.ordering_key,
               o.payload, o.metadata, o.content_type, o.source,
               (extract(epoch FROM CASE WHEN isfinite(o.occurred_at) THEN least(o.occurred_at, '9999-12-31') END) * 1000000)::bigint AS occurred,

@@ -24,6 +24,8 @@ func TestC3_ClaimDoesNotReadTheBacklog(t *testing.T) {
 		{"outbox.sql", "before_claim", "claimable_keys_marked", everyTopic + ", '', 1000, " + noMark},
 		{"stored.sql", "before_claim", "claim_marked", claim + ", 'billing', '', " + noMark},
 		{"stored.sql", "before_claim", "claim_marked", claim + ", 'billing', '', 1"},
+		{"stored.sql", "before_claim", "claim_keyless", claim + ", 'billing', '', " + noMark},
+		{"stored.sql", "before_claim", "claim_keyless", claim + ", 'billing', '', 1"},
 		{"poll.sql", "before_poll", "poll", `'["billing"]'`},
 	}
 	db, _ := openPostgresDSN(t)

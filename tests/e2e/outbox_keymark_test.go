@@ -189,6 +189,33 @@ func TestC8_KeyedClaimsSkipRowsThatASnapshotRetains(t *testing.T) {
 	})
 }
 
+// Another process has finished the rows with keys, so this queue has never found a key.
+func TestC8_KeylessClaimsSkipKeyedRowsThatASnapshotRetains(t *testing.T) {
+	onKeyedQueues(t, []string{"inbox"}, func(t *testing.T, q *keyedQueue) {
+		report, err := q.db.BeginTx(t.Context(), &sql.TxOptions{Isolation: sql.LevelRepeatableRead, ReadOnly: true})
+		require.NoError(t, err)
+		defer func() { _ = report.Rollback() }()
+		_, err = report.Exec(`SELECT 1`)
+		require.NoError(t, err)
+		const retained, limit = 6000, 600
+		q.insert(q.db, "old", "'key-' || i % 100", retained)
+		q.finish("true")
+
+		least := limit
+		for try := 0; try < 20 && least >= limit; try++ { // the mark expires once per second
+			q.insert(q.db, fmt.Sprint("new", try, "-"), "NULL", 1)
+			q.buffers, q.queries = 0, nil
+			require.Len(t, q.await(1), 1)
+			least = min(least, q.buffers)
+		}
+		require.Less(t, least, limit, "buffers of a claim")
+		statements, err := dialect.Postgres.Load("stored.sql")
+		require.NoError(t, err)
+		require.Contains(t, q.queries, statements["claim_keyless"])
+		require.NotContains(t, q.queries, statements["claim_marked"])
+	})
+}
+
 func TestB4_C7_RowBelowTheKeyMarkIsNotOvertaken(t *testing.T) {
 	eachKeyedQueue(t, func(t *testing.T, q *keyedQueue) {
 		late, err := q.db.Beginx()

@@ -33,6 +33,12 @@ func TestC3_DueMessageIsClaimedBesideScheduledKeys(t *testing.T) {
 	}
 }
 
+func TestC3_FirstOrderingKeyIsClaimedInOrder(t *testing.T) {
+	for _, d := range claimDatabases {
+		t.Run(d.driver, func(t *testing.T) { claimtest.FirstKey(t, claimtest.Inbox(d.prepare(t)(t), "billing")) })
+	}
+}
+
 func TestC3_LockedRowDoesNotHoldBackOthers(t *testing.T) {
 	claimtest.LockedRows(t, outboxstore.New(database{driver: "pgx", dialect: dialect.Postgres}.prepare(t)(t)))
 }
