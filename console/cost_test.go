@@ -4,9 +4,11 @@ import (
 	"context"
 	"crypto/rand"
 	"database/sql"
+	"errors"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -237,11 +239,16 @@ func TestE9_SharedTransactionSurvivesItsTimeout(t *testing.T) {
 		CREATE VIEW outbox_messages AS SELECT * FROM renamed WHERE end_shared()`)
 	require.NoError(t, err)
 	var ended atomic.Bool
+	repair := sync.OnceFunc(func() {
+		_, err := b.db.Exec(`DELETE FROM ending`)
+		assert.NoError(t, err)
+		ended.Store(true)
+	})
 	work := uow.New(interleaved{uow.SQL(b.db), func(err error) {
-		if err != nil {
-			ended.Store(true)
-			_, err = b.db.Exec(`DELETE FROM ending`)
-			assert.NoError(t, err)
+		// A background query can outlive the test, and then fails with another error.
+		var server interface{ SQLState() string }
+		if errors.As(err, &server) && server.SQLState() == "25P03" {
+			repair()
 		}
 	}}, dialect.Postgres)
 	b.cfg.Inbox, b.cfg.Outbox = inboxstore.New(work), outboxstore.New(work)
