@@ -25,7 +25,7 @@ type claim struct {
 func (c *claim) filled() bool { return c.room.Limit <= 0 || c.room.MaxBytes <= 0 }
 
 func (c *claim) run(ctx context.Context) error {
-	if !c.view.keyed && c.store.sql["claim_keyless"] != "" {
+	if !c.view.keyed && c.store.claimsKeyless() {
 		if complete, err := c.claimKeyless(ctx); err != nil || complete {
 			return err
 		}
@@ -176,7 +176,12 @@ func (s *Store) claimStatement() string {
 	return "claim" // a dialect copied from an earlier release
 }
 
-// claimArgs returns the arguments of that statement, which claim_due_keys and claim_keyless share.
+// claimsKeyless reports whether the dialect can run claim_keyless, which takes the arguments of claim_marked.
+func (s *Store) claimsKeyless() bool {
+	return s.sql["claim_keyless"] != "" && s.claimStatement() == "claim_marked"
+}
+
+// claimArgs returns the arguments of the claim statement, which claim_due_keys and claim_keyless share.
 func (s *Store) claimArgs(request ClaimRequest, view view, receipt string) []any {
 	args := []any{request.Owner, receipt, request.Lease.Microseconds(), request.Limit, request.PerKey, view.cursor, maxKeys, view.from, view.full}
 	if s.claimStatement() == "claim" {

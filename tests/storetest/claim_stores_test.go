@@ -1,7 +1,13 @@
 package storetest_test
 
 import (
+	"io/fs"
+	"regexp"
+	"strings"
 	"testing"
+	"testing/fstest"
+
+	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
@@ -37,6 +43,27 @@ func TestC3_FirstOrderingKeyIsClaimedInOrder(t *testing.T) {
 	for _, d := range claimDatabases {
 		t.Run(d.driver, func(t *testing.T) { claimtest.FirstKey(t, claimtest.Inbox(d.prepare(t)(t), "billing")) })
 	}
+}
+
+// D8: a copy of the PostgreSQL dialect can replace claim_marked with claim_bounded, and keep the other statements.
+func TestD8_DialectWithoutKeyMark(t *testing.T) {
+	files := fstest.MapFS{}
+	names, err := fs.Glob(dialect.Postgres.SQL, "*.sql")
+	require.NoError(t, err)
+	for _, name := range names {
+		text, err := fs.ReadFile(dialect.Postgres.SQL, name)
+		require.NoError(t, err)
+		files[name] = &fstest.MapFile{Data: text}
+	}
+	head, claims, found := strings.Cut(string(files["stored.sql"].Data), "-- name: claim_marked")
+	require.True(t, found)
+	keyless := regexp.MustCompile(`(?s)-- name: claim_keyless\n.*?;\n`).FindString(claims)
+	require.NotEmpty(t, keyless)
+	unmarked := strings.NewReplacer(keyless, keyless, "$13::bigint", "-1", ", (SELECT min(seq) FROM keys)", "")
+	files["stored.sql"].Data = []byte(head + "-- name: claim_bounded" + unmarked.Replace(claims))
+	own := dialect.Postgres
+	own.SQL = files
+	claimtest.FirstKey(t, claimtest.Inbox(database{driver: "pgx", dialect: own}.prepare(t)(t), "billing"))
 }
 
 func TestC3_LockedRowDoesNotHoldBackOthers(t *testing.T) {
