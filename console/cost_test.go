@@ -229,11 +229,16 @@ func TestE9_SharedTransactionRunsAFailingQueryOnce(t *testing.T) {
 // E9: a page is read again without the shared transaction if the server ends that transaction.
 func TestE9_SharedTransactionSurvivesItsTimeout(t *testing.T) {
 	t.Parallel()
+	t.Run("idle timeout", func(t *testing.T) { survivesSharedError(t, "25P03") })
+	t.Run("terminated session", func(t *testing.T) { survivesSharedError(t, "57P01") })
+}
+
+func survivesSharedError(t *testing.T, sqlState string) {
 	b := openBench(t, dialect.Postgres, "postgres", servicetest.PostgresDSN(t))
 	b.stage(t, "orders", "pending")
 	// Queries on the outbox fail until the table ending is emptied.
 	_, err := b.db.Exec(`CREATE FUNCTION end_shared() RETURNS bool LANGUAGE plpgsql STABLE AS 'BEGIN
-			IF (SELECT count(*) FROM ending) > 0 THEN RAISE SQLSTATE ''25P03''; END IF; RETURN true; END';
+			IF (SELECT count(*) FROM ending) > 0 THEN RAISE SQLSTATE ''` + sqlState + `''; END IF; RETURN true; END';
 		CREATE TABLE ending AS SELECT 1;
 		ALTER TABLE outbox_messages RENAME TO renamed;
 		CREATE VIEW outbox_messages AS SELECT * FROM renamed WHERE end_shared()`)
@@ -247,7 +252,7 @@ func TestE9_SharedTransactionSurvivesItsTimeout(t *testing.T) {
 	work := uow.New(interleaved{uow.SQL(b.db), func(err error) {
 		// A background query can outlive the test, and then fails with another error.
 		var server interface{ SQLState() string }
-		if errors.As(err, &server) && server.SQLState() == "25P03" {
+		if errors.As(err, &server) && server.SQLState() == sqlState {
 			repair()
 		}
 	}}, dialect.Postgres)

@@ -31,6 +31,16 @@ var besideBacklog = slices.Concat(named("backlog, ", readOperations), []operatio
 	{"backlog, inbox: claim for an idle consumer", func(ctx context.Context, f *fixture) {
 		equal(0, len(must(f.queues.Scope(idle.consumer).Claim(ctx, claimRequest))))
 	}},
+	{"backlog, inbox: claim for an idle consumer that had an ordering key", func(ctx context.Context, f *fixture) {
+		e := f.accepted()
+		e.Consumer, e.OrderingKey = "formerly keyed", f.id()
+		must(f.in.AcceptOwn(ctx, e))
+		queue := f.queues.Scope(e.Consumer)
+		equal(1, must(queue.Release(ctx, []outboxstore.Release{{Lease: claim(ctx, queue, 1)[0]}})))
+		equal(true, must(f.in.Cancel(ctx, e.Consumer, e.Message.UUID)).InTime)
+		queue.WakeUp()
+		equal(0, len(must(queue.Claim(ctx, claimRequest))))
+	}},
 	{"backlog, outbox: claim", func(ctx context.Context, f *fixture) { claimPage(ctx, f.out) }},
 	{"backlog, outbox: claim beside paused topics", func(ctx context.Context, f *fixture) {
 		forwardFiltered(ctx, f, storage.ExceptTopics(subject.topic, neighbor.topic))
