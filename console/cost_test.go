@@ -230,7 +230,7 @@ func TestE9_SharedTransactionRunsAFailingQueryOnce(t *testing.T) {
 func TestE9_SharedTransactionSurvivesItsTimeout(t *testing.T) {
 	t.Parallel()
 	t.Run("idle timeout", func(t *testing.T) { survivesSharedError(t, "25P03") })
-	t.Run("terminated session", func(t *testing.T) { survivesSharedError(t, "57P01") })
+	t.Run("admin shutdown code", func(t *testing.T) { survivesSharedError(t, "57P01") })
 }
 
 func survivesSharedError(t *testing.T, sqlState string) {

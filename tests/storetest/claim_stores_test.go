@@ -45,8 +45,9 @@ func TestC3_FirstOrderingKeyIsClaimedInOrder(t *testing.T) {
 	}
 }
 
-// D8: a copy of the PostgreSQL dialect can replace claim_marked with claim_bounded, and keep the other statements.
-func TestD8_DialectWithoutKeyMark(t *testing.T) {
+// A copy of the PostgreSQL dialect can replace claim_marked with claim_bounded, and keep claim_keyless.
+// Its claim_due_keys then has the arguments and columns of claim_bounded.
+func TestC3_DialectWithoutKeyMark(t *testing.T) {
 	files := fstest.MapFS{}
 	names, err := fs.Glob(dialect.Postgres.SQL, "*.sql")
 	require.NoError(t, err)
@@ -59,11 +60,13 @@ func TestD8_DialectWithoutKeyMark(t *testing.T) {
 	require.True(t, found)
 	keyless := regexp.MustCompile(`(?s)-- name: claim_keyless\n.*?;\n`).FindString(claims)
 	require.NotEmpty(t, keyless)
-	unmarked := strings.NewReplacer(keyless, keyless, "$13::bigint", "-1", ", (SELECT min(seq) FROM keys)", "")
+	unmarked := strings.NewReplacer(keyless, keyless, "$13::bigint", "-1", ", (SELECT min(seq) FROM keys)", "", "claimed.*, NULL::bigint", "claimed.*")
 	files["stored.sql"].Data = []byte(head + "-- name: claim_bounded" + unmarked.Replace(claims))
 	own := dialect.Postgres
 	own.SQL = files
-	claimtest.FirstKey(t, claimtest.Inbox(database{driver: "pgx", dialect: own}.prepare(t)(t), "billing"))
+	open := database{driver: "pgx", dialect: own}.prepare(t)
+	claimtest.FirstKey(t, claimtest.Inbox(open(t), "billing"))
+	claimtest.ScheduledKeys(t, claimtest.Inbox(open(t), "shipping"))
 }
 
 func TestC3_LockedRowDoesNotHoldBackOthers(t *testing.T) {
