@@ -2,7 +2,7 @@
 -- transaction, and the message's inbox row holds a lease. The receipt column stores the lease
 -- token. Leases expire by the database's clock.
 
--- Runs before the statements that change a lease.
+-- Runs before the statements that change one lease. The expire statement runs after use_indexes.
 -- name: before_lease
 {while_small 10, ARRAY['inbox_messages']};
 

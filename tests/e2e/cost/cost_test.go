@@ -13,6 +13,7 @@ package cost_test
 import (
 	"context"
 	"database/sql"
+	"fmt"
 	"testing"
 
 	"github.com/watermill-inbox/watermill-inbox/migrate"
@@ -37,8 +38,7 @@ type condition struct {
 var conditions = []condition{
 	{name: "no_statistics", prepare: warmUp},
 	{name: "empty_statistics", prepare: func(f *fixture) {
-		f.grow(history[:1], 1, subject) // SQLite records no statistics for an empty table
-		f.exec(f.analyze)
+		analyzeOneRow(f)
 		warmUp(f)
 	}},
 	{name: "unknown_consumer", prepare: func(f *fixture) {
@@ -46,6 +46,12 @@ var conditions = []condition{
 		f.exec(f.analyze)
 	}},
 	{name: "fresh_statistics", prepare: func(*fixture) {}, fresh: true},
+}
+
+// analyzeOneRow takes statistics on almost empty tables. SQLite records none for an empty table.
+func analyzeOneRow(f *fixture) {
+	f.grow(history[:1], 1, subject)
+	f.exec(f.analyze)
 }
 
 // warmUp makes a Postgres connection cache the plan of each statement. The other databases cache no
@@ -69,6 +75,9 @@ func TestC3_EveryStatementCostsOnlyItsJob(t *testing.T) {
 				if c.name != "no_statistics" || d.name != mysql.name {
 					r.run(t, c.name, func(f *fixture) { measure(f, c, r) })
 				}
+			}
+			if d.name == postgres.name {
+				r.run(t, "new_connections", func(f *fixture) { planAtEachSize(f, r) })
 			}
 			r.run(t, "without_indexes", withoutIndexes)
 		})
@@ -104,6 +113,26 @@ func measure(f *fixture, c condition, r *report) {
 
 	if c := f.run([]operation{{"scan", scan}})[use{"test.sql scan", "scan"}]; c.rows < large {
 		f.t.Errorf("the counters show only %d rows for a table scan", c.rows)
+	}
+}
+
+// planAtEachSize discards the cached plans whenever the tables have grown by a quarter. A Postgres
+// connection can be opened at any size, and keeps a plan that scans the table. Such a plan costs more
+// than the plan for the large tables.
+func planAtEachSize(f *fixture, r *report) {
+	analyzeOneRow(f) // the planner then expects one row per page, so that a scan seems cheap
+	plan := func(size int) costs {
+		f.grow(history, size, neighbor, subject)
+		f.exec("DISCARD PLANS")
+		return f.run(inHandlers)
+	}
+	bySize := map[int]costs{}
+	for size := small / 2; size < large; size += size / 4 {
+		bySize[size] = plan(size)
+	}
+	indexed := plan(large)
+	for size, c := range bySize {
+		r.compare(f.t, fmt.Sprintf("new_connections(size %d -> %d)", large, size), indexed, c)
 	}
 }
 
