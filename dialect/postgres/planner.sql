@@ -37,16 +37,29 @@ old AS MATERIALIZED (
                      current_setting('enable_bitmapscan'), current_setting('enable_sort'), current_setting('max_parallel_workers_per_gather')) AS settings
 )
 
--- Like use_indexes, but does nothing and returns no row if the tables are large enough. {1} is a number
--- of pages and an array of tables. The planner reads the current size of a table, so it prefers an
--- index with any statistics once a scan costs more: above 10 pages for one row, and 48 for a list.
+-- Like use_indexes, but does nothing and returns no row if the tables are so large that the planner
+-- prefers their primary keys to a scan. {1} is a number of pages and an array of tables.
+--
+-- A scan costs more than a lookup above 10 pages for one row, and above 48 for a list. Two factors
+-- raise that limit, as they raise the planner's estimate for a lookup:
+--   - The pages of the primary key per expected row. An index keeps its size after a purge.
+--   - random_page_cost, if it exceeds the default of 4 times seq_page_cost.
 -- part: while_small
 WITH {old_settings}
 SELECT settings, concat_ws(' ', {use_indexes}) FROM old
 WHERE EXISTS (
     SELECT FROM (SELECT {1}) AS given(pages, tables), unnest(tables) AS t(name), LATERAL (
-        SELECT to_regclass(name) UNION SELECT relid FROM pg_partition_tree(to_regclass(name))) AS p(relid)
-    GROUP BY name, pages HAVING sum(pg_relation_size(relid)) < pages * current_setting('block_size')::int)
+        SELECT sum({pages relid}) AS table_pages,
+               sum({pages relid} * (SELECT CASE WHEN reltuples > 0 AND relpages > 0 THEN reltuples / relpages ELSE 1 END
+                                    FROM pg_catalog.pg_class WHERE oid = relid)) AS expected_rows,
+               sum((SELECT {pages indexrelid} FROM pg_catalog.pg_index WHERE indrelid = relid AND indisprimary)) AS key_pages
+        FROM unnest(to_regclass(name) || ARRAY(SELECT relid FROM pg_partition_tree(to_regclass(name)) WHERE level > 0)) AS p(relid)) AS size
+    WHERE table_pages < pages * greatest(1, ceil(key_pages / greatest(1, expected_rows)))
+        * greatest(1, current_setting('random_page_cost')::float8 / 4 / nullif(current_setting('seq_page_cost')::float8, 0)))
+
+-- The current size of the table or index {1}, in pages.
+-- part: pages
+(pg_relation_size({1}) / current_setting('block_size')::int)
 
 -- A table of one row, which the planner estimates at 1,000. A query that joins it and ends in
 -- ORDER BY … LIMIT 1 seems to need a large sort, unless an index provides the order. That index is

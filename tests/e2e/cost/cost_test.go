@@ -13,7 +13,6 @@ package cost_test
 import (
 	"context"
 	"database/sql"
-	"fmt"
 	"testing"
 
 	"github.com/watermill-inbox/watermill-inbox/migrate"
@@ -77,7 +76,9 @@ func TestC3_EveryStatementCostsOnlyItsJob(t *testing.T) {
 				}
 			}
 			if d.name == postgres.name {
-				r.run(t, "new_connections", func(f *fixture) { planAtEachSize(f, r) })
+				for _, c := range cheapScans {
+					r.run(t, c.name, func(f *fixture) { planAtEachSize(f, c, r) })
+				}
 			}
 			r.run(t, "without_indexes", withoutIndexes)
 		})
@@ -113,26 +114,6 @@ func measure(f *fixture, c condition, r *report) {
 
 	if c := f.run([]operation{{"scan", scan}})[use{"test.sql scan", "scan"}]; c.rows < large {
 		f.t.Errorf("the counters show only %d rows for a table scan", c.rows)
-	}
-}
-
-// planAtEachSize discards the cached plans whenever the tables have grown by a quarter. A Postgres
-// connection can be opened at any size, and keeps a plan that scans the table. Such a plan costs more
-// than the plan for the large tables.
-func planAtEachSize(f *fixture, r *report) {
-	analyzeOneRow(f) // the planner then expects one row per page, so that a scan seems cheap
-	plan := func(size int) costs {
-		f.grow(history, size, neighbor, subject)
-		f.exec("DISCARD PLANS")
-		return f.run(inHandlers)
-	}
-	bySize := map[int]costs{}
-	for size := small / 2; size < large; size += size / 4 {
-		bySize[size] = plan(size)
-	}
-	indexed := plan(large)
-	for size, c := range bySize {
-		r.compare(f.t, fmt.Sprintf("new_connections(size %d -> %d)", large, size), indexed, c)
 	}
 }
 

@@ -44,7 +44,7 @@ func newReport(t *testing.T, d database) *report {
 	r := &report{database: d, measured: map[string]bool{}}
 	t.Cleanup(func() {
 		if problems := r.problems(); len(problems) > 0 {
-			t.Errorf("statement [operation] condition: small -> large tables\n%s", strings.Join(problems, "\n"))
+			t.Errorf("statement [operation] condition: expected -> actual cost\n%s", strings.Join(problems, "\n"))
 		}
 	})
 	return r
