@@ -88,7 +88,7 @@ func (s *Store) expire(ctx context.Context, key inbox.Key) (freed bool, left tim
 	var restored *string
 	var current int64
 	// The statement looks up two rows, for which the limit of before_lease is too low. It runs only
-	// for a redelivery of a leased message, so it can afford the round trips at any table size.
+	// after a conflict with a leased row, so it can afford the round trips at any table size.
 	err = s.planner.Borrowed(func(ctx context.Context) error {
 		_, err := s.row(ctx, "expire", args, &n, &current, &restored)
 		return err

@@ -107,8 +107,8 @@ func (p *Planner) Own(fn func(context.Context) error) func(context.Context) erro
 	}
 }
 
-// Borrowed is like [Planner.Own] for a savepoint in the application's transaction. It restores the
-// settings if fn succeeds. Otherwise the rollback to the savepoint restores them.
+// Borrowed is like [Planner.Own] for the application's transaction. It restores the settings if fn
+// succeeds. Otherwise the transaction or its savepoint must be rolled back, which restores them.
 func (p *Planner) Borrowed(fn func(context.Context) error) func(context.Context) error {
 	return func(ctx context.Context) error {
 		restore, err := p.UseIndexes(ctx)

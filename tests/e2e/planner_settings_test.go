@@ -43,6 +43,17 @@ func TestC3_PlannerSettingsDoNotReachTheApplication(t *testing.T) {
 	_, err = out.AppendOwn(t.Context(), envelope("later", time.Hour))
 	require.NoError(t, err)
 
+	_, err = db.Exec(`INSERT INTO inbox_messages (consumer, message_id, state, receipt, lease_until)
+		VALUES ('mail', 'expired', 'l', 'token', now() - interval '1 hour'), ('mail', 'leased', 'l', 'token', now() + interval '1 hour')`)
+	require.NoError(t, err)
+	takeLease := func(id string, want inbox.Outcome) func(context.Context) (any, error) {
+		return func(ctx context.Context) (any, error) {
+			outcome, lease, err := in.TakeLease(ctx, inbox.Key{Consumer: "mail", MessageID: id}, time.Minute)
+			require.Equal(t, want, outcome)
+			return lease, err
+		}
+	}
+
 	sub, err := inboxstore.NewSubscriber(in, inboxstore.SubscriberConfig{Consumer: "billing"})
 	require.NoError(t, err)
 	defer func() { require.NoError(t, sub.Close()) }()
@@ -57,10 +68,9 @@ func TestC3_PlannerSettingsDoNotReachTheApplication(t *testing.T) {
 			require.NotNil(t, key.Claim)
 			return in.TryBegin(ctx, key)
 		},
-		"a lease": func(ctx context.Context) (any, error) {
-			_, lease, err := in.TakeLease(ctx, inbox.Key{Consumer: "mail", MessageID: "1"}, time.Minute)
-			return lease, err
-		},
+		"a lease":          takeLease("new", inbox.Fresh),
+		"an expired lease": takeLease("expired", inbox.Fresh),
+		"another's lease":  takeLease("leased", inbox.InFlight),
 		"a duplicate":      func(ctx context.Context) (any, error) { return out.Append(ctx, envelope("later", time.Hour)) },
 		"an inbox Cancel":  func(ctx context.Context) (any, error) { return in.Cancel(ctx, "billing", "later") },
 		"an outbox Cancel": func(ctx context.Context) (any, error) { return out.Cancel(ctx, "orders", "later") },
