@@ -25,6 +25,13 @@ var readOperations = []operation{
 	{"inbox: list", func(ctx context.Context, f *fixture) { listInbox(ctx, f, "") }},
 	{"inbox: list a consumer", func(ctx context.Context, f *fixture) { listInbox(ctx, f, subject.consumer) }},
 	{"inbox: list an idle consumer", func(ctx context.Context, f *fixture) { equal(0, listInbox(ctx, f, idle.consumer)) }},
+	{"inbox: list a consumer with many old failures", func(ctx context.Context, f *fixture) {
+		old := f.time("i - 80000")
+		f.exec(fmt.Sprintf("INSERT INTO inbox_failures (consumer, message_id, topic, attempts, last_error, first_failed_at, last_failed_at) "+
+			"SELECT 'recovered', padded, '', 1, 'failed', %s, %[1]s FROM numbers WHERE i <= %d", old, loweredLimit+1))
+		equal(page, len(must(f.in.Failing(ctx, inboxstore.DeadFilter{Consumer: "recovered", Limit: page}))))
+		f.exec("DELETE FROM inbox_failures WHERE consumer = 'recovered'")
+	}},
 	{"inbox: list the last page", func(ctx context.Context, f *fixture) {
 		filter := inboxstore.DeadFilter{After: f.lastSeq("inbox_stored") - page, Limit: page}
 		must(f.in.ListDead(ctx, filter))

@@ -11,6 +11,9 @@ import "github.com/watermill-inbox/watermill-inbox/outboxstore"
 var commonReasons = map[string]string{
 	"[inbox: erase a tenant]":  "no index starts with the tenant, so the erasure reads each table in pages",
 	"[outbox: erase a tenant]": "no index starts with the tenant, so the erasure reads each table in pages",
+
+	"dead.sql failures [inbox: list a consumer with many old failures]": "no index orders a consumer's failure records by age, " +
+		"so for a consumer with 1,000 or more, the list also reads the newer records of other consumers",
 }
 
 // replacements maps a statement to the one that the stores run instead, if the dialect has it. The
