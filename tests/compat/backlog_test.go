@@ -55,5 +55,6 @@ func openEmpty(t *testing.T, driver string) *sql.DB {
 	db, err := sql.Open(driver, dsn)
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, db.Close()) })
+	db.SetMaxIdleConns(16) // the default closes most connections after each transaction
 	return db
 }

@@ -60,18 +60,29 @@ func standard(tx *sql.Tx, err error) (transaction, error) {
 	}, err
 }
 
+// idleConnections replaces the default of 2, which closes most connections after each transaction.
+const idleConnections = 16
+
 var ways = map[string]way{
 	"sql": {
 		open: func(dsn string) (wmsql.Beginner, uow.Beginner, func(), error) {
 			db, err := sql.Open("postgres", dsn)
-			return wmsql.BeginnerFromStdSQL(db), uow.SQL(db), func() { _ = db.Close() }, err
+			if err != nil {
+				return nil, nil, nil, err
+			}
+			db.SetMaxIdleConns(idleConnections)
+			return wmsql.BeginnerFromStdSQL(db), uow.SQL(db), func() { _ = db.Close() }, nil
 		},
 		tx: func(ctx context.Context) (transaction, error) { return standard(uow.Tx[*sql.Tx](ctx)) },
 	},
 	"sqlx": {
 		open: func(dsn string) (wmsql.Beginner, uow.Beginner, func(), error) {
 			db, err := sqlx.Open("postgres", dsn)
-			return wmsql.BeginnerFromStdSQL(db), uow.SQLX(db), func() { _ = db.Close() }, err
+			if err != nil {
+				return nil, nil, nil, err
+			}
+			db.SetMaxIdleConns(idleConnections)
+			return wmsql.BeginnerFromStdSQL(db), uow.SQLX(db), func() { _ = db.Close() }, nil
 		},
 		tx: func(ctx context.Context) (transaction, error) { return standard(uow.Tx[*sql.Tx](ctx)) },
 	},
