@@ -9,12 +9,14 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 )
 
 // A8, A19: the connection dies before, during and after COMMIT, many times each, under load. Every
 // delivery is made until it is acked, and once more, as a broker does that lost the ack.
 func TestA8_A19_ConnectionKilledAroundCommit(t *testing.T) {
+	testutil.Extended(t)
 	t.Parallel()
 	for _, a := range []access{pqPrepared, pgxNative} {
 		for _, way := range arrangements {

@@ -17,6 +17,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
@@ -108,6 +109,7 @@ func (partition) Close() error { return nil }
 // B6: a service that the handlers call is away, in every mode and from every kind of transport. Messages that do not need it are
 // handled meanwhile; the others are handled once it is back, each once and none dead, and it gets one call for each.
 func TestB6_OutageOfAServiceThatHandlersCall(t *testing.T) {
+	testutil.Extended(t)
 	t.Parallel()
 	rate, outage, pauses := 10, 4*time.Second, []time.Duration(nil)
 	for i := range 9 { // few enough that retries without backoff would run out during the outage

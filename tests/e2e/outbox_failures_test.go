@@ -13,6 +13,7 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/tests/testlog"
 )
@@ -131,6 +132,7 @@ func (c *counting) Reject(ctx context.Context, r []outboxstore.Rejection) (int, 
 // key, among many. The others are forwarded; the two end dead, with the error, and requeue
 // publishes them.
 func TestC5_C6_PoisonAmongMany(t *testing.T) {
+	testutil.Extended(t)
 	t.Parallel()
 	const perKey = 100
 	for name, failure := range map[string]error{"typed": outboxstore.Rejected(errBroker), "unclassified": errBroker} {

@@ -9,11 +9,13 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
 // A18: after weeks of purge and refill, when young rows lie in the room of old ones, a purge reads what it deletes.
 func TestA18_PurgeReadsWhatItDeletes(t *testing.T) {
+	testutil.Extended(t)
 	db, _ := openPostgresDSN(t)
 	store := inboxstore.New(uow.New(uow.SQLX(db), dialect.Postgres))
 	const day, rows, chunk = 24 * time.Hour, 3000, 500

@@ -17,6 +17,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/migrate"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
@@ -48,6 +49,7 @@ func choose(ctx context.Context, work *uow.UnitOfWork, schema string) error {
 // A10, C1: a handler that chooses its tenant's schema in the transaction chooses no other inbox and outbox: what it returns
 // and publishes is forwarded, and its message is known when it comes again.
 func TestA10_C1_SearchPathOfAHandler(t *testing.T) {
+	testutil.Extended(t)
 	t.Parallel()
 	for _, way := range everyWay {
 		for _, tenant := range []string{`"Acme"`, `bolt`} {

@@ -44,7 +44,7 @@ type entry struct {
 	dirs   []string
 	files  string // pattern for the names of the test files; default: all
 	skip   string // pattern for go test -skip
-	short  bool   // run only the tests of make test
+	short  bool   // skip the tests that call testutil.Extended
 	tagged bool   // add the build tag matrix
 }
 
