@@ -40,8 +40,8 @@ old AS MATERIALIZED (
 -- Like use_indexes, but does nothing and returns no row if the tables are so large that the planner
 -- prefers their primary keys to a scan. {1} is a number of pages and an array of tables.
 --
--- A scan costs more than a lookup above 10 pages for one row, and above 48 for a list. Two factors
--- raise that limit, as they raise the planner's estimate for a lookup:
+-- Above 10 pages, a scan costs more than a lookup of one row. For a list, the limit is 48 pages. Two
+-- factors raise these limits, as they raise the planner's estimate for a lookup:
 --   - The pages of the primary key per expected row. An index keeps its size after a purge.
 --   - random_page_cost, if it exceeds the default of 4 times seq_page_cost.
 -- part: while_small
@@ -55,7 +55,7 @@ WHERE EXISTS (
                sum((SELECT {pages indexrelid} FROM pg_catalog.pg_index WHERE indrelid = relid AND indisprimary)) AS key_pages
         FROM unnest(to_regclass(name) || ARRAY(SELECT relid FROM pg_partition_tree(to_regclass(name)) WHERE level > 0)) AS p(relid)) AS size
     WHERE table_pages < pages * greatest(1, ceil(key_pages / greatest(1, expected_rows)))
-        * greatest(1, current_setting('random_page_cost')::float8 / 4 / nullif(current_setting('seq_page_cost')::float8, 0)))
+        * greatest(1, current_setting('random_page_cost')::float8 / 4 / greatest(current_setting('seq_page_cost')::float8, 0.01)))
 
 -- The current size of the table or index {1}, in pages.
 -- part: pages

@@ -2,7 +2,7 @@ package cost_test
 
 import "fmt"
 
-// cheapScans lists the conditions under which Postgres prefers a scan on the largest tables.
+// cheapScans lists the conditions under which Postgres prefers a scan on larger tables than usual.
 var cheapScans = []condition{
 	{name: "one_row_per_page", prepare: analyzeOneRow},
 	{name: "purged", prepare: func(f *fixture) {
@@ -12,6 +12,10 @@ var cheapScans = []condition{
 	{name: "expensive_lookups", prepare: func(f *fixture) {
 		analyzeOneRow(f)
 		f.exec("SET random_page_cost = 8")
+	}},
+	{name: "free_scans", prepare: func(f *fixture) {
+		analyzeOneRow(f)
+		f.exec("SET seq_page_cost = 0")
 	}},
 }
 
@@ -28,7 +32,8 @@ func bloatIndexes(f *fixture) {
 
 // planAtEachSize discards the cached plans whenever the tables have grown by a third, because a
 // connection can plan a statement at any table size. It compares the cost at each size with the cost
-// at the largest size, with new statistics. A higher cost shows a scan, which the connection would cache.
+// at the largest size, with new statistics and default settings. A higher cost shows a scan, which the
+// connection would cache.
 func planAtEachSize(f *fixture, c condition, r *report) {
 	c.prepare(f)
 	plan := func(size int) costs {
@@ -40,6 +45,7 @@ func planAtEachSize(f *fixture, c condition, r *report) {
 	for size := small / 2; size < large; size += size / 3 {
 		bySize[size] = plan(size)
 	}
+	f.exec("RESET random_page_cost; RESET seq_page_cost")
 	f.exec(f.analyze)
 	expected := plan(large)
 	for size, actual := range bySize {
