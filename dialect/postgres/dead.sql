@@ -60,7 +60,8 @@ DELETE FROM inbox_failures WHERE consumer = $1 AND message_id = $2;
 --   $4  minimum time since the last failure, in microseconds
 --   $5  maximum number of rows to return
 --
--- The records are read by age, unless the consumer has few.
+-- The records are read by age, unless the consumer has fewer than 1,000. For a consumer with more,
+-- the statement also reads the newer records of other consumers.
 -- name: failures
 WITH few AS MATERIALIZED (
     SELECT * FROM inbox_failures WHERE $1::text <> '' AND consumer = $1::text ORDER BY message_id LIMIT 1000
