@@ -1,0 +1,125 @@
+package router
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill"
+	"github.com/ThreeDotsLabs/watermill/message"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/timeutil"
+)
+
+// Close starts a graceful shutdown and waits until [Router.Run] has returned. It is safe to call
+// more than once. If Close is called before Run, Run returns [ErrUsed].
+//
+// Close waits for running handlers, so a handler must call it in a separate goroutine.
+func (r *Router) Close() error {
+	r.beginClosing()
+	if !r.used.CompareAndSwap(false, true) {
+		<-r.done
+	} else {
+		close(r.done)
+	}
+	return nil
+}
+
+// closeWhenAsked closes Watermill's router when Close is called or ctx is canceled. Without that, a
+// Watermill router that has no handlers would not stop.
+//
+// It first waits until that router is running, because Watermill's Close blocks on handlers that
+// have not started.
+func (r *Router) closeWhenAsked(ctx context.Context, returned <-chan struct{}) {
+	select {
+	case <-r.Running():
+	case <-returned:
+		return
+	}
+	select {
+	case <-ctx.Done():
+	case <-r.closing:
+	case <-returned:
+		return
+	}
+	// Signal the shutdown, so that deliveries stop waiting for an unavailable database. If ctx was
+	// canceled instead of Close being called, nothing else has signaled it yet.
+	r.beginClosing()
+	if err := r.Router.Close(); err != nil {
+		logCloseTimedOut.Log(r.logger, err, watermill.LogFields{"close_timeout": r.cfg.CloseTimeout.String()})
+	}
+}
+
+func (r *Router) beginClosing() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if !isClosed(r.closing) {
+		close(r.closing)
+	}
+}
+
+func (r *Router) isClosing() bool { return isClosed(r.closing) || isClosed(r.asked) }
+
+// release closes the subscribers and the handlers' publishers, and waits until the subscriptions
+// have ended. It waits at most one second longer than the close timeout, even if application code
+// blocks.
+func (r *Router) release() error {
+	r.mu.Lock()
+	subscribers, closePublishers := r.subscribers, r.closePublishers
+	r.subscribers, r.closePublishers = nil, nil
+	r.mu.Unlock()
+	close(r.releasing)
+	deadline := time.Now().Add(r.cfg.CloseTimeout + time.Second)
+	var subscriberErr, publisherErr error
+	subscriptions := begin(func() {
+		// Wait briefly for Subscribe calls in progress, because many subscribers, including
+		// Watermill's, cannot be closed during Subscribe. The contexts of those calls are already
+		// canceled, so they should return soon.
+		await(begin(r.subscribing.Wait), min(r.cfg.CloseTimeout/8, 2*time.Second))
+		subscriberErr = closeInTurn(subscribers, r.cfg.CloseTimeout/4)
+		r.drains.Wait()
+	})
+	await(subscriptions, r.cfg.CloseTimeout/2) // a publisher can be the same object as a subscriber
+	publishers := begin(func() {
+		for _, closePublisher := range closePublishers {
+			publisherErr = errors.Join(publisherErr, closePublisher())
+		}
+	})
+	result := func(done <-chan struct{}, err *error, problem string) error {
+		if await(done, time.Until(deadline)) {
+			return *err
+		}
+		return errors.New("router: " + problem)
+	}
+	return errors.Join(
+		result(subscriptions, &subscriberErr, "a subscriber did not end its subscription within CloseTimeout; check that its Close returns and closes its message channels"),
+		result(publishers, &publisherErr, "the publisher of a handler did not close within CloseTimeout; check that its Close returns"),
+	)
+}
+
+// closeInTurn closes subscribers sequentially, because handlers can share a subscriber whose Close
+// is not safe for concurrent use. After the timeout it closes the rest concurrently.
+func closeInTurn(subscribers []message.Subscriber, timeout time.Duration) error {
+	errs, deadline := make([]error, len(subscribers)), time.Now().Add(timeout)
+	var closing sync.WaitGroup
+	for i, s := range subscribers {
+		closing.Add(1)
+		await(begin(func() { defer closing.Done(); errs[i] = s.Close() }), time.Until(deadline))
+	}
+	closing.Wait()
+	return errors.Join(errs...)
+}
+
+// begin runs f in a goroutine, and returns a channel that is closed when f returns.
+func begin(f func()) <-chan struct{} {
+	done := make(chan struct{})
+	go func() { defer close(done); f() }()
+	return done
+}
+
+// await reports whether done is closed within the timeout.
+func await(done <-chan struct{}, timeout time.Duration) bool {
+	timeutil.Sleep(context.Background(), timeout, done)
+	return isClosed(done)
+}
