@@ -81,6 +81,17 @@ type Config struct {
 	// the schedules when the tables appear.
 	Recurring []Recurring
 
+	// Strict turns the warnings about an unsafe setup into errors. Those are the warnings about
+	// possible loss, duplication or reordering of messages, weakened retries, and unusable control
+	// tables. [Router.Run] then returns all of them in one error, before any message is handled or
+	// published. A problem that is found only at run time fails the delivery, and the message is
+	// retried or stored as dead. Set Strict in new services. By default these warnings are only logged.
+	Strict bool
+	// AcceptWarnings lists the event names of the warnings that the application accepts, such as
+	// "inbox_off_for_broker". They fail nothing under Strict, and are logged at info level. Letter
+	// case and surrounding spaces are ignored. docs/configuration.md lists the names.
+	AcceptWarnings []string
+
 	// Name identifies the router in metrics and logs. Set it if a process runs several routers, such
 	// as one per database shard, and use the same name in every replica. Each metric then has the
 	// attribute "router", and each log line has the field "router". This includes the loggers and

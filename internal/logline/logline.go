@@ -42,7 +42,9 @@ func (l Error) Log(logger watermill.LoggerAdapter, err error, fields watermill.L
 func (l Info) Log(logger watermill.LoggerAdapter, fields watermill.LogFields) {
 	log := logger.Info
 	if strings.HasPrefix(l.Message, warningPrefix) {
-		log = warnFunc(logger)
+		if warn := warnFunc(logger); warn != nil {
+			log = warn
+		}
 	}
 	log(l.Message, line(l).with(fields))
 }

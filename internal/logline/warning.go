@@ -10,20 +10,20 @@ import (
 
 const warningPrefix = "WARNING: "
 
-// warnFunc returns the function that logs a warning with logger. Watermill's logger interface has
-// no warning level, so the default is Info.
+// warnFunc returns the function that logs a warning with logger, or nil if logger has no
+// warning level. Watermill's logger interface has none.
 func warnFunc(logger watermill.LoggerAdapter) func(string, watermill.LogFields) {
-	switch l := logger.(type) {
+	switch l := plain(logger).(type) {
 	case interface {
 		Warn(msg string, fields watermill.LogFields)
 	}:
 		return l.Warn
 	case *watermill.SlogLoggerAdapter:
 		// The adapter does not expose its slog.Logger. If a Watermill release changes its fields,
-		// warnings fall back to the info level.
+		// it counts as a logger without a warning level.
 		if inner, ok := unwrap.Field[*slog.Logger](l); ok {
 			return watermill.NewSlogLoggerWithLevelMapping(inner, map[slog.Level]slog.Level{slog.LevelInfo: slog.LevelWarn}).Info
 		}
 	}
-	return logger.Info
+	return nil
 }

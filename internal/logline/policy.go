@@ -1,0 +1,77 @@
+package logline
+
+import (
+	"slices"
+	"sync"
+
+	"github.com/ThreeDotsLabs/watermill"
+)
+
+// Policy decides how a router treats each [Risk], and records the risks that are logged during its
+// startup. The router attaches it to the loggers that it passes to other packages. A logger without a
+// policy neither accepts nor rejects a risk.
+type Policy struct {
+	Strict   bool
+	Accepted []string // events
+
+	mu      sync.Mutex
+	started bool
+	events  []string
+	errs    []error
+}
+
+// Attach returns a logger that writes to logger and carries p.
+func (p *Policy) Attach(logger watermill.LoggerAdapter) watermill.LoggerAdapter {
+	return policyLogger{plain(logger), p}
+}
+
+// EndStartup stops the recording. It returns the sorted events of the risks that were logged and not
+// accepted. If p is strict, it also returns an error for each line. Later calls return nothing.
+func (p *Policy) EndStartup() (events []string, errs []error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	events, errs = p.events, p.errs
+	p.started, p.events, p.errs = true, nil, nil
+	slices.Sort(events)
+	return slices.Compact(events), errs
+}
+
+func (p *Policy) accepts(event string) bool { return p != nil && slices.Contains(p.Accepted, event) }
+
+func (p *Policy) record(risk Risk, fields watermill.LogFields) {
+	if p == nil {
+		return
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.started {
+		return
+	}
+	p.events = append(p.events, risk.Event)
+	if p.Strict {
+		p.errs = append(p.errs, risk.describe(fields))
+	}
+}
+
+type policyLogger struct {
+	watermill.LoggerAdapter
+	policy *Policy
+}
+
+func (l policyLogger) With(fields watermill.LogFields) watermill.LoggerAdapter {
+	return policyLogger{l.LoggerAdapter.With(fields), l.policy}
+}
+
+// policyOf returns the policy of logger, or nil.
+func policyOf(logger watermill.LoggerAdapter) *Policy {
+	l, _ := logger.(policyLogger)
+	return l.policy
+}
+
+// plain returns logger without its policy.
+func plain(logger watermill.LoggerAdapter) watermill.LoggerAdapter {
+	if l, ok := logger.(policyLogger); ok {
+		return l.LoggerAdapter
+	}
+	return logger
+}

@@ -1,0 +1,75 @@
+package logline
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/ThreeDotsLabs/watermill"
+)
+
+// Risk is a warning that the application's setup can lose, duplicate or reorder messages, or weakens
+// retries or an operator's control. It is logged at warning level, or at error level if the logger has
+// no warning level. A [Policy] can accept or reject it. Its event must be listed in [RiskEvents].
+//
+// Warnings about incidents and performance are [Info] lines, which never fail anything.
+type Risk line
+
+// Log writes the line with fields. During a router's startup, its [Policy] also records the risk.
+func (l Risk) Log(logger watermill.LoggerAdapter, fields watermill.LogFields) {
+	policy, all := policyOf(logger), line(l).with(fields)
+	if policy.accepts(l.Event) {
+		all["accepted"] = true
+		logger.Info(l.Message, all)
+		return
+	}
+	policy.record(l, fields)
+	if warn := warnFunc(logger); warn != nil {
+		warn(l.Message, all)
+		return
+	}
+	text := "unsafe setup"
+	if cause, ok := fields["err"].(string); ok { // Watermill's standard logger overwrites this field
+		text = cause
+	}
+	logger.Error(l.Message, errors.New(text), all)
+}
+
+// Err returns an error that describes the risk if the [Policy] of logger rejects it, and otherwise
+// nil. It logs nothing, so a risk can be logged once and still fail every delivery.
+func (l Risk) Err(logger watermill.LoggerAdapter, fields watermill.LogFields) error {
+	if !l.Rejected(logger) {
+		return nil
+	}
+	return l.describe(fields)
+}
+
+// Rejected reports whether the [Policy] of logger is strict and does not accept the risk.
+func (l Risk) Rejected(logger watermill.LoggerAdapter) bool {
+	policy := policyOf(logger)
+	return policy != nil && policy.Strict && !policy.accepts(l.Event)
+}
+
+func (l Risk) describe(fields watermill.LogFields) error {
+	all := line(l).with(fields)
+	var subjects []string
+	for _, name := range slices.Sorted(maps.Keys(all)) {
+		if name != "event" && name != "detail" && name != "remedy" {
+			subjects = append(subjects, fmt.Sprintf("%s=%q", name, fmt.Sprint(all[name])))
+		}
+	}
+	text := "Config.Strict rejects " + l.Event
+	if len(subjects) > 0 {
+		text += " (" + strings.Join(subjects, " ") + ")"
+	}
+	text += ": " + strings.TrimPrefix(l.Message, warningPrefix) + "."
+	if detail, ok := all["detail"]; ok {
+		text += fmt.Sprint(" ", detail)
+	}
+	if remedy, ok := all["remedy"]; ok {
+		text += fmt.Sprint(" Fix: ", remedy)
+	}
+	return errors.New(text)
+}
