@@ -19,6 +19,15 @@ type PublisherConfig struct {
 	// for example to set an ordering key from the metadata. The envelope already contains the
 	// fields set with [SetDetails]. Describe must be safe for concurrent use.
 	Describe func(e *Envelope)
+	// AutoCommit makes Publish insert its messages in one new transaction if none of their contexts
+	// has a transaction. Use it for a publisher that handlers share with other code, such as HTTP
+	// endpoints.
+	//
+	// Publish still returns an error if a context's transaction has ended or belongs to another unit
+	// of work. It also returns [uow.ErrNoTransaction] if the calling goroutine runs a handler or a Do
+	// callback whose context a message does not have. To commit a message separately there, give it
+	// [uow.Detach] of that context. A leased handler's messages are always buffered.
+	AutoCommit bool
 }
 
 // Publisher returns a message.Publisher that inserts messages into the outbox instead of sending
@@ -27,7 +36,8 @@ type PublisherConfig struct {
 //
 // If a message's context has no unit of work, Publish returns [uow.ErrNoTransaction], unless the
 // context comes from [Store.Collect]. Publish then buffers the message for a later insert. Handlers
-// in leased mode, which run outside a transaction, get such a context.
+// in leased mode, which run outside a transaction, get such a context. See also
+// [PublisherConfig.AutoCommit].
 //
 // Publish returns [ErrConflict] if the outbox has a message with the same topic and ID but a
 // different payload, or with the same idempotency key but a different topic. It also returns
@@ -58,13 +68,15 @@ type appender interface {
 }
 
 type publisher struct {
-	store    appender
-	describe []func(*Envelope)
+	store      appender
+	describe   []func(*Envelope)
+	autoCommit bool
 }
 
 func newPublisher(store appender, cfg []PublisherConfig) publisher {
 	p := publisher{store: store}
 	for _, c := range cfg {
+		p.autoCommit = p.autoCommit || c.AutoCommit
 		if c.Describe != nil {
 			p.describe = append(p.describe, c.Describe)
 		}
@@ -82,6 +94,9 @@ func (p publisher) Publish(topic string, messages ...*message.Message) error {
 	all := envelopes(topic, messages, p.describe)
 	if err := p.store.CheckEnvelopes(all...); err != nil {
 		return err
+	}
+	if p.autoCommit && len(all) > 0 && !slices.ContainsFunc(all, p.inTransaction) {
+		return p.commit(topic, all)
 	}
 	conns := make([]uow.Conn, len(all))
 	collectors := make([]*collector, len(all))
