@@ -11,6 +11,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/output"
 	"github.com/watermill-inbox/watermill-inbox/internal/telemetry"
 	"github.com/watermill-inbox/watermill-inbox/internal/timeutil"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -194,7 +195,7 @@ func (h *hold) run(msg *message.Message, next message.HandlerFunc) (produced []*
 		if err := stage(ctx); err != nil || h.cfg.Outbox == nil || len(produced) == 0 {
 			return err
 		}
-		return h.cfg.Outbox.Stage(ctx, topic, produced...)
+		return h.cfg.Outbox.Stage(output.WithoutDelay(ctx), topic, produced...)
 	})
 	switch {
 	case errors.Is(err, inbox.ErrLeaseLost):

@@ -5,6 +5,8 @@ import (
 	"errors"
 
 	"github.com/ThreeDotsLabs/watermill/message"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/output"
 )
 
 // ErrNoPublishTopic is returned if a handler returns messages but has no publish topic.
@@ -61,5 +63,5 @@ func stage(ctx context.Context, outbox Stager, produced []*message.Message) erro
 	if topic == "" {
 		return ErrNoPublishTopic
 	}
-	return outbox.Stage(ctx, topic, produced...)
+	return outbox.Stage(output.WithoutDelay(ctx), topic, produced...)
 }

@@ -129,6 +129,7 @@ func (withoutValues) Value(any) any { return nil }
 
 // add validates the envelopes of one handler, and buffers copies of them with their final metadata.
 func (o *sharedOutput) add(ctx context.Context, envelopes []Envelope) error {
+	envelopes = withDelays(ctx, envelopes)
 	if err := o.store.limits.check(envelopes); err != nil {
 		return err
 	}

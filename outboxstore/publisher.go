@@ -10,6 +10,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/output"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -91,7 +92,7 @@ func (p publisher) Publish(topic string, messages ...*message.Message) error {
 	if slices.ContainsFunc(messages, delivery.IsErrorReply) {
 		messages = slices.DeleteFunc(slices.Clone(messages), func(msg *message.Message) bool { return delivery.CollectErrorReply(topic, msg) })
 	}
-	all := envelopes(topic, messages, p.describe)
+	all := withDelays(context.Background(), envelopes(topic, messages, p.describe))
 	if err := p.store.CheckEnvelopes(all...); err != nil {
 		return err
 	}
@@ -125,7 +126,7 @@ func (p publisher) Publish(topic string, messages ...*message.Message) error {
 			from = to
 			continue
 		}
-		if err := stage(all[from].Message.Context(), p.store, all[from:to]); err != nil {
+		if err := stage(output.WithoutDelay(all[from].Message.Context()), p.store, all[from:to]); err != nil {
 			return err
 		}
 		from = to

@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/output"
 	"github.com/watermill-inbox/watermill-inbox/internal/txmark"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -28,7 +29,7 @@ func (p publisher) commit(topic string, all []Envelope) error {
 		return fmt.Errorf("outboxstore: publish to %q: Publish was called in a handler or a Do callback, but the message does not have its context; "+
 			"set that context on the message, or uow.Detach of it to commit the message separately: %w", topic, uow.ErrNoTransaction)
 	}
-	return p.store.UnitOfWork().Do(all[0].Message.Context(), func(ctx context.Context) error {
+	return p.store.UnitOfWork().Do(output.WithoutDelay(all[0].Message.Context()), func(ctx context.Context) error {
 		return stage(ctx, p.store, all)
 	}, uow.Retry(ownRetries))
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"sync"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/output"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -44,7 +45,7 @@ func (s *Store) Collect(ctx context.Context) (collecting context.Context, stage 
 func collect(ctx context.Context, store appender) (context.Context, func(ctx context.Context) error) {
 	c := &collector{work: store.UnitOfWork()}
 	return context.WithValue(ctx, collectorKey{}, c), func(ctx context.Context) error {
-		return stageBuffered(ctx, store, c.end())
+		return stageBuffered(output.WithoutDelay(ctx), store, c.end())
 	}
 }
 

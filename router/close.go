@@ -64,6 +64,9 @@ func (r *Router) isClosing() bool { return isClosed(r.closing) || isClosed(r.ask
 // release closes the subscribers and the handlers' publishers, and waits until the subscriptions
 // have ended. It waits at most one second longer than the close timeout, even if application code
 // blocks.
+//
+// Errors from Close are only logged, as in Watermill. They do not affect any message, and are normal
+// if several subscribers or publishers close one shared client.
 func (r *Router) release() error {
 	r.mu.Lock()
 	subscribers, closePublishers := r.subscribers, r.closePublishers
@@ -71,44 +74,49 @@ func (r *Router) release() error {
 	r.mu.Unlock()
 	close(r.releasing)
 	deadline := time.Now().Add(r.cfg.CloseTimeout + time.Second)
-	var subscriberErr, publisherErr error
 	subscriptions := begin(func() {
 		// Wait briefly for Subscribe calls in progress, because many subscribers, including
 		// Watermill's, cannot be closed during Subscribe. The contexts of those calls are already
 		// canceled, so they should return soon.
 		await(begin(r.subscribing.Wait), min(r.cfg.CloseTimeout/8, 2*time.Second))
-		subscriberErr = closeInTurn(subscribers, r.cfg.CloseTimeout/4)
+		r.closeInTurn(subscribers, r.cfg.CloseTimeout/4)
 		r.drains.Wait()
 	})
 	await(subscriptions, r.cfg.CloseTimeout/2) // a publisher can be the same object as a subscriber
 	publishers := begin(func() {
 		for _, closePublisher := range closePublishers {
-			publisherErr = errors.Join(publisherErr, closePublisher())
+			if err := closePublisher(); err != nil {
+				logPublisherCloseFailed.Log(r.logger, err, nil)
+			}
 		}
 	})
-	result := func(done <-chan struct{}, err *error, problem string) error {
+	result := func(done <-chan struct{}, problem string) error {
 		if await(done, time.Until(deadline)) {
-			return *err
+			return nil
 		}
 		return errors.New("router: " + problem)
 	}
 	return errors.Join(
-		result(subscriptions, &subscriberErr, "a subscriber did not end its subscription within CloseTimeout; check that its Close returns and closes its message channels"),
-		result(publishers, &publisherErr, "the publisher of a handler did not close within CloseTimeout; check that its Close returns"),
+		result(subscriptions, "a subscriber did not end its subscription within CloseTimeout; check that its Close returns and closes its message channels"),
+		result(publishers, "the publisher of a handler did not close within CloseTimeout; check that its Close returns"),
 	)
 }
 
 // closeInTurn closes subscribers sequentially, because handlers can share a subscriber whose Close
 // is not safe for concurrent use. After the timeout it closes the rest concurrently.
-func closeInTurn(subscribers []message.Subscriber, timeout time.Duration) error {
-	errs, deadline := make([]error, len(subscribers)), time.Now().Add(timeout)
+func (r *Router) closeInTurn(subscribers []message.Subscriber, timeout time.Duration) {
+	deadline := time.Now().Add(timeout)
 	var closing sync.WaitGroup
-	for i, s := range subscribers {
+	for _, s := range subscribers {
 		closing.Add(1)
-		await(begin(func() { defer closing.Done(); errs[i] = s.Close() }), time.Until(deadline))
+		await(begin(func() {
+			defer closing.Done()
+			if err := s.Close(); err != nil {
+				logSubscriberCloseFailed.Log(r.logger, err, nil)
+			}
+		}), time.Until(deadline))
 	}
 	closing.Wait()
-	return errors.Join(errs...)
 }
 
 // begin runs f in a goroutine, and returns a channel that is closed when f returns.

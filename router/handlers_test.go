@@ -131,4 +131,5 @@ func TestSubscribersAreNotClosedWhileTheySubscribe(t *testing.T) {
 	<-s.asked
 	cancel()
 	require.NoError(t, receive(t, ended))
+	require.False(t, b.log.Has("error", "closed while it subscribes"), b.log)
 }

@@ -23,7 +23,7 @@ func (s handlerSpec) expectsOtherPublisher(target message.Publisher) bool {
 		return false
 	}
 	if s.wrapped { // otherwise the outer layers may come from AddPublisherDecorators
-		own = own[:1]
+		own = own[:min(leadingDelays(own)+1, len(own))]
 	}
 	return !slices.ContainsFunc(own, func(p message.Publisher) bool {
 		return reflect.TypeOf(p) == outboxPublisher || slices.ContainsFunc(publisherLayers(target), func(t message.Publisher) bool {

@@ -9,7 +9,6 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// Each publisher and subscriber needs a separate client, because its Close method closes the client.
 func newRedisPublisher(options redis.Options, logger watermill.LoggerAdapter) (message.Publisher, error) {
 	return redisstream.NewPublisher(redisstream.PublisherConfig{Client: redis.NewClient(&options)}, logger)
 }
