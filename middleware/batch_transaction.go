@@ -97,7 +97,7 @@ func (a *attempt) transact() error {
 		err = a.call(ctx)
 		a.began = metrics.Handler.Since(ctx, a.began, consumer)
 		return err
-	}, uow.Retry(a.b.cfg.UnitOfWork.Retries))
+	}, a.b.cfg.UnitOfWork.options(uow.Retry(a.b.cfg.UnitOfWork.Retries))...)
 }
 
 // begin inserts the inbox rows, and selects the new messages for the batch handler. It leaves out

@@ -151,8 +151,10 @@ func Chain(cfg ChainConfig) ([]message.HandlerMiddleware, error) {
 		Transaction: UnitOfWork(cfg.UnitOfWork, cfg.Transaction),
 		Inbox:       Inbox(cfg.Inbox, cfg.InboxConfig),
 	}
-	if cfg.Transaction.Joiner != nil {
-		s.Abandoned = Abandoned
+	s.SubscriberTx = &pipeline.SubscriberTx{Joiner: cfg.Transaction.Joiner}
+	if joined := cfg.Transaction; joined.Joiner != nil {
+		joined.Joiner = s.SubscriberTx.Join
+		s.Abandoned, s.Transaction = Abandoned, UnitOfWork(cfg.UnitOfWork, joined)
 	}
 	if cfg.DeadLetterTopic != "" {
 		var err error
@@ -277,6 +279,7 @@ func (c ChainConfig) Validate() error {
 	p.Duration("Policy.Longest", c.Policy.Longest)
 	p.Duration("Policy.Hold", c.Policy.Hold)
 	p.Check(c.Transaction.Retries < 0, "Transaction.Retries must not be negative, got %d; use 0 for the default", c.Transaction.Retries)
+	p.Isolation("Transaction.Isolation", c.Transaction.Isolation, c.UnitOfWork)
 	p.Duration("Transaction.WaitInitial", c.Transaction.WaitInitial)
 	p.Duration("Transaction.WaitMax", c.Transaction.WaitMax)
 	return pipeline.JoinDistinct(append(p.Errors, inboxErr, outboxErr)...)

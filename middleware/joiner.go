@@ -17,9 +17,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// errRolledBack marks a delivery whose joined transaction (the subscriber's transaction, in which
-// the handler ran) was rolled back completely, not just to a savepoint.
-var errRolledBack = errors.New("the joined transaction was rolled back; the subscriber will begin a new transaction")
+var errRolledBack = pipeline.ErrRolledBack
 
 // spoiledError marks a delivery whose handler has made the joined transaction unusable, for example by
 // rolling it back. The redelivery waits for a backoff.
@@ -64,6 +62,9 @@ func (u *unitOfWork) joined(msg *message.Message, with uow.Joined, next message.
 	ran := false
 	err = u.work.Join(u.cfg.request(work, u.cfg.Consumer(msg)), with, func(ctx context.Context) error {
 		ran = true
+		if err := u.checkJoinedIsolation(ctx); err != nil {
+			return err
+		}
 		msg.SetContext(ctx)
 		var err error
 		produced, err = next(msg)
@@ -90,6 +91,14 @@ func (u *unitOfWork) joined(msg *message.Message, with uow.Joined, next message.
 		return nil, fmt.Errorf("%w: the context is canceled shortly before the delivery's deadline, because the subscriber may commit the joined transaction at that deadline; raise the subscriber's ack deadline: %w", deadlineError(ctx, ran, err), err)
 	}
 	return nil, err
+}
+
+// providing runs next with the context that [uow.Joined.Provide] returns.
+func providing(provide func(context.Context) context.Context, next message.HandlerFunc) message.HandlerFunc {
+	return func(msg *message.Message) ([]*message.Message, error) {
+		msg.SetContext(provide(msg.Context()))
+		return next(msg)
+	}
 }
 
 // deadlineError returns the error for a delivery that was canceled shortly before its deadline.

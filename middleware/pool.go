@@ -18,7 +18,7 @@ import (
 // transaction, if there are several.
 func (c *UnitOfWorkConfig) request(ctx context.Context, consumer string, members ...*member) *connpool.Request {
 	r := &connpool.Request{
-		Context: uow.Detach(ctx), Spare: c.SpareConnections, Consumer: consumer, Reporter: (*stallLogger)(c),
+		Context: uow.Detach(ctx), Spare: c.SpareConnections, Consumer: consumer, Reporter: (*reporter)(c),
 		Members: make([]context.Context, len(members)),
 	}
 	for i, m := range members {
@@ -27,13 +27,13 @@ func (c *UnitOfWorkConfig) request(ctx context.Context, consumer string, members
 	return r
 }
 
-// stallLogger keeps ReportStall out of the exported methods of UnitOfWorkConfig.
-type stallLogger UnitOfWorkConfig
+// reporter keeps the methods of [connpool.Reporter] out of the exported methods of UnitOfWorkConfig.
+type reporter UnitOfWorkConfig
 
 var errPoolExhausted = errors.New("all connections are in use, and no handler transaction is making progress")
 
 // ReportStall logs the stall with its likely cause and the fix.
-func (l *stallLogger) ReportStall(s connpool.Stall) {
+func (r *reporter) ReportStall(s connpool.Stall) {
 	fields := watermill.LogFields{
 		"consumers": strings.Join(s.Consumers, ", "), "stalled_for": s.Duration.Round(time.Second).String(),
 		"open_transactions": s.Open, "waiting_transactions": s.Waiting,
@@ -46,7 +46,7 @@ func (l *stallLogger) ReportStall(s connpool.Stall) {
 	}
 	switch {
 	case s.Exhausted:
-		logPoolExhausted.Log(l.Logger, errPoolExhausted, fields)
+		logPoolExhausted.Log(r.Logger, errPoolExhausted, fields)
 		return
 	case s.Pool.Size == 0:
 		fields["cause"] = "The handlers are slow or blocked, or they query the pool directly and wait for a second connection. The pool has no known limit, but a pooler such as PgBouncer may have one."
@@ -60,5 +60,5 @@ func (l *stallLogger) ReportStall(s connpool.Stall) {
 	default:
 		fields["cause"] = "The pool has free connections. The handlers are slow or blocked, or they query the pool directly and wait for a lock or for a pooler such as PgBouncer."
 	}
-	logHandlersStalled.Log(l.Logger, fields)
+	logHandlersStalled.Log(r.Logger, fields)
 }

@@ -170,7 +170,7 @@ func (t *sharedTx) transact() error {
 		}
 		t.learn(len(t.ran) > 0, t.quickest, t.slot.Limit())
 		return nil
-	})
+	}, t.cfg.UnitOfWork.options()...)
 	switch {
 	case err == nil, t.committed:
 	case errors.Is(err, errOutputTogether) && first.ctx.Err() == nil: // the next round identifies the message

@@ -3,8 +3,10 @@ package middleware
 import (
 	"cmp"
 	"context"
+	"database/sql"
 	"errors"
 	"fmt"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -52,15 +54,21 @@ type UnitOfWorkConfig struct {
 	// If Joiner is nil, every delivery gets a new transaction, even if its context already carries
 	// a transaction.
 	Joiner uow.Joiner
+	// Isolation is the isolation level of the handler's transactions. Defaults to the level of the
+	// unit of work. A joined transaction keeps its subscriber's level, and a weaker level is logged.
+	Isolation sql.IsolationLevel
 	// Logger receives log lines about outages, transaction conflicts and timeouts. By default
 	// nothing is logged.
 	Logger watermill.LoggerAdapter
 	// Consumer returns the consumer name for log lines. It has the same default as
 	// [InboxConfig.Consumer].
 	Consumer func(*message.Message) string
+
+	weakIsolation *sync.Map // the consumers for which a weak isolation level was logged
 }
 
 func (c *UnitOfWorkConfig) setDefaults() {
+	c.weakIsolation = new(sync.Map)
 	c.Retries = cmp.Or(c.Retries, 10)
 	c.WaitInitial = cmp.Or(c.WaitInitial, time.Second)
 	c.WaitMax = cmp.Or(c.WaitMax, 5*time.Second)
@@ -102,6 +110,8 @@ type unitOfWork struct {
 	// runsHandler is false for the short transactions of leased mode, which need no slot.
 	runsHandler bool
 	deadlines   deadlines
+
+	isolationChecked atomic.Bool // see checkJoinedIsolation
 }
 
 func (u *unitOfWork) wrap(next message.HandlerFunc) message.HandlerFunc {
@@ -114,8 +124,12 @@ func (u *unitOfWork) handle(msg *message.Message, next message.HandlerFunc) ([]*
 	var pause *backoff.ExponentialBackOff // allocated only during an outage
 	ctx := msg.Context()
 	if u.cfg.Joiner != nil {
-		if with, ok := u.cfg.Joiner(ctx); ok {
+		with, ok := u.cfg.Joiner(ctx)
+		if ok {
 			return u.joined(msg, with, next)
+		}
+		if with.Provide != nil {
+			next = providing(with.Provide, next)
 		}
 	}
 	asDelivered, succeeded := delivery.Capture(msg), false
@@ -188,13 +202,13 @@ func (u *unitOfWork) once(ctx context.Context, msg *message.Message, asDelivered
 		produced, err = next(msg)
 		return unlessNacked(msg, err)
 	}
-	begin := uow.Detach(ctx)
+	begin, options := uow.Detach(ctx), []uow.Option{uow.Retry(u.cfg.Retries)}
 	if u.runsHandler {
-		begin = u.cfg.request(begin, u.cfg.Consumer(msg))
+		begin, options = u.cfg.request(begin, u.cfg.Consumer(msg)), u.cfg.options(options...)
 	}
-	err = u.work.Do(begin, try, uow.Retry(u.cfg.Retries))
+	err = u.work.Do(begin, try, options...)
 	for waits := 0; waits < min(lockWaits, u.cfg.Retries) && u.waited(err); waits++ {
-		err = u.work.Do(begin, try, uow.Retry(u.cfg.Retries))
+		err = u.work.Do(begin, try, options...)
 	}
 	if tries == 0 && errors.Is(err, errTooLate) {
 		if m != nil && m.yield != nil {

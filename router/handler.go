@@ -32,6 +32,7 @@ type handler struct {
 	concurrent chan struct{}                     // closed at the first concurrent delivery
 	ending     chan struct{}                     // closed when the subscription is about to end
 	stopped    chan struct{}                     // closed when the handler receives no more messages
+	halted     chan struct{}                     // closed if the handler must stop; see onSubscriberTx
 
 	resolved  atomic.Bool  // plan is set
 	keyOrders atomic.Int32 // the number of subscriptions that order by key
@@ -41,6 +42,9 @@ type handler struct {
 	former  *formerName // nil if the consumer has no former name
 	unnamed bool        // the consumer's new name is recorded at the end of startup; see recordNames
 	stages  pipeline.Stages
+
+	subscriberTx                            pipeline.SubscriberTx
+	haltOnce, logJoining, logStoredUnjoined sync.Once
 
 	composed      sync.Map // see perHandler
 	logUnjoined   sync.Once
@@ -128,8 +132,8 @@ func storableKey(key string) string {
 // separate transaction.
 func (h *handler) join(ctx context.Context) (uow.Joined, bool) {
 	p := &h.plan
-	with, found := p.spec.cfg.Joiner(ctx)
-	if found || delivery.RouteIn(ctx).FromInbox {
+	with, found := h.subscriberTx.Join(ctx)
+	if found || p.spec.cfg.Joiner == nil || delivery.RouteIn(ctx).FromInbox {
 		return with, found
 	}
 	h.logUnjoined.Do(func() {

@@ -44,10 +44,12 @@ func (h *handler) buildStages() (s pipeline.Stages, err error) {
 	if s.Redelivered == nil {
 		s.Redelivered = p.transport.Redelivered
 	}
-	if p.spec.cfg.Joiner != nil {
+	if h.mayJoin() {
 		s.Abandoned = middleware.Abandoned
 	}
+	h.subscriberTx.Joiner, h.subscriberTx.OnUse, h.subscriberTx.OnMissing = p.spec.cfg.Joiner, h.onSubscriberTx, h.onMissingSubscriberTx
 	if p.inbox {
+		s.SubscriberTx = &h.subscriberTx
 		s.Attempts = middleware.Attempts(router.Inbox, h.attemptsConfig())
 	}
 	h.warnOfSkippedDeadHook()
@@ -74,6 +76,9 @@ func (h *handler) addTransaction(s *pipeline.Stages) {
 	}
 	if p.inbox && !p.outbox && !router.AcceptOutputLoss {
 		s.RefuseOutput = middleware.RefuseOutput
+	}
+	if p.outbox {
+		s.DelayOutput = delayOutput(p.spec.publisher)
 	}
 	if p.mode == execLeased {
 		lease := cmp.Or(p.spec.cfg.Lease, middleware.DefaultLease)
@@ -110,7 +115,14 @@ func (h *handler) batchHandler(fn middleware.BatchFunc) message.HandlerFunc {
 		if err := h.stages.Pause.Check(ctx, messages[0]); err != nil {
 			return nil, pipeline.Excuse(err)
 		}
-		return fn(ctx, messages)
+		if err := h.subscriberTx.Check(messages[0].Context()); err != nil {
+			return nil, err
+		}
+		produced, err := fn(ctx, messages)
+		for _, msg := range messages {
+			err = cmp.Or(h.subscriberTx.Check(msg.Context()), err)
+		}
+		return produced, err
 	})
 }
 
@@ -140,8 +152,8 @@ func (h *handler) inboxConfig() middleware.InboxConfig {
 
 func (h *handler) unitOfWorkConfig() middleware.UnitOfWorkConfig {
 	cfg := middleware.UnitOfWorkConfig{Closing: h.router.closing, Logger: h.router.logger, Consumer: h.consumer}
-	cfg.SpareConnections = h.router.cfg.SpareConnections
-	if h.plan.spec.cfg.Joiner != nil {
+	cfg.SpareConnections, cfg.Isolation = h.router.cfg.SpareConnections, h.plan.isolation
+	if h.mayJoin() {
 		cfg.Joiner = h.join
 	}
 	return cfg

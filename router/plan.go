@@ -2,6 +2,7 @@ package router
 
 import (
 	"cmp"
+	"database/sql"
 	"slices"
 	"time"
 
@@ -65,6 +66,7 @@ type plan struct {
 	consumer, formerName string // for messages from a broker
 	mode                 execution
 	batchSize            int
+	isolation            sql.IsolationLevel
 	inbox, outbox        bool
 	receivesStored       bool // a second subscription delivers accepted messages, retries and replays
 	ordering             transport.Ordering
@@ -102,6 +104,7 @@ func resolve(cfg Config, store storeFeatures, spec handlerSpec, traits transport
 	case spec.cfg.Batch > 1 && p.inbox:
 		p.mode, p.batchSize = execShared, spec.cfg.Batch
 	}
+	p.isolation = p.chooseIsolation(cfg.UnitOfWork)
 	p.ordering, p.reasons.ordering = traits.Ordering, traits.OrderingReason
 	if spec.cfg.Ordered != Auto {
 		p.ordering, p.reasons.ordering = transport.Unordered, "SubscriberConfig.Ordered"

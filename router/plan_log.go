@@ -36,6 +36,9 @@ func (p *plan) logFields() watermill.LogFields {
 		"on_failure": string(p.onFailure), "on_failure_reason": p.reasons.onFailure,
 		"tries": cmp.Or(p.retry.Tries, pipeline.DefaultTries), "max_attempts": attempts, "backoff": "none",
 	}
+	if p.isolation != 0 {
+		fields["isolation"] = p.isolation.String()
+	}
 	if p.byKey {
 		fields["ordering"], fields["ordering_reason"] = "by_key", "SubscriberConfig.OrderingKey, if the queue has only one active consumer"
 	}

@@ -2,6 +2,7 @@ package router
 
 import (
 	"cmp"
+	"database/sql"
 	"fmt"
 	"time"
 
@@ -41,6 +42,15 @@ type SubscriberConfig struct {
 	//
 	// By default each delivery gets a new transaction, even if its context carries one.
 	Joiner uow.Joiner
+	// Isolation is the isolation level of the handler's transactions: Read Committed, Repeatable Read
+	// or Serializable. After a serialization failure, the handler runs again in a new transaction.
+	// MySQL and MariaDB do not support Repeatable Read here, and [Leased] mode has no transaction.
+	//
+	// A joined transaction keeps its subscriber's level, and the router warns if that is weaker.
+	//
+	// Defaults to the level of the unit of work. With a Joiner for watermill-sql, it defaults to that
+	// subscriber's usual level, so that replayed messages run at the same level as others.
+	Isolation sql.IsolationLevel
 	// Mode selects how the handler runs. Defaults to [Transactional].
 	Mode Mode
 	// Batch is the maximum number of messages that share a transaction, up to 1,000. Use it for

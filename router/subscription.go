@@ -61,7 +61,7 @@ func (s *subscription) run(ctx context.Context) {
 	// With a Joiner, the handler runs in the subscriber's transaction, which the subscriber commits
 	// after the ack. Canceling the subscriber's context would abort that commit, so a graceful
 	// shutdown stops such a subscriber with Close instead.
-	commits := s.awaitSettled(timeout) && s.plan.spec.cfg.Joiner != nil && r.isClosing()
+	commits := s.awaitSettled(timeout) && s.subscriberTx.Joins() && r.isClosing()
 	if !commits {
 		s.cancel() // also interrupts handlers that have exceeded the close timeout
 	}
@@ -109,6 +109,9 @@ func (s *subscription) pump(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-s.router.closing:
+			return
+		case <-s.halted:
+			s.router.health.subscriptionEnded(s.label)
 			return
 		case <-started:
 			started, stored = nil, s.stored
@@ -187,6 +190,10 @@ func (s *subscription) detectConcurrency(msg *message.Message) {
 // pass sends a message to the handler, and reports whether the subscription continues.
 func (s *subscription) pass(ctx context.Context, msg *message.Message) bool {
 	if middleware.IsPhantom(msg) && !s.isSent(msg) {
+		s.requeue(msg)
+		return true
+	}
+	if isClosed(s.halted) && delivery.StoredOf(msg) == nil { // later messages must not overtake the interrupted message
 		s.requeue(msg)
 		return true
 	}
@@ -333,5 +340,8 @@ func settled(m *message.Message) bool { return isClosed(m.Acked()) || isClosed(m
 func (s *subscription) drain(in <-chan *message.Message) {
 	for msg := range in {
 		s.requeue(msg)
+	}
+	if awaitReconnect := s.plan.transport.AwaitReconnect; awaitReconnect != nil && in == s.in {
+		awaitReconnect(s.router.cfg.CloseTimeout / 4)
 	}
 }

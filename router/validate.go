@@ -101,6 +101,7 @@ func (p *plan) validate(router Config) []error {
 	v.Check(cfg.EnableOutbox == On && router.Outbox == nil, "EnableOutbox is on, but Config.Outbox is nil; pass outboxstore.New(work)")
 	problem := rowformat.ConsumerProblem(p.consumer)
 	v.Check(p.receivesStored && problem != "", "the consumer name %s; set SubscriberConfig.Consumer to a valid name", problem)
+	v.Isolation("Isolation", cfg.Isolation, router.UnitOfWork)
 	p.validateMode(&v)
 	p.validateRetry(&v, router)
 	return v.Errors
@@ -123,6 +124,7 @@ func (p *plan) validateMode(v *pipeline.Problems) {
 		"Retry.CountBeforeStart and Batch cannot be combined, because a crash would count against every message in the shared transaction; remove either setting")
 	v.Check(leased && !p.inbox, "leased mode requires an inbox to store the lease; set Config.Inbox and EnableInbox")
 	v.Check(leased && joins, "Joiner cannot be used in leased mode, which runs the handler without a transaction; remove Joiner or Mode")
+	v.Check(leased && cfg.Isolation != 0, "Isolation cannot be used in leased mode, which runs the handler without a transaction; remove Isolation, and pass uow.At to the handler's own work.Do")
 	v.Check(leased && batch, "a batch handler cannot use leased mode, because each batch runs in a transaction; use a single-message handler")
 }
 

@@ -2,6 +2,7 @@ package uow
 
 import (
 	"context"
+	"database/sql"
 	"fmt"
 	"reflect"
 	"sync"
@@ -10,6 +11,7 @@ import (
 	"github.com/jmoiron/sqlx"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/connpool"
+	"github.com/watermill-inbox/watermill-inbox/internal/txmark"
 )
 
 // tx is the state of a transaction that a context carries.
@@ -19,6 +21,9 @@ type tx struct {
 	stores Conn // conn with schema-qualified table names, or nil; see KeepTables
 	joined bool
 	slot   *connpool.Request // nil unless this is a handler transaction
+	// request is like slot, but is also set if the transaction is joined or lent.
+	request *connpool.Request
+	level   sql.IsolationLevel // LevelDefault if the server or the transaction's owner chose it
 	// delivered is set if the transaction belongs to a transport, such as a watermill-sql
 	// subscriber, which may deliver several messages in it.
 	delivered bool
@@ -33,7 +38,7 @@ type tx struct {
 	half    error // a multi-step statement failed midway; must not commit until a savepoint undoes it
 }
 
-type contextKey struct{}
+type contextKey = txmark.Carried
 
 // carried is a linked list of the transactions in a context, innermost first. A transaction can
 // appear twice: nesting Do calls for databases A, B and A again lists A's transaction twice.

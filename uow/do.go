@@ -30,12 +30,19 @@ func (w *UnitOfWork) Do(ctx context.Context, fn func(ctx context.Context) error,
 	if err := w.Validate(); err != nil {
 		return err
 	}
-	if t := w.find(ctx); t != nil {
-		return because(ctx, t.savepoint(ctx, fn))
-	}
 	var o options
 	for _, opt := range opts {
 		opt(&o)
+	}
+	if t := w.find(ctx); t != nil {
+		return because(ctx, t.savepoint(ctx, func(ctx context.Context) error {
+			if o.isolation != nil {
+				if err := t.checkIsolation(ctx, *o.isolation); err != nil {
+					return err
+				}
+			}
+			return fn(ctx)
+		}))
 	}
 	err := w.try(ctx, fn, o)
 	for try := 0; try < o.retries && w.Class(err) == dialect.Retryable && pause(ctx, try); try++ {
@@ -80,6 +87,7 @@ func (w *UnitOfWork) Join(ctx context.Context, native any, fn func(ctx context.C
 	}
 	defer t.done.Store(true)
 	if slot, ok := ctx.(*connpool.Request); ok {
+		t.request = slot
 		slot.Spare = -1 // the transaction already has its connection, so only watch it for a stall
 		_ = w.gate.Acquire(slot)
 		defer slot.Release()
@@ -112,13 +120,14 @@ func (w *UnitOfWork) once(ctx context.Context, fn func(context.Context) error, o
 	if o.isolation != nil {
 		level = *o.isolation
 	}
-	t, plain := &tx{work: w}, ctx
+	t, plain := &tx{work: w, level: level}, ctx
 	if slot, ok := ctx.(*connpool.Request); ok {
 		if err := w.gate.Acquire(slot); err != nil {
 			return err
 		}
 		defer slot.Release()               // in case the transaction does not reach finish
 		t.slot, plain = slot, slot.Context // a driver's hooks may pass their context to Do
+		t.request = slot
 	}
 	if t.conn, err = t.begin(plain, sql.TxOptions{Isolation: level, ReadOnly: o.readOnly}); err != nil {
 		return w.notBegun(ctx, err)

@@ -37,6 +37,10 @@ type Joined struct {
 	//
 	// Defaults to Abandon. It is not called if Abandon is nil.
 	Interrupt func() error
+	// Provide is used only if the Joiner returns false, for example for a replayed message. It receives
+	// the context of the handler's new transaction, and returns a context in which the transport's own
+	// accessor, such as TxFromContext, finds that transaction. It may be nil.
+	Provide func(ctx context.Context) context.Context
 }
 
 // minMargin is the minimum time reserved for a rollback before a deadline.

@@ -23,7 +23,7 @@ func Lend(ctx, from context.Context) (context.Context, *Loan) {
 	if whole == nil {
 		return Attach(ctx, from), &Loan{}
 	}
-	part := &tx{work: whole.work, conn: whole.conn, stores: whole.stores, part: true}
+	part := &tx{work: whole.work, conn: whole.conn, stores: whole.stores, request: whole.request, level: whole.level, part: true}
 	return context.WithValue(ctx, contextKey{}, &carried{part, carriedBy(from).outer}), &Loan{part: part}
 }
 

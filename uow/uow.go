@@ -5,6 +5,7 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
+	"sync"
 	"weak"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
@@ -23,6 +24,9 @@ type UnitOfWork struct {
 	warnings  string // the dialect's "warnings" query, or ""
 	steps     *steps // nil unless the dialect is stepwise
 
+	isolationQuery    string // returns the level of the current transaction, or is ""
+	warnedOfIsolation *sync.Once
+
 	notifierHolder
 	notifyFault error // an invalid argument of WithNotifications
 }
@@ -31,10 +35,13 @@ type UnitOfWork struct {
 // reported together by [UnitOfWork.Validate], by router.New and on first use.
 func New(b Beginner, d dialect.Dialect) *UnitOfWork {
 	w := &UnitOfWork{beginner: b, dialect: d, gate: gateOf(b), notifierHolder: holdNotifier(b, d, false)}
+	w.warnedOfIsolation = new(sync.Once)
 	w.tables = &tables{outbox: d.Names().Rewrite("outbox_messages"), found: map[string]*place{}, joined: map[weak.Pointer[byte]]*place{}}
 	if d.Validate() == nil {
 		questions, _ := d.Queries("database.sql") // a custom dialect may omit this file
 		w.warnings = questions["warnings"]
+		inbox, _ := d.Queries("inbox.sql")
+		w.isolationQuery = inbox["isolation"]
 		if d.Names().Schema == "" {
 			w.tables.query, w.tables.marks = questions["tables"], marksTables(d.Names())
 		}
@@ -157,7 +164,12 @@ type options struct {
 // transaction.
 func Retry(n int) Option { return func(o *options) { o.retries = n } }
 
-// At sets the isolation level for one transaction. It has no effect on a nested Do.
+// At sets the isolation level for one transaction.
+//
+// A nested Do runs at the level of the outer transaction. If that level is weaker, the library logs
+// the event isolation_level_ignored: in a handler with the router's logger, and elsewhere with
+// [log/slog]. In a handler of a router with Config.Strict, Do then fails. To set the level of a
+// handler's transaction, use router.SubscriberConfig.Isolation.
 func At(level sql.IsolationLevel) Option { return func(o *options) { o.isolation = &level } }
 
 // ReadOnly begins a read-only transaction. It has no effect on a nested Do.

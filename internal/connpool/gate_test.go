@@ -2,6 +2,7 @@ package connpool
 
 import (
 	"context"
+	"database/sql"
 	"runtime"
 	"sync"
 	"sync/atomic"
@@ -31,6 +32,10 @@ func (p *fakePool) gate() *Gate {
 	return For(p, func(p *fakePool) Stats {
 		return Stats{Size: int(p.size.Load()), InUse: int(p.inUse.Load()), Waits: p.waits.Load()}
 	})
+}
+
+func (*fakePool) ReportWeakIsolation(string, sql.IsolationLevel, sql.IsolationLevel) error {
+	return nil
 }
 
 func (p *fakePool) ReportStall(s Stall) {

@@ -3,6 +3,7 @@ package connpool
 import (
 	"container/list"
 	"context"
+	"database/sql"
 	"time"
 )
 
@@ -23,8 +24,8 @@ type Request struct {
 	Members []context.Context
 	// Consumer names the handler in a [Stall].
 	Consumer string
-	// Reporter receives a [Stall] if this transaction is the oldest of those that have stalled.
-	Reporter interface{ ReportStall(Stall) }
+	// Reporter receives the transaction's problems.
+	Reporter Reporter
 
 	gate *Gate // set before the handler first runs
 
@@ -34,6 +35,15 @@ type Request struct {
 	queued, nested *list.Element
 	began          time.Time // zero until the transaction has a connection
 	waits          int64     // Stats.Waits at that time
+}
+
+// Reporter logs the problems of a handler transaction.
+type Reporter interface {
+	// ReportStall is called for the oldest of the transactions that have stalled.
+	ReportStall(Stall)
+	// ReportWeakIsolation is called before a nested Do that gets a weaker level than it asked for.
+	// An error fails that Do.
+	ReportWeakIsolation(consumer string, asked, got sql.IsolationLevel) error
 }
 
 type requestKey struct{}

@@ -26,6 +26,8 @@ type Stages struct {
 	CustomID   bool                   // the message ID is not the UUID
 	Redelivery Redelivery             // reruns the stages where a nack would discard the message or loop
 	Pause      *Pause                 // adds the stages that obey a pause of the consumer
+	// SubscriberTx adds the stages that notice a use of watermill-sql's transaction.
+	SubscriberTx *SubscriberTx
 
 	Telemetry message.HandlerMiddleware // records the span and counts nacks
 	Abandoned message.HandlerMiddleware // acks after a joined transaction is rolled back
@@ -63,12 +65,17 @@ type Stages struct {
 	Replies delivery.Stager
 
 	RefuseOutput message.HandlerMiddleware // fails a handler that returns messages without an outbox
+	DelayOutput  message.HandlerMiddleware // applies the default delay of the handler's publisher
 }
 
 // Outer returns the stages outside the application's middlewares.
 func (s Stages) Outer() []message.HandlerMiddleware {
+	var watchTx message.HandlerMiddleware
+	if s.SubscriberTx != nil {
+		watchTx = s.SubscriberTx.watch
+	}
 	return present(s.settle, s.Telemetry, s.Abandoned, s.Pause.stage(s.Pause.wait), offerProbe(s.Attempts), s.MarkUnreadable, s.DeadLetter,
-		s.Interrupted, s.Retry, s.ShortErrors, s.Recover, s.RejectUnreadable, s.Limit, s.Pause.stage(s.Pause.admit), s.probeStage(containProbe), blameMiddlewares)
+		s.Interrupted, s.Retry, watchTx, s.ShortErrors, s.Recover, s.RejectUnreadable, s.Limit, s.Pause.stage(s.Pause.admit), s.probeStage(containProbe), blameMiddlewares)
 }
 
 // Inner returns the stages between the application's middlewares and the handler.
@@ -81,9 +88,12 @@ func (s Stages) Inner() []message.HandlerMiddleware {
 	if s.Replies != nil {
 		stages = append(stages, s.rollBackFailedCommand)
 	}
-	stages = append(stages, present(s.RefuseOutput, noteCorrelationID)...)
+	stages = append(stages, present(s.RefuseOutput, s.DelayOutput, noteCorrelationID)...)
 	if s.Pause != nil && s.Transaction != nil { // a batch handler calls Pause.Check in its transaction
 		stages = append(stages, MapError(Excuse), s.Pause.guard)
+	}
+	if s.SubscriberTx != nil && s.Transaction != nil { // a batch handler calls SubscriberTx.Check
+		stages = append(stages, s.SubscriberTx.check)
 	}
 	if s.Transaction != nil { // otherwise the handler is middleware.Batch, which contains the transaction
 		stages = append(stages, MapError(Blame))

@@ -4,7 +4,6 @@ import (
 	"reflect"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/ThreeDotsLabs/watermill/message"
 
@@ -19,13 +18,15 @@ import (
 // queue.
 func (t *Traits) readPrivate(subscriber message.Subscriber) (deadLetters bool) {
 	v, warning := reflect.Indirect(reflect.ValueOf(subscriber)), logline.Info{}
+	t.Isolation = max(t.Isolation, sqlIsolation(v))
 	switch path := v.Type().PkgPath(); {
 	case v.Type().Name() != "Subscriber":
 	case strings.Contains(path, "/watermill-amqp"):
 		if noRequeue := field(v, "config", "Consume", "NoRequeueOnNack"); noRequeue.Kind() != reflect.Bool {
 			warning = logUnknownAMQPVersion
 		} else if deadLetters = noRequeue.Bool(); deadLetters {
-			warning, t.Disconnect = logNoRequeue, func() { disconnect(subscriber) }
+			d := &disconnector{subscriber: subscriber}
+			warning, t.Disconnect, t.AwaitReconnect = logNoRequeue, d.disconnect, d.awaitReconnect
 		}
 	case strings.Contains(path, "/watermill-sql/v4/"):
 		// A watermill-sql queue schema deletes all rows of a fetch once one of them is acked, so a
@@ -44,16 +45,6 @@ func (t *Traits) readPrivate(subscriber message.Subscriber) (deadLetters bool) {
 		}
 	}
 	return deadLetters
-}
-
-// disconnect closes the current connection of a watermill-amqp subscriber. It uses reflection, because
-// an interface would add the AMQP client to every program.
-func disconnect(subscriber message.Subscriber) {
-	if method := reflect.ValueOf(subscriber).MethodByName("Connection"); method.IsValid() {
-		if conn, ok := method.Call(nil)[0].Interface().(interface{ CloseDeadline(time.Time) error }); ok {
-			_ = conn.CloseDeadline(time.Now().Add(time.Second)) // the socket is closed even after an error
-		}
-	}
 }
 
 // field follows a path of field names through pointers and interfaces. It returns the zero Value if

@@ -4,6 +4,7 @@ package transport
 
 import (
 	"cmp"
+	"database/sql"
 	"slices"
 	"strings"
 	"time"
@@ -57,6 +58,8 @@ type Traits struct {
 	// Serial is set if only one subscription to a topic delivers at a time, as with watermill-sql.
 	// Subscribing several times then adds no concurrency.
 	Serial bool
+	// Isolation is the level of a watermill-sql subscriber's transactions, or LevelDefault if it is unknown.
+	Isolation sql.IsolationLevel
 	// InProcess is set for an unwrapped Watermill GoChannel, which cannot redeliver after a crash.
 	InProcess bool
 	// Inbox is set if the subscriber delivers the stored messages of an inbox.
@@ -77,6 +80,10 @@ type Traits struct {
 	// Disconnect closes the connection of a watermill-amqp subscriber that cannot requeue. The broker
 	// then requeues all unacked messages, and a later nack has no effect. It is nil for other subscribers.
 	Disconnect func()
+	// AwaitReconnect waits until the subscriber has reconnected after Disconnect. If the subscriber was
+	// closed meanwhile, it closes the new connection, which would otherwise stay open. It is nil if
+	// Disconnect is.
+	AwaitReconnect func(timeout time.Duration)
 	// Warnings are the log lines about the subscriber's settings.
 	Warnings []logline.Info
 }

@@ -6,9 +6,11 @@ package wmsqluow
 
 import (
 	"context"
+	"database/sql"
 
 	wmsql "github.com/ThreeDotsLabs/watermill-sql/v3/pkg/sql"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -22,9 +24,18 @@ import (
 func Joiner(ctx context.Context) (uow.Joined, bool) {
 	tx, ok := wmsql.TxFromContext(ctx)
 	if !ok || tx == nil {
-		return uow.Joined{}, false
+		return uow.Joined{Provide: provide}, false
 	}
 	return uow.Joined{Tx: tx, Abandon: tx.Rollback}, true
 }
 
 var _ uow.Joiner = Joiner
+
+var txKey = delivery.KeyOf(func(ctx context.Context) { wmsql.TxFromContext(ctx) })
+
+func provide(ctx context.Context) context.Context {
+	if tx, err := uow.Tx[*sql.Tx](ctx); err == nil {
+		return context.WithValue(ctx, txKey, tx)
+	}
+	return ctx
+}

@@ -9,7 +9,9 @@ import (
 	"database/sql"
 
 	wmsql "github.com/ThreeDotsLabs/watermill-sql/v4/pkg/sql"
+	"github.com/jackc/pgx/v5"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -39,10 +41,22 @@ func Joiner(ctx context.Context) (uow.Joined, bool) {
 	case wmsql.PgxTx:
 		return native(ctx, tx.Tx)
 	}
-	return uow.Joined{}, false
+	return uow.Joined{Provide: provide}, false
 }
 
 var _ uow.Joiner = Joiner
+
+var txKey = delivery.KeyOf(func(ctx context.Context) { wmsql.TxFromContext(ctx) })
+
+func provide(ctx context.Context) context.Context {
+	if tx, err := uow.Tx[*sql.Tx](ctx); err == nil {
+		return context.WithValue(ctx, txKey, wmsql.TxFromStdSQL(tx))
+	}
+	if tx, err := uow.Tx[pgx.Tx](ctx); err == nil {
+		return context.WithValue(ctx, txKey, wmsql.TxFromPgx(tx))
+	}
+	return ctx
+}
 
 func standard(tx *sql.Tx) (uow.Joined, bool) {
 	if tx == nil {

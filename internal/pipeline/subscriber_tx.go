@@ -1,0 +1,147 @@
+package pipeline
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"sync"
+	"sync/atomic"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/transport"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+// ErrRolledBack marks a delivery whose subscriber's transaction was rolled back completely, not just
+// to a savepoint.
+var ErrRolledBack = errors.New("the joined transaction was rolled back; the subscriber will begin a new transaction")
+
+// ErrNeedsJoiner fails a delivery whose handler uses watermill-sql's transaction and cannot join it.
+var ErrNeedsJoiner = errors.New("the handler uses watermill-sql's transaction (TxFromContext), but its inbox row would commit separately, so a crash could lose its writes; " +
+	"set Joiner to wmsqlv4.Joiner for watermill-sql/v4, or to wmsqluow.Joiner for v3, and use the subscriber's database for the unit of work")
+
+// SubscriberTx keeps a handler with an inbox from writing to a watermill-sql transaction that it has
+// not joined. The inbox row would commit before those writes, so the redelivery after a crash would
+// be skipped.
+//
+// Only a call of TxFromContext shows that a handler uses that transaction. SubscriberTx rolls the
+// transaction back before the call returns, and interrupts the delivery. The subscriber can then
+// record no ack, so it redelivers the message.
+type SubscriberTx struct {
+	// Joiner is the application's Joiner, or nil.
+	Joiner uow.Joiner
+	// OnUse is called after the rollback, and reports whether later deliveries join the subscriber's
+	// transaction. tx is nil unless the subscriber uses database/sql. If OnUse is nil, they do not.
+	OnUse func(tx *sql.Tx) (join bool)
+	// OnMissing, if set, is called if TxFromContext finds no transaction in ctx.
+	OnMissing func(ctx context.Context)
+
+	key atomic.Value // watermill-sql's context key, once OnUse has returned true
+}
+
+// Joins reports whether deliveries run in the subscriber's transaction.
+func (s *SubscriberTx) Joins() bool { return s.Joiner != nil || s.key.Load() != nil }
+
+// Join is the [uow.Joiner] of the handler.
+func (s *SubscriberTx) Join(ctx context.Context) (with uow.Joined, found bool) {
+	if s.Joiner != nil {
+		with, found = s.Joiner(ctx)
+	} else if key := s.key.Load(); key != nil {
+		if tx := transport.StandardTx(ctx.Value(key)); tx != nil {
+			with, found = uow.Joined{Tx: tx, Abandon: tx.Rollback}, true
+		}
+	} else {
+		return with, false
+	}
+	if w, ok := ctx.Value(s).(*txWatch); ok && !found { // the Joiner may be for another major version
+		w.unjoined.Store(true)
+	}
+	return with, found
+}
+
+// Check returns an error if the delivery of ctx was interrupted. Call it before and after the
+// handler, in its transaction, because the handler may ignore the errors of its statements.
+func (s *SubscriberTx) Check(ctx context.Context) error {
+	if w, ok := ctx.Value(s).(*txWatch); ok {
+		if err := w.err.Load(); err != nil {
+			return Excuse(*err)
+		}
+	}
+	return nil
+}
+
+// watch runs outside the application's middlewares, which can use the transaction too.
+func (s *SubscriberTx) watch(next message.HandlerFunc) message.HandlerFunc {
+	return func(msg *message.Message) ([]*message.Message, error) {
+		w := &txWatch{Context: msg.Context(), owner: s}
+		w.unjoined.Store(!s.Joins())
+		msg.SetContext(w)
+		produced, err := next(msg)
+		w.unjoined.Store(false) // after the ack, the subscriber uses its transaction again
+		msg.SetContext(w.Context)
+		if interrupted := w.err.Load(); interrupted != nil {
+			return nil, *interrupted
+		}
+		return produced, err
+	}
+}
+
+func (s *SubscriberTx) check(next message.HandlerFunc) message.HandlerFunc {
+	return func(msg *message.Message) ([]*message.Message, error) {
+		ctx := msg.Context()
+		if err := s.Check(ctx); err != nil {
+			return nil, err
+		}
+		produced, err := next(msg)
+		if interrupted := s.Check(ctx); interrupted != nil {
+			return nil, interrupted
+		}
+		return produced, err
+	}
+}
+
+// txWatch is a message's context that notices calls of watermill-sql's TxFromContext.
+type txWatch struct {
+	context.Context
+	owner    *SubscriberTx
+	unjoined atomic.Bool
+	used     sync.Once
+	err      atomic.Pointer[error] // set once the delivery is interrupted
+}
+
+func (w *txWatch) Value(key any) any {
+	if key == any(w.owner) {
+		return w
+	}
+	value := w.Context.Value(key)
+	if !transport.IsSQLTxKey(key) || !w.unjoined.Load() {
+		return value
+	}
+	if tx, ok := value.(rollbacker); ok {
+		w.used.Do(func() { w.interrupt(key, tx) })
+	} else if w.owner.OnMissing != nil {
+		w.owner.OnMissing(w.Context)
+	}
+	return value
+}
+
+type rollbacker interface{ Rollback() error }
+
+func (w *txWatch) interrupt(key any, tx rollbacker) {
+	// At the ack deadline, the subscriber ends the transaction, and a pgx transaction is not safe for
+	// concurrent use.
+	standard := transport.StandardTx(tx)
+	if standard != nil || w.Err() == nil {
+		_ = tx.Rollback() // the transaction is unusable after an error too
+	}
+	cause := ErrNeedsJoiner
+	if s := w.owner; s.OnUse != nil && s.OnUse(standard) {
+		s.key.Store(key)
+		cause = ErrRolledBack
+	}
+	err := fmt.Errorf("%w: %w", inbox.ErrInterrupted, cause)
+	w.err.Store(&err)
+}

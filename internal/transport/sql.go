@@ -1,0 +1,50 @@
+package transport
+
+import (
+	"database/sql"
+	"reflect"
+	"strings"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/unwrap"
+)
+
+// This file recognizes the transactions of watermill-sql. It uses reflection, because importing both
+// major versions would add them and their drivers to every program.
+
+// IsSQLTxKey reports whether key is the context key under which watermill-sql delivers its transaction.
+func IsSQLTxKey(key any) bool {
+	t := reflect.TypeOf(key)
+	return t != nil && t.Kind() == reflect.String && t.Name() == "contextKey" && strings.Contains(t.PkgPath(), "/watermill-sql/")
+}
+
+// StandardTx returns the *sql.Tx in a transaction of watermill-sql v3 or v4, or nil if there is none.
+func StandardTx(tx any) *sql.Tx {
+	standard, ok := tx.(*sql.Tx)
+	if !ok && tx != nil {
+		standard, _ = unwrap.Field[*sql.Tx](tx)
+	}
+	return standard
+}
+
+// BelongsTo reports whether tx is known to come from pool.
+func BelongsTo(tx *sql.Tx, pool *sql.DB) bool {
+	if tx == nil {
+		return false
+	}
+	db := field(reflect.ValueOf(tx).Elem(), "db")
+	return db.CanAddr() && db.Addr().UnsafePointer() == reflect.ValueOf(pool).UnsafePointer()
+}
+
+// sqlIsolation returns the isolation level of a watermill-sql subscriber, or LevelDefault if it is unknown.
+func sqlIsolation(subscriber reflect.Value) sql.IsolationLevel {
+	config := field(subscriber, "config")
+	if !config.CanAddr() || !strings.Contains(config.Type().PkgPath(), "/watermill-sql/") {
+		return sql.LevelDefault
+	}
+	readable := reflect.NewAt(config.Type(), config.Addr().UnsafePointer()).Interface()
+	schema, ok := unwrap.Field[interface{ SubscribeIsolationLevel() sql.IsolationLevel }](readable)
+	if !ok {
+		return sql.LevelDefault
+	}
+	return schema.SubscribeIsolationLevel()
+}

@@ -1,0 +1,59 @@
+package router
+
+import (
+	"context"
+	"database/sql"
+	"fmt"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/connpool"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/pipeline"
+	"github.com/watermill-inbox/watermill-inbox/internal/transport"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+// This file decides how a handler relates to the transaction of a watermill-sql subscriber.
+
+// mayJoin reports whether the handler has a Joiner, or can start to join its subscriber's transaction
+// later. The rest of its plan must then be the same as with a Joiner.
+func (h *handler) mayJoin() bool {
+	p := &h.plan
+	return p.spec.cfg.Joiner != nil || p.inbox && p.mode == execTransactional && p.transport.Serial && h.concurrencyLimit() == 0
+}
+
+// onSubscriberTx implements [pipeline.SubscriberTx.OnUse]. Only a shared pool proves that the inbox is in
+// the subscriber's database.
+func (h *handler) onSubscriberTx(tx *sql.Tx) (join bool) {
+	r := h.router
+	pool := connpool.StandardPool(r.cfg.UnitOfWork)
+	join = h.plan.spec.cfg.Joiner == nil && h.mayJoin() && transport.BelongsTo(tx, pool) && !logJoinerMissing.Rejected(r.logger)
+	if join {
+		h.logJoining.Do(func() { logJoinerMissing.Log(r.logger, h.fields()) })
+		return true
+	}
+	h.haltOnce.Do(func() {
+		logHandlerNeedsJoiner.Log(r.logger, pipeline.ErrNeedsJoiner, h.fields())
+		r.fail(fmt.Errorf("router: handler %q has stopped: %w", h.plan.spec.name, pipeline.ErrNeedsJoiner))
+		close(h.halted)
+	})
+	return false
+}
+
+// onMissingSubscriberTx implements [pipeline.SubscriberTx.OnMissing].
+func (h *handler) onMissingSubscriberTx(ctx context.Context) {
+	if h.plan.transport.Serial && h.plan.spec.cfg.Joiner == nil && delivery.RouteIn(ctx).FromInbox {
+		h.logStoredUnjoined.Do(func() { logStoredMessageNeedsJoiner.Log(h.router.logger, uow.ErrNoTransaction, h.fields()) })
+	}
+}
+
+// chooseIsolation returns the level of the transactions that the router begins for the handler.
+func (p *plan) chooseIsolation(work *uow.UnitOfWork) sql.IsolationLevel {
+	cfg, subscribers := p.spec.cfg, p.transport.Isolation
+	switch {
+	case cfg.Isolation != sql.LevelDefault, cfg.Joiner == nil, subscribers <= max(work.Isolation(), sql.LevelReadCommitted):
+		return cfg.Isolation
+	case work.Dialect().Stepwise():
+		return sql.LevelSerializable // see [pipeline.Problems.Isolation]
+	}
+	return subscribers
+}

@@ -1,0 +1,62 @@
+package uow
+
+import (
+	"cmp"
+	"context"
+	"database/sql"
+	"fmt"
+	"log/slog"
+	"strings"
+)
+
+// checkIsolation reports a nested Do that asks for a stricter level than its transaction has. It
+// returns an error if the Do must not run.
+func (t *tx) checkIsolation(ctx context.Context, asked sql.IsolationLevel) error {
+	if asked == sql.LevelSnapshot {
+		asked = sql.LevelRepeatableRead // PostgreSQL's name for it
+	}
+	if asked <= max(t.level, sql.LevelReadCommitted) {
+		return nil
+	}
+	got, err := t.actualLevel(ctx)
+	switch {
+	case err != nil:
+		return fmt.Errorf("uow: read the isolation level: %w", err)
+	case got == sql.LevelDefault, got >= min(asked, sql.LevelSerializable):
+		return nil
+	case t.request != nil && t.request.Reporter != nil:
+		return t.request.Reporter.ReportWeakIsolation(t.request.Consumer, asked, got)
+	}
+	// Outside a handler, the library has no other logger.
+	t.work.warnedOfIsolation.Do(func() {
+		slog.ErrorContext(ctx, "WARNING: nested transaction gets a weaker isolation level",
+			"event", "isolation_level_ignored", "asked", asked.String(), "level", got.String(),
+			"remedy", "Begin the outermost transaction at the stricter level. Concurrent updates can otherwise overwrite each other.")
+	})
+	return nil
+}
+
+// actualLevel returns the isolation level of t, or LevelDefault if it is unknown.
+func (t *tx) actualLevel(ctx context.Context) (sql.IsolationLevel, error) {
+	switch w := t.work; {
+	case w.isolationQuery == "", w.dialect.Stepwise() && t.joined:
+		return sql.LevelDefault, nil // MySQL reports only the session's level
+	case w.dialect.Stepwise():
+		return cmp.Or(t.level, sql.LevelReadCommitted), nil
+	}
+	rows, err := t.conn.Query(ctx, t.work.isolationQuery)
+	if err != nil {
+		return 0, err
+	}
+	defer func() { _ = rows.Close() }()
+	var name string
+	if rows.Next() {
+		err = rows.Scan(&name)
+	}
+	for level := sql.LevelReadUncommitted; level <= sql.LevelSerializable; level++ {
+		if strings.EqualFold(name, level.String()) {
+			return level, nil
+		}
+	}
+	return sql.LevelDefault, cmp.Or(err, rows.Err())
+}
