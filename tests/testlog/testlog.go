@@ -57,7 +57,7 @@ func (l *Logger) String() string {
 func (l *Logger) write(level, msg string, err error, fields watermill.LogFields) {
 	line := fmt.Sprintf("%s %s", level, msg)
 	if err != nil {
-		line += fmt.Sprintf(" err=%q", err.Error())
+		line += fmt.Sprintf(" err=%q", fmt.Sprint(err)) // watermill-amqp can pass a nil pointer, whose Error method panics
 	}
 	for k, v := range l.fields.Add(fields) {
 		line += fmt.Sprintf(" %s=%v", k, v)

@@ -49,8 +49,7 @@ func TestA20_NoRequeueOnNackDiscardsNothingAtShutdown(t *testing.T) {
 
 			cfg := wmamqp.NewDurableQueueConfig(servicetest.AMQPURL(t))
 			cfg.Consume.NoRequeueOnNack, cfg.Publish.ConfirmDelivery = true, true
-			subscriber, err := wmamqp.NewSubscriber(cfg, watermill.NopLogger{})
-			require.NoError(t, err)
+			subscriber := newReconnectingSubscriber(t, cfg)
 			require.NoError(t, subscriber.SubscribeInitialize(queue))
 			publisher, err := wmamqp.NewPublisher(cfg, watermill.NopLogger{})
 			require.NoError(t, err)

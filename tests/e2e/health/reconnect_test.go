@@ -1,0 +1,88 @@
+package health
+
+import (
+	"context"
+	"net"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill"
+	wmamqp "github.com/ThreeDotsLabs/watermill-amqp/v2/pkg/amqp"
+	"github.com/ThreeDotsLabs/watermill/message"
+	amqp "github.com/rabbitmq/amqp091-go"
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/router"
+	"github.com/watermill-inbox/watermill-inbox/tests/services/servicetest"
+	"github.com/watermill-inbox/watermill-inbox/tests/testlog"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+// newReconnectingSubscriber returns a subscriber of watermill-amqp that the router must close.
+//
+// Its Close neither stops nor waits for a reconnect, and the router waits for one only briefly. The
+// cleanup therefore waits until the subscriber cannot reconnect, and closes its last connection.
+func newReconnectingSubscriber(t *testing.T, cfg wmamqp.Config) *wmamqp.Subscriber {
+	log := testlog.New()
+	subscriber, err := wmamqp.NewSubscriber(cfg, log)
+	require.NoError(t, err)
+	t.Cleanup(func() {
+		require.Eventually(t, subscriber.Closed, wait, 10*time.Millisecond, "the router did not close the subscriber")
+		require.Eventually(t, func() bool { return log.Has("debug", "Stopping handleConnectionClose") }, wait, 10*time.Millisecond)
+		_ = subscriber.Connection().Close() // usually closed already
+	})
+	return subscriber
+}
+
+// D5: at a canceled startup, the router closes the connection of a subscriber that cannot requeue.
+// watermill-amqp then reconnects, here so slowly that the subscriber is closed first.
+func TestD5_ConnectionThatTheShutdownProvokesIsClosed(t *testing.T) {
+	t.Parallel()
+	cfg := wmamqp.NewNonDurableQueueConfig(servicetest.AMQPURL(t))
+	cfg.Consume.NoRequeueOnNack, cfg.Queue.Exclusive = true, true
+	var dials atomic.Int32
+	redialing, proceed := make(chan struct{}), make(chan struct{})
+	cfg.Connection.AmqpConfig = &amqp.Config{Dial: func(network, address string) (net.Conn, error) {
+		if dials.Add(1) == 2 {
+			close(redialing)
+			<-proceed
+		}
+		return (&net.Dialer{}).DialContext(context.Background(), network, address)
+	}}
+	subscriber := newReconnectingSubscriber(t, cfg)
+	first := subscriber.Connection()
+
+	r, err := router.New(router.Config{Inbox: inboxstore.NewMemory(uow.NewMemory()), CloseTimeout: 4 * wait}, nil)
+	require.NoError(t, err)
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	r.AddConsumerHandler("billing", "reconnect_"+watermill.NewULID(), interrupted{subscriber, cancel, redialing}, func(*message.Message) error { return nil })
+	ended := make(chan error, 1)
+	go func() { ended <- r.Run(ctx) }()
+	require.Eventually(t, subscriber.Closed, wait, time.Millisecond)
+	close(proceed)
+
+	require.NoError(t, receive(t, ended))
+	require.NotSame(t, first, subscriber.Connection(), "Run returned while the subscriber was reconnecting")
+	assert.True(t, subscriber.Connection().IsClosed() || dials.Load() > 2, "the new connection is still open")
+}
+
+// interrupted cancels the startup during Subscribe, and delays Close until the reconnect has begun.
+type interrupted struct {
+	message.Subscriber
+	cancel    func()
+	redialing <-chan struct{}
+}
+
+func (s interrupted) Subscribe(ctx context.Context, topic string) (<-chan *message.Message, error) {
+	defer s.cancel()
+	return s.Subscriber.Subscribe(ctx, topic)
+}
+
+func (s interrupted) Close() error {
+	<-s.redialing
+	return s.Subscriber.Close()
+}
