@@ -267,6 +267,7 @@ func (c ChainConfig) Validate() error {
 	}
 	if c.Inbox != nil && inboxErr == nil {
 		work := c.Inbox.UnitOfWork()
+		p.Isolation("Transaction.Isolation", c.Transaction.Isolation, work)
 		p.Check(c.UnitOfWork != nil && c.UnitOfWork != work, "UnitOfWork must be the unit of work of Inbox; leave UnitOfWork unset, because it defaults to Inbox.UnitOfWork()")
 		p.Check(c.Outbox != nil && outboxErr == nil && c.Outbox.UnitOfWork() != work, "Outbox and Inbox use different units of work; create both with the same unit of work")
 	}
@@ -279,7 +280,6 @@ func (c ChainConfig) Validate() error {
 	p.Duration("Policy.Longest", c.Policy.Longest)
 	p.Duration("Policy.Hold", c.Policy.Hold)
 	p.Check(c.Transaction.Retries < 0, "Transaction.Retries must not be negative, got %d; use 0 for the default", c.Transaction.Retries)
-	p.Isolation("Transaction.Isolation", c.Transaction.Isolation, c.UnitOfWork)
 	p.Duration("Transaction.WaitInitial", c.Transaction.WaitInitial)
 	p.Duration("Transaction.WaitMax", c.Transaction.WaitMax)
 	return pipeline.JoinDistinct(append(p.Errors, inboxErr, outboxErr)...)

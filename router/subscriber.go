@@ -40,7 +40,9 @@ type SubscriberConfig struct {
 	// Joiner runs the handler in the subscriber's transaction, which the subscriber commits. For
 	// example, use wmsqluow.Joiner with watermill-sql.
 	//
-	// By default each delivery gets a new transaction, even if its context carries one.
+	// By default each delivery gets a new transaction, even if its context carries one. If the handler
+	// calls watermill-sql's TxFromContext without a Joiner, the router logs an error, and either joins
+	// that transaction or stops the handler.
 	Joiner uow.Joiner
 	// Isolation is the isolation level of the handler's transactions: Read Committed, Repeatable Read
 	// or Serializable. After a serialization failure, the handler runs again in a new transaction.

@@ -70,7 +70,7 @@ func TestC3_PlannerSettingsDoNotReachTheApplication(t *testing.T) {
 		},
 		"a lease":          takeLease("new", inbox.Fresh),
 		"an expired lease": takeLease("expired", inbox.Fresh),
-		"another's lease":  takeLease("leased", inbox.InFlight),
+		"an unexpired lease":  takeLease("leased", inbox.InFlight),
 		"a duplicate":      func(ctx context.Context) (any, error) { return out.Append(ctx, envelope("later", time.Hour)) },
 		"an inbox Cancel":  func(ctx context.Context) (any, error) { return in.Cancel(ctx, "billing", "later") },
 		"an outbox Cancel": func(ctx context.Context) (any, error) { return out.Cancel(ctx, "orders", "later") },

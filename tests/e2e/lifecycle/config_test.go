@@ -36,6 +36,7 @@ type config struct {
 	DeadHook        bool
 	Output          bool // handlers return their message, which goes through the outbox
 	Receipts        bool // handlers also send a message that identifies their run; see shared_output_test.go
+	Serializable    bool // handler transactions run at that isolation level
 	Tries           int
 	MaxAttempts     int
 }
@@ -69,6 +70,7 @@ func drawConfig(t *rapid.T) config {
 		c.OtherName = c.InboxSubscriber && oneIn(t, 2)
 		c.Ordered = !c.Unordered && !c.InboxSubscriber && oneIn(t, 2)
 		c.Rescues = oneIn(t, 2)
+		c.Serializable = c.Mode != "leased" && oneIn(t, 4)
 	}
 	return c
 }

@@ -2,6 +2,7 @@ package lifecycle_test
 
 import (
 	"context"
+	"database/sql"
 	"errors"
 	"reflect"
 	"strings"
@@ -204,6 +205,9 @@ func (s *system) addHandler(r *router.Router, topic string) (err error) {
 	}
 	if s.cfg.Unordered {
 		cfg.Ordered = router.Off
+	}
+	if s.cfg.Serializable {
+		cfg.Isolation = sql.LevelSerializable
 	}
 	if s.cfg.OtherName {
 		name += "_worker"
