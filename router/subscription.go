@@ -225,6 +225,9 @@ func (s *subscription) beginDelivery(msg *message.Message) {
 	if msg.Context().Value(subscribeKey{}) != s.request {
 		msg.SetContext(s.adopt(msg.Context()))
 	}
+	if s.plan.inbox && s.plan.transport.Serial && !p.FromInbox {
+		s.subscriberTx.WatchDecorators(msg)
+	}
 	if s.former != nil {
 		p.SeenFormerly = s.former.Seen
 	}

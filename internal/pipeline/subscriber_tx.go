@@ -73,12 +73,27 @@ func (s *SubscriberTx) Check(ctx context.Context) error {
 	return nil
 }
 
+// WatchDecorators makes msg notice a use of the transaction in a subscriber decorator, which could
+// pass the transaction to the handler.
+func (s *SubscriberTx) WatchDecorators(msg *message.Message) { s.startWatch(msg) }
+
+func (s *SubscriberTx) startWatch(msg *message.Message) *txWatch {
+	w := &txWatch{Context: msg.Context(), owner: s}
+	w.unjoined.Store(!s.Joins())
+	msg.SetContext(w)
+	return w
+}
+
 // watch runs outside the application's middlewares, which can use the transaction too.
 func (s *SubscriberTx) watch(next message.HandlerFunc) message.HandlerFunc {
 	return func(msg *message.Message) ([]*message.Message, error) {
-		w := &txWatch{Context: msg.Context(), owner: s}
-		w.unjoined.Store(!s.Joins())
-		msg.SetContext(w)
+		if decorators, ok := msg.Context().Value(s).(*txWatch); ok {
+			decorators.unjoined.Store(false)
+			if interrupted := decorators.err.Load(); interrupted != nil {
+				return nil, *interrupted
+			}
+		}
+		w := s.startWatch(msg)
 		produced, err := next(msg)
 		w.unjoined.Store(false) // after the ack, the subscriber uses its transaction again
 		msg.SetContext(w.Context)

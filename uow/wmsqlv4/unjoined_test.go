@@ -15,6 +15,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
@@ -85,6 +86,19 @@ func TestA16_HandlerWithoutJoinerKeepsEveryWrite(t *testing.T) {
 				go func() { done <- write(msg) }()
 				<-done
 				return nil
+			})
+		},
+		"decorator": func(v service, topic string, write message.NoPublishHandlerFunc) {
+			type key struct{}
+			txKey := delivery.KeyOf(func(ctx context.Context) { wmsql.TxFromContext(ctx) })
+			v.AddSubscriberDecorators(message.MessageTransformSubscriberDecorator(func(msg *message.Message) {
+				tx, _ := wmsql.TxFromContext(msg.Context())
+				msg.SetContext(context.WithValue(msg.Context(), key{}, tx))
+			}))
+			v.AddConsumerHandler(topic, topic, v.subscriber, func(msg *message.Message) error {
+				own := msg.Copy() // only the decorator asks the delivered message for the transaction
+				own.SetContext(context.WithValue(msg.Context(), txKey, msg.Context().Value(key{})))
+				return write(own)
 			})
 		},
 		"middleware": func(v service, topic string, write message.NoPublishHandlerFunc) {
