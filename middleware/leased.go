@@ -4,9 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/ThreeDotsLabs/watermill"
+	"github.com/ThreeDotsLabs/watermill/components/delay"
 	"github.com/ThreeDotsLabs/watermill/message"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
@@ -180,6 +182,9 @@ func (h *hold) run(msg *message.Message, next message.HandlerFunc) (produced []*
 	if err != nil {
 		h.metrics.Failed.Add(ctx, 1, h.key.Consumer)
 		return nil, err
+	}
+	if h.cfg.Outbox != nil && slices.Contains(produced, msg) { // msg is about to lose the context with its delay
+		_ = output.SetDelay(delay.PublisherConfig{}, topic, msg) // fails only in a generator
 	}
 	msg.SetContext(ctx)
 	err = h.complete(msg, func(ctx context.Context) error {

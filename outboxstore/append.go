@@ -32,9 +32,7 @@ func (s *Store) Append(ctx context.Context, envelopes ...Envelope) ([]Result, er
 	if _, err := s.work.Conn(ctx); err != nil {
 		return nil, err
 	}
-	if s.queue == nil {
-		envelopes = withDelays(ctx, envelopes)
-	}
+	envelopes = withDelays(ctx, envelopes)
 	if err := s.limits.check(envelopes); err != nil || len(envelopes) == 0 {
 		return nil, err
 	}

@@ -37,7 +37,8 @@ type Envelope struct {
 	// are claimed first.
 	OccurredAt time.Time
 	// DueAt is the earliest time at which the message is published. If it is zero, the message is
-	// due immediately, unless it was delayed with Watermill's delay package.
+	// due immediately, unless it was delayed with Watermill's delay package: in the message's
+	// metadata, in its context, or in the context that is passed with it.
 	DueAt time.Time
 }
 

@@ -2,7 +2,6 @@ package outboxstore
 
 import (
 	"context"
-	"maps"
 	"slices"
 	"time"
 
@@ -23,43 +22,44 @@ const (
 // withDelays returns the envelopes with each message's delay in its metadata, where dueAt reads it.
 // ctx is the context that the application passed with them. withDelays does not modify its arguments.
 func withDelays(ctx context.Context, envelopes []Envelope) []Envelope {
-	envelopes, fallback := slices.Clone(envelopes), output.CallDelay(ctx)
-	for i, e := range envelopes {
-		if e.Message == nil {
+	cloned := false
+	for i := range envelopes {
+		e, changed := envelopes[i].withDelay(ctx)
+		if !changed {
 			continue
 		}
-		// A message that is published again has the due time of the row from which it was delivered.
-		row, _ := delivery.RowOptionsOf(e.Message).Envelope.(Envelope)
-		if !e.DueAt.IsZero() && !e.DueAt.Equal(row.DueAt) {
-			continue
-		}
-		if missing := missingDelay(e.Message, fallback); missing != nil {
-			e = e.copy()
-			maps.Copy(e.Message.Metadata, missing)
-		}
-		if !delayed(e.Message).IsZero() {
-			e.DueAt = time.Time{}
+		if !cloned {
+			envelopes, cloned = slices.Clone(envelopes), true
 		}
 		envelopes[i] = e
 	}
 	return envelopes
 }
 
-// missingDelay returns the delay metadata to add to msg, or nil. As in delay.NewPublisher, a duration
-// in the metadata takes precedence over the message's context.
-func missingDelay(msg *message.Message, fallback message.Metadata) message.Metadata {
-	if text := msg.Metadata[delayedFor]; text != "" {
-		d, err := time.ParseDuration(text)
-		if _, hasUntil := msg.Metadata[delayedUntil]; hasUntil || err != nil {
-			return nil
-		}
-		// Without a due time, each outbox that the message passes through would delay it again.
-		return message.Metadata{delayedUntil: time.Now().Add(d).UTC().Format(time.RFC3339)}
+func (e Envelope) withDelay(ctx context.Context) (_ Envelope, changed bool) {
+	if e.Message == nil || !e.DueAt.IsZero() && !e.inheritsDueAt() {
+		return e, false
 	}
-	if own := output.Delay(msg.Context()); own != nil {
-		return own
+	d, ok := output.Delay(e.Message.Context())
+	if !ok {
+		d, _ = output.Delay(ctx)
 	}
-	return fallback
+	// As in delay.NewPublisher, the metadata takes precedence over the context.
+	if !d.IsZero() && e.Message.Metadata[delayedFor] == "" {
+		e, changed = e.copy(), true
+		delay.Message(e.Message, d)
+	}
+	if !e.DueAt.IsZero() && !delayed(e.Message).IsZero() {
+		e.DueAt, changed = time.Time{}, true
+	}
+	return e, changed
+}
+
+// inheritsDueAt reports whether DueAt is that of the row from which the message was delivered. Such
+// a time has passed, and must not override a new delay.
+func (e *Envelope) inheritsDueAt() bool {
+	row, _ := delivery.RowOptionsOf(e.Message).Envelope.(Envelope)
+	return e.DueAt.Equal(row.DueAt)
 }
 
 // dueAt returns DueAt if it is set, and otherwise the due time set by Watermill's delay package.

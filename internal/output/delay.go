@@ -2,7 +2,6 @@ package output
 
 import (
 	"context"
-	"time"
 
 	"github.com/ThreeDotsLabs/watermill/components/delay"
 	"github.com/ThreeDotsLabs/watermill/message"
@@ -24,36 +23,41 @@ type discard struct{}
 func (discard) Publish(string, ...*message.Message) error { return nil }
 func (discard) Close() error                              { return nil }
 
-// Delay returns the metadata for the delay that delay.WithContext put in ctx, or nil.
-func Delay(ctx context.Context) message.Metadata {
-	// Only Watermill's publisher can read the context value. It fails only in a generator.
-	probe := &message.Message{Metadata: message.Metadata{}}
-	probe.SetContext(ctx)
-	_ = SetDelay(delay.PublisherConfig{}, "", probe)
-	if len(probe.Metadata) == 0 {
-		return nil
-	}
-	return probe.Metadata
+// delayKey is the context key of delay.WithContext. Watermill does not export it, so it is recorded
+// when Watermill's publisher reads it. Calling that publisher for every message would allocate.
+var delayKey = func() any {
+	recorder := &keyRecorder{Context: delay.WithContext(context.Background(), delay.Delay{})}
+	_ = SetDelay(delay.PublisherConfig{}, "", message.NewMessageWithContext(recorder, "", nil)) // fails only in a generator
+	return recorder.key
+}()
+
+type keyRecorder struct {
+	context.Context
+	key any
 }
 
-var zeroTime = time.Time{}.Format(time.RFC3339)
-
-// CallDelay is like [Delay] for the context of a call that inserts messages. It ignores the zero Delay.
-func CallDelay(ctx context.Context) message.Metadata {
-	if metadata := Delay(ctx); metadata[delay.DelayedUntilKey] != zeroTime {
-		return metadata
+func (r *keyRecorder) Value(key any) any {
+	value := r.Context.Value(key)
+	if value != nil {
+		r.key = key
 	}
-	return nil
+	return value
 }
 
-// WithoutDelay hides the delay in ctx from [CallDelay]. Use it to insert messages with a context that
-// the application did not pass for them, such as that of the incoming message.
+// Delay returns the delay that delay.WithContext put in ctx.
+func Delay(ctx context.Context) (delay.Delay, bool) {
+	d, ok := ctx.Value(delayKey).(delay.Delay)
+	return d, ok
+}
+
+// WithoutDelay hides the delay in ctx. Use it to insert messages with a context that the application
+// did not pass for them, such as that of the incoming message.
 func WithoutDelay(ctx context.Context) context.Context {
-	if CallDelay(ctx) == nil {
+	if _, ok := Delay(ctx); !ok {
 		return ctx
 	}
-	if c, ok := ctx.(*Context); ok {
+	if c, ok := ctx.(*Context); ok { // a derived context would disable the buffer
 		return &Context{Context: WithoutDelay(c.Context), Shared: c.Shared}
 	}
-	return delay.WithContext(ctx, delay.Delay{})
+	return context.WithValue(ctx, delayKey, nil)
 }

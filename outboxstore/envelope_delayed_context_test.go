@@ -1,0 +1,106 @@
+package outboxstore_test
+
+import (
+	"context"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill/components/cqrs"
+	"github.com/ThreeDotsLabs/watermill/components/delay"
+	"github.com/ThreeDotsLabs/watermill/message"
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+// delays returns the delay of each message in the outbox, in insertion order.
+func delays(t *testing.T, outbox *outboxstore.Memory) (all []time.Duration) {
+	for _, row := range outbox.Take(func(outboxstore.Row) bool { return true }) {
+		all = append(all, time.Until(row.Envelope.DueAt))
+	}
+	require.NotEmpty(t, all)
+	return all
+}
+
+func delayedBy(ctx context.Context, d time.Duration) context.Context {
+	return delay.WithContext(ctx, delay.For(d))
+}
+
+// variants returns messages with these delays in hours: 1, none, 2, 3, 4, an explicit 0, and none.
+func variants(ctx context.Context) []*message.Message {
+	all := []*message.Message{
+		message.NewMessageWithContext(delayedBy(ctx, time.Hour), "for", nil),
+		message.NewMessageWithContext(ctx, "none", nil),
+		message.NewMessageWithContext(delay.WithContext(ctx, delay.Until(time.Now().Add(2*time.Hour).In(time.FixedZone("", -5*3600)))), "until", nil),
+		message.NewMessageWithContext(delayedBy(ctx, time.Hour), "metadata", nil),
+		message.NewMessageWithContext(delayedBy(ctx, time.Hour), "due", nil),
+		message.NewMessageWithContext(delay.WithContext(delayedBy(ctx, time.Hour), delay.Delay{}), "zero", nil),
+		message.NewMessageWithContext(ctx, "no due time", nil),
+	}
+	all[0].Metadata = nil
+	delay.Message(all[3], delay.For(3*time.Hour))
+	outboxstore.SetDueAt(all[4], time.Now().Add(4*time.Hour))
+	all[6].Metadata[delay.DelayedForKey] = "1h"
+	return all
+}
+
+func TestC5_DelayInAContext(t *testing.T) {
+	const call = 9 * time.Hour // the delay of the context that is passed with the messages
+	type store = *outboxstore.Memory
+	for name, c := range map[string]struct {
+		fallback time.Duration
+		add      func(ctx context.Context, outbox store) error
+	}{
+		"Publish": {0, func(ctx context.Context, outbox store) error {
+			return outbox.Publisher().Publish("t", variants(ctx)...)
+		}},
+		"AutoCommit": {0, func(ctx context.Context, outbox store) error {
+			return outbox.Publisher(outboxstore.PublisherConfig{AutoCommit: true}).Publish("t", variants(uow.Detach(ctx))...)
+		}},
+		"Collect": {0, func(ctx context.Context, outbox store) error {
+			collecting, stage := outbox.Collect(context.Background())
+			if err := outbox.Publisher().Publish("t", variants(collecting)...); err != nil {
+				return err
+			}
+			return stage(delayedBy(ctx, call))
+		}},
+		"Stage": {call, func(ctx context.Context, outbox store) error {
+			return outbox.Stage(delayedBy(ctx, call), "t", variants(context.Background())...)
+		}},
+		"Append": {call, func(ctx context.Context, outbox store) error {
+			var envelopes []outboxstore.Envelope
+			for _, msg := range variants(context.Background()) {
+				envelopes = append(envelopes, outboxstore.FromMessage("t", msg))
+			}
+			_, err := outbox.Append(delayedBy(ctx, call), envelopes...)
+			require.Empty(t, envelopes[1].Message.Metadata, "the arguments are not modified")
+			return err
+		}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				outbox := outboxstore.NewMemory(uow.NewMemory())
+				require.NoError(t, outbox.UnitOfWork().Do(t.Context(), func(ctx context.Context) error { return c.add(ctx, outbox) }))
+				require.Equal(t, []time.Duration{time.Hour, c.fallback, 2 * time.Hour, 3 * time.Hour, 4 * time.Hour, 0, 0}, delays(t, outbox))
+			})
+		})
+	}
+}
+
+func TestC5_DelayThroughTheCQRSBuses(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		outbox := outboxstore.NewMemory(uow.NewMemory())
+		commands, err := cqrs.NewCommandBus(outbox.Publisher(), func(string) string { return "commands" }, cqrs.JSONMarshaler{}) //nolint:staticcheck // the shortest setup
+		require.NoError(t, err)
+		events, err := cqrs.NewEventBus(outbox.Publisher(), func(string) string { return "events" }, cqrs.JSONMarshaler{}) //nolint:staticcheck // the shortest setup
+		require.NoError(t, err)
+		require.NoError(t, outbox.UnitOfWork().Do(t.Context(), func(ctx context.Context) error {
+			require.NoError(t, commands.Send(delayedBy(ctx, 8*time.Second), struct{}{}))
+			require.NoError(t, events.Publish(delay.WithContext(ctx, delay.Until(time.Now().Add(time.Hour))), struct{}{}))
+			return events.Publish(ctx, struct{}{})
+		}))
+		require.Equal(t, []time.Duration{8 * time.Second, time.Hour, 0}, delays(t, outbox))
+	})
+}

@@ -1,0 +1,29 @@
+package router_test
+
+import (
+	"context"
+	"testing"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+	"github.com/stretchr/testify/require"
+)
+
+// failsToClose is a subscriber and a publisher whose shared client is already closed.
+type failsToClose struct {
+	message.Subscriber
+	message.Publisher
+}
+
+func (failsToClose) Close() error { return errPlanned }
+
+func TestErrorsFromCloseAreOnlyLogged(t *testing.T) {
+	b := newBench(t)
+	client := failsToClose{b.broker, b.broker}
+	b.AddHandler("h", "in", client, "out", client, message.PassthroughHandler)
+	ctx, cancel := context.WithCancel(t.Context())
+	stopped := b.start(t, ctx)
+	cancel()
+	require.NoError(t, stopped())
+	require.True(t, b.log.Has("error", "subscriber_close_failed"), b.log)
+	require.True(t, b.log.Has("error", "publisher_close_failed"), b.log)
+}
