@@ -5,6 +5,7 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"testing"
 	"time"
@@ -100,6 +101,14 @@ func onKeyedQueues(t *testing.T, names []string, test func(*testing.T, *keyedQue
 func (q *keyedQueue) insert(on sqlx.Execer, id, key string, n int) {
 	_, err := on.Exec(fmt.Sprintf(`INSERT INTO %s (topic, message_id, payload, metadata, ordering_key, due_at %s)
 		SELECT 'topic', '%s' || i, 'x', '{}', %s, now() %s FROM generate_series(1, %d) AS i`, q.table, q.column, id, key, q.value, n))
+	require.NoError(q.t, err)
+}
+
+// insertFinished adds n finished rows without a key. Unlike insert and finish, it leaves no dead index
+// entries, which claims read until the server's older write transactions end, even in other databases.
+func (q *keyedQueue) insertFinished(id string, n int) {
+	_, err := q.db.Exec(fmt.Sprintf(`INSERT INTO %s (topic, message_id, payload, metadata, due_at, state, finished_at %s)
+		SELECT 'topic', '%s' || i, 'x', '{}', now(), '%s', now() %s FROM generate_series(1, %d) AS i`, q.table, q.column, id, q.finished, q.value, n))
 	require.NoError(q.t, err)
 }
 
@@ -267,11 +276,9 @@ func TestC8_KeyedClaimsDoNotReadTheBacklogOfAKey(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			// A search with a topic filter always reads every unfinished row.
 			onKeyedQueues(t, []string{"outbox", "inbox"}, func(t *testing.T, q *keyedQueue) {
-				q.insert(q.db, "old", "NULL", 300)
-				q.finish("true")
+				q.insertFinished("old", 300)
 				q.insert(q.db, "backlog", "repeat('k', 200)", 3000) // a long key fills more index pages
-				q.insert(q.db, "newer", "NULL", 300)
-				q.finish("ordering_key IS NULL AND finished_at IS NULL")
+				q.insertFinished("newer", 300)
 				q.insert(q.db, "other", "'other'", 50)
 				_, err := q.db.Exec(`UPDATE ` + q.table + ` SET due_at = ` + due + ` WHERE message_id = 'backlog1'`)
 				require.NoError(t, err)
@@ -286,11 +293,13 @@ func TestC8_KeyedClaimsDoNotReadTheBacklogOfAKey(t *testing.T) {
 					}
 					return q.buffers
 				}
-				cost()
-				cost() // flags the dead index entries that the setup left
-				marked := cost()
-				q.WakeUp()
-				unmarked := cost()
+				// The minimum excludes the buffers of planning, which the server repeats after a cache invalidation.
+				marked, unmarked := math.MaxInt, math.MaxInt
+				for range 4 {
+					q.WakeUp()
+					unmarked = min(unmarked, cost())
+					marked = min(marked, cost())
+				}
 				require.Less(t, marked, unmarked+40, "buffers of a claim")
 			})
 		})
