@@ -14,9 +14,9 @@ import (
 // This file finds the identity under which [Attempts] stores a message; see package identity.
 
 // errDropped is the error of a message that a middleware acks after it has passed the message in a
-// probe. The middleware may have mistaken the probe for the delivery, so the ack could lose the
+// probe or a failed run. The middleware may have mistaken that run for a success, so the ack could lose the
 // message. It may also be a filter, so the message is dead without a retry or the dead hook.
-var errDropped = errors.New("a middleware acked the message without calling the handler, although it passed the message on when the inbox stored it; " +
+var errDropped = errors.New("a middleware acked the message without calling the handler, although it passed the message on earlier; " +
 	"if the middleware deduplicates, remove it and replay the message; if it is a filter, discard the message")
 
 // isProbe reports whether msg belongs to a probe. A library middleware among the application's
@@ -48,7 +48,7 @@ func (t *turn) probe() *delivery.Delivery {
 func (t *turn) observe(d *delivery.Delivery) {
 	if t.ids.Observe(d) {
 		key, _ := d.Confirmed()
-		logMessageIDChanged.Log(t.cfg.Logger, fields(key))
+		identity.LogIDChanged.Log(t.cfg.Logger, fields(key))
 	}
 }
 

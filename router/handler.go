@@ -47,6 +47,7 @@ type handler struct {
 	haltOnce, logJoining, logStoredUnjoined sync.Once
 
 	composed      sync.Map // see perHandler
+	reported      sync.Map // see firstReport
 	logUnjoined   sync.Once
 	logOwnValues  sync.Once
 	logChangedKey sync.Once
@@ -57,6 +58,7 @@ type handler struct {
 func (h *handler) start(ctx context.Context, spec handlerSpec) (err error) {
 	r := h.router
 	spec.delivers = h.servedConsumer()
+	spec.adaptRequeuer()
 	h.plan = resolve(r.cfg, r.store, spec, spec.inspect())
 	h.plan.byKey = h.keyOrders.Load() == 1 // several subscriptions compete for the messages
 	h.resolved.Store(true)
@@ -73,6 +75,11 @@ func (h *handler) start(ctx context.Context, spec handlerSpec) (err error) {
 	logHandlerPlan.Log(r.logger, p.logFields().Add(watermill.LogFields{"on_dead": h.DeadHook() != nil}))
 	for _, n := range p.notices(r.cfg, r.store) {
 		n.line.Log(r.logger, n.fields)
+	}
+	if len(spec.subscribers) > 0 { // otherwise start runs late, and r.starting belongs to another handler
+		if t := h.unusedDecorator(*r.starting.Load()); t != nil {
+			logDecoratorUnused.Log(r.logger, h.fields().Add(watermill.LogFields{"decorator": t.String()}))
+		}
 	}
 	if h.stages, err = h.buildStages(); err != nil {
 		return err

@@ -35,7 +35,8 @@ type Delivery struct {
 	Pause Pause
 	// ProbeOffered tells the next middleware.Attempts that it can run a [Probe].
 	ProbeOffered atomic.Bool
-	// Probed is set once one of the application's middlewares may have passed the message on in a probe.
+	// Probed is set once the application's middlewares may have passed the message on without its being
+	// processed: in a probe, or in a failed run.
 	Probed atomic.Bool
 	// HoldUntil passes the hold limit from one run of middleware.Attempts to the next.
 	HoldUntil time.Time
@@ -54,6 +55,8 @@ type Delivery struct {
 	outcome      Outcome
 	cause        error
 	failedInside bool
+
+	returned, shown []Snapshot // see SetOutput
 
 	correlationID    string // see NoteCorrelationID
 	correlationNoted bool   // correlationID is set; it is empty if a middleware has removed the ID

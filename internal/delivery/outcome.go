@@ -39,6 +39,7 @@ func (d *Delivery) Leave(err error) {
 	defer d.mu.Unlock()
 	if d.failedInside = err != nil; err != nil {
 		d.outcome, d.cause = Failed, err
+		d.Probed.Store(true) // a deduplicating middleware would drop the retry
 	} else if d.outcome != Duplicate {
 		d.outcome = Handled
 	}

@@ -98,7 +98,7 @@ func (r Record) Confirmed(probe Probe) Record {
 	if !ok {
 		return r
 	}
-	r.Details.Probed = false
+	r.Details.Probed = r.Delivery.Probed.Load()
 	id, seen := key.MessageID, r.Delivery.Parts()
 	if seen == nil && (id == r.Key.MessageID || id == r.Delivery.Entry().Key.MessageID || id == r.Details.InnerID && r.Details.KeyConfirmed) {
 		return r.with(key, true)

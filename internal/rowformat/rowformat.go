@@ -135,8 +135,8 @@ type Origin struct {
 	DeliveredID string `json:"delivered_id,omitempty"`
 	// Parts holds the IDs of the messages into which a middleware splits the message, as a URL query.
 	Parts string `json:"parts,omitempty"`
-	// Probed is set if the application's middlewares have passed the message on without a run of the
-	// handler, and the handler has not run since.
+	// Probed is set if the application's middlewares have passed the message on in a probe or a failed
+	// run. They may then mistake its next delivery for a duplicate.
 	Probed bool `json:"probed,omitempty"`
 	// KeyFromMessage is set if the idempotency key is unconfirmed, but was computed from the message
 	// alone and no middleware is known to change keys. A cancellation then covers the key.

@@ -20,6 +20,7 @@ var (
 		name: "make test", budget: 5 * time.Minute, flags: []string{"-short"},
 		exclude: []string{
 			"tests/bench", "tests/e2e/brokers", "tests/e2e/browser", "tests/e2e/cost", "tests/e2e/faults/run", "tests/e2e/install", "tests/e2e/release", "tests/e2e/mysql",
+			"tests/e2e/patterns",
 		},
 	}
 	extended = plan{
@@ -28,7 +29,7 @@ var (
 		// Two packages cannot use it because of data races in dependencies: tests/e2e/health when watermill-amqp
 		// reconnects, and tests/e2e/brokers when watermill-nats closes a subscription during a delivery.
 		exclude: []string{"examples/checkout", "examples/console", "examples/cqrs", "examples/orm", "tests/docs", "tests/e2e/faults"},
-		noRace:  []string{"examples/orders", "tests/bench", "tests/e2e/brokers", "tests/e2e/browser", "tests/e2e/cost", "tests/e2e/health", "tests/e2e/indexes", "tests/e2e/install", "tests/e2e/release"},
+		noRace:  []string{"examples/orders", "tests/bench", "tests/e2e/brokers", "tests/e2e/browser", "tests/e2e/cost", "tests/e2e/health", "tests/e2e/indexes", "tests/e2e/install", "tests/e2e/patterns", "tests/e2e/release"},
 	}
 )
 
@@ -40,7 +41,7 @@ var slowFirst = []string{
 }
 
 // neverRerun lists the packages that check for lost and duplicated messages with ordinary assertions, which grave cannot recognize.
-var neverRerun = []string{"tests/e2e/invisible", "tests/e2e/lifecycle", "tests/e2e/retries"}
+var neverRerun = []string{"tests/e2e/invisible", "tests/e2e/lifecycle", "tests/e2e/patterns", "tests/e2e/retries"}
 
 // timing compares the time taken with the budget. Exceeding it is not a failure, because the machine may be busy.
 func (p plan) timing(took time.Duration) string {

@@ -1,0 +1,96 @@
+package router
+
+import (
+	"errors"
+	"reflect"
+	"slices"
+	"strings"
+
+	"github.com/ThreeDotsLabs/watermill"
+	"github.com/ThreeDotsLabs/watermill/components/requeuer"
+	"github.com/ThreeDotsLabs/watermill/message"
+	wm "github.com/ThreeDotsLabs/watermill/message/router/middleware"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/logline"
+)
+
+// The compat files report code that was written for Watermill's router and would silently behave
+// differently on this router. tests/e2e/patterns compares the two routers.
+
+// firstReport records that the handler logs event, and reports whether it is the first time.
+func (h *handler) firstReport(event string) bool {
+	_, known := h.reported.LoadOrStore(event, true)
+	return !known
+}
+
+func (h *handler) hasReported(event string) bool {
+	_, known := h.reported.Load(event)
+	return known
+}
+
+// reportRisk logs line once per handler. It returns an error if Config.Strict rejects the risk.
+func (h *handler) reportRisk(line logline.Risk, msg *message.Message) error {
+	if h.firstReport(line.Event) {
+		line.Log(h.router.logger, h.fields().Add(watermill.LogFields{"message_uuid": inbox.Clean(msg.UUID, inbox.MaxID)}))
+	}
+	return line.Err(h.router.logger, h.fields())
+}
+
+// reportSwallowed runs directly outside the application's middlewares, and reports those that ack a
+// broker's failed message. A stored message becomes dead in that case, and a nacked message is retried.
+func (h *handler) reportSwallowed(next message.HandlerFunc) message.HandlerFunc {
+	return func(msg *message.Message) ([]*message.Message, error) {
+		d := delivery.In(msg.Context())
+		produced, err := next(msg)
+		outcome, cause := d.Outcome()
+		if err != nil || outcome != delivery.Failed || d.Stored != nil || isClosed(msg.Nacked()) || errors.Is(cause, delivery.ErrPaused) {
+			return produced, err
+		}
+		if msg.Metadata[wm.ReasonForPoisonedKey] != "" { // the poison topic has the message
+			return produced, nil
+		}
+		if err := h.reportRisk(logErrorSwallowed, msg); err != nil {
+			return nil, errors.Join(cause, err)
+		}
+		return produced, nil
+	}
+}
+
+// unusedDecorator returns the type of a publisher decorator that wraps the handler's publisher, but not
+// the publisher to which the outbox forwards the handler's messages. It returns nil if there is none.
+func (h *handler) unusedDecorator(decorated message.Publisher) reflect.Type {
+	spec, layers := h.plan.spec, publisherLayers(decorated)
+	if !h.storesOutput() || len(layers) == 0 {
+		return nil
+	}
+	used := publisherLayers(routeOf(h.router.cfg.routes(), spec.publishTopic).publisher)
+	if spec.wrapped {
+		used = slices.Concat(used, publisherLayers(spec.publisher), []message.Publisher{noPublisher{}})
+	} else { // the handler's own wrappers cannot be told from decorators
+		layers = slices.DeleteFunc(layers[:len(layers)-1], func(p message.Publisher) bool { _, ok := delayConfig(p); return ok })
+	}
+	for _, layer := range layers {
+		t := reflect.TypeOf(layer)
+		if !slices.ContainsFunc(used, func(p message.Publisher) bool { return reflect.TypeOf(p) == t }) {
+			return t
+		}
+	}
+	return nil
+}
+
+// adaptRequeuer sets the message ID for the handler of Watermill's Requeuer. That handler receives a
+// message again after each failure, with the same UUID.
+func (s *handlerSpec) adaptRequeuer() {
+	if s.wrapped || s.name != "requeuer" || s.cfg.MessageID != nil {
+		return
+	}
+	s.cfg.MessageID = func(msg *message.Message) string {
+		failure := []string{msg.Metadata[wm.PoisonedTopicKey], msg.Metadata[wm.PoisonedHandlerKey], msg.Metadata[requeuer.RetriesKey]}
+		if msg.UUID == "" || strings.Join(failure, "") == "" {
+			return msg.UUID
+		}
+		return storableKey(msg.UUID + "/" + strings.Join(failure, "/"))
+	}
+}

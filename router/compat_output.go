@@ -1,0 +1,131 @@
+package router
+
+import (
+	"bytes"
+	"maps"
+	"slices"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/pipeline"
+	"github.com/watermill-inbox/watermill-inbox/internal/transport"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+)
+
+// A handler's returned messages are committed before the application's middlewares can change them.
+// To detect such a middleware, the router returns copies to the middlewares, and compares their
+// result with the committed messages. After the first difference, the middlewares get no more copies.
+
+// storesOutput reports whether the outbox receives messages that Watermill would publish.
+func (h *handler) storesOutput() bool {
+	return h.plan.outbox && h.plan.spec.publishTopic != "" && h.plan.mode != execBatch
+}
+
+// withInner wraps a handler's function in the inner stages.
+func (h *handler) withInner(fn message.HandlerFunc) message.HandlerFunc {
+	if !h.storesOutput() {
+		return pipeline.Wrap(fn, h.stages.Inner())
+	}
+	return showOutput(pipeline.Wrap(h.checkOutput(fn), h.stages.Inner()))
+}
+
+// checkOutput runs in the transaction, so its error keeps the messages from being published.
+func (h *handler) checkOutput(next message.HandlerFunc) message.HandlerFunc {
+	p := &h.plan
+	ownTopic := p.inbox && p.spec.publishTopic == p.spec.topic && p.spec.cfg.MessageID == nil
+	inOrder := p.ordering == transport.Ordered || p.transport.InFlight == 1
+	return func(msg *message.Message) ([]*message.Message, error) {
+		id, d := msg.UUID, delivery.In(msg.Context())
+		d.SetOutput(nil)
+		produced, err := next(msg)
+		if err != nil || len(produced) == 0 || slices.Contains(produced, nil) { // the outbox reports nil
+			return produced, err
+		}
+		if h.hasReported(logOutputChanged.Event) {
+			err = h.reportRisk(logOutputChanged, msg)
+		} else {
+			d.SetOutput(snapshots(msg, produced))
+		}
+		if err == nil && ownTopic && slices.ContainsFunc(produced, func(out *message.Message) bool { return out.UUID == id }) {
+			err = h.reportRisk(logRepublished, msg)
+		}
+		if (inOrder || len(produced) > 1) && outboxstore.FromMessage("", produced[0]).OrderingKey == "" && h.firstReport(logOutputUnordered.Event) {
+			logOutputUnordered.Log(h.router.logger, h.fields())
+		}
+		return produced, err
+	}
+}
+
+// snapshots copies the messages that a handler has returned for in. Like the outbox, it adds the
+// correlation ID, so that Watermill's CorrelationID middleware changes nothing.
+func snapshots(in *message.Message, produced []*message.Message) []delivery.Snapshot {
+	all := make([]delivery.Snapshot, len(produced))
+	for i, out := range produced {
+		all[i] = delivery.Snapshot{UUID: out.UUID, Payload: slices.Clone(out.Payload), Metadata: message.Metadata{}}
+		maps.Copy(all[i].Metadata, out.Metadata)
+		if out.Metadata[delivery.CorrelationKey] == "" {
+			all[i].Metadata[delivery.CorrelationKey] = in.Metadata[delivery.CorrelationKey]
+		}
+	}
+	return all
+}
+
+// showOutput runs directly inside the application's middlewares, and returns the copies.
+func showOutput(next message.HandlerFunc) message.HandlerFunc {
+	return func(msg *message.Message) ([]*message.Message, error) {
+		ctx := msg.Context()
+		produced, err := next(msg)
+		for _, committed := range delivery.In(ctx).ShowOutput(err == nil) {
+			produced = append(produced, committed.Message(ctx))
+		}
+		return produced, err
+	}
+}
+
+// compareOutput runs directly outside the application's middlewares, and removes the copies from their
+// result. Watermill publishes the messages that the middlewares have added.
+func (h *handler) compareOutput(next message.HandlerFunc) message.HandlerFunc {
+	if !h.storesOutput() {
+		return next
+	}
+	return func(msg *message.Message) ([]*message.Message, error) {
+		d := delivery.In(msg.Context())
+		d.TakeShown() // a panic may have left some
+		produced, err := next(msg)
+		shown := d.TakeShown()
+		if len(shown) == 0 || err != nil {
+			return produced, err
+		}
+		added, missing := subtract(produced, shown)
+		if missing {
+			_ = h.reportRisk(logOutputChanged, msg) // this message is committed; checkOutput fails the later messages
+		}
+		return added, nil
+	}
+}
+
+// subtract returns the messages of produced that are not copies of shown, and whether any message of
+// shown lacks an unchanged copy. Copies are recognized by their IDs.
+func subtract(produced []*message.Message, shown []delivery.Snapshot) (added []*message.Message, missing bool) {
+	byID := make(map[string][]*message.Message, len(shown))
+	for _, s := range shown {
+		byID[s.UUID] = nil
+	}
+	for _, msg := range produced {
+		if copies, found := byID[msg.UUID]; found {
+			byID[msg.UUID] = append(copies, msg)
+		} else {
+			added = append(added, msg)
+		}
+	}
+	for _, s := range shown {
+		if len(byID[s.UUID]) == 0 {
+			added = nil // they may be the committed messages under new IDs
+		}
+		missing = missing || !slices.ContainsFunc(byID[s.UUID], func(msg *message.Message) bool {
+			return bytes.Equal(msg.Payload, s.Payload) && maps.Equal(msg.Metadata, s.Metadata)
+		})
+	}
+	return added, missing
+}
