@@ -181,6 +181,9 @@ type execer interface {
 
 // write is a handler's effect. It uses the pool on plain Watermill, and the transaction on our router.
 func (a *app) write(ctx context.Context, effect string) error {
+	if !a.Ours { // after an early ack, the shutdown could cancel the write
+		ctx = context.WithoutCancel(ctx)
+	}
 	db, err := uow.TxOr[execer](ctx, a.work, a.db)
 	if err != nil {
 		return err

@@ -21,6 +21,9 @@ var handlerPatterns = []pattern{
 	{name: "consumer", plain: "a b c", ordered: true, program: func(a *app) { a.consume(a.store) }},
 	{name: "failure keeps the order", plain: "a b c", ordered: true, program: func(a *app) { a.consume(a.failing(4)) }},
 	{name: "returned messages", plain: "out:a out:b out:c", program: func(a *app) { a.transform(echo) }},
+	{name: "AddHandler of a library", plain: "out:a out:b out:c", program: func(a *app) {
+		a.embedded.AddHandler("handler", "in", a.subscriber("handler"), "out", a.broker, echo)
+	}},
 	{name: "passthrough", plain: "out:a out:b out:c", verdict: equal, program: func(a *app) { a.transform(message.PassthroughHandler) }},
 	{name: "chain of handlers", plain: "a b c", program: func(a *app) {
 		a.AddHandler("first", "in", a.subscriber("first"), "next", a.broker, message.PassthroughHandler)
@@ -114,7 +117,7 @@ var handlerPatterns = []pattern{
 		},
 	},
 	{
-		name: "returned messages with one ID", plain: "a b c", verdict: reported, event: "error:message_dead_attempts_exhausted", ours: "a dead:b dead:c",
+		name: "returned messages with one ID", plain: "a b c", verdict: reported, event: "error:handler_failed", ours: "a dead:b dead:c",
 		program: func(a *app) {
 			a.AddHandler("first", "in", a.subscriber("first"), "next", a.broker, func(msg *message.Message) ([]*message.Message, error) {
 				return []*message.Message{message.NewMessage("constant", msg.Payload)}, nil
@@ -145,10 +148,15 @@ var handlerPatterns = []pattern{
 		})
 	}},
 	{name: "second broker", plain: "a b c", verdict: reported, event: "error:handler_publisher_unused", ours: "out:a out:b out:c", strict: "run-failed", program: func(a *app) {
-		a.AddHandler("handler", "in", a.subscriber("handler"), "out", publisherFunc(func(msg *message.Message) error {
-			return a.write(context.Background(), string(msg.Payload))
-		}), echo)
+		a.AddHandler("handler", "in", a.subscriber("handler"), "out", eventLog{a}, echo)
 	}},
+	{
+		name: "second broker with a route", plain: "a b c", noKills: true, guide: "Routes:", // the event log does not deduplicate
+		configure: func(a *app, cfg *router.Config) {
+			cfg.Publisher, cfg.Routes = nil, []router.Route{{Topics: []string{"out"}, Publisher: eventLog{a}}}
+		},
+		program: func(a *app) { a.AddHandler("handler", "in", a.subscriber("handler"), "out", eventLog{a}, echo) },
+	},
 	{name: "sending webhooks", plain: "a b c", noKills: true, program: func(a *app) { // a kill can repeat a remote call
 		server := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 			body := string(must(io.ReadAll(r.Body)))
@@ -173,14 +181,14 @@ var handlerPatterns = []pattern{
 	}},
 }
 
-// publisherFunc is a publisher for a system other than the broker.
-type publisherFunc func(*message.Message) error
+// eventLog is a publisher that writes to a table, like watermill-sql's.
+type eventLog struct{ app *app }
 
-func (f publisherFunc) Publish(_ string, messages ...*message.Message) (err error) {
+func (l eventLog) Publish(_ string, messages ...*message.Message) (err error) {
 	for _, msg := range messages {
-		err = errors.Join(err, f(msg))
+		err = errors.Join(err, l.app.write(context.Background(), string(msg.Payload)))
 	}
 	return err
 }
 
-func (publisherFunc) Close() error { return nil }
+func (eventLog) Close() error { return nil }

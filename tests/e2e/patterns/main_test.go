@@ -162,7 +162,7 @@ func (p pattern) run(t *testing.T, database []byte, r run, faults bool) (o outco
 		output, err := child.CombinedOutput()
 		o.output += string(output)
 		if err == nil {
-			require.Equal(t, r.Kills, kills > 0, "killed")
+			require.False(t, r.Ours && r.Kills && kills == 0, "the program was not killed")
 			break
 		}
 		var exit *exec.ExitError

@@ -12,6 +12,7 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message/router/plugin"
 	"github.com/sony/gobreaker"
 
+	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
 )
 
@@ -39,7 +40,10 @@ var middlewarePatterns = []pattern{
 	}},
 	{name: "RandomFail and RandomPanic", plain: "a b c", program: func(a *app) { a.consume(a.store, wm.RandomFail(0.1), wm.RandomPanic(0.1)) },
 		configure: func(_ *app, cfg *router.Config) { cfg.Retry.Tries = 10 }},
-	{name: "InstantAck", plain: "a b c", program: func(a *app) { a.consume(a.store, wm.InstantAck) }},
+	{name: "InstantAck", plain: "a b c", program: func(a *app) {
+		a.Kills = a.Kills && a.Ours // on Watermill, a kill could lose exactly the duplicate
+		a.consume(a.store, wm.InstantAck)
+	}},
 	{name: "Duplicator", plain: "a a b b c c", verdict: reported, event: "debug:duplicate_skipped", ours: "a b c", program: func(a *app) { a.consume(a.store, wm.Duplicator) }},
 	{
 		name: "CorrelationID", plain: "a-7 b-7 c-7",
@@ -61,7 +65,12 @@ var middlewarePatterns = []pattern{
 	}},
 	{
 		name: "Deduplicator", plain: "b c", verdict: reported, event: "error:message_dead_error_swallowed", ours: "b c dead:a", noKills: true,
-		program: func(a *app) { a.consume(a.failing(1), new(wm.Deduplicator).Middleware) },
+		program: func(a *app) {
+			a.consume(a.failing(1), new(wm.Deduplicator).Middleware)
+			a.running = append(a.running, a.awaitIdle, func() { // it drops a replay too
+				must(a.inbox.ReplayAllDead(a.ctx, inboxstore.DeadFilter{Consumer: "handler"}))
+			})
+		},
 	},
 	{
 		name: "Deduplicator and a stored retry", plain: "b c", verdict: reported, event: "error:message_dead_error_swallowed", ours: "b c dead:a", noKills: true,
@@ -112,7 +121,7 @@ var middlewarePatterns = []pattern{
 		})
 	}},
 	{
-		name: "middleware drops the context", plain: "a b c", verdict: reported, event: "error:message_dead_attempts_exhausted", ours: "dead:a dead:b dead:c",
+		name: "middleware drops the context", plain: "a b c", verdict: reported, event: "error:handler_failed", ours: "dead:a dead:b dead:c",
 		program: func(a *app) {
 			a.consume(a.store, func(next message.HandlerFunc) message.HandlerFunc {
 				return func(msg *message.Message) ([]*message.Message, error) { return next(msg.Copy()) }
@@ -141,6 +150,10 @@ var middlewarePatterns = []pattern{
 				}
 			})
 		},
+	},
+	{
+		name: "middleware renames output", plain: "out:a out:b out:c", verdict: reported, event: "error:middleware_changes_output", ours: "out:a out:b out:c",
+		program: func(a *app) { a.transform(echo, eachOutput(func(msg *message.Message) { msg.UUID += "-renamed" })) },
 	},
 	{name: "middleware adds output", plain: "out:a out:audit out:b out:c", program: func(a *app) {
 		a.transform(echo, func(next message.HandlerFunc) message.HandlerFunc {
