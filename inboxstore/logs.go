@@ -26,7 +26,7 @@ var (
 		Message: "Inbox subscription ended before everything was written back",
 		Detail:  "The subscription stopped before it saved the acks and nacks of some messages to the database. Those messages can be delivered again once their leases expire.",
 	}
-	logRetryTopicNotSubscribed = logline.Info{
+	logRetryTopicNotSubscribed = logline.Risk{
 		Event:   "inbox_retry_topic_not_subscribed",
 		Message: "WARNING: a failed message waits in the inbox, but no inbox subscriber of this process has its topic",
 		Detail:  "A failed message was stored in the inbox, but this process cannot retry or replay it: its inbox subscribers for this consumer receive only other topics.",

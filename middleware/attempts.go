@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 	"time"
 
 	"github.com/ThreeDotsLabs/watermill"
@@ -109,6 +110,9 @@ type attempts struct {
 	// Package router makes this distinction before the messages reach Attempts.
 	phantoms transport.EmptyCounter
 	ids      identity.Resolver
+	// reusedIDs has the consumers for which payloads has found a reused ID.
+	payloads  identity.Payloads
+	reusedIDs sync.Map
 	// overdue has the IDs of failed messages whose ack came too late to reach the broker.
 	overdue failedBefore
 	unacked failureCounts
@@ -229,6 +233,7 @@ func (t *turn) deliver(waits bool, next message.HandlerFunc) ([]*message.Message
 		// twice.
 	}
 	d.Report(delivery.Unknown, nil)
+	sighting := t.payloads.Arrive(d)
 	produced, err := next(t.msg)
 	t.msg.SetContext(t.ctx)
 	t.observe(d)
@@ -247,7 +252,7 @@ func (t *turn) deliver(waits bool, next message.HandlerFunc) ([]*message.Message
 		if begun > 0 {
 			t.adjust("forget", t.store.Forget)
 		}
-		return produced, nil
+		return produced, t.checkReuse(sighting)
 	}
 	d.Report(delivery.Failed, err)
 	switch {

@@ -49,7 +49,7 @@ func TestA9_HandlerCommitsAndFails(t *testing.T) {
 		b.requireEffects(t, "m")
 		require.Equal(t, 1, b.log.Count("error", "The inbox row is committed", "redeliveries are skipped", "the rest of the handler will never run",
 			errPlanned.Error(), "message_uuid=m", "consumer=consumer"))
-		require.Zero(t, b.log.Count("info", "WARNING"))
+		require.Zero(t, b.log.Count("info", "WARNING")+b.log.Count("error", "WARNING"))
 		b.requireCounts(t, "consumer", map[string]int64{
 			"watermill_inbox.failed": 1, "watermill_inbox.abandon_refused": 1, "watermill_inbox.skipped": 1,
 		})

@@ -49,7 +49,7 @@ var (
 		Detail:  "The lookup for earlier messages with the same ordering key failed. The message stays unacked while the lookup is retried.",
 		Remedy:  "Check the database.",
 	}
-	logRetryQueueUnsupported = logline.Info{
+	logRetryQueueUnsupported = logline.Risk{
 		Event:   "chain_retry_queue_unsupported",
 		Message: "WARNING: the inbox store cannot store failed messages",
 		Detail:  "The store does not implement middleware.Postponer, so there is no retry queue. Policy.Aside and Policy.OrderingKey have no effect.",
@@ -107,12 +107,6 @@ var (
 		Message: "Nobody can tell whether the message was handled under the consumer's former name",
 		Detail:  "The duplicate check under the consumer's former name failed. The former name is the one used before Config.Service was set. The message stays unacked while the check is retried.",
 		Remedy:  "Check the database.",
-	}
-	logMessageIDChanged = logline.Info{
-		Event:   "middleware_changes_message_id",
-		Message: "WARNING: a middleware changes the message id",
-		Detail:  "The inbox uses the changed ID, but cannot know it for a message that fails in an earlier middleware. Such a message can be processed twice if it is replayed after the retention period.",
-		Remedy:  "Compute the ID from the delivered message in the MessageID function.",
 	}
 )
 

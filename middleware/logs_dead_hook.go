@@ -21,7 +21,7 @@ var (
 		Detail:  "The handler of a stored message failed, and a middleware acked the message, for example after publishing it to a dead-letter topic. The message is stored as a dead letter.",
 		Remedy:  "Fix the cause, then replay the message.",
 	}
-	logDeadHookSkipped = logline.Info{
+	logDeadHookSkipped = logline.Risk{
 		Event:   "chain_dead_hook_skipped",
 		Message: "WARNING: OnDead may not run in this chain",
 		Detail:  "The hook runs only when a store of package inboxstore marks a message as dead.",

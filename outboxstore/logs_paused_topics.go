@@ -13,7 +13,7 @@ var (
 		Message: "Outbox topic is resumed",
 		Detail:  "The topic's messages are published again, unless another pause matches it.",
 	}
-	logPausesUnreadable = logline.Info{
+	logPausesUnreadable = logline.Risk{
 		Event:   "outbox_pauses_unreadable",
 		Message: "WARNING: forwarder cannot read the paused topics",
 		Detail:  "The forwarder keeps publishing, and ignores pauses until it can read them.",

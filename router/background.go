@@ -36,7 +36,7 @@ func (r *Router) startWorkers(ctx context.Context) *workers {
 	w.start(ctx, "recurring", r.scheduleLoops(ctx)...)
 	w.start(ctx, "forwarder", forwarders...)
 	w.start(ctx, "retention", r.purgeLoops()...)
-	w.start(ctx, "backlog", r.watchBacklog)
+	w.start(ctx, "backlog", r.afterStartup(r.watchBacklog))
 	w.start(ctx, "pool", r.watchPool)
 	w.stops = append(w.stops, r.recordActivity())
 	if r.cfg.Outbox != nil {
@@ -53,11 +53,18 @@ func (r *Router) startWorkers(ctx context.Context) *workers {
 // reports that it is running after a failed or canceled startup, but the router is then closing.
 func (r *Router) afterStartup(run func(context.Context) error) func(context.Context) error {
 	return func(ctx context.Context) error {
-		awaitAll(ctx, r.closing, r.Running())
+		r.awaitStartup(ctx)
 		if ctx.Err() != nil || r.isClosing() {
 			return nil
 		}
 		return run(ctx)
+	}
+}
+
+// awaitStartup blocks until startup has finished, the router closes or ctx is canceled.
+func (r *Router) awaitStartup(ctx context.Context) {
+	if awaitAll(ctx, r.closing, r.Running()); r.IsRunning() {
+		r.finishStartup() // the last handler has called it, unless a decorator has replaced a Subscribe call
 	}
 }
 

@@ -67,11 +67,6 @@ func (r *Router) watchBacklog(ctx context.Context) error {
 	if r.store.backlog == nil {
 		return nil
 	}
-	select {
-	case <-r.Running():
-	case <-ctx.Done():
-		return nil
-	}
 	warned := map[address]bool{}
 	for startup := true; ; startup = false {
 		backlog, err := r.store.backlog.Backlog(ctx)
@@ -97,10 +92,8 @@ func (r *Router) reportBacklog(backlog []inboxstore.Backlog, warned map[address]
 			continue
 		}
 		fields := watermill.LogFields{"consumer": b.Consumer, "topic": b.Topic, "waiting": b.Pending, "dead": b.Dead}
-		switch renamed := r.renamedFrom(b.Consumer); {
-		case startup && renamed != "":
-			fields["handler"], fields["consumer"] = b.Consumer, renamed
-			logBacklogFormerName.Log(r.logger, fields)
+		switch {
+		case startup && r.renamedFrom(b.Consumer) != "": // warnOfFormerBacklog has logged it
 		case b.Stalled > backlogPeriod, startup && rowformat.MayBelongTo(b.Consumer, r.cfg.naming("", "")):
 			logBacklogNoHandler.Log(r.logger, fields)
 		case startup: // services can share the tables
@@ -111,6 +104,28 @@ func (r *Router) reportBacklog(backlog []inboxstore.Backlog, warned map[address]
 		warned[at] = b.Stalled > backlogPeriod
 		lines++
 	}
+}
+
+// readFormerBacklog reads the backlog for warnOfFormerBacklog. It runs before any handler subscribes,
+// because a subscriber can then hold the pool's only connection.
+func (r *Router) readFormerBacklog(ctx context.Context) (err error) {
+	if r.store.backlog == nil || r.cfg.Service == "" || r.cfg.NewService {
+		return nil
+	}
+	r.formerBacklog, err = r.store.backlog.Backlog(ctx)
+	return r.unchecked(logBacklogFormerName, err)
+}
+
+// warnOfFormerBacklog logs the stored messages that Config.Service has cut off from their handler.
+func (r *Router) warnOfFormerBacklog() {
+	lines := 0
+	for _, b := range r.formerBacklog {
+		if renamed := r.renamedFrom(b.Consumer); renamed != "" && lines < maxBacklogLines && !r.serves(b) {
+			logBacklogFormerName.Log(r.logger, watermill.LogFields{"handler": b.Consumer, "consumer": renamed, "topic": b.Topic, "waiting": b.Pending, "dead": b.Dead})
+			lines++
+		}
+	}
+	r.formerBacklog = nil
 }
 
 // renamedFrom maps a consumer name without the Config.Service prefix, such as "billing", to the

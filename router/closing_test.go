@@ -130,7 +130,7 @@ func TestA20_InterruptedMessagesHaveOneLine(t *testing.T) {
 		require.True(t, b.log.Has("error", line, "Raise CloseTimeout", "consumer=many", "messages=20", "message_uuid=m0, m1, m2, m3, m4", `err="20 messages were unfinished after 50ms"`), b.log)
 		require.False(t, b.log.Has("error", line, "m5"), b.log)
 		require.True(t, b.log.Has("error", line, "consumer=one", "messages=1", "message_uuid=single"), b.log)
-		require.Equal(t, 2, b.log.Count("error"), b.log)
+		require.Equal(t, 2, b.log.Count("error")-b.log.Count("error", "event=ordering_unknown"), b.log)
 	})
 }
 

@@ -198,7 +198,7 @@ func TestA13_Detection(t *testing.T) {
 				got[<-seen]++
 			}
 			require.Equal(t, want, got)
-			require.Equal(t, c.warning, b.log.Has("info", "the inbox is off for a transport that can redeliver"))
+			require.Equal(t, c.warning, b.log.Has("error", "the inbox is off for a transport that can redeliver"))
 		})
 	}
 }

@@ -52,5 +52,5 @@ func (h *handler) warnOfSkippedDeadHook() {
 	default:
 		return
 	}
-	logDeadHookSkipped.Log(h.router.logger, h.fields().Add(watermill.LogFields{"reason": reason, "remedy": remedy}))
+	logDeadHookSkipped.Log(h.startupLogger(), h.fields().Add(watermill.LogFields{"reason": reason, "remedy": remedy}))
 }

@@ -35,7 +35,11 @@ func (r *Router) guard(decorated message.Subscriber) (message.Subscriber, error)
 // Subscribe never returns an error, because Watermill would then leak a goroutine. It records the
 // error for Run or RunHandlers to return, and returns a closed channel.
 func (g *guard) Subscribe(ctx context.Context, topic string) (<-chan *message.Message, error) {
-	defer g.router.subscribed.Add(1)
+	defer func() {
+		if g.router.subscribed.Add(1) == g.router.startupHandlers {
+			g.router.finishStartup()
+		}
+	}()
 	out, err := g.subscribe(ctx, topic)
 	if err == nil {
 		return out, nil
@@ -63,7 +67,9 @@ func (g *guard) subscribe(ctx context.Context, topic string) (_ <-chan *message.
 	}
 	defer r.drains.Done()
 	s := g.newSubscription(ctx, topic)
-	if err := s.open(topic); err != nil {
+	if s.skipSubscriber() {
+		r.subscribing.Done()
+	} else if err := s.open(topic); err != nil {
 		s.cancel()
 		return nil, err
 	}
@@ -89,11 +95,11 @@ func (g *guard) subscribe(ctx context.Context, topic string) (_ <-chan *message.
 
 func (g *guard) newSubscription(ctx context.Context, topic string) *subscription {
 	s := &subscription{
-		handler:    &handler{router: g.router, concurrent: make(chan struct{}), ending: make(chan struct{}), stopped: make(chan struct{}), halted: make(chan struct{})},
+		handler:    &handler{router: g.router, policy: g.router.handlerPolicy(), concurrent: make(chan struct{}), ending: make(chan struct{}), stopped: make(chan struct{}), halted: make(chan struct{})},
 		subscriber: g.inner, request: &subscribeRequest{spec: handlerSpec{topic: topic}}, out: make(chan *message.Message),
 		prepared: make(chan struct{}),
 	}
-	ctx = transport.WithHandshake(context.WithoutCancel(ctx), &transport.Handshake{OnInbox: s.serve, InboxPlan: s.inboxPlan, OnRescue: s.offerRescue, OnSuspension: s.offerSuspension, OnKeyOrder: s.offerKeyOrder, OnDefaultInFlight: s.noteDefaultInFlight, OnDecoder: func(d transport.Decoder) bool {
+	ctx = transport.WithHandshake(context.WithoutCancel(ctx), &transport.Handshake{OnInbox: s.serve, InboxPlan: s.inboxPlan, OnRescue: s.offerRescue, OnSuspension: s.offerSuspension, OnKeyOrder: s.offerKeyOrder, OnDefaultInFlight: s.noteDefaultInFlight, OnPolicy: s.offerPolicy, OnDecoder: func(d transport.Decoder) bool {
 		if s.request.done.Load() {
 			return false
 		}
@@ -153,8 +159,8 @@ func (s *subscription) prepare() error {
 		s.router.wrapLate(s.handler)
 	}
 	if len(spec.subscribers) == 0 {
-		logHandlerHidden.Log(s.router.logger, watermill.LogFields{"topic": spec.topic})
-		return nil
+		logHandlerHidden.Log(s.startupLogger(), watermill.LogFields{"topic": spec.topic})
+		return s.lateRejections()
 	}
 	if !spec.wrapped {
 		s.identify()

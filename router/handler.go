@@ -17,6 +17,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/logline"
 	"github.com/watermill-inbox/watermill-inbox/internal/pipeline"
 	"github.com/watermill-inbox/watermill-inbox/internal/transport"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
@@ -26,6 +27,7 @@ import (
 // handler is the runtime state of a subscribed handler.
 type handler struct {
 	router     *Router
+	policy     *logline.Policy                   // see handlerPolicy
 	served     []address                         // guarded by router.mu
 	late       bool                              // it was added to the running embedded router; see wrapLate
 	decode     atomic.Pointer[transport.Decoder] // set if the subscriber delivers unreadable messages
@@ -51,6 +53,8 @@ type handler struct {
 	logUnjoined   sync.Once
 	logOwnValues  sync.Once
 	logChangedKey sync.Once
+	logHolding    sync.Once
+	changedKey    atomic.Bool // see warnOfChangedKey
 }
 
 // start prepares the handler for its first message. It resolves, validates and logs the settings,
@@ -74,14 +78,17 @@ func (h *handler) start(ctx context.Context, spec handlerSpec) (err error) {
 	}
 	logHandlerPlan.Log(r.logger, p.logFields().Add(watermill.LogFields{"on_dead": h.DeadHook() != nil}))
 	for _, n := range p.notices(r.cfg, r.store) {
-		n.line.Log(r.logger, n.fields)
+		n.line.Log(h.startupLogger(), n.fields)
 	}
 	if len(spec.subscribers) > 0 { // otherwise start runs late, and r.starting belongs to another handler
 		if t := h.unusedDecorator(*r.starting.Load()); t != nil {
-			logDecoratorUnused.Log(r.logger, h.fields().Add(watermill.LogFields{"decorator": t.String()}))
+			logDecoratorUnused.Log(h.startupLogger(), h.fields().Add(watermill.LogFields{"decorator": t.String()}))
 		}
 	}
 	if h.stages, err = h.buildStages(); err != nil {
+		return err
+	}
+	if err := errors.Join(h.warnOfUnprefixedRows(ctx), h.lateRejections()); err != nil {
 		return err
 	}
 	return r.recordNames(ctx, h)

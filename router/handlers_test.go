@@ -45,14 +45,14 @@ func TestB6_HandlerThatTheRouterDoesNotKnow(t *testing.T) {
 	b.Router.Router.AddNoPublisherHandler("known", "b", router.Configure(b.subscriber(), router.SubscriberConfig{}), handler)
 	stopped := b.start(t, t.Context())
 	const warning = "WARNING: this version of Watermill hides a handler"
-	require.Equal(t, 1, b.log.Count("info", warning, "router.Configure", "topic=a"), "%s", b.log)
+	require.Equal(t, 1, b.log.Count("error", warning, "router.Configure", "topic=a"), "%s", b.log)
 	for i, topic := range []string{"a", "b", "a"} {
 		b.publish(t, topic, strconv.Itoa(i))
 		receive(t, handled)
 	}
 	require.NoError(t, b.Close())
 	require.NoError(t, stopped())
-	require.Equal(t, 1, b.log.Count("info", warning), "%s", b.log)
+	require.Equal(t, 1, b.log.Count("error", warning), "%s", b.log)
 	require.Equal(t, 1, b.log.Count("info", "Handler plan", "consumer=unknown", "on_failure=nack"), "%s", b.log)
 	require.Equal(t, 1, b.log.Count("info", "Handler plan", "consumer=known", "stored_messages=true"), "%s", b.log)
 	require.True(t, b.handled(t, "unknown", "2"))

@@ -23,6 +23,7 @@ func (h *handler) warnOfChangedKey(msg *message.Message, key string) {
 		return
 	}
 	if lane, ok := transport.LaneIn(msg.Context()); ok && lane != key {
+		h.changedKey.Store(true)
 		h.logChangedKey.Do(func() { logOrderingKeyChanged.Log(h.router.logger, h.fields()) })
 	}
 }

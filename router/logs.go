@@ -20,43 +20,43 @@ var (
 		Detail:  "The subscriber is a GoChannel, which cannot redeliver after a restart. The inbox is off by default for GoChannel.",
 		Remedy:  "To use the inbox, set EnableInbox to on.",
 	}
-	logInboxOff = logline.Info{
+	logInboxOff = logline.Risk{
 		Event:   "inbox_off_for_broker",
 		Message: "WARNING: the inbox is off for a transport that can redeliver",
 		Detail:  "Messages are not deduplicated and may be processed twice.",
 		Remedy:  "Turn EnableInbox on, or make the handler idempotent. The setting field shows where EnableInbox is turned off.",
 	}
-	logNoFormerNames = logline.Info{
+	logNoFormerNames = logline.Risk{
 		Event:   "store_lacks_former_names",
 		Message: "WARNING: the inbox store cannot look up former consumer names",
 		Detail:  "Messages that were processed before Config.Service was set can be processed again.",
 		Remedy:  pipeline.UnwrapRemedy + ". A new service has no former names, so it only needs to set Config.NewService.",
 	}
-	logNoStoredMessages = logline.Info{
+	logNoStoredMessages = logline.Risk{
 		Event:   "store_lacks_stored_delivery",
 		Message: "WARNING: the inbox store cannot deliver stored messages",
 		Detail:  "The router delivers neither replayed dead letters nor messages stored with Accept. Failed messages are retried without backoff.",
 		Remedy:  pipeline.UnwrapRemedy + ".",
 	}
-	logPausesIgnored = logline.Info{
+	logPausesIgnored = logline.Risk{
 		Event:   "retry_pauses_ignored",
 		Message: "WARNING: Retry.Pauses has no effect",
 		Detail:  "EnableAccepted is off, so the router cannot deliver delayed retries from the inbox. Failed messages are redelivered without backoff.",
 		Remedy:  "Turn EnableAccepted on, or remove Retry.Pauses.",
 	}
-	logNoRetryQueue = logline.Info{
+	logNoRetryQueue = logline.Risk{
 		Event:   "dialect_lacks_retry_queue",
 		Message: "WARNING: the dialect cannot store failed messages",
 		Detail:  "The custom SQL dialect has no retry.sql, so there is no retry queue. Failed messages may be retried without backoff.",
 		Remedy:  "Add retry.sql to the dialect.",
 	}
-	logMaxAttemptsWithoutPauses = logline.Info{
+	logMaxAttemptsWithoutPauses = logline.Risk{
 		Event:   "max_attempts_without_pauses",
 		Message: "WARNING: Retry.MaxAttempts without Retry.Pauses turns delayed retries off",
 		Detail:  "Failed messages are redelivered without backoff.",
 		Remedy:  "Set Retry.Pauses to a backoff schedule, or to an empty slice to keep this behavior without the warning.",
 	}
-	logOrderingUnknown = logline.Info{
+	logOrderingUnknown = logline.Risk{
 		Event:   "ordering_unknown",
 		Message: "WARNING: failed messages lose their order",
 		Detail:  "Later messages overtake a failed message during its backoff. The router cannot tell whether this subscriber delivers in order.",
@@ -68,7 +68,7 @@ var (
 		Detail:  "A failed message stays unacked until its retry, which blocks the messages behind it. The subscriber is wrapped or unknown, so the router cannot tell whether their order matters.",
 		Remedy:  "Set SubscriberConfig.Ordered with router.Configure: Off lets later messages overtake the failed message, and On keeps blocking them to preserve the order.",
 	}
-	logOrderedButConcurrent = logline.Info{
+	logOrderedButConcurrent = logline.Risk{
 		Event:   "ordered_subscriber_concurrent",
 		Message: "WARNING: SubscriberConfig.Ordered is on, but the subscriber is concurrent",
 		Detail:  "The subscriber delivers several messages at a time, so their order is not preserved.",
@@ -97,19 +97,19 @@ var (
 		Detail:  "A wrapper around the subscriber adds context values that a retry from the inbox would lack, so a failed message stays unacknowledged during its backoff.",
 		Remedy:  "Set those values in a subscriber decorator or a middleware instead.",
 	}
-	logTopicWithoutOutbox = logline.Info{
+	logTopicWithoutOutbox = logline.Risk{
 		Event:   "publish_topic_without_outbox",
 		Message: "WARNING: handler has publish topic but no outbox",
 		Detail:  "A delivery fails whenever the handler returns messages.",
 		Remedy:  "Set Config.Outbox, and make sure that EnableOutbox is on for this handler.",
 	}
-	logNoForwarder = logline.Info{
+	logNoForwarder = logline.Risk{
 		Event:   "outbox_without_publisher",
 		Message: "WARNING: router has no Publisher for the outbox",
 		Detail:  "The messages that this handler returns are inserted into the outbox, but this router does not publish them.",
 		Remedy:  "Set Config.Publisher, or run a forwarder in another process.",
 	}
-	logHandlerHidden = logline.Info{
+	logHandlerHidden = logline.Risk{
 		Event:   "handler_hidden_by_watermill",
 		Message: "WARNING: this version of Watermill hides a handler",
 		Detail:  "With this version of Watermill, the router cannot discover the handler's name before its first message. Failed messages are retried without backoff, and replays are not delivered.",
@@ -138,12 +138,12 @@ var (
 		Message: "Database settings could not be checked",
 		Detail:  "The router starts without checking for settings that can lose messages.",
 	}
-	logDatabaseUnsafe = logline.Info{
+	logDatabaseUnsafe = logline.Risk{
 		Event:   "database_can_lose_messages",
 		Message: "WARNING: the database can lose messages",
 		Detail:  "A database setting can cause messages to be lost. The cause field describes the setting, and the remedy field the fix.",
 	}
-	logDatabaseDisruptive = logline.Info{
+	logDatabaseDisruptive = logline.Risk{
 		Event:   "database_setting_disrupts_delivery",
 		Message: "WARNING: a database setting can disrupt delivery",
 		Detail:  "A MySQL setting can reject writes, reorder messages or repeat leased handlers. No messages are lost. The cause field describes the setting, and the remedy field the fix.",
@@ -168,7 +168,7 @@ var (
 		Message: "Inbox backlog could not be checked",
 		Detail:  "The check for unprocessed or dead inbox messages that have no handler is retried in 5 minutes.",
 	}
-	logBacklogFormerName = logline.Info{
+	logBacklogFormerName = logline.Risk{
 		Event:   "backlog_under_former_name",
 		Message: "WARNING: messages wait for a consumer that has this handler's name",
 		Detail:  "The inbox has messages whose consumer is the handler's name without the Config.Service prefix. This router uses the prefixed name, so it does not deliver them.",

@@ -19,7 +19,7 @@ var (
 		Detail:  "A consumer takes over that pause only at its first startup under the new name. From then on, each name is paused and resumed separately.",
 		Remedy:  "Resume the former name when no process uses it any more.",
 	}
-	logPausesUnavailable = logline.Info{
+	logPausesUnavailable = logline.Risk{
 		Event:   "consumer_pauses_unavailable",
 		Message: "WARNING: consumers cannot be paused",
 		Detail:  "The router ignores pauses until it can read them. It needs no restart.",

@@ -2,7 +2,7 @@ package router
 
 import "github.com/watermill-inbox/watermill-inbox/internal/logline"
 
-var logSharedOutbox = logline.Info{
+var logSharedOutbox = logline.Risk{
 	Event:   "shared_outbox_unfiltered",
 	Message: "WARNING: a shared outbox is forwarded unfiltered",
 	Detail:  "NewService declares that another service uses these tables. This router also sends that service's outbox messages to Config.Publisher, which is correct only if both use the same broker.",
@@ -11,13 +11,13 @@ var logSharedOutbox = logline.Info{
 
 // Log lines about where a handler's messages are published. They are logged when it subscribes.
 var (
-	logPublisherUnused = logline.Info{
+	logPublisherUnused = logline.Risk{
 		Event:   "handler_publisher_unused",
 		Message: "WARNING: the handler's own publisher is not used",
 		Detail:  "The messages that this handler returns are inserted into the outbox. This router forwards their topic to a different publisher than the one passed to AddHandler.",
 		Remedy:  "To use the handler's publisher, add it and the publish topic to Config.Routes. Otherwise pass nil to AddHandler.",
 	}
-	logTopicNotForwarded = logline.Info{
+	logTopicNotForwarded = logline.Risk{
 		Event:   "publish_topic_not_forwarded",
 		Message: "WARNING: router does not forward the publish topic",
 		Detail:  "The messages that this handler returns are inserted into the outbox, but none of this router's forwarders selects their topic.",

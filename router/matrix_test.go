@@ -87,7 +87,7 @@ func (s scenario) run(t *testing.T, w wiring) {
 	assert.Equal(t, s.deadLetter, len(app.deadLetters) == 1)
 	inferred := w.wrapper == "decorator" && s.transport == "nats.Subscriber" && !s.deadLetter // the decorator may have added an order
 	batchOnKafka := s.transport == "kafka.Subscriber" && (w.mode == "shared" || w.method == "AddBatchHandler")
-	assert.Equal(t, w.method != "Chain" && (s.name == "MaxAttempts alone" || inferred || batchOnKafka), app.log.Has("info", "WARNING"), app.log)
+	assert.Equal(t, w.method != "Chain" && (s.name == "MaxAttempts alone" || inferred || batchOnKafka), app.log.Has("info", "WARNING") || app.log.Has("error", "WARNING"), app.log)
 	if s.dead > 0 {
 		_, err := app.inbox.ReplayAllDead(context.Background(), inboxstore.DeadFilter{})
 		require.NoError(t, err)
@@ -176,7 +176,7 @@ func TestB6_A22_UnknownOrderingIsWarnedOf(t *testing.T) {
 				return app.write(msg)
 			})()
 			time.Sleep(time.Second)
-			assert.Equal(t, warnings, app.log.Count("info", "WARNING: failed messages lose their order", "SubscriberConfig.Ordered", "consumer=billing"))
+			assert.Equal(t, warnings, app.log.Count("error", "WARNING: failed messages lose their order", "SubscriberConfig.Ordered", "consumer=billing"))
 			assert.Equal(t, warnings == 1, slices.Contains(app.writes(t), "a2"))
 			assert.Equal(t, 1, app.log.Count("info", "Handler plan", "on_failure=hold_until_concurrent", "ordering=unknown"))
 		})

@@ -9,9 +9,8 @@ import (
 )
 
 // applyName adds Config.Name to the loggers and meter providers in c, and returns logger with the
-// name added. It also attaches the policy of Config.Strict. It must run after setDefaults.
+// name added. It must run after setDefaults.
 func (c *Config) applyName(logger watermill.LoggerAdapter) watermill.LoggerAdapter {
-	logger = c.applyPolicy(c.policy(), logger)
 	if c.Name = strings.TrimSpace(c.Name); c.Name == "" {
 		return logger
 	}

@@ -21,7 +21,7 @@ func (r *Router) watchPauses(ctx context.Context) error {
 	if r.store.pauses == nil {
 		return nil
 	}
-	warned, logged := false, map[string]bool{}
+	warned, logged := r.store.pauses.Last().Unsupported != nil, map[string]bool{} // check has logged that
 	for timeutil.Sleep(ctx, pauses.MaxAge) {
 		now := r.readPauses(ctx)
 		if now.Unsupported != nil && !warned {

@@ -54,14 +54,14 @@ const maxSubscriptions = 2000
 
 // notice is a startup log line about a handler.
 type notice struct {
-	line   logline.Info
+	line   logline.Line
 	fields watermill.LogFields
 }
 
 // notices returns the startup log lines about guarantees that the handler lacks and settings that
 // have no effect.
 func (p *plan) notices(cfg Config, store storeFeatures) (all []notice) {
-	add := func(applies bool, line logline.Info, fields watermill.LogFields) {
+	add := func(applies bool, line logline.Line, fields watermill.LogFields) {
 		if applies {
 			all = append(all, notice{line, fields.Add(watermill.LogFields{"consumer": p.name, "topic": p.spec.topic})})
 		}

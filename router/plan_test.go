@@ -50,8 +50,8 @@ func (s setup) resolve(t *testing.T) (plan, []string) {
 	require.NoError(t, errors.Join(p.validate(cfg)...))
 	var warnings []string
 	for _, n := range p.notices(cfg, store) {
-		if strings.HasPrefix(n.line.Message, "WARNING") {
-			warnings = append(warnings, n.line.Message+" "+n.line.Detail+" "+n.line.Remedy)
+		if text := fmt.Sprint(n.line); strings.Contains(text, "WARNING") {
+			warnings = append(warnings, text)
 		}
 	}
 	return p, warnings

@@ -25,6 +25,8 @@ import (
 	"github.com/ThreeDotsLabs/watermill"
 	"github.com/ThreeDotsLabs/watermill/message"
 
+	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/logline"
 	"github.com/watermill-inbox/watermill-inbox/internal/recurring"
 	"github.com/watermill-inbox/watermill-inbox/internal/telemetry"
 	"github.com/watermill-inbox/watermill-inbox/internal/transport"
@@ -48,6 +50,10 @@ type Router struct {
 	store      storeFeatures
 
 	health healthState
+
+	policy        *logline.Policy      // see Config.Strict
+	startupEnd    sync.Once            // see finishStartup
+	formerBacklog []inboxstore.Backlog // see warnOfFormerBacklog
 
 	used      atomic.Bool
 	asked     <-chan struct{} // closed when the context of Run is canceled
@@ -85,7 +91,8 @@ func New(cfg Config, logger watermill.LoggerAdapter) (*Router, error) {
 		logger = watermill.NopLogger{}
 	}
 	cfg.setDefaults(logger)
-	logger = cfg.applyName(logger)
+	policy := cfg.policy()
+	logger = cfg.applyName(cfg.applyPolicy(policy, logger))
 	store := inspectStore(cfg)
 	if err := cfg.validate(store); err != nil {
 		return nil, err
@@ -96,7 +103,7 @@ func New(cfg Config, logger watermill.LoggerAdapter) (*Router, error) {
 		return nil, err
 	}
 	r := &Router{
-		Router: inner, cfg: cfg, logger: logger, metrics: telemetry.NewInbox(cfg.MeterProvider), store: store,
+		Router: inner, cfg: cfg, logger: logger, policy: policy, metrics: telemetry.NewInbox(cfg.MeterProvider), store: store,
 		closing: make(chan struct{}), ending: make(chan struct{}), releasing: make(chan struct{}), done: make(chan struct{}), handlers: map[*handler]bool{},
 	}
 	r.schedules = cfg.newSchedules(logger)
@@ -126,6 +133,9 @@ func (r *Router) Run(ctx context.Context) error {
 	}
 	defer close(r.done)
 	if err := r.check(ctx); err != nil {
+		if _, rejected := r.policy.EndStartup(); len(rejected) > 0 {
+			return errors.Join(err, strictError(rejected))
+		}
 		return err
 	}
 	ctx, cancel := context.WithCancel(ctx)

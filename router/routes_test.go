@@ -190,8 +190,8 @@ func TestRoutePublisherWithoutConfirmsIsReported(t *testing.T) {
 	b := newBench(t, func(cfg *router.Config) {
 		cfg.Publisher, cfg.Routes = &amqp.Publisher{}, []router.Route{routeTo(&amqp.Publisher{}, "a", "b*")}
 	})
-	require.True(t, b.log.Has("info", "WARNING", "ConfirmDelivery", "route=default"), b.log.String())
-	require.True(t, b.log.Has("info", "WARNING", "ConfirmDelivery", "route=a,b*"), b.log.String())
+	require.True(t, b.log.Has("error", "WARNING", "ConfirmDelivery", "route=default"), b.log.String())
+	require.True(t, b.log.Has("error", "WARNING", "ConfirmDelivery", "route=a,b*"), b.log.String())
 }
 
 // incomparablePublisher makes == panic.
@@ -203,7 +203,7 @@ type incomparablePublisher struct {
 func TestUnfilteredSharedOutboxIsReported(t *testing.T) {
 	warns := func(change func(*router.Config)) bool {
 		b := newBench(t, func(c *router.Config) { c.Service, c.NewService = "shipping", true }, change)
-		return b.log.Has("info", "shared_outbox_unfiltered")
+		return b.log.Has("error", "shared_outbox_unfiltered")
 	}
 	require.True(t, warns(func(*router.Config) {}))
 	require.False(t, warns(func(c *router.Config) { c.Forwarder.Topics = outboxstore.OnlyTopics("shipping.*") }))
@@ -257,10 +257,10 @@ func TestHandlersOwnPublisherIsReported(t *testing.T) {
 				} else {
 					b.start(t, t.Context())
 				}
-				require.Equal(t, c.unused, b.log.Has("info", "handler_publisher_unused"), b.log.String())
-				require.Equal(t, c.unhandled, b.log.Has("info", "publish_topic_not_forwarded"), b.log.String())
-				require.Equal(t, c.unused && (c.noForwarder || c.unhandled), b.log.Has("info", "handler_publisher_unused", "does not forward"))
-				require.Equal(t, c.unused && !c.noForwarder && !c.unhandled, b.log.Has("info", "handler_publisher_unused", "route="))
+				require.Equal(t, c.unused, b.log.Has("error", "event=handler_publisher_unused"), b.log.String())
+				require.Equal(t, c.unhandled, b.log.Has("error", "publish_topic_not_forwarded"), b.log.String())
+				require.Equal(t, c.unused && (c.noForwarder || c.unhandled), b.log.Has("error", "event=handler_publisher_unused", "does not forward"))
+				require.Equal(t, c.unused && !c.noForwarder && !c.unhandled, b.log.Has("error", "event=handler_publisher_unused", "route="))
 			})
 		}
 	}

@@ -3,14 +3,19 @@ package router
 import (
 	"context"
 	"errors"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/ThreeDotsLabs/watermill"
 	"github.com/ThreeDotsLabs/watermill/message"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/optional"
 	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
 // naming returns the settings from which the name of a handler's consumer is derived.
@@ -20,7 +25,9 @@ func (c Config) naming(handler, explicit string) rowformat.Naming {
 
 // countHandlers is a Watermill plugin that counts the handlers that subscribe at startup.
 func (r *Router) countHandlers(embedded *message.Router) error {
-	r.startupHandlers = int64(len(embedded.Handlers()))
+	if r.startupHandlers = int64(len(embedded.Handlers())); r.startupHandlers == 0 {
+		r.finishStartup()
+	}
 	return nil
 }
 
@@ -36,26 +43,52 @@ func (r *Router) recordNames(ctx context.Context, started *handler) error {
 	}
 	ctx, cancel := r.checkContext(ctx)
 	defer cancel()
-	var errs []error
-	if started.unnamed = !r.IsRunning() && started.hasNewName(ctx); !started.unnamed {
-		errs = append(errs, started.recordName(ctx))
-	}
-	var waiting []*handler
-	r.mu.Lock()
-	if started.unnamed {
+	if started.unnamed = !r.policy.Started() && started.hasNewName(ctx); started.unnamed {
+		r.mu.Lock()
+		defer r.mu.Unlock()
 		r.unnamed = append(r.unnamed, started)
+		return nil
 	}
-	if r.subscribed.Load()+1 >= r.startupHandlers {
-		waiting, r.unnamed = r.unnamed, nil
+	if err := started.recordName(ctx); !r.isClosing() { // a canceled startup is not a failure
+		return err
 	}
+	return nil
+}
+
+// recordNewNames records the names that recordNames has left for the end of startup.
+func (r *Router) recordNewNames(ctx context.Context) error {
+	r.mu.Lock()
+	waiting := r.unnamed
+	r.unnamed = nil
 	r.mu.Unlock()
+	var errs []error
 	for _, h := range waiting {
 		errs = append(errs, h.recordName(ctx))
 	}
-	if r.isClosing() { // a canceled startup is not a failure
+	if r.isClosing() {
 		return nil
 	}
 	return errors.Join(errs...)
+}
+
+// warnOfUnprefixedRows logs a warning if the inbox has rows under the handler's bare name, and the
+// application has not said whose they are. It must not record the handler's new name.
+func (h *handler) warnOfUnprefixedRows(ctx context.Context) error {
+	r, p := h.router, &h.plan
+	if _, inTables := r.store.names.(*inboxstore.Store); !inTables || h.former == nil || p.spec.cfg.Consumer != "" || p.name != p.consumer {
+		return nil
+	}
+	ctx, cancel := r.checkContext(ctx)
+	defer cancel()
+	found, err := optional.Query(ctx, r.store.consumerSQL, "has_former", []any{p.consumer, rowformat.RenameMarker, p.formerName},
+		func(rows uow.Rows) (found bool, err error) {
+			err = rows.Scan(&found)
+			return found, err
+		})
+	if slices.Contains(found, true) {
+		logUnprefixedRows.Log(h.startupLogger(), watermill.LogFields{"consumer": p.consumer, "former": p.formerName})
+	}
+	return r.unchecked(logUnprefixedRows, err)
 }
 
 // hasNewName reports whether the handler's consumer has a former name, and may not have run under

@@ -50,7 +50,7 @@ func TestA10_OutboxWithoutAForwarderIsWarnedOf(t *testing.T) {
 	b := newBench(t, func(c *router.Config) { c.Publisher = nil })
 	b.AddHandler("h", "in", b.subscriber(), "out", b.broker, message.PassthroughHandler)
 	stopped := b.start(t, t.Context())
-	require.Equal(t, 1, b.log.Count("info", "router has no Publisher for the outbox"))
+	require.Equal(t, 1, b.log.Count("error", "router has no Publisher for the outbox"))
 	require.NoError(t, b.Close())
 	require.NoError(t, stopped())
 }
@@ -60,7 +60,7 @@ func TestA10_PublishTopicWithoutAnOutboxIsWarnedOf(t *testing.T) {
 	b := newBench(t, func(c *router.Config) { c.Outbox, c.Publisher = nil, nil })
 	b.AddHandler("h", "in", b.subscriber(), "out", nil, message.PassthroughHandler)
 	stopped := b.start(t, t.Context())
-	require.Equal(t, 1, b.log.Count("info", "handler has publish topic but no outbox", "consumer=h"))
+	require.Equal(t, 1, b.log.Count("error", "handler has publish topic but no outbox", "consumer=h"))
 	require.NoError(t, b.Close())
 	require.NoError(t, stopped())
 }

@@ -2,6 +2,7 @@ package router
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -41,13 +42,41 @@ func (r *Router) check(ctx context.Context) error {
 	}
 	r.warnOfDatabase(ctx)
 	if r.store.pauses != nil {
-		r.readPauses(ctx) // a paused consumer should not begin to consume
+		// A paused consumer should not begin to consume.
+		if err := r.readPauses(ctx).Unsupported; err != nil {
+			logPausesUnavailable.Log(r.logger, watermill.LogFields{"err": err.Error()})
+		}
+	}
+	if err := errors.Join(r.checkControlTables(ctx), r.readFormerBacklog(ctx)); err != nil {
+		return err
 	}
 	if len(couldShare) > 0 {
 		logCouldShare.Log(r.logger,
 			watermill.LogFields{"consumers": strings.Join(couldShare, ", ")})
 	}
 	return nil
+}
+
+// finishStartup runs once all handlers have subscribed. It reports the warnings of the startup, and
+// fails the startup if Config.Strict rejects any. Concurrent calls wait for the first.
+func (r *Router) finishStartup() {
+	r.startupEnd.Do(func() {
+		ctx, cancel := r.checkContext(context.Background())
+		defer cancel()
+		r.warnOfFormerBacklog()
+		events, rejected := r.policy.EndStartup()
+		err := strictError(rejected)
+		if err == nil {
+			err = r.recordNewNames(ctx)
+		}
+		if err != nil {
+			r.awaitRescues(ctx, r.closing) // see guard.Subscribe
+			r.fail(err)
+			r.beginClosing()
+		} else if len(events) > 0 && !r.isClosing() {
+			logStartupWarnings.Log(r.logger, watermill.LogFields{"events": strings.Join(events, ", ")})
+		}
+	})
 }
 
 // checkContext returns the context for queries at startup. It is canceled when the router closes,

@@ -6,6 +6,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/optional"
 	"github.com/watermill-inbox/watermill-inbox/internal/pauses"
 	"github.com/watermill-inbox/watermill-inbox/internal/unwrap"
 )
@@ -17,7 +18,8 @@ type storeFeatures struct {
 	names        nameStore
 	backlog      backlogStore
 	pauses       *pauses.Cache
-	noRetryQueue bool // a custom dialect has no retry.sql
+	consumerSQL  *optional.Feature // see warnOfUnprefixedRows
+	noRetryQueue bool              // a custom dialect has no retry.sql
 }
 
 // nameStore records when a consumer was renamed, and finds messages that were processed under its
@@ -34,6 +36,7 @@ type backlogStore interface {
 func inspectStore(cfg Config) (f storeFeatures) {
 	f.acceptor, _ = unwrap.As[inboxstore.Acceptor](cfg.Inbox)
 	f.names, _ = unwrap.As[nameStore](cfg.Inbox)
+	f.consumerSQL = optional.New(cfg.UnitOfWork, "consumer.sql")
 	f.backlog, _ = unwrap.As[backlogStore](cfg.Inbox)
 	if source, ok := unwrap.As[pauses.Source](cfg.Inbox); ok {
 		f.pauses = pauses.NewCache(source)

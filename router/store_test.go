@@ -71,7 +71,7 @@ func TestA22_A1_ServiceWithAWrappedStore(t *testing.T) {
 				require.NoError(t, b.Close())
 				require.NoError(t, stopped())
 			}
-			warned := b.log.Has("info", "WARNING: the inbox store cannot look up former consumer names", "Unwrap")
+			warned := b.log.Has("error", "WARNING: the inbox store cannot look up former consumer names", "Unwrap")
 			assert.Equal(t, strings.HasPrefix(name, "opaque"), warned)
 			assert.Equal(t, !warned, runs == 1)
 		})
@@ -86,7 +86,7 @@ func TestA22_ChainWarnsOfAnOpaqueStore(t *testing.T) {
 		Policy: middleware.RetryPolicy{Aside: true, Pauses: []time.Duration{time.Minute}},
 	})
 	require.NoError(t, err)
-	assert.True(t, log.Has("info", "WARNING: the inbox store cannot store failed messages", "Unwrap"), log)
+	assert.True(t, log.Has("error", "WARNING: the inbox store cannot store failed messages", "Unwrap"), log)
 }
 
 // withoutRetries is a dialect's directory without retry.sql.
@@ -109,6 +109,6 @@ func TestA22_DialectWithoutARetryQueueIsWarnedOf(t *testing.T) {
 		stopped := b.start(t, t.Context())
 		require.NoError(t, b.Close())
 		require.NoError(t, stopped())
-		assert.Equal(t, warnings, b.log.Count("info", "WARNING: the dialect cannot store failed messages", "retry.sql"), b.log)
+		assert.Equal(t, warnings, b.log.Count("error", "WARNING: the dialect cannot store failed messages", "retry.sql"), b.log)
 	}
 }

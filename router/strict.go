@@ -1,11 +1,26 @@
 package router
 
 import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
 	"strings"
+	"time"
 
 	"github.com/ThreeDotsLabs/watermill"
+	"github.com/ThreeDotsLabs/watermill/message"
 
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/identity"
 	"github.com/watermill-inbox/watermill-inbox/internal/logline"
+	"github.com/watermill-inbox/watermill-inbox/internal/optional"
+	"github.com/watermill-inbox/watermill-inbox/internal/pipeline"
+	"github.com/watermill-inbox/watermill-inbox/internal/transport"
+	"github.com/watermill-inbox/watermill-inbox/internal/unwrap"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
 // This file implements Config.Strict and Config.AcceptWarnings.
@@ -25,4 +40,151 @@ func eventName(name string) string { return strings.ToLower(strings.TrimSpace(na
 func (c *Config) applyPolicy(policy *logline.Policy, logger watermill.LoggerAdapter) watermill.LoggerAdapter {
 	c.Accepted.Logger, c.Forwarder.Logger = policy.Attach(c.Accepted.Logger), policy.Attach(c.Forwarder.Logger)
 	return policy.Attach(logger)
+}
+
+func (c Config) validateAcceptWarnings(p *pipeline.Problems) {
+	for i, name := range c.AcceptWarnings {
+		p.Check(!slices.Contains(logline.RiskEvents, eventName(name)),
+			"AcceptWarnings[%d] %q is not a warning that Strict rejects; use the event name from the error or log line, or see the list in docs/configuration.md",
+			i, inbox.Clean(name, 100))
+	}
+}
+
+// strictError joins the errors of rejected warnings. It returns nil if there are none.
+func strictError(rejected []error) error {
+	if len(rejected) == 0 {
+		return nil
+	}
+	return fmt.Errorf("router: the setup is unsafe; fix each problem, or list its event in Config.AcceptWarnings:\n%w", pipeline.JoinDistinct(rejected...))
+}
+
+// unchecked returns an error if err has prevented the check for a risk that Strict rejects.
+func (r *Router) unchecked(risk logline.Risk, err error) error {
+	if err == nil || errors.Is(err, errors.ErrUnsupported) || !risk.Rejected(r.logger) || r.isClosing() {
+		return nil
+	}
+	return fmt.Errorf("router: check for %s: %w", risk.Event, err)
+}
+
+// checkControlTables tests the privileges on the tables that the configured features need. That takes
+// four statements per table, so only a strict router does it.
+func (r *Router) checkControlTables(ctx context.Context) error {
+	_, hasInbox := unwrap.As[*inboxstore.Store](r.cfg.Inbox)
+	_, hasOutbox := unwrap.As[*outboxstore.Store](r.cfg.Outbox)
+	if !logControlTables.Rejected(r.logger) || !hasInbox && !hasOutbox {
+		return nil
+	}
+	for _, table := range optional.Tables(hasInbox, hasOutbox, hasOutbox && len(r.cfg.Recurring) > 0) {
+		err := table.Check(ctx, r.cfg.UnitOfWork)
+		if errors.Is(err, errors.ErrUnsupported) {
+			logControlTables.Log(r.logger, watermill.LogFields{"table": r.cfg.UnitOfWork.Dialect().Rewrite(table.Name), "cause": err.Error()})
+		} else if err != nil {
+			return r.unchecked(logControlTables, err)
+		}
+	}
+	return nil
+}
+
+// handlerPolicy returns the policy for a handler that is about to start. A late handler gets a
+// separate policy, so that its warnings fail only that handler.
+func (r *Router) handlerPolicy() *logline.Policy {
+	if r.policy.Started() {
+		return r.cfg.policy()
+	}
+	return r.policy
+}
+
+// startupLogger returns the logger for the warnings about the handler's settings.
+func (h *handler) startupLogger() watermill.LoggerAdapter { return h.policy.Attach(h.router.logger) }
+
+// lateRejections returns the rejected warnings of a late handler. finishStartup returns the others.
+func (h *handler) lateRejections() error {
+	if h.policy == h.router.policy {
+		return nil
+	}
+	_, rejected := h.policy.EndStartup()
+	return strictError(rejected)
+}
+
+// offerPolicy implements [transport.Handshake.OnPolicy].
+func (s *subscription) offerPolicy() *logline.Policy {
+	if s.request.done.Load() {
+		return nil
+	}
+	return s.policy
+}
+
+// skipSubscriber replaces open if the handler will not run, and a subscription could lose messages.
+// For example, a NATS subscriber without ManualAck acks the messages that it holds at shutdown.
+func (s *subscription) skipSubscriber() bool {
+	if !s.policy.Strict {
+		return false
+	}
+	spec := s.request.spec
+	inner, _ := transport.Split(s.subscriber)
+	for c, ok := inner.(*configured); ok; c, ok = c.Subscriber.(*configured) {
+		c.apply(&spec)
+	}
+	traits := spec.inspect()
+	rejected := slices.ContainsFunc(traits.Warnings, func(risk logline.Risk) bool { return risk.Rejected(s.router.logger) })
+	if lossy := len(traits.Warnings) > 0 || traits.CannotRequeue(); !lossy || !rejected && !s.policy.Failing() {
+		return false
+	}
+	none := make(chan *message.Message)
+	context.AfterFunc(s.ctx, func() { close(none) })
+	s.in, s.request.spec = none, spec
+	s.request.done.Store(true)
+	return true
+}
+
+// awaitStrictStartup delays a strict router's handler until all handlers have passed their checks.
+//
+// The wait is limited, because an unacked message can block a later Subscribe call, as on a GoChannel.
+// The handler then starts, unless a check has already failed.
+func (s *subscription) awaitStrictStartup() {
+	r, limit := s.router, checkTimeout
+	if !r.cfg.Strict {
+		return
+	}
+	if s.plan.transport.InProcess {
+		limit = 2 * time.Second
+	}
+	ctx, cancel := context.WithTimeout(s.ctx, limit)
+	defer cancel()
+	if r.awaitStartup(ctx); errors.Is(ctx.Err(), context.DeadlineExceeded) && (r.policy.Failing() || r.policy.Started()) {
+		r.finishStartup()
+	}
+}
+
+// withStrictChecks returns stage, which may be nil, behind the checks for the risks that only a
+// delivery reveals. They run after the application's middlewares and before the transaction.
+func (h *handler) withStrictChecks(stage message.HandlerMiddleware) message.HandlerMiddleware {
+	logger, functions := h.router.logger, h.identityFunctions()
+	checkID := h.plan.inbox && identity.LogIDChanged.Rejected(logger)
+	checkKey := h.plan.byKey && logOrderingKeyChanged.Rejected(logger)
+	if !checkID && !checkKey {
+		return stage
+	}
+	return func(next message.HandlerFunc) message.HandlerFunc {
+		if stage != nil {
+			next = stage(next)
+		}
+		return func(msg *message.Message) ([]*message.Message, error) {
+			switch {
+			case checkID && functions.ChangedID(msg):
+				return nil, identity.LogIDChanged.Err(logger, h.fields())
+			case checkKey && h.changedKey.Load() && delivery.StoredOf(msg) == nil:
+				return nil, logOrderingKeyChanged.Err(logger, h.fields())
+			}
+			return next(msg)
+		}
+	}
+}
+
+func (h *handler) identityFunctions() identity.Functions {
+	cfg := h.plan.spec.cfg
+	if cfg.MessageID == nil {
+		cfg.MessageID = func(msg *message.Message) string { return msg.UUID }
+	}
+	return identity.Functions{Consumer: h.consumer, MessageID: cfg.MessageID, IdempotencyKey: cfg.IdempotencyKey}
 }

@@ -102,7 +102,7 @@ func (s *subscription) dropFunction() {
 // delivery limit, which are stored in the inbox instead of being handled.
 func (s *subscription) pump(ctx context.Context) {
 	starting := make(chan struct{})
-	s.router.drains.Go(func() { defer close(starting); s.awaitStart() })
+	s.router.drains.Go(func() { defer close(starting); s.awaitStart(); s.awaitStrictStartup() })
 	started, stored := starting, (<-chan *message.Message)(nil)
 	for ctx.Err() == nil && !s.router.isClosing() {
 		select {
@@ -158,6 +158,7 @@ func (s *subscription) ensureStarted(msg *message.Message) bool {
 	}
 	ctx, spec := msg.Context(), s.request.spec
 	spec.name, spec.subscribers = message.HandlerNameFromCtx(ctx), []message.Subscriber{transport.Named(message.SubscriberNameFromCtx(ctx))}
+	s.policy = s.router.handlerPolicy()
 	err := s.start(s.ctx, spec)
 	if err != nil {
 		s.requeue(msg)
@@ -180,10 +181,19 @@ func (s *subscription) detectConcurrency(msg *message.Message) {
 		s.previous = msg
 		return
 	}
+	s.previous = nil
 	if p.onFailure == failHoldUntilConcurrent && p.doubtsOrdering() {
+		// Failing the delivery would itself reorder messages.
+		if logOrderingUnknown.Rejected(s.router.logger) {
+			s.logHolding.Do(func() {
+				logOrderingUnknown.Log(s.router.logger, s.fields().Add(watermill.LogFields{
+					"detail": "The router cannot tell whether this subscriber delivers in order. Config.Strict forbids reordering, so a failed message stays unacked during its backoff.",
+				}))
+			})
+			return
+		}
 		logOrderingUnknown.Log(s.router.logger, s.fields())
 	}
-	s.previous = nil
 	close(s.concurrent)
 }
 

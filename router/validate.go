@@ -44,6 +44,7 @@ func (c Config) validate(store storeFeatures) error {
 	p.Check(c.Inbox == nil && c.EnableInbox == On, "EnableInbox is on, but Inbox is nil; pass inboxstore.New(work)")
 	p.Check(c.Outbox == nil && c.EnableOutbox == On, "EnableOutbox is on, but Outbox is nil; pass outboxstore.New(work)")
 	p.Check(c.Outbox == nil && c.Publisher != nil, "Publisher is set, but Outbox is nil, so there is nothing to forward; pass outboxstore.New(work)")
+	c.validateAcceptWarnings(&p)
 	c.validateRoutes(&p)
 	c.validateRecurring(&p)
 	problem := inbox.TextFault(c.Service, inbox.MaxID/2)

@@ -67,7 +67,7 @@ func run(ctx context.Context, out io.Writer) error {
 	broker := gochannel.NewGoChannel(gochannel.Config{}, nil)
 	defer broker.Close()
 	r, err := router.New(router.Config{
-		Inbox: s.inbox, Outbox: s.outbox, Publisher: broker,
+		Inbox: s.inbox, Outbox: s.outbox, Publisher: broker, Strict: true,
 		EnableInbox: router.On, EnableOutbox: router.On, // both are off by default for GoChannel
 	}, nil)
 	if err != nil {

@@ -39,7 +39,7 @@ func newShop(db *sql.DB, logger watermill.LoggerAdapter) (*shop, error) {
 	broker := gochannel.NewGoChannel(gochannel.Config{BlockPublishUntilSubscriberAck: true}, nil)
 	var err error
 	s.router, err = router.New(router.Config{
-		UnitOfWork: work, Inbox: s.inbox, Outbox: s.outbox, Publisher: strict{broker},
+		UnitOfWork: work, Inbox: s.inbox, Outbox: s.outbox, Publisher: strict{broker}, Strict: true,
 		EnableInbox: router.On, EnableOutbox: router.On, // both are off by default for GoChannel
 		Retry:        router.Retry{Tries: 1, Pauses: []time.Duration{20 * time.Second, time.Minute, 5 * time.Minute}},
 		Forwarder:    outboxstore.ForwarderConfig{MaxRejections: 2, MinRetry: time.Second},

@@ -54,7 +54,7 @@ func run(ctx context.Context, db *sql.DB, out io.Writer) error {
 	}
 	work := uow.New(uow.SQL(db), dialect.SQLite)
 	outbox, broker := outboxstore.New(work), newBroker()
-	r, err := router.New(router.Config{Inbox: inboxstore.New(work), Outbox: outbox, Publisher: broker}, nil)
+	r, err := router.New(router.Config{Inbox: inboxstore.New(work), Outbox: outbox, Publisher: broker, Strict: true}, nil)
 	if err != nil {
 		return err
 	}

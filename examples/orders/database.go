@@ -24,11 +24,10 @@ var dialects = map[string]dialect.Dialect{"postgres": dialect.Postgres, "mysql":
 //   - WAL mode lets readers run concurrently with the writer.
 //   - _txlock=immediate takes the write lock when a transaction begins. Otherwise a transaction
 //     that reads and then writes would fail if another one had written in between.
-//   - synchronous(NORMAL) skips the fsync on each commit. A power failure can then lose the latest
-//     commits, but a killed process cannot, which is enough for the demo.
+//   - synchronous(FULL) makes each commit survive a power failure.
 func sqliteDSN(path string) string {
 	return "file:" + (&url.URL{Path: path}).EscapedPath() +
-		"?_txlock=immediate&_pragma=busy_timeout(5000)&_pragma=journal_mode(WAL)&_pragma=synchronous(NORMAL)"
+		"?_txlock=immediate&_pragma=busy_timeout(5000)&_pragma=journal_mode(WAL)&_pragma=synchronous(FULL)"
 }
 
 // sqliteConnections is the pool size with -broker. It is small because SQLite's write lock is not

@@ -75,7 +75,7 @@ type result struct{ events, runs, charges int }
 func (s *service) run(ctx context.Context, shop shop) (r result, err error) {
 	broker := gochannel.NewGoChannel(gochannel.Config{BlockPublishUntilSubscriberAck: true}, nil)
 	service, err := router.New(router.Config{
-		UnitOfWork: s.work, Inbox: inboxstore.New(s.work), Outbox: s.outbox, Publisher: broker,
+		UnitOfWork: s.work, Inbox: inboxstore.New(s.work), Outbox: s.outbox, Publisher: broker, Strict: true,
 		EnableInbox: router.On, EnableOutbox: router.On, // both default to off for GoChannel
 		// Poll frequently, because on SQLite the commit of a joined transaction does not wake the forwarder.
 		Forwarder: outboxstore.ForwarderConfig{Poll: 50 * time.Millisecond},

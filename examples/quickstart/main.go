@@ -70,7 +70,7 @@ func run(ctx context.Context, db *sqlx.DB, queue func(consumer string) message.S
 	work := uow.New(uow.SQLX(db), dialect.Postgres) // the caller opens and closes db
 	inbox, outbox := inboxstore.New(work), outboxstore.New(work)
 
-	r, err := router.New(router.Config{Inbox: inbox, Outbox: outbox, Publisher: publisher}, logger)
+	r, err := router.New(router.Config{Inbox: inbox, Outbox: outbox, Publisher: publisher, Strict: true}, logger)
 	if err != nil {
 		return err
 	}

@@ -73,7 +73,7 @@ func serveShard(ctx context.Context, brokerURL, name, dsn string) error {
 
 	work := uow.New(uow.SQL(db), dialect.Postgres)
 	r, err := router.New(router.Config{
-		Name: name, Inbox: inboxstore.New(work), Outbox: outboxstore.New(work), Publisher: publisher,
+		Name: name, Inbox: inboxstore.New(work), Outbox: outboxstore.New(work), Publisher: publisher, Strict: true,
 	}, logger)
 	if err != nil {
 		return err

@@ -56,6 +56,20 @@ func (f Functions) Key(msg *message.Message) (key inbox.Key) {
 	return key
 }
 
+// ChangedID reports whether the application's middlewares have changed the ID of a message from a
+// broker, including its retries from the inbox. Like Key, it records the key in the delivery.
+func (f Functions) ChangedID(msg *message.Message) bool {
+	d := delivery.Of(msg)
+	if d == nil || !d.Entry().Set || d.Stored != nil && hasFixedKey(d.Stored) {
+		return false
+	}
+	key := f.Key(msg)
+	if d.Stored != nil { // Key prefers the ID of the row
+		key, _ = f.estimate(key.Consumer, msg)
+	}
+	return key.MessageID != d.Entry().Key.MessageID
+}
+
 // compute applies the application's key functions to msg, unless its context has a key from
 // inbox.WithKey.
 func (f Functions) compute(msg *message.Message) inbox.Key {

@@ -23,6 +23,11 @@ type line struct {
 	Remedy string
 }
 
+// Line is an [Info] or a [Risk].
+type Line interface {
+	Log(logger watermill.LoggerAdapter, fields watermill.LogFields)
+}
+
 // Error is a line that is logged at error level.
 type Error line
 

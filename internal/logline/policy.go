@@ -20,7 +20,7 @@ type Policy struct {
 	errs    []error
 }
 
-// Attach returns a logger that writes to logger and carries p.
+// Attach returns a logger that writes to logger and carries p, which may be nil.
 func (p *Policy) Attach(logger watermill.LoggerAdapter) watermill.LoggerAdapter {
 	return policyLogger{plain(logger), p}
 }
@@ -34,6 +34,23 @@ func (p *Policy) EndStartup() (events []string, errs []error) {
 	p.started, p.events, p.errs = true, nil, nil
 	slices.Sort(events)
 	return slices.Compact(events), errs
+}
+
+// Started reports whether [Policy.EndStartup] has been called.
+func (p *Policy) Started() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.started
+}
+
+// Failing reports whether [Policy.EndStartup] will return errors. p may be nil.
+func (p *Policy) Failing() bool {
+	if p == nil {
+		return false
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return len(p.errs) > 0
 }
 
 func (p *Policy) accepts(event string) bool { return p != nil && slices.Contains(p.Accepted, event) }

@@ -2,7 +2,7 @@ package pipeline
 
 import "github.com/watermill-inbox/watermill-inbox/internal/logline"
 
-var logPausedUnacked = logline.Info{
+var logPausedUnacked = logline.Risk{
 	Event:   "paused_message_unacked",
 	Message: "WARNING: a paused message stays unacknowledged",
 	Detail:  "The message cannot be stored in the inbox. During a long pause, the broker can drop or dead-letter it, for example at its delivery limit. GoChannel loses it at shutdown.",

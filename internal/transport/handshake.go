@@ -4,6 +4,8 @@ import (
 	"context"
 
 	"github.com/ThreeDotsLabs/watermill/message"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/logline"
 )
 
 // Decoder decodes a replayed message that the subscriber's marshaler had failed to decode. original
@@ -31,6 +33,16 @@ type Handshake struct {
 	OnKeyOrder func() KeyFunc
 	// OnDefaultInFlight is called by [ReportDefaultInFlight].
 	OnDefaultInFlight func()
+	// OnPolicy is called by [PolicyIn].
+	OnPolicy func() *logline.Policy
+}
+
+// PolicyIn returns the policy for the warnings about a subscription, or nil without a router.
+func PolicyIn(ctx context.Context) *logline.Policy {
+	if h, _ := ctx.Value(handshakeKey{}).(*Handshake); h != nil && h.OnPolicy != nil {
+		return h.OnPolicy()
+	}
+	return nil
 }
 
 type handshakeKey struct{}

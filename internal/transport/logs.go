@@ -5,26 +5,26 @@ import "github.com/watermill-inbox/watermill-inbox/internal/logline"
 // The router logs these lines from [Traits.Warnings]. Users match log messages by the prefixes
 // listed in docs/operations/metrics.md, so do not change those prefixes.
 var (
-	logBatchLoss = logline.Info{
+	logBatchLoss = logline.Risk{
 		Event:   "watermill_sql_queue_loses_messages",
 		Message: "WARNING: watermill-sql v4 queue schema can lose messages",
 		Detail: "The subscriber fetches several rows at a time and deletes all of them once one is acked. If a handler then exceeds the AckDeadline, its message and the remaining fetched messages are lost. " +
 			"With SubscriberConfig.Joiner, fetched but unhandled messages are also lost whenever the service stops.",
 		Remedy: "Set SubscribeBatchSize to 1 in the queue schema.",
 	}
-	logNoRequeue = logline.Info{
+	logNoRequeue = logline.Risk{
 		Event:   "watermill_amqp_discards_nacks",
 		Message: "WARNING: Consume.NoRequeueOnNack is set",
 		Detail:  "watermill-amqp does not requeue a nacked message. The message is lost unless the queue has a dead-letter exchange.",
 		Remedy:  "Give the queue a dead-letter exchange, or remove the setting.",
 	}
-	logUnknownAMQPVersion = logline.Info{
+	logUnknownAMQPVersion = logline.Risk{
 		Event:   "watermill_amqp_version_unknown",
 		Message: "WARNING: the settings of this subscriber version cannot be read",
 		Detail:  "The router cannot read Consume.NoRequeueOnNack from this version of watermill-amqp, and assumes that the setting is off. If the handler has an inbox, failed messages stay in the inbox and do not go to the broker's dead-letter exchange.",
 		Remedy:  "Upgrade watermill-inbox.",
 	}
-	logUnknownSQLVersion = logline.Info{
+	logUnknownSQLVersion = logline.Risk{
 		Event:   "watermill_sql_version_unknown",
 		Message: "WARNING: the settings of this subscriber version cannot be read",
 		Detail:  "The router cannot check whether a watermill-sql queue schema can lose messages.",

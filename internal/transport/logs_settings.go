@@ -5,51 +5,51 @@ import "github.com/watermill-inbox/watermill-inbox/internal/logline"
 // These lines report unsafe settings of publishers and subscribers. docs/transports.md has a safe
 // setup for each transport.
 var (
-	logAMQPNoConfirms = logline.Info{
+	logAMQPNoConfirms = logline.Risk{
 		Event:   "watermill_amqp_no_confirms",
 		Message: "WARNING: AMQP publisher does not wait for confirms",
 		Detail:  "Publish returns before the broker has accepted the message, so a lost connection or a broker crash loses the message.",
 		Remedy:  "Set Publish.ConfirmDelivery, or use the publisher of package rabbitmq.",
 	}
-	logAMQPQuorumMarshaler = logline.Info{
+	logAMQPQuorumMarshaler = logline.Risk{
 		Event:   "watermill_amqp_quorum_marshaler",
 		Message: "WARNING: AMQP marshaler cannot decode quorum queue redeliveries",
 		Detail: "A quorum queue adds the numeric header x-delivery-count to a redelivery, and the default marshaler of watermill-amqp accepts only strings. " +
 			"The subscriber nacks such a message until the queue's delivery limit removes it.",
 		Remedy: "Set Marshaler to rabbitmq.Marshaler{}, or use the subscriber of package rabbitmq.",
 	}
-	logKafkaAcks = logline.Info{
+	logKafkaAcks = logline.Risk{
 		Event:   "kafka_producer_acks_unsafe",
 		Message: "WARNING: Kafka publisher does not wait for replicas",
 		Detail:  "Publish returns before the in-sync replicas have the message, so a failure of the partition leader loses the message.",
 		Remedy:  "Set Producer.RequiredAcks to sarama.WaitForAll in OverwriteSaramaConfig.",
 	}
-	logKafkaNewestOffset = logline.Info{
+	logKafkaNewestOffset = logline.Risk{
 		Event:   "kafka_initial_offset_newest",
 		Message: "WARNING: Kafka subscriber starts at the newest offset",
 		Detail: "If a partition has no committed offset, the subscriber skips the messages that are already in it. " +
 			"This affects new consumer groups, new partitions, and every start of a subscriber without a consumer group.",
 		Remedy: "Set ConsumerGroup, and set Consumer.Offsets.Initial to sarama.OffsetOldest in OverwriteSaramaConfig.",
 	}
-	logNATSCore = logline.Info{
+	logNATSCore = logline.Risk{
 		Event:   "nats_jetstream_disabled",
 		Message: "WARNING: NATS without JetStream can lose messages",
 		Detail:  "Core NATS does not store, confirm or redeliver messages.",
 		Remedy:  "Remove JetStream.Disabled, and create a stream for each topic.",
 	}
-	logNATSAutoAck = logline.Info{
+	logNATSAutoAck = logline.Risk{
 		Event:   "nats_manual_ack_missing",
 		Message: "WARNING: NATS subscriber can ack unhandled messages",
 		Detail:  "The NATS client acks a message when the subscriber stops waiting for the handler, at shutdown or after AckWaitTimeout. That message is lost.",
 		Remedy:  "Add nats.ManualAck() to JetStream.SubscribeOptions.",
 	}
-	logNATSReconnectLimit = logline.Info{
+	logNATSReconnectLimit = logline.Risk{
 		Event:   "nats_reconnects_limited",
 		Message: "WARNING: NATS client stops reconnecting during long outages",
 		Detail:  "After its last reconnect attempt, by default after two minutes, the client stays disconnected until the process restarts.",
 		Remedy:  "Connect with the option nats.MaxReconnects(-1), and without nats.NoReconnect().",
 	}
-	logRedisNoGroup = logline.Info{
+	logRedisNoGroup = logline.Risk{
 		Event:   "redis_consumer_group_missing",
 		Message: "WARNING: Redis subscriber has no consumer group",
 		Detail:  "Redis does not record which messages were acked. By default, a restart skips all unhandled messages.",

@@ -17,7 +17,7 @@ import (
 // t if they are unsafe or cannot be read. It reports whether a nack removes the message from its
 // queue.
 func (t *Traits) readPrivate(subscriber message.Subscriber) (deadLetters bool) {
-	v, warning := reflect.Indirect(reflect.ValueOf(subscriber)), logline.Info{}
+	v, warning := reflect.Indirect(reflect.ValueOf(subscriber)), logline.Risk{}
 	t.Isolation = max(t.Isolation, sqlIsolation(v))
 	switch path := v.Type().PkgPath(); {
 	case v.Type().Name() != "Subscriber":
@@ -26,7 +26,10 @@ func (t *Traits) readPrivate(subscriber message.Subscriber) (deadLetters bool) {
 			warning = logUnknownAMQPVersion
 		} else if deadLetters = noRequeue.Bool(); deadLetters {
 			d := &disconnector{subscriber: subscriber}
-			warning, t.Disconnect, t.AwaitReconnect = logNoRequeue, d.disconnect, d.awaitReconnect
+			t.Disconnect, t.AwaitReconnect = d.disconnect, d.awaitReconnect
+			if !queueArgument(field(v, "config", "Queue", "Arguments"), "x-dead-letter-exchange").IsValid() {
+				warning = logNoRequeue
+			}
 		}
 	case strings.Contains(path, "/watermill-sql/v4/"):
 		// A watermill-sql queue schema deletes all rows of a fetch once one of them is acked, so a

@@ -85,7 +85,7 @@ type Traits struct {
 	// Disconnect is.
 	AwaitReconnect func(timeout time.Duration)
 	// Warnings are the log lines about the subscriber's settings.
-	Warnings []logline.Info
+	Warnings []logline.Risk
 }
 
 // CannotRequeue reports whether every nack can remove a message from its queue.

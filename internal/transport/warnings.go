@@ -22,7 +22,7 @@ const (
 
 // PublisherWarnings returns a log line for each unsafe setting of publisher, or of a publisher that
 // it wraps. publisher may be nil.
-func PublisherWarnings(publisher message.Publisher) (warnings []logline.Info) {
+func PublisherWarnings(publisher message.Publisher) (warnings []logline.Risk) {
 	for _, layer := range unwrap.Layers(publisher, func(reflect.Type) bool { return true }) {
 		warnings = append(warnings, unsafeSettings(layer)...)
 	}
@@ -30,12 +30,12 @@ func PublisherWarnings(publisher message.Publisher) (warnings []logline.Info) {
 }
 
 // unsafeSettings returns the warnings about one of Watermill's publishers or subscribers.
-func unsafeSettings(component any) (warnings []logline.Info) {
+func unsafeSettings(component any) (warnings []logline.Risk) {
 	v := reflect.Indirect(reflect.ValueOf(component))
 	is := func(module, name string) bool {
 		return v.Type().Name() == name && strings.Contains(v.Type().PkgPath(), "/"+module+"/")
 	}
-	warn := func(unsafe bool, line logline.Info) {
+	warn := func(unsafe bool, line logline.Risk) {
 		if unsafe {
 			warnings = append(warnings, line)
 		}
@@ -70,11 +70,16 @@ func unsafeSettings(component any) (warnings []logline.Info) {
 
 // isQuorum reports whether an amqp.Table of queue arguments declares a quorum queue.
 func isQuorum(arguments reflect.Value) bool {
-	if arguments.Kind() != reflect.Map || !arguments.Type().AssignableTo(reflect.TypeFor[map[string]any]()) {
-		return false
-	}
-	queueType := arguments.MapIndex(reflect.ValueOf("x-queue-type"))
+	queueType := queueArgument(arguments, "x-queue-type")
 	return queueType.IsValid() && queueType.Elem().String() == "quorum"
+}
+
+// queueArgument returns an entry of an amqp.Table, or the zero Value.
+func queueArgument(arguments reflect.Value, name string) reflect.Value {
+	if arguments.Kind() != reflect.Map || !arguments.Type().AssignableTo(reflect.TypeFor[map[string]any]()) {
+		return reflect.Value{}
+	}
+	return arguments.MapIndex(reflect.ValueOf(name))
 }
 
 // lacksManualAck reports whether a []nats.SubOpt lacks nats.ManualAck(). That option is a closure,

@@ -59,13 +59,13 @@ var (
 
 // Lines about a subscription.
 var (
-	logDefaultDeliveryLimit = logline.Info{
+	logDefaultDeliveryLimit = logline.Risk{
 		Event:   "rabbitmq_default_delivery_limit",
 		Message: "WARNING: quorum queue has no explicit delivery limit",
 		Detail:  "RabbitMQ 4 drops a message after 20 redeliveries, and the queue's arguments name no dead-letter exchange. Only a router with an inbox stores a message before that happens.",
 		Remedy:  "Set x-delivery-limit to 1000000 in Queue.Arguments. For an existing queue, set the limit with a policy and in SubscriberConfig.DeliveryLimit.",
 	}
-	logUnlimitedReorders = logline.Info{
+	logUnlimitedReorders = logline.Risk{
 		Event:   "rabbitmq_unlimited_queue_reorders",
 		Message: "WARNING: a negative x-delivery-limit breaks the order",
 		Detail:  "A quorum queue without a delivery limit puts a returned message at its end, so InFlight 1 does not preserve the order across restarts.",
@@ -77,19 +77,19 @@ var (
 		Detail:  "Messages have used half of the queue's delivery limit. They are moved to the inbox's retry queue and handled from there.",
 		Remedy:  "Check whether the service is crashing or restarting repeatedly.",
 	}
-	logNearDeliveryLimit = logline.Info{
+	logNearDeliveryLimit = logline.Risk{
 		Event:   "rabbitmq_near_delivery_limit",
 		Message: "WARNING: the broker may soon drop messages",
 		Detail:  "Messages have used half of the queue's delivery limit, and the handler cannot store them in an inbox.",
 		Remedy:  "Raise the queue's delivery limit, or give the queue a dead-letter exchange.",
 	}
-	logNoDeadLetterExchange = logline.Info{
+	logNoDeadLetterExchange = logline.Risk{
 		Event:   "rabbitmq_no_dead_letter_exchange",
 		Message: "WARNING: Consume.NoRequeueOnNack is set",
 		Detail:  "Queue.Arguments has no x-dead-letter-exchange. Unless a policy sets that exchange, a nacked message is lost.",
 		Remedy:  "Set a dead-letter exchange in Queue.Arguments or with a policy.",
 	}
-	logQueueShared = logline.Info{
+	logQueueShared = logline.Risk{
 		Event:   "rabbitmq_queue_shared",
 		Message: "WARNING: subscriptions share this queue",
 		Detail:  "Several subscriptions in this process consume the queue. Each message is delivered to only one of them.",

@@ -96,6 +96,14 @@ func (s *Subscriber) subscribe(ctx context.Context, topic string, inFlight int) 
 	if q.queue == "" {
 		return nil, fmt.Errorf("rabbitmq: subscribe to topic %q: Queue.GenerateName returned an empty string; return a queue name", topic)
 	}
+	policy := transport.PolicyIn(ctx)
+	q.riskLogger = policy.Attach(s.logger)
+	if q.warnOfSettings(); policy.Failing() {
+		// The router is about to fail. Prefetched messages would move closer to the delivery limit.
+		running = true
+		go q.idle()
+		return q.out, nil
+	}
 	before := q.connection.lostOverMessages()
 	first, err := q.consume(q.ctx)
 	if err != nil && q.connection.lostOverMessages() > before {
@@ -108,25 +116,29 @@ func (s *Subscriber) subscribe(ctx context.Context, topic string, inFlight int) 
 		return nil, fmt.Errorf("rabbitmq: subscribe to topic %q, queue %q: %w", topic, q.queue, err)
 	}
 	running = true
-	if s.cfg.Consume.NoRequeueOnNack && !s.cfg.hasDeadLetterExchange() {
-		logNoDeadLetterExchange.Log(s.logger, q.fields())
-	}
-	q.warnOfLimit()
-	queue := queueOf(s.cfg.Connection.AmqpURI, q.queue)
-	if queue.subscribed(1) > 1 {
-		logQueueShared.Log(s.logger, q.fields())
-	}
 	q.report(first, ErrConnection) // first is nil if an undecodable message ended the connection
 	go func() {
 		defer s.subscriptions.Done()
 		defer close(q.out)
 		defer q.unreport()
-		defer queue.subscribed(-1)
 		defer q.cancel()
 		defer q.rejoin()
 		q.run(first)
 	}()
 	return q.out, nil
+}
+
+// idle waits for the end of a subscription that does not consume its queue.
+func (q *subscription) idle() {
+	defer q.subscriber.subscriptions.Done()
+	q.endScan()
+	select {
+	case <-q.ctx.Done():
+	case <-q.subscriber.closing:
+	}
+	q.rejoin()
+	q.cancel()
+	close(q.out)
 }
 
 // SubscribeInitialize declares the topology for topic, so that its queue receives messages before
@@ -270,6 +282,7 @@ type subscription struct {
 	cancel       context.CancelFunc
 
 	suspension *transport.Suspension
+	riskLogger watermill.LoggerAdapter // the subscriber's logger with the router's policy
 
 	keyOf transport.KeyFunc // nil unless the subscription orders by key
 	lanes transport.Lanes   // outlives a consumer, as its running handlers do

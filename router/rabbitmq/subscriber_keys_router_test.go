@@ -135,7 +135,7 @@ func TestB15_FailuresKeepTheOrderOfEachKey(t *testing.T) {
 				require.Equal(t, series(key, 6), slices.Compact(slices.Clone(ran[key])))
 			}
 			require.True(t, log.Has("info", "Handler plan", "by_key"), log)
-			require.False(t, log.Has("info", "WARNING"), log)
+			require.False(t, log.Has("info", "WARNING") || log.Has("error", "WARNING"), log)
 		})
 	}
 }
@@ -209,5 +209,5 @@ func TestB15_KeyFromADecoratorIsWarnedOf(t *testing.T) {
 		})
 	})
 	receive(t, handled)
-	require.True(t, log.Has("info", "WARNING: ordering key changed"), log)
+	require.True(t, log.Has("error", "WARNING: ordering key changed"), log)
 }

@@ -8,6 +8,8 @@ import (
 	"github.com/ThreeDotsLabs/watermill"
 	"github.com/ThreeDotsLabs/watermill/message"
 	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/logline"
 )
 
 // A quorum queue drops a message that has been returned to it more often than its delivery limit.
@@ -72,14 +74,20 @@ func deliveryCount(d amqp.Delivery) int64 {
 	return count
 }
 
-// warnOfLimit logs the queue settings that can drop or reorder messages.
-func (q *subscription) warnOfLimit() {
+// warnOfSettings logs the queue settings that can drop or reorder messages.
+func (q *subscription) warnOfSettings() {
 	s := q.subscriber
+	if s.cfg.Consume.NoRequeueOnNack && !s.cfg.hasDeadLetterExchange() {
+		logNoDeadLetterExchange.Log(q.riskLogger, q.fields())
+	}
+	if queueOf(s.cfg.Connection.AmqpURI, q.queue).subscribe(q.ctx.Done()) > 1 {
+		logQueueShared.Log(q.riskLogger, q.fields())
+	}
 	if _, configured := s.cfg.deliveryLimit(); !configured && s.cfg.Queue.Arguments["x-queue-type"] == "quorum" && !s.cfg.hasDeadLetterExchange() {
-		logDefaultDeliveryLimit.Log(s.logger, q.fields())
+		logDefaultDeliveryLimit.Log(q.riskLogger, q.fields())
 	}
 	if limit, _ := integer(s.cfg.Queue.Arguments["x-delivery-limit"]); limit < 0 && q.inOrder() {
-		logUnlimitedReorders.Log(s.logger, q.fields())
+		logUnlimitedReorders.Log(q.riskLogger, q.fields())
 	}
 }
 
@@ -98,11 +106,11 @@ func (c *consumer) needsRescue(d amqp.Delivery) bool {
 	possible := c.rescue != nil && c.rescue.Possible(c.ctx)
 	if !c.loggedLimit {
 		c.loggedLimit = true
-		line := logNearDeliveryLimit
+		var line logline.Line = logNearDeliveryLimit
 		if possible {
 			line = logRescued
 		}
-		line.Log(s.logger, c.fields().Add(watermill.LogFields{"delivery_count": count}))
+		line.Log(c.riskLogger, c.fields().Add(watermill.LogFields{"delivery_count": count}))
 	}
 	return possible
 }

@@ -28,21 +28,28 @@ func queueOf(address, name string) queue {
 	return queue{u.Host, u.Port, u.Vhost, name}
 }
 
-// consumed counts the subscriptions to each queue in this process. It is global, because handlers
-// with separate subscribers can still share a queue.
+// consumed maps the Done channel of each subscription in this process to its queue. It is global,
+// because handlers with separate subscribers can still share a queue.
 var consumed = struct {
 	sync.Mutex
-	queues map[queue]int
-}{queues: map[queue]int{}}
+	queues map[<-chan struct{}]queue
+}{queues: map[<-chan struct{}]queue{}}
 
-// subscribed adds n to the queue's subscription count and returns the new count.
-func (q queue) subscribed(n int) int {
+// subscribe records a subscription that lasts until done is closed, and returns the queue's number
+// of subscriptions.
+func (q queue) subscribe(done <-chan struct{}) (n int) {
 	consumed.Lock()
 	defer consumed.Unlock()
-	consumed.queues[q] += n
-	left := consumed.queues[q]
-	if left == 0 {
-		delete(consumed.queues, q)
+	consumed.queues[done] = q
+	for ended, other := range consumed.queues {
+		select {
+		case <-ended:
+			delete(consumed.queues, ended)
+		default:
+			if other == q {
+				n++
+			}
+		}
 	}
-	return left
+	return n
 }

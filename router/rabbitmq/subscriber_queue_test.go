@@ -28,11 +28,11 @@ func TestSharedQueueIsReported(t *testing.T) {
 	}
 	_, err = s.Subscribe(t.Context(), queue)
 	require.NoError(t, err)
-	require.False(t, log.Has("info", warning), "the first one has ended: %s", log)
+	require.False(t, log.Has("error", warning), "the first one has ended: %s", log)
 
 	_, err = s.WithBatches(100).Subscribe(t.Context(), queue)
 	require.NoError(t, err)
-	require.Equal(t, 1, log.Count("info", warning, queue), "%s", log)
+	require.Equal(t, 1, log.Count("error", warning, queue), "%s", log)
 
 	// Most handlers have a subscriber of their own.
 	another, err := rabbitmq.NewSubscriber(rabbitmq.SubscriberConfig{Config: queueConfig(t)}, log)
@@ -40,5 +40,5 @@ func TestSharedQueueIsReported(t *testing.T) {
 	t.Cleanup(func() { require.NoError(t, another.Close()) })
 	_, err = another.Subscribe(t.Context(), queue)
 	require.NoError(t, err)
-	require.Equal(t, 2, log.Count("info", warning, queue), "%s", log)
+	require.Equal(t, 2, log.Count("error", warning, queue), "%s", log)
 }

@@ -107,7 +107,7 @@ func TestA23_RescueSettings(t *testing.T) {
 			require.NoError(t, err)
 			msg := receive(t, in)
 			require.Equal(t, c.rescued, transport.NeedsRescue(msg.Context()))
-			require.Equal(t, c.warned, log.Has("info", "WARNING: the broker may soon drop messages"))
+			require.Equal(t, c.warned, log.Has("error", "WARNING: the broker may soon drop messages"))
 			msg.Ack()
 			<-done
 			require.NoError(t, s.Close())
@@ -136,7 +136,7 @@ func TestA23_UnsafeQueueArgumentsAreWarnedOf(t *testing.T) {
 		_, err = s.Subscribe(t.Context(), queue)
 		require.NoError(t, err)
 		require.NoError(t, s.Close())
-		require.Equal(t, c.event != "", log.Has("info", "WARNING", c.event), "case %d: %s", i, log)
+		require.Equal(t, c.event != "", log.Has("error", "WARNING", c.event), "case %d: %s", i, log)
 		require.False(t, s.DeadLetters(5), "case %d: a negative limit is no limit", i)
 	}
 }

@@ -70,6 +70,9 @@ func (h *Harness) setUp(cfg router.Config) error {
 
 	logger := newLogger(h.t, h.DB != nil)
 	replacePublishers(&cfg, h.Publisher)
+	if h.DB != nil { // the temporary database need not be durable
+		cfg.AcceptWarnings = append(slices.Clip(cfg.AcceptWarnings), "database_can_lose_messages")
+	}
 	cfg.Accepted.Batch = 1
 	cfg.Retention.Every = 100 * 365 * 24 * time.Hour
 	var err error

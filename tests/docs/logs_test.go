@@ -17,7 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// logLine is a declaration of a logline.Error, logline.Info or logline.Debug.
+// logLine is a declaration of a logline.Error, logline.Risk, logline.Info or logline.Debug.
 type logLine struct{ level, event, message string }
 
 // productFiles parses the Go files of the library and the CLI.
@@ -43,7 +43,7 @@ func declaredLogLines(t *testing.T) (lines []logLine) {
 				continue
 			}
 			level, ok := strings.CutPrefix(types.ExprString(literal.Type), "logline.")
-			if !ok {
+			if !ok || level == "Policy" {
 				continue
 			}
 			fields := map[string]string{}
@@ -101,7 +101,7 @@ func TestLogLinesAreDocumented(t *testing.T) {
 	}
 	page, err := os.ReadFile(filepath.Join(root, "docs/operations/metrics.md"))
 	require.NoError(t, err)
-	for _, row := range regexp.MustCompile("(?m)^\\| (info|error) \\| `([^`]+)` \\| `([^`]+)` \\|").FindAllStringSubmatch(string(page), -1) {
+	for _, row := range regexp.MustCompile("(?m)^\\| (info|risk|error) \\| `([^`]+)` \\| `([^`]+)` \\|").FindAllStringSubmatch(string(page), -1) {
 		documented = append(documented, logLine{level: row[1], message: row[2], event: row[3]})
 	}
 	assert.ElementsMatch(t, declared, documented, "list A is the code, list B is docs/operations/metrics.md")

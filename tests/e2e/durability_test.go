@@ -75,7 +75,7 @@ func TestA3_CommitsThatAreNotDurable(t *testing.T) {
 			require.NoError(t, r.Close())
 			require.NoError(t, <-stopped)
 			var logged []string
-			for _, line := range logger.Captured()[watermill.InfoLogLevel] {
+			for _, line := range logger.Captured()[watermill.ErrorLogLevel] {
 				if line.Msg == "WARNING: the database can lose messages" {
 					logged = append(logged, fmt.Sprint(line.Fields["cause"], "; ", line.Fields["remedy"]))
 				}

@@ -81,7 +81,7 @@ func TestA16_JoinedHandlerHasOneEffect(t *testing.T) {
 					})
 					s.awaitOffset(t, 3, log)
 					s.requireOnce(t, 3)
-					require.Zero(t, log.Count("error", "Joiner")+log.Count("info", "SubscribeBatchSize"), "%s", log)
+					require.Zero(t, log.Count("error", "Joiner")+log.Count("error", "SubscribeBatchSize"), "%s", log)
 				})
 			}
 		})

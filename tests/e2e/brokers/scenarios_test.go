@@ -44,7 +44,8 @@ func cleanStops(t *testing.T, name string) {
 		stop = next
 	}
 	s.finish()
-	assert.Zero(t, s.log.Count("info", "WARNING")-s.log.Count("info", "database_can_lose_messages")-s.log.Count("info", "subscriptions share this queue"),
+	assert.Zero(t, s.log.Count("info", "WARNING")+s.log.Count("error", "WARNING")-s.log.Count("error", "event=startup_warnings")-
+		s.log.Count("error", "event=database_can_lose_messages")-s.log.Count("error", "subscriptions share this queue"),
 		"the documented setup causes a warning")
 }
 

@@ -35,6 +35,7 @@ type service struct {
 	dsn string   // for the replicas
 	log *testlog.Logger
 
+	strict    bool
 	config    router.SubscriberConfig
 	forwarder outboxstore.ForwarderConfig
 	// before runs in the handler, before the handler writes its effect. It can fail the handler.
@@ -92,7 +93,7 @@ func (s *service) start() (stop func()) {
 	require.NoError(s.t, err)
 	work := uow.New(uow.SQLX(db), dialect.Postgres)
 	r, err := router.New(router.Config{
-		Inbox: inboxstore.New(work), Outbox: outboxstore.New(work), Publisher: publisher,
+		Inbox: inboxstore.New(work), Outbox: outboxstore.New(work), Publisher: publisher, Strict: s.strict,
 		Forwarder: s.forwarder, Accepted: inboxstore.SubscriberConfig{Poll: 100 * time.Millisecond},
 	}, s.log)
 	require.NoError(s.t, err)

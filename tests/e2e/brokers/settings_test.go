@@ -67,9 +67,9 @@ func TestUnsafePublishersCauseWarnings(t *testing.T) {
 				_, err = router.New(router.Config{Outbox: outbox, DeadLetter: router.DeadLetter{Topic: "dead", Publisher: p}}, deadLettering)
 				require.NoError(t, err)
 				for _, log := range []*testlog.Logger{forwarding, routing, deadLettering} {
-					assert.Equal(t, len(want), log.Count("info", "WARNING"), log.String())
+					assert.Equal(t, len(want), log.Count("error", "WARNING"), log.String())
 					for _, event := range want {
-						assert.True(t, log.Has("info", event), event)
+						assert.True(t, log.Has("error", event), event)
 					}
 				}
 			}
@@ -167,5 +167,5 @@ func TestRouterLogsTheWarningsOfASubscriber(t *testing.T) {
 		}
 	}()
 	require.NoError(t, r.Run(ctx))
-	assert.Equal(t, 1, log.Count("info", noManualAck, billing), log.String())
+	assert.Equal(t, 1, log.Count("error", noManualAck, billing), log.String())
 }

@@ -134,9 +134,9 @@ func (s *optionalService) requireControls() {
 // requireQuiet stops the service, and checks that it has logged few problems.
 func (s *optionalService) requireQuiet() {
 	s.stop()
-	require.Equal(s.t, s.log.Count("error"), s.log.Count("error", "bad order")+s.log.Count("error", "recurring_unavailable"), s.log)
+	require.Equal(s.t, s.log.Count("error")-s.log.Count("error", "WARNING"), s.log.Count("error", "bad order")+s.log.Count("error", "recurring_unavailable"), s.log)
 	require.LessOrEqual(s.t, s.log.Count("error", "recurring_unavailable"), 2, s.log)
-	require.LessOrEqual(s.t, s.log.Count("info", "WARNING"), 4, s.log)
+	require.LessOrEqual(s.t, s.log.Count("info", "WARNING")+s.log.Count("error", "WARNING")-s.log.Count("error", "event=startup_warnings"), 4, s.log)
 }
 
 // optionalRole creates a role with the privileges that a service needed before migration 3. It

@@ -200,7 +200,7 @@ func TestF4_F7_TicksAreSentWithoutMigration4(t *testing.T) {
 			d.broker.await(t, 1)
 			require.NoError(t, migrate.Up(t.Context(), db.db, db.dialect))
 			topicEventually(t, d.has("outbox_messages_recurring", "since IS NULL"))
-			require.Equal(t, 1, d.log.Count("info", "recurring_definitions_unavailable"), d.log)
+			require.Equal(t, 1, d.log.Count("error", "recurring_definitions_unavailable"), d.log)
 		})
 	}
 }

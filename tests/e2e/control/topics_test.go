@@ -325,6 +325,6 @@ func TestF7_ForwarderAndSchedulesWithoutTheMigration(t *testing.T) {
 	_, isTick := router.Tick(broker.all()[1])
 	require.True(t, isTick)
 	require.NotContains(t, broker.ids(), "after")
-	require.Equal(t, 1, log.Count("info", "outbox_pauses_unreadable"), log)
+	require.Equal(t, 1, log.Count("error", "outbox_pauses_unreadable"), log)
 	require.Equal(t, 1, log.Count("error", "recurring_unavailable"), log)
 }

@@ -32,7 +32,7 @@ func TestB12_ServiceLeavesTheStoredMessagesOfTheBareName(t *testing.T) {
 		a.accept(msg("a"))
 		a.cfg.Service = "shop"
 		a.start()
-		a.await("the warning", func() bool { return a.log.Count("info", "backlog_under_former_name") == 1 })
+		a.await("the warning", func() bool { return a.log.Count("error", "event=backlog_under_former_name") == 1 })
 		a.stop()
 		require.Empty(t, a.effects.all())
 		a.cfg.Service = ""

@@ -111,7 +111,7 @@ func TestB14_FailedHookDoesNotNackToADiscardingBroker(t *testing.T) {
 		r, b := a.newRouter(), newBroker(t)
 		r.AddConsumerHandler("billing", "orders", discarding{b}, a.handler)
 		a.run(r.Run, r.Running())
-		require.True(t, a.log.Has("info", "OnDead may not run", "the broker dead-letters"))
+		require.True(t, a.log.Has("error", "OnDead may not run", "the broker dead-letters"))
 		b.send(msg("a"))
 		h.down.Store(false)
 		a.finish()

@@ -263,7 +263,7 @@ func TestB14_StartupWarnsOfASkippedHook(t *testing.T) {
 			a.disableRetries()
 			configure(a)
 			a.start()
-			require.Equal(t, reason != "", a.log.Has("info", "OnDead may not run for this handler", reason), reason)
+			require.Equal(t, reason != "", a.log.Has("error", "OnDead may not run for this handler", reason), reason)
 			if reason == "has no inbox" {
 				return
 			}
@@ -272,7 +272,7 @@ func TestB14_StartupWarnsOfASkippedHook(t *testing.T) {
 				DeadLetterTopic: a.cfg.DeadLetter.Topic, DeadLetterPublisher: a.cfg.DeadLetter.Publisher,
 			})
 			require.NoError(t, err)
-			require.Equal(t, reason != "", a.log.Has("info", "OnDead may not run in this chain", reason), reason)
+			require.Equal(t, reason != "", a.log.Has("error", "OnDead may not run in this chain", reason), reason)
 		})
 	}
 }

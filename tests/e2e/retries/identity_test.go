@@ -160,7 +160,7 @@ func TestB12_MessagesStoredBeforeAMiddlewareChangesTheirIDsStayApart(t *testing.
 				require.Len(t, a.effects.all(), 4)
 				b.send(north, south)
 				require.ElementsMatch(t, []string{"first", "head", "1", "1"}, a.finish())
-				require.Equal(t, 1, a.log.Count("info", "WARNING: a middleware changes the message id"))
+				require.Equal(t, 1, a.log.Count("error", "WARNING: a middleware changes the message id"))
 			})
 		})
 	}

@@ -35,7 +35,7 @@ func TestB12_StartupReportsMessagesWithoutAHandler(t *testing.T) {
 			a.startHandler(c.handler, c.topic)
 			a.await(c.name, func() bool { return a.log.Has("info", "messages of another service", "warehouse/stock") })
 			a.stop()
-			require.Equal(t, c.count, a.log.Count("info", c.line...), c.name)
+			require.Equal(t, c.count, a.log.Count("info", c.line...)+a.log.Count("error", c.line...), c.name)
 		}
 	}, "postgres")
 }

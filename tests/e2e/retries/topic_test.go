@@ -38,7 +38,7 @@ func TestB12_ChainRetriesOnlyItsOwnTopic(t *testing.T) {
 		a.fail(a.startPlain("orders", "refunds", a.chain()...), msg("a"))
 		a.retry()
 		require.Empty(t, a.effects.all())
-		require.True(t, a.log.Has("info", "WARNING", "no inbox subscriber of this process has its topic", "topic=orders"))
+		require.True(t, a.log.Has("error", "WARNING", "no inbox subscriber of this process has its topic", "topic=orders"))
 		a.startPlain("refunds", "orders", a.chain()...)
 		require.Equal(t, []string{"a on orders"}, a.finish())
 	})

@@ -1,0 +1,11 @@
+package identity
+
+import "github.com/watermill-inbox/watermill-inbox/internal/logline"
+
+// LogIDChanged is logged by package middleware, and enforced by a strict router.
+var LogIDChanged = logline.Risk{
+	Event:   "middleware_changes_message_id",
+	Message: "WARNING: a middleware changes the message id",
+	Detail:  "The inbox uses the changed ID, but cannot know it for a message that fails in an earlier middleware. Such a message can be processed twice if it is replayed after the retention period.",
+	Remedy:  "Compute the ID from the delivered message in the MessageID function.",
+}

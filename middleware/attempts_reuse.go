@@ -1,0 +1,32 @@
+package middleware
+
+import (
+	"github.com/watermill-inbox/watermill-inbox/internal/identity"
+	"github.com/watermill-inbox/watermill-inbox/internal/logline"
+)
+
+var logIDReused = logline.Risk{
+	Event:   "message_id_reused",
+	Message: "WARNING: one message ID has different payloads",
+	Detail:  "The inbox handles only one message per ID, and treats the others as duplicates.",
+	Remedy:  "Give each message a unique UUID in the producer, or set SubscriberConfig.MessageID to a function that returns a unique ID. If these messages are duplicates, set SubscriberConfig.IdempotencyKey.",
+}
+
+// checkReuse warns once per consumer if a delivery was skipped as the duplicate of another payload.
+// Under Config.Strict, it also stores that message as dead. It returns nil if the delivery can be acked.
+func (t *turn) checkReuse(s identity.Sighting) error {
+	d := t.record.Delivery
+	if !t.payloads.Leave(s, d) {
+		return nil
+	}
+	key := d.Entry().Key
+	if _, logged := t.reusedIDs.LoadOrStore(key.Consumer, true); !logged {
+		logIDReused.Log(t.cfg.Logger, fields(key))
+	}
+	cause := logIDReused.Err(t.cfg.Logger, fields(key))
+	if cause == nil {
+		return nil
+	}
+	t.skipHook = true // the message may be a duplicate, and compensation would undo the handled message
+	return t.bury(t.record.Reused(), 1, false, cause, logDeadInvalid)
+}

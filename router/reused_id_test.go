@@ -1,0 +1,125 @@
+package router_test
+
+import (
+	"context"
+	"errors"
+	"testing"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+	"github.com/ThreeDotsLabs/watermill/pubsub/gochannel"
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/router"
+)
+
+// oneID publishes payloads under the same ID, and waits for each ack.
+func oneID(t *testing.T) (*gochannel.GoChannel, func(payloads ...string)) {
+	broker := gochannel.NewGoChannel(gochannel.Config{BlockPublishUntilSubscriberAck: true}, nil)
+	return broker, func(payloads ...string) {
+		for _, payload := range payloads {
+			require.NoError(t, broker.Publish("a", message.NewMessage("id", []byte(payload))))
+		}
+	}
+}
+
+func withInbox(c *router.Config) { c.EnableInbox = router.On }
+
+func TestReusedIDIsLoggedOncePerHandler(t *testing.T) {
+	b := newBench(t, withInbox)
+	broker, publish := oneID(t)
+	b.AddConsumerHandler("plain", "a", broker, nothing)
+	b.AddConsumerHandler("leased", "a", router.Configure(broker, router.SubscriberConfig{Mode: router.Leased}), nothing)
+	b.AddConsumerHandler("shared", "a", router.Configure(broker, router.SubscriberConfig{Batch: 2}), nothing)
+	b.AddBatchHandler("batch", "a", broker, router.BatchConfig{}, func(context.Context, []*message.Message) ([]*message.Message, error) { return nil, nil })
+	b.AddConsumerHandler("keyed", "a", router.Configure(broker, router.SubscriberConfig{
+		IdempotencyKey: func(*message.Message) (tenant, key string) { return "", "order" },
+	}), nothing)
+	b.start(t, t.Context())
+
+	publish("1", "1")
+	require.False(t, b.log.Has("error"), b.log)
+	publish("2", "3")
+	for _, consumer := range []string{"plain", "leased", "shared", "batch"} {
+		assert.Equal(t, 1, b.log.Count("error", "event=message_id_reused", "consumer="+consumer, "message_uuid=id", "unique UUID"), b.log)
+	}
+	assert.Equal(t, 4, b.log.Count("error"), b.log)
+}
+
+func TestStrictStoresAMessageWithAReusedID(t *testing.T) {
+	for name, cfg := range map[string]router.SubscriberConfig{
+		"UUID":      {},
+		"MessageID": {MessageID: func(*message.Message) string { return "custom" }},
+	} {
+		t.Run(name, func(t *testing.T) {
+			db, store, tables := strictTables(t)
+			b := newBench(t, strict(), withInbox, tables, func(c *router.Config) {
+				c.OnDead = func(context.Context, inbox.Dead) error { t.Error("the dead hook ran"); return nil }
+			})
+			broker, publish := oneID(t)
+			handled := make(chan string, 10)
+			b.AddConsumerHandler("billing", "a", router.Configure(broker, cfg), func(msg *message.Message) error {
+				handled <- msg.UUID + " " + string(msg.Payload)
+				return nil
+			})
+			b.start(t, t.Context())
+
+			publish("1", "2", "1", "2", "3")
+			require.Equal(t, "id 1", receive(t, handled))
+			payloads, causes := deadLetters(t, db, 2)
+			require.ElementsMatch(t, []string{"2", "3"}, payloads)
+			require.Contains(t, causes[0], "Config.Strict rejects message_id_reused")
+
+			_, err := store.ReplayAllDead(t.Context(), inboxstore.DeadFilter{Consumer: "billing"})
+			require.NoError(t, err)
+			require.ElementsMatch(t, []string{"id 2", "id 3"}, []string{receive(t, handled), receive(t, handled)})
+			require.NoError(t, b.Close())
+			require.Empty(t, handled)
+		})
+	}
+}
+
+func TestStrictStoresARetryWhoseIDWasReused(t *testing.T) {
+	db, store, tables := strictTables(t)
+	b := newBench(t, strict(), withInbox, tables)
+	broker, publish := oneID(t)
+	b.AddConsumerHandler("billing", "a", broker, nothing)
+	_, err := store.Pause(t.Context(), inbox.Pause{Name: "billing"})
+	require.NoError(t, err)
+	b.start(t, t.Context())
+	publish("1", "2")
+	_, err = store.Resume(t.Context(), "billing")
+	require.NoError(t, err)
+	deadLetters(t, db, 1)
+}
+
+func TestStrictSkipsTheOriginalOfAnEditedMessage(t *testing.T) {
+	db, store, tables := strictTables(t)
+	b := newBench(t, strict(), withInbox, tables, func(c *router.Config) { c.Retry.Pauses, c.Retry.MaxAttempts = []time.Duration{}, 1 })
+	broker, publish := oneID(t)
+	b.AddConsumerHandler("billing", "a", broker, func(msg *message.Message) error {
+		if string(msg.Payload) == "broken" {
+			return errors.New("broken")
+		}
+		return nil
+	})
+	b.start(t, t.Context())
+	publish("broken")
+	deadLetters(t, db, 1)
+	dead, err := store.ListDead(t.Context(), inboxstore.DeadFilter{})
+	require.NoError(t, err)
+	_, err = store.EditDead(t.Context(), dead[0].Seq, inbox.Edit{Payload: []byte("fixed"), By: "operator"})
+	require.NoError(t, err)
+	_, err = store.ReplayAllDead(t.Context(), inboxstore.DeadFilter{Consumer: "billing"})
+	require.NoError(t, err)
+	require.Eventually(t, func() bool {
+		seen, _ := store.Seen(t.Context(), inbox.Key{Consumer: "billing", MessageID: "id"})
+		return seen
+	}, wait, 10*time.Millisecond)
+	publish("broken")
+	deadLetters(t, db, 0)
+	assert.False(t, b.log.Has("error", "message_id_reused"), b.log)
+}

@@ -1,0 +1,299 @@
+package router_test
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+	"github.com/ThreeDotsLabs/watermill/pubsub/gochannel"
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/migrate"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+	"github.com/watermill-inbox/watermill-inbox/router"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+func strict(accepted ...string) func(*router.Config) {
+	return func(c *router.Config) { c.Strict, c.AcceptWarnings = true, accepted }
+}
+
+var (
+	attemptsAlone = router.SubscriberConfig{Retry: router.Retry{MaxAttempts: 5}}
+	withoutInbox  = router.SubscriberConfig{EnableInbox: router.Off}
+)
+
+// strictTables returns an inbox in a new SQLite database, and the setting that makes a bench use it.
+func strictTables(t *testing.T) (*sql.DB, *inboxstore.Store, func(*router.Config)) {
+	db, err := sql.Open("sqlite", "file:"+filepath.Join(t.TempDir(), "test.db")+"?_txlock=immediate&_pragma=busy_timeout(30000)&_pragma=journal_mode(WAL)")
+	require.NoError(t, err)
+	t.Cleanup(func() { require.NoError(t, db.Close()) })
+	require.NoError(t, migrate.Up(t.Context(), db, dialect.SQLite))
+	work := uow.New(uow.SQL(db), dialect.SQLite)
+	store := inboxstore.New(work)
+	return db, store, func(c *router.Config) {
+		c.UnitOfWork, c.Inbox, c.Outbox, c.Accepted.Poll = work, store, outboxstore.New(work), 10*time.Millisecond
+	}
+}
+
+// failedStartup returns the error of a router that must not start.
+func (b *bench) failedStartup(t *testing.T) error {
+	ctx, cancel := context.WithTimeout(t.Context(), wait)
+	defer cancel()
+	err := b.Run(ctx)
+	require.NoError(t, ctx.Err(), "the router started")
+	require.Error(t, err)
+	return err
+}
+
+// prefetching delivers a message as soon as a handler subscribes.
+type prefetching struct{ msg *message.Message }
+
+func (p prefetching) Subscribe(ctx context.Context, _ string) (<-chan *message.Message, error) {
+	out := make(chan *message.Message)
+	go func() {
+		defer close(out)
+		out <- p.msg
+		<-ctx.Done()
+	}()
+	return out, nil
+}
+
+func (prefetching) Close() error { return nil }
+
+type countingPublisher struct{ published atomic.Int32 }
+
+func (p *countingPublisher) Publish(string, ...*message.Message) error {
+	p.published.Add(1)
+	return nil
+}
+func (*countingPublisher) Close() error { return nil }
+
+func TestStrictReturnsAllProblemsBeforeAnyMessageMoves(t *testing.T) {
+	for range 10 { // Watermill starts the handlers in random order
+		publisher := &countingPublisher{}
+		b := newBench(t, strict(), func(c *router.Config) { c.Service, c.NewService, c.Publisher = "shop", true, publisher })
+		require.NoError(t, b.cfg.UnitOfWork.Do(t.Context(), func(ctx context.Context) error {
+			return b.outbox.Publisher().Publish("out", message.NewMessageWithContext(ctx, "out", nil))
+		}))
+		msg := message.NewMessage("in", nil)
+		b.AddConsumerHandler("safe", "a", prefetching{msg}, func(*message.Message) error { t.Error("a handler ran"); return nil })
+		b.AddConsumerHandler("own", "b", router.Configure(b.subscriber(), attemptsAlone), nothing)
+		b.Router.Router.AddNoPublisherHandler("embedded", "c", router.Configure(b.subscriber(), withoutInbox), nothing)
+
+		err := b.failedStartup(t)
+		for _, part := range []string{
+			"shared_outbox_unfiltered", `max_attempts_without_pauses (consumer="shop/own"`, `inbox_off_for_broker (consumer="shop/embedded"`,
+			"Fix: Set Retry.Pauses", "Config.AcceptWarnings",
+		} {
+			require.ErrorContains(t, err, part)
+		}
+		receive(t, msg.Nacked())
+		require.Zero(t, publisher.published.Load())
+	}
+}
+
+func TestStrictWithoutHandlers(t *testing.T) {
+	b := newBench(t, strict(), func(c *router.Config) { c.Service, c.NewService = "shop", true })
+	require.ErrorContains(t, b.failedStartup(t), "shared_outbox_unfiltered")
+}
+
+func TestStrictJoinsInvalidSettings(t *testing.T) {
+	b := newBench(t, strict(), func(c *router.Config) { c.Service, c.NewService = "shop", true })
+	b.AddConsumerHandler("billing", "a", b.subscriber(), nil)
+	err := b.failedStartup(t)
+	require.ErrorContains(t, err, "has no function")
+	require.ErrorContains(t, err, "shared_outbox_unfiltered")
+}
+
+func TestStrictRejectsOnlyTheLateHandler(t *testing.T) {
+	b := newBench(t, strict())
+	handled := make(chan string, 2)
+	handle := func(msg *message.Message) error { handled <- msg.UUID; return nil }
+	b.AddConsumerHandler("first", "a", b.subscriber(), handle)
+	b.start(t, t.Context())
+
+	unsafe := b.AddConsumerHandler("late", "b", router.Configure(b.subscriber(), attemptsAlone), handle)
+	require.ErrorContains(t, b.RunHandlers(t.Context()), "max_attempts_without_pauses")
+	receive(t, unsafe.Stopped())
+	b.AddConsumerHandler("late", "b", b.subscriber(), handle)
+	require.NoError(t, b.RunHandlers(t.Context()))
+	b.publish(t, "a", "1")
+	b.publish(t, "b", "2")
+	require.ElementsMatch(t, []string{"1", "2"}, []string{receive(t, handled), receive(t, handled)})
+}
+
+// A GoChannel blocks Subscribe while a Publish call waits for its ack.
+func TestStrictStartsWhileAGoChannelWaitsForAnAck(t *testing.T) {
+	t.Parallel()
+	b := newBench(t, strict())
+	broker := gochannel.NewGoChannel(gochannel.Config{BlockPublishUntilSubscriberAck: true}, nil)
+	subscribed := 0
+	b.AddSubscriberDecorators(func(s message.Subscriber) (message.Subscriber, error) {
+		if subscribed++; subscribed < 2 {
+			return s, nil
+		}
+		return s, broker.Publish("a", message.NewMessage("1", nil))
+	})
+	b.AddConsumerHandler("first", "a", broker, nothing)
+	b.AddConsumerHandler("second", "a", broker, nothing)
+	stopped := b.start(t, t.Context())
+	require.NoError(t, b.Close())
+	require.NoError(t, stopped())
+}
+
+func TestAcceptWarnings(t *testing.T) {
+	b := newBench(t, strict(" Max_Attempts_Without_Pauses "))
+	b.AddConsumerHandler("billing", "a", router.Configure(b.subscriber(), attemptsAlone), nothing)
+	stopped := b.start(t, t.Context())
+	require.NoError(t, b.Close())
+	require.NoError(t, stopped())
+	assert.True(t, b.log.Has("info", "event=max_attempts_without_pauses", "accepted=true"), b.log)
+	assert.False(t, b.log.Has("error"), b.log)
+
+	for _, name := range []string{"max_attempts", "", "indexes_missing"} {
+		_, err := router.New(prepareBench(strict("inbox_off_for_broker", name)).cfg, nil)
+		assert.ErrorContains(t, err, fmt.Sprintf("AcceptWarnings[1] %q is not", name))
+	}
+}
+
+func TestStartupEndsWithItsWarnings(t *testing.T) {
+	b := newBench(t)
+	for i, cfg := range []router.SubscriberConfig{attemptsAlone, withoutInbox, attemptsAlone, {}} {
+		b.AddConsumerHandler(fmt.Sprint(i), "a", router.Configure(b.subscriber(), cfg), nothing)
+	}
+	b.start(t, t.Context())
+	assert.Equal(t, 2, b.log.Count("error", "event=max_attempts_without_pauses"), b.log)
+	assert.Equal(t, 1, b.log.Count("error", "event=startup_warnings", "events=inbox_off_for_broker, max_attempts_without_pauses"), b.log)
+}
+
+func TestStrictNeedsAChoiceForUnprefixedRows(t *testing.T) {
+	_, store, tables := strictTables(t)
+	require.NoError(t, store.UnitOfWork().Do(t.Context(), func(ctx context.Context) error {
+		_, err := store.TryBegin(ctx, inbox.Key{Consumer: "mail", MessageID: "1"})
+		return err
+	}))
+	require.NoError(t, store.Bury(t.Context(), inbox.Dead{Consumer: "sms", MessageID: "1", Topic: "a", Error: "failed", Attempts: 1}))
+	service := func(cfg router.SubscriberConfig, change ...func(*router.Config)) *bench {
+		b := newBench(t, append(change, tables, func(c *router.Config) { c.Service, c.Publisher = "shop", nil })...)
+		b.AddConsumerHandler("mail", "a", router.Configure(b.subscriber(), cfg), nothing)
+		b.AddConsumerHandler("sms", "a", b.subscriber(), nothing)
+		return b
+	}
+
+	err := service(router.SubscriberConfig{}, strict()).failedStartup(t)
+	require.ErrorContains(t, err, `service_has_unprefixed_rows (consumer="shop/mail"`)
+	require.ErrorContains(t, err, `backlog_under_former_name (consumer="shop/sms"`)
+	require.ErrorContains(t, service(router.SubscriberConfig{}, strict("service_has_unprefixed_rows")).failedStartup(t), "backlog_under_former_name")
+	renamed, err := store.Seen(t.Context(), inbox.Key{Consumer: "shop/mail", MessageID: rowformat.RenameMarker})
+	require.NoError(t, err)
+	require.False(t, renamed, "the previous release keeps running after a failed startup")
+
+	for _, b := range []*bench{
+		service(router.SubscriberConfig{Consumer: "mail"}, strict("backlog_under_former_name")),
+		service(router.SubscriberConfig{}, strict("backlog_under_former_name", "service_has_unprefixed_rows")),
+		service(router.SubscriberConfig{}, strict(), func(c *router.Config) { c.NewService = true }),
+	} {
+		stopped := b.start(t, t.Context())
+		require.NoError(t, b.Close())
+		require.NoError(t, stopped())
+	}
+}
+
+// deadLetters waits for n dead messages.
+func deadLetters(t *testing.T, db *sql.DB, n int) (payloads, causes []string) {
+	require.EventuallyWithT(t, func(t *assert.CollectT) {
+		payloads, causes = nil, nil
+		rows, err := db.Query(`SELECT payload, last_error FROM inbox_stored WHERE state = 'dead'`)
+		require.NoError(t, err)
+		defer rows.Close()
+		for rows.Next() {
+			var payload, cause string
+			require.NoError(t, rows.Scan(&payload, &cause))
+			payloads, causes = append(payloads, payload), append(causes, cause)
+		}
+		require.NoError(t, rows.Err())
+		require.Len(t, payloads, n)
+	}, wait, 10*time.Millisecond)
+	return payloads, causes
+}
+
+func TestStrictFailsADeliveryWhoseIDWasChanged(t *testing.T) {
+	db, _, tables := strictTables(t)
+	b := newBench(t, strict(), tables)
+	b.AddMiddleware(func(next message.HandlerFunc) message.HandlerFunc {
+		return func(msg *message.Message) ([]*message.Message, error) {
+			if msg.UUID == "changed" {
+				msg.UUID = "other"
+			}
+			return next(msg)
+		}
+	})
+	handled := make(chan string, 10)
+	retry := router.SubscriberConfig{Ordered: router.Off, Retry: router.Retry{Pauses: []time.Duration{time.Millisecond}}}
+	failed := false
+	b.AddConsumerHandler("billing", "a", router.Configure(b.subscriber(), retry), func(msg *message.Message) error {
+		if failed = !failed; failed {
+			return errors.New("the retry comes from the inbox")
+		}
+		handled <- msg.UUID
+		return nil
+	})
+	b.start(t, t.Context())
+	b.publish(t, "a", "changed")
+	payloads, causes := deadLetters(t, db, 1)
+	assert.Equal(t, []string{"{}"}, payloads)
+	assert.Contains(t, causes[0], "Config.Strict rejects middleware_changes_message_id")
+	b.publish(t, "a", "unchanged")
+	assert.Equal(t, "unchanged", receive(t, handled))
+}
+
+// concurrent delivers its messages without waiting for acks.
+type concurrent []*message.Message
+
+func (c concurrent) Subscribe(ctx context.Context, _ string) (<-chan *message.Message, error) {
+	out := make(chan *message.Message, len(c))
+	for _, msg := range c {
+		out <- msg
+	}
+	context.AfterFunc(ctx, func() { close(out) })
+	return out, nil
+}
+
+func (concurrent) Close() error { return nil }
+
+func TestStrictHoldsAFailedMessageIfTheOrderingIsUnknown(t *testing.T) {
+	b := newBench(t, strict(), func(c *router.Config) { c.Retry.Pauses = []time.Duration{time.Millisecond} })
+	first, second := message.NewMessage("1", nil), message.NewMessage("2", nil)
+	runs, stored := 0, make(chan bool, 1)
+	b.AddConsumerHandler("billing", "a", concurrent{first, second}, func(msg *message.Message) error {
+		if msg.UUID == "2" {
+			return nil
+		}
+		if runs++; runs == 1 {
+			<-second.Acked()
+			return errors.New("failed")
+		}
+		select {
+		case <-first.Acked():
+			stored <- true
+		default:
+			stored <- false
+		}
+		return nil
+	})
+	b.start(t, t.Context())
+	assert.False(t, receive(t, stored), "the retry came from the inbox")
+	assert.Equal(t, 1, b.log.Count("error", "event=ordering_unknown", "stays unacked"), b.log)
+}

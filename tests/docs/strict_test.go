@@ -1,0 +1,48 @@
+package docs
+
+import (
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/logline"
+)
+
+// Config.Strict rejects only a logline.Risk, so every other warning needs an explicit decision.
+func TestEveryWarningIsClassified(t *testing.T) {
+	var risks, others []string
+	for _, line := range declaredLogLines(t) {
+		warning := strings.HasPrefix(line.message, "WARNING: ")
+		if line.level == "risk" {
+			assert.True(t, warning, "the message of %s must start with WARNING", line.event)
+			risks = append(risks, line.event)
+		} else if warning {
+			others = append(others, line.event)
+		}
+	}
+	harmless, err := os.ReadFile("testdata/harmless_warnings.txt")
+	require.NoError(t, err)
+	assert.ElementsMatch(t, others, strings.Fields(string(harmless)),
+		"declare a warning about an unsafe setup as a logline.Risk; list an incident or a hint in testdata/harmless_warnings.txt")
+	slices.Sort(risks)
+	assert.Equal(t, risks, logline.RiskEvents, "update internal/logline/risk_events.go")
+}
+
+func TestStrictSectionListsEveryRisk(t *testing.T) {
+	page, err := os.ReadFile(filepath.Join(root, "docs/configuration.md"))
+	require.NoError(t, err)
+	_, section, _ := strings.Cut(string(page), "\n## Strict\n")
+	section, _, _ = strings.Cut(section, "\n## ")
+	var listed []string
+	for _, match := range regexp.MustCompile("`([a-z]+(?:_[a-z]+)+)`").FindAllStringSubmatch(section, -1) {
+		listed = append(listed, match[1])
+	}
+	slices.Sort(listed)
+	assert.ElementsMatch(t, logline.RiskEvents, slices.Compact(listed), "list A is the code, list B is docs/configuration.md")
+}
