@@ -92,9 +92,9 @@ func TestC5_DelayInAContext(t *testing.T) {
 func TestC5_DelayThroughTheCQRSBuses(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		outbox := outboxstore.NewMemory(uow.NewMemory())
-		commands, err := cqrs.NewCommandBus(outbox.Publisher(), func(string) string { return "commands" }, cqrs.JSONMarshaler{}) //nolint:staticcheck // the shortest setup
+		commands, err := cqrs.NewCommandBus(outbox.Publisher(), func(string) string { return "commands" }, cqrs.JSONMarshaler{})
 		require.NoError(t, err)
-		events, err := cqrs.NewEventBus(outbox.Publisher(), func(string) string { return "events" }, cqrs.JSONMarshaler{}) //nolint:staticcheck // the shortest setup
+		events, err := cqrs.NewEventBus(outbox.Publisher(), func(string) string { return "events" }, cqrs.JSONMarshaler{})
 		require.NoError(t, err)
 		require.NoError(t, outbox.UnitOfWork().Do(t.Context(), func(ctx context.Context) error {
 			require.NoError(t, commands.Send(delayedBy(ctx, 8*time.Second), struct{}{}))
