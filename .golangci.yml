@@ -83,6 +83,7 @@ linters:
           allow:
             - $gostd
             - github.com/ThreeDotsLabs/watermill$
+            - github.com/ThreeDotsLabs/watermill/components/delay
             - github.com/ThreeDotsLabs/watermill/message$
             - github.com/watermill-inbox/watermill-inbox/dialect
             - github.com/watermill-inbox/watermill-inbox/inbox$
@@ -105,6 +106,7 @@ linters:
             - github.com/watermill-inbox/watermill-inbox/internal/notify
             - github.com/watermill-inbox/watermill-inbox/outboxstore # accepted messages are a queue on its machinery
             - github.com/watermill-inbox/watermill-inbox/internal/output
+            - github.com/watermill-inbox/watermill-inbox/internal/txmark
             - github.com/watermill-inbox/watermill-inbox/uow$
             - go.opentelemetry.io/otel$
             - go.opentelemetry.io/otel/attribute
@@ -118,6 +120,7 @@ linters:
           allow:
             - $gostd
             - github.com/ThreeDotsLabs/watermill$
+            - github.com/ThreeDotsLabs/watermill/components/delay
             - github.com/ThreeDotsLabs/watermill/message
             - github.com/cenkalti/backoff/v5
             - github.com/watermill-inbox/watermill-inbox/dialect$ # the classes of errors in which uow answers
@@ -158,6 +161,7 @@ linters:
             - github.com/watermill-inbox/watermill-inbox/dialect
             - github.com/watermill-inbox/watermill-inbox/inbox$
             - github.com/watermill-inbox/watermill-inbox/inboxstore
+            - github.com/watermill-inbox/watermill-inbox/internal/connpool
             - github.com/watermill-inbox/watermill-inbox/internal/logline
             - github.com/watermill-inbox/watermill-inbox/internal/activity
             - github.com/watermill-inbox/watermill-inbox/internal/optional
@@ -173,6 +177,7 @@ linters:
             - github.com/watermill-inbox/watermill-inbox/internal/pipeline
             - github.com/watermill-inbox/watermill-inbox/internal/transport
             - github.com/watermill-inbox/watermill-inbox/internal/unwrap
+            - github.com/watermill-inbox/watermill-inbox/internal/output
             - github.com/watermill-inbox/watermill-inbox/internal/telemetry
             - github.com/watermill-inbox/watermill-inbox/internal/health
             - github.com/watermill-inbox/watermill-inbox/middleware

@@ -68,12 +68,12 @@ func TestC3_PlannerSettingsDoNotReachTheApplication(t *testing.T) {
 			require.NotNil(t, key.Claim)
 			return in.TryBegin(ctx, key)
 		},
-		"a lease":          takeLease("new", inbox.Fresh),
-		"an expired lease": takeLease("expired", inbox.Fresh),
-		"an unexpired lease":  takeLease("leased", inbox.InFlight),
-		"a duplicate":      func(ctx context.Context) (any, error) { return out.Append(ctx, envelope("later", time.Hour)) },
-		"an inbox Cancel":  func(ctx context.Context) (any, error) { return in.Cancel(ctx, "billing", "later") },
-		"an outbox Cancel": func(ctx context.Context) (any, error) { return out.Cancel(ctx, "orders", "later") },
+		"a lease":            takeLease("new", inbox.Fresh),
+		"an expired lease":   takeLease("expired", inbox.Fresh),
+		"an unexpired lease": takeLease("leased", inbox.InFlight),
+		"a duplicate":        func(ctx context.Context) (any, error) { return out.Append(ctx, envelope("later", time.Hour)) },
+		"an inbox Cancel":    func(ctx context.Context) (any, error) { return in.Cancel(ctx, "billing", "later") },
+		"an outbox Cancel":   func(ctx context.Context) (any, error) { return out.Cancel(ctx, "orders", "later") },
 		"a failed Cancel": func(ctx context.Context) (any, error) {
 			_, _ = in.Cancel(ctx, "billing", "unknown")
 			return nil, nil

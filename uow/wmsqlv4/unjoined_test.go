@@ -82,8 +82,8 @@ func TestA16_HandlerWithoutJoinerKeepsEveryWrite(t *testing.T) {
 		},
 		"goroutine_ignoring_errors": func(v service, topic string, write message.NoPublishHandlerFunc) {
 			v.AddConsumerHandler(topic, topic, v.subscriber, func(msg *message.Message) error {
-				done := make(chan error)
-				go func() { done <- write(msg) }()
+				done := make(chan struct{})
+				go func() { defer close(done); _ = write(msg) }()
 				<-done
 				return nil
 			})
