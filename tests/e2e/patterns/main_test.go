@@ -110,9 +110,9 @@ func TestGuideCoversEveryDifference(t *testing.T) {
 	table, _, _ = strings.Cut(table, "\n## ")
 	for _, p := range patterns() {
 		if _, event, _ := strings.Cut(p.event, ":"); p.verdict == reported {
-			require.True(t, strings.Contains(table, "`"+event+"`"), "%s: What changes has no row for %s", p.name, event)
+			require.Contains(t, table, "`"+event+"`", "%s: What changes has no row for %s", p.name, event)
 		}
-		require.True(t, strings.Contains(guide, p.guide), "%s: the guide does not say %q", p.name, p.guide)
+		require.Contains(t, guide, p.guide, "%s: the guide does not say %q", p.name, p.guide)
 	}
 }
 
@@ -158,7 +158,7 @@ func (p pattern) run(t *testing.T, database []byte, r run, faults bool) (o outco
 	defer cancel()
 	for kills := 0; ; kills++ {
 		child := exec.CommandContext(ctx, must(os.Executable()))
-		child.Env = append(os.Environ(), runVariable+"="+string(must(json.Marshal(r))), "GOMAXPROCS=1")
+		child.Env = append(os.Environ(), runVariable+"="+string(must(json.Marshal(r))), "GOMAXPROCS=1", "GOGC=off")
 		output, err := child.CombinedOutput()
 		o.output += string(output)
 		if err == nil {

@@ -136,6 +136,8 @@ var middlewarePatterns = []pattern{
 		ours: "out:a out:b out:c", strict: "dead:b dead:c out:a",
 		program: func(a *app) { a.transform(echo, eachOutput(setHeader)) },
 	},
+	changesOutputIn("shared transactions", router.SubscriberConfig{Batch: 2}),
+	changesOutputIn("leased mode", router.SubscriberConfig{Mode: router.Leased}),
 	{
 		name: "middleware replaces output", plain: "out:a! out:b! out:c!", verdict: reported, event: "error:middleware_changes_output", ours: "out:a out:b out:c",
 		program: func(a *app) {
@@ -197,6 +199,16 @@ var middlewarePatterns = []pattern{
 			select {} // only the plugin ends Run
 		})
 	}},
+}
+
+func changesOutputIn(mode string, cfg router.SubscriberConfig) pattern {
+	return pattern{
+		name: "middleware changes output in " + mode, plain: "out:a! out:b! out:c!", noKills: true,
+		verdict: reported, event: "error:middleware_changes_output", ours: "out:a out:b out:c",
+		program: func(a *app) {
+			a.AddHandler("handler", "in", router.Configure(a.subscriber("handler"), cfg), "out", a.broker, echo).AddMiddleware(eachOutput(setHeader))
+		},
+	}
 }
 
 var (
