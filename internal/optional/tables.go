@@ -35,7 +35,7 @@ func (t Table) Check(ctx context.Context, work *uow.UnitOfWork) error {
 		}
 		for _, statement := range []string{
 			"SELECT %[2]s FROM %[1]s WHERE false",
-			"INSERT INTO %[1]s (%[2]s) SELECT %[2]s FROM %[1]s WHERE false",
+			"INSERT INTO %[1]s SELECT * FROM %[1]s WHERE false",
 			"UPDATE %[1]s SET %[2]s = %[2]s WHERE %[2]s IS NULL",
 			"DELETE FROM %[1]s WHERE %[2]s IS NULL",
 		} {

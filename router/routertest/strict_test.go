@@ -1,0 +1,20 @@
+package routertest_test
+
+import (
+	"testing"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/router"
+	"github.com/watermill-inbox/watermill-inbox/router/routertest"
+)
+
+func TestStrictConfigurationRunsOnTheTemporaryDatabase(t *testing.T) {
+	h := routertest.New(t, router.Config{Strict: true})
+	h.Router.AddHandler("billing", "orders", h.Subscriber, "invoices", h.Publisher, func(*message.Message) ([]*message.Message, error) {
+		return []*message.Message{message.NewMessage("invoice", nil)}, nil
+	})
+	h.Deliver("orders", message.NewMessage("1", nil))
+	require.Len(t, h.Published("invoices"), 1)
+}

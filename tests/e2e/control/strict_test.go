@@ -1,0 +1,80 @@
+package control_test
+
+import (
+	"context"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+	"github.com/ThreeDotsLabs/watermill/pubsub/gochannel"
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+	"github.com/watermill-inbox/watermill-inbox/router"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+func strictConfig(work *uow.UnitOfWork) router.Config {
+	return router.Config{
+		Inbox: inboxstore.New(work), Outbox: outboxstore.New(work), EnableInbox: router.On, Strict: true, Service: "shop",
+		Recurring: []router.Recurring{{Name: "report", Cron: "0 0 1 1 *", Topic: "reports"}},
+		Accepted:  inboxstore.SubscriberConfig{Poll: 20 * time.Millisecond},
+	}
+}
+
+func TestStrictNeedsEveryPrivilegeOnTheControlTables(t *testing.T) {
+	t.Parallel()
+	for _, engine := range []string{"postgres", "mariadb"} {
+		t.Run(engine, func(t *testing.T) {
+			t.Parallel()
+			d := migrated(t, engine)
+			dsn, grantNew := optionalRole(t, d)
+			for _, privilege := range []string{"SELECT", "INSERT", "UPDATE", "DELETE"} {
+				r, err := router.New(strictConfig(optionalWork(t, *d, dsn)), nil)
+				require.NoError(t, err)
+				ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+				err = r.Run(ctx)
+				cancel()
+				require.Error(t, err, "without %s", privilege)
+				require.Equal(t, len(tables[4:]), strings.Count(err.Error(), "rejects control_tables_unusable"), err)
+				grantNew(privilege)
+			}
+			r, err := router.New(strictConfig(optionalWork(t, *d, dsn)), nil)
+			require.NoError(t, err)
+			historyRun(t, r)()
+		})
+	}
+}
+
+func TestStrictKeepsAMessageWithAReusedID(t *testing.T) {
+	t.Parallel()
+	for _, engine := range []string{"postgres", "mariadb"} {
+		t.Run(engine, func(t *testing.T) {
+			t.Parallel()
+			cfg := strictConfig(migrated(t, engine).stores().work)
+			r, err := router.New(cfg, nil)
+			require.NoError(t, err)
+			broker, handled := gochannel.NewGoChannel(gochannel.Config{BlockPublishUntilSubscriberAck: true}, nil), make(chan string, 10)
+			r.AddConsumerHandler("billing", "orders", broker, func(msg *message.Message) error { handled <- string(msg.Payload); return nil })
+			stop := historyRun(t, r)
+			publish := func() {
+				for _, payload := range []string{"1", "2", "2", "1"} {
+					require.NoError(t, broker.Publish("orders", message.NewMessage("id", []byte(payload))))
+				}
+			}
+			publish()
+			_, err = cfg.Inbox.(*inboxstore.Store).ReplayAllDead(t.Context(), inboxstore.DeadFilter{Consumer: "shop/billing"})
+			require.NoError(t, err)
+			require.Eventually(t, func() bool { return len(handled) == 2 }, time.Minute, 10*time.Millisecond)
+			publish()
+			stop()
+			require.Equal(t, []string{"1", "2"}, []string{<-handled, <-handled})
+			require.Empty(t, handled)
+			dead, err := cfg.Inbox.(*inboxstore.Store).ListDead(t.Context(), inboxstore.DeadFilter{})
+			require.NoError(t, err)
+			require.Empty(t, dead)
+		})
+	}
+}
