@@ -13,7 +13,7 @@ import (
 // This file compares a delivery from a broker with the retrying or dead row that has its ID.
 
 func (r *record) copy() ident.Copy {
-	return ident.Copy{Origin: r.origin, Key: r.key, Message: r.message, Failed: r.attempts > 0 || r.lastError.Valid || r.state == recordDead}
+	return ident.Copy{Origin: r.origin, Key: r.key, Message: r.message, Failed: r.attempts > 0 || r.lastError.Valid || r.state == recordDead, KeepPayloads: r.keepPayloads}
 }
 
 // compare returns the verdict on storing r in the row of known, which may be nil. It returns

@@ -34,6 +34,7 @@ type record struct {
 	message            *message.Message
 	origin             rowformat.Origin
 	ids                delivery.IDs // set only for a delivery
+	keepPayloads       bool         // see delivery.Details
 	direct             bool         // the application has called the store, and cannot choose another ID
 	attempts           int
 	lastError          sql.NullString
@@ -51,7 +52,7 @@ func newRecord(ctx context.Context, p inbox.Postponed) *record {
 	p.Key.Claim = nil
 	return &record{
 		queue: rowformat.RetryQueue(p.Key.Consumer), state: recordPending, key: p.Key,
-		topic: storedTopic(p.Topic), orderingKey: p.OrderingKey, message: msg, origin: details.Origin, ids: details.IDs, direct: !ok,
+		topic: storedTopic(p.Topic), orderingKey: p.OrderingKey, message: msg, origin: details.Origin, ids: details.IDs, keepPayloads: details.KeepPayloads, direct: !ok,
 	}
 }
 

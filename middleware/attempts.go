@@ -88,7 +88,7 @@ func Attempts(store FailureStore, cfg AttemptsConfig) message.HandlerMiddleware 
 	cfg.setDefaults()
 	cfg.Max = cmp.Or(cfg.Max, DefaultAttempts)
 	a := &attempts{store: store, cfg: cfg, metrics: telemetry.NewInbox(cfg.MeterProvider), rescues: make(chan struct{}, maxRescues)}
-	a.ids.Functions = cfg.functions()
+	a.ids.Functions, a.keepsPayloads = cfg.functions(), logIDReused.Rejected(cfg.Logger)
 	a.postponer, _ = unwrap.As[Postponer](store)
 	a.seer, _ = unwrap.As[Seer](store)
 	a.finder, _ = unwrap.As[finder](store)
@@ -110,9 +110,10 @@ type attempts struct {
 	// Package router makes this distinction before the messages reach Attempts.
 	phantoms transport.EmptyCounter
 	ids      identity.Resolver
+	payloads identity.Payloads
 	// reusedIDs has the consumers for which payloads has found a reused ID.
-	payloads  identity.Payloads
-	reusedIDs sync.Map
+	reusedIDs     sync.Map
+	keepsPayloads bool // see delivery.Details
 	// overdue has the IDs of failed messages whose ack came too late to reach the broker.
 	overdue failedBefore
 	unacked failureCounts
@@ -153,6 +154,7 @@ type turn struct {
 func (a *attempts) handle(msg *message.Message, next message.HandlerFunc) (_ []*message.Message, err error) {
 	defer msg.SetContext(msg.Context())
 	t := turn{attempts: a, msg: msg, next: next, record: a.ids.Enter(msg)}
+	t.record.Details.KeepPayloads = a.keepsPayloads && t.record.Delivery.Stored == nil
 	t.canProbe = t.record.Delivery.ProbeOffered.Swap(false)
 	t.attempt.Context, t.attempt.turn = msg.Context(), &t
 	t.ctx, t.entered = &t.attempt, delivery.Capture(msg)
@@ -255,6 +257,9 @@ func (t *turn) deliver(waits bool, next message.HandlerFunc) ([]*message.Message
 		return produced, t.checkReuse(sighting)
 	}
 	d.Report(delivery.Failed, err)
+	if t.payloads.Differs(sighting, d) { // this message can replace the other in the retry queue
+		t.warnOfReuse()
+	}
 	switch {
 	case errors.Is(err, inbox.ErrPhantom) && unsent(t.msg, t.record.Key) && t.phantoms.Sent(message.SubscriberNameFromCtx(t.ctx)):
 		return nil, t.markInvalidDead(t.record, unusableKey{inbox.ErrNoMessageID})

@@ -19,14 +19,18 @@ func (t *turn) checkReuse(s identity.Sighting) error {
 	if !t.payloads.Leave(s, d) {
 		return nil
 	}
-	key := d.Entry().Key
-	if _, logged := t.reusedIDs.LoadOrStore(key.Consumer, true); !logged {
-		logIDReused.Log(t.cfg.Logger, fields(key))
-	}
-	cause := logIDReused.Err(t.cfg.Logger, fields(key))
+	t.warnOfReuse()
+	cause := logIDReused.Err(t.cfg.Logger, fields(d.Entry().Key))
 	if cause == nil {
 		return nil
 	}
 	t.skipHook = true // the message may be a duplicate, and compensation would undo the handled message
 	return t.bury(t.record.Reused(), 1, false, cause, logDeadInvalid)
+}
+
+func (t *turn) warnOfReuse() {
+	key := t.record.Delivery.Entry().Key
+	if _, logged := t.reusedIDs.LoadOrStore(key.Consumer, true); !logged {
+		logIDReused.Log(t.cfg.Logger, fields(key))
+	}
 }

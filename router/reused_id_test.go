@@ -49,6 +49,15 @@ func TestReusedIDIsLoggedOncePerHandler(t *testing.T) {
 	assert.Equal(t, 4, b.log.Count("error"), b.log)
 }
 
+func TestReusedIDIsLoggedIfBothMessagesFail(t *testing.T) {
+	b := newBench(t, withInbox)
+	broker, publish := oneID(t)
+	b.AddConsumerHandler("billing", "a", broker, func(*message.Message) error { return errors.New("failed") })
+	b.start(t, t.Context())
+	publish("1", "2")
+	assert.Equal(t, 1, b.log.Count("error", "event=message_id_reused"), b.log)
+}
+
 func TestStrictStoresAMessageWithAReusedID(t *testing.T) {
 	for name, cfg := range map[string]router.SubscriberConfig{
 		"UUID":      {},

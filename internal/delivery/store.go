@@ -37,6 +37,8 @@ type Details struct {
 	Provisional bool
 	// IDs decides whether a message with a provisional identity may replace a row with its ID.
 	IDs IDs
+	// KeepPayloads forbids replacing a row that has the same ID but another payload.
+	KeepPayloads bool
 	// MessageID, if set, is the ID under which Bury deduplicates the dead hook. It can differ from
 	// the ID of the row. A hook that has committed under FormerID does not run again either.
 	MessageID, FormerID string

@@ -75,6 +75,17 @@ func (p *Payloads) Leave(s Sighting, d *delivery.Delivery) (reused bool) {
 	return false
 }
 
+// Differs reports whether a failed delivery has another payload than an earlier one with its ID.
+func (p *Payloads) Differs(s Sighting, d *delivery.Delivery) bool {
+	if s == (Sighting{}) || !keptKey(d) {
+		return false
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	at := &p.slots[s.id%recentIDs]
+	return at.id == s.id && at.content != s.content
+}
+
 // keptKey reports whether the inbox stage used the key with which the delivery arrived.
 func keptKey(d *delivery.Delivery) bool {
 	key, _ := d.Confirmed()

@@ -24,6 +24,8 @@ type Copy struct {
 	Key     inbox.Key
 	Message *message.Message
 	Failed  bool // a delivery of this copy has failed
+	// KeepPayloads is [delivery.Details.KeepPayloads].
+	KeepPayloads bool
 }
 
 // Verdict tells the store what to do with a delivery whose ID already has a row.
@@ -44,7 +46,7 @@ func Compare(stored, delivered Copy, ids delivery.IDs) Verdict {
 		return Replace // the store protects an edit
 	}
 	switch {
-	case mayDiffer(stored, delivered, ids) && !sameContent(stored, delivered):
+	case mayDiffer(stored, delivered, ids) && !sameContent(stored, delivered), delivered.KeepPayloads && !samePayload(stored, delivered):
 		return Apart
 	case stored.Failed || delivered.Failed:
 		return Replace

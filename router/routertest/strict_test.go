@@ -15,6 +15,6 @@ func TestStrictConfigurationRunsOnTheTemporaryDatabase(t *testing.T) {
 	h.Router.AddHandler("billing", "orders", h.Subscriber, "invoices", h.Publisher, func(*message.Message) ([]*message.Message, error) {
 		return []*message.Message{message.NewMessage("invoice", nil)}, nil
 	})
-	h.Deliver("orders", message.NewMessage("1", nil))
+	require.NoError(t, h.Deliver("orders", message.NewMessage("1", nil)))
 	require.Len(t, h.Published("invoices"), 1)
 }
