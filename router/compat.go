@@ -42,13 +42,14 @@ func (h *handler) reportRisk(line logline.Risk, msg *message.Message) error {
 // broker's failed message. A stored message becomes dead in that case, and a nacked message is retried.
 func (h *handler) reportSwallowed(next message.HandlerFunc) message.HandlerFunc {
 	return func(msg *message.Message) ([]*message.Message, error) {
-		d := delivery.In(msg.Context())
+		ctx := msg.Context()
+		d := delivery.In(ctx)
 		produced, err := next(msg)
 		outcome, cause := d.Outcome()
 		if err != nil || outcome != delivery.Failed || d.Stored != nil || isClosed(msg.Nacked()) || errors.Is(cause, delivery.ErrPaused) {
 			return produced, err
 		}
-		if msg.Metadata[wm.ReasonForPoisonedKey] != "" { // the poison topic has the message
+		if msg.Metadata[wm.ReasonForPoisonedKey] != "" || h.subscriberTx.Check(ctx) != nil { // the message is poisoned or redelivered
 			return produced, nil
 		}
 		if err := h.reportRisk(logErrorSwallowed, msg); err != nil {

@@ -84,7 +84,11 @@ func (s Stages) Inner() []message.HandlerMiddleware {
 	if s.Shared != nil {
 		transaction = present(s.sharedOr(transaction))
 	}
-	stages := append(present(s.probeStage(endProbe), MapError(Excuse), s.Pause.stage(s.Pause.report), s.FormerName), transaction...)
+	var hideTx message.HandlerMiddleware
+	if s.SubscriberTx != nil {
+		hideTx = s.SubscriberTx.hide
+	}
+	stages := append(present(s.probeStage(endProbe), hideTx, MapError(Excuse), s.Pause.stage(s.Pause.report), s.FormerName), transaction...)
 	if s.Replies != nil {
 		stages = append(stages, s.rollBackFailedCommand)
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/transport"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -39,7 +40,8 @@ type SubscriberTx struct {
 	// OnMissing, if set, is called if TxFromContext finds no transaction in ctx.
 	OnMissing func(ctx context.Context)
 
-	key atomic.Value // watermill-sql's context key, once OnUse has returned true
+	key         atomic.Value // watermill-sql's context key, once OnUse has returned true
+	interrupted atomic.Value // the UUID of the last message that was interrupted inside watch
 }
 
 // Joins reports whether deliveries run in the subscriber's transaction.
@@ -93,12 +95,29 @@ func (s *SubscriberTx) watch(next message.HandlerFunc) message.HandlerFunc {
 				return nil, *interrupted
 			}
 		}
-		w := s.startWatch(msg)
+		id, w := msg.UUID, s.startWatch(msg)
+		if last, ok := s.interrupted.Load().(string); ok && last == id {
+			delivery.In(w).Probed.Store(true) // a deduplicating middleware would drop the redelivery
+		}
 		produced, err := next(msg)
 		w.unjoined.Store(false) // after the ack, the subscriber uses its transaction again
 		msg.SetContext(w.Context)
 		if interrupted := w.err.Load(); interrupted != nil {
+			s.interrupted.Store(id)
 			return nil, *interrupted
+		}
+		return produced, err
+	}
+}
+
+// hide runs inside the application's middlewares, and hides an interruption from them. A poison queue
+// would otherwise receive a message that has not failed. watch restores the error.
+func (s *SubscriberTx) hide(next message.HandlerFunc) message.HandlerFunc {
+	return func(msg *message.Message) ([]*message.Message, error) {
+		ctx := msg.Context()
+		produced, err := next(msg)
+		if err != nil && s.Check(ctx) != nil {
+			return nil, nil
 		}
 		return produced, err
 	}

@@ -235,3 +235,48 @@ func TestA16_JoinedTransactionBelowTheHandlersIsolation(t *testing.T) {
 	s.requireOnce(t, 2)
 	require.Equal(t, 1, v.log.Count("error", "isolation_level_ignored", "Repeatable Read", "Serializable"), "%s", v.log)
 }
+
+// A16: the router interrupts the first delivery, which the application's middlewares must not treat
+// as a failure or as the message's only run.
+func TestA16_InterruptedDeliveryAndMiddlewares(t *testing.T) {
+	t.Parallel()
+	shared := newSite(t)
+	start := func(t *testing.T, s site, m message.HandlerMiddleware) service {
+		s.publish(t, standardSchema, s.id(0))
+		v := s.newService(t, "sql", false)
+		v.AddConsumerHandler(s.topic, s.topic, v.subscriber, writeDirectly).AddMiddleware(m)
+		run(t, v.Router)
+		s.awaitOffset(t, 1, v.log)
+		return v
+	}
+	t.Run("poison queue", func(t *testing.T) {
+		s := shared.forTopic("poison")
+		var poisoned atomic.Int32
+		v := start(t, s, func(next message.HandlerFunc) message.HandlerFunc {
+			return func(msg *message.Message) ([]*message.Message, error) {
+				if _, err := next(msg); err != nil {
+					poisoned.Add(1)
+				}
+				return nil, nil
+			}
+		})
+		s.requireOnce(t, 1)
+		require.Zero(t, poisoned.Load())
+		require.NotContains(t, v.log.String(), "handler_error_swallowed")
+	})
+	t.Run("deduplicator", func(t *testing.T) {
+		s := shared.forTopic("deduplicated")
+		var seen atomic.Bool
+		v := start(t, s, func(next message.HandlerFunc) message.HandlerFunc {
+			return func(msg *message.Message) ([]*message.Message, error) {
+				if seen.Swap(true) {
+					return nil, nil
+				}
+				return next(msg)
+			}
+		})
+		dead, err := v.inbox.ListDead(t.Context(), inboxstore.DeadFilter{Consumer: s.topic})
+		require.NoError(t, err)
+		require.Len(t, dead, 1, "the message is lost\n%s", v.log)
+	})
+}
