@@ -23,7 +23,14 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow/mysqluow"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) {
+	dsn := os.Getenv(counterDSN)
+	if dsn == "" {
+		goleak.VerifyTestMain(m)
+	} else if err := runCounter(dsn, os.Getenv(counterSetup)); err != nil {
+		panic(err)
+	}
+}
 
 // way is one way in which the suites run.
 type way struct {
