@@ -3,6 +3,7 @@ package inboxstore
 import (
 	"cmp"
 	"context"
+	"database/sql"
 	"errors"
 	"fmt"
 	"maps"
@@ -12,6 +13,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
 // deadHook runs the application's dead hook during one call of Bury. The hook is deduplicated like
@@ -72,6 +74,14 @@ func (h *deadHook) run(ctx context.Context, begin func(context.Context, inbox.Ke
 		return err
 	}
 	return ctx.Err()
+}
+
+// options returns the options of Bury's transaction. A hook runs at its handler's isolation level.
+func (h *deadHook) options(ctx context.Context) []uow.Option {
+	if handler, ok := delivery.RouteIn(ctx).Handler.(delivery.HookedHandler); ok && h.fn != nil && handler.Isolation() != sql.LevelDefault {
+		return []uow.Option{uow.At(handler.Isolation())}
+	}
+	return nil
 }
 
 // blame converts the error of Bury's transaction to a [delivery.DeadHookError] if the hook has run.

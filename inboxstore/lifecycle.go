@@ -228,7 +228,7 @@ func (s *Store) Bury(ctx context.Context, d inbox.Dead) error {
 			return hookErr
 		}
 		return s.requireDeadHookRow(ctx, hook.key)
-	})
+	}, hook.options(ctx)...)
 	if err != nil && (!hook.ran || !s.deadHookCommitted(ctx, hook.key)) {
 		return fmt.Errorf("inboxstore: mark message as dead: %w", hook.blame(err))
 	}

@@ -114,6 +114,8 @@ type attempts struct {
 	// reusedIDs has the consumers for which payloads has found a reused ID.
 	reusedIDs     sync.Map
 	keepsPayloads bool // see delivery.Details
+	// weakIsolation has the consumers whose dead hook has asked for a stricter level than it got.
+	weakIsolation sync.Map
 	// overdue has the IDs of failed messages whose ack came too late to reach the broker.
 	overdue failedBefore
 	unacked failureCounts

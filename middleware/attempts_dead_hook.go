@@ -2,6 +2,7 @@ package middleware
 
 import (
 	"context"
+	"database/sql"
 	"errors"
 	"fmt"
 	"time"
@@ -40,7 +41,7 @@ func (t *turn) withDeadHook(ctx context.Context) context.Context {
 	if t.skipHook {
 		return delivery.WithDeadHook(ctx, nil)
 	}
-	cfg := UnitOfWorkConfig{Logger: t.cfg.Logger}
+	cfg := UnitOfWorkConfig{Logger: t.cfg.Logger, weakIsolation: &t.weakIsolation}
 	if handler, ok := delivery.RouteIn(ctx).Handler.(delivery.HookedHandler); ok {
 		cfg.SpareConnections = handler.SpareConnections()
 	}
@@ -56,10 +57,12 @@ func (t *turn) withDeadHook(ctx context.Context) context.Context {
 type chainHook struct {
 	hook  DeadHook
 	spare int
+	level sql.IsolationLevel
 }
 
-func (c *chainHook) DeadHook() delivery.DeadHook { return delivery.DeadHook(c.hook) }
-func (c *chainHook) SpareConnections() int       { return c.spare }
+func (c *chainHook) DeadHook() delivery.DeadHook   { return delivery.DeadHook(c.hook) }
+func (c *chainHook) SpareConnections() int         { return c.spare }
+func (c *chainHook) Isolation() sql.IsolationLevel { return c.level }
 
 // deadHookPause returns the backoff after a failure of the dead hook. It follows the schedule, but
 // within limits: a failing hook is retried indefinitely, and the schedule's last delay can be

@@ -133,7 +133,7 @@ func Chain(cfg ChainConfig) ([]message.HandlerMiddleware, error) {
 		logRetryQueueUnsupported.Log(cfg.Logger, nil)
 	}
 	cfg.warnOfSkippedDeadHook()
-	begin := beginDelivery(cfg.Consumer, &chainHook{cfg.OnDead, cfg.Transaction.SpareConnections}, cfg.backlogs())
+	begin := beginDelivery(cfg.Consumer, &chainHook{cfg.OnDead, cfg.Transaction.SpareConnections, cfg.Transaction.Isolation}, cfg.backlogs())
 	cfg.Consumer = deliveryConsumer
 	if cfg.Transaction.Consumer == nil {
 		cfg.Transaction.Consumer = deliveryConsumer

@@ -1,6 +1,8 @@
 package router
 
 import (
+	"database/sql"
+
 	"github.com/ThreeDotsLabs/watermill"
 	"github.com/ThreeDotsLabs/watermill/message"
 
@@ -19,6 +21,9 @@ func (h *handler) DeadHook() delivery.DeadHook {
 
 // SpareConnections implements [delivery.HookedHandler].
 func (h *handler) SpareConnections() int { return h.router.cfg.SpareConnections }
+
+// Isolation implements [delivery.HookedHandler].
+func (h *handler) Isolation() sql.IsolationLevel { return h.plan.spec.cfg.Isolation }
 
 // attemptsConfig returns the settings of the handler's Attempts middleware.
 func (h *handler) attemptsConfig() middleware.AttemptsConfig {

@@ -2,6 +2,7 @@ package delivery
 
 import (
 	"context"
+	"database/sql"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 )
@@ -15,6 +16,8 @@ type HookedHandler interface {
 	DeadHook() DeadHook
 	// SpareConnections returns the number of connections that the hook's transactions leave free.
 	SpareConnections() int
+	// Isolation returns the level of the hook's transactions, or LevelDefault.
+	Isolation() sql.IsolationLevel
 }
 
 type (

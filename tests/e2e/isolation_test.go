@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"database/sql"
+	"errors"
 	"log/slog"
 	"strings"
 	"testing"
@@ -15,9 +16,11 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/migrate"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/tests/services/servicetest"
 	"github.com/watermill-inbox/watermill-inbox/tests/testlog"
@@ -171,4 +174,63 @@ func TestA26_InvalidIsolationLevel(t *testing.T) {
 	onMySQL := middleware.ChainConfig{Inbox: inboxstore.New(newTally(t, "mysql").work)}
 	onMySQL.Transaction.Isolation = sql.LevelRepeatableRead
 	require.ErrorContains(t, onMySQL.Validate(), "Transaction.Isolation cannot be Repeatable Read on MySQL")
+}
+
+// A stored message's lease is renewed while its handler runs, and its dead hook shares the handler's code.
+func TestA26_RetriesOutputAndDeadHook(t *testing.T) {
+	t.Parallel()
+	const n = 8
+	for _, name := range []string{"postgres/transactional", "postgres/shared", "mysql/transactional", "mysql/shared"} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			database, mode, _ := strings.Cut(name, "/")
+			c, log, broker := newTally(t, database), testlog.New(), gochannel.NewGoChannel(gochannel.Config{}, nil)
+			r, err := router.New(router.Config{
+				Inbox: inboxstore.New(c.work), Outbox: outboxstore.New(c.work), Publisher: broker,
+				Retry:    router.Retry{Tries: 1, Pauses: []time.Duration{time.Millisecond, time.Millisecond, time.Millisecond}, Aside: router.On},
+				Accepted: inboxstore.SubscriberConfig{Poll: 20 * time.Millisecond, Lease: 600 * time.Millisecond},
+				OnDead:   func(ctx context.Context, _ inbox.Dead) error { return c.add(ctx, 100) },
+			}, log)
+			require.NoError(t, err)
+			settings := router.SubscriberConfig{EnableInbox: router.On, EnableOutbox: router.On, Isolation: sql.LevelSerializable}
+			if mode == "shared" {
+				settings.Batch = 3
+			}
+			r.AddHandler("count", "orders", router.Configure(broker, settings), "counted", broker, func(msg *message.Message) ([]*message.Message, error) {
+				switch attempt, _ := middleware.Attempt(msg.Context()); {
+				case msg.UUID < id(2):
+					return nil, middleware.Permanent(errors.New("planned"))
+				case attempt == 1:
+					return nil, errors.New("planned")
+				case msg.UUID == id(2):
+					time.Sleep(800 * time.Millisecond)
+				}
+				out := message.NewMessage("out-"+msg.UUID, nil)
+				outboxstore.SetOrderingKey(out, "key")
+				return message.Messages{out}, c.add(msg.Context(), 1)
+			})
+			running(t, r)
+			for i := range n {
+				require.NoError(t, broker.Publish("orders", message.NewMessage(id(i), nil)))
+			}
+			require.Eventually(t, func() bool { return c.query(t, processedRows) == n }, 4*wait, 50*time.Millisecond, "%s", log)
+			require.False(t, log.Has("error", "isolation_level_ignored"), "%s", log)
+			require.Equal(t, 200+n-2, c.query(t, `SELECT n FROM tally`), "%s", log)
+			require.Equal(t, n-2, c.query(t, `SELECT count(*) FROM outbox_messages`))
+		})
+	}
+}
+
+func TestA26_StricterNestedLevelInADeadHookIsLogged(t *testing.T) {
+	t.Parallel()
+	c, log, broker := newTally(t, "postgres"), testlog.New(), gochannel.NewGoChannel(gochannel.Config{}, nil)
+	r, err := router.New(router.Config{Inbox: inboxstore.New(c.work), OnDead: func(ctx context.Context, _ inbox.Dead) error { return c.add(ctx, 1) }}, log)
+	require.NoError(t, err)
+	r.AddConsumerHandler("count", "orders", router.Configure(broker, router.SubscriberConfig{EnableInbox: router.On}), func(*message.Message) error {
+		return middleware.Permanent(errors.New("planned"))
+	})
+	running(t, r)
+	require.NoError(t, broker.Publish("orders", message.NewMessage(id(0), nil)))
+	require.Eventually(t, func() bool { return c.query(t, `SELECT n FROM tally`) == 1 }, wait, 10*time.Millisecond, "%s", log)
+	require.Equal(t, 1, log.Count("error", "isolation_level_ignored"), "%s", log)
 }
