@@ -1,7 +1,6 @@
 package router
 
 import (
-	"bytes"
 	"maps"
 	"slices"
 
@@ -75,11 +74,12 @@ func snapshots(in *message.Message, produced []*message.Message) []delivery.Snap
 func showOutput(next message.HandlerFunc) message.HandlerFunc {
 	return func(msg *message.Message) ([]*message.Message, error) {
 		ctx := msg.Context()
-		produced, err := next(msg)
-		for _, committed := range delivery.In(ctx).ShowOutput(err == nil) {
-			produced = append(produced, committed.Message(ctx))
+		d := delivery.In(ctx)
+		if d.SkipHandler.Load() {
+			return nil, nil
 		}
-		return produced, err
+		produced, err := next(msg)
+		return append(produced, d.ShowOutput(ctx, err == nil)...), err
 	}
 }
 
@@ -90,42 +90,30 @@ func (h *handler) compareOutput(next message.HandlerFunc) message.HandlerFunc {
 		return next
 	}
 	return func(msg *message.Message) ([]*message.Message, error) {
-		d := delivery.In(msg.Context())
+		ctx, delivered := msg.Context(), delivery.Capture(msg)
+		d := delivery.In(ctx)
 		d.TakeShown() // a panic may have left some
 		produced, err := next(msg)
 		shown := d.TakeShown()
-		if len(shown) == 0 || err != nil {
+		if len(shown) == 0 {
 			return produced, err
 		}
-		added, missing := subtract(produced, shown)
-		if missing {
+		if err != nil {
+			return nil, err
+		}
+		rest, changed, missing := shown.Subtract(produced)
+		if changed || missing {
 			_ = h.reportRisk(logOutputChanged, msg) // this message is committed; checkOutput fails the later messages
 		}
-		return added, nil
-	}
-}
-
-// subtract returns the messages of produced that are not copies of shown, and whether any message of
-// shown lacks an unchanged copy. Copies are recognized by their IDs.
-func subtract(produced []*message.Message, shown []delivery.Snapshot) (added []*message.Message, missing bool) {
-	byID := make(map[string][]*message.Message, len(shown))
-	for _, s := range shown {
-		byID[s.UUID] = nil
-	}
-	for _, msg := range produced {
-		if copies, found := byID[msg.UUID]; found {
-			byID[msg.UUID] = append(copies, msg)
-		} else {
-			added = append(added, msg)
+		if !missing || len(rest) == 0 {
+			return rest, nil
 		}
+		// Publishing a message that replaces a copy would repeat the output, and dropping an added message
+		// would lose it. Without copies, the middlewares return only the added messages.
+		d.SkipHandler.Store(true)
+		defer d.SkipHandler.Store(false)
+		msg.SetContext(ctx)
+		delivered.Restore(msg)
+		return next(msg)
 	}
-	for _, s := range shown {
-		if len(byID[s.UUID]) == 0 {
-			added = nil // they may be the committed messages under new IDs
-		}
-		missing = missing || !slices.ContainsFunc(byID[s.UUID], func(msg *message.Message) bool {
-			return bytes.Equal(msg.Payload, s.Payload) && maps.Equal(msg.Metadata, s.Metadata)
-		})
-	}
-	return added, missing
 }

@@ -38,6 +38,8 @@ type Delivery struct {
 	// Probed is set once the application's middlewares may have passed the message on without its being
 	// processed: in a probe, or in a failed run.
 	Probed atomic.Bool
+	// SkipHandler is set while the application's middlewares run again for a committed message.
+	SkipHandler atomic.Bool
 	// HoldUntil passes the hold limit from one run of middleware.Attempts to the next.
 	HoldUntil time.Time
 

@@ -1,0 +1,69 @@
+package router_test
+
+import (
+	"maps"
+	"slices"
+	"sync"
+	"testing"
+	"testing/synctest"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/router"
+)
+
+// payloadLog is a publisher that records payloads.
+type payloadLog struct {
+	mu       sync.Mutex
+	payloads []string
+}
+
+func (p *payloadLog) Close() error { return nil }
+
+func (p *payloadLog) Publish(_ string, messages ...*message.Message) error {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, msg := range messages {
+		p.payloads = append(p.payloads, string(msg.Payload))
+	}
+	return nil
+}
+
+// The handler's publisher receives the messages that a middleware adds, and none that it derives from
+// the committed messages.
+func TestA10_MessagesThatAMiddlewareAdds(t *testing.T) {
+	added := func(id string) *message.Message { return message.NewMessage(id, []byte("added")) }
+	for name, change := range map[string]func(message.Messages) message.Messages{
+		"same ID": func(out message.Messages) message.Messages { return append(out, added("returned")) },
+		"first": func(out message.Messages) message.Messages {
+			return append(message.Messages{added("returned")}, out...)
+		},
+		"replaced":   func(message.Messages) message.Messages { return message.Messages{added("audit")} },
+		"overwrites": func(message.Messages) message.Messages { return message.Messages{added("returned")} },
+		"renamed": func(out message.Messages) message.Messages {
+			for i, msg := range out {
+				out[i] = message.NewMessage("envelope", msg.Payload)
+			}
+			return append(out, added("audit"))
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				b, direct, runs := newBench(t), new(payloadLog), 0
+				b.AddHandler("h", "in", router.Configure(b.subscriber(), router.SubscriberConfig{EnableInbox: router.Off}), "out", direct, func(*message.Message) ([]*message.Message, error) {
+					runs++
+					return message.Messages{message.NewMessage("returned", []byte("committed"))}, nil
+				}).AddMiddleware(func(next message.HandlerFunc) message.HandlerFunc {
+					return func(msg *message.Message) ([]*message.Message, error) {
+						produced, err := next(msg)
+						return change(produced), err
+					}
+				})
+				require.Equal(t, []string{"returned"}, slices.Collect(maps.Keys(b.outgoing(t, message.NewMessage("1", nil)))))
+				require.Equal(t, []string{"added"}, direct.payloads)
+				require.Equal(t, 1, runs)
+			})
+		})
+	}
+}
