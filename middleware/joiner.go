@@ -48,7 +48,11 @@ func Abandoned(next message.HandlerFunc) message.HandlerFunc {
 // that.
 func (u *unitOfWork) joined(msg *message.Message, with uow.Joined, next message.HandlerFunc) (produced []*message.Message, err error) {
 	ctx, asDelivered, succeeded := msg.Context(), delivery.Capture(msg), false
-	work, cancel, late := uow.BeforeDeadline(ctx)
+	delivered := ctx // has the subscriber's deadline, which a middleware can shorten or hide
+	if d := delivery.Of(msg); d != nil {
+		delivered = d
+	}
+	work, cancel, late := beforeDeadline(ctx, delivered)
 	defer cancel()
 	begun := work.Err() == nil // otherwise the deadline is too close to start
 	stop := u.rollBackAt(late, msg, with)
@@ -87,10 +91,22 @@ func (u *unitOfWork) joined(msg *message.Message, with uow.Joined, next message.
 		}
 		return nil, err
 	case work.Err() != nil && ctx.Err() == nil:
-		u.hold(ctx, begun && with.Interrupt != nil)
+		u.hold(delivered, begun && with.Interrupt != nil)
 		return nil, fmt.Errorf("%w: the context is canceled shortly before the delivery's deadline, because the subscriber may commit the joined transaction at that deadline; raise the subscriber's ack deadline: %w", deadlineError(ctx, ran, err), err)
 	}
 	return nil, err
+}
+
+// beforeDeadline is like [uow.BeforeDeadline] of delivered, but the result derives from ctx.
+func beforeDeadline(ctx, delivered context.Context) (work context.Context, cancel context.CancelFunc, late time.Time) {
+	work, cancel, late = uow.BeforeDeadline(delivered)
+	cancel()
+	if deadline, bounded := work.Deadline(); bounded {
+		work, cancel = context.WithDeadline(ctx, deadline)
+	} else {
+		work, cancel = context.WithCancel(ctx)
+	}
+	return work, cancel, late
 }
 
 // providing runs next with the context that [uow.Joined.Provide] returns.

@@ -280,3 +280,40 @@ func TestA16_InterruptedDeliveryAndMiddlewares(t *testing.T) {
 		require.Len(t, dead, 1, "the message is lost\n%s", v.log)
 	})
 }
+
+// A16: the margin before the ack deadline does not depend on the deadline that a middleware sets.
+func TestA16_JoinedHandlerHasTheSubscribersDeadline(t *testing.T) {
+	t.Parallel()
+	shared := newSite(t)
+	for topic, change := range map[string]func(context.Context) (context.Context, context.CancelFunc){
+		"timeout": func(ctx context.Context) (context.Context, context.CancelFunc) {
+			return context.WithTimeout(ctx, time.Second)
+		},
+		"detached": func(ctx context.Context) (context.Context, context.CancelFunc) {
+			return context.WithCancel(context.WithoutCancel(ctx))
+		},
+	} {
+		t.Run(topic, func(t *testing.T) {
+			s := shared.forTopic(topic)
+			s.publish(t, standardSchema, s.id(0))
+			v := s.newService(t, "sql", false)
+			var bounded atomic.Bool
+			v.AddConsumerHandler(topic, topic, v.subscriber, func(msg *message.Message) error {
+				_, ok := msg.Context().Deadline()
+				bounded.Store(ok)
+				return writeDirectly(msg)
+			}).AddMiddleware(func(next message.HandlerFunc) message.HandlerFunc {
+				return func(msg *message.Message) ([]*message.Message, error) {
+					ctx, cancel := change(msg.Context())
+					defer cancel()
+					msg.SetContext(ctx)
+					return next(msg)
+				}
+			})
+			run(t, v.Router)
+			s.awaitOffset(t, 1, v.log)
+			s.requireOnce(t, 1)
+			require.True(t, bounded.Load(), "the subscriber could commit the writes of a running handler")
+		})
+	}
+}
