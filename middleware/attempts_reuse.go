@@ -1,6 +1,7 @@
 package middleware
 
 import (
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/identity"
 	"github.com/watermill-inbox/watermill-inbox/internal/logline"
 )
@@ -25,7 +26,11 @@ func (t *turn) checkReuse(s identity.Sighting) error {
 		return nil
 	}
 	t.skipHook = true // the message may be a duplicate, and compensation would undo the handled message
-	return t.bury(t.record.Reused(), 1, false, cause, logDeadInvalid)
+	err := t.bury(t.record.Reused(), 1, false, cause, logDeadInvalid)
+	if err == nil && d.Stored != nil { // otherwise the inbox subscriber marks the delivered row as dead too
+		d.Report(delivery.Duplicate, nil)
+	}
+	return err
 }
 
 func (t *turn) warnOfReuse() {

@@ -92,7 +92,7 @@ func TestStrictStoresAMessageWithAReusedID(t *testing.T) {
 }
 
 func TestStrictStoresARetryWhoseIDWasReused(t *testing.T) {
-	db, store, tables := strictTables(t)
+	_, store, tables := strictTables(t)
 	b := newBench(t, strict(), withInbox, tables)
 	broker, publish := oneID(t)
 	b.AddConsumerHandler("billing", "a", broker, nothing)
@@ -102,7 +102,11 @@ func TestStrictStoresARetryWhoseIDWasReused(t *testing.T) {
 	publish("1", "2")
 	_, err = store.Resume(t.Context(), "billing")
 	require.NoError(t, err)
-	deadLetters(t, db, 1)
+	require.Eventually(t, func() bool { return b.log.Has("error", "event=message_dead_invalid") }, wait, 10*time.Millisecond)
+	require.NoError(t, b.Close())
+	dead, err := store.ListDead(t.Context(), inboxstore.DeadFilter{})
+	require.NoError(t, err)
+	require.Len(t, dead, 1)
 }
 
 func TestStrictSkipsTheOriginalOfAnEditedMessage(t *testing.T) {
