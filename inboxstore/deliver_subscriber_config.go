@@ -9,6 +9,7 @@ import (
 	"github.com/ThreeDotsLabs/watermill"
 	"go.opentelemetry.io/otel/metric"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/logline"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
@@ -64,7 +65,7 @@ type SubscriberConfig struct {
 	CloseTimeout time.Duration
 	// Logger receives the subscriber's log lines. Payloads are never logged.
 	//
-	// By default, nothing is logged.
+	// By default, only warnings about an unsafe setup are logged, with [log/slog].
 	Logger watermill.LoggerAdapter
 	// MeterProvider receives the watermill_inbox.stored.* metrics.
 	//
@@ -88,7 +89,7 @@ func (c *SubscriberConfig) setDefaults() {
 		}
 	}
 	if c.Logger == nil {
-		c.Logger = watermill.NopLogger{}
+		c.Logger = logline.Unset{}
 	}
 }
 

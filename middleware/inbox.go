@@ -57,7 +57,7 @@ type InboxConfig struct {
 	// By default, messages are deduplicated by ID only.
 	IdempotencyKey func(*message.Message) (tenant, key string)
 	// Logger receives skipped duplicates at debug level, and failures and misuse at info or error
-	// level. By default nothing is logged.
+	// level. By default, only warnings about an unsafe setup are logged, with [log/slog].
 	Logger watermill.LoggerAdapter
 	// MeterProvider receives the metrics. Defaults to OpenTelemetry's global provider.
 	MeterProvider metric.MeterProvider
@@ -70,7 +70,7 @@ func (c *InboxConfig) setDefaults() {
 	if c.MessageID == nil {
 		c.MessageID = func(msg *message.Message) string { return msg.UUID }
 	}
-	c.Logger = cmp.Or[watermill.LoggerAdapter](c.Logger, watermill.NopLogger{})
+	c.Logger = cmp.Or[watermill.LoggerAdapter](c.Logger, logline.Unset{})
 }
 
 func (c InboxConfig) functions() identity.Functions {

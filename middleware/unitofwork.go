@@ -17,6 +17,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/logline"
 	"github.com/watermill-inbox/watermill-inbox/internal/pipeline"
 	"github.com/watermill-inbox/watermill-inbox/internal/timeutil"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -57,8 +58,8 @@ type UnitOfWorkConfig struct {
 	// Isolation is the isolation level of the handler's transactions. Defaults to the level of the
 	// unit of work. A joined transaction keeps its subscriber's level, and a weaker level is logged.
 	Isolation sql.IsolationLevel
-	// Logger receives log lines about outages, transaction conflicts and timeouts. By default
-	// nothing is logged.
+	// Logger receives log lines about outages, transaction conflicts and timeouts. By default,
+	// only warnings about an unsafe setup are logged, with [log/slog].
 	Logger watermill.LoggerAdapter
 	// Consumer returns the consumer name for log lines. It has the same default as
 	// [InboxConfig.Consumer].
@@ -72,7 +73,7 @@ func (c *UnitOfWorkConfig) setDefaults() {
 	c.Retries = cmp.Or(c.Retries, 10)
 	c.WaitInitial = cmp.Or(c.WaitInitial, time.Second)
 	c.WaitMax = cmp.Or(c.WaitMax, 5*time.Second)
-	c.Logger = cmp.Or[watermill.LoggerAdapter](c.Logger, watermill.NopLogger{})
+	c.Logger = cmp.Or[watermill.LoggerAdapter](c.Logger, logline.Unset{})
 	if c.Consumer == nil {
 		c.Consumer = defaultConsumer
 	}

@@ -12,6 +12,7 @@ import (
 	"go.opentelemetry.io/otel/metric"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/logline"
 )
 
 // ForwarderConfig configures a [Forwarder]. Fields left at their zero value use their defaults.
@@ -87,7 +88,8 @@ type ForwarderConfig struct {
 	// duplicate of a published message. By default, published rows are kept until [Store.Purge]
 	// deletes them.
 	DeleteForwarded bool
-	// Logger receives failures and recoveries. Payloads are never logged. Defaults to no logging.
+	// Logger receives failures and recoveries. Payloads are never logged. By default,
+	// only warnings about an unsafe setup are logged, with [log/slog].
 	Logger watermill.LoggerAdapter
 	// MeterProvider receives the metrics. Defaults to OpenTelemetry's global provider.
 	MeterProvider metric.MeterProvider
@@ -119,7 +121,7 @@ func (c *ForwarderConfig) setDefaults() {
 		}
 	}
 	if c.Logger == nil {
-		c.Logger = watermill.NopLogger{}
+		c.Logger = logline.Unset{}
 	}
 }
 

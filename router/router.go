@@ -85,10 +85,11 @@ type Router struct {
 }
 
 // New returns a router. It opens no connections and starts no goroutines. If the configuration is
-// invalid, the error lists every problem. A nil logger disables logging.
+// invalid, the error lists every problem. If logger is nil,
+// only warnings about an unsafe setup are logged, with [log/slog].
 func New(cfg Config, logger watermill.LoggerAdapter) (*Router, error) {
 	if logger == nil {
-		logger = watermill.NopLogger{}
+		logger = logline.Unset{}
 	}
 	cfg.setDefaults(logger)
 	policy := cfg.policy()

@@ -7,6 +7,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/internal/connpool"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/logline"
 	"github.com/watermill-inbox/watermill-inbox/internal/pipeline"
 	"github.com/watermill-inbox/watermill-inbox/internal/transport"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -32,7 +33,7 @@ func (h *handler) onSubscriberTx(tx *sql.Tx) (join bool) {
 		return true
 	}
 	h.haltOnce.Do(func() {
-		logHandlerNeedsJoiner.Log(r.logger, pipeline.ErrNeedsJoiner, h.fields())
+		logHandlerNeedsJoiner.Log(logline.OrDefault(r.logger), pipeline.ErrNeedsJoiner, h.fields())
 		r.fail(fmt.Errorf("router: handler %q has stopped: %w", h.plan.spec.name, pipeline.ErrNeedsJoiner))
 		close(h.halted)
 	})

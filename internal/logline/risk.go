@@ -26,6 +26,7 @@ func (l Risk) Log(logger watermill.LoggerAdapter, fields watermill.LogFields) {
 		return
 	}
 	policy.record(l, fields)
+	logger = OrDefault(logger)
 	if warn := warnFunc(logger); warn != nil {
 		warn(l.Message, all)
 		return

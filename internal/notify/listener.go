@@ -13,6 +13,7 @@ import (
 
 	"github.com/ThreeDotsLabs/watermill"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/logline"
 	"github.com/watermill-inbox/watermill-inbox/internal/timeutil"
 )
 
@@ -187,7 +188,7 @@ func (l *listener) logger() watermill.LoggerAdapter {
 	defer l.mu.Unlock()
 	for _, watchers := range l.watchers {
 		for _, w := range watchers {
-			if _, silent := w.Logger.(watermill.NopLogger); !silent {
+			if !logline.Discards(w.Logger) {
 				return w.Logger
 			}
 		}

@@ -9,6 +9,7 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 	"golang.org/x/sync/semaphore"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/logline"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
@@ -44,14 +45,15 @@ type Publisher struct {
 }
 
 // NewPublisher returns a publisher. It does not connect to the broker. If the configuration is
-// invalid, the error lists every problem. A nil logger disables logging.
+// invalid, the error lists every problem. If logger is nil,
+// only warnings about an unsafe setup are logged, with [log/slog].
 func NewPublisher(cfg PublisherConfig, logger watermill.LoggerAdapter) (*Publisher, error) {
 	cfg.setDefaults()
 	if err := cfg.validate(); err != nil {
 		return nil, err
 	}
 	if logger == nil {
-		logger = watermill.NopLogger{}
+		logger = logline.Unset{}
 	}
 	return &Publisher{
 		cfg: cfg, logger: logger, connection: newConnection(cfg.Connection, cfg.Credentials, cfg.ConfirmTimeout, logger),

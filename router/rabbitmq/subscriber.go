@@ -17,6 +17,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/logline"
 	"github.com/watermill-inbox/watermill-inbox/internal/timeutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/transport"
 )
@@ -42,7 +43,8 @@ type Subscriber struct {
 }
 
 // NewSubscriber returns a subscriber. It does not connect to the broker. If the configuration is
-// invalid, the error lists every problem. A nil logger disables logging.
+// invalid, the error lists every problem. If logger is nil,
+// only warnings about an unsafe setup are logged, with [log/slog].
 func NewSubscriber(cfg SubscriberConfig, logger watermill.LoggerAdapter) (*Subscriber, error) {
 	sized := cfg.InFlight != 0 || cfg.Consume.Qos.PrefetchCount > 1
 	cfg.setDefaults()
@@ -50,7 +52,7 @@ func NewSubscriber(cfg SubscriberConfig, logger watermill.LoggerAdapter) (*Subsc
 		return nil, err
 	}
 	if logger == nil {
-		logger = watermill.NopLogger{}
+		logger = logline.Unset{}
 	}
 	return &Subscriber{
 		cfg: cfg, sized: sized, logger: logger, connection: newSubscriberConnection(cfg, logger),

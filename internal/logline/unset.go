@@ -1,0 +1,28 @@
+package logline
+
+import "github.com/ThreeDotsLabs/watermill"
+
+// Unset replaces a nil logger. It discards every line, except that a [Risk] goes to slog's default
+// logger. An application that passes watermill.NopLogger gets no lines at all.
+type Unset struct{ watermill.NopLogger }
+
+// With implements watermill.LoggerAdapter.
+func (u Unset) With(watermill.LogFields) watermill.LoggerAdapter { return u }
+
+// OrDefault returns logger, or slog's default logger if logger is [Unset].
+func OrDefault(logger watermill.LoggerAdapter) watermill.LoggerAdapter {
+	if _, unset := plain(logger).(Unset); unset {
+		// The application has not asked for logs, so only a high level is certain to be noticed.
+		return struct{ watermill.LoggerAdapter }{watermill.NewSlogLogger(nil)}
+	}
+	return logger
+}
+
+// Discards reports whether logger discards ordinary lines.
+func Discards(logger watermill.LoggerAdapter) bool {
+	switch plain(logger).(type) {
+	case Unset, watermill.NopLogger:
+		return true
+	}
+	return false
+}
