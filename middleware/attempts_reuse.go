@@ -26,7 +26,9 @@ func (t *turn) checkReuse(s identity.Sighting) error {
 		return nil
 	}
 	t.skipHook = true // the message may be a duplicate, and compensation would undo the handled message
-	err := t.bury(t.record.Reused(), 1, false, cause, logDeadInvalid)
+	line := logDeadInvalid
+	line.Detail, line.Remedy = "A message with the same ID and another payload was processed. This message is stored as a dead letter.", "Discard it if it is a duplicate, and otherwise replay it."
+	err := t.bury(t.record.Reused(), 1, false, cause, line)
 	if err == nil && d.Stored != nil { // otherwise the inbox subscriber marks the delivered row as dead too
 		d.Report(delivery.Duplicate, nil)
 	}

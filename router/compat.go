@@ -46,6 +46,9 @@ func (h *handler) reportSwallowed(next message.HandlerFunc) message.HandlerFunc 
 		d := delivery.In(ctx)
 		produced, err := next(msg)
 		outcome, cause := d.Outcome()
+		if err != nil && outcome == delivery.Failed && h.plan.startsOvertaking() && h.firstReport(logOvertaken.Event) {
+			logOvertaken.Log(h.router.logger, h.fields())
+		}
 		if err != nil || outcome != delivery.Failed || d.Stored != nil || isClosed(msg.Nacked()) || errors.Is(cause, delivery.ErrPaused) {
 			return produced, err
 		}
@@ -57,6 +60,12 @@ func (h *handler) reportSwallowed(next message.HandlerFunc) message.HandlerFunc 
 		}
 		return produced, nil
 	}
+}
+
+// startsOvertaking reports whether a default lets later messages overtake a failed message, although
+// the subscriber delivers one message at a time.
+func (p *plan) startsOvertaking() bool {
+	return p.onFailure == failStore && p.transport.InFlight == 1 && p.retry.Aside == Auto && p.spec.cfg.Ordered == Auto && p.spec.cfg.OrderingKey == nil
 }
 
 // unusedDecorator returns the type of a publisher decorator that wraps the handler's publisher, but not

@@ -28,6 +28,12 @@ var (
 		Detail:  "The messages that this handler returns are inserted into the outbox, so they do not pass a decorator from AddPublisherDecorators or AddPrometheusRouterMetrics.",
 		Remedy:  "Wrap Config.Publisher or the route's publisher with the decorator. For Watermill's metrics, use the builder's DecoratePublisher.",
 	}
+	logOvertaken = logline.Info{
+		Event:   "failed_message_overtaken",
+		Message: "Later messages can overtake a failed message",
+		Detail:  "A message that fails its immediate retries waits in the inbox, and the subscriber continues with the next message.",
+		Remedy:  "If their order matters, set SubscriberConfig.Ordered to router.On.",
+	}
 	logOutputUnordered = logline.Info{
 		Event:   "output_unordered",
 		Message: "Returned messages can be published out of order",

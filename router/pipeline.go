@@ -59,7 +59,7 @@ func (h *handler) buildStages() (s pipeline.Stages, err error) {
 	if h.former != nil {
 		s.FormerName = middleware.SeenFormerly(h.former, identity, func(*message.Message) bool { return true }, h.router.closing)
 	}
-	s.FormerName = h.withStrictChecks(s.FormerName)
+	s.Strict = h.strictChecks()
 	if p.mode != execBatch { // middleware.Batch contains these stages
 		h.addTransaction(&s)
 	}

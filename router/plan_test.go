@@ -211,8 +211,8 @@ func TestA22_PipelineOmitsUnneededStages(t *testing.T) {
 		require.NoError(t, err)
 		return []int{len(stages.Outer()), len(stages.Inner())}
 	}
-	assert.Equal(t, []int{11, 9}, count(setup{}), "inner: Seen, UnitOfWork, Inbox, RefuseOutput, correlation, SubscriberTx")
+	assert.Equal(t, []int{11, 10}, count(setup{}), "inner: Seen, UnitOfWork, Inbox, RefuseOutput, correlation, SubscriberTx")
 	assert.Equal(t, []int{8, 4}, count(setup{noInbox: true}), "no Attempts or SubscriberTx; inner: UnitOfWork, correlation")
-	assert.Equal(t, []int{11, 8}, count(setup{own: SubscriberConfig{Mode: Leased}}), "inner: Seen, Leased, RefuseOutput, correlation, SubscriberTx")
-	assert.Equal(t, []int{11, 3}, count(setup{batch: &BatchConfig{}}), "inner: correlation")
+	assert.Equal(t, []int{11, 9}, count(setup{own: SubscriberConfig{Mode: Leased}}), "inner: Seen, Leased, RefuseOutput, correlation, SubscriberTx")
+	assert.Equal(t, []int{11, 4}, count(setup{batch: &BatchConfig{}}), "inner: correlation, SubscriberTx")
 }

@@ -156,19 +156,16 @@ func (s *subscription) awaitStrictStartup() {
 	}
 }
 
-// withStrictChecks returns stage, which may be nil, behind the checks for the risks that only a
-// delivery reveals. They run after the application's middlewares and before the transaction.
-func (h *handler) withStrictChecks(stage message.HandlerMiddleware) message.HandlerMiddleware {
+// strictChecks returns the checks for the risks that only a delivery reveals, or nil. They run after
+// the application's middlewares and before the transaction.
+func (h *handler) strictChecks() message.HandlerMiddleware {
 	logger, functions := h.router.logger, h.identityFunctions()
 	checkID := h.plan.inbox && identity.LogIDChanged.Rejected(logger)
 	checkKey := h.plan.byKey && logOrderingKeyChanged.Rejected(logger)
 	if !checkID && !checkKey {
-		return stage
+		return nil
 	}
 	return func(next message.HandlerFunc) message.HandlerFunc {
-		if stage != nil {
-			next = stage(next)
-		}
 		return func(msg *message.Message) ([]*message.Message, error) {
 			switch {
 			case checkID && functions.ChangedID(msg):

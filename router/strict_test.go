@@ -80,7 +80,7 @@ func (p *countingPublisher) Publish(string, ...*message.Message) error {
 }
 func (*countingPublisher) Close() error { return nil }
 
-func TestStrictReturnsAllProblemsBeforeAnyMessageMoves(t *testing.T) {
+func TestA27_StrictReturnsAllProblemsBeforeAnyMessageMoves(t *testing.T) {
 	for range 10 { // Watermill starts the handlers in random order
 		publisher := &countingPublisher{}
 		b := newBench(t, strict(), func(c *router.Config) { c.Service, c.NewService, c.Publisher = "shop", true, publisher })

@@ -46,6 +46,7 @@ type Stages struct {
 	RejectUnreadable message.HandlerMiddleware // fails a message that the marshaler could not decode
 	Limit            message.HandlerMiddleware // limits the concurrent runs of the inner stages
 
+	Strict      message.HandlerMiddleware // fails a delivery that reveals a risk
 	FormerName  message.HandlerMiddleware // skips a message that was handled under the consumer's former name
 	Seen        message.HandlerMiddleware // skips a redelivered duplicate without a transaction
 	Transaction message.HandlerMiddleware // begins the transaction, or takes the lease
@@ -88,7 +89,7 @@ func (s Stages) Inner() []message.HandlerMiddleware {
 	if s.SubscriberTx != nil {
 		hideTx = s.SubscriberTx.hide
 	}
-	stages := append(present(s.probeStage(endProbe), hideTx, MapError(Excuse), s.Pause.stage(s.Pause.report), s.FormerName), transaction...)
+	stages := append(present(s.probeStage(endProbe), hideTx, MapError(Excuse), s.Pause.stage(s.Pause.report), s.Strict, s.FormerName), transaction...)
 	if s.Replies != nil {
 		stages = append(stages, s.rollBackFailedCommand)
 	}

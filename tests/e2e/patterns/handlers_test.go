@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"strings"
+	"sync/atomic"
 
 	"github.com/ThreeDotsLabs/watermill"
 	"github.com/ThreeDotsLabs/watermill/message"
@@ -20,6 +21,16 @@ import (
 var handlerPatterns = []pattern{
 	{name: "consumer", plain: "a b c", ordered: true, program: func(a *app) { a.consume(a.store) }},
 	{name: "failure keeps the order", plain: "a b c", ordered: true, program: func(a *app) { a.consume(a.failing(4)) }},
+	{name: "failure on an unordered queue", plain: "a b c", ordered: true, noKills: true, verdict: reported, event: "info:failed_message_overtaken", ours: "b c a", program: func(a *app) {
+		var last atomic.Bool
+		a.AddConsumerHandler("handler", "in", queue{group{a.broker, "handler"}}, func(msg *message.Message) error {
+			if string(msg.Payload) == "a" && (a.first("failure") || a.Ours && !last.Load()) {
+				return errors.New("not yet")
+			}
+			last.Store(string(msg.Payload) == "c")
+			return a.store(msg)
+		})
+	}, configure: func(_ *app, cfg *router.Config) { cfg.Retry.MaxAttempts = 1000 }},
 	{name: "returned messages", plain: "out:a out:b out:c", program: func(a *app) { a.transform(echo) }},
 	{name: "AddHandler of a library", plain: "out:a out:b out:c", program: func(a *app) {
 		a.embedded.AddHandler("handler", "in", a.subscriber("handler"), "out", a.broker, echo)

@@ -124,6 +124,12 @@ type group struct {
 func (group) InOrder() bool { return true }
 func (group) Close() error  { return nil }
 
+// queue is like a queue of watermill-amqp: it delivers one message at a time, but promises no order.
+type queue struct{ group }
+
+func (queue) InOrder() bool { return false }
+func (queue) InFlight() int { return 1 }
+
 func (g group) Subscribe(ctx context.Context, topic string) (<-chan *message.Message, error) {
 	j, subscription, out := g.journal, g.name+"/"+topic, make(chan *message.Message)
 	j.mu.Lock()
