@@ -237,8 +237,7 @@ func (t *turn) deliver(waits bool, next message.HandlerFunc) ([]*message.Message
 		// twice.
 	}
 	d.Report(delivery.Unknown, nil)
-	sighting := t.payloads.Arrive(d)
-	produced, err := next(t.msg)
+	sighting, produced, err := t.runSighted(next)
 	t.msg.SetContext(t.ctx)
 	t.observe(d)
 	if outcome, _ := d.Outcome(); err == nil && outcome == delivery.Unknown && (t.record.Details.Probed || d.Probed.Load()) {

@@ -1,6 +1,10 @@
 package middleware
 
 import (
+	"fmt"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/identity"
 	"github.com/watermill-inbox/watermill-inbox/internal/logline"
@@ -13,11 +17,19 @@ var logIDReused = logline.Risk{
 	Remedy:  "Give each message a unique UUID in the producer, or set SubscriberConfig.MessageID to a function that returns a unique ID. If these messages are duplicates, set SubscriberConfig.IdempotencyKey.",
 }
 
+// runSighted calls next, and records the delivery's payload and outcome.
+func (t *turn) runSighted(next message.HandlerFunc) (identity.Sighting, []*message.Message, error) {
+	s := t.payloads.Arrive(t.record.Delivery)
+	defer t.payloads.Leave(s, t.record.Delivery)
+	produced, err := next(t.msg)
+	return s, produced, err
+}
+
 // checkReuse warns once per consumer if a delivery was skipped as the duplicate of another payload.
 // Under Config.Strict, it also stores that message as dead. It returns nil if the delivery can be acked.
 func (t *turn) checkReuse(s identity.Sighting) error {
 	d := t.record.Delivery
-	if !t.payloads.Leave(s, d) {
+	if outcome, _ := d.Outcome(); outcome != delivery.Duplicate || !t.payloads.Differs(s, d) {
 		return nil
 	}
 	t.warnOfReuse()
@@ -25,9 +37,16 @@ func (t *turn) checkReuse(s identity.Sighting) error {
 	if cause == nil {
 		return nil
 	}
+	differs, certain := t.payloads.Resolve(s)
+	if !differs {
+		return nil
+	}
+	if !certain {
+		cause = fmt.Errorf("this payload may already have been processed, so check its effects before a replay: %w", cause)
+	}
 	t.skipHook = true // the message may be a duplicate, and compensation would undo the handled message
 	line := logDeadInvalid
-	line.Detail, line.Remedy = "A message with the same ID and another payload was processed. This message is stored as a dead letter.", "Discard it if it is a duplicate, and otherwise replay it."
+	line.Detail, line.Remedy = "A message with the same ID was processed. This message is stored as a dead letter.", "Discard it if it is a duplicate, and otherwise replay it."
 	err := t.bury(t.record.Reused(), 1, false, cause, line)
 	if err == nil && d.Stored != nil { // otherwise the inbox subscriber marks the delivered row as dead too
 		d.Report(delivery.Duplicate, nil)

@@ -3,7 +3,10 @@ package router_test
 import (
 	"context"
 	"errors"
+	"strings"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/ThreeDotsLabs/watermill/message"
@@ -13,6 +16,8 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/transport"
 	"github.com/watermill-inbox/watermill-inbox/router"
 )
 
@@ -135,4 +140,129 @@ func TestStrictSkipsTheOriginalOfAnEditedMessage(t *testing.T) {
 	publish("broken")
 	deadLetters(t, db, 0)
 	assert.False(t, b.log.Has("error", "message_id_reused"), b.log)
+}
+
+// A duplicate can finish before the delivery that has committed.
+func TestStrictStoresNoConcurrentDuplicateOfTheHandledPayload(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b, release := newBench(t, strict(), withInbox), make(chan struct{})
+		var arrived atomic.Int32
+		source := make(channelSubscriber)
+		b.AddConsumerHandler("billing", "a", router.Configure(source, router.SubscriberConfig{Ordered: router.Off}), nothing).
+			AddMiddleware(func(next message.HandlerFunc) message.HandlerFunc {
+				return func(msg *message.Message) ([]*message.Message, error) {
+					switch arrived.Add(1) {
+					case 1: // the first to arrive is not the handled payload
+						<-release
+					case 2:
+						defer func() { <-release }()
+					}
+					return next(msg)
+				}
+			})
+		b.start(t, t.Context())
+		for _, payload := range []string{"other", "handled", "handled"} {
+			msg := message.NewMessage("id", []byte(payload))
+			msg.Metadata.Set("payload", payload)
+			source <- msg
+			synctest.Wait()
+		}
+		close(release)
+		synctest.Wait()
+		require.NoError(t, b.Close())
+		dead, err := b.inbox.ListDead(t.Context(), inboxstore.DeadFilter{})
+		require.NoError(t, err)
+		require.Len(t, dead, 1)
+		require.Equal(t, "other", dead[0].Envelope.Message.Metadata.Get("payload"))
+	})
+}
+
+// decoding has a marshaler that removes angle brackets.
+type decoding struct{ channelSubscriber }
+
+func (d decoding) Subscribe(ctx context.Context, topic string) (<-chan *message.Message, error) {
+	transport.OfferDecoder(ctx, func(body []byte, _ string) (*message.Message, error) {
+		return message.NewMessage("id", []byte(strings.Trim(string(body), "<>"))), nil
+	})
+	return d.channelSubscriber.Subscribe(ctx, topic)
+}
+
+func TestStrictSkipsTheDuplicateOfAMessageThatWasDecodedOnReplay(t *testing.T) {
+	db, store, tables := strictTables(t)
+	b, source, handled := newBench(t, strict(), tables), make(channelSubscriber), make(chan string, 10)
+	b.AddConsumerHandler("billing", "a", decoding{source}, func(msg *message.Message) error { handled <- string(msg.Payload); return nil })
+	b.start(t, t.Context())
+	source <- message.NewMessageWithContext(delivery.WithUnreadable(t.Context(), &delivery.Unreadable{Err: errors.New("planned")}), "id", []byte("<1>"))
+	deadLetters(t, db, 1)
+	_, err := store.ReplayAllDead(t.Context(), inboxstore.DeadFilter{Consumer: "billing"})
+	require.NoError(t, err)
+	require.Equal(t, "1", receive(t, handled))
+	duplicate := message.NewMessage("id", []byte("1"))
+	source <- duplicate
+	receive(t, duplicate.Acked())
+	assert.False(t, b.log.Has("error", "message_id_reused"), b.log)
+}
+
+// Another process has handled "1", so this process cannot know which payload is the duplicate.
+func TestStrictMarksAPayloadThatMayHaveBeenProcessed(t *testing.T) {
+	db, store, tables := strictTables(t)
+	require.NoError(t, store.UnitOfWork().Do(t.Context(), func(ctx context.Context) error {
+		_, err := store.TryBegin(ctx, inbox.Key{Consumer: "billing", MessageID: "id"})
+		return err
+	}))
+	b := newBench(t, strict(), withInbox, tables)
+	broker, publish := oneID(t)
+	b.AddConsumerHandler("billing", "a", broker, nothing)
+	b.start(t, t.Context())
+	publish("1", "2", "1")
+	require.NoError(t, b.Close())
+	dead, err := store.ListDead(t.Context(), inboxstore.DeadFilter{})
+	require.NoError(t, err)
+	require.Len(t, dead, 1)
+	payloads, causes := deadLetters(t, db, 1)
+	require.Equal(t, []string{"2"}, payloads)
+	require.Contains(t, causes[0], "may already have been processed")
+}
+
+func TestStrictStoresAReusedIDWithItsTenant(t *testing.T) {
+	db, store, tables := strictTables(t)
+	b := newBench(t, strict(), withInbox, tables)
+	b.AddMiddleware(func(next message.HandlerFunc) message.HandlerFunc {
+		return func(msg *message.Message) ([]*message.Message, error) {
+			msg.Metadata.Set("tenant", "acme")
+			return next(msg)
+		}
+	})
+	broker, publish := oneID(t)
+	b.AddConsumerHandler("billing", "a", router.Configure(broker, router.SubscriberConfig{
+		IdempotencyKey: func(msg *message.Message) (tenant, key string) {
+			return msg.Metadata.Get("tenant"), string(msg.Payload)
+		},
+	}), nothing)
+	b.start(t, t.Context())
+	publish("1", "2")
+	deadLetters(t, db, 1)
+	erased, err := store.Erase(t.Context(), inbox.Erasure{Tenant: "acme"})
+	require.NoError(t, err)
+	require.EqualValues(t, 1, erased.Canceled)
+}
+
+func TestStrictReplaysAReusedIDWhoseUUIDAMiddlewareChanges(t *testing.T) {
+	db, store, tables := strictTables(t)
+	b, handled := newBench(t, strict(), withInbox, tables), make(chan string, 10)
+	b.AddMiddleware(func(next message.HandlerFunc) message.HandlerFunc {
+		return func(msg *message.Message) ([]*message.Message, error) {
+			msg.UUID = "unwrapped"
+			return next(msg)
+		}
+	})
+	broker, publish := oneID(t)
+	b.AddConsumerHandler("billing", "a", router.Configure(broker, router.SubscriberConfig{MessageID: func(*message.Message) string { return "custom" }}),
+		func(msg *message.Message) error { handled <- string(msg.Payload); return nil })
+	b.start(t, t.Context())
+	publish("1", "2")
+	deadLetters(t, db, 1)
+	_, err := store.ReplayAllDead(t.Context(), inboxstore.DeadFilter{Consumer: "billing"})
+	require.NoError(t, err)
+	require.Equal(t, []string{"1", "2"}, []string{receive(t, handled), receive(t, handled)})
 }

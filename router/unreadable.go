@@ -81,5 +81,6 @@ func (h *handler) decodeAgain(msg *message.Message, stored *delivery.Stored) {
 		return
 	}
 	msg.UUID, msg.Payload, msg.Metadata = again.UUID, again.Payload, again.Metadata
+	stored.Decoded = append([]byte{}, again.Payload...) // not nil, and safe from middlewares
 	stored.GeneratedID, stored.Undecorated = true, true // rows written by earlier releases lack these flags
 }

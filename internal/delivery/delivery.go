@@ -145,6 +145,8 @@ type Stored struct {
 	Deadline time.Time
 	// Unreadable is set if the row holds a message that the broker's marshaler still cannot decode.
 	Unreadable error
+	// Decoded is the payload of a message that the row holds undecoded, once the marshaler has decoded it.
+	Decoded []byte
 }
 
 // Entry holds a message's IDs and key as they were before the application's middlewares ran.

@@ -2,6 +2,7 @@ package identity
 
 import (
 	"hash/maphash"
+	"regexp"
 	"sync"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
@@ -17,12 +18,14 @@ var seed = maphash.MakeSeed()
 // and an ID replaces any other ID that hashes to its slot. The zero value is ready to use.
 type Payloads struct {
 	mu    sync.Mutex
+	left  sync.Cond // a delivery has left
 	slots []slot
 }
 
 type slot struct {
 	id      uint64
 	content uint64 // of the handled delivery, or else of the first
+	running int32  // the deliveries between Arrive and Leave
 	mixed   bool   // the ID has arrived with different contents
 	handled bool
 }
@@ -31,51 +34,53 @@ type slot struct {
 type Sighting struct{ id, content uint64 }
 
 // Arrive records a delivery before its handler runs, because a concurrent duplicate can finish before
-// the handled delivery does.
+// the handled delivery does. The caller must call Leave.
 func (p *Payloads) Arrive(d *delivery.Delivery) Sighting {
-	key := d.Entry().Key
-	if key.MessageID == "" || d.Stored != nil && d.Stored.Edited {
+	key, payload := d.Entry().Key, d.Original.Payload
+	if key.MessageID == "" || d.Stored != nil && d.Stored.Edited || delivery.UnreadableIn(d) != nil {
 		return Sighting{}
+	}
+	if d.Stored != nil && d.Stored.Decoded != nil {
+		payload = d.Stored.Decoded
 	}
 	s := Sighting{id: maphash.Comparable(seed, [2]string{key.Consumer, key.MessageID})}
 	if key.IdempotencyKey != "" { // the key declares which messages are the same, whatever their payloads
 		s.content = maphash.Comparable(seed, [2]string{key.Tenant, key.IdempotencyKey})
 	} else {
-		s.content = maphash.Bytes(seed, d.Original.Payload)
+		s.content = maphash.Bytes(seed, payload)
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.slots == nil {
-		p.slots = make([]slot, recentIDs)
+		p.slots, p.left.L = make([]slot, recentIDs), &p.mu
 	}
-	if at := &p.slots[s.id%recentIDs]; at.id != s.id {
+	at := &p.slots[s.id%recentIDs]
+	if at.id != s.id {
 		*at = slot{id: s.id, content: s.content}
-	} else if at.content != s.content {
-		at.mixed = true
 	}
+	at.running++
+	at.mixed = at.mixed || at.content != s.content
 	return s
 }
 
-// Leave records the outcome of a delivery. It reports whether the delivery was skipped as a duplicate
-// of a message with another payload.
-func (p *Payloads) Leave(s Sighting, d *delivery.Delivery) (reused bool) {
-	outcome, _ := d.Outcome()
-	if s == (Sighting{}) || outcome != delivery.Handled && outcome != delivery.Duplicate || !keptKey(d) {
-		return false
+// Leave records the outcome of a delivery.
+func (p *Payloads) Leave(s Sighting, d *delivery.Delivery) {
+	if s == (Sighting{}) {
+		return
 	}
+	outcome, _ := d.Outcome()
+	handled := outcome == delivery.Handled && keptKey(d)
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	switch at := &p.slots[s.id%recentIDs]; {
-	case at.id != s.id:
-	case outcome == delivery.Handled:
-		at.content, at.handled = s.content, true
-	default:
-		return at.mixed && (!at.handled || at.content != s.content)
+	if at := &p.slots[s.id%recentIDs]; at.id == s.id {
+		if at.running = max(at.running-1, 0); handled {
+			at.content, at.handled = s.content, true
+		}
 	}
-	return false
+	p.left.Broadcast()
 }
 
-// Differs reports whether a failed delivery has another payload than an earlier one with its ID.
+// Differs reports whether a delivery may have another payload than the handled delivery with its ID.
 func (p *Payloads) Differs(s Sighting, d *delivery.Delivery) bool {
 	if s == (Sighting{}) || !keptKey(d) {
 		return false
@@ -83,7 +88,20 @@ func (p *Payloads) Differs(s Sighting, d *delivery.Delivery) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	at := &p.slots[s.id%recentIDs]
-	return at.id == s.id && at.content != s.content
+	return at.id == s.id && at.mixed && (!at.handled || at.content != s.content)
+}
+
+// Resolve decides about a duplicate for which Differs has returned true. It waits for the concurrent
+// deliveries of the ID, because one of them may have committed. If this process has handled no such
+// delivery, certain is false, and the first payload is assumed to be the handled payload.
+func (p *Payloads) Resolve(s Sighting) (differs, certain bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	at := &p.slots[s.id%recentIDs]
+	for at.id == s.id && !at.handled && at.running > 0 {
+		p.left.Wait()
+	}
+	return at.content != s.content, at.id == s.id && at.handled
 }
 
 // keptKey reports whether the inbox stage used the key with which the delivery arrived.
@@ -97,11 +115,14 @@ func keptKey(d *delivery.Delivery) bool {
 // that depends on the payload, so a replay runs the handler, and a redelivery adds no second row.
 func (r Record) Reused() Record {
 	d := r.Delivery
-	entry := d.Entry().Key
+	key, _ := d.Confirmed() // a middleware can set the tenant
 	r.Key = inbox.Key{
-		Consumer: entry.Consumer, Tenant: entry.Tenant, IdempotencyKey: entry.IdempotencyKey,
-		MessageID: "reused-" + digest(entry.MessageID+"\x00"+entry.IdempotencyKey+"\x00"+string(d.Original.Payload)),
+		Consumer: key.Consumer, Tenant: key.Tenant, IdempotencyKey: key.IdempotencyKey,
+		MessageID: "reused-" + digest(key.MessageID+"\x00"+key.IdempotencyKey+"\x00"+string(d.Original.Payload)),
 	}
 	r.Details, r.distinction = delivery.Details{UUID: d.Original.UUID}, ""
 	return r.storable()
 }
+
+// reusedID matches the IDs that [Record.Reused] generates.
+var reusedID = regexp.MustCompile(`^reused-[0-9A-V]{26}$`)
