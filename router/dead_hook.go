@@ -23,7 +23,7 @@ func (h *handler) DeadHook() delivery.DeadHook {
 func (h *handler) SpareConnections() int { return h.router.cfg.SpareConnections }
 
 // Isolation implements [delivery.HookedHandler].
-func (h *handler) Isolation() sql.IsolationLevel { return h.plan.spec.cfg.Isolation }
+func (h *handler) Isolation() sql.IsolationLevel { return h.plan.isolation }
 
 // attemptsConfig returns the settings of the handler's Attempts middleware.
 func (h *handler) attemptsConfig() middleware.AttemptsConfig {

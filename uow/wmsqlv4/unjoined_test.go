@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
@@ -316,4 +317,27 @@ func TestA16_JoinedHandlerHasTheSubscribersDeadline(t *testing.T) {
 			require.True(t, bounded.Load(), "the subscriber could commit the writes of a running handler")
 		})
 	}
+}
+
+func TestA26_DeadHookOfAJoinedHandlerRunsAtTheSubscribersLevel(t *testing.T) {
+	t.Parallel()
+	s := newSite(t)
+	s.publish(t, standardSchema, s.id(0))
+	v, levels := s.newService(t, "sql", false), make(chan string, 1)
+	v.AddConsumerHandler("billing", s.topic, router.Configure(v.subscriber, router.SubscriberConfig{
+		Joiner: wmsqlv4.Joiner,
+		OnDead: func(ctx context.Context, _ inbox.Dead) error {
+			tx, err := uow.Tx[*sql.Tx](ctx)
+			if err != nil {
+				return err
+			}
+			var level string
+			err = tx.QueryRowContext(ctx, "SHOW transaction_isolation").Scan(&level)
+			levels <- level
+			return err
+		},
+	}), func(*message.Message) error { return middleware.Permanent(errors.New("declined")) })
+	run(t, v.Router)
+	s.awaitOffset(t, 1, v.log)
+	require.Equal(t, "repeatable read", <-levels)
 }
