@@ -61,7 +61,7 @@ type Config struct {
 	Outbox Outbox
 	// Publisher is the broker publisher to which this router's forwarder sends outbox messages. If
 	// Routes is set, Publisher receives only the topics that no route matches. If Publisher is nil,
-	// another process must forward those messages.
+	// another process must forward those messages; then list "outbox_without_publisher" in AcceptWarnings.
 	//
 	// The forwarder also publishes the messages that other processes have inserted. Services
 	// that share the outbox table can limit their forwarders with Forwarder.Topics.

@@ -107,7 +107,7 @@ var (
 		Event:   "outbox_without_publisher",
 		Message: "WARNING: router has no Publisher for the outbox",
 		Detail:  "The messages that this handler returns are inserted into the outbox, but this router does not publish them.",
-		Remedy:  "Set Config.Publisher, or run a forwarder in another process.",
+		Remedy:  "Set Config.Publisher. If another process runs the forwarder, add this event to Config.AcceptWarnings.",
 	}
 	logHandlerHidden = logline.Risk{
 		Event:   "handler_hidden_by_watermill",
