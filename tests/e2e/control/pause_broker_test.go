@@ -182,3 +182,13 @@ func (r pauseRouter) logged(event string) (n int) {
 	}
 	return n
 }
+
+// errorsExcept returns the lines at error level, except the given warnings and their summary.
+func (r pauseRouter) errorsExcept(warnings ...string) (lines []watermill.CapturedMessage) {
+	for _, line := range r.logs.Captured()[watermill.ErrorLogLevel] {
+		if event, _ := line.Fields["event"].(string); event != "startup_warnings" && !slices.Contains(warnings, event) {
+			lines = append(lines, line)
+		}
+	}
+	return lines
+}

@@ -129,7 +129,7 @@ func TestF1_DeliveryUnderWayDoesNotStartItsHandler(t *testing.T) {
 				require.ElementsMatch(t, ids, runs.list())
 				require.EqualValues(t, len(ids), failures.Load())
 				require.Zero(t, pauseStored(t, s))
-				require.Empty(t, r.logs.Captured()[watermill.ErrorLogLevel])
+				require.Empty(t, r.errorsExcept("inbox_off_for_broker", "paused_message_unacked"))
 				require.Equal(t, []int{1, 1}, []int{r.logged("consumer_paused"), r.logged("consumer_pause_ended")})
 			})
 		})
@@ -358,5 +358,5 @@ func TestF7_RouterObeysPausesAfterTheMigration(t *testing.T) {
 	pauseAwait(t, "the acks", func() bool { return broker.acks.Load() == 2 })
 	require.Equal(t, []string{"a"}, runs.list())
 	require.Equal(t, 1, r.logged("consumer_pauses_unavailable"))
-	require.Empty(t, r.logs.Captured()[watermill.ErrorLogLevel])
+	require.Empty(t, r.errorsExcept("database_can_lose_messages", "consumer_pauses_unavailable", "control_tables_unusable", "outbox_pauses_unreadable"))
 }

@@ -39,7 +39,7 @@ func indexWarnings(t *testing.T, db *sql.DB, d dialect.Dialect) (warnings []wate
 	}
 	cancel()
 	require.NoError(t, <-ended)
-	for _, line := range logger.Captured()[watermill.InfoLogLevel] {
+	for _, line := range append(logger.Captured()[watermill.InfoLogLevel], logger.Captured()[watermill.ErrorLogLevel]...) {
 		if line.Fields["event"] == "indexes_missing" || line.Fields["check"] == "keys" {
 			warnings = append(warnings, line.Fields)
 		}
