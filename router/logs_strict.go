@@ -18,7 +18,7 @@ var (
 	logControlTables = logline.Risk{
 		Event:   "control_tables_unusable",
 		Message: "WARNING: a control table cannot be used",
-		Detail:  "The table is missing, or this role lacks a privilege on it. Pausing, canceling, erasing or recurring messages may not work.",
+		Detail:  "Each listed table is missing, or this role lacks a privilege on it. Pausing, canceling, erasing or recurring messages may not work.",
 		Remedy:  "Run `watermill-inbox migrate up`, and grant the privileges that `watermill-inbox check` prints.",
 	}
 )

@@ -66,21 +66,25 @@ func (r *Router) unchecked(risk logline.Risk, err error) error {
 	return fmt.Errorf("router: check for %s: %w", risk.Event, err)
 }
 
-// checkControlTables tests the privileges on the tables that the configured features need. That takes
-// four statements per table, so only a strict router does it.
+// checkControlTables tests the privileges on the tables that the configured features need.
 func (r *Router) checkControlTables(ctx context.Context) error {
 	_, hasInbox := unwrap.As[*inboxstore.Store](r.cfg.Inbox)
 	_, hasOutbox := unwrap.As[*outboxstore.Store](r.cfg.Outbox)
-	if !logControlTables.Rejected(r.logger) || !hasInbox && !hasOutbox {
+	if !hasInbox && !hasOutbox {
 		return nil
 	}
+	var unusable []string
+	var cause error
 	for _, table := range optional.Tables(hasInbox, hasOutbox, hasOutbox && len(r.cfg.Recurring) > 0) {
 		err := table.Check(ctx, r.cfg.UnitOfWork)
 		if errors.Is(err, errors.ErrUnsupported) {
-			logControlTables.Log(r.logger, watermill.LogFields{"table": r.cfg.UnitOfWork.Dialect().Rewrite(table.Name), "cause": err.Error()})
+			unusable, cause = append(unusable, r.cfg.UnitOfWork.Dialect().Rewrite(table.Name)), err
 		} else if err != nil {
 			return r.unchecked(logControlTables, err)
 		}
+	}
+	if cause != nil {
+		logControlTables.Log(r.logger, watermill.LogFields{"tables": strings.Join(unusable, ", "), "cause": cause.Error()})
 	}
 	return nil
 }

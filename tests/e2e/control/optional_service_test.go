@@ -136,7 +136,9 @@ func (s *optionalService) requireQuiet() {
 	s.stop()
 	require.Equal(s.t, s.log.Count("error")-s.log.Count("error", "WARNING"), s.log.Count("error", "bad order")+s.log.Count("error", "recurring_unavailable"), s.log)
 	require.LessOrEqual(s.t, s.log.Count("error", "recurring_unavailable"), 2, s.log)
-	require.LessOrEqual(s.t, s.log.Count("info", "WARNING")+s.log.Count("error", "WARNING")-s.log.Count("error", "event=startup_warnings"), 4, s.log)
+	tableWarnings := s.log.Count("error", "event=control_tables_unusable")
+	require.LessOrEqual(s.t, tableWarnings, 1, s.log)
+	require.LessOrEqual(s.t, s.log.Count("info", "WARNING")+s.log.Count("error", "WARNING")-s.log.Count("error", "event=startup_warnings")-tableWarnings, 4, s.log)
 }
 
 // optionalRole creates a role with the privileges that a service needed before migration 3. It

@@ -2,7 +2,6 @@ package control_test
 
 import (
 	"context"
-	"strings"
 	"testing"
 	"time"
 
@@ -13,6 +12,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
+	"github.com/watermill-inbox/watermill-inbox/tests/testlog"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -38,7 +38,19 @@ func TestStrictNeedsEveryPrivilegeOnTheControlTables(t *testing.T) {
 				err = r.Run(ctx)
 				cancel()
 				require.Error(t, err, "without %s", privilege)
-				require.Equal(t, len(tables[4:]), strings.Count(err.Error(), "rejects control_tables_unusable"), err)
+				require.ErrorContains(t, err, "rejects control_tables_unusable")
+
+				cfg, log := strictConfig(optionalWork(t, *d, dsn)), testlog.New()
+				cfg.Strict = false
+				r, newErr := router.New(cfg, log)
+				require.NoError(t, newErr)
+				r.AddConsumerHandler("billing", "orders", historyBroker(t), func(*message.Message) error { return nil })
+				historyRun(t, r)()
+				require.True(t, log.Has("error", "event=startup_warnings", "control_tables_unusable"), log)
+				for _, table := range tables[4:] {
+					require.ErrorContains(t, err, table)
+					require.Equal(t, 1, log.Count("error", "event=control_tables_unusable", table), log)
+				}
 				grantNew(privilege)
 			}
 			r, err := router.New(strictConfig(optionalWork(t, *d, dsn)), nil)

@@ -144,6 +144,8 @@ func (c *meteredConn) next(statement string) {
 func (c *meteredConn) prepare(query string, args []any) (string, []any) {
 	if m := label.FindStringSubmatch(query); m != nil {
 		c.next(m[1])
+	} else if strings.HasPrefix(query, "EXPLAIN ") { // optional.Table.Check has no SQL file
+		c.next("privilege check")
 	}
 	limits := c.meter.limits[strings.TrimSuffix(c.current, queryplan.IndexedSuffix)]
 	if limits == nil {

@@ -15,6 +15,9 @@ var otherOperations = []operation{
 	{"startup checks", func(ctx context.Context, f *fixture) {
 		check(f.in.Check(ctx))
 		check(f.out.Check(ctx))
+		for _, table := range optional.Tables(true, true, true) {
+			check(table.Check(ctx, f.work))
+		}
 	}},
 	{"console: messages", func(ctx context.Context, f *fixture) {
 		for box, table := range map[string]string{"inbox": "inbox_stored", "outbox": "outbox_messages"} {
