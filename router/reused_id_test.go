@@ -244,7 +244,7 @@ func TestStrictStoresAReusedIDWithItsTenant(t *testing.T) {
 	deadLetters(t, db, 1)
 	erased, err := store.Erase(t.Context(), inbox.Erasure{Tenant: "acme"})
 	require.NoError(t, err)
-	require.EqualValues(t, 1, erased.Canceled)
+	require.Equal(t, 1, erased.Canceled)
 }
 
 func TestStrictReplaysAReusedIDWhoseUUIDAMiddlewareChanges(t *testing.T) {
