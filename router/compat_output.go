@@ -76,6 +76,7 @@ func showOutput(next message.HandlerFunc) message.HandlerFunc {
 		ctx := msg.Context()
 		d := delivery.In(ctx)
 		if d.SkipHandler.Load() {
+			d.HandlerSkipped.Store(true)
 			return nil, nil
 		}
 		produced, err := next(msg)
@@ -114,6 +115,9 @@ func (h *handler) compareOutput(next message.HandlerFunc) message.HandlerFunc {
 		defer d.SkipHandler.Store(false)
 		msg.SetContext(ctx)
 		delivered.Restore(msg)
-		return next(msg)
+		if added, err := next(msg); d.HandlerSkipped.Swap(false) {
+			return added, err
+		}
+		return rest, nil // a middleware has dropped the second run, so publish what Watermill would
 	}
 }

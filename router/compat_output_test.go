@@ -67,3 +67,24 @@ func TestA10_MessagesThatAMiddlewareAdds(t *testing.T) {
 		})
 	}
 }
+
+// A deduplicating middleware drops the second run, which would identify the added messages.
+func TestA10_MessageThatAMiddlewareAddsBehindADeduplicator(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b, direct, seen := newBench(t), new(payloadLog), false
+		b.AddHandler("h", "in", b.subscriber(), "out", direct, func(*message.Message) ([]*message.Message, error) {
+			return message.Messages{message.NewMessage("returned", []byte("committed"))}, nil
+		}).AddMiddleware(func(next message.HandlerFunc) message.HandlerFunc {
+			return func(msg *message.Message) ([]*message.Message, error) {
+				if seen {
+					return nil, nil
+				}
+				seen = true
+				_, err := next(msg)
+				return message.Messages{message.NewMessage("audit", []byte("added"))}, err
+			}
+		})
+		require.Equal(t, []string{"returned"}, slices.Collect(maps.Keys(b.outgoing(t, message.NewMessage("1", nil)))))
+		require.Equal(t, []string{"added"}, direct.payloads)
+	})
+}

@@ -39,7 +39,8 @@ type Delivery struct {
 	// processed: in a probe, or in a failed run.
 	Probed atomic.Bool
 	// SkipHandler is set while the application's middlewares run again for a committed message.
-	SkipHandler atomic.Bool
+	// HandlerSkipped is set if that run has passed through all of them.
+	SkipHandler, HandlerSkipped atomic.Bool
 	// HoldUntil passes the hold limit from one run of middleware.Attempts to the next.
 	HoldUntil time.Time
 
