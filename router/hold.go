@@ -16,7 +16,7 @@ import (
 // hold returns the settings with which the retry queue keeps the order of messages from the broker.
 func (s *subscription) hold(msg *message.Message) delivery.Hold {
 	p, hold := &s.plan, s.orderedHold(msg)
-	if _, partitioned := transport.Partition(msg.Context()); partitioned {
+	if _, partitioned := p.transport.Partition(msg.Context()); partitioned {
 		return hold
 	}
 	hold.TopicKey = p.topicKey(hold)
@@ -78,7 +78,7 @@ func (s *subscription) orderedHold(msg *message.Message) delivery.Hold {
 		return delivery.Hold{}
 	}
 	scope := "topic " + p.spec.topic
-	partition, partitioned := transport.Partition(msg.Context())
+	partition, partitioned := p.transport.Partition(msg.Context())
 	if partitioned {
 		scope += ", partition " + strconv.Itoa(int(partition))
 	} else if p.transport.Concurrent || !p.transport.Flat && !rescues {

@@ -48,8 +48,10 @@ func (h *handler) buildStages() (s pipeline.Stages, err error) {
 		s.Abandoned = middleware.Abandoned
 	}
 	h.subscriberTx.Joiner, h.subscriberTx.OnUse, h.subscriberTx.OnMissing = p.spec.cfg.Joiner, h.onSubscriberTx, h.onMissingSubscriberTx
-	if p.inbox {
+	if p.inbox && !p.transport.PlainContext {
 		s.SubscriberTx = &h.subscriberTx
+	}
+	if p.inbox {
 		s.Attempts = middleware.Attempts(router.Inbox, h.attemptsConfig())
 	}
 	h.warnOfSkippedDeadHook()

@@ -14,7 +14,7 @@ import (
 // original message is acked or nacked only after the commit or rollback.
 func (s Stages) settle(next message.HandlerFunc) message.HandlerFunc {
 	return func(msg *message.Message) ([]*message.Message, error) {
-		growStack()
+		growStack(false)
 		delivery.AfterDecorators(msg, !s.CustomID)
 		ctx, delivered, state := msg.Context(), delivery.Capture(msg), redelivery{began: time.Now()}
 		for {
@@ -66,8 +66,13 @@ const stackRoom = 17 << 10
 // growStack grows the stack in one step while it is shallow. Watermill starts a goroutine for each
 // message, and copying its stack at every doubling costs a tenth of the CPU time per message.
 //
+// Entering the function reserves the array. Pass false, so that the array is not also cleared.
+//
 //go:noinline
-func growStack() byte {
+func growStack(use bool) byte {
+	if !use {
+		return 0
+	}
 	var room [stackRoom]byte
 	return touch(&room)
 }

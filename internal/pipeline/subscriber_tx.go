@@ -151,10 +151,11 @@ func (w *txWatch) Value(key any) any {
 		return w
 	}
 	value := w.Context.Value(key)
-	if !transport.IsSQLTxKey(key) || !w.unjoined.Load() {
+	tx, found := value.(rollbacker)
+	if !found && value != nil || !w.unjoined.Load() || !transport.IsSQLTxKey(key) {
 		return value
 	}
-	if tx, ok := value.(rollbacker); ok {
+	if found {
 		w.used.Do(func() { w.interrupt(key, tx) })
 	} else if w.owner.OnMissing != nil {
 		w.owner.OnMissing(w.Context)

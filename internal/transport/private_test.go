@@ -53,3 +53,17 @@ func parallel(t *testing.T, s message.Subscriber, n int) message.Subscriber {
 	require.NoError(t, err)
 	return merged
 }
+
+// A16: a wrapper can add the messages of other subscribers, with their transactions and partitions.
+func TestA16_OnlyUnwrappedRabbitMQHasPlainContexts(t *testing.T) {
+	cfg := wmamqp.NewDurableQueueConfig("amqp://127.0.0.1:1/")
+	ours, err := rabbitmq.NewSubscriber(rabbitmq.SubscriberConfig{Config: cfg}, watermill.NopLogger{})
+	require.NoError(t, err)
+	theirs, err := wmamqp.NewSubscriberWithConnection(cfg, watermill.NopLogger{}, &wmamqp.ConnectionWrapper{})
+	require.NoError(t, err)
+	for _, s := range []message.Subscriber{ours, theirs} {
+		assert.True(t, transport.Inspect("orders", 1, s).PlainContext)
+		assert.False(t, transport.Inspect("orders", 1, struct{ message.Subscriber }{s}).PlainContext)
+	}
+	assert.False(t, transport.Inspect("orders", 1, transport.Named("amqp.Subscriber")).PlainContext)
+}

@@ -4,6 +4,7 @@ package transport
 
 import (
 	"cmp"
+	"context"
 	"database/sql"
 	"slices"
 	"strings"
@@ -60,6 +61,9 @@ type Traits struct {
 	Serial bool
 	// Isolation is the level of a watermill-sql subscriber's transactions, or LevelDefault if it is unknown.
 	Isolation sql.IsolationLevel
+	// PlainContext is set for an unwrapped RabbitMQ subscriber. Its contexts have neither a transaction
+	// nor a Kafka partition, so the router need not look for them in each delivery.
+	PlainContext bool
 	// InProcess is set for an unwrapped Watermill GoChannel, which cannot redeliver after a crash.
 	InProcess bool
 	// Inbox is set if the subscriber delivers the stored messages of an inbox.
@@ -86,6 +90,14 @@ type Traits struct {
 	AwaitReconnect func(timeout time.Duration)
 	// Warnings are the log lines about the subscriber's settings.
 	Warnings []logline.Risk
+}
+
+// Partition is like the function [Partition], for a message from this subscriber.
+func (t *Traits) Partition(ctx context.Context) (partition int32, found bool) {
+	if t.PlainContext {
+		return 0, false
+	}
+	return Partition(ctx)
 }
 
 // CannotRequeue reports whether every nack can remove a message from its queue.
@@ -161,6 +173,8 @@ func Inspect(topic string, attempts int, subscribers ...message.Subscriber) Trai
 	}
 	if len(layers) > 0 {
 		t.Name = cmp.Or(t.Name, telemetry.TypeName(layers[0]))
+		path := packageOf(layers[0])
+		t.PlainContext = strings.Contains(path, "/ThreeDotsLabs/watermill-amqp") || strings.HasSuffix(path, "/watermill-inbox/router/rabbitmq")
 	}
 	t.readMethods(layers, attempts)
 	t.readDeadline(layers)
