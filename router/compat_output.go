@@ -1,15 +1,22 @@
 package router
 
 import (
+	"context"
+	"errors"
+	"fmt"
 	"maps"
 	"slices"
+	"strings"
+	"time"
 
+	"github.com/ThreeDotsLabs/watermill"
 	"github.com/ThreeDotsLabs/watermill/message"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/pipeline"
 	"github.com/watermill-inbox/watermill-inbox/internal/transport"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
 // A handler's returned messages are committed before the application's middlewares can change them.
@@ -118,6 +125,27 @@ func (h *handler) compareOutput(next message.HandlerFunc) message.HandlerFunc {
 		if added, err := next(msg); d.HandlerSkipped.Swap(false) {
 			return added, err
 		}
-		return rest, nil // a middleware has dropped the second run, so publish what Watermill would
+		return nil, h.withhold(ctx, rest) // a middleware has stopped the second run
 	}
+}
+
+// withhold stores messages that may be replacements or additions, so that an operator can decide. They
+// get new IDs and no keys, because they must neither conflict with nor block the committed messages.
+func (h *handler) withhold(ctx context.Context, messages []*message.Message) error {
+	cfg, never := &h.router.cfg, time.Now().AddDate(100, 0, 0)
+	held, ids := make([]*message.Message, len(messages)), make([]string, len(messages))
+	for i, msg := range messages {
+		ids[i] = "withheld-" + watermill.NewULID()
+		held[i] = message.NewMessage(ids[i], msg.Payload)
+		maps.Copy(held[i].Metadata, msg.Metadata)
+		outboxstore.SetDetails(held[i], outboxstore.Envelope{Tenant: outboxstore.FromMessage("", msg).Tenant, DueAt: never})
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(uow.Detach(ctx)), checkTimeout)
+	defer cancel()
+	err := cfg.UnitOfWork.Do(ctx, func(ctx context.Context) error { return cfg.Outbox.Stage(ctx, h.plan.spec.publishTopic, held...) })
+	if err != nil {
+		return fmt.Errorf("router: store a middleware's messages in the outbox: %w", err)
+	}
+	logOutputWithheld.Log(h.router.logger, errors.New("a middleware stopped the second run"), h.fields().Add(watermill.LogFields{"ids": strings.Join(ids, ", ")}))
+	return nil
 }

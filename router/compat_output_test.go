@@ -1,15 +1,18 @@
 package router_test
 
 import (
+	"errors"
 	"maps"
 	"slices"
 	"sync"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
 )
 
@@ -68,23 +71,38 @@ func TestA10_MessagesThatAMiddlewareAdds(t *testing.T) {
 	}
 }
 
-// A deduplicating middleware drops the second run, which would identify the added messages.
-func TestA10_MessageThatAMiddlewareAddsBehindADeduplicator(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		b, direct, seen := newBench(t), new(payloadLog), false
-		b.AddHandler("h", "in", b.subscriber(), "out", direct, func(*message.Message) ([]*message.Message, error) {
-			return message.Messages{message.NewMessage("returned", []byte("committed"))}, nil
-		}).AddMiddleware(func(next message.HandlerFunc) message.HandlerFunc {
-			return func(msg *message.Message) ([]*message.Message, error) {
-				if seen {
-					return nil, nil
+// The second run would identify the added messages. Without it, none is published and none is lost.
+func TestA10_OutputIsWithheldIfAMiddlewareStopsTheSecondRun(t *testing.T) {
+	for name, stop := range map[string]error{"deduplicator": nil, "rate limiter": errors.New("too many requests")} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				b, direct, seen := newBench(t), new(payloadLog), false
+				b.AddHandler("h", "in", b.subscriber(), "out", direct, func(*message.Message) ([]*message.Message, error) {
+					return message.Messages{message.NewMessage("returned", []byte("committed"))}, nil
+				}).AddMiddleware(func(next message.HandlerFunc) message.HandlerFunc {
+					return func(msg *message.Message) ([]*message.Message, error) {
+						if seen {
+							return nil, stop
+						}
+						seen = true
+						_, err := next(msg)
+						other := message.NewMessage("returned", []byte("other"))
+						other.Metadata.Set("header", "value")
+						outboxstore.SetDetails(other, outboxstore.Envelope{Tenant: "acme", OrderingKey: "key"})
+						return message.Messages{other}, err
+					}
+				})
+				rows := b.outgoing(t, message.NewMessage("1", nil))
+				require.Empty(t, direct.payloads)
+				require.Len(t, rows, 2)
+				delete(rows, "returned")
+				for id, held := range rows {
+					require.Equal(t, "other value", string(held.Message.Payload)+" "+held.Message.Metadata.Get("header"))
+					require.Equal(t, []string{"out", "acme", ""}, []string{held.Topic, held.Tenant, held.OrderingKey})
+					require.True(t, held.DueAt.After(time.Now().AddDate(99, 0, 0)), held.DueAt)
+					require.True(t, b.log.Has("error", "event=middleware_output_withheld", id), b.log)
 				}
-				seen = true
-				_, err := next(msg)
-				return message.Messages{message.NewMessage("audit", []byte("added"))}, err
-			}
+			})
 		})
-		require.Equal(t, []string{"returned"}, slices.Collect(maps.Keys(b.outgoing(t, message.NewMessage("1", nil)))))
-		require.Equal(t, []string{"added"}, direct.payloads)
-	})
+	}
 }

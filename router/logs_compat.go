@@ -2,7 +2,7 @@ package router
 
 import "github.com/watermill-inbox/watermill-inbox/internal/logline"
 
-// Log lines about code that behaves differently than on Watermill's router. Each is logged once per handler.
+// Log lines about code that behaves differently than on Watermill's router. Warnings are logged once per handler.
 var (
 	logErrorSwallowed = logline.Risk{
 		Event:   "handler_error_swallowed",
@@ -15,6 +15,12 @@ var (
 		Message: "WARNING: a middleware changes committed messages",
 		Detail:  "The handler's returned messages were committed to the outbox before the middleware changed or removed them. They are published as the handler returned them.",
 		Remedy:  "Wrap the handler function with the middleware instead of adding it to the router.",
+	}
+	logOutputWithheld = logline.Error{
+		Event:   "middleware_output_withheld",
+		Message: "A middleware's messages are withheld in the outbox",
+		Detail:  "They may replace the handler's committed messages, so they are scheduled in 100 years.",
+		Remedy:  "Cancel each replacement, and retry each added message. Then wrap the handler function with the middleware.",
 	}
 	logRepublished = logline.Risk{
 		Event:   "message_republished",
