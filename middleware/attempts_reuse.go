@@ -38,7 +38,7 @@ func (t *turn) checkReuse(s identity.Sighting) error {
 		return nil
 	}
 	differs, certain := t.payloads.Resolve(s)
-	if !differs {
+	if certain && !differs {
 		return nil
 	}
 	if !certain {

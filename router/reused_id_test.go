@@ -203,7 +203,26 @@ func TestStrictSkipsTheDuplicateOfAMessageThatWasDecodedOnReplay(t *testing.T) {
 	assert.False(t, b.log.Has("error", "message_id_reused"), b.log)
 }
 
-// Another process has handled "1", so this process cannot know which payload is the duplicate.
+func TestStrictReplaysAReusedIDThatWasDecodedOnReplay(t *testing.T) {
+	db, store, tables := strictTables(t)
+	b, source, handled := newBench(t, strict(), tables), make(channelSubscriber), make(chan string, 10)
+	b.AddConsumerHandler("billing", "a", decoding{source}, func(msg *message.Message) error { handled <- string(msg.Payload); return nil })
+	b.start(t, t.Context())
+	source <- message.NewMessage("id", []byte("1"))
+	require.Equal(t, "1", receive(t, handled))
+	source <- message.NewMessageWithContext(delivery.WithUnreadable(t.Context(), &delivery.Unreadable{Err: errors.New("planned")}), "", []byte("<2>"))
+	deadLetters(t, db, 1)
+	for replay := range 2 { // the first replay reveals the reused ID
+		_, err := store.ReplayAllDead(t.Context(), inboxstore.DeadFilter{Consumer: "billing"})
+		require.NoError(t, err)
+		if replay == 0 {
+			deadLetters(t, db, 1)
+		}
+	}
+	require.Equal(t, "2", receive(t, handled))
+}
+
+// Another process has handled the ID, so this process cannot know which payload is the duplicate.
 func TestStrictMarksAPayloadThatMayHaveBeenProcessed(t *testing.T) {
 	db, store, tables := strictTables(t)
 	require.NoError(t, store.UnitOfWork().Do(t.Context(), func(ctx context.Context) error {
@@ -218,10 +237,12 @@ func TestStrictMarksAPayloadThatMayHaveBeenProcessed(t *testing.T) {
 	require.NoError(t, b.Close())
 	dead, err := store.ListDead(t.Context(), inboxstore.DeadFilter{})
 	require.NoError(t, err)
-	require.Len(t, dead, 1)
-	payloads, causes := deadLetters(t, db, 1)
-	require.Equal(t, []string{"2"}, payloads)
-	require.Contains(t, causes[0], "may already have been processed")
+	require.Len(t, dead, 2)
+	payloads, causes := deadLetters(t, db, 2)
+	require.ElementsMatch(t, []string{"1", "2"}, payloads)
+	for _, cause := range causes {
+		require.Contains(t, cause, "may already have been processed")
+	}
 }
 
 func TestStrictStoresAReusedIDWithItsTenant(t *testing.T) {

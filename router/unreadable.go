@@ -9,6 +9,7 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/identity"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 )
 
@@ -82,5 +83,6 @@ func (h *handler) decodeAgain(msg *message.Message, stored *delivery.Stored) {
 	}
 	msg.UUID, msg.Payload, msg.Metadata = again.UUID, again.Payload, again.Metadata
 	stored.Decoded = append([]byte{}, again.Payload...) // not nil, and safe from middlewares
-	stored.GeneratedID, stored.Undecorated = true, true // rows written by earlier releases lack these flags
+	// Rows written by earlier releases lack these flags. The decoded ID of a reused row belongs to another message.
+	stored.GeneratedID, stored.Undecorated = !identity.IsReused(stored.Key), true
 }

@@ -47,7 +47,7 @@ func (f Functions) Key(msg *message.Message) (key inbox.Key) {
 			current.Tenant, current.IdempotencyKey = f.idempotencyKey(msg)
 		}
 		key = retryKey(d.Stored, entry.Key, current, complete, first)
-	case msg.UUID != entry.UUID && !reusedID.MatchString(d.Stored.Key.MessageID): // a middleware derived a new message from the delivered message
+	case msg.UUID != entry.UUID && !IsReused(d.Stored.Key): // a middleware derived a new message from the delivered message
 		key = derivedKey(d.Stored, f.compute(msg))
 	default:
 		key = d.Stored.Key

@@ -93,7 +93,7 @@ func (p *Payloads) Differs(s Sighting, d *delivery.Delivery) bool {
 
 // Resolve decides about a duplicate for which Differs has returned true. It waits for the concurrent
 // deliveries of the ID, because one of them may have committed. If this process has handled no such
-// delivery, certain is false, and the first payload is assumed to be the handled payload.
+// delivery, certain is false, and any payload may be the handled payload.
 func (p *Payloads) Resolve(s Sighting) (differs, certain bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -124,5 +124,7 @@ func (r Record) Reused() Record {
 	return r.storable()
 }
 
-// reusedID matches the IDs that [Record.Reused] generates.
+// IsReused reports whether [Record.Reused] has generated the message ID of key.
+func IsReused(key inbox.Key) bool { return reusedID.MatchString(key.MessageID) }
+
 var reusedID = regexp.MustCompile(`^reused-[0-9A-V]{26}$`)
