@@ -47,7 +47,7 @@ func (r *Router) check(ctx context.Context) error {
 			logPausesUnavailable.Log(r.logger, watermill.LogFields{"err": err.Error()})
 		}
 	}
-	if err := errors.Join(r.checkControlTables(ctx), r.readFormerBacklog(ctx)); err != nil {
+	if err := errors.Join(r.readFormerBacklog(ctx), r.checkControlTables(ctx)); err != nil {
 		return err
 	}
 	if len(couldShare) > 0 {

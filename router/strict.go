@@ -74,19 +74,19 @@ func (r *Router) checkControlTables(ctx context.Context) error {
 		return nil
 	}
 	var unusable []string
-	var cause error
+	var cause, failure error
 	for _, table := range optional.Tables(hasInbox, hasOutbox, hasOutbox && len(r.cfg.Recurring) > 0) {
 		err := table.Check(ctx, r.cfg.UnitOfWork)
 		if errors.Is(err, errors.ErrUnsupported) {
-			unusable, cause = append(unusable, r.cfg.UnitOfWork.Dialect().Rewrite(table.Name)), err
-		} else if err != nil {
-			return r.unchecked(logControlTables, err)
+			unusable, cause = append(unusable, r.cfg.UnitOfWork.Dialect().Rewrite(table.Name)), errors.Join(cause, err)
+		} else if failure = err; err != nil {
+			break
 		}
 	}
 	if cause != nil {
-		logControlTables.Log(r.logger, watermill.LogFields{"tables": strings.Join(unusable, ", "), "cause": cause.Error()})
+		logControlTables.Log(r.logger, watermill.LogFields{"tables": strings.Join(unusable, ", "), "cause": strings.ReplaceAll(cause.Error(), "\n", "; ")})
 	}
-	return nil
+	return r.unchecked(logControlTables, failure)
 }
 
 // handlerPolicy returns the policy for a handler that is about to start. A late handler gets a
