@@ -1,6 +1,7 @@
 package router
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -12,6 +13,7 @@ import (
 	"github.com/ThreeDotsLabs/watermill"
 	"github.com/ThreeDotsLabs/watermill/message"
 
+	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/pipeline"
 	"github.com/watermill-inbox/watermill-inbox/internal/transport"
@@ -125,27 +127,40 @@ func (h *handler) compareOutput(next message.HandlerFunc) message.HandlerFunc {
 		if added, err := next(msg); d.HandlerSkipped.Swap(false) {
 			return added, err
 		}
-		return nil, h.withhold(ctx, rest) // a middleware has stopped the second run
+		return nil, h.withhold(ctx, delivered.UUID, rest) // a middleware has stopped the second run
 	}
 }
 
-// withhold stores messages that may be replacements or additions, so that an operator can decide. They
-// get new IDs and no keys, because they must neither conflict with nor block the committed messages.
-func (h *handler) withhold(ctx context.Context, messages []*message.Message) error {
-	cfg, never := &h.router.cfg, time.Now().AddDate(100, 0, 0)
+// withhold stores the messages that may be replacements or additions, so that an operator can decide.
+// They get other IDs and no keys, because they must neither conflict with nor block the committed messages.
+func (h *handler) withhold(ctx context.Context, incomingID string, messages []*message.Message) error {
 	held, ids := make([]*message.Message, len(messages)), make([]string, len(messages))
 	for i, msg := range messages {
-		ids[i] = "withheld-" + watermill.NewULID()
-		held[i] = message.NewMessage(ids[i], msg.Payload)
+		held[i] = message.NewMessage("withheld-"+watermill.NewULID(), msg.Payload)
 		maps.Copy(held[i].Metadata, msg.Metadata)
-		outboxstore.SetDetails(held[i], outboxstore.Envelope{Tenant: outboxstore.FromMessage("", msg).Tenant, DueAt: never})
+		e := outboxstore.FromMessage("", msg)
+		e.OrderingKey, e.IdempotencyKey, e.DueAt = "", "", time.Now().AddDate(100, 0, 0)
+		outboxstore.SetDetails(held[i], e)
+		ids[i] = fmt.Sprintf("%s (was %s)", held[i].UUID, inbox.Clean(msg.UUID, inbox.MaxID))
 	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(uow.Detach(ctx)), checkTimeout)
+	work := h.router.cfg.UnitOfWork
+	stage := func(ctx context.Context) error {
+		return h.router.cfg.Outbox.Stage(ctx, h.plan.spec.publishTopic, held...)
+	}
+	with, joined := h.subscriberTx.Join(ctx)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(uow.Detach(ctx)), 10*time.Second)
 	defer cancel()
-	err := cfg.UnitOfWork.Do(ctx, func(ctx context.Context) error { return cfg.Outbox.Stage(ctx, h.plan.spec.publishTopic, held...) })
-	if err != nil {
-		return fmt.Errorf("router: store a middleware's messages in the outbox: %w", err)
+	var err error
+	if joined { // the handler's writes are not committed yet, and the pool may have no other connection
+		err = work.Join(ctx, with, stage)
+	} else {
+		err = work.Do(ctx, stage, uow.Retry(5))
 	}
-	logOutputWithheld.Log(h.router.logger, errors.New("a middleware stopped the second run"), h.fields().Add(watermill.LogFields{"ids": strings.Join(ids, ", ")}))
-	return nil
+	fields := h.fields().Add(watermill.LogFields{"message_uuid": inbox.Clean(incomingID, inbox.MaxID), "ids": strings.Join(ids, ", ")})
+	line := logOutputWithheld
+	if err != nil {
+		line.Detail, line.Remedy = "They could not be stored, so the delivery fails.", "Check that the retry publishes the added messages."
+	}
+	line.Log(h.router.logger, cmp.Or(err, errors.New("a middleware stopped the second run")), fields)
+	return err
 }

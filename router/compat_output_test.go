@@ -1,10 +1,13 @@
 package router_test
 
 import (
+	"context"
+	"database/sql"
 	"errors"
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -14,6 +17,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
+	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
 // payloadLog is a publisher that records payloads.
@@ -71,38 +75,76 @@ func TestA10_MessagesThatAMiddlewareAdds(t *testing.T) {
 	}
 }
 
-// The second run would identify the added messages. Without it, none is published and none is lost.
+// replaceOnce replaces the output of its first run, and stops later runs with the error stop.
+func replaceOnce(replacement *message.Message, stop error) message.HandlerMiddleware {
+	var seen atomic.Bool
+	return func(next message.HandlerFunc) message.HandlerFunc {
+		return func(msg *message.Message) ([]*message.Message, error) {
+			if seen.Swap(true) {
+				return nil, stop
+			}
+			_, err := next(msg)
+			return message.Messages{replacement}, err
+		}
+	}
+}
+
+func returnsMessage(*message.Message) ([]*message.Message, error) {
+	return message.Messages{message.NewMessage("returned", []byte("committed"))}, nil
+}
+
+// The second run would identify the added messages. Without it, an operator must decide.
 func TestA10_OutputIsWithheldIfAMiddlewareStopsTheSecondRun(t *testing.T) {
 	for name, stop := range map[string]error{"deduplicator": nil, "rate limiter": errors.New("too many requests")} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				b, direct, seen := newBench(t), new(payloadLog), false
-				b.AddHandler("h", "in", b.subscriber(), "out", direct, func(*message.Message) ([]*message.Message, error) {
-					return message.Messages{message.NewMessage("returned", []byte("committed"))}, nil
-				}).AddMiddleware(func(next message.HandlerFunc) message.HandlerFunc {
-					return func(msg *message.Message) ([]*message.Message, error) {
-						if seen {
-							return nil, stop
-						}
-						seen = true
-						_, err := next(msg)
-						other := message.NewMessage("returned", []byte("other"))
-						other.Metadata.Set("header", "value")
-						outboxstore.SetDetails(other, outboxstore.Envelope{Tenant: "acme", OrderingKey: "key"})
-						return message.Messages{other}, err
-					}
-				})
+				b, direct, other := newBench(t), new(payloadLog), message.NewMessage("returned", []byte("other"))
+				other.Metadata.Set("header", "value")
+				outboxstore.SetDetails(other, outboxstore.Envelope{Tenant: "acme", OrderingKey: "key", Source: "audit"})
+				b.AddHandler("h", "in", b.subscriber(), "out", direct, returnsMessage).AddMiddleware(replaceOnce(other, stop))
 				rows := b.outgoing(t, message.NewMessage("1", nil))
 				require.Empty(t, direct.payloads)
 				require.Len(t, rows, 2)
 				delete(rows, "returned")
 				for id, held := range rows {
 					require.Equal(t, "other value", string(held.Message.Payload)+" "+held.Message.Metadata.Get("header"))
-					require.Equal(t, []string{"out", "acme", ""}, []string{held.Topic, held.Tenant, held.OrderingKey})
+					require.Equal(t, []string{"out", "acme", "audit", ""}, []string{held.Topic, held.Tenant, held.Source, held.OrderingKey})
 					require.True(t, held.DueAt.After(time.Now().AddDate(99, 0, 0)), held.DueAt)
-					require.True(t, b.log.Has("error", "event=middleware_output_withheld", id), b.log)
+					require.True(t, b.log.Has("error", "event=middleware_output_withheld", "message_uuid=1", id+" (was returned)"), b.log)
 				}
 			})
 		})
 	}
+}
+
+func TestA10_OutputThatCannotBeWithheldIsReported(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b, tooLarge := newBench(t), message.NewMessage("large", make([]byte, outboxstore.DefaultMaxPayload+1))
+		b.AddHandler("h", "in", b.subscriber(), "out", new(payloadLog), returnsMessage).AddMiddleware(replaceOnce(tooLarge, nil))
+		require.Len(t, b.outgoing(t, message.NewMessage("1", nil)), 1)
+		require.True(t, b.log.Has("error", "event=middleware_output_withheld", "could not be stored", "(was large)"), b.log)
+	})
+}
+
+func TestA10_OutputIsWithheldInTheJoinedTransaction(t *testing.T) {
+	db, _, tables := strictTables(t)
+	b := newBench(t, tables, withInbox, func(c *router.Config) { c.EnableOutbox = router.On })
+	broker, publish := oneID(t)
+	joined := make(chan *sql.Tx, 1)
+	b.AddHandler("h", "a", router.Configure(broker, router.SubscriberConfig{
+		Joiner: func(context.Context) (uow.Joined, bool) {
+			tx := <-joined
+			joined <- tx
+			return uow.Joined{Tx: tx, Abandon: tx.Rollback}, true
+		},
+	}), "out", new(payloadLog), returnsMessage).AddMiddleware(replaceOnce(message.NewMessage("other", nil), nil))
+	b.start(t, t.Context())
+	tx, err := db.BeginTx(t.Context(), nil)
+	require.NoError(t, err)
+	defer func() { require.NoError(t, tx.Rollback()) }()
+	joined <- tx
+	publish("1")
+	var rows int
+	require.NoError(t, tx.QueryRow(`SELECT count(*) FROM outbox_messages`).Scan(&rows))
+	require.Equal(t, 2, rows)
 }

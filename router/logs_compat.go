@@ -18,9 +18,9 @@ var (
 	}
 	logOutputWithheld = logline.Error{
 		Event:   "middleware_output_withheld",
-		Message: "A middleware's messages are withheld in the outbox",
-		Detail:  "They may replace the handler's committed messages, so they are scheduled in 100 years.",
-		Remedy:  "Cancel each replacement, and retry each added message. Then wrap the handler function with the middleware.",
+		Message: "A middleware's messages are withheld",
+		Detail:  "They may replace the handler's committed messages, so the outbox schedules them in 100 years.",
+		Remedy:  "Find their rows by ID. Cancel each replacement, and retry each added message. Then wrap the handler function with the middleware.",
 	}
 	logRepublished = logline.Risk{
 		Event:   "message_republished",

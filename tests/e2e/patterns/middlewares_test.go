@@ -140,18 +140,12 @@ var middlewarePatterns = []pattern{
 	changesOutputIn("leased mode", router.SubscriberConfig{Mode: router.Leased}),
 	{
 		name: "middleware replaces output", plain: "out:a! out:b! out:c!", verdict: reported, event: "error:middleware_changes_output", ours: "out:a out:b out:c",
-		program: func(a *app) {
-			a.transform(echo, func(next message.HandlerFunc) message.HandlerFunc {
-				return func(msg *message.Message) ([]*message.Message, error) {
-					produced, err := next(msg)
-					for i, out := range produced {
-						produced[i] = out.Copy()
-						setHeader(produced[i])
-					}
-					return produced, err
-				}
-			})
-		},
+		program: func(a *app) { a.transform(echo, replaceOutput) },
+	},
+	{
+		name: "middleware replaces output behind a Deduplicator", plain: "out:a! out:b! out:c!", noKills: true,
+		verdict: reported, event: "error:middleware_output_withheld", ours: "out:a out:b out:c",
+		program: func(a *app) { a.transform(echo, new(wm.Deduplicator).Middleware, replaceOutput) },
 	},
 	{
 		name: "middleware renames output", plain: "out:a out:b out:c", verdict: reported, event: "error:middleware_changes_output", ours: "out:a out:b out:c",
@@ -199,6 +193,17 @@ var middlewarePatterns = []pattern{
 			select {} // only the plugin ends Run
 		})
 	}},
+}
+
+func replaceOutput(next message.HandlerFunc) message.HandlerFunc {
+	return func(msg *message.Message) ([]*message.Message, error) {
+		produced, err := next(msg)
+		for i, out := range produced {
+			produced[i] = out.Copy()
+			setHeader(produced[i])
+		}
+		return produced, err
+	}
 }
 
 func changesOutputIn(mode string, cfg router.SubscriberConfig) pattern {
