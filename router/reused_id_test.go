@@ -203,10 +203,37 @@ func TestStrictSkipsTheDuplicateOfAMessageThatWasDecodedOnReplay(t *testing.T) {
 	assert.False(t, b.log.Has("error", "message_id_reused"), b.log)
 }
 
+// copiedDeliveries is a decorator that passes on copies of the messages.
+type copiedDeliveries struct{ message.Subscriber }
+
+func (c copiedDeliveries) Subscribe(ctx context.Context, topic string) (<-chan *message.Message, error) {
+	in, err := c.Subscriber.Subscribe(ctx, topic)
+	if err != nil {
+		return nil, err
+	}
+	out := make(chan *message.Message)
+	go func() {
+		defer close(out)
+		for msg := range in {
+			copied := msg.Copy()
+			copied.SetContext(msg.Context())
+			out <- copied
+			select {
+			case <-copied.Acked():
+				msg.Ack()
+			case <-copied.Nacked():
+				msg.Nack()
+			}
+		}
+	}()
+	return out, nil
+}
+
 func TestStrictReplaysAReusedIDThatWasDecodedOnReplay(t *testing.T) {
 	db, store, tables := strictTables(t)
 	b, source, handled := newBench(t, strict(), tables), make(channelSubscriber), make(chan string, 10)
 	b.AddConsumerHandler("billing", "a", decoding{source}, func(msg *message.Message) error { handled <- string(msg.Payload); return nil })
+	b.AddSubscriberDecorators(func(s message.Subscriber) (message.Subscriber, error) { return copiedDeliveries{s}, nil })
 	b.start(t, t.Context())
 	source <- message.NewMessage("id", []byte("1"))
 	require.Equal(t, "1", receive(t, handled))

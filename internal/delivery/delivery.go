@@ -277,7 +277,7 @@ func AfterDecorators(msg *message.Message, uuidIsID bool) {
 	switch {
 	case d.storedDecorated():
 		d.Original.Restore(msg)
-	case d.Message == msg, d.Stored != nil && d.Stored.GeneratedID:
+	case d.Message == msg, d.Stored != nil && (d.Stored.GeneratedID || d.Stored.Decoded != nil):
 	case msg.UUID == d.Original.UUID && (uuidIsID || d.Stored != nil):
 	default:
 		p := d.Pipeline
