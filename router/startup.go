@@ -21,8 +21,8 @@ const checkTimeout = 30 * time.Second
 // check validates the handlers' settings, the database connection and the schema, so that problems
 // fail startup instead of the first message. Handlers that were added directly to the embedded
 // Watermill router are validated later, when they subscribe.
-func (r *Router) check(ctx context.Context) error {
-	ctx, cancel := r.checkContext(ctx)
+func (r *Router) check(parent context.Context) error {
+	ctx, cancel := r.checkContext(parent)
 	defer cancel()
 	r.mu.Lock()
 	specs := slices.Clone(r.registered)
@@ -47,7 +47,7 @@ func (r *Router) check(ctx context.Context) error {
 			logPausesUnavailable.Log(r.logger, watermill.LogFields{"err": err.Error()})
 		}
 	}
-	if err := errors.Join(r.readFormerBacklog(ctx), r.checkControlTables(ctx)); err != nil {
+	if err := errors.Join(r.readFormerBacklog(ctx), r.checkControlTables(parent)); err != nil {
 		return err
 	}
 	if len(couldShare) > 0 {

@@ -73,6 +73,8 @@ func (r *Router) checkControlTables(ctx context.Context) error {
 	if !hasInbox && !hasOutbox {
 		return nil
 	}
+	ctx, cancel := r.checkContext(ctx) // earlier checks must not use up its time
+	defer cancel()
 	var unusable []string
 	var cause, failure error
 	for _, table := range optional.Tables(hasInbox, hasOutbox, hasOutbox && len(r.cfg.Recurring) > 0) {

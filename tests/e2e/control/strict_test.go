@@ -2,6 +2,7 @@ package control_test
 
 import (
 	"context"
+	"strings"
 	"testing"
 	"time"
 
@@ -50,6 +51,7 @@ func TestStrictNeedsEveryPrivilegeOnTheControlTables(t *testing.T) {
 				for _, table := range tables[4:] {
 					require.ErrorContains(t, err, table)
 					require.Equal(t, 1, log.Count("error", "event=control_tables_unusable", table), log)
+					require.GreaterOrEqual(t, strings.Count(err.Error(), table), 2, "the list and the causes name each table: %v", err)
 				}
 				grantNew(privilege)
 			}
