@@ -25,11 +25,6 @@ func (h *handler) firstReport(event string) bool {
 	return !known
 }
 
-func (h *handler) hasReported(event string) bool {
-	_, known := h.reported.Load(event)
-	return known
-}
-
 // reportRisk logs line once per handler. It returns an error if Config.Strict rejects the risk.
 func (h *handler) reportRisk(line logline.Risk, msg *message.Message) error {
 	if h.firstReport(line.Event) {

@@ -1,23 +1,19 @@
 package router_test
 
 import (
-	"context"
-	"database/sql"
-	"errors"
 	"maps"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
-	"time"
 
 	"github.com/ThreeDotsLabs/watermill/message"
+	wm "github.com/ThreeDotsLabs/watermill/message/router/middleware"
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
-	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
 // payloadLog is a publisher that records payloads.
@@ -75,76 +71,60 @@ func TestA10_MessagesThatAMiddlewareAdds(t *testing.T) {
 	}
 }
 
-// replaceOnce replaces the output of its first run, and stops later runs with the error stop.
-func replaceOnce(replacement *message.Message, stop error) message.HandlerMiddleware {
-	var seen atomic.Bool
-	return func(next message.HandlerFunc) message.HandlerFunc {
-		return func(msg *message.Message) ([]*message.Message, error) {
-			if seen.Swap(true) {
-				return nil, stop
-			}
-			_, err := next(msg)
-			return message.Messages{replacement}, err
-		}
-	}
-}
-
 func returnsMessage(*message.Message) ([]*message.Message, error) {
 	return message.Messages{message.NewMessage("returned", []byte("committed"))}, nil
 }
 
-// The second run would identify the added messages. Without it, an operator must decide.
-func TestA10_OutputIsWithheldIfAMiddlewareStopsTheSecondRun(t *testing.T) {
-	for name, stop := range map[string]error{"deduplicator": nil, "rate limiter": errors.New("too many requests")} {
-		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				b, direct, other := newBench(t), new(payloadLog), message.NewMessage("returned", []byte("other"))
-				other.Metadata.Set("header", "value")
-				outboxstore.SetDetails(other, outboxstore.Envelope{Tenant: "acme", OrderingKey: "key", Source: "audit"})
-				b.AddHandler("h", "in", b.subscriber(), "out", direct, returnsMessage).AddMiddleware(replaceOnce(other, stop))
-				rows := b.outgoing(t, message.NewMessage("1", nil))
-				require.Empty(t, direct.payloads)
-				require.Len(t, rows, 2)
-				delete(rows, "returned")
-				for id, held := range rows {
-					require.Equal(t, "other value", string(held.Message.Payload)+" "+held.Message.Metadata.Get("header"))
-					require.Equal(t, []string{"out", "acme", "audit", ""}, []string{held.Topic, held.Tenant, held.Source, held.OrderingKey})
-					require.True(t, held.DueAt.After(time.Now().AddDate(99, 0, 0)), held.DueAt)
-					require.True(t, b.log.Has("error", "event=middleware_output_withheld", "message_uuid=1", id+" (was returned)"), b.log)
-				}
-			})
-		})
-	}
-}
-
-func TestA10_OutputThatCannotBeWithheldIsReported(t *testing.T) {
+// The outbox could not store the added message, and the deduplicator would drop a retry.
+func TestA10_AddedMessageSurvivesADeduplicator(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b, tooLarge := newBench(t), message.NewMessage("large", make([]byte, outboxstore.DefaultMaxPayload+1))
-		b.AddHandler("h", "in", b.subscriber(), "out", new(payloadLog), returnsMessage).AddMiddleware(replaceOnce(tooLarge, nil))
+		b, direct := newBench(t), new(payloadLog)
+		var seen atomic.Bool
+		b.AddHandler("h", "in", b.subscriber(), "out", direct, returnsMessage).AddMiddleware(func(next message.HandlerFunc) message.HandlerFunc {
+			return func(msg *message.Message) ([]*message.Message, error) {
+				if seen.Swap(true) {
+					return nil, nil
+				}
+				_, err := next(msg)
+				return message.Messages{message.NewMessage("large", make([]byte, outboxstore.DefaultMaxPayload+1))}, err
+			}
+		})
 		require.Len(t, b.outgoing(t, message.NewMessage("1", nil)), 1)
-		require.True(t, b.log.Has("error", "event=middleware_output_withheld", "could not be stored", "(was large)"), b.log)
+		require.Len(t, direct.payloads, 1)
 	})
 }
 
-func TestA10_OutputIsWithheldInTheJoinedTransaction(t *testing.T) {
-	db, _, tables := strictTables(t)
-	b := newBench(t, tables, withInbox, func(c *router.Config) { c.EnableOutbox = router.On })
-	broker, publish := oneID(t)
-	joined := make(chan *sql.Tx, 1)
-	b.AddHandler("h", "a", router.Configure(broker, router.SubscriberConfig{
-		Joiner: func(context.Context) (uow.Joined, bool) {
-			tx := <-joined
-			joined <- tx
-			return uow.Joined{Tx: tx, Abandon: tx.Rollback}, true
+func signOutput(next message.HandlerFunc) message.HandlerFunc { return next }
+
+func TestA10_MiddlewaresThatMissOutputAreNamedAtStartup(t *testing.T) {
+	add := func(b *bench) *message.Handler {
+		b.AddMiddleware(wm.Recoverer, wm.Timeout(wait), wm.Retry{}.Middleware)
+		return b.AddHandler("h", "in", b.subscriber(), "out", nil, returnsMessage)
+	}
+	const named = `middlewares="router_test.signOutput"`
+	for name, setup := range map[string]func(*bench){
+		"router":  func(b *bench) { add(b); b.AddMiddleware(signOutput) },
+		"handler": func(b *bench) { add(b).AddMiddleware(signOutput) },
+		"plugin": func(b *bench) {
+			add(b)
+			b.AddPlugin(func(r *message.Router) error { r.AddMiddleware(signOutput); return nil })
 		},
-	}), "out", new(payloadLog), returnsMessage).AddMiddleware(replaceOnce(message.NewMessage("other", nil), nil))
-	b.start(t, t.Context())
-	tx, err := db.BeginTx(t.Context(), nil)
-	require.NoError(t, err)
-	defer func() { require.NoError(t, tx.Rollback()) }()
-	joined <- tx
-	publish("1")
-	var rows int
-	require.NoError(t, tx.QueryRow(`SELECT count(*) FROM outbox_messages`).Scan(&rows))
-	require.Equal(t, 2, rows)
+		"embedded": func(b *bench) {
+			b.Router.Router.AddHandler("h", "in", b.subscriber(), "out", b.cfg.Publisher, returnsMessage).AddMiddleware(signOutput)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			b := newBench(t, strict())
+			setup(b)
+			require.ErrorContains(t, b.failedStartup(t), named)
+		})
+	}
+	t.Run("late handler", func(t *testing.T) {
+		b := newBench(t, strict())
+		add(b)
+		b.AddConsumerHandler("no output", "a", b.subscriber(), nothing).AddMiddleware(signOutput)
+		b.start(t, t.Context())
+		b.AddHandler("late", "b", b.subscriber(), "out", nil, returnsMessage).AddMiddleware(signOutput)
+		require.ErrorContains(t, b.RunHandlers(t.Context()), named)
+	})
 }

@@ -85,6 +85,7 @@ func (h *handler) start(ctx context.Context, spec handlerSpec) (err error) {
 			logDecoratorUnused.Log(h.startupLogger(), h.fields().Add(watermill.LogFields{"decorator": t.String()}))
 		}
 	}
+	h.warnOfOutputMiddlewares()
 	if h.stages, err = h.buildStages(); err != nil {
 		return err
 	}

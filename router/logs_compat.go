@@ -10,17 +10,11 @@ var (
 		Detail:  "A middleware such as IgnoreErrors acks the message, although the handler's transaction was rolled back and its messages were discarded.",
 		Remedy:  "To commit them, wrap the handler function with the middleware instead of adding it to the router. To store the message as dead, remove the middleware and return middleware.Permanent(err).",
 	}
-	logOutputChanged = logline.Risk{
-		Event:   "middleware_changes_output",
-		Message: "WARNING: a middleware changes committed messages",
-		Detail:  "The handler's returned messages were committed to the outbox before the middleware changed or removed them. They are published as the handler returned them.",
-		Remedy:  "Wrap the handler function with the middleware instead of adding it to the router.",
-	}
-	logOutputWithheld = logline.Error{
-		Event:   "middleware_output_withheld",
-		Message: "A middleware's messages are withheld",
-		Detail:  "They may replace the handler's committed messages, so the outbox schedules them in 100 years.",
-		Remedy:  "Find their rows by ID. Cancel each replacement, and retry each added message. Then wrap the handler function with the middleware.",
+	logOutputMissed = logline.Risk{
+		Event:   "middleware_misses_output",
+		Message: "WARNING: middlewares do not receive returned messages",
+		Detail:  "The outbox stores the messages that this handler returns, so the listed middlewares cannot read, change or remove them.",
+		Remedy:  "If a middleware uses the returned messages, wrap the handler function with it instead of calling AddMiddleware. If none does, add this event to Config.AcceptWarnings.",
 	}
 	logRepublished = logline.Risk{
 		Event:   "message_republished",

@@ -26,7 +26,7 @@ import (
 // handlers added directly to the embedded Watermill router, wrapEmbedded and wrapLate add them.
 func (r *Router) attach() {
 	outer := perHandler(func(h *handler, next message.HandlerFunc) message.HandlerFunc {
-		return pipeline.Wrap(h.reportSwallowed(h.compareOutput(next)), h.stages.Outer())
+		return pipeline.Wrap(h.reportSwallowed(next), h.stages.Outer())
 	})
 	r.AddMiddleware(func(next message.HandlerFunc) message.HandlerFunc {
 		r.assembled.Add(1) // Watermill applies the first middleware last

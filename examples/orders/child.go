@@ -122,8 +122,7 @@ func consume(ctx context.Context, role string, app stack, given assignment, cfg 
 	if err != nil {
 		return err
 	}
-	r.AddMiddleware(slowAck)
-	app.addConsumer(r, role, counted{subscriber, role, count}, mishaps{newDice(given.Seed)})
+	app.addConsumer(r, role, counted{subscriber, role, count}, mishaps{dice: newDice(given.Seed), slowAcks: true})
 	go func() {
 		select {
 		case <-r.Running():

@@ -2,8 +2,12 @@ package main
 
 import (
 	"errors"
+	"math/rand/v2"
+	"time"
 
 	"github.com/ThreeDotsLabs/watermill/message"
+
+	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
 // The probabilities that a handler call returns an error or panics.
@@ -16,13 +20,21 @@ var errMishap = errors.New("injected failure: the handler returns an error after
 
 // mishaps injects random errors and panics into handlers. It does so at the worst moment: after the
 // handler has written its rows and before the transaction commits.
-type mishaps struct{ dice *dice }
+type mishaps struct {
+	dice *dice
+	// slowAcks delays each ack by up to 10 ms, as a slow network would. This makes it more likely
+	// that a process is killed after the commit but before the ack.
+	slowAcks bool
+}
 
 func (m mishaps) handler(consumer string, next message.HandlerFunc) message.HandlerFunc {
 	return func(msg *message.Message) ([]*message.Message, error) {
 		produced, err := next(msg)
 		if err == nil {
 			err = m.strike(consumer, msg)
+		}
+		if err == nil && m.slowAcks {
+			err = uow.AfterCommit(msg.Context(), func() { time.Sleep(rand.N(10 * time.Millisecond)) })
 		}
 		return produced, err
 	}

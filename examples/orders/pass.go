@@ -42,7 +42,7 @@ func runPass(ctx context.Context, cfg config, p pass) (result, error) {
 	if err != nil {
 		return result{}, err
 	}
-	m := mishaps{dice}
+	m := mishaps{dice: dice}
 	app.addConsumer(r, billing, broker.bind(billing, app.topics.Placed), m)
 	app.addConsumer(r, shipping, broker.bind(shipping, app.topics.Charged), m)
 

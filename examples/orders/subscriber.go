@@ -2,8 +2,6 @@ package main
 
 import (
 	"context"
-	"math/rand/v2"
-	"time"
 
 	"github.com/ThreeDotsLabs/watermill/message"
 )
@@ -30,15 +28,4 @@ func (c counted) Subscribe(ctx context.Context, topic string) (<-chan *message.M
 		}
 	}()
 	return out, nil
-}
-
-// slowAck is a middleware that delays each ack by up to 10 ms, as a slow network would. This makes
-// it more likely that a process is killed after the commit but before the ack.
-func slowAck(next message.HandlerFunc) message.HandlerFunc {
-	const slowest = 10 * time.Millisecond
-	return func(msg *message.Message) ([]*message.Message, error) {
-		produced, err := next(msg)
-		time.Sleep(rand.N(slowest))
-		return produced, err
-	}
 }

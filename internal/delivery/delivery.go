@@ -38,9 +38,6 @@ type Delivery struct {
 	// Probed is set once the application's middlewares may have passed the message on without its being
 	// processed: in a probe, or in a failed run.
 	Probed atomic.Bool
-	// SkipHandler is set while the application's middlewares run again for a committed message.
-	// HandlerSkipped is set if that run has passed through all of them.
-	SkipHandler, HandlerSkipped atomic.Bool
 	// HoldUntil passes the hold limit from one run of middleware.Attempts to the next.
 	HoldUntil time.Time
 
@@ -58,8 +55,6 @@ type Delivery struct {
 	outcome      Outcome
 	cause        error
 	failedInside bool
-
-	returned, shown []Snapshot // see SetOutput
 
 	correlationID    string // see NoteCorrelationID
 	correlationNoted bool   // correlationID is set; it is empty if a middleware has removed the ID

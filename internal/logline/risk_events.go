@@ -25,7 +25,7 @@ var RiskEvents = []string{
 	"message_id_reused",
 	"message_republished",
 	"middleware_changes_message_id",
-	"middleware_changes_output",
+	"middleware_misses_output",
 	"nats_jetstream_disabled",
 	"nats_manual_ack_missing",
 	"nats_reconnects_limited",

@@ -142,11 +142,6 @@ func (a *app) awaitIdle() {
 			for _, b := range must(a.inbox.Backlog(context.Background())) {
 				pending += b.Pending
 			}
-			for _, row := range must(a.outbox.List(context.Background(), outboxstore.Filter{State: outboxstore.Pending})) {
-				if strings.HasPrefix(row.Envelope.Message.UUID, "withheld-") { // it waits for an operator
-					pending--
-				}
-			}
 			if stats := must(a.outbox.Stats(context.Background())); pending+stats.Pending+stats.Leased > 0 {
 				time.Sleep(30 * time.Millisecond)
 				continue
