@@ -9,6 +9,12 @@ var (
 		Detail:  "The router interrupted the handler before its first write, and now runs it in that transaction. This repeats after each startup, as do the handler's earlier calls to other services.",
 		Remedy:  "Set SubscriberConfig.Joiner to wmsqlv4.Joiner for watermill-sql/v4, or to wmsqluow.Joiner for v3.",
 	}
+	logSQLWrapped = logline.Risk{
+		Event:   "watermill_sql_wrapped",
+		Message: "WARNING: a wrapped watermill-sql subscriber has no Joiner",
+		Detail:  "The router cannot see whether the wrapper calls TxFromContext. If the wrapper lets the handler write to that transaction, a crash can lose those writes.",
+		Remedy:  "Set SubscriberConfig.Joiner to wmsqlv4.Joiner for watermill-sql/v4, or to wmsqluow.Joiner for v3. If the wrapper does not use the transaction, you can instead add this event to Config.AcceptWarnings.",
+	}
 	logHandlerNeedsJoiner = logline.Error{
 		Event:   "handler_needs_joiner",
 		Message: "Handler stopped because it needs a Joiner",

@@ -92,6 +92,7 @@ func (p *plan) notices(cfg Config, store storeFeatures) (all []notice) {
 		logOrderedButConcurrent, nil)
 	add(p.transport.WrapsDeadLetters && p.backsOff() && !p.overridesBroker(),
 		logDeadLettersHidden, nil)
+	add(p.transport.WrapsSQL && p.commitsSeparately(), logSQLWrapped, nil)
 	for _, line := range p.transport.Warnings {
 		add(true, line, nil)
 	}

@@ -5,6 +5,8 @@ import (
 	"database/sql"
 	"fmt"
 
+	"github.com/ThreeDotsLabs/watermill/message"
+
 	"github.com/watermill-inbox/watermill-inbox/internal/connpool"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/logline"
@@ -32,12 +34,33 @@ func (h *handler) onSubscriberTx(tx *sql.Tx) (join bool) {
 		h.logJoining.Do(func() { logJoinerMissing.Log(r.logger, h.fields()) })
 		return true
 	}
+	h.halt(pipeline.ErrNeedsJoiner)
+	return false
+}
+
+// halt stops a handler that needs a Joiner.
+func (h *handler) halt(cause error) {
 	h.haltOnce.Do(func() {
-		logHandlerNeedsJoiner.Log(logline.OrDefault(r.logger), pipeline.ErrNeedsJoiner, h.fields())
-		r.fail(fmt.Errorf("router: handler %q has stopped: %w", h.plan.spec.name, pipeline.ErrNeedsJoiner))
+		logHandlerNeedsJoiner.Log(logline.OrDefault(h.router.logger), cause, h.fields())
+		h.router.fail(fmt.Errorf("router: handler %q has stopped: %w", h.plan.spec.name, cause))
 		close(h.halted)
 	})
-	return false
+}
+
+// commitsSeparately reports whether the inbox row is configured to commit outside a subscriber's transaction.
+func (p *plan) commitsSeparately() bool { return p.inbox && p.spec.cfg.Joiner == nil }
+
+// checkWrappedSQL reports a wrapper around watermill-sql that the router could not recognize at startup.
+func (s *subscription) checkWrappedSQL(msg *message.Message) {
+	if !s.plan.transport.MayWrapSQL || !s.plan.commitsSeparately() || transport.SQLTxKey(msg.Context(), s.ctx) == nil {
+		return
+	}
+	if delivery.In(msg.Context()) != delivery.In(s.ctx) { // an in-process broker has passed on another handler's context
+		return
+	}
+	if err := s.reportRisk(logSQLWrapped, msg); err != nil {
+		s.halt(err)
+	}
 }
 
 // onMissingSubscriberTx implements [pipeline.SubscriberTx.OnMissing].

@@ -125,6 +125,7 @@ func (s *subscription) pump(ctx context.Context) {
 			if started != nil && !s.needsRescue(msg) {
 				awaitAll(ctx, s.router.closing, started)
 			}
+			s.checkWrappedSQL(msg)
 			s.detectConcurrency(msg)
 			if !s.pass(ctx, msg) {
 				return

@@ -57,4 +57,5 @@ var RiskEvents = []string{
 	"watermill_amqp_version_unknown",
 	"watermill_sql_queue_loses_messages",
 	"watermill_sql_version_unknown",
+	"watermill_sql_wrapped",
 }

@@ -28,8 +28,8 @@ var ErrNeedsJoiner = errors.New("the handler uses watermill-sql's transaction (T
 // not joined. The inbox row would commit before those writes, so the redelivery after a crash would
 // be skipped.
 //
-// Only a call of TxFromContext shows that a handler uses that transaction. SubscriberTx rolls the
-// transaction back before the call returns, and interrupts the delivery. The subscriber can then
+// Only a lookup in the context shows that a handler uses that transaction. SubscriberTx rolls the
+// transaction back before the lookup returns, and interrupts the delivery. The subscriber can then
 // record no ack, so it redelivers the message.
 type SubscriberTx struct {
 	// Joiner is the application's Joiner, or nil.
@@ -151,16 +151,28 @@ func (w *txWatch) Value(key any) any {
 		return w
 	}
 	value := w.Context.Value(key)
-	tx, found := value.(rollbacker)
-	if !found && value != nil || !w.unjoined.Load() || !transport.IsSQLTxKey(key) {
+	if _, isTx := value.(rollbacker); !isTx && value != nil || !w.unjoined.Load() {
 		return value
 	}
-	if found {
-		w.used.Do(func() { w.interrupt(key, tx) })
-	} else if w.owner.OnMissing != nil {
+	if value != nil {
+		w.noteUse(key, value)
+	} else if w.owner.OnMissing != nil && transport.IsSQLTxKey(key) {
 		w.owner.OnMissing(w.Context)
 	}
 	return value
+}
+
+// noteUse interrupts the delivery if value is the subscriber's transaction. A wrapper around the
+// subscriber can have stored that transaction under another key.
+func (w *txWatch) noteUse(key, value any) {
+	if !transport.IsSQLTxKey(key) {
+		if key = transport.SQLTxKey(w.Context, nil); key == nil || !transport.SameTx(value, w.Context.Value(key)) {
+			return
+		}
+	}
+	if tx, ok := w.Context.Value(key).(rollbacker); ok {
+		w.used.Do(func() { w.interrupt(key, tx) })
+	}
 }
 
 type rollbacker interface{ Rollback() error }

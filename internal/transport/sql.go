@@ -1,6 +1,7 @@
 package transport
 
 import (
+	"context"
 	"database/sql"
 	"reflect"
 	"strings"
@@ -12,9 +13,29 @@ import (
 // major versions would add them and their drivers to every program.
 
 // IsSQLTxKey reports whether key is the context key under which watermill-sql delivers its transaction.
-func IsSQLTxKey(key any) bool {
-	t := reflect.TypeOf(key)
+func IsSQLTxKey(key any) bool { return isSQLTxKey(reflect.TypeOf(key)) }
+
+func isSQLTxKey(t reflect.Type) bool {
 	return t != nil && t.Kind() == reflect.String && t.Name() == "contextKey" && strings.Contains(t.PkgPath(), "/watermill-sql/")
+}
+
+// SQLTxKey returns the key of watermill-sql's transaction in ctx, or nil. It ignores the values of
+// ancestor, which may be nil.
+func SQLTxKey(ctx, ancestor context.Context) any {
+	for _, key := range contextEntries(ctx, ancestor) {
+		if key.IsValid() && isSQLTxKey(key.Type()) {
+			return reflect.ValueOf(key.String()).Convert(key.Type()).Interface() // key comes from an unexported field
+		}
+	}
+	return nil
+}
+
+// SameTx reports whether value is the watermill-sql transaction tx, or wraps the same *sql.Tx.
+func SameTx(value, tx any) bool {
+	if standard := StandardTx(tx); standard != nil {
+		return standard == StandardTx(value)
+	}
+	return reflect.ValueOf(tx).Comparable() && value == tx
 }
 
 // StandardTx returns the *sql.Tx in a transaction of watermill-sql v3 or v4, or nil if there is none.

@@ -59,6 +59,9 @@ type Traits struct {
 	// Serial is set if only one subscription to a topic delivers at a time, as with watermill-sql.
 	// Subscribing several times then adds no concurrency.
 	Serial bool
+	// WrapsSQL is set for an application's wrapper around a watermill-sql subscriber. MayWrapSQL is set
+	// for an unrecognized subscriber, whose messages must show whether it is such a wrapper.
+	WrapsSQL, MayWrapSQL bool
 	// Isolation is the level of a watermill-sql subscriber's transactions, or LevelDefault if it is unknown.
 	Isolation sql.IsolationLevel
 	// PlainContext is set for an unwrapped RabbitMQ subscriber. Its contexts have neither a transaction
@@ -175,6 +178,9 @@ func Inspect(topic string, attempts int, subscribers ...message.Subscriber) Trai
 		t.Name = cmp.Or(t.Name, telemetry.TypeName(layers[0]))
 		path := packageOf(layers[0])
 		t.PlainContext = strings.Contains(path, "/ThreeDotsLabs/watermill-amqp") || strings.HasSuffix(path, "/watermill-inbox/router/rabbitmq")
+		if !t.PlainContext && !strings.Contains(path, "/watermill-sql/") {
+			t.WrapsSQL, t.MayWrapSQL = t.Serial, known[t.Name].Ordering == ""
+		}
 	}
 	t.readMethods(layers, attempts)
 	t.readDeadline(layers)
