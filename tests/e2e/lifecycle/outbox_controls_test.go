@@ -61,9 +61,14 @@ func TestF2_F3_F5_OutboxControlsMatchModel(t *testing.T) {
 						m.commitLate(t)
 					}
 				}
+				for _, writer := range delayWriters { // these come last, because they block most ordering keys
+					m.appendDelayed(t, writer)
+				}
+				outboxControls[pick(t, names...)](m, t)
+				m.forward(t)
 				m.drain(t)
 			})
-			required := slices.Concat(names, []string{"in time", "too late"})
+			required := slices.Concat(names, delaySources, delayWriters, []string{"in time", "too late"})
 			if engine == "postgres" {
 				required = append(required, "below the key mark")
 			}
@@ -85,11 +90,19 @@ func (m *outboxMachine) paused(topic string) bool {
 	})
 }
 
-func (m *controlledOutbox) appendDrawn(t *rapid.T) {
-	m.append(t, &outboxRow{
+func drawOutboxRow(t *rapid.T) *outboxRow {
+	return &outboxRow{
 		topic: pick(t, "orders", "orders.eu", "mail"), tenant: pick(t, "t1", "t2", ""), key: pick(t, "a", "a", "b", ""),
-		fault: pick(t, nil, nil, errUnknown, errTooLarge), scheduled: oneIn(t, 5),
-	})
+		fault: pick(t, nil, nil, errUnknown, errTooLarge),
+	}
+}
+
+func (m *controlledOutbox) appendDrawn(t *rapid.T) {
+	r := drawOutboxRow(t)
+	if oneIn(t, 5) {
+		r.due = later()
+	}
+	m.append(t, r)
 }
 
 func drawPause(t *rapid.T) string { return pick(t, "orders", "orders*", "mail", "*") }
@@ -139,7 +152,7 @@ func (m *controlledOutbox) reschedule(t *rapid.T, r *outboxRow, postpone, commit
 		return m.store.Reschedule(ctx, r.topic, r.id, due)
 	}
 	if m.request(t, r, r.attempts == 0 && !r.canceled, commit, reschedule) {
-		r.scheduled = postpone
+		r.due = due
 	}
 }
 
@@ -208,7 +221,7 @@ func (m *controlledOutbox) drain(t *rapid.T) {
 	}
 	m.requeue(t)
 	for _, r := range m.rows {
-		if r.fault = nil; r.scheduled && r.pending() {
+		if r.fault = nil; r.scheduled() && r.pending() {
 			m.reschedule(t, r, false, true)
 		}
 	}

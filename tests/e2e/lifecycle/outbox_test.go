@@ -14,6 +14,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -64,21 +65,25 @@ type outboxRow struct {
 	state      outboxstore.State
 	rejections int
 
-	scheduled, canceled, erased bool
-	late                        bool // it may be below the key mark, so claims may miss it for a while
-	attempts                    int  // the predicted calls of the publisher
-	calls                       int  // the actual calls
+	due              time.Time // zero if the message was never scheduled
+	canceled, erased bool
+	late             bool // it may be below the key mark, so claims may miss it for a while
+	attempts         int  // the predicted calls of the publisher
+	calls            int  // the actual calls
 }
 
 func (r *outboxRow) pending() bool { return r.state == outboxstore.Pending }
 
+func (r *outboxRow) scheduled() bool { return inBackoff(r.due) }
+
 type modeledOutbox interface {
-	outboxstore.Source
+	router.Outbox
+	Publisher(...outboxstore.PublisherConfig) message.Publisher
+	Append(context.Context, ...outboxstore.Envelope) ([]outboxstore.Result, error)
 	AppendOwn(context.Context, ...outboxstore.Envelope) ([]outboxstore.Result, error)
 	List(context.Context, outboxstore.Filter) ([]outboxstore.Row, error)
 	Read(context.Context, int64) (outboxstore.Row, error)
 	Requeue(context.Context, ...int64) (outboxstore.Changed, error)
-	Purge(context.Context, outboxstore.PurgePolicy) (int64, error)
 	WakeUp()
 	controlledStore
 }
@@ -105,11 +110,8 @@ func (m *outboxMachine) append(t *rapid.T, r *outboxRow) {
 }
 
 func (r *outboxRow) envelope() outboxstore.Envelope {
-	e := outboxstore.Envelope{Topic: r.topic, Tenant: r.tenant, OrderingKey: r.key, Message: message.NewMessage(r.id, []byte(marker(r.id)))}
+	e := outboxstore.Envelope{Topic: r.topic, Tenant: r.tenant, OrderingKey: r.key, DueAt: r.due, Message: message.NewMessage(r.id, []byte(marker(r.id)))}
 	e.Message.Metadata.Set("note", marker(r.id))
-	if r.scheduled {
-		e.DueAt = later()
-	}
 	return e
 }
 
@@ -159,7 +161,10 @@ func (m *outboxMachine) compare(t *rapid.T) {
 		got.id, got.canceled, got.erased = rows[i].Envelope.Message.UUID, rows[i].Canceled, rows[i].Erased
 		require.Equal(t, *want, got)
 		if want.pending() {
-			require.Equal(t, want.scheduled, inBackoff(rows[i].Envelope.DueAt), "the due time of %s", want.id)
+			require.Equal(t, want.scheduled(), inBackoff(rows[i].Envelope.DueAt), "the due time of %s", want.id)
+		}
+		if want.pending() && want.scheduled() { // Watermill's delays have a precision of one second
+			require.WithinDuration(t, want.due, rows[i].Envelope.DueAt, time.Second, "the due time of %s", want.id)
 		}
 		if want.attempts == 0 && want.pending() {
 			require.Zero(t, rows[i].Attempt, "%s has spent an attempt without a publish", want.id)
@@ -177,7 +182,7 @@ func (m *outboxMachine) predict() {
 	for _, r := range m.rows {
 		switch {
 		case !r.pending() || blocked[r.key]:
-		case r.scheduled || m.paused(r.topic):
+		case r.scheduled() || m.paused(r.topic):
 			blocked[r.key] = r.key != ""
 		case r.late && r.calls == r.attempts:
 			blocked[r.key], m.missed = true, true
