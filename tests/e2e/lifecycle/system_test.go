@@ -32,6 +32,7 @@ type inboxStore interface {
 	Find(context.Context, inboxstore.Lookup) ([]inbox.Finding, error)
 	Failing(context.Context, inboxstore.DeadFilter) ([]inboxstore.Failing, error)
 	ListDead(context.Context, inboxstore.DeadFilter) ([]inboxstore.DeadRow, error)
+	ReadDead(context.Context, int64) (inboxstore.DeadRow, error)
 	ReplayDead(context.Context, ...int64) (inboxstore.Changed, error)
 	DiscardDead(context.Context, ...int64) (inboxstore.Changed, error)
 	EditDead(context.Context, int64, inboxstore.Edit) (inboxstore.Changed, error)
