@@ -270,7 +270,10 @@ func (t *turn) deliver(waits bool, next message.HandlerFunc) ([]*message.Message
 		}
 		return nil, t.uncounted(err)
 	}
-	return nil, t.failed(err, begun > 0)
+	if err = t.failed(err, begun > 0); err != nil {
+		return nil, err
+	}
+	return nil, t.checkReuse(sighting) // another payload can have been handled since the failure
 }
 
 // errHeld nacks a redelivered message that is still in its backoff, when the delivery has waited

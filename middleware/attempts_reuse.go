@@ -1,13 +1,17 @@
 package middleware
 
 import (
+	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/ThreeDotsLabs/watermill/message"
 
+	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/identity"
 	"github.com/watermill-inbox/watermill-inbox/internal/logline"
+	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
 var logIDReused = logline.Risk{
@@ -19,10 +23,43 @@ var logIDReused = logline.Risk{
 
 // runSighted calls next, and records the delivery's payload and outcome.
 func (t *turn) runSighted(next message.HandlerFunc) (identity.Sighting, []*message.Message, error) {
-	s := t.payloads.Arrive(t.record.Delivery)
+	s := t.payloads.Arrive(t.record.Delivery, t.keepsPayloads)
 	defer t.payloads.Leave(s, t.record.Delivery)
+	if t.skipHook = false; s.Contested {
+		if err := t.checkSupersedes(); err != nil {
+			t.skipHook = true // the stored message can still succeed
+			return s, nil, err
+		}
+	}
 	produced, err := next(t.msg)
 	return s, produced, err
+}
+
+// checkSupersedes warns if the inbox stores a failed message with this delivery's ID, because a success
+// would make that message a duplicate. Under Config.Strict, it returns an error instead of allowing that.
+func (t *turn) checkSupersedes() error {
+	d := t.record.Delivery
+	key := d.Entry().Key
+	if t.finder == nil || key.Validate() != nil || d.Stored != nil && d.Stored.Key.MessageID == key.MessageID {
+		return nil
+	}
+	if _, logged := t.reusedIDs.Load(key.Consumer); logged && !t.keepsPayloads {
+		return nil
+	}
+	found, err := t.finder.Find(uow.Detach(t.ctx), inbox.Lookup{Consumer: key.Consumer, MessageID: key.MessageID})
+	if err != nil && t.keepsPayloads && !errors.Is(err, errors.ErrUnsupported) {
+		return fmt.Errorf("look for a failed message with the same ID: %w", err)
+	}
+	failed := slices.IndexFunc(found, func(f inbox.Finding) bool {
+		return f.State == inbox.StateDead || f.State == inbox.StateWaiting && f.Attempts > 0
+	})
+	if failed < 0 || slices.ContainsFunc(found, func(f inbox.Finding) bool { return f.State == inbox.StateEdited }) {
+		return nil
+	}
+	if t.warnOfReuse(); !t.keepsPayloads {
+		return nil
+	}
+	return fmt.Errorf("the failed message #%d has the same ID, and must first be processed or discarded: %w", found[failed].Seq, logIDReused.Err(t.cfg.Logger, fields(key)))
 }
 
 // checkReuse warns once per consumer if a delivery was skipped as the duplicate of another payload.

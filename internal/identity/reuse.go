@@ -31,11 +31,18 @@ type slot struct {
 }
 
 // A Sighting identifies a delivery in [Payloads]. The zero value is ignored.
-type Sighting struct{ id, content uint64 }
+type Sighting struct {
+	id, content uint64
+	// Contested is set if the ID has arrived with several payloads, and this process has handled none.
+	Contested bool
+}
 
 // Arrive records a delivery before its handler runs, because a concurrent duplicate can finish before
 // the handled delivery does. The caller must call Leave.
-func (p *Payloads) Arrive(d *delivery.Delivery) Sighting {
+//
+// keepsPayloads is [delivery.Details.KeepPayloads]. An "ID#DIGEST" row then indicates a second payload,
+// even after a restart.
+func (p *Payloads) Arrive(d *delivery.Delivery, keepsPayloads bool) Sighting {
 	key, payload := d.Entry().Key, d.Original.Payload
 	if key.MessageID == "" || d.Stored != nil && d.Stored.Edited || delivery.UnreadableIn(d) != nil {
 		return Sighting{}
@@ -59,7 +66,9 @@ func (p *Payloads) Arrive(d *delivery.Delivery) Sighting {
 		*at = slot{id: s.id, content: s.content}
 	}
 	at.running++
-	at.mixed = at.mixed || at.content != s.content
+	apart := keepsPayloads && key.IdempotencyKey == "" && d.Stored != nil && d.Stored.DeliveredID == key.MessageID
+	at.mixed = at.mixed || apart || at.content != s.content
+	s.Contested = at.mixed && !at.handled
 	return s
 }
 

@@ -1,0 +1,96 @@
+package lifecycle_test
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+	"github.com/stretchr/testify/require"
+	"pgregory.net/rapid"
+
+	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/router"
+)
+
+// TestA27_PayloadsOfAFailedIDAreKept sends several payloads before their ID is handled. Under Strict, each
+// payload is handled at most once, and stays listed until it is handled or discarded.
+func TestA27_PayloadsOfAFailedIDAreKept(t *testing.T) {
+	db := openDatabase(t, "sqlite")
+	rapid.Check(withoutDrawLog{t}, func(t *rapid.T) {
+		require.NoError(t, db.clear())
+		m := &reuseMachine{
+			sys:        newSystem(&config{}, db),
+			subscriber: pick(t, router.SubscriberConfig{}, router.SubscriberConfig{Batch: 4}, router.SubscriberConfig{Mode: router.Leased}),
+		}
+		defer func() { require.NoError(t, m.sys.stop()) }()
+		m.restart(t)
+		var rows []listedPayload
+		owed := map[string]bool{}
+		for range 2 + index(t, 10) {
+			result := pick(t, reuseHandled, reuseFailed, reuseRetrying)
+			m.mu.Lock()
+			m.result = result
+			m.mu.Unlock()
+			if len(rows) == 0 || oneIn(t, 2) {
+				payload := pick(t, "a", "b", "c")
+				t.Logf("deliver %s (%s if it runs)", payload, result)
+				require.NoError(t, m.source.deliver(message.NewMessage("id", []byte(payload)), false))
+				owed[payload] = true
+			} else {
+				row, name, apply := pick(t, rows...), "replay", db.inbox.ReplayDead
+				if !row.dead {
+					name, apply = "retry", db.inbox.RetryNow
+				} else if oneIn(t, 3) {
+					name, apply = "discard", db.inbox.DiscardDead
+					delete(owed, row.payload)
+				}
+				t.Logf("%s %+v (%s if it runs)", name, row, result)
+				_, err := apply(t.Context(), row.seq)
+				require.NoError(t, err)
+			}
+			require.Eventually(t, func() bool {
+				var busy bool
+				err := db.Get(&busy, `SELECT count(*) > 0 FROM inbox_stored WHERE finished_at IS NULL AND due_at < ?`, time.Now().Add(time.Minute).UnixMicro())
+				return err == nil && !busy
+			}, *timeout, time.Millisecond)
+			rows = listPayloads(t, db.inbox)
+			require.Eventually(t, func() bool { return m.accountsFor(owed, rows) }, *timeout, time.Millisecond, "sent %v, listed %v", owed, rows)
+		}
+	})
+}
+
+func (m *reuseMachine) accountsFor(owed map[string]bool, rows []listedPayload) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for payload := range owed {
+		if !slices.Contains(m.committed, payload) && !slices.ContainsFunc(rows, func(r listedPayload) bool { return r.payload == payload }) {
+			return false
+		}
+	}
+	return len(slices.Compact(slices.Sorted(slices.Values(m.committed)))) == len(m.committed)
+}
+
+type listedPayload struct {
+	seq     int64
+	payload string
+	dead    bool
+}
+
+func listPayloads(t *rapid.T, store *inboxstore.Store) (rows []listedPayload) {
+	waiting, err := store.ListWaiting(t.Context(), inboxstore.DeadFilter{})
+	require.NoError(t, err)
+	for _, listed := range waiting {
+		row, err := store.ReadWaiting(t.Context(), listed.Seq)
+		require.NoError(t, err)
+		rows = append(rows, listedPayload{row.Seq, string(row.Envelope.Message.Payload), false})
+	}
+	dead, err := store.ListDead(t.Context(), inboxstore.DeadFilter{})
+	require.NoError(t, err)
+	for _, listed := range dead {
+		row, err := store.ReadDead(t.Context(), listed.Seq)
+		require.NoError(t, err)
+		rows = append(rows, listedPayload{row.Seq, string(row.Envelope.Message.Payload), true})
+	}
+	return rows
+}
