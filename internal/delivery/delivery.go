@@ -182,25 +182,25 @@ func In(ctx context.Context) *Delivery {
 // Of returns the delivery of msg, or nil. It ignores the delivery of another handler, whose context
 // an in-process broker can pass on with a message.
 func Of(msg *message.Message) *Delivery {
-	d := In(msg.Context())
-	if d == nil {
-		return nil
+	if d := In(msg.Context()); d != nil && d.belongsTo(msg) {
+		return d
 	}
+	return nil
+}
+
+func (d *Delivery) belongsTo(msg *message.Message) bool {
 	handler := message.HandlerNameFromCtx(msg.Context())
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if !d.bound {
 		d.handler, d.bound = handler, true
 	}
-	if d.handler != handler {
-		return nil
-	}
-	return d
+	return d.handler == handler
 }
 
 // StoredOf returns the row from which the inbox delivers msg, or nil.
 func StoredOf(msg *message.Message) *Stored {
-	if d := Of(msg); d != nil {
+	if d := In(msg.Context()); d != nil && d.Stored != nil && d.belongsTo(msg) {
 		return d.Stored
 	}
 	return nil

@@ -64,8 +64,8 @@ type Traits struct {
 	WrapsSQL, MayWrapSQL bool
 	// Isolation is the level of a watermill-sql subscriber's transactions, or LevelDefault if it is unknown.
 	Isolation sql.IsolationLevel
-	// PlainContext is set for an unwrapped RabbitMQ subscriber. Its contexts have neither a transaction
-	// nor a Kafka partition, so the router need not look for them in each delivery.
+	// PlainContext is set for an unwrapped RabbitMQ or inbox subscriber. Its contexts have neither a
+	// transaction nor a Kafka partition, so the router need not look for them in each delivery.
 	PlainContext bool
 	// InProcess is set for an unwrapped Watermill GoChannel, which cannot redeliver after a crash.
 	InProcess bool
@@ -177,7 +177,8 @@ func Inspect(topic string, attempts int, subscribers ...message.Subscriber) Trai
 	if len(layers) > 0 {
 		t.Name = cmp.Or(t.Name, telemetry.TypeName(layers[0]))
 		path := packageOf(layers[0])
-		t.PlainContext = strings.Contains(path, "/ThreeDotsLabs/watermill-amqp") || strings.HasSuffix(path, "/watermill-inbox/router/rabbitmq")
+		t.PlainContext = strings.Contains(path, "/ThreeDotsLabs/watermill-amqp") || strings.HasSuffix(path, "/watermill-inbox/router/rabbitmq") ||
+			strings.HasSuffix(path, "/watermill-inbox/inboxstore")
 		if !t.PlainContext && !strings.Contains(path, "/watermill-sql/") {
 			t.WrapsSQL, t.MayWrapSQL = t.Serial, known[t.Name].Ordering == ""
 		}

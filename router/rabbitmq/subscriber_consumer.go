@@ -250,10 +250,11 @@ func (c *consumer) pass(d amqp.Delivery) bool {
 	transport.MarkRedelivered(msg, d.Redelivered)
 	givenBack := new(atomic.Bool)
 	msg.SetContext(context.WithValue(ctx, givenBackKey{}, givenBack))
-	c.acks.handed(d.DeliveryTag)
+	tag, headers := d.DeliveryTag, d.Headers // capturing d would move it to the heap
+	c.acks.handed(tag)
 	await := func() {
 		defer cancel()
-		c.await(msg, d, givenBack, unread)
+		c.await(msg, tag, headers, givenBack, unread)
 	}
 	if rescue {
 		c.handRescue(msg, d.DeliveryTag, await)

@@ -17,8 +17,7 @@ import (
 type givenBackKey struct{}
 
 // await waits for the handler's ack or nack and sends it to the broker.
-func (c *consumer) await(msg *message.Message, d amqp.Delivery, givenBack *atomic.Bool, unread *delivery.Unreadable) {
-	tag := d.DeliveryTag
+func (c *consumer) await(msg *message.Message, tag uint64, headers amqp.Table, givenBack *atomic.Bool, unread *delivery.Unreadable) {
 	gone, back := false, false
 	select {
 	case <-msg.Acked():
@@ -34,7 +33,7 @@ func (c *consumer) await(msg *message.Message, d amqp.Delivery, givenBack *atomi
 	if back { // delay in a goroutine, so that the message's slot is freed
 		go func() {
 			defer c.handed.Done()
-			if c.pause(redeliveryDelay(d)); !c.returnsOnClose() && !c.suspendByClosing() {
+			if c.pause(redeliveryDelay(headers)); !c.returnsOnClose() && !c.suspendByClosing() {
 				c.acks.giveBack(tag)
 			}
 		}()
@@ -67,8 +66,8 @@ const (
 // delay doubles with each delivery that a quorum queue has counted, up to maxRedeliveryDelay. A
 // message can be requeued repeatedly while a handler is still processing an earlier delivery of it,
 // and a fixed delay could then exhaust the queue's delivery limit.
-func redeliveryDelay(d amqp.Delivery) time.Duration {
-	count, _ := strconv.Atoi(text(d.Headers["x-delivery-count"]))
+func redeliveryDelay(headers amqp.Table) time.Duration {
+	count, _ := strconv.Atoi(text(headers["x-delivery-count"]))
 	return min(minRedeliveryDelay<<min(max(count, 0), 16), maxRedeliveryDelay)
 }
 
