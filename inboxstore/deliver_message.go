@@ -32,7 +32,12 @@ type deliveries struct {
 	pauses   *pauses.Cache
 	plan     func() transport.InboxPlan
 	open     sync.WaitGroup
-	fenced   atomic.Bool // the handler's middlewares record the start; see deliver_start.go
+
+	// See deliver_start.go.
+	fenced      atomic.Bool   // the handler's middlewares record the start
+	starting    chan struct{} // limits the concurrent starts until answered is closed
+	answered    chan struct{}
+	firstAnswer sync.Once
 }
 
 var (
@@ -102,6 +107,7 @@ func (d *deliveries) deliver(ctx context.Context, msg *message.Message, row outb
 		return ctx.Err()
 	}
 	acked := d.answer(ctx, msg)
+	defer d.firstAnswer.Do(func() { close(d.answered) })
 	switch {
 	case held.hasTransitioned():
 		return errFailed

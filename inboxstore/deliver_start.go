@@ -28,6 +28,11 @@ import (
 // startRetry is the delay before a start is recorded again while the database is unavailable.
 const startRetry = time.Second
 
+// firstStarts limits the concurrent starts until a delivery has been acked or nacked. That delivery
+// usually shows that starts are unnecessary, but it would wait for a connection behind those of all
+// other workers.
+const firstStarts = 4
+
 // errWithdrawn ends a delivery whose lease was lost before the start; see errEnding.
 var errWithdrawn = fmt.Errorf("the message was canceled, rescheduled or claimed again: %w", context.Canceled)
 
@@ -54,6 +59,16 @@ func (d *deliveries) start(ctx context.Context, held *claim) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(d.ending, cancel)()
+	select {
+	case d.starting <- struct{}{}:
+		defer func() { <-d.starting }()
+	case <-d.answered:
+	case <-ctx.Done():
+		return errEnding
+	}
+	if d.fenced.Load() {
+		return nil
+	}
 	switch current, err := held.store.lifecycle().(starter).start(ctx, held); {
 	case ctx.Err() != nil:
 		return errEnding

@@ -97,6 +97,7 @@ func (s *Subscriber) Subscribe(ctx context.Context, topic string) (<-chan *messa
 	paused := pausesOf(ctx, s.store)
 	for name, queue := range queues {
 		d := &deliveries{consumer: consumer, queue: name, source: newSource(s.store, queue, retries), timeout: s.cfg.HandleTimeout, ending: ctx, places: places, out: out, pauses: paused, plan: plan}
+		d.starting, d.answered = make(chan struct{}, firstStarts), make(chan struct{})
 		cfg := s.cfg.forwarder()
 		if name != consumer {
 			cfg = s.cfg.waiting()

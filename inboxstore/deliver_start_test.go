@@ -1,0 +1,47 @@
+package inboxstore
+
+import (
+	"context"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+)
+
+// blockedStarts is a store that counts its starts, and blocks them until release is closed.
+type blockedStarts struct {
+	*Memory
+	calls   atomic.Int32
+	release chan struct{}
+}
+
+func (s *blockedStarts) lifecycle() lifecycle { return s }
+
+func (s *blockedStarts) start(context.Context, *claim) (bool, error) {
+	s.calls.Add(1)
+	<-s.release
+	return true, nil
+}
+
+func TestStartsAreLimitedUntilTheFirstAnswer(t *testing.T) {
+	const workers = 100
+	for fenced, want := range map[bool]int32{true: firstStarts, false: workers} {
+		synctest.Test(t, func(t *testing.T) {
+			store := &blockedStarts{release: make(chan struct{})}
+			defer close(store.release)
+			d := &deliveries{ending: context.Background(), starting: make(chan struct{}, firstStarts), answered: make(chan struct{})}
+			for range workers {
+				go func() { assert.NoError(t, d.start(context.Background(), &claim{store: store})) }()
+			}
+			synctest.Wait()
+			require.EqualValues(t, firstStarts, store.calls.Load())
+
+			d.fenced.Store(fenced)
+			close(d.answered)
+			synctest.Wait()
+			require.Equal(t, want, store.calls.Load())
+		})
+	}
+}
