@@ -101,7 +101,7 @@ func TestA10_MiddlewaresThatMissOutputAreNamedAtStartup(t *testing.T) {
 		b.AddMiddleware(wm.Recoverer, wm.Timeout(wait), wm.Retry{}.Middleware)
 		return b.AddHandler("h", "in", b.subscriber(), "out", nil, returnsMessage)
 	}
-	const named = `middlewares="router_test.signOutput"`
+	const named = `middlewares="router_test.signOutput \(compat_output_test.go:\d+\)"`
 	for name, setup := range map[string]func(*bench){
 		"router":  func(b *bench) { add(b); b.AddMiddleware(signOutput) },
 		"handler": func(b *bench) { add(b).AddMiddleware(signOutput) },
@@ -116,7 +116,7 @@ func TestA10_MiddlewaresThatMissOutputAreNamedAtStartup(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			b := newBench(t, strict())
 			setup(b)
-			require.ErrorContains(t, b.failedStartup(t), named)
+			require.Regexp(t, named, b.failedStartup(t))
 		})
 	}
 	t.Run("late handler", func(t *testing.T) {
@@ -125,6 +125,6 @@ func TestA10_MiddlewaresThatMissOutputAreNamedAtStartup(t *testing.T) {
 		b.AddConsumerHandler("no output", "a", b.subscriber(), nothing).AddMiddleware(signOutput)
 		b.start(t, t.Context())
 		b.AddHandler("late", "b", b.subscriber(), "out", nil, returnsMessage).AddMiddleware(signOutput)
-		require.ErrorContains(t, b.RunHandlers(t.Context()), named)
+		require.Regexp(t, named, b.RunHandlers(t.Context()))
 	})
 }

@@ -17,6 +17,12 @@ var (
 		Detail:  "The messages that this handler returns are inserted into the outbox. This router forwards their topic to a different publisher than the one passed to AddHandler.",
 		Remedy:  "To use the handler's publisher, add it and the publish topic to Config.Routes. Otherwise pass nil to AddHandler.",
 	}
+	logTopologyDiffers = logline.Risk{
+		Event:   "watermill_amqp_topology_differs",
+		Message: "WARNING: publisher and subscriber use different topologies",
+		Detail:  "Either this topic's subscriber or its outbox publisher uses an exchange, but not both. RabbitMQ can drop the topic's outbox messages without an error.",
+		Remedy:  "Add the topic to Config.Routes, with a publisher that has the subscriber's configuration. If this service never publishes to the topic, use rabbitmq.NewPublisher, or add this event to Config.AcceptWarnings.",
+	}
 	logTopicNotForwarded = logline.Risk{
 		Event:   "publish_topic_not_forwarded",
 		Message: "WARNING: router does not forward the publish topic",

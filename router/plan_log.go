@@ -103,6 +103,7 @@ func (p *plan) notices(cfg Config, store storeFeatures) (all []notice) {
 	add(p.inbox && !p.outbox && spec.publishTopic != "" && !spec.hasPublisher && !cfg.AcceptOutputLoss,
 		logTopicWithoutOutbox, nil)
 	routes := cfg.routes()
+	add(transport.TopologyDiffers(routeOf(routes, spec.topic).publisher, spec.subscribers...), logTopologyDiffers, nil)
 	add(p.outbox && len(routes) == 0 && (spec.hasPublisher || !spec.wrapped && spec.publishTopic != ""),
 		logNoForwarder, nil)
 	if p.outbox && spec.publishTopic != "" {

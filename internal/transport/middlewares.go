@@ -1,6 +1,7 @@
 package transport
 
 import (
+	"fmt"
 	"path"
 	"reflect"
 	"runtime"
@@ -29,10 +30,20 @@ func CustomMiddlewares(router any, handler string) (names []string, readable boo
 			return nil, false
 		}
 		if f := runtime.FuncForPC(fn.Pointer()); f != nil && (forAll.Bool() || owner.String() == handler) && !isBuiltIn(f) {
-			names = append(names, strings.TrimSuffix(path.Base(f.Name()), "-fm"))
+			names = append(names, describeFunc(f))
 		}
 	}
 	return names, true
+}
+
+// describeFunc adds the position to a function's name, because a closure has no useful name.
+func describeFunc(f *runtime.Func) string {
+	name, isMethod := strings.CutSuffix(path.Base(f.Name()), "-fm")
+	if isMethod { // a method value has no position
+		return name
+	}
+	file, line := f.FileLine(f.Entry())
+	return fmt.Sprintf("%s (%s:%d)", name, path.Base(file), line)
 }
 
 func isBuiltIn(f *runtime.Func) bool {
