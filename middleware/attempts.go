@@ -237,7 +237,10 @@ func (t *turn) deliver(waits bool, next message.HandlerFunc) ([]*message.Message
 		// twice.
 	}
 	d.Report(delivery.Unknown, nil)
-	sighting, produced, err := t.runSighted(next)
+	sighting, produced, rejected, err := t.runSighted(next)
+	if rejected {
+		return nil, t.checkFailedReuse(sighting, err)
+	}
 	t.msg.SetContext(t.ctx)
 	t.observe(d)
 	if outcome, _ := d.Outcome(); err == nil && outcome == delivery.Unknown && (t.record.Details.Probed || d.Probed.Load()) {
@@ -270,10 +273,7 @@ func (t *turn) deliver(waits bool, next message.HandlerFunc) ([]*message.Message
 		}
 		return nil, t.uncounted(err)
 	}
-	if err = t.failed(err, begun > 0); err != nil {
-		return nil, err
-	}
-	return nil, t.checkReuse(sighting) // another payload can have been handled since the failure
+	return nil, t.checkFailedReuse(sighting, t.failed(err, begun > 0))
 }
 
 // errHeld nacks a redelivered message that is still in its backoff, when the delivery has waited

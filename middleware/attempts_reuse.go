@@ -1,13 +1,10 @@
 package middleware
 
 import (
-	"errors"
 	"fmt"
-	"slices"
 
 	"github.com/ThreeDotsLabs/watermill/message"
 
-	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/identity"
 	"github.com/watermill-inbox/watermill-inbox/internal/logline"
@@ -21,45 +18,67 @@ var logIDReused = logline.Risk{
 	Remedy:  "Give each message a unique UUID in the producer, or set SubscriberConfig.MessageID to a function that returns a unique ID. If these messages are duplicates, set SubscriberConfig.IdempotencyKey.",
 }
 
-// runSighted calls next, and records the delivery's payload and outcome.
-func (t *turn) runSighted(next message.HandlerFunc) (identity.Sighting, []*message.Message, error) {
-	s := t.payloads.Arrive(t.record.Delivery, t.keepsPayloads)
-	defer t.payloads.Leave(s, t.record.Delivery)
-	if t.skipHook = false; s.Contested {
-		if err := t.checkSupersedes(); err != nil {
-			t.skipHook = true // the stored message can still succeed
-			return s, nil, err
+// runSighted calls next, and records the delivery's payload and outcome. If rejected is true, it has
+// tried to mark the message as dead instead, and err is the result.
+func (t *turn) runSighted(next message.HandlerFunc) (s identity.Sighting, produced []*message.Message, rejected bool, err error) {
+	d := t.record.Delivery
+	s = t.payloads.Arrive(d)
+	defer t.payloads.Leave(s, d)
+	if t.keepsPayloads {
+		if rejected, err = t.rejectSecondPayload(s); rejected || err != nil {
+			return s, nil, rejected, err
 		}
 	}
-	produced, err := next(t.msg)
-	return s, produced, err
+	if produced, err = next(t.msg); s.Superseded(d) {
+		t.warnOfReuse()
+	}
+	return s, produced, false, err
 }
 
-// checkSupersedes warns if the inbox stores a failed message with this delivery's ID, because a success
-// would make that message a duplicate. Under Config.Strict, it returns an error instead of allowing that.
-func (t *turn) checkSupersedes() error {
+// rejectSecondPayload marks a message as dead if another message with its ID has failed, because a success
+// would make that message a duplicate. A retry instead could block the other message's ordering key.
+func (t *turn) rejectSecondPayload(s identity.Sighting) (rejected bool, err error) {
 	d := t.record.Delivery
-	key := d.Entry().Key
-	if t.finder == nil || key.Validate() != nil || d.Stored != nil && d.Stored.Key.MessageID == key.MessageID {
-		return nil
+	key, suspect := d.Entry().Key, s.Contested
+	if d.Stored != nil { // only a separate row can have another payload
+		suspect = d.Stored.DeliveredID == key.MessageID
 	}
-	if _, logged := t.reusedIDs.Load(key.Consumer); logged && !t.keepsPayloads {
-		return nil
+	failed, ok := d.Handler.(delivery.FailedMessages)
+	if !suspect || !ok || key.Validate() != nil {
+		return false, nil
 	}
-	found, err := t.finder.Find(uow.Detach(t.ctx), inbox.Lookup{Consumer: key.Consumer, MessageID: key.MessageID})
-	if err != nil && t.keepsPayloads && !errors.Is(err, errors.ErrUnsupported) {
-		return fmt.Errorf("look for a failed message with the same ID: %w", err)
-	}
-	failed := slices.IndexFunc(found, func(f inbox.Finding) bool {
-		return f.State == inbox.StateDead || f.State == inbox.StateWaiting && f.Attempts > 0
+	var seq int64
+	err = retryLookup(t.ctx, t.policy.Ending, func(err error) { logDatabaseUnavailable.Log(t.cfg.Logger, err, fields(key)) }, func() (err error) {
+		seq, err = failed.OtherFailed(uow.Detach(t.ctx), key, d.Original.Payload)
+		return err
 	})
-	if failed < 0 || slices.ContainsFunc(found, func(f inbox.Finding) bool { return f.State == inbox.StateEdited }) {
-		return nil
+	if err != nil || seq == 0 {
+		return false, err
 	}
-	if t.warnOfReuse(); !t.keepsPayloads {
-		return nil
+	t.warnOfReuse()
+	t.skipHook = true // the other message can still succeed
+	line := logDeadInvalid
+	line.Detail, line.Remedy = "A retrying or dead message has the same ID. This message is stored as a dead letter.", "Replay it after the other message is processed or discarded."
+	cause := fmt.Errorf("the failed message #%d has the same ID, and must first be processed or discarded: %w", seq, logIDReused.Err(t.cfg.Logger, fields(key)))
+	return true, t.bury(t.record.WithOrigin(t.ctx, t.entered).SecondPayload(), 1, false, cause, line)
+}
+
+// checkFailedReuse is like checkReuse, for a delivery whose failure was recorded with the result err. A
+// concurrent delivery of another payload cannot have seen that failure, and its success supersedes it.
+func (t *turn) checkFailedReuse(s identity.Sighting, err error) error {
+	d := t.record.Delivery
+	if err != nil || !t.keepsPayloads {
+		return err
 	}
-	return fmt.Errorf("the failed message #%d has the same ID, and must first be processed or discarded: %w", found[failed].Seq, logIDReused.Err(t.cfg.Logger, fields(key)))
+	if _, confirmed := d.Confirmed(); !confirmed { // the delivery failed before the inbox stage
+		d.Confirm(d.Entry().Key)
+	}
+	if t.payloads.Differs(s, d) {
+		if differs, certain := t.payloads.Resolve(s); differs && certain {
+			d.Report(delivery.Duplicate, nil)
+		}
+	}
+	return t.checkReuse(s)
 }
 
 // checkReuse warns once per consumer if a delivery was skipped as the duplicate of another payload.

@@ -12,6 +12,7 @@ import (
 	wm "github.com/ThreeDotsLabs/watermill/message/router/middleware"
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
 )
@@ -98,7 +99,7 @@ func signOutput(next message.HandlerFunc) message.HandlerFunc { return next }
 
 func TestA10_MiddlewaresThatMissOutputAreNamedAtStartup(t *testing.T) {
 	add := func(b *bench) *message.Handler {
-		b.AddMiddleware(wm.Recoverer, wm.Timeout(wait), wm.Retry{}.Middleware)
+		b.AddMiddleware(middleware.Recover, wm.Recoverer, wm.Timeout(wait), wm.Retry{}.Middleware)
 		return b.AddHandler("h", "in", b.subscriber(), "out", nil, returnsMessage)
 	}
 	const named = `middlewares="router_test.signOutput \(compat_output_test.go:\d+\)"`

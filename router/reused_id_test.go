@@ -18,7 +18,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/transport"
-	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/router"
 )
 
@@ -314,88 +313,4 @@ func TestStrictReplaysAReusedIDWhoseUUIDAMiddlewareChanges(t *testing.T) {
 	_, err := store.ReplayAllDead(t.Context(), inboxstore.DeadFilter{Consumer: "billing"})
 	require.NoError(t, err)
 	require.Equal(t, []string{"1", "2"}, []string{receive(t, handled), receive(t, handled)})
-}
-
-// failBroken reports each payload on handled, except "broken", which fails permanently.
-func failBroken(handled chan<- string) message.NoPublishHandlerFunc {
-	return func(msg *message.Message) error {
-		if string(msg.Payload) == "broken" {
-			return middleware.Permanent(errors.New("broken"))
-		}
-		handled <- string(msg.Payload)
-		return nil
-	}
-}
-
-func TestReusedIDIsLoggedIfItSupersedesADeadMessage(t *testing.T) {
-	b, handled := newBench(t, withInbox), make(chan string, 1)
-	broker, publish := oneID(t)
-	b.AddConsumerHandler("billing", "a", broker, failBroken(handled))
-	b.start(t, t.Context())
-	publish("broken", "corrected")
-	require.Equal(t, "corrected", receive(t, handled))
-	assert.Equal(t, 1, b.log.Count("error", "event=message_id_reused"), b.log)
-}
-
-func TestStrictKeepsADeadMessageUntilItIsDiscarded(t *testing.T) {
-	db, store, tables := strictTables(t)
-	handled := make(chan string, 10)
-	start := func() (*bench, func(...string)) {
-		b := newBench(t, strict(), withInbox, tables, func(c *router.Config) { c.Retry.Pauses, c.Retry.MaxAttempts = []time.Duration{}, 1 })
-		broker, publish := oneID(t)
-		b.AddConsumerHandler("billing", "a", broker, failBroken(handled))
-		b.start(t, t.Context())
-		return b, publish
-	}
-	listed := func() (first, second int64) {
-		deadLetters(t, db, 2)
-		dead, err := store.ListDead(t.Context(), inboxstore.DeadFilter{})
-		require.NoError(t, err)
-		require.Len(t, dead, 2)
-		require.Contains(t, dead[1].LastError, "message_id_reused")
-		require.Empty(t, handled)
-		return dead[0].Seq, dead[1].Seq
-	}
-	b, publish := start()
-	publish("broken", "corrected")
-	_, corrected := listed()
-	require.NoError(t, b.Close())
-
-	start() // the new router has seen neither payload
-	_, err := store.ReplayDead(t.Context(), corrected)
-	require.NoError(t, err)
-	broken, corrected := listed()
-
-	_, err = store.DiscardDead(t.Context(), broken)
-	require.NoError(t, err)
-	_, err = store.ReplayDead(t.Context(), corrected)
-	require.NoError(t, err)
-	require.Equal(t, "corrected", receive(t, handled))
-}
-
-func TestStrictStoresAPayloadThatFailsAfterAnotherWasHandled(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		b, source, release := newBench(t, strict(), withInbox), make(channelSubscriber), make(chan struct{})
-		b.AddConsumerHandler("billing", "a", router.Configure(source, router.SubscriberConfig{Ordered: router.Off}), failBroken(make(chan string, 1))).
-			AddMiddleware(func(next message.HandlerFunc) message.HandlerFunc {
-				return func(msg *message.Message) ([]*message.Message, error) {
-					produced, err := next(msg)
-					if err != nil {
-						<-release
-					}
-					return produced, err
-				}
-			})
-		b.start(t, t.Context())
-		for _, payload := range []string{"broken", "other"} {
-			source <- message.NewMessage("id", []byte(payload))
-			synctest.Wait()
-		}
-		close(release)
-		synctest.Wait()
-		require.NoError(t, b.Close())
-		dead, err := b.inbox.ListDead(t.Context(), inboxstore.DeadFilter{})
-		require.NoError(t, err)
-		require.Len(t, dead, 1)
-	})
 }

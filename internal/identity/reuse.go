@@ -39,10 +39,7 @@ type Sighting struct {
 
 // Arrive records a delivery before its handler runs, because a concurrent duplicate can finish before
 // the handled delivery does. The caller must call Leave.
-//
-// keepsPayloads is [delivery.Details.KeepPayloads]. An "ID#DIGEST" row then indicates a second payload,
-// even after a restart.
-func (p *Payloads) Arrive(d *delivery.Delivery, keepsPayloads bool) Sighting {
+func (p *Payloads) Arrive(d *delivery.Delivery) Sighting {
 	key, payload := d.Entry().Key, d.Original.Payload
 	if key.MessageID == "" || d.Stored != nil && d.Stored.Edited || delivery.UnreadableIn(d) != nil {
 		return Sighting{}
@@ -66,8 +63,7 @@ func (p *Payloads) Arrive(d *delivery.Delivery, keepsPayloads bool) Sighting {
 		*at = slot{id: s.id, content: s.content}
 	}
 	at.running++
-	apart := keepsPayloads && key.IdempotencyKey == "" && d.Stored != nil && d.Stored.DeliveredID == key.MessageID
-	at.mixed = at.mixed || apart || at.content != s.content
+	at.mixed = at.mixed || isSecondPayload(d) || at.content != s.content
 	s.Contested = at.mixed && !at.handled
 	return s
 }
@@ -111,6 +107,35 @@ func (p *Payloads) Resolve(s Sighting) (differs, certain bool) {
 		p.left.Wait()
 	}
 	return at.content != s.content, at.id == s.id && at.handled
+}
+
+// Superseded reports whether d was handled, although its ID had arrived with another payload.
+func (s Sighting) Superseded(d *delivery.Delivery) bool {
+	if !s.Contested || isSecondPayload(d) { // that reuse was reported when the row was stored
+		return false
+	}
+	outcome, _ := d.Outcome()
+	return outcome == delivery.Handled && keptKey(d)
+}
+
+// SecondPayload returns the record for a message whose ID belongs to a failed message. It gets a separate
+// row. Unlike with [Record.Reused], it is still deduplicated by its ID, under which a redelivery can succeed.
+func (r Record) SecondPayload() Record {
+	if r.Delivery.Stored != nil { // a stored message keeps its row
+		return r
+	}
+	return r.qualified(secondPayload(r.Delivery))
+}
+
+func secondPayload(d *delivery.Delivery) string {
+	key := d.Entry().Key
+	return "second payload\x00" + key.Tenant + "\x00" + key.IdempotencyKey + "\x00" + string(d.Original.Payload)
+}
+
+// isSecondPayload reports whether d comes from a row of [Record.SecondPayload], which proves a reuse even
+// after a restart.
+func isSecondPayload(d *delivery.Delivery) bool {
+	return d.Stored != nil && d.Stored.DeliveredID != "" && d.Stored.Key.MessageID == qualify(d.Stored.DeliveredID, secondPayload(d))
 }
 
 // keptKey reports whether the inbox stage used the key with which the delivery arrived.

@@ -12,7 +12,7 @@ import (
 )
 
 // CustomMiddlewares returns the function names of the middlewares that a *message.Router applies to a
-// handler, except Watermill's and those that package router installs. Watermill does not export that
+// handler, except Watermill's and this library's. Watermill does not export that
 // list, so readable is false if its fields have changed.
 func CustomMiddlewares(router any, handler string) (names []string, readable bool) {
 	v := reflect.Indirect(reflect.ValueOf(router))
@@ -50,6 +50,7 @@ func isBuiltIn(f *runtime.Func) bool {
 	// The closure of an inlined constructor, such as Timeout, is named after its caller, but keeps its file.
 	return strings.HasPrefix(f.Name(), "github.com/ThreeDotsLabs/watermill/") ||
 		strings.HasPrefix(f.Name(), "github.com/watermill-inbox/watermill-inbox/router.") ||
+		strings.HasPrefix(f.Name(), "github.com/watermill-inbox/watermill-inbox/middleware.") ||
 		sourceDir(f) == sourceDir(runtime.FuncForPC(reflect.ValueOf(wm.Recoverer).Pointer()))
 }
 

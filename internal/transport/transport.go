@@ -64,8 +64,8 @@ type Traits struct {
 	WrapsSQL, MayWrapSQL bool
 	// Isolation is the level of a watermill-sql subscriber's transactions, or LevelDefault if it is unknown.
 	Isolation sql.IsolationLevel
-	// PlainContext is set for an unwrapped RabbitMQ or inbox subscriber. Its contexts have neither a
-	// transaction nor a Kafka partition, so the router need not look for them in each delivery.
+	// PlainContext is set for an unwrapped RabbitMQ or inbox subscriber. Neither watermill-sql nor
+	// watermill-kafka has created its contexts, so the router need not search them in each delivery.
 	PlainContext bool
 	// InProcess is set for an unwrapped Watermill GoChannel, which cannot redeliver after a crash.
 	InProcess bool

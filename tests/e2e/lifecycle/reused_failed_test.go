@@ -14,7 +14,8 @@ import (
 )
 
 // TestA27_PayloadsOfAFailedIDAreKept sends several payloads before their ID is handled. Under Strict, each
-// payload is handled at most once, and stays listed until it is handled or discarded.
+// payload is handled at most once, and stays listed until it is handled or discarded. At the end,
+// replays must handle every listed payload.
 func TestA27_PayloadsOfAFailedIDAreKept(t *testing.T) {
 	db := openDatabase(t, "sqlite")
 	rapid.Check(withoutDrawLog{t}, func(t *rapid.T) {
@@ -27,21 +28,28 @@ func TestA27_PayloadsOfAFailedIDAreKept(t *testing.T) {
 		m.restart(t)
 		var rows []listedPayload
 		owed := map[string]bool{}
-		for range 2 + index(t, 10) {
-			result := pick(t, reuseHandled, reuseFailed, reuseRetrying)
+		for left := 2 + index(t, 10); left > 0 || len(rows) > 0; left-- {
+			require.Greater(t, left, -20, "replays make no progress")
+			result := reuseHandled
+			if left > 0 {
+				result = pick(t, reuseHandled, reuseFailed, reuseRetrying)
+			}
 			m.mu.Lock()
 			m.result = result
 			m.mu.Unlock()
-			if len(rows) == 0 || oneIn(t, 2) {
+			if len(rows) == 0 || left > 0 && oneIn(t, 2) {
 				payload := pick(t, "a", "b", "c")
 				t.Logf("deliver %s (%s if it runs)", payload, result)
 				require.NoError(t, m.source.deliver(message.NewMessage("id", []byte(payload)), false))
 				owed[payload] = true
 			} else {
 				row, name, apply := pick(t, rows...), "replay", db.inbox.ReplayDead
+				if left <= 0 {
+					row = slices.MinFunc(rows, func(a, b listedPayload) int { return int(a.seq - b.seq) }) // a replay gets a new number
+				}
 				if !row.dead {
 					name, apply = "retry", db.inbox.RetryNow
-				} else if oneIn(t, 3) {
+				} else if left > 0 && oneIn(t, 3) {
 					name, apply = "discard", db.inbox.DiscardDead
 					delete(owed, row.payload)
 				}

@@ -1,0 +1,233 @@
+package router_test
+
+import (
+	"context"
+	"database/sql"
+	"database/sql/driver"
+	"errors"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/middleware"
+	"github.com/watermill-inbox/watermill-inbox/router"
+)
+
+// reuseService is a strict router on SQLite. A failed message is retried once, after an hour.
+type reuseService struct {
+	*bench
+	t       *testing.T
+	db      *sql.DB
+	store   *inboxstore.Store
+	source  channelSubscriber
+	restart func()
+	handled chan string // the payload, followed by the header "order"
+	hooks   atomic.Int32
+
+	handlerFails, middlewareFails atomic.Bool
+}
+
+func newReuseService(t *testing.T, cfg router.SubscriberConfig, more ...func(*router.Config)) *reuseService {
+	db, store, tables := strictTables(t)
+	s := &reuseService{t: t, db: db, store: store, handled: make(chan string, 10)}
+	cfg.Ordered, cfg.Retry.Pauses, cfg.Retry.MaxAttempts = router.Off, []time.Duration{time.Hour}, 2
+	cfg.OnDead = func(context.Context, inbox.Dead) error { s.hooks.Add(1); return nil }
+	s.restart = func() {
+		if s.bench != nil {
+			require.NoError(t, s.Close())
+		}
+		s.bench, s.source = newBench(t, append([]func(*router.Config){strict(), tables}, more...)...), make(channelSubscriber)
+		s.AddConsumerHandler("billing", "a", router.Configure(s.source, cfg), func(msg *message.Message) error {
+			if s.handlerFails.Load() {
+				return errors.New("declined")
+			}
+			s.handled <- string(msg.Payload) + msg.Metadata["order"]
+			return nil
+		}).AddMiddleware(func(next message.HandlerFunc) message.HandlerFunc {
+			return func(msg *message.Message) ([]*message.Message, error) {
+				if s.middlewareFails.Load() {
+					return nil, errors.New("unavailable")
+				}
+				return next(msg)
+			}
+		})
+		s.start(t, t.Context())
+	}
+	s.restart()
+	return s
+}
+
+func (s *reuseService) send(payload, order string) {
+	msg := message.NewMessage("id", []byte(payload))
+	msg.Metadata.Set("order", order)
+	s.source <- msg
+	receive(s.t, msg.Acked())
+}
+
+// sendDead sends a message that fails both of its attempts.
+func (s *reuseService) sendDead(payload, order string) {
+	s.handlerFails.Store(true)
+	defer s.handlerFails.Store(false)
+	s.send(payload, order)
+	s.retryFirst()
+}
+
+func (s *reuseService) retryFirst() {
+	waiting, err := s.store.ListWaiting(s.t.Context(), inboxstore.DeadFilter{})
+	require.NoError(s.t, err)
+	require.NotEmpty(s.t, waiting)
+	s.apply(s.store.RetryNow, waiting[0].Seq)
+}
+
+// apply runs an operator's command, and waits until no message is due.
+func (s *reuseService) apply(command func(context.Context, ...int64) (inboxstore.Changed, error), seq int64) {
+	_, err := command(s.t.Context(), seq)
+	require.NoError(s.t, err)
+	require.Eventually(s.t, func() bool {
+		var due int
+		err := s.db.QueryRow(`SELECT count(*) FROM inbox_stored WHERE finished_at IS NULL AND due_at < ?`, time.Now().Add(time.Minute).UnixMicro()).Scan(&due)
+		return err == nil && due == 0
+	}, wait, time.Millisecond)
+}
+
+func (s *reuseService) requireDead(n int) []inboxstore.DeadRow {
+	dead, err := s.store.ListDead(s.t.Context(), inboxstore.DeadFilter{})
+	require.NoError(s.t, err)
+	require.Len(s.t, dead, n)
+	return dead
+}
+
+func TestReusedIDIsLoggedIfItSupersedesADeadMessage(t *testing.T) {
+	s := newReuseService(t, router.SubscriberConfig{}, func(c *router.Config) { c.Strict = false })
+	s.sendDead("a", "")
+	s.send("b", "")
+	require.Equal(t, "b", receive(t, s.handled))
+	require.Equal(t, 1, s.log.Count("error", "event=message_id_reused"), s.log)
+}
+
+func TestStrictKeepsBothMessagesAcrossRestarts(t *testing.T) {
+	for name, c := range map[string]struct {
+		cfg    router.SubscriberConfig
+		second string
+	}{
+		"payloads":         {second: "b"},
+		"ordering key":     {router.SubscriberConfig{OrderingKey: func(*message.Message) string { return "account" }}, "b"},
+		"idempotency keys": {router.SubscriberConfig{IdempotencyKey: func(msg *message.Message) (_, key string) { return "", msg.Metadata["order"] }}, "a"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := newReuseService(t, c.cfg)
+			s.sendDead("a", "1")
+			s.send(c.second, "2")
+			s.restart()
+			s.apply(s.store.ReplayDead, s.requireDead(2)[1].Seq)
+			require.Contains(t, s.requireDead(2)[1].LastError, "message_id_reused")
+
+			s.apply(s.store.ReplayDead, s.requireDead(2)[0].Seq)
+			require.Equal(t, "a1", receive(t, s.handled))
+			s.restart()
+			for range 2 { // the first replay finds the ID processed
+				s.apply(s.store.ReplayDead, s.requireDead(1)[0].Seq)
+			}
+			require.Equal(t, c.second+"2", receive(t, s.handled))
+			require.EqualValues(t, 1, s.hooks.Load())
+		})
+	}
+}
+
+func TestStrictRunsTheRedeliveryOfTheFirstPayload(t *testing.T) {
+	s := newReuseService(t, router.SubscriberConfig{})
+	s.sendDead("a", "")
+	s.send("b", "")
+	s.send("a", "")
+	require.Equal(t, "a", receive(t, s.handled))
+	s.requireDead(1)
+}
+
+// Copies with different headers get separate rows if they fail before the inbox stage.
+func TestStrictSkipsASecondRowWithTheSamePayload(t *testing.T) {
+	s := newReuseService(t, router.SubscriberConfig{})
+	s.middlewareFails.Store(true)
+	s.send("a", "1")
+	s.send("a", "2")
+	s.middlewareFails.Store(false)
+	s.retryFirst()
+	s.restart()
+	s.retryFirst()
+	s.requireDead(0)
+	require.Len(t, s.handled, 1)
+}
+
+func TestStrictStoresAReusedIDThatFailsInAMiddleware(t *testing.T) {
+	s := newReuseService(t, router.SubscriberConfig{})
+	s.send("a", "")
+	s.middlewareFails.Store(true)
+	s.send("b", "")
+	s.requireDead(1)
+}
+
+// failingFind fails the next Find after fails is set.
+type failingFind struct {
+	*inboxstore.Store
+	fails *atomic.Bool
+}
+
+func (f failingFind) Find(ctx context.Context, l inbox.Lookup) ([]inbox.Finding, error) {
+	if f.fails.Swap(false) {
+		return nil, driver.ErrBadConn
+	}
+	return f.Store.Find(ctx, l)
+}
+
+func TestStrictHandlesACorrectionAfterADiscardAndAnOutage(t *testing.T) {
+	var fails atomic.Bool
+	s := newReuseService(t, router.SubscriberConfig{}, func(c *router.Config) { c.Inbox = failingFind{c.Inbox.(*inboxstore.Store), &fails} })
+	s.sendDead("a", "")
+	s.apply(s.store.DiscardDead, s.requireDead(1)[0].Seq)
+	fails.Store(true)
+	s.send("b", "")
+	require.Equal(t, "b", receive(t, s.handled))
+	require.True(t, s.log.Has("error", "event=database_unavailable"), s.log)
+}
+
+// Both deliveries start before either has failed.
+func TestStrictKeepsAPayloadThatFailsBesideAnother(t *testing.T) {
+	for _, order := range [][]string{{"broken", "valid"}, {"valid", "broken"}} {
+		synctest.Test(t, func(t *testing.T) {
+			b, source := newBench(t, strict()), make(channelSubscriber)
+			release := map[string]chan struct{}{"broken": make(chan struct{}), "valid": make(chan struct{})}
+			b.AddConsumerHandler("billing", "a", router.Configure(source, router.SubscriberConfig{Ordered: router.Off}), func(msg *message.Message) error {
+				if string(msg.Payload) == "broken" {
+					return middleware.Permanent(errors.New("broken"))
+				}
+				return nil
+			}).AddMiddleware(func(next message.HandlerFunc) message.HandlerFunc {
+				return func(msg *message.Message) ([]*message.Message, error) {
+					if string(msg.Payload) == "valid" {
+						<-release["valid"]
+					}
+					defer func() { <-release[string(msg.Payload)] }()
+					return next(msg)
+				}
+			})
+			b.start(t, t.Context())
+			for _, payload := range order {
+				source <- message.NewMessage("id", []byte(payload))
+				synctest.Wait()
+			}
+			for _, payload := range order {
+				close(release[payload])
+				synctest.Wait()
+			}
+			require.NoError(t, b.Close())
+			dead, err := b.inbox.ListDead(t.Context(), inboxstore.DeadFilter{})
+			require.NoError(t, err)
+			require.Len(t, dead, 1, order)
+		})
+	}
+}
