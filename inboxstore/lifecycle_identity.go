@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 
+	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	ident "github.com/watermill-inbox/watermill-inbox/internal/identity"
 	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
@@ -74,6 +75,19 @@ func (s *Store) compare(ctx context.Context, r *record, text textFunc) (ident.Ve
 		r.inheritKey(known)
 	}
 	return verdict, err
+}
+
+type copyReader = ident.CopyReader
+
+func (s *Store) readCopy(ctx context.Context, key inbox.Key) (c ident.Copy, err error) {
+	err = s.own(ctx, func(ctx context.Context) error {
+		known, err := s.readKnown(ctx, &record{queue: rowformat.RetryQueue(key.Consumer), key: key})
+		if known != nil {
+			c = known.copy()
+		}
+		return err
+	})
+	return c, err
 }
 
 // readKnown returns the retrying or dead message with the ID of r, or nil.

@@ -56,6 +56,7 @@ type Memory struct {
 
 	subscribed listeners
 	pauses     pauses.Memory
+	copyReader
 }
 
 // identity is a message ID or an idempotency key, scoped to a consumer.
@@ -73,11 +74,13 @@ type memoryRow struct {
 
 // NewMemory returns an empty in-memory store that uses work for its transactions.
 func NewMemory(work *uow.UnitOfWork) *Memory {
-	return &Memory{
+	m := &Memory{
 		work: work, lockWait: DefaultLockWait, rows: map[identity]*memoryRow{}, dead: map[identity]*memoryDead{},
 		failures: map[identity]*Failing{}, queues: map[string]*outboxstore.Memory{},
 		lastAccepted: map[string]int64{}, retries: map[identity]*memoryRetry{},
 	}
+	m.copyReader = m.readCopy
+	return m
 }
 
 // LockWait returns [DefaultLockWait]. See [Store.LockWait].

@@ -156,6 +156,16 @@ func (m *Memory) requireOwnRow(held *claim, failed *record) error {
 	return err
 }
 
+func (m *Memory) readCopy(_ context.Context, key inbox.Key) (c ident.Copy, _ error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if known := m.retryingOrDead(identities(key)[0]); known != nil {
+		c = known.copy()
+		c.Message = c.Message.Copy()
+	}
+	return c, nil
+}
+
 // copiesOfID behaves like [Store.copyIDs]. An empty consumer matches all. The caller holds the lock.
 func (m *Memory) copiesOfID(consumer, messageID string) (found []identity) {
 	from, to := ident.CopyRange(messageID)

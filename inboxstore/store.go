@@ -66,6 +66,7 @@ type Store struct {
 	purgeSQL    *purge.SQL
 	purges      purge.Series
 	lagProbe
+	copyReader
 }
 
 // Option configures a [Store].
@@ -96,7 +97,7 @@ func New(work *uow.UnitOfWork, opts ...Option) *Store {
 		return s
 	}
 	s.optional, s.planner = newOptionalFeatures(work), queryplan.New(work)
-	s.purgeSQL, s.lagProbe = purge.NewSQL(work), s.purgeLag
+	s.purgeSQL, s.lagProbe, s.copyReader = purge.NewSQL(work), s.purgeLag, s.readCopy
 	var err error
 	s.sql, err = load(work.Dialect())
 	s.fault = errors.Join(err, s.openQueues())

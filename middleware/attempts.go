@@ -92,6 +92,7 @@ func Attempts(store FailureStore, cfg AttemptsConfig) message.HandlerMiddleware 
 	a.postponer, _ = unwrap.As[Postponer](store)
 	a.seer, _ = unwrap.As[Seer](store)
 	a.finder, _ = unwrap.As[finder](store)
+	a.readCopy = identity.ReaderOf(store)
 	return func(next message.HandlerFunc) message.HandlerFunc {
 		return func(msg *message.Message) ([]*message.Message, error) { return a.handle(msg, next) }
 	}
@@ -111,6 +112,7 @@ type attempts struct {
 	phantoms transport.EmptyCounter
 	ids      identity.Resolver
 	payloads identity.Payloads
+	readCopy identity.CopyReader // nil for a custom store
 	// reusedIDs has the consumers for which payloads has found a reused ID.
 	reusedIDs     sync.Map
 	keepsPayloads bool // see delivery.Details
@@ -139,6 +141,7 @@ type turn struct {
 	canProbe  bool              // next keeps a probe from the handler
 	lastProbe *delivery.Probe   // nil if no probe has run
 	skipHook  bool              // see errDropped
+	spentHook bool              // the dead hook is recorded without running; see buryReused
 	policy    RetryPolicy
 	grace     time.Duration // see RetryPolicy.grace
 	holdUntil time.Time
@@ -237,10 +240,7 @@ func (t *turn) deliver(waits bool, next message.HandlerFunc) ([]*message.Message
 		// twice.
 	}
 	d.Report(delivery.Unknown, nil)
-	sighting, produced, rejected, err := t.runSighted(next)
-	if rejected {
-		return nil, t.checkFailedReuse(sighting, err)
-	}
+	sighting, produced, err := t.runSighted(next)
 	t.msg.SetContext(t.ctx)
 	t.observe(d)
 	if outcome, _ := d.Outcome(); err == nil && outcome == delivery.Unknown && (t.record.Details.Probed || d.Probed.Load()) {

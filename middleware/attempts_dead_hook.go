@@ -38,6 +38,9 @@ type DeadHook func(ctx context.Context, dead inbox.Dead) error
 // withDeadHook returns the context in which Bury runs the hook. Like a handler, the hook may query
 // the pool directly, so its transaction must leave the spare connections free.
 func (t *turn) withDeadHook(ctx context.Context) context.Context {
+	if t.spentHook {
+		return delivery.WithDeadHook(ctx, func(context.Context, inbox.Dead) error { return nil })
+	}
 	if t.skipHook {
 		return delivery.WithDeadHook(ctx, nil)
 	}

@@ -1,13 +1,17 @@
 package middleware
 
 import (
+	"context"
+	"errors"
 	"fmt"
 
 	"github.com/ThreeDotsLabs/watermill/message"
 
+	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/identity"
 	"github.com/watermill-inbox/watermill-inbox/internal/logline"
+	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -18,49 +22,73 @@ var logIDReused = logline.Risk{
 	Remedy:  "Give each message a unique UUID in the producer, or set SubscriberConfig.MessageID to a function that returns a unique ID. If these messages are duplicates, set SubscriberConfig.IdempotencyKey.",
 }
 
-// runSighted calls next, and records the delivery's payload and outcome. If rejected is true, it has
-// tried to mark the message as dead instead, and err is the result.
-func (t *turn) runSighted(next message.HandlerFunc) (s identity.Sighting, produced []*message.Message, rejected bool, err error) {
+// runSighted calls next, and records the delivery's payload and outcome.
+func (t *turn) runSighted(next message.HandlerFunc) (identity.Sighting, []*message.Message, error) {
 	d := t.record.Delivery
-	s = t.payloads.Arrive(d)
+	s := t.payloads.Arrive(d)
 	defer t.payloads.Leave(s, d)
-	if t.keepsPayloads {
-		if rejected, err = t.rejectSecondPayload(s); rejected || err != nil {
-			return s, nil, rejected, err
-		}
+	failed, err := t.readFailed(s)
+	if err != nil {
+		return s, nil, err
 	}
-	if produced, err = next(t.msg); s.Superseded(d) {
+	produced, err := next(t.msg)
+	if s.Contested && d.Stored == nil && identity.HandledAsDelivered(d) {
 		t.warnOfReuse()
 	}
-	return s, produced, false, err
+	if failed.Message != nil && identity.HandledAsDelivered(d) && !identity.SameMessage(d, failed) {
+		t.keepSuperseded(failed)
+	}
+	return s, produced, err
 }
 
-// rejectSecondPayload marks a message as dead if another message with its ID has failed, because a success
-// would make that message a duplicate. A retry instead could block the other message's ordering key.
-func (t *turn) rejectSecondPayload(s identity.Sighting) (rejected bool, err error) {
-	d := t.record.Delivery
-	key, suspect := d.Entry().Key, s.Contested
+// readFailed returns the failed message with this delivery's ID, if Config.Strict may have to keep it. It
+// runs before the handler, because the store hides that message once the ID is processed.
+func (t *turn) readFailed(s identity.Sighting) (failed identity.Copy, err error) {
+	d, suspect := t.record.Delivery, s.Contested
 	if d.Stored != nil { // only a separate row can have another payload
-		suspect = d.Stored.DeliveredID == key.MessageID
+		suspect = d.Stored.DeliveredID != ""
 	}
-	failed, ok := d.Handler.(delivery.FailedMessages)
-	if !suspect || !ok || key.Validate() != nil {
-		return false, nil
+	if suspect && t.keepsPayloads && t.readCopy != nil && identity.ValidID(d.Entry().Key.MessageID) {
+		err = t.untilAvailable(func() (err error) {
+			failed, err = t.readCopy(uow.Detach(t.ctx), d.Entry().Key)
+			return err
+		})
 	}
-	var seq int64
-	err = retryLookup(t.ctx, t.policy.Ending, func(err error) { logDatabaseUnavailable.Log(t.cfg.Logger, err, fields(key)) }, func() (err error) {
-		seq, err = failed.OtherFailed(uow.Detach(t.ctx), key, d.Original.Payload)
+	return failed, err
+}
+
+// keepSuperseded stores a failed message as checkReuse does, after another payload has taken its ID.
+func (t *turn) keepSuperseded(failed identity.Copy) {
+	t.warnOfReuse()
+	d := t.record.Delivery
+	defer d.Report(delivery.Handled, nil) // bury reports a duplicate if the message has been replayed
+	_ = t.untilAvailable(func() error {   // each failure is logged, and this delivery has committed
+		err := t.buryReused(t.record.Superseded(failed), logIDReused.Err(t.cfg.Logger, fields(d.Entry().Key)))
+		if errors.Is(err, inbox.ErrInFlight) { // its replay is running
+			return nil
+		}
 		return err
 	})
-	if err != nil || seq == 0 {
-		return false, err
+}
+
+func (t *turn) untilAvailable(call func() error) error {
+	return retryLookup(t.ctx, t.policy.Ending, func(err error) { logDatabaseUnavailable.Log(t.cfg.Logger, err, fields(t.record.Key)) }, call)
+}
+
+// buryReused stores r without the dead hook: the message may be a duplicate, and compensation would undo the
+// handled message. If the hook has committed for the original ID, a failed replay does not repeat it.
+func (t *turn) buryReused(r identity.Record, cause error) error {
+	t.skipHook = true
+	if t.cfg.OnDead != nil && t.finder != nil {
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(uow.Detach(t.ctx)), countTimeout)
+		defer cancel()
+		key := t.record.Delivery.Entry().Key
+		hooks, err := t.finder.Find(ctx, inbox.Lookup{Consumer: rowformat.DeadHookConsumer(key.Consumer), MessageID: key.MessageID})
+		t.spentHook = len(hooks) > 0 || err != nil // the hook runs at most once
 	}
-	t.warnOfReuse()
-	t.skipHook = true // the other message can still succeed
 	line := logDeadInvalid
-	line.Detail, line.Remedy = "A retrying or dead message has the same ID. This message is stored as a dead letter.", "Replay it after the other message is processed or discarded."
-	cause := fmt.Errorf("the failed message #%d has the same ID, and must first be processed or discarded: %w", seq, logIDReused.Err(t.cfg.Logger, fields(key)))
-	return true, t.bury(t.record.WithOrigin(t.ctx, t.entered).SecondPayload(), 1, false, cause, line)
+	line.Detail, line.Remedy = "A message with the same ID was processed. This message is stored as a dead letter.", "Discard it if it is a duplicate, and otherwise replay it."
+	return t.bury(r, 1, false, cause, line)
 }
 
 // checkFailedReuse is like checkReuse, for a delivery whose failure was recorded with the result err. A
@@ -85,7 +113,9 @@ func (t *turn) checkFailedReuse(s identity.Sighting, err error) error {
 // Under Config.Strict, it also stores that message as dead. It returns nil if the delivery can be acked.
 func (t *turn) checkReuse(s identity.Sighting) error {
 	d := t.record.Delivery
-	if outcome, _ := d.Outcome(); outcome != delivery.Duplicate || !t.payloads.Differs(s, d) {
+	// An edit removes the evidence that a separate row held a second payload.
+	edited := t.keepsPayloads && d.Stored != nil && d.Stored.Edited && d.Stored.DeliveredID != ""
+	if outcome, _ := d.Outcome(); outcome != delivery.Duplicate || !edited && !t.payloads.Differs(s, d) {
 		return nil
 	}
 	t.warnOfReuse()
@@ -100,10 +130,7 @@ func (t *turn) checkReuse(s identity.Sighting) error {
 	if !certain {
 		cause = fmt.Errorf("this payload may already have been processed, so check its effects before a replay: %w", cause)
 	}
-	t.skipHook = true // the message may be a duplicate, and compensation would undo the handled message
-	line := logDeadInvalid
-	line.Detail, line.Remedy = "A message with the same ID was processed. This message is stored as a dead letter.", "Discard it if it is a duplicate, and otherwise replay it."
-	err := t.bury(t.record.Reused(), 1, false, cause, line)
+	err := t.buryReused(t.record.Reused(), cause)
 	if err == nil && d.Stored != nil { // otherwise the inbox subscriber marks the delivered row as dead too
 		d.Report(delivery.Duplicate, nil)
 	}

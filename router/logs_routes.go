@@ -21,7 +21,7 @@ var (
 		Event:   "watermill_amqp_topology_differs",
 		Message: "WARNING: publisher and subscriber use different topologies",
 		Detail:  "Either this topic's subscriber or its outbox publisher uses an exchange, but not both. RabbitMQ can drop the topic's outbox messages without an error.",
-		Remedy:  "Add the topic to Config.Routes, with a publisher that has the subscriber's configuration. If this service never publishes to the topic, use rabbitmq.NewPublisher, or add this event to Config.AcceptWarnings.",
+		Remedy:  "Add the topic to Config.Routes, with a publisher that has the subscriber's configuration. If this service never publishes to the topic, replace Config.Publisher with routes for the published topics, or add this event to Config.AcceptWarnings.",
 	}
 	logTopicNotForwarded = logline.Risk{
 		Event:   "publish_topic_not_forwarded",

@@ -3,7 +3,6 @@ package router_test
 import (
 	"context"
 	"database/sql"
-	"database/sql/driver"
 	"errors"
 	"sync/atomic"
 	"testing"
@@ -11,6 +10,7 @@ import (
 	"time"
 
 	"github.com/ThreeDotsLabs/watermill/message"
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
@@ -47,6 +47,7 @@ func newReuseService(t *testing.T, cfg router.SubscriberConfig, more ...func(*ro
 			if s.handlerFails.Load() {
 				return errors.New("declined")
 			}
+			assert.Equal(t, "id", msg.UUID)
 			s.handled <- string(msg.Payload) + msg.Metadata["order"]
 			return nil
 		}).AddMiddleware(func(next message.HandlerFunc) message.HandlerFunc {
@@ -111,12 +112,13 @@ func TestReusedIDIsLoggedIfItSupersedesADeadMessage(t *testing.T) {
 	require.Equal(t, 1, s.log.Count("error", "event=message_id_reused"), s.log)
 }
 
-func TestStrictKeepsBothMessagesAcrossRestarts(t *testing.T) {
+func TestStrictKeepsASupersededMessage(t *testing.T) {
 	for name, c := range map[string]struct {
 		cfg    router.SubscriberConfig
 		second string
 	}{
 		"payloads":         {second: "b"},
+		"custom ID":        {router.SubscriberConfig{MessageID: func(*message.Message) string { return "custom" }}, "b"},
 		"ordering key":     {router.SubscriberConfig{OrderingKey: func(*message.Message) string { return "account" }}, "b"},
 		"idempotency keys": {router.SubscriberConfig{IdempotencyKey: func(msg *message.Message) (_, key string) { return "", msg.Metadata["order"] }}, "a"},
 	} {
@@ -124,17 +126,18 @@ func TestStrictKeepsBothMessagesAcrossRestarts(t *testing.T) {
 			s := newReuseService(t, c.cfg)
 			s.sendDead("a", "1")
 			s.send(c.second, "2")
-			s.restart()
-			s.apply(s.store.ReplayDead, s.requireDead(2)[1].Seq)
-			require.Contains(t, s.requireDead(2)[1].LastError, "message_id_reused")
-
-			s.apply(s.store.ReplayDead, s.requireDead(2)[0].Seq)
-			require.Equal(t, "a1", receive(t, s.handled))
-			s.restart()
-			for range 2 { // the first replay finds the ID processed
-				s.apply(s.store.ReplayDead, s.requireDead(1)[0].Seq)
-			}
 			require.Equal(t, c.second+"2", receive(t, s.handled))
+			require.Contains(t, s.requireDead(1)[0].LastError, "message_id_reused")
+			s.restart()
+			s.handlerFails.Store(true) // a second death must not repeat the hook
+			s.apply(s.store.ReplayDead, s.requireDead(1)[0].Seq)
+			s.retryFirst()
+			s.handlerFails.Store(false)
+			s.apply(s.store.ReplayDead, s.requireDead(1)[0].Seq)
+			require.Equal(t, "a1", receive(t, s.handled))
+			s.send("a", "1")
+			s.requireDead(0)
+			require.Empty(t, s.handled)
 			require.EqualValues(t, 1, s.hooks.Load())
 		})
 	}
@@ -143,10 +146,56 @@ func TestStrictKeepsBothMessagesAcrossRestarts(t *testing.T) {
 func TestStrictRunsTheRedeliveryOfTheFirstPayload(t *testing.T) {
 	s := newReuseService(t, router.SubscriberConfig{})
 	s.sendDead("a", "")
-	s.send("b", "")
+	s.sendDead("b", "")
 	s.send("a", "")
 	require.Equal(t, "a", receive(t, s.handled))
 	s.requireDead(1)
+}
+
+func TestStrictKeepsTwoDeadPayloadsAcrossRestarts(t *testing.T) {
+	for first := range 2 {
+		s := newReuseService(t, router.SubscriberConfig{})
+		s.sendDead("a", "")
+		s.sendDead("b", "")
+		s.restart()
+		s.apply(s.store.ReplayDead, s.requireDead(2)[first].Seq)
+		s.restart()
+		for range 2 - first { // the first replay of "b" finds its ID processed
+			s.apply(s.store.ReplayDead, s.requireDead(1)[0].Seq)
+		}
+		require.ElementsMatch(t, []string{"a", "b"}, []string{receive(t, s.handled), receive(t, s.handled)})
+	}
+}
+
+func TestStrictKeepsAnEditedSecondPayload(t *testing.T) {
+	s := newReuseService(t, router.SubscriberConfig{})
+	s.sendDead("a", "")
+	s.sendDead("b", "")
+	s.apply(s.store.ReplayDead, s.requireDead(2)[0].Seq)
+	s.apply(func(ctx context.Context, seqs ...int64) (inboxstore.Changed, error) {
+		return s.store.EditDead(ctx, seqs[0], inbox.Edit{Payload: []byte("c"), By: "operator"})
+	}, s.requireDead(1)[0].Seq)
+	s.apply(s.store.ReplayDead, s.requireDead(1)[0].Seq)
+	require.Equal(t, []string{"a", "c"}, []string{receive(t, s.handled), receive(t, s.handled)})
+}
+
+func TestRetryWithoutItsTransportTenantIsNoReuse(t *testing.T) {
+	type tenantKey struct{}
+	s := newReuseService(t, router.SubscriberConfig{IdempotencyKey: func(msg *message.Message) (tenant, key string) {
+		tenant, _ = msg.Context().Value(tenantKey{}).(string)
+		return tenant, "order"
+	}})
+	send := func() {
+		msg := message.NewMessageWithContext(context.WithValue(t.Context(), tenantKey{}, "acme"), "id", nil)
+		s.source <- msg
+		receive(t, msg.Acked())
+	}
+	s.handlerFails.Store(true)
+	send()
+	s.handlerFails.Store(false)
+	s.retryFirst()
+	send()
+	require.False(t, s.log.Has("error", "message_id_reused"), s.log)
 }
 
 // Copies with different headers get separate rows if they fail before the inbox stage.
@@ -171,28 +220,22 @@ func TestStrictStoresAReusedIDThatFailsInAMiddleware(t *testing.T) {
 	s.requireDead(1)
 }
 
-// failingFind fails the next Find after fails is set.
-type failingFind struct {
-	*inboxstore.Store
-	fails *atomic.Bool
+func TestStrictKeepsASupersededMessageInMemory(t *testing.T) {
+	b := newBench(t, strict(), withInbox)
+	broker, publish := oneID(t)
+	b.AddConsumerHandler("billing", "a", broker, failBroken)
+	b.start(t, t.Context())
+	publish("broken", "valid")
+	dead, err := b.inbox.ListDead(t.Context(), inboxstore.DeadFilter{})
+	require.NoError(t, err)
+	require.Len(t, dead, 1)
 }
 
-func (f failingFind) Find(ctx context.Context, l inbox.Lookup) ([]inbox.Finding, error) {
-	if f.fails.Swap(false) {
-		return nil, driver.ErrBadConn
+func failBroken(msg *message.Message) error {
+	if string(msg.Payload) == "broken" {
+		return middleware.Permanent(errors.New("broken"))
 	}
-	return f.Store.Find(ctx, l)
-}
-
-func TestStrictHandlesACorrectionAfterADiscardAndAnOutage(t *testing.T) {
-	var fails atomic.Bool
-	s := newReuseService(t, router.SubscriberConfig{}, func(c *router.Config) { c.Inbox = failingFind{c.Inbox.(*inboxstore.Store), &fails} })
-	s.sendDead("a", "")
-	s.apply(s.store.DiscardDead, s.requireDead(1)[0].Seq)
-	fails.Store(true)
-	s.send("b", "")
-	require.Equal(t, "b", receive(t, s.handled))
-	require.True(t, s.log.Has("error", "event=database_unavailable"), s.log)
+	return nil
 }
 
 // Both deliveries start before either has failed.
@@ -201,12 +244,7 @@ func TestStrictKeepsAPayloadThatFailsBesideAnother(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			b, source := newBench(t, strict()), make(channelSubscriber)
 			release := map[string]chan struct{}{"broken": make(chan struct{}), "valid": make(chan struct{})}
-			b.AddConsumerHandler("billing", "a", router.Configure(source, router.SubscriberConfig{Ordered: router.Off}), func(msg *message.Message) error {
-				if string(msg.Payload) == "broken" {
-					return middleware.Permanent(errors.New("broken"))
-				}
-				return nil
-			}).AddMiddleware(func(next message.HandlerFunc) message.HandlerFunc {
+			b.AddConsumerHandler("billing", "a", router.Configure(source, router.SubscriberConfig{Ordered: router.Off}), failBroken).AddMiddleware(func(next message.HandlerFunc) message.HandlerFunc {
 				return func(msg *message.Message) ([]*message.Message, error) {
 					if string(msg.Payload) == "valid" {
 						<-release["valid"]

@@ -46,13 +46,6 @@ type Details struct {
 	Uncounted bool
 }
 
-// FailedMessages is implemented by a [Route.Handler] that can read the inbox's failed messages.
-type FailedMessages interface {
-	// OtherFailed returns the row number of a retrying or dead message that has the ID of key, but another
-	// idempotency key or, without such keys, another payload. It returns 0 if there is none.
-	OtherFailed(ctx context.Context, key inbox.Key, payload []byte) (seq int64, err error)
-}
-
 // IDs describes what a consumer's middlewares have done to message IDs in this process.
 type IDs int
 

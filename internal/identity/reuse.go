@@ -1,6 +1,7 @@
 package identity
 
 import (
+	"bytes"
 	"hash/maphash"
 	"regexp"
 	"sync"
@@ -47,6 +48,9 @@ func (p *Payloads) Arrive(d *delivery.Delivery) Sighting {
 	if d.Stored != nil && d.Stored.Decoded != nil {
 		payload = d.Stored.Decoded
 	}
+	if d.Stored != nil && (d.Stored.TransportTenant || d.Stored.TransportKey) { // a retry cannot compute them
+		key.Tenant, key.IdempotencyKey = d.Stored.Key.Tenant, d.Stored.Key.IdempotencyKey
+	}
 	s := Sighting{id: maphash.Comparable(seed, [2]string{key.Consumer, key.MessageID})}
 	if key.IdempotencyKey != "" { // the key declares which messages are the same, whatever their payloads
 		s.content = maphash.Comparable(seed, [2]string{key.Tenant, key.IdempotencyKey})
@@ -73,8 +77,7 @@ func (p *Payloads) Leave(s Sighting, d *delivery.Delivery) {
 	if s == (Sighting{}) {
 		return
 	}
-	outcome, _ := d.Outcome()
-	handled := outcome == delivery.Handled && keptKey(d)
+	handled := HandledAsDelivered(d)
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if at := &p.slots[s.id%recentIDs]; at.id == s.id {
@@ -100,6 +103,9 @@ func (p *Payloads) Differs(s Sighting, d *delivery.Delivery) bool {
 // deliveries of the ID, because one of them may have committed. If this process has handled no such
 // delivery, certain is false, and any payload may be the handled payload.
 func (p *Payloads) Resolve(s Sighting) (differs, certain bool) {
+	if s == (Sighting{}) {
+		return true, false
+	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	at := &p.slots[s.id%recentIDs]
@@ -109,33 +115,25 @@ func (p *Payloads) Resolve(s Sighting) (differs, certain bool) {
 	return at.content != s.content, at.id == s.id && at.handled
 }
 
-// Superseded reports whether d was handled, although its ID had arrived with another payload.
-func (s Sighting) Superseded(d *delivery.Delivery) bool {
-	if !s.Contested || isSecondPayload(d) { // that reuse was reported when the row was stored
-		return false
-	}
+// HandledAsDelivered reports whether d was handled under the key with which it arrived.
+func HandledAsDelivered(d *delivery.Delivery) bool {
 	outcome, _ := d.Outcome()
 	return outcome == delivery.Handled && keptKey(d)
 }
 
-// SecondPayload returns the record for a message whose ID belongs to a failed message. It gets a separate
-// row. Unlike with [Record.Reused], it is still deduplicated by its ID, under which a redelivery can succeed.
-func (r Record) SecondPayload() Record {
-	if r.Delivery.Stored != nil { // a stored message keeps its row
-		return r
+// SameMessage reports whether a failed message with the ID of d is a duplicate of d.
+func SameMessage(d *delivery.Delivery, failed Copy) bool {
+	if key, _ := d.Confirmed(); key.IdempotencyKey != "" && failed.Key.IdempotencyKey != "" {
+		// A message that failed in a middleware can lack its tenant.
+		return key.IdempotencyKey == failed.Key.IdempotencyKey && (failed.Key.Tenant == "" || failed.Key.Tenant == key.Tenant)
 	}
-	return r.qualified(secondPayload(r.Delivery))
+	return bytes.Equal(d.Original.Payload, failed.Message.Payload)
 }
 
-func secondPayload(d *delivery.Delivery) string {
-	key := d.Entry().Key
-	return "second payload\x00" + key.Tenant + "\x00" + key.IdempotencyKey + "\x00" + string(d.Original.Payload)
-}
-
-// isSecondPayload reports whether d comes from a row of [Record.SecondPayload], which proves a reuse even
-// after a restart.
+// isSecondPayload reports whether [Record.Apart] has given d a separate row because of its payload. That
+// row proves a reuse even after a restart.
 func isSecondPayload(d *delivery.Delivery) bool {
-	return d.Stored != nil && d.Stored.DeliveredID != "" && d.Stored.Key.MessageID == qualify(d.Stored.DeliveredID, secondPayload(d))
+	return d.Stored != nil && d.Stored.DeliveredID != "" && d.Stored.Key.MessageID == qualify(d.Stored.DeliveredID, string(d.Original.Payload))
 }
 
 // keptKey reports whether the inbox stage used the key with which the delivery arrived.
@@ -148,8 +146,19 @@ func keptKey(d *delivery.Delivery) bool {
 // Reused returns the record for a message whose ID belongs to another message. Its row gets a fixed ID
 // that depends on the payload, so a replay runs the handler, and a redelivery adds no second row.
 func (r Record) Reused() Record {
+	key, _ := r.Delivery.Confirmed() // a middleware can set the tenant
+	return r.reused(key)
+}
+
+// Superseded is like Reused, for a failed message whose ID the delivery of r has taken.
+func (r Record) Superseded(failed Copy) Record {
+	msg := failed.Message
+	r.Delivery = &delivery.Delivery{Original: delivery.Snapshot{UUID: msg.UUID, Payload: msg.Payload, Metadata: msg.Metadata}}
+	return r.reused(failed.Key)
+}
+
+func (r Record) reused(key inbox.Key) Record {
 	d := r.Delivery
-	key, _ := d.Confirmed() // a middleware can set the tenant
 	r.Key = inbox.Key{
 		Consumer: key.Consumer, Tenant: key.Tenant, IdempotencyKey: key.IdempotencyKey,
 		MessageID: "reused-" + digest(key.MessageID+"\x00"+key.IdempotencyKey+"\x00"+string(d.Original.Payload)),

@@ -3,6 +3,7 @@ package identity
 import (
 	"bytes"
 	"cmp"
+	"context"
 	"crypto/sha256"
 	"encoding/base32"
 	"maps"
@@ -16,6 +17,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/internal/transport"
+	"github.com/watermill-inbox/watermill-inbox/internal/unwrap"
 )
 
 // Copy is a message in a retrying or dead row, or a delivery that is about to be stored.
@@ -26,6 +28,20 @@ type Copy struct {
 	Failed  bool // a delivery of this copy has failed
 	// KeepPayloads is [delivery.Details.KeepPayloads].
 	KeepPayloads bool
+}
+
+// A CopyReader returns the retrying or dead message with the ID of key. Its Message is nil if there is
+// none. A store embeds a CopyReader, so that it needs no exported method.
+type CopyReader func(ctx context.Context, key inbox.Key) (Copy, error)
+
+func (r CopyReader) reader() CopyReader { return r }
+
+// ReaderOf returns the CopyReader of store, or nil.
+func ReaderOf[T any](store T) CopyReader {
+	if s, ok := unwrap.As[interface{ reader() CopyReader }](store); ok {
+		return s.reader()
+	}
+	return nil
 }
 
 // Verdict tells the store what to do with a delivery whose ID already has a row.
