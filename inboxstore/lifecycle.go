@@ -204,6 +204,9 @@ func (s *Store) Bury(ctx context.Context, d inbox.Dead) error {
 		if _, err := s.exec(ctx, "forget", d.Consumer, d.MessageID); err != nil {
 			return err
 		}
+		if err := s.deleteMoved(ctx, d.Consumer); err != nil {
+			return err
+		}
 		if err := s.bury(ctx, held, failed, text); err != nil {
 			return err
 		}

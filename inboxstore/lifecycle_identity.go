@@ -90,6 +90,26 @@ func (s *Store) readCopy(ctx context.Context, key inbox.Key) (c ident.Copy, err 
 	return c, err
 }
 
+// deleteMoved implements [delivery.Details.MovedFrom].
+func (s *Store) deleteMoved(ctx context.Context, consumer string) error {
+	details, _ := delivery.DetailsIn(ctx)
+	if details.MovedFrom == "" {
+		return nil
+	}
+	r := &record{queue: rowformat.RetryQueue(consumer), key: inbox.Key{Consumer: consumer, MessageID: details.MovedFrom}}
+	seq, dead, err := s.findRetryingOrDead(ctx, r)
+	if err != nil || seq == 0 {
+		return cmp.Or(err, inbox.ErrInFlight)
+	}
+	if dead {
+		r.queue = consumer
+	}
+	if n, err := s.exec(ctx, "unpostpone", r.queue, details.MovedFrom); err != nil || n == 0 {
+		return cmp.Or(err, inbox.ErrInFlight)
+	}
+	return nil
+}
+
 // readKnown returns the retrying or dead message with the ID of r, or nil.
 func (s *Store) readKnown(ctx context.Context, r *record) (*record, error) {
 	for range 2 { // a retrying row can become dead between the two statements

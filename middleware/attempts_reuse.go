@@ -64,7 +64,7 @@ func (t *turn) keepSuperseded(failed identity.Copy) {
 	defer d.Report(delivery.Handled, nil) // bury reports a duplicate if the message has been replayed
 	_ = t.untilAvailable(func() error {   // each failure is logged, and this delivery has committed
 		err := t.buryReused(t.record.Superseded(failed), logIDReused.Err(t.cfg.Logger, fields(d.Entry().Key)))
-		if errors.Is(err, inbox.ErrInFlight) { // its replay is running
+		if errors.Is(err, inbox.ErrInFlight) { // its replay is running, or it was erased
 			return nil
 		}
 		return err

@@ -269,3 +269,56 @@ func TestStrictKeepsAPayloadThatFailsBesideAnother(t *testing.T) {
 		})
 	}
 }
+
+func TestStrictDoesNotRestoreAnErasedPayload(t *testing.T) {
+	for _, first := range []string{"broken", "retrying"} {
+		t.Run(first, func(t *testing.T) {
+			db, store, tables := strictTables(t)
+			b, source := newBench(t, strict(), tables), make(channelSubscriber)
+			cfg := router.SubscriberConfig{Ordered: router.Off, IdempotencyKey: func(*message.Message) (tenant, key string) { return "acme", "" }}
+			cfg.Retry.Pauses = []time.Duration{time.Hour}
+			b.AddConsumerHandler("billing", "a", router.Configure(source, cfg), func(msg *message.Message) error {
+				if string(msg.Payload) == first {
+					return errors.Join(errors.New("declined"), failBroken(msg))
+				}
+				erased, err := store.Erase(msg.Context(), inbox.Erasure{Tenant: "acme"})
+				assert.Equal(t, 1, erased.Messages)
+				return err
+			})
+			b.start(t, t.Context())
+			for _, payload := range []string{first, "erase"} {
+				msg := message.NewMessage("id", []byte(payload))
+				source <- msg
+				receive(t, msg.Acked())
+			}
+			var rows int
+			require.NoError(t, db.QueryRow(`SELECT count(*) FROM inbox_stored WHERE payload = ?`, []byte(first)).Scan(&rows))
+			require.Zero(t, rows)
+		})
+	}
+}
+
+func TestErasingAReusedIDLeavesNoCopy(t *testing.T) {
+	s := newReuseService(t, router.SubscriberConfig{})
+	s.sendDead("secret", "")
+	s.send("b", "")
+	var id string
+	require.NoError(t, s.db.QueryRow(`SELECT message_id FROM inbox_stored WHERE seq = ?`, s.requireDead(1)[0].Seq).Scan(&id))
+	_, err := s.store.Erase(t.Context(), inbox.Erasure{MessageID: id})
+	require.NoError(t, err)
+	var n int
+	require.NoError(t, s.db.QueryRow(`SELECT count(*) FROM inbox_stored WHERE payload = ?`, []byte("secret")).Scan(&n))
+	require.Zero(t, n)
+}
+
+func TestSupersededRetryCannotUndoADiscard(t *testing.T) {
+	s := newReuseService(t, router.SubscriberConfig{})
+	s.handlerFails.Store(true)
+	s.send("a", "")
+	s.handlerFails.Store(false)
+	s.send("b", "")
+	s.apply(s.store.DiscardDead, s.requireDead(1)[0].Seq)
+	var retries int
+	require.NoError(t, s.db.QueryRow(`SELECT count(*) FROM inbox_stored WHERE finished_at IS NULL`).Scan(&retries))
+	require.Zero(t, retries)
+}

@@ -39,6 +39,9 @@ type Details struct {
 	IDs IDs
 	// KeepPayloads forbids replacing a row that has the same ID but another payload.
 	KeepPayloads bool
+	// MovedFrom, if set, is the ID of a retrying or dead row that Bury deletes. If that row is gone, it
+	// may have been erased, so Bury changes nothing and returns [inbox.ErrInFlight].
+	MovedFrom string
 	// MessageID, if set, is the ID under which Bury deduplicates the dead hook. It can differ from
 	// the ID of the row. A hook that has committed under FormerID does not run again either.
 	MessageID, FormerID string

@@ -154,7 +154,9 @@ func (r Record) Reused() Record {
 func (r Record) Superseded(failed Copy) Record {
 	msg := failed.Message
 	r.Delivery = &delivery.Delivery{Original: delivery.Snapshot{UUID: msg.UUID, Payload: msg.Payload, Metadata: msg.Metadata}}
-	return r.reused(failed.Key)
+	r = r.reused(failed.Key)
+	r.Details.MovedFrom = failed.Key.MessageID
+	return r
 }
 
 func (r Record) reused(key inbox.Key) Record {
