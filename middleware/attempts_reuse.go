@@ -80,11 +80,18 @@ func (t *turn) untilAvailable(call func() error) error {
 func (t *turn) buryReused(r identity.Record, cause error) error {
 	t.skipHook = true
 	if t.cfg.OnDead != nil && t.finder != nil {
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(uow.Detach(t.ctx)), countTimeout)
-		defer cancel()
 		key := t.record.Delivery.Entry().Key
-		hooks, err := t.finder.Find(ctx, inbox.Lookup{Consumer: rowformat.DeadHookConsumer(key.Consumer), MessageID: key.MessageID})
-		t.spentHook = len(hooks) > 0 || err != nil // the hook runs at most once
+		err := t.untilAvailable(func() error {
+			ctx, cancel := context.WithTimeout(context.WithoutCancel(uow.Detach(t.ctx)), countTimeout)
+			defer cancel()
+			hooks, err := t.finder.Find(ctx, inbox.Lookup{Consumer: rowformat.DeadHookConsumer(key.Consumer), MessageID: key.MessageID})
+			t.spentHook = len(hooks) > 0
+			if errors.Is(err, errors.ErrUnsupported) {
+				t.spentHook, err = true, nil // the hook runs at most once
+			}
+			return err
+		})
+		t.spentHook = t.spentHook || err != nil // a shutdown must not lose the message
 	}
 	line := logDeadInvalid
 	line.Detail, line.Remedy = "A message with the same ID was processed. This message is stored as a dead letter.", "Discard it if it is a duplicate, and otherwise replay it."

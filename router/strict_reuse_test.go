@@ -322,3 +322,31 @@ func TestSupersededRetryCannotUndoADiscard(t *testing.T) {
 	require.NoError(t, s.db.QueryRow(`SELECT count(*) FROM inbox_stored WHERE finished_at IS NULL`).Scan(&retries))
 	require.Zero(t, retries)
 }
+
+// flakyFinder fails a Find for each error in failures.
+type flakyFinder struct {
+	*inboxstore.Store
+	failures chan error
+}
+
+func (f flakyFinder) Find(ctx context.Context, l inbox.Lookup) ([]inbox.Finding, error) {
+	select {
+	case err := <-f.failures:
+		return nil, err
+	default:
+		return f.Store.Find(ctx, l)
+	}
+}
+
+func TestStrictKeepsTheDeadHookAfterAFailedLookup(t *testing.T) {
+	failures := make(chan error, 1)
+	s := newReuseService(t, router.SubscriberConfig{}, func(c *router.Config) { c.Inbox = flakyFinder{c.Inbox.(*inboxstore.Store), failures} })
+	s.send("a", "")
+	failures <- errors.New("connection reset")
+	s.send("b", "")
+	s.handlerFails.Store(true)
+	s.apply(s.store.ReplayDead, s.requireDead(1)[0].Seq)
+	s.retryFirst()
+	s.requireDead(1)
+	require.EqualValues(t, 1, s.hooks.Load())
+}
