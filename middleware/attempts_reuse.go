@@ -61,9 +61,13 @@ func (t *turn) readFailed(s identity.Sighting) (failed identity.Copy, err error)
 func (t *turn) keepSuperseded(failed identity.Copy) {
 	t.warnOfReuse()
 	d := t.record.Delivery
+	cause := logIDReused.Err(t.cfg.Logger, fields(d.Entry().Key))
+	if failed.Edited || d.Stored != nil && d.Stored.Edited { // the payloads may have been equal
+		cause = mayBeProcessed(cause)
+	}
 	defer d.Report(delivery.Handled, nil) // bury reports a duplicate if the message has been replayed
 	_ = t.untilAvailable(func() error {   // each failure is logged, and this delivery has committed
-		err := t.buryReused(t.record.Superseded(failed), logIDReused.Err(t.cfg.Logger, fields(d.Entry().Key)))
+		err := t.buryReused(t.record.Superseded(failed), cause)
 		if errors.Is(err, inbox.ErrInFlight) { // its replay is running, or it was erased
 			return nil
 		}
@@ -135,13 +139,17 @@ func (t *turn) checkReuse(s identity.Sighting) error {
 		return nil
 	}
 	if !certain {
-		cause = fmt.Errorf("this payload may already have been processed, so check its effects before a replay: %w", cause)
+		cause = mayBeProcessed(cause)
 	}
 	err := t.buryReused(t.record.Reused(), cause)
 	if err == nil && d.Stored != nil { // otherwise the inbox subscriber marks the delivered row as dead too
 		d.Report(delivery.Duplicate, nil)
 	}
 	return err
+}
+
+func mayBeProcessed(cause error) error {
+	return fmt.Errorf("this payload may already have been processed, so check its effects before a replay: %w", cause)
 }
 
 func (t *turn) warnOfReuse() {

@@ -350,3 +350,20 @@ func TestStrictKeepsTheDeadHookAfterAFailedLookup(t *testing.T) {
 	s.requireDead(1)
 	require.EqualValues(t, 1, s.hooks.Load())
 }
+
+func TestStrictFlagsTheDuplicateOfAnEditedMessage(t *testing.T) {
+	s := newReuseService(t, router.SubscriberConfig{})
+	s.middlewareFails.Store(true)
+	s.send("a", "1")
+	s.send("a", "2")
+	for range 3 {
+		s.retryFirst()
+	}
+	s.middlewareFails.Store(false)
+	s.apply(func(ctx context.Context, seqs ...int64) (inboxstore.Changed, error) {
+		return s.store.EditDead(ctx, seqs[0], inbox.Edit{Payload: []byte("fixed"), By: "operator"})
+	}, s.requireDead(2)[1].Seq)
+	require.Equal(t, "fixed2", receive(t, s.handled))
+	require.NoError(t, s.Close())
+	require.Contains(t, s.requireDead(1)[0].LastError, "may already have been processed")
+}
