@@ -94,6 +94,14 @@ func (m *Memory) buryUnhandled(ctx context.Context, held *claim, r *record) erro
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.remove(m.rowOf(r.confirmedKey()))
+	if details, _ := delivery.DetailsIn(ctx); details.MovedFrom != "" {
+		id := identities(inbox.Key{Consumer: r.key.Consumer, MessageID: details.MovedFrom})[0]
+		if m.retryingOrDead(id) == nil {
+			return inbox.ErrInFlight
+		}
+		delete(m.retries, id)
+		delete(m.dead, id)
+	}
 	if held != nil || r.origin.Broker {
 		retry, err := m.failRetry(ctx, held, r)
 		if err != nil {

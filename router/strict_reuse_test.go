@@ -367,3 +367,20 @@ func TestStrictFlagsTheDuplicateOfAnEditedMessage(t *testing.T) {
 	require.NoError(t, s.Close())
 	require.Contains(t, s.requireDead(1)[0].LastError, "may already have been processed")
 }
+
+func TestStrictDoesNotRestoreAnErasedPayloadInMemory(t *testing.T) {
+	b := newBench(t, strict(), withInbox)
+	broker, publish := oneID(t)
+	b.AddConsumerHandler("billing", "a", broker, func(msg *message.Message) error {
+		if err := failBroken(msg); err != nil {
+			return err
+		}
+		_, err := b.inbox.Erase(msg.Context(), inbox.Erasure{MessageID: msg.UUID})
+		return err
+	})
+	b.start(t, t.Context())
+	publish("broken", "valid")
+	dead, err := b.inbox.ListDead(t.Context(), inboxstore.DeadFilter{})
+	require.NoError(t, err)
+	require.Empty(t, dead)
+}
