@@ -8,7 +8,7 @@ import (
 	"strings"
 	"sync"
 
-	wm "github.com/ThreeDotsLabs/watermill/message/router/middleware"
+	"github.com/ThreeDotsLabs/watermill/message"
 )
 
 // CustomMiddlewares returns the function names of the middlewares that a *message.Router applies to a
@@ -51,7 +51,7 @@ func isBuiltIn(f *runtime.Func) bool {
 	return strings.HasPrefix(f.Name(), "github.com/ThreeDotsLabs/watermill/") ||
 		strings.HasPrefix(f.Name(), "github.com/watermill-inbox/watermill-inbox/router.") ||
 		strings.HasPrefix(f.Name(), "github.com/watermill-inbox/watermill-inbox/middleware.") ||
-		sourceDir(f) == sourceDir(runtime.FuncForPC(reflect.ValueOf(wm.Recoverer).Pointer()))
+		sourceDir(f) == sourceDir(runtime.FuncForPC(reflect.ValueOf(message.NewRouter).Pointer()))+"/router/middleware"
 }
 
 func sourceDir(f *runtime.Func) string {
