@@ -62,7 +62,7 @@ func (t *turn) keepSuperseded(failed identity.Copy) {
 	t.warnOfReuse()
 	d := t.record.Delivery
 	cause := logIDReused.Err(t.cfg.Logger, fields(d.Entry().Key))
-	if failed.Edited || d.Stored != nil && d.Stored.Edited { // the payloads may have been equal
+	if failed.Edited && d.Stored == nil { // the payloads may have been equal
 		cause = mayBeProcessed(cause)
 	}
 	defer d.Report(delivery.Handled, nil) // bury reports a duplicate if the message has been replayed
@@ -124,8 +124,7 @@ func (t *turn) checkFailedReuse(s identity.Sighting, err error) error {
 // Under Config.Strict, it also stores that message as dead. It returns nil if the delivery can be acked.
 func (t *turn) checkReuse(s identity.Sighting) error {
 	d := t.record.Delivery
-	// An edit removes the evidence that a separate row held a second payload.
-	edited := t.keepsPayloads && d.Stored != nil && d.Stored.Edited && d.Stored.DeliveredID != ""
+	edited := d.Stored != nil && d.Stored.Edited && d.Stored.SecondPayload // an edited message has no sighting
 	if outcome, _ := d.Outcome(); outcome != delivery.Duplicate || !edited && !t.payloads.Differs(s, d) {
 		return nil
 	}

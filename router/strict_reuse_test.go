@@ -351,7 +351,7 @@ func TestStrictKeepsTheDeadHookAfterAFailedLookup(t *testing.T) {
 	require.EqualValues(t, 1, s.hooks.Load())
 }
 
-func TestStrictFlagsTheDuplicateOfAnEditedMessage(t *testing.T) {
+func TestStrictSkipsTheDuplicateOfAnEditedMessage(t *testing.T) {
 	s := newReuseService(t, router.SubscriberConfig{})
 	s.middlewareFails.Store(true)
 	s.send("a", "1")
@@ -365,7 +365,7 @@ func TestStrictFlagsTheDuplicateOfAnEditedMessage(t *testing.T) {
 	}, s.requireDead(2)[1].Seq)
 	require.Equal(t, "fixed2", receive(t, s.handled))
 	require.NoError(t, s.Close())
-	require.Contains(t, s.requireDead(1)[0].LastError, "may already have been processed")
+	s.requireDead(0)
 }
 
 func TestStrictDoesNotRestoreAnErasedPayloadInMemory(t *testing.T) {

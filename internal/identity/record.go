@@ -181,6 +181,7 @@ func (r Record) Apart() Record {
 		return r.qualified(r.contentDigest())
 	}
 	r.Details.InnerID = r.Key.MessageID
+	r.Details.SecondPayload = r.Details.KeepPayloads && r.Details.IDs == delivery.IDsStable // see Compare
 	return r.qualified(string(r.Delivery.Original.Payload))
 }
 

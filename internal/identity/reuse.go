@@ -67,7 +67,7 @@ func (p *Payloads) Arrive(d *delivery.Delivery) Sighting {
 		*at = slot{id: s.id, content: s.content}
 	}
 	at.running++
-	at.mixed = at.mixed || isSecondPayload(d) || at.content != s.content
+	at.mixed = at.mixed || d.Stored != nil && d.Stored.SecondPayload || at.content != s.content
 	s.Contested = at.mixed && !at.handled
 	return s
 }
@@ -127,13 +127,10 @@ func SameMessage(d *delivery.Delivery, failed Copy) bool {
 		// A message that failed in a middleware can lack its tenant.
 		return key.IdempotencyKey == failed.Key.IdempotencyKey && (failed.Key.Tenant == "" || failed.Key.Tenant == key.Tenant)
 	}
+	if d.Stored != nil && (d.Stored.Edited || failed.Edited) { // the original payloads are unknown
+		return !d.Stored.SecondPayload
+	}
 	return bytes.Equal(d.Original.Payload, failed.Message.Payload)
-}
-
-// isSecondPayload reports whether [Record.Apart] has given d a separate row because of its payload. That
-// row proves a reuse even after a restart.
-func isSecondPayload(d *delivery.Delivery) bool {
-	return d.Stored != nil && d.Stored.DeliveredID != "" && d.Stored.Key.MessageID == qualify(d.Stored.DeliveredID, string(d.Original.Payload))
 }
 
 // keptKey reports whether the inbox stage used the key with which the delivery arrived.
