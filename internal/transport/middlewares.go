@@ -50,6 +50,7 @@ func isBuiltIn(f *runtime.Func) bool {
 	// The closure of an inlined constructor, such as Timeout, is named after its caller, but keeps its file.
 	return strings.HasPrefix(f.Name(), "github.com/ThreeDotsLabs/watermill/") ||
 		strings.HasPrefix(f.Name(), "github.com/watermill-inbox/watermill-inbox/router.") ||
+		strings.HasPrefix(f.Name(), "github.com/watermill-inbox/watermill-inbox/router/routertest.") ||
 		strings.HasPrefix(f.Name(), "github.com/watermill-inbox/watermill-inbox/middleware.") ||
 		sourceDir(f) == sourceDir(runtime.FuncForPC(reflect.ValueOf(message.NewRouter).Pointer()))+"/router/middleware"
 }

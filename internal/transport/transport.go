@@ -180,7 +180,8 @@ func Inspect(topic string, attempts int, subscribers ...message.Subscriber) Trai
 		t.PlainContext = strings.Contains(path, "/ThreeDotsLabs/watermill-amqp") || strings.HasSuffix(path, "/watermill-inbox/router/rabbitmq") ||
 			strings.HasSuffix(path, "/watermill-inbox/inboxstore")
 		if !t.PlainContext && !strings.Contains(path, "/watermill-sql/") {
-			t.WrapsSQL, t.MayWrapSQL = t.Serial, known[t.Name].Ordering == ""
+			t.WrapsSQL = slices.ContainsFunc(layers, func(s message.Subscriber) bool { return strings.Contains(packageOf(s), "/watermill-sql/") })
+			t.MayWrapSQL = !t.WrapsSQL && (t.Serial || known[t.Name].Ordering == "")
 		}
 	}
 	t.readMethods(layers, attempts)
