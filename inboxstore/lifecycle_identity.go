@@ -24,6 +24,9 @@ func (r *record) compare(known *record) (ident.Verdict, error) {
 		return ident.Replace, nil
 	}
 	verdict := ident.Compare(known.copy(), r.copy(), r.ids)
+	if verdict == ident.Apart && ident.IsSecondPayload(known.copy(), r.copy()) {
+		return verdict, delivery.ErrSecondPayload
+	}
 	if verdict == ident.Apart {
 		return verdict, delivery.ErrIDTaken
 	}

@@ -38,7 +38,7 @@ func (t *turn) failedAs(r identity.Record, cause error, begun bool) error {
 	n, kept, err := t.count(r, cause, begun)
 	switch {
 	case errors.Is(err, delivery.ErrIDTaken):
-		return t.failedAs(r.Apart(), cause, false)
+		return t.failedAs(r.Apart(err), cause, false)
 	case errors.Is(err, inbox.ErrInFlight):
 		// Another delivery has taken over the message's lease, and will record its own outcome.
 		return errors.Join(cause, err)
@@ -117,7 +117,7 @@ func (t *turn) backOff(r identity.Record, n int, cause error) error {
 		r.Details.Grace = 0 // count has already applied the grace period
 		_, kept, err := t.postpone(r, cause, true)
 		if errors.Is(err, delivery.ErrIDTaken) {
-			_, kept, _ = t.postpone(r.Apart(), cause, false)
+			_, kept, _ = t.postpone(r.Apart(err), cause, false)
 		}
 		if kept {
 			t.pauses.over(key)
@@ -186,7 +186,7 @@ func (t *turn) bury(failed identity.Record, attempts int, counted bool, cause er
 	}
 	switch {
 	case errors.Is(err, delivery.ErrIDTaken):
-		return t.bury(failed.Apart(), attempts, false, cause, line)
+		return t.bury(failed.Apart(err), attempts, false, cause, line)
 	case errors.As(err, &hookErr):
 		return t.retryDeadHook(failed, attempts, counted, cause, hookErr)
 	case errors.Is(err, delivery.ErrDuplicate) && !r.Ambiguous():

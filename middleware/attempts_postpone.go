@@ -139,7 +139,7 @@ func (t *turn) queue(r identity.Record, how delivery.Queueing) (kept, waits bool
 		taken = behind(t.probedRecord().WithOrigin(t.ctx, t.entered).Distinct())
 	}
 	if taken {
-		behind(r.Apart())
+		behind(r.Apart(err))
 	}
 	if kept {
 		r.Delivery.Report(delivery.Blocked, nil)

@@ -72,7 +72,7 @@ func (t *turn) postponeUncounted(cause error, wait time.Duration) bool {
 	t.policy.MaxAttempts, t.policy.Pauses = -1, []time.Duration{wait}
 	_, kept, err := t.postpone(r, cause, true)
 	if errors.Is(err, delivery.ErrIDTaken) {
-		_, kept, _ = t.postpone(r.Apart(), cause, true)
+		_, kept, _ = t.postpone(r.Apart(err), cause, true)
 	}
 	return kept
 }

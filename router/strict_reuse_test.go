@@ -169,14 +169,29 @@ func TestStrictKeepsTwoDeadPayloadsAcrossRestarts(t *testing.T) {
 
 func TestStrictKeepsAnEditedSecondPayload(t *testing.T) {
 	s := newReuseService(t, router.SubscriberConfig{})
-	s.sendDead("a", "")
-	s.sendDead("b", "")
+	s.middlewareFails.Store(true)
+	s.send("a", "")
+	s.send("b", "")
+	for range 3 {
+		s.retryFirst()
+	}
+	s.middlewareFails.Store(false)
 	s.apply(s.store.ReplayDead, s.requireDead(2)[0].Seq)
 	s.apply(func(ctx context.Context, seqs ...int64) (inboxstore.Changed, error) {
 		return s.store.EditDead(ctx, seqs[0], inbox.Edit{Payload: []byte("c"), By: "operator"})
 	}, s.requireDead(1)[0].Seq)
 	s.apply(s.store.ReplayDead, s.requireDead(1)[0].Seq)
 	require.Equal(t, []string{"a", "c"}, []string{receive(t, s.handled), receive(t, s.handled)})
+}
+
+func TestDeadPayloadsWithOneIdempotencyKeyAreNoReuse(t *testing.T) {
+	s := newReuseService(t, router.SubscriberConfig{IdempotencyKey: func(*message.Message) (_, key string) { return "", "order" }})
+	s.sendDead("a", "")
+	s.sendDead("b", "")
+	s.restart()
+	s.apply(s.store.ReplayDead, s.requireDead(2)[1].Seq)
+	require.Equal(t, "b", receive(t, s.handled))
+	require.False(t, s.log.Has("error", "message_id_reused"), s.log)
 }
 
 func TestRetryWithoutItsTransportTenantIsNoReuse(t *testing.T) {

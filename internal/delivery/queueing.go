@@ -3,6 +3,7 @@ package delivery
 import (
 	"context"
 	"errors"
+	"fmt"
 	"time"
 )
 
@@ -59,6 +60,9 @@ type Queueing struct {
 
 // ErrIDTaken reports that the row with a message's ID must not be replaced; see identity.Compare.
 var ErrIDTaken = errors.New("a message with this ID is already stored")
+
+// ErrSecondPayload is the [ErrIDTaken] for a message that reuses the ID of another payload.
+var ErrSecondPayload = fmt.Errorf("%w with another payload", ErrIDTaken)
 
 // ErrBlocked reports that a message cannot be handled yet, because an earlier message with the same
 // ordering key is unprocessed; see [Queueing.Refuse].

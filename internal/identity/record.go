@@ -2,6 +2,7 @@ package identity
 
 import (
 	"cmp"
+	"errors"
 	"net/url"
 
 	"github.com/ThreeDotsLabs/watermill"
@@ -172,8 +173,9 @@ func (r Record) Distinct() Record {
 }
 
 // Apart returns the record with which to store the message after the store has returned
-// [delivery.ErrIDTaken] for r.
-func (r Record) Apart() Record {
+// taken, a [delivery.ErrIDTaken], for r.
+func (r Record) Apart(taken error) Record {
+	r.Details.SecondPayload = errors.Is(taken, delivery.ErrSecondPayload)
 	if distinct := r.Distinct(); distinct.Key.MessageID != r.Key.MessageID {
 		return distinct
 	}
@@ -181,7 +183,6 @@ func (r Record) Apart() Record {
 		return r.qualified(r.contentDigest())
 	}
 	r.Details.InnerID = r.Key.MessageID
-	r.Details.SecondPayload = r.Details.KeepPayloads && r.Details.IDs == delivery.IDsStable // see Compare
 	return r.qualified(string(r.Delivery.Original.Payload))
 }
 

@@ -75,6 +75,12 @@ func Compare(stored, delivered Copy, ids delivery.IDs) Verdict {
 	return Replace // the delivery may have the real key
 }
 
+// IsSecondPayload reports whether Config.Strict counts delivered as a reuse of the ID of stored.
+func IsSecondPayload(stored, delivered Copy) bool {
+	sameKey := delivered.Key.IdempotencyKey != "" && stored.Key == delivered.Key
+	return delivered.KeepPayloads && !sameKey && !samePayload(stored, delivered)
+}
+
 // mayDiffer reports whether the middlewares could give the two copies different IDs.
 func mayDiffer(a, b Copy, ids delivery.IDs) bool {
 	_, digested := cutDigest(a.Key.MessageID)

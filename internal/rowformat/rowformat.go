@@ -141,7 +141,7 @@ type Origin struct {
 	// KeyFromMessage is set if the idempotency key is unconfirmed, but was computed from the message
 	// alone and no middleware is known to change keys. A cancellation then covers the key.
 	KeyFromMessage bool `json:"key_from_message,omitempty"`
-	// SecondPayload is set if the message has a separate row because another payload had failed under its
+	// SecondPayload is set if the message has a separate row because another payload was stored under its
 	// ID. Unlike a comparison of the payloads, it survives a restart and an edit.
 	SecondPayload bool `json:"second_payload,omitempty"`
 }
