@@ -11,6 +11,7 @@ var RiskEvents = []string{
 	"database_can_lose_messages",
 	"database_setting_disrupts_delivery",
 	"dead_hook_skipped",
+	"dependency_unreadable",
 	"dialect_lacks_retry_queue",
 	"handler_error_swallowed",
 	"handler_hidden_by_watermill",

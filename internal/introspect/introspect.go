@@ -1,0 +1,58 @@
+// Package introspect holds all code that depends on the private details of other modules: type
+// identities, unexported fields and function names. It imports none of those modules, because that
+// would add their clients to every program.
+//
+// A probe returns its finding, or an error that matches [ErrUnreadable] if a recognized type has
+// changed. It never panics. Its caller logs the error and assumes the safe answer.
+package introspect
+
+import (
+	"errors"
+	"fmt"
+	"reflect"
+	"regexp"
+	"strings"
+)
+
+// ErrUnreadable means that a type lacks the fields or methods that a probe expects.
+var ErrUnreadable = errors.New("unreadable")
+
+func unreadable(t Type, detail string) error {
+	return fmt.Errorf("%s.%s is %w: %s", t.Package, t.Name, ErrUnreadable, detail)
+}
+
+// recoverAs converts a panic in a probe of v to an error. It must be deferred directly.
+func recoverAs(err *error, v any) {
+	if cause := recover(); cause != nil {
+		*err = unreadable(TypeOf(v), fmt.Sprint(cause))
+	}
+}
+
+// Type identifies a named type.
+type Type struct{ Package, Name string }
+
+// TypeOf returns the type of v, or the type to which v points. It returns the zero Type for nil.
+func TypeOf(v any) Type { return typeOf(reflect.TypeOf(v)) }
+
+func typeOf(t reflect.Type) Type {
+	if t == nil {
+		return Type{}
+	}
+	if t.Kind() == reflect.Pointer {
+		t = t.Elem()
+	}
+	return Type{t.PkgPath(), t.Name()}
+}
+
+var majorVersion = regexp.MustCompile(`/v[0-9]+(/|$)`)
+
+// In reports whether t belongs to a package. path is the end of its import path, from at least the
+// repository's name and without a major version, as in "watermill-amqp/pkg/amqp". Forks therefore match.
+func (t Type) In(path string) bool {
+	repository, _, _ := strings.Cut(path, "/")
+	return strings.Contains(t.Package, repository) && // avoids the regular expression for most types
+		strings.HasSuffix("/"+majorVersion.ReplaceAllString(t.Package, "$1"), "/"+path)
+}
+
+// Is reports whether t has the given name and is [Type.In] the package.
+func (t Type) Is(path, name string) bool { return t.Name == name && t.In(path) }

@@ -1,0 +1,110 @@
+package introspect
+
+import (
+	"reflect"
+	"strings"
+)
+
+// A reader reads the fields of one value. It records the first failure, so a probe checks only once.
+type reader struct {
+	of   Type
+	root reflect.Value
+	err  error
+}
+
+func read(v any) *reader { return &reader{of: TypeOf(v), root: indirect(reflect.ValueOf(v))} }
+
+func (r *reader) fail(detail string) {
+	if r.err == nil {
+		r.err = unreadable(r.of, detail)
+	}
+}
+
+// lookup follows a path such as "config.Consume" through pointers and interfaces, and returns the last
+// field. v is the zero Value if a field is missing or the path leads through nil.
+func (r *reader) lookup(path string) (v reflect.Value, missing bool) {
+	v = r.root
+	for name := range strings.SplitSeq(path, ".") {
+		if v = indirect(v); !v.IsValid() {
+			break
+		}
+		index := fieldIndex(v.Type(), name)
+		if index == nil {
+			return reflect.Value{}, true
+		}
+		v, _ = v.FieldByIndexErr(index) // a nil embedded pointer yields the zero Value
+	}
+	return v, false
+}
+
+// field is like lookup, but a missing field is a failure.
+func (r *reader) field(path string) reflect.Value {
+	v, missing := r.lookup(path)
+	if missing {
+		r.fail("it has no field " + path)
+	}
+	return v
+}
+
+// kind returns the value that a field holds or points to. It returns the zero Value for nil and after a failure.
+func (r *reader) kind(path string, kind reflect.Kind) reflect.Value {
+	v := indirect(r.field(path))
+	if v.IsValid() && v.Kind() != kind {
+		r.fail("its field " + path + " has type " + v.Type().String())
+		return reflect.Value{}
+	}
+	return v
+}
+
+func (r *reader) bool(path string) bool {
+	v := r.kind(path, reflect.Bool)
+	return v.IsValid() && v.Bool()
+}
+
+func (r *reader) string(path string) string {
+	if v := r.kind(path, reflect.String); v.IsValid() {
+		return v.String()
+	}
+	return ""
+}
+
+func (r *reader) int(path string) int64 {
+	if v := indirect(r.field(path)); v.CanInt() {
+		return v.Int()
+	}
+	r.kind(path, reflect.Int) // records the failure, unless the field is nil
+	return 0
+}
+
+// fieldAs returns the value of a field, which can be unexported. It returns the zero T for nil and after a
+// failure. r must read a pointer.
+func fieldAs[T any](r *reader, path string) (value T) {
+	v := r.field(path)
+	if !indirect(v).IsValid() {
+		return value
+	}
+	ok := v.CanAddr()
+	if ok {
+		value, ok = reflect.NewAt(v.Type(), v.Addr().UnsafePointer()).Elem().Interface().(T)
+	}
+	if !ok {
+		r.fail("its field " + path + " has type " + v.Type().String())
+	}
+	return value
+}
+
+// fieldIndex returns the index of a struct's field, or nil if t has no such field.
+func fieldIndex(t reflect.Type, name string) []int {
+	if t.Kind() != reflect.Struct {
+		return nil
+	}
+	f, _ := t.FieldByName(name)
+	return f.Index
+}
+
+func indirect(v reflect.Value) reflect.Value {
+	for v.Kind() == reflect.Interface || v.Kind() == reflect.Pointer {
+		v = v.Elem()
+	}
+	return v
+}

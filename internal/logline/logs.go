@@ -1,0 +1,10 @@
+package logline
+
+// Unreadable reports an error from package introspect in the field "cause". The field "detail" states the
+// caller's assumption.
+var Unreadable = Risk{
+	Event:   "dependency_unreadable",
+	Message: "WARNING: a dependency cannot be inspected",
+	Detail:  "The library does not support this version of the dependency, and cannot check its settings.",
+	Remedy:  "Upgrade watermill-inbox, or use a version of the dependency that docs/versions.md lists.",
+}
