@@ -273,7 +273,7 @@ func (t *turn) deliver(waits bool, next message.HandlerFunc) ([]*message.Message
 		}
 		return nil, t.uncounted(err)
 	}
-	return nil, t.checkFailedReuse(sighting, t.failed(err, begun > 0))
+	return nil, t.failed(sighting, err, begun > 0)
 }
 
 // errHeld nacks a redelivered message that is still in its backoff, when the delivery has waited

@@ -14,9 +14,13 @@ import (
 
 // failed counts a failure, and then schedules a retry or marks the message as dead. It returns nil
 // if the delivery can be acked.
-func (t *turn) failed(cause error, begun bool) error {
+func (t *turn) failed(s identity.Sighting, cause error, begun bool) error {
 	r := t.confirmed()
-	return t.failedAs(r, cause, begun && r.Key.MessageID == t.record.Key.MessageID) // begin counts under the delivered ID
+	begun = begun && r.Key.MessageID == t.record.Key.MessageID // begin counts under the delivered ID
+	if err := t.failedAs(r, cause, begun); err != nil || !t.keepsPayloads {
+		return err
+	}
+	return t.checkFailedReuse(s, r)
 }
 
 func (t *turn) failedAs(r identity.Record, cause error, begun bool) error {

@@ -102,14 +102,18 @@ func (t *turn) buryReused(r identity.Record, cause error) error {
 	return t.bury(r, 1, false, cause, line)
 }
 
-// checkFailedReuse is like checkReuse, for a delivery whose failure was recorded with the result err. A
+// checkFailedReuse is like checkReuse, for a delivery whose failure was recorded as r. A
 // concurrent delivery of another payload cannot have seen that failure, and its success supersedes it.
-func (t *turn) checkFailedReuse(s identity.Sighting, err error) error {
+func (t *turn) checkFailedReuse(s identity.Sighting, r identity.Record) error {
 	d := t.record.Delivery
-	if err != nil || !t.keepsPayloads {
-		return err
-	}
 	if _, confirmed := d.Confirmed(); !confirmed { // the delivery failed before the inbox stage
+		key := r.Distinct().Key
+		if outcome, _ := d.Outcome(); outcome == delivery.Duplicate {
+			key = r.Message()
+		}
+		if key.MessageID != d.Entry().Key.MessageID { // it was stored or skipped under another ID
+			return nil
+		}
 		d.Confirm(d.Entry().Key)
 	}
 	if t.payloads.Differs(s, d) {
@@ -124,7 +128,7 @@ func (t *turn) checkFailedReuse(s identity.Sighting, err error) error {
 // Under Config.Strict, it also stores that message as dead. It returns nil if the delivery can be acked.
 func (t *turn) checkReuse(s identity.Sighting) error {
 	d := t.record.Delivery
-	edited := d.Stored != nil && d.Stored.Edited && d.Stored.SecondPayload // an edited message has no sighting
+	edited := d.Stored != nil && d.Stored.Edited && d.Stored.SecondPayload && !identity.ChangedID(d) // an edited message has no sighting
 	if outcome, _ := d.Outcome(); outcome != delivery.Duplicate || !edited && !t.payloads.Differs(s, d) {
 		return nil
 	}

@@ -29,6 +29,7 @@ type slot struct {
 	running int32  // the deliveries between Arrive and Leave
 	mixed   bool   // the ID has arrived with different contents
 	handled bool
+	shared  bool // a middleware has replaced the ID, so its deliveries may never stop
 }
 
 // A Sighting identifies a delivery in [Payloads]. The zero value is ignored.
@@ -78,9 +79,11 @@ func (p *Payloads) Leave(s Sighting, d *delivery.Delivery) {
 		return
 	}
 	handled := HandledAsDelivered(d)
+	shared := !handled && ChangedID(d)
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if at := &p.slots[s.id%recentIDs]; at.id == s.id {
+		at.shared = at.shared || shared
 		if at.running = max(at.running-1, 0); handled {
 			at.content, at.handled = s.content, true
 		}
@@ -109,7 +112,7 @@ func (p *Payloads) Resolve(s Sighting) (differs, certain bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	at := &p.slots[s.id%recentIDs]
-	for at.id == s.id && !at.handled && at.running > 0 {
+	for at.id == s.id && !at.handled && !at.shared && at.running > 0 {
 		p.left.Wait()
 	}
 	return at.content != s.content, at.id == s.id && at.handled
@@ -124,13 +127,24 @@ func HandledAsDelivered(d *delivery.Delivery) bool {
 // SameMessage reports whether a failed message with the ID of d is a duplicate of d.
 func SameMessage(d *delivery.Delivery, failed Copy) bool {
 	if key, _ := d.Confirmed(); key.IdempotencyKey != "" && failed.Key.IdempotencyKey != "" {
-		// A message that failed in a middleware can lack its tenant.
-		return key.IdempotencyKey == failed.Key.IdempotencyKey && (failed.Key.Tenant == "" || failed.Key.Tenant == key.Tenant)
+		return sameKey(key, failed.Key)
 	}
 	if d.Stored != nil && (d.Stored.Edited || failed.Edited) { // the original payloads are unknown
 		return !d.Stored.SecondPayload
 	}
 	return bytes.Equal(d.Original.Payload, failed.Message.Payload)
+}
+
+// sameKey reports whether a and failed have the same idempotency key. A message that failed in a middleware
+// can lack its tenant.
+func sameKey(a, failed inbox.Key) bool {
+	return a.IdempotencyKey != "" && a.IdempotencyKey == failed.IdempotencyKey && (failed.Tenant == "" || failed.Tenant == a.Tenant)
+}
+
+// ChangedID reports whether d has reached the inbox stage with another ID, or in parts.
+func ChangedID(d *delivery.Delivery) bool {
+	key, confirmed := d.Confirmed()
+	return confirmed && (key.MessageID != d.Entry().Key.MessageID || d.Parts() != nil)
 }
 
 // keptKey reports whether the inbox stage used the key with which the delivery arrived.

@@ -77,8 +77,7 @@ func Compare(stored, delivered Copy, ids delivery.IDs) Verdict {
 
 // IsSecondPayload reports whether Config.Strict counts delivered as a reuse of the ID of stored.
 func IsSecondPayload(stored, delivered Copy) bool {
-	sameKey := delivered.Key.IdempotencyKey != "" && stored.Key == delivered.Key
-	return delivered.KeepPayloads && !sameKey && !samePayload(stored, delivered)
+	return delivered.KeepPayloads && !sameKey(delivered.Key, stored.Key) && !samePayload(stored, delivered)
 }
 
 // mayDiffer reports whether the middlewares could give the two copies different IDs.

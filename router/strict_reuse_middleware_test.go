@@ -1,0 +1,135 @@
+package router_test
+
+import (
+	"context"
+	"errors"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/router"
+)
+
+const changesID = "middleware_changes_message_id"
+
+// idFromOrder replaces the ID of each message that has the header "order".
+func idFromOrder(next message.HandlerFunc) message.HandlerFunc {
+	return func(msg *message.Message) ([]*message.Message, error) {
+		if order := msg.Metadata["order"]; order != "" {
+			msg.UUID = order
+		}
+		return next(msg)
+	}
+}
+
+func newIDChangingService(t *testing.T) *reuseService {
+	s := newReuseService(t, router.SubscriberConfig{}, func(c *router.Config) { c.AcceptWarnings = append(c.AcceptWarnings, changesID) })
+	s.inner = []message.HandlerMiddleware{idFromOrder}
+	s.restart()
+	return s
+}
+
+func TestStrictSkipsAnEditedDuplicateWithAChangedID(t *testing.T) {
+	s := newIDChangingService(t)
+	s.middlewareFails.Store(true)
+	s.send("a", "1")
+	s.send("b", "2")
+	for range 3 {
+		s.retryFirst()
+	}
+	s.middlewareFails.Store(false)
+	second := s.requireDead(2)[1].Seq
+	s.send("b", "2")
+	require.Equal(t, "b2", receive(t, s.handled))
+	s.apply(func(ctx context.Context, seqs ...int64) (inboxstore.Changed, error) {
+		return s.store.EditDead(ctx, seqs[0], inbox.Edit{Payload: []byte("c"), By: "operator"})
+	}, second)
+	s.requireDead(1)
+}
+
+func TestStrictDoesNotRestoreAnErasedMessageWithAChangedID(t *testing.T) {
+	s := newIDChangingService(t)
+	s.send("a", "1")
+	s.middlewareFails.Store(true)
+	s.send("b", "2")
+	waiting, err := s.store.ListWaiting(t.Context(), inboxstore.DeadFilter{})
+	require.NoError(t, err)
+	var id string
+	require.NoError(t, s.db.QueryRow(`SELECT message_id FROM inbox_stored WHERE seq = ?`, waiting[0].Seq).Scan(&id))
+	_, err = s.store.Erase(t.Context(), inbox.Erasure{MessageID: id})
+	require.NoError(t, err)
+	s.send("b", "2")
+	s.requireDead(0)
+}
+
+// The failed message has a separate row, so it does not depend on the running message with its delivered ID.
+func TestStrictStoresAFailedMessageWithAChangedIDOnce(t *testing.T) {
+	for _, order := range [][]string{{"changed", "slow", "failing"}, {"slow", "failing", "changed"}} {
+		synctest.Test(t, func(t *testing.T) {
+			b, source, release := newBench(t, strict(changesID)), make(channelSubscriber), make(chan struct{})
+			cfg := router.SubscriberConfig{Ordered: router.Off, Retry: router.Retry{Tries: 1, Pauses: []time.Duration{time.Hour}}}
+			b.AddConsumerHandler("billing", "a", router.Configure(source, cfg), nothing).AddMiddleware(func(next message.HandlerFunc) message.HandlerFunc {
+				return func(msg *message.Message) ([]*message.Message, error) {
+					switch string(msg.Payload) {
+					case "failing":
+						return nil, errors.New("unavailable")
+					case "slow":
+						<-release
+					}
+					return next(msg)
+				}
+			}, idFromOrder)
+			b.start(t, t.Context())
+			sent := map[string]*message.Message{}
+			for _, payload := range order {
+				msg := message.NewMessage("id", []byte(payload))
+				if sent[payload] = msg; payload != "slow" || order[0] == "slow" {
+					msg.Metadata.Set("order", payload)
+				}
+				source <- msg
+				synctest.Wait()
+			}
+			select {
+			case <-sent["failing"].Acked():
+			default:
+				assert.Fail(t, "the failed message waits for another message", order)
+			}
+			close(release)
+			require.NoError(t, b.Close())
+			dead, err := b.inbox.ListDead(t.Context(), inboxstore.DeadFilter{})
+			require.NoError(t, err)
+			require.Empty(t, dead)
+		})
+	}
+}
+
+// The retry of the first payload is claimed between the commit of the second payload and the move of the first.
+func TestStrictKeepsASupersededMessageThatBecomesDue(t *testing.T) {
+	s := newReuseService(t, router.SubscriberConfig{}, func(c *router.Config) { c.Accepted.Poll = 10 * time.Millisecond })
+	retried := make(chan struct{}, 10)
+	s.inner = []message.HandlerMiddleware{func(next message.HandlerFunc) message.HandlerFunc {
+		return func(msg *message.Message) ([]*message.Message, error) {
+			produced, err := next(msg)
+			if err == nil && string(msg.Payload) == "a" {
+				retried <- struct{}{}
+			} else if err == nil {
+				_, err = s.db.Exec(`UPDATE inbox_stored SET due_at = 0`)
+				receive(t, retried)
+			}
+			return produced, err
+		}
+	}}
+	s.restart()
+	s.handlerFails.Store(true)
+	s.send("a", "")
+	s.handlerFails.Store(false)
+	s.send("b", "")
+	require.NoError(t, s.Close())
+	s.requireDead(1)
+}

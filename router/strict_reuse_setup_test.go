@@ -1,0 +1,108 @@
+package router_test
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/router"
+)
+
+// reuseService is a strict router on SQLite. A failed message is retried once, after an hour.
+type reuseService struct {
+	*bench
+	t       *testing.T
+	db      *sql.DB
+	store   *inboxstore.Store
+	source  channelSubscriber
+	restart func()
+	inner   []message.HandlerMiddleware // applied by the next restart
+	handled chan string                 // the payload, followed by the header "order"
+	hooks   atomic.Int32
+
+	handlerFails, middlewareFails atomic.Bool
+}
+
+func newReuseService(t *testing.T, cfg router.SubscriberConfig, more ...func(*router.Config)) *reuseService {
+	db, store, tables := strictTables(t)
+	s := &reuseService{t: t, db: db, store: store, handled: make(chan string, 10)}
+	cfg.Ordered, cfg.Retry.Pauses, cfg.Retry.MaxAttempts = router.Off, []time.Duration{time.Hour}, 2
+	cfg.OnDead = func(context.Context, inbox.Dead) error { s.hooks.Add(1); return nil }
+	s.restart = func() {
+		if s.bench != nil {
+			require.NoError(t, s.Close())
+		}
+		s.bench, s.source = newBench(t, append([]func(*router.Config){strict(), tables}, more...)...), make(channelSubscriber)
+		h := s.AddConsumerHandler("billing", "a", router.Configure(s.source, cfg), func(msg *message.Message) error {
+			if s.handlerFails.Load() {
+				return errors.New("declined")
+			}
+			if s.inner == nil {
+				assert.Equal(t, "id", msg.UUID)
+			}
+			s.handled <- string(msg.Payload) + msg.Metadata["order"]
+			return nil
+		})
+		h.AddMiddleware(func(next message.HandlerFunc) message.HandlerFunc {
+			return func(msg *message.Message) ([]*message.Message, error) {
+				if s.middlewareFails.Load() {
+					return nil, errors.New("unavailable")
+				}
+				return next(msg)
+			}
+		})
+		h.AddMiddleware(s.inner...)
+		s.start(t, t.Context())
+	}
+	s.restart()
+	return s
+}
+
+func (s *reuseService) send(payload, order string) {
+	msg := message.NewMessage("id", []byte(payload))
+	msg.Metadata.Set("order", order)
+	s.source <- msg
+	receive(s.t, msg.Acked())
+}
+
+// sendDead sends a message that fails both of its attempts.
+func (s *reuseService) sendDead(payload, order string) {
+	s.handlerFails.Store(true)
+	defer s.handlerFails.Store(false)
+	s.send(payload, order)
+	s.retryFirst()
+}
+
+func (s *reuseService) retryFirst() {
+	waiting, err := s.store.ListWaiting(s.t.Context(), inboxstore.DeadFilter{})
+	require.NoError(s.t, err)
+	require.NotEmpty(s.t, waiting)
+	s.apply(s.store.RetryNow, waiting[0].Seq)
+}
+
+// apply runs an operator's command, and waits until no message is due.
+func (s *reuseService) apply(command func(context.Context, ...int64) (inboxstore.Changed, error), seq int64) {
+	_, err := command(s.t.Context(), seq)
+	require.NoError(s.t, err)
+	require.Eventually(s.t, func() bool {
+		var due int
+		err := s.db.QueryRow(`SELECT count(*) FROM inbox_stored WHERE finished_at IS NULL AND due_at < ?`, time.Now().Add(time.Minute).UnixMicro()).Scan(&due)
+		return err == nil && due == 0
+	}, wait, time.Millisecond)
+}
+
+func (s *reuseService) requireDead(n int) []inboxstore.DeadRow {
+	dead, err := s.store.ListDead(s.t.Context(), inboxstore.DeadFilter{})
+	require.NoError(s.t, err)
+	require.Len(s.t, dead, n)
+	return dead
+}
