@@ -6,13 +6,13 @@ import (
 	"github.com/ThreeDotsLabs/watermill/components/delay"
 	"github.com/ThreeDotsLabs/watermill/message"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
 	"github.com/watermill-inbox/watermill-inbox/internal/output"
-	"github.com/watermill-inbox/watermill-inbox/internal/unwrap"
 )
 
 // delayConfig returns the configuration of a publisher from delay.NewPublisher.
 func delayConfig(publisher message.Publisher) (delay.PublisherConfig, bool) {
-	return unwrap.Field[delay.PublisherConfig](publisher)
+	return introspect.Wrapped[delay.PublisherConfig](publisher)
 }
 
 // delayOutput returns a middleware that applies the default delay of a handler's publisher to the

@@ -34,7 +34,7 @@ func (s handlerSpec) expectsOtherPublisher(target message.Publisher) bool {
 
 // publisherLayers returns publisher and the publishers that it wraps, outermost first.
 func publisherLayers(publisher message.Publisher) []message.Publisher {
-	return unwrap.Layers(publisher, func(reflect.Type) bool { return true })
+	return unwrap.Layers(publisher)
 }
 
 // identical is like ==, but compares functions, maps and slices by address instead of panicking.

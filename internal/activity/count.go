@@ -5,7 +5,6 @@ package activity
 
 import (
 	"maps"
-	"reflect"
 	"sync"
 	"sync/atomic"
 
@@ -57,7 +56,7 @@ func Count(work *uow.UnitOfWork, name string, kind Kind, n int64) {
 // WorkOf returns the unit of work of a store, or of the store that it wraps. It returns nil if
 // there is none.
 func WorkOf[T any](store T) *uow.UnitOfWork {
-	for _, layer := range unwrap.Layers(store, func(reflect.Type) bool { return true }) {
+	for _, layer := range unwrap.Layers(store) {
 		if s, ok := any(layer).(interface{ UnitOfWork() *uow.UnitOfWork }); ok {
 			return s.UnitOfWork()
 		}

@@ -5,7 +5,7 @@ import (
 
 	"github.com/ThreeDotsLabs/watermill"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/unwrap"
+	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
 )
 
 const warningPrefix = "WARNING: "
@@ -21,7 +21,7 @@ func warnFunc(logger watermill.LoggerAdapter) func(string, watermill.LogFields) 
 	case *watermill.SlogLoggerAdapter:
 		// The adapter does not expose its slog.Logger. If a Watermill release changes its fields,
 		// it counts as a logger without a warning level.
-		if inner, ok := unwrap.Field[*slog.Logger](l); ok {
+		if inner, ok := introspect.Wrapped[*slog.Logger](l); ok {
 			return watermill.NewSlogLoggerWithLevelMapping(inner, map[slog.Level]slog.Level{slog.LevelInfo: slog.LevelWarn}).Info
 		}
 	}

@@ -3,7 +3,6 @@ package transport
 import (
 	"context"
 	"errors"
-	"reflect"
 
 	"github.com/ThreeDotsLabs/watermill/message"
 
@@ -24,7 +23,7 @@ func SubscriberPinger(subscribers ...message.Subscriber) Pinger {
 
 // PublisherPinger is like [SubscriberPinger] for a publisher, which may be nil.
 func PublisherPinger(publisher message.Publisher) Pinger {
-	return firstPinger(unwrap.Layers(publisher, func(reflect.Type) bool { return true }))
+	return firstPinger(unwrap.Layers(publisher))
 }
 
 func firstPinger[T any](layers []T) Pinger {

@@ -7,8 +7,8 @@ import (
 
 	"github.com/ThreeDotsLabs/watermill/message"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
 	"github.com/watermill-inbox/watermill-inbox/internal/logline"
-	"github.com/watermill-inbox/watermill-inbox/internal/unwrap"
 )
 
 // This file reads unexported fields of Watermill's types, which a Watermill release may rename.
@@ -87,7 +87,7 @@ func fieldAt(v reflect.Value, index []int) reflect.Value {
 // message.MessageTransformSubscriberDecorator. A result is nil if it cannot be read. Watermill's
 // router wraps each handler's subscriber in such a decorator.
 func Split(decorated message.Subscriber) (inner message.Subscriber, transform func(*message.Message)) {
-	inner, _ = unwrap.Field[message.Subscriber](decorated)
-	transform, _ = unwrap.Field[func(*message.Message)](decorated)
+	inner, _ = introspect.Wrapped[message.Subscriber](decorated)
+	transform, _ = introspect.Wrapped[func(*message.Message)](decorated)
 	return inner, transform
 }

@@ -25,7 +25,7 @@ func UsesDatabase(publisher message.Publisher) bool {
 		}
 		return slices.ContainsFunc(databasePackages, func(path string) bool { return strings.Contains(t.PkgPath(), path) })
 	}
-	for _, layer := range unwrap.Layers(publisher, func(reflect.Type) bool { return true }) {
+	for _, layer := range unwrap.Layers(publisher) {
 		v := reflect.Indirect(reflect.ValueOf(layer))
 		if matches(v.Type()) {
 			return true

@@ -6,7 +6,7 @@ import (
 	"reflect"
 	"strings"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/unwrap"
+	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
 )
 
 // This file recognizes the transactions of watermill-sql. It uses reflection, because importing both
@@ -42,7 +42,7 @@ func SameTx(value, tx any) bool {
 func StandardTx(tx any) *sql.Tx {
 	standard, ok := tx.(*sql.Tx)
 	if !ok && tx != nil {
-		standard, _ = unwrap.Field[*sql.Tx](tx)
+		standard, _ = introspect.Wrapped[*sql.Tx](tx)
 	}
 	return standard
 }
@@ -63,7 +63,7 @@ func sqlIsolation(subscriber reflect.Value) sql.IsolationLevel {
 		return sql.LevelDefault
 	}
 	readable := reflect.NewAt(config.Type(), config.Addr().UnsafePointer()).Interface()
-	schema, ok := unwrap.Field[interface{ SubscribeIsolationLevel() sql.IsolationLevel }](readable)
+	schema, ok := introspect.Wrapped[interface{ SubscribeIsolationLevel() sql.IsolationLevel }](readable)
 	if !ok {
 		return sql.LevelDefault
 	}

@@ -14,7 +14,7 @@ import (
 // messages. publisher may be nil.
 func TopologyDiffers(publisher message.Publisher, subscribers ...message.Subscriber) bool {
 	layers, _ := foreignLayers(subscribers)
-	published := exchangeType(unwrap.Layers(publisher, func(reflect.Type) bool { return true }), "/watermill-amqp/", "config")
+	published := exchangeType(unwrap.Layers(publisher), "/watermill-amqp/", "config")
 	consumed := exchangeType(layers, "/watermill-amqp/", "config")
 	if !consumed.IsValid() {
 		consumed = exchangeType(layers, "/watermill-inbox/router/rabbitmq", "cfg")

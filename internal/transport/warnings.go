@@ -23,7 +23,7 @@ const (
 // PublisherWarnings returns a log line for each unsafe setting of publisher, or of a publisher that
 // it wraps. publisher may be nil.
 func PublisherWarnings(publisher message.Publisher) (warnings []logline.Risk) {
-	for _, layer := range unwrap.Layers(publisher, func(reflect.Type) bool { return true }) {
+	for _, layer := range unwrap.Layers(publisher) {
 		warnings = append(warnings, unsafeSettings(layer)...)
 	}
 	return warnings

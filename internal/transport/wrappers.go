@@ -36,7 +36,7 @@ func (n named) String() string { return n.name }
 // [Parallel] opens, or 0 without Parallel.
 func foreignLayers(subscribers []message.Subscriber) (layers []message.Subscriber, subscriptions int) {
 	for _, s := range subscribers {
-		for _, layer := range unwrap.Layers(s, func(reflect.Type) bool { return true }) {
+		for _, layer := range unwrap.Layers(s) {
 			if p, ok := layer.(*parallel); ok {
 				subscriptions = max(subscriptions, p.n)
 			} else if _, ok := layer.(interface{ transparent() }); !ok {
