@@ -13,6 +13,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
 	"github.com/watermill-inbox/watermill-inbox/internal/pauses"
 	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/internal/transport"
@@ -136,7 +137,7 @@ func (d *deliveries) prepare(ctx context.Context, msg *message.Message, row outb
 		key.Claim = held
 	}
 	state := &delivery.Delivery{
-		Context:  inbox.WithKeyOf(transport.WithKafkaValues(ctx, origin.KafkaValues), msg.UUID, key),
+		Context:  inbox.WithKeyOf(introspect.WithKafkaValues(ctx, origin.KafkaValues), msg.UUID, key),
 		Message:  msg,
 		Original: delivery.Snapshot{UUID: msg.UUID, Payload: msg.Payload, Metadata: maps.Clone(msg.Metadata)},
 		Stored:   &delivery.Stored{Origin: origin, Key: key, Claim: held, Retry: held.retry || row.Attempt > 1},

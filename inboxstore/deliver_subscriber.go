@@ -8,6 +8,7 @@ import (
 	"github.com/ThreeDotsLabs/watermill"
 	"github.com/ThreeDotsLabs/watermill/message"
 
+	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/internal/testhook"
 	"github.com/watermill-inbox/watermill-inbox/internal/transport"
@@ -132,6 +133,11 @@ func (s *Subscriber) Subscribe(ctx context.Context, topic string) (<-chan *messa
 		close(out)
 	})
 	return out, nil
+}
+
+// TransportProperties implements [inbox.Transport]. The subscriber itself keeps the order of each ordering key.
+func (*Subscriber) TransportProperties(string) inbox.TransportProperties {
+	return inbox.TransportProperties{Ordering: inbox.Unordered, Nack: inbox.NackRequeues}
 }
 
 // Close ends all subscriptions and waits for them to finish. It can be called more than once.

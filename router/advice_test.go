@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/internal/transport"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -30,7 +31,8 @@ type called struct {
 	name string
 }
 
-func (c called) String() string { return c.name }
+func (c called) String() string             { return c.name }
+func (c called) Unwrap() message.Subscriber { return transport.Named(c.name) }
 
 // A subscriber needs no wrapper of the router's to be known.
 func TestStartSaysThatMessagesOfABareSubscriberCouldShare(t *testing.T) {

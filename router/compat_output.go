@@ -7,6 +7,7 @@ import (
 	"github.com/ThreeDotsLabs/watermill"
 	"github.com/ThreeDotsLabs/watermill/message"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
 	"github.com/watermill-inbox/watermill-inbox/internal/pipeline"
 	"github.com/watermill-inbox/watermill-inbox/internal/transport"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
@@ -55,9 +56,9 @@ func (h *handler) warnOfOutputMiddlewares() {
 	if !h.storesOutput() {
 		return
 	}
-	names, readable := transport.CustomMiddlewares(h.router.Router, h.plan.spec.name)
-	if !readable {
-		names = []string{"unknown with this version of Watermill"}
+	names, err := introspect.CustomMiddlewares(h.router.Router, h.plan.spec.name, message.NewRouter)
+	if err != nil {
+		transport.Unreadable(err, "A middleware may expect the handler's returned messages, which it does not receive.").Log(h.startupLogger(), h.fields())
 	}
 	if len(names) > 0 {
 		logOutputMissed.Log(h.startupLogger(), h.fields().Add(watermill.LogFields{"middlewares": strings.Join(names, ", ")}))

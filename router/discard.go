@@ -33,6 +33,15 @@ func (h *handler) redelivery() pipeline.Redelivery {
 	return r
 }
 
+// cannotRequeue implements [transport.Handshake.CannotRequeue].
+func (s *subscription) cannotRequeue() bool {
+	if s.request.done.Load() {
+		return false
+	}
+	traits := s.request.spec.inspect()
+	return traits.CannotRequeue()
+}
+
 // holdLimit returns how long a message from the broker may stay unacked.
 func (p *plan) holdLimit() time.Duration {
 	limit := cmp.Or(p.transport.HoldLimit, transport.ShortHold)

@@ -116,7 +116,7 @@ func (s *subscription) startHealthChecks() {
 	if spec.name == "" { // see ensureStarted
 		s.label = fmt.Sprintf("the handler of topic %q", spec.topic)
 	}
-	s.broker = h.addBroker("the subscriber of "+s.label, transport.SubscriberPinger(spec.subscribers...))
+	s.broker = h.addBroker("the subscriber of "+s.label, transport.SubscriberPinger(spec.cfg.Transport, spec.topic, spec.subscribers...))
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	delete(h.ended, s.label)

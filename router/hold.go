@@ -9,6 +9,7 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
 	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/internal/transport"
 )
@@ -57,7 +58,7 @@ func (s *subscription) pausedBacklog(msg *message.Message) *delivery.Backlog {
 	if p.transport.InFlight != 1 {
 		b.Observe(msg)
 	}
-	if b.Pending() && transport.HasOwnValues(msg.Context(), s.ctx) { // such messages are never stored
+	if b.Pending() && introspect.HasOwnValues(msg.Context(), s.ctx) { // such messages are never stored
 		b.SetPending(false)
 	}
 	return b
@@ -91,7 +92,7 @@ func (s *subscription) orderedHold(msg *message.Message) delivery.Hold {
 	if unacked && !rescues {
 		return delivery.Hold{}
 	}
-	if transport.HasOwnValues(msg.Context(), s.ctx) { // a stored message could fail without them
+	if introspect.HasOwnValues(msg.Context(), s.ctx) { // a stored message could fail without them
 		if unacked = true; partitioned {
 			s.logOwnValues.Do(func() { logKafkaContextValues.Log(s.router.logger, s.fields()) })
 		}

@@ -74,6 +74,12 @@ var (
 		Detail:  "The subscriber delivers several messages at a time, so their order is not preserved.",
 		Remedy:  "Remove router.Parallel, and set InFlight to 1 if the subscriber has that setting.",
 	}
+	logParallelIgnored = logline.Info{
+		Event:   "parallel_ignored",
+		Message: "WARNING: Parallel opens only one Pub/Sub subscription",
+		Detail:  "The subscriptions of a watermill-googlecloud subscriber share one receiver, which already delivers messages concurrently.",
+		Remedy:  "Remove router.Parallel, and set ReceiveSettings.MaxOutstandingMessages.",
+	}
 	logDeadLettersHidden = logline.Info{
 		Event:   "dead_letter_settings_hidden",
 		Message: "WARNING: a wrapper hides the subscriber's dead-letter settings",

@@ -17,6 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/transport"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
@@ -47,8 +48,9 @@ type partitioned struct {
 	acks, nacks atomic.Int64
 }
 
-func (b *partitioned) String() string { return b.name }
-func (*partitioned) Close() error     { return nil }
+func (b *partitioned) String() string             { return b.name }
+func (b *partitioned) Unwrap() message.Subscriber { return transport.Named(b.name) }
+func (*partitioned) Close() error                 { return nil }
 
 func (b *partitioned) answers() string {
 	return fmt.Sprintf("%d acks, %d nacks", b.acks.Load(), b.nacks.Load())

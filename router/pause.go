@@ -8,6 +8,7 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
 	"github.com/watermill-inbox/watermill-inbox/internal/pauses"
 	"github.com/watermill-inbox/watermill-inbox/internal/pipeline"
 	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
@@ -111,14 +112,14 @@ func (h *handler) pausedAs(msg *message.Message) string {
 // pausePlan decides how a message from the broker waits for the end of a pause.
 func (h *handler) pausePlan(msg *message.Message) pipeline.PausePlan {
 	p, d := &h.plan, delivery.In(msg.Context())
-	_, partitioned := transport.Partition(d.Context)
+	_, partitioned := introspect.Partition(d.Context)
 	plan := pipeline.PausePlan{Hold: cmp.Or(p.transport.HoldLimit, transport.ShortHold), Safe: partitioned || p.transport.KeepsBacklog()}
 	hasQueue := p.inbox && !h.router.store.noRetryQueue
 	if p.spec.cfg.Joiner != nil {
 		plan.Hold = min(plan.Hold, transport.TransactionHold)
 	} else if !plan.Safe && p.receivesStored && hasQueue {
 		// A stored message could fail without the context values of its subscriber.
-		plan.Store = h.storingKeepsOrder(msg, d.Hold) && !transport.HasOwnValues(d.Context, d.Subscription)
+		plan.Store = h.storingKeepsOrder(msg, d.Hold) && !introspect.HasOwnValues(d.Context, d.Subscription)
 	}
 	switch s := transport.SuspensionIn(d.Context); {
 	case p.transport.Requeue != nil:

@@ -191,7 +191,7 @@ func (p *plan) overridesBroker() bool {
 }
 
 // nackDiscards reports whether a nack can remove a message from its queue.
-func (p *plan) nackDiscards() bool { return p.transport.DeadLetters || p.transport.WrapsDeadLetters }
+func (p *plan) nackDiscards() bool { return p.transport.NackRemoves() }
 
 // backsOff reports whether the router can delay the retry of a failed message, by keeping it
 // unacked or storing it in the retry queue. Otherwise the message is nacked immediately.

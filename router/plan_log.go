@@ -86,10 +86,11 @@ func (p *plan) notices(cfg Config, store storeFeatures) (all []notice) {
 		logMaxAttemptsWithoutPauses, watermill.LogFields{"max_attempts": p.retry.MaxAttempts})
 
 	add(p.onFailure == failStore && p.doubtsOrdering(), logOrderingUnknown, nil)
-	add(p.onFailure == failHoldUntilConcurrent && p.transport.InFlight == 1 && spec.cfg.OrderingKey == nil,
+	add(p.onFailure == failHoldUntilConcurrent && (p.transport.InFlight == 1 || p.transport.NameOnly) && spec.cfg.OrderingKey == nil,
 		logQueueBlocks, nil)
-	add(spec.cfg.Ordered == On && p.transport.Concurrent && p.transport.Ordering != transport.Ordered && !p.byKey,
+	add(p.ordering == transport.Ordered && p.transport.Concurrent && !p.transport.Grouped && !p.byKey,
 		logOrderedButConcurrent, nil)
+	add(p.transport.OneSubscription && spec.inFlight.parallel > 1, logParallelIgnored, nil)
 	add(p.transport.WrapsDeadLetters && p.backsOff() && !p.overridesBroker(),
 		logDeadLettersHidden, nil)
 	add(p.transport.WrapsSQL && p.commitsSeparately(), logSQLWrapped, nil)
@@ -103,7 +104,11 @@ func (p *plan) notices(cfg Config, store storeFeatures) (all []notice) {
 	add(p.inbox && !p.outbox && spec.publishTopic != "" && !spec.hasPublisher && !cfg.AcceptOutputLoss,
 		logTopicWithoutOutbox, nil)
 	routes := cfg.routes()
-	add(transport.TopologyDiffers(routeOf(routes, spec.topic).publisher, spec.subscribers...), logTopologyDiffers, nil)
+	differs, err := transport.TopologyDiffers(routeOf(routes, spec.topic).publisher, spec.subscribers...)
+	add(differs, logTopologyDiffers, nil)
+	if err != nil {
+		add(true, transport.Unreadable(err, "The publisher and the subscriber may use different topologies."), nil)
+	}
 	add(p.outbox && len(routes) == 0 && (spec.hasPublisher || !spec.wrapped && spec.publishTopic != ""),
 		logNoForwarder, nil)
 	if p.outbox && spec.publishTopic != "" {

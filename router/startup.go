@@ -136,5 +136,5 @@ func (r *Router) checkHandlers(specs []handlerSpec) (couldShare []string, errs [
 }
 
 func (s handlerSpec) inspect() transport.Traits {
-	return transport.Inspect(s.topic, middleware.DefaultAttempts, s.subscribers...)
+	return transport.InspectWith(s.cfg.Transport, s.topic, middleware.DefaultAttempts, s.subscribers...)
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/ThreeDotsLabs/watermill/message"
 
+	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/transport"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
@@ -82,6 +83,10 @@ type SubscriberConfig struct {
 	// Defaults to [Auto], which infers the ordering from the subscriber. The router logs the result
 	// at startup.
 	Ordered Switch
+	// Transport states how the subscriber delivers messages. Each field that is set overrides the
+	// subscriber's [inbox.Transport] method and the router's inference. Ordered takes precedence over
+	// Transport.Ordering.
+	Transport inbox.TransportProperties
 	// OrderingKey returns the ordering key of a message, or "" if it has none.
 	//
 	// A subscriber of package rabbitmq delivers different keys concurrently and each key in queue
@@ -155,6 +160,7 @@ func Configure(subscriber message.Subscriber, cfg SubscriberConfig) message.Subs
 //     without a consumer group. With GoChannel, startup fails for that reason.
 //   - With watermill-sql, Parallel adds no concurrency, because only one subscription of a consumer
 //     group reads at a time.
+//   - With Google Cloud Pub/Sub, Parallel subscribes only once, and the router logs a warning.
 func Parallel(subscriber message.Subscriber, n int) message.Subscriber {
 	switch s := subscriber.(type) {
 	case nil:

@@ -9,6 +9,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/internal/connpool"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
 	"github.com/watermill-inbox/watermill-inbox/internal/logline"
 	"github.com/watermill-inbox/watermill-inbox/internal/pipeline"
 	"github.com/watermill-inbox/watermill-inbox/internal/transport"
@@ -28,8 +29,11 @@ func (h *handler) mayJoin() bool {
 // the subscriber's database.
 func (h *handler) onSubscriberTx(tx *sql.Tx) (join bool) {
 	r := h.router
-	pool := connpool.StandardPool(r.cfg.UnitOfWork)
-	join = h.plan.spec.cfg.Joiner == nil && h.mayJoin() && transport.BelongsTo(tx, pool) && !logJoinerMissing.Rejected(r.logger)
+	samePool, err := introspect.BelongsTo(tx, connpool.StandardPool(r.cfg.UnitOfWork))
+	if err != nil {
+		transport.Unreadable(err, "The router assumes that the subscriber uses another database.").Log(r.logger, h.fields())
+	}
+	join = h.plan.spec.cfg.Joiner == nil && h.mayJoin() && samePool && !logJoinerMissing.Rejected(r.logger)
 	if join {
 		h.logJoining.Do(func() { logJoinerMissing.Log(r.logger, h.fields()) })
 		return true
@@ -42,9 +46,14 @@ func (h *handler) onSubscriberTx(tx *sql.Tx) (join bool) {
 func (h *handler) halt(cause error) {
 	h.haltOnce.Do(func() {
 		logHandlerNeedsJoiner.Log(logline.OrDefault(h.router.logger), cause, h.fields())
-		h.router.fail(fmt.Errorf("router: handler %q has stopped: %w", h.plan.spec.name, cause))
-		close(h.halted)
+		h.stopWith(cause)
 	})
+}
+
+// stopWith stops the handler. It must run in h.haltOnce.
+func (h *handler) stopWith(cause error) {
+	h.router.fail(fmt.Errorf("router: handler %q has stopped: %w", h.plan.spec.name, cause))
+	close(h.halted)
 }
 
 // commitsSeparately reports whether the inbox row is configured to commit outside a subscriber's transaction.
@@ -52,7 +61,7 @@ func (p *plan) commitsSeparately() bool { return p.inbox && p.spec.cfg.Joiner ==
 
 // checkWrappedSQL reports a wrapper around watermill-sql that the router could not recognize at startup.
 func (s *subscription) checkWrappedSQL(msg *message.Message) {
-	if !s.plan.transport.MayWrapSQL || !s.plan.commitsSeparately() || transport.SQLTxKey(msg.Context(), s.ctx) == nil {
+	if !s.plan.transport.MayWrapSQL || !s.plan.commitsSeparately() || introspect.SQLTxKey(msg.Context(), s.ctx) == nil {
 		return
 	}
 	if delivery.In(msg.Context()) != delivery.In(s.ctx) { // an in-process broker has passed on another handler's context
@@ -60,6 +69,24 @@ func (s *subscription) checkWrappedSQL(msg *message.Message) {
 	}
 	if err := s.reportRisk(logSQLWrapped, msg); err != nil {
 		s.halt(err)
+	}
+}
+
+// checkContextValues reports a version of watermill-kafka or watermill-sql whose context values have
+// changed. Only a message shows those values.
+func (s *subscription) checkContextValues(msg *message.Message) {
+	if s.valuesChecked || !s.plan.inbox {
+		return
+	}
+	s.valuesChecked = true
+	cause := introspect.CheckValues(msg.Context(), s.ctx)
+	if cause == nil {
+		return
+	}
+	s.subscriberTx.Unreadable.Store(true)
+	line := transport.Unreadable(cause, "A failed message stays unacked during its backoff. A handler that reads watermill-sql's transaction without a Joiner stops.")
+	if err := s.reportRisk(line, msg); err != nil {
+		s.haltOnce.Do(func() { s.stopWith(err) })
 	}
 }
 

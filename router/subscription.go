@@ -45,6 +45,8 @@ type subscription struct {
 	unsent    []*message.Message // see giveBack
 	position  uint64
 	empty     transport.EmptyCounter
+
+	valuesChecked bool // see checkContextValues
 }
 
 func (s *subscription) run(ctx context.Context) {
@@ -125,6 +127,7 @@ func (s *subscription) pump(ctx context.Context) {
 			if started != nil && !s.needsRescue(msg) {
 				awaitAll(ctx, s.router.closing, started)
 			}
+			s.checkContextValues(msg)
 			s.checkWrappedSQL(msg)
 			s.detectConcurrency(msg)
 			if !s.pass(ctx, msg) {
@@ -158,7 +161,7 @@ func (s *subscription) ensureStarted(msg *message.Message) bool {
 		return true
 	}
 	ctx, spec := msg.Context(), s.request.spec
-	spec.name, spec.subscribers = message.HandlerNameFromCtx(ctx), []message.Subscriber{transport.Named(message.SubscriberNameFromCtx(ctx))}
+	spec.name, spec.subscribers = message.HandlerNameFromCtx(ctx), []message.Subscriber{transport.Hidden(message.SubscriberNameFromCtx(ctx))}
 	s.policy = s.router.handlerPolicy()
 	err := s.start(s.ctx, spec)
 	if err != nil {

@@ -98,6 +98,7 @@ func (p *plan) validate(router Config) []error {
 
 	v.Prefix = fmt.Sprintf("router: handler %q: ", name)
 	v.Add(spec.parallelErr)
+	v.Add(p.transport.Err)
 	v.Check(cfg.EnableInbox == On && router.Inbox == nil, "EnableInbox is on, but Config.Inbox is nil; pass inboxstore.New(work)")
 	v.Check(cfg.EnableOutbox == On && router.Outbox == nil, "EnableOutbox is on, but Config.Outbox is nil; pass outboxstore.New(work)")
 	problem := rowformat.ConsumerProblem(p.consumer)

@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
 	"github.com/watermill-inbox/watermill-inbox/internal/transport"
 )
 
@@ -26,7 +27,7 @@ func (r Record) WithOrigin(ctx context.Context, entered delivery.Snapshot) Recor
 	r.Details.TransportKey = bare.IdempotencyKey != entry.IdempotencyKey
 	r.Details.Decorated = d.HasInbox && !d.Undecorated
 	r.Details.AddedMetadata = d.TransportMetadata(entered.Metadata)
-	r.Details.KafkaValues = transport.SaveKafkaValues(ctx)
+	r.Details.KafkaValues = introspect.SaveKafkaValues(ctx)
 	provisional := !r.Details.KeyConfirmed && !r.Ambiguous() && r.Details.InnerID == ""
 	if r.Key.IdempotencyKey != "" {
 		// A key that the stored message alone yields is recomputed on a retry, so that a corrected

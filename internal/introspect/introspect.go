@@ -10,7 +10,6 @@ import (
 	"errors"
 	"fmt"
 	"reflect"
-	"regexp"
 	"strings"
 )
 
@@ -44,14 +43,25 @@ func typeOf(t reflect.Type) Type {
 	return Type{t.PkgPath(), t.Name()}
 }
 
-var majorVersion = regexp.MustCompile(`/v[0-9]+(/|$)`)
-
 // In reports whether t belongs to a package. path is the end of its import path, from at least the
 // repository's name and without a major version, as in "watermill-amqp/pkg/amqp". Forks therefore match.
 func (t Type) In(path string) bool {
-	repository, _, _ := strings.Cut(path, "/")
-	return strings.Contains(t.Package, repository) && // avoids the regular expression for most types
-		strings.HasSuffix("/"+majorVersion.ReplaceAllString(t.Package, "$1"), "/"+path)
+	rest := t.Package
+	for path != "" && rest != "" {
+		var got string
+		rest, got = cutLast(rest)
+		if before, want := cutLast(path); got == want {
+			path = before
+		} else if strings.TrimRight(got, "0123456789") != "v" {
+			return false
+		}
+	}
+	return path == ""
+}
+
+func cutLast(path string) (before, last string) {
+	i := strings.LastIndexByte(path, '/')
+	return path[:max(i, 0)], path[i+1:]
 }
 
 // Is reports whether t has the given name and is [Type.In] the package.

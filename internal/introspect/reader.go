@@ -76,6 +76,14 @@ func (r *reader) int(path string) int64 {
 	return 0
 }
 
+// typeAt returns the type of the value that a field holds or points to, or the zero Type.
+func (r *reader) typeAt(path string) Type {
+	if v := indirect(r.field(path)); v.IsValid() {
+		return typeOf(v.Type())
+	}
+	return Type{}
+}
+
 // fieldAs returns the value of a field, which can be unexported. It returns the zero T for nil and after a
 // failure. r must read a pointer.
 func fieldAs[T any](r *reader, path string) (value T) {

@@ -52,6 +52,7 @@ var RiskEvents = []string{
 	"startup_warnings",
 	"store_lacks_former_names",
 	"store_lacks_stored_delivery",
+	"subscriber_discards_nacks",
 	"watermill_amqp_discards_nacks",
 	"watermill_amqp_no_confirms",
 	"watermill_amqp_quorum_marshaler",

@@ -12,7 +12,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
-	"github.com/watermill-inbox/watermill-inbox/internal/transport"
+	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -39,6 +39,8 @@ type SubscriberTx struct {
 	OnUse func(tx *sql.Tx) (join bool)
 	// OnMissing, if set, is called if TxFromContext finds no transaction in ctx.
 	OnMissing func(ctx context.Context)
+	// Unreadable is set if the transaction has an unknown type. Reading any value of watermill-sql then counts as its use.
+	Unreadable atomic.Bool
 
 	key         atomic.Value // watermill-sql's context key, once OnUse has returned true
 	interrupted atomic.Value // the UUID of the last message that was interrupted inside watch
@@ -52,7 +54,7 @@ func (s *SubscriberTx) Join(ctx context.Context) (with uow.Joined, found bool) {
 	if s.Joiner != nil {
 		with, found = s.Joiner(ctx)
 	} else if key := s.key.Load(); key != nil {
-		if tx := transport.StandardTx(ctx.Value(key)); tx != nil {
+		if tx := introspect.StandardTx(ctx.Value(key)); tx != nil {
 			with, found = uow.Joined{Tx: tx, Abandon: tx.Rollback}, true
 		}
 	} else {
@@ -151,12 +153,12 @@ func (w *txWatch) Value(key any) any {
 		return w
 	}
 	value := w.Context.Value(key)
-	if _, isTx := value.(rollbacker); !isTx && value != nil || !w.unjoined.Load() {
+	if _, isTx := value.(rollbacker); !isTx && value != nil && !w.owner.Unreadable.Load() || !w.unjoined.Load() {
 		return value
 	}
 	if value != nil {
 		w.noteUse(key, value)
-	} else if w.owner.OnMissing != nil && transport.IsSQLTxKey(key) {
+	} else if w.owner.OnMissing != nil && introspect.IsSQLTxKey(key) {
 		w.owner.OnMissing(w.Context)
 	}
 	return value
@@ -165,14 +167,13 @@ func (w *txWatch) Value(key any) any {
 // noteUse interrupts the delivery if value is the subscriber's transaction. A wrapper around the
 // subscriber can have stored that transaction under another key.
 func (w *txWatch) noteUse(key, value any) {
-	if !transport.IsSQLTxKey(key) {
-		if key = transport.SQLTxKey(w.Context, nil); key == nil || !transport.SameTx(value, w.Context.Value(key)) {
+	if !introspect.IsSQLTxKey(key) {
+		if key = introspect.SQLTxKey(w.Context, nil); key == nil || !introspect.SameTx(value, w.Context.Value(key)) {
 			return
 		}
 	}
-	if tx, ok := w.Context.Value(key).(rollbacker); ok {
-		w.used.Do(func() { w.interrupt(key, tx) })
-	}
+	tx, _ := w.Context.Value(key).(rollbacker)
+	w.used.Do(func() { w.interrupt(key, tx) })
 }
 
 type rollbacker interface{ Rollback() error }
@@ -180,8 +181,8 @@ type rollbacker interface{ Rollback() error }
 func (w *txWatch) interrupt(key any, tx rollbacker) {
 	// At the ack deadline, the subscriber ends the transaction, and a pgx transaction is not safe for
 	// concurrent use.
-	standard := transport.StandardTx(tx)
-	if standard != nil || w.Err() == nil {
+	standard := introspect.StandardTx(tx)
+	if standard != nil || tx != nil && w.Err() == nil {
 		_ = tx.Rollback() // the transaction is unusable after an error too
 	}
 	cause := ErrNeedsJoiner

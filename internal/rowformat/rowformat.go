@@ -125,7 +125,7 @@ type Origin struct {
 	// URL query, which preserves binary values.
 	AddedMetadata string `json:"added_metadata,omitempty"`
 	// KafkaValues holds the values that watermill-kafka put in the message's context, as encoded by
-	// transport.SaveKafkaValues.
+	// introspect.SaveKafkaValues.
 	KafkaValues string `json:"kafka_values,omitempty"`
 	// Invalid is the error of a message without a valid ID that is in the retry queue because its
 	// dead hook failed. Its retries do not run the handler. It is cleared when the message is dead.

@@ -1,32 +1,19 @@
 package transport
 
 import (
-	"reflect"
 	"sync/atomic"
 	"time"
 
 	"github.com/ThreeDotsLabs/watermill/message"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
 )
 
-// disconnector closes the connections of a watermill-amqp subscriber. It uses reflection, because
-// naming the connection's type would add the AMQP client to every program.
+// disconnector closes the connections of a watermill-amqp subscriber.
 type disconnector struct {
 	subscriber message.Subscriber
-	last       atomic.Pointer[amqpConnection] // the last connection that disconnect closed
-}
-
-type amqpConnection interface {
-	IsClosed() bool
-	CloseDeadline(time.Time) error
-}
-
-func (d *disconnector) current() amqpConnection {
-	method := reflect.ValueOf(d.subscriber).MethodByName("Connection")
-	if !method.IsValid() {
-		return nil
-	}
-	conn, _ := method.Call(nil)[0].Interface().(amqpConnection)
-	return conn
+	current    func() introspect.AMQPConn
+	last       atomic.Pointer[introspect.AMQPConn] // the last connection that disconnect closed
 }
 
 func (d *disconnector) disconnect() {

@@ -35,6 +35,13 @@ type Handshake struct {
 	OnDefaultInFlight func()
 	// OnPolicy is called by [PolicyIn].
 	OnPolicy func() *logline.Policy
+	// CannotRequeue is like [Traits.CannotRequeue], with the statements of the subscriber's outer wrappers.
+	CannotRequeue func() bool
+}
+
+func cannotRequeue(ctx context.Context, inner *Traits) bool {
+	h, _ := ctx.Value(handshakeKey{}).(*Handshake)
+	return inner.CannotRequeue() || h != nil && h.CannotRequeue != nil && h.CannotRequeue()
 }
 
 // PolicyIn returns the policy for the warnings about a subscription, or nil without a router.

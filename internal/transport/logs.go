@@ -18,11 +18,17 @@ var (
 		Detail:  "watermill-amqp does not requeue a nacked message. The message is lost unless the queue has a dead-letter exchange.",
 		Remedy:  "Give the queue a dead-letter exchange, or remove the setting.",
 	}
+	logNackDiscards = logline.Risk{
+		Event:   "subscriber_discards_nacks",
+		Message: "WARNING: this subscriber discards nacked messages",
+		Detail:  "The router stores or holds a failed message instead of nacking it. The message is lost if delayed retries are unavailable, or if the router can neither store nor handle it at shutdown.",
+		Remedy:  "Configure the broker to requeue or dead-letter nacked messages.",
+	}
 	logUnknownAMQPVersion = logline.Risk{
 		Event:   "watermill_amqp_version_unknown",
 		Message: "WARNING: the settings of this subscriber version cannot be read",
-		Detail:  "The router cannot read Consume.NoRequeueOnNack from this version of watermill-amqp, and assumes that the setting is off. If the handler has an inbox, failed messages stay in the inbox and do not go to the broker's dead-letter exchange.",
-		Remedy:  "Upgrade watermill-inbox.",
+		Detail:  "The router cannot read Consume.NoRequeueOnNack from this version of watermill-amqp, and assumes that a nack discards the message. If the handler has an inbox, failed messages stay in the inbox and do not go to the broker's dead-letter exchange.",
+		Remedy:  "Upgrade watermill-inbox, or set SubscriberConfig.Transport.Nack.",
 	}
 	logUnknownSQLVersion = logline.Risk{
 		Event:   "watermill_sql_version_unknown",

@@ -6,6 +6,7 @@ import (
 
 	"github.com/ThreeDotsLabs/watermill/message"
 
+	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/unwrap"
 )
 
@@ -14,12 +15,27 @@ type Pinger interface {
 	Ping(ctx context.Context) error
 }
 
-// SubscriberPinger returns the outermost layer of a subscriber that can report its broker's state,
-// or nil if there is none. subscribers is as for [Inspect].
-func SubscriberPinger(subscribers ...message.Subscriber) Pinger {
+// SubscriberPinger returns the outermost check of the broker's state, or nil if there is none. The
+// arguments are those of [InspectWith].
+func SubscriberPinger(config inbox.TransportProperties, topic string, subscribers ...message.Subscriber) Pinger {
+	if config.Ping != nil {
+		return pingFunc(config.Ping)
+	}
 	layers, _ := foreignLayers(subscribers)
-	return firstPinger(layers)
+	for i, layer := range layers {
+		if ping := propertiesOf(layer, topic).Ping; ping != nil {
+			return pingFunc(ping)
+		}
+		if pinger := firstPinger(layers[i : i+1]); pinger != nil {
+			return pinger
+		}
+	}
+	return nil
 }
+
+type pingFunc func(context.Context) error
+
+func (f pingFunc) Ping(ctx context.Context) error { return f(ctx) }
 
 // PublisherPinger is like [SubscriberPinger] for a publisher, which may be nil.
 func PublisherPinger(publisher message.Publisher) Pinger {

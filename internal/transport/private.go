@@ -1,86 +1,83 @@
 package transport
 
 import (
-	"reflect"
+	"cmp"
+	"database/sql"
 	"slices"
-	"strings"
 
 	"github.com/ThreeDotsLabs/watermill/message"
 
+	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
 	"github.com/watermill-inbox/watermill-inbox/internal/logline"
 )
 
-// This file reads unexported fields of Watermill's types, which a Watermill release may rename.
+// This file applies the unexported settings of Watermill's subscribers, and chooses the safe side if
+// a setting is unreadable.
 
-// readPrivate reads the unexported settings of one of Watermill's subscribers, and adds warnings to
-// t if they are unsafe or cannot be read. It reports whether a nack removes the message from its
-// queue.
-func (t *Traits) readPrivate(subscriber message.Subscriber) (deadLetters bool) {
-	v, warning := reflect.Indirect(reflect.ValueOf(subscriber)), logline.Risk{}
-	t.Isolation = max(t.Isolation, sqlIsolation(v))
-	switch path := v.Type().PkgPath(); {
-	case v.Type().Name() != "Subscriber":
-	case strings.Contains(path, "/watermill-amqp"):
-		if noRequeue := field(v, "config", "Consume", "NoRequeueOnNack"); noRequeue.Kind() != reflect.Bool {
-			warning = logUnknownAMQPVersion
-		} else if deadLetters = noRequeue.Bool(); deadLetters {
-			d := &disconnector{subscriber: subscriber}
-			t.Disconnect, t.AwaitReconnect = d.disconnect, d.awaitReconnect
-			if !queueArgument(field(v, "config", "Queue", "Arguments"), "x-dead-letter-exchange").IsValid() {
-				warning = logNoRequeue
-			}
-		}
-	case strings.Contains(path, "/watermill-sql/v4/"):
-		// A watermill-sql queue schema deletes all rows of a fetch once one of them is acked, so a
-		// SubscribeBatchSize other than 1 can lose messages:
-		// https://github.com/ThreeDotsLabs/watermill-sql/blob/v4.1.2/pkg/sql/subscriber.go#L356
-		offsets, size := field(v, "config", "OffsetsAdapter"), field(v, "config", "SchemaAdapter", "SubscribeBatchSize")
-		if !offsets.IsValid() {
-			warning = logUnknownSQLVersion
-		} else if strings.HasSuffix(offsets.Type().Name(), "QueueOffsetsAdapter") && size.CanInt() && size.Int() != 1 {
-			warning = logBatchLoss
+// readSettings applies the settings of the recognized subscriber at the given depth. It adds the
+// properties that s does not state to s.
+func (t *Traits) readSettings(subscriber message.Subscriber, depth int, s *statement) {
+	t.warn(unsafeSettings(subscriber)...)
+	if s.deadline.value == 0 {
+		var err error
+		if s.deadline.value, err = introspect.AckDeadline(subscriber); err != nil {
+			t.HoldLimit = min(cmp.Or(t.HoldLimit, ShortHold), TransactionHold)
+			t.warn(Unreadable(err, "The router assumes a short ack deadline, unless SubscriberConfig.Transport.AckDeadline is set."))
 		}
 	}
-	for _, line := range append(unsafeSettings(subscriber), warning) {
-		if line.Event != "" && !slices.Contains(t.Warnings, line) {
+	switch introspect.TransportName(subscriber) {
+	case amqpName:
+		t.readAMQP(subscriber, depth, s)
+	case sqlName:
+		t.readSQL(subscriber)
+	}
+}
+
+func (t *Traits) readAMQP(subscriber message.Subscriber, depth int, s *statement) {
+	noRequeue, hasExchange, err := introspect.AMQPNack(subscriber)
+	if err == nil && noRequeue && !hasExchange && s.nack.value != inbox.NackDeadLetters {
+		t.warn(logNoRequeue)
+	}
+	switch {
+	case s.nack.value != 0:
+	case err != nil:
+		s.nack.value = inbox.NackDiscards
+		t.warn(logUnknownAMQPVersion)
+	case noRequeue: // a policy on the server can set the exchange
+		s.nack.set(inbox.NackDeadLetters, depth)
+	}
+	if s.nack.value == inbox.NackRequeues || err == nil && !noRequeue {
+		return
+	}
+	current, err := introspect.AMQPConnection(subscriber)
+	if err != nil {
+		t.warn(Unreadable(err, "At shutdown, the router cannot requeue a message that it can neither store nor handle."))
+		return
+	}
+	d := &disconnector{subscriber: subscriber, current: current}
+	t.Disconnect, t.AwaitReconnect = d.disconnect, d.awaitReconnect
+}
+
+func (t *Traits) readSQL(subscriber message.Subscriber) {
+	var err error
+	if t.Isolation, err = introspect.SQLIsolation(subscriber); err != nil {
+		t.Isolation = sql.LevelSerializable
+		t.warn(Unreadable(err, "A handler with a Joiner runs replayed messages at Serializable, unless SubscriberConfig.Isolation is set."))
+	}
+	if batches, err := introspect.SQLQueueFetchesBatches(subscriber); err != nil {
+		t.warn(logUnknownSQLVersion)
+	} else if batches {
+		t.warn(logBatchLoss)
+	}
+}
+
+func (t *Traits) warn(lines ...logline.Risk) {
+	for _, line := range lines {
+		if !slices.Contains(t.Warnings, line) {
 			t.Warnings = append(t.Warnings, line)
 		}
 	}
-	return deadLetters
-}
-
-// field follows a path of field names through pointers and interfaces. It returns the zero Value if
-// a field is missing.
-func field(v reflect.Value, path ...string) reflect.Value {
-	for _, name := range path {
-		if !v.IsValid() {
-			break
-		}
-		v = fieldAt(v, fieldIndex(v.Type(), name))
-	}
-	return v
-}
-
-// fieldIndex returns the index of a struct's field, or nil if t has no such field.
-func fieldIndex(t reflect.Type, name string) []int {
-	if t.Kind() != reflect.Struct {
-		return nil
-	}
-	f, _ := t.FieldByName(name)
-	return f.Index
-}
-
-// fieldAt is like field, for a result of fieldIndex.
-func fieldAt(v reflect.Value, index []int) reflect.Value {
-	if index == nil {
-		return reflect.Value{}
-	}
-	v, _ = v.FieldByIndexErr(index) // a nil embedded pointer yields the zero Value
-	for v.Kind() == reflect.Interface || v.Kind() == reflect.Pointer {
-		v = v.Elem()
-	}
-	return v
 }
 
 // Split returns the subscriber and the transform inside a

@@ -55,7 +55,7 @@ func parallel(t *testing.T, s message.Subscriber, n int) message.Subscriber {
 }
 
 // A16: a wrapper can add the messages of other subscribers, with their transactions and partitions.
-func TestA16_OnlyUnwrappedRabbitMQHasPlainContexts(t *testing.T) {
+func TestA16_WrappedSubscriberHasNoPlainContexts(t *testing.T) {
 	cfg := wmamqp.NewDurableQueueConfig("amqp://127.0.0.1:1/")
 	ours, err := rabbitmq.NewSubscriber(rabbitmq.SubscriberConfig{Config: cfg}, watermill.NopLogger{})
 	require.NoError(t, err)

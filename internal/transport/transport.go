@@ -1,19 +1,16 @@
-// Package transport detects how a subscriber behaves, from its type name, optional methods and
-// private settings. It also provides subscriber wrappers.
+// Package transport derives how a subscriber behaves from its stated properties, or else from its type
+// and private settings. It also provides subscriber wrappers.
 package transport
 
 import (
-	"cmp"
 	"context"
 	"database/sql"
-	"slices"
-	"strings"
 	"time"
 
 	"github.com/ThreeDotsLabs/watermill/message"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
 	"github.com/watermill-inbox/watermill-inbox/internal/logline"
-	"github.com/watermill-inbox/watermill-inbox/internal/telemetry"
 )
 
 // Ordering describes whether a subscriber delivers messages in order.
@@ -33,6 +30,8 @@ type Traits struct {
 	Name           string
 	Ordering       Ordering
 	OrderingReason string
+	// NameOnly is set if only a String method shows the type.
+	NameOnly bool
 	// MayOrder is set if the subscriber is not known to deliver in order but might, as with an SQS
 	// FIFO queue or an unrecognized subscriber.
 	MayOrder bool
@@ -45,11 +44,15 @@ type Traits struct {
 	CancelsAtDeadline bool
 	// Partitioned is set if the subscriber has one message in flight per partition.
 	Partitioned bool
+	// Grouped is set if the broker keeps the order of each message group across concurrent deliveries.
+	Grouped bool
+	// OneSubscription is set if several subscriptions to a topic disturb each other, so that [Parallel] opens only one.
+	OneSubscription bool
 	// Flat is set if a topic is known to be a single sequence, without partitions or message groups.
 	Flat bool
 	// InFlight is the number of concurrent deliveries, or 0 if that is unknown.
 	InFlight int
-	// DeclaresInFlight is set if the InFlight value comes from the subscriber's method of that name.
+	// DeclaresInFlight is set if the InFlight value is stated, and not inferred.
 	DeclaresInFlight bool
 	// WrapsInFlight is set if the InFlight value comes from a subscriber inside an application's
 	// wrapper. [Parallel] cannot change that subscriber's setting.
@@ -76,6 +79,8 @@ type Traits struct {
 	// application's wrapper. The wrapper might not use that subscriber, so the router does not rely
 	// on the broker's dead-lettering in that case.
 	DeadLetters, WrapsDeadLetters bool
+	// Discards is set if a nack may lose the message.
+	Discards bool
 	// TrustEmpty is set if empty messages from the subscriber are known to be real. It is false for
 	// watermill-amqp, which emits spurious ones while its channel closes. See [EmptyCounter].
 	TrustEmpty bool
@@ -93,26 +98,30 @@ type Traits struct {
 	AwaitReconnect func(timeout time.Duration)
 	// Warnings are the log lines about the subscriber's settings.
 	Warnings []logline.Risk
+	// Err reports invalid stated properties.
+	Err error
 }
 
-// Partition is like the function [Partition], for a message from this subscriber.
+// Partition is like [introspect.Partition], for a message from this subscriber.
 func (t *Traits) Partition(ctx context.Context) (partition int32, found bool) {
 	if t.PlainContext {
 		return 0, false
 	}
-	return Partition(ctx)
+	return introspect.Partition(ctx)
 }
 
+// NackRemoves reports whether a plain nack can remove a message from its queue.
+func (t *Traits) NackRemoves() bool { return t.DeadLetters || t.WrapsDeadLetters || t.Discards }
+
 // CannotRequeue reports whether every nack can remove a message from its queue.
-func (t *Traits) CannotRequeue() bool {
-	return (t.DeadLetters || t.WrapsDeadLetters) && t.Requeue == nil
-}
+func (t *Traits) CannotRequeue() bool { return t.NackRemoves() && t.Requeue == nil }
 
 // These are the names that Watermill gives to subscribers, in every major version.
 const (
 	amqpName      = "amqp.Subscriber"
 	sqlName       = "sql.Subscriber"
 	sqsName       = "sqs.Subscriber"
+	snsName       = "sns.Subscriber"
 	goChannelName = "gochannel.GoChannel"
 	inboxName     = "inboxstore.Subscriber"
 )
@@ -127,99 +136,19 @@ const (
 	TransactionHold = 5 * time.Second
 )
 
-// known holds the traits of Watermill's subscribers and of the inbox subscriber, by type name. A
-// subscriber counts as Unordered if later messages can overtake a nacked message.
+// known holds the traits of Watermill's subscribers and of the inbox subscriber, by [introspect.TransportName].
+// A subscriber counts as Unordered if later messages can overtake a nacked message.
 var known = map[string]Traits{
-	"kafka.Subscriber":       {Ordering: Ordered, HoldLimit: longHold, Partitioned: true},
+	"kafka.Subscriber":       {Ordering: Ordered, HoldLimit: longHold, Partitioned: true, Grouped: true},
 	sqlName:                  {Ordering: Ordered, HoldLimit: TransactionHold, InFlight: 1, Serial: true, Flat: true},
 	amqpName:                 {Ordering: Unordered, HoldLimit: longHold, InFlight: 1, Flat: true},
-	"googlecloud.Subscriber": {Ordering: Unordered, MayOrder: true},
+	"googlecloud.Subscriber": {Ordering: Unordered, MayOrder: true, Grouped: true, OneSubscription: true},
 	"redisstream.Subscriber": {Ordering: Unordered, InFlight: 1, Flat: true},
 	"nats.Subscriber":        {Ordering: Unordered, CancelsAtDeadline: true, Flat: true},
-	"jetstream.Subscriber":   {Ordering: Unordered, Flat: true},
+	"jetstream.Subscriber":   {Ordering: Unordered, CancelsAtDeadline: true, Flat: true},
 	"http.Subscriber":        {Ordering: Unordered},
-	sqsName:                  {Ordering: Unordered},
+	sqsName:                  {Ordering: Unordered, InFlight: 1},
+	snsName:                  {Ordering: Unordered, InFlight: 1},
 	goChannelName:            {Ordering: Unordered},
 	inboxName:                {Ordering: Unordered, Inbox: true},
-}
-
-// Inspect returns the traits of a subscription to topic, such as its ordering and concurrency.
-// subscribers are the subscriber's wrappers and the subscriber itself, outermost first, as far as
-// they are known. attempts is the handler's limit of failed deliveries; the subscriber uses it to
-// report whether the broker would dead-letter a message first.
-func Inspect(topic string, attempts int, subscribers ...message.Subscriber) Traits {
-	layers, subscriptions := foreignLayers(subscribers)
-	t := Traits{Ordering: Unknown, OrderingReason: "the subscriber is unknown", MayOrder: true}
-	depth := slices.IndexFunc(layers, func(s message.Subscriber) bool { return known[telemetry.Component(s)].Ordering != "" })
-	if depth >= 0 {
-		name := telemetry.Component(layers[depth])
-		t = known[name]
-		t.Name, t.OrderingReason, t.MayOrder = name, "the default for "+name, t.MayOrder || name == sqsName && strings.HasSuffix(topic, ".fifo")
-		if depth == 0 {
-			t.InProcess, t.TrustEmpty, t.HoldLimit = name == goChannelName, name != amqpName, cmp.Or(t.HoldLimit, ShortHold)
-		}
-	}
-	brokerOrders := t.Ordering == Ordered // across all subscriptions
-	if s, i := find[interface{ InOrder() bool }](layers); i >= 0 {
-		t.Name, t.HoldLimit, depth = cmp.Or(t.Name, telemetry.TypeName(s)), cmp.Or(t.HoldLimit, longHold), i
-		t.Ordering, t.OrderingReason, t.MayOrder = Ordered, "the subscriber's in-flight limit", false
-		t.Flat = t.Flat || s.InOrder() && !t.Partitioned
-		if t.Concurrent = !s.InOrder(); t.Concurrent {
-			t.Ordering, brokerOrders = Unordered, false
-		}
-	}
-	switch {
-	case subscriptions > 1 && !brokerOrders:
-		t.Ordering, t.OrderingReason, t.MayOrder = Unordered, "router.Parallel", false
-	case depth > 0 && t.Ordering == Unordered:
-		t.Ordering, t.OrderingReason, t.MayOrder = Unknown, t.Name+" is unordered, but its wrapper may add an order", true
-	}
-	if len(layers) > 0 {
-		t.Name = cmp.Or(t.Name, telemetry.TypeName(layers[0]))
-		path := packageOf(layers[0])
-		t.PlainContext = strings.Contains(path, "/ThreeDotsLabs/watermill-amqp") || strings.HasSuffix(path, "/watermill-inbox/router/rabbitmq") ||
-			strings.HasSuffix(path, "/watermill-inbox/inboxstore")
-		if !t.PlainContext && !strings.Contains(path, "/watermill-sql/") {
-			t.WrapsSQL = slices.ContainsFunc(layers, func(s message.Subscriber) bool { return strings.Contains(packageOf(s), "/watermill-sql/") })
-			t.MayWrapSQL = !t.WrapsSQL && (t.Serial || known[t.Name].Ordering == "")
-		}
-	}
-	t.readMethods(layers, attempts)
-	t.readDeadline(layers)
-	if subscriptions > 1 && !t.Serial {
-		t.InFlight, t.Concurrent = t.InFlight*subscriptions, true
-	}
-	return t
-}
-
-// readMethods fills in the traits that come from optional methods other than InOrder, and from
-// unexported settings.
-func (t *Traits) readMethods(layers []message.Subscriber, attempts int) {
-	t.Redelivered = IsMarkedRedelivered
-	if s, i := find[interface{ Redelivered(*message.Message) bool }](layers); i >= 0 {
-		t.Redelivered = s.Redelivered
-	}
-	if s, i := find[interface{ GiveBack(*message.Message) }](layers); i >= 0 {
-		t.Requeue = s.GiveBack
-	}
-	if s, i := find[interface{ InFlight() int }](layers); i >= 0 {
-		t.InFlight, t.DeclaresInFlight, t.WrapsInFlight = s.InFlight(), true, i > 0
-	}
-	for i, layer := range layers {
-		deadLetters := t.readPrivate(layer)
-		if s, ok := layer.(interface{ DeadLetters(attempts int) bool }); ok {
-			deadLetters = s.DeadLetters(attempts)
-		}
-		t.DeadLetters, t.WrapsDeadLetters = t.DeadLetters || deadLetters && i == 0, t.WrapsDeadLetters || deadLetters && i > 0
-	}
-}
-
-// find returns the first subscriber in layers that implements I and its index, or -1 if none does.
-func find[I any](layers []message.Subscriber) (none I, index int) {
-	for i, layer := range layers {
-		if found, ok := layer.(I); ok {
-			return found, i
-		}
-	}
-	return none, -1
 }

@@ -1,24 +1,27 @@
 package transport
 
 import (
-	"reflect"
-	"runtime"
+	"cmp"
+	"slices"
 	"strings"
 
 	"github.com/ThreeDotsLabs/watermill/message"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
 	"github.com/watermill-inbox/watermill-inbox/internal/logline"
 	"github.com/watermill-inbox/watermill-inbox/internal/unwrap"
 )
 
-// This file detects unsafe settings in the unexported fields of Watermill's types. A setting that
-// cannot be read causes no warning. tests/e2e/brokers checks the field names against the modules.
-
-// These are the values of sarama.WaitForAll and sarama.OffsetNewest.
-const (
-	kafkaWaitForAll   = -1
-	kafkaOffsetNewest = -1
-)
+var settingWarnings = map[introspect.Setting]logline.Risk{
+	introspect.AMQPNoConfirms:      logAMQPNoConfirms,
+	introspect.AMQPQuorumMarshaler: logAMQPQuorumMarshaler,
+	introspect.KafkaLeaderAcks:     logKafkaAcks,
+	introspect.KafkaNewestOffset:   logKafkaNewestOffset,
+	introspect.NATSCore:            logNATSCore,
+	introspect.NATSAutoAck:         logNATSAutoAck,
+	introspect.NATSReconnectLimit:  logNATSReconnectLimit,
+	introspect.RedisNoGroup:        logRedisNoGroup,
+}
 
 // PublisherWarnings returns a log line for each unsafe setting of publisher, or of a publisher that
 // it wraps. publisher may be nil.
@@ -31,89 +34,41 @@ func PublisherWarnings(publisher message.Publisher) (warnings []logline.Risk) {
 
 // unsafeSettings returns the warnings about one of Watermill's publishers or subscribers.
 func unsafeSettings(component any) (warnings []logline.Risk) {
-	v := reflect.Indirect(reflect.ValueOf(component))
-	is := func(module, name string) bool {
-		return v.Type().Name() == name && strings.Contains(v.Type().PkgPath(), "/"+module+"/")
+	settings, errs := introspect.UnsafeSettings(component)
+	for _, setting := range settings {
+		warnings = append(warnings, settingWarnings[setting])
 	}
-	warn := func(unsafe bool, line logline.Risk) {
-		if unsafe {
-			warnings = append(warnings, line)
-		}
-	}
-	config := field(v, "config")
-	switch {
-	case is("watermill-amqp", "Publisher"):
-		warn(isFalse(field(config, "Publish", "ConfirmDelivery")) && isFalse(field(config, "Publish", "Transactional")), logAMQPNoConfirms)
-	case is("watermill-amqp", "Subscriber"):
-		marshaler := field(config, "Marshaler")
-		warn(marshaler.IsValid() && marshaler.Type().Name() == "DefaultMarshaler" && isQuorum(field(config, "Queue", "Arguments")), logAMQPQuorumMarshaler)
-	case is("watermill-kafka", "Publisher"):
-		acks := field(config, "OverwriteSaramaConfig", "Producer", "RequiredAcks")
-		warn(acks.CanInt() && acks.Int() != kafkaWaitForAll, logKafkaAcks)
-	case is("watermill-kafka", "Subscriber"):
-		initial := field(config, "OverwriteSaramaConfig", "Consumer", "Offsets", "Initial")
-		warn(initial.CanInt() && initial.Int() == kafkaOffsetNewest, logKafkaNewestOffset)
-	case is("watermill-nats", "Publisher"):
-		warn(isTrue(field(config, "JetStream", "Disabled")), logNATSCore)
-		warn(limitsReconnects(v), logNATSReconnectLimit)
-	case is("watermill-nats", "Subscriber"):
-		disabled := field(config, "JetStream", "Disabled")
-		warn(isTrue(disabled), logNATSCore)
-		warn(isFalse(disabled) && lacksManualAck(field(config, "JetStream", "SubscribeOptions")), logNATSAutoAck)
-		warn(limitsReconnects(v), logNATSReconnectLimit)
-	case is("watermill-redisstream", "Subscriber"):
-		group := field(config, "ConsumerGroup")
-		warn(group.Kind() == reflect.String && group.String() == "", logRedisNoGroup)
+	for _, err := range errs {
+		warnings = append(warnings, Unreadable(err, "This setting may be unsafe; compare it with docs/transports.md."))
 	}
 	return warnings
 }
 
-// isQuorum reports whether an amqp.Table of queue arguments declares a quorum queue.
-func isQuorum(arguments reflect.Value) bool {
-	queueType := queueArgument(arguments, "x-queue-type")
-	return queueType.IsValid() && queueType.Elem().String() == "quorum"
+// Unreadable returns the warning about an error from package introspect, with its consequence.
+func Unreadable(err error, consequence string) logline.Risk {
+	line := logline.Unreadable
+	line.Detail = err.Error() + ". " + consequence
+	return line
 }
 
-// queueArgument returns an entry of an amqp.Table, or the zero Value.
-func queueArgument(arguments reflect.Value, name string) reflect.Value {
-	if arguments.Kind() != reflect.Map || !arguments.Type().AssignableTo(reflect.TypeFor[map[string]any]()) {
-		return reflect.Value{}
+// TopologyDiffers reports whether a watermill-amqp publisher uses an exchange and a RabbitMQ subscriber
+// does not, or the reverse. It ignores the publisher of package rabbitmq, which reports unroutable
+// messages. publisher may be nil.
+func TopologyDiffers(publisher message.Publisher, subscribers ...message.Subscriber) (bool, error) {
+	publishers := unwrap.Layers(publisher)
+	layers, _ := foreignLayers(subscribers)
+	p := slices.IndexFunc(publishers, func(p message.Publisher) bool { return introspect.TransportName(p) == "amqp.Publisher" })
+	s := slices.IndexFunc(layers, isRabbitMQ)
+	if p < 0 || s < 0 {
+		return false, nil
 	}
-	return arguments.MapIndex(reflect.ValueOf(name))
+	published, errPublisher := introspect.AMQPUsesExchange(publishers[p])
+	consumed, errSubscriber := introspect.AMQPUsesExchange(layers[s])
+	err := cmp.Or(errPublisher, errSubscriber)
+	return err == nil && published != consumed, err
 }
 
-// lacksManualAck reports whether a []nats.SubOpt lacks nats.ManualAck(). That option is a closure,
-// so only its function name identifies it. The name contains "ManualAck" even after inlining.
-func lacksManualAck(options reflect.Value) bool {
-	if options.Kind() != reflect.Slice {
-		return false
-	}
-	for _, option := range options.Seq2() {
-		if option.Kind() == reflect.Interface {
-			option = option.Elem()
-		}
-		if option.Kind() == reflect.Func && strings.Contains(runtime.FuncForPC(option.Pointer()).Name(), ".ManualAck.") {
-			return false
-		}
-	}
-	return true
+func isRabbitMQ(s message.Subscriber) bool {
+	name := introspect.TransportName(s)
+	return name == amqpName || strings.HasPrefix(name, "rabbitmq.")
 }
-
-// limitsReconnects reports whether the connection of a watermill-nats publisher or subscriber
-// eventually stops reconnecting.
-func limitsReconnects(v reflect.Value) bool {
-	for _, options := range []reflect.Value{
-		field(v, "conn", "conn", "Opts"), // package nats with JetStream
-		field(v, "conn", "Opts"),         // package nats without JetStream
-		field(v, "nc", "Opts"),           // package jetstream
-	} {
-		if limit := field(options, "MaxReconnect"); limit.CanInt() {
-			return limit.Int() >= 0 || isFalse(field(options, "AllowReconnect"))
-		}
-	}
-	return false
-}
-
-// isTrue and isFalse both return false for a missing field.
-func isTrue(v reflect.Value) bool  { return v.Kind() == reflect.Bool && v.Bool() }
-func isFalse(v reflect.Value) bool { return v.Kind() == reflect.Bool && !v.Bool() }

@@ -3,11 +3,12 @@ package transport
 import (
 	"context"
 	"fmt"
-	"reflect"
+	"slices"
 	"sync"
 
 	"github.com/ThreeDotsLabs/watermill/message"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
 	"github.com/watermill-inbox/watermill-inbox/internal/telemetry"
 	"github.com/watermill-inbox/watermill-inbox/internal/unwrap"
 )
@@ -20,8 +21,8 @@ func (w Wrapper) String() string { return telemetry.Component(w.Subscriber) }
 
 func (Wrapper) transparent() {}
 
-// Named returns a placeholder for a subscriber of which only the name is known. Only its String
-// method can be called.
+// Named returns a placeholder for a subscriber of which only the name is known. [Inspect] trusts
+// that name. Only the String method can be called.
 func Named(name string) message.Subscriber { return named{name: name} }
 
 type named struct {
@@ -30,6 +31,13 @@ type named struct {
 }
 
 func (n named) String() string { return n.name }
+
+// Hidden is like [Named], but [Inspect] treats the result as a wrapper that forwards the name.
+func Hidden(name string) message.Subscriber { return hidden{name: name} }
+
+type hidden named
+
+func (h hidden) String() string { return h.name }
 
 // foreignLayers unwraps the subscribers, and returns every wrapper and wrapped subscriber that it
 // finds, except this library's wrappers. It also returns the number of subscriptions that
@@ -54,15 +62,11 @@ func ForBatches(s message.Subscriber, size int) message.Subscriber {
 		// An application's wrapper can inherit WithBatches from an embedded subscriber. The method
 		// then returns that subscriber without the wrapper. Detect this by comparing packages, and
 		// keep s in that case.
-		if sized := b.WithBatches(size); packageOf(sized) == packageOf(s) {
+		if sized := b.WithBatches(size); introspect.TypeOf(sized).Package == introspect.TypeOf(s).Package {
 			return sized
 		}
 	}
 	return s
-}
-
-func packageOf(s message.Subscriber) string {
-	return reflect.Indirect(reflect.ValueOf(s)).Type().PkgPath()
 }
 
 // Parallel returns a subscriber that delivers concurrently. It sets the in-flight limit of s to n
@@ -72,12 +76,18 @@ func Parallel(s message.Subscriber, n int) (_ message.Subscriber, err error) {
 	switch w, ok := s.(interface{ WithInFlight(int) message.Subscriber }); {
 	case n < 1:
 		err = fmt.Errorf("Parallel requires at least 1 subscription, got %d", n)
-	case telemetry.Component(s) == goChannelName:
+	case telemetry.Component(s) == goChannelName && isGoChannel(s):
 		err = fmt.Errorf("Parallel cannot be used with GoChannel, because each of the %d subscriptions would receive every message; remove Parallel", n)
 	case ok:
 		return w.WithInFlight(n), nil
 	}
 	return &parallel{Wrapper{s}, n, err}, err
+}
+
+func isGoChannel(s message.Subscriber) bool {
+	layers, _ := foreignLayers([]message.Subscriber{s})
+	t, _ := recognize("", layers)
+	return t.Name == goChannelName
 }
 
 // parallel merges n subscriptions.
@@ -92,15 +102,14 @@ func (p *parallel) Subscribe(ctx context.Context, topic string) (<-chan *message
 	if p.err != nil {
 		return nil, p.err
 	}
+	traits := Inspect(topic, 0, p.Subscriber)
+	if traits.OneSubscription {
+		return p.Subscriber.Subscribe(ctx, topic)
+	}
 	ctx, cancel := context.WithCancel(ctx)
 	out := make(chan *message.Message)
 	var open sync.WaitGroup
-	// A subscriber that cannot requeue needs a receiver for its last messages, unless Subscribe fails.
-	receiving, traits := ctx, Inspect(topic, 0, p.Subscriber)
-	if traits.CannotRequeue() {
-		receiving = context.WithoutCancel(ctx)
-	}
-	abandoned, abandon := context.WithCancel(receiving)
+	abandoned, abandon := context.WithCancel(context.WithoutCancel(ctx))
 	for range p.n {
 		in, err := p.Subscriber.Subscribe(ctx, topic)
 		if err != nil {
@@ -110,6 +119,10 @@ func (p *parallel) Subscribe(ctx context.Context, topic string) (<-chan *message
 			return nil, err
 		}
 		open.Go(func() { pump(abandoned, in, out, traits.Disconnect) })
+	}
+	// A subscriber that cannot requeue needs a receiver for its last messages.
+	if !cannotRequeue(ctx, &traits) {
+		context.AfterFunc(ctx, abandon)
 	}
 	go func() {
 		open.Wait()
@@ -133,4 +146,9 @@ func pump(ctx context.Context, in <-chan *message.Message, out chan<- *message.M
 			msg.Nack()
 		}
 	}
+}
+
+// UsesDatabase reports whether the publisher, or a publisher that it wraps, accesses a database.
+func UsesDatabase(publisher message.Publisher) bool {
+	return slices.ContainsFunc(unwrap.Layers(publisher), func(p message.Publisher) bool { return introspect.UsesDatabase(p) })
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/ThreeDotsLabs/watermill/components/delay"
 	"github.com/ThreeDotsLabs/watermill/message"
 
+	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/testhook"
 )
 
@@ -68,7 +69,12 @@ func (s subscriber) Close() error {
 	return nil
 }
 
-// InOrder makes the router treat the subscriber as unordered by default.
+// TransportProperties implements [inbox.Transport].
+func (subscriber) TransportProperties(string) inbox.TransportProperties {
+	return inbox.TransportProperties{Ordering: inbox.Unordered, Nack: inbox.NackRequeues}
+}
+
+// InOrder also tells the router that deliveries are concurrent, without an in-flight limit.
 func (subscriber) InOrder() bool { return false }
 
 // WithInFlight keeps router.Parallel from subscribing several times, which would repeat messages.

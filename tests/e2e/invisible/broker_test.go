@@ -73,7 +73,8 @@ type subscriber struct {
 	active sync.WaitGroup
 }
 
-func (s *subscriber) String() string { return s.name }
+func (s *subscriber) String() string             { return s.name }
+func (s *subscriber) Unwrap() message.Subscriber { return transport.Named(s.name) }
 
 func (s *subscriber) Subscribe(ctx context.Context, _ string) (<-chan *message.Message, error) {
 	return s.consume(ctx, 1, nil, &transport.Suspension{}), nil

@@ -1,4 +1,4 @@
-package transport_test
+package introspect_test
 
 import (
 	"sync"
@@ -7,7 +7,7 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/stretchr/testify/assert"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/transport"
+	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
 )
 
 func TestA10_MiddlewaresOfAChangedRouterAreUnreadable(t *testing.T) {
@@ -21,9 +21,9 @@ func TestA10_MiddlewaresOfAChangedRouterAreUnreadable(t *testing.T) {
 		"another lock":  &router[[]int, *sync.Mutex]{nil, new(sync.Mutex)},
 		"another entry": &router[[]message.HandlerMiddleware, *sync.RWMutex]{make([]message.HandlerMiddleware, 1), new(sync.RWMutex)},
 	} {
-		_, readable := transport.CustomMiddlewares(changed, "billing")
-		assert.False(t, readable, name)
+		_, err := introspect.CustomMiddlewares(changed, "billing", message.NewRouter)
+		assert.ErrorIs(t, err, introspect.ErrUnreadable, name)
 	}
-	_, readable := transport.CustomMiddlewares(message.NewDefaultRouter(nil), "billing")
-	assert.True(t, readable)
+	_, err := introspect.CustomMiddlewares(message.NewDefaultRouter(nil), "billing", message.NewRouter)
+	assert.NoError(t, err)
 }

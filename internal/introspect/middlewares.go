@@ -1,4 +1,4 @@
-package transport
+package introspect
 
 import (
 	"fmt"
@@ -7,33 +7,31 @@ import (
 	"runtime"
 	"strings"
 	"sync"
-
-	"github.com/ThreeDotsLabs/watermill/message"
 )
 
 // CustomMiddlewares returns the function names of the middlewares that a *message.Router applies to a
-// handler, except Watermill's and this library's. Watermill does not export that
-// list, so readable is false if its fields have changed.
-func CustomMiddlewares(router any, handler string) (names []string, readable bool) {
-	v := reflect.Indirect(reflect.ValueOf(router))
-	list, lock := field(v, "middlewares"), field(v, "middlewaresLock")
-	if list.Kind() != reflect.Slice || !lock.CanAddr() || lock.Type() != reflect.TypeFor[sync.RWMutex]() {
-		return nil, false
+// handler, except Watermill's and this library's. newRouter is message.NewRouter, which locates Watermill's source files.
+func CustomMiddlewares(router any, handler string, newRouter any) (names []string, err error) {
+	r := read(router)
+	list, mu := r.kind("middlewares", reflect.Slice), fieldAs[*sync.RWMutex](r, "middlewaresLock")
+	if mu == nil || !list.IsValid() {
+		r.fail("it has no list of middlewares")
+		return nil, r.err
 	}
-	mu := (*sync.RWMutex)(lock.Addr().UnsafePointer())
+	builtIn := sourceDir(runtime.FuncForPC(reflect.ValueOf(newRouter).Pointer())) + "/router/middleware"
 	mu.RLock()
 	defer mu.RUnlock()
 	for i := range list.Len() {
-		entry := list.Index(i)
-		fn, owner, forAll := field(entry, "Handler"), field(entry, "HandlerName"), field(entry, "IsRouterLevel")
-		if fn.Kind() != reflect.Func || owner.Kind() != reflect.String || forAll.Kind() != reflect.Bool {
-			return nil, false
+		r.root = list.Index(i)
+		fn, owner, forAll := r.kind("Handler", reflect.Func), r.string("HandlerName"), r.bool("IsRouterLevel")
+		if !fn.IsValid() || !forAll && owner != handler {
+			continue
 		}
-		if f := runtime.FuncForPC(fn.Pointer()); f != nil && (forAll.Bool() || owner.String() == handler) && !isBuiltIn(f) {
+		if f := runtime.FuncForPC(fn.Pointer()); f != nil && !isBuiltIn(f, builtIn) {
 			names = append(names, describeFunc(f))
 		}
 	}
-	return names, true
+	return names, r.err
 }
 
 // describeFunc adds the position to a function's name, because a closure has no useful name.
@@ -46,13 +44,13 @@ func describeFunc(f *runtime.Func) string {
 	return fmt.Sprintf("%s (%s:%d)", name, path.Base(file), line)
 }
 
-func isBuiltIn(f *runtime.Func) bool {
+func isBuiltIn(f *runtime.Func, dir string) bool {
 	// The closure of an inlined constructor, such as Timeout, is named after its caller, but keeps its file.
 	return strings.HasPrefix(f.Name(), "github.com/ThreeDotsLabs/watermill/") ||
 		strings.HasPrefix(f.Name(), "github.com/watermill-inbox/watermill-inbox/router.") ||
 		strings.HasPrefix(f.Name(), "github.com/watermill-inbox/watermill-inbox/router/routertest.") ||
 		strings.HasPrefix(f.Name(), "github.com/watermill-inbox/watermill-inbox/middleware.") ||
-		sourceDir(f) == sourceDir(runtime.FuncForPC(reflect.ValueOf(message.NewRouter).Pointer()))+"/router/middleware"
+		sourceDir(f) == dir
 }
 
 func sourceDir(f *runtime.Func) string {

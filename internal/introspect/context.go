@@ -1,0 +1,132 @@
+package introspect
+
+import (
+	"context"
+	"fmt"
+	"iter"
+	"reflect"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+)
+
+// This file reads the values that subscribers put in a message's context. Their keys are unexported,
+// and importing a transport's module would add its client to every service, so the functions walk
+// the chain of contexts by reflection.
+
+// contextEntries yields the type and the key of each context from ctx up to, but not including,
+// ancestor. The key is nil for a context that does not come from context.WithValue.
+func contextEntries(ctx, ancestor context.Context) iter.Seq2[reflect.Type, any] {
+	return func(yield func(reflect.Type, any) bool) {
+		const maxDepth = 256
+		end := reflect.Indirect(reflect.ValueOf(ancestor))
+		v := reflect.Indirect(reflect.ValueOf(ctx))
+		for depth := 0; depth < maxDepth && v.IsValid(); depth++ {
+			if v.CanAddr() && end.CanAddr() && v.Addr().Equal(end.Addr()) {
+				return
+			}
+			layout := layoutOf(v.Type())
+			var key any
+			if field := fieldAt(v, layout.key); field.CanAddr() && field.Type() == reflect.TypeFor[any]() {
+				key = *(*any)(field.Addr().UnsafePointer())
+			}
+			if !yield(v.Type(), key) {
+				return
+			}
+			v = indirect(fieldAt(v, layout.parent))
+		}
+	}
+}
+
+// contextLayout holds the indexes of a context type's fields. An index is nil if the type has no such
+// field.
+type contextLayout struct{ parent, key []int }
+
+// contextLayouts caches the results of layoutOf, because the contexts of every message are read.
+var contextLayouts sync.Map
+
+func layoutOf(t reflect.Type) *contextLayout {
+	if cached, ok := contextLayouts.Load(t); ok {
+		return cached.(*contextLayout)
+	}
+	layout := &contextLayout{parent: fieldIndex(t, "Context")}
+	switch t.PkgPath() + "." + t.Name() {
+	case "context.valueCtx":
+		layout.key = fieldIndex(t, "key")
+	case "context.withoutCancelCtx":
+		layout.parent = fieldIndex(t, "c")
+	}
+	contextLayouts.Store(t, layout)
+	return layout
+}
+
+// fieldAt returns the field of v for a result of fieldIndex, or the zero Value.
+func fieldAt(v reflect.Value, index []int) (field reflect.Value) {
+	if index != nil {
+		field, _ = v.FieldByIndexErr(index) // a nil embedded pointer yields the zero Value
+	}
+	return field
+}
+
+// CheckContexts returns an error if the contexts of this Go release are unreadable.
+var CheckContexts = sync.OnceValue(func() error { return checkContexts(context.WithValue) })
+
+func checkContexts(withValue func(context.Context, any, any) context.Context) error {
+	want := new(int)
+	ctx, cancel := context.WithCancel(context.WithoutCancel(withValue(context.Background(), want, true)))
+	defer cancel()
+	ctx, cancel = context.WithTimeout(withValue(ctx, new(int), true), time.Hour)
+	defer cancel()
+	for _, key := range contextEntries(ctx, nil) {
+		if key == any(want) {
+			return nil
+		}
+	}
+	return unreadable(Type{"context", "Context"}, "its keys cannot be listed")
+}
+
+// CheckValues returns an error if watermill-kafka or watermill-sql has put unexpected values in a
+// message's context. subscription is the context that Subscribe received.
+func CheckValues(ctx, subscription context.Context) error {
+	if key := SQLTxKey(ctx, subscription); key != nil && !isTx(ctx.Value(key)) {
+		return unreadable(TypeOf(key), fmt.Sprintf("its value has type %T", ctx.Value(key)))
+	}
+	for _, key := range contextEntries(ctx, subscription) {
+		if isKafkaKey(key) && kafkaNumber(key, ctx.Value(key)) == 0 {
+			return unreadable(TypeOf(key), fmt.Sprintf("the value of key %v has type %T", key, ctx.Value(key)))
+		}
+	}
+	return nil
+}
+
+// dispensable lists the packages whose context values [HasOwnValues] ignores. When the inbox
+// retries a message, these values are either present again or not needed.
+var dispensable = []string{
+	"github.com/ThreeDotsLabs/watermill/",
+	"github.com/watermill-inbox/watermill-inbox/internal/",
+	"github.com/watermill-inbox/watermill-inbox/router/rabbitmq",
+	"go.opentelemetry.io/",
+}
+
+// HasOwnValues reports whether a subscriber or its wrapper has added a value to a message's context
+// that a retry from the inbox would lack. subscription is the context that Subscribe received.
+// It assumes so if the values are unreadable.
+func HasOwnValues(ctx, subscription context.Context) bool {
+	for t, key := range contextEntries(ctx, subscription) {
+		owner := t.PkgPath()
+		if key != nil {
+			owner = TypeOf(key).Package
+		}
+		switch {
+		case key == nil && owner == "context":
+		case isKafkaKey(key):
+			if kafkaNumber(key, ctx.Value(key)) == 0 {
+				return true
+			}
+		case !slices.ContainsFunc(dispensable, func(path string) bool { return strings.Contains(owner, path) }):
+			return true
+		}
+	}
+	return CheckContexts() != nil
+}

@@ -1,0 +1,140 @@
+package introspect
+
+import (
+	"path"
+	"reflect"
+	"runtime"
+	"slices"
+	"strings"
+	"time"
+)
+
+// This file recognizes Watermill's publishers and subscribers, and reads their settings.
+
+const (
+	amqpPackage     = "watermill-amqp/pkg/amqp"
+	kafkaPackage    = "watermill-kafka/pkg/kafka"
+	sqlPackage      = "watermill-sql/pkg/sql"
+	rabbitMQPackage = "watermill-inbox/router/rabbitmq"
+)
+
+var transportPackages = []string{
+	amqpPackage, kafkaPackage, sqlPackage, rabbitMQPackage,
+	"watermill/pubsub/gochannel",
+	"watermill-amazonsqs/sns", "watermill-amazonsqs/sqs", // the former name of watermill-aws
+	"watermill-aws/sns", "watermill-aws/sqs",
+	"watermill-googlecloud/pkg/googlecloud",
+	"watermill-http/pkg/http",
+	"watermill-inbox/inboxstore",
+	"watermill-nats/pkg/jetstream", "watermill-nats/pkg/nats",
+	"watermill-redisstream/pkg/redisstream",
+}
+
+// TransportName returns a name such as "nats.Subscriber" if the type of v comes from a known transport.
+// It returns "" for any other type, whatever its name.
+func TransportName(v any) string {
+	if t := TypeOf(v); slices.ContainsFunc(transportPackages, t.In) {
+		return path.Base(t.Package) + "." + t.Name
+	}
+	return ""
+}
+
+var deadlineFields = map[string]string{
+	"jetstream.Subscriber":   "ackWait",
+	"kafka.Subscriber":       "config.OverwriteSaramaConfig.Consumer.Group.Rebalance.Timeout",
+	"nats.Subscriber":        "config.AckWaitTimeout",
+	"redisstream.Subscriber": "config.MaxIdleTime",
+	"sql.Subscriber":         "config.AckDeadline",
+}
+
+// AckDeadline returns the time after which a subscriber or its broker stops waiting for an ack, or 0 if
+// the subscriber has no such setting.
+func AckDeadline(subscriber any) (time.Duration, error) {
+	field, ok := deadlineFields[TransportName(subscriber)]
+	if !ok {
+		return 0, nil
+	}
+	r := read(subscriber)
+	v := r.kind(field, reflect.Int64)
+	if !v.IsValid() {
+		return 0, r.err
+	}
+	if v.Type() != reflect.TypeFor[time.Duration]() { // the unit is unknown
+		return 0, unreadable(r.of, "its field "+field+" is not a time.Duration")
+	}
+	return time.Duration(v.Int()), nil
+}
+
+// A Setting is an unsafe setting of a publisher or subscriber.
+type Setting int
+
+// These are the results of [UnsafeSettings].
+const (
+	AMQPNoConfirms Setting = iota
+	AMQPQuorumMarshaler
+	KafkaLeaderAcks
+	KafkaNewestOffset
+	NATSCore
+	NATSAutoAck
+	NATSReconnectLimit
+	RedisNoGroup
+)
+
+// These are the values of sarama.WaitForAll and sarama.OffsetNewest.
+const (
+	kafkaWaitForAll   = -1
+	kafkaOffsetNewest = -1
+)
+
+// UnsafeSettings returns the unsafe settings of a publisher or subscriber, and an error for each
+// unreadable setting.
+func UnsafeSettings(v any) (found []Setting, errs []error) {
+	r := read(v)
+	add := func(setting Setting, unsafe bool) {
+		if r.err != nil {
+			errs, r.err = append(errs, r.err), nil
+		} else if unsafe {
+			found = append(found, setting)
+		}
+	}
+	switch name := TransportName(v); name {
+	case "amqp.Publisher":
+		add(AMQPNoConfirms, !r.bool("config.Publish.ConfirmDelivery") && !r.bool("config.Publish.Transactional"))
+	case "amqp.Subscriber":
+		add(AMQPQuorumMarshaler, r.typeAt("config.Marshaler").Is(amqpPackage, "DefaultMarshaler") && queueArgument(r, "x-queue-type").String() == "quorum")
+	case "kafka.Publisher":
+		add(KafkaLeaderAcks, r.int("config.OverwriteSaramaConfig.Producer.RequiredAcks") != kafkaWaitForAll)
+	case "kafka.Subscriber":
+		add(KafkaNewestOffset, r.int("config.OverwriteSaramaConfig.Consumer.Offsets.Initial") == kafkaOffsetNewest)
+	case "nats.Publisher", "nats.Subscriber":
+		core, conn := r.bool("config.JetStream.Disabled"), "conn.conn"
+		if add(NATSCore, core); core {
+			conn = "conn"
+		} else if name == "nats.Subscriber" {
+			add(NATSAutoAck, !hasManualAck(r.kind("config.JetStream.SubscribeOptions", reflect.Slice)))
+		}
+		add(NATSReconnectLimit, limitsReconnects(r, conn))
+	case "jetstream.Publisher", "jetstream.Subscriber":
+		add(NATSReconnectLimit, limitsReconnects(r, "nc"))
+	case "redisstream.Subscriber":
+		add(RedisNoGroup, r.string("config.ConsumerGroup") == "")
+	}
+	return found, errs
+}
+
+// hasManualAck reports whether a []nats.SubOpt has nats.ManualAck(). That option is a closure, so only
+// its function name identifies it. The name contains "ManualAck" even after inlining.
+func hasManualAck(options reflect.Value) bool {
+	for i := 0; options.IsValid() && i < options.Len(); i++ {
+		option := indirect(options.Index(i))
+		if option.Kind() == reflect.Func && strings.Contains(runtime.FuncForPC(option.Pointer()).Name(), ".ManualAck.") {
+			return true
+		}
+	}
+	return false
+}
+
+// limitsReconnects reports whether the *nats.Conn in the field conn eventually stops reconnecting.
+func limitsReconnects(r *reader, conn string) bool {
+	return r.int(conn+".Opts.MaxReconnect") >= 0 || !r.bool(conn+".Opts.AllowReconnect")
+}

@@ -1,0 +1,59 @@
+package introspect
+
+import (
+	"reflect"
+	"time"
+)
+
+// AMQPNack reports whether a watermill-amqp subscriber has NoRequeueOnNack, and if so, whether its
+// queue has a dead-letter exchange.
+func AMQPNack(subscriber any) (noRequeue, hasExchange bool, err error) {
+	r := read(subscriber)
+	noRequeue = r.bool("config.Consume.NoRequeueOnNack")
+	hasExchange = noRequeue && queueArgument(r, "x-dead-letter-exchange").IsValid()
+	return noRequeue, hasExchange, r.err
+}
+
+// queueArgument returns an argument of a watermill-amqp subscriber's queue, or the zero Value.
+func queueArgument(r *reader, name string) reflect.Value {
+	arguments := r.kind("config.Queue.Arguments", reflect.Map)
+	if !arguments.IsValid() {
+		return arguments
+	}
+	if arguments.Type().Key() != reflect.TypeFor[string]() {
+		r.fail("its queue arguments have type " + arguments.Type().String())
+		return reflect.Value{}
+	}
+	return indirect(arguments.MapIndex(reflect.ValueOf(name)))
+}
+
+// AMQPUsesExchange reports whether a publisher or subscriber of watermill-amqp or of package rabbitmq
+// declares an exchange.
+func AMQPUsesExchange(v any) (bool, error) {
+	r, config := read(v), "config"
+	if r.of.In(rabbitMQPackage) {
+		config = "cfg"
+	}
+	kind := r.string(config + ".Exchange.Type")
+	return kind != "", r.err
+}
+
+// AMQPConn is the connection of a watermill-amqp subscriber.
+type AMQPConn interface {
+	IsClosed() bool
+	CloseDeadline(time.Time) error
+}
+
+// AMQPConnection returns a function that returns the subscriber's current connection, or nil.
+func AMQPConnection(subscriber any) (current func() AMQPConn, err error) {
+	method := reflect.ValueOf(subscriber).MethodByName("Connection")
+	if !method.IsValid() || method.Type().NumIn() != 0 || method.Type().NumOut() != 1 ||
+		method.Type().Out(0).Kind() != reflect.Pointer || !method.Type().Out(0).Implements(reflect.TypeFor[AMQPConn]()) {
+		return nil, unreadable(TypeOf(subscriber), "it has no method Connection that returns a closable connection")
+	}
+	return func() AMQPConn {
+		defer func() { _ = recover() }() // the method can be promoted from a nil pointer
+		conn, _ := nonNil[AMQPConn](method.Call(nil)[0])
+		return conn
+	}, nil
+}

@@ -1,0 +1,108 @@
+package introspect
+
+import (
+	"context"
+	"iter"
+	"net/url"
+	"reflect"
+	"strconv"
+	"strings"
+	"time"
+)
+
+// kafkaTypes holds the type of the value under each context key of watermill-kafka: the partition, offset,
+// timestamp and key. Stored rows contain these numbers.
+var kafkaTypes = map[int64]reflect.Type{1: reflect.TypeFor[int32](), 2: reflect.TypeFor[int64](), 3: reflect.TypeFor[time.Time](), 4: reflect.TypeFor[[]byte]()}
+
+func isKafkaKey(key any) bool { return TypeOf(key).In(kafkaPackage) }
+
+// kafkaNumber returns the number of a key of watermill-kafka, or 0 if the key or its value is unexpected.
+func kafkaNumber(key, value any) int64 {
+	if k := reflect.ValueOf(key); k.CanInt() && value != nil && kafkaTypes[k.Int()] == reflect.TypeOf(value) {
+		return k.Int()
+	}
+	return 0
+}
+
+// kafkaValues yields each value that watermill-kafka has put in ctx, together with its context key,
+// which is an integer.
+func kafkaValues(ctx context.Context) iter.Seq2[int64, any] {
+	return func(yield func(int64, any) bool) {
+		for _, key := range contextEntries(ctx, nil) {
+			if k := reflect.ValueOf(key); k.CanInt() && isKafkaKey(key) && !yield(k.Int(), ctx.Value(key)) {
+				return
+			}
+		}
+	}
+}
+
+// Partition returns the Kafka partition from a message's context.
+func Partition(ctx context.Context) (partition int32, found bool) {
+	for key, value := range kafkaValues(ctx) {
+		if key == 1 {
+			partition, found = value.(int32)
+			break
+		}
+	}
+	return partition, found
+}
+
+// SaveKafkaValues encodes the partition, offset, timestamp and key that watermill-kafka has put in
+// ctx. It returns "" if there are none. The result is stored, so its format must not change.
+func SaveKafkaValues(ctx context.Context) string {
+	saved := url.Values{}
+	for key, value := range kafkaValues(ctx) {
+		name := strconv.FormatInt(key, 10)
+		switch v := value.(type) {
+		case int32:
+			saved.Set(name, "int32 "+strconv.FormatInt(int64(v), 10))
+		case int64:
+			saved.Set(name, "int64 "+strconv.FormatInt(v, 10))
+		case time.Time:
+			saved.Set(name, "time "+v.Format(time.RFC3339Nano))
+		case []byte:
+			if saved.Set(name, "bytes "+string(v)); v == nil {
+				saved.Set(name, "nil")
+			}
+		}
+	}
+	return saved.Encode()
+}
+
+// WithKafkaValues returns a context that has the values from [SaveKafkaValues].
+func WithKafkaValues(ctx context.Context, encoded string) context.Context {
+	if encoded == "" {
+		return ctx
+	}
+	saved, _ := url.ParseQuery(encoded) // malformed entries are left out
+	return kafkaContext{ctx, saved}
+}
+
+type kafkaContext struct {
+	context.Context
+	saved url.Values
+}
+
+func (c kafkaContext) Value(key any) any {
+	k := reflect.ValueOf(key)
+	if !k.CanInt() || !isKafkaKey(key) {
+		return c.Context.Value(key)
+	}
+	kind, text, _ := strings.Cut(c.saved.Get(strconv.FormatInt(k.Int(), 10)), " ")
+	switch kind {
+	case "int32":
+		n, _ := strconv.ParseInt(text, 10, 32)
+		return int32(n)
+	case "int64":
+		n, _ := strconv.ParseInt(text, 10, 64)
+		return n
+	case "time":
+		t, _ := time.Parse(time.RFC3339Nano, text)
+		return t
+	case "bytes":
+		return []byte(text)
+	case "nil":
+		return []byte(nil)
+	}
+	return nil
+}

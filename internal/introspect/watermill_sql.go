@@ -1,0 +1,82 @@
+package introspect
+
+import (
+	"context"
+	"database/sql"
+	"reflect"
+	"strings"
+)
+
+// This file recognizes the transactions of watermill-sql. It uses reflection, because importing both
+// major versions would add them and their drivers to every program.
+
+// IsSQLTxKey reports whether key is a context key of watermill-sql, which delivers its transaction in the context.
+func IsSQLTxKey(key any) bool { return TypeOf(key).In(sqlPackage) }
+
+// SQLTxKey returns the key of watermill-sql's transaction in ctx, or nil. If no value of watermill-sql
+// looks like a transaction, it returns the key of another value. It ignores the values of ancestor, which may be nil.
+func SQLTxKey(ctx, ancestor context.Context) (found any) {
+	for _, key := range contextEntries(ctx, ancestor) {
+		if IsSQLTxKey(key) {
+			if found = key; isTx(ctx.Value(key)) {
+				break
+			}
+		}
+	}
+	return found
+}
+
+func isTx(value any) bool {
+	_, ok := value.(interface{ Rollback() error })
+	return ok
+}
+
+// SameTx reports whether value is the watermill-sql transaction tx, or wraps the same *sql.Tx.
+func SameTx(value, tx any) bool {
+	if standard := StandardTx(tx); standard != nil {
+		return standard == StandardTx(value)
+	}
+	return reflect.ValueOf(tx).Comparable() && value == tx
+}
+
+// StandardTx returns the *sql.Tx in a transaction of watermill-sql v3 or v4, or nil if there is none.
+func StandardTx(tx any) *sql.Tx {
+	standard, ok := tx.(*sql.Tx)
+	if !ok && tx != nil {
+		standard, _ = Wrapped[*sql.Tx](tx)
+	}
+	return standard
+}
+
+// BelongsTo reports whether tx, a *sql.Tx, comes from pool. Either may be nil.
+func BelongsTo(tx any, pool *sql.DB) (bool, error) {
+	r := read(tx)
+	db := fieldAs[*sql.DB](r, "db")
+	return db != nil && db == pool, r.err
+}
+
+// SQLIsolation returns the isolation level of a watermill-sql subscriber.
+func SQLIsolation(subscriber any) (level sql.IsolationLevel, err error) {
+	defer recoverAs(&err, subscriber)
+	r := read(subscriber)
+	if schema := fieldAs[interface{ SubscribeIsolationLevel() sql.IsolationLevel }](r, "config.SchemaAdapter"); schema != nil {
+		level = schema.SubscribeIsolationLevel()
+	}
+	return level, r.err
+}
+
+// SQLQueueFetchesBatches reports whether a watermill-sql subscriber has a queue schema that fetches several
+// rows at a time. Such a subscriber deletes all rows of a fetch once one of them is acked:
+// https://github.com/ThreeDotsLabs/watermill-sql/blob/v4.1.2/pkg/sql/subscriber.go#L356
+func SQLQueueFetchesBatches(subscriber any) (bool, error) {
+	const size = "config.SchemaAdapter.SubscribeBatchSize"
+	r := read(subscriber)
+	if !strings.HasSuffix(r.typeAt("config.OffsetsAdapter").Name, "QueueOffsetsAdapter") {
+		return false, r.err
+	}
+	if _, missing := r.lookup(size); missing && !r.typeAt("config.SchemaAdapter").In(sqlPackage) { // the application's schema
+		return false, r.err
+	}
+	n := r.int(size)
+	return n != 1, r.err
+}

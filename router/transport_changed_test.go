@@ -1,0 +1,108 @@
+package router_test
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/introspect/testdata/changed/watermill-amqp/v9/pkg/amqp"
+	"github.com/watermill-inbox/watermill-inbox/internal/introspect/testdata/changed/watermill-kafka/pkg/kafka"
+	"github.com/watermill-inbox/watermill-inbox/internal/introspect/testdata/changed/watermill-nats/pkg/jetstream"
+	"github.com/watermill-inbox/watermill-inbox/internal/introspect/testdata/changed/watermill-nats/pkg/nats"
+	"github.com/watermill-inbox/watermill-inbox/internal/introspect/testdata/changed/watermill-redisstream/pkg/redisstream"
+	wmsql "github.com/watermill-inbox/watermill-inbox/internal/introspect/testdata/changed/watermill-sql/pkg/sql"
+	"github.com/watermill-inbox/watermill-inbox/router"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+func TestA22_ChangedTransportIsReported(t *testing.T) {
+	s, p := make(channelSubscriber), prepareBench().broker
+	for name, c := range map[string]struct {
+		subscriber message.Subscriber
+		publisher  message.Publisher
+		want       []string // one for each probe
+	}{
+		"amqp":      {&amqp.Subscriber{Subscriber: s}, &amqp.Publisher{Publisher: p}, []string{"ConfirmDelivery", "config.Marshaler", "watermill_amqp_version_unknown", "method Connection", "Exchange.Type"}},
+		"kafka":     {&kafka.Subscriber{Subscriber: s}, &kafka.Publisher{Publisher: p}, []string{"RequiredAcks", "Offsets.Initial", "Rebalance.Timeout"}},
+		"nats":      {&nats.Subscriber{Subscriber: s}, &nats.Publisher{Publisher: p}, []string{"nats.Publisher", "JetStream.Disabled", "SubscribeOptions", "MaxReconnect", "AckWaitTimeout"}},
+		"jetstream": {&jetstream.Subscriber{Subscriber: s}, &jetstream.Publisher{Publisher: p}, []string{"jetstream.Publisher", "MaxReconnect", "ackWait"}},
+		"redis":     {&redisstream.Subscriber{Subscriber: s}, p, []string{"ConsumerGroup", "MaxIdleTime"}},
+		"sql":       {&wmsql.Subscriber{Subscriber: s}, p, []string{"config.AckDeadline", "SchemaAdapter", "watermill_sql_version_unknown"}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			publisher := func(cfg *router.Config) { cfg.Publisher = c.publisher }
+			b, rejecting := newBench(t, publisher), newBench(t, publisher, strict())
+			b.AddConsumerHandler("billing", "orders", c.subscriber, nothing)
+			rejecting.AddConsumerHandler("billing", "orders", c.subscriber, nothing)
+			b.start(t, t.Context())
+			err := rejecting.failedStartup(t)
+			for _, want := range append(c.want, "dependency_unreadable") {
+				require.Contains(t, b.log.String(), want)
+				require.ErrorContains(t, err, want)
+			}
+		})
+	}
+}
+
+func TestA22_UnreadableNackSettingPreventsNacks(t *testing.T) {
+	for stated, nacked := range map[inbox.NackEffect]bool{0: false, inbox.NackRequeues: true} {
+		b, _, nacks := runFailingOnce(t, func(s message.Subscriber) message.Subscriber {
+			return stating{&amqp.Subscriber{Subscriber: s}, inbox.TransportProperties{Ordering: inbox.OrderedByGroup, AckDeadline: 10 * time.Second, Nack: stated}}
+		})
+		require.Equal(t, nacked, nacks > 0)
+		require.Equal(t, !nacked, b.log.Has("error", "event=watermill_amqp_version_unknown"))
+	}
+}
+
+func TestA22_UnreadableDeadlineShortensTheHold(t *testing.T) {
+	_, order, nacks := runFailingOnce(t, func(s message.Subscriber) message.Subscriber { return &kafka.Subscriber{Subscriber: s} })
+	require.Equal(t, []string{"m1", "m2"}, order)
+	require.Greater(t, nacks, 5)
+}
+
+func TestA16_UnreadableIsolationIsSerializable(t *testing.T) {
+	b := newBench(t)
+	cfg := router.SubscriberConfig{Joiner: func(context.Context) (uow.Joined, bool) { return uow.Joined{}, false }}
+	b.AddConsumerHandler("billing", "orders", router.Configure(&wmsql.Subscriber{Subscriber: &partitioned{}}, cfg), nothing)
+	b.start(t, t.Context())
+	require.True(t, b.log.Has("info", "isolation=Serializable"), b.log)
+}
+
+func withValue(s message.Subscriber, key, value any) message.Subscriber {
+	s, _ = message.MessageTransformSubscriberDecorator(func(msg *message.Message) {
+		msg.SetContext(context.WithValue(msg.Context(), key, value))
+	})(s)
+	return stating{s, inbox.TransportProperties{Ordering: inbox.OrderedByTopic}}
+}
+
+// A stored message would lack the changed value, so the message stays in the broker.
+func TestA22_ChangedKafkaValuesAreNotStored(t *testing.T) {
+	for key, changed := range map[kafka.Key]bool{1: false, 2: true, 5: true} {
+		b, order, nacks := runFailingOnce(t, func(s message.Subscriber) message.Subscriber { return withValue(s, key, int32(3)) })
+		require.Equal(t, []string{"m1", "m2"}, order)
+		require.Equal(t, changed, nacks > 0)
+		require.Equal(t, changed, b.log.Has("error", "event=dependency_unreadable"), b.log)
+	}
+}
+
+func TestA16_ChangedTransactionStopsItsHandler(t *testing.T) {
+	for want, isStrict := range map[string]bool{"Joiner": false, "dependency_unreadable": true} {
+		b, source := newBench(t, func(c *router.Config) { c.Strict = isStrict }), make(channelSubscriber)
+		b.AddConsumerHandler("billing", "orders", withValue(source, wmsql.Key(0), "transaction"), func(msg *message.Message) error {
+			_ = msg.Context().Value(wmsql.Key(0))
+			return nil
+		})
+		stopped := b.start(t, t.Context())
+		msg := message.NewMessage("m1", nil)
+		source <- msg
+		receive(t, msg.Nacked())
+		require.NoError(t, b.Close())
+		require.ErrorContains(t, stopped(), want)
+		require.True(t, b.log.Has("error", "event=dependency_unreadable"), b.log)
+		require.False(t, b.handled(t, "billing", "m1"))
+	}
+}

@@ -1,0 +1,175 @@
+package router_test
+
+import (
+	"context"
+	"errors"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/introspect/testdata/application/nats"
+	"github.com/watermill-inbox/watermill-inbox/router"
+)
+
+type stating struct {
+	message.Subscriber
+	properties inbox.TransportProperties
+}
+
+func (s stating) TransportProperties(string) inbox.TransportProperties { return s.properties }
+
+// statements are the two ways to state properties.
+var statements = map[string]func(message.Subscriber, inbox.TransportProperties) message.Subscriber{
+	"method": func(s message.Subscriber, p inbox.TransportProperties) message.Subscriber { return stating{s, p} },
+	"setting": func(s message.Subscriber, p inbox.TransportProperties) message.Subscriber {
+		return router.Configure(s, router.SubscriberConfig{Transport: p})
+	},
+}
+
+// opaque hides the subscriber and its optional methods.
+type opaque struct {
+	message.Subscriber
+	_ []message.Subscriber
+}
+
+// namedOpaque forwards the name of a hidden subscriber.
+type namedOpaque struct {
+	opaque
+	_    []message.Subscriber
+	name string
+}
+
+func (n namedOpaque) String() string { return n.name }
+
+// runFailingOnce delivers m1 and m2, one at a time, and returns the order of their successes. m1 fails
+// once, and has a backoff of a minute.
+func runFailingOnce(t *testing.T, wrap func(message.Subscriber) message.Subscriber) (b *bench, order []string, nacks int) {
+	synctest.Test(t, func(t *testing.T) {
+		b = newBench(t, func(c *router.Config) { c.Retry.Pauses = []time.Duration{time.Minute} })
+		source, failures, handled := make(channelSubscriber), make(chan error, 1), make(chan string, 2)
+		failures <- errors.New("declined")
+		close(failures)
+		b.AddConsumerHandler("billing", "orders", wrap(source), func(msg *message.Message) error {
+			err := <-failures
+			if err == nil {
+				handled <- msg.UUID
+			}
+			return err
+		})
+		b.start(t, t.Context())
+		for queue := []string{"m1", "m2"}; len(queue) > 0; {
+			msg := message.NewMessage(queue[0], nil)
+			source <- msg
+			select {
+			case <-msg.Acked():
+				queue = queue[1:]
+			case <-msg.Nacked():
+				nacks++
+			}
+		}
+		time.Sleep(2 * time.Minute)
+		order = []string{receive(t, handled), receive(t, handled)}
+	})
+	return b, order, nacks
+}
+
+func TestA22_NameAloneDoesNotReorder(t *testing.T) {
+	b, order, _ := runFailingOnce(t, func(s message.Subscriber) message.Subscriber { return &nats.Subscriber{Subscriber: s} })
+	require.Equal(t, []string{"m1", "m2"}, order)
+	require.True(t, b.log.Has("info", "ordering=unknown"), b.log)
+
+	b, order, _ = runFailingOnce(t, func(s message.Subscriber) message.Subscriber {
+		return namedOpaque{opaque: opaque{Subscriber: s}, name: "nats.Subscriber"}
+	})
+	require.Equal(t, []string{"m1", "m2"}, order)
+	require.True(t, b.log.Has("info", "event=failed_message_blocks_queue"), b.log)
+}
+
+func TestA16_OpaqueWrapperWithTheNameOfWatermillSQLIsReported(t *testing.T) {
+	b := newBench(t, strict())
+	b.AddConsumerHandler("billing", "orders", namedOpaque{opaque: opaque{Subscriber: make(channelSubscriber)}, name: "sql.Subscriber"}, nothing)
+	require.ErrorContains(t, b.failedStartup(t), "watermill_sql_wrapped")
+}
+
+func TestA22_StatedPropertiesDecideTheRetry(t *testing.T) {
+	inOrder, overtaken := []string{"m1", "m2"}, []string{"m2", "m1"}
+	for name, c := range map[string]struct {
+		inferred           string
+		stated             inbox.TransportProperties
+		order              []string
+		minNacks, maxNacks int
+	}{
+		"unordered":      {"kafka.Subscriber", inbox.TransportProperties{Ordering: inbox.Unordered}, overtaken, 0, 0},
+		"by topic":       {"sqs.Subscriber", inbox.TransportProperties{Ordering: inbox.OrderedByTopic}, inOrder, 0, 0},
+		"by group":       {"nats.Subscriber", inbox.TransportProperties{Ordering: inbox.OrderedByGroup}, inOrder, 1, 10},
+		"short deadline": {"", inbox.TransportProperties{Ordering: inbox.OrderedByGroup, AckDeadline: 2 * time.Second}, inOrder, 25, 90},
+		"discards":       {"", inbox.TransportProperties{Ordering: inbox.OrderedByGroup, Nack: inbox.NackDiscards}, inOrder, 0, 0},
+	} {
+		for way, state := range statements {
+			t.Run(name+"/"+way, func(t *testing.T) {
+				b, order, nacks := runFailingOnce(t, func(s message.Subscriber) message.Subscriber { return state(called{s, c.inferred}, c.stated) })
+				require.Equal(t, c.order, order)
+				require.GreaterOrEqual(t, nacks, c.minNacks)
+				require.LessOrEqual(t, nacks, c.maxNacks)
+				require.Equal(t, name == "discards", b.log.Has("error", "event=subscriber_discards_nacks"), b.log)
+			})
+		}
+	}
+}
+
+func TestA25_StatedPingReplacesTheMethod(t *testing.T) {
+	for _, state := range statements {
+		b := newBench(t)
+		b.AddConsumerHandler("billing", "orders", state(newPingedBroker(), inbox.TransportProperties{Ping: func(context.Context) error { return errBrokerDown }}), nothing)
+		b.start(t, t.Context())
+		require.ErrorContains(t, b.Ready(t.Context()), errBrokerDown.Error())
+	}
+}
+
+func TestA22_InvalidPropertiesFailTheStartup(t *testing.T) {
+	for want, p := range map[string]inbox.TransportProperties{
+		"Ordering is 9; use":       {Ordering: 9},
+		"InFlight is -1; use":      {InFlight: -1},
+		"InFlight is 2; use 1":     {InFlight: 2, Ordering: inbox.OrderedByTopic},
+		"AckDeadline is 30ns; use": {AckDeadline: 30},
+		"Nack is -1; use":          {Nack: -1},
+	} {
+		for _, state := range statements {
+			b := newBench(t)
+			b.AddConsumerHandler("billing", "orders", state(b.subscriber(), p), nothing)
+			require.ErrorContains(t, b.failedStartup(t), want)
+		}
+	}
+}
+
+// lateDelivery delivers a prefetched message after each subscription is canceled.
+type lateDelivery chan *message.Message
+
+func (lateDelivery) Close() error { return nil }
+
+func (l lateDelivery) Subscribe(ctx context.Context, _ string) (<-chan *message.Message, error) {
+	out := make(chan *message.Message)
+	context.AfterFunc(ctx, func() { out <- <-l; close(out) })
+	return out, nil
+}
+
+func TestA20_ParallelDoesNotNackIfANackDiscards(t *testing.T) {
+	for _, state := range statements {
+		b, late := newBench(t), make(lateDelivery, 20)
+		var sent []*message.Message
+		for id := range rune(cap(late)) {
+			sent = append(sent, message.NewMessage(string('a'+id), nil))
+			late <- sent[id]
+		}
+		b.AddConsumerHandler("billing", "orders", state(router.Parallel(late, cap(late)), inbox.TransportProperties{Nack: inbox.NackDiscards}), nothing)
+		b.start(t, t.Context())
+		require.NoError(t, b.Close())
+		for _, msg := range sent {
+			receive(t, msg.Acked())
+		}
+	}
+}
