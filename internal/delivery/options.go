@@ -2,7 +2,6 @@ package delivery
 
 import (
 	"context"
-	"reflect"
 	"runtime"
 	"sync"
 	"sync/atomic"
@@ -27,10 +26,7 @@ type Options struct {
 func SetOptions(msg *message.Message, o Options) {
 	a := attachmentOf(msg)
 	if a == nil {
-		a = &attachment{owner: weak.Make(msg), acked: msg.Acked()}
-		key := address(msg)
-		attachments.Store(key, a)
-		runtime.AddCleanup(msg, func(a *attachment) { attachments.CompareAndDelete(key, a) }, a)
+		a = attach(msg)
 	}
 	a.options.Store(&o)
 }
@@ -68,28 +64,54 @@ type rowOptions struct {
 	Options
 }
 
-// attachments maps the address of a message to its *attachment. A message has no field for the
+// attachments maps the ack channel of a message to its *attachment. A message has no field for the
 // options: SetContext replaces its context, and its metadata is copied and sent to brokers.
 //
-// The key is an address because creating a weak pointer for every lookup would be slow.
-var attachments sync.Map
+// Shallow copies share their channel, and struct literals have none. If the channel is already a key,
+// the key is a messageRef instead. That needs a weak pointer for every lookup, which is slow.
+var (
+	attachments sync.Map
+	refKeys     atomic.Int64 // the number of keys of type messageRef
+)
+
+type messageRef struct {
+	owner weak.Pointer[message.Message]
+	acked <-chan struct{} // detects that the message was overwritten with a new one
+}
 
 // attachment holds the options of a message until that message is garbage collected.
 type attachment struct {
-	owner   weak.Pointer[message.Message] // detects that a new message has reused the address
-	acked   <-chan struct{}               // detects that the message was overwritten with a new one
+	messageRef
 	options atomic.Pointer[Options]
 }
 
-func address(msg *message.Message) uintptr { return reflect.ValueOf(msg).Pointer() }
+func attach(msg *message.Message) *attachment {
+	a := &attachment{messageRef: messageRef{weak.Make(msg), msg.Acked()}}
+	if _, taken := attachments.LoadOrStore(a.acked, a); taken {
+		refKeys.Add(1)
+		attachments.Store(a.messageRef, a)
+	}
+	runtime.AddCleanup(msg, func(a *attachment) {
+		if !attachments.CompareAndDelete(a.acked, a) {
+			attachments.Delete(a.messageRef)
+			refKeys.Add(-1)
+		}
+	}, a)
+	return a
+}
 
 // attachmentOf returns the attachment of msg, or nil.
 func attachmentOf(msg *message.Message) *attachment {
-	found, _ := attachments.Load(address(msg))
-	if a, _ := found.(*attachment); a != nil && a.owner.Value() == msg && a.acked == msg.Acked() {
+	found, _ := attachments.Load(msg.Acked())
+	if a, _ := found.(*attachment); a != nil && a.owner.Value() == msg {
 		return a
 	}
-	return nil
+	if refKeys.Load() == 0 {
+		return nil
+	}
+	found, _ = attachments.Load(messageRef{weak.Make(msg), msg.Acked()})
+	a, _ := found.(*attachment)
+	return a
 }
 
 func (a *attachment) load() *Options {

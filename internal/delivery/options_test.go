@@ -10,11 +10,13 @@ import (
 )
 
 func TestOptionsAreFreedWithTheirMessage(t *testing.T) {
-	var keys []uintptr
+	var keys []any
 	for range 100 {
 		msg := message.NewMessage("1", nil)
 		SetOptions(msg, Options{Envelope: "options"})
-		keys = append(keys, address(msg))
+		literal := &message.Message{}
+		SetOptions(literal, Options{Envelope: "options"})
+		keys = append(keys, msg.Acked(), attachmentOf(literal).messageRef)
 	}
 	require.Eventually(t, func() bool {
 		runtime.GC()
@@ -23,7 +25,7 @@ func TestOptionsAreFreedWithTheirMessage(t *testing.T) {
 				return false
 			}
 		}
-		return true
+		return refKeys.Load() == 0
 	}, time.Minute, time.Millisecond)
 }
 

@@ -2,7 +2,7 @@ package delivery
 
 import (
 	"context"
-	"reflect"
+	"slices"
 
 	"github.com/ThreeDotsLabs/watermill/message"
 
@@ -30,11 +30,30 @@ type masked struct {
 	delivery *Delivery
 }
 
-// watermillPackage is the import path of Watermill's package message. The Watermill router's
-// context keys are unexported, so they are recognized by this path.
-var watermillPackage = reflect.TypeFor[message.Message]().PkgPath()
+// routerKeys are the context keys of Watermill's router. They are unexported, so they are recorded when
+// Watermill's accessors read them. Any other key counts as the subscriber's, which is the safe assumption.
+var routerKeys = keysReadBy(message.HandlerNameFromCtx, message.PublisherNameFromCtx, message.SubscriberNameFromCtx,
+	message.SubscribeTopicFromCtx, message.PublishTopicFromCtx)
 
-func isRouterKey(key any) bool { return reflect.TypeOf(key).PkgPath() == watermillPackage }
+func isRouterKey(key any) bool { return slices.Contains(routerKeys, key) }
+
+func keysReadBy(accessors ...func(context.Context) string) []any {
+	recorder := &keyRecorder{Context: context.Background()}
+	for _, read := range accessors {
+		read(recorder)
+	}
+	return recorder.keys
+}
+
+type keyRecorder struct {
+	context.Context
+	keys []any
+}
+
+func (r *keyRecorder) Value(key any) any {
+	r.keys = append(r.keys, key)
+	return nil
+}
 
 func (m masked) Value(key any) any {
 	switch {
