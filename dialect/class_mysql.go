@@ -2,10 +2,11 @@ package dialect
 
 import (
 	"errors"
-	"reflect"
 	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
 )
 
 // mysqlDuplicate is the error number of a duplicate key. For all numbers in this file, see
@@ -71,19 +72,9 @@ func temporaryTable(err error) bool {
 // for other databases, where the library's statements skip conflicting rows instead of failing.
 func Duplicate(err error) bool { return MySQLNumber(err) == mysqlDuplicate }
 
-// MySQLNumber returns the MySQL or MariaDB error number in err, or 0 if there is none. It uses
-// reflection because the driver exposes the number only as a field and this package imports no
-// driver.
+// MySQLNumber returns the MySQL or MariaDB error number in err, or 0 if there is none.
 func MySQLNumber(err error) (number uint64) {
-	within(err, func(err error) bool {
-		v := reflect.ValueOf(err)
-		if v.Kind() == reflect.Pointer && v.Elem().Kind() == reflect.Struct && v.Elem().Type().Name() == "MySQLError" {
-			if field := v.Elem().FieldByName("Number"); field.IsValid() && field.CanUint() {
-				number = field.Uint()
-			}
-		}
-		return number != 0
-	})
+	number, _ = introspect.MySQLNumber(err) // the router logs an unreadable driver at startup
 	return number
 }
 

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"reflect"
 	"slices"
 	"strings"
 	"time"
@@ -15,6 +14,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/connpool"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
 	"github.com/watermill-inbox/watermill-inbox/internal/logline"
 	"github.com/watermill-inbox/watermill-inbox/internal/output"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -213,23 +213,11 @@ func (t *sharedTx) stage(ctx context.Context) (end func(context.Context) error, 
 // returns nil for a wrapper that embeds a SharedStore, because the inherited TryBeginShared would
 // skip any logic that the wrapper adds to TryBegin.
 func whole(store BatchStore) SharedStore {
-	own, ok := store.(SharedStore)
-	t := reflect.TypeOf(store)
-	if t.Kind() == reflect.Pointer {
-		t = t.Elem()
-	}
-	if !ok || t.Kind() != reflect.Struct {
+	if own, ok := store.(SharedStore); ok && !introspect.Embeds[SharedStore](store) {
 		return own
 	}
-	for i := range t.NumField() {
-		if f := t.Field(i); f.Anonymous && (f.Type.Implements(sharedStore) || reflect.PointerTo(f.Type).Implements(sharedStore)) {
-			return nil
-		}
-	}
-	return own
+	return nil
 }
-
-var sharedStore = reflect.TypeFor[SharedStore]()
 
 // begin inserts the inbox row of one message.
 func (t *sharedTx) begin(ctx context.Context, i int) error {

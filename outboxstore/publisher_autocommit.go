@@ -4,12 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"reflect"
-	"runtime"
 	"slices"
-	"strings"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
 	"github.com/watermill-inbox/watermill-inbox/internal/output"
 	"github.com/watermill-inbox/watermill-inbox/internal/txmark"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -41,17 +39,11 @@ func mayHaveLostContext(e Envelope) bool {
 	return ctx.Value(txmark.Carried{}) == nil && delivery.HandlingIn(ctx).Mode != delivery.InLease
 }
 
-var modulePath = strings.TrimSuffix(reflect.TypeFor[uow.UnitOfWork]().PkgPath(), "uow")
-
 // calledInUnitOfWork reports whether this goroutine is running a leased handler, or the callback of
 // Do or Join. The call stack is the only evidence of that when the context was not passed on.
 func calledInUnitOfWork() bool {
-	callers := make([]uintptr, 256)
-	frames := runtime.CallersFrames(callers[:runtime.Callers(2, callers)])
-	for more := true; more; {
-		var frame runtime.Frame
-		frame, more = frames.Next()
-		switch strings.TrimPrefix(frame.Function, modulePath) {
+	for function := range introspect.Callers {
+		switch function {
 		case "uow.(*tx).finish": // runs the AfterCommit callbacks
 			return false
 		case "uow.(*UnitOfWork).Do", "uow.(*UnitOfWork).Join", "middleware.(*hold).run":

@@ -2,7 +2,6 @@ package router
 
 import (
 	"errors"
-	"reflect"
 	"slices"
 	"strings"
 
@@ -13,7 +12,9 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
 	"github.com/watermill-inbox/watermill-inbox/internal/logline"
+	"github.com/watermill-inbox/watermill-inbox/internal/unwrap"
 )
 
 // The compat files report code that was written for Watermill's router and would silently behave
@@ -63,23 +64,22 @@ func (p *plan) startsOvertaking() bool {
 	return p.onFailure == failStore && p.transport.InFlight == 1 && p.retry.Aside == Auto && p.spec.cfg.Ordered == Auto && p.spec.cfg.OrderingKey == nil
 }
 
-// unusedDecorator returns the type of a publisher decorator that wraps the handler's publisher, but not
+// unusedDecorator returns a publisher decorator that wraps the handler's publisher, but not
 // the publisher to which the outbox forwards the handler's messages. It returns nil if there is none.
-func (h *handler) unusedDecorator(decorated message.Publisher) reflect.Type {
-	spec, layers := h.plan.spec, publisherLayers(decorated)
+func (h *handler) unusedDecorator(decorated message.Publisher) message.Publisher {
+	spec, layers := h.plan.spec, unwrap.Layers(decorated)
 	if !h.storesOutput() || len(layers) == 0 {
 		return nil
 	}
-	used := publisherLayers(routeOf(h.router.cfg.routes(), spec.publishTopic).publisher)
+	used := unwrap.Layers(routeOf(h.router.cfg.routes(), spec.publishTopic).publisher)
 	if spec.wrapped {
-		used = slices.Concat(used, publisherLayers(spec.publisher), []message.Publisher{noPublisher{}})
+		used = slices.Concat(used, unwrap.Layers(spec.publisher), []message.Publisher{noPublisher{}})
 	} else { // the handler's own wrappers cannot be told from decorators
 		layers = slices.DeleteFunc(layers[:len(layers)-1], func(p message.Publisher) bool { _, ok := delayConfig(p); return ok })
 	}
 	for _, layer := range layers {
-		t := reflect.TypeOf(layer)
-		if !slices.ContainsFunc(used, func(p message.Publisher) bool { return reflect.TypeOf(p) == t }) {
-			return t
+		if !slices.ContainsFunc(used, func(p message.Publisher) bool { return introspect.SameType(p, layer) }) {
+			return layer
 		}
 	}
 	return nil

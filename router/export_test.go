@@ -8,3 +8,6 @@ func (r *Router) HideSubscribers() {
 	r.AddSubscriberDecorators(func(s message.Subscriber) (message.Subscriber, error) { return struct{ message.Subscriber }{s}, nil })
 	r.attach()
 }
+
+// SamplePool lets a test simulate a Go release whose sql.DB has different private fields.
+var SamplePool = &samplePool

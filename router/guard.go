@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"reflect"
 	"slices"
 	"sync"
 
@@ -12,6 +11,7 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
 	"github.com/watermill-inbox/watermill-inbox/internal/pauses"
 	"github.com/watermill-inbox/watermill-inbox/internal/transport"
 )
@@ -221,7 +221,7 @@ func (r *Router) forget(decorated, own message.Subscriber) {
 	defer r.mu.Unlock()
 	if i := slices.Index(r.subscribers, decorated); i >= 0 && own != nil {
 		r.subscribers = slices.Delete(r.subscribers, i, i+1)
-		if !reflect.ValueOf(own).Comparable() || !slices.Contains(r.subscribers, own) {
+		if !introspect.Comparable(own) || !slices.Contains(r.subscribers, own) {
 			r.subscribers = append(r.subscribers, own)
 		}
 	}

@@ -6,7 +6,6 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
-	"reflect"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -17,6 +16,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
 	"github.com/watermill-inbox/watermill-inbox/internal/logline"
 	"github.com/watermill-inbox/watermill-inbox/internal/pipeline"
 	"github.com/watermill-inbox/watermill-inbox/internal/transport"
@@ -81,8 +81,8 @@ func (h *handler) start(ctx context.Context, spec handlerSpec) (err error) {
 		n.line.Log(h.startupLogger(), n.fields)
 	}
 	if len(spec.subscribers) > 0 { // otherwise start runs late, and r.starting belongs to another handler
-		if t := h.unusedDecorator(*r.starting.Load()); t != nil {
-			logDecoratorUnused.Log(h.startupLogger(), h.fields().Add(watermill.LogFields{"decorator": t.String()}))
+		if unused := h.unusedDecorator(*r.starting.Load()); unused != nil {
+			logDecoratorUnused.Log(h.startupLogger(), h.fields().Add(watermill.LogFields{"decorator": fmt.Sprintf("%T", unused)}))
 		}
 	}
 	h.warnOfOutputMiddlewares()
@@ -153,8 +153,8 @@ func (h *handler) join(ctx context.Context) (uow.Joined, bool) {
 	}
 	h.logUnjoined.Do(func() {
 		// The import path shows the major version.
-		t := reflect.Indirect(reflect.ValueOf(p.spec.subscriber())).Type()
-		fields := h.fields().Add(watermill.LogFields{"subscriber": t.PkgPath() + "." + t.Name()})
+		t := introspect.TypeOf(p.spec.subscriber())
+		fields := h.fields().Add(watermill.LogFields{"subscriber": t.Package + "." + t.Name})
 		if !p.inbox {
 			fields["detail"] = logNoTransactionToJoin.Detail + " The inbox is off for this handler, so a message may take effect twice."
 		}

@@ -4,13 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"reflect"
 	"slices"
 	"time"
 
 	"github.com/ThreeDotsLabs/watermill/message"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/health"
+	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
 	"github.com/watermill-inbox/watermill-inbox/internal/transport"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
@@ -85,7 +85,7 @@ func (h *healthState) addBroker(name string, pinger transport.Pinger) *brokerChe
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	canCompare := reflect.ValueOf(pinger).Comparable()
+	canCompare := introspect.Comparable(pinger)
 	for _, b := range h.brokers {
 		if canCompare && b.pinger == pinger {
 			b.users++

@@ -7,19 +7,35 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
+	"github.com/watermill-inbox/watermill-inbox/internal/logline"
 	"github.com/watermill-inbox/watermill-inbox/internal/output"
+	"github.com/watermill-inbox/watermill-inbox/internal/unwrap"
 )
 
-// delayConfig returns the configuration of a publisher from delay.NewPublisher.
+// delayConfig returns the configuration of a publisher from delay.NewPublisher. If that is unreadable,
+// the default delay fails, so that no message is published early.
 func delayConfig(publisher message.Publisher) (delay.PublisherConfig, bool) {
-	return introspect.Wrapped[delay.PublisherConfig](publisher)
+	cfg, found, err := introspect.DelayConfig[delay.PublisherConfig](publisher)
+	if err != nil {
+		cfg.DefaultDelayGenerator = func(delay.DefaultDelayGeneratorParams) (delay.Delay, error) { return delay.Delay{}, err }
+	}
+	return cfg, found || err != nil
+}
+
+// warnOfUnreadableDelay logs a warning if the default delay of the handler's publisher is unreadable.
+func (h *handler) warnOfUnreadableDelay() {
+	for _, layer := range unwrap.Layers(h.plan.spec.publisher) {
+		_, _, err := introspect.DelayConfig[delay.PublisherConfig](layer)
+		logline.IfUnreadable(h.startupLogger(), err,
+			fmt.Sprintf("The default delay is unknown, so handler %q fails if it returns a message without a delay.", h.plan.spec.name))
+	}
 }
 
 // delayOutput returns a middleware that applies the default delay of a handler's publisher to the
 // returned messages, which the outbox receives instead of that publisher. It returns nil if the
 // publisher has no default delay.
 func delayOutput(publisher message.Publisher) message.HandlerMiddleware {
-	for _, layer := range publisherLayers(publisher) {
+	for _, layer := range unwrap.Layers(publisher) {
 		cfg, ok := delayConfig(layer)
 		if !ok || cfg.DefaultDelayGenerator == nil {
 			continue

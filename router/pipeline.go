@@ -81,6 +81,7 @@ func (h *handler) addTransaction(s *pipeline.Stages) {
 		s.RefuseOutput = middleware.RefuseOutput
 	}
 	if p.outbox {
+		h.warnOfUnreadableDelay()
 		s.DelayOutput = delayOutput(p.spec.publisher)
 	}
 	if p.mode == execLeased {

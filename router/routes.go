@@ -1,13 +1,13 @@
 package router
 
 import (
-	"reflect"
 	"slices"
 	"strings"
 
 	"github.com/ThreeDotsLabs/watermill"
 	"github.com/ThreeDotsLabs/watermill/message"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
 	"github.com/watermill-inbox/watermill-inbox/internal/pipeline"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
@@ -32,7 +32,7 @@ func (c Config) validateRoutes(p *pipeline.Problems) {
 	for i, route := range c.Routes {
 		filters[i] = storage.OnlyTopics(route.Topics...)
 		p.Check(filters[i].Fault() != "", "Routes[%d].Topics %s", i, filters[i].Fault())
-		p.Check(isNil(route.Publisher), "Routes[%d].Publisher is nil; pass your broker's publisher, or exclude the topics with Forwarder.Topics", i)
+		p.Check(introspect.IsNil(route.Publisher), "Routes[%d].Publisher is nil; pass your broker's publisher, or exclude the topics with Forwarder.Topics", i)
 		for j := range i {
 			shared, _ := filters[j].And(filters[i]).Patterns()
 			p.Check(len(shared) > 0, "Routes[%d] and Routes[%d] both match %q, but a topic can have only one publisher; make their Topics disjoint", j, i, shared)
@@ -41,11 +41,6 @@ func (c Config) validateRoutes(p *pipeline.Problems) {
 	limited := fault == "" && !storage.TopicFilter(c.Forwarder.Topics).All()
 	p.Check(limited && (c.Publisher != nil || len(c.Routes) > 0) && len(c.routes()) == 0,
 		"Forwarder.Topics excludes every topic of Publisher and Routes, so nothing would be published; change the filter, or remove Publisher and Routes")
-}
-
-func isNil(publisher message.Publisher) bool {
-	v := reflect.ValueOf(publisher)
-	return !v.IsValid() || v.Kind() == reflect.Pointer && v.IsNil()
 }
 
 // route describes one of the router's forwarders.

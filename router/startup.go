@@ -50,6 +50,7 @@ func (r *Router) check(parent context.Context) error {
 	if err := errors.Join(r.readFormerBacklog(ctx), r.checkControlTables(parent)); err != nil {
 		return err
 	}
+	r.inspectDependencies(parent)
 	if len(couldShare) > 0 {
 		logCouldShare.Log(r.logger,
 			watermill.LogFields{"consumers": strings.Join(couldShare, ", ")})

@@ -4,10 +4,10 @@ import (
 	"context"
 	"database/sql"
 	"database/sql/driver"
-	"errors"
 	"fmt"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
 	"github.com/watermill-inbox/watermill-inbox/internal/notify"
 )
 
@@ -80,9 +80,9 @@ func (b stdBeginner) ExecOnPool(ctx context.Context, statement string) error {
 
 // Dedicated implements [notify.Driver].
 func (b stdBeginner) Dedicated(ctx context.Context, use func(notify.Conn) error) error {
-	connector, ok := connectorOf(b.db)
-	if !ok {
-		return fmt.Errorf("%w with this version of database/sql", errors.ErrUnsupported)
+	connector, err := introspect.Connector(b.db)
+	if err != nil {
+		return err
 	}
 	db := sql.OpenDB(struct{ driver.Connector }{connector}) // the struct hides Close, as in pingSQL
 	defer func() { _ = db.Close() }()

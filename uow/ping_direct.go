@@ -4,31 +4,21 @@ import (
 	"context"
 	"database/sql"
 	"database/sql/driver"
-	"reflect"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/health"
+	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
 )
 
 // pingSQL pings the database through the pool, or over a temporary connection if ctx asks for that;
 // see [health.BypassPool].
-func pingSQL(ctx context.Context, db *sql.DB) error {
+func pingSQL(ctx context.Context, db interface{ PingContext(context.Context) error }) error {
 	if health.BypassesPool(ctx) {
-		if connector, ok := connectorOf(db); ok {
+		if connector, err := introspect.Connector(db); err == nil { // the router logs the error at startup
 			// The struct hides the connector's Close method, which DB.Close would call.
-			db = sql.OpenDB(struct{ driver.Connector }{connector})
-			defer func() { _ = db.Close() }()
+			direct := sql.OpenDB(struct{ driver.Connector }{connector})
+			defer func() { _ = direct.Close() }()
+			return direct.PingContext(ctx)
 		}
 	}
 	return db.PingContext(ctx)
-}
-
-// connectorOf reads the pool's connector, for which database/sql has no accessor. The field never
-// changes after the pool is opened. ok is false if a Go release has renamed the field.
-func connectorOf(db *sql.DB) (connector driver.Connector, ok bool) {
-	field := reflect.ValueOf(db).Elem().FieldByName("connector")
-	if !field.IsValid() {
-		return nil, false
-	}
-	connector, ok = reflect.NewAt(field.Type(), field.Addr().UnsafePointer()).Elem().Interface().(driver.Connector)
-	return connector, ok
 }

@@ -4,9 +4,7 @@ import (
 	"context"
 	"database/sql"
 	"maps"
-	"reflect"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 )
@@ -62,15 +60,6 @@ type cached struct {
 
 func newStatements(db *sql.DB) *statements {
 	return &statements{db: db, sharing: sharing{looking: make(chan struct{}, 1)}, ready: map[string]*cached{}, wanted: map[string]bool{}}
-}
-
-// keepsStatements reports whether the driver is pgx, which manages prepared statements itself.
-func keepsStatements(db *sql.DB) bool {
-	driver := reflect.TypeOf(db.Driver())
-	if driver != nil && driver.Kind() == reflect.Pointer {
-		driver = driver.Elem()
-	}
-	return driver != nil && strings.HasPrefix(driver.PkgPath(), "github.com/jackc/pgx/")
 }
 
 // get returns the prepared statement for query. If there is none, it returns nil and, if the cache

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"maps"
-	"reflect"
 	"runtime"
 	"strings"
 	"sync"
@@ -15,6 +14,7 @@ import (
 	"github.com/jmoiron/sqlx"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
 )
 
 // tables resolves the PostgreSQL schemas of the library's tables.
@@ -223,11 +223,7 @@ func address(native any) *byte {
 	if wrapped, ok := native.(interface{ Unwrap() any }); ok { // a Joiner may create a wrapper per message
 		native = wrapped.Unwrap()
 	}
-	v := reflect.ValueOf(native)
-	if v.Kind() != reflect.Pointer {
-		return nil
-	}
-	return (*byte)(v.UnsafePointer())
+	return introspect.Address(native)
 }
 
 // statement returns query with schema-qualified table names.

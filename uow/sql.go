@@ -9,6 +9,7 @@ import (
 
 	"github.com/jmoiron/sqlx"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
 	"github.com/watermill-inbox/watermill-inbox/internal/txmark"
 )
 
@@ -55,7 +56,7 @@ func newStdBeginner(name string, db *sql.DB, begin beginFunc, opts []SQLOption) 
 		opt(&b)
 	}
 	if db != nil {
-		b.pgx = keepsStatements(db)
+		b.pgx = introspect.IsPGX(db.Driver()) // pgx manages prepared statements itself
 		if !b.pgx && !b.unprepared {
 			b.statements = newStatements(db)
 		}

@@ -7,21 +7,30 @@ import (
 	"sync"
 )
 
-// IsNil reports whether v is nil or a nil pointer.
-func IsNil(v any) bool {
-	value := reflect.ValueOf(v)
-	return !value.IsValid() || value.Kind() == reflect.Pointer && value.IsNil()
-}
-
 // Unwrap calls the Unwrap method of v, which can have any result type. inner is the zero T if the
 // result is nil or is not a T.
 func Unwrap[T any](v T) (inner T, hasMethod bool) {
 	defer func() { _ = recover() }() // Unwrap can be promoted from a nil pointer
 	m := reflect.ValueOf(v).MethodByName("Unwrap")
-	if hasMethod = m.IsValid() && m.Type().NumIn() == 0 && m.Type().NumOut() == 1; hasMethod {
+	if hasMethod = isGetter(m); hasMethod {
 		inner, _ = nonNil[T](m.Call(nil)[0])
 	}
 	return inner, hasMethod
+}
+
+func isGetter(m reflect.Value) bool {
+	return m.IsValid() && m.Type().NumIn() == 0 && m.Type().NumOut() == 1
+}
+
+// Embeds reports whether v is a struct, or points to a struct, that embeds an implementation of I.
+func Embeds[I any](v any) bool {
+	s, want := reflect.Indirect(reflect.ValueOf(v)), reflect.TypeFor[I]()
+	for i := 0; s.Kind() == reflect.Struct && i < s.NumField(); i++ {
+		if f := s.Type().Field(i); f.Anonymous && (f.Type.AssignableTo(want) || reflect.PointerTo(f.Type).AssignableTo(want)) {
+			return true
+		}
+	}
+	return false
 }
 
 // PassesThrough reports whether it is safe to bypass a wrapper and call the wrapped store
@@ -29,9 +38,7 @@ func Unwrap[T any](v T) (inner T, hasMethod bool) {
 // or payloads. An override might, for example, add a prefix to consumer names, and bypassing it
 // would then mix up the messages of two services.
 func PassesThrough[T any](wrapper T) bool {
-	if IsNil(wrapper) {
-		return false
-	}
+	defer func() { _ = recover() }() // a wrapper that cannot be inspected is not bypassed
 	t := reflect.Indirect(reflect.ValueOf(wrapper)).Type()
 	var embedded []reflect.Type
 	for i := 0; t.Kind() == reflect.Struct && i < t.NumField(); i++ {
@@ -66,21 +73,12 @@ func declaresWrites(t reflect.Type) bool {
 // be unexported. ok is false if there is no such field or more than one. It is also false if v has
 // a slice or map of T, or a mutex, because v may then switch between several wrapped values.
 func Wrapped[T any](v any) (none T, ok bool) {
-	s, want := reflect.Indirect(reflect.ValueOf(v)), reflect.TypeFor[T]()
-	if s.Kind() != reflect.Struct {
-		return none, false
-	}
-	if !s.CanAddr() {
-		copied := reflect.New(s.Type()).Elem()
-		copied.Set(s)
-		s = copied
-	}
+	want := reflect.TypeFor[T]()
 	var matches []reflect.Value
-	for i := range s.NumField() {
-		t := s.Field(i).Type()
-		switch pointer := reflect.NewAt(t, s.Field(i).Addr().UnsafePointer()); {
+	for _, field := range structFields(v) {
+		switch t, pointer := field.Type(), field.Addr(); {
 		case t.AssignableTo(want):
-			matches = append(matches, pointer.Elem())
+			matches = append(matches, field)
 		case pointer.Type().AssignableTo(want):
 			matches = append(matches, pointer)
 		case t.Implements(locker), pointer.Type().Implements(locker), (t.Kind() == reflect.Map || t.Kind() == reflect.Slice) && t.Elem().AssignableTo(want):
@@ -91,6 +89,24 @@ func Wrapped[T any](v any) (none T, ok bool) {
 		return none, false
 	}
 	return nonNil[T](matches[0])
+}
+
+// structFields returns the fields of the struct that v holds or points to. Unexported fields are readable.
+func structFields(v any) []reflect.Value {
+	s := reflect.Indirect(reflect.ValueOf(v))
+	if s.Kind() != reflect.Struct {
+		return nil
+	}
+	if !s.CanAddr() {
+		copied := reflect.New(s.Type()).Elem()
+		copied.Set(s)
+		s = copied
+	}
+	fields := make([]reflect.Value, s.NumField())
+	for i := range fields {
+		fields[i] = reflect.NewAt(s.Field(i).Type(), s.Field(i).Addr().UnsafePointer()).Elem()
+	}
+	return fields
 }
 
 var locker = reflect.TypeFor[sync.Locker]()

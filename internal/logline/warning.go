@@ -13,17 +13,21 @@ const warningPrefix = "WARNING: "
 // warnFunc returns the function that logs a warning with logger, or nil if logger has no
 // warning level. Watermill's logger interface has none.
 func warnFunc(logger watermill.LoggerAdapter) func(string, watermill.LogFields) {
-	switch l := plain(logger).(type) {
-	case interface {
-		Warn(msg string, fields watermill.LogFields)
-	}:
+	if l, ok := plain(logger).(interface {
+		Warn(string, watermill.LogFields)
+	}); ok {
 		return l.Warn
-	case *watermill.SlogLoggerAdapter:
-		// The adapter does not expose its slog.Logger. If a Watermill release changes its fields,
-		// it counts as a logger without a warning level.
-		if inner, ok := introspect.Wrapped[*slog.Logger](l); ok {
-			return watermill.NewSlogLoggerWithLevelMapping(inner, map[slog.Level]slog.Level{slog.LevelInfo: slog.LevelWarn}).Info
-		}
+	}
+	if inner, _ := introspect.SlogLogger(plain(logger)); inner != nil {
+		return watermill.NewSlogLoggerWithLevelMapping(inner, map[slog.Level]slog.Level{slog.LevelInfo: slog.LevelWarn}).Info
 	}
 	return nil
+}
+
+// CheckWarningLevel logs [Unreadable] if logger has a warning level that cannot be reached.
+func CheckWarningLevel(logger watermill.LoggerAdapter) {
+	if warnFunc(logger) == nil {
+		_, err := introspect.SlogLogger(plain(logger))
+		IfUnreadable(logger, err, "Warnings about an unsafe setup are logged at error level, and other warnings at info level.")
+	}
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/ThreeDotsLabs/watermill"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
 	"github.com/watermill-inbox/watermill-inbox/internal/logline"
 	"github.com/watermill-inbox/watermill-inbox/internal/timeutil"
 )
@@ -98,6 +99,9 @@ func (l *listener) run(ctx context.Context) {
 			return
 		case errors.Is(err, errSilent):
 			continue
+		case errors.Is(err, introspect.ErrUnreadable):
+			logline.IfUnreadable(l.logger(), err, pollsInstead)
+			fallthrough
 		case errors.Is(err, errors.ErrUnsupported):
 			logUnavailable.Log(l.logger(), watermill.LogFields{"cause": err.Error()})
 			return

@@ -42,7 +42,7 @@ type Driver interface {
 	ExecOnPool(ctx context.Context, statement string) error
 	// Dedicated opens a connection outside the pool and passes it to use. ctx limits only the
 	// connection attempt. The error matches [errors.ErrUnsupported] if the driver cannot receive
-	// notifications.
+	// notifications, or introspect.ErrUnreadable if the driver has changed.
 	Dedicated(ctx context.Context, use func(Conn) error) error
 }
 

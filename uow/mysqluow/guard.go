@@ -9,7 +9,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
 	"github.com/watermill-inbox/watermill-inbox/internal/txmark"
 )
 
@@ -73,12 +73,16 @@ func (c *conn) see(err error) error {
 	if err == nil {
 		return nil
 	}
-	number := dialect.MySQLNumber(err)
+	number, unreadable := introspect.MySQLNumber(err)
 	c.noteFailover(number, err)
 	if !c.open || c.lost != nil {
 		return err
 	}
 	switch number {
+	case 0:
+		if unreadable == nil { // an unreadable error may be a deadlock
+			return err
+		}
 	case lockTimeout:
 		if !c.timeoutEnds {
 			return err

@@ -20,12 +20,12 @@ import (
 	"database/sql/driver"
 	"errors"
 	"fmt"
-	"reflect"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgxpool"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -95,7 +95,7 @@ func (b beginner) Look(ctx context.Context, query string, args ...any) (uow.Rows
 // Adopt accepts any pgx.Tx, whether it comes from a pool, a single connection or a pgx savepoint.
 func (b beginner) Adopt(tx any) (uow.Conn, error) {
 	native, ok := tx.(pgx.Tx)
-	if v := reflect.ValueOf(tx); !ok || v.Kind() == reflect.Pointer && v.IsNil() {
+	if !ok || introspect.IsNil(tx) {
 		return nil, fmt.Errorf("%w: cannot join %T; pass an open pgx.Tx", uow.ErrWrongType, tx)
 	}
 	return joined{native}, nil

@@ -1,0 +1,118 @@
+package introspect
+
+import (
+	"bufio"
+	"context"
+	"database/sql/driver"
+	"net"
+	"reflect"
+	"strings"
+)
+
+// PostgresConn holds the parts of a driver's connection that LISTEN needs. database/sql has no interface
+// for them. Importing lib/pq would register the name "postgres", which the application may use for another driver.
+type PostgresConn struct {
+	Execer driver.ExecerContext
+	PID    uint32
+
+	// Only for pgx:
+	Borrowed bool // the connection belongs to a pgx pool, and the other fields are not set
+	Wait     func(context.Context) (payload string, err error)
+
+	// Only for lib/pq:
+	Socket net.Conn
+	Reader *bufio.Reader
+}
+
+// maxConnWrappers limits how many wrappers around a driver's connection, such as those of tracing
+// libraries, are unwrapped.
+const maxConnWrappers = 5
+
+// IsPGX reports whether the type of v belongs to pgx.
+func IsPGX(v any) bool { return strings.Contains(TypeOf(v).Package, "/jackc/pgx/") }
+
+// Postgres reads a connection of lib/pq or pgx, which can be wrapped. It returns nil for other drivers.
+func Postgres(conn any) (*PostgresConn, error) {
+	for range maxConnWrappers + 1 {
+		switch t := TypeOf(conn); {
+		case t.In("lib/pq"): // with the owner, because tracing libraries also have packages named pq
+			return readPQ(conn)
+		case IsPGX(conn) && t.Package != "github.com/jackc/pgx/stdlib": // v3 was never supported
+			return readPGX(conn)
+		}
+		conn = wrappedConn(conn)
+	}
+	return nil, nil
+}
+
+// wrappedConn returns the first connection in the fields of wrapper, or nil.
+func wrappedConn(wrapper any) any {
+	for _, field := range structFields(wrapper) {
+		if field.Type().Implements(reflect.TypeFor[driver.Conn]()) {
+			conn, _ := nonNil[driver.Conn](field)
+			return conn
+		}
+	}
+	return nil
+}
+
+func readPQ(conn any) (_ *PostgresConn, err error) {
+	defer recoverAs(&err, conn)
+	r, pid := read(conn), "pid"
+	if _, missing := r.lookup(pid); missing {
+		pid = "processID" // older versions
+	}
+	c := &PostgresConn{PID: uint32(r.int(pid)), Socket: fieldAs[net.Conn](r, "c"), Reader: fieldAs[*bufio.Reader](r, "buf")}
+	if c.Execer, _ = conn.(driver.ExecerContext); c.Execer == nil || c.Socket == nil || c.Reader == nil {
+		r.fail("it has no socket, reader or ExecContext method")
+	}
+	return c, r.err
+}
+
+// readPGX uses the exported methods of the *pgx.Conn in a connection of pgx's package stdlib.
+func readPGX(conn any) (_ *PostgresConn, err error) {
+	defer recoverAs(&err, conn)
+	r := read(conn)
+	if config := r.field("connConfig"); r.err != nil || config.IsZero() {
+		return &PostgresConn{Borrowed: true}, r.err
+	}
+	execer, ok := conn.(driver.ExecerContext)
+	native := callGetter(reflect.ValueOf(conn).MethodByName("Conn"))
+	if !ok || !native.IsValid() {
+		return nil, unreadable(r.of, "the method Conn or ExecContext has changed")
+	}
+	backend, ok := nonNil[interface{ PID() uint32 }](callGetter(native.MethodByName("PgConn")))
+	if !ok {
+		return nil, unreadable(r.of, "the method PgConn or PID has changed")
+	}
+	wait := native.MethodByName("WaitForNotification")
+	if !wait.IsValid() || !returnsNotification(wait.Type()) {
+		return nil, unreadable(r.of, "the method WaitForNotification has changed")
+	}
+	return &PostgresConn{Execer: execer, PID: backend.PID(), Wait: func(ctx context.Context) (_ string, err error) {
+		defer recoverAs(&err, conn)
+		results := wait.Call([]reflect.Value{reflect.ValueOf(ctx)})
+		if err, _ := results[1].Interface().(error); err != nil || results[0].IsNil() {
+			return "", err // the notification is nil if the application has set OnNotification
+		}
+		return results[0].Elem().FieldByName("Payload").String(), nil
+	}}, nil
+}
+
+// returnsNotification reports whether f has the form func(context.Context) (*struct{ Payload string }, error).
+func returnsNotification(f reflect.Type) bool {
+	if f.NumIn() != 1 || f.In(0) != reflect.TypeFor[context.Context]() ||
+		f.NumOut() != 2 || f.Out(0).Kind() != reflect.Pointer || f.Out(1) != reflect.TypeFor[error]() {
+		return false
+	}
+	payload := fieldIndex(f.Out(0).Elem(), "Payload")
+	return payload != nil && f.Out(0).Elem().FieldByIndex(payload).Type.Kind() == reflect.String
+}
+
+// callGetter returns the result of method, or the zero Value if it is not a getter.
+func callGetter(method reflect.Value) reflect.Value {
+	if !isGetter(method) {
+		return reflect.Value{}
+	}
+	return method.Call(nil)[0]
+}

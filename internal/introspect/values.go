@@ -1,0 +1,51 @@
+package introspect
+
+import "reflect"
+
+// IsNil reports whether v is nil or a nil pointer.
+func IsNil(v any) bool {
+	value := reflect.ValueOf(v)
+	return !value.IsValid() || value.Kind() == reflect.Pointer && value.IsNil()
+}
+
+// Comparable reports whether == can compare v without panicking.
+func Comparable(v any) bool { return reflect.ValueOf(v).Comparable() }
+
+// SameType reports whether a and b have the same dynamic type, which can be unnamed.
+func SameType(a, b any) bool { return reflect.TypeOf(a) == reflect.TypeOf(b) }
+
+// Address returns the pointer in v, or nil if v is not a pointer. The result must not be dereferenced.
+func Address(v any) *byte {
+	if value := reflect.ValueOf(v); value.Kind() == reflect.Pointer {
+		return (*byte)(value.UnsafePointer())
+	}
+	return nil
+}
+
+// Identical is like ==, but compares functions, maps and slices by address instead of panicking.
+// Unlike reflect.DeepEqual, it follows no pointers, so it cannot race with a publisher in use.
+func Identical(a, b any) bool { return identical(reflect.ValueOf(a), reflect.ValueOf(b)) }
+
+func identical(a, b reflect.Value) bool {
+	if !a.IsValid() || !b.IsValid() || a.Type() != b.Type() {
+		return !a.IsValid() && !b.IsValid()
+	}
+	same := true
+	switch kind := a.Kind(); kind {
+	case reflect.Func, reflect.Map, reflect.Slice:
+		return a.Pointer() == b.Pointer() && (kind != reflect.Slice || a.Len() == b.Len())
+	case reflect.Interface:
+		return identical(a.Elem(), b.Elem())
+	case reflect.Struct:
+		for i := range a.NumField() {
+			same = same && identical(a.Field(i), b.Field(i))
+		}
+	case reflect.Array:
+		for i := range a.Len() {
+			same = same && identical(a.Index(i), b.Index(i))
+		}
+	default:
+		return a.Equal(b)
+	}
+	return same
+}

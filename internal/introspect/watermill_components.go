@@ -1,0 +1,25 @@
+package introspect
+
+import "log/slog"
+
+// SlogLogger returns the logger inside Watermill's slog adapter, or nil for other adapters.
+func SlogLogger(adapter any) (*slog.Logger, error) {
+	t := TypeOf(adapter)
+	if !t.Is("ThreeDotsLabs/watermill", "SlogLoggerAdapter") {
+		return nil, nil
+	}
+	if logger, ok := Wrapped[*slog.Logger](adapter); ok {
+		return logger, nil
+	}
+	return nil, unreadable(t, "its *slog.Logger was not found")
+}
+
+// DelayConfig returns the configuration of a publisher from Watermill's delay.NewPublisher. Config must
+// be delay.PublisherConfig. found is false for other publishers.
+func DelayConfig[Config any](publisher any) (cfg Config, found bool, err error) {
+	cfg, found = Wrapped[Config](publisher)
+	if t := TypeOf(publisher); !found && t.In("watermill/components/delay") {
+		err = unreadable(t, "its PublisherConfig was not found")
+	}
+	return cfg, found, err
+}

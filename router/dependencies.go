@@ -1,0 +1,43 @@
+package router
+
+import (
+	"context"
+	"database/sql"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
+	"github.com/watermill-inbox/watermill-inbox/internal/logline"
+	"github.com/watermill-inbox/watermill-inbox/internal/notify"
+)
+
+// samplePool shows the layout of database/sql's pool. Tests replace it.
+var samplePool any = new(sql.DB)
+
+// inspectDependencies logs [logline.Unreadable] for the probes whose callers have no logger, or run too
+// late to fail the startup.
+func (r *Router) inspectDependencies(ctx context.Context) {
+	ctx, cancel := r.checkContext(ctx)
+	defer cancel()
+	work := r.cfg.UnitOfWork
+	logline.CheckWarningLevel(r.logger)
+
+	_, err := introspect.Connector(samplePool)
+	logline.IfUnreadable(r.logger, err, "Health checks ping a *sql.DB through its pool, so they can fail while the pool is exhausted.")
+
+	if logline.Unreadable.Rejected(r.logger) { // otherwise the listener's warning is enough
+		notify.Of(work).CheckDriver(ctx, r.logger)
+	}
+	if work.Dialect().Stepwise() {
+		logline.IfUnreadable(r.logger, r.checkMySQLErrors(ctx),
+			"MySQL error numbers are parsed from the error text. If that fails, mysqluow assumes that the transaction was rolled back.")
+	}
+}
+
+// checkMySQLErrors selects an unknown column, because only a failed statement reveals the driver's error type.
+func (r *Router) checkMySQLErrors(ctx context.Context) error {
+	rows, err := r.cfg.UnitOfWork.Look(ctx, "SELECT watermill_inbox_expected_error")
+	if err == nil {
+		return rows.Close()
+	}
+	_, err = introspect.MySQLNumber(err)
+	return err
+}

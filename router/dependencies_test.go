@@ -1,0 +1,102 @@
+package router_test
+
+import (
+	"context"
+	"database/sql"
+	"database/sql/driver"
+	"testing"
+	"testing/synctest"
+
+	"github.com/ThreeDotsLabs/watermill"
+	"github.com/ThreeDotsLabs/watermill/message"
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/dialect"
+	changed "github.com/watermill-inbox/watermill-inbox/internal/introspect/testdata/changed/ThreeDotsLabs/watermill"
+	"github.com/watermill-inbox/watermill-inbox/internal/introspect/testdata/changed/ThreeDotsLabs/watermill/components/delay"
+	"github.com/watermill-inbox/watermill-inbox/internal/introspect/testdata/changed/go-sql-driver/mysql"
+	"github.com/watermill-inbox/watermill-inbox/internal/introspect/testdata/changed/lib/pq"
+	"github.com/watermill-inbox/watermill-inbox/router"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+// rejectingDriver opens connections on which every statement fails.
+type rejectingDriver struct {
+	driver.Conn // the connection that it appears to wrap
+	err         error
+}
+
+func (d rejectingDriver) Connect(context.Context) (driver.Conn, error) { return d, nil }
+func (d rejectingDriver) Prepare(string) (driver.Stmt, error)          { return nil, d.err }
+func (d rejectingDriver) Begin() (driver.Tx, error)                    { return nil, d.err }
+func (rejectingDriver) Driver() driver.Driver                          { return nil }
+func (rejectingDriver) Close() error                                   { return nil }
+
+func (d rejectingDriver) unitOfWork(t *testing.T, sqlDialect dialect.Dialect) *uow.UnitOfWork {
+	db := sql.OpenDB(d)
+	t.Cleanup(func() { require.NoError(t, db.Close()) })
+	return uow.New(uow.SQL(db), sqlDialect)
+}
+
+func TestA27_StrictRejectsChangedDependencies(t *testing.T) {
+	changedMySQL := rejectingDriver{err: &mysql.MySQLError{Text: "Error 1054: Unknown column"}}.unitOfWork(t, dialect.MySQL)
+	changedPQ := rejectingDriver{&pq.Conn{}, errPlanned}.unitOfWork(t, dialect.Postgres)
+	for name, c := range map[string]struct {
+		work  *uow.UnitOfWork
+		pool  any
+		slog  bool
+		cause string // "" if the router starts
+	}{
+		"MySQL error":             {work: changedMySQL, cause: "field Number"},
+		"pq connection":           {work: changedPQ, cause: "no field c"},
+		"connector renamed":       {work: uow.NewMemory(), pool: &struct{}{}, cause: "no field connector"},
+		"connector type":          {work: uow.NewMemory(), pool: &struct{ connector *int }{}, cause: "not a driver.Connector"},
+		"slog adapter":            {work: uow.NewMemory(), slog: true, cause: "slog.Logger"},
+		"notifications off":       {work: changedPQ.WithoutNotifications()},
+		"unknown MySQL driver":    {work: rejectingDriver{err: errPlanned}.unitOfWork(t, dialect.MySQL)},
+		"unknown Postgres driver": {work: rejectingDriver{err: errPlanned}.unitOfWork(t, dialect.Postgres)},
+	} {
+		t.Run(name, func(t *testing.T) {
+			if c.pool != nil {
+				defer func(original any) { *router.SamplePool = original }(*router.SamplePool)
+				*router.SamplePool = c.pool
+			}
+			b := prepareBench()
+			var logger watermill.LoggerAdapter = b.log
+			if c.slog {
+				logger = &changed.SlogLoggerAdapter{LoggerAdapter: b.log}
+			}
+			var err error
+			b.Router, err = router.New(router.Config{UnitOfWork: c.work, Strict: true}, logger)
+			require.NoError(t, err)
+			if c.cause == "" {
+				stopped := b.start(t, t.Context())
+				require.NoError(t, b.Close())
+				require.NoError(t, stopped())
+				require.NotContains(t, b.log.String(), "dependency_unreadable")
+				return
+			}
+			require.ErrorContains(t, b.failedStartup(t), "Strict rejects dependency_unreadable")
+			require.True(t, b.log.Has("error", "WARNING: a dependency", c.cause), b.log.String())
+		})
+	}
+}
+
+func TestC5_ChangedDelayPublisherPublishesNothingEarly(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		add := func(b *bench) *bench {
+			runs := 0
+			b.AddHandler("h", "in", b.subscriber(), "out", delay.Publisher{Publisher: b.broker}, func(msg *message.Message) ([]*message.Message, error) {
+				if runs++; runs == 1 {
+					return message.Messages{message.NewMessage("early", nil)}, nil
+				}
+				return message.Messages{delayedMessage(msg.Context(), "delayed", 2)}, nil
+			})
+			return b
+		}
+		b := add(newBench(t, func(c *router.Config) { c.Retry.Tries = 2 }))
+		require.Equal(t, map[string]int{"delayed": 2}, b.delayHours(t, message.NewMessage("in", nil)))
+		require.Equal(t, 1, b.log.Count("error", "dependency_unreadable", "PublisherConfig"))
+		require.ErrorContains(t, add(newBench(t, strict())).failedStartup(t), "dependency_unreadable")
+	})
+}
