@@ -11,6 +11,7 @@ linters:
     - dupword
     - errcheck
     - errorlint # errors cross transactions and middlewares wrapped: == and type assertions would miss them
+    - forbidigo # only internal/introspect reads private details
     - govet
     - ineffassign
     - misspell
@@ -25,6 +26,13 @@ linters:
     - unused
 
   settings:
+    forbidigo:
+      analyze-types: true
+      forbid:
+        - pattern: ^runtime\.(FuncForPC|Caller.*)$
+          msg: add a probe to internal/introspect
+        - pattern: ^reflect\. # including the methods of its types
+          msg: add a probe to internal/introspect
     nolintlint:
       require-explanation: true
       require-specific: true
@@ -50,11 +58,13 @@ linters:
           files: ["**/dialect/**", "!$test"]
           allow:
             - $gostd
+            - github.com/watermill-inbox/watermill-inbox/internal/introspect
         uow:
           list-mode: strict
           files: ["**/uow/*.go", "!$test"] # its subdirectories are the leaves for drivers
           allow:
             - $gostd
+            - github.com/watermill-inbox/watermill-inbox/internal/introspect
             - github.com/jmoiron/sqlx
             - github.com/watermill-inbox/watermill-inbox/dialect
             - github.com/watermill-inbox/watermill-inbox/internal/health
@@ -63,6 +73,15 @@ linters:
             - github.com/watermill-inbox/watermill-inbox/internal/notify
             - github.com/watermill-inbox/watermill-inbox/internal/timeutil
             - github.com/watermill-inbox/watermill-inbox/internal/txmark
+        introspect:
+          list-mode: strict
+          files: ["**/internal/introspect/*.go", "!$test"]
+          allow:
+            - $gostd
+        unsafe-in-introspect:
+          files: ["$all", "!$test", "!**/internal/introspect/**", "!**/internal/testutil/**", "!**/examples/**", "!**/tests/**"]
+          deny:
+            - {pkg: unsafe, desc: add a probe to internal/introspect}
         inbox:
           list-mode: strict
           files: ["**/inbox/**", "!$test"]
@@ -73,6 +92,7 @@ linters:
           files: ["**/internal/telemetry/**", "!$test"]
           allow:
             - $gostd
+            - github.com/watermill-inbox/watermill-inbox/internal/introspect
             - github.com/watermill-inbox/watermill-inbox/internal/timeutil
             - go.opentelemetry.io/otel$ # the API only: the user chooses the SDK
             - go.opentelemetry.io/otel/attribute
@@ -82,6 +102,7 @@ linters:
           files: ["**/inboxstore/**", "**/outboxstore/**", "!$test"]
           allow:
             - $gostd
+            - github.com/watermill-inbox/watermill-inbox/internal/introspect
             - github.com/ThreeDotsLabs/watermill$
             - github.com/ThreeDotsLabs/watermill/components/delay
             - github.com/ThreeDotsLabs/watermill/message$
@@ -119,6 +140,7 @@ linters:
           files: ["**/middleware/**", "!$test"]
           allow:
             - $gostd
+            - github.com/watermill-inbox/watermill-inbox/internal/introspect
             - github.com/ThreeDotsLabs/watermill$
             - github.com/ThreeDotsLabs/watermill/components/delay
             - github.com/ThreeDotsLabs/watermill/message
@@ -153,11 +175,13 @@ linters:
           files: ["**/router/*.go", "!$test"] # its subdirectories are leaves for brokers
           allow:
             - $gostd
+            - github.com/watermill-inbox/watermill-inbox/internal/introspect
             - github.com/ThreeDotsLabs/watermill$
             - github.com/ThreeDotsLabs/watermill/components
             - github.com/ThreeDotsLabs/watermill/message
             - github.com/ThreeDotsLabs/watermill/pubsub
             - github.com/watermill-inbox/watermill-inbox/internal/recurring
+            - github.com/watermill-inbox/watermill-inbox/internal/notify
             - github.com/watermill-inbox/watermill-inbox/dialect
             - github.com/watermill-inbox/watermill-inbox/inbox$
             - github.com/watermill-inbox/watermill-inbox/inboxstore
@@ -232,6 +256,7 @@ linters:
           files: ["**/uow/pgxuow/**", "**/uow/wmsqluow/**", "**/uow/wmsqlv4/**", "**/uow/entuow/**", "**/uow/mysqluow/**", "!$test"]
           allow:
             - $gostd
+            - github.com/watermill-inbox/watermill-inbox/internal/introspect
             - github.com/watermill-inbox/watermill-inbox/dialect$ # the numbers of MySQL's errors
             - github.com/watermill-inbox/watermill-inbox/internal/health
             - github.com/watermill-inbox/watermill-inbox/internal/connpool
@@ -274,6 +299,12 @@ linters:
     # Not the built-in presets: they would also hide missing comments on exported names.
     generated: strict
     rules:
+      - path: (^|/)(internal/(introspect|testutil)|tests|examples)/|_test\.go$
+        linters: [forbidigo]
+      # These files describe a type parameter, or implement an interface of database/sql/driver.
+      - path: (^|/)uow/(context|txor|mysqluow/results)\.go$
+        linters: [forbidigo]
+        text: use of `(reflect\.(Type|TypeFor|Interface)|t\.Kind)`
       # Tests and programs are read from the top, their exported names are nobody's interface.
       # Not tests/storetest, which others call.
       - path: (^|/)(tests/(e2e|docs|services|testlog|ci|bench)|examples|cmd)/|_test\.go$
