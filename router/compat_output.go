@@ -56,7 +56,7 @@ func (h *handler) warnOfOutputMiddlewares() {
 	if !h.storesOutput() {
 		return
 	}
-	names, err := introspect.CustomMiddlewares(h.router.Router, h.plan.spec.name, message.NewRouter)
+	names, err := introspect.CustomMiddlewares(embeddedRouter(h.router), h.plan.spec.name, message.NewRouter)
 	if err != nil {
 		transport.Unreadable(err, "A middleware may expect the handler's returned messages, which it does not receive.").Log(h.startupLogger(), h.fields())
 	}

@@ -9,8 +9,11 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/notify"
 )
 
-// samplePool shows the layout of database/sql's pool. Tests replace it.
-var samplePool any = new(sql.DB)
+// Tests replace these variables with changed types.
+var (
+	samplePool, sampleTx any = new(sql.DB), new(sql.Tx)
+	embeddedRouter           = func(r *Router) any { return r.Router }
+)
 
 // inspectDependencies logs [logline.Unreadable] for the probes whose callers have no logger, or run too
 // late to fail the startup.
@@ -22,6 +25,9 @@ func (r *Router) inspectDependencies(ctx context.Context) {
 
 	_, err := introspect.Connector(samplePool)
 	logline.IfUnreadable(r.logger, err, "Health checks ping a *sql.DB through its pool, so they can fail while the pool is exhausted.")
+	_, err = introspect.BelongsTo(sampleTx, nil)
+	logline.IfUnreadable(r.logger, err, "A handler that reads watermill-sql's transaction without a Joiner stops.")
+	logline.IfUnreadable(r.logger, introspect.CheckContexts(), "A failed message of an ordered subscriber stays unacked during its backoff, and a retry lacks Kafka's context values.")
 
 	if logline.Unreadable.Rejected(r.logger) { // otherwise the listener's warning is enough
 		notify.Of(work).CheckDriver(ctx, r.logger)

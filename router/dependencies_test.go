@@ -4,6 +4,7 @@ import (
 	"context"
 	"database/sql"
 	"database/sql/driver"
+	"fmt"
 	"testing"
 	"testing/synctest"
 
@@ -12,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
 	changed "github.com/watermill-inbox/watermill-inbox/internal/introspect/testdata/changed/ThreeDotsLabs/watermill"
 	"github.com/watermill-inbox/watermill-inbox/internal/introspect/testdata/changed/ThreeDotsLabs/watermill/components/delay"
 	"github.com/watermill-inbox/watermill-inbox/internal/introspect/testdata/changed/go-sql-driver/mysql"
@@ -99,4 +101,24 @@ func TestC5_ChangedDelayPublisherPublishesNothingEarly(t *testing.T) {
 		require.Equal(t, 1, b.log.Count("error", "dependency_unreadable", "PublisherConfig"))
 		require.ErrorContains(t, add(newBench(t, strict())).failedStartup(t), "dependency_unreadable")
 	})
+}
+
+func replace[T any](t *testing.T, variable *T, value T) {
+	original := *variable
+	t.Cleanup(func() { *variable = original })
+	*variable = value
+}
+
+// Package introspect tests the safe answers of these probes.
+func TestA27_StrictRejectsAChangedRouterTransactionOrContext(t *testing.T) {
+	replace[any](t, router.SampleTx, &struct{ pool *sql.DB }{})
+	replace(t, router.EmbeddedRouter, func(*router.Router) any { return &struct{ chain []any }{} })
+	replace(t, &introspect.CheckContexts, func() error { return fmt.Errorf("context is %w", introspect.ErrUnreadable) })
+	b := newBench(t, strict())
+	b.AddHandler("h", "in", b.subscriber(), "out", b.broker, message.PassthroughHandler)
+	err := b.failedStartup(t)
+	for _, cause := range []string{"no field db", "no field middlewares", "context is unreadable"} {
+		require.ErrorContains(t, err, cause)
+		require.True(t, b.log.Has("error", "event=dependency_unreadable", cause), b.log)
+	}
 }

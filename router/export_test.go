@@ -11,3 +11,5 @@ func (r *Router) HideSubscribers() {
 
 // SamplePool lets a test simulate a Go release whose sql.DB has different private fields.
 var SamplePool = &samplePool
+
+var SampleTx, EmbeddedRouter = &sampleTx, &embeddedRouter

@@ -29,10 +29,7 @@ func (h *handler) mayJoin() bool {
 // the subscriber's database.
 func (h *handler) onSubscriberTx(tx *sql.Tx) (join bool) {
 	r := h.router
-	samePool, err := introspect.BelongsTo(tx, connpool.StandardPool(r.cfg.UnitOfWork))
-	if err != nil {
-		transport.Unreadable(err, "The router assumes that the subscriber uses another database.").Log(r.logger, h.fields())
-	}
+	samePool, _ := introspect.BelongsTo(tx, connpool.StandardPool(r.cfg.UnitOfWork)) // inspectDependencies logs the error
 	join = h.plan.spec.cfg.Joiner == nil && h.mayJoin() && samePool && !logJoinerMissing.Rejected(r.logger)
 	if join {
 		h.logJoining.Do(func() { logJoinerMissing.Log(r.logger, h.fields()) })

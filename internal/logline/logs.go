@@ -1,7 +1,6 @@
 package logline
 
-// Unreadable reports an error from package introspect in the field "cause". The field "detail" states the
-// caller's assumption.
+// Unreadable reports an error from package introspect. The field "detail" states the caller's assumption.
 var Unreadable = Risk{
 	Event:   "dependency_unreadable",
 	Message: "WARNING: a dependency cannot be inspected",

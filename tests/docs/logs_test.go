@@ -43,7 +43,7 @@ func declaredLogLines(t *testing.T) (lines []logLine) {
 				continue
 			}
 			level, ok := strings.CutPrefix(types.ExprString(literal.Type), "logline.")
-			if !ok || level == "Policy" {
+			if !ok && (file.Name.Name != "logline" || level != "Risk") || level == "Policy" {
 				continue
 			}
 			fields := map[string]string{}
