@@ -9,6 +9,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	ident "github.com/watermill-inbox/watermill-inbox/internal/identity"
 	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 )
 
 // This file compares a delivery from a broker with the retrying or dead row that has its ID.
@@ -91,6 +92,37 @@ func (s *Store) readCopy(ctx context.Context, key inbox.Key) (c ident.Copy, err 
 		return err
 	})
 	return c, err
+}
+
+// moveJoined implements [delivery.Details.Joined].
+func (s *Store) moveJoined(ctx context.Context, from string, failed *record, hook *deadHook) error {
+	move := func(ctx context.Context, text textFunc) error {
+		if err := s.deleteMoved(ctx, failed.key.Consumer); err != nil {
+			return err
+		}
+		if err := s.bury(ctx, nil, failed, text); err != nil {
+			return err
+		}
+		if err := s.recordDeath(ctx, failed, text); err != nil {
+			return err
+		}
+		if state, err := s.inboxState(ctx, hook.key.Consumer, from); err != nil || state == "" {
+			return err
+		}
+		return hook.run(ctx, s.beginDeadHook(failed.key.Consumer))
+	}
+	return storage.RetryEscaped(func(text textFunc) error {
+		return s.work.Do(ctx, func(ctx context.Context) error {
+			restore, err := s.planner.UseIndexes(ctx)
+			if err == nil {
+				err = move(ctx, text)
+			}
+			if err != nil {
+				return err
+			}
+			return restore()
+		})
+	})
 }
 
 // deleteMoved implements [delivery.Details.MovedFrom].

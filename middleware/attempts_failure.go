@@ -200,17 +200,21 @@ func (t *turn) bury(failed identity.Record, attempts int, counted bool, cause er
 	case err == nil:
 		t.forgetOuterID(r)
 		r.Delivery.Report(delivery.Failed, cause)
-		t.metrics.Dead.Add(ctx, 1, r.Key.Consumer)
-		if t.cfg.OnDead != nil {
-			line.Remedy += " OnDead is set, so check its compensation before a replay."
-		}
-		line.Log(t.cfg.Logger, cause, fields(r.Key).Add(watermill.LogFields{"topic": r.Topic, "attempts": attempts}))
+		t.reportDead(r, attempts, cause, line)
 		return nil
 	case !errors.Is(err, inbox.ErrInFlight):
 		t.logUnstored(err, r)
 		t.pauses.begin(t.record.Key, t.policy.unstoredPause(attempts), true)
 	}
 	return errors.Join(cause, err)
+}
+
+func (t *turn) reportDead(r identity.Record, attempts int, cause error, line logline.Error) {
+	t.metrics.Dead.Add(context.WithoutCancel(t.ctx), 1, r.Key.Consumer)
+	if t.cfg.OnDead != nil {
+		line.Remedy += " OnDead is set, so check its compensation before a replay."
+	}
+	line.Log(t.cfg.Logger, cause, fields(r.Key).Add(watermill.LogFields{"topic": r.Topic, "attempts": attempts}))
 }
 
 // forgetOuterID resets the failure count that was recorded under the ID with which the message was

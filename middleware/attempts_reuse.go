@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync/atomic"
 
 	"github.com/ThreeDotsLabs/watermill/message"
 
@@ -31,12 +32,12 @@ func (t *turn) runSighted(next message.HandlerFunc) (identity.Sighting, []*messa
 	if err != nil {
 		return s, nil, err
 	}
+	if failed.Message != nil {
+		next = t.superseding(failed, next)
+	}
 	produced, err := next(t.msg)
 	if s.Contested && d.Stored == nil && identity.HandledAsDelivered(d) {
 		t.warnOfReuse()
-	}
-	if failed.Message != nil && identity.HandledAsDelivered(d) && !identity.SameMessage(d, failed) {
-		t.keepSuperseded(failed)
 	}
 	return s, produced, err
 }
@@ -57,17 +58,54 @@ func (t *turn) readFailed(s identity.Sighting) (failed identity.Copy, err error)
 	return failed, err
 }
 
-// keepSuperseded stores a failed message as checkReuse does, after another payload has taken its ID.
-func (t *turn) keepSuperseded(failed identity.Copy) {
-	t.warnOfReuse()
-	d := t.record.Delivery
+// superseding wraps next, and stores a failed message as checkReuse does if another payload takes its ID.
+// The message moves in the handler's transaction, because a crash after the commit would hide it.
+func (t *turn) superseding(failed identity.Copy, next message.HandlerFunc) message.HandlerFunc {
+	d, r := t.record.Delivery, t.record.Superseded(failed)
 	cause := logIDReused.Err(t.cfg.Logger, fields(d.Entry().Key))
 	if failed.Edited && d.Stored == nil { // the payloads may have been equal
 		cause = mayBeProcessed(cause)
 	}
+	var moved atomic.Bool
+	move := func(ctx context.Context, key inbox.Key) {
+		if key.Consumer != r.Key.Consumer || !identity.Supersedes(d, failed) {
+			return
+		}
+		details := r.ForDeadHook().Details
+		details.Tenant, details.Joined = r.Key.Tenant, true
+		ctx = delivery.WithDeadHook(delivery.WithDetails(ctx, details), func(context.Context, inbox.Dead) error { return nil })
+		moved.Store(t.store.Bury(ctx, r.Dead(cause, 1)) == nil) // a failure is rolled back to a savepoint
+	}
+	return func(msg *message.Message) ([]*message.Message, error) {
+		defer d.BeforeCommit.Store(d.BeforeCommit.Swap(&move))
+		produced, err := next(msg)
+		if !identity.HandledAsDelivered(d) || !identity.Supersedes(d, failed) {
+			return produced, err
+		}
+		if t.warnOfReuse(); moved.Load() {
+			t.reportDead(r, 1, cause, deadReusedLine())
+		} else {
+			t.moveAfterCommit(r, cause)
+		}
+		return produced, err
+	}
+}
+
+// beforeCommit calls [delivery.Delivery.BeforeCommit]. ctx has the transaction and the values of the delivery's context.
+func beforeCommit(ctx context.Context, key inbox.Key) {
+	if d := delivery.In(ctx); d != nil {
+		if call := d.BeforeCommit.Load(); call != nil {
+			(*call)(ctx, key)
+		}
+	}
+}
+
+// moveAfterCommit serves the memory store, and a handler that has made its transaction unusable for the move.
+func (t *turn) moveAfterCommit(r identity.Record, cause error) {
+	d := t.record.Delivery
 	defer d.Report(delivery.Handled, nil) // bury reports a duplicate if the message has been replayed
 	_ = t.untilAvailable(func() error {   // each failure is logged, and this delivery has committed
-		err := t.buryReused(t.record.Superseded(failed), cause)
+		err := t.buryReused(r, cause)
 		if errors.Is(err, inbox.ErrInFlight) { // its replay is running, or it was erased
 			return nil
 		}
@@ -97,9 +135,13 @@ func (t *turn) buryReused(r identity.Record, cause error) error {
 		})
 		t.spentHook = t.spentHook || err != nil // a shutdown must not lose the message
 	}
+	return t.bury(r, 1, false, cause, deadReusedLine())
+}
+
+func deadReusedLine() logline.Error {
 	line := logDeadInvalid
 	line.Detail, line.Remedy = "A message with the same ID was processed. This message is stored as a dead letter.", "Discard it if it is a duplicate, and otherwise replay it."
-	return t.bury(r, 1, false, cause, line)
+	return line
 }
 
 // checkFailedReuse is like checkReuse, for a delivery whose failure was recorded as r. A

@@ -205,6 +205,7 @@ func (h *handling) run(msg *message.Message, next message.HandlerFunc) (produced
 	if h.err != nil {
 		return nil, h.err
 	}
+	beforeCommit(h.ctx, h.key)
 	if err := h.store.Complete(h.ctx, h.key); err != nil {
 		return nil, fmt.Errorf("inbox: complete: %w", err)
 	}

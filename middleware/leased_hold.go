@@ -95,6 +95,7 @@ func (h *hold) complete(msg *message.Message, stage func(context.Context) error)
 		if err != nil {
 			return nil, err
 		}
+		beforeCommit(ctx, h.key)
 		return nil, stage(ctx)
 	})
 	return err

@@ -298,6 +298,7 @@ func (t *sharedTx) run(ctx context.Context, m *member) error {
 		t.err = errSeparate
 	}
 	if t.err == nil {
+		beforeCommit(own, m.key)
 		t.err = t.store.Complete(own, m.key)
 	}
 	if left := m.loan.End(); t.err == nil {

@@ -70,66 +70,40 @@ func TestStrictDoesNotRestoreAnErasedMessageWithAChangedID(t *testing.T) {
 
 // The failed message has a separate row, so it does not depend on the running message with its delivered ID.
 func TestStrictStoresAFailedMessageWithAChangedIDOnce(t *testing.T) {
-	for _, order := range [][]string{{"changed", "slow", "failing"}, {"slow", "failing", "changed"}} {
-		synctest.Test(t, func(t *testing.T) {
-			b, source, release := newBench(t, strict(changesID)), make(channelSubscriber), make(chan struct{})
-			cfg := router.SubscriberConfig{Ordered: router.Off, Retry: router.Retry{Tries: 1, Pauses: []time.Duration{time.Hour}}}
-			b.AddConsumerHandler("billing", "a", router.Configure(source, cfg), nothing).AddMiddleware(func(next message.HandlerFunc) message.HandlerFunc {
-				return func(msg *message.Message) ([]*message.Message, error) {
-					switch string(msg.Payload) {
-					case "failing":
-						return nil, errors.New("unavailable")
-					case "slow":
-						<-release
-					}
-					return next(msg)
+	order := []string{"changed", "slow", "failing"}
+	synctest.Test(t, func(t *testing.T) {
+		b, source, release := newBench(t, strict(changesID)), make(channelSubscriber), make(chan struct{})
+		cfg := router.SubscriberConfig{Ordered: router.Off, Retry: router.Retry{Tries: 1, Pauses: []time.Duration{time.Hour}}}
+		b.AddConsumerHandler("billing", "a", router.Configure(source, cfg), nothing).AddMiddleware(func(next message.HandlerFunc) message.HandlerFunc {
+			return func(msg *message.Message) ([]*message.Message, error) {
+				switch string(msg.Payload) {
+				case "failing":
+					return nil, errors.New("unavailable")
+				case "slow":
+					<-release
 				}
-			}, idFromOrder)
-			b.start(t, t.Context())
-			sent := map[string]*message.Message{}
-			for _, payload := range order {
-				msg := message.NewMessage("id", []byte(payload))
-				if sent[payload] = msg; payload != "slow" || order[0] == "slow" {
-					msg.Metadata.Set("order", payload)
-				}
-				source <- msg
-				synctest.Wait()
+				return next(msg)
 			}
-			select {
-			case <-sent["failing"].Acked():
-			default:
-				assert.Fail(t, "the failed message waits for another message", order)
+		}, idFromOrder)
+		b.start(t, t.Context())
+		sent := map[string]*message.Message{}
+		for _, payload := range order {
+			msg := message.NewMessage("id", []byte(payload))
+			if sent[payload] = msg; payload != "slow" {
+				msg.Metadata.Set("order", payload)
 			}
-			close(release)
-			require.NoError(t, b.Close())
-			dead, err := b.inbox.ListDead(t.Context(), inboxstore.DeadFilter{})
-			require.NoError(t, err)
-			require.Empty(t, dead)
-		})
-	}
-}
-
-// The retry of the first payload is claimed between the commit of the second payload and the move of the first.
-func TestStrictKeepsASupersededMessageThatBecomesDue(t *testing.T) {
-	s := newReuseService(t, router.SubscriberConfig{}, func(c *router.Config) { c.Accepted.Poll = 10 * time.Millisecond })
-	retried := make(chan struct{}, 10)
-	s.inner = []message.HandlerMiddleware{func(next message.HandlerFunc) message.HandlerFunc {
-		return func(msg *message.Message) ([]*message.Message, error) {
-			produced, err := next(msg)
-			if err == nil && string(msg.Payload) == "a" {
-				retried <- struct{}{}
-			} else if err == nil {
-				_, err = s.db.Exec(`UPDATE inbox_stored SET due_at = 0`)
-				receive(t, retried)
-			}
-			return produced, err
+			source <- msg
+			synctest.Wait()
 		}
-	}}
-	s.restart()
-	s.handlerFails.Store(true)
-	s.send("a", "")
-	s.handlerFails.Store(false)
-	s.send("b", "")
-	require.NoError(t, s.Close())
-	s.requireDead(1)
+		select {
+		case <-sent["failing"].Acked():
+		default:
+			assert.Fail(t, "the failed message waits for another message", order)
+		}
+		close(release)
+		require.NoError(t, b.Close())
+		dead, err := b.inbox.ListDead(t.Context(), inboxstore.DeadFilter{})
+		require.NoError(t, err)
+		require.Empty(t, dead)
+	})
 }

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"hash/maphash"
 	"regexp"
+	"slices"
 	"sync"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
@@ -21,6 +22,15 @@ type Payloads struct {
 	mu    sync.Mutex
 	left  sync.Cond // a delivery has left
 	slots []slot
+
+	arrivals uint64
+	waiters  []*waiter
+}
+
+// A waiter counts the deliveries of an ID that were running when [Payloads.Resolve] was called.
+type waiter struct {
+	id, lastArrival uint64
+	running         int32
 }
 
 type slot struct {
@@ -29,12 +39,11 @@ type slot struct {
 	running int32  // the deliveries between Arrive and Leave
 	mixed   bool   // the ID has arrived with different contents
 	handled bool
-	shared  bool // a middleware has replaced the ID, so its deliveries may never stop
 }
 
 // A Sighting identifies a delivery in [Payloads]. The zero value is ignored.
 type Sighting struct {
-	id, content uint64
+	id, content, arrival uint64
 	// Contested is set if the ID has arrived with several payloads, and this process has handled none.
 	Contested bool
 }
@@ -68,6 +77,8 @@ func (p *Payloads) Arrive(d *delivery.Delivery) Sighting {
 		*at = slot{id: s.id, content: s.content}
 	}
 	at.running++
+	p.arrivals++
+	s.arrival = p.arrivals
 	at.mixed = at.mixed || d.Stored != nil && d.Stored.SecondPayload || at.content != s.content
 	s.Contested = at.mixed && !at.handled
 	return s
@@ -79,13 +90,16 @@ func (p *Payloads) Leave(s Sighting, d *delivery.Delivery) {
 		return
 	}
 	handled := HandledAsDelivered(d)
-	shared := !handled && ChangedID(d)
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if at := &p.slots[s.id%recentIDs]; at.id == s.id {
-		at.shared = at.shared || shared
 		if at.running = max(at.running-1, 0); handled {
 			at.content, at.handled = s.content, true
+		}
+	}
+	for _, w := range p.waiters {
+		if w.id == s.id && s.arrival <= w.lastArrival {
+			w.running--
 		}
 	}
 	p.left.Broadcast()
@@ -112,9 +126,13 @@ func (p *Payloads) Resolve(s Sighting) (differs, certain bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	at := &p.slots[s.id%recentIDs]
-	for at.id == s.id && !at.handled && !at.shared && at.running > 0 {
+	// Later deliveries find this delivery's row. If a middleware replaces their ID, they may never stop arriving.
+	w := &waiter{s.id, p.arrivals, at.running}
+	p.waiters = append(p.waiters, w)
+	for at.id == s.id && !at.handled && w.running > 0 {
 		p.left.Wait()
 	}
+	p.waiters = slices.DeleteFunc(p.waiters, func(other *waiter) bool { return other == w })
 	return at.content != s.content, at.id == s.id && at.handled
 }
 
@@ -124,8 +142,11 @@ func HandledAsDelivered(d *delivery.Delivery) bool {
 	return outcome == delivery.Handled && keptKey(d)
 }
 
-// SameMessage reports whether a failed message with the ID of d is a duplicate of d.
-func SameMessage(d *delivery.Delivery, failed Copy) bool {
+// Supersedes reports whether the success of d hides a failed message with another payload.
+func Supersedes(d *delivery.Delivery, failed Copy) bool { return keptKey(d) && !sameMessage(d, failed) }
+
+// sameMessage reports whether a failed message with the ID of d is a duplicate of d.
+func sameMessage(d *delivery.Delivery, failed Copy) bool {
 	if key, _ := d.Confirmed(); key.IdempotencyKey != "" && failed.Key.IdempotencyKey != "" {
 		return sameKey(key, failed.Key)
 	}
