@@ -84,7 +84,7 @@ linters:
             - {pkg: unsafe, desc: add a probe to internal/introspect}
         inbox:
           list-mode: strict
-          files: ["**/inbox/**", "!$test"]
+          files: ["**/inbox/**", "**/transport/*.go", "!**/internal/**", "!$test"]
           allow:
             - $gostd
         telemetry:
@@ -122,6 +122,7 @@ linters:
             - github.com/watermill-inbox/watermill-inbox/internal/testhook
             - github.com/watermill-inbox/watermill-inbox/internal/timeutil
             - github.com/watermill-inbox/watermill-inbox/internal/transport
+            - github.com/watermill-inbox/watermill-inbox/transport
             - github.com/watermill-inbox/watermill-inbox/internal/telemetry
             - github.com/watermill-inbox/watermill-inbox/internal/health
             - github.com/watermill-inbox/watermill-inbox/internal/notify
@@ -161,6 +162,7 @@ linters:
             - github.com/watermill-inbox/watermill-inbox/internal/testhook
             - github.com/watermill-inbox/watermill-inbox/internal/timeutil
             - github.com/watermill-inbox/watermill-inbox/internal/transport
+            - github.com/watermill-inbox/watermill-inbox/transport
             - github.com/watermill-inbox/watermill-inbox/internal/unwrap
             - github.com/watermill-inbox/watermill-inbox/internal/telemetry
             - github.com/watermill-inbox/watermill-inbox/uow$
@@ -200,6 +202,7 @@ linters:
             - github.com/watermill-inbox/watermill-inbox/internal/timeutil
             - github.com/watermill-inbox/watermill-inbox/internal/pipeline
             - github.com/watermill-inbox/watermill-inbox/internal/transport
+            - github.com/watermill-inbox/watermill-inbox/transport
             - github.com/watermill-inbox/watermill-inbox/internal/unwrap
             - github.com/watermill-inbox/watermill-inbox/internal/output
             - github.com/watermill-inbox/watermill-inbox/internal/telemetry
@@ -223,6 +226,7 @@ linters:
             - github.com/watermill-inbox/watermill-inbox/inbox$
             - github.com/watermill-inbox/watermill-inbox/internal
             - github.com/watermill-inbox/watermill-inbox/outboxstore$
+            - github.com/watermill-inbox/watermill-inbox/transport
             - github.com/watermill-inbox/watermill-inbox/uow$
         console:
           list-mode: strict

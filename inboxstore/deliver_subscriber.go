@@ -8,11 +8,11 @@ import (
 	"github.com/ThreeDotsLabs/watermill"
 	"github.com/ThreeDotsLabs/watermill/message"
 
-	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/internal/testhook"
-	"github.com/watermill-inbox/watermill-inbox/internal/transport"
+	internal "github.com/watermill-inbox/watermill-inbox/internal/transport"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+	"github.com/watermill-inbox/watermill-inbox/transport"
 )
 
 // Subscriber is a Watermill subscriber that delivers a consumer's stored messages: accepted
@@ -83,8 +83,8 @@ func (s *Subscriber) Subscribe(ctx context.Context, topic string) (<-chan *messa
 	if s.closing.Err() != nil {
 		return nil, ErrClosed
 	}
-	plan := transport.InboxPlanIn(ctx)
-	ctx, cancel := context.WithCancel(transport.ReportInbox(ctx, consumer, topic))
+	plan := internal.InboxPlanIn(ctx)
+	ctx, cancel := context.WithCancel(internal.ReportInbox(ctx, consumer, topic))
 	out := make(chan *message.Message)
 	places := make(chan struct{}, s.cfg.Workers)
 	queues := map[string]outboxstore.Source{consumer: s.store.openQueue(consumer)}
@@ -135,9 +135,9 @@ func (s *Subscriber) Subscribe(ctx context.Context, topic string) (<-chan *messa
 	return out, nil
 }
 
-// TransportProperties implements [inbox.Transport]. The subscriber itself keeps the order of each ordering key.
-func (*Subscriber) TransportProperties(string) inbox.TransportProperties {
-	return inbox.TransportProperties{Ordering: inbox.Unordered, Nack: inbox.NackRequeues}
+// TransportProperties implements [transport.Describer]. The subscriber itself keeps the order of each ordering key.
+func (*Subscriber) TransportProperties(string) transport.Properties {
+	return transport.Properties{Ordering: transport.Unordered, Nack: transport.NackRequeues}
 }
 
 // Close ends all subscriptions and waits for them to finish. It can be called more than once.

@@ -42,7 +42,7 @@ func (h *handler) concurrencyLimit() int {
 		return 0
 	case setting.parallel > 0:
 		return max(setting.parallel, p.transport.InFlight)
-	case p.transport.DeclaresInFlight && !setting.isDefault:
+	case p.transport.DeclaresInFlight && (!setting.isDefault || p.spec.cfg.Transport.InFlight > 0):
 		return p.transport.InFlight
 	}
 	return 0

@@ -109,7 +109,8 @@ func (s *subscription) orderedHold(msg *message.Message) delivery.Hold {
 // would redeliver the message during its backoff.
 func (s *subscription) limitToAckDeadline(msg *message.Message) {
 	if t := &s.plan.transport; t.CancelsAtDeadline && t.AckDeadline > 0 && s.plan.inbox {
-		ctx, cancel := context.WithTimeout(msg.Context(), t.AckDeadline-min(t.AckDeadline/10, time.Second))
+		deadline := min(t.AckDeadline, cmp.Or(t.CancelsAfter, t.AckDeadline))
+		ctx, cancel := context.WithTimeout(msg.Context(), deadline-min(deadline/10, time.Second))
 		context.AfterFunc(msg.Context(), cancel)
 		msg.SetContext(ctx)
 	}

@@ -71,7 +71,7 @@ var (
 	logOrderedButConcurrent = logline.Risk{
 		Event:   "ordered_subscriber_concurrent",
 		Message: "WARNING: SubscriberConfig.Ordered is on, but the subscriber is concurrent",
-		Detail:  "The subscriber delivers several messages at a time, so their order is not preserved.",
+		Detail:  "Ordered or the transport's properties ask for an order. The subscriber delivers several messages at a time, so their order is not preserved.",
 		Remedy:  "Remove router.Parallel, and set InFlight to 1 if the subscriber has that setting.",
 	}
 	logParallelIgnored = logline.Info{

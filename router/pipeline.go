@@ -22,7 +22,7 @@ func (h *handler) buildStages() (s pipeline.Stages, err error) {
 	p, router, identity := &h.plan, &h.router.cfg, h.inboxConfig()
 	s = pipeline.Stages{
 		Requeue: p.transport.Requeue, CustomID: p.spec.cfg.MessageID != nil, Redelivered: p.spec.cfg.Redelivered,
-		RequeueAll:  p.backsOff() && p.nackDiscards(), // the backoff continues at the next delivery
+		RequeueAll:  p.transport.Discards || p.backsOff() && p.nackDiscards(), // the backoff continues at the next delivery
 		Telemetry:   middleware.Telemetry(identity),
 		Interrupted: middleware.Interrupted,
 		Retry: middleware.Retry(middleware.RetryConfig{

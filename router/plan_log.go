@@ -86,7 +86,7 @@ func (p *plan) notices(cfg Config, store storeFeatures) (all []notice) {
 		logMaxAttemptsWithoutPauses, watermill.LogFields{"max_attempts": p.retry.MaxAttempts})
 
 	add(p.onFailure == failStore && p.doubtsOrdering(), logOrderingUnknown, nil)
-	add(p.onFailure == failHoldUntilConcurrent && (p.transport.InFlight == 1 || p.transport.NameOnly) && spec.cfg.OrderingKey == nil,
+	add(p.onFailure == failHoldUntilConcurrent && (p.transport.InFlight == 1 || p.transport.WrapsUnordered && !p.transport.Concurrent) && spec.cfg.OrderingKey == nil,
 		logQueueBlocks, nil)
 	add(p.ordering == transport.Ordered && p.transport.Concurrent && !p.transport.Grouped && !p.byKey,
 		logOrderedButConcurrent, nil)

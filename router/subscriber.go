@@ -8,10 +8,10 @@ import (
 
 	"github.com/ThreeDotsLabs/watermill/message"
 
-	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
-	"github.com/watermill-inbox/watermill-inbox/internal/transport"
+	internal "github.com/watermill-inbox/watermill-inbox/internal/transport"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
+	"github.com/watermill-inbox/watermill-inbox/transport"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -84,9 +84,9 @@ type SubscriberConfig struct {
 	// at startup.
 	Ordered Switch
 	// Transport states how the subscriber delivers messages. Each field that is set overrides the
-	// subscriber's [inbox.Transport] method and the router's inference. Ordered takes precedence over
+	// subscriber's [transport.Describer] method and the router's inference. Ordered takes precedence over
 	// Transport.Ordering.
-	Transport inbox.TransportProperties
+	Transport transport.Properties
 	// OrderingKey returns the ordering key of a message, or "" if it has none.
 	//
 	// A subscriber of package rabbitmq delivers different keys concurrently and each key in queue
@@ -168,7 +168,7 @@ func Parallel(subscriber message.Subscriber, n int) message.Subscriber {
 	case *configured:
 		return configure(Parallel(s.Subscriber, n), s.describe)
 	}
-	merged, err := transport.Parallel(subscriber, n)
+	merged, err := internal.Parallel(subscriber, n)
 	return configure(merged, func(spec *handlerSpec) {
 		spec.parallelErr, spec.inFlight.parallel = err, cmp.Or(spec.inFlight.parallel, n)
 	})
@@ -180,5 +180,5 @@ func forBatches(subscriber message.Subscriber, size int) message.Subscriber {
 	if c, ok := subscriber.(*configured); ok {
 		return configure(forBatches(c.Subscriber, size), c.describe)
 	}
-	return transport.ForBatches(subscriber, size)
+	return internal.ForBatches(subscriber, size)
 }

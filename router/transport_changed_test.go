@@ -8,7 +8,6 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/stretchr/testify/require"
 
-	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/introspect/testdata/changed/watermill-amqp/v9/pkg/amqp"
 	"github.com/watermill-inbox/watermill-inbox/internal/introspect/testdata/changed/watermill-kafka/pkg/kafka"
 	"github.com/watermill-inbox/watermill-inbox/internal/introspect/testdata/changed/watermill-nats/pkg/jetstream"
@@ -16,6 +15,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/introspect/testdata/changed/watermill-redisstream/pkg/redisstream"
 	wmsql "github.com/watermill-inbox/watermill-inbox/internal/introspect/testdata/changed/watermill-sql/pkg/sql"
 	"github.com/watermill-inbox/watermill-inbox/router"
+	"github.com/watermill-inbox/watermill-inbox/transport"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -49,9 +49,9 @@ func TestA22_ChangedTransportIsReported(t *testing.T) {
 }
 
 func TestA22_UnreadableNackSettingPreventsNacks(t *testing.T) {
-	for stated, nacked := range map[inbox.NackEffect]bool{0: false, inbox.NackRequeues: true} {
+	for stated, nacked := range map[transport.NackEffect]bool{0: false, transport.NackRequeues: true} {
 		b, _, nacks := runFailingOnce(t, func(s message.Subscriber) message.Subscriber {
-			return stating{&amqp.Subscriber{Subscriber: s}, inbox.TransportProperties{Ordering: inbox.OrderedByGroup, AckDeadline: 10 * time.Second, Nack: stated}}
+			return stating{&amqp.Subscriber{Subscriber: s}, transport.Properties{Ordering: transport.OrderedByGroup, AckDeadline: 10 * time.Second, Nack: stated}}
 		})
 		require.Equal(t, nacked, nacks > 0)
 		require.Equal(t, !nacked, b.log.Has("error", "event=watermill_amqp_version_unknown"))
@@ -76,7 +76,7 @@ func withValue(s message.Subscriber, key, value any) message.Subscriber {
 	s, _ = message.MessageTransformSubscriberDecorator(func(msg *message.Message) {
 		msg.SetContext(context.WithValue(msg.Context(), key, value))
 	})(s)
-	return stating{s, inbox.TransportProperties{Ordering: inbox.OrderedByTopic}}
+	return stating{s, transport.Properties{Ordering: transport.OrderedByTopic}}
 }
 
 // A stored message would lack the changed value, so the message stays in the broker.

@@ -10,22 +10,23 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/stretchr/testify/require"
 
-	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/introspect/testdata/application/kafka"
 	"github.com/watermill-inbox/watermill-inbox/internal/introspect/testdata/application/nats"
 	"github.com/watermill-inbox/watermill-inbox/router"
+	"github.com/watermill-inbox/watermill-inbox/transport"
 )
 
 type stating struct {
 	message.Subscriber
-	properties inbox.TransportProperties
+	properties transport.Properties
 }
 
-func (s stating) TransportProperties(string) inbox.TransportProperties { return s.properties }
+func (s stating) TransportProperties(string) transport.Properties { return s.properties }
 
 // statements are the two ways to state properties.
-var statements = map[string]func(message.Subscriber, inbox.TransportProperties) message.Subscriber{
-	"method": func(s message.Subscriber, p inbox.TransportProperties) message.Subscriber { return stating{s, p} },
-	"setting": func(s message.Subscriber, p inbox.TransportProperties) message.Subscriber {
+var statements = map[string]func(message.Subscriber, transport.Properties) message.Subscriber{
+	"method": func(s message.Subscriber, p transport.Properties) message.Subscriber { return stating{s, p} },
+	"setting": func(s message.Subscriber, p transport.Properties) message.Subscriber {
 		return router.Configure(s, router.SubscriberConfig{Transport: p})
 	},
 }
@@ -99,15 +100,15 @@ func TestA22_StatedPropertiesDecideTheRetry(t *testing.T) {
 	inOrder, overtaken := []string{"m1", "m2"}, []string{"m2", "m1"}
 	for name, c := range map[string]struct {
 		inferred           string
-		stated             inbox.TransportProperties
+		stated             transport.Properties
 		order              []string
 		minNacks, maxNacks int
 	}{
-		"unordered":      {"kafka.Subscriber", inbox.TransportProperties{Ordering: inbox.Unordered}, overtaken, 0, 0},
-		"by topic":       {"sqs.Subscriber", inbox.TransportProperties{Ordering: inbox.OrderedByTopic}, inOrder, 0, 0},
-		"by group":       {"nats.Subscriber", inbox.TransportProperties{Ordering: inbox.OrderedByGroup}, inOrder, 1, 10},
-		"short deadline": {"", inbox.TransportProperties{Ordering: inbox.OrderedByGroup, AckDeadline: 2 * time.Second}, inOrder, 25, 90},
-		"discards":       {"", inbox.TransportProperties{Ordering: inbox.OrderedByGroup, Nack: inbox.NackDiscards}, inOrder, 0, 0},
+		"unordered":      {"kafka.Subscriber", transport.Properties{Ordering: transport.Unordered}, overtaken, 0, 0},
+		"by topic":       {"sqs.Subscriber", transport.Properties{Ordering: transport.OrderedByTopic}, inOrder, 0, 0},
+		"by group":       {"nats.Subscriber", transport.Properties{Ordering: transport.OrderedByGroup}, inOrder, 1, 10},
+		"short deadline": {"", transport.Properties{Ordering: transport.OrderedByGroup, AckDeadline: 2 * time.Second}, inOrder, 25, 90},
+		"discards":       {"", transport.Properties{Ordering: transport.OrderedByGroup, Nack: transport.NackDiscards}, inOrder, 0, 0},
 	} {
 		for way, state := range statements {
 			t.Run(name+"/"+way, func(t *testing.T) {
@@ -124,17 +125,17 @@ func TestA22_StatedPropertiesDecideTheRetry(t *testing.T) {
 func TestA25_StatedPingReplacesTheMethod(t *testing.T) {
 	for _, state := range statements {
 		b := newBench(t)
-		b.AddConsumerHandler("billing", "orders", state(newPingedBroker(), inbox.TransportProperties{Ping: func(context.Context) error { return errBrokerDown }}), nothing)
+		b.AddConsumerHandler("billing", "orders", state(newPingedBroker(), transport.Properties{Ping: func(context.Context) error { return errBrokerDown }}), nothing)
 		b.start(t, t.Context())
 		require.ErrorContains(t, b.Ready(t.Context()), errBrokerDown.Error())
 	}
 }
 
 func TestA22_InvalidPropertiesFailTheStartup(t *testing.T) {
-	for want, p := range map[string]inbox.TransportProperties{
+	for want, p := range map[string]transport.Properties{
 		"Ordering is 9; use":       {Ordering: 9},
 		"InFlight is -1; use":      {InFlight: -1},
-		"InFlight is 2; use 1":     {InFlight: 2, Ordering: inbox.OrderedByTopic},
+		"InFlight is 2; use 1":     {InFlight: 2, Ordering: transport.OrderedByTopic},
 		"AckDeadline is 30ns; use": {AckDeadline: 30},
 		"Nack is -1; use":          {Nack: -1},
 	} {
@@ -165,11 +166,34 @@ func TestA20_ParallelDoesNotNackIfANackDiscards(t *testing.T) {
 			sent = append(sent, message.NewMessage(string('a'+id), nil))
 			late <- sent[id]
 		}
-		b.AddConsumerHandler("billing", "orders", state(router.Parallel(late, cap(late)), inbox.TransportProperties{Nack: inbox.NackDiscards}), nothing)
+		b.AddConsumerHandler("billing", "orders", state(router.Parallel(late, cap(late)), transport.Properties{Nack: transport.NackDiscards}), nothing)
 		b.start(t, t.Context())
 		require.NoError(t, b.Close())
 		for _, msg := range sent {
 			receive(t, msg.Acked())
 		}
+	}
+}
+
+func TestA22_DiscardingSubscriberGetsNoNackWithoutAnInbox(t *testing.T) {
+	_, order, nacks := runFailingOnce(t, func(s message.Subscriber) message.Subscriber {
+		return router.Configure(s, router.SubscriberConfig{EnableInbox: router.Off, Transport: transport.Properties{Nack: transport.NackDiscards}})
+	})
+	require.Equal(t, []string{"m1", "m2"}, order)
+	require.Zero(t, nacks)
+}
+
+func TestA22_PlansOfUnverifiedSubscribers(t *testing.T) {
+	s := make(channelSubscriber)
+	for want, subscriber := range map[string]message.Subscriber{
+		"ordering=ordered":              &kafka.Subscriber{Subscriber: s},
+		"inbox=false":                   namedOpaque{opaque: opaque{Subscriber: s}, name: "gochannel.GoChannel"},
+		"failed_message_blocks_queue":   wrapped{stating{s, transport.Properties{Ordering: transport.Unordered}}},
+		"ordered_subscriber_concurrent": router.Parallel(stating{s, transport.Properties{Ordering: transport.OrderedByTopic}}, 2),
+	} {
+		b := newBench(t)
+		b.AddConsumerHandler("billing", "orders", subscriber, nothing)
+		b.start(t, t.Context())
+		require.True(t, b.log.Has("info", want) || b.log.Has("error", want), "%s: %s", want, b.log)
 	}
 }

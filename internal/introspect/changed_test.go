@@ -13,6 +13,7 @@ func TestTypesMatchByImportPath(t *testing.T) {
 		"github.com/ThreeDotsLabs/watermill-amqp/pkg/amqp":     true,
 		"github.com/ThreeDotsLabs/watermill-amqp/v12/pkg/amqp": true,
 		"example.com/fork/watermill-amqp/v2/pkg/amqp":          true,
+		"example.com/watermill-amqp-fork/pkg/amqp":             true,
 		"example.com/shop/pkg/amqp":                            false,
 		"example.com/our-watermill-amqp/pkg/amqp":              false,
 		"example.com/watermill-amqp/pkg/amqp/retry":            false,

@@ -44,13 +44,14 @@ func typeOf(t reflect.Type) Type {
 }
 
 // In reports whether t belongs to a package. path is the end of its import path, from at least the
-// repository's name and without a major version, as in "watermill-amqp/pkg/amqp". Forks therefore match.
+// repository's name and without a major version, as in "watermill-amqp/pkg/amqp". Forks therefore match,
+// including "watermill-amqp-fork".
 func (t Type) In(path string) bool {
 	rest := t.Package
 	for path != "" && rest != "" {
 		var got string
 		rest, got = cutLast(rest)
-		if before, want := cutLast(path); got == want {
+		if before, want := cutLast(path); got == want || strings.HasPrefix(want, "watermill-") && strings.HasPrefix(got, want+"-") {
 			path = before
 		} else if strings.TrimRight(got, "0123456789") != "v" {
 			return false

@@ -5,5 +5,5 @@ var Unreadable = Risk{
 	Event:   "dependency_unreadable",
 	Message: "WARNING: a dependency cannot be inspected",
 	Detail:  "The library does not support this version of the dependency, and cannot check its settings.",
-	Remedy:  "Upgrade watermill-inbox, or use a version of the dependency that docs/versions.md lists.",
+	Remedy:  "Upgrade watermill-inbox, or return to the previous version of the dependency.",
 }

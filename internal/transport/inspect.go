@@ -8,9 +8,9 @@ import (
 
 	"github.com/ThreeDotsLabs/watermill/message"
 
-	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
 	"github.com/watermill-inbox/watermill-inbox/internal/telemetry"
+	public "github.com/watermill-inbox/watermill-inbox/transport"
 )
 
 // Inspect returns the traits of a subscription to topic, such as its ordering and concurrency.
@@ -18,15 +18,15 @@ import (
 // they are known. attempts is the handler's limit of failed deliveries; the subscriber uses it to
 // report whether the broker would dead-letter a message first.
 func Inspect(topic string, attempts int, subscribers ...message.Subscriber) Traits {
-	return InspectWith(inbox.TransportProperties{}, topic, attempts, subscribers...)
+	return InspectWith(public.Properties{}, topic, attempts, subscribers...)
 }
 
 // InspectWith is like [Inspect], with the properties that the application has configured.
-func InspectWith(config inbox.TransportProperties, topic string, attempts int, subscribers ...message.Subscriber) Traits {
+func InspectWith(config public.Properties, topic string, attempts int, subscribers ...message.Subscriber) Traits {
 	layers, subscriptions := foreignLayers(subscribers)
 	t, depth := recognize(topic, layers)
 	s := readStatement(config, topic, attempts, layers)
-	if t.Err = s.err; s.nack.value == inbox.NackDiscards {
+	if t.Err = s.err; s.nack.value == public.NackDiscards {
 		t.warn(logNackDiscards)
 	}
 	if depth >= 0 && !t.NameOnly {
@@ -71,16 +71,26 @@ func recognize(topic string, layers []message.Subscriber) (t Traits, depth int) 
 			names = append(names, s.String())
 		}
 	}
+	forwarded := len(names)
+	// A type that only shares its name with an ordered subscriber keeps that order, which is the safe side.
+	for _, layer := range layers {
+		if name := telemetry.TypeName(layer); known[name].Ordering == Ordered {
+			names = append(names, name)
+		}
+	}
 	t = Traits{Ordering: Unknown, OrderingReason: "the subscriber is unknown", MayOrder: true}
 	if depth = slices.IndexFunc(names, func(name string) bool { return known[name].Ordering != "" }); depth >= 0 {
 		name := names[depth]
 		t = known[name]
-		t.Name, t.OrderingReason, t.WrapsSQL = name, "the default for "+name, name == sqlName && depth > 0
+		t.Name, t.OrderingReason, t.WrapsSQL = name, "the default for "+name, name == sqlName && depth > 0 && depth < forwarded
 		if (name == sqsName || name == snsName) && strings.HasSuffix(topic, ".fifo") {
 			t.MayOrder, t.Grouped = true, true
 		}
 		if t.NameOnly = depth >= len(layers); t.isOutermost(layers, depth) {
-			t.InProcess, t.TrustEmpty, t.HoldLimit = name == goChannelName, name != amqpName, cmp.Or(t.HoldLimit, ShortHold)
+			t.TrustEmpty, t.HoldLimit = name != amqpName, cmp.Or(t.HoldLimit, ShortHold)
+		}
+		if name == goChannelName {
+			t.InProcess = telemetry.Component(layers[0]) == name
 		}
 	}
 	if len(layers) > 0 {
@@ -110,7 +120,7 @@ func knownName(s message.Subscriber) string {
 }
 
 // setOrdering applies a stated ordering and the effect of wrappers. depth is the result of recognize.
-func (t *Traits) setOrdering(s stated[inbox.Ordering], depth, subscriptions int) {
+func (t *Traits) setOrdering(s stated[public.Ordering], depth, subscriptions int) {
 	brokerOrders := t.Ordering == Ordered // across all subscriptions
 	if s.value != 0 {
 		t.Ordering, t.OrderingReason, t.MayOrder, depth = Ordered, "stated by the subscriber", false, s.depth
@@ -119,28 +129,29 @@ func (t *Traits) setOrdering(s stated[inbox.Ordering], depth, subscriptions int)
 		}
 	}
 	switch s.value {
-	case inbox.Unordered:
+	case public.Unordered:
 		t.Ordering, t.Grouped, brokerOrders = Unordered, false, false
-	case inbox.OrderedByTopic:
+	case public.OrderedByTopic:
 		t.Flat = !t.Partitioned
-	case inbox.OrderedByGroup:
+	case public.OrderedByGroup:
 		t.Flat, t.Grouped, brokerOrders = false, true, true
 	}
 	if s.method { // InOrder also tells whether deliveries are concurrent
 		t.OrderingReason, t.Concurrent = "the subscriber's in-flight limit", t.Ordering == Unordered
 	}
 	switch {
-	case subscriptions > 1 && !brokerOrders && s.depth != configured:
-		t.Ordering, t.OrderingReason, t.MayOrder = Unordered, "router.Parallel", t.Grouped || !s.method && s.value == inbox.OrderedByTopic
+	case subscriptions > 1 && !brokerOrders && (s.value != public.OrderedByTopic || s.method):
+		t.Ordering, t.OrderingReason, t.MayOrder = Unordered, "router.Parallel", t.Grouped
 	case depth > 0 && t.Ordering == Unordered:
 		t.Ordering, t.OrderingReason, t.MayOrder = Unknown, t.Name+" is unordered, but its wrapper may add an order", true
+		t.WrapsUnordered = t.NameOnly || s.value != 0
 	}
 }
 
 // setLimits applies the properties of s other than the ordering.
 func (t *Traits) setLimits(s statement, subscriptions int) {
 	if n := s.inFlight; n.value > 0 {
-		t.InFlight, t.DeclaresInFlight, t.WrapsInFlight = n.value, true, n.depth > 0
+		t.InFlight, t.DeclaresInFlight, t.WrapsInFlight = n.value, !t.Serial || n.method, n.depth > 0
 		if !n.method || s.ordering.value != 0 && !s.ordering.method {
 			t.Concurrent = n.value > 1
 		}
@@ -151,7 +162,7 @@ func (t *Traits) setLimits(s statement, subscriptions int) {
 	if t.AckDeadline = max(s.deadline.value, 0); t.AckDeadline > 0 {
 		t.HoldLimit = min(cmp.Or(t.HoldLimit, ShortHold), t.AckDeadline/2)
 	}
-	if t.Discards = s.nack.value == inbox.NackDiscards; s.nack.value == inbox.NackDeadLetters {
+	if t.Discards = s.nack.value == public.NackDiscards; s.nack.value == public.NackDeadLetters {
 		t.DeadLetters, t.WrapsDeadLetters = s.nack.depth <= 0, s.nack.depth > 0
 	}
 }

@@ -21,7 +21,7 @@ var (
 	logNackDiscards = logline.Risk{
 		Event:   "subscriber_discards_nacks",
 		Message: "WARNING: this subscriber discards nacked messages",
-		Detail:  "The router stores or holds a failed message instead of nacking it. The message is lost if delayed retries are unavailable, or if the router can neither store nor handle it at shutdown.",
+		Detail:  "The router stores or holds a failed message instead of nacking it. The message is lost if the router can neither store nor handle it at shutdown.",
 		Remedy:  "Configure the broker to requeue or dead-letter nacked messages.",
 	}
 	logUnknownAMQPVersion = logline.Risk{

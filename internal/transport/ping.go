@@ -6,8 +6,8 @@ import (
 
 	"github.com/ThreeDotsLabs/watermill/message"
 
-	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/unwrap"
+	public "github.com/watermill-inbox/watermill-inbox/transport"
 )
 
 // Pinger reports whether the broker of a subscriber or publisher is available.
@@ -17,7 +17,7 @@ type Pinger interface {
 
 // SubscriberPinger returns the outermost check of the broker's state, or nil if there is none. The
 // arguments are those of [InspectWith].
-func SubscriberPinger(config inbox.TransportProperties, topic string, subscribers ...message.Subscriber) Pinger {
+func SubscriberPinger(config public.Properties, topic string, subscribers ...message.Subscriber) Pinger {
 	if config.Ping != nil {
 		return pingFunc(config.Ping)
 	}

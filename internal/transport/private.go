@@ -7,9 +7,9 @@ import (
 
 	"github.com/ThreeDotsLabs/watermill/message"
 
-	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
 	"github.com/watermill-inbox/watermill-inbox/internal/logline"
+	public "github.com/watermill-inbox/watermill-inbox/transport"
 )
 
 // This file applies the unexported settings of Watermill's subscribers, and chooses the safe side if
@@ -19,12 +19,14 @@ import (
 // properties that s does not state to s.
 func (t *Traits) readSettings(subscriber message.Subscriber, depth int, s *statement) {
 	t.warn(unsafeSettings(subscriber)...)
-	if s.deadline.value == 0 {
-		var err error
-		if s.deadline.value, err = introspect.AckDeadline(subscriber); err != nil {
-			t.HoldLimit = min(cmp.Or(t.HoldLimit, ShortHold), TransactionHold)
-			t.warn(Unreadable(err, "The router assumes a short ack deadline, unless SubscriberConfig.Transport.AckDeadline is set."))
-		}
+	switch deadline, err := introspect.AckDeadline(subscriber); {
+	case err != nil && s.deadline.value == 0:
+		t.HoldLimit = min(cmp.Or(t.HoldLimit, ShortHold), TransactionHold)
+		t.warn(Unreadable(err, "The router assumes a short ack deadline, unless SubscriberConfig.Transport.AckDeadline is set."))
+	case s.deadline.value == 0:
+		s.deadline.value = deadline
+	case t.CancelsAtDeadline:
+		t.CancelsAfter = deadline
 	}
 	switch introspect.TransportName(subscriber) {
 	case amqpName:
@@ -36,18 +38,18 @@ func (t *Traits) readSettings(subscriber message.Subscriber, depth int, s *state
 
 func (t *Traits) readAMQP(subscriber message.Subscriber, depth int, s *statement) {
 	noRequeue, hasExchange, err := introspect.AMQPNack(subscriber)
-	if err == nil && noRequeue && !hasExchange && s.nack.value != inbox.NackDeadLetters {
+	if err == nil && noRequeue && !hasExchange && s.nack.value != public.NackDeadLetters {
 		t.warn(logNoRequeue)
 	}
 	switch {
 	case s.nack.value != 0:
 	case err != nil:
-		s.nack.value = inbox.NackDiscards
+		s.nack.value = public.NackDiscards
 		t.warn(logUnknownAMQPVersion)
 	case noRequeue: // a policy on the server can set the exchange
-		s.nack.set(inbox.NackDeadLetters, depth)
+		s.nack.set(public.NackDeadLetters, depth)
 	}
-	if s.nack.value == inbox.NackRequeues || err == nil && !noRequeue {
+	if s.nack.value == public.NackRequeues || err == nil && !noRequeue {
 		return
 	}
 	current, err := introspect.AMQPConnection(subscriber)

@@ -1,6 +1,7 @@
 package transport_test
 
 import (
+	"sync"
 	"testing"
 
 	"github.com/ThreeDotsLabs/watermill"
@@ -9,9 +10,9 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/transport"
 	"github.com/watermill-inbox/watermill-inbox/router/rabbitmq"
+	public "github.com/watermill-inbox/watermill-inbox/transport"
 )
 
 type overridesMethod struct{ *rabbitmq.Subscriber }
@@ -20,20 +21,44 @@ func (overridesMethod) InOrder() bool { return true }
 
 type overridesProperties struct{ *rabbitmq.Subscriber }
 
-func (overridesProperties) TransportProperties(string) inbox.TransportProperties {
-	return inbox.TransportProperties{Ordering: inbox.OrderedByTopic, InFlight: 1}
+func (overridesProperties) TransportProperties(string) public.Properties {
+	return public.Properties{Ordering: public.OrderedByTopic, InFlight: 1}
 }
 
 func TestA22_OutermostStatementWins(t *testing.T) {
 	s, err := rabbitmq.NewSubscriber(rabbitmq.SubscriberConfig{Config: wmamqp.NewDurableQueueConfig("amqp://127.0.0.1:1/")}, watermill.NopLogger{})
 	require.NoError(t, err)
-	assert.Equal(t, inbox.TransportProperties{Ordering: inbox.Unordered, InFlight: 16, Nack: inbox.NackRequeues}, s.TransportProperties("orders"))
-	for _, ordered := range []message.Subscriber{s.WithInFlight(1), overridesMethod{s}, overridesProperties{s}} {
-		traits := transport.Inspect("orders", 5, ordered)
+	assert.Equal(t, public.Properties{Ordering: public.Unordered, InFlight: 16, Nack: public.NackRequeues}, s.TransportProperties("orders"))
+	for _, ordered := range []message.Subscriber{
+		s.WithInFlight(1),
+		overridesMethod{s}, struct{ overridesMethod }{overridesMethod{s}}, &struct {
+			overridesMethod
+			sync.Mutex
+		}{overridesMethod: overridesMethod{s}},
+		overridesProperties{s}, &struct {
+			overridesProperties
+			sync.Mutex
+		}{overridesProperties: overridesProperties{s}},
+	} {
+		traits := transport.Inspect("orders", 5, ordered, ordered) // each Configure repeats the layers
 		assert.Equal(t, []any{transport.Ordered, false}, []any{traits.Ordering, traits.Concurrent}, "%T", ordered)
 
-		traits = transport.InspectWith(inbox.TransportProperties{Ordering: inbox.Unordered, InFlight: 3, Nack: inbox.NackDeadLetters}, "orders", 5, ordered)
+		traits = transport.InspectWith(public.Properties{Ordering: public.Unordered, InFlight: 3, Nack: public.NackDeadLetters}, "orders", 5, ordered)
 		assert.Equal(t, []any{transport.Unordered, 3, true, true}, []any{traits.Ordering, traits.InFlight, traits.Concurrent, traits.DeadLetters}, "%T", ordered)
 		assert.Equal(t, transport.Inspect("orders", 5, s).HoldLimit, traits.HoldLimit, "more nacks would use up a delivery limit")
 	}
+}
+
+type withoutDeadLetters struct{ *rabbitmq.Subscriber }
+
+func (withoutDeadLetters) DeadLetters(int) bool { return false }
+
+func TestA22_WrapperCanDeclineTheDeadLetterExchange(t *testing.T) {
+	cfg := wmamqp.NewDurableQueueConfig("amqp://127.0.0.1:1/")
+	cfg.Consume.NoRequeueOnNack = true
+	s, err := rabbitmq.NewSubscriber(rabbitmq.SubscriberConfig{Config: cfg}, watermill.NopLogger{})
+	require.NoError(t, err)
+	traits := transport.Inspect("orders", 5, withoutDeadLetters{s})
+	assert.False(t, traits.DeadLetters)
+	assert.True(t, traits.NackRemoves())
 }

@@ -30,8 +30,10 @@ type Traits struct {
 	Name           string
 	Ordering       Ordering
 	OrderingReason string
-	// NameOnly is set if only a String method shows the type.
+	// NameOnly is set if only a name shows the type.
 	NameOnly bool
+	// WrapsUnordered is set if a wrapper hides a subscriber that is unordered by its statement or its name.
+	WrapsUnordered bool
 	// MayOrder is set if the subscriber is not known to deliver in order but might, as with an SQS
 	// FIFO queue or an unrecognized subscriber.
 	MayOrder bool
@@ -42,6 +44,8 @@ type Traits struct {
 	// CancelsAtDeadline is set if the subscriber cancels a message's context when its ack is
 	// overdue, although that context has no deadline.
 	CancelsAtDeadline bool
+	// CancelsAfter is the subscriber's own timeout for that, if AckDeadline is stated.
+	CancelsAfter time.Duration
 	// Partitioned is set if the subscriber has one message in flight per partition.
 	Partitioned bool
 	// Grouped is set if the broker keeps the order of each message group across concurrent deliveries.

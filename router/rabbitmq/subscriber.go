@@ -29,6 +29,8 @@ import (
 // order. If a router's handler has an OrderingKey, messages with the same key are delivered one at a
 // time, in queue order. Subscriber is safe for concurrent use.
 type Subscriber struct {
+	inherited
+
 	cfg        SubscriberConfig
 	sized      bool // the in-flight limit was set explicitly
 	logger     watermill.LoggerAdapter
@@ -54,11 +56,15 @@ func NewSubscriber(cfg SubscriberConfig, logger watermill.LoggerAdapter) (*Subsc
 	if logger == nil {
 		logger = logline.Unset{}
 	}
-	return &Subscriber{
+	s := &Subscriber{
 		cfg: cfg, sized: sized, logger: logger, connection: newSubscriberConnection(cfg, logger),
 		closing: make(chan struct{}), consumers: map[*subscription]consumerState{},
-	}, nil
+	}
+	s.inherited = transport.Inherit(s.TransportProperties(""))
+	return s, nil
 }
+
+type inherited = transport.Inherited
 
 var _ message.SubscribeInitializer = (*Subscriber)(nil)
 

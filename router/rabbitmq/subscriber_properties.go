@@ -1,26 +1,26 @@
 package rabbitmq
 
 import (
-	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
+	"github.com/watermill-inbox/watermill-inbox/transport"
 )
 
-// TransportProperties implements [inbox.Transport]. It states no ack deadline, because that is a
+// TransportProperties implements [transport.Describer]. It states no ack deadline, because that is a
 // setting of the server.
-func (s *Subscriber) TransportProperties(string) inbox.TransportProperties {
+func (s *Subscriber) TransportProperties(string) transport.Properties {
 	return s.properties(s.cfg.InFlight)
 }
 
-// TransportProperties implements [inbox.Transport].
-func (w *window) TransportProperties(string) inbox.TransportProperties { return w.properties(w.n) }
+// TransportProperties implements [transport.Describer].
+func (w *window) TransportProperties(string) transport.Properties { return w.properties(w.n) }
 
-func (s *Subscriber) properties(inFlight int) inbox.TransportProperties {
-	p := inbox.TransportProperties{Ordering: inbox.Unordered, InFlight: inFlight, Nack: inbox.NackRequeues}
+func (s *Subscriber) properties(inFlight int) transport.Properties {
+	p := transport.Properties{Ordering: transport.Unordered, InFlight: inFlight, Nack: transport.NackRequeues}
 	if inFlight == 1 {
-		p.Ordering = inbox.OrderedByTopic
+		p.Ordering = transport.OrderedByTopic
 	}
 	if s.DeadLetters(middleware.DefaultAttempts) {
-		p.Nack = inbox.NackDeadLetters
+		p.Nack = transport.NackDeadLetters
 	}
 	return p
 }

@@ -12,8 +12,8 @@ import (
 	"github.com/ThreeDotsLabs/watermill/components/delay"
 	"github.com/ThreeDotsLabs/watermill/message"
 
-	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/testhook"
+	"github.com/watermill-inbox/watermill-inbox/transport"
 )
 
 // broker records subscriptions and published messages. The harness decides when to deliver them.
@@ -69,9 +69,9 @@ func (s subscriber) Close() error {
 	return nil
 }
 
-// TransportProperties implements [inbox.Transport].
-func (subscriber) TransportProperties(string) inbox.TransportProperties {
-	return inbox.TransportProperties{Ordering: inbox.Unordered, Nack: inbox.NackRequeues}
+// TransportProperties implements [transport.Describer].
+func (subscriber) TransportProperties(string) transport.Properties {
+	return transport.Properties{Ordering: transport.Unordered, Nack: transport.NackRequeues}
 }
 
 // InOrder also tells the router that deliveries are concurrent, without an in-flight limit.

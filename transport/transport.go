@@ -1,21 +1,23 @@
-package inbox
+// Package transport lets a subscriber state how it delivers messages. The router needs these properties
+// to keep the order of messages, and to delay retries safely.
+package transport
 
 import (
 	"context"
 	"time"
 )
 
-// Transport is implemented by a subscriber that states its properties, so that the router need not infer
+// Describer is implemented by a subscriber that states its properties, so that the router need not infer
 // them. For a subscriber that you cannot change, set router.SubscriberConfig.Transport instead.
-type Transport interface {
+type Describer interface {
 	// TransportProperties describes one subscription to topic. The router calls it several times during
 	// startup, before and after Subscribe, so it must be quick and always return the same values.
-	TransportProperties(topic string) TransportProperties
+	TransportProperties(topic string) Properties
 }
 
-// TransportProperties describes how a subscriber delivers messages. It does not change the subscriber's
+// Properties describes how a subscriber delivers messages. It does not change the subscriber's
 // behavior. A zero field states nothing, and the router infers that property.
-type TransportProperties struct {
+type Properties struct {
 	// Ordering decides whether later messages may overtake a failed message.
 	Ordering Ordering
 	// InFlight is the maximum number of unacked messages that the subscription delivers. Delayed retries

@@ -1,0 +1,6 @@
+// Package kafka is an application's package that only shares its name with Watermill's.
+package kafka
+
+import "github.com/ThreeDotsLabs/watermill/message"
+
+type Subscriber struct{ message.Subscriber }
