@@ -78,6 +78,11 @@ func ParseCron(expression string, location *time.Location) (*Cron, error) {
 		words = append([]string{"0"}, words...)
 	case len(words) != 6:
 		return nil, fmt.Errorf(`has %d fields, but needs 5, or 6 with leading seconds; use an expression such as "30 2 * * *"`, len(words))
+	case words[hour] == "?", words[month] == "?":
+		// These are the day fields of an EventBridge expression, which has "?" in one of them and
+		// ends with the year. In any other position, "?" can only mean "*".
+		return nil, errors.New(`has "?" outside the day fields, because the first of 6 fields is the second; ` +
+			`use "*", or convert an EventBridge expression by removing the year and writing weekdays as names`)
 	}
 	for i, word := range words {
 		words[i] = fullName.ReplaceAllStringFunc(word, func(name string) string { return name[:3] })

@@ -58,6 +58,7 @@ func TestF4_InvalidExpressions(t *testing.T) {
 		"invalid minute":       {"*/0 * * * *", "*/90 * * * *", "1-2-3 * * * *", "1,,2 * * * *", "*,x * * * *", "jan * * * *", "99999999999999999999 * * * *"},
 		"invalid hour":         {"0 24 * * *", "0 22-2 * * *", "0 -1 * * *"},
 		"invalid day of month": {"0 0 0 * *", "0 0 0/5 * *"},
+		"removing the year":    {"0 12 * * ? *", "0 12 ? * 2 *", "0 18 ? * MON-FRI *", "0 12 * * ? 2030"},
 		"invalid month":        {"0 0 * 13 *", "0 0 * mon *"},
 		"invalid day of week":  {"0 0 * * 8", "0 0 * * 1#6", "0 0 * * L"},
 	} {
@@ -65,6 +66,15 @@ func TestF4_InvalidExpressions(t *testing.T) {
 			_, err := ParseCron(expression, nil)
 			assert.ErrorContains(t, err, want, expression)
 		}
+	}
+}
+
+// A stored definition never contains "?", so it stays readable and equals the spelling with "*".
+func TestF4_QuestionMarkIsStoredAsAWildcard(t *testing.T) {
+	for _, expression := range []string{"0 12 * * ?", "0 12 ? * *", "0 0 12 ? * *", "0 0 12 * * ?", "0 12 * ? *"} {
+		cron, err := ParseCron(expression, nil)
+		require.NoError(t, err, expression)
+		assert.Equal(t, "0 0 12 * * *", (&Schedule{Cron: cron}).definition().cron, expression)
 	}
 }
 
