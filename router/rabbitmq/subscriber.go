@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"reflect"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -264,14 +263,29 @@ func (s *Subscriber) DeadLetters(attempts int) bool {
 	return s.cfg.Consume.NoRequeueOnNack || limited && s.cfg.hasDeadLetterExchange() && limit >= 0 && limit < int64(attempts)
 }
 
-// integer converts a queue argument of any integer type to int64.
+// integer converts a queue argument of any built-in integer type to int64.
 func integer(argument any) (n int64, ok bool) {
-	v := reflect.ValueOf(argument)
-	switch {
-	case v.CanInt():
-		return v.Int(), true
-	case v.CanUint():
-		return int64(min(v.Uint(), math.MaxInt64)), true
+	switch v := argument.(type) {
+	case int:
+		return int64(v), true
+	case int8:
+		return int64(v), true
+	case int16:
+		return int64(v), true
+	case int32:
+		return int64(v), true
+	case int64:
+		return v, true
+	case uint8:
+		return int64(v), true
+	case uint16:
+		return int64(v), true
+	case uint32:
+		return int64(v), true
+	case uint:
+		return integer(uint64(v))
+	case uint64:
+		return int64(min(v, math.MaxInt64)), true
 	}
 	return 0, false
 }
