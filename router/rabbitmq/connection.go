@@ -91,6 +91,17 @@ func (c *connection) channel(ctx context.Context) (*amqp.Channel, error) {
 	return channel, nil
 }
 
+// serverVersion returns the version that the broker has announced, or "" if it is unknown.
+func (c *connection) serverVersion() string {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.conn == nil {
+		return ""
+	}
+	version, _ := c.conn.Properties["version"].(string)
+	return version
+}
+
 // whyClosed returns the reason why a channel was closed, given the Go channel from its NotifyClose.
 // The reason can be received only once; later calls return amqp.ErrClosed.
 func whyClosed(closing <-chan *amqp.Error) error {

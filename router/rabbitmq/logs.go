@@ -71,6 +71,12 @@ var (
 		Detail:  "A quorum queue without a delivery limit puts a returned message at its end, so InFlight 1 does not preserve the order across restarts.",
 		Remedy:  "Set x-delivery-limit to 1000000.",
 	}
+	logDelayedRetryReorders = logline.Risk{
+		Event:   "rabbitmq_delayed_retry_reorders",
+		Message: "WARNING: x-delayed-retry-type breaks the order",
+		Detail:  "The queue delays a returned message and delivers later messages meanwhile, so the order is lost at a restart or reconnect.",
+		Remedy:  "Use a queue without x-delayed-retry-type, and set the backoff in the router's Retry.Pauses.",
+	}
 	logRescued = logline.Info{
 		Event:   "rabbitmq_messages_rescued",
 		Message: "WARNING: storing messages near the delivery limit",

@@ -20,9 +20,8 @@ import (
 // maxPrefetch is the highest prefetch count that AMQP allows.
 const maxPrefetch = 65535
 
-// errCancelled is returned when the broker cancels a consumer, because its queue was deleted or has
-// moved to another node.
-var errCancelled = errors.New("rabbitmq: the broker canceled the consumer, usually because its queue was deleted or has moved")
+// errCancelled is returned when the broker cancels a consumer.
+var errCancelled = errors.New("rabbitmq: the broker canceled the consumer, usually because its queue was deleted or has moved, or because a message exceeded the consumer timeout")
 
 // consumer is an AMQP consumer on one channel. It runs until the channel closes or the subscription
 // ends.
@@ -44,6 +43,9 @@ type consumer struct {
 	suspended       atomic.Bool // the consumer is canceled, or not yet started, because it must wait
 	closedToSuspend atomic.Bool // see suspendByClosing
 
+	timeout  time.Duration // see ownTimeout
+	timedOut atomic.Bool   // watchTimeout has closed the channel
+
 	ready       int  // the number of messages for scan to expect
 	loggedLimit bool // a message near the delivery limit has been logged
 
@@ -64,7 +66,7 @@ func (q *subscription) consume(ctx context.Context) (*consumer, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := &consumer{subscription: q, channel: channel, cancelled: make(chan struct{}), gone: make(chan struct{})}
+	c := &consumer{subscription: q, channel: channel, timeout: q.ownTimeout(), cancelled: make(chan struct{}), gone: make(chan struct{})}
 	c.closing = channel.NotifyClose(make(chan *amqp.Error, 1))
 	if c.ready, err = c.countReady(); err == nil {
 		err = c.startUnlessSuspended()
@@ -104,7 +106,7 @@ func (c *consumer) start() (err error) {
 	if c.tag = cfg.Consume.Consumer; c.tag == "" {
 		c.tag = "watermill-inbox-" + watermill.NewShortUUID() // needed to cancel the consumer
 	}
-	c.deliveries, err = c.channel.Consume(c.queue, c.tag, false, cfg.Consume.Exclusive, cfg.Consume.NoLocal, cfg.Consume.NoWait, cfg.Consume.Arguments)
+	c.deliveries, err = c.channel.Consume(c.queue, c.tag, false, cfg.Consume.Exclusive, cfg.Consume.NoLocal, cfg.Consume.NoWait, c.arguments())
 	return err
 }
 
@@ -112,6 +114,7 @@ func (c *consumer) start() (err error) {
 // lost, run returns the reason, and the broker redelivers all unacked messages. If the subscription
 // ends, run returns nil.
 func (c *consumer) run() error {
+	awaitWatcher := c.watchTimeout()
 	why := c.handOver()
 	if why != nil && c.byKey() {
 		c.awaitRescued() // halting first would drop the rescues that wait in a lane
@@ -123,6 +126,7 @@ func (c *consumer) run() error {
 		c.finishRunning()
 	}
 	close(c.gone)
+	awaitWatcher()
 	c.handed.Wait()
 	c.acks.close()
 	defer c.connection.bound()()
@@ -214,6 +218,9 @@ func (c *consumer) widen() error {
 func (c *consumer) reason() error {
 	if c.closedToSuspend.Load() {
 		return errSuspended
+	}
+	if c.timedOut.Load() {
+		return errConsumerTimeout
 	}
 	if !c.channel.IsClosed() {
 		return errCancelled

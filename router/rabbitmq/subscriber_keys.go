@@ -22,7 +22,7 @@ import (
 //   - A nacked message is delivered again from the process. If it were requeued, the prefetched
 //     messages with its key would overtake it. See [consumer.failed] for the exceptions.
 //   - Waiting messages return to the broker only when the channel closes. That requeues them in
-//     order, before a standby consumer becomes active.
+//     order, before a standby consumer becomes active. See [consumer.watchTimeout].
 
 const (
 	// keyedPrefetch is the prefetch count per in-flight slot. Messages that wait for their key use up

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/ThreeDotsLabs/watermill"
 	wmamqp "github.com/ThreeDotsLabs/watermill-amqp/v2/pkg/amqp"
 	"github.com/ThreeDotsLabs/watermill/message"
 	amqp "github.com/rabbitmq/amqp091-go"
@@ -31,12 +32,13 @@ type keyedQueue struct {
 	name    string
 	paused  atomic.Bool
 	noInbox bool
+	logger  watermill.LoggerAdapter
 }
 
 func newKeyedQueue(t *testing.T, arguments amqp.Table) *keyedQueue {
 	testutil.Extended(t)
 	t.Parallel()
-	q := &keyedQueue{T: t, cfg: rabbitmq.SubscriberConfig{Config: queueConfig(t), InFlight: 2}, name: topic()}
+	q := &keyedQueue{T: t, cfg: rabbitmq.SubscriberConfig{Config: queueConfig(t), InFlight: 2}, name: topic(), logger: watermill.NopLogger{}}
 	q.cfg.Queue.Arguments, q.channel = arguments, bare(t, q.cfg.Connection.AmqpURI)
 	_, err := q.channel.QueueDeclare(q.name, true, false, false, false, arguments)
 	require.NoError(t, err)
@@ -65,7 +67,9 @@ func (q *keyedQueue) publish(ids ...string) {
 }
 
 func (q *keyedQueue) subscribe() (*rabbitmq.Subscriber, <-chan *message.Message) {
-	s := newSubscriber(q, q.cfg)
+	s, err := rabbitmq.NewSubscriber(q.cfg, q.logger)
+	require.NoError(q, err)
+	q.Cleanup(func() { require.NoError(q, s.Close()) })
 	in, err := s.Subscribe(transport.WithHandshake(q.Context(), &transport.Handshake{
 		OnDecoder:    func(transport.Decoder) bool { return false },
 		OnKeyOrder:   func() transport.KeyFunc { return keyOfID },

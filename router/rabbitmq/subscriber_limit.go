@@ -89,6 +89,9 @@ func (q *subscription) warnOfSettings() {
 	if limit, _ := integer(s.cfg.Queue.Arguments["x-delivery-limit"]); limit < 0 && q.inOrder() {
 		logUnlimitedReorders.Log(q.riskLogger, q.fields())
 	}
+	if retry := s.cfg.Queue.Arguments["x-delayed-retry-type"]; retry != nil && retry != "disabled" && (q.inOrder() || q.byKey()) {
+		logDelayedRetryReorders.Log(q.riskLogger, q.fields())
+	}
 }
 
 // needsRescue reports whether the router must store the delivery in the inbox instead of handling
@@ -130,7 +133,7 @@ func (c *consumer) countReady() (int, error) {
 // scan reads the head of the queue at startup. It passes messages near the delivery limit to the
 // router, and waits until the router has stored them in the inbox. It returns the other deliveries
 // that it has received. A queue delivers requeued messages first, so the scan ends at the first
-// message whose delivery count is 0.
+// message that is not a redelivery. Since RabbitMQ 4.3, a redelivery can have a delivery count of 0.
 func (c *consumer) scan() (others []amqp.Delivery) {
 	defer c.endScan()
 	for left := c.ready; left > 0 && len(others) < c.prefetch(); {
@@ -141,7 +144,7 @@ func (c *consumer) scan() (others []amqp.Delivery) {
 			}
 			if left--; !c.needsRescue(d) {
 				c.acks.handed(d.DeliveryTag) // keeps the acks of later messages from covering it
-				if others = append(others, d); deliveryCount(d) == 0 {
+				if others = append(others, d); !d.Redelivered {
 					return others
 				}
 				continue

@@ -128,6 +128,9 @@ func TestA23_UnsafeQueueArgumentsAreWarnedOf(t *testing.T) {
 		{amqp.Table{"x-queue-type": "quorum", "x-dead-letter-exchange": "dead"}, 0, ""},
 		{amqp.Table{"x-queue-type": "quorum", "x-delivery-limit": -1}, 1, "rabbitmq_unlimited_queue_reorders"},
 		{amqp.Table{"x-delivery-limit": -1, "x-dead-letter-exchange": "dead"}, 2, ""},
+		{amqp.Table{"x-delayed-retry-type": "all", "x-delayed-retry-min": 1000}, 1, "rabbitmq_delayed_retry_reorders"},
+		{amqp.Table{"x-delayed-retry-type": "all", "x-delayed-retry-min": 1000}, 2, ""},
+		{amqp.Table{"x-delayed-retry-type": "disabled"}, 1, ""},
 	} {
 		cfg, log := queueConfig(t), testlog.New()
 		cfg.TopologyBuilder, cfg.Queue.Arguments = rabbitmq.ExistingTopology{}, c.arguments

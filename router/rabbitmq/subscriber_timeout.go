@@ -1,0 +1,115 @@
+package rabbitmq
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"math"
+	"sync"
+	"time"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+)
+
+// Since RabbitMQ 4.3, a consumer timeout does not close the channel. A quorum queue takes back only
+// the overdue messages and activates the standby, whose next messages overtake those that the former
+// consumer still has. A subscription that orders by key therefore closes its channel before the
+// timeout. With an in-flight limit of 1, the overdue message is the only one, so the order holds.
+
+const (
+	timeoutArgument        = "x-consumer-timeout" // in milliseconds
+	defaultConsumerTimeout = 30 * time.Minute
+	maxTimeoutMillis       = math.MaxInt32 // almost 25 days
+
+	// The unacked messages are sampled timeoutSamples times per timeout, which avoids a timer for each
+	// message. A message is overdue after overdueSamples further samples: at 85% to 90% of the timeout.
+	timeoutSamples = 20
+	overdueSamples = 17
+)
+
+var errConsumerTimeout = errors.New("rabbitmq: a message was unacked for almost the consumer timeout, so the channel was closed to requeue all messages in order; " +
+	"check the handler and the database, or raise x-consumer-timeout in Consume.Arguments")
+
+// ownTimeout returns the consumer timeout that the subscription must apply, or 0 if the broker's
+// timeout keeps the order.
+func (q *subscription) ownTimeout() time.Duration {
+	cfg := q.subscriber.cfg
+	if !q.byKey() || cfg.Queue.Arguments["x-queue-type"] == "classic" || closesAtTimeout(q.connection.serverVersion()) {
+		return 0
+	}
+	for _, arguments := range []amqp.Table{cfg.Consume.Arguments, cfg.Queue.Arguments} {
+		if millis, _ := integer(arguments[timeoutArgument]); millis > 0 {
+			return time.Duration(min(millis, maxTimeoutMillis)) * time.Millisecond
+		}
+	}
+	return defaultConsumerTimeout
+}
+
+// closesAtTimeout reports whether a version of RabbitMQ is known to close the channel at a consumer timeout.
+func closesAtTimeout(version string) bool {
+	var major, minor int
+	_, err := fmt.Sscanf(version, "%d.%d", &major, &minor)
+	return err == nil && (major < 4 || major == 4 && minor < 3)
+}
+
+// arguments returns the arguments of basic.consume. If the subscription applies the timeout, they
+// override the broker's, which a policy could make shorter. Only quorum queues accept that argument.
+func (c *consumer) arguments() amqp.Table {
+	cfg := c.subscriber.cfg
+	quorum := cfg.Queue.Arguments["x-queue-type"] == "quorum" || cfg.Consume.Arguments[timeoutArgument] != nil
+	if c.timeout == 0 || !quorum {
+		return cfg.Consume.Arguments
+	}
+	arguments := amqp.Table{}
+	maps.Copy(arguments, cfg.Consume.Arguments)
+	arguments[timeoutArgument] = int32(maxTimeoutMillis)
+	return arguments
+}
+
+// watchTimeout closes the channel when a message is overdue, until c.gone is closed. It needs a
+// separate goroutine, because [consumer.handOver] blocks while a rescue waits for the database.
+func (c *consumer) watchTimeout() (wait func()) {
+	if c.timeout == 0 {
+		return func() {}
+	}
+	var watching sync.WaitGroup
+	watching.Go(func() {
+		if c.acks.awaitOverdue(c.timeout, c.gone) {
+			defer c.connection.bound()()
+			c.timedOut.Store(true)
+			_ = c.channel.Close()
+		}
+	})
+	return watching.Wait
+}
+
+// awaitOverdue waits until a message has been unacked for almost timeout. It returns false if stop
+// is closed first.
+func (a *acks) awaitOverdue(timeout time.Duration, stop <-chan struct{}) bool {
+	ticker := time.NewTicker(timeout / timeoutSamples)
+	defer ticker.Stop()
+	var history [overdueSamples]uint64 // a ring with the newest tag of each sample
+	for i := 0; ; i = (i + 1) % len(history) {
+		select {
+		case <-ticker.C:
+		case <-stop:
+			return false
+		}
+		oldest, newest := a.openRange()
+		if oldest <= history[i] {
+			return true
+		}
+		history[i] = newest
+	}
+}
+
+// openRange returns the lowest and the highest unsettled tag, or math.MaxUint64 and 0 if there is none.
+func (a *acks) openRange() (oldest, newest uint64) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	oldest = math.MaxUint64
+	for tag := range a.open {
+		oldest, newest = min(oldest, tag), max(newest, tag)
+	}
+	return oldest, newest
+}
