@@ -126,6 +126,8 @@ type attempts struct {
 	// broker's delivery limit. Storing all prefetched messages concurrently would exhaust the
 	// database's connections.
 	rescues chan struct{}
+
+	unfinished timedDeliveries
 }
 
 // turn is the state of one delivery in [Attempts].
@@ -145,6 +147,7 @@ type turn struct {
 	policy    RetryPolicy
 	grace     time.Duration // see RetryPolicy.grace
 	holdUntil time.Time
+	timed     *timedDelivery // nil without an ack deadline
 	// ordered is set if the subscription preserves the order through the retry queue; see
 	// [delivery.Hold]. The blocked field then reports whether the inbox still has an unprocessed
 	// message with this message's ordering key.
@@ -170,6 +173,12 @@ func (a *attempts) handle(msg *message.Message, next message.HandlerFunc) (_ []*
 		return nil, t.storePaused()
 	}
 	defer func() { err = t.finish(err) }()
+	if t.hasAckDeadline() {
+		if !t.awaitEarlier() {
+			return nil, errOverlap
+		}
+		defer t.unfinished.remove(plain(t.record.Key), t.timed)
+	}
 	if t.rescue() {
 		return nil, nil
 	}

@@ -15,6 +15,10 @@ import (
 // failed counts a failure, and then schedules a retry or marks the message as dead. It returns nil
 // if the delivery can be acked.
 func (t *turn) failed(s identity.Sighting, cause error, begun bool) error {
+	if t.timed != nil {
+		t.timed.failing.Store(true)
+		defer t.timed.failing.Store(false)
+	}
 	r := t.confirmed()
 	begun = begun && r.Key.MessageID == t.record.Key.MessageID // begin counts under the delivered ID
 	if err := t.failedAs(r, cause, begun); err != nil || !t.keepsPayloads {

@@ -73,7 +73,8 @@ func (t *turn) behind() (kept, waits bool, err error) {
 		}
 	}
 	if overdue {
-		t.overdue.note(t.record.Key.MessageID, false)
+		// Unless this delivery is acked in time, the broker sends another.
+		t.overdue.note(t.record.Key.MessageID, err != nil || kept && t.record.Delivery.MissedAckDeadline())
 	} else if kept && (implicit || backlog || lane.Merged) {
 		t.delayAck()
 	}

@@ -1,0 +1,43 @@
+//go:build matrix
+
+package brokers
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/router"
+)
+
+// On a slow database, the broker redelivers a timed-out message before its failure is recorded.
+func TestB6_AckTimeoutIsCountedOnASlowDatabase(t *testing.T) {
+	t.Parallel()
+	onTransports(t, func(t *testing.T, name string) {
+		start := func(t *testing.T, retry router.Retry) *service {
+			s := newService(t, name, transports[name].start(t), ackTimeout, 4)
+			_, err := s.db.Exec(`CREATE FUNCTION delay() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN PERFORM pg_sleep(1.2); RETURN NULL; END';
+				CREATE TRIGGER delay BEFORE INSERT ON inbox_failures EXECUTE FUNCTION delay()`)
+			require.NoError(t, err)
+			s.before, s.config.Retry = alwaysSlow, retry
+			s.start()
+			s.stage("", "slow")
+			return s
+		}
+		t.Run("without backoff", func(t *testing.T) {
+			s := start(t, router.Retry{MaxAttempts: 3})
+			s.await("a dead message", func() bool { return s.stored(`state = 'dead'`) == 1 })
+			s.await("an empty broker", func() bool { return s.left(t, s.subscription) == 0 })
+			assert.Equal(t, 3, s.runsOf("slow"))
+		})
+		t.Run("with backoff", func(t *testing.T) {
+			s := start(t, router.Retry{Pauses: []time.Duration{time.Hour}})
+			s.await("a redelivery during the backoff", func() bool {
+				return s.earlyRedeliveries() >= 2 || s.stored(`state <> 'processed'`) == 1 && s.left(t, s.subscription) == 0
+			})
+			assert.Equal(t, 1, s.runsOf("slow"))
+		})
+	}, "nats", "sql")
+}
