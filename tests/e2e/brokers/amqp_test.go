@@ -15,7 +15,7 @@ import (
 )
 
 func init() {
-	transports["amqp"] = onRabbitMQ(newAMQPPublisher, newAMQPSubscriber)
+	transports["amqp"] = onRabbitMQ(newGuardedAMQPPublisher, newGuardedAMQPSubscriber)
 	transports["rabbitmq"] = onRabbitMQ(newRabbitMQPublisher, newRabbitMQSubscriber)
 }
 

@@ -19,10 +19,6 @@ func TestMain(m *testing.M) {
 			goleak.IgnoreAnyFunction("github.com/rcrowley/go-metrics.(*meterArbiter).tick"), // Sarama's, for ever
 			// It sleeps once more before it sees that it is to end.
 			goleak.IgnoreAnyFunction("github.com/ThreeDotsLabs/watermill-redisstream/pkg/redisstream.(*Subscriber).read"),
-			// watermill-amqp reconnects if Close overtakes the start of its goroutine, and never closes that
-			// connection. Other test packages check package rabbitmq for leaked connections.
-			goleak.IgnoreAnyFunction("github.com/rabbitmq/amqp091-go.(*Connection).reader"),
-			goleak.IgnoreAnyFunction("github.com/rabbitmq/amqp091-go.(*Connection).heartbeater"),
 			// The proxy of the database outage keeps data that it could not deliver.
 			goleak.IgnoreAnyFunction("github.com/Shopify/toxiproxy/v2/stream.(*ChanWriter).Write"),
 			goleak.IgnoreAnyFunction("github.com/Shopify/toxiproxy/v2/toxics.(*ToxicStub).Run"),
