@@ -1,11 +1,12 @@
 package middleware
 
 import (
+	"context"
+	"errors"
+
 	"github.com/ThreeDotsLabs/watermill/message"
-	"go.opentelemetry.io/otel"
+	"github.com/ThreeDotsLabs/watermill/message/router/middleware"
 	"go.opentelemetry.io/otel/attribute"
-	"go.opentelemetry.io/otel/codes"
-	"go.opentelemetry.io/otel/propagation"
 	"go.opentelemetry.io/otel/trace"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
@@ -21,50 +22,77 @@ import (
 // OpenTelemetry's messaging conventions and never include the payload.
 func Telemetry(cfg InboxConfig) message.HandlerMiddleware {
 	cfg.setDefaults()
-	metrics, tracer := telemetry.NewInbox(cfg.MeterProvider), otel.Tracer(telemetry.Scope)
+	metrics, tracer := telemetry.NewInbox(cfg.MeterProvider), telemetry.NewTracer("process", trace.SpanKindConsumer)
 	return func(next message.HandlerFunc) message.HandlerFunc {
 		return func(msg *message.Message) ([]*message.Message, error) {
 			delivered := msg.Context()
 			d := delivery.Ensure(msg)
-			producer := otel.GetTextMapPropagator().Extract(msg.Context(), propagation.MapCarrier(msg.Metadata))
-			ctx, span := tracer.Start(producer, "process", consumes...)
+			ctx, span := tracer.Start(msg.Context(), msg.Metadata, func() (string, []attribute.KeyValue) {
+				return describe(msg, cfg.Consumer(msg))
+			})
+			returned := false
 			defer func() {
 				msg.SetContext(delivered)
+				if !returned {
+					telemetry.Fail(span, "panic", telemetry.ErrorPanic)
+				}
 				span.End()
 			}()
-			if span.IsRecording() {
-				describe(span, msg, cfg.Consumer(msg))
-			}
 			msg.SetContext(ctx)
 			produced, err := next(msg)
-			outcome, _ := d.Outcome()
+			returned = true
 			if err != nil {
-				outcome = delivery.Failed
 				metrics.Abandoned.Add(ctx, 1, cfg.Consumer(msg))
-				span.SetStatus(codes.Error, "nacked")
-			} else if outcome == delivery.Failed {
-				span.SetStatus(codes.Error, "failed")
 			}
-			if outcome != delivery.Unknown && span.IsRecording() {
-				span.SetAttributes(attribute.String("watermill_inbox.outcome", string(outcome)))
+			if span.IsRecording() {
+				recordOutcome(span, d, err)
 			}
 			return produced, err
 		}
 	}
 }
 
-var consumes = []trace.SpanStartOption{trace.WithSpanKind(trace.SpanKindConsumer)}
+func recordOutcome(span trace.Span, d *delivery.Delivery, err error) {
+	outcome, cause := d.Outcome()
+	if err != nil {
+		outcome = delivery.Failed
+		telemetry.Fail(span, "nacked", errorType(readable(err)))
+	} else if outcome == delivery.Failed {
+		telemetry.Fail(span, "failed", errorType(cause))
+	}
+	if outcome != delivery.Unknown {
+		span.SetAttributes(attribute.String("watermill_inbox.outcome", string(outcome)))
+	}
+}
 
-func describe(span trace.Span, msg *message.Message, consumer string) {
-	ctx := msg.Context()
-	topic := message.SubscribeTopicFromCtx(ctx)
-	span.SetName("process " + topic)
-	span.SetAttributes(
-		attribute.String("messaging.system", telemetry.System(message.SubscriberNameFromCtx(ctx))),
+// errorType returns the error.type attribute for err. OpenTelemetry's conventions require a small
+// set of values.
+func errorType(err error) string {
+	switch {
+	case errors.As(err, new(middleware.RecoveredPanicError)):
+		return telemetry.ErrorPanic
+	case inbox.Transient(err):
+		return "transient"
+	case IsPermanent(err), unusable(err):
+		return "permanent"
+	case errors.Is(err, delivery.ErrAckDeadline), errors.Is(err, context.DeadlineExceeded):
+		return "timeout"
+	}
+	return telemetry.ErrorOther
+}
+
+func describe(msg *message.Message, consumer string) (topic string, attributes []attribute.KeyValue) {
+	ctx, unwrapped := msg.Context(), ""
+	if h, ok := delivery.RouteIn(ctx).Handler.(interface{ SubscriberName() string }); ok {
+		unwrapped = h.SubscriberName()
+	}
+	topic = message.SubscribeTopicFromCtx(ctx)
+	return topic, []attribute.KeyValue{
+		attribute.String("messaging.system", telemetry.System(message.SubscriberNameFromCtx(ctx), unwrapped)),
 		attribute.String("messaging.operation.name", "process"),
 		attribute.String("messaging.operation.type", "process"),
 		attribute.String("messaging.destination.name", topic),
 		attribute.String("messaging.consumer.group.name", consumer),
 		attribute.String("messaging.message.id", inbox.Clean(msg.UUID, inbox.MaxID)),
-	)
+	}
 }

@@ -9,8 +9,6 @@ import (
 
 	"github.com/ThreeDotsLabs/watermill"
 	"github.com/ThreeDotsLabs/watermill/message"
-	"go.opentelemetry.io/otel"
-	"go.opentelemetry.io/otel/trace"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/pauses"
@@ -32,7 +30,7 @@ type Forwarder struct {
 	cfg      ForwarderConfig
 	subject  subject
 	metrics  *telemetry.Queue
-	tracer   trace.Tracer
+	tracer   *telemetry.Tracer
 	running  atomic.Bool
 	failing  atomic.Pointer[session] // the session that last reported an outage
 	breakers *breakers
@@ -78,7 +76,7 @@ func NewForwarder(source Source, publisher message.Publisher, cfg ForwarderConfi
 		warning.Log(cfg.Logger, watermill.LogFields{"publisher": "outbox"})
 	}
 	of := ofOutbox
-	of.system = telemetry.System(telemetry.TypeName(publisher))
+	of.system = systemOf(publisher)
 	f := newForwarder(source, publish, cfg, of)
 	f.each, _ = publisher.(EachPublisher)
 	f.optionalWorkers = optionalWorkers
@@ -100,7 +98,7 @@ func (f *Forwarder) validate() error {
 func newForwarder(source Source, deliver Deliver, cfg ForwarderConfig, of subject) *Forwarder {
 	f := &Forwarder{
 		source: source, deliver: deliver, cfg: cfg, subject: of,
-		metrics: telemetry.NewQueue(cfg.MeterProvider, of.metrics, of.label), tracer: otel.Tracer(telemetry.Scope),
+		metrics: telemetry.NewQueue(cfg.MeterProvider, of.metrics, of.label), tracer: telemetry.NewTracer(of.span, of.kind),
 		breakers: newBreakers(cfg), paused: newPausedTopics(cfg), refill: refillOf(of, cfg.Batch),
 	}
 	f.metrics.Announce(of.consumer)

@@ -55,7 +55,7 @@ func (f *Forwarder) publish(ctx context.Context, c Claimed) (err error) {
 	defer timer.Stop()
 	defer context.AfterFunc(ctx, cancel)()
 	own, end := f.span(own, c)
-	outcome := "panic" // overwritten if the publisher returns
+	outcome := outcomePanic // overwritten if the publisher returns
 	defer func() { end(outcome, err) }()
 	err = f.applyClassify(ctx, c, f.deliver(own, outgoing(own, c.Envelope), c))
 	outcome = "published"

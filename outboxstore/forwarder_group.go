@@ -112,6 +112,12 @@ func (r *run) group(publishing context.Context, group []*item) {
 		own, ends[i] = r.f.span(ctx, c)
 		messages[i] = outgoing(own, c.Envelope)
 	}
+	ended := 0
+	defer func() {
+		for _, end := range ends[ended:] {
+			end(outcomePanic, nil)
+		}
+	}()
 	errs := r.f.each.PublishEach(group[0].claimed.Envelope.Topic, messages...)
 	for i := range group {
 		err := errNoAnswer
@@ -123,6 +129,7 @@ func (r *run) group(publishing context.Context, group []*item) {
 			outcome = "failed"
 		}
 		ends[i](outcome, err)
+		ended++
 		r.finish(publishing, group[i:i+1:i+1], err)
 	}
 }

@@ -64,7 +64,7 @@ func (s subject) attributes(c Claimed) []attribute.KeyValue {
 		attribute.Int("watermill_inbox.attempt", c.Attempt),
 	}
 	if s.consumer != "" {
-		attributes = append(attributes, attribute.String("watermill_inbox.consumer", s.consumer))
+		attributes = append(attributes, attribute.String("watermill_inbox.consumer", s.consumer), attribute.String("messaging.consumer.group.name", s.consumer))
 	}
 	return attributes
 }

@@ -4,12 +4,24 @@ import (
 	"context"
 	"errors"
 
-	"go.opentelemetry.io/otel"
+	"github.com/ThreeDotsLabs/watermill/message"
 	"go.opentelemetry.io/otel/attribute"
-	"go.opentelemetry.io/otel/codes"
-	"go.opentelemetry.io/otel/propagation"
-	"go.opentelemetry.io/otel/trace"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/telemetry"
+	"github.com/watermill-inbox/watermill-inbox/internal/unwrap"
 )
+
+// outcomePanic is the outcome of a span whose publisher did not return.
+const outcomePanic = "panic"
+
+// systemOf returns the messaging.system attribute for a publisher, which may be wrapped.
+func systemOf(publisher message.Publisher) string {
+	var names []string
+	for _, layer := range unwrap.Layers(publisher) {
+		names = append(names, telemetry.TypeName(layer))
+	}
+	return telemetry.System(names...)
+}
 
 // errorType returns the error.type attribute for err. OpenTelemetry's conventions require a small
 // set of values.
@@ -19,23 +31,24 @@ func errorType(err error) string {
 			return name
 		}
 	}
-	return "_OTHER"
+	return telemetry.ErrorOther
 }
 
 // span starts the span for publishing one row, as a child of the producer's span. The returned
 // function ends it.
 func (f *Forwarder) span(ctx context.Context, c Claimed) (context.Context, func(outcome string, err error)) {
-	ctx = otel.GetTextMapPropagator().Extract(ctx, propagation.MapCarrier(c.Envelope.Message.Metadata))
-	ctx, span := f.tracer.Start(ctx, f.subject.span+" "+c.Envelope.Topic, trace.WithSpanKind(f.subject.kind))
+	ctx, span := f.tracer.Start(ctx, c.Envelope.Message.Metadata, func() (string, []attribute.KeyValue) {
+		return c.Envelope.Topic, f.subject.attributes(c)
+	})
 	if !span.IsRecording() {
 		return ctx, func(string, error) { span.End() }
 	}
-	span.SetAttributes(f.subject.attributes(c)...)
 	return ctx, func(outcome string, err error) {
 		span.SetAttributes(attribute.String("watermill_inbox.outcome", outcome))
 		if err != nil {
-			span.SetAttributes(attribute.String("error.type", errorType(err)))
-			span.SetStatus(codes.Error, outcome)
+			telemetry.Fail(span, outcome, errorType(err))
+		} else if outcome == outcomePanic {
+			telemetry.Fail(span, outcome, telemetry.ErrorPanic)
 		}
 		span.End()
 	}

@@ -1,18 +1,28 @@
 package telemetry
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 )
 
-// System returns the messaging.system attribute for a subscriber or publisher, given its
-// [Component] name. For most brokers, the package name matches OpenTelemetry's convention.
-func System(component string) string {
-	name, _, _ := strings.Cut(component, ".")
-	if name == "amqp" {
-		return "rabbitmq"
+// systems maps package names to the well-known values of OpenTelemetry's messaging.system.
+var systems = map[string]string{
+	"amqp": "rabbitmq", "rabbitmq": "rabbitmq", "kafka": "kafka",
+	"sqs": "aws_sqs", "sns": "aws.sns", "googlecloud": "gcp_pubsub",
+}
+
+// System returns the messaging.system attribute for a subscriber or publisher, given the [Component]
+// names of its layers, outermost first. Without a well-known value, it returns the first package name.
+func System(layers ...string) (system string) {
+	for _, layer := range layers {
+		name, _, _ := strings.Cut(layer, ".")
+		if known, ok := systems[name]; ok {
+			return known
+		}
+		system = cmp.Or(system, name)
 	}
-	return name
+	return system
 }
 
 // Component returns the name that Watermill uses for a subscriber or publisher in message contexts.
