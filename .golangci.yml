@@ -96,7 +96,10 @@ linters:
             - github.com/watermill-inbox/watermill-inbox/internal/timeutil
             - go.opentelemetry.io/otel$ # the API only: the user chooses the SDK
             - go.opentelemetry.io/otel/attribute
+            - go.opentelemetry.io/otel/codes
             - go.opentelemetry.io/otel/metric
+            - go.opentelemetry.io/otel/propagation
+            - go.opentelemetry.io/otel/trace
         stores:
           list-mode: strict
           files: ["**/inboxstore/**", "**/outboxstore/**", "!$test"]

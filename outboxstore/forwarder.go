@@ -76,7 +76,7 @@ func NewForwarder(source Source, publisher message.Publisher, cfg ForwarderConfi
 		warning.Log(cfg.Logger, watermill.LogFields{"publisher": "outbox"})
 	}
 	of := ofOutbox
-	of.system = systemOf(publisher)
+	of.system = transport.PublisherSystem(publisher)
 	f := newForwarder(source, publish, cfg, of)
 	f.each, _ = publisher.(EachPublisher)
 	f.optionalWorkers = optionalWorkers

@@ -4,24 +4,13 @@ import (
 	"context"
 	"errors"
 
-	"github.com/ThreeDotsLabs/watermill/message"
 	"go.opentelemetry.io/otel/attribute"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/telemetry"
-	"github.com/watermill-inbox/watermill-inbox/internal/unwrap"
 )
 
 // outcomePanic is the outcome of a span whose publisher did not return.
 const outcomePanic = "panic"
-
-// systemOf returns the messaging.system attribute for a publisher, which may be wrapped.
-func systemOf(publisher message.Publisher) string {
-	var names []string
-	for _, layer := range unwrap.Layers(publisher) {
-		names = append(names, telemetry.TypeName(layer))
-	}
-	return telemetry.System(names...)
-}
 
 // errorType returns the error.type attribute for err. OpenTelemetry's conventions require a small
 // set of values.
