@@ -40,6 +40,7 @@ var RiskEvents = []string{
 	"publish_topic_without_outbox",
 	"publisher_decorator_unused",
 	"rabbitmq_default_delivery_limit",
+	"rabbitmq_delayed_retry_reorders",
 	"rabbitmq_near_delivery_limit",
 	"rabbitmq_no_dead_letter_exchange",
 	"rabbitmq_queue_shared",

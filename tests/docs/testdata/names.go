@@ -46,6 +46,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/router/rabbitmq/amqpv3"
 	"github.com/watermill-inbox/watermill-inbox/router/routertest"
 	"github.com/watermill-inbox/watermill-inbox/tests/storetest"
+	"github.com/watermill-inbox/watermill-inbox/transport"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 	"github.com/watermill-inbox/watermill-inbox/uow/entuow"
 	"github.com/watermill-inbox/watermill-inbox/uow/entuow/testdata/ent"
