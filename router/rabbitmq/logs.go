@@ -68,7 +68,7 @@ var (
 	logUnlimitedReorders = logline.Risk{
 		Event:   "rabbitmq_unlimited_queue_reorders",
 		Message: "WARNING: a negative x-delivery-limit breaks the order",
-		Detail:  "A quorum queue without a delivery limit puts a returned message at its end, so InFlight 1 does not preserve the order across restarts.",
+		Detail:  "A quorum queue without a delivery limit puts a returned message at its end, so neither InFlight 1 nor OrderingKey preserves the order across restarts.",
 		Remedy:  "Set x-delivery-limit to 1000000.",
 	}
 	logDelayedRetryReorders = logline.Risk{

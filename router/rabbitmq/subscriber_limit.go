@@ -86,7 +86,7 @@ func (q *subscription) warnOfSettings() {
 	if _, configured := s.cfg.deliveryLimit(); !configured && s.cfg.Queue.Arguments["x-queue-type"] == "quorum" && !s.cfg.hasDeadLetterExchange() {
 		logDefaultDeliveryLimit.Log(q.riskLogger, q.fields())
 	}
-	if limit, _ := integer(s.cfg.Queue.Arguments["x-delivery-limit"]); limit < 0 && q.inOrder() {
+	if limit, _ := integer(s.cfg.Queue.Arguments["x-delivery-limit"]); limit < 0 && (q.inOrder() || q.byKey()) {
 		logUnlimitedReorders.Log(q.riskLogger, q.fields())
 	}
 	if retry := s.cfg.Queue.Arguments["x-delayed-retry-type"]; retry != nil && retry != "disabled" && (q.inOrder() || q.byKey()) {

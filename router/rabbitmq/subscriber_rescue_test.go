@@ -116,6 +116,7 @@ func TestA23_RescueSettings(t *testing.T) {
 }
 
 func TestA23_UnsafeQueueArgumentsAreWarnedOf(t *testing.T) {
+	const keyed = 8 // cases with this in-flight limit have ordering keys
 	channel, queue := bare(t, queueConfig(t).Connection.AmqpURI), topic()
 	declare(t, channel, queue)
 	for i, c := range []struct {
@@ -131,12 +132,18 @@ func TestA23_UnsafeQueueArgumentsAreWarnedOf(t *testing.T) {
 		{amqp.Table{"x-delayed-retry-type": "all", "x-delayed-retry-min": 1000}, 1, "rabbitmq_delayed_retry_reorders"},
 		{amqp.Table{"x-delayed-retry-type": "all", "x-delayed-retry-min": 1000}, 2, ""},
 		{amqp.Table{"x-delayed-retry-type": "disabled"}, 1, ""},
+		{amqp.Table{"x-delivery-limit": -1}, keyed, "rabbitmq_unlimited_queue_reorders"},
+		{amqp.Table{"x-delayed-retry-type": "all"}, keyed, "rabbitmq_delayed_retry_reorders"},
 	} {
 		cfg, log := queueConfig(t), testlog.New()
 		cfg.TopologyBuilder, cfg.Queue.Arguments = rabbitmq.ExistingTopology{}, c.arguments
 		s, err := rabbitmq.NewSubscriber(rabbitmq.SubscriberConfig{Config: cfg, InFlight: c.inFlight}, log)
 		require.NoError(t, err)
-		_, err = s.Subscribe(t.Context(), queue)
+		handshake := &transport.Handshake{OnDecoder: func(transport.Decoder) bool { return false }}
+		if c.inFlight == keyed {
+			handshake.OnKeyOrder = func() transport.KeyFunc { return func(*message.Message) string { return "key" } }
+		}
+		_, err = s.Subscribe(transport.WithHandshake(t.Context(), handshake), queue)
 		require.NoError(t, err)
 		require.NoError(t, s.Close())
 		require.Equal(t, c.event != "", log.Has("error", "WARNING", c.event), "case %d: %s", i, log)
