@@ -93,6 +93,7 @@ linters:
           allow:
             - $gostd
             - github.com/watermill-inbox/watermill-inbox/internal/introspect
+            - github.com/watermill-inbox/watermill-inbox/internal/introspect
             - github.com/watermill-inbox/watermill-inbox/internal/timeutil
             - go.opentelemetry.io/otel$ # the API only: the user chooses the SDK
             - go.opentelemetry.io/otel/attribute

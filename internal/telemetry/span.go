@@ -9,6 +9,8 @@ import (
 	"go.opentelemetry.io/otel/propagation"
 	"go.opentelemetry.io/otel/trace"
 	"go.opentelemetry.io/otel/trace/noop"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
 )
 
 // Values of the attribute error.type that all spans share.
@@ -30,8 +32,7 @@ type Tracer struct {
 func NewTracer(operation string, kind trace.SpanKind) *Tracer {
 	provider := otel.GetTracerProvider()
 	t := &Tracer{tracer: provider.Tracer(Scope), operation: operation, kind: []trace.SpanStartOption{trace.WithSpanKind(kind)}}
-	// OpenTelemetry does not export its default provider. If the name changes, only speed is lost.
-	if _, off := provider.(noop.TracerProvider); off || TypeName(provider) == "global.tracerProvider" {
+	if _, off := provider.(noop.TracerProvider); off || introspect.IsDefaultTracerProvider(provider) {
 		t.idle = provider
 	}
 	return t
