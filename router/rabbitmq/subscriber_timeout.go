@@ -13,13 +13,13 @@ import (
 
 // Since RabbitMQ 4.3, a consumer timeout does not close the channel. A quorum queue takes back only
 // the overdue messages and activates the standby, whose next messages overtake those that the former
-// consumer still has. A subscription that orders by key therefore closes its channel before the
-// timeout. With an in-flight limit of 1, the overdue message is the only one, so the order holds.
+// consumer still has. A subscription that orders by key therefore turns the broker's timeout off, and
+// closes its channel before a timeout that the application has set.
+// With an in-flight limit of 1, the overdue message is the only one, so the order holds.
 
 const (
-	timeoutArgument        = "x-consumer-timeout" // in milliseconds
-	defaultConsumerTimeout = 30 * time.Minute
-	maxTimeoutMillis       = math.MaxInt32 // almost 25 days
+	timeoutArgument  = "x-consumer-timeout" // in milliseconds
+	maxTimeoutMillis = math.MaxInt32        // almost 25 days
 
 	// The unacked messages are sampled timeoutSamples times per timeout, which avoids a timer for each
 	// message. A message is overdue after overdueSamples further samples: at 85% to 90% of the timeout.
@@ -30,11 +30,16 @@ const (
 var errConsumerTimeout = errors.New("rabbitmq: a message was unacked for almost the consumer timeout, so the channel was closed to requeue all messages in order; " +
 	"check the handler and the database, or raise x-consumer-timeout in Consume.Arguments")
 
-// ownTimeout returns the consumer timeout that the subscription must apply, or 0 if the broker's
-// timeout keeps the order.
+// timeoutReorders reports whether the broker's consumer timeout could change the order of a key.
+func (q *subscription) timeoutReorders() bool {
+	return q.byKey() && q.subscriber.cfg.Queue.Arguments["x-queue-type"] != "classic" && !closesAtTimeout(q.connection.serverVersion())
+}
+
+// ownTimeout returns the consumer timeout that the subscription must apply, or 0. It has no default,
+// because each close counts toward the delivery limit, and the broker's timeout may be much longer.
 func (q *subscription) ownTimeout() time.Duration {
 	cfg := q.subscriber.cfg
-	if !q.byKey() || cfg.Queue.Arguments["x-queue-type"] == "classic" || closesAtTimeout(q.connection.serverVersion()) {
+	if !q.timeoutReorders() {
 		return 0
 	}
 	for _, arguments := range []amqp.Table{cfg.Consume.Arguments, cfg.Queue.Arguments} {
@@ -42,7 +47,7 @@ func (q *subscription) ownTimeout() time.Duration {
 			return time.Duration(min(millis, maxTimeoutMillis)) * time.Millisecond
 		}
 	}
-	return defaultConsumerTimeout
+	return 0
 }
 
 // closesAtTimeout reports whether a version of RabbitMQ is known to close the channel at a consumer timeout.
@@ -52,12 +57,12 @@ func closesAtTimeout(version string) bool {
 	return err == nil && (major < 4 || major == 4 && minor < 3)
 }
 
-// arguments returns the arguments of basic.consume. If the subscription applies the timeout, they
-// override the broker's, which a policy could make shorter. Only quorum queues accept that argument.
+// arguments returns the arguments of basic.consume. They override a timeout that could change the
+// order. Only quorum queues accept that argument.
 func (c *consumer) arguments() amqp.Table {
 	cfg := c.subscriber.cfg
 	quorum := cfg.Queue.Arguments["x-queue-type"] == "quorum" || cfg.Consume.Arguments[timeoutArgument] != nil
-	if c.timeout == 0 || !quorum {
+	if !quorum || !c.timeoutReorders() {
 		return cfg.Consume.Arguments
 	}
 	arguments := amqp.Table{}

@@ -22,10 +22,11 @@ func TestB15_ConsumerTimeoutSettings(t *testing.T) {
 	}{
 		"3.13":            {version: "3.13.7", queue: quorum},
 		"4.2":             {version: "4.2.5", queue: quorum},
-		"4.3":             {version: "4.3.0-rc.1", queue: quorum, timeout: 30 * time.Minute, overrides: true},
-		"5.0":             {version: "5.0.0", queue: quorum, timeout: 30 * time.Minute, overrides: true},
-		"unknown version": {queue: quorum, timeout: 30 * time.Minute, overrides: true},
+		"4.3":             {version: "4.3.0-rc.1", queue: quorum, overrides: true},
+		"5.0":             {version: "5.0.0", queue: quorum, overrides: true},
+		"unknown version": {queue: quorum, overrides: true},
 		"without keys":    {version: "4.3.5", queue: quorum, unkeyed: true},
+		"no arguments":    {version: "4.3.5"},
 		"classic":         {version: "4.3.5", queue: amqp.Table{"x-queue-type": "classic"}},
 		"unknown type":    {version: "4.3.5", queue: amqp.Table{timeoutArgument: 60_000}, timeout: time.Minute},
 		"consumer's argument": {
@@ -50,7 +51,7 @@ func TestB15_ConsumerTimeoutSettings(t *testing.T) {
 func TestB15_OnlyAnOverdueMessageTimesOut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, overdue := &acks{open: map[uint64]struct{}{}}, make(chan bool, 1)
-		go func() { overdue <- a.awaitOverdue(defaultConsumerTimeout, t.Context().Done()) }()
+		go func() { overdue <- a.awaitOverdue(30*time.Minute, t.Context().Done()) }()
 		time.Sleep(time.Hour)
 		for tag := range uint64(10) {
 			a.handed(tag + 1)

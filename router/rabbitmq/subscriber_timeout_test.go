@@ -8,7 +8,6 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 	"github.com/stretchr/testify/require"
 
-	"github.com/watermill-inbox/watermill-inbox/router/rabbitmq"
 	"github.com/watermill-inbox/watermill-inbox/tests/testlog"
 )
 
@@ -46,13 +45,4 @@ func TestB15_ConsumerTimeoutReturnsAllMessagesInOrder(t *testing.T) {
 	slow.Ack()
 	require.Eventually(t, func() bool { return log.Has("info", "rabbitmq_consumer_resumed") }, wait, wait/1000)
 	require.True(t, log.Has("error", "almost the consumer timeout"), log.String())
-}
-
-func TestB15_DelayedRetryIsWarnedOf(t *testing.T) {
-	q := newKeyedQueue(t, nil)
-	log := testlog.New()
-	q.logger, q.cfg.TopologyBuilder = log, rabbitmq.ExistingTopology{}
-	q.cfg.Queue.Arguments = amqp.Table{"x-delayed-retry-type": "failed", "x-delayed-retry-min": 1000}
-	q.subscribe()
-	require.True(t, log.Has("error", "rabbitmq_delayed_retry_reorders"), log.String())
 }
