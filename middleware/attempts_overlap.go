@@ -1,7 +1,9 @@
 package middleware
 
 import (
+	"bytes"
 	"fmt"
+	"maps"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -9,6 +11,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/timeutil"
+	"github.com/watermill-inbox/watermill-inbox/internal/transport"
 )
 
 // At an ack deadline, the broker redelivers a message while the expired delivery is still recording
@@ -20,6 +23,8 @@ type timedDelivery struct {
 	delivery *delivery.Delivery
 	failing  atomic.Bool // the handler has returned, and [turn.failed] is running
 	done     chan struct{}
+
+	followsTimeout bool // the delivery has waited for a delivery that missed its deadline
 }
 
 // timedDeliveries holds the latest timedDelivery of each message.
@@ -70,22 +75,38 @@ func (t *turn) awaitEarlier() bool {
 	t.timed = &timedDelivery{delivery: t.record.Delivery, done: make(chan struct{})}
 	key := plain(t.record.Key)
 	for earlier := t.unfinished.add(key, t.timed, nil); earlier != nil; earlier = t.unfinished.add(key, t.timed, earlier) {
-		if (key.MessageID == "" || t.ids.ChangesIDs(key.Consumer)) && !earlier.delivery.MissedAckDeadline() {
-			continue // different messages can arrive with this ID
+		if !t.mayRedeliver(earlier.delivery) {
+			continue
 		}
 		// This wait is limited, so that a handler that never returns does not block its message.
-		timeutil.Sleep(t.ctx, time.Until(t.holdUntil), earlier.done, t.policy.Ending)
+		wait := time.Until(t.holdUntil)
+		if end, ok := t.ctx.Deadline(); ok {
+			wait = min(wait, time.Until(end)/2)
+		}
+		timeutil.Sleep(t.ctx, wait, earlier.done, t.policy.Ending)
 		if earlier.failing.Load() {
 			select {
 			case <-earlier.done:
 			case <-t.ctx.Done():
 			case <-t.policy.Ending:
-				return false
 			}
 		}
-		if t.ctx.Err() != nil {
+		select {
+		case <-t.ctx.Done():
 			return false
+		case <-t.policy.Ending:
+			return false
+		default:
+			t.timed.followsTimeout = t.timed.followsTimeout || earlier.delivery.MissedAckDeadline()
 		}
 	}
 	return true
+}
+
+// mayRedeliver reports whether this delivery can be the redelivery of an earlier delivery with its ID. If a
+// middleware sets the real ID, unrelated messages arrive with the same ID, and must not spend their deadlines waiting.
+func (t *turn) mayRedeliver(earlier *delivery.Delivery) bool {
+	a, b, key := earlier.Original, t.record.Delivery.Original, t.record.Key
+	return bytes.Equal(a.Payload, b.Payload) && maps.Equal(transport.StableMetadata(a.Metadata), transport.StableMetadata(b.Metadata)) &&
+		(key.MessageID != "" && !t.ids.ChangesIDs(key.Consumer) || earlier.MissedAckDeadline())
 }

@@ -40,6 +40,9 @@ func (t *turn) behind() (kept, waits bool, err error) {
 	backlog := t.record.Details.OrderingKey != t.policy.OrderingKey
 	defer func() { t.record.Details.OrderingKey = t.policy.OrderingKey }() // a failed message leaves the backlog
 	overdue := t.record.Delivery.Stored == nil && t.overdue.has(t.record.Key.MessageID)
+	if t.timed != nil && t.timed.followsTimeout { // another waiting redelivery may have cleared the mark
+		overdue, t.timed.followsTimeout = true, false
+	}
 	if t.record.Details.OrderingKey == "" && !overdue && !t.record.Delivery.KeepIdentical || !t.canQueue() {
 		return false, false, nil
 	}

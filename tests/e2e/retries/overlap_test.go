@@ -83,9 +83,47 @@ func TestB6_StuckDeliveryDoesNotBlockItsRedelivery(t *testing.T) {
 		runs, b := a.countRuns(), a.startStalling(time.Hour)
 		b.pushTimed(t, msg("a"), ackWait)
 		advance(ackWait)
-		again := b.pushTimed(t, msg("a"), ackWait)
+		again := b.pushTimed(t, msg("a"), 10*time.Second) // shorter than the hold limit
 		advance(2 * time.Hour)
 		require.True(t, b.acked(again))
 		require.EqualValues(t, 2, runs.Load())
+	})
+}
+
+func TestB6_WaitingRedeliveryDoesNotRunAfterTheLastAttempt(t *testing.T) {
+	for _, shutdown := range []bool{false, true} {
+		inMemory(t, func(t *testing.T, a *app) {
+			a.disableRetries()
+			a.handler = untilCanceled
+			runs, b := a.countRuns(), a.startStalling(5*time.Second)
+			for _, gap := range []time.Duration{ackWait, time.Second, time.Second} {
+				b.pushTimed(t, msg("a"), ackWait)
+				advance(gap)
+			}
+			if shutdown {
+				a.stop()
+			}
+			advance(5 * ackWait)
+			require.EqualValues(t, 1, runs.Load())
+		})
+	}
+}
+
+func TestB6_UnrelatedMessagesWithOneIDDoNotWait(t *testing.T) {
+	inMemory(t, func(t *testing.T, a *app) {
+		a.disableRetries()
+		a.handler = func(m *message.Message) error {
+			time.Sleep(ackWait - time.Second)
+			return a.commit(m, m.UUID)
+		}
+		b := a.start(before(func(m *message.Message) error { m.UUID = string(m.Payload) + m.Metadata["part"]; return nil }))
+		for _, id := range []string{"x1", "y1", "y2"} {
+			m := withPayload("same", id[:1])
+			m.Metadata.Set("part", id[1:])
+			b.pushTimed(t, m, ackWait)
+			advance(time.Second)
+		}
+		advance(2 * ackWait)
+		require.Len(t, a.effects.all(), 3)
 	})
 }
