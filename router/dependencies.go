@@ -26,7 +26,7 @@ func (r *Router) inspectDependencies(ctx context.Context) {
 	_, err := introspect.Connector(samplePool)
 	logline.IfUnreadable(r.logger, err, "Health checks ping a *sql.DB through its pool, so they can fail while the pool is exhausted.")
 	_, err = introspect.BelongsTo(sampleTx, nil)
-	logline.IfUnreadable(r.logger, err, "A handler that reads watermill-sql's transaction without a Joiner stops.")
+	logline.IfUnreadable(r.logger, err, "Without a Joiner, a handler stops if it reads watermill-sql's transaction.")
 	logline.IfUnreadable(r.logger, introspect.CheckContexts(), "A failed message of an ordered subscriber stays unacked during its backoff, and a retry lacks Kafka's context values.")
 
 	if logline.Unreadable.Rejected(r.logger) { // otherwise the listener's warning is enough

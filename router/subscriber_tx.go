@@ -81,7 +81,7 @@ func (s *subscription) checkContextValues(msg *message.Message) {
 		return
 	}
 	s.subscriberTx.Unreadable.Store(true)
-	line := transport.Unreadable(cause, "A failed message stays unacked during its backoff. A handler that reads watermill-sql's transaction without a Joiner stops.")
+	line := transport.Unreadable(cause, "A failed message stays unacked during its backoff. Without a Joiner, a handler stops if it reads watermill-sql's transaction.")
 	if err := s.reportRisk(line, msg); err != nil {
 		s.haltOnce.Do(func() { s.stopWith(err) })
 	}

@@ -78,10 +78,8 @@ func ParseCron(expression string, location *time.Location) (*Cron, error) {
 		words = append([]string{"0"}, words...)
 	case len(words) != 6:
 		return nil, fmt.Errorf(`has %d fields, but needs 5, or 6 with leading seconds; use an expression such as "30 2 * * *"`, len(words))
-	case words[hour] == "?", words[month] == "?":
-		// These are the day fields of an EventBridge expression, which has "?" in one of them and
-		// ends with the year. In any other position, "?" can only mean "*".
-		return nil, errors.New(`has "?" outside the day fields, because the first of 6 fields is the second; ` +
+	case mayBeEventBridge(words):
+		return nil, errors.New(`has "?" outside the day fields, because a 6-field expression starts with seconds; ` +
 			`use "*", or convert an EventBridge expression by removing the year and writing weekdays as names`)
 	}
 	for i, word := range words {
@@ -151,3 +149,11 @@ func (c *Cron) matches(field int, at time.Time) bool {
 }
 
 func (c *Cron) wildcard(field int) bool { return strings.HasPrefix(c.fields[field], "*") }
+
+var year, aboveHours = regexp.MustCompile(`^(\*|\d{4})`), regexp.MustCompile(`^(2[4-9]|[3-5]\d)`)
+
+// mayBeEventBridge reports whether six fields can mean minute, hour, day, month, weekday and year, with "?"
+// as one of the days. In any other expression, "?" can only mean "*".
+func mayBeEventBridge(words []string) bool {
+	return (words[2] == "?") != (words[4] == "?") && year.MatchString(words[5]) && !aboveHours.MatchString(words[1])
+}

@@ -71,7 +71,9 @@ func TestF4_InvalidExpressions(t *testing.T) {
 
 // A stored definition never contains "?", so it stays readable and equals the spelling with "*".
 func TestF4_QuestionMarkIsStoredAsAWildcard(t *testing.T) {
-	for _, expression := range []string{"0 12 * * ?", "0 12 ? * *", "0 0 12 ? * *", "0 0 12 * * ?", "0 12 * ? *"} {
+	_, err := ParseCron("0 30 ? * * *", nil)
+	require.NoError(t, err, "EventBridge has no hour 30")
+	for _, expression := range []string{"0 12 * * ?", "0 12 ? * *", "0 0 12 ? * *", "0 0 12 * * ?", "0 12 * ? *", "0 0 12 * ? ?"} {
 		cron, err := ParseCron(expression, nil)
 		require.NoError(t, err, expression)
 		assert.Equal(t, "0 0 12 * * *", (&Schedule{Cron: cron}).definition().cron, expression)

@@ -10,6 +10,8 @@ import (
 var systems = map[string]string{
 	"amqp": "rabbitmq", "rabbitmq": "rabbitmq", "kafka": "kafka",
 	"sqs": "aws_sqs", "sns": "aws.sns", "googlecloud": "gcp_pubsub",
+	// The conventions have no values for these transports.
+	"nats": "nats", "jetstream": "jetstream", "redisstream": "redisstream", "sql": "sql",
 }
 
 // System returns the messaging.system attribute for a subscriber or publisher, given the [Component]
