@@ -66,8 +66,9 @@ func NewForwarder(source Source, publisher message.Publisher, cfg ForwarderConfi
 	if err != nil {
 		return nil, err
 	}
+	checked := transport.CheckAWS(publisher, cfg.Logger, Rejected)
 	publish := func(_ context.Context, msg *message.Message, row Claimed) error {
-		return publisher.Publish(row.Envelope.Topic, msg)
+		return checked.Publish(row.Envelope.Topic, msg)
 	}
 	if s, ok := source.(interface{ UnitOfWork() *uow.UnitOfWork }); ok { // also matches a wrapped store
 		s.UnitOfWork().Forwards()

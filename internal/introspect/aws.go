@@ -1,0 +1,45 @@
+package introspect
+
+import (
+	"reflect"
+	"runtime"
+	"strings"
+)
+
+// AWSPublisher describes how a publisher of watermill-aws encodes messages.
+type AWSPublisher struct {
+	Service         string // "SQS" or "SNS"; empty for any other publisher
+	CustomMarshaler bool
+	CustomInput     bool // the application has set GenerateSendMessageInput
+}
+
+// ReadAWSPublisher inspects a publisher of watermill-aws. After an error, only Service is set.
+func ReadAWSPublisher(publisher any) (p AWSPublisher, err error) {
+	defer recoverAs(&err, publisher)
+	t := TypeOf(publisher)
+	switch {
+	case t.Is("watermill-aws/sqs", "Publisher"):
+		p.Service = "SQS"
+	case t.Is("watermill-aws/sns", "Publisher"):
+		p.Service = "SNS"
+	default:
+		return p, nil
+	}
+	r, found := read(publisher), p
+	if marshaler := indirect(r.field("config.Marshaler")); marshaler.IsValid() {
+		m := typeOf(marshaler.Type())
+		found.CustomMarshaler = m.Package != t.Package
+		if !found.CustomMarshaler && m.Name != "DefaultMarshalerUnmarshaler" {
+			r.fail("its marshaler " + m.Name + " is unknown")
+		}
+	}
+	if p.Service == "SQS" {
+		if input := r.kind("config.GenerateSendMessageInput", reflect.Func); input.IsValid() && !input.IsNil() {
+			found.CustomInput = !strings.HasPrefix(runtime.FuncForPC(input.Pointer()).Name(), t.Package+".")
+		}
+	}
+	if r.err != nil {
+		return p, r.err
+	}
+	return found, nil
+}

@@ -1,0 +1,35 @@
+package outboxstore_test
+
+import (
+	"context"
+	"testing"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/introspect/testdata/changed/watermill-aws/sns"
+	"github.com/watermill-inbox/watermill-inbox/internal/introspect/testdata/changed/watermill-aws/sqs"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+	"github.com/watermill-inbox/watermill-inbox/tests/testlog"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+// tests/e2e/brokers checks each limit with the real publishers.
+func TestUnreadableAWSPublisherIsLoggedAndChecked(t *testing.T) {
+	for cause, publisher := range map[string]message.Publisher{"no field config.Marshaler": &sqs.Publisher{}, "TextMarshaler is unknown": &sns.Publisher{}} {
+		work, log := uow.NewMemory(), testlog.New()
+		store := outboxstore.NewMemory(work)
+		f, err := outboxstore.NewForwarder(store, publisher, outboxstore.ForwarderConfig{Logger: log, MaxRejections: 1})
+		require.NoError(t, err)
+		assert.True(t, log.Has("error", "dependency_unreadable", cause), log.String())
+
+		require.NoError(t, work.Do(t.Context(), func(ctx context.Context) error {
+			return store.Stage(ctx, "orders", message.NewMessage("binary", []byte{0xc8}), message.NewMessage("text", []byte("{}")))
+		}))
+		published, err := f.RunOnce(t.Context())
+		require.NoError(t, err)
+		assert.Equal(t, 1, published)
+		assert.True(t, log.Has("error", "binary", "the payload is not valid UTF-8"), log.String())
+	}
+}
