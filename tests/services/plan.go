@@ -28,6 +28,9 @@ func newPlan(chosen []kind, options Options) (plan, error) {
 		if !options.Private {
 			k.external = os.Getenv(k.variable)
 		}
+		if k.name == moto.name && !k.resolved() {
+			return nil, fmt.Errorf("services: moto is not installed automatically: set %s to the directory of moto_server, or run make test-matrix ONLY=brokers", k.binaries.variable)
+		}
 	}
 	return p, nil
 }

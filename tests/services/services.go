@@ -1,6 +1,6 @@
 // Package services starts the real servers that the tests and the demonstration need, on a machine that may have
 // nothing. In order of preference, it uses a running server named in the environment, binaries selected with
-// WATERMILL_INBOX_{POSTGRES,RABBITMQ,PGBOUNCER,REDIS,MYSQL}_BIN, a container, or installed binaries, which it may install
+// WATERMILL_INBOX_{POSTGRES,RABBITMQ,PGBOUNCER,REDIS,MYSQL,MOTO}_BIN, a container, or installed binaries, which it may install
 // first. Binaries run in a private directory on private ports. It stops exactly what it started.
 //
 // A new server is one file with one kind in it, one line in kinds, and one service in compose.yaml.
@@ -22,12 +22,12 @@ import (
 // can stop those, so tests that must stop a server may be skipped.
 const ExternalVariable = "WATERMILL_INBOX_EXTERNAL_SERVERS"
 
-// kinds are all the servers there are, in the order in which they are started and named.
+// kinds are the default servers, in the order in which they are started and named.
 var kinds = []kind{postgres, rabbitmq, pgbouncer, redis, mariadb}
 
 // Options says which servers to start and how far Start may go.
 type Options struct {
-	// Only names the servers to start. Default: all.
+	// Only names the servers to start. Default: all except moto.
 	Only []string
 	// Private ignores servers named in the environment, for a caller that will stop or break what it gets.
 	Private bool
@@ -194,6 +194,7 @@ func choose(only []string) ([]kind, error) {
 	if len(only) == 0 {
 		return kinds, nil
 	}
+	kinds := append(slices.Clone(kinds), moto)
 	var chosen []kind
 	for _, name := range only {
 		i := slices.IndexFunc(kinds, func(k kind) bool { return k.name == name })

@@ -16,8 +16,11 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 )
 
-// Version asks a running Postgres, RabbitMQ, Redis, MariaDB or MySQL for its version number.
+// Version asks a running Postgres, RabbitMQ, Redis, MariaDB, MySQL or moto for its version number.
 func (s *Server) Version(ctx context.Context) (string, error) {
+	if s.Name() == moto.name && s.kind.bin != "" {
+		return versionNumber(motoVersion(ctx, s.kind.bin))
+	}
 	if s.kind.version == nil {
 		return "", fmt.Errorf("services: %s does not report a version", s.Name())
 	}

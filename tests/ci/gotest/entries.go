@@ -31,6 +31,7 @@ func mysql(version string) release {
 var (
 	rabbitMQ = release{"RabbitMQ", "4.2", "rabbitmq", "WATERMILL_INBOX_RABBITMQ_BIN", "rabbitmq-server", nil}
 	redis    = release{"Redis", "8", "redis", "WATERMILL_INBOX_REDIS_BIN", "redis-server", nil}
+	moto     = release{"moto", "5.1", "moto", "WATERMILL_INBOX_MOTO_BIN", "moto", nil}
 	// conda-forge has no Galera, so the tests use the system's MariaDB. The version is that of Debian 12, and is not enforced.
 	galera = release{product: "MariaDB Galera", version: "10.11"}
 )
@@ -59,7 +60,7 @@ var entries = []entry{
 	{name: "rabbitmq-cluster", servers: []release{rabbitMQ, postgres("18")}, dirs: []string{"tests/e2e/matrix/rabbitmq"}, tagged: true},
 	{name: "mysql-clusters", servers: []release{mysql("8.4"), galera}, dirs: []string{"tests/e2e/matrix/mysql"}, tagged: true},
 	{name: "shards", servers: []release{postgres("18"), rabbitMQ}, dirs: []string{"tests/e2e/matrix/shards"}, tagged: true},
-	{name: "brokers", servers: []release{rabbitMQ, redis, postgres("18")}, dirs: []string{"tests/e2e/brokers"}, tagged: true},
+	{name: "brokers", servers: []release{rabbitMQ, redis, moto, postgres("18")}, dirs: []string{"tests/e2e/brokers"}, tagged: true},
 	{name: "other", servers: []release{postgres("18"), rabbitMQ, mysql("8.4"), galera}, tagged: true},
 }
 

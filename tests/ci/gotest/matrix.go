@@ -106,11 +106,11 @@ func (m matrix) run(ctx context.Context, e entry) (versions []string, err error)
 func (m matrix) start(ctx context.Context, releases []release) (*services.Running, error) {
 	// A server of the user or of an earlier entry must not stand in for one that this entry does not declare.
 	for _, variable := range []string{
-		services.PostgresVariable, services.AMQPVariable, services.PgBouncerVariable, services.RedisVariable, services.MySQLVariable,
+		services.PostgresVariable, services.AMQPVariable, services.PgBouncerVariable, services.RedisVariable, services.MySQLVariable, services.MotoVariable,
 	} {
 		_ = os.Unsetenv(variable)
 	}
-	for _, r := range []release{postgres(""), mysql(""), rabbitMQ, redis} {
+	for _, r := range []release{postgres(""), mysql(""), rabbitMQ, redis, moto} {
 		_ = os.Unsetenv(r.variable)
 	}
 	options := services.Options{Private: true, Log: os.Stdout}

@@ -61,6 +61,12 @@ func RedisURL(t testing.TB) string {
 	return address(t, services.RedisVariable)
 }
 
+// MotoURL returns the URL of moto, a fake of AWS that the tests share.
+func MotoURL(t testing.TB) string {
+	t.Helper()
+	return address(t, services.MotoVariable)
+}
+
 // MySQLDSN makes an empty database on MariaDB or MySQL for this test alone and returns its connection string, in the form of
 // github.com/go-sql-driver/mysql, which the test has to import: the library requires no such driver.
 func MySQLDSN(t testing.TB) string {
