@@ -87,7 +87,7 @@ func consume(r run) error {
 		if err != nil {
 			return err
 		}
-		consumers.AddConsumerHandler(s.group, s.topic, router.Configure(subscriber, c.cfg), c.handle)
+		consumers.AddConsumerHandler(s.group, s.topic, transport.configure(subscriber, c.cfg), c.handle)
 	}
 
 	ctx, stop := context.WithCancel(context.Background())

@@ -28,15 +28,23 @@ type run struct {
 	Name               string // goes into the names of the topics, since others use the broker too
 }
 
-func (r run) placed() string  { return "orders_placed_" + r.Name }
-func (r run) charged() string { return "orders_charged_" + r.Name }
+func (r run) placed() string  { return "orders_placed_" + r.Name + transports[r.Transport].suffix }
+func (r run) charged() string { return "orders_charged_" + r.Name + transports[r.Transport].suffix }
+
+// copied returns the topic on which careless receives the placed orders.
+func (r run) copied() string {
+	if transports[r.Transport].noFanOut {
+		return "copied_" + r.placed()
+	}
+	return r.placed()
+}
 
 // subscriptions returns those of billing, shipping and careless.
 func (r run) subscriptions() []subscription {
 	of := func(topic, group string) subscription {
 		return subscription{address: r.Address, topic: topic, group: group, ackTimeout: 5 * time.Second, inFlight: 4}
 	}
-	return []subscription{of(r.placed(), billing), of(r.charged(), shipping), of(r.placed(), careless)}
+	return []subscription{of(r.placed(), billing), of(r.charged(), shipping), of(r.copied(), careless)}
 }
 
 func TestA4_C5_TransportsSurviveKills(t *testing.T) {
@@ -125,6 +133,7 @@ func place(t *testing.T, r run, db *sqlx.DB, orders int) (again int) {
 	require.NoError(t, err)
 	work := uow.New(uow.SQLX(db), dialect.Postgres)
 	outbox := outboxstore.New(work)
+	topics := slices.Compact([]string{r.placed(), r.copied()})
 	for i := range orders {
 		id := fmt.Sprint("order-", i)
 		require.NoError(t, work.Do(t.Context(), func(ctx context.Context) error {
@@ -135,10 +144,15 @@ func place(t *testing.T, r run, db *sqlx.DB, orders int) (again int) {
 			if _, err := tx.ExecContext(ctx, `INSERT INTO orders VALUES ($1)`, id); err != nil {
 				return err
 			}
-			return outbox.Publisher().Publish(r.placed(), message.NewMessageWithContext(ctx, id, payload(id)))
+			for _, topic := range topics {
+				err = errors.Join(err, outbox.Publisher().Publish(topic, message.NewMessageWithContext(ctx, id, payload(id))))
+			}
+			return err
 		}))
 		if i%5 == 0 {
-			require.NoError(t, publisher.Publish(r.placed(), message.NewMessage(id, payload(id))))
+			for _, topic := range topics {
+				require.NoError(t, publisher.Publish(topic, message.NewMessage(id, payload(id))))
+			}
 			again++
 		}
 	}

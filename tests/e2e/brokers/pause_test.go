@@ -68,7 +68,7 @@ func outlastPause(t *testing.T, s *service) {
 		return len(s.handled("")) >= len(ids)
 	})
 	s.finish()
-	if s.ordered {
+	if s.ordered || s.ordering.Ordered == router.On {
 		assert.Equal(t, ids, s.handled(""))
 	}
 }

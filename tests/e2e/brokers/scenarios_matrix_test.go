@@ -51,7 +51,9 @@ func databaseOutage(s *service, _ broker) {
 	proxy.Cut()
 	s.publish(numbered("during", 20)...)
 	s.stage("", numbered("staged", 20)...)
-	s.await("a delivery during the outage", func() bool { return s.log.Has("error", "database_unavailable") })
+	s.await("a delivery during the outage", func() bool {
+		return s.log.Has("error", "database_unavailable") || s.log.Has("error", "ordering_key_lookup_failed")
+	})
 	time.Sleep(4 * ackTimeout)
 	proxy.Restore(s.t)
 }
@@ -136,5 +138,7 @@ func TestB11_C7_TransportsKeepTheOrderAfterAFailure(t *testing.T) {
 		t.Run("with OrderingKey", func(t *testing.T) {
 			orderAfterAFailure(t, name, router.SubscriberConfig{OrderingKey: func(*message.Message) string { return "order" }})
 		})
-	})
+	}, "amqp", "kafka", "nats", "rabbitmq", "redis", "sql")
+	// These setups include an OrderingKey. The other cloud setups have no order.
+	onTransports(t, func(t *testing.T, name string) { orderAfterAFailure(t, name, router.SubscriberConfig{}) }, "sqs_fifo", "pubsub_ordered")
 }

@@ -55,6 +55,7 @@ func newService(t *testing.T, name string, b broker, ackTimeout time.Duration, i
 		},
 		before: func(*message.Message) error { return nil },
 	}
+	s.topic += s.suffix
 	s.forwarder = outboxstore.ForwarderConfig{Poll: 100 * time.Millisecond, Lease: 5 * time.Second, MaxPause: time.Second, Classifier: outboxstore.ClassifierFunc(s.classify)}
 	s.dsn, s.db = newDatabase(t)
 	s.prepare(t, s.subscription)
@@ -98,7 +99,7 @@ func (s *service) start() (stop func()) {
 	}, s.log)
 	require.NoError(s.t, err)
 	replica := len(s.stops)
-	r.AddConsumerHandler(billing, s.topic, router.Configure(subscriber, s.config), func(msg *message.Message) error {
+	r.AddConsumerHandler(billing, s.topic, s.configure(subscriber, s.config), func(msg *message.Message) error {
 		return s.handle(replica, msg)
 	})
 

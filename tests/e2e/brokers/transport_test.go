@@ -29,6 +29,13 @@ type transport struct {
 	left func(t *testing.T, s subscription) int
 	// ordered is set if the subscriber delivers in order, so that router.Parallel does not help.
 	ordered bool
+	// concurrent is set if the subscriber applies subscription.inFlight without router.Parallel.
+	concurrent bool
+	// ordering holds the setup's values of Ordered and OrderingKey, if it sets them.
+	ordering router.SubscriberConfig
+	// noFanOut is set if a topic is a queue, which can have only one consumer.
+	noFanOut bool
+	suffix   string // of every topic
 }
 
 // transports is filled by an init function in the file of each transport.
@@ -56,10 +63,25 @@ type subscription struct {
 // transport supports that.
 func (tr transport) subscribe(s subscription, logger watermill.LoggerAdapter) (message.Subscriber, error) {
 	subscriber, err := tr.subscriber(s, logger)
-	if err != nil || tr.ordered {
+	if err != nil || tr.ordered || tr.concurrent {
 		return subscriber, err
 	}
 	return router.Parallel(subscriber, s.inFlight), nil
+}
+
+// configure applies cfg and the setup's ordering to subscriber.
+func (tr transport) configure(subscriber message.Subscriber, cfg router.SubscriberConfig) message.Subscriber {
+	if tr.ordering.Ordered != router.Auto && cfg.EnableInbox != router.Off {
+		cfg.Ordered, cfg.OrderingKey = tr.ordering.Ordered, tr.ordering.OrderingKey
+		switch { // an OrderingKey requires a backoff
+		case cfg.OrderingKey == nil || cfg.Retry.Pauses != nil:
+		case cfg.Retry.MaxAttempts == 1: // one counted failure must still fail the scenario
+			cfg.Retry.MaxAttempts, cfg.Retry.Pauses = 0, []time.Duration{time.Hour}
+		case cfg.Retry.MaxAttempts > 1:
+			cfg.Retry.Pauses = []time.Duration{100 * time.Millisecond}
+		}
+	}
+	return router.Configure(subscriber, cfg)
 }
 
 // onTransports runs a scenario on the named transports, or on all if none is named. The subtests
