@@ -127,6 +127,7 @@ require (
 	github.com/aws/smithy-go v1.22.5
 	github.com/chromedp/cdproto v0.160.8
 	github.com/chromedp/chromedp v0.24.0
+	github.com/googleapis/gax-go/v2 v2.22.0
 	go.opencensus.io v0.24.0
 	go.opentelemetry.io/otel/sdk/metric v1.47.0
 	google.golang.org/api v0.279.0
@@ -150,7 +151,6 @@ require (
 	github.com/google/go-cmp v0.7.0 // indirect
 	github.com/google/s2a-go v0.1.9 // indirect
 	github.com/googleapis/enterprise-certificate-proxy v0.3.15 // indirect
-	github.com/googleapis/gax-go/v2 v2.22.0 // indirect
 	go.einride.tech/aip v0.83.0 // indirect
 	go.opentelemetry.io/contrib/instrumentation/google.golang.org/grpc/otelgrpc v0.68.0 // indirect
 	go.opentelemetry.io/contrib/instrumentation/net/http/otelhttp v0.72.0 // indirect

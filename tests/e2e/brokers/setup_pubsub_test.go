@@ -9,10 +9,12 @@ import (
 	"time"
 
 	"cloud.google.com/go/pubsub/v2"
+	apiv1 "cloud.google.com/go/pubsub/v2/apiv1"
 	"cloud.google.com/go/pubsub/v2/apiv1/pubsubpb"
 	"github.com/ThreeDotsLabs/watermill"
 	"github.com/ThreeDotsLabs/watermill-googlecloud/v2/pkg/googlecloud"
 	"github.com/ThreeDotsLabs/watermill/message"
+	"github.com/googleapis/gax-go/v2"
 	"google.golang.org/api/option"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -57,11 +59,18 @@ func newPubSubPublisher(project string, logger watermill.LoggerAdapter, options 
 }
 
 func newPubSubSubscriber(project, group string, inFlight int, logger watermill.LoggerAdapter, options ...option.ClientOption) (message.Subscriber, error) {
+	// By default, the client backs off for up to 60 s after an outage, and a shutdown waits for that.
+	reconnect := gax.WithRetry(func() gax.Retryer {
+		return gax.OnCodes([]codes.Code{codes.Unavailable}, gax.Backoff{Max: 5 * time.Second})
+	})
 	return googlecloud.NewSubscriber(googlecloud.SubscriberConfig{
 		ProjectID:                        project,
 		ClientOptions:                    options,
 		GenerateSubscriptionName:         googlecloud.TopicSubscriptionNameWithSuffix("-" + group),
 		DoNotCreateSubscriptionIfMissing: true,
+		ClientConfig: &pubsub.ClientConfig{
+			SubscriptionAdminCallOptions: &apiv1.SubscriptionAdminCallOptions{StreamingPull: []gax.CallOption{reconnect}},
+		},
 		ReceiveSettings: pubsub.ReceiveSettings{
 			MaxOutstandingMessages:     inFlight,         // the default is 1,000
 			MaxDurationPerAckExtension: 10 * time.Second, // shortens the redelivery delay after a crash
