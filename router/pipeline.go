@@ -9,6 +9,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/pipeline"
+	"github.com/watermill-inbox/watermill-inbox/internal/transport"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 )
 
@@ -66,7 +67,8 @@ func (h *handler) buildStages() (s pipeline.Stages, err error) {
 		h.addTransaction(&s)
 	}
 	if p.onFailure == failTopic {
-		s.DeadLetter, err = middleware.DeadLetter(router.DeadLetter.Publisher, router.DeadLetter.Topic, identity)
+		publisher := transport.CheckAWS(router.DeadLetter.Publisher, h.router.logger, func(err error) error { return err })
+		s.DeadLetter, err = middleware.DeadLetter(publisher, router.DeadLetter.Topic, identity)
 	}
 	return s, err
 }

@@ -3,6 +3,8 @@ package logline
 // RiskEvents lists the event of every [Risk], sorted. A router cannot collect them from the
 // declarations, because a program need not import every package. tests/docs checks the list.
 var RiskEvents = []string{
+	"aws_deduplication_id_missing",
+	"aws_message_invalid",
 	"backlog_under_former_name",
 	"chain_dead_hook_skipped",
 	"chain_retry_queue_unsupported",
@@ -50,6 +52,7 @@ var RiskEvents = []string{
 	"retry_pauses_ignored",
 	"service_has_unprefixed_rows",
 	"shared_outbox_unfiltered",
+	"sns_message_exceeds_sqs_limits",
 	"startup_warnings",
 	"store_lacks_former_names",
 	"store_lacks_stored_delivery",

@@ -61,26 +61,22 @@ func TestAWSMessageArrivesUnchangedOrIsRejected(t *testing.T) {
 		s := newService(t, name, transports[name].start(t), time.Minute, 1)
 		publisher, err := s.publisher(s.address, quiet)
 		require.NoError(t, err)
-		rejects := func(logger watermill.LoggerAdapter, msg *message.Message, cause string) {
-			row := forwardOnce(t, publisher, logger, s.topic, msg)
+		rejects := func(msg *message.Message, cause string) {
+			row := forwardOnce(t, publisher, quiet, s.topic, msg)
 			assert.Equal(t, outboxstore.Dead, row.State, cause)
 			assert.Contains(t, row.LastError, cause)
 		}
-		var logger watermill.LoggerAdapter = quiet
-		rejects(logger, withPayload("\x20\xc8\x21"), "UTF-8")
-		rejects(logger, withPayload(""), "empty") // as in a schedule without a payload
-		rejects(logger, withMetadata(1, ""), "key-1")
-		if name == "sns" { // the other limits apply only to some subscriptions
-			logger = strictLogger()
-		}
-		rejects(logger, withPayload("\x08\x01"), "the payload")
-		rejects(logger, withPayload("a\uffff"), "the payload")
-		rejects(logger, withMetadata(1, "\x1b[0m"), "key-1")
+		rejects(withPayload("\x20\xc8\x21"), "UTF-8")
+		rejects(withPayload(""), "empty") // as in a schedule without a payload
+		rejects(withMetadata(1, ""), "key-1")
+		rejects(withPayload("\x08\x01"), "the payload")
+		rejects(withPayload("a\uffff"), "the payload")
+		rejects(withMetadata(1, "\x1b[0m"), "key-1")
 		room := 8
 		if name == "sqs_fifo" { // the group takes an attribute
 			room--
 		}
-		rejects(logger, withMetadata(room+1, "value"), "need 11 attributes, but SQS allows 10")
+		rejects(withMetadata(room+1, "value"), "need 11 attributes, but SQS allows 10")
 		require.Zero(t, s.left(t, s.subscription), "a rejected message was sent")
 
 		valid := withMetadata(room, "é")
@@ -124,6 +120,8 @@ func TestAWSMessageThatMayArriveIsRejectedOnlyUnderStrict(t *testing.T) {
 	require.NoError(t, err)
 	toSNS, err := newSNSPublisher(cfg, motoAccount, quiet)
 	require.NoError(t, err)
+	toSNS = toSNS.(rawPublisher).Publisher
+	assert.Equal(t, outboxstore.Dead, forwardOnce(t, toSNS, quiet, name, withPayload("\xc8")).State)
 	toSQS := func(marshaler wmsqs.Marshaler, input wmsqs.GenerateSendMessageInputFunc) message.Publisher {
 		publisher, err := wmsqs.NewPublisher(wmsqs.PublisherConfig{AWSConfig: cfg, Marshaler: marshaler, GenerateSendMessageInput: input}, quiet)
 		require.NoError(t, err)

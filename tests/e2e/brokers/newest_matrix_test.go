@@ -18,6 +18,7 @@ var probeTests = map[string][]string{
 	"./brokers": {
 		"TestUnsafePublishersCauseWarnings", "TestUnsafeSubscribersCauseWarnings",
 		"TestDocumentedSetupsStartUnderStrict", "TestB12_KafkaRetryKeepsTheContextValues",
+		"TestAWSMessageThatMayArriveIsRejectedOnlyUnderStrict", "TestParallelSubscribesToPubSubOnce", "TestFailingMessagesDoNotBlockACloudQueue",
 	},
 }
 

@@ -133,11 +133,11 @@ func TestUnsafeSubscribersCauseWarnings(t *testing.T) {
 	url = servicetest.AMQPURL(t)
 	quorum := map[string]any{"x-queue-type": "quorum"}
 	v2, v3 := amqpv2.NewDurableQueueConfig(url), amqpv3.NewDurableQueueConfig(url)
-	expect()(newAMQPSubscriber(url, billing, quiet))
-	expect()(amqpv3.NewSubscriber(v3, quiet))
+	expect()(newAMQPSubscriber(url, billing, guardAMQP(quiet)))
+	expect()(amqpv3.NewSubscriber(v3, guardAMQP(quiet)))
 	v2.Queue.Arguments, v3.Queue.Arguments = quorum, quorum
-	expect(quorumHeaders)(amqpv2.NewSubscriber(v2, quiet))
-	expect(quorumHeaders)(amqpv3.NewSubscriber(v3, quiet))
+	expect(quorumHeaders)(amqpv2.NewSubscriber(v2, guardAMQP(quiet)))
+	expect(quorumHeaders)(amqpv3.NewSubscriber(v3, guardAMQP(quiet)))
 
 	// These subscribers connect only when they subscribe.
 	cluster, _ := startKfake(t)

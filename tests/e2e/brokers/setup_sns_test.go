@@ -35,7 +35,23 @@ func newSNSPublisher(cfg aws.Config, account string, logger watermill.LoggerAdap
 	if err != nil {
 		return nil, err
 	}
-	return wmsns.NewPublisher(wmsns.PublisherConfig{AWSConfig: cfg, TopicResolver: topics, DoNotCreateTopicIfNotExists: true}, logger)
+	publisher, err := wmsns.NewPublisher(wmsns.PublisherConfig{AWSConfig: cfg, TopicResolver: topics, DoNotCreateTopicIfNotExists: true}, logger)
+	if err != nil {
+		return nil, err
+	}
+	return rawPublisher{publisher}, nil
+}
+
+// rawPublisher rejects a message that SNS would accept, but could not deliver to SQS.
+type rawPublisher struct{ message.Publisher }
+
+func (p rawPublisher) Publish(topic string, messages ...*message.Message) error {
+	for _, msg := range messages {
+		if err := checkSQSLimits(msg); err != nil {
+			return err
+		}
+	}
+	return p.Publisher.Publish(topic, messages...)
 }
 
 func newSNSSubscriber(cfg aws.Config, account, group string, logger watermill.LoggerAdapter) (*wmsns.Subscriber, error) {

@@ -40,14 +40,21 @@ func newFIFOPublisher(cfg aws.Config, logger watermill.LoggerAdapter) (message.P
 // fifoMarshaler adds the ordering key to the metadata, and checks the message limits.
 type fifoMarshaler struct{}
 
-var sqsText = regexp.MustCompile(`^[\t\n\r\x20-\x{FFFD}\x{10000}-\x{10FFFF}]+$`)
-
 func (fifoMarshaler) Marshal(msg *message.Message) (*types.Message, error) {
 	group := cmp.Or(outboxstore.FromMessage("", msg).OrderingKey, msg.UUID)
 	msg = msg.Copy()
 	msg.Metadata.Set("message_group", group)
+	if err := checkSQSLimits(msg); err != nil {
+		return nil, err
+	}
+	return wmsqs.DefaultMarshalerUnmarshaler{}.Marshal(msg)
+}
+
+var sqsText = regexp.MustCompile(`^[\t\n\r\x20-\x{FFFD}\x{10000}-\x{10FFFF}]+$`)
+
+func checkSQSLimits(msg *message.Message) error {
 	if n := len(msg.Metadata) + 1; n > 10 {
-		return nil, outboxstore.Rejected(fmt.Errorf("the ID and the metadata need %d attributes, but SQS allows 10; remove metadata", n))
+		return outboxstore.Rejected(fmt.Errorf("the ID and the metadata need %d attributes, but SQS allows 10; remove metadata", n))
 	}
 	texts := map[string]string{"the payload": string(msg.Payload), "the message ID": msg.UUID}
 	for key, value := range msg.Metadata {
@@ -55,10 +62,10 @@ func (fifoMarshaler) Marshal(msg *message.Message) (*types.Message, error) {
 	}
 	for field, text := range texts {
 		if !utf8.ValidString(text) || !sqsText.MatchString(text) {
-			return nil, outboxstore.Rejected(fmt.Errorf("%s must be non-empty UTF-8 without control characters; encode it", field))
+			return outboxstore.Rejected(fmt.Errorf("%s must be non-empty UTF-8 without control characters; encode it", field))
 		}
 	}
-	return wmsqs.DefaultMarshalerUnmarshaler{}.Marshal(msg)
+	return nil
 }
 
 // Pass router.Configure(subscriber, fifoConfig) to the handler.
