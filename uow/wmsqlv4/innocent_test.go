@@ -23,9 +23,12 @@ func TestA16_ConnectionOfAnEndedTransactionIsLeftAlone(t *testing.T) {
 	pool, err := pgxpool.New(t.Context(), s.dsn)
 	require.NoError(t, err)
 	t.Cleanup(pool.Close)
+	background, err := pgxpool.New(t.Context(), s.dsn) // the router's polls must not take the inspected connection
+	require.NoError(t, err)
+	t.Cleanup(background.Close)
 	conns, late := make(chan *pgx.Conn, 1), make(chan bool)
 	first := true
-	log, _ := s.consumeWith(t, wmsql.BeginnerFromPgx(pool), pgxuow.Pool(pool), wmsqlv4.Joiner, standardSchema, 3*time.Second, func(msg *message.Message) error {
+	log, _ := s.consumeWith(t, wmsql.BeginnerFromPgx(pool), pgxuow.Pool(background), wmsqlv4.Joiner, standardSchema, 3*time.Second, func(msg *message.Message) error {
 		if !first {
 			return nil
 		}
