@@ -198,9 +198,6 @@ func (s *Store) Bury(ctx context.Context, d inbox.Dead) error {
 		return errors.Join(held.store.lifecycle().Bury(ctx, d), s.Forget(ctx, d.Consumer, d.MessageID))
 	}
 	hook := newDeadHook(ctx, d, failed)
-	if details, _ := delivery.DetailsIn(ctx); details.Joined {
-		return s.moveJoined(ctx, details.MovedFrom, failed, hook)
-	}
 	var hookErr error
 	err := s.writeShared(delivery.LimitDeadHook(ctx), func(ctx context.Context, text textFunc, restore func() error) error {
 		hook.ran = false

@@ -94,8 +94,12 @@ func (s *Store) readCopy(ctx context.Context, key inbox.Key) (c ident.Copy, err 
 	return c, err
 }
 
-// moveJoined implements [delivery.Details.Joined].
-func (s *Store) moveJoined(ctx context.Context, from string, failed *record, hook *deadHook) error {
+type copyMover = ident.CopyMover
+
+func (s *Store) moveCopy(ctx context.Context, d inbox.Dead, details delivery.Details) error {
+	ctx = delivery.WithDetails(ctx, details)
+	failed := newDeadRecord(ctx, d)
+	hook := newDeadHook(ctx, d, failed)
 	move := func(ctx context.Context, text textFunc) error {
 		if err := s.deleteMoved(ctx, failed.key.Consumer); err != nil {
 			return err
@@ -106,10 +110,11 @@ func (s *Store) moveJoined(ctx context.Context, from string, failed *record, hoo
 		if err := s.recordDeath(ctx, failed, text); err != nil {
 			return err
 		}
-		if state, err := s.inboxState(ctx, hook.key.Consumer, from); err != nil || state == "" {
+		if state, err := s.inboxState(ctx, hook.key.Consumer, details.MovedFrom); err != nil || state == "" {
 			return err
 		}
-		return hook.run(ctx, s.beginDeadHook(failed.key.Consumer))
+		_, err := s.beginDeadHook(d.Consumer)(ctx, hook.key) // a failed replay must not repeat the hook
+		return err
 	}
 	return storage.RetryEscaped(func(text textFunc) error {
 		return s.work.Do(ctx, func(ctx context.Context) error {

@@ -19,9 +19,6 @@ func (m *Memory) Bury(ctx context.Context, d inbox.Dead) error {
 	if err := errors.Join(failed.key.Validate(), m.Validate()); err != nil {
 		return err
 	}
-	if details, _ := delivery.DetailsIn(ctx); details.Joined {
-		return errors.ErrUnsupported
-	}
 	held := heldBy(ctx, failed.key)
 	if held != nil && !sameRows(held.store, m) {
 		return errors.Join(held.store.lifecycle().Bury(ctx, d), m.Forget(ctx, d.Consumer, d.MessageID))

@@ -67,6 +67,7 @@ type Store struct {
 	purges      purge.Series
 	lagProbe
 	copyReader
+	copyMover
 }
 
 // Option configures a [Store].
@@ -97,7 +98,7 @@ func New(work *uow.UnitOfWork, opts ...Option) *Store {
 		return s
 	}
 	s.optional, s.planner = newOptionalFeatures(work), queryplan.New(work)
-	s.purgeSQL, s.lagProbe, s.copyReader = purge.NewSQL(work), s.purgeLag, s.readCopy
+	s.purgeSQL, s.lagProbe, s.copyReader, s.copyMover = purge.NewSQL(work), s.purgeLag, s.readCopy, s.moveCopy
 	var err error
 	s.sql, err = load(work.Dialect())
 	s.fault = errors.Join(err, s.openQueues())

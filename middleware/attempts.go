@@ -92,7 +92,7 @@ func Attempts(store FailureStore, cfg AttemptsConfig) message.HandlerMiddleware 
 	a.postponer, _ = unwrap.As[Postponer](store)
 	a.seer, _ = unwrap.As[Seer](store)
 	a.finder, _ = unwrap.As[finder](store)
-	a.readCopy = identity.ReaderOf(store)
+	a.readCopy, a.moveCopy = identity.ReaderOf(store), identity.MoverOf(store)
 	return func(next message.HandlerFunc) message.HandlerFunc {
 		return func(msg *message.Message) ([]*message.Message, error) { return a.handle(msg, next) }
 	}
@@ -113,6 +113,7 @@ type attempts struct {
 	ids      identity.Resolver
 	payloads identity.Payloads
 	readCopy identity.CopyReader // nil for a custom store
+	moveCopy identity.CopyMover  // also nil for the memory store
 	// reusedIDs has the consumers for which payloads has found a reused ID.
 	reusedIDs     sync.Map
 	keepsPayloads bool // see delivery.Details

@@ -67,14 +67,17 @@ func (t *turn) superseding(failed identity.Copy, next message.HandlerFunc) messa
 		cause = mayBeProcessed(cause)
 	}
 	var moved atomic.Bool
-	move := func(ctx context.Context, key inbox.Key) {
-		if key.Consumer != r.Key.Consumer || !identity.Supersedes(d, failed) {
-			return
+	move := func(ctx context.Context, key inbox.Key) error {
+		if t.moveCopy == nil || key.Consumer != r.Key.Consumer || !identity.Supersedes(d, failed) {
+			return nil
 		}
 		details := r.ForDeadHook().Details
-		details.Tenant, details.Joined = r.Key.Tenant, true
-		ctx = delivery.WithDeadHook(delivery.WithDetails(ctx, details), func(context.Context, inbox.Dead) error { return nil })
-		moved.Store(t.store.Bury(ctx, r.Dead(cause, 1)) == nil) // a failure is rolled back to a savepoint
+		details.Tenant = r.Key.Tenant
+		err := t.moveCopy(ctx, r.Dead(cause, 1), details)
+		if moved.Store(err == nil); errors.Is(err, uow.ErrRollbackOnly) { // on MySQL, a deadlock ends the whole transaction
+			return fmt.Errorf("%w: %w", inbox.ErrStore, err)
+		}
+		return nil // any other failure was rolled back to the savepoint
 	}
 	return func(msg *message.Message) ([]*message.Message, error) {
 		defer d.BeforeCommit.Store(d.BeforeCommit.Swap(&move))
@@ -92,12 +95,13 @@ func (t *turn) superseding(failed identity.Copy, next message.HandlerFunc) messa
 }
 
 // beforeCommit calls [delivery.Delivery.BeforeCommit]. ctx has the transaction and the values of the delivery's context.
-func beforeCommit(ctx context.Context, key inbox.Key) {
+func beforeCommit(ctx context.Context, key inbox.Key) error {
 	if d := delivery.In(ctx); d != nil {
 		if call := d.BeforeCommit.Load(); call != nil {
-			(*call)(ctx, key)
+			return (*call)(ctx, key)
 		}
 	}
+	return nil
 }
 
 // moveAfterCommit serves the memory store, and a handler that has made its transaction unusable for the move.

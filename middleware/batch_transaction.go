@@ -138,7 +138,9 @@ func (a *attempt) call(ctx context.Context) error {
 	var produced []*message.Message
 	if produced, handlerErr = a.b.call(&delivery.Handling{Context: ctx, Keys: keys}, messages); handlerErr == nil {
 		for i, m := range a.fresh {
-			beforeCommit(contexts[i], m.key)
+			if err := beforeCommit(contexts[i], m.key); err != nil {
+				return err
+			}
 		}
 		handlerErr = stage(ctx, a.b.cfg.Outbox, produced)
 	}

@@ -205,7 +205,9 @@ func (h *handling) run(msg *message.Message, next message.HandlerFunc) (produced
 	if h.err != nil {
 		return nil, h.err
 	}
-	beforeCommit(h.ctx, h.key)
+	if err := beforeCommit(h.ctx, h.key); err != nil {
+		return nil, err
+	}
 	if err := h.store.Complete(h.ctx, h.key); err != nil {
 		return nil, fmt.Errorf("inbox: complete: %w", err)
 	}

@@ -95,7 +95,9 @@ func (h *hold) complete(msg *message.Message, stage func(context.Context) error)
 		if err != nil {
 			return nil, err
 		}
-		beforeCommit(ctx, h.key)
+		if err := beforeCommit(ctx, h.key); err != nil {
+			return nil, err
+		}
 		return nil, stage(ctx)
 	})
 	return err

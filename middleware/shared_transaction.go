@@ -298,7 +298,9 @@ func (t *sharedTx) run(ctx context.Context, m *member) error {
 		t.err = errSeparate
 	}
 	if t.err == nil {
-		beforeCommit(own, m.key)
+		t.err = beforeCommit(own, m.key)
+	}
+	if t.err == nil {
 		t.err = t.store.Complete(own, m.key)
 	}
 	if left := m.loan.End(); t.err == nil {

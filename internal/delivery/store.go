@@ -42,9 +42,6 @@ type Details struct {
 	// MovedFrom, if set, is the ID of a retrying or dead row that Bury deletes. If that row is gone, it
 	// may have been erased, so Bury changes nothing and returns [inbox.ErrInFlight].
 	MovedFrom string
-	// Joined makes Bury move that row in the transaction of its context. The dead hook is then called only
-	// if it has committed for MovedFrom. The memory store returns errors.ErrUnsupported.
-	Joined bool
 	// MessageID, if set, is the ID under which Bury deduplicates the dead hook. It can differ from
 	// the ID of the row. A hook that has committed under FormerID does not run again either.
 	MessageID, FormerID string

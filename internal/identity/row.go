@@ -44,6 +44,20 @@ func ReaderOf[T any](store T) CopyReader {
 	return nil
 }
 
+// A CopyMover replaces the row details.MovedFrom with a dead message, in a savepoint of the transaction
+// of ctx. The SQL store embeds it like a [CopyReader].
+type CopyMover func(ctx context.Context, dead inbox.Dead, details delivery.Details) error
+
+func (m CopyMover) mover() CopyMover { return m }
+
+// MoverOf returns the CopyMover of store, or nil.
+func MoverOf[T any](store T) CopyMover {
+	if s, ok := unwrap.As[interface{ mover() CopyMover }](store); ok {
+		return s.mover()
+	}
+	return nil
+}
+
 // Verdict tells the store what to do with a delivery whose ID already has a row.
 type Verdict int
 

@@ -140,7 +140,7 @@ func (t *Traits) setOrdering(s stated[public.Ordering], depth, subscriptions int
 		t.OrderingReason, t.Concurrent = "the subscriber's in-flight limit", t.Ordering == Unordered
 	}
 	switch {
-	case subscriptions > 1 && !brokerOrders && (s.value != public.OrderedByTopic || s.method):
+	case subscriptions > 1 && !brokerOrders && (s.value != public.OrderedByTopic || !s.described):
 		t.Ordering, t.OrderingReason, t.MayOrder = Unordered, "router.Parallel", t.Grouped
 	case depth > 0 && t.Ordering == Unordered:
 		t.Ordering, t.OrderingReason, t.MayOrder = Unknown, t.Name+" is unordered, but its wrapper may add an order", true

@@ -25,9 +25,10 @@ type statement struct {
 const configured = -1
 
 type stated[T comparable] struct {
-	value  T
-	depth  int  // of the layer that states value
-	method bool // value comes from a method for this property alone, such as InOrder
+	value     T
+	depth     int  // of the layer that states value
+	method    bool // value comes from a method for this property alone, such as InOrder
+	described bool // value comes from transport.Properties, possibly besides that method
 }
 
 func (s *stated[T]) set(value T, depth int) { *s = stated[T]{value: value, depth: depth} }
@@ -37,10 +38,10 @@ func (s *stated[T]) set(value T, depth int) { *s = stated[T]{value: value, depth
 // therefore counts only if it differs from inherited.
 func (s *stated[T]) merge(depth int, own, method, inherited T) {
 	var none T
-	if own != none && own != inherited && own != method {
-		s.set(own, depth)
+	if own != none && own != inherited {
+		*s = stated[T]{value: own, depth: depth, method: own == method, described: true}
 	} else if method != none {
-		*s = stated[T]{method, depth, true}
+		*s = stated[T]{value: method, depth: depth, method: true}
 	}
 }
 

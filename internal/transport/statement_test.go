@@ -62,3 +62,12 @@ func TestA22_WrapperCanDeclineTheDeadLetterExchange(t *testing.T) {
 	assert.False(t, traits.DeadLetters)
 	assert.True(t, traits.NackRemoves())
 }
+
+type statesBoth struct{ overridesProperties }
+
+func (statesBoth) InOrder() bool { return true }
+
+func TestA22_StatedOrderSurvivesParallel(t *testing.T) {
+	both := statesBoth{overridesProperties{new(rabbitmq.Subscriber)}}
+	assert.Equal(t, transport.Ordered, transport.Inspect("orders", 5, parallel(t, struct{ message.Subscriber }{both}, 2)).Ordering)
+}

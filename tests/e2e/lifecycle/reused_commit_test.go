@@ -3,17 +3,23 @@ package lifecycle_test
 import (
 	"context"
 	"database/sql"
+	"strings"
 	"sync"
 	"testing"
 	"time"
 
+	"github.com/ThreeDotsLabs/watermill"
 	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
+	"github.com/watermill-inbox/watermill-inbox/migrate"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
+	"github.com/watermill-inbox/watermill-inbox/tests/services/servicetest"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -87,4 +93,57 @@ func supersede(t *testing.T, db *database, mode string, cfg router.SubscriberCon
 	}
 	delivering.Wait()
 	assertKept()
+}
+
+// After a deadlock, a plain MySQL pool would commit each further statement individually.
+func TestA27_DeadlockDuringTheMoveRepeatsNoOutput(t *testing.T) {
+	db, err := sql.Open("mysql", servicetest.MySQLDSN(t))
+	require.NoError(t, err)
+	defer db.Close()
+	require.NoError(t, migrate.Up(t.Context(), db, dialect.MySQL))
+	_, err = db.Exec("CREATE TABLE ballast (n integer)")
+	require.NoError(t, err)
+	work := uow.New(uow.SQL(db), dialect.MySQL).WithIsolation(sql.LevelReadCommitted)
+	outbox := outboxstore.New(work)
+	r, err := router.New(router.Config{Inbox: inboxstore.New(work), Outbox: outbox, Strict: true, AcceptWarnings: []string{"database_can_lose_messages"}}, nil)
+	require.NoError(t, err)
+	sys, source := newSystem(&config{}, nil), newBroker()
+	running, proceed := make(chan struct{}, 10), make(chan struct{})
+	r.AddHandler("billing", "orders", router.Configure(source, router.SubscriberConfig{Ordered: router.Off, Mode: router.Leased}), "paid", nil,
+		func(msg *message.Message) ([]*message.Message, error) {
+			if string(msg.Payload) == "first" {
+				return nil, middleware.Permanent(errInjected)
+			}
+			running <- struct{}{}
+			<-proceed
+			return message.Messages{message.NewMessage(watermill.NewUUID(), nil)}, nil
+		})
+	require.NoError(t, sys.launch(r.Run, r.Running()))
+	defer func() { require.NoError(t, sys.stop()) }()
+	require.NoError(t, source.deliver(message.NewMessage("id", []byte("first")), false))
+	delivered := make(chan error, 1)
+	go func() { delivered <- source.deliver(message.NewMessage("id", []byte("second")), false) }()
+	<-running
+
+	rival, err := db.BeginTx(t.Context(), nil)
+	require.NoError(t, err)
+	exec := func(statement string) {
+		_, err := rival.Exec(statement)
+		assert.NoError(t, err)
+	}
+	const where = " WHERE consumer = 'billing' AND message_id = 'id'"
+	exec("INSERT INTO ballast VALUES (0)" + strings.Repeat(", (0)", 500)) // the smaller transaction is the victim
+	exec("UPDATE inbox_stored SET last_error = 'locked'" + where)
+	close(proceed)
+	assert.Eventually(t, func() bool {
+		_, err := db.Exec("SELECT 1 FROM inbox_messages" + where + " FOR UPDATE NOWAIT")
+		return err != nil // the delivery has locked its inbox row, and needs the dead row next
+	}, *timeout, time.Millisecond)
+	exec("SELECT 1 FROM inbox_messages" + where + " FOR UPDATE")
+	require.NoError(t, rival.Rollback())
+
+	require.NoError(t, <-delivered)
+	rows, err := outbox.List(t.Context(), outboxstore.Filter{})
+	require.NoError(t, err)
+	require.Len(t, rows, 1)
 }
