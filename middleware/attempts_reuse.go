@@ -59,7 +59,7 @@ func (t *turn) readFailed(s identity.Sighting) (failed identity.Copy, err error)
 }
 
 // superseding wraps next, and stores a failed message as checkReuse does if another payload takes its ID.
-// The message moves in the handler's transaction, because a crash after the commit would hide it.
+// The message moves in the transaction of the inbox row, because a crash after the commit would hide it.
 func (t *turn) superseding(failed identity.Copy, next message.HandlerFunc) message.HandlerFunc {
 	d, r := t.record.Delivery, t.record.Superseded(failed)
 	cause := logIDReused.Err(t.cfg.Logger, fields(d.Entry().Key))
@@ -74,13 +74,16 @@ func (t *turn) superseding(failed identity.Copy, next message.HandlerFunc) messa
 		details := r.ForDeadHook().Details
 		details.Tenant = r.Key.Tenant
 		err := t.moveCopy(ctx, r.Dead(cause, 1), details)
-		if moved.Store(err == nil); errors.Is(err, uow.ErrRollbackOnly) { // on MySQL, a deadlock ends the whole transaction
-			return fmt.Errorf("%w: %w", inbox.ErrStore, err)
+		moved.Store(err == nil)
+		// The message has left its row, or its payload is already stored or processed under the new ID.
+		needless := errors.Is(err, inbox.ErrInFlight) || errors.Is(err, delivery.ErrIDTaken) || errors.Is(err, delivery.ErrDuplicate)
+		if err == nil || needless && !errors.Is(err, uow.ErrRollbackOnly) {
+			return nil
 		}
-		return nil // any other failure was rolled back to the savepoint
+		return fmt.Errorf("%w: keep the failed message with this ID: %w", inbox.ErrStore, err)
 	}
 	return func(msg *message.Message) ([]*message.Message, error) {
-		defer d.BeforeCommit.Store(d.BeforeCommit.Swap(&move))
+		defer d.WithInboxRow.Store(d.WithInboxRow.Swap(&move))
 		produced, err := next(msg)
 		if !identity.HandledAsDelivered(d) || !identity.Supersedes(d, failed) {
 			return produced, err
@@ -94,17 +97,17 @@ func (t *turn) superseding(failed identity.Copy, next message.HandlerFunc) messa
 	}
 }
 
-// beforeCommit calls [delivery.Delivery.BeforeCommit]. ctx has the transaction and the values of the delivery's context.
-func beforeCommit(ctx context.Context, key inbox.Key) error {
+// withInboxRow calls [delivery.Delivery.WithInboxRow]. ctx has the transaction and the values of the delivery's context.
+func withInboxRow(ctx context.Context, key inbox.Key) error {
 	if d := delivery.In(ctx); d != nil {
-		if call := d.BeforeCommit.Load(); call != nil {
+		if call := d.WithInboxRow.Load(); call != nil {
 			return (*call)(ctx, key)
 		}
 	}
 	return nil
 }
 
-// moveAfterCommit serves the memory store, and a handler that has made its transaction unusable for the move.
+// moveAfterCommit serves the memory store, and a message that did not need the move when the transaction began.
 func (t *turn) moveAfterCommit(r identity.Record, cause error) {
 	d := t.record.Delivery
 	defer d.Report(delivery.Handled, nil) // bury reports a duplicate if the message has been replayed

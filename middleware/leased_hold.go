@@ -95,7 +95,7 @@ func (h *hold) complete(msg *message.Message, stage func(context.Context) error)
 		if err != nil {
 			return nil, err
 		}
-		if err := beforeCommit(ctx, h.key); err != nil {
+		if err := withInboxRow(ctx, h.key); err != nil {
 			return nil, err
 		}
 		return nil, stage(ctx)

@@ -40,8 +40,9 @@ type Delivery struct {
 	Probed atomic.Bool
 	// HoldUntil passes the hold limit from one run of middleware.Attempts to the next.
 	HoldUntil time.Time
-	// BeforeCommit, if set, runs in the transaction that records a key as processed, after the handler has succeeded.
-	BeforeCommit atomic.Pointer[func(context.Context, inbox.Key) error]
+	// WithInboxRow, if set, runs in the transaction that records a key as processed. It runs before a
+	// handler in that transaction, because the handler might commit.
+	WithInboxRow atomic.Pointer[func(context.Context, inbox.Key) error]
 
 	decorating    atomic.Bool // a broker's message is passing the subscriber decorators
 	transportRead atomic.Bool // a decorator has read a context value of the transport

@@ -38,6 +38,18 @@ func TestA27_SupersededMessageMovesWithTheCommit(t *testing.T) {
 	}
 }
 
+func TestA27_FailedMoveDelaysTheCommit(t *testing.T) {
+	for mode, cfg := range map[string]router.SubscriberConfig{"transactional": {}, "shared": {Batch: 2}, "leased": {Mode: router.Leased}, "batch": {}} {
+		t.Run(mode, func(t *testing.T) {
+			db := openDatabase(t, "postgres")
+			// A rollback does not reset the sequence, so only the first move fails.
+			db.MustExec(`CREATE SEQUENCE moves; ALTER TABLE inbox_stored
+				ADD CHECK (CASE WHEN message_id LIKE 'reused-%' THEN nextval('moves') > 1 ELSE true END)`)
+			supersede(t, db, mode, cfg)
+		})
+	}
+}
+
 func supersede(t *testing.T, db *database, mode string, cfg router.SubscriberConfig) {
 	require.NoError(t, db.clear())
 	assertKept := func() {
@@ -64,7 +76,7 @@ func supersede(t *testing.T, db *database, mode string, cfg router.SubscriberCon
 				arrived <- struct{}{}
 			}
 			produced, err := next(msg)
-			if err == nil && string(msg.Payload) == "second" && mode != "handler commits" {
+			if err == nil && string(msg.Payload) == "second" {
 				assertKept()
 			}
 			return produced, err
