@@ -85,7 +85,7 @@ func Interrupted(next message.HandlerFunc) message.HandlerFunc {
 			if d != nil && d.Stored != nil && d.Stored.TimedOut() {
 				return nil, fmt.Errorf("the delivery exceeded the HandleTimeout of the inbox subscriber: %w", err)
 			}
-			if outcome, _ := d.Outcome(); outcome == delivery.Failed && d.MissedAckDeadline() { // the handler has run
+			if outcome, _ := d.Outcome(); outcome == delivery.Failed && d.MissedAckDeadline() && !d.Shortened.Load() { // the handler has run
 				return nil, fmt.Errorf("%w: %w", delivery.ErrAckDeadline, err)
 			}
 			return nil, fmt.Errorf("%w: %w", inbox.ErrInterrupted, err)

@@ -122,7 +122,7 @@ func providing(provide func(context.Context) context.Context, next message.Handl
 // as a failure. Other cases, such as a timeout while waiting for the inbox, get
 // [inbox.ErrInterrupted], which does not count.
 func deadlineError(ctx context.Context, ran bool, err error) error {
-	if d := delivery.In(ctx); ran && !inbox.Transient(err) && d != nil && d.Subscription != nil {
+	if d := delivery.In(ctx); ran && !inbox.Transient(err) && d != nil && d.Subscription != nil && !d.Shortened.Load() {
 		return delivery.ErrAckDeadline
 	}
 	return inbox.ErrInterrupted

@@ -45,6 +45,7 @@ type subscription struct {
 	unsent    []*message.Message // see giveBack
 	position  uint64
 	empty     transport.EmptyCounter
+	resends   transport.Resends
 
 	valuesChecked bool // see checkContextValues
 }
@@ -227,6 +228,7 @@ func (s *subscription) beginDelivery(msg *message.Message) {
 		Route:       delivery.Route{Handler: s.handler, Position: s.position, Sent: true, FromInbox: delivery.StoredOf(msg) != nil},
 		Undecorated: true, HasInbox: s.plan.inbox, Subscription: s.ctx,
 	}
+	resent := !p.FromInbox && !s.plan.transport.PlainContext && s.resends.SharesDeadline(msg)
 	if !p.FromInbox {
 		p.Hold, p.Rescue, p.CancelsAtDeadline = s.hold(msg), s.needsRescue(msg), s.plan.transport.CancelsAtDeadline
 		p.KeepIdentical = s.plan.byKey && transport.IsMarkedRedelivered(msg)
@@ -247,7 +249,9 @@ func (s *subscription) beginDelivery(msg *message.Message) {
 	}
 	// Begin takes the snapshot of the message that is stored for a retry if the handler fails. Take
 	// it before the application's subscriber decorators run, because they run again on the retry.
-	s.decodeAgain(msg, delivery.Begin(msg, p).Stored)
+	d := delivery.Begin(msg, p)
+	d.Shortened.Store(resent)
+	s.decodeAgain(msg, d.Stored)
 }
 
 // send sends a message to the handler. It requeues the message if ctx is canceled or abort is closed

@@ -38,6 +38,9 @@ type Delivery struct {
 	// Probed is set once the application's middlewares may have passed the message on without its being
 	// processed: in a probe, or in a failed run.
 	Probed atomic.Bool
+	// Shortened is set if a pause or an earlier delivery has used part of the ack deadline. A handler that
+	// misses such a deadline spends no attempt.
+	Shortened atomic.Bool
 	// HoldUntil passes the hold limit from one run of middleware.Attempts to the next.
 	HoldUntil time.Time
 	// WithInboxRow, if set, runs in the transaction that records a key as processed. It runs before a

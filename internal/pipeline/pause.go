@@ -89,6 +89,7 @@ func (p *Pause) sitOut(msg *message.Message, consumer string, arrived time.Time,
 		return true, nil
 	}
 	if p.hold(ctx, consumer, arrived, plan) {
+		d.Shortened.Store(true)
 		return false, nil
 	}
 	// The database may have recovered, or the subscriber may have turned out to be concurrent.

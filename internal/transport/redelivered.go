@@ -2,6 +2,7 @@ package transport
 
 import (
 	"maps"
+	"time"
 
 	"github.com/ThreeDotsLabs/watermill/message"
 )
@@ -29,4 +30,18 @@ func StableMetadata(metadata message.Metadata) message.Metadata {
 		delete(stable, key)
 	}
 	return stable
+}
+
+// Resends detects a nacked message that is sent again without a new ack deadline, as watermill-sql does.
+type Resends struct {
+	uuid     string
+	deadline time.Time
+}
+
+// SharesDeadline reports whether msg has the UUID and the deadline of the subscription's previous message.
+func (r *Resends) SharesDeadline(msg *message.Message) bool {
+	deadline, limited := msg.Context().Deadline()
+	same := limited && msg.UUID == r.uuid && deadline.Equal(r.deadline)
+	r.uuid, r.deadline = msg.UUID, deadline
+	return same
 }

@@ -64,7 +64,9 @@ func outlastPause(t *testing.T, s *service) {
 	}
 	s.db.MustExec(`DELETE FROM inbox_schema_pauses`)
 	s.await("the effects", func() bool {
-		require.Zero(t, s.stored(`state = 'dead'`), "dead messages")
+		var dead []string
+		require.NoError(t, s.db.Select(&dead, `SELECT message_id || ': ' || last_error FROM inbox_stored WHERE state = 'dead'`))
+		require.Empty(t, dead)
 		return len(s.handled("")) >= len(ids)
 	})
 	s.finish()
