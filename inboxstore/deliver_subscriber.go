@@ -11,6 +11,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/internal/testhook"
 	internal "github.com/watermill-inbox/watermill-inbox/internal/transport"
+	traits "github.com/watermill-inbox/watermill-inbox/internal/transport"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/transport"
 )
@@ -30,6 +31,7 @@ import (
 // claims until the transaction ends, and a delivery that has lost its lease cannot commit. Without
 // the middleware, an ack completes the message if the lease is still held.
 type Subscriber struct {
+	inherited
 	store Acceptor
 	cfg   SubscriberConfig
 
@@ -37,6 +39,8 @@ type Subscriber struct {
 	mu       sync.Mutex // synchronizes Subscribe and Close
 	sessions sync.WaitGroup
 }
+
+type inherited = traits.Inherited
 
 // closing is a context that Close cancels.
 type closing struct {
@@ -55,7 +59,9 @@ func NewSubscriber(store Acceptor, cfg SubscriberConfig) (*Subscriber, error) {
 		return nil, err
 	}
 	ctx, end := context.WithCancel(context.Background())
-	return &Subscriber{store: store, cfg: cfg, closing: &closing{ctx, end}}, nil
+	s := &Subscriber{store: store, cfg: cfg, closing: &closing{ctx, end}}
+	s.inherited = traits.Inherit(s.TransportProperties(""))
+	return s, nil
 }
 
 // Subscribe delivers a consumer's stored messages until ctx is canceled or Close is called. The

@@ -62,6 +62,12 @@ var (
 		Detail:  "Later messages overtake a failed message during its backoff. The router cannot tell whether this subscriber delivers in order.",
 		Remedy:  "Set SubscriberConfig.Ordered with router.Configure: On preserves the order, and Off accepts the reordering. Setting Retry.Aside to Off also preserves the order.",
 	}
+	logOrderingKeyMissing = logline.Risk{
+		Event:   "ordering_key_missing",
+		Message: "WARNING: a shutdown can reorder messages",
+		Detail:  "The subscriber cannot requeue, so the router stores its unacked messages at shutdown. The router does not know their message groups.",
+		Remedy:  "Set SubscriberConfig.OrderingKey to a function that returns the message's partition or group.",
+	}
 	logQueueBlocks = logline.Info{
 		Event:   "failed_message_blocks_queue",
 		Message: "WARNING: a failed message blocks this queue",

@@ -90,6 +90,8 @@ func (p *plan) notices(cfg Config, store storeFeatures) (all []notice) {
 		logQueueBlocks, nil)
 	add(p.ordering == transport.Ordered && p.transport.Concurrent && !p.transport.Grouped && !p.byKey,
 		logOrderedButConcurrent, nil)
+	add(p.inbox && p.ordering == transport.Ordered && p.transport.CannotRequeue() && !p.transport.Flat && !p.transport.Partitioned && spec.cfg.OrderingKey == nil,
+		logOrderingKeyMissing, nil)
 	add(p.transport.OneSubscription && spec.inFlight.parallel > 1, logParallelIgnored, nil)
 	add(p.transport.WrapsDeadLetters && p.backsOff() && !p.overridesBroker(),
 		logDeadLettersHidden, nil)

@@ -10,6 +10,7 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/introspect/testdata/application/kafka"
 	"github.com/watermill-inbox/watermill-inbox/internal/introspect/testdata/application/nats"
 	"github.com/watermill-inbox/watermill-inbox/router"
@@ -185,7 +186,15 @@ func TestA22_DiscardingSubscriberGetsNoNackWithoutAnInbox(t *testing.T) {
 
 func TestA22_PlansOfUnverifiedSubscribers(t *testing.T) {
 	s := make(channelSubscriber)
+	decorated := func(inner message.Subscriber) message.Subscriber {
+		outer, err := message.MessageTransformSubscriberDecorator(func(*message.Message) {})(inner)
+		require.NoError(t, err)
+		return outer
+	}
 	for want, subscriber := range map[string]message.Subscriber{
+		"ordering=unordered":            decorated(stating{s, transport.Properties{Ordering: transport.Unordered}}),
+		"on_failure=broker":             decorated(stating{s, transport.Properties{Nack: transport.NackDeadLetters}}),
+		"ordering_key_missing":          stating{s, transport.Properties{Ordering: transport.OrderedByGroup, Nack: transport.NackDiscards}},
 		"ordering=ordered":              &kafka.Subscriber{Subscriber: s},
 		"inbox=false":                   namedOpaque{opaque: opaque{Subscriber: s}, name: "gochannel.GoChannel"},
 		"failed_message_blocks_queue":   wrapped{stating{s, transport.Properties{Ordering: transport.Unordered}}},
@@ -196,4 +205,17 @@ func TestA22_PlansOfUnverifiedSubscribers(t *testing.T) {
 		b.start(t, t.Context())
 		require.True(t, b.log.Has("info", want) || b.log.Has("error", want), "%s: %s", want, b.log)
 	}
+}
+
+type orderedInbox struct{ *inboxstore.Subscriber }
+
+func (orderedInbox) InOrder() bool { return true }
+
+func TestA22_WrapperOverridesAnInheritedOrdering(t *testing.T) {
+	b := newBench(t)
+	s, err := inboxstore.NewSubscriber(b.inbox, inboxstore.SubscriberConfig{Consumer: "billing"})
+	require.NoError(t, err)
+	b.AddConsumerHandler("billing", "orders", orderedInbox{s}, nothing)
+	b.start(t, t.Context())
+	require.True(t, b.log.Has("info", "ordering=ordered"), b.log)
 }

@@ -24,7 +24,7 @@ type Properties struct {
 	// count toward it.
 	InFlight int
 	// AckDeadline is the time after which the broker redelivers an unacked message. A message that waits
-	// for its retry stays unacked for at most half of that time.
+	// for its retry stays unacked for at most half of that time, unless a nack would remove it from its queue.
 	AckDeadline time.Duration
 	// Nack is the effect of a nack.
 	Nack NackEffect
@@ -54,7 +54,7 @@ const (
 	NackRequeues NackEffect = iota + 1
 	// NackDeadLetters means that the message moves to the broker's dead-letter queue, immediately or
 	// after a few deliveries. The router leaves failed messages to that queue, unless the handler's
-	// settings ask for delayed retries or ordering.
+	// settings ask for delayed retries or ordering, or the subscriber that states it is inside an application's wrapper.
 	NackDeadLetters
 	// NackDiscards means that the message is lost. The router stores or holds a message instead of nacking it.
 	NackDiscards

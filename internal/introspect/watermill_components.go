@@ -23,3 +23,17 @@ func DelayConfig[Config any](publisher any) (cfg Config, found bool, err error) 
 	}
 	return cfg, found, err
 }
+
+// IsSubscriberDecorator reports whether v is Watermill's transform or metrics decorator. Both pass on each
+// message as it arrives. A renamed decorator counts as an application's wrapper.
+func IsSubscriberDecorator(v any) bool {
+	t := TypeOf(v)
+	return t.Is("watermill/message", "messageTransformSubscriberDecorator") || t.Is(metricsPackage, "SubscriberPrometheusMetricsDecorator")
+}
+
+// IsMetricsPublisher reports whether v is Watermill's metrics decorator, which does not encode messages.
+func IsMetricsPublisher(v any) bool {
+	return TypeOf(v).Is(metricsPackage, "PublisherPrometheusMetricsDecorator")
+}
+
+const metricsPackage = "watermill/components/metrics"

@@ -34,6 +34,7 @@ var RiskEvents = []string{
 	"nats_reconnects_limited",
 	"ordered_subscriber_concurrent",
 	"ordering_key_changed",
+	"ordering_key_missing",
 	"ordering_unknown",
 	"outbox_pauses_unreadable",
 	"outbox_without_publisher",

@@ -24,6 +24,7 @@ func Inspect(topic string, attempts int, subscribers ...message.Subscriber) Trai
 // InspectWith is like [Inspect], with the properties that the application has configured.
 func InspectWith(config public.Properties, topic string, attempts int, subscribers ...message.Subscriber) Traits {
 	layers, subscriptions := foreignLayers(subscribers)
+	layers = skipDecorators(topic, layers)
 	t, depth := recognize(topic, layers)
 	s := readStatement(config, topic, attempts, layers)
 	if t.Err = s.err; s.nack.value == public.NackDiscards {

@@ -45,21 +45,27 @@ func (s *stated[T]) merge(depth int, own, method, inherited T) {
 	}
 }
 
-// Inherited holds the properties of a subscriber that also has the methods of [propertyMethods]. The
-// subscriber embeds it, so that it needs no exported method.
-type Inherited struct{ properties public.Properties }
+// Inherited holds the properties of a subscriber of this library, whose wrappers may have the methods of
+// [propertyMethods]. The subscriber embeds it, so that it needs no exported method.
+type Inherited struct {
+	properties *public.Properties // a pointer keeps the subscriber comparable
+}
 
 // Inherit returns the Inherited for the result of a subscriber's TransportProperties.
-func Inherit(p public.Properties) Inherited { return Inherited{p} }
+func Inherit(p public.Properties) Inherited { return Inherited{&p} }
 
-func (i Inherited) inheritedProperties() public.Properties { return i.properties }
+func (i Inherited) inheritedProperties() *public.Properties { return i.properties }
+
+func inheritedBy(layer message.Subscriber) (none public.Properties) {
+	if i, ok := layer.(interface{ inheritedProperties() *public.Properties }); ok && i.inheritedProperties() != nil {
+		return *i.inheritedProperties()
+	}
+	return none
+}
 
 func readStatement(config public.Properties, topic string, attempts int, layers []message.Subscriber) (s statement) {
 	apply := func(depth int, source string, own public.Properties, layer message.Subscriber) {
-		methods, inherited := propertyMethods(layer, attempts), public.Properties{}
-		if i, ok := layer.(interface{ inheritedProperties() public.Properties }); ok {
-			inherited = i.inheritedProperties()
-		}
+		methods, inherited := propertyMethods(layer, attempts), inheritedBy(layer)
 		s.ordering.merge(depth, own.Ordering, methods.Ordering, inherited.Ordering)
 		s.inFlight.merge(depth, own.InFlight, methods.InFlight, inherited.InFlight)
 		s.deadline.merge(depth, own.AckDeadline, methods.AckDeadline, inherited.AckDeadline)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 
 	"github.com/ThreeDotsLabs/watermill/message"
@@ -53,6 +54,20 @@ func foreignLayers(subscribers []message.Subscriber) (layers []message.Subscribe
 		}
 	}
 	return layers, subscriptions
+}
+
+// skipDecorators removes Watermill's decorators from around an application's transport.Describer or a standard SQS
+// queue. Around any other subscriber, they count as wrappers, because programs may rely on the resulting order.
+func skipDecorators(topic string, layers []message.Subscriber) []message.Subscriber {
+	i := slices.IndexFunc(layers, func(s message.Subscriber) bool { return !introspect.IsSubscriberDecorator(s) })
+	if i <= 0 {
+		return layers
+	}
+	name, own, inherited := introspect.TransportName(layers[i]), propertiesOf(layers[i], topic), inheritedBy(layers[i])
+	if own.Ordering != inherited.Ordering || own.Nack != inherited.Nack || (name == sqsName || name == snsName) && !strings.HasSuffix(topic, ".fifo") {
+		return layers[i:]
+	}
+	return layers
 }
 
 // ForBatches returns a subscriber with enough messages in flight for batches of the given size. It

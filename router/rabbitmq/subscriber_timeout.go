@@ -13,7 +13,7 @@ import (
 
 // Since RabbitMQ 4.3, a consumer timeout does not close the channel. A quorum queue takes back only
 // the overdue messages and activates the standby, whose next messages overtake those that the former
-// consumer still has. A subscription that orders by key therefore turns the broker's timeout off, and
+// consumer still has. A subscription that orders by key therefore raises the broker's timeout, and
 // closes its channel before a timeout that the application has set.
 // With an in-flight limit of 1, the overdue message is the only one, so the order holds.
 

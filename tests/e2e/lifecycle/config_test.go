@@ -22,6 +22,7 @@ type config struct {
 	Embedded        bool // handlers are added to the embedded router, without Configure if they have no settings
 	Unordered       bool // SubscriberConfig.Ordered selects the inbox for retries, instead of Retry.Aside
 	Ordered         bool // the broker delivers in order, so a failed message blocks its topic in the inbox
+	Stated          bool // SubscriberConfig.Transport declares either of those orderings
 	Rescues         bool // the broker asks the router to store some messages instead of handling them
 	Limited         bool // the broker declares an in-flight limit of one message, which the stored messages share
 	WrappedStore    bool // a wrapper hides the optional methods of the inbox store
@@ -71,6 +72,7 @@ func drawConfig(t *rapid.T) config {
 		c.Ordered = !c.Unordered && !c.InboxSubscriber && oneIn(t, 2)
 		c.Rescues = oneIn(t, 2)
 		c.Serializable = c.Mode != "leased" && oneIn(t, 4)
+		c.Stated = (c.Ordered || c.Unordered) && oneIn(t, 2)
 	}
 	return c
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
+	"github.com/watermill-inbox/watermill-inbox/transport"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -189,7 +190,9 @@ func (s *system) addHandler(r *router.Router, topic string) (err error) {
 	name := s.cfg.bareName(topic)
 	cfg := router.SubscriberConfig{MessageID: s.identity().MessageID, IdempotencyKey: s.identity().IdempotencyKey}
 	var source message.Subscriber = s.brokers[topic]
-	if s.cfg.Ordered {
+	if s.cfg.Ordered && s.cfg.Stated {
+		cfg.Transport = transport.Properties{Ordering: transport.OrderedByTopic, AckDeadline: orderedBroker{}.AckDeadline()}
+	} else if s.cfg.Ordered {
 		source = orderedBroker{s.brokers[topic]}
 	}
 	if s.cfg.Limited {
@@ -204,7 +207,9 @@ func (s *system) addHandler(r *router.Router, topic string) (err error) {
 			return strings.TrimPrefix(msg.Metadata.Get("order"), implicitKey(topic))
 		}
 	}
-	if s.cfg.Unordered {
+	if s.cfg.Unordered && s.cfg.Stated {
+		cfg.Transport.Ordering = transport.Unordered
+	} else if s.cfg.Unordered {
 		cfg.Ordered = router.Off
 	}
 	if s.cfg.Serializable {
