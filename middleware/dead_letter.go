@@ -11,6 +11,7 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message/router/middleware"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/transport"
 )
 
 // DeadLetter returns a middleware that publishes a failed message to a dead-letter topic and acks
@@ -23,7 +24,8 @@ import (
 // DeadLetter returns an error if topic is empty.
 func DeadLetter(publisher message.Publisher, topic string, cfg InboxConfig) (message.HandlerMiddleware, error) {
 	cfg.setDefaults()
-	publish, err := middleware.PoisonQueueWithFilter(recovering{publisher}, topic, ShouldDeadLetter)
+	publisher = transport.CheckAWS(publisher, cfg.Logger, func(err error) error { return err })
+	publish, err := middleware.PoisonQueueWithFilter(recovering{printableReason{publisher}}, topic, ShouldDeadLetter)
 	if err != nil {
 		return nil, err
 	}
@@ -54,6 +56,21 @@ func asReceived(next message.HandlerFunc) message.HandlerFunc {
 		}
 		return produced, err
 	}
+}
+
+// printableReason replaces the control characters in the error text of a dead letter, because SQS rejects them.
+type printableReason struct{ message.Publisher }
+
+func (p printableReason) Publish(topic string, messages ...*message.Message) error {
+	for _, msg := range messages {
+		msg.Metadata.Set(middleware.ReasonForPoisonedKey, strings.Map(func(r rune) rune {
+			if !transport.SQSAllows(r) {
+				return '?'
+			}
+			return r
+		}, msg.Metadata.Get(middleware.ReasonForPoisonedKey)))
+	}
+	return p.Publisher.Publish(topic, messages...)
 }
 
 // recovering converts a panic of the publisher, such as a nil pointer dereference, into an error. A

@@ -283,7 +283,7 @@ func TestA5_ReplayOfAPoisonedMessageRuns(t *testing.T) {
 			return err
 		}
 		if !fixed.Load() {
-			return errors.New(strings.Repeat("a long story ", 1000))
+			return errors.New(strings.Repeat("a long\x1bstory ", 1000))
 		}
 		return nil
 	}, b.fullChain(t, func(c *middleware.ChainConfig) { c.DeadLetterTopic, c.DeadLetterPublisher = "dead", dead })...)
@@ -292,7 +292,8 @@ func TestA5_ReplayOfAPoisonedMessageRuns(t *testing.T) {
 	letter := <-letters
 	letter.Ack()
 	require.Equal(t, "m", letter.UUID)
-	require.LessOrEqual(t, len(letter.Metadata.Get(wm.ReasonForPoisonedKey)), 1024+len("…"))
+	require.LessOrEqual(t, len(letter.Metadata.Get(wm.ReasonForPoisonedKey)), 1024)
+	require.Contains(t, letter.Metadata.Get(wm.ReasonForPoisonedKey), "a long?story")
 	require.Equal(t, 3, runs)
 	b.requireEffects(t)
 

@@ -194,7 +194,7 @@ func RetryAfter(err error) time.Duration {
 	return 0
 }
 
-// ShortErrors is a middleware that truncates error texts to 1 KiB plus an ellipsis and makes them
+// ShortErrors is a middleware that truncates error texts to 1 KiB and makes them
 // valid UTF-8. The texts appear in logs and in a header of dead-lettered messages. [errors.Is] and
 // [errors.As] still match the original error.
 func ShortErrors(next message.HandlerFunc) message.HandlerFunc {
@@ -207,7 +207,7 @@ func ShortErrors(next message.HandlerFunc) message.HandlerFunc {
 	}
 }
 
-const shortErrorLength = 1024
+const shortErrorLength = 1024 - len("…") // Google Cloud Pub/Sub limits an attribute to 1,024 bytes
 
 type shortError struct{ error }
 

@@ -79,7 +79,7 @@ func NewForwarder(source Source, publisher message.Publisher, cfg ForwarderConfi
 	of := ofOutbox
 	of.system = transport.PublisherSystem(publisher)
 	f := newForwarder(source, publish, cfg, of)
-	f.each, _ = publisher.(EachPublisher)
+	f.each, _ = checked.(EachPublisher)
 	f.optionalWorkers = optionalWorkers
 	f.countActivity()
 	if store, ok := source.(pauses.Source); ok {

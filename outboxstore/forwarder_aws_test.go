@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	amazonsqs "github.com/watermill-inbox/watermill-inbox/internal/introspect/testdata/changed/watermill-amazonsqs/sqs"
 	"github.com/watermill-inbox/watermill-inbox/internal/introspect/testdata/changed/watermill-aws/sns"
 	"github.com/watermill-inbox/watermill-inbox/internal/introspect/testdata/changed/watermill-aws/sqs"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
@@ -17,7 +18,11 @@ import (
 
 // tests/e2e/brokers checks each limit with the real publishers.
 func TestUnreadableAWSPublisherIsLoggedAndChecked(t *testing.T) {
-	for cause, publisher := range map[string]message.Publisher{"no field config.Marshaler": &sqs.Publisher{}, "TextMarshaler is unknown": &sns.Publisher{}} {
+	for cause, publisher := range map[string]message.Publisher{
+		"no field config.Marshaler":         &sqs.Publisher{},
+		"TextMarshaler is unknown":          &sns.Publisher{},
+		"GenerateSendMessageInput has type": &amazonsqs.Publisher{},
+	} {
 		work, log := uow.NewMemory(), testlog.New()
 		store := outboxstore.NewMemory(work)
 		f, err := outboxstore.NewForwarder(store, publisher, outboxstore.ForwarderConfig{Logger: log, MaxRejections: 1})

@@ -9,7 +9,6 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/pipeline"
-	"github.com/watermill-inbox/watermill-inbox/internal/transport"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 )
 
@@ -67,8 +66,7 @@ func (h *handler) buildStages() (s pipeline.Stages, err error) {
 		h.addTransaction(&s)
 	}
 	if p.onFailure == failTopic {
-		publisher := transport.CheckAWS(router.DeadLetter.Publisher, h.router.logger, func(err error) error { return err })
-		s.DeadLetter, err = middleware.DeadLetter(publisher, router.DeadLetter.Topic, identity)
+		s.DeadLetter, err = middleware.DeadLetter(router.DeadLetter.Publisher, router.DeadLetter.Topic, identity)
 	}
 	return s, err
 }

@@ -17,17 +17,16 @@ type AWSPublisher struct {
 func ReadAWSPublisher(publisher any) (p AWSPublisher, err error) {
 	defer recoverAs(&err, publisher)
 	t := TypeOf(publisher)
-	switch {
-	case t.Is("watermill-aws/sqs", "Publisher"):
+	switch TransportName(publisher) {
+	case "sqs.Publisher":
 		p.Service = "SQS"
-	case t.Is("watermill-aws/sns", "Publisher"):
+	case "sns.Publisher":
 		p.Service = "SNS"
 	default:
 		return p, nil
 	}
 	r, found := read(publisher), p
-	if marshaler := indirect(r.field("config.Marshaler")); marshaler.IsValid() {
-		m := typeOf(marshaler.Type())
+	if m := r.typeAt("config.Marshaler"); m != (Type{}) {
 		found.CustomMarshaler = m.Package != t.Package
 		if !found.CustomMarshaler && m.Name != "DefaultMarshalerUnmarshaler" {
 			r.fail("its marshaler " + m.Name + " is unknown")

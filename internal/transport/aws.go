@@ -3,6 +3,7 @@ package transport
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -23,16 +24,18 @@ import (
 // Publish returns the result of reject for a message that cannot arrive unchanged. If the outcome depends
 // on the application's code or on AWS settings, Publish logs a risk instead, and fails only under Strict.
 func CheckAWS(publisher message.Publisher, logger watermill.LoggerAdapter, reject func(error) error) message.Publisher {
-	for depth, layer := range unwrap.Layers(publisher) {
+	wrapped := false
+	for _, layer := range unwrap.Layers(publisher) {
 		found, err := introspect.ReadAWSPublisher(layer)
-		if err != nil {
-			logline.Unreadable.Log(logger, watermill.LogFields{
-				"cause": err.Error(), "detail": "The library assumes the default marshaler, and checks messages against the limits of " + found.Service + ".",
-			})
-		}
+		logline.IfUnreadable(logger, err, "The library assumes the default marshaler, and checks messages against the limits of "+found.Service+".")
 		if found.Service != "" && !found.CustomMarshaler {
-			return &awsChecker{Publisher: publisher, aws: found, mayEncode: depth > 0 || found.CustomInput, logger: logger, reject: reject}
+			c := &awsChecker{Publisher: publisher, aws: found, mayEncode: wrapped || found.CustomInput, logger: logger, reject: reject}
+			if each, ok := publisher.(eachPublisher); ok {
+				return awsEachChecker{c, each}
+			}
+			return c
 		}
+		wrapped = wrapped || !introspect.IsMetricsPublisher(layer)
 	}
 	return publisher
 }
@@ -56,6 +59,27 @@ func (c *awsChecker) Publish(topic string, messages ...*message.Message) error {
 	return c.Publisher.Publish(topic, messages...)
 }
 
+// eachPublisher has the method of outboxstore.EachPublisher.
+type eachPublisher interface {
+	PublishEach(topic string, messages ...*message.Message) []error
+}
+
+type awsEachChecker struct {
+	*awsChecker
+	each eachPublisher
+}
+
+// PublishEach publishes the messages separately if any of them fails the check.
+func (c awsEachChecker) PublishEach(topic string, messages ...*message.Message) (errs []error) {
+	if !slices.ContainsFunc(messages, func(msg *message.Message) bool { return c.check(topic, msg) != nil }) {
+		return c.each.PublishEach(topic, messages...)
+	}
+	for _, msg := range messages {
+		errs = append(errs, c.Publish(topic, msg))
+	}
+	return errs
+}
+
 // The default SNS marshaler sends these metadata entries as parameters, not as attributes.
 const snsGroupKey, snsDeduplicationKey = "MessageGroupId", "MessageDeduplicationId"
 
@@ -71,7 +95,7 @@ func (c *awsChecker) check(topic string, msg *message.Message) error {
 		if invalid = checkTexts(msg, "SNS", utf8.ValidRune); invalid == nil {
 			undeliverable = checkSQS(msg, snsGroupKey, snsDeduplicationKey)
 		}
-		if fifo && !c.mayEncode && msg.Metadata[snsDeduplicationKey] == "" { // adding the entry is a common job of a wrapper
+		if fifo && msg.Metadata[snsDeduplicationKey] == "" {
 			noDeduplicationID = errors.New("the metadata has no " + snsDeduplicationKey)
 		}
 	}
@@ -112,9 +136,12 @@ func checkSQS(msg *message.Message, parameters ...string) error {
 		return fmt.Errorf("the ID and the metadata, including the entries that the library adds, need %d attributes, but SQS allows %d; "+
 			"remove metadata, or set a Marshaler that packs it into one attribute", attributes, limit)
 	}
-	return checkTexts(msg, "SQS", func(r rune) bool {
-		return r >= ' ' && r != 0xFFFE && r != 0xFFFF || r == '\t' || r == '\n' || r == '\r'
-	})
+	return checkTexts(msg, "SQS", SQSAllows)
+}
+
+// SQSAllows reports whether SQS allows r in a payload or an attribute.
+func SQSAllows(r rune) bool {
+	return r >= ' ' && r != 0xFFFE && r != 0xFFFF || r == '\t' || r == '\n' || r == '\r'
 }
 
 // checkTexts checks the parts of msg that the default marshaler sends as strings.

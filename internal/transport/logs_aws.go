@@ -20,6 +20,6 @@ var (
 		Event:   "aws_deduplication_id_missing",
 		Message: "WARNING: FIFO message has no deduplication ID",
 		Detail:  "AWS rejects the message. With ContentBasedDeduplication, it instead discards the message if another had the same payload in the last five minutes.",
-		Remedy:  "Set MessageGroupId and MessageDeduplicationId, as docs/transports.md describes.",
+		Remedy:  "Set MessageGroupId and MessageDeduplicationId, as docs/transports.md describes. If a wrapper of the publisher sets them, accept this warning.",
 	}
 )

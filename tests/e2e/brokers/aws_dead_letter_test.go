@@ -19,10 +19,8 @@ import (
 func TestDeadLetterThatSQSWouldAlterStaysInTheInbox(t *testing.T) {
 	t.Parallel()
 	s := newService(t, "sqs", transports["sqs"].start(t), time.Minute, 1)
-	publisher, err := s.publisher(s.address, quiet)
-	require.NoError(t, err)
 	cfg := router.Config{Inbox: inboxstore.New(s.work()), EnableInbox: router.On, Retry: router.Retry{Tries: 1, MaxAttempts: 2}}
-	cfg.DeadLetter.Topic, cfg.DeadLetter.Publisher = s.topic, publisher
+	cfg.DeadLetter.Topic, cfg.DeadLetter.Publisher = s.topic, defaultSQSPublisher(t, s)
 	r, err := router.New(cfg, s.log)
 	require.NoError(t, err)
 	source := gochannel.NewGoChannel(gochannel.Config{Persistent: true}, quiet)

@@ -5,21 +5,28 @@ package brokers
 import (
 	"context"
 	"fmt"
+	"slices"
+	"strings"
+	"sync"
 	"testing"
 	"time"
 
 	"github.com/ThreeDotsLabs/watermill"
 	wmsns "github.com/ThreeDotsLabs/watermill-aws/sns"
 	wmsqs "github.com/ThreeDotsLabs/watermill-aws/sqs"
+	"github.com/ThreeDotsLabs/watermill/components/metrics"
 	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/service/sns"
 	"github.com/aws/aws-sdk-go-v2/service/sqs"
 	"github.com/aws/aws-sdk-go-v2/service/sqs/types"
+	"github.com/prometheus/client_golang/prometheus"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/logline"
+	traits "github.com/watermill-inbox/watermill-inbox/internal/transport"
+	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/tests/services/servicetest"
 	"github.com/watermill-inbox/watermill-inbox/tests/testlog"
@@ -61,10 +68,19 @@ func TestAWSMessageArrivesUnchangedOrIsRejected(t *testing.T) {
 		s := newService(t, name, transports[name].start(t), time.Minute, 1)
 		publisher, err := s.publisher(s.address, quiet)
 		require.NoError(t, err)
+		publishers := []message.Publisher{publisher, batchingPublisher{publisher}}
+		if name == "sqs" {
+			plain := defaultSQSPublisher(t, s)
+			measured, err := metrics.NewPrometheusMetricsBuilder(prometheus.NewRegistry(), "", "").DecoratePublisher(plain)
+			require.NoError(t, err)
+			publishers = append(publishers, plain, measured)
+		}
 		rejects := func(msg *message.Message, cause string) {
-			row := forwardOnce(t, publisher, quiet, s.topic, msg)
-			assert.Equal(t, outboxstore.Dead, row.State, cause)
-			assert.Contains(t, row.LastError, cause)
+			for _, publisher := range publishers {
+				row := forwardOnce(t, publisher, quiet, s.topic, msg)
+				assert.Equal(t, outboxstore.Dead, row.State, "%T: %s", publisher, cause)
+				assert.Contains(t, row.LastError, cause)
+			}
 		}
 		rejects(withPayload("\x20\xc8\x21"), "UTF-8")
 		rejects(withPayload(""), "empty") // as in a schedule without a payload
@@ -91,6 +107,62 @@ func TestAWSMessageArrivesUnchangedOrIsRejected(t *testing.T) {
 		s.start()
 		s.finish()
 	}, "sqs", "sqs_fifo", "sns")
+}
+
+func defaultSQSPublisher(t *testing.T, s *service) message.Publisher {
+	publisher, err := wmsqs.NewPublisher(wmsqs.PublisherConfig{AWSConfig: motoConfig(s.address)}, quiet)
+	require.NoError(t, err)
+	return publisher
+}
+
+type batchingPublisher struct{ message.Publisher }
+
+func (p batchingPublisher) PublishEach(topic string, messages ...*message.Message) (errs []error) {
+	for _, msg := range messages {
+		errs = append(errs, p.Publish(topic, msg))
+	}
+	return errs
+}
+
+func TestAWSLimitsApplyToPublishEach(t *testing.T) {
+	t.Parallel()
+	s := newService(t, "sqs", transports["sqs"].start(t), time.Minute, 1)
+	work := uow.NewMemory()
+	store := outboxstore.NewMemory(work)
+	require.NoError(t, work.Do(t.Context(), func(ctx context.Context) error {
+		return store.Stage(ctx, s.topic, withPayload("\xc8"), message.NewMessage("text", []byte("{}")))
+	}))
+	f, err := outboxstore.NewForwarder(store, batchingPublisher{defaultSQSPublisher(t, s)}, outboxstore.ForwarderConfig{Logger: strictLogger(), MaxRejections: 1})
+	require.NoError(t, err)
+	var running sync.WaitGroup
+	running.Go(func() { assert.NoError(t, f.Run(t.Context())) })
+	t.Cleanup(running.Wait)
+	s.await("both results", func() bool {
+		rows, err := store.List(t.Context(), outboxstore.Filter{})
+		require.NoError(t, err)
+		return !slices.ContainsFunc(rows, func(r outboxstore.Row) bool { return r.State != outboxstore.Dead && r.State != outboxstore.Forwarded })
+	})
+	assert.Equal(t, 1, s.left(t, s.subscription))
+}
+
+func TestAWSLimitsApplyToTheDeadLetterMiddleware(t *testing.T) {
+	t.Parallel()
+	s := newService(t, "sqs", transports["sqs"].start(t), time.Minute, 1)
+	deadLetter, err := middleware.DeadLetter(defaultSQSPublisher(t, s), s.topic, middleware.InboxConfig{Logger: quiet})
+	require.NoError(t, err)
+	_, err = deadLetter(func(*message.Message) ([]*message.Message, error) { return nil, errPlanned })(withPayload("\xc8"))
+	assert.ErrorContains(t, err, "the payload is not valid UTF-8")
+	assert.Zero(t, s.left(t, s.subscription))
+}
+
+func TestFIFOGroupIsValidForAnyOrderingKey(t *testing.T) {
+	for key, want := range map[string]string{"order-1": "^order-1$", "São Paulo": "^[0-9a-f]{64}$", strings.Repeat("k", 129): "^[0-9a-f]{64}$"} {
+		msg := withPayload("{}")
+		outboxstore.SetOrderingKey(msg, key)
+		sent, err := fifoMarshaler{}.Marshal(msg)
+		require.NoError(t, err)
+		assert.Regexp(t, want, *sent.MessageAttributes["message_group"].StringValue)
+	}
 }
 
 type hexPublisher struct{ message.Publisher }
@@ -138,6 +210,7 @@ func TestAWSMessageThatMayArriveIsRejectedOnlyUnderStrict(t *testing.T) {
 		{toSQS(nil, hexInput), binary, name, "aws_message_invalid"},
 		{toSNS, withMetadata(9, "value"), name, "sns_message_exceeds_sqs_limits"},
 		{toSNS, grouped, name + ".fifo", "aws_deduplication_id_missing"},
+		{batchingPublisher{toSNS}, grouped, name + ".fifo", "aws_deduplication_id_missing"},
 	} {
 		log := testlog.New()
 		assert.Equal(t, outboxstore.Forwarded, forwardOnce(t, c.publisher, log, c.topic, c.msg).State, c.event)
@@ -149,4 +222,13 @@ func TestAWSMessageThatMayArriveIsRejectedOnlyUnderStrict(t *testing.T) {
 	grouped.Metadata.Set(wmsns.MessageDeduplicationIdMetadataField, "id")
 	assert.Equal(t, outboxstore.Forwarded, forwardOnce(t, toSNS, strictLogger(), name+".fifo", grouped).State)
 	assert.Equal(t, outboxstore.Forwarded, forwardOnce(t, toSQS(hexMarshaler{}, nil), strictLogger(), name, binary).State)
+}
+
+func TestMetricsDecoratorLeavesAStandardQueueUnordered(t *testing.T) {
+	for _, subscriber := range []message.Subscriber{&wmsqs.Subscriber{}, &wmsns.Subscriber{}} {
+		measured, err := metrics.NewPrometheusMetricsBuilder(prometheus.NewRegistry(), "", "").DecorateSubscriber(subscriber)
+		require.NoError(t, err)
+		assert.Equal(t, traits.Unordered, traits.Inspect("orders", 0, measured).Ordering)
+		assert.Equal(t, traits.Unknown, traits.Inspect("orders.fifo", 0, measured).Ordering)
+	}
 }

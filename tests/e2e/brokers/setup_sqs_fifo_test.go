@@ -5,9 +5,9 @@ package brokers
 import (
 	"cmp"
 	"context"
+	"crypto/sha256"
 	"fmt"
 	"regexp"
-	"unicode/utf8"
 
 	"github.com/ThreeDotsLabs/watermill"
 	wmsqs "github.com/ThreeDotsLabs/watermill-aws/sqs"
@@ -37,36 +37,20 @@ func newFIFOPublisher(cfg aws.Config, logger watermill.LoggerAdapter) (message.P
 	}, logger)
 }
 
-// fifoMarshaler adds the ordering key to the metadata, and checks the message limits.
+// fifoMarshaler adds the ordering key to the metadata. It hashes a key that is not a valid group ID.
 type fifoMarshaler struct{}
 
 func (fifoMarshaler) Marshal(msg *message.Message) (*types.Message, error) {
 	group := cmp.Or(outboxstore.FromMessage("", msg).OrderingKey, msg.UUID)
+	if !sqsGroup.MatchString(group) {
+		group = fmt.Sprintf("%x", sha256.Sum256([]byte(group)))
+	}
 	msg = msg.Copy()
 	msg.Metadata.Set("message_group", group)
-	if err := checkSQSLimits(msg); err != nil {
-		return nil, err
-	}
-	return wmsqs.DefaultMarshalerUnmarshaler{}.Marshal(msg)
+	return sqsMarshaler{}.Marshal(msg)
 }
 
-var sqsText = regexp.MustCompile(`^[\t\n\r\x20-\x{FFFD}\x{10000}-\x{10FFFF}]+$`)
-
-func checkSQSLimits(msg *message.Message) error {
-	if n := len(msg.Metadata) + 1; n > 10 {
-		return outboxstore.Rejected(fmt.Errorf("the ID and the metadata need %d attributes, but SQS allows 10; remove metadata", n))
-	}
-	texts := map[string]string{"the payload": string(msg.Payload), "the message ID": msg.UUID}
-	for key, value := range msg.Metadata {
-		texts[fmt.Sprintf("the metadata entry %q", key)] = value
-	}
-	for field, text := range texts {
-		if !utf8.ValidString(text) || !sqsText.MatchString(text) {
-			return outboxstore.Rejected(fmt.Errorf("%s must be non-empty UTF-8 without control characters; encode it", field))
-		}
-	}
-	return nil
-}
+var sqsGroup = regexp.MustCompile(`^[!-~]{1,128}$`)
 
 // Pass router.Configure(subscriber, fifoConfig) to the handler.
 var fifoConfig = router.SubscriberConfig{

@@ -5,15 +5,19 @@ package brokers
 import (
 	"context"
 	"errors"
+	"fmt"
+	"regexp"
 	"strconv"
 	"strings"
 	"time"
+	"unicode/utf8"
 
 	"github.com/ThreeDotsLabs/watermill"
 	wmsqs "github.com/ThreeDotsLabs/watermill-aws/sqs"
 	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/service/sqs"
+	"github.com/aws/aws-sdk-go-v2/service/sqs/types"
 	"github.com/aws/smithy-go"
 	smithyhttp "github.com/aws/smithy-go/transport/http"
 
@@ -34,7 +38,35 @@ func createSQSQueue(ctx context.Context, cfg aws.Config, name string, ackTimeout
 }
 
 func newSQSPublisher(cfg aws.Config, logger watermill.LoggerAdapter) (message.Publisher, error) {
-	return wmsqs.NewPublisher(wmsqs.PublisherConfig{AWSConfig: cfg, DoNotCreateQueueIfNotExists: true}, logger)
+	return wmsqs.NewPublisher(wmsqs.PublisherConfig{AWSConfig: cfg, DoNotCreateQueueIfNotExists: true, Marshaler: sqsMarshaler{}}, logger)
+}
+
+// sqsMarshaler rejects a message that SQS would alter, even if it comes from a wrapper or bypasses the outbox.
+type sqsMarshaler struct{}
+
+func (sqsMarshaler) Marshal(msg *message.Message) (*types.Message, error) {
+	if err := checkSQSLimits(msg); err != nil {
+		return nil, err
+	}
+	return wmsqs.DefaultMarshalerUnmarshaler{}.Marshal(msg)
+}
+
+var sqsText = regexp.MustCompile(`^[\t\n\r\x20-\x{FFFD}\x{10000}-\x{10FFFF}]+$`)
+
+func checkSQSLimits(msg *message.Message) error {
+	if n := len(msg.Metadata) + 1; n > 10 {
+		return outboxstore.Rejected(fmt.Errorf("the ID and the metadata need %d attributes, but SQS allows 10; remove metadata", n))
+	}
+	texts := map[string]string{"the payload": string(msg.Payload), "the message ID": msg.UUID}
+	for key, value := range msg.Metadata {
+		texts[fmt.Sprintf("the metadata entry %q", key)] = value
+	}
+	for field, text := range texts {
+		if !utf8.ValidString(text) || !sqsText.MatchString(text) {
+			return outboxstore.Rejected(fmt.Errorf("%s must be non-empty UTF-8 without control characters; encode it", field))
+		}
+	}
+	return nil
 }
 
 func newSQSSubscriber(cfg aws.Config, logger watermill.LoggerAdapter) (message.Subscriber, error) {
@@ -43,7 +75,8 @@ func newSQSSubscriber(cfg aws.Config, logger watermill.LoggerAdapter) (message.S
 
 // Set router.Config.Forwarder.Classifier to outboxstore.ClassifierFunc(classifyAWS).
 func classifyAWS(err error) error {
-	if api, ok := errors.AsType[smithy.APIError](err); ok {
+	var api smithy.APIError
+	if errors.As(err, &api) {
 		switch api.ErrorCode() {
 		case "InvalidParameterValue", "InvalidMessageContents", "InvalidParameter", "ParameterValueInvalid":
 			return outboxstore.ErrRejected
