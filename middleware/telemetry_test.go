@@ -100,7 +100,7 @@ func parentOf(span sdktrace.ReadOnlySpan, among []sdktrace.ReadOnlySpan) sdktrac
 	return nil
 }
 
-// Nobody pays for telemetry that nobody collects: these bounds are of the whole chain.
+// The limits apply to the whole chain, with tracing turned off.
 func TestAllocationsOfADelivery(t *testing.T) {
 	before := otel.GetTracerProvider() // goes on collecting once another test has set one
 	otel.SetTracerProvider(noop.NewTracerProvider())

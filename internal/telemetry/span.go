@@ -9,8 +9,6 @@ import (
 	"go.opentelemetry.io/otel/propagation"
 	"go.opentelemetry.io/otel/trace"
 	"go.opentelemetry.io/otel/trace/noop"
-
-	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
 )
 
 // Values of the attribute error.type that all spans share.
@@ -23,36 +21,26 @@ const (
 type Tracer struct {
 	tracer    trace.Tracer
 	operation string
-	kind      []trace.SpanStartOption
-	// idle is the global provider at the tracer's creation, if that provider has no sampler.
-	idle trace.TracerProvider
+	kind      trace.SpanStartOption
+	off       bool // the provider is a noop.TracerProvider
 }
 
 // NewTracer returns a tracer for an operation such as "process".
 func NewTracer(operation string, kind trace.SpanKind) *Tracer {
 	provider := otel.GetTracerProvider()
-	t := &Tracer{tracer: provider.Tracer(Scope), operation: operation, kind: []trace.SpanStartOption{trace.WithSpanKind(kind)}}
-	if _, off := provider.(noop.TracerProvider); off || introspect.IsDefaultTracerProvider(provider) {
-		t.idle = provider
-	}
-	return t
+	_, off := provider.(noop.TracerProvider)
+	return &Tracer{tracer: provider.Tracer(Scope), operation: operation, kind: trace.WithSpanKind(kind), off: off}
 }
 
 // Start starts a span as a child of the trace context in a message's metadata. Samplers see the
-// results of describe. Without a tracer provider, describe is not called.
+// results of describe. With a [noop.TracerProvider], describe is not called.
 func (t *Tracer) Start(ctx context.Context, metadata map[string]string, describe func() (topic string, attributes []attribute.KeyValue)) (context.Context, trace.Span) {
 	ctx = otel.GetTextMapPropagator().Extract(ctx, propagation.MapCarrier(metadata))
-	if t.idle == otel.GetTracerProvider() {
-		ctx, span := t.tracer.Start(ctx, t.operation, t.kind...)
-		if span.IsRecording() { // automatic instrumentation records without a provider
-			topic, attributes := describe()
-			span.SetName(t.name(topic))
-			span.SetAttributes(attributes...)
-		}
-		return ctx, span
+	if t.off {
+		return t.tracer.Start(ctx, t.operation)
 	}
 	topic, attributes := describe()
-	options := []trace.SpanStartOption{t.kind[0], trace.WithAttributes(attributes...)}
+	options := []trace.SpanStartOption{t.kind, trace.WithAttributes(attributes...)}
 	if producer := trace.SpanContextFromContext(ctx); producer.IsRemote() {
 		options = append(options, trace.WithLinks(trace.Link{SpanContext: producer}))
 	}

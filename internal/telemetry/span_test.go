@@ -23,17 +23,17 @@ func TestC12_SystemNames(t *testing.T) {
 	assert.Equal(t, "nats", System("nats.Subscriber", ""))
 }
 
-func TestC12_SpanIsDescribedOnlyWithAProvider(t *testing.T) {
-	tracer, calls := NewTracer("process", trace.SpanKindConsumer), 0
-	start := func() {
-		_, span := tracer.Start(t.Context(), nil, func() (string, []attribute.KeyValue) { calls++; return "orders", nil })
+func TestC12_SpanIsDescribedUnlessTracingIsOff(t *testing.T) {
+	calls := 0
+	start := func(provider trace.TracerProvider) {
+		otel.SetTracerProvider(provider)
+		_, span := NewTracer("process", trace.SpanKindConsumer).Start(t.Context(), nil, func() (string, []attribute.KeyValue) { calls++; return "orders", nil })
 		span.End()
 	}
-	start()
+	defer otel.SetTracerProvider(noop.NewTracerProvider())
+	start(noop.NewTracerProvider())
 	require.Zero(t, calls)
 
-	defer otel.SetTracerProvider(noop.NewTracerProvider())
-	otel.SetTracerProvider(sdktrace.NewTracerProvider(sdktrace.WithSampler(sdktrace.NeverSample())))
-	start()
-	require.Equal(t, 1, calls, "the sampler of a later provider needs the attributes")
+	start(sdktrace.NewTracerProvider(sdktrace.WithSampler(sdktrace.NeverSample())))
+	require.Equal(t, 1, calls, "the sampler needs the attributes")
 }
