@@ -16,3 +16,6 @@ func Extended(t testing.TB) {
 		t.Skip(Deferred)
 	}
 }
+
+// NoVersionList is the prefix of the skip message for a module whose releases the module proxy refuses to list.
+const NoVersionList = "the module proxy does not list the releases of "

@@ -34,6 +34,7 @@ func (v verdict) of(flags, packages []string) bool {
 	failed := v.run(flags, packages, r.read)
 	r.printSlow()
 	r.acceptSkips(testutil.OldPostgres)
+	r.acceptSkips(testutil.NoVersionList)
 	if v.allowDeferred {
 		r.acceptSkips(testutil.Deferred, extended.exclude...)
 	}

@@ -5,11 +5,14 @@ package brokers
 import (
 	"os"
 	"os/exec"
+	"path"
 	"path/filepath"
 	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 )
 
 // probeTests lists the tests that run the probes of package introspect on real types, by package.
@@ -19,6 +22,7 @@ var probeTests = map[string][]string{
 		"TestUnsafePublishersCauseWarnings", "TestUnsafeSubscribersCauseWarnings",
 		"TestDocumentedSetupsStartUnderStrict", "TestB12_KafkaRetryKeepsTheContextValues",
 		"TestAWSMessageThatMayArriveIsRejectedOnlyUnderStrict", "TestParallelSubscribesToPubSubOnce", "TestFailingMessagesDoNotBlockACloudQueue",
+		"TestAWSMessageArrivesUnchangedOrIsRejected", "TestMetricsDecoratorLeavesAStandardQueueUnordered",
 	},
 }
 
@@ -30,19 +34,24 @@ func TestProbesReadTheNewestWatermillModules(t *testing.T) {
 		require.NoError(t, err)
 		require.NoError(t, os.WriteFile(filepath.Join(dir, name), content, 0o600))
 	}
-	run := func(command string, args ...string) string {
+	run := func(t *testing.T, command string, args ...string) string {
 		cmd := exec.CommandContext(t.Context(), "go", append([]string{command, "-modfile=" + filepath.Join(dir, "go.mod")}, args...)...)
 		var stderr strings.Builder
 		cmd.Dir, cmd.Env, cmd.Stderr = "..", append(os.Environ(), "GOWORK=off"), &stderr
 		out, err := cmd.Output()
+		if module, ok := strings.CutSuffix(args[0], "@upgrade"); ok && err != nil && strings.Contains(stderr.String(), path.Base(module)+"/@v/list: 403") {
+			t.Skip(testutil.NoVersionList + module + ", so only its version in go.mod is tested")
+		}
 		require.NoError(t, err, "%s\n%s%s", cmd, out, &stderr)
 		return string(out)
 	}
 	const modules = "github.com/ThreeDotsLabs/..."
-	run("get", strings.Fields(run("list", "-m", "-f={{.Path}}@upgrade", modules))...)
-	t.Log(run("list", "-mod=mod", "-m", modules))
+	for module := range strings.FieldsSeq(run(t, "list", "-m", "-f={{.Path}}", modules)) {
+		t.Run(module, func(t *testing.T) { run(t, "get", module+"@upgrade") })
+	}
+	t.Log(run(t, "list", "-mod=mod", "-m", modules))
 	for pkg, names := range probeTests {
-		out := run("test", "-mod=mod", "-tags=matrix", "-vet=off", "-count=1", "-v", "-run=^("+strings.Join(names, "|")+")$", pkg)
+		out := run(t, "test", "-mod=mod", "-tags=matrix", "-vet=off", "-count=1", "-v", "-run=^("+strings.Join(names, "|")+")$", pkg)
 		for _, name := range names {
 			require.Contains(t, out, "--- PASS: "+name+" ")
 		}
