@@ -86,6 +86,8 @@ type Config struct {
 	// tables. [Router.Run] then returns all of them in one error, before any message is handled or
 	// published. A problem that is found only at run time fails the delivery, and the message is
 	// retried or stored as dead. Set Strict in new services. By default these warnings are only logged.
+	//
+	// Watermill can close the Running channel before Run returns that error. Use [Router.Ready] for readiness.
 	Strict bool
 	// AcceptWarnings lists the event names of the warnings that the application accepts, such as
 	// "inbox_off_for_broker". They fail nothing under Strict, and are logged at info level. Letter
