@@ -381,7 +381,8 @@ func TestF5_HandlerErasesItsOwnTenant(t *testing.T) {
 					}
 					c.awaitState(tenant, state)
 					if tenant != "first" && tenant != "retry" { // these have no stored row
-						require.True(t, c.finding(tenant, state).Erased, tenant)
+						// The memory store erases a handler's own message just after the commit.
+						require.Eventually(t, func() bool { return c.finding(tenant, state).Erased }, time.Minute, time.Millisecond, tenant)
 					}
 					require.True(t, c.finding("reminder of "+tenant, inbox.StateCanceled).Erased, tenant)
 					require.True(t, o.find("mail to " + tenant)[0].Erased, tenant)
