@@ -1,6 +1,7 @@
 package middleware
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -59,16 +60,22 @@ func (t *turn) readFailed(s identity.Sighting) (failed identity.Copy, err error)
 }
 
 // superseding wraps next, and stores a failed message as checkReuse does if another payload takes its ID.
-// The message moves in the transaction of the inbox row, because a crash after the commit would hide it.
+// The message moves in the handler's transaction, because a crash after the commit would hide it. It moves
+// after the handler, which could otherwise wait for the move's locks.
 func (t *turn) superseding(failed identity.Copy, next message.HandlerFunc) message.HandlerFunc {
 	d, r := t.record.Delivery, t.record.Superseded(failed)
 	cause := logIDReused.Err(t.cfg.Logger, fields(d.Entry().Key))
 	if failed.Edited && d.Stored == nil { // the payloads may have been equal
 		cause = mayBeProcessed(cause)
 	}
-	var moved atomic.Bool
-	move := func(ctx context.Context, key inbox.Key) error {
+	var moved, committed atomic.Bool
+	move := func(ctx context.Context, key inbox.Key, handlerErr error) error {
 		if t.moveCopy == nil || key.Consumer != r.Key.Consumer || !identity.Supersedes(d, failed) {
+			return nil
+		}
+		_ = uow.AfterCommit(ctx, func() { committed.Store(true) }) // the handler can commit and then fail
+		if handlerErr != nil {
+			moved.Store(false)
 			return nil
 		}
 		details := r.ForDeadHook().Details
@@ -77,16 +84,19 @@ func (t *turn) superseding(failed identity.Copy, next message.HandlerFunc) messa
 		moved.Store(err == nil)
 		// The message has left its row, or its payload is already stored or processed under the new ID.
 		needless := errors.Is(err, inbox.ErrInFlight) || errors.Is(err, delivery.ErrIDTaken) || errors.Is(err, delivery.ErrDuplicate)
-		if err == nil || needless && !errors.Is(err, uow.ErrRollbackOnly) {
+		if err == nil || errors.Is(err, uow.ErrEnded) || needless && !errors.Is(err, uow.ErrRollbackOnly) {
 			return nil
 		}
-		return fmt.Errorf("%w: keep the failed message with this ID: %w", inbox.ErrStore, err)
+		return fmt.Errorf("store the superseded message: %w", err)
 	}
 	return func(msg *message.Message) ([]*message.Message, error) {
-		defer d.WithInboxRow.Store(d.WithInboxRow.Swap(&move))
+		defer d.BeforeCommit.Store(d.BeforeCommit.Swap(&move))
 		produced, err := next(msg)
-		if !identity.HandledAsDelivered(d) || !identity.Supersedes(d, failed) {
+		if !identity.HandledAsDelivered(d) && !committed.Load() || !identity.Supersedes(d, failed) {
 			return produced, err
+		}
+		if err == nil { // an immediate retry has reported a duplicate if the handler committed and then failed
+			d.Report(delivery.Handled, nil)
 		}
 		if t.warnOfReuse(); moved.Load() {
 			t.reportDead(r, 1, cause, deadReusedLine())
@@ -97,21 +107,22 @@ func (t *turn) superseding(failed identity.Copy, next message.HandlerFunc) messa
 	}
 }
 
-// withInboxRow calls [delivery.Delivery.WithInboxRow]. ctx has the transaction and the values of the delivery's context.
-func withInboxRow(ctx context.Context, key inbox.Key) error {
+// beforeCommit calls [delivery.Delivery.BeforeCommit], and returns its error or handlerErr. ctx has the
+// transaction and the values of the delivery's context.
+func beforeCommit(ctx context.Context, key inbox.Key, handlerErr error) error {
 	if d := delivery.In(ctx); d != nil {
-		if call := d.WithInboxRow.Load(); call != nil {
-			return (*call)(ctx, key)
+		if call := d.BeforeCommit.Load(); call != nil {
+			return cmp.Or((*call)(ctx, key, handlerErr), handlerErr)
 		}
 	}
-	return nil
+	return handlerErr
 }
 
-// moveAfterCommit serves the memory store, and a message that did not need the move when the transaction began.
+// moveAfterCommit serves the memory store, and a handler that has committed the transaction itself.
 func (t *turn) moveAfterCommit(r identity.Record, cause error) {
 	d := t.record.Delivery
-	defer d.Report(delivery.Handled, nil) // bury reports a duplicate if the message has been replayed
-	_ = t.untilAvailable(func() error {   // each failure is logged, and this delivery has committed
+	defer d.Report(d.Outcome())         // bury reports a duplicate if the message has been replayed
+	_ = t.untilAvailable(func() error { // each failure is logged, and this delivery has committed
 		err := t.buryReused(r, cause)
 		if errors.Is(err, inbox.ErrInFlight) { // its replay is running, or it was erased
 			return nil

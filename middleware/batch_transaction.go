@@ -128,17 +128,18 @@ func (a *attempt) call(ctx context.Context) error {
 		})
 	}
 	messages := make([]*message.Message, len(a.fresh))
+	contexts := make([]context.Context, len(a.fresh)) // the handler can replace those of the messages
 	keys := func() []inbox.Key { return keysOf(a.fresh) }
 	for i, m := range a.fresh {
 		// Each message keeps its own context values, such as a tenant set by a middleware.
 		m.msg.SetContext(&delivery.Handling{Context: delivery.WithValuesOf(ctx, uow.Attach(a.slot.Carry(m.ctx), ctx)), Keys: keys})
-		messages[i] = m.msg
-		if err := withInboxRow(m.msg.Context(), m.key); err != nil {
-			return err
-		}
+		messages[i], contexts[i] = m.msg, m.msg.Context()
 	}
-	var produced []*message.Message
-	if produced, handlerErr = a.b.call(&delivery.Handling{Context: ctx, Keys: keys}, messages); handlerErr == nil {
+	produced, handlerErr := a.b.call(&delivery.Handling{Context: ctx, Keys: keys}, messages)
+	for i, m := range a.fresh {
+		handlerErr = beforeCommit(contexts[i], m.key, handlerErr)
+	}
+	if handlerErr == nil {
 		handlerErr = stage(ctx, a.b.cfg.Outbox, produced)
 	}
 	return handlerErr

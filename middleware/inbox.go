@@ -155,9 +155,6 @@ func (i *inboxMiddleware) handle(msg *message.Message, next message.HandlerFunc)
 		}
 		return nil, inFlightError{inbox.ErrInFlight, i.patience()}
 	}
-	if err := withInboxRow(ctx, key); err != nil {
-		return nil, err
-	}
 	h := &handling{inboxMiddleware: i, ctx: ctx, key: key, began: began, err: errUnfinished}
 	return h.run(msg, next)
 }
@@ -205,8 +202,8 @@ func (h *handling) run(msg *message.Message, next message.HandlerFunc) (produced
 	}()
 	produced, h.err = next(msg)
 	h.began = h.metrics.Handler.Since(h.ctx, h.began, h.key.Consumer) // the commit phase starts here
-	if h.err != nil {
-		return nil, h.err
+	if err := beforeCommit(h.ctx, h.key, h.err); err != nil {
+		return nil, err
 	}
 	if err := h.store.Complete(h.ctx, h.key); err != nil {
 		return nil, fmt.Errorf("inbox: complete: %w", err)

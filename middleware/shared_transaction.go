@@ -282,10 +282,6 @@ func (t *sharedTx) run(ctx context.Context, m *member) error {
 			t.inbox.metrics.Failed.Add(m.ctx, 1, m.key.Consumer)
 		}
 	}()
-	if err := withInboxRow(own, m.key); err != nil {
-		t.err = err
-		return err
-	}
 	start := time.Now()
 	produced, err := t.call(own, m.msg)
 	t.deadlines.recordTogether(m, start)
@@ -301,7 +297,7 @@ func (t *sharedTx) run(ctx context.Context, m *member) error {
 	if handling.End() && t.err == nil {
 		t.err = errSeparate
 	}
-	if t.err == nil {
+	if t.err = beforeCommit(own, m.key, t.err); t.err == nil {
 		t.err = t.store.Complete(own, m.key)
 	}
 	if left := m.loan.End(); t.err == nil {

@@ -38,14 +38,14 @@ type Delivery struct {
 	// Probed is set once the application's middlewares may have passed the message on without its being
 	// processed: in a probe, or in a failed run.
 	Probed atomic.Bool
-	// Shortened is set if a pause or an earlier delivery has used part of the ack deadline. A handler that
+	// Shortened is set if a consumer pause or a nacked delivery has used part of the ack deadline. A handler that
 	// misses such a deadline spends no attempt.
 	Shortened atomic.Bool
 	// HoldUntil passes the hold limit from one run of middleware.Attempts to the next.
 	HoldUntil time.Time
-	// WithInboxRow, if set, runs in the transaction that records a key as processed. It runs before a
-	// handler in that transaction, because the handler might commit.
-	WithInboxRow atomic.Pointer[func(context.Context, inbox.Key) error]
+	// BeforeCommit, if set, runs in the transaction that records a key as processed, after the handler has
+	// returned handlerErr. It returns nil if the handler has failed.
+	BeforeCommit atomic.Pointer[func(ctx context.Context, key inbox.Key, handlerErr error) error]
 
 	decorating    atomic.Bool // a broker's message is passing the subscriber decorators
 	transportRead atomic.Bool // a decorator has read a context value of the transport

@@ -3,6 +3,7 @@ package lifecycle_test
 import (
 	"context"
 	"database/sql"
+	"errors"
 	"strings"
 	"sync"
 	"testing"
@@ -30,9 +31,12 @@ func TestA27_SupersededMessageMovesWithTheCommit(t *testing.T) {
 			db := openDatabase(t, engine)
 			for mode, cfg := range map[string]router.SubscriberConfig{
 				"transactional": {}, "serializable": {Isolation: sql.LevelSerializable}, "shared": {Batch: 2},
-				"leased": {Mode: router.Leased}, "batch": {}, "handler commits": {},
+				"leased": {Mode: router.Leased}, "batch": {}, "handler commits": {}, "handler commits and fails": {},
 			} {
 				t.Run(mode, func(t *testing.T) { supersede(t, db, mode, cfg) })
+			}
+			if engine == "postgres" {
+				supersede(t, db, "handler commits in SQL", router.SubscriberConfig{})
 			}
 		})
 	}
@@ -62,8 +66,14 @@ func supersede(t *testing.T, db *database, mode string, cfg router.SubscriberCon
 		if string(msg.Payload) == "first" {
 			return middleware.Permanent(errInjected)
 		}
-		if tx, err := uow.Tx[*sql.Tx](msg.Context()); err == nil && mode == "handler commits" {
+		switch tx, _ := uow.Tx[*sql.Tx](msg.Context()); mode {
+		case "handler commits":
 			return tx.Commit()
+		case "handler commits and fails":
+			return errors.Join(tx.Commit(), errInjected)
+		case "handler commits in SQL":
+			_, err := tx.Exec("COMMIT")
+			return err
 		}
 		return nil
 	}
@@ -76,7 +86,7 @@ func supersede(t *testing.T, db *database, mode string, cfg router.SubscriberCon
 				arrived <- struct{}{}
 			}
 			produced, err := next(msg)
-			if err == nil && string(msg.Payload) == "second" {
+			if err == nil && string(msg.Payload) == "second" && !strings.HasPrefix(mode, "handler commits") {
 				assertKept()
 			}
 			return produced, err
