@@ -126,7 +126,7 @@ func (t *turn) queueBehind(overdue bool) func(delivery.Queueing) (kept, waits bo
 
 // queue calls [Postponer.Behind] to store the message in the retry queue.
 func (t *turn) queue(r identity.Record, how delivery.Queueing) (kept, waits bool, err error) {
-	how.KeepIdentical = r.Delivery.KeepIdentical
+	how.KeepStored = how.KeepStored || r.Delivery.KeepIdentical
 	behind := func(with identity.Record) bool {
 		r = with
 		r.Details.Probed = r.Details.Probed || r.Delivery.Probed.Load()

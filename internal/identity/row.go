@@ -117,6 +117,19 @@ func Unchanged(stored, delivered Copy, ids delivery.IDs) bool {
 	return stored.Edited || samePayload(stored, delivered) && (!mayDiffer(stored, delivered, ids) || sameContent(stored, delivered))
 }
 
+// Redelivers is like [Unchanged], but other metadata can also indicate another message. It returns
+// [delivery.ErrIDTaken] if only the application's middlewares can decide that.
+func Redelivers(stored, delivered Copy, ids delivery.IDs) (bool, error) {
+	a, b := stored.Key.IdempotencyKey, delivered.Key.IdempotencyKey
+	switch {
+	case stored.Edited || sameContent(stored, delivered):
+		return true, nil
+	case samePayload(stored, delivered) && ids == delivery.IDsUnknown && !delivered.identified():
+		return false, delivery.ErrIDTaken
+	}
+	return Unchanged(stored, delivered, ids) && (a == "" || b == "" || sameKey(delivered.Key, stored.Key)), nil
+}
+
 func samePayload(a, b Copy) bool { return bytes.Equal(a.Message.Payload, b.Message.Payload) }
 
 func sameContent(a, b Copy) bool {

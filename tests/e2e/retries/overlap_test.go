@@ -1,6 +1,7 @@
 package retries_test
 
 import (
+	"cmp"
 	"context"
 	"sync/atomic"
 	"testing"
@@ -126,4 +127,33 @@ func TestB6_UnrelatedMessagesWithOneIDDoNotWait(t *testing.T) {
 		advance(2 * ackWait)
 		require.Len(t, a.effects.all(), 3)
 	})
+}
+
+func TestB6_TimeoutDoesNotSkipAnotherMessageWithItsID(t *testing.T) {
+	for name, second := range map[string]*message.Message{
+		"payload":         withPayload("a", "other", "key", "1"),
+		"idempotency key": msg("a", "key", "2"),
+		"changed ID":      msg("a", "id", "b"),
+	} {
+		t.Run(name, func(t *testing.T) {
+			onAllStores(t, func(t *testing.T, a *app) {
+				a.disableRetries()
+				var started atomic.Bool
+				a.handler = func(m *message.Message) error {
+					if !started.Swap(true) {
+						return untilCanceled(m)
+					}
+					return a.commit(m, "second")
+				}
+				b := a.start(before(func(m *message.Message) error { m.UUID = cmp.Or(m.Metadata["id"], m.UUID); return nil }))
+				first, expire := b.pushUntil(msg("a", "key", "1"))
+				a.await("the handler", started.Load)
+				expire()
+				require.True(t, b.acked(first))
+				require.Len(t, a.dead(), 1)
+				b.send(second)
+				require.Equal(t, []string{"second"}, a.effects.all())
+			})
+		})
+	}
 }
