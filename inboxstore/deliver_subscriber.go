@@ -11,7 +11,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/internal/testhook"
 	internal "github.com/watermill-inbox/watermill-inbox/internal/transport"
-	traits "github.com/watermill-inbox/watermill-inbox/internal/transport"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/transport"
 )
@@ -40,7 +39,7 @@ type Subscriber struct {
 	sessions sync.WaitGroup
 }
 
-type inherited = traits.Inherited
+type inherited = internal.Inherited
 
 // closing is a context that Close cancels.
 type closing struct {
@@ -60,7 +59,7 @@ func NewSubscriber(store Acceptor, cfg SubscriberConfig) (*Subscriber, error) {
 	}
 	ctx, end := context.WithCancel(context.Background())
 	s := &Subscriber{store: store, cfg: cfg, closing: &closing{ctx, end}}
-	s.inherited = traits.Inherit(s.TransportProperties(""))
+	s.inherited = internal.Inherit(s.TransportProperties(""))
 	return s, nil
 }
 

@@ -2,6 +2,7 @@ package middleware
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"maps"
 	"strings"
@@ -58,7 +59,7 @@ func asReceived(next message.HandlerFunc) message.HandlerFunc {
 	}
 }
 
-// printableReason replaces the control characters in the error text of a dead letter, because SQS rejects them.
+// printableReason replaces control characters and an empty text in a dead letter's error, because SQS rejects both.
 type printableReason struct{ message.Publisher }
 
 func (p printableReason) Publish(topic string, messages ...*message.Message) error {
@@ -68,7 +69,7 @@ func (p printableReason) Publish(topic string, messages ...*message.Message) err
 				return '?'
 			}
 			return r
-		}, msg.Metadata.Get(middleware.ReasonForPoisonedKey)))
+		}, cmp.Or(msg.Metadata.Get(middleware.ReasonForPoisonedKey), "unknown error")))
 	}
 	return p.Publisher.Publish(topic, messages...)
 }

@@ -62,7 +62,8 @@ func (c UnitOfWorkConfig) expired(msg *message.Message, when string, err error) 
 // timeouts remain ordinary failures:
 //   - a timeout that the handler sets itself
 //   - the HandleTimeout of an inbox subscriber
-//   - with package router, a handler that exceeds its subscriber's ack deadline
+//   - with package router, a handler that exceeds its subscriber's ack deadline, unless a consumer pause
+//     or a nacked delivery has used part of that deadline
 //
 // Place Interrupted inside [DeadLetter] and outside the retry middleware, which returns a bare
 // context.Canceled if the context is canceled during its backoff.

@@ -119,7 +119,7 @@ func providing(provide func(context.Context) context.Context, next message.Handl
 
 // deadlineError returns the error for a delivery that was canceled shortly before its deadline.
 // With package router, a handler that ran out of time gets [delivery.ErrAckDeadline], which counts
-// as a failure. Other cases, such as a timeout while waiting for the inbox, get
+// as a failure. Other cases, such as a shortened deadline or a timeout while waiting for the inbox, get
 // [inbox.ErrInterrupted], which does not count.
 func deadlineError(ctx context.Context, ran bool, err error) error {
 	if d := delivery.In(ctx); ran && !inbox.Transient(err) && d != nil && d.Subscription != nil && !d.Shortened.Load() {

@@ -216,6 +216,8 @@ func TestA22_WrapperOverridesAnInheritedOrdering(t *testing.T) {
 	s, err := inboxstore.NewSubscriber(b.inbox, inboxstore.SubscriberConfig{Consumer: "billing"})
 	require.NoError(t, err)
 	b.AddConsumerHandler("billing", "orders", orderedInbox{s}, nothing)
+	b.AddConsumerHandler("refunding", "refunds", struct{ *inboxstore.Subscriber }{s}, nothing)
 	b.start(t, t.Context())
-	require.True(t, b.log.Has("info", "ordering=ordered"), b.log)
+	require.True(t, b.log.Has("info", "topic=orders", "ordering=ordered"), b.log)
+	require.True(t, b.log.Has("info", "topic=refunds", "ordering=unordered"), b.log)
 }

@@ -19,7 +19,7 @@ import (
 
 // CheckAWS returns a publisher that checks each message against the limits of SQS or SNS, because those
 // services can alter or discard a message without an error. It returns publisher itself unless that is,
-// or wraps, a watermill-aws publisher with the default marshaler.
+// or wraps, a watermill-aws publisher. The content of a message is checked only with the default marshaler.
 //
 // Publish returns the result of reject for a message that cannot arrive unchanged. If the outcome depends
 // on the application's code or on AWS settings, Publish logs a risk instead, and fails only under Strict.
@@ -28,7 +28,7 @@ func CheckAWS(publisher message.Publisher, logger watermill.LoggerAdapter, rejec
 	for _, layer := range unwrap.Layers(publisher) {
 		found, err := introspect.ReadAWSPublisher(layer)
 		logline.IfUnreadable(logger, err, "The library assumes the default marshaler, and checks messages against the limits of "+found.Service+".")
-		if found.Service != "" && !found.CustomMarshaler {
+		if found.Service == "SQS" || found.Service == "SNS" && !found.CustomMarshaler {
 			c := &awsChecker{Publisher: publisher, aws: found, mayEncode: wrapped || found.CustomInput, logger: logger, reject: reject}
 			if each, ok := publisher.(eachPublisher); ok {
 				return awsEachChecker{c, each}
@@ -87,8 +87,10 @@ func (c *awsChecker) check(topic string, msg *message.Message) error {
 	var invalid, undeliverable, noDeduplicationID error
 	fifo := strings.HasSuffix(topic, ".fifo")
 	if c.aws.Service == "SQS" {
-		invalid = checkSQS(msg)
-		if fifo && !c.aws.CustomInput {
+		if !c.aws.CustomMarshaler {
+			invalid = checkSQS(msg)
+		}
+		if fifo && !c.aws.CustomInput { // a marshaler cannot set the ID
 			noDeduplicationID = errors.New("the publisher has no GenerateSendMessageInput")
 		}
 	} else {

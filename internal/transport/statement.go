@@ -66,6 +66,9 @@ func inheritedBy(layer message.Subscriber) (none public.Properties) {
 func readStatement(config public.Properties, topic string, attempts int, layers []message.Subscriber) (s statement) {
 	apply := func(depth int, source string, own public.Properties, layer message.Subscriber) {
 		methods, inherited := propertyMethods(layer, attempts), inheritedBy(layer)
+		if methods.Ordering == 0 { // no method overrides the inherited ordering
+			inherited.Ordering = 0
+		}
 		s.ordering.merge(depth, own.Ordering, methods.Ordering, inherited.Ordering)
 		s.inFlight.merge(depth, own.InFlight, methods.InFlight, inherited.InFlight)
 		s.deadline.merge(depth, own.AckDeadline, methods.AckDeadline, inherited.AckDeadline)

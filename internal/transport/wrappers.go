@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strings"
 	"sync"
 
 	"github.com/ThreeDotsLabs/watermill/message"
@@ -56,16 +55,13 @@ func foreignLayers(subscribers []message.Subscriber) (layers []message.Subscribe
 	return layers, subscriptions
 }
 
-// skipDecorators removes Watermill's decorators from around an application's transport.Describer or a standard SQS
-// queue. Around any other subscriber, they count as wrappers, because programs may rely on the resulting order.
+// skipDecorators removes Watermill's decorators from around an application's subscriber that states its ordering
+// or its nacks. Around any other subscriber, they count as wrappers, because programs may rely on the resulting order.
 func skipDecorators(topic string, layers []message.Subscriber) []message.Subscriber {
-	i := slices.IndexFunc(layers, func(s message.Subscriber) bool { return !introspect.IsSubscriberDecorator(s) })
-	if i <= 0 {
-		return layers
-	}
-	name, own, inherited := introspect.TransportName(layers[i]), propertiesOf(layers[i], topic), inheritedBy(layers[i])
-	if own.Ordering != inherited.Ordering || own.Nack != inherited.Nack || (name == sqsName || name == snsName) && !strings.HasSuffix(topic, ".fifo") {
-		return layers[i:]
+	if i := slices.IndexFunc(layers, func(s message.Subscriber) bool { return !introspect.IsSubscriberDecorator(s) }); i > 0 {
+		if own, inherited := propertiesOf(layers[i], topic), inheritedBy(layers[i]); own.Ordering != inherited.Ordering || own.Nack != inherited.Nack {
+			return layers[i:]
+		}
 	}
 	return layers
 }

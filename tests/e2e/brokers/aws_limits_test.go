@@ -25,7 +25,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/logline"
-	traits "github.com/watermill-inbox/watermill-inbox/internal/transport"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/tests/services/servicetest"
@@ -217,18 +216,11 @@ func TestAWSMessageThatMayArriveIsRejectedOnlyUnderStrict(t *testing.T) {
 		assert.True(t, log.Has("error", c.event), c.event)
 		assert.Contains(t, forwardOnce(t, c.publisher, strictLogger(), c.topic, c.msg).LastError, c.event)
 	}
-	assert.Contains(t, forwardOnce(t, toSQS(nil, nil), strictLogger(), name+".fifo", withPayload("{}")).LastError, "aws_deduplication_id_missing")
+	for _, marshaler := range []wmsqs.Marshaler{nil, sqsMarshaler{}} {
+		assert.Contains(t, forwardOnce(t, toSQS(marshaler, nil), strictLogger(), name+".fifo", withPayload("{}")).LastError, "aws_deduplication_id_missing")
+	}
 
 	grouped.Metadata.Set(wmsns.MessageDeduplicationIdMetadataField, "id")
 	assert.Equal(t, outboxstore.Forwarded, forwardOnce(t, toSNS, strictLogger(), name+".fifo", grouped).State)
 	assert.Equal(t, outboxstore.Forwarded, forwardOnce(t, toSQS(hexMarshaler{}, nil), strictLogger(), name, binary).State)
-}
-
-func TestMetricsDecoratorLeavesAStandardQueueUnordered(t *testing.T) {
-	for _, subscriber := range []message.Subscriber{&wmsqs.Subscriber{}, &wmsns.Subscriber{}} {
-		measured, err := metrics.NewPrometheusMetricsBuilder(prometheus.NewRegistry(), "", "").DecorateSubscriber(subscriber)
-		require.NoError(t, err)
-		assert.Equal(t, traits.Unordered, traits.Inspect("orders", 0, measured).Ordering)
-		assert.Equal(t, traits.Unknown, traits.Inspect("orders.fifo", 0, measured).Ordering)
-	}
 }

@@ -10,9 +10,14 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/ThreeDotsLabs/watermill/components/metrics"
+	"github.com/ThreeDotsLabs/watermill/message"
+	"github.com/prometheus/client_golang/prometheus"
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
+	traits "github.com/watermill-inbox/watermill-inbox/internal/transport"
+	public "github.com/watermill-inbox/watermill-inbox/transport"
 )
 
 // probeTests lists the tests that run the probes of package introspect on real types, by package.
@@ -22,7 +27,7 @@ var probeTests = map[string][]string{
 		"TestUnsafePublishersCauseWarnings", "TestUnsafeSubscribersCauseWarnings",
 		"TestDocumentedSetupsStartUnderStrict", "TestB12_KafkaRetryKeepsTheContextValues",
 		"TestAWSMessageThatMayArriveIsRejectedOnlyUnderStrict", "TestParallelSubscribesToPubSubOnce", "TestFailingMessagesDoNotBlockACloudQueue",
-		"TestAWSMessageArrivesUnchangedOrIsRejected", "TestMetricsDecoratorLeavesAStandardQueueUnordered",
+		"TestAWSMessageArrivesUnchangedOrIsRejected", "TestMetricsDecoratorKeepsAStatement",
 	},
 }
 
@@ -46,9 +51,11 @@ func TestProbesReadTheNewestWatermillModules(t *testing.T) {
 		return string(out)
 	}
 	const modules = "github.com/ThreeDotsLabs/..."
+	upgraded := 0
 	for module := range strings.FieldsSeq(run(t, "list", "-m", "-f={{.Path}}", modules)) {
-		t.Run(module, func(t *testing.T) { run(t, "get", module+"@upgrade") })
+		t.Run(module, func(t *testing.T) { run(t, "get", module+"@upgrade"); upgraded++ })
 	}
+	require.Positive(t, upgraded, "the module proxy lists no releases")
 	t.Log(run(t, "list", "-mod=mod", "-m", modules))
 	for pkg, names := range probeTests {
 		out := run(t, "test", "-mod=mod", "-tags=matrix", "-vet=off", "-count=1", "-v", "-run=^("+strings.Join(names, "|")+")$", pkg)
@@ -56,4 +63,16 @@ func TestProbesReadTheNewestWatermillModules(t *testing.T) {
 			require.Contains(t, out, "--- PASS: "+name+" ")
 		}
 	}
+}
+
+type unorderedSubscriber struct{ message.Subscriber }
+
+func (unorderedSubscriber) TransportProperties(string) public.Properties {
+	return public.Properties{Ordering: public.Unordered}
+}
+
+func TestMetricsDecoratorKeepsAStatement(t *testing.T) {
+	measured, err := metrics.NewPrometheusMetricsBuilder(prometheus.NewRegistry(), "", "").DecorateSubscriber(unorderedSubscriber{})
+	require.NoError(t, err)
+	require.Equal(t, traits.Unordered, traits.Inspect("orders", 0, measured).Ordering)
 }
