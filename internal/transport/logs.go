@@ -10,7 +10,7 @@ var (
 		Message: "WARNING: watermill-sql v4 queue schema can lose messages",
 		Detail: "The subscriber fetches several rows at a time and deletes all of them once one is acked. If a handler then exceeds the AckDeadline, its message and the remaining fetched messages are lost. " +
 			"With SubscriberConfig.Joiner, fetched but unhandled messages are also lost whenever the service stops.",
-		Remedy: "Set SubscribeBatchSize to 1 in the queue schema.",
+		Remedy: "Set SubscribeBatchSize to 1 in the queue schema. If you replace the schema of NewDelayedPostgreSQLSubscriber, copy its GenerateWhereClause to keep the delays.",
 	}
 	logNoRequeue = logline.Risk{
 		Event:   "watermill_amqp_discards_nacks",
