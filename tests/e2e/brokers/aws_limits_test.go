@@ -92,6 +92,9 @@ func TestAWSMessageArrivesUnchangedOrIsRejected(t *testing.T) {
 			room--
 		}
 		rejects(withMetadata(room+1, "value"), "need 11 attributes, but SQS allows 10")
+		named := withPayload("{}")
+		named.Metadata.Set("a b", "value")
+		assert.Contains(t, forwardOnce(t, publisher, quiet, s.topic, named).LastError, `key "a b"`)
 		require.Zero(t, s.left(t, s.subscription), "a rejected message was sent")
 
 		valid := withMetadata(room, "é")
@@ -162,6 +165,14 @@ func TestFIFOGroupIsValidForAnyOrderingKey(t *testing.T) {
 		require.NoError(t, err)
 		assert.Regexp(t, want, *sent.MessageAttributes["message_group"].StringValue)
 	}
+}
+
+func TestFIFODeadLetterKeepsItsGroup(t *testing.T) {
+	msg := withPayload("{}")
+	msg.Metadata.Set("message_group", "order-1")
+	sent, err := fifoMarshaler{}.Marshal(msg)
+	require.NoError(t, err)
+	assert.Equal(t, "order-1", *sent.MessageAttributes["message_group"].StringValue)
 }
 
 type hexPublisher struct{ message.Publisher }

@@ -41,7 +41,7 @@ func newFIFOPublisher(cfg aws.Config, logger watermill.LoggerAdapter) (message.P
 type fifoMarshaler struct{}
 
 func (fifoMarshaler) Marshal(msg *message.Message) (*types.Message, error) {
-	group := cmp.Or(outboxstore.FromMessage("", msg).OrderingKey, msg.UUID)
+	group := cmp.Or(outboxstore.FromMessage("", msg).OrderingKey, msg.Metadata.Get("message_group"), msg.UUID)
 	if !sqsGroup.MatchString(group) {
 		group = fmt.Sprintf("%x", sha256.Sum256([]byte(group)))
 	}

@@ -51,6 +51,7 @@ func (sqsMarshaler) Marshal(msg *message.Message) (*types.Message, error) {
 	return wmsqs.DefaultMarshalerUnmarshaler{}.Marshal(msg)
 }
 
+var sqsName = regexp.MustCompile(`^[\w-]+(\.[\w-]+)*$`)
 var sqsText = regexp.MustCompile(`^[\t\n\r\x20-\x{FFFD}\x{10000}-\x{10FFFF}]+$`)
 
 func checkSQSLimits(msg *message.Message) error {
@@ -59,6 +60,9 @@ func checkSQSLimits(msg *message.Message) error {
 	}
 	texts := map[string]string{"the payload": string(msg.Payload), "the message ID": msg.UUID}
 	for key, value := range msg.Metadata {
+		if !sqsName.MatchString(key) {
+			return outboxstore.Rejected(fmt.Errorf("the metadata key %q must consist of ASCII letters, digits, _, - and inner dots; rename it", key))
+		}
 		texts[fmt.Sprintf("the metadata entry %q", key)] = value
 	}
 	for field, text := range texts {
