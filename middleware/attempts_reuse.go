@@ -1,7 +1,6 @@
 package middleware
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -68,23 +67,15 @@ func (t *turn) superseding(failed identity.Copy, next message.HandlerFunc) messa
 	if failed.Edited && d.Stored == nil { // the payloads may have been equal
 		cause = mayBeProcessed(cause)
 	}
-	var moved, committed atomic.Bool
-	move := func(ctx context.Context, key inbox.Key, handlerErr error) error {
+	var moved atomic.Bool
+	move := func(ctx context.Context, key inbox.Key) error {
 		if t.moveCopy == nil || key.Consumer != r.Key.Consumer || !identity.Supersedes(d, failed) {
-			return nil
-		}
-		_ = uow.AfterCommit(ctx, func() { committed.Store(true) }) // the handler can commit and then fail
-		if handlerErr != nil {
-			moved.Store(false)
 			return nil
 		}
 		details := r.ForDeadHook().Details
 		details.Tenant = r.Key.Tenant
 		err := t.moveCopy(ctx, r.Dead(cause, 1), details)
-		moved.Store(err == nil)
-		// The message has left its row, or its payload is already stored or processed under the new ID.
-		needless := errors.Is(err, inbox.ErrInFlight) || errors.Is(err, delivery.ErrIDTaken) || errors.Is(err, delivery.ErrDuplicate)
-		if err == nil || errors.Is(err, uow.ErrEnded) || needless && !errors.Is(err, uow.ErrRollbackOnly) {
+		if moved.Store(err == nil); err == nil || mayCommitDespite(err) {
 			return nil
 		}
 		return fmt.Errorf("store the superseded message: %w", err)
@@ -92,35 +83,52 @@ func (t *turn) superseding(failed identity.Copy, next message.HandlerFunc) messa
 	return func(msg *message.Message) ([]*message.Message, error) {
 		defer d.BeforeCommit.Store(d.BeforeCommit.Swap(&move))
 		produced, err := next(msg)
-		if !identity.HandledAsDelivered(d) && !committed.Load() || !identity.Supersedes(d, failed) {
-			return produced, err
-		}
-		if err == nil { // an immediate retry has reported a duplicate if the handler committed and then failed
-			d.Report(delivery.Handled, nil)
-		}
-		if t.warnOfReuse(); moved.Load() {
+		switch handled := identity.HandledAsDelivered(d); {
+		case !identity.Supersedes(d, failed):
+		case handled && moved.Load():
+			t.warnOfReuse()
 			t.reportDead(r, 1, cause, deadReusedLine())
-		} else {
+		case handled:
 			t.moveAfterCommit(r, cause)
+		case t.moveCopy != nil && t.isProcessed(): // the handler may have committed before it failed
+			t.moveAfterCommit(r, mayBeProcessed(cause))
 		}
 		return produced, err
 	}
 }
 
-// beforeCommit calls [delivery.Delivery.BeforeCommit], and returns its error or handlerErr. ctx has the
-// transaction and the values of the delivery's context.
-func beforeCommit(ctx context.Context, key inbox.Key, handlerErr error) error {
+// mayCommitDespite reports whether a delivery succeeds although the move of a superseded message has returned err.
+func mayCommitDespite(err error) bool {
+	const noActiveTransaction = "25P01"
+	var state interface{ SQLState() string }
+	if errors.Is(err, uow.ErrEnded) || errors.As(err, &state) && state.SQLState() == noActiveTransaction {
+		return true // the handler has ended the transaction
+	}
+	// The message has left its row, or its payload is already stored or processed under the new ID.
+	needless := errors.Is(err, inbox.ErrInFlight) || errors.Is(err, delivery.ErrIDTaken) || errors.Is(err, delivery.ErrDuplicate)
+	return needless && !errors.Is(err, uow.ErrRollbackOnly)
+}
+
+func (t *turn) isProcessed() bool {
+	ctx, cancel := t.storeContext(t.record)
+	defer cancel()
+	return t.lookUp(uow.Detach(ctx), plain(t.record.Delivery.Entry().Key))
+}
+
+// beforeCommit calls [delivery.Delivery.BeforeCommit]. ctx has the transaction and the values of the delivery's context.
+func beforeCommit(ctx context.Context, key inbox.Key) error {
 	if d := delivery.In(ctx); d != nil {
 		if call := d.BeforeCommit.Load(); call != nil {
-			return cmp.Or((*call)(ctx, key, handlerErr), handlerErr)
+			return (*call)(ctx, key)
 		}
 	}
-	return handlerErr
+	return nil
 }
 
 // moveAfterCommit serves the memory store, and a handler that has committed the transaction itself.
 func (t *turn) moveAfterCommit(r identity.Record, cause error) {
 	d := t.record.Delivery
+	t.warnOfReuse()
 	defer d.Report(d.Outcome())         // bury reports a duplicate if the message has been replayed
 	_ = t.untilAvailable(func() error { // each failure is logged, and this delivery has committed
 		err := t.buryReused(r, cause)

@@ -135,11 +135,13 @@ func (a *attempt) call(ctx context.Context) error {
 		m.msg.SetContext(&delivery.Handling{Context: delivery.WithValuesOf(ctx, uow.Attach(a.slot.Carry(m.ctx), ctx)), Keys: keys})
 		messages[i], contexts[i] = m.msg, m.msg.Context()
 	}
-	produced, handlerErr := a.b.call(&delivery.Handling{Context: ctx, Keys: keys}, messages)
-	for i, m := range a.fresh {
-		handlerErr = beforeCommit(contexts[i], m.key, handlerErr)
-	}
-	if handlerErr == nil {
+	var produced []*message.Message
+	if produced, handlerErr = a.b.call(&delivery.Handling{Context: ctx, Keys: keys}, messages); handlerErr == nil {
+		for i, m := range a.fresh {
+			if err := beforeCommit(contexts[i], m.key); err != nil {
+				return err
+			}
+		}
 		handlerErr = stage(ctx, a.b.cfg.Outbox, produced)
 	}
 	return handlerErr

@@ -202,7 +202,10 @@ func (h *handling) run(msg *message.Message, next message.HandlerFunc) (produced
 	}()
 	produced, h.err = next(msg)
 	h.began = h.metrics.Handler.Since(h.ctx, h.began, h.key.Consumer) // the commit phase starts here
-	if err := beforeCommit(h.ctx, h.key, h.err); err != nil {
+	if h.err != nil {
+		return nil, h.err
+	}
+	if err := beforeCommit(h.ctx, h.key); err != nil {
 		return nil, err
 	}
 	if err := h.store.Complete(h.ctx, h.key); err != nil {

@@ -95,7 +95,7 @@ func (h *hold) complete(msg *message.Message, stage func(context.Context) error)
 		if err != nil {
 			return nil, err
 		}
-		if err := beforeCommit(ctx, h.key, nil); err != nil {
+		if err := beforeCommit(ctx, h.key); err != nil {
 			return nil, fmt.Errorf("%w: %w", inbox.ErrStore, err) // retried without the handler
 		}
 		return nil, stage(ctx)

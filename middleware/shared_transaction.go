@@ -297,7 +297,10 @@ func (t *sharedTx) run(ctx context.Context, m *member) error {
 	if handling.End() && t.err == nil {
 		t.err = errSeparate
 	}
-	if t.err = beforeCommit(own, m.key, t.err); t.err == nil {
+	if t.err == nil {
+		t.err = beforeCommit(own, m.key)
+	}
+	if t.err == nil {
 		t.err = t.store.Complete(own, m.key)
 	}
 	if left := m.loan.End(); t.err == nil {

@@ -43,9 +43,8 @@ type Delivery struct {
 	Shortened atomic.Bool
 	// HoldUntil passes the hold limit from one run of middleware.Attempts to the next.
 	HoldUntil time.Time
-	// BeforeCommit, if set, runs in the transaction that records a key as processed, after the handler has
-	// returned handlerErr. It returns nil if the handler has failed.
-	BeforeCommit atomic.Pointer[func(ctx context.Context, key inbox.Key, handlerErr error) error]
+	// BeforeCommit, if set, runs in the transaction that records a key as processed, after the handler has succeeded.
+	BeforeCommit atomic.Pointer[func(context.Context, inbox.Key) error]
 
 	decorating    atomic.Bool // a broker's message is passing the subscriber decorators
 	transportRead atomic.Bool // a decorator has read a context value of the transport

@@ -31,7 +31,7 @@ func TestA27_SupersededMessageMovesWithTheCommit(t *testing.T) {
 			db := openDatabase(t, engine)
 			for mode, cfg := range map[string]router.SubscriberConfig{
 				"transactional": {}, "serializable": {Isolation: sql.LevelSerializable}, "shared": {Batch: 2},
-				"leased": {Mode: router.Leased}, "batch": {}, "handler commits": {}, "handler commits and fails": {},
+				"leased": {Mode: router.Leased}, "batch": {}, "handler commits": {}, "handler commits and fails": {}, "handler commits and panics": {},
 			} {
 				t.Run(mode, func(t *testing.T) { supersede(t, db, mode, cfg) })
 			}
@@ -57,10 +57,16 @@ func TestA27_FailedMoveDelaysTheCommit(t *testing.T) {
 func supersede(t *testing.T, db *database, mode string, cfg router.SubscriberConfig) {
 	require.NoError(t, db.clear())
 	assertKept := func() {
-		dead, err := db.inbox.ListDead(t.Context(), inboxstore.DeadFilter{})
-		if assert.NoError(t, err) && assert.Len(t, dead, 1) {
-			assert.Contains(t, dead[0].LastError, "message_id_reused")
+		var kept []string
+		assert.NoError(t, db.Select(&kept, "SELECT payload FROM inbox_stored WHERE state = 'dead' AND last_error LIKE '%message_id_reused%' ORDER BY seq"))
+		want := []string{"first"}
+		if strings.HasPrefix(mode, "handler commits and") { // the router cannot tell which payload was processed
+			want = append(want, "second")
 		}
+		assert.Equal(t, want, kept)
+		dead, err := db.inbox.ListDead(t.Context(), inboxstore.DeadFilter{})
+		assert.NoError(t, err)
+		assert.Len(t, dead, len(want))
 	}
 	handle := func(msg *message.Message) error {
 		if string(msg.Payload) == "first" {
@@ -71,6 +77,8 @@ func supersede(t *testing.T, db *database, mode string, cfg router.SubscriberCon
 			return tx.Commit()
 		case "handler commits and fails":
 			return errors.Join(tx.Commit(), errInjected)
+		case "handler commits and panics":
+			panic(errors.Join(tx.Commit(), errInjected))
 		case "handler commits in SQL":
 			_, err := tx.Exec("COMMIT")
 			return err
