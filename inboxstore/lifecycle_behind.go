@@ -36,7 +36,7 @@ func (s *Store) Behind(ctx context.Context, p inbox.Postponed) (kept, waits bool
 	if err != nil {
 		return false, false, fmt.Errorf("inboxstore: check the ordering key: %w", err)
 	}
-	if head == "" && !how.Force && !how.KeepStored {
+	if head == "" && !how.Force && !how.KeepStored && !how.KeepIdentical {
 		return false, false, nil // the usual case takes one round trip
 	}
 	if how.Check && head != "" && head != p.Key.MessageID && details.IDs != delivery.IDsChanged { // saves a transaction
@@ -64,12 +64,13 @@ func (s *Store) Behind(ctx context.Context, p inbox.Postponed) (kept, waits bool
 
 func (s *Store) block(ctx context.Context, r *record, how delivery.Queueing, text textFunc) (kept, waits bool, err error) {
 	if how.KeepStored {
-		known, err := s.readKnown(ctx, r)
-		if err != nil {
-			return false, false, err
+		if seq, _, err := s.findRetryingOrDead(ctx, r); err != nil || seq != 0 {
+			return err == nil, false, err
 		}
-		if stored, err := r.isStored(known); stored || err != nil {
-			return stored, false, err
+	}
+	if how.KeepIdentical {
+		if known, err := s.readKnown(ctx, r); err != nil || r.isUnchanged(known) {
+			return err == nil, false, err
 		}
 	}
 	head, err := s.head(ctx, r)

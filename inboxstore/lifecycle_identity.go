@@ -34,17 +34,9 @@ func (r *record) compare(known *record) (ident.Verdict, error) {
 	return verdict, nil
 }
 
-// isUnchanged reports whether known is r, with the same payload. known may be nil.
+// isUnchanged implements [delivery.Queueing.KeepIdentical]. known may be nil.
 func (r *record) isUnchanged(known *record) bool {
 	return known != nil && ident.Unchanged(known.copy(), r.copy(), r.ids)
-}
-
-// isStored implements [delivery.Queueing.KeepStored]. known may be nil.
-func (r *record) isStored(known *record) (bool, error) {
-	if known == nil {
-		return false, nil
-	}
-	return ident.Redelivers(known.copy(), r.copy(), r.ids)
 }
 
 // inheritKey gives r the tenant and idempotency key of the row that it replaces, if r has none. Otherwise

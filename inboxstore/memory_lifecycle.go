@@ -121,11 +121,10 @@ func (m *Memory) Behind(ctx context.Context, p inbox.Postponed) (kept, waits boo
 	defer m.mu.Unlock()
 	m.mergeKeys(&p, details)
 	known, r := m.retryingOrDead(id), newRecord(ctx, p)
-	if stored, err := r.isStored(known); how.KeepStored && (stored || err != nil) {
-		return stored, false, err
-	}
 	verdict, taken := r.compare(known)
 	switch head, row := m.head(p), m.rows[id]; {
+	case known != nil && (how.KeepStored || how.KeepIdentical && r.isUnchanged(known)):
+		return true, false, nil
 	case head != "" && how.Check && !r.isUnchanged(known):
 		return false, false, delivery.ErrBlocked
 	case head == "" && !how.Force, row != nil && row.processed():

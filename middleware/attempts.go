@@ -119,8 +119,8 @@ type attempts struct {
 	keepsPayloads bool // see delivery.Details
 	// weakIsolation has the consumers whose dead hook has asked for a stricter level than it got.
 	weakIsolation sync.Map
-	// overdue has the IDs of failed messages whose ack came too late to reach the broker.
-	overdue failedBefore
+	// overdue has the failed messages whose ack came too late to reach the broker.
+	overdue overdueMessages
 	unacked failureCounts
 	nacks   failureCounts // the uncounted failures that handlers have caused
 	// rescues limits the concurrent calls of [turn.rescue], which stores a message that is near the

@@ -2,7 +2,6 @@ package middleware
 
 import (
 	"context"
-	"errors"
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
@@ -59,15 +58,4 @@ func (t *turn) isBlocked(deadline time.Time) bool {
 	ctx, cancel := context.WithDeadline(t.ctx, deadline)
 	defer cancel()
 	return t.blocked(ctx)
-}
-
-// noteOverdue remembers the ID of a failed message that the inbox has stored, but whose ack
-// deadline has passed. The broker redelivers such a message. [turn.behind] then recognizes the ID
-// and acks the redelivery without running the handler, which would exceed the deadline again.
-func (t *turn) noteOverdue(result error) {
-	d := t.record.Delivery
-	outcome, cause := d.Outcome()
-	if result == nil && outcome == delivery.Failed && (d.MissedAckDeadline() || errors.Is(cause, delivery.ErrAckDeadline)) {
-		t.overdue.note(t.record.Key.MessageID, true)
-	}
 }

@@ -39,10 +39,7 @@ type Postponer interface {
 func (t *turn) behind() (kept, waits bool, err error) {
 	backlog := t.record.Details.OrderingKey != t.policy.OrderingKey
 	defer func() { t.record.Details.OrderingKey = t.policy.OrderingKey }() // a failed message leaves the backlog
-	overdue := t.record.Delivery.Stored == nil && t.overdue.has(t.record.Key.MessageID)
-	if t.timed != nil && t.timed.followsTimeout { // another waiting redelivery may have cleared the mark
-		overdue, t.timed.followsTimeout = true, false
-	}
+	overdue := t.isOverdue()
 	if t.record.Details.OrderingKey == "" && !overdue && !t.record.Delivery.KeepIdentical || !t.canQueue() {
 		return false, false, nil
 	}
@@ -77,7 +74,7 @@ func (t *turn) behind() (kept, waits bool, err error) {
 	}
 	if overdue {
 		// Unless this delivery is acked in time, the broker sends another.
-		t.overdue.note(t.record.Key.MessageID, err != nil || kept && t.record.Delivery.MissedAckDeadline())
+		t.overdue.payloads.note(t.payloadDigest(), err != nil || kept && t.record.Delivery.MissedAckDeadline())
 	} else if kept && (implicit || backlog || lane.Merged) {
 		t.delayAck()
 	}
@@ -126,7 +123,7 @@ func (t *turn) queueBehind(overdue bool) func(delivery.Queueing) (kept, waits bo
 
 // queue calls [Postponer.Behind] to store the message in the retry queue.
 func (t *turn) queue(r identity.Record, how delivery.Queueing) (kept, waits bool, err error) {
-	how.KeepStored = how.KeepStored || r.Delivery.KeepIdentical
+	how.KeepIdentical = r.Delivery.KeepIdentical
 	behind := func(with identity.Record) bool {
 		r = with
 		r.Details.Probed = r.Details.Probed || r.Delivery.Probed.Load()

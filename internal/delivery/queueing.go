@@ -40,8 +40,11 @@ type Queueing struct {
 	// handler, and the copy waits for its full backoff.
 	KeepFirst bool
 	// KeepStored makes Behind return kept = true if the message is already in the retry queue or
-	// dead; see identity.Redelivers. The delivery is then acked without running the handler.
+	// dead. The delivery is then acked without running the handler.
 	KeepStored bool
+	// KeepIdentical is like KeepStored, but applies only if the stored message has the same payload,
+	// or an operator has edited it.
+	KeepIdentical bool
 	// Check makes Behind return [ErrBlocked] instead of storing a blocked message, so that the caller
 	// can identify it first. Behind may ignore Check if it already stores the message unchanged.
 	Check bool

@@ -111,23 +111,11 @@ func mayDiffer(a, b Copy, ids delivery.IDs) bool {
 // identified reports whether the copy's ID was computed after the application's middlewares.
 func (c Copy) identified() bool { return c.KeyConfirmed || c.InnerID != "" }
 
-// Unchanged reports whether delivered is the stored message with the same payload. It assumes so if
+// Unchanged reports whether delivered is the stored message with the same payload and idempotency key. It assumes so if
 // an operator has edited the stored message.
 func Unchanged(stored, delivered Copy, ids delivery.IDs) bool {
-	return stored.Edited || samePayload(stored, delivered) && (!mayDiffer(stored, delivered, ids) || sameContent(stored, delivered))
-}
-
-// Redelivers is like [Unchanged], but other metadata can also indicate another message. It returns
-// [delivery.ErrIDTaken] if only the application's middlewares can decide that.
-func Redelivers(stored, delivered Copy, ids delivery.IDs) (bool, error) {
-	a, b := stored.Key.IdempotencyKey, delivered.Key.IdempotencyKey
-	switch {
-	case stored.Edited || sameContent(stored, delivered):
-		return true, nil
-	case samePayload(stored, delivered) && ids == delivery.IDsUnknown && !delivered.identified():
-		return false, delivery.ErrIDTaken
-	}
-	return Unchanged(stored, delivered, ids) && (a == "" || b == "" || sameKey(delivered.Key, stored.Key)), nil
+	otherKey := stored.Key.IdempotencyKey != "" && delivered.Key.IdempotencyKey != "" && stored.Key.IdempotencyKey != delivered.Key.IdempotencyKey
+	return stored.Edited || samePayload(stored, delivered) && (!otherKey && !mayDiffer(stored, delivered, ids) || sameContent(stored, delivered))
 }
 
 func samePayload(a, b Copy) bool { return bytes.Equal(a.Message.Payload, b.Message.Payload) }
