@@ -26,12 +26,14 @@ func isProbe(msg *message.Message) bool {
 }
 
 // probe implements [identity.Probe].
-func (t *turn) probe() *delivery.Delivery {
+func (t *turn) probe() *delivery.Delivery { return t.probeIn(t.ctx) }
+
+func (t *turn) probeIn(ctx context.Context) *delivery.Delivery {
 	if !t.canProbe {
 		return nil
 	}
 	cfg := t.cfg.InboxConfig
-	d := t.record.Delivery.NewProbe(t.ctx, t.entered, func(msg *message.Message) { keyOf(msg, cfg) })
+	d := t.record.Delivery.NewProbe(ctx, t.entered, func(msg *message.Message) { keyOf(msg, cfg) })
 	_, _ = t.next(d.Message) // the probe has the result
 	t.lastProbe = d.Probe
 	t.observe(d)
@@ -79,7 +81,17 @@ func (t *turn) probedRecord() identity.Record {
 
 // confirmed returns the record with which to store the message after a failed run.
 func (t *turn) confirmed() identity.Record {
-	return t.record.Confirmed(t.probe).WithOrigin(t.ctx, t.entered)
+	return t.record.Confirmed(t.probeFailed).WithOrigin(t.ctx, t.entered)
+}
+
+// probeFailed is like probe, but also runs after an ack timeout. The redelivery looks for the message under its final ID.
+func (t *turn) probeFailed() *delivery.Delivery {
+	if !t.record.Delivery.MissedAckDeadline() {
+		return t.probe()
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(t.ctx), countTimeout)
+	defer cancel()
+	return t.probeIn(ctx)
 }
 
 // storeContext returns the context for recording a failure. It is not canceled with the delivery's

@@ -55,8 +55,11 @@ func (t *turn) isOverdue() bool {
 	}
 	// The metadata can differ in a timestamp, or in an entry from which a middleware derives the identity.
 	probe := t.probe()
-	if probe == nil {
-		return false
+	if t.record.Delivery.MissedAckDeadline() {
+		t.overdue.unidentified.note(t.payloadDigest(), true)
+	}
+	if probe == nil { // the delivered key and the payload decide
+		return true
 	}
 	key, ok := probe.Confirmed()
 	return ok && t.overdue.keys.has(t.digest(key, nil))

@@ -6,8 +6,9 @@ import "sync"
 // were handled separately. These messages keep getting separate transactions until they stop
 // failing, so that they do not roll back other messages again.
 type failedBefore struct {
-	mu  sync.Mutex
-	ids map[string]struct{}
+	mu    sync.Mutex
+	ids   map[string]uint64 // the value of added, so that the oldest ID is evicted
+	added uint64
 }
 
 // maxFailedBefore limits the number of IDs in failedBefore. A message whose ID is evicted can share
@@ -31,14 +32,17 @@ func (f *failedBefore) note(id string, failed bool) {
 		delete(f.ids, id)
 		return
 	}
-	for other := range f.ids {
-		if len(f.ids) < maxFailedBefore {
-			break
-		}
-		delete(f.ids, other)
-	}
 	if f.ids == nil {
-		f.ids = map[string]struct{}{}
+		f.ids = map[string]uint64{}
 	}
-	f.ids[id] = struct{}{}
+	f.added++
+	if f.ids[id] = f.added; len(f.ids) > maxFailedBefore {
+		oldest, first := id, f.added
+		for other, added := range f.ids {
+			if added < first {
+				oldest, first = other, added
+			}
+		}
+		delete(f.ids, oldest)
+	}
 }

@@ -62,7 +62,7 @@ func (c RetryConfig) withBackoff(next message.HandlerFunc) message.HandlerFunc {
 		ctx, d, original := msg.Context(), delivery.Of(msg), delivery.Capture(msg)
 		delays := backoff.ExponentialBackOff{InitialInterval: c.Interval, MaxInterval: c.MaxInterval, Multiplier: 2, RandomizationFactor: 0.2}
 		delays.Reset()
-		for try := 1; ctx.Err() == nil || try == 1 && isProbe(msg); try++ { // a probe also follows an ack timeout
+		for try := 1; ctx.Err() == nil; try++ {
 			msg.SetContext(ctx) // the previous try may have left a canceled context
 			original.Restore(msg)
 			d.Report(delivery.Unknown, nil)

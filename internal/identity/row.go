@@ -114,8 +114,15 @@ func (c Copy) identified() bool { return c.KeyConfirmed || c.InnerID != "" }
 // Unchanged reports whether delivered is the stored message with the same payload and idempotency key. It assumes so if
 // an operator has edited the stored message.
 func Unchanged(stored, delivered Copy, ids delivery.IDs) bool {
-	otherKey := stored.Key.IdempotencyKey != "" && delivered.Key.IdempotencyKey != "" && stored.Key.IdempotencyKey != delivered.Key.IdempotencyKey
-	return stored.Edited || samePayload(stored, delivered) && (!otherKey && !mayDiffer(stored, delivered, ids) || sameContent(stored, delivered))
+	return stored.Edited || samePayload(stored, delivered) && (!otherKey(stored, delivered) && !mayDiffer(stored, delivered, ids) || sameContent(stored, delivered))
+}
+
+// otherKey reports whether the copies are known to differ in their tenants or idempotency keys. A key
+// that a middleware may have changed cannot be compared with a key from before the middlewares.
+func otherKey(stored, delivered Copy) bool {
+	differ := func(a, b string) bool { return a != "" && b != "" && a != b }
+	return (stored.RecomputeKey || stored.KeyConfirmed == delivered.KeyConfirmed) &&
+		(differ(stored.Key.IdempotencyKey, delivered.Key.IdempotencyKey) || differ(stored.Key.Tenant, delivered.Key.Tenant))
 }
 
 func samePayload(a, b Copy) bool { return bytes.Equal(a.Message.Payload, b.Message.Payload) }

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -176,4 +177,35 @@ func TestA27_DeadlockDuringTheMoveRepeatsNoOutput(t *testing.T) {
 	rows, err := outbox.List(t.Context(), outboxstore.Filter{})
 	require.NoError(t, err)
 	require.Len(t, rows, 1)
+}
+
+func TestA27_SkippedPayloadDoesNotSupersedeTheHandledPayload(t *testing.T) {
+	db := openDatabase(t, "sqlite")
+	r, err := router.New(router.Config{Inbox: db.inbox, Strict: true, AcceptWarnings: []string{"database_can_lose_messages"}}, nil)
+	require.NoError(t, err)
+	sys, source := newSystem(&config{}, db), newBroker()
+	deliver := func(payload string) {
+		assert.NoError(t, source.deliver(message.NewMessage("id", []byte(payload)), false))
+	}
+	var failed atomic.Bool
+	r.AddConsumerHandler("billing", "orders", router.Configure(source, router.SubscriberConfig{Ordered: router.Off}), func(*message.Message) error {
+		if !failed.Swap(true) {
+			return middleware.Permanent(errInjected)
+		}
+		return nil
+	}).AddMiddleware(func(next message.HandlerFunc) message.HandlerFunc {
+		return func(msg *message.Message) ([]*message.Message, error) {
+			if string(msg.Payload) == "second" {
+				deliver("first") // succeeds after the second payload has found it dead
+			}
+			return next(msg)
+		}
+	})
+	require.NoError(t, sys.launch(r.Run, r.Running()))
+	defer func() { require.NoError(t, sys.stop()) }()
+	deliver("first")
+	deliver("second")
+	var kept []string
+	require.NoError(t, db.Select(&kept, "SELECT payload FROM inbox_stored WHERE message_id LIKE 'reused-%'"))
+	require.Equal(t, []string{"second"}, kept)
 }

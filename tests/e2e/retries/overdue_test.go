@@ -1,0 +1,119 @@
+package retries_test
+
+import (
+	"cmp"
+	"fmt"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+	"github.com/stretchr/testify/require"
+)
+
+func TestB6_TimeoutDoesNotSkipAnotherMessageWithItsID(t *testing.T) {
+	for name, second := range map[string]*message.Message{
+		"payload":         withPayload("a", "other", "key", "1"),
+		"idempotency key": msg("a", "key", "2"),
+		"changed ID":      msg("a", "id", "b"),
+	} {
+		t.Run(name, func(t *testing.T) {
+			onAllStores(t, func(t *testing.T, a *app) {
+				a.disableRetries()
+				var started atomic.Bool
+				a.handler = func(m *message.Message) error {
+					if !started.Swap(true) {
+						return untilCanceled(m)
+					}
+					return a.commit(m, "second")
+				}
+				b := a.start(before(func(m *message.Message) error { m.UUID = cmp.Or(m.Metadata["id"], m.UUID); return nil }))
+				first, expire := b.pushUntil(msg("a", "key", "1"))
+				a.await("the handler", started.Load)
+				expire()
+				require.True(t, b.acked(first))
+				require.Len(t, a.dead(), 1)
+				b.send(second)
+				require.Equal(t, []string{"second"}, a.effects.all())
+			})
+		})
+	}
+}
+
+// The broker ignores an overdue ack, so only an ack without a handler run ends the redeliveries.
+func TestB6_RedeliveriesEndAfterATimeout(t *testing.T) {
+	for name, messages := range map[string][]*message.Message{
+		"two payloads": {msg("a"), withPayload("a", "other")},
+		"two keys":     {msg("a", "key", "1"), msg("a", "key", "2")},
+		"changed ID":   {msg("a", "id", "b")},
+	} {
+		for _, count := range []string{"1", "2"} { // the redelivery has equal or new metadata
+			t.Run(name+"/"+count, func(t *testing.T) {
+				inMemory(t, func(t *testing.T, a *app) {
+					a.disableRetries()
+					a.handler = untilCanceled
+					runs := a.countRuns()
+					b := a.start(before(func(m *message.Message) error { m.UUID = cmp.Or(m.Metadata["id"], m.UUID); return m.Context().Err() }))
+					for _, deliveries := range []string{"1", count} {
+						for _, m := range messages {
+							m = m.Copy()
+							m.Metadata.Set("deliveries", deliveries)
+							b.pushTimed(t, m, ackWait)
+							advance(2 * ackWait)
+							require.True(t, b.acked(m))
+						}
+					}
+					require.EqualValues(t, len(messages), runs.Load())
+				})
+			})
+		}
+	}
+}
+
+func TestB6_RedeliveriesEndAfterAMiddlewareTimeout(t *testing.T) {
+	inMemory(t, func(t *testing.T, a *app) {
+		a.disableRetries()
+		var runs atomic.Int32
+		b := a.start(before(func(m *message.Message) error { runs.Add(1); return untilCanceled(m) }))
+		for _, deliveries := range []string{"1", "2"} {
+			m := b.pushTimed(t, msg("a", "deliveries", deliveries), ackWait)
+			advance(2 * ackWait)
+			require.True(t, b.acked(m))
+		}
+		require.EqualValues(t, 1, runs.Load())
+	})
+}
+
+func TestB6_FailedProbeDoesNotReviveAnOverdueMessage(t *testing.T) {
+	inMemory(t, func(t *testing.T, a *app) {
+		a.disableRetries()
+		a.handler = untilCanceled
+		var calls atomic.Int32
+		runs := a.countRuns()
+		b := a.start(before(func(*message.Message) error {
+			if calls.Add(1) == 2 {
+				return errDown
+			}
+			return nil
+		}))
+		for _, deliveries := range []string{"1", "2"} {
+			require.True(t, b.acked(b.pushTimed(t, msg("a", "deliveries", deliveries), time.Second)))
+		}
+		require.EqualValues(t, 1, runs.Load())
+	})
+}
+
+func TestB6_OldTimeoutsDoNotEvictRecentTimeouts(t *testing.T) {
+	inMemory(t, func(t *testing.T, a *app) {
+		const rounds, messages = 4, 300 // together more than the process remembers
+		a.disableRetries()
+		a.handler = untilCanceled
+		runs, b := a.countRuns(), a.start()
+		for round := range rounds {
+			for i := range 2 * messages {
+				require.True(t, b.acked(b.pushTimed(t, msg(fmt.Sprint(round, "-", i%messages)), time.Millisecond)))
+			}
+		}
+		require.EqualValues(t, rounds*messages, runs.Load())
+	})
+}
