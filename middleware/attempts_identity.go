@@ -32,8 +32,7 @@ func (t *turn) probeIn(ctx context.Context) *delivery.Delivery {
 	if !t.canProbe {
 		return nil
 	}
-	cfg := t.cfg.InboxConfig
-	d := t.record.Delivery.NewProbe(ctx, t.entered, func(msg *message.Message) { keyOf(msg, cfg) })
+	d := t.newProbe(ctx)
 	_, _ = t.next(d.Message) // the probe has the result
 	t.lastProbe = d.Probe
 	t.observe(d)
@@ -44,6 +43,11 @@ func (t *turn) probeIn(ctx context.Context) *delivery.Delivery {
 		return nil
 	}
 	return d
+}
+
+func (t *turn) newProbe(ctx context.Context) *delivery.Delivery {
+	cfg := t.cfg.InboxConfig
+	return t.record.Delivery.NewProbe(ctx, t.entered, func(msg *message.Message) { keyOf(msg, cfg) })
 }
 
 // observe warns once per consumer if a middleware changes message IDs.

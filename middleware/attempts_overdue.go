@@ -53,16 +53,28 @@ func (t *turn) isOverdue() bool {
 	if t.overdue.contents.has(t.contentDigest()) || t.overdue.unidentified.has(t.payloadDigest()) {
 		return true
 	}
+	if t.ids.ChangesIDs(t.record.Key.Consumer) { // queueBehind looks the message up by its final ID
+		return true
+	}
 	// The metadata can differ in a timestamp, or in an entry from which a middleware derives the identity.
-	probe := t.probe()
+	key, identified := t.peekKey()
 	if t.record.Delivery.MissedAckDeadline() {
 		t.overdue.unidentified.note(t.payloadDigest(), true)
 	}
-	if probe == nil { // the delivered key and the payload decide
-		return true
+	return !identified || t.overdue.keys.has(t.digest(key, nil))
+}
+
+// peekKey returns the message's key after the application's middlewares. They see an interrupted
+// delivery, because after a success they might delete data that the stored message needs.
+func (t *turn) peekKey() (key inbox.Key, identified bool) {
+	if !t.canProbe {
+		return key, false
 	}
-	key, ok := probe.Confirmed()
-	return ok && t.overdue.keys.has(t.digest(key, nil))
+	d := t.newProbe(t.ctx)
+	d.Probe.Err = inbox.ErrInterrupted
+	_, _ = t.next(d.Message) // the probe has the result
+	t.record.Delivery.Probed.Store(true)
+	return d.Confirmed()
 }
 
 func (t *turn) payloadDigest() string { return t.digest(t.record.Key, nil) }

@@ -107,9 +107,6 @@ func (t *turn) awaitEarlier() bool {
 // middleware sets the real ID, unrelated messages arrive with the same ID, and must not spend their deadlines waiting.
 func (t *turn) mayRedeliver(earlier *delivery.Delivery) bool {
 	a, b, key := earlier.Original, t.record.Delivery.Original, t.record.Key
-	if !bytes.Equal(a.Payload, b.Payload) {
-		return false
-	}
-	return earlier.MissedAckDeadline() || // the metadata can differ, for example in a delivery count
-		key.MessageID != "" && !t.ids.ChangesIDs(key.Consumer) && maps.Equal(transport.StableMetadata(a.Metadata), transport.StableMetadata(b.Metadata))
+	return bytes.Equal(a.Payload, b.Payload) && maps.Equal(transport.StableMetadata(a.Metadata), transport.StableMetadata(b.Metadata)) &&
+		(key.MessageID != "" && !t.ids.ChangesIDs(key.Consumer) || earlier.MissedAckDeadline())
 }

@@ -14,6 +14,8 @@ type Probe struct {
 	Of *Delivery
 	// Identify runs instead of the stages inside the application's middlewares.
 	Identify func(*message.Message)
+	// Err is returned to the application's middlewares after Identify.
+	Err error
 	// Passed is set if the application's middlewares have returned without an error.
 	Passed bool
 }

@@ -50,7 +50,7 @@ func endProbe(next message.HandlerFunc) message.HandlerFunc {
 	return func(msg *message.Message) ([]*message.Message, error) {
 		if probe := delivery.ProbeIn(msg.Context()); probe != nil {
 			probe.Identify(msg)
-			return nil, nil
+			return nil, probe.Err
 		}
 		return next(msg)
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/ThreeDotsLabs/watermill/message"
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 )
 
@@ -115,5 +116,25 @@ func TestB6_OldTimeoutsDoNotEvictRecentTimeouts(t *testing.T) {
 			}
 		}
 		require.EqualValues(t, rounds*messages, runs.Load())
+	})
+}
+
+// A claim check would delete the payload after a success.
+func TestB6_MiddlewaresSeeNoSuccessOfAnOverdueMessage(t *testing.T) {
+	inMemory(t, func(t *testing.T, a *app) {
+		a.disableRetries()
+		a.handler = untilCanceled
+		runs := a.countRuns()
+		b := a.start(func(next message.HandlerFunc) message.HandlerFunc {
+			return func(m *message.Message) ([]*message.Message, error) {
+				produced, err := next(m)
+				assert.Error(t, err)
+				return produced, err
+			}
+		})
+		for _, deliveries := range []string{"1", "2"} {
+			require.True(t, b.acked(b.pushTimed(t, msg("a", "deliveries", deliveries), time.Second)))
+		}
+		require.EqualValues(t, 1, runs.Load())
 	})
 }

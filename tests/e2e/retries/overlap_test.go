@@ -50,7 +50,7 @@ func TestB6_RedeliveryWaitsUntilTheTimeoutIsRecorded(t *testing.T) {
 		runs, b := a.countRuns(), a.startStalling(time.Second)
 		b.pushTimed(t, msg("a"), ackWait)
 		advance(ackWait)
-		again := b.pushTimed(t, msg("a", "deliveries", "2"), ackWait)
+		again := b.pushTimed(t, msg("a"), ackWait)
 		advance(2 * ackWait)
 		require.EqualValues(t, 1, runs.Load())
 		require.True(t, b.acked(again))
