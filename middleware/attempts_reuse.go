@@ -90,7 +90,7 @@ func (t *turn) superseding(failed identity.Copy, next message.HandlerFunc) messa
 			t.reportDead(r, 1, cause, deadReusedLine())
 		case handled:
 			t.moveAfterCommit(r, cause)
-		case t.moveCopy != nil && d.Probed.Load() && t.isProcessed(): // a run has failed, possibly after the handler committed
+		case t.moveCopy != nil && d.Probed.Load() && t.isProcessed(): // the handler may have committed in a failed run
 			t.moveAfterCommit(r, mayBeProcessed(cause))
 		}
 		return produced, err

@@ -7,7 +7,7 @@ import "sync"
 // failing, so that they do not roll back other messages again.
 type failedBefore struct {
 	mu    sync.Mutex
-	ids   map[string]uint64 // the value of added, so that the oldest ID is evicted
+	ids   map[string]uint64 // insertion order, for evicting the oldest ID
 	added uint64
 }
 

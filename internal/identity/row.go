@@ -111,7 +111,7 @@ func mayDiffer(a, b Copy, ids delivery.IDs) bool {
 // identified reports whether the copy's ID was computed after the application's middlewares.
 func (c Copy) identified() bool { return c.KeyConfirmed || c.InnerID != "" }
 
-// Unchanged reports whether delivered is the stored message with the same payload and idempotency key. It assumes so if
+// Unchanged reports whether delivered is the stored message with the same payload, tenant and idempotency key. It assumes so if
 // an operator has edited the stored message.
 func Unchanged(stored, delivered Copy, ids delivery.IDs) bool {
 	return stored.Edited || samePayload(stored, delivered) && (!otherKey(stored, delivered) && !mayDiffer(stored, delivered, ids) || sameContent(stored, delivered))
