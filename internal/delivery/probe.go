@@ -7,7 +7,7 @@ import (
 )
 
 // Probe marks a run of the application's middlewares that ends before the inbox stage. It finds the
-// identity of a message that must be stored. The middlewares see a success, as for a duplicate,
+// identity of a message that must be stored. Unless Err is set, the middlewares see a success,
 // because an error would make them retry the message or send it to a poison queue.
 type Probe struct {
 	// Of is the delivery of the message.
