@@ -141,6 +141,7 @@ type turn struct {
 	record    identity.Record   // as identified before the application's middlewares
 	entered   delivery.Snapshot // the message at that point
 	queuedID  string            // the ID under which behind looked the message up
+	rowID     string            // the ID under which the failed message was stored
 	canProbe  bool              // next keeps a probe from the handler
 	lastProbe *delivery.Probe   // nil if no probe has run
 	skipHook  bool              // see errDropped
@@ -182,6 +183,9 @@ func (a *attempts) handle(msg *message.Message, next message.HandlerFunc) (_ []*
 	}
 	if t.rescue() {
 		return nil, nil
+	}
+	if kept, err := t.keepOverdue(); kept || err != nil {
+		return nil, err
 	}
 	kept, waits, err := t.behind()
 	if kept || err != nil {

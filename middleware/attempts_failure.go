@@ -202,6 +202,7 @@ func (t *turn) bury(failed identity.Record, attempts int, counted bool, cause er
 		t.adjust("forget", t.store.Forget)
 		return nil
 	case err == nil:
+		t.rowID = r.Key.MessageID
 		t.forgetOuterID(r)
 		r.Delivery.Report(delivery.Failed, cause)
 		t.reportDead(r, attempts, cause, line)

@@ -26,13 +26,11 @@ func isProbe(msg *message.Message) bool {
 }
 
 // probe implements [identity.Probe].
-func (t *turn) probe() *delivery.Delivery { return t.probeIn(t.ctx) }
-
-func (t *turn) probeIn(ctx context.Context) *delivery.Delivery {
+func (t *turn) probe() *delivery.Delivery {
 	if !t.canProbe {
 		return nil
 	}
-	d := t.newProbe(ctx)
+	d := t.newProbe(t.ctx)
 	_, _ = t.next(d.Message) // the probe has the result
 	t.lastProbe = d.Probe
 	t.observe(d)
@@ -88,14 +86,12 @@ func (t *turn) confirmed() identity.Record {
 	return t.record.Confirmed(t.probeFailed).WithOrigin(t.ctx, t.entered)
 }
 
-// probeFailed is like probe, but also runs after an ack timeout. The redelivery looks for the message under its final ID.
+// probeFailed is like probe, but does not run after an ack timeout, which the middlewares must not see as a success.
 func (t *turn) probeFailed() *delivery.Delivery {
-	if !t.record.Delivery.MissedAckDeadline() {
-		return t.probe()
+	if t.record.Delivery.MissedAckDeadline() {
+		return nil
 	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(t.ctx), countTimeout)
-	defer cancel()
-	return t.probeIn(ctx)
+	return t.probe()
 }
 
 // storeContext returns the context for recording a failure. It is not canceled with the delivery's

@@ -1,9 +1,14 @@
 package middleware
 
 import (
+	"cmp"
+	"context"
 	"crypto/sha256"
 	"errors"
 	"fmt"
+	"slices"
+	"sync"
+	"sync/atomic"
 
 	"github.com/ThreeDotsLabs/watermill/message"
 
@@ -13,79 +18,152 @@ import (
 )
 
 // The broker redelivers a failed message whose ack was overdue, although the inbox has stored it.
-// [turn.behind] acks that redelivery without running the handler, which would exceed the deadline again.
+// [turn.keepOverdue] acks that redelivery without running the handler, which would exceed the deadline again.
 // Another message can have the same ID, so the process also remembers digests of the overdue message.
 
+type overdueMessage struct {
+	id, rowID string // as delivered, and as stored
+	payload   digest // of the delivered key and the payload
+	content   digest // also of the metadata
+	key       digest // of the payload, and of the key after the application's middlewares
+	err       error  // as the application's middlewares received it
+
+	acked atomic.Bool // a redelivery was acked in time
+	slow  atomic.Bool // a middleware has exceeded the deadline, as it would in a probe
+}
+
+// overdueMessages holds the latest maxFailedBefore overdue messages.
 type overdueMessages struct {
-	ids          failedBefore // lets other deliveries skip the digests
-	payloads     failedBefore // by delivered key and payload; removed after a timely ack
-	contents     failedBefore // also by metadata
-	keys         failedBefore // by payload, and by the key after the application's middlewares
-	unidentified failedBefore // like payloads, if a middleware has exceeded the deadline, as it would in a probe
+	mu    sync.Mutex
+	byID  map[string][]*overdueMessage
+	order []string // the IDs, oldest first
+}
+
+func (o *overdueMessages) add(m *overdueMessage) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if o.byID == nil {
+		o.byID = map[string][]*overdueMessage{}
+	}
+	o.byID[m.id], o.order = append(o.byID[m.id], m), append(o.order, m.id)
+	if len(o.order) > maxFailedBefore {
+		oldest := o.order[0]
+		if o.byID[oldest], o.order = o.byID[oldest][1:], o.order[1:]; len(o.byID[oldest]) == 0 {
+			delete(o.byID, oldest)
+		}
+	}
+}
+
+// with returns the messages with a delivered ID, oldest first.
+func (o *overdueMessages) with(id string) []*overdueMessage {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return slices.Clone(o.byID[id])
 }
 
 // noteOverdue remembers a failed message that the inbox has stored after its ack deadline.
 func (t *turn) noteOverdue(result error) {
 	d := t.record.Delivery
-	outcome, cause := d.Outcome()
-	if result != nil || outcome != delivery.Failed || !d.MissedAckDeadline() && !errors.Is(cause, delivery.ErrAckDeadline) {
+	if result != nil || t.rowID == "" {
 		return
 	}
-	t.overdue.ids.note(t.record.Key.MessageID, true)
-	t.overdue.payloads.note(t.payloadDigest(), true)
-	t.overdue.contents.note(t.contentDigest(), true)
-	key, identified := d.Confirmed()
-	t.overdue.unidentified.note(t.payloadDigest(), !identified)
-	if identified {
-		t.overdue.keys.note(t.digest(key, nil), true)
+	outcome, cause := d.Outcome()
+	if outcome != delivery.Failed || !d.MissedAckDeadline() && !errors.Is(cause, delivery.ErrAckDeadline) {
+		return
 	}
+	key, identified := d.Confirmed()
+	m := &overdueMessage{
+		id: t.record.Key.MessageID, rowID: t.rowID, err: cmp.Or(d.InnerErr(), cause),
+		payload: t.digest(t.record.Key, nil), content: t.contentDigest(), key: t.digest(key, nil),
+	}
+	m.slow.Store(!identified)
+	t.overdue.add(m)
 }
 
-// isOverdue reports whether the delivery repeats a message that noteOverdue has remembered.
-func (t *turn) isOverdue() bool {
-	follows := t.timed != nil && t.timed.followsTimeout // another waiting redelivery may have cleared the mark
-	if follows {
-		t.timed.followsTimeout = false
+// keepOverdue reports whether the delivery repeats an overdue message that the inbox still stores.
+func (t *turn) keepOverdue() (kept bool, err error) {
+	matches := t.matchOverdue()
+	if len(matches) == 0 {
+		return false, nil
 	}
-	if t.record.Delivery.Stored != nil || !t.overdue.ids.has(t.record.Key.MessageID) || !follows && !t.overdue.payloads.has(t.payloadDigest()) {
-		return false
+	r := t.record
+	r.Key.MessageID, r.Details = matches[len(matches)-1].rowID, delivery.Details{Queueing: delivery.Queueing{KeepStored: true}}
+	err = t.untilAvailable(func() (err error) {
+		kept, _, err = t.postponer.Behind(delivery.WithDetails(t.ctx, r.Details), r.Postponed())
+		return err
+	})
+	if kept {
+		r.Delivery.Report(delivery.Blocked, nil)
 	}
-	if t.overdue.contents.has(t.contentDigest()) || t.overdue.unidentified.has(t.payloadDigest()) {
-		return true
+	for _, m := range matches { // unless this delivery is acked in time, the broker sends another
+		m.acked.Store(err == nil && !r.Delivery.MissedAckDeadline())
 	}
-	if t.ids.ChangesIDs(t.record.Key.Consumer) { // queueBehind looks the message up by its final ID
-		return true
+	return kept, err
+}
+
+// matchOverdue returns the overdue messages that the delivery repeats, oldest first.
+func (t *turn) matchOverdue() []*overdueMessage {
+	known := t.overdue.with(t.record.Key.MessageID)
+	if len(known) == 0 || t.record.Delivery.Stored != nil || !t.canQueue() {
+		return nil
+	}
+	follows := t.timed != nil && t.timed.followsTimeout // another waiting redelivery may have been acked
+	payload, content := t.digest(t.record.Key, nil), t.contentDigest()
+	known = slices.DeleteFunc(known, func(m *overdueMessage) bool { return m.payload != payload || m.acked.Load() && !follows })
+	equal := slices.DeleteFunc(slices.Clone(known), func(m *overdueMessage) bool { return m.content != content })
+	changesIDs := t.ids.ChangesIDs(t.record.Key.Consumer)
+	if len(known) == 0 || len(equal) > 0 && !changesIDs {
+		return equal
 	}
 	// The metadata can differ in a timestamp, or in an entry from which a middleware derives the identity.
-	key, identified := t.peekKey()
-	if t.record.Delivery.MissedAckDeadline() {
-		t.overdue.unidentified.note(t.payloadDigest(), true)
+	presumed := known
+	if changesIDs {
+		presumed = equal
 	}
-	return !identified || t.overdue.keys.has(t.digest(key, nil))
+	if slices.ContainsFunc(presumed, func(m *overdueMessage) bool { return m.slow.Load() }) {
+		return presumed
+	}
+	key, identified := t.peekKey(known[len(known)-1].err)
+	if t.record.Delivery.MissedAckDeadline() {
+		for _, m := range presumed {
+			m.slow.Store(true)
+		}
+	}
+	if !identified {
+		return presumed
+	}
+	final := t.digest(key, nil)
+	return slices.DeleteFunc(known, func(m *overdueMessage) bool { return m.key != final })
 }
 
-// peekKey returns the message's key after the application's middlewares. They see an interrupted
-// delivery, because after a success they might delete data that the stored message needs.
-func (t *turn) peekKey() (key inbox.Key, identified bool) {
+// peekKey returns the message's key after the application's middlewares. They see the timeout that they have
+// already passed on: a canceled context and cause. After a success, they might delete data that the stored
+// message needs. After another error, they might publish a copy to a poison queue.
+func (t *turn) peekKey(cause error) (key inbox.Key, identified bool) {
 	if !t.canProbe {
 		return key, false
 	}
-	d := t.newProbe(t.ctx)
-	d.Probe.Err = inbox.ErrInterrupted
+	ctx, cancel := context.WithCancel(t.ctx)
+	defer cancel()
+	d := t.newProbe(ctx)
+	identify := d.Probe.Identify
+	d.Probe.Err, d.Probe.Identify = cause, func(msg *message.Message) {
+		identify(msg)
+		cancel()
+	}
 	_, _ = t.next(d.Message) // the probe has the result
 	t.record.Delivery.Probed.Store(true)
 	return d.Confirmed()
 }
 
-func (t *turn) payloadDigest() string { return t.digest(t.record.Key, nil) }
+type digest [sha256.Size]byte
 
-func (t *turn) contentDigest() string {
+func (t *turn) contentDigest() digest {
 	return t.digest(t.record.Key, transport.StableMetadata(t.record.Delivery.Original.Metadata))
 }
 
 // digest hashes its arguments with the delivered payload.
-func (t *turn) digest(key inbox.Key, metadata message.Metadata) string {
+func (t *turn) digest(key inbox.Key, metadata message.Metadata) digest {
 	names := []string{key.Consumer, key.MessageID, key.Tenant, key.IdempotencyKey}
-	sum := sha256.Sum256(fmt.Appendf(nil, "%q %q %s", names, metadata, t.record.Delivery.Original.Payload))
-	return string(sum[:])
+	return sha256.Sum256(fmt.Appendf(nil, "%q %q %s", names, metadata, t.record.Delivery.Original.Payload))
 }

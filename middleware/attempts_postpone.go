@@ -39,19 +39,18 @@ type Postponer interface {
 func (t *turn) behind() (kept, waits bool, err error) {
 	backlog := t.record.Details.OrderingKey != t.policy.OrderingKey
 	defer func() { t.record.Details.OrderingKey = t.policy.OrderingKey }() // a failed message leaves the backlog
-	overdue := t.isOverdue()
-	if t.record.Details.OrderingKey == "" && !overdue && !t.record.Delivery.KeepIdentical || !t.canQueue() {
+	if t.record.Details.OrderingKey == "" && !t.record.Delivery.KeepIdentical || !t.canQueue() {
 		return false, false, nil
 	}
 	var lane delivery.Lane
-	how := delivery.Queueing{KeepFirst: t.ordered || backlog || t.record.Delivery.KeepFirst, KeepStored: overdue, Blocked: &t.blocked, Lane: &lane}
+	how := delivery.Queueing{KeepFirst: t.ordered || backlog || t.record.Delivery.KeepFirst, Blocked: &t.blocked, Lane: &lane}
 	line := logOrderingLookupFailed
 	implicit := t.ordered && t.policy.OrderingKey == t.record.Delivery.Hold.Key
 	if implicit || t.policy.OrderingKey == "" { // the application has set no ordering key
 		line = logDatabaseUnavailable
 	}
 	how.Refuse = implicit && t.record.Delivery.Hold.Unacked
-	queue := t.queueBehind(overdue)
+	queue := t.queueBehind()
 	for refused := true; refused && err == nil; {
 		err = retryLookup(t.ctx, t.policy.Ending, func(err error) {
 			line.Log(t.cfg.Logger, err, fields(t.record.Key))
@@ -72,10 +71,7 @@ func (t *turn) behind() (kept, waits bool, err error) {
 			}
 		}
 	}
-	if overdue {
-		// Unless this delivery is acked in time, the broker sends another.
-		t.overdue.payloads.note(t.payloadDigest(), err != nil || kept && t.record.Delivery.MissedAckDeadline())
-	} else if kept && (implicit || backlog || lane.Merged) {
+	if kept && (implicit || backlog || lane.Merged) {
 		t.delayAck()
 	}
 	if backlog && lane.Empty {
@@ -103,9 +99,9 @@ func (t *turn) canQueue() bool {
 
 // queueBehind returns the function with which behind calls queue. That function identifies the
 // message only if it is blocked, or may already be stored under a changed ID.
-func (t *turn) queueBehind(overdue bool) func(delivery.Queueing) (kept, waits bool, err error) {
+func (t *turn) queueBehind() func(delivery.Queueing) (kept, waits bool, err error) {
 	identified := sync.OnceValue(t.identified)
-	mayBeStored := (overdue || t.record.Delivery.KeepIdentical) && t.ids.ChangesIDs(t.record.Key.Consumer)
+	mayBeStored := t.record.Delivery.KeepIdentical && t.ids.ChangesIDs(t.record.Key.Consumer)
 	return func(how delivery.Queueing) (kept, waits bool, err error) {
 		if how.Refuse {
 			return t.queue(t.record, how)
@@ -185,6 +181,7 @@ func (t *turn) postpone(r identity.Record, cause error, counted bool) (attempts 
 	if err != nil || wait <= 0 {
 		return attempts, false, err
 	}
+	t.rowID = r.Key.MessageID
 	t.forgetOuterID(r)
 	t.reportScheduled(r.Key, wait)
 	t.logNextTry(r.Key, r.Topic, attempts, wait, cause)

@@ -59,6 +59,7 @@ type Delivery struct {
 	firstID      *string   // see IsFirst
 	outcome      Outcome
 	cause        error
+	innerErr     error
 	failedInside bool
 
 	correlationID    string // see NoteCorrelationID

@@ -62,3 +62,20 @@ func (d *Delivery) Outcome() (Outcome, error) {
 	defer d.mu.Unlock()
 	return d.outcome, d.cause
 }
+
+// SetInnerErr records the error that the application's middlewares receive. It does nothing on a nil delivery.
+func (d *Delivery) SetInnerErr(err error) {
+	if d == nil {
+		return
+	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.innerErr = err
+}
+
+// InnerErr returns the latest argument of SetInnerErr.
+func (d *Delivery) InnerErr() error {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.innerErr
+}

@@ -52,6 +52,10 @@ func endProbe(next message.HandlerFunc) message.HandlerFunc {
 			probe.Identify(msg)
 			return nil, probe.Err
 		}
-		return next(msg)
+		produced, err := next(msg)
+		if err != nil {
+			delivery.In(msg.Context()).SetInnerErr(err)
+		}
+		return produced, err
 	}
 }

@@ -2,6 +2,7 @@ package retries_test
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"sync/atomic"
 	"testing"
@@ -119,22 +120,83 @@ func TestB6_OldTimeoutsDoNotEvictRecentTimeouts(t *testing.T) {
 	})
 }
 
-// A claim check would delete the payload after a success.
-func TestB6_MiddlewaresSeeNoSuccessOfAnOverdueMessage(t *testing.T) {
+// A claim check would delete the payload after a success, and a poison queue would publish a copy after another error.
+func TestB6_MiddlewaresSeeOnlyTheTimeoutOfAnOverdueMessage(t *testing.T) {
+	for name, id := range map[string]string{"same ID": "a", "changed ID": "b"} {
+		t.Run(name, func(t *testing.T) {
+			onAllStores(t, func(t *testing.T, a *app) {
+				a.handler = func(m *message.Message) error {
+					if a.down.Load() {
+						return errors.Join(untilCanceled(m), errDown)
+					}
+					return a.commit(m, m.UUID)
+				}
+				a.down.Store(true)
+				runs := a.countRuns()
+				b := a.start(func(next message.HandlerFunc) message.HandlerFunc {
+					return func(m *message.Message) ([]*message.Message, error) {
+						m.UUID = id
+						produced, err := next(m)
+						if a.down.Load() {
+							assert.ErrorIs(t, err, errDown)
+							assert.Error(t, m.Context().Err())
+						}
+						return produced, err
+					}
+				})
+				first, expire := b.pushUntil(msg("a", "deliveries", "1"))
+				a.await("the handler", func() bool { return runs.Load() == 1 })
+				expire()
+				require.True(t, b.acked(first))
+				b.send(msg("a", "deliveries", "2"))
+				require.EqualValues(t, 1, runs.Load())
+				a.down.Store(false)
+				a.retry()
+				require.Equal(t, []string{id}, a.finish())
+			})
+		})
+	}
+}
+
+func TestB6_PoisonQueueGetsNoCopyOfASuccessfulRedelivery(t *testing.T) {
 	inMemory(t, func(t *testing.T, a *app) {
-		a.disableRetries()
-		a.handler = untilCanceled
-		runs := a.countRuns()
+		a.handler = func(m *message.Message) error {
+			if m.Metadata["deliveries"] == "1" {
+				return untilCanceled(m)
+			}
+			return a.commit(m, "second")
+		}
+		var poisoned atomic.Int32
 		b := a.start(func(next message.HandlerFunc) message.HandlerFunc {
 			return func(m *message.Message) ([]*message.Message, error) {
-				produced, err := next(m)
-				assert.Error(t, err)
-				return produced, err
+				if _, err := next(m); err != nil {
+					poisoned.Add(1)
+				}
+				return nil, nil
 			}
 		})
 		for _, deliveries := range []string{"1", "2"} {
 			require.True(t, b.acked(b.pushTimed(t, msg("a", "deliveries", deliveries), time.Second)))
 		}
-		require.EqualValues(t, 1, runs.Load())
+		require.EqualValues(t, 1, poisoned.Load())
+		require.Equal(t, []string{"second"}, a.effects.all())
+	})
+}
+
+func TestB6_RedeliveriesEndAfterASlowProbe(t *testing.T) {
+	inMemory(t, func(t *testing.T, a *app) {
+		a.disableRetries()
+		a.handler = untilCanceled
+		var calls atomic.Int32
+		b := a.start(before(func(m *message.Message) error {
+			if calls.Add(1) > 1 {
+				return untilCanceled(m)
+			}
+			return nil
+		}))
+		for _, deliveries := range []string{"1", "2", "3"} {
+			require.True(t, b.acked(b.pushTimed(t, msg("a", "deliveries", deliveries), time.Second)))
+		}
+		require.EqualValues(t, 2, calls.Load())
 	})
 }
