@@ -27,15 +27,20 @@ var logIDReused = logline.Risk{
 func (t *turn) runSighted(next message.HandlerFunc) (identity.Sighting, []*message.Message, error) {
 	d := t.record.Delivery
 	s := t.payloads.Arrive(d)
-	defer t.payloads.Leave(s, d)
-	failed, err := t.readFailed(s)
-	if err != nil {
-		return s, nil, err
+	var failed identity.Copy
+	produced, err := func() (_ []*message.Message, err error) {
+		defer t.payloads.Leave(s, d)
+		if failed, err = t.readFailed(s); err != nil {
+			return nil, err
+		}
+		if failed.Message != nil {
+			next = t.superseding(failed, next)
+		}
+		return next(t.msg)
+	}()
+	if failed.Message != nil && identity.Supersedes(d, failed) && t.mayHaveCommitted(s) {
+		t.moveAfterCommit(t.record.Superseded(failed), mayBeProcessed(logIDReused.Err(t.cfg.Logger, fields(d.Entry().Key))))
 	}
-	if failed.Message != nil {
-		next = t.superseding(failed, next)
-	}
-	produced, err := next(t.msg)
 	if s.Contested && d.Stored == nil && identity.HandledAsDelivered(d) {
 		t.warnOfReuse()
 	}
@@ -90,8 +95,6 @@ func (t *turn) superseding(failed identity.Copy, next message.HandlerFunc) messa
 			t.reportDead(r, 1, cause, deadReusedLine())
 		case handled:
 			t.moveAfterCommit(r, cause)
-		case t.moveCopy != nil && d.Probed.Load() && t.isProcessed(): // the handler may have committed in a failed run
-			t.moveAfterCommit(r, mayBeProcessed(cause))
 		}
 		return produced, err
 	}
@@ -109,10 +112,24 @@ func mayCommitDespite(err error) bool {
 	return needless && !errors.Is(err, uow.ErrRollbackOnly)
 }
 
-func (t *turn) isProcessed() bool {
-	ctx, cancel := t.storeContext(t.record)
-	defer cancel()
-	return t.lookUp(uow.Detach(ctx), plain(t.record.Delivery.Entry().Key))
+// mayHaveCommitted reports whether the handler may have committed the transaction itself in a failed run.
+func (t *turn) mayHaveCommitted(s identity.Sighting) bool {
+	d := t.record.Delivery
+	if t.moveCopy == nil || t.seer == nil || !d.Probed.Load() || identity.HandledAsDelivered(d) {
+		return false
+	}
+	var processed bool
+	err := t.untilAvailable(func() (err error) {
+		ctx, cancel := t.storeContext(t.record)
+		defer cancel()
+		processed, err = t.seer.Seen(uow.Detach(ctx), plain(d.Entry().Key))
+		return err
+	})
+	if err == nil && !processed {
+		return false
+	}
+	_, byAnother := t.payloads.Resolve(s)
+	return !byAnother
 }
 
 // beforeCommit calls [delivery.Delivery.BeforeCommit]. ctx has the transaction and the values of the delivery's context.
@@ -129,6 +146,7 @@ func beforeCommit(ctx context.Context, key inbox.Key) error {
 func (t *turn) moveAfterCommit(r identity.Record, cause error) {
 	d := t.record.Delivery
 	t.warnOfReuse()
+	defer func(own string) { t.rowID = own }(t.rowID)
 	defer d.Report(d.Outcome())         // bury reports a duplicate if the message has been replayed
 	_ = t.untilAvailable(func() error { // each failure is logged, and this delivery has committed
 		err := t.buryReused(r, cause)

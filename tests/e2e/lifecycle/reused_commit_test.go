@@ -16,6 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/migrate"
@@ -37,6 +38,7 @@ func TestA27_SupersededMessageMovesWithTheCommit(t *testing.T) {
 				t.Run(mode, func(t *testing.T) { supersede(t, db, mode, cfg) })
 			}
 			if engine == "postgres" {
+				supersede(t, db, failedLookup, router.SubscriberConfig{})
 				supersede(t, db, "handler commits in SQL", router.SubscriberConfig{})
 			}
 		})
@@ -76,7 +78,7 @@ func supersede(t *testing.T, db *database, mode string, cfg router.SubscriberCon
 		switch tx, _ := uow.Tx[*sql.Tx](msg.Context()); mode {
 		case "handler commits":
 			return tx.Commit()
-		case "handler commits and fails":
+		case "handler commits and fails", failedLookup:
 			return errors.Join(tx.Commit(), errInjected)
 		case "handler commits and panics":
 			panic(errors.Join(tx.Commit(), errInjected))
@@ -86,7 +88,9 @@ func supersede(t *testing.T, db *database, mode string, cfg router.SubscriberCon
 		}
 		return nil
 	}
-	r, err := router.New(router.Config{Inbox: db.inbox, Strict: true, AcceptWarnings: []string{"database_can_lose_messages"}}, nil)
+	store := &failingLookup{Store: db.inbox}
+	store.failed.Store(mode != failedLookup)
+	r, err := router.New(router.Config{Inbox: store, Strict: true, AcceptWarnings: []string{"database_can_lose_messages"}}, nil)
 	require.NoError(t, err)
 	arrived := make(chan struct{}, 10)
 	r.AddMiddleware(func(next message.HandlerFunc) message.HandlerFunc {
@@ -179,33 +183,56 @@ func TestA27_DeadlockDuringTheMoveRepeatsNoOutput(t *testing.T) {
 	require.Len(t, rows, 1)
 }
 
-func TestA27_SkippedPayloadDoesNotSupersedeTheHandledPayload(t *testing.T) {
-	db := openDatabase(t, "sqlite")
-	r, err := router.New(router.Config{Inbox: db.inbox, Strict: true, AcceptWarnings: []string{"database_can_lose_messages"}}, nil)
-	require.NoError(t, err)
-	sys, source := newSystem(&config{}, db), newBroker()
-	deliver := func(payload string) {
-		assert.NoError(t, source.deliver(message.NewMessage("id", []byte(payload)), false))
-	}
-	var failed atomic.Bool
-	r.AddConsumerHandler("billing", "orders", router.Configure(source, router.SubscriberConfig{Ordered: router.Off}), func(*message.Message) error {
-		if !failed.Swap(true) {
-			return middleware.Permanent(errInjected)
-		}
-		return nil
-	}).AddMiddleware(func(next message.HandlerFunc) message.HandlerFunc {
-		return func(msg *message.Message) ([]*message.Message, error) {
-			if string(msg.Payload) == "second" {
-				deliver("first") // succeeds after the second payload has found it dead
+func TestA27_UnhandledPayloadDoesNotSupersedeTheHandledPayload(t *testing.T) {
+	for _, second := range []string{"skipped", "failed"} {
+		t.Run(second, func(t *testing.T) {
+			db := openDatabase(t, "sqlite")
+			r, err := router.New(router.Config{Inbox: db.inbox, Strict: true, AcceptWarnings: []string{"database_can_lose_messages"}}, nil)
+			require.NoError(t, err)
+			sys, source := newSystem(&config{}, db), newBroker()
+			deliver := func(payload string) {
+				assert.NoError(t, source.deliver(message.NewMessage("id", []byte(payload)), false))
 			}
-			return next(msg)
-		}
-	})
-	require.NoError(t, sys.launch(r.Run, r.Running()))
-	defer func() { require.NoError(t, sys.stop()) }()
-	deliver("first")
-	deliver("second")
-	var kept []string
-	require.NoError(t, db.Select(&kept, "SELECT payload FROM inbox_stored WHERE message_id LIKE 'reused-%'"))
-	require.Equal(t, []string{"second"}, kept)
+			var failed atomic.Bool
+			r.AddConsumerHandler("billing", "orders", router.Configure(source, router.SubscriberConfig{Ordered: router.Off}), func(msg *message.Message) error {
+				if !failed.Swap(true) || string(msg.Payload) == "second" {
+					return middleware.Permanent(errInjected)
+				}
+				return nil
+			}).AddMiddleware(func(next message.HandlerFunc) message.HandlerFunc {
+				return func(msg *message.Message) ([]*message.Message, error) {
+					switch { // the first payload succeeds after the second has found it dead
+					case string(msg.Payload) == "first":
+					case second == "skipped":
+						deliver("first")
+					default:
+						defer deliver("first")
+					}
+					return next(msg)
+				}
+			})
+			require.NoError(t, sys.launch(r.Run, r.Running()))
+			defer func() { require.NoError(t, sys.stop()) }()
+			deliver("first")
+			deliver("second")
+			var kept []string
+			require.NoError(t, db.Select(&kept, "SELECT payload FROM inbox_stored WHERE message_id LIKE 'reused-%'"))
+			require.Equal(t, []string{"second"}, kept)
+		})
+	}
+}
+
+const failedLookup = "handler commits and fails, and the lookup fails"
+
+// failingLookup fails the first call of Seen.
+type failingLookup struct {
+	*inboxstore.Store
+	failed atomic.Bool
+}
+
+func (f *failingLookup) Seen(ctx context.Context, key inbox.Key) (bool, error) {
+	if !f.failed.Swap(true) {
+		return false, errInjected
+	}
+	return f.Store.Seen(ctx, key)
 }
