@@ -26,11 +26,15 @@ func isProbe(msg *message.Message) bool {
 }
 
 // probe implements [identity.Probe].
-func (t *turn) probe() *delivery.Delivery {
-	if !t.canProbe {
+func (t *turn) probe() *delivery.Delivery { return t.probeIn(t.ctx) }
+
+func (t *turn) probeIn(ctx context.Context) *delivery.Delivery {
+	// Config.Strict fails such a delivery, so the middlewares must not act on a success.
+	rejected := (identity.ChangedID(t.record.Delivery) || t.ids.ChangesIDs(t.record.Key.Consumer)) && identity.LogIDChanged.Rejected(t.cfg.Logger)
+	if !t.canProbe || rejected {
 		return nil
 	}
-	d := t.newProbe(t.ctx)
+	d := t.newProbe(ctx)
 	_, _ = t.next(d.Message) // the probe has the result
 	t.lastProbe = d.Probe
 	t.observe(d)
@@ -86,12 +90,15 @@ func (t *turn) confirmed() identity.Record {
 	return t.record.Confirmed(t.probeFailed).WithOrigin(t.ctx, t.entered)
 }
 
-// probeFailed is like probe, but does not run after an ack timeout, which the middlewares must not see as a success.
+// probeFailed is like probe, but also runs after an ack timeout. Cancel, Erase and Purge need the final IDs,
+// and a middleware that splits the message reveals a part only after the previous part has succeeded.
 func (t *turn) probeFailed() *delivery.Delivery {
-	if t.record.Delivery.MissedAckDeadline() {
-		return nil
+	if !t.record.Delivery.MissedAckDeadline() {
+		return t.probe()
 	}
-	return t.probe()
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(t.ctx), countTimeout)
+	defer cancel()
+	return t.probeIn(ctx)
 }
 
 // storeContext returns the context for recording a failure. It is not canceled with the delivery's

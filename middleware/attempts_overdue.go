@@ -27,6 +27,7 @@ type overdueMessage struct {
 	content   digest // also of the metadata
 	key       digest // of the payload, and of the key after the application's middlewares
 	err       error  // as the application's middlewares received it
+	ctxCause  error  // Watermill's Retry returns it instead of err
 
 	acked atomic.Bool // a redelivery was acked in time
 	slow  atomic.Bool // a middleware has exceeded the deadline, as it would in a probe
@@ -73,7 +74,7 @@ func (t *turn) noteOverdue(result error) {
 	}
 	key, identified := d.Confirmed()
 	m := &overdueMessage{
-		id: t.record.Key.MessageID, rowID: t.rowID, err: cmp.Or(d.InnerErr(), cause),
+		id: t.record.Key.MessageID, rowID: t.rowID, err: cmp.Or(d.InnerErr(), cause), ctxCause: context.Cause(t.ctx),
 		payload: t.digest(t.record.Key, nil), content: t.contentDigest(), key: t.digest(key, nil),
 	}
 	m.slow.Store(!identified)
@@ -123,7 +124,7 @@ func (t *turn) matchOverdue() []*overdueMessage {
 	if slices.ContainsFunc(presumed, func(m *overdueMessage) bool { return m.slow.Load() }) {
 		return presumed
 	}
-	key, identified := t.peekKey(known[len(known)-1].err)
+	key, identified := t.peekKey(known[len(known)-1])
 	if t.record.Delivery.MissedAckDeadline() {
 		for _, m := range presumed {
 			m.slow.Store(true)
@@ -137,19 +138,19 @@ func (t *turn) matchOverdue() []*overdueMessage {
 }
 
 // peekKey returns the message's key after the application's middlewares. They see the timeout that they have
-// already passed on: a canceled context and cause. After a success, they might delete data that the stored
+// already passed on: a canceled context and the error of m. After a success, they might delete data that the stored
 // message needs. After another error, they might publish a copy to a poison queue.
-func (t *turn) peekKey(cause error) (key inbox.Key, identified bool) {
+func (t *turn) peekKey(m *overdueMessage) (key inbox.Key, identified bool) {
 	if !t.canProbe {
 		return key, false
 	}
-	ctx, cancel := context.WithCancel(t.ctx)
-	defer cancel()
+	ctx, cancel := context.WithCancelCause(t.ctx)
+	defer cancel(nil)
 	d := t.newProbe(ctx)
 	identify := d.Probe.Identify
-	d.Probe.Err, d.Probe.Identify = cause, func(msg *message.Message) {
+	d.Probe.Err, d.Probe.Identify = m.err, func(msg *message.Message) {
 		identify(msg)
-		cancel()
+		cancel(m.ctxCause)
 	}
 	_, _ = t.next(d.Message) // the probe has the result
 	t.record.Delivery.Probed.Store(true)

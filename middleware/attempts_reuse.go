@@ -119,12 +119,18 @@ func (t *turn) mayHaveCommitted(s identity.Sighting) bool {
 		return false
 	}
 	var processed bool
-	err := t.untilAvailable(func() (err error) {
+	lookUp := func() (err error) {
 		ctx, cancel := t.storeContext(t.record)
 		defer cancel()
 		processed, err = t.seer.Seen(uow.Detach(ctx), plain(d.Entry().Key))
 		return err
-	})
+	}
+	err := t.untilAvailable(lookUp)
+	if err != nil { // an ack timeout must not end the retries
+		ctx, cancel := t.storeContext(t.record)
+		defer cancel()
+		err = retryLookup(ctx, t.policy.Ending, t.logUnavailable, lookUp)
+	}
 	if err == nil && !processed {
 		return false
 	}
@@ -146,7 +152,7 @@ func beforeCommit(ctx context.Context, key inbox.Key) error {
 func (t *turn) moveAfterCommit(r identity.Record, cause error) {
 	d := t.record.Delivery
 	t.warnOfReuse()
-	defer func(own string) { t.rowID = own }(t.rowID)
+	defer func(id string, skip, spent bool) { t.rowID, t.skipHook, t.spentHook = id, skip, spent }(t.rowID, t.skipHook, t.spentHook)
 	defer d.Report(d.Outcome())         // bury reports a duplicate if the message has been replayed
 	_ = t.untilAvailable(func() error { // each failure is logged, and this delivery has committed
 		err := t.buryReused(r, cause)
@@ -158,7 +164,11 @@ func (t *turn) moveAfterCommit(r identity.Record, cause error) {
 }
 
 func (t *turn) untilAvailable(call func() error) error {
-	return retryLookup(t.ctx, t.policy.Ending, func(err error) { logDatabaseUnavailable.Log(t.cfg.Logger, err, fields(t.record.Key)) }, call)
+	return retryLookup(t.ctx, t.policy.Ending, t.logUnavailable, call)
+}
+
+func (t *turn) logUnavailable(err error) {
+	logDatabaseUnavailable.Log(t.cfg.Logger, err, fields(t.record.Key))
 }
 
 // buryReused stores r without the dead hook: the message may be a duplicate, and compensation would undo the

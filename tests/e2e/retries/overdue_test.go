@@ -2,6 +2,7 @@ package retries_test
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"sync/atomic"
@@ -9,8 +10,13 @@ import (
 	"time"
 
 	"github.com/ThreeDotsLabs/watermill/message"
+	wm "github.com/ThreeDotsLabs/watermill/message/router/middleware"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/router"
 )
 
 func TestB6_TimeoutDoesNotSkipAnotherMessageWithItsID(t *testing.T) {
@@ -137,7 +143,7 @@ func TestB6_MiddlewaresSeeOnlyTheTimeoutOfAnOverdueMessage(t *testing.T) {
 					return func(m *message.Message) ([]*message.Message, error) {
 						m.UUID = id
 						produced, err := next(m)
-						if a.down.Load() {
+						if a.down.Load() && (id == "a" || m.Metadata["deliveries"] == "2") { // a probe follows the failure of a changed ID
 							assert.ErrorIs(t, err, errDown)
 							assert.Error(t, m.Context().Err())
 						}
@@ -199,4 +205,95 @@ func TestB6_RedeliveriesEndAfterASlowProbe(t *testing.T) {
 		}
 		require.EqualValues(t, 2, calls.Load())
 	})
+}
+
+// Watermill's Retry replaces the handler's error with the cause of the canceled context.
+func TestB6_PoisonQueueGetsNoCopyOfAnOverdueMessage(t *testing.T) {
+	inMemory(t, func(t *testing.T, a *app) {
+		a.handler = untilCanceled
+		var poisoned recorder
+		poison, err := wm.PoisonQueueWithFilter(&poisoned, "poison", func(err error) bool { return !errors.Is(err, context.DeadlineExceeded) })
+		require.NoError(t, err)
+		b := a.start(poison, wm.Retry{MaxRetries: 3, InitialInterval: time.Millisecond}.Middleware)
+		for _, deliveries := range []string{"1", "2"} {
+			require.True(t, b.acked(b.pushTimed(t, msg("a", "deliveries", deliveries), time.Second)))
+		}
+		require.Empty(t, poisoned.all())
+	})
+}
+
+func TestB6_OverdueMessageIsStoredUnderItsFinalID(t *testing.T) {
+	inMemory(t, func(t *testing.T, a *app) {
+		a.disableRetries()
+		a.handler = untilCanceled
+		b := a.start(before(func(m *message.Message) error { m.UUID = "b"; return m.Context().Err() }))
+		require.True(t, b.acked(b.pushTimed(t, msg("a"), time.Second)))
+		require.Equal(t, "b", a.dead()[0].Envelope.Message.UUID)
+	})
+}
+
+func (a *app) beStrict() {
+	a.cfg.Strict, a.cfg.AcceptWarnings = true, []string{"database_can_lose_messages"}
+	a.sub = router.SubscriberConfig{Ordered: router.Off}
+}
+
+func TestB6_StrictShowsNoSuccessToAMiddlewareThatChangesIDs(t *testing.T) {
+	onEngines(t, func(t *testing.T, a *app) {
+		a.beStrict()
+		rename := func(next message.HandlerFunc) message.HandlerFunc {
+			return func(m *message.Message) ([]*message.Message, error) {
+				m.UUID = "b"
+				produced, err := next(m)
+				assert.ErrorContains(t, err, "middleware_changes_message_id")
+				return produced, err
+			}
+		}
+		a.start(rename).send(msg("a"))
+		a.stop()
+		a.start(rename)
+		a.retry()
+		a.await("the dead message", func() bool { return len(a.dead()) == 1 })
+		a.stop()
+
+		a.sub.MessageID = func(*message.Message) string { return "b" } // the remedy
+		b := a.start()
+		a.replay()
+		a.drain()
+		b.send(msg("a"))
+		require.Len(t, a.finish(), 1)
+	}, "sqlite")
+}
+
+type failingLookup struct {
+	*inboxstore.Store
+	failNext atomic.Bool
+}
+
+func (f *failingLookup) Seen(ctx context.Context, key inbox.Key) (bool, error) {
+	if f.failNext.Swap(false) {
+		return false, errDown
+	}
+	return f.Store.Seen(ctx, key)
+}
+
+func TestA27_FailedLookupAfterATimeoutSupersedesNothing(t *testing.T) {
+	onEngines(t, func(t *testing.T, a *app) {
+		store := &failingLookup{Store: a.sql}
+		a.beStrict()
+		a.cfg.Inbox = store
+		a.handler = func(m *message.Message) error {
+			if string(m.Payload) == "first" {
+				return errDown
+			}
+			store.failNext.Store(true)
+			return untilCanceled(m)
+		}
+		b := a.start()
+		b.send(withPayload("a", "first"))
+		second, expire := b.pushUntil(withPayload("a", "second"))
+		a.await("the handler", store.failNext.Load)
+		expire()
+		require.True(t, b.acked(second))
+		require.Empty(t, a.dead())
+	}, "sqlite")
 }
