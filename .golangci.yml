@@ -114,6 +114,7 @@ linters:
             - github.com/watermill-inbox/watermill-inbox/inbox$
             - github.com/watermill-inbox/watermill-inbox/internal/logline
             - github.com/watermill-inbox/watermill-inbox/internal/activity
+            - github.com/watermill-inbox/watermill-inbox/internal/msgstate
             - github.com/watermill-inbox/watermill-inbox/internal/optional
             - github.com/watermill-inbox/watermill-inbox/internal/purge
             - github.com/watermill-inbox/watermill-inbox/internal/queryplan
@@ -244,6 +245,7 @@ linters:
             - github.com/watermill-inbox/watermill-inbox/inboxstore
             - github.com/watermill-inbox/watermill-inbox/internal/logline
             - github.com/watermill-inbox/watermill-inbox/internal/activity
+            - github.com/watermill-inbox/watermill-inbox/internal/msgstate
             - github.com/watermill-inbox/watermill-inbox/internal/optional
             - github.com/watermill-inbox/watermill-inbox/internal/queryplan
             - github.com/watermill-inbox/watermill-inbox/internal/pauses

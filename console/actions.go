@@ -27,7 +27,7 @@ func (a action) takes(r row) bool {
 	case "retrying":
 		return r.Seq != 0 && (a.Name != "retry" || r.due().After(time.Now()))
 	case "delayed":
-		return r.Queue == "" || r.failed(true) // no action applies to scheduled inbox messages
+		return r.Queue == "" || r.failed() // no action applies to scheduled inbox messages
 	}
 	return true
 }

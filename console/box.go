@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/internal/msgstate"
 	"github.com/watermill-inbox/watermill-inbox/internal/optional"
 	"github.com/watermill-inbox/watermill-inbox/internal/queryplan"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage"
@@ -21,6 +22,7 @@ type box struct {
 	sql  dialect.Queries
 
 	marks   *optional.Feature
+	states  *msgstate.Reader
 	planner *queryplan.Planner
 }
 
@@ -32,7 +34,10 @@ func newBox(name string, work *uow.UnitOfWork) (*box, error) {
 	if len(queries) == 0 {
 		return nil, fmt.Errorf("console: dialect %s has no console.sql; add that file to use the console: %w", work.Dialect().Name, errors.ErrUnsupported)
 	}
-	return &box{name: name, work: work, sql: queries, marks: optional.New(work, "console_marks.sql"), planner: queryplan.New(work)}, nil
+	return &box{
+		name: name, work: work, sql: queries, planner: queryplan.New(work),
+		marks: optional.New(work, "console_marks.sql"), states: msgstate.NewReader(work, optional.Box(name)),
+	}, nil
 }
 
 // read runs the named query and calls the function each for every row. It takes one round trip in a
@@ -114,7 +119,8 @@ type row struct {
 	At                             time.Time // when the message finished, is due, or last failed
 	Until                          time.Time // the lease expiry; for a failure record, the due time of the retry
 
-	mark // set by readMarks
+	mark        // set by readMarks
+	Hold string // "blocked", "paused" or empty; set by readHolds
 
 	part     int  // which scan of a chain found the row
 	recorded bool // the stored message also has a failure record

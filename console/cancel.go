@@ -72,7 +72,7 @@ func (b *box) amend(ctx context.Context, seq int64, done string,
 		if err != nil || result.InTime {
 			return d, "", err
 		}
-		why = tooLate(stateOf(inbox.Finding{State: result.State}))
+		why = tooLate(inbox.Finding{State: result.State}.StateName())
 	}
 	if why == "" {
 		why = "a forwarder has claimed it before, so it may have reached the broker"

@@ -46,6 +46,9 @@ func (c *console) list(b *box) func(http.ResponseWriter, *http.Request, Access) 
 				p, err = page{}, errors.Join(err, unmarked)
 			}
 			if err == nil {
+				err = b.readHolds(ctx, p.Rows)
+			}
+			if err == nil {
 				heads, unread = c.heads(ctx, b, p.Rows, a)
 			}
 			return err

@@ -108,7 +108,7 @@ func (b *box) splitDelayed(ctx context.Context, all []standing) (err error) {
 		rows, end, err = b.delayed(ctx, filter{}, mostOpen)
 		for _, r := range rows {
 			n := splits[r.Queue]
-			if r.failed(true) {
+			if r.failed() {
 				n.failed++
 			} else {
 				n.scheduled++

@@ -73,7 +73,7 @@ var tabs = map[string][]tab{
 		{"dead", "Dead", "Dead since", finished("dead"), mostFinished, "consumer topic error group older from to", []string{"replay", "discard"}},
 		{"retrying", "Retrying", "Retry due", retrying("accepted", (*console).failing), mostOpen, "consumer topic error group from to", []string{"retry", "give-up"}},
 		{"pending", "Pending", "Due since", open("accepted", false), mostOpen, "consumer topic error group from to", nil},
-		{"scheduled", "Scheduled", "Due", (*console).scheduled, mostOpen, "consumer topic error group from to", nil},
+		{"scheduled", "Scheduled", "Due", chain((*console).scheduled, (*console).rescheduled), mostOpen, "consumer topic error group from to", nil},
 		{"running", "Running", "Due since", open("leased", false), mostOpen, "consumer topic error group from to", nil},
 		{"processed", "Processed (24 h)", "Finished", (*console).handled, mostFinished, "consumer from to", nil},
 	},
@@ -154,10 +154,17 @@ func open(state string, later bool) look {
 	}
 }
 
-// scheduled scans the messages that are not yet due and have not failed.
+// scheduled scans the messages that are not yet due and have not failed, except those from a broker.
 func (c *console) scheduled(ctx context.Context, b *box, f filter, rows int) ([]row, place, error) {
 	found, end, err := b.delayed(ctx, f, rows)
-	return slices.DeleteFunc(found, func(r row) bool { return r.failed(true) }), end, err
+	return slices.DeleteFunc(found, func(r row) bool { return r.failed() || rowformat.IsRetryQueue(r.Queue) }), end, err
+}
+
+// rescheduled scans the scheduled messages that came from a broker. They are listed last, because
+// finding them may mean skipping many retrying messages.
+func (c *console) rescheduled(ctx context.Context, b *box, f filter, rows int) ([]row, place, error) {
+	found, end, err := open("accepted", true)(c, ctx, b, f, rows)
+	return slices.DeleteFunc(found, func(r row) bool { return r.failed() || !rowformat.IsRetryQueue(r.Queue) }), end, err
 }
 
 // delayed scans the stored messages that are not yet due. It omits inbox messages that came from a
@@ -192,7 +199,7 @@ func storedRetries(state string, later bool) look {
 			return nil, place{}, nil
 		}
 		found, end, err := open(state, later)(c, ctx, b, f, rows)
-		return slices.DeleteFunc(found, func(r row) bool { return r.recorded || !r.failed(later) }), end, err
+		return slices.DeleteFunc(found, func(r row) bool { return r.recorded || !r.failed() }), end, err
 	}
 }
 

@@ -1,43 +1,60 @@
 package console
 
 import (
+	"context"
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
-	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
-	"github.com/watermill-inbox/watermill-inbox/internal/storage"
+	"github.com/watermill-inbox/watermill-inbox/internal/msgstate"
 )
 
-// Standing returns the state name of a stored message. A failed message that is due is reported as
-// retrying, although the pending list shows it too.
-func (d detail) Standing() string {
-	switch {
-	case d.Canceled:
-		return "canceled"
-	case d.Erased:
-		return "erased"
+// finding returns the facts that determine the state of a stored message, except for pauses and
+// ordering keys.
+func (r row) finding() inbox.Finding {
+	f := inbox.Finding{State: msgstate.Of(r.State), Seq: r.Seq, Consumer: r.Consumer(), Topic: r.Topic, Attempts: r.Attempts, At: r.At, Now: time.Now()}
+	if r.Canceled {
+		f.State = inbox.StateCanceled
 	}
-	switch d.State {
-	case "accepted", "pending":
-		now := time.Now()
-		return storage.UnclaimedState(d.failed(d.At.After(now)), d.At, now)
-	case "leased":
-		return "running"
-	case "forwarded":
-		return "published"
-	}
-	return d.State
+	return f
 }
 
-// failed reports whether an unclaimed message is retrying, as opposed to pending or scheduled.
-// later means that its due time is in the future. A message is retrying if:
-//
-//   - it has a failed attempt, or
-//   - later is true and the inbox stored it from a broker. Such messages cannot be scheduled, so
-//     the delay must be a backoff.
-func (r row) failed(later bool) bool {
-	return r.Attempts > 0 || later && rowformat.IsRetryQueue(r.Queue)
+// Standing returns the state that decides which actions apply to a stored message. Blocked and paused
+// messages have the actions of pending messages.
+func (d detail) Standing() string {
+	if d.Erased && !d.Canceled {
+		return "erased"
+	}
+	return d.finding().StateName()
 }
+
+// label returns the state name for the heading of the message page. It prefers the result of Find,
+// which the same page shows.
+func (d detail) label(found []inbox.Finding) string {
+	for _, f := range found {
+		if f.Seq == d.Seq && f.Consumer == d.Consumer() && !d.Erased {
+			return f.StateName()
+		}
+	}
+	return d.Standing()
+}
+
+// readHolds sets Hold in the blocked and paused rows.
+func (b *box) readHolds(ctx context.Context, rows []row) error {
+	found := make([]inbox.Finding, len(rows))
+	for i, r := range rows {
+		found[i] = r.finding()
+	}
+	err := b.states.Explain(b.planner.Detach(ctx), found)
+	for i, f := range found {
+		if f.Blocked || f.Paused {
+			rows[i].Hold = f.StateName()
+		}
+	}
+	return err
+}
+
+// failed reports whether an unclaimed message is retrying.
+func (r row) failed() bool { return r.finding().StateName() == "retrying" }
 
 // due returns the due time of an unfinished message. It is zero for a failed message that only the
 // broker holds.
@@ -46,20 +63,4 @@ func (r row) due() time.Time {
 		return r.Until
 	}
 	return r.At
-}
-
-// stateOf returns the state name that the console displays for a result of Store.Find.
-func stateOf(f inbox.Finding) string {
-	switch f.State {
-	case inbox.StateAccepted, inbox.StateStaged, inbox.StateWaiting:
-		return storage.UnclaimedState(f.Attempts > 0 || f.State == inbox.StateWaiting && f.At.After(f.Now), f.At, f.Now)
-	case inbox.StateFailing:
-		return "retrying"
-	case inbox.StatePublishing:
-		return "running"
-	case inbox.StateHandled:
-		return "processed"
-	default:
-		return string(f.State)
-	}
 }

@@ -83,7 +83,7 @@ func (c *console) actualState(ctx context.Context, b *box, d detail) string {
 	found, _ := c.cfg.Inbox.Find(ctx, inbox.Lookup{MessageID: d.MessageID, Consumer: d.Consumer()})
 	for _, f := range found {
 		if f.State == inbox.StateHandled || f.State == inbox.StateRunning {
-			return stateOf(f)
+			return f.StateName()
 		}
 	}
 	return state

@@ -24,7 +24,7 @@ var templates = func() map[string]*template.Template {
 
 var functions = template.FuncMap{
 	"text": text, "ago": ago, "utc": utc, "short": short, "count": count, "query": query, "json": asJSON, "bytes": size, "sentence": sentence, "boxof": boxOf,
-	"state": stateOf,
+	"state": inbox.Finding.StateName,
 }
 
 // text sanitizes stored data for display. It replaces invalid UTF-8, bidirectional controls, and

@@ -43,6 +43,7 @@ type Dialect struct {
 	//   - lifecycle.sql: state changes that keep the row of a failed message; requires retry.sql
 	//   - consumer.sql: renamed consumers
 	//   - find.sql: looking up the state of a message
+	//   - state.sql: recognizing blocked messages, and listing inbox messages in any state
 	//   - failures.sql: grouping similar failures
 	//   - edit.sql: editing dead messages before a replay or requeue
 	//   - hasten.sql: making scheduled or retrying outbox messages due immediately
@@ -50,7 +51,7 @@ type Dialect struct {
 	//   - console.sql: the queries of package console
 	//   - console_marks.sql: the console's lookup of canceled and erased messages
 	//   - pause.sql: pausing consumers and outbox topics
-	//   - inbox_cancel.sql, outbox_cancel.sql: canceling and rescheduling messages
+	//   - inbox_cancel.sql, outbox_cancel.sql: canceling, rescheduling and republishing messages
 	//   - inbox_erase.sql, outbox_erase.sql: erasing message data
 	//   - recurring.sql: the progress of recurring messages
 	//   - recurring_definitions.sql: detecting changes to recurring messages

@@ -156,6 +156,7 @@ var known = map[string]contents{
 	// Without poll.sql, each queue polls with its own claim. before_poll is like before_claim.
 	"poll.sql":   {mayLack: true, required: "poll", optional: []string{"before_poll"}},
 	"hasten.sql": {mayLack: true, required: "hasten"},
+	"state.sql":  {mayLack: true, required: "inbox_blocked outbox_blocked inbox_page"},
 	"console.sql": {
 		mayLack: true,
 		required: "inbox_overview inbox_finished inbox_open inbox_failed inbox_handled inbox_row inbox_last " +
@@ -172,7 +173,7 @@ var known = map[string]contents{
 	"pause.sql":         {mayLack: true, required: "pause resume pauses", optional: []string{"available"}},
 	"inbox_cancel.sql":  {mayLack: true, required: "marks lock reschedule finish mark_canceled record sweep purge", optional: ofInboxCancel},
 	"inbox_erase.sql":   {mayLack: true, required: "scan_stored scan_failures scan_attempts count_attempts delete_attempts delete_tenant_attempts erase mark_erased", optional: []string{"available"}},
-	"outbox_cancel.sql": {mayLack: true, required: "find cancel mark reschedule marks sweep purge", optional: []string{"available", "find_latest"}},
+	"outbox_cancel.sql": {mayLack: true, required: "find cancel mark reschedule marks sweep purge", optional: []string{"available", "find_latest", "lock_published", "unpublish"}},
 	"outbox_erase.sql":  {mayLack: true, required: "chunk_end of_tenant read erase cancel mark attempts_topic attempts_chunk count_attempts erase_attempts", optional: []string{"available", "lock"}},
 	"recurring.sql":     {mayLack: true, required: "progress start advance", optional: []string{"available"}},
 	"activity.sql":      {mayLack: true, required: "add read purge", optional: []string{"available"}},

@@ -63,8 +63,8 @@ const (
 	// no lease, and its inbox row is invisible until the transaction commits.
 	StateRunning State = "running"
 	// StateWaiting means that the message is in the inbox's retry queue. If [Finding.Attempts] is
-	// above 0, the message has failed and is retrying. If it is 0, the message is blocked behind an
-	// earlier message with the same ordering key.
+	// above 0, the message has failed and is retrying. If it is 0, the message was stored during a
+	// pause, or behind an earlier message with the same ordering key.
 	StateWaiting State = "waiting"
 	// StateFailing means that the message is retrying through its broker: it has failed, and the
 	// broker is expected to redeliver it.
@@ -115,12 +115,42 @@ type Finding struct {
 	By string
 	// Erased reports whether the message's payload, metadata and error text have been erased.
 	Erased bool
+	// Paused reports whether the message's consumer or outbox topic is paused. Blocked reports whether
+	// the message waits for another message with its ordering key. Both are set only for an unclaimed
+	// message that is due and has no failed attempts.
+	Paused, Blocked bool
 }
 
-// String describes the finding in one sentence, with times in UTC. The sentence starts with the
-// standard state name: pending, scheduled, running, retrying, dead, processed, published or
-// canceled. For the original of an edited message, it starts with "edited". Row numbers are written
-// as #17.
+// StateName returns the name that the CLI and the console show for the message's state: pending,
+// blocked, paused, scheduled, running, retrying, dead, processed, published or canceled. For the
+// original of an edited message, it returns "edited".
+func (f Finding) StateName() string {
+	switch f.State {
+	case StateAccepted, StateWaiting, StateStaged:
+		switch {
+		case f.Attempts > 0:
+			return "retrying"
+		case f.At.After(f.Now):
+			return "scheduled"
+		case f.Paused:
+			return "paused"
+		case f.Blocked:
+			return "blocked"
+		}
+		return "pending"
+	case StateFailing:
+		return "retrying"
+	case StatePublishing:
+		return "running"
+	case StateHandled:
+		return "processed"
+	default:
+		return string(f.State)
+	}
+}
+
+// String describes the finding in one sentence, with times in UTC. The sentence starts with
+// [Finding.StateName]. Row numbers are written as #17.
 func (f Finding) String() string {
 	if f.Erased {
 		return f.describe() + "; its data was erased"
@@ -143,16 +173,14 @@ func (f Finding) describe() string {
 			return fmt.Sprintf("processed by consumer %s at %s; a redelivery would be handled again, because the inbox row was deleted", f.Consumer, clock(f.At))
 		}
 		return fmt.Sprintf("processed by consumer %s at %s; a redelivery is skipped", f.Consumer, clock(f.At))
-	case StateAccepted:
-		return f.waits("for consumer " + f.Consumer)
 	case StateRunning:
 		if f.Until.Before(f.Now) {
 			return fmt.Sprintf("running in consumer %s, but its lease expired at %s; it will be delivered again", f.Consumer, clock(f.Until))
 		}
 		return fmt.Sprintf("running in consumer %s, leased until %s", f.Consumer, clock(f.Until))
-	case StateWaiting:
+	case StateAccepted, StateWaiting:
 		if f.Attempts == 0 {
-			return fmt.Sprintf("pending for consumer %s (#%d), blocked by an earlier message with the same ordering key, or by a pause", f.Consumer, f.Seq)
+			return f.waits("for consumer " + f.Consumer)
 		}
 		return fmt.Sprintf("retrying in consumer %s (#%d), next attempt %s; failed %s: %s", f.Consumer, f.Seq, f.due(), times(f.Attempts), f.reason())
 	case StateFailing:
@@ -184,14 +212,13 @@ func (f Finding) describe() string {
 	return fmt.Sprintf("in the unknown state %q", Clean(string(f.State), 64))
 }
 
-// waits describes a message that has not failed, as "scheduled" before its due time and as
-// "pending" afterward.
+// waits describes an unclaimed message that has no failed attempts.
 func (f Finding) waits(where string) string {
-	state := "pending"
-	if f.At.After(f.Now) {
-		state = "scheduled"
+	text := fmt.Sprintf("%s %s (#%d), %s", f.StateName(), where, f.Seq, f.due())
+	if f.Blocked {
+		text += "; it waits for an earlier message with the same ordering key"
 	}
-	return fmt.Sprintf("%s %s (#%d), %s", state, where, f.Seq, f.due())
+	return text
 }
 
 // due describes the due time, which can be in the past or in the future.

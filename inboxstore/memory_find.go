@@ -10,6 +10,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/msgstate"
 	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
@@ -33,7 +34,34 @@ func (m *Memory) Find(ctx context.Context, l inbox.Lookup) (found []inbox.Findin
 		}
 		found = append(found, rows.findings(message.consumer)...)
 	}
+	paused, err := m.pauses.Pauses(ctx)
+	if err != nil {
+		return nil, err
+	}
+	msgstate.Explain(found, paused, m.isBlocked)
 	return found, nil
+}
+
+// isBlocked is like the statement inbox_blocked.
+func (m *Memory) isBlocked(f inbox.Finding) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	id := identities(inbox.Key{Consumer: f.Consumer, MessageID: f.MessageID})[0]
+	accepted, retries := m.acceptedHeads(f.Consumer), map[string]*memoryRetry{}
+	for _, r := range slices.Backward(m.retriesOf(f.Consumer)) {
+		retries[r.orderingKey] = r
+	}
+	if row := m.rows[id]; row != nil && row.unhandled() {
+		key, seq := row.accepted.envelope.OrderingKey, row.accepted.seq
+		r := retries[key]
+		return key != "" && (accepted[key] < seq || r != nil && (r.after < seq || r.receipt != "" || m.isScheduledAfter(f.Consumer, seq, r.due)))
+	}
+	r := m.retries[id]
+	if r == nil || r.orderingKey == "" {
+		return false
+	}
+	head, exists := accepted[r.orderingKey]
+	return retries[r.orderingKey] != r || exists && head <= r.after && !m.isScheduledAfter(f.Consumer, head, r.due)
 }
 
 // holders returns, for each consumer, the message whose inbox row has the lookup's idempotency key.
@@ -165,6 +193,7 @@ func (r *memoryRow) storedFact() fact {
 // equivalent inbox_stored row.
 func queueFact(queue string, finding inbox.Finding) fact {
 	f := fact{table: "stored", queue: queue, Finding: finding, at: finding.At, finished: finding.At}
+	f.Blocked = false // isBlocked considers both queues
 	switch finding.State {
 	case inbox.StatePublishing:
 		f.state = string(outboxstore.Leased)

@@ -54,7 +54,7 @@ func (s *Store) Find(ctx context.Context, l Lookup) (found []inbox.Finding, err 
 			}
 			found = append(found, more.findings(message.consumer)...)
 		}
-		return nil
+		return s.optional.states.Explain(ctx, found)
 	}
 	if s.planner.Sharing(ctx) {
 		err = find(ctx)

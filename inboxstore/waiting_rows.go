@@ -11,6 +11,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/msgstate"
 	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
@@ -59,7 +60,7 @@ func (s *Store) ReadWaiting(ctx context.Context, seq int64) (WaitingRow, error) 
 
 // waitsBehind is the error text shown for a message that has not failed, but waits for an earlier
 // message with the same ordering key.
-const waitsBehind = "waits behind a failed message of its ordering key"
+const waitsBehind = msgstate.NoError
 
 func (s *Store) listWaiting(ctx context.Context, f DeadFilter, payload bool) (found []WaitingRow, err error) {
 	if err := errors.Join(f.prepare(), s.Validate()); err != nil || !s.has("list_postponed") {

@@ -9,11 +9,16 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/fingerprint"
+	"github.com/watermill-inbox/watermill-inbox/internal/msgstate"
 )
 
 // Find returns the state of a message in the outbox. See [Store.Find].
-func (m *Memory) Find(_ context.Context, l inbox.Lookup) (found []inbox.Finding, err error) {
+func (m *Memory) Find(ctx context.Context, l inbox.Lookup) (found []inbox.Finding, err error) {
 	if err := errors.Join(l.Validate(), m.Validate()); err != nil {
+		return nil, err
+	}
+	paused, err := m.pauses.Pauses(ctx)
+	if err != nil {
 		return nil, err
 	}
 	m.mu.Lock()
@@ -39,7 +44,23 @@ func (m *Memory) Find(_ context.Context, l inbox.Lookup) (found []inbox.Finding,
 		found[i] = asEdited(f, m.rows[f.Seq].due)
 		markFinding(&found[i], m.rows[f.Seq].mark)
 	}
+	msgstate.Explain(found, paused, m.isBlocked)
 	return found, nil
+}
+
+// isBlocked reports whether an earlier row with the ordering key of f is unfinished. The caller holds
+// the lock.
+func (m *Memory) isBlocked(f inbox.Finding) bool {
+	key := m.rows[f.Seq].envelope.OrderingKey
+	if key == "" {
+		return false
+	}
+	for _, row := range m.rows {
+		if row.staged == nil && row.seq < f.Seq && row.envelope.OrderingKey == key && (row.state == Pending || row.state == Leased) {
+			return true
+		}
+	}
+	return false
 }
 
 // FailureGroups groups dead and retrying messages by topic and error. See [Store.FailureGroups].

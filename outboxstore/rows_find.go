@@ -32,7 +32,10 @@ func (s *Store) Find(ctx context.Context, l Lookup) (found []inbox.Finding, err 
 	finished := func(f *inbox.Finding) (int64, bool) {
 		return f.Seq, f.State == inbox.StatePublished || f.State == inbox.StateEdited
 	}
-	if err := applyMarks(ctx, s, found, finished, markFinding); err != nil {
+	if err = applyMarks(ctx, s, found, finished, markFinding); err == nil {
+		err = s.optional.states.Explain(ctx, found)
+	}
+	if err != nil {
 		return nil, fmt.Errorf("outboxstore: find: %w", err)
 	}
 	return found, nil

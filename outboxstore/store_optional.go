@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/activity"
+	"github.com/watermill-inbox/watermill-inbox/internal/msgstate"
 	"github.com/watermill-inbox/watermill-inbox/internal/optional"
 	"github.com/watermill-inbox/watermill-inbox/internal/pauses"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -14,6 +15,7 @@ import (
 // inbox queue.
 type optionalFeatures struct {
 	history *activity.History
+	states  *msgstate.Reader
 
 	pauses  *pauses.Table
 	cancel  *optional.Feature
@@ -24,6 +26,7 @@ type optionalFeatures struct {
 func newOptionalFeatures(work *uow.UnitOfWork) optionalFeatures {
 	return optionalFeatures{
 		history: activity.NewHistory(work, optional.Outbox),
+		states:  msgstate.NewReader(work, optional.Outbox),
 
 		pauses:  pauses.NewTable(work, optional.Outbox),
 		cancel:  optional.New(work, "outbox_cancel.sql"),

@@ -187,6 +187,6 @@ func TestF7_CommandsWithoutMigration3(t *testing.T) {
 	}
 	e.expect(t, "inbox show 2", exitFailed, "Message 2 is processed")
 	e.expect(t, "check", exitOK, "WARN", "migration 3 is not applied", "migrate up")
-	require.Empty(t, e.expect(t, "migrate up", exitOK).stderr)
+	require.NotContains(t, e.expect(t, "migrate up", exitOK).stderr, "WARNING")
 	e.expect(t, "inbox pause billing -y", exitOK)
 }

@@ -112,17 +112,17 @@ func TestB7_InboxRetryAndGiveUp(t *testing.T) {
 func TestB7_GiveUpNamesMessagesThatNeverFailed(t *testing.T) {
 	e := inboxInEveryState(t)
 	for _, selection := range []string{"--consumer=billing", "6"} {
-		require.Contains(t, e.run(t, "inbox", "give-up", selection).stderr, "includes 1 pending message (number 6) that never failed")
+		require.Contains(t, e.run(t, "inbox", "give-up", selection).stderr, "not retrying: 1 blocked message (number 6)")
 	}
-	require.NotContains(t, e.run(t, "inbox", "give-up", "5").stderr, "never failed")
+	require.NotContains(t, e.run(t, "inbox", "give-up", "5").stderr, "not retrying")
 
-	// A replayed message is also pending, but it has failed.
+	// A replayed message starts without failed attempts.
 	e.ok(t, "inbox", "give-up", "5", "--yes")
 	e.ok(t, "inbox", "replay", "5", "--yes")
 	waiting := seqs(e.json(t, "inbox", "list", "--state", "waiting"))
 	require.Len(t, waiting, 2)
-	require.Contains(t, e.run(t, "inbox", "give-up", "--all").stderr, "includes 1 pending message (number 6) that never failed")
-	require.NotContains(t, e.run(t, "inbox", "give-up", waiting[1]).stderr, "never failed")
+	require.Contains(t, e.run(t, "inbox", "give-up", "--all").stderr, "not retrying: 1 pending and 1 blocked messages")
+	require.Equal(t, exitFailed, e.run(t, "inbox", "give-up", waiting[1], "--failed", "--yes").code)
 }
 
 func TestB7_InboxChangesMentionPolling(t *testing.T) {

@@ -92,7 +92,7 @@ func TestOutboxListAcceptsStandardStateNames(t *testing.T) {
 	require.JSONEq(t, `{"messages": []}`, e.ok(t, "outbox", "list", "--state", "retrying", "--topic", "other", "--json"))
 	r := e.run(t, "outbox", "list", "--state", "processed")
 	require.Equal(t, exitUsage, r.code)
-	require.Contains(t, r.stderr, "pending, scheduled, running, retrying, dead, published, canceled or edited")
+	require.Contains(t, r.stderr, "pending, blocked, paused, scheduled, running, retrying, dead, published, canceled or edited")
 	require.Contains(t, r.stderr, "use --state published")
 }
 
@@ -119,17 +119,12 @@ func TestInboxListsEveryRetryingMessage(t *testing.T) {
 	require.ElementsMatch(t, []string{"m5 failing", "redelivered failing"}, list("failing"))
 
 	require.Regexp(t, `(?m)^5 +retrying .*\n- +retrying +billing +orders +redelivered +1 +- +timeout$`, e.ok(t, "inbox", "list", "--state", "retrying"))
-	require.Regexp(t, `(?m)^6 +pending `, e.ok(t, "inbox", "list", "--state", "waiting"))
+	require.Regexp(t, `(?m)^6 +blocked `, e.ok(t, "inbox", "list", "--state", "waiting"))
 	require.Regexp(t, `(?m)^state: +retrying$`, e.ok(t, "inbox", "show", "5"))
 
-	for state, instead := range map[string]string{
-		"pending": "console", "Scheduled": "console", "running": "console", "processed": "find ID", "published": "outbox list",
-	} {
-		r := e.run(t, "inbox", "list", "--state", state)
-		require.Equal(t, exitUsage, r.code)
-		require.Contains(t, r.stderr, "must be dead, retrying, waiting or failing")
-		require.Contains(t, r.stderr, "watermill-inbox "+instead)
-	}
+	r := e.run(t, "inbox", "list", "--state", "published")
+	require.Equal(t, exitUsage, r.code)
+	require.Contains(t, r.stderr, "watermill-inbox outbox list")
 }
 
 func TestHeadingsDescribeTheirValues(t *testing.T) {
@@ -156,7 +151,7 @@ func TestUnchangedRowsAreReportedWithTheirState(t *testing.T) {
 		"inbox replay 4":               "Message 4 is processed, not dead; nothing was replayed.",
 		"inbox replay 5":               "Message 5 is retrying, not dead; nothing was replayed.",
 		"inbox retry 2":                "Message 2 is scheduled, not retrying; nothing was retried.",
-		"inbox retry 6":                "Message 6 is pending and already due; nothing was retried.",
+		"inbox retry 6":                "Message 6 is blocked and already due; nothing was retried.",
 		"inbox give-up 7":              "Message 7 is dead, not retrying; nothing was marked as dead.",
 		"inbox edit 2 --without k":     "Message 2 is scheduled, not dead; nothing was edited.",
 	} {
@@ -177,11 +172,13 @@ func TestUnchangedRowsAreReportedWithTheirState(t *testing.T) {
 
 func TestConfirmationNamesOnlyTheRowsThatWillChange(t *testing.T) {
 	e := outboxInEveryState(t)
+	e["USER"] = "alice"
 	require.Equal(t, result{exitOK, "1 of 3 messages deleted\n", "Message 2 is scheduled, not dead; it will not be deleted.\n" +
-		"Message 9999 was not found.\nTo withdraw a pending or scheduled message, run: watermill-inbox outbox cancel NUMBER\n" + renumbered + "This will permanently delete 1 dead message (number 5).\n"},
+		"Message 9999 was not found.\nTo withdraw a pending or scheduled message, run: watermill-inbox outbox cancel NUMBER\n" + renumbered + "This will permanently delete 1 dead message (number 5).\n" +
+		`audit: user="alice" action="outbox discard" target="2 5 9999" count=1` + "\n"},
 		e.run(t, "outbox", "discard", "2", "5", "9999", "--yes"))
 	require.Contains(t, e.run(t, "outbox", "retry", "--all").stderr, "publish 2 scheduled and 1 retrying messages (numbers 2, 4, 8) ahead of schedule")
-	require.Contains(t, inboxInEveryState(t).run(t, "inbox", "give-up", "--all").stderr, "mark 1 retrying and 1 pending messages (numbers 5, 6) as dead")
+	require.Contains(t, inboxInEveryState(t).run(t, "inbox", "give-up", "--all").stderr, "mark 1 retrying and 1 blocked messages (numbers 5, 6) as dead")
 }
 
 // lateAnswer calls a function while the prompt is open, and then answers yes.
@@ -246,6 +243,7 @@ func TestShowIndentsAMultilineError(t *testing.T) {
 	for box, table := range map[string]string{"inbox": "inbox_stored", "outbox": "outbox_messages"} {
 		e.exec(t, "UPDATE "+table+" SET last_error = 'panic: boom\r\nstate: fine\n\tmain.go:7\x1b\n'")
 		require.Regexp(t, `\nlast error: +panic: boom\n {12,}state: fine\n {12,}\tmain.go:7\x{FFFD}\n$`, e.ok(t, box, "show", "1"))
+		require.Contains(t, e.ok(t, box, "list"), "panic: boom state: fine  main.go:7")
 	}
 }
 
@@ -265,7 +263,7 @@ func TestMissingNumberExplainsRenumbering(t *testing.T) {
 	require.NotContains(t, e.run(t, "outbox", "requeue", "1", "--yes").stderr, renumbered, "the message exists")
 }
 
-func TestBlockedAcceptedMessageIsPending(t *testing.T) {
+func TestBlockedAcceptedMessage(t *testing.T) {
 	e := migrated(t)
 	e.use(t, func(db *database.DB) {
 		for _, id := range []string{"failed", "blocked"} {
@@ -277,5 +275,5 @@ func TestBlockedAcceptedMessageIsPending(t *testing.T) {
 	e.exec(t, `UPDATE inbox_stored SET attempt = 1, rejections = 1, last_error = 'timeout', due_at = due_at + 3600000000 WHERE seq = 1`)
 	require.Regexp(t, `RETRYING\+BLOCKED\nbilling +1 +0 +0 +1\n`, e.ok(t, "stats"))
 	require.Equal(t, []string{"1"}, seqs(e.json(t, "inbox", "list", "--state", "waiting")))
-	require.Contains(t, e.run(t, "inbox", "give-up", "2", "--yes").stderr, "Message 2 is pending, not retrying; nothing was marked as dead.")
+	require.Contains(t, e.run(t, "inbox", "give-up", "2", "--yes").stderr, "Message 2 is blocked, not retrying; nothing was marked as dead.")
 }

@@ -98,3 +98,17 @@ DELETE k FROM {seqs $1} STRAIGHT_JOIN outbox_messages_marks AS k FORCE INDEX (PR
 -- part: marked
 COALESCE(k.canceled_at >= o.finished_at, false),
        COALESCE(k.erased_at >= o.finished_at OR o.state = 'forwarded' AND o.attempt = 0 AND k.erased_at >= o.due_at, false)
+
+-- Locks and returns those of the given rows that were claimed and then finished. That excludes the
+-- originals of edited messages. The caller must check the marks.
+--
+-- Arguments: $1 JSON array of sequence numbers.
+-- name: lock_published
+SELECT o.seq FROM {seqs $1} {row outbox_messages} WHERE o.state = 'forwarded' AND o.attempt > 0 {lock o};
+
+-- Prepares published rows for the statement requeue, which must follow in the same transaction.
+-- Setting last_error keeps the rows from counting as untried.
+--
+-- Arguments: $1 JSON array of sequence numbers.
+-- name: unpublish
+UPDATE {seqs $1} {row outbox_messages} SET o.state = 'dead', o.last_error = COALESCE(o.last_error, '');

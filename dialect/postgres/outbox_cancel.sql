@@ -121,3 +121,17 @@ coalesce(k.canceled_at >= o.finished_at, false),
 -- part: marks_beside_outbox
 (SELECT count(*) = 2 AND count(DISTINCT relnamespace) = 1 FROM pg_catalog.pg_class
  WHERE oid IN (to_regclass('outbox_messages'), to_regclass('outbox_messages_marks')))
+
+-- Locks and returns those of the given rows that were claimed and then finished. That excludes the
+-- originals of edited messages. The caller must check the marks.
+--
+-- Arguments: $1 JSON array of sequence numbers.
+-- name: lock_published
+SELECT o.seq FROM outbox_messages AS o WHERE {listed $1} AND (o.state = 'forwarded' AND o.attempt > 0) IS TRUE ORDER BY o.seq FOR UPDATE;
+
+-- Prepares published rows for the statement requeue, which must follow in the same transaction.
+-- Setting last_error keeps the rows from counting as untried.
+--
+-- Arguments: $1 JSON array of sequence numbers.
+-- name: unpublish
+UPDATE outbox_messages AS o SET state = 'dead', last_error = coalesce(o.last_error, '') WHERE {listed $1};

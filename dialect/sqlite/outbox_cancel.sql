@@ -89,3 +89,17 @@ DELETE FROM outbox_messages_marks AS k WHERE k.seq IN (SELECT value FROM json_ea
 -- part: marked
 coalesce(k.canceled_at >= o.finished_at, false),
        coalesce(k.erased_at >= o.finished_at OR o.state = 'forwarded' AND o.attempt = 0 AND k.erased_at >= o.due_at, false)
+
+-- Returns those of the given rows that were claimed and then finished. That excludes the
+-- originals of edited messages. The caller must check the marks.
+--
+-- Arguments: ?1 JSON array of sequence numbers.
+-- name: lock_published
+SELECT o.seq FROM outbox_messages AS o WHERE {listed ?1} AND +o.state = 'forwarded' AND o.attempt > 0;
+
+-- Prepares published rows for the statement requeue, which must follow in the same transaction.
+-- Setting last_error keeps the rows from counting as untried.
+--
+-- Arguments: ?1 JSON array of sequence numbers.
+-- name: unpublish
+UPDATE outbox_messages AS o SET state = 'dead', last_error = coalesce(o.last_error, '') WHERE {listed ?1};

@@ -32,6 +32,9 @@ func TestTroubleshootingQuotesWhatIsWritten(t *testing.T) {
 		for _, attempts := range []int{0, 3} {
 			f := inbox.Finding{State: state, Consumer: "billing", Seq: 17, Attempts: attempts}
 			written.WriteString(f.String() + "\n")
+			blocked, paused := f, f
+			blocked.Blocked, paused.Paused = true, true
+			written.WriteString(blocked.String() + "\n" + paused.String() + "\n")
 			scheduled := f
 			scheduled.At = f.Now.Add(time.Hour)
 			written.WriteString(scheduled.String() + "\n")

@@ -54,6 +54,10 @@ func TestF7_CLILeadsFromMigration2ToTheControls(t *testing.T) {
 	require.Contains(t, run(service, 0, "outbox pause Orders --yes"), `Did you mean "orders"?`)
 	require.Contains(t, run(service, 0, "inbox pause billing --yes"), "knows no such consumer")
 	run(service, 0, "outbox cancel --id message-1 --yes")
+	exec(`UPDATE outbox_messages SET state = 'forwarded', attempt = 1, finished_at = now() WHERE message_id = 'message-2';
+		INSERT INTO inbox_stored (consumer, message_id, topic, payload, metadata) VALUES ('billing', 'stored', 'orders', '', '{}')`)
+	require.Contains(t, run(service, 0, "outbox republish --since 1h --yes"), "1 of 1 message")
+	require.Contains(t, run(service, 0, "inbox list --state paused"), " stored ")
 	require.Contains(t, run(service, 0, "erase --id message-2 --yes"), "outbox: erased 1 message")
 }
 

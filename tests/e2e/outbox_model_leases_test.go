@@ -142,6 +142,28 @@ func (m *model) requeue(t *rapid.T) {
 	m.requeued(t, dead)
 }
 
+func (m *model) republish(t *rapid.T) {
+	seqs, _ := m.pick(t)
+	published := slices.DeleteFunc(m.ordered(), func(r *modelRow) bool { return r.state != outboxstore.Forwarded || !slices.Contains(seqs, r.seq) })
+	changed, err := m.store.Republish(context.Background(), seqs...)
+	require.NoError(t, err)
+	require.Equal(t, outboxstore.Changed{Asked: len(seqs), Changed: len(published)}, changed)
+	m.requeued(t, published)
+}
+
+// find checks that a healthy due row is blocked exactly if an earlier row of its key is unfinished.
+func (m *model) find(t *rapid.T) {
+	busy := map[string]bool{}
+	for _, row := range m.ordered() {
+		if row.state == outboxstore.Pending && row.due && row.rejections == 0 {
+			found, err := m.store.Find(context.Background(), outboxstore.Lookup{MessageID: row.id})
+			require.NoError(t, err)
+			require.Equal(t, busy[row.key], found[0].Blocked, row.id)
+		}
+		busy[row.key] = busy[row.key] || row.key != "" && row.unfinished()
+	}
+}
+
 // requeued checks that the rows went behind all others, in their old order.
 func (m *model) requeued(t *rapid.T, dead []*modelRow) {
 	slices.SortFunc(dead, func(a, b *modelRow) int { return cmp.Compare(a.seq, b.seq) })

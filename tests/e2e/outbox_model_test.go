@@ -64,6 +64,8 @@ func checkModel(t *testing.T, db *sqlx.DB, d dialect.Dialect, past string, check
 			"crash":      m.expire,
 			"time":       m.pass,
 			"requeue":    m.requeue,
+			"republish":  m.republish,
+			"find":       m.find,
 			"discard":    m.discard,
 			"purge":      m.purge,
 		})

@@ -41,6 +41,12 @@ var outboxOperations = []operation{
 		equal(1, must(f.out.Complete(ctx, claim(ctx, f.out, 1), true)))
 		equal(1, must(f.out.Erase(ctx, inbox.Erasure{MessageID: e.Message.UUID})).Messages)
 	}},
+	{"outbox: republish", func(ctx context.Context, f *fixture) {
+		seq := must(f.out.AppendOwn(ctx, f.envelope()))[0].Seq
+		equal(1, must(f.out.Complete(ctx, claim(ctx, f.out, 1), true)))
+		equal(1, must(f.out.Republish(ctx, seq)).Changed)
+		equal(1, must(f.out.Complete(ctx, claim(ctx, f.out, 1), true)))
+	}},
 	{"outbox: edit, requeue and discard", func(ctx context.Context, f *fixture) {
 		bury := func() int64 {
 			lease := claim(ctx, f.out, 1)[0]

@@ -37,6 +37,14 @@ var readOperations = []operation{
 		must(f.in.ListDead(ctx, filter))
 		must(f.in.ListWaiting(ctx, filter))
 	}},
+	{"inbox: list any state", func(ctx context.Context, f *fixture) { f.statement(ctx, "state.sql inbox_page", 0, page) }},
+	{"find blocked messages", func(ctx context.Context, f *fixture) {
+		prefix := idPrefix(kind{name: "blocked"}, subject)
+		last := inboxstore.Lookup{MessageID: fmt.Sprintf("%s%020d", prefix, f.filled[prefix])}
+		for _, found := range append(must(f.in.Find(ctx, last)), must(f.out.Find(ctx, last))...) {
+			equal(f.filled[prefix] > 1, found.Blocked)
+		}
+	}},
 	{"outbox: gauges", func(ctx context.Context, f *fixture) { must(f.out.Stats(ctx)) }},
 	{"outbox: list failures", func(ctx context.Context, f *fixture) { must(f.out.FailureGroups(ctx, outboxstore.Filter{})) }},
 	{"outbox: list", listOutbox("")},

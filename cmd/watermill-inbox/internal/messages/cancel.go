@@ -140,7 +140,7 @@ func (a *amendment) run(ctx context.Context, app *cli.App, targets []target) err
 	}
 	err := app.Print(result, func(w io.Writer) {
 		for i, j := range result.Messages {
-			output.Row(w, targets[i].label()+": "+j.Sentence)
+			output.Row(w, targets[i].label()+": "+lineBreaks.Replace(j.Sentence))
 		}
 		output.Row(w, fmt.Sprintf("%d of %s %s", result.Changed, pluralize(result.Asked, "messages"), a.participle))
 	})

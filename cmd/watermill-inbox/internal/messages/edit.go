@@ -145,6 +145,7 @@ func editCommand(app *cli.App, box, short string, newEditor func(*database.DB) e
 			if err != nil {
 				return err
 			}
+			app.Audit(box+" edit", args[0], changed.Changed) // the flags can contain message data
 			if changed.Changed == 0 {
 				if status, err = store.status(ctx, db, seqs[0]); err != nil {
 					return fmt.Errorf("message %d was not edited: %w", seqs[0], err)

@@ -17,6 +17,7 @@ import (
 type findingJSON struct {
 	Sentence       string     `json:"sentence"`
 	State          string     `json:"state"`
+	StateName      string     `json:"state_name"`
 	Consumer       string     `json:"consumer,omitempty"` // empty for the outbox
 	Topic          string     `json:"topic,omitempty"`
 	MessageID      string     `json:"message_id"`
@@ -31,6 +32,14 @@ type findingJSON struct {
 	Erased         bool       `json:"erased,omitempty"`
 }
 
+func newFindingJSON(f inbox.Finding) findingJSON {
+	return findingJSON{
+		Sentence: f.String(), State: string(f.State), Consumer: f.Consumer, Topic: f.Topic, MessageID: f.MessageID, Tenant: f.Tenant,
+		IdempotencyKey: f.IdempotencyKey, Seq: f.Seq, At: output.JSONTime(f.At), LeaseUntil: output.JSONTime(f.Until), Attempts: f.Attempts, LastError: f.LastError,
+		StateName: f.StateName(), By: f.By, Erased: f.Erased,
+	}
+}
+
 func FindCommand(app *cli.App) *cobra.Command {
 	var l inbox.Lookup
 	cmd := &cobra.Command{
@@ -41,8 +50,9 @@ The output has a line for each consumer that has a record of the message and for
 that it is stored for. What to do depends on the state:
 
   processed   nothing; a redelivery is skipped while the deduplication record is retained
-  pending     if the message stays pending, check that the service or forwarder is running,
-              and that "stats" shows no pause
+  pending     if the message stays pending, check that the service or forwarder is running
+  blocked     check the earlier message with the same ordering key, which may be retrying
+  paused      run "inbox resume" or "outbox resume" when the reason in "stats" no longer applies
   retrying    wait for the retry or, if a number is shown, run
               "inbox retry NUMBER" or "outbox retry NUMBER"
   dead        fix the cause, then run "inbox replay NUMBER" or "outbox requeue NUMBER"
@@ -96,16 +106,10 @@ const invalidIDHint = `A message with an invalid ID or key is stored as dead, un
 // showFindings prints the result of the find command. showIDs adds the message ID to each line, for
 // a lookup by idempotency key.
 func showFindings(app *cli.App, found []inbox.Finding, showIDs bool) error {
-	list := make([]findingJSON, len(found))
-	for i, f := range found {
-		list[i] = findingJSON{
-			Sentence: f.String(), State: string(f.State), Consumer: f.Consumer, Topic: f.Topic, MessageID: f.MessageID, Tenant: f.Tenant,
-			IdempotencyKey: f.IdempotencyKey, Seq: f.Seq, At: output.JSONTime(f.At), LeaseUntil: output.JSONTime(f.Until), Attempts: f.Attempts, LastError: f.LastError,
-			By: f.By, Erased: f.Erased,
-		}
-	}
+	list := convert(found, newFindingJSON)
 	err := app.Print(map[string]any{"findings": list}, func(w io.Writer) {
 		for _, f := range list {
+			f.Sentence = lineBreaks.Replace(f.Sentence)
 			if showIDs {
 				output.Row(w, f.MessageID+":", f.Sentence)
 				continue

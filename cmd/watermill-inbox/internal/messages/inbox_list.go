@@ -15,15 +15,28 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 )
 
+const inboxStates = "pending, blocked, paused, scheduled, running, retrying, dead, processed, canceled or edited"
+
 func inboxListCommand(app *cli.App) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "list", Short: "List dead or retrying messages", Args: cli.NoArgs,
-		Long: `List dead or retrying messages, without payloads.
+		Use: "list", Short: "List inbox messages by state", Args: cli.NoArgs,
+		Long: `List inbox messages by state, without payloads.
 
 --state accepts these values in any letter case:
 
   dead       messages that failed permanently or exhausted their attempts
   retrying   all messages that have failed and will be delivered again
+  pending    due messages that no process has claimed
+  blocked    due messages that wait for an earlier message with the same ordering key
+  paused     due messages whose consumer is paused
+  scheduled  messages with a future due time that have not failed
+  running    messages that a process has claimed
+  processed  messages that were handled
+  canceled   messages that were canceled, or erased before they were handled
+  edited     the original versions of edited messages
+
+The lists from pending to edited have only messages that the inbox stores. They omit messages that
+are handled directly from a broker.
 
 Each message that the inbox stores has a number, which the other inbox commands take as an argument.
 If the broker will redeliver a message, the inbox stores only a record of its failure. Such messages
@@ -34,18 +47,14 @@ Two older values of --state overlap with retrying:
   waiting    the messages that "inbox give-up --all" selects:
              - retrying messages that have a number
              - replayed messages that are unfinished
-             - messages from a broker that are blocked behind an earlier message with the same
-               ordering key
-  failing    the last recorded failure of each retrying message, most recent first, without numbers
-
-A blocked message that the service stored with Accept and that has never failed is not listed. Use
-"find" or the console to see it.`,
+             - messages from a broker that were stored because of an ordering key or a pause
+  failing    the last recorded failure of each retrying message, most recent first, without numbers`,
 	}
 	filter := addInboxFilterFlags(cmd)
 	var state string
 	var after int64
 	var limit int
-	cmd.Flags().StringVar(&state, "state", "dead", "state to list: dead or retrying; the older values waiting and failing are described above")
+	cmd.Flags().StringVar(&state, "state", "dead", "state to list: "+inboxStates)
 	addPagingFlags(cmd, &after, &limit)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		list := listDead
@@ -60,13 +69,15 @@ A blocked message that the service stored with Accept and that has never failed 
 				return cli.Usagef("--after cannot be used with --state failing, which lists no message numbers; use --state retrying, or --limit and filters")
 			}
 			list = listFailing
-		case statePending, stateScheduled, stateRunning, stateProcessed, stateCanceled:
-			return cli.Usagef(`inbox list cannot list %s messages; --state must be dead, retrying, waiting or failing. `+
-				`Use "watermill-inbox console" to browse the other states, or "watermill-inbox find ID" to look up one message`, strings.ToLower(state))
+		case statePending, stateBlocked, statePaused, stateScheduled, stateRunning, stateProcessed, stateCanceled, stateEdited:
+			if f := filter(); f.Group != "" || f.Age != 0 {
+				return cli.Usagef("--group and --older-than select failures, so they cannot be used with --state %s; use --consumer, --topic or --error", state)
+			}
+			list = storedList(strings.ToLower(state)).show
 		case statePublished:
-			return cli.Usagef(`only outbox messages are published; --state must be dead, retrying, waiting or failing. Use "watermill-inbox outbox list --state published" instead`)
+			return cli.Usagef(`only outbox messages are published; use --state processed, or "watermill-inbox outbox list --state published"`)
 		default:
-			return cli.Usagef("--state is %q; use dead, retrying, waiting or failing", output.Clean(state, 64))
+			return cli.Usagef("--state is %q; use %s", output.Clean(state, 64), inboxStates)
 		}
 		if err := validateLimit(limit); err != nil {
 			return err
@@ -92,7 +103,7 @@ func listDead(ctx context.Context, app *cli.App, db *database.DB, f inboxstore.D
 	err = app.Print(map[string]any{"messages": list}, func(w io.Writer) {
 		output.Row(w, "NUMBER", "CONSUMER", "TOPIC", "MESSAGE ID", "ATTEMPTS", "DIED AT", "LAST ERROR")
 		for i, row := range rows {
-			output.Row(w, row.Seq, row.Consumer, list[i].Topic, list[i].MessageID, row.Attempts, output.Time(row.DiedAt), output.Truncate(row.LastError))
+			output.Row(w, row.Seq, row.Consumer, list[i].Topic, list[i].MessageID, row.Attempts, output.Time(row.DiedAt), errorCell(row.LastError))
 		}
 	})
 	if len(rows) == f.Limit {
@@ -130,7 +141,7 @@ func listWaiting(ctx context.Context, app *cli.App, db *database.DB, f inboxstor
 func listRetrying(ctx context.Context, app *cli.App, db *database.DB, f inboxstore.DeadFilter) error {
 	var rows []inboxstore.WaitingRow
 	err := eachWaiting(ctx, db, f, func(row inboxstore.WaitingRow) bool {
-		if row.Attempts > 0 { // replayed and blocked messages are pending
+		if row.Attempts > 0 { // excludes replayed, blocked and paused messages
 			rows = append(rows, row)
 		}
 		return len(rows) < f.Limit
@@ -209,18 +220,21 @@ func eachWaiting(ctx context.Context, db *database.DB, f inboxstore.DeadFilter, 
 // showRetries prints the stored messages in rows, followed by the failed messages in unstored,
 // which the broker will redeliver.
 func showRetries(ctx context.Context, app *cli.App, db *database.DB, rows []inboxstore.WaitingRow, unstored []inboxstore.Failing, limit int) error {
+	statuses, err := waitingStatuses(ctx, db, rows)
+	if err != nil {
+		return err
+	}
 	list := slices.Concat(
 		convert(rows, func(row inboxstore.WaitingRow) any { return newWaitingJSON(row, false, false) }),
 		convert(unstored, func(record inboxstore.Failing) any { return newFailingJSON(record) }))
-	err := app.Print(map[string]any{"messages": append([]any{}, list...)}, func(w io.Writer) { // [] instead of null
-		now := waitingTime(ctx, db, rows...)
+	err = app.Print(map[string]any{"messages": append([]any{}, list...)}, func(w io.Writer) { // [] instead of null
 		output.Row(w, "NUMBER", "STATE", "CONSUMER", "TOPIC", "MESSAGE ID", "ATTEMPTS", "DUE AT", "LAST ERROR")
-		for _, row := range rows {
+		for i, row := range rows {
 			m := newMessageJSON(row.Envelope, false, false)
-			output.Row(w, row.Seq, waitingStatus(row, now).state, row.Consumer, m.Topic, m.MessageID, row.Attempts, output.Time(row.Envelope.DueAt), output.Truncate(row.LastError))
+			output.Row(w, row.Seq, statuses[i].state, row.Consumer, m.Topic, m.MessageID, row.Attempts, output.Time(row.Envelope.DueAt), errorCell(realError(row.LastError)))
 		}
 		for _, record := range unstored {
-			output.Row(w, "-", stateRetrying, record.Consumer, record.Topic, record.MessageID, record.Attempts, "-", output.Truncate(record.LastError))
+			output.Row(w, "-", stateRetrying, record.Consumer, record.Topic, record.MessageID, record.Attempts, "-", errorCell(record.LastError))
 		}
 	})
 	if len(rows) == limit {
@@ -241,7 +255,7 @@ func listFailing(ctx context.Context, app *cli.App, db *database.DB, f inboxstor
 	return app.Print(map[string]any{"messages": list}, func(w io.Writer) {
 		output.Row(w, "CONSUMER", "TOPIC", "MESSAGE ID", "ATTEMPTS", "LAST FAILED AT", "LAST ERROR")
 		for _, row := range rows {
-			output.Row(w, row.Consumer, row.Topic, row.MessageID, row.Attempts, output.Time(row.LastFailedAt), output.Truncate(row.LastError))
+			output.Row(w, row.Consumer, row.Topic, row.MessageID, row.Attempts, output.Time(row.LastFailedAt), errorCell(row.LastError))
 		}
 	})
 }

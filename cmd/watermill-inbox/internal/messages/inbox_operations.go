@@ -2,7 +2,6 @@ package messages
 
 import (
 	"context"
-	"slices"
 
 	"github.com/spf13/cobra"
 
@@ -51,33 +50,40 @@ func deadPager(db *database.DB) func(context.Context, inboxstore.DeadFilter) ([]
 func waitingPager(db *database.DB) func(context.Context, inboxstore.DeadFilter) ([]rowStatus, error) {
 	return func(ctx context.Context, f inboxstore.DeadFilter) ([]rowStatus, error) {
 		rows, err := db.Inbox.ListWaiting(ctx, f)
-		now := waitingTime(ctx, db, rows...)
-		return convert(rows, func(row inboxstore.WaitingRow) rowStatus { return waitingStatus(row, now) }), err
+		if err != nil {
+			return nil, err
+		}
+		return waitingStatuses(ctx, db, rows)
 	}
 }
 
 func inboxRetryCommand(app *cli.App) *cobra.Command {
-	return inboxOperationCommand(app, "retry [NUMBER...]", "Retry messages now, skipping their backoff",
+	failed := new(bool)
+	return withFailedFlag(failed, inboxOperationCommand(app, "retry [NUMBER...]", "Retry messages now, skipping their backoff",
 		`Make retrying messages due now, skipping the rest of their backoff. The running service handles
 them. This does not apply to messages that the broker will redeliver, which have no number. For dead
-messages, use "inbox replay".`,
+messages, use "inbox replay".
+
+Without --failed, this command also applies to replayed messages that were rescheduled.`,
 		func(db *database.DB) operation {
 			return operation{
 				action: "skip the backoff of %s", participle: "retried", wanted: stateRetrying, accepts: isDelayed, apply: db.Inbox.RetryNow, page: waitingPager(db),
 				refusedHint: lockedHint, changedHint: pollingHint,
-				dueHint: "If a due message is not handled, check that a handler is running for its consumer and topic, and that no earlier message with the same ordering key is blocking it.",
+				dueHint:    "If a due message is not handled, check that a handler is running for its consumer and topic, and that no earlier message with the same ordering key is blocking it.",
+				failedFlag: failed,
 			}
-		})
+		}))
 }
 
 func inboxGiveUpCommand(app *cli.App) *cobra.Command {
-	return inboxOperationCommand(app, "give-up [NUMBER...]", "Stop retrying messages and mark them as dead",
+	failed := new(bool)
+	return withFailedFlag(failed, inboxOperationCommand(app, "give-up [NUMBER...]", "Stop retrying messages and mark them as dead",
 		`Stop retrying messages and mark them as dead. You can replay them later.
 
-This command also applies to:
+Without --failed, this command also applies to:
 
   - replayed messages that are still pending
-  - messages from a broker that are blocked behind an earlier message with the same ordering key
+  - messages from a broker that are blocked, paused or scheduled
 
 It does not apply to:
 
@@ -90,20 +96,11 @@ To see which messages --all selects, run "inbox list --state waiting".`,
 			return operation{
 				action: "mark %s as dead", participle: "marked as dead", wanted: stateRetrying, apply: db.Inbox.GiveUp, page: waitingPager(db),
 				accepts:     func(s rowStatus) bool { return s.waiting },
-				refusedHint: lockedHint, warn: warnOfBlocked,
+				refusedHint: lockedHint,
 				changedHint: pollingHint + "\n" + `Run "watermill-inbox inbox list" to see the dead messages.`,
+				failedFlag:  failed,
 			}
-		})
-}
-
-// warnOfBlocked names the rows that give-up would mark as dead although they have never failed.
-func warnOfBlocked(rows []rowStatus) string {
-	blocked := slices.DeleteFunc(slices.Clone(rows), func(s rowStatus) bool { return !s.blocked })
-	if len(blocked) == 0 {
-		return ""
-	}
-	return "The selection includes " + describeRows(blocked) + " that never failed. Such messages wait for a paused consumer, or behind an earlier " +
-		"message with the same ordering key. To let them run, resume the consumer, or give up only the failed message, by its number."
+		}))
 }
 
 func inboxOperationCommand(app *cli.App, use, short, long string, newOperation func(*database.DB) operation) *cobra.Command {
@@ -127,7 +124,7 @@ func inboxOperationCommand(app *cli.App, use, short, long string, newOperation f
 				f.After, f.Limit = after, inboxstore.MaxPage
 				return o.page(ctx, f)
 			}
-			return runOperation(ctx, app, o, seqs)
+			return runOperation(ctx, app, cmd, o, seqs)
 		})
 	}
 	return app.WithYesFlag(cmd)

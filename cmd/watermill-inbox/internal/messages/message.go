@@ -13,6 +13,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/output"
+	"github.com/watermill-inbox/watermill-inbox/internal/msgstate"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
@@ -88,4 +89,21 @@ func (m messageJSON) writePayload(w io.Writer) {
 	for text := range strings.Lines(*m.Payload) {
 		output.Row(w, output.Line(text))
 	}
+}
+
+// lineBreaks joins the lines of an error. output.Row would show a replacement character for each break.
+var lineBreaks = strings.NewReplacer("\r\n", " ", "\n", " ", "\t", " ")
+
+// errorCell formats an error, which may have several lines, for one cell of a table.
+func errorCell(text string) string {
+	return output.Truncate(lineBreaks.Replace(text))
+}
+
+// realError removes the placeholder of an inbox message that has never failed. The state says why
+// such a message waits.
+func realError(text string) string {
+	if text == msgstate.NoError {
+		return ""
+	}
+	return text
 }

@@ -37,10 +37,11 @@ type operation struct {
 	dueHint     string                                                                       // printed if a skipped row is already due
 	cancelHint  string                                                                       // printed if a skipped row is pending or scheduled
 	changedHint string                                                                       // printed if any row was changed
-	// warn returns a note to print before the prompt, or "". It may be nil.
-	warn func(accepted []rowStatus) string
+	// failedFlag is the value of --failed, or nil if the command does not have that flag.
+	failedFlag *bool
 }
 
+func hasFailed(s rowStatus) bool { return s.failed }
 func isDead(s rowStatus) bool    { return s.state == stateDead }
 func isDelayed(s rowStatus) bool { return s.delayed }
 
@@ -60,10 +61,17 @@ const maxListed = 10
 
 // runOperation reads the selected rows, asks for confirmation, and applies o to those whose state
 // allows it. A row that starts to match the filter while the prompt is open is not changed.
-func runOperation(ctx context.Context, app *cli.App, o operation, seqs []int64) error {
+func runOperation(ctx context.Context, app *cli.App, cmd *cobra.Command, o operation, seqs []int64) error {
 	selected, err := selectRows(ctx, app, o, seqs)
 	if err != nil {
 		return err
+	}
+	if o.failedFlag != nil && *o.failedFlag {
+		accepts := o.accepts
+		o.wanted, o.accepts = stateRetrying, func(s rowStatus) bool { return s.failed && accepts(s) }
+		if len(seqs) == 0 {
+			selected = slices.DeleteFunc(selected, func(s rowStatus) bool { return !s.failed })
+		}
 	}
 	if len(selected) == 0 {
 		app.Notef("No %s messages match.", o.wanted)
@@ -90,14 +98,13 @@ func runOperation(ctx context.Context, app *cli.App, o operation, seqs []int64) 
 		return cmp.Or(showChanged(app, o, total), cli.ErrReported)
 	}
 	o.reportSkipped(app, skipped, limit, "it will not be "+o.participle)
-	if o.warn != nil {
-		if note := o.warn(accepted); note != "" {
-			app.Notef("%s", note)
-		}
+	if healthy := slices.DeleteFunc(slices.Clone(accepted), hasFailed); o.failedFlag != nil && len(healthy) > 0 {
+		app.Notef("Selected, but not retrying: %s. To select only failed messages, add --failed.", describeRows(healthy))
 	}
 	if err := app.Confirm(ctx, o.action, describeRows(accepted)); err != nil {
 		return err
 	}
+	defer func() { app.AuditCommand(cmd, total.Changed) }() // also after an error
 	var unchanged []rowStatus
 	done := 0
 	p := app.NewProgress(o.participle)
@@ -189,7 +196,7 @@ func (o operation) explain(row rowStatus, outcome string) string {
 
 // alreadyDue reports whether o is a retry command that skips row because it is already due.
 func (o operation) alreadyDue(row rowStatus) bool {
-	return o.dueHint != "" && (row.state == statePending || row.state == stateRetrying)
+	return o.dueHint != "" && (isHealthyAndDue(row.state) || row.state == stateRetrying)
 }
 
 // reportSkipped explains up to limit rows that the operation does not apply to.
@@ -203,7 +210,7 @@ func (o operation) reportSkipped(app *cli.App, rows []rowStatus, limit int, outc
 	if slices.ContainsFunc(rows, o.alreadyDue) {
 		app.Notef("%s", o.dueHint)
 	}
-	if o.cancelHint != "" && slices.ContainsFunc(rows, func(s rowStatus) bool { return s.state == statePending || s.state == stateScheduled }) {
+	if o.cancelHint != "" && slices.ContainsFunc(rows, func(s rowStatus) bool { return isHealthyAndDue(s.state) || s.state == stateScheduled }) {
 		app.Notef("%s", o.cancelHint)
 	}
 	o.noteRenumbering(app, rows)
@@ -281,6 +288,12 @@ func convert[Row, Result any](rows []Row, f func(Row) Result) []Result {
 		results[i] = f(row)
 	}
 	return results
+}
+
+// withFailedFlag adds --failed to a command that also applies to healthy messages, and returns cmd.
+func withFailedFlag(failed *bool, cmd *cobra.Command) *cobra.Command {
+	cmd.Flags().BoolVar(failed, "failed", false, "limit the selection to messages that have a failed attempt")
+	return cmd
 }
 
 // selectionHelp ends the help of each bulk operation.

@@ -16,6 +16,8 @@ func OutboxCommand(app *cli.App) *cobra.Command {
 	cmd.Long = `Manage the messages that the service has stored in the outbox for a forwarder to publish.
 
   pending     due, but not yet claimed by a forwarder
+  blocked     waits for an earlier message with the same ordering key
+  paused      waits until its topic is resumed
   scheduled   has a future due time, and has not been rejected
   running     claimed by a forwarder and being published
   retrying    rejected by the broker and will be retried
@@ -31,7 +33,7 @@ Commands identify a message by its number, which "outbox list" and "find" show.`
 		"outbox requeue --topic invoices", "Requeue the dead messages of a topic after fixing the cause",
 		"outbox cancel --id timeout-4711", "Cancel a scheduled message by its ID",
 	)
-	cmd.AddCommand(outboxListCommand(app), outboxShowCommand(app), outboxRequeueCommand(app), outboxEditCommand(app), outboxDiscardCommand(app), outboxRetryCommand(app), outboxPurgeCommand(app))
+	cmd.AddCommand(outboxListCommand(app), outboxShowCommand(app), outboxRequeueCommand(app), outboxRepublishCommand(app), outboxEditCommand(app), outboxDiscardCommand(app), outboxRetryCommand(app), outboxPurgeCommand(app))
 	cmd.AddCommand(pauseCommand(app, outboxBox), resumeCommand(app, outboxBox), cancelCommand(app, outboxBox), rescheduleCommand(app, outboxBox))
 	return cmd
 }

@@ -21,30 +21,30 @@ import (
 // to query, and a filter for the results.
 type outboxSelection struct {
 	states []outboxstore.State
-	keep   func(row outboxstore.Row, now time.Time) bool // nil keeps all rows
+	keep   func(rowStatus) bool // nil keeps all rows
 }
 
 var outboxSelections = map[string]outboxSelection{
-	"":           {states: []outboxstore.State{""}},
-	statePending: {states: []outboxstore.State{outboxstore.Pending}}, // the stored state, which scripts rely on
-	stateScheduled: {[]outboxstore.State{outboxstore.Pending}, func(row outboxstore.Row, now time.Time) bool {
-		return outboxState(row, now) == stateScheduled
-	}},
-	stateRetrying: {[]outboxstore.State{outboxstore.Pending, outboxstore.Leased}, func(row outboxstore.Row, now time.Time) bool {
-		return row.Rejections > 0 || outboxState(row, now) == stateRetrying
-	}},
+	"":             {states: []outboxstore.State{""}},
+	statePending:   {states: []outboxstore.State{outboxstore.Pending}}, // the stored state, which scripts rely on
+	stateBlocked:   {[]outboxstore.State{outboxstore.Pending}, inState(stateBlocked)},
+	statePaused:    {[]outboxstore.State{outboxstore.Pending}, inState(statePaused)},
+	stateScheduled: {[]outboxstore.State{outboxstore.Pending}, inState(stateScheduled)},
+	stateRetrying:  {[]outboxstore.State{outboxstore.Pending, outboxstore.Leased}, hasFailed},
 	stateRunning:   {states: []outboxstore.State{outboxstore.Leased}},
 	"leased":       {states: []outboxstore.State{outboxstore.Leased}},
-	statePublished: {[]outboxstore.State{outboxstore.Forwarded}, isPublished},
-	"forwarded":    {[]outboxstore.State{outboxstore.Forwarded}, isPublished},
-	stateCanceled:  {[]outboxstore.State{outboxstore.Forwarded}, func(row outboxstore.Row, _ time.Time) bool { return row.Canceled }},
+	statePublished: {[]outboxstore.State{outboxstore.Forwarded}, inState(statePublished)},
+	"forwarded":    {[]outboxstore.State{outboxstore.Forwarded}, inState(statePublished)},
+	stateCanceled:  {[]outboxstore.State{outboxstore.Forwarded}, inState(stateCanceled)},
 	stateDead:      {states: []outboxstore.State{outboxstore.Dead}},
 	stateEdited:    {states: []outboxstore.State{outboxstore.Edited}},
 }
 
-func isPublished(row outboxstore.Row, _ time.Time) bool { return !row.Canceled }
+func inState(state string) func(rowStatus) bool {
+	return func(s rowStatus) bool { return s.state == state }
+}
 
-const outboxStates = "pending, scheduled, running, retrying, dead, published, canceled or edited"
+const outboxStates = "pending, blocked, paused, scheduled, running, retrying, dead, published, canceled or edited"
 
 func outboxListCommand(app *cli.App) *cobra.Command {
 	cmd := &cobra.Command{
@@ -53,7 +53,9 @@ func outboxListCommand(app *cli.App) *cobra.Command {
 
 --state accepts these values in any letter case:
 
-  pending     all unclaimed messages, including scheduled and retrying ones
+  pending     all unclaimed messages, including blocked, paused, scheduled and retrying ones
+  blocked     due messages that wait for an earlier message with the same ordering key
+  paused      due messages whose topic is paused
   scheduled   messages with a future due time that the broker has not rejected
   running     messages that a forwarder has claimed (alias: leased)
   retrying    messages that the broker has rejected and that will be or are being retried
@@ -83,12 +85,12 @@ func outboxListCommand(app *cli.App) *cobra.Command {
 		return database.With(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
 			f := filter()
 			f.After, f.Limit = after, limit
-			rows, now, err := selection.list(ctx, db, f)
+			rows, err := selection.list(ctx, db, f)
 			if err != nil {
 				return err
 			}
-			list := convert(rows, func(row outboxstore.Row) outboxJSON { return newOutboxJSON(row, false, false) })
-			if err := app.Print(map[string]any{"messages": list}, func(w io.Writer) { writeOutbox(w, rows, now) }); err != nil {
+			list := convert(rows, func(row outboxRow) outboxJSON { return newOutboxJSON(row.Row, false, false) })
+			if err := app.Print(map[string]any{"messages": list}, func(w io.Writer) { writeOutbox(w, rows) }); err != nil {
 				return err
 			}
 			if len(rows) == limit {
@@ -100,25 +102,23 @@ func outboxListCommand(app *cli.App) *cobra.Command {
 	return cmd
 }
 
-// list returns one page of the selected rows in order of their numbers. now is the time to use when
-// deciding whether those rows are due.
-func (s outboxSelection) list(ctx context.Context, db *database.DB, f outboxstore.Filter) (rows []outboxstore.Row, now time.Time, err error) {
+// list returns one page of the selected rows in order of their numbers.
+func (s outboxSelection) list(ctx context.Context, db *database.DB, f outboxstore.Filter) (rows []outboxRow, err error) {
 	for _, state := range s.states {
 		f.State = state
-		page, at, err := listOutbox(ctx, db, f, s.keep)
+		page, err := listOutbox(ctx, db, f, s.keep)
 		if err != nil {
-			return nil, now, err
+			return nil, err
 		}
-		rows, now = append(rows, page...), cmp.Or(now, at)
+		rows = append(rows, page...)
 	}
-	slices.SortStableFunc(rows, func(a, b outboxstore.Row) int { return cmp.Compare(a.Seq, b.Seq) })
-	rows = slices.CompactFunc(rows, func(a, b outboxstore.Row) bool { return a.Seq == b.Seq }) // claimed between two reads
-	return rows[:min(len(rows), f.Limit)], now, nil
+	slices.SortStableFunc(rows, func(a, b outboxRow) int { return cmp.Compare(a.Seq, b.Seq) })
+	rows = slices.CompactFunc(rows, func(a, b outboxRow) bool { return a.Seq == b.Seq }) // claimed between two reads
+	return rows[:min(len(rows), f.Limit)], nil
 }
 
-// listOutbox returns up to f.Limit rows that match f and keep. now is the time to use when deciding
-// whether those rows are due.
-func listOutbox(ctx context.Context, db *database.DB, f outboxstore.Filter, keep func(outboxstore.Row, time.Time) bool) (rows []outboxstore.Row, now time.Time, err error) {
+// listOutbox returns up to f.Limit rows that match f and keep.
+func listOutbox(ctx context.Context, db *database.DB, f outboxstore.Filter, keep func(rowStatus) bool) (rows []outboxRow, err error) {
 	limit := f.Limit
 	if keep != nil {
 		f.Limit = outboxstore.MaxPage
@@ -126,22 +126,23 @@ func listOutbox(ctx context.Context, db *database.DB, f outboxstore.Filter, keep
 	for {
 		page, err := db.Outbox.List(ctx, f)
 		if err != nil {
-			return nil, now, err
+			return nil, err
 		}
-		if len(rows) == 0 { // all returned rows are judged by the same time
-			now = outboxTime(ctx, db, page...)
+		named, err := withOutboxStatus(ctx, db, page...)
+		if err != nil {
+			return nil, err
 		}
-		for _, row := range page {
+		for _, row := range named {
 			f.After = row.Seq
-			if keep != nil && !keep(row, now) {
+			if keep != nil && !keep(row.status) {
 				continue
 			}
 			if rows = append(rows, row); len(rows) == limit {
-				return rows, now, nil
+				return rows, nil
 			}
 		}
 		if len(page) < f.Limit {
-			return rows, now, nil
+			return rows, nil
 		}
 	}
 }
@@ -163,20 +164,20 @@ func validateLimit(limit int) error {
 	return nil
 }
 
-func writeOutbox(w io.Writer, rows []outboxstore.Row, now time.Time) {
+func writeOutbox(w io.Writer, rows []outboxRow) {
 	output.Row(w, "NUMBER", "STATE", "TOPIC", "MESSAGE ID", "REJECTIONS", "TIME", "LAST ERROR")
 	for _, row := range rows {
-		m := newOutboxJSON(row, false, false)
+		m := newOutboxJSON(row.Row, false, false)
 		failure := cmp.Or(m.Fault, row.LastError)
 		if row.State == outboxstore.Edited {
 			failure = fmt.Sprintf("edited by %s; original error: %s", row.By, failure)
 		}
-		state := outboxState(row, now)
+		state := row.status.state
 		if row.Erased {
 			state += ", erased"
 		}
-		label, at := outboxEvent(row)
-		output.Row(w, row.Seq, state, m.Topic, m.MessageID, row.Rejections, label+" "+output.Time(at), output.Truncate(failure))
+		label, at := outboxEvent(row.Row)
+		output.Row(w, row.Seq, state, m.Topic, m.MessageID, row.Rejections, label+" "+output.Time(at), errorCell(failure))
 	}
 }
 

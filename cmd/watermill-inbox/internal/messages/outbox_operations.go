@@ -3,7 +3,6 @@ package messages
 import (
 	"cmp"
 	"context"
-	"time"
 
 	"github.com/spf13/cobra"
 
@@ -23,19 +22,21 @@ func outboxRequeue(db *database.DB) operation {
 }
 
 func outboxRetryCommand(app *cli.App) *cobra.Command {
-	return outboxOperationCommand(app, "retry [NUMBER...]", "Publish scheduled or retrying messages now",
+	failed := new(bool)
+	return withFailedFlag(failed, outboxOperationCommand(app, "retry [NUMBER...]", "Publish scheduled or retrying messages now",
 		`Make scheduled or retrying messages due now. A running forwarder publishes them. For dead messages,
 use "outbox requeue".
 
-Filters and --all also select scheduled messages that have never failed. Publishing them early
-cannot be undone.`,
+Without --failed, filters and --all also select scheduled messages that have never failed. Publishing
+them early cannot be undone.`,
 		func(db *database.DB) operation {
 			return operation{
 				action: "publish %s ahead of schedule. This cannot be undone", participle: "queued for publishing", wanted: "scheduled or retrying",
 				accepts: isDelayed, apply: db.Outbox.RetryNow, state: outboxstore.Pending,
-				dueHint: "If a due message is not published, check the forwarder, the broker, and earlier messages with the same ordering key.",
+				dueHint:    "If a due message is not published, check the forwarder, the broker, and earlier messages with the same ordering key.",
+				failedFlag: failed,
 			}
-		})
+		}))
 }
 
 func outboxDiscardCommand(app *cli.App) *cobra.Command {
@@ -68,10 +69,10 @@ func outboxOperationCommand(app *cli.App, use, short, long string, newOperation 
 			o.list = func(ctx context.Context, after int64) ([]rowStatus, error) {
 				f := filter()
 				f.State, f.After, f.Limit = cmp.Or(o.state, outboxstore.Dead), after, outboxstore.MaxPage
-				rows, now, err := listOutbox(ctx, db, f, func(row outboxstore.Row, now time.Time) bool { return o.accepts(outboxStatus(row, now)) })
-				return convert(rows, func(row outboxstore.Row) rowStatus { return outboxStatus(row, now) }), err
+				rows, err := listOutbox(ctx, db, f, o.accepts)
+				return convert(rows, func(row outboxRow) rowStatus { return row.status }), err
 			}
-			return runOperation(ctx, app, o, seqs)
+			return runOperation(ctx, app, cmd, o, seqs)
 		})
 	}
 	return app.WithYesFlag(cmd)

@@ -31,13 +31,17 @@ func outboxShowCommand(app *cli.App) *cobra.Command {
 			if err != nil {
 				return fmt.Errorf("read message %d: %w", seqs[0], err)
 			}
+			named, err := withOutboxStatus(ctx, db, row)
+			if err != nil {
+				return fmt.Errorf("read message %d: %w", seqs[0], err)
+			}
 			j := newOutboxJSON(row, true, payload)
 			if row.State != outboxstore.Edited { // the errors belong to the edited message
 				j.AttemptErrors = readAttempts(ctx, app, db.Outbox, j.Topic, j.MessageID)
 			}
 			return app.Print(j, func(w io.Writer) {
 				output.Field(w, "number", j.Seq)
-				output.Field(w, "state", outboxState(row, outboxTime(ctx, db, row)))
+				output.Field(w, "state", named[0].status.state)
 				j.write(w)
 				if row.State != outboxstore.Edited { // the due time of an original is the time of the edit
 					output.Field(w, "due at", output.Time(row.Envelope.DueAt))

@@ -79,7 +79,7 @@ func purgeCommand(app *cli.App, cmd *cobra.Command, kinds []purgeKind, chunk fun
 			if err := app.Confirm(ctx, "delete %s%s", strings.Join(descriptions, ", and "), warnings); err != nil {
 				return err
 			}
-			return purgeAll(ctx, app, purge.NewPace(db.Inbox.UnitOfWork()), func() (int64, error) { return chunk(ctx, db) })
+			return purgeAll(ctx, app, cmd, purge.NewPace(db.Inbox.UnitOfWork()), func() (int64, error) { return chunk(ctx, db) })
 		})
 	}
 	return app.WithYesFlag(cmd)
@@ -87,8 +87,9 @@ func purgeCommand(app *cli.App, cmd *cobra.Command, kinds []purgeKind, chunk fun
 
 // purgeAll calls chunk until it deletes less than a full chunk. On a busy database, some rows expire
 // during every call.
-func purgeAll(ctx context.Context, app *cli.App, pace *purge.Pace, chunk func() (int64, error)) error {
+func purgeAll(ctx context.Context, app *cli.App, cmd *cobra.Command, pace *purge.Pace, chunk func() (int64, error)) error {
 	var total int64
+	defer func() { app.AuditCommand(cmd, int(total)) }() // also after an error
 	p := app.NewProgress("deleted")
 	for more := true; more; {
 		var err error

@@ -31,7 +31,7 @@ position in its ordering key, so later messages with that key wait for it.` + b.
 		}
 		due := func(now time.Time) time.Time { return now.Add(time.Duration(*in)) }
 		if cmd.Flags().Changed("at") {
-			t, err := parseDueTime(*at)
+			t, err := parseTime("--at", *at)
 			if err != nil {
 				return err
 			}
@@ -42,9 +42,9 @@ position in its ordering key, so later messages with that key wait for it.` + b.
 	return app.WithYesFlag(cmd)
 }
 
-// parseDueTime parses --at. Besides RFC 3339, it accepts a space instead of the T, a time without
+// parseTime parses a flag. Besides RFC 3339, it accepts a space instead of the T, a time without
 // seconds, and the shorter offsets that PostgreSQL and date(1) print.
-func parseDueTime(text string) (time.Time, error) {
+func parseTime(flag, text string) (time.Time, error) {
 	normal := strings.Replace(strings.ToUpper(strings.TrimSpace(text)), " ", "T", 1)
 	problem := "is not a valid time"
 	for _, layout := range []string{"2006-01-02T15:04:05", "2006-01-02T15:04"} {
@@ -54,7 +54,7 @@ func parseDueTime(text string) (time.Time, error) {
 				continue
 			}
 			if year := t.UTC().Year(); year < 1970 || year > 9999 {
-				return t, cli.Usagef("--at must be in the years 1970 to 9999, got year %d", year)
+				return t, cli.Usagef("%s must be in the years 1970 to 9999, got year %d", flag, year)
 			}
 			return t, nil
 		}
@@ -62,6 +62,6 @@ func parseDueTime(text string) (time.Time, error) {
 			problem = "has no time zone"
 		}
 	}
-	return time.Time{}, cli.Usagef("--at %q %s; use RFC 3339 with Z for UTC or with an offset, as in 2030-03-02T10:00:00Z or 2030-03-02T10:00:00+01:00",
-		output.Clean(text, 64), problem)
+	return time.Time{}, cli.Usagef("%s %q %s; use RFC 3339 with Z for UTC or with an offset, as in 2030-03-02T10:00:00Z or 2030-03-02T10:00:00+01:00",
+		flag, output.Clean(text, 64), problem)
 }

@@ -116,7 +116,11 @@ func readOutboxPayload(ctx context.Context, app *cli.App, db *database.DB, seq i
 		return nil, fmt.Errorf("read message %d: %w", seq, err)
 	}
 	if row.Erased {
-		return nil, cannotShow(app, outboxStatus(row, row.FinishedAt))
+		named, err := withOutboxStatus(ctx, db, row)
+		if err != nil {
+			return nil, err
+		}
+		return nil, cannotShow(app, named[0].status)
 	}
 	return row.Envelope.Message.Payload, nil
 }

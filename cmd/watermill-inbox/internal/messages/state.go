@@ -9,6 +9,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/database"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/msgstate"
+	"github.com/watermill-inbox/watermill-inbox/internal/optional"
 	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
@@ -18,6 +20,8 @@ import (
 // State names in text output. JSON output uses different names for some of these states.
 const (
 	statePending   = "pending"
+	stateBlocked   = "blocked"
+	statePaused    = "paused"
 	stateScheduled = "scheduled"
 	stateRunning   = "running"
 	stateRetrying  = "retrying"
@@ -41,14 +45,15 @@ type rowStatus struct {
 	// from a broker and was replayed or is blocked by its ordering key. "inbox give-up" applies to
 	// these rows.
 	waiting bool
-	// blocked reports whether the row has never failed, and is stored only because of an earlier
-	// message with the same ordering key.
-	blocked bool
-	erased  bool
+	// failed reports whether the row has a failed attempt since it was stored, replayed or requeued.
+	failed bool
+	erased bool
 }
 
-// blockedError is the last error that the store reports for a blocked message.
-const blockedError = "waits behind a failed message of its ordering key"
+// isHealthyAndDue reports whether a message in this state is unclaimed, is due, and has not failed.
+func isHealthyAndDue(state string) bool {
+	return state == statePending || state == stateBlocked || state == statePaused
+}
 
 // describe returns a sentence without a period, such as "Message 2 is scheduled, not dead", where
 // wanted is "dead".
@@ -56,50 +61,60 @@ func (s rowStatus) describe(wanted string) string {
 	switch s.state {
 	case "":
 		return fmt.Sprintf("Message %d was not found", s.seq)
+	case wanted:
+		if s.erased {
+			return fmt.Sprintf("Message %d is %s, but its data was erased", s.seq, s.state)
+		}
 	case stateEdited:
 		return fmt.Sprintf("Message %d is the original version of an edited message, not %s", s.seq, wanted)
 	}
 	return fmt.Sprintf("Message %d is %s, not %s", s.seq, s.state, wanted)
 }
 
-// outboxState names the state of an outbox row.
-func outboxState(row outboxstore.Row, now time.Time) string {
-	switch row.State {
-	case outboxstore.Pending:
-		return storage.UnclaimedState(row.Rejections > 0, row.Envelope.DueAt, now)
-	case outboxstore.Leased:
-		return stateRunning
-	case outboxstore.Forwarded:
-		if row.Canceled {
-			return stateCanceled
+// outboxRow is an outbox row with its status.
+type outboxRow struct {
+	outboxstore.Row
+	status rowStatus
+}
+
+func withOutboxStatus(ctx context.Context, db *database.DB, rows ...outboxstore.Row) ([]outboxRow, error) {
+	now := outboxTime(ctx, db, rows...)
+	found := convert(rows, func(row outboxstore.Row) inbox.Finding {
+		f := inbox.Finding{State: msgstate.Of(string(row.State)), Seq: row.Seq, Topic: row.Envelope.Topic, Attempts: row.Rejections, At: row.Envelope.DueAt, Now: now}
+		if row.Canceled && row.State == outboxstore.Forwarded {
+			f.State = inbox.StateCanceled
 		}
-		return statePublished
+		return f
+	})
+	if err := msgstate.NewReader(db.UnitOfWork, optional.Outbox).Explain(ctx, found); err != nil {
+		return nil, err
 	}
-	return string(row.State)
+	result := make([]outboxRow, len(rows))
+	for i, row := range rows {
+		result[i] = outboxRow{row, rowStatus{
+			seq: row.Seq, state: found[i].StateName(), dead: row.State == outboxstore.Dead, failed: row.Rejections > 0, erased: row.Erased,
+			delayed: row.State == outboxstore.Pending && row.Envelope.DueAt.After(now),
+		}}
+	}
+	return result, nil
 }
 
-func outboxStatus(row outboxstore.Row, now time.Time) rowStatus {
-	return rowStatus{
-		seq: row.Seq, state: outboxState(row, now), dead: row.State == outboxstore.Dead, erased: row.Erased,
-		delayed: row.State == outboxstore.Pending && row.Envelope.DueAt.After(now),
-	}
-}
-
-func waitingStatus(row inboxstore.WaitingRow, now time.Time) rowStatus {
-	due := row.Envelope.DueAt
-	return rowStatus{
-		seq: row.Seq, state: storage.UnclaimedState(row.Attempts > 0, due, now), delayed: due.After(now), waiting: true,
-		blocked: row.Attempts == 0 && row.LastError == blockedError,
-	}
+func waitingStatuses(ctx context.Context, db *database.DB, rows []inboxstore.WaitingRow) ([]rowStatus, error) {
+	now := waitingTime(ctx, db, rows...)
+	found := convert(rows, func(row inboxstore.WaitingRow) inbox.Finding {
+		return inbox.Finding{State: inbox.StateWaiting, Seq: row.Seq, Consumer: row.Consumer, Attempts: row.Attempts, At: row.Envelope.DueAt, Now: now}
+	})
+	err := msgstate.NewReader(db.UnitOfWork, optional.Inbox).Explain(ctx, found)
+	return convert(found, func(f inbox.Finding) rowStatus {
+		return rowStatus{seq: f.Seq, state: f.StateName(), delayed: f.At.After(now), waiting: true, failed: f.Attempts > 0}
+	}), err
 }
 
 // databaseTime returns the database's current time, which find reports when it looks up the message
-// in e. It falls back to the local time.
-func databaseTime(ctx context.Context, find func(context.Context, inbox.Lookup) ([]inbox.Finding, error), e outboxstore.Envelope) time.Time {
-	if e.Message != nil {
-		if found, err := find(ctx, inbox.Lookup{MessageID: e.Message.UUID}); err == nil && len(found) > 0 {
-			return found[0].Now
-		}
+// ID. It falls back to the local time.
+func databaseTime(ctx context.Context, find func(context.Context, inbox.Lookup) ([]inbox.Finding, error), id string) time.Time {
+	if found, err := find(ctx, inbox.Lookup{MessageID: id}); err == nil && len(found) > 0 {
+		return found[0].Now
 	}
 	return time.Now()
 }
@@ -108,8 +123,8 @@ func databaseTime(ctx context.Context, find func(context.Context, inbox.Lookup) 
 // clock only if a row is unclaimed.
 func outboxTime(ctx context.Context, db *database.DB, rows ...outboxstore.Row) time.Time {
 	for _, row := range rows {
-		if row.State == outboxstore.Pending {
-			return databaseTime(ctx, db.Outbox.Find, row.Envelope)
+		if row.State == outboxstore.Pending && row.Envelope.Message != nil {
+			return databaseTime(ctx, db.Outbox.Find, row.Envelope.Message.UUID)
 		}
 	}
 	return time.Now()
@@ -120,7 +135,7 @@ func waitingTime(ctx context.Context, db *database.DB, rows ...inboxstore.Waitin
 	if len(rows) == 0 {
 		return time.Now()
 	}
-	return databaseTime(ctx, db.Inbox.Find, rows[0].Envelope)
+	return databaseTime(ctx, db.Inbox.Find, rows[0].Envelope.Message.UUID)
 }
 
 func readOutboxStatus(ctx context.Context, db *database.DB, seq int64) (rowStatus, error) {
@@ -128,7 +143,11 @@ func readOutboxStatus(ctx context.Context, db *database.DB, seq int64) (rowStatu
 	if err != nil || len(rows) == 0 || rows[0].Seq != seq {
 		return rowStatus{seq: seq}, err
 	}
-	return outboxStatus(rows[0], outboxTime(ctx, db, rows...)), nil
+	named, err := withOutboxStatus(ctx, db, rows...)
+	if err != nil {
+		return rowStatus{seq: seq}, err
+	}
+	return named[0].status, nil
 }
 
 func readInboxStatus(ctx context.Context, db *database.DB, seq int64) (rowStatus, error) {
@@ -156,22 +175,17 @@ func readInboxStatus(ctx context.Context, db *database.DB, seq int64) (rowStatus
 	}
 	failedBefore := row.attempts > 0 || row.lastError != ""
 	s.waiting = row.state != "dead" && (failedBefore || rowformat.IsRetryQueue(row.queue))
-	s.blocked = s.waiting && row.attempts == 0 && (row.lastError == "" || row.lastError == blockedError)
-	switch row.state {
-	case "dead":
-		s.state, s.dead = stateDead, true
-	case "leased":
-		s.state = stateRunning
-	default:
-		s.state = storage.UnclaimedState(row.attempts > 0, row.due.UTC(), now)
-		s.delayed = failedBefore && row.due.UTC().After(now)
-	}
+	s.dead, s.failed = row.state == "dead", row.attempts > 0
+	s.delayed = row.state == "accepted" && failedBefore && row.due.UTC().After(now)
+	s.state = inbox.Finding{State: msgstate.Of(row.state), Attempts: row.attempts, At: row.due.UTC(), Now: now}.StateName()
 	for _, f := range found { // a redelivery from the broker supersedes the stored copy
 		switch {
 		case f.State == inbox.StateHandled && f.Seq == 0:
 			s.state, s.waiting = stateProcessed, false
 		case f.State == inbox.StateRunning:
 			s.state = stateRunning
+		case f.Seq == seq && s.state == statePending:
+			s.state = f.StateName()
 		}
 	}
 	return s, nil

@@ -3,6 +3,7 @@ package migration
 
 import (
 	"context"
+	"fmt"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -38,7 +39,7 @@ services can run without the later migrations.`,
 				return err
 			}
 			return db.Run(cmd.Context(), func(ctx context.Context, db *database.DB) error {
-				if err := migrate.Up(ctx, db.DB, db.Dialect); err != nil {
+				if err := audited(ctx, app, db, "migrate up", func() error { return migrate.Up(ctx, db.DB, db.Dialect) }); err != nil {
 					return err
 				}
 				// showStatus reports an unreadable history.
@@ -118,7 +119,7 @@ func dropTables(ctx context.Context, app *cli.App, db *database.DB) error {
 		names.Inbox, names.Stored, names.Failures, names.Outbox, names.Version); err != nil {
 		return err
 	}
-	return migrate.Down(ctx, db.DB, db.Dialect)
+	return audited(ctx, app, db, "migrate down", func() error { return migrate.Down(ctx, db.DB, db.Dialect) })
 }
 
 func rollBackTo(ctx context.Context, app *cli.App, db *database.DB, version int64) error {
@@ -137,7 +138,7 @@ func rollBackTo(ctx context.Context, app *cli.App, db *database.DB, version int6
 	if err := app.Confirm(ctx, "roll back the migrations after number %d. No messages will be deleted", version); err != nil {
 		return err
 	}
-	return migrate.BackTo(ctx, db.DB, db.Dialect, version)
+	return audited(ctx, app, db, "migrate down", func() error { return migrate.BackTo(ctx, db.DB, db.Dialect, version) })
 }
 
 func statusCommand(app *cli.App) *cobra.Command {
@@ -159,6 +160,16 @@ func showStatus(ctx context.Context, app *cli.App, db *database.DB) error {
 	current, err := showVersion(ctx, app, db)
 	if err == nil && !current {
 		return cli.ErrReported
+	}
+	return err
+}
+
+// audited runs change, and writes an audit line if the schema version has changed, even after an error.
+func audited(ctx context.Context, app *cli.App, db *database.DB, action string, change func() error) error {
+	before, _ := migrate.Version(ctx, db.DB, db.Dialect) // change reports an unreadable history
+	err := change()
+	if after, unread := migrate.Version(ctx, db.DB, db.Dialect); unread == nil && after != before {
+		app.Audit(action, fmt.Sprintf("version %d to %d", before, after), int(max(after-before, before-after)))
 	}
 	return err
 }

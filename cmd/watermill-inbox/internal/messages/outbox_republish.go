@@ -1,0 +1,137 @@
+package messages
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/database"
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/optional"
+	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage"
+	"github.com/watermill-inbox/watermill-inbox/internal/timeutil"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+func outboxRepublishCommand(app *cli.App) *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "republish [NUMBER...]", Short: "Send published messages again",
+		Long: `Send published messages again, after a broker has lost them or a consumer's database has lost
+commits. A running forwarder publishes them with their original IDs, so a consumer with an inbox skips
+those that it has processed.
+
+Each message gets a new number. The messages keep their relative order, behind any unpublished
+messages with the same ordering key. Canceled and erased messages, and the original versions of edited
+messages, are never sent.
+
+Select the messages by number or with --since.`,
+		Example: cli.Examples(
+			"outbox republish --since 1h", "Send the messages of the last hour again",
+			"outbox republish 17", "Send message number 17 again",
+		),
+	}
+	since := cmd.Flags().String("since", "", "select messages published since this time: an age such as 90m, or a time such as 2030-03-02T10:00:00Z")
+	topic := cmd.Flags().String("topic", "", "limit --since to this topic")
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		seqs, err := parseSeqs(args)
+		selection := publishedSince{topic: *topic}
+		switch hasTopic := cmd.Flags().Changed("topic"); {
+		case err != nil:
+			return err
+		case (len(seqs) > 0) == cmd.Flags().Changed("since"), len(seqs) > 0 && hasTopic:
+			return cli.Usagef("specify either message numbers, or --since with an optional --topic; see %s --help", cmd.CommandPath())
+		case hasTopic && textProblem(*topic) != "":
+			return cli.Usagef("--topic %s", textProblem(*topic))
+		case len(seqs) == 0:
+			if err := selection.parse(*since); err != nil {
+				return err
+			}
+		}
+		return database.With(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
+			return runOperation(ctx, app, cmd, operation{
+				action: "send %s again. This cannot be undone", participle: "queued for publishing", wanted: statePublished, removes: true,
+				accepts: func(s rowStatus) bool { return s.state == statePublished && !s.erased },
+				apply:   db.Outbox.Republish,
+				read:    func(ctx context.Context, seq int64) (rowStatus, error) { return readOutboxStatus(ctx, db, seq) },
+				list: func(ctx context.Context, after int64) ([]rowStatus, error) {
+					if after > 0 { // the first page has all rows
+						return nil, nil
+					}
+					return selection.list(ctx, db)
+				},
+			}, seqs)
+		})
+	}
+	return app.WithYesFlag(cmd)
+}
+
+// publishedSince selects recently published messages.
+type publishedSince struct {
+	topic string
+	start time.Time // zero until it is computed from age, by the database's clock
+	age   time.Duration
+}
+
+func (s *publishedSince) parse(since string) (err error) {
+	if strings.Contains(since, ":") {
+		s.start, err = parseTime("--since", since)
+		return err
+	}
+	if s.age, err = timeutil.ParseAge(since); err != nil || s.age <= 0 {
+		return cli.Usagef("--since must be a positive age such as 90m or 2d, or a time such as 2030-03-02T10:00:00Z")
+	}
+	return nil
+}
+
+// list returns the selected rows in order of their numbers. It reads the published rows from the
+// newest to the start time, so older rows cost nothing.
+func (s *publishedSince) list(ctx context.Context, db *database.DB) (selected []rowStatus, err error) {
+	statements := optional.New(db.UnitOfWork, "console.sql")
+	for cursor := (inbox.Finding{At: time.Date(9999, 12, 31, 0, 0, 0, 0, time.UTC)}); !cursor.At.Before(s.start); {
+		args := []any{string(outboxstore.Forwarded), "", "", "", 0, cursor.At.UnixMicro(), cursor.Seq, outboxstore.MaxPage}
+		page, err := optional.Query(ctx, statements, "outbox_finished", args, scanFinished)
+		if err != nil {
+			return nil, err
+		}
+		page = slices.DeleteFunc(page, func(f inbox.Finding) bool { return f.State == "" }) // repeats the last row's position
+		if len(page) == 0 {
+			break
+		}
+		cursor = page[len(page)-1]
+		if s.start.IsZero() {
+			s.start = databaseTime(ctx, db.Outbox.Find, page[0].MessageID).Add(-s.age)
+		}
+		var seqs []int64
+		for _, f := range page {
+			if _, _, _, original := rowformat.ParseOriginal(f.Topic, f.LastError); !original && !f.At.Before(s.start) && (s.topic == "" || s.topic == f.Topic) {
+				seqs = append(seqs, f.Seq)
+			}
+		}
+		marks, err := readMarks(ctx, db, optional.Outbox, seqs)
+		if err != nil {
+			return nil, err
+		}
+		for _, seq := range seqs {
+			if marks[seq] == (mark{}) {
+				selected = append(selected, rowStatus{seq: seq, state: statePublished})
+			}
+		}
+	}
+	slices.SortFunc(selected, func(a, b rowStatus) int { return cmp.Compare(a.seq, b.seq) })
+	return selected, nil
+}
+
+func scanFinished(rows uow.Rows) (f inbox.Finding, err error) {
+	var state string
+	var at storage.Time
+	err = rows.Scan(&f.Seq, &f.Consumer, &f.Topic, &f.MessageID, &state, &f.Attempts, &f.LastError, &at, new(any))
+	f.State, f.At = inbox.State(state), at.UTC()
+	return f, err
+}

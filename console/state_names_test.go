@@ -1,0 +1,58 @@
+package console_test
+
+import (
+	"net/http"
+	"testing"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+)
+
+const stateLabel = `class="state s-\w+">(\w+)<`
+
+func TestRescheduledReplayIsScheduled(t *testing.T) {
+	onEach(t, func(t *testing.T, b *bench) {
+		b.postpone(t, "m", time.Hour)
+		b.post(t, "change", http.StatusOK, "box", "inbox", "action", "give-up", "seq", b.number(t, "m"))
+		b.post(t, "change", http.StatusOK, "box", "inbox", "action", "replay", "seq", b.number(t, "m"))
+		found, err := b.inbox.Find(t.Context(), inbox.Lookup{MessageID: "m"})
+		require.NoError(t, err)
+		_, err = b.inbox.Reschedule(t.Context(), found[0].Consumer, "m", time.Now().Add(time.Hour))
+		require.NoError(t, err)
+
+		require.Equal(t, []string{"scheduled", "scheduled"}, matches(stateLabel, b.get(t, "inbox/"+b.number(t, "m"), http.StatusOK)))
+		require.Equal(t, []string{"m"}, b.listed(t, "inbox?state=scheduled"))
+		require.Empty(t, b.listed(t, "inbox?state=retrying"))
+	})
+}
+
+func TestBlockedAndPausedMessagesAreLabeled(t *testing.T) {
+	onEach(t, func(t *testing.T, b *bench) {
+		for _, id := range []string{"first", "second"} {
+			_, err := b.outbox.AppendOwn(t.Context(), outboxstore.Envelope{Topic: "orders", OrderingKey: "k", Message: message.NewMessage(id, nil)})
+			require.NoError(t, err)
+		}
+		require.Equal(t, []string{"blocked"}, matches(stateLabel, b.get(t, "outbox?state=pending", http.StatusOK)))
+		page := b.get(t, "outbox/"+b.number(t, "second"), http.StatusOK)
+		require.Equal(t, []string{"blocked", "blocked"}, matches(stateLabel, page))
+		require.Contains(t, page, `value="cancel"`)
+
+		_, err := b.outbox.Pause(t.Context(), inbox.Pause{Name: "orders"})
+		require.NoError(t, err)
+		require.Equal(t, []string{"paused", "paused"}, matches(`</a> <span `+stateLabel, b.get(t, "outbox?state=pending", http.StatusOK)))
+	})
+}
+
+func TestStatesWithoutThePauseTable(t *testing.T) {
+	onEach(t, func(t *testing.T, b *bench) {
+		b.accept(t, "m", time.Time{})
+		_, err := b.db.Exec("DROP TABLE inbox_schema_pauses")
+		require.NoError(t, err)
+		require.Equal(t, []string{"m"}, b.listed(t, "inbox?state=pending"))
+		require.Equal(t, []string{"pending"}, matches(stateLabel, b.get(t, "find?id=m", http.StatusOK)))
+	})
+}

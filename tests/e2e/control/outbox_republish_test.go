@@ -1,0 +1,73 @@
+package control_test
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+)
+
+func TestRepublishSendsOnlyPublishedMessages(t *testing.T) {
+	onSQL(t, func(t *testing.T, s stores) {
+		o, ctx := newOutboxRig(t, s), t.Context()
+		for _, e := range outboxKeyed("k", "first", "erased", "second") {
+			o.published(e)
+		}
+		o.add(outboxEnvelope("canceled"))
+		require.Equal(t, outboxCanceled, o.cancel(ctx, "canceled"))
+		o.rejected(outboxEnvelope("dead"), "no route", 1)
+		o.rejected(outboxEnvelope("erased while retrying"), "no route", 5)
+		for _, id := range []string{"erased", "erased while retrying"} {
+			_, err := o.Erase(ctx, inbox.Erasure{MessageID: id})
+			require.NoError(t, err)
+		}
+		_, err := o.Edit(ctx, o.rejected(outboxEnvelope("edited"), "no route", 1), inbox.Edit{By: "alice", Payload: []byte("new")})
+		require.NoError(t, err)
+		o.claim("edited")
+
+		rows, err := o.List(ctx, outboxstore.Filter{})
+		require.NoError(t, err)
+		var seqs []int64
+		for _, row := range rows {
+			seqs = append(seqs, row.Seq)
+		}
+		changed, err := s.outbox.(*outboxstore.Store).Republish(ctx, seqs...)
+		require.NoError(t, err)
+		require.Equal(t, outboxstore.Changed{Asked: 8, Changed: 2}, changed)
+		require.False(t, o.cancel(ctx, "first").InTime, "the broker has received it before")
+		claimed, err := o.Claim(ctx, outboxstore.ClaimRequest{Owner: "test", Limit: 10, PerKey: 10, Lease: time.Hour})
+		require.NoError(t, err)
+		require.Len(t, claimed, 2)
+		for i, e := range outboxKeyed("k", "first", "second") {
+			require.True(t, e.Message.Equals(claimed[i].Envelope.Message))
+		}
+	})
+}
+
+func TestRepublishSeesAnErasureThatItWaitedFor(t *testing.T) {
+	onEngines(t, func(t *testing.T, s stores) {
+		o := newOutboxRig(t, s)
+		o.published(outboxEnvelope("m"))
+		seq, done := o.find("m")[0].Seq, make(chan error, 1)
+		var changed outboxstore.Changed
+		erasure, err := s.db.BeginTx(t.Context(), nil) // Erase would commit immediately
+		require.NoError(t, err)
+		_, err = erasure.Exec("INSERT INTO outbox_messages_marks (seq, erased_at) SELECT seq, now() FROM outbox_messages FOR UPDATE")
+		require.NoError(t, err)
+		go func() {
+			var err error
+			changed, err = s.outbox.(*outboxstore.Store).Republish(t.Context(), seq)
+			done <- err
+		}()
+		require.Eventually(t, func() (waits bool) {
+			const query = "SELECT count(*) > 0 FROM pg_stat_activity WHERE datname = current_database() AND wait_event_type = 'Lock'"
+			return s.db.QueryRow(query).Scan(&waits) == nil && waits
+		}, time.Minute, 10*time.Millisecond)
+		require.NoError(t, erasure.Commit())
+		require.NoError(t, <-done)
+		require.Zero(t, changed.Changed)
+	}, "postgres")
+}
