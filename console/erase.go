@@ -14,6 +14,7 @@ import (
 	"github.com/ThreeDotsLabs/watermill"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	erasing "github.com/watermill-inbox/watermill-inbox/internal/erasure"
 )
 
 // eraseWord is the text that a user types to confirm an erasure.
@@ -64,12 +65,19 @@ type erased struct {
 
 // erasures holds the results of all selected boxes.
 type erasures struct {
+	erasing.Result
 	Boxes  []erased
 	status int // the HTTP status of the first error, or 0
 }
 
 // Failed reports whether the counts are incomplete.
 func (all erasures) Failed() bool { return all.status != 0 }
+
+// FirstUnverified returns the unverified messages that the page lists.
+func (all erasures) FirstUnverified() []erasing.Message {
+	const limit = 100
+	return all.Unverified[:min(limit, len(all.Unverified))]
+}
 
 // Empty reports whether nothing was found.
 func (all erasures) Empty() bool {
@@ -125,6 +133,7 @@ func (c *console) readErasure(w http.ResponseWriter, r *http.Request, a Access) 
 	}
 	e = parseErasure(r.PostForm)
 	if err := e.validate(); err != nil {
+		e.MessageID, e.Tenant = inbox.Clean(e.MessageID, inbox.MaxID), inbox.Clean(e.Tenant, inbox.MaxID) // the form repeats them
 		c.showErasure(w, r, a, http.StatusBadRequest, map[string]any{"Step": "form", "Erasure": e, "Fault": err.Error()})
 		return e, false
 	}
@@ -132,14 +141,22 @@ func (c *console) readErasure(w http.ResponseWriter, r *http.Request, a Access) 
 	return e, true
 }
 
-// eraseAll erases the inbox first, because its handlers add messages to the outbox. An error in one
-// box does not skip the other.
+// eraseAll runs an erasure or a dry run in the selected boxes, and logs the changes.
 func (c *console) eraseAll(ctx context.Context, a Access, e erasure) (all erasures) {
-	for _, b := range []*box{c.in, c.out} {
-		if b == nil || b == c.in && e.Topic != "" || b == c.out && e.Consumer != "" {
+	var in, out erasing.Store
+	if c.in != nil && e.Topic == "" {
+		in = c.cfg.Inbox
+	}
+	if c.out != nil && e.Consumer == "" {
+		out = c.cfg.Outbox
+	}
+	all.Result = erasing.Run(ctx, in, out, e.Erasure)
+	boxes := []*box{c.in, c.out}
+	for i, done := range []*erasing.Box{all.Inbox, all.Outbox} {
+		if done == nil {
 			continue
 		}
-		result, err := c.controls(b).Erase(ctx, e.Erasure)
+		b, result, err := boxes[i], done.EraseResult, done.Err
 		if !e.DryRun {
 			c.audit(a, "erase", b, watermill.LogFields{
 				"message_uuids": e.MessageID, "tenant": e.Tenant, "name": cmp.Or(e.Consumer, e.Topic),

@@ -11,6 +11,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/erasure"
 	"github.com/watermill-inbox/watermill-inbox/internal/optional"
 	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -41,11 +42,8 @@ const erasePage = 600
 // Erase returns [errors.ErrUnsupported] if the database lacks migration 3, or the role lacks
 // privileges on its tables. A dry run needs only the SELECT privilege.
 func (s *Store) Erase(ctx context.Context, e inbox.Erasure) (inbox.EraseResult, error) {
-	if err := errors.Join(e.Validate(), s.Validate()); err != nil {
-		return inbox.EraseResult{}, err
-	}
-	run := &eraser{store: s, erasure: e, caller: callerOf(ctx, s.work, e), seen: map[holder]bool{}}
-	return run.result(run.all(ctx))
+	result, _, err := s.erase(ctx, e, nil)
+	return result, err
 }
 
 // eraser is the state of one call of Store.Erase.
@@ -56,6 +54,9 @@ type eraser struct {
 	caller  caller
 	seen    map[holder]bool // a message can have rows in several places
 	blocked []lockedMessage
+
+	sources    erasure.Sources // the outbox messages whose copies are erased too
+	unverified []erasure.Message
 }
 
 // lockedMessage is a message that was locked for too long, with the plan that could not be applied.
@@ -207,8 +208,8 @@ func (r *eraser) eraseScanned(ctx context.Context, statement string) error {
 	return err
 }
 
-// scan reads one table in pages, and returns the tenant's rows. A replay gives a row a higher
-// sequence number, so the row cannot move behind the scan.
+// scan reads one table in pages, and returns the tenant's rows and possible copies. A replay gives
+// a row a higher sequence number, so the row cannot move behind the scan.
 func (r *eraser) scan(ctx context.Context, statement string) (selected []holder, _ error) {
 	type scanned struct {
 		holder
@@ -224,7 +225,7 @@ func (r *eraser) scan(ctx context.Context, statement string) (selected []holder,
 			return row, err
 		})
 		for _, row := range page {
-			if last = row; row.selected != 0 {
+			if last = row; row.selected != 0 || r.sourceOf(row.id) != nil {
 				selected = append(selected, row.holder)
 			}
 		}
@@ -244,9 +245,12 @@ func (r *eraser) message(ctx context.Context, m holder) error {
 	if r.caller.yieldsTo(m) {
 		return r.eraseOrYield(ctx, m)
 	}
-	plan, err := r.store.eraseMessage(ctx, e, m, r.store.lockWait)
+	plan, err := r.eraseMessage(ctx, e, m, r.store.lockWait)
 	if r.isLocked(err) {
 		r.blocked = append(r.blocked, lockedMessage{m, plan})
+	}
+	if plan.unverified {
+		r.unverified = append(r.unverified, erasure.Message{Consumer: m.consumer, MessageID: m.id})
 	}
 	return r.count(plan, err)
 }
@@ -254,7 +258,7 @@ func (r *eraser) message(ctx context.Context, m holder) error {
 // eraseAsCaller erases a locked message in the caller's transaction. The lock may be the caller's, for
 // example after a Cancel.
 func (r *eraser) eraseAsCaller(m lockedMessage, wait time.Duration) (erasePlan, error) {
-	plan, err := r.store.eraseMessage(r.caller.ctx, r.erasure, m.holder, wait)
+	plan, err := r.eraseMessage(r.caller.ctx, r.erasure, m.holder, wait)
 	if err == nil && plan.isEmpty() && !plan.stored && m.plan.counts.Messages > 0 {
 		return plan, errUnstable // the message is newer than the caller's snapshot, so the lock is not the caller's
 	}
@@ -279,7 +283,8 @@ func (r *eraser) count(plan erasePlan, err error) error {
 }
 
 // eraseMessage erases one consumer's rows of one message, in the transaction of ctx or in a new one.
-func (s *Store) eraseMessage(ctx context.Context, e inbox.Erasure, m holder, wait time.Duration) (plan erasePlan, err error) {
+func (r *eraser) eraseMessage(ctx context.Context, e inbox.Erasure, m holder, wait time.Duration) (plan erasePlan, err error) {
+	s := r.store
 	err = untilStable(func() error {
 		return s.inEraseTx(ctx, func(ctx context.Context, tx eraseTx) error {
 			plan = erasePlan{}
@@ -288,7 +293,10 @@ func (s *Store) eraseMessage(ctx context.Context, e inbox.Erasure, m holder, wai
 				return err
 			}
 			attempts, err := tx.attempts(ctx, m.id)
-			if plan = planErasure(e, c, attempts[m.consumer]); err != nil || e.DryRun || plan.isEmpty() {
+			if err != nil {
+				return err
+			}
+			if plan, err = r.plan(ctx, tx, c, attempts[m.consumer]); err != nil || e.DryRun || plan.isEmpty() {
 				return err
 			}
 			return s.withLockWait(ctx, tx.cancel, wait, func() error { return s.applyErasure(ctx, tx, e, c, plan) })

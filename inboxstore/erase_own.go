@@ -58,7 +58,7 @@ func (c caller) yieldsTo(m holder) bool {
 func (r *eraser) eraseOrYield(ctx context.Context, m holder) error {
 	const minWait = time.Millisecond // a lock timeout of zero means no limit
 	s := r.store
-	plan, err := s.eraseMessage(ctx, r.erasure, m, max(s.lockWait/2, minWait))
+	plan, err := r.eraseMessage(ctx, r.erasure, m, max(s.lockWait/2, minWait))
 	if r.isLocked(err) {
 		plan, err = r.eraseAsCaller(lockedMessage{m, plan}, minWait)
 	}
@@ -78,17 +78,17 @@ func (p erasePlan) afterSuccess() erasePlan {
 func (r *eraser) ownMessage(ctx context.Context, m holder) error {
 	s, e := r.store, r.erasure
 	if r.caller.Mode != delivery.InLease {
-		return r.count(s.eraseMessage(ctx, e, m, s.lockWait))
+		return r.count(r.eraseMessage(ctx, e, m, s.lockWait))
 	}
 	erase := func(ctx context.Context) error {
-		_, err := s.eraseMessage(ctx, e, m, s.lockWait)
+		_, err := r.eraseMessage(ctx, e, m, s.lockWait)
 		return err
 	}
 	if !e.DryRun && !r.caller.Defer(erase) { // the handler has returned in the meantime
-		return r.count(s.eraseMessage(optional.Apart(ctx, s.work), e, m, s.lockWait))
+		return r.count(r.eraseMessage(optional.Apart(ctx, s.work), e, m, s.lockWait))
 	}
 	dry := e
 	dry.DryRun = true
-	plan, err := s.eraseMessage(optional.Apart(ctx, s.work), dry, m, s.lockWait)
+	plan, err := r.eraseMessage(optional.Apart(ctx, s.work), dry, m, s.lockWait)
 	return r.count(plan.afterSuccess(), err)
 }

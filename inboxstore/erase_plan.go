@@ -16,6 +16,8 @@ type erasePlan struct {
 	stored  bool    // the message has an inbox row or a stored row, selected or not
 	tenant  string  // the message's tenant, if known
 	counts  inbox.EraseResult
+
+	unverified bool // the message is not selected, but may be a copy of the tenant's outbox message
 }
 
 // planErasure returns the plan for c. attempts holds the number of recorded attempts per tenant.

@@ -125,20 +125,9 @@ func (x *eraser) byID(ctx context.Context, id string) error {
 // sees every row under its old or its new number. If the row moves after the scan has seen it, it is
 // looked up by its ID.
 func (x *eraser) byTenant(ctx context.Context) error {
-	var candidates []erasable
-	for after := int64(math.MinInt64); after < math.MaxInt64; {
-		end := int64(math.MaxInt64)
-		if err := x.scan(ctx, "chunk_end", []any{after, eraseChunk - 1}, &end); err != nil {
-			return err
-		}
-		rows, err := optional.Query(ctx, x.feature, "of_tenant", []any{after, end, x.Tenant}, func(rows uow.Rows) (r erasable, err error) {
-			err = rows.Scan(&r.seq, &r.id)
-			return r, err
-		})
-		if err != nil {
-			return err
-		}
-		candidates, after = append(candidates, rows...), end
+	candidates, err := x.tenantRows(ctx)
+	if err != nil {
+		return err
 	}
 	// Canceling a message unblocks the later messages of its ordering key, so those come first.
 	slices.Reverse(candidates)
@@ -147,6 +136,26 @@ func (x *eraser) byTenant(ctx context.Context) error {
 		err = x.byID(ctx, moved[i].id)
 	}
 	return err
+}
+
+// tenantRows returns the sequence numbers and message IDs of the tenant's rows, in sequence order.
+func (x *eraser) tenantRows(ctx context.Context) ([]erasable, error) {
+	var candidates []erasable
+	for after := int64(math.MinInt64); after < math.MaxInt64; {
+		end := int64(math.MaxInt64)
+		if err := x.scan(ctx, "chunk_end", []any{after, eraseChunk - 1}, &end); err != nil {
+			return nil, err
+		}
+		rows, err := optional.Query(ctx, x.feature, "of_tenant", []any{after, end, x.Tenant}, func(rows uow.Rows) (r erasable, err error) {
+			err = rows.Scan(&r.seq, &r.id)
+			return r, err
+		})
+		if err != nil {
+			return nil, err
+		}
+		candidates, after = append(candidates, rows...), end
+	}
+	return candidates, nil
 }
 
 // erase erases the selected rows among the candidates, of which it needs only seq and id. It

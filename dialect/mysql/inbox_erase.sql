@@ -72,3 +72,9 @@ WHERE seq = $1;
 -- name: mark_erased
 INSERT INTO inbox_stored_marks (seq, erased_at) VALUES ($1, {now})
 ON DUPLICATE KEY UPDATE erased_at = {now};
+
+-- Returns a row's payload, which identifies the copy of an outbox message.
+--
+-- Arguments: $1 sequence number.
+-- name: payload
+SELECT payload FROM inbox_stored WHERE seq = $1;

@@ -67,3 +67,9 @@ WHERE seq = $1::bigint;
 -- name: mark_erased
 INSERT INTO inbox_stored_marks (seq, erased_at) VALUES ($1::bigint, now())
 ON CONFLICT (seq) DO UPDATE SET erased_at = excluded.erased_at;
+
+-- Returns a row's payload, which identifies the copy of an outbox message.
+--
+-- Arguments: $1 sequence number.
+-- name: payload
+SELECT payload FROM inbox_stored WHERE seq = $1::bigint;

@@ -65,3 +65,9 @@ WHERE seq = ?1;
 -- name: mark_erased
 INSERT INTO inbox_stored_marks (seq, erased_at) VALUES (?1, {now})
 ON CONFLICT (seq) DO UPDATE SET erased_at = excluded.erased_at;
+
+-- Returns a row's payload, which identifies the copy of an outbox message.
+--
+-- Arguments: ?1 sequence number.
+-- name: payload
+SELECT payload FROM inbox_stored WHERE seq = ?1;

@@ -13,6 +13,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/database"
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/output"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/erasure"
 )
 
 // erasureJSON is the output of erase. A box is omitted if it was not selected, or not reached.
@@ -21,6 +22,9 @@ type erasureJSON struct {
 	Complete bool        `json:"complete"`
 	Inbox    *erasedJSON `json:"inbox,omitempty"`
 	Outbox   *erasedJSON `json:"outbox,omitempty"`
+
+	Unverified []erasure.Message `json:"unverified,omitempty"`
+	NotReached []string          `json:"not_reached"`
 }
 
 type erasedJSON struct {
@@ -42,8 +46,11 @@ and cannot be replayed. The command counts these messages before it asks for con
 Select the messages with --id, --tenant or both. With only --consumer, the outbox is not changed.
 With only --topic, the inbox is not changed.
 
-Stop the producers of the messages first. It is safe to repeat the command. It does not reach the
-broker, logs or backups, and --tenant does not find messages that were stored without a tenant.`,
+--tenant also erases the inbox's copies of the tenant's outbox messages, unless only one of --consumer
+and --topic is set. It does not find other messages that were stored without a tenant.
+
+Stop the producers of the messages first. It is safe to repeat the command. The result lists what it
+does not reach, such as the broker, logs and backups.`,
 		Example: cli.Examples(
 			"erase --tenant acme --dry-run", "Count the data of a tenant",
 			"erase --tenant acme", "Erase it",
@@ -103,7 +110,6 @@ func (v *onceValue) Set(value string) error {
 }
 
 func runErasure(ctx context.Context, app *cli.App, db *database.DB, e inbox.Erasure, selectors string) error {
-	// The inbox is first, because its handlers add messages to the outbox.
 	boxes := []messageBox{inboxBox, outboxBox}
 	switch {
 	case e.Consumer != "" && e.Topic == "":
@@ -125,6 +131,9 @@ func runErasure(ctx context.Context, app *cli.App, db *database.DB, e inbox.Eras
 			return err
 		}
 		counted.DryRun = e.DryRun
+		if len(counted.Unverified) > 0 {
+			return counted.show(app)
+		}
 		return cmp.Or(counted.show(app), explainNoData(ctx, app, db, boxes, e))
 	}
 	if total.Canceled > 0 {
@@ -145,22 +154,24 @@ func runErasure(ctx context.Context, app *cli.App, db *database.DB, e inbox.Eras
 	return cmp.Or(erased.show(app), err)
 }
 
-// eraseBoxes stops at the first error. The result then counts the work that was done.
+// eraseBoxes runs an erasure or a dry run. After an error, the result counts the work that was done.
 func eraseBoxes(ctx context.Context, db *database.DB, boxes []messageBox, e inbox.Erasure) (erasureJSON, error) {
-	result := erasureJSON{DryRun: e.DryRun}
+	stores := map[string]erasure.Store{}
 	for _, b := range boxes {
-		counts, err := b.store(db).Erase(ctx, e)
-		if j := erasedJSON(counts); b.name == "inbox" {
-			result.Inbox = &j
-		} else {
-			result.Outbox = &j
-		}
-		if err != nil {
-			return result, err
-		}
+		stores[b.name] = b.store(db)
 	}
-	result.Complete = true
-	return result, nil
+	r := erasure.Run(ctx, stores["inbox"], stores["outbox"], e)
+	return erasureJSON{
+		DryRun: e.DryRun, Complete: r.Err() == nil, Inbox: newErasedJSON(r.Inbox), Outbox: newErasedJSON(r.Outbox),
+		Unverified: r.Unverified, NotReached: r.NotReached,
+	}, r.Err()
+}
+
+func newErasedJSON(b *erasure.Box) *erasedJSON {
+	if b == nil {
+		return nil
+	}
+	return (*erasedJSON)(&b.EraseResult)
 }
 
 // explainNoData reports that nothing matches e. It fails the command if e has an unknown ID.
@@ -214,9 +225,19 @@ func (r erasureJSON) lines() (lines []string) {
 }
 
 func (r erasureJSON) show(app *cli.App) error {
+	if n := len(r.Unverified); n > 0 {
+		app.Notef("WARNING: the erasure skips %s with the ID of one of the tenant's outbox messages, which may belong to another tenant. "+
+			"Check each message, and erase a copy with --id and --consumer, without --tenant.", pluralize(n, "inbox messages"))
+	}
 	return app.Print(r, func(w io.Writer) {
 		for _, line := range r.lines() {
 			output.Row(w, line)
+		}
+		for _, place := range r.NotReached {
+			output.Row(w, "not reached: "+place)
+		}
+		for _, m := range r.Unverified {
+			output.Row(w, fmt.Sprintf("not erased: message %q of consumer %q", m.MessageID, m.Consumer))
 		}
 	})
 }

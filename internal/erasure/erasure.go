@@ -1,0 +1,110 @@
+// Package erasure erases message data in both the inbox and the outbox, for the CLI and the console.
+package erasure
+
+import (
+	"cmp"
+	"context"
+	"slices"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+)
+
+// Store is an *inboxstore.Store or an *outboxstore.Store.
+type Store interface {
+	Erase(ctx context.Context, e inbox.Erasure) (inbox.EraseResult, error)
+}
+
+// The stores' packages set these functions, which keeps them out of the public API.
+var (
+	// ReadSources returns the outbox messages that e selects, including those that are already erased.
+	ReadSources func(ctx context.Context, out Store, e inbox.Erasure) (Sources, error)
+	// EraseWithCopies is like the inbox's Erase, but also erases the copies of sources. It returns
+	// the messages that it could not verify as copies.
+	EraseWithCopies func(ctx context.Context, in Store, e inbox.Erasure, sources Sources) (inbox.EraseResult, []Message, error)
+)
+
+// Message identifies one consumer's message.
+type Message struct {
+	Consumer  string `json:"consumer"`
+	MessageID string `json:"message_id"`
+}
+
+// Box is the result in one store. After an error, it counts the completed work.
+type Box struct {
+	inbox.EraseResult
+	Err error
+}
+
+// Result is the result of an erasure or a dry run.
+type Result struct {
+	// Inbox and Outbox are nil if the store was not selected, or was skipped after an error.
+	Inbox, Outbox *Box
+	// Unverified lists the inbox messages that were not erased, although they have the ID of one of
+	// the tenant's outbox messages.
+	Unverified []Message
+	// NotReached describes the other places that can still hold the data.
+	NotReached []string
+}
+
+// Err returns the first error of the stores.
+func (r Result) Err() error { return cmp.Or(cmp.Or(r.Inbox, &Box{}).Err, cmp.Or(r.Outbox, &Box{}).Err) }
+
+// Run erases the messages that e selects. A nil store is skipped. With both stores, an erasure by
+// tenant includes the inbox copies of the tenant's outbox messages. Run is safe to repeat.
+func Run(ctx context.Context, in, out Store, e inbox.Erasure) Result {
+	r := Result{NotReached: notReached(in != nil, out != nil, e)}
+	var sources Sources
+	if in != nil && out != nil && e.Tenant != "" {
+		var err error
+		if sources, err = ReadSources(ctx, out, e); err != nil {
+			r.Outbox = &Box{Err: err}
+			return r
+		}
+	}
+	if in != nil { // first, because its handlers add messages to the outbox
+		r.Inbox = &Box{}
+		r.eraseInbox(ctx, in, e, sources)
+	}
+	if out == nil {
+		return r
+	}
+	// A repeated erasure needs the outbox's payloads to recognize the remaining copies.
+	if len(sources) > 0 && r.Err() != nil {
+		r.NotReached = slices.Insert(r.NotReached, 0, "the outbox, until the inbox is erased")
+		return r
+	}
+	counts, err := out.Erase(ctx, e)
+	r.Outbox = &Box{counts, err}
+	if len(sources) > 0 && counts.Messages > 0 && !e.DryRun { // the forwarder may have published more copies
+		r.eraseInbox(ctx, in, e, sources)
+	}
+	return r
+}
+
+func (r *Result) eraseInbox(ctx context.Context, in Store, e inbox.Erasure, sources Sources) {
+	var counts inbox.EraseResult
+	counts, r.Unverified, r.Inbox.Err = EraseWithCopies(ctx, in, e, sources)
+	r.Inbox.Messages += counts.Messages
+	r.Inbox.Canceled += counts.Canceled
+	r.Inbox.Errors += counts.Errors
+	slices.SortFunc(r.Unverified, func(a, b Message) int {
+		return cmp.Or(cmp.Compare(a.MessageID, b.MessageID), cmp.Compare(a.Consumer, b.Consumer))
+	})
+}
+
+func notReached(in, out bool, e inbox.Erasure) (places []string) {
+	switch {
+	case !in:
+		places = append(places, "the inbox, including its copies of outbox messages")
+	case !out:
+		places = append(places, "the outbox")
+	}
+	switch {
+	case e.Tenant == "":
+	case in && out:
+		places = append(places, "messages without a tenant, except for inbox copies of the tenant's messages that are still in the outbox")
+	default:
+		places = append(places, "messages without a tenant")
+	}
+	return append(places, "messages that are in the broker or arrive during the erasure", "your own tables, other databases, logs and backups")
+}
