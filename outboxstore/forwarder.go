@@ -36,6 +36,7 @@ type Forwarder struct {
 	breakers *breakers
 	paused   *pausedTopics
 
+	rejections      rejectionCounts
 	refill          refill
 	optionalWorkers int // see [ForwarderConfig.chooseWorkers]
 }
