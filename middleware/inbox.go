@@ -191,10 +191,9 @@ type handling struct {
 var errUnfinished = errors.New("the handler panicked")
 
 func (h *handling) run(msg *message.Message, next message.HandlerFunc) (produced []*message.Message, err error) {
-	// These calls fail only if there is no transaction. That is valid with inboxstore.Disabled,
-	// which turns deduplication off, so the errors are ignored.
+	// A missing transaction is not an error, because inboxstore.Disabled needs none.
 	_ = uow.Confirm(h.ctx, func(ctx context.Context) (bool, error) { return h.ended(ctx, h.err, h.key) })
-	_ = uow.AfterCommit(h.ctx, h.committed)
+	joined := errors.Is(uow.AfterCommit(h.ctx, h.committed), uow.ErrJoined)
 	defer func() {
 		if h.err != nil && !isPaused(h.err) {
 			h.metrics.Failed.Add(h.ctx, 1, h.key.Consumer)
@@ -211,7 +210,23 @@ func (h *handling) run(msg *message.Message, next message.HandlerFunc) (produced
 	if err := h.store.Complete(h.ctx, h.key); err != nil {
 		return nil, fmt.Errorf("inbox: complete: %w", err)
 	}
+	if joined {
+		h.countJoined(msg)
+	}
 	return produced, nil
+}
+
+// countJoined counts the message as handled when its joined work succeeds. The library cannot
+// observe the commit of the transaction's owner.
+func (h *handling) countJoined(msg *message.Message) {
+	count := func() { h.metrics.Handled.Add(h.ctx, 1, h.key.Consumer) }
+	if d := delivery.Of(msg); d != nil {
+		if pending := d.AfterJoin.Load(); pending != nil {
+			*pending = append(*pending, count)
+			return
+		}
+	}
+	count()
 }
 
 func (h *handling) committed() {

@@ -49,8 +49,11 @@ func Abandoned(next message.HandlerFunc) message.HandlerFunc {
 func (u *unitOfWork) joined(msg *message.Message, with uow.Joined, next message.HandlerFunc) (produced []*message.Message, err error) {
 	ctx, asDelivered, succeeded := msg.Context(), delivery.Capture(msg), false
 	delivered := ctx // has the subscriber's deadline, which a middleware can shorten or hide
+	var afterJoin []func()
 	if d := delivery.Of(msg); d != nil {
 		delivered = d
+		d.AfterJoin.Store(&afterJoin)
+		defer d.AfterJoin.Store(nil)
 	}
 	work, cancel, late := beforeDeadline(ctx, delivered)
 	defer cancel()
@@ -79,6 +82,9 @@ func (u *unitOfWork) joined(msg *message.Message, with uow.Joined, next message.
 		return nil, fmt.Errorf("%w: the handler kept running after its context was canceled: %w", deadlineError(ctx, ran, err), errRolledBack)
 	case err == nil:
 		succeeded = true
+		for _, fn := range afterJoin {
+			fn()
+		}
 		return produced, nil
 	case errors.Is(err, uow.ErrWrongType) && !ran:
 		return nil, fmt.Errorf("%w: cannot join the subscriber's transaction: consumer %q and its subscriber %s use different database drivers; open both with database/sql (uow.SQL or uow.SQLX) or both with pgx (pgxuow.Pool): %w",

@@ -45,6 +45,9 @@ type Delivery struct {
 	HoldUntil time.Time
 	// BeforeCommit, if set, runs in the transaction that records a key as processed, after the handler has succeeded.
 	BeforeCommit atomic.Pointer[func(context.Context, inbox.Key) error]
+	// AfterJoin is set while the delivery runs in a joined transaction. It collects the functions that
+	// run if that work succeeds.
+	AfterJoin atomic.Pointer[[]func()]
 
 	decorating    atomic.Bool // a broker's message is passing the subscriber decorators
 	transportRead atomic.Bool // a decorator has read a context value of the transport
