@@ -40,23 +40,23 @@ type Debug line
 
 // Log writes the line with err and fields.
 func (l Error) Log(logger watermill.LoggerAdapter, err error, fields watermill.LogFields) {
-	logger.Error(l.Message, err, line(l).with(fields))
+	plain(logger).Error(l.Message, safeError(logger, err), safeFields(logger, line(l).with(fields)))
 }
 
 // Log writes the line with fields.
 func (l Info) Log(logger watermill.LoggerAdapter, fields watermill.LogFields) {
-	log := logger.Info
+	log := plain(logger).Info
 	if strings.HasPrefix(l.Message, warningPrefix) {
 		if warn := warnFunc(logger); warn != nil {
 			log = warn
 		}
 	}
-	log(l.Message, line(l).with(fields))
+	log(l.Message, safeFields(logger, line(l).with(fields)))
 }
 
 // Log writes the line with fields.
 func (l Debug) Log(logger watermill.LoggerAdapter, fields watermill.LogFields) {
-	logger.Debug(l.Message, line(l).with(fields))
+	plain(logger).Debug(l.Message, safeFields(logger, line(l).with(fields)))
 }
 
 // with returns a copy of fields with the line's fixed fields added. A "detail" or "remedy" in

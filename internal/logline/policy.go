@@ -76,7 +76,7 @@ type policyLogger struct {
 }
 
 func (l policyLogger) With(fields watermill.LogFields) watermill.LoggerAdapter {
-	return policyLogger{l.LoggerAdapter.With(fields), l.policy}
+	return policyLogger{l.LoggerAdapter.With(safeFields(l.LoggerAdapter, fields)), l.policy}
 }
 
 // policyOf returns the policy of logger, or nil.

@@ -19,7 +19,7 @@ type Risk line
 
 // Log writes the line with fields. During a router's startup, its [Policy] also records the risk.
 func (l Risk) Log(logger watermill.LoggerAdapter, fields watermill.LogFields) {
-	policy, all := policyOf(logger), line(l).with(fields)
+	policy, all := policyOf(logger), safeFields(logger, line(l).with(fields))
 	if policy.accepts(l.Event) {
 		all["accepted"] = true
 		logger.Info(l.Message, all)
@@ -32,7 +32,7 @@ func (l Risk) Log(logger watermill.LoggerAdapter, fields watermill.LogFields) {
 		return
 	}
 	text := "unsafe setup"
-	if cause, ok := fields["err"].(string); ok { // Watermill's standard logger overwrites this field
+	if cause, ok := all["err"].(string); ok { // Watermill's standard logger overwrites this field
 		text = cause
 	}
 	logger.Error(l.Message, errors.New(text), all)

@@ -87,11 +87,14 @@ func JSONTime(t time.Time) *time.Time {
 	return &t
 }
 
-// Clean makes untrusted text safe for a terminal and limits each line to limit bytes.
-func Clean(text string, limit int) string {
+// Clean makes untrusted text a single line that is safe for a terminal, and limits it to limit bytes.
+func Clean(text string, limit int) string { return printable(inbox.Clean(text, limit)) }
+
+// CleanLines applies [Clean] to each line of text.
+func CleanLines(text string, limit int) string {
 	lines := strings.Split(text, "\n")
 	for i, line := range lines {
-		lines[i] = printable(inbox.Clean(line, limit))
+		lines[i] = Clean(line, limit)
 	}
 	return strings.Join(lines, "\n")
 }

@@ -41,7 +41,7 @@ func (r *Redactor) Add(address string) {
 }
 
 var (
-	passwordParameter = regexp.MustCompile(`\bpassword\s*=\s*('(?:[^'\\]|\\.)*'|[^\s&]+)`)
+	passwordParameter = regexp.MustCompile(`password\s*=\s*('(?:[^'\\]|\\.)*'|[^\s&]+)`)
 	// bareUserinfo captures the password in user:password@host. Without a scheme, such an address
 	// is taken for a file path, but its password must still be redacted.
 	bareUserinfo = regexp.MustCompile(`^/*[^/@:\s]+:([^/@]+)@`)
@@ -63,7 +63,7 @@ func (r *Redactor) Redact(text string) string {
 	text = userinfo.ReplaceAllString(text, "${1}"+Placeholder+"${2}")
 	text = embeddedUserinfo.ReplaceAllString(text, "${1}"+Placeholder+"@")
 	text = passwordParameter.ReplaceAllString(text, "password="+Placeholder)
-	return output.Clean(text, 4096)
+	return output.CleanLines(text, 4096)
 }
 
 // mysqlDSN matches the MySQL driver's format, user:password@tcp(host:port)/database. The address of

@@ -1,0 +1,103 @@
+package logline
+
+import (
+	"fmt"
+	"maps"
+	"strconv"
+	"strings"
+	"time"
+	"unicode"
+	"unicode/utf8"
+
+	"github.com/ThreeDotsLabs/watermill"
+)
+
+// Message IDs, keys and error texts come from other systems. Watermill's standard logger prints them
+// verbatim, so a newline could forge a log line, and an escape sequence could control a terminal.
+
+// needsEscaping reports whether logger may print control characters. The handlers of log/slog quote them.
+func needsEscaping(logger watermill.LoggerAdapter) bool {
+	_, quotes := plain(logger).(*watermill.SlogLoggerAdapter)
+	return !quotes && !Discards(logger)
+}
+
+// safeFields returns fields with control characters escaped. It does not modify its argument.
+func safeFields(logger watermill.LoggerAdapter, fields watermill.LogFields) watermill.LogFields {
+	if !needsEscaping(logger) {
+		return fields
+	}
+	safe := fields
+	for name, value := range fields {
+		var text string
+		switch v := value.(type) {
+		case bool, int, int64, time.Duration, time.Time:
+		case string:
+			text = v
+		default:
+			text = fmt.Sprint(v)
+		}
+		if hasControls(text) {
+			safe = maps.Clone(safe)
+			safe[name] = escape(text)
+		}
+	}
+	return safe
+}
+
+// safeError returns err, or wraps it if its text has control characters.
+func safeError(logger watermill.LoggerAdapter, err error) error {
+	if !needsEscaping(logger) {
+		return err
+	}
+	if text := fmt.Sprint(err); hasControls(text) { // unlike Error, Sprint accepts a nil pointer
+		return escapedError{escape(text), err}
+	}
+	return err
+}
+
+type escapedError struct {
+	text  string
+	cause error
+}
+
+func (e escapedError) Error() string { return e.text }
+func (e escapedError) Unwrap() error { return e.cause }
+
+func isControl(r rune) bool {
+	return unicode.IsControl(r) || r > unicode.MaxLatin1 && unicode.In(r, unicode.Bidi_Control, unicode.Zl, unicode.Zp)
+}
+
+func hasControls(text string) bool {
+	return strings.ContainsFunc(text, isControl) || !utf8.ValidString(text)
+}
+
+// escape writes control characters as in a Go literal, and replaces invalid UTF-8.
+func escape(text string) string {
+	var b strings.Builder
+	for _, r := range text {
+		if isControl(r) {
+			b.WriteString(strings.Trim(strconv.QuoteRune(r), "'"))
+		} else {
+			b.WriteRune(r)
+		}
+	}
+	return b.String()
+}
+
+// Watermill's router logs message IDs and handler errors through a policyLogger.
+
+func (l policyLogger) Error(msg string, err error, fields watermill.LogFields) {
+	l.LoggerAdapter.Error(msg, safeError(l.LoggerAdapter, err), safeFields(l.LoggerAdapter, fields))
+}
+
+func (l policyLogger) Info(msg string, fields watermill.LogFields) {
+	l.LoggerAdapter.Info(msg, safeFields(l.LoggerAdapter, fields))
+}
+
+func (l policyLogger) Debug(msg string, fields watermill.LogFields) {
+	l.LoggerAdapter.Debug(msg, safeFields(l.LoggerAdapter, fields))
+}
+
+func (l policyLogger) Trace(msg string, fields watermill.LogFields) {
+	l.LoggerAdapter.Trace(msg, safeFields(l.LoggerAdapter, fields))
+}
