@@ -33,8 +33,12 @@ func (c *console) failed(ctx context.Context, w http.ResponseWriter, r *http.Req
 	}
 }
 
+// maxProblem limits the explanation on an error page, which can quote the request.
+const maxProblem = 4 << 10
+
 // refuse responds with an error page that has the title what and the explanation why.
 func (c *console) refuse(w http.ResponseWriter, r *http.Request, a Access, status int, what, why string) {
+	why = inbox.Clean(why, maxProblem)
 	c.write(w, r, a, status, "refused", what, map[string]any{"What": what, "Why": why})
 }
 

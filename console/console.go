@@ -7,6 +7,8 @@
 //	page, err := console.New(console.Config{Inbox: inbox, Outbox: outbox, Access: access})
 //	mux.Handle("/messages/", http.StripPrefix("/messages", login(page)))
 //
+// Set the server's ReadTimeout, so that an unfinished request cannot hold a connection indefinitely.
+//
 // The templates, style sheet and script are embedded in the binary. Only keyboard shortcuts,
 // auto-refresh, "Select all" and Shift-click selection require JavaScript.
 package console
@@ -29,6 +31,7 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/urllimit"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
@@ -156,7 +159,7 @@ func (c *console) handler() http.Handler {
 	mux.Handle("GET /", c.asked(see, func(w http.ResponseWriter, r *http.Request, a Access) {
 		c.refuse(w, r, a, http.StatusNotFound, "Page not found", "")
 	}))
-	return guarded(http.NewCrossOriginProtection().Handler(mux))
+	return urllimit.Handler(guarded(http.NewCrossOriginProtection().Handler(mux)))
 }
 
 // maxForm limits the size of a request body. It leaves room for an edited payload and the other

@@ -29,7 +29,7 @@ func (c *console) reschedule(b *box) func(http.ResponseWriter, *http.Request, Ac
 		due, err := parseDue(input, time.Now())
 		if err != nil {
 			c.write(w, r, a, http.StatusBadRequest, "reschedule", "Nothing was changed.", map[string]any{
-				"Self": fmt.Sprintf("%s/%d", b.name, seq), "Due": input, "Problem": err.Error(),
+				"Self": fmt.Sprintf("%s/%d", b.name, seq), "Due": inbox.Clean(input, inbox.MaxID), "Problem": inbox.Clean(err.Error(), maxProblem),
 			})
 			return
 		}

@@ -55,7 +55,9 @@ func run(ctx context.Context, out io.Writer) error {
 	}
 
 	provider := newFakeProvider()
-	server := httptest.NewServer(provider)
+	server := httptest.NewUnstartedServer(provider)
+	server.Config.ReadTimeout = 30 * time.Second
+	server.Start()
 	defer server.Close()
 
 	work := uow.New(uow.SQL(db), dialect.SQLite)

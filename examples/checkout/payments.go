@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"io"
 	"net/http"
 	"net/url"
 	"slices"
@@ -61,7 +62,7 @@ func (c paymentClient) post(ctx context.Context, path, key string, form url.Valu
 		return "", fmt.Errorf("POST %s: status %d", path, response.StatusCode)
 	}
 	var body struct{ Status paymentStatus }
-	if err := json.NewDecoder(response.Body).Decode(&body); err != nil {
+	if err := json.NewDecoder(io.LimitReader(response.Body, 1<<20)).Decode(&body); err != nil {
 		return "", fmt.Errorf("POST %s: %w", path, err)
 	}
 	if !slices.Contains(valid, body.Status) {

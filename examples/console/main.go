@@ -75,7 +75,7 @@ func run(ctx context.Context, listen string, every time.Duration, served func(ad
 	if err != nil {
 		return err
 	}
-	server := &http.Server{Handler: page, ReadHeaderTimeout: 5 * time.Second}
+	server := &http.Server{Handler: page, ReadHeaderTimeout: 5 * time.Second, ReadTimeout: 30 * time.Second, WriteTimeout: time.Minute}
 	defer context.AfterFunc(ctx, func() { _ = server.Close() })()
 	closed := make(chan error, 1)
 	go func() { closed <- s.open(ctx, every) }()

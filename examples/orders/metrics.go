@@ -30,7 +30,7 @@ func newMeters(cfg config, own metric.Reader) (meters *metric.MeterProvider, sto
 	_, _ = fmt.Fprintf(cfg.stderr, "orders: metrics at http://%s/metrics\n", listener.Addr())
 	mux := http.NewServeMux()
 	mux.Handle("GET /metrics", promhttp.HandlerFor(registry, promhttp.HandlerOpts{}))
-	server := &http.Server{Handler: mux, ReadHeaderTimeout: 5 * time.Second}
+	server := &http.Server{Handler: mux, ReadHeaderTimeout: 5 * time.Second, ReadTimeout: 30 * time.Second, WriteTimeout: time.Minute}
 	served := make(chan struct{})
 	go func() {
 		defer close(served)

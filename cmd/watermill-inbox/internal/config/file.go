@@ -3,7 +3,6 @@ package config
 import (
 	"errors"
 	"fmt"
-	"os"
 	"regexp"
 	"strings"
 
@@ -12,6 +11,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/input"
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/output"
 )
 
@@ -29,7 +29,7 @@ func readFile(app *cli.App, root *cobra.Command) (map[string]setting, error) {
 	if path == "" {
 		return nil, nil
 	}
-	file, err := os.ReadFile(path)
+	file, err := input.ReadFile(path, input.MaxSettings)
 	if err != nil {
 		return nil, cli.Usagef("%s: %w", app.Source("config"), err)
 	}

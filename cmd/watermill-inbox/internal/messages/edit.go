@@ -5,8 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
-	"os"
 	"slices"
 	"strings"
 
@@ -15,6 +13,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/database"
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/input"
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/output"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
@@ -199,9 +198,9 @@ func readPayload(app *cli.App, file string) (payload []byte, err error) {
 		if !app.Yes {
 			return nil, cli.Usagef("--payload - requires --yes, because standard input cannot also be used for the confirmation prompt")
 		}
-		payload, err = io.ReadAll(app.Stdin)
+		payload, err = input.Read(app.Stdin, input.MaxPayload)
 	} else {
-		payload, err = os.ReadFile(file)
+		payload, err = input.ReadFile(file, input.MaxPayload)
 	}
 	if err != nil {
 		return nil, cli.Usagef("cannot read --payload: %w", err)

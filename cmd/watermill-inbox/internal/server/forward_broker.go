@@ -13,6 +13,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/config"
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/input"
 	"github.com/watermill-inbox/watermill-inbox/internal/amqpurl"
 )
 
@@ -44,7 +45,7 @@ func (b *brokerFiles) check(app *cli.App, list string) error {
 		}
 	}
 	if b.ca != "" {
-		pem, err := os.ReadFile(b.ca)
+		pem, err := input.ReadFile(b.ca, input.MaxSettings)
 		if err == nil && !x509.NewCertPool().AppendCertsFromPEM(pem) {
 			err = errors.New("the file contains no PEM certificate")
 		}
@@ -57,7 +58,7 @@ func (b *brokerFiles) check(app *cli.App, list string) error {
 		return cli.Usagef("%s and %s must be set together", cert, key)
 	}
 	if b.cert != "" {
-		if _, err := tls.LoadX509KeyPair(b.cert, b.key); err != nil {
+		if err := b.checkKeyPair(); err != nil {
 			return cli.Usagef("%s and %s cannot be used: %w", cert, key, withoutPath(err))
 		}
 	}
@@ -65,6 +66,19 @@ func (b *brokerFiles) check(app *cli.App, list string) error {
 		return cli.Usagef("%s starts with amqp://, which does not use the TLS files; use amqps://", app.Source("amqp-url"))
 	}
 	return nil
+}
+
+func (b *brokerFiles) checkKeyPair() error {
+	cert, err := input.ReadFile(b.cert, input.MaxSettings)
+	if err != nil {
+		return err
+	}
+	key, err := input.ReadFile(b.key, input.MaxSettings)
+	if err != nil {
+		return err
+	}
+	_, err = tls.X509KeyPair(cert, key)
+	return err
 }
 
 // withoutPath removes the path from a file error, because a secret may have been given in its place.
@@ -79,7 +93,7 @@ func withoutPath(err error) error {
 
 // readCredentials reads the credentials file. Its errors never quote the file's content.
 func (b *brokerFiles) readCredentials(context.Context) (username, password string, err error) {
-	content, err := os.ReadFile(b.credentials)
+	content, err := input.ReadFile(b.credentials, input.MaxSettings)
 	if err != nil {
 		return "", "", withoutPath(err)
 	}

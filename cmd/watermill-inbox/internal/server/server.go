@@ -16,6 +16,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/output"
 	"github.com/watermill-inbox/watermill-inbox/internal/logline"
+	"github.com/watermill-inbox/watermill-inbox/internal/urllimit"
 )
 
 // httpServer is an HTTP server with a bound listener.
@@ -40,7 +41,8 @@ func listen(app *cli.App, address string, handler http.Handler) (*httpServer, er
 		return nil, fmt.Errorf("%s cannot be used: %v; use a local address and a free port", app.Source("listen"), err) //nolint:errorlint // see above
 	}
 	return &httpServer{listener: listener, Server: http.Server{
-		Handler: handler, ReadHeaderTimeout: 5 * time.Second, WriteTimeout: 15 * time.Second, IdleTimeout: time.Minute,
+		Handler:           urllimit.Handler(handler),
+		ReadHeaderTimeout: 5 * time.Second, ReadTimeout: 30 * time.Second, WriteTimeout: 15 * time.Second, IdleTimeout: time.Minute,
 	}}, nil
 }
 
