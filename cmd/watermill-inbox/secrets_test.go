@@ -25,7 +25,8 @@ func TestD6_SecretsAreNeverShown(t *testing.T) {
 	)
 	for _, dsn := range []string{
 		postgres, postgres + "?connect_timeout=1&password=" + password, "postgres://me:hunter 2@127.0.0.1:1/x", "postgres://me:hunter%2@[::1/x",
-		"mysql://me:" + password + "@" + hangsUp(t) + "/x", "host=x password=" + password, "host=x password='hunter 2'",
+		"mysql://me:" + password + "@" + hangsUp(t) + "/x", "host=127.0.0.1 port=1 password=" + password,
+		"host=127.0.0.1 port=1 password='hunter 2' pool_max_conns=2", "host=127.0.0.1 port=1 password=my hunter", postgres + "?pool_max_conns=x&sslpassword=hunter3",
 	} {
 		for _, args := range [][]string{
 			{"migrate", "up"}, {"migrate", "status"}, {"outbox", "list"}, {"check"}, {"check", "--json"}, {"stats"}, {"inbox", "replay", "--all", "--yes"},

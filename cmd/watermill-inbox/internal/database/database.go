@@ -5,6 +5,7 @@ package database
 import (
 	"context"
 	"database/sql"
+	"database/sql/driver"
 	"errors"
 	"fmt"
 	"net/url"
@@ -12,10 +13,10 @@ import (
 	"regexp"
 	"strings"
 
-	_ "github.com/lib/pq"  // Postgres
 	_ "modernc.org/sqlite" // SQLite, without cgo
 
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/input"
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/secrets"
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
@@ -43,7 +44,8 @@ const PurgeChunk = 1000
 // Address is a parsed connection string.
 type Address struct {
 	driver, DSN string
-	file        string // SQLite only; the path as given
+	connector   driver.Connector // PostgreSQL only; replaces driver and DSN
+	file        string           // SQLite only; the path as given
 	Dialect     dialect.Dialect
 }
 
@@ -62,18 +64,11 @@ func ParseAddress(app *cli.App) (Address, error) {
 	case isURL && secondURL.MatchString(app.DSN):
 		return Address{}, cli.Usagef("%s is a list of URLs; use one URL", app.Source("dsn"))
 	case isURL && (scheme == "postgres" || scheme == "postgresql"):
-		dsn, err := url.Parse(app.DSN)
-		if err != nil {
-			return Address{}, cli.Usagef("%s is not a valid URL; percent-encode special characters in the password (%%XX)", app.Source("dsn"))
-		}
-		parameters := dsn.Query()
-		if !parameters.Has("connect_timeout") {
-			parameters.Set("connect_timeout", "10") // seconds; the driver has no default timeout
-		}
-		dsn.RawQuery = parameters.Encode()
-		return Address{driver: "postgres", DSN: dsn.String(), Dialect: dialect.Postgres}, nil
+		return parsePostgresURL(app)
 	case isURL && (scheme == "mysql" || scheme == "mariadb"):
 		return parseMySQLURL(app)
+	case keywordFormat.MatchString(app.DSN):
+		return parsePostgres(app, app.DSN)
 	case isMySQLDSN:
 		return parseMySQLDSN(app)
 	case isURL && scheme != "file":
@@ -90,7 +85,7 @@ func parseSQLiteDSN(app *cli.App) (Address, error) {
 	file := path
 	if !strings.HasPrefix(path, "file:") {
 		if strings.Contains(path, "=") {
-			return Address{}, cli.Usagef("%s uses the unsupported key=value format; use a postgres://… URL", app.Source("dsn"))
+			return Address{}, cli.Usagef("%s has an unknown key=value format; use PostgreSQL's host=… dbname=…, a postgres://… or mysql://… URL, or file:… for a SQLite file", app.Source("dsn"))
 		}
 		if !strings.Contains(parameters, "=") {
 			file, parameters = app.DSN, "" // the question mark is part of the file name
@@ -132,7 +127,7 @@ func Open(app *cli.App, create bool) (*DB, error) {
 	if !create {
 		a = a.withoutCreate()
 	} else if _, err := os.Stat(a.file); err != nil && serverAddress.MatchString(a.file) {
-		return nil, cli.Usagef("%s looks like a server address without a scheme; use postgres://host:port/database", app.Source("dsn"))
+		return nil, cli.Usagef("%s looks like a server address without a scheme; use postgres://host:port/database or mysql://host:port/database", app.Source("dsn"))
 	}
 	db, err := a.connect()
 	if err != nil {
@@ -144,7 +139,7 @@ func Open(app *cli.App, create bool) (*DB, error) {
 	work := uow.New(uow.SQL(db, uow.Unprepared()), d)
 	// This program does not know the service's MaxPayload, so use the highest allowed value.
 	// Otherwise "outbox edit" could reject a payload that the service accepts.
-	outbox := outboxstore.New(work, outboxstore.MaxPayload(256<<20))
+	outbox := outboxstore.New(work, outboxstore.MaxPayload(input.MaxPayload))
 	return &DB{DB: db, file: a.file, Dialect: d, UnitOfWork: work, Inbox: inboxstore.New(work), Outbox: outbox}, nil
 }
 

@@ -29,6 +29,9 @@ func isCannotOpen(err error) bool {
 // serverAddress matches a host:port address without a scheme.
 var serverAddress = regexp.MustCompile(`^([^/@]+@)?[\w.-]+:\d+(/|$)`)
 
+// tlsFailure matches the TLS errors of the drivers and of the standard library.
+var tlsFailure = regexp.MustCompile(`\b(SSL|TLS)\b|\b(tls|x509): `)
+
 // Diagnose returns the likely cause of a connection error and a remedy.
 func (db *DB) Diagnose(err error) (cause, remedy string) {
 	detail := func(text string) string { return fmt.Sprintf("%s (%v)", text, err) }
@@ -39,10 +42,14 @@ func (db *DB) Diagnose(err error) (cause, remedy string) {
 	switch {
 	case serverAddress.MatchString(db.file) && isCannotOpen(err):
 		return fmt.Sprintf("%s has no URL scheme, so it was treated as a SQLite file, which does not exist", db.file),
-			"for PostgreSQL, use postgres://host:port/database"
+			"for PostgreSQL, use postgres://host:port/database; for MySQL, use mysql://host:port/database"
 	case db.file != "" && isCannotOpen(err):
 		return fmt.Sprintf("the database file %s does not exist or is not accessible", db.file),
 			"check the path and permissions, or run watermill-inbox migrate up, which creates the file but not its directory"
+	case db.file != "":
+		return detail("the database file cannot be opened"), "check that it is a SQLite database, and check the parameters after the question mark"
+	case code == "42704" || strings.Contains(text, "unsupported startup parameter"): // the latter is PgBouncer's
+		return detail("the server rejected a parameter of the connection string"), "remove that parameter; to select a schema, use search_path or --schema"
 	case code == "28P01" || strings.Contains(text, "password authentication failed"):
 		return detail("authentication failed: the password is wrong or the role does not exist"),
 			"check the user and password in the connection string; percent-encode special characters in the password (%XX)"
@@ -54,8 +61,10 @@ func (db *DB) Diagnose(err error) (cause, remedy string) {
 		return detail("the server has reached its connection limit"), "raise max_connections, use smaller pools, or use a pooler such as PgBouncer"
 	case strings.HasPrefix(code, "57P"):
 		return detail("the server is starting or shutting down"), "try again when the server is available"
-	case strings.Contains(text, "SSL"):
-		return detail("TLS negotiation failed"), "set sslmode=verify-full in the connection string; on a trusted network, you can use sslmode=disable"
+	case tlsFailure.MatchString(text) && db.Dialect.Name == dialect.MySQL.Name:
+		return detail("TLS negotiation failed"), "enable TLS on the server, and set SSL_CERT_FILE for a private CA; on a trusted network, you can use tls=false"
+	case tlsFailure.MatchString(text):
+		return detail("TLS negotiation failed"), "enable TLS on the server, and set sslrootcert for a private CA; on a trusted network, you can use sslmode=disable"
 	case errors.Is(err, context.DeadlineExceeded) || dialect.Connection(err):
 		return detail("the database is unreachable"), "check that the server is running, and check the host, port and firewall"
 	}

@@ -5,9 +5,9 @@ import (
 	"fmt"
 	"net"
 	"net/url"
+	"regexp"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/go-sql-driver/mysql"
 
@@ -16,9 +16,15 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow/mysqluow"
 )
 
+// registeredName matches the driver's errors for the names of RegisterTLSConfig and RegisterServerPubKey.
+var registeredName = regexp.MustCompile(`unknown (config|server pub key) name`)
+
 // parseMySQLDSN parses the driver's own format, user:password@tcp(host:port)/database.
 func parseMySQLDSN(app *cli.App) (Address, error) {
 	cfg, err := mysql.ParseDSN(app.DSN)
+	if err != nil && registeredName.MatchString(err.Error()) {
+		return Address{}, cli.Usagef("%s has a tls or serverPubKey value that only the service has registered; remove serverPubKey, use tls=true, and set SSL_CERT_FILE for a private CA", app.Source("dsn"))
+	}
 	if err != nil { // err may contain part of the password
 		return Address{}, cli.Usagef("%s is invalid; use mysql://<user>:<password>@<host>:<port>/<database> or the Go driver's format, <user>:<password>@tcp(<host>:<port>)/<database>, with %%2F for a slash in a parameter", app.Source("dsn"))
 	}
@@ -63,13 +69,16 @@ func mysqlAddress(app *cli.App, cfg *mysql.Config) (Address, error) {
 		return Address{}, cli.Usagef("%s uses a custom network type, which this program does not support; use tcp(<host>:<port>) or unix(<path>)", app.Source("dsn"))
 	}
 	if cfg.Timeout == 0 {
-		cfg.Timeout = 10 * time.Second // the driver has no default timeout
+		cfg.Timeout = connectTimeout
 	}
 	return Address{driver: "mysql", DSN: cfg.FormatDSN(), Dialect: dialect.MySQL}, nil
 }
 
 // connect opens the pool.
 func (a Address) connect() (*sql.DB, error) {
+	if a.connector != nil {
+		return sql.OpenDB(a.connector), nil
+	}
 	if a.Dialect.Name == dialect.MySQL.Name {
 		// Disable the driver's log, because the returned errors carry the same information.
 		if err := mysql.SetLogger(&mysql.NopLogger{}); err != nil {
@@ -87,6 +96,9 @@ const (
 	mysqlDatabaseDenied     = 1044
 	mysqlUserDenied         = 1045
 	mysqlShutdown           = 1053
+	mysqlSyntax             = 1064
+	mysqlUnknownVariable    = 1193
+	mysqlTLSRequired        = 3159
 )
 
 // diagnoseMySQL explains the connection errors of MySQL and MariaDB.
@@ -102,6 +114,11 @@ func diagnoseMySQL(err error) (cause, remedy string, known bool) {
 		return detail("this user has no access to the database, or the database does not exist"), "check the database name in the connection string, or grant the user privileges on the database", true
 	case mysqlTooManyConnections:
 		return detail("the server has reached its connection limit"), "raise max_connections, or use smaller pools", true
+	case mysqlUnknownVariable, mysqlSyntax: // the driver sends unknown parameters in a SET statement
+		return detail("the server rejected a parameter of the connection string"),
+			"remove the parameters of other drivers; Go's MySQL driver configures encryption with tls=true or tls=false", true
+	case mysqlTLSRequired:
+		return detail("the server requires TLS"), "set tls=true in the connection string", true
 	case mysqlShutdown:
 		return detail("the server is shutting down"), "try again when the server is available", true
 	}

@@ -1,0 +1,99 @@
+package database
+
+import (
+	"cmp"
+	"database/sql/driver"
+	"net"
+	"net/url"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgxpool"
+	"github.com/jackc/pgx/v5/stdlib"
+	"github.com/lib/pq"
+
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
+	"github.com/watermill-inbox/watermill-inbox/dialect"
+)
+
+// connectTimeout applies unless the connection string sets a timeout. The drivers have no default.
+const connectTimeout = 10 * time.Second
+
+// keywordFormat matches libpq's key=value format, if it names a server or a database.
+var keywordFormat = regexp.MustCompile(`(?s)^\s*(\w+\s*=.*\s)?(host|hostaddr|port|dbname|database|user|service)\s*=`)
+
+// pgxParameters are handled by pgx, as are those that start with "pool_". lib/pq would send them to the server.
+var pgxParameters = []string{
+	"default_query_exec_mode", "statement_cache_capacity", "description_cache_capacity",
+	"channel_binding", "require_auth", "servicefile", "sslcertmode", "sslpassword",
+}
+
+func parsePostgresURL(app *cli.App) (Address, error) {
+	scheme, rest, _ := strings.Cut(app.DSN, "://")
+	dsn := strings.ToLower(scheme) + "://" + rest
+	u, err := url.Parse(dsn)
+	switch {
+	case err != nil:
+		return Address{}, cli.Usagef("%s is not a valid URL; percent-encode special characters in the password (%%XX)", app.Source("dsn"))
+	case strings.Count(u.Host, ":") > 1 && strings.Contains(u.Host, ","): // lib/pq reads only one port from a URL
+		return parsePgx(app, dsn)
+	}
+	return parsePostgres(app, dsn)
+}
+
+// parsePostgres uses lib/pq, unless only pgx understands dsn. Dropping pgx's parameters instead would
+// disable protections such as channel_binding.
+func parsePostgres(app *cli.App, dsn string) (Address, error) {
+	cfg, err := pq.NewConfig(dsn)
+	if err != nil {
+		return parsePgx(app, dsn)
+	}
+	for name := range cfg.Runtime {
+		if strings.HasPrefix(name, "pool_") || slices.Contains(pgxParameters, name) {
+			return parsePgx(app, dsn)
+		}
+	}
+	// Without sslmode, lib/pq requires TLS and pgx does not. The weaker default is safe only locally.
+	if cfg.SSLMode == "" && cfg.SSLRootCert == "" && isLocal(cfg) {
+		cfg.SSLMode = pq.SSLModePrefer
+	}
+	if !strings.Contains(dsn, "connect_timeout") {
+		cfg.ConnectTimeout = cmp.Or(cfg.ConnectTimeout, connectTimeout)
+	}
+	connector, err := pq.NewConnectorConfig(cfg)
+	return postgresAddress(connector), err
+}
+
+func isLocal(cfg pq.Config) bool {
+	return len(cfg.Multi) == 0 && !cfg.Hostaddr.IsValid() && (cfg.Host == "localhost" || net.ParseIP(cfg.Host).IsLoopback())
+}
+
+// invalidParameter finds the subject of a parse error of pgx. The error itself can quote part of a password.
+var invalidParameter = regexp.MustCompile(`\b(pool_[a-z_]+|ssl[a-z]+|connect_timeout|target_session_attrs|port|service|TLS|` + strings.Join(pgxParameters, "|") + `)\b`)
+
+func parsePgx(app *cli.App, dsn string) (Address, error) {
+	pool, err := pgxpool.ParseConfig(dsn)
+	if err != nil {
+		reason := err.Error()[strings.LastIndex(err.Error(), "`")+1:] // follows the quoted connection string
+		if names := invalidParameter.FindAllString(reason, -1); len(names) > 0 {
+			return Address{}, cli.Usagef("%s has an invalid %s setting; check its value and any file that it names", app.Source("dsn"), names[len(names)-1])
+		}
+		return Address{}, cli.Usagef("%s is not a valid PostgreSQL connection string; percent-encode special characters in a URL, or put single quotes around a value with spaces", app.Source("dsn"))
+	}
+	cfg := pool.ConnConfig
+	// Avoid prepared statements: a pooler may give each transaction a different connection.
+	if cfg.DefaultQueryExecMode != pgx.QueryExecModeSimpleProtocol {
+		cfg.DefaultQueryExecMode = pgx.QueryExecModeExec
+	}
+	if !strings.Contains(dsn, "connect_timeout") {
+		cfg.ConnectTimeout = cmp.Or(cfg.ConnectTimeout, connectTimeout)
+	}
+	return postgresAddress(stdlib.GetConnector(*cfg)), nil
+}
+
+func postgresAddress(connector driver.Connector) Address {
+	return Address{connector: connector, Dialect: dialect.Postgres}
+}
