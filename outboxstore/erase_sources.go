@@ -10,22 +10,22 @@ import (
 )
 
 func init() {
-	erasure.ReadSources = func(ctx context.Context, out erasure.Store, e inbox.Erasure) (erasure.Sources, error) {
+	erasure.ReadSources = func(ctx context.Context, out erasure.Store, e inbox.Erasure, sources erasure.Sources) error {
 		s := out.(*Store)
 		if err := errors.Join(e.Validate(), s.validateOutbox()); err != nil {
-			return nil, err
+			return err
 		}
-		sources, err := (&eraser{store: s, feature: s.optional.erase, Erasure: e}).sources(ctx)
+		err := (&eraser{store: s, feature: s.optional.erase, Erasure: e}).readSources(ctx, sources)
 		if err != nil {
-			return nil, fmt.Errorf("outboxstore: erase: %w", err)
+			return fmt.Errorf("outboxstore: erase: %w", err)
 		}
-		return sources, nil
+		return nil
 	}
 }
 
-// sources reads the tenant's selected messages, so that the inbox can recognize their copies.
-func (x *eraser) sources(ctx context.Context) (erasure.Sources, error) {
-	rows, sources := []erasable{{id: x.MessageID}}, erasure.Sources{}
+// readSources reads the tenant's selected messages, so that the inbox can recognize their copies.
+func (x *eraser) readSources(ctx context.Context, sources erasure.Sources) error {
+	rows := []erasable{{id: x.MessageID}}
 	err := x.feature.Require(ctx)
 	if err == nil && x.MessageID == "" {
 		rows, err = x.tenantRows(ctx)
@@ -35,7 +35,7 @@ func (x *eraser) sources(ctx context.Context) (erasure.Sources, error) {
 			err = x.addSource(ctx, sources, row.id)
 		}
 	}
-	return sources, err
+	return err
 }
 
 func (x *eraser) addSource(ctx context.Context, sources erasure.Sources, id string) error {

@@ -24,3 +24,12 @@ func TestF5_InterruptedErasureStillFindsCopies(t *testing.T) {
 	e.expect(t, "erase --id billing-3 --consumer billing -y", exitOK, "inbox: erased 1 message")
 	e.expect(t, "erase --tenant acme -y", exitOK, "No data matches")
 }
+
+func TestF5_ErasureFollowsAMessageThatIsAddedMeanwhile(t *testing.T) {
+	e := migrated(t)
+	e.deadOutbox(t, "billing", 2)
+	e.deadInbox(t, "billing", 2)
+	e.exec(t, `UPDATE outbox_messages SET tenant_id = 'acme' WHERE message_id = 'billing-0'`)
+	e.exec(t, `CREATE TRIGGER added AFTER UPDATE ON inbox_stored BEGIN UPDATE outbox_messages SET tenant_id = 'acme'; END`)
+	e.expect(t, "erase --tenant acme -y", exitOK, "inbox: erased 2 messages", "outbox: erased 2 messages")
+}

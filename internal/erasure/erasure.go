@@ -16,8 +16,9 @@ type Store interface {
 
 // The stores' packages set these functions, which keeps them out of the public API.
 var (
-	// ReadSources returns the outbox messages that e selects, including those that are already erased.
-	ReadSources func(ctx context.Context, out Store, e inbox.Erasure) (Sources, error)
+	// ReadSources adds the outbox messages that e selects to sources, including those that are already
+	// erased. It skips the IDs that sources has.
+	ReadSources func(ctx context.Context, out Store, e inbox.Erasure, sources Sources) error
 	// EraseWithCopies is like the inbox's Erase, but also erases the copies of sources. It returns
 	// the messages that it could not verify as copies.
 	EraseWithCopies func(ctx context.Context, in Store, e inbox.Erasure, sources Sources) (inbox.EraseResult, []Message, error)
@@ -53,13 +54,18 @@ func (r Result) Err() error { return cmp.Or(cmp.Or(r.Inbox, &Box{}).Err, cmp.Or(
 // tenant includes the inbox copies of the tenant's outbox messages. Run is safe to repeat.
 func Run(ctx context.Context, in, out Store, e inbox.Erasure) Result {
 	r := Result{NotReached: notReached(in != nil, out != nil, e)}
-	var sources Sources
-	if in != nil && out != nil && e.Tenant != "" {
-		var err error
-		if sources, err = ReadSources(ctx, out, e); err != nil {
-			r.Outbox = &Box{Err: err}
-			return r
+	sources := Sources{}
+	readSources := func() (ok bool) {
+		if in != nil && out != nil && e.Tenant != "" {
+			if err := ReadSources(ctx, out, e, sources); err != nil {
+				r.Outbox = &Box{Err: err}
+				return false
+			}
 		}
+		return true
+	}
+	if !readSources() {
+		return r
 	}
 	if in != nil { // first, because its handlers add messages to the outbox
 		r.Inbox = &Box{}
@@ -71,6 +77,9 @@ func Run(ctx context.Context, in, out Store, e inbox.Erasure) Result {
 	// A repeated erasure needs the outbox's payloads to recognize the remaining copies.
 	if len(sources) > 0 && r.Err() != nil {
 		r.NotReached = slices.Insert(r.NotReached, 0, "the outbox, until the inbox is erased")
+		return r
+	}
+	if !e.DryRun && !readSources() { // messages may have been added while the inbox was erased
 		return r
 	}
 	counts, err := out.Erase(ctx, e)
