@@ -46,7 +46,7 @@ func TestA16_JoinedWorkIsTheOwners(t *testing.T) {
 		require.Zero(t, abandoned)
 		require.NoError(t, tx.Commit())
 		b.requireEffects(t, "m1")
-		b.requireCounts(t, "consumer", map[string]int64{"watermill_inbox.failed": 1, "watermill_inbox.skipped": 1})
+		b.requireCounts(t, "consumer", map[string]int64{"watermill_inbox.failed": 1, "watermill_inbox.handled": 1, "watermill_inbox.skipped": 1})
 	})
 }
 
