@@ -5,6 +5,7 @@ import (
 	"database/sql/driver"
 	"errors"
 	"fmt"
+	"strings"
 
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/database"
 	"github.com/watermill-inbox/watermill-inbox/dialect"
@@ -51,8 +52,8 @@ func checkBegin(ctx context.Context, db *database.DB) Finding {
 		return pass("transactions")
 	case dialect.MySQLNumber(err) == mysqlNodeNotReady:
 		return fail("cluster", fmt.Sprintf("this Galera node is not synchronized with its cluster (%v)", err), "connect to a node whose wsrep_ready status is ON")
-	case errors.Is(err, driver.ErrBadConn) && db.PingContext(ctx) == nil:
-		// PgBouncer in statement mode closes the connection at BEGIN. The driver reports only ErrBadConn.
+	case errors.Is(err, driver.ErrBadConn) && db.PingContext(ctx) == nil, strings.Contains(err.Error(), "statement pooling mode"):
+		// PgBouncer in statement mode closes the connection at BEGIN. lib/pq reports only ErrBadConn.
 		return fail("pooler mode", "single statements succeed but BEGIN closes the connection, which indicates a pooler in statement mode",
 			"set pool_mode = transaction (or session) for this database in pgbouncer.ini")
 	}
