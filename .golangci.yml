@@ -112,6 +112,8 @@ linters:
             - github.com/ThreeDotsLabs/watermill/message$
             - github.com/watermill-inbox/watermill-inbox/dialect
             - github.com/watermill-inbox/watermill-inbox/inbox$
+            - github.com/watermill-inbox/watermill-inbox/internal/erasure
+            - github.com/watermill-inbox/watermill-inbox/internal/unwrap
             - github.com/watermill-inbox/watermill-inbox/internal/logline
             - github.com/watermill-inbox/watermill-inbox/internal/activity
             - github.com/watermill-inbox/watermill-inbox/internal/msgstate
@@ -243,6 +245,8 @@ linters:
             - github.com/watermill-inbox/watermill-inbox/dialect$
             - github.com/watermill-inbox/watermill-inbox/inbox$
             - github.com/watermill-inbox/watermill-inbox/inboxstore
+            - github.com/watermill-inbox/watermill-inbox/internal/erasure
+            - github.com/watermill-inbox/watermill-inbox/internal/urllimit
             - github.com/watermill-inbox/watermill-inbox/internal/logline
             - github.com/watermill-inbox/watermill-inbox/internal/activity
             - github.com/watermill-inbox/watermill-inbox/internal/msgstate

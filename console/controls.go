@@ -19,7 +19,6 @@ type controls interface {
 	Pauses(ctx context.Context) ([]inbox.Pause, error)
 	Cancel(ctx context.Context, name, messageID string) (inbox.ChangeResult, error)
 	Reschedule(ctx context.Context, name, messageID string, due time.Time) (inbox.ChangeResult, error)
-	Erase(ctx context.Context, e inbox.Erasure) (inbox.EraseResult, error)
 }
 
 func (c *console) controls(b *box) controls {

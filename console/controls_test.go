@@ -215,7 +215,8 @@ func TestF5_ConsoleReportsAPartialErasure(t *testing.T) {
 	page := b.post(t, "erase", http.StatusServiceUnavailable, "tenant", "acme", "typed", "erase")
 	require.Contains(t, page, "is incomplete")
 	require.Contains(t, page, "Inbox: A database error")
-	require.Equal(t, []string{"0", "1"}, matches(`data-label="Messages">(\d+)`, page))
+	require.Contains(t, page, "the outbox, until the inbox is erased")
+	require.Equal(t, []string{"0"}, matches(`data-label="Messages">(\d+)`, page))
 	require.True(t, b.log.Has("error", "action=erase", "box=inbox", "disk failure"), b.log)
 }
 

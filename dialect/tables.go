@@ -72,7 +72,7 @@ package dialect
 //		find.sql: find_former_holder, find_former_holder_indexed, find_message
 //		inbox.sql: probe, purge (postgres), purge_stored (sqlite3)
 //		inbox_cancel.sql: available (postgres), delete_expired, expired (sqlite3, mysql), finish, lock, marks, purge, purge_stripped, reschedule, strip, sweep, unclaim
-//		inbox_erase.sql: erase, scan_stored
+//		inbox_erase.sql: erase, payload, scan_stored
 //		lifecycle.sql: count_by_topic, count_by_topic_indexed (postgres, sqlite3), count_retrying, count_retrying_indexed, find_copies, find_record, list_copies, lock_record, replace_message, requeue_record, retry_exists, update_record
 //		planner.sql: has_indexes (postgres, mysql)
 //		poll.sql: poll, poll_indexed (postgres, sqlite3)

@@ -51,6 +51,7 @@ var otherOperations = []operation{
 		f.statement(ctx, "attempts.sql lock_leased", 1, "none")
 		f.statement(ctx, "attempts.sql trim", "inbox", fmt.Sprintf(`[{"name": %q, "id": %q}]`, subject.consumer, id), page)
 		f.statement(ctx, "inbox_erase.sql delete_tenant_attempts", subject.consumer, id, "")
+		f.statement(ctx, "inbox_erase.sql payload", 1)
 		for _, statement := range []string{"inbox_cancel.sql strip", "inbox_cancel.sql purge_stripped", "inbox_cancel.sql purge", "outbox_cancel.sql purge"} {
 			f.statement(ctx, statement, "[-1, -2]")
 		}

@@ -62,7 +62,7 @@ func (app *App) User() string {
 // that aligns columns.
 func (app *App) Print(result any, text func(w io.Writer)) error {
 	if app.JSON {
-		encoder := json.NewEncoder(app.Stdout)
+		encoder := json.NewEncoder(output.JSONWriter{To: app.Stdout})
 		encoder.SetIndent("", "  ")
 		encoder.SetEscapeHTML(false)
 		return encoder.Encode(result)

@@ -3,6 +3,7 @@ package cli
 import (
 	"bufio"
 	"context"
+	"io"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -32,7 +33,8 @@ func (app *App) Confirm(ctx context.Context, format string, args ...any) error {
 	app.Notef("Type yes to continue:")
 	answer := make(chan string, 1)
 	go func() {
-		text, _ := bufio.NewReader(app.Stdin).ReadString('\n')
+		const maxAnswer = 4096
+		text, _ := bufio.NewReader(io.LimitReader(app.Stdin, maxAnswer)).ReadString('\n')
 		answer <- strings.TrimSpace(text)
 	}()
 	select {
