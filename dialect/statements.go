@@ -184,6 +184,8 @@ var known = map[string]contents{
 	"console_marks.sql": {mayLack: true, required: "inbox_marks outbox_marks handled_marks", optional: []string{"available"}},
 	// This file needs the table of migration 4.
 	"recurring_definitions.sql": {mayLack: true, required: "definitions define", optional: []string{"available"}},
+	// This file needs the table of migration 6.
+	"heartbeat.sql": {mayLack: true, required: "write read lock_expired delete", optional: []string{"available"}},
 	"database.sql": {
 		mayLack: true,
 		optional: []string{

@@ -1,0 +1,124 @@
+package activity
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"os"
+	"runtime/debug"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/timeutil"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+const (
+	// firstHeartbeat delays the first write, so that a process in a crash loop does not look alive.
+	firstHeartbeat   = 5 * time.Second
+	heartbeatTimeout = 5 * time.Second
+	pruneEvery       = 30 // heartbeats
+	purgeLagPeriod   = 5 * time.Minute
+)
+
+// A Reporter writes the heartbeats of one router.
+type Reporter struct {
+	Work   *uow.UnitOfWork
+	Logger watermill.LoggerAdapter
+	Name   string
+	// Started blocks until startup has ended, and reports whether it succeeded.
+	Started func(context.Context) bool
+	// Consumers returns the sorted names of the running consumers. It is not called concurrently.
+	Consumers func() []string
+	PurgeLag  func(context.Context) (time.Duration, error)
+}
+
+// Start writes heartbeats until stop is called. stop does not wait for a database that hangs. The last
+// heartbeat is left to expire, so that a quick restart is not reported.
+func (r Reporter) Start() (stop func()) {
+	if r.Work.Validate() != nil {
+		return func() {}
+	}
+	if queries, _ := r.Work.Dialect().Load(heartbeatFile); len(queries) == 0 { // a memory store or a custom dialect
+		return func() {}
+	}
+	ctx, cancel := context.WithCancel(context.Background())
+	var running sync.WaitGroup
+	var lag atomic.Int64
+	running.Go(func() { r.run(ctx, &lag) })
+	running.Go(func() { r.measurePurgeLag(ctx, &lag) })
+	return func() {
+		cancel()
+		within(stopGrace, func() error { running.Wait(); return nil })
+	}
+}
+
+func (r Reporter) run(ctx context.Context, lag *atomic.Int64) {
+	if !r.Started(ctx) {
+		return
+	}
+	table, warned := NewRouters(r.Work), false
+	h := Heartbeat{Name: r.Name, Version: libraryVersion()}
+	h.Host, _ = os.Hostname() // the host is only displayed
+	for n, wait := 0, firstHeartbeat; timeutil.Sleep(ctx, wait); n, wait = n+1, period {
+		// New consumers get a new row. The old row then shows when a stopped handler was last seen.
+		if consumers := r.Consumers(); h.ID == "" || !slices.Equal(consumers, h.Consumers) {
+			h.ID, h.Consumers = rand.Text(), consumers
+		}
+		h.PurgeLag = time.Duration(lag.Load())
+		next := h
+		err := withDeadline(ctx, heartbeatTimeout, func(ctx context.Context) error { return table.Write(ctx, next, n%pruneEvery == 0) })
+		if err == nil || ctx.Err() != nil || errors.Is(err, errors.ErrUnsupported) {
+			continue
+		}
+		h.ID = "" // a transaction on a half-open connection may still lock the row
+		if !warned {
+			warned = true
+			logHeartbeatFailed.Log(r.Logger, watermill.LogFields{"err": err.Error()})
+		}
+	}
+}
+
+// measurePurgeLag has a separate goroutine, so that a slow query does not delay a heartbeat.
+func (r Reporter) measurePurgeLag(ctx context.Context, lag *atomic.Int64) {
+	for timeutil.Sleep(ctx, purgeLagPeriod) {
+		// After an error, the last value remains.
+		_ = withDeadline(ctx, period, func(ctx context.Context) error {
+			measured, err := r.PurgeLag(ctx)
+			if err == nil {
+				lag.Store(int64(measured))
+			}
+			return err
+		})
+	}
+}
+
+// withDeadline calls fn with a timeout. It abandons fn if the driver ignores the cancellation.
+func withDeadline(ctx context.Context, timeout time.Duration, fn func(context.Context) error) error {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	var err error
+	if !within(timeout+stopGrace, func() error { err = fn(ctx); return nil }) {
+		return context.DeadlineExceeded
+	}
+	return err
+}
+
+// libraryVersion returns the version of this module in the running program, or "" if it is unknown.
+func libraryVersion() string {
+	if info, ok := debug.ReadBuildInfo(); ok {
+		for _, module := range append(info.Deps, &info.Main) {
+			if module.Path == "github.com/watermill-inbox/watermill-inbox" {
+				if module.Replace != nil {
+					return module.Replace.Version
+				}
+				return module.Version
+			}
+		}
+	}
+	return ""
+}

@@ -1,0 +1,64 @@
+package activity
+
+import (
+	"context"
+	"strconv"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill"
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/migrate"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+func TestE11_HeartbeatIsWrittenOncePerPeriod(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f, logger := newFaulty(t), watermill.NewCaptureLogger()
+		var consumer atomic.Value
+		consumer.Store("billing")
+		defer Reporter{
+			Work: f.work, Logger: logger, Started: func(context.Context) bool { return true },
+			Consumers: func() []string { return []string{consumer.Load().(string)} },
+			PurgeLag:  func(context.Context) (time.Duration, error) { return time.Hour, nil },
+		}.Start()()
+		read := func() []Heartbeat {
+			all, err := NewRouters(uow.New(f.Beginner, dialect.SQLite)).Read(t.Context())
+			require.NoError(t, err)
+			return all
+		}
+		wait(time.Minute)
+		require.Empty(t, logger.Captured(), "a missing table is not logged")
+		require.NoError(t, migrate.Up(t.Context(), f.db, dialect.SQLite))
+
+		f.begun.Store(0)
+		wait(30 * period)
+		require.EqualValues(t, 30, f.begun.Load())
+		require.Len(t, read(), 1)
+		require.Equal(t, time.Hour, read()[0].PurgeLag)
+
+		consumer.Store("mailing")
+		wait(period)
+		require.Len(t, read(), 2, "the stopped consumer keeps its last heartbeat")
+
+		f.hung.Store(true)
+		wait(time.Minute)
+		f.hung.Store(false)
+		wait(2 * period)
+		require.Len(t, read(), 3, "writes resume, on a row that the hung transaction cannot have locked")
+		require.Len(t, logger.Captured()[watermill.InfoLogLevel], 1)
+	})
+}
+
+func TestE11_ExpiredHeartbeatsAreLimited(t *testing.T) {
+	var all []Heartbeat
+	for i := range maxExpired + 2 {
+		all = append(all, Heartbeat{Consumers: []string{strconv.Itoa(i)}, Age: time.Duration(i) * time.Minute})
+	}
+	_, obsolete := SplitObsolete(all)
+	require.Equal(t, all[maxExpired+1:], obsolete)
+}

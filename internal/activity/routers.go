@@ -1,0 +1,125 @@
+package activity
+
+import (
+	"context"
+	"database/sql"
+	"encoding/json"
+	"slices"
+	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/optional"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+const (
+	heartbeatFile = "heartbeat.sql"
+
+	// Expiry is the age at which a heartbeat no longer shows a live router. It allows for one failed write.
+	Expiry = 3 * period
+
+	routersRead = 2000
+	// Expired heartbeats are limited by age and by number.
+	expiredRetention = 7 * 24 * time.Hour
+	maxExpired       = 500
+	// pruneChunk exceeds pruneEvery, so a router deletes rows faster than it can add them.
+	pruneChunk = 50
+)
+
+// A Heartbeat is the last report of a router.
+type Heartbeat struct {
+	ID, Name, Host string
+	Version        string // of the library
+	Consumers      []string
+	PurgeLag       time.Duration
+
+	// Read sets these fields from the database's clock.
+	SeenAt time.Time
+	Age    time.Duration
+}
+
+// Live reports whether the heartbeat had not expired when it was read.
+func (h Heartbeat) Live() bool { return h.Age < Expiry }
+
+// Routers stores the heartbeats of all routers.
+type Routers struct{ feature *optional.Feature }
+
+// NewRouters returns the table in the database of work. It does not query the database.
+func NewRouters(work *uow.UnitOfWork) *Routers { return &Routers{optional.New(work, heartbeatFile)} }
+
+// Read returns the heartbeats, newest first.
+func (r *Routers) Read(ctx context.Context) ([]Heartbeat, error) {
+	return optional.Peek(ctx, r.feature, "read", []any{routersRead}, scanHeartbeat)
+}
+
+func scanHeartbeat(rows uow.Rows) (h Heartbeat, err error) {
+	var consumers string
+	var lag int64
+	var seen, now storage.Time
+	if err := rows.Scan(&h.ID, &h.Name, &h.Host, &h.Version, &consumers, &lag, &seen, &now); err != nil {
+		return h, err
+	}
+	h.PurgeLag, h.SeenAt, h.Age = time.Duration(lag)*time.Microsecond, seen.UTC(), max(0, now.UTC().Sub(seen.UTC()))
+	err = json.Unmarshal([]byte(consumers), &h.Consumers)
+	return h, err
+}
+
+// Write stores h. For a known ID, it updates only the time and the purge lag. If prune is true, the
+// same transaction deletes obsolete heartbeats.
+func (r *Routers) Write(ctx context.Context, h Heartbeat, prune bool) error {
+	consumers, err := json.Marshal(append([]string{}, h.Consumers...))
+	if err != nil {
+		return err
+	}
+	return r.feature.Do(ctx, func(ctx context.Context, tx optional.Tx) error {
+		_, err := tx.Exec(ctx, "write", h.ID, h.Name, h.Host, h.Version, string(consumers), h.PurgeLag.Microseconds())
+		if err != nil || !prune {
+			return err
+		}
+		return deleteObsolete(ctx, tx)
+	}, uow.At(sql.LevelReadCommitted))
+}
+
+func deleteObsolete(ctx context.Context, tx optional.Tx) error {
+	var all []Heartbeat
+	err := tx.Each(ctx, "read", []any{routersRead}, func(rows uow.Rows) error {
+		h, err := scanHeartbeat(rows)
+		all = append(all, h)
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	_, obsolete := SplitObsolete(all)
+	for _, h := range obsolete[:min(len(obsolete), pruneChunk)] {
+		locked, err := tx.Row(ctx, "lock_expired", []any{h.ID, Expiry.Microseconds()}, new(string))
+		if locked && err == nil {
+			_, err = tx.Exec(ctx, "delete", h.ID)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// SplitObsolete splits heartbeats, which must be sorted newest first. An expired heartbeat is obsolete
+// if newer ones have its name and all its consumers, as after a restart, or if it exceeds the limits.
+func SplitObsolete(all []Heartbeat) (current, obsolete []Heartbeat) {
+	names, consumers, expired := map[string]bool{}, map[string]bool{}, 0
+	for _, h := range all {
+		if !h.Live() {
+			replaced := names[h.Name] && !slices.ContainsFunc(h.Consumers, func(name string) bool { return !consumers[name] })
+			if replaced || h.Age > expiredRetention || expired == maxExpired {
+				obsolete = append(obsolete, h)
+				continue
+			}
+			expired++
+		}
+		current, names[h.Name] = append(current, h), true
+		for _, name := range h.Consumers {
+			consumers[name] = true
+		}
+	}
+	return current, obsolete
+}
