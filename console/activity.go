@@ -3,9 +3,6 @@ package console
 import (
 	"context"
 	"errors"
-	"maps"
-	"net/http"
-	"slices"
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/activity"
@@ -23,29 +20,28 @@ var activityRanges = []activityRange{{"1h", "Last hour", "minute", activity.Hour
 
 // activityRow is the activity of one consumer or of the outbox, prepared for display.
 type activityRow struct {
-	Consumer                string // empty for the outbox
 	Processed, Failed, Dead int64
 	LastActive              time.Time
 	Bars                    bars
+	activeAt                time.Time // LastActive on the database's clock
 }
 
-func newActivityRow(name string, s activity.Series) activityRow {
+func newActivityRow(s activity.Series) activityRow {
 	var total activity.Counts
 	for _, counts := range s.Periods {
 		total = total.Plus(counts)
 	}
-	row := activityRow{name, total[activity.Processed], total[activity.Failed], total[activity.Dead], s.LastActive, barsOf(s.Periods)}
+	row := activityRow{total[activity.Processed], total[activity.Failed], total[activity.Dead], s.LastActive, barsOf(s.Periods), s.LastActive}
 	if now := time.Now(); row.LastActive.After(now) { // the database's clock is ahead
 		row.LastActive = now
 	}
 	return row
 }
 
-// activityView is the activity section of the overview.
+// activityView holds the activity of all rows of the overview.
 type activityView struct {
 	Range           activityRange
 	Ranges          []activityRange
-	Rows            []activityRow
 	Missing, Unread bool // the table is unavailable; the query failed or timed out
 
 	byName map[string]activityRow
@@ -88,7 +84,7 @@ func (c *activityCache) view(ctx context.Context, r activityRange, page *console
 			return err
 		}
 		for name, series := range all {
-			v.byName[name] = newActivityRow(name, series)
+			v.byName[name] = newActivityRow(series)
 		}
 		return nil
 	})
@@ -99,43 +95,12 @@ func (c *activityCache) view(ctx context.Context, r activityRange, page *console
 	return v, nil
 }
 
-// beginOverview starts reading the activity, and returns a function that adds the result to the
-// other data of the overview and responds. The page is shown even if the activity cannot be read.
-func (c *console) beginOverview(ctx context.Context, w http.ResponseWriter, r *http.Request, a Access) (show func(data map[string]any)) {
-	param := r.URL.Query().Get("range")
-	i := slices.IndexFunc(activityRanges, func(r activityRange) bool { return param == "" || r.Param == param })
-	if i < 0 {
-		return func(map[string]any) {
-			c.refuse(w, r, a, http.StatusBadRequest, "Invalid range", "The range must be 1h or 24h.")
+// parseActivityRange returns the range that param names, or the default if param is empty.
+func parseActivityRange(param string) (activityRange, bool) {
+	for _, r := range activityRanges {
+		if param == "" || r.Param == param {
+			return r, true
 		}
 	}
-	var v activityView
-	read := aside(func() (err error) {
-		v, err = c.sample.activity.view(ctx, activityRanges[i], c)
-		return err
-	})
-	return func(data map[string]any) {
-		err := <-read
-		if err != nil && ctx.Err() == nil {
-			logReadFailed.Log(c.cfg.Logger, err, nil)
-		}
-		standings, _ := data["Standings"].([]standing)
-		v.Range, v.Ranges, v.Unread, v.Rows = activityRanges[i], activityRanges, err != nil, v.rows(standings)
-		data["Activity"] = v
-		c.show(w, r, a, "now", "Overview", data)
-	}
-}
-
-// rows returns a sorted row for each name that has activity or is in standings.
-func (v activityView) rows(standings []standing) []activityRow {
-	rows := slices.Collect(maps.Values(v.byName))
-	for _, s := range standings {
-		if _, active := v.byName[s.Consumer]; !active {
-			rows = append(rows, activityRow{Consumer: s.Consumer})
-		}
-	}
-	slices.SortFunc(rows, func(a, b activityRow) int {
-		return byName(standing{Consumer: a.Consumer}, standing{Consumer: b.Consumer})
-	})
-	return rows
+	return activityRange{}, false
 }

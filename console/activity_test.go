@@ -3,7 +3,6 @@ package console_test
 import (
 	"fmt"
 	"net/http"
-	"regexp"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -21,11 +20,9 @@ import (
 
 func init() { activity.StopTimeout = 20 * time.Second }
 
-// activityText returns the text of the overview's activity table.
-func activityText(page string) string {
-	_, table, _ := strings.Cut(page, `<table class="cards activity">`)
-	table, _, _ = strings.Cut(table, "</table>")
-	return strings.Join(strings.Fields(regexp.MustCompile(`<[^>]*>`).ReplaceAllString(table, " ")), " ")
+// consumersText returns the text of the overview's table of consumers.
+func consumersText(page string) string {
+	return textBetween(page, `<table class="cards standings">`, "</table>")
 }
 
 func TestE10_OverviewShowsActivity(t *testing.T) {
@@ -44,10 +41,10 @@ func TestE10_OverviewShowsActivity(t *testing.T) {
 	count("", activity.Counts{40, 2, 1})
 
 	page := b.get(t, "", http.StatusOK)
-	require.Regexp(t, `Per minute &lt;old&gt; 0 0 0 3 h ago billing 1,300 73 5 (now|\d+ s ago) max 1,300 per minute Outbox 40 2 1 `, activityText(page))
+	require.Regexp(t, `&lt;old&gt; .* 3 h ago Pause … billing .* (now|\d+ s ago) 1,300 processed, 73 failed, 5 dead max 1,300 per minute .* Outbox .* 40 published, 2 rejected, 1 dead`, consumersText(page))
 	require.Contains(t, page, `aria-label="Last hour: 1300 processed, 73 failed, 5 dead"`)
 	require.Equal(t, 2, strings.Count(page, `<svg class="bars"`), "an idle consumer has no chart")
-	require.Contains(t, activityText(b.get(t, "?range=24h", http.StatusOK)), "Per hour &lt;old&gt; 7 0 0 3 h ago max 7 per hour billing 1,300 73 5")
+	require.Regexp(t, `&lt;old&gt; .* 3 h ago 7 processed max 7 per hour .* billing .* 1,300 processed`, consumersText(b.get(t, "?range=24h", http.StatusOK)))
 	require.Contains(t, b.get(t, "?range=7d", http.StatusBadRequest), "1h or 24h")
 }
 

@@ -6,7 +6,9 @@ import "time"
 // change made in the console invalidates the cached counts, failure groups and pauses.
 type pace struct {
 	charts      time.Duration // between background samples
-	details     time.Duration // how long failure groups, activity and pauses are cached
+	counts      time.Duration // how long the overview caches the pending, scheduled and running counts
+	failures    time.Duration // how long the overview caches the failure groups
+	details     time.Duration // how long activity and pauses are cached
 	tabCounts   time.Duration // how long a list caches the pending, scheduled and running counts
 	tabFailures time.Duration // how long a list caches the dead and retrying counts
 }
@@ -16,8 +18,8 @@ type pace struct {
 func paceOf(boxes ...*box) pace {
 	for _, b := range boxes {
 		if b != nil && b.planner.HasSettings() {
-			return pace{charts: time.Minute, details: time.Minute, tabCounts: time.Minute, tabFailures: 2 * time.Minute}
+			return pace{charts: time.Minute, counts: 15 * time.Second, failures: 30 * time.Second, details: time.Minute, tabCounts: time.Minute, tabFailures: 2 * time.Minute}
 		}
 	}
-	return pace{charts: sampleEvery, details: 15 * time.Second, tabCounts: freshFor, tabFailures: time.Minute}
+	return pace{charts: sampleEvery, counts: freshFor, failures: 15 * time.Second, details: 30 * time.Second, tabCounts: freshFor, tabFailures: time.Minute}
 }

@@ -14,40 +14,32 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
-// now serves the overview: the message counts, followed by the failure groups.
+// now serves the overview: the summary, the failure groups and the consumers.
 func (c *console) now(w http.ResponseWriter, r *http.Request, a Access) {
-	ctx, cancel := context.WithTimeout(r.Context(), c.cfg.Timeout)
-	defer cancel()
-	var found failures
-	grouped := aside(func() (err error) {
-		found, err = c.sample.grouped(ctx)
-		return err
-	})
-	var consumers, topics pausesView
-	paused := aside(func() error {
-		consumers, topics = c.pausesOf(ctx, c.in), c.pausesOf(ctx, c.out)
-		return nil
-	})
-	show := c.beginOverview(ctx, w, r, a)
-	sample, err := c.sample.now(ctx, freshFor)
-	if err = errors.Join(err, <-paused); err != nil {
-		c.failed(ctx, w, r, a, errors.Join(err, <-grouped))
+	span, ok := parseActivityRange(r.URL.Query().Get("range"))
+	if !ok {
+		c.refuse(w, r, a, http.StatusBadRequest, "Invalid range", "The range must be 1h or 24h.")
 		return
 	}
-	if err = <-grouped; err != nil && !timedOut(ctx, err) {
+	ctx, cancel := context.WithTimeout(r.Context(), c.cfg.Timeout)
+	defer cancel()
+	found, err := c.readReport(ctx, span)
+	if err != nil {
 		c.failed(ctx, w, r, a, err)
 		return
 	}
-	lines := charts(sample)
+	lines := charts(found.sample)
 	var since *time.Time // nil until there is a chart
 	for _, line := range lines {
 		if since == nil || line.Since.Before(*since) {
 			since = &line.Since
 		}
 	}
-	show(map[string]any{
-		"Standings": withFailures(withPaused(sample.standings, consumers), found, err == nil), "PausedConsumers": consumers, "PausedTopics": topics,
-		"Charts": lines, "Since": since, "Failures": found.all(), "Filter": filter{}, "Late": err != nil,
+	newest, groups := found.newestFailures()
+	c.show(w, r, a, "now", "Overview", map[string]any{
+		"Summary": found.summary(), "Failures": newest, "Groups": groups, "Filter": filter{}, "Late": found.failuresUnread,
+		"Rows": found.rows, "Activity": found.activity, "Charts": lines, "Since": since,
+		"PausedConsumers": found.pausedConsumers, "PausedTopics": found.pausedTopics, "Routers": found.routers,
 	})
 }
 

@@ -8,8 +8,7 @@ import (
 )
 
 const (
-	// freshFor is how long the overview caches the counts. A change made in the console invalidates
-	// the cache.
+	// freshFor is the shortest time for which the overview caches a result.
 	freshFor = 4 * time.Second
 	// sampleEvery is the shortest interval between the background queries that add chart points. To
 	// limit database load, the interval is at least sampleShare times the duration of the last
@@ -46,6 +45,7 @@ type sampler struct {
 	group func(context.Context) (failures, error)
 
 	activity *activityCache
+	routers  *routersCache
 
 	looking, grouping chan struct{} // semaphores that allow one read of each kind at a time
 
@@ -58,7 +58,7 @@ type sampler struct {
 
 func newSampler(p pace, look func(context.Context) ([]standing, error), group func(context.Context) (failures, error)) *sampler {
 	return &sampler{
-		pace: p, look: look, group: group, activity: newActivityCache(),
+		pace: p, look: look, group: group, activity: newActivityCache(), routers: &routersCache{reading: make(chan struct{}, 1)},
 		looking: make(chan struct{}, 1), grouping: make(chan struct{}, 1), last: sample{history: map[string][]point{}},
 	}
 }
@@ -90,7 +90,7 @@ func (s *sampler) grouped(ctx context.Context) (failures, error) {
 		return failures{}, ctx.Err()
 	}
 	known, changes := s.known()
-	if time.Since(known.grouped) < s.pace.details {
+	if time.Since(known.grouped) < s.pace.failures {
 		return known.failures, nil
 	}
 	found, err := s.group(ctx)
@@ -180,4 +180,12 @@ func (s *sampler) schedule(pause time.Duration) {
 		defer cancel()
 		_, _ = s.refresh(ctx, freshFor) // a failed sample only omits a point; requests report errors
 	})
+}
+
+// stop ends the background sampling until the next request.
+func (s *sampler) stop() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.asked = time.Time{}
+	s.schedule(0)
 }

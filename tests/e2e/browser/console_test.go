@@ -34,6 +34,7 @@ const script = `"'><script>alert(1)</script><img src=x onerror=alert(2)>`
 
 // site is a page over 500 dead messages of three errors, one of which is a script.
 type site struct {
+	db       *sql.DB
 	inbox    *inboxstore.Store
 	outbox   *outboxstore.Store
 	readOnly atomic.Bool
@@ -56,7 +57,7 @@ func newSite(t *testing.T) *site {
 		require.NoError(t, err)
 	}
 	work := uow.New(uow.SQL(db), dialect.SQLite)
-	s := &site{inbox: inboxstore.New(work), outbox: outboxstore.New(work)}
+	s := &site{db: db, inbox: inboxstore.New(work), outbox: outboxstore.New(work)}
 	require.NoError(t, s.inbox.Bury(t.Context(), inbox.Dead{
 		Consumer: script, MessageID: script, Topic: script, Payload: []byte("</textarea>" + script), Metadata: map[string]string{script: script},
 		Error: script, Attempts: 1, Tenant: script, IdempotencyKey: script,

@@ -14,11 +14,13 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/database"
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/output"
 	"github.com/watermill-inbox/watermill-inbox/internal/optional"
+	"github.com/watermill-inbox/watermill-inbox/internal/summary"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
 // statsJSON is the output of stats. A count that reaches CountedUpTo is a lower bound.
 type statsJSON struct {
+	Summary     []summary.Item   `json:"summary"`
 	Outbox      outboxStatsJSON  `json:"outbox"`
 	Inbox       []inboxStatsJSON `json:"inbox"` // the requested consumers, or all with stored messages
 	CountedUpTo int              `json:"counted_up_to"`
@@ -43,8 +45,11 @@ type inboxStatsJSON struct {
 func StatsCommand(app *cli.App) *cobra.Command {
 	var consumers []string
 	cmd := &cobra.Command{
-		Use: "stats", Short: "Count unfinished and dead messages, and list pauses", Args: cli.NoArgs,
-		Long: `Count the unfinished and dead messages in the outbox and for each inbox consumer. Counting stops
+		Use: "stats", Short: "Show what needs attention, and count messages", Args: cli.NoArgs,
+		Long: `Print the summary of the console's overview: consumers without a live process, dead and retrying
+messages, old backlog, pauses and purge lag.
+
+Then count the unfinished and dead messages in the outbox and for each inbox consumer. Counting stops
 early to keep the command fast, so a count of 10,000 or more is a lower bound.
 
 The headings are as follows. States that are joined with + are counted together.
@@ -63,7 +68,8 @@ and while a retry is running.
 
 A message that the service stored with Accept counts as PENDING while it is blocked.
 
-Messages that are still in the broker are not counted, even if they have failed.
+The broker's backlog is not counted. A failed message that stays in the broker until its retry, as with
+watermill-sql, is counted only in the summary.
 
 A last table lists the paused consumers and outbox topics, if there are any.`,
 	}
@@ -79,6 +85,7 @@ A last table lists the paused consumers and outbox topics, if there are any.`,
 			if result.Pauses, err = statsPauses(ctx, app, db, consumers); err != nil {
 				return err
 			}
+			result.Summary = readSummary(ctx, app, db, consumers)
 			if len(consumers) == 0 {
 				if consumers, err = db.Inbox.StoredConsumers(ctx); err != nil {
 					return err
@@ -92,6 +99,7 @@ A last table lists the paused consumers and outbox topics, if there are any.`,
 				result.Inbox = append(result.Inbox, inboxStatsJSON{consumer, stored.Accepted, stored.Leased, stored.Dead, stored.Waiting})
 			}
 			return app.Print(result, func(w io.Writer) {
+				writeSummary(w, result.Summary)
 				// The outbox counts retrying messages together with pending ones; the inbox does
 				// not.
 				output.Row(w, "", "PENDING+SCHEDULED+RETRYING", "RUNNING", "DEAD", "OLDEST AGE")

@@ -1,0 +1,45 @@
+package messages
+
+import (
+	"context"
+	"io"
+	"net/http"
+
+	"github.com/ThreeDotsLabs/watermill"
+
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/database"
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/output"
+	"github.com/watermill-inbox/watermill-inbox/console"
+	"github.com/watermill-inbox/watermill-inbox/internal/summary"
+)
+
+// readSummary returns the summary of the console's overview. An error does not fail stats, because the
+// summary reads more tables than the counts, and a monitoring role may lack privileges on them.
+func readSummary(ctx context.Context, app *cli.App, db *database.DB, consumers []string) (items []summary.Item) {
+	handler, err := console.New(console.Config{
+		Inbox: db.Inbox, Outbox: db.Outbox, Logger: watermill.NopLogger{}, Access: func(*http.Request) console.Access { return console.ReadOnly },
+	})
+	if err == nil {
+		items, err = handler.(*summary.Console).Summary(ctx, consumers)
+	}
+	if err != nil {
+		app.Notef("Cannot read the summary: %v. Run: watermill-inbox check", err)
+		return []summary.Item{{Kind: summary.Incomplete, Text: "The summary could not be read"}}
+	}
+	return items
+}
+
+func writeSummary(w io.Writer, items []summary.Item) {
+	for _, item := range items {
+		if where := item.Where(); where != "" {
+			item.Text += ": " + where
+		}
+		output.Row(w, item.Text)
+	}
+	if len(items) == 0 {
+		output.Row(w, "Nothing needs attention.")
+	}
+	output.Row(w, "The broker's backlog is not counted.")
+	output.Row(w)
+}

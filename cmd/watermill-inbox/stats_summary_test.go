@@ -1,0 +1,33 @@
+package main
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/database"
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/activity"
+)
+
+func TestE11_StatsPrintsTheSummary(t *testing.T) {
+	e := migrated(t)
+	e.expect(t, "stats", exitOK, "Nothing needs attention", "broker's backlog is not counted")
+	require.Equal(t, []any{}, e.json(t, "stats")["summary"])
+
+	e.use(t, func(db *database.DB) {
+		require.NoError(t, activity.NewRouters(db.UnitOfWork).Write(t.Context(), activity.Heartbeat{ID: "a", Consumers: []string{"billing", "mailing"}}, false))
+		// A retry that blocks a watermill-sql topic has a failure record, but no stored message.
+		_, err := db.Inbox.Fail(t.Context(), inbox.Failure{Consumer: "mailing", MessageID: "m", Topic: "orders", Error: "no server"})
+		require.NoError(t, err)
+	})
+	e.exec(t, `UPDATE inbox_schema_routers SET seen_at = seen_at - 5400000000`)
+	e.expect(t, "stats", exitOK, "No live process seen for 2 consumers; last heartbeat 1 h ago: mailing, billing\n1 retrying message: mailing\n")
+	require.Equal(t, []any{map[string]any{
+		"kind": "no_live_process", "text": "No live process seen for 1 consumer; last heartbeat 1 h ago", "consumers": []any{"billing"},
+	}}, e.json(t, "stats", "--consumer", "billing")["summary"])
+
+	e.expect(t, "migrate down --to 5 -y", exitOK)
+	e.expect(t, "stats", exitOK, "1 retrying message", "heartbeats need migration 6")
+	e.expect(t, "check", exitOK, "WARN", "migration 6 is not applied", "migrate up")
+}

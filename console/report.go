@@ -1,0 +1,123 @@
+package console
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/summary"
+)
+
+// report holds the data of the overview.
+type report struct {
+	sample                        sample
+	failures                      failures
+	failuresUnread                bool // their query timed out
+	pausedConsumers, pausedTopics pausesView
+	activity                      activityView
+	routers                       routersView
+	rows                          []consumerRow // worst first
+}
+
+// consumerRow is the overview's row for one consumer or for the outbox.
+type consumerRow struct {
+	standing
+	Process  summary.Process
+	Activity activityRow
+	pauses   int64
+}
+
+func (r consumerRow) processUnknown() bool {
+	return r.Consumer != "" && r.Process.Live == 0 && !r.Process.Expired
+}
+
+// readReport runs the overview's queries concurrently. It fails if the counts cannot be read, or if the
+// failure groups return an error other than a timeout. Other parts are marked as unread.
+func (c *console) readReport(ctx context.Context, span activityRange) (r report, err error) {
+	grouped := aside(func() (err error) {
+		r.failures, err = c.sample.grouped(ctx)
+		return err
+	})
+	active := aside(func() (err error) {
+		r.activity, err = c.sample.activity.view(ctx, span, c)
+		return err
+	})
+	controls := aside(func() error {
+		r.pausedConsumers, r.pausedTopics, r.routers = c.pausesOf(ctx, c.in), c.pausesOf(ctx, c.out), c.readRouters(ctx)
+		return nil
+	})
+	r.sample, err = c.sample.now(ctx, c.pace.counts)
+	err = errors.Join(err, <-controls)
+	groupErr, activityErr := <-grouped, <-active
+	if err != nil || groupErr != nil && !timedOut(ctx, groupErr) {
+		return report{}, errors.Join(err, groupErr)
+	}
+	if activityErr != nil && ctx.Err() == nil {
+		logReadFailed.Log(c.cfg.Logger, activityErr, nil)
+	}
+	r.failuresUnread = groupErr != nil
+	r.activity.Range, r.activity.Ranges, r.activity.Unread = span, activityRanges, activityErr != nil
+	var processes map[string]summary.Process
+	if c.in != nil {
+		processes = summary.Processes(r.routers.list, func(name string) time.Time { return r.activity.byName[name].activeAt })
+	}
+	r.rows = r.consumerRows(processes)
+	return r, nil
+}
+
+// consumerRows returns a row for each name that has messages, failures, a pause, activity or a heartbeat.
+func (r report) consumerRows(processes map[string]summary.Process) (rows []consumerRow) {
+	all := map[string]standing{}
+	for name := range processes {
+		all[name] = standing{Consumer: name}
+	}
+	for name := range r.activity.byName {
+		all[name] = standing{Consumer: name}
+	}
+	for _, s := range withPaused(r.sample.standings, r.pausedConsumers) {
+		all[s.Consumer] = s
+	}
+	for _, s := range withFailures(slices.Collect(maps.Values(all)), r.failures, !r.failuresUnread) {
+		row := consumerRow{standing: s, Process: processes[s.Consumer], Activity: r.activity.byName[s.Consumer]}
+		if s.Consumer == "" {
+			row.pauses = int64(len(r.pausedTopics.List))
+		} else if r.pausedConsumers.Of(s.Consumer) != nil {
+			row.pauses = 1
+		}
+		rows = append(rows, row)
+	}
+	slices.SortStableFunc(rows, worstFirst)
+	return rows
+}
+
+// worstFirst orders rows by the problems of the summary, in the summary's order.
+func worstFirst(a, b consumerRow) int {
+	severity := func(r consumerRow) []int64 {
+		var expired, late int64
+		if r.Process.Expired {
+			expired = 1
+		}
+		if r.Late() {
+			late = int64(r.Oldest)
+		}
+		return []int64{expired, r.Dead.N, late, r.Failing.N, r.pauses}
+	}
+	return slices.Compare(severity(b), severity(a))
+}
+
+// overviewGroups is the number of failure groups on the overview.
+const overviewGroups = 5
+
+// newestFailures returns the groups that began last, so that a large old group does not hide a new
+// one. It also returns the number of all groups.
+func (r report) newestFailures() (newest inbox.Failures, total int) {
+	newest = r.failures.all()
+	total = len(newest.Groups)
+	slices.SortStableFunc(newest.Groups, func(a, b inbox.FailureGroup) int { return cmp.Or(b.First.Compare(a.First), b.Last.Compare(a.Last)) })
+	newest.Groups = newest.Groups[:min(total, overviewGroups)]
+	return newest, total
+}

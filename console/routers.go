@@ -1,0 +1,72 @@
+package console
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/activity"
+)
+
+// routersView holds the heartbeats of the routers, newest first.
+type routersView struct {
+	list            []activity.Heartbeat
+	Missing, Unread bool // the table is unavailable; the query failed or timed out
+}
+
+// ByName returns the heartbeats in an order that does not change at each refresh.
+func (v routersView) ByName() []activity.Heartbeat {
+	return slices.SortedFunc(slices.Values(v.list), func(a, b activity.Heartbeat) int {
+		return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.Host, b.Host), cmp.Compare(a.ID, b.ID))
+	})
+}
+
+// purgeLag returns the largest lag that a live router reports.
+func (v routersView) purgeLag() (lag time.Duration) {
+	for _, h := range v.list {
+		if h.Live() {
+			lag = max(lag, h.PurgeLag)
+		}
+	}
+	return lag
+}
+
+// routersCache holds the last result.
+type routersCache struct {
+	reading chan struct{} // a semaphore that guards the other fields
+	table   *activity.Routers
+	view    routersView
+	expires time.Time
+}
+
+// readRouters returns the heartbeats. The overview is shown even if they cannot be read.
+func (c *console) readRouters(ctx context.Context) routersView {
+	cache := c.sample.routers
+	select {
+	case cache.reading <- struct{}{}:
+		defer func() { <-cache.reading }()
+	case <-ctx.Done():
+		return routersView{Unread: true}
+	}
+	if time.Now().Before(cache.expires) {
+		return cache.view
+	}
+	if cache.table == nil {
+		cache.table = activity.NewRouters(cmp.Or(c.in, c.out).work)
+	}
+	switch list, err := cache.table.Read(ctx); {
+	case errors.Is(err, errors.ErrUnsupported):
+		cache.view, cache.expires = routersView{Missing: true}, time.Now().Add(c.pace.details)
+	case err != nil:
+		if ctx.Err() == nil {
+			logReadFailed.Log(c.cfg.Logger, err, nil)
+		}
+		return routersView{Unread: true}
+	default:
+		list, _ = activity.SplitObsolete(list)
+		cache.view, cache.expires = routersView{list: list}, time.Now().Add(freshFor)
+	}
+	return cache.view
+}

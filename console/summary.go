@@ -1,0 +1,90 @@
+package console
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/summary"
+)
+
+// maxPurgeLag is the alert threshold in docs/operations/alerts.yml.
+const maxPurgeLag = time.Hour
+
+// summarize implements [summary.Console].
+func (c *console) summarize(ctx context.Context, consumers []string) ([]summary.Item, error) {
+	r, err := c.readReport(ctx, activityRanges[0])
+	c.sample.stop()
+	if err != nil {
+		return nil, err
+	}
+	r.rows = slices.DeleteFunc(r.rows, func(row consumerRow) bool {
+		return len(consumers) > 0 && row.Consumer != "" && !slices.Contains(consumers, row.Consumer)
+	})
+	return r.summary(), nil
+}
+
+// summary returns what needs attention, most urgent first.
+func (r report) summary() []summary.Item {
+	items := []summary.Item{}
+	add := func(kind summary.Kind, affected func(consumerRow) bool, describe func(totals) string) {
+		item, sum := summary.Item{Kind: kind}, totals{}
+		for _, row := range r.rows {
+			if !affected(row) {
+				continue
+			}
+			if sum.add(row); row.Consumer == "" {
+				item.Outbox = true
+			} else {
+				item.Consumers = append(item.Consumers, row.Consumer)
+			}
+		}
+		if sum.rows.N > 0 {
+			item.Text = describe(sum)
+			items = append(items, item)
+		}
+	}
+	add(summary.NoLiveProcess, func(row consumerRow) bool { return row.Process.Expired }, func(t totals) string {
+		return "No live process seen for " + t.rows.of("consumer") + "; last heartbeat " + short(t.heartbeat) + " ago"
+	})
+	add(summary.Dead, func(row consumerRow) bool { return row.Dead.N > 0 }, func(t totals) string { return t.dead.of("dead message") })
+	add(summary.OldBacklog, consumerRow.Late, func(t totals) string { return "Backlog up to " + short(t.oldest) + " old" })
+	add(summary.Retrying, func(row consumerRow) bool { return row.Failing.N > 0 }, func(t totals) string { return t.retrying.of("retrying message") })
+	add(summary.Paused, func(row consumerRow) bool { return row.pauses > 0 }, func(t totals) string { return t.pauses.of("pause") })
+
+	if lag := r.routers.purgeLag(); lag > maxPurgeLag {
+		items = append(items, summary.Item{Kind: summary.PurgeLag, Text: "The purge is " + short(lag) + " behind"})
+	}
+	if r.failuresUnread || r.routers.Unread || r.pausedConsumers.Unread || r.pausedTopics.Unread {
+		items = append(items, summary.Item{Kind: summary.Incomplete, Text: "This summary is incomplete, because a query failed or timed out"})
+	}
+	if r.routers.Missing {
+		items = append(items, summary.Item{Kind: summary.UnknownProcess, Text: "Processes unknown: heartbeats need migration 6 and privileges on its table"})
+	} else if !r.routers.Unread {
+		add(summary.UnknownProcess, consumerRow.processUnknown, func(t totals) string { return "Process unknown for " + t.rows.of("consumer") })
+	}
+	return items
+}
+
+// totals aggregates the rows of one summary item.
+type totals struct {
+	rows, dead, retrying, pauses number
+	oldest                       time.Duration
+	heartbeat                    time.Duration // the age of the latest heartbeat
+}
+
+func (t *totals) add(row consumerRow) {
+	if t.rows.N++; t.rows.N == 1 || row.Process.Age < t.heartbeat {
+		t.heartbeat = row.Process.Age
+	}
+	t.dead, t.retrying, t.oldest = t.dead.plus(row.Dead), t.retrying.plus(row.Failing), max(t.oldest, row.Oldest)
+	t.pauses.N += row.pauses
+}
+
+// of returns the number followed by noun, in the plural if necessary.
+func (n number) of(noun string) string {
+	if n.N != 1 || n.More {
+		noun += "s"
+	}
+	return n.String() + " " + noun
+}

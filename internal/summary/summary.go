@@ -1,0 +1,53 @@
+// Package summary defines what the console's overview and the stats command report as needing attention.
+package summary
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"strings"
+)
+
+// A Kind identifies an item. The values appear in the JSON output of stats.
+type Kind string
+
+// The kinds, in the order in which they are reported.
+const (
+	NoLiveProcess  Kind = "no_live_process"
+	Dead           Kind = "dead"
+	OldBacklog     Kind = "old_backlog"
+	Retrying       Kind = "retrying"
+	Paused         Kind = "paused"
+	PurgeLag       Kind = "purge_lag"
+	Incomplete     Kind = "incomplete"
+	UnknownProcess Kind = "unknown_process"
+)
+
+// An Item is one line of the summary.
+type Item struct {
+	Kind      Kind     `json:"kind"`
+	Text      string   `json:"text"`
+	Consumers []string `json:"consumers,omitempty"` // worst first
+	Outbox    bool     `json:"outbox,omitempty"`
+}
+
+// Where names the first affected consumers, and the outbox if it is affected.
+func (i Item) Where() string {
+	const named = 3
+	var names []string
+	if i.Outbox {
+		names = append(names, "outbox")
+	}
+	if names = append(names, i.Consumers...); len(names) > named {
+		return fmt.Sprintf("%s and %d more", strings.Join(names[:named], ", "), len(names)-named)
+	}
+	return strings.Join(names, ", ")
+}
+
+// Console is the handler that console.New returns. It gives the CLI the overview's summary without an
+// exported function in package console.
+type Console struct {
+	http.Handler
+	// Summary covers the outbox and the given consumers, or all consumers if there are none.
+	Summary func(ctx context.Context, consumers []string) ([]Item, error)
+}
