@@ -256,6 +256,7 @@ linters:
             - github.com/watermill-inbox/watermill-inbox/internal/timeutil
             - github.com/watermill-inbox/watermill-inbox/internal/fingerprint
             - github.com/watermill-inbox/watermill-inbox/internal/jsonedit
+            - github.com/watermill-inbox/watermill-inbox/internal/summary
             - github.com/watermill-inbox/watermill-inbox/internal/storage
             - github.com/watermill-inbox/watermill-inbox/internal/rowformat
             - github.com/watermill-inbox/watermill-inbox/outboxstore

@@ -32,6 +32,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/urllimit"
+	"github.com/watermill-inbox/watermill-inbox/internal/summary"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
@@ -121,7 +122,7 @@ func New(cfg Config) (http.Handler, error) {
 	}
 	c.pace = paceOf(c.in, c.out)
 	c.sample = newSampler(c.pace, c.overview, func(ctx context.Context) (failures, error) { return c.group(ctx, filter{}) })
-	return c.handler(), nil
+	return &summary.Console{Handler: c.handler(), Summary: c.summarize}, nil
 }
 
 func (c *console) handler() http.Handler {

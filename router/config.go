@@ -99,8 +99,8 @@ type Config struct {
 	// attribute "router", and each log line has the field "router". This includes the loggers and
 	// meter providers in Accepted and Forwarder, but not those of your subscribers and publishers.
 	//
-	// Name is not stored and does not affect deduplication. Surrounding spaces are ignored. By
-	// default there is no such attribute or field.
+	// The console lists the router under Service and Name. Name does not affect deduplication.
+	// Surrounding spaces are ignored. By default there is no such attribute or field.
 	Name string
 	// Service is the name of this service. Set it if several services share the inbox tables,
 	// because consumer names must be unique among them. The consumer of a handler is then named

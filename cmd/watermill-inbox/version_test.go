@@ -28,7 +28,7 @@ func TestVersionOfEveryBuild(t *testing.T) {
 		"no module":            {&debug.BuildInfo{}, versionJSON{Version: "unknown"}},
 	} {
 		got := versionFromBuildInfo(c.info)
-		c.want.Go, c.want.Platform, c.want.Tables, c.want.Migrations = got.Go, got.Platform, 1, map[string]int{"mysql": 5, "postgres": 5, "sqlite3": 5}
+		c.want.Go, c.want.Platform, c.want.Tables, c.want.Migrations = got.Go, got.Platform, 1, map[string]int{"mysql": 6, "postgres": 6, "sqlite3": 6}
 		require.Equal(t, c.want, got, name)
 	}
 }

@@ -25,7 +25,7 @@ import (
 // tables lists the tables that hold data on every engine.
 var tables = []string{
 	"inbox_messages", "inbox_stored", "inbox_failures", "outbox_messages", "inbox_schema_pauses", "inbox_schema_activity",
-	"inbox_schema_attempts", "inbox_stored_marks", "outbox_messages_marks", "outbox_messages_schedules", "outbox_messages_recurring",
+	"inbox_schema_attempts", "inbox_stored_marks", "outbox_messages_marks", "outbox_messages_schedules", "outbox_messages_recurring", "inbox_schema_routers",
 }
 
 type database struct {

@@ -13,6 +13,7 @@ package cost_test
 import (
 	"context"
 	"database/sql"
+	"slices"
 	"testing"
 
 	"github.com/watermill-inbox/watermill-inbox/migrate"
@@ -142,7 +143,7 @@ func withoutIndexes(f *fixture) {
 	check(migrate.BackTo(f.t.Context(), f.db, f.dialect, 4))
 	f.meter.count, f.meter.limits = nil, nil
 	f.grow(history, size, neighbor, subject)
-	f.run(operations)
+	f.run(slices.DeleteFunc(slices.Clone(operations), func(o operation) bool { return o.name == "heartbeat" })) // it needs migration 6
 	f.grow(backlog, size, neighbor, subject)
 	f.run(besideBacklog)
 	f.grow(garbage, size, neighbor, subject)

@@ -36,6 +36,12 @@ var otherOperations = []operation{
 		must(activity.NewTable(f.work).Read(ctx, optional.Inbox, activity.Hour))
 		must(activity.NewTable(f.work).Read(ctx, optional.Inbox, activity.Day))
 	}},
+	{"heartbeat", func(ctx context.Context, f *fixture) { // the routers limit the size of this table
+		id := f.id()
+		check(activity.NewRouters(f.work).Write(ctx, activity.Heartbeat{ID: id, Consumers: []string{subject.consumer}}, true))
+		f.statement(ctx, "heartbeat.sql lock_expired", id, 0)
+		f.statement(ctx, "heartbeat.sql delete", id)
+	}},
 	{"recurring message", func(ctx context.Context, f *fixture) {
 		name, now := f.id(), time.Now().UnixMicro()
 		f.statement(ctx, "recurring.sql start", name, now)

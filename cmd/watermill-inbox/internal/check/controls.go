@@ -3,6 +3,7 @@ package check
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/database"
@@ -10,13 +11,17 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/optional"
 )
 
-// controlTables returns the tables of migrations 3 and 4, which a service can run without.
+// controlTables returns the tables of migrations 3, 4 and 6, which a service can run without.
 func controlTables(names dialect.Names) []probedTable {
 	return []probedTable{
 		{names.Version + "_pauses", "box"}, {names.Version + "_activity", "box"}, {names.Version + "_attempts", "box"},
 		{names.Stored + "_marks", "seq"}, {names.Outbox + "_marks", "seq"}, {names.Outbox + "_schedules", "name"},
-		{names.Outbox + "_recurring", "name"},
+		{names.Outbox + "_recurring", "name"}, {names.Version + "_routers", "id"},
 	}
+}
+
+func controlTablesExcept(names dialect.Names, absent []string) []probedTable {
+	return slices.DeleteFunc(controlTables(names), func(t probedTable) bool { return slices.Contains(absent, t.name) })
 }
 
 // checkControls warns if the tables of migration 3 or the privileges on them are missing.
@@ -25,8 +30,11 @@ func checkControls(ctx context.Context, db *database.DB) []Finding {
 		check  = "operator controls"
 		effect = "; a service ignores pauses without access to these tables, and cannot cancel, reschedule or erase messages, send recurring messages or record activity"
 	)
-	grants := strings.Join(controlGrants(db), "; ") + ";"
+	const noHeartbeats = ", so the console and stats cannot show whether a consumer has a live process"
+	routers := db.Dialect.Names().Version + "_routers"
+	grants := strings.Join(controlGrants(db, nil), "; ") + ";"
 	absent, err := absentControlTables(ctx, db)
+	var unmigrated []Finding
 	if len(absent) > 0 {
 		remedy := "run watermill-inbox migrate up"
 		if db.Dialect.Name != dialect.SQLite.Name {
@@ -35,11 +43,15 @@ func checkControls(ctx context.Context, db *database.DB) []Finding {
 		if absent[0] == db.Dialect.Names().Outbox+"_recurring" {
 			return []Finding{warn(check, "migration 4 is not applied, so a recurring message can send past ticks after a change of its expression or service name", remedy)}
 		}
-		return []Finding{warn(check, "migration 3 is not applied; these tables do not exist: "+strings.Join(absent, ", ")+effect, remedy)}
+		if absent[0] != routers {
+			return []Finding{warn(check, "migration 3 is not applied; these tables do not exist: "+strings.Join(absent, ", ")+effect, remedy)}
+		}
+		unmigrated = []Finding{warn(check, "migration 6 is not applied"+noHeartbeats, remedy)}
+		grants = strings.Join(controlGrants(db, absent), "; ") + ";"
 	}
 	var missing []string
 	var remedy string
-	tables := controlTables(db.Dialect.Names())
+	tables := controlTablesExcept(db.Dialect.Names(), absent)
 	switch {
 	case err != nil:
 	case db.Dialect.Name == dialect.MySQL.Name:
@@ -57,8 +69,12 @@ func checkControls(ctx context.Context, db *database.DB) []Finding {
 	switch {
 	case err != nil:
 		return []Finding{warn(check, fmt.Sprintf("cannot check the tables of migration 3 (%v)", err), "check the database log")}
+	case slices.ContainsFunc(missing, func(privilege string) bool { return !strings.Contains(privilege, routers) }):
+		return append(unmigrated, warn(check, "this role lacks "+strings.Join(missing, ", ")+effect, remedy+grants))
 	case len(missing) > 0:
-		return []Finding{warn(check, "this role lacks "+strings.Join(missing, ", ")+effect, remedy+grants)}
+		return []Finding{warn(check, "this role lacks "+strings.Join(missing, ", ")+noHeartbeats, remedy+grants)}
+	case len(unmigrated) > 0:
+		return unmigrated
 	}
 	return []Finding{pass(check)}
 }
@@ -84,10 +100,10 @@ func absentControlTables(ctx context.Context, db *database.DB) (absent []string,
 	return absent, nil
 }
 
-// controlGrants returns the statements that grant the privileges on the tables of migration 3.
-func controlGrants(db *database.DB) []string {
+// controlGrants returns the statements that grant the privileges on the optional tables, except absent.
+func controlGrants(db *database.DB, absent []string) []string {
 	names := db.Dialect.Names()
-	tables := controlTables(names)
+	tables := controlTablesExcept(names, absent)
 	if db.Dialect.Name == dialect.MySQL.Name {
 		return mysqlGrants(names, tables)
 	}
@@ -102,8 +118,8 @@ func controlGrants(db *database.DB) []string {
 // migration 3, unless a table is known to be absent. They come last, so that the other statements
 // still take effect if they fail.
 func withControlGrants(ctx context.Context, db *database.DB, statements []string) string {
-	if absent, _ := absentControlTables(ctx, db); len(absent) == 0 {
-		statements = append(statements, controlGrants(db)...)
+	if absent, _ := absentControlTables(ctx, db); len(absent) == 0 || absent[0] == db.Dialect.Names().Version+"_routers" {
+		statements = append(statements, controlGrants(db, absent)...)
 	}
 	return strings.Join(statements, "; ") + ";"
 }

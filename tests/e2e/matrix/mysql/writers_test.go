@@ -177,7 +177,7 @@ func (c topology) testConcurrentMigrations(t *testing.T) {
 		calls.Wait()
 		for _, node := range nodes {
 			node.await(t, 0, `SELECT COUNT(*) FROM inbox_schema_lock`)
-			require.Equal(t, 6, node.count(t, `SELECT COUNT(*) FROM inbox_schema_history`))
+			require.Equal(t, 7, node.count(t, `SELECT COUNT(*) FROM inbox_schema_history`))
 		}
 	}
 }
