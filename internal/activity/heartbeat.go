@@ -19,10 +19,9 @@ import (
 
 const (
 	// firstHeartbeat delays the first write, so that a process in a crash loop does not look alive.
-	firstHeartbeat   = 5 * time.Second
-	heartbeatTimeout = 5 * time.Second
-	pruneEvery       = 30 // heartbeats
-	purgeLagPeriod   = 5 * time.Minute
+	firstHeartbeat = 5 * time.Second
+	pruneEvery     = 30 // heartbeats
+	purgeLagPeriod = 5 * time.Minute
 )
 
 // A Reporter writes the heartbeats of one router.
@@ -64,17 +63,20 @@ func (r Reporter) run(ctx context.Context, lag *atomic.Int64) {
 	table, warned := NewRouters(r.Work), false
 	h := Heartbeat{Name: r.Name, Version: libraryVersion()}
 	h.Host, _ = os.Hostname() // the host is only displayed
-	for n, wait := 0, firstHeartbeat; timeutil.Sleep(ctx, wait); n, wait = n+1, period {
+	for n, wait := 0, firstHeartbeat; timeutil.Sleep(ctx, wait); n++ {
 		// New consumers get a new row. The old row then shows when a stopped handler was last seen.
 		if consumers := r.Consumers(); h.ID == "" || !slices.Equal(consumers, h.Consumers) {
 			h.ID, h.Consumers = rand.Text(), consumers
 		}
 		h.PurgeLag = time.Duration(lag.Load())
-		next := h
-		err := withDeadline(ctx, heartbeatTimeout, func(ctx context.Context) error { return table.Write(ctx, next, n%pruneEvery == 0) })
+		next, began := h, time.Now()
+		err := withDeadline(ctx, period, func(ctx context.Context) error { return table.Write(ctx, next, n%pruneEvery == 0) })
 		if err == nil || ctx.Err() != nil || errors.Is(err, errors.ErrUnsupported) {
+			wait = period
 			continue
 		}
+		// A timeout is retried immediately, because busy handlers may free a connection only briefly.
+		wait = max(0, period-time.Since(began))
 		h.ID = "" // a transaction on a half-open connection may still lock the row
 		if !warned {
 			warned = true

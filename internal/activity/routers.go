@@ -16,7 +16,7 @@ const (
 	heartbeatFile = "heartbeat.sql"
 
 	// Expiry is the age at which a heartbeat no longer shows a live router. It allows for one failed write.
-	Expiry = 3 * period
+	Expiry = 2*period + period/2
 
 	routersRead = 2000
 	// Expired heartbeats are limited by age and by number.
