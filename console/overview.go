@@ -38,7 +38,7 @@ type standing struct {
 	// The next three fields break down Delayed, the number of messages with a future due time:
 	//
 	//   - Scheduled counts those that have never failed.
-	//   - failed counts those that await a retry.
+	//   - failed counts those that await a retry, except in a retry queue.
 	//   - unrecorded counts the failed ones that have no row in the table of failed deliveries.
 	Scheduled          number
 	failed, unrecorded int64
@@ -88,19 +88,24 @@ func (c *console) overview(ctx context.Context) ([]standing, error) {
 
 // splitDelayed counts how many of the messages with a future due time are scheduled, and how many
 // await a retry. No index separates the two, so it must read the rows. To limit the cost, it reads
-// at most mostOpen rows per consumer.
+// at most mostOpen rows per queue.
 func (b *box) splitDelayed(ctx context.Context, all []standing) (err error) {
-	type split struct{ scheduled, failed, unrecorded int64 }
+	type split struct{ scheduled, failed, unrecorded, read int64 }
 	splits := map[string]split{}
 	var end place
 	switch name := b.name + "_delayed"; {
 	case !slices.ContainsFunc(all, func(s standing) bool { return s.Delayed.N > 0 }):
 	case b.sql[name] != "":
 		err = b.read(ctx, name, []any{mostOpen}, func(scan func(...any) error) error {
-			var consumer string
+			var queue string
 			var n split
-			err := scan(&consumer, &n.scheduled, &n.failed, &n.unrecorded)
-			splits[consumer] = n
+			err := scan(&queue, &n.scheduled, &n.failed, &n.unrecorded)
+			if n.read = n.scheduled + n.failed; rowformat.IsRetryQueue(queue) {
+				n.failed = 0 // the failure groups count these, and omit copies of processed messages
+			}
+			consumer := rowformat.Consumer(queue)
+			other := splits[consumer]
+			splits[consumer] = split{n.scheduled + other.scheduled, n.failed + other.failed, n.unrecorded + other.unrecorded, n.read + other.read}
 			return err
 		})
 	default: // a dialect copied from an earlier release lacks the statement
@@ -108,7 +113,7 @@ func (b *box) splitDelayed(ctx context.Context, all []standing) (err error) {
 		rows, end, err = b.delayed(ctx, filter{}, mostOpen)
 		for _, r := range rows {
 			n := splits[r.Queue]
-			if r.failed() {
+			if n.read++; r.failed() {
 				n.failed++
 			} else {
 				n.scheduled++
@@ -119,7 +124,7 @@ func (b *box) splitDelayed(ctx context.Context, all []standing) (err error) {
 	for i := range all {
 		s, n := &all[i], splits[all[i].Consumer]
 		limited := end != (place{}) || s.Waiting.N+s.Delayed.N+s.Running.N > mostOpen
-		uncounted := limited && n.scheduled+n.failed < s.Delayed.N
+		uncounted := limited && n.read < s.Delayed.N
 		s.Scheduled = number{N: n.scheduled, More: s.Delayed.More || uncounted}
 		s.failed, s.unrecorded = n.failed, n.unrecorded
 	}
@@ -155,9 +160,7 @@ func (b *box) consumers(ctx context.Context) (all []standing, err error) {
 			known[name] = s
 		}
 		s.Waiting, s.Running = s.Waiting.plus(now.Waiting), s.Running.plus(now.Running)
-		if !rowformat.IsRetryQueue(queue) { // the failure groups count the messages of a retry queue
-			s.Delayed = now.Delayed
-		}
+		s.Delayed = s.Delayed.plus(now.Delayed)
 		s.Oldest, s.Cut = max(s.Oldest, now.Oldest), s.Cut || now.Cut
 		return nil
 	})

@@ -55,7 +55,7 @@ NULLIF(LEAST(COALESCE({1}, {now} + 1), COALESCE(keyed.since, {now} + 1), {now} +
 -- part: inbox_overview
 {whole} {select_deep} k.consumer,
        {at_most {free 'accepted'} AND o.due_at <= k.now} + COALESCE(keyed.due, 0),
-       IF({is_retry_queue k.consumer}, 0, COALESCE((SELECT 1001 FROM {later} LIMIT 1000, 1), (SELECT COUNT(*) FROM {later}))) + COALESCE(keyed.later, 0),
+       COALESCE((SELECT 1001 FROM {later} LIMIT 1000, 1), (SELECT COUNT(*) FROM {later})) + COALESCE(keyed.later, 0),
        {at_most {free 'leased'}} + {at_most {keyed 'leased'}},
        {since {1}}, COALESCE(keyed.due + keyed.later, 0) >= $1
 FROM (SELECT k.consumer, k.now FROM {queues} UNION SELECT k.consumer, k.now FROM {consumers_in inbox_messages FORCE INDEX (PRIMARY)}) AS k
@@ -91,21 +91,17 @@ JOIN (SELECT SUM(state = 'pending' AND due_at <= {now}) AS due, SUM(state = 'pen
              MIN(IF(state = 'pending', due_at, NULL)) AS since
       FROM ({keyed_of_outbox 'pending' LIMIT $1} UNION ALL {keyed_of_outbox 'leased' LIMIT $1}) AS c) AS keyed;
 
--- A derived table k with the consumer names in inbox_stored, excluding the names of retry queues.
--- part: own_queues
-(SELECT * FROM {queues} WHERE NOT ({is_retry_queue k.consumer})) AS k
-
 -- name: inbox_delayed
 {whole} {select_deep} consumer, COUNT(IF(rejections = 0, 1, NULL)), COUNT(IF(rejections > 0, 1, NULL)),
-       COUNT(IF(rejections > 0 AND (SELECT 1 FROM inbox_failures AS f FORCE INDEX (PRIMARY)
+       COUNT(IF(rejections > 0 AND NOT ({is_retry_queue c.consumer}) AND (SELECT 1 FROM inbox_failures AS f FORCE INDEX (PRIMARY)
                                     WHERE f.consumer = c.consumer AND f.message_id = c.message_id) IS NULL, 1, NULL)) FROM (
     SELECT k.consumer, o.message_id, o.rejections
-    FROM (SELECT k.*, (SELECT o.seq FROM {free 'accepted'} AND o.due_at > k.now {in_index_order o} LIMIT $1, 1) AS stop FROM {own_queues}) AS k
+    FROM (SELECT k.*, (SELECT o.seq FROM {free 'accepted'} AND o.due_at > k.now {in_index_order o} LIMIT $1, 1) AS stop FROM {queues}) AS k
     LEFT JOIN inbox_stored AS s FORCE INDEX (PRIMARY) ON s.seq = k.stop
     STRAIGHT_JOIN {free 'accepted'} AND o.due_at > k.now AND (o.due_at < COALESCE(s.due_at, 9223372036854775807) OR o.due_at = s.due_at AND o.seq < s.seq)
     UNION ALL
     SELECT k.consumer, o.message_id, o.rejections
-    FROM (SELECT k.*, (SELECT o.seq FROM {keyed 'accepted'} LIMIT $1, 1) AS stop FROM {own_queues}) AS k {first_keyed 'accepted'} AND o.due_at > k.now
+    FROM (SELECT k.*, (SELECT o.seq FROM {keyed 'accepted'} LIMIT $1, 1) AS stop FROM {queues}) AS k {first_keyed 'accepted'} AND o.due_at > k.now
 ) AS c GROUP BY consumer;
 
 -- name: outbox_delayed

@@ -16,8 +16,7 @@
 -- consumer that appears only in inbox_messages gets a row with zero counts.
 --
 -- The console uses the second count only to learn whether inbox_delayed, which reads 1,000 rows, has
--- missed any. That count therefore stops at 1,001 messages without an ordering key, and skips them
--- in a retry queue.
+-- missed any. That count therefore stops at 1,001 messages without an ordering key.
 --
 -- Each count has an ORDER BY, which makes the planner use the index. With only a LIMIT, it expects
 -- to find enough rows early in a sequential scan, and may then read the whole table for each queue.
@@ -29,7 +28,7 @@ CROSS JOIN LATERAL (
     SELECT (SELECT count(*) FROM (SELECT FROM inbox_stored AS o WHERE o.consumer = k.consumer AND o.state = 'accepted' AND o.ordering_key IS NULL
                                     AND o.due_at <= statement_timestamp() ORDER BY o.due_at, o.seq LIMIT $1::int) AS c) AS due,
            (SELECT count(*) FROM (SELECT FROM inbox_stored AS o WHERE o.consumer = k.consumer AND o.state = 'accepted' AND o.ordering_key IS NULL
-                                    AND o.due_at > statement_timestamp() AND NOT ({is_retry_queue k.consumer}) ORDER BY o.due_at, o.seq LIMIT 1001) AS c) AS later,
+                                    AND o.due_at > statement_timestamp() ORDER BY o.due_at, o.seq LIMIT 1001) AS c) AS later,
            (SELECT count(*) FROM (SELECT FROM inbox_stored AS o WHERE o.consumer = k.consumer AND o.state = 'leased' AND o.ordering_key IS NULL
                                   ORDER BY o.lease_until, o.seq LIMIT $1::int) AS c) AS leased,
            (SELECT o.due_at FROM inbox_stored AS o WHERE o.consumer = k.consumer AND o.state = 'accepted' AND o.ordering_key IS NULL
@@ -58,23 +57,21 @@ SELECT (SELECT count(*) FROM (SELECT FROM outbox_messages WHERE state = 'pending
            (SELECT min(due_at) FROM keyed WHERE state = 'pending' AND due_at <= statement_timestamp())), '0001-01-01')) * 1000000)::bigint,
        (SELECT count(*) FROM keyed) >= $1::int;
 
--- For each consumer, counts the messages that were stored by Accept and are not yet due. Retry
--- queues are not counted. Returns the consumer, the number of scheduled messages (which have never
--- failed), the number of retrying messages, and how many of the retrying messages have no row in
--- inbox_failures. Per consumer, it examines up to $1 messages with an ordering key and up to $1
--- without.
+-- For each queue, counts the messages that are not yet due. Returns the queue, the number of
+-- scheduled messages (which have never failed), the number of retrying messages, and how many of
+-- the retrying messages have no row in inbox_failures (0 for a retry queue). Per queue, it examines
+-- up to $1 messages with an ordering key and up to $1 without.
 -- name: inbox_delayed
 SELECT k.consumer, n.* FROM {consumers_of inbox_stored} AS k CROSS JOIN LATERAL (
     SELECT count(*) FILTER (WHERE rejections = 0), count(*) FILTER (WHERE rejections > 0),
-           count(*) FILTER (WHERE rejections > 0 AND NOT EXISTS (
+           count(*) FILTER (WHERE rejections > 0 AND NOT ({is_retry_queue k.consumer}) AND NOT EXISTS (
                SELECT FROM inbox_failures AS f WHERE f.consumer = k.consumer AND f.message_id = c.message_id OFFSET 0)) FROM (
         SELECT * FROM (SELECT o.message_id, o.rejections FROM inbox_stored AS o WHERE o.consumer = k.consumer AND o.state = 'accepted' AND o.ordering_key IS NULL AND o.due_at > statement_timestamp()
                        ORDER BY o.due_at, o.seq LIMIT $1::int) AS free
         UNION ALL
         SELECT message_id, rejections FROM (SELECT o.message_id, o.state, o.due_at, o.rejections FROM inbox_stored AS o WHERE o.consumer = k.consumer AND o.state IN ('accepted', 'leased') AND o.ordering_key IS NOT NULL
                                 ORDER BY o.ordering_key, o.seq LIMIT $1::int) AS keyed
-        WHERE state = 'accepted' AND due_at > statement_timestamp()) AS c) AS n
-WHERE NOT ({is_retry_queue k.consumer});
+        WHERE state = 'accepted' AND due_at > statement_timestamp()) AS c) AS n;
 
 -- Counts the outbox messages that are not yet due. It returns one row with the columns of
 -- inbox_delayed: an empty consumer, the number of scheduled messages, the number of retrying

@@ -20,8 +20,7 @@ EXISTS (SELECT 1 FROM sqlite_master WHERE name = trim('{1}', '"'))
 -- consumer that appears only in inbox_messages gets a row with zero counts.
 --
 -- The console uses the second count only to learn whether inbox_delayed, which reads 1,000 rows, has
--- missed any. That count therefore stops at 1,001 messages without an ordering key, and skips them
--- in a retry queue.
+-- missed any. That count therefore stops at 1,001 messages without an ordering key.
 -- name: inbox_overview
 WITH RECURSIVE {queues}, taking(consumer) AS (
     SELECT min(consumer) FROM inbox_messages
@@ -32,7 +31,7 @@ WITH RECURSIVE {queues}, taking(consumer) AS (
 ), queue AS MATERIALIZED (
     SELECT k.consumer,
            (SELECT count(*) FROM (SELECT 1 FROM inbox_stored AS o WHERE o.consumer = k.consumer AND o.state = 'accepted' AND o.ordering_key IS NULL AND o.due_at <= CAST(unixepoch('subsec') * 1000000 AS INTEGER) LIMIT ?1)) AS due,
-           CASE WHEN {is_retry_queue k.consumer} THEN 0 ELSE (SELECT count(*) FROM (SELECT 1 FROM inbox_stored AS o WHERE o.consumer = k.consumer AND o.state = 'accepted' AND o.ordering_key IS NULL AND o.due_at > CAST(unixepoch('subsec') * 1000000 AS INTEGER) LIMIT 1001)) END AS later,
+           (SELECT count(*) FROM (SELECT 1 FROM inbox_stored AS o WHERE o.consumer = k.consumer AND o.state = 'accepted' AND o.ordering_key IS NULL AND o.due_at > CAST(unixepoch('subsec') * 1000000 AS INTEGER) LIMIT 1001)) AS later,
            (SELECT count(*) FROM (SELECT 1 FROM inbox_stored AS o WHERE o.consumer = k.consumer AND o.state = 'leased' AND o.ordering_key IS NULL LIMIT ?1)) AS leased,
            (SELECT o.due_at FROM inbox_stored AS o WHERE o.consumer = k.consumer AND o.state = 'accepted' AND o.ordering_key IS NULL AND o.due_at <= CAST(unixepoch('subsec') * 1000000 AS INTEGER) ORDER BY o.due_at, o.seq LIMIT 1) AS since,
            (SELECT json_array(count(*) FILTER (WHERE c.state = 'accepted' AND c.due_at <= CAST(unixepoch('subsec') * 1000000 AS INTEGER)), count(*) FILTER (WHERE c.state = 'accepted' AND c.due_at > CAST(unixepoch('subsec') * 1000000 AS INTEGER)),
@@ -44,7 +43,7 @@ WITH RECURSIVE {queues}, taking(consumer) AS (
 SELECT consumer, due + (keyed ->> 0), later + (keyed ->> 1), leased + (keyed ->> 2), min(coalesce(since, keyed ->> 3), coalesce(keyed ->> 3, since)), (keyed ->> 4) >= ?1 FROM queue
 UNION ALL
 SELECT k.consumer, {count_inbox o.consumer = k.consumer AND o.state = 'accepted' AND o.due_at <= {now} LIMIT ?1},
-       iif({is_retry_queue k.consumer}, 0, {count_inbox o.consumer = k.consumer AND o.state = 'accepted' AND o.due_at > {now} LIMIT 1001}),
+       {count_inbox o.consumer = k.consumer AND o.state = 'accepted' AND o.due_at > {now} LIMIT 1001},
        {count_inbox o.consumer = k.consumer AND o.state = 'leased' LIMIT ?1}, {oldest_inbox k.consumer}, false
 FROM named AS k WHERE {has inbox_stored_keyed};
 
@@ -72,15 +71,14 @@ SELECT {count_outbox o.state = 'pending' AND o.due_at <= {now} LIMIT ?1}, {count
        {count_outbox o.state = 'leased' LIMIT ?1}, {oldest_outbox}, false
 WHERE {has outbox_messages_keyed};
 
--- For each consumer, counts the messages that were stored by Accept and are not yet due. Retry
--- queues are not counted. Returns the consumer, the number of scheduled messages (which have never
--- failed), the number of retrying messages, and how many of the retrying messages have no row in
--- inbox_failures. Per consumer, it examines up to ?1 messages with an ordering key and up to ?1
--- without.
+-- For each queue, counts the messages that are not yet due. Returns the queue, the number of
+-- scheduled messages (which have never failed), the number of retrying messages, and how many of
+-- the retrying messages have no row in inbox_failures (0 for a retry queue). Per queue, it examines
+-- up to ?1 messages with an ordering key and up to ?1 without.
 -- name: inbox_delayed
 WITH RECURSIVE {queues}, counted AS MATERIALIZED (
     SELECT k.name, (SELECT json_array(count(*) FILTER (WHERE rejections = 0), count(*) FILTER (WHERE rejections > 0),
-        count(*) FILTER (WHERE rejections > 0 AND NOT EXISTS (
+        count(*) FILTER (WHERE rejections > 0 AND NOT ({is_retry_queue k.name}) AND NOT EXISTS (
             SELECT 1 FROM inbox_failures AS f WHERE f.consumer = k.name AND f.message_id = c.message_id))) FROM (
         SELECT * FROM (SELECT o.message_id, o.rejections FROM inbox_stored AS o WHERE o.consumer = k.name AND o.state = 'accepted' AND o.ordering_key IS NULL AND o.due_at > {now}
                        ORDER BY o.due_at, o.seq LIMIT ?1) AS free
@@ -91,7 +89,7 @@ WITH RECURSIVE {queues}, counted AS MATERIALIZED (
         SELECT message_id, rejections FROM (SELECT o.message_id, o.state, o.due_at, o.rejections FROM inbox_stored AS o WHERE o.consumer = k.name AND o.state IN ('accepted', 'leased') AND o.ordering_key IS NOT NULL
                                 ORDER BY o.ordering_key, o.seq LIMIT iif({has inbox_stored_keyed}, 0, ?1)) AS keyed
         WHERE state = 'accepted' AND due_at > {now}) AS c) AS n
-    FROM queues AS k WHERE NOT ({is_retry_queue k.name})
+    FROM queues AS k WHERE k.name IS NOT NULL
 )
 SELECT name, n ->> 0, n ->> 1, n ->> 2 FROM counted;
 
