@@ -23,6 +23,16 @@ func (v routersView) ByName() []activity.Heartbeat {
 	})
 }
 
+// expiredWithoutConsumers returns the names of the expired routers that no consumer's row can show.
+func (v routersView) expiredWithoutConsumers() (names []string) {
+	for _, h := range v.ByName() {
+		if !h.Live() && len(h.Consumers) == 0 {
+			names = append(names, cmp.Or(h.Name, "Unnamed router"))
+		}
+	}
+	return names
+}
+
 // purgeLag returns the largest lag that a live router reports.
 func (v routersView) purgeLag() (lag time.Duration) {
 	for _, h := range v.list {

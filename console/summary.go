@@ -21,6 +21,11 @@ func (c *console) summarize(ctx context.Context, consumers []string) ([]summary.
 	r.rows = slices.DeleteFunc(r.rows, func(row consumerRow) bool {
 		return len(consumers) > 0 && row.Consumer != "" && !slices.Contains(consumers, row.Consumer)
 	})
+	for _, name := range consumers { // a misspelled name must not look healthy
+		if !slices.ContainsFunc(r.rows, func(row consumerRow) bool { return row.Consumer == name }) {
+			r.rows = append(r.rows, consumerRow{standing: standing{Consumer: name}})
+		}
+	}
 	return r.summary(), nil
 }
 
@@ -47,6 +52,10 @@ func (r report) summary() []summary.Item {
 	add(summary.NoLiveProcess, func(row consumerRow) bool { return row.Process.Expired }, func(t totals) string {
 		return "No live process seen for " + t.rows.of("consumer") + "; last heartbeat " + short(t.heartbeat) + " ago"
 	})
+	if names := r.routers.expiredWithoutConsumers(); len(names) > 0 {
+		text := "No live process seen for " + number{N: int64(len(names))}.of("router")
+		items = append(items, summary.Item{Kind: summary.NoLiveProcess, Text: text, Routers: names})
+	}
 	add(summary.Dead, func(row consumerRow) bool { return row.Dead.N > 0 }, func(t totals) string { return t.dead.of("dead message") })
 	add(summary.OldBacklog, consumerRow.Late, func(t totals) string { return "Backlog up to " + short(t.oldest) + " old" })
 	add(summary.Retrying, func(row consumerRow) bool { return row.Failing.N > 0 }, func(t totals) string { return t.retrying.of("retrying message") })
@@ -55,15 +64,36 @@ func (r report) summary() []summary.Item {
 	if lag := r.routers.purgeLag(); lag > maxPurgeLag {
 		items = append(items, summary.Item{Kind: summary.PurgeLag, Text: "The purge is " + short(lag) + " behind"})
 	}
-	if r.failuresUnread || r.routers.Unread || r.pausedConsumers.Unread || r.pausedTopics.Unread {
-		items = append(items, summary.Item{Kind: summary.Incomplete, Text: "This summary is incomplete, because a query failed or timed out"})
+	if text := r.omission(); text != "" {
+		items = append(items, summary.Item{Kind: summary.Incomplete, Text: text})
 	}
-	if r.routers.Missing {
+	switch {
+	case r.routers.Unread:
+	case r.routers.Missing:
 		items = append(items, summary.Item{Kind: summary.UnknownProcess, Text: "Processes unknown: heartbeats need migration 6 and privileges on its table"})
-	} else if !r.routers.Unread {
+	case len(r.routers.list) == 0:
+		items = append(items, summary.Item{Kind: summary.UnknownProcess, Text: "Processes unknown: no router has written a heartbeat"})
+	default:
 		add(summary.UnknownProcess, consumerRow.processUnknown, func(t totals) string { return "Process unknown for " + t.rows.of("consumer") })
 	}
 	return items
+}
+
+// omission explains why the summary may omit a problem. It returns "" if the summary is complete.
+func (r report) omission() string {
+	var sum totals
+	for _, row := range r.rows {
+		sum.add(row)
+	}
+	switch {
+	case r.failuresUnread || r.routers.Unread || r.pausedConsumers.Unread || r.pausedTopics.Unread:
+		return "This summary is incomplete, because a query failed or timed out"
+	case r.pausedConsumers.Missing || r.pausedTopics.Missing:
+		return "Pauses unknown: they need migration 3 and privileges on its tables"
+	case sum.dead.N == 0 && r.failures.in.MoreDead || sum.retrying.N == 0 && r.failures.in.MoreFailing:
+		return "This summary is incomplete, because there are too many failed messages to count"
+	}
+	return ""
 }
 
 // totals aggregates the rows of one summary item.

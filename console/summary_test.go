@@ -69,3 +69,18 @@ func TestE11_TimeoutDoesNotLookHealthy(t *testing.T) {
 		})
 	}
 }
+
+func TestE11_RouterWithoutConsumersIsReported(t *testing.T) {
+	b := openBench(t, dialect.SQLite, "sqlite", sqliteFile(t))
+	beat := func(id, name string) {
+		require.NoError(t, activity.NewRouters(b.inbox.UnitOfWork()).Write(t.Context(), activity.Heartbeat{ID: id, Name: name}, false))
+	}
+	uncached := func() string { b.mount(t); return summaryText(b.get(t, "", http.StatusOK)) }
+	beat("killed", "checkout")
+	_, err := b.db.Exec(`UPDATE inbox_schema_routers SET seen_at = seen_at - 26000000`)
+	require.NoError(t, err)
+	beat("other", "shipping")
+	require.Equal(t, "No live process seen for 1 router checkout", uncached())
+	beat("restarted", "checkout")
+	require.Equal(t, "Nothing needs attention", uncached())
+}

@@ -12,11 +12,11 @@ import (
 
 func TestE11_StatsPrintsTheSummary(t *testing.T) {
 	e := migrated(t)
+	writeHeartbeat(t, e)
 	e.expect(t, "stats", exitOK, "Nothing needs attention", "broker's backlog is not counted")
 	require.Equal(t, []any{}, e.json(t, "stats")["summary"])
 
 	e.use(t, func(db *database.DB) {
-		require.NoError(t, activity.NewRouters(db.UnitOfWork).Write(t.Context(), activity.Heartbeat{ID: "a", Consumers: []string{"billing", "mailing"}}, false))
 		// A retry that blocks a watermill-sql topic has a failure record, but no stored message.
 		_, err := db.Inbox.Fail(t.Context(), inbox.Failure{Consumer: "mailing", MessageID: "m", Topic: "orders", Error: "no server"})
 		require.NoError(t, err)
@@ -30,4 +30,28 @@ func TestE11_StatsPrintsTheSummary(t *testing.T) {
 	e.expect(t, "migrate down --to 5 -y", exitOK)
 	e.expect(t, "stats", exitOK, "1 retrying message", "heartbeats need migration 6")
 	e.expect(t, "check", exitOK, "WARN", "migration 6 is not applied", "migrate up")
+}
+
+func TestE11_StatsReportsMissingInformation(t *testing.T) {
+	for name, c := range map[string]struct{ sql, command, want string }{
+		"no router":          {`DELETE FROM inbox_schema_routers`, "stats", "no router has written a heartbeat"},
+		"unknown consumer":   {`SELECT 1`, "stats --consumer biling", "Process unknown for 1 consumer: biling"},
+		"unavailable pauses": {`DROP TABLE inbox_schema_pauses`, "stats", "Pauses unknown"},
+		"hidden failure": {`WITH RECURSIVE n(i) AS (SELECT 0 UNION ALL SELECT i + 1 FROM n WHERE i < 10001)
+			INSERT INTO inbox_failures (consumer, message_id, topic, attempts, last_error, first_failed_at, last_failed_at)
+			SELECT iif(i = 0, 'billing', 'mailing'), i, 'orders', 1, 'no server', i, i FROM n`, "stats --consumer billing", "too many failed messages"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			e := migrated(t)
+			writeHeartbeat(t, e)
+			e.exec(t, c.sql)
+			e.expect(t, c.command, exitOK, c.want)
+		})
+	}
+}
+
+func writeHeartbeat(t *testing.T, e environment) {
+	e.use(t, func(db *database.DB) {
+		require.NoError(t, activity.NewRouters(db.UnitOfWork).Write(t.Context(), activity.Heartbeat{ID: "a", Consumers: []string{"billing", "mailing"}}, false))
+	})
 }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"net/http"
+	"slices"
 	"strings"
 )
 
@@ -29,16 +30,17 @@ type Item struct {
 	Text      string   `json:"text"`
 	Consumers []string `json:"consumers,omitempty"` // worst first
 	Outbox    bool     `json:"outbox,omitempty"`
+	Routers   []string `json:"routers,omitempty"`
 }
 
-// Where names the first affected consumers, and the outbox if it is affected.
+// Where names the first affected consumers or routers, and the outbox if it is affected.
 func (i Item) Where() string {
 	const named = 3
 	var names []string
 	if i.Outbox {
 		names = append(names, "outbox")
 	}
-	if names = append(names, i.Consumers...); len(names) > named {
+	if names = slices.Concat(names, i.Consumers, i.Routers); len(names) > named {
 		return fmt.Sprintf("%s and %d more", strings.Join(names[:named], ", "), len(names)-named)
 	}
 	return strings.Join(names, ", ")
