@@ -29,9 +29,7 @@ func isProbe(msg *message.Message) bool {
 func (t *turn) probe() *delivery.Delivery { return t.probeIn(t.ctx) }
 
 func (t *turn) probeIn(ctx context.Context) *delivery.Delivery {
-	// Config.Strict fails such a delivery, so the middlewares must not act on a success.
-	rejected := (identity.ChangedID(t.record.Delivery) || t.ids.ChangesIDs(t.record.Key.Consumer)) && identity.LogIDChanged.Rejected(t.cfg.Logger)
-	if !t.canProbe || rejected {
+	if !t.canProbe {
 		return nil
 	}
 	d := t.newProbe(ctx)
@@ -93,6 +91,9 @@ func (t *turn) confirmed() identity.Record {
 // probeFailed is like probe, but also runs after an ack timeout. Cancel, Erase and Purge need the final IDs,
 // and a middleware that splits the message reveals a part only after the previous part has succeeded.
 func (t *turn) probeFailed() *delivery.Delivery {
+	if identity.ChangedID(t.record.Delivery) && identity.LogIDChanged.Rejected(t.cfg.Logger) {
+		return nil // Config.Strict has failed the delivery, so the middlewares must not act on a success
+	}
 	if !t.record.Delivery.MissedAckDeadline() {
 		return t.probe()
 	}
