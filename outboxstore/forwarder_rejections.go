@@ -48,28 +48,32 @@ func (f *Forwarder) countRejection(ctx context.Context, c Claimed, err error) re
 	}
 	earlier := f.rejections.add(c)
 	if earlier+1 < policy.limit && c.Rejections+1 >= policy.limit {
-		earlier = max(earlier, f.repeats(ctx, c, err))
+		repeats, known := f.repeats(ctx, c, err)
+		if !known && errors.Is(err, errPanic) { // each additional retry would crash a process
+			return policy
+		}
+		earlier = max(earlier, repeats)
 	}
 	policy.limit = min(policy.limit+c.Rejections-earlier, f.cfg.unclassifiedPolicy().limit)
 	return policy
 }
 
-// repeats returns how often the row's history records cause since the last requeue. It returns 0 if
-// the history is unavailable.
-func (f *Forwarder) repeats(ctx context.Context, c Claimed, cause error) (n int) {
+// repeats returns how often the row's history records cause since the last requeue. known is false if
+// the history is unavailable or empty.
+func (f *Forwarder) repeats(ctx context.Context, c Claimed, cause error) (n int, known bool) {
 	history, ok := unwrap.As[interface {
 		Attempts(ctx context.Context, topic, messageID string) ([]inbox.Attempt, error)
 	}](f.source)
 	if !ok {
-		return 0
+		return 0, false
 	}
 	ctx, cancel := context.WithTimeout(ctx, historyTimeout)
 	defer cancel()
 	attempts, _ := history.Attempts(ctx, c.Envelope.Topic, c.Envelope.Message.UUID)
 	for _, attempt := range attempts[:min(len(attempts), c.Rejections)] {
-		if attempt.Error == cause.Error() {
+		if attempt.Error == inbox.Clean(cause.Error(), MaxErrorLength) {
 			n++
 		}
 	}
-	return n
+	return n, len(attempts) > 0
 }

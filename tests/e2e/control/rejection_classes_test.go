@@ -3,6 +3,7 @@ package control_test
 import (
 	"errors"
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -59,4 +60,36 @@ func TestC6_UnclassifiedErrorsDoNotUseUpRejections(t *testing.T) {
 	t.Run("one forwarder", func(t *testing.T) { onEngines(t, run(4, false), "sqlite") })
 	t.Run("restarts", func(t *testing.T) { cancelOnSQL(t, run(6, true)) })
 	t.Run("restarts with only rejections", func(t *testing.T) { onEngines(t, run(0, true), "sqlite") })
+}
+
+func TestC6_RestartsDoNotRaiseTheLimit(t *testing.T) {
+	run := func(t *testing.T, s stores, publisher failingPublisher) {
+		o := newOutboxRig(t, s)
+		o.add(outboxEnvelope("bad"))
+		for range 5 {
+			newInboxFixture(t, s).exec("UPDATE outbox_messages SET due_at = 1, lease_until = min(lease_until, 1)")
+			forwarder, err := outboxstore.NewForwarder(outboxstore.New(s.work), publisher, outboxstore.ForwarderConfig{})
+			require.NoError(t, err)
+			func() {
+				defer func() { _ = recover() }()
+				_, _ = forwarder.RunOnce(t.Context())
+			}()
+		}
+		require.Equal(t, 5, o.find("bad")[0].Attempts)
+		require.Equal(t, inbox.StateDead, o.find("bad")[0].State)
+	}
+	for name, test := range map[string]scenario{
+		"panic": func(t *testing.T, s stores) { run(t, s, func() error { panic("bug") }) },
+		"panic without a history": func(t *testing.T, s stores) {
+			f := newInboxFixture(t, s)
+			f.exec("ALTER TABLE inbox_schema_attempts RENAME TO hidden")
+			defer f.exec("ALTER TABLE hidden RENAME TO inbox_schema_attempts") // other tests reuse the database
+			run(t, s, func() error { panic("bug") })
+		},
+		"truncated error": func(t *testing.T, s stores) {
+			run(t, s, func() error { return outboxstore.Rejected(errors.New(strings.Repeat("too large\x00", 10_000))) })
+		},
+	} {
+		t.Run(name, func(t *testing.T) { onEngines(t, test, "sqlite") })
+	}
 }
