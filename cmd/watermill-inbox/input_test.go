@@ -57,3 +57,26 @@ func TestParametersOfSQLiteDrivers(t *testing.T) {
 	}
 	require.Contains(t, e.run(t, "check", "--dsn", file+"?_txlock=sometimes").stdout, "it is a SQLite database")
 }
+
+// The drivers would take the password for a part of the first value, and errors would quote it.
+func TestD6_SemicolonsInAConnectionStringAreRejected(t *testing.T) {
+	r := environment{}.run(t, "stats", "--dsn", "user=me;Pwd=hunter host=127.0.0.1 port=1 pool_max_conns=2")
+	require.NotContains(t, r.stdout+r.stderr, "hunter")
+	require.Equal(t, exitUsage, r.code)
+	require.NotEqual(t, exitUsage, environment{}.run(t, "stats", "--dsn", "password=a;b=c host=127.0.0.1 port=1").code)
+}
+
+func TestUnsupportedTLSVariablesAreNotIgnored(t *testing.T) {
+	for _, name := range []string{"PGREQUIRESSL", "PGSSLCRL"} {
+		t.Run(name, func(t *testing.T) {
+			t.Setenv(name, "1")
+			r := environment{}.run(t, "stats", "--dsn", "postgres://me@127.0.0.1:1/db")
+			require.Contains(t, r.stderr, name)
+		})
+	}
+}
+
+func TestErrorsOfPgxAreNotGarbled(t *testing.T) {
+	r := environment{}.run(t, "stats", "--dsn", "host=127.0.0.1 port=1 pool_max_conns=2")
+	require.Contains(t, r.stderr, "\n  127.0.0.1:1")
+}

@@ -67,7 +67,7 @@ func ParseAddress(app *cli.App) (Address, error) {
 		return parsePostgresURL(app)
 	case isURL && (scheme == "mysql" || scheme == "mariadb"):
 		return parseMySQLURL(app)
-	case keywordFormat.MatchString(app.DSN):
+	case keywordFormat.MatchString(app.DSN) && !semicolonFormat.MatchString(app.DSN):
 		return parsePostgres(app, app.DSN)
 	case isMySQLDSN:
 		return parseMySQLDSN(app)

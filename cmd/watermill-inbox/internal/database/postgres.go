@@ -25,6 +25,10 @@ const connectTimeout = 10 * time.Second
 // keywordFormat matches libpq's key=value format, if it names a server or a database.
 var keywordFormat = regexp.MustCompile(`(?s)^\s*(\w+\s*=.*\s)?(host|hostaddr|port|dbname|database|user|service)\s*=`)
 
+// semicolonFormat matches the format of ODBC and .NET. The drivers would take the password for a part
+// of the first value, which errors quote.
+var semicolonFormat = regexp.MustCompile(`^\s*(host|hostaddr|port|dbname|database|user|service)\s*=\s*[^\s']*;`)
+
 // pgxParameters are handled by pgx, as are those that start with "pool_". lib/pq would send them to the server.
 var pgxParameters = []string{
 	"default_query_exec_mode", "statement_cache_capacity", "description_cache_capacity",
@@ -48,6 +52,10 @@ func parsePostgresURL(app *cli.App) (Address, error) {
 // disable protections such as channel_binding.
 func parsePostgres(app *cli.App, dsn string) (Address, error) {
 	cfg, err := pq.NewConfig(dsn)
+	if err != nil && strings.HasPrefix(err.Error(), "pq: environment variable") {
+		// pgx would ignore a protection such as PGREQUIRESSL. lib/pq reports it when it connects.
+		return Address{driver: "postgres", DSN: dsn, Dialect: dialect.Postgres}, nil
+	}
 	if err != nil {
 		return parsePgx(app, dsn)
 	}

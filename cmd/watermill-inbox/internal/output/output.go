@@ -92,7 +92,7 @@ func Clean(text string, limit int) string { return printable(inbox.Clean(text, l
 
 // CleanLines applies [Clean] to each line of text.
 func CleanLines(text string, limit int) string {
-	lines := strings.Split(text, "\n")
+	lines := strings.Split(strings.ReplaceAll(text, "\n\t", "\n  "), "\n") // pgx indents its errors
 	for i, line := range lines {
 		lines[i] = Clean(line, limit)
 	}
