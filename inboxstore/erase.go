@@ -242,6 +242,9 @@ func (r *eraser) message(ctx context.Context, m holder) error {
 		return nil
 	}
 	r.seen[m] = true
+	if err := r.sourceOf(m.id).Load(ctx); err != nil {
+		return err
+	}
 	if r.caller.yieldsTo(m) {
 		return r.eraseOrYield(ctx, m)
 	}

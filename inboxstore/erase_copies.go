@@ -51,7 +51,7 @@ func (r *eraser) plan(ctx context.Context, tx eraseTx, c *copies, attempts map[s
 	switch {
 	case err != nil || whole.isEmpty():
 	case foreign:
-		plan.unverified = matches
+		plan.unverified = matches || source.Erased && !source.Shared
 	case matches, whole.counts.Messages == 0 && !source.Shared: // a finished message may have left only error texts
 		plan = whole
 	default:

@@ -107,18 +107,24 @@ func (x *eraser) run(ctx context.Context) error {
 // byID erases the selected rows that have the given message ID.
 func (x *eraser) byID(ctx context.Context, id string) error {
 	for {
-		found, err := x.store.findRows(ctx, inbox.Lookup{MessageID: id})
+		rows, err := x.idRows(ctx, id)
 		if err != nil {
 			return err
-		}
-		rows := make([]erasable, len(found))
-		for i, f := range found {
-			rows[i] = erasable{seq: f.Seq, id: id}
 		}
 		if moved, err := x.erase(ctx, rows); err != nil || len(moved) == 0 {
 			return err
 		}
 	}
+}
+
+// idRows returns the sequence numbers of the rows with a message ID.
+func (x *eraser) idRows(ctx context.Context, id string) ([]erasable, error) {
+	found, err := x.store.findRows(ctx, inbox.Lookup{MessageID: id})
+	rows := make([]erasable, len(found))
+	for i, f := range found {
+		rows[i] = erasable{seq: f.Seq, id: id}
+	}
+	return rows, err
 }
 
 // byTenant scans the table in sequence order. A requeue only raises a row's number, so the scan

@@ -4,9 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/erasure"
+	"github.com/watermill-inbox/watermill-inbox/internal/optional"
+	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
 func init() {
@@ -25,39 +29,68 @@ func init() {
 
 // readSources reads the tenant's selected messages, so that the inbox can recognize their copies.
 func (x *eraser) readSources(ctx context.Context, sources erasure.Sources) error {
-	rows := []erasable{{id: x.MessageID}}
-	err := x.feature.Require(ctx)
-	if err == nil && x.MessageID == "" {
-		rows, err = x.tenantRows(ctx)
+	if err := x.feature.Require(ctx); err != nil {
+		return err
 	}
-	for _, row := range rows {
-		if err == nil && sources[row.id] == nil {
-			err = x.addSource(ctx, sources, row.id)
+	rows, err := x.sourceRows(ctx)
+	rows = slices.DeleteFunc(rows, func(r erasable) bool { return sources[r.id] != nil })
+	for batch := range slices.Chunk(rows, eraseBatch) {
+		if err == nil {
+			err = x.feature.Do(ctx, func(ctx context.Context, tx optional.Tx) error { return x.addSources(ctx, tx, sources, batch) }, uow.ReadOnly())
 		}
 	}
 	return err
 }
 
-func (x *eraser) addSource(ctx context.Context, sources erasure.Sources, id string) error {
-	found, err := x.store.Find(ctx, inbox.Lookup{MessageID: id})
+func (x *eraser) sourceRows(ctx context.Context) ([]erasable, error) {
+	if x.MessageID != "" {
+		return x.idRows(ctx, x.MessageID)
+	}
+	return x.tenantRows(ctx)
+}
+
+func (x *eraser) addSources(ctx context.Context, tx optional.Tx, sources erasure.Sources, candidates []erasable) error {
+	list, err := encodeList(seqsOf(candidates))
 	if err != nil {
 		return err
 	}
-	source := &erasure.Source{}
-	for _, f := range found {
-		source.Shared = source.Shared || f.Tenant != x.Tenant
-		if f.Tenant != x.Tenant || x.Topic != "" && x.Topic != f.Topic {
-			continue
-		}
-		if sources[id] = source; f.Erased {
-			continue
-		}
-		switch row, err := x.store.Read(ctx, f.Seq); {
-		case err == nil:
-			source.Add(f.Topic, row.Envelope.Message.Payload)
-		case !errors.Is(err, ErrNoRow): // the row may have been purged or requeued
+	intact := map[int64]erasable{}
+	err = tx.Each(ctx, "read", []any{list}, func(rows uow.Rows) error {
+		var r erasable
+		var erased bool // selectedBy would skip an erased row
+		if err := rows.Scan(&r.seq, &r.topic, &r.id, &r.tenant, &r.state, &r.original, &r.canceled, &erased); err != nil || !r.selectedBy(x.Erasure) {
 			return err
 		}
+		if sources[r.id] == nil {
+			sources[r.id] = x.newSource(r.id)
+		}
+		if r.original {
+			r.topic, _ = rowformat.OriginalOwner(r.topic)
+		}
+		if erased {
+			sources[r.id].Erased = true
+		} else {
+			intact[r.seq] = r
+		}
+		return nil
+	})
+	if err != nil || !tx.Has("payloads") { // without payloads, the copies are reported as unverified
+		return err
 	}
-	return nil
+	return tx.Each(ctx, "payloads", []any{list}, func(rows uow.Rows) error {
+		var seq int64
+		var payload []byte
+		err := rows.Scan(&seq, &payload)
+		if r, ok := intact[seq]; ok && err == nil {
+			sources[r.id].Add(r.topic, payload)
+		}
+		return err
+	})
+}
+
+func (x *eraser) newSource(id string) *erasure.Source {
+	return erasure.NewSource(func(ctx context.Context) (bool, error) {
+		found, err := x.store.findRows(ctx, inbox.Lookup{MessageID: id})
+		return slices.ContainsFunc(found, func(f inbox.Finding) bool { return f.Tenant != x.Tenant }), err
+	})
 }

@@ -85,3 +85,9 @@ SELECT count(*) FROM inbox_schema_attempts WHERE {attempts};
 -- Arguments: see the part named attempts.
 -- name: erase_attempts
 DELETE FROM inbox_schema_attempts WHERE {attempts};
+
+-- Returns the payloads of rows, which identify their copies in the inbox.
+--
+-- Arguments: ?1 JSON array of sequence numbers.
+-- name: payloads
+SELECT o.seq, o.payload FROM outbox_messages AS o WHERE {listed ?1};

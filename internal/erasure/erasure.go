@@ -111,7 +111,7 @@ func notReached(in, out bool, e inbox.Erasure) (places []string) {
 	switch {
 	case e.Tenant == "":
 	case in && out:
-		places = append(places, "messages without a tenant, except for inbox copies of the tenant's messages that are still in the outbox")
+		places = append(places, "messages without a tenant, except for inbox copies with the ID and payload of one of the tenant's outbox messages")
 	default:
 		places = append(places, "messages without a tenant")
 	}

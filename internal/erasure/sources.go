@@ -1,6 +1,7 @@
 package erasure
 
 import (
+	"context"
 	"crypto/sha256"
 	"slices"
 )
@@ -11,9 +12,29 @@ type Sources map[string]*Source
 // Source describes a tenant's outbox messages with one ID. The ID alone does not identify their
 // copies, because other tenants and producers can use it too.
 type Source struct {
-	// Shared is set if the outbox also has the ID for a message that is not the tenant's.
-	Shared   bool
-	contents []content
+	// Erased is set if a message is already erased, so that its copies cannot be verified.
+	Erased bool
+	// Shared is set by Load if the outbox also has the ID for a message that is not the tenant's.
+	Shared bool
+
+	readShared func(context.Context) (bool, error) // nil after Load
+	contents   []content
+}
+
+// NewSource returns an empty Source. readShared runs only if the inbox has a message with the ID.
+func NewSource(readShared func(context.Context) (bool, error)) *Source {
+	return &Source{readShared: readShared}
+}
+
+// Load sets Shared. Call it before Matches, outside a transaction. s may be nil.
+func (s *Source) Load(ctx context.Context) (err error) {
+	if s == nil || s.readShared == nil {
+		return nil
+	}
+	if s.Shared, err = s.readShared(ctx); err == nil {
+		s.readShared = nil
+	}
+	return err
 }
 
 type content struct {

@@ -55,7 +55,7 @@ func TestF5_ErasureIncludesInboxCopies(t *testing.T) {
 		erase(inbox.Erasure{Tenant: "acme", MessageID: "dead"}, 1)
 		erase(inbox.Erasure{Tenant: "acme"}, 5, "differs", "failing", "named", "theirs")
 		f.bury("late")
-		erase(inbox.Erasure{Tenant: "acme"}, 0, "differs", "failing", "late", "theirs")
+		erase(inbox.Erasure{Tenant: "acme"}, 0, "differs", "failing", "late", "named", "theirs")
 
 		for _, id := range []string{"differs", "named", "theirs", "unrelated", "late"} {
 			require.False(t, f.finding(id, inbox.StateDead).Erased, id)

@@ -1,0 +1,125 @@
+package control_test
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"testing"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/erasure"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+)
+
+// modelMessage is a message in the outbox or the inbox. After an edit, payload is that of the original.
+type modelMessage struct {
+	consumer, topic, id, tenant, payload string
+	erased                               bool
+}
+
+// copiesModel is the reference for the table in docs/erasing.md.
+type copiesModel struct{ outbox, inbox []*modelMessage }
+
+// verdict returns what an erasure of tenant does to the inbox message in.
+func (m *copiesModel) verdict(tenant string, in *modelMessage) string {
+	sent := func(match func(*modelMessage) bool) bool {
+		return slices.ContainsFunc(m.outbox, func(out *modelMessage) bool { return out.id == in.id && match(out) })
+	}
+	shared := sent(func(out *modelMessage) bool { return out.tenant != tenant })
+	same := sent(func(out *modelMessage) bool {
+		return out.tenant == tenant && !out.erased && out.payload == in.payload && (!shared || out.topic == in.topic)
+	})
+	switch {
+	case in.erased:
+	case in.tenant == tenant:
+		return "own"
+	case in.tenant == "" && same:
+		return "copy"
+	case same, sent(func(out *modelMessage) bool {
+		return out.tenant == tenant && (in.tenant == "" || out.erased && !shared)
+	}):
+		return "listed"
+	}
+	return "unchanged"
+}
+
+// Two tenants send, receive and erase messages in random order. They share IDs and payloads.
+func TestF5_ErasureOfCopiesMatchesModel(t *testing.T) {
+	cancelOnSQL(t, func(t *testing.T, s stores) {
+		random, verdicts := rand.New(rand.NewPCG(1, 2)), map[string]int{}
+		pick := func(values ...string) string { return values[random.IntN(len(values))] }
+		f, o := newInboxFixture(t, s), newOutboxRig(t, s)
+		for sequence := range 8 {
+			var m copiesModel
+			a, b := fmt.Sprint("a", sequence), fmt.Sprint("b", sequence)
+			for step := range 24 {
+				next := &modelMessage{topic: pick("orders", "invoices"), id: fmt.Sprint(pick("x", "y", "z"), sequence), tenant: pick(a, b), payload: pick("p", "p", "q")}
+				switch {
+				case step%8 == 7:
+					m.erase(f, next.tenant, verdicts)
+				case random.IntN(2) == 0:
+					next.consumer, next.tenant = fmt.Sprint("consumer", step), pick("", "", next.tenant)
+					m.receive(f, next, pick("accepted", "retrying", "dead", "edited", "canceled"))
+				case !slices.ContainsFunc(m.outbox, func(out *modelMessage) bool { return out.id == next.id && out.topic == next.topic }):
+					o.add(outboxstore.Envelope{Topic: next.topic, Tenant: next.tenant, Message: message.NewMessage(next.id, []byte(next.payload))})
+					m.outbox = append(m.outbox, next)
+				}
+			}
+		}
+		require.Len(t, verdicts, 4, "the sequences must cover every verdict")
+	})
+}
+
+func (m *copiesModel) receive(f inboxFixture, in *modelMessage, state string) {
+	f.consumer, f.tenant, f.secret, in.topic = in.consumer, in.tenant, in.payload, "orders"
+	switch state {
+	case "accepted":
+		f.accept(in.id, "", 0)
+		in.topic = ""
+	case "retrying", "canceled":
+		f.postpone(in.id, "")
+	default:
+		f.bury(in.id)
+	}
+	var err error
+	switch state {
+	case "edited":
+		_, err = f.store.EditDead(f.t.Context(), f.find(in.id)[0].Seq, inbox.Edit{By: "operator", Payload: []byte("corrected")})
+	case "canceled":
+		_, err = f.store.Cancel(f.t.Context(), in.consumer, in.id)
+	}
+	require.NoError(f.t, err)
+	m.inbox = append(m.inbox, in)
+}
+
+// erase compares a dry run and an erasure with the model.
+func (m *copiesModel) erase(f inboxFixture, tenant string, verdicts map[string]int) {
+	var listed []erasure.Message
+	for _, in := range m.inbox {
+		verdict := m.verdict(tenant, in)
+		verdicts[verdict]++
+		if in.erased = in.erased || verdict == "own" || verdict == "copy"; verdict == "listed" {
+			listed = append(listed, erasure.Message{Consumer: in.consumer, MessageID: in.id})
+		}
+	}
+	predicted := erasure.Run(f.t.Context(), f.store, f.outbox.(erasure.Store), inbox.Erasure{Tenant: tenant, DryRun: true})
+	result := erasure.Run(f.t.Context(), f.store, f.outbox.(erasure.Store), inbox.Erasure{Tenant: tenant})
+	require.NoError(f.t, result.Err())
+	require.Equal(f.t, predicted, result)
+	require.ElementsMatch(f.t, listed, result.Unverified)
+	for _, out := range m.outbox {
+		out.erased = out.erased || out.tenant == tenant
+		payloads := f.count(fmt.Sprintf("outbox_messages WHERE topic = '%s' AND message_id = '%s' AND length(payload) > 0", out.topic, out.id))
+		require.Equal(f.t, out.erased, payloads == 0, "%+v", out)
+	}
+	for _, in := range m.inbox {
+		payloads := f.count(fmt.Sprintf("inbox_stored WHERE (consumer = '%s' OR consumer LIKE '%[1]s (%%') AND message_id = '%s' AND length(payload) > 0", in.consumer, in.id))
+		require.Equal(f.t, in.erased, payloads == 0, "%+v", in)
+		if f.consumer, f.tenant = in.consumer, in.tenant; in.erased {
+			require.Equal(f.t, inbox.Duplicate, f.redeliver(in.id), "%+v", in)
+		}
+	}
+}
