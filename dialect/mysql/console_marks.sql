@@ -32,3 +32,7 @@ STRAIGHT_JOIN inbox_stored_marks AS m FORCE INDEX (PRIMARY) ON m.seq = o.seq
 {marks_in g.consumer}
 UNION ALL
 {marks_in {retry_queue g.consumer}};
+
+-- Returns the sequence numbers of the inbox rows that may be canceled.
+-- name: inbox_canceled
+SELECT seq FROM inbox_stored_marks WHERE canceled_at IS NOT NULL;

@@ -26,13 +26,27 @@ WHERE (
 SELECT o.seq FROM {seqs $1} {row outbox_messages}
 WHERE (SELECT e.seq {outbox_head}) < o.seq;
 
--- Returns one page of the stored inbox messages, in any state.
---
 -- Columns: sequence number, queue name, topic, message ID, state, number of failed deliveries, last
 -- error, due time and current time.
+-- part: select_stored
+SELECT o.seq, o.consumer, o.topic, o.message_id, o.state, o.rejections, coalesce(o.last_error, ''),
+       o.due_at, {now}
+
+-- Returns one page of the stored inbox messages, in any state.
 --
 -- Arguments: $1 sequence number after which the page starts, $2 page size.
 -- name: inbox_page
-SELECT o.seq, o.consumer, o.topic, o.message_id, o.state, o.rejections, coalesce(o.last_error, ''),
-       o.due_at, {now}
-FROM inbox_stored AS o FORCE INDEX (PRIMARY) WHERE o.seq > $1 ORDER BY o.seq LIMIT $2;
+{select_stored} FROM inbox_stored AS o FORCE INDEX (PRIMARY) WHERE o.seq > $1 ORDER BY o.seq LIMIT $2;
+
+-- Arguments: $1 JSON array of sequence numbers.
+-- name: inbox_rows
+{select_stored} FROM {seqs $1} {row inbox_stored} ORDER BY o.seq;
+
+-- Returns the sequence numbers of the rows in the state $1, which is 'accepted' or 'leased'.
+-- name: inbox_unfinished
+SELECT seq FROM inbox_stored FORCE INDEX (inbox_stored_finished) WHERE state = $1;
+
+-- Returns the sequence numbers of the rows that may be the originals of edited messages.
+-- name: inbox_originals
+{whole} {select_deep} o.seq FROM (SELECT consumer FROM {queues} WHERE consumer LIKE '% (as it was %') AS q
+STRAIGHT_JOIN inbox_stored AS o FORCE INDEX (inbox_stored_id) ON o.consumer = q.consumer;

@@ -39,3 +39,7 @@ FROM json_to_recordset($1::text::json) AS g(consumer text, id text) CROSS JOIN L
     SELECT {marked} FROM inbox_stored AS o, LATERAL (SELECT * FROM inbox_stored_marks WHERE seq = o.seq OFFSET 0) AS m
     WHERE o.consumer IN (g.consumer, {retry_queue g.consumer}) AND o.message_id = g.id OFFSET 0) AS found
 WHERE {own_marks inbox_stored};
+
+-- Returns the sequence numbers of the inbox rows that may be canceled.
+-- name: inbox_canceled
+SELECT seq FROM inbox_stored_marks WHERE canceled_at IS NOT NULL;

@@ -28,14 +28,34 @@ WHERE o.seq = ANY (ARRAY(SELECT json_array_elements_text($1::text::json)::bigint
 SELECT o.seq FROM outbox_messages AS o
 WHERE o.seq = ANY (ARRAY(SELECT json_array_elements_text($1::text::json)::bigint)) AND (SELECT e.seq {outbox_head}) < o.seq;
 
--- Returns one page of the stored inbox messages, in any state.
---
 -- Columns: sequence number, queue name, topic, message ID, state, number of failed deliveries, last
 -- error, due time and current time.
---
--- Arguments: $1 sequence number after which the page starts, $2 page size.
--- name: inbox_page
+-- part: select_stored
 SELECT o.seq, o.consumer, o.topic, o.message_id, o.state, o.rejections, coalesce(o.last_error, ''),
        (extract(epoch FROM least(greatest(o.due_at, '0001-01-01'), '9999-12-31')) * 1000000)::bigint,
        (extract(epoch FROM statement_timestamp()) * 1000000)::bigint
-FROM inbox_stored AS o WHERE o.seq > $1::bigint ORDER BY o.seq LIMIT $2::int;
+
+-- Returns one page of the stored inbox messages, in any state.
+--
+-- Arguments: $1 sequence number after which the page starts, $2 page size.
+-- name: inbox_page
+{select_stored} FROM inbox_stored AS o WHERE o.seq > $1::bigint ORDER BY o.seq LIMIT $2::int;
+
+-- Arguments: $1 JSON array of sequence numbers.
+-- name: inbox_rows
+{select_stored} FROM inbox_stored AS o WHERE o.seq = ANY (ARRAY(SELECT json_array_elements_text($1::text::json)::bigint)) ORDER BY o.seq;
+
+-- Returns the sequence numbers of the rows in the state $1, which is 'accepted' or 'leased'.
+-- name: inbox_unfinished
+SELECT o.seq FROM {consumers_of inbox_stored} AS k CROSS JOIN LATERAL (
+    (SELECT seq FROM inbox_stored WHERE consumer = k.consumer AND $1::text = 'accepted' AND state = 'accepted' AND ordering_key IS NULL ORDER BY due_at, seq)
+    UNION ALL
+    (SELECT seq FROM inbox_stored WHERE consumer = k.consumer AND $1::text = 'leased' AND state = 'leased' AND ordering_key IS NULL ORDER BY lease_until, seq)
+    UNION ALL
+    (SELECT seq FROM inbox_stored WHERE consumer = k.consumer AND (state = $1::text) IS TRUE AND state IN ('accepted', 'leased') AND ordering_key IS NOT NULL
+     ORDER BY ordering_key, seq)) AS o;
+
+-- Returns the sequence numbers of the rows that may be the originals of edited messages.
+-- name: inbox_originals
+SELECT o.seq FROM (SELECT consumer FROM {consumers_of inbox_stored} AS q WHERE consumer LIKE '% (as it was %' OFFSET 0) AS k
+CROSS JOIN LATERAL (SELECT seq FROM inbox_stored WHERE consumer = k.consumer ORDER BY message_id) AS o;

@@ -28,3 +28,7 @@ CROSS JOIN inbox_stored AS o ON {seq o} IN (
     (SELECT s.seq FROM inbox_stored AS s WHERE s.consumer = g.consumer AND s.message_id = g.id),
     (SELECT s.seq FROM inbox_stored AS s WHERE s.consumer = {retry_queue g.consumer} AND s.message_id = g.id))
 CROSS JOIN inbox_stored_marks AS m ON m.seq = o.seq;
+
+-- Returns the sequence numbers of the inbox rows that may be canceled.
+-- name: inbox_canceled
+SELECT seq FROM inbox_stored_marks WHERE canceled_at IS NOT NULL;

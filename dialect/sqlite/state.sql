@@ -28,13 +28,38 @@ WHERE {listed ?1} AND (
 SELECT o.seq FROM outbox_messages AS o
 WHERE {listed ?1} AND (SELECT e.seq {outbox_head}) < o.seq;
 
--- Returns one page of the stored inbox messages, in any state.
---
 -- Columns: sequence number, queue name, topic, message ID, state, number of failed deliveries, last
 -- error, due time and current time.
+-- part: select_stored
+SELECT o.seq, o.consumer, o.topic, o.message_id, o.state, o.rejections, coalesce(o.last_error, ''),
+       o.due_at, {now}
+
+-- Returns one page of the stored inbox messages, in any state.
 --
 -- Arguments: ?1 sequence number after which the page starts, ?2 page size.
 -- name: inbox_page
-SELECT o.seq, o.consumer, o.topic, o.message_id, o.state, o.rejections, coalesce(o.last_error, ''),
-       o.due_at, {now}
-FROM inbox_stored AS o WHERE {seq o} > ?1 ORDER BY o.seq LIMIT ?2;
+{select_stored} FROM inbox_stored AS o WHERE {seq o} > ?1 ORDER BY o.seq LIMIT ?2;
+
+-- Arguments: ?1 JSON array of sequence numbers.
+-- name: inbox_rows
+{select_stored} FROM inbox_stored AS o WHERE {listed ?1} ORDER BY o.seq;
+
+-- Returns the sequence numbers of the rows in the state ?1, which is 'accepted' or 'leased'.
+-- name: inbox_unfinished
+WITH RECURSIVE {queues}
+SELECT j.value FROM queues AS k, json_each((SELECT json_group_array(seq) FROM (
+    SELECT o.seq FROM inbox_stored AS o WHERE {by_index o} AND o.consumer = k.name
+      AND ?1 = 'accepted' AND o.state = 'accepted' AND o.ordering_key IS NULL ORDER BY o.due_at, o.seq LIMIT -1))) AS j
+UNION ALL
+SELECT j.value FROM queues AS k, json_each((SELECT json_group_array(seq) FROM (
+    SELECT o.seq FROM inbox_stored AS o WHERE {by_index o} AND o.consumer = k.name
+      AND ?1 = 'leased' AND o.state = 'leased' AND o.ordering_key IS NULL ORDER BY o.lease_until, o.seq LIMIT -1))) AS j
+UNION ALL
+SELECT j.value FROM queues AS k, json_each((SELECT json_group_array(seq) FROM (
+    SELECT o.seq FROM inbox_stored AS o WHERE {by_index o} AND o.consumer = k.name
+      AND +o.state = ?1 AND o.state IN ('accepted', 'leased') AND o.ordering_key IS NOT NULL ORDER BY o.ordering_key, o.seq LIMIT -1))) AS j;
+
+-- Returns the sequence numbers of the rows that may be the originals of edited messages.
+-- name: inbox_originals
+WITH RECURSIVE {queues}
+SELECT o.seq FROM queues AS k CROSS JOIN inbox_stored AS o WHERE k.name LIKE '% (as it was %' AND {by_index o} AND o.consumer = k.name;

@@ -37,7 +37,14 @@ var readOperations = []operation{
 		must(f.in.ListDead(ctx, filter))
 		must(f.in.ListWaiting(ctx, filter))
 	}},
-	{"inbox: list any state", func(ctx context.Context, f *fixture) { f.statement(ctx, "state.sql inbox_page", 0, page) }},
+	{"inbox: list any state", func(ctx context.Context, f *fixture) {
+		f.statement(ctx, "state.sql inbox_page", 0, page)
+		f.statement(ctx, "state.sql inbox_rows", "[1, 2]")
+		f.statement(ctx, "state.sql inbox_unfinished", "accepted")
+		f.statement(ctx, "state.sql inbox_unfinished", "leased")
+		f.statement(ctx, "state.sql inbox_originals")
+		f.statement(ctx, "console_marks.sql inbox_canceled")
+	}},
 	{"find blocked messages", func(ctx context.Context, f *fixture) {
 		prefix := idPrefix(kind{name: "blocked"}, subject)
 		last := inboxstore.Lookup{MessageID: fmt.Sprintf("%s%020d", prefix, f.filled[prefix])}

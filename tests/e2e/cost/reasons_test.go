@@ -12,6 +12,9 @@ var commonReasons = map[string]string{
 	"[inbox: erase a tenant]":  "no index starts with the tenant, so the erasure reads each table in pages",
 	"[outbox: erase a tenant]": "no index starts with the tenant, so the erasure reads each table in pages",
 
+	"state.sql inbox_unfinished":       "no index orders the unfinished rows by number, so the list reads all of their numbers",
+	"console_marks.sql inbox_canceled": "the list reads the marks, which only canceled and erased rows have",
+
 	"dead.sql failures [inbox: list a consumer with many old failures]": "no index orders a consumer's failure records by age, " +
 		"so for a consumer with 1,000 or more, the list also reads the newer records of other consumers",
 }

@@ -3,7 +3,9 @@ package messages
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"io"
+	"iter"
 	"slices"
 	"strings"
 
@@ -19,8 +21,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// storedList lists the stored inbox messages with a state name. No index has these states in the
-// order of their numbers, so it reads the table until its page is full.
+// storedList lists the stored inbox messages with a state name.
 type storedList string
 
 func (l storedList) show(ctx context.Context, app *cli.App, db *database.DB, f inboxstore.DeadFilter) error {
@@ -42,14 +43,12 @@ func (l storedList) show(ctx context.Context, app *cli.App, db *database.DB, f i
 }
 
 func (l storedList) read(ctx context.Context, app *cli.App, db *database.DB, f inboxstore.DeadFilter) (found []inbox.Finding, err error) {
-	statements, progress := optional.New(db.UnitOfWork, "state.sql"), app.NewProgress("read")
-	for read := 0; ; {
-		page, err := optional.Query(ctx, statements, "inbox_page", []any{f.After, inboxstore.MaxPage}, scanStored)
-		if err != nil || len(page) == 0 {
-			return found, err
+	progress, read := app.NewProgress("read"), 0
+	for page, err := range l.pages(ctx, db, f.After) {
+		if err != nil {
+			return nil, err
 		}
-		last := len(page) < inboxstore.MaxPage
-		f.After, read = page[len(page)-1].Seq, read+len(page)
+		read += len(page)
 		if page, err = l.candidates(ctx, db, f, page); err != nil {
 			return nil, err
 		}
@@ -64,11 +63,56 @@ func (l storedList) read(ctx context.Context, app *cli.App, db *database.DB, f i
 				return found, nil
 			}
 		}
-		if last {
-			return found, nil
-		}
 		progress.Report(int64(read), 0)
 	}
+	return found, nil
+}
+
+// pages yields the rows that can have the list's state, in order of their numbers. Most rows are
+// processed, so only that list reads the table itself.
+func (l storedList) pages(ctx context.Context, db *database.DB, after int64) iter.Seq2[[]inbox.Finding, error] {
+	statements := optional.New(db.UnitOfWork, "state.sql")
+	return func(yield func([]inbox.Finding, error) bool) {
+		for l == stateProcessed {
+			page, err := optional.Query(ctx, statements, "inbox_page", []any{after, inboxstore.MaxPage}, scanStored)
+			if !yield(slices.Clone(page), err) || len(page) < inboxstore.MaxPage {
+				return
+			}
+			after = page[len(page)-1].Seq
+		}
+		seqs, err := l.numbers(ctx, db)
+		if err != nil {
+			yield(nil, err)
+			return
+		}
+		slices.Sort(seqs)
+		for page := range slices.Chunk(slices.DeleteFunc(seqs, func(seq int64) bool { return seq <= after }), inboxstore.MaxPage) {
+			list, _ := json.Marshal(page) // cannot fail
+			if !yield(optional.Query(ctx, statements, "inbox_rows", []any{string(list)}, scanStored)) {
+				return
+			}
+		}
+	}
+}
+
+// numbers returns the numbers of all rows that can have the list's state. No index has them in order.
+func (l storedList) numbers(ctx context.Context, db *database.DB) ([]int64, error) {
+	query := func(file, name string, args ...any) ([]int64, error) {
+		return optional.Query(ctx, optional.New(db.UnitOfWork, file), name, args, func(rows uow.Rows) (seq int64, err error) {
+			err = rows.Scan(&seq)
+			return seq, err
+		})
+	}
+	switch l {
+	case stateCanceled:
+		seqs, err := query("console_marks.sql", "inbox_canceled")
+		return seqs, optional.IgnoreUnsupported(err)
+	case stateEdited:
+		return query("state.sql", "inbox_originals")
+	case stateRunning:
+		return query("state.sql", "inbox_unfinished", "leased")
+	}
+	return query("state.sql", "inbox_unfinished", "accepted")
 }
 
 func scanStored(rows uow.Rows) (f inbox.Finding, err error) {
