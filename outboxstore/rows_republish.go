@@ -12,7 +12,7 @@ import (
 )
 
 // Republish queues published rows for publishing again, for example after a broker has lost them.
-// Like [Store.Requeue], it gives each row a new sequence number, and keeps the rows' relative order.
+// Each row keeps its sequence number, and so its position in its ordering key.
 // It changes up to [MaxPage] rows per transaction, and ignores a transaction in ctx.
 //
 // Rows that are not published are skipped and not counted as changed. So are canceled and erased
@@ -31,7 +31,7 @@ func (s *Store) Republish(ctx context.Context, seqs ...int64) (Changed, error) {
 			return err
 		}, uow.At(sql.LevelReadCommitted))
 		if err != nil {
-			return total, fmt.Errorf("outboxstore: republish: %w", s.explainNumber(err))
+			return total, fmt.Errorf("outboxstore: republish: %w", err)
 		}
 		if total.Changed += changed; changed > 0 {
 			s.wakeEverywhere(ctx)
@@ -50,14 +50,7 @@ func (s *Store) republish(ctx context.Context, tx optional.Tx, seqs []int64) (ch
 	if seqs, err = lockPublished(ctx, tx, seqs); err != nil || len(seqs) == 0 {
 		return 0, err
 	}
-	list, err := encodeList(seqs)
-	if err != nil {
-		return 0, err
-	}
-	if _, err := tx.Exec(ctx, "unpublish", list); err != nil {
-		return 0, err
-	}
-	return len(seqs), s.rows(ctx, "requeue", []any{list}, func(scanFunc) error { return nil })
+	return len(seqs), execList(ctx, tx, "unpublish", seqs)
 }
 
 // lockPublished locks and returns those rows that can be republished. It reads the marks after it

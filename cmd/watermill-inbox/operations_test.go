@@ -90,7 +90,7 @@ func TestEveryChangeIsAudited(t *testing.T) {
 	require.Regexp(t, `action="migrate down" target="version \d+ to 0"`, in.run(t, "migrate", "down", "--yes").stderr)
 }
 
-func TestRepublishSelectsByTime(t *testing.T) {
+func TestF8_RepublishSelectsByTime(t *testing.T) {
 	e := migrated(t)
 	e.deadOutbox(t, "orders", outboxstore.MaxPage+4)
 	e.exec(t, `UPDATE outbox_messages SET state = 'forwarded', attempt = 1, finished_at = due_at - (seq = 2) * 7200000000 WHERE seq > 1`)
@@ -104,7 +104,7 @@ func TestRepublishSelectsByTime(t *testing.T) {
 	require.Contains(t, republish("3").stderr, "Message 3 is published, but its data was erased")
 	require.Contains(t, republish("--since 1h --topic other").stdout, "0 of 0")
 	require.Contains(t, republish("--since 1h").stdout, "1001 of 1001")
-	require.Regexp(t, `orders-0 .*\n.*orders-3 .*\n.*orders-4 `, e.ok(t, "outbox", "list", "--state", "pending", "--limit", "3"))
+	require.Regexp(t, `orders-3 .*\n.*orders-4 .*\n.*orders-5 `, e.ok(t, "outbox", "list", "--state", "pending", "--limit", "3"))
 	require.Equal(t, []string{"2", "3"}, seqs(e.json(t, "outbox", "list", "--state", "published")))
 	require.Contains(t, republish("--since 2020-01-01T10:00:00Z --topic orders").stdout, "1 of 1")
 
@@ -112,4 +112,14 @@ func TestRepublishSelectsByTime(t *testing.T) {
 	r := republish("3")
 	require.Equal(t, exitFailed, r.code)
 	require.Contains(t, r.stderr, "migrate up")
+}
+
+func TestInboxListOfARareStateSkipsProcessedRows(t *testing.T) {
+	e := inboxInEveryState(t)
+	e.ok(t, "inbox", "cancel", "2", "--yes")
+	e.ok(t, "inbox", "edit", "7", "--without", "k", "--by", "alice", "--yes")
+	e.exec(t, "UPDATE inbox_stored SET rejections = 'unreadable' WHERE seq = 4")
+	for state, seq := range map[string]string{"canceled": "2", "running": "3", "blocked": "6", "edited": "8"} {
+		require.Equal(t, []string{seq}, seqs(e.json(t, "inbox", "list", "--state", state)), state)
+	}
 }

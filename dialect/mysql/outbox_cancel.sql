@@ -106,9 +106,11 @@ COALESCE(k.canceled_at >= o.finished_at, false),
 -- name: lock_published
 SELECT o.seq FROM {seqs $1} {row outbox_messages} WHERE o.state = 'forwarded' AND o.attempt > 0 {lock o};
 
--- Prepares published rows for the statement requeue, which must follow in the same transaction.
+-- Makes locked, published rows pending. To a claim, they look like rows that committed late.
 -- Setting last_error keeps the rows from counting as untried.
 --
 -- Arguments: $1 JSON array of sequence numbers.
 -- name: unpublish
-UPDATE {seqs $1} {row outbox_messages} SET o.state = 'dead', o.last_error = COALESCE(o.last_error, '');
+UPDATE {seqs $1} {row outbox_messages}
+SET o.state = 'pending', o.lane = o.ordering_key, o.due_at = {now}, o.attempt = 0, o.rejections = 0, o.finished_at = NULL,
+    o.last_error = COALESCE(o.last_error, '');

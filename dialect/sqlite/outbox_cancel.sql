@@ -97,9 +97,11 @@ coalesce(k.canceled_at >= o.finished_at, false),
 -- name: lock_published
 SELECT o.seq FROM outbox_messages AS o WHERE {listed ?1} AND +o.state = 'forwarded' AND o.attempt > 0;
 
--- Prepares published rows for the statement requeue, which must follow in the same transaction.
+-- Makes locked, published rows pending. To a claim, they look like rows that committed late.
 -- Setting last_error keeps the rows from counting as untried.
 --
 -- Arguments: ?1 JSON array of sequence numbers.
 -- name: unpublish
-UPDATE outbox_messages AS o SET state = 'dead', last_error = coalesce(o.last_error, '') WHERE {listed ?1};
+UPDATE outbox_messages AS o
+SET state = 'pending', due_at = {now}, attempt = 0, rejections = 0, finished_at = NULL, last_error = coalesce(o.last_error, '')
+WHERE {listed ?1};

@@ -148,7 +148,9 @@ func (m *model) republish(t *rapid.T) {
 	changed, err := m.store.Republish(context.Background(), seqs...)
 	require.NoError(t, err)
 	require.Equal(t, outboxstore.Changed{Asked: len(seqs), Changed: len(published)}, changed)
-	m.requeued(t, published)
+	for _, row := range published {
+		row.state, row.due, row.attempt, row.rejections = outboxstore.Pending, true, 0, 0
+	}
 }
 
 // find checks that a healthy due row is blocked exactly if an earlier row of its key is unfinished.

@@ -10,7 +10,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
-func TestRepublishSendsOnlyPublishedMessages(t *testing.T) {
+func TestF8_RepublishSendsOnlyPublishedMessages(t *testing.T) {
 	onSQL(t, func(t *testing.T, s stores) {
 		o, ctx := newOutboxRig(t, s), t.Context()
 		for _, e := range outboxKeyed("k", "first", "erased", "second") {
@@ -47,7 +47,7 @@ func TestRepublishSendsOnlyPublishedMessages(t *testing.T) {
 	})
 }
 
-func TestRepublishSeesAnErasureThatItWaitedFor(t *testing.T) {
+func TestF8_RepublishSeesAnErasureThatItWaitedFor(t *testing.T) {
 	onEngines(t, func(t *testing.T, s stores) {
 		o := newOutboxRig(t, s)
 		o.published(outboxEnvelope("m"))
@@ -70,4 +70,45 @@ func TestRepublishSeesAnErasureThatItWaitedFor(t *testing.T) {
 		require.NoError(t, <-done)
 		require.Zero(t, changed.Changed)
 	}, "postgres")
+}
+
+// A consumer that has lost a message needs it before the later messages of its ordering key.
+func TestF8_RepublishKeepsThePositionInTheOrderingKey(t *testing.T) {
+	onSQL(t, func(t *testing.T, s stores) {
+		o, messages := newOutboxRig(t, s), outboxKeyed("k", "created", "paid", "timeout")
+		messages[2].DueAt = time.Now().Add(time.Hour)
+		o.published(messages[0])
+		o.add(messages[1])
+		o.add(messages[2])
+		_, err := outboxstore.New(s.work).Republish(t.Context(), o.find("created")[0].Seq) // as in another process
+		require.NoError(t, err)
+		claimed, err := o.Claim(t.Context(), outboxstore.ClaimRequest{Owner: "test", Limit: 10, PerKey: 10, Lease: time.Hour})
+		require.NoError(t, err)
+		var ids []string
+		for _, c := range claimed {
+			ids = append(ids, c.Envelope.Message.UUID)
+		}
+		require.Equal(t, []string{"created", "paid"}, ids)
+	})
+}
+
+// A store remembers where the unfinished rows start, and another process cannot reset that position.
+func TestF8_RepublishedRowIsClaimedBehindTheScanPosition(t *testing.T) {
+	onSQL(t, func(t *testing.T, s stores) {
+		o, messages := newOutboxRig(t, s), outboxKeyed("k", "created", "timeout")
+		messages[1].DueAt = time.Now().Add(time.Hour)
+		o.published(messages[0])
+		o.add(messages[1])
+		forwarder := outboxstore.New(s.work)
+		claims := func() bool {
+			claimed, err := forwarder.Claim(t.Context(), outboxstore.ClaimRequest{Owner: "test", Limit: 10, PerKey: 10, Lease: time.Hour})
+			return err == nil && len(claimed) == 1 && claimed[0].Envelope.Message.UUID == "created"
+		}
+		for range 3 {
+			require.False(t, claims())
+		}
+		_, err := outboxstore.New(s.work).Republish(t.Context(), o.find("created")[0].Seq)
+		require.NoError(t, err)
+		require.Eventually(t, claims, time.Minute, 20*time.Millisecond)
+	})
 }

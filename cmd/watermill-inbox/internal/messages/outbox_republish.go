@@ -27,9 +27,8 @@ func outboxRepublishCommand(app *cli.App) *cobra.Command {
 commits. A running forwarder publishes them with their original IDs, so a consumer with an inbox skips
 those that it has processed.
 
-Each message gets a new number. The messages keep their relative order, behind any unpublished
-messages with the same ordering key. Canceled and erased messages, and the original versions of edited
-messages, are never sent.
+Each message keeps its number and its position in its ordering key. Canceled and erased messages, and
+the original versions of edited messages, are never sent.
 
 Select the messages by number or with --since.`,
 		Example: cli.Examples(
@@ -56,7 +55,7 @@ Select the messages by number or with --since.`,
 		}
 		return database.With(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
 			return runOperation(ctx, app, cmd, operation{
-				action: "send %s again. This cannot be undone", participle: "queued for publishing", wanted: statePublished, removes: true,
+				action: "send %s again. This cannot be undone", participle: "queued for publishing", wanted: statePublished,
 				accepts: func(s rowStatus) bool { return s.state == statePublished && !s.erased },
 				apply:   db.Outbox.Republish,
 				read:    func(ctx context.Context, seq int64) (rowStatus, error) { return readOutboxStatus(ctx, db, seq) },
