@@ -156,7 +156,7 @@ var known = map[string]contents{
 	// Without poll.sql, each queue polls with its own claim. before_poll is like before_claim.
 	"poll.sql":   {mayLack: true, required: "poll", optional: []string{"before_poll"}},
 	"hasten.sql": {mayLack: true, required: "hasten"},
-	"state.sql":  {mayLack: true, required: "inbox_blocked outbox_blocked inbox_page"},
+	"state.sql":  {mayLack: true, required: "inbox_blocked outbox_blocked inbox_page inbox_rows inbox_unfinished inbox_originals"},
 	"console.sql": {
 		mayLack: true,
 		required: "inbox_overview inbox_finished inbox_open inbox_failed inbox_handled inbox_row inbox_last " +
@@ -174,14 +174,14 @@ var known = map[string]contents{
 	"inbox_cancel.sql":  {mayLack: true, required: "marks lock reschedule finish mark_canceled record sweep purge", optional: ofInboxCancel},
 	"inbox_erase.sql":   {mayLack: true, required: "scan_stored scan_failures scan_attempts count_attempts delete_attempts delete_tenant_attempts erase mark_erased", optional: []string{"available", "payload"}},
 	"outbox_cancel.sql": {mayLack: true, required: "find cancel mark reschedule marks sweep purge", optional: []string{"available", "find_latest", "lock_published", "unpublish"}},
-	"outbox_erase.sql":  {mayLack: true, required: "chunk_end of_tenant read erase cancel mark attempts_topic attempts_chunk count_attempts erase_attempts", optional: []string{"available", "lock"}},
+	"outbox_erase.sql":  {mayLack: true, required: "chunk_end of_tenant read erase cancel mark attempts_topic attempts_chunk count_attempts erase_attempts", optional: []string{"available", "lock", "payloads"}},
 	"recurring.sql":     {mayLack: true, required: "progress start advance", optional: []string{"available"}},
 	"activity.sql":      {mayLack: true, required: "add read purge", optional: []string{"available"}},
 	"attempts.sql": {
 		mayLack: true, required: "lock_leased record record_rejections trim read purge",
 		optional: []string{"available", "before_record"}, // before_record avoids waiting for a table lock (Postgres)
 	},
-	"console_marks.sql": {mayLack: true, required: "inbox_marks outbox_marks handled_marks", optional: []string{"available"}},
+	"console_marks.sql": {mayLack: true, required: "inbox_marks outbox_marks handled_marks", optional: []string{"available", "inbox_canceled"}},
 	// This file needs the table of migration 4.
 	"recurring_definitions.sql": {mayLack: true, required: "definitions define", optional: []string{"available"}},
 	// This file needs the table of migration 6.
