@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/msgstate"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
@@ -102,7 +103,7 @@ func (o order) Describe() string {
 		text += ", in the state " + o.state
 	}
 	for _, part := range []struct{ name, value string }{
-		{"with consumer", o.filter.Consumer}, {"with topic", o.filter.Topic}, {"in the error group", o.filter.Group}, {"whose error contains", o.filter.Error},
+		{"with consumer", o.filter.Consumer}, {"with topic", o.filter.Topic}, {"in the error group", msgstate.DisplayError(o.filter.Group)}, {"whose error contains", o.filter.Error},
 		{"dead for longer than", o.filter.Older},
 	} {
 		if part.value != "" {

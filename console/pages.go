@@ -38,6 +38,7 @@ func (c *console) now(w http.ResponseWriter, r *http.Request, a Access) {
 	newest, groups := found.newestFailures()
 	c.show(w, r, a, "now", "Overview", map[string]any{
 		"Summary": found.summary(), "Failures": newest, "Groups": groups, "Filter": filter{}, "Late": found.failuresUnread,
+		"Age": found.age(), "Retrying": found.hasRetrying(),
 		"Rows": found.rows, "Activity": found.activity, "Charts": lines, "Since": since,
 		"PausedConsumers": found.pausedConsumers, "PausedTopics": found.pausedTopics, "Routers": found.routers,
 	})
@@ -83,7 +84,10 @@ func aside(fn func() error) <-chan error {
 }
 
 // failures holds the failure groups of the inbox and the outbox.
-type failures struct{ in, out inbox.Failures }
+type failures struct {
+	in, out inbox.Failures
+	readAt  time.Time // set by the sampler
+}
 
 func (f failures) all() inbox.Failures { return fingerprint.Join(f.in, f.out) }
 

@@ -18,6 +18,7 @@ type pausesView struct {
 	List            []inbox.Pause
 	Missing, Unread bool // the table is unavailable; the query failed or timed out
 
+	readAt  time.Time
 	expires time.Time
 	changes int // the sampler's count of changes before the query
 }
@@ -56,7 +57,7 @@ func (c *console) pausesOf(ctx context.Context, b *box) pausesView {
 		return known
 	}
 	list, err := c.controls(b).Pauses(ctx)
-	v := pausesView{List: list, Missing: errors.Is(err, errors.ErrUnsupported), expires: time.Now().Add(c.pace.details), changes: changes}
+	v := pausesView{List: list, Missing: errors.Is(err, errors.ErrUnsupported), readAt: time.Now(), expires: time.Now().Add(c.pace.details), changes: changes}
 	if v.Missing {
 		v.expires = time.Now().Add(missingFor)
 	} else if err != nil {

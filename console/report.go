@@ -69,6 +69,17 @@ func (c *console) readReport(ctx context.Context, span activityRange) (r report,
 	return r, nil
 }
 
+// age returns the age of the oldest cached counts, failures, pauses or heartbeats.
+func (r report) age() time.Duration {
+	return max(ageOf(r.sample.at), ageOf(r.failures.readAt), ageOf(r.pausedConsumers.readAt), ageOf(r.pausedTopics.readAt), ageOf(r.routers.readAt))
+}
+
+// hasRetrying reports whether the summary counts retrying messages. The failure groups can lack
+// them, because the groups are cached for longer than the counts.
+func (r report) hasRetrying() bool {
+	return slices.ContainsFunc(r.rows, func(row consumerRow) bool { return row.Failing.N > 0 })
+}
+
 // consumerRows returns a row for each name that has messages, failures, a pause, activity or a heartbeat.
 func (r report) consumerRows(processes map[string]summary.Process) (rows []consumerRow) {
 	all := map[string]standing{}

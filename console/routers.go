@@ -13,6 +13,7 @@ import (
 // routersView holds the heartbeats of the routers, newest first.
 type routersView struct {
 	list            []activity.Heartbeat
+	readAt          time.Time
 	Missing, Unread bool // the table is unavailable; the query failed or timed out
 }
 
@@ -76,7 +77,7 @@ func (c *console) readRouters(ctx context.Context) routersView {
 		return routersView{Unread: true}
 	default:
 		list, _ = activity.SplitObsolete(list)
-		cache.view, cache.expires = routersView{list: list}, time.Now().Add(freshFor)
+		cache.view, cache.expires = routersView{list: list, readAt: time.Now()}, time.Now().Add(freshFor)
 	}
 	return cache.view
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/fingerprint"
+	"github.com/watermill-inbox/watermill-inbox/internal/msgstate"
 	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
 )
 
@@ -99,8 +100,8 @@ var formerTabs = map[string][]tab{
 	},
 }
 
-// renamed maps the state names of earlier releases to the current names of the same lists.
-var renamed = map[string]string{"waiting": "pending", "handled": "processed"}
+// renamed maps the state names of earlier releases, and states without a tab, to their lists.
+var renamed = map[string]string{"waiting": "pending", "handled": "processed", "blocked": "pending", "paused": "pending"}
 
 // tabOf returns the list of a state, and reports whether the state exists. It ignores letter case.
 func tabOf(b *box, state string) (tab, bool) {
@@ -337,5 +338,5 @@ func (r row) Text() string {
 	if _, who, text, copied := r.asWas(); copied {
 		return fmt.Sprintf("edited by %s; last error before the edit: %s", who, text)
 	}
-	return r.LastError
+	return msgstate.DisplayError(r.LastError)
 }

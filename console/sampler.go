@@ -97,6 +97,7 @@ func (s *sampler) grouped(ctx context.Context) (failures, error) {
 	if err != nil {
 		return found, err
 	}
+	found.readAt = time.Now()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.spoilt == changes {

@@ -2,6 +2,7 @@ package console_test
 
 import (
 	"net/http"
+	"net/url"
 	"testing"
 	"time"
 
@@ -9,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/msgstate"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
@@ -44,6 +46,12 @@ func TestBlockedAndPausedMessagesAreLabeled(t *testing.T) {
 		_, err := b.outbox.Pause(t.Context(), inbox.Pause{Name: "orders"})
 		require.NoError(t, err)
 		require.Equal(t, []string{"paused", "paused"}, matches(`</a> <span `+stateLabel, b.get(t, "outbox?state=pending", http.StatusOK)))
+
+		b.accept(t, "m", time.Time{})
+		for _, state := range []string{"blocked", "paused"} {
+			require.ElementsMatch(t, []string{"first", "second"}, b.listed(t, "outbox?state="+state))
+			require.Equal(t, []string{"m"}, b.listed(t, "inbox?state="+state))
+		}
 	})
 }
 
@@ -55,4 +63,18 @@ func TestStatesWithoutThePauseTable(t *testing.T) {
 		require.Equal(t, []string{"m"}, b.listed(t, "inbox?state=pending"))
 		require.Equal(t, []string{"pending"}, matches(stateLabel, b.get(t, "find?id=m", http.StatusOK)))
 	})
+}
+
+func TestGivenUpMessageIsNotDescribedAsBlocked(t *testing.T) {
+	b := onSQLite(t)
+	b.postpone(t, "m", time.Hour)
+	_, err := b.db.Exec("UPDATE inbox_stored SET rejections = 0, last_error = NULL") // it has never failed
+	require.NoError(t, err)
+	_, err = b.inbox.GiveUp(t.Context(), 1)
+	require.NoError(t, err)
+	for _, path := range []string{"", "inbox?state=dead", "inbox?state=dead&group=" + url.QueryEscape(msgstate.NoError), "inbox/1", "find?id=m"} {
+		text := textBetween(b.get(t, path, http.StatusOK), "<main", "</main>")
+		require.Contains(t, text, msgstate.GivenUp, path)
+		require.NotContains(t, text, msgstate.NoError, path)
+	}
 }

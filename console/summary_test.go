@@ -84,3 +84,24 @@ func TestE11_RouterWithoutConsumersIsReported(t *testing.T) {
 	beat("restarted", "checkout")
 	require.Equal(t, "Nothing needs attention", uncached())
 }
+
+func TestE11_CachedSummaryIsConsistentAndShowsItsAge(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := slowly(t, func(string) time.Duration { return 0 })
+		require.Contains(t, b.get(t, "", http.StatusOK), "No dead or retrying messages")
+		b.stage(t, "orders", "m")
+		_, err := b.db.Exec(`UPDATE outbox_messages SET attempt = 1, rejections = 1, last_error = 'no route', due_at = 4000000000000000`)
+		require.NoError(t, err)
+
+		time.Sleep(5 * time.Second) // the counts expire before the failure groups
+		page := b.get(t, "", http.StatusOK)
+		require.Contains(t, summaryText(page), "1 retrying message")
+		require.NotContains(t, page, "No dead or retrying messages")
+		require.Contains(t, page, "up to 5 s old")
+
+		time.Sleep(15 * time.Second) // the pauses expire last
+		page = b.get(t, "", http.StatusOK)
+		require.Contains(t, page, "no route")
+		require.Contains(t, page, "up to 20 s old")
+	})
+}

@@ -10,6 +10,7 @@ import (
 	"unicode"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/msgstate"
 )
 
 // templates holds the page templates by name. html/template escapes all stored data for its
@@ -24,7 +25,7 @@ var templates = func() map[string]*template.Template {
 
 var functions = template.FuncMap{
 	"text": text, "ago": ago, "utc": utc, "short": short, "count": count, "query": query, "json": asJSON, "bytes": size, "sentence": sentence, "boxof": boxOf,
-	"state": inbox.Finding.StateName,
+	"state": inbox.Finding.StateName, "failure": msgstate.DisplayError,
 }
 
 // text sanitizes stored data for display. It replaces invalid UTF-8, bidirectional controls, and
@@ -47,7 +48,10 @@ func boxOf(f inbox.Finding) string {
 }
 
 // sentence returns the description of a result of Store.Find, sanitized for display.
-func sentence(f inbox.Finding) string { return text(f.String()) }
+func sentence(f inbox.Finding) string {
+	f.LastError = msgstate.DisplayError(f.LastError)
+	return text(f.String())
+}
 
 // ago formats a time relative to now, such as "5 min ago" or "in 2 h".
 func ago(now, at time.Time) string {
