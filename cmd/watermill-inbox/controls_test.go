@@ -51,7 +51,7 @@ func TestF1_F2_PauseAndResume(t *testing.T) {
 	require.NotContains(t, r.stderr, "WARNING")
 	e.expect(t, "inbox pause shop/billing --reason other -y", exitOK, "already paused", "outage", "count=0")
 	e.expect(t, "check", exitOK, "and is paused")
-	e.expect(t, "inbox pause Biling -y", exitOK, "WARNING", `Did you mean "shop/billing"?`, "knows no such consumer")
+	e.expect(t, "inbox pause Biling -y", exitOK, "WARNING", `Did you mean "shop/billing"?`, "has no messages for this consumer")
 	require.Regexp(t, `inbox +Biling +20\S+Z +alice *\ninbox +shop/billing +20\S+Z +alice +outage`, e.ok(t, "stats"))
 	require.Len(t, e.json(t, "stats", "--consumer", "Biling")["pauses"], 1)
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -75,12 +76,15 @@ func newRootCommand(app *cli.App, started *bool) *cobra.Command {
 				return err
 			}
 		}
+		if strings.Contains(app.DSN, "://") { // a file name can start or end with a space
+			app.DSN = strings.TrimSpace(app.DSN)
+		}
 		app.Secrets.Add(app.DSN)
 		*started = true
 		return nil
 	}
 	flags := root.PersistentFlags()
-	flags.StringVar(&app.DSN, "dsn", "", "database connection string: a postgres:// or mysql:// URL, a DSN of Go's MySQL driver, or the path of a SQLite file")
+	flags.StringVar(&app.DSN, "dsn", "", "database connection string: a postgres:// or mysql:// URL, PostgreSQL's host=... dbname=..., a DSN of Go's MySQL driver, or the path of a SQLite file")
 	flags.StringVar(&app.Names.Schema, "schema", "", "PostgreSQL schema or MySQL database that contains the tables (default: the connection's)")
 	for name, table := range map[string]struct {
 		value       *string

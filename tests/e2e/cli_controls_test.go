@@ -52,7 +52,7 @@ func TestF7_CLILeadsFromMigration2ToTheControls(t *testing.T) {
 	_, err := db.Exec(sqlProducer, "orders", 1, 2)
 	require.NoError(t, err)
 	require.Contains(t, run(service, 0, "outbox pause Orders --yes"), `Did you mean "orders"?`)
-	require.Contains(t, run(service, 0, "inbox pause billing --yes"), "knows no such consumer")
+	require.Contains(t, run(service, 0, "inbox pause billing --yes"), "has no messages for this consumer")
 	run(service, 0, "outbox cancel --id message-1 --yes")
 	exec(`UPDATE outbox_messages SET state = 'forwarded', attempt = 1, finished_at = now() WHERE message_id = 'message-2';
 		INSERT INTO inbox_stored (consumer, message_id, topic, payload, metadata) VALUES ('billing', 'stored', 'orders', '', '{}')`)

@@ -3,6 +3,7 @@ package cli
 import (
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -10,7 +11,7 @@ import (
 
 // Audit writes one line to Stderr that records who changed what. count is the number of changes.
 func (app *App) Audit(action, target string, count int) {
-	app.Notef("audit: user=%q action=%q target=%q count=%d", app.User(), action, target, count)
+	app.Notef("audit: user=%q action=%q target=%q count=%d time=%s", app.User(), action, target, count, time.Now().UTC().Format(time.RFC3339))
 }
 
 // AuditCommand is like Audit, with the command's name as the action, and its arguments and flags as

@@ -60,7 +60,7 @@ func ParseAddress(app *cli.App) (Address, error) {
 	_, isMySQLDSN := secrets.MySQLPassword(app.DSN)
 	switch scheme = strings.ToLower(scheme); {
 	case app.DSN == "":
-		return Address{}, cli.Usagef("no database is configured; set --dsn or %s to postgres://…, mysql://… or the path of a SQLite file", cli.EnvName("dsn"))
+		return Address{}, cli.Usagef("no database is configured; set --dsn or %s to postgres://…, mysql://…, PostgreSQL's host=… dbname=… or the path of a SQLite file", cli.EnvName("dsn"))
 	case isURL && secondURL.MatchString(app.DSN):
 		return Address{}, cli.Usagef("%s is a list of URLs; use one URL", app.Source("dsn"))
 	case isURL && (scheme == "postgres" || scheme == "postgresql"):
@@ -72,7 +72,7 @@ func ParseAddress(app *cli.App) (Address, error) {
 	case isMySQLDSN:
 		return parseMySQLDSN(app)
 	case isURL && scheme != "file":
-		return Address{}, cli.Usagef("%s has an unsupported scheme; use postgres://…, mysql://… or the path of a SQLite file", app.Source("dsn"))
+		return Address{}, cli.Usagef("%s has an unsupported scheme; use postgres://…, mysql://…, PostgreSQL's host=… dbname=… or the path of a SQLite file", app.Source("dsn"))
 	}
 	return parseSQLiteDSN(app)
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/fingerprint"
+	"github.com/watermill-inbox/watermill-inbox/internal/msgstate"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
@@ -64,6 +65,7 @@ the command reads up to 25,000 messages of each kind and then applies the filter
 	cmd.Flags().StringVar(&topic, "topic", "", "filter by topic")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		return database.With(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
+			warnAboutConsumerFilter(ctx, app, db, consumer)
 			found, err := db.Inbox.FailureGroups(ctx, inboxstore.DeadFilter{Consumer: consumer, Topic: topic})
 			if err == nil && consumer == "" {
 				var rejected inbox.Failures
@@ -97,7 +99,7 @@ func showFailures(app *cli.App, found inbox.Failures) error {
 					first, last = "-", "-"
 				}
 			}
-			output.Row(w, g.Dead, g.Failing, where, first, last, g.MessageID, g.Error)
+			output.Row(w, g.Dead, g.Failing, where, first, last, g.MessageID, msgstate.DisplayError(g.Error))
 		}
 	})
 	if found.More() {

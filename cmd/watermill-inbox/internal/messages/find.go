@@ -11,6 +11,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/database"
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/output"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/msgstate"
 )
 
 // findingJSON is the state of a message in one consumer or in the outbox.
@@ -33,8 +34,10 @@ type findingJSON struct {
 }
 
 func newFindingJSON(f inbox.Finding) findingJSON {
+	displayed := f
+	displayed.LastError = msgstate.DisplayError(f.LastError)
 	return findingJSON{
-		Sentence: f.String(), State: string(f.State), Consumer: f.Consumer, Topic: f.Topic, MessageID: f.MessageID, Tenant: f.Tenant,
+		Sentence: displayed.String(), State: string(f.State), Consumer: f.Consumer, Topic: f.Topic, MessageID: f.MessageID, Tenant: f.Tenant,
 		IdempotencyKey: f.IdempotencyKey, Seq: f.Seq, At: output.JSONTime(f.At), LeaseUntil: output.JSONTime(f.Until), Attempts: f.Attempts, LastError: f.LastError,
 		StateName: f.StateName(), By: f.By, Erased: f.Erased,
 	}

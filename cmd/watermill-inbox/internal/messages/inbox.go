@@ -9,6 +9,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/config"
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/output"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/msgstate"
 )
 
 func InboxCommand(app *cli.App) *cobra.Command {
@@ -46,6 +47,9 @@ func addInboxFilterFlags(cmd *cobra.Command) func() inboxstore.DeadFilter {
 	older := config.AgeFlag(flags, "older-than", 0, "select messages that died or last failed at least this long ago, such as 36h or 7d")
 	return func() inboxstore.DeadFilter {
 		f.Age = time.Duration(*older)
+		if f.Group == msgstate.GivenUp { // as "failures" displays it
+			f.Group = msgstate.NoError
+		}
 		return f
 	}
 }

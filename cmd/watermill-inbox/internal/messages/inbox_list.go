@@ -13,6 +13,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/output"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/msgstate"
 )
 
 const inboxStates = "pending, blocked, paused, scheduled, running, retrying, dead, processed, canceled or edited"
@@ -84,6 +85,7 @@ Two older values of --state overlap with retrying:
 		}
 		return database.With(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
 			f := filter()
+			warnAboutConsumerFilter(ctx, app, db, f.Consumer)
 			f.After, f.Limit = after, limit
 			return list(ctx, app, db, f)
 		})
@@ -103,7 +105,7 @@ func listDead(ctx context.Context, app *cli.App, db *database.DB, f inboxstore.D
 	err = app.Print(map[string]any{"messages": list}, func(w io.Writer) {
 		output.Row(w, "NUMBER", "CONSUMER", "TOPIC", "MESSAGE ID", "ATTEMPTS", "DIED AT", "LAST ERROR")
 		for i, row := range rows {
-			output.Row(w, row.Seq, row.Consumer, list[i].Topic, list[i].MessageID, row.Attempts, output.Time(row.DiedAt), errorCell(row.LastError))
+			output.Row(w, row.Seq, row.Consumer, list[i].Topic, list[i].MessageID, row.Attempts, output.Time(row.DiedAt), errorCell(msgstate.DisplayError(row.LastError)))
 		}
 	})
 	if len(rows) == f.Limit {

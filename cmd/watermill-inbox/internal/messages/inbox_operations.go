@@ -2,6 +2,9 @@ package messages
 
 import (
 	"context"
+	"fmt"
+	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -19,7 +22,7 @@ a new number, and its attempt count is reset.`, inboxReplay)
 func inboxReplay(db *database.DB) operation {
 	return operation{
 		action: "replay %s", participle: "replayed", wanted: stateDead, accepts: isDead, removes: true,
-		apply: db.Inbox.ReplayDead, page: deadPager(db), changedHint: pollingHint,
+		apply: db.Inbox.ReplayDead, page: deadPager(db), changedHint: pollingHint, pauseHint: pauseHint(db),
 		refusedHint: "A dead message cannot be replayed while it is locked by a delivery in progress or while a copy of it is retrying. A replay is also refused if the consumer has a deduplication record with the same ID or idempotency key.",
 	}
 }
@@ -40,10 +43,26 @@ const lockedHint = "A delivery in progress may have locked the message. Run the 
 
 const pollingHint = "A running service notices the change within about 5 seconds by default."
 
+// pauseHint returns a function that names the paused consumers of rows.
+func pauseHint(db *database.DB) func(context.Context, []rowStatus) string {
+	return func(ctx context.Context, rows []rowStatus) string {
+		pauses, _ := db.Inbox.Pauses(ctx) // the change has committed, so a hint must not fail the command
+		var lines []string
+		for _, p := range pauses {
+			if slices.ContainsFunc(rows, func(row rowStatus) bool { return row.consumer == p.Name }) {
+				lines = append(lines, fmt.Sprintf(`Consumer %q is paused, so its messages wait until you run "inbox resume".`, p.Name))
+			}
+		}
+		return strings.Join(lines, "\n")
+	}
+}
+
 func deadPager(db *database.DB) func(context.Context, inboxstore.DeadFilter) ([]rowStatus, error) {
 	return func(ctx context.Context, f inboxstore.DeadFilter) ([]rowStatus, error) {
 		rows, err := db.Inbox.ListDead(ctx, f)
-		return convert(rows, func(row inboxstore.DeadRow) rowStatus { return rowStatus{seq: row.Seq, state: stateDead, dead: true} }), err
+		return convert(rows, func(row inboxstore.DeadRow) rowStatus {
+			return rowStatus{seq: row.Seq, consumer: row.Consumer, state: stateDead, dead: true}
+		}), err
 	}
 }
 
@@ -68,7 +87,7 @@ Without --failed, this command also applies to replayed messages that were resch
 		func(db *database.DB) operation {
 			return operation{
 				action: "skip the backoff of %s", participle: "retried", wanted: stateRetrying, accepts: isDelayed, apply: db.Inbox.RetryNow, page: waitingPager(db),
-				refusedHint: lockedHint, changedHint: pollingHint,
+				refusedHint: lockedHint, changedHint: pollingHint, pauseHint: pauseHint(db),
 				dueHint:    "If a due message is not handled, check that a handler is running for its consumer and topic, and that no earlier message with the same ordering key is blocking it.",
 				failedFlag: failed,
 			}
@@ -117,6 +136,7 @@ func inboxOperationCommand(app *cli.App, use, short, long string, newOperation f
 			return err
 		}
 		return database.With(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
+			warnAboutConsumerFilter(ctx, app, db, filter().Consumer)
 			o := newOperation(db)
 			o.read = func(ctx context.Context, seq int64) (rowStatus, error) { return readInboxStatus(ctx, db, seq) }
 			o.list = func(ctx context.Context, after int64) ([]rowStatus, error) {

@@ -12,6 +12,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/database"
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/output"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/msgstate"
 )
 
 func inboxShowCommand(app *cli.App) *cobra.Command {
@@ -48,7 +49,7 @@ number. To get that number, run "find ID".`,
 				output.Field(w, "attempts", j.Attempts)
 				output.Field(w, "died at", output.Time(row.DiedAt))
 				j.AttemptErrors.write(w)
-				output.Multiline(w, "last error", j.LastError)
+				output.Multiline(w, "last error", msgstate.DisplayError(j.LastError))
 				j.writePayload(w)
 			})
 		})
@@ -116,7 +117,7 @@ func showEdited(app *cli.App, j editedJSON) error {
 		output.Field(w, "attempts", j.Attempts)
 		output.Field(w, "edited at", output.Time(*j.EditedAt))
 		output.Field(w, "edited by", j.By)
-		output.Multiline(w, "last error", j.LastError)
+		output.Multiline(w, "last error", msgstate.DisplayError(j.LastError))
 		j.writePayload(w)
 	})
 }

@@ -37,6 +37,9 @@ type operation struct {
 	dueHint     string                                                                       // printed if a skipped row is already due
 	cancelHint  string                                                                       // printed if a skipped row is pending or scheduled
 	changedHint string                                                                       // printed if any row was changed
+	warning     string                                                                       // printed before the prompt
+	// pauseHint, if not nil, returns a text that replaces changedHint, or "" if no row is paused.
+	pauseHint func(ctx context.Context, rows []rowStatus) string
 	// failedFlag is the value of --failed, or nil if the command does not have that flag.
 	failedFlag *bool
 }
@@ -101,6 +104,9 @@ func runOperation(ctx context.Context, app *cli.App, cmd *cobra.Command, o opera
 	if healthy := slices.DeleteFunc(slices.Clone(accepted), hasFailed); o.failedFlag != nil && len(healthy) > 0 {
 		app.Notef("Selected, but not retrying: %s. To select only failed messages, add --failed.", describeRows(healthy))
 	}
+	if o.warning != "" {
+		app.Notef("%s", o.warning)
+	}
 	if err := app.Confirm(ctx, o.action, describeRows(accepted)); err != nil {
 		return err
 	}
@@ -128,6 +134,9 @@ func runOperation(ctx context.Context, app *cli.App, cmd *cobra.Command, o opera
 	o.reportUnchanged(app, unchanged, len(accepted)-total.Changed, limit)
 	if total.Changed == 0 {
 		return cli.ErrReported
+	}
+	if o.pauseHint != nil {
+		o.changedHint = cmp.Or(o.pauseHint(ctx, accepted), o.changedHint)
 	}
 	if o.changedHint != "" {
 		app.Notef("%s", o.changedHint)
@@ -338,6 +347,8 @@ func validateSelection(cmd *cobra.Command, filters []string, seqs []int64, all b
 		return cli.Usagef("--%s is empty; set a value, or use --all to select all messages", empty)
 	case len(seqs) > 0 && (filtered || all):
 		return cli.Usagef("message numbers cannot be combined with filters or --all")
+	case len(seqs) == 0 && !filtered && !all && cmd.Flags().Changed("failed"):
+		return cli.Usagef("--failed only narrows a selection; add --all, --%s or message numbers", filters[0])
 	case len(seqs) == 0 && !filtered && !all:
 		return cli.Usagef("no messages selected; specify message numbers, a filter such as --%s, or --all; see %s --help", filters[0], cmd.CommandPath())
 	}

@@ -34,6 +34,7 @@ them early cannot be undone.`,
 				action: "publish %s ahead of schedule. This cannot be undone", participle: "queued for publishing", wanted: "scheduled or retrying",
 				accepts: isDelayed, apply: db.Outbox.RetryNow, state: outboxstore.Pending,
 				dueHint:    "If a due message is not published, check the forwarder, the broker, and earlier messages with the same ordering key.",
+				warning:    "Each retry uses an attempt. A message becomes dead if the broker rejects its last attempt.",
 				failedFlag: failed,
 			}
 		}))

@@ -20,12 +20,19 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
+const republishWarning = `Consumers handle a message again if it is dead, discarded or retrying in their inbox, or if its
+inbox retention has ended. To exclude a message, select the others by number, or first run
+"erase --id ID" on this database, which permanently removes its data. "inbox cancel" stops a stored
+retrying message, but not a dead or discarded message.`
+
 func outboxRepublishCommand(app *cli.App) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "republish [NUMBER...]", Short: "Send published messages again",
 		Long: `Send published messages again, after a broker has lost them or a consumer's database has lost
 commits. A running forwarder publishes them with their original IDs, so a consumer with an inbox skips
 those that it has processed.
+
+` + republishWarning + `
 
 Each message keeps its number and its position in its ordering key. Canceled and erased messages, and
 the original versions of edited messages, are never sent.
@@ -36,7 +43,7 @@ Select the messages by number or with --since.`,
 			"outbox republish 17", "Send message number 17 again",
 		),
 	}
-	since := cmd.Flags().String("since", "", "select messages published since this time: an age such as 90m, or a time such as 2030-03-02T10:00:00Z")
+	since := cmd.Flags().String("since", "", "select messages published since this time: an age such as 90m, or a time such as 2026-03-02T10:00:00Z")
 	topic := cmd.Flags().String("topic", "", "limit --since to this topic")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		seqs, err := parseSeqs(args)
@@ -58,6 +65,7 @@ Select the messages by number or with --since.`,
 				action: "send %s again. This cannot be undone", participle: "queued for publishing", wanted: statePublished,
 				accepts: func(s rowStatus) bool { return s.state == statePublished && !s.erased },
 				apply:   db.Outbox.Republish,
+				warning: republishWarning,
 				read:    func(ctx context.Context, seq int64) (rowStatus, error) { return readOutboxStatus(ctx, db, seq) },
 				list: func(ctx context.Context, after int64) ([]rowStatus, error) {
 					if after > 0 { // the first page has all rows
@@ -80,11 +88,13 @@ type publishedSince struct {
 
 func (s *publishedSince) parse(since string) (err error) {
 	if strings.Contains(since, ":") {
-		s.start, err = parseTime("--since", since)
+		if s.start, err = parseTime("--since", since); err == nil && s.start.After(time.Now()) {
+			return cli.Usagef("--since is in the future; use a past time, or an age such as 90m")
+		}
 		return err
 	}
 	if s.age, err = timeutil.ParseAge(since); err != nil || s.age <= 0 {
-		return cli.Usagef("--since must be a positive age such as 90m or 2d, or a time such as 2030-03-02T10:00:00Z")
+		return cli.Usagef("--since must be a positive age such as 90m or 2d, or a time such as 2026-03-02T10:00:00Z")
 	}
 	return nil
 }

@@ -82,7 +82,7 @@ func (b messageBox) pause(ctx context.Context, app *cli.App, db *database.DB, p 
 		result.Changed, summary = 1, fmt.Sprintf("%s %q paused", b.noun, p.Name)
 	}
 	if result.Unknown {
-		summary += ", but the database knows no such " + b.noun
+		summary += ", but the database has no messages for this " + b.noun
 	}
 	app.Audit(b.name+" pause", p.Name, result.Changed)
 	if _, err := b.showPauseResult(ctx, app, db, result, summary); err != nil {

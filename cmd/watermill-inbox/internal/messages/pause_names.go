@@ -12,7 +12,7 @@ import (
 )
 
 const (
-	// namesTimeout keeps a slow database from delaying a pause for the sake of a warning.
+	// namesTimeout keeps a slow database from delaying a command for the sake of a warning.
 	namesTimeout   = 3 * time.Second
 	maxSuggestions = 5
 )
@@ -43,10 +43,30 @@ func (b messageBox) warnIfUnknown(ctx context.Context, app *cli.App, db *databas
 	if !b.prefixes && wanted != pause {
 		app.Notef("A * is not a wildcard in a consumer's name. Pause each consumer separately.")
 	}
-	if suggestions = similarNames(wanted, names); len(suggestions) > 0 {
-		app.Notef("Did you mean %s?", strings.Join(convert(suggestions, strconv.Quote), " or "))
+	return true, suggestNames(app, wanted, names)
+}
+
+// warnAboutConsumerFilter warns if --consumer names a consumer that has no rows. It ignores errors,
+// because a role that can run the command may lack privileges on the other inbox tables.
+func warnAboutConsumerFilter(ctx context.Context, app *cli.App, db *database.DB, consumer string) {
+	if consumer == "" {
+		return
 	}
-	return true, suggestions
+	ctx, cancel := context.WithTimeout(ctx, namesTimeout)
+	defer cancel()
+	if names, err := db.Consumers(ctx, consumer); err == nil && !slices.Contains(names, consumer) {
+		app.Notef("WARNING: the database has no messages of consumer %q.", consumer)
+		suggestNames(app, consumer, names)
+	}
+}
+
+// suggestNames prints and returns the names that are similar to wanted.
+func suggestNames(app *cli.App, wanted string, names []string) []string {
+	similar := similarNames(wanted, names)
+	if len(similar) > 0 {
+		app.Notef("Did you mean %s?", strings.Join(convert(similar, strconv.Quote), " or "))
+	}
+	return similar
 }
 
 // similarNames returns the names that start with wanted or differ from it by up to two characters,

@@ -34,8 +34,9 @@ const (
 
 // rowStatus is the state of a numbered row, with the facts that decide which commands can change it.
 type rowStatus struct {
-	seq   int64
-	state string // empty if the row does not exist
+	seq      int64
+	state    string // empty if the row does not exist
+	consumer string // inbox only
 	// dead reports whether the row is stored as dead. state can still be "running" or "processed",
 	// if the broker redelivered the message after it died.
 	dead bool
@@ -106,7 +107,7 @@ func waitingStatuses(ctx context.Context, db *database.DB, rows []inboxstore.Wai
 	})
 	err := msgstate.NewReader(db.UnitOfWork, optional.Inbox).Explain(ctx, found)
 	return convert(found, func(f inbox.Finding) rowStatus {
-		return rowStatus{seq: f.Seq, state: f.StateName(), delayed: f.At.After(now), waiting: true, failed: f.Attempts > 0}
+		return rowStatus{seq: f.Seq, consumer: f.Consumer, state: f.StateName(), delayed: f.At.After(now), waiting: true, failed: f.Attempts > 0}
 	}), err
 }
 
@@ -156,6 +157,7 @@ func readInboxStatus(ctx context.Context, db *database.DB, seq int64) (rowStatus
 	if err != nil || row.state == "" {
 		return s, err
 	}
+	s.consumer = rowformat.Consumer(row.queue)
 	if row.state == "processed" {
 		s.state = stateProcessed
 		if _, original := rowformat.OriginalOwner(row.queue); original {

@@ -80,6 +80,9 @@ A last table lists the paused consumers and outbox topics, if there are any.`,
 			if err != nil {
 				return err
 			}
+			for _, consumer := range consumers {
+				warnAboutConsumerFilter(ctx, app, db, consumer)
+			}
 			result := statsJSON{CountedUpTo: outboxstore.StatsLimit, Inbox: []inboxStatsJSON{}}
 			result.Outbox = outboxStatsJSON{Pending: s.Pending, Leased: s.Leased, Dead: s.Dead, OldestAgeSeconds: s.OldestAge.Seconds()}
 			if result.Pauses, err = statsPauses(ctx, app, db, consumers); err != nil {
