@@ -6,6 +6,7 @@ import (
 	"database/sql/driver"
 	"errors"
 	"fmt"
+	"strings"
 
 	"github.com/jmoiron/sqlx"
 
@@ -199,7 +200,7 @@ func (c *stdConn) Commit(ctx context.Context) error {
 	if errors.Is(err, context.Canceled) { // we stopped waiting for the response, so the outcome is unknown
 		return fmt.Errorf("%w: %w", driver.ErrBadConn, err)
 	}
-	return mapEnded(err)
+	return mapEnded(mapClosed(err))
 }
 
 // Rollback rolls back the transaction. Canceling ctx interrupts it only with the pgx driver.
@@ -208,7 +209,16 @@ func (c *stdConn) Rollback(ctx context.Context) error {
 	if c.pgx {
 		defer context.AfterFunc(ctx, c.release)()
 	}
-	return mapEnded(c.tx.Rollback())
+	return mapEnded(mapClosed(c.tx.Rollback()))
+}
+
+// mapClosed marks pgx's error for a connection that an earlier statement has lost, as other drivers do.
+// Only its text identifies that error.
+func mapClosed(err error) error {
+	if err != nil && strings.HasSuffix(err.Error(), "conn closed") {
+		return fmt.Errorf("%w: %w", driver.ErrBadConn, err)
+	}
+	return err
 }
 
 func mapEnded(err error) error {

@@ -1,0 +1,190 @@
+package health
+
+import (
+	"bytes"
+	"context"
+	"database/sql"
+	"net"
+	"net/url"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+	"github.com/go-sql-driver/mysql"
+	"github.com/jackc/pgx/v5/pgxpool"
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/migrate"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+	"github.com/watermill-inbox/watermill-inbox/tests/services/servicetest"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+	"github.com/watermill-inbox/watermill-inbox/uow/mysqluow"
+	"github.com/watermill-inbox/watermill-inbox/uow/pgxuow"
+)
+
+// service is a migrated database, and a pool that reaches it through a proxy.
+type service struct {
+	admin    *sql.DB           // bypasses the proxy
+	producer *inboxstore.Store // bypasses the proxy
+	proxy    *halfOpenProxy
+	native   *pgxpool.Pool // nil with database/sql
+	work     *uow.UnitOfWork
+	inbox    *inboxstore.Store
+}
+
+func eachDriver(t *testing.T, test func(t *testing.T, driver string)) {
+	t.Parallel()
+	for _, driver := range []string{"pq", "pgx", "pgxpool", "pgbouncer", "mysql"} {
+		t.Run(driver, func(t *testing.T) {
+			t.Parallel()
+			test(t, driver)
+		})
+	}
+}
+
+func openMySQL(t *testing.T, dsn string) *sql.DB {
+	db, err := mysqluow.Open(dsn)
+	require.NoError(t, err)
+	t.Cleanup(func() { _ = db.Close() })
+	return db
+}
+
+func newService(t *testing.T, driver string, poolSize int) *service {
+	s, d := &service{}, dialect.Postgres
+	limited := func(db *sql.DB, opts ...uow.SQLOption) uow.Beginner {
+		db.SetMaxOpenConns(poolSize)
+		db.SetMaxIdleConns(poolSize)
+		return uow.SQL(db, opts...)
+	}
+	proxied := func(dsn string) string {
+		address, err := url.Parse(dsn)
+		require.NoError(t, err)
+		s.admin, s.proxy = open(t, "postgres", dsn), newHalfOpenProxy(t, address.Host)
+		return strings.Replace(dsn, address.Host, s.proxy.address, 1)
+	}
+	var b uow.Beginner
+	switch driver {
+	case "pq":
+		b = limited(open(t, "postgres", proxied(servicetest.PostgresDSN(t))))
+	case "pgx":
+		b = limited(open(t, "pgx", proxied(servicetest.PostgresDSN(t))))
+	case "pgbouncer":
+		direct, through := servicetest.PgBouncerDSN(t)
+		b = limited(open(t, "postgres", proxied(through)+"&binary_parameters=yes"), uow.Unprepared())
+		s.admin = open(t, "postgres", direct)
+	case "pgxpool":
+		cfg, err := pgxpool.ParseConfig(proxied(servicetest.PostgresDSN(t)))
+		require.NoError(t, err)
+		cfg.MaxConns = int32(poolSize)
+		s.native, err = pgxpool.NewWithConfig(t.Context(), cfg)
+		require.NoError(t, err)
+		t.Cleanup(s.native.Close)
+		b = pgxuow.Pool(s.native)
+	case "mysql":
+		dsn := servicetest.MySQLDSN(t)
+		cfg, err := mysql.ParseDSN(dsn)
+		require.NoError(t, err)
+		s.admin, s.proxy, d = openMySQL(t, dsn), newHalfOpenProxy(t, cfg.Addr), dialect.MySQL
+		b = limited(openMySQL(t, strings.Replace(dsn, cfg.Addr, s.proxy.address, 1)))
+	}
+	t.Cleanup(s.proxy.close) // before the pool, which waits for its connections
+	require.NoError(t, migrate.Up(t.Context(), s.admin, d))
+	s.work = uow.New(b, d)
+	s.inbox, s.producer = inboxstore.New(s.work), inboxstore.New(uow.New(uow.SQL(s.admin), d).WithoutNotifications())
+	return s
+}
+
+func (s *service) accept(t *testing.T, id string) {
+	_, err := s.producer.AcceptOwn(t.Context(), inboxstore.Envelope{Consumer: "jobs", Envelope: outboxstore.Envelope{Message: message.NewMessage(id, []byte("{}"))}})
+	require.NoError(t, err)
+}
+
+// exec runs a statement in the transaction of ctx, or in a new transaction.
+func (s *service) exec(ctx context.Context, statement string) error {
+	conn, err := s.work.Conn(ctx)
+	if err != nil {
+		return s.work.Do(ctx, func(ctx context.Context) error { return s.exec(ctx, statement) })
+	}
+	_, err = conn.Exec(ctx, statement)
+	return err
+}
+
+func (s *service) awaitCount(t *testing.T, query string, want int) {
+	t.Helper()
+	require.EventuallyWithT(t, func(c *assert.CollectT) {
+		var got int
+		assert.NoError(c, s.admin.QueryRow(query).Scan(&got))
+		assert.Equal(c, want, got)
+	}, wait, 50*time.Millisecond)
+}
+
+// swallowed makes the proxy abandon the connection that sends it.
+const swallowed = "SELECT 'swallowed'"
+
+// halfOpenProxy can abandon its current connections while new connections work.
+type halfOpenProxy struct {
+	address    string
+	close      func()
+	generation atomic.Int64
+
+	mu      sync.Mutex
+	servers []net.Conn
+}
+
+func newHalfOpenProxy(t *testing.T, upstream string) *halfOpenProxy {
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	require.NoError(t, err)
+	ctx, cancel := context.WithCancel(context.Background())
+	p := &halfOpenProxy{address: listener.Addr().String(), close: func() { cancel(); _ = listener.Close() }}
+	go func() {
+		for {
+			client, err := listener.Accept()
+			if err != nil {
+				return
+			}
+			server, err := net.Dial("tcp", upstream)
+			if err != nil {
+				_ = client.Close()
+				continue
+			}
+			context.AfterFunc(ctx, func() { _, _ = client.Close(), server.Close() })
+			p.mu.Lock()
+			p.servers = append(p.servers, server)
+			go p.forward(client, server, p.generation.Load())
+			go p.forward(server, client, p.generation.Load())
+			p.mu.Unlock()
+		}
+	}()
+	return p
+}
+
+func (p *halfOpenProxy) forward(from, to net.Conn, generation int64) {
+	for buffer := make([]byte, 16<<10); ; {
+		n, err := from.Read(buffer)
+		if p.generation.Load() != generation || bytes.Contains(buffer[:n], []byte(swallowed)) {
+			return
+		}
+		if _, failed := to.Write(buffer[:n]); err != nil || failed != nil {
+			_ = to.Close()
+			return
+		}
+	}
+}
+
+// abandon stops forwarding on the current connections, and leaves the clients' side open.
+func (p *halfOpenProxy) abandon(closeServerSide bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.generation.Add(1)
+	if closeServerSide {
+		for _, server := range p.servers {
+			_ = server.Close()
+		}
+	}
+}
