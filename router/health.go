@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 
 	"github.com/ThreeDotsLabs/watermill"
 
@@ -37,8 +38,8 @@ func (r *Router) Live() error {
 }
 
 // Ready returns an error if the router cannot process messages: [Router.Live] fails, startup has
-// not finished, shutdown has begun, or the database or a broker is unavailable. After an outage,
-// Ready succeeds again by itself.
+// not finished, shutdown has begun, the database or a broker is unavailable, or the database is
+// read-only. After an outage, Ready succeeds again by itself.
 //
 // Ready pings the database. If the pool is busy, it pings over one temporary connection outside the
 // pool. It also checks the handlers' subscribers, the outbox's publishers and DeadLetter.Publisher,
@@ -71,6 +72,8 @@ func (r *Router) Ready(ctx context.Context) error {
 type healthState struct {
 	round, pooled, direct health.Probe // all checks of Ready, and its two database pings
 	findPublishers        sync.Once
+	writable              health.Probe
+	readOnly              atomic.Bool // the last result of writable
 
 	mu        sync.Mutex
 	ended     map[string]bool // the labels of the handlers whose subscription has ended by itself
@@ -92,6 +95,7 @@ const (
 	routerStarting      check = "the router has not started"
 	routerClosing       check = "the router is shutting down"
 	databaseUnavailable check = "the database is unavailable"
+	databaseReadOnly    check = "the database is read-only"
 	brokerUnavailable   check = "a broker is unavailable"
 	checkIncomplete     check = "the readiness check did not finish"
 )

@@ -29,6 +29,9 @@ func (r *Router) checkDependencies(ctx context.Context) error {
 	if err := r.pingDatabase(ctx); err != nil {
 		return &healthError{databaseUnavailable, err}
 	}
+	if r.isReadOnly(ctx) {
+		return &healthError{check: databaseReadOnly}
+	}
 	for i, call := range calls {
 		if err := call.Wait(ctx); err != nil {
 			return &healthError{brokerUnavailable, fmt.Errorf("%s: %w", brokers[i].name, err)}

@@ -1,0 +1,7 @@
+package health
+
+// These statements read no row, but fail on a read-only PostgreSQL or MySQL server.
+const (
+	InboxWritable  = "SELECT 1 FROM inbox_messages WHERE 1 = 0 FOR UPDATE"
+	OutboxWritable = "SELECT 1 FROM outbox_messages WHERE 1 = 0 FOR UPDATE"
+)

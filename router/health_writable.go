@@ -1,0 +1,63 @@
+package router
+
+import (
+	"context"
+	"errors"
+
+	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/health"
+	"github.com/watermill-inbox/watermill-inbox/internal/timeutil"
+	"github.com/watermill-inbox/watermill-inbox/internal/unwrap"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+)
+
+// isReadOnly reports whether the database rejects the router's writes. While the pool is busy, the
+// previous result applies.
+func (r *Router) isReadOnly(ctx context.Context) bool {
+	h, work, statement := &r.health, r.cfg.UnitOfWork, r.writeCheck()
+	if statement == "" {
+		return false
+	}
+	call := h.writable.Start(r.closing, func(ctx context.Context) error {
+		err := work.Do(ctx, func(ctx context.Context) error {
+			conn, err := work.Conn(ctx)
+			if err == nil {
+				_, err = conn.Exec(ctx, statement)
+			}
+			return err
+		})
+		if err == nil || rejectsWrites(err) {
+			h.readOnly.Store(err != nil)
+		}
+		return err
+	})
+	timeutil.Sleep(ctx, poolWait, call.Done())
+	return h.readOnly.Load()
+}
+
+// writeCheck returns a statement that touches no row but fails on a read-only server, or "" if there is
+// nothing to check. Unlike a query of the settings, it respects the user's exemptions, and its failure
+// makes the pool reconnect, so an idle router also finds the new primary.
+func (r *Router) writeCheck() string {
+	d := r.cfg.UnitOfWork.Dialect()
+	if d.Name != dialect.Postgres.Name && d.Name != dialect.MySQL.Name {
+		return "" // on SQLite, the check would compete for the only write lock
+	}
+	if _, ok := unwrap.As[*inboxstore.Store](r.cfg.Inbox); ok {
+		return d.Rewrite(health.InboxWritable)
+	}
+	if _, ok := unwrap.As[*outboxstore.Store](r.cfg.Outbox); ok {
+		return d.Rewrite(health.OutboxWritable)
+	}
+	return ""
+}
+
+func rejectsWrites(err error) bool {
+	var postgres interface{ SQLState() string }
+	if errors.As(err, &postgres) {
+		const readOnly, notSupported = "25006", "0A000" // a standby does not support lib/pq's BEGIN READ WRITE
+		return postgres.SQLState() == readOnly || postgres.SQLState() == notSupported
+	}
+	return dialect.ReadOnlyServer(err)
+}
