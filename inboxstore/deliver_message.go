@@ -28,6 +28,7 @@ type deliveries struct {
 	source   *source
 	timeout  time.Duration   // SubscriberConfig.HandleTimeout, for accepted messages
 	ending   context.Context // canceled when the subscription ends
+	overdue  <-chan struct{} // closed when the router stops waiting for handlers
 	places   chan struct{}   // limits the concurrent deliveries of both queues
 	out      chan *message.Message
 	pauses   *pauses.Cache
@@ -155,6 +156,7 @@ func (d *deliveries) prepare(ctx context.Context, msg *message.Message, row outb
 
 // answer waits until msg is acked or nacked, and reports whether it was acked. It also returns
 // false once ctx is done and the subscription has ended. Either one alone does not end the wait.
+// The router's close timeout always ends it.
 func (d *deliveries) answer(ctx context.Context, msg *message.Message) (acked bool) {
 	for _, done := range []<-chan struct{}{ctx.Done(), d.ending.Done()} {
 		select {
@@ -163,9 +165,16 @@ func (d *deliveries) answer(ctx context.Context, msg *message.Message) (acked bo
 		case <-msg.Nacked():
 			return false
 		case <-done:
+		case <-d.overdue:
+			<-d.ending.Done()
 		}
 	}
-	return false
+	select {
+	case <-msg.Acked(): // the select above does not prefer an ack
+		return true
+	default:
+		return false
+	}
 }
 
 // acknowledged handles the ack of a message that the inbox delivered. If a middleware acked it

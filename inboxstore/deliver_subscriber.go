@@ -88,7 +88,7 @@ func (s *Subscriber) Subscribe(ctx context.Context, topic string) (<-chan *messa
 	if s.closing.Err() != nil {
 		return nil, ErrClosed
 	}
-	plan := internal.InboxPlanIn(ctx)
+	plan, interrupt := internal.InboxPlanIn(ctx), internal.InterruptIn(ctx)
 	ctx, cancel := context.WithCancel(internal.ReportInbox(ctx, consumer, topic))
 	out := make(chan *message.Message)
 	places := make(chan struct{}, s.cfg.Workers)
@@ -102,7 +102,7 @@ func (s *Subscriber) Subscribe(ctx context.Context, topic string) (<-chan *messa
 	var running sync.WaitGroup
 	paused := pausesOf(ctx, s.store)
 	for name, queue := range queues {
-		d := &deliveries{consumer: consumer, queue: name, source: newSource(s.store, queue, retries), timeout: s.cfg.HandleTimeout, ending: ctx, places: places, out: out, pauses: paused, plan: plan}
+		d := &deliveries{consumer: consumer, queue: name, source: newSource(s.store, queue, retries), timeout: s.cfg.HandleTimeout, ending: ctx, overdue: interrupt.Done(), places: places, out: out, pauses: paused, plan: plan}
 		d.starting, d.answered = make(chan struct{}, firstStarts), make(chan struct{})
 		cfg := s.cfg.forwarder()
 		if name != consumer {
@@ -133,6 +133,7 @@ func (s *Subscriber) Subscribe(ctx context.Context, topic string) (<-chan *messa
 	s.sessions.Go(func() {
 		defer cancel()
 		defer context.AfterFunc(s.closing, cancel)()
+		defer context.AfterFunc(interrupt, cancel)() // a wrapper may have detached ctx
 		running.Wait()
 		stopAlarms()
 		close(out)

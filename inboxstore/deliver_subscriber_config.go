@@ -59,7 +59,7 @@ type SubscriberConfig struct {
 	// They default to 1 second and 5 minutes.
 	MinRetry, MaxRetry time.Duration
 	// CloseTimeout is the graceful shutdown timeout: how long messages that are being handled can
-	// continue after the subscription ends.
+	// continue after the subscription ends. It never extends router.Config.CloseTimeout.
 	//
 	// Defaults to 30 seconds.
 	CloseTimeout time.Duration

@@ -105,9 +105,9 @@ func (j *joinable) handOn(ctx context.Context, in <-chan *message.Message, out c
 			return true
 		}
 		if !settled(delivered, msg, ctx.Done()) {
-			late := time.NewTimer(j.timeout)
-			defer late.Stop()
-			return settled(delivered, msg, late.C)
+			late, cancel := context.WithTimeout(transport.InterruptIn(ctx), j.timeout)
+			defer cancel()
+			return settled(delivered, msg, late.Done())
 		}
 	}
 	return true

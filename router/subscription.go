@@ -91,6 +91,9 @@ func (s *subscription) run(ctx context.Context) {
 	s.dropFunction()
 }
 
+// interrupt implements [transport.Handshake.Interrupt].
+func (s *subscription) interrupt() context.Context { return s.ctx }
+
 // dropFunction removes the references to the function of a stopped handler. The subscription itself
 // stays reachable from its context, which a subscriber or a stopped timer can retain.
 func (s *subscription) dropFunction() {

@@ -37,6 +37,8 @@ type Handshake struct {
 	OnPolicy func() *logline.Policy
 	// CannotRequeue is like [Traits.CannotRequeue], with the statements of the subscriber's outer wrappers.
 	CannotRequeue func() bool
+	// Interrupt is called by [InterruptIn].
+	Interrupt func() context.Context
 }
 
 func cannotRequeue(ctx context.Context, inner *Traits) bool {
@@ -50,6 +52,16 @@ func PolicyIn(ctx context.Context) *logline.Policy {
 		return h.OnPolicy()
 	}
 	return nil
+}
+
+// InterruptIn returns a context that is canceled when the router stops waiting for the subscription's
+// handlers. A subscriber must not add its own grace period after that. Without a router, the context is
+// never canceled.
+func InterruptIn(ctx context.Context) context.Context {
+	if h, _ := ctx.Value(handshakeKey{}).(*Handshake); h != nil && h.Interrupt != nil {
+		return h.Interrupt()
+	}
+	return context.Background()
 }
 
 type handshakeKey struct{}
