@@ -12,8 +12,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
-// isReadOnly reports whether the database rejects the router's writes. While the pool is busy, the
-// previous result applies.
+// isReadOnly reports whether the database rejects the router's writes. The previous result applies until
+// a slow check ends. A check that times out passes, because a busy pool must not fail readiness.
 func (r *Router) isReadOnly(ctx context.Context) bool {
 	h, work, statement := &r.health, r.cfg.UnitOfWork, r.writeCheck()
 	if statement == "" {
@@ -27,9 +27,7 @@ func (r *Router) isReadOnly(ctx context.Context) bool {
 			}
 			return err
 		})
-		if err == nil || rejectsWrites(err) {
-			h.readOnly.Store(err != nil)
-		}
+		h.readOnly.Store(rejectsWrites(err))
 		return err
 	})
 	timeutil.Sleep(ctx, poolWait, call.Done())

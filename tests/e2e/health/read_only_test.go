@@ -73,3 +73,22 @@ func TestC3_WriteCheckReadsNoRow(t *testing.T) {
 		})
 	}
 }
+
+// The backlog of a failover can occupy the pool before the next check.
+func TestA25_BusyPoolIsReadyAfterAFailover(t *testing.T) {
+	t.Parallel()
+	db := open(t, "pgx", servicetest.PostgresDSN(t))
+	require.NoError(t, migrate.Up(t.Context(), db, dialect.Postgres))
+	r, err := router.New(router.Config{Inbox: inboxstore.New(uow.New(poolOfOne(db), dialect.Postgres))}, nil)
+	require.NoError(t, err)
+	run(t, r)
+	require.EventuallyWithT(t, func(c *assert.CollectT) {
+		_, err := db.Exec("SET default_transaction_read_only = on") // the failed check replaces the connection
+		assert.NoError(c, err)
+		assert.ErrorContains(c, r.Ready(t.Context()), "the database is read-only")
+	}, wait, 20*time.Millisecond)
+	busy, err := db.Conn(t.Context())
+	require.NoError(t, err)
+	defer func() { require.NoError(t, busy.Close()) }()
+	awaitReady(t, r)
+}
