@@ -121,7 +121,11 @@ func settled[T any](delivered context.Context, msg *message.Message, until <-cha
 	case <-msg.Nacked():
 	case <-delivered.Done():
 	case <-until:
-		return false
+		select {
+		case <-msg.Acked(): // the outer select does not prefer an ack
+		default:
+			return false
+		}
 	}
 	return true
 }

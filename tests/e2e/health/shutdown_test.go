@@ -2,6 +2,7 @@ package health
 
 import (
 	"context"
+	"runtime"
 	"strconv"
 	"testing"
 	"time"
@@ -12,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/transport"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/router"
 )
@@ -72,5 +74,37 @@ func closeWithRunningHandlers(t *testing.T, mode router.Mode, ofRouter, ofInbox 
 	}))
 	for range accepted { // although each message has only one attempt
 		receive(t, started)
+	}
+}
+
+// committingSubscriber is like watermill-sql, which commits an acked message unless it is canceled first.
+type committingSubscriber struct {
+	ctx context.Context
+	out chan *message.Message
+}
+
+func (s *committingSubscriber) Subscribe(ctx context.Context, _ string) (<-chan *message.Message, error) {
+	s.ctx, s.out = ctx, make(chan *message.Message, 1)
+	s.out <- message.NewMessage("order", nil)
+	return s.out, nil
+}
+
+func (s *committingSubscriber) Close() error {
+	defer close(s.out)
+	return s.ctx.Err()
+}
+
+// After Handler.Stop, the router cancels the subscription as soon as the last message is acked.
+func TestA20_JoinableCommitsAnAckBeforeTheInterrupt(t *testing.T) {
+	t.Parallel()
+	for range 1000 {
+		ctx, cancel := context.WithCancel(t.Context())
+		subscriber := middleware.Joinable(&committingSubscriber{}, time.Hour)
+		messages, err := subscriber.Subscribe(transport.WithHandshake(ctx, &transport.Handshake{Interrupt: func() context.Context { return ctx }}), "orders")
+		require.NoError(t, err)
+		runtime.Gosched() // a blocked sender often resumes only after the cancellation
+		receive(t, messages).Ack()
+		cancel()
+		require.NoError(t, subscriber.Close())
 	}
 }
