@@ -39,9 +39,18 @@ func (r *rejectionCounts) add(c Claimed) int {
 	return earlier
 }
 
+func (r *rejectionCounts) reset(seq int64) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	delete(r.bySeq, seq)
+}
+
 // countRejection records err if it is [ErrRejected] or errPanic, and returns the policy for it. It
 // can query the database, so the caller must not hold the session's lock.
 func (f *Forwarder) countRejection(ctx context.Context, c Claimed, err error) retryPolicy {
+	if err != nil && c.Rejections == 0 { // a republished row starts again under the same number
+		f.rejections.reset(c.Lease.Seq)
+	}
 	policy := f.cfg.rejectedPolicy()
 	if f.cfg.MaxRejections != 0 || !errors.Is(err, ErrRejected) && !errors.Is(err, errPanic) {
 		return policy

@@ -93,3 +93,33 @@ func TestC6_RestartsDoNotRaiseTheLimit(t *testing.T) {
 		t.Run(name, func(t *testing.T) { onEngines(t, test, "sqlite") })
 	}
 }
+
+// A republished row keeps the number under which the forwarder has counted its rejections.
+func TestC6_F8_RepublishResetsTheRejections(t *testing.T) {
+	onEngines(t, func(t *testing.T, s stores) {
+		o, store := newOutboxRig(t, s), outboxstore.New(s.work)
+		rejected := outboxstore.Rejected(errors.New("too large"))
+		firstFour, later := rejected, error(nil)
+		forwarder, err := outboxstore.NewForwarder(store, failingPublisher(func() error {
+			if o.find("bad")[0].Attempts < 4 {
+				return firstFour
+			}
+			return later
+		}), outboxstore.ForwarderConfig{MinRetry: time.Millisecond, MaxRetry: time.Millisecond, MaxPause: time.Millisecond})
+		require.NoError(t, err)
+		runUntil := func(state inbox.State) {
+			for i := 0; o.find("bad")[0].State != state; i++ {
+				require.Less(t, i, 1000)
+				o.add(outboxEnvelope(fmt.Sprint(state, i))) // shows that the broker is available
+				_, _ = forwarder.RunOnce(t.Context())
+			}
+		}
+		o.add(outboxEnvelope("bad"))
+		runUntil(inbox.StatePublished)
+		_, err = store.Republish(t.Context(), o.find("bad")[0].Seq)
+		require.NoError(t, err)
+		firstFour, later = errors.New("timeout"), rejected
+		runUntil(inbox.StateDead)
+		require.Equal(t, 4+5, o.find("bad")[0].Attempts)
+	}, "sqlite")
+}
