@@ -69,15 +69,17 @@ func (r Reporter) run(ctx context.Context, lag *atomic.Int64) {
 			h.ID, h.Consumers = rand.Text(), consumers
 		}
 		h.PurgeLag = time.Duration(lag.Load())
-		next, began := h, time.Now()
-		err := withDeadline(ctx, period, func(ctx context.Context) error { return table.Write(ctx, next, n%pruneEvery == 0) })
+		next, began, sent := h, time.Now(), new(atomic.Bool)
+		err := withDeadline(ctx, period, func(ctx context.Context) error { return table.write(ctx, next, n%pruneEvery == 0, sent) })
 		if err == nil || ctx.Err() != nil || errors.Is(err, errors.ErrUnsupported) {
 			wait = period
 			continue
 		}
 		// A timeout is retried immediately, because busy handlers may free a connection only briefly.
 		wait = max(0, period-time.Since(began))
-		h.ID = "" // a transaction on a half-open connection may still lock the row
+		if sent.Load() {
+			h.ID = "" // a transaction on a half-open connection may still lock the row
+		}
 		if !warned {
 			warned = true
 			logHeartbeatFailed.Log(r.Logger, watermill.LogFields{"err": err.Error()})

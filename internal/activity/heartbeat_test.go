@@ -46,10 +46,17 @@ func TestE11_HeartbeatIsWrittenOncePerPeriod(t *testing.T) {
 		require.Len(t, read(), 2, "the stopped consumer keeps its last heartbeat")
 
 		f.hung.Store(true)
-		wait(time.Minute)
+		f.begun.Store(0)
+		wait(6 * period)
+		require.EqualValues(t, 6, f.begun.Load())
 		f.hung.Store(false)
 		wait(2 * period)
-		require.Len(t, read(), 3, "writes resume, on a row that the hung transaction cannot have locked")
+		require.Len(t, read(), 2, "a wait for a connection does not add a router")
+
+		_, err := f.db.Exec(`CREATE TRIGGER fail BEFORE UPDATE ON inbox_schema_routers BEGIN SELECT RAISE(ABORT, 'lost'); END`)
+		require.NoError(t, err)
+		wait(2 * period)
+		require.Len(t, read(), 3, "writes resume, on a row that the failed transaction cannot have locked")
 		require.Len(t, logger.Captured()[watermill.InfoLogLevel], 1)
 	})
 }

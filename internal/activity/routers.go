@@ -5,6 +5,7 @@ import (
 	"database/sql"
 	"encoding/json"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/optional"
@@ -67,11 +68,17 @@ func scanHeartbeat(rows uow.Rows) (h Heartbeat, err error) {
 // Write stores h. For a known ID, it updates only the time and the purge lag. If prune is true, the
 // same transaction deletes obsolete heartbeats.
 func (r *Routers) Write(ctx context.Context, h Heartbeat, prune bool) error {
+	return r.write(ctx, h, prune, new(atomic.Bool))
+}
+
+// write is like Write, and sets sent before it sends the statement that locks the row.
+func (r *Routers) write(ctx context.Context, h Heartbeat, prune bool, sent *atomic.Bool) error {
 	consumers, err := json.Marshal(append([]string{}, h.Consumers...))
 	if err != nil {
 		return err
 	}
 	return r.feature.Do(ctx, func(ctx context.Context, tx optional.Tx) error {
+		sent.Store(true)
 		_, err := tx.Exec(ctx, "write", h.ID, h.Name, h.Host, h.Version, string(consumers), h.PurgeLag.Microseconds())
 		if err != nil || !prune {
 			return err
