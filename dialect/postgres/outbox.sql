@@ -183,9 +183,9 @@ SELECT {use_indexes};
 -- SQL calls such a run of rows a lane. The scan skips from key to key in the index, so its cost
 -- does not depend on how many rows are queued behind a head.
 --
--- No lock on the ordering key is needed. A finished row never becomes unfinished under the same
--- sequence number, so an outdated snapshot cannot mistake a later row for the key's oldest
--- unfinished row. The rows of each key are checked twice, first in the snapshot and again after
+-- No lock on the ordering key is needed. Only a published row can become unfinished under the same
+-- sequence number, so a claim with an outdated snapshot can overtake a republished row, but not a
+-- requeued row. The rows of each key are checked twice, first in the snapshot and again after
 -- they are locked. If another transaction has locked a row, that row and the later rows of its key
 -- are not leased.
 --
@@ -680,8 +680,8 @@ ORDER BY o.seq
 --
 -- Arguments: $1 JSON array of sequence numbers.
 --
--- Renumbering is required because claim_marked assumes that no unfinished row ever appears before
--- the oldest unfinished row of an ordering key. Rows are locked in sequence order, so that
+-- Renumbering gives a row a defined position. Under its old number, it could be published at the same
+-- time as a later row of its key that is leased. Rows are locked in sequence order, so that
 -- concurrent requeues cannot deadlock. The UPDATE finds rows by physical location. A join on seq
 -- would scan the whole table for each row if many rows have become dead since the last ANALYZE.
 -- name: requeue

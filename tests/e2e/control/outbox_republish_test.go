@@ -112,3 +112,36 @@ func TestF8_RepublishedRowIsClaimedBehindTheScanPosition(t *testing.T) {
 		require.Eventually(t, claims, time.Minute, 20*time.Millisecond)
 	})
 }
+
+func TestF8_RepublishRespectsLeases(t *testing.T) {
+	onSQL(t, func(t *testing.T, s stores) {
+		o, store := newOutboxRig(t, s), outboxstore.New(s.work)
+		for _, e := range outboxKeyed("k", "created", "paid", "shipped") {
+			o.add(e)
+		}
+		claim := func(limit int, want ...string) (leases []outboxstore.Lease) {
+			claimed, err := store.Claim(t.Context(), outboxstore.ClaimRequest{Owner: "test", Limit: limit, Lease: time.Hour})
+			require.NoError(t, err)
+			var ids []string
+			for _, c := range claimed {
+				ids, leases = append(ids, c.Envelope.Message.UUID), append(leases, c.Lease)
+			}
+			require.Equal(t, want, ids)
+			return leases
+		}
+		complete := func(leases ...outboxstore.Lease) error {
+			_, err := store.Complete(t.Context(), leases, true)
+			return err
+		}
+		first := claim(2, "created", "paid")
+		require.NoError(t, complete(first[0]))
+		_, err := store.Republish(t.Context(), first[0].Seq)
+		require.NoError(t, err)
+		again := claim(10, "created")
+		require.ErrorAs(t, complete(first[0]), new(*outboxstore.LeaseLostError))
+		require.NoError(t, complete(first[1]))
+		claim(10)
+		require.NoError(t, complete(again...))
+		claim(10, "shipped")
+	})
+}
