@@ -1,21 +1,17 @@
 package health
 
 import (
-	"bytes"
 	"context"
 	"database/sql"
+	"io"
 	"net"
 	"net/url"
 	"strings"
-	"sync"
-	"sync/atomic"
 	"testing"
-	"time"
 
 	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/go-sql-driver/mysql"
 	"github.com/jackc/pgx/v5/pgxpool"
-	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
@@ -32,7 +28,7 @@ import (
 type service struct {
 	admin    *sql.DB           // bypasses the proxy
 	producer *inboxstore.Store // bypasses the proxy
-	proxy    *halfOpenProxy
+	proxy    *tcpProxy
 	native   *pgxpool.Pool // nil with database/sql
 	work     *uow.UnitOfWork
 	inbox    *inboxstore.Store
@@ -65,7 +61,7 @@ func newService(t *testing.T, driver string, poolSize int) *service {
 	proxied := func(dsn string) string {
 		address, err := url.Parse(dsn)
 		require.NoError(t, err)
-		s.admin, s.proxy = open(t, "postgres", dsn), newHalfOpenProxy(t, address.Host)
+		s.admin, s.proxy = open(t, "postgres", dsn), newTCPProxy(t, address.Host)
 		return strings.Replace(dsn, address.Host, s.proxy.address, 1)
 	}
 	var b uow.Beginner
@@ -90,7 +86,7 @@ func newService(t *testing.T, driver string, poolSize int) *service {
 		dsn := servicetest.MySQLDSN(t)
 		cfg, err := mysql.ParseDSN(dsn)
 		require.NoError(t, err)
-		s.admin, s.proxy, d = openMySQL(t, dsn), newHalfOpenProxy(t, cfg.Addr), dialect.MySQL
+		s.admin, s.proxy, d = openMySQL(t, dsn), newTCPProxy(t, cfg.Addr), dialect.MySQL
 		b = limited(openMySQL(t, strings.Replace(dsn, cfg.Addr, s.proxy.address, 1)))
 	}
 	t.Cleanup(s.proxy.close) // before the pool, which waits for its connections
@@ -115,33 +111,17 @@ func (s *service) exec(ctx context.Context, statement string) error {
 	return err
 }
 
-func (s *service) awaitCount(t *testing.T, query string, want int) {
-	t.Helper()
-	require.EventuallyWithT(t, func(c *assert.CollectT) {
-		var got int
-		assert.NoError(c, s.admin.QueryRow(query).Scan(&got))
-		assert.Equal(c, want, got)
-	}, wait, 50*time.Millisecond)
+// tcpProxy forwards connections until it is closed.
+type tcpProxy struct {
+	address string
+	close   func()
 }
 
-// swallowed makes the proxy abandon the connection that sends it.
-const swallowed = "SELECT 'swallowed'"
-
-// halfOpenProxy can abandon its current connections while new connections work.
-type halfOpenProxy struct {
-	address    string
-	close      func()
-	generation atomic.Int64
-
-	mu      sync.Mutex
-	servers []net.Conn
-}
-
-func newHalfOpenProxy(t *testing.T, upstream string) *halfOpenProxy {
+func newTCPProxy(t *testing.T, upstream string) *tcpProxy {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
 	ctx, cancel := context.WithCancel(context.Background())
-	p := &halfOpenProxy{address: listener.Addr().String(), close: func() { cancel(); _ = listener.Close() }}
+	p := &tcpProxy{address: listener.Addr().String(), close: func() { cancel(); _ = listener.Close() }}
 	go func() {
 		for {
 			client, err := listener.Accept()
@@ -154,37 +134,14 @@ func newHalfOpenProxy(t *testing.T, upstream string) *halfOpenProxy {
 				continue
 			}
 			context.AfterFunc(ctx, func() { _, _ = client.Close(), server.Close() })
-			p.mu.Lock()
-			p.servers = append(p.servers, server)
-			go p.forward(client, server, p.generation.Load())
-			go p.forward(server, client, p.generation.Load())
-			p.mu.Unlock()
+			go forward(client, server)
+			go forward(server, client)
 		}
 	}()
 	return p
 }
 
-func (p *halfOpenProxy) forward(from, to net.Conn, generation int64) {
-	for buffer := make([]byte, 16<<10); ; {
-		n, err := from.Read(buffer)
-		if p.generation.Load() != generation || bytes.Contains(buffer[:n], []byte(swallowed)) {
-			return
-		}
-		if _, failed := to.Write(buffer[:n]); err != nil || failed != nil {
-			_ = to.Close()
-			return
-		}
-	}
-}
-
-// abandon stops forwarding on the current connections, and leaves the clients' side open.
-func (p *halfOpenProxy) abandon(closeServerSide bool) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.generation.Add(1)
-	if closeServerSide {
-		for _, server := range p.servers {
-			_ = server.Close()
-		}
-	}
+func forward(from, to net.Conn) {
+	_, _ = io.Copy(to, from)
+	_ = to.Close()
 }
