@@ -36,7 +36,6 @@ type Forwarder struct {
 	breakers *breakers
 	paused   *pausedTopics
 
-	rejections      rejectionCounts
 	refill          refill
 	optionalWorkers int // see [ForwarderConfig.chooseWorkers]
 }

@@ -119,7 +119,7 @@ func (s *session) one(ctx context.Context, lane []*item) bool {
 	returned := false
 	defer func() {
 		if !returned { // record a panic or runtime.Goexit without recovering from it
-			s.panicked(ctx, lane)
+			s.panicked(lane)
 		}
 	}()
 	err := s.f.publish(ctx, it.claimed)
@@ -144,7 +144,6 @@ func (s *session) start(it *item) bool {
 // published. After a failure, the later rows in lane are withheld to preserve their order.
 func (s *session) finish(ctx context.Context, lane []*item, err error) (goOn bool) {
 	it := lane[0]
-	rejected := s.f.countRejection(ctx, it.claimed, err)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	defer s.changed.signal()
@@ -166,7 +165,7 @@ func (s *session) finish(ctx context.Context, lane []*item, err error) (goOn boo
 		return true
 	case errors.Is(err, ErrRejected):
 		s.alive()
-		s.reject(lane, err, rejected)
+		s.reject(lane, err, s.f.cfg.rejectedPolicy())
 	case errors.Is(err, ErrBusy):
 		s.alive()
 		s.busy(lane, err)
@@ -188,11 +187,11 @@ func (s *session) finish(ctx context.Context, lane []*item, err error) (goOn boo
 // panicked handles a publisher panic on lane[0]. It counts a rejection of that row and releases the
 // later rows. Unless the rejection makes it dead, the row stays leased until its lease expires, so
 // that it does not immediately crash another process too.
-func (s *session) panicked(ctx context.Context, lane []*item) {
+func (s *session) panicked(lane []*item) {
 	it := lane[0]
 	s.f.count(s.f.metrics.Panics, it.claimed)
 	s.f.logError(logPublisherPanicked, errPanic, s.f.fields(it.claimed))
-	limit := s.f.countRejection(ctx, it.claimed, errPanic).limit
+	limit := s.f.cfg.rejectedPolicy().limit
 	if it.claimed.Rejections+1 >= limit {
 		s.f.count(s.f.metrics.Dead, it.claimed)
 	}
