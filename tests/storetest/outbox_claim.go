@@ -52,6 +52,7 @@ func expiredLeaseIsTakenOverWithAFreshReceipt(t *testing.T, b *outboxBench) {
 	first, err := b.Claim(t.Context(), short)
 	require.NoError(t, err)
 	require.Len(t, first, 3)
+	time.Sleep(short.Lease) // the leases expire one by one, and a claim of b alone would block c
 	var second []outboxstore.Claimed
 	within(t, patience, func() bool {
 		second = append(second, b.claim(t, 10)...)

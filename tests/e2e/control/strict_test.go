@@ -48,7 +48,8 @@ func TestStrictNeedsEveryPrivilegeOnTheControlTables(t *testing.T) {
 				r.AddConsumerHandler("billing", "orders", historyBroker(t), func(*message.Message) error { return nil })
 				historyRun(t, r)()
 				require.True(t, log.Has("error", "event=startup_warnings", "control_tables_unusable"), log)
-				for _, table := range tables[4:] {
+				require.NotContains(t, err.Error(), "inbox_schema_routers", "a router works without a heartbeat")
+				for _, table := range tables[4 : len(tables)-1] {
 					require.ErrorContains(t, err, table)
 					require.Equal(t, 1, log.Count("error", "event=control_tables_unusable", table), log)
 					require.GreaterOrEqual(t, strings.Count(err.Error(), table), 2, "the list and the causes name each table: %v", err)
