@@ -22,6 +22,7 @@ const spotCheckEvery = 4
 // A poller finds the due queues of many subscriptions with one query, so that the cost of an idle
 // process does not depend on its number of handlers.
 type poller struct {
+	timeout  timeutil.Timeout
 	store    *Store
 	interval time.Duration
 	early    chan struct{} // requests a poll now
@@ -129,11 +130,16 @@ func (p *poller) pollOnce(ctx context.Context, queues []*polledQueue) {
 	var due []*polledQueue
 	var err error
 	done := make(chan struct{})
-	go func() { defer close(done); due, err = p.store.dueQueues(ctx, queues) }()
+	go func() {
+		defer close(done)
+		ctx, finished := p.timeout.Start(ctx)
+		defer finished()
+		due, err = p.store.dueQueues(ctx, queues)
+	}()
 	for timeutil.Sleep(ctx, max(p.interval, time.Second), done) {
 		wakeAll(p.snapshot())
 	}
-	if ctx.Err() != nil { // lib/pq cannot interrupt a query on a dead connection
+	if ctx.Err() != nil { // with lib/pq, a query on a half-open connection ends late
 		timeutil.Sleep(context.Background(), time.Second, done)
 		return
 	}

@@ -21,6 +21,7 @@ func (r *run) fetch(ctx context.Context) {
 		idle = quickPolls // the shared poll covers the startup
 	}
 	var trouble trouble
+	var timeout timeutil.Timeout
 	for ctx.Err() == nil {
 		limit, perKey, wait := r.next()
 		if limit == 0 {
@@ -28,7 +29,9 @@ func (r *run) fetch(ctx context.Context) {
 			continue
 		}
 		limit = min(limit, maxRows)
-		items, err := r.claim(ctx, limit, perKey)
+		limited, done := timeout.Start(ctx)
+		items, err := r.claim(limited, limit, perKey)
+		done()
 		if err != nil {
 			if ctx.Err() == nil {
 				timeutil.Sleep(ctx, trouble.failed(r.f, logClaimFailed, err))

@@ -68,8 +68,11 @@ func (r *Router) watchBacklog(ctx context.Context) error {
 		return nil
 	}
 	warned := map[address]bool{}
+	var timeout timeutil.Timeout
 	for startup := true; ; startup = false {
-		backlog, err := r.store.backlog.Backlog(ctx)
+		limited, done := timeout.Start(ctx)
+		backlog, err := r.store.backlog.Backlog(limited)
+		done()
 		switch {
 		case r.isClosing():
 			return nil

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/timeutil"
 )
 
 // MaxAge is how long a [Cache] uses the list that it has read. It leaves time to stop the work in
@@ -26,6 +27,7 @@ type Source interface {
 // A Cache holds the paused names of a store, so that checking a message needs no query. It starts
 // no goroutine, and is safe for concurrent use.
 type Cache struct {
+	timeout timeutil.Timeout
 	source  Source
 	reading chan struct{} // a semaphore that allows one query at a time
 	last    atomic.Pointer[Snapshot]
@@ -82,6 +84,8 @@ func (c *Cache) Current(ctx context.Context) (*Snapshot, error) {
 	if last := c.Last(); last.Fresh() {
 		return last, nil
 	}
+	ctx, done := c.timeout.Start(ctx)
+	defer done()
 	return c.read(ctx)
 }
 

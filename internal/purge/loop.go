@@ -44,10 +44,13 @@ func (l Loop) Run(ctx context.Context) error {
 	overdue := func() time.Duration { return max(0, time.Since(*completed.Load())-l.Every-l.Every/10) }
 	defer telemetry.ObservePurgeLag(l.Provider, l.Gauge, enabled, l.Lag, overdue)()
 
+	var timeout timeutil.Timeout
 	for timeutil.Sleep(ctx, l.Every-l.Every/10+rand.N(l.Every/5)) {
 		var err error
 		for more := enabled(); more && ctx.Err() == nil; {
 			more = l.Pace.Do(ctx, func() bool {
+				ctx, done := timeout.Start(ctx)
+				defer done()
 				var n int64
 				n, err = l.Purge(ctx)
 				l.Purged.Add(ctx, n, "")
