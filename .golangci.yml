@@ -67,6 +67,7 @@ linters:
             - github.com/watermill-inbox/watermill-inbox/internal/introspect
             - github.com/jmoiron/sqlx
             - github.com/watermill-inbox/watermill-inbox/dialect
+            - github.com/watermill-inbox/watermill-inbox/internal/halfopen
             - github.com/watermill-inbox/watermill-inbox/internal/health
             - github.com/watermill-inbox/watermill-inbox/internal/mysqlserver
             - github.com/watermill-inbox/watermill-inbox/internal/connpool
@@ -273,6 +274,7 @@ linters:
             - $gostd
             - github.com/watermill-inbox/watermill-inbox/internal/introspect
             - github.com/watermill-inbox/watermill-inbox/dialect$ # the numbers of MySQL's errors
+            - github.com/watermill-inbox/watermill-inbox/internal/halfopen
             - github.com/watermill-inbox/watermill-inbox/internal/health
             - github.com/watermill-inbox/watermill-inbox/internal/connpool
             - github.com/watermill-inbox/watermill-inbox/internal/notify

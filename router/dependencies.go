@@ -4,6 +4,7 @@ import (
 	"context"
 	"database/sql"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/halfopen"
 	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
 	"github.com/watermill-inbox/watermill-inbox/internal/logline"
 	"github.com/watermill-inbox/watermill-inbox/internal/notify"
@@ -24,7 +25,8 @@ func (r *Router) inspectDependencies(ctx context.Context) {
 	logline.CheckWarningLevel(r.logger)
 
 	_, err := introspect.Connector(samplePool)
-	logline.IfUnreadable(r.logger, err, "Health checks ping a *sql.DB through its pool, so they can fail while the pool is exhausted.")
+	logline.IfUnreadable(r.logger, err, "Health checks ping a *sql.DB through its pool, so they can fail while the pool is exhausted. Half-open connections are not detected.")
+	logline.IfUnreadable(r.logger, halfopen.Inspect(ctx, work), "A half-open database connection fails readiness, but is not closed.")
 	_, err = introspect.BelongsTo(sampleTx, nil)
 	logline.IfUnreadable(r.logger, err, "Without a Joiner, a handler stops if it reads watermill-sql's transaction.")
 	logline.IfUnreadable(r.logger, introspect.CheckContexts(), "A failed message of an ordered subscriber stays unacked during its backoff, and a retry lacks Kafka's context values.")

@@ -38,8 +38,9 @@ func (r *Router) Live() error {
 }
 
 // Ready returns an error if the router cannot process messages: [Router.Live] fails, startup has
-// not finished, shutdown has begun, the database or a broker is unavailable, or the database is
-// read-only. After an outage, Ready succeeds again by itself.
+// not finished, shutdown has begun, the database or a broker is unavailable, the database is
+// read-only or locked, or a half-open connection blocks work. After an outage, Ready succeeds again
+// by itself.
 //
 // Ready pings the database. If the pool is busy, it pings over one temporary connection outside the
 // pool. It also checks the handlers' subscribers, the outbox's publishers and DeadLetter.Publisher,
@@ -73,7 +74,8 @@ type healthState struct {
 	round, pooled, direct health.Probe // all checks of Ready, and its two database pings
 	findPublishers        sync.Once
 	writable              health.Probe
-	readOnly              atomic.Bool // the last result of writable
+	readOnly              atomic.Bool  // the last result of writable
+	blockedWrites         atomic.Int64 // consecutive timeouts of writable
 
 	mu        sync.Mutex
 	ended     map[string]bool // the labels of the handlers whose subscription has ended by itself

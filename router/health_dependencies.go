@@ -9,6 +9,7 @@ import (
 
 	"github.com/ThreeDotsLabs/watermill/message"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/halfopen"
 	"github.com/watermill-inbox/watermill-inbox/internal/health"
 	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
 	"github.com/watermill-inbox/watermill-inbox/internal/transport"
@@ -29,8 +30,11 @@ func (r *Router) checkDependencies(ctx context.Context) error {
 	if err := r.pingDatabase(ctx); err != nil {
 		return &healthError{databaseUnavailable, err}
 	}
-	if r.isReadOnly(ctx) {
-		return &healthError{check: databaseReadOnly}
+	if err := halfopen.Check(r.cfg.UnitOfWork); err != nil {
+		return &healthError{databaseUnavailable, err}
+	}
+	if err := r.checkWritable(ctx); err != nil {
+		return err
 	}
 	for i, call := range calls {
 		if err := call.Wait(ctx); err != nil {

@@ -12,27 +12,46 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
-// isReadOnly reports whether the database rejects the router's writes. The previous result applies until
-// a slow check ends. A check that times out passes, because a busy pool must not fail readiness.
-func (r *Router) isReadOnly(ctx context.Context) bool {
+// checkWritable returns an error if the database rejects or blocks the router's writes. The previous result
+// applies until a slow check ends. A check that gets no connection passes, because a busy pool must not
+// fail readiness.
+func (r *Router) checkWritable(ctx context.Context) error {
 	h, work, statement := &r.health, r.cfg.UnitOfWork, r.writeCheck()
 	if statement == "" {
-		return false
+		return nil
 	}
 	call := h.writable.Start(r.closing, func(ctx context.Context) error {
+		blocked := false
 		err := work.Do(ctx, func(ctx context.Context) error {
 			conn, err := work.Conn(ctx)
-			if err == nil {
+			if err == nil && conn.Native() != nil { // sends a deferred BEGIN, which can wait for a busy pooler
 				_, err = conn.Exec(ctx, statement)
+				blocked = err != nil && ctx.Err() != nil || work.Class(err) == dialect.LockTimeout
 			}
 			return err
 		})
 		h.readOnly.Store(rejectsWrites(err))
+		if blocked {
+			h.blockedWrites.Add(1)
+		} else {
+			h.blockedWrites.Store(0)
+		}
 		return err
 	})
 	timeutil.Sleep(ctx, poolWait, call.Done())
-	return h.readOnly.Load()
+	switch {
+	case h.readOnly.Load():
+		return &healthError{check: databaseReadOnly}
+	case h.blockedWrites.Load() >= maxBlockedWrites:
+		return &healthError{databaseUnavailable, errWritesBlocked}
+	}
+	return nil
 }
+
+// maxBlockedWrites lets readiness pass during the brief lock of a migration.
+const maxBlockedWrites = 3
+
+var errWritesBlocked = errors.New("writes time out; check for a lock on the whole inbox or outbox table")
 
 // writeCheck returns a statement that touches no row but fails on a read-only server, or "" if there is
 // nothing to check. Unlike a query of the settings, it respects the user's exemptions, and its failure

@@ -3,7 +3,6 @@ package uow
 import (
 	"context"
 	"database/sql"
-	"database/sql/driver"
 	"errors"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
@@ -22,12 +21,12 @@ func (w *UnitOfWork) MixesRows(ctx context.Context) (mixes bool, err error) {
 	if !ok || w.Dialect().Name != dialect.Postgres.Name {
 		return false, nil
 	}
-	conn, err := std.db.Conn(ctx)
+	conn, err := std.pool.acquire(ctx)
 	if err != nil {
 		return false, err
 	}
 	defer func() { // discard the connection, which the test may have corrupted
-		_ = conn.Raw(func(any) error { return driver.ErrBadConn })
+		conn.discard()
 		_ = conn.Close()
 	}()
 	tx, err := conn.BeginTx(ctx, nil)

@@ -2,9 +2,9 @@ package uow
 
 import (
 	"context"
-	"database/sql"
-	"database/sql/driver"
 	"errors"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/halfopen"
 )
 
 // Renewer is an optional interface of a [Beginner] that can close its pooled connections, so that
@@ -40,23 +40,25 @@ func readsOnly(err error) bool {
 // stops at the first writable one, because database/sql would keep returning that connection.
 // SetMaxIdleConns(0) is not used, because it would overwrite the pool's idle limit.
 func (b stdBeginner) Renew(ctx context.Context) {
+	if b.pool == nil { // a wrapper has hidden b from New
+		b = b.watched(halfopen.Postgres)
+	}
 	for range b.db.Stats().OpenConnections {
-		if closed, err := closeReader(ctx, b.db); !closed || err != nil {
+		if closed, err := closeReader(ctx, b.pool); !closed || err != nil {
 			return
 		}
 	}
 }
 
-func closeReader(ctx context.Context, db *sql.DB) (closed bool, err error) {
-	conn, err := db.Conn(ctx)
+func closeReader(ctx context.Context, pool *watchedPool) (closed bool, err error) {
+	conn, err := pool.acquire(ctx)
 	if err != nil {
 		return false, err
 	}
 	defer func() { _ = conn.Close() }()
 	err = conn.QueryRowContext(ctx, `SELECT pg_is_in_recovery() OR current_setting('transaction_read_only')::boolean`).Scan(&closed)
 	if closed || err != nil {
-		// ErrBadConn makes database/sql discard the connection.
-		_ = conn.Raw(func(any) error { return driver.ErrBadConn })
+		conn.discard()
 	}
 	return closed, err
 }

@@ -3,11 +3,9 @@ package uow
 import (
 	"context"
 	"database/sql"
-	"database/sql/driver"
 	"fmt"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
-	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
 	"github.com/watermill-inbox/watermill-inbox/internal/notify"
 )
 
@@ -74,28 +72,21 @@ func (b stdBeginner) Pool() any { return b.db }
 
 // ExecOnPool implements [notify.Driver].
 func (b stdBeginner) ExecOnPool(ctx context.Context, statement string) error {
-	_, err := b.db.ExecContext(ctx, statement)
-	return err
+	return b.pool.use(ctx, func(conn *watchedConn) error {
+		_, err := conn.ExecContext(ctx, statement)
+		return err
+	})
 }
 
 // Dedicated implements [notify.Driver].
 func (b stdBeginner) Dedicated(ctx context.Context, use func(notify.Conn) error) error {
-	connector, err := introspect.Connector(b.db)
-	if err != nil {
-		return err
-	}
-	db := sql.OpenDB(struct{ driver.Connector }{connector}) // the struct hides Close, as in pingSQL
-	defer func() { _ = db.Close() }()
-	conn, err := db.Conn(ctx)
-	if err != nil {
-		return err
-	}
-	defer func() { _ = conn.Close() }()
-	return conn.Raw(func(native any) error {
-		listening, err := notify.FromDriver(native)
-		if err != nil {
-			return err
-		}
-		return use(listening)
+	return withDirectConn(ctx, b.db, func(conn *sql.Conn) error {
+		return conn.Raw(func(native any) error {
+			listening, err := notify.FromDriver(native)
+			if err != nil {
+				return err
+			}
+			return use(listening)
+		})
 	})
 }

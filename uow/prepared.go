@@ -3,9 +3,11 @@ package uow
 import (
 	"context"
 	"database/sql"
+	"errors"
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -44,8 +46,9 @@ func Unprepared() SQLOption { return func(b *stdBeginner) { b.unprepared = true 
 // inside a transaction therefore runs unprepared, and is prepared before the next transaction
 // begins.
 type statements struct {
-	db      *sql.DB
-	sharing sharing
+	db       *sql.DB
+	postgres atomic.Pointer[watchedPool] // nil unless the database is PostgreSQL
+	sharing  sharing
 
 	mu      sync.Mutex
 	ready   map[string]*cached
@@ -102,18 +105,50 @@ func (s *statements) prepare(ctx context.Context) {
 	if s == nil || !s.wants() || !s.safe(ctx) {
 		return
 	}
+	// The following calls cannot be watched, so let a ping find half-open connections first.
+	if p := s.postgres.Load(); p != nil && p.ping(ctx) != nil {
+		return
+	}
 	wanted, evicted := s.take()
 	for _, stmt := range evicted {
-		_ = stmt.Close()
+		s.close(stmt)
 	}
 	for _, query := range wanted {
-		stmt, err := s.db.PrepareContext(ctx, query)
-		if err == nil {
+		stmt, err := s.prepareOne(ctx, query)
+		switch {
+		case err == nil:
 			s.keep(query, stmt)
-		} else if state(err) == statementExists {
+		case errors.Is(err, errUseWatched):
+			return
+		case state(err) == statementExists:
 			s.sharing.doubt()
 		}
 	}
+}
+
+func (s *statements) prepareOne(ctx context.Context, query string) (*sql.Stmt, error) {
+	stmt, release, err := unwatched(ctx, s.postgres.Load(), func(ctx context.Context) (*sql.Stmt, error) { return s.db.PrepareContext(ctx, query) })
+	if err == nil {
+		release()
+	}
+	return stmt, err
+}
+
+// look runs query outside a transaction, and prepares it first if necessary.
+func (s *statements) look(ctx context.Context, query string, args []any) (Rows, error) {
+	stmt := s.get(query, args)
+	if stmt == nil {
+		prepared, err := s.prepareOne(ctx, query)
+		if err != nil {
+			return nil, err
+		}
+		stmt = s.keep(query, prepared)
+	}
+	rows, release, err := unwatched(ctx, s.postgres.Load(), func(ctx context.Context) (*sql.Rows, error) { return stmt.QueryContext(ctx, args...) })
+	if s.failed(query, stmt, err); err != nil {
+		return nil, err
+	}
+	return releasingRows{rows, release}, nil
 }
 
 func (s *statements) wants() bool {
@@ -167,5 +202,14 @@ func (s *statements) failed(query string, stmt *sql.Stmt, err error) {
 		delete(s.ready, query)
 	}
 	s.mu.Unlock()
+	s.close(stmt)
+}
+
+// close closes a cached statement. Close waits for the statement's queries, which may have been abandoned.
+func (s *statements) close(stmt *sql.Stmt) {
+	if p := s.postgres.Load(); p != nil && p.gate.Lost.Load() > 0 {
+		go func() { _ = stmt.Close() }()
+		return
+	}
 	_ = stmt.Close()
 }

@@ -38,9 +38,8 @@ const (
 // statement under its own number. It then runs the wrong statement, without an error if the
 // arguments happen to fit.
 type sharing struct {
-	possible atomic.Bool // the database is PostgreSQL
-	known    atomic.Bool // a probe has produced a result; reset by doubt
-	avoid    atomic.Bool // do not prepare: statements are mixed up, or the probe was inconclusive
+	known atomic.Bool // a probe has produced a result; reset by doubt
+	avoid atomic.Bool // do not prepare: statements are mixed up, or the probe was inconclusive
 
 	proved atomic.Bool
 
@@ -53,7 +52,7 @@ type sharing struct {
 // clients. safe runs the test if there is no result yet. If ctx has a deadline, the test runs in
 // the background, and safe returns false until it finishes.
 func (s *statements) safe(ctx context.Context) bool {
-	if !s.sharing.possible.Load() || s.sharing.known.Load() {
+	if s.postgres.Load() == nil || s.sharing.known.Load() {
 		return !s.sharing.avoid.Load()
 	}
 	select {
@@ -61,7 +60,7 @@ func (s *statements) safe(ctx context.Context) bool {
 		look := func() bool {
 			ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), lookTimeout)
 			defer cancel()
-			s.sharing.look(ctx, s.db)
+			s.sharing.look(ctx, s.postgres.Load())
 			return s.sharing.clear()
 		}
 		if _, hurried := ctx.Deadline(); !hurried {
@@ -90,7 +89,7 @@ func (s *statements) wait(ctx context.Context) bool {
 // check tests at startup whether a connection pooler mixes up the prepared statements of different
 // clients, and returns ErrStatementsShared if it does.
 func (s *statements) check(ctx context.Context) error {
-	if s == nil || !s.sharing.possible.Load() {
+	if s == nil || s.postgres.Load() == nil {
 		return nil
 	}
 	select {
@@ -98,7 +97,7 @@ func (s *statements) check(ctx context.Context) error {
 	case <-ctx.Done():
 		return ctx.Err()
 	}
-	if s.sharing.look(ctx, s.db) {
+	if s.sharing.look(ctx, s.postgres.Load()) {
 		return ErrStatementsShared
 	}
 	return nil
@@ -108,20 +107,20 @@ func (s *statements) check(ctx context.Context) error {
 // statements are safe to use.
 func (s *sharing) clear() bool { return s.known.Load() && !s.avoid.Load() }
 
-func (s *sharing) look(ctx context.Context, db *sql.DB) (proved bool) {
+func (s *sharing) look(ctx context.Context, pool *watchedPool) (proved bool) {
 	defer func() { <-s.looking }()
 	if s.looks == maxLooks {
 		s.known.Store(true) // out of probes; keep the last result
 	}
-	if s.known.Load() || busy(db) {
+	if s.known.Load() || busy(pool.db) {
 		return s.proved.Load()
 	}
-	conn, err := db.Conn(ctx)
+	conn, err := pool.acquire(ctx)
 	if err != nil {
 		return false
 	}
 	defer func() { _ = conn.Close() }()
-	proved, err = shared(ctx, db, conn)
+	proved, err = shared(ctx, pool, conn.Conn)
 	if errors.Is(err, errBusy) {
 		return false
 	}
@@ -152,7 +151,7 @@ func (s *sharing) doubt() { s.known.Store(s.avoid.Load()) }
 // shared reports whether a connection pooler lets clients run each other's prepared statements.
 // That happens if statements are named by number, as with lib/pq, and clients share server
 // connections.
-func shared(ctx context.Context, db *sql.DB, conn *sql.Conn) (bool, error) {
+func shared(ctx context.Context, pool *watchedPool, conn *sql.Conn) (bool, error) {
 	mark := rand.Text()
 	numbered, taken, err := numbers(ctx, conn, mark)
 	if err != nil || !numbered {
@@ -171,7 +170,7 @@ func shared(ctx context.Context, db *sql.DB, conn *sql.Conn) (bool, error) {
 	// limited to one connection has no second one, and replacing conn could lose the application's
 	// session settings, so skip the check there.
 	switch {
-	case db.Stats().MaxOpenConnections != 1:
+	case pool.db.Stats().MaxOpenConnections != 1:
 	case taken:
 		return false, errUnclear
 	default:
@@ -179,7 +178,7 @@ func shared(ctx context.Context, db *sql.DB, conn *sql.Conn) (bool, error) {
 	}
 	wait, cancel := context.WithTimeout(ctx, secondTimeout)
 	defer cancel()
-	second, err := db.Conn(wait)
+	second, err := pool.acquire(wait)
 	if err != nil && wait.Err() != nil {
 		return false, errBusy
 	}
@@ -188,7 +187,7 @@ func shared(ctx context.Context, db *sql.DB, conn *sql.Conn) (bool, error) {
 	}
 	defer func() { _ = second.Close() }()
 	for range samples {
-		if found, err := ask[string](ctx, second, readMark); err != nil || found == mark {
+		if found, err := ask[string](ctx, second.Conn, readMark); err != nil || found == mark {
 			return err == nil, err
 		}
 	}

@@ -10,6 +10,8 @@ import (
 
 	"github.com/jmoiron/sqlx"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/halfopen"
+	"github.com/watermill-inbox/watermill-inbox/internal/health"
 	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
 	"github.com/watermill-inbox/watermill-inbox/internal/txmark"
 )
@@ -17,10 +19,20 @@ import (
 // SQL returns a [Beginner] for a database/sql pool. With it, [Tx] returns a *sql.Tx. The caller
 // opens and closes db.
 func SQL(db *sql.DB, opts ...SQLOption) Beginner {
-	return newStdBeginner("*sql.DB", db, func(ctx context.Context, opts *sql.TxOptions) (*sql.Tx, any, error) {
-		tx, err := db.BeginTx(ctx, opts)
-		return tx, tx, err
+	return newStdBeginner("*sql.DB", db, beginSQL(db.BeginTx), func(ctx context.Context) (*watchedConn, error) {
+		conn, err := db.Conn(ctx)
+		if err != nil {
+			return nil, err
+		}
+		return &watchedConn{Conn: conn, begin: beginSQL(conn.BeginTx)}, nil
 	}, opts)
+}
+
+func beginSQL(begin func(context.Context, *sql.TxOptions) (*sql.Tx, error)) beginFunc {
+	return func(ctx context.Context, opts *sql.TxOptions) (*sql.Tx, any, error) {
+		tx, err := begin(ctx, opts)
+		return tx, tx, err
+	}
 }
 
 // SQLX returns a [Beginner] for a sqlx pool. With it, [Tx] returns a *sqlx.Tx or a *sql.Tx. The
@@ -29,13 +41,23 @@ func SQLX(db *sqlx.DB, opts ...SQLOption) Beginner {
 	if db == nil {
 		db = &sqlx.DB{}
 	}
-	return newStdBeginner("*sqlx.DB", db.DB, func(ctx context.Context, opts *sql.TxOptions) (*sql.Tx, any, error) {
-		tx, err := db.BeginTxx(ctx, opts)
+	return newStdBeginner("*sqlx.DB", db.DB, beginSQLX(db.BeginTxx), func(ctx context.Context) (*watchedConn, error) {
+		conn, err := db.Connx(ctx)
+		if err != nil {
+			return nil, err
+		}
+		return &watchedConn{Conn: conn.Conn, begin: beginSQLX(conn.BeginTxx)}, nil
+	}, opts)
+}
+
+func beginSQLX(begin func(context.Context, *sql.TxOptions) (*sqlx.Tx, error)) beginFunc {
+	return func(ctx context.Context, opts *sql.TxOptions) (*sql.Tx, any, error) {
+		tx, err := begin(ctx, opts)
 		if err != nil {
 			return nil, nil, err
 		}
 		return tx.Tx, tx, nil
-	}, opts)
+	}
 }
 
 type beginFunc func(context.Context, *sql.TxOptions) (tx *sql.Tx, native any, err error)
@@ -44,6 +66,8 @@ type stdBeginner struct {
 	name       string
 	db         *sql.DB
 	begin      beginFunc
+	checkOut   checkOutFunc
+	pool       *watchedPool // nil unless New has found the database to be PostgreSQL or MySQL
 	unprepared bool
 	pgx        bool
 	plain      bool // MySQL: statements run unprepared, which is also safe for Look
@@ -51,8 +75,8 @@ type stdBeginner struct {
 	idle       *idle
 }
 
-func newStdBeginner(name string, db *sql.DB, begin beginFunc, opts []SQLOption) stdBeginner {
-	b := stdBeginner{name: name, db: db, begin: begin, idle: &idle{db: db}}
+func newStdBeginner(name string, db *sql.DB, begin beginFunc, checkOut checkOutFunc, opts []SQLOption) stdBeginner {
+	b := stdBeginner{name: name, db: db, begin: begin, checkOut: checkOut, idle: &idle{db: db}}
 	for _, opt := range opts {
 		opt(&b)
 	}
@@ -67,9 +91,24 @@ func newStdBeginner(name string, db *sql.DB, begin beginFunc, opts []SQLOption) 
 
 // direct returns a copy of b that never prepares statements. With server-side prepared statements,
 // MySQL and MariaDB do not use the query plans that the dialect relies on.
-func (b stdBeginner) direct() Beginner {
+func (b stdBeginner) direct() stdBeginner {
 	b.statements, b.plain = nil, true
 	return b
+}
+
+// watched returns a copy of b that recovers from half-open connections.
+func (b stdBeginner) watched(server halfopen.Server) stdBeginner {
+	b.pool = &watchedPool{db: b.db, checkOut: b.checkOut, gate: b.Gate(), ignoresContext: !b.pgx && !b.plain}
+	b.pool.monitor = halfopen.NewMonitor(b.pool, server)
+	return b
+}
+
+// Unresponsive implements [halfopen.Checker].
+func (b stdBeginner) Unresponsive() error {
+	if b.pool == nil {
+		return nil
+	}
+	return b.pool.err()
 }
 
 func (b stdBeginner) Validate() error {
@@ -79,23 +118,44 @@ func (b stdBeginner) Validate() error {
 	return nil
 }
 
-func (b stdBeginner) Ping(ctx context.Context) error { return pingSQL(ctx, b.db) }
+func (b stdBeginner) Ping(ctx context.Context) error {
+	if b.pool != nil && !health.BypassesPool(ctx) {
+		return b.pool.ping(ctx)
+	}
+	return pingSQL(ctx, b.db)
+}
 
 // Begin begins a transaction. Canceling ctx interrupts Begin, but does not affect the transaction
 // afterward. Otherwise database/sql would roll back on cancellation, and a later commit would
 // report "has already been committed or rolled back" instead of the cancellation.
-func (b stdBeginner) Begin(ctx context.Context, opts sql.TxOptions) (Conn, error) {
+func (b stdBeginner) Begin(ctx context.Context, opts sql.TxOptions) (conn Conn, err error) {
 	b.idle.begun.Add(1)
 	b.statements.prepare(ctx)
+	if b.pool == nil {
+		return b.beginOn(ctx, opts, nil)
+	}
+	err = b.pool.start(ctx, func(watched *watchedConn) (err error) {
+		conn, err = b.beginOn(ctx, opts, watched)
+		return err
+	})
+	return conn, err
+}
+
+// beginOn sends BEGIN. If watched is nil, the pool selects the connection.
+func (b stdBeginner) beginOn(ctx context.Context, opts sql.TxOptions, watched *watchedConn) (Conn, error) {
+	begin := b.begin
+	if watched != nil {
+		begin = watched.beginTx
+	}
 	own := context.WithoutCancel(ctx)
 	if b.plain {
 		own = txmark.Set(own)
 	}
 	own, cancel := context.WithCancel(own)
 	unlink := context.AfterFunc(ctx, cancel)
-	tx, native, err := b.begin(own, &opts)
+	tx, native, err := begin(own, &opts)
 	if err == nil && !unlink() {
-		_ = tx.Rollback() // the cancellation takes precedence over a rollback error
+		_ = watched.endTx(tx.Rollback) // the cancellation takes precedence over a rollback error
 		err = ctx.Err()
 	}
 	if err != nil {
@@ -106,7 +166,7 @@ func (b stdBeginner) Begin(ctx context.Context, opts sql.TxOptions) (Conn, error
 		}
 		return nil, err
 	}
-	return &stdConn{tx: tx, native: native, release: cancel, pgx: b.pgx, statements: b.statements}, nil
+	return &stdConn{tx: tx, native: native, release: cancel, pgx: b.pgx, watched: watched, statements: b.statements}, nil
 }
 
 // Look runs a query outside a transaction. With pgx or MySQL, it sends the query directly. With
@@ -115,22 +175,28 @@ func (b stdBeginner) Begin(ctx context.Context, opts sql.TxOptions) (Conn, error
 // different server connections.
 func (b stdBeginner) Look(ctx context.Context, query string, args ...any) (Rows, error) {
 	if b.pgx || b.plain {
-		return stdRows(b.db.QueryContext(ctx, query, args...))
+		return b.lookUnprepared(ctx, query, args)
 	}
 	if b.statements == nil || !b.statements.wait(ctx) {
 		return nil, fmt.Errorf("uow: look: %w without prepared statements", errors.ErrUnsupported)
 	}
-	stmt := b.statements.get(query, args)
-	if stmt == nil {
-		prepared, err := b.db.PrepareContext(ctx, query)
-		if err != nil {
-			return nil, err
-		}
-		stmt = b.statements.keep(query, prepared)
+	if len(args) == 0 { // takes one round trip anyway
+		return b.lookUnprepared(ctx, query, nil)
 	}
-	rows, err := stmt.QueryContext(ctx, args...)
-	b.statements.failed(query, stmt, err)
-	return stdRows(rows, err)
+	// A pool of one cannot risk its connection; see unwatched.
+	if b.pool == nil || b.db.Stats().MaxOpenConnections != 1 {
+		if rows, err := b.statements.look(ctx, query, args); b.pool == nil || !errors.Is(err, errUseWatched) {
+			return rows, err
+		}
+	}
+	return b.pool.prepareAndQuery(ctx, query, args)
+}
+
+func (b stdBeginner) lookUnprepared(ctx context.Context, query string, args []any) (Rows, error) {
+	if b.pool != nil {
+		return b.pool.query(ctx, query, args)
+	}
+	return stdRows(b.db.QueryContext(ctx, query, args...))
 }
 
 func stdRows(rows *sql.Rows, err error) (Rows, error) {
@@ -159,7 +225,8 @@ type stdConn struct {
 	native     any
 	release    context.CancelFunc
 	pgx        bool
-	statements *statements // nil for a joined transaction, which may belong to another *sql.DB
+	watched    *watchedConn // nil for a joined transaction, and on SQLite
+	statements *statements  // nil for a joined transaction, which may belong to another *sql.DB
 }
 
 func (c *stdConn) Native() any { return c.native }
@@ -196,7 +263,7 @@ func (c *stdConn) Commit(ctx context.Context) error {
 	if c.pgx {
 		defer context.AfterFunc(ctx, c.release)()
 	}
-	err := c.tx.Commit()
+	err := c.watched.endTx(c.tx.Commit)
 	if errors.Is(err, context.Canceled) { // we stopped waiting for the response, so the outcome is unknown
 		return fmt.Errorf("%w: %w", driver.ErrBadConn, err)
 	}
@@ -209,7 +276,7 @@ func (c *stdConn) Rollback(ctx context.Context) error {
 	if c.pgx {
 		defer context.AfterFunc(ctx, c.release)()
 	}
-	return mapEnded(mapClosed(c.tx.Rollback()))
+	return mapEnded(mapClosed(c.watched.endTx(c.tx.Rollback)))
 }
 
 // mapClosed marks pgx's error for a connection that an earlier statement has lost, as other drivers do.

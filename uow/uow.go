@@ -10,6 +10,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/internal/connpool"
+	"github.com/watermill-inbox/watermill-inbox/internal/halfopen"
 )
 
 // UnitOfWork runs functions in transactions on one database. Each store is created with a
@@ -34,7 +35,7 @@ type UnitOfWork struct {
 // New returns a unit of work for an open database. It does not connect. Invalid arguments are
 // reported together by [UnitOfWork.Validate], by router.New and on first use.
 func New(b Beginner, d dialect.Dialect) *UnitOfWork {
-	w := &UnitOfWork{beginner: b, dialect: d, gate: gateOf(b), notifierHolder: holdNotifier(b, d, false)}
+	w := &UnitOfWork{beginner: b, dialect: d, gate: gateOf(b)}
 	w.warnedOfIsolation = new(sync.Once)
 	w.tables = &tables{outbox: d.Names().Rewrite("outbox_messages"), found: map[string]*place{}, joined: map[weak.Pointer[byte]]*place{}}
 	if d.Validate() == nil {
@@ -49,11 +50,16 @@ func New(b Beginner, d dialect.Dialect) *UnitOfWork {
 	if std, ok := b.(stdBeginner); ok {
 		switch {
 		case d.Stepwise():
-			w.beginner = std.direct()
-		case d.Name == dialect.Postgres.Name && std.statements != nil:
-			std.statements.sharing.possible.Store(true)
+			w.beginner = std.direct().watched(halfopen.MySQL)
+		case d.Name == dialect.Postgres.Name:
+			std = std.watched(halfopen.Postgres)
+			w.beginner = std
+			if std.statements != nil {
+				std.statements.postgres.CompareAndSwap(nil, std.pool)
+			}
 		}
 	}
+	w.notifierHolder = holdNotifier(w.beginner, d, false)
 	if d.Stepwise() {
 		w.steps = &steps{dialect: d}
 	}

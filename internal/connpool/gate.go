@@ -5,6 +5,7 @@ import (
 	"context"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -15,6 +16,9 @@ import (
 // of the publishing handler, which may hold a slot while it waits for the ack. Such nested requests
 // can exceed the limit, one at a time for each level of nesting.
 type Gate struct {
+	// Lost counts the connections of abandoned calls. They do not count toward the size of the pool.
+	Lost atomic.Int32
+
 	stats func() Stats
 
 	mu     sync.Mutex
@@ -27,7 +31,15 @@ type Gate struct {
 }
 
 func newGate(stats func() Stats) *Gate {
-	return &Gate{stats: stats, open: map[*Request]struct{}{}}
+	g := &Gate{open: map[*Request]struct{}{}}
+	g.stats = func() Stats {
+		s := stats()
+		if lost := int(g.Lost.Load()); lost < s.Size {
+			s.Size, s.InUse = s.Size-lost, s.InUse-lost
+		}
+		return s
+	}
+	return g
 }
 
 // Acquire waits for a slot. If it returns nil, the caller must call [Request.Release]. Otherwise

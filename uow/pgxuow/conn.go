@@ -8,7 +8,6 @@ import (
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
-	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -54,7 +53,7 @@ func (j joined) Rollback(ctx context.Context) error { return mapEnded(lost(j.tx.
 // Rollback, so it can read the connection's status even if the handler has ended the transaction.
 type own struct {
 	joined
-	pooled *pgxpool.Conn // nil after release
+	pooled *watchedConn // nil after release
 }
 
 // errOpenRows reports a bug in the handler, so it must not be classified as a connection failure.
@@ -89,7 +88,7 @@ func (o *own) end(ctx context.Context, send func(context.Context) error, openRow
 	case server.IsBusy():
 		result = openRows
 	default:
-		return send(ctx)
+		return o.pooled.watch.Explain(send(ctx))
 	}
 	// Close the pgx.Tx, so that a handler that kept it cannot use the connection after its release.
 	_ = o.tx.Rollback(ctx)

@@ -25,15 +25,21 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgxpool"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/halfopen"
 	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
 // Pool returns a [uow.Beginner] for a pgx pool. With it, [uow.Tx] returns a pgx.Tx, and
 // [uow.UnitOfWork.Join] accepts a pgx.Tx. The caller opens and closes pool.
-func Pool(pool *pgxpool.Pool) uow.Beginner { return beginner{pool} }
+func Pool(pool *pgxpool.Pool) uow.Beginner {
+	return beginner{pool, halfopen.NewMonitor(watchedPool{pool}, halfopen.Postgres)}
+}
 
-type beginner struct{ pool *pgxpool.Pool }
+type beginner struct {
+	pool    *pgxpool.Pool
+	monitor *halfopen.Monitor
+}
 
 var (
 	_ uow.Pipeliner = beginner{}
@@ -59,7 +65,7 @@ func (b beginner) Renew(ctx context.Context) {
 	}
 }
 
-func (b beginner) Ping(ctx context.Context) error { return ping(ctx, b.pool) }
+func (b beginner) Ping(ctx context.Context) error { return b.ping(ctx) }
 
 // Begin acquires a connection and sends BEGIN immediately.
 func (b beginner) Begin(ctx context.Context, opts sql.TxOptions) (uow.Conn, error) {
@@ -76,7 +82,7 @@ func (b beginner) Reserve(ctx context.Context, opts sql.TxOptions) (uow.Reserved
 	if err != nil {
 		return nil, err
 	}
-	pooled, err := b.pool.Acquire(ctx)
+	pooled, err := b.acquire(ctx)
 	if err != nil {
 		return nil, refused(ctx, err)
 	}
@@ -85,11 +91,16 @@ func (b beginner) Reserve(ctx context.Context, opts sql.TxOptions) (uow.Reserved
 
 // Look runs a query on the pool. It takes one round trip in pgx's pooler-safe exec modes.
 func (b beginner) Look(ctx context.Context, query string, args ...any) (uow.Rows, error) {
-	r, err := b.pool.Query(ctx, query, args...)
+	conn, err := b.acquire(ctx)
 	if err != nil {
-		return nil, explain(err)
+		return nil, err
 	}
-	return rows{Rows: r}, nil
+	r, err := conn.Query(ctx, query, args...)
+	if err != nil {
+		conn.Release()
+		return nil, conn.watch.Explain(explain(err))
+	}
+	return rows{Rows: releasingRows{r, conn}}, nil
 }
 
 // Adopt accepts any pgx.Tx, whether it comes from a pool, a single connection or a pgx savepoint.

@@ -11,11 +11,17 @@ import (
 
 // ping pings the database through the pool, or over a temporary connection if ctx asks for that;
 // see [health.BypassPool].
-func ping(ctx context.Context, pool *pgxpool.Pool) error {
+func (b beginner) ping(ctx context.Context) error {
 	if !health.BypassesPool(ctx) {
-		return pool.Ping(ctx)
+		conn, err := b.acquire(ctx)
+		if err != nil {
+			return err
+		}
+		defer conn.Release()
+		conn.watch.SetInstant(true)
+		return conn.watch.Explain(conn.Ping(ctx))
 	}
-	conn, err := connect(ctx, pool.Config())
+	conn, err := connect(ctx, b.pool.Config())
 	if err != nil {
 		return err
 	}

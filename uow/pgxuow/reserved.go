@@ -4,14 +4,13 @@ import (
 	"context"
 
 	"github.com/jackc/pgx/v5"
-	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
 // reserved is a connection on which BEGIN has yet to be sent.
 type reserved struct {
-	pooled *pgxpool.Conn
+	pooled *watchedConn
 	opts   pgx.TxOptions
 }
 
@@ -19,10 +18,12 @@ func (r reserved) Release() { r.pooled.Release() }
 
 // Begin sends BEGIN. Canceling ctx afterward does not end the transaction.
 func (r reserved) Begin(ctx context.Context) (uow.Conn, error) {
+	r.pooled.watch.SetInstant(true)
 	tx, err := r.pooled.BeginTx(ctx, r.opts)
+	r.pooled.watch.SetInstant(false)
 	if err != nil {
 		r.pooled.Release()
-		return nil, refused(ctx, err)
+		return nil, refused(ctx, r.pooled.watch.Explain(err))
 	}
 	return &own{joined: joined{tx}, pooled: r.pooled}, nil
 }
@@ -47,11 +48,11 @@ func (r reserved) BeginQuery(ctx context.Context, query string, args ...any) (uo
 	results := r.pooled.SendBatch(ctx, batch)
 	if _, err := results.Exec(); err != nil {
 		_ = results.Close()
-		if conn := r.pooled.Conn(); !conn.IsClosed() && conn.PgConn().TxStatus() == 'I' && ctx.Err() == nil {
+		if conn := r.pooled.Conn.Conn(); !conn.IsClosed() && conn.PgConn().TxStatus() == 'I' && ctx.Err() == nil {
 			return r.beginThenQuery(ctx, query, args...)
 		}
 		r.pooled.Release()
-		return nil, nil, refused(ctx, err)
+		return nil, nil, refused(ctx, r.pooled.watch.Explain(err))
 	}
 	c := &own{joined: joined{results.(begun).Tx()}, pooled: r.pooled}
 	first, err := results.Query()

@@ -1,17 +1,21 @@
 package health
 
 import (
+	"bytes"
 	"context"
 	"database/sql"
-	"io"
 	"net"
 	"net/url"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/go-sql-driver/mysql"
 	"github.com/jackc/pgx/v5/pgxpool"
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
@@ -24,11 +28,14 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow/pgxuow"
 )
 
+// lease keeps its default under the build tag matrix.
+var lease time.Duration
+
 // service is a migrated database, and a pool that reaches it through a proxy.
 type service struct {
 	admin    *sql.DB           // bypasses the proxy
 	producer *inboxstore.Store // bypasses the proxy
-	proxy    *tcpProxy
+	proxy    *halfOpenProxy
 	native   *pgxpool.Pool // nil with database/sql
 	work     *uow.UnitOfWork
 	inbox    *inboxstore.Store
@@ -36,11 +43,10 @@ type service struct {
 
 func eachDriver(t *testing.T, test func(t *testing.T, driver string)) {
 	t.Parallel()
+	var running sync.WaitGroup // these tests mostly wait, so -parallel should not limit them
+	defer running.Wait()
 	for _, driver := range []string{"pq", "pgx", "pgxpool", "pgbouncer", "mysql"} {
-		t.Run(driver, func(t *testing.T) {
-			t.Parallel()
-			test(t, driver)
-		})
+		running.Go(func() { t.Run(driver, func(t *testing.T) { test(t, driver) }) })
 	}
 }
 
@@ -61,7 +67,7 @@ func newService(t *testing.T, driver string, poolSize int) *service {
 	proxied := func(dsn string) string {
 		address, err := url.Parse(dsn)
 		require.NoError(t, err)
-		s.admin, s.proxy = open(t, "postgres", dsn), newTCPProxy(t, address.Host)
+		s.admin, s.proxy = open(t, "postgres", dsn), newHalfOpenProxy(t, address.Host)
 		return strings.Replace(dsn, address.Host, s.proxy.address, 1)
 	}
 	var b uow.Beginner
@@ -86,7 +92,7 @@ func newService(t *testing.T, driver string, poolSize int) *service {
 		dsn := servicetest.MySQLDSN(t)
 		cfg, err := mysql.ParseDSN(dsn)
 		require.NoError(t, err)
-		s.admin, s.proxy, d = openMySQL(t, dsn), newTCPProxy(t, cfg.Addr), dialect.MySQL
+		s.admin, s.proxy, d = openMySQL(t, dsn), newHalfOpenProxy(t, cfg.Addr), dialect.MySQL
 		b = limited(openMySQL(t, strings.Replace(dsn, cfg.Addr, s.proxy.address, 1)))
 	}
 	t.Cleanup(s.proxy.close) // before the pool, which waits for its connections
@@ -111,17 +117,34 @@ func (s *service) exec(ctx context.Context, statement string) error {
 	return err
 }
 
-// tcpProxy forwards connections until it is closed.
-type tcpProxy struct {
-	address string
-	close   func()
+func (s *service) awaitCount(t *testing.T, query string, want int) {
+	t.Helper()
+	require.EventuallyWithT(t, func(c *assert.CollectT) {
+		var got int
+		assert.NoError(c, s.admin.QueryRow(query).Scan(&got))
+		assert.Equal(c, want, got)
+	}, wait, 50*time.Millisecond)
 }
 
-func newTCPProxy(t *testing.T, upstream string) *tcpProxy {
+// swallowed makes the proxy abandon the connection that sends it.
+const swallowed = "SELECT 'swallowed'"
+
+// halfOpenProxy can abandon its current connections while new connections work.
+type halfOpenProxy struct {
+	address    string
+	close      func()
+	generation atomic.Int64
+	silent     atomic.Bool // new connections are abandoned too
+
+	mu      sync.Mutex
+	servers []net.Conn
+}
+
+func newHalfOpenProxy(t *testing.T, upstream string) *halfOpenProxy {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
 	ctx, cancel := context.WithCancel(context.Background())
-	p := &tcpProxy{address: listener.Addr().String(), close: func() { cancel(); _ = listener.Close() }}
+	p := &halfOpenProxy{address: listener.Addr().String(), close: func() { cancel(); _ = listener.Close() }}
 	go func() {
 		for {
 			client, err := listener.Accept()
@@ -134,14 +157,37 @@ func newTCPProxy(t *testing.T, upstream string) *tcpProxy {
 				continue
 			}
 			context.AfterFunc(ctx, func() { _, _ = client.Close(), server.Close() })
-			go forward(client, server)
-			go forward(server, client)
+			p.mu.Lock()
+			p.servers = append(p.servers, server)
+			go p.forward(client, server, p.generation.Load())
+			go p.forward(server, client, p.generation.Load())
+			p.mu.Unlock()
 		}
 	}()
 	return p
 }
 
-func forward(from, to net.Conn) {
-	_, _ = io.Copy(to, from)
-	_ = to.Close()
+func (p *halfOpenProxy) forward(from, to net.Conn, generation int64) {
+	for buffer := make([]byte, 16<<10); ; {
+		n, err := from.Read(buffer)
+		if p.silent.Load() || p.generation.Load() != generation || bytes.Contains(buffer[:n], []byte(swallowed)) {
+			return
+		}
+		if _, failed := to.Write(buffer[:n]); err != nil || failed != nil {
+			_ = to.Close()
+			return
+		}
+	}
+}
+
+// abandon stops forwarding on the current connections, and leaves the clients' side open.
+func (p *halfOpenProxy) abandon(closeServerSide bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.generation.Add(1)
+	if closeServerSide {
+		for _, server := range p.servers {
+			_ = server.Close()
+		}
+	}
 }

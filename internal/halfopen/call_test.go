@@ -1,0 +1,75 @@
+package halfopen
+
+import (
+	"errors"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+)
+
+func TestA19_WhenAnOverdueCallEnds(t *testing.T) {
+	const never = 0
+	listing := func(s Sessions) snapshot { return snapshot{responded: true, sessions: s} }
+	idle, busy, unlisted, down := listing(Sessions{}), listing(Sessions{"a": time.Second}), listing(nil), snapshot{}
+	for name, tc := range map[string]struct {
+		call              call
+		canceled          bool
+		checks            []snapshot // the last one repeats
+		notReadyAt, endAt int        // the number of checks
+	}{
+		"slow statement":            {checks: []snapshot{busy}, notReadyAt: never, endAt: never},
+		"slow beside a fault":       {call: call{confirmed: true}, checks: []snapshot{busy}, notReadyAt: never, endAt: never},
+		"lost statement":            {checks: []snapshot{idle}, notReadyAt: 2, endAt: 6},
+		"lost response":             {checks: []snapshot{busy, busy, busy, busy, busy, busy, idle}, notReadyAt: 8, endAt: 8},
+		"older report":              {checks: []snapshot{listing(Sessions{"a": time.Hour})}, notReadyAt: 2, endAt: 6},
+		"other short transactions":  {checks: []snapshot{busy, listing(Sessions{"b": 0})}, notReadyAt: 3, endAt: 6},
+		"lost BEGIN":                {call: call{instant: true}, checks: []snapshot{busy}, notReadyAt: 2, endAt: 2},
+		"BEGIN at a busy pooler":    {call: call{instant: true}, checks: []snapshot{down}, notReadyAt: never, endAt: never},
+		"long failover":             {checks: []snapshot{down, down, down, down, down, down, idle}, notReadyAt: 8, endAt: 8},
+		"no list":                   {checks: []snapshot{unlisted}, notReadyAt: never, endAt: never},
+		"no list beside a fault":    {call: call{confirmed: true}, checks: []snapshot{unlisted}, notReadyAt: 2, endAt: 6},
+		"extended timeout":          {call: call{timeout: time.Minute}, checks: []snapshot{idle}, notReadyAt: 2, endAt: 12},
+		"extended beside a fault":   {call: call{timeout: time.Minute, confirmed: true}, checks: []snapshot{idle}, notReadyAt: 2, endAt: 6},
+		"canceled during an outage": {canceled: true, checks: []snapshot{down}, notReadyAt: never, endAt: 2},
+		"canceled slow statement":   {canceled: true, checks: []snapshot{busy}, notReadyAt: never, endAt: 6},
+	} {
+		t.Run(name, func(t *testing.T) {
+			c, notReadyAt, endAt := tc.call, never, never
+			c.timeout = max(c.timeout, defaultTimeout())
+			for n := 1; n < 100 && endAt == never; n++ {
+				c.waited += Interval
+				if tc.canceled {
+					c.canceledChecks++
+				}
+				c.observe(tc.checks[min(n, len(tc.checks))-1], c.waited)
+				if c.halfOpen() && notReadyAt == never {
+					notReadyAt = n
+				}
+				if c.expired() {
+					endAt = n
+				}
+			}
+			require.Equal(t, tc.notReadyAt, notReadyAt)
+			require.Equal(t, tc.endAt, endAt)
+		})
+	}
+}
+
+func TestIncompleteListOfSessionsIsUnknown(t *testing.T) {
+	require.Equal(t, Sessions{"7": 1500 * time.Millisecond}, parseSessions([]string{"0s self", "1.5s 7"}, nil))
+	require.Nil(t, parseSessions([]string{"1.5s 7"}, nil))
+	require.Nil(t, parseSessions([]string{"0s self", "7"}, nil))
+	require.Nil(t, parseSessions([]string{"0s self"}, errors.New("connection lost")))
+}
+
+func TestExtendedTimeoutExpires(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var m Monitor
+		m.extend(m.timeout())
+		require.Equal(t, time.Minute, m.timeout())
+		time.Sleep(time.Hour)
+		require.Equal(t, 30*time.Second, m.timeout())
+	})
+}

@@ -1,0 +1,126 @@
+package halfopen
+
+import (
+	"context"
+	"maps"
+	"strings"
+	"time"
+)
+
+// Query runs a statement that has no arguments, and returns the only column of its rows.
+type Query func(statement string) ([]string, error)
+
+// Server lists the sessions of the current user in which a statement may be running. It returns nil if
+// the list could be incomplete.
+type Server func(Query) Sessions
+
+// Sessions maps an identifier to the age of the session's transaction or statement.
+type Sessions map[string]time.Duration
+
+// These queries read only the server's list of sessions, and need no privileges. Each row holds an age
+// and an identifier.
+const (
+	// A transaction that is between statements counts too; see [SocketConn].
+	postgresSessions = `SELECT greatest(0, extract(epoch FROM now() - xact_start))::numeric(20, 3) || 's '
+	|| CASE WHEN pid = pg_backend_pid() THEN 'self' ELSE pid || '/' || extract(epoch FROM xact_start) END
+FROM pg_stat_activity
+WHERE usename = session_user AND datname = current_database() AND xact_start IS NOT NULL AND NOT pg_is_in_recovery()
+	AND (state NOT LIKE 'idle%' OR state_change > now() - interval '1 second')`
+
+	mysqlSessions = `SELECT CONCAT(TIME, 's ', IF(ID = CONNECTION_ID(), 'self', ID)) FROM information_schema.PROCESSLIST
+WHERE COMMAND <> 'Sleep' AND USER = SUBSTRING_INDEX(USER(), '@', 1)`
+)
+
+// Postgres is the [Server] for PostgreSQL.
+func Postgres(query Query) Sessions {
+	defer func() { _, _ = query("ROLLBACK") }()
+	// A role that the connection string sets may be unable to see the sessions of the login role.
+	for _, statement := range []string{"BEGIN", "SET LOCAL ROLE NONE"} {
+		if _, err := query(statement); err != nil {
+			return nil
+		}
+	}
+	return parseSessions(query(postgresSessions))
+}
+
+// MySQL is the [Server] for MySQL and MariaDB.
+func MySQL(query Query) Sessions {
+	// With several primaries, the statement may be running on another node. Other servers reject these variables.
+	for _, multiPrimary := range []string{"@@global.wsrep_on", "NOT @@global.group_replication_single_primary_mode"} {
+		if rows, _ := query("SELECT 'yes' FROM DUAL WHERE " + multiPrimary); len(rows) > 0 {
+			return nil
+		}
+	}
+	// The list does not identify transactions, so only repeated samples exclude sessions that run short statements.
+	const samples = 20
+	busy := parseSessions(query(mysqlSessions))
+	for began, i := time.Now(), 1; i < samples && len(busy) > 0 && time.Since(began) < Interval/5; i++ {
+		time.Sleep(Interval / 500)
+		next := parseSessions(query(mysqlSessions))
+		if next == nil {
+			return nil
+		}
+		busy.retain(next)
+	}
+	return busy
+}
+
+func parseSessions(rows []string, err error) Sessions {
+	if err != nil {
+		return nil
+	}
+	sessions := Sessions{}
+	for _, row := range rows {
+		age, id, _ := strings.Cut(row, " ")
+		if sessions[id], err = time.ParseDuration(age); err != nil {
+			return nil
+		}
+	}
+	if _, listed := sessions["self"]; !listed { // for example, with track_activities off
+		return nil
+	}
+	delete(sessions, "self")
+	return sessions
+}
+
+// retain removes the sessions that are not in other.
+func (s Sessions) retain(other Sessions) {
+	maps.DeleteFunc(s, func(id string, _ time.Duration) bool { _, found := other[id]; return !found })
+}
+
+// snapshot is the result of one check of the server.
+type snapshot struct {
+	began     time.Time
+	responded bool
+	sessions  Sessions // nil if unknown
+}
+
+// snapshot checks the server. Concurrent watches share a check, so they need only one connection.
+func (m *Monitor) snapshot() snapshot {
+	oldest := time.Now().Add(-Interval * 4 / 5) // later than the caller's previous check
+	m.asking.Lock()
+	defer m.asking.Unlock()
+	if m.latest.began.After(oldest) {
+		return m.latest
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), Interval)
+	defer cancel()
+	m.latest = snapshot{began: time.Now()}
+	result := make(chan snapshot, 1)
+	go func(s snapshot) { // lib/pq may ignore ctx
+		defer func() { _ = recover(); result <- s }() // the application's driver hooks run here
+		_ = m.pool.Direct(ctx, func(query Query) error {
+			// A pooler accepts connections even if it has no free server connection.
+			_, err := query("SELECT 'ping'")
+			if s.responded = err == nil; s.responded {
+				s.sessions = m.server(query)
+			}
+			return err
+		})
+	}(m.latest)
+	select {
+	case m.latest = <-result:
+	case <-ctx.Done():
+	}
+	return m.latest
+}

@@ -1,0 +1,75 @@
+package pgxuow
+
+import (
+	"context"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgxpool"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/halfopen"
+)
+
+// watchedConn is a pooled connection that is closed if it becomes half open.
+type watchedConn struct {
+	*pgxpool.Conn
+	watch *halfopen.Watch
+}
+
+func (b beginner) acquire(ctx context.Context) (*watchedConn, error) {
+	conn, err := halfopen.Acquire(ctx, b.monitor, b.pool.Acquire)
+	if err != nil {
+		return nil, err
+	}
+	socket := halfopen.SocketConn{Socket: conn.Conn().PgConn().Conn()}
+	return &watchedConn{conn, b.monitor.Watch(context.Background(), socket)}, nil // pgx handles cancellations itself
+}
+
+// Release returns the connection to the pool. Further calls do nothing.
+func (c *watchedConn) Release() {
+	c.watch.Stop()
+	c.Conn.Release()
+}
+
+// releasingRows releases its connection after the last row, as the rows of a pool do.
+type releasingRows struct {
+	pgx.Rows
+	conn *watchedConn
+}
+
+func (r releasingRows) Next() bool {
+	more := r.Rows.Next()
+	if !more {
+		r.Close()
+	}
+	return more
+}
+
+func (r releasingRows) Err() error { return r.conn.watch.Explain(r.Rows.Err()) }
+
+func (r releasingRows) Close() {
+	r.Rows.Close()
+	r.conn.Release()
+}
+
+// Unresponsive implements [halfopen.Checker].
+func (b beginner) Unresponsive() error { return b.monitor.Err() }
+
+// watchedPool implements [halfopen.Pool].
+type watchedPool struct{ pool *pgxpool.Pool }
+
+func (p watchedPool) Idle() int { return int(p.pool.Stat().IdleConns()) }
+
+// DiscardIdle also closes the connections in use, when they are released.
+func (p watchedPool) DiscardIdle() { p.pool.Reset() }
+
+func (p watchedPool) Direct(ctx context.Context, use func(halfopen.Query) error) error {
+	conn, err := connect(ctx, p.pool.Config())
+	if err != nil {
+		return err
+	}
+	defer func() { _ = conn.Close(ctx) }()
+	return use(func(statement string) ([]string, error) {
+		rows, _ := conn.Query(ctx, statement, pgx.QueryExecModeExec) // CollectRows returns the error
+		return pgx.CollectRows(rows, pgx.RowTo[string])
+	})
+}

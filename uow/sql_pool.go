@@ -1,0 +1,203 @@
+package uow
+
+import (
+	"cmp"
+	"context"
+	"database/sql"
+	"database/sql/driver"
+	"errors"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/connpool"
+	"github.com/watermill-inbox/watermill-inbox/internal/halfopen"
+	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
+)
+
+func init() {
+	halfopen.Check = func(work any) error {
+		if checker, ok := work.(*UnitOfWork).beginner.(halfopen.Checker); ok {
+			return checker.Unresponsive()
+		}
+		return nil
+	}
+	halfopen.Inspect = func(ctx context.Context, work any) (unreadable error) {
+		if std, _ := work.(*UnitOfWork).beginner.(stdBeginner); std.pool != nil {
+			_ = std.pool.use(ctx, func(conn *watchedConn) error {
+				_, unreadable = introspect.Socket(conn.native)
+				return nil
+			})
+		}
+		return unreadable
+	}
+}
+
+// watchedPool is a database/sql pool of a network database. It checks connections out explicitly, so that
+// package halfopen can watch them.
+type watchedPool struct {
+	db       *sql.DB
+	checkOut checkOutFunc
+	gate     *connpool.Gate
+	monitor  *halfopen.Monitor
+	// ignoresContext is set if the driver may be lib/pq. After a cancellation, that driver sends a cancel
+	// request and keeps waiting for the server.
+	ignoresContext bool
+	unwatched      atomic.Int32 // running calls of [unwatched]
+}
+
+// checkOutFunc returns a pooled connection, which is not watched yet.
+type checkOutFunc func(context.Context) (*watchedConn, error)
+
+// acquire returns a watched connection. The caller closes it.
+func (p *watchedPool) acquire(ctx context.Context) (*watchedConn, error) {
+	conn, err := halfopen.Acquire(ctx, p.monitor, func(ctx context.Context) (*watchedConn, error) {
+		if p.ignoresContext {
+			return abandonable(ctx, p, p.checkOut)
+		}
+		return p.checkOut(ctx)
+	})
+	if err != nil {
+		return nil, cmp.Or(ctx.Err(), err)
+	}
+	conn.startWatch(ctx, p.monitor)
+	return conn, nil
+}
+
+// start acquires a connection and makes its first call, which must be safe to repeat. Like the methods of
+// *sql.DB, it skips connections that turn out to be closed. If start returns nil, the caller closes the
+// connection that first received.
+func (p *watchedPool) start(ctx context.Context, first func(*watchedConn) error) error {
+	for tries, limit := 1, 0; ; tries++ {
+		conn, err := p.acquire(ctx)
+		if err != nil {
+			return err
+		}
+		if err = conn.call(first); err == nil {
+			return nil
+		}
+		_ = conn.Close()
+		if tries == 1 {
+			limit = p.db.Stats().OpenConnections + 3
+		}
+		if !errors.Is(err, driver.ErrBadConn) || tries >= limit {
+			return err
+		}
+	}
+}
+
+// use is like start, but closes the connection.
+func (p *watchedPool) use(ctx context.Context, only func(*watchedConn) error) error {
+	return p.start(ctx, func(conn *watchedConn) error {
+		err := only(conn)
+		_ = conn.Close()
+		return err
+	})
+}
+
+func (p *watchedPool) ping(ctx context.Context) error {
+	return p.use(ctx, func(conn *watchedConn) error {
+		conn.watch.SetInstant(true)
+		return conn.PingContext(ctx)
+	})
+}
+
+func (p *watchedPool) query(ctx context.Context, query string, args []any) (result Rows, err error) {
+	err = p.start(ctx, func(conn *watchedConn) error {
+		rows, err := conn.QueryContext(ctx, query, args...) //nolint:rowserrcheck,sqlclosecheck // the caller reads the rows
+		if err == nil {
+			result = releasingRows{rows, func() { _ = conn.Close() }}
+		}
+		return err
+	})
+	return result, err
+}
+
+// prepareAndQuery is like query, but names the statement. Behind a pooler, lib/pq's unnamed statement could
+// be replaced by another client's between its two round trips.
+func (p *watchedPool) prepareAndQuery(ctx context.Context, query string, args []any) (result Rows, err error) {
+	err = p.start(ctx, func(conn *watchedConn) error {
+		stmt, err := conn.PrepareContext(ctx, query)
+		if err != nil {
+			return err
+		}
+		closeStmt := func() { _ = stmt.Close() }
+		rows, err := stmt.QueryContext(ctx, args...) //nolint:rowserrcheck,sqlclosecheck // the caller reads the rows
+		if err != nil {
+			closeStmt()
+			return err
+		}
+		result = releasingRows{rows, func() { closeStmt(); _ = conn.Close() }}
+		return nil
+	})
+	return result, err
+}
+
+// err implements [halfopen.Checker].
+func (p *watchedPool) err() error {
+	if lost := int(p.gate.Lost.Load()); lost > 0 && lost == p.db.Stats().MaxOpenConnections {
+		return fmt.Errorf("%w; the driver holds every connection of the pool, so restart the process and set connect_timeout", halfopen.ErrUnresponsive)
+	}
+	return p.monitor.Err()
+}
+
+// Idle implements [halfopen.Pool].
+func (p *watchedPool) Idle() int { return p.db.Stats().Idle }
+
+// DiscardIdle implements [halfopen.Pool]. SetMaxIdleConns(0) would overwrite the application's setting.
+func (p *watchedPool) DiscardIdle() {
+	// The timeout ends the ping that pgx sends at checkout, which also discards the connection.
+	const timeout, rounds = 100 * time.Millisecond, 3
+	for range rounds { // a connection that is released meanwhile can take the place of an older connection
+		var discarding sync.WaitGroup
+		for range p.Idle() {
+			discarding.Go(func() {
+				ctx, cancel := context.WithTimeout(context.Background(), timeout)
+				defer cancel()
+				if conn, err := p.acquire(ctx); err == nil {
+					conn.CloseSocket() // closing lib/pq's prepared statements would wait for the server
+					conn.discard()
+					_ = conn.Close()
+				}
+			})
+		}
+		discarding.Wait()
+	}
+}
+
+// Direct implements [halfopen.Pool].
+func (p *watchedPool) Direct(ctx context.Context, use func(halfopen.Query) error) error {
+	return withDirectConn(ctx, p.db, func(conn *sql.Conn) error {
+		watched := &watchedConn{Conn: conn, native: nativeConn(conn)}
+		defer context.AfterFunc(ctx, func() { watched.CloseSocket() })()
+		return use(func(statement string) (values []string, err error) {
+			rows, err := conn.QueryContext(ctx, statement)
+			if err != nil {
+				return nil, err
+			}
+			defer func() { _ = rows.Close() }()
+			for err == nil && rows.Next() {
+				values = append(values, "")
+				err = rows.Scan(&values[len(values)-1])
+			}
+			return values, cmp.Or(err, rows.Err())
+		})
+	})
+}
+
+// withDirectConn calls use with a temporary connection outside the pool.
+func withDirectConn(ctx context.Context, pool *sql.DB, use func(*sql.Conn) error) error {
+	connector, err := introspect.Connector(pool)
+	if err != nil {
+		return err
+	}
+	db := sql.OpenDB(struct{ driver.Connector }{connector}) // the struct hides Close, as in pingSQL
+	defer func() { _ = db.Close() }()
+	conn, err := db.Conn(ctx)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = conn.Close() }()
+	return use(conn)
+}

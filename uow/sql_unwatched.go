@@ -1,0 +1,86 @@
+package uow
+
+import (
+	"context"
+	"errors"
+	"io"
+	"runtime"
+	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/halfopen"
+	"github.com/watermill-inbox/watermill-inbox/internal/timeutil"
+)
+
+// errUseWatched tells the caller of [unwatched] to run its statement on a watched connection.
+var errUseWatched = errors.New("uow: the cached statement is unavailable")
+
+// unwatched prepares or runs a cached statement outside a transaction. database/sql selects the connection
+// for such a call, so it cannot be watched. A call on a half-open connection is abandoned instead, and keeps
+// that connection. These calls may therefore use only three quarters of a limited pool.
+//
+// The caller calls release when it has finished reading the result.
+func unwatched[T io.Closer](ctx context.Context, p *watchedPool, call func(context.Context) (T, error)) (result T, release func(), err error) {
+	if p == nil { // SQLite
+		result, err = call(ctx)
+		return result, func() {}, err
+	}
+	running := int(p.unwatched.Add(1) + p.gate.Lost.Load())
+	defer p.unwatched.Add(-1)
+	if size := p.db.Stats().MaxOpenConnections; size > 0 && running > max(1, size*3/4) {
+		return result, nil, errUseWatched
+	}
+	limited, cancel := context.WithCancel(ctx)
+	timer := time.AfterFunc(2*halfopen.Interval, cancel)
+	result, err = abandonable(limited, p, call)
+	if !timer.Stop() {
+		if err == nil {
+			_ = result.Close()
+		} else if errors.Is(err, halfopen.ErrUnresponsive) {
+			p.monitor.Confirm()
+		}
+		err = errUseWatched
+	}
+	if err != nil {
+		cancel()
+	}
+	return result, cancel, because(ctx, err)
+}
+
+// abandonable runs call in a goroutine. If the driver ignores the cancellation of ctx, abandonable returns
+// [halfopen.ErrUnresponsive], and the connection counts as lost until call returns.
+func abandonable[T io.Closer](ctx context.Context, p *watchedPool, call func(context.Context) (T, error)) (none T, _ error) {
+	var r struct {
+		value    T
+		err      error
+		returned bool
+		panicked any
+	}
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		defer func() { r.panicked = recover() }()
+		r.value, r.err = call(ctx)
+		r.returned = true
+	}()
+	select {
+	case <-done:
+	case <-ctx.Done():
+		if timeutil.Sleep(context.Background(), halfopen.Interval*2/5, done) {
+			p.gate.Lost.Add(1)
+			go func() {
+				defer p.gate.Lost.Add(-1)
+				if <-done; r.returned && r.err == nil {
+					_ = r.value.Close()
+				}
+			}()
+			return none, halfopen.ErrUnresponsive
+		}
+	}
+	if r.panicked != nil {
+		panic(r.panicked) // in the caller's goroutine, which may recover
+	}
+	if !r.returned {
+		runtime.Goexit()
+	}
+	return r.value, r.err
+}

@@ -1,0 +1,141 @@
+package uow
+
+import (
+	"context"
+	"database/sql"
+	"database/sql/driver"
+	"sync"
+	"sync/atomic"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/halfopen"
+	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
+)
+
+// watchedConn is a connection of a [watchedPool].
+type watchedConn struct {
+	*sql.Conn
+	begin   beginFunc
+	native  any // the driver's connection, which is used only to find the socket
+	watch   *halfopen.Watch
+	closing sync.Mutex  // held during Close, which can wait for the server
+	inTx    atomic.Bool // a transaction is open; the goroutine that resets it closes the connection
+}
+
+func nativeConn(conn *sql.Conn) (native any) {
+	_ = conn.Raw(func(c any) error { native = c; return nil })
+	return native
+}
+
+func (c *watchedConn) startWatch(ctx context.Context, monitor *halfopen.Monitor) {
+	c.native = nativeConn(c.Conn)
+	c.watch = monitor.Watch(ctx, c)
+}
+
+// call calls f, and stops the watch if the driver panics. Closing the connection would then block.
+func (c *watchedConn) call(f func(*watchedConn) error) error {
+	returned := false
+	defer func() {
+		if !returned {
+			c.watch.Stop()
+		}
+	}()
+	err := f(c)
+	returned = true
+	return c.watch.Explain(err)
+}
+
+// AwaitResponse implements [halfopen.Conn]. Raw waits for the driver's current call.
+func (c *watchedConn) AwaitResponse() {
+	defer func() { _ = recover() }() // Raw can panic if the connection is closed concurrently
+	if c.Raw(func(any) error { return nil }) != nil {
+		c.closing.Lock()
+		defer c.closing.Unlock()
+	}
+}
+
+// CloseSocket implements [halfopen.Conn].
+func (c *watchedConn) CloseSocket() bool {
+	socket, _ := introspect.Socket(c.native) // the router logs the error at startup
+	return halfopen.SocketConn{Socket: socket}.CloseSocket()
+}
+
+// discard closes the connection instead of returning it to the pool.
+func (c *watchedConn) discard() {
+	c.closing.Lock()
+	defer c.closing.Unlock()
+	_ = c.Raw(func(any) error { return driver.ErrBadConn })
+}
+
+// Close returns the connection to the pool.
+func (c *watchedConn) Close() error {
+	if c.watch != nil {
+		defer c.watch.Stop()
+		if c.watch.Closed() {
+			c.discard()
+		}
+	}
+	c.closing.Lock()
+	defer c.closing.Unlock()
+	return c.Conn.Close()
+}
+
+// beginTx is a [beginFunc]. The connection is closed when the transaction ends.
+func (c *watchedConn) beginTx(ctx context.Context, opts *sql.TxOptions) (*sql.Tx, any, error) {
+	c.watch.SetInstant(true)
+	defer c.watch.SetInstant(false)
+	tx, native, err := c.begin(&txContext{ctx, context.WithoutCancel(ctx), c}, opts)
+	c.inTx.Store(err == nil)
+	return tx, native, err
+}
+
+// endTx commits or rolls back by calling send. c is nil if the transaction is not watched.
+func (c *watchedConn) endTx(send func() error) error {
+	if c == nil || !c.inTx.Swap(false) {
+		return send()
+	}
+	err := c.call(func(*watchedConn) error { return send() })
+	_ = c.Close()
+	return err
+}
+
+// txContext returns the connection to the pool when the application ends the transaction itself, as
+// DB.BeginTx does. Otherwise the application's next query would block on a pool of one.
+//
+// database/sql derives a context from it, and cancels that context when the transaction ends. Package
+// context then calls the stop function of AfterFunc.
+type txContext struct {
+	context.Context
+	values context.Context // hides the parent from package context, which would bypass AfterFunc
+	conn   *watchedConn
+}
+
+func (c *txContext) Value(key any) any { return c.values.Value(key) }
+
+func (c *txContext) AfterFunc(f func()) func() bool {
+	stop := context.AfterFunc(c.Context, f)
+	return func() bool {
+		if c.conn.inTx.Swap(false) {
+			go func() { _ = c.conn.Close() }() // Close waits for the transaction's end
+		}
+		return stop()
+	}
+}
+
+// releasingRows calls release when its rows are closed. release may be called more than once.
+type releasingRows struct {
+	*sql.Rows
+	release func()
+}
+
+func (r releasingRows) Next() bool {
+	more := r.Rows.Next()
+	if !more {
+		_ = r.Close() // *sql.Rows also releases its connection here
+	}
+	return more
+}
+
+func (r releasingRows) Close() error {
+	defer r.release()
+	return r.Rows.Close()
+}
