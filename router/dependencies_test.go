@@ -54,7 +54,7 @@ func TestA27_StrictRejectsChangedDependencies(t *testing.T) {
 		"connector renamed":       {work: uow.NewMemory(), pool: &struct{}{}, cause: "no field connector"},
 		"connector type":          {work: uow.NewMemory(), pool: &struct{ connector *int }{}, cause: "not a driver.Connector"},
 		"slog adapter":            {work: uow.NewMemory(), slog: true, cause: "slog.Logger"},
-		"notifications off":       {work: changedPQ.WithoutNotifications()},
+		"notifications off":       {work: changedPQ.WithoutNotifications(), cause: "half-open"},
 		"unknown MySQL driver":    {work: rejectingDriver{err: errPlanned}.unitOfWork(t, dialect.MySQL)},
 		"unknown Postgres driver": {work: rejectingDriver{err: errPlanned}.unitOfWork(t, dialect.Postgres)},
 	} {

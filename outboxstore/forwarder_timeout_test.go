@@ -1,0 +1,44 @@
+package outboxstore_test
+
+import (
+	"context"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill/pubsub/gochannel"
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/timeutil"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+// threeMinuteClaims reports how long each claim was allowed to run.
+type threeMinuteClaims struct {
+	outboxstore.Source
+	took chan time.Duration
+}
+
+func (s threeMinuteClaims) Claim(ctx context.Context, _ outboxstore.ClaimRequest) ([]outboxstore.Claimed, error) {
+	began := time.Now()
+	timeutil.Sleep(ctx, 3*time.Minute)
+	s.took <- time.Since(began)
+	return nil, ctx.Err()
+}
+
+func TestA19_ClaimTimeoutGrowsUntilAClaimFinishes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		source := threeMinuteClaims{outboxstore.NewMemory(uow.NewMemory()), make(chan time.Duration, 1)}
+		f, err := outboxstore.NewForwarder(source, gochannel.NewGoChannel(gochannel.Config{}, nil), outboxstore.ForwarderConfig{})
+		require.NoError(t, err)
+		ctx, cancel := context.WithCancel(t.Context())
+		stopped := make(chan error, 1)
+		go func() { stopped <- f.Run(ctx) }()
+		for _, want := range []time.Duration{time.Minute, 2 * time.Minute, 3 * time.Minute, 3 * time.Minute} {
+			require.Equal(t, want, <-source.took)
+		}
+		cancel()
+		require.NoError(t, <-stopped)
+	})
+}
