@@ -3,8 +3,6 @@ package uow
 import (
 	"context"
 	"errors"
-
-	"github.com/watermill-inbox/watermill-inbox/internal/halfopen"
 )
 
 // Renewer is an optional interface of a [Beginner] that can close its pooled connections, so that
@@ -40,11 +38,8 @@ func readsOnly(err error) bool {
 // stops at the first writable one, because database/sql would keep returning that connection.
 // SetMaxIdleConns(0) is not used, because it would overwrite the pool's idle limit.
 func (b stdBeginner) Renew(ctx context.Context) {
-	if b.pool == nil { // a wrapper has hidden b from New
-		b = b.watched(halfopen.Postgres)
-	}
 	for range b.db.Stats().OpenConnections {
-		if closed, err := closeReader(ctx, b.pool); !closed || err != nil {
+		if closed, err := closeReader(ctx, b.postgresPool()); !closed || err != nil {
 			return
 		}
 	}

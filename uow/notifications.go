@@ -72,7 +72,7 @@ func (b stdBeginner) Pool() any { return b.db }
 
 // ExecOnPool implements [notify.Driver].
 func (b stdBeginner) ExecOnPool(ctx context.Context, statement string) error {
-	return b.pool.use(ctx, func(conn *watchedConn) error {
+	return b.postgresPool().use(ctx, func(conn *watchedConn) error {
 		_, err := conn.ExecContext(ctx, statement)
 		return err
 	})

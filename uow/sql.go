@@ -103,6 +103,14 @@ func (b stdBeginner) watched(server halfopen.Server) stdBeginner {
 	return b
 }
 
+// postgresPool returns b.pool, or a substitute if a wrapper has hidden b from New.
+func (b stdBeginner) postgresPool() *watchedPool {
+	if b.pool == nil {
+		b = b.watched(halfopen.Postgres)
+	}
+	return b.pool
+}
+
 // Unresponsive implements [halfopen.Checker].
 func (b stdBeginner) Unresponsive() error {
 	if b.pool == nil {
@@ -183,11 +191,8 @@ func (b stdBeginner) Look(ctx context.Context, query string, args ...any) (Rows,
 	if len(args) == 0 { // takes one round trip anyway
 		return b.lookUnprepared(ctx, query, nil)
 	}
-	// A pool of one cannot risk its connection; see unwatched.
-	if b.pool == nil || b.db.Stats().MaxOpenConnections != 1 {
-		if rows, err := b.statements.look(ctx, query, args); b.pool == nil || !errors.Is(err, errUseWatched) {
-			return rows, err
-		}
+	if rows, err := b.statements.look(ctx, query, args); b.pool == nil || !errors.Is(err, errUseWatched) {
+		return rows, err
 	}
 	return b.pool.prepareAndQuery(ctx, query, args)
 }

@@ -44,7 +44,8 @@ type watchedPool struct {
 	// ignoresContext is set if the driver may be lib/pq. After a cancellation, that driver sends a cancel
 	// request and keeps waiting for the server.
 	ignoresContext bool
-	unwatched      atomic.Int32 // running calls of [unwatched]
+	unwatched      atomic.Int32        // running calls of [unwatched]
+	latest         atomic.Pointer[any] // the driver's connection of the latest checkout
 }
 
 // checkOutFunc returns a pooled connection, which is not watched yet.
@@ -61,7 +62,10 @@ func (p *watchedPool) acquire(ctx context.Context) (*watchedConn, error) {
 	if err != nil {
 		return nil, cmp.Or(ctx.Err(), err)
 	}
-	conn.startWatch(ctx, p.monitor)
+	native := nativeConn(conn.Conn)
+	p.latest.Store(&native)
+	conn.native = native
+	conn.watch = p.monitor.Watch(ctx, conn)
 	return conn, nil
 }
 
@@ -169,8 +173,8 @@ func (p *watchedPool) DiscardIdle() {
 // Direct implements [halfopen.Pool].
 func (p *watchedPool) Direct(ctx context.Context, use func(halfopen.Query) error) error {
 	return withDirectConn(ctx, p.db, func(conn *sql.Conn) error {
-		watched := &watchedConn{Conn: conn, native: nativeConn(conn)}
-		defer context.AfterFunc(ctx, func() { watched.CloseSocket() })()
+		native := nativeConn(conn)
+		defer context.AfterFunc(ctx, func() { closeSocket(native) })()
 		return use(func(statement string) (values []string, err error) {
 			rows, err := conn.QueryContext(ctx, statement)
 			if err != nil {

@@ -66,6 +66,9 @@ func abandonable[T io.Closer](ctx context.Context, p *watchedPool, call func(con
 	case <-done:
 	case <-ctx.Done():
 		if timeutil.Sleep(context.Background(), halfopen.Interval*2/5, done) {
+			if latest := p.latest.Load(); latest != nil && p.db.Stats().OpenConnections == 1 {
+				closeSocket(*latest) // the call holds the only connection, so any other is already closed
+			}
 			p.gate.Lost.Add(1)
 			go func() {
 				defer p.gate.Lost.Add(-1)

@@ -26,11 +26,6 @@ func nativeConn(conn *sql.Conn) (native any) {
 	return native
 }
 
-func (c *watchedConn) startWatch(ctx context.Context, monitor *halfopen.Monitor) {
-	c.native = nativeConn(c.Conn)
-	c.watch = monitor.Watch(ctx, c)
-}
-
 // call calls f, and stops the watch if the driver panics. Closing the connection would then block.
 func (c *watchedConn) call(f func(*watchedConn) error) error {
 	returned := false
@@ -54,8 +49,10 @@ func (c *watchedConn) AwaitResponse() {
 }
 
 // CloseSocket implements [halfopen.Conn].
-func (c *watchedConn) CloseSocket() bool {
-	socket, _ := introspect.Socket(c.native) // the router logs the error at startup
+func (c *watchedConn) CloseSocket() bool { return closeSocket(c.native) }
+
+func closeSocket(native any) bool {
+	socket, _ := introspect.Socket(native) // the router logs the error at startup
 	return halfopen.SocketConn{Socket: socket}.CloseSocket()
 }
 

@@ -83,6 +83,9 @@ func Acquire[C any](ctx context.Context, m *Monitor, checkOut func(context.Conte
 		conn, err := checkOut(limited)
 		cancel()
 		// A dial can time out before the context's timer fires, so read the clock.
+		if end, ok := ctx.Deadline(); ok && err != nil && !time.Now().Before(end) {
+			<-ctx.Done()
+		}
 		if err == nil || ctx.Err() != nil || time.Now().Before(deadline) {
 			return conn, err
 		}
