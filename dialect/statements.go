@@ -186,6 +186,8 @@ var known = map[string]contents{
 	"recurring_definitions.sql": {mayLack: true, required: "definitions define", optional: []string{"available"}},
 	// This file needs the table of migration 6.
 	"heartbeat.sql": {mayLack: true, required: "write read lock_expired delete", optional: []string{"available"}},
+	// This file needs the table of migration 7.
+	"outbox_unclassified.sql": {mayLack: true, required: "read reset add sweep purge", optional: []string{"available"}},
 	"database.sql": {
 		mayLack: true,
 		optional: []string{

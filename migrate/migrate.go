@@ -31,7 +31,7 @@ import (
 // Up does not build an index on a large or busy table, because that would block running services.
 // Call [BuildIndexes] afterward.
 //
-// If the role may not create tables, Up stops before migration 3, 4 or 6, whose tables are optional.
+// If the role may not create tables, Up stops before migration 3, 4, 6 or 7, whose tables are optional.
 // [Version] then returns the last applied migration.
 func Up(ctx context.Context, db *sql.DB, d dialect.Dialect) error {
 	p, err := provider(db, d)

@@ -12,7 +12,9 @@ import (
 
 // controlFiles are the migrations that create the tables for operator controls. Services run without
 // those tables.
-var controlFiles = []string{"00003_operator_control.sql", "00004_recurring_definitions.sql", "00006_router_heartbeats.sql"}
+var controlFiles = []string{
+	"00003_operator_control.sql", "00004_recurring_definitions.sql", "00006_router_heartbeats.sql", "00007_unclassified_errors.sql",
+}
 
 // lacksPrivilegeForControl reports whether err means that the role may not apply [controlFiles].
 // A service that calls [Up] at startup with such a role had nothing to migrate in earlier releases,

@@ -63,8 +63,9 @@ type ForwarderConfig struct {
 	// between 1 and 1,000,000. A publisher panic counts as a rejection.
 	//
 	// By default, the limit is 5 for [ErrRejected] and panics, and a row that fails with
-	// unclassified errors is retried for about 3 hours. If MaxRejections is set, unclassified
-	// errors have the same limit and backoff as ErrRejected.
+	// unclassified errors is retried for about 3 hours. With migration 7, those errors do not count
+	// toward the limit of 5. If MaxRejections is set, unclassified errors have the same count, limit
+	// and backoff as ErrRejected.
 	MaxRejections int
 	// MinRetry and MaxRetry set the exponential backoff after a rejection or a busy destination.
 	// The delay starts at MinRetry and doubles up to MaxRetry, with ±20% jitter, and never exceeds
@@ -144,7 +145,7 @@ func (c ForwarderConfig) validate() error {
 	for _, n := range []struct {
 		field     string
 		value, to int
-	}{{"Batch", c.Batch, 10_000}, {"Workers", c.Workers, 10_000}, {"PerKey", c.PerKey, max(c.Batch, 1)}, {"MaxRejections", c.rejectedPolicy().limit, 1_000_000}} {
+	}{{"Batch", c.Batch, 10_000}, {"Workers", c.Workers, 10_000}, {"PerKey", c.PerKey, max(c.Batch, 1)}, {"MaxRejections", c.rejectedPolicy(0).limit, 1_000_000}} {
 		if n.value < 1 || n.value > n.to {
 			fault("%s must be between 1 and %d, got %d", n.field, n.to, n.value)
 		}

@@ -165,7 +165,7 @@ func (s *session) finish(ctx context.Context, lane []*item, err error) (goOn boo
 		return true
 	case errors.Is(err, ErrRejected):
 		s.alive()
-		s.reject(lane, err, s.f.cfg.rejectedPolicy())
+		s.reject(lane, err, s.f.cfg.rejectedPolicy(it.claimed.unclassified))
 	case errors.Is(err, ErrBusy):
 		s.alive()
 		s.busy(lane, err)
@@ -191,7 +191,7 @@ func (s *session) panicked(lane []*item) {
 	it := lane[0]
 	s.f.count(s.f.metrics.Panics, it.claimed)
 	s.f.logError(logPublisherPanicked, errPanic, s.f.fields(it.claimed))
-	limit := s.f.cfg.rejectedPolicy().limit
+	limit := s.f.cfg.rejectedPolicy(it.claimed.unclassified).limit
 	if it.claimed.Rejections+1 >= limit {
 		s.f.count(s.f.metrics.Dead, it.claimed)
 	}
@@ -283,7 +283,8 @@ func (s *session) reject(lane []*item, err error, policy retryPolicy) {
 	}
 	lane[0].done = true
 	s.out.reject = append(s.out.reject, Rejection{
-		Lease: c.Lease, Error: err.Error(), Allowed: policy.limit, Delay: grow(policy.low, policy.high, c.Rejections),
+		Lease: c.Lease, Error: err.Error(), Allowed: policy.limit, Delay: grow(policy.low, policy.high, c.Rejections-policy.exempt),
+		unclassified: policy.unclassified,
 	})
 	s.release(lane[1:], 0)
 }

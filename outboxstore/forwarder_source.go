@@ -12,6 +12,10 @@ import (
 // [TopicFilter] and the paused topics. If Claim returns rows of an excluded or paused topic, the
 // forwarder releases them unpublished and logs a warning.
 //
+// A wrapper that changes a [Claimed] or a [Rejection] should change a copy instead of building a new
+// value. Otherwise unclassified errors count toward the default limit of 5 rejections, as they do
+// with a Source that does not wrap a store.
+//
 // A Source that does not wrap a store supports pauses if it has a method like [Store.Pauses].
 type Source interface {
 	Claim(ctx context.Context, request ClaimRequest) ([]Claimed, error)

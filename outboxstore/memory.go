@@ -41,6 +41,7 @@ type memoryRow struct {
 	due                 time.Time
 	state               State
 	attempt, rejections int
+	unclassified        int
 	owner, receipt      string
 	lastError           string
 	until               time.Time

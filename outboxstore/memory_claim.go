@@ -34,7 +34,7 @@ func (m *Memory) Claim(ctx context.Context, request ClaimRequest) ([]Claimed, er
 		row.attempt++
 		claimed[i] = Claimed{
 			Lease: Lease{Seq: row.seq, Receipt: receipt}, Envelope: row.envelope.copy(),
-			Attempt: row.attempt, Rejections: row.rejections, Until: row.until,
+			Attempt: row.attempt, Rejections: row.rejections, Until: row.until, unclassified: row.unclassified,
 		}
 		claimed[i].storedBytes = claimed[i].bytes() // a Source that wraps this one may change the message
 		if total += claimed[i].storedBytes; total >= request.MaxBytes {

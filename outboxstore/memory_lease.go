@@ -40,6 +40,9 @@ func (m *Memory) Renew(_ context.Context, leases []Lease, lease time.Duration) (
 func (m *Memory) Reject(_ context.Context, rejections []Rejection) (int, error) {
 	return m.change("reject", rejected(rejections), func(row *memoryRow, l wireLease, now time.Time) {
 		row.rejections++
+		if l.unclassified {
+			row.unclassified++
+		}
 		row.lastError = l.Error
 		switch {
 		case row.rejections >= l.Allowed:

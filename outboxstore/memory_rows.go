@@ -88,7 +88,7 @@ func (m *Memory) Requeue(ctx context.Context, seqs ...int64) (Changed, error) {
 		delete(m.rows, row.seq)
 		m.seq++
 		row.seq, row.state, row.due, row.finished = m.seq, Pending, time.Now(), time.Time{}
-		row.envelope.DueAt, row.attempt, row.rejections = row.due, 0, 0
+		row.envelope.DueAt, row.attempt, row.rejections, row.unclassified = row.due, 0, 0, 0
 		m.rows[row.seq] = row
 	})
 	if changed.Changed > 0 {

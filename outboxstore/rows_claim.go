@@ -68,7 +68,8 @@ type Claimed struct {
 	// another program can write such a row.
 	Fault error
 
-	storedBytes int64 // the size that the store counted against MaxBytes
+	storedBytes  int64 // the size that the store counted against MaxBytes
+	unclassified int   // how many of the Rejections are known to be unclassified errors
 }
 
 // Claim leases the oldest due rows in a separate, short transaction. It returns them ordered by due
@@ -95,7 +96,9 @@ func (s *Store) Claim(ctx context.Context, request ClaimRequest) ([]Claimed, err
 		s.scan.forget(former, filter)
 	}
 	if !filter.All() {
-		return s.claimTopics(ctx, request, filter)
+		rows, err := s.claimTopics(ctx, request, filter)
+		s.readUnclassified(ctx, rows)
+		return rows, err
 	}
 	c := &claim{store: s, room: request, view: s.scan.of(storage.ClaimTopic(ctx)).next()}
 	if err := c.run(ctx); err != nil {
@@ -106,6 +109,7 @@ func (s *Store) Claim(ctx context.Context, request ClaimRequest) ([]Claimed, err
 		// The rows are leased. If the error persists, the next claim reports it.
 	}
 	inOrder(c.rows)
+	s.readUnclassified(ctx, c.rows)
 	return c.rows, nil
 }
 

@@ -51,6 +51,8 @@ type Rejection struct {
 	// The forwarder sets it after a publisher panic, so that the row does not immediately crash
 	// another process too.
 	Hold bool
+
+	unclassified bool // the error is exempt from the default limit of 5
 }
 
 type wireLease struct {
@@ -61,6 +63,8 @@ type wireLease struct {
 	Allowed int    `json:"allowed,omitempty"`
 	Unused  int    `json:"unused,omitempty"`
 	Held    bool   `json:"held"`
+
+	unclassified bool
 }
 
 // Complete marks leased rows as published and returns the number of rows changed. If keep is true,
@@ -135,7 +139,7 @@ func rejected(rejections []Rejection) []wireLease {
 	for i, r := range rejections {
 		list[i] = wireLease{
 			Seq: r.Lease.Seq, Receipt: r.Lease.Receipt, Delay: max(0, r.Delay.Microseconds()),
-			Error: inbox.Clean(r.Error, MaxErrorLength), Allowed: max(1, r.Allowed), Held: r.Hold,
+			Error: inbox.Clean(r.Error, MaxErrorLength), Allowed: max(1, r.Allowed), Held: r.Hold, unclassified: r.unclassified,
 		}
 		if list[i].Error == "" {
 			list[i].Error = "rejected" // a dead row must have a nonempty error
@@ -166,6 +170,9 @@ func (s *Store) change(ctx context.Context, op, statement string, list []wireLea
 			return err
 		})
 		if err != nil || statement != "reject" {
+			return err
+		}
+		if err := s.countUnclassified(ctx, list, changed); err != nil {
 			return err
 		}
 		return s.recordRejections(ctx, changed)

@@ -66,6 +66,9 @@ func (s *Store) Purge(ctx context.Context, policy PurgePolicy) (int64, error) {
 	if err := s.purgeMarks(ctx, policy.chunk(), total < int64(policy.chunk())); err != nil {
 		return total, fmt.Errorf("outboxstore: purge marks: %w", err)
 	}
+	if err := s.purgeUnclassified(ctx, policy.chunk(), total < int64(policy.chunk())); err != nil {
+		return total, fmt.Errorf("outboxstore: purge counts of unclassified errors: %w", err)
+	}
 	return total, s.purgeHistory(ctx, policy, total)
 }
 

@@ -11,7 +11,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// optionalFeatures holds the features that need the tables of migration 3. Its fields are nil in an
+// optionalFeatures holds the features that need the tables of migration 3 or 7. Its fields are nil in an
 // inbox queue.
 type optionalFeatures struct {
 	history *activity.History
@@ -21,6 +21,9 @@ type optionalFeatures struct {
 	cancel  *optional.Feature
 	erase   *optional.Feature
 	sweeper *optional.Sweeper
+
+	unclassified        *optional.Feature
+	unclassifiedSweeper *optional.Sweeper
 }
 
 func newOptionalFeatures(work *uow.UnitOfWork) optionalFeatures {
@@ -32,6 +35,9 @@ func newOptionalFeatures(work *uow.UnitOfWork) optionalFeatures {
 		cancel:  optional.New(work, "outbox_cancel.sql"),
 		erase:   optional.New(work, "outbox_erase.sql"),
 		sweeper: new(optional.Sweeper),
+
+		unclassified:        optional.New(work, "outbox_unclassified.sql"),
+		unclassifiedSweeper: new(optional.Sweeper),
 	}
 }
 

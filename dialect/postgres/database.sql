@@ -9,7 +9,7 @@ WHERE c.oid IN (to_regclass('inbox_messages'), to_regclass('inbox_stored'), to_r
                 to_regclass('outbox_messages'), to_regclass('inbox_schema'),
                 to_regclass('inbox_schema_pauses'), to_regclass('inbox_schema_activity'), to_regclass('inbox_schema_attempts'),
                 to_regclass('inbox_stored_marks'), to_regclass('outbox_messages_marks'), to_regclass('outbox_messages_schedules'),
-                to_regclass('outbox_messages_recurring'), to_regclass('inbox_schema_routers'));
+                to_regclass('outbox_messages_recurring'), to_regclass('inbox_schema_routers'), to_regclass('outbox_messages_unclassified'));
 
 -- Checks for known configuration problems. Returns one row for each problem found that does not
 -- prevent startup but can lose or reject messages later. The columns are the check name, the cause

@@ -26,6 +26,7 @@ import (
 var tables = []string{
 	"inbox_messages", "inbox_stored", "inbox_failures", "outbox_messages", "inbox_schema_pauses", "inbox_schema_activity",
 	"inbox_schema_attempts", "inbox_stored_marks", "outbox_messages_marks", "outbox_messages_schedules", "outbox_messages_recurring", "inbox_schema_routers",
+	"outbox_messages_unclassified",
 }
 
 type database struct {

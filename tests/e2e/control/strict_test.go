@@ -49,7 +49,8 @@ func TestStrictNeedsEveryPrivilegeOnTheControlTables(t *testing.T) {
 				historyRun(t, r)()
 				require.True(t, log.Has("error", "event=startup_warnings", "control_tables_unusable"), log)
 				require.NotContains(t, err.Error(), "inbox_schema_routers", "a router works without a heartbeat")
-				for _, table := range tables[4 : len(tables)-1] {
+				require.NotContains(t, err.Error(), "outbox_messages_unclassified", "a forwarder works with a single count")
+				for _, table := range tables[4 : len(tables)-2] {
 					require.ErrorContains(t, err, table)
 					require.Equal(t, 1, log.Count("error", "event=control_tables_unusable", table), log)
 					require.GreaterOrEqual(t, strings.Count(err.Error(), table), 2, "the list and the causes name each table: %v", err)

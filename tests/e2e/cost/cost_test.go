@@ -141,9 +141,12 @@ func scan(ctx context.Context, f *fixture) {
 func withoutIndexes(f *fixture) {
 	const size = 4 * page
 	check(migrate.BackTo(f.t.Context(), f.db, f.dialect, 4))
+	f.reverted = true
 	f.meter.count, f.meter.limits = nil, nil
 	f.grow(history, size, neighbor, subject)
-	f.run(slices.DeleteFunc(slices.Clone(operations), func(o operation) bool { return o.name == "heartbeat" })) // it needs migration 6
+	f.run(slices.DeleteFunc(slices.Clone(operations), func(o operation) bool { // these need migrations 6 and 7
+		return o.name == "heartbeat" || o.name == "outbox: count unclassified errors"
+	}))
 	f.grow(backlog, size, neighbor, subject)
 	f.run(besideBacklog)
 	f.grow(garbage, size, neighbor, subject)

@@ -127,6 +127,9 @@ func (f *fixture) insert(k kind, o owner, prefix, source string) {
 			f.exec("INSERT INTO outbox_messages_ids SELECT CONCAT('i', topic, 0x00, message_id), seq " + added +
 				" UNION ALL SELECT CONCAT('k', 0x00, idempotency_key), seq " + added)
 		}
+		if k.marked && box.name == "outbox" && !f.reverted { // the purge sweeps counts as it sweeps marks
+			f.exec("INSERT INTO outbox_messages_unclassified (seq, failures) SELECT seq, 1 " + added)
+		}
 		if k.marked {
 			f.exec("INSERT INTO " + box.table + "_marks (seq, canceled_at) SELECT seq, finished_at " + added)
 		}

@@ -20,6 +20,8 @@ import (
 
 // fixture is a database and the stores whose statements its meter measures.
 type fixture struct {
+	reverted bool // the schema is at migration 4
+
 	database
 	t      *testing.T
 	dsn    string

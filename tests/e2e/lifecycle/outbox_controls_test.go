@@ -182,7 +182,7 @@ func (m *controlledOutbox) requeue(t *rapid.T) {
 	var kept, dead []*outboxRow
 	for i, r := range m.rows {
 		if seqs = append(seqs, m.listed[i].Seq); r.state == outboxstore.Dead {
-			r.state, r.rejections, dead = outboxstore.Pending, 0, append(dead, r)
+			r.state, r.rejections, r.classified, dead = outboxstore.Pending, 0, 0, append(dead, r)
 		} else {
 			kept = append(kept, r)
 		}

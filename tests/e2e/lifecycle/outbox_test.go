@@ -63,7 +63,8 @@ type outboxRow struct {
 	tenant     string
 	fault      error // the publisher's result
 	state      outboxstore.State
-	rejections int
+	rejections int // of all classes
+	classified int // only these count toward the default limit of 5
 
 	due              time.Time // zero if the message was never scheduled
 	canceled, erased bool
@@ -195,17 +196,20 @@ func (m *outboxMachine) predict() {
 		}
 	}
 	for _, r := range failed {
-		limit := 5
-		if errors.Is(r.fault, errUnknown) {
-			if !anyPublished {
-				continue // the broker may be down
-			}
-			limit = unclassifiedLimit
+		unknown := errors.Is(r.fault, errUnknown)
+		if unknown && !anyPublished {
+			continue // the broker may be down
 		}
-		if m.maxRejections > 0 {
+		r.rejections++
+		count, limit := r.rejections, unclassifiedLimit
+		switch {
+		case m.maxRejections > 0:
 			limit = m.maxRejections
+		case !unknown:
+			r.classified++
+			count, limit = r.classified, 5
 		}
-		if r.rejections++; r.rejections >= limit {
+		if count >= limit {
 			r.state = outboxstore.Dead
 		}
 	}

@@ -1,6 +1,7 @@
 package check
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -11,13 +12,43 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/optional"
 )
 
-// controlTables returns the tables of migrations 3, 4 and 6, which a service can run without.
+// controlTables returns the tables of migrations 3, 4, 6 and 7, which a service can run without.
 func controlTables(names dialect.Names) []probedTable {
 	return []probedTable{
 		{names.Version + "_pauses", "box"}, {names.Version + "_activity", "box"}, {names.Version + "_attempts", "box"},
 		{names.Stored + "_marks", "seq"}, {names.Outbox + "_marks", "seq"}, {names.Outbox + "_schedules", "name"},
-		{names.Outbox + "_recurring", "name"}, {names.Version + "_routers", "id"},
+		{names.Outbox + "_recurring", "name"}, {names.Version + "_routers", "id"}, {names.Outbox + "_unclassified", "seq"},
 	}
+}
+
+// A minorTable is an optional table that no operator control needs.
+type minorTable struct {
+	migration int
+	effect    string // of running without the table
+}
+
+func minorTables(names dialect.Names) map[string]minorTable {
+	return map[string]minorTable{
+		names.Version + "_routers":     {6, "the console and stats cannot show whether a consumer has a live process"},
+		names.Outbox + "_unclassified": {7, "unclassified publish errors count toward the limit of 5 rejections"},
+	}
+}
+
+// minorEffects describes the effects of missing privileges. It returns "" unless all are on minor tables.
+func minorEffects(minor map[string]minorTable, missing []string) string {
+	var effects []string
+	for _, privilege := range missing {
+		for name, table := range minor {
+			if strings.Contains(privilege, name) {
+				effects = append(effects, table.effect)
+			}
+		}
+	}
+	if len(effects) < len(missing) {
+		return ""
+	}
+	slices.Sort(effects)
+	return ", so " + strings.Join(slices.Compact(effects), ", and ")
 }
 
 func controlTablesExcept(names dialect.Names, absent []string) []probedTable {
@@ -30,8 +61,7 @@ func checkControls(ctx context.Context, db *database.DB) []Finding {
 		check  = "operator controls"
 		effect = "; a service ignores pauses without access to these tables, and cannot cancel, reschedule or erase messages, send recurring messages or record activity"
 	)
-	const noHeartbeats = ", so the console and stats cannot show whether a consumer has a live process"
-	routers := db.Dialect.Names().Version + "_routers"
+	minor := minorTables(db.Dialect.Names())
 	grants := strings.Join(controlGrants(db, nil), "; ") + ";"
 	absent, err := absentControlTables(ctx, db)
 	var unmigrated []Finding
@@ -43,10 +73,11 @@ func checkControls(ctx context.Context, db *database.DB) []Finding {
 		if absent[0] == db.Dialect.Names().Outbox+"_recurring" {
 			return []Finding{warn(check, "migration 4 is not applied, so a recurring message can send past ticks after a change of its expression or service name", remedy)}
 		}
-		if absent[0] != routers {
+		table, ok := minor[absent[0]]
+		if !ok {
 			return []Finding{warn(check, "migration 3 is not applied; these tables do not exist: "+strings.Join(absent, ", ")+effect, remedy)}
 		}
-		unmigrated = []Finding{warn(check, "migration 6 is not applied"+noHeartbeats, remedy)}
+		unmigrated = []Finding{warn(check, fmt.Sprintf("migration %d is not applied, so %s", table.migration, table.effect), remedy)}
 		grants = strings.Join(controlGrants(db, absent), "; ") + ";"
 	}
 	var missing []string
@@ -69,10 +100,8 @@ func checkControls(ctx context.Context, db *database.DB) []Finding {
 	switch {
 	case err != nil:
 		return []Finding{warn(check, fmt.Sprintf("cannot check the tables of migration 3 (%v)", err), "check the database log")}
-	case slices.ContainsFunc(missing, func(privilege string) bool { return !strings.Contains(privilege, routers) }):
-		return append(unmigrated, warn(check, "this role lacks "+strings.Join(missing, ", ")+effect, remedy+grants))
 	case len(missing) > 0:
-		return []Finding{warn(check, "this role lacks "+strings.Join(missing, ", ")+noHeartbeats, remedy+grants)}
+		return append(unmigrated, warn(check, "this role lacks "+strings.Join(missing, ", ")+cmp.Or(minorEffects(minor, missing), effect), remedy+grants))
 	case len(unmigrated) > 0:
 		return unmigrated
 	}
@@ -118,7 +147,7 @@ func controlGrants(db *database.DB, absent []string) []string {
 // migration 3, unless a table is known to be absent. They come last, so that the other statements
 // still take effect if they fail.
 func withControlGrants(ctx context.Context, db *database.DB, statements []string) string {
-	if absent, _ := absentControlTables(ctx, db); len(absent) == 0 || absent[0] == db.Dialect.Names().Version+"_routers" {
+	if absent, _ := absentControlTables(ctx, db); len(absent) == 0 || minorTables(db.Dialect.Names())[absent[0]] != (minorTable{}) {
 		statements = append(statements, controlGrants(db, absent)...)
 	}
 	return strings.Join(statements, "; ") + ";"

@@ -34,7 +34,7 @@ func upCommand(app *cli.App) *cobra.Command {
 It is safe to run this command repeatedly or concurrently. A missing SQLite file is created. A
 schema named by --schema must already exist.
 
-If the role may not create tables, the command stops before migration 3, 4 or 6 with a warning, because
+If the role may not create tables, the command stops before migration 3, 4, 6 or 7 with a warning, because
 services can run without the later migrations.`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			db, err := database.Open(app, true)
@@ -55,6 +55,9 @@ services can run without the later migrations.`,
 				} else if err == nil && version == heartbeatMigration-1 {
 					app.Notef("WARNING: migration 6 was skipped, because this role may not create tables. Services run without it, but the console " +
 						"cannot show whether they are running. The owner of the tables must run: watermill-inbox migrate up")
+				} else if err == nil && version == heartbeatMigration {
+					app.Notef("WARNING: migration 7 was skipped, because this role may not create tables. Services run without it, but unclassified " +
+						"publish errors count toward the limit of 5 rejections. The owner of the tables must run: watermill-inbox migrate up")
 				}
 				if err := buildIndexes(ctx, app, db); err != nil {
 					return err
