@@ -89,7 +89,7 @@ func (x *eraser) addSources(ctx context.Context, tx optional.Tx, sources erasure
 }
 
 func (x *eraser) newSource(id string) *erasure.Source {
-	return erasure.NewSource(func(ctx context.Context) (bool, error) {
+	return erasure.NewSource(id, func(ctx context.Context) (bool, error) {
 		found, err := x.store.findRows(ctx, inbox.Lookup{MessageID: id})
 		return slices.ContainsFunc(found, func(f inbox.Finding) bool { return f.Tenant != x.Tenant }), err
 	})

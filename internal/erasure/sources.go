@@ -3,6 +3,7 @@ package erasure
 import (
 	"context"
 	"crypto/sha256"
+	"regexp"
 	"slices"
 )
 
@@ -17,13 +18,18 @@ type Source struct {
 	// Shared is set by Load if the outbox also has the ID for a message that is not the tenant's.
 	Shared bool
 
+	uniqueID   bool
 	readShared func(context.Context) (bool, error) // nil after Load
 	contents   []content
 }
 
+// uniqueID matches a UUID or a ULID. Other IDs, such as serial numbers, can repeat across producers.
+// A ULID starts with its time, which distinguishes it from a zero-padded number.
+var uniqueID = regexp.MustCompile(`(?i)^([0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}|0[1-9][0-9a-hjkmnp-tv-z]{24})$`)
+
 // NewSource returns an empty Source. readShared runs only if the inbox has a message with the ID.
-func NewSource(readShared func(context.Context) (bool, error)) *Source {
-	return &Source{readShared: readShared}
+func NewSource(id string, readShared func(context.Context) (bool, error)) *Source {
+	return &Source{uniqueID: uniqueID.MatchString(id), readShared: readShared}
 }
 
 // Load sets Shared. Call it before Matches, outside a transaction. s may be nil.
@@ -50,6 +56,6 @@ func (s *Source) Add(topic string, payload []byte) {
 // Matches reports whether an inbox message with the source's ID is a copy. A broker can deliver a
 // message under another topic, so the topic is compared only if the ID and payload are ambiguous.
 func (s *Source) Matches(topic string, payload []byte) bool {
-	digest, ambiguous := sha256.Sum256(payload), s.Shared || len(payload) == 0
+	digest, ambiguous := sha256.Sum256(payload), !s.uniqueID || s.Shared || len(payload) == 0
 	return slices.ContainsFunc(s.contents, func(c content) bool { return c.digest == digest && (!ambiguous || c.topic == topic) })
 }

@@ -3,7 +3,9 @@ package control_test
 import (
 	"testing"
 
+	"github.com/ThreeDotsLabs/watermill"
 	"github.com/ThreeDotsLabs/watermill/message"
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
@@ -20,7 +22,8 @@ func TestF5_ErasureIncludesInboxCopies(t *testing.T) {
 				o.add(outboxstore.Envelope{Topic: topic, Tenant: tenant, Message: message.NewMessage(id, []byte(f.secret))})
 			}
 		}
-		send("acme", "orders", "dead", "retrying", "accepted", "edited", "recovered", "ours", "differs", "named", "failing", "late")
+		accepted := watermill.NewUUID() // its copy has no topic
+		send("acme", "orders", "dead", "retrying", accepted, "edited", "recovered", "ours", "differs", "named", "failing", "late")
 		send("other", "invoices", "ours")
 		send("acme", "invoices", "theirs")
 		send("other", "orders", "theirs")
@@ -28,7 +31,7 @@ func TestF5_ErasureIncludesInboxCopies(t *testing.T) {
 			f.bury(id)
 		}
 		f.postpone("retrying", "")
-		f.accept("accepted", "", 0)
+		f.accept(accepted, "", 0)
 		_, err := f.store.EditDead(t.Context(), f.find("edited")[0].Seq, inbox.Edit{By: "operator", Payload: []byte("corrected")})
 		require.NoError(t, err)
 		f.fail("failing")
@@ -64,4 +67,27 @@ func TestF5_ErasureIncludesInboxCopies(t *testing.T) {
 		require.Zero(t, f.count("inbox_schema_attempts WHERE message_id IN ('dead', 'retrying', 'recovered')"))
 		require.Equal(t, inbox.Duplicate, f.redeliver("retrying"))
 	})
+}
+
+// Two producers that number their messages can send the same ID and payload on different topics.
+func TestF5_ErasureKeepsAnotherProducersMessage(t *testing.T) {
+	onEngines(t, func(t *testing.T, s stores) {
+		f, o := newInboxFixture(t, s), newOutboxRig(t, s)
+		f.tenant = ""
+		for _, c := range []struct {
+			id, payload string
+			isCopy      bool
+		}{
+			{"1001", "", false}, {"1002", "{}", false}, {"1003", `{"id":1003}`, false}, {"00000000000000000000001004", "{}", false},
+			{watermill.NewUUID(), "", false}, {watermill.NewUUID(), "{}", true}, {watermill.NewULID(), "{}", true},
+		} {
+			o.add(outboxstore.Envelope{Topic: "customers", Tenant: c.id, Message: message.NewMessage(c.id, []byte(c.payload))})
+			f.secret = c.payload
+			f.postpone(c.id, "") // on the topic "orders"
+			r := erasure.Run(t.Context(), f.store, s.outbox.(erasure.Store), inbox.Erasure{Tenant: c.id})
+			require.NoError(t, r.Err())
+			assert.Equal(t, c.isCopy, r.Inbox.Canceled == 1, "canceled: %+v", c)
+			assert.Equal(t, !c.isCopy, len(r.Unverified) == 1, "listed: %+v", c)
+		}
+	}, "sqlite")
 }
