@@ -1,14 +1,12 @@
 package install
 
 import (
-	"errors"
 	"io/fs"
 	"os"
 	"path"
 	"path/filepath"
 	"regexp"
 	"strings"
-	"syscall"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -19,16 +17,7 @@ import (
 // moduleCache returns the environment for a temporary module cache, which keeps the test's versions of the library
 // out of the user's cache. Third-party modules are symbolic links into the user's cache, so they are downloaded once.
 func moduleCache(t *testing.T) []string {
-	// The path is fixed because a package's directory is part of its build cache key. Concurrent runs take turns.
-	base, err := os.UserCacheDir()
-	require.NoError(t, err)
-	dir := filepath.Join(base, "watermill-inbox", "install-test")
-	require.NoError(t, os.MkdirAll(filepath.Dir(dir), 0o755))
-	lock, err := os.Create(dir + ".lock")
-	require.NoError(t, err)
-	t.Cleanup(func() { _ = lock.Close() })
-	require.NoError(t, syscall.Flock(int(lock.Fd()), syscall.LOCK_EX))
-	removeReadOnly(t, dir) // a killed run leaves its cache behind
+	dir := t.TempDir()
 	t.Cleanup(func() { removeReadOnly(t, dir) })
 
 	shared := repository.Run(t, root, "go", "env", "GOMODCACHE")
@@ -43,7 +32,7 @@ func moduleCache(t *testing.T) []string {
 		link(prefix)
 		link("cache/download/" + prefix)
 	}
-	// The go command's package index assumes that a version never changes, but the test's tag has new files in every run.
+	// The go command's package index is keyed by directory, so every run would index all modules again.
 	return []string{"GOMODCACHE=" + dir, "GODEBUG=goindex=0"}
 }
 
@@ -70,8 +59,6 @@ func removeReadOnly(t *testing.T, dir string) {
 		}
 		return os.Chmod(name, 0o700)
 	})
-	if !errors.Is(err, fs.ErrNotExist) {
-		require.NoError(t, err)
-	}
+	require.NoError(t, err)
 	require.NoError(t, os.RemoveAll(dir))
 }
