@@ -137,10 +137,11 @@ faults: ## Inject random faults into producers, consumers and servers: SEED=n MI
 bench: ## Benchmark the library against Watermill, River and hand-written code; takes about 35 minutes
 	go run ./tests/bench $(BENCH)
 
+# The check runs in the workspace, so that it shares its builds with go vet, the linter and make test.
 .PHONY: api
 api: ## Check that a program written for an earlier release still compiles; part of verify
-	@export GOWORK=off; module=$$(go list -m) || exit 1; for released in tests/compat/testdata/api-*.zip; do \
-	  broken=$$(go run $(APIDIFF) -m -incompatible $$released $$module 2> >(grep -v '^Ignoring internal' >&2)) || exit 1; \
+	@for released in tests/compat/testdata/api-*.zip; do \
+	  broken=$$(go run $(APIDIFF) -m -incompatible $$released $(LIBRARY) 2> >(grep -v '^Ignoring internal' >&2)) || exit 1; \
 	  if [ -n "$$broken" ]; then \
 	    printf '%s\n' "$$broken" "programs written for $$released no longer compile: keep the old name, deprecated, beside the new" >&2; exit 1; fi; done
 
