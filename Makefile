@@ -8,13 +8,15 @@ APIDIFF      := golang.org/x/exp/cmd/apidiff@v0.0.0-20261211212107-2c960c75c82f
 # The race detector needs a C compiler; `make test-extended RACE=` disables it.
 # SQLite's translated C code is excluded: its data is outside the Go heap, where the detector cannot see it, and
 # instrumenting it makes the tests several times slower.
-TRANSLATED := modernc.org/sqlite/lib modernc.org/libc/... modernc.org/memory
+UNINSTRUMENTED := modernc.org/sqlite/lib modernc.org/libc/... modernc.org/memory
+# Regular expressions are safe for concurrent use, and slow when instrumented.
+UNINSTRUMENTED += regexp/...
 # Code compiles faster without debug information, which go test discards anyway, and the packages under tests/ also
 # without inlining. Only the project's own packages get the checks of unsafe.Pointer that -race turns on.
 # The last matching flag wins. With -trimpath, all checkouts and .ci/run share these builds.
 DEPENDENCY := -dwarf=false -d=checkptr=0
 QUICK    = -trimpath '-gcflags=all=$(DEPENDENCY)' '-gcflags=$(LIBRARY)/...=-dwarf=false' '-gcflags=$(LIBRARY)/tests/...=-dwarf=false -l'
-RACE    ?= -race $(QUICK) $(foreach package,$(TRANSLATED),'-gcflags=$(package)=$(DEPENDENCY) -race=false')
+RACE    ?= -race $(QUICK) $(foreach package,$(UNINSTRUMENTED),'-gcflags=$(package)=$(DEPENDENCY) -race=false')
 # A race-enabled process sleeps for a second at exit, and the tests start hundreds of processes.
 export GORACE ?= atexit_sleep_ms=0
 TIMEOUT ?= 40m
