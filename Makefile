@@ -11,6 +11,9 @@ APIDIFF      := golang.org/x/exp/cmd/apidiff@v0.0.0-20261211212107-2c960c75c82f
 UNINSTRUMENTED := modernc.org/sqlite/lib modernc.org/libc/... modernc.org/memory
 # Regular expressions are safe for concurrent use, and slow when instrumented.
 UNINSTRUMENTED += regexp/...
+# SQLite locks a mutex for every allocation. A mutex reports Lock and Unlock to the detector explicitly, so its atomic
+# operations are excluded. Races on guarded data are still reported, but overwriting only the mutex is not.
+UNINSTRUMENTED += internal/sync
 # Code compiles faster without debug information, which go test discards anyway, and the packages under tests/ also
 # without inlining. Only the project's own packages get the checks of unsafe.Pointer that -race turns on.
 # The last matching flag wins. With -trimpath, all checkouts and .ci/run share these builds.
