@@ -30,7 +30,7 @@ func (r *Router) checkDependencies(ctx context.Context) error {
 	if err := r.pingDatabase(ctx); err != nil {
 		return &healthError{databaseUnavailable, err}
 	}
-	if err := halfopen.Check(r.cfg.UnitOfWork); err != nil {
+	if err := halfopen.Of(r.cfg.UnitOfWork).Err(); err != nil {
 		return &healthError{databaseUnavailable, err}
 	}
 	if err := r.checkWritable(ctx); err != nil {

@@ -6,6 +6,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/halfopen"
 	"github.com/watermill-inbox/watermill-inbox/internal/health"
 	"github.com/watermill-inbox/watermill-inbox/internal/timeutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/unwrap"
@@ -13,24 +14,29 @@ import (
 )
 
 // checkWritable returns an error if the database rejects or blocks the router's writes. The previous result
-// applies until a slow check ends. A check that gets no connection passes, because a busy pool must not
-// fail readiness.
+// applies until a slow check ends. A busy pool alone must not fail readiness.
 func (r *Router) checkWritable(ctx context.Context) error {
 	h, work, statement := &r.health, r.cfg.UnitOfWork, r.writeCheck()
 	if statement == "" {
 		return nil
 	}
 	call := h.writable.Start(r.closing, func(ctx context.Context) error {
-		blocked := false
+		connected, blocked := false, false
 		err := work.Do(ctx, func(ctx context.Context) error {
 			conn, err := work.Conn(ctx)
 			if err == nil && conn.Native() != nil { // sends a deferred BEGIN, which can wait for a busy pooler
+				connected = true
 				_, err = conn.Exec(ctx, statement)
 				blocked = err != nil && ctx.Err() != nil || work.Class(err) == dialect.LockTimeout
 			}
 			return err
 		})
 		h.readOnly.Store(rejectsWrites(err))
+		if !connected && errors.Is(err, context.DeadlineExceeded) { // the pool may be full of blocked work
+			ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), health.Timeout)
+			defer cancel()
+			blocked = halfopen.Of(work).Blocks(ctx, statement)
+		}
 		if blocked {
 			h.blockedWrites.Add(1)
 		} else {

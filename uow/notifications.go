@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/internal/halfopen"
 	"github.com/watermill-inbox/watermill-inbox/internal/notify"
 )
 
@@ -59,6 +60,9 @@ func (w *UnitOfWork) WithoutNotifications() *UnitOfWork {
 
 // holdNotifier returns the notifier for b, or none if b or the dialect has no notifications.
 func holdNotifier(b Beginner, d dialect.Dialect, direct bool) notify.Holder {
+	if std, ok := b.(stdBeginner); ok && direct {
+		b = std.watched(halfopen.Postgres)
+	}
 	adapter, ok := b.(notify.Driver)
 	if !ok || d.Name != dialect.Postgres.Name || b.Validate() != nil {
 		return notify.Hold(nil)

@@ -99,11 +99,14 @@ func (b stdBeginner) direct() stdBeginner {
 // watched returns a copy of b that recovers from half-open connections.
 func (b stdBeginner) watched(server halfopen.Server) stdBeginner {
 	b.pool = &watchedPool{db: b.db, checkOut: b.checkOut, gate: b.Gate(), ignoresContext: !b.pgx && !b.plain}
+	if !b.plain {
+		b.pool.kind = halfopen.Listed
+	}
 	b.pool.monitor = halfopen.NewMonitor(b.pool, server)
 	return b
 }
 
-// postgresPool returns b.pool, or a substitute if a wrapper has hidden b from New.
+// postgresPool returns b.pool, or a substitute if b was not passed to New directly.
 func (b stdBeginner) postgresPool() *watchedPool {
 	if b.pool == nil {
 		b = b.watched(halfopen.Postgres)
@@ -111,12 +114,12 @@ func (b stdBeginner) postgresPool() *watchedPool {
 	return b.pool
 }
 
-// Unresponsive implements [halfopen.Checker].
-func (b stdBeginner) Unresponsive() error {
+// Monitor implements [halfopen.Monitored].
+func (b stdBeginner) Monitor() *halfopen.Monitor {
 	if b.pool == nil {
 		return nil
 	}
-	return b.pool.err()
+	return b.pool.monitor
 }
 
 func (b stdBeginner) Validate() error {
@@ -174,7 +177,7 @@ func (b stdBeginner) beginOn(ctx context.Context, opts sql.TxOptions, watched *w
 		}
 		return nil, err
 	}
-	return &stdConn{tx: tx, native: native, release: cancel, pgx: b.pgx, watched: watched, statements: b.statements}, nil
+	return &stdConn{tx: tx, native: native, release: cancel, pgx: b.pgx, opaque: b.plain, watched: watched, statements: b.statements}, nil
 }
 
 // Look runs a query outside a transaction. With pgx or MySQL, it sends the query directly. With
@@ -230,6 +233,7 @@ type stdConn struct {
 	native     any
 	release    context.CancelFunc
 	pgx        bool
+	opaque     bool         // only the library's statements are [halfopen.Listed]
 	watched    *watchedConn // nil for a joined transaction, and on SQLite
 	statements *statements  // nil for a joined transaction, which may belong to another *sql.DB
 }
@@ -237,6 +241,9 @@ type stdConn struct {
 func (c *stdConn) Native() any { return c.native }
 
 func (c *stdConn) Exec(ctx context.Context, query string, args ...any) (int64, error) {
+	if c.opaque && txmark.IsStatement(ctx) {
+		defer c.watched.watch.SetKind(c.watched.watch.SetKind(halfopen.Listed))
+	}
 	var res sql.Result
 	var err error
 	if stmt := c.statements.get(query, args); stmt != nil {
@@ -252,6 +259,9 @@ func (c *stdConn) Exec(ctx context.Context, query string, args ...any) (int64, e
 }
 
 func (c *stdConn) Query(ctx context.Context, query string, args ...any) (Rows, error) {
+	if c.opaque && txmark.IsStatement(ctx) {
+		defer c.watched.watch.SetKind(c.watched.watch.SetKind(halfopen.Listed))
+	}
 	if stmt := c.statements.get(query, args); stmt != nil {
 		rows, err := c.tx.StmtContext(ctx, stmt).QueryContext(ctx, args...) //nolint:sqlclosecheck // closed when the transaction ends
 		c.statements.failed(query, stmt, err)

@@ -6,7 +6,7 @@ import (
 	"database/sql"
 	"database/sql/driver"
 	"errors"
-	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -17,9 +17,9 @@ import (
 )
 
 func init() {
-	halfopen.Check = func(work any) error {
-		if checker, ok := work.(*UnitOfWork).beginner.(halfopen.Checker); ok {
-			return checker.Unresponsive()
+	halfopen.Of = func(work any) *halfopen.Monitor {
+		if monitored, ok := work.(*UnitOfWork).beginner.(halfopen.Monitored); ok {
+			return monitored.Monitor()
 		}
 		return nil
 	}
@@ -41,11 +41,11 @@ type watchedPool struct {
 	checkOut checkOutFunc
 	gate     *connpool.Gate
 	monitor  *halfopen.Monitor
+	kind     halfopen.Kind // of the application's statements
 	// ignoresContext is set if the driver may be lib/pq. After a cancellation, that driver sends a cancel
 	// request and keeps waiting for the server.
 	ignoresContext bool
-	unwatched      atomic.Int32        // running calls of [unwatched]
-	latest         atomic.Pointer[any] // the driver's connection of the latest checkout
+	unwatched      atomic.Int32 // running calls of [unwatched]
 }
 
 // checkOutFunc returns a pooled connection, which is not watched yet.
@@ -62,10 +62,11 @@ func (p *watchedPool) acquire(ctx context.Context) (*watchedConn, error) {
 	if err != nil {
 		return nil, cmp.Or(ctx.Err(), err)
 	}
-	native := nativeConn(conn.Conn)
-	p.latest.Store(&native)
-	conn.native = native
+	if conn.native = nativeConn(conn.Conn); p.ignoresContext {
+		p.monitor.Remember(conn.native)
+	}
 	conn.watch = p.monitor.Watch(ctx, conn)
+	conn.watch.SetKind(p.kind)
 	return conn, nil
 }
 
@@ -102,13 +103,19 @@ func (p *watchedPool) use(ctx context.Context, only func(*watchedConn) error) er
 
 func (p *watchedPool) ping(ctx context.Context) error {
 	return p.use(ctx, func(conn *watchedConn) error {
-		conn.watch.SetInstant(true)
-		return conn.PingContext(ctx)
+		conn.watch.SetKind(halfopen.Instant)
+		began := time.Now()
+		err := conn.PingContext(ctx)
+		if err != nil && p.kind == halfopen.Opaque && time.Since(began) > halfopen.Interval/5 {
+			p.monitor.Suspect()
+		}
+		return err
 	})
 }
 
 func (p *watchedPool) query(ctx context.Context, query string, args []any) (result Rows, err error) {
 	err = p.start(ctx, func(conn *watchedConn) error {
+		conn.watch.SetKind(halfopen.Listed)
 		rows, err := conn.QueryContext(ctx, query, args...) //nolint:rowserrcheck,sqlclosecheck // the caller reads the rows
 		if err == nil {
 			result = releasingRows{rows, func() { _ = conn.Close() }}
@@ -138,16 +145,8 @@ func (p *watchedPool) prepareAndQuery(ctx context.Context, query string, args []
 	return result, err
 }
 
-// err implements [halfopen.Checker].
-func (p *watchedPool) err() error {
-	if lost := int(p.gate.Lost.Load()); lost > 0 && lost == p.db.Stats().MaxOpenConnections {
-		return fmt.Errorf("%w; the driver holds every connection of the pool, so restart the process and set connect_timeout", halfopen.ErrUnresponsive)
-	}
-	return p.monitor.Err()
-}
-
-// Idle implements [halfopen.Pool].
-func (p *watchedPool) Idle() int { return p.db.Stats().Idle }
+// Available implements [halfopen.Pool].
+func (p *watchedPool) Available() bool { return p.db.Stats().Idle > 0 }
 
 // DiscardIdle implements [halfopen.Pool]. SetMaxIdleConns(0) would overwrite the application's setting.
 func (p *watchedPool) DiscardIdle() {
@@ -155,7 +154,7 @@ func (p *watchedPool) DiscardIdle() {
 	const timeout, rounds = 100 * time.Millisecond, 3
 	for range rounds { // a connection that is released meanwhile can take the place of an older connection
 		var discarding sync.WaitGroup
-		for range p.Idle() {
+		for range p.db.Stats().Idle {
 			discarding.Go(func() {
 				ctx, cancel := context.WithTimeout(context.Background(), timeout)
 				defer cancel()
@@ -181,9 +180,11 @@ func (p *watchedPool) Direct(ctx context.Context, use func(halfopen.Query) error
 				return nil, err
 			}
 			defer func() { _ = rows.Close() }()
+			columns, err := rows.Columns()
 			for err == nil && rows.Next() {
-				values = append(values, "")
-				err = rows.Scan(&values[len(values)-1])
+				var last string
+				err = rows.Scan(slices.Repeat([]any{&last}, len(columns))...)
+				values = append(values, last)
 			}
 			return values, cmp.Or(err, rows.Err())
 		})

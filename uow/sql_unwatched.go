@@ -15,8 +15,8 @@ import (
 var errUseWatched = errors.New("uow: the cached statement is unavailable")
 
 // unwatched prepares or runs a cached statement outside a transaction. database/sql selects the connection
-// for such a call, so it cannot be watched. A call on a half-open connection is abandoned instead, and keeps
-// that connection. These calls may therefore use only three quarters of a limited pool.
+// for such a call, so it cannot be watched. A call on a half-open connection is abandoned instead. It keeps that
+// connection unless the monitor knows the socket. These calls may therefore use only three quarters of a limited pool.
 //
 // The caller calls release when it has finished reading the result.
 func unwatched[T io.Closer](ctx context.Context, p *watchedPool, call func(context.Context) (T, error)) (result T, release func(), err error) {
@@ -36,7 +36,7 @@ func unwatched[T io.Closer](ctx context.Context, p *watchedPool, call func(conte
 		if err == nil {
 			_ = result.Close()
 		} else if errors.Is(err, halfopen.ErrUnresponsive) {
-			p.monitor.Confirm()
+			p.monitor.Report(halfopen.Instant)
 		}
 		err = errUseWatched
 	}
@@ -66,9 +66,7 @@ func abandonable[T io.Closer](ctx context.Context, p *watchedPool, call func(con
 	case <-done:
 	case <-ctx.Done():
 		if timeutil.Sleep(context.Background(), halfopen.Interval*2/5, done) {
-			if latest := p.latest.Load(); latest != nil && p.db.Stats().OpenConnections == 1 {
-				closeSocket(*latest) // the call holds the only connection, so any other is already closed
-			}
+			p.monitor.WatchKnown()
 			p.gate.Lost.Add(1)
 			go func() {
 				defer p.gate.Lost.Add(-1)

@@ -78,8 +78,7 @@ func (c *watchedConn) Close() error {
 
 // beginTx is a [beginFunc]. The connection is closed when the transaction ends.
 func (c *watchedConn) beginTx(ctx context.Context, opts *sql.TxOptions) (*sql.Tx, any, error) {
-	c.watch.SetInstant(true)
-	defer c.watch.SetInstant(false)
+	defer c.watch.SetKind(c.watch.SetKind(halfopen.Instant))
 	tx, native, err := c.begin(&txContext{ctx, context.WithoutCancel(ctx), c}, opts)
 	c.inTx.Store(err == nil)
 	return tx, native, err
@@ -90,6 +89,7 @@ func (c *watchedConn) endTx(send func() error) error {
 	if c == nil || !c.inTx.Swap(false) {
 		return send()
 	}
+	c.watch.SetKind(halfopen.Listed)
 	err := c.call(func(*watchedConn) error { return send() })
 	_ = c.Close()
 	return err

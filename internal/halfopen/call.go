@@ -5,19 +5,32 @@ import (
 	"time"
 )
 
+// Kind describes what is known about the calls on a connection.
+type Kind int32
+
+const (
+	// Opaque calls are the application's statements on MySQL and with pgxpool. MySQL hides a session while it
+	// runs another user's trigger or procedure, and a [SocketConn] can report a wait that does not exist.
+	Opaque Kind = iota
+	// Listed calls appear in the server's list of sessions while they run.
+	Listed
+	// Instant calls, such as BEGIN, are answered immediately.
+	Instant
+)
+
 // call holds the facts about an overdue call, and decides when to end it.
 type call struct {
-	instant         bool // see [Watch.SetInstant]
-	confirmed       bool // see [Monitor.Confirm]; only since this connection's checkout
+	kind            Kind
+	besideFault     bool // a connection of the pool was found half open after this connection's checkout
 	waited, timeout time.Duration
 	canceledChecks  int // checks since the caller's context was canceled
 
 	responses   int  // checks that the server has answered
 	unavailable bool // the server did not answer the latest check
-	// candidates holds the sessions that have been busy in every check, or is nil if no check has listed
-	// sessions. The call's own session cannot be identified, because poolers hide it.
+	// candidates holds the sessions that every check has listed, or is nil if there was no list. The
+	// call's own session cannot be identified, because poolers hide it.
 	candidates   Sessions
-	absentChecks int // checks since the last candidate was excluded
+	absentChecks int // consecutive lists in which no session could be running the call
 }
 
 // observe adds a check. held is the time since the connection's checkout.
@@ -27,15 +40,19 @@ func (c *call) observe(s snapshot, held time.Duration) {
 	}
 	switch {
 	case s.sessions == nil:
+		return
 	case c.candidates == nil:
 		const rounding = 2 * time.Second // MySQL reports whole seconds
 		c.candidates = maps.Clone(s.sessions)
-		maps.DeleteFunc(c.candidates, func(_ string, age time.Duration) bool { return age > held+rounding })
+		maps.DeleteFunc(c.candidates, func(_ string, s Session) bool { return s.Age > held+rounding })
 	default:
 		c.candidates.retain(s.sessions)
 	}
-	if c.candidates != nil && len(c.candidates) == 0 {
-		c.absentChecks++
+	c.absentChecks++
+	for _, s := range c.candidates {
+		if s.Running || c.kind == Opaque && !c.besideFault {
+			c.absentChecks = 0
+		}
 	}
 }
 
@@ -45,22 +62,24 @@ func (c *call) halfOpen() bool {
 	switch {
 	case c.responses < 2:
 		return false
-	case c.instant:
+	case c.kind == Instant:
 		return true
 	case c.candidates == nil:
-		return c.confirmed
+		return c.besideFault
 	}
 	return c.absentChecks >= 2
+}
+
+// failsReadiness also covers a call that may be waiting for the locks of a half-open transaction.
+func (c *call) failsReadiness() bool {
+	return c.halfOpen() || c.besideFault && c.waited >= defaultTimeout()
 }
 
 // expired reports whether to close the socket.
 func (c *call) expired() bool {
 	const maxCanceledChecks = 6
-	switch {
-	case c.canceledChecks > 1: // the driver has had an interval to react
+	if c.canceledChecks > 1 { // the driver has had an interval to react
 		return c.unavailable || c.halfOpen() || c.canceledChecks >= maxCanceledChecks
-	case c.confirmed && c.waited >= defaultTimeout(), c.instant, c.waited >= c.timeout:
-		return c.halfOpen()
 	}
-	return false
+	return c.halfOpen() && (c.kind == Instant || c.waited >= c.timeout)
 }

@@ -12,7 +12,8 @@ import (
 func TestA19_WhenAnOverdueCallEnds(t *testing.T) {
 	const never = 0
 	listing := func(s Sessions) snapshot { return snapshot{responded: true, sessions: s} }
-	idle, busy, unlisted, down := listing(Sessions{}), listing(Sessions{"a": time.Second}), listing(nil), snapshot{}
+	idle, busy, unlisted, down := listing(Sessions{}), listing(Sessions{"a": {time.Second, true}}), listing(nil), snapshot{}
+	hidden := listing(Sessions{"hidden": {}})
 	for name, tc := range map[string]struct {
 		call              call
 		canceled          bool
@@ -20,18 +21,20 @@ func TestA19_WhenAnOverdueCallEnds(t *testing.T) {
 		notReadyAt, endAt int        // the number of checks
 	}{
 		"slow statement":            {checks: []snapshot{busy}, notReadyAt: never, endAt: never},
-		"slow beside a fault":       {call: call{confirmed: true}, checks: []snapshot{busy}, notReadyAt: never, endAt: never},
+		"slow beside a fault":       {call: call{besideFault: true}, checks: []snapshot{busy}, notReadyAt: 6, endAt: never},
 		"lost statement":            {checks: []snapshot{idle}, notReadyAt: 2, endAt: 6},
 		"lost response":             {checks: []snapshot{busy, busy, busy, busy, busy, busy, idle}, notReadyAt: 8, endAt: 8},
-		"older report":              {checks: []snapshot{listing(Sessions{"a": time.Hour})}, notReadyAt: 2, endAt: 6},
-		"other short transactions":  {checks: []snapshot{busy, listing(Sessions{"b": 0})}, notReadyAt: 3, endAt: 6},
-		"lost BEGIN":                {call: call{instant: true}, checks: []snapshot{busy}, notReadyAt: 2, endAt: 2},
-		"BEGIN at a busy pooler":    {call: call{instant: true}, checks: []snapshot{down}, notReadyAt: never, endAt: never},
+		"older report":              {checks: []snapshot{listing(Sessions{"a": {time.Hour, true}})}, notReadyAt: 2, endAt: 6},
+		"other short transactions":  {checks: []snapshot{busy, listing(Sessions{"b": {0, true}})}, notReadyAt: 3, endAt: 6},
+		"lost BEGIN":                {call: call{kind: Instant}, checks: []snapshot{busy}, notReadyAt: 2, endAt: 2},
+		"BEGIN at a busy pooler":    {call: call{kind: Instant}, checks: []snapshot{down}, notReadyAt: never, endAt: never},
 		"long failover":             {checks: []snapshot{down, down, down, down, down, down, idle}, notReadyAt: 8, endAt: 8},
 		"no list":                   {checks: []snapshot{unlisted}, notReadyAt: never, endAt: never},
-		"no list beside a fault":    {call: call{confirmed: true}, checks: []snapshot{unlisted}, notReadyAt: 2, endAt: 6},
+		"no list beside a fault":    {call: call{besideFault: true}, checks: []snapshot{unlisted}, notReadyAt: 2, endAt: 6},
 		"extended timeout":          {call: call{timeout: time.Minute}, checks: []snapshot{idle}, notReadyAt: 2, endAt: 12},
-		"extended beside a fault":   {call: call{timeout: time.Minute, confirmed: true}, checks: []snapshot{idle}, notReadyAt: 2, endAt: 6},
+		"hidden session":            {checks: []snapshot{hidden}, notReadyAt: never, endAt: never},
+		"hidden beside a fault":     {call: call{besideFault: true}, checks: []snapshot{hidden}, notReadyAt: 2, endAt: 6},
+		"call that cannot hide":     {call: call{kind: Listed}, checks: []snapshot{hidden}, notReadyAt: 2, endAt: 6},
 		"canceled during an outage": {canceled: true, checks: []snapshot{down}, notReadyAt: never, endAt: 2},
 		"canceled slow statement":   {canceled: true, checks: []snapshot{busy}, notReadyAt: never, endAt: 6},
 	} {
@@ -44,7 +47,7 @@ func TestA19_WhenAnOverdueCallEnds(t *testing.T) {
 					c.canceledChecks++
 				}
 				c.observe(tc.checks[min(n, len(tc.checks))-1], c.waited)
-				if c.halfOpen() && notReadyAt == never {
+				if c.failsReadiness() && notReadyAt == never {
 					notReadyAt = n
 				}
 				if c.expired() {
@@ -58,16 +61,16 @@ func TestA19_WhenAnOverdueCallEnds(t *testing.T) {
 }
 
 func TestIncompleteListOfSessionsIsUnknown(t *testing.T) {
-	require.Equal(t, Sessions{"7": 1500 * time.Millisecond}, parseSessions([]string{"0s self", "1.5s 7"}, nil))
-	require.Nil(t, parseSessions([]string{"1.5s 7"}, nil))
-	require.Nil(t, parseSessions([]string{"0s self", "7"}, nil))
-	require.Nil(t, parseSessions([]string{"0s self"}, errors.New("connection lost")))
+	require.Equal(t, Sessions{"7": {Age: 1500 * time.Millisecond}}, parseSessions([]string{"0s self active", "1.5s 7 idle in transaction"}, nil))
+	require.Nil(t, parseSessions([]string{"1.5s 7 idle in transaction"}, nil))
+	require.Nil(t, parseSessions([]string{"0s self active", "7"}, nil))
+	require.Nil(t, parseSessions([]string{"0s self active"}, errors.New("connection lost")))
 }
 
 func TestExtendedTimeoutExpires(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var m Monitor
-		m.extend(m.timeout())
+		m.extend(m.timeout(), time.Now())
 		require.Equal(t, time.Minute, m.timeout())
 		time.Sleep(time.Hour)
 		require.Equal(t, 30*time.Second, m.timeout())

@@ -10,6 +10,7 @@ package halfopen
 import (
 	"context"
 	"database/sql/driver"
+	"errors"
 	"fmt"
 	"sync"
 	"sync/atomic"
@@ -25,53 +26,72 @@ var ErrUnresponsive = fmt.Errorf("uow: a database connection stopped responding:
 
 // Pool is the part of a connection pool that a [Monitor] uses.
 type Pool interface {
-	// Idle returns the number of idle connections.
-	Idle() int
+	// Available reports whether a checkout would have no reason to wait.
+	Available() bool
 	// DiscardIdle closes the idle connections.
 	DiscardIdle()
 	// Direct calls use with a temporary connection outside the pool.
 	Direct(ctx context.Context, use func(Query) error) error
 }
 
-// Checker is implemented by the driver adapters that have a [Monitor].
-type Checker interface {
-	// Unresponsive returns an error while half-open connections block work.
-	Unresponsive() error
+// Monitored is implemented by the driver adapters.
+type Monitored interface {
+	// Monitor returns the pool's monitor, or nil if it has none.
+	Monitor() *Monitor
 }
 
 // These functions take a *uow.UnitOfWork. Package uow sets them, which keeps them out of the public API.
 var (
-	// Check calls the [Checker] of work, if it has any.
-	Check func(work any) error
+	// Of returns the monitor of work, or nil.
+	Of func(work any) *Monitor
 	// Inspect returns an error if the driver has changed so that its socket cannot be found.
 	Inspect func(ctx context.Context, work any) error
 )
 
 // Monitor holds the state that the watches of one pool share.
 type Monitor struct {
-	pool    Pool
-	server  Server
-	blocked atomic.Int32 // calls that are waiting on a half-open connection
+	pool       Pool
+	server     Server
+	blocked    atomic.Int32              // calls that are waiting on a half-open connection
+	held       atomic.Int32              // connections that have a watch
+	starved    atomic.Pointer[time.Time] // since when every checkout has timed out, or nil
+	discarding atomic.Bool
+	known      knownConns
 
 	asking sync.Mutex // guards latest, and is held during its query
 	latest snapshot
 
 	mu            sync.Mutex
-	discarded     time.Time     // when the idle connections were last closed
-	confirmed     time.Time     // when a call that cannot be slow last went unanswered
+	fault         time.Time     // when a connection was last found half open
+	confirmed     time.Time     // the same, but only for Instant calls
 	extended      time.Duration // replaces the default timeout until extendedUntil
 	extendedUntil time.Time
 }
 
 // NewMonitor returns a monitor for pool. It starts no goroutine.
-func NewMonitor(pool Pool, server Server) *Monitor { return &Monitor{pool: pool, server: server} }
+func NewMonitor(pool Pool, server Server) *Monitor {
+	return &Monitor{pool: pool, server: server, known: knownConns{conns: map[*byte]*knownConn{}}}
+}
 
-// Err returns [ErrUnresponsive] while a call is waiting on a half-open connection.
+var errStarved = errors.New("uow: the pool has no free connection, although the library holds none; " +
+	"check for stuck queries on the pool, and set a connect timeout in the connection string")
+
+// Err returns an error while connections that do not respond block work. m may be nil.
 func (m *Monitor) Err() error {
-	if m.blocked.Load() > 0 {
+	switch {
+	case m == nil:
+	case m.blocked.Load() > 0:
 		return ErrUnresponsive
+	case m.starvedFor(defaultTimeout()):
+		return errStarved
 	}
 	return nil
+}
+
+// starvedFor detects a pool whose connections are all in calls that have no watch, such as connection attempts.
+func (m *Monitor) starvedFor(d time.Duration) bool {
+	since := m.starved.Load()
+	return since != nil && time.Since(*since) >= d && m.held.Load() == 0
 }
 
 // Acquire calls checkOut with a timeout, because a pool may ping or close a half-open connection at
@@ -86,37 +106,54 @@ func Acquire[C any](ctx context.Context, m *Monitor, checkOut func(context.Conte
 		if end, ok := ctx.Deadline(); ok && err != nil && !time.Now().Before(end) {
 			<-ctx.Done()
 		}
-		if err == nil || ctx.Err() != nil || time.Now().Before(deadline) {
+		if err == nil || ctx.Err() == nil && time.Now().Before(deadline) {
+			m.starved.Store(nil)
 			return conn, err
 		}
-		if m.pool.Idle() > 0 { // the call was not waiting for a busy pool
-			m.Confirm()
+		began := deadline.Add(-timeout)
+		if m.starved.CompareAndSwap(nil, &began); m.starvedFor(2 * Interval) {
+			m.WatchKnown()
+		}
+		if ctx.Err() != nil {
+			return conn, err
+		}
+		if m.pool.Available() { // the call was not waiting for a busy pool
+			m.Report(Instant)
 		}
 	}
 }
 
-// Confirm records that a call that cannot be slow has gone unanswered, and closes the idle connections.
-func (m *Monitor) Confirm() {
+// Report records a half-open connection. It closes the idle connections, which probably share the fault
+// and would each cost another timeout.
+func (m *Monitor) Report(kind Kind) {
+	now := time.Now()
 	m.mu.Lock()
-	m.confirmed = time.Now()
-	m.mu.Unlock()
-	m.discardIdle()
-}
-
-func (m *Monitor) confirmedSince(t time.Time) bool {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	return m.confirmed.After(t)
-}
-
-// discardIdle closes the idle connections, which probably share the fault. Each would cost another timeout.
-func (m *Monitor) discardIdle() {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if time.Since(m.discarded) >= Interval {
-		m.pool.DiscardIdle()
-		m.discarded = time.Now()
+	if m.fault = now; kind == Instant {
+		m.confirmed, m.extendedUntil = now, now
 	}
+	m.mu.Unlock()
+	m.WatchKnown()
+	if m.discarding.CompareAndSwap(false, true) {
+		go func() { // database/sql may be holding the pool's lock in a call on such a connection
+			m.pool.DiscardIdle()
+			m.discarding.Store(false)
+		}()
+	}
+	time.Sleep(Interval / 10) // keeps the caller's retry from taking an idle connection first
+}
+
+// Suspect records a ping whose caller gave up before a watch could judge it. The driver has closed that
+// connection, which may have been the only evidence for an [Opaque] call.
+func (m *Monitor) Suspect() {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.fault = time.Now()
+}
+
+func (m *Monitor) faultSince(t time.Time) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.fault.After(t)
 }
 
 func defaultTimeout() time.Duration { return 6 * Interval }
@@ -133,8 +170,10 @@ func (m *Monitor) timeout() time.Duration {
 
 // extend doubles an expired timeout for the next hour. A proxy may hide a slow statement by sending the
 // check to another server, and a retry of that statement must be able to finish.
-func (m *Monitor) extend(expired time.Duration) {
+func (m *Monitor) extend(expired time.Duration, checkout time.Time) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.extended, m.extendedUntil = 2*expired, time.Now().Add(time.Hour)
+	if m.confirmed.Before(checkout) {
+		m.extended, m.extendedUntil = 2*expired, time.Now().Add(time.Hour)
+	}
 }

@@ -2,32 +2,38 @@ package halfopen
 
 import (
 	"context"
-	"maps"
+	"slices"
 	"strings"
 	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/health"
 )
 
-// Query runs a statement that has no arguments, and returns the only column of its rows.
+// Query runs a statement that has no arguments, and returns the last column of its rows.
 type Query func(statement string) ([]string, error)
 
 // Server lists the sessions of the current user in which a statement may be running. It returns nil if
 // the list could be incomplete.
 type Server func(Query) Sessions
 
-// Sessions maps an identifier to the age of the session's transaction or statement.
-type Sessions map[string]time.Duration
+// Sessions maps identifiers to sessions.
+type Sessions map[string]Session
 
-// These queries read only the server's list of sessions, and need no privileges. Each row holds an age
-// and an identifier.
+// Session is a connection on the server's side.
+type Session struct {
+	Age     time.Duration // of its transaction on PostgreSQL, and of its statement on MySQL
+	Running bool          // false between two statements, and if the session is hidden
+}
+
+// These queries read only the server's list of sessions, and need no privileges. Each row holds an age,
+// an identifier and a state.
 const (
-	// A transaction that is between statements counts too; see [SocketConn].
 	postgresSessions = `SELECT greatest(0, extract(epoch FROM now() - xact_start))::numeric(20, 3) || 's '
-	|| CASE WHEN pid = pg_backend_pid() THEN 'self' ELSE pid || '/' || extract(epoch FROM xact_start) END
+	|| CASE WHEN pid = pg_backend_pid() THEN 'self' ELSE pid || '/' || extract(epoch FROM xact_start) END || ' ' || state
 FROM pg_stat_activity
-WHERE usename = session_user AND datname = current_database() AND xact_start IS NOT NULL AND NOT pg_is_in_recovery()
-	AND (state NOT LIKE 'idle%' OR state_change > now() - interval '1 second')`
+WHERE usename = session_user AND datname = current_database() AND xact_start IS NOT NULL AND NOT pg_is_in_recovery()`
 
-	mysqlSessions = `SELECT CONCAT(TIME, 's ', IF(ID = CONNECTION_ID(), 'self', ID)) FROM information_schema.PROCESSLIST
+	mysqlSessions = `SELECT CONCAT(TIME, 's ', IF(ID = CONNECTION_ID(), 'self', ID), ' active') FROM information_schema.PROCESSLIST
 WHERE COMMAND <> 'Sleep' AND USER = SUBSTRING_INDEX(USER(), '@', 1)`
 )
 
@@ -53,10 +59,10 @@ func MySQL(query Query) Sessions {
 	}
 	// The list does not identify transactions, so only repeated samples exclude sessions that run short statements.
 	const samples = 20
-	busy := parseSessions(query(mysqlSessions))
+	busy := sampleMySQL(query)
 	for began, i := time.Now(), 1; i < samples && len(busy) > 0 && time.Since(began) < Interval/5; i++ {
 		time.Sleep(Interval / 500)
-		next := parseSessions(query(mysqlSessions))
+		next := sampleMySQL(query)
 		if next == nil {
 			return nil
 		}
@@ -65,16 +71,29 @@ func MySQL(query Query) Sessions {
 	return busy
 }
 
+func sampleMySQL(query Query) Sessions {
+	sessions := parseSessions(query(mysqlSessions))
+	if running, _ := query("SHOW GLOBAL STATUS LIKE 'Threads_running'"); sessions != nil && !slices.Equal(running, []string{"1"}) {
+		sessions["hidden"] = Session{} // see [Opaque]
+	}
+	return sessions
+}
+
 func parseSessions(rows []string, err error) Sessions {
 	if err != nil {
 		return nil
 	}
 	sessions := Sessions{}
 	for _, row := range rows {
-		age, id, _ := strings.Cut(row, " ")
-		if sessions[id], err = time.ParseDuration(age); err != nil {
+		fields := strings.Fields(row)
+		if len(fields) < 3 {
 			return nil
 		}
+		age, err := time.ParseDuration(fields[0])
+		if err != nil {
+			return nil
+		}
+		sessions[fields[1]] = Session{Age: age, Running: fields[2] != "idle"}
 	}
 	if _, listed := sessions["self"]; !listed { // for example, with track_activities off
 		return nil
@@ -83,9 +102,15 @@ func parseSessions(rows []string, err error) Sessions {
 	return sessions
 }
 
-// retain removes the sessions that are not in other.
-func (s Sessions) retain(other Sessions) {
-	maps.DeleteFunc(s, func(id string, _ time.Duration) bool { _, found := other[id]; return !found })
+// retain removes the sessions that are not in newer, and updates the others.
+func (s Sessions) retain(newer Sessions) {
+	for id := range s {
+		if session, found := newer[id]; found {
+			s[id] = session
+		} else {
+			delete(s, id)
+		}
+	}
 }
 
 // snapshot is the result of one check of the server.
@@ -109,7 +134,7 @@ func (m *Monitor) snapshot() snapshot {
 	result := make(chan snapshot, 1)
 	go func(s snapshot) { // lib/pq may ignore ctx
 		defer func() { _ = recover(); result <- s }() // the application's driver hooks run here
-		_ = m.pool.Direct(ctx, func(query Query) error {
+		err := m.pool.Direct(ctx, func(query Query) error {
 			// A pooler accepts connections even if it has no free server connection.
 			_, err := query("SELECT 'ping'")
 			if s.responded = err == nil; s.responded {
@@ -117,10 +142,28 @@ func (m *Monitor) snapshot() snapshot {
 			}
 			return err
 		})
+		s.responded = s.responded || health.AtConnectionLimit(err) // half-open sessions may use up the limit
 	}(m.latest)
 	select {
 	case m.latest = <-result:
 	case <-ctx.Done():
 	}
 	return m.latest
+}
+
+// Blocks reports whether statement times out on a temporary connection that otherwise responds. m may be nil.
+func (m *Monitor) Blocks(ctx context.Context, statement string) (blocks bool) {
+	if m == nil {
+		return false
+	}
+	_ = m.pool.Direct(ctx, func(query Query) error {
+		_, err := query("BEGIN") // can wait for a busy pooler
+		if err == nil {
+			_, err = query(statement)
+			blocks = err != nil && ctx.Err() != nil
+			_, _ = query("ROLLBACK")
+		}
+		return err
+	})
+	return blocks
 }

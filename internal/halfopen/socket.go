@@ -7,20 +7,31 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
 )
 
-// SocketConn is the [Conn] for a driver that is used without database/sql.
+// SocketConn is the [Conn] for a connection without a *sql.Conn.
 //
 // It detects a wait by queuing behind the driver's read or write. That queue is not fair, so consecutive
-// statements can look like a single wait.
+// statements can look like a single wait. So can the background read that pgx starts after a slow write.
 type SocketConn struct{ Socket net.Conn }
 
-// AwaitResponse implements [Conn]. It does not block if a custom dialer's connection has no socket.
+// AwaitResponse implements [Conn].
 func (c SocketConn) AwaitResponse() {
-	if socket, ok := introspect.InnermostConn(c.Socket).(syscall.Conn); ok {
-		if raw, err := socket.SyscallConn(); err == nil {
-			nothing := func(uintptr) bool { return true }
-			_, _ = raw.Write(nothing), raw.Read(nothing)
-		}
+	if raw := c.raw(); raw != nil {
+		nothing := func(uintptr) bool { return true }
+		_, _ = raw.Write(nothing), raw.Read(nothing)
 	}
+}
+
+// raw returns nil if a custom dialer's connection has no socket.
+func (c SocketConn) raw() (raw syscall.RawConn) {
+	if socket, ok := introspect.InnermostConn(c.Socket).(syscall.Conn); ok {
+		raw, _ = socket.SyscallConn()
+	}
+	return raw
+}
+
+func (c SocketConn) open() bool {
+	raw := c.raw()
+	return raw != nil && raw.Control(func(uintptr) {}) == nil
 }
 
 // CloseSocket implements [Conn]. It bypasses TLS, whose Close can block.

@@ -24,8 +24,9 @@ type Watch struct {
 	ctx     context.Context
 	conn    Conn
 	began   time.Time
+	unowned bool // the library has not checked conn out, so the call says nothing about the router's progress
 	timer   *time.Timer
-	instant atomic.Bool
+	kind    atomic.Int32
 
 	mu              sync.Mutex
 	stopped, closed bool
@@ -35,19 +36,24 @@ type Watch struct {
 // Watch starts watching conn. The caller must call [Watch.Stop]. If the driver ignores the cancellation
 // of ctx, the watch interrupts it.
 func (m *Monitor) Watch(ctx context.Context, conn Conn) *Watch {
+	m.held.Add(1)
 	w := &Watch{monitor: m, ctx: ctx, conn: conn, began: time.Now()}
 	w.timer = time.AfterFunc(Interval/5, w.run)
 	return w
 }
 
-// SetInstant states whether the following calls are ones that a server answers immediately, such as BEGIN.
-func (w *Watch) SetInstant(instant bool) { w.instant.Store(instant) }
+// SetKind sets the kind of the following calls, and returns the previous kind. The default is [Opaque].
+func (w *Watch) SetKind(kind Kind) Kind { return Kind(w.kind.Swap(int32(kind))) }
 
 // Stop ends the watch, which does not close the socket afterward.
 func (w *Watch) Stop() {
 	w.timer.Stop()
 	w.mu.Lock()
 	defer w.mu.Unlock()
+	if !w.stopped {
+		w.monitor.starved.Store(nil)
+		w.monitor.held.Add(-1)
+	}
 	w.stopped = true
 	if w.stop != nil {
 		w.stop()
@@ -77,17 +83,17 @@ func (w *Watch) run() {
 	running := !w.stopped
 	w.mu.Unlock()
 	for ; running; running = timeutil.Sleep(held, Interval/5) {
-		pending, answered := context.WithCancel(held)
-		go func() { defer answered(); w.conn.AwaitResponse() }()
-		w.follow(pending)
+		w.follow(held)
 	}
 }
 
-// follow checks one call until pending is canceled by its response.
-func (w *Watch) follow(pending context.Context) {
+// follow checks the current call until it is answered or held is canceled.
+func (w *Watch) follow(held context.Context) {
+	pending, answered := context.WithCancel(held)
+	go func() { defer answered(); w.conn.AwaitResponse() }()
 	m, began := w.monitor, time.Now()
 	c := call{timeout: m.timeout()}
-	blocked := false
+	blocked, reported := false, false
 	defer func() {
 		if blocked {
 			m.blocked.Add(-1)
@@ -97,22 +103,24 @@ func (w *Watch) follow(pending context.Context) {
 		if w.ctx.Err() != nil {
 			c.canceledChecks++
 		}
-		c.observe(m.snapshot(), time.Since(w.began))
-		c.instant, c.confirmed, c.waited = w.instant.Load(), m.confirmedSince(w.began), time.Since(began)
+		s := m.snapshot()
 		if pending.Err() != nil {
 			return
 		}
-		if c.halfOpen() && !blocked {
+		c.kind, c.besideFault = Kind(w.kind.Load()), !w.unowned && m.faultSince(w.began)
+		c.waited, c.timeout = time.Since(began), min(c.timeout, m.timeout())
+		c.observe(s, time.Since(w.began))
+		if c.failsReadiness() && !blocked && !w.unowned {
 			blocked = true
 			m.blocked.Add(1)
-			if c.instant {
-				m.Confirm()
-			}
-			m.discardIdle()
+		}
+		if c.halfOpen() && !reported && !w.unowned {
+			reported = true
+			m.Report(c.kind)
 		}
 		if c.expired() && pending.Err() == nil {
-			if !c.instant && !c.confirmed && c.canceledChecks == 0 {
-				m.extend(c.timeout)
+			if c.canceledChecks == 0 {
+				m.extend(c.timeout, w.began)
 			}
 			w.closeSocket()
 		}

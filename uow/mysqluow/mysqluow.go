@@ -13,6 +13,8 @@ import (
 	"fmt"
 	"strings"
 	"sync/atomic"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/halfopen"
 )
 
 // Open opens a pool for a connection string of the form user:password@tcp(host:port)/database. The
@@ -90,6 +92,9 @@ type connector struct {
 }
 
 func (c *connector) Connect(ctx context.Context) (driver.Conn, error) {
+	// The driver's timeout covers only the dial, and an unanswered handshake blocks the whole pool.
+	ctx, cancel := context.WithTimeout(ctx, 12*halfopen.Interval)
+	defer cancel()
 	generation := c.generation.Load()
 	opened, err := c.Connector.Connect(ctx)
 	if err != nil {

@@ -9,6 +9,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/halfopen"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -54,6 +55,17 @@ func (j joined) Rollback(ctx context.Context) error { return mapEnded(lost(j.tx.
 type own struct {
 	joined
 	pooled *watchedConn // nil after release
+	watch  *halfopen.Watch
+}
+
+func (o *own) Exec(ctx context.Context, query string, args ...any) (int64, error) {
+	defer o.watch.SetKind(o.watch.SetKind(halfopen.Listed))
+	return o.joined.Exec(ctx, query, args...)
+}
+
+func (o *own) Query(ctx context.Context, query string, args ...any) (uow.Rows, error) {
+	defer o.watch.SetKind(o.watch.SetKind(halfopen.Listed))
+	return o.joined.Query(ctx, query, args...)
 }
 
 // errOpenRows reports a bug in the handler, so it must not be classified as a connection failure.
@@ -88,7 +100,8 @@ func (o *own) end(ctx context.Context, send func(context.Context) error, openRow
 	case server.IsBusy():
 		result = openRows
 	default:
-		return o.pooled.watch.Explain(send(ctx))
+		o.watch.SetKind(halfopen.Listed)
+		return o.watch.Explain(send(ctx))
 	}
 	// Close the pgx.Tx, so that a handler that kept it cannot use the connection after its release.
 	_ = o.tx.Rollback(ctx)

@@ -65,8 +65,6 @@ func (b beginner) Renew(ctx context.Context) {
 	}
 }
 
-func (b beginner) Ping(ctx context.Context) error { return b.ping(ctx) }
-
 // Begin acquires a connection and sends BEGIN immediately.
 func (b beginner) Begin(ctx context.Context, opts sql.TxOptions) (uow.Conn, error) {
 	r, err := b.Reserve(ctx, opts)
@@ -95,6 +93,7 @@ func (b beginner) Look(ctx context.Context, query string, args ...any) (uow.Rows
 	if err != nil {
 		return nil, err
 	}
+	conn.watch.SetKind(halfopen.Listed)
 	r, err := conn.Query(ctx, query, args...)
 	if err != nil {
 		conn.Release()

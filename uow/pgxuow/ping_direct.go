@@ -6,19 +6,20 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/halfopen"
 	"github.com/watermill-inbox/watermill-inbox/internal/health"
 )
 
-// ping pings the database through the pool, or over a temporary connection if ctx asks for that;
+// Ping pings the database through the pool, or over a temporary connection if ctx asks for that;
 // see [health.BypassPool].
-func (b beginner) ping(ctx context.Context) error {
+func (b beginner) Ping(ctx context.Context) error {
 	if !health.BypassesPool(ctx) {
 		conn, err := b.acquire(ctx)
 		if err != nil {
 			return err
 		}
 		defer conn.Release()
-		conn.watch.SetInstant(true)
+		conn.watch.SetKind(halfopen.Instant)
 		return conn.watch.Explain(conn.Ping(ctx))
 	}
 	conn, err := connect(ctx, b.pool.Config())

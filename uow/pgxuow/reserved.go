@@ -5,6 +5,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/halfopen"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -18,14 +19,14 @@ func (r reserved) Release() { r.pooled.Release() }
 
 // Begin sends BEGIN. Canceling ctx afterward does not end the transaction.
 func (r reserved) Begin(ctx context.Context) (uow.Conn, error) {
-	r.pooled.watch.SetInstant(true)
+	r.pooled.watch.SetKind(halfopen.Instant)
 	tx, err := r.pooled.BeginTx(ctx, r.opts)
-	r.pooled.watch.SetInstant(false)
+	r.pooled.watch.SetKind(halfopen.Opaque)
 	if err != nil {
 		r.pooled.Release()
 		return nil, refused(ctx, r.pooled.watch.Explain(err))
 	}
-	return &own{joined: joined{tx}, pooled: r.pooled}, nil
+	return &own{joined: joined{tx}, pooled: r.pooled, watch: r.pooled.watch}, nil
 }
 
 // Beginning a transaction in a batch requires pgx 5.12. These interfaces detect the feature at run
@@ -45,6 +46,7 @@ func (r reserved) BeginQuery(ctx context.Context, query string, args ...any) (uo
 	}
 	begin.BeginTx(r.opts)
 	batch.Queue(query, args...)
+	defer r.pooled.watch.SetKind(r.pooled.watch.SetKind(halfopen.Listed))
 	results := r.pooled.SendBatch(ctx, batch)
 	if _, err := results.Exec(); err != nil {
 		_ = results.Close()
@@ -54,7 +56,7 @@ func (r reserved) BeginQuery(ctx context.Context, query string, args ...any) (uo
 		r.pooled.Release()
 		return nil, nil, refused(ctx, r.pooled.watch.Explain(err))
 	}
-	c := &own{joined: joined{results.(begun).Tx()}, pooled: r.pooled}
+	c := &own{joined: joined{results.(begun).Tx()}, pooled: r.pooled, watch: r.pooled.watch}
 	first, err := results.Query()
 	if err != nil {
 		_ = results.Close()

@@ -51,13 +51,16 @@ func (r releasingRows) Close() {
 	r.conn.Release()
 }
 
-// Unresponsive implements [halfopen.Checker].
-func (b beginner) Unresponsive() error { return b.monitor.Err() }
+// Monitor implements [halfopen.Monitored].
+func (b beginner) Monitor() *halfopen.Monitor { return b.monitor }
 
 // watchedPool implements [halfopen.Pool].
 type watchedPool struct{ pool *pgxpool.Pool }
 
-func (p watchedPool) Idle() int { return int(p.pool.Stat().IdleConns()) }
+func (p watchedPool) Available() bool {
+	stat := p.pool.Stat()
+	return stat.AcquiredConns() < stat.MaxConns() && stat.ConstructingConns() == 0
+}
 
 // DiscardIdle also closes the connections in use, when they are released.
 func (p watchedPool) DiscardIdle() { p.pool.Reset() }

@@ -4,23 +4,31 @@ import (
 	"context"
 	"database/sql"
 	"fmt"
+	"net"
 	"strconv"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/ThreeDotsLabs/watermill"
 	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/ThreeDotsLabs/watermill/pubsub/gochannel"
+	"github.com/go-sql-driver/mysql"
+	"github.com/jackc/pgx/v5/pgxpool"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/connpool"
 	"github.com/watermill-inbox/watermill-inbox/internal/halfopen"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
+	"github.com/watermill-inbox/watermill-inbox/tests/services/servicetest"
 	"github.com/watermill-inbox/watermill-inbox/uow"
+	"github.com/watermill-inbox/watermill-inbox/uow/pgxuow"
 )
 
 // fill opens n connections, and leaves them idle.
@@ -268,7 +276,7 @@ func TestA19_SlowWorkKeepsItsConnection(t *testing.T) {
 			running.Go(func() {
 				assert.NoError(t, s.work.Do(t.Context(), func(ctx context.Context) error {
 					began <- struct{}{}
-					defer func() { assert.NoError(t, halfopen.Check(s.work)) }()
+					defer func() { assert.NoError(t, halfopen.Of(s.work).Err()) }()
 					return work(ctx)
 				}))
 			})
@@ -276,6 +284,81 @@ func TestA19_SlowWorkKeepsItsConnection(t *testing.T) {
 		}
 		running.Wait()
 	})
+}
+
+func TestA19_SlowProcedureOfAnotherUserKeepsItsConnection(t *testing.T) {
+	t.Parallel()
+	dsn := servicetest.MySQLDSN(t)
+	admin := openMySQL(t, dsn)
+	cfg, err := mysql.ParseDSN(dsn)
+	require.NoError(t, err)
+	cfg.User, cfg.Passwd = watermill.NewShortUUID(), "secret"
+	t.Cleanup(func() { _, _ = admin.Exec("DROP USER '" + cfg.User + "'") })
+	for _, statement := range []string{
+		fmt.Sprintf("CREATE USER '%s' IDENTIFIED BY '%s'", cfg.User, cfg.Passwd),
+		fmt.Sprintf("GRANT EXECUTE ON `%s`.* TO '%s'", cfg.DBName, cfg.User),
+		fmt.Sprintf("CREATE PROCEDURE slow() DO SLEEP(%f)", 9*halfopen.Interval.Seconds()),
+	} {
+		_, err := admin.Exec(statement)
+		require.NoError(t, err)
+	}
+	s := &service{work: uow.New(uow.SQL(openMySQL(t, cfg.FormatDSN())), dialect.MySQL)}
+	require.NoError(t, s.exec(t.Context(), "CALL slow()"))
+}
+
+// slowWriter makes pgx start a background read, which continues after the response.
+type slowWriter struct{ net.Conn }
+
+func (c slowWriter) Write(b []byte) (int, error) {
+	if strings.Contains(string(b), "slow") {
+		defer time.Sleep(50 * time.Millisecond)
+	}
+	return c.Conn.Write(b)
+}
+
+func TestA19_BackgroundReadIsNotAnOverdueCall(t *testing.T) {
+	t.Parallel()
+	cfg, err := pgxpool.ParseConfig(servicetest.PostgresDSN(t))
+	require.NoError(t, err)
+	cfg.ConnConfig.DialFunc = func(_ context.Context, network, address string) (net.Conn, error) {
+		conn, err := net.Dial(network, address)
+		return slowWriter{conn}, err
+	}
+	pool, err := pgxpool.NewWithConfig(t.Context(), cfg)
+	require.NoError(t, err)
+	defer pool.Close()
+	s := &service{work: uow.New(pgxuow.Pool(pool), dialect.Postgres)}
+	require.NoError(t, s.work.Do(t.Context(), func(ctx context.Context) error {
+		defer time.Sleep(9 * halfopen.Interval)
+		return s.exec(ctx, "SELECT 'slow'")
+	}))
+}
+
+// lib/pq waits for the server while it closes the cached statements of an expired connection.
+func TestA19_ExpiredHalfOpenConnectionsLeaveThePool(t *testing.T) {
+	t.Parallel()
+	s := newService(t, "pq", 2)
+	db := connpool.StandardPool(s.work)
+	require.NoError(t, s.look(t.Context()))
+	require.NoError(t, s.work.Do(t.Context(), s.look)) // prepares it on the other connection
+	s.proxy.abandon(true)
+	db.SetConnMaxLifetime(time.Millisecond)
+	require.Eventually(t, func() bool { return db.Stats().Idle == 0 }, wait, 10*time.Millisecond)
+	require.NoError(t, inBackground(t, func() error { return s.exec(t.Context(), "SELECT 1") }))
+	require.Eventually(t, func() bool { return db.Stats().InUse == 0 }, wait, 10*time.Millisecond)
+}
+
+func TestA25_PoolWithoutAUsableConnectionFailsReadiness(t *testing.T) {
+	t.Parallel()
+	s := newService(t, "pgx", 1)
+	r, err := router.New(router.Config{Inbox: s.inbox}, nil)
+	require.NoError(t, err)
+	run(t, r)
+	stuck, err := connpool.StandardPool(s.work).Conn(t.Context())
+	require.NoError(t, err)
+	awaitNotReady(t, r, "the pool has no free connection")
+	require.NoError(t, stuck.Close())
+	awaitReady(t, r)
 }
 
 func TestA19_DirectCommitReleasesTheConnection(t *testing.T) {
@@ -308,6 +391,11 @@ func TestA25_LockedTableFailsReadiness(t *testing.T) {
 		defer func() { _ = holder.Close() }()
 		_, err = holder.ExecContext(t.Context(), lock)
 		require.NoError(t, err)
+		if driver == "pgx" { // blocked work fills the pool
+			for range 6 {
+				go func() { _ = s.exec(t.Context(), "SELECT 1 FROM inbox_messages") }()
+			}
+		}
 		awaitNotReady(t, r, "writes time out")
 		require.NoError(t, r.Live())
 		_, err = holder.ExecContext(t.Context(), unlock)
