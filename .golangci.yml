@@ -214,6 +214,7 @@ linters:
             - github.com/watermill-inbox/watermill-inbox/internal/unwrap
             - github.com/watermill-inbox/watermill-inbox/internal/output
             - github.com/watermill-inbox/watermill-inbox/internal/telemetry
+            - github.com/watermill-inbox/watermill-inbox/internal/halfopen
             - github.com/watermill-inbox/watermill-inbox/internal/health
             - github.com/watermill-inbox/watermill-inbox/middleware
             - github.com/watermill-inbox/watermill-inbox/outboxstore

@@ -144,7 +144,7 @@ func (s *statements) look(ctx context.Context, query string, args []any) (Rows, 
 		}
 		stmt = s.keep(query, prepared)
 	}
-	rows, release, err := unwatched(ctx, s.postgres.Load(), func(ctx context.Context) (*sql.Rows, error) { return stmt.QueryContext(ctx, args...) })
+	rows, release, err := unwatched(ctx, s.postgres.Load(), func(ctx context.Context) (*sql.Rows, error) { return stmt.QueryContext(ctx, args...) }) //nolint:rowserrcheck // the caller reads the rows
 	if s.failed(query, stmt, err); err != nil {
 		return nil, err
 	}

@@ -116,7 +116,7 @@ func (p *watchedPool) ping(ctx context.Context) error {
 func (p *watchedPool) query(ctx context.Context, query string, args []any) (result Rows, err error) {
 	err = p.start(ctx, func(conn *watchedConn) error {
 		conn.watch.SetKind(halfopen.Listed)
-		rows, err := conn.QueryContext(ctx, query, args...) //nolint:rowserrcheck,sqlclosecheck // the caller reads the rows
+		rows, err := conn.QueryContext(ctx, query, args...) //nolint:rowserrcheck // the caller reads the rows
 		if err == nil {
 			result = releasingRows{rows, func() { _ = conn.Close() }}
 		}
@@ -134,7 +134,7 @@ func (p *watchedPool) prepareAndQuery(ctx context.Context, query string, args []
 			return err
 		}
 		closeStmt := func() { _ = stmt.Close() }
-		rows, err := stmt.QueryContext(ctx, args...) //nolint:rowserrcheck,sqlclosecheck // the caller reads the rows
+		rows, err := stmt.QueryContext(ctx, args...) //nolint:rowserrcheck // the caller reads the rows
 		if err != nil {
 			closeStmt()
 			return err
