@@ -69,7 +69,7 @@ type Claimed struct {
 	Fault error
 
 	storedBytes  int64 // the size that the store counted against MaxBytes
-	unclassified int   // how many of the Rejections are known to be unclassified errors
+	unclassified int   // how many of the Rejections count as unclassified errors
 }
 
 // Claim leases the oldest due rows in a separate, short transaction. It returns them ordered by due

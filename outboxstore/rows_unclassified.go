@@ -10,8 +10,12 @@ import (
 )
 
 // A row counts all of its rejections. The table of migration 7 records how many of them were
-// unclassified errors, which the forwarder exempts from the default limit of 5. A count that cannot
-// be read or written exempts nothing, so the limit is never lost, and forwarding continues.
+// unclassified errors, which the forwarder exempts from the default limit of 5. Without access to the
+// table, nothing is exempt.
+
+// maxAssumedUnclassified limits how many rejections are exempt after a failed read of the counts. A row
+// therefore becomes dead even if every read fails.
+const maxAssumedUnclassified = 1000
 
 // unclassifiedTimeout limits how long claimed rows wait for their counts.
 const unclassifiedTimeout = 2 * time.Second
@@ -34,14 +38,16 @@ func (s *Store) readUnclassified(ctx context.Context, claimed []Claimed) {
 	defer cancel()
 	list, _ := encodeList(failed) // cannot fail for integers
 	counts := map[int64]int{}
-	_, _ = optional.Query(ctx, s.optional.unclassified, "read", []any{list}, func(rows uow.Rows) (seq int64, err error) {
+	_, err := optional.Query(ctx, s.optional.unclassified, "read", []any{list}, func(rows uow.Rows) (seq int64, err error) {
 		var n int
 		err = rows.Scan(&seq, &n)
 		counts[seq] = n
 		return seq, err
 	})
 	for i := range claimed {
-		if n := counts[claimed[i].Lease.Seq]; n <= claimed[i].Rejections { // a higher count predates a reset of the row
+		if err != nil && !errors.Is(err, errors.ErrUnsupported) {
+			claimed[i].unclassified = min(claimed[i].Rejections, maxAssumedUnclassified)
+		} else if n := counts[claimed[i].Lease.Seq]; n <= claimed[i].Rejections { // a higher count predates a reset of the row
 			claimed[i].unclassified = n
 		}
 	}

@@ -111,7 +111,7 @@ func notReached(in, out bool, e inbox.Erasure) (places []string) {
 	switch {
 	case e.Tenant == "":
 	case in && out:
-		places = append(places, "messages without a tenant, except for inbox copies with the ID and payload of one of the tenant's outbox messages")
+		places = append(places, "messages without a tenant, except for inbox copies with the ID, payload and topic of one of the tenant's outbox messages")
 	default:
 		places = append(places, "messages without a tenant")
 	}

@@ -22,6 +22,7 @@ type classRig struct {
 	o       outboxRig
 	config  outboxstore.ForwarderConfig
 	result  func() error
+	calls   int           // of result
 	rebuild bool          // pass on only the exported fields of a rejection
 	delay   time.Duration // the last backoff, which the rig skips
 }
@@ -39,6 +40,7 @@ func (r *classRig) Publish(_ string, messages ...*message.Message) error {
 	if messages[0].UUID != "bad" {
 		return nil
 	}
+	r.calls++
 	return r.result()
 }
 
@@ -64,7 +66,10 @@ func (r *classRig) bad() (found inbox.Finding) {
 
 func (r *classRig) attempt(times int, result func() error) {
 	r.result = result
-	for range times {
+	want, deadline := r.calls+times, time.Now().Add(time.Minute)
+	// A claim can start after the row, which only the next full scan then finds.
+	for r.calls < want && r.bad().State != inbox.StateDead {
+		require.True(r.o.t, time.Now().Before(deadline), "the message is not claimed")
 		r.o.add(outboxEnvelope(rand.Text())) // shows that the broker is available
 		forwarder, err := outboxstore.NewForwarder(r, r, r.config)
 		require.NoError(r.o.t, err)
@@ -95,6 +100,19 @@ func TestC6_UnclassifiedErrorsDoNotUseUpRejections(t *testing.T) {
 		r.config.Topics = outboxstore.OnlyTopics("orders") // uses another claim
 		r.requireDeadAfter(3, isTooLarge)
 	})
+}
+
+func TestC6_SlowReadOfTheCountDoesNotUseUpRejections(t *testing.T) {
+	onEngines(t, func(t *testing.T, s stores) {
+		r := newClassRig(t, s)
+		r.attempt(4, timesOut)
+		lock, err := s.db.Begin()
+		require.NoError(t, err)
+		_, err = lock.Exec("LOCK TABLE outbox_messages_unclassified")
+		require.NoError(t, err)
+		r.attempt(1, func() error { _ = lock.Rollback(); return isTooLarge() })
+		r.requireDeadAfter(4, isTooLarge)
+	}, "postgres")
 }
 
 func TestC6_F8_OperatorsResetBothCounts(t *testing.T) {
