@@ -46,6 +46,7 @@ type watchedPool struct {
 	// request and keeps waiting for the server.
 	ignoresContext bool
 	unwatched      atomic.Int32 // running calls of [unwatched]
+	backends       backends
 }
 
 // checkOutFunc returns a pooled connection, which is not watched yet.
@@ -63,7 +64,7 @@ func (p *watchedPool) acquire(ctx context.Context) (*watchedConn, error) {
 		return nil, cmp.Or(ctx.Err(), err)
 	}
 	if conn.native = nativeConn(conn.Conn); p.ignoresContext {
-		p.monitor.Remember(conn.native)
+		p.backends.add(conn.native)
 	}
 	conn.watch = p.monitor.Watch(ctx, conn)
 	conn.watch.SetKind(p.kind)
@@ -147,6 +148,9 @@ func (p *watchedPool) prepareAndQuery(ctx context.Context, query string, args []
 
 // Available implements [halfopen.Pool].
 func (p *watchedPool) Available() bool { return p.db.Stats().Idle > 0 }
+
+// Served implements [halfopen.Pool].
+func (*watchedPool) Served() int64 { return 0 }
 
 // DiscardIdle implements [halfopen.Pool]. SetMaxIdleConns(0) would overwrite the application's setting.
 func (p *watchedPool) DiscardIdle() {

@@ -16,7 +16,7 @@ var errUseWatched = errors.New("uow: the cached statement is unavailable")
 
 // unwatched prepares or runs a cached statement outside a transaction. database/sql selects the connection
 // for such a call, so it cannot be watched. A call on a half-open connection is abandoned instead. It keeps that
-// connection unless the monitor knows the socket. These calls may therefore use only three quarters of a limited pool.
+// connection unless CloseEnded finds it. These calls may therefore use only three quarters of a limited pool.
 //
 // The caller calls release when it has finished reading the result.
 func unwatched[T io.Closer](ctx context.Context, p *watchedPool, call func(context.Context) (T, error)) (result T, release func(), err error) {
@@ -32,11 +32,13 @@ func unwatched[T io.Closer](ctx context.Context, p *watchedPool, call func(conte
 	limited, cancel := context.WithCancel(ctx)
 	timer := time.AfterFunc(2*halfopen.Interval, cancel)
 	result, err = abandonable(limited, p, call)
-	if !timer.Stop() {
+	expired := !timer.Stop()
+	if errors.Is(err, halfopen.ErrUnresponsive) {
+		p.monitor.Report(halfopen.Instant)
+	}
+	if expired {
 		if err == nil {
 			_ = result.Close()
-		} else if errors.Is(err, halfopen.ErrUnresponsive) {
-			p.monitor.Report(halfopen.Instant)
 		}
 		err = errUseWatched
 	}
@@ -66,7 +68,6 @@ func abandonable[T io.Closer](ctx context.Context, p *watchedPool, call func(con
 	case <-done:
 	case <-ctx.Done():
 		if timeutil.Sleep(context.Background(), halfopen.Interval*2/5, done) {
-			p.monitor.WatchKnown()
 			p.gate.Lost.Add(1)
 			go func() {
 				defer p.gate.Lost.Add(-1)

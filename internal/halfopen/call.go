@@ -72,7 +72,12 @@ func (c *call) halfOpen() bool {
 
 // failsReadiness also covers a call that may be waiting for the locks of a half-open transaction.
 func (c *call) failsReadiness() bool {
-	return c.halfOpen() || c.besideFault && c.waited >= defaultTimeout()
+	for _, s := range c.candidates {
+		if s.Locked && c.besideFault && c.waited >= defaultTimeout() {
+			return true
+		}
+	}
+	return c.halfOpen()
 }
 
 // expired reports whether to close the socket.

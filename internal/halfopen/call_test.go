@@ -12,7 +12,7 @@ import (
 func TestA19_WhenAnOverdueCallEnds(t *testing.T) {
 	const never = 0
 	listing := func(s Sessions) snapshot { return snapshot{responded: true, sessions: s} }
-	idle, busy, unlisted, down := listing(Sessions{}), listing(Sessions{"a": {time.Second, true}}), listing(nil), snapshot{}
+	idle, busy, unlisted, down := listing(Sessions{}), listing(Sessions{"a": {time.Second, true, false}}), listing(nil), snapshot{}
 	hidden := listing(Sessions{"hidden": {}})
 	for name, tc := range map[string]struct {
 		call              call
@@ -21,11 +21,12 @@ func TestA19_WhenAnOverdueCallEnds(t *testing.T) {
 		notReadyAt, endAt int        // the number of checks
 	}{
 		"slow statement":            {checks: []snapshot{busy}, notReadyAt: never, endAt: never},
-		"slow beside a fault":       {call: call{besideFault: true}, checks: []snapshot{busy}, notReadyAt: 6, endAt: never},
+		"slow beside a fault":       {call: call{besideFault: true}, checks: []snapshot{busy}, notReadyAt: never, endAt: never},
+		"locked beside a fault":     {call: call{besideFault: true}, checks: []snapshot{listing(Sessions{"a": {0, true, true}})}, notReadyAt: 6, endAt: never},
 		"lost statement":            {checks: []snapshot{idle}, notReadyAt: 2, endAt: 6},
 		"lost response":             {checks: []snapshot{busy, busy, busy, busy, busy, busy, idle}, notReadyAt: 8, endAt: 8},
-		"older report":              {checks: []snapshot{listing(Sessions{"a": {time.Hour, true}})}, notReadyAt: 2, endAt: 6},
-		"other short transactions":  {checks: []snapshot{busy, listing(Sessions{"b": {0, true}})}, notReadyAt: 3, endAt: 6},
+		"older report":              {checks: []snapshot{listing(Sessions{"a": {time.Hour, true, false}})}, notReadyAt: 2, endAt: 6},
+		"other short transactions":  {checks: []snapshot{busy, listing(Sessions{"b": {0, true, false}})}, notReadyAt: 3, endAt: 6},
 		"lost BEGIN":                {call: call{kind: Instant}, checks: []snapshot{busy}, notReadyAt: 2, endAt: 2},
 		"BEGIN at a busy pooler":    {call: call{kind: Instant}, checks: []snapshot{down}, notReadyAt: never, endAt: never},
 		"long failover":             {checks: []snapshot{down, down, down, down, down, down, idle}, notReadyAt: 8, endAt: 8},

@@ -10,7 +10,6 @@ package halfopen
 import (
 	"context"
 	"database/sql/driver"
-	"errors"
 	"fmt"
 	"sync"
 	"sync/atomic"
@@ -28,6 +27,10 @@ var ErrUnresponsive = fmt.Errorf("uow: a database connection stopped responding:
 type Pool interface {
 	// Available reports whether a checkout would have no reason to wait.
 	Available() bool
+	// Served returns the number of checkouts so far, or 0 if the pool does not serve them in order.
+	Served() int64
+	// CloseEnded closes the connections that the driver would otherwise hold permanently.
+	CloseEnded()
 	// DiscardIdle closes the idle connections.
 	DiscardIdle()
 	// Direct calls use with a temporary connection outside the pool.
@@ -55,8 +58,8 @@ type Monitor struct {
 	blocked    atomic.Int32              // calls that are waiting on a half-open connection
 	held       atomic.Int32              // connections that have a watch
 	starved    atomic.Pointer[time.Time] // since when every checkout has timed out, or nil
+	stuck      atomic.Pointer[time.Time] // the value of starved for which the server showed no cause
 	discarding atomic.Bool
-	known      knownConns
 
 	asking sync.Mutex // guards latest, and is held during its query
 	latest snapshot
@@ -70,57 +73,21 @@ type Monitor struct {
 
 // NewMonitor returns a monitor for pool. It starts no goroutine.
 func NewMonitor(pool Pool, server Server) *Monitor {
-	return &Monitor{pool: pool, server: server, known: knownConns{conns: map[*byte]*knownConn{}}}
+	return &Monitor{pool: pool, server: server}
 }
-
-var errStarved = errors.New("uow: the pool has no free connection, although the library holds none; " +
-	"check for stuck queries on the pool, and set a connect timeout in the connection string")
 
 // Err returns an error while connections that do not respond block work. m may be nil.
 func (m *Monitor) Err() error {
-	switch {
-	case m == nil:
-	case m.blocked.Load() > 0:
+	if m == nil {
+		return nil
+	}
+	if m.blocked.Load() > 0 {
 		return ErrUnresponsive
-	case m.starvedFor(defaultTimeout()):
+	}
+	if since := m.starved.Load(); since != nil && since == m.stuck.Load() {
 		return errStarved
 	}
 	return nil
-}
-
-// starvedFor detects a pool whose connections are all in calls that have no watch, such as connection attempts.
-func (m *Monitor) starvedFor(d time.Duration) bool {
-	since := m.starved.Load()
-	return since != nil && time.Since(*since) >= d && m.held.Load() == 0
-}
-
-// Acquire calls checkOut with a timeout, because a pool may ping or close a half-open connection at
-// checkout. It retries after the timeout, so a busy pool or a slow connection attempt causes no error.
-func Acquire[C any](ctx context.Context, m *Monitor, checkOut func(context.Context) (C, error)) (C, error) {
-	for timeout := 2 * Interval; ; timeout = min(2*timeout, 12*Interval) {
-		deadline := time.Now().Add(timeout)
-		limited, cancel := context.WithDeadline(ctx, deadline)
-		conn, err := checkOut(limited)
-		cancel()
-		// A dial can time out before the context's timer fires, so read the clock.
-		if end, ok := ctx.Deadline(); ok && err != nil && !time.Now().Before(end) {
-			<-ctx.Done()
-		}
-		if err == nil || ctx.Err() == nil && time.Now().Before(deadline) {
-			m.starved.Store(nil)
-			return conn, err
-		}
-		began := deadline.Add(-timeout)
-		if m.starved.CompareAndSwap(nil, &began); m.starvedFor(2 * Interval) {
-			m.WatchKnown()
-		}
-		if ctx.Err() != nil {
-			return conn, err
-		}
-		if m.pool.Available() { // the call was not waiting for a busy pool
-			m.Report(Instant)
-		}
-	}
 }
 
 // Report records a half-open connection. It closes the idle connections, which probably share the fault
@@ -130,9 +97,9 @@ func (m *Monitor) Report(kind Kind) {
 	m.mu.Lock()
 	if m.fault = now; kind == Instant {
 		m.confirmed, m.extendedUntil = now, now
+		go m.pool.CloseEnded()
 	}
 	m.mu.Unlock()
-	m.WatchKnown()
 	if m.discarding.CompareAndSwap(false, true) {
 		go func() { // database/sql may be holding the pool's lock in a call on such a connection
 			m.pool.DiscardIdle()

@@ -12,9 +12,20 @@ import (
 // Query runs a statement that has no arguments, and returns the last column of its rows.
 type Query func(statement string) ([]string, error)
 
-// Server lists the sessions of the current user in which a statement may be running. It returns nil if
-// the list could be incomplete.
-type Server func(Query) Sessions
+// Server describes a kind of database server.
+type Server struct {
+	// List returns the sessions of the current user in which a statement may be running. It returns nil if
+	// the list could be incomplete.
+	List func(Query) Sessions
+
+	listsTransactions bool // List includes transactions that are between statements
+}
+
+// The supported servers. MySQL includes MariaDB.
+var (
+	Postgres = Server{List: listPostgres, listsTransactions: true}
+	MySQL    = Server{List: listMySQL}
+)
 
 // Sessions maps identifiers to sessions.
 type Sessions map[string]Session
@@ -23,13 +34,16 @@ type Sessions map[string]Session
 type Session struct {
 	Age     time.Duration // of its transaction on PostgreSQL, and of its statement on MySQL
 	Running bool          // false between two statements, and if the session is hidden
+	Locked  bool          // waiting for a lock; only on PostgreSQL
 }
 
 // These queries read only the server's list of sessions, and need no privileges. Each row holds an age,
 // an identifier and a state.
 const (
+	// A transaction whose statements follow each other closely counts as active; see [SocketConn].
 	postgresSessions = `SELECT greatest(0, extract(epoch FROM now() - xact_start))::numeric(20, 3) || 's '
-	|| CASE WHEN pid = pg_backend_pid() THEN 'self' ELSE pid || '/' || extract(epoch FROM xact_start) END || ' ' || state
+	|| CASE WHEN pid = pg_backend_pid() THEN 'self' ELSE pid || '/' || extract(epoch FROM xact_start) END || ' '
+	|| CASE WHEN wait_event_type = 'Lock' THEN 'locked' WHEN state_change > now() - interval '1 second' THEN 'active' ELSE state END
 FROM pg_stat_activity
 WHERE usename = session_user AND datname = current_database() AND xact_start IS NOT NULL AND NOT pg_is_in_recovery()`
 
@@ -37,8 +51,11 @@ WHERE usename = session_user AND datname = current_database() AND xact_start IS 
 WHERE COMMAND <> 'Sleep' AND USER = SUBSTRING_INDEX(USER(), '@', 1)`
 )
 
-// Postgres is the [Server] for PostgreSQL.
-func Postgres(query Query) Sessions {
+// PostgresProcesses returns the session's process ID and a list of all process IDs, which every role can read.
+// The list is NULL on a standby, because the pool may be connected to several.
+const PostgresProcesses = `SELECT pg_backend_pid(), string_agg(pid::text, ' ') FROM pg_stat_activity WHERE NOT pg_is_in_recovery()`
+
+func listPostgres(query Query) Sessions {
 	defer func() { _, _ = query("ROLLBACK") }()
 	// A role that the connection string sets may be unable to see the sessions of the login role.
 	for _, statement := range []string{"BEGIN", "SET LOCAL ROLE NONE"} {
@@ -49,8 +66,7 @@ func Postgres(query Query) Sessions {
 	return parseSessions(query(postgresSessions))
 }
 
-// MySQL is the [Server] for MySQL and MariaDB.
-func MySQL(query Query) Sessions {
+func listMySQL(query Query) Sessions {
 	// With several primaries, the statement may be running on another node. Other servers reject these variables.
 	for _, multiPrimary := range []string{"@@global.wsrep_on", "NOT @@global.group_replication_single_primary_mode"} {
 		if rows, _ := query("SELECT 'yes' FROM DUAL WHERE " + multiPrimary); len(rows) > 0 {
@@ -93,7 +109,7 @@ func parseSessions(rows []string, err error) Sessions {
 		if err != nil {
 			return nil
 		}
-		sessions[fields[1]] = Session{Age: age, Running: fields[2] != "idle"}
+		sessions[fields[1]] = Session{Age: age, Running: fields[2] != "idle", Locked: fields[2] == "locked"}
 	}
 	if _, listed := sessions["self"]; !listed { // for example, with track_activities off
 		return nil
@@ -138,7 +154,7 @@ func (m *Monitor) snapshot() snapshot {
 			// A pooler accepts connections even if it has no free server connection.
 			_, err := query("SELECT 'ping'")
 			if s.responded = err == nil; s.responded {
-				s.sessions = m.server(query)
+				s.sessions = m.server.List(query)
 			}
 			return err
 		})

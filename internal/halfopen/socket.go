@@ -29,7 +29,8 @@ func (c SocketConn) raw() (raw syscall.RawConn) {
 	return raw
 }
 
-func (c SocketConn) open() bool {
+// IsOpen reports whether the socket is known to be open.
+func (c SocketConn) IsOpen() bool {
 	raw := c.raw()
 	return raw != nil && raw.Control(func(uintptr) {}) == nil
 }

@@ -24,7 +24,6 @@ type Watch struct {
 	ctx     context.Context
 	conn    Conn
 	began   time.Time
-	unowned bool // the library has not checked conn out, so the call says nothing about the router's progress
 	timer   *time.Timer
 	kind    atomic.Int32
 
@@ -107,14 +106,14 @@ func (w *Watch) follow(held context.Context) {
 		if pending.Err() != nil {
 			return
 		}
-		c.kind, c.besideFault = Kind(w.kind.Load()), !w.unowned && m.faultSince(w.began)
+		c.kind, c.besideFault = Kind(w.kind.Load()), m.faultSince(w.began)
 		c.waited, c.timeout = time.Since(began), min(c.timeout, m.timeout())
 		c.observe(s, time.Since(w.began))
-		if c.failsReadiness() && !blocked && !w.unowned {
+		if c.failsReadiness() && !blocked {
 			blocked = true
 			m.blocked.Add(1)
 		}
-		if c.halfOpen() && !reported && !w.unowned {
+		if c.halfOpen() && !reported {
 			reported = true
 			m.Report(c.kind)
 		}

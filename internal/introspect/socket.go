@@ -23,14 +23,6 @@ func Socket(conn any) (_ net.Conn, err error) {
 	return nil, nil
 }
 
-// PQSocket is like [Socket], but returns nil unless the driver is lib/pq and is readable.
-func PQSocket(conn any) net.Conn {
-	if found, err := Postgres(conn); found != nil && err == nil {
-		return found.Socket
-	}
-	return nil
-}
-
 func socketAt(conn any, path string) (net.Conn, error) {
 	r := read(conn)
 	socket := fieldAs[net.Conn](r, path)

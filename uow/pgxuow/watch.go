@@ -62,6 +62,10 @@ func (p watchedPool) Available() bool {
 	return stat.AcquiredConns() < stat.MaxConns() && stat.ConstructingConns() == 0
 }
 
+func (p watchedPool) Served() int64 { return p.pool.Stat().AcquireCount() }
+
+func (watchedPool) CloseEnded() {}
+
 // DiscardIdle also closes the connections in use, when they are released.
 func (p watchedPool) DiscardIdle() { p.pool.Reset() }
 

@@ -24,6 +24,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/connpool"
 	"github.com/watermill-inbox/watermill-inbox/internal/halfopen"
+	"github.com/watermill-inbox/watermill-inbox/internal/txmark"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/tests/services/servicetest"
@@ -91,8 +92,10 @@ func recoverFromHalfOpen(t *testing.T, driver string) {
 	s.proxy.abandon(true)
 	close(abandoned)
 	s.accept(t, "later")
-	awaitNotReady(t, r, "stopped responding")
-	t.Logf("readiness failed after %s", time.Since(began))
+	if driver != "pq" { // there, the calls can end as soon as the fault is found
+		awaitNotReady(t, r, "stopped responding")
+		t.Logf("readiness failed after %s", time.Since(began))
+	}
 	require.NoError(t, r.Live())
 	receive(t, published).Ack()
 	t.Logf("a new message was handled and published after %s", time.Since(began))
@@ -196,7 +199,8 @@ func TestA19_HalfOpenCommitHasAnUnknownOutcome(t *testing.T) {
 func TestA19_OnlyConnectionIsHalfOpen(t *testing.T) {
 	eachDriver(t, func(t *testing.T, driver string) {
 		s := newService(t, driver, 1)
-		err := inBackground(t, func() error { return s.exec(context.Background(), swallowed) })
+		ctx := txmark.Statement(context.Background()) // on MySQL, the application's statements need a second connection
+		err := inBackground(t, func() error { return s.exec(ctx, swallowed) })
 		require.ErrorIs(t, err, halfopen.ErrUnresponsive)
 		require.Equal(t, dialect.Infrastructure, s.work.Class(err))
 		require.NoError(t, s.exec(t.Context(), "SELECT 1"))
@@ -346,6 +350,28 @@ func TestA19_ExpiredHalfOpenConnectionsLeaveThePool(t *testing.T) {
 	require.Eventually(t, func() bool { return db.Stats().Idle == 0 }, wait, 10*time.Millisecond)
 	require.NoError(t, inBackground(t, func() error { return s.exec(t.Context(), "SELECT 1") }))
 	require.Eventually(t, func() bool { return db.Stats().InUse == 0 }, wait, 10*time.Millisecond)
+}
+
+// Neither an open transaction nor a statement that commits repeatedly is a fault.
+func TestA25_ApplicationMayFillThePool(t *testing.T) {
+	t.Parallel()
+	s := newService(t, "pq", 2)
+	s.fill(t, 2)
+	db := connpool.StandardPool(s.work)
+	joined, err := db.Begin()
+	require.NoError(t, err)
+	backfill, err := db.Conn(t.Context())
+	require.NoError(t, err)
+	waiter := make(chan error, 1)
+	go func() { waiter <- s.exec(t.Context(), "SELECT 1") }()
+	halfopen.Of(s.work).Report(halfopen.Instant)
+	_, err = backfill.ExecContext(t.Context(), fmt.Sprintf(
+		"DO $$ BEGIN FOR i IN 1..100 LOOP PERFORM pg_sleep(%f); COMMIT; END LOOP; END $$", halfopen.Interval.Seconds()/10))
+	require.NoError(t, err)
+	require.NoError(t, halfopen.Of(s.work).Err())
+	require.NoError(t, joined.Commit())
+	require.NoError(t, backfill.Close())
+	require.NoError(t, receive(t, waiter))
 }
 
 func TestA25_PoolWithoutAUsableConnectionFailsReadiness(t *testing.T) {

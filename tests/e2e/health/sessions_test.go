@@ -24,7 +24,7 @@ func TestC3_ListOfSessionsReadsNoMessages(t *testing.T) {
 		t.Run(driver, func(t *testing.T) {
 			s := newService(t, driver, 1)
 			var tables []string
-			c.server(func(statement string) ([]string, error) {
+			explain := func(statement string) ([]string, error) {
 				if strings.HasPrefix(statement, "SELECT") && !strings.Contains(statement, "FROM DUAL") {
 					var plan string
 					require.NoError(t, s.admin.QueryRow(c.explain+statement).Scan(&plan))
@@ -33,7 +33,11 @@ func TestC3_ListOfSessionsReadsNoMessages(t *testing.T) {
 					}
 				}
 				return nil, nil
-			})
+			}
+			c.server.List(explain)
+			if driver == "pq" {
+				_, _ = explain(halfopen.PostgresProcesses)
+			}
 			require.NotEmpty(t, tables)
 			require.Subset(t, []string{"pg_database", "pg_authid", "PROCESSLIST"}, tables)
 		})

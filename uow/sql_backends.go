@@ -1,0 +1,96 @@
+package uow
+
+import (
+	"context"
+	"database/sql"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/halfopen"
+	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
+)
+
+// backends holds the lib/pq connections that the library has used. database/sql also makes calls on them
+// that have no watch, such as closing the cached statements of an expired connection. lib/pq never gives up
+// such a call, so the pool would lose a half-open connection permanently.
+type backends struct {
+	closing sync.Mutex // held by CloseEnded
+
+	mu      sync.Mutex
+	byConn  map[*byte]backend
+	pruneAt int
+}
+
+// backend is the zero value if the driver is not lib/pq.
+type backend struct {
+	halfopen.SocketConn
+	pid string
+}
+
+func backendOf(native any) backend {
+	found, err := introspect.Postgres(native)
+	if found == nil || err != nil || found.Socket == nil {
+		return backend{}
+	}
+	return backend{halfopen.SocketConn{Socket: found.Socket}, strconv.Itoa(int(found.PID))}
+}
+
+func (b *backends) add(native any) {
+	key := introspect.Address(native)
+	if key == nil { // a wrapper that is not a pointer
+		key = introspect.Address(backendOf(native).Socket)
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if _, known := b.byConn[key]; known {
+		return
+	}
+	if b.byConn == nil {
+		b.byConn = map[*byte]backend{}
+	}
+	if len(b.byConn) >= b.pruneAt {
+		b.prune()
+	}
+	b.byConn[key] = backendOf(native)
+}
+
+func (b *backends) prune() {
+	maps.DeleteFunc(b.byConn, func(_ *byte, c backend) bool { return !c.IsOpen() })
+	b.pruneAt = 2*len(b.byConn) + 16
+}
+
+func (b *backends) open() []backend {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.prune()
+	return slices.Collect(maps.Values(b.byConn))
+}
+
+// CloseEnded implements [halfopen.Pool]. The application may be using these connections, so it requires proof:
+// the server no longer has the connection's process.
+func (p *watchedPool) CloseEnded() {
+	known := p.backends.open() // before the query, which cannot list later connections
+	if len(known) == 0 || !p.backends.closing.TryLock() {
+		return
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), halfopen.Interval)
+	defer cancel()
+	context.AfterFunc(ctx, p.backends.closing.Unlock) // lib/pq may ignore ctx
+	_ = withDirectConn(ctx, p.db, func(conn *sql.Conn) error {
+		var own, all string
+		err := conn.QueryRowContext(ctx, halfopen.PostgresProcesses).Scan(&own, &all)
+		running := strings.Fields(all)
+		if err != nil || own != backendOf(nativeConn(conn)).pid || !slices.Contains(running, own) {
+			return err // a pooler reports made-up process IDs to its clients
+		}
+		for _, c := range known {
+			if !slices.Contains(running, c.pid) {
+				c.CloseSocket()
+			}
+		}
+		return nil
+	})
+}
