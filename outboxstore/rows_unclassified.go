@@ -10,8 +10,8 @@ import (
 )
 
 // A row counts all of its rejections. The table of migration 7 records how many of them were
-// unclassified errors, which the forwarder exempts from the default limit of 5. Without access to the
-// table, nothing is exempt.
+// unclassified errors, which the forwarder exempts from the default limit of 5. If the table or its
+// privileges are missing, nothing is exempt.
 
 // maxAssumedUnclassified limits how many rejections are exempt after a failed read of the counts. A row
 // therefore becomes dead even if every read fails.

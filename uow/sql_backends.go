@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/halfopen"
 	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
@@ -17,7 +18,7 @@ import (
 // that have no watch, such as closing the cached statements of an expired connection. lib/pq never gives up
 // such a call, so the pool would lose a half-open connection permanently.
 type backends struct {
-	closing sync.Mutex // held by CloseEnded
+	closing sync.Mutex // limits CloseEnded to one query per interval
 
 	mu      sync.Mutex
 	byConn  map[*byte]backend
@@ -69,8 +70,8 @@ func (b *backends) open() []backend {
 	return slices.Collect(maps.Values(b.byConn))
 }
 
-// CloseEnded implements [halfopen.Pool]. The application may be using these connections, so it requires proof:
-// the server no longer has the connection's process.
+// CloseEnded implements [halfopen.Pool]. The application may be using these connections, so it closes
+// only those whose process the server does not list.
 func (p *watchedPool) CloseEnded() {
 	known := p.backends.open() // before the query, which cannot list later connections
 	if len(known) == 0 || !p.backends.closing.TryLock() {
@@ -78,12 +79,15 @@ func (p *watchedPool) CloseEnded() {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), halfopen.Interval)
 	defer cancel()
-	context.AfterFunc(ctx, p.backends.closing.Unlock) // lib/pq may ignore ctx
+	time.AfterFunc(halfopen.Interval, p.backends.closing.Unlock)
+	defer func() { _ = recover() }() // the application's driver hooks run here
 	_ = withDirectConn(ctx, p.db, func(conn *sql.Conn) error {
+		direct := backendOf(nativeConn(conn))
+		defer context.AfterFunc(ctx, func() { direct.CloseSocket() })()
 		var own, all string
 		err := conn.QueryRowContext(ctx, halfopen.PostgresProcesses).Scan(&own, &all)
 		running := strings.Fields(all)
-		if err != nil || own != backendOf(nativeConn(conn)).pid || !slices.Contains(running, own) {
+		if err != nil || own != direct.pid || !slices.Contains(running, own) {
 			return err // a pooler reports made-up process IDs to its clients
 		}
 		for _, c := range known {

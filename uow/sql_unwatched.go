@@ -33,7 +33,7 @@ func unwatched[T io.Closer](ctx context.Context, p *watchedPool, call func(conte
 	timer := time.AfterFunc(2*halfopen.Interval, cancel)
 	result, err = abandonable(limited, p, call)
 	expired := !timer.Stop()
-	if errors.Is(err, halfopen.ErrUnresponsive) {
+	if expired && errors.Is(err, halfopen.ErrUnresponsive) {
 		p.monitor.Report(halfopen.Instant)
 	}
 	if expired {

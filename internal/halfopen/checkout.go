@@ -41,9 +41,9 @@ func pastDeadline(ctx context.Context) bool {
 	return ok && !time.Now().Before(deadline)
 }
 
-// awaitStandstill waits for a period, and then for as long as the pool's queue moves. A retry would lose its place.
+// awaitStandstill waits for a period, and then while the pool's queue moves. A retry would lose its place.
 func (m *Monitor) awaitStandstill(ctx context.Context, period time.Duration) {
-	for {
+	for range 12 { // limited, because the checkout may be in a ping instead of the queue
 		before := m.pool.Served()
 		if !timeutil.Sleep(ctx, period) || m.pool.Served() == before || m.pool.Available() {
 			return
@@ -64,13 +64,17 @@ func (m *Monitor) noteStarved(began time.Time) {
 	}
 	go func() {
 		sessions := m.snapshot().sessions
-		busy := sessions == nil
+		if sessions == nil {
+			return
+		}
+		busy := false
 		for _, s := range sessions {
 			busy = busy || s.Age >= Interval
 		}
 		if busy {
 			m.starved.CompareAndSwap(since, nil)
-		} else if m.stuck.Swap(since) != since {
+		} else {
+			m.stuck.Store(since)
 			m.pool.CloseEnded()
 		}
 	}()

@@ -352,7 +352,7 @@ func TestA19_ExpiredHalfOpenConnectionsLeaveThePool(t *testing.T) {
 	require.Eventually(t, func() bool { return db.Stats().InUse == 0 }, wait, 10*time.Millisecond)
 }
 
-// Neither an open transaction nor a statement that commits repeatedly is a fault.
+// An open transaction keeps a full pool ready. A statement that commits repeatedly keeps its connection.
 func TestA25_ApplicationMayFillThePool(t *testing.T) {
 	t.Parallel()
 	s := newService(t, "pq", 2)
