@@ -25,7 +25,7 @@ func newPlan(chosen []kind, options Options) (plan, error) {
 		if k.bin, err = k.binaries.selected(); err != nil {
 			return nil, err
 		}
-		if !options.Private {
+		if !options.Private || k.name == options.Shared {
 			k.external = os.Getenv(k.variable)
 		}
 		if k.name == moto.name && !k.resolved() {

@@ -31,6 +31,8 @@ type Options struct {
 	Only []string
 	// Private ignores servers named in the environment, for a caller that will stop or break what it gets.
 	Private bool
+	// Shared names a server to which Private does not apply.
+	Shared string
 	// Install lets Start install a missing server with apt-get when it runs as root.
 	Install bool
 	// Log receives a line for each step. Default: none.

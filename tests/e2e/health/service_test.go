@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"database/sql"
+	"io"
 	"net"
 	"net/url"
 	"strings"
@@ -77,7 +78,7 @@ func newService(t *testing.T, driver string, poolSize int) *service {
 	case "pgx":
 		b = limited(open(t, "pgx", proxied(servicetest.PostgresDSN(t))))
 	case "pgbouncer":
-		direct, through := servicetest.PgBouncerDSN(t)
+		direct, through := servicetest.PrivatePgBouncerDSN(t)
 		b = limited(open(t, "postgres", proxied(through)+"&binary_parameters=yes"), uow.Unprepared())
 		s.admin = open(t, "postgres", direct)
 	case "pgxpool":
@@ -173,10 +174,27 @@ func (p *halfOpenProxy) forward(from, to net.Conn, generation int64) {
 		if p.silent.Load() || p.generation.Load() != generation || bytes.Contains(buffer[:n], []byte(swallowed)) {
 			return
 		}
+		if bytes.HasPrefix(buffer[:n], []byte(cancelRequest)) {
+			sendCancelRequest(to.RemoteAddr().String(), buffer[:n])
+			_, _ = from.Close(), to.Close()
+			return
+		}
 		if _, failed := to.Write(buffer[:n]); err != nil || failed != nil {
 			_ = to.Close()
 			return
 		}
+	}
+}
+
+// cancelRequest is the length and the code with which PostgreSQL's cancel request begins.
+const cancelRequest = "\x00\x00\x00\x10\x04\xd2\x16\x2e"
+
+// sendCancelRequest uses a connection that abandon does not close, because that would crash PgBouncer 1.18.
+func sendCancelRequest(upstream string, request []byte) {
+	if server, err := net.Dial("tcp", upstream); err == nil {
+		defer func() { _ = server.Close() }()
+		_, _ = server.Write(request)
+		_, _ = io.Copy(io.Discard, server)
 	}
 }
 

@@ -37,6 +37,15 @@ func PgBouncerDSN(t testing.TB) (direct, through string) {
 	return withDatabase(superuser, name), withDatabase(pooler, name)
 }
 
+// PrivatePgBouncerDSN is like [PgBouncerDSN], but starts a separate PgBouncer. Use it to break connections or to cancel
+// statements: PgBouncer 1.18 can crash if a connection closes during a cancel request.
+func PrivatePgBouncerDSN(t testing.TB) (direct, through string) {
+	t.Helper()
+	superuser, pooler := address(t, services.PostgresVariable), private(t, "pgbouncer", services.PgBouncerVariable)
+	name := newDatabase(t, superuser)
+	return withDatabase(superuser, name), withDatabase(pooler.URL, name)
+}
+
 // StatementModeDSN leads through a PgBouncer in statement mode, where nothing of this library can work.
 func StatementModeDSN(t testing.TB) string {
 	t.Helper()
@@ -135,7 +144,11 @@ func start(t testing.TB, name, variable string) *services.Running {
 	t.Helper()
 	testutil.Extended(t)
 	address(t, variable) // a run without servers is meant to be quick: it starts none here either
-	running, err := services.Start(context.Background(), services.Options{Only: []string{name}, Private: true})
+	options := services.Options{Only: []string{name}, Private: true}
+	if name == "pgbouncer" {
+		options.Shared = "postgres"
+	}
+	running, err := services.Start(context.Background(), options)
 	if err != nil && strings.Contains(os.Getenv(services.ExternalVariable), name) {
 		t.Skipf("%s is a server of yours, and none can be started for this test to stop: %v", variable, err)
 	}
