@@ -20,7 +20,7 @@ func Acquire[C any](ctx context.Context, m *Monitor, checkOut func(context.Conte
 		timer.Stop()
 		cancel()
 		if err != nil && pastDeadline(ctx) {
-			<-ctx.Done() // a dial can time out before the context's timer fires
+			timeutil.Sleep(ctx, Interval/5) // a dial can time out before the context's timer fires
 		}
 		if err == nil || !timedOut {
 			m.starved.Store(nil)
