@@ -1,0 +1,78 @@
+// Package bounded provides a map with a size limit, for state that is safe to forget.
+package bounded
+
+import (
+	"cmp"
+	"container/list"
+	"sync"
+	"sync/atomic"
+)
+
+// DefaultLimit is the default for [Map.Limit].
+const DefaultLimit = 1000
+
+// Map evicts the least recently set entry when it exceeds its limit. The zero value is ready to use. A
+// Map is safe for concurrent use.
+type Map[K, V comparable] struct {
+	// Limit is the maximum number of entries. Set it before the first use.
+	Limit int
+
+	size    atomic.Int64 // lets successful deliveries skip the lock of an empty map
+	mu      sync.Mutex
+	entries map[K]entry[V]
+	order   list.List // the keys, oldest first
+}
+
+type entry[V any] struct {
+	value V
+	place *list.Element
+}
+
+// Get returns the value of key, and whether there is one.
+func (m *Map[K, V]) Get(key K) (value V, found bool) {
+	if m.size.Load() == 0 {
+		return value, false
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	e, found := m.entries[key]
+	return e.value, found
+}
+
+// Set stores value as the newest entry.
+func (m *Map[K, V]) Set(key K, value V) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.entries == nil {
+		m.entries = map[K]entry[V]{}
+	}
+	if old, found := m.entries[key]; found {
+		m.order.Remove(old.place)
+	}
+	m.entries[key] = entry[V]{value, m.order.PushBack(key)}
+	if len(m.entries) > cmp.Or(m.Limit, DefaultLimit) {
+		delete(m.entries, m.order.Remove(m.order.Front()).(K))
+	}
+	m.size.Store(int64(len(m.entries)))
+}
+
+// Delete removes key.
+func (m *Map[K, V]) Delete(key K) { m.deleteIf(key, func(V) bool { return true }) }
+
+// CompareAndDelete removes key if its value is still old.
+func (m *Map[K, V]) CompareAndDelete(key K, old V) {
+	m.deleteIf(key, func(value V) bool { return value == old })
+}
+
+func (m *Map[K, V]) deleteIf(key K, matches func(V) bool) {
+	if m.size.Load() == 0 {
+		return
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if e, found := m.entries[key]; found && matches(e.value) {
+		m.order.Remove(e.place)
+		delete(m.entries, key)
+		m.size.Store(int64(len(m.entries)))
+	}
+}
