@@ -107,6 +107,7 @@ linters:
           files: ["**/inboxstore/**", "**/outboxstore/**", "!$test"]
           allow:
             - $gostd
+            - github.com/watermill-inbox/watermill-inbox/internal/bounded
             - github.com/watermill-inbox/watermill-inbox/internal/introspect
             - github.com/ThreeDotsLabs/watermill$
             - github.com/ThreeDotsLabs/watermill/components/delay
@@ -149,6 +150,7 @@ linters:
           files: ["**/middleware/**", "!$test"]
           allow:
             - $gostd
+            - github.com/watermill-inbox/watermill-inbox/internal/bounded
             - github.com/watermill-inbox/watermill-inbox/internal/introspect
             - github.com/ThreeDotsLabs/watermill$
             - github.com/ThreeDotsLabs/watermill/components/delay

@@ -89,6 +89,7 @@ func Attempts(store FailureStore, cfg AttemptsConfig) message.HandlerMiddleware 
 	cfg.Max = cmp.Or(cfg.Max, DefaultAttempts)
 	a := &attempts{store: store, cfg: cfg, metrics: telemetry.NewInbox(cfg.MeterProvider), rescues: make(chan struct{}, maxRescues)}
 	a.ids.Functions, a.keepsPayloads = cfg.functions(), logIDReused.Rejected(cfg.Logger)
+	a.pauses.ends.Limit = maxBackoffs
 	a.postponer, _ = unwrap.As[Postponer](store)
 	a.seer, _ = unwrap.As[Seer](store)
 	a.finder, _ = unwrap.As[finder](store)

@@ -9,6 +9,7 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/bounded"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/pipeline"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -111,34 +112,12 @@ func (c *attemptContext) number(ctx context.Context) (int, error) {
 
 // failureCounts remembers the failure counts that this process has recorded for messages that are
 // still in their broker.
-type failureCounts struct {
-	mu     sync.Mutex
-	counts map[inbox.Key]int
-}
+type failureCounts struct{ counts bounded.Map[inbox.Key, int] }
 
 func (f *failureCounts) get(key inbox.Key) int {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	return f.counts[plain(key)]
+	n, _ := f.counts.Get(plain(key))
+	return n
 }
 
-func (f *failureCounts) set(key inbox.Key, n int) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	for other := range f.counts {
-		if len(f.counts) < maxFailedBefore {
-			break
-		}
-		delete(f.counts, other)
-	}
-	if f.counts == nil {
-		f.counts = map[inbox.Key]int{}
-	}
-	f.counts[plain(key)] = n
-}
-
-func (f *failureCounts) forget(key inbox.Key) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	delete(f.counts, plain(key))
-}
+func (f *failureCounts) set(key inbox.Key, n int) { f.counts.Set(plain(key), n) }
+func (f *failureCounts) forget(key inbox.Key)     { f.counts.Delete(plain(key)) }

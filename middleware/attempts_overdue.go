@@ -33,7 +33,9 @@ type overdueMessage struct {
 	slow  atomic.Bool // a middleware has exceeded the deadline, as it would in a probe
 }
 
-// overdueMessages holds the latest maxFailedBefore overdue messages.
+const maxOverdue = 1000
+
+// overdueMessages holds the latest maxOverdue overdue messages.
 type overdueMessages struct {
 	mu    sync.Mutex
 	byID  map[string][]*overdueMessage
@@ -47,7 +49,7 @@ func (o *overdueMessages) add(m *overdueMessage) {
 		o.byID = map[string][]*overdueMessage{}
 	}
 	o.byID[m.id], o.order = append(o.byID[m.id], m), append(o.order, m.id)
-	if len(o.order) > maxFailedBefore {
+	if len(o.order) > maxOverdue {
 		oldest := o.order[0]
 		if o.byID[oldest], o.order = o.byID[oldest][1:], o.order[1:]; len(o.byID[oldest]) == 0 {
 			delete(o.byID, oldest)

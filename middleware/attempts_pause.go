@@ -1,10 +1,10 @@
 package middleware
 
 import (
-	"sync"
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/bounded"
 )
 
 // defaultHold is the default for RetryPolicy.Hold. It is below the ack timeout of most brokers.
@@ -14,9 +14,10 @@ const defaultHold = 20 * time.Second
 // to the retry queue. A long backoff can span several redeliveries. The state is in memory, so
 // after a restart the messages are retried immediately.
 type pauses struct {
-	mu  sync.Mutex
-	end map[inbox.Key]pauseEnd
+	ends bounded.Map[inbox.Key, pauseEnd]
 }
+
+const maxBackoffs = 10_000
 
 type pauseEnd struct {
 	time.Time
@@ -24,41 +25,23 @@ type pauseEnd struct {
 }
 
 func (p *pauses) begin(key inbox.Key, wait time.Duration, inPlace bool) {
-	const most = 10_000
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	for other, end := range p.end {
-		if len(p.end) >= most || time.Now().After(end.Add(time.Hour)) {
-			delete(p.end, other)
-		}
-	}
-	if p.end == nil {
-		p.end = map[inbox.Key]pauseEnd{}
-	}
-	p.end[plain(key)] = pauseEnd{time.Now().Add(wait), inPlace}
+	p.ends.Set(plain(key), pauseEnd{time.Now().Add(wait), inPlace})
 }
 
 // left returns the remaining backoff of a message. inPlace is true if the message must wait
 // unacked, because it cannot be moved to the retry queue.
 func (p *pauses) left(key inbox.Key) (left time.Duration, inPlace bool) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if len(p.end) == 0 {
+	end, found := p.ends.Get(plain(key))
+	if !found {
 		return 0, false
 	}
-	end, waits := p.end[plain(key)]
-	left = time.Until(end.Time)
-	if waits && left <= 0 {
-		delete(p.end, plain(key))
+	if left = time.Until(end.Time); left <= 0 {
+		p.ends.CompareAndDelete(plain(key), end)
 	}
 	return max(0, left), end.inPlace
 }
 
-func (p *pauses) over(key inbox.Key) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	delete(p.end, plain(key))
-}
+func (p *pauses) over(key inbox.Key) { p.ends.Delete(plain(key)) }
 
 // plain reduces a key to the consumer and message ID, which are the same in every delivery.
 func plain(key inbox.Key) inbox.Key {
