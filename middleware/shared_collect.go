@@ -186,9 +186,6 @@ const (
 	// mostLeaders replaces manyLeaders if the pool has a size limit that allows as many. A pool
 	// without a limit gives no indication of how many connections the server can spare.
 	mostLeaders = 32
-	// sampleSize limits the transactions of a backlog until the handler's duration is known. With a
-	// slow handler, a few full transactions would hold most messages while the pool is idle.
-	sampleSize = 8
 	// waitPerLeader is the handler time above waits for which one more transaction may run.
 	waitPerLeader = 40 * time.Microsecond
 	// waits is a threshold: a handler that takes at least this long counts as I/O-bound. A few
@@ -203,10 +200,7 @@ func (s *sharer) split(more int) (transactions, messages int) {
 	for l := range s.leaders {
 		all += l.taken
 	}
-	switch {
-	case !s.measured && all > s.cfg.MaxMessages:
-		return fewLeaders, min(s.cfg.MaxMessages, sampleSize)
-	case s.pace < waits:
+	if s.pace < waits {
 		return fewLeaders, s.cfg.MaxMessages
 	}
 	limit := min(max(s.slots, manyLeaders), mostLeaders)
@@ -280,8 +274,7 @@ func (s *sharer) pause(lost time.Duration) {
 
 // learn updates s.pace, the moving average of the handler's duration, with the fastest handler run
 // of a transaction. Slower runs are ignored, because they may include time spent waiting for a CPU.
-// It also records the pool's current limit. ran is false if all messages were duplicates, which still
-// ends the sampling.
+// It also records the pool's current limit. ran is false if all messages were duplicates.
 func (s *sharer) learn(ran bool, quickest time.Duration, slots int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -5,7 +5,6 @@ import (
 	"database/sql"
 	"fmt"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -91,41 +90,6 @@ func TestA21_SharedTransactionsFollowThePoolSize(t *testing.T) {
 			})
 		})
 	}
-}
-
-// A21: a backlog at startup does not wait in a few full transactions while the pool is idle.
-func TestA21_BacklogUsesThePoolFromTheStart(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		pool := &countingPool{size: 24}
-		var runs atomic.Int64
-		open := make(chan struct{})
-		handle := middleware.Shared(uow.New(pool, dialect.SQLite), freshStore{}, middleware.SharedConfig{
-			Inbox: middleware.InboxConfig{Consumer: func(*message.Message) string { return "c" }},
-		})(func(*message.Message) ([]*message.Message, error) {
-			<-open
-			time.Sleep(2 * time.Millisecond)
-			runs.Add(1)
-			return nil, nil
-		})
-		var all sync.WaitGroup
-		for worker := range 400 {
-			all.Go(func() {
-				for i := range 2 {
-					_, err := handle(message.NewMessageWithContext(t.Context(), fmt.Sprint(worker, "-", i), nil))
-					assert.NoError(t, err)
-				}
-			})
-			synctest.Wait()
-		}
-		close(open)
-		for runs.Load() < 100 {
-			time.Sleep(time.Millisecond)
-		}
-		pool.mu.Lock()
-		assert.Greater(t, pool.peak, 10)
-		pool.mu.Unlock()
-		all.Wait()
-	})
 }
 
 // duplicateStore reports every message as a duplicate, after a delay.
