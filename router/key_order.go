@@ -3,6 +3,7 @@ package router
 import (
 	"github.com/ThreeDotsLabs/watermill/message"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/transport"
 )
 
@@ -22,7 +23,7 @@ func (h *handler) warnOfChangedKey(msg *message.Message, key string) {
 	if !h.plan.byKey || key == "" {
 		return
 	}
-	if lane, ok := transport.LaneIn(msg.Context()); ok && lane != key {
+	if receipt := delivery.ReceiptIn(msg.Context()); receipt.Keyed && receipt.OrderingKey != key {
 		h.changedKey.Store(true)
 		h.logChangedKey.Do(func() { logOrderingKeyChanged.Log(h.router.logger, h.fields()) })
 	}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/ThreeDotsLabs/watermill/message"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/transport"
 )
 
@@ -42,7 +43,7 @@ func (s *subscription) offerRescue() *transport.Rescue {
 }
 
 func (s *subscription) needsRescue(msg *message.Message) bool {
-	return s.rescued.Load() != nil && transport.NeedsRescue(msg.Context())
+	return s.rescued.Load() != nil && delivery.ReceiptIn(msg.Context()).Rescue
 }
 
 // finishRescue continues the startup rescue of a subscription that is ending, for up to half of the

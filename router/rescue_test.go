@@ -9,6 +9,7 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/transport"
 )
 
@@ -54,7 +55,7 @@ func TestA23_ShutdownFinishesTheRescue(t *testing.T) {
 				synctest.Wait()
 				require.NoError(t, s.ctx.Err(), "the subscription has ended")
 				for _, id := range []string{"a", "b"} {
-					msg := message.NewMessageWithContext(transport.WithRescue(s.ctx), id, nil)
+					msg := message.NewMessageWithContext(delivery.WithReceipt(s.ctx, delivery.Receipt{Rescue: true}), id, nil)
 					s.out <- msg
 					receive(t, msg.Acked())
 				}

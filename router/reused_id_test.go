@@ -192,7 +192,7 @@ func TestStrictSkipsTheDuplicateOfAMessageThatWasDecodedOnReplay(t *testing.T) {
 	b, source, handled := newBench(t, strict(), tables), make(channelSubscriber), make(chan string, 10)
 	b.AddConsumerHandler("billing", "a", decoding{source}, func(msg *message.Message) error { handled <- string(msg.Payload); return nil })
 	b.start(t, t.Context())
-	source <- message.NewMessageWithContext(delivery.WithUnreadable(t.Context(), &delivery.Unreadable{Err: errors.New("planned")}), "id", []byte("<1>"))
+	source <- message.NewMessageWithContext(delivery.WithReceipt(t.Context(), delivery.Receipt{Unreadable: &delivery.Unreadable{Err: errors.New("planned")}}), "id", []byte("<1>"))
 	deadLetters(t, db, 1)
 	_, err := store.ReplayAllDead(t.Context(), inboxstore.DeadFilter{Consumer: "billing"})
 	require.NoError(t, err)
@@ -237,7 +237,7 @@ func TestStrictReplaysAReusedIDThatWasDecodedOnReplay(t *testing.T) {
 	b.start(t, t.Context())
 	source <- message.NewMessage("id", []byte("1"))
 	require.Equal(t, "1", receive(t, handled))
-	source <- message.NewMessageWithContext(delivery.WithUnreadable(t.Context(), &delivery.Unreadable{Err: errors.New("planned")}), "", []byte("<2>"))
+	source <- message.NewMessageWithContext(delivery.WithReceipt(t.Context(), delivery.Receipt{Unreadable: &delivery.Unreadable{Err: errors.New("planned")}}), "", []byte("<2>"))
 	deadLetters(t, db, 1)
 	for replay := range 2 { // the first replay reveals the reused ID
 		_, err := store.ReplayAllDead(t.Context(), inboxstore.DeadFilter{Consumer: "billing"})

@@ -277,7 +277,9 @@ func (s *subscription) adopt(ctx context.Context) context.Context {
 	// An in-process broker can reuse the publishing handler's context for this message. Clear any
 	// decoding error in that context, because the error belongs to a different message.
 	if delivery.In(ctx) != nil {
-		ctx = delivery.WithUnreadable(ctx, nil)
+		receipt := delivery.ReceiptIn(ctx)
+		receipt.Unreadable = nil
+		ctx = delivery.WithReceipt(ctx, receipt)
 	}
 	// watermill-redisstream redelivers with a context that cannot be canceled. Use the
 	// subscription's cancellation, so that shutdown can interrupt the handler.

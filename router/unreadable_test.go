@@ -24,7 +24,7 @@ func (illegible) Subscribe(ctx context.Context, _ string) (<-chan *message.Messa
 	go func() {
 		defer close(out)
 		msg := message.NewMessage("m", []byte("?"))
-		msg.SetContext(delivery.WithUnreadable(ctx, &delivery.Unreadable{Err: errors.New("planned")}))
+		msg.SetContext(delivery.WithReceipt(ctx, delivery.Receipt{Unreadable: &delivery.Unreadable{Err: errors.New("planned")}}))
 		select {
 		case out <- msg:
 		case <-ctx.Done():

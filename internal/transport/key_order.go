@@ -18,17 +18,3 @@ func OfferKeyOrder(ctx context.Context) KeyFunc {
 	}
 	return nil
 }
-
-type laneKey struct{}
-
-// WithLane returns a message context that records the key by which the subscriber has ordered the
-// message.
-func WithLane(ctx context.Context, key string) context.Context {
-	return context.WithValue(ctx, laneKey{}, key)
-}
-
-// LaneIn returns the key that [WithLane] recorded in ctx, and whether there is one.
-func LaneIn(ctx context.Context) (key string, ok bool) {
-	key, ok = ctx.Value(laneKey{}).(string)
-	return key, ok
-}

@@ -3,7 +3,7 @@ package transport
 import "context"
 
 // Rescue lets a subscriber move messages into the inbox before the broker's delivery limit drops
-// them. The subscriber delivers such a message with a context from [WithRescue], and the router
+// them. The subscriber delivers such a message with delivery.Receipt.Rescue, and the router
 // stores and acks it without running the handler.
 type Rescue struct {
 	// Possible reports whether the handler has an inbox that can store messages near the delivery
@@ -26,14 +26,3 @@ func OfferRescue(ctx context.Context) *Rescue {
 	}
 	return nil
 }
-
-type rescueKey struct{}
-
-// WithRescue returns a message context that asks the router to store the message in the inbox and
-// ack it, without running the handler now; see [Rescue].
-func WithRescue(ctx context.Context) context.Context {
-	return context.WithValue(ctx, rescueKey{}, true)
-}
-
-// NeedsRescue reports whether ctx comes from [WithRescue].
-func NeedsRescue(ctx context.Context) bool { return ctx.Value(rescueKey{}) != nil }

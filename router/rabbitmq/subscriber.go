@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"math"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/ThreeDotsLabs/watermill"
@@ -16,6 +15,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/logline"
 	"github.com/watermill-inbox/watermill-inbox/internal/timeutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/transport"
@@ -225,7 +225,7 @@ func (*Subscriber) Redelivered(msg *message.Message) bool { return Redelivered(m
 // The message is requeued after a delay, or when the subscription ends. The delay is 1 second and
 // doubles with each redelivery by a quorum queue, up to 5 minutes.
 func (*Subscriber) GiveBack(msg *message.Message) {
-	if givenBack, ok := msg.Context().Value(givenBackKey{}).(*atomic.Bool); ok {
+	if givenBack := delivery.ReceiptIn(msg.Context()).GivenBack; givenBack != nil {
 		givenBack.Store(true)
 	}
 	msg.Nack()

@@ -247,16 +247,9 @@ func (c *consumer) pass(d amqp.Delivery) bool {
 		return true
 	}
 	ctx, cancel := context.WithCancel(c.ctx)
-	if unread != nil {
-		ctx = delivery.WithUnreadable(ctx, unread)
-	}
-	rescue := c.needsRescue(d)
-	if rescue {
-		ctx = transport.WithRescue(ctx)
-	}
+	rescue, givenBack := c.needsRescue(d), new(atomic.Bool)
 	transport.MarkRedelivered(msg, d.Redelivered)
-	givenBack := new(atomic.Bool)
-	msg.SetContext(context.WithValue(ctx, givenBackKey{}, givenBack))
+	msg.SetContext(delivery.WithReceipt(ctx, delivery.Receipt{Unreadable: unread, Rescue: rescue, GivenBack: givenBack}))
 	tag, headers := d.DeliveryTag, d.Headers // capturing d would move it to the heap
 	c.acks.handed(tag)
 	await := func() {

@@ -115,7 +115,7 @@ func (c *consumer) deliverOnce(k *keyed) (delay time.Duration, again bool) {
 	ctx, cancel := context.WithCancel(c.ctx)
 	defer cancel()
 	givenBack := new(atomic.Bool)
-	msg := c.copyOf(context.WithValue(ctx, givenBackKey{}, givenBack), k)
+	msg := c.copyOf(ctx, k, givenBack)
 	if c.halted.Err() != nil || c.ending() { // select does not prefer this case
 		return 0, false
 	}
@@ -180,20 +180,15 @@ func (c *consumer) mustStore(k *keyed) bool {
 }
 
 // copyOf returns the message for one delivery. A handler can modify it without affecting the next.
-func (c *consumer) copyOf(ctx context.Context, k *keyed) *message.Message {
-	if k.unread != nil {
-		ctx = delivery.WithUnreadable(ctx, k.unread)
-	}
-	if c.mustStore(k) {
-		ctx = transport.WithRescue(ctx)
-	}
+func (c *consumer) copyOf(ctx context.Context, k *keyed, givenBack *atomic.Bool) *message.Message {
+	receipt := delivery.Receipt{Unreadable: k.unread, Rescue: c.mustStore(k), Keyed: true, OrderingKey: k.key, GivenBack: givenBack}
 	msg := k.template.Copy()
 	msg.Payload = bytes.Clone(msg.Payload)
 	if k.nacked { // the router then keeps the message out of shared transactions
 		transport.MarkRedelivered(msg, true)
 		msg.Metadata[MetadataRedelivered] = "true"
 	}
-	msg.SetContext(transport.WithLane(ctx, k.key))
+	msg.SetContext(delivery.WithReceipt(ctx, receipt))
 	return msg
 }
 

@@ -8,6 +8,7 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/transport"
 )
 
@@ -15,8 +16,8 @@ func TestB15_MessageIsStoredBeforeTheConsumerTimeout(t *testing.T) {
 	for _, stores := range []bool{true, false} {
 		c := &consumer{subscription: &subscription{subscriber: &Subscriber{}, rescue: &transport.Rescue{Possible: func(context.Context) bool { return stores }}}}
 		k := &keyed{tag: 1, template: message.NewMessage("m", nil), arrived: time.Now()}
-		require.False(t, transport.NeedsRescue(c.copyOf(t.Context(), k).Context()))
+		require.False(t, delivery.ReceiptIn(c.copyOf(t.Context(), k, nil).Context()).Rescue)
 		k.arrived = k.arrived.Add(-maxLaneWait - time.Second)
-		require.Equal(t, stores, transport.NeedsRescue(c.copyOf(t.Context(), k).Context()))
+		require.Equal(t, stores, delivery.ReceiptIn(c.copyOf(t.Context(), k, nil).Context()).Rescue)
 	}
 }

@@ -8,7 +8,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 	"github.com/stretchr/testify/require"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/transport"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/router/rabbitmq"
 )
 
@@ -48,7 +48,7 @@ func TestB15_FailingMessageIsStoredNearTheLimit(t *testing.T) {
 	q.publish("a0", "a1")
 	q.expect(in, "a0").Nack()
 	again := q.expect(in, "a0")
-	require.True(t, transport.NeedsRescue(again.Context()))
+	require.True(t, delivery.ReceiptIn(again.Context()).Rescue)
 	again.Ack()
 	q.expect(in, "a1").Ack()
 }
@@ -66,7 +66,7 @@ func TestB15_RescuesPrecedeLaterMessages(t *testing.T) {
 	require.NoError(t, active.Close())
 	for _, id := range ids {
 		msg := q.expect(in, id)
-		require.True(t, transport.NeedsRescue(msg.Context()))
+		require.True(t, delivery.ReceiptIn(msg.Context()).Rescue)
 		if id == "a1" {
 			q.awaitReady(0) // the broker has sent b0
 		}
@@ -85,7 +85,7 @@ func TestB15_InterruptionsDoNotExhaustTheDefaultLimit(t *testing.T) {
 			s, in := q.subscribe()
 			var msg *message.Message
 			for round := 0; ; round++ {
-				if msg = q.expect(in, "a0"); transport.NeedsRescue(msg.Context()) {
+				if msg = q.expect(in, "a0"); delivery.ReceiptIn(msg.Context()).Rescue {
 					break
 				}
 				require.Less(t, round, 20)

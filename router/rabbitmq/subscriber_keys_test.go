@@ -15,6 +15,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/transport"
 	"github.com/watermill-inbox/watermill-inbox/router/rabbitmq"
@@ -246,7 +247,7 @@ func TestB15_RescueContinuesAfterALostChannel(t *testing.T) {
 	proxy.Cut()
 	q.awaitReady(3)
 	for _, msg := range rescued {
-		require.True(t, transport.NeedsRescue(msg.Context()))
+		require.True(t, delivery.ReceiptIn(msg.Context()).Rescue)
 		msg.Ack()
 	}
 	q.expect(in, "a1").Ack()
@@ -275,7 +276,7 @@ func TestB15_RescueKeepsTheOrder(t *testing.T) {
 	_, in := q.subscribe()
 	for _, id := range []string{"a0", "a1", "a2"} {
 		msg := q.expect(in, id)
-		require.Equal(t, id != "a2", transport.NeedsRescue(msg.Context()), id)
+		require.Equal(t, id != "a2", delivery.ReceiptIn(msg.Context()).Rescue, id)
 		msg.Ack()
 	}
 }

@@ -8,7 +8,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 	"github.com/stretchr/testify/require"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/transport"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/router/rabbitmq"
 )
 
@@ -44,7 +44,7 @@ func TestA23_PrefetchedMessagesAreRescuedAfterALostChannel(t *testing.T) {
 	var rescued []string
 	for range ids {
 		msg := receive(t, in)
-		require.True(t, transport.NeedsRescue(msg.Context()))
+		require.True(t, delivery.ReceiptIn(msg.Context()).Rescue)
 		rescued = append(rescued, msg.UUID)
 		msg.Ack()
 	}

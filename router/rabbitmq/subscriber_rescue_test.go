@@ -11,6 +11,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/transport"
 	"github.com/watermill-inbox/watermill-inbox/router/rabbitmq"
 	"github.com/watermill-inbox/watermill-inbox/tests/testlog"
@@ -66,14 +67,14 @@ func TestA23_MessagesNearTheLimitAreRescued(t *testing.T) {
 	rescued := []*message.Message{receive(t, in), receive(t, in)}
 	for _, msg := range rescued {
 		require.Contains(t, []string{"m1", "m2"}, msg.UUID)
-		require.True(t, transport.NeedsRescue(msg.Context()))
+		require.True(t, delivery.ReceiptIn(msg.Context()).Rescue)
 		msg.Ack()
 	}
 	<-done
 	for _, id := range []string{"m0", "m3"} {
 		msg := receive(t, in)
 		require.Equal(t, id, msg.UUID)
-		require.False(t, transport.NeedsRescue(msg.Context()))
+		require.False(t, delivery.ReceiptIn(msg.Context()).Rescue)
 		s.GiveBack(msg)
 	}
 	require.NoError(t, s.Close())
@@ -106,7 +107,7 @@ func TestA23_RescueSettings(t *testing.T) {
 			in, err := s.Subscribe(ctx, queue)
 			require.NoError(t, err)
 			msg := receive(t, in)
-			require.Equal(t, c.rescued, transport.NeedsRescue(msg.Context()))
+			require.Equal(t, c.rescued, delivery.ReceiptIn(msg.Context()).Rescue)
 			require.Equal(t, c.warned, log.Has("error", "WARNING: the broker may soon drop messages"))
 			msg.Ack()
 			<-done

@@ -13,9 +13,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 )
 
-// givenBackKey is the message context key for an *atomic.Bool that [Subscriber.GiveBack] sets.
-type givenBackKey struct{}
-
 // await waits for the handler's ack or nack and sends it to the broker.
 func (c *consumer) await(msg *message.Message, tag uint64, headers amqp.Table, givenBack *atomic.Bool, unread *delivery.Unreadable) {
 	gone, back := false, false

@@ -8,6 +8,7 @@ import (
 
 	"github.com/ThreeDotsLabs/watermill/message"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/transport"
 )
 
@@ -103,7 +104,7 @@ func (s *subscriber) consume(ctx context.Context, inFlight int, keyOf transport.
 				msg := e.msg.Copy()
 				transport.MarkRedelivered(msg, e.redelivered)
 				if msg.SetContext(ctx); keyOf != nil {
-					msg.SetContext(transport.WithLane(ctx, key))
+					msg.SetContext(delivery.WithReceipt(ctx, delivery.Receipt{Keyed: true, OrderingKey: key}))
 				}
 				select {
 				case out <- msg:

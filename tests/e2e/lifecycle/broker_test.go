@@ -11,6 +11,7 @@ import (
 
 	"github.com/ThreeDotsLabs/watermill/message"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/transport"
 )
 
@@ -35,8 +36,8 @@ func (b *broker) Subscribe(ctx context.Context, _ string) (<-chan *message.Messa
 		for {
 			select {
 			case msg := <-b.in:
-				if transport.NeedsRescue(msg.Context()) {
-					msg.SetContext(transport.WithRescue(ctx))
+				if delivery.ReceiptIn(msg.Context()).Rescue {
+					msg.SetContext(delivery.WithReceipt(ctx, delivery.Receipt{Rescue: true}))
 				} else {
 					msg.SetContext(ctx)
 				}
@@ -70,7 +71,7 @@ func (b *broker) deliver(original *message.Message, rescue bool) error {
 	deadline := time.After(*timeout)
 	msg, in := original.Copy(), b.in
 	if rescue {
-		msg.SetContext(transport.WithRescue(context.Background()))
+		msg.SetContext(delivery.WithReceipt(context.Background(), delivery.Receipt{Rescue: true}))
 	}
 	for {
 		select {

@@ -195,7 +195,7 @@ func TestB14_HookRunsOnEveryPath(t *testing.T) {
 		"unreadable": func(a *app) {
 			a.down.Store(false)
 			b, m := a.start(), msg("a")
-			m.SetContext(delivery.WithUnreadable(b.ctx, &delivery.Unreadable{Err: errors.New("unknown encoding")}))
+			m.SetContext(delivery.WithReceipt(b.ctx, delivery.Receipt{Unreadable: &delivery.Unreadable{Err: errors.New("unknown encoding")}}))
 			b.out <- m
 			require.True(a.t, b.acked(m))
 		},

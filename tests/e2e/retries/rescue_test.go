@@ -9,6 +9,7 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/transport"
 	"github.com/watermill-inbox/watermill-inbox/router"
 )
@@ -33,7 +34,7 @@ func (limitedBroker) GiveBack(m *message.Message) { m.Nack() }
 
 func (b limitedBroker) rescue(m *message.Message) {
 	b.t.Helper()
-	m.SetContext(transport.WithRescue(b.ctx))
+	m.SetContext(delivery.WithReceipt(b.ctx, delivery.Receipt{Rescue: true}))
 	b.out <- m
 	require.True(b.t, b.acked(m))
 }

@@ -1,0 +1,58 @@
+package delivery
+
+import (
+	"context"
+	"sync/atomic"
+)
+
+// Receipt holds the facts that a subscriber of this library knows about one message from its broker.
+// It travels in the message's context, because the application can wrap that subscriber.
+type Receipt struct {
+	// Unreadable is set if the marshaler could not decode the message.
+	Unreadable *Unreadable
+	// Rescue asks the router to store the message and ack it without running the handler; see transport.Rescue.
+	Rescue bool
+	// Keyed is set if the subscriber has ordered the message by OrderingKey.
+	Keyed       bool
+	OrderingKey string
+	// GivenBack is set to true before a nack that must requeue the message. It may be nil.
+	GivenBack *atomic.Bool
+}
+
+type receiptKey struct{}
+
+// WithReceipt returns a message context that carries r.
+func WithReceipt(ctx context.Context, r Receipt) context.Context {
+	return context.WithValue(ctx, receiptKey{}, r)
+}
+
+// ReceiptIn returns the receipt of ctx, or the zero Receipt.
+func ReceiptIn(ctx context.Context) Receipt {
+	r, _ := ctx.Value(receiptKey{}).(Receipt)
+	return r
+}
+
+// Unreadable describes a message that its subscriber's marshaler cannot decode.
+type Unreadable struct {
+	Err      error
+	Original string // data besides the payload that is needed to decode the message
+	rejected atomic.Bool
+}
+
+// UnreadableError is the error for a message that the subscriber's marshaler cannot decode.
+type UnreadableError struct{ Err error }
+
+func (e UnreadableError) Error() string { return e.Err.Error() }
+
+// Unwrap returns the cause.
+func (e UnreadableError) Unwrap() error { return e.Err }
+
+// UnreadableIn returns the [Receipt.Unreadable] of ctx.
+func UnreadableIn(ctx context.Context) *Unreadable { return ReceiptIn(ctx).Unreadable }
+
+// Reject tells the subscriber to reject the undecodable message at the broker without requeuing it.
+// It is used if the handler has neither an inbox nor a dead-letter topic to keep the message in.
+func (u *Unreadable) Reject() { u.rejected.Store(true) }
+
+// Rejected reports whether Reject was called. u may be nil.
+func (u *Unreadable) Rejected() bool { return u != nil && u.rejected.Load() }
