@@ -122,7 +122,7 @@ func Batch(work *uow.UnitOfWork, store BatchStore, cfg BatchConfig, fn BatchFunc
 		full:  make(chan struct{}, 1),
 	}
 	b.drained = b.enough
-	b.alone = func(msg *message.Message) ([]*message.Message, error) {
+	alone := func(msg *message.Message) ([]*message.Message, error) {
 		produced, err := b.call(msg.Context(), []*message.Message{msg})
 		// For a batch of one, replace a BatchError with the message's own error. Do not do so if
 		// the BatchError is wrapped, because that would drop a wrapper such as Permanent.
@@ -132,12 +132,12 @@ func Batch(work *uow.UnitOfWork, store BatchStore, cfg BatchConfig, fn BatchFunc
 		return produced, pipeline.BlameUnexcused(err)
 	}
 	if cfg.Outbox != nil {
-		b.alone = Outbox(cfg.Outbox)(b.alone)
+		alone = Outbox(cfg.Outbox)(alone)
 	}
 	if store != nil {
-		b.alone = Inbox(store, cfg.Inbox)(b.alone)
+		alone = Inbox(store, cfg.Inbox)(alone)
 	}
 	u := &unitOfWork{work: work, cfg: cfg.UnitOfWork, runsHandler: true}
-	b.alone, b.deadlines = u.wrap(b.alone), &u.deadlines
+	b.alone, b.deadlines = u.separately(alone), &u.deadlines
 	return reported(b.handle)
 }

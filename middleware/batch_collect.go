@@ -22,9 +22,9 @@ type batcher struct {
 	store BatchStore
 	cfg   BatchConfig
 	fn    BatchFunc
-	alone message.HandlerFunc // handles a batch of one through the ordinary middlewares
-	inbox *inboxMiddleware    // provides the metrics, logs and commit checks of Inbox
-	full  chan struct{}       // signals the leader to stop waiting for more messages
+	alone func(*member) ([]*message.Message, error) // handles a batch of one through the ordinary middlewares
+	inbox *inboxMiddleware                          // provides the metrics, logs and commit checks of Inbox
+	full  chan struct{}                             // signals the leader to stop waiting for more messages
 
 	failedBefore failedBefore
 	deadlines    *deadlines // those of alone
@@ -62,7 +62,7 @@ func (b *batcher) handle(msg *message.Message) ([]*message.Message, error) {
 	defer m.yield()
 	failed := true
 	defer func() { b.failedBefore.note(m.key.MessageID, failed) }()
-	produced, err := m.separately(b.alone)
+	produced, err := b.alone(m)
 	failed = m.staysSeparate(err)
 	return produced, err
 }

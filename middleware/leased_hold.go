@@ -37,7 +37,7 @@ func (h *hold) take(msg *message.Message) (outcome inbox.Outcome, err error) {
 	if h.key.Claim != nil {
 		return h.start(msg.Context())
 	}
-	_, err = h.unitOfWork.handle(msg, func(msg *message.Message) ([]*message.Message, error) {
+	_, err = h.unitOfWork.handle(msg, nil, func(msg *message.Message) ([]*message.Message, error) {
 		ctx, mine := msg.Context(), h.lease
 		asking, firsts := inbox.WithFirsts(ctx)
 		h.firsts = firsts
@@ -83,7 +83,7 @@ func (h *hold) start(ctx context.Context) (inbox.Outcome, error) {
 // response was lost, complete finds the message already processed and returns nil.
 func (h *hold) complete(msg *message.Message, stage func(context.Context) error) error {
 	tries := 0
-	_, err := h.unitOfWork.handle(msg, func(msg *message.Message) ([]*message.Message, error) {
+	_, err := h.unitOfWork.handle(msg, nil, func(msg *message.Message) ([]*message.Message, error) {
 		ctx := msg.Context()
 		tries++
 		err := h.finish(ctx)

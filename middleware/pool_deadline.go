@@ -61,18 +61,6 @@ func (d *deadlines) recordTogether(m *member, began time.Time) {
 	}
 }
 
-// memberKey is the context key of the member that has left its queue for a separate transaction.
-// It includes the message, because an in-process broker can pass the context on.
-type memberKey struct{ msg *message.Message }
-
-// separately calls alone, which must use [UnitOfWork]. The time in the queue counts as part of the
-// wait for the transaction.
-func (m *member) separately(alone message.HandlerFunc) ([]*message.Message, error) {
-	defer m.msg.SetContext(m.ctx)
-	m.msg.SetContext(context.WithValue(m.ctx, memberKey{m.msg}, m))
-	return alone(m.msg)
-}
-
 // staysSeparate reports whether the redelivery of a message needs a separate transaction after err. A
 // message that has failed, was nacked or has timed out would probably roll back other messages again.
 func (m *member) staysSeparate(err error) bool {

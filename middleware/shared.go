@@ -81,12 +81,12 @@ func Shared(work *uow.UnitOfWork, store BatchStore, cfg SharedConfig) message.Ha
 			return UnitOfWork(work, cfg.UnitOfWork)(staging)
 		}
 		u := &unitOfWork{work: work, cfg: cfg.UnitOfWork, runsHandler: true}
-		alone := u.wrap(Inbox(store, cfg.Inbox)(staging))
+		alone := Inbox(store, cfg.Inbox)(staging)
 		if _, forgets := store.(interface{ RemembersNothing() }); forgets || cfg.MaxMessages == 1 {
-			return alone
+			return u.wrap(alone)
 		}
 		s := &sharer{
-			work: work, store: store, whole: whole(store), cfg: cfg, next: next, alone: alone, deadlines: &u.deadlines, leaders: map[*leader]bool{},
+			work: work, store: store, whole: whole(store), cfg: cfg, next: next, alone: u.separately(alone), deadlines: &u.deadlines, leaders: map[*leader]bool{},
 			inbox: &inboxMiddleware{store: store, cfg: cfg.Inbox, lines: handlerEnded, metrics: withActivity(store, telemetry.NewInbox(cfg.Inbox.MeterProvider))},
 		}
 		return reported(func(msg *message.Message) ([]*message.Message, error) {

@@ -20,10 +20,10 @@ type sharer struct {
 	store        BatchStore
 	whole        SharedStore // store, if it can insert all inbox rows together; otherwise nil
 	cfg          SharedConfig
-	next         message.HandlerFunc // the handler
-	alone        message.HandlerFunc // next in a separate transaction
-	inbox        *inboxMiddleware    // provides the metrics, logs and commit checks of Inbox
-	deadlines    *deadlines          // those of alone
+	next         message.HandlerFunc                       // the handler
+	alone        func(*member) ([]*message.Message, error) // next in a separate transaction
+	inbox        *inboxMiddleware                          // provides the metrics, logs and commit checks of Inbox
+	deadlines    *deadlines                                // those of alone
 	failedBefore failedBefore
 
 	queue    // its mutex also guards the fields below
@@ -131,7 +131,7 @@ func (m *member) settle() {
 func (s *sharer) single(m *member) ([]*message.Message, error) {
 	failed := true
 	defer func() { s.failedBefore.note(m.key.MessageID, failed) }()
-	produced, err := m.separately(s.alone)
+	produced, err := s.alone(m)
 	failed = m.staysSeparate(err)
 	return produced, err
 }

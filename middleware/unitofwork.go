@@ -117,11 +117,22 @@ type unitOfWork struct {
 
 func (u *unitOfWork) wrap(next message.HandlerFunc) message.HandlerFunc {
 	return reported(func(msg *message.Message) ([]*message.Message, error) {
-		return u.handle(msg, next)
+		return u.handle(msg, nil, next)
 	})
 }
 
-func (u *unitOfWork) handle(msg *message.Message, next message.HandlerFunc) ([]*message.Message, error) {
+// separately returns the function that gives a queued message a separate transaction. The time in the
+// queue counts as part of the wait for that transaction.
+func (u *unitOfWork) separately(next message.HandlerFunc) func(*member) ([]*message.Message, error) {
+	return func(m *member) ([]*message.Message, error) {
+		defer m.msg.SetContext(m.ctx)
+		m.msg.SetContext(m.ctx)
+		return reported(func(msg *message.Message) ([]*message.Message, error) { return u.handle(msg, m, next) })(m.msg)
+	}
+}
+
+// handle runs next in a transaction. m is nil unless the message has waited in a [queue].
+func (u *unitOfWork) handle(msg *message.Message, m *member, next message.HandlerFunc) ([]*message.Message, error) {
 	var pause *backoff.ExponentialBackOff // allocated only during an outage
 	ctx := msg.Context()
 	if u.cfg.Joiner != nil {
@@ -141,7 +152,7 @@ func (u *unitOfWork) handle(msg *message.Message, next message.HandlerFunc) ([]*
 	}()
 	for lost := 0; ; {
 		began, taken := time.Now(), inFlightError{}
-		produced, ran, err := u.once(ctx, msg, asDelivered, next)
+		produced, ran, err := u.once(ctx, msg, m, asDelivered, next)
 		ended := ctx.Err() != nil // read once, so that the cases below agree
 		switch {
 		case err == nil:
@@ -179,10 +190,9 @@ func (u *unitOfWork) handle(msg *message.Message, next message.HandlerFunc) ([]*
 // once handles the message in a transaction, retrying after conflicts, and reports whether the
 // handler ran. It ignores any transaction that ctx already carries, because an in-process broker
 // can pass on the publisher's context together with the publisher's transaction.
-func (u *unitOfWork) once(ctx context.Context, msg *message.Message, asDelivered delivery.Snapshot, next message.HandlerFunc) (produced []*message.Message, ran bool, err error) {
+func (u *unitOfWork) once(ctx context.Context, msg *message.Message, m *member, asDelivered delivery.Snapshot, next message.HandlerFunc) (produced []*message.Message, ran bool, err error) {
 	defer msg.SetContext(ctx)
 	tries, queued := 0, time.Now()
-	m, _ := ctx.Value(memberKey{msg}).(*member)
 	if m != nil {
 		queued = m.queued
 	}
