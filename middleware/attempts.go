@@ -14,6 +14,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/identity"
+	"github.com/watermill-inbox/watermill-inbox/internal/pipeline"
 	"github.com/watermill-inbox/watermill-inbox/internal/telemetry"
 	"github.com/watermill-inbox/watermill-inbox/internal/transport"
 	"github.com/watermill-inbox/watermill-inbox/internal/unwrap"
@@ -85,6 +86,20 @@ const countTimeout = 30 * time.Second
 // replaced with a generated ID that begins with "invalid-". If a delivery fails but the message is
 // already processed, the delivery is acked as a duplicate.
 func Attempts(store FailureStore, cfg AttemptsConfig) message.HandlerMiddleware {
+	a := newAttempts(store, cfg)
+	return func(next message.HandlerFunc) message.HandlerFunc {
+		return func(msg *message.Message) ([]*message.Message, error) {
+			defer msg.SetContext(msg.Context())
+			return a.newTurn(msg, next, turnOptions{}).run()
+		}
+	}
+}
+
+func init() {
+	pipeline.NewAttempts = func(store FailureStore, cfg AttemptsConfig) pipeline.Attempts { return newAttempts(store, cfg) }
+}
+
+func newAttempts(store FailureStore, cfg AttemptsConfig) *attempts {
 	cfg.setDefaults()
 	cfg.Max = cmp.Or(cfg.Max, DefaultAttempts)
 	a := &attempts{store: store, cfg: cfg, metrics: telemetry.NewInbox(cfg.MeterProvider), rescues: make(chan struct{}, maxRescues)}
@@ -94,9 +109,7 @@ func Attempts(store FailureStore, cfg AttemptsConfig) message.HandlerMiddleware 
 	a.seer, _ = unwrap.As[Seer](store)
 	a.finder, _ = unwrap.As[finder](store)
 	a.readCopy, a.moveCopy = identity.ReaderOf(store), identity.MoverOf(store)
-	return func(next message.HandlerFunc) message.HandlerFunc {
-		return func(msg *message.Message) ([]*message.Message, error) { return a.handle(msg, next) }
-	}
+	return a
 }
 
 type attempts struct {
@@ -132,9 +145,27 @@ type attempts struct {
 	unfinished timedDeliveries
 }
 
+// Handle implements [pipeline.Attempts].
+func (a *attempts) Handle(msg *message.Message, next message.HandlerFunc) ([]*message.Message, error) {
+	defer msg.SetContext(msg.Context())
+	return a.newTurn(msg, next, turnOptions{canProbe: true}).run()
+}
+
+// StorePaused implements [pipeline.Attempts].
+func (a *attempts) StorePaused(msg *message.Message, next message.HandlerFunc) bool {
+	defer msg.SetContext(msg.Context())
+	return a.newTurn(msg, next, turnOptions{canProbe: true, paused: true}).storePaused() == nil
+}
+
+type turnOptions struct {
+	canProbe bool // next keeps a probe from the handler
+	paused   bool // the message is stored instead of being handled
+}
+
 // turn is the state of one delivery in [Attempts].
 type turn struct {
 	*attempts
+	turnOptions
 	ctx       context.Context
 	attempt   attemptContext // ctx points to it
 	msg       *message.Message
@@ -143,7 +174,6 @@ type turn struct {
 	entered   delivery.Snapshot // the message at that point
 	queuedID  string            // the ID under which behind looked the message up
 	rowID     string            // the ID under which the failed message was stored
-	canProbe  bool              // next keeps a probe from the handler
 	lastProbe *delivery.Probe   // nil if no probe has run
 	skipHook  bool              // see errDropped
 	spentHook bool              // the dead hook is recorded without running; see buryReused
@@ -159,22 +189,22 @@ type turn struct {
 	blocked func(context.Context) bool
 }
 
-// handle runs one delivery. If an earlier message with the same ordering key is unprocessed, it
-// stores the message for later. Otherwise it waits out any backoff and calls next, and calls next
-// again after a failure whose backoff ends during this delivery.
-func (a *attempts) handle(msg *message.Message, next message.HandlerFunc) (_ []*message.Message, err error) {
-	defer msg.SetContext(msg.Context())
-	t := turn{attempts: a, msg: msg, next: next, record: a.ids.Enter(msg)}
+// newTurn replaces the context of msg. The caller restores it.
+func (a *attempts) newTurn(msg *message.Message, next message.HandlerFunc, options turnOptions) *turn {
+	t := &turn{attempts: a, turnOptions: options, msg: msg, next: next, record: a.ids.Enter(msg)}
 	t.record.Details.KeepPayloads = a.keepsPayloads && t.record.Delivery.Stored == nil
-	t.canProbe = t.record.Delivery.ProbeOffered.Swap(false)
-	t.attempt.Context, t.attempt.turn = msg.Context(), &t
+	t.attempt.Context, t.attempt.turn = msg.Context(), t
 	t.ctx, t.entered = &t.attempt, delivery.Capture(msg)
 	msg.SetContext(t.ctx)
 	t.setPolicy()
 	t.holdUntil = t.holdLimit(cmp.Or(t.policy.Hold, defaultHold))
-	if t.record.Delivery.Pause.Store.Load() {
-		return nil, t.storePaused()
-	}
+	return t
+}
+
+// run handles the delivery. If an earlier message with the same ordering key is unprocessed, it
+// stores the message for later. Otherwise it waits out any backoff and calls next, and calls next
+// again after a failure whose backoff ends during this delivery.
+func (t *turn) run() (_ []*message.Message, err error) {
 	defer func() { err = t.finish(err) }()
 	if t.hasAckDeadline() {
 		if !t.awaitEarlier() {
@@ -196,7 +226,7 @@ func (a *attempts) handle(msg *message.Message, next message.HandlerFunc) (_ []*
 		return nil, errHeld
 	}
 	for {
-		produced, err := t.deliver(waits, next)
+		produced, err := t.deliver(waits)
 		if !errors.Is(err, errDue) {
 			t.noteOverdue(err)
 			if err == nil {
@@ -204,7 +234,7 @@ func (a *attempts) handle(msg *message.Message, next message.HandlerFunc) (_ []*
 			}
 			return produced, err
 		}
-		t.entered.Restore(msg)
+		t.entered.Restore(t.msg)
 	}
 }
 
@@ -229,14 +259,14 @@ func (t *turn) setPolicy() {
 	t.setLane()
 }
 
-// errDue tells handle that a failed delivery has waited out its backoff in the process, so the
+// errDue tells run that a failed delivery has waited out its backoff in the process, so the
 // handler should run again.
 var errDue = errors.New("the message's retry is due")
 
 // deliver calls next once and acts on the result. waits is true if the retry queue holds a copy of
 // this message that blocks later messages with the same ordering key. That copy is deleted if next
 // succeeds.
-func (t *turn) deliver(waits bool, next message.HandlerFunc) ([]*message.Message, error) {
+func (t *turn) deliver(waits bool) ([]*message.Message, error) {
 	d := t.record.Delivery
 	if d.Stored != nil && d.Stored.Invalid != "" { // only its dead hook is retried
 		cause := errors.New(d.Stored.Invalid)
@@ -255,7 +285,7 @@ func (t *turn) deliver(waits bool, next message.HandlerFunc) ([]*message.Message
 		// twice.
 	}
 	d.Report(delivery.Unknown, nil)
-	sighting, produced, err := t.runSighted(next)
+	sighting, produced, err := t.runSighted(t.next)
 	t.msg.SetContext(t.ctx)
 	t.observe(d)
 	if outcome, _ := d.Outcome(); err == nil && outcome == delivery.Unknown && (t.record.Details.Probed || d.Probed.Load()) {

@@ -20,7 +20,7 @@ func (t *turn) setLane() {
 	if backlog := d.Hold.Backlog; details.OrderingKey != "" {
 		details.TopicKey = d.Hold.TopicKey
 	} else if backlog.Ordered() && d.Stored == nil {
-		if d.Pause.Store.Load() || d.Rescue {
+		if t.paused || d.Rescue {
 			backlog.SetPending(true)
 		}
 		if backlog.Pending() {

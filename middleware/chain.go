@@ -142,7 +142,7 @@ func Chain(cfg ChainConfig) ([]message.HandlerMiddleware, error) {
 		Redelivery:  cfg.redelivery(),
 		Pause:       cfg.pauseStages(),
 		Telemetry:   Telemetry(cfg.InboxConfig),
-		Attempts:    Attempts(cfg.Inbox, AttemptsConfig{InboxConfig: cfg.InboxConfig, Retry: func(*message.Message) RetryPolicy { return cfg.Policy }, OnDead: cfg.OnDead}),
+		Attempts:    newAttempts(cfg.Inbox, AttemptsConfig{InboxConfig: cfg.InboxConfig, Retry: func(*message.Message) RetryPolicy { return cfg.Policy }, OnDead: cfg.OnDead}),
 		Interrupted: Interrupted,
 		Retry:       Retry(cfg.Retry, cfg.InboxConfig),
 		ShortErrors: ShortErrors,

@@ -16,6 +16,8 @@ import (
 // messages. A crash between the commit and their publication would lose those messages.
 var ErrOutputWithoutOutbox = middleware.ErrOutputWithoutOutbox
 
+var newAttempts = pipeline.NewAttempts.(func(middleware.FailureStore, middleware.AttemptsConfig) pipeline.Attempts)
+
 // buildStages returns the middlewares that the handler's settings require. Package pipeline defines
 // their order.
 func (h *handler) buildStages() (s pipeline.Stages, err error) {
@@ -52,7 +54,7 @@ func (h *handler) buildStages() (s pipeline.Stages, err error) {
 		s.SubscriberTx = &h.subscriberTx
 	}
 	if p.inbox {
-		s.Attempts = middleware.Attempts(router.Inbox, h.attemptsConfig())
+		s.Attempts = newAttempts(router.Inbox, h.attemptsConfig())
 	}
 	h.warnOfSkippedDeadHook()
 	if p.inbox && h.decode.Load() != nil {

@@ -33,8 +33,6 @@ type Delivery struct {
 	Recorded atomic.Value
 	// Pause is safe for concurrent use, and can change at any time.
 	Pause Pause
-	// ProbeOffered tells the next middleware.Attempts that it can run a [Probe].
-	ProbeOffered atomic.Bool
 	// Probed is set once the application's middlewares may have passed the message on without its being
 	// processed: in a probe, or in a failed run.
 	Probed atomic.Bool

@@ -16,9 +16,6 @@ var ErrPaused = fmt.Errorf("%w: the consumer is paused", inbox.ErrInterrupted)
 
 // Pause is the state that the stages of a delivery share about a pause of its consumer.
 type Pause struct {
-	// Store makes middleware.Attempts store the message in the inbox instead of handling it. If it
-	// cannot, it returns [ErrPaused].
-	Store atomic.Bool
 	// Watched is set if a stage outside the application's middlewares calls [Delivery.TakeStopped].
 	Watched atomic.Bool
 	// Nacked is set if the delivery ends because of a pause, so the nack is not a failure.

@@ -74,21 +74,3 @@ func MapError(f func(error) error) message.HandlerMiddleware {
 		}
 	}
 }
-
-// blameMiddlewares runs directly outside the application's middlewares.
-func blameMiddlewares(next message.HandlerFunc) message.HandlerFunc {
-	return func(msg *message.Message) ([]*message.Message, error) {
-		ctx := msg.Context()
-		produced, err := next(msg)
-		if err == nil || !inbox.Transient(err) {
-			return produced, err
-		}
-		// The application's middlewares can include a stage of the library, such as middleware.Leased.
-		if d := delivery.In(ctx); d != nil && d.FailedInside() {
-			if _, cause := d.Outcome(); inbox.Transient(cause) {
-				return produced, err
-			}
-		}
-		return produced, BlameUnexcused(err)
-	}
-}

@@ -17,12 +17,12 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/transport"
 )
 
-// Pause keeps the handlers of paused consumers from starting. It has four stages, outermost first:
+// Pause keeps the handlers of paused consumers from starting. It acts at three points, outermost first:
 //
-//   - wait stores or holds a paused message, outside any transaction.
-//   - admit and report enclose the application's middlewares. If a pause stops a delivery inside
-//     them, admit returns [delivery.ErrPaused], whatever the middlewares have done with that error.
-//   - guard runs directly before the handler. It stops a delivery that was admitted too long ago.
+//   - [Pause.handle] stores or holds a paused message, outside any transaction.
+//   - [Stages.outsideMiddlewares] and [Stages.insideMiddlewares] turn a pause that stops a delivery into
+//     [delivery.ErrPaused], whatever the application's middlewares have done with that error.
+//   - [Pause.Check] runs directly before the handler. It stops a delivery that was admitted too long ago.
 type Pause struct {
 	Cache    *pauses.Cache
 	Consumer func(*message.Message) string
@@ -52,40 +52,32 @@ type PausePlan struct {
 	Requeue func()
 }
 
-func (p *Pause) wait(next message.HandlerFunc) message.HandlerFunc {
-	return func(msg *message.Message) ([]*message.Message, error) {
-		ctx, consumer, arrived := msg.Context(), p.Consumer(msg), time.Now()
-		for paused := p.Cache.Paused(ctx, consumer); ; paused = true {
-			if paused {
-				if stored, err := p.sitOut(msg, consumer, arrived, next); stored || err != nil {
-					return nil, err
-				}
+// handle calls next while the consumer is not paused. store moves a message to the inbox, and reports
+// whether the delivery can be acked.
+func (p *Pause) handle(msg *message.Message, store func(*message.Message) bool, next message.HandlerFunc) ([]*message.Message, error) {
+	ctx, consumer, arrived := msg.Context(), p.Consumer(msg), time.Now()
+	for paused := p.Cache.Paused(ctx, consumer); ; paused = true {
+		if paused {
+			if stored, err := p.storeOrHold(msg, consumer, arrived, store); stored || err != nil {
+				return nil, err
 			}
-			produced, err := next(msg)
-			if err == nil || !errors.Is(err, delivery.ErrPaused) {
-				return produced, err
-			}
-			msg.SetContext(ctx)
 		}
+		produced, err := next(msg)
+		if err == nil || !errors.Is(err, delivery.ErrPaused) {
+			return produced, err
+		}
+		msg.SetContext(ctx)
 	}
 }
 
-// sitOut stores a paused message, or holds it until the pause ends. It returns an error if the
+// storeOrHold stores a paused message, or holds it until the pause ends. It returns an error if the
 // message must be nacked.
-func (p *Pause) sitOut(msg *message.Message, consumer string, arrived time.Time, next message.HandlerFunc) (stored bool, err error) {
+func (p *Pause) storeOrHold(msg *message.Message, consumer string, arrived time.Time, store func(*message.Message) bool) (stored bool, err error) {
 	ctx, d := msg.Context(), delivery.In(msg.Context())
 	d.Report(delivery.Unknown, nil)
 	plan := p.plan(msg)
-	store := func(allowed bool) bool {
-		if !allowed || ctx.Err() != nil {
-			return false
-		}
-		d.Pause.Store.Store(true)
-		defer d.Pause.Store.Store(false)
-		_, err := next(msg)
-		return err == nil
-	}
-	if store(plan.Store || d.Rescue) {
+	storeIf := func(allowed bool) bool { return allowed && ctx.Err() == nil && store(msg) }
+	if storeIf(plan.Store || d.Rescue) {
 		return true, nil
 	}
 	if p.hold(ctx, consumer, arrived, plan) {
@@ -93,10 +85,10 @@ func (p *Pause) sitOut(msg *message.Message, consumer string, arrived time.Time,
 		return false, nil
 	}
 	// The database may have recovered, or the subscriber may have turned out to be concurrent.
-	if store(p.plan(msg).Store || d.Rescue) {
+	if storeIf(p.plan(msg).Store || d.Rescue) {
 		return true, nil
 	}
-	if store(plan.StoreBeforeNack) {
+	if storeIf(plan.StoreBeforeNack) {
 		logPausedStored.Log(p.Logger, watermill.LogFields{"consumer": consumer, "message_uuid": inbox.Clean(msg.UUID, inbox.MaxID)})
 		return true, nil
 	}
@@ -137,45 +129,6 @@ func (p *Pause) hold(ctx context.Context, consumer string, arrived time.Time, pl
 	return p.Cache.Wait(ctx, consumer, p.Ending)
 }
 
-func (p *Pause) admit(next message.HandlerFunc) message.HandlerFunc {
-	return func(msg *message.Message) ([]*message.Message, error) {
-		d := delivery.In(msg.Context())
-		if d.Probe != nil {
-			return next(msg)
-		}
-		if p.Cache.Paused(msg.Context(), p.Consumer(msg)) {
-			return nil, delivery.ErrPaused // the pause began during a backoff
-		}
-		d.Pause.Watched.Store(true)
-		produced, err := next(msg)
-		if d.TakeStopped() { // a paused message is not retried or dead-lettered
-			return nil, delivery.ErrPaused
-		}
-		return produced, err
-	}
-}
-
-func (*Pause) report(next message.HandlerFunc) message.HandlerFunc {
-	return func(msg *message.Message) ([]*message.Message, error) {
-		d := delivery.Watched(msg.Context())
-		if d == nil {
-			return next(msg)
-		}
-		produced, err := next(msg)
-		d.ReportRun(msg, errors.Is(err, delivery.ErrPaused))
-		return produced, err
-	}
-}
-
-func (p *Pause) guard(next message.HandlerFunc) message.HandlerFunc {
-	return func(msg *message.Message) ([]*message.Message, error) {
-		if err := p.Check(msg.Context(), msg); err != nil {
-			return nil, err
-		}
-		return next(msg)
-	}
-}
-
 // Check returns an error unless the handler of msg may start. ctx carries the handler's transaction,
 // if it has one. p may be nil.
 func (p *Pause) Check(ctx context.Context, msg *message.Message) error {
@@ -189,12 +142,4 @@ func (p *Pause) Check(ctx context.Context, msg *message.Message) error {
 		return delivery.ErrPaused
 	}
 	return nil
-}
-
-// stage returns m, or nil if p is nil.
-func (p *Pause) stage(m message.HandlerMiddleware) message.HandlerMiddleware {
-	if p == nil {
-		return nil
-	}
-	return m
 }

@@ -33,7 +33,7 @@ type Stages struct {
 	Abandoned message.HandlerMiddleware // acks after a joined transaction is rolled back
 	// Attempts counts a failed delivery. It then waits out the backoff, moves the message to the
 	// retry queue, or marks it as dead.
-	Attempts message.HandlerMiddleware
+	Attempts Attempts
 	// MarkUnreadable adds a metadata entry to an undecodable message that is stored as dead, so
 	// that a replay decodes it again. A message sent to the dead-letter topic does not get the
 	// entry.
@@ -69,14 +69,27 @@ type Stages struct {
 	DelayOutput  message.HandlerMiddleware // applies the default delay of the handler's publisher
 }
 
+// Attempts is middleware.Attempts with the calls that only a pipeline makes. next is always the
+// following stages, which keep a [delivery.Probe] from the handler.
+type Attempts interface {
+	// Handle runs one delivery.
+	Handle(msg *message.Message, next message.HandlerFunc) ([]*message.Message, error)
+	// StorePaused stores msg in the inbox instead of handling it, and reports whether the delivery can be acked.
+	StorePaused(msg *message.Message, next message.HandlerFunc) bool
+}
+
+// NewAttempts is a func(middleware.FailureStore, middleware.AttemptsConfig) Attempts. Package middleware
+// sets it for package router, which keeps it out of the public API.
+var NewAttempts any
+
 // Outer returns the stages outside the application's middlewares.
 func (s Stages) Outer() []message.HandlerMiddleware {
 	var watchTx message.HandlerMiddleware
 	if s.SubscriberTx != nil {
 		watchTx = s.SubscriberTx.watch
 	}
-	return present(s.settle, s.Telemetry, s.Abandoned, s.Pause.stage(s.Pause.wait), offerProbe(s.Attempts), s.MarkUnreadable, s.DeadLetter,
-		s.Interrupted, s.Retry, watchTx, s.ShortErrors, s.Recover, s.RejectUnreadable, s.Limit, s.Pause.stage(s.Pause.admit), s.probeStage(containProbe), blameMiddlewares)
+	return present(s.settle, s.Telemetry, s.Abandoned, s.attempt, s.MarkUnreadable, s.DeadLetter,
+		s.Interrupted, s.Retry, watchTx, s.ShortErrors, s.Recover, s.RejectUnreadable, s.Limit, s.outsideMiddlewares)
 }
 
 // Inner returns the stages between the application's middlewares and the handler.
@@ -85,25 +98,24 @@ func (s Stages) Inner() []message.HandlerMiddleware {
 	if s.Shared != nil {
 		transaction = present(s.sharedOr(transaction))
 	}
-	var hideTx message.HandlerMiddleware
-	if s.SubscriberTx != nil {
-		hideTx = s.SubscriberTx.hide
-	}
-	stages := append(present(s.probeStage(endProbe), hideTx, MapError(Excuse), s.Pause.stage(s.Pause.report), s.Strict, s.FormerName), transaction...)
+	stages := append(present(s.insideMiddlewares, s.Strict, s.FormerName), transaction...)
 	if s.Replies != nil {
 		stages = append(stages, s.rollBackFailedCommand)
 	}
-	stages = append(stages, present(s.RefuseOutput, s.DelayOutput, noteCorrelationID)...)
-	if s.Pause != nil && s.Transaction != nil { // a batch handler calls Pause.Check in its transaction
-		stages = append(stages, MapError(Excuse), s.Pause.guard)
+	return append(stages, present(s.RefuseOutput, s.DelayOutput, s.aroundHandler)...)
+}
+
+// attempt passes a delivery to Attempts unless its consumer is paused.
+func (s Stages) attempt(next message.HandlerFunc) message.HandlerFunc {
+	handle := next
+	if s.Attempts != nil {
+		handle = func(msg *message.Message) ([]*message.Message, error) { return s.Attempts.Handle(msg, next) }
 	}
-	if s.SubscriberTx != nil && s.Transaction != nil { // a batch handler calls SubscriberTx.Check
-		stages = append(stages, s.SubscriberTx.check)
+	if s.Pause == nil {
+		return handle
 	}
-	if s.Transaction != nil { // otherwise the handler is middleware.Batch, which contains the transaction
-		stages = append(stages, MapError(Blame))
-	}
-	return stages
+	store := func(msg *message.Message) bool { return s.Attempts != nil && s.Attempts.StorePaused(msg, next) }
+	return func(msg *message.Message) ([]*message.Message, error) { return s.Pause.handle(msg, store, handle) }
 }
 
 func (s Stages) sharedOr(separate []message.HandlerMiddleware) message.HandlerMiddleware {

@@ -67,8 +67,11 @@ func (s *SubscriberTx) Join(ctx context.Context) (with uow.Joined, found bool) {
 }
 
 // Check returns an error if the delivery of ctx was interrupted. Call it before and after the
-// handler, in its transaction, because the handler may ignore the errors of its statements.
+// handler, in its transaction, because the handler may ignore the errors of its statements. s may be nil.
 func (s *SubscriberTx) Check(ctx context.Context) error {
+	if s == nil {
+		return nil
+	}
 	if w, ok := ctx.Value(s).(*txWatch); ok {
 		if err := w.err.Load(); err != nil {
 			return Excuse(*err)
@@ -107,33 +110,6 @@ func (s *SubscriberTx) watch(next message.HandlerFunc) message.HandlerFunc {
 		if interrupted := w.err.Load(); interrupted != nil {
 			s.interrupted.Store(id)
 			return nil, *interrupted
-		}
-		return produced, err
-	}
-}
-
-// hide runs inside the application's middlewares, and hides an interruption from them. A poison queue
-// would otherwise receive a message that has not failed. watch restores the error.
-func (s *SubscriberTx) hide(next message.HandlerFunc) message.HandlerFunc {
-	return func(msg *message.Message) ([]*message.Message, error) {
-		ctx := msg.Context()
-		produced, err := next(msg)
-		if err != nil && s.Check(ctx) != nil {
-			return nil, nil
-		}
-		return produced, err
-	}
-}
-
-func (s *SubscriberTx) check(next message.HandlerFunc) message.HandlerFunc {
-	return func(msg *message.Message) ([]*message.Message, error) {
-		ctx := msg.Context()
-		if err := s.Check(ctx); err != nil {
-			return nil, err
-		}
-		produced, err := next(msg)
-		if interrupted := s.Check(ctx); interrupted != nil {
-			return nil, interrupted
 		}
 		return produced, err
 	}

@@ -1,0 +1,107 @@
+package pipeline
+
+import (
+	"errors"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+)
+
+// This file has the three stages that border on the application's code.
+
+// outsideMiddlewares runs directly outside the application's middlewares.
+func (s Stages) outsideMiddlewares(next message.HandlerFunc) message.HandlerFunc {
+	return func(msg *message.Message) ([]*message.Message, error) {
+		d := delivery.In(msg.Context())
+		if d.Probe != nil && s.Attempts != nil {
+			runProbe(d.Probe, msg, next)
+			return nil, nil // the outer stages would retry or dead-letter the message after a failure
+		}
+		pausable := s.Pause != nil && d.Probe == nil
+		if pausable {
+			if s.Pause.Cache.Paused(msg.Context(), s.Pause.Consumer(msg)) {
+				return nil, delivery.ErrPaused // the pause began during a backoff
+			}
+			d.Pause.Watched.Store(true)
+		}
+		produced, err := next(msg)
+		if pausable && d.TakeStopped() { // a paused message is not retried or dead-lettered
+			return nil, delivery.ErrPaused
+		}
+		return produced, blameMiddlewares(d, err)
+	}
+}
+
+func runProbe(probe *delivery.Probe, msg *message.Message, next message.HandlerFunc) {
+	defer func() { _ = recover() }() // the delivery from the inbox reports the panic
+	_, err := next(msg)
+	probe.Passed = err == nil
+}
+
+// blameMiddlewares makes an error of the application's middlewares count as an attempt.
+func blameMiddlewares(d *delivery.Delivery, err error) error {
+	if err == nil || !inbox.Transient(err) {
+		return err
+	}
+	// The application's middlewares can include a stage of the library, such as middleware.Leased.
+	if _, cause := d.Outcome(); d.FailedInside() && inbox.Transient(cause) {
+		return err
+	}
+	return BlameUnexcused(err)
+}
+
+// insideMiddlewares runs directly inside the application's middlewares. A probe ends here.
+func (s Stages) insideMiddlewares(next message.HandlerFunc) message.HandlerFunc {
+	return func(msg *message.Message) ([]*message.Message, error) {
+		ctx := msg.Context()
+		if probe := delivery.ProbeIn(ctx); probe != nil && s.Attempts != nil {
+			probe.Identify(msg)
+			return nil, probe.Err
+		}
+		watched := delivery.Watched(ctx)
+		produced, err := next(msg)
+		if s.Pause != nil && watched != nil {
+			watched.ReportRun(msg, errors.Is(err, delivery.ErrPaused))
+		}
+		if err == nil {
+			return produced, nil
+		}
+		if s.SubscriberTx.Check(ctx) != nil {
+			// A poison queue must not receive a message that has not failed. SubscriberTx.watch restores the error.
+			return nil, nil
+		}
+		err = Excuse(err)
+		delivery.In(msg.Context()).SetInnerErr(err)
+		return produced, err
+	}
+}
+
+// aroundHandler runs directly outside the handler. It records the message's correlation ID, which the
+// outbox copies to outgoing messages. Watermill's CorrelationID middleware cannot do that: it runs
+// outside the transaction, after those messages have been stored.
+func (s Stages) aroundHandler(next message.HandlerFunc) message.HandlerFunc {
+	return func(msg *message.Message) ([]*message.Message, error) {
+		ctx := msg.Context()
+		d := delivery.In(ctx)
+		d.NoteCorrelationID(msg)
+		if s.Transaction == nil { // the handler is middleware.Batch, which makes these checks in its transaction
+			return next(msg)
+		}
+		if err := s.Pause.Check(ctx, msg); err != nil {
+			return nil, Excuse(err)
+		}
+		if err := s.SubscriberTx.Check(ctx); err != nil {
+			return nil, err
+		}
+		produced, err := next(msg)
+		if interrupted := s.SubscriberTx.Check(ctx); interrupted != nil {
+			return nil, interrupted
+		}
+		if len(produced) > 0 { // the handler may have set the ID
+			d.NoteCorrelationID(msg)
+		}
+		return produced, Blame(err)
+	}
+}
