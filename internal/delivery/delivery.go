@@ -50,9 +50,10 @@ type Delivery struct {
 	decorating    atomic.Bool // a broker's message is passing the subscriber decorators
 	transportRead atomic.Bool // a decorator has read a context value of the transport
 
+	bind    sync.Once // sets handler
+	handler string
+
 	mu           sync.Mutex
-	handler      string
-	bound        bool // handler is set
 	begun        bool // a pipeline has adopted the delivery
 	entry        Entry
 	key          inbox.Key // as confirmed after the application's middlewares
@@ -197,12 +198,13 @@ func Of(msg *message.Message) *Delivery {
 
 func (d *Delivery) belongsTo(msg *message.Message) bool {
 	handler := message.HandlerNameFromCtx(msg.Context())
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if !d.bound {
-		d.handler, d.bound = handler, true
-	}
-	return d.handler == handler
+	return d.boundHandler(handler) == handler
+}
+
+// boundHandler returns the name of the delivery's handler, which is the argument of the first call.
+func (d *Delivery) boundHandler(name string) string {
+	d.bind.Do(func() { d.handler = name })
+	return d.handler
 }
 
 // StoredOf returns the row from which the inbox delivers msg, or nil.
@@ -229,7 +231,8 @@ func Consumer(msg *message.Message, fallback string) string {
 // New starts a delivery from a broker and adds it to the context of msg.
 func New(msg *message.Message, p Pipeline) *Delivery {
 	ctx := msg.Context()
-	d := &Delivery{Context: ctx, Pipeline: p, Original: Capture(msg), Message: msg, handler: message.HandlerNameFromCtx(ctx), bound: true, begun: true}
+	d := &Delivery{Context: ctx, Pipeline: p, Original: Capture(msg), Message: msg, begun: true}
+	d.boundHandler(message.HandlerNameFromCtx(ctx))
 	d.decorating.Store(p.Undecorated && p.Subscription != nil)
 	msg.SetContext(d)
 	return d
