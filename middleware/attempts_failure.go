@@ -3,13 +3,16 @@ package middleware
 import (
 	"context"
 	"errors"
+	"time"
 
 	"github.com/ThreeDotsLabs/watermill"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/bounded"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/identity"
-	"github.com/watermill-inbox/watermill-inbox/internal/logline"
+	"github.com/watermill-inbox/watermill-inbox/internal/pipeline"
+	"github.com/watermill-inbox/watermill-inbox/internal/testhook"
 )
 
 // failed counts a failure, and then schedules a retry or marks the message as dead. It returns nil
@@ -144,84 +147,6 @@ func (t *turn) backOff(r identity.Record, n int, cause error) error {
 	return cause
 }
 
-// markInvalidDead stores a message as dead because it cannot be decoded, or its ID or idempotency
-// key is invalid. Retrying such a message cannot succeed.
-func (t *turn) markInvalidDead(r identity.Record, cause error) (err error) {
-	if r.Delivery.Stored == nil && delivery.UnreadableIn(t.ctx) != nil {
-		// An undecodable message has no known ID. Clear the key, so that an ID is generated below.
-		r.Key, r.Details.UUID = inbox.Key{Consumer: r.Key.Consumer}, ""
-	}
-	if !identity.ValidID(r.Key.MessageID) {
-		if !unusable(cause) {
-			cause = errors.Join(cause, r.Key.Validate())
-		}
-		random := r.Key.MessageID == ""
-		r = r.WithGeneratedID()
-		r.Details.Invalid = inbox.Clean(cause.Error(), shortErrorLength)
-		if random {
-			// If the dead hook fails and the message stays in the broker, the next attempt gets
-			// another ID. Do not leave a failure count under this ID.
-			defer func() {
-				if err != nil && t.cfg.OnDead != nil {
-					t.adjust("forget", func(ctx context.Context, consumer, _ string) error {
-						return t.store.Forget(ctx, consumer, r.Key.MessageID)
-					})
-				}
-			}()
-		}
-	}
-	return t.bury(r, 1, false, cause, logDeadInvalid)
-}
-
-// markDead calls bury for a message whose failed delivery is already counted.
-func (t *turn) markDead(r identity.Record, attempts int, cause error, line logline.Error) error {
-	return t.bury(r, attempts, true, cause, line)
-}
-
-// bury stores the message as dead and runs the dead hook. If that write fails, the delivery is
-// nacked, and the redelivery waits for a backoff before it runs the handler. If the hook fails, see
-// [turn.retryDeadHook].
-func (t *turn) bury(failed identity.Record, attempts int, counted bool, cause error, line logline.Error) error {
-	r := failed.ForDeadHook()
-	t.attempt.start(attempts) // the hook cannot read the count, which Bury deletes
-	ctx, cancel := t.storeContext(r)
-	defer cancel()
-	err := t.store.Bury(t.withDeadHook(ctx), r.Dead(cause, attempts))
-	var hookErr delivery.DeadHookError
-	if errors.As(err, &hookErr) && hookErr.Committed {
-		logDeadHookCommittedAndFailed.Log(t.cfg.Logger, err, fields(r.Key).Add(watermill.LogFields{"topic": r.Topic}))
-		err = nil
-	}
-	switch {
-	case errors.Is(err, delivery.ErrIDTaken):
-		return t.bury(failed.Apart(err), attempts, false, cause, line)
-	case errors.As(err, &hookErr):
-		return t.retryDeadHook(failed, attempts, counted, cause, hookErr)
-	case errors.Is(err, delivery.ErrDuplicate) && !r.Ambiguous():
-		skip(t.msg, t.metrics, r.Key, nil, t.cfg.Logger)
-		t.adjust("forget", t.store.Forget)
-		return nil
-	case err == nil:
-		t.rowID = r.Key.MessageID
-		t.forgetOuterID(r)
-		r.Delivery.Report(delivery.Failed, cause)
-		t.reportDead(r, attempts, cause, line)
-		return nil
-	case !errors.Is(err, inbox.ErrInFlight):
-		t.logUnstored(err, r)
-		t.pauses.begin(t.record.Key, t.policy.unstoredPause(attempts), true)
-	}
-	return errors.Join(cause, err)
-}
-
-func (t *turn) reportDead(r identity.Record, attempts int, cause error, line logline.Error) {
-	t.metrics.Dead.Add(context.WithoutCancel(t.ctx), 1, r.Key.Consumer)
-	if t.cfg.OnDead != nil {
-		line.Remedy += " OnDead is set, so check its compensation before a replay."
-	}
-	line.Log(t.cfg.Logger, cause, fields(r.Key).Add(watermill.LogFields{"topic": r.Topic, "attempts": attempts}))
-}
-
 // forgetOuterID resets the failure count that was recorded under the ID with which the message was
 // delivered. It does so only if the message has been stored under a different ID, for example
 // because a middleware changed the ID.
@@ -234,4 +159,214 @@ func (t *turn) forgetOuterID(stored identity.Record) {
 func (t *turn) logUnstored(err error, r identity.Record) {
 	logFailedMessageNotStored.Log(t.cfg.Logger, err,
 		fields(r.Key).Add(watermill.LogFields{"topic": r.Topic, "bytes": len(r.Delivery.Original.Payload)}))
+}
+
+// uncounted acts on a transient error. If the handler has caused it, the message backs off, because
+// its next delivery would probably end in the same way. uncounted returns nil if the delivery can be
+// acked.
+func (t *turn) uncounted(cause error) error {
+	nacked := errors.Is(cause, errNacked)
+	if !nacked && !errors.As(cause, new(spoiledError)) || t.record.Key.Validate() != nil {
+		return cause
+	}
+	d, key := t.record.Delivery, t.record.Key
+	if d.Stored != nil && d.Stored.Key.Claim != nil {
+		return cause // the inbox subscriber applies its MinRetry and MaxRetry to an accepted message
+	}
+	n := t.nacks.get(key) + 1
+	t.nacks.set(key, n)
+	wait := t.policy.deadHookPause(n) // nacks have no attempt limit either
+	// A rolled-back transaction must return to its subscriber immediately. Outside a pipeline, the
+	// handler's nack has already reached the subscriber. In both cases the next delivery waits.
+	if !nacked || unlessNacked(d.Message, nil) != nil {
+		t.pauses.begin(key, wait, true)
+		return cause
+	}
+	logHandlerFailed.Log(t.cfg.Logger, cause, fields(key).Add(watermill.LogFields{"topic": t.record.Topic}))
+	if (t.policy.Aside || d.Stored != nil) && t.postponeUncounted(cause, wait) {
+		t.delayAck()
+		return nil
+	}
+	if d.Stored != nil {
+		return cause
+	}
+	t.pauses.begin(key, wait, t.policy.Crowded == nil)
+	result := t.hold(wait)
+	if result == heldCrowded {
+		if t.postponeUncounted(cause, wait) {
+			t.pauses.over(key)
+			return nil
+		}
+		wait, _ = t.pauses.left(key)
+		t.pauses.begin(key, wait, true)
+		t.policy.Crowded = nil
+		result = t.hold(wait)
+	}
+	if result != heldDue {
+		return cause
+	}
+	t.pauses.over(key)
+	d.HoldUntil = t.holdUntil
+	return pipeline.ErrNackDue
+}
+
+// postponeUncounted stores the message in the retry queue for wait, and reports whether it did.
+func (t *turn) postponeUncounted(cause error, wait time.Duration) bool {
+	r := t.confirmed()
+	r.Details.Uncounted = true
+	policy := t.policy
+	defer func() { t.policy = policy }()
+	t.policy.MaxAttempts, t.policy.Pauses = -1, []time.Duration{wait}
+	_, kept, err := t.postpone(r, cause, true)
+	if errors.Is(err, delivery.ErrIDTaken) {
+		_, kept, _ = t.postpone(r.Apart(err), cause, true)
+	}
+	return kept
+}
+
+// holdLimit returns when the delivery must stop waiting. A run after [pipeline.ErrNackDue]
+// keeps the limit of the previous run, because the message has stayed unacked.
+func (t *turn) holdLimit(hold time.Duration) time.Time {
+	d := t.record.Delivery
+	if end := d.HoldUntil; !end.IsZero() {
+		d.HoldUntil = time.Time{}
+		return end
+	}
+	return time.Now().Add(hold)
+}
+
+// finish returns the result of a delivery. If the delivery is ending and a nack would discard a
+// message that the broker should redeliver, finish stores the message, even if that breaks the order.
+func (t *turn) finish(err error) error {
+	d := t.record.Delivery
+	if outcome, _ := d.Outcome(); err == nil && outcome != delivery.Failed {
+		t.nacks.forget(t.record.Key)
+	}
+	if err == nil || d.Discards == nil || !d.Discards(err) || errors.Is(err, inbox.ErrPhantom) || !t.canQueue() {
+		return err
+	}
+	select {
+	case <-t.policy.Ending:
+	case <-t.ctx.Done():
+	default:
+		return err // the pipeline holds the message
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(t.ctx), countTimeout)
+	defer cancel()
+	t.ctx = ctx
+	t.entered.Restore(t.msg)
+	if kept, _ := t.forceQueue(t.confirmed()); kept {
+		return nil
+	}
+	return err
+}
+
+// defaultHold is the default for RetryPolicy.Hold. It is below the ack timeout of most brokers.
+const defaultHold = 20 * time.Second
+
+// pauses tracks the backoff of failed messages that remain unacked in the broker instead of moving
+// to the retry queue. A long backoff can span several redeliveries. The state is in memory, so
+// after a restart the messages are retried immediately.
+type pauses struct {
+	ends bounded.Map[inbox.Key, pauseEnd]
+}
+
+const maxBackoffs = 10_000
+
+type pauseEnd struct {
+	time.Time
+	inPlace bool // the message cannot move to the retry queue
+}
+
+func (p *pauses) begin(key inbox.Key, wait time.Duration, inPlace bool) {
+	p.ends.Set(plain(key), pauseEnd{time.Now().Add(wait), inPlace})
+}
+
+// left returns the remaining backoff of a message. inPlace is true if the message must wait
+// unacked, because it cannot be moved to the retry queue.
+func (p *pauses) left(key inbox.Key) (left time.Duration, inPlace bool) {
+	end, found := p.ends.Get(plain(key))
+	if !found {
+		return 0, false
+	}
+	if left = time.Until(end.Time); left <= 0 {
+		p.ends.CompareAndDelete(plain(key), end)
+	}
+	return max(0, left), end.inPlace
+}
+
+func (p *pauses) over(key inbox.Key) { p.ends.Delete(plain(key)) }
+
+// plain reduces a key to the consumer and message ID, which are the same in every delivery.
+func plain(key inbox.Key) inbox.Key {
+	return inbox.Key{Consumer: key.Consumer, MessageID: key.MessageID}
+}
+
+// held is the reason why a delivery stopped waiting for its backoff.
+type held int
+
+const (
+	heldLong    held = iota // the hold ended early; the next delivery waits out the rest
+	heldDue                 // the backoff has elapsed
+	heldCrowded             // other deliveries are waiting for this delivery
+)
+
+// resume waits out the backoff that an earlier delivery started, and reports whether the handler
+// may run.
+func (t *turn) resume() bool {
+	left, inPlace := t.pauses.left(t.record.Key)
+	if inPlace {
+		t.policy.Crowded = nil
+	}
+	return left <= 0 || t.hold(left) != heldLong
+}
+
+// hold waits for pause with the delivery unacked, and returns why the wait ended. It returns by
+// t.holdUntil at the latest, so that the broker's ack timeout does not expire.
+func (t *turn) hold(pause time.Duration) held {
+	if step := testStep(t.ctx); step != nil {
+		return t.holdInTest(step, pause)
+	}
+	timer := time.NewTimer(min(pause, time.Until(t.holdUntil)))
+	defer timer.Stop()
+	select {
+	case <-timer.C:
+		if time.Now().Before(t.holdUntil) {
+			return heldDue
+		}
+	case <-t.ctx.Done():
+	case <-t.policy.Ending:
+	case <-t.policy.Crowded:
+		return heldCrowded
+	}
+	return heldLong
+}
+
+// pause returns the policy's backoff. Under routertest, it has no jitter.
+func (t *turn) pause(attempts int, cause error) time.Duration {
+	p := t.policy
+	wait := p.pause(attempts, cause)
+	if wait <= 0 || testStep(t.ctx) == nil {
+		return wait
+	}
+	if after := min(RetryAfter(cause), p.Longest); after > 0 {
+		return after
+	}
+	return p.scheduled(attempts)
+}
+
+// reportScheduled tells routertest the exact backoff of a stored retry.
+func (t *turn) reportScheduled(key inbox.Key, wait time.Duration) {
+	if step := testStep(t.ctx); step != nil {
+		step.Scheduled(key.Consumer, key.MessageID, wait)
+	}
+}
+
+// holdInTest is [turn.hold] on the clock of routertest.
+func (t *turn) holdInTest(step testhook.Step, pause time.Duration) held {
+	if step.Hold(t.ctx, pause, t.policy.Ending) {
+		t.pauses.over(t.record.Key) // the backoff has not ended in real time
+		return heldDue
+	}
+	return heldLong
 }

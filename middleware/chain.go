@@ -1,15 +1,20 @@
 package middleware
 
 import (
+	"cmp"
 	"context"
+	"database/sql"
 	"errors"
 	"slices"
+	"sync"
+	"time"
 
 	"github.com/ThreeDotsLabs/watermill"
 	"github.com/ThreeDotsLabs/watermill/message"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	pausecache "github.com/watermill-inbox/watermill-inbox/internal/pauses"
 	"github.com/watermill-inbox/watermill-inbox/internal/pipeline"
 	"github.com/watermill-inbox/watermill-inbox/internal/transport"
 	"github.com/watermill-inbox/watermill-inbox/internal/unwrap"
@@ -283,4 +288,90 @@ func (c ChainConfig) Validate() error {
 	p.Duration("Transaction.WaitInitial", c.Transaction.WaitInitial)
 	p.Duration("Transaction.WaitMax", c.Transaction.WaitMax)
 	return pipeline.JoinDistinct(append(p.Errors, inboxErr, outboxErr)...)
+}
+
+// chainHook is the [delivery.HookedHandler] of a chain.
+type chainHook struct {
+	hook  DeadHook
+	spare int
+	level sql.IsolationLevel
+}
+
+func (c *chainHook) DeadHook() delivery.DeadHook   { return delivery.DeadHook(c.hook) }
+func (c *chainHook) SpareConnections() int         { return c.spare }
+func (c *chainHook) Isolation() sql.IsolationLevel { return c.level }
+
+// pauseStages returns the stages that make a chain obey pauses, or nil if the store has none.
+func (c ChainConfig) pauseStages() *pipeline.Pause {
+	source, ok := unwrap.As[pausecache.Source](c.Inbox)
+	if !ok {
+		return nil
+	}
+	cache := pausecache.NewCache(source)
+	return &pipeline.Pause{
+		Cache: cache, Consumer: c.Consumer, Logger: c.Logger, Ending: c.Transaction.Closing,
+		Plan: func(msg *message.Message) pipeline.PausePlan { return c.pausePlan(msg, cache) },
+	}
+}
+
+func (c ChainConfig) pausePlan(msg *message.Message, cache *pausecache.Cache) pipeline.PausePlan {
+	ctx, consumer := msg.Context(), c.Consumer(msg)
+	name := message.SubscriberNameFromCtx(ctx)
+	traits := transport.Inspect("", DefaultAttempts, transport.Named(name))
+	plan := pipeline.PausePlan{Hold: cmp.Or(c.Policy.Hold, defaultHold), Safe: traits.KeepsBacklog()}
+	// Only Policy.Aside shows that an inbox subscriber delivers stored messages.
+	plan.Store = c.Policy.Aside && c.Transaction.Joiner == nil && !plan.Safe
+	d := delivery.In(ctx)
+	switch s := transport.SuspensionIn(ctx); {
+	case s != nil && delivery.In(d.Context) == nil: // otherwise an in-process broker has passed s on
+		s.While(func() bool { return cache.Paused(context.Background(), consumer) })
+		plan.Hold, plan.Safe = cmp.Or(c.Policy.Hold, transport.PauseHold), s.Safe
+		plan.Requeue = func() { s.Requeue(d.Message) }
+	case transport.NackMayDiscard(name):
+		plan.Hold = 0
+	case traits.Serial, c.Transaction.Joiner != nil:
+		plan.Hold = min(plan.Hold, transport.TransactionHold)
+	case traits.Ordering == transport.Unknown && c.Policy.Hold == 0 && ctx.Done() != nil:
+		plan.Hold = 0 // each nack could count toward a delivery limit
+	}
+	return plan
+}
+
+// chainBacklogs holds the paused backlog of each handler that uses a [Chain].
+type chainBacklogs struct {
+	ackDelay  time.Duration
+	byHandler sync.Map
+}
+
+// backlogs returns nil unless the chain stores paused messages.
+func (c ChainConfig) backlogs() *chainBacklogs {
+	if !c.Policy.Aside || c.Transaction.Joiner != nil || c.pauseStages() == nil {
+		return nil
+	}
+	return &chainBacklogs{ackDelay: min(cmp.Or(c.Policy.Hold, defaultHold), transport.ShortHold)}
+}
+
+// hold returns the settings that keep a pause from reordering the subscription of msg. c may be nil.
+func (c *chainBacklogs) hold(msg *message.Message) delivery.Hold {
+	if c == nil || delivery.StoredOf(msg) != nil {
+		return delivery.Hold{}
+	}
+	type subscription struct {
+		transport.Traits
+		delivery.Backlog
+	}
+	handler := message.HandlerNameFromCtx(msg.Context())
+	found, ok := c.byHandler.Load(handler)
+	if !ok {
+		traits := transport.Inspect("", DefaultAttempts, transport.Named(message.SubscriberNameFromCtx(msg.Context())))
+		found, _ = c.byHandler.LoadOrStore(handler, &subscription{Traits: traits})
+	}
+	s := found.(*subscription)
+	if s.KeepsBacklog() {
+		return delivery.Hold{}
+	}
+	if s.InFlight != 1 {
+		s.Observe(msg)
+	}
+	return delivery.Hold{AckDelay: c.ackDelay, Backlog: &s.Backlog}
 }

@@ -5,16 +5,20 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/ThreeDotsLabs/watermill"
 	"github.com/ThreeDotsLabs/watermill/message"
+	"go.opentelemetry.io/otel/attribute"
 	"go.opentelemetry.io/otel/metric"
+	"go.opentelemetry.io/otel/trace"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/identity"
 	"github.com/watermill-inbox/watermill-inbox/internal/logline"
+	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/internal/telemetry"
 	"github.com/watermill-inbox/watermill-inbox/internal/unwrap"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -295,4 +299,55 @@ func unsent(msg *message.Message, key inbox.Key) bool {
 
 func fields(key inbox.Key) watermill.LogFields {
 	return watermill.LogFields{"message_uuid": key.MessageID, "consumer": key.Consumer}
+}
+
+// skip records that a delivery is skipped as a duplicate. It sets the delivery's outcome,
+// increments the metric, marks the span and logs the reason at debug level. Every middleware that
+// skips duplicates must call it.
+func skip(msg *message.Message, metrics *telemetry.Inbox, key inbox.Key, firsts *inbox.Firsts, logger watermill.LoggerAdapter) {
+	ctx := msg.Context()
+	delivery.Of(msg).Report(delivery.Duplicate, nil)
+	metrics.Skipped.Add(ctx, 1, key.Consumer)
+	if span := trace.SpanFromContext(ctx); span.IsRecording() {
+		span.SetAttributes(attribute.Bool("watermill_inbox.skipped", true))
+	}
+	said, first := fields(key), firsts.Of(key.MessageID)
+	if first.MessageID != "" && first.MessageID != key.MessageID {
+		said["first_message_uuid"], said["idempotency_key"], said["tenant"] = first.MessageID, key.IdempotencyKey, key.Tenant
+	}
+	if first.Accepted {
+		logDuplicateAccepted.Log(logger, said)
+		return
+	}
+	logDuplicateProcessed.Log(logger, said)
+}
+
+// cloudEvents lists the header prefixes of CloudEvents attributes: "ce-" for HTTP and NATS, "ce_"
+// for Kafka, and the other two for AMQP.
+var cloudEvents = []string{"ce-", "ce_", "cloudEvents:", "cloudEvents_"}
+
+// CloudEventID is an [InboxConfig.MessageID] function for CloudEvents in binary mode. It combines
+// the event's source and id attributes, such as the headers ce-source and ce-id, because an event
+// ID is unique only within its source. For a message that is not a CloudEvent, it returns the UUID.
+func CloudEventID(msg *message.Message) string {
+	for _, prefix := range cloudEvents {
+		if id := header(msg, prefix+"id"); id != "" {
+			return rowformat.CloudEventID(header(msg, prefix+"source"), id)
+		}
+	}
+	return msg.UUID
+}
+
+// header returns a metadata value, ignoring the case of name. Go's HTTP server, for example,
+// changes ce-id to Ce-Id.
+func header(msg *message.Message, name string) string {
+	if value := msg.Metadata[name]; value != "" {
+		return value
+	}
+	for key, value := range msg.Metadata {
+		if strings.EqualFold(key, name) {
+			return value
+		}
+	}
+	return ""
 }

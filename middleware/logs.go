@@ -222,3 +222,65 @@ var (
 		Remedy:  "Complete the remaining work manually, and remove the commit from the batch handler.",
 	}
 )
+
+var (
+	logDeadHookFailed = logline.Error{
+		Event:   "dead_hook_failed",
+		Message: "Dead hook failed",
+		Detail:  "The transaction was rolled back, so the message is not dead yet. It is retried with backoff until its handler or the hook succeeds.",
+		Remedy:  "Fix the OnDead hook. To mark the message as dead without the hook, give up on it with the CLI or the console.",
+	}
+	logDeadHookCommittedAndFailed = logline.Error{
+		Event:   "dead_hook_committed_then_failed",
+		Message: "Dead hook committed and then failed",
+		Detail:  "The message is dead and the hook is recorded, so the rest of the hook will never run for this message.",
+		Remedy:  "Complete the remaining work manually, and remove the commit from the OnDead hook.",
+	}
+	logDeadSwallowed = logline.Error{
+		Event:   "message_dead_error_swallowed",
+		Message: "Failed message was acked and is dead",
+		Detail:  "The handler of a stored message failed, and a middleware acked the message, for example after publishing it to a dead-letter topic. The message is stored as a dead letter.",
+		Remedy:  "Fix the cause, then replay the message.",
+	}
+	logDeadHookSkipped = logline.Risk{
+		Event:   "chain_dead_hook_skipped",
+		Message: "WARNING: OnDead may not run in this chain",
+		Detail:  "The hook runs only when a store of package inboxstore marks a message as dead.",
+	}
+)
+
+var logIsolationIgnored = logline.Risk{
+	Event:   "isolation_level_ignored",
+	Message: "WARNING: nested transaction gets a weaker isolation level",
+	Detail:  "The handler's transaction has already begun, so its level cannot change. Concurrent updates can overwrite each other.",
+	Remedy:  "Set SubscriberConfig.Isolation to that level, or UnitOfWorkConfig.Isolation on a plain router. With a Joiner, set it in the subscriber too.",
+}
+
+// Stalled handler transactions.
+var (
+	logPoolExhausted = logline.Error{
+		Event:   "connection_pool_exhausted",
+		Message: "Connection pool is exhausted and handlers are stalled",
+		Detail:  "Handler transactions hold connections while other callers wait for one. If a handler queries the pool directly, it is among those callers, and the pool is deadlocked.",
+		Remedy:  "Run the handlers' queries on the transaction from uow.Tx. Otherwise raise the pool size, and set SpareConnections to a positive number that covers their direct queries. Use leased mode for slow handlers.",
+	}
+	logHandlersStalled = logline.Info{
+		Event:   "handler_transactions_stalled",
+		Message: "WARNING: handler transactions are making no progress",
+		Detail:  "Handler transactions are open, and none has begun or ended for the time in the stalled_for field.",
+		Remedy:  "Run the handlers' queries on the transaction from uow.Tx. Use leased mode for slow handlers.",
+	}
+)
+
+var logSharedOutputSeparate = logline.Info{
+	Event:   "shared_transaction_output_separate",
+	Message: "Returned messages are inserted per handler call",
+	Detail:  "The messages that the handlers of a shared transaction returned could not be inserted together. The transaction is retried, and for one minute each handler call inserts its own messages.",
+}
+
+var logIDReused = logline.Risk{
+	Event:   "message_id_reused",
+	Message: "WARNING: one message ID has different payloads",
+	Detail:  "The inbox handles only one message per ID, and treats the others as duplicates.",
+	Remedy:  "Give each message a unique UUID in the producer, or set SubscriberConfig.MessageID to a function that returns a unique ID. If these messages are duplicates, set SubscriberConfig.IdempotencyKey.",
+}

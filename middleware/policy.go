@@ -5,7 +5,6 @@ import (
 	"math/rand/v2"
 	"time"
 
-	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/ThreeDotsLabs/watermill/message/router/middleware"
 	"github.com/cenkalti/backoff/v5"
 
@@ -194,22 +193,10 @@ func RetryAfter(err error) time.Duration {
 	return 0
 }
 
-// ShortErrors is a middleware that truncates error texts to 1 KiB and makes them
-// valid UTF-8. The texts appear in logs and in a header of dead-lettered messages. [errors.Is] and
-// [errors.As] still match the original error.
-func ShortErrors(next message.HandlerFunc) message.HandlerFunc {
-	return func(msg *message.Message) ([]*message.Message, error) {
-		produced, err := next(msg)
-		if err != nil {
-			err = shortError{err}
-		}
-		return produced, err
-	}
+// deadHookPause returns the backoff after a failure of the dead hook. It follows the schedule, but
+// within limits: a failing hook is retried indefinitely, and the schedule's last delay can be
+// milliseconds or hours.
+func (p RetryPolicy) deadHookPause(attempts int) time.Duration {
+	const first, longest, maxDoublings = 10 * time.Millisecond, 5 * time.Minute, 15
+	return min(max(p.unstoredPause(attempts), first<<min(attempts, maxDoublings)), longest)
 }
-
-const shortErrorLength = 1024 - len("…") // Google Cloud Pub/Sub limits an attribute to 1,024 bytes
-
-type shortError struct{ error }
-
-func (e shortError) Error() string { return inbox.Clean(e.error.Error(), shortErrorLength) }
-func (e shortError) Unwrap() error { return e.error }

@@ -12,6 +12,7 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/bounded"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -106,4 +107,49 @@ func isolated(transaction func(result *error)) error {
 	}()
 	<-done
 	return err
+}
+
+// settle runs the handler's after-commit hooks. It runs in the message's goroutine, so that a slow
+// or panicking hook does not affect other messages.
+func (m *member) settle() {
+	if m.loan == nil {
+		return
+	}
+	settled := false
+	defer func() {
+		if !settled { // a hook panicked, and the retry needs the original message
+			m.asDelivered.Restore(m.msg)
+		}
+	}()
+	m.loan.Settle(true)
+	settled = true
+	if len(m.produced) == 0 { // otherwise Watermill's publisher may still use the context
+		m.cancel()
+	}
+}
+
+// staysSeparate reports whether the redelivery of a message needs a separate transaction after err. A
+// message that has failed, was nacked or has timed out would probably roll back other messages again.
+func (m *member) staysSeparate(err error) bool {
+	return err != nil && (!inbox.Transient(err) || m.ctx.Err() != nil || errors.Is(err, errNacked) || errors.Is(err, errTooLate))
+}
+
+// failedBefore is the set of IDs of messages that failed, or whose context was canceled, while they
+// were handled separately. These messages keep getting separate transactions until they stop
+// failing, so that they do not roll back other messages again.
+//
+// A message whose ID is evicted can share a transaction again, and may roll it back once more.
+type failedBefore struct{ ids bounded.Map[string, bool] }
+
+func (f *failedBefore) has(id string) bool {
+	_, found := f.ids.Get(id)
+	return found
+}
+
+func (f *failedBefore) note(id string, failed bool) {
+	if failed && id != "" {
+		f.ids.Set(id, true)
+	} else {
+		f.ids.Delete(id)
+	}
 }

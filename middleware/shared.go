@@ -4,9 +4,15 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"runtime"
+	"slices"
+	"sync/atomic"
+	"time"
 
+	"github.com/ThreeDotsLabs/watermill"
 	"github.com/ThreeDotsLabs/watermill/message"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/telemetry"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -96,4 +102,269 @@ func Shared(work *uow.UnitOfWork, store BatchStore, cfg SharedConfig) message.Ha
 			return s.handle(msg)
 		})
 	}
+}
+
+// sharer queues messages and handles several of them in each transaction. Watermill delivers each
+// message in a separate goroutine, which waits for the result.
+type sharer struct {
+	work         *uow.UnitOfWork
+	store        BatchStore
+	whole        SharedStore // store, if it can insert all inbox rows together; otherwise nil
+	cfg          SharedConfig
+	next         message.HandlerFunc                       // the handler
+	alone        func(*member) ([]*message.Message, error) // next in a separate transaction
+	inbox        *inboxMiddleware                          // provides the metrics, logs and commit checks of Inbox
+	deadlines    *deadlines                                // those of alone
+	failedBefore failedBefore
+
+	queue    // its mutex also guards the fields below
+	leaders  map[*leader]bool
+	pace     time.Duration // moving average of the fastest handler run per transaction
+	rest     time.Time     // sharing is suspended until this time
+	measured bool          // a shared transaction has succeeded
+	slots    int           // the pool's limit on handler transactions; 0 if it is unlimited or not yet known
+
+	outputRest time.Time // returned messages are inserted per message until this time
+
+	driver driverFit
+}
+
+// driverFit caches whether the database driver is safe for shared transactions.
+type driverFit struct{ asked, unfit atomic.Bool }
+
+// fits reports whether the driver is safe for shared transactions. It caches the first successful
+// check, and warns once if the driver is unsafe.
+func (s *sharer) fits(m *member) bool {
+	if s.driver.asked.Load() {
+		return !s.driver.unfit.Load()
+	}
+	mixes, err := s.work.MixesRows(m.ctx)
+	unguarded, err2 := s.work.Unguarded(m.ctx)
+	if err != nil || err2 != nil {
+		return false // the database is unavailable, so check again next time
+	}
+	unfit := mixes || unguarded
+	s.driver.unfit.Store(unfit)
+	if s.driver.asked.Swap(true) {
+		return !unfit
+	}
+	fields := watermill.LogFields{"consumer": m.key.Consumer}
+	switch {
+	case mixes:
+		logSharedDriverUnsafe.Log(s.cfg.Inbox.Logger, fields)
+	case unguarded:
+		logSharedUnguarded.Log(s.cfg.Inbox.Logger, fields)
+	}
+	return !unfit
+}
+
+// leader is a goroutine that takes messages from the queue and handles them.
+type leader struct {
+	since time.Time // when its current transaction started
+	taken int       // number of messages in that transaction
+}
+
+// patience is how long a message waits in the queue for a shared transaction before it gets a
+// separate one. A shared transaction that has run for this long is considered stalled.
+const patience = time.Second
+
+func (s *sharer) handle(msg *message.Message) ([]*message.Message, error) {
+	m := &member{msg: msg, ctx: msg.Context(), key: keyOf(msg, s.cfg.Inbox), queued: time.Now()}
+	if m.key.Validate() != nil || !s.join(m) {
+		return s.single(m)
+	}
+	var v answer
+	late := time.NewTimer(patience)
+	defer late.Stop()
+	select {
+	case v = <-m.answer:
+	case <-late.C:
+		if s.leave(m) {
+			return s.single(m)
+		}
+		v = <-m.answer
+	case <-m.ctx.Done():
+		if s.leave(m) {
+			return nil, s.cfg.UnitOfWork.expired(msg, "while the message was queued for a shared transaction", m.ctx.Err())
+		}
+		v = <-m.answer
+	}
+	if v != nil {
+		defer close(v)
+	}
+	m.settle()
+	if v != nil {
+		return s.single(m)
+	}
+	return m.produced, nil
+}
+
+// single handles a message in a separate transaction.
+func (s *sharer) single(m *member) ([]*message.Message, error) {
+	failed := true
+	defer func() { s.failedBefore.note(m.key.MessageID, failed) }()
+	produced, err := s.alone(m)
+	failed = m.staysSeparate(err)
+	return produced, err
+}
+
+// join adds a message to the queue. It returns false if the message needs a separate transaction.
+func (s *sharer) join(m *member) bool {
+	if s.driver.unfit.Load() || s.failedBefore.has(m.key.MessageID) || delivery.In(m.ctx).IsRetry() {
+		return false
+	}
+	m.asDelivered, m.answer = delivery.Capture(m.msg), make(chan answer, 1)
+	if s.cfg.Order != nil {
+		m.place = s.cfg.Order(m.msg)
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	now := time.Now()
+	if now.Before(s.rest) {
+		return false
+	}
+	most, share := s.split(1)
+	enough, led := len(s.leaders) >= most, s.led(now)
+	if enough && !led {
+		return false
+	}
+	s.waiting = append(s.waiting, m)
+	if !enough && (!led || len(s.waiting) >= share) {
+		l := &leader{since: now}
+		s.leaders[l] = true
+		go s.lead(l)
+	}
+	return true
+}
+
+// led reports whether a goroutine that runs shared transactions is likely to take the queued
+// messages soon, because it began its current transaction less than a second (patience) ago.
+func (s *sharer) led(now time.Time) bool {
+	for l := range s.leaders {
+		if now.Sub(l.since) < patience {
+			return true
+		}
+	}
+	return false
+}
+
+const (
+	// fewLeaders is the maximum number of concurrent shared transactions for fast handlers. With
+	// only one, the client and the database server would take turns being idle.
+	fewLeaders = 3
+	// manyLeaders is the maximum number of concurrent shared transactions for I/O-bound handlers,
+	// such as those that use a remote database.
+	manyLeaders = 16
+	// mostLeaders replaces manyLeaders if the pool has a size limit that allows as many. A pool
+	// without a limit gives no indication of how many connections the server can spare.
+	mostLeaders = 32
+	// waitPerLeader is the handler time above waits for which one more transaction may run.
+	waitPerLeader = 40 * time.Microsecond
+	// waits is a threshold: a handler that takes at least this long counts as I/O-bound. A few
+	// statements on a local database take less time.
+	waits = 300 * time.Microsecond
+)
+
+// split returns how many transactions may run concurrently, and how many messages each should take.
+// more is the number of messages that are about to be queued.
+func (s *sharer) split(more int) (transactions, messages int) {
+	all := len(s.waiting) + more
+	for l := range s.leaders {
+		all += l.taken
+	}
+	if s.pace < waits {
+		return fewLeaders, s.cfg.MaxMessages
+	}
+	limit := min(max(s.slots, manyLeaders), mostLeaders)
+	transactions = int(min(fewLeaders+(s.pace-waits)/waitPerLeader, time.Duration(limit)))
+	return transactions, min(s.cfg.MaxMessages, (all+transactions-1)/transactions)
+}
+
+// lead handles queued messages until the queue is empty. Messages that arrive during one
+// transaction share the next.
+func (s *sharer) lead(l *leader) {
+	for {
+		runtime.Gosched() // let the goroutines that Watermill has already started join
+		switch members := s.take(l); len(members) {
+		case 0:
+			return
+		case 1:
+			<-members[0].release()
+		default:
+			if s.fits(members[0]) {
+				members = s.together(members)
+			}
+			for _, m := range members {
+				m.release() // they run concurrently, as they would without Shared
+			}
+		}
+	}
+}
+
+// take removes the messages for the next transaction from the queue. They belong to one consumer
+// and are in subscription order. If the queue is empty, take unregisters l and returns nil, and the
+// goroutine of l must exit.
+func (s *sharer) take(l *leader) (taken []*member) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	l.taken = 0
+	if len(s.waiting) == 0 {
+		delete(s.leaders, l)
+		return nil
+	}
+	s.sort()
+	_, share := s.split(0)
+	consumer := s.waiting[0].key.Consumer
+	s.waiting = slices.DeleteFunc(s.waiting, func(m *member) bool {
+		if len(taken) == share || m.key.Consumer != consumer {
+			return false
+		}
+		taken = append(taken, m)
+		return true
+	})
+	if l.since, l.taken = time.Now(), len(taken); l.taken == 1 {
+		// Lower s.pace, the estimated handler duration. A high estimate leads to one message per
+		// transaction, but the duration is measured only in transactions with several messages.
+		// Without this decay, one slow period could prevent sharing indefinitely.
+		s.pace -= s.pace / 16
+	}
+	return taken
+}
+
+// restFor is a multiplier. After a shared transaction fails as a whole, sharing is suspended for
+// restFor times the time that was lost, up to maxRest. This keeps the lost time near 5%.
+const restFor = 20
+
+// maxRest limits how long sharing is suspended.
+const maxRest = time.Minute
+
+func (s *sharer) pause(lost time.Duration) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.rest = time.Now().Add(min(restFor*lost, maxRest))
+}
+
+// learn updates s.pace, the moving average of the handler's duration, with the fastest handler run
+// of a transaction. Slower runs are ignored, because they may include time spent waiting for a CPU.
+// It also records the pool's current limit. ran is false if all messages were duplicates.
+func (s *sharer) learn(ran bool, quickest time.Duration, slots int) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !s.measured {
+		s.pace, s.measured = quickest, true
+	}
+	if ran {
+		s.pace = (3*s.pace + quickest) / 4
+	}
+	s.slots = slots
+}
+
+// separateOutputFor is how long a handler's output is inserted per message after such a failure.
+// The cause may recur in every transaction, and each failure repeats the handlers.
+const separateOutputFor = time.Minute
+
+func (s *sharer) separateOutput() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.outputRest = time.Now().Add(separateOutputFor)
 }

@@ -10,6 +10,7 @@ import (
 	"go.opentelemetry.io/otel/trace"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/activity"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/telemetry"
 )
@@ -95,4 +96,20 @@ func describe(msg *message.Message, consumer string) (topic string, attributes [
 		attribute.String("messaging.consumer.group.name", consumer),
 		attribute.String("messaging.message.id", inbox.Clean(msg.UUID, inbox.MaxID)),
 	}
+}
+
+// withActivity makes the counters in metrics also count the activity that the console shows. The
+// store itself counts dead messages.
+func withActivity[Store any](store Store, metrics *telemetry.Inbox) *telemetry.Inbox {
+	work := activity.WorkOf(store)
+	count := func(kind activity.Kind) telemetry.Listener {
+		return func(n int64, consumer string) {
+			if consumer != "" { // an empty name means the outbox
+				activity.Count(work, consumer, kind, n)
+			}
+		}
+	}
+	metrics.Handled.Listen(count(activity.Processed))
+	metrics.Failed.Listen(count(activity.Failed))
+	return metrics
 }

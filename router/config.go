@@ -3,6 +3,7 @@ package router
 import (
 	"cmp"
 	"context"
+	"strings"
 	"time"
 
 	"github.com/ThreeDotsLabs/watermill"
@@ -10,6 +11,7 @@ import (
 	"go.opentelemetry.io/otel/metric"
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/telemetry"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -240,4 +242,20 @@ func (c *Config) setDefaults(logger watermill.LoggerAdapter) {
 	forwarder.DrainTimeout = cmp.Or(forwarder.DrainTimeout, min(10*time.Second, c.CloseTimeout))
 	forwarder.Logger = cmp.Or(forwarder.Logger, logger)
 	forwarder.MeterProvider = cmp.Or(forwarder.MeterProvider, c.MeterProvider)
+}
+
+// applyName adds Config.Name to the loggers and meter providers in c, and returns logger with the
+// name added. It must run after setDefaults.
+func (c *Config) applyName(logger watermill.LoggerAdapter) watermill.LoggerAdapter {
+	if c.Name = strings.TrimSpace(c.Name); c.Name == "" {
+		return logger
+	}
+	c.MeterProvider = telemetry.WithRouter(c.MeterProvider, c.Name)
+	c.Accepted.MeterProvider = telemetry.WithRouter(c.Accepted.MeterProvider, c.Name)
+	c.Forwarder.MeterProvider = telemetry.WithRouter(c.Forwarder.MeterProvider, c.Name)
+
+	fields := watermill.LogFields{"router": c.Name}
+	c.Accepted.Logger = c.Accepted.Logger.With(fields)
+	c.Forwarder.Logger = c.Forwarder.Logger.With(fields)
+	return logger.With(fields)
 }

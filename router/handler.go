@@ -6,7 +6,6 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
-	"slices"
 	"sync"
 	"sync/atomic"
 
@@ -19,6 +18,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
 	"github.com/watermill-inbox/watermill-inbox/internal/logline"
 	"github.com/watermill-inbox/watermill-inbox/internal/pipeline"
+	"github.com/watermill-inbox/watermill-inbox/internal/testhook"
 	"github.com/watermill-inbox/watermill-inbox/internal/transport"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -186,40 +186,21 @@ func isClosed(c <-chan struct{}) bool {
 	}
 }
 
-// claim registers a handler. It rejects a consumer name that is in use, because two handlers with
-// the same consumer would skip each other's messages.
-func (r *Router) claim(h *handler) error {
-	p := &h.plan
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	for other := range r.handlers {
-		if h.hasConsumer() && other.plan.inbox && other.plan.consumer == p.consumer {
-			return fmt.Errorf("router: the consumer name %q of topic %q is already used by a handler of topic %q, so the handlers would skip each other's messages; give each handler a unique SubscriberConfig.Consumer",
-				p.consumer, p.spec.topic, other.plan.spec.topic)
-		}
-	}
-	r.handlers[h] = true
-	return nil
-}
-
 func (h *handler) hasConsumer() bool { return h.plan.inbox && h.plan.consumer != "" }
 
-// unclaim frees the consumer name, so that a stopped handler can be added again.
-func (r *Router) unclaim(h *handler) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	delete(r.handlers, h)
+// SubscriberName returns the name of the subscriber inside the application's wrappers, or "" if it
+// is unknown. [middleware.Telemetry] derives a span's messaging.system from it.
+func (h *handler) SubscriberName() string { return h.plan.transport.Name }
+
+// withTestHook adds h to the context of Subscribe if package routertest runs the router.
+func (h *handler) withTestHook(ctx context.Context) context.Context {
+	if testhook.In[testhook.Driver](ctx) == nil {
+		return ctx
+	}
+	return testhook.With[testhook.Handler](ctx, h)
 }
 
-// consumerNames returns the consumers that have an inbox and an open subscription.
-func (r *Router) consumerNames() (names []string) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	for h := range r.handlers {
-		if h.hasConsumer() {
-			names = append(names, h.plan.name)
-		}
-	}
-	slices.Sort(names)
-	return slices.Compact(names) // inbox subscribers can share a consumer
+// Describe implements [testhook.Handler].
+func (h *handler) Describe() (name string, ordered bool) {
+	return h.plan.spec.name, h.plan.ordering == transport.Ordered || h.plan.onBackoff == failHold
 }

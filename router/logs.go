@@ -221,3 +221,187 @@ var (
 		Remedy:  "Add a timeout to the handler, or raise CloseTimeout.",
 	}
 )
+
+// These lines have the same messages as those of Watermill's router.
+var (
+	logSubscriberCloseFailed = logline.Error{
+		Event:   "subscriber_close_failed",
+		Message: "Failed to close subscriber",
+		Detail:  "The shutdown continues. This is harmless if the subscriber shares a client that is already closed.",
+	}
+	logPublisherCloseFailed = logline.Error{
+		Event:   "publisher_close_failed",
+		Message: "Failed to close publisher",
+		Detail:  "The shutdown continues. This is harmless if the publisher shares a client that is already closed.",
+	}
+)
+
+// Log lines about code that behaves differently than on Watermill's router. Warnings are logged once per handler.
+var (
+	logErrorSwallowed = logline.Risk{
+		Event:   "handler_error_swallowed",
+		Message: "WARNING: a middleware swallowed a handler's error",
+		Detail:  "A middleware such as IgnoreErrors acks the message, although the handler's transaction was rolled back and its messages were discarded.",
+		Remedy:  "To commit them, wrap the handler function with the middleware instead of adding it to the router. To store the message as dead, remove the middleware and return middleware.Permanent(err).",
+	}
+	logOutputMissed = logline.Risk{
+		Event:   "middleware_misses_output",
+		Message: "WARNING: middlewares do not receive returned messages",
+		Detail:  "The outbox stores the messages that this handler returns, so the listed middlewares cannot read, change or remove them.",
+		Remedy:  "If a middleware uses the returned messages, wrap the handler function with it instead of calling AddMiddleware. If none does, add this event to Config.AcceptWarnings.",
+	}
+	logRepublished = logline.Risk{
+		Event:   "message_republished",
+		Message: "WARNING: a handler republishes a message's ID",
+		Detail:  "The handler returns a message with the incoming ID to the topic that it subscribes to. The inbox skips that message as a duplicate.",
+		Remedy:  "Give the message a new ID, or return an error to retry it. If the topic is on another broker, add this event to Config.AcceptWarnings.",
+	}
+	logDecoratorUnused = logline.Risk{
+		Event:   "publisher_decorator_unused",
+		Message: "WARNING: a publisher decorator misses returned messages",
+		Detail:  "The messages that this handler returns are inserted into the outbox, so they do not pass a decorator from AddPublisherDecorators or AddPrometheusRouterMetrics.",
+		Remedy:  "Wrap Config.Publisher or the route's publisher with the decorator. For Watermill's metrics, use the builder's DecoratePublisher.",
+	}
+	logOvertaken = logline.Info{
+		Event:   "failed_message_overtaken",
+		Message: "Later messages can overtake a failed message",
+		Detail:  "A message that fails its immediate retries waits in the inbox, and the subscriber continues with the next message.",
+		Remedy:  "If their order matters, set SubscriberConfig.Ordered to router.On.",
+	}
+	logOutputUnordered = logline.Info{
+		Event:   "output_unordered",
+		Message: "Returned messages can be published out of order",
+		Remedy:  "If their order matters, call outboxstore.SetOrderingKey.",
+	}
+)
+
+var logDeadHookSkipped = logline.Risk{
+	Event:   "dead_hook_skipped",
+	Message: "WARNING: OnDead may not run for this handler",
+	Detail:  "The hook runs only when a store of package inboxstore marks a message as dead.",
+}
+
+// Lines that Router.Ready logs when its result changes.
+var (
+	logReady = logline.Info{
+		Event:   "router_ready",
+		Message: "Router is ready",
+	}
+	logNotReady = logline.Info{
+		Event:   "router_not_ready",
+		Message: "WARNING: the router is not ready",
+		Detail:  "The readiness check fails until the cause is fixed.",
+	}
+	logNotReadyAtShutdown = logline.Info{
+		Event:   "router_not_ready_at_shutdown",
+		Message: "Router is not ready because of shutdown",
+	}
+)
+
+var logOrderingKeyChanged = logline.Risk{
+	Event:   "ordering_key_changed",
+	Message: "WARNING: ordering key changed after delivery",
+	Detail:  "The subscriber orders messages before wrappers and subscriber decorators run. OrderingKey returned a different key afterward, so messages with that key can run out of order.",
+	Remedy:  "Derive the key from the message as the marshaler returns it, or set InFlight to 1.",
+}
+
+// Lines about paused consumers.
+var (
+	logConsumerPaused = logline.Info{
+		Event:   "consumer_paused",
+		Message: "Consumer is paused",
+		Detail:  "Its handlers do not start until it is resumed.",
+	}
+	logConsumerUnpaused = logline.Info{
+		Event:   "consumer_pause_ended",
+		Message: "Consumer is no longer paused",
+	}
+	logFormerNamePaused = logline.Info{
+		Event:   "former_consumer_paused",
+		Message: "WARNING: the consumer's former name is paused",
+		Detail:  "A consumer takes over that pause only at its first startup under the new name. From then on, each name is paused and resumed separately.",
+		Remedy:  "Resume the former name when no process uses it any more.",
+	}
+	logPausesUnavailable = logline.Risk{
+		Event:   "consumer_pauses_unavailable",
+		Message: "WARNING: consumers cannot be paused",
+		Detail:  "The router ignores pauses until it can read them. It needs no restart.",
+	}
+)
+
+var logSharedOutbox = logline.Risk{
+	Event:   "shared_outbox_unfiltered",
+	Message: "WARNING: a shared outbox is forwarded unfiltered",
+	Detail:  "NewService declares that another service uses these tables. This router also sends that service's outbox messages to Config.Publisher, which is correct only if both use the same broker.",
+	Remedy:  "Limit the forwarder of each service to its own topics with Config.Forwarder.Topics.",
+}
+
+// Log lines about where a handler's messages are published. They are logged when it subscribes.
+var (
+	logPublisherUnused = logline.Risk{
+		Event:   "handler_publisher_unused",
+		Message: "WARNING: the handler's own publisher is not used",
+		Detail:  "The messages that this handler returns are inserted into the outbox. This router forwards their topic to a different publisher than the one passed to AddHandler.",
+		Remedy:  "To use the handler's publisher, add it and the publish topic to Config.Routes. Otherwise pass nil to AddHandler.",
+	}
+	logTopologyDiffers = logline.Risk{
+		Event:   "watermill_amqp_topology_differs",
+		Message: "WARNING: publisher and subscriber use different topologies",
+		Detail:  "Either this topic's subscriber or its outbox publisher uses an exchange, but not both. RabbitMQ can drop the topic's outbox messages without an error.",
+		Remedy:  "Add the topic to Config.Routes, with a publisher that has the subscriber's configuration. If this service never publishes to the topic, replace Config.Publisher with routes for the published topics, or add this event to Config.AcceptWarnings.",
+	}
+	logTopicNotForwarded = logline.Risk{
+		Event:   "publish_topic_not_forwarded",
+		Message: "WARNING: router does not forward the publish topic",
+		Detail:  "The messages that this handler returns are inserted into the outbox, but none of this router's forwarders selects their topic.",
+		Remedy:  "Check Config.Routes and Config.Forwarder.Topics, or run a forwarder for the topic in another process.",
+	}
+)
+
+var (
+	logStartupWarnings = logline.Risk{
+		Event:   "startup_warnings",
+		Message: "WARNING: the router started with an unsafe setup",
+		Detail:  "The events field lists the warnings. Each has a separate log line with its cause and remedy.",
+		Remedy:  "Fix each cause or list its event in Config.AcceptWarnings. Then set Config.Strict.",
+	}
+	logUnprefixedRows = logline.Risk{
+		Event:   "service_has_unprefixed_rows",
+		Message: "WARNING: unprefixed inbox rows count as duplicates",
+		Detail:  "The inbox has rows under the handler's name without the Config.Service prefix, and this consumer skips their messages. If another service wrote those rows, this service loses the messages.",
+		Remedy:  "If another service wrote the rows, set Config.NewService. If this service wrote them, add this event to Config.AcceptWarnings.",
+	}
+	logControlTables = logline.Risk{
+		Event:   "control_tables_unusable",
+		Message: "WARNING: a control table cannot be used",
+		Detail:  "Each listed table is missing, or this role lacks a privilege on it. Pausing, canceling, erasing or recurring messages may not work.",
+		Remedy:  "Run `watermill-inbox migrate up`, and grant the privileges that `watermill-inbox check` prints.",
+	}
+)
+
+var (
+	logJoinerMissing = logline.Risk{
+		Event:   "joiner_missing",
+		Message: "WARNING: handler uses watermill-sql's transaction without Joiner",
+		Detail:  "The router interrupted the handler before its first write, and now runs it in that transaction. This repeats after each startup, as do the handler's earlier calls to other services.",
+		Remedy:  "Set SubscriberConfig.Joiner to wmsqlv4.Joiner for watermill-sql/v4, or to wmsqluow.Joiner for v3.",
+	}
+	logSQLWrapped = logline.Risk{
+		Event:   "watermill_sql_wrapped",
+		Message: "WARNING: a wrapped watermill-sql subscriber has no Joiner",
+		Detail:  "The router cannot see whether the wrapper calls TxFromContext. If the wrapper lets the handler write to that transaction, a crash can lose those writes.",
+		Remedy:  "Set SubscriberConfig.Joiner to wmsqlv4.Joiner for watermill-sql/v4, or to wmsqluow.Joiner for v3. If the wrapper does not use the transaction, you can instead add this event to Config.AcceptWarnings.",
+	}
+	logHandlerNeedsJoiner = logline.Error{
+		Event:   "handler_needs_joiner",
+		Message: "Handler stopped because it needs a Joiner",
+		Detail:  "No write is lost, and the messages stay in their topic. Liveness fails, and Run returns this error.",
+		Remedy:  "Set SubscriberConfig.Joiner, which requires transactional mode without Batch. If the handler writes to another database than the inbox's, set SubscriberConfig.EnableInbox to router.Off instead.",
+	}
+	logStoredMessageNeedsJoiner = logline.Error{
+		Event:   "stored_message_needs_joiner",
+		Message: "Stored message has no watermill-sql transaction",
+		Detail:  "The message comes from the inbox table, for example after a replay, so TxFromContext finds no transaction.",
+		Remedy:  "Set SubscriberConfig.Joiner, which provides a transaction for such messages. Then replay the message if it is dead.",
+	}
+)

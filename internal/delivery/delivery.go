@@ -365,3 +365,129 @@ func (d *Delivery) IsFirst(id string) bool {
 	}
 	return *d.firstID == id
 }
+
+// Starter is implemented by the [inbox.Claim] of an inbox subscriber.
+type Starter interface {
+	// Start is called before each run of a handler that has no transaction. If the outcome is
+	// [inbox.Fresh], the lease is current, and it is too late to cancel the message. The outcome is
+	// [inbox.Duplicate] if the message is canceled, erased or processed.
+	Start(ctx context.Context) (inbox.Outcome, error)
+}
+
+// Outcome is the result of a delivery. An ack does not imply success: failed messages are also
+// acknowledged once they are stored or dead-lettered.
+type Outcome string
+
+const (
+	// Unknown means that no middleware has reported an outcome for the current handler run yet.
+	Unknown Outcome = ""
+	// Handled means that the handler succeeded and its unit of work completed.
+	Handled Outcome = "handled"
+	// Duplicate means that the inbox already has the message or its idempotency key.
+	Duplicate Outcome = "duplicate"
+	// Failed means that the handler or a middleware returned an error.
+	Failed Outcome = "failed"
+	// Blocked means that the message was stored for later delivery, because an earlier message with
+	// the same ordering key is still unprocessed.
+	Blocked Outcome = "blocked"
+	// Filtered means that an application's middleware returned success without calling the next
+	// handler, so the message is acked without being handled or recorded in the inbox.
+	Filtered Outcome = "filtered"
+)
+
+// Report records the outcome, and the cause of a failure. It does nothing on a nil delivery.
+func (d *Delivery) Report(outcome Outcome, cause error) {
+	if d == nil {
+		return
+	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.outcome, d.cause, d.failedInside = outcome, cause, d.failedInside && outcome == Failed
+}
+
+// Leave records the result of the middleware that runs the handler and commits its work. The
+// outcome is Failed if err is not nil. Otherwise it is Handled, unless the message was skipped as a
+// Duplicate.
+func (d *Delivery) Leave(err error) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.failedInside = err != nil; err != nil {
+		d.outcome, d.cause = Failed, err
+		d.Probed.Store(true) // a deduplicating middleware would drop the retry
+	} else if d.outcome != Duplicate {
+		d.outcome = Handled
+	}
+}
+
+// FailedInside reports whether the last run failed in the handler, its transaction or the
+// deduplication, rather than in one of the application's middlewares around them.
+func (d *Delivery) FailedInside() bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.failedInside
+}
+
+// Outcome returns the most recently recorded outcome and its cause. d may be nil.
+func (d *Delivery) Outcome() (Outcome, error) {
+	if d == nil {
+		return Unknown, nil
+	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.outcome, d.cause
+}
+
+// SetInnerErr records the error that the application's middlewares receive. It does nothing on a nil delivery.
+func (d *Delivery) SetInnerErr(err error) {
+	if d == nil {
+		return
+	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.innerErr = err
+}
+
+// InnerErr returns the latest argument of SetInnerErr.
+func (d *Delivery) InnerErr() error {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.innerErr
+}
+
+// CorrelationKey is the metadata key of Watermill's CorrelationID middleware.
+const CorrelationKey = "correlation_id"
+
+// NoteCorrelationID records the current correlation ID of msg, which a middleware or the handler
+// may have changed since the delivery began. d may be nil.
+func (d *Delivery) NoteCorrelationID(msg *message.Message) {
+	if d == nil {
+		return
+	}
+	id := msg.Metadata[CorrelationKey]
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.correlationID, d.correlationNoted = id, true
+}
+
+type severalKey struct{}
+
+// ForSeveral marks ctx, which derives from the context of one message, as serving several messages.
+// It then has no correlation ID.
+func ForSeveral(ctx context.Context) context.Context {
+	return context.WithValue(ctx, severalKey{}, In(ctx))
+}
+
+// CorrelationID returns the correlation ID of the message that is being handled in ctx. handling is
+// false if ctx does not belong to exactly one message.
+func CorrelationID(ctx context.Context) (id string, handling bool) {
+	d := In(ctx)
+	if d == nil || ctx.Value(severalKey{}) == d {
+		return "", false
+	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.correlationNoted {
+		return d.correlationID, true
+	}
+	return d.Original.Metadata[CorrelationKey], true
+}

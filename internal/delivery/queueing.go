@@ -4,7 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync/atomic"
 	"time"
+
+	"github.com/ThreeDotsLabs/watermill/message"
 )
 
 // Hold configures the backoff of a subscription that delivers in order. A failed message is stored
@@ -80,4 +83,46 @@ func (d *Delivery) MissedAckDeadline() bool {
 	}
 	err := d.Err()
 	return err != nil && d.Subscription.Err() == nil && (d.CancelsAtDeadline || errors.Is(err, context.DeadlineExceeded))
+}
+
+// Backlog tracks the messages that a pause has moved from one subscription to the inbox. They share
+// an ordering key, and later messages are stored behind them until none is left. Knowing that none
+// is left saves a query per message.
+//
+// The zero value is pending, because an earlier process may have left a backlog. A Backlog is safe
+// for concurrent use.
+type Backlog struct {
+	drained    atomic.Bool
+	concurrent atomic.Bool
+	previous   atomic.Pointer[message.Message]
+}
+
+// Observe records the arrival of msg from a subscriber of unknown concurrency. If the previous
+// message is still in flight, the subscription has no order to keep from then on.
+func (b *Backlog) Observe(msg *message.Message) {
+	if previous := b.previous.Swap(msg); previous != nil {
+		select {
+		case <-previous.Acked():
+		case <-previous.Nacked():
+		default:
+			b.concurrent.Store(true)
+		}
+	}
+}
+
+// Ordered reports whether the subscription has delivered one message at a time. b may be nil.
+func (b *Backlog) Ordered() bool { return b != nil && !b.concurrent.Load() }
+
+// Pending reports whether the inbox may still hold messages of an ordered backlog.
+func (b *Backlog) Pending() bool { return b.Ordered() && !b.drained.Load() }
+
+// SetPending records whether the inbox may still hold messages of the backlog.
+func (b *Backlog) SetPending(pending bool) { b.drained.Store(!pending) }
+
+// Lane describes the stored messages that the inbox store's Behind method has found ahead of a message.
+type Lane struct {
+	// Empty is set if there are none.
+	Empty bool
+	// Merged is set if the message got [Details.TopicKey] instead of its ordering key.
+	Merged bool
 }

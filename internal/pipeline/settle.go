@@ -1,12 +1,18 @@
 package pipeline
 
 import (
+	"context"
+	"errors"
+	"fmt"
 	"slices"
 	"time"
 
 	"github.com/ThreeDotsLabs/watermill/message"
 
+	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/testhook"
+	"github.com/watermill-inbox/watermill-inbox/internal/timeutil"
 )
 
 // settle passes a copy of the message to the other stages, so that a handler's own call to Ack or
@@ -81,3 +87,90 @@ func growStack(use bool) byte {
 //
 //go:noinline
 func touch(room *[stackRoom]byte) byte { return room[0] }
+
+var (
+	// ErrNacked is the error for a handler that nacked its message and returned nil. The transaction
+	// must be rolled back, or the inbox would skip the redelivery that the handler asked for.
+	ErrNacked = fmt.Errorf("%w: the handler called Nack (or a middleware did), so any open transaction is rolled back and no attempt is counted", inbox.ErrInterrupted)
+	// ErrNackDue reports that the backoff after [ErrNacked] has elapsed. A nack cannot be undone, so the
+	// stages must run again with a new copy of the message.
+	ErrNackDue = fmt.Errorf("%w", ErrNacked)
+)
+
+// Redelivery decides when the stages run again for a broker's message that stays unacked. Unlike a
+// redelivery by the broker, that cannot discard the message or use up its delivery limit.
+type Redelivery struct {
+	// Discards reports whether a nack can remove the message from its queue. It may be nil.
+	// first and latest are the errors of the delivery's first and latest run.
+	Discards func(ctx context.Context, first, latest error) bool
+	// NackHold limits how long a message is held after its handler has nacked it. It applies only
+	// without [Stages.Attempts].
+	NackHold time.Duration
+	// Ending is closed when the subscription is about to end. It may be nil.
+	Ending <-chan struct{}
+	// Stores is set if [Stages.Attempts] stores a message that would be discarded, once Ending is closed.
+	Stores bool
+}
+
+// redelivery is the state of [Redelivery] for one delivery.
+type redelivery struct {
+	began time.Time
+	runs  int
+	first error
+	last  bool // the latest run began after the delivery was canceled
+}
+
+const (
+	minRedeliveryDelay = time.Second
+	maxDiscardDelay    = 30 * time.Second
+	maxNackDelay       = 5 * time.Minute
+)
+
+func (r *redelivery) delay(limit time.Duration) time.Duration {
+	return min(minRedeliveryDelay<<min(r.runs-1, 16), limit)
+}
+
+// requeues reports whether the broker should deliver a message again after err.
+func (s *Stages) requeues(err error) bool { return s.RequeueAll || inbox.Transient(err) }
+
+// awaitRedelivery waits after a run has failed with err, and reports whether the stages should run again.
+func (s *Stages) awaitRedelivery(ctx context.Context, r *redelivery, err error) bool {
+	d := delivery.In(ctx)
+	if r.runs++; d == nil || d.Stored != nil || errors.Is(err, delivery.ErrPaused) {
+		return false // the inbox subscriber and the pause stages have their own rules
+	}
+	if r.runs == 1 {
+		r.first = err
+	}
+	nacked := inbox.Transient(err) && errors.Is(err, ErrNacked)
+	switch {
+	case nacked && errors.Is(err, ErrNackDue):
+		return true
+	case s.Redelivery.Discards != nil && s.requeues(err) && !errors.Is(err, inbox.ErrPhantom) && s.Redelivery.Discards(ctx, r.first, err):
+		return s.Redelivery.avoidDiscard(ctx, r)
+	case nacked && s.Attempts == nil && testhook.In[testhook.Step](ctx) == nil:
+		return s.Redelivery.hold(ctx, r.delay(maxNackDelay), r.began.Add(s.Redelivery.NackHold))
+	}
+	return false
+}
+
+// hold waits for delay, and reports whether it has elapsed before end.
+func (c *Redelivery) hold(ctx context.Context, delay time.Duration, end time.Time) bool {
+	left := time.Until(end)
+	return timeutil.Sleep(ctx, min(delay, left), c.Ending) && delay < left
+}
+
+// avoidDiscard keeps a message for as long as its delivery lasts.
+func (c *Redelivery) avoidDiscard(ctx context.Context, r *redelivery) bool {
+	if r.last {
+		return false
+	}
+	select {
+	case <-c.Ending: // keep trying until the close timeout cancels ctx
+		timeutil.Sleep(ctx, minRedeliveryDelay)
+	default:
+		timeutil.Sleep(ctx, r.delay(maxDiscardDelay), c.Ending)
+	}
+	r.last = ctx.Err() != nil
+	return !r.last || c.Stores
+}

@@ -1,0 +1,133 @@
+package middleware
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/ThreeDotsLabs/watermill"
+	"github.com/ThreeDotsLabs/watermill/message"
+	"github.com/ThreeDotsLabs/watermill/message/router/middleware"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/pipeline"
+)
+
+var errNacked = pipeline.ErrNacked
+
+// blameHandler makes every error of the handler count as an attempt; see [pipeline.Blame].
+var blameHandler = pipeline.MapError(pipeline.BlameUnexcused)
+
+func unlessNacked(msg *message.Message, err error) error {
+	if err != nil {
+		return readable(err)
+	}
+	select {
+	case <-msg.Nacked():
+		return errNacked
+	default:
+		return nil
+	}
+}
+
+// readable replaces an error whose Error method panics, such as a typed nil pointer, so that the
+// error can be logged and stored.
+func readable(err error) (tame error) {
+	defer func() {
+		if recover() != nil {
+			tame = fmt.Errorf("the handler returned an error of type %T whose Error method panics; on success, return nil instead of a typed nil pointer", err)
+		}
+	}()
+	_ = err.Error()
+	return err
+}
+
+// expired returns the error for a delivery whose context was canceled before its handler started.
+// If the cause was a timeout, expired also logs it with the message's ID. Without that log line, a
+// message that times out on every redelivery would go unnoticed.
+func (c UnitOfWorkConfig) expired(msg *message.Message, when string, err error) error {
+	err = fmt.Errorf("%w %s: %w", inbox.ErrInterrupted, when, err)
+	if !errors.Is(msg.Context().Err(), context.DeadlineExceeded) {
+		return err
+	}
+	err = fmt.Errorf("%w; the timeout starts when the message is delivered, so raise it or reduce the number of messages in flight", err)
+	logTimedOutInQueue.Log(c.Logger, err, watermill.LogFields{
+		"message_uuid": inbox.Clean(msg.UUID, inbox.MaxID), "consumer": c.Consumer(msg),
+	})
+	return err
+}
+
+// Interrupted is a middleware that wraps a failure in [inbox.ErrInterrupted] if the delivery's
+// context is canceled or past its deadline. Such a failure is not counted or dead-lettered. These
+// timeouts remain ordinary failures:
+//   - a timeout that the handler sets itself
+//   - the HandleTimeout of an inbox subscriber
+//   - with package router, a handler that exceeds its subscriber's ack deadline, unless a consumer pause
+//     or a nacked delivery has used part of that deadline
+//
+// Place Interrupted inside [DeadLetter] and outside the retry middleware, which returns a bare
+// context.Canceled if the context is canceled during its backoff.
+//
+// Interrupted also nacks the message if the handler calls runtime.Goexit, because Watermill would
+// neither ack nor nack it.
+func Interrupted(next message.HandlerFunc) message.HandlerFunc {
+	return func(msg *message.Message) ([]*message.Message, error) {
+		ctx := msg.Context()
+		returned := false
+		defer func() {
+			if !returned {
+				msg.Nack()
+			}
+		}()
+		produced, err := next(msg)
+		returned = true
+		if err != nil && ctx.Err() != nil && !inbox.Transient(err) && !errors.Is(err, delivery.ErrAckDeadline) {
+			d := delivery.In(ctx)
+			if d != nil && d.Stored != nil && d.Stored.TimedOut() {
+				return nil, fmt.Errorf("the delivery exceeded the HandleTimeout of the inbox subscriber: %w", err)
+			}
+			if outcome, _ := d.Outcome(); outcome == delivery.Failed && d.MissedAckDeadline() && !d.Shortened.Load() { // the handler has run
+				return nil, fmt.Errorf("%w: %w", delivery.ErrAckDeadline, err)
+			}
+			return nil, fmt.Errorf("%w: %w", inbox.ErrInterrupted, err)
+		}
+		return produced, err
+	}
+}
+
+// isPaused reports whether the handler was not started because its consumer is paused.
+func isPaused(err error) bool { return err != nil && errors.Is(err, delivery.ErrPaused) }
+
+// Recover is a middleware that converts a panic into an error, so that the message is retried and
+// dead-lettered like any other failure. Place it outside [UnitOfWork], which rolls back as the
+// panic unwinds.
+func Recover(next message.HandlerFunc) message.HandlerFunc {
+	next = middleware.Recoverer(next)
+	return func(msg *message.Message) ([]*message.Message, error) {
+		ctx := msg.Context()
+		produced, err := next(msg)
+		msg.SetContext(ctx) // a panic can keep a middleware from restoring the context
+		return produced, err
+	}
+}
+
+// ShortErrors is a middleware that truncates error texts to 1 KiB and makes them
+// valid UTF-8. The texts appear in logs and in a header of dead-lettered messages. [errors.Is] and
+// [errors.As] still match the original error.
+func ShortErrors(next message.HandlerFunc) message.HandlerFunc {
+	return func(msg *message.Message) ([]*message.Message, error) {
+		produced, err := next(msg)
+		if err != nil {
+			err = shortError{err}
+		}
+		return produced, err
+	}
+}
+
+const shortErrorLength = 1024 - len("…") // Google Cloud Pub/Sub limits an attribute to 1,024 bytes
+
+type shortError struct{ error }
+
+func (e shortError) Error() string { return inbox.Clean(e.error.Error(), shortErrorLength) }
+func (e shortError) Unwrap() error { return e.error }

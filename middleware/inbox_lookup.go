@@ -1,0 +1,98 @@
+package middleware
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/telemetry"
+	"github.com/watermill-inbox/watermill-inbox/internal/timeutil"
+)
+
+// Seer checks for duplicates without a transaction, for [Seen] and [SeenFormerly]. The stores of
+// package inboxstore implement it.
+type Seer interface {
+	// Seen reports whether the message is known to be a duplicate. It reads outside any
+	// transaction, so false does not prove that the message is new.
+	Seen(ctx context.Context, key inbox.Key) (bool, error)
+}
+
+// Seen returns a middleware that skips redelivered duplicates with one database round trip, where
+// [Inbox] needs a whole transaction. It checks only messages for which redelivered returns true.
+// Place it outside [UnitOfWork].
+//
+// Seen is only an optimization. If the lookup fails or finds nothing, the message continues to
+// Inbox.
+func Seen(store Seer, cfg InboxConfig, redelivered func(*message.Message) bool) message.HandlerMiddleware {
+	cfg.setDefaults()
+	metrics := telemetry.NewInbox(cfg.MeterProvider)
+	return func(next message.HandlerFunc) message.HandlerFunc {
+		return func(msg *message.Message) ([]*message.Message, error) {
+			if !redelivered(msg) {
+				return next(msg)
+			}
+			key := keyOf(msg, cfg)
+			ctx, firsts := inbox.WithFirsts(msg.Context())
+			if seen, err := store.Seen(ctx, key); err != nil || !seen {
+				return next(msg)
+			}
+			skip(msg, metrics, key, firsts, cfg.Logger)
+			return nil, nil
+		}
+	}
+}
+
+// SeenFormerly returns a middleware that skips messages that the consumer processed under a former
+// name. store must look messages up under that name. Only messages for which look returns true are
+// checked.
+//
+// Unlike [Seen], this check is required for correctness. If the lookup fails, the delivery is held
+// and the lookup is retried, until the delivery's context is canceled or closing is closed.
+func SeenFormerly(store Seer, cfg InboxConfig, look func(*message.Message) bool, closing <-chan struct{}) message.HandlerMiddleware {
+	cfg.setDefaults()
+	metrics := telemetry.NewInbox(cfg.MeterProvider)
+	return func(next message.HandlerFunc) message.HandlerFunc {
+		return func(msg *message.Message) ([]*message.Message, error) {
+			ctx, key := msg.Context(), keyOf(msg, cfg)
+			if err := canceledRerun(msg); err != nil {
+				return nil, err
+			}
+			if key.Validate() != nil || !look(msg) {
+				return next(msg)
+			}
+			seen := false
+			err := retryLookup(ctx, closing, func(err error) {
+				logFormerNameLookupFailed.Log(cfg.Logger, err, fields(key))
+			}, func() (err error) {
+				seen, err = store.Seen(ctx, key)
+				return err
+			})
+			switch {
+			case err != nil:
+				return nil, err
+			case seen:
+				skip(msg, metrics, key, nil, cfg.Logger)
+				return nil, nil
+			}
+			return next(msg)
+		}
+	}
+}
+
+// retryLookup calls ask with backoff until it succeeds, ctx is canceled or closing is closed. It
+// passes each error to say.
+func retryLookup(ctx context.Context, closing <-chan struct{}, say func(error), ask func() error) error {
+	for pause := time.Second; ; pause = min(2*pause, 10*time.Second) {
+		err := ask()
+		if err == nil {
+			return nil
+		}
+		say(err)
+		if !timeutil.Sleep(ctx, pause, closing) {
+			return fmt.Errorf("%w: %w", inbox.ErrInterrupted, err)
+		}
+	}
+}

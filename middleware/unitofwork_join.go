@@ -1,0 +1,366 @@
+package middleware
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill"
+	"github.com/ThreeDotsLabs/watermill/message"
+
+	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/pipeline"
+	"github.com/watermill-inbox/watermill-inbox/internal/transport"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+var errRolledBack = pipeline.ErrRolledBack
+
+// spoiledError marks a delivery whose handler has made the joined transaction unusable, for example by
+// rolling it back. The redelivery waits for a backoff.
+type spoiledError struct{ error }
+
+func (e spoiledError) Unwrap() error { return e.error }
+
+// Abandoned is a middleware that acks a delivery after the subscriber's transaction, which the
+// handler had joined, was rolled back. See [UnitOfWorkConfig.Joiner].
+//
+// The ack does not lose the message. The subscriber tries to record the ack in the rolled-back
+// transaction, fails, and redelivers the message in a new transaction. After a nack, it would keep
+// redelivering the message in the rolled-back transaction.
+//
+// Place it outside all other middlewares except [Telemetry].
+func Abandoned(next message.HandlerFunc) message.HandlerFunc {
+	return func(msg *message.Message) ([]*message.Message, error) {
+		produced, err := next(msg)
+		if errors.Is(err, errRolledBack) {
+			return nil, nil
+		}
+		return produced, err
+	}
+}
+
+// joined runs the handler in the transport's transaction. It never retries, because a lost
+// connection or a serialization failure needs a new transaction, and only the transport can begin
+// that.
+func (u *unitOfWork) joined(msg *message.Message, with uow.Joined, next message.HandlerFunc) (produced []*message.Message, err error) {
+	ctx, asDelivered, succeeded := msg.Context(), delivery.Capture(msg), false
+	delivered := ctx // has the subscriber's deadline, which a middleware can shorten or hide
+	var afterJoin []func()
+	if d := delivery.Of(msg); d != nil {
+		delivered = d
+		d.AfterJoin.Store(&afterJoin)
+		defer d.AfterJoin.Store(nil)
+	}
+	work, cancel, late := beforeDeadline(ctx, delivered)
+	defer cancel()
+	begun := work.Err() == nil // otherwise the deadline is too close to start
+	stop := u.rollBackAt(late, msg, with)
+	defer func() {
+		stop() // also needed if the handler panics
+		msg.SetContext(ctx)
+		if !succeeded {
+			asDelivered.Restore(msg)
+		}
+	}()
+	ran := false
+	err = u.work.Join(u.cfg.request(work, u.cfg.Consumer(msg)), with, func(ctx context.Context) error {
+		ran = true
+		if err := u.checkJoinedIsolation(ctx); err != nil {
+			return err
+		}
+		msg.SetContext(ctx)
+		var err error
+		produced, err = next(msg)
+		return unlessNacked(msg, err)
+	})
+	switch {
+	case stop():
+		return nil, fmt.Errorf("%w: the handler kept running after its context was canceled: %w", deadlineError(ctx, ran, err), errRolledBack)
+	case err == nil:
+		succeeded = true
+		for _, fn := range afterJoin {
+			fn()
+		}
+		return produced, nil
+	case errors.Is(err, uow.ErrWrongType) && !ran:
+		return nil, fmt.Errorf("%w: cannot join the subscriber's transaction: consumer %q and its subscriber %s use different database drivers; open both with database/sql (uow.SQL or uow.SQLX) or both with pgx (pgxuow.Pool): %w",
+			inbox.ErrStore, u.cfg.Consumer(msg), message.SubscriberNameFromCtx(ctx), err)
+	case u.work.Class(err) == dialect.Retryable:
+		return nil, u.rollBack(msg, with, ran, err)
+	case u.unjoinable(err):
+		if err = u.rollBack(msg, with, ran, err); ran {
+			err = spoiledError{err}
+		}
+		return nil, err
+	case work.Err() != nil && ctx.Err() == nil:
+		u.hold(delivered, begun && with.Interrupt != nil)
+		return nil, fmt.Errorf("%w: the context is canceled shortly before the delivery's deadline, because the subscriber may commit the joined transaction at that deadline; raise the subscriber's ack deadline: %w", deadlineError(ctx, ran, err), err)
+	}
+	return nil, err
+}
+
+// beforeDeadline is like [uow.BeforeDeadline] of delivered, but the result derives from ctx.
+func beforeDeadline(ctx, delivered context.Context) (work context.Context, cancel context.CancelFunc, late time.Time) {
+	work, cancel, late = uow.BeforeDeadline(delivered)
+	cancel()
+	if deadline, bounded := work.Deadline(); bounded {
+		work, cancel = context.WithDeadline(ctx, deadline)
+	} else {
+		work, cancel = context.WithCancel(ctx)
+	}
+	return work, cancel, late
+}
+
+// providing runs next with the context that [uow.Joined.Provide] returns.
+func providing(provide func(context.Context) context.Context, next message.HandlerFunc) message.HandlerFunc {
+	return func(msg *message.Message) ([]*message.Message, error) {
+		msg.SetContext(provide(msg.Context()))
+		return next(msg)
+	}
+}
+
+// deadlineError returns the error for a delivery that was canceled shortly before its deadline.
+// With package router, a handler that ran out of time gets [delivery.ErrAckDeadline], which counts
+// as a failure. Other cases, such as a shortened deadline or a timeout while waiting for the inbox, get
+// [inbox.ErrInterrupted], which does not count.
+func deadlineError(ctx context.Context, ran bool, err error) error {
+	if d := delivery.In(ctx); ran && !inbox.Transient(err) && d != nil && d.Subscription != nil && !d.Shortened.Load() {
+		return delivery.ErrAckDeadline
+	}
+	return inbox.ErrInterrupted
+}
+
+// lastSecond is the minimum margin that [uow.BeforeDeadline] reserves before a delivery's deadline.
+// A handler is not started within that margin.
+const lastSecond = time.Second
+
+// hold delays a nack until the delivery's deadline, or until shutdown. If the nack came sooner, the
+// subscriber would redeliver the message with too little time left to handle it.
+//
+// If handBack is set, hold returns one second before the deadline. This is for a joined transaction
+// that is not safe for concurrent use: the nack must arrive before the subscriber uses that
+// transaction at the deadline. The resulting redelivery is too late to start the handler, so it
+// does not touch the transaction.
+func (u *unitOfWork) hold(ctx context.Context, handBack bool) {
+	if deadline, bounded := ctx.Deadline(); bounded && handBack {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithDeadline(ctx, deadline.Add(-lastSecond))
+		defer cancel()
+	}
+	select {
+	case <-ctx.Done():
+	case <-u.cfg.Closing:
+	}
+}
+
+// unjoinable reports whether err leaves the subscriber's transaction unusable, so that redelivering
+// the message in the same transaction cannot succeed.
+func (u *unitOfWork) unjoinable(err error) bool {
+	var op *uow.OpError
+	if !errors.As(err, &op) || op.Work != u.work || op.Op != "join" {
+		return false
+	}
+	return !pipeline.Blamed(err) || pipeline.Blamed(op.Err) // otherwise the handler's own call of Join has failed
+}
+
+// rollBack rolls back the whole joined transaction, including the subscriber's own writes in it. If
+// the subscriber fetched more messages in that transaction, each of them then fails before its
+// handler runs (ran is false). Those failures are logged at debug level, so that one rollback
+// produces one warning.
+func (u *unitOfWork) rollBack(msg *message.Message, with uow.Joined, ran bool, cause error) error {
+	if with.Abandon == nil {
+		return fmt.Errorf("%w: the joined transaction is unusable; the subscriber must begin a new transaction: %w", inbox.ErrInterrupted, cause)
+	}
+	_ = with.Abandon() // fails only if the transaction has already ended
+	fields := u.fields(msg).Add(watermill.LogFields{"err": inbox.Clean(cause.Error(), shortErrorLength)})
+	if ran {
+		logJoinedRolledBack.Log(u.cfg.Logger, fields)
+	} else {
+		logJoinedNotHandled.Log(u.cfg.Logger, fields)
+	}
+	return fmt.Errorf("%w: %w: %w", inbox.ErrInterrupted, errRolledBack, cause)
+}
+
+// rollBackAt schedules a rollback of the joined transaction for the given time, shortly before the
+// delivery's deadline, in case the handler ignores the cancellation of its context. Otherwise the
+// subscriber would commit the handler's partial writes at the deadline. stop cancels the timer and
+// reports whether the rollback has happened.
+func (u *unitOfWork) rollBackAt(late time.Time, msg *message.Message, with uow.Joined) (stop func() (rolledBack bool)) {
+	// Schedule no rollback if the subscriber does not support one, if the delivery has no deadline,
+	// or if the deadline is so close that the handler will not be started.
+	if with.Abandon == nil || time.Until(late) <= 0 {
+		return func() bool { return false }
+	}
+	interrupt := with.Interrupt
+	if interrupt == nil {
+		interrupt = with.Abandon
+	}
+	fields := u.fields(msg)
+	var done sync.WaitGroup
+	done.Add(1)
+	timer := time.AfterFunc(time.Until(late), func() {
+		defer done.Done()
+		logHandlerIgnoresContext.Log(u.cfg.Logger, context.DeadlineExceeded, fields)
+		_ = interrupt()
+	})
+	return sync.OnceValue(func() bool {
+		if timer.Stop() {
+			return false
+		}
+		done.Wait()
+		return true
+	})
+}
+
+// checkJoinedIsolation reports a joined transaction whose level is weaker than the configured level.
+// A subscriber always uses the same level, so the check ends once it has passed.
+func (u *unitOfWork) checkJoinedIsolation(ctx context.Context) error {
+	level := u.cfg.Isolation
+	if level == sql.LevelDefault {
+		level = u.work.Isolation()
+	}
+	if level <= sql.LevelReadCommitted || u.isolationChecked.Load() {
+		return nil
+	}
+	err := u.work.Do(ctx, func(context.Context) error { return nil }, uow.At(level))
+	u.isolationChecked.Store(err == nil)
+	return err
+}
+
+// Joinable wraps a subscriber so that it shuts down safely when [UnitOfWorkConfig.Joiner] is used
+// on a plain Watermill router. That router closes its subscribers while handlers are still running,
+// and a watermill-sql subscriber then commits their partial writes.
+//
+// When the wrapper is closed or the router's context is canceled, the wrapper stops delivering
+// messages. It waits for running handlers to finish, and then closes the subscriber. If they are
+// still running after timeout, it cancels their contexts and their writes are rolled back. timeout
+// must be shorter than the router's CloseTimeout.
+//
+// Wrap each subscriber once, and use the wrapper for all of its handlers. Package router does not
+// need Joinable, because it already waits for handlers.
+func Joinable(subscriber message.Subscriber, timeout time.Duration) message.Subscriber {
+	return &joinable{Wrapper: transport.Wrapper{Subscriber: subscriber}, timeout: timeout, closeOnce: sync.OnceValue(subscriber.Close)}
+}
+
+type joinable struct {
+	transport.Wrapper
+	timeout   time.Duration
+	closeOnce func() error
+
+	mu     sync.Mutex
+	closed bool
+	stops  []context.CancelFunc
+	open   int // subscriptions that are still delivering
+	topics sync.WaitGroup
+}
+
+// Subscribe subscribes to the wrapped subscriber. Canceling ctx stops new deliveries, but does not
+// immediately cancel that subscription or the running handler. Watermill cancels ctx at shutdown
+// before it calls Close, and the handler must be able to finish.
+func (j *joinable) Subscribe(ctx context.Context, topic string) (<-chan *message.Message, error) {
+	inner, end := context.WithCancel(context.WithoutCancel(ctx))
+	in, err := j.Subscriber.Subscribe(inner, topic)
+	if err != nil {
+		end()
+		return nil, err
+	}
+	ctx, stop := context.WithCancel(ctx)
+	out := make(chan *message.Message)
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	if j.closed {
+		stop()
+	}
+	j.stops = append(j.stops, stop)
+	j.open++
+	j.topics.Go(func() {
+		// Close the out channel last. The router treats a closed channel as the end of the handler,
+		// and the process could then exit before the subscriber has committed.
+		defer close(out)
+		defer end()
+		if !j.handOn(ctx, in, out) {
+			end()
+		}
+		if j.leave() {
+			_ = j.closeOnce() // lets the subscriber commit the acks
+		} else { // other subscriptions still use the subscriber
+			defer time.AfterFunc(j.timeout/4, end).Stop()
+		}
+		for range in { // these messages are not acked, so they are redelivered
+		}
+	})
+	return out, nil
+}
+
+// leave unregisters a subscription, and reports whether it was the last.
+func (j *joinable) leave() (last bool) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	j.open--
+	return j.open == 0
+}
+
+// handOn forwards messages from in to out until ctx is canceled or in is closed. It waits for each
+// message's ack or nack before it forwards the next. It returns false if a handler is still running
+// j.timeout after ctx was canceled.
+func (j *joinable) handOn(ctx context.Context, in <-chan *message.Message, out chan<- *message.Message) (idle bool) {
+	for ctx.Err() == nil {
+		var msg *message.Message
+		select {
+		case msg = <-in:
+		case <-ctx.Done():
+		}
+		if msg == nil {
+			return true
+		}
+		delivered := msg.Context()
+		msg.SetContext(delivery.Mark(delivered))
+		select {
+		case out <- msg:
+		case <-ctx.Done():
+			return true
+		}
+		if !settled(delivered, msg, ctx.Done()) {
+			late, cancel := context.WithTimeout(transport.InterruptIn(ctx), j.timeout)
+			defer cancel()
+			return settled(delivered, msg, late.Done())
+		}
+	}
+	return true
+}
+
+// settled waits until msg is acked or nacked, or its delivery is canceled, and returns true. It
+// returns false if the until channel fires first.
+func settled[T any](delivered context.Context, msg *message.Message, until <-chan T) bool {
+	select {
+	case <-msg.Acked():
+	case <-msg.Nacked():
+	case <-delivered.Done():
+	case <-until:
+		select {
+		case <-msg.Acked(): // the outer select does not prefer an ack
+		default:
+			return false
+		}
+	}
+	return true
+}
+
+// Close waits for running handlers and then closes the wrapped subscriber. Watermill calls Close
+// for every handler, but the wrapped subscriber is closed only once.
+func (j *joinable) Close() error {
+	j.mu.Lock()
+	j.closed = true
+	for _, stop := range j.stops {
+		stop()
+	}
+	j.mu.Unlock()
+	j.topics.Wait()
+	return j.closeOnce()
+}

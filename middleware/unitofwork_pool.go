@@ -1,0 +1,135 @@
+package middleware
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill"
+	"github.com/ThreeDotsLabs/watermill/message"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/connpool"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+// request returns the context with which to begin a handler transaction, so that the pool's limit
+// applies to it. The context carries no transaction. members are the messages that share the
+// transaction, if there are several.
+func (c *UnitOfWorkConfig) request(ctx context.Context, consumer string, members ...*member) *connpool.Request {
+	r := &connpool.Request{
+		Context: uow.Detach(ctx), Spare: c.SpareConnections, Consumer: consumer, Reporter: (*reporter)(c),
+		Members: make([]context.Context, len(members)),
+	}
+	for i, m := range members {
+		r.Members[i] = m.ctx
+	}
+	return r
+}
+
+// reporter keeps the methods of [connpool.Reporter] out of the exported methods of UnitOfWorkConfig.
+type reporter UnitOfWorkConfig
+
+var errPoolExhausted = errors.New("all connections are in use, and no handler transaction is making progress")
+
+// ReportStall logs the stall with its likely cause and the fix.
+func (r *reporter) ReportStall(s connpool.Stall) {
+	fields := watermill.LogFields{
+		"consumers": strings.Join(s.Consumers, ", "), "stalled_for": s.Duration.Round(time.Second).String(),
+		"open_transactions": s.Open, "waiting_transactions": s.Waiting,
+	}
+	if s.Pool.Size > 0 {
+		fields["pool_size"] = s.Pool.Size
+	}
+	if s.Pool.InUse > 0 {
+		fields["pool_in_use"] = s.Pool.InUse
+	}
+	switch {
+	case s.Exhausted:
+		logPoolExhausted.Log(r.Logger, errPoolExhausted, fields)
+		return
+	case s.Pool.Size == 0:
+		fields["cause"] = "The handlers are slow or blocked, or they query the pool directly and wait for a second connection. The pool has no known limit, but a pooler such as PgBouncer may have one."
+		fields["remedy"] = "Run the handlers' queries on the transaction from uow.Tx. Behind a pooler, limit the pool to the connections that the pooler grants this process. Use leased mode for slow handlers."
+	case s.Pool.InUse >= s.Pool.Size:
+		fields["cause"] = "All connections are in use. The handlers are slow or blocked, or they query the pool directly and wait for a second connection."
+		fields["remedy"] = logPoolExhausted.Remedy
+	case s.Waiting > 0:
+		fields["cause"] = fmt.Sprintf("Messages are waiting because %d handler transactions are open. Their handlers are slow or blocked, or they wait for one of those messages.", s.Open)
+		fields["remedy"] = "Raise the pool size. If handlers wait for each other, set SpareConnections to -1. Use leased mode for slow handlers."
+	default:
+		fields["cause"] = "The pool has free connections. The handlers are slow or blocked, or they query the pool directly and wait for a lock or for a pooler such as PgBouncer."
+	}
+	logHandlersStalled.Log(r.Logger, fields)
+}
+
+// options returns the options with which to begin a handler transaction.
+func (c *UnitOfWorkConfig) options(more ...uow.Option) []uow.Option {
+	if c.Isolation != sql.LevelDefault {
+		return append(more, uow.At(c.Isolation))
+	}
+	return more
+}
+
+// ReportWeakIsolation logs, once per consumer, that a handler gets a weaker level than it asked for.
+// It returns an error if the router's Config.Strict rejects that.
+func (r *reporter) ReportWeakIsolation(consumer string, asked, got sql.IsolationLevel) error {
+	fields := watermill.LogFields{"consumer": consumer, "asked": asked.String(), "level": got.String()}
+	if _, logged := r.weakIsolation.LoadOrStore(consumer, true); !logged {
+		logIsolationIgnored.Log(r.Logger, fields)
+	}
+	return logIsolationIgnored.Err(r.Logger, fields)
+}
+
+var errTooLate = fmt.Errorf("%w: the wait for a connection left the handler too little time", inbox.ErrInterrupted)
+
+// deadlines keeps a handler from starting if the wait for its transaction has used up the message's
+// timeout. Transactions are granted in order, so under a backlog each goes to the message that is
+// closest to its deadline. Every handler would time out, and each timeout would count as an attempt.
+type deadlines struct {
+	longest atomic.Int64 // the longest run of the handler, as a time.Duration
+	// overran holds the messages whose handler ran past its deadline. They are never too late, so
+	// that a handler that always hangs still uses up its attempts.
+	overran failedBefore
+}
+
+// deadlineOf returns when the delivery times out. HandleTimeout cancels ctx without a deadline.
+func deadlineOf(ctx context.Context, msg *message.Message) (deadline time.Time, bounded bool) {
+	deadline, bounded = ctx.Deadline()
+	if s := delivery.StoredOf(msg); s != nil && !s.Deadline.IsZero() && (!bounded || s.Deadline.Before(deadline)) {
+		return s.Deadline, true
+	}
+	return deadline, bounded
+}
+
+// tooLate reports whether the wait took more than half of the message's time, and the handler may
+// need more than the rest.
+func (d *deadlines) tooLate(id string, queued, deadline time.Time) bool {
+	left := time.Until(deadline)
+	return left < time.Since(queued) && left < 2*time.Duration(d.longest.Load()) && !d.overran.has(id)
+}
+
+// record notes a run of the handler that has just ended.
+func (d *deadlines) record(id string, queued, began, deadline time.Time) {
+	took := time.Since(began)
+	overran := time.Until(deadline) <= deadline.Sub(began)/10 // the cancellation can come early
+	d.overran.note(id, overran)
+	if overran && took > began.Sub(queued) {
+		return // a run that hangs says nothing about the time that other messages need
+	}
+	for old := d.longest.Load(); int64(took) > old && !d.longest.CompareAndSwap(old, int64(took)); {
+		old = d.longest.Load()
+	}
+}
+
+// recordTogether notes a run in the transaction of a batch or in a shared transaction.
+func (d *deadlines) recordTogether(m *member, began time.Time) {
+	if deadline, bounded := deadlineOf(m.ctx, m.msg); bounded {
+		d.record("", m.queued, began, deadline)
+	}
+}

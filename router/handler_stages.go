@@ -1,0 +1,361 @@
+package router
+
+import (
+	"cmp"
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"maps"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill"
+	"github.com/ThreeDotsLabs/watermill/components/delay"
+	"github.com/ThreeDotsLabs/watermill/message"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/identity"
+	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
+	"github.com/watermill-inbox/watermill-inbox/internal/logline"
+	"github.com/watermill-inbox/watermill-inbox/internal/output"
+	"github.com/watermill-inbox/watermill-inbox/internal/pipeline"
+	"github.com/watermill-inbox/watermill-inbox/internal/unwrap"
+	"github.com/watermill-inbox/watermill-inbox/middleware"
+)
+
+// ErrOutputWithoutOutbox is returned when a handler that has an inbox but no outbox returns
+// messages. A crash between the commit and their publication would lose those messages.
+var ErrOutputWithoutOutbox = middleware.ErrOutputWithoutOutbox
+
+var newAttempts = pipeline.NewAttempts.(func(middleware.FailureStore, middleware.AttemptsConfig) pipeline.Attempts)
+
+// buildStages returns the middlewares that the handler's settings require. Package pipeline defines
+// their order.
+func (h *handler) buildStages() (s pipeline.Stages, err error) {
+	p, router, identity := &h.plan, &h.router.cfg, h.inboxConfig()
+	s = pipeline.Stages{
+		Requeue: p.transport.Requeue, CustomID: p.spec.cfg.MessageID != nil, Redelivered: p.spec.cfg.Redelivered,
+		RequeueAll:  p.transport.Discards || p.backsOff() && p.nackDiscards(), // the backoff continues at the next delivery
+		Telemetry:   middleware.Telemetry(identity),
+		Interrupted: middleware.Interrupted,
+		Retry: middleware.Retry(middleware.RetryConfig{
+			Tries: p.retry.Tries, Interval: p.retry.Interval, MaxInterval: p.retry.MaxInterval, Permanent: p.retry.Permanent,
+			LongPausesOutside: p.backsOff() && p.onFailure != failTopic,
+		}, identity),
+		ShortErrors:      middleware.ShortErrors,
+		Recover:          middleware.Recover,
+		RejectUnreadable: h.rejectUnreadable,
+		Pause:            h.pauseStages(),
+		Redelivery:       h.redelivery(),
+	}
+	if s.Requeue == nil && p.transport.Disconnect != nil {
+		s.Requeue = h.disconnect
+	}
+	if limit := h.concurrencyLimit(); limit > 0 {
+		s.Limit = (&limiter{limit: limit}).stage
+	}
+	if s.Redelivered == nil {
+		s.Redelivered = p.transport.Redelivered
+	}
+	if h.mayJoin() {
+		s.Abandoned = middleware.Abandoned
+	}
+	h.subscriberTx.Joiner, h.subscriberTx.OnUse, h.subscriberTx.OnMissing = p.spec.cfg.Joiner, h.onSubscriberTx, h.onMissingSubscriberTx
+	if p.inbox && !p.transport.PlainContext {
+		s.SubscriberTx = &h.subscriberTx
+	}
+	if p.inbox {
+		s.Attempts = newAttempts(router.Inbox, h.attemptsConfig())
+	}
+	h.warnOfSkippedDeadHook()
+	if p.inbox && h.decode.Load() != nil {
+		s.MarkUnreadable = markUnreadable
+	}
+	if h.former != nil {
+		s.FormerName = middleware.SeenFormerly(h.former, identity, func(*message.Message) bool { return true }, h.router.closing)
+	}
+	s.Strict = h.strictChecks()
+	if p.mode != execBatch { // middleware.Batch contains these stages
+		h.addTransaction(&s)
+	}
+	if p.onFailure == failTopic {
+		s.DeadLetter, err = middleware.DeadLetter(router.DeadLetter.Publisher, router.DeadLetter.Topic, identity)
+	}
+	return s, err
+}
+
+func (h *handler) addTransaction(s *pipeline.Stages) {
+	p, router, identity, transaction := &h.plan, &h.router.cfg, h.inboxConfig(), h.unitOfWorkConfig()
+	store, outbox := h.stores()
+	if p.inbox {
+		s.Seen = middleware.Seen(store, identity, s.Redelivered)
+	}
+	if p.inbox && !p.outbox && !router.AcceptOutputLoss {
+		s.RefuseOutput = middleware.RefuseOutput
+	}
+	if p.outbox {
+		h.warnOfUnreadableDelay()
+		s.DelayOutput = delayOutput(p.spec.publisher)
+	}
+	if p.mode == execLeased {
+		lease := cmp.Or(p.spec.cfg.Lease, middleware.DefaultLease)
+		s.Transaction = middleware.Leased(router.UnitOfWork, store, middleware.LeasedConfig{
+			Lease: func(*message.Message) time.Duration { return lease }, Inbox: identity, UnitOfWork: transaction, Outbox: outbox,
+		})
+		return
+	}
+	s.Transaction = middleware.UnitOfWork(router.UnitOfWork, transaction)
+	// With Watermill's requestreply, these fields roll back the writes of a command handler that
+	// replies with an error. The reply can use the outbox store even with EnableOutbox off.
+	s.Work, s.Replies = router.UnitOfWork, router.Outbox
+	if p.inbox {
+		s.Inbox = middleware.Inbox(store, identity)
+	}
+	if p.outbox {
+		s.Outbox = middleware.Outbox(outbox)
+	}
+	if p.mode == execShared {
+		s.Shared = middleware.Shared(router.UnitOfWork, store, middleware.SharedConfig{
+			MaxMessages: p.batchSize, Order: position, Inbox: identity, UnitOfWork: transaction, Outbox: outbox,
+		})
+	}
+}
+
+// batchHandler adapts the batch function fn to Watermill, which passes one message per call. The
+// returned handler collects the messages of concurrent calls into batches for fn.
+func (h *handler) batchHandler(fn middleware.BatchFunc) message.HandlerFunc {
+	store, outbox := h.stores()
+	return middleware.Batch(h.router.cfg.UnitOfWork, store, middleware.BatchConfig{
+		MaxMessages: h.plan.batchSize, Wait: h.plan.spec.batch.Wait,
+		Order: position, Inbox: h.inboxConfig(), UnitOfWork: h.unitOfWorkConfig(), Outbox: outbox,
+	}, func(ctx context.Context, messages []*message.Message) ([]*message.Message, error) {
+		if err := h.stages.Pause.Check(ctx, messages[0]); err != nil {
+			return nil, pipeline.Excuse(err)
+		}
+		if err := h.subscriberTx.Check(messages[0].Context()); err != nil {
+			return nil, err
+		}
+		produced, err := fn(ctx, messages)
+		for _, msg := range messages {
+			err = cmp.Or(h.subscriberTx.Check(msg.Context()), err)
+		}
+		return produced, err
+	})
+}
+
+func position(msg *message.Message) uint64 { return delivery.RouteIn(msg.Context()).Position }
+
+// stores returns the inbox and the outbox. Each is nil if it is disabled for this handler.
+func (h *handler) stores() (store Inbox, outbox Outbox) {
+	if h.plan.inbox {
+		store = h.router.cfg.Inbox
+	}
+	if h.plan.outbox {
+		outbox = h.router.cfg.Outbox
+	}
+	return store, outbox
+}
+
+func (h *handler) consumer(msg *message.Message) string {
+	return delivery.Consumer(msg, h.plan.consumer)
+}
+
+func (h *handler) inboxConfig() middleware.InboxConfig {
+	return middleware.InboxConfig{
+		Consumer: h.consumer, MessageID: h.plan.spec.cfg.MessageID, IdempotencyKey: h.plan.spec.cfg.IdempotencyKey,
+		Logger: h.router.logger, MeterProvider: h.router.cfg.MeterProvider,
+	}
+}
+
+func (h *handler) unitOfWorkConfig() middleware.UnitOfWorkConfig {
+	cfg := middleware.UnitOfWorkConfig{Closing: h.router.closing, Logger: h.router.logger, Consumer: h.consumer}
+	cfg.SpareConnections, cfg.Isolation = h.router.cfg.SpareConnections, h.plan.isolation
+	if h.mayJoin() {
+		cfg.Joiner = h.join
+	}
+	return cfg
+}
+
+// DeadHook returns the handler's dead hook, or nil. See [delivery.DeadHookIn].
+func (h *handler) DeadHook() delivery.DeadHook {
+	if hook := h.plan.spec.cfg.OnDead; hook != nil {
+		return delivery.DeadHook(hook)
+	}
+	return delivery.DeadHook(h.router.cfg.OnDead)
+}
+
+// SpareConnections implements [delivery.HookedHandler].
+func (h *handler) SpareConnections() int { return h.router.cfg.SpareConnections }
+
+// Isolation implements [delivery.HookedHandler].
+func (h *handler) Isolation() sql.IsolationLevel { return h.plan.isolation }
+
+// attemptsConfig returns the settings of the handler's Attempts middleware.
+func (h *handler) attemptsConfig() middleware.AttemptsConfig {
+	cfg := middleware.AttemptsConfig{InboxConfig: h.inboxConfig(), Retry: h.retryPolicy, OnDead: middleware.DeadHook(h.DeadHook())}
+	if cfg.OnDead != nil && h.plan.onBackoff == failBroker && h.plan.receivesStored {
+		// The broker would discard a nacked message. Its policy has no backoff, so Crowded applies
+		// only after a failure of the hook, and moves the message to the retry queue.
+		cfg.Retry = func(msg *message.Message) middleware.RetryPolicy {
+			policy := h.retryPolicy(msg)
+			policy.Crowded = alwaysCrowded
+			return policy
+		}
+	}
+	return cfg
+}
+
+// warnOfSkippedDeadHook logs a warning if the handler's failed messages can bypass its dead hook.
+func (h *handler) warnOfSkippedDeadHook() {
+	var reason, remedy string
+	switch p := &h.plan; {
+	case h.DeadHook() == nil:
+		return
+	case !p.inbox:
+		reason, remedy = "the handler has no inbox", "Set Config.Inbox and enable the inbox for this handler."
+	case h.router.store.acceptor == nil:
+		reason, remedy = "the inbox store is not recognized as a store of package inboxstore", pipeline.UnwrapRemedy+"."
+	case p.onFailure == failTopic:
+		reason, remedy = "failed messages go to the dead-letter topic", "Remove Config.DeadLetter, or compensate in a handler of the dead-letter topic."
+	case p.onFailure == failBroker:
+		reason, remedy = "the broker dead-letters failed messages", "Set Retry.Pauses, so that the router retries failed messages and marks them as dead."
+	default:
+		return
+	}
+	logDeadHookSkipped.Log(h.startupLogger(), h.fields().Add(watermill.LogFields{"reason": reason, "remedy": remedy}))
+}
+
+// delayConfig returns the configuration of a publisher from delay.NewPublisher. If that is unreadable,
+// the default delay fails, so that no message is published early.
+func delayConfig(publisher message.Publisher) (delay.PublisherConfig, bool) {
+	cfg, found, err := introspect.DelayConfig[delay.PublisherConfig](publisher)
+	if err != nil {
+		cfg.DefaultDelayGenerator = func(delay.DefaultDelayGeneratorParams) (delay.Delay, error) { return delay.Delay{}, err }
+	}
+	return cfg, found || err != nil
+}
+
+// warnOfUnreadableDelay logs a warning if the default delay of the handler's publisher is unreadable.
+func (h *handler) warnOfUnreadableDelay() {
+	for _, layer := range unwrap.Layers(h.plan.spec.publisher) {
+		_, _, err := introspect.DelayConfig[delay.PublisherConfig](layer)
+		logline.IfUnreadable(h.startupLogger(), err,
+			fmt.Sprintf("The default delay is unknown, so handler %q fails if it returns a message without a delay.", h.plan.spec.name))
+	}
+}
+
+// delayOutput returns a middleware that applies the default delay of a handler's publisher to the
+// returned messages, which the outbox receives instead of that publisher. It returns nil if the
+// publisher has no default delay.
+func delayOutput(publisher message.Publisher) message.HandlerMiddleware {
+	for _, layer := range unwrap.Layers(publisher) {
+		cfg, ok := delayConfig(layer)
+		if !ok || cfg.DefaultDelayGenerator == nil {
+			continue
+		}
+		return func(next message.HandlerFunc) message.HandlerFunc {
+			return func(msg *message.Message) ([]*message.Message, error) {
+				topic := message.PublishTopicFromCtx(msg.Context())
+				produced, err := next(msg)
+				if err != nil {
+					return produced, err
+				}
+				for _, out := range produced {
+					if out == nil { // the outbox reports it
+						continue
+					}
+					if err := output.SetDelay(cfg, topic, out); err != nil {
+						return nil, fmt.Errorf("router: generate the delay of message %q: %w", out.UUID, err)
+					}
+				}
+				return produced, nil
+			}
+		}
+	}
+	return nil
+}
+
+// leadingDelays returns the number of publishers from delay.NewPublisher at the start of layers.
+func leadingDelays(layers []message.Publisher) (n int) {
+	for _, layer := range layers {
+		if _, ok := delayConfig(layer); !ok {
+			break
+		}
+		n++
+	}
+	return n
+}
+
+// With an inbox, a message that the subscriber's marshaler cannot decode is stored as dead under a
+// generated ID. When an operator replays it, the marshaler runs again. If decoding succeeds, the
+// message is handled as if the broker had just delivered it.
+
+// metadataUnread is a metadata key of a dead message that the marshaler could not decode. Its
+// value, such as the encoded AMQP headers, lets the subscriber decode the message again on replay.
+const metadataUnread = "watermill_inbox_unread"
+
+// rejectUnreadable returns a permanent error for a message that the subscriber's marshaler could
+// not decode, so neither the application's middlewares nor the handler see the message.
+func (h *handler) rejectUnreadable(next message.HandlerFunc) message.HandlerFunc {
+	return func(msg *message.Message) ([]*message.Message, error) {
+		unread := delivery.UnreadableIn(msg.Context())
+		if unread == nil {
+			if stored := delivery.StoredOf(msg); stored != nil && stored.Unreadable != nil {
+				return nil, middleware.Permanent(stored.Unreadable)
+			}
+			return next(msg)
+		}
+		remedy := "fix the marshaler, then replay the message from the inbox or republish it from the dead-letter topic"
+		if !h.plan.inbox && h.plan.onFailure != failTopic {
+			unread.Reject()
+			remedy = "the handler has no inbox or dead-letter topic, so the message is rejected: it goes to the queue's dead-letter exchange, or is lost if there is none"
+		}
+		return nil, delivery.UnreadableError{Err: fmt.Errorf("router: the subscriber's marshaler cannot read the message: %w; %s", unread.Err, remedy)}
+	}
+}
+
+// markUnreadable adds the metadataUnread key to a message that the marshaler could not decode,
+// before the message is stored as dead. A replay uses that key to decode the message again.
+func markUnreadable(next message.HandlerFunc) message.HandlerFunc {
+	return func(msg *message.Message) ([]*message.Message, error) {
+		produced, err := next(msg)
+		if err == nil {
+			return produced, nil
+		}
+		if unread := delivery.UnreadableIn(msg.Context()); unread != nil {
+			original, metadata := &delivery.In(msg.Context()).Original, message.Metadata{}
+			maps.Copy(metadata, original.Metadata)
+			metadata[metadataUnread] = cmp.Or(unread.Original, "unknown")
+			original.Metadata = metadata
+		}
+		return produced, err
+	}
+}
+
+// decodeAgain runs the subscriber's current marshaler on a replayed message that could not be
+// decoded when it first arrived. On success it overwrites the ID, payload and metadata of msg. On
+// failure it sets stored.Unreadable, so that the message becomes dead again.
+func (h *handler) decodeAgain(msg *message.Message, stored *delivery.Stored) {
+	if stored == nil || msg.Metadata[metadataUnread] == "" {
+		return
+	}
+	decode := h.decode.Load()
+	if decode == nil {
+		stored.Unreadable = errors.New("router: the message was stored undecoded, and the handler's current subscriber cannot decode stored messages; publish the message again")
+		return
+	}
+	defer func() {
+		if p := recover(); p != nil {
+			stored.Unreadable = fmt.Errorf("router: the subscriber's marshaler panicked: %v", p)
+		}
+	}()
+	again, err := (*decode)(msg.Payload, msg.Metadata[metadataUnread])
+	if err != nil {
+		stored.Unreadable = fmt.Errorf("router: the subscriber's marshaler still cannot read the message: %w; fix the marshaler, then replay the message", err)
+		return
+	}
+	msg.UUID, msg.Payload, msg.Metadata = again.UUID, again.Payload, again.Metadata
+	stored.Decoded = append([]byte{}, again.Payload...) // not nil, and safe from middlewares
+	// Rows written by earlier releases lack these flags. The decoded ID of a reused row belongs to another message.
+	stored.GeneratedID, stored.Undecorated = !identity.IsReused(stored.Key), true
+}

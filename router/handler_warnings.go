@@ -1,0 +1,156 @@
+package router
+
+import (
+	"errors"
+	"slices"
+	"strings"
+
+	"github.com/ThreeDotsLabs/watermill"
+	"github.com/ThreeDotsLabs/watermill/components/requeuer"
+	"github.com/ThreeDotsLabs/watermill/message"
+	wm "github.com/ThreeDotsLabs/watermill/message/router/middleware"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
+	"github.com/watermill-inbox/watermill-inbox/internal/logline"
+	"github.com/watermill-inbox/watermill-inbox/internal/pipeline"
+	"github.com/watermill-inbox/watermill-inbox/internal/transport"
+	"github.com/watermill-inbox/watermill-inbox/internal/unwrap"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+)
+
+// The compat files report code that was written for Watermill's router and would silently behave
+// differently on this router. tests/e2e/patterns compares the two routers.
+
+// firstReport records that the handler logs event, and reports whether it is the first time.
+func (h *handler) firstReport(event string) bool {
+	_, known := h.reported.LoadOrStore(event, true)
+	return !known
+}
+
+// reportRisk logs line once per handler. It returns an error if Config.Strict rejects the risk.
+func (h *handler) reportRisk(line logline.Risk, msg *message.Message) error {
+	if h.firstReport(line.Event) {
+		line.Log(h.router.logger, h.fields().Add(watermill.LogFields{"message_uuid": inbox.Clean(msg.UUID, inbox.MaxID)}))
+	}
+	return line.Err(h.router.logger, h.fields())
+}
+
+// reportSwallowed runs directly outside the application's middlewares, and reports those that ack a
+// broker's failed message. A stored message becomes dead in that case, and a nacked message is retried.
+func (h *handler) reportSwallowed(next message.HandlerFunc) message.HandlerFunc {
+	return func(msg *message.Message) ([]*message.Message, error) {
+		ctx := msg.Context()
+		d := delivery.In(ctx)
+		produced, err := next(msg)
+		outcome, cause := d.Outcome()
+		if err != nil && outcome == delivery.Failed && h.plan.startsOvertaking() && h.firstReport(logOvertaken.Event) {
+			logOvertaken.Log(h.router.logger, h.fields())
+		}
+		if err != nil || outcome != delivery.Failed || d.Stored != nil || isClosed(msg.Nacked()) || errors.Is(cause, delivery.ErrPaused) {
+			return produced, err
+		}
+		if msg.Metadata[wm.ReasonForPoisonedKey] != "" || h.subscriberTx.Check(ctx) != nil { // the message is poisoned or redelivered
+			return produced, nil
+		}
+		if err := h.reportRisk(logErrorSwallowed, msg); err != nil {
+			return nil, errors.Join(cause, err)
+		}
+		return produced, nil
+	}
+}
+
+// startsOvertaking reports whether a default lets later messages overtake a failed message, although
+// the subscriber delivers one message at a time.
+func (p *plan) startsOvertaking() bool {
+	return p.onFailure == failStore && p.transport.InFlight == 1 && p.retry.Aside == Auto && p.spec.cfg.Ordered == Auto && p.spec.cfg.OrderingKey == nil
+}
+
+// unusedDecorator returns a publisher decorator that wraps the handler's publisher, but not
+// the publisher to which the outbox forwards the handler's messages. It returns nil if there is none.
+func (h *handler) unusedDecorator(decorated message.Publisher) message.Publisher {
+	spec, layers := h.plan.spec, unwrap.Layers(decorated)
+	if !h.storesOutput() || len(layers) == 0 {
+		return nil
+	}
+	used := unwrap.Layers(routeOf(h.router.cfg.routes(), spec.publishTopic).publisher)
+	if spec.wrapped {
+		used = slices.Concat(used, unwrap.Layers(spec.publisher), []message.Publisher{noPublisher{}})
+	} else { // the handler's own wrappers cannot be told from decorators
+		layers = slices.DeleteFunc(layers[:len(layers)-1], func(p message.Publisher) bool { _, ok := delayConfig(p); return ok })
+	}
+	for _, layer := range layers {
+		if !slices.ContainsFunc(used, func(p message.Publisher) bool { return introspect.SameType(p, layer) }) {
+			return layer
+		}
+	}
+	return nil
+}
+
+// adaptRequeuer sets the message ID for the handler of Watermill's Requeuer. That handler receives a
+// message again after each failure, with the same UUID.
+func (s *handlerSpec) adaptRequeuer() {
+	if s.wrapped || s.name != "requeuer" || s.cfg.MessageID != nil {
+		return
+	}
+	s.cfg.MessageID = func(msg *message.Message) string {
+		failure := []string{msg.Metadata[wm.PoisonedTopicKey], msg.Metadata[wm.PoisonedHandlerKey], msg.Metadata[requeuer.RetriesKey]}
+		if msg.UUID == "" || strings.Join(failure, "") == "" {
+			return msg.UUID
+		}
+		return storableKey(msg.UUID + "/" + strings.Join(failure, "/"))
+	}
+}
+
+// storesOutput reports whether the outbox receives messages that Watermill would publish.
+func (h *handler) storesOutput() bool {
+	return h.plan.outbox && h.plan.spec.publishTopic != "" && h.plan.mode != execBatch
+}
+
+// withInner wraps a handler's function in the inner stages.
+func (h *handler) withInner(fn message.HandlerFunc) message.HandlerFunc {
+	if h.storesOutput() {
+		fn = h.checkOutput(fn)
+	}
+	return pipeline.Wrap(fn, h.stages.Inner())
+}
+
+// checkOutput runs in the transaction, so its error keeps the messages from being published.
+func (h *handler) checkOutput(next message.HandlerFunc) message.HandlerFunc {
+	p := &h.plan
+	ownTopic := p.inbox && p.spec.publishTopic == p.spec.topic && p.spec.cfg.MessageID == nil
+	inOrder := p.ordering == transport.Ordered || p.transport.InFlight == 1
+	return func(msg *message.Message) ([]*message.Message, error) {
+		id := msg.UUID
+		produced, err := next(msg)
+		if err != nil || len(produced) == 0 || slices.Contains(produced, nil) { // the outbox reports nil
+			return produced, err
+		}
+		if ownTopic && slices.ContainsFunc(produced, func(out *message.Message) bool { return out.UUID == id }) {
+			err = h.reportRisk(logRepublished, msg)
+		}
+		if (inOrder || len(produced) > 1) && outboxstore.FromMessage("", produced[0]).OrderingKey == "" && h.firstReport(logOutputUnordered.Event) {
+			logOutputUnordered.Log(h.router.logger, h.fields())
+		}
+		return produced, err
+	}
+}
+
+// warnOfOutputMiddlewares reports the middlewares that might expect the handler's returned messages.
+// They run outside the transaction, so the messages are committed by the time they could see them.
+//
+// Passing them copies would not help: the router could not tell a message that replaces a copy from an
+// added message, and would either publish the output twice or lose the addition.
+func (h *handler) warnOfOutputMiddlewares() {
+	if !h.storesOutput() {
+		return
+	}
+	names, err := introspect.CustomMiddlewares(embeddedRouter(h.router), h.plan.spec.name, message.NewRouter)
+	if err != nil {
+		transport.Unreadable(err, "A middleware may expect the handler's returned messages, which it does not receive.").Log(h.startupLogger(), h.fields())
+	}
+	if len(names) > 0 {
+		logOutputMissed.Log(h.startupLogger(), h.fields().Add(watermill.LogFields{"middlewares": strings.Join(names, ", ")}))
+	}
+}

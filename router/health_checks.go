@@ -1,0 +1,231 @@
+package router
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+
+	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/halfopen"
+	"github.com/watermill-inbox/watermill-inbox/internal/health"
+	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
+	"github.com/watermill-inbox/watermill-inbox/internal/timeutil"
+	"github.com/watermill-inbox/watermill-inbox/internal/transport"
+	"github.com/watermill-inbox/watermill-inbox/internal/unwrap"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+)
+
+// checkDependencies checks the database and the brokers concurrently, and returns the first failure.
+func (r *Router) checkDependencies(ctx context.Context) error {
+	h := &r.health
+	h.findPublishers.Do(r.addPublisherChecks)
+	h.mu.Lock()
+	brokers := slices.Clone(h.brokers)
+	h.mu.Unlock()
+	calls := make([]*health.Call, len(brokers))
+	for i, b := range brokers {
+		calls[i] = b.probe.Start(r.closing, b.pinger.Ping)
+	}
+	if err := r.pingDatabase(ctx); err != nil {
+		return &healthError{databaseUnavailable, err}
+	}
+	if err := halfopen.Of(r.cfg.UnitOfWork).Err(); err != nil {
+		return &healthError{databaseUnavailable, err}
+	}
+	if err := r.checkWritable(ctx); err != nil {
+		return err
+	}
+	for i, call := range calls {
+		if err := call.Wait(ctx); err != nil {
+			return &healthError{brokerUnavailable, fmt.Errorf("%s: %w", brokers[i].name, err)}
+		}
+	}
+	return nil
+}
+
+// poolWait is how long a ping through the pool may take before a second ping bypasses the pool.
+const poolWait = 250 * time.Millisecond
+
+// pingDatabase returns nil if the database responds, even if the pool has no free connection.
+func (r *Router) pingDatabase(ctx context.Context) error {
+	work := r.cfg.UnitOfWork
+	pooled := r.health.pooled.Start(r.closing, work.Ping)
+	if await(pooled.Done(), poolWait) {
+		if err := pooled.Wait(ctx); !errors.Is(err, context.DeadlineExceeded) {
+			return err
+		}
+	}
+	direct := r.health.direct.Start(r.closing, func(ctx context.Context) error {
+		// The pool itself may have used up the server's limit.
+		if err := work.Ping(health.BypassPool(ctx)); !health.AtConnectionLimit(err) {
+			return err
+		}
+		return nil
+	})
+	first, second := pooled, direct
+	select {
+	case <-pooled.Done():
+	case <-direct.Done():
+		first, second = direct, pooled
+	case <-ctx.Done():
+	}
+	if first.Wait(ctx) == nil || second.Wait(ctx) == nil { // either response proves availability
+		return nil
+	}
+	return direct.Wait(ctx)
+}
+
+// brokerCheck is the readiness check of one subscriber or publisher.
+type brokerCheck struct {
+	name   string
+	pinger transport.Pinger
+	probe  health.Probe
+	users  int // guarded by healthState.mu
+}
+
+// addBroker adds a check, or returns the existing check of pinger, which handlers can share. It
+// returns nil if pinger is nil.
+func (h *healthState) addBroker(name string, pinger transport.Pinger) *brokerCheck {
+	if pinger == nil {
+		return nil
+	}
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	canCompare := introspect.Comparable(pinger)
+	for _, b := range h.brokers {
+		if canCompare && b.pinger == pinger {
+			b.users++
+			return b
+		}
+	}
+	b := &brokerCheck{name: name, pinger: pinger, users: 1}
+	h.brokers = append(h.brokers, b)
+	return b
+}
+
+// removeBroker undoes the call of addBroker that returned b.
+func (h *healthState) removeBroker(b *brokerCheck) {
+	if b == nil {
+		return
+	}
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	b.users--
+	h.brokers = slices.DeleteFunc(h.brokers, func(b *brokerCheck) bool { return b.users == 0 })
+}
+
+// startHealthChecks adds the subscriber to the readiness check. It also clears the liveness failure
+// of the handler's previous subscription.
+func (s *subscription) startHealthChecks() {
+	h, spec := &s.router.health, s.request.spec
+	s.label = fmt.Sprintf("handler %q", spec.name)
+	if spec.name == "" { // see ensureStarted
+		s.label = fmt.Sprintf("the handler of topic %q", spec.topic)
+	}
+	s.broker = h.addBroker("the subscriber of "+s.label, transport.SubscriberPinger(spec.cfg.Transport, spec.topic, spec.subscribers...))
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	delete(h.ended, s.label)
+}
+
+// addPublisherChecks adds the router's publishers to the readiness check.
+func (r *Router) addPublisherChecks() {
+	for i, route := range r.cfg.routes() {
+		name := "Config.Publisher"
+		if len(r.cfg.Routes) > 0 {
+			name = fmt.Sprintf("the publisher of route %q", route.name)
+		}
+		r.health.addBroker(name, outboxPinger(route.publisher, r.forwarders[i]))
+	}
+	r.health.addBroker("DeadLetter.Publisher", transport.PublisherPinger(r.cfg.DeadLetter.Publisher))
+}
+
+// outboxPinger returns the check of a forwarder's publisher. If the publisher cannot be checked,
+// the forwarder reports the outages that it detects while publishing.
+func outboxPinger(publisher message.Publisher, forwarder *outboxstore.Forwarder) transport.Pinger {
+	if pinger := transport.PublisherPinger(publisher); pinger != nil {
+		return pinger
+	}
+	return forwarderPinger{forwarder}
+}
+
+type forwarderPinger struct{ forwarder *outboxstore.Forwarder }
+
+func (p forwarderPinger) Ping(context.Context) error { return health.ForwarderOutage(p.forwarder) }
+
+// checkWritable returns an error if the database rejects or blocks the router's writes. The previous result
+// applies until a slow check ends. A busy pool alone must not fail readiness.
+func (r *Router) checkWritable(ctx context.Context) error {
+	h, work, statement := &r.health, r.cfg.UnitOfWork, r.writeCheck()
+	if statement == "" {
+		return nil
+	}
+	call := h.writable.Start(r.closing, func(ctx context.Context) error {
+		connected, blocked := false, false
+		err := work.Do(ctx, func(ctx context.Context) error {
+			conn, err := work.Conn(ctx)
+			if err == nil && conn.Native() != nil { // sends a deferred BEGIN, which can wait for a busy pooler
+				connected = true
+				_, err = conn.Exec(ctx, statement)
+				blocked = err != nil && ctx.Err() != nil || work.Class(err) == dialect.LockTimeout
+			}
+			return err
+		})
+		h.readOnly.Store(rejectsWrites(err))
+		if !connected && errors.Is(err, context.DeadlineExceeded) { // the pool may be full of blocked work
+			ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), health.Timeout)
+			defer cancel()
+			blocked = halfopen.Of(work).Blocks(ctx, statement)
+		}
+		if blocked {
+			h.blockedWrites.Add(1)
+		} else {
+			h.blockedWrites.Store(0)
+		}
+		return err
+	})
+	timeutil.Sleep(ctx, poolWait, call.Done())
+	switch {
+	case h.readOnly.Load():
+		return &healthError{check: databaseReadOnly}
+	case h.blockedWrites.Load() >= maxBlockedWrites:
+		return &healthError{databaseUnavailable, errWritesBlocked}
+	}
+	return nil
+}
+
+// maxBlockedWrites lets readiness pass during the brief lock of a migration.
+const maxBlockedWrites = 3
+
+var errWritesBlocked = errors.New("writes time out; check for a lock on the whole inbox or outbox table")
+
+// writeCheck returns a statement that touches no row but fails on a read-only server, or "" if there is
+// nothing to check. Unlike a query of the settings, it respects the user's exemptions, and its failure
+// makes the pool reconnect, so an idle router also finds the new primary.
+func (r *Router) writeCheck() string {
+	d := r.cfg.UnitOfWork.Dialect()
+	if d.Name != dialect.Postgres.Name && d.Name != dialect.MySQL.Name {
+		return "" // on SQLite, the check would compete for the only write lock
+	}
+	if _, ok := unwrap.As[*inboxstore.Store](r.cfg.Inbox); ok {
+		return d.Rewrite(health.InboxWritable)
+	}
+	if _, ok := unwrap.As[*outboxstore.Store](r.cfg.Outbox); ok {
+		return d.Rewrite(health.OutboxWritable)
+	}
+	return ""
+}
+
+func rejectsWrites(err error) bool {
+	var postgres interface{ SQLState() string }
+	if errors.As(err, &postgres) {
+		const readOnly, notSupported = "25006", "0A000" // a standby does not support lib/pq's BEGIN READ WRITE
+		return postgres.SQLState() == readOnly || postgres.SQLState() == notSupported
+	}
+	return dialect.ReadOnlyServer(err)
+}

@@ -1,0 +1,230 @@
+package router
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"io/fs"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/halfopen"
+	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
+	"github.com/watermill-inbox/watermill-inbox/internal/logline"
+	"github.com/watermill-inbox/watermill-inbox/internal/notify"
+	"github.com/watermill-inbox/watermill-inbox/internal/optional"
+	"github.com/watermill-inbox/watermill-inbox/internal/pauses"
+	"github.com/watermill-inbox/watermill-inbox/internal/pipeline"
+	"github.com/watermill-inbox/watermill-inbox/internal/queryplan"
+	"github.com/watermill-inbox/watermill-inbox/internal/transport"
+	"github.com/watermill-inbox/watermill-inbox/internal/unwrap"
+	"github.com/watermill-inbox/watermill-inbox/middleware"
+)
+
+const checkTimeout = 30 * time.Second
+
+// check validates the handlers' settings, the database connection and the schema, so that problems
+// fail startup instead of the first message. Handlers that were added directly to the embedded
+// Watermill router are validated later, when they subscribe.
+func (r *Router) check(parent context.Context) error {
+	ctx, cancel := r.checkContext(parent)
+	defer cancel()
+	r.mu.Lock()
+	specs := slices.Clone(r.registered)
+	r.mu.Unlock()
+	couldShare, errs := r.checkHandlers(specs)
+	if err := r.cfg.UnitOfWork.Ping(ctx); err != nil {
+		return pipeline.JoinDistinct(append(errs, fmt.Errorf("router: the database is unavailable: %w", err))...)
+	}
+	if r.cfg.Inbox != nil {
+		errs = append(errs, r.cfg.Inbox.Check(ctx))
+	}
+	if r.cfg.Outbox != nil {
+		errs = append(errs, r.cfg.Outbox.Check(ctx))
+	}
+	if err := pipeline.JoinDistinct(errs...); err != nil {
+		return err
+	}
+	r.warnOfDatabase(ctx)
+	if r.store.pauses != nil {
+		// A paused consumer should not begin to consume.
+		if err := r.readPauses(ctx).Unsupported; err != nil {
+			logPausesUnavailable.Log(r.logger, watermill.LogFields{"err": err.Error()})
+		}
+	}
+	if err := errors.Join(r.readFormerBacklog(ctx), r.checkControlTables(parent)); err != nil {
+		return err
+	}
+	r.inspectDependencies(parent)
+	if len(couldShare) > 0 {
+		logCouldShare.Log(r.logger,
+			watermill.LogFields{"consumers": strings.Join(couldShare, ", ")})
+	}
+	return nil
+}
+
+// finishStartup runs once all handlers have subscribed. It reports the warnings of the startup, and
+// fails the startup if Config.Strict rejects any. Concurrent calls wait for the first.
+func (r *Router) finishStartup() {
+	r.startupEnd.Do(func() {
+		ctx, cancel := r.checkContext(context.Background())
+		defer cancel()
+		r.warnOfFormerBacklog()
+		events, rejected := r.policy.EndStartup()
+		err := strictError(rejected)
+		if err == nil {
+			err = r.recordNewNames(ctx)
+		}
+		if err != nil {
+			r.awaitRescues(ctx, r.closing) // see guard.Subscribe
+			r.fail(err)
+			r.beginClosing()
+		} else if len(events) > 0 && !r.isClosing() {
+			logStartupWarnings.Log(r.logger, watermill.LogFields{"events": strings.Join(events, ", ")})
+		}
+	})
+}
+
+// checkContext returns the context for queries at startup. It is canceled when the router closes,
+// because a shutdown must not wait for an unresponsive database.
+func (r *Router) checkContext(parent context.Context) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithTimeout(parent, checkTimeout)
+	asked := r.asked
+	go func() {
+		defer cancel()
+		select {
+		case <-r.closing:
+		case <-asked:
+		case <-ctx.Done():
+		}
+	}()
+	return ctx, cancel
+}
+
+// warnOfDatabase logs a warning for each database setting that can lose messages or disrupt delivery.
+func (r *Router) warnOfDatabase(ctx context.Context) {
+	warnings, err := r.cfg.UnitOfWork.Warnings(ctx)
+	if err != nil {
+		logDatabaseCheckFailed.Log(r.logger, watermill.LogFields{"err": err.Error()})
+	}
+	for _, w := range warnings {
+		line := logDatabaseUnsafe
+		if w.Check == "cluster" || w.Check == "binary log" {
+			line = logDatabaseDisruptive
+		}
+		line.Log(r.logger, watermill.LogFields{"check": w.Check, "cause": w.Cause, "remedy": w.Remedy})
+	}
+	if queryplan.New(r.cfg.UnitOfWork).LacksIndexes(ctx) {
+		logIndexesMissing.Log(r.logger, nil)
+	}
+}
+
+// checkHandlers validates the settings of the registered handlers, and returns the consumers that
+// could benefit from SubscriberConfig.Batch. An application's subscriber wrapper can hide settings
+// from this check, so each handler is validated again when it subscribes.
+func (r *Router) checkHandlers(specs []handlerSpec) (couldShare []string, errs []error) {
+	handlers := map[string]string{} // handler names by consumer
+	for _, spec := range specs {
+		p := resolve(r.cfg, r.store, spec, spec.inspect())
+		errs = append(errs, p.validate(r.cfg)...)
+		if !p.inbox {
+			continue
+		}
+		if first, taken := handlers[p.consumer]; taken {
+			errs = append(errs, fmt.Errorf("router: handlers %q and %q share the consumer name %q, so they would skip each other's messages; give each handler a unique SubscriberConfig.Consumer", first, spec.name, p.consumer))
+		}
+		handlers[p.consumer] = spec.name
+		if p.couldShare() && !p.transport.Inbox { // that subscriber's consumer is not known yet
+			couldShare = append(couldShare, p.consumer)
+		}
+	}
+	return couldShare, errs
+}
+
+func (s handlerSpec) inspect() transport.Traits {
+	return transport.InspectWith(s.cfg.Transport, s.topic, middleware.DefaultAttempts, s.subscribers...)
+}
+
+// Tests replace these variables with changed types.
+var (
+	samplePool, sampleTx any = new(sql.DB), new(sql.Tx)
+	embeddedRouter           = func(r *Router) any { return r.Router }
+)
+
+// inspectDependencies logs [logline.Unreadable] for the probes whose callers have no logger, or run too
+// late to fail the startup.
+func (r *Router) inspectDependencies(ctx context.Context) {
+	ctx, cancel := r.checkContext(ctx)
+	defer cancel()
+	work := r.cfg.UnitOfWork
+	logline.CheckWarningLevel(r.logger)
+
+	_, err := introspect.Connector(samplePool)
+	logline.IfUnreadable(r.logger, err, "Health checks ping a *sql.DB through its pool, so they can fail while the pool is exhausted. Half-open connections are not detected.")
+	logline.IfUnreadable(r.logger, halfopen.Inspect(ctx, work), "A half-open database connection fails readiness, but is not closed.")
+	_, err = introspect.BelongsTo(sampleTx, nil)
+	logline.IfUnreadable(r.logger, err, "Without a Joiner, a handler stops if it reads watermill-sql's transaction.")
+	logline.IfUnreadable(r.logger, introspect.CheckContexts(), "A failed message of an ordered subscriber stays unacked during its backoff, and a retry lacks Kafka's context values.")
+
+	if logline.Unreadable.Rejected(r.logger) { // otherwise the listener's warning is enough
+		notify.Of(work).CheckDriver(ctx, r.logger)
+	}
+	if work.Dialect().Stepwise() {
+		logline.IfUnreadable(r.logger, r.checkMySQLErrors(ctx),
+			"MySQL error numbers are parsed from the error text. If that fails, mysqluow assumes that the transaction was rolled back.")
+	}
+}
+
+// checkMySQLErrors selects an unknown column, because only a failed statement reveals the driver's error type.
+func (r *Router) checkMySQLErrors(ctx context.Context) error {
+	rows, err := r.cfg.UnitOfWork.Look(ctx, "SELECT watermill_inbox_expected_error")
+	if err == nil {
+		return rows.Close()
+	}
+	_, err = introspect.MySQLNumber(err)
+	return err
+}
+
+// storeFeatures holds the optional interfaces of the inbox store, which [Inbox] does not require. A
+// field is nil if the store does not implement that interface.
+type storeFeatures struct {
+	acceptor     inboxstore.Acceptor
+	names        nameStore
+	backlog      backlogStore
+	pauses       *pauses.Cache
+	consumerSQL  *optional.Feature // see warnOfUnprefixedRows
+	noRetryQueue bool              // a custom dialect has no retry.sql
+}
+
+// nameStore records when a consumer was renamed, and finds messages that were processed under its
+// former name.
+type nameStore interface {
+	NameConsumer(ctx context.Context, consumer, former string) (kept bool, err error)
+	SeenFormerly(ctx context.Context, key inbox.Key, former string) (bool, error)
+}
+
+type backlogStore interface {
+	Backlog(context.Context) ([]inboxstore.Backlog, error)
+}
+
+func inspectStore(cfg Config) (f storeFeatures) {
+	f.acceptor, _ = unwrap.As[inboxstore.Acceptor](cfg.Inbox)
+	f.names, _ = unwrap.As[nameStore](cfg.Inbox)
+	f.consumerSQL = optional.New(cfg.UnitOfWork, "consumer.sql")
+	f.backlog, _ = unwrap.As[backlogStore](cfg.Inbox)
+	if source, ok := unwrap.As[pauses.Source](cfg.Inbox); ok {
+		f.pauses = pauses.NewCache(source)
+	}
+	if d := cfg.UnitOfWork.Dialect(); d.SQL != nil {
+		_, inboxErr := fs.Stat(d.SQL, "inbox.sql") // the memory store's dialect has no files
+		_, retryErr := fs.Stat(d.SQL, "retry.sql")
+		f.noRetryQueue = inboxErr == nil && retryErr != nil
+	}
+	return f
+}

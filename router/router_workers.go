@@ -1,0 +1,209 @@
+package router
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"runtime/debug"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill"
+
+	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/activity"
+	"github.com/watermill-inbox/watermill-inbox/internal/purge"
+	"github.com/watermill-inbox/watermill-inbox/internal/telemetry"
+	"github.com/watermill-inbox/watermill-inbox/internal/testhook"
+	"github.com/watermill-inbox/watermill-inbox/internal/timeutil"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+)
+
+// workers are the background workers of a running router.
+type workers struct {
+	router *Router
+	stops  []func() // called sequentially, in the order in which the workers started
+
+	mu       sync.Mutex
+	errs     []error
+	panicked any
+}
+
+// startWorkers starts the background workers that the configuration requires. They ignore the
+// cancellation of ctx and run until stop is called. The schedules and then the outbox forwarders
+// are stopped first, so the other workers keep running while the remaining messages are published.
+func (r *Router) startWorkers(ctx context.Context) *workers {
+	w := &workers{router: r}
+	ctx = context.WithoutCancel(ctx)
+	var forwarders []func(context.Context) error
+	for _, f := range r.forwarders {
+		forwarders = append(forwarders, r.afterStartup(forwarderLoop(ctx, f)))
+	}
+	w.start(ctx, "recurring", r.scheduleLoops(ctx)...)
+	w.start(ctx, "forwarder", forwarders...)
+	w.start(ctx, "retention", r.purgeLoops()...)
+	w.start(ctx, "backlog", r.afterStartup(r.watchBacklog))
+	w.start(ctx, "pool", r.watchPool)
+	w.stops = append(w.stops, r.recordActivity())
+	if r.cfg.Outbox != nil {
+		w.stops = append(w.stops, r.cfg.Outbox.Observe(r.cfg.MeterProvider))
+	}
+	if r.cfg.Inbox != nil {
+		w.stops = append(w.stops, r.cfg.Inbox.Observe(r.cfg.MeterProvider, r.consumerNames))
+	}
+	return w
+}
+
+// afterStartup returns a worker that calls run once all handlers have subscribed, because an
+// in-process broker drops the messages of a topic without a subscriber. Watermill's router also
+// reports that it is running after a failed or canceled startup, but the router is then closing.
+func (r *Router) afterStartup(run func(context.Context) error) func(context.Context) error {
+	return func(ctx context.Context) error {
+		r.awaitStartup(ctx)
+		if ctx.Err() != nil || r.isClosing() {
+			return nil
+		}
+		return run(ctx)
+	}
+}
+
+// awaitStartup blocks until startup has finished, the router closes or ctx is canceled.
+func (r *Router) awaitStartup(ctx context.Context) {
+	if awaitAll(ctx, r.closing, r.Running()); r.IsRunning() {
+		r.finishStartup() // the last handler has called it, unless a decorator has replaced a Subscribe call
+	}
+}
+
+// start runs each function in a goroutine until stop is called. They are stopped concurrently.
+func (w *workers) start(ctx context.Context, name string, runs ...func(context.Context) error) {
+	ctx, cancel := context.WithCancel(ctx)
+	var running sync.WaitGroup
+	for _, run := range runs {
+		running.Go(func() { w.watch(ctx, name, run) })
+	}
+	w.stops = append(w.stops, func() { cancel(); running.Wait() })
+}
+
+// watch runs a background worker, such as the outbox forwarder. If the worker fails or panics,
+// watch records the cause and shuts down the router, which would otherwise still look healthy.
+func (w *workers) watch(ctx context.Context, name string, run func(context.Context) error) {
+	defer func() {
+		if p := recover(); p != nil {
+			w.router.health.workerFailed(ctx, name, p)
+			w.mu.Lock()
+			w.panicked = fmt.Sprintf("%v\n\nstack of the router's %s worker:\n%s", p, name, debug.Stack())
+			w.mu.Unlock()
+			w.router.beginClosing()
+		}
+	}()
+	if err := run(ctx); err != nil && !errors.Is(err, context.Canceled) {
+		w.router.health.workerFailed(ctx, name, err)
+		w.mu.Lock()
+		w.errs = append(w.errs, fmt.Errorf("router: %s: %w", name, err))
+		w.mu.Unlock()
+		w.router.beginClosing()
+	}
+}
+
+func (w *workers) stop() error {
+	for _, stop := range w.stops {
+		stop()
+	}
+	return errors.Join(w.errs...)
+}
+
+// panicOn rethrows a worker's panic, such as one from the publisher, in the goroutine of Run.
+func (w *workers) panicOn() {
+	if w.panicked != nil {
+		panic(w.panicked)
+	}
+}
+
+const poolPeriod = 5 * time.Second
+
+// watchPool warns once if the connection pool keeps closing and reopening connections.
+func (r *Router) watchPool(ctx context.Context) error {
+	for timeutil.Sleep(ctx, poolPeriod) {
+		if w, found := r.cfg.UnitOfWork.IdleWarning(); found {
+			logPoolChurn.Log(r.logger, watermill.LogFields{"cause": w.Cause, "remedy": w.Remedy})
+			break
+		}
+	}
+	return nil
+}
+
+// purgeLoops returns the workers that delete rows past their retention. The inbox and the outbox have
+// separate workers, so that a long purge of one does not delay the other.
+func (r *Router) purgeLoops() (loops []func(context.Context) error) {
+	keep := r.cfg.Retention
+	ages := purge.Retention{Processed: keep.Processed, Stored: keep.Stored, Forwarded: keep.Forwarded, Dead: keep.Dead}
+	purged := telemetry.NewPurged(r.cfg.MeterProvider)
+	shared := purge.Loop{
+		Every: keep.Every, Chunk: keep.Chunk, Pace: purge.NewPace(r.cfg.UnitOfWork), Provider: r.cfg.MeterProvider,
+		Failed: func(err error) { logPurgeFailed.Log(r.logger, err, watermill.LogFields{"every": keep.Every.String()}) },
+	}
+	if store := r.cfg.Inbox; store != nil {
+		loop := shared
+		loop.Gauge, loop.Purged, loop.Lag = telemetry.InboxPurgeLag, purged.Inbox, purge.Lag(store, ages)
+		// A subscriber can enable the inbox even if the router's setting is off.
+		loop.Enabled = func() bool { return r.cfg.EnableInbox != Off || len(r.consumerNames()) > 0 }
+		loop.Purge = func(ctx context.Context) (int64, error) {
+			return store.Purge(ctx, inboxstore.Retention{Processed: keep.Processed, Stored: keep.Stored, Dead: keep.Dead}, keep.Chunk)
+		}
+		loops = append(loops, loop.Run)
+	}
+	if store := r.cfg.Outbox; store != nil {
+		loop := shared
+		loop.Gauge, loop.Purged, loop.Lag = telemetry.OutboxPurgeLag, purged.Outbox, purge.Lag(store, ages)
+		loop.Purge = func(ctx context.Context) (int64, error) {
+			return store.Purge(ctx, outboxstore.PurgePolicy{Forwarded: keep.Forwarded, Dead: keep.Dead, Chunk: keep.Chunk})
+		}
+		loops = append(loops, loop.Run)
+	}
+	return loops
+}
+
+// recordActivity records the counts and heartbeats that the console shows, until stop is called.
+func (r *Router) recordActivity() (stop func()) {
+	var consumers []string
+	stopHeartbeats := activity.Reporter{
+		Work: r.cfg.UnitOfWork, Logger: r.logger, Name: strings.Trim(r.cfg.Service+"/"+r.cfg.Name, "/"), PurgeLag: r.excessPurgeLag,
+		Started: func(ctx context.Context) bool {
+			r.awaitStartup(ctx)
+			return !r.isClosing()
+		},
+		Consumers: func() []string {
+			if names := r.consumerNames(); !r.isClosing() { // at shutdown, handlers outlive their subscriptions
+				consumers = names
+			}
+			return consumers
+		},
+	}.Start()
+	stopCounts := activity.Start(r.cfg.UnitOfWork, r.logger)
+	return func() { stopHeartbeats(); stopCounts() }
+}
+
+// excessPurgeLag returns the largest lag of the stores that the router purges. It subtracts
+// Retention.Every, because a healthy purge lags by up to one interval.
+func (r *Router) excessPurgeLag(ctx context.Context) (time.Duration, error) {
+	keep := r.cfg.Retention
+	ages := purge.Retention{Processed: keep.Processed, Stored: keep.Stored, Forwarded: keep.Forwarded, Dead: keep.Dead}
+	var in, out time.Duration
+	var inErr, outErr error
+	if r.cfg.Inbox != nil && (r.cfg.EnableInbox != Off || len(r.consumerNames()) > 0) {
+		in, inErr = purge.Lag(r.cfg.Inbox, ages)(ctx)
+	}
+	if r.cfg.Outbox != nil {
+		out, outErr = purge.Lag(r.cfg.Outbox, ages)(ctx)
+	}
+	return max(0, max(in, out)-keep.Every), errors.Join(inErr, outErr)
+}
+
+// forwarderLoop returns f.Run, unless package routertest runs the router.
+func forwarderLoop(ctx context.Context, f *outboxstore.Forwarder) func(context.Context) error {
+	if driver := testhook.In[testhook.Driver](ctx); driver != nil {
+		return driver.Adopt(ctx, testhook.OutboxQueue, f.RunOnce)
+	}
+	return f.Run
+}

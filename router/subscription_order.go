@@ -1,0 +1,139 @@
+package router
+
+import (
+	"cmp"
+	"context"
+	"strconv"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
+	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/internal/transport"
+)
+
+// hold returns the settings with which the retry queue keeps the order of messages from the broker.
+func (s *subscription) hold(msg *message.Message) delivery.Hold {
+	p, hold := &s.plan, s.orderedHold(msg)
+	if _, partitioned := p.transport.Partition(msg.Context()); partitioned {
+		return hold
+	}
+	hold.TopicKey = p.topicKey(hold)
+	if hold.Key == "" && p.spec.cfg.Joiner == nil {
+		hold.AckDelay, hold.Backlog = p.ackDelay(), s.pausedBacklog(msg)
+	}
+	return hold
+}
+
+// topicKey returns [delivery.Hold.TopicKey]. An ordered subscription with OrderingKey has none, because
+// it uses both kinds of keys and must not merge them.
+func (p *plan) topicKey(ordered delivery.Hold) string {
+	if (ordered.Key != "") == (p.spec.cfg.OrderingKey != nil) {
+		return ""
+	}
+	return cmp.Or(ordered.Key, storableKey(rowformat.ImplicitOrderingKey("topic "+p.spec.topic)))
+}
+
+// inboxPlan implements [transport.Handshake.InboxPlan].
+func (s *subscription) inboxPlan() (plan transport.InboxPlan) {
+	if !s.resolved.Load() || !s.plan.receivesStored {
+		return plan
+	}
+	if !s.plan.transport.Partitioned {
+		plan.TopicKey = s.plan.topicKey(s.orderedHold(message.NewMessageWithContext(s.ctx, "", nil)))
+	}
+	plan.StartsLate = s.concurrencyLimit() > 0
+	return plan
+}
+
+// pausedBacklog returns the backlog that a pause creates in the inbox, or nil if the subscription
+// stores no paused messages or has no order to keep.
+func (s *subscription) pausedBacklog(msg *message.Message) *delivery.Backlog {
+	p, b := &s.plan, &s.backlog
+	if !p.receivesStored || s.router.store.pauses == nil || p.onBackoff == failHold || p.transport.Concurrent || p.transport.KeepsBacklog() {
+		return nil
+	}
+	if p.transport.InFlight != 1 {
+		b.Observe(msg)
+	}
+	if b.Pending() && introspect.HasOwnValues(msg.Context(), s.ctx) { // such messages are never stored
+		b.SetPending(false)
+	}
+	return b
+}
+
+func (p *plan) ackDelay() time.Duration {
+	return min(cmp.Or(p.transport.HoldLimit, transport.ShortHold), transport.ShortHold)
+}
+
+// orderedHold returns the settings with which a failed message from the broker is stored in the retry
+// queue, and later messages are stored behind it. It returns the zero value if the subscription
+// does not preserve the order in this way.
+func (s *subscription) orderedHold(msg *message.Message) delivery.Hold {
+	p, rescues := &s.plan, s.rescued.Load() != nil
+	// A non-zero Hold makes every message check the retry queue on a second database connection. A
+	// handler that joins its subscriber's transaction (Joiner) may have only one connection.
+	if p.onBackoff != failHold && p.onBackoff != failHoldUntilConcurrent || p.spec.cfg.Joiner != nil {
+		return delivery.Hold{}
+	}
+	scope := "topic " + p.spec.topic
+	partition, partitioned := p.transport.Partition(msg.Context())
+	if partitioned {
+		scope += ", partition " + strconv.Itoa(int(partition))
+	} else if p.transport.Concurrent || !p.transport.Flat && !rescues {
+		return delivery.Hold{} // a key for the topic could block unrelated messages
+	}
+	// A failed message stays unacked in the broker instead of being stored in two cases. First, the
+	// subscriber's ordering is unknown. Second, OrderingKey is set and Retry.Aside is Off: the
+	// whole topic must then wait, but a stored message would block only its own key.
+	unacked := p.onBackoff == failHoldUntilConcurrent || p.spec.cfg.OrderingKey != nil && !p.storesKeyed
+	if unacked && !rescues {
+		return delivery.Hold{}
+	}
+	if introspect.HasOwnValues(msg.Context(), s.ctx) { // a stored message could fail without them
+		if unacked = true; partitioned {
+			s.logOwnValues.Do(func() { logKafkaContextValues.Log(s.router.logger, s.fields()) })
+		}
+	}
+	return delivery.Hold{
+		Key:      storableKey(rowformat.ImplicitOrderingKey(scope)),
+		AckDelay: p.ackDelay(),
+		Unacked:  unacked,
+	}
+}
+
+// limitToAckDeadline gives msg a deadline shortly before its subscriber stops waiting for the ack.
+// A slow handler then fails while its delivery can still be stored and acked. Otherwise the broker
+// would redeliver the message during its backoff.
+func (s *subscription) limitToAckDeadline(msg *message.Message) {
+	if t := &s.plan.transport; t.CancelsAtDeadline && t.AckDeadline > 0 && s.plan.inbox {
+		deadline := min(t.AckDeadline, cmp.Or(t.CancelsAfter, t.AckDeadline))
+		ctx, cancel := context.WithTimeout(msg.Context(), deadline-min(deadline/10, time.Second))
+		context.AfterFunc(msg.Context(), cancel)
+		msg.SetContext(ctx)
+	}
+}
+
+// offerKeyOrder implements [transport.Handshake.OnKeyOrder].
+func (s *subscription) offerKeyOrder() transport.KeyFunc {
+	if s.request.done.Load() || s.request.spec.cfg.OrderingKey == nil {
+		return nil
+	}
+	s.keyOrders.Add(1)
+	orderingKey := s.request.spec.cfg.OrderingKey // the plan is not resolved yet
+	return func(msg *message.Message) string { return keyOf(msg, orderingKey) }
+}
+
+// warnOfChangedKey logs once if key differs from the key by which the subscriber has ordered msg.
+// The subscriber sees a message before its wrappers and the subscriber decorators change it.
+func (h *handler) warnOfChangedKey(msg *message.Message, key string) {
+	if !h.plan.byKey || key == "" {
+		return
+	}
+	if receipt := delivery.ReceiptIn(msg.Context()); receipt.Keyed && receipt.OrderingKey != key {
+		h.changedKey.Store(true)
+		h.logChangedKey.Do(func() { logOrderingKeyChanged.Log(h.router.logger, h.fields()) })
+	}
+}
