@@ -7,7 +7,7 @@ package dialect
 // To add a column to the inbox row that is filled from the message, such as idempotency_key, update
 // the following places. For the migration, see CONTRIBUTING.md.
 //
-//  1. keyOf (middleware/key.go) reads the message into an inbox.Key. An accepted message arrives as
+//  1. keyOf (middleware/inbox.go) reads the message into an inbox.Key. An accepted message arrives as
 //     an outboxstore.Envelope instead. When the inbox delivers a message itself, the Key is built in
 //     inboxstore/deliver_message.go or inboxstore/memory_accept.go.
 //  2. begin takes the value as an argument. Custom dialects must keep working; see "To change a

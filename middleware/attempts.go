@@ -92,7 +92,7 @@ func Attempts(store FailureStore, cfg AttemptsConfig) message.HandlerMiddleware 
 	return func(next message.HandlerFunc) message.HandlerFunc {
 		return func(msg *message.Message) ([]*message.Message, error) {
 			defer msg.SetContext(msg.Context())
-			return a.newTurn(msg, next, turnOptions{}).run()
+			return a.newExecutor(msg, next, executorOptions{}).run()
 		}
 	}
 }
@@ -101,27 +101,28 @@ func init() {
 	pipeline.NewAttempts = func(store FailureStore, cfg AttemptsConfig) pipeline.Attempts { return newAttempts(store, cfg) }
 }
 
-func newAttempts(store FailureStore, cfg AttemptsConfig) *attempts {
+func newAttempts(store FailureStore, cfg AttemptsConfig) *attemptsStage {
 	cfg.setDefaults()
 	cfg.Max = cmp.Or(cfg.Max, DefaultAttempts)
-	a := &attempts{store: store, cfg: cfg, metrics: telemetry.NewInbox(cfg.MeterProvider), rescues: make(chan struct{}, maxRescues)}
+	a := &attemptsStage{store: store, cfg: cfg, metrics: telemetry.NewInbox(cfg.MeterProvider), rescues: make(chan struct{}, maxRescues)}
 	a.ids.Functions, a.keepsPayloads = cfg.functions(), logIDReused.Rejected(cfg.Logger)
-	a.pauses.ends.Limit = maxBackoffs
-	a.postponer, _ = unwrap.As[Postponer](store)
-	a.seer, _ = unwrap.As[Seer](store)
+	a.backoffs.ends.Limit = maxBackoffs
+	a.retryQueue, _ = unwrap.As[Postponer](store)
+	a.duplicates, _ = unwrap.As[Seer](store)
 	a.finder, _ = unwrap.As[finder](store)
 	a.readCopy, a.moveCopy = identity.ReaderOf(store), identity.MoverOf(store)
 	return a
 }
 
-type attempts struct {
-	store     FailureStore
-	postponer Postponer // nil if the store is not a Postponer
-	seer      Seer      // nil if the store is not a Seer
-	finder    finder    // nil if the store is not a finder
-	cfg       AttemptsConfig
-	metrics   *telemetry.Inbox
-	pauses    pauses
+// attemptsStage is the state that the deliveries of one [Attempts] middleware share.
+type attemptsStage struct {
+	store      FailureStore
+	retryQueue Postponer // nil if the store is not a Postponer
+	duplicates Seer      // nil if the store is not a Seer
+	finder     finder    // nil if the store is not a finder
+	cfg        AttemptsConfig
+	metrics    *telemetry.Inbox
+	backoffs   backoffs
 	// phantoms counts empty messages on a plain Watermill router. A closing AMQP channel yields a
 	// few spurious ones, so only a high count shows that a producer really sent an empty message.
 	// Package router makes this distinction before the messages reach Attempts.
@@ -139,7 +140,7 @@ type attempts struct {
 	overdue overdueMessages
 	unacked failureCounts
 	nacks   failureCounts // the uncounted failures that handlers have caused
-	// rescues limits the concurrent calls of [turn.rescue], which stores a message that is near the
+	// rescues limits the concurrent calls of [executor.rescue], which stores a message that is near the
 	// broker's delivery limit. Storing all prefetched messages concurrently would exhaust the
 	// database's connections.
 	rescues chan struct{}
@@ -148,33 +149,33 @@ type attempts struct {
 }
 
 // Handle implements [pipeline.Attempts].
-func (a *attempts) Handle(msg *message.Message, next message.HandlerFunc) ([]*message.Message, error) {
+func (a *attemptsStage) Handle(msg *message.Message, next message.HandlerFunc) ([]*message.Message, error) {
 	defer msg.SetContext(msg.Context())
-	return a.newTurn(msg, next, turnOptions{canProbe: true}).run()
+	return a.newExecutor(msg, next, executorOptions{canProbe: true}).run()
 }
 
 // StorePaused implements [pipeline.Attempts].
-func (a *attempts) StorePaused(msg *message.Message, next message.HandlerFunc) bool {
+func (a *attemptsStage) StorePaused(msg *message.Message, next message.HandlerFunc) bool {
 	defer msg.SetContext(msg.Context())
-	return a.newTurn(msg, next, turnOptions{canProbe: true, paused: true}).storePaused() == nil
+	return a.newExecutor(msg, next, executorOptions{canProbe: true, paused: true}).storePaused() == nil
 }
 
-type turnOptions struct {
+type executorOptions struct {
 	canProbe bool // next keeps a probe from the handler
 	paused   bool // the message is stored instead of being handled
 }
 
-// turn is the state of one delivery in [Attempts].
-type turn struct {
-	*attempts
-	turnOptions
+// executor runs one delivery in [Attempts].
+type executor struct {
+	*attemptsStage
+	executorOptions
 	ctx       context.Context
-	attempt   attemptContext // ctx points to it
+	number    attemptContext // ctx points to it
 	msg       *message.Message
 	next      message.HandlerFunc
 	record    identity.Record   // as identified before the application's middlewares
 	entered   delivery.Snapshot // the message at that point
-	queuedID  string            // the ID under which behind looked the message up
+	queuedID  string            // the ID under which queueIfBlocked looked the message up
 	rowID     string            // the ID under which the failed message was stored
 	lastProbe *delivery.Probe   // nil if no probe has run
 	skipHook  bool              // see errDropped
@@ -191,94 +192,94 @@ type turn struct {
 	blocked func(context.Context) bool
 }
 
-// newTurn replaces the context of msg. The caller restores it.
-func (a *attempts) newTurn(msg *message.Message, next message.HandlerFunc, options turnOptions) *turn {
-	t := &turn{attempts: a, turnOptions: options, msg: msg, next: next, record: a.ids.Enter(msg)}
-	t.record.Details.KeepPayloads = a.keepsPayloads && t.record.Delivery.Stored == nil
-	t.attempt.Context, t.attempt.turn = msg.Context(), t
-	t.ctx, t.entered = &t.attempt, delivery.Capture(msg)
-	msg.SetContext(t.ctx)
-	t.setPolicy()
-	t.holdUntil = t.holdLimit(cmp.Or(t.policy.Hold, defaultHold))
-	return t
+// newExecutor replaces the context of msg. The caller restores it.
+func (a *attemptsStage) newExecutor(msg *message.Message, next message.HandlerFunc, options executorOptions) *executor {
+	e := &executor{attemptsStage: a, executorOptions: options, msg: msg, next: next, record: a.ids.Enter(msg)}
+	e.record.Details.KeepPayloads = a.keepsPayloads && e.record.Delivery.Stored == nil
+	e.number.Context, e.number.executor = msg.Context(), e
+	e.ctx, e.entered = &e.number, delivery.Capture(msg)
+	msg.SetContext(e.ctx)
+	e.setPolicy()
+	e.holdUntil = e.holdLimit(cmp.Or(e.policy.Hold, defaultHold))
+	return e
 }
 
 // run handles the delivery. If an earlier message with the same ordering key is unprocessed, it
 // stores the message for later. Otherwise it waits out any backoff and calls next, and calls next
 // again after a failure whose backoff ends during this delivery.
-func (t *turn) run() (_ []*message.Message, err error) {
-	defer func() { err = t.finish(err) }()
-	if t.hasAckDeadline() {
-		if !t.awaitEarlier() {
+func (e *executor) run() (_ []*message.Message, err error) {
+	defer func() { err = e.finish(err) }()
+	if e.hasAckDeadline() {
+		if !e.awaitEarlier() {
 			return nil, errOverlap
 		}
-		defer t.unfinished.remove(plain(t.record.Key), t.timed)
+		defer e.unfinished.remove(messageKey(e.record.Key), e.timed)
 	}
-	if t.rescue() {
+	if e.rescue() {
 		return nil, nil
 	}
-	if kept, err := t.keepOverdue(); kept || err != nil {
+	if kept, err := e.keepOverdue(); kept || err != nil {
 		return nil, err
 	}
-	kept, waits, err := t.behind()
+	kept, hasCopy, err := e.queueIfBlocked()
 	if kept || err != nil {
 		return nil, err
 	}
-	if !t.resume() {
+	if !e.awaitBackoff() {
 		return nil, errHeld
 	}
 	for {
-		produced, err := t.deliver(waits)
+		produced, err := e.deliver(hasCopy)
 		if !errors.Is(err, errDue) {
-			t.noteOverdue(err)
+			e.noteOverdue(err)
 			if err == nil {
-				t.unacked.forget(t.record.Key)
+				e.unacked.forget(e.record.Key)
 			}
 			return produced, err
 		}
-		t.entered.Restore(t.msg)
+		e.entered.Restore(e.msg)
 	}
 }
 
-func (t *turn) setPolicy() {
-	p := RetryPolicy{CountBeforeStart: t.cfg.CountBeforeStart}
-	if t.cfg.Retry != nil {
-		p = t.cfg.Retry(t.msg)
+func (e *executor) setPolicy() {
+	p := RetryPolicy{CountBeforeStart: e.cfg.CountBeforeStart}
+	if e.cfg.Retry != nil {
+		p = e.cfg.Retry(e.msg)
 	}
-	t.grace = p.grace()
+	e.grace = p.grace()
 	switch {
 	case p.MaxAttempts != 0:
 	case len(p.Pauses) > 0:
 		p.MaxAttempts = len(p.Pauses) + 1
 	default:
-		p.MaxAttempts = t.cfg.Max
+		p.MaxAttempts = e.cfg.Max
 	}
-	if hold := t.record.Delivery.Hold; hold.Key != "" && !p.Aside && t.postponer != nil {
-		t.ordered = true
+	if hold := e.record.Delivery.Hold; hold.Key != "" && !p.Aside && e.retryQueue != nil {
+		e.ordered = true
 		p.Aside, p.OrderingKey = !hold.Unacked, cmp.Or(p.OrderingKey, hold.Key)
 	}
-	t.policy = p
-	t.setLane()
+	e.policy = p
+	e.setOrderingKey()
 }
 
 // errDue tells run that a failed delivery has waited out its backoff in the process, so the
 // handler should run again.
 var errDue = errors.New("the message's retry is due")
 
-// deliver calls next once and acts on the result. waits is true if the retry queue holds a copy of
+// deliver calls next once and acts on the result. hasCopy is true if the retry queue holds a copy of
 // this message that blocks later messages with the same ordering key. That copy is deleted if next
 // succeeds.
-func (t *turn) deliver(waits bool) ([]*message.Message, error) {
-	d := t.record.Delivery
+func (e *executor) deliver(hasCopy bool) ([]*message.Message, error) {
+	d := e.record.Delivery
 	if d.Stored != nil && d.Stored.Invalid != "" { // only its dead hook is retried
 		cause := errors.New(d.Stored.Invalid)
 		d.Report(delivery.Failed, cause)
-		return nil, t.markInvalidDead(t.record, cause)
+		return nil, e.markInvalidDead(e.record, cause)
 	}
-	begun := t.begin()
-	t.attempt.start(begun)
-	if begun > t.policy.MaxAttempts && begun > 0 {
-		err := t.markDead(t.record.WithOrigin(t.ctx, t.entered), begun-1, errBegun, logDeadAfterCrashes)
+	begun := e.countBeforeStart()
+	e.number.start(begun)
+	if begun > e.policy.MaxAttempts && begun > 0 {
+		err := e.markDead(e.record.WithOrigin(e.ctx, e.entered), begun-1, errBegun, logDeadAfterCrashes)
 		if !errors.Is(err, inbox.ErrInFlight) {
 			return nil, err
 		}
@@ -287,54 +288,54 @@ func (t *turn) deliver(waits bool) ([]*message.Message, error) {
 		// twice.
 	}
 	d.Report(delivery.Unknown, nil)
-	sighting, produced, err := t.runSighted(t.next)
-	t.msg.SetContext(t.ctx)
-	t.observe(d)
-	if outcome, _ := d.Outcome(); err == nil && outcome == delivery.Unknown && (t.record.Details.Probed || d.Probed.Load()) {
-		return nil, t.markDroppedDead()
+	sighting, produced, err := e.runSighted(e.next)
+	e.msg.SetContext(e.ctx)
+	e.observe(d)
+	if outcome, _ := d.Outcome(); err == nil && outcome == delivery.Unknown && (e.record.Details.Probed || d.Probed.Load()) {
+		return nil, e.markDroppedDead()
 	}
 	if err == nil {
 		switch outcome, swallowed := d.Outcome(); {
 		case outcome == delivery.Unknown && d.HasInbox:
 			d.Report(delivery.Filtered, nil)
 		case outcome == delivery.Failed && d.Stored != nil:
-			return produced, t.markSwallowedDead(swallowed, begun > 0)
-		case waits && outcome != delivery.Failed:
-			t.retire()
+			return produced, e.markSwallowedDead(swallowed, begun > 0)
+		case hasCopy && outcome != delivery.Failed:
+			e.retire()
 		}
 		if begun > 0 {
-			t.adjust("forget", t.store.Forget)
+			e.adjust("forget", e.store.Forget)
 		}
-		return produced, t.checkReuse(sighting)
+		return produced, e.checkReuse(sighting)
 	}
 	d.Report(delivery.Failed, err)
-	if t.payloads.Differs(sighting, d) { // this message can replace the other in the retry queue
-		t.warnOfReuse()
+	if e.payloads.Differs(sighting, d) { // this message can replace the other in the retry queue
+		e.warnOfReuse()
 	}
 	switch {
-	case errors.Is(err, inbox.ErrPhantom) && unsent(t.msg, t.record.Key) && t.phantoms.Sent(message.SubscriberNameFromCtx(t.ctx)):
-		return nil, t.markInvalidDead(t.record, unusableKey{inbox.ErrNoMessageID})
+	case errors.Is(err, inbox.ErrPhantom) && unsent(e.msg, e.record.Key) && e.phantoms.Sent(message.SubscriberNameFromCtx(e.ctx)):
+		return nil, e.markInvalidDead(e.record, unusableKey{inbox.ErrNoMessageID})
 	case inbox.Transient(err) && !unusable(err):
 		if begun > 0 {
-			t.adjust("take back", t.store.Uncount)
+			e.adjust("take back", e.store.Uncount)
 		}
-		return nil, t.uncounted(err)
+		return nil, e.uncounted(err)
 	}
-	return nil, t.failed(sighting, err, begun > 0)
+	return nil, e.failed(sighting, err, begun > 0)
 }
 
 // errHeld nacks a redelivered message that is still in its backoff, when the delivery has waited
 // for as long as RetryPolicy.Hold allows or is interrupted, for example by a shutdown.
 var errHeld = fmt.Errorf("%w: the message failed earlier and its retry is not due yet", inbox.ErrInterrupted)
 
-// begin counts the delivery as failed in advance if CountBeforeStart is set, and returns the new
+// countBeforeStart counts the delivery as failed in advance if CountBeforeStart is set, and returns the new
 // failure count, or 0 if it did not count. Store errors are ignored: if the database is
 // unavailable, [UnitOfWork] waits for it later in this delivery.
-func (t *turn) begin() int {
-	if !t.policy.CountBeforeStart || t.policy.MaxAttempts < 0 || t.record.Key.Validate() != nil || delivery.UnreadableIn(t.ctx) != nil {
+func (e *executor) countBeforeStart() int {
+	if !e.policy.CountBeforeStart || e.policy.MaxAttempts < 0 || e.record.Key.Validate() != nil || delivery.UnreadableIn(e.ctx) != nil {
 		return 0
 	}
-	n, err := t.store.Fail(delivery.WithDetails(t.ctx, delivery.Details{Provisional: true}), t.record.Failure(errBegun, false))
+	n, err := e.store.Fail(delivery.WithDetails(e.ctx, delivery.Details{Provisional: true}), e.record.Failure(errBegun, false))
 	if err != nil {
 		return 0
 	}
@@ -345,15 +346,15 @@ var errBegun = errors.New("the delivery started but did not finish; the process 
 
 // adjust calls write to update the message's failure record, even if the delivery's context is
 // canceled. Errors are only logged.
-func (t *turn) adjust(operation string, write func(ctx context.Context, consumer, messageID string) error) {
-	ctx, cancel := t.storeContext(t.record)
+func (e *executor) adjust(operation string, write func(ctx context.Context, consumer, messageID string) error) {
+	ctx, cancel := e.storeContext(e.record)
 	defer cancel()
-	key := t.record.Key
-	t.logUncounted(write(ctx, key.Consumer, key.MessageID), operation, key)
+	key := e.record.Key
+	e.logUncounted(write(ctx, key.Consumer, key.MessageID), operation, key)
 }
 
 // logUncounted logs a failed write of a failure record. It does nothing if err is nil.
-func (a *attempts) logUncounted(err error, operation string, key inbox.Key) {
+func (a *attemptsStage) logUncounted(err error, operation string, key inbox.Key) {
 	if err != nil {
 		logFailureNotRecorded.Log(a.cfg.Logger, err,
 			fields(key).Add(watermill.LogFields{"operation": operation}))
@@ -361,7 +362,7 @@ func (a *attempts) logUncounted(err error, operation string, key inbox.Key) {
 }
 
 // logNextTry logs when a failed message will be retried.
-func (a *attempts) logNextTry(key inbox.Key, topic string, attempts int, wait time.Duration, cause error) {
+func (a *attemptsStage) logNextTry(key inbox.Key, topic string, attempts int, wait time.Duration, cause error) {
 	logRetryScheduled.Log(a.cfg.Logger, fields(key).Add(watermill.LogFields{
 		"topic": topic, "attempts": attempts, "next_try_in": wait.Round(time.Second / 10).String(), "next_try_at": time.Now().Add(wait).UTC().Format(time.RFC3339),
 		"error": inbox.Clean(cause.Error(), shortErrorLength),
@@ -370,17 +371,17 @@ func (a *attempts) logNextTry(key inbox.Key, topic string, attempts int, wait ti
 
 // storeContext returns the context for recording a failure. It is not canceled with the delivery's
 // context.
-func (t *turn) storeContext(r identity.Record) (context.Context, context.CancelFunc) {
+func (e *executor) storeContext(r identity.Record) (context.Context, context.CancelFunc) {
 	r.Details.Tenant = r.Key.Tenant
-	return context.WithTimeout(delivery.WithDetails(context.WithoutCancel(t.ctx), r.Details), countTimeout)
+	return context.WithTimeout(delivery.WithDetails(context.WithoutCancel(e.ctx), r.Details), countTimeout)
 }
 
-func (t *turn) untilAvailable(call func() error) error {
-	return retryLookup(t.ctx, t.policy.Ending, t.logUnavailable, call)
+func (e *executor) untilAvailable(call func() error) error {
+	return retryLookup(e.ctx, e.policy.Ending, e.logUnavailable, call)
 }
 
-func (t *turn) logUnavailable(err error) {
-	logDatabaseUnavailable.Log(t.cfg.Logger, err, fields(t.record.Key))
+func (e *executor) logUnavailable(err error) {
+	logDatabaseUnavailable.Log(e.cfg.Logger, err, fields(e.record.Key))
 }
 
 // Attempt returns the attempt number of the current delivery: the message's failed deliveries plus
@@ -406,10 +407,10 @@ func Attempt(ctx context.Context) (int, error) {
 		d = d.Probe.Of
 	}
 	// An in-process broker can pass on the context of another handler's delivery.
-	if n == nil || n.turn.record.Delivery != d || message.HandlerNameFromCtx(n) != message.HandlerNameFromCtx(ctx) {
+	if n == nil || n.executor.record.Delivery != d || message.HandlerNameFromCtx(n) != message.HandlerNameFromCtx(ctx) {
 		return 0, fmt.Errorf("attempt: the handler has no inbox, so its failures are not counted; enable the inbox for it: %w", errors.ErrUnsupported)
 	}
-	return n.number(ctx)
+	return n.get(ctx)
 }
 
 // finder reads failure counts; see [delivery.WithFailureCountOnly]. The stores of package
@@ -423,7 +424,7 @@ type attemptKey struct{}
 // attemptContext is the context that [Attempts] passes on. It caches the attempt number.
 type attemptContext struct {
 	context.Context
-	turn *turn
+	executor *executor
 
 	mu     sync.Mutex
 	known  int  // 0 until the number is known
@@ -441,25 +442,25 @@ func (c *attemptContext) Value(key any) any {
 func (c *attemptContext) start(known int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.known, c.queued = known, c.turn.policy.Aside && len(c.turn.policy.Pauses) > 0
+	c.known, c.queued = known, c.executor.policy.Aside && len(c.executor.policy.Pauses) > 0
 }
 
-func (c *attemptContext) number(ctx context.Context) (int, error) {
+func (c *attemptContext) get(ctx context.Context) (int, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.known > 0 {
 		return c.known, nil
 	}
-	t, r := c.turn, c.turn.record
+	e, r := c.executor, c.executor.record
 	if r.Key.Validate() != nil { // such a message is dead after its first failure
 		return 1, nil
 	}
-	if t.finder == nil {
+	if e.finder == nil {
 		return 0, fmt.Errorf("attempt: the inbox store has no Find method to read the failure count: %w. %s", errors.ErrUnsupported, pipeline.UnwrapRemedy)
 	}
 	failures := 0
 	for _, id := range r.CountedIDs(c.queued) {
-		found, err := t.finder.Find(delivery.WithFailureCountOnly(ctx), inbox.Lookup{Consumer: r.Key.Consumer, MessageID: id})
+		found, err := e.finder.Find(delivery.WithFailureCountOnly(ctx), inbox.Lookup{Consumer: r.Key.Consumer, MessageID: id})
 		if err != nil {
 			return 0, fmt.Errorf("attempt: %w", err)
 		}
@@ -472,7 +473,7 @@ func (c *attemptContext) number(ctx context.Context) (int, error) {
 	if errors.Is(uow.AfterCommit(ctx, func() {}), uow.ErrJoined) {
 		// A subscriber such as watermill-sql's redelivers a message in the same transaction, whose
 		// snapshot can predate the failures.
-		failures = max(failures, t.unacked.get(r.Key))
+		failures = max(failures, e.unacked.get(r.Key))
 	}
 	c.known = failures + 1
 	return c.known, nil
@@ -483,9 +484,9 @@ func (c *attemptContext) number(ctx context.Context) (int, error) {
 type failureCounts struct{ counts bounded.Map[inbox.Key, int] }
 
 func (f *failureCounts) get(key inbox.Key) int {
-	n, _ := f.counts.Get(plain(key))
+	n, _ := f.counts.Get(messageKey(key))
 	return n
 }
 
-func (f *failureCounts) set(key inbox.Key, n int) { f.counts.Set(plain(key), n) }
-func (f *failureCounts) forget(key inbox.Key)     { f.counts.Delete(plain(key)) }
+func (f *failureCounts) set(key inbox.Key, n int) { f.counts.Set(messageKey(key), n) }
+func (f *failureCounts) forget(key inbox.Key)     { f.counts.Delete(messageKey(key)) }

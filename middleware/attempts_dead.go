@@ -37,8 +37,8 @@ type DeadHook func(ctx context.Context, dead inbox.Dead) error
 
 // markInvalidDead stores a message as dead because it cannot be decoded, or its ID or idempotency
 // key is invalid. Retrying such a message cannot succeed.
-func (t *turn) markInvalidDead(r identity.Record, cause error) (err error) {
-	if r.Delivery.Stored == nil && delivery.UnreadableIn(t.ctx) != nil {
+func (e *executor) markInvalidDead(r identity.Record, cause error) (err error) {
+	if r.Delivery.Stored == nil && delivery.UnreadableIn(e.ctx) != nil {
 		// An undecodable message has no known ID. Clear the key, so that an ID is generated below.
 		r.Key, r.Details.UUID = inbox.Key{Consumer: r.Key.Consumer}, ""
 	}
@@ -53,114 +53,114 @@ func (t *turn) markInvalidDead(r identity.Record, cause error) (err error) {
 			// If the dead hook fails and the message stays in the broker, the next attempt gets
 			// another ID. Do not leave a failure count under this ID.
 			defer func() {
-				if err != nil && t.cfg.OnDead != nil {
-					t.adjust("forget", func(ctx context.Context, consumer, _ string) error {
-						return t.store.Forget(ctx, consumer, r.Key.MessageID)
+				if err != nil && e.cfg.OnDead != nil {
+					e.adjust("forget", func(ctx context.Context, consumer, _ string) error {
+						return e.store.Forget(ctx, consumer, r.Key.MessageID)
 					})
 				}
 			}()
 		}
 	}
-	return t.bury(r, 1, false, cause, logDeadInvalid)
+	return e.bury(r, 1, false, cause, logDeadInvalid)
 }
 
 // markDead calls bury for a message whose failed delivery is already counted.
-func (t *turn) markDead(r identity.Record, attempts int, cause error, line logline.Error) error {
-	return t.bury(r, attempts, true, cause, line)
+func (e *executor) markDead(r identity.Record, attempts int, cause error, line logline.Error) error {
+	return e.bury(r, attempts, true, cause, line)
 }
 
 // bury stores the message as dead and runs the dead hook. If that write fails, the delivery is
 // nacked, and the redelivery waits for a backoff before it runs the handler. If the hook fails, see
-// [turn.retryDeadHook].
-func (t *turn) bury(failed identity.Record, attempts int, counted bool, cause error, line logline.Error) error {
+// [executor.retryDeadHook].
+func (e *executor) bury(failed identity.Record, attempts int, counted bool, cause error, line logline.Error) error {
 	r := failed.ForDeadHook()
-	t.attempt.start(attempts) // the hook cannot read the count, which Bury deletes
-	ctx, cancel := t.storeContext(r)
+	e.number.start(attempts) // the hook cannot read the count, which Bury deletes
+	ctx, cancel := e.storeContext(r)
 	defer cancel()
-	err := t.store.Bury(t.withDeadHook(ctx), r.Dead(cause, attempts))
+	err := e.store.Bury(e.withDeadHook(ctx), r.Dead(cause, attempts))
 	var hookErr delivery.DeadHookError
 	if errors.As(err, &hookErr) && hookErr.Committed {
-		logDeadHookCommittedAndFailed.Log(t.cfg.Logger, err, fields(r.Key).Add(watermill.LogFields{"topic": r.Topic}))
+		logDeadHookCommittedAndFailed.Log(e.cfg.Logger, err, fields(r.Key).Add(watermill.LogFields{"topic": r.Topic}))
 		err = nil
 	}
 	switch {
 	case errors.Is(err, delivery.ErrIDTaken):
-		return t.bury(failed.Apart(err), attempts, false, cause, line)
+		return e.bury(failed.Apart(err), attempts, false, cause, line)
 	case errors.As(err, &hookErr):
-		return t.retryDeadHook(failed, attempts, counted, cause, hookErr)
+		return e.retryDeadHook(failed, attempts, counted, cause, hookErr)
 	case errors.Is(err, delivery.ErrDuplicate) && !r.Ambiguous():
-		skip(t.msg, t.metrics, r.Key, nil, t.cfg.Logger)
-		t.adjust("forget", t.store.Forget)
+		skip(e.msg, e.metrics, r.Key, nil, e.cfg.Logger)
+		e.adjust("forget", e.store.Forget)
 		return nil
 	case err == nil:
-		t.rowID = r.Key.MessageID
-		t.forgetOuterID(r)
+		e.rowID = r.Key.MessageID
+		e.forgetOuterID(r)
 		r.Delivery.Report(delivery.Failed, cause)
-		t.reportDead(r, attempts, cause, line)
+		e.reportDead(r, attempts, cause, line)
 		return nil
 	case !errors.Is(err, inbox.ErrInFlight):
-		t.logUnstored(err, r)
-		t.pauses.begin(t.record.Key, t.policy.unstoredPause(attempts), true)
+		e.logUnstored(err, r)
+		e.backoffs.begin(e.record.Key, e.policy.unstoredBackoff(attempts), true)
 	}
 	return errors.Join(cause, err)
 }
 
-func (t *turn) reportDead(r identity.Record, attempts int, cause error, line logline.Error) {
-	t.metrics.Dead.Add(context.WithoutCancel(t.ctx), 1, r.Key.Consumer)
-	if t.cfg.OnDead != nil {
+func (e *executor) reportDead(r identity.Record, attempts int, cause error, line logline.Error) {
+	e.metrics.Dead.Add(context.WithoutCancel(e.ctx), 1, r.Key.Consumer)
+	if e.cfg.OnDead != nil {
 		line.Remedy += " OnDead is set, so check its compensation before a replay."
 	}
-	line.Log(t.cfg.Logger, cause, fields(r.Key).Add(watermill.LogFields{"topic": r.Topic, "attempts": attempts}))
+	line.Log(e.cfg.Logger, cause, fields(r.Key).Add(watermill.LogFields{"topic": r.Topic, "attempts": attempts}))
 }
 
 // withDeadHook returns the context in which Bury runs the hook. Like a handler, the hook may query
 // the pool directly, so its transaction must leave the spare connections free.
-func (t *turn) withDeadHook(ctx context.Context) context.Context {
-	if t.spentHook {
+func (e *executor) withDeadHook(ctx context.Context) context.Context {
+	if e.spentHook {
 		return delivery.WithDeadHook(ctx, func(context.Context, inbox.Dead) error { return nil })
 	}
-	if t.skipHook {
+	if e.skipHook {
 		return delivery.WithDeadHook(ctx, nil)
 	}
-	cfg := UnitOfWorkConfig{Logger: t.cfg.Logger, weakIsolation: &t.weakIsolation}
+	cfg := UnitOfWorkConfig{Logger: e.cfg.Logger, weakIsolation: &e.weakIsolation}
 	if handler, ok := delivery.RouteIn(ctx).Handler.(delivery.HookedHandler); ok {
 		cfg.SpareConnections = handler.SpareConnections()
 	}
 	limit := func(ctx context.Context) context.Context {
-		r := cfg.request(ctx, t.record.Key.Consumer)
+		r := cfg.request(ctx, e.record.Key.Consumer)
 		r.Urgent = true // a backlog can outlast countTimeout, and the handler would then run again
 		return r
 	}
-	return delivery.WithDeadHookLimit(delivery.WithDeadHook(ctx, delivery.DeadHook(t.cfg.OnDead)), limit)
+	return delivery.WithDeadHookLimit(delivery.WithDeadHook(ctx, delivery.DeadHook(e.cfg.OnDead)), limit)
 }
 
 // retryDeadHook treats a failure of the dead hook like a failed delivery without an attempt limit.
 // counted reports whether the delivery is already counted. It returns nil if the message is in the
 // retry queue, so that the delivery can be acked.
-func (t *turn) retryDeadHook(r identity.Record, attempts int, counted bool, cause, hookErr error) error {
-	logDeadHookFailed.Log(t.cfg.Logger, hookErr, fields(r.Key).Add(watermill.LogFields{"topic": r.Topic}))
+func (e *executor) retryDeadHook(r identity.Record, attempts int, counted bool, cause, hookErr error) error {
+	logDeadHookFailed.Log(e.cfg.Logger, hookErr, fields(r.Key).Add(watermill.LogFields{"topic": r.Topic}))
 	// The cause is not wrapped, because a permanent error or a requested delay must not affect the
 	// backoff.
 	failure := fmt.Errorf("%w; the message failed with: %s", hookErr, cause.Error())
 	r.Details.Grace = 0
 	if !counted {
 		var err error
-		if attempts, err = t.fail(r, failure, false); err != nil {
-			t.logUncounted(err, "count", r.Key)
+		if attempts, err = e.fail(r, failure, false); err != nil {
+			e.logUncounted(err, "count", r.Key)
 		}
 	}
-	policy := t.policy
-	defer func() { t.policy = policy }()
-	t.policy.MaxAttempts, t.policy.Pauses = -1, []time.Duration{policy.deadHookPause(attempts)}
-	t.policy.Aside = policy.Aside || r.Delivery.Stored != nil
-	n, kept, err := t.count(r, failure, true)
+	policy := e.policy
+	defer func() { e.policy = policy }()
+	e.policy.MaxAttempts, e.policy.Pauses = -1, []time.Duration{policy.unlimitedBackoff(attempts)}
+	e.policy.Aside = policy.Aside || r.Delivery.Stored != nil
+	n, kept, err := e.count(r, failure, true)
 	switch {
 	case kept:
-		t.delayAck()
+		e.delayAck()
 		return nil
 	case !errors.Is(err, inbox.ErrInFlight):
-		t.logUncounted(err, "count", r.Key)
-		if err = t.backOff(r, max(n, 1), failure); err == nil || errors.Is(err, errDue) {
+		e.logUncounted(err, "count", r.Key)
+		if err = e.backOff(r, max(n, 1), failure); err == nil || errors.Is(err, errDue) {
 			return err
 		}
 	}
@@ -171,18 +171,18 @@ func (t *turn) retryDeadHook(r identity.Record, attempts int, counted bool, caus
 // markSwallowedDead marks a message from the inbox as dead after a middleware has swallowed its
 // handler's error. The inbox subscriber would do that when it receives the ack. Doing it here stores
 // the message's confirmed key, and gives the hook the delivery's trace and the usual retries.
-func (t *turn) markSwallowedDead(swallowed error, counted bool) error {
+func (e *executor) markSwallowedDead(swallowed error, counted bool) error {
 	cause := errSwallowed
 	if swallowed != nil {
 		cause = fmt.Errorf("%w: %s", cause, swallowed.Error())
 	}
-	r := t.confirmed()
-	n, err := t.fail(r, cause, counted)
+	r := e.confirmed()
+	n, err := e.fail(r, cause, counted)
 	if err != nil {
-		t.logUncounted(err, "count", r.Key)
+		e.logUncounted(err, "count", r.Key)
 		return errors.Join(cause, err)
 	}
-	if err = t.markDead(r, n, cause, logDeadSwallowed); errors.Is(err, delivery.ErrDuplicate) {
+	if err = e.markDead(r, n, cause, logDeadSwallowed); errors.Is(err, delivery.ErrDuplicate) {
 		return nil
 	}
 	return err
@@ -197,7 +197,7 @@ var errDropped = errors.New("a middleware acked the message without calling the 
 	"if the middleware deduplicates, remove it and replay the message; if it is a filter, discard the message")
 
 // markDroppedDead marks a message as dead with errDropped.
-func (t *turn) markDroppedDead() error {
-	t.skipHook = true
-	return t.bury(t.confirmed(), 1, false, errDropped, logDeadSwallowed)
+func (e *executor) markDroppedDead() error {
+	e.skipHook = true
+	return e.bury(e.confirmed(), 1, false, errDropped, logDeadSwallowed)
 }

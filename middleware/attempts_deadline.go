@@ -28,7 +28,7 @@ import (
 // timedDelivery is an unfinished delivery that has an ack deadline.
 type timedDelivery struct {
 	delivery *delivery.Delivery
-	failing  atomic.Bool // the handler has returned, and [turn.failed] is running
+	failing  atomic.Bool // the handler has returned, and [executor.failed] is running
 	done     chan struct{}
 
 	followsTimeout bool // the delivery has waited for a delivery that missed its deadline
@@ -67,8 +67,8 @@ func (s *timedDeliveries) remove(key inbox.Key, d *timedDelivery) {
 var errOverlap = fmt.Errorf("%w while waiting for an earlier delivery of the message", inbox.ErrInterrupted)
 
 // hasAckDeadline reports whether the subscriber cancels the delivery if its ack is overdue.
-func (t *turn) hasAckDeadline() bool {
-	d := t.record.Delivery
+func (e *executor) hasAckDeadline() bool {
+	d := e.record.Delivery
 	if d.FromInbox || d.Subscription == nil {
 		return false
 	}
@@ -76,35 +76,35 @@ func (t *turn) hasAckDeadline() bool {
 	return limited || d.CancelsAtDeadline
 }
 
-// awaitEarlier waits for this process's earlier delivery of the message, and registers t.timed in
+// awaitEarlier waits for this process's earlier delivery of the message, and registers e.timed in
 // its place. It returns false if the delivery is interrupted first.
-func (t *turn) awaitEarlier() bool {
-	t.timed = &timedDelivery{delivery: t.record.Delivery, done: make(chan struct{})}
-	key := plain(t.record.Key)
-	for earlier := t.unfinished.add(key, t.timed, nil); earlier != nil; earlier = t.unfinished.add(key, t.timed, earlier) {
-		if !t.mayRedeliver(earlier.delivery) {
+func (e *executor) awaitEarlier() bool {
+	e.timed = &timedDelivery{delivery: e.record.Delivery, done: make(chan struct{})}
+	key := messageKey(e.record.Key)
+	for earlier := e.unfinished.add(key, e.timed, nil); earlier != nil; earlier = e.unfinished.add(key, e.timed, earlier) {
+		if !e.mayRedeliver(earlier.delivery) {
 			continue
 		}
 		// This wait is limited, so that a handler that never returns does not block its message.
-		wait := time.Until(t.holdUntil)
-		if end, ok := t.ctx.Deadline(); ok {
+		wait := time.Until(e.holdUntil)
+		if end, ok := e.ctx.Deadline(); ok {
 			wait = min(wait, time.Until(end)/2)
 		}
-		timeutil.Sleep(t.ctx, wait, earlier.done, t.policy.Ending)
+		timeutil.Sleep(e.ctx, wait, earlier.done, e.policy.Ending)
 		if earlier.failing.Load() {
 			select {
 			case <-earlier.done:
-			case <-t.ctx.Done():
-			case <-t.policy.Ending:
+			case <-e.ctx.Done():
+			case <-e.policy.Ending:
 			}
 		}
 		select {
-		case <-t.ctx.Done():
+		case <-e.ctx.Done():
 			return false
-		case <-t.policy.Ending:
+		case <-e.policy.Ending:
 			return false
 		default:
-			t.timed.followsTimeout = t.timed.followsTimeout || earlier.delivery.MissedAckDeadline()
+			e.timed.followsTimeout = e.timed.followsTimeout || earlier.delivery.MissedAckDeadline()
 		}
 	}
 	return true
@@ -112,14 +112,14 @@ func (t *turn) awaitEarlier() bool {
 
 // mayRedeliver reports whether this delivery can be the redelivery of an earlier delivery with its ID. If a
 // middleware sets the real ID, unrelated messages arrive with the same ID, and must not spend their deadlines waiting.
-func (t *turn) mayRedeliver(earlier *delivery.Delivery) bool {
-	a, b, key := earlier.Original, t.record.Delivery.Original, t.record.Key
+func (e *executor) mayRedeliver(earlier *delivery.Delivery) bool {
+	a, b, key := earlier.Original, e.record.Delivery.Original, e.record.Key
 	return bytes.Equal(a.Payload, b.Payload) && maps.Equal(transport.StableMetadata(a.Metadata), transport.StableMetadata(b.Metadata)) &&
-		(key.MessageID != "" && !t.ids.ChangesIDs(key.Consumer) || earlier.MissedAckDeadline())
+		(key.MessageID != "" && !e.ids.ChangesIDs(key.Consumer) || earlier.MissedAckDeadline())
 }
 
 // The broker redelivers a failed message whose ack was overdue, although the inbox has stored it.
-// [turn.keepOverdue] acks that redelivery without running the handler, which would exceed the deadline again.
+// [executor.keepOverdue] acks that redelivery without running the handler, which would exceed the deadline again.
 // Another message can have the same ID, so the process also remembers digests of the overdue message.
 
 type overdueMessage struct {
@@ -166,9 +166,9 @@ func (o *overdueMessages) with(id string) []*overdueMessage {
 }
 
 // noteOverdue remembers a failed message that the inbox has stored after its ack deadline.
-func (t *turn) noteOverdue(result error) {
-	d := t.record.Delivery
-	if result != nil || t.rowID == "" {
+func (e *executor) noteOverdue(result error) {
+	d := e.record.Delivery
+	if result != nil || e.rowID == "" {
 		return
 	}
 	outcome, cause := d.Outcome()
@@ -177,23 +177,23 @@ func (t *turn) noteOverdue(result error) {
 	}
 	key, identified := d.Confirmed()
 	m := &overdueMessage{
-		id: t.record.Key.MessageID, rowID: t.rowID, err: cmp.Or(d.InnerErr(), cause), ctxCause: context.Cause(t.ctx),
-		payload: t.digest(t.record.Key, nil), content: t.contentDigest(), key: t.digest(key, nil),
+		id: e.record.Key.MessageID, rowID: e.rowID, err: cmp.Or(d.InnerErr(), cause), ctxCause: context.Cause(e.ctx),
+		payload: e.digest(e.record.Key, nil), content: e.contentDigest(), key: e.digest(key, nil),
 	}
 	m.slow.Store(!identified)
-	t.overdue.add(m)
+	e.overdue.add(m)
 }
 
 // keepOverdue reports whether the delivery repeats an overdue message that the inbox still stores.
-func (t *turn) keepOverdue() (kept bool, err error) {
-	matches := t.matchOverdue()
+func (e *executor) keepOverdue() (kept bool, err error) {
+	matches := e.matchOverdue()
 	if len(matches) == 0 {
 		return false, nil
 	}
-	r := t.record
+	r := e.record
 	r.Key.MessageID, r.Details = matches[len(matches)-1].rowID, delivery.Details{Queueing: delivery.Queueing{KeepStored: true}}
-	err = t.untilAvailable(func() (err error) {
-		kept, _, err = t.postponer.Behind(delivery.WithDetails(t.ctx, r.Details), r.Postponed())
+	err = e.untilAvailable(func() (err error) {
+		kept, _, err = e.retryQueue.Behind(delivery.WithDetails(e.ctx, r.Details), r.Postponed())
 		return err
 	})
 	if kept {
@@ -206,16 +206,16 @@ func (t *turn) keepOverdue() (kept bool, err error) {
 }
 
 // matchOverdue returns the overdue messages that the delivery repeats, oldest first.
-func (t *turn) matchOverdue() []*overdueMessage {
-	known := t.overdue.with(t.record.Key.MessageID)
-	if len(known) == 0 || t.record.Delivery.Stored != nil || !t.canQueue() {
+func (e *executor) matchOverdue() []*overdueMessage {
+	known := e.overdue.with(e.record.Key.MessageID)
+	if len(known) == 0 || e.record.Delivery.Stored != nil || !e.canQueue() {
 		return nil
 	}
-	follows := t.timed != nil && t.timed.followsTimeout // another waiting redelivery may have been acked
-	payload, content := t.digest(t.record.Key, nil), t.contentDigest()
+	follows := e.timed != nil && e.timed.followsTimeout // another waiting redelivery may have been acked
+	payload, content := e.digest(e.record.Key, nil), e.contentDigest()
 	known = slices.DeleteFunc(known, func(m *overdueMessage) bool { return m.payload != payload || m.acked.Load() && !follows })
 	equal := slices.DeleteFunc(slices.Clone(known), func(m *overdueMessage) bool { return m.content != content })
-	changesIDs := t.ids.ChangesIDs(t.record.Key.Consumer)
+	changesIDs := e.ids.ChangesIDs(e.record.Key.Consumer)
 	if len(known) == 0 || len(equal) > 0 && !changesIDs {
 		return equal
 	}
@@ -227,8 +227,8 @@ func (t *turn) matchOverdue() []*overdueMessage {
 	if slices.ContainsFunc(presumed, func(m *overdueMessage) bool { return m.slow.Load() }) {
 		return presumed
 	}
-	key, identified := t.peekKey(known[len(known)-1])
-	if t.record.Delivery.MissedAckDeadline() {
+	key, identified := e.peekKey(known[len(known)-1])
+	if e.record.Delivery.MissedAckDeadline() {
 		for _, m := range presumed {
 			m.slow.Store(true)
 		}
@@ -236,38 +236,38 @@ func (t *turn) matchOverdue() []*overdueMessage {
 	if !identified {
 		return presumed
 	}
-	final := t.digest(key, nil)
+	final := e.digest(key, nil)
 	return slices.DeleteFunc(known, func(m *overdueMessage) bool { return m.key != final })
 }
 
 // peekKey returns the message's key after the application's middlewares. They see the timeout that they have
 // already passed on: a canceled context and the error of m. After a success, they might delete data that the stored
 // message needs. After another error, they might publish a copy to a poison queue.
-func (t *turn) peekKey(m *overdueMessage) (key inbox.Key, identified bool) {
-	if !t.canProbe {
+func (e *executor) peekKey(m *overdueMessage) (key inbox.Key, identified bool) {
+	if !e.canProbe {
 		return key, false
 	}
-	ctx, cancel := context.WithCancelCause(t.ctx)
+	ctx, cancel := context.WithCancelCause(e.ctx)
 	defer cancel(nil)
-	d := t.newProbe(ctx)
+	d := e.newProbe(ctx)
 	identify := d.Probe.Identify
 	d.Probe.Err, d.Probe.Identify = m.err, func(msg *message.Message) {
 		identify(msg)
 		cancel(m.ctxCause)
 	}
-	_, _ = t.next(d.Message) // the probe has the result
-	t.record.Delivery.Probed.Store(true)
+	_, _ = e.next(d.Message) // the probe has the result
+	e.record.Delivery.Probed.Store(true)
 	return d.Confirmed()
 }
 
 type digest [sha256.Size]byte
 
-func (t *turn) contentDigest() digest {
-	return t.digest(t.record.Key, transport.StableMetadata(t.record.Delivery.Original.Metadata))
+func (e *executor) contentDigest() digest {
+	return e.digest(e.record.Key, transport.StableMetadata(e.record.Delivery.Original.Metadata))
 }
 
 // digest hashes its arguments with the delivered payload.
-func (t *turn) digest(key inbox.Key, metadata message.Metadata) digest {
+func (e *executor) digest(key inbox.Key, metadata message.Metadata) digest {
 	names := []string{key.Consumer, key.MessageID, key.Tenant, key.IdempotencyKey}
-	return sha256.Sum256(fmt.Appendf(nil, "%q %q %s", names, metadata, t.record.Delivery.Original.Payload))
+	return sha256.Sum256(fmt.Appendf(nil, "%q %q %s", names, metadata, e.record.Delivery.Original.Payload))
 }

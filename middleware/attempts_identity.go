@@ -25,18 +25,18 @@ func isProbe(msg *message.Message) bool {
 }
 
 // probe implements [identity.Probe].
-func (t *turn) probe() *delivery.Delivery { return t.probeIn(t.ctx) }
+func (e *executor) probe() *delivery.Delivery { return e.probeIn(e.ctx) }
 
-func (t *turn) probeIn(ctx context.Context) *delivery.Delivery {
-	if !t.canProbe {
+func (e *executor) probeIn(ctx context.Context) *delivery.Delivery {
+	if !e.canProbe {
 		return nil
 	}
-	d := t.newProbe(ctx)
-	_, _ = t.next(d.Message) // the probe has the result
-	t.lastProbe = d.Probe
-	t.observe(d)
+	d := e.newProbe(ctx)
+	_, _ = e.next(d.Message) // the probe has the result
+	e.lastProbe = d.Probe
+	e.observe(d)
 	if _, reached := d.Confirmed(); reached || !d.Probe.Passed { // otherwise a filter has dropped the message
-		t.record.Delivery.Probed.Store(true)
+		e.record.Delivery.Probed.Store(true)
 	}
 	if !d.Probe.Passed {
 		return nil
@@ -44,91 +44,91 @@ func (t *turn) probeIn(ctx context.Context) *delivery.Delivery {
 	return d
 }
 
-func (t *turn) newProbe(ctx context.Context) *delivery.Delivery {
-	cfg := t.cfg.InboxConfig
-	return t.record.Delivery.NewProbe(ctx, t.entered, func(msg *message.Message) { keyOf(msg, cfg) })
+func (e *executor) newProbe(ctx context.Context) *delivery.Delivery {
+	cfg := e.cfg.InboxConfig
+	return e.record.Delivery.NewProbe(ctx, e.entered, func(msg *message.Message) { keyOf(msg, cfg) })
 }
 
 // observe warns once per consumer if a middleware changes message IDs.
-func (t *turn) observe(d *delivery.Delivery) {
-	if t.ids.Observe(d) {
+func (e *executor) observe(d *delivery.Delivery) {
+	if e.ids.Observe(d) {
 		key, _ := d.Confirmed()
-		identity.LogIDChanged.Log(t.cfg.Logger, fields(key))
+		identity.LogIDChanged.Log(e.cfg.Logger, fields(key))
 	}
 }
 
 // identified returns the record with which to store the message before its handler runs.
-func (t *turn) identified() identity.Record {
-	if !t.record.NeedsProbe(t.ctx, t.entered) {
-		return t.record
+func (e *executor) identified() identity.Record {
+	if !e.record.NeedsProbe(e.ctx, e.entered) {
+		return e.record
 	}
-	return t.probedRecord()
+	return e.probedRecord()
 }
 
-func (t *turn) probedRecord() identity.Record {
-	begun := t.begin() // a middleware can crash the process too
+func (e *executor) probedRecord() identity.Record {
+	begun := e.countBeforeStart() // a middleware can crash the process too
 	if begun > 0 {
-		defer t.adjust("take back", t.store.Uncount)
+		defer e.adjust("take back", e.store.Uncount)
 	}
 	if begun > 1 {
-		return t.record
+		return e.record
 	}
-	return t.record.Probed(t.probe)
+	return e.record.Probed(e.probe)
 }
 
 // confirmed returns the record with which to store the message after a failed run.
-func (t *turn) confirmed() identity.Record {
-	return t.record.Confirmed(t.probeFailed).WithOrigin(t.ctx, t.entered)
+func (e *executor) confirmed() identity.Record {
+	return e.record.Confirmed(e.probeFailed).WithOrigin(e.ctx, e.entered)
 }
 
 // probeFailed is like probe, but also runs after an ack timeout. Cancel, Erase and Purge need the final IDs,
 // and a middleware that splits the message reveals a part only after the previous part has succeeded.
-func (t *turn) probeFailed() *delivery.Delivery {
-	if identity.ChangedID(t.record.Delivery) && identity.LogIDChanged.Rejected(t.cfg.Logger) {
+func (e *executor) probeFailed() *delivery.Delivery {
+	if identity.ChangedID(e.record.Delivery) && identity.LogIDChanged.Rejected(e.cfg.Logger) {
 		return nil // Config.Strict has failed the delivery, so the middlewares must not act on a success
 	}
-	if !t.record.Delivery.MissedAckDeadline() {
-		return t.probe()
+	if !e.record.Delivery.MissedAckDeadline() {
+		return e.probe()
 	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(t.ctx), countTimeout)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(e.ctx), countTimeout)
 	defer cancel()
-	return t.probeIn(ctx)
+	return e.probeIn(ctx)
 }
 
 // runSighted calls next, and records the delivery's payload and outcome.
-func (t *turn) runSighted(next message.HandlerFunc) (identity.Sighting, []*message.Message, error) {
-	d := t.record.Delivery
-	s := t.payloads.Arrive(d)
+func (e *executor) runSighted(next message.HandlerFunc) (identity.Sighting, []*message.Message, error) {
+	d := e.record.Delivery
+	s := e.payloads.Arrive(d)
 	var failed identity.Copy
 	produced, err := func() (_ []*message.Message, err error) {
-		defer t.payloads.Leave(s, d)
-		if failed, err = t.readFailed(s); err != nil {
+		defer e.payloads.Leave(s, d)
+		if failed, err = e.readFailed(s); err != nil {
 			return nil, err
 		}
 		if failed.Message != nil {
-			next = t.superseding(failed, next)
+			next = e.superseding(failed, next)
 		}
-		return next(t.msg)
+		return next(e.msg)
 	}()
-	if failed.Message != nil && identity.Supersedes(d, failed) && t.mayHaveCommitted(s) {
-		t.moveAfterCommit(t.record.Superseded(failed), mayBeProcessed(logIDReused.Err(t.cfg.Logger, fields(d.Entry().Key))))
+	if failed.Message != nil && identity.Supersedes(d, failed) && e.mayHaveCommitted(s) {
+		e.moveAfterCommit(e.record.Superseded(failed), mayBeProcessed(logIDReused.Err(e.cfg.Logger, fields(d.Entry().Key))))
 	}
 	if s.Contested && d.Stored == nil && identity.HandledAsDelivered(d) {
-		t.warnOfReuse()
+		e.warnOfReuse()
 	}
 	return s, produced, err
 }
 
 // readFailed returns the failed message with this delivery's ID, if Config.Strict may have to keep it. It
 // runs before the handler, because the store hides that message once the ID is processed.
-func (t *turn) readFailed(s identity.Sighting) (failed identity.Copy, err error) {
-	d, suspect := t.record.Delivery, s.Contested
+func (e *executor) readFailed(s identity.Sighting) (failed identity.Copy, err error) {
+	d, suspect := e.record.Delivery, s.Contested
 	if d.Stored != nil { // only a separate row can have another payload
 		suspect = d.Stored.DeliveredID != ""
 	}
-	if suspect && t.keepsPayloads && t.readCopy != nil && identity.ValidID(d.Entry().Key.MessageID) {
-		err = t.untilAvailable(func() (err error) {
-			failed, err = t.readCopy(uow.Detach(t.ctx), d.Entry().Key)
+	if suspect && e.keepsPayloads && e.readCopy != nil && identity.ValidID(d.Entry().Key.MessageID) {
+		err = e.untilAvailable(func() (err error) {
+			failed, err = e.readCopy(uow.Detach(e.ctx), d.Entry().Key)
 			return err
 		})
 	}
@@ -138,20 +138,20 @@ func (t *turn) readFailed(s identity.Sighting) (failed identity.Copy, err error)
 // superseding wraps next, and stores a failed message as checkReuse does if another payload takes its ID.
 // The message moves in the handler's transaction, because a crash after the commit would hide it. It moves
 // after the handler, which could otherwise wait for the move's locks.
-func (t *turn) superseding(failed identity.Copy, next message.HandlerFunc) message.HandlerFunc {
-	d, r := t.record.Delivery, t.record.Superseded(failed)
-	cause := logIDReused.Err(t.cfg.Logger, fields(d.Entry().Key))
+func (e *executor) superseding(failed identity.Copy, next message.HandlerFunc) message.HandlerFunc {
+	d, r := e.record.Delivery, e.record.Superseded(failed)
+	cause := logIDReused.Err(e.cfg.Logger, fields(d.Entry().Key))
 	if failed.Edited && d.Stored == nil { // the payloads may have been equal
 		cause = mayBeProcessed(cause)
 	}
 	var moved atomic.Bool
 	move := func(ctx context.Context, key inbox.Key) error {
-		if t.moveCopy == nil || key.Consumer != r.Key.Consumer || !identity.Supersedes(d, failed) {
+		if e.moveCopy == nil || key.Consumer != r.Key.Consumer || !identity.Supersedes(d, failed) {
 			return nil
 		}
 		details := r.ForDeadHook().Details
 		details.Tenant = r.Key.Tenant
-		err := t.moveCopy(ctx, r.Dead(cause, 1), details)
+		err := e.moveCopy(ctx, r.Dead(cause, 1), details)
 		if moved.Store(err == nil); err == nil || mayCommitDespite(err) {
 			return nil
 		}
@@ -163,10 +163,10 @@ func (t *turn) superseding(failed identity.Copy, next message.HandlerFunc) messa
 		switch handled := identity.HandledAsDelivered(d); {
 		case !identity.Supersedes(d, failed):
 		case handled && moved.Load():
-			t.warnOfReuse()
-			t.reportDead(r, 1, cause, deadReusedLine())
+			e.warnOfReuse()
+			e.reportDead(r, 1, cause, deadReusedLine())
 		case handled:
-			t.moveAfterCommit(r, cause)
+			e.moveAfterCommit(r, cause)
 		}
 		return produced, err
 	}
@@ -185,28 +185,28 @@ func mayCommitDespite(err error) bool {
 }
 
 // mayHaveCommitted reports whether the handler may have committed the transaction itself in a failed run.
-func (t *turn) mayHaveCommitted(s identity.Sighting) bool {
-	d := t.record.Delivery
-	if t.moveCopy == nil || t.seer == nil || !d.Probed.Load() || identity.HandledAsDelivered(d) {
+func (e *executor) mayHaveCommitted(s identity.Sighting) bool {
+	d := e.record.Delivery
+	if e.moveCopy == nil || e.duplicates == nil || !d.Probed.Load() || identity.HandledAsDelivered(d) {
 		return false
 	}
 	var processed bool
 	lookUp := func() (err error) {
-		ctx, cancel := t.storeContext(t.record)
+		ctx, cancel := e.storeContext(e.record)
 		defer cancel()
-		processed, err = t.seer.Seen(uow.Detach(ctx), plain(d.Entry().Key))
+		processed, err = e.duplicates.Seen(uow.Detach(ctx), messageKey(d.Entry().Key))
 		return err
 	}
-	err := t.untilAvailable(lookUp)
+	err := e.untilAvailable(lookUp)
 	if err != nil { // an ack timeout must not end the retries
-		ctx, cancel := t.storeContext(t.record)
+		ctx, cancel := e.storeContext(e.record)
 		defer cancel()
-		err = retryLookup(ctx, t.policy.Ending, t.logUnavailable, lookUp)
+		err = retryLookup(ctx, e.policy.Ending, e.logUnavailable, lookUp)
 	}
 	if err == nil && !processed {
 		return false
 	}
-	_, byAnother := t.payloads.Resolve(s)
+	_, byAnother := e.payloads.Resolve(s)
 	return !byAnother
 }
 
@@ -221,13 +221,13 @@ func beforeCommit(ctx context.Context, key inbox.Key) error {
 }
 
 // moveAfterCommit serves the memory store, and a handler that has committed the transaction itself.
-func (t *turn) moveAfterCommit(r identity.Record, cause error) {
-	d := t.record.Delivery
-	t.warnOfReuse()
-	defer func(id string, skip, spent bool) { t.rowID, t.skipHook, t.spentHook = id, skip, spent }(t.rowID, t.skipHook, t.spentHook)
+func (e *executor) moveAfterCommit(r identity.Record, cause error) {
+	d := e.record.Delivery
+	e.warnOfReuse()
+	defer func(id string, skip, spent bool) { e.rowID, e.skipHook, e.spentHook = id, skip, spent }(e.rowID, e.skipHook, e.spentHook)
 	defer d.Report(d.Outcome())         // bury reports a duplicate if the message has been replayed
-	_ = t.untilAvailable(func() error { // each failure is logged, and this delivery has committed
-		err := t.buryReused(r, cause)
+	_ = e.untilAvailable(func() error { // each failure is logged, and this delivery has committed
+		err := e.buryReused(r, cause)
 		if errors.Is(err, inbox.ErrInFlight) { // its replay is running, or it was erased
 			return nil
 		}
@@ -237,23 +237,23 @@ func (t *turn) moveAfterCommit(r identity.Record, cause error) {
 
 // buryReused stores r without the dead hook: the message may be a duplicate, and compensation would undo the
 // handled message. If the hook has committed for the original ID, a failed replay does not repeat it.
-func (t *turn) buryReused(r identity.Record, cause error) error {
-	t.skipHook = true
-	if t.cfg.OnDead != nil && t.finder != nil {
-		key := t.record.Delivery.Entry().Key
-		err := t.untilAvailable(func() error {
-			ctx, cancel := context.WithTimeout(context.WithoutCancel(uow.Detach(t.ctx)), countTimeout)
+func (e *executor) buryReused(r identity.Record, cause error) error {
+	e.skipHook = true
+	if e.cfg.OnDead != nil && e.finder != nil {
+		key := e.record.Delivery.Entry().Key
+		err := e.untilAvailable(func() error {
+			ctx, cancel := context.WithTimeout(context.WithoutCancel(uow.Detach(e.ctx)), countTimeout)
 			defer cancel()
-			hooks, err := t.finder.Find(ctx, inbox.Lookup{Consumer: rowformat.DeadHookConsumer(key.Consumer), MessageID: key.MessageID})
-			t.spentHook = len(hooks) > 0
+			hooks, err := e.finder.Find(ctx, inbox.Lookup{Consumer: rowformat.DeadHookConsumer(key.Consumer), MessageID: key.MessageID})
+			e.spentHook = len(hooks) > 0
 			if errors.Is(err, errors.ErrUnsupported) {
-				t.spentHook, err = true, nil // the hook runs at most once
+				e.spentHook, err = true, nil // the hook runs at most once
 			}
 			return err
 		})
-		t.spentHook = t.spentHook || err != nil // a shutdown must not lose the message
+		e.spentHook = e.spentHook || err != nil // a shutdown must not lose the message
 	}
-	return t.bury(r, 1, false, cause, deadReusedLine())
+	return e.bury(r, 1, false, cause, deadReusedLine())
 }
 
 func deadReusedLine() logline.Error {
@@ -264,8 +264,8 @@ func deadReusedLine() logline.Error {
 
 // checkFailedReuse is like checkReuse, for a delivery whose failure was recorded as r. A
 // concurrent delivery of another payload cannot have seen that failure, and its success supersedes it.
-func (t *turn) checkFailedReuse(s identity.Sighting, r identity.Record) error {
-	d := t.record.Delivery
+func (e *executor) checkFailedReuse(s identity.Sighting, r identity.Record) error {
+	d := e.record.Delivery
 	if _, confirmed := d.Confirmed(); !confirmed { // the delivery failed before the inbox stage
 		key := r.Distinct().Key
 		if outcome, _ := d.Outcome(); outcome == delivery.Duplicate {
@@ -276,35 +276,35 @@ func (t *turn) checkFailedReuse(s identity.Sighting, r identity.Record) error {
 		}
 		d.Confirm(d.Entry().Key)
 	}
-	if t.payloads.Differs(s, d) {
-		if differs, certain := t.payloads.Resolve(s); differs && certain {
+	if e.payloads.Differs(s, d) {
+		if differs, certain := e.payloads.Resolve(s); differs && certain {
 			d.Report(delivery.Duplicate, nil)
 		}
 	}
-	return t.checkReuse(s)
+	return e.checkReuse(s)
 }
 
 // checkReuse warns once per consumer if a delivery was skipped as the duplicate of another payload.
 // Under Config.Strict, it also stores that message as dead. It returns nil if the delivery can be acked.
-func (t *turn) checkReuse(s identity.Sighting) error {
-	d := t.record.Delivery
+func (e *executor) checkReuse(s identity.Sighting) error {
+	d := e.record.Delivery
 	edited := d.Stored != nil && d.Stored.Edited && d.Stored.SecondPayload && !identity.ChangedID(d) // an edited message has no sighting
-	if outcome, _ := d.Outcome(); outcome != delivery.Duplicate || !edited && !t.payloads.Differs(s, d) {
+	if outcome, _ := d.Outcome(); outcome != delivery.Duplicate || !edited && !e.payloads.Differs(s, d) {
 		return nil
 	}
-	t.warnOfReuse()
-	cause := logIDReused.Err(t.cfg.Logger, fields(d.Entry().Key))
+	e.warnOfReuse()
+	cause := logIDReused.Err(e.cfg.Logger, fields(d.Entry().Key))
 	if cause == nil {
 		return nil
 	}
-	differs, certain := t.payloads.Resolve(s)
+	differs, certain := e.payloads.Resolve(s)
 	if certain && !differs {
 		return nil
 	}
 	if !certain {
 		cause = mayBeProcessed(cause)
 	}
-	err := t.buryReused(t.record.Reused(), cause)
+	err := e.buryReused(e.record.Reused(), cause)
 	if err == nil && d.Stored != nil { // otherwise the inbox subscriber marks the delivered row as dead too
 		d.Report(delivery.Duplicate, nil)
 	}
@@ -315,9 +315,9 @@ func mayBeProcessed(cause error) error {
 	return fmt.Errorf("this payload may already have been processed, so check its effects before a replay: %w", cause)
 }
 
-func (t *turn) warnOfReuse() {
-	key := t.record.Delivery.Entry().Key
-	if _, logged := t.reusedIDs.LoadOrStore(key.Consumer, true); !logged {
-		logIDReused.Log(t.cfg.Logger, fields(key))
+func (e *executor) warnOfReuse() {
+	key := e.record.Delivery.Entry().Key
+	if _, logged := e.reusedIDs.LoadOrStore(key.Consumer, true); !logged {
+		logIDReused.Log(e.cfg.Logger, fields(key))
 	}
 }

@@ -17,72 +17,72 @@ import (
 // Postponer is a retry queue: it stores failed messages until their delayed retry is due. It is an
 // optional extension of [FailureStore]. The stores of package inboxstore implement it.
 type Postponer interface {
-	// Postpone counts a failed delivery and stores the message for a delayed retry. pause returns
-	// the backoff for a given number of failed deliveries. If pause returns 0, the failure is only
+	// Postpone counts a failed delivery and stores the message for a delayed retry. backoff returns
+	// the backoff for a given number of failed deliveries. If backoff returns 0, the failure is only
 	// counted.
 	//
 	// Postpone returns [errors.ErrUnsupported] if the store cannot store messages.
-	Postpone(ctx context.Context, p inbox.Postponed, pause func(attempts int) time.Duration) (attempts int, wait time.Duration, err error)
+	Postpone(ctx context.Context, p inbox.Postponed, backoff func(attempts int) time.Duration) (attempts int, wait time.Duration, err error)
 	// Behind stores a message for later delivery if the inbox holds an earlier, unprocessed message
 	// with the same ordering key. The results tell the caller what to do:
 	//
 	//   - kept: the message is stored, so ack the delivery.
-	//   - waits, but not kept: handle the message now, and call Retire if that succeeds. The retry
+	//   - hasCopy, but not kept: handle the message now, and call Retire if that succeeds. The retry
 	//     queue has a copy of this message, which blocks later messages with its ordering key.
 	//   - neither: handle the message now.
-	Behind(ctx context.Context, p inbox.Postponed) (kept, waits bool, err error)
+	Behind(ctx context.Context, p inbox.Postponed) (kept, hasCopy bool, err error)
 	// Retire deletes a message's copy from the retry queue, after a redelivery from the broker has
 	// processed the message.
 	Retire(ctx context.Context, key inbox.Key) error
 }
 
-// behind stores the message for later delivery if the inbox holds an earlier, unprocessed message
+// queueIfBlocked stores the message for later delivery if the inbox holds an earlier, unprocessed message
 // with the same ordering key. See [Postponer.Behind] for the results.
-func (t *turn) behind() (kept, waits bool, err error) {
-	backlog := t.record.Details.OrderingKey != t.policy.OrderingKey
-	defer func() { t.record.Details.OrderingKey = t.policy.OrderingKey }() // a failed message leaves the backlog
-	if t.record.Details.OrderingKey == "" && !t.record.Delivery.KeepIdentical || !t.canQueue() {
+func (e *executor) queueIfBlocked() (kept, hasCopy bool, err error) {
+	backlog := e.record.Details.OrderingKey != e.policy.OrderingKey
+	defer func() { e.record.Details.OrderingKey = e.policy.OrderingKey }() // a failed message leaves the backlog
+	if e.record.Details.OrderingKey == "" && !e.record.Delivery.KeepIdentical || !e.canQueue() {
 		return false, false, nil
 	}
 	var lane delivery.Lane
-	how := delivery.Queueing{KeepFirst: t.ordered || backlog || t.record.Delivery.KeepFirst, Blocked: &t.blocked, Lane: &lane}
+	how := delivery.Queueing{KeepFirst: e.ordered || backlog || e.record.Delivery.KeepFirst, Blocked: &e.blocked, Lane: &lane}
 	line := logOrderingLookupFailed
-	implicit := t.ordered && t.policy.OrderingKey == t.record.Delivery.Hold.Key
-	if implicit || t.policy.OrderingKey == "" { // the application has set no ordering key
+	implicit := e.ordered && e.policy.OrderingKey == e.record.Delivery.Hold.Key
+	if implicit || e.policy.OrderingKey == "" { // the application has set no ordering key
 		line = logDatabaseUnavailable
 	}
-	how.Refuse = implicit && t.record.Delivery.Hold.Unacked
-	queue := t.queueBehind()
+	how.Refuse = implicit && e.record.Delivery.Hold.Unacked
+	queue := e.identifyingQueue()
 	for refused := true; refused && err == nil; {
-		err = retryLookup(t.ctx, t.policy.Ending, func(err error) {
-			line.Log(t.cfg.Logger, err, fields(t.record.Key))
+		err = retryLookup(e.ctx, e.policy.Ending, func(err error) {
+			line.Log(e.cfg.Logger, err, fields(e.record.Key))
 		}, func() (err error) {
-			kept, waits, err = queue(how)
+			kept, hasCopy, err = queue(how)
 			if refused = errors.Is(err, delivery.ErrBlocked); refused {
 				return nil
 			}
 			return err
 		})
 		if refused && err == nil {
-			switch t.hold(blockedPoll) {
-			case heldLong:
+			switch e.hold(blockedPoll) {
+			case holdInterrupted:
 				err = errBlocked
-			case heldCrowded:
+			case holdCrowded:
 				how.Refuse = false
-			case heldDue:
+			case holdElapsed:
 			}
 		}
 	}
 	if kept && (implicit || backlog || lane.Merged) {
-		t.delayAck()
+		e.delayAck()
 	}
 	if backlog && lane.Empty {
-		t.record.Delivery.Hold.Backlog.SetPending(false)
+		e.record.Delivery.Hold.Backlog.SetPending(false)
 	}
-	if !t.ordered {
-		t.blocked = nil // a failure does not delay the ack
+	if !e.ordered {
+		e.blocked = nil // a failure does not delay the ack
 	}
-	return kept, waits, err
+	return kept, hasCopy, err
 }
 
 // blockedPoll is how often a delivery that waits unacked checks whether the earlier messages with
@@ -95,145 +95,145 @@ const blockedPoll = 250 * time.Millisecond
 var errBlocked = fmt.Errorf("%w: %w", inbox.ErrInterrupted, delivery.ErrBlocked)
 
 // canQueue reports whether the message can be stored in the retry queue before its handler runs.
-func (t *turn) canQueue() bool {
-	return t.postponer != nil && t.record.Key.Validate() == nil && delivery.UnreadableIn(t.ctx) == nil
+func (e *executor) canQueue() bool {
+	return e.retryQueue != nil && e.record.Key.Validate() == nil && delivery.UnreadableIn(e.ctx) == nil
 }
 
-// queueBehind returns the function with which behind calls queue. That function identifies the
+// identifyingQueue returns the function with which queueIfBlocked calls queue. That function identifies the
 // message only if it is blocked, or may already be stored under a changed ID.
-func (t *turn) queueBehind() func(delivery.Queueing) (kept, waits bool, err error) {
-	identified := sync.OnceValue(t.identified)
-	mayBeStored := t.record.Delivery.KeepIdentical && t.ids.ChangesIDs(t.record.Key.Consumer)
-	return func(how delivery.Queueing) (kept, waits bool, err error) {
+func (e *executor) identifyingQueue() func(delivery.Queueing) (kept, hasCopy bool, err error) {
+	identified := sync.OnceValue(e.identified)
+	mayBeStored := e.record.Delivery.KeepIdentical && e.ids.ChangesIDs(e.record.Key.Consumer)
+	return func(how delivery.Queueing) (kept, hasCopy bool, err error) {
 		if how.Refuse {
-			return t.queue(t.record, how)
+			return e.queue(e.record, how)
 		}
 		if !mayBeStored {
 			check := how
 			check.Check = true
-			if kept, waits, err = t.queue(t.record, check); !errors.Is(err, delivery.ErrBlocked) {
-				return kept, waits, err
+			if kept, hasCopy, err = e.queue(e.record, check); !errors.Is(err, delivery.ErrBlocked) {
+				return kept, hasCopy, err
 			}
 		}
-		return t.queue(identified(), how)
+		return e.queue(identified(), how)
 	}
 }
 
 // queue calls [Postponer.Behind] to store the message in the retry queue.
-func (t *turn) queue(r identity.Record, how delivery.Queueing) (kept, waits bool, err error) {
+func (e *executor) queue(r identity.Record, how delivery.Queueing) (kept, hasCopy bool, err error) {
 	how.KeepIdentical = r.Delivery.KeepIdentical
-	behind := func(with identity.Record) bool {
+	tryStore := func(with identity.Record) bool {
 		r = with
 		r.Details.Probed = r.Details.Probed || r.Delivery.Probed.Load()
-		t.queuedID, r.Details.Queueing = r.Key.MessageID, how
-		kept, waits, err = t.postponer.Behind(delivery.WithDetails(t.ctx, r.Details), r.Postponed())
+		e.queuedID, r.Details.Queueing = r.Key.MessageID, how
+		kept, hasCopy, err = e.retryQueue.Behind(delivery.WithDetails(e.ctx, r.Details), r.Postponed())
 		return errors.Is(err, delivery.ErrIDTaken)
 	}
-	first, mayProbe := r.WithOrigin(t.ctx, t.entered).Distinct(), t.canProbe && t.lastProbe == nil
+	first, mayProbe := r.WithOrigin(e.ctx, e.entered).Distinct(), e.canProbe && e.lastProbe == nil
 	if mayProbe && first.Details.IDs == delivery.IDsStable && !first.Details.GeneratedID {
 		first.Details.IDs = delivery.IDsUnknown // only a probe can show that a differing copy is the same message
 	}
-	taken := behind(first)
+	taken := tryStore(first)
 	if taken && mayProbe {
-		taken = behind(t.probedRecord().WithOrigin(t.ctx, t.entered).Distinct())
+		taken = tryStore(e.probedRecord().WithOrigin(e.ctx, e.entered).Distinct())
 	}
 	if taken {
-		behind(r.Apart(err))
+		tryStore(r.Apart(err))
 	}
 	if kept {
 		r.Delivery.Report(delivery.Blocked, nil)
 		// The Behind method looks for duplicates only under the consumer's current name. If the
 		// message was processed under the consumer's former name, delete the copy that was just
-		// stored. The caller may hold a slot of t.rescues, so the lookup must not take another.
-		if r.Delivery.SeenFormerly != nil && t.lookUp(t.ctx, plain(r.Message())) {
-			skip(t.msg, t.metrics, r.Key, nil, t.cfg.Logger)
-			t.retire()
+		// stored. The caller may hold a slot of e.rescues, so the lookup must not take another.
+		if r.Delivery.SeenFormerly != nil && e.lookUp(e.ctx, messageKey(r.Message())) {
+			skip(e.msg, e.metrics, r.Key, nil, e.cfg.Logger)
+			e.retire()
 		}
 	}
-	return kept, waits, err
+	return kept, hasCopy, err
 }
 
 // retire deletes the copy of a processed message from the retry queue, so that it no longer blocks
 // later messages with the same ordering key.
-func (t *turn) retire() {
-	key := t.record.Key
-	key.MessageID = t.queuedID
-	t.adjust("retire", func(ctx context.Context, _, _ string) error { return t.postponer.Retire(ctx, key) })
+func (e *executor) retire() {
+	key := e.record.Key
+	key.MessageID = e.queuedID
+	e.adjust("retire", func(ctx context.Context, _, _ string) error { return e.retryQueue.Retire(ctx, key) })
 }
 
 // postpone counts a failed delivery and stores the message in the retry queue. kept reports whether
 // the message was stored; it is not if the policy has no backoff for this failure. If the write
 // fails, the delivery waits out its backoff unacked, even if that delays other messages.
-func (t *turn) postpone(r identity.Record, cause error, counted bool) (attempts int, kept bool, err error) {
-	if t.postponer == nil {
+func (e *executor) postpone(r identity.Record, cause error, counted bool) (attempts int, kept bool, err error) {
+	if e.retryQueue == nil {
 		return 0, false, errors.ErrUnsupported
 	}
-	if t.policy.pause(1, cause) > 0 { // otherwise the failure is only counted
+	if e.policy.backoff(1, cause) > 0 { // otherwise the failure is only counted
 		r = r.Distinct()
 	}
-	ctx, cancel := t.storeContext(r)
+	ctx, cancel := e.storeContext(r)
 	defer cancel()
 	p := r.Postponed()
 	p.Error, p.Counted = cause.Error(), counted
-	attempts, wait, err := t.postponer.Postpone(ctx, p, func(attempts int) time.Duration { return t.pause(attempts, cause) })
+	attempts, wait, err := e.retryQueue.Postpone(ctx, p, func(attempts int) time.Duration { return e.backoff(attempts, cause) })
 	if err != nil && !errors.Is(err, errors.ErrUnsupported) && !errors.Is(err, inbox.ErrInFlight) && !errors.Is(err, delivery.ErrIDTaken) {
-		t.logUnstored(err, r)
-		t.policy.Crowded = nil
+		e.logUnstored(err, r)
+		e.policy.Crowded = nil
 	}
 	if err != nil || wait <= 0 {
 		return attempts, false, err
 	}
-	t.rowID = r.Key.MessageID
-	t.forgetOuterID(r)
-	t.reportScheduled(r.Key, wait)
-	t.logNextTry(r.Key, r.Topic, attempts, wait, cause)
+	e.rowID = r.Key.MessageID
+	e.forgetOuterID(r)
+	e.reportScheduled(r.Key, wait)
+	e.logNextTry(r.Key, r.Topic, attempts, wait, cause)
 	return attempts, true, nil
 }
 
-// setLane chooses the ordering key under which the message is stored before its handler runs. A
+// setOrderingKey chooses the ordering key under which the message is stored before its handler runs. A
 // message without a key joins its subscription's paused backlog, if there is one.
-func (t *turn) setLane() {
-	d, details := t.record.Delivery, &t.record.Details
-	details.OrderingKey = t.policy.OrderingKey
+func (e *executor) setOrderingKey() {
+	d, details := e.record.Delivery, &e.record.Details
+	details.OrderingKey = e.policy.OrderingKey
 	if backlog := d.Hold.Backlog; details.OrderingKey != "" {
 		details.TopicKey = d.Hold.TopicKey
 	} else if backlog.Ordered() && d.Stored == nil {
-		if t.paused || d.Rescue {
+		if e.paused || d.Rescue {
 			backlog.SetPending(true)
 		}
 		if backlog.Pending() {
-			details.OrderingKey = rowformat.BacklogKey(t.record.Topic)
+			details.OrderingKey = rowformat.BacklogKey(e.record.Topic)
 		}
 	}
 	if details.OrderingKey != "" {
-		t.began = time.Now()
+		e.began = time.Now()
 	}
 }
 
 // storePaused stores the message of a paused consumer in the retry queue. It returns nil if the
 // delivery can be acked.
-func (t *turn) storePaused() error {
-	if !t.canQueue() {
+func (e *executor) storePaused() error {
+	if !e.canQueue() {
 		return delivery.ErrPaused
 	}
-	if t.rescue() {
+	if e.rescue() {
 		return nil
 	}
-	r := t.identified()
-	ctx, firsts := inbox.WithFirsts(t.ctx)
-	seen := t.seen(ctx, plain(r.Message())) // another message can still die and free the idempotency key
-	if seen && t.lastProbe == nil {         // a wrong identity would lose the message
-		r = t.probedRecord()
-		seen = t.seen(ctx, plain(r.Message()))
+	r := e.identified()
+	ctx, firsts := inbox.WithFirsts(e.ctx)
+	seen := e.seen(ctx, messageKey(r.Message())) // another message can still die and free the idempotency key
+	if seen && e.lastProbe == nil {              // a wrong identity would lose the message
+		r = e.probedRecord()
+		seen = e.seen(ctx, messageKey(r.Message()))
 	}
 	switch {
-	case seen && (t.lastProbe == nil || !t.lastProbe.Passed): // a middleware may still change the ID
+	case seen && (e.lastProbe == nil || !e.lastProbe.Passed): // a middleware may still change the ID
 		return delivery.ErrPaused
 	case seen:
-		skip(t.msg, t.metrics, r.Message(), firsts, t.cfg.Logger)
+		skip(e.msg, e.metrics, r.Message(), firsts, e.cfg.Logger)
 		return nil
 	}
-	if kept, _ := t.forceQueue(r); !kept {
+	if kept, _ := e.forceQueue(r); !kept {
 		return delivery.ErrPaused
 	}
 	return nil
@@ -241,23 +241,23 @@ func (t *turn) storePaused() error {
 
 // seen reports whether key is known to be processed or accepted, under the consumer's current or
 // former name.
-func (t *turn) seen(ctx context.Context, key inbox.Key) bool {
+func (e *executor) seen(ctx context.Context, key inbox.Key) bool {
 	select {
-	case t.rescues <- struct{}{}: // all prefetched messages get here at the same time
-		defer func() { <-t.rescues }()
+	case e.rescues <- struct{}{}: // all prefetched messages get here at the same time
+		defer func() { <-e.rescues }()
 	case <-ctx.Done():
 		return false
 	}
-	return t.lookUp(ctx, key)
+	return e.lookUp(ctx, key)
 }
 
-func (t *turn) lookUp(ctx context.Context, key inbox.Key) bool {
-	if t.seer != nil {
-		if found, err := t.seer.Seen(ctx, key); found && err == nil {
+func (e *executor) lookUp(ctx context.Context, key inbox.Key) bool {
+	if e.duplicates != nil {
+		if found, err := e.duplicates.Seen(ctx, key); found && err == nil {
 			return true
 		}
 	}
-	if formerly := t.record.Delivery.SeenFormerly; formerly != nil {
+	if formerly := e.record.Delivery.SeenFormerly; formerly != nil {
 		found, err := formerly(ctx, key)
 		return found && err == nil
 	}
@@ -269,25 +269,25 @@ const maxRescues = 4
 // rescue stores a message that is close to the broker's delivery limit in the retry queue, and
 // reports whether the delivery can be acked. If the message cannot be stored, it is handled as
 // usual. The application's middlewares do not run first, because they may be crashing the process.
-func (t *turn) rescue() bool {
-	if !t.record.Delivery.Rescue || !t.canQueue() {
+func (e *executor) rescue() bool {
+	if !e.record.Delivery.Rescue || !e.canQueue() {
 		return false
 	}
-	kept, _ := t.forceQueue(t.record)
+	kept, _ := e.forceQueue(e.record)
 	return kept
 }
 
 // forceQueue stores the message in the retry queue without handling it. It logs a failed write.
-func (t *turn) forceQueue(r identity.Record) (kept bool, err error) {
+func (e *executor) forceQueue(r identity.Record) (kept bool, err error) {
 	select {
-	case t.rescues <- struct{}{}:
-		defer func() { <-t.rescues }()
-	case <-t.ctx.Done():
-		return false, t.ctx.Err()
+	case e.rescues <- struct{}{}:
+		defer func() { <-e.rescues }()
+	case <-e.ctx.Done():
+		return false, e.ctx.Err()
 	}
-	kept, _, err = t.queue(r, delivery.Queueing{Force: true})
+	kept, _, err = e.queue(r, delivery.Queueing{Force: true})
 	if err != nil {
-		t.logUnstored(err, t.record)
+		e.logUnstored(err, e.record)
 	}
 	return kept, err
 }
@@ -296,18 +296,18 @@ func (t *turn) forceQueue(r identity.Record) (kept bool, err error) {
 // inbox has processed all messages with the same ordering key, for at most the subscription's
 // AckDelay. This keeps the broker's backlog from moving into the database. Ending the wait early is
 // safe, because the message is already stored.
-func (t *turn) delayAck() {
+func (e *executor) delayAck() {
 	const minPoll, maxPoll = 5 * time.Millisecond, 250 * time.Millisecond
-	end := t.began.Add(t.record.Delivery.Hold.AckDelay)
-	for poll := minPoll; t.blocked != nil && time.Now().Before(end); poll = min(2*poll, maxPoll) {
-		if !timeutil.Sleep(t.ctx, min(poll, time.Until(end)), t.policy.Ending, t.policy.Crowded) || !t.isBlocked(end) {
+	end := e.began.Add(e.record.Delivery.Hold.AckDelay)
+	for poll := minPoll; e.blocked != nil && time.Now().Before(end); poll = min(2*poll, maxPoll) {
+		if !timeutil.Sleep(e.ctx, min(poll, time.Until(end)), e.policy.Ending, e.policy.Crowded) || !e.isBlocked(end) {
 			return
 		}
 	}
 }
 
-func (t *turn) isBlocked(deadline time.Time) bool {
-	ctx, cancel := context.WithDeadline(t.ctx, deadline)
+func (e *executor) isBlocked(deadline time.Time) bool {
+	ctx, cancel := context.WithDeadline(e.ctx, deadline)
 	defer cancel()
-	return t.blocked(ctx)
+	return e.blocked(ctx)
 }

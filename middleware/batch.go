@@ -230,12 +230,12 @@ func (b *batcher) enough() {
 
 // lead handles batches until the queue is empty.
 func (b *batcher) lead() {
-	for behind := false; ; {
-		if !behind {
+	for more := false; ; {
+		if !more {
 			b.gather()
 		}
 		var batch []*member
-		if batch, behind = b.take(); batch == nil {
+		if batch, more = b.take(); batch == nil {
 			return
 		}
 		b.run(batch)
@@ -258,10 +258,10 @@ func (b *batcher) gather() {
 }
 
 // take removes the next batch from the queue, in subscription order. A message that has failed
-// before forms a batch of one, so that it cannot roll back other messages. behind reports whether
+// before forms a batch of one, so that it cannot roll back other messages. more reports whether
 // messages remain in the queue. If the queue is empty, take returns nil and the calling goroutine
 // must exit.
-func (b *batcher) take() (batch []*member, behind bool) {
+func (b *batcher) take() (batch []*member, more bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	select {

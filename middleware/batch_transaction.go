@@ -34,17 +34,17 @@ func (b *batcher) run(batch []*member) {
 // together handles the messages of a batch in one transaction. It returns the messages that still
 // need a separate transaction, for example all of them after a rollback.
 func (b *batcher) together(batch []*member) (left []*member) {
-	a := &attempt{b: b, members: batch}
-	err := isolated(func(err *error) { *err = a.transact() })
+	t := &batchTx{b: b, members: batch}
+	err := isolated(func(err *error) { *err = t.transact() })
 	var named BatchError
 	switch {
 	case err == nil:
-		return a.settle()
+		return t.settle()
 	case isPaused(err):
 		restore(batch)
 		return batch
 	case errors.As(err, &named):
-		others, failed := a.divide(named)
+		others, failed := t.divide(named)
 		if len(failed) == 0 {
 			break
 		}
@@ -61,8 +61,8 @@ func (b *batcher) together(batch []*member) (left []*member) {
 	return batch
 }
 
-// attempt is one attempt to handle a batch in a single transaction.
-type attempt struct {
+// batchTx is one attempt to handle a batch in a single transaction.
+type batchTx struct {
 	b        *batcher
 	members  []*member
 	slot     *connpool.Request
@@ -72,77 +72,77 @@ type attempt struct {
 	began    time.Time       // start of the current phase, if durations are measured
 }
 
-func (a *attempt) transact() error {
+func (t *batchTx) transact() error {
 	// Cancel the transaction if the context of any message in the batch is canceled. The messages
 	// are then handled separately, each with its own context.
-	ctx, cancel := context.WithCancel(delivery.ForSeveral(uow.Detach(context.WithoutCancel(a.members[0].ctx))))
+	ctx, cancel := context.WithCancel(delivery.ForSeveral(uow.Detach(context.WithoutCancel(t.members[0].ctx))))
 	defer cancel()
-	for _, m := range a.members {
+	for _, m := range t.members {
 		defer context.AfterFunc(m.ctx, cancel)()
 		defer m.msg.SetContext(m.ctx)
 	}
 	tries := 0
-	a.slot = a.b.cfg.UnitOfWork.request(ctx, a.members[0].key.Consumer, a.members...)
-	return a.b.work.Do(a.slot, func(ctx context.Context) error {
+	t.slot = t.b.cfg.UnitOfWork.request(ctx, t.members[0].key.Consumer, t.members...)
+	return t.b.work.Do(t.slot, func(ctx context.Context) error {
 		if tries++; tries > 1 {
-			restore(a.members)
+			restore(t.members)
 		}
-		consumer, metrics := a.members[0].key.Consumer, a.b.inbox.metrics
-		a.began = metrics.Now(ctx)
-		err := a.begin(ctx)
-		a.began = metrics.Stage.Since(ctx, a.began, consumer)
-		if err != nil || len(a.fresh) == 0 {
+		consumer, metrics := t.members[0].key.Consumer, t.b.inbox.metrics
+		t.began = metrics.Now(ctx)
+		err := t.begin(ctx)
+		t.began = metrics.Stage.Since(ctx, t.began, consumer)
+		if err != nil || len(t.fresh) == 0 {
 			return err
 		}
-		err = a.call(ctx)
-		a.began = metrics.Handler.Since(ctx, a.began, consumer)
+		err = t.call(ctx)
+		t.began = metrics.Handler.Since(ctx, t.began, consumer)
 		return err
-	}, a.b.cfg.UnitOfWork.options(uow.Retry(a.b.cfg.UnitOfWork.Retries))...)
+	}, t.b.cfg.UnitOfWork.options(uow.Retry(t.b.cfg.UnitOfWork.Retries))...)
 }
 
 // begin inserts the inbox rows, and selects the new messages for the batch handler. It leaves out
 // duplicates and messages that another delivery is handling.
-func (a *attempt) begin(ctx context.Context) (err error) {
-	a.outcomes, a.fresh = make([]inbox.Outcome, len(a.members)), a.fresh[:0] // the zero value is Fresh
-	if a.b.store != nil {
-		ctx, a.firsts = inbox.WithFirsts(delivery.WithBatchClaims(ctx, claimsOf(a.members)))
-		if a.outcomes, err = a.b.store.TryBeginBatch(ctx, keysOf(a.members)); err != nil {
+func (t *batchTx) begin(ctx context.Context) (err error) {
+	t.outcomes, t.fresh = make([]inbox.Outcome, len(t.members)), t.fresh[:0] // the zero value is Fresh
+	if t.b.store != nil {
+		ctx, t.firsts = inbox.WithFirsts(delivery.WithBatchClaims(ctx, claimsOf(t.members)))
+		if t.outcomes, err = t.b.store.TryBeginBatch(ctx, keysOf(t.members)); err != nil {
 			return err
 		}
 	}
-	for i, m := range a.members {
-		if a.outcomes[i] == inbox.Fresh {
-			a.fresh = append(a.fresh, m)
+	for i, m := range t.members {
+		if t.outcomes[i] == inbox.Fresh {
+			t.fresh = append(t.fresh, m)
 		}
 	}
 	return nil
 }
 
 // call runs the batch handler and inserts the returned messages into the outbox.
-func (a *attempt) call(ctx context.Context) error {
-	defer a.b.deadlines.recordTogether(a.members[0], time.Now())
+func (t *batchTx) call(ctx context.Context) error {
+	defer t.b.deadlines.recordTogether(t.members[0], time.Now())
 	handlerErr := errUnfinished
-	if a.b.store != nil {
+	if t.b.store != nil {
 		_ = uow.Confirm(ctx, func(ctx context.Context) (bool, error) {
-			return a.b.inbox.ended(ctx, handlerErr, keysOf(a.fresh)...)
+			return t.b.inbox.ended(ctx, handlerErr, keysOf(t.fresh)...)
 		})
 	}
-	messages := make([]*message.Message, len(a.fresh))
-	contexts := make([]context.Context, len(a.fresh)) // the handler can replace those of the messages
-	keys := func() []inbox.Key { return keysOf(a.fresh) }
-	for i, m := range a.fresh {
+	messages := make([]*message.Message, len(t.fresh))
+	contexts := make([]context.Context, len(t.fresh)) // the handler can replace those of the messages
+	keys := func() []inbox.Key { return keysOf(t.fresh) }
+	for i, m := range t.fresh {
 		// Each message keeps its own context values, such as a tenant set by a middleware.
-		m.msg.SetContext(&delivery.Handling{Context: delivery.WithValuesOf(ctx, uow.Attach(a.slot.Carry(m.ctx), ctx)), Keys: keys})
+		m.msg.SetContext(&delivery.Handling{Context: delivery.WithValuesOf(ctx, uow.Attach(t.slot.Carry(m.ctx), ctx)), Keys: keys})
 		messages[i], contexts[i] = m.msg, m.msg.Context()
 	}
 	var produced []*message.Message
-	if produced, handlerErr = a.b.call(&delivery.Handling{Context: ctx, Keys: keys}, messages); handlerErr == nil {
-		for i, m := range a.fresh {
+	if produced, handlerErr = t.b.call(&delivery.Handling{Context: ctx, Keys: keys}, messages); handlerErr == nil {
+		for i, m := range t.fresh {
 			if err := beforeCommit(contexts[i], m.key); err != nil {
 				return err
 			}
 		}
-		handlerErr = stage(ctx, a.b.cfg.Outbox, produced)
+		handlerErr = stage(ctx, t.b.cfg.Outbox, produced)
 	}
 	return handlerErr
 }
@@ -177,17 +177,17 @@ func (b *batcher) call(ctx context.Context, messages []*message.Message) ([]*mes
 // settle records the result of each message of a committed batch, and lets its delivery return. It
 // returns the messages that were left out because a concurrent delivery is handling them; each of
 // those needs a separate transaction.
-func (a *attempt) settle() (left []*member) {
-	a.b.inbox.metrics.Commit.Since(a.members[0].ctx, a.began, a.members[0].key.Consumer)
-	for i, m := range a.members {
-		switch a.outcomes[i] {
+func (t *batchTx) settle() (left []*member) {
+	t.b.inbox.metrics.Commit.Since(t.members[0].ctx, t.began, t.members[0].key.Consumer)
+	for i, m := range t.members {
+		switch t.outcomes[i] {
 		case inbox.InFlight:
 			left = append(left, m)
 			continue
 		case inbox.Duplicate:
-			skip(m.msg, a.b.inbox.metrics, m.key, a.firsts, a.b.cfg.Inbox.Logger)
+			skip(m.msg, t.b.inbox.metrics, m.key, t.firsts, t.b.cfg.Inbox.Logger)
 		default:
-			a.b.inbox.metrics.Handled.Add(m.ctx, 1, m.key.Consumer)
+			t.b.inbox.metrics.Handled.Add(m.ctx, 1, m.key.Consumer)
 		}
 		m.answer <- nil
 	}
@@ -200,15 +200,15 @@ func (a *attempt) settle() (left []*member) {
 //
 // The caller reruns each listed message separately, because it may not be the cause: after one
 // failed statement, PostgreSQL rejects all later ones.
-func (a *attempt) divide(named BatchError) (others, failed []*member) {
+func (t *batchTx) divide(named BatchError) (others, failed []*member) {
 	failing := make(map[*member]bool, len(named))
 	for i, err := range named {
-		if i < 0 || i >= len(a.fresh) || err == nil {
+		if i < 0 || i >= len(t.fresh) || err == nil {
 			return nil, nil
 		}
-		failing[a.fresh[i]] = true
+		failing[t.fresh[i]] = true
 	}
-	for _, m := range a.members {
+	for _, m := range t.members {
 		if failing[m] {
 			failed = append(failed, m)
 		} else {

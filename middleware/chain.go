@@ -14,7 +14,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
-	pausecache "github.com/watermill-inbox/watermill-inbox/internal/pauses"
+	"github.com/watermill-inbox/watermill-inbox/internal/pauses"
 	"github.com/watermill-inbox/watermill-inbox/internal/pipeline"
 	"github.com/watermill-inbox/watermill-inbox/internal/transport"
 	"github.com/watermill-inbox/watermill-inbox/internal/unwrap"
@@ -303,18 +303,18 @@ func (c *chainHook) Isolation() sql.IsolationLevel { return c.level }
 
 // pauseStages returns the stages that make a chain obey pauses, or nil if the store has none.
 func (c ChainConfig) pauseStages() *pipeline.Pause {
-	source, ok := unwrap.As[pausecache.Source](c.Inbox)
+	source, ok := unwrap.As[pauses.Source](c.Inbox)
 	if !ok {
 		return nil
 	}
-	cache := pausecache.NewCache(source)
+	cache := pauses.NewCache(source)
 	return &pipeline.Pause{
 		Cache: cache, Consumer: c.Consumer, Logger: c.Logger, Ending: c.Transaction.Closing,
 		Plan: func(msg *message.Message) pipeline.PausePlan { return c.pausePlan(msg, cache) },
 	}
 }
 
-func (c ChainConfig) pausePlan(msg *message.Message, cache *pausecache.Cache) pipeline.PausePlan {
+func (c ChainConfig) pausePlan(msg *message.Message, cache *pauses.Cache) pipeline.PausePlan {
 	ctx, consumer := msg.Context(), c.Consumer(msg)
 	name := message.SubscriberNameFromCtx(ctx)
 	traits := transport.Inspect("", DefaultAttempts, transport.Named(name))

@@ -82,16 +82,16 @@ func SeenFormerly(store Seer, cfg InboxConfig, look func(*message.Message) bool,
 	}
 }
 
-// retryLookup calls ask with backoff until it succeeds, ctx is canceled or closing is closed. It
-// passes each error to say.
-func retryLookup(ctx context.Context, closing <-chan struct{}, say func(error), ask func() error) error {
-	for pause := time.Second; ; pause = min(2*pause, 10*time.Second) {
-		err := ask()
+// retryLookup calls lookUp with backoff until it succeeds, ctx is canceled or closing is closed. It
+// passes each error to logError.
+func retryLookup(ctx context.Context, closing <-chan struct{}, logError func(error), lookUp func() error) error {
+	for delay := time.Second; ; delay = min(2*delay, 10*time.Second) {
+		err := lookUp()
 		if err == nil {
 			return nil
 		}
-		say(err)
-		if !timeutil.Sleep(ctx, pause, closing) {
+		logError(err)
+		if !timeutil.Sleep(ctx, delay, closing) {
 			return fmt.Errorf("%w: %w", inbox.ErrInterrupted, err)
 		}
 	}

@@ -126,9 +126,9 @@ func (p RetryPolicy) dead(attempts int, cause error) bool {
 	return IsPermanent(cause) || p.MaxAttempts > 0 && attempts >= p.MaxAttempts
 }
 
-// pause returns the backoff before the next delivery, or 0 for none. A delay requested by the
+// backoff returns the backoff before the next delivery, or 0 for none. A delay requested by the
 // error, for example for a rate-limited service, takes priority over the schedule.
-func (p RetryPolicy) pause(attempts int, cause error) time.Duration {
+func (p RetryPolicy) backoff(attempts int, cause error) time.Duration {
 	if p.dead(attempts, cause) {
 		return 0
 	}
@@ -138,8 +138,8 @@ func (p RetryPolicy) pause(attempts int, cause error) time.Duration {
 	if len(p.Pauses) == 0 {
 		return 0
 	}
-	pause := p.scheduled(attempts)
-	return pause - pause/5 + rand.N(pause/5*2+1)
+	delay := p.scheduled(attempts)
+	return delay - delay/5 + rand.N(delay/5*2+1)
 }
 
 // scheduled returns the entry of Pauses for the given number of failed deliveries, which can be 0.
@@ -155,8 +155,8 @@ func (p RetryPolicy) grace() (total time.Duration) {
 	if p.MaxAttempts != 0 || p.Longest <= 0 {
 		return 0
 	}
-	for _, pause := range p.Pauses {
-		total += pause
+	for _, delay := range p.Pauses {
+		total += delay
 	}
 	return total
 }
@@ -164,8 +164,8 @@ func (p RetryPolicy) grace() (total time.Duration) {
 // earliest returns the minimum total backoff of a message that has failed the given number of
 // times. It sums that many delays of the schedule, each reduced by the maximum jitter of 20%.
 func (p RetryPolicy) earliest(attempts int) (total time.Duration) {
-	for _, pause := range p.Pauses[:min(attempts, len(p.Pauses))] {
-		total += pause - pause/5
+	for _, delay := range p.Pauses[:min(attempts, len(p.Pauses))] {
+		total += delay - delay/5
 	}
 	if repeats := attempts - len(p.Pauses); repeats > 0 && len(p.Pauses) > 0 {
 		last := p.Pauses[len(p.Pauses)-1]
@@ -174,8 +174,8 @@ func (p RetryPolicy) earliest(attempts int) (total time.Duration) {
 	return total
 }
 
-// unstoredPause returns the backoff to use after a failure to store a message as dead.
-func (p RetryPolicy) unstoredPause(attempts int) time.Duration {
+// unstoredBackoff returns the backoff to use after a failure to store a message as dead.
+func (p RetryPolicy) unstoredBackoff(attempts int) time.Duration {
 	if len(p.Pauses) > 0 {
 		return p.scheduled(attempts)
 	}
@@ -193,10 +193,10 @@ func RetryAfter(err error) time.Duration {
 	return 0
 }
 
-// deadHookPause returns the backoff after a failure of the dead hook. It follows the schedule, but
-// within limits: a failing hook is retried indefinitely, and the schedule's last delay can be
+// unlimitedBackoff returns the backoff after a nack or a failure of the dead hook. It follows the
+// schedule, but within limits: these are retried indefinitely, and the schedule's last delay can be
 // milliseconds or hours.
-func (p RetryPolicy) deadHookPause(attempts int) time.Duration {
+func (p RetryPolicy) unlimitedBackoff(attempts int) time.Duration {
 	const first, longest, maxDoublings = 10 * time.Millisecond, 5 * time.Minute, 15
-	return min(max(p.unstoredPause(attempts), first<<min(attempts, maxDoublings)), longest)
+	return min(max(p.unstoredBackoff(attempts), first<<min(attempts, maxDoublings)), longest)
 }

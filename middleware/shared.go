@@ -117,14 +117,14 @@ type sharer struct {
 	deadlines    *deadlines                                // those of alone
 	failedBefore failedBefore
 
-	queue    // its mutex also guards the fields below
-	leaders  map[*leader]bool
-	pace     time.Duration // moving average of the fastest handler run per transaction
-	rest     time.Time     // sharing is suspended until this time
-	measured bool          // a shared transaction has succeeded
-	slots    int           // the pool's limit on handler transactions; 0 if it is unlimited or not yet known
+	queue          // its mutex also guards the fields below
+	leaders        map[*leader]bool
+	handlerTime    time.Duration // moving average of the fastest handler run per transaction
+	suspendedUntil time.Time     // sharing is suspended until this time
+	measured       bool          // a shared transaction has succeeded
+	slots          int           // the pool's limit on handler transactions; 0 if it is unlimited or not yet known
 
-	outputRest time.Time // returned messages are inserted per message until this time
+	separateOutputUntil time.Time // returned messages are inserted per message until this time
 
 	driver driverFit
 }
@@ -164,9 +164,9 @@ type leader struct {
 	taken int       // number of messages in that transaction
 }
 
-// patience is how long a message waits in the queue for a shared transaction before it gets a
+// maxQueueWait is how long a message waits in the queue for a shared transaction before it gets a
 // separate one. A shared transaction that has run for this long is considered stalled.
-const patience = time.Second
+const maxQueueWait = time.Second
 
 func (s *sharer) handle(msg *message.Message) ([]*message.Message, error) {
 	m := &member{msg: msg, ctx: msg.Context(), key: keyOf(msg, s.cfg.Inbox), queued: time.Now()}
@@ -174,7 +174,7 @@ func (s *sharer) handle(msg *message.Message) ([]*message.Message, error) {
 		return s.single(m)
 	}
 	var v answer
-	late := time.NewTimer(patience)
+	late := time.NewTimer(maxQueueWait)
 	defer late.Stop()
 	select {
 	case v = <-m.answer:
@@ -220,7 +220,7 @@ func (s *sharer) join(m *member) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	now := time.Now()
-	if now.Before(s.rest) {
+	if now.Before(s.suspendedUntil) {
 		return false
 	}
 	most, share := s.split(1)
@@ -238,10 +238,10 @@ func (s *sharer) join(m *member) bool {
 }
 
 // led reports whether a goroutine that runs shared transactions is likely to take the queued
-// messages soon, because it began its current transaction less than a second (patience) ago.
+// messages soon, because it began its current transaction less than a second (maxQueueWait) ago.
 func (s *sharer) led(now time.Time) bool {
 	for l := range s.leaders {
-		if now.Sub(l.since) < patience {
+		if now.Sub(l.since) < maxQueueWait {
 			return true
 		}
 	}
@@ -258,11 +258,11 @@ const (
 	// mostLeaders replaces manyLeaders if the pool has a size limit that allows as many. A pool
 	// without a limit gives no indication of how many connections the server can spare.
 	mostLeaders = 32
-	// waitPerLeader is the handler time above waits for which one more transaction may run.
-	waitPerLeader = 40 * time.Microsecond
-	// waits is a threshold: a handler that takes at least this long counts as I/O-bound. A few
+	// timePerLeader is the handler time beyond ioBoundTime that allows each further transaction.
+	timePerLeader = 40 * time.Microsecond
+	// ioBoundTime is the duration from which a handler counts as I/O-bound. A few
 	// statements on a local database take less time.
-	waits = 300 * time.Microsecond
+	ioBoundTime = 300 * time.Microsecond
 )
 
 // split returns how many transactions may run concurrently, and how many messages each should take.
@@ -272,11 +272,11 @@ func (s *sharer) split(more int) (transactions, messages int) {
 	for l := range s.leaders {
 		all += l.taken
 	}
-	if s.pace < waits {
+	if s.handlerTime < ioBoundTime {
 		return fewLeaders, s.cfg.MaxMessages
 	}
 	limit := min(max(s.slots, manyLeaders), mostLeaders)
-	transactions = int(min(fewLeaders+(s.pace-waits)/waitPerLeader, time.Duration(limit)))
+	transactions = int(min(fewLeaders+(s.handlerTime-ioBoundTime)/timePerLeader, time.Duration(limit)))
 	return transactions, min(s.cfg.MaxMessages, (all+transactions-1)/transactions)
 }
 
@@ -323,38 +323,38 @@ func (s *sharer) take(l *leader) (taken []*member) {
 		return true
 	})
 	if l.since, l.taken = time.Now(), len(taken); l.taken == 1 {
-		// Lower s.pace, the estimated handler duration. A high estimate leads to one message per
+		// Lower s.handlerTime, the estimated handler duration. A high estimate leads to one message per
 		// transaction, but the duration is measured only in transactions with several messages.
 		// Without this decay, one slow period could prevent sharing indefinitely.
-		s.pace -= s.pace / 16
+		s.handlerTime -= s.handlerTime / 16
 	}
 	return taken
 }
 
-// restFor is a multiplier. After a shared transaction fails as a whole, sharing is suspended for
-// restFor times the time that was lost, up to maxRest. This keeps the lost time near 5%.
-const restFor = 20
+// suspensionFactor is a multiplier. After a shared transaction fails as a whole, sharing is suspended for
+// suspensionFactor times the time that was lost, up to maxSuspension. This keeps the lost time near 5%.
+const suspensionFactor = 20
 
-// maxRest limits how long sharing is suspended.
-const maxRest = time.Minute
+// maxSuspension limits how long sharing is suspended.
+const maxSuspension = time.Minute
 
-func (s *sharer) pause(lost time.Duration) {
+func (s *sharer) suspend(lost time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.rest = time.Now().Add(min(restFor*lost, maxRest))
+	s.suspendedUntil = time.Now().Add(min(suspensionFactor*lost, maxSuspension))
 }
 
-// learn updates s.pace, the moving average of the handler's duration, with the fastest handler run
+// learn updates s.handlerTime, the moving average of the handler's duration, with the fastest handler run
 // of a transaction. Slower runs are ignored, because they may include time spent waiting for a CPU.
 // It also records the pool's current limit. ran is false if all messages were duplicates.
 func (s *sharer) learn(ran bool, quickest time.Duration, slots int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if !s.measured {
-		s.pace, s.measured = quickest, true
+		s.handlerTime, s.measured = quickest, true
 	}
 	if ran {
-		s.pace = (3*s.pace + quickest) / 4
+		s.handlerTime = (3*s.handlerTime + quickest) / 4
 	}
 	s.slots = slots
 }
@@ -366,5 +366,5 @@ const separateOutputFor = time.Minute
 func (s *sharer) separateOutput() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.outputRest = time.Now().Add(separateOutputFor)
+	s.separateOutputUntil = time.Now().Add(separateOutputFor)
 }

@@ -74,7 +74,7 @@ func (s *sharer) together(members []*member) (left []*member) {
 				return append(left, members...)
 			}
 			t.logRolledBack(logSharingSuspended, err)
-			s.pause(time.Since(began))
+			s.suspend(time.Since(began))
 			return append(left, members...)
 		}
 		t.logRolledBack(logSharedMessageFailed, err)
@@ -362,7 +362,7 @@ var errOutputTogether = errors.New("the returned messages could not be inserted 
 func (t *sharedTx) bufferOutput(ctx context.Context) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.cfg.Outbox != nil && !t.apart && !time.Now().Before(t.outputRest) {
+	if t.cfg.Outbox != nil && !t.apart && !time.Now().Before(t.separateOutputUntil) {
 		t.output = &output.Shared{Transaction: ctx, Outbox: t.cfg.Outbox}
 	}
 }

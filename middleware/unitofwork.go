@@ -133,7 +133,7 @@ func (u *unitOfWork) separately(next message.HandlerFunc) func(*member) ([]*mess
 
 // handle runs next in a transaction. m is nil unless the message has waited in a [queue].
 func (u *unitOfWork) handle(msg *message.Message, m *member, next message.HandlerFunc) ([]*message.Message, error) {
-	var pause *backoff.ExponentialBackOff // allocated only during an outage
+	var delays *backoff.ExponentialBackOff // allocated only during an outage
 	ctx := msg.Context()
 	if u.cfg.Joiner != nil {
 		with, ok := u.cfg.Joiner(ctx)
@@ -167,21 +167,21 @@ func (u *unitOfWork) handle(msg *message.Message, m *member, next message.Handle
 		case ended, unusable(err), inbox.Transient(err) && !errors.Is(err, inbox.ErrStore):
 			return nil, err
 		}
-		away, answers := u.away(ctx, err)
-		if !away {
+		unavailable, reachable := u.unavailable(ctx, err)
+		if !unavailable {
 			return nil, err
 		}
-		if ran && answers && !dialect.DiskFailure(err) {
+		if ran && reachable && !dialect.DiskFailure(err) {
 			if lost++; lost >= lostConnections {
 				return nil, fmt.Errorf("the transaction was lost %d times although the database is reachable; check the handler for long idle periods and for writes that the database does not permit: %w", lost, err)
 			}
 		}
-		if pause == nil {
-			pause = backoff.NewExponentialBackOff()
-			pause.InitialInterval, pause.MaxInterval, pause.Multiplier = u.cfg.WaitInitial, u.cfg.WaitMax, 2
+		if delays == nil {
+			delays = backoff.NewExponentialBackOff()
+			delays.InitialInterval, delays.MaxInterval, delays.Multiplier = u.cfg.WaitInitial, u.cfg.WaitMax, 2
 		}
 		asDelivered.Restore(msg)
-		if !u.wait(ctx, msg, pause.NextBackOff(), err) {
+		if !u.wait(ctx, msg, delays.NextBackOff(), err) {
 			return nil, fmt.Errorf("%w while the database was unavailable: %w", inbox.ErrInterrupted, err)
 		}
 	}
@@ -218,7 +218,7 @@ func (u *unitOfWork) once(ctx context.Context, msg *message.Message, m *member, 
 		begin, options = u.cfg.request(begin, u.cfg.Consumer(msg)), u.cfg.options(options...)
 	}
 	err = u.work.Do(begin, try, options...)
-	for waits := 0; waits < min(lockWaits, u.cfg.Retries) && u.waited(err); waits++ {
+	for waits := 0; waits < min(lockWaits, u.cfg.Retries) && u.isLockTimeout(err); waits++ {
 		err = u.work.Do(begin, try, options...)
 	}
 	if tries == 0 && errors.Is(err, errTooLate) {
@@ -242,16 +242,16 @@ func storeFailed(err error) bool { return errors.Is(err, inbox.ErrStore) && inbo
 // lockWaits limits the retries after a lock wait timeout. It is low because each wait is long.
 const lockWaits = 2
 
-// waited reports whether err is a lock wait timeout that should be retried. That applies only to
+// isLockTimeout reports whether err is a lock wait timeout that should be retried. That applies only to
 // MySQL and MariaDB, where every lock wait has a timeout by default. On other databases, such a
 // timeout is one that the handler chose to set, so it is an ordinary failure.
-func (u *unitOfWork) waited(err error) bool {
+func (u *unitOfWork) isLockTimeout(err error) bool {
 	return err != nil && u.work.Dialect().Stepwise() && u.work.Class(err) == dialect.LockTimeout
 }
 
-// away reports whether err was caused by an unavailable database or a lost transaction. answers
+// unavailable reports whether err was caused by an unavailable database or a lost transaction. reachable
 // reports whether the database nevertheless appears to be reachable.
-func (u *unitOfWork) away(ctx context.Context, err error) (away, answers bool) {
+func (u *unitOfWork) unavailable(ctx context.Context, err error) (unavailable, reachable bool) {
 	var op *uow.OpError
 	failed := errors.As(err, &op) && op.Work == u.work && !pipeline.Blamed(err)
 	if storeFailed(err) || failed && op.Op == "begin" {
@@ -262,8 +262,8 @@ func (u *unitOfWork) away(ctx context.Context, err error) (away, answers bool) {
 	defer cancel()
 	pinged := u.work.Ping(ping)
 	// A ping can time out waiting for a connection from a busy pool, which is not an outage.
-	answers = pinged == nil || errors.Is(pinged, context.DeadlineExceeded)
-	return lost || !answers, answers
+	reachable = pinged == nil || errors.Is(pinged, context.DeadlineExceeded)
+	return lost || !reachable, reachable
 }
 
 func (u *unitOfWork) fields(msg *message.Message) watermill.LogFields {

@@ -72,9 +72,9 @@ type Retry struct {
 	Horizon time.Duration
 }
 
-// defaultPauses is the default backoff schedule. It spans about 2.5 hours, to outlast a typical
+// defaultBackoff is the default backoff schedule. It spans about 2.5 hours, to outlast a typical
 // outage of a service that the handler calls.
-var defaultPauses = []time.Duration{2 * time.Second, 10 * time.Second, time.Minute, 5 * time.Minute, 30 * time.Minute, 2 * time.Hour}
+var defaultBackoff = []time.Duration{2 * time.Second, 10 * time.Second, time.Minute, 5 * time.Minute, 30 * time.Minute, 2 * time.Hour}
 
 // retry merges the subscriber's retry settings with the router's.
 func (c SubscriberConfig) retry(router Retry) Retry {
@@ -107,19 +107,19 @@ func (r Retry) backoff(keep Retention) []time.Duration {
 	if retention <= 0 {
 		retention = keep.Dead // failures are counted for this long
 	}
-	return slices.DeleteFunc(slices.Clone(defaultPauses), func(pause time.Duration) bool { return retention > 0 && pause*2 > retention })
+	return slices.DeleteFunc(slices.Clone(defaultBackoff), func(delay time.Duration) bool { return retention > 0 && delay*2 > retention })
 }
 
 // acceptedBackoff returns the exponential backoff schedule from cfg.MinRetry to cfg.MaxRetry, or
 // nil if neither is set. It applies to messages stored with inboxstore.Store.Accept.
-func acceptedBackoff(cfg inboxstore.SubscriberConfig) (pauses []time.Duration) {
+func acceptedBackoff(cfg inboxstore.SubscriberConfig) (delays []time.Duration) {
 	if cfg.MinRetry == 0 && cfg.MaxRetry == 0 {
 		return nil
 	}
-	pause, limit := cmp.Or(cfg.MinRetry, time.Second), cmp.Or(cfg.MaxRetry, 5*time.Minute)
+	delay, limit := cmp.Or(cfg.MinRetry, time.Second), cmp.Or(cfg.MaxRetry, 5*time.Minute)
 	for range middleware.DefaultAttempts - 1 {
-		pauses = append(pauses, min(pause, limit))
-		pause *= 2
+		delays = append(delays, min(delay, limit))
+		delay *= 2
 	}
-	return pauses
+	return delays
 }

@@ -64,13 +64,13 @@ func (c Config) validate(store storeFeatures) error {
 func (r Retry) validate(p *pipeline.Problems, name string, keep Retention) {
 	p.Tries(name, r.Tries, r.Interval, r.MaxInterval)
 	p.Backoff(name, r.Pauses, r.MaxAttempts)
-	for i, pause := range r.Pauses {
-		p.Check(keep.Processed > 0 && pause >= keep.Processed/2,
+	for i, delay := range r.Pauses {
+		p.Check(keep.Processed > 0 && delay >= keep.Processed/2,
 			"%s.Pauses[%d] (%s) must be less than half of Retention.Processed (%s), or a retry might not be deduplicated; shorten the delay or raise the retention",
-			name, i, pause, keep.Processed)
-		p.Check(keep.Processed <= 0 && keep.Dead > 0 && pause >= keep.Dead/2,
+			name, i, delay, keep.Processed)
+		p.Check(keep.Processed <= 0 && keep.Dead > 0 && delay >= keep.Dead/2,
 			"%s.Pauses[%d] (%s) must be less than half of Retention.Dead (%s), or the failure count might be purged during the backoff; shorten the delay or raise the retention",
-			name, i, pause, keep.Dead)
+			name, i, delay, keep.Dead)
 	}
 	p.Check(!r.Aside.valid(), "%s.Aside must be router.Auto, router.On or router.Off, got %d", name, int(r.Aside))
 	p.Duration(name+".Horizon", r.Horizon)

@@ -43,7 +43,7 @@ func TestA12_OrderIsThatOfChain(t *testing.T) {
 	_, err = plain(message.NewMessageWithContext(t.Context(), "m", nil))
 	require.NoError(t, err)
 	want := slices.DeleteFunc(receive(t, layers), func(file string) bool { return file == "chain.go" }) // the router names consumers itself
-	require.Equal(t, []string{"settle.go", "blame.go"}, []string{want[0], want[len(want)-1]})
+	require.Equal(t, []string{"settle.go", "application.go"}, []string{want[0], want[len(want)-1]})
 	require.Equal(t, slices.Compact(want), got)
 }
 

@@ -18,7 +18,7 @@ import (
 
 // When a process crashes, each of its prefetched messages moves closer to the broker's delivery
 // limit. At startup, a subscriber therefore moves the messages that are near that limit into the
-// inbox, which is called a rescue; see [transport.Rescue]. This file delays the handlers until all
+// inbox, which is called a rescue; see [transport.Rescue]. The router delays the handlers until all
 // subscribers have done so, and completes the rescue at shutdown.
 
 // rescueTimeout limits how long startup waits for subscribers to move messages near the delivery
@@ -118,7 +118,7 @@ func awaitAll(ctx context.Context, abort <-chan struct{}, events ...<-chan struc
 	}
 }
 
-// This file protects the messages of a subscriber that cannot requeue, such as watermill-amqp with
+// The remaining functions protect the messages of a subscriber that cannot requeue, such as watermill-amqp with
 // NoRequeueOnNack. While the subscription lasts, a message stays unacked instead of being nacked. When it
 // ends, the message is stored in the retry queue, because closing the subscriber would nack it too. If
 // that is impossible, the router closes the subscriber's connection, so that the broker requeues the message.

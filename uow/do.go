@@ -45,7 +45,7 @@ func (w *UnitOfWork) Do(ctx context.Context, fn func(ctx context.Context) error,
 		}))
 	}
 	err := w.try(ctx, fn, o)
-	for try := 0; try < o.retries && w.Class(err) == dialect.Retryable && pause(ctx, try); try++ {
+	for try := 0; try < o.retries && w.Class(err) == dialect.Retryable && backOff(ctx, try); try++ {
 		err = w.try(ctx, fn, o)
 	}
 	return because(ctx, err)
@@ -225,10 +225,10 @@ func (t *tx) settle(ctx context.Context, cause error) error {
 	return errors.Join(cause, fmt.Errorf("%w (it was rolled back)", errEndedInside))
 }
 
-// pause sleeps before a retry and returns false if ctx is canceled first. The backoff doubles from
+// backOff sleeps before a retry and returns false if ctx is canceled first. The backoff doubles from
 // 10 ms to 1 s. The actual delay is a random 50–100% of that, so that conflicting transactions do
 // not retry in lockstep.
-func pause(ctx context.Context, try int) bool {
+func backOff(ctx context.Context, try int) bool {
 	delay := min(10*time.Millisecond<<min(try, 10), time.Second)
 	return timeutil.Sleep(ctx, delay/2+rand.N(delay/2))
 }

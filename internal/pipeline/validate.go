@@ -46,13 +46,13 @@ func (p *Problems) Tries(name string, tries int, interval, maxInterval time.Dura
 }
 
 // Backoff checks a backoff schedule. name is the field that contains it.
-func (p *Problems) Backoff(name string, pauses []time.Duration, maxAttempts int) {
-	for i, pause := range pauses {
-		p.Check(pause <= 0, "%s.Pauses[%d] must be positive, got %s", name, i, pause)
+func (p *Problems) Backoff(name string, delays []time.Duration, maxAttempts int) {
+	for i, delay := range delays {
+		p.Check(delay <= 0, "%s.Pauses[%d] must be positive, got %s", name, i, delay)
 	}
-	p.Check(maxAttempts > 0 && len(pauses) >= maxAttempts,
+	p.Check(maxAttempts > 0 && len(delays) >= maxAttempts,
 		"%s.MaxAttempts is %d, so only the first %d of the %d Pauses would be used; leave MaxAttempts unset or shorten Pauses",
-		name, maxAttempts, maxAttempts-1, len(pauses))
+		name, maxAttempts, maxAttempts-1, len(delays))
 }
 
 // JoinDistinct joins errors and omits repeated texts. Repeats occur because every store reports the

@@ -323,10 +323,10 @@ func (q *subscription) inOrder() bool { return cap(q.places) == 1 }
 
 // run runs c, and replaces it whenever it stops, until the subscription ends.
 func (q *subscription) run(c *consumer) {
-	s, pauses := q.subscriber, pausesOf(*q.subscriber.cfg.Connection.Reconnect)
+	s, delays := q.subscriber, pausesOf(*q.subscriber.cfg.Connection.Reconnect)
 	if c == nil {
 		q.endScan()
-		c = q.again(pauses)
+		c = q.again(delays)
 	}
 	for c != nil {
 		began := time.Now()
@@ -342,7 +342,7 @@ func (q *subscription) run(c *consumer) {
 		}
 		q.report(nil, why)
 		if time.Since(began) > time.Minute {
-			pauses.Reset()
+			delays.Reset()
 		}
 		if undecodable(why) {
 			q.isolate(why)
@@ -359,15 +359,15 @@ func (q *subscription) run(c *consumer) {
 		// limit. Otherwise, during a database outage, each new consumer would receive them, exceed
 		// the broker's consumer timeout and return them, until the broker drops them.
 		q.awaitRescued()
-		c = q.again(pauses)
+		c = q.again(delays)
 	}
 }
 
 // again retries with backoff until it has started a new consumer. It returns nil if the
 // subscription ends first.
-func (q *subscription) again(pauses *backoff.ExponentialBackOff) *consumer {
+func (q *subscription) again(delays *backoff.ExponentialBackOff) *consumer {
 	var renewed time.Time
-	for q.pause(pauses.NextBackOff()) {
+	for q.sleep(delays.NextBackOff()) {
 		c, err := q.consume(q.ctx)
 		q.report(c, err)
 		if err == nil {
@@ -397,8 +397,8 @@ func pausesOf(r wmamqp.ReconnectConfig) *backoff.ExponentialBackOff {
 	return b
 }
 
-// pause sleeps for d. It returns false if the subscription ends first.
-func (q *subscription) pause(d time.Duration) bool {
+// sleep waits for d. It returns false if the subscription ends first.
+func (q *subscription) sleep(d time.Duration) bool {
 	return timeutil.Sleep(q.ctx, d, q.subscriber.closing)
 }
 

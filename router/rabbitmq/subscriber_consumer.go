@@ -283,7 +283,7 @@ func (c *consumer) handRescue(msg *message.Message, tag uint64, await func()) {
 			return
 		}
 		defer c.handed.Done()
-		if c.pause(0); !c.returnsOnClose() {
+		if c.delayRequeue(0); !c.returnsOnClose() {
 			c.acks.giveBack(tag)
 		}
 	}()

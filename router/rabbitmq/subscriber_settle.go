@@ -30,7 +30,7 @@ func (c *consumer) await(msg *message.Message, tag uint64, headers amqp.Table, g
 	if back { // delay in a goroutine, so that the message's slot is freed
 		go func() {
 			defer c.handed.Done()
-			if c.pause(redeliveryDelay(headers)); !c.returnsOnClose() && !c.suspendByClosing() {
+			if c.delayRequeue(redeliveryDelay(headers)); !c.returnsOnClose() && !c.suspendByClosing() {
 				c.acks.giveBack(tag)
 			}
 		}()
@@ -68,10 +68,10 @@ func redeliveryDelay(headers amqp.Table) time.Duration {
 	return min(minRedeliveryDelay<<min(max(count, 0), 16), maxRedeliveryDelay)
 }
 
-// pause delays a requeue by d. If the subscription is ending, it instead waits until the AMQP
+// delayRequeue delays a requeue by d. If the subscription is ending, it instead waits until the AMQP
 // consumer is canceled, so that the message is not redelivered to this consumer. It returns early
 // if the channel is lost.
-func (c *consumer) pause(d time.Duration) {
+func (c *consumer) delayRequeue(d time.Duration) {
 	select {
 	case <-time.After(d):
 		if !c.ending() {
@@ -99,7 +99,7 @@ func (c *consumer) ending() bool {
 // fail rejects a message whose handler has failed.
 func (c *consumer) fail(tag uint64, requeue bool) {
 	if requeue {
-		if c.pause(0); c.returnsOnClose() {
+		if c.delayRequeue(0); c.returnsOnClose() {
 			return
 		}
 	}
