@@ -341,6 +341,10 @@ linters:
       # A test often passes the one value it needs to a helper that could take others.
       - path: _test\.go$
         linters: [unparam]
+      # The library calls the plumbing that is deprecated for its users.
+      - path-except: (^|/)examples/
+        linters: [staticcheck]
+        text: "is deprecated: .*plumbing"
       # The library requires an older Watermill and an older lib/pq than the workspace has: see CONTRIBUTING.md.
       - linters: [govet, staticcheck]
         text: AddNoPublisherHandler is deprecated|pq\.ErrorCode (is deprecated|should be inlined)

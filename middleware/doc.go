@@ -2,16 +2,46 @@
 // outbox. With them, a handler's database writes commit exactly once per message.
 //
 // Most services use package router, which installs these middlewares. On a plain Watermill router,
-// start with [Chain], which returns them in the correct order.
+// start with [Chain], which returns them in the correct order:
 //
-// The individual middlewares are:
+//	if err := migrate.Up(ctx, db, dialect.Postgres); err != nil {
+//		return err
+//	}
+//	work := uow.New(uow.SQL(db), dialect.Postgres)
+//	chain, err := middleware.Chain(middleware.ChainConfig{
+//		Inbox: inboxstore.New(work), InboxConfig: middleware.InboxConfig{Logger: logger},
+//	})
+//	if err != nil {
+//		return err
+//	}
+//	watermillRouter.AddMiddleware(chain...)
+//	watermillRouter.AddConsumerHandler("billing", "orders_placed", subscriber, func(msg *message.Message) error {
+//		tx, err := uow.Tx[*sql.Tx](msg.Context()) // writes made directly on db are not rolled back
+//		if err != nil {
+//			return err
+//		}
+//		_, err = tx.ExecContext(msg.Context(), `INSERT INTO charges (order_id) VALUES ($1)`, string(msg.Payload))
+//		return err
+//	})
+//	return watermillRouter.Run(ctx)
+//
+// # Tasks
+//
+// These also apply to the handlers of package router:
+//
+//   - Fail a message without retries: [Permanent].
+//   - Read the attempt number: [Attempt].
+//   - Compensate for a dead message: [DeadHook].
+//   - Report the failed messages of a batch: [BatchError].
+//   - Deduplicate CloudEvents: [CloudEventID].
+//
+// # Individual middlewares
 //
 //   - [UnitOfWork] runs the handler in a transaction.
 //   - [Inbox] skips messages that the consumer has already processed. [Seen] skips redelivered
 //     duplicates without starting a transaction.
 //   - [Outbox] inserts the messages that the handler returns into the outbox.
-//   - [Retry] retries a failed handler in the process. [Permanent] marks an error that must not be
-//     retried.
+//   - [Retry] retries a failed handler in the process.
 //   - [Attempts] counts failed deliveries, applies a backoff schedule and stores dead letters in
 //     the inbox. [DeadLetter] publishes failed messages to a dead-letter topic instead.
 //

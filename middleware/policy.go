@@ -115,6 +115,8 @@ type RetryPolicy struct {
 	// Crowded is a channel that the caller closes when a failed delivery, kept unacked during its
 	// backoff, is delaying other messages. The failed message then moves to the retry queue and the
 	// delivery is acked. If Crowded is nil, a waiting delivery is not moved.
+	//
+	// Deprecated: Crowded is internal plumbing. It keeps working, but applications should not use it.
 	Crowded <-chan struct{}
 	// Ending is a channel that the caller closes, for example at shutdown, to nack the deliveries
 	// that are waiting out a backoff. Canceling a delivery's context has the same effect.

@@ -1,18 +1,3 @@
-// Package router extends Watermill's router with idempotent consumers and a transactional outbox:
-//
-//	r, err := router.New(router.Config{
-//		Inbox: inboxstore.New(work), Outbox: outboxstore.New(work), Publisher: publisher,
-//	}, logger)
-//	...
-//	r.AddConsumerHandler("billing", "orders_placed", subscriber, charge)
-//	err = r.Run(ctx)
-//
-// At startup the router checks the configuration and the database. It logs a plan for each handler,
-// which lists the consumer, mode, ordering and failure strategy. The router also runs the outbox
-// forwarder, purges old rows and shuts down gracefully.
-//
-// [Configure] sets options per subscriber, such as [Mode] and [Retry]. [Parallel] adds concurrency.
-// [Router.AddBatchHandler] adds a handler that receives several messages at a time.
 package router
 
 import (

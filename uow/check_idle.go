@@ -36,6 +36,8 @@ type idle struct {
 // It compares pool statistics between calls, so call it every few seconds, as the router does. It
 // returns the warning at most once. It never warns about other pools, such as pgxpool, which have
 // no idle limit.
+//
+// Deprecated: IdleWarning is internal plumbing. It keeps working, but applications should not use it.
 func (w *UnitOfWork) IdleWarning() (warning Warning, found bool) {
 	if w.Validate() != nil {
 		return Warning{}, false

@@ -76,6 +76,8 @@ func (w *UnitOfWork) checkLevel(ctx context.Context) error {
 //
 // After a deadlock, these servers roll back the transaction and autocommit any further statements
 // sent in it. Package mysqluow rejects those statements; an unguarded pool runs them.
+//
+// Deprecated: Unguarded is internal plumbing. It keeps working, but applications should not use it.
 func (w *UnitOfWork) Unguarded(ctx context.Context) (unguarded bool, err error) {
 	if err := w.Validate(); err != nil || !w.dialect.Stepwise() {
 		return false, err

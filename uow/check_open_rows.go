@@ -13,6 +13,8 @@ import (
 // next user of the transaction gets no rows and does not see the errors of its statements.
 //
 // MixesRows runs the test on a connection from the pool and then discards that connection.
+//
+// Deprecated: MixesRows is internal plumbing. It keeps working, but applications should not use it.
 func (w *UnitOfWork) MixesRows(ctx context.Context) (mixes bool, err error) {
 	if err := w.Validate(); err != nil {
 		return false, err

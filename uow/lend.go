@@ -10,6 +10,8 @@ import (
 var errLeftBehind = errors.New("uow: a nested unit of work is still running; wait for all goroutines that use the transaction before returning")
 
 // Loan gives one handler temporary use of a transaction that several messages share. See [Lend].
+//
+// Deprecated: Loan is internal plumbing. It keeps working, but applications should not use it.
 type Loan struct {
 	part   *tx // nil if there is no transaction
 	settle sync.Once
@@ -18,6 +20,8 @@ type Loan struct {
 // Lend returns a context derived from ctx that can use the transaction of from until [Loan.End] is
 // called. It is the variant of [Attach] for messages that are handled one after another in a shared
 // transaction.
+//
+// Deprecated: Lend is internal plumbing. It keeps working, but applications should not use it.
 func Lend(ctx, from context.Context) (context.Context, *Loan) {
 	whole := innermost(from)
 	if whole == nil {

@@ -84,6 +84,8 @@ const (
 //
 //   - If Forwards was called, the handler still writes to the outbox on the original path.
 //   - Otherwise it writes to the outbox on the new path, which another process may forward.
+//
+// Deprecated: Forwards is internal plumbing. It keeps working, but applications should not use it.
 func (w *UnitOfWork) Forwards() {
 	if w.Validate() == nil {
 		w.tables.forwards.Store(true)

@@ -1,0 +1,45 @@
+// Package router extends Watermill's router with idempotent consumers and a transactional outbox.
+//
+// This handler charges each order once, even if the broker delivers its message again:
+//
+//	if err := migrate.Up(ctx, db, dialect.Postgres); err != nil {
+//		return err
+//	}
+//	work := uow.New(uow.SQL(db), dialect.Postgres)
+//	r, err := router.New(router.Config{
+//		Inbox: inboxstore.New(work), Outbox: outboxstore.New(work), Publisher: publisher,
+//	}, logger)
+//	if err != nil {
+//		return err
+//	}
+//	r.AddConsumerHandler("billing", "orders_placed", subscriber, func(msg *message.Message) error {
+//		tx, err := uow.Tx[*sql.Tx](msg.Context())
+//		if err != nil {
+//			return err
+//		}
+//		_, err = tx.ExecContext(msg.Context(), `INSERT INTO charges (order_id) VALUES ($1)`, string(msg.Payload))
+//		return err
+//	})
+//	return r.Run(ctx)
+//
+// Write through [uow.Tx]. Writes made directly on the pool are not rolled back, so a retry repeats them.
+//
+// At startup the router checks the configuration and the database. It logs a plan for each handler,
+// which lists the consumer, mode, ordering and failure strategy. The router also runs the outbox
+// forwarder, purges old rows and shuts down gracefully.
+//
+// # Tasks
+//
+//   - Publish from a handler: return the messages from a handler of [Router.AddHandler].
+//   - Set options per subscriber: [Configure] and [SubscriberConfig].
+//   - Change retries and backoff: [Retry] and [middleware.Permanent].
+//   - Act on dead messages: [middleware.DeadHook] and [DeadLetter].
+//   - Call a remote service without holding a transaction: [Leased].
+//   - Raise the throughput: [Parallel], [SubscriberConfig.Batch] and [Router.AddBatchHandler].
+//   - Keep messages in order: [SubscriberConfig.OrderingKey] and [SubscriberConfig.Ordered].
+//   - Publish to several brokers: [Route].
+//   - Send messages on a schedule: [Recurring].
+//   - Run in production: [Config.Strict], [Router.HealthHandler] and [Retention].
+//   - Find, replay, pause, cancel or erase messages: packages [inboxstore] and [outboxstore].
+//   - Test handlers: package [github.com/watermill-inbox/watermill-inbox/router/routertest].
+package router
