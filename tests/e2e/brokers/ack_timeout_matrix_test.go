@@ -39,5 +39,15 @@ func TestB6_AckTimeoutIsCountedOnASlowDatabase(t *testing.T) {
 			})
 			assert.Equal(t, 1, s.runsOf("slow"))
 		})
+		t.Run("with backoff and a second replica", func(t *testing.T) {
+			s := start(t, router.Retry{Pauses: []time.Duration{time.Hour}})
+			s.start()
+			s.await("a redelivery during the backoff", func() bool {
+				return s.earlyRedeliveries() >= 2 || s.stored(`state <> 'processed'`) == 1 && s.left(t, s.subscription) == 0
+			})
+			assert.LessOrEqual(t, s.runsOf("slow"), 2, "each process runs the handler at most once")
+			assert.Zero(t, s.stored(`state = 'dead'`), "an early run is not an attempt")
+			assert.Empty(t, s.handled(""))
+		})
 	}, "nats", "sql")
 }

@@ -178,12 +178,16 @@ func TestB6_UnacknowledgedSQLMessageKeepsItsAttempts(t *testing.T) {
 }
 
 // alwaysSlow makes every handler run take twice the ack timeout, unless its context ends first.
-func alwaysSlow(msg *message.Message) error {
-	select {
-	case <-time.After(2 * ackTimeout):
-		return nil
-	case <-msg.Context().Done():
-		return context.Cause(msg.Context())
+var alwaysSlow = takes(2 * ackTimeout)
+
+func takes(d time.Duration) func(*message.Message) error {
+	return func(msg *message.Message) error {
+		select {
+		case <-time.After(d):
+			return nil
+		case <-msg.Context().Done():
+			return context.Cause(msg.Context())
+		}
 	}
 }
 
@@ -191,10 +195,16 @@ func alwaysSlow(msg *message.Message) error {
 func TestB6_HandlerThatOutlastsTheAckTimeoutIsCounted(t *testing.T) {
 	t.Parallel()
 	onTransports(t, func(t *testing.T, name string) {
+		timeout := ackTimeout
+		if name == "nats" {
+			// The router then reserves a full second for the ack, as with the default timeout. For late
+			// acks, see TestB6_AckTimeoutIsCountedOnASlowDatabase.
+			timeout = 10 * time.Second
+		}
 		for _, replicas := range []int{1, 2} {
 			start := func(t *testing.T, retry router.Retry) *service {
-				s := newService(t, name, transports[name].start(t), ackTimeout, 4)
-				s.before, s.config.Retry = alwaysSlow, retry
+				s := newService(t, name, transports[name].start(t), timeout, 4)
+				s.before, s.config.Retry = takes(timeout+ackTimeout), retry
 				for range replicas {
 					s.start()
 				}
