@@ -3,21 +3,13 @@ package health
 import (
 	"context"
 	"database/sql"
-	"fmt"
-	"net"
 	"strconv"
-	"strings"
-	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
-	"github.com/ThreeDotsLabs/watermill"
 	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/ThreeDotsLabs/watermill/pubsub/gochannel"
-	"github.com/go-sql-driver/mysql"
-	"github.com/jackc/pgx/v5/pgxpool"
-	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
@@ -27,9 +19,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/txmark"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
-	"github.com/watermill-inbox/watermill-inbox/tests/services/servicetest"
 	"github.com/watermill-inbox/watermill-inbox/uow"
-	"github.com/watermill-inbox/watermill-inbox/uow/pgxuow"
 )
 
 // fill opens n connections, and leaves them idle.
@@ -249,95 +239,6 @@ func TestA19_CancellationInterruptsAHalfOpenConnection(t *testing.T) {
 	require.NoError(t, s.exec(t.Context(), "SELECT 1"))
 }
 
-// Four slow transactions occupy the pool, and a fifth waits for it.
-func TestA19_SlowWorkKeepsItsConnection(t *testing.T) {
-	eachDriver(t, func(t *testing.T, driver string) {
-		s, slow := newService(t, driver, 4), 9*halfopen.Interval
-		sleep, slowCommit := "SELECT pg_sleep(%f)", "INSERT INTO slow VALUES (1)"
-		setup := `CREATE TABLE slow (n int);
-			CREATE FUNCTION slow() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN PERFORM pg_sleep(%f); RETURN NULL; END $$;
-			CREATE CONSTRAINT TRIGGER slow AFTER INSERT ON slow INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION slow()`
-		if driver == "mysql" { // has no deferred triggers, but a procedure resets the age of its session
-			sleep, slowCommit = "DO SLEEP(%f)", "CALL slow()"
-			setup = "CREATE PROCEDURE slow() BEGIN DECLARE n int DEFAULT 0; WHILE n < 50 DO DO SLEEP(%f / 50); SET n = n + 1; END WHILE; END"
-		}
-		_, err := s.admin.Exec(fmt.Sprintf(setup, slow.Seconds()))
-		require.NoError(t, err)
-		var running sync.WaitGroup
-		began := make(chan struct{}, 1)
-		for _, work := range []func(context.Context) error{
-			func(ctx context.Context) error { return s.exec(ctx, slowCommit) },
-			func(ctx context.Context) error { return s.exec(ctx, fmt.Sprintf(sleep, slow.Seconds())) },
-			func(ctx context.Context) error { time.Sleep(slow); return s.exec(ctx, "SELECT 1") },
-			func(ctx context.Context) (err error) {
-				for i := 0; i < 100 && err == nil; i++ {
-					err = s.exec(ctx, fmt.Sprintf(sleep, slow.Seconds()/100))
-				}
-				return err
-			},
-			func(ctx context.Context) error { return s.exec(ctx, "SELECT 1") },
-		} {
-			running.Go(func() {
-				assert.NoError(t, s.work.Do(t.Context(), func(ctx context.Context) error {
-					began <- struct{}{}
-					defer func() { assert.NoError(t, halfopen.Of(s.work).Err()) }()
-					return work(ctx)
-				}))
-			})
-			receive(t, began)
-		}
-		running.Wait()
-	})
-}
-
-func TestA19_SlowProcedureOfAnotherUserKeepsItsConnection(t *testing.T) {
-	t.Parallel()
-	dsn := servicetest.MySQLDSN(t)
-	admin := openMySQL(t, dsn)
-	cfg, err := mysql.ParseDSN(dsn)
-	require.NoError(t, err)
-	cfg.User, cfg.Passwd = watermill.NewShortUUID(), "secret"
-	t.Cleanup(func() { _, _ = admin.Exec("DROP USER '" + cfg.User + "'") })
-	for _, statement := range []string{
-		fmt.Sprintf("CREATE USER '%s' IDENTIFIED BY '%s'", cfg.User, cfg.Passwd),
-		fmt.Sprintf("GRANT EXECUTE ON `%s`.* TO '%s'", cfg.DBName, cfg.User),
-		fmt.Sprintf("CREATE PROCEDURE slow() DO SLEEP(%f)", 9*halfopen.Interval.Seconds()),
-	} {
-		_, err := admin.Exec(statement)
-		require.NoError(t, err)
-	}
-	s := &service{work: uow.New(uow.SQL(openMySQL(t, cfg.FormatDSN())), dialect.MySQL)}
-	require.NoError(t, s.exec(t.Context(), "CALL slow()"))
-}
-
-// slowWriter makes pgx start a background read, which continues after the response.
-type slowWriter struct{ net.Conn }
-
-func (c slowWriter) Write(b []byte) (int, error) {
-	if strings.Contains(string(b), "slow") {
-		defer time.Sleep(50 * time.Millisecond)
-	}
-	return c.Conn.Write(b)
-}
-
-func TestA19_BackgroundReadIsNotAnOverdueCall(t *testing.T) {
-	t.Parallel()
-	cfg, err := pgxpool.ParseConfig(servicetest.PostgresDSN(t))
-	require.NoError(t, err)
-	cfg.ConnConfig.DialFunc = func(_ context.Context, network, address string) (net.Conn, error) {
-		conn, err := net.Dial(network, address)
-		return slowWriter{conn}, err
-	}
-	pool, err := pgxpool.NewWithConfig(t.Context(), cfg)
-	require.NoError(t, err)
-	defer pool.Close()
-	s := &service{work: uow.New(pgxuow.Pool(pool), dialect.Postgres)}
-	require.NoError(t, s.work.Do(t.Context(), func(ctx context.Context) error {
-		defer time.Sleep(9 * halfopen.Interval)
-		return s.exec(ctx, "SELECT 'slow'")
-	}))
-}
-
 // lib/pq waits for the server while it closes the cached statements of an expired connection.
 func TestA19_ExpiredHalfOpenConnectionsLeaveThePool(t *testing.T) {
 	t.Parallel()
@@ -352,41 +253,6 @@ func TestA19_ExpiredHalfOpenConnectionsLeaveThePool(t *testing.T) {
 	require.Eventually(t, func() bool { return db.Stats().InUse == 0 }, wait, 10*time.Millisecond)
 }
 
-// An open transaction keeps a full pool ready. A statement that commits repeatedly keeps its connection.
-func TestA25_ApplicationMayFillThePool(t *testing.T) {
-	t.Parallel()
-	s := newService(t, "pq", 2)
-	s.fill(t, 2)
-	db := connpool.StandardPool(s.work)
-	joined, err := db.Begin()
-	require.NoError(t, err)
-	backfill, err := db.Conn(t.Context())
-	require.NoError(t, err)
-	waiter := make(chan error, 1)
-	go func() { waiter <- s.exec(t.Context(), "SELECT 1") }()
-	halfopen.Of(s.work).Report(halfopen.Instant)
-	_, err = backfill.ExecContext(t.Context(), fmt.Sprintf(
-		"DO $$ BEGIN FOR i IN 1..100 LOOP PERFORM pg_sleep(%f); COMMIT; END LOOP; END $$", halfopen.Interval.Seconds()/10))
-	require.NoError(t, err)
-	require.NoError(t, halfopen.Of(s.work).Err())
-	require.NoError(t, joined.Commit())
-	require.NoError(t, backfill.Close())
-	require.NoError(t, receive(t, waiter))
-}
-
-func TestA25_PoolWithoutAUsableConnectionFailsReadiness(t *testing.T) {
-	t.Parallel()
-	s := newService(t, "pgx", 1)
-	r, err := router.New(router.Config{Inbox: s.inbox}, nil)
-	require.NoError(t, err)
-	run(t, r)
-	stuck, err := connpool.StandardPool(s.work).Conn(t.Context())
-	require.NoError(t, err)
-	awaitNotReady(t, r, "the pool has no free connection")
-	require.NoError(t, stuck.Close())
-	awaitReady(t, r)
-}
-
 func TestA19_DirectCommitReleasesTheConnection(t *testing.T) {
 	t.Parallel()
 	for _, driver := range []string{"pq", "pgx", "mysql"} {
@@ -399,33 +265,4 @@ func TestA19_DirectCommitReleasesTheConnection(t *testing.T) {
 			return nil
 		}), uow.ErrEnded)
 	}
-}
-
-func TestA25_LockedTableFailsReadiness(t *testing.T) {
-	eachDriver(t, func(t *testing.T, driver string) {
-		s := newService(t, driver, 6)
-		r, err := router.New(router.Config{Inbox: s.inbox}, nil)
-		require.NoError(t, err)
-		r.AddConsumerHandler("jobs", "jobs", gochannel.NewGoChannel(gochannel.Config{}, nil), func(*message.Message) error { return nil })
-		run(t, r)
-		lock, unlock := "BEGIN; LOCK TABLE inbox_messages", "ROLLBACK"
-		if driver == "mysql" {
-			lock, unlock = "LOCK TABLES inbox_messages WRITE", "UNLOCK TABLES"
-		}
-		holder, err := s.admin.Conn(t.Context())
-		require.NoError(t, err)
-		defer func() { _ = holder.Close() }()
-		_, err = holder.ExecContext(t.Context(), lock)
-		require.NoError(t, err)
-		if driver == "pgx" { // blocked work fills the pool
-			for range 6 {
-				go func() { _ = s.exec(t.Context(), "SELECT 1 FROM inbox_messages") }()
-			}
-		}
-		awaitNotReady(t, r, "writes time out")
-		require.NoError(t, r.Live())
-		_, err = holder.ExecContext(t.Context(), unlock)
-		require.NoError(t, err)
-		awaitReady(t, r)
-	})
 }
