@@ -10,6 +10,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/pipeline"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -61,5 +62,26 @@ func deliverBenchmarked(b *testing.B, handler message.HandlerFunc, msg *message.
 	msg.SetContext(context.Background())
 	if _, err := handler(msg); err != nil {
 		require.NoError(b, err)
+	}
+}
+
+// BenchmarkChain runs all stages with a new goroutine per message, as Watermill does. It shows the
+// gain of growStack in package pipeline.
+func BenchmarkChain(b *testing.B) {
+	chain, err := middleware.Chain(middleware.ChainConfig{
+		Inbox:       inboxstore.NewMemory(uow.NewMemory()),
+		InboxConfig: middleware.InboxConfig{Consumer: func(*message.Message) string { return "consumer" }},
+	})
+	require.NoError(b, err)
+	handler := pipeline.Wrap(func(*message.Message) ([]*message.Message, error) { return nil, nil }, chain)
+	result := make(chan error)
+	for i := 0; b.Loop(); i++ {
+		go func() {
+			_, err := handler(message.NewMessage(strconv.Itoa(i), nil))
+			result <- err
+		}()
+		if err := <-result; err != nil {
+			b.Fatal(err)
+		}
 	}
 }

@@ -70,7 +70,7 @@ func runCopy(msg *message.Message, next message.HandlerFunc) ([]*message.Message
 const stackRoom = 17 << 10
 
 // growStack grows the stack in one step while it is shallow. Watermill starts a goroutine for each
-// message, and copying its stack at every doubling costs a tenth of the CPU time per message.
+// message, and copying its stack at every doubling is expensive; see BenchmarkChain in package middleware.
 //
 // Entering the function reserves the array. Pass false, so that the array is not also cleared.
 //
