@@ -107,6 +107,8 @@ func newAttempts(store FailureStore, cfg AttemptsConfig) *attemptsStage {
 	a := &attemptsStage{store: store, cfg: cfg, metrics: telemetry.NewInbox(cfg.MeterProvider), rescues: make(chan struct{}, maxRescues)}
 	a.ids.Functions, a.keepsPayloads = cfg.functions(), logIDReused.Rejected(cfg.Logger)
 	a.backoffs.ends.Limit = maxBackoffs
+	// A broker redelivers failed messages in the same order.
+	a.backoffs.ends.EvictRandom, a.nacks.counts.EvictRandom, a.unacked.counts.EvictRandom = true, true, true
 	a.retryQueue, _ = unwrap.As[Postponer](store)
 	a.duplicates, _ = unwrap.As[Seer](store)
 	a.finder, _ = unwrap.As[finder](store)

@@ -279,6 +279,8 @@ type backoffEnd struct {
 }
 
 func (p *backoffs) begin(key inbox.Key, wait time.Duration, inPlace bool) {
+	stale := time.Now().Add(-time.Hour) // another replica has probably handled the message
+	p.ends.DeleteFunc(func(end backoffEnd) bool { return end.Before(stale) })
 	p.ends.Set(messageKey(key), backoffEnd{time.Now().Add(wait), inPlace})
 }
 

@@ -11,11 +11,13 @@ import (
 // DefaultLimit is the default for [Map.Limit].
 const DefaultLimit = 1000
 
-// Map evicts the least recently set entry when it exceeds its limit. The zero value is ready to use. A
-// Map is safe for concurrent use.
+// Map evicts an entry when it is full, by default the least recently set. The zero value is ready to
+// use. A Map is safe for concurrent use.
 type Map[K, V comparable] struct {
 	// Limit is the maximum number of entries. Set it before the first use.
 	Limit int
+	// EvictRandom suits keys that recur in the same order, where the oldest entry is the next to be needed.
+	EvictRandom bool
 
 	size    atomic.Int64 // lets successful deliveries skip the lock of an empty map
 	mu      sync.Mutex
@@ -48,12 +50,38 @@ func (m *Map[K, V]) Set(key K, value V) {
 	}
 	if old, found := m.entries[key]; found {
 		m.order.Remove(old.place)
+	} else if len(m.entries) >= cmp.Or(m.Limit, DefaultLimit) {
+		m.evict()
 	}
 	m.entries[key] = entry[V]{value, m.order.PushBack(key)}
-	if len(m.entries) > cmp.Or(m.Limit, DefaultLimit) {
-		delete(m.entries, m.order.Remove(m.order.Front()).(K))
-	}
 	m.size.Store(int64(len(m.entries)))
+}
+
+func (m *Map[K, V]) evict() {
+	key := m.order.Front().Value.(K)
+	if m.EvictRandom {
+		for key = range m.entries {
+			break
+		}
+	}
+	m.remove(key)
+}
+
+func (m *Map[K, V]) remove(key K) {
+	m.order.Remove(m.entries[key].place)
+	delete(m.entries, key)
+	m.size.Store(int64(len(m.entries)))
+}
+
+// DeleteFunc removes the entries whose value matches.
+func (m *Map[K, V]) DeleteFunc(matches func(V) bool) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for key, e := range m.entries {
+		if matches(e.value) {
+			m.remove(key)
+		}
+	}
 }
 
 // Delete removes key.
@@ -71,8 +99,6 @@ func (m *Map[K, V]) deleteIf(key K, matches func(V) bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if e, found := m.entries[key]; found && matches(e.value) {
-		m.order.Remove(e.place)
-		delete(m.entries, key)
-		m.size.Store(int64(len(m.entries)))
+		m.remove(key)
 	}
 }

@@ -20,6 +20,7 @@ func TestMap(t *testing.T) {
 		{"a changed value stays", func() { m.CompareAndDelete("a", 1) }, map[string]int{"a": 3, "c": 4}},
 		{"an unchanged value is deleted", func() { m.CompareAndDelete("c", 4) }, map[string]int{"a": 3}},
 		{"a deletion makes room", func() { m.Set("b", 5) }, map[string]int{"a": 3, "b": 5}},
+		{"deleting by value", func() { m.DeleteFunc(func(n int) bool { return n > 3 }) }, map[string]int{"a": 3}},
 		{"emptying", func() { m.Delete("a"); m.Delete("b") }, map[string]int{}},
 	} {
 		step.do()

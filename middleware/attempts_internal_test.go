@@ -1,0 +1,23 @@
+package middleware
+
+import (
+	"strconv"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/bounded"
+)
+
+// B6: the backoff after a nack grows even if more messages recur than the process can remember.
+func TestB6_MostNackCountsSurviveAboveTheLimit(t *testing.T) {
+	a, remembered := newAttempts(nil, AttemptsConfig{}), 0
+	const messages = bounded.DefaultLimit + 10
+	for i := range 2 * messages {
+		key := inbox.Key{MessageID: strconv.Itoa(i % messages)}
+		remembered += a.nacks.get(key)
+		a.nacks.set(key, 1)
+	}
+	require.Greater(t, remembered, messages/2)
+}
