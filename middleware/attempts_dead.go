@@ -160,7 +160,7 @@ func (e *executor) retryDeadHook(r identity.Record, attempts int, counted bool, 
 		return nil
 	case !errors.Is(err, inbox.ErrInFlight):
 		e.logUncounted(err, "count", r.Key)
-		if err = e.backOff(r, max(n, 1), failure); err == nil || errors.Is(err, errDue) {
+		if err = e.holdForRetry(r, max(n, 1), failure); err == nil || errors.Is(err, errDue) {
 			return err
 		}
 	}

@@ -64,7 +64,7 @@ func (e *executor) failedAs(r identity.Record, cause error, begun bool) error {
 	case e.policy.dead(n, cause):
 		return e.markDead(r, n, cause, logDeadAfterAttempts)
 	}
-	return e.backOff(r, n, cause)
+	return e.holdForRetry(r, n, cause)
 }
 
 // isDuplicate reports whether the message is already processed or was stored by Accept, and if so
@@ -112,10 +112,10 @@ func (e *executor) fail(r identity.Record, cause error, counted bool) (int, erro
 	return e.store.Fail(ctx, r.Failure(cause, counted))
 }
 
-// backOff keeps a failed delivery unacked until its retry is due or RetryPolicy.Hold is reached. If
-// the wait delays other messages (see RetryPolicy.Crowded), backOff moves the message to the retry
+// holdForRetry keeps a failed delivery unacked until its retry is due or RetryPolicy.Hold is reached. If
+// the wait delays other messages (see RetryPolicy.Crowded), holdForRetry moves the message to the retry
 // queue, so that the delivery can be acked.
-func (e *executor) backOff(r identity.Record, n int, cause error) error {
+func (e *executor) holdForRetry(r identity.Record, n int, cause error) error {
 	wait, key := e.backoff(n, cause), e.record.Key
 	e.unacked.set(key, n)
 	if wait <= 0 {

@@ -16,7 +16,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// This file finds the identity under which [Attempts] stores a message; see package identity.
+// This file finds the identity under which [Attempts] stores a message; see package identity. It also
+// handles an ID that arrives with different payloads.
 
 // isProbe reports whether msg belongs to a probe. A library middleware among the application's
 // middlewares must not record it as processed.

@@ -196,7 +196,7 @@ func RetryAfter(err error) time.Duration {
 }
 
 // unlimitedBackoff returns the backoff after a nack or a failure of the dead hook. It follows the
-// schedule, but within limits: these are retried indefinitely, and the schedule's last delay can be
+// schedule, but within limits: such a message is retried indefinitely, and the schedule's last delay can be
 // milliseconds or hours.
 func (p RetryPolicy) unlimitedBackoff(attempts int) time.Duration {
 	const first, longest, maxDoublings = 10 * time.Millisecond, 5 * time.Minute, 15

@@ -23,6 +23,7 @@
 //	return r.Run(ctx)
 //
 // Write through [uow.Tx]. Writes made directly on the pool are not rolled back, so a retry repeats them.
+// With Watermill's GoChannel, the inbox and the outbox are off by default; see [Config.EnableInbox].
 //
 // At startup the router checks the configuration and the database. It logs a plan for each handler,
 // which lists the consumer, mode, ordering and failure strategy. The router also runs the outbox

@@ -23,11 +23,11 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 )
 
+var newAttempts = pipeline.NewAttempts.(func(middleware.FailureStore, middleware.AttemptsConfig) pipeline.Attempts)
+
 // ErrOutputWithoutOutbox is returned when a handler that has an inbox but no outbox returns
 // messages. A crash between the commit and their publication would lose those messages.
 var ErrOutputWithoutOutbox = middleware.ErrOutputWithoutOutbox
-
-var newAttempts = pipeline.NewAttempts.(func(middleware.FailureStore, middleware.AttemptsConfig) pipeline.Attempts)
 
 // buildStages returns the middlewares that the handler's settings require. Package pipeline defines
 // their order.
@@ -82,6 +82,14 @@ func (h *handler) buildStages() (s pipeline.Stages, err error) {
 		s.DeadLetter, err = middleware.DeadLetter(router.DeadLetter.Publisher, router.DeadLetter.Topic, identity)
 	}
 	return s, err
+}
+
+// withInner wraps a handler's function in the inner stages.
+func (h *handler) withInner(fn message.HandlerFunc) message.HandlerFunc {
+	if h.storesOutput() {
+		fn = h.checkOutput(fn)
+	}
+	return pipeline.Wrap(fn, h.stages.Inner())
 }
 
 func (h *handler) addTransaction(s *pipeline.Stages) {

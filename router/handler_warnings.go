@@ -14,7 +14,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
 	"github.com/watermill-inbox/watermill-inbox/internal/logline"
-	"github.com/watermill-inbox/watermill-inbox/internal/pipeline"
 	"github.com/watermill-inbox/watermill-inbox/internal/transport"
 	"github.com/watermill-inbox/watermill-inbox/internal/unwrap"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
@@ -106,14 +105,6 @@ func (s *handlerSpec) adaptRequeuer() {
 // storesOutput reports whether the outbox receives messages that Watermill would publish.
 func (h *handler) storesOutput() bool {
 	return h.plan.outbox && h.plan.spec.publishTopic != "" && h.plan.mode != execBatch
-}
-
-// withInner wraps a handler's function in the inner stages.
-func (h *handler) withInner(fn message.HandlerFunc) message.HandlerFunc {
-	if h.storesOutput() {
-		fn = h.checkOutput(fn)
-	}
-	return pipeline.Wrap(fn, h.stages.Inner())
 }
 
 // checkOutput runs in the transaction, so its error keeps the messages from being published.

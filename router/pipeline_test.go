@@ -1,6 +1,7 @@
 package router_test
 
 import (
+	"fmt"
 	"path"
 	"runtime"
 	"slices"
@@ -42,12 +43,13 @@ func TestA12_OrderIsThatOfChain(t *testing.T) {
 	}
 	_, err = plain(message.NewMessageWithContext(t.Context(), "m", nil))
 	require.NoError(t, err)
-	want := slices.DeleteFunc(receive(t, layers), func(file string) bool { return file == "chain.go" }) // the router names consumers itself
-	require.Equal(t, []string{"settle.go", "application.go"}, []string{want[0], want[len(want)-1]})
+	want := slices.DeleteFunc(receive(t, layers), func(file string) bool { return strings.HasPrefix(file, "chain.go:") }) // the router names consumers itself
+	require.Contains(t, want[0], "settle.go:")
+	require.Contains(t, want[len(want)-1], "application.go:")
 	require.Equal(t, slices.Compact(want), got)
 }
 
-// middlewaresOnStack returns the files of the packages middleware and pipeline on the call stack, outermost first.
+// middlewaresOnStack returns the files and lines of the packages middleware and pipeline on the call stack, outermost first.
 func middlewaresOnStack() (files []string) {
 	var callers [256]uintptr
 	frames := runtime.CallersFrames(callers[:runtime.Callers(0, callers[:])])
@@ -56,7 +58,7 @@ func middlewaresOnStack() (files []string) {
 		frame, more = frames.Next()
 		dir, file := path.Split(frame.File)
 		if (path.Base(dir) == "middleware" || path.Base(dir) == "pipeline") && !strings.HasSuffix(dir, "/message/router/middleware/") { // that is Watermill's
-			files = append(files, file)
+			files = append(files, fmt.Sprint(file, ":", frame.Line))
 		}
 	}
 	slices.Reverse(files)

@@ -17,7 +17,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/transport"
 )
 
-// Pause keeps the handlers of paused consumers from starting. It acts at three points, outermost first:
+// Pause keeps the handlers of paused consumers from starting. It acts at these points, outermost first:
 //
 //   - [Pause.handle] stores or holds a paused message, outside any transaction.
 //   - [Stages.outsideMiddlewares] and [Stages.insideMiddlewares] turn a pause that stops a delivery into

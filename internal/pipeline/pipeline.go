@@ -25,8 +25,8 @@ type Stages struct {
 	RequeueAll bool                   // applies Requeue after every error
 	CustomID   bool                   // the message ID is not the UUID
 	Redelivery Redelivery             // reruns the stages where a nack would discard the message or loop
-	Pause      *Pause                 // adds the stages that obey a pause of the consumer
-	// SubscriberTx adds the stages that notice a use of watermill-sql's transaction.
+	Pause      *Pause                 // makes the stages obey a pause of the consumer
+	// SubscriberTx makes the stages notice a use of watermill-sql's transaction.
 	SubscriberTx *SubscriberTx
 
 	Telemetry message.HandlerMiddleware // records the span and counts nacks
