@@ -1,0 +1,44 @@
+// Package sqlrows reads the rows of a query and closes them.
+package sqlrows
+
+import "errors"
+
+// Rows is a result set, such as *sql.Rows or uow.Rows.
+type Rows interface {
+	Next() bool
+	Scan(dest ...any) error
+	Err() error
+	Close() error
+}
+
+// Scan copies the columns of the current row into dest.
+type Scan = func(dest ...any) error
+
+// Each calls fn for every row and closes rows. After fn returns an error, Each discards the
+// remaining rows, so that the statement finishes before the next one starts.
+func Each(rows Rows, fn func(Scan) error) (err error) {
+	defer func() { err = errors.Join(err, rows.Close()) }()
+	for rows.Next() {
+		if err == nil {
+			err = fn(rows.Scan)
+		}
+	}
+	// pgx reports a failed Scan again in Err.
+	if rowsErr := rows.Err(); !errors.Is(err, rowsErr) {
+		return errors.Join(err, rowsErr)
+	}
+	return err
+}
+
+// First scans the first row, if there is one, discards the others and closes rows.
+func First(rows Rows, dest ...any) (found bool, err error) {
+	err = Each(rows, func(scan Scan) error {
+		if found {
+			return nil
+		}
+		err := scan(dest...)
+		found = err == nil
+		return err
+	})
+	return found, err
+}
