@@ -13,9 +13,9 @@ import (
 // errPaused releases a claimed message without counting an attempt; see errEnding.
 var errPaused = fmt.Errorf("the consumer is paused: %w", context.Canceled)
 
-// pausesOf returns the router's cache of pauses if ctx has one, or else a new cache.
-func pausesOf(ctx context.Context, store acceptor) *pauses.Cache {
-	if shared := pauses.CacheIn(ctx); shared != nil {
+// pausesOf returns shared, the router's cache of pauses, or a new cache if shared is nil.
+func pausesOf(store acceptor, shared *pauses.Cache) *pauses.Cache {
+	if shared != nil {
 		return shared
 	}
 	return pauses.NewCache(store.lifecycle().(pauses.Source)) // a *Store or a *Memory

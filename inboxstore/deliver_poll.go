@@ -53,13 +53,12 @@ type pollerKey struct {
 
 // poll calls q.wake whenever a poll finds that the queue may have due rows, until stop is called.
 // Calling early requests a poll immediately.
-func (s *Store) poll(ctx context.Context, interval time.Duration, q *polledQueue) (early, stop func()) {
-	key := pollerKey{interval, pauses.CacheIn(ctx)}
+func (s *Store) poll(ctx context.Context, key pollerKey, q *polledQueue) (early, stop func()) {
 	s.pollers.mu.Lock()
 	defer s.pollers.mu.Unlock()
 	p := s.pollers.all[key]
 	if p == nil {
-		p = &poller{store: s, interval: interval, early: make(chan struct{}, 1)}
+		p = &poller{store: s, interval: key.interval, early: make(chan struct{}, 1)}
 		ctx, p.cancel = context.WithCancel(context.WithoutCancel(uow.Detach(ctx)))
 		p.running.Go(func() { p.run(ctx) })
 		if s.pollers.all == nil {

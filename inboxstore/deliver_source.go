@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
@@ -93,7 +94,7 @@ func (s *source) Release(ctx context.Context, releases []outboxstore.Release) (i
 func (s *source) Reject(ctx context.Context, rejections []outboxstore.Rejection) (int, error) {
 	return writeBack(ctx, s, rejections, func(r outboxstore.Rejection) outboxstore.Lease { return r.Lease },
 		func(left []outboxstore.Rejection) (int, error) {
-			others := s.buryUndecodable(ctx, left)
+			others := s.buryUndecodable(storage.WithoutOptions(ctx), left)
 			n, err := s.Source.Reject(ctx, others)
 			return n + len(left) - len(others), err
 		})

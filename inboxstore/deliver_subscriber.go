@@ -88,7 +88,7 @@ func (s *Subscriber) Subscribe(ctx context.Context, topic string) (<-chan *messa
 	if s.closing.Err() != nil {
 		return nil, ErrClosed
 	}
-	plan, interrupt := internal.InboxPlanIn(ctx), internal.InterruptIn(ctx)
+	plan, interrupt, routerPauses := internal.InboxPlanIn(ctx), internal.InterruptIn(ctx), internal.PausesIn(ctx)
 	ctx, cancel := context.WithCancel(internal.ReportInbox(ctx, consumer, topic))
 	out := make(chan *message.Message)
 	places := make(chan struct{}, s.cfg.Workers)
@@ -100,7 +100,7 @@ func (s *Subscriber) Subscribe(ctx context.Context, topic string) (<-chan *messa
 		context.AfterFunc(ctx, s.store.listeners().add(retries))
 	}
 	var running sync.WaitGroup
-	paused := pausesOf(ctx, s.store)
+	paused := pausesOf(s.store, routerPauses)
 	for name, queue := range queues {
 		d := &deliveries{consumer: consumer, queue: name, source: newSource(s.store, queue, retries), timeout: s.cfg.HandleTimeout, ending: ctx, overdue: interrupt.Done(), places: places, out: out, pauses: paused, plan: plan}
 		d.starting, d.answered = make(chan struct{}, firstStarts), make(chan struct{})
@@ -108,7 +108,7 @@ func (s *Subscriber) Subscribe(ctx context.Context, topic string) (<-chan *messa
 		if name != consumer {
 			cfg = s.cfg.waiting()
 		}
-		forwarder, err := outboxstore.NewConsumer(s.watch(name, pausable{d.source, s.store, consumer, paused}), consumer, d.deliver, cfg)
+		forwarder, err := outboxstore.NewConsumer(s.watch(name, pausable{d.source, s.store, consumer, paused}, routerPauses), consumer, d.deliver, cfg)
 		if err != nil { // both queues share their settings, so this fails before any forwarder starts
 			cancel()
 			return nil, err

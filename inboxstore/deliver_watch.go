@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/notify"
+	"github.com/watermill-inbox/watermill-inbox/internal/pauses"
 	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -13,15 +14,16 @@ import (
 // through notifications and a shared poll.
 type watched struct {
 	outboxstore.Source
-	store *Store
-	name  string
-	cfg   *SubscriberConfig
+	store  *Store
+	name   string
+	cfg    *SubscriberConfig
+	poller pollerKey
 }
 
 // watch adds notifications and the shared poll to the named queue. A queue in memory needs neither.
-func (s *Subscriber) watch(name string, queue outboxstore.Source) outboxstore.Source {
+func (s *Subscriber) watch(name string, queue outboxstore.Source, routerPauses *pauses.Cache) outboxstore.Source {
 	if store, ok := s.store.lifecycle().(*Store); ok {
-		return watched{queue, store, name, &s.cfg}
+		return watched{queue, store, name, &s.cfg, pollerKey{s.cfg.Poll, routerPauses}}
 	}
 	return queue
 }
@@ -33,7 +35,7 @@ func (q watched) Watch(ctx context.Context, notified, wake func()) (stop func(),
 	w := notify.Watcher{Queue: q.name, Wake: notified, Poll: wake, Local: q.Wake(), Logger: q.cfg.Logger}
 	stopPolling := func() {}
 	if polled = q.store.has("poll"); polled {
-		w.Poll, stopPolling = q.store.poll(ctx, q.cfg.Poll, &polledQueue{q.name, wake})
+		w.Poll, stopPolling = q.store.poll(ctx, q.poller, &polledQueue{q.name, wake})
 	}
 	stopListening := notify.Of(q.store.work).Watch(uow.Detach(ctx), w)
 	return func() { stopListening(); stopPolling() }, polled

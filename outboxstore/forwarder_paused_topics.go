@@ -118,42 +118,33 @@ func (f *Forwarder) claimRows(ctx context.Context, request ClaimRequest) ([]Clai
 	if err != nil {
 		return nil, nil, err
 	}
-	ctx = storage.WithTopicFilter(ctx, state.filter)
+	opts := storage.ClaimOptions{Filter: state.filter}
 	if f.subject.consumer == "" && p.cache.Load() == nil {
-		ctx = context.WithValue(ctx, needsPauses{}, p)
+		opts.Unpaused = p.adopt
 	}
 	if before := p.claimed.Load().filter; before != state.filter {
-		ctx = context.WithValue(ctx, formerFilter{}, before)
+		opts.FormerFilter = &before
 	}
-	claimed, err := f.source.Claim(ctx, request)
+	claimed, err := f.source.Claim(storage.WithOptions(ctx, opts), request)
 	if err != nil {
 		return nil, nil, err
 	}
 	if state.snapshot == nil {
-		state = p.last.Load() // the store may have read the pauses; see claimFilter
+		state = p.last.Load() // the store may have called adopt
 	}
 	p.claimed.Store(state)
 	return claimed, state, nil
 }
 
-// needsPauses is the context key for the [pausedTopics] of a forwarder whose source has no Pauses
-// method.
-type needsPauses struct{}
-
-// claimFilter returns the filter for a claim on store. A wrapper can hide the store's Pauses method,
-// so claimFilter gives the store to such a forwarder during its first claim.
-func claimFilter(ctx context.Context, store pauses.Source) (storage.TopicFilter, error) {
-	filter := storage.TopicFilterOf(ctx)
-	p, _ := ctx.Value(needsPauses{}).(*pausedTopics)
-	if p == nil {
-		return filter, nil
-	}
+// adopt makes p read the pauses of store, and returns the topics that are not paused. If a wrapper
+// hides the store's Pauses method, the store calls adopt during the forwarder's first claim.
+func (p *pausedTopics) adopt(ctx context.Context, store pauses.Source) (storage.TopicFilter, error) {
 	p.use(store)
 	state, err := p.current(ctx)
 	if err != nil {
-		return filter, err
+		return storage.TopicFilter{}, err
 	}
-	return filter.And(state.filter), nil
+	return state.filter, nil
 }
 
 // paused reports whether the row must not be published because its topic is paused, or because the
@@ -209,14 +200,6 @@ func (s *session) unclaim(match func(*item) bool) {
 			s.changed.signal()
 		}
 	}
-}
-
-// unusedClaims returns the number that a release with ctx subtracts from a row's attempts.
-func unusedClaims(ctx context.Context) int {
-	if ctx.Value(storage.Unclaiming{}) != nil {
-		return 1
-	}
-	return 0
 }
 
 // watchPauses applies pauses and resumes while the forwarder is not claiming, until ctx is canceled.

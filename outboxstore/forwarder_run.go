@@ -42,7 +42,8 @@ func (f *Forwarder) Run(ctx context.Context) error {
 	defer abort()
 	last, giveUp := context.WithCancel(context.WithoutCancel(ctx))
 	defer giveUp()
-	writing := context.WithValue(context.WithoutCancel(ctx), lastKey{}, last)
+	r.abortWrites = last
+	writing := context.WithoutCancel(ctx)
 	keeping, endKeeping := context.WithCancel(writing)
 	defer endKeeping()
 

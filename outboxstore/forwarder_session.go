@@ -10,8 +10,9 @@ import (
 // session is the state of one Run or RunOnce call: the leased rows and their outcomes. It is shared
 // between goroutines and guarded by mu.
 type session struct {
-	f     *Forwarder
-	peers *peers // nil in RunOnce and for an inbox queue
+	f           *Forwarder
+	peers       *peers          // nil in RunOnce and for an inbox queue
+	abortWrites context.Context // canceled at the shutdown deadline; nil in RunOnce
 
 	mu         sync.Mutex
 	held       map[int64]*item // leased rows by Seq, kept until their outcome is written

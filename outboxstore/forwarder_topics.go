@@ -1,7 +1,6 @@
 package outboxstore
 
 import (
-	"context"
 	"errors"
 	"time"
 
@@ -47,11 +46,10 @@ func checkFilterSupport(source Source) error {
 // a pause.
 func (f *Forwarder) filters() bool { return !f.paused.last.Load().filter.All() }
 
-// withEndedKeys returns a context that tells the store the ordering keys of the given leases, so
-// that filtered claims find the next rows of those keys without a search.
-func (s *session) withEndedKeys(ctx context.Context, leases []Lease) context.Context {
+// endedKeys returns the ordering keys of the given leases, if the forwarder claims with a filter.
+func (s *session) endedKeys(leases []Lease) []string {
 	if !s.f.filters() {
-		return ctx
+		return nil
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -61,7 +59,7 @@ func (s *session) withEndedKeys(ctx context.Context, leases []Lease) context.Con
 			keys = append(keys, it.claimed.Envelope.OrderingKey)
 		}
 	}
-	return context.WithValue(ctx, endedKeys{}, keys)
+	return keys
 }
 
 // excludes reports whether the filter of a claim excludes a claimed row, which means that the

@@ -32,14 +32,17 @@ func (s *session) flush(ctx context.Context) error {
 	todo := s.out
 	s.out = outcomes{}
 	s.mu.Unlock()
-	ctx = storage.WithTopicFilter(ctx, s.f.cfg.Topics.filter())
+	opts := storage.LeaseOptions{Filter: s.f.cfg.Topics.filter(), Abort: s.abortWrites}
+	unclaiming := opts
+	unclaiming.Unclaim = true
 
 	var errs []error
-	write := func(op string, leases []Lease, fn func(context.Context) (int, error), keep func()) {
+	write := func(op string, opts storage.LeaseOptions, leases []Lease, fn func(context.Context) (int, error), keep func()) {
 		if len(leases) == 0 {
 			return
 		}
-		_, err := fn(s.withEndedKeys(ctx, leases))
+		opts.EndedKeys = s.endedKeys(leases)
+		_, err := fn(storage.WithOptions(ctx, opts))
 		var lost *LeaseLostError
 		if err != nil && !errors.As(err, &lost) {
 			errs = append(errs, err)
@@ -50,21 +53,19 @@ func (s *session) flush(ctx context.Context) error {
 		}
 		s.written(op, leases, lost)
 	}
-	write("complete", todo.complete,
+	write("complete", opts, todo.complete,
 		func(ctx context.Context) (int, error) {
 			return s.f.source.Complete(ctx, todo.complete, !s.f.cfg.DeleteForwarded)
 		},
 		func() { s.out.complete = append(todo.complete, s.out.complete...) })
-	write("reject", leasesOf(todo.reject, func(r Rejection) Lease { return r.Lease }),
+	write("reject", opts, leasesOf(todo.reject, func(r Rejection) Lease { return r.Lease }),
 		func(ctx context.Context) (int, error) { return s.f.source.Reject(ctx, todo.reject) },
 		func() { s.out.reject = append(todo.reject, s.out.reject...) })
-	write("release", leasesOf(todo.release, func(r Release) Lease { return r.Lease }),
+	write("release", opts, leasesOf(todo.release, func(r Release) Lease { return r.Lease }),
 		func(ctx context.Context) (int, error) { return s.f.source.Release(ctx, todo.release) },
 		func() { s.out.release = append(todo.release, s.out.release...) })
-	write("release", leasesOf(todo.unclaim, func(r Release) Lease { return r.Lease }),
-		func(ctx context.Context) (int, error) {
-			return s.f.source.Release(context.WithValue(ctx, storage.Unclaiming{}, true), todo.unclaim)
-		},
+	write("release", unclaiming, leasesOf(todo.unclaim, func(r Release) Lease { return r.Lease }),
+		func(ctx context.Context) (int, error) { return s.f.source.Release(ctx, todo.unclaim) },
 		func() { s.out.unclaim = append(todo.unclaim, s.out.unclaim...) })
 	return errors.Join(errs...)
 }
@@ -127,7 +128,7 @@ func (s *session) renew(ctx context.Context) error {
 		}
 	}
 	s.mu.Unlock()
-	_, err := s.f.source.Renew(ctx, leases, s.f.cfg.Lease)
+	_, err := s.f.source.Renew(storage.WithOptions(ctx, storage.LeaseOptions{Abort: s.abortWrites}), leases, s.f.cfg.Lease)
 	var lost *LeaseLostError
 	if err != nil && !errors.As(err, &lost) {
 		return err

@@ -18,14 +18,15 @@ func (m *Memory) Claim(ctx context.Context, request ClaimRequest) ([]Claimed, er
 	if err := cmp.Or(m.Validate(), ctx.Err()); err != nil {
 		return nil, err
 	}
-	filter, err := claimFilter(ctx, m)
+	ctx, opts := storage.TakeOptions[storage.ClaimOptions](ctx)
+	filter, err := opts.Topics(ctx, m)
 	if err != nil {
 		return nil, err
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	now, receipt := time.Now(), rand.Text()
-	due := m.due(now, request.PerKey, storage.ClaimLimits(ctx), filter)
+	due := m.due(now, request.PerKey, opts.Limits, filter)
 	due = due[:min(request.Limit, len(due))]
 	claimed := make([]Claimed, len(due))
 	var total int64

@@ -4,6 +4,8 @@ import (
 	"context"
 	"fmt"
 	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 )
 
 // Complete marks leased rows as published. See [Store.Complete].
@@ -18,12 +20,13 @@ func (m *Memory) Complete(_ context.Context, leases []Lease, keep bool) (int, er
 
 // Release ends leases without counting a rejection. See [Store.Release].
 func (m *Memory) Release(ctx context.Context, releases []Release) (int, error) {
+	_, opts := storage.TakeOptions[storage.LeaseOptions](ctx)
 	list := make([]wireLease, len(releases))
 	for i, r := range releases {
 		list[i] = wireLease{Seq: r.Lease.Seq, Receipt: r.Lease.Receipt, Delay: r.Delay.Microseconds()}
 	}
 	return m.change("release", list, func(row *memoryRow, l wireLease, now time.Time) {
-		row.attempt -= unusedClaims(ctx)
+		row.attempt -= unusedClaims(opts)
 		row.free(l, now)
 	})
 }

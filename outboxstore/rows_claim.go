@@ -88,19 +88,20 @@ func (s *Store) Claim(ctx context.Context, request ClaimRequest) ([]Claimed, err
 	if err := s.Validate(); err != nil {
 		return nil, err
 	}
-	filter, err := claimFilter(ctx, s)
+	ctx, opts := storage.TakeOptions[storage.ClaimOptions](ctx)
+	filter, err := opts.Topics(ctx, s)
 	if err != nil {
 		return nil, err
 	}
-	if former, changed := ctx.Value(formerFilter{}).(storage.TopicFilter); changed {
-		s.scan.forget(former, filter)
+	if opts.FormerFilter != nil {
+		s.scan.forget(*opts.FormerFilter, filter)
 	}
 	if !filter.All() {
 		rows, err := s.claimTopics(ctx, request, filter)
 		s.readUnclassified(ctx, rows)
 		return rows, err
 	}
-	c := &claim{store: s, room: request, view: s.scan.of(storage.ClaimTopic(ctx)).next()}
+	c := &claim{store: s, room: request, view: s.scan.of(opts.Topic).next()}
 	if err := c.run(ctx); err != nil {
 		s.scan.rewind(0) // the scan position is unreliable, so make the next claim a full one
 		if len(c.rows) == 0 {

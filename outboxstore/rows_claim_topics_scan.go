@@ -1,7 +1,6 @@
 package outboxstore
 
 import (
-	"context"
 	"database/sql"
 	"math"
 	"slices"
@@ -89,10 +88,6 @@ func (s *scans) ofFilter(filter storage.TopicFilter) *topicScan {
 	s.filtered = append(s.filtered, scan)
 	return scan
 }
-
-// formerFilter is the context key for the filter of a forwarder's previous claim. It is set only if
-// a pause or resume has changed the filter since.
-type formerFilter struct{}
 
 // forget drops the scan positions of the filters, so that their next claims search all rows. It also
 // keeps the filters of past pauses from accumulating.
@@ -236,13 +231,10 @@ func (s *scans) afterAppend(envelopes []Envelope, earliest int64) (updates []fun
 	return updates
 }
 
-// endedKeys is the context key for the ordering keys of the leases that a forwarder is ending.
-type endedKeys struct{}
-
-// leasesEnded queues the ordering keys in ctx for every filter, because the next row of a key can
+// enqueue queues the ordering keys for every filter, because the next row of a key can
 // have any topic.
-func (s *scans) leasesEnded(ctx context.Context) {
-	if keys, _ := ctx.Value(endedKeys{}).([]string); len(keys) > 0 {
+func (s *scans) enqueue(keys []string) {
+	if len(keys) > 0 {
 		for _, scan := range s.topicScans() {
 			scan.enqueue(keys)
 		}

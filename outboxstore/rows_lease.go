@@ -80,6 +80,7 @@ func (s *Store) Complete(ctx context.Context, leases []Lease, keep bool) (int, e
 	if err := s.Validate(); err != nil {
 		return 0, err
 	}
+	ctx, opts := storage.TakeOptions[storage.LeaseOptions](ctx)
 	statement := "complete"
 	if !keep {
 		statement = "remove"
@@ -88,9 +89,9 @@ func (s *Store) Complete(ctx context.Context, leases []Lease, keep bool) (int, e
 	// Older custom dialects lack the "_claims" statements, which take rows grouped by lease token.
 	// Fall back to the statement that takes one lease token per row.
 	if s.sql[statement+"_claims"] == "" {
-		return s.change(ctx, "complete", statement, list, list)
+		return s.change(ctx, opts, "complete", statement, list, list)
 	}
-	return s.change(ctx, "complete", statement+"_claims", list, byClaim(leases))
+	return s.change(ctx, opts, "complete", statement+"_claims", list, byClaim(leases))
 }
 
 // Release ends leases without counting a rejection, so that the rows can be claimed again. It
@@ -99,13 +100,22 @@ func (s *Store) Release(ctx context.Context, releases []Release) (int, error) {
 	if err := s.Validate(); err != nil {
 		return 0, err
 	}
+	ctx, opts := storage.TakeOptions[storage.LeaseOptions](ctx)
 	list := make([]wireLease, len(releases))
 	for i, r := range releases {
-		list[i] = wireLease{Seq: r.Lease.Seq, Receipt: r.Lease.Receipt, Delay: max(0, r.Delay.Microseconds()), Unused: unusedClaims(ctx)}
+		list[i] = wireLease{Seq: r.Lease.Seq, Receipt: r.Lease.Receipt, Delay: max(0, r.Delay.Microseconds()), Unused: unusedClaims(opts)}
 	}
-	n, err := s.change(ctx, "release", "release", list, list)
-	s.scan.released(storage.TopicFilterOf(ctx)) // released rows may be due before the scan position
+	n, err := s.change(ctx, opts, "release", "release", list, list)
+	s.scan.released(opts.Filter) // released rows may be due before the scan position
 	return n, err
+}
+
+// unusedClaims returns the number that a release subtracts from a row's attempts.
+func unusedClaims(opts storage.LeaseOptions) int {
+	if opts.Unclaim {
+		return 1
+	}
+	return 0
 }
 
 // Renew sets the leases to expire after the duration lease, measured from now on the database
@@ -115,20 +125,22 @@ func (s *Store) Renew(ctx context.Context, leases []Lease, lease time.Duration) 
 	if lease < time.Millisecond {
 		return 0, fmt.Errorf("outboxstore: renew: the lease must be at least 1ms, got %s", lease)
 	}
+	ctx, opts := storage.TakeOptions[storage.LeaseOptions](ctx)
 	list := plain(leases)
-	return s.change(ctx, "renew", "renew", list, list, lease.Microseconds())
+	return s.change(ctx, opts, "renew", "renew", list, list, lease.Microseconds())
 }
 
 // Reject records a rejection for each row and returns the number of rows changed. A row that
 // reaches its Allowed number of rejections becomes dead. Any other row is retried after its Delay,
 // or after its lease expires if Hold is set. See [Store.Complete] for the handling of lost leases.
 func (s *Store) Reject(ctx context.Context, rejections []Rejection) (changed int, err error) {
+	ctx, opts := storage.TakeOptions[storage.LeaseOptions](ctx)
 	list := rejected(rejections)
 	err = storage.RetryEscaped(func(text func(string) string) (err error) {
 		for i := range list {
 			list[i].Error = text(list[i].Error)
 		}
-		changed, err = s.change(ctx, "reject", "reject", list, list)
+		changed, err = s.change(ctx, opts, "reject", "reject", list, list)
 		return err
 	})
 	return changed, err
@@ -151,7 +163,7 @@ func rejected(rejections []Rejection) []wireLease {
 // change runs a statement that completes, releases, renews or rejects the leased rows in list, and
 // returns the number of rows changed. sent is the statement's JSON argument: the same leases, in
 // the form that the statement expects.
-func (s *Store) change(ctx context.Context, op, statement string, list []wireLease, sent any, more ...any) (int, error) {
+func (s *Store) change(ctx context.Context, opts storage.LeaseOptions, op, statement string, list []wireLease, sent any, more ...any) (int, error) {
 	if err := s.Validate(); err != nil || len(list) == 0 {
 		return 0, err
 	}
@@ -160,7 +172,7 @@ func (s *Store) change(ctx context.Context, op, statement string, list []wireLea
 		return 0, fmt.Errorf("outboxstore: %s: %w", op, err)
 	}
 	var changed []int64
-	err = s.settle(ctx, func(ctx context.Context) error {
+	err = s.settle(ctx, opts.Abort, func(ctx context.Context) error {
 		changed = make([]int64, 0, len(list))
 		var seq int64
 		dest := []any{&seq}
@@ -180,7 +192,7 @@ func (s *Store) change(ctx context.Context, op, statement string, list []wireLea
 	if err != nil {
 		return 0, fmt.Errorf("outboxstore: %s: %w", op, err)
 	}
-	s.scan.leasesEnded(ctx)
+	s.scan.enqueue(opts.EndedKeys)
 	return len(changed), lost(op, list, changed)
 }
 

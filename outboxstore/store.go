@@ -192,23 +192,18 @@ const (
 // settle runs fn in a new transaction and ignores the cancellation of ctx. It is used to record
 // publish results, which must be written even during shutdown. A message whose publication is not
 // recorded is published again, and a lease that is not released blocks its row until it expires.
-func (s *Store) settle(ctx context.Context, fn func(ctx context.Context) error, opts ...uow.Option) error {
+// Canceling abort, which may be nil, ends the write.
+func (s *Store) settle(ctx, abort context.Context, fn func(ctx context.Context) error, opts ...uow.Option) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), settleTimeout)
 	defer cancel()
-	last, bounded := ctx.Value(lastKey{}).(context.Context)
-	if bounded {
-		defer context.AfterFunc(last, cancel)()
+	if abort != nil {
+		defer context.AfterFunc(abort, cancel)()
 	}
 	err := s.own(ctx, fn, opts...)
-	if err != nil && bounded && last.Err() != nil {
+	if err != nil && abort != nil && abort.Err() != nil {
 		return errNoAnswerAtEnd // callers would mistake context.Canceled for a clean shutdown
 	}
 	return err
 }
 
 var errNoAnswerAtEnd = errors.New("the database did not respond before the forwarder's shutdown deadline")
-
-// lastKey is the context key for a second context, which the forwarder cancels at its shutdown
-// deadline. [Store.settle] ignores ordinary cancellation but aborts its write when that second
-// context is canceled, so that an unresponsive database cannot block shutdown.
-type lastKey struct{}

@@ -9,7 +9,6 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
-	"github.com/watermill-inbox/watermill-inbox/internal/pauses"
 	"github.com/watermill-inbox/watermill-inbox/internal/transport"
 )
 
@@ -173,7 +172,7 @@ func (s *subscription) subscribeStored() error {
 	if !s.plan.receivesStored {
 		return nil
 	}
-	ctx = pauses.WithCache(ctx, s.router.store.pauses)
+	ctx = transport.SharePauses(ctx, s.router.store.pauses)
 	cfg := s.router.cfg.Accepted
 	cfg.Consumer = s.plan.consumer
 	if limit := s.concurrencyLimit(); limit > 0 { // further workers would only wait

@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 	"github.com/watermill-inbox/watermill-inbox/internal/timeutil"
 )
 
@@ -20,9 +20,7 @@ var changes atomic.Uint64
 func expireCaches() { changes.Add(1) }
 
 // Source is a store that supports pauses.
-type Source interface {
-	Pauses(ctx context.Context) ([]inbox.Pause, error)
-}
+type Source = storage.PauseSource
 
 // A Cache holds the paused names of a store, so that checking a message needs no query. It starts
 // no goroutine, and is safe for concurrent use.

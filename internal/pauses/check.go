@@ -87,16 +87,3 @@ func (c *Cache) Wait(ctx context.Context, name string, ending <-chan struct{}) b
 	}
 	return ctx.Err() == nil
 }
-
-type cacheKey struct{}
-
-// WithCache returns a context in which an inbox subscriber uses c instead of its own cache.
-func WithCache(ctx context.Context, c *Cache) context.Context {
-	return context.WithValue(ctx, cacheKey{}, c)
-}
-
-// CacheIn returns the cache from [WithCache], or nil.
-func CacheIn(ctx context.Context) *Cache {
-	c, _ := ctx.Value(cacheKey{}).(*Cache)
-	return c
-}

@@ -1,7 +1,6 @@
 package storage
 
 import (
-	"context"
 	"fmt"
 	"slices"
 	"strings"
@@ -133,21 +132,4 @@ func (f TopicFilter) And(g TopicFilter) TopicFilter {
 		}
 	}
 	return newTopicFilter(only, slices.Concat(exceptF, exceptG))
-}
-
-type filterKey struct{}
-
-// WithTopicFilter returns a context that makes an outbox's Claim method lease only the rows that f
-// selects. The filter travels in the context so that it passes through wrappers of the store.
-func WithTopicFilter(ctx context.Context, f TopicFilter) context.Context {
-	if f.All() {
-		return ctx
-	}
-	return context.WithValue(ctx, filterKey{}, f)
-}
-
-// TopicFilterOf returns the filter set by [WithTopicFilter], or the zero value.
-func TopicFilterOf(ctx context.Context) TopicFilter {
-	f, _ := ctx.Value(filterKey{}).(TopicFilter)
-	return f
 }

@@ -6,6 +6,7 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/logline"
+	"github.com/watermill-inbox/watermill-inbox/internal/pauses"
 )
 
 // Decoder decodes a replayed message that the subscriber's marshaler had failed to decode. original
@@ -39,6 +40,8 @@ type Handshake struct {
 	CannotRequeue func() bool
 	// Interrupt is called by [InterruptIn].
 	Interrupt func() context.Context
+
+	pauses *pauses.Cache // see [SharePauses]
 }
 
 func cannotRequeue(ctx context.Context, inner *Traits) bool {

@@ -1,0 +1,89 @@
+package storage
+
+import (
+	"context"
+	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+)
+
+// ClaimOptions are the internal arguments of a store's Claim method. A row that they exclude still
+// blocks the later rows with its ordering key.
+type ClaimOptions struct {
+	// Filter selects the topics of an outbox.
+	Filter TopicFilter
+	// FormerFilter is the filter of the forwarder's previous claim. It is nil unless a pause or resume
+	// has changed the filter since.
+	FormerFilter *TopicFilter
+	// Unpaused is set by a forwarder that cannot read the pauses, because a wrapper hides the store's
+	// Pauses method. The store passes itself, and receives the topics that are not paused.
+	Unpaused func(ctx context.Context, store PauseSource) (TopicFilter, error)
+
+	// Topic limits a SQL inbox queue to the rows of one topic, and the rows that any handler of the
+	// consumer can receive. A dialect with only the older claim statement ignores it.
+	Topic string
+	// Limits restricts the rows of an in-memory inbox queue, by ordering key.
+	Limits map[string]ClaimLimit
+}
+
+// ClaimLimit restricts the rows of an ordering key that may be leased.
+type ClaimLimit struct {
+	// Seq is the highest row number.
+	Seq int64
+	// Due is the latest due time of a row that has never been claimed.
+	Due time.Time
+}
+
+// PauseSource is a store that supports pauses.
+type PauseSource interface {
+	Pauses(ctx context.Context) ([]inbox.Pause, error)
+}
+
+// Topics returns the topics that a claim on store may lease.
+func (o ClaimOptions) Topics(ctx context.Context, store PauseSource) (TopicFilter, error) {
+	if o.Unpaused == nil {
+		return o.Filter, nil
+	}
+	unpaused, err := o.Unpaused(ctx, store)
+	return o.Filter.And(unpaused), err
+}
+
+// LeaseOptions are the internal arguments of a store's Complete, Release, Renew and Reject methods.
+type LeaseOptions struct {
+	// Filter is the forwarder's configured filter. Release rewinds only the cursors that overlap it.
+	Filter TopicFilter
+	// EndedKeys lists the ordering keys of the leases that end, so that filtered claims find the next
+	// rows of those keys without a search.
+	EndedKeys []string
+	// Unclaim makes Release undo the attempts that the claims have counted.
+	Unclaim bool
+	// Abort, if set, is canceled at the forwarder's shutdown deadline. It ends a write that ignores
+	// ordinary cancellation, so that an unresponsive database cannot block shutdown.
+	Abort context.Context
+}
+
+// Options are the internal arguments of one call to an outboxstore.Source. They travel in the context
+// because applications wrap that interface, so its methods cannot get more parameters.
+type Options interface{ ClaimOptions | LeaseOptions }
+
+type optionsKey struct{}
+
+// WithOptions returns the context for one call. It replaces any options in ctx.
+func WithOptions[T Options](ctx context.Context, options T) context.Context {
+	return context.WithValue(ctx, optionsKey{}, options)
+}
+
+// TakeOptions returns the options in ctx, or the zero value, and a context without them. A store
+// calls it once, in the exported method, so that the options do not apply to nested calls.
+func TakeOptions[T Options](ctx context.Context) (context.Context, T) {
+	options, _ := ctx.Value(optionsKey{}).(T)
+	return WithoutOptions(ctx), options
+}
+
+// WithoutOptions returns a context that carries no options.
+func WithoutOptions(ctx context.Context) context.Context {
+	if ctx.Value(optionsKey{}) == nil {
+		return ctx
+	}
+	return context.WithValue(ctx, optionsKey{}, nil)
+}
