@@ -14,6 +14,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/pauses"
 	"github.com/watermill-inbox/watermill-inbox/internal/telemetry"
 	"github.com/watermill-inbox/watermill-inbox/internal/transport"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore/internal/outage"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -33,7 +34,7 @@ type Forwarder struct {
 	tracer   *telemetry.Tracer
 	running  atomic.Bool
 	failing  atomic.Pointer[session] // the session that last reported an outage
-	breakers *breakers
+	breakers *outage.Breakers
 	paused   *pausedTopics
 
 	refill          refill
@@ -100,7 +101,7 @@ func newForwarder(source Source, deliver Deliver, cfg ForwarderConfig, of subjec
 	f := &Forwarder{
 		source: source, deliver: deliver, cfg: cfg, subject: of,
 		metrics: telemetry.NewQueue(cfg.MeterProvider, of.metrics, of.label), tracer: telemetry.NewTracer(of.span, of.kind),
-		breakers: newBreakers(cfg), paused: newPausedTopics(cfg), refill: refillOf(of, cfg.Batch),
+		breakers: outage.NewBreakers(cfg.outage()), paused: newPausedTopics(cfg), refill: refillOf(of, cfg.Batch),
 	}
 	f.metrics.Announce(of.consumer)
 	return f
@@ -138,7 +139,7 @@ func (f *Forwarder) RunOnce(ctx context.Context) (int, error) {
 	}()
 	var failed error
 	for i, it := range items {
-		if ctx.Err() != nil || s.verdict.down {
+		if ctx.Err() != nil || s.broker.Down() {
 			break
 		}
 		if !it.waits() {
@@ -151,7 +152,7 @@ func (f *Forwarder) RunOnce(ctx context.Context) (int, error) {
 	s.giveBackAll()
 	err = s.flush(ctx)
 	returned = true
-	return int(s.published), errors.Join(s.verdict.err, s.pauseErr, failed, err, ctx.Err())
+	return int(s.published), errors.Join(s.brokerErr, s.pauseErr, failed, err, ctx.Err())
 }
 
 // followers returns the first item, followed by the later items that have its ordering key. If the

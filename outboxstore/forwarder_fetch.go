@@ -11,6 +11,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/internal/logline"
 	"github.com/watermill-inbox/watermill-inbox/internal/timeutil"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore/internal/outage"
 )
 
 // fetch claims rows and queues them for the workers until ctx is canceled.
@@ -84,31 +85,15 @@ func (r *run) next() (limit, perKey int, wait time.Duration) {
 	cfg := r.f.cfg
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	v := &r.verdict
-	if v.down {
-		if r.pauseEnd.IsZero() {
-			steps := v.downs - 1 - v.shortPauses
-			// If the most recent failure was that row's first, the apparent outage may be just a
-			// series of bad messages. Use the shortest pause, to reach the rows behind them
-			// quickly.
-			if v.untried {
-				steps, v.untried = 0, false
-				v.shortPauses++
-			}
-			r.pauseEnd = time.Now().Add(grow(min(time.Second, cfg.MaxPause), cfg.MaxPause, steps))
-		}
-		if wait := time.Until(r.pauseEnd); wait > 0 {
-			return 0, 0, wait
-		}
-		v.down, v.fails = false, 0
+	if wait := r.broker.ClaimDelay(time.Now()); wait > 0 {
+		return 0, 0, wait
 	}
-	r.pauseEnd = time.Time{}
 	room := min(cfg.Batch, 2*cfg.Batch-len(r.held))
 	switch {
-	case v.downs > 0 && r.queued > 0: // a probe of the broker is in progress
+	case r.broker.Trips() > 0 && r.queued > 0: // a probe of the broker is in progress
 		return 0, 0, cfg.Poll
-	case v.downs > 0:
-		return min(probes, cfg.Batch), 1, 0
+	case r.broker.Trips() > 0:
+		return min(outage.Probes, cfg.Batch), 1, 0
 	case room < r.f.refill.minClaim || r.atByteLimit():
 		return 0, 0, cfg.Poll
 	}
@@ -220,7 +205,7 @@ type trouble int
 
 func (t *trouble) failed(f *Forwarder, line logline.Error, err error) (pause time.Duration) {
 	high := min(databasePause, f.cfg.MaxPause)
-	pause = grow(min(time.Second, high), high, int(*t))
+	pause = outage.Backoff(min(time.Second, high), high, int(*t))
 	if *t++; *t <= 5 || *t%6 == 0 {
 		f.logError(line, brief(err), watermill.LogFields{"failures": int(*t), "pause": pause.String()})
 	}

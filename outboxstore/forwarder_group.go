@@ -56,27 +56,27 @@ func (r *run) entries(items []*item) (entries [][]*item) {
 func (r *run) cutLast(entries [][]*item) [][]*item {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	cuts := func(entry []*item) int { return r.cuts[entry[0].claimed.Lease.Seq] }
-	var again [][]*item
+	penalty := func(entry []*item) int { return r.broker.Penalty(entry[0].claimed.Lease.Seq) }
+	var last [][]*item
 	entries = slices.DeleteFunc(entries, func(entry []*item) bool {
-		if cuts(entry) < 2 {
+		if penalty(entry) == 0 {
 			return false
 		}
-		again = append(again, entry)
+		last = append(last, entry)
 		return true
 	})
-	if len(again) == 0 {
+	if len(last) == 0 {
 		return entries
 	}
-	slices.SortStableFunc(again, func(a, b []*item) int { return cuts(a) - cuts(b) })
-	return append(entries, slices.Concat(again...))
+	slices.SortStableFunc(last, func(a, b []*item) int { return penalty(a) - penalty(b) })
+	return append(entries, slices.Concat(last...))
 }
 
 // joins reports whether a row can share a PublishEach call with other rows. A row that is being
 // retried cannot, unless only [ErrBusy] delayed it. The row may have made the publisher panic, and
 // a panic in a shared call cannot be attributed to one row.
 func (r *run) joins(it *item) bool {
-	return r.f.each != nil && it.claimed.Fault == nil && r.f.breakers.onlyWaited(it.claimed)
+	return r.f.each != nil && it.claimed.Fault == nil && r.f.breakers.OnlyDeferred(it.outageRow())
 }
 
 // group publishes rows of one topic with a single PublishEach call.
@@ -88,7 +88,7 @@ func (r *run) group(publishing context.Context, group []*item) {
 		return
 	}
 	group = slices.DeleteFunc(group, func(it *item) bool {
-		if lane := []*item{it}; r.leaveWaiting(lane) || r.throttled(lane) {
+		if r.deferLane([]*item{it}) {
 			return true
 		}
 		if r.start(it) {

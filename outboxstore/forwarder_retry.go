@@ -40,13 +40,6 @@ func (c ForwarderConfig) unclassifiedPolicy() retryPolicy {
 	// attempts span 15 × MinRetry, as do the five attempts with doubling delays that ErrRejected
 	// gets by default.
 	const minLimit = 16
-	high := c.outageBackoff()
+	high := c.outage().MaxPartialBackoff()
 	return retryPolicy{low: c.MinRetry, high: high, limit: max(minLimit, int(unclassifiedWindow/high)), unclassified: true}
-}
-
-// outageBackoff returns the maximum backoff for a busy topic or a row with unclassified errors.
-// Both may be due to an outage of part of the broker, so the backoff is short, and publishing
-// resumes soon after that outage ends.
-func (c ForwarderConfig) outageBackoff() time.Duration {
-	return max(c.MinRetry, min(c.MaxPause, c.MaxRetry))
 }

@@ -99,7 +99,6 @@ type run struct {
 	keys           int // number of ordering keys in the last nonempty claim
 	stopping       bool
 	panicking      any
-	pauseEnd       time.Time
 }
 
 // worker publishes queued entries until the queue is closed. If the publisher panics, worker stops
@@ -176,7 +175,7 @@ func (r *run) end() {
 func (r *run) mustStop() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.stopping || r.verdict.down
+	return r.stopping || r.broker.Down()
 }
 
 // enqueue queues rows for the workers. It starts workers only on demand, because Workers can be in

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"sync"
 	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/outboxstore/internal/outage"
 )
 
 // session is the state of one Run or RunOnce call: the leased rows and their outcomes. It is shared
@@ -18,10 +20,11 @@ type session struct {
 	held       map[int64]*item // leased rows by Seq, kept until their outcome is written
 	out        outcomes        // outcomes not yet written
 	published  int64
-	verdict    verdict
-	throttle   throttle
+	suspects   []suspicion
+	broker     *outage.Detector
+	brokerErr  error // the error that stopped publishing; nil once the broker responds
+	throttle   *outage.Throttle
 	ending     context.Context // canceled when the drain begins, before publish calls are canceled
-	cuts       map[int64]int   // by Seq, the number of ErrUnavailable failures of each unpublished row
 	renewed    time.Time       // when the leases were last claimed or renewed
 	excludedAt time.Time       // when a row of an excluded topic was last logged
 	pauseErr   error           // why the pauses could not be read before a publish; for RunOnce
@@ -38,7 +41,7 @@ type session struct {
 
 func newSession(ctx context.Context, f *Forwarder) *session {
 	return &session{
-		f: f, ending: ctx, held: map[int64]*item{}, cuts: map[int64]int{}, throttle: newThrottle(),
+		f: f, ending: ctx, held: map[int64]*item{}, broker: outage.NewDetector(f.cfg.outage()), throttle: outage.NewThrottle(f.cfg.outage()),
 		changed: newWake(), room: newWake(), again: newWake(),
 	}
 }
@@ -106,7 +109,7 @@ func (s *session) one(ctx context.Context, lane []*item) bool {
 		s.giveBack(lane)
 		return false
 	}
-	if s.leaveWaiting(lane) || s.throttled(lane) {
+	if s.deferLane(lane) {
 		return false
 	}
 	if !s.start(it) {
@@ -149,16 +152,17 @@ func (s *session) finish(ctx context.Context, lane []*item, err error) (goOn boo
 	defer s.mu.Unlock()
 	defer s.changed.signal()
 	s.f.measure(it, err)
-	s.adjustWorkers(time.Since(it.started), err)
-	started := it.started
+	started, now := it.started, time.Now()
+	s.adjustWorkers(now.Sub(started), err)
 	it.started = time.Time{}
 	switch {
 	case err == nil:
 		s.f.count(s.f.metrics.Published, it.claimed)
 		s.published++
-		delete(s.cuts, it.claimed.Lease.Seq)
-		s.f.breakers.close(it.claimed)
-		s.throttle.recordSuccess(it.claimed)
+		row := it.outageRow()
+		s.broker.Forget(row.Seq)
+		s.f.breakers.Published(row)
+		s.throttle.Published(row, now)
 		it.done = true
 		s.out.complete = append(s.out.complete, it.claimed.Lease)
 		s.alive()
@@ -169,18 +173,15 @@ func (s *session) finish(ctx context.Context, lane []*item, err error) (goOn boo
 		s.reject(lane, err, s.f.cfg.rejectedPolicy(it.claimed.unclassified))
 	case errors.Is(err, ErrBusy):
 		s.alive()
-		s.busy(lane, err)
+		s.busy(lane, err, now)
 	case errors.Is(err, ErrUnavailable):
-		s.f.count(s.f.metrics.Unavailable, it.claimed)
-		s.cuts[it.claimed.Lease.Seq]++
-		s.release(lane, 0) // keep the due time, so that the row's age reflects the outage
-		s.goDown(err)
+		s.unavailable(lane, err, now)
 	case errors.Is(err, context.Canceled) && (ctx.Err() != nil || s.f.subject.consumer != ""):
 		s.release(lane, 0) // an interrupted call is not a rejection
 	case ctx.Err() != nil: // the publisher may report the cancellation with a different error
 		s.release(lane, 0)
 	default:
-		s.suspect(lane, err, started)
+		s.suspect(lane, err, started, now)
 	}
 	return false
 }
@@ -284,7 +285,7 @@ func (s *session) reject(lane []*item, err error, policy retryPolicy) {
 	}
 	lane[0].done = true
 	s.out.reject = append(s.out.reject, Rejection{
-		Lease: c.Lease, Error: err.Error(), Allowed: policy.limit, Delay: grow(policy.low, policy.high, c.Rejections-policy.exempt),
+		Lease: c.Lease, Error: err.Error(), Allowed: policy.limit, Delay: outage.Backoff(policy.low, policy.high, c.Rejections-policy.exempt),
 		unclassified: policy.unclassified,
 	})
 	s.release(lane[1:], 0)

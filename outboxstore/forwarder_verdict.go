@@ -1,112 +1,120 @@
 package outboxstore
 
 import (
-	"errors"
 	"fmt"
 	"time"
 
 	"github.com/ThreeDotsLabs/watermill"
+
+	"github.com/watermill-inbox/watermill-inbox/outboxstore/internal/outage"
 )
 
-// verdict holds the state for deciding whether the message or the broker caused an unclassified
-// publisher error, which is one not marked as [ErrRejected], [ErrBusy] or [ErrUnavailable]. The
-// failed row, called a suspect, stays leased and blocks its ordering key until a decision:
+// This file reports publish results to the policy in package outage, and applies its decisions to
+// the leased rows.
+
+func (c ForwarderConfig) outage() outage.Config {
+	return outage.Config{MinRetry: c.MinRetry, MaxRetry: c.MaxRetry, MaxBackoff: c.MaxPause, Poll: c.Poll}
+}
+
+func (it *item) outageRow() outage.Row {
+	c := &it.claimed
+	return outage.Row{Seq: c.Lease.Seq, Topic: c.Envelope.Topic, Attempt: c.Attempt, Rejections: c.Rejections}
+}
+
+// deferLane releases the given rows without publishing them if the first row's topic is busy or
+// throttled. It reports whether it released them.
+func (s *session) deferLane(lane []*item) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !lane[0].waits() {
+		return false
+	}
+	row, now := lane[0].outageRow(), time.Now()
+	deferred := s.f.breakers.IsOpen(row.Topic, now)
+	var delay time.Duration
+	if deferred {
+		delay = s.f.breakers.Defer(row, false, now)
+	} else {
+		delay, deferred = s.throttle.Delay(row, s.workerLimit(), now)
+	}
+	if deferred {
+		s.release(lane, delay)
+		s.changed.signal()
+	}
+	return deferred
+}
+
+// busy handles an [ErrBusy] failure of the first of the given rows. It opens the breaker of that
+// row's topic and releases all the rows. Only the first row gets a retry delay.
+//
+// The caller must hold s.mu, as for the methods below that do not lock it.
+func (s *session) busy(lane []*item, err error, now time.Time) {
+	c := lane[0].claimed
+	s.f.count(s.f.metrics.Unavailable, c)
+	if s.f.breakers.Open(c.Envelope.Topic, now) {
+		s.f.logError(logTopicBusy, brief(err), s.f.fields(c))
+	}
+	s.release(lane, s.f.breakers.Defer(lane[0].outageRow(), true, now))
+}
+
+// unavailable handles an [ErrUnavailable] failure of the first of the given rows.
+func (s *session) unavailable(lane []*item, err error, now time.Time) {
+	c := lane[0].claimed
+	s.f.count(s.f.metrics.Unavailable, c)
+	s.release(lane, 0) // keep the due time, so that the row's age reflects the outage
+	s.f.failing.Store(s)
+	s.goDown(err, s.broker.Unavailable(c.Lease.Seq, err, now))
+}
+
+// suspicion is an unclassified publisher error, which is one not marked as [ErrRejected], [ErrBusy]
+// or [ErrUnavailable]. The failed row, called a suspect, stays leased and blocks its ordering key
+// until the error is attributed to the message or the broker:
 //
 //   - If the forwarder has published another row since it claimed the suspect, the broker is
 //     available, and the failure counts as a rejection.
-//   - If 10 unclassified errors occur in a row, or the publisher returns [ErrUnavailable], this is
-//     an outage, and no rejection is counted. Errors that a partial outage explains (see
-//     [throttle]) say nothing about the broker, so they are not among those 10.
+//   - If [outage.Detector] detects an outage, no rejection is counted.
 //   - If no other row is left to try, or the decision takes longer than PublishTimeout, the suspect
 //     is retried later, and no rejection is counted.
-type verdict struct {
-	suspects []suspicion
-	fails    int // unclassified failures since the broker last responded or the last pause ended
-	down     bool
-	downs    int   // outages detected since the broker last responded
-	untried  bool  // whether the last unclassified failure was that row's first
-	err      error // the error that stopped publishing; nil once the broker responds
-	// shortPauses counts the outages whose pause did not advance the backoff, because untried was set.
-	shortPauses int
-
-	// These fields serve the router's readiness check, and are reset when the broker responds.
-	outage      outage
-	lastSeq     int64 // the row of the last unclassified failure
-	severalRows bool  // more than one row has had an unclassified failure
-}
-
 type suspicion struct {
 	lane  []*item
 	err   error
 	since time.Time
 }
 
-// probes is the number of consecutive publish errors of unknown cause at which the broker is
-// considered unavailable. During an outage, it is also the maximum number of rows claimed to test
-// whether the broker is back.
-const probes = 10
-
-// suspect records that publishing the first of the given rows failed with an error that does not
-// show whether the message or the broker is the cause. [verdict] describes how that is decided.
-//
-// The caller must hold s.mu, as for all methods in this file except judge and judgeLate.
-func (s *session) suspect(lane []*item, err error, started time.Time) {
-	v := &s.verdict
+// suspect handles an unclassified failure of the first of the given rows; see [suspicion].
+func (s *session) suspect(lane []*item, err error, started, now time.Time) {
 	s.f.count(s.f.metrics.Unclassified, lane[0].claimed)
 	for _, it := range lane {
 		it.done = true
 	}
-	v.suspects = append(v.suspects, suspicion{lane: lane, err: err, since: time.Now()})
-	if expected, first := s.throttle.recordFailure(lane[0].claimed, started, s.f.cfg.MaxPause); !expected {
-		v.untried = first
-		v.fails++
-	}
-	switch {
-	case v.down:
+	s.suspects = append(s.suspects, suspicion{lane: lane, err: err, since: now})
+	row := lane[0].outageRow()
+	if tripped := s.broker.Unclassified(row.Seq, err, s.throttle.Failed(row, started, now), now); tripped {
+		s.goDown(err, tripped)
+	} else if s.broker.Down() {
 		s.releaseSuspects()
-	case v.fails >= probes:
-		s.goDown(err)
 	}
-	// A single failing row must not fail readiness. An unready service may get no more traffic, so
-	// no other row would ever show that the broker is available.
-	seq := lane[0].claimed.Lease.Seq
-	v.severalRows, v.lastSeq = v.severalRows || v.lastSeq != 0 && v.lastSeq != seq, seq
-	if v.downs > 0 && v.severalRows {
-		s.reportOutage(err)
+	if s.broker.Readiness(now) != nil {
+		s.f.failing.Store(s)
 	}
 }
-
-// maxCuts limits the size of the map in which a forwarder remembers the rows that it failed to
-// publish. An entry is not removed when another forwarder publishes its row, so the map would
-// otherwise keep growing.
-const maxCuts = 10_000
 
 // alive records that the broker responded, which ends an outage.
 func (s *session) alive() {
-	if len(s.cuts) > maxCuts {
-		clear(s.cuts)
-	}
-	v := &s.verdict
-	if v.down || v.downs > 0 {
+	if s.broker.Responded() {
 		logBrokerRecovered.Log(s.f.cfg.Logger, nil)
 		s.again.signal()
 	}
-	v.fails, v.down, v.downs, v.untried, v.err = 0, false, 0, false, nil
-	v.shortPauses, v.outage, v.lastSeq, v.severalRows = 0, outage{}, 0, false
+	s.brokerErr = nil
 }
 
-// goDown records a broker outage, which pauses publishing. Rows that failed earlier for an unknown
+// goDown records a broker outage, which stops publishing. Rows that failed earlier for an unknown
 // reason are released without counting a rejection, because the outage explains their failure.
-func (s *session) goDown(err error) {
-	v := &s.verdict
-	v.err = fmt.Errorf("outboxstore: the broker is unavailable: %w", err)
-	if errors.Is(err, ErrUnavailable) { // suspect reports the other outages
-		s.reportOutage(err)
-	}
-	if !v.down {
-		v.down = true
-		v.downs++
-		logBrokerUnavailable.Log(s.f.cfg.Logger, brief(err), watermill.LogFields{"times": v.downs})
+// tripped is false if the detector was already down.
+func (s *session) goDown(err error, tripped bool) {
+	s.brokerErr = fmt.Errorf("outboxstore: the broker is unavailable: %w", err)
+	if tripped {
+		logBrokerUnavailable.Log(s.f.cfg.Logger, brief(err), watermill.LogFields{"times": s.broker.Trips()})
 		s.again.signal()
 	}
 	s.releaseSuspects()
@@ -116,33 +124,27 @@ func (s *session) goDown(err error) {
 // has been published since its claim, which shows that the broker was available. The other failed
 // rows stay undecided. During shutdown, all of them are released without a rejection instead.
 func (s *session) judgeSuspects() {
-	v := &s.verdict
 	if s.ending.Err() != nil { // during shutdown, the error may only mean that the publisher was closed
 		s.releaseSuspects()
 	}
-	left := v.suspects[:0]
-	for _, suspect := range v.suspects {
+	left := s.suspects[:0]
+	for _, suspect := range s.suspects {
 		if s.published > suspect.lane[0].before {
 			s.reject(suspect.lane, suspect.err, s.f.cfg.unclassifiedPolicy())
 		} else {
 			left = append(left, suspect)
 		}
 	}
-	v.suspects = left
+	s.suspects = left
 }
 
 // releaseSuspects releases the rows that failed to publish for an unknown reason, without counting
 // a rejection. Each gets a backoff delay, so that other rows are tried first.
 func (s *session) releaseSuspects() {
-	for _, suspect := range s.verdict.suspects {
-		s.release(suspect.lane, s.f.uncountedDelay(suspect.lane[0].claimed))
+	for _, suspect := range s.suspects {
+		s.release(suspect.lane, s.f.cfg.outage().RetryDelay(suspect.lane[0].outageRow()))
 	}
-	s.verdict.suspects = nil
-}
-
-// uncountedDelay returns the backoff of a row that is retried without counting a rejection.
-func (f *Forwarder) uncountedDelay(c Claimed) time.Duration {
-	return grow(min(time.Second, f.cfg.MaxPause), f.cfg.MaxPause, c.Attempt-1)
+	s.suspects = nil
 }
 
 // judge is called when publishing ends, and decides the rows that failed for an unknown reason.
@@ -156,11 +158,11 @@ func (s *session) judge() {
 
 func (s *session) conclude() {
 	s.judgeSuspects()
-	for _, suspect := range s.verdict.suspects {
+	for _, suspect := range s.suspects {
 		s.f.logError(logFailureUnclassified, brief(suspect.err), s.f.fields(suspect.lane[0].claimed))
-		s.verdict.err = fmt.Errorf("outboxstore: no message could be published: %w", suspect.err)
+		s.brokerErr = fmt.Errorf("outboxstore: no message could be published: %w", suspect.err)
 	}
-	if len(s.verdict.suspects) > 0 {
+	if len(s.suspects) > 0 {
 		s.releaseSuspects()
 		s.changed.signal()
 	}
@@ -172,7 +174,7 @@ func (s *session) conclude() {
 func (s *session) judgeLate() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for _, suspect := range s.verdict.suspects {
+	for _, suspect := range s.suspects {
 		if time.Since(suspect.since) > s.f.cfg.PublishTimeout {
 			s.conclude()
 			return

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/notify"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore/internal/outage"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -58,5 +59,5 @@ func (r *run) pollAfter(empty int) time.Duration {
 	if r.polled && empty >= quickPolls {
 		return math.MaxInt64
 	}
-	return grow(max(r.f.cfg.Poll>>quickPolls, time.Millisecond), r.f.cfg.Poll, empty)
+	return outage.Backoff(max(r.f.cfg.Poll>>quickPolls, time.Millisecond), r.f.cfg.Poll, empty)
 }

@@ -1,0 +1,171 @@
+package outage
+
+import (
+	"math/rand/v2"
+	"sync"
+	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/bounded"
+)
+
+// Breakers holds a circuit breaker for each topic whose destination is busy, for example because a
+// queue is full. While a breaker is open, the topic's claimed rows are deferred: released with a
+// delay and without a publish call. Trying each row would slow down the other topics.
+//
+// Breakers is safe for concurrent use.
+type Breakers struct {
+	cfg Config
+	// yield is an extra delay that moves a row that has failed behind its topic's untried rows. It is
+	// at least two poll intervals, if MaxRetry allows, because rows that become due within one
+	// interval are claimed together.
+	yield time.Duration
+
+	mu       sync.Mutex
+	topics   bounded.Map[string, *breaker]
+	deferred bounded.Map[int64, int] // by Seq, the last attempt of each row that was deferred on every claim
+}
+
+// breaker is the circuit breaker of one topic.
+type breaker struct {
+	trips    int       // consecutive busy probes since the last successful publish
+	until    time.Time // the breaker is open until this time
+	deferred int       // rows deferred since until was set
+	several  bool      // whether more than one row was deferred in the previous open period
+	logged   time.Time // when the busy topic was last logged
+	rows     roundRobin
+}
+
+const (
+	// stalledAfter is the number of consecutive busy probes after which a topic counts as stalled.
+	// From the next probe on, the forwarder tries the topic's untried rows before those that have
+	// failed. Doing so earlier would slow down a broker queue that is full but draining.
+	stalledAfter = 3
+	// stalledJitter is twice the time for which a forwarder buffers its releases.
+	stalledJitter = 100 * time.Millisecond
+)
+
+// NewBreakers returns breakers that are all closed.
+func NewBreakers(cfg Config) *Breakers {
+	b := &Breakers{cfg: cfg, yield: min(max(cfg.MinRetry, 2*cfg.Poll), cfg.MaxRetry)}
+	b.topics.Limit, b.deferred.Limit = maxTopics, maxRows
+	return b
+}
+
+// Open stops publishing to a busy topic for a backoff. It reports whether the caller should log the
+// failure, which is true at most once per minute per topic.
+func (b *Breakers) Open(topic string, now time.Time) (log bool) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	t, found := b.topics.Get(topic)
+	if !found {
+		t = &breaker{}
+		b.topics.Set(topic, t)
+	}
+	if now.After(t.until) { // while open, results of in-flight calls do not extend the backoff
+		// The topic's deferred rows are claimed again after each backoff, in groups. For a very large
+		// backlog, raise the maximum backoff to the time that all groups take, so that these claims
+		// do not delay other topics.
+		limit := min(max(b.cfg.MaxPartialBackoff(), t.spread()), b.cfg.MaxRetry)
+		t.until = now.Add(Backoff(b.cfg.MinRetry, limit, t.trips))
+		t.trips++
+		t.several, t.deferred = t.deferred > 1, 0
+		t.rows.probed(now)
+	}
+	if log = now.Sub(t.logged) > time.Minute; log {
+		t.logged = now
+	}
+	return log
+}
+
+// IsOpen reports whether the topic's rows must be deferred.
+func (b *Breakers) IsOpen(topic string, now time.Time) bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	t, found := b.topics.Get(topic)
+	return found && now.Before(t.until)
+}
+
+// Defer records that a row of a busy topic is released, and returns its delay. failed is true if the
+// publisher reported the busy destination for this row, and false if the row was not tried.
+func (b *Breakers) Defer(row Row, failed bool, now time.Time) time.Duration {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.OnlyDeferred(row) {
+		b.deferred.Set(row.Seq, row.Attempt)
+	}
+	t, found := b.topics.Get(row.Topic)
+	if !found {
+		return 0
+	}
+	wait := min(max(t.until.Sub(now), 0)+t.spread(), b.cfg.MaxRetry)
+	t.deferred++
+	tried, stalled := t.rows.record(row.Seq, failed, now.Add(wait+b.yield)), t.trips > stalledAfter
+	switch {
+	case t.several && stalled && tried:
+		wait += b.yield
+	case t.several && stalled, !t.several && row.Attempt > stalledAfter:
+		// Add jitter to vary which row is tried first after the backoff. Each forwarder knows only
+		// its own failed attempts, so with a fixed order, some row might never be tried.
+		wait += rand.N(stalledJitter)
+	case t.several && failed:
+		wait += b.cfg.MinRetry
+	}
+	return wait
+}
+
+// Published closes the breaker of the row's topic and resets its backoff.
+func (b *Breakers) Published(row Row) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.deferred.Delete(row.Seq)
+	if t, found := b.topics.Get(row.Topic); found {
+		t.trips, t.until = 0, time.Time{}
+	}
+}
+
+// OnlyDeferred reports whether the row is on its first claim, or was released after each earlier
+// claim only because this forwarder found its topic busy.
+func (b *Breakers) OnlyDeferred(row Row) bool {
+	if row.Attempt == 1 {
+		return true
+	}
+	last, _ := b.deferred.Get(row.Seq)
+	return last == row.Attempt-1
+}
+
+// spread returns the time over which the deferred rows become due.
+func (t *breaker) spread() time.Duration { return time.Duration(t.deferred/groupSize) * groupInterval }
+
+// roundRobin tracks which rows of a busy topic have failed, so that the other rows can be tried
+// first. A topic can feed several broker queues. If only the rows for a full queue were retried, the
+// rows for the other queues would never be published.
+//
+// The rows are tried in passes. A pass covers only the rows that were already deferred when it
+// began, so it ends even if new rows keep arriving.
+type roundRobin struct {
+	newest int64          // the highest Seq seen
+	last   int64          // the highest Seq in this pass
+	failed map[int64]bool // rows that failed during this pass
+	end    time.Time      // when every untried row of this pass will have been claimed again
+}
+
+// probed is called when the breaker opens. If every row of the current pass has had time to be
+// tried, or too many failed rows are tracked, it starts a new pass.
+func (r *roundRobin) probed(now time.Time) {
+	if now.After(r.end) || len(r.failed) >= maxRows {
+		r.last, r.failed = r.newest, map[int64]bool{}
+	}
+}
+
+// record notes that row seq will be due again by dueBy, and whether it has just failed. It reports
+// whether the row has failed during the current pass.
+func (r *roundRobin) record(seq int64, failed bool, dueBy time.Time) (tried bool) {
+	r.newest = max(r.newest, seq)
+	if failed {
+		r.failed[seq] = true
+	}
+	if seq <= r.last && !r.failed[seq] && dueBy.After(r.end) {
+		r.end = dueBy
+	}
+	return r.failed[seq]
+}

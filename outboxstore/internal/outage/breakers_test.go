@@ -1,0 +1,74 @@
+package outage
+
+import (
+	"testing"
+	"time"
+)
+
+func TestBreakers(t *testing.T) {
+	const failed, untried = true, false
+	published := func(s *scenario) { s.breakers.Published(order(1, 1)) }
+	stall := repeat(3, busy, defers(1, failed), defers(2, untried), expires)
+	rules{
+		"only the busy topic is deferred":           {busy, isOpen("orders", true), isOpen("mail", false), expires, isOpen("orders", false)},
+		"the backoff doubles up to MaxBackoff":      {busy, openFor(5), busy, openFor(10), busy, openFor(20), repeat(2, busy, openFor(30))},
+		"in-flight calls do not extend the backoff": {repeat(5, busy), openFor(5)},
+		"a success closes and resets the breaker":   {busy, expires, busy, published, isOpen("orders", false), busy, openFor(5)},
+		"a very large backlog raises the limit":     {repeat(6, busy, expires), repeat(60_000, defers(2, untried)), busy, openFor(60)},
+		"a busy topic is logged once a minute":      {logs(true), after(time.Minute), logs(false), after(time.Second), logs(true)},
+
+		"rows become due in groups after the backoff": {busy, repeat(250, dueLater(2, untried, 0)), dueLater(2, untried, groupInterval)},
+		"the row that has just failed goes last": {
+			busy, defers(1, failed), defers(2, untried), expires,
+			busy, dueLater(1, failed, 5*time.Second), dueLater(2, untried, 0),
+		},
+		"in a stalled topic, every row that failed in this pass goes last": {
+			stall, busy, dueLater(1, untried, 5*time.Second), dueLater(2, untried, 0),
+		},
+		"a new pass forgets the failures": {stall, after(time.Minute), busy, dueLater(1, untried, 0)},
+
+		"a deferral is distinguished from other retries": {
+			onlyDeferred(1, true), onlyDeferred(2, false), busy, defers(1, untried), onlyDeferred(2, true), onlyDeferred(3, false),
+		},
+	}.check(t)
+}
+
+func busy(s *scenario) { s.breakers.Open("orders", s.now) }
+
+func (s *scenario) breakerBackoff() time.Duration {
+	t, _ := s.breakers.topics.Get("orders")
+	return t.until.Sub(s.now)
+}
+
+func expires(s *scenario) { s.now = s.now.Add(s.breakerBackoff() + 1) }
+
+// openFor expects a backoff, and waits for its end.
+func openFor(seconds int) step {
+	return func(s *scenario) {
+		s.about(time.Duration(seconds)*time.Second, s.breakerBackoff())
+		expires(s)
+	}
+}
+
+func isOpen(topic string, want bool) step {
+	return func(s *scenario) { s.Equal(want, s.breakers.IsOpen(topic, s.now), topic) }
+}
+
+func logs(want bool) step {
+	return func(s *scenario) { s.Equal(want, s.breakers.Open("orders", s.now)) }
+}
+
+func defers(seq int64, failed bool) step {
+	return func(s *scenario) { s.breakers.Defer(order(seq, 1), failed, s.now) }
+}
+
+// dueLater defers a row, and expects it to be due this long after the backoff.
+func dueLater(seq int64, failed bool, want time.Duration) step {
+	return func(s *scenario) {
+		s.Equal(want, (s.breakers.Defer(order(seq, 1), failed, s.now) - s.breakerBackoff()).Truncate(groupInterval))
+	}
+}
+
+func onlyDeferred(attempt int, want bool) step {
+	return func(s *scenario) { s.Equal(want, s.breakers.OnlyDeferred(order(1, attempt)), "attempt %d", attempt) }
+}

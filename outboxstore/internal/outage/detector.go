@@ -1,0 +1,148 @@
+package outage
+
+import (
+	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/bounded"
+)
+
+// Detector decides whether the broker is unavailable. An outage begins when the publisher reports
+// one, or after [Probes] consecutive unclassified errors. Errors that a partial outage explains (see
+// [Throttle]) say nothing about the broker, so they are not counted.
+//
+// During an outage, the detector alternates between two states. While it is down, the forwarder
+// publishes nothing. After a backoff, the forwarder probes the broker with a few rows. Any response
+// of the broker ends the outage.
+//
+// A Detector is not safe for concurrent use.
+type Detector struct {
+	cfg         Config
+	backoffEnd  time.Time
+	interrupted bounded.Map[int64, int] // by Seq, how often an unpublished row found the broker unavailable
+	evidence
+}
+
+// evidence is the state that a response of the broker resets.
+type evidence struct {
+	failures      int // unclassified failures since the last backoff ended
+	down          bool
+	trips         int  // how often the detector went down
+	firstFailure  bool // the last unclassified failure was that row's first
+	shortBackoffs int  // the trips that did not advance the backoff, because firstFailure was set
+
+	// These fields serve [Detector.Readiness].
+	cause       error
+	retryBy     time.Time
+	lastSeq     int64 // the row of the last unclassified failure
+	severalRows bool  // more than one row has had an unclassified failure
+}
+
+// maxInterrupted limits Detector.interrupted. An entry is not removed when another forwarder
+// publishes its row, so the map would otherwise keep growing.
+const maxInterrupted = 10_000
+
+// NewDetector returns a detector that considers the broker available.
+func NewDetector(cfg Config) *Detector {
+	return &Detector{cfg: cfg, interrupted: bounded.Map[int64, int]{Limit: maxInterrupted}}
+}
+
+// Responded records that the broker accepted or rejected a message, or reported a busy destination.
+// It reports whether that has ended an outage.
+func (d *Detector) Responded() (recovered bool) {
+	recovered = d.trips > 0
+	d.evidence = evidence{}
+	return recovered
+}
+
+// Forget drops the failures of a row that was published.
+func (d *Detector) Forget(seq int64) { d.interrupted.Delete(seq) }
+
+// Unavailable records that the publisher reported an outage. It reports whether the detector went
+// down as a result.
+func (d *Detector) Unavailable(seq int64, err error, now time.Time) (tripped bool) {
+	n, _ := d.interrupted.Get(seq)
+	d.interrupted.Set(seq, n+1)
+	d.failReadiness(err, now)
+	return d.trip()
+}
+
+// Unclassified records an error that either the message or the broker may have caused. It reports
+// whether the detector went down as a result.
+func (d *Detector) Unclassified(seq int64, err error, failure Failure, now time.Time) (tripped bool) {
+	if !failure.Expected {
+		d.firstFailure = failure.First
+		d.failures++
+	}
+	tripped = d.failures >= Probes && d.trip()
+	// A single failing row must not fail readiness. An unready service may get no more traffic, so
+	// no other row would ever show that the broker is available.
+	d.severalRows, d.lastSeq = d.severalRows || d.lastSeq != 0 && d.lastSeq != seq, seq
+	if d.trips > 0 && d.severalRows {
+		d.failReadiness(err, now)
+	}
+	return tripped
+}
+
+// Down reports whether the forwarder must stop publishing.
+func (d *Detector) Down() bool { return d.down }
+
+// Trips returns how often the detector went down during the current outage, or 0 if there is none.
+func (d *Detector) Trips() int { return d.trips }
+
+// ClaimDelay returns how long the next claim must wait. The first call after the detector went down
+// starts the backoff. Once ClaimDelay has returned 0, the detector is no longer down.
+func (d *Detector) ClaimDelay(now time.Time) time.Duration {
+	if d.down {
+		if d.backoffEnd.IsZero() {
+			steps := d.trips - 1 - d.shortBackoffs
+			// If the most recent failure was that row's first, the apparent outage may be just a
+			// series of bad messages. Use the shortest backoff, to reach the rows behind them
+			// quickly.
+			if d.firstFailure {
+				steps, d.firstFailure = 0, false
+				d.shortBackoffs++
+			}
+			d.backoffEnd = now.Add(d.cfg.backoff(steps))
+		}
+		if wait := d.backoffEnd.Sub(now); wait > 0 {
+			return wait
+		}
+		d.down, d.failures = false, 0
+	}
+	d.backoffEnd = time.Time{}
+	return 0
+}
+
+// Penalty is positive for a row that may itself be causing outages, because it has found the broker
+// unavailable at least twice. Rows with a lower penalty should be published first.
+func (d *Detector) Penalty(seq int64) int {
+	n, _ := d.interrupted.Get(seq)
+	return max(n-1, 0)
+}
+
+// Readiness returns the last publish error during an outage, and otherwise nil. oldestCall is the
+// start of the oldest publish call in progress, or the current time if there is none.
+//
+// The forwarder learns of a recovery only by publishing, and another process may publish all
+// remaining rows. Readiness therefore also recovers if no publish fails again by the time that a
+// retry is due, unless that retry has not returned yet.
+func (d *Detector) Readiness(oldestCall time.Time) error {
+	if oldestCall.Before(d.retryBy) {
+		return d.cause
+	}
+	return nil
+}
+
+func (d *Detector) trip() bool {
+	if d.down {
+		return false
+	}
+	d.down = true
+	d.trips++
+	return true
+}
+
+func (d *Detector) failReadiness(err error, now time.Time) {
+	// No backoff exceeds MaxBackoff. The rest allows for the next poll and the claim.
+	d.cause, d.retryBy = err, now.Add(d.cfg.MaxBackoff+d.cfg.Poll+time.Second)
+}

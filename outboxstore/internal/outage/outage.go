@@ -1,0 +1,71 @@
+// Package outage decides how a forwarder reacts to publish failures that no single message explains.
+//
+//   - [Detector] detects an outage of the whole broker, and times the probes.
+//   - [Breakers] delays the rows of a topic whose destination is busy.
+//   - [Throttle] delays the rows that are likely to fail during a partial outage.
+//
+// The package does no I/O and reads no clock. The forwarder reports each result with its time, and
+// applies the decisions.
+package outage
+
+import (
+	"math/rand/v2"
+	"time"
+)
+
+// Config holds the forwarder's settings. All are positive.
+type Config struct {
+	MinRetry, MaxRetry time.Duration // the limits of a row's backoff
+	MaxBackoff         time.Duration // the maximum backoff during an outage: ForwarderConfig.MaxPause
+	Poll               time.Duration
+}
+
+// Row describes a claimed row.
+type Row struct {
+	Seq        int64
+	Topic      string
+	Attempt    int // the number of claims, including this one
+	Rejections int
+}
+
+// Probes is the number of consecutive unclassified errors at which the broker is considered
+// unavailable. During an outage, it is also the maximum number of rows claimed to test whether the
+// broker is back.
+const Probes = 10
+
+const (
+	maxTopics = 10_000  // maximum number of topics tracked
+	maxRows   = 100_000 // maximum number of rows tracked
+
+	// Delayed rows become due in groups of 250 rows, 250 ms apart. If they all became due together,
+	// they would delay the other topics.
+	groupSize, groupInterval = 250, 250 * time.Millisecond
+)
+
+// RetryDelay returns the backoff of a row that is retried without counting a rejection.
+func (c Config) RetryDelay(row Row) time.Duration { return c.backoff(row.Attempt - 1) }
+
+// MaxPartialBackoff returns the maximum backoff for a busy topic or a row with unclassified errors.
+// Both may be due to an outage of part of the broker, so the backoff is short, and publishing
+// resumes soon after that outage ends.
+func (c Config) MaxPartialBackoff() time.Duration {
+	return max(c.MinRetry, min(c.MaxBackoff, c.MaxRetry))
+}
+
+func (c Config) backoff(steps int) time.Duration {
+	return Backoff(min(time.Second, c.MaxBackoff), c.MaxBackoff, steps)
+}
+
+// Backoff returns an exponential backoff delay: low, doubled steps times and capped at high. It adds
+// ±20% jitter so that operations that failed together are not retried together. The result is never
+// below 80% of low or above high.
+func Backoff(low, high time.Duration, steps int) time.Duration {
+	d := low
+	for ; steps > 0 && d < high; steps-- {
+		if d *= 2; d <= 0 { // overflow
+			d = high
+		}
+	}
+	d = min(d, high)
+	return min(high, d-d/5+rand.N(d/5*2+1))
+}

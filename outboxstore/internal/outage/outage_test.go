@@ -1,0 +1,63 @@
+package outage
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+)
+
+var testConfig = Config{MinRetry: 5 * time.Second, MaxRetry: 5 * time.Minute, MaxBackoff: 30 * time.Second, Poll: time.Second}
+
+// scenario is the policy of one forwarder, with a manual clock.
+type scenario struct {
+	*require.Assertions
+	now      time.Time
+	detector *Detector
+	breakers *Breakers
+	throttle *Throttle
+}
+
+// A step is an event or an expectation.
+type step func(*scenario)
+
+// rules maps each rule of the policy to the steps that show it.
+type rules map[string][]step
+
+func (r rules) check(t *testing.T) {
+	for name, steps := range r {
+		t.Run(name, func(t *testing.T) {
+			repeat(1, steps...)(&scenario{require.New(t), time.Unix(1e9, 0), NewDetector(testConfig), NewBreakers(testConfig), NewThrottle(testConfig)})
+		})
+	}
+}
+
+func repeat(n int, steps ...step) step {
+	return func(s *scenario) {
+		for _, step := range slices.Repeat(steps, n) {
+			step(s)
+		}
+	}
+}
+
+func after(d time.Duration) step { return func(s *scenario) { s.now = s.now.Add(d) } }
+
+// about allows for the jitter of a backoff.
+func (s *scenario) about(want, got time.Duration) { s.InDelta(want, got, float64(want/5)) }
+
+func order(seq int64, attempt int) Row { return Row{Seq: seq, Topic: "orders", Attempt: attempt} }
+
+func TestBackoff(t *testing.T) {
+	for steps, want := range map[int]struct{ from, to time.Duration }{
+		-1: {80, 120}, 0: {80, 120}, 1: {160, 240}, 3: {640, 960}, 4: {800, 1000}, 1000: {800, 1000},
+	} {
+		var got []time.Duration
+		for range 100 {
+			got = append(got, Backoff(100, 1000, steps))
+		}
+		require.GreaterOrEqual(t, slices.Min(got), want.from, "%d steps", steps)
+		require.LessOrEqual(t, slices.Max(got), want.to, "%d steps", steps)
+		require.Less(t, slices.Min(got), slices.Max(got), "%d steps have no jitter", steps)
+	}
+}

@@ -1,0 +1,208 @@
+package outage
+
+import (
+	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/bounded"
+)
+
+// Throttle limits the publish calls for rows that are likely to fail with an unclassified error.
+// Such rows accumulate during a partial outage, in which only some topics or messages fail. If each
+// were tried whenever it became due, they would occupy the workers and look like an outage of the
+// whole broker.
+//
+// Each topic has two circuit breakers (see [gate]), which delay rows after a series of failures:
+//
+//   - topicThrottle.retry delays rows that have failed before, for as long as they keep failing.
+//   - topicThrottle.first spreads out a burst of rows that were never tried, so that other topics
+//     are not queued behind them. Such a row may be publishable, so it is given a later time (its
+//     reservation) at which it is tried regardless of the breakers.
+//
+// A Throttle is not safe for concurrent use.
+type Throttle struct {
+	cfg       Config
+	successes int64                     // number of published rows
+	healthy   map[string]time.Time      // last success of each topic that has had no new failure since
+	failed    bounded.Map[int64, int64] // by Seq, the value of successes at a row's first unclassified error
+	untried   bounded.Map[int64, bool]  // by Seq, the rows that a first gate delayed; true if the row has a reservation
+	topics    bounded.Map[string, *topicThrottle]
+	slot      time.Time // spreads the due times of delayed rows; see [Throttle.Delay]
+}
+
+type topicThrottle struct {
+	failures     int           // since a row that had failed was last published
+	last         time.Time     // when the last failed publish call ended
+	cost         time.Duration // the duration of that call
+	reservation  time.Time     // the last reservation given to an untried row
+	mixed        time.Time     // the topic's last success after more than [Probes] failures
+	retry, first gate
+}
+
+// healthyFor is how long a successful publish counts as evidence that only some topics or messages
+// are failing, rather than the whole broker.
+const healthyFor = time.Hour
+
+// Failure describes an unclassified error.
+type Failure struct {
+	// Expected is set if earlier results show that only some topics or messages are failing, so that
+	// the error is no sign of a broker outage.
+	Expected bool
+	// First is set for the row's first recorded failure.
+	First bool
+}
+
+// NewThrottle returns a throttle that delays no row.
+func NewThrottle(cfg Config) *Throttle {
+	th := &Throttle{cfg: cfg, healthy: map[string]time.Time{}}
+	th.failed.Limit, th.untried.Limit, th.topics.Limit = maxRows, maxRows, maxTopics
+	return th
+}
+
+// Published records that the row was published. If the row had failed before, the outage may be
+// over, so all throttling of its topic ends.
+func (th *Throttle) Published(row Row, now time.Time) {
+	if failed, _ := th.history(row); failed {
+		th.topics.Delete(row.Topic)
+	} else if t, found := th.topics.Get(row.Topic); found {
+		t.first = gate{}
+		if t.failures > Probes {
+			t.mixed = now
+		}
+	}
+	th.failed.Delete(row.Seq)
+	th.untried.Delete(row.Seq)
+	th.successes++
+	if len(th.healthy) >= maxTopics {
+		clear(th.healthy)
+	}
+	th.healthy[row.Topic] = now
+}
+
+// Failed records an unclassified error of a publish call that began at started.
+func (th *Throttle) Failed(row Row, started, now time.Time) Failure {
+	maxBackoff := th.cfg.MaxBackoff
+	t, found := th.topics.Get(row.Topic)
+	if !found || started.Sub(t.last)/3 > maxBackoff { // an earlier outage says nothing about this one
+		t = &topicThrottle{}
+		th.topics.Set(row.Topic, t)
+	}
+	t.failures, t.last, t.cost = t.failures+1, now, now.Sub(started)
+
+	_, seen := th.failed.Get(row.Seq)
+	failed, known := th.history(row)
+	if !known {
+		delete(th.healthy, row.Topic)
+	}
+	expected := known || t.failures > Probes && (now.Sub(t.mixed) < healthyFor || th.anyHealthy(now))
+	switch {
+	case expected && failed:
+		t.retry.recordFailure(started, now, th.successes, maxBackoff)
+	case expected && !th.reserved(row):
+		t.first.recordFailure(started, now, th.successes, min(time.Second, maxBackoff))
+	}
+	th.untried.Delete(row.Seq)
+	if known {
+		th.failed.Set(row.Seq, -1) // below any count of successes, so the row stays known
+	} else {
+		th.failed.Set(row.Seq, th.successes)
+	}
+	return Failure{Expected: expected, First: !seen}
+}
+
+// Delay reports whether the row must be released without a publish call, and if so, its delay.
+// workers is the current limit of concurrent publish calls.
+func (th *Throttle) Delay(row Row, workers int, now time.Time) (delay time.Duration, throttled bool) {
+	t, found := th.topics.Get(row.Topic)
+	if !found {
+		return 0, false
+	}
+	switch failed, _ := th.history(row); {
+	case failed && t.retry.closed(now):
+		delay = th.cfg.RetryDelay(row)
+	case !failed && t.first.closed(now) && !th.reserved(row):
+		// Schedule the untried rows one after another, spaced so that their publish calls occupy
+		// half of the workers. The schedule reaches at most MaxBackoff ahead, so that publishing
+		// resumes soon after the outage. A row that does not fit is delayed by MaxBackoff, and may
+		// then be delayed again.
+		delay = max(t.reservation.Sub(now), 0) + 2*t.cost/time.Duration(workers)
+		th.untried.Set(row.Seq, delay < th.cfg.MaxBackoff)
+		if delay < th.cfg.MaxBackoff {
+			t.reservation = now.Add(delay)
+		} else {
+			delay = th.cfg.MaxBackoff
+		}
+	default:
+		return 0, false
+	}
+	// Space the due times of delayed rows 1 ms apart, up to MaxRetry ahead. A large backlog that
+	// became due all together would delay other topics.
+	queued := min(max(th.slot.Sub(now), 0)+groupInterval/groupSize, th.cfg.MaxRetry)
+	th.slot = now.Add(queued)
+	return max(delay, queued), true
+}
+
+// history reports whether the row has failed before. known reports whether another row was
+// published after such a failure, which suggests that the broker as a whole is not the cause. A row
+// with a counted rejection is always known. So is a row that the throttle has no record of but that
+// has had more than [stalledAfter] attempts, for example before a restart.
+func (th *Throttle) history(row Row) (failed, known bool) {
+	if at, ok := th.failed.Get(row.Seq); ok || row.Rejections > 0 {
+		return true, row.Rejections > 0 || at < th.successes
+	}
+	_, untried := th.untried.Get(row.Seq)
+	known = !untried && row.Attempt > stalledAfter
+	return known, known
+}
+
+// reserved reports whether the row was given a time at which it is tried regardless of the gates.
+func (th *Throttle) reserved(row Row) bool {
+	reserved, _ := th.untried.Get(row.Seq)
+	return reserved
+}
+
+func (th *Throttle) anyHealthy(now time.Time) bool {
+	for topic, last := range th.healthy {
+		if now.Sub(last) < healthyFor {
+			return true
+		}
+		delete(th.healthy, topic)
+	}
+	return false
+}
+
+// gate is a circuit breaker for some of a topic's rows. It closes for a short time after 10
+// ([Probes]) back-to-back failures. While the gate is closed, those rows are not published: their
+// leases are released, and they become due again after a delay.
+type gate struct {
+	fails     int           // back-to-back failures since the gate last closed
+	spent     time.Duration // total duration of those publish calls
+	last      time.Time     // when the last of them ended
+	until     time.Time     // the gate is closed until this time
+	closings  int           // consecutive closings between which no row of any topic was published
+	published int64         // the number of published rows when the gate last closed
+}
+
+// recordFailure records a failed publish call that began at started. published is the number of
+// rows published so far.
+func (g *gate) recordFailure(started, now time.Time, published int64, maxBackoff time.Duration) {
+	minBackoff := min(time.Second, maxBackoff)
+	if g.closed(now) {
+		return
+	}
+	if started.Sub(g.last) > minBackoff { // occasional failures need no throttling
+		g.fails, g.spent = 0, 0
+	}
+	g.fails, g.spent, g.last = g.fails+1, g.spent+now.Sub(started), now
+	if g.fails < Probes {
+		return
+	}
+	if published > g.published {
+		g.closings = 0
+	}
+	// Delay the rows for at least as long as the failed calls took, up to maxBackoff. Slow failures
+	// then leave the workers time for other rows.
+	g.until = now.Add(max(Backoff(minBackoff, maxBackoff, g.closings), min(g.spent, maxBackoff)))
+	g.fails, g.spent, g.closings, g.published = 0, 0, g.closings+1, published
+}
+
+func (g *gate) closed(now time.Time) bool { return now.Before(g.until) }

@@ -1,0 +1,72 @@
+package outage
+
+import (
+	"testing"
+	"time"
+)
+
+func TestThrottle(t *testing.T) {
+	const quick = 40 * time.Millisecond
+	mail, rejected := Row{Seq: 1000, Topic: "mail", Attempt: 1}, Row{Seq: 1001, Topic: "orders", Attempt: 2, Rejections: 1}
+	unexplained, explained := Failure{First: true}, Failure{First: true, Expected: true}
+	rules{
+		"failures without any success are unexplained":   {newRowsFail(30, quick), failsAs(order(1, 1), unexplained), failsAs(order(1, 2), Failure{}), passes(order(2, 1))},
+		"a later success explains a row's next failure":  {failsAs(order(1, 1), unexplained), succeeds(mail), failsAs(order(1, 2), Failure{Expected: true})},
+		"a stored history explains a failure":            {failsAs(rejected, explained), failsAs(order(1, 3), unexplained), failsAs(order(2, 4), explained)},
+		"a healthy topic explains an eleventh failure":   {succeeds(mail), newRowsFail(9, quick), failsAs(order(1, 1), unexplained), failsAs(order(2, 1), explained)},
+		"so does a success between the topic's failures": {newRowsFail(11, quick), succeeds(order(1, 1)), failsAs(order(2, 1), explained)},
+		"a topic is healthy for an hour":                 {succeeds(mail), after(time.Hour), newRowsFail(10, quick), failsAs(order(1, 1), unexplained)},
+		"an earlier outage explains nothing":             {succeeds(mail), newRowsFail(10, quick), after(2 * time.Minute), failsAs(order(1, 1), unexplained)},
+
+		"ten failed retries delay only that topic's retries": {
+			repeat(9, callFails(rejected, quick)), passes(rejected), callFails(rejected, quick),
+			delayed(rejected, 2*time.Second), passes(order(1, 1)), passes(mail), after(2 * time.Second), passes(rejected),
+		},
+		"occasional failures delay nothing": {repeat(20, callFails(rejected, quick), passes(rejected), after(2*time.Second))},
+		"slow failures close the gate for as long as they took": {
+			repeat(10, callFails(rejected, time.Second)), after(9 * time.Second), delayed(rejected, 2*time.Second), after(time.Second), passes(rejected),
+		},
+		"a successful retry ends the throttling": {repeat(10, callFails(rejected, quick)), succeeds(order(1, 4)), passes(rejected)},
+
+		"untried rows are spread over half of the workers, and delayed only once": {
+			succeeds(mail), newRowsFail(20, quick), delayed(order(1, 1), quick/4), delayed(order(2, 1), quick/2), passes(order(1, 2)),
+		},
+		"a row beyond MaxBackoff can be delayed again": {
+			succeeds(mail), newRowsFail(20, 80*time.Second),
+			delayed(order(1, 1), 20*time.Second), delayed(order(2, 1), 30*time.Second), delayed(order(2, 2), 30*time.Second),
+		},
+		"delayed rows are at least a millisecond apart": {
+			succeeds(mail), newRowsFail(20, 0), delayed(order(1, 1), time.Millisecond), delayed(order(2, 1), 2*time.Millisecond),
+		},
+	}.check(t)
+}
+
+const testWorkers = 8
+
+func succeeds(row Row) step { return func(s *scenario) { s.throttle.Published(row, s.now) } }
+
+func callFails(row Row, took time.Duration) step {
+	return func(s *scenario) { s.throttle.Failed(row, s.now.Add(-took), s.now) }
+}
+
+func newRowsFail(n int64, took time.Duration) step {
+	return func(s *scenario) {
+		for i := range n {
+			callFails(order(100+i, 1), took)(s)
+		}
+	}
+}
+
+func failsAs(row Row, want Failure) step {
+	return func(s *scenario) { s.Equal(want, s.throttle.Failed(row, s.now, s.now), "%+v", row) }
+}
+
+func passes(row Row) step { return delayed(row, 0) }
+
+func delayed(row Row, want time.Duration) step {
+	return func(s *scenario) {
+		delay, throttled := s.throttle.Delay(row, testWorkers, s.now)
+		s.Equal(want > 0, throttled, "%+v", row)
+		s.about(want, delay)
+	}
+}
