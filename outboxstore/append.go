@@ -59,7 +59,7 @@ func (s *Store) Append(ctx context.Context, envelopes ...Envelope) ([]Result, er
 	if err := applyMarks(ctx, s, b.results, duplicate, (*Result).applyMark); err != nil {
 		return nil, fmt.Errorf("outboxstore: append: %w", err)
 	}
-	if err := s.wakeAfterCommit(ctx, b.envelopes, b.due, s.scan.includeAppended(b.results)); err != nil {
+	if err := s.wakeAfterCommit(ctx, b.envelopes, b.due, s.rewindKeys(b.results)); err != nil {
 		return nil, err
 	}
 	return b.results, nil
@@ -355,11 +355,48 @@ func (s *Store) wakeAfterCommit(ctx context.Context, envelopes []Envelope, due [
 		return nil
 	}
 	earliest := slices.Min(due)
-	updates = append(s.scan.afterAppend(envelopes, earliest), updates...)
+	updates = append(s.rewindFiltered(envelopes, earliest), updates...)
 	return s.afterCommit(ctx, func() {
-		s.scan.rewind(earliest)
+		s.cursors.Rewind(earliest)
 		for _, update := range updates {
 			update()
 		}
 	})
+}
+
+// rewindKeys returns a function that makes the next claims find the new rows that have an ordering
+// key. Call it after the commit.
+func (s *Store) rewindKeys(results []Result) func() {
+	isNew := func(r Result) bool { return r.Outcome == Enqueued && r.Envelope.OrderingKey != "" }
+	first := slices.IndexFunc(results, isNew) // sequence numbers follow the order of the envelopes
+	if first < 0 {
+		return func() {}
+	}
+	seq := results[first].Seq
+	return func() { s.cursors.RewindKeys(seq) }
+}
+
+// rewindFiltered returns the functions that make filtered claims find the appended envelopes. Call
+// them after the commit. earliest is their earliest due time.
+func (s *Store) rewindFiltered(envelopes []Envelope, earliest int64) (updates []func()) {
+	for _, scan := range s.cursors.Filtered() {
+		var keys []string
+		unkeyed := false
+		for i := range envelopes {
+			switch e := &envelopes[i]; {
+			case !scan.Selects(e.Topic):
+			case e.OrderingKey == "":
+				unkeyed = true
+			default:
+				keys = append(keys, e.OrderingKey)
+			}
+		}
+		if unkeyed {
+			updates = append(updates, func() { scan.Rewind(earliest) })
+		}
+		if len(keys) > 0 {
+			updates = append(updates, func() { scan.Enqueue(keys) })
+		}
+	}
+	return updates
 }

@@ -179,5 +179,5 @@ func (s *Store) amended(ctx context.Context, tx optional.Tx, a amendment, seq in
 	if _, err := tx.Exec(ctx, "mark", seq); err != nil || key == nil {
 		return err
 	}
-	return s.afterCommit(ctx, func() { s.scan.enqueue([]string{*key}) })
+	return s.afterCommit(ctx, func() { s.cursors.Enqueue([]string{*key}) })
 }

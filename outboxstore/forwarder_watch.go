@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/notify"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore/internal/cursor"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore/internal/outage"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -20,8 +21,8 @@ type watchedQueue interface {
 
 // recheckAfter is the time from the last notification to one more claim. The claim that directly
 // follows a notification may resume an earlier scan, and then skips backdated or replayed rows. By
-// this time, the scan's marks have expired; see [fullEvery].
-const recheckAfter = fullEvery * 5 / 4
+// this time, the scan's marks have expired; see [cursor.FullEvery].
+const recheckAfter = cursor.FullEvery * 5 / 4
 
 // watch makes the commits of other processes wake the forwarder, until stop is called.
 func (r *run) watch(ctx context.Context) (stop func()) {

@@ -75,7 +75,7 @@ func (s *Store) WakeUp() {
 	if s == nil {
 		return
 	}
-	s.scan.restart()
+	s.cursors.Restart()
 	s.wake.signal()
 }
 

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/storage"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore/internal/cursor"
 )
 
 // ClaimRequest holds the parameters of [Store.Claim].
@@ -94,16 +95,17 @@ func (s *Store) Claim(ctx context.Context, request ClaimRequest) ([]Claimed, err
 		return nil, err
 	}
 	if opts.FormerFilter != nil {
-		s.scan.forget(*opts.FormerFilter, filter)
+		s.cursors.Forget(*opts.FormerFilter, filter)
 	}
 	if !filter.All() {
 		rows, err := s.claimTopics(ctx, request, filter)
 		s.readUnclassified(ctx, rows)
 		return rows, err
 	}
-	c := &claim{store: s, room: request, view: s.scan.of(opts.Topic).next()}
+	scan := s.cursors.OfTopic(opts.Topic)
+	c := &claim{store: s, room: request, topic: opts.Topic, scan: scan, pos: scan.Next(time.Now())}
 	if err := c.run(ctx); err != nil {
-		s.scan.rewind(0) // the scan position is unreliable, so make the next claim a full one
+		s.cursors.Rewind(0) // the scan position is unreliable, so make the next claim a full one
 		if len(c.rows) == 0 {
 			return nil, fmt.Errorf("outboxstore: claim: %w", err)
 		}
@@ -164,4 +166,13 @@ func inOrder(rows []Claimed) {
 		since[c.Lease.Seq] = due
 	}
 	slices.SortStableFunc(rows, func(a, b Claimed) int { return since[a.Lease.Seq].Compare(since[b.Lease.Seq]) })
+}
+
+func cursorRows(claimed []Claimed) []cursor.Row {
+	rows := make([]cursor.Row, len(claimed))
+	for i := range claimed {
+		c := &claimed[i]
+		rows[i] = cursor.Row{Seq: c.Lease.Seq, Key: c.Envelope.OrderingKey, Due: c.Envelope.DueAt.UnixMicro()}
+	}
+	return rows
 }

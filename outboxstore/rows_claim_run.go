@@ -4,8 +4,10 @@ import (
 	"context"
 	"crypto/rand"
 	"database/sql"
+	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore/internal/cursor"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -16,7 +18,9 @@ import (
 type claim struct {
 	store *Store
 	room  ClaimRequest // the limits that remain
-	view  view
+	topic string       // see [storage.ClaimOptions]
+	scan  *cursor.Scan
+	pos   cursor.Position
 	rows  []Claimed
 
 	byDueTime bool // the database can find ordering keys by due time
@@ -25,18 +29,18 @@ type claim struct {
 func (c *claim) filled() bool { return c.room.Limit <= 0 || c.room.MaxBytes <= 0 }
 
 func (c *claim) run(ctx context.Context) error {
-	if !c.view.keyed && c.store.claimsKeyless() {
+	if !c.pos.Keyed && c.store.claimsKeyless() {
 		if complete, err := c.claimKeyless(ctx); err != nil || complete {
 			return err
 		}
 	}
-	if c.view.sparse {
+	if c.pos.Sparse {
 		if complete, err := c.claimDueKeys(ctx); err != nil || complete || c.filled() {
 			return err
 		}
 	}
-	tryDue := !c.view.sparse
-	for range claimSegments {
+	tryDue := !c.pos.Sparse
+	for range cursor.MaxSegments {
 		stopped, err := c.claimNextKeys(ctx)
 		if err != nil || c.filled() {
 			return err
@@ -48,14 +52,14 @@ func (c *claim) run(ctx context.Context) error {
 			tryDue = false
 		}
 		switch found := len(c.rows) > 0; {
-		case found && c.view.cursor != "" && stopped == "": // fill up from the first key
-			c.view.cursor = ""
+		case found && c.pos.AfterKey != "" && stopped == "": // fill up from the first key
+			c.pos.AfterKey = ""
 			_, err = c.claimNextKeys(ctx)
 			return err
-		case found, c.view.cursor == stopped: // or scanned all keys without finding any
+		case found, c.pos.AfterKey == stopped: // or scanned all keys without finding any
 			return nil
 		}
-		c.view.cursor = stopped // continue with the next keys, or wrap around to the first key
+		c.pos.AfterKey = stopped // continue with the next keys, or wrap around to the first key
 	}
 	return nil
 }
@@ -64,56 +68,52 @@ func (c *claim) run(ctx context.Context) error {
 // If an unfinished row has a key, it leases nothing and reports false. The scan then stops using
 // that statement.
 func (c *claim) claimKeyless(ctx context.Context) (complete bool, err error) {
-	claimed, keyed, _, err := c.lease(ctx, "claim_keyless", c.view)
+	claimed, keyed, _, err := c.lease(ctx, "claim_keyless", c.pos)
 	if err != nil {
 		return false, err
 	}
-	if c.view.keysFrom == noKeyMark && keyed == "" {
-		c.view.scan.scannedAllKeys(claimed, 0)
+	if c.pos.KeysFrom == cursor.NoKeyMark && keyed == "" {
+		c.scan.ScannedAllKeys(cursorRows(claimed), 0, time.Now())
 	}
-	c.view.scan.seenKeyless(claimed, keyed != "")
+	c.scan.SeenKeyless(cursorRows(claimed), keyed != "")
 	return keyed == "", nil
 }
 
 // claimNextKeys leases rows without an ordering key, and those of the keys after the cursor. It
 // returns the key at which the scan stopped, or "" if the scan reached the last key.
 func (c *claim) claimNextKeys(ctx context.Context) (stopped string, err error) {
-	claimed, stopped, oldest, err := c.lease(ctx, c.store.claimStatement(), c.view)
+	claimed, stopped, oldest, err := c.lease(ctx, c.store.claimStatement(), c.pos)
 	if err != nil {
 		return "", err
 	}
 	if c.store.work.Dialect().Name == dialect.SQLite.Name && !c.filled() {
 		stopped = "" // on SQLite, such a claim has scanned every key
 	}
-	if c.view.keysFrom == noKeyMark && c.view.cursor == "" && stopped == "" {
-		c.view.scan.scannedAllKeys(claimed, oldest)
+	if c.pos.KeysFrom == cursor.NoKeyMark && c.pos.AfterKey == "" && stopped == "" {
+		c.scan.ScannedAllKeys(cursorRows(claimed), oldest, time.Now())
 	}
-	c.view.scan.seen(claimed, stopped)
+	c.scan.Seen(cursorRows(claimed), stopped)
 	return stopped, nil
 }
 
 // claimDueKeys leases rows without an ordering key, and those of the keys that have a due row. It
 // reports whether it has seen all such keys.
 func (c *claim) claimDueKeys(ctx context.Context) (complete bool, err error) {
-	view := c.view
-	view.keysFrom = noKeyMark
-	claimed, more, _, err := c.lease(ctx, "claim_due_keys", view)
+	pos := c.pos
+	pos.KeysFrom = cursor.NoKeyMark
+	claimed, more, _, err := c.lease(ctx, "claim_due_keys", pos)
 	if c.store.planner.Dropped(err) {
 		more = "+"
 	} else if err != nil {
 		return false, err
 	}
-	view.scan.seenByDueTime(claimed, more == "")
+	c.scan.SeenByDueTime(cursorRows(claimed), more == "", time.Now())
 	return more == "", nil
 }
 
-// claimSegments is the maximum number of statements that one Claim call runs while it finds no
-// rows. Each statement scans the next range of up to [maxKeys] ordering keys.
-const claimSegments = 5
-
 // lease runs a claim statement in a transaction of its own, and adds its rows to c. It also returns
 // the statement's first and last columns.
-func (c *claim) lease(ctx context.Context, statement string, view view) (claimed []Claimed, stopped string, oldest int64, err error) {
+func (c *claim) lease(ctx context.Context, statement string, pos cursor.Position) (claimed []Claimed, stopped string, oldest int64, err error) {
 	s, receipt := c.store, rand.Text()
 	var last sql.NullInt64
 	err = s.ownPlain(ctx, func(ctx context.Context) (err error) {
@@ -137,14 +137,14 @@ func (c *claim) lease(ctx context.Context, statement string, view view) (claimed
 			stopped = "+"
 			return nil
 		}
-		return s.rows(ctx, statement, s.claimArgs(c.room, view, receipt), func(scan scanFunc) error {
+		return s.rows(ctx, statement, c.args(pos, receipt), func(scan scanFunc) error {
 			if err := scan(dest...); err != nil {
 				return err
 			}
 			stopped = max(stopped, value(row.stopped))
 			if row.seq != nil {
 				if claimed == nil {
-					claimed = make([]Claimed, 0, min(max(1, view.likely), c.room.Limit))
+					claimed = make([]Claimed, 0, min(max(1, pos.Expected), c.room.Limit))
 				}
 				claimed = append(claimed, row.claimed(receipt))
 			}
@@ -155,8 +155,8 @@ func (c *claim) lease(ctx context.Context, statement string, view view) (claimed
 		return nil, "", 0, err
 	}
 	c.room.Limit -= len(claimed)
-	if c.room.MaxBytes -= totalBytes(claimed); c.room.MaxBytes <= 0 && view.full {
-		view.scan.repeatFull()
+	if c.room.MaxBytes -= totalBytes(claimed); c.room.MaxBytes <= 0 && pos.Full {
+		c.scan.RepeatFull()
 	}
 	if c.rows == nil {
 		c.rows = claimed
@@ -181,18 +181,19 @@ func (s *Store) claimsKeyless() bool {
 	return s.sql["claim_keyless"] != "" && s.claimStatement() == "claim_marked"
 }
 
-// claimArgs returns the arguments of the claim statement, which claim_due_keys and claim_keyless share.
-func (s *Store) claimArgs(request ClaimRequest, view view, receipt string) []any {
-	args := []any{request.Owner, receipt, request.Lease.Microseconds(), request.Limit, request.PerKey, view.cursor, maxKeys, view.from, view.full}
+// args returns the arguments of the claim statement, which claim_due_keys and claim_keyless share.
+func (c *claim) args(pos cursor.Position, receipt string) []any {
+	s, request := c.store, c.room
+	args := []any{request.Owner, receipt, request.Lease.Microseconds(), request.Limit, request.PerKey, pos.AfterKey, cursor.MaxKeys, pos.From, pos.Full}
 	if s.claimStatement() == "claim" {
 		return s.scoped(args...)
 	}
 	args = append(args, request.MaxBytes)
 	if s.queue != nil {
-		args = append(args, *s.queue, view.scan.topic)
+		args = append(args, *s.queue, c.topic)
 	}
 	if s.claimStatement() == "claim_marked" {
-		args = append(args, view.keysFrom)
+		args = append(args, pos.KeysFrom)
 	}
 	return args
 }

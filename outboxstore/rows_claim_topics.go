@@ -12,6 +12,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore/internal/cursor"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -20,21 +21,22 @@ func canFilter(queries dialect.Queries) bool {
 		(queries["claimable_keys"] != "" || queries["claimable_keys_marked"] != "")
 }
 
-// claimTopics is [Store.Claim] for a forwarder with a topic filter. See [topicScan] for how it
+// claimTopics is [Store.Claim] for a forwarder with a topic filter. See [cursor.FilterScan] for how it
 // avoids reading the excluded rows in every claim.
 func (s *Store) claimTopics(ctx context.Context, request ClaimRequest, filter storage.TopicFilter) ([]Claimed, error) {
 	if !canFilter(s.sql) {
 		return nil, errDialectCannotFilter
 	}
-	scan := s.scan.ofFilter(filter)
-	for range claimSegments {
-		c := scan.next()
+	scan, encoded := s.cursors.OfFilter(filter), encodeFilter(filter)
+	for range cursor.MaxSegments {
+		c := &topicClaim{filter: encoded, pos: scan.Next(time.Now())}
 		err := s.ownPlain(ctx, func(ctx context.Context) error { return s.runTopicClaim(ctx, request, c) }, uow.At(sql.LevelReadCommitted))
 		if err != nil {
-			scan.restart() // the claim has consumed queued keys
+			scan.Restart() // the claim has consumed queued keys
 			return nil, fmt.Errorf("outboxstore: claim: %w", err)
 		}
-		if more := scan.finish(c, request); len(c.claimed) > 0 || !more {
+		c.result.Rows, c.result.Filled = cursorRows(c.claimed), request.filledBy(c.claimed)
+		if more := scan.Finish(c.pos, c.result, time.Now()); len(c.claimed) > 0 || !more {
 			inOrder(c.claimed)
 			return c.claimed, nil
 		}
@@ -42,42 +44,52 @@ func (s *Store) claimTopics(ctx context.Context, request ClaimRequest, filter st
 	return nil, nil
 }
 
+// topicClaim is one transaction of a claim with a topic filter.
+type topicClaim struct {
+	filter  string // see [encodeFilter]
+	pos     cursor.FilterPosition
+	result  cursor.FilterResult
+	claimed []Claimed
+}
+
 // runTopicClaim runs the statements of c in the transaction of ctx, and stores their results in c.
 func (s *Store) runTopicClaim(ctx context.Context, request ClaimRequest, c *topicClaim) error {
-	c.found, c.claimed = nil, nil // the transaction may be retried
+	p, r := c.pos, &c.result
+	r.Found, c.claimed = nil, nil // the transaction may be retried
 	if s.sql["before_claim"] != "" {
 		if err := s.rows(ctx, "before_claim", nil, func(scanFunc) error { return nil }); err != nil {
 			return err
 		}
 	}
-	if c.full {
-		if err := s.rows(ctx, "clock", nil, func(scan scanFunc) error { return scan(&c.clock) }); err != nil {
+	if p.Full {
+		if err := s.rows(ctx, "clock", nil, func(scan scanFunc) error { return scan(&r.Clock) }); err != nil {
 			return err
 		}
 	}
-	if c.search {
+	if p.Search {
 		var key *string
-		statement, args, dest := "claimable_keys", []any{c.filter, c.cursor, maxKeys}, []any{&key}
-		if c.canMark = s.sql["claimable_keys_marked"] != ""; c.canMark {
-			statement, args, dest = "claimable_keys_marked", append(args, c.keysFrom), append(dest, &c.oldest)
+		var oldest sql.NullInt64
+		statement, args, dest := "claimable_keys", []any{c.filter, p.AfterKey, cursor.MaxKeys}, []any{&key}
+		if r.CanMark = s.sql["claimable_keys_marked"] != ""; r.CanMark {
+			statement, args, dest = "claimable_keys_marked", append(args, p.KeysFrom), append(dest, &oldest)
 		}
 		start := time.Now()
 		err := s.rows(ctx, statement, args, func(scan scanFunc) error {
 			err := scan(dest...)
 			if key != nil {
-				c.found = append(c.found, *key)
+				r.Found = append(r.Found, *key)
 			}
 			return err
 		})
 		if err != nil {
 			return err
 		}
-		c.searchTook = time.Since(start)
+		r.Oldest, r.SearchTook = oldest.Int64, time.Since(start)
 	}
 
 	// Keys are hex-encoded, because a row written by another program may contain arbitrary bytes.
 	keys := []string{}
-	for _, key := range c.keys() {
+	for _, key := range p.Keys(r.Found) {
 		keys = append(keys, hex.EncodeToString([]byte(key)))
 	}
 	list, _ := json.Marshal(keys) // strings always encode
@@ -86,7 +98,7 @@ func (s *Store) runTopicClaim(ctx context.Context, request ClaimRequest, c *topi
 	dest := row.dest()
 	err := s.rows(ctx, "claim_topics", []any{
 		request.Owner, receipt, request.Lease.Microseconds(), request.Limit, request.PerKey,
-		string(list), len(keys) + 1, c.from, c.full, request.MaxBytes, c.filter,
+		string(list), len(keys) + 1, p.From, p.Full, request.MaxBytes, c.filter,
 	}, func(scan scanFunc) error {
 		err := scan(dest...)
 		if err == nil && row.seq != nil {
@@ -94,7 +106,7 @@ func (s *Store) runTopicClaim(ctx context.Context, request ClaimRequest, c *topi
 		}
 		return err
 	})
-	c.claimTook = time.Since(start)
+	r.ClaimTook = time.Since(start)
 	return err
 }
 

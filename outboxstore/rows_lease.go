@@ -106,7 +106,7 @@ func (s *Store) Release(ctx context.Context, releases []Release) (int, error) {
 		list[i] = wireLease{Seq: r.Lease.Seq, Receipt: r.Lease.Receipt, Delay: max(0, r.Delay.Microseconds()), Unused: unusedClaims(opts)}
 	}
 	n, err := s.change(ctx, opts, "release", "release", list, list)
-	s.scan.released(opts.Filter) // released rows may be due before the scan position
+	s.cursors.Released(opts.Filter) // released rows may be due before the scan position
 	return n, err
 }
 
@@ -192,7 +192,7 @@ func (s *Store) change(ctx context.Context, opts storage.LeaseOptions, op, state
 	if err != nil {
 		return 0, fmt.Errorf("outboxstore: %s: %w", op, err)
 	}
-	s.scan.enqueue(opts.EndedKeys)
+	s.cursors.Enqueue(opts.EndedKeys)
 	return len(changed), lost(op, list, changed)
 }
 

@@ -34,6 +34,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/internal/purge"
 	"github.com/watermill-inbox/watermill-inbox/internal/queryplan"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore/internal/cursor"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -54,7 +55,7 @@ type Store struct {
 	limits  limits
 	fault   error
 	wake    wake
-	scan    scans
+	cursors cursor.Set
 	queue   *string // the name of the inbox queue within its table; nil for the outbox
 
 	optional optionalFeatures

@@ -1,0 +1,149 @@
+// Package cursor records where a store's claims stopped, so that the next claim resumes there instead
+// of scanning the indexes from the start.
+//
+// A [Scan] serves the claims without a topic filter, and a [FilterScan] those with one. A store
+// holds them in a [Set]. Every position is only a hint: a wrong one delays a row until the next full
+// claim, but never loses or reorders it.
+//
+// The package does no I/O and reads no clock. Due times are in microseconds, on the database clock.
+// Set, Scan and FilterScan are safe for concurrent use.
+package cursor
+
+import (
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/storage"
+)
+
+const (
+	// MaxKeys is the maximum number of ordering keys that one claim statement scans. The next claim
+	// resumes after the last key scanned.
+	MaxKeys = 1000
+	// MaxSegments is the maximum number of statements that one Claim call runs while it finds no
+	// rows. Each statement scans the next range of up to [MaxKeys] ordering keys.
+	MaxSegments = 5
+	// FullEvery is the interval between full claims, which search all due times and expired leases.
+	// Other claims search rows without an ordering key only from 1 second (markLag) before the
+	// latest due time claimed so far. This skips the index entries of published rows, which
+	// accumulate while a long transaction prevents their removal.
+	FullEvery = time.Second
+	markLag   = time.Second
+	// sparseFor is how long claims find ordering keys by due time, after a scan of the keys has found
+	// that most are not due.
+	sparseFor = 10 * time.Second
+	// beforeAnyDue is a time, in microseconds, that is earlier than any valid due time and that
+	// every dialect accepts.
+	beforeAnyDue = -1 << 56
+)
+
+// Row describes a claimed row.
+type Row struct {
+	Seq int64
+	Key string // the ordering key, or ""
+	Due int64
+}
+
+// Set records, separately for each topic filter, the index position at which the next claim
+// resumes. With a shared position, claiming the rows of one topic would skip the older rows of
+// another. The zero value is ready to use.
+type Set struct {
+	mu       sync.Mutex
+	byTopic  map[string]*Scan
+	filtered []*FilterScan // one for each TopicFilter
+}
+
+// OfTopic returns the scan of an inbox queue's topic, or of all rows if topic is empty.
+func (s *Set) OfTopic(topic string) *Scan {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.byTopic == nil {
+		s.byTopic = map[string]*Scan{}
+	}
+	if s.byTopic[topic] == nil {
+		s.byTopic[topic] = &Scan{}
+	}
+	return s.byTopic[topic]
+}
+
+// OfFilter returns the scan of a topic filter.
+func (s *Set) OfFilter(filter storage.TopicFilter) *FilterScan {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, scan := range s.filtered {
+		if scan.filter == filter {
+			return scan
+		}
+	}
+	scan := &FilterScan{filter: filter, queued: map[string]bool{}}
+	s.filtered = append(s.filtered, scan)
+	return scan
+}
+
+// Filtered returns the scans of all filters. The caller must not modify the result.
+func (s *Set) Filtered() []*FilterScan {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.filtered
+}
+
+// Restart makes the next claim of every scan search all rows.
+func (s *Set) Restart() {
+	s.Rewind(0)
+	for _, scan := range s.Filtered() {
+		scan.Restart()
+	}
+}
+
+// Rewind calls [Scan.Rewind] for every topic. It does not affect a [FilterScan].
+func (s *Set) Rewind(due int64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, scan := range s.byTopic {
+		scan.Rewind(due)
+	}
+}
+
+// RewindKeys makes the next claims find the rows with an ordering key from seq on, even if their
+// transaction took long. A [FilterScan] does not need it, because it queues the affected keys.
+func (s *Set) RewindKeys(seq int64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, scan := range s.byTopic {
+		scan.mu.Lock()
+		scan.keys.rewind(seq)
+		scan.mu.Unlock()
+	}
+}
+
+// Enqueue queues the ordering keys for every filter, because the next row of a key can
+// have any topic.
+func (s *Set) Enqueue(keys []string) {
+	if len(keys) > 0 {
+		for _, scan := range s.Filtered() {
+			scan.Enqueue(keys)
+		}
+	}
+}
+
+// Released rewinds the scans that may have passed the rows that a forwarder with the given filter
+// has released. It leaves the scans of unrelated topics alone, so that one broker's failures do not
+// slow down the claims for the others.
+func (s *Set) Released(filter storage.TopicFilter) {
+	s.Rewind(0)
+	for _, scan := range s.Filtered() {
+		if !scan.filter.And(filter).None() {
+			scan.Rewind(0)
+		}
+	}
+}
+
+// Forget drops the scan positions of the filters, so that their next claims search all rows. It also
+// keeps the filters of past pauses from accumulating.
+func (s *Set) Forget(filters ...storage.TopicFilter) {
+	s.Rewind(0)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.filtered = slices.DeleteFunc(slices.Clone(s.filtered), func(scan *FilterScan) bool { return slices.Contains(filters, scan.filter) })
+}

@@ -1,0 +1,152 @@
+package cursor
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/storage"
+)
+
+// second is a second of due time.
+const second = 1_000_000
+
+var orders, mail = storage.OnlyTopics("orders"), storage.OnlyTopics("mail")
+
+func TestScan(t *testing.T) {
+	rewind := func(due int64) step { return func(s *scenario) { s.set.Rewind(due) } }
+	byDueTime := func(complete bool) step { return func(s *scenario) { s.scan().SeenByDueTime(nil, complete, s.now) } }
+	sparse := func(want bool) step { return func(s *scenario) { s.Equal(want, s.scan().Next(s.now).Sparse) } }
+	row := Row{Due: 50 * second}
+	rules{
+		"claims are full until one finds a row":                    {full, claims(), full},
+		"a claim resumes a second before the newest due time":      {full, claims(row, Row{Due: 40 * second}), resumes(49 * second)},
+		"rows with an ordering key do not advance it":              {full, claims(row, Row{Key: "k", Due: 60 * second}), resumes(49 * second)},
+		"one claim per second is full":                             {full, claims(row), after(time.Second), full, resumes(49 * second)},
+		"only a backdated row rewinds it":                          {full, claims(row), rewind(60 * second), resumes(49 * second), rewind(10 * second), resumes(9 * second)},
+		"a release forces a full claim, even during another claim": {full, releases(mail), claims(row), full},
+		"a full claim that ended early is repeated":                {full, claims(row), func(s *scenario) { s.scan().RepeatFull() }, full},
+		"each topic has a separate position":                       {full, claims(row), func(s *scenario) { s.True(s.set.OfTopic("mail").Next(s.now).Full) }},
+		"the scan of the keys resumes where it stopped": {
+			func(s *scenario) { s.scan().Seen(nil, "k") },
+			func(s *scenario) { s.Equal("k", s.scan().Next(s.now).AfterKey) },
+		},
+		"one ordering key ends the keyless claims permanently": {
+			func(s *scenario) { s.scan().SeenKeyless(nil, true); s.scan().SeenKeyless(nil, false) },
+			func(s *scenario) { s.True(s.scan().Next(s.now).Keyed) },
+		},
+		"keys are found by due time for ten seconds": {byDueTime(true), after(9 * time.Second), sparse(true), byDueTime(true), after(time.Second), sparse(false)},
+		"an incomplete search by due time ends that": {byDueTime(true), byDueTime(false), sparse(false)},
+	}.check(t)
+}
+
+func TestKeyMark(t *testing.T) {
+	from := func(want int64) step { return func(s *scenario) { s.Equal(want, s.scan().Next(s.now).KeysFrom) } }
+	oldest := func(seq int64, rows ...Row) step {
+		return func(s *scenario) { s.scan().ScannedAllKeys(rows, seq, s.now) }
+	}
+	commits := func(seq int64) step { return func(s *scenario) { s.set.RewindKeys(seq) } }
+	none := from(NoKeyMark)
+	rules{
+		"the mark lags the oldest unfinished row":    {none, oldest(1000), from(1000 - keyMarkLag)},
+		"without such a row, it lags the last claim": {none, oldest(0, Row{Seq: 2000}, Row{Seq: 1500}), from(2000 - keyMarkLag)},
+		"a new table needs no mark":                  {none, oldest(keyMarkLag), none},
+		"it expires after a second":                  {none, oldest(1000), after(time.Second), none},
+		"a late commit lowers it":                    {none, oldest(1000), commits(10), from(10)},
+		"so does a commit during the search":         {none, commits(10), oldest(1000), from(10)},
+		"a release drops it":                         {none, oldest(1000), releases(mail), none},
+	}.check(t)
+}
+
+func TestFilterScan(t *testing.T) {
+	// Each expectation begins a claim, and finds ends it.
+	begin := func(s *scenario) { s.pos = s.set.OfFilter(orders).Next(s.now) }
+	from := func(want int64) step {
+		return func(s *scenario) { begin(s); s.Equal(want, s.pos.From); s.Equal(want == beforeAnyDue, s.pos.Full) }
+	}
+	searches := func(want bool) step { return func(s *scenario) { begin(s); s.Equal(want, s.pos.Search, "search") } }
+	examines := func(keys ...string) step { return func(s *scenario) { begin(s); s.ElementsMatch(keys, s.pos.Queued) } }
+	finds := func(r FilterResult) step {
+		r.Clock = 100 * second
+		return func(s *scenario) { s.more = s.set.OfFilter(orders).Finish(s.pos, r, s.now) }
+	}
+	more := func(want bool) step { return func(s *scenario) { s.Equal(want, s.more, "more") } }
+	queue := func(keys ...string) step { return func(s *scenario) { s.set.Enqueue(keys) } }
+	full, resumes, nothing := from(beforeAnyDue), from(99*second), finds(FilterResult{})
+	const slow = 100 * time.Millisecond
+	slowSearch, slowMarkedSearch := finds(FilterResult{SearchTook: slow}), finds(FilterResult{SearchTook: slow, CanMark: true, Oldest: 1000})
+	page := make([]string, MaxKeys)
+	for i := range page {
+		page[i] = fmt.Sprint(i)
+	}
+	rules{
+		"claims skip the rows that a full claim has read": {full, nothing, more(false), resumes, after(time.Second), full},
+		"a filled claim resumes within the backlog":       {full, finds(FilterResult{Filled: true, Rows: []Row{{Due: 50 * second}}}), from(49 * second)},
+		"rows that keys crowded out are claimed once there is room": {
+			full, finds(FilterResult{Filled: true, Rows: []Row{{Key: "a"}}}), resumes, nothing, more(true), full,
+		},
+		"a rewind during a claim is not lost": {full, func(s *scenario) { s.set.OfFilter(orders).Rewind(10 * second) }, nothing, from(9 * second)},
+		"only an overlapping release rewinds": {full, nothing, releases(mail), resumes, releases(orders), full},
+		"a forgotten filter starts again":     {full, nothing, func(s *scenario) { s.set.Forget(orders) }, full},
+
+		"slow full claims take 5% of the time":  {full, finds(FilterResult{ClaimTook: slow}), after(19 * slow), resumes, after(slow), full},
+		"the cooldown is at most ten seconds":   {full, finds(FilterResult{ClaimTook: time.Minute}), after(10 * time.Second), full},
+		"a cheap key search runs every time":    {searches(true), nothing, searches(true)},
+		"slow key searches take 5% of the time": {begin, slowSearch, after(19 * slow), searches(false), after(slow), searches(true)},
+		"a new mark is tried before a cooldown": {begin, slowMarkedSearch, searches(true), slowMarkedSearch, searches(false)},
+		"a restart ends the cooldown":           {begin, slowSearch, func(s *scenario) { s.set.Restart() }, searches(true), full},
+		"a search resumes after a full page of keys": {
+			begin, finds(FilterResult{Found: page}), more(true), searches(true), func(s *scenario) { s.Equal("999", s.pos.AfterKey) },
+		},
+
+		"a queued key is examined once":                  {begin, queue("a", "b", "a"), nothing, more(true), examines("a", "b"), examines()},
+		"keys that did not fit are queued":               {begin, finds(FilterResult{Filled: true, Found: []string{"a", "b"}, Rows: []Row{{Key: "a"}}}), examines("b")},
+		"a long queue postpones the search for a second": {begin, nothing, queue(page...), searches(false), queue(page...), after(time.Second), searches(true)},
+	}.check(t)
+}
+
+// scenario holds the cursors of one store, with a manual clock.
+type scenario struct {
+	*require.Assertions
+	now  time.Time
+	set  Set
+	pos  FilterPosition // of the last filtered claim
+	more bool
+}
+
+func (s *scenario) scan() *Scan { return s.set.OfTopic("") }
+
+// A step is an event or an expectation.
+type step func(*scenario)
+
+// rules maps each rule to the steps that show it.
+type rules map[string][]step
+
+func (r rules) check(t *testing.T) {
+	for name, steps := range r {
+		t.Run(name, func(t *testing.T) {
+			s := &scenario{Assertions: require.New(t), now: time.Unix(1e9, 0)}
+			for _, step := range steps {
+				step(s)
+			}
+		})
+	}
+}
+
+func after(d time.Duration) step { return func(s *scenario) { s.now = s.now.Add(d) } }
+
+func claims(rows ...Row) step { return func(s *scenario) { s.scan().Seen(rows, "") } }
+
+func releases(filter storage.TopicFilter) step { return func(s *scenario) { s.set.Released(filter) } }
+
+func full(s *scenario) { resumes(beforeAnyDue)(s) }
+
+func resumes(from int64) step {
+	return func(s *scenario) {
+		p := s.scan().Next(s.now)
+		s.Equal(from, p.From)
+		s.Equal(from == beforeAnyDue, p.Full)
+	}
+}

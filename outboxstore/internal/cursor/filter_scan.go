@@ -1,0 +1,183 @@
+package cursor
+
+import (
+	"math"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/storage"
+)
+
+const (
+	// searchCooldown is the cooldown after a search of the whole backlog, as a multiple of the search's
+	// duration. It limits such searches to 5% of one connection's time.
+	searchCooldown = 20
+	// maxSearchCooldown caps that cooldown, because a search can also be slow for unrelated reasons.
+	maxSearchCooldown = 10 * time.Second
+	// cheapSearch is the duration below which a search for ordering keys needs no cooldown.
+	cheapSearch = 10 * time.Millisecond
+	// maxQueuedKeys limits the memory for queued keys. A search finds the keys that were dropped.
+	maxQueuedKeys = MaxSegments * MaxKeys
+)
+
+// FilterScan is the scan position of the claims that use one topic filter.
+//
+// A search for selected rows may read all excluded rows, in particular without the indexes of
+// migration 5, and an outage of another forwarder's broker can leave many of those. Such searches
+// therefore run less often the longer they take.
+// Between them, a claim reads only these rows:
+//
+//   - Rows without an ordering key that became due since the last search.
+//   - The rows of queued ordering keys. A key is queued when a search finds it, and when this
+//     process appends or finishes one of its rows.
+type FilterScan struct {
+	filter storage.TopicFilter
+
+	mu       sync.Mutex
+	mark     int64     // due time at which the next claim resumes, in microseconds; 0 forces a full claim
+	rewound  int64     // the earliest due time passed to Rewind since the last claim began
+	fullAt   time.Time // when the next claim searches all due times and expired leases
+	crowded  bool      // rows with ordering keys filled the last full claim, so it may have left others
+	searchAt time.Time // when the next claim searches for ordering keys
+	cursor   string    // that search resumes after this key
+	queue    []string
+	queued   map[string]bool
+	keys     keyMark
+	slow     bool // searches for ordering keys are slow, even with a mark
+}
+
+// FilterPosition holds the parameters of one claim with a topic filter.
+type FilterPosition struct {
+	From     int64    // earliest due time of rows without an ordering key
+	Full     bool     // search all due times and expired leases
+	Search   bool     // search for ordering keys
+	AfterKey string   // that search resumes after this key
+	KeysFrom int64    // see [keyMark]
+	Queued   []string // ordering keys that need no search
+}
+
+// FilterResult holds the results of one claim with a topic filter.
+type FilterResult struct {
+	Rows    []Row
+	Filled  bool     // the rows reached a limit of the request
+	Clock   int64    // the database's time before a full claim
+	Found   []string // the keys that the search returned
+	CanMark bool     // the dialect's search supports a mark
+	Oldest  int64    // see [keyMark.set]
+
+	SearchTook, ClaimTook time.Duration
+}
+
+// Keys returns the distinct ordering keys whose rows the claim may lease, given those that its search
+// has found.
+func (p FilterPosition) Keys(found []string) []string {
+	seen := map[string]bool{}
+	return slices.DeleteFunc(slices.Concat(p.Queued, found), func(key string) bool {
+		duplicate := seen[key]
+		seen[key] = true
+		return duplicate
+	})
+}
+
+// Selects reports whether the filter selects topic.
+func (s *FilterScan) Selects(topic string) bool { return s.filter.Selects(topic) }
+
+// Next returns the parameters of the next claim, and removes its keys from the queue.
+func (s *FilterScan) Next(now time.Time) FilterPosition {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	p := FilterPosition{From: s.mark - markLag.Microseconds(), AfterKey: s.cursor}
+	if p.Full = s.mark == 0 || !now.Before(s.fullAt); p.Full {
+		p.From = beforeAnyDue
+	}
+	s.rewound = math.MaxInt64
+	// While the queue has enough work, search only often enough that no key is starved.
+	p.Search = !now.Before(s.searchAt) && (len(s.queue) < MaxKeys/2 || now.Sub(s.searchAt) >= FullEvery)
+	if p.Search {
+		p.KeysFrom = s.keys.next(now)
+	}
+	n := min(len(s.queue), MaxKeys)
+	p.Queued, s.queue = s.queue[:n:n], s.queue[n:]
+	for _, key := range p.Queued {
+		delete(s.queued, key)
+	}
+	return p
+}
+
+// Finish records the results of the claim at p, and reports whether another claim would examine other rows.
+func (s *FilterScan) Finish(p FilterPosition, r FilterResult, now time.Time) (more bool) {
+	filled, leased, newest := r.Filled, map[string]bool{}, int64(math.MinInt64)
+	for _, row := range r.Rows {
+		if key := row.Key; key != "" {
+			leased[key] = true
+		} else {
+			newest = max(newest, row.Due)
+		}
+	}
+	if filled { // the other keys may have rows that did not fit
+		s.Enqueue(slices.DeleteFunc(p.Keys(r.Found), func(key string) bool { return leased[key] }))
+	}
+
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	cooldown := func(took time.Duration) time.Duration { return min(searchCooldown*took, maxSearchCooldown) }
+	switch {
+	case !p.Full && !filled && s.crowded: // there is now room for the rows that were left
+		s.mark, more = 0, true
+	case !p.Full:
+		s.mark = max(s.mark, newest)
+	case filled && newest != math.MinInt64: // resume within the backlog of selected rows
+		s.mark, s.fullAt, s.crowded = newest, now.Add(FullEvery), false
+	default:
+		s.mark, s.fullAt, s.crowded = r.Clock, now.Add(max(FullEvery, cooldown(r.ClaimTook))), filled
+	}
+	s.mark = min(s.mark, s.rewound)
+	s.keys.seen(r.Rows)
+	if p.Search {
+		s.cursor, s.searchAt = "", now
+		if len(r.Found) == MaxKeys {
+			s.cursor = r.Found[MaxKeys-1]
+		} else if p.AfterKey == "" {
+			slow, marks := r.SearchTook >= cheapSearch, r.CanMark && p.KeysFrom == NoKeyMark
+			if marks {
+				s.keys.set(r.Oldest, now.Add(max(FullEvery, cooldown(r.SearchTook))))
+			}
+			// A new mark may make the next search cheap, so cool down only if that has failed before.
+			if s.slow = slow && (s.slow || !marks || s.keys.seq <= 0); s.slow {
+				s.searchAt = now.Add(cooldown(r.SearchTook))
+			}
+		}
+	}
+	return more || len(s.queue) > 0 || p.Search && (p.AfterKey != "" || s.cursor != "")
+}
+
+// Enqueue makes the next claims examine the given ordering keys.
+func (s *FilterScan) Enqueue(keys []string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, key := range keys {
+		if !s.queued[key] && len(s.queue) < maxQueuedKeys {
+			s.queue, s.queued[key] = append(s.queue, key), true
+		}
+	}
+}
+
+// Rewind makes the next claim include the rows without an ordering key that have the given due
+// time. If due is 0, that claim searches all due times and expired leases.
+func (s *FilterScan) Rewind(due int64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.mark, s.rewound = min(s.mark, due), min(s.rewound, due)
+	if due == 0 {
+		s.keys.rewind(0)
+	}
+}
+
+// Restart makes the next claim search all rows.
+func (s *FilterScan) Restart() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.mark, s.rewound, s.searchAt = 0, 0, time.Time{}
+	s.keys.rewind(0)
+}

@@ -1,0 +1,118 @@
+package cursor
+
+import (
+	"sync"
+	"time"
+)
+
+// Scan records where earlier claims stopped, so that the next claim can resume there instead of
+// scanning the index from the start. Resuming can skip rows, such as those committed late or by
+// another process. A periodic full claim, which searches all due times, finds them; see
+// [FullEvery].
+type Scan struct {
+	mu     sync.Mutex
+	cursor string    // the next claim resumes after this ordering key
+	mark   int64     // due time of the newest row seen, in microseconds
+	full   time.Time // time of the last full claim
+	found  int       // number of rows in the last claim, used to preallocate the next result
+	keys   keyMark
+	keyed  bool // claim_keyless has found a row with an ordering key
+
+	sparseUntil time.Time // see sparseFor
+}
+
+// Position holds the parameters of one claim without a topic filter.
+type Position struct {
+	AfterKey string // the scan of the ordering keys resumes after this key
+	From     int64  // earliest due time of rows without an ordering key
+	Full     bool   // search all due times and expired leases
+	KeysFrom int64  // see [keyMark]
+	Expected int    // expected number of rows
+	Keyed    bool   // claim_keyless has found a row with an ordering key
+	Sparse   bool   // find ordering keys by due time first
+}
+
+// Next returns the position of a claim that is about to begin.
+func (s *Scan) Next(now time.Time) Position {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	p := Position{
+		AfterKey: s.cursor, From: s.mark - markLag.Microseconds(), Full: s.mark == 0 || now.Sub(s.full) >= FullEvery,
+		KeysFrom: s.keys.next(now), Expected: s.found, Keyed: s.keyed, Sparse: now.Before(s.sparseUntil),
+	}
+	if p.Full {
+		p.From, s.full = beforeAnyDue, now
+	}
+	return p
+}
+
+// Seen records the result of a scan of the ordering keys. stopped is the last key scanned, or "" if
+// the scan reached the end.
+func (s *Scan) Seen(rows []Row, stopped string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.cursor = stopped
+	s.advance(rows)
+}
+
+// SeenKeyless records the result of claim_keyless.
+func (s *Scan) SeenKeyless(rows []Row, keyed bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.keyed = s.keyed || keyed
+	s.advance(rows)
+}
+
+// SeenByDueTime records the result of claim_due_keys. If that statement has not seen all due rows,
+// the next claim starts with the scan of the keys, so that no key is starved.
+func (s *Scan) SeenByDueTime(rows []Row, complete bool, now time.Time) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !complete {
+		s.sparseUntil = time.Time{}
+	} else if now.After(s.sparseUntil) {
+		s.sparseUntil = now.Add(sparseFor)
+	}
+	s.advance(rows)
+}
+
+// ScannedAllKeys records the result of a statement that scanned every ordering key without a mark.
+// See [keyMark.set] for oldest.
+func (s *Scan) ScannedAllKeys(rows []Row, oldest int64, now time.Time) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.keys.seen(rows)
+	s.keys.set(oldest, now.Add(FullEvery))
+}
+
+// RepeatFull makes the next claim search all due rows and expired leases instead of resuming where
+// the last claim stopped. It is called when such a full search ended early at its byte limit,
+// because a resumed claim would miss the rows that were left over.
+func (s *Scan) RepeatFull() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.full = time.Time{}
+}
+
+// Rewind moves the start of the next claim's index scan back, if necessary, so that the claim
+// includes rows with the given due time. If due is 0, the claim searches all due rows and expired
+// leases.
+func (s *Scan) Rewind(due int64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.mark = min(s.mark, due)
+	if due == 0 {
+		s.full = time.Time{} // a running claim may still advance the mark
+		s.keys.rewind(0)
+	}
+}
+
+func (s *Scan) advance(rows []Row) {
+	s.found = len(rows)
+	s.keys.seen(rows)
+	for _, c := range rows {
+		if c.Key == "" {
+			s.mark = max(s.mark, c.Due)
+		}
+	}
+}
