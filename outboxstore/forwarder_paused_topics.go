@@ -4,8 +4,8 @@ import (
 	"context"
 	"math"
 	"slices"
+	"sync"
 	"sync/atomic"
-	"time"
 
 	"github.com/ThreeDotsLabs/watermill"
 
@@ -21,23 +21,20 @@ type pausedTopics struct {
 	topics  storage.TopicFilter // ForwarderConfig.Topics
 	logger  watermill.LoggerAdapter
 	cache   atomic.Pointer[pauses.Cache]
-	reading chan struct{} // a semaphore that allows one refresh at a time
+	mu      sync.Mutex // serializes updates of last, so that each change is logged once
 	last    atomic.Pointer[pauseState]
 	claimed atomic.Pointer[pauseState] // the state that the last claim used
 }
 
-// pauseState is the result of reading the pauses once. It is immutable.
+// pauseState is a snapshot of the cache, applied to the forwarder's topics. It is immutable.
 type pauseState struct {
 	names    []string            // the pauses that match a topic of the forwarder
 	filter   storage.TopicFilter // the forwarder's topics, without the paused ones
 	snapshot *pauses.Snapshot    // nil before the first read
-	// usableUntil is set if the snapshot had already expired when the query returned, as after a
-	// long wait for a connection. Without it, each message would wait for another query.
-	usableUntil time.Time
 }
 
 func newPausedTopics(cfg ForwarderConfig) *pausedTopics {
-	p := &pausedTopics{topics: cfg.Topics.filter(), logger: cfg.Logger, reading: make(chan struct{}, 1)}
+	p := &pausedTopics{topics: cfg.Topics.filter(), logger: cfg.Logger}
 	p.last.Store(&pauseState{filter: p.topics})
 	p.claimed.Store(p.last.Load())
 	return p
@@ -51,7 +48,7 @@ func (p *pausedTopics) cached() (state *pauseState, usable bool) {
 	if state = p.last.Load(); state.snapshot == nil {
 		return state, p.cache.Load() == nil
 	}
-	return state, state.snapshot.Fresh() || time.Now().Before(state.usableUntil)
+	return state, state.snapshot.Usable()
 }
 
 // current returns the pauses, and reads them if the last state has expired.
@@ -59,25 +56,17 @@ func (p *pausedTopics) current(ctx context.Context) (*pauseState, error) {
 	if state, usable := p.cached(); usable {
 		return state, nil
 	}
-	select {
-	case p.reading <- struct{}{}:
-		defer func() { <-p.reading }()
-	case <-ctx.Done():
-		return nil, ctx.Err()
-	}
-	before, usable := p.cached()
-	if usable {
-		return before, nil
-	}
-	start := time.Now()
-	snapshot, err := p.cache.Load().Current(uow.Detach(ctx))
-	if err != nil {
+	cache := p.cache.Load()
+	if _, err := cache.Usable(uow.Detach(ctx)); err != nil {
 		return nil, err
 	}
-	state := &pauseState{snapshot: snapshot}
-	if time.Since(start) > pauses.MaxAge/2 {
-		state.usableUntil = time.Now().Add(pauses.MaxAge)
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	before, snapshot := p.last.Load(), cache.Last() // read under the lock, so that no state replaces a newer one
+	if snapshot == before.snapshot {
+		return before, nil
 	}
+	state := &pauseState{snapshot: snapshot}
 	for _, name := range snapshot.Names {
 		// This also skips an invalid name, which only another program can have stored.
 		if !p.topics.And(storage.OnlyTopics(name)).None() {

@@ -41,13 +41,19 @@ type Snapshot struct {
 	// If it is set, nothing is paused.
 	Unsupported error
 
-	at      time.Time // when the query began
-	changes uint64
-	running map[string]time.Time // by paused name; see runningAt
+	at         time.Time // when the query began
+	changes    uint64
+	running    map[string]time.Time // by paused name; see runningAt
+	graceUntil time.Time            // see Usable
 }
 
 // Fresh reports whether s is younger than [MaxAge], and this process has changed no pause since.
 func (s *Snapshot) Fresh() bool { return s.changes == changes.Load() && time.Since(s.at) < MaxAge }
+
+// Usable is like Fresh, but also accepts the result of a slow query for [MaxAge] after it returned.
+// After a long wait for a connection, a snapshot can be expired on arrival, and each message would
+// otherwise wait for another query.
+func (s *Snapshot) Usable() bool { return s.Fresh() || time.Now().Before(s.graceUntil) }
 
 // NewCache returns an empty cache of the pauses in source.
 func NewCache(source Source) *Cache {
@@ -70,7 +76,16 @@ func (c *Cache) Expire() {
 // Current returns a fresh snapshot, and queries the store if it has none. If the query fails,
 // Current returns the previous snapshot and the error.
 func (c *Cache) Current(ctx context.Context) (*Snapshot, error) {
-	if last := c.Last(); last.Fresh() {
+	return c.refresh(ctx, (*Snapshot).Fresh)
+}
+
+// Usable is like [Cache.Current], but does not query while [Snapshot.Usable] is true.
+func (c *Cache) Usable(ctx context.Context) (*Snapshot, error) {
+	return c.refresh(ctx, (*Snapshot).Usable)
+}
+
+func (c *Cache) refresh(ctx context.Context, valid func(*Snapshot) bool) (*Snapshot, error) {
+	if last := c.Last(); valid(last) {
 		return last, nil
 	}
 	select {
@@ -79,7 +94,7 @@ func (c *Cache) Current(ctx context.Context) (*Snapshot, error) {
 	case <-ctx.Done():
 		return c.Last(), ctx.Err()
 	}
-	if last := c.Last(); last.Fresh() {
+	if last := c.Last(); valid(last) {
 		return last, nil
 	}
 	ctx, done := c.timeout.Start(ctx)
@@ -95,6 +110,9 @@ func (c *Cache) read(ctx context.Context) (*Snapshot, error) {
 		return c.Last(), err
 	}
 	next.Unsupported = err
+	if now := time.Now(); now.Sub(next.at) > MaxAge/2 {
+		next.graceUntil = now.Add(MaxAge)
+	}
 	for _, p := range list {
 		next.Names = append(next.Names, p.Name)
 	}
